@@ -17,7 +17,7 @@ var layers = []area{
 	{
 		folder:   "cmd/sluice",
 		uses:     "authapi/... bench bench/balances bench/floor bench/scale node/...",
-		testsUse: "docs/docstest raftfsm/state",
+		testsUse: "docs/docstest raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
 			"internal/cli sluicetest systemtest/checker",

@@ -45,15 +45,17 @@ const (
 //   - With "refuse", a probe is decided if a majority of the members is healthy and connected. It is admitted, unless more than a
 //     third of the shares of its rate may be missing. A node without gossip cannot borrow, so it may answer 503 under a rate.
 //
-// Slow disks on all nodes excuse only quotas. One slow disk excuses them for slowDiskGrace.
+// Slow disks on all nodes excuse only quotas. One slow disk excuses them for slowDiskGrace. An unsteady disk may start its
+// election at any moment of that time, so with "refuse" it also excuses rates.
 func (h *History) owed(p *Probe) duty {
 	// A later fault does not excuse a probe that was already late.
 	waited := Span{p.Call, p.Call.Add(min(p.Return.Sub(p.Call), answerWithin))}
 	faults := h.faultsAt(p.Call)
-	slowLog := slices.ContainsFunc(faults, func(f Fault) bool {
-		return f.Harm == SlowDisks || f.Harm == SlowDisk && p.Call.Sub(f.From) < slowDiskGrace
-	})
-	if !h.steady(waited) || p.Window == 0 && slowLog {
+	young := slices.DeleteFunc(slices.Clone(faults), func(f Fault) bool { return p.Call.Sub(f.From) >= slowDiskGrace })
+	slowLog := includes(faults, SlowDisks) || includes(young, SlowDisk, Unsteady)
+	slowDraw := p.Window == 0 && slowLog
+	mayElect := !h.Serve && includes(young, Unsteady)
+	if !h.steady(waited) || slowDraw || mayElect {
 		return nothing
 	}
 	faults = without(faults, SlowDisks)

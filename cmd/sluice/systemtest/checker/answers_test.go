@@ -60,6 +60,10 @@ func TestCheck_Answers(t *testing.T) {
 		{"a rate with a slow disk", hit(SlowDisk, "a"), rate(503, 20), true, true},
 		{"a quota with a slow disk", hit(SlowDisk, "a"), quota(503, 24), false, false},
 		{"a quota with a disk that stays slow", hit(SlowDisk, "a"), quota(503, 26), true, true},
+		{"a rate with an unsteady disk", hit(Unsteady, "a"), rate(503, 24), false, true},
+		{"a quota with an unsteady disk", hit(Unsteady, "a"), quota(503, 24), false, false},
+		{"a rate with a disk that stays unsteady", hit(Unsteady, "a"), rate(503, 26), true, true},
+		{"a quota with a disk that stays unsteady", hit(Unsteady, "a"), quota(503, 26), true, true},
 		{"a rate with all disks slow", hit(SlowDisks, ""), rate(503, 30), true, true},
 		{"a quota with all disks slow", hit(SlowDisks, ""), quota(503, 30), false, false},
 	} {

@@ -21,12 +21,14 @@ const (
 	Paused    Harm = "paused"     // the process does not run
 	CutOff    Harm = "cut off"    // some or all packets between the node and its peers are lost
 	NoGossip  Harm = "no gossip"  // like CutOff, but the node keeps its leader
-	Delayed   Harm = "delayed"    // packets are late, and a few are lost
+	Delayed   Harm = "delayed"    // packets are late, by up to three seconds, and a few are lost
 	FullDisk  Harm = "full disk"  // this may end the process
 	SlowDisk  Harm = "slow disk"  // a sync takes up to three seconds
 	SlowDisks Harm = "slow disks" // on every node, a sync takes half a second
-	Joining   Harm = "joining"
-	Leaving   Harm = "leaving"
+	// Unsteady is like SlowDisk, but only some syncs are slow.
+	Unsteady Harm = "unsteady disk"
+	Joining  Harm = "joining"
+	Leaving  Harm = "leaving"
 )
 
 // Fault is harm to a node. It must be added to the history before it begins. Times that have not come yet are zero.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -121,6 +122,20 @@ func (l *load) startProbes(run func(func(*rand.Rand))) {
 	}
 	start("verify-rate", 10*time.Second, "/api/v1/auth/verify", map[string]any{"limit": 10 * probeLimit, "window_seconds": 10})
 	start("verify-quota", 0, "/api/v1/auth/verify", map[string]any{"limit": 86_400 * probeLimit, "window": "day"})
+}
+
+// probeFirstDraws sends the first requests of new clients under a small quota, until stop is called. Unlike the other probes, each
+// of them needs an entry in the log.
+func (l *load) probeFirstDraws() (stop func()) {
+	var stopped atomic.Bool
+	l.all.Go(func() {
+		for l.pause(probeInterval) && !stopped.Load() {
+			body := map[string]any{"key": unique("newcomer"), "limit": 20, "window": "month"}
+			r := request{method: http.MethodPost, path: "/api/v1/limits/check", key: l.payer.secret, body: body}
+			l.all.Go(func() { l.probe(checker.Probe{Limit: "first-draw"}, r) })
+		}
+	})
+	return func() { stopped.Store(true) }
 }
 
 func (l *load) probe(seen checker.Probe, r request) {

@@ -21,6 +21,7 @@ var (
 	campaignSeed     = flag.Uint64("seed", 1, "the campaign's seed, which decides the faults and their times")
 	campaignDuration = flag.Duration("duration", 5*time.Minute, "for how long the campaign begins new faults")
 	campaignFaults   = flag.Int("faults", len(deck()), "the campaign goes on until it has made this many faults; the default covers every kind")
+	campaignKinds    = flag.String("only", "", "make only these kinds of faults, by their names in deck, with commas between them")
 	onFailure        = flag.String("on-failure", "refuse", "the setting on_failure of the campaign's nodes: refuse or serve")
 )
 
@@ -45,6 +46,13 @@ type member struct {
 	removing bool // the operator has tried to remove it
 }
 
+// rebuiltMark is appended to the name of a node that starts with an empty disk and its predecessor's configuration. The checker must
+// tell the two apart.
+const rebuiltMark = "+"
+
+// configuredName returns the name by which the cluster knows the node.
+func (m *member) configuredName() string { return strings.TrimRight(m.name, rebuiltMark) }
+
 // campaign is a cluster under load, with the operator who looks after it. Only the test's goroutine uses it.
 type campaign struct {
 	*cluster
@@ -54,10 +62,13 @@ type campaign struct {
 	members []*member
 	named   int      // how many nodes there have been
 	leader  string   // at the last clean status
-	undo    []func() // of full and slow disks
+	undo    []func() // of full and slow disks, and of held connections
+	held    int      // how often the relay has held a connection
 	faults  map[string]int
 	made    int       // the sum of faults
 	checked time.Time // when the checker last ran
+	// recovered is the node that a needless recovery has made, or nil. It is not among the members.
+	recovered *member
 }
 
 // TestCampaign_Long makes overlapping faults under a mixed load, and finds no broken promise. CONTRIBUTING.md describes it.
@@ -69,8 +80,9 @@ func TestCampaign_Long(t *testing.T) {
 
 // runCampaign returns the first violations that the checker finds. The test fails if the cluster does not recover.
 func runCampaign(t *testing.T, program string) []checker.Violation {
+	faults := newSchedule(*campaignSeed, chosenKinds(t))
 	c := startCampaign(t, program)
-	begun, faults := time.Now(), newSchedule(*campaignSeed)
+	begun := time.Now()
 	defer func() {
 		c.logf("%q, seed %d, %v, %d faults: %v", *onFailure, *campaignSeed, time.Since(begun).Round(time.Second), c.made, c.faults)
 		c.logf("%s", c.load.summary())
@@ -105,10 +117,32 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 	c.readBack()
 	c.await("the last usage report has no gap", reportAll) // that of readBack may have one, if a node is slow
 	found := c.check()
-	for _, missing := range c.load.snapshot().Unproven() {
-		t.Errorf("this run proves nothing: %s", missing)
+	c.wantEqualContents()
+	if c.faults[lateElections] > 0 && c.held == 0 {
+		t.Error("this run proves nothing: the relay has held no connection")
+	}
+	if *campaignKinds == "" { // a few kinds cannot put every promise to the test
+		for _, missing := range c.load.snapshot().Unproven() {
+			t.Errorf("this run proves nothing: %s", missing)
+		}
 	}
 	return found
+}
+
+// chosenKinds returns the kinds of faults that -only names, or all.
+func chosenKinds(t *testing.T) []*faultKind {
+	if *campaignKinds == "" {
+		return deck()
+	}
+	names := strings.Split(*campaignKinds, ",")
+	kinds := slices.DeleteFunc(deck(), func(k *faultKind) bool { return !slices.Contains(names, k.name) })
+	if len(kinds) != len(names) {
+		t.Fatalf("-only has %d names, but only %d of them are in deck", len(names), len(kinds))
+	}
+	if slices.Contains(names, growth) != slices.Contains(names, shrinking) {
+		t.Fatalf("-only needs both %s and %s, or neither", growth, shrinking)
+	}
+	return kinds
 }
 
 func startCampaign(t *testing.T, program string) *campaign {
@@ -132,6 +166,7 @@ func startCampaign(t *testing.T, program string) *campaign {
 		for _, m := range c.members {
 			c.end(m)
 		}
+		c.stopRecovered()
 		mend(t)
 	})
 	for range nodes {
@@ -192,20 +227,31 @@ func (c *campaign) await(what string, check func() error) {
 	})
 }
 
-// addNode starts a new node with an empty disk on a free machine. It joins with these settings; "" makes it an initial member.
-func (c *campaign) addNode(joinSettings string) {
-	machine := 1
-	for slices.ContainsFunc(c.members, func(m *member) bool { return m.machine == machine }) {
-		machine++
+// freeMachine returns the first machine without a node.
+func (c *campaign) freeMachine() int {
+	for machine := 1; ; machine++ {
+		uses := func(m *member) bool { return m != nil && m.machine == machine }
+		if !slices.ContainsFunc(c.members, uses) && !uses(c.recovered) {
+			return machine
+		}
 	}
-	files, _ := filepath.Glob(filepath.Join(c.disk(machine), "*"))
+}
+
+func (c *campaign) emptyDisk(dir string) {
+	files, _ := filepath.Glob(filepath.Join(dir, "*"))
 	for _, file := range files {
 		if err := os.RemoveAll(file); err != nil {
 			c.t.Fatal(err)
 		}
 	}
+}
+
+// addNode starts a new node with an empty disk on a free machine. It joins with these settings; "" makes it an initial member.
+func (c *campaign) addNode(joinSettings string) {
+	machine := c.freeMachine()
+	c.emptyDisk(c.disk(machine))
 	c.named++
-	m := &member{name: fmt.Sprint("n", c.named), machine: machine, joining: true}
+	m := &member{name: fmt.Sprint("n", c.named), machine: machine}
 	// About half of the nodes have leave_on_stop.
 	staying := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.leavesOnStop })
 	m.leavesOnStop = 2*len(staying) > len(c.members)
@@ -229,16 +275,22 @@ func (c *campaign) addNode(joinSettings string) {
 	}
 	config += "[membership]\nstabilization_time = \"2s\"\n"
 	write(c.t, c.path(machine, "toml"), []byte(config+storageTable+limitTables()+balanceTable+c.load.slotTables()+c.load.probeTables()))
+	c.startNew(m, joinSettings != "")
+}
+
+// startNew starts a node for the first time, with the configuration on its machine. joins is false for an initial member.
+func (c *campaign) startNew(m *member, joins bool) {
+	m.joining = true
 	c.load.record(func(h *checker.History) {
 		h.Members = append(h.Members, checker.Member{Name: m.name, From: time.Now()})
 	})
-	if joinSettings != "" {
+	if joins {
 		c.load.noteFault(m.name, checker.Joining)
 	}
 	c.members = append(c.members, m)
 	c.load.serveAt(c.members)
-	c.logf("%s starts on machine %d", m.name, machine)
-	c.start(c.t, machine)
+	c.logf("%s starts on machine %d", m.name, m.machine)
+	c.start(c.t, m.machine)
 }
 
 // dropNode ends a node that is no longer a member, and frees its machine.

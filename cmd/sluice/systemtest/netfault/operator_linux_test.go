@@ -52,13 +52,27 @@ func (c *campaign) status(at *member) status {
 		case strings.HasPrefix(line, "> "):
 			s.advice = append(s.advice, strings.TrimSpace(line[2:]))
 		case len(fields) > 3 && slices.Contains([]string{"leader", "voter", "nonvoter"}, fields[2]):
-			s.names[fields[0]], s.roles[fields[1]] = fields[1], fields[2]
+			name := fields[1]
+			if i := slices.IndexFunc(c.members, func(m *member) bool { return m.configuredName() == name }); i >= 0 {
+				name = c.members[i].name
+			}
+			s.names[fields[0]], s.roles[name] = name, fields[2]
 			if fields[3] == "no" {
 				s.silent = append(s.silent, fields[0])
 			}
 		}
 	}
 	return s
+}
+
+// leader returns the name of the leader, or "".
+func (s status) leader() string {
+	for name, role := range s.roles {
+		if role == "leader" {
+			return name
+		}
+	}
+	return ""
 }
 
 func (s status) votes(m *member) bool {
@@ -98,11 +112,10 @@ func (c *campaign) recover() (found []checker.Violation) {
 				}
 				return fmt.Errorf("%s says:\n%s%v", s.at.name, s.text, s.err)
 			}
-			for name, role := range s.roles {
-				if role == "leader" {
-					c.leader = name
-				}
-			}
+			c.leader = s.leader()
+		}
+		if c.recovered != nil {
+			return fmt.Errorf("no status tells of %s, whose log ends with:\n%s", c.recovered.name, c.logTail(c.recovered))
 		}
 		return nil
 	})
@@ -137,6 +150,7 @@ var remedies = []struct {
 	{regexp.MustCompile("^start voters that do not answer"), func(c *campaign, _ status, _ []string) { c.startStopped() }},
 	{regexp.MustCompile("let a third node join|add or promote one more"), func(c *campaign, _ status, _ []string) { c.joinIfEven() }},
 	{regexp.MustCompile("^give the lost shares back with `sluice limits restore --yes`"), (*campaign).restoreLimits},
+	{regexp.MustCompile("Two clusters serve"), func(c *campaign, _ status, _ []string) { c.stopRecovered() }},
 	// The campaign has already repaired the network and the disks.
 	{advice: regexp.MustCompile("let (them|all nodes) reach|make room if it is full|its disk is too slow")},
 	// The advice is to wait.
@@ -232,7 +246,7 @@ func (c *campaign) removeLeavers() {
 		c.removedWithoutHandover(m) // nothing has acknowledged a handover
 		c.dropNode(m)
 	case m.leaving && !slices.ContainsFunc(c.members, func(m *member) bool { return m.joining && !s.votes(m) }):
-		c.remove(s.at, m, m.name)
+		c.remove(s.at, m, m.configuredName())
 	}
 }
 

@@ -2,6 +2,7 @@ package netfault
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -27,6 +28,9 @@ const (
 	relayMTU       = 1500
 	// relayQueue bounds the packets that are under way to one node; further ones are lost, as in a router.
 	relayQueue = 4096
+	// longestHold is how long the relay holds a connection at most. An election takes a second or two.
+	longestHold = 3 * time.Second
+	peerPort    = 7100
 )
 
 // weather is what the relay does to packets.
@@ -51,6 +55,17 @@ type relay struct {
 	rng  *rand.Rand
 	sent map[string]int // what became of packets, by its name
 	last [machines + 1][machines + 1]time.Time
+
+	// See holdConnections.
+	holdChance float64
+	heldUntil  map[flow]time.Time
+	holds      int
+}
+
+// flow is one direction of a TCP connection.
+type flow struct {
+	from, to         int
+	fromPort, toPort uint16
 }
 
 // needRelay makes the relay, or skips the test where there are no TUN devices. It is taken away at the end of the test.
@@ -193,8 +208,9 @@ func destination(packet []byte) int {
 
 // pass does to a packet what the weather wants.
 func (r *relay) pass(from, to int, packet []byte) {
-	w := r.weather.Load()
+	w, held := r.weather.Load(), r.held(from, to, packet)
 	for _, delay := range r.fate(w, from, to) {
+		delay += held
 		if r.flying[to].Add(1) > relayQueue {
 			r.flying[to].Add(-1)
 			r.note("too many")
@@ -217,6 +233,37 @@ func (r *relay) pass(from, to int, packet []byte) {
 			time.AfterFunc(delay, arrive)
 		}
 	}
+}
+
+// holdConnections sets the chance that a packet between peer ports is held, with all data that follow it in its connection and
+// direction. Other connections go on, so whole messages overtake each other. It returns the number of holds since the last call.
+func (r *relay) holdConnections(chance float64) (holds int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	holds = r.holds
+	r.holdChance, r.heldUntil, r.holds = chance, map[flow]time.Time{}, 0
+	return holds
+}
+
+// held returns how long an IPv4 packet has to wait for its connection. Packets without data never wait, because a held
+// acknowledgement would slow the other direction too.
+func (r *relay) held(from, to int, packet []byte) time.Duration {
+	const protocol, tcpHeader, dataOffset = 9, 20, 12
+	segment := packet[4*(packet[0]&0xf):]
+	if packet[protocol] != unix.IPPROTO_TCP || len(segment) < tcpHeader || len(segment) <= 4*int(segment[dataOffset]>>4) {
+		return 0
+	}
+	f := flow{from, to, binary.BigEndian.Uint16(segment), binary.BigEndian.Uint16(segment[2:])}
+	if f.fromPort != peerPort && f.toPort != peerPort {
+		return 0
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Now().After(r.heldUntil[f]) && r.rng.Float64() < r.holdChance {
+		r.heldUntil[f] = time.Now().Add(time.Duration(r.rng.Int64N(int64(longestHold))))
+		r.holds++
+	}
+	return max(time.Until(r.heldUntil[f]), 0)
 }
 
 // fate is after what delays a packet arrives: none where it is lost, two where it comes twice.

@@ -32,8 +32,9 @@ type plannedFault struct {
 }
 
 const (
-	growth    = "growth"
-	shrinking = "shrinking"
+	lateElections = "late packets in elections"
+	growth        = "growth"
+	shrinking     = "shrinking"
 )
 
 // deck returns each kind of fault once.
@@ -70,11 +71,7 @@ func deck() []*faultKind {
 			c.terminate(m)
 		}},
 		{name: "pause", inject: func(c *campaign, m *member, _ plannedFault) {
-			c.load.noteFault(m.name, checker.Paused)
-			m.paused = true
-			if err := sluicetest.Pause(c.running[m.machine].cmd.Process.Pid); err != nil && c.runs(m) {
-				c.t.Fatal(err)
-			}
+			c.pause(m)
 		}},
 		partition("partition", checker.CutOff, func(t *testing.T, victim, other, _ int) {
 			cut(t, victim, other)
@@ -94,22 +91,36 @@ func deck() []*faultKind {
 			c.relay.divert(c.t, true)
 			c.relay.change(weather{least: most / 3, most: most, late: 0.03, lateBy: 400 * time.Millisecond, twice: 0.1, lost: 0.02})
 		}},
+		{name: lateElections, inject: (*campaign).disturbElections},
 		{name: "full disk", inject: func(c *campaign, m *member, _ plannedFault) {
 			c.load.noteFault(m.name, checker.FullDisk)
 			m.starved = true
 			c.undo = append(c.undo, fillDisk(c.t, c.disk(m.machine)))
 		}},
 		{name: "slow disk", inject: slowDisk},
+		{name: "unsteady disk", inject: func(c *campaign, m *member, f plannedFault) {
+			c.load.noteFault(m.name, checker.Unsteady)
+			c.slowDown(m, []time.Duration{500, 1200, 3000}[f.choice%3]*time.Millisecond, 2+f.choice%7)
+		}},
 		// This fault stands alone and lasts long, so that every seed has a fault during which all answers are owed.
 		{name: "slow disk of the leader", first: true, last: true, inject: func(c *campaign, _ *member, f plannedFault) {
 			f.leader = true
 			slowDisk(c, c.victim(f), f)
 			c.load.pause(12 * time.Second)
 		}},
+		// This fault lasts beyond the time in which a slow disk may fail requests under a quota.
+		{name: "unsteady disk of the leader", first: true, last: true, inject: func(c *campaign, _ *member, f plannedFault) {
+			f.leader = true
+			m := c.victim(f)
+			c.load.noteFault(m.name, checker.Unsteady)
+			c.slowDown(m, 1200*time.Millisecond, 4)
+			c.undo = append(c.undo, c.load.probeFirstDraws())
+			c.load.pause(12 * time.Second)
+		}},
 		{name: "slow disks of all", whole: true, inject: func(c *campaign, _ *member, _ plannedFault) {
 			c.load.noteFault("", checker.SlowDisks)
 			for _, m := range c.members {
-				c.slowDown(m, 500*time.Millisecond)
+				c.slowDown(m, 500*time.Millisecond, 1)
 			}
 		}},
 		{name: "lost machine", whole: true, inject: func(c *campaign, m *member, _ plannedFault) {
@@ -133,6 +144,11 @@ func deck() []*faultKind {
 			c.planRemoval(m)
 			c.join()
 		}},
+		// This fault stands alone, because nodes that start without a leader rightly give way to a recovered cluster.
+		{name: "needless recovery", first: true, last: true, inject: (*campaign).recoverNeedlessly},
+		{name: "old disk", whole: true, inject: (*campaign).startWithOldDisk},
+		{name: "empty disk", whole: true, inject: (*campaign).startWithEmptyDisk},
+		{name: "removed node starts", whole: true, inject: (*campaign).startRemoved},
 		{name: growth, whole: true, inject: func(c *campaign, _ *member, _ plannedFault) {
 			c.join()
 			c.join()
@@ -164,6 +180,14 @@ func cutBothWays(port string) func(*testing.T, int, int, int) {
 	}
 }
 
+func (c *campaign) pause(m *member) {
+	c.load.noteFault(m.name, checker.Paused)
+	m.paused = true
+	if err := sluicetest.Pause(c.running[m.machine].cmd.Process.Pid); err != nil && c.runs(m) {
+		c.t.Fatal(err)
+	}
+}
+
 // cutPower kills a node, and gives its machine a new boot ID.
 func (c *campaign) cutPower(m *member) {
 	c.load.noteFault(m.name, checker.DataLost)
@@ -175,13 +199,14 @@ func (c *campaign) cutPower(m *member) {
 
 func slowDisk(c *campaign, m *member, f plannedFault) {
 	c.load.noteFault(m.name, checker.SlowDisk)
-	c.slowDown(m, []time.Duration{300, 500, 800, 1200, 3000}[f.choice%5]*time.Millisecond)
+	c.slowDown(m, []time.Duration{300, 500, 800, 1200, 3000}[f.choice%5]*time.Millisecond, 1)
 }
 
-// slowDown makes each sync on a node's machine take this long.
-func (c *campaign) slowDown(m *member, delay time.Duration) {
-	c.logf("a sync of %s takes %v", m.name, delay)
+// slowDown makes syncs on a node's machine take this long: one in so many, at random.
+func (c *campaign) slowDown(m *member, delay time.Duration, oneIn int) {
+	c.logf("one in %d syncs of %s takes %v", oneIn, m.name, delay)
 	disk := c.disks[m.machine]
+	disk.SetOneIn(oneIn)
 	disk.SetDelay(delay)
 	c.undo = append(c.undo, func() { disk.SetDelay(0) })
 }
@@ -206,16 +231,18 @@ func (c *campaign) supervise(m *member, f plannedFault) {
 
 // schedule deals groups of faults from shuffled decks.
 type schedule struct {
-	rng  *rand.Rand
-	left []*faultKind
+	rng         *rand.Rand
+	kinds, left []*faultKind
 }
 
-func newSchedule(seed uint64) *schedule { return &schedule{rng: rand.New(rand.NewPCG(seed, 1))} }
+func newSchedule(seed uint64, kinds []*faultKind) *schedule {
+	return &schedule{rng: rand.New(rand.NewPCG(seed, 1)), kinds: kinds}
+}
 
 // next returns up to three faults that overlap.
 func (s *schedule) next() (group []plannedFault) {
 	if len(s.left) == 0 {
-		s.left = deck()
+		s.left = slices.Clone(s.kinds)
 		s.rng.Shuffle(len(s.left), reflect.Swapper(s.left))
 		index := func(name string) int {
 			return slices.IndexFunc(s.left, func(k *faultKind) bool { return k.name == name })
@@ -279,6 +306,7 @@ func (c *campaign) suffer(group []plannedFault) {
 func (c *campaign) heal() {
 	mend(c.t)
 	c.relay.divert(c.t, false)
+	c.relay.change(weather{})
 	for _, undo := range c.undo {
 		undo()
 	}
@@ -294,13 +322,13 @@ func (c *campaign) heal() {
 			c.load.noteFault(m.name, checker.Down)
 		}
 	}
-	c.load.noteRepair("", time.Now(), checker.Paused, checker.CutOff, checker.NoGossip, checker.Delayed, checker.FullDisk, checker.SlowDisk, checker.SlowDisks)
+	c.load.noteRepair("", time.Now(), checker.Paused, checker.CutOff, checker.NoGossip, checker.Delayed, checker.FullDisk, checker.SlowDisk, checker.SlowDisks, checker.Unsteady)
 	c.logf("healed")
 }
 
 func TestSchedule_DealsEveryKindFromTheSeed(t *testing.T) {
 	deal := func(seed uint64) (text string) {
-		s, seen := newSchedule(seed), map[string]bool{}
+		s, seen := newSchedule(seed, deck()), map[string]bool{}
 		for dealt := 0; dealt < len(deck()); {
 			group, whole := s.next(), 0
 			for i, f := range group {
