@@ -84,6 +84,16 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 		}
 		return f.publish(h, b, last)
 	}
+	// cut commits the finished entries, and lets the batch go on from that commit.
+	cut := func() error {
+		if err := flush(); err != nil {
+			return err
+		}
+		txn.Discard()
+		txn = db.NewTransaction(false)
+		b.Restart(applying{stored{txn}, h})
+		return nil
+	}
 	for i, entry := range entries {
 		if entry.Index <= last.Index {
 			// Raft replays its log from the last snapshot after a start; this entry is in the state already.
@@ -92,6 +102,7 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 		}
 		at := record.Applied{Index: entry.Index, Term: entry.Term, Time: last.Time}
 		result := state.Result{Index: entry.Index}
+		checkpoint := false
 		if entry.Type == raft.LogCommand {
 			envelope, err := state.Decode(entry.Data)
 			if err != nil {
@@ -104,19 +115,24 @@ func (f *FSM) applyTo(h *handle, entries []*raft.Log, answers []any) error {
 			if err := b.Panicked(); err != nil {
 				f.logger.Error("a command was refused because of a bug; please report it", "index", entry.Index, "error", err)
 			}
+			checkpoint = isCheckpoint(envelope)
 		}
 		if pending && !b.Fits(maxSize, maxCount) {
 			// The finished entries go first. This one's changes were made on top of them, so they hold.
-			if err := flush(); err != nil {
+			if err := cut(); err != nil {
 				return err
 			}
-			txn.Discard()
-			txn = db.NewTransaction(false)
-			b.Restart(applying{stored{txn}, h})
 		}
 		b.Keep()
 		last, pending = at, true
 		answers[i] = result
+		if checkpoint {
+			// Replicas batch their entries differently, so the state must end exactly here.
+			if err := cut(); err != nil {
+				return err
+			}
+			f.tellCheckpoint()
+		}
 	}
 	return flush()
 }

@@ -73,6 +73,8 @@ type FSM struct {
 	nextSubscriber uint64
 	quotaFollower  atomic.Pointer[func([]quota.Change) error]
 
+	checkpointFollower atomic.Pointer[func(*Moment)]
+
 	// Only Raft's goroutine looks at these.
 	at       record.Applied
 	unlooked int // bytes written since memtables were last looked for
