@@ -104,6 +104,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.crowding.Register(s)
 	n.diagnosis.Register(s)
 	n.webhooks.Register(s)
+	n.contents.Register(s)
 	return s
 }
 
@@ -193,7 +194,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Doubt:    checkDoubt(n.doubt()).Degraded,
 		Problems: n.problems(), Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
-		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(),
+		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
 	}
 	reply.CallerApplied = n.gossip.AppliedBy(caller)
 	if k := n.replica.Running(); k != nil {
@@ -236,7 +237,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Rates: n.rates, Backups: n.backups, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
 		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter, Webhooks: n.webhooks,
-		Doubt: n.doubt, ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
+		Doubt: n.doubt, Contents: n.contents, ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
 		URL: listenerURL(n.httpAddress.String(), n.PeerAddress(), n.cfg.HTTP.TLSCert != ""),
 	}
 }

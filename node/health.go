@@ -40,6 +40,7 @@ func (n *Node) Health() []authapi.HealthCheck {
 	return []authapi.HealthCheck{
 		n.checkCluster(),
 		checkStorage(n.disks),
+		n.contents.Health(),
 		checkLeader(n.replica, &n.cfg),
 		checkFresh(n.replica, &n.cfg.Auth),
 		checkHorizon(shared.Horizon, n.opts.clock().UnixMilli(), n.strict()),
@@ -55,7 +56,9 @@ func (n *Node) Health() []authapi.HealthCheck {
 }
 
 // unavailable reports whether the node refuses all requests. Wait-free.
-func (n *Node) unavailable() bool { return n.catchingUp() || n.disks.RefusesRequests() }
+func (n *Node) unavailable() bool {
+	return n.catchingUp() || n.disks.RefusesRequests() || n.replica.Diverged()
+}
 
 // catchingUp reports whether a node that accepts an old state still waits for its first confirmation. Its stored state may be days
 // old, so it uses that state only if it finds no leader.

@@ -24,6 +24,7 @@ import (
 	"sluice/node/backup"
 	"sluice/node/clustertime"
 	"sluice/node/consensus"
+	"sluice/node/contents"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
 	"sluice/node/limits/crowding"
@@ -88,6 +89,7 @@ type Node struct {
 	tracing    *tracing.Tracing // nil if tracing is off
 	settings   *settings.Live
 	replica    *consensus.Replica
+	contents   *contents.Service
 	gossip     *gossip.Gossip
 	keyring    *gossip.Keyring
 	membership *membership.Membership
@@ -192,6 +194,14 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		Disks: n.disks, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
 		Abdicate: func(ctx context.Context) error { return n.membership.HandOver(ctx, "", peer.SpaceEnough) },
 	})
+	n.contents, err = contents.New(contents.Config{
+		Self: n.data.NodeID, Version: o.version, Log: n.log.With("component", "contents"), Data: n.data, FSM: n.fsm,
+		Client: n.network.Client(), Replica: n.replica, Members: func() []datadir.Member { return n.membership.Members() },
+		HandOver: func(ctx context.Context) error { return n.membership.HandOver(ctx, "", peer.SpaceLow) },
+	})
+	if err != nil {
+		return nil, err
+	}
 	n.wg.Go(func() { n.replica.WatchLeadership(n.ctx) })
 	n.wg.Go(func() { n.replica.CollectValueLog(n.ctx) })
 	if err := ctx.Err(); err != nil {
@@ -382,6 +392,7 @@ func (n *Node) form(ctx context.Context) error {
 	n.membership.RefreshBook()
 	n.wg.Go(func() { n.replica.WatchLeaderless(k, n.cfg.Raft) })
 	n.wg.Go(func() { n.followState(ctx) })
+	n.wg.Go(func() { n.contents.Run(ctx, k) })
 	n.wg.Go(func() { n.replica.Barriers().Run(ctx) })
 	n.wg.Go(func() { n.replica.Freshness().Run(ctx) })
 	if err := n.startGossip(ctx, found.ClusterID, found.Joining); err != nil {

@@ -40,7 +40,7 @@ var layers = []area{
 			"limits/crowding membership/recovery",
 			"limits/rates",
 			"admin/adminhttp backup limits/departure limits/quotas secret/rotation settings",
-			"membership settings/impact",
+			"contents membership settings/impact",
 			"config", // above consensus, gossip and peer, which have their own small Config
 			"consensus admin/consolesession admin/diagnosis gossip metrics/history trust webhook",
 			"issuers peer privilege config/routes",

@@ -23,6 +23,27 @@ groups:
           action: "On every node, search the log for 'more was admitted than a limit allows'. If limits.on_isolation is available, end the partition (sluice_horizon_ahead_seconds below 0). Otherwise look for unknown members, keep the logs and report it."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
 
+      # The nodes hash their replicated records at the same log entry. A node reports a difference only after it has seen it twice.
+      - alert: SluiceContentsDiffer
+        expr: sluice_contents_differ == 1
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance }} has other data than its peers"
+          description: "It may lack a revocation or a grant. If a majority agrees against it, it refuses requests."
+          action: "Run sluice cluster status. Remove the node, move its data directory aside, and let it join again."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-nodes-data-differs"
+
+      - alert: SluiceContentsNotCompared
+        expr: sluice_contents_compared_age_seconds > 1800
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has not compared its data for half an hour"
+          description: "If its data differed from that of its peers, nothing would show it."
+          action: "Comparing needs a leader, and a majority of voters whose version compares. Finish the upgrade, or search the log for 'contents not hashed'."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-nodes-data-differs"
+
       # Clients were refused though the cluster had more than a tenth of their limit left: shares do not get to where the
       # traffic is. Only windows in which somebody was refused count.
       - alert: SluiceLimitUnused
@@ -196,7 +217,7 @@ groups:
       # The node decides, but not as it should; the label says what. /readyz?verbose has it on a line with [!]. docs/reference/metrics.md
       # lists what can be.
       - alert: SluiceDegraded
-        expr: sluice_degraded{check!~"configuration|shares|doubt"} == 1 # these have their own alerts
+        expr: sluice_degraded{check!~"configuration|contents|shares|doubt"} == 1 # these have their own alerts
         for: 2m
         labels:
           severity: ticket

@@ -1006,6 +1006,37 @@ tests:
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-webhook-fails"
       - {eval_time: 90m, alertname: SluiceWebhookDropsEvents, exp_alerts: []}
 
+  - name: one node differs, and another does not compare
+    interval: 1m
+    input_series:
+      - series: 'sluice_contents_differ{job="sluice",instance="a"}'
+        values: '0x4 1x40'
+      - series: 'sluice_contents_compared_age_seconds{job="sluice",instance="a"}'
+        values: '600x45'
+      - series: 'sluice_contents_compared_age_seconds{job="sluice",instance="b"}'
+        values: '0+60x45'
+    alert_rule_test:
+      - {eval_time: 4m, alertname: SluiceContentsDiffer, exp_alerts: []}
+      - eval_time: 5m
+        alertname: SluiceContentsDiffer
+        exp_alerts:
+          - exp_labels: {instance: a, job: sluice, severity: page}
+            exp_annotations:
+              summary: "a has other data than its peers"
+              description: "It may lack a revocation or a grant. If a majority agrees against it, it refuses requests."
+              action: "Run sluice cluster status. Remove the node, move its data directory aside, and let it join again."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-nodes-data-differs"
+      - {eval_time: 30m, alertname: SluiceContentsNotCompared, exp_alerts: []}
+      - eval_time: 31m
+        alertname: SluiceContentsNotCompared
+        exp_alerts:
+          - exp_labels: {instance: b, job: sluice, severity: ticket}
+            exp_annotations:
+              summary: "b has not compared its data for half an hour"
+              description: "If its data differed from that of its peers, nothing would show it."
+              action: "Comparing needs a leader, and a majority of voters whose version compares. Finish the upgrade, or search the log for 'contents not hashed'."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-nodes-data-differs"
+
   - name: a node serves in doubt for ten minutes
     interval: 1m
     input_series:

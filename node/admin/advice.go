@@ -9,6 +9,7 @@ import (
 
 	"sluice/node/adminapi"
 	"sluice/node/consensus"
+	"sluice/node/contents"
 	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
@@ -173,6 +174,34 @@ func (v survey) failing(check, do string, follows func(*adminapi.NodeStatus, sym
 		causes = append(causes, c)
 	}
 	return causes
+}
+
+// differingContents returns a cause for each node that a majority contradicts, and one for all nodes that differ without such a majority.
+func (v survey) differingContents() (causes []cause) {
+	const runbook = `("A node's data differs" in docs/operate/runbook.md)`
+	explains := func(nodes ...*adminapi.NodeStatus) func(symptom) bool {
+		return func(s symptom) bool { return s.begins(contents.Check+": ") && slices.Contains(nodes, v.node(s.node)) }
+	}
+	var disputed []*adminapi.NodeStatus
+	for _, n := range v.nodes(func(n *adminapi.NodeStatus) bool { return says(n, contents.Check) }) {
+		if !v.seen[n.ID].Reply.Diverged {
+			disputed = append(disputed, n)
+			continue
+		}
+		causes = append(causes, cause{
+			text:     about(n, firstWith(n.Problems, contents.Check+": ")),
+			advice:   advice("%s: run `sluice cluster remove %s`, move its data directory aside, and start it again %s", title(n), n.ID, runbook),
+			explains: explains(n),
+		})
+	}
+	if len(disputed) == 0 {
+		return causes
+	}
+	return append(causes, cause{
+		text:     "contents: the voters' data differs, and no majority agrees with " + listOf(disputed, nameOf) + ": all nodes still serve",
+		advice:   advice("a majority of one version shows which data is right: start the voters that are down, or finish the upgrade %s", runbook),
+		explains: explains(disputed...),
+	})
 }
 
 func (v survey) failingDisks() []cause {

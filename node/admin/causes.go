@@ -16,6 +16,7 @@ var finders = []func(survey) []cause{
 	survey.notFormed,
 	survey.noMajority,
 	survey.noLeader,
+	survey.differingContents,
 	survey.silentNodes,
 	survey.failingDisks,
 	survey.wrongClocks,

@@ -71,6 +71,12 @@ func TestClusterStatus_OneLineForEachCause(t *testing.T) {
 		}, []string{"c (-): does not answer", "b (-): storage", "plans.free is lost until the open windows end: the cluster does not know what x, y spent", "webhook w", "configuration: wrong", "no room"}},
 		{"a dead node, and a node that is stale", 5, func(v survey) { kill(v, "c"); v.say("b", "fresh: old"); v.say("b", "horizon: passed") }, []string{"c (-): does not", "b (-): fresh"}},
 		{"a dead node, and cut gossip", 5, func(v survey) { kill(v, "c"); v.node("b").Problems = []string{"gossip: c, d"} }, []string{"c (-): does not", "b (-): exchanges no gossip with d"}},
+		{"a node's data differs, and another is dead", 5, func(v survey) {
+			kill(v, "c")
+			v.observe("b", func(o *observed) { o.Reply.Diverged = true })
+			v.say("b", "contents: differs")
+		}, []string{"b (-): contents: differs", "c (-): does not"}},
+		{"all data differs", 2, func(v survey) { v.say("a", "contents: differs"); v.say("b", "contents: differs") }, []string{"no majority agrees with a, b"}},
 		{"an election", 3, func(v survey) { stall(v, "a", "b", "c") }, []string{textNoLeader}},
 		{"full disks prevent an election", 3, func(v survey) { stall(v, "a", "b", "c"); full(v, "b"); full(v, "c") }, []string{"b (-): storage", "c (-): storage"}},
 		{"a full disk does not", 3, func(v survey) { stall(v, "a", "b", "c"); full(v, "c") }, []string{textNoLeader, "c (-): storage"}},

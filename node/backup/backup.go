@@ -132,6 +132,9 @@ func (sv *Service) BeginBackup() (done func(), err error) {
 
 // WriteBackup writes this node's state to w, encrypted if there are recipients. It does not check that the state is fresh.
 func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []age.Recipient) (backupfile.Header, error) {
+	if err := sv.trusted(); err != nil {
+		return backupfile.Header{}, err
+	}
 	var usageUntil time.Time
 	if sv.limiter() != nil && sv.replica.LeaderID() != "" {
 		usageUntil = sv.api().Usage().Collect(ctx)
@@ -148,6 +151,14 @@ func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []ag
 		return header, web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
 	}
 	return header, backupfile.Write(w, header, recipients, m.WriteSnapshot)
+}
+
+// trusted returns an error if this node's state must not get into a backup, or into the other nodes by a restore.
+func (sv *Service) trusted() error {
+	if sv.replica.Diverged() {
+		return web.NewAdminProblem(http.StatusConflict, "conflict", consensus.ErrDiverged.Error()+": use another node")
+	}
+	return nil
 }
 
 // recountTimeout bounds the wait for the nodes' counts. It must be well below the age at which quota.Merge ignores a recount.

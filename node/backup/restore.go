@@ -151,6 +151,9 @@ func (sv *Service) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.Fi
 
 // mayReplace refuses to overwrite accounts unless the operator named this cluster.
 func (sv *Service) mayReplace(o RestoreOptions) error {
+	if err := sv.trusted(); err != nil {
+		return err
+	}
 	m, err := sv.fsm.Moment()
 	if err != nil {
 		return err

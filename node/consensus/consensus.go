@@ -95,6 +95,7 @@ type Replica struct {
 	barriers  *Barriers
 	current   atomic.Pointer[Raft] // nil before Raft runs
 	standBack atomic.Bool          // set while this node may not lead; see Raft.retire
+	diverged  atomic.Bool
 
 	leaderless leaderless
 }
@@ -146,7 +147,7 @@ func (rp *Replica) Barriers() *Barriers { return rp.barriers }
 func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 	k, err := openConsensus(consensusConfig{
 		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, may: c.May, fatal: c.Fatal, wrap: c.Wrap,
-		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, standBack: &rp.standBack, room: rp.roomAt,
+		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, standBack: &rp.standBack, room: rp.maySendSnapshot,
 		stream: rp.network.RaftStream(c.ClusterID, &rp.standBack),
 		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
 		resume: c.Resume, seenAt: c.SeenAt,

@@ -101,6 +101,9 @@ func (rp *Replica) serveSnapshot(ctx context.Context, _ string, minIndex uint64)
 	if k == nil {
 		return nil, state.ErrUnavailable
 	}
+	if rp.Diverged() {
+		return nil, &peer.RefusedError{Reason: ErrDiverged.Error()}
+	}
 	meta, err := k.snapshots.newest(minIndex)
 	if err != nil {
 		if err = k.await(ctx, k.raft.Snapshot()); err == nil {

@@ -11,6 +11,7 @@
 //   - left.json marks a node that has left. Open refuses such a directory, unless it has rejoin.json.
 //   - rejoin.json marks a node that leaves only because it stops. Once it has left, Open starts over with a new id.
 //   - recovery.json exists while a recovery is under way.
+//   - diverged.json exists while a majority of the voters has other contents than this node.
 //   - signouts.json lists the operators' sessions that have ended before their time.
 //
 // The node's id is random and is created with the directory. It never comes from the configuration or a certificate: a node

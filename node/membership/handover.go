@@ -73,6 +73,8 @@ func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to strin
 			why = "does not answer"
 		case r.Applied+MaxLag < last:
 			why = fmt.Sprintf("is %d entries behind", last-r.Applied)
+		case r.Diverged:
+			why = "has other contents than the majority"
 		case r.Storage > worst:
 			why = "has a disk that is slow, nearly full or does not answer"
 		case !k.MayTransferTo(m.ID, r.Applied):

@@ -31,6 +31,7 @@ import (
 	"sluice/node/clustertime"
 	"sluice/node/config"
 	"sluice/node/consensus"
+	"sluice/node/contents"
 	"sluice/node/gossip"
 	"sluice/node/limits/rates"
 	"sluice/node/membership"
@@ -60,6 +61,7 @@ type Sources struct {
 	Keyring           *gossip.Keyring
 	Replica           *consensus.Replica
 	Membership        *membership.Membership
+	Contents          *contents.Service
 	Rotation          *rotation.Rotation
 	Limits            *settings.Limits
 	Settings          *settings.Live

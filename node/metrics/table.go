@@ -35,6 +35,13 @@ var metrics = []metric{
 	{"sluice_doubt_admitted_units_total", kindCounter, "Units of rates and quotas that this node admitted in doubt, beyond its shares and allowances.", one(func(s *scrape) float64 {
 		return float64(s.Doubt().Units)
 	})},
+	{"sluice_contents_differ", kindGauge, "Whether this node's replicated records differ from another voter's, while no majority agrees with this node.", one(func(s *scrape) float64 {
+		c := s.Contents.Health()
+		return flag(c.Err != nil || c.Degraded != "")
+	})},
+	{"sluice_contents_compared_age_seconds", kindGauge, "Seconds since this node last compared its replicated records with the voters', or since its start.", one(func(s *scrape) float64 {
+		return s.Contents.Age().Seconds()
+	})},
 
 	{"sluice_raft_is_leader", kindGauge, "Whether this node is the leader.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leads()) })},
 	{"sluice_raft_has_leader", kindGauge, "Whether this node knows a leader.", ofRaft(func(k *consensus.Raft) float64 { return flag(k.Leader() != "") })},

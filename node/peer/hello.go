@@ -54,6 +54,8 @@ type Hello struct {
 	LevelRises int64 `cbor:"91,keyasint,omitempty"`
 	// Room is the size in bytes of the largest snapshot that the node has space for. It is 0 from older versions.
 	Room int64 `cbor:"64,keyasint,omitempty"`
+	// Diverged is true if a majority of the voters has other contents. The node must not lead.
+	Diverged bool `cbor:"110,keyasint,omitempty"`
 	// Caller is the caller's peer address as the answering node knows it, or "".
 	Caller string `cbor:"62,keyasint,omitempty"`
 }

@@ -214,6 +214,7 @@ func TestRunbook_Long(t *testing.T) {
 		{"accounts", r.accounts, []int{1, 2, 3}},
 		{"backups", r.backups, []int{1, 2, 3}},
 		{"secrets", r.secrets, []int{1, 2, 3}},
+		{"contents", r.contents, []int{1, 2, 3}},
 		{"nodes", r.nodes, []int{1, 2, 4}},
 		{"majority", r.majority, []int{1}},
 	} {
