@@ -195,6 +195,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Doubt:    checkDoubt(n.doubt()).Degraded,
 		Problems: n.problems(), Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
 		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
+		ListsOnlyItself: n.membership.ListsOnlyItself(),
 	}
 	reply.CallerApplied = n.gossip.AppliedBy(caller)
 	if k := n.replica.Running(); k != nil {

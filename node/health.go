@@ -73,6 +73,13 @@ func (n *Node) checkCluster() authapi.HealthCheck {
 		if w := n.membership.Waiting(); w != "" {
 			c.Err = fmt.Errorf("waiting for %s", w)
 		}
+	} else if n.membership.AwaitsVote() {
+		c.Err = errors.New("catching up, and waiting for its vote if it is due one")
+		select {
+		case <-n.started: // it decides correctly without a vote, so load balancers may keep it
+			c.Electing = true
+		default:
+		}
 	}
 	return c
 }

@@ -311,7 +311,7 @@ type (
 
 // Errors of package [membership].
 var (
-	// ErrNotMember means that the initial members have formed a cluster already and this data directory does not belong to it.
+	// ErrNotMember means that this data directory has agreed to form one cluster, but the initial members belong to another.
 	ErrNotMember = membership.ErrNotMember
 	// ErrFormationChanged means that an initial member lost its data directory while the cluster was being formed. It is unknown
 	// whether the formation completed.

@@ -153,7 +153,7 @@ type HealthCheck struct {
 	Detail string
 	// Degraded describes a problem that does not make the node unready; "" for none.
 	Degraded string
-	// Electing means that Err is only a missing leader, and that the state is still fresh enough for the node to decide.
+	// Electing means that Err is only a missing leader or vote, and that it does not keep the node from deciding.
 	Electing bool
 	// Tolerated means that Err is only a missing leader or an unconfirmed state, and that the node is configured to serve anyway.
 	Tolerated bool

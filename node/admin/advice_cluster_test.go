@@ -123,7 +123,6 @@ func TestAdvice_LostDisk_Long(t *testing.T) {
 	if err := os.RemoveAll(lost.Dir); err != nil {
 		t.Fatal(err)
 	}
-	lost.Config.Join = lost.Config.InitialMembers
 	c.Start(followers[1])
 	advised(t, asked, 1, "another node has its address", "`sluice cluster remove "+id)
 	c.WaitReady()

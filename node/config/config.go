@@ -28,7 +28,6 @@ package config
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -64,8 +63,8 @@ type Config struct {
 	OnFailure string `toml:"on_failure"`
 	// APIHosts are the only hosts on which Sluice serves its own API. Empty means all hosts.
 	APIHosts []string `toml:"api_hosts"`
-	// InitialMembers are the peer addresses of the nodes that form the cluster, the same list on each of them. Used on an
-	// empty data directory only.
+	// InitialMembers are the peer addresses of the nodes that form the cluster, the same list on each of them. A node with
+	// an empty data directory joins the cluster if it exists already, or if the list does not hold the node.
 	InitialMembers []string `toml:"initial_members"`
 	// InitialCount is how many nodes InitialMembers name; 0: as many as it has entries.
 	InitialCount int `toml:"initial_count"`
@@ -220,10 +219,6 @@ func (v *validator) members() {
 				v.fail(key, "%s is in the list twice", member)
 			}
 		}
-	}
-	advertise := v.c.Peer.Advertise
-	if _, port, err := net.SplitHostPort(advertise); err == nil && port != "0" && len(initial) > 0 && len(join) == 0 && count == 0 && !slices.Contains(initial, advertise) {
-		v.fail("initial_members", "does not hold this node: peer.advertise is %s, and the list is the same on every initial member", advertise)
 	}
 }
 

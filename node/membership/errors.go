@@ -2,7 +2,7 @@ package membership
 
 import "errors"
 
-// ErrNotMember means that the initial members have already formed a cluster without this data directory. The node has to join.
+// ErrNotMember means that this data directory has agreed to form one cluster, but the initial members belong to another.
 var ErrNotMember = errors.New("the cluster exists already and this node is not a member of it")
 
 // ErrFormationChanged means that an initial member lost its data directory during formation, so it is unknown whether the

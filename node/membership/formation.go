@@ -106,8 +106,8 @@ func (f *former) setStatus(format string, args ...any) {
 }
 
 // form returns the configuration to bootstrap with. It waits without a time limit. If the cluster exists without this node, it
-// returns errExists if the node can join, and otherwise ErrNotMember. Other errors: ErrFormationChanged, the data directory's
-// and the context's.
+// returns errExists, or ErrNotMember if the node has already agreed to form another. Other errors: ErrFormationChanged, the data
+// directory's and the context's.
 func (f *former) form(ctx context.Context) (*datadir.Formation, error) {
 	if f.count == 0 && !slices.Contains(f.initial, f.address) {
 		f.log.Warn("own advertised peer address is not among initial_members as written there", "address", f.address)
@@ -161,10 +161,11 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 		if agreed != nil && a.reply.Formed == agreed.ClusterID {
 			return true, nil
 		}
-		if agreed == nil && len(f.others) > 0 {
+		if agreed == nil {
 			return false, errExists
 		}
-		return false, fmt.Errorf("%w: %s (%s) belongs to %s; to add this node to it, set join", ErrNotMember, a.Endpoint, a.reply.NodeID, a.reply.Formed)
+		return false, fmt.Errorf("%w: %s (%s) belongs to %s, and this node has agreed to form %s; to join, start it with a new data directory",
+			ErrNotMember, a.Endpoint, a.reply.NodeID, a.reply.Formed, agreed.ClusterID)
 	}
 	answers = slices.DeleteFunc(answers, func(a formationAnswer) bool { return a.other })
 	members := f.membersOf(answers, missing)
@@ -308,11 +309,12 @@ func (f *former) ask(ctx context.Context) []formationAnswer {
 // joiner takes a new node into a running cluster.
 type joiner struct {
 	self    string   // own advertised peer address, which a name of all nodes leads to as well
-	targets []string // entries of join
+	targets []string // entries of join and initial_members
 	expand  func(ctx context.Context, entry string) ([]peer.Endpoint, error)
 	join    func(ctx context.Context, target string, req joinRequest) (joinReply, error)
 	learn   func(joinReply)
-	leader  func() string // the leader's id, or "" before Raft runs
+	leader  func() string   // the leader's id, or "" before Raft runs
+	heard   func() []string // the ids of the nodes that have told their addresses
 	log     *slog.Logger
 	status  atomic.Pointer[string]
 }
@@ -335,6 +337,7 @@ func (j *joiner) setStatus(format string, args ...any) {
 // each attempt. The error is a permanent refusal or the context's.
 func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, error) {
 	for {
+		waiting := "" // one for each round, because every change of the status is logged
 		for _, target := range j.look(ctx) {
 			reply, err := j.askOne(ctx, target.Address, req())
 			if err == nil {
@@ -351,10 +354,13 @@ func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, er
 			var early *peer.NotYetError
 			if errors.As(err, &early) {
 				// The leader itself has answered, so other targets would add nothing.
-				j.setStatus("the leader to agree: %s", early.Reason)
+				waiting = "the leader to agree: " + early.Reason
 				break
 			}
-			j.setStatus("the leader, by way of %s (%v)", target, peer.RootCause(err))
+			waiting = fmt.Sprintf("the leader, by way of %s (%v)", target, peer.RootCause(err))
+		}
+		if waiting != "" {
+			j.setStatus("%s", waiting)
 		}
 		select {
 		case <-time.After(formationPoll):
@@ -370,7 +376,10 @@ func (j *joiner) look(ctx context.Context) []peer.Endpoint {
 	if id := j.leader(); id != "" { // the node that has taken this one in may be gone by now
 		out = append(out, peer.Endpoint{Entry: id, Address: id})
 	}
-	for _, entry := range j.targets {
+	for i, entry := range j.targets {
+		if slices.Contains(j.targets[:i], entry) {
+			continue
+		}
 		list, err := j.expand(ctx, entry)
 		if err != nil && ctx.Err() == nil {
 			j.setStatus("%s to be looked up (%v)", entry, peer.RootCause(err))
@@ -380,6 +389,10 @@ func (j *joiner) look(ctx context.Context) []peer.Endpoint {
 				out = append(out, e)
 			}
 		}
+	}
+	// All targets may have been replaced. If this node has a lost member's address, the cluster greets it.
+	for _, id := range j.heard() {
+		out = append(out, peer.Endpoint{Entry: id, Address: id})
 	}
 	return out
 }

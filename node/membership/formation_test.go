@@ -155,15 +155,19 @@ func TestFormation_MemberLostItsDisk(t *testing.T) {
 	if round(t, again) {
 		t.Error("b went ahead with a configuration that a has not agreed to")
 	}
-	// After that, it is plainly no member.
+	// After that, it is a new node that has to join.
 	n.mu.Lock()
 	n.up["b"] = b
 	n.mu.Unlock()
 	round(t, b)
 	n.bootstrap("a")
 	third := n.start(t, "b", "a", "b")
-	if _, err := third.round(t.Context()); !errors.Is(err, ErrNotMember) {
-		t.Errorf("wiped b: %v, want ErrNotMember", err)
+	if _, err := third.round(t.Context()); !errors.Is(err, errExists) {
+		t.Errorf("wiped b: %v, want errExists", err)
+	}
+	// Others may rely on a node that has agreed, so it does not change its mind.
+	if _, err := again.round(t.Context()); !errors.Is(err, ErrNotMember) {
+		t.Errorf("b, which has agreed to another cluster: %v, want ErrNotMember", err)
 	}
 }
 
@@ -214,10 +218,6 @@ func TestFormation_ByOneName(t *testing.T) {
 	d := n.start(t, "d", "all")
 	d.count = 3
 	n.names["all"] = addresses{"a", "b", "c", "d"}
-	if _, err := d.round(t.Context()); !errors.Is(err, ErrNotMember) {
-		t.Errorf("a fourth: %v", err)
-	}
-	d.others = []string{"all"}
 	if _, err := d.round(t.Context()); !errors.Is(err, errExists) {
 		t.Errorf("a fourth that may join: %v", err)
 	}

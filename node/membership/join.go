@@ -2,6 +2,7 @@ package membership
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,8 @@ func (ms *Membership) newFormer(logger *slog.Logger) {
 		data: ms.data, hello: ms.network.Client().Hello, learn: ms.learn, log: logger,
 	}
 	ms.joiner = &joiner{
-		self: ms.network.Self().Peer, targets: ms.cfg.Join, expand: ms.network.Discovery().Expand, log: logger,
+		self: ms.network.Self().Peer, targets: slices.Concat(ms.cfg.Join, ms.cfg.InitialMembers),
+		expand: ms.network.Discovery().Expand, log: logger,
 		join: func(ctx context.Context, target string, req joinRequest) (joinReply, error) {
 			reply, err := callJoin(ctx, ms.network.Client(), target, req)
 			if errors.Is(err, peer.ErrNotLeader) {
@@ -51,6 +53,7 @@ func (ms *Membership) newFormer(logger *slog.Logger) {
 			return reply, err
 		},
 		leader: ms.replica.LeaderID,
+		heard:  func() []string { return ms.network.Book().Heard(ms.self) },
 		learn: func(reply joinReply) {
 			ms.network.Book().SetServers(reply.Servers)
 			for _, a := range reply.Infos {
@@ -74,10 +77,12 @@ func (ms *Membership) learn(reply peer.Hello) {
 
 // Waiting returns what forming or joining waits for, as text for people.
 func (ms *Membership) Waiting() string {
-	if w := ms.joiner.waiting(); w != "" {
-		return w
+	w := cmp.Or(ms.joiner.waiting(), ms.former.waiting())
+	// If the address is mistyped, no cluster forms, and the node waits for ever.
+	if len(ms.cfg.Join) == 0 && !ms.forms() {
+		return fmt.Sprintf("%s; initial_members does not hold this node, %s, so it can only join", cmp.Or(w, "a running cluster"), ms.network.Self().Peer)
 	}
-	return ms.former.waiting()
+	return w
 }
 
 // Find decides how this node begins: as the member that it was, by forming the cluster with the other initial
@@ -118,9 +123,6 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 		}
 		ms.log.Info("the cluster exists already: joining it")
 	}
-	if len(ms.joiner.targets) == 0 {
-		return Found{}, errors.New("the data directory is empty: set initial_members to form a cluster or join to enter one")
-	}
 	reply, err := ms.joiner.ask(ctx, func() joinRequest {
 		return ms.joinRequest(joinRequest{})
 	})
@@ -157,15 +159,29 @@ func (ms *Membership) Prepare(ctx context.Context, found Found) (seenAt uint64, 
 	return seenAt, nil
 }
 
-// forms reports whether this node is configured as an initial member. A node with both lists joins if initial_members does not
-// name it.
+// forms reports whether this node may be an initial member. Any other node only joins, so a copied file never forms a second
+// cluster.
 func (ms *Membership) forms() bool {
 	initial := ms.cfg.InitialMembers
-	return len(initial) > 0 && (ms.cfg.InitialCount > 0 || len(ms.cfg.Join) == 0 || slices.Contains(initial, ms.network.Self().Peer))
+	if len(initial) == 0 {
+		return false
+	}
+	// Without an advertised address to compare, only the members' answers show whether one of the names leads here.
+	unnamed := ms.cfg.Peer.Advertise == "" && len(ms.cfg.Join) == 0
+	return ms.cfg.InitialCount > 0 || unnamed || slices.Contains(initial, ms.network.Self().Peer)
+}
+
+// ListsOnlyItself reports whether this node would form a cluster alone if its data directory were empty, without asking another node.
+func (ms *Membership) ListsOnlyItself() bool {
+	initial := ms.cfg.InitialMembers
+	if !ms.forms() || len(initial) > 1 || ms.cfg.InitialCount > 1 {
+		return false
+	}
+	return !slices.ContainsFunc(ms.cfg.Join, func(entry string) bool { return entry != initial[0] })
 }
 
 // FinishJoin waits until a joining node has caught up, then asks for its vote if membership.voter is set. It resumes a join
-// that was interrupted.
+// that was interrupted. From then on, [Membership.AwaitsVote] tells whether a vote is outstanding.
 func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found Found) error {
 	if found.Joining {
 		ms.joiner.setStatus("the log up to entry %d", found.joinIndex)
@@ -188,7 +204,7 @@ func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found F
 	if votes && !ms.cfg.Membership.Voter {
 		ms.log.Warn("this node votes, though membership.voter is false: that is asked for when a node joins; sluice cluster demote changes it")
 	}
-	if mark != nil && !mark.Settled && !votes && ms.cfg.Membership.Voter && !ms.demoted.Load() && len(ms.joiner.targets) > 0 {
+	if mark != nil && !mark.Settled && !votes && ms.cfg.Membership.Voter && !ms.demoted.Load() {
 		_, err = ms.joiner.ask(ctx, func() joinRequest {
 			return ms.joinRequest(joinRequest{Voter: true, Applied: ms.fsm.AppliedIndex()})
 		})
@@ -199,6 +215,8 @@ func (ms *Membership) FinishJoin(ctx context.Context, k *consensus.Raft, found F
 	if found.Joining {
 		ms.log.Info("joined the cluster", "cluster_id", found.ClusterID)
 	}
+	ms.awaitsVote.Store(true)
+	ms.spawn(func() { ms.watchVote(ctx) })
 	return ms.data.Settle()
 }
 

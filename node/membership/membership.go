@@ -7,7 +7,8 @@
 //
 // All initial members form the cluster together, and wait for each other as long as it takes (formation.go). Bootstrapping by
 // one chosen node, after a time-out, or as soon as enough nodes answer could each make two clusters. The cluster's id is a hash
-// of its name and its first configuration. A member with an emptied directory is a new node and has to join.
+// of its name and its first configuration. A member with an emptied directory is a new node. It joins the cluster that
+// it finds at the addresses of initial_members or join. So does a node that initial_members does not hold.
 //
 // # Joining
 //
@@ -21,6 +22,9 @@
 // Votes follow the healthy nodes (votes.go). A voter that stops or is silent is demoted if membership.min_voters remain. The log
 // marks it as a standby, and so a node that joins when seven vote already. The leader promotes only standbys by itself, so an
 // operator's demotion lasts. The mark needs level 6. Below that level, only a node that leaves gives up its vote.
+//
+// A standby that returns gets its vote as soon as it has caught up, and is not ready before (returning.go). Only a node that is
+// still joining has to be stable first.
 //
 // hashicorp/raft-autopilot would replace none of this. Its policy never demotes, and a stopping node cannot ask it for a change.
 //
@@ -109,15 +113,16 @@ type Membership struct {
 	spawn     func(func())
 	fail      func(error)
 
-	former    *former
-	joiner    *joiner
-	probation probation
-	cleaned   atomic.Int64 // dead members that this node removed as the leader
-	levelDue  atomic.Int64 // see LevelRises
-	demoted   atomic.Bool  // this node joins again after leave_on_stop, and an operator had taken its vote away
-	once      logging.Throttle
-	votes     sync.Mutex // held from counting the voters until the change is committed; taken after levels
-	levels    sync.Mutex // held while the cluster's level is raised, and while a node is taken in
+	former     *former
+	joiner     *joiner
+	probation  probation
+	cleaned    atomic.Int64 // dead members that this node removed as the leader
+	levelDue   atomic.Int64 // see LevelRises
+	demoted    atomic.Bool  // this node joins again after leave_on_stop, and an operator had taken its vote away
+	awaitsVote atomic.Bool  // see AwaitsVote
+	once       logging.Throttle
+	votes      sync.Mutex // held from counting the voters until the change is committed; taken after levels
+	levels     sync.Mutex // held while the cluster's level is raised, and while a node is taken in
 }
 
 // New returns the membership of a node whose network advertises its addresses. It starts nothing.

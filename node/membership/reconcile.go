@@ -92,7 +92,9 @@ func (ms *Membership) checkHealth(ctx context.Context, k *consensus.Raft, server
 	}
 	applied := ms.fsm.AppliedIndex()
 	for i, h := range ms.AskMembers(ctx, asked) {
-		m := memberHealth{Member: asked[i], standby: ms.recordOf(asked[i].ID).Standby, stable: ms.stable(asked[i].ID) == nil}
+		m := memberHealth{Member: asked[i], standby: ms.recordOf(asked[i].ID).Standby}
+		// A node starts its limiter only after it has joined. If it has lost its vote since, each second without it is a risk.
+		m.stable = !h.Reply.Starting() || ms.stable(m.ID) == nil
 		behind := h.Reply.Applied+MaxLag < applied
 		switch {
 		case h.Err != nil:

@@ -39,7 +39,7 @@ func (ms *Membership) GiveUpVote(ctx context.Context) error {
 	if ms.replica.Running() == nil {
 		return state.ErrUnavailable
 	}
-	if ms.Votes() && len(ms.Members()) <= ms.cfg.Membership.MinVoters {
+	if ms.voteIsFixed() {
 		return errTooFewVoters
 	}
 	ctx, cancel := context.WithTimeout(ctx, giveUpTimeout)

@@ -22,7 +22,7 @@ type memberHealth struct {
 	datadir.Member
 	condition condition
 	standby   bool // without a vote, it may get one
-	stable    bool // it has answered for membership.stabilization_time
+	stable    bool // it has finished joining, or has answered for membership.stabilization_time
 	due       bool // it should lose its vote now: it has been silent for too long, or has asked for that
 	spends    bool // its limiter runs, and it is neither behind nor stopping
 }

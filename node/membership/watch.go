@@ -95,6 +95,12 @@ func (ms *Membership) rediscover(ctx context.Context) {
 			}
 			ms.greet(f.Address)
 		}
+		// A machine that was rebuilt with an empty disk may know only addresses of nodes that have been replaced since.
+		for _, m := range ms.Members() {
+			if m.ID != ms.self && !ms.gossip.IsAlive(m.ID) {
+				ms.greet(ms.addressOf(m))
+			}
+		}
 		last = time.Now()
 	}
 }

@@ -55,6 +55,13 @@ func (b *AddressBook) Others(than string) []string {
 	return slices.Collect(maps.Keys(ids))
 }
 
+// Heard returns the sorted ids of the nodes that have reported their addresses, except the given one.
+func (b *AddressBook) Heard(except string) []string {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(b.heard)), func(id string) bool { return id == except })
+}
+
 // IsServer reports whether the Raft configuration has the node.
 func (b *AddressBook) IsServer(id string) bool {
 	b.mu.RLock()

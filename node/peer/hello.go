@@ -58,6 +58,8 @@ type Hello struct {
 	Diverged bool `cbor:"110,keyasint,omitempty"`
 	// Caller is the caller's peer address as the answering node knows it, or "".
 	Caller string `cbor:"62,keyasint,omitempty"`
+	// ListsOnlyItself is true if the node would form a cluster alone with an empty data directory. Versions up to 0.6.0 never set it.
+	ListsOnlyItself bool `cbor:"57,keyasint,omitempty"`
 }
 
 // TakesEntries reports whether the node's disks can store new entries of the log.

@@ -1,0 +1,78 @@
+package membership
+
+import (
+	"context"
+	"time"
+
+	"sluice/authapi/tick"
+	"sluice/node/config"
+	"sluice/node/wait"
+)
+
+const (
+	// votePatience is how long a node that has caught up waits for its vote. A leader of 0.6.0 gives it only after
+	// membership.stabilization_time, which may be an hour.
+	votePatience = 30 * time.Second
+	// votePoll is how often a node looks for its vote while it waits.
+	votePoll = 50 * time.Millisecond
+	// touchPoll is how often a node checks whether it is out of touch.
+	touchPoll = 500 * time.Millisecond
+)
+
+// AwaitsVote reports whether this node has started or returned, knows a leader, and may still lack a vote that it is due. An
+// operator who waits for /readyz must be able to count on that vote.
+func (ms *Membership) AwaitsVote() bool {
+	unsure := ms.awaitsVote.Load() || !ms.inTouch()
+	if !unsure || !ms.KnowsLeader() || ms.voteIsFixed() {
+		return false
+	}
+	return ms.Votes() || ms.recordOf(ms.self).Standby
+}
+
+// voteIsFixed reports whether this node votes in a cluster that is too small for the leader to take a vote away.
+func (ms *Membership) voteIsFixed() bool {
+	return ms.Votes() && len(ms.Members()) <= ms.cfg.Membership.MinVoters
+}
+
+// watchVote keeps awaitsVote up to date until ctx ends. It sets the flag while the node is out of touch. Otherwise the node would be
+// ready between learning of its demotion and getting its vote back.
+func (ms *Membership) watchVote(ctx context.Context) {
+	for {
+		if ms.awaitsVote.Load() {
+			ms.awaitVote(ctx)
+			ms.awaitsVote.Store(false)
+		}
+		select {
+		case <-tick.Next(touchPoll):
+			ms.awaitsVote.Store(!ms.inTouch())
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// awaitVote returns once this node has caught up and is not due a vote, or has waited for votePatience in vain.
+func (ms *Membership) awaitVote(ctx context.Context) {
+	for caughtUp := time.Now(); time.Since(caughtUp) < votePatience; {
+		if !ms.inTouch() {
+			caughtUp = time.Now()
+		} else if !ms.dueVote() {
+			return
+		}
+		if !wait.Pause(ctx, votePoll) {
+			return
+		}
+	}
+	ms.log.Warn("the leader has not given this node its vote back: going on without it", "waited", votePatience.String())
+}
+
+// inTouch reports whether this node's state is too recent to lack a demotion for silence.
+func (ms *Membership) inTouch() bool {
+	age, known := ms.replica.Freshness().Age(time.Now())
+	return known && age < demoteAfter
+}
+
+// dueVote reports whether the leader is going to give this node a vote.
+func (ms *Membership) dueVote() bool {
+	return !ms.Votes() && votersOf(ms.Members()) < config.MaxVoters && ms.recordOf(ms.self).Standby
+}
