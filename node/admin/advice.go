@@ -38,10 +38,11 @@ func (v survey) noMajority() []cause {
 	if effect := firstWith(v.Problems, textNoLeader); effect != "" {
 		text += "; " + effect
 	}
+	voters := v.nodes(func(n *adminapi.NodeStatus) bool { return n.Role != "nonvoter" && !n.Alive })
 	return []cause{{
 		text: text,
-		advice: advice("start voters that do not answer until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/operate/runbook.md)",
-			v.majority(), v.Voters),
+		advice: advice("start voters that do not answer (%s) until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/operate/runbook.md)",
+			listOf(voters, nameOf), v.majority(), v.Voters),
 		explains: func(s symptom) bool { return s.needsLeader() || v.followsAbsence(s, down) },
 	}}
 }
@@ -68,7 +69,11 @@ func (v survey) whySilent(n *adminapi.NodeStatus) (why, do string) {
 	case v.reachedByOthers(n): // cutLinks names both ends
 	case errors.Is(seen.Err, peer.ErrOtherNode):
 		if v.majorityRuns() { // otherwise nothing can be removed
-			return "another node has the address", fmt.Sprintf("another node has its address, %s; start it at another address, or run `sluice cluster remove %s`", n.PeerAddress, n.ID)
+			do = fmt.Sprintf("another node has its address, %s; start it at another address, or run `sluice cluster remove %s`", n.PeerAddress, n.ID)
+			if v.replaced(n) {
+				do += ". Instead of that command, " + removeAndRestore
+			}
+			return "another node has the address", do
 		}
 	case seen.heard:
 		return "gossip still arrives", fmt.Sprintf("gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", n.PeerAddress)
@@ -148,14 +153,27 @@ func (v survey) sharesText(nodes []*adminapi.NodeStatus) string {
 	return fmt.Sprintf("; up to %d %% of %s is out of reach", most, strings.Join(limits, ", "))
 }
 
+// removeAndRestore is the advice for machines that were replaced without handing over their counts.
+const removeAndRestore = "`sluice limits restore --remove-dead --yes` removes all dead nodes without a vote, and gives their shares of rates back; without --yes, it only shows the effect"
+
+// replaced reports whether the cluster goes on without the votes of these nodes, but clients lack some of their shares.
+func (v survey) replaced(nodes ...*adminapi.NodeStatus) bool {
+	votes := slices.ContainsFunc(nodes, func(n *adminapi.NodeStatus) bool { return n.Role != "nonvoter" })
+	return !votes && slices.ContainsFunc(nodes, func(n *adminapi.NodeStatus) bool { return v.restored(n) != "" })
+}
+
 func (v survey) adviseDown(down []*adminapi.NodeStatus) []string {
+	var quotas string
+	if slices.ContainsFunc(down, func(n *adminapi.NodeStatus) bool { return v.returned(n) != "" }) {
+		quotas = ". What they hold of quotas is in doubt until they return"
+	}
+	if v.replaced(down...) {
+		return advice("start the nodes that do not answer; if they are gone for good, %s%s", removeAndRestore, quotas)
+	}
 	if n := down[0]; len(down) == 1 {
 		return advice("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s%s", title(n), n.ID, v.returned(n), v.restored(n))
 	}
-	text := "start the nodes that do not answer; if one or its data is gone for good, first run `sluice cluster remove NODE`, then let a new node join if you need one"
-	if slices.ContainsFunc(down, func(n *adminapi.NodeStatus) bool { return v.returned(n) != "" }) {
-		text += ". What they hold of quotas is in doubt until they return"
-	}
+	text := "start the nodes that do not answer; if one or its data is gone for good, first run `sluice cluster remove NODE`, then let a new node join if you need one" + quotas
 	if slices.ContainsFunc(down, func(n *adminapi.NodeStatus) bool { return v.restored(n) != "" }) {
 		text += ". Their shares of rates return with them; after their removal they are lost, until you run `sluice limits restore`"
 	}
@@ -337,6 +355,18 @@ func (v survey) precautions() []string {
 		return advice("%d voters tolerate no more failures than %d would: add or promote one more, or demote one", v.Voters, v.Voters-1)
 	}
 	return nil
+}
+
+// loneLists returns a warning for each member of a cluster of several that lists only itself.
+func (v survey) loneLists() (warnings []string) {
+	if len(v.Nodes) < 2 {
+		return nil
+	}
+	for _, n := range v.nodes(func(n *adminapi.NodeStatus) bool { return v.seen[n.ID].Reply.ListsOnlyItself }) {
+		warnings = append(warnings, title(n)+" lists only itself, so with an empty disk it would form a second cluster: "+
+			"add the other nodes' peer addresses to its initial_members, and restart it")
+	}
+	return warnings
 }
 
 // restored says what becomes of a dead node's shares of rates, or returns "".

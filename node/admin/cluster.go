@@ -67,6 +67,9 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	}
 	began := time.Now()
 	reports := a.membership.Survey(ctx, members)
+	if s.Leader == "" {
+		members = withNewestVotes(members, reports)
+	}
 	hellos, seen := make([]membership.MemberHello, len(members)), map[string]observed{}
 	newest := s.CommitIndex
 	for i, h := range reports {
@@ -167,9 +170,33 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		warnings = []string{"cannot tell who depends on the settings: " + err.Error()}
 	}
 	s.Warnings = append(s.Warnings, warnings...)
+	s.Warnings = append(s.Warnings, v.loneLists()...)
 	v.countSpare()
 	v.diagnose()
 	return s, nil
+}
+
+// withNewestVotes returns the members with the votes that the most advanced of them knows. A node that stopped early has missed
+// later demotions, and learns of them only from a leader.
+func withNewestVotes(members []datadir.Member, reports []membership.Report) []datadir.Member {
+	var newest peer.Hello
+	for _, r := range reports {
+		if r.Err == nil && len(r.Reply.Servers) > 0 && r.Reply.Applied > newest.Applied {
+			newest = r.Reply
+		}
+	}
+	unknown := slices.ContainsFunc(newest.Servers, func(s datadir.Member) bool {
+		return s.Voter && !slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == s.ID })
+	})
+	if newest.Applied == 0 || unknown { // a voter without a row would be missing from the count
+		return members
+	}
+	members = slices.Clone(members)
+	for i, m := range members {
+		at := slices.IndexFunc(newest.Servers, func(s datadir.Member) bool { return s.ID == m.ID })
+		members[i].Voter = at >= 0 && newest.Servers[at].Voter
+	}
+	return members
 }
 
 // returnsAt returns when the roster takes effect with which a node last came back, in Unix milliseconds. It returns 0 if the node has

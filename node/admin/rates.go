@@ -19,7 +19,12 @@ import (
 )
 
 func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {
-	return a.inquiry.rates.Restore(r.Context(), adminhttp.Operator(r), in.Confirm)
+	if in.RemoveDead {
+		if err := a.access.Also(r, adminapi.RemoveMember.Endpoint); err != nil {
+			return adminapi.LimitsRestored{}, err
+		}
+	}
+	return a.inquiry.rates.Restore(r.Context(), adminhttp.Operator(r), in)
 }
 
 // addShortfalls adds the missing shares of the rates to a status. The status must already list the nodes.

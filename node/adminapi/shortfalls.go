@@ -44,6 +44,8 @@ type Shortfall struct {
 // LimitsRestore is the body of [RestoreLimits].
 type LimitsRestore struct {
 	Confirm bool `json:"confirm"` // without it, the call only says what it would do
+	// RemoveDead first removes the members that have no vote and do not answer, so that their shares are restored too.
+	RemoveDead bool `json:"remove_dead,omitempty"`
 }
 
 // LimitsRestored is the answer of [RestoreLimits].
@@ -55,6 +57,8 @@ type LimitsRestored struct {
 	MaxPercent int `json:"max_percent"`
 	// RefillsTokenBuckets is true if the restore also fills all token buckets, so that each can admit one more burst.
 	RefillsTokenBuckets bool `json:"refills_token_buckets"`
+	// Removed names the members that RemoveDead has removed, or would remove with Confirm.
+	Removed []string `json:"removed,omitempty"`
 	// Notes says what a restore cannot give back, for people.
 	Notes []string `json:"notes"`
 }

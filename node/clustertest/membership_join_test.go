@@ -5,6 +5,7 @@ package clustertest_test
 import (
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -81,7 +82,7 @@ func TestJoin_NewNodeAndWipedMember(t *testing.T) {
 		t.Errorf("id is %s after a restart, %s before", got, id)
 	}
 
-	// A member that lost its disk is another node, and the cluster was formed without that one.
+	// A member that lost its disk is a new node. It joins with its old configuration, at its old address.
 	wiped := c.Followers()[0]
 	if wiped == fourth {
 		wiped = c.Followers()[1]
@@ -90,19 +91,54 @@ func TestJoin_NewNodeAndWipedMember(t *testing.T) {
 	if err := os.RemoveAll(c.Members[wiped].Dir); err != nil {
 		t.Fatal(err)
 	}
-	again := c.Start(wiped)
-	if err := nodetest.WaitEnded(t, again); !errors.Is(err, node.ErrNotMember) {
-		t.Errorf("wiped member: %v, want ErrNotMember", err)
-	}
-	c.Stop(wiped)
-	// As a new node it may take the old one's address.
 	m := c.Members[wiped]
-	m.Config.InitialMembers = nil
-	m.Config.Join = []string{c.Members[fourth].Config.Peer.Listen}
 	c.Start(wiped)
 	c.WaitReady()
 	nodetest.Knows(t, m.Node, "bert")
 	nodetest.MustRegister(t, n, "cora")
+}
+
+func TestStatus_WarnsOfANodeThatListsOnlyItself(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
+	first := c.Members[0]
+	wantWarnings := func(when string, want int) {
+		t.Helper()
+		s, err := nodetest.ClusterStatus(c.Members[len(c.Members)-1])
+		if got := strings.Count(strings.Join(s.Warnings, "\n"), "lists only itself"); err != nil || got != want {
+			t.Errorf("%s, the warnings are %q, want %d about the list; error: %v", when, s.Warnings, want, err)
+		}
+	}
+	wantWarnings("with one node", 0)
+	second := c.Members[c.Add()]
+	second.Config.InitialMembers, second.Config.Join = first.Config.InitialMembers, nil
+	second.Config.Peer.Advertise = second.Config.Peer.Listen
+	startAll(c, 1)
+	wantWarnings("with a copy of the first node's list", 1)
+
+	c.Stop(0)
+	first.Config.InitialMembers = []string{first.Config.Peer.Listen, second.Config.Peer.Listen}
+	startAll(c, 0)
+	wantWarnings("after the cure", 0)
+}
+
+// A single node's configuration is copied to another machine. The list leads to that machine too, but the copy must not form a cluster.
+func TestJoin_UnlistedNodeNeverForms(t *testing.T) {
+	t.Parallel()
+	dns := nodetest.NewDNS(t)
+	c := nodetest.New(t, 1, nodetest.WithResolver(dns.Resolver()))
+	m := c.Members[0]
+	host, port, _ := net.SplitHostPort(m.Config.Peer.Listen)
+	dns.SetIPs("this-machine.test", host)
+	m.Config.InitialMembers, m.Config.Peer.Advertise = []string{net.JoinHostPort("this-machine.test", port)}, m.Config.Peer.Listen
+	n := c.Start(0)
+	nodetest.WaitFor(t, "the node to say why it waits", func() error {
+		const want = "initial_members does not hold this node"
+		if err := n.Health()[0].Err; err == nil || !strings.Contains(err.Error(), want) || dns.Asked("this-machine.test") < 6 {
+			return fmt.Errorf("the check says %q, want %q after several attempts", fmt.Sprint(err), want)
+		}
+		return nil
+	})
 }
 
 // TestJoin_OtherKey shows that a node with another key for secrets at rest is refused before it is a member.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -127,6 +128,7 @@ func TestStop_WholeCluster_Long(t *testing.T) {
 			c := startLevelled(t, 5, func(cfg *node.Config) { cfg.LeaveOnStop = leave })
 			all := []int{0, 1, 2, 3, 4}
 			spent := nodetest.Spend(t, c, "203.0.113.9", 4, all...)
+			nodetest.MustRegister(t, c.Members[0].Node, "anna")
 			began := time.Now()
 			stopTogether(t, c, all...)
 			if took := time.Since(began); took > 12*time.Second+nodetest.Stall || strings.Contains(c.Log(), "vote changed") {
@@ -140,8 +142,31 @@ func TestStop_WholeCluster_Long(t *testing.T) {
 			if left := strings.Count(c.Log(), "left the cluster"); left != map[bool]int{true: 2}[leave] {
 				t.Errorf("%d nodes have left", left)
 			}
-			startAll(c, all...)
-			nodetest.WaitRoles(t, c.Members[0], 5, 0)
+			// The first three nodes have only one of the last three votes. They wait until another voter is back.
+			for _, i := range all[:3] {
+				c.Start(i)
+			}
+			asked, missing := c.Members[:3], regexp.MustCompile(`\((node4, node5|node5, node4)\) until 2 of 3 do`)
+			if leave { // the first two are no members
+				asked = asked[2:]
+			}
+			for _, m := range asked {
+				nodetest.WaitFor(t, m.Config.Name+" to name the missing voters", func() error {
+					s, err := nodetest.ClusterStatus(m)
+					if err != nil || !slices.ContainsFunc(s.Advice, missing.MatchString) {
+						return fmt.Errorf("the advice is %q, want %q; error: %s", s.Advice, missing, fmt.Sprint(err))
+					}
+					return nil
+				})
+			}
+			startAll(c, 4)
+			startAll(c, 3)
+			if s, err := nodetest.ClusterStatus(c.Members[c.Leader()]); err != nil || s.Voters != 5 {
+				t.Errorf("once all nodes are ready, %d vote, want 5; error: %v", s.Voters, err)
+			}
+			for _, m := range c.Members {
+				nodetest.Knows(t, m.Node, "anna")
+			}
 			if spent += nodetest.Spend(t, c, "203.0.113.9", 10, all...); spent != 10 {
 				t.Errorf("%d of 10 passed", spent)
 			}

@@ -21,6 +21,7 @@ import (
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
+	"sluice/node/privilege"
 )
 
 // daily gives each address 6 requests in a sliding day, so that no window ends during a test.
@@ -244,6 +245,54 @@ func TestDeadNode_IsOutOfReachThenLost(t *testing.T) {
 	clean(t, c.Members[followers[1]])
 	if got := nodetest.Spend(t, c, client, 3, leader, followers[1]); got != 2 {
 		t.Errorf("%d more passed after the restore, want 2", got)
+	}
+}
+
+// Without leave_on_stop, replaced machines take all shares of a long window with them. One command gives them back.
+func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
+	t.Parallel()
+	token, tokenFile := node.NewSecret(), filepath.Join(t.TempDir(), "token")
+	nodetest.WriteFiles(t, map[string][]byte{tokenFile: []byte(token)})
+	c := startLevelled(t, 3, func(cfg *node.Config) {
+		daily(0, cfg)
+		cfg.Admin.Tokens = []privilege.Entry{{Name: "restorer", File: tokenFile, Calls: []string{adminapi.RestoreLimits.Pattern}}}
+	})
+	startAll(c, c.Add(), c.Add(), c.Add())
+	listener := c.Add()
+	c.Members[listener].Config.Membership.Voter = false
+	startAll(c, listener)
+	stopTogether(t, c, 0, 1, 2)
+	m := c.Members[3]
+	s := lacks(t, m, adminapi.CauseSilent, 100)
+	if want := "`sluice limits restore --remove-dead --yes`"; len(s.Advice) != 1 || !strings.Contains(s.Advice[0], want) {
+		t.Errorf("the advice is %q, want one line with %s", s.Advice, want)
+	}
+	if out := restore(t, m, true); out.Restored || !strings.Contains(strings.Join(out.Notes, "\n"), "--remove-dead") {
+		t.Errorf("a plain restore gave %+v, want no change and a note about --remove-dead", out)
+	}
+	status, _, body := nodetest.Send(t, http.MethodPost, nodetest.AdminURL(m)+"/limits/restore", token, adminapi.LimitsRestore{Confirm: true, RemoveDead: true})
+	if status != http.StatusForbidden || !strings.Contains(string(body), adminapi.RemoveMember.Pattern) {
+		t.Errorf("a token that may only restore got %d %s, want a 403 that names the removal", status, body)
+	}
+	for _, confirm := range []bool{false, true} {
+		nodetest.WaitRoles(t, m, 3, 4)
+		var out adminapi.LimitsRestored
+		if err := nodetest.AdminPost(m, "/v1/limits/restore", adminapi.LimitsRestore{Confirm: confirm, RemoveDead: true}, &out); err != nil {
+			t.Fatal(err)
+		}
+		if want := []string{"node1", "node2", "node3"}; !slices.Equal(out.Removed, want) {
+			t.Errorf("with confirm = %t, the removed nodes are %q, want %q", confirm, out.Removed, want)
+		}
+		if out.Restored != confirm || out.MaxPercent != 100 || len(out.Notes) > 0 {
+			t.Errorf("with confirm = %t, got %+v, want 100 %% and no note", confirm, out)
+		}
+	}
+	nodetest.WaitRoles(t, m, 3, 1)
+	for _, m := range c.Members[3:] {
+		clean(t, m)
+	}
+	if got := nodetest.Spend(t, c, "203.0.113.2", 7, 3, 4, 5); got != 6 {
+		t.Errorf("%d passed after the restore, want 6", got)
 	}
 }
 

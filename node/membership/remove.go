@@ -246,6 +246,17 @@ func (ms *Membership) Answers(ctx context.Context, id string) bool {
 	return err == nil
 }
 
+// DeadNonvoters returns the ids of the members without a vote that neither gossip nor answer. Removing them cannot cost a majority.
+func (ms *Membership) DeadNonvoters(ctx context.Context) (ids []string) {
+	silent := slices.DeleteFunc(slices.Clone(ms.Members()), func(m datadir.Member) bool { return m.Voter || ms.gossip.IsAlive(m.ID) })
+	for i, h := range ms.AskMembers(ctx, silent) { // a starting node answers before its gossip runs
+		if h.Err != nil {
+			ids = append(ids, silent[i].ID)
+		}
+	}
+	return ids
+}
+
 // TransferLeader moves the leadership and waits until this node sees the new leader.
 func (ms *Membership) TransferLeader(ctx context.Context, by authapi.Operator, in adminapi.TransferLeader) (adminapi.TransferredLeader, error) {
 	id := ""

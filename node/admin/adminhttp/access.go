@@ -110,6 +110,13 @@ func (a *Access) check(r *http.Request, need adminapi.Role) *web.AdminProblem {
 	return p
 }
 
+// Also returns nil if the caller may also make another call. Use it if an option does that call's work.
+func (a *Access) Also(r *http.Request, other adminapi.Endpoint) *web.AdminProblem {
+	asOther := r.WithContext(r.Context())
+	asOther.Pattern = other.Pattern
+	return a.check(asOther, other.Role)
+}
+
 // count counts and logs a refused call.
 func (a *Access) count(r *http.Request, why refusal) {
 	a.refused[why].Add(1)

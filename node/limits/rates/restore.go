@@ -25,6 +25,8 @@ const (
 	// settleTimeout bounds the wait for a new loss to reach the log.
 	settleTimeout = 5 * time.Second
 	settlePoll    = 100 * time.Millisecond
+	// heirsTimeout bounds the wait for the heirs of the nodes that a restore has removed. They are committed one by one.
+	heirsTimeout = 15 * time.Second
 	// longestMillis bounds how long ago an open window of a rate began. A sliding window counts its oldest sixteenth in full.
 	longestMillis = policy.MaxWindow * 1000 * 17 / 16
 )
@@ -55,9 +57,9 @@ func (a *Account) pending() bool {
 	})
 }
 
-// Restore says by how much limits can be exceeded if the lost shares are given back. With confirm, it gives them back. It restores
-// only the losses that its answer describes: if another loss has reached the log meanwhile, the call is refused.
-func (s *Service) Restore(ctx context.Context, by authapi.Operator, confirm bool) (adminapi.LimitsRestored, error) {
+// Restore says by how much limits can be exceeded if the lost shares are given back. With in.Confirm, it gives them back. It
+// restores only the losses that its answer describes: if another loss has reached the log meanwhile, the call is refused.
+func (s *Service) Restore(ctx context.Context, by authapi.Operator, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {
 	if err := s.c.Replica.UpToDate(ctx); err != nil {
 		return adminapi.LimitsRestored{}, err
 	}
@@ -66,8 +68,18 @@ func (s *Service) Restore(ctx context.Context, by authapi.Operator, confirm bool
 		return adminapi.LimitsRestored{}, web.NewAdminProblem(http.StatusConflict, state.CodeConflict,
 			"shares can be restored only from level 5 on: upgrade all nodes first, or wait for the windows to end")
 	}
-	out := a.preview()
-	if !confirm || out.MaxPercent == 0 {
+	var dead []string
+	if in.RemoveDead {
+		dead = s.c.Membership.DeadNonvoters(ctx)
+	}
+	if in.Confirm && len(dead) > 0 {
+		if err := s.remove(ctx, by, dead); err != nil {
+			return adminapi.LimitsRestored{}, err
+		}
+		a = s.Settled(ctx, "")
+	}
+	out := a.preview(dead...)
+	if !in.Confirm || out.MaxPercent == 0 {
 		return out, nil
 	}
 	cmd := state.RestoreShares{Seen: shares.Seen(&a.shares), Refill: out.RefillsTokenBuckets, Audit: []state.AuditEvent{
@@ -91,22 +103,44 @@ func (s *Service) Restore(ctx context.Context, by authapi.Operator, confirm bool
 	return out, nil
 }
 
-// preview returns what a restore would cost.
-func (a *Account) preview() adminapi.LimitsRestored {
-	out := adminapi.LimitsRestored{Excess: []adminapi.RatePart{}, Notes: []string{}, MaxPercent: a.mostLost()}
-	if a.Serves && out.MaxPercent > 0 {
-		out.Notes = append(out.Notes, `with on_failure = "serve", clients already spend the lost shares once more: a restore adds them a second time`)
+// remove takes dead members out of the cluster, and waits briefly until their shares have heirs. Only an heir reports a loss.
+func (s *Service) remove(ctx context.Context, by authapi.Operator, dead []string) error {
+	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout+heirsTimeout)
+	defer cancel()
+	for _, id := range dead {
+		if err := s.c.Membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: id, By: s.c.Membership.AskedBy(by)}); err != nil {
+			return fmt.Errorf("remove %s: %w", id, err)
+		}
 	}
+	for end := time.Now().Add(heirsTimeout); ; {
+		limits := s.c.FSM.Limiter()
+		holders := shares.Named(limits)
+		waiting := slices.ContainsFunc(dead, func(id string) bool { return holders[id] && !shares.HasLeft(&limits, id) })
+		if !waiting || time.Now().After(end) || !wait.Pause(ctx, settlePoll) {
+			return nil
+		}
+	}
+}
+
+// preview returns what a restore would cost. It takes the given nodes out of a.Members, so that their shares count as lost.
+func (a *Account) preview(removed ...string) adminapi.LimitsRestored {
+	out := adminapi.LimitsRestored{Excess: []adminapi.RatePart{}, Notes: []string{}, MaxPercent: a.mostLost()}
 	if a.pending() {
 		out.Notes = append(out.Notes, "a loss is not in the cluster's log yet, and cannot be restored before it is: look at the status again in a few seconds")
 	}
+	for _, id := range removed {
+		out.Removed = append(out.Removed, a.named(id))
+	}
+	slices.Sort(out.Removed)
+	a.Members = slices.DeleteFunc(a.Members, func(id string) bool { return slices.Contains(removed, id) })
 	for _, loss := range a.State.Losses {
 		out.RefillsTokenBuckets = out.RefillsTokenBuckets || a.within(loss.EmptyMillis, longestMillis)
 	}
 	for _, f := range a.Shortfalls() {
 		switch {
 		case f.Cause == adminapi.CauseSilent:
-			out.Notes = append(out.Notes, f.Detail+". That part is not lost: start the node, or remove it and then restore")
+			out.Notes = append(out.Notes, f.Detail+". That part is not lost: start the node, or remove it and then restore. "+
+				"For nodes without a vote, --remove-dead does both")
 			continue
 		case f.Algorithm == AlgorithmName(limiter.TokenBucket):
 			out.RefillsTokenBuckets = true
@@ -116,6 +150,9 @@ func (a *Account) preview() adminapi.LimitsRestored {
 		out.MaxPercent = max(out.MaxPercent, f.Percent)
 	}
 	out.RefillsTokenBuckets = out.RefillsTokenBuckets && out.MaxPercent > 0
+	if a.Serves && out.MaxPercent > 0 {
+		out.Notes = append(out.Notes, `with on_failure = "serve", clients already spend the lost shares once more: a restore adds them a second time`)
+	}
 	return out
 }
 

@@ -13,21 +13,29 @@ import (
 )
 
 type limitsRestoreCommand struct {
-	Yes bool `short:"y" help:"Give the shares back. Without this flag, only show what would happen."`
+	Yes        bool `short:"y" help:"Give the shares back. Without this flag, only show what would happen."`
+	RemoveDead bool `help:"First remove the nodes that have no vote and do not answer, such as replaced machines. A removal is final."`
 	adminclient.Flags
 }
 
 // Run prints by how much limits can be exceeded. With --yes, it also gives the lost shares back.
 func (c *limitsRestoreCommand) Run(ctx context.Context, env shell.Env) error {
-	req := adminclient.NewRequest(adminapi.RestoreLimits, adminapi.LimitsRestore{Confirm: c.Yes}, adminclient.DefaultTimeout)
+	req := adminclient.NewRequest(adminapi.RestoreLimits, adminapi.LimitsRestore{Confirm: c.Yes, RemoveDead: c.RemoveDead}, time.Minute)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, out adminapi.LimitsRestored) error {
-		writeRestored(w, &out)
+		writeRestored(w, &out, c.Yes)
 		return nil
 	})
 }
 
-func writeRestored(w io.Writer, r *adminapi.LimitsRestored) {
+func writeRestored(w io.Writer, r *adminapi.LimitsRestored, confirmed bool) {
+	if len(r.Removed) > 0 && confirmed {
+		fmt.Fprintf(w, "These dead nodes are removed: %s.\n", strings.Join(r.Removed, ", "))
+	} else if len(r.Removed) > 0 {
+		fmt.Fprintf(w, "With --yes, these dead nodes are removed for good: %s.\n", strings.Join(r.Removed, ", "))
+	}
 	switch {
+	case r.MaxPercent == 0 && len(r.Removed) > 0:
+		fmt.Fprintln(w, "No share is lost.")
 	case r.MaxPercent == 0:
 		fmt.Fprintln(w, "No share is lost, so nothing was changed.")
 	case r.Restored:
