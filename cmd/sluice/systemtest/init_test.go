@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -47,8 +48,19 @@ func TestInit_OneNode_Long(t *testing.T) {
 	order.key = wantKeyManagesNothing(t, c)
 	wantStrangerRefused(t, c.urls[0])
 
+	// A member starts at a new address, although its list has only the old one.
+	const alone = `initial_members = ["127.0.0.1:7100"]`
 	c.end(t, 1)
-	moveTo(folder, c.initPeerPort(1))
+	moveTo(folder, c.initPeerPort(1), alone, fmt.Sprintf("initial_members = [%q]", loopbackAt(c.initPeerPort(4))))
+	if out, err := exec.CommandContext(t.Context(), binary, "config", "check", "--config", filepath.Join(folder, "node.toml")).CombinedOutput(); err != nil {
+		t.Errorf("config check refuses the file of a node that has moved: %v\n%s", err, out)
+	}
+	c.startNode(t, 1)
+	c.waitReadyz(t, 1, 3*readyWithin)
+
+	all := fmt.Sprintf("initial_members = [%q, %q, %q]", loopbackAt(c.initPeerPort(1)), loopbackAt(c.initPeerPort(2)), loopbackAt(c.initPeerPort(3)))
+	c.end(t, 1)
+	moveTo(folder, c.initPeerPort(1), alone, all)
 	c.startNode(t, 1)
 	c.waitReadyz(t, 1, 3*readyWithin)
 	for node := 2; node <= 3; node++ {
@@ -56,8 +68,7 @@ func TestInit_OneNode_Long(t *testing.T) {
 		if err := os.CopyFS(folder, os.DirFS(unstarted)); err != nil {
 			t.Fatal(err)
 		}
-		moveTo(folder, c.initPeerPort(node), loopbackAt(c.port), loopbackAt(c.port+node-1),
-			`initial_members = ["127.0.0.1:7100"]`, fmt.Sprintf("name = 'node%d'\njoin = [%q]", node, loopbackAt(c.initPeerPort(1))))
+		moveTo(folder, c.initPeerPort(node), loopbackAt(c.port), loopbackAt(c.port+node-1), alone, fmt.Sprintf("name = 'node%d'\n%s", node, all))
 		c.startFolder(t, folder)
 	}
 	eventually(t, 6*readyWithin, "three nodes vote, and the last accepts an old key", func() error {

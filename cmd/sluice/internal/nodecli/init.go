@@ -111,7 +111,11 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 	for _, n := range nodes {
 		fmt.Fprintf(w, "Wrote %s, with cluster.secret and key.secret beside it.\n", n.configPath())
 	}
-	fmt.Fprint(w, "Keep a copy of key.secret elsewhere: you need it to restore a backup.\n\n")
+	fmt.Fprintln(w, "Keep a copy of key.secret elsewhere: you need it to restore a backup.")
+	if len(nodes) == 1 {
+		fmt.Fprintln(w, "To add nodes later, list all nodes in initial_members, also on this one (docs/start/one-node.md).")
+	}
+	fmt.Fprintln(w)
 
 	first := nodes[0]
 	switch {
