@@ -12,6 +12,11 @@
 // sends it the commit index at once. A node's own proposals and forwarded ones are bounded separately, so that neither kind can
 // crowd out the other.
 //
+// # Heartbeats
+//
+// Only Raft's main loop changes the role and the term. That loop waits for the disk, so the transport answers heartbeats
+// itself, and passes copies on. mainloop.go says why that is safe.
+//
 // # Freshness
 //
 // [Freshness] proves how old the local state can be. The periodic proof needs no disk: it is the leader's commit index, once a

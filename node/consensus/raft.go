@@ -100,6 +100,7 @@ type Raft struct {
 	silenceEnded wait.Broadcast
 	leaderMoves  atomic.Int64
 	lastLeader   atomic.Pointer[string]
+	heard        atomic.Pointer[termLeader] // see laterLeader; may be nil
 	notify       chan bool
 	observed     chan raft.Observation
 	observer     *raft.Observer
@@ -223,17 +224,18 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	watched := watchedLog{LogStore: logs, disks: cfg.disks, pacer: k.pacer, end: cfg.end, numbers: new(storedNumbers)}
 	k.stable = watched
 	c.NotifyCh = k.notify
-	trans := raftTransport{
+	outgoing := raftTransport{
 		timeout: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, awaitAnswer: k.awaitAnswer,
 		heartbeats: &k.heartbeats, pipelines: &k.pipelines,
 	}
-	trans.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	outgoing.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
 		Logger:                logging.NewHCLog(cfg.log, "raft-net"),
 		Stream:                cfg.stream,
 		MaxPool:               maxPool,
 		Timeout:               raftTimeout,
 	})
+	trans := newMainLoopTransport(outgoing)
 	defer func() {
 		if err != nil {
 			trans.Close()
@@ -254,6 +256,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	if k.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, k.times}, watched, snaps, trans); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
+	trans.node.Store(k)
 	cfg.disks.installed.Store(nil) // what Raft restores at its start leaves nothing behind
 	k.observer = raft.NewObserver(k.observed, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -363,7 +366,7 @@ func (k *Raft) noteLeader() {
 			k.log.Info("no leader")
 		}
 	}
-	if k.raft.State() != raft.Leader {
+	if k.Role() != raft.Leader {
 		k.contactMu.Lock()
 		if leader != "" {
 			k.followed = leader
@@ -383,6 +386,9 @@ func (k *Raft) noteLeader() {
 
 // Leader returns the id of the leader that this node knows, or "".
 func (k *Raft) Leader() string {
+	if later := k.laterLeader(); later != "" {
+		return later
+	}
 	_, id := k.raft.LeaderWithID()
 	if string(id) == k.self && k.retired.Load() {
 		return "" // the others elect one, or have, and Raft may not have heard of it
@@ -391,7 +397,7 @@ func (k *Raft) Leader() string {
 }
 
 // Leads reports whether this node considers itself the leader. Only a committed entry proves that it is.
-func (k *Raft) Leads() bool { return !k.retired.Load() && k.raft.State() == raft.Leader }
+func (k *Raft) Leads() bool { return !k.retired.Load() && k.Role() == raft.Leader }
 
 // retire starts or ends standing back, and reports whether that is a change.
 //
@@ -517,8 +523,15 @@ func (k *Raft) CommitIndex() uint64 { return k.raft.CommitIndex() }
 // Term returns the current term.
 func (k *Raft) Term() uint64 { return k.raft.CurrentTerm() }
 
-// Role returns this node's state in Raft. A leader that stands back is still reported as the leader.
-func (k *Raft) Role() raft.RaftState { return k.raft.State() }
+// Role returns this node's state in Raft. A leader that stands back is still reported as the leader, until it hears its
+// successor.
+func (k *Raft) Role() raft.RaftState {
+	role := k.raft.State()
+	if role != raft.Shutdown && k.laterLeader() != "" {
+		return raft.Follower
+	}
+	return role
+}
 
 // LeaderChanged returns a channel that is closed when the leader or this node's role changes. Take it before reading either.
 func (k *Raft) LeaderChanged() <-chan struct{} { return k.leadership.Wait() }
