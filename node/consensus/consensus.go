@@ -26,6 +26,11 @@
 // [Freshness.CatchUp] commits an entry through [Barriers] instead. On healthy disks that is sooner than the next heartbeat, and
 // it also settles the entries that were proposed before.
 //
+// # Late calls and crashes
+//
+// follower.go keeps a late snapshot from dropping acknowledged entries, and an append from committing an earlier leader's entries.
+// vote.go makes a vote safe against a crash between its two writes.
+//
 // # Disks
 //
 // [Disks] checks free space on a timer and before each write. A statfs costs a microsecond, and an append hundreds. Each

@@ -41,15 +41,17 @@ var (
 	_ raft.WithClose   = (*mainLoopTransport)(nil)
 )
 
-// newMainLoopTransport takes over the incoming calls of inner. The caller closes the result.
-func newMainLoopTransport(inner raftTransport) *mainLoopTransport {
+// newMainLoopTransport takes over the incoming calls of inner, and lets guard check them. The caller closes the result.
+func newMainLoopTransport(inner raftTransport, guard followerGuard) *mainLoopTransport {
 	t := &mainLoopTransport{raftTransport: inner, calls: make(chan raft.RPC, 1), closed: make(chan struct{})}
 	inner.SetHeartbeatHandler(t.serveHeartbeat)
 	go func() {
 		for {
 			select {
 			case call := <-inner.Consumer():
-				t.deliver(call)
+				if guard.admit(call) {
+					t.deliver(call)
+				}
 			case <-t.closed:
 				return
 			}

@@ -235,7 +235,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		MaxPool:               maxPool,
 		Timeout:               raftTimeout,
 	})
-	trans := newMainLoopTransport(outgoing)
+	trans := newMainLoopTransport(outgoing, followerGuard{store, files})
 	defer func() {
 		if err != nil {
 			trans.Close()
@@ -253,7 +253,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		}
 	}
 	fsm := recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, commits}
-	if k.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, k.times}, watched, snaps, trans); err != nil {
+	if k.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, k.times}, &orderedVotes{StableStore: watched}, snaps, trans); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
 	trans.node.Store(k)

@@ -16,7 +16,7 @@ var errNoPeers = errors.New("no peer is known")
 // prepareStores refuses a member whose log is lost, and prepares the snapshots.
 func prepareStores(cfg consensusConfig, log *logstore.Store, snaps *Snapshots) error {
 	// A log without a term is a new file. It lacks the node's last vote, which neither a snapshot nor a peer can give back.
-	term, err := log.GetUint64([]byte("CurrentTerm"))
+	term, err := log.GetUint64([]byte(keyCurrentTerm))
 	if err != nil && !errors.Is(err, logstore.ErrNotFound) {
 		return fmt.Errorf("read term: %w", err)
 	}
