@@ -209,24 +209,9 @@ func (n *Node) hello(caller string) peer.Hello {
 	return reply
 }
 
-// otherCluster handles a peer from a different cluster with the same name. If that cluster is a recovery of this one, this node
-// ends, so that the two do not run side by side.
-func (n *Node) otherCluster(caller, id string) {
-	ours := n.clusterID()
-	if ours == "" || id == "" || id == ours {
-		return
-	}
-	if peer.Supersedes(id, ours) {
-		n.fail(fmt.Errorf("%w: it is %s now, and this node is of %s; empty %s, and let it join as a new node", ErrSuperseded, id, ours, n.data.Path()))
-		return
-	}
-	if n.once.Allow("other cluster "+caller, peer.RefusedLogInterval) {
-		text := peer.ErrOtherCluster
-		if peer.Supersedes(ours, id) {
-			text = peer.ErrOlderCluster
-		}
-		n.log.Warn("peer refused", "peer", caller, "cluster_id", id, "own_cluster_id", ours, "error", text)
-	}
+// otherCluster is called if this node and a peer refuse each other, because their clusters' ids differ.
+func (n *Node) otherCluster(from peer.Addr, clusterID string) {
+	n.membership.NoteOther(membership.OtherNode{ClusterID: clusterID, ID: from.ID, Address: from.Peer})
 }
 
 // metricSources returns what the metrics are read from, except for the admin server.
@@ -292,7 +277,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	c.OtherQuotas = n.fsm.View().OtherQuotas
 	l, err := limiter.Open(c)
 	if errors.Is(err, limiter.ErrDamaged) {
-		return nil, fmt.Errorf("%w: empty %s and start the node again; it then loses its counts of limits, as after a power cut", err, dir)
+		return nil, fmt.Errorf("%w: move %s aside and start the node again; it then loses its counts of limits, as after a power cut", err, dir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open limiter: %w", err)

@@ -6,6 +6,7 @@ import (
 	"sluice/authapi"
 	"sluice/limiter"
 	"sluice/node/datadir"
+	"sluice/node/membership"
 	"sluice/raftfsm"
 	"sluice/raftfsm/logstore"
 )
@@ -30,8 +31,8 @@ func NeedsOperator(err error) bool {
 	return false
 }
 
-// ErrSuperseded means that the cluster was recovered without this node, so this data directory is obsolete.
-var ErrSuperseded = errors.New("the cluster was recovered without this node")
+// ErrSuperseded means that the cluster was recovered without this node, and that this node finds no leader of its own.
+var ErrSuperseded = membership.ErrSuperseded
 
 // ErrRejoin means that the node has finished leaving, which its last stop had begun under leave_on_stop. Open it again, and it joins.
 var ErrRejoin = errors.New("this node has finished leaving the cluster: start it again, and it joins as a new node")

@@ -110,7 +110,7 @@ func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) authapi.Hea
 	var err error
 	switch {
 	case !known:
-		err = errors.New("state never confirmed by a leader")
+		err = errors.New(peer.ProblemUnconfirmed)
 		c.Tolerated = replica.Resumed()
 	case age > time.Duration(auth.MaxStaleness):
 		err = fmt.Errorf("state may be older than %s", time.Duration(auth.MaxStaleness))

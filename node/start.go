@@ -51,7 +51,8 @@ import (
 //  3. Listeners: gossip, peers, gRPC, admin, public. All addresses are known from here on, and whoever asks gets an answer: the
 //     public API says 503 until the node is ready, peers get this node's hello, which the formation needs.
 //  4. The cluster is formed, joined or found again, however long that takes.
-//  5. Raft, then gossip, which uses Raft's members; then what needs both: freshness probes and the leader's work.
+//  5. Raft and the freshness probes. The node asks whether it is still a member. Then gossip, which uses Raft's members, and the
+//     leader's work.
 //  6. The limiter, once the replicated state has the key of the bucket hash.
 //
 // Order of the stop (Drain, then Close):
@@ -390,11 +391,15 @@ func (n *Node) form(ctx context.Context) error {
 		}
 	}
 	n.membership.RefreshBook()
-	n.wg.Go(func() { n.replica.WatchLeaderless(k, n.cfg.Raft) })
 	n.wg.Go(func() { n.followState(ctx) })
 	n.wg.Go(func() { n.contents.Run(ctx, k) })
 	n.wg.Go(func() { n.replica.Barriers().Run(ctx) })
 	n.wg.Go(func() { n.replica.Freshness().Run(ctx) })
+	standing, err := n.membership.CheckStart(ctx, k, found)
+	if err != nil {
+		return err
+	}
+	n.wg.Go(func() { n.replica.WatchLeaderless(k, n.cfg.Raft, standing.Leader) })
 	if err := n.startGossip(ctx, found.ClusterID, found.Joining); err != nil {
 		return err
 	}
@@ -406,7 +411,7 @@ func (n *Node) form(ctx context.Context) error {
 	if err := n.membership.FinishJoin(ctx, k, found); err != nil {
 		return err
 	}
-	return n.startLimiter(ctx)
+	return n.startLimiter(ctx, standing.Removed)
 }
 
 // knownPeers returns the ids of the other members as far as this node knows them, and the other addresses in its configuration.
@@ -444,8 +449,10 @@ func (n *Node) followState(ctx context.Context) {
 	}
 }
 
-// startLimiter opens the limiter as soon as the cluster's secrets are known.
-func (n *Node) startLimiter(ctx context.Context) error {
+// startLimiter opens the limiter as soon as the cluster's secrets are known. The node serves nothing before that.
+//
+// If removed is not nil, it is returned instead, unless the limiter shows that the node has to finish leaving.
+func (n *Node) startLimiter(ctx context.Context, removed error) error {
 	for {
 		secrets, err := n.fsm.View().ClusterSecrets()
 		if err != nil {
@@ -458,6 +465,9 @@ func (n *Node) startLimiter(ctx context.Context) error {
 			l, err := n.openLimiter(secrets)
 			if err != nil {
 				return err
+			}
+			if removed != nil && !l.Leaving() {
+				return errors.Join(removed, l.Close())
 			}
 			if !l.Leaving() && !n.draining.Load() {
 				if err := n.data.ClearRejoin(); err != nil {

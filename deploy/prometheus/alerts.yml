@@ -378,6 +378,17 @@ groups:
           action: "Run sluice cluster status, and start the voters that do not answer. If a majority answers, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are gone for good."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-majority-is-lost"
 
+      # A recovery was made although the other nodes still had a majority. Each cluster takes writes that the other never gets.
+      - alert: SluiceTwoClusters
+        expr: max by (job) (sluice_cluster_other_clusters) > 0
+        labels:
+          severity: page
+        annotations:
+          summary: "Two clusters serve after a recovery"
+          description: "A recovery has split {{ $labels.job }}. A key that is revoked in one cluster still works in the other."
+          action: "sluice cluster status names both clusters. Stop one of them, usually the recovered one, and keep its data."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#two-clusters-serve"
+
       # The lead moves again and again: each time writes wait for an election.
       - alert: SluiceLeaderUnstable
         expr: >

@@ -1057,6 +1057,26 @@ tests:
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - {eval_time: 20m, alertname: SluiceServesInDoubt, exp_alerts: []}
 
+  - name: two clusters page once, until one is gone
+    interval: 1m
+    input_series:
+      - series: 'sluice_cluster_other_clusters{job="sluice",instance="a"}'
+        values: '0x4 1x4 0x10'
+      - series: 'sluice_cluster_other_clusters{job="sluice",instance="b"}'
+        values: '0x4 1x4 stale'
+    alert_rule_test:
+      - {eval_time: 4m, alertname: SluiceTwoClusters, exp_alerts: []}
+      - eval_time: 5m
+        alertname: SluiceTwoClusters
+        exp_alerts:
+          - exp_labels: {job: sluice, severity: page}
+            exp_annotations:
+              summary: "Two clusters serve after a recovery"
+              description: "A recovery has split sluice. A key that is revoked in one cluster still works in the other."
+              action: "sluice cluster status names both clusters. Stop one of them, usually the recovered one, and keep its data."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#two-clusters-serve"
+      - {eval_time: 10m, alertname: SluiceTwoClusters, exp_alerts: []}
+
   # A member that has lost its vote does not endanger the majority.
   - interval: 1m
     input_series:

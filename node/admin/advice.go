@@ -39,10 +39,13 @@ func (v survey) noMajority() []cause {
 		text += "; " + effect
 	}
 	voters := v.nodes(func(n *adminapi.NodeStatus) bool { return n.Role != "nonvoter" && !n.Alive })
+	otherwise := "if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/operate/runbook.md)"
+	if v.leaderNamedAt != "" {
+		otherwise = fmt.Sprintf("but the node at %s has a leader, so first run `sluice cluster status` there", v.leaderNamedAt)
+	}
 	return []cause{{
-		text: text,
-		advice: advice("start voters that do not answer (%s) until %d of %d do; if they are permanently lost, `sluice cluster recover` rebuilds the cluster from one remaining node (docs/operate/runbook.md)",
-			listOf(voters, nameOf), v.majority(), v.Voters),
+		text:     text,
+		advice:   advice("start voters that do not answer (%s) until %d of %d do; %s", listOf(voters, nameOf), v.majority(), v.Voters, otherwise),
 		explains: func(s symptom) bool { return s.needsLeader() || v.followsAbsence(s, down) },
 	}}
 }
@@ -67,6 +70,7 @@ func (v survey) whySilent(n *adminapi.NodeStatus) (why, do string) {
 	case hint != "":
 		return "the connection is not trusted", fmt.Sprintf("the connection to %s is not trusted: %s", n.PeerAddress, hint)
 	case v.reachedByOthers(n): // cutLinks names both ends
+	case v.inOtherCluster(n): // otherClusters names it
 	case errors.Is(seen.Err, peer.ErrOtherNode):
 		if v.majorityRuns() { // otherwise nothing can be removed
 			do = fmt.Sprintf("another node has its address, %s; start it at another address, or run `sluice cluster remove %s`", n.PeerAddress, n.ID)
@@ -83,7 +87,7 @@ func (v survey) whySilent(n *adminapi.NodeStatus) (why, do string) {
 
 // down reports whether nothing shows that a member runs.
 func (v survey) down(n *adminapi.NodeStatus) bool {
-	if n.Alive || v.reachedByOthers(n) {
+	if n.Alive || v.reachedByOthers(n) || v.inOtherCluster(n) {
 		return false
 	}
 	why, _ := v.whySilent(n)

@@ -12,7 +12,7 @@ import (
 
 // soundSurvey returns what a sees of voters a, b, … that follow a and have no problem. They report no links, as in an earlier release.
 func soundSurvey(voters int) survey {
-	v := survey{&adminapi.ClusterStatus{Voters: voters, VotersAnswering: voters, Leader: "a", AnsweredBy: "a"}, map[string]observed{}, nil}
+	v := survey{ClusterStatus: &adminapi.ClusterStatus{Voters: voters, VotersAnswering: voters, Leader: "a", AnsweredBy: "a"}, seen: map[string]observed{}}
 	for i := range voters {
 		id := string(rune('a' + i))
 		v.Nodes = append(v.Nodes, adminapi.NodeStatus{ID: id, Role: "voter", Alive: true, InRoster: true, PeerAddress: id + ":7100", GossipAddress: id + ":7101"})

@@ -14,6 +14,7 @@ import (
 // that function at its rank.
 var finders = []func(survey) []cause{
 	survey.notFormed,
+	survey.otherClusters,
 	survey.noMajority,
 	survey.noLeader,
 	survey.differingContents,

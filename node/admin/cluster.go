@@ -82,7 +82,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			newest = max(newest, h.Reply.Applied)
 		}
 	}
-	v := survey{&s, seen, names}
+	v := survey{ClusterStatus: &s, seen: seen, names: names}
 	if at := seen[s.Leader].Reply.LevelRises; at != 0 {
 		s.LevelRisesAt = unixMillis(at)
 	}
@@ -171,6 +171,10 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	}
 	s.Warnings = append(s.Warnings, warnings...)
 	s.Warnings = append(s.Warnings, v.loneLists()...)
+	if voters > 0 && !v.majorityRuns() {
+		v.leaderNamedAt = a.membership.LeaderNamedAt(ctx)
+	}
+	v.others = a.membership.OtherClusters()
 	v.countSpare()
 	v.diagnose()
 	return s, nil

@@ -23,6 +23,10 @@ type survey struct {
 	*adminapi.ClusterStatus
 	seen  map[string]observed
 	names map[string]string // also of nodes that are gone
+
+	others [][]membership.OtherNode // by cluster
+	// leaderNamedAt is an address at which a node has a leader, or "". It is looked for only if the majority is missing.
+	leaderNamedAt string
 }
 
 // node returns the member with this id, or nil.

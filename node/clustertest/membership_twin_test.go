@@ -36,7 +36,7 @@ func TestTwin_OfRunningNode_Long(t *testing.T) {
 	m := c.Members[twin]
 	m.Config.DataDir, m.Config.InitialMembers, m.Config.Join = copied, c.Members[original].Config.InitialMembers, nil
 	err := nodetest.WaitEnded(t, c.Start(twin))
-	if want := "runs at " + c.Members[original].Node.PeerAddress() + " already: empty " + copied; !errors.Is(err, node.ErrTwin) || !strings.Contains(err.Error(), want) {
+	if want := "runs at " + c.Members[original].Node.PeerAddress() + " already: move " + copied; !errors.Is(err, node.ErrTwin) || !strings.Contains(err.Error(), want) {
 		t.Fatalf("a copy of a running node: %v", err)
 	}
 	c.Stop(twin)

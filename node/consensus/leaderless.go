@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -54,10 +53,10 @@ func (rp *Replica) UntilLeaderless(ctx context.Context, cause error) (context.Co
 	return ctx, func() { cancel(nil) }
 }
 
-// WatchLeaderless keeps Leaderless current until the node ends. Call it once the addresses of the members are known.
-func (rp *Replica) WatchLeaderless(k *Raft, settings RaftSettings) {
+// WatchLeaderless keeps Leaderless current until the node ends. leaderNamed is false if no member knew a leader at the start.
+func (rp *Replica) WatchLeaderless(k *Raft, settings RaftSettings, leaderNamed bool) {
 	patience := settings.ElectionTime()
-	if !rp.leaderNamed(k, settings.HeartbeatTimeout.D()) {
+	if !leaderNamed {
 		patience = 0
 	}
 	var overdue <-chan time.Time // nil while there is a leader
@@ -79,29 +78,4 @@ func (rp *Replica) WatchLeaderless(k *Raft, settings RaftSettings) {
 			return
 		}
 	}
-}
-
-// leaderNamed asks the other members, and reports whether one of them names a leader within the time-out.
-func (rp *Replica) leaderNamed(k *Raft, timeout time.Duration) bool {
-	members, err := k.Servers()
-	if err != nil || len(members) <= 1 {
-		return true // a single node elects itself, and a node that joins was just admitted by a leader
-	}
-	ctx, cancel := context.WithTimeout(rp.ctx, timeout)
-	defer cancel()
-	var named atomic.Bool
-	var asking sync.WaitGroup
-	for _, m := range members {
-		if m.ID == rp.self {
-			continue
-		}
-		asking.Go(func() {
-			if reply, err := rp.network.Client().Hello(ctx, m.ID); err == nil && reply.LeaderID != "" {
-				named.Store(true)
-				cancel()
-			}
-		})
-	}
-	asking.Wait()
-	return named.Load()
 }

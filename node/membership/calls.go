@@ -61,6 +61,7 @@ func callJoin(ctx context.Context, c *peer.Client, target string, req joinReques
 func (ms *Membership) Register(s *peer.Server) {
 	peer.Handle(s, pathJoin, peer.Anybody, peer.MaxSmallBody, ms.serveJoin)
 	peer.HandlePost(s, pathRemove, peer.Anybody, ms.serveRemove) // a removed node may retry its own removal; serveRemove refuses the rest
+	peer.HandlePost(s, pathIntroduce, peer.Anybody, ms.serveIntroduce)
 	peer.HandlePost(s, pathTransfer, peer.MembersAtLeader, ms.serveTransfer)
 	peer.Handle(s, pathLinks, peer.Members, peer.MaxSmallBody, ms.serveLinks)
 	peer.HandlePost(s, pathVote, peer.MembersAtLeader, ms.serveVote)

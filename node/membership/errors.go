@@ -12,5 +12,11 @@ var ErrFormationChanged = errors.New("an initial member changed its identity whi
 // ErrRemoved means that the cluster removed this node from its configuration.
 var ErrRemoved = errors.New("this node was removed from the cluster")
 
-// ErrTwin means that another process runs with a copy of this data directory. Empty this one and join as a new node.
+// ErrSuperseded means that the cluster was recovered without this node, and that this node finds no leader of its own.
+var ErrSuperseded = errors.New("the cluster was recovered without this node")
+
+// errNewerCluster is logged for a peer whose cluster was recovered from this one.
+var errNewerCluster = errors.New(`it belongs to a cluster that was recovered from this one: see "Two clusters serve" in docs/operate/runbook.md`)
+
+// ErrTwin means that another process runs with a copy of this data directory. Move this one aside and join as a new node.
 var ErrTwin = errors.New("the data directory is a copy of a running node's")

@@ -1,7 +1,7 @@
 // Package membership decides who belongs to the cluster: forming, joining, voting and removal.
 //
 // Start with [Membership.Find], which forms or joins a cluster. [Membership.Prepare] runs before Raft starts,
-// [Membership.Start] and [Membership.FinishJoin] afterwards.
+// [Membership.CheckStart], [Membership.Start] and [Membership.FinishJoin] afterwards.
 //
 // # Forming
 //
@@ -32,7 +32,13 @@
 //
 // The leader refuses a removal after which no majority of the remaining voters would answer, unless it is forced. Raft would
 // commit such a change, and the cluster could not undo it. The last voter is never removed. A node that was removed while it
-// was down gets no message. So after three seconds without a leader, a node asks the others for their configuration.
+// was down gets no message. So a node asks for the configuration at every address that it knows: before it serves, and every
+// three seconds while it has no leader (standing.go).
+//
+// # Recovered clusters
+//
+// A recovery may be a mistake, so a node gives way to a recovered cluster only if it finds no leader of its own: at its start,
+// or after a minute without one. If both clusters have a leader, both serve and report each other (others.go).
 //
 // # The leader's work
 //
@@ -116,6 +122,7 @@ type Membership struct {
 	former     *former
 	joiner     *joiner
 	probation  probation
+	others     others
 	cleaned    atomic.Int64 // dead members that this node removed as the leader
 	levelDue   atomic.Int64 // see LevelRises
 	demoted    atomic.Bool  // this node joins again after leave_on_stop, and an operator had taken its vote away
@@ -132,12 +139,14 @@ func New(c Config) *Membership {
 		data: c.Data, sealer: c.Sealer, fsm: c.FSM, network: c.Network, gossip: c.Gossip, replica: c.Replica, api: c.API,
 		clusterID: c.ClusterID, hello: c.Hello, ctx: c.Context, spawn: c.Spawn, fail: c.Fail,
 	}
+	ms.others.added = make(chan struct{}, 1)
 	ms.newFormer(c.Log.With("component", "peer"))
 	return ms
 }
 
 // Start starts the loops that run beside Raft and gossip until ctx ends: the leader's work, the announcement of this node, the
-// search for lost members, and the watch for this node's removal. leaving reports whether the node leaves of its own accord.
+// search for lost members and other clusters, and the watch for this node's removal. leaving reports whether the node leaves of
+// its own accord.
 func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func() bool) {
 	loop := &leaderLoop{
 		self: ms.self, k: k, fsm: ms.fsm, gossip: ms.gossip, clocks: ms.clocks,
@@ -151,7 +160,8 @@ func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func
 	ms.spawn(func() { loop.run(ctx) })
 	ms.spawn(func() { ms.announce(ctx) })
 	ms.spawn(func() { ms.rediscover(ctx) })
-	ms.spawn(func() { ms.watchRemoval(ctx, k, leaving) })
+	ms.spawn(func() { ms.watchLeader(ctx, k, leaving) })
+	ms.spawn(func() { ms.watchOthers(ctx) })
 }
 
 // DeadRemoved returns how many dead members this node has removed as the leader.

@@ -23,12 +23,13 @@ import (
 // A copy may also be put back later, in place of the directory. The node would then have forgotten votes, entries that it has
 // acknowledged, and units that it has spent. So the same answers tell it how far it had come, and Raft does not start on a shorter log.
 
-// twinOf returns ErrTwin if the hello comes from another process with this node's id.
+// twinOf returns ErrTwin if the hello comes from another process with this node's id. A recovered copy is not a twin, because it
+// votes in another cluster.
 func (ms *Membership) twinOf(reply peer.Hello) error {
-	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.process) {
+	if reply.NodeID != ms.self || bytes.Equal(reply.Process, ms.process) || peer.Related(reply.Formed, ms.clusterID()) {
 		return nil
 	}
-	return fmt.Errorf("%w: node %s runs at %s already: empty %s and let it join", ErrTwin, reply.NodeID, reply.Peer, ms.data.Path())
+	return fmt.Errorf("%w: node %s runs at %s already: move %s aside, and let this node join", ErrTwin, reply.NodeID, reply.Peer, ms.data.Path())
 }
 
 // askAboutSelf sends a hello to the other nodes and to every known address of this node, and returns the answers. That takes up

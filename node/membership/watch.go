@@ -5,12 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"sluice/authapi/tick"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
-	"sluice/node/peer"
 	"sluice/raftfsm/state"
 )
 
@@ -75,16 +72,12 @@ func (ms *Membership) announced() bool {
 // addresses at once, this is the only way for them to find each other.
 func (ms *Membership) rediscover(ctx context.Context) {
 	entries := slices.Concat(ms.cfg.InitialMembers, ms.cfg.Join)
-	var last, told time.Time
+	var last time.Time
 	for {
 		select {
 		case <-tick.Next(rediscoverLook):
 		case <-ctx.Done():
 			return
-		}
-		if time.Since(told) >= tellLostInterval {
-			ms.tellLost()
-			told = time.Now()
 		}
 		if time.Since(last) < rediscoverInterval || !ms.missesSomebody() {
 			continue
@@ -129,89 +122,4 @@ func (ms *Membership) missesSomebody() bool {
 		_, silent := k.SilentSince(m.ID)
 		return silent || !ms.gossip.IsAlive(m.ID)
 	})
-}
-
-// tellLostInterval is how often the lost nodes are called after a recovery.
-const tellLostInterval = 10 * time.Second
-
-// lostCalled is how long the lost nodes are called after a recovery.
-const lostCalled = 30 * 24 * time.Hour
-
-// tellLost greets the nodes that were lost in a recovery at their last addresses. A node that has come back learns of the
-// recovery and ends.
-func (ms *Membership) tellLost() {
-	if _, recoveries := peer.SplitClusterID(ms.clusterID()); recoveries == 0 {
-		return
-	}
-	infos, err := ms.fsm.Nodes()
-	if err != nil {
-		return
-	}
-	members := ms.Members()
-	for _, info := range infos {
-		if info.RemovedAt == 0 || info.PeerAddress == "" || ms.clock().Sub(time.UnixMilli(info.RemovedAt)) > lostCalled {
-			continue
-		}
-		taken := false
-		for _, m := range members {
-			taken = taken || m.Address == info.PeerAddress
-		}
-		if !taken {
-			ms.greet(info.PeerAddress)
-		}
-	}
-}
-
-// removalLook is how long a node is without a leader before it asks whether it is still a member.
-const removalLook = 3 * time.Second
-
-// watchRemoval ends the node if the cluster has removed it. Raft then shuts down, and the process must not continue without it.
-func (ms *Membership) watchRemoval(ctx context.Context, k *consensus.Raft, leaving func() bool) {
-	leaderless := time.Now()
-	for {
-		changed := k.LeaderChanged()
-		if k.Role() == raft.Shutdown {
-			if ctx.Err() == nil && !leaving() {
-				ms.fail(ErrRemoved)
-			}
-			return
-		}
-		// A node that was removed while it was down gets no message.
-		if k.Leader() != "" {
-			leaderless = time.Now()
-		} else if time.Since(leaderless) > removalLook && !leaving() {
-			if ms.IsRemoved(ctx) && ctx.Err() == nil {
-				ms.fail(ErrRemoved)
-				return
-			}
-			if err := ms.lostToTwin(ctx, k); err != nil && ctx.Err() == nil {
-				ms.fail(err)
-				return
-			}
-			leaderless = time.Now()
-		}
-		select {
-		case <-changed:
-		case <-tick.Next(time.Second): // Raft does not signal its shutdown
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// IsRemoved asks the members and reports whether the leader's configuration lacks this node. The local configuration cannot
-// tell, because a removed node receives no more entries.
-func (ms *Membership) IsRemoved(ctx context.Context) bool {
-	for _, h := range ms.AskMembers(ctx, ms.Members()) {
-		r := h.Reply
-		if h.Err != nil || r.NodeID == ms.self || r.LeaderID != r.NodeID || r.Formed != ms.clusterID() || len(r.Servers) == 0 ||
-			r.Applied < ms.fsm.AppliedIndex() { // perhaps a deposed leader from before this node joined
-
-			continue
-		}
-		if !slices.ContainsFunc(r.Servers, func(m datadir.Member) bool { return m.ID == ms.self }) {
-			return true
-		}
-	}
-	return false
 }

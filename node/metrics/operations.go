@@ -10,6 +10,9 @@ import (
 )
 
 var membershipMetrics = []metric{
+	{"sluice_cluster_other_clusters", kindGauge, "Other clusters that serve beside this one because of a recovery. Anything but 0 means that their data diverges.", one(func(s *scrape) float64 {
+		return float64(len(s.Membership.OtherClusters()))
+	})},
 	{"sluice_cluster_dead_nodes_removed_total", kindCounter, "Members that this node removed as the leader because they were dead for longer than membership.dead_server_cleanup.", one(func(s *scrape) float64 {
 		return float64(s.Membership.DeadRemoved())
 	})},

@@ -29,7 +29,7 @@ type Client struct {
 	// identity reads the peer's identity from a connection. If it is nil, hellos are not checked against the certificate.
 	identity func(tls.ConnectionState) (secret.PeerIdentity, error)
 	// otherCluster is called if a peer refuses a call because it belongs to another cluster. It may be nil.
-	otherCluster func(peer, clusterID string)
+	otherCluster func(peer Addr, clusterID string)
 }
 
 // Do sends one request and returns the body of a successful answer, at most limit bytes. header holds pairs of names and
@@ -42,6 +42,9 @@ func (c *Client) Do(ctx context.Context, target, method, path string, body []byt
 
 // callFrom is like Do, and also returns the node id in the peer's certificate, or "" if that was not read.
 func (c *Client) callFrom(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) (answer []byte, from string, err error) {
+	if err := c.checkAddress(ctx, target); err != nil {
+		return nil, "", fmt.Errorf("%w: %w", ErrNotSent, err)
+	}
 	req, err := http.NewRequestWithContext(ctx, method, "https://"+target+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, "", fmt.Errorf("%w: %w", ErrNotSent, err)
@@ -93,7 +96,7 @@ func (c *Client) callFrom(ctx context.Context, target, method, path string, body
 		return nil, "", state.ErrUnavailable
 	case outcomeRefused:
 		if theirs := resp.Header.Get(headerClusterID); theirs != "" && c.otherCluster != nil {
-			c.otherCluster(target, theirs)
+			c.otherCluster(Addr{Peer: target}, theirs)
 		}
 		return nil, "", &RefusedError{Reason: string(text)}
 	default:
@@ -131,10 +134,11 @@ func (c *Client) Post(ctx context.Context, target, path string, req any) error {
 	return err
 }
 
-// Incognito returns a client that does not send this node's addresses and does not compare clocks.
+// Incognito returns a client that sends neither this node's addresses nor its cluster's id, and does not compare clocks.
 func (c *Client) Incognito() *Client {
 	quiet := *c
 	quiet.self, quiet.clocks = Addr{}, nil
+	quiet.clusterID = func() string { return "" }
 	return &quiet
 }
 

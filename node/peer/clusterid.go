@@ -34,6 +34,19 @@ func RecoveredClusterID(id string) string {
 	return fmt.Sprintf("%s%s%d_%s", root, recoveryMark, recoveries+1, hex.EncodeToString(b[:]))
 }
 
+// Recovered reports whether a recovery has made the cluster with this id.
+func Recovered(id string) bool {
+	_, recoveries := SplitClusterID(id)
+	return recoveries > 0
+}
+
+// Related reports whether two clusters differ and have the same original id.
+func Related(a, b string) bool {
+	rootA, _ := SplitClusterID(a)
+	rootB, _ := SplitClusterID(b)
+	return a != b && rootA == rootB
+}
+
 // Supersedes reports whether newer has the same original id as older, and more recoveries.
 func Supersedes(newer, older string) bool {
 	rootNew, recoveriesNew := SplitClusterID(newer)
@@ -45,7 +58,7 @@ func Supersedes(newer, older string) bool {
 // Raft would accept entries from a leader of the old cluster. A cluster that was never recovered uses the plain name, which
 // older versions expect.
 func raftProto(clusterID string) string {
-	if _, recoveries := SplitClusterID(clusterID); recoveries > 0 {
+	if Recovered(clusterID) {
 		return protoRaft + "+" + clusterID
 	}
 	return protoRaft

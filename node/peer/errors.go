@@ -39,7 +39,7 @@ var (
 )
 
 // ErrOlderCluster means that the peer still has the cluster's id from before a recovery.
-var ErrOlderCluster = errors.New("it belongs to the cluster as it was before its recovery: its data directory has to be emptied, and it joins as a new node")
+var ErrOlderCluster = errors.New(`it belongs to the cluster as it was before its recovery: keep its data, and see "Two clusters serve" in docs/operate/runbook.md`)
 
 // RefusedError means that the peer understood a call and refused it. Nothing happened, and a retry will not help.
 type RefusedError struct{ Reason string }

@@ -8,6 +8,7 @@ import (
 	"net/http/httptrace"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"sluice/node/datadir"
@@ -71,10 +72,16 @@ func (h *Hello) Stopping() bool { return slices.Contains(h.Problems, ProblemStop
 // Starting reports whether the node's limiter does not run yet. All releases list that among their problems.
 func (h *Hello) Starting() bool { return slices.Contains(h.Problems, "limiter: "+ProblemNotOpen) }
 
+// Confirmed reports whether the node has had a leader since its start. All releases list the opposite among their problems.
+func (h *Hello) Confirmed() bool {
+	return !slices.ContainsFunc(h.Problems, func(p string) bool { return strings.HasPrefix(p, "fresh: "+ProblemUnconfirmed) })
+}
+
 // Other nodes read these texts in Hello.Problems, so they must not change.
 const (
-	ProblemStopping = "draining: going down"
-	ProblemNotOpen  = "not open yet"
+	ProblemStopping    = "draining: going down"
+	ProblemNotOpen     = "not open yet"
+	ProblemUnconfirmed = "state never confirmed by a leader"
 )
 
 // Sealing is the part of a hello about secrets at rest.

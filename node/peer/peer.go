@@ -54,8 +54,8 @@ type Config struct {
 	Settings     Settings
 	Clocks       *clustertime.Peers
 	Resolver     *net.Resolver
-	ClusterID    func() string                // returns "" before the node belongs to a cluster
-	OtherCluster func(peer, clusterID string) // called for each peer that belongs to another cluster
+	ClusterID    func() string                     // returns "" before the node belongs to a cluster
+	OtherCluster func(peer Addr, clusterID string) // called for each peer that belongs to another cluster
 	Log          *slog.Logger
 }
 

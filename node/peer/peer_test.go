@@ -282,7 +282,7 @@ func (f *fakeService) heard(a Addr) {
 func (f *fakeService) serveForward(_ context.Context, caller string, envelope []byte) (state.Result, error) {
 	return f.forward(caller, envelope)
 }
-func (f *fakeService) otherCluster(string, string) {}
+func (f *fakeService) otherCluster(Addr, string) {}
 
 func (f *fakeService) serveBarrier(context.Context, string, time.Duration) (uint64, error) {
 	return 42, nil

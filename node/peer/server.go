@@ -100,7 +100,7 @@ type Server struct {
 
 	clusterID, leaderID func() string
 	heard               func(Addr) // gets what the caller says of itself
-	otherCluster        func(caller, clusterID string)
+	otherCluster        func(caller Addr, clusterID string)
 }
 
 // httpServer returns the HTTP/2 server of the registered calls.
@@ -132,15 +132,19 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
+		caller := Addr{ID: id.NodeID}
+		if peer, gossip := r.Header.Get(headerPeer), r.Header.Get(headerGossip); len(peer) <= 255 && len(gossip) <= 255 {
+			caller.Peer, caller.Gossip = peer, gossip
+		}
 		if theirs, ours := r.Header.Get(headerClusterID), s.clusterID(); theirs != "" && ours != "" && theirs != ours {
-			w.Header().Set(headerClusterID, ours)
-			s.fail(w, &RefusedError{Reason: ErrOtherCluster.Error() + ": " + theirs})
-			s.otherCluster(id.NodeID, theirs)
+			if !Supersedes(ours, theirs) { // a caller of 0.6.0 would end; see Client.checkAddress
+				w.Header().Set(headerClusterID, ours)
+			}
+			s.fail(w, &RefusedError{Reason: ErrOtherCluster.Error() + ": " + ours})
+			s.otherCluster(caller, theirs)
 			return
 		}
-		if peer, gossip := r.Header.Get(headerPeer), r.Header.Get(headerGossip); len(peer) <= 255 && len(gossip) <= 255 {
-			s.heard(Addr{ID: id.NodeID, Peer: peer, Gossip: gossip})
-		}
+		s.heard(caller)
 		if !s.slots.Take() {
 			s.fail(w, state.ErrUnavailable)
 			return

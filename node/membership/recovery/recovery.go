@@ -1,6 +1,7 @@
 // Package recovery makes a new cluster from one stopped node after the majority was lost permanently.
 //
-// Start with [Recover]. The package is separate from membership because it works on the data directory alone and calls no peer.
+// Start with [Recover]. The package is separate from membership because it works on the data directory of a stopped node.
+// It calls peers only to make sure that none has a leader (leader.go).
 // Exactly one node continues: several would need identical logs, and the others can join again cheaply. Recovery is an explicit
 // command, so that the operator can see the plan first and no forgotten file can trigger it at a start.
 //
@@ -13,7 +14,7 @@
 //  5. Write the new id to the membership files and remove recovery.json.
 //
 // The new id keeps the old cluster out: calls, gossip and Raft's connections all carry it. The id includes the number of
-// recoveries, so an old node that hears it knows that it is superseded, and ends.
+// recoveries, so an old node that finds no leader of its own knows that it is superseded, and ends.
 //
 // The lost nodes may have committed a roster without this node, and shared out its part of the limits. So this node has no
 // share from its last known horizon to their death, plus twice the clocks' skew. Only applied entries or the newest
@@ -99,9 +100,9 @@ type recoveredStores struct {
 	fatal error
 }
 
-// Recover turns a stopped node into a cluster of one. It returns datadir.ErrDataDirInUse if the node runs. Other errors are
-// datadir.ErrLeft, consensus.ErrLogLost and those of the disk. If it fails before it writes recovery.json, the node still
-// belongs to the old cluster.
+// Recover turns a stopped node into a cluster of one. It returns datadir.ErrDataDirInUse if the node runs. It refuses, even
+// without o.Apply, while it can reach a leader. Other errors are datadir.ErrLeft, consensus.ErrLogLost and those of the disk. If
+// it fails before it writes recovery.json, the node still belongs to the old cluster.
 func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -139,6 +140,9 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	report = Recovery{Node: s.data.NodeID, Cluster: mark.ClusterID, AppliedIndex: s.fsm.AppliedIndex()}
 	report.Quotas = s.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
 	if err := s.describe(&report); err != nil {
+		return report, err
+	}
+	if err := s.refuseWithLeader(&cfg, &report, o); err != nil {
 		return report, err
 	}
 	if !begun {

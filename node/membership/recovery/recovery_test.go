@@ -126,7 +126,7 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 	nodetest.MustRegister(t, c.Members[lost[0]].Node, "without")
 }
 
-// The lost nodes were not lost after all, and are the majority of what was. They hear of it and end; nothing of theirs comes in.
+// The lost nodes were not lost after all. They find no leader at their start, so they end; nothing of theirs comes in.
 func TestRecover_TheLostComeBack(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
@@ -140,15 +140,12 @@ func TestRecover_TheLostComeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := recovered(t, c, leader, time.Time{})
-	for i := range c.Members {
-		c.Start(i)
-	}
-	survivor := c.Members[leader].Node
+	survivor := c.Start(leader)
 	for i, m := range c.Members {
 		if i == leader {
 			continue
 		}
-		if err := nodetest.WaitEnded(t, m.Node); !errors.Is(err, node.ErrSuperseded) || !strings.Contains(err.Error(), r.Becomes) {
+		if err := nodetest.WaitEnded(t, c.Start(i)); !errors.Is(err, node.ErrSuperseded) || !strings.Contains(err.Error(), r.Becomes) || !strings.Contains(err.Error(), "Keep "+m.Dir) {
 			t.Errorf("node %d: %v", i, err)
 		}
 		c.Stop(i)

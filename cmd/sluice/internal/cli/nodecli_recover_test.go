@@ -20,8 +20,8 @@ func TestCluster_Recover(t *testing.T) {
 	c := nodetest.Start(t, 1)
 	m := c.Members[0]
 	config := filepath.Join(t.TempDir(), "node.toml")
-	text := fmt.Sprintf("data_dir = %q\ninitial_members = [\"127.0.0.1:7100\"]\npeer.listen = \"127.0.0.1:7100\"\nsecrets.cluster = %q\nsecrets.key = %q\n",
-		m.Dir, secret.New(), secret.New())
+	text := fmt.Sprintf("data_dir = %q\ninitial_members = [%q]\npeer.listen = %q\nsecrets.cluster = %q\nsecrets.key = %q\n",
+		m.Dir, m.Config.Peer.Listen, m.Config.Peer.Listen, secret.New(), secret.New())
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

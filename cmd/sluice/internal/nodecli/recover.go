@@ -50,7 +50,7 @@ func writeRecovery(w io.Writer, r recovery.Recovery) error {
 	fmt.Fprintf(w, "its log ends with entry %d of term %d; of several nodes that are left, recover the one with the highest term, and of those the one with the last entry\n", r.LastIndex, r.LastTerm)
 	fmt.Fprintf(w, "the cluster had %d members:\n", len(r.Members))
 	for _, m := range r.Members {
-		fate := "lost: it can never come back in, and its directory has to be emptied"
+		fate := "lost: it can return only as a new node, after its directory is moved aside"
 		if m.ID == r.Node {
 			fate = "goes on, alone at first"
 		}
@@ -80,12 +80,12 @@ func writeRecovery(w io.Writer, r recovery.Recovery) error {
 	}
 	lines := []string{
 		"What the others acknowledged and this node never got is gone, revocations among it. Nothing was changed.",
-		"Make sure that no other node of this cluster runs or will be started with its data, then repeat the command with --yes.",
+		"No leader answers at any address that this node knows. Make sure that no other node of this cluster runs or will be started with its data, then repeat the command with --yes.",
 	}
 	if r.Done {
 		lines = []string{
 			fmt.Sprintf("It is the cluster %s now. What was there before is in %s.", r.Becomes, r.Backup),
-			"Start the node, then let new nodes join it, with empty data directories: sluice cluster add.",
+			"Start the node, then let new nodes join it: sluice cluster add. On a machine that you reuse, move the data directory aside first.",
 		}
 	}
 	_, err := fmt.Fprintln(w, strings.Join(lines, "\n"))
