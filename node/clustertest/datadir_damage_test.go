@@ -198,7 +198,7 @@ func TestDamage_WithoutPeers(t *testing.T) {
 	})
 	run("the limiter's mark", func(t *testing.T, c *nodetest.Cluster, dir string) {
 		damage(t, dir, func(data []byte) []byte { return bytes.Repeat([]byte{1}, len(data)) }, "limiter/limits.mark")
-		wantAdvice(t, start(t, c, 0), "empty "+filepath.Join(dir, "limiter"))
+		wantAdvice(t, start(t, c, 0), "move "+filepath.Join(dir, "limiter")+" aside")
 		if err := cmp.Or(os.RemoveAll(filepath.Join(dir, "limiter")), start(t, c, 0)); err != nil {
 			t.Errorf("after following the advice: %v", err)
 		}

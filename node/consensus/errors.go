@@ -3,7 +3,7 @@ package consensus
 import "errors"
 
 // ErrLogLost means that a member's log is missing, or ends before an entry that the node has applied. If the node continued, it
-// could vote twice in one term. Remove the node from the cluster, empty the directory and join as a new node.
+// could vote twice in one term. Remove the node from the cluster, move the directory aside and join as a new node.
 var ErrLogLost = errors.New("the log of a node that had joined a cluster is gone")
 
 // ErrNoSpace means that the free space is below the threshold of storage.critical_free_bytes and storage.critical_free_percent.

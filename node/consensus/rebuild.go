@@ -29,7 +29,7 @@ func prepareStores(cfg consensusConfig, log *logstore.Store, snaps *Snapshots) e
 		return fmt.Errorf("list snapshots: %w", err)
 	}
 	if cfg.member && (term == 0 || last == 0 && len(names) == 0) {
-		return fmt.Errorf("%w: remove this node from the cluster, empty its data directory and join as a new node", ErrLogLost)
+		return fmt.Errorf("%w: remove this node from the cluster, move its data directory aside, and let it join as a new node", ErrLogLost)
 	}
 	return snaps.Prepare(log, cfg.fsm.AppliedIndex(), func(minIndex uint64) error {
 		return cfg.fetch(watchedSnapshots{snaps, cfg.disks, cfg.hangUp}, minIndex)

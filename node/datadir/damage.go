@@ -67,6 +67,6 @@ func (d *Dir) ExplainDamage(err error) error {
 	if id == "" {
 		id = "NAME"
 	}
-	return fmt.Errorf("%w: remove this node (`sluice cluster remove %s` on another one), empty %s, and let it join; "+
+	return fmt.Errorf("%w: remove this node (`sluice cluster remove %s` on another one), move %s aside, and let it join; "+
 		"if it is the only node, keep the directory, and restore a backup into a new cluster", err, id, d.path)
 }

@@ -171,7 +171,7 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 		if rejoin, err := d.Rejoin(); err != nil {
 			return nil, d.ExplainDamage(err)
 		} else if rejoin == nil {
-			return nil, fmt.Errorf("%w at %s: empty %s, and let it join as a new node", ErrLeft, time.UnixMilli(left.LeftAt).UTC().Format(time.RFC3339), path)
+			return nil, fmt.Errorf("%w at %s: move %s aside, and let it join as a new node", ErrLeft, time.UnixMilli(left.LeftAt).UTC().Format(time.RFC3339), path)
 		}
 		if err := d.removeNode(); err != nil {
 			return nil, err

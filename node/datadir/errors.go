@@ -8,7 +8,7 @@ var ErrDataDirInUse = errors.New("data directory is in use by another process")
 // ErrNotDataDir means that data_dir is a directory with files that no node has put there. Nothing in it was changed.
 var ErrNotDataDir = errors.New("data_dir is not a node's directory")
 
-// ErrLeft means that the directory's node has left the cluster permanently. Empty the directory and join as a new node.
+// ErrLeft means that the directory's node has left the cluster permanently. Move the directory aside and join as a new node.
 var ErrLeft = errors.New("this node has left the cluster for good")
 
 // ErrRecovering means that a recovery of the data directory was interrupted.

@@ -181,7 +181,7 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 		agreed = next
 		f.log.Info("all initial members are known", "cluster_id", next.ClusterID, "members", len(members))
 	} else if next.ClusterID != agreed.ClusterID {
-		return false, fmt.Errorf("%w: agreed on %s, the members now make %s; empty the data directories of all initial members and start again", ErrFormationChanged, agreed.ClusterID, next.ClusterID)
+		return false, fmt.Errorf("%w: agreed on %s, the members now make %s; move the data directories of all initial members aside, and start again", ErrFormationChanged, agreed.ClusterID, next.ClusterID)
 	}
 	var undecided []string
 	for _, a := range answers {

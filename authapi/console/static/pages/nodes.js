@@ -75,7 +75,7 @@ export const nodeColumns = [
 const actions = {
   promote: { label: 'Promote', effect: 'The node gets a vote, and counts for the majority.', done: 'votes now' },
   demote: { label: 'Demote', effect: 'The node loses its vote. It goes on serving requests.', done: 'no longer votes' },
-  remove: { label: 'Remove', effect: 'A running node hands over its shares and leaves for good. A dead node’s shares of open windows are lost. The node can return only with an empty data directory.', done: 'was removed' },
+  remove: { label: 'Remove', effect: 'A running node hands over its shares and leaves for good. A dead node’s shares of open windows are lost. It can return only as a new node, after its data directory is moved aside.', done: 'was removed' },
 };
 
 /** @param {ClusterNode} node @param {keyof typeof actions} action */
