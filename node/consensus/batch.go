@@ -51,7 +51,8 @@ func (g *batchGate) release(busy func() bool) {
 
 // commitsSlowly reports whether this node leads on a slow disk and has entries that are not committed yet.
 func (k *Raft) commitsSlowly() bool {
-	if _, slowFor := k.appends.pace(time.Now()); slowFor < 2*timeouts.SlowWrite || !k.Leads() {
+	p := k.appends.pace(time.Now())
+	if p.last < k.appends.slowWrite || p.slowFor < 2*timeouts.SlowWrite || !k.Leads() {
 		return false
 	}
 	writing, _ := k.appends.longest(time.Now())

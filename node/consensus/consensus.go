@@ -40,9 +40,9 @@
 //     commands, such as revocations. Without a leader, reads would fail too.
 //   - Critical space: appends are refused before they touch the disk, and applying waits. Term and vote have reserved space.
 //     The node stands back, or it could be elected, fail at its first entry, and be elected again.
-//   - Slow writes: the node asks the voters to time a write. If a majority is much faster, the node steps aside: it hands over,
-//     stands back and refuses requests. It still votes and stores entries. If the others are slow too, it stays in service,
-//     even if a write stalls.
+//   - Slow writes, in a row or among fast ones: the node asks the voters about their writes. If a majority is much faster, the
+//     node steps aside: it hands over, stands back and refuses requests. It still votes and stores entries. If the others are
+//     slow too, it stays in service, even if a write stalls.
 //   - A stalled write: the node stands back until the disk answers. Ending the process would not help, because a thread that
 //     waits for a disk cannot be killed and keeps the sockets open. Real writes are timed, because a probe file says little
 //     about the log.

@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,8 +17,12 @@ import (
 const (
 	pathWriteTime = "/v1/write-time"
 
-	// slowAfter is how long all writes must have been slow before the disk counts as slow. Anything less is noise.
-	slowAfter = 3 * time.Second
+	// A disk is judged by the time that it has spent in slow writes during a window. Real disks are seldom evenly slow, so fast
+	// writes in between prove nothing. The window is as long as windowWrites writes that are just slow: 15 s by default.
+	windowWrites = 60
+	// A disk is slow once that time reaches slowAfter, which one write cannot do. It stays slow until the time is below steadyBelow.
+	slowAfter   = 3 * time.Second
+	steadyBelow = time.Second
 	// A node steps aside if a majority is muchFaster times as fast, and stays aside while that is stillFaster times as fast.
 	muchFaster  = 3
 	stillFaster = 2
@@ -25,7 +30,8 @@ const (
 	compareInterval = 2 * timeouts.SlowWrite
 	// unfinished is the duration that a voter reports for a write that has not ended in time.
 	unfinished = time.Hour
-	// A node that has stepped aside returns if its disk has not been slow, or no majority has been faster, for returnAfter.
+	// A node that has stepped aside returns if no majority has been faster for returnAfter. It also returns if its disk is not
+	// slow, and no write has been slow for returnAfter.
 	returnAfter = 5 * time.Second
 	// refuseAfter gives load balancers time to notice the failed check before the node refuses requests.
 	refuseAfter = time.Second
@@ -42,37 +48,67 @@ const (
 // keyTrialWrite is the key that a node writes beside Raft's term and vote to time its disk. The value is never read.
 var keyTrialWrite = []byte("TrialWrite")
 
-// recentWrites describes the latest finished writes.
-type recentWrites struct {
-	took  time.Duration // of the last one
+// finishedWrite is a write that has ended.
+type finishedWrite struct {
+	took  time.Duration
 	ended time.Time
-	// slowFor is the sum of the writes since the last fast one. Each adds at most timeouts.Write, because a pause of the whole
-	// process makes one write look very long.
-	slowFor time.Duration
 }
 
-func (r *recentWrites) add(ended time.Time, took, slowWrite time.Duration) {
-	r.took, r.ended = took, ended
-	r.slowFor += min(took, timeouts.Write)
-	if took < slowWrite {
-		r.slowFor = 0
+// noteWrite records a finished write, and forgets the slow ones that have left the window. The caller holds mu.
+func (o *operations) noteWrite(w finishedWrite) {
+	o.last = w.took
+	o.slow = slices.DeleteFunc(o.slow, func(old finishedWrite) bool { return !o.inWindow(old, w.ended) })
+	if o.slowWrite > 0 && w.took >= o.slowWrite {
+		o.slow = append(o.slow, w)
 	}
 }
 
-// pace returns how long writes take now, and for how long they have been slow. It includes a running write.
-func (o *operations) pace(now time.Time) (took, slowFor time.Duration) {
-	r := o.latest() // first, or a write that ends in between would count twice
-	took = r.took
-	if running, _ := o.longest(now); running >= o.slowWrite {
-		r.add(now, running, o.slowWrite)
-	}
-	return max(took, r.took), r.slowFor
+func (o *operations) inWindow(w finishedWrite, now time.Time) bool {
+	return now.Sub(w.ended) < windowWrites*o.slowWrite
 }
 
-func (o *operations) latest() recentWrites {
+// pace describes the writes of the window. A running write counts once it is slow.
+type pace struct {
+	last    time.Duration // of the latest write
+	typical time.Duration // the mean of the slow writes, or last if that is longer
+	slowFor time.Duration // the time spent in slow writes
+	slowAt  time.Time     // when the latest slow write ended; zero if there is none
+	stalled bool
+}
+
+func (p pace) slow() bool { return p.stalled || p.slowFor >= slowAfter }
+
+// pace sums up the window that ends now. It leaves stalled false.
+func (o *operations) pace(now time.Time) pace {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.recent
+	p := pace{last: o.last}
+	var sum, count time.Duration
+	add := func(w finishedWrite) {
+		took := min(w.took, timeouts.Write) // a pause of the whole process makes one write look very long
+		sum += took
+		count++
+		p.slowFor += min(took, max(w.ended.Sub(p.slowAt), 0)) // writes that wait for each other count once
+		p.slowAt = w.ended
+	}
+	for _, w := range o.slow {
+		if o.inWindow(w, now) {
+			add(w)
+		}
+	}
+	if running, _ := o.oldest(now); running >= o.slowWrite {
+		add(finishedWrite{took: running, ended: now})
+		p.last = max(p.last, running)
+	}
+	p.typical = max(p.last, sum/max(count, 1))
+	return p
+}
+
+// latest returns the duration of the last finished write.
+func (o *operations) latest() time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.last
 }
 
 // comparison counts the voters by the speed of their disks. This node and the voters that did not answer are in neither group.
@@ -89,18 +125,25 @@ func (c comparison) shared() bool { return c.similar > 0 && c.voters-1-c.similar
 
 // speed is what a node has concluded about its log's disk. The zero value describes a healthy disk.
 type speed struct {
-	took   time.Duration // of a write, when the disk was last slow
-	others comparison    // the latest
+	took     time.Duration // of a typical slow write, when the disk was last slow
+	others   comparison    // the latest
+	unsteady bool          // the time in slow writes has reached slowAfter, and has not fallen below steadyBelow since
 
 	slowSince, asideSince time.Time // zero if the disk is not slow, or the node is in service
-	slowAt, outpacedAt    time.Time // when that was last seen
+	slowAt, outpacedAt    time.Time // when a write was last slow, and a majority last faster
 }
 
 // next returns the conclusion after another look at the disks.
-func (s speed) next(now time.Time, took time.Duration, slow bool, c comparison) speed {
+func (s speed) next(now time.Time, p pace, c comparison) speed {
 	s.others = c
+	if p.slowFor >= slowAfter {
+		s.unsteady = true
+	} else if p.slowFor < steadyBelow {
+		s.unsteady = false
+	}
+	slow := p.stalled || s.unsteady
 	if slow {
-		s.took, s.slowAt = took, now
+		s.took, s.slowAt = p.typical, p.slowAt
 		if s.slowSince.IsZero() {
 			s.slowSince = now
 		}
@@ -109,7 +152,7 @@ func (s speed) next(now time.Time, took time.Duration, slow bool, c comparison) 
 		s.outpacedAt = now
 	}
 	switch {
-	case slow && c.outpaced() && !s.aside():
+	case p.slow() && c.outpaced() && !s.aside():
 		s.asideSince = now
 	case !slow && (!s.aside() || now.Sub(s.slowAt) >= returnAfter):
 		return speed{others: c}
@@ -123,7 +166,7 @@ func (s speed) aside() bool { return !s.asideSince.IsZero() }
 
 // problem describes a slow disk, or returns "".
 func (s speed) problem() string {
-	const format = SlowDiskText + ": a write takes %s, %s"
+	const format = SlowDiskText + ": many writes take %s, %s"
 	switch took := s.took.Round(10 * time.Millisecond); {
 	case s.aside():
 		return fmt.Sprintf(format, took, "much longer than on the other nodes: this node neither leads nor serves")
@@ -140,10 +183,14 @@ func (s *Disks) RefusesRequests() bool {
 	return current.aside() && time.Since(current.asideSince) >= refuseAfter
 }
 
-// pace returns how long writes to the log take, and whether its disk is slow or stalled.
-func (s *Disks) pace() (took time.Duration, slow bool) {
-	took, slowFor := s.appends.pace(time.Now())
-	return took, slowFor >= slowAfter || took > s.config.AppendTimeout.D() && s.stall.Load() != nil
+// pace describes the recent writes to the log.
+func (s *Disks) pace() pace {
+	now := time.Now()
+	p := s.appends.pace(now)
+	if p.last > s.config.AppendTimeout.D() && s.stall.Load() != nil {
+		p.stalled, p.slowAt = true, now
+	}
+	return p
 }
 
 // watchSpeed compares the log's disk with those of the voters whenever it seems slow, until ctx ends.
@@ -155,28 +202,33 @@ func (rp *Replica) watchSpeed(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		before := s.speed.Load()
-		took, slow := s.pace()
+		before, p := s.speed.Load(), s.pace()
 		var c comparison
 		switch {
 		case before.aside():
-			c = rp.compare(ctx, max(took, before.took)/stillFaster)
-		case slow, took >= s.config.AppendTimeout.D()/4: // the answer must be known before a write stalls
-			c = rp.compare(ctx, took/muchFaster)
+			c = rp.compare(ctx, max(p.typical, before.took)/stillFaster, p.slowFor/stillFaster)
+		case p.slow(), p.last >= s.config.AppendTimeout.D()/4: // the answer must be known before a write stalls
+			c = rp.compare(ctx, p.typical/muchFaster, p.slowFor/muchFaster)
 		}
-		_, still := s.pace() // all disks may have recovered during the comparison
-		after := before.next(time.Now(), took, slow && still, c)
+		after := before.next(time.Now(), s.pace(), c) // all disks may have recovered during the comparison
 		s.speed.Store(&after)
 		if after.aside() && !before.aside() {
-			s.log.Error("the disk is much slower than those of the other nodes: this node steps aside", "write", took.String())
+			s.log.Error("the disk is much slower than those of the other nodes: this node steps aside", "write", after.took.String())
 		} else if before.aside() && !after.aside() {
 			s.log.Info("this node no longer steps aside for its disk")
 		}
 	}
 }
 
-// compare asks the other voters whether their writes take at most fast. Releases before level 6 do not answer.
-func (rp *Replica) compare(ctx context.Context, fast time.Duration) (c comparison) {
+// writeTimeRequest asks a voter how long its writes take. Releases before level 7 ignore its field, and time one write.
+type writeTimeRequest struct {
+	// Negligible is the time in slow writes that the voter may leave out of its answer.
+	Negligible time.Duration `cbor:"negligible"`
+}
+
+// compare asks the other voters whether their writes take at most fast, apart from a negligible time in slow writes. Releases
+// before level 6 do not answer.
+func (rp *Replica) compare(ctx context.Context, fast, negligible time.Duration) (c comparison) {
 	k := rp.Running()
 	if k == nil {
 		return c
@@ -197,7 +249,7 @@ func (rp *Replica) compare(ctx context.Context, fast time.Duration) (c compariso
 			continue
 		}
 		wg.Go(func() {
-			took, err := peer.Call[time.Duration](ctx, rp.network.Client(), m.ID, pathWriteTime, struct{}{}, peer.MaxSmallBody)
+			took, err := peer.Call[time.Duration](ctx, rp.network.Client(), m.ID, pathWriteTime, writeTimeRequest{negligible}, peer.MaxSmallBody)
 			if err == nil && took <= fast {
 				faster.Add(1)
 			} else if err == nil {
@@ -211,23 +263,28 @@ func (rp *Replica) compare(ctx context.Context, fast time.Duration) (c compariso
 }
 
 // serveWriteTime returns how long a write to this node's log takes now. Past writes do not show that a disk is still fast,
-// because a stalled leader sends no entries. So an idle node makes a trial write.
-func (rp *Replica) serveWriteTime(ctx context.Context, _ string, _ struct{}) (time.Duration, error) {
+// because a stalled leader sends no entries. So an idle node makes a trial write. Nor does one fast write show that a disk
+// is steady, so the answer is at least the typical slow write, unless those are negligible.
+func (rp *Replica) serveWriteTime(ctx context.Context, _ string, req writeTimeRequest) (time.Duration, error) {
 	s, k := rp.disks, rp.Running()
 	if k == nil || s.unwritable() != "" {
 		return 0, state.ErrUnavailable
 	}
 	ended := s.appends.ended.Wait()
-	running, _ := s.appends.longest(time.Now())
-	if last := s.appends.latest(); last.slowFor > 0 && time.Since(last.ended) < timeouts.Write {
-		return max(last.took, running), nil // a slow disk gets no extra work
+	p := s.pace()
+	var least time.Duration
+	if p.slowFor > req.Negligible {
+		least = p.typical
 	}
-	if running == 0 {
+	if known := max(least, p.last); known >= s.appends.slowWrite && time.Since(p.slowAt) < timeouts.Write {
+		return known, nil // a slow disk gets no extra work
+	}
+	if running, _ := s.appends.longest(time.Now()); running == 0 {
 		go k.trialWrite()
 	}
 	select {
 	case <-ended:
-		return s.appends.latest().took, nil
+		return max(least, s.appends.latest()), nil
 	case <-time.After(compareInterval):
 		return unfinished, nil
 	case <-ctx.Done():

@@ -14,6 +14,18 @@ func newTestDisks() *Disks {
 	return NewDisks(DefaultStorageSettings(), ReadDiskSpace, "", "", "", slog.New(slog.DiscardHandler))
 }
 
+// write makes writes that take so many milliseconds. A negative number is a pause.
+func write(s *Disks, millis ...int) {
+	for _, ms := range millis {
+		end := func() {}
+		if ms > 0 {
+			end = s.appends.begin()
+		}
+		time.Sleep((time.Duration(ms) * time.Millisecond).Abs())
+		end()
+	}
+}
+
 func TestPace_NoiseIsNotASlowDisk(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -21,20 +33,50 @@ func TestPace_NoiseIsNotASlowDisk(t *testing.T) {
 		slow   bool
 	}{
 		"a paused process":     {[]int{1, 20_000, 300}, false},
+		"one slow write":       {[]int{5, 1900, 5}, false},
 		"a short burst":        {[]int{400, 400, 400, 400, 400}, false},
-		"a fast write between": {[]int{900, 900, 900, 5, 900, 900}, false},
+		"rare slow writes":     {[]int{1200, -8000, 1200, -8000, 1200, -8000, 1200}, false},
+		"a fast write between": {[]int{900, 900, 900, 5, 900, 900}, true},
+		"slow at times":        {[]int{1200, 5, -2000, 5, 1200, 5, -2000, 5, 1200, 5}, true},
 		"throttled":            {[]int{600, 600, 600, 600, 600}, true},
-		"recovered":            {[]int{1600, 1600, 1600, 5}, false},
+		"recovered":            {[]int{1600, 1600, 1600, 5, -14_000}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newTestDisks()
-			for _, ms := range tt.millis {
-				end := s.appends.begin()
-				time.Sleep(time.Duration(ms) * time.Millisecond)
-				end()
+			write(s, tt.millis...)
+			if p := s.pace(); p.slow() != tt.slow {
+				t.Errorf("%s: slow is %t after %v in slow writes, want %t", name, p.slow(), p.slowFor, tt.slow)
 			}
-			if _, slow := s.pace(); slow != tt.slow {
-				t.Errorf("%s: slow is %t", name, slow)
+		})
+	}
+}
+
+func TestPace_WritesBehindASlowOneCountOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newTestDisks()
+		end := s.appends.begin()
+		write(s, 1800)
+		end()
+		if p := s.pace(); p.slowFor != 1800*time.Millisecond {
+			t.Errorf("the time in slow writes is %v, want 1.8s", p.slowFor)
+		}
+	})
+}
+
+// If all disks are slow at times, a voter's one fast write must not make the leader hand over.
+func TestServeWriteTime_CountsRecentSlowWrites(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct{ negligible, want time.Duration }{
+		"the caller's disk is alike":      {negligible: time.Second, want: 1200 * time.Millisecond},
+		"the caller's disk is much worse": {negligible: 4 * time.Second, want: 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			rp := &Replica{disks: newTestDisks()}
+			rp.current.Store(&Raft{stable: watchedLog{LogStore: raft.NewInmemStore(), disks: rp.disks}})
+			write(rp.disks, 1200, 5, 1200, 5, -3000)
+			if got, err := rp.serveWriteTime(t.Context(), "", writeTimeRequest{tt.negligible}); got != tt.want || err != nil {
+				t.Errorf("%s: a write takes %v, %v; want %v", name, got, err, tt.want)
 			}
 		})
 	}
@@ -47,23 +89,24 @@ func TestSpeed_StepsAsideOnlyForAFasterMajority(t *testing.T) {
 	now := time.Now()
 	for _, step := range []struct {
 		name            string
-		after           time.Duration
-		slow            bool
+		after, slowFor  time.Duration
 		others          comparison
 		aside, reported bool
 	}{
-		{"one long write", 0, false, fast, false, false},
-		{"all become slow", time.Second, true, allSlow, false, false},
-		{"all stay slow", reportAfter, true, allSlow, false, true},
-		{"the others recover", time.Second, true, fast, true, true},
-		{"one answer is missing", time.Second, true, oneDead, true, true},
-		{"the majority needs this node", returnAfter, true, oneDead, false, true},
-		{"the dead node returns", time.Second, true, fast, true, true},
-		{"one fast write", time.Second, false, fast, true, true},
-		{"recovered", returnAfter, false, fast, false, false},
+		{"one long write", 0, 2 * time.Second, fast, false, false},
+		{"all become slow", time.Second, slowAfter, allSlow, false, false},
+		{"all stay slow", reportAfter, slowAfter, allSlow, false, true},
+		{"all are recovering", time.Second, steadyBelow, fast, false, true},
+		{"only the others recover", time.Second, slowAfter, fast, true, true},
+		{"one answer is missing", time.Second, slowAfter, oneDead, true, true},
+		{"the majority needs this node", returnAfter, slowAfter, oneDead, false, true},
+		{"the dead node returns", time.Second, slowAfter, fast, true, true},
+		{"fewer slow writes", time.Minute, steadyBelow, fast, true, true},
+		{"a moment without any", time.Second, 0, fast, true, true},
+		{"recovered", returnAfter, 0, fast, false, false},
 	} {
 		now = now.Add(step.after)
-		s = s.next(now, time.Second, step.slow, step.others)
+		s = s.next(now, pace{typical: time.Second, slowFor: step.slowFor, slowAt: now}, step.others)
 		if s.aside() != step.aside || (s.problem() != "") != step.reported {
 			t.Fatalf("%s: aside is %t, and the problem is %q", step.name, s.aside(), s.problem())
 		}
@@ -81,7 +124,7 @@ func TestDisks_AStalledLeaderStaysIfNoMajorityIsBetter(t *testing.T) {
 	} {
 		s := newTestDisks()
 		s.stall.Store(new("stalled"))
-		s.speed.Store(new(speed{}.next(time.Now(), time.Minute, true, others)))
+		s.speed.Store(new(speed{}.next(time.Now(), pace{typical: time.Minute, stalled: true}, others)))
 		if reason := s.unfit(); (reason == "") != stays {
 			t.Errorf("%+v: the reason to stand back is %q", others, reason)
 		}

@@ -22,14 +22,15 @@ const applyTimeoutFactor = 5
 
 // operations tracks the running writes of one kind and the durations of finished ones. Safe for concurrent use.
 type operations struct {
-	slowWrite time.Duration // a write that takes this long is slow
+	slowWrite time.Duration // a write that takes this long is slow; with 0, slow writes are not recorded
 	ended     wait.Broadcast
 
 	mu      sync.Mutex
 	next    uint64
 	began   map[uint64]time.Time
-	suspect uint64 // the operation that was too old at the last look, plus one
-	recent  recentWrites
+	suspect uint64          // the operation that was too old at the last look, plus one
+	last    time.Duration   // of the last finished write
+	slow    []finishedWrite // the slow writes of the window, oldest first
 
 	buckets [len(appendBounds) + 1]atomic.Uint64
 	nanos   atomic.Int64
@@ -53,7 +54,7 @@ func (o *operations) begin() (end func()) {
 		took := time.Since(now)
 		o.mu.Lock()
 		delete(o.began, id)
-		o.recent.add(now.Add(took), took, o.slowWrite)
+		o.noteWrite(finishedWrite{took: took, ended: now.Add(took)})
 		o.mu.Unlock()
 		o.ended.Signal()
 		o.nanos.Add(int64(took))
@@ -69,6 +70,11 @@ func (o *operations) begin() (end func()) {
 func (o *operations) longest(now time.Time) (age time.Duration, id uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	return o.oldest(now)
+}
+
+// oldest is longest for a caller that holds mu.
+func (o *operations) oldest(now time.Time) (age time.Duration, id uint64) {
 	for i, began := range o.began {
 		if a := now.Sub(began); a > age {
 			age, id = a, i
@@ -106,7 +112,7 @@ func (s *Disks) noteStalls(now time.Time) {
 		text = fmt.Sprintf("the raft log's %s for %s", StalledDiskText, appending.Round(100*time.Millisecond))
 	case applying > 0:
 		text = fmt.Sprintf("the state's %s for %s", StalledDiskText, applying.Round(100*time.Millisecond))
-	case s.appends.latest().took > bound && s.speed.Load().others.outpaced():
+	case s.appends.latest() > bound && s.speed.Load().others.outpaced():
 		return // a stall lasts until a write is in time, or the node would lead again before the others could elect
 	default:
 		if before != nil {

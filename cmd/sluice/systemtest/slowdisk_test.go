@@ -1,12 +1,14 @@
 package systemtest
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -26,28 +28,33 @@ const (
 type diskFault struct {
 	who   string
 	delay time.Duration
+	oneIn int // one in so many syncs is delayed, at random
 }
 
 // TestSlowDisk_Long delays the syncs of nodes with default time-outs, behind the shipped files for HAProxy and nginx. It runs
 // alone, because every disk is slow on an overloaded machine.
 func TestSlowDisk_Long(t *testing.T) {
 	const ms = time.Millisecond
-	faults, lasts := []diskFault{{"leader", 800 * ms}, {"all", 500 * ms}}, diskSettles+7*time.Second
+	faults, lasts := []diskFault{{"leader", 800 * ms, 1}, {"leader", 1200 * ms, 4}, {"all", 500 * ms, 1}}, diskSettles+7*time.Second
 	if *allSlowDisks {
-		faults, lasts = faults[1:], time.Minute
+		faults, lasts = append(faults[1:], diskFault{"follower", 1200 * ms, 4}, diskFault{"all", 1200 * ms, 4}), time.Minute
 		for _, delay := range []time.Duration{300 * ms, 800 * ms, 1200 * ms, 3000 * ms, time.Hour} {
-			faults = append(faults, diskFault{"leader", delay}, diskFault{"follower", delay})
+			faults = append(faults, diskFault{"leader", delay, 1}, diskFault{"follower", delay, 1})
 		}
 	}
 	for _, fault := range faults {
-		t.Run(fmt.Sprint(fault.who, " ", fault.delay), func(t *testing.T) {
+		name := fmt.Sprint(fault.who, " ", fault.delay)
+		if fault.oneIn > 1 {
+			name += fmt.Sprint(" one in ", fault.oneIn)
+		}
+		t.Run(name, func(t *testing.T) {
 			fault.try(t, lasts)
 		})
 	}
 }
 
 func (f diskFault) try(t *testing.T, lasts time.Duration) {
-	c, clients := startOnDisks(t)
+	c, clients := startOnDisks(t, lasts)
 	leader := c.leader(t)
 	if leader == 0 {
 		t.Fatal("no node leads")
@@ -55,6 +62,7 @@ func (f diskFault) try(t *testing.T, lasts time.Duration) {
 	slow := map[string][]int{"leader": {leader}, "follower": {leader%3 + 1}, "all": {1, 2, 3}}[f.who]
 	setDelay := func(delay time.Duration) {
 		for _, node := range slow {
+			c.disks[node].SetOneIn(f.oneIn)
 			c.disks[node].SetDelay(delay)
 		}
 	}
@@ -81,6 +89,11 @@ func (f diskFault) try(t *testing.T, lasts time.Duration) {
 		if named != slices.Contains(slow, node) {
 			t.Errorf("the nodes %v are slow, and whether the status names the disk of node%d is %t", slow, node, named)
 		}
+		// The alert SluiceNodeNotReady pages for this value.
+		alone := named && f.who != "all"
+		if alone && !bytes.Contains(scrape(t, c, node), []byte("\nsluice_ready 0\n")) {
+			t.Errorf("sluice_ready of node%d is 1, want 0", node)
+		}
 	}
 	setDelay(0)
 	eventually(t, 3*readyWithin, "the status is clean", func() error {
@@ -92,17 +105,19 @@ func (f diskFault) try(t *testing.T, lasts time.Duration) {
 }
 
 // startOnDisks starts three nodes and the proxies, and returns a client for each proxy and kind of request.
-func startOnDisks(t *testing.T) (*cluster, []*diskClient) {
+func startOnDisks(t *testing.T, lasts time.Duration) (*cluster, []*diskClient) {
 	p := &protected{app: startApp(t)}
 	c := startCluster(t, options{variables: []string{
 		fmt.Sprintf(`SLUICE_ROUTES=[
 		  { name = "open", path = "/open", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
 		  { name = "rate", path = "/rate", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
 		  { name = "quota", path = "/quota", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
+		  { name = "small", path = "/small", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
 		  { name = "balance", path = "/balance", upstreams = [%[1]q], rules = [{ methods = ["*"], scopes = ["triggers:read"] }] },
 		]`, "http://"+p.app.address),
 		`SLUICE_LIMITS__POLICIES=[
 		  { name = "monthly", by = ["owner"], routes = ["quota"], limit = 300, window = "month" },
+		  { name = "small", by = ["owner"], routes = ["small"], limit = 20, window = "month" },
 		  { name = "credits", by = ["owner"], routes = ["balance"], algorithm = "balance" },
 		]`,
 		"SLUICE_LIMITS__API_KEY__LIMIT=300", "SLUICE_LIMITS__USER__LIMIT=10000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=10000",
@@ -121,24 +136,27 @@ func startOnDisks(t *testing.T) (*cluster, []*diskClient) {
 	var clients []*diskClient
 	for _, kind := range proxyFiles() {
 		if slices.Contains([]string{"nginx", "HAProxy"}, strings.TrimPrefix(kind.name, "gateway ")) {
-			clients = append(clients, newDiskClients(t, p, kind)...)
+			clients = append(clients, newDiskClients(t, p, kind, lasts)...)
 		}
 	}
 	return c, clients
 }
 
-func newDiskClients(t *testing.T, p *protected, proxy proxyKind) (clients []*diskClient) {
+func newDiskClients(t *testing.T, p *protected, proxy proxyKind, lasts time.Duration) (clients []*diskClient) {
 	base, url, customer := p.cluster.urls[0], proxy.start(t, p, false), unique("customer")
 	service := p.owner.newKey(t, base, 0, "balances:*").secret
 	newBalance := func(owner string) request {
 		return request{method: "POST", path: "/api/v1/balances", key: service, body: map[string]any{"policy": "credits", "owner": owner}}
 	}
-	for _, kind := range []string{"rate", "quota", "balance"} {
-		key := must(t, base, request{method: "POST", path: "/api/v1/api-keys", token: p.owner.token, body: map[string]any{
-			"name": unique("key"), "organization_id": p.owner.organization, "scopes": []string{"triggers:read"}, "owner": customer,
+	newKey := func(owner string) string {
+		return must(t, base, request{method: "POST", path: "/api/v1/api-keys", token: p.owner.token, body: map[string]any{
+			"name": unique("key"), "organization_id": p.owner.organization, "scopes": []string{"triggers:read"}, "owner": owner,
 		}}, http.StatusCreated).field(t, "key")
+	}
+	for _, kind := range []string{"rate", "quota", "balance"} {
+		key := newKey(customer)
 		next := func() request { return request{path: "/" + kind, key: key} }
-		clients = append(clients, &diskClient{proxy: proxy.name, kind: kind, url: url, next: next})
+		clients = append(clients, &diskClient{proxy: proxy.name, kind: kind, url: url, pace: diskPace, next: next})
 	}
 	id := must(t, base, newBalance(customer), http.StatusCreated).field(t, "id")
 	must(t, base, request{method: "POST", path: "/api/v1/balances/" + id + "/grants", key: service, body: map[string]any{
@@ -146,7 +164,20 @@ func newDiskClients(t *testing.T, p *protected, proxy proxyKind) (clients []*dis
 	}}, http.StatusCreated)
 	if proxy.gateway {
 		next := func() request { return newBalance(unique("customer")) }
-		clients = append(clients, &diskClient{proxy: proxy.name, kind: "write", url: url, next: next})
+		clients = append(clients, &diskClient{proxy: proxy.name, kind: "write", url: url, pace: diskPace, next: next})
+	}
+	if proxy.gateway && strings.HasSuffix(proxy.name, "HAProxy") {
+		// Each customer sends one request, or 60 % of the small quota. So nearly every request waits for a draw.
+		customers := func(kind, path string, each int) *diskClient {
+			keys := make([]string, int(lasts/time.Second)/each+1)
+			for i := range keys {
+				keys[i] = newKey(unique("customer"))
+			}
+			var sent atomic.Int32
+			next := func() request { return request{path: path, key: keys[int(sent.Add(1)-1)/each]} }
+			return &diskClient{proxy: proxy.name, kind: kind, url: url, pace: time.Second, next: next}
+		}
+		clients = append(clients, customers("first", "/quota", 1), customers("small", "/small", 12))
 	}
 	return clients
 }
@@ -154,6 +185,7 @@ func newDiskClients(t *testing.T, p *protected, proxy proxyKind) (clients []*dis
 // diskClient sends one kind of request through one proxy.
 type diskClient struct {
 	proxy, kind, url string
+	pace             time.Duration // between two requests
 	next             func() request
 
 	mu           sync.Mutex
@@ -167,7 +199,7 @@ type diskClient struct {
 func (d *diskClient) run(lasts time.Duration) {
 	var sent sync.WaitGroup
 	defer sent.Wait()
-	tick := time.NewTicker(diskPace)
+	tick := time.NewTicker(d.pace)
 	defer tick.Stop()
 	for began := time.Now(); time.Since(began) < lasts; <-tick.C {
 		sent.Go(func() {
