@@ -168,9 +168,16 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 		return nil, d.ExplainDamage(err)
 	}
 	if gone {
-		if rejoin, err := d.Rejoin(); err != nil {
+		rejoin, err := d.Rejoin()
+		if err != nil {
 			return nil, d.ExplainDamage(err)
-		} else if rejoin == nil {
+		}
+		diverged, err := d.Diverged()
+		if err != nil {
+			return nil, err
+		}
+		// A node that has diverged may hold the only copy of a write, so its data is not deleted.
+		if rejoin == nil || diverged {
 			return nil, fmt.Errorf("%w at %s: move %s aside, and let it join as a new node", ErrLeft, time.UnixMilli(left.LeftAt).UTC().Format(time.RFC3339), path)
 		}
 		if err := d.removeNode(); err != nil {

@@ -128,3 +128,33 @@ func TestOpenDataDir_Garbled(t *testing.T) {
 		}
 	}
 }
+
+// A node that leaves at its stop starts over, unless its contents differed from the majority's.
+func TestOpen_KeepsDataThatHasDiverged(t *testing.T) {
+	t.Parallel()
+	for _, diverged := range []bool{false, true} {
+		d, err := Open(t.TempDir(), time.Now())
+		if err != nil {
+			t.Fatal(err)
+		}
+		stored := filepath.Join(d.Path(), StateDir, "CURRENT")
+		_, err = d.Sub(StateDir)
+		err = errors.Join(err, os.WriteFile(stored, nil, 0o600), d.SetRejoin(nil, false), d.SetLeft("", time.Now()))
+		if diverged {
+			err = errors.Join(err, d.SetDiverged(7))
+		}
+		if err := errors.Join(err, d.Close()); err != nil {
+			t.Fatal(err)
+		}
+		again, err := Open(d.Path(), time.Now())
+		if err == nil {
+			again.Close()
+		}
+		if errors.Is(err, ErrLeft) != diverged {
+			t.Errorf("diverged %t: Open returned %v, want ErrLeft only for a node that has diverged", diverged, err)
+		}
+		if _, err := os.Stat(stored); (err == nil) != diverged {
+			t.Errorf("diverged %t: the state's file gives %v, want it kept only for a node that has diverged", diverged, err)
+		}
+	}
+}

@@ -45,7 +45,7 @@ func (d *Dir) ClearRejoin() error {
 
 // removeNode deletes the stores of a node that has left. Other files stay, because they may be the operator's.
 func (d *Dir) removeNode() error {
-	for _, name := range []string{StateDir, RaftDir, LimiterDir, UsageDir, memberFile, formationFile, divergedFile} {
+	for _, name := range []string{StateDir, RaftDir, LimiterDir, UsageDir, memberFile, formationFile} {
 		if err := emptyOrRemove(filepath.Join(d.path, name)); err != nil {
 			return fmt.Errorf("delete the data of the node that has left: %w", err)
 		}
