@@ -51,50 +51,48 @@ func (c control) forgetRevocation(node int) request {
 	return request{path: "/api/v1/auth/verify", key: key.secret, address: a.address}
 }
 
-// namesNode3 matches a status whose only cause is the data of node3.
-const namesNode3 = `(?s)3 of 3 voters answer[^!]*! nod_\w+ \(node3\): contents: its data differs from that of a majority[^!]*$`
+// namesNode2 matches a status whose only cause is the data of node2.
+const namesNode2 = `(?s)3 of 3 voters answer[^!]*! nod_\w+ \(node2\): contents: its data differs from that of a majority[^!]*$`
 
 // A difference from before the upgrade is found without a command, and before the level rises.
 func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
 	t.Parallel()
 	before := previousBinary(t)
 	c := control{startCluster(t, options{binary: before}), t}
-	revoked := c.forgetRevocation(3)
-	c.startProgram(t, before, 3)
-	c.waitReadyz(t, 3, readyWithin)
-	must(t, c.urls[2], revoked, http.StatusOK)
+	revoked := c.forgetRevocation(2)
+	c.startProgram(t, before, 2)
+	c.waitReadyz(t, 2, readyWithin)
+	must(t, c.urls[1], revoked, http.StatusOK)
 
-	c.restart(3, 1, 2)
-	eventually(t, 3*readyWithin, "the status names node3", func() error {
+	c.restart(2, 1, 3)
+	eventually(t, 3*readyWithin, "the status names node2, and the level has not risen", func() error {
 		stdout, stderr, err := c.command(t, 1, "cluster", "status")
-		if err == nil || !regexp.MustCompile(namesNode3).MatchString(stdout) {
+		levelKept := strings.Contains(stdout, fmt.Sprintf("from %d to %d", state.Level-1, state.Level))
+		if err == nil || !levelKept || !regexp.MustCompile(namesNode2).MatchString(stdout) {
 			return fmt.Errorf("%v: %s%s", err, stdout, stderr)
 		}
 		return nil
 	})
-	must(t, c.urls[2], revoked, http.StatusServiceUnavailable)
+	must(t, c.urls[1], revoked, http.StatusServiceUnavailable)
 	must(t, c.urls[0], revoked, http.StatusUnauthorized)
-	register(t, c.urls[1])
-	if level := c.status(t, 1).Level; level == state.Level {
-		t.Errorf("comparing has raised the level to %d, so no node can go back", level)
-	}
+	register(t, c.urls[2])
 }
 
-// contents lets node3 differ, and cures it.
+// contents lets node2 differ, and cures it.
 func (r *runbook) contents() {
-	revoked := r.forgetRevocation(3)
-	r.startNode(r.t, 3)
-	r.until(lookStatus, 1, namesNode3)
-	must(r.t, r.urls[2], revoked, http.StatusServiceUnavailable)
+	revoked := r.forgetRevocation(2)
+	r.startNode(r.t, 2)
+	r.until(lookStatus, 1, namesNode2)
+	must(r.t, r.urls[1], revoked, http.StatusServiceUnavailable)
 
 	here, dir := r.values["FILE"], r.values["DIR"]
-	r.values["FILE"], r.values["DIR"], r.values["NODE"] = filepath.Join(r.dir, "node3.toml"), filepath.Join(r.dir, "node3"), "node3"
+	r.values["FILE"], r.values["DIR"], r.values["NODE"] = filepath.Join(r.dir, "node2.toml"), filepath.Join(r.dir, "node2"), "node2"
 	r.do("sluice export differs.jsonl --config FILE", 0, "")
 	r.do("sluice cluster remove NODE --config FILE", 0, "")
-	r.ended(3)
-	r.do("mkdir -m 700 DIR.aside && mv DIR/* DIR.aside", 0, "^$")
-	read(r.t, filepath.Join(r.dir, "node3.aside", "state", "CURRENT"))
+	r.ended(2)
+	r.do("mv DIR DIR.old", 0, "^$")
+	read(r.t, filepath.Join(r.dir, "node2.old", "state", "CURRENT"))
 	r.values["FILE"], r.values["DIR"] = here, dir
-	r.start(3)
-	must(r.t, r.urls[2], revoked, http.StatusUnauthorized)
+	r.start(2)
+	must(r.t, r.urls[1], revoked, http.StatusUnauthorized)
 }
