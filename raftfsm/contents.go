@@ -64,7 +64,7 @@ var sections = []struct {
 	{"used_once", record.Once, "wW", false},
 	{"usage_pages", record.UsagePage, "GJLY", false},
 	{"quotas", record.Quota, "F", false},
-	{"blocks", record.Block, "7", false},
+	{"blocks", record.Block, "57", false},
 	{"webhook_events", record.WebhookEvent, "89", false},
 }
 

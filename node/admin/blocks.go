@@ -162,12 +162,13 @@ func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, b state.Block
 	if len(networks) == 1 && level < state.LevelOf(state.TypeSetBlocks) { // this must work during an upgrade
 		cmd, most = state.SetBlock{Block: b, Remove: remove, PruneAt: all.PruneAt, Audit: all.Audit}, state.MaxBlocks
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), blockTimeout)
-	defer cancel()
-	var result state.Result
-	err := s.Cluster.NeedLevel(ctx, state.Actor{Operator: true}, level, state.LevelOf(cmd.CommandType()))
-	if err == nil {
-		result, err = s.Cluster.Propose(ctx, cmd)
+	need := state.LevelOf(cmd.CommandType())
+	if level < state.Level7 && !s.fitsBelowLevel7(networks, &all) {
+		need = state.Level7
+	}
+	result, err := s.step(r.Context(), cmd, need)
+	for err == nil && result.Outcome == state.OutcomeMore {
+		result, err = s.step(r.Context(), cmd, need)
 	}
 	switch {
 	case err == nil:
@@ -186,4 +187,40 @@ func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, b state.Block
 		return 0, p
 	}
 	return 0, err
+}
+
+// step proposes a command that needs a level.
+func (s *Blocks) step(ctx context.Context, cmd state.Command, level uint64) (state.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, blockTimeout)
+	defer cancel()
+	if err := s.Cluster.NeedLevel(ctx, state.Actor{Operator: true}, s.View.Level(), level); err != nil {
+		return state.Result{}, err
+	}
+	return s.Cluster.Propose(ctx, cmd)
+}
+
+// fitsBelowLevel7 reports whether c fits into one transaction with a note in each block, and with the removal of all expired
+// blocks. Otherwise it would stop the members that run an earlier release.
+func (s *Blocks) fitsBelowLevel7(networks []netip.Prefix, c *state.SetBlocks) bool {
+	const (
+		maxBytes, maxChanges      = 2_490_000, 26_000 // a little less than a transaction holds
+		deletionBytes, blockBytes = 13, 42            // beside the texts
+	)
+	blocks, err := s.View.Blocks()
+	size, changes := 0, len(networks)
+	for _, b := range blocks {
+		if !b.HoldsAt(c.PruneAt) {
+			size += deletionBytes + len(b.Network)
+			changes++
+		}
+	}
+	for _, network := range networks {
+		text := len(network.String())
+		if c.Remove {
+			size += deletionBytes + text
+		} else {
+			size += blockBytes + 2*text + len(c.Block.Note)
+		}
+	}
+	return err == nil && size <= maxBytes && changes <= maxChanges
 }

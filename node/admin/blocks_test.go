@@ -3,11 +3,14 @@ package admin_test
 import (
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
+	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
+	"sluice/raftfsm/state"
 )
 
 func TestBlocks(t *testing.T) {
@@ -94,5 +97,64 @@ func TestBlocks_Lists(t *testing.T) {
 	want(200)
 	if err := nodetest.AdminPost(m, "/v1/blocks", adminapi.BlockRequest{Network: "192.0.2.7"}, new(adminapi.Block)); err != nil {
 		t.Errorf("one network beside a long list: %v", err)
+	}
+}
+
+// longestList returns the longest list of IPv4 addresses, with the longest note that is stored.
+func longestList() adminapi.BlocksRequest {
+	in := adminapi.BlocksRequest{Note: strings.Repeat("n", 256)}
+	for i := range 12_000 {
+		in.Networks = append(in.Networks, fmt.Sprintf("203.100.%d.%d", 100+i>>8, i&255))
+	}
+	return in
+}
+
+func TestBlocks_LongestListAfterManyHaveExpired_Long(t *testing.T) {
+	m := nodetest.Start(t, 2, nodetest.WithConfig(nodetest.Hourly)).Members[0]
+	// Expired blocks count until the other node has confirmed the clock. From then on, each change removes them first.
+	nodetest.WaitFor(t, "a confirmed clock", func() error {
+		probe := state.SetBlock{Block: state.Block{Network: "192.0.2.0/24", ExpiresAt: 1}}
+		if _, err := m.Node.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), probe); err != nil {
+			return err
+		}
+		err := nodetest.AdminPost(m, "/v1/blocks/remove", adminapi.UnblockRequest{Network: probe.Block.Network}, new(adminapi.Unblocked))
+		if !nodetest.Refused(err, "not_found", "") {
+			return fmt.Errorf("removing an expired block: %v", err)
+		}
+		return nil
+	})
+	expired := make([]netip.Prefix, 18_000)
+	for i := range expired {
+		expired[i] = netip.PrefixFrom(netip.AddrFrom4([4]byte{byte(i >> 8), byte(i)}), 16)
+	}
+	old := state.SetBlocks{Networks: state.PackNetworks(expired), Block: state.Block{ExpiresAt: 1, Note: "old"}}
+	if result, err := m.Node.Cluster().Propose(nodetest.Context(t), nodetest.RequestID(), old); err != nil || result.Count != len(expired) {
+		t.Fatalf("the old list has the result %+v, %v", result, err)
+	}
+	in, out := longestList(), new(adminapi.ChangedBlocks)
+	if err := nodetest.AdminPost(m, "/v1/blocks/add-many", in, out); err != nil || out.Count != 12_000 {
+		t.Fatalf("%d networks are blocked, want 12000; %v", out.Count, err)
+	}
+	if got := nodetest.Verify(t, m, "203.100.100.1"); got != 403 {
+		t.Errorf("a blocked address gets %d, want 403", got)
+	}
+	var list struct{ Data []adminapi.Block }
+	nodetest.AdminCall(t, m, "/v1/blocks", nil, &list)
+	if len(list.Data) != 12_000 || list.Data[0].Note != in.Note {
+		t.Errorf("the list has %d blocks, want 12000 with their note", len(list.Data))
+	}
+}
+
+// A list that does not fit must not reach the log while a member may run a release that stops at it.
+func TestBlocks_LongestListNeedsLevel7(t *testing.T) {
+	level6 := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(6)} })
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly), level6).Members[0]
+	in := longestList()
+	if err := nodetest.AdminPost(m, "/v1/blocks/add-many", in, new(adminapi.ChangedBlocks)); !nodetest.Refused(err, "conflict", "level 7") {
+		t.Errorf("got %v, want a conflict that names level 7", err)
+	}
+	in.Note = in.Note[:100]
+	if err := nodetest.AdminPost(m, "/v1/blocks/add-many", in, new(adminapi.ChangedBlocks)); err != nil {
+		t.Errorf("a list that fits: %v", err)
 	}
 }

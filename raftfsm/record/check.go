@@ -44,7 +44,7 @@ func Check(key, value []byte) error {
 	case SigningKey:
 		err = state.Unmarshal(value, new(state.SigningKey))
 	case Block:
-		err = state.Unmarshal(value, new(state.Block))
+		err = state.Unmarshal(value, new(StoredBlock))
 	case Webhook:
 		err = checkWebhook(key, value)
 	case Audit, WebhookEvent:
@@ -113,7 +113,7 @@ func Check(key, value []byte) error {
 			err = errors.New("not an age")
 		}
 	case UserName, UserEmail, UserIdentity, UserMember, UserInvitation, KeyHash, OrgKey, OwnerKey, Metadata,
-		UserSession, OrgAudit, Gone:
+		UserSession, OrgAudit, Gone, BlockNote:
 	default:
 		err = errors.New("unknown kind")
 	}

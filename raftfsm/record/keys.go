@@ -57,7 +57,8 @@ const (
 	Audit          Kind = 'a' // a<time><event> -> AuditEvent
 	OrgAudit       Kind = 'A' // A<org> 0 <time><event>
 	AuditTime      Kind = 'b' // b<event> -> time
-	Block          Kind = '7' // 7<network> -> Block. From level 5 on
+	Block          Kind = '7' // 7<network> -> StoredBlock. From level 5 on
+	BlockNote      Kind = '5' // 5<hash> -> the text of a note that the blocks of a list share. From level 7 on
 	Webhook        Kind = '8' // 8 -> []Webhook; 8<name> -> WebhookQueue. From level 5 on
 	WebhookEvent   Kind = '9' // 9<name> 0 <number> -> AuditEvent
 	Idempotency    Kind = 'd' // d<scope> -> Idempotency

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"sync"
@@ -9,11 +10,30 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// StoredBlock is the record of a block.
+type StoredBlock struct {
+	state.Block
+	// NoteID names a record of the kind BlockNote, which stands for Note. A copy in each block of a long list would not fit into
+	// one transaction.
+	NoteID []byte `cbor:"5,keyasint,omitempty"`
+}
+
 // Blocks lists the blocked networks, some expired ones too, sorted by their text.
 func (v *View) Blocks() (list []state.Block, err error) {
 	err = v.read(func(r Reading) error {
-		list, err = All[state.Block](r, Block)
-		return err
+		notes := map[string]string{}
+		err := r.Ascend(BlockNote.Prefix(), nil, func(key, value []byte) (bool, error) {
+			notes[string(key[1:])] = string(value)
+			return true, nil
+		})
+		if err != nil {
+			return err
+		}
+		return Each(r, Block, func(b *StoredBlock) error {
+			b.Note = cmp.Or(b.Note, notes[string(b.NoteID)])
+			list = append(list, b.Block)
+			return nil
+		})
 	})
 	return list, err
 }

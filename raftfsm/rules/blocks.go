@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"crypto/sha256"
 	"net/netip"
 
 	"sluice/raftfsm/batch"
@@ -10,13 +11,22 @@ import (
 
 // This file has the rules that block networks.
 
+// These bounds are part of the rules.
+const (
+	// blockPruneStep is how many expired blocks and unused notes one SetBlocks removes. It leaves room for the longest list.
+	blockPruneStep = 4000
+	noteIDBytes    = 12
+)
+
 // setBlock applies [state.SetBlock].
 func setBlock(b *batch.Batch, c state.SetBlock) state.Result {
 	network, err := netip.ParsePrefix(c.Block.Network)
 	if err != nil || network.Masked().String() != c.Block.Network || c.Block.ExpiresAt < 0 {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	key, left := record.Block.Key(c.Block.Network), pruneBlocks(b, c.PruneAt)
+	key := record.Block.Key(c.Block.Network)
+	expired, left := expiredBlocks(b, c.PruneAt)
+	deleteAll(b, expired)
 	switch exists := b.Has(key); {
 	case c.Remove && !exists:
 		return batch.Refuse(state.CodeNotFound)
@@ -38,21 +48,31 @@ func setBlocks(b *batch.Batch, c state.SetBlocks) (result state.Result) {
 	if len(networks) == 0 || c.Block.ExpiresAt < 0 {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	total := pruneBlocks(b, c.PruneAt)
+	expired, total := expiredBlocks(b, c.PruneAt)
+	if len(expired) > blockPruneStep && b.Level() >= state.Level7 {
+		deleteAll(b, expired[:blockPruneStep])
+		b.Touch(state.OnBlocks)
+		return state.Result{Outcome: state.OutcomeMore}
+	}
+	deleteAll(b, expired)
+	block := record.StoredBlock{Block: c.Block}
+	if len(networks) > 1 && !c.Remove && b.Level() >= state.Level7 {
+		shareNote(b, &block)
+	}
 	for _, network := range networks {
-		c.Block.Network = network.String()
-		key := record.Block.Key(c.Block.Network)
+		block.Network = network.String()
+		key := record.Block.Key(block.Network)
 		switch exists := b.Has(key); {
 		case c.Remove && !exists:
 			continue
 		case c.Remove:
 			b.Delete(key)
 		case exists:
-			b.Store(key, c.Block)
+			b.Store(key, block)
 		case total >= state.MaxListedBlocks:
 			return batch.Refuse(state.CodeConflict)
 		default:
-			b.Store(key, c.Block)
+			b.Store(key, block)
 			total++
 		}
 		result.Count++
@@ -65,18 +85,43 @@ func setBlocks(b *batch.Batch, c state.SetBlocks) (result state.Result) {
 	return result
 }
 
-// pruneBlocks removes the blocks that had expired at a time, and returns how many are left.
-func pruneBlocks(b *batch.Batch, at int64) (left int) {
+// shareNote moves a block's note, if it has one, into a separate record.
+func shareNote(b *batch.Batch, block *record.StoredBlock) {
+	if block.Note == "" {
+		return
+	}
+	sum := sha256.Sum256([]byte(block.Note))
+	block.NoteID = sum[:noteIDBytes]
+	b.Put(record.BlockNote.Key(string(block.NoteID)), []byte(block.Note))
+	block.Note = ""
+}
+
+// expiredBlocks returns the keys of the blocks that had expired at a time, followed by those of the notes that no other block has.
+// left is the number of the other blocks.
+func expiredBlocks(b *batch.Batch, at int64) (keys [][]byte, left int) {
+	used := map[string]bool{}
 	for _, r := range b.Scan(record.Block.Prefix(), nil, state.MaxListedBlocks) {
-		var block state.Block
+		var block record.StoredBlock
 		switch err := state.Unmarshal(r.Value, &block); {
 		case err != nil:
 			b.Fail(err)
 		case block.HoldsAt(at):
 			left++
+			used[string(block.NoteID)] = true
 		default:
-			b.Delete(r.Key)
+			keys = append(keys, r.Key)
 		}
 	}
-	return left
+	for _, r := range b.Scan(record.BlockNote.Prefix(), nil, state.MaxListedBlocks) {
+		if !used[string(r.Key[1:])] {
+			keys = append(keys, r.Key)
+		}
+	}
+	return keys, left
+}
+
+func deleteAll(b *batch.Batch, keys [][]byte) {
+	for _, key := range keys {
+		b.Delete(key)
+	}
 }

@@ -1,6 +1,7 @@
 package rules_test
 
 import (
+	"bytes"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -87,4 +88,28 @@ func FuzzPackedNetworks(f *testing.F) {
 			t.Errorf("%v comes back as %v", list, back)
 		}
 	})
+}
+
+func TestSetBlocks_SharedNote(t *testing.T) {
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: state.Level7})
+	a, b := netip.MustParsePrefix("192.0.2.1/32"), netip.MustParsePrefix("192.0.2.2/32")
+	set := func(note string, networks ...netip.Prefix) {
+		f.Must(state.SetBlocks{Networks: state.PackNetworks(networks), Block: state.Block{Note: note}})
+	}
+	set("the list's note", a, b)
+	set("own", a)
+	set("own", a)
+	if err := f.FSM.Restore(fsmtest.Reader(fsmtest.TakeSnapshot(t, f.FSM))); err != nil {
+		t.Fatal(err)
+	}
+	want := []state.Block{{Network: a.String(), Note: "own"}, {Network: b.String(), Note: "the list's note"}}
+	if got := fsmtest.Get[[]state.Block](t)(f.View.Blocks()); !slices.Equal(got, want) {
+		t.Errorf("the blocks are %+v, want %+v", got, want)
+	}
+	set("", b)
+	set("", b)
+	if bytes.Contains(fsmtest.TakeSnapshot(t, f.FSM), []byte("the list's note")) {
+		t.Error("a note that no block has is still stored after the next change")
+	}
 }

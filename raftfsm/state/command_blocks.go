@@ -34,6 +34,9 @@ func (SetBlock) CommandType() uint16 { return TypeSetBlock }
 // SetBlocks is SetBlock for several networks, and changes all of them or none. It is refused with CodeConflict if there would be
 // more than MaxListedBlocks. With Remove it skips networks without a block, and is refused with CodeNotFound if none has one.
 // Result.Count is the number of blocks that it has stored or removed.
+//
+// From level 7 on, if thousands of blocks have expired, the command only removes some of them. Result.Outcome is then OutcomeMore,
+// and the proposer sends the command again under a new request id.
 type SetBlocks struct {
 	Networks PackedNetworks `cbor:"1,keyasint"`
 	Block    Block          `cbor:"2,keyasint"` // for each network; its own Network is ignored

@@ -44,7 +44,7 @@ type DeleteOwner struct {
 	Continue       bool         `cbor:"7,keyasint"` // begins no deletion, so it needs only the ids
 }
 
-// OutcomeMore means that DeleteOwner has not reached all keys.
+// OutcomeMore means that a command has done only one step of its work. The command says what does the rest.
 const OutcomeMore = "more"
 
 // SetOrgTerms changes the fields of an organization that are set. Only operators propose it. Refused with CodeNotFound.
