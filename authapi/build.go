@@ -133,6 +133,7 @@ func (s *Server) buildHandlers() {
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
 		Sealer: cfg.Sealer, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		HandlerTimeout: handlerTimeout,
 	})
 	s.providers = oauth.New(oauth.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts,

@@ -2,6 +2,7 @@ package account
 
 import (
 	"context"
+	"errors"
 	"math"
 	"net/http"
 
@@ -18,6 +19,8 @@ type StandingAccess struct {
 	APIKeys    []StandingKey      `json:"api_keys"`   // that the user or such a key made or last rotated, by organization and age
 	// More is true if there may be more keys. The search stops once it has found 200 keys or, unless keys were revoked, read 5,000.
 	More bool `json:"more"`
+	// Unfinished is true if keys were to be revoked, and some of them may still work.
+	Unfinished bool `json:"-"`
 }
 
 // StandingIdentity is an identity at a provider.
@@ -41,12 +44,8 @@ type Cleanup struct {
 	SecondFactor bool
 }
 
-const (
-	// keysAtOnce is how many keys one command revokes. A record can have 24 KB, and all must fit into half a transaction.
-	keysAtOnce = 40
-	// maxStandingKeys bounds the keys of a StandingAccess.
-	maxStandingKeys = 200
-)
+// maxStandingKeys bounds the keys of a StandingAccess.
+const maxStandingKeys = 200
 
 // PasswordChange is a new password for a user.
 type PasswordChange struct {
@@ -61,50 +60,73 @@ type PasswordChange struct {
 }
 
 // ChangePassword makes the change and returns what still opens the account afterwards. It returns the errors of
-// [cluster.Client.Propose], including the refusals of [state.SetPassword], and those of reading the state.
+// [cluster.Client.Propose], including the refusals of [state.SetPassword], and those of reading the state. Once the password has
+// changed, it returns no error: the caller may be the only one who knows the new password.
+//
+// Each command has its own deadline, so ctx may last much longer than one change.
 func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (StandingAccess, error) {
-	if p.Cleanup == (Cleanup{}) {
-		if _, err := s.cluster.Propose(ctx, p.Set); err != nil {
-			return StandingAccess{}, err
-		}
-		return s.standingAccess(p.User.ID, p.roles, organization.MaxKeysScanned)
-	}
-	if s.state.Level() < 3 {
-		return StandingAccess{}, web.NewProblem(http.StatusConflict, "conflict",
-			"identities and keys cannot be removed in a password change until every node has the new version; change only the password, then unlink and revoke them")
-	}
-	stays, err := s.standingAccess(p.User.ID, p.roles, organization.MaxKeysScanned)
+	cmd, err := s.passwordCommand(&p)
 	if err != nil {
 		return StandingAccess{}, err
 	}
-	cmd := p.command(stays.Identities)
-	cmd.AllKeys = p.Cleanup.APIKeys && s.state.Level() >= state.RecoveryLevel
-	if _, err := s.cluster.Propose(ctx, cmd); err != nil {
+	if _, err := s.step(ctx, cmd); err != nil && !s.changedAfterAll(&p, err) {
 		return StandingAccess{}, err
 	}
-	if !p.Cleanup.APIKeys {
-		return s.standingAccess(p.User.ID, p.roles, organization.MaxKeysScanned)
+	maxRead, unfinished := organization.MaxKeysScanned, false
+	if p.Cleanup.APIKeys {
+		unfinished = !s.revokeKeys(ctx, &p)
 	}
-	maxRead := math.MaxInt // a key that the user rotated may come after any number of others
-	failure := s.revokeEachKey(ctx, &p)
-	if failure != nil { // the password is changed, and the answer names the keys that still work
-		s.log.Error("not all keys were marked as revoked after a password change", "error", failure, "user", p.User.ID)
-		maxRead = organization.MaxKeysScanned
+	if p.Cleanup.APIKeys && !unfinished && ctx.Err() == nil {
+		maxRead = math.MaxInt // a key that the user rotated may come after any number of others
 	}
-	return s.standingAccess(p.User.ID, p.roles, maxRead)
+	stays, err := s.standingAccess(p.User.ID, p.roles, maxRead)
+	if err != nil {
+		s.log.Error("the keys and identities were not listed after a password change", "error", err, "user", p.User.ID)
+		stays.More = true
+	}
+	stays.Unfinished = unfinished
+	return stays, nil
 }
 
-// command returns the command that sets the password. identities are the user's.
-func (p *PasswordChange) command(identities []StandingIdentity) state.SecureAccount {
-	c := state.SecureAccount{UserID: p.User.ID, Password: &p.Set, Unlink: p.Cleanup.Identities, At: p.Set.At}
-	if c.Unlink {
-		for _, i := range identities {
-			c.Audit = append(c.Audit, p.Event(EventIdentityUnlinked, p.User.PersonalOrg, cluster.KindUser, p.User.ID,
-				"provider", i.Provider, "subject", i.Subject, "reason", EndPasswordChanged))
-		}
+// step proposes one command of a password change.
+func (s *Service) step(ctx context.Context, cmd state.Command) (state.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.HandlerTimeout)
+	defer cancel()
+	return s.cluster.Propose(ctx, cmd)
+}
+
+// changedAfterAll reports whether the user has the new password, although its command has failed with err.
+func (s *Service) changedAfterAll(p *PasswordChange, err error) bool {
+	if !errors.Is(err, state.ErrUnknown) || s.cluster.CatchUp() != nil {
+		return false
+	}
+	user, err := s.state.User(p.User.ID)
+	return err == nil && user != nil && user.PasswordHash == p.Set.NewHash
+}
+
+// passwordCommand returns the command that sets the password.
+func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
+	if p.Cleanup == (Cleanup{}) {
+		return p.Set, nil
+	}
+	if s.state.Level() < 3 {
+		return nil, web.NewProblem(http.StatusConflict, "conflict",
+			"identities and keys cannot be removed in a password change until every node has the new version; change only the password, then unlink and revoke them")
+	}
+	c := state.SecureAccount{
+		UserID: p.User.ID, Password: &p.Set, Unlink: p.Cleanup.Identities, At: p.Set.At,
+		AllKeys: p.Cleanup.APIKeys && s.state.Level() >= state.RecoveryLevel,
+	}
+	if !c.Unlink {
+		return c, nil
+	}
+	identities, err := s.state.IdentitiesOf(p.User.ID)
+	for _, i := range identities {
+		c.Audit = append(c.Audit, p.Event(EventIdentityUnlinked, p.User.PersonalOrg, cluster.KindUser, p.User.ID,
+			"provider", i.Provider, "subject", i.Subject, "reason", EndPasswordChanged))
 	}
 	c.Audit = cluster.InOrder(c.Audit...)
-	return c
+	return c, err
 }
 
 // standingAccess returns a user's identities and the keys that descend from the user or that the user rotated. It reads about

@@ -39,6 +39,7 @@ package account
 import (
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
@@ -61,6 +62,9 @@ type Config struct {
 	Idempotency   *idempotency.Store
 	Organizations *organization.Service
 	Logger        *slog.Logger
+
+	// HandlerTimeout bounds each step of a password change.
+	HandlerTimeout time.Duration
 
 	Auth apiconfig.Auth
 	HTTP apiconfig.HTTP

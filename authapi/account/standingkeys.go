@@ -1,8 +1,11 @@
 package account
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"sluice/authapi/cluster"
@@ -10,23 +13,66 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// revokeEachKey revokes the user's keys one by one. That ends those that state.User.KeysRevokedAt does not cover, such as the keys of
-// earlier releases. For the others, it only writes the audit events and frees their places in the organization.
-func (s *Service) revokeEachKey(ctx context.Context, p *PasswordChange) error {
+// keysAtOnce is how many keys one command revokes. It must hold an audit event for each.
+const keysAtOnce = 40
+
+// revokeKeys revokes the user's keys one by one, and reports whether none of them works any more.
+//
+// It begins with those that state.User.KeysRevokedAt has not ended, such as the keys of earlier releases. For the others, it only
+// writes the audit events and frees their places in the organization.
+func (s *Service) revokeKeys(ctx context.Context, p *PasswordChange) bool {
+	if err := s.revokeEachKey(ctx, p, func(k state.APIKey) bool { return k.RevokedAt != 0 }); err != nil {
+		s.log.Error("not all keys were revoked after a password change", "error", err, "user", p.User.ID)
+		return false
+	}
+	if err := s.revokeEachKey(ctx, p, func(state.APIKey) bool { return false }); err != nil {
+		s.log.Error("not all keys were marked as revoked after a password change", "error", err, "user", p.User.ID)
+	}
+	return true
+}
+
+// revokeEachKey revokes the user's keys, except those that skip selects.
+func (s *Service) revokeEachKey(ctx context.Context, p *PasswordChange, skip func(state.APIKey) bool) error {
 	return s.searchKeys(p.User.ID, p.roles, false, func(keys []state.APIKey, _ int) (bool, error) {
-		for some := range slices.Chunk(keys, keysAtOnce) {
-			c := state.SecureAccount{UserID: p.User.ID, Operator: p.roles == nil, Roles: p.roles, At: p.Set.At}
-			for _, k := range some {
-				c.Keys = append(c.Keys, k.ID)
-				c.Audit = append(c.Audit, p.Event("api_key.revoked", k.OrganizationID, cluster.KindKey, k.ID, "reason", EndPasswordChanged))
-			}
-			c.Audit = cluster.InOrder(c.Audit...)
-			if _, err := s.cluster.Propose(ctx, c); err != nil {
-				return false, err
-			}
+		commands := s.revocations(p, slices.DeleteFunc(keys, skip))
+		// Concurrent commands share a write to the log, and the wait for the other nodes.
+		failures := make([]error, len(commands))
+		var all sync.WaitGroup
+		for i, c := range commands {
+			all.Go(func() { failures[i] = s.untilDone(ctx, c) })
 		}
-		return true, ctx.Err()
+		all.Wait()
+		return true, cmp.Or(errors.Join(failures...), ctx.Err())
 	})
+}
+
+// revocations returns the commands that revoke keys of the user.
+func (s *Service) revocations(p *PasswordChange, keys []state.APIKey) (commands []state.SecureAccount) {
+	most := keysAtOnce
+	madeByKey := func(k state.APIKey) bool { return k.CreatedBy != p.User.ID }
+	if s.state.Level() < state.Level7 && slices.ContainsFunc(keys, madeByKey) {
+		// The rule takes all keys at once, and rewrites up to state.MaxKeyChain records of 24 KB for each.
+		most = 4
+	}
+	for some := range slices.Chunk(keys, most) {
+		c := state.SecureAccount{UserID: p.User.ID, Operator: p.roles == nil, Roles: p.roles, At: p.Set.At}
+		for _, k := range some {
+			c.Keys = append(c.Keys, k.ID)
+			c.Audit = append(c.Audit, p.Event("api_key.revoked", k.OrganizationID, cluster.KindKey, k.ID, "reason", EndPasswordChanged))
+		}
+		c.Audit = cluster.InOrder(c.Audit...)
+		commands = append(commands, c)
+	}
+	return commands
+}
+
+// untilDone proposes c until it has taken all its keys.
+func (s *Service) untilDone(ctx context.Context, c state.SecureAccount) error {
+	for {
+		if result, err := s.step(ctx, c); err != nil || result.Outcome != state.OutcomeMore {
+			return err
+		}
+	}
 }
 
 // searchKeys reads the keys of the organizations in which the user has one of the roles, or any role if roles is nil. For each page,

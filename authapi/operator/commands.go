@@ -56,6 +56,8 @@ type OneTimePassword struct {
 	ExpiresAt string `json:"expires_at"`
 	// Stays lists the identities and keys that still work.
 	Stays account.StandingAccess `json:"stays"`
+	// Unfinished says which parts of the cleanup have failed after the password was replaced.
+	Unfinished []string `json:"unfinished,omitempty"`
 }
 
 // PlanChange is the result of SetPlan.
@@ -198,7 +200,7 @@ func (s *Service) SetOneTimePassword(ctx context.Context, by Operator, name stri
 }
 
 // ResetPassword replaces a user's password with a one-time password that is valid for a day. The sign-in that uses it must set
-// a new password. All sessions end at once, and whatever cleanup selects is removed.
+// a new password. All sessions end at once, and whatever cleanup selects is removed. Revoking many keys can take minutes.
 func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, cleanup account.Cleanup) (OneTimePassword, error) {
 	user, err := s.lookUpUser(name)
 	if err != nil {
@@ -215,8 +217,6 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
 	now := s.clock()
 	until := now.Add(password.OneTimeLife).UnixMilli()
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
@@ -232,16 +232,19 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
 	}
-	// The factor goes last, so that the previous password never opens the account alone.
-	if cleanup.SecondFactor {
-		if err := s.removeFactor(ctx, by, user.ID); err != nil {
-			return OneTimePassword{}, operatorError(err)
-		}
-	}
+	// The previous password is gone, so nothing may keep the new one from the operator.
+	made := OneTimePassword{UserID: user.ID, Username: user.Username, Password: secret, ExpiresAt: web.FormatTime(until), Stays: stays}
 	if s.cfg.Auth.NoPasswords {
-		secret = ""
+		made.Password = ""
 	}
-	return OneTimePassword{UserID: user.ID, Username: user.Username, Password: secret, ExpiresAt: web.FormatTime(until), Stays: stays}, nil
+	if stays.Unfinished {
+		made.Unfinished = append(made.Unfinished, "some of the user's keys may still work")
+	}
+	// The factor goes last, so that the previous password never opens the account alone. The keys may have used up ctx.
+	if cleanup.SecondFactor && s.removeFactor(context.WithoutCancel(ctx), by, user.ID) != nil {
+		made.Unfinished = append(made.Unfinished, "the user may still have the second factor")
+	}
+	return made, nil
 }
 
 // removeFactor removes a user's second factor, if there is one.
@@ -250,6 +253,8 @@ func (s *Service) removeFactor(ctx context.Context, by Operator, userID string) 
 	if err != nil || user == nil || user.FactorAt == 0 {
 		return err
 	}
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
 	now := s.clock()
 	_, err = s.cluster.Propose(ctx, state.SetSecondFactor{
 		UserID: user.ID, OldFactorAt: user.FactorAt, At: now.UnixMilli(),

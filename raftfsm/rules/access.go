@@ -9,8 +9,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// maxSecuredKeys bounds the keys of one SecureAccount. It is part of the rules, as those in rules.go.
-const maxSecuredKeys = 100
+// These bounds of one SecureAccount are part of the rules, as those in rules.go.
+const (
+	maxSecuredKeys = 100
+	securedBytes   = 512 << 10 // an entry that has written this much takes no more keys; each key rewrites all its makers
+)
 
 func secureAccount(b *batch.Batch, c state.SecureAccount) state.Result {
 	switch {
@@ -35,7 +38,12 @@ func secureAccount(b *batch.Batch, c state.SecureAccount) state.Result {
 		b.Touch(state.OnRecord(user.ID))
 	}
 	var left []string
-	for _, id := range c.Keys {
+	outcome := ""
+	for i, id := range c.Keys {
+		if b.Written() > securedBytes && b.Level() >= state.Level7 {
+			left, outcome = append(left, c.Keys[i:]...), state.OutcomeMore
+			break
+		}
 		key := liveKey(b, id)
 		if key == nil || !madeBy(b, key, c.UserID) || !c.Operator && !hasRole(b, key.OrganizationID, c.UserID, c.Roles) {
 			left = append(left, id)
@@ -48,7 +56,7 @@ func secureAccount(b *batch.Batch, c state.SecureAccount) state.Result {
 		count++
 	}
 	batch.Audit(b, slices.DeleteFunc(slices.Clone(c.Audit), func(e state.AuditEvent) bool { return slices.Contains(left, e.SubjectID) }))
-	return state.Result{Count: count}
+	return state.Result{Count: count, Outcome: outcome}
 }
 
 // unlinkAll takes a user's identities away and returns their number.

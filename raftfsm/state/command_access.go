@@ -4,6 +4,9 @@ package state
 // Password is set, the same entry also applies that SetPassword. Result.Count is the number of identities and keys removed. A
 // key that does not descend from the user, or is already revoked, is skipped together with its events in Audit.
 //
+// From level 7 on, the command skips the remaining keys once it has written much. Result.Outcome is then OutcomeMore, and the
+// proposer sends the keys again under a new request id.
+//
 // Refused like SetPassword. Unlink without a new password is refused with CodeInvalid, because it could lock the user out.
 type SecureAccount struct {
 	UserID   string       `cbor:"1,keyasint"`

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"sluice/authapi/account"
 	"sluice/authapi/operator"
@@ -161,8 +162,15 @@ func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	in := adminapi.PasswordRequest{UnlinkIdentities: c.UnlinkIdentities, RevokeAPIKeys: c.RevokeKeys, RemoveFactor: c.RemoveFactor}
-	req := adminclient.NewRequest(adminapi.ResetPassword.For(c.User), in, adminclient.DefaultTimeout)
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, made operator.OneTimePassword) error {
+	timeout := adminclient.DefaultTimeout
+	if c.RevokeKeys {
+		timeout = revokeKeysTimeout
+	}
+	made, err := adminclient.Fetch(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.ResetPassword.For(c.User), in, timeout))
+	if err != nil {
+		return err
+	}
+	err = c.Print(env, made, func(w io.Writer) error {
 		if made.Password == "" {
 			fmt.Fprintf(w, "%s signs in through a provider; all sessions have ended\n", made.Username)
 			return writeStanding(w, made.Stays)
@@ -171,7 +179,14 @@ func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
 			made.Password, made.Username, made.ExpiresAt)
 		return writeStanding(w, made.Stays)
 	})
+	if err == nil && len(made.Unfinished) > 0 {
+		return fmt.Errorf("the password is replaced, but %s: repeat the command", strings.Join(made.Unfinished, ", and "))
+	}
+	return err
 }
+
+// revokeKeysTimeout is longer than the ten minutes after which a node stops revoking keys, so that its answer with the password arrives.
+const revokeKeysTimeout = 11 * time.Minute
 
 type userResetCommand struct {
 	userArgument
