@@ -118,6 +118,7 @@ func New(c Config) *Replica {
 	}
 	rp.proposer = newProposer(c.Self, rp.Running, peer.NewForwarder(c.Context, c.Network.Client()), c.Time.Now)
 	rp.proposer.standby, rp.proposer.admit = c.Disks.retired, c.Disks.admit
+	rp.proposer.level = c.FSM.Level
 	rp.freshness = newFreshness(rp.confirm, c.FSM.WaitApplied, c.MaxStaleness)
 	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
 		k := rp.Running()

@@ -44,6 +44,7 @@ type proposer struct {
 	// command.
 	standby func() string
 	admit   func(state.Command) error
+	level   func() uint64 // the cluster's
 	// own are the proposals of this node's clients that wait, foreign those that were forwarded to it.
 	own, foreign *wait.Slots
 }
@@ -51,7 +52,7 @@ type proposer struct {
 func newProposer(self string, consensus func() *Raft, forwarder *peer.Forwarder, now func() time.Time) *proposer {
 	return &proposer{
 		self: self, consensus: consensus, forwarder: forwarder, now: now,
-		standby: func() string { return "" }, admit: func(state.Command) error { return nil },
+		standby: func() string { return "" }, admit: func(state.Command) error { return nil }, level: func() uint64 { return state.Level },
 		own: wait.NewSlots(maxProposals), foreign: wait.NewSlots(maxProposals), took: histogram.New(histogram.SlowBounds),
 	}
 }
@@ -83,6 +84,9 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 	envelope, err := state.Encode(state.Envelope{RequestID: requestID, ProposedAt: p.now().UnixMilli(), Command: cmd})
 	if err != nil {
 		return state.Result{}, err
+	}
+	if len(envelope) > state.MaxCommandSize && p.level() < state.Level7 { // an earlier release would stop at it
+		return state.Result{}, state.ErrTooLarge
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc

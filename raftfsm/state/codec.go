@@ -10,8 +10,21 @@ import (
 )
 
 // MaxCommandSize is the largest encoded command in bytes, header included. Raft's heartbeats share the connection with entries,
-// so a large entry can cause an election. The proposer splits what does not fit.
+// so a large entry can cause an election. The proposer splits what does not fit. From level 7 on, the few commands that
+// cannot be split may be larger.
 const MaxCommandSize = 64 << 10
+
+// maxLargeCommandSize is MaxCommandSize for the commands with the trait large. It holds the largest key, its audit event, and its
+// answer for an Idempotency-Key.
+const maxLargeCommandSize = 160 << 10
+
+// maxSizeOf returns the largest size of an encoded command with this number.
+func maxSizeOf(number uint16) int {
+	if commands[number].traits&large != 0 {
+		return maxLargeCommandSize
+	}
+	return MaxCommandSize
+}
 
 // MaxResultSize bounds an encoded Result; the largest part of one is a replayed answer.
 const MaxResultSize = 128 << 10
@@ -114,8 +127,9 @@ func Encode(e Envelope) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode command %d: %w", number, err)
 	}
-	if headerSize+len(payload) > MaxCommandSize {
-		return nil, fmt.Errorf("encode command %d: %w: %d bytes, at most %d", number, ErrTooLarge, headerSize+len(payload), MaxCommandSize)
+	most := maxSizeOf(number)
+	if headerSize+len(payload) > most {
+		return nil, fmt.Errorf("encode command %d: %w: %d bytes, at most %d", number, ErrTooLarge, headerSize+len(payload), most)
 	}
 	// Bytes in the log that do not decode stop every node, at each start again.
 	if _, err := row.decode(payload); err != nil {
@@ -142,8 +156,9 @@ func Stamp(data []byte, proposedAt int64) []byte {
 // decodes a forwarded command before it proposes it: bytes in the log that do not decode stop every node.
 // Errors: ErrUnknownCommand, ErrMalformed, ErrTooLarge.
 func Decode(data []byte) (Envelope, error) {
-	if len(data) > MaxCommandSize {
-		return Envelope{}, fmt.Errorf("decode command: %w: %d bytes, at most %d", ErrTooLarge, len(data), MaxCommandSize)
+	most := maxSizeOf(TypeOf(data))
+	if len(data) > most {
+		return Envelope{}, fmt.Errorf("decode command: %w: %d bytes, at most %d", ErrTooLarge, len(data), most)
 	}
 	if len(data) == 0 {
 		return Envelope{}, fmt.Errorf("decode command: %w: empty", ErrMalformed)

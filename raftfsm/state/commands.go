@@ -151,10 +151,10 @@ var commands = table(
 	define[EndExchanged](3, essential),
 
 	// Organizations
-	define[CreateOrg](1, 0),
+	define[CreateOrg](1, large),
 	define[CreateDefaultOrg](6, 0),
 	define[UpdateOrg](1, 0),
-	define[TransferOrg](1, narrows|essential),
+	define[TransferOrg](1, narrows|essential|large),
 	define[DeleteOrg](1, narrows|essential),
 	define[SetPlan](1, narrows|essential),
 	define[AddMember](1, 0),
@@ -171,8 +171,8 @@ var commands = table(
 	define[ImportOwners](5, 0),
 
 	// API keys
-	define[CreateKey](1, 0),
-	define[UpdateKey](1, narrows|essential),
+	define[CreateKey](1, large),
+	define[UpdateKey](1, narrows|essential|large),
 	define[SetKeyLimit](3, narrows|essential),
 	define[RotateKey](1, narrows|essential),
 	define[RevokeKey](1, narrows|essential),
@@ -192,7 +192,7 @@ var commands = table(
 	define[InitCluster](1, essential),
 	define[PutSigningKey](1, essential),
 	define[RotateSecretsKey](2, 0),
-	define[Reseal](2, 0),
+	define[Reseal](2, large),
 	define[PutGossipKeyring](2, essential),
 
 	// Usage
@@ -238,11 +238,13 @@ var commands = table(
 )
 
 // traits say how nodes treat a command apart from its rule. They are not replicated, so a version may change them.
+// Only large is different: an earlier version cannot decode a command that has gained it, so that needs a level.
 type traits uint8
 
 const (
 	narrows   traits = 1 << iota // see Narrows
 	essential                    // see Essential
+	large                        // may exceed MaxCommandSize from level 7 on
 )
 
 // definition is a row of commands.
