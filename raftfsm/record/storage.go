@@ -12,6 +12,7 @@ import (
 var (
 	AtMaxTenantBytes = Storage.Key("m") // -> int64
 	Budgets          = Storage.Key("b") // -> int64: the time at which the budget is full again
+	Reschedules      = Storage.Key("r") // -> the next key in the index of an owner's quotas. From level 7 on
 )
 
 // OrgStoredKey returns the key of a state.OrgStored. It takes quota.TenantOf the organization, because quotas know only that hash.
@@ -40,6 +41,9 @@ func ReserveKey(tenant string, users bool) []byte {
 // PruneCursorKey returns where state.PruneEnded notes the next key that it reads among those with this prefix.
 func PruneCursorKey(prefix []byte) []byte { return Storage.Key("c" + string(prefix)) }
 
+// RescheduleKey returns the key that notes which of an owner's quotas have yet to move to its billing day.
+func RescheduleKey(org, owner string) []byte { return Storage.Key("r" + OwnerID(org, owner)) }
+
 // checkStorage decodes a record of the kind Storage.
 func checkStorage(key, value []byte) error {
 	switch string(key[1:min(len(key), 2)]) {
@@ -49,7 +53,7 @@ func checkStorage(key, value []byte) error {
 		return state.Unmarshal(value, new(state.Stored))
 	case "b", "m":
 		return state.Unmarshal(value, new(int64))
-	case "c":
+	case "c", "r":
 		return nil
 	}
 	return errors.New("unknown kind")

@@ -140,6 +140,9 @@ func sessionEnd(s *state.Session) int64 {
 func endOne(b *batch.Batch, s *state.Session, at int64, reason string) {
 	old := *s
 	s.EndedAt, s.EndReason = max(at, 1), clip(reason, maxReason)
+	if b.Level() >= state.Level7 { // only live sessions need these, and one entry may end a thousand
+		s.UserAgent, s.Spent = "", nil
+	}
 	saveSession(b, &old, s)
 	b.Touch(state.OnRecord(s.ID))
 }

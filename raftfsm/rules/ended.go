@@ -38,7 +38,7 @@ func pruneEnded(b *batch.Batch, c state.PruneEnded) (result state.Result) {
 	e.walk(record.QuotaKey([]byte{quota.RecordPrefix}), e.quota)
 	e.walk(record.EarlierSecret.Prefix(), e.earlierSecret)
 	e.walk(record.APIKey.Prefix(), e.key)
-	if e.more {
+	if resumeReschedule(b) || e.more {
 		result.Outcome = state.OutcomeMore
 	}
 	return result

@@ -96,7 +96,7 @@ func updateOwner(b *batch.Batch, c state.UpdateOwner) state.Result {
 	}
 	replaceOwner(b, old, &o)
 	if o.Billing != old.Billing {
-		reschedule(b, o.OrganizationID, o.ID, o.Billing)
+		reschedule(b, &o, nil)
 	}
 	batch.Audit(b, c.Audit)
 	return state.Result{}

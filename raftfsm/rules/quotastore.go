@@ -2,7 +2,6 @@ package rules
 
 import (
 	"fmt"
-	"math"
 
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
@@ -50,19 +49,6 @@ func (s quotaStore) LastReset(bucket [16]byte) (generation uint64, returns bool)
 		return r.Generation, r.Until != 0
 	}
 	return 0, false
-}
-
-// reschedule moves the periods of an owner's quotas. Call it in the command that stores the owner's new calendar.Billing.
-func reschedule(b *batch.Batch, organization, owner, billing string) {
-	indexed := b.Scan(record.QuotaKey(quota.IndexOf(organization, owner)), nil, math.MaxInt)
-	if len(indexed) == 0 {
-		return
-	}
-	withQuotas(b, func(rules *quota.Rules) {
-		for _, r := range indexed {
-			rules.Reschedule(r.Key[1:], billing)
-		}
-	})
 }
 
 // importSpent applies the command of that name.

@@ -13,7 +13,7 @@
 //   - A command that is retried under the same request id takes effect once ([batch.Requests]).
 //   - A command is refused if its changes do not fit into one transaction, or if its rule panics ([batch.Batch.Run]).
 //   - Input within the documented bounds fits. A rule whose work grows with the stored data counts the bytes that it has written
-//     ([batch.Batch.Written]), and leaves the rest to later entries. TestLargest in package raftfsm has a row for each command.
+//     ([batch.Batch.Written]), and leaves the rest to later entries. TestLargest_Long in package raftfsm has a row for each command.
 //
 // # Changing a rule
 //

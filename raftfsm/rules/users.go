@@ -77,6 +77,9 @@ func leaveAll(b *batch.Batch, user *state.User, at int64) (count int, code strin
 			if org.Personal {
 				org.Name = "" // it was the user's own
 			}
+			if b.Level() >= state.Level7 { // those of hundreds of organizations would not fit into one transaction
+				org.Overrides = ""
+			}
 			b.Store(record.Org.Key(id), org)
 			b.Touch(state.OnRecord(id))
 			if count++; count > maxEnded {
