@@ -1,12 +1,14 @@
 package raftfsm
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -165,3 +167,41 @@ func (f *FSM) ResizeQuotaCache(maxBytes int) { f.current.Load().quotas = newQuot
 
 // CachedQuotas returns how many records that cache holds.
 func (f *FSM) CachedQuotas() int { return len(f.current.Load().quotas.records) }
+
+// Preview returns what change writes to a batch, and the values that it replaces. A nil value is a missing record.
+func (f *FSM) Preview(t testing.TB, change func(*batch.Batch)) (changes, previous map[string][]byte) {
+	t.Helper()
+	txn := f.current.Load().db.NewTransaction(false)
+	defer txn.Discard()
+	b, unchanged := batch.NewBatch(stored{txn}, new(batch.Requests)), batch.NewBatch(stored{txn}, nil)
+	change(b)
+	b.Keep()
+	previous = make(map[string][]byte)
+	for key := range b.Changes() {
+		previous[key] = unchanged.Get([]byte(key))
+	}
+	if err := errors.Join(b.Err(), unchanged.Err()); err != nil {
+		t.Fatal(err)
+	}
+	return b.Changes(), previous
+}
+
+// Overwrite stores any number of changes without the log. The rules see them, but the copies of published.go do not.
+func (f *FSM) Overwrite(t testing.TB, changes map[string][]byte) {
+	t.Helper()
+	h := f.current.Load()
+	writes := h.db.NewWriteBatch()
+	var err error
+	for key, value := range changes {
+		if value == nil {
+			err = errors.Join(err, writes.Delete([]byte(key)))
+		} else {
+			err = errors.Join(err, writes.Set([]byte(key), value))
+		}
+	}
+	if err := errors.Join(err, writes.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	h.committed(changes)
+	f.requests = batch.Requests{}
+}

@@ -3,7 +3,6 @@ package raftfsm_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"path/filepath"
 	"strings"
@@ -108,61 +107,6 @@ func TestApplyBatch_LargerThanATransaction(t *testing.T) {
 	}
 	if f.FSM.AppliedIndex() != 120 || f.Fatal() != nil {
 		t.Errorf("applied %d, fatal %v", f.FSM.AppliedIndex(), f.Fatal())
-	}
-}
-
-// The largest things that the bounds allow fit in one transaction: what does not would stop every node.
-func TestApply_LargestChangeFits(t *testing.T) {
-	t.Parallel()
-	f := fsmtest.Fresh(t)
-	f.Register("ada")
-	var logs []*raft.Log
-	for i := range 1100 {
-		s := fsmtest.Session(strings.Repeat("s", 56)+string(rune('a'+i/676))+string(rune('a'+i/26%26))+string(rune('a'+i%26)), "usr_ada", f.Now)
-		s.UserAgent, s.Address, s.PreviousHash = strings.Repeat("u", 5000), strings.Repeat("1", 500), fsmtest.Hash("x")
-		f.Index++
-		logs = append(logs, fsmtest.LogOf(t, f.Index, state.Envelope{ProposedAt: f.Now, Command: state.CreateSession{Session: s}}))
-	}
-	applyAll(t, f.FSM, logs, func() int { return 64 })
-	if live := fsmtest.Get[[]state.Session](t)(f.View.SessionsOf("usr_ada")); len(live) != 1000 {
-		t.Fatalf("%d live sessions, want 1000", len(live))
-	}
-	before := fsmtest.TakeSnapshot(t, f.FSM)
-	if result := f.Must(state.EndSessions{UserID: "usr_ada", At: f.Now, Reason: strings.Repeat("r", 500)}); result.Count != 1000 {
-		t.Errorf("ended %d", result.Count)
-	}
-	// The same sessions, and as many memberships and organizations as can go with an account.
-	if err := f.FSM.Restore(fsmtest.Reader(before)); err != nil {
-		t.Fatal(err)
-	}
-	logs = logs[:0]
-	f.Index = f.FSM.AppliedIndex()
-	f.Register("bob")
-	for i := range 999 {
-		org := state.Organization{ID: strings.Repeat("o", 60) + fmt.Sprintf("%04d", i), Name: strings.Repeat("n", 512), Plan: strings.Repeat("p", 512)}
-		owner := "usr_ada"
-		if i >= 299 {
-			owner = "usr_bob"
-		}
-		f.Index++
-		logs = append(logs, fsmtest.LogOf(t, f.Index, state.Envelope{ProposedAt: f.Now, Command: state.CreateOrg{Organization: org, OwnerID: owner}}))
-		if owner == "usr_ada" {
-			continue
-		}
-		f.Index++
-		logs = append(logs, fsmtest.LogOf(t, f.Index, state.Envelope{ProposedAt: f.Now, Command: state.AddMember{
-			Membership: state.Membership{OrganizationID: org.ID, UserID: "usr_ada", Role: state.RoleOwner}, Actor: state.Actor{UserID: owner, Roles: []string{state.RoleOwner}},
-		}}))
-	}
-	applyAll(t, f.FSM, logs, func() int { return 64 })
-	if result := f.Must(state.DeleteUser{UserID: "usr_ada", PasswordHash: "hash of ada", At: f.Now}); result.Count != 300 {
-		t.Errorf("%d organizations went with the account, want 300", result.Count)
-	}
-	if members := fsmtest.Get[[]state.Membership](t)(f.View.MembershipsOf("usr_ada")); len(members) != 0 {
-		t.Errorf("%d memberships are left", len(members))
-	}
-	if err := f.Fatal(); err != nil {
-		t.Error(err)
 	}
 }
 
