@@ -122,7 +122,7 @@ func (c *campaign) wantRefusedStart(m *member, reason string) {
 	}
 }
 
-// startWithEmptyDisk rebuilds a node's machine with the same configuration. The new node must take the old one's place without a
+// startWithEmptyDisk rebuilds a node's machine with the same configuration. The new node must join without a
 // command. If m's file names no other member's address, it takes a node whose file does.
 func (c *campaign) startWithEmptyDisk(m *member, _ plannedFault) {
 	candidates := append([]*member{m}, c.members...)

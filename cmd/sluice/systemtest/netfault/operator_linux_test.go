@@ -150,6 +150,7 @@ var remedies = []struct {
 	{regexp.MustCompile("^start voters that do not answer"), func(c *campaign, _ status, _ []string) { c.startStopped() }},
 	{regexp.MustCompile("let a third node join|add or promote one more"), func(c *campaign, _ status, _ []string) { c.joinIfEven() }},
 	{regexp.MustCompile("^give the lost shares back with `sluice limits restore --yes`"), (*campaign).restoreLimits},
+	{regexp.MustCompile("another node has its address.* or run `sluice cluster remove (\\S+)`"), (*campaign).removePredecessor},
 	{regexp.MustCompile("Two clusters serve"), func(c *campaign, _ status, _ []string) { c.stopRecovered() }},
 	// The campaign has already repaired the network and the disks.
 	{advice: regexp.MustCompile("let (them|all nodes) reach|make room if it is full|its disk is too slow")},
@@ -202,6 +203,13 @@ func (c *campaign) startOrReplace(s status, match []string) {
 		c.restart(c.members[i])
 	case c.remove(s.at, c.members[i], id):
 		c.joinIfEven()
+	}
+}
+
+// removePredecessor removes a node whose machine was rebuilt. The campaign has counted it as lost since then.
+func (c *campaign) removePredecessor(s status, match []string) {
+	if _, err := c.cli(s.at, "cluster", "remove", match[1], "--timeout", "20s"); err != nil {
+		c.logf("%v", err)
 	}
 }
 
