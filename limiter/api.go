@@ -72,9 +72,16 @@ const MaxPacket = rule.MaxPacket
 // sequence counts its packets. Both numbers only rise, and a sender never uses the same pair twice. The result ok is false if the
 // bytes are not a packet of this protocol version.
 //
-// A transport can use the numbers to detect replayed packets. The limiter itself tolerates replays.
+// A transport can use the numbers to detect replayed packets, if it keeps them apart by [PacketSender]. The limiter itself tolerates replays.
 func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
 	return wire.PacketNumber(packet)
+}
+
+// PacketSender returns a hash of the node in whose name a packet was sent. A stand-in also sends packets in the name of a stopped
+// node, and those have that node's numbers.
+func PacketSender(packet []byte) uint64 {
+	in := wire.Reader{B: packet}
+	return in.Header().Sender
 }
 
 // The types that describe the state of a bucket, for [Limiter.Explain] and [Sum].

@@ -15,7 +15,7 @@
 //   - Decisions: [Charge], [Verdict], [Outcome], [Limiter.Take], [Limiter.TryTake], [Limiter.Peek], [Limiter.Refund],
 //     [Limiter.Spend], [Limiter.Prepare], [Limiter.Settle], [Limiter.Debts].
 //   - The replicated state: [State], [Roster], [Reset], [Leave], [Limiter.SetState].
-//   - Packets: [Transport], [MaxPacket], [PacketNumber], [Limiter.Receive].
+//   - Packets: [Transport], [MaxPacket], [PacketNumber], [PacketSender], [Limiter.Receive].
 //   - Leaving: [Limiter.Leave], [Limiter.Leaving], [Bequest], [Limiter.WriteBequest], [Limiter.StoreBequest].
 //   - Lost shares: [Loss], [Mark], [Limiter.Losses], [Shortfall], [Limiter.Shortfalls], [Holding].
 //   - Serving in doubt: [Doubt], [Limiter.Doubt], [Debit], [Receipt], [Limiter.ApplyDebit].

@@ -344,8 +344,7 @@ func (s *StandIns) deliver(to string, packet []byte) {
 
 // sender returns the node in whose name a packet was sent. The parameter from is the node that the transport names.
 func (s *StandIns) sender(from string, packet []byte) string {
-	in := wire.Reader{B: packet}
-	hash := in.Header().Sender
+	hash := PacketSender(packet)
 	for _, r := range *s.routes.Load() {
 		if r.hash == hash {
 			return r.Node

@@ -30,9 +30,17 @@ func (f *replayFilter) seen(packet []byte) bool {
 // numberWindow is how far behind its sender's newest packet one may come without being taken for an old one.
 const numberWindow = 4096
 
-// numbers detects replays of any age by the sequence numbers of the limiter's packets. Its keys are members' ids. Not safe for
-// concurrent use.
-type numbers map[string]*senderNumbers
+// maxSenders bounds the size of numbers. It leaves room for each of 27 members to stand in for every other.
+const maxSenders = 1024
+
+// numbers detects replays of any age by the sequence numbers of the limiter's packets. Not safe for concurrent use.
+type numbers map[sender]*senderNumbers
+
+// sender is a source of numbered packets. A stand-in is several, because it continues the numbers of each stopped node.
+type sender struct {
+	member string // the id of the node that sends the packets
+	name   uint64 // see limiter.PacketSender
+}
 
 type senderNumbers struct {
 	incarnation, newest uint64
@@ -46,11 +54,15 @@ func (n numbers) again(from string, packet []byte) bool {
 	if !ok {
 		return false
 	}
-	s := n[from]
+	key := sender{from, limiter.PacketSender(packet)}
+	s := n[key]
 	switch {
 	case s == nil:
+		if len(n) >= maxSenders {
+			clear(n) // most have left the cluster, and the next packets of the others restore their numbers
+		}
 		s = &senderNumbers{incarnation: incarnation, newest: sequence}
-		n[from] = s
+		n[key] = s
 	case incarnation < s.incarnation:
 		return true
 	case incarnation > s.incarnation:

@@ -59,3 +59,28 @@ func TestNumbers_AgainstModel(t *testing.T) {
 		}
 	}
 }
+
+// A stand-in sends its own packets and those of a stopped node, whose numbers are far apart.
+func TestNumbers_StandIn(t *testing.T) {
+	t.Parallel()
+	n := make(numbers)
+	inName := func(name, incarnation, sequence uint64) []byte {
+		p := numbered(incarnation, sequence)
+		binary.LittleEndian.PutUint64(p[2:], name)
+		return p
+	}
+	packets := [][]byte{inName(1, 2, 100), inName(2, 2, 1<<24), inName(1, 2, 101), inName(3, 7, 5), inName(1, 2, 102), inName(2, 2, 1<<24+1)}
+	for _, replayed := range []bool{false, true} {
+		for i, p := range packets {
+			if got := n.again("a", p); got != replayed {
+				t.Errorf("packet %d counts as a replay: %t, want %t", i, got, replayed)
+			}
+		}
+	}
+	for name := range uint64(3 * maxSenders) {
+		n.again("a", inName(name, 1, 1))
+	}
+	if len(n) > maxSenders {
+		t.Errorf("%d senders are remembered, want at most %d", len(n), maxSenders)
+	}
+}
