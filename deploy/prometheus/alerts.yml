@@ -83,10 +83,11 @@ groups:
           action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are gone for good, remove them and run sluice limits restore."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
 
-      # Requests wait for another node's share, and long. A request that waits in vain is refused.
+      # Requests wait for another node's share, and long. A request that waits in vain is refused. "for" is much longer than the range, so
+      # the few long waits of a rolling restart do not count.
       - alert: SluiceLimitWaitsLong
-        expr: histogram_quantile(0.99, sum by (job, le) (rate(sluice_limit_wait_seconds_bucket[10m]))) > 0.01
-        for: 10m
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(sluice_limit_wait_seconds_bucket[5m]))) > 0.01
+        for: 15m
         labels:
           severity: ticket
         annotations:
@@ -96,9 +97,10 @@ groups:
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # The node does not hear the log of the cluster any more: it opens no new window ("strict": clients get 503), or goes on by
-      # its base shares ("available": limits may be exceeded by them).
+      # its base shares ("available": limits may be exceeded by them). A node that starts has an old horizon until it has caught up.
+      # SluiceStateStale fires if that takes long.
       - alert: SluiceHorizonPassed
-        expr: sluice_horizon_ahead_seconds < 0
+        expr: sluice_horizon_ahead_seconds < 0 unless sluice_state_age_seconds == -1
         for: 5s
         labels:
           severity: page
@@ -389,10 +391,11 @@ groups:
           action: "sluice cluster status names both clusters. Stop one of them, usually the recovered one, and keep its data."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#two-clusters-serve"
 
-      # The lead moves again and again: each time writes wait for an election.
+      # The lead moves again and again: each time writes wait for an election. A rolling restart can move it once for each voter.
       - alert: SluiceLeaderUnstable
         expr: >
           max by (job) (increase(sluice_raft_leader_changes_total[15m])) > 6
+          unless max by (job) (increase(sluice_raft_leader_changes_total[15m])) <= 3 + max by (job) (max_over_time(sluice_raft_voters[15m]))
         labels:
           severity: ticket
         annotations:
@@ -512,7 +515,7 @@ groups:
       # warning. A node that steps aside for its disk raises SluiceNodeNotReady, and slow disks on most nodes raise SluiceDegraded.
       - alert: SluiceLogSlow
         expr: >
-          histogram_quantile(0.99, sum by (job, instance, le) (rate(sluice_raft_log_append_duration_seconds_bucket[10m]))) > 0.25
+          histogram_quantile(0.99, sum by (job, instance, le) (rate(sluice_raft_log_append_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels:
           severity: ticket

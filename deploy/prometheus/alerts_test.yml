@@ -1088,3 +1088,37 @@ tests:
         values: '0x10'
     alert_rule_test:
       - {eval_time: 10m, alertname: SluiceQuorumAtRisk, exp_alerts: []}
+  - name: a rolling restart of seven nodes rings nothing
+    interval: 15s
+    input_series:
+      # The node needs half a minute to catch up after its start.
+      - series: 'sluice_horizon_ahead_seconds{job="sluice",instance="a"}'
+        values: '9 9 -5 -20 9x80'
+      - series: 'sluice_state_age_seconds{job="sluice",instance="a"}'
+        values: '0 0 -1 -1 0x80'
+      # Each node leads when it is stopped.
+      - series: 'sluice_raft_leader_changes_total{job="sluice",instance="a"}'
+        values: '0+1x8 8x80'
+      - series: 'sluice_raft_voters{job="sluice",instance="a"}'
+        values: '7 6x80'
+      - series: 'sluice_limit_wait_seconds_bucket{job="sluice",instance="a",le="0.02"}'
+        values: '0x80'
+      - series: 'sluice_limit_wait_seconds_bucket{job="sluice",instance="a",le="+Inf"}'
+        values: '0+1x28 28x80'
+      - series: 'sluice_raft_log_append_duration_seconds_bucket{job="sluice",instance="a",le="0.5"}'
+        values: '0x80'
+      - series: 'sluice_raft_log_append_duration_seconds_bucket{job="sluice",instance="a",le="+Inf"}'
+        values: '0+1x8 8x80'
+    promql_expr_test:
+      - {eval_time: 20m, expr: 'count_over_time(ALERTS{alertstate="firing"}[20m])', exp_samples: []}
+  - name: a node that catches up for long rings as stale, and not for its horizon
+    interval: 1m
+    input_series:
+      - series: 'sluice_horizon_ahead_seconds{job="sluice",instance="a"}'
+        values: '-5-60x3'
+      - series: 'sluice_state_age_seconds{job="sluice",instance="a"}'
+        values: '-1x3'
+    promql_expr_test:
+      - eval_time: 3m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples: [{labels: '{alertname="SluiceStateStale"}', value: 1}]

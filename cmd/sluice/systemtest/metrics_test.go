@@ -30,8 +30,8 @@ func TestAlerts_Promtool_Long(t *testing.T) {
 	}
 }
 
-// scrape reads a node's metrics.
-func scrape(t *testing.T, c *cluster, node int) []byte {
+// metricsAddress returns the address of a node's admin listener.
+func metricsAddress(t *testing.T, c *cluster, node int) string {
 	t.Helper()
 	config, err := os.ReadFile(filepath.Join(c.dir, "node"+strconv.Itoa(node)+".toml"))
 	if err != nil {
@@ -41,7 +41,13 @@ func scrape(t *testing.T, c *cluster, node int) []byte {
 	if listen == nil {
 		t.Fatalf("node%d has no admin listener:\n%s", node, config)
 	}
-	resp, err := http.Get("http://" + string(listen[1]) + "/metrics")
+	return string(listen[1])
+}
+
+// scrape reads a node's metrics.
+func scrape(t *testing.T, c *cluster, node int) []byte {
+	t.Helper()
+	resp, err := http.Get("http://" + metricsAddress(t, c, node) + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}

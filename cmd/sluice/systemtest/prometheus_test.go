@@ -423,6 +423,7 @@ func (p *prometheus) labels(name string) ([]string, error) {
 type prometheusRule struct {
 	Name, Query, Health, LastError, State string
 	Annotations                           map[string]string
+	Duration                              float64 // of "for", in seconds
 }
 
 // rules are those that were evaluated at least once.

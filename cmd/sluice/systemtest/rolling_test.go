@@ -44,20 +44,23 @@ func (c *steadyClient) run(stop <-chan struct{}, ask func(check object) bool) {
 	}
 }
 
+// waitCleanStatus waits until the status at the first node shows no problem.
+func (c control) waitCleanStatus() {
+	c.t.Helper()
+	eventually(c.t, 3*readyWithin, "the status is clean", func() error {
+		if stdout, stderr, err := c.command(c.t, 1, "cluster", "status"); err != nil {
+			return fmt.Errorf("%w: %s%s", err, stdout, stderr)
+		}
+		return nil
+	})
+}
+
 // TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/operate/nodes.md says. They are down for 4, 8 and 12 seconds.
 func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 	t.Parallel()
 	s := startSeller(t, 3)
 	key := s.newKey(1, "", ampleQuota)
-	clean := func() {
-		eventually(t, 3*readyWithin, "the status is clean", func() error {
-			if stdout, stderr, err := s.command(t, 1, "cluster", "status"); err != nil {
-				return fmt.Errorf("%w: %s%s", err, stdout, stderr)
-			}
-			return nil
-		})
-	}
-	clean()
+	s.waitCleanStatus()
 	var down atomic.Int64
 	ask := func(check object) bool {
 		node := 1 + rand.IntN(3)
@@ -103,7 +106,7 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 		starting := time.Now()
 		s.start(node)
 		down.Store(0)
-		clean()
+		s.waitCleanStatus()
 		t.Logf("node%d: stopped in %v, clean status %v after its start", node, stopped, time.Since(starting))
 	}
 	<-time.After(3 * time.Second)

@@ -1,0 +1,128 @@
+package systemtest
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// TestRestart_FiresNoAlert_Long restarts nodes in turn, while a real Prometheus watches and clients send 11 requests a second.
+func TestRestart_FiresNoAlert_Long(t *testing.T) {
+	program := needProgram(t, "prometheus")
+	t.Parallel()
+	// Nodes stay members of a cluster of three, so only the last case lets them leave and join again.
+	for _, c := range []struct {
+		nodes, restarts int
+		leave           bool
+	}{{3, 3, false}, {3, 3, true}, {4, 2, true}} {
+		t.Run(fmt.Sprintf("%d nodes, leave_on_stop=%t", c.nodes, c.leave), func(t *testing.T) {
+			t.Parallel()
+			s := startSeller(t, c.nodes, fmt.Sprint("SLUICE_LEAVE_ON_STOP=", c.leave))
+			key := s.newKey(1, "", ampleQuota)
+			s.waitCleanStatus()
+			var targets []string
+			for node := 1; node <= c.nodes; node++ {
+				targets = append(targets, metricsAddress(t, s.cluster, node))
+			}
+			p := startPrometheus(t, program, targets)
+			begun := time.Now()
+			var down atomic.Int64
+			end := s.sendLightLoad(key, &down)
+			defer end()
+			for node := 1; node <= c.restarts; node++ {
+				<-time.After(2 * time.Second) // as an operator waits
+				down.Store(int64(node))
+				s.end(syscall.SIGTERM, node)
+				<-time.After(10 * time.Second) // the time for which the node is down
+				s.start(node)
+				down.Store(0)
+				s.waitCleanStatus()
+			}
+			<-time.After(3 * time.Second) // Prometheus must see the last node again
+			end()
+			p.wantNoAlert(t, begun)
+			// The alert tolerates a few such packets, but a longer restart would send more.
+			if n, err := p.query(`max_over_time(sluice_gossip_packets_replayed_total[1h]) > 0`); n != 0 || err != nil {
+				t.Errorf("%d nodes have counted replayed packets, want none (%v)", n, err)
+			}
+		})
+	}
+}
+
+// sendLightLoad sends 11 requests a second to the nodes that are not down, until end is called. The clients use at most 60 % of their limits.
+func (s *seller) sendLightLoad(key apiKey, down *atomic.Int64) (end func()) {
+	var running sync.WaitGroup
+	stop := make(chan struct{})
+	every := func(pause time.Duration, r request) {
+		running.Go(func() {
+			for {
+				select {
+				case <-time.After(pause):
+				case <-stop:
+					return
+				}
+				node := 1 + rand.IntN(len(s.urls))
+				if node == int(down.Load()) {
+					node = 1 + node%len(s.urls)
+				}
+				if res, err := send(s.urls[node-1], r); err != nil || res.status != http.StatusOK {
+					s.t.Logf("%s at node%d: got %v, %v", r.path, node, res, err)
+				}
+			}
+		})
+	}
+	check := func(algorithm string, limit, seconds int) request {
+		return request{method: "POST", path: "/api/v1/limits/check", key: key.secret,
+			body: object{"key": unique("light"), "limit": limit, "window_seconds": seconds, "algorithm": algorithm}}
+	}
+	every(time.Second/3, request{path: "/api/v1/auth/verify", key: key.secret})
+	every(time.Second/3, check("sliding_window", 5, 1))
+	every(time.Second/2, check("token_bucket", 4, 1))
+	every(time.Second, check("sliding_window", 100, 60))
+	every(time.Second, check("fixed_window", 100, 60))
+	every(time.Second, check("sliding_window", 6000, 3600))
+	return sync.OnceFunc(func() { close(stop); running.Wait() })
+}
+
+// wantNoAlert fails for each alert that has fired since begun, or that will fire because of what has happened since then. It need
+// not wait for that, because Prometheus also evaluates an expression at times in the future.
+func (p *prometheus) wantNoAlert(t *testing.T, begun time.Time) {
+	t.Helper()
+	rules, err := p.rules()
+	if err != nil || len(rules) == 0 {
+		t.Fatalf("got %d rules, %v", len(rules), err)
+	}
+	for _, r := range rules {
+		var data struct {
+			Result []struct {
+				Metric map[string]string
+				Values [][2]any // a time and a value for each second in which the expression holds
+			}
+		}
+		path := fmt.Sprintf("/api/v1/query_range?step=1&start=%d&end=%d&query=%s", begun.Unix(), time.Now().Add(time.Hour).Unix(), url.QueryEscape(r.Query))
+		if err := p.get(path, &data); err != nil {
+			t.Fatalf("%s: %v", r.Name, err)
+		}
+		for _, series := range data.Result {
+			var since, previous, longest float64
+			for _, point := range series.Values {
+				at := point[0].(float64)
+				if at > previous+1 {
+					since = at
+				}
+				previous = at
+				longest = max(longest, at-since)
+			}
+			t.Logf("%s %v holds for %.0f s, first with the value %v; it fires after %.0f s", r.Name, series.Metric, longest, series.Values[0][1], r.Duration)
+			if longest >= r.Duration {
+				t.Errorf("%s fires, want no alert", r.Name)
+			}
+		}
+	}
+}
