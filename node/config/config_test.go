@@ -562,6 +562,17 @@ func TestNotes_ProvidersThatDoNotWork(t *testing.T) {
 	}
 }
 
+func TestNotes_CertificateOfANodeThatLeaves(t *testing.T) {
+	t.Parallel()
+	for _, leaves := range []bool{false, true} {
+		cfg := liveBase(t, "")
+		cfg.LeaveOnStop, cfg.Peer.TLSCert = leaves, "peer.crt"
+		if notes := strings.Join(cfg.Notes(), "\n"); strings.Contains(notes, "remove leave_on_stop") != leaves {
+			t.Errorf("leave_on_stop is %t, and the notes are %q; want a warning only if it is true", leaves, notes)
+		}
+	}
+}
+
 func FuzzLoadConfig(f *testing.F) {
 	f.Add([]byte(minimal), "10")
 	f.Add([]byte("[[routes]]\npath = \"/a\"\n[[routes.rules]]\nmethods = [\"GET\"]\n[plans.\"x.y\"]\nlimit=1\n"), "[{}]")

@@ -104,6 +104,10 @@ func (c Config) Notes() []string {
 		notes = append(notes, fmt.Sprintf("%s is configured and public_url is not: callbacks will be of http and the name that each client used",
 			on[0].Key))
 	}
+	if c.LeaveOnStop && c.Peer.TLSCert != "" {
+		notes = append(notes, "leave_on_stop gives this node a new id at a restart, and peer.tls_cert names the present one: "+
+			"remove leave_on_stop, unless you issue a certificate before each start")
+	}
 	notes = append(notes, c.OAuth.Notes()...)
 	notes = append(notes, c.openNotes()...)
 	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)
