@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,8 @@ import (
 )
 
 var allSlowDisks = flag.Bool("all-slow-disks", false, "whether TestSlowDisk_Long tries every delay, for a minute each")
+
+var termMetric = regexp.MustCompile(`(?m)^sluice_raft_term .*$`)
 
 const (
 	// diskSettles is how long requests may fail after one disk has become slow.
@@ -66,6 +69,8 @@ func (f diskFault) try(t *testing.T, lasts time.Duration) {
 			c.disks[node].SetDelay(delay)
 		}
 	}
+	term := func() string { return string(termMetric.Find(scrape(t, c, leader))) }
+	termBefore := term()
 	setDelay(f.delay)
 	defer setDelay(0)
 	var running sync.WaitGroup
@@ -79,6 +84,9 @@ func (f diskFault) try(t *testing.T, lasts time.Duration) {
 	now := c.leader(t)
 	if now == 0 || (now != leader) != (f.who == "leader") {
 		t.Fatalf("node%d led before, and node%d leads now", leader, now)
+	}
+	if got := term(); got == "" || f.who != "leader" && got != termBefore {
+		t.Errorf("the leader reports %q, want no election since %q", got, termBefore)
 	}
 	status, _, _ := c.command(t, now, "cluster", "status")
 	t.Log(status)
