@@ -77,13 +77,6 @@ func PacketNumber(packet []byte) (incarnation, sequence uint64, ok bool) {
 	return wire.PacketNumber(packet)
 }
 
-// PacketSender returns a hash of the node in whose name a packet was sent. A stand-in also sends packets in the name of a stopped
-// node, and those have that node's numbers.
-func PacketSender(packet []byte) uint64 {
-	in := wire.Reader{B: packet}
-	return in.Header().Sender
-}
-
 // The types that describe the state of a bucket, for [Limiter.Explain] and [Sum].
 type (
 	// Explanation is one node's state of a bucket at one instant, including what its peers have reported.

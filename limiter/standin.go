@@ -342,6 +342,13 @@ func (s *StandIns) deliver(to string, packet []byte) {
 	}
 }
 
+// PacketSender returns a hash of the node in whose name a packet was sent. A stand-in also sends packets in the name of a stopped
+// node, and those have that node's numbers.
+func PacketSender(packet []byte) uint64 {
+	in := wire.Reader{B: packet}
+	return in.Header().Sender
+}
+
 // sender returns the node in whose name a packet was sent. The parameter from is the node that the transport names.
 func (s *StandIns) sender(from string, packet []byte) string {
 	hash := PacketSender(packet)
