@@ -32,7 +32,9 @@ func (n *Node) Drain(ctx context.Context) error {
 		n.drainErr = n.stopServing(ctx)
 		n.sendLastCounts(ctx, lastCountsStopping, n.api.Usage().Flush)
 		if n.cfg.LeaveOnStop {
-			if n.departure.LeaveOnStop(ctx, deadline, n.longestShortWindow()) {
+			if n.contents.Differs() {
+				n.log.Warn("this node stays a member and keeps its data, because its contents differ from other nodes'")
+			} else if n.departure.LeaveOnStop(ctx, deadline, n.longestShortWindow()) {
 				return
 			}
 		} else if n.membership.Votes() {

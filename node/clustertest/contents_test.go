@@ -57,15 +57,16 @@ func (l forgingLog) StoreLogs(logs []*raft.Log) error {
 }
 
 // startForged starts three nodes with a user and her key, and then lets only the first node apply a command.
-func startForged(t *testing.T, command func(org, keyID string) state.Command) *nodetest.Cluster {
+func startForged(t *testing.T, command func(org, keyID string) state.Command, opts ...nodetest.Option) *nodetest.Cluster {
 	t.Helper()
 	forged := new(atomic.Pointer[state.Command])
-	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithOptions(func(i int) []node.Option {
+	forging := nodetest.WithOptions(func(i int) []node.Option {
 		if i != 0 {
 			return nil
 		}
 		return []node.Option{node.WithLogStore(func(inner node.LogStore) node.LogStore { return forgingLog{inner, forged} })}
-	}))
+	})
+	c := nodetest.Start(t, 3, append([]nodetest.Option{nodetest.WithConfig(nodetest.Generous), forging}, opts...)...)
 	ada := nodetest.SignUp(t, c.Members[1], "ada")
 	var key struct{ ID string }
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(c.Members[1])+"/api/v1/api-keys", ada.Token,
@@ -238,6 +239,33 @@ func TestContents_NodeThatDiffersOnlyVotes(t *testing.T) {
 	c.Start(0)
 	c.WaitReady()
 	waitAgreed(t, c, 0, 1, 2)
+}
+
+// At its next start, a node that has left deletes its data, which may be the only copy of a write.
+func TestContents_NodeThatDiffersDoesNotLeaveAtItsStop(t *testing.T) {
+	t.Parallel()
+	c := startForged(t, forgedBlock, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Generous(i, cfg)
+		cfg.LeaveOnStop, cfg.Membership.MinVoters = true, 1
+	}))
+	odd := c.Members[0]
+	checkpoint(t, odd.Node)
+	waitDiverged(t, odd.Node)
+	id := odd.Node.ID()
+	if err := odd.Node.Drain(nodetest.Context(t)); err != nil {
+		t.Fatal(err)
+	}
+	c.Stop(0)
+	if got := c.Start(0).ID(); got != id {
+		t.Errorf("the node starts as %s, want it to be %s still", got, id)
+	}
+
+	c.Stop(1)
+	c.Stop(2)
+	c.Stop(0)
+	if preview, err := node.Recover(odd.Config, node.RecoverOptions{}); err != nil || !preview.Diverged {
+		t.Errorf("the preview of a recovery has Diverged %t and the error %v, want true and none", preview.Diverged, err)
+	}
 }
 
 // A restore, a node that gets a snapshot, and writes during the comparison raise no alarm.

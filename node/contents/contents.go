@@ -150,6 +150,12 @@ func (s *Service) Health() authapi.HealthCheck {
 	return c
 }
 
+// Differs reports whether this node has diverged, or differs from a voter while no majority agrees with either.
+func (s *Service) Differs() bool {
+	c := s.Health()
+	return c.Err != nil || c.Degraded != ""
+}
+
 // Age returns how long ago a comparison last had a result. Before the first result, it counts from the node's start.
 func (s *Service) Age() time.Duration {
 	s.mu.Lock()

@@ -36,8 +36,7 @@ var metrics = []metric{
 		return float64(s.Doubt().Units)
 	})},
 	{"sluice_contents_differ", kindGauge, "Whether this node's replicated records differ from another voter's, while no majority agrees with this node.", one(func(s *scrape) float64 {
-		c := s.Contents.Health()
-		return flag(c.Err != nil || c.Degraded != "")
+		return flag(s.Contents.Differs())
 	})},
 	{"sluice_contents_compared_age_seconds", kindGauge, "Seconds since this node last compared its replicated records with the voters', or since its start.", one(func(s *scrape) float64 {
 		return s.Contents.Age().Seconds()

@@ -87,6 +87,8 @@ type Recovery struct {
 	Quotas bool `json:"quotas"`
 	// LostShares lists the part of each configured rate that the recovery loses.
 	LostShares []adminapi.RatePart `json:"lost_shares"`
+	// Diverged is true if a majority had other contents than this node. Any other survivor is then the better choice.
+	Diverged bool `json:"diverged"`
 }
 
 // recoveredStores are the opened parts of a stopped node's directory.
@@ -140,6 +142,9 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	report = Recovery{Node: s.data.NodeID, Cluster: mark.ClusterID, AppliedIndex: s.fsm.AppliedIndex()}
 	report.Quotas = s.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
 	if err := s.describe(&report); err != nil {
+		return report, err
+	}
+	if report.Diverged, err = s.data.Diverged(); err != nil {
 		return report, err
 	}
 	if err := s.refuseWithLeader(&cfg, &report, o); err != nil {

@@ -48,6 +48,9 @@ func (c *RecoverCommand) Run(env shell.Env) error {
 func writeRecovery(w io.Writer, r recovery.Recovery) error {
 	fmt.Fprintf(w, "node %s of the cluster %s\n", r.Node, r.Cluster)
 	fmt.Fprintf(w, "its log ends with entry %d of term %d; of several nodes that are left, recover the one with the highest term, and of those the one with the last entry\n", r.LastIndex, r.LastTerm)
+	if r.Diverged {
+		fmt.Fprintln(w, "! this node's data differed from that of the majority, so it may lack a revocation or a grant: recover any other node instead, if one is left")
+	}
 	fmt.Fprintf(w, "the cluster had %d members:\n", len(r.Members))
 	for _, m := range r.Members {
 		fate := "lost: it can return only as a new node, after its directory is moved aside"
