@@ -23,8 +23,8 @@ const (
 )
 
 // refuseWithLeader returns an error if a node at any known address has a leader. The node's own address is among them, because
-// the data directory may be a copy.
-func (s *recoveredStores) refuseWithLeader(cfg *config.Config, r *Recovery, o Options) error {
+// the data directory may be a copy. begun is true if an earlier recovery of this directory was interrupted.
+func (s *recoveredStores) refuseWithLeader(cfg *config.Config, r *Recovery, o Options, begun bool) error {
 	network, err := s.openNetwork(cfg, o)
 	if err != nil {
 		return fmt.Errorf("cannot ask the other nodes for a leader: %w", err)
@@ -43,7 +43,9 @@ func (s *recoveredStores) refuseWithLeader(cfg *config.Config, r *Recovery, o Op
 		return nil
 	}
 	advice := "Start this node instead, and run `sluice cluster status` at that one"
-	if found.Formed != r.Cluster {
+	if begun { // the node does not start in the middle of a recovery
+		advice = `This node's recovery has begun, so it cannot return as it was: see "A node is replaced" in docs/operate/runbook.md`
+	} else if found.Formed != r.Cluster {
 		advice = fmt.Sprintf("This node belongs to %s. If you want to keep this node's data instead, stop that cluster first", r.Cluster)
 	}
 	return fmt.Errorf("the cluster %s has a leader, %s, according to the node at %s. A recovery would make a second cluster beside it, so nothing was changed. %s",

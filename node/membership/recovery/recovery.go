@@ -147,7 +147,7 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	if report.Diverged, err = s.data.Diverged(); err != nil {
 		return report, err
 	}
-	if err := s.refuseWithLeader(&cfg, &report, o); err != nil {
+	if err := s.refuseWithLeader(&cfg, &report, o, begun); err != nil {
 		return report, err
 	}
 	if !begun {
