@@ -315,8 +315,10 @@ type joiner struct {
 	learn   func(joinReply)
 	leader  func() string   // the leader's id, or "" before Raft runs
 	heard   func() []string // the ids of the nodes that have told their addresses
-	log     *slog.Logger
-	status  atomic.Pointer[string]
+	// rivals describes two clusters of one origin that answer at the targets, or returns "".
+	rivals func(ctx context.Context) string
+	log    *slog.Logger
+	status atomic.Pointer[string]
 }
 
 func (j *joiner) waiting() string {
@@ -337,8 +339,13 @@ func (j *joiner) setStatus(format string, args ...any) {
 // each attempt. The error is a permanent refusal or the context's.
 func (j *joiner) ask(ctx context.Context, req func() joinRequest) (joinReply, error) {
 	for {
-		waiting := "" // one for each round, because every change of the status is logged
-		for _, target := range j.look(ctx) {
+		// One text for each round, because every change of the status is logged.
+		waiting := j.rivals(ctx)
+		var targets []peer.Endpoint
+		if waiting == "" {
+			targets = j.look(ctx)
+		}
+		for _, target := range targets {
 			reply, err := j.askOne(ctx, target.Address, req())
 			if err == nil {
 				j.learn(reply)

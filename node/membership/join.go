@@ -53,7 +53,8 @@ func (ms *Membership) newFormer(logger *slog.Logger) {
 			return reply, err
 		},
 		leader: ms.replica.LeaderID,
-		heard:  func() []string { return ms.network.Book().Heard(ms.self) },
+		heard:  ms.heardNodes,
+		rivals: ms.rivalClusters,
 		learn: func(reply joinReply) {
 			ms.network.Book().SetServers(reply.Servers)
 			for _, a := range reply.Infos {
@@ -61,6 +62,33 @@ func (ms *Membership) newFormer(logger *slog.Logger) {
 			}
 		},
 	}
+}
+
+// heardNodes returns the nodes that have told their addresses. Some may be of another cluster, so a node that has one asks none.
+func (ms *Membership) heardNodes() []string {
+	if ms.replica.Running() != nil {
+		return nil
+	}
+	return ms.network.Book().Heard(ms.self)
+}
+
+// rivalClusters returns what a new node waits for if its addresses lead to a cluster and to a recovery of it, and otherwise "".
+// Only an operator knows which has the right data. In the other one, this node would accept revoked keys.
+func (ms *Membership) rivalClusters(ctx context.Context) string {
+	if ms.replica.Running() != nil {
+		return ""
+	}
+	answers := ms.network.Probe(ctx, peer.Probe{Entries: ms.joiner.targets, Skip: []string{ms.network.Self().Peer}, Timeout: probeTimeout})
+	slices.SortFunc(answers, func(a, b peer.Answer) int { return cmp.Compare(a.Address, b.Address) })
+	for i, a := range answers {
+		for _, b := range answers[:i] {
+			if peer.Related(a.Formed, b.Formed) {
+				return fmt.Sprintf(`one of two clusters to stop, %s at %s or %s at %s ("Two clusters serve" in docs/operate/runbook.md)`,
+					b.Formed, b.Address, a.Formed, a.Address)
+			}
+		}
+	}
+	return ""
 }
 
 // learn records the addresses in a peer's hello. Before Raft runs, it ends the node if the hello comes from a twin.

@@ -93,6 +93,24 @@ func waitOthers(t *testing.T, c *nodetest.Cluster, want int, members ...int) {
 	}
 }
 
+func TestRecover_ByMistake_NewNodeWaits_Long(t *testing.T) {
+	t.Parallel()
+	c := recoveredByMistake(t)
+	added := c.Start(c.Add()) // its first address leads to the recovered node
+	nodetest.WaitFor(t, "the new node to say what it waits for", func() error {
+		if added.LeaderID() != "" {
+			t.Fatalf("the new node follows %s, want it to join neither cluster", added.LeaderID())
+		}
+		if err := added.Health()[0].Err; err == nil || !strings.Contains(err.Error(), "one of two clusters to stop") {
+			return fmt.Errorf("it says: %w", err)
+		}
+		return nil
+	})
+	c.Stop(0)
+	c.WaitReady()
+	nodetest.Knows(t, added, "anna")
+}
+
 func TestRecover_RefusedWhileThereIsALeader_Long(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3)
