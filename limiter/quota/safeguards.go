@@ -142,3 +142,6 @@ const (
 
 // Lacks reports whether a safeguard is switched off. The receiver is the set of those that are.
 func (off Safeguards) Lacks(s Safeguards) bool { return off&s != 0 }
+
+// Keeps reports whether a safeguard is in force.
+func (s Safeguards) Keeps(g Safeguards) bool { return !s.Lacks(g) }
