@@ -165,22 +165,29 @@ func lookUp[T any](n *Node, key []byte) (*T, error) {
 	return quota.Decode[T](value)
 }
 
-// refresh reads the entry's record if the copy is out of date, and reports whether the copy is now current. The shard's lock is held
-// during the read, so that the result cannot overwrite a newer record from Applied.
-func (n *Node) refresh(t rule.Instant, e *entry) bool {
+// refresh reads the entry's record if the copy is out of date. It reports false if the entry must not be used, because
+// the node is closed or the record cannot be read. The shard's lock is held during the read, so that the result cannot
+// overwrite a newer record from Applied.
+func (n *Node) refresh(t rule.Instant, sh *shard, e *entry) (ok bool) {
+	if sh.closed {
+		return false
+	}
 	if e.epoch == n.epoch.Load() {
 		return true
 	}
 	epoch := n.epoch.Load()
 	value, err := n.Read(quota.RecordKey(e.id))
-	return err == nil && n.follow(t, e, value, epoch) == nil
+	if err != nil {
+		return false
+	}
+	return n.follow(t, e, value, epoch) == nil
 }
 
 // obtain returns the entry for a charge, and makes it if necessary. If that is impossible, it returns nil, an outcome and a reason.
 func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.Outcome, rule.Reason) {
 	e := sh.byID[c.Quota]
 	switch {
-	case sh.closed || e != nil && !n.refresh(t, e):
+	case sh.closed || e != nil && !n.refresh(t, sh, e):
 		return nil, rule.Undecided, rule.ReasonClosed
 	case e == nil:
 		epoch := n.epoch.Load()
@@ -198,7 +205,7 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.O
 		}
 		n.makeRoom(t, sh)
 		e = &entry{id: c.Quota}
-		if outcome, reason := n.admit(t, e, c.Tenant, value == nil, admitted); reason != 0 {
+		if outcome, reason := n.register(t, e, c.Tenant, value == nil, admitted); reason != 0 {
 			return nil, outcome, reason
 		}
 		sh.add(e)

@@ -167,8 +167,8 @@ func (n *Node) current(e *entry, nowMillis int64) bool {
 
 // takesCharges reports whether a charge after the answer can go to the allowance. A part that has ended must not pay for the charge.
 // So the allowance of such a part qualifies only if it is used up, and no item under way can refill it.
-func (n *Node) takesCharges(t rule.Instant, e *entry) bool {
-	return e.mine.ID != 0 && (!e.closing || n.Off.Lacks(quota.CarryWhileClosing)) && (n.current(e, t.Millis) || !e.sent && e.spent >= e.mine.Spent+e.mine.Out)
+func (n *Node) takesCharges(e *entry, nowMillis int64) bool {
+	return e.mine.ID != 0 && (!e.closing || n.Off.Lacks(quota.CarryWhileClosing)) && (n.current(e, nowMillis) || !e.sent && e.spent >= e.mine.Spent+e.mine.Out)
 }
 
 // spend raises the allowance's total.

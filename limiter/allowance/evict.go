@@ -24,7 +24,7 @@ const (
 // spareRoom returns how many more entries the node may have that no request needs now. It can be negative.
 func (n *Node) spareRoom() int { return n.MaxAllowances/2 - n.Len() }
 
-// crowded reports whether a tenant with so many entries is near the bounds in admit.
+// crowded reports whether a tenant with so many entries is near the bounds in register.
 func (n *Node) crowded(entries int64) bool {
 	room := int64(n.MaxAllowances - n.Len())
 	return entries > (fairShare-1)*room || room < int64(n.MaxAllowances/8)

@@ -17,8 +17,8 @@ const (
 	shortestSample = int64(100 * time.Millisecond)
 )
 
-// size returns how many units the node should hold for requests that have not come yet. w is the node's view of the window.
-func (n *Node) size(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
+// targetSize returns how many units the node should hold for requests that have not come yet. w is the node's view of the window.
+func (n *Node) targetSize(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
 	if t.Mono < e.tightUntil || n.draining.Load() || n.idle(t, e) {
 		return 0
 	}
@@ -43,7 +43,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	limit := e.record.LimitFor(e.id, given)
 	w := n.view(e, limit, 0)
 	free := limit - w.Load() // includes this node's room
-	size = n.size(t, e, &w, limit)
+	size = n.targetSize(t, e, &w, limit)
 	usable := n.usable(t, e, limit, t.Millis)
 	var kept int64
 	if usable {
@@ -120,7 +120,7 @@ func (n *Node) review(t rule.Instant, sh *shard, e *entry) {
 	case eviction, urgent, soon:
 		n.enqueue(t, due, e)
 	case routine:
-		sh.note(t, e)
+		sh.queueRoutine(t, e)
 	case never:
 	}
 }
@@ -136,8 +136,8 @@ func (n *Node) enqueue(t rule.Instant, p priority, e *entry) {
 	}
 }
 
-// note queues the entry for a routine item.
-func (sh *shard) note(t rule.Instant, e *entry) {
+// queueRoutine queues the entry for a routine item.
+func (sh *shard) queueRoutine(t rule.Instant, e *entry) {
 	if !e.queued[routine] {
 		e.queued[routine], e.queuedAt, sh.changed = true, t.Mono, append(sh.changed, e)
 	}
@@ -148,11 +148,11 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	sh := n.shardOf(e.id)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if e.queued[p] = false; sh.closed || e.removed || e.sent || !n.refresh(t, e) {
+	if e.queued[p] = false; sh.closed || e.removed || e.sent || !n.refresh(t, sh, e) {
 		return
 	}
 	n.serve(t, e, false)
-	if e.carry > 0 && n.takesCharges(t, e) {
+	if e.carry > 0 && n.takesCharges(e, t.Millis) {
 		carry := e.carry
 		e.setCarry(0) // first, so that a crash cannot charge it twice
 		n.spend(e, carry)

@@ -75,7 +75,7 @@ func (n *Node) takeOffer(t rule.Instant, id quota.ID) (ok bool) {
 		return !sh.closed
 	}
 	e := &entry{id: id, limit: -1, usedAt: t.Mono}
-	if _, reason := n.admit(t, e, 0, false, true); reason != 0 {
+	if _, reason := n.register(t, e, 0, false, true); reason != 0 {
 		return false
 	}
 	sh.add(e)

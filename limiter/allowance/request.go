@@ -207,7 +207,7 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 		return true, next
 	}
 	n.stopWaiting(t, sh, e, r)
-	if sh.closed || !n.refresh(t, e) {
+	if sh.closed || !n.refresh(t, sh, e) {
 		n.refuse(t, r, rule.Undecided, rule.ReasonClosed, 0)
 		return false, 0
 	}
@@ -250,7 +250,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	if e == nil || ticket.Charged == 0 || sh.closed {
 		return false
 	}
-	n.refresh(t, e) // after Reload, the record may have been reset
+	n.refresh(t, sh, e) // after Reload, the record may have been reset
 	if cost > 0 && quota.Windowless(e.id) {
 		if n.keepHold(t, sh, e, r) {
 			return true
@@ -267,7 +267,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 		n.inDoubt.Add(uint64(cost))
 		n.addBooking(t, e, &r.Charge, quota.Booking{Part: ticket.Charged - 1, Units: cost, Since: ticket.Since}, true)
 		if len(e.waiters) == 0 { // urgent items would pile up, and delay the first draws after the outage
-			sh.note(t, e)
+			sh.queueRoutine(t, e)
 			return true
 		}
 	case ticket.Isolated:
@@ -279,7 +279,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 		n.spend(e, cost)
 		e.low = e.low || 2*e.room() < e.target
 		if !e.low && len(e.waiters) == 0 && t.Mono >= e.tightUntil {
-			sh.note(t, e)
+			sh.queueRoutine(t, e)
 			return true
 		}
 	}
@@ -311,7 +311,7 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 		return rule.Admitted, 0
 	}
 	if e.countRunning(c, -c.Cost); more == 0 {
-		sh.note(t, e)
+		sh.queueRoutine(t, e)
 		return rule.Admitted, 0
 	}
 	e.recent = max(e.recent, min(cost, e.limit)*leastRequests)
@@ -328,7 +328,7 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	case more > 0 && n.isolated(t) && n.mayBook():
 		part := e.parts().At(max(n.book.Load().Time, t.Millis))
 		n.addBooking(t, e, c, quota.Booking{Part: part, Units: more, Since: e.record.Since}, false)
-	case more > 0 && n.takesCharges(t, e):
+	case more > 0 && n.takesCharges(e, t.Millis):
 		n.spend(e, more)
 		e.low = e.low || 2*e.room() < e.target
 	case more > 0, // an isolated request's refund comes out of the carry, unless the part of its advance has ended
@@ -388,7 +388,7 @@ func (n *Node) inspect(t rule.Instant, sh *shard, id quota.ID) *entry {
 		return nil
 	}
 	if e := sh.byID[id]; e != nil {
-		if !n.refresh(t, e) {
+		if !n.refresh(t, sh, e) {
 			return nil
 		}
 		return e

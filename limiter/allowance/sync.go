@@ -82,7 +82,7 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	n.fillBookings(t, s)
 	for p := range priorities {
 		// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
-		for tries := 4 * quota.MaxItems; tries > 0 && !quota.Full(s.Items, n.bytes) && n.takes(s, p); tries-- {
+		for tries := 4 * quota.MaxItems; tries > 0 && !quota.Full(s.Items, n.bytes) && n.wantsItem(s, p); tries-- {
 			e, before := n.tenants.pop(p), len(s.Items)
 			if e == nil {
 				break
@@ -101,8 +101,8 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	}
 }
 
-// takes reports whether s should get another item of a priority.
-func (n *Node) takes(s *quota.Sync, p priority) bool {
+// wantsItem reports whether s should get another item of a priority.
+func (n *Node) wantsItem(s *quota.Sync, p priority) bool {
 	switch p {
 	case eviction:
 		return len(s.Items) < quota.MaxItems/2
@@ -154,10 +154,10 @@ func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 		e := sh.all[sh.cursor]
 		switch e.expireRunning(t); {
 		case e.epoch != n.epoch.Load(), n.canAdopt(e), e.dirty(): // after a start, the file may have counts that no request has queued
-			sh.note(t, e)
+			sh.queueRoutine(t, e)
 		case !n.idle(t, e):
 		case e.mine.ID != 0:
-			sh.note(t, e)
+			sh.queueRoutine(t, e)
 		default:
 			n.removeIfDone(t, sh, e)
 		}
@@ -182,7 +182,7 @@ func (n *Node) Applied(t rule.Instant, changes []quota.Change) error {
 	}
 	for _, c := range changes {
 		if c.Key[0] == quota.RecordPrefix {
-			if err := n.changed(t, quota.ID(c.Key[1:]), c.Value); err != nil {
+			if err := n.recordChanged(t, quota.ID(c.Key[1:]), c.Value); err != nil {
 				return err
 			}
 		}
@@ -191,8 +191,8 @@ func (n *Node) Applied(t rule.Instant, changes []quota.Change) error {
 	return n.takeOffers(t) // those of the previous process, after the first Sync
 }
 
-// changed passes a new version of a record to its entry, if the node has one.
-func (n *Node) changed(t rule.Instant, id quota.ID, value []byte) error {
+// recordChanged passes a new version of a record to its entry, if the node has one.
+func (n *Node) recordChanged(t rule.Instant, id quota.ID, value []byte) error {
 	sh := n.shardOf(id)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
@@ -254,7 +254,7 @@ func (n *Node) confirm(t rule.Instant) {
 	for _, e := range n.entries {
 		sh := n.shardOf(e.id)
 		sh.mu.Lock()
-		if e.sent, e.closing = false, false; !sh.closed && n.refresh(t, e) {
+		if e.sent, e.closing = false, false; !sh.closed && n.refresh(t, sh, e) {
 			e.ceiling = e.mine.Spent + e.mine.Out
 			n.moveRefunds(e)
 			n.serve(t, e, true)

@@ -119,11 +119,11 @@ func (n *Node) Crowding(t rule.Instant) map[rule.Tenant]int {
 	return crowding
 }
 
-// admit gives a new entry its tenant and its file record, or returns why it cannot. isNew means that the quota has no record yet. admitted
+// register gives a new entry its tenant and its file record, or returns why it cannot. isNew means that the quota has no record yet. admitted
 // means that the entry is for a request that has passed already or for an offer, so no bound applies.
 //
 // A tenant beyond its bounds is Refused and not Undecided, because proxies take a node out of service after some 503s.
-func (n *Node) admit(t rule.Instant, e *entry, account rule.Tenant, isNew, admitted bool) (rule.Outcome, rule.Reason) {
+func (n *Node) register(t rule.Instant, e *entry, account rule.Tenant, isNew, admitted bool) (rule.Outcome, rule.Reason) {
 	ts := &n.tenants
 	ts.mu.Lock()
 	defer ts.mu.Unlock()

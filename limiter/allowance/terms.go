@@ -59,7 +59,7 @@ func (n *Node) noteTerms(t rule.Instant, sh *shard, e *entry, c *rule.Charge) {
 		n.setPlan(e.label, c)
 	case !e.record.Label.Describes(c), n.lacksPlan(e.record.Label, c):
 		e.label = n.newLabel(t, c)
-		sh.note(t, e)
+		sh.queueRoutine(t, e)
 	}
 }
 
@@ -87,7 +87,7 @@ func (n *Node) noteRefusal(t rule.Instant, e *entry, r *Request, w *quota.Tally)
 	// A cost above a quota's whole limit says nothing about what is left.
 	if (r.Total <= r.Charge.Rule.Limit || quota.IsBalance(e.id)) && e.record.AwaitsRefusal(w, &r.Charge) && n.keepsTerms() {
 		e.refused, e.refusalDue = min(r.Total, quota.MaxUnits), true
-		n.shardOf(e.id).note(t, e)
+		n.shardOf(e.id).queueRoutine(t, e)
 	}
 }
 

@@ -127,13 +127,13 @@ func (n *Node) settleWindowless(t rule.Instant, sh *shard, e *entry, c *rule.Cha
 	}
 	switch {
 	case e.record.Balance == nil, ticket.Charged != 0 && ticket.Since != e.record.Since: // slots, or a balance that was deleted
-	case n.takesCharges(t, e):
+	case n.takesCharges(e, t.Millis):
 		n.spend(e, cost)
 	default:
 		e.setCarry(e.carry + cost)
 	}
 	if cost <= c.Cost && ticket.Charged != 0 && len(e.waiters) == 0 && t.Mono >= e.tightUntil && !n.draining.Load() {
-		sh.note(t, e)
+		sh.queueRoutine(t, e)
 		return
 	}
 	n.serve(t, e, false)
