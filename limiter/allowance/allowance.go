@@ -2,6 +2,9 @@
 //
 // Start with [NewNode] and [Node.Hold]. Package quota has the replicated side, and its DESIGN.md explains both. This package reads no
 // clock and starts no goroutine, so the simulator in package quota can drive it.
+//
+// The simulator also switches off each of the [quota.Safeguards], to prove that it is needed. In a real node,
+// n.Off.Keeps is always true and n.Off.Lacks is always false.
 package allowance
 
 import (
@@ -66,6 +69,7 @@ type Config struct {
 // Node decides the requests for quotas on one node. All methods are safe for concurrent use.
 //
 // Locks are taken in this order: syncMu, shard.mu, tenants.mu. A request that the allowance covers usually takes only shard.mu.
+// Unless its comment says otherwise, a function that is given an entry needs the lock of the entry's shard.
 type Node struct {
 	Config
 	shards  [rule.ShardCount]shard
@@ -107,27 +111,12 @@ func NewNode(t rule.Instant, c Config) *Node {
 	c.Many = cmp.Or(c.Many, DefaultMany)
 	n := &Node{Config: c}
 	n.book.Store(new(quota.Book))
-	n.epoch.Store(1)
+	n.epoch.Store(1) // an entry has the epoch 0 until its record is read
 	n.sentAt.Store(rule.Forever)
-	n.tidiedAt, n.tenants.byID = t.Mono, map[tenantID]*tenant{}
+	n.tidiedAt = t.Mono
+	n.tenants.byID = map[tenantID]*tenant{}
 	n.tenants.refusedAt = map[rule.Tenant]int64{}
-	var refunds []fileRecord
-	for _, page := range c.File.Pages {
-		for _, s := range page.fileRecords() {
-			if id := s.quota(); id.IsZero() {
-				n.tenants.free = append(n.tenants.free, s)
-			} else if s.words[wordAllowance] == refundMark {
-				refunds = append(refunds, s)
-			} else {
-				n.shardOf(id).add(&entry{
-					id: id, tenant: n.tenants.join(t, 0, id), fileRecord: s, carry: s.get(wordCarry), limit: -1, usedAt: t.Mono,
-				})
-			}
-		}
-	}
-	for _, s := range refunds {
-		n.loadRefund(s)
-	}
+	n.loadFile(t)
 	if n.Journal == nil {
 		n.Journal = new(Journal)
 	}
@@ -135,6 +124,31 @@ func NewNode(t rule.Instant, c Config) *Node {
 		n.shardOf(b.item.Quota).addBooking(b)
 	}
 	return n
+}
+
+// loadFile makes an entry for each quota in the file, so that the node reports what earlier processes have spent.
+// The totals stay in the file until replaceAllowance knows that their allowance still exists.
+func (n *Node) loadFile(t rule.Instant) {
+	var refunds []fileRecord
+	for _, page := range n.File.Pages {
+		for _, s := range page.fileRecords() {
+			id := s.quota()
+			switch {
+			case id.IsZero():
+				n.tenants.free = append(n.tenants.free, s)
+			case s.words[wordAllowance] == refundMark:
+				refunds = append(refunds, s) // its entry may come later in the file
+			default:
+				owner := n.tenants.join(t, 0, id)
+				n.shardOf(id).add(&entry{
+					id: id, tenant: owner, fileRecord: s, carry: s.get(wordCarry), limit: -1, usedAt: t.Mono,
+				})
+			}
+		}
+	}
+	for _, s := range refunds {
+		n.loadRefund(s)
+	}
 }
 
 // Close makes all later requests Undecided. After it has returned, the node no longer touches its file.
@@ -153,10 +167,12 @@ func (sh *shard) add(e *entry) {
 	if sh.byID == nil {
 		sh.byID = map[quota.ID]*entry{}
 	}
-	sh.byID[e.id], e.index, sh.all = e, len(sh.all), append(sh.all, e)
+	sh.byID[e.id] = e
+	e.index = len(sh.all)
+	sh.all = append(sh.all, e)
 }
 
-// lookUp reads a value of the replicated state.
+// lookUp reads a value of the replicated state. A missing key gives the zero value, not nil.
 func lookUp[T any](n *Node, key []byte) (*T, error) {
 	value, err := n.Read(key)
 	if err != nil {
@@ -183,40 +199,64 @@ func (n *Node) refresh(t rule.Instant, sh *shard, e *entry) (ok bool) {
 	return n.follow(t, e, value, epoch) == nil
 }
 
-// obtain returns the entry for a charge, and makes it if necessary. If that is impossible, it returns nil, an outcome and a reason.
-func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.Outcome, rule.Reason) {
-	e := sh.byID[c.Quota]
-	switch {
-	case sh.closed || e != nil && !n.refresh(t, sh, e):
-		return nil, rule.Undecided, rule.ReasonClosed
-	case e == nil:
-		epoch := n.epoch.Load()
-		value, err := n.Read(quota.RecordKey(c.Quota))
-		var records int64
-		if err == nil && value == nil {
-			records, err = n.tenantRecords(c.Quota)
+// obtain returns the entry for a charge, and makes it if necessary. The entry then counts as used, and has the charge's
+// limit and terms. If there can be no entry, obtain returns nil, an outcome and a reason.
+func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (e *entry, outcome rule.Outcome, reason rule.Reason) {
+	e = sh.byID[c.Quota]
+	if e == nil {
+		e, outcome, reason = n.newEntry(t, sh, c)
+		if e == nil {
+			return nil, outcome, reason
 		}
+	} else {
+		if ok := n.refresh(t, sh, e); !ok {
+			return nil, rule.Undecided, rule.ReasonClosed
+		}
+		if c.Tenant != 0 && e.tenant.id.account == 0 {
+			n.tenants.claim(t, e, c.Tenant)
+		}
+	}
+	e.bucket = c.Bucket
+	e.limit = c.Rule.Limit
+	e.usedAt = t.Mono
+	e.evicted = false
+	n.noteTerms(t, sh, e, c)
+	return e, 0, 0
+}
+
+// newEntry adds an entry for a charge's quota to the shard, and reads its record. Its results are those of obtain.
+func (n *Node) newEntry(t rule.Instant, sh *shard, c *rule.Charge) (*entry, rule.Outcome, rule.Reason) {
+	if sh.closed {
+		return nil, rule.Undecided, rule.ReasonClosed
+	}
+	epoch := n.epoch.Load()
+	value, err := n.Read(quota.RecordKey(c.Quota))
+	if err != nil {
+		return nil, rule.Undecided, rule.ReasonClosed
+	}
+	needsRecord := value == nil
+	var records int64
+	if needsRecord {
+		records, err = n.tenantRecords(c.Quota)
 		if err != nil {
 			return nil, rule.Undecided, rule.ReasonClosed
 		}
-		admitted := rule.TicketOf(c).Charged != 0
-		if records >= int64(n.MaxQuotas) && !admitted {
-			return nil, rule.Refused, rule.ReasonRoom
-		}
-		n.makeRoom(t, sh)
-		e = &entry{id: c.Quota}
-		if outcome, reason := n.register(t, e, c.Tenant, value == nil, admitted); reason != 0 {
-			return nil, outcome, reason
-		}
-		sh.add(e)
-		if n.follow(t, e, value, epoch) != nil {
-			return nil, rule.Undecided, rule.ReasonClosed
-		}
-	case c.Tenant != 0 && e.tenant.id.account == 0:
-		n.tenants.claim(t, e, c.Tenant)
 	}
-	e.bucket, e.limit, e.usedAt, e.evicted = c.Bucket, c.Rule.Limit, t.Mono, false
-	n.noteTerms(t, sh, e, c)
+	// No bound applies to a request that has passed already. Otherwise its final cost or its refund would be lost.
+	exempt := rule.TicketOf(c).Charged != 0
+	if records >= int64(n.MaxQuotas) && !exempt {
+		return nil, rule.Refused, rule.ReasonRoom
+	}
+	n.makeRoom(t, sh)
+	e := &entry{id: c.Quota}
+	outcome, reason := n.register(t, e, c.Tenant, needsRecord, exempt)
+	if reason != 0 {
+		return nil, outcome, reason
+	}
+	sh.add(e)
+	if err := n.follow(t, e, value, epoch); err != nil {
+		return nil, rule.Undecided, rule.ReasonClosed
+	}
 	return e, 0, 0
 }
 

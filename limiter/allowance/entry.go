@@ -7,6 +7,9 @@ import (
 	"sluice/limiter/quota"
 )
 
+// logTimeOnly is the value for a parameter nowMillis that leaves out the node's own clock.
+const logTimeOnly = 0
+
 // entry is one quota on one node. Its shard's lock guards it. Times without a unit are monotonic nanoseconds.
 type entry struct {
 	id         quota.ID
@@ -62,6 +65,9 @@ type entry struct {
 // room returns what requests can take without a draw.
 func (e *entry) room() int64 { return max(e.ceiling-e.spent-e.carry-e.held, 0) }
 
+// belowHalf reports whether less than half of the allowance that the last item aimed at is left.
+func (e *entry) belowHalf() bool { return 2*e.room() < e.target }
+
 // unreported returns this node's spending that the record does not include yet, minus such refunds.
 func (e *entry) unreported() int64 {
 	return e.spent - e.mine.Spent + e.carry - (e.refunded - e.mine.Refunded)
@@ -69,95 +75,151 @@ func (e *entry) unreported() int64 {
 
 // dirty reports whether the node knows anything that the record lacks.
 func (e *entry) dirty() bool {
-	return e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.carry > 0 || len(e.refunds)+len(e.late) > 0 || e.termsChanged()
+	totalsChanged := e.spent != e.mine.Spent || e.refunded != e.mine.Refunded
+	unitsWait := e.carry > 0 || len(e.refunds) > 0 || len(e.late) > 0
+	return totalsChanged || unitsWait || e.termsChanged()
 }
 
-// follow updates the entry from a new version of the record. epoch is Node.epoch from before the record was read.
+// follow updates the entry from a new version of the record. value is nil if there is no record. epoch is Node.epoch
+// from before the record was read.
 func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) error {
 	book, r := n.book.Load(), &e.record
-	isNew, oldSince, oldShort := e.epoch == 0, r.Since, r.Short
+	firstRead := e.epoch == 0
+	oldSince, oldShort := r.Since, r.Short
 	if err := quota.DecodeInto(r, value); err != nil {
-		e.epoch = 0
+		e.epoch = 0 // the copy may be half overwritten, so it must be read again
 		return err
 	}
 	if r.Label != nil { // no decision needs the names, and each would be another object for the garbage collector
-		r.Label.Policy.Name, r.Label.Subject = "", rule.Subject{}
+		r.Label.Policy.Name = ""
+		r.Label.Subject = rule.Subject{}
 	}
 	window := r.Tally(e.id, book, n.Off)
-	e.epoch, e.used, e.load = epoch, window.Used()+window.Held, window.Load()
+	e.epoch = epoch
+	e.used = window.Used() + window.Held
+	e.load = window.Load()
 	e.setCycle(r.Cycle)
 	if e.limit < 0 {
 		e.limit = r.Limit
 	}
 	holder := n.holder.Load()
 	if holder == 0 {
+		// Until the first Sync is applied, the previous process's last Sync can still return the allowance's units.
 		return nil
 	}
-	var mine quota.Allowance
-	if a := r.AllowanceOf(holder); a != nil {
-		mine = *a
-	}
-	// A reset drops the carry, but not while a new process replays the log: that reset may be older than the carry in the file.
-	if e.caughtUp && oldSince != 0 && r.Since != oldSince && r.Reset && !n.Off.Lacks(quota.ChargeNotAcrossReset) {
+
+	// The carry was served before the reset, so it must not use up the new limit. But a new process replays the log,
+	// and a reset that it sees then may be older than the carry in the file.
+	wasReset := r.Reset && oldSince != 0 && r.Since != oldSince
+	if wasReset && e.caughtUp && n.Off.Keeps(quota.ChargeNotAcrossReset) {
 		carry := e.carry
 		e.setCarry(0)
 		e.addLate(e.parts().At(book.Time), carry)
 	}
 	if quota.IsBalance(e.id) && r.Balance == nil {
-		e.setCarry(0) // no allowance will ever take it
+		e.setCarry(0) // the balance does not exist, so no allowance will ever take the carry
 	}
-	if a := e.dropped(); a != nil && !e.caughtUp { // the previous process could not report on it
-		e.addLate(a.Part, max(e.fileRecord.get(wordSpent)-a.Spent, 0))
-		e.addLate(e.fileRecord.get(wordRefundPart), min(a.Refunded-e.fileRecord.get(wordRefunded), 0))
+	if !e.caughtUp {
+		e.recoverDropped()
+		e.caughtUp = true
 	}
-	e.caughtUp = true
-	if mine.ID != e.mine.ID {
-		n.replaceAllowance(e, mine)
-	}
-	if mine.ID != 0 && (mine.Part != e.mine.Part || e.untilMillis == 0) {
-		e.untilMillis = e.parts().End(mine.Part)
-	}
-	e.mine = mine
-	if !e.sent || n.Off.Lacks(quota.RaiseAfterSync) {
-		e.ceiling = mine.Spent + mine.Out
-	}
+	n.followAllowance(e, r.AllowanceOf(holder))
+
 	// A new entry has seen no Short yet. One from before its allowance does not concern it.
-	if r.Short > oldShort && mine.ID != 0 && (!isNew || r.Short > mine.ID) && !n.Off.Lacks(quota.ReturnWhenShort) {
+	predatesAllowance := firstRead && r.Short <= e.mine.ID
+	newShort := r.Short > oldShort && !predatesAllowance
+	if newShort && e.mine.ID != 0 && n.Off.Keeps(quota.ReturnWhenShort) {
+		// Another node lacks units. If this node kept its spare ones, that node would refuse although units are left.
 		e.tightUntil = t.Mono + tightFor
 	}
 	n.moveRefunds(e)
 	return nil
 }
 
+// recoverDropped queues what the previous process has spent and refunded, but not reported, of an allowance that a
+// reset has deleted. Otherwise the invoice of that period would lack these units.
+func (e *entry) recoverDropped() {
+	a := e.dropped()
+	if a == nil {
+		return
+	}
+	spent := max(e.fileRecord.get(wordSpent)-a.Spent, 0)
+	refunded := max(e.fileRecord.get(wordRefunded)-a.Refunded, 0)
+	e.addLate(a.Part, spent)
+	e.addLate(e.fileRecord.get(wordRefundPart), -refunded)
+}
+
+// followAllowance updates the entry from the node's allowance in the record. a is nil if there is none.
+func (n *Node) followAllowance(e *entry, a *quota.Allowance) {
+	var mine quota.Allowance
+	if a != nil {
+		mine = *a
+	}
+	if mine.ID != e.mine.ID {
+		n.replaceAllowance(e, mine)
+	}
+	endUnknown := mine.Part != e.mine.Part || e.untilMillis == 0
+	if mine.ID != 0 && endUnknown {
+		e.untilMillis = e.parts().End(mine.Part)
+	}
+	e.mine = mine
+	// While an item is under way, the record still shows the units that the item returns. If the node spent them,
+	// another node could spend them too.
+	if !e.sent || n.Off.Lacks(quota.RaiseAfterSync) {
+		e.ceiling = mine.Spent + mine.Out
+	}
+}
+
 // replaceAllowance switches the entry to the allowance a, which may be zero. If the file has totals for a, as after a restart,
-// the entry continues from them.
+// the entry continues from them. The caller sets e.mine afterwards.
 func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
+	// The old allowance can take no more reports. What no item has carried yet still belongs on its period's invoice.
 	e.addLate(e.mine.Part, e.spent-e.reported.spent)
 	e.addLate(e.fileRecord.get(wordRefundPart), e.reported.refunded-e.refunded)
-	e.ceiling, e.untilMillis, e.spent, e.refunded = 0, 0, a.Spent, a.Refunded
-	e.reported.spent, e.reported.refunded = a.Spent, a.Refunded
+
+	e.ceiling = 0
+	e.untilMillis = 0
+	e.spent = a.Spent
+	e.refunded = a.Refunded
+	e.reported.spent = a.Spent
+	e.reported.refunded = a.Refunded
 	if e.sent {
-		e.closing = true // if a is an offer, the item does not name it
+		e.closing = true // if a is an offer, the item does not name it, and will replace it
 	} else if a.Spent == 0 {
-		e.target, e.recent = a.Out, max(e.recent, a.Out) // no request has told the node yet what size it needs
+		// No request has told the node yet what size it needs.
+		e.target = a.Out
+		e.recent = max(e.recent, a.Out)
 	}
-	if a.ID != 0 && (e.fileRecord.words[wordAllowance] == a.ID || e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)) {
-		e.spent, e.refunded = max(e.spent, e.fileRecord.get(wordSpent)), max(e.refunded, e.fileRecord.get(wordRefunded))
+
+	// The totals of another allowance were reported with that allowance. Continuing from them would charge them twice.
+	fileNamesIt := e.fileRecord.words[wordAllowance] == a.ID
+	skipsCheck := e.mine.ID == 0 && n.Off.Lacks(quota.FileNamesAllowance)
+	if a.ID != 0 && (fileNamesIt || skipsCheck) {
+		e.spent = max(e.spent, e.fileRecord.get(wordSpent))
+		e.refunded = max(e.refunded, e.fileRecord.get(wordRefunded))
 	}
 	if e.dropped() != nil {
 		return // the file keeps its totals until an item has reported them
 	}
 	e.fileRecord.set(wordSpent, e.spent)
 	e.fileRecord.set(wordRefunded, e.refunded)
-	e.fileRecord.set(wordAllowance, int64(a.ID))
+	e.fileRecord.set(wordAllowance, int64(a.ID)) // last, so that a crash cannot leave the old totals under the new ID
 }
 
-// dropped returns the allowance that the file names, if it is in Record.Dropped. Otherwise it returns nil.
+// dropped returns the allowance that the file names, if a reset has moved it to Record.Dropped. Otherwise it returns nil.
 func (e *entry) dropped() *quota.Allowance {
-	if i := slices.IndexFunc(e.record.Dropped, func(a quota.Allowance) bool { return a.ID == e.fileRecord.words[wordAllowance] }); i >= 0 {
-		return &e.record.Dropped[i]
+	i := slices.IndexFunc(e.record.Dropped, func(a quota.Allowance) bool {
+		return a.ID == e.fileRecord.words[wordAllowance]
+	})
+	if i < 0 {
+		return nil
 	}
-	return nil
+	return &e.record.Dropped[i]
+}
+
+// presentPart returns the part that contains the log's time or nowMillis, whichever is later.
+func (n *Node) presentPart(e *entry, nowMillis int64) int64 {
+	return e.parts().At(max(n.book.Load().Time, nowMillis))
 }
 
 // current reports whether the entry has an allowance whose part is still open, both at the log's time and at nowMillis.
@@ -168,29 +230,38 @@ func (n *Node) current(e *entry, nowMillis int64) bool {
 // takesCharges reports whether a charge after the answer can go to the allowance. A part that has ended must not pay for the charge.
 // So the allowance of such a part qualifies only if it is used up, and no item under way can refill it.
 func (n *Node) takesCharges(e *entry, nowMillis int64) bool {
-	return e.mine.ID != 0 && (!e.closing || n.Off.Lacks(quota.CarryWhileClosing)) && (n.current(e, nowMillis) || !e.sent && e.spent >= e.mine.Spent+e.mine.Out)
+	if e.closing && n.Off.Keeps(quota.CarryWhileClosing) {
+		return false // the charge would be lost with the allowance
+	}
+	if e.sent || e.spent < e.mine.Spent+e.mine.Out {
+		return n.current(e, nowMillis)
+	}
+	return e.mine.ID != 0 // it covers nothing, so the whole charge will be owed
 }
 
-// spend raises the allowance's total.
+// spend raises the allowance's total, even above the ceiling. The log counts the excess as owed.
 func (n *Node) spend(e *entry, units int64) {
 	e.spent = min(e.spent+units, quota.MaxUnits)
-	if !n.Off.Lacks(quota.CountInFile) {
+	if n.Off.Keeps(quota.CountInFile) { // otherwise a crash before the next item would lose the charge
 		e.fileRecord.set(wordSpent, e.spent)
 	}
 }
 
+// setCarry sets the carry, in the file too.
 func (e *entry) setCarry(units int64) {
 	e.carry = min(max(units, 0), quota.MaxUnits)
 	e.fileRecord.set(wordCarry, e.carry)
 }
 
-// addLate queues units that count in what a calendar period has served, but not against the limit.
+// addLate queues units that count in what a calendar period has served, but not against the limit. They are negative
+// for a refund. Other quotas have no periods, so their units are dropped.
 func (e *entry) addLate(part, units int64) {
 	if units != 0 && quota.HasPeriods(e.id) {
 		e.late = addUnits(e.late, part, units)
 	}
 }
 
+// addUnits adds units to a list that has one element for each part, and returns the list.
 func addUnits(list []quota.Units, part, units int64) []quota.Units {
 	i := slices.IndexFunc(list, func(u quota.Units) bool { return u.Part == part })
 	if i < 0 {
@@ -207,29 +278,34 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	if quota.Windowless(e.id) {
 		return e.windowlessView(book)
 	}
-	t := e.record.Tally(e.id, book, n.Off)
-	if !book.IsLost(e.mine.Holder) {
-		rest := e.mine.Out - t.Spend(&e.mine, e.spent-e.mine.Spent)
-		t.Allow(e.mine.Part, -max(rest-e.held, 0))
+	w := e.record.Tally(e.id, book, n.Off)
+	if !book.IsLost(e.mine.Holder) { // Tally has counted all of a lost allowance as spent already
+		covered := w.Spend(&e.mine, e.spent-e.mine.Spent)
+		unused := max(e.mine.Out-covered-e.held, 0)
+		w.Allow(e.mine.Part, -unused)
 	}
 	if e.refunded > e.mine.Refunded {
-		t.Book(e.fileRecord.get(wordRefundPart), e.mine.Refunded-e.refunded)
+		w.Book(e.fileRecord.get(wordRefundPart), e.mine.Refunded-e.refunded)
 	}
 	for _, r := range e.refunds {
-		t.Book(r.units().Part, -r.units().Units)
+		w.Book(r.units().Part, -r.units().Units)
 	}
-	t.Roll(e.parts().At(max(book.Time, nowMillis)), limit)
-	t.Owed += e.carry + n.unbooked(e, t.Part, n.leaderless())
-	return t
+	w.Roll(e.parts().At(max(book.Time, nowMillis)), limit)
+	// These units were served without an allowance. They are added after Roll, so that no ended part pays for them.
+	w.Owed += e.carry + n.unbooked(e, w.Part, n.leaderless())
+	return w
 }
 
-// canAdopt reports whether an item would bring the entry's record up to date with the reports.
+// canAdopt reports whether an item would bring the entry's record up to date with the ledgers' reports. The reports
+// know a quota only by its bucket, so a request must have named that.
 func (n *Node) canAdopt(e *entry) bool {
 	return e.record.Outdated(n.book.Load()) && e.bucket != rule.BucketID{}
 }
 
-// awaitsReports reports whether the entry's record reserves units that a report may soon release. A request must not be refused then.
+// awaitsReports reports whether the entry's record reserves units that a ledger's report may soon release. A request
+// must not be refused then.
 func (n *Node) awaitsReports(e *entry) bool {
 	book := n.book.Load()
-	return e.record.Adoption.Reserved > 0 && book.Time < book.ReportsDue || n.canAdopt(e)
+	reportExpected := e.record.Adoption.Reserved > 0 && book.Time < book.ReportsDue
+	return reportExpected || n.canAdopt(e)
 }

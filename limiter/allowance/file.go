@@ -48,7 +48,8 @@ func (p Page) Set(word int, value uint64) {
 // Intact reports whether all words fit their checksums.
 func (p Page) Intact() bool {
 	for i := range p.Checks {
-		if s := p.fileRecord(i); !s.check.Fits(checksum.Of(s.words[:])) {
+		s := p.fileRecord(i)
+		if !s.check.Fits(checksum.Of(s.words[:])) {
 			return false
 		}
 	}
@@ -81,13 +82,15 @@ const (
 
 func (s fileRecord) get(word int) int64 { return int64(s.words[word]) }
 
+// set changes a word together with the checksum, which stays valid even if the process ends in between.
 func (s fileRecord) set(word int, value int64) {
-	if old := s.words[word]; old != uint64(value) {
+	old := s.words[word]
+	if old != uint64(value) {
 		s.check.Change(word, old, uint64(value), func() { atomic.StoreUint64(&s.words[word], uint64(value)) })
 	}
 }
 
-// quota returns the ID of the file record's quota. It is zero if the file record is free.
+// quota returns the ID of the file record's quota. If the file record is free, IsZero is true for the ID.
 func (s fileRecord) quota() (id quota.ID) {
 	for i := range wordInUse + 1 {
 		binary.LittleEndian.PutUint64(id[8*i:], s.words[i])
@@ -95,7 +98,8 @@ func (s fileRecord) quota() (id quota.ID) {
 	return id
 }
 
-// assign gives a free file record to a quota, with the counts in words. The last word of the ID comes last, and marks the file record as used.
+// assign gives a free file record to a quota, with the counts in words. The last word of the ID comes last, and marks
+// the file record as used. So a crash cannot bill the new quota for the counts of the previous one.
 func (s fileRecord) assign(id quota.ID, words [RecordWords]uint64) {
 	for i := wordInUse + 1; i < RecordWords; i++ {
 		s.set(i, int64(words[i]))
