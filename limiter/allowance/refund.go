@@ -21,60 +21,77 @@ const (
 	wordSince  = wordCarry // the Record.Since of the advance
 )
 
+// units returns the part of the advance, and the refunded units as a positive number.
 func (r refund) units() quota.Units {
 	return quota.Units{Part: r.get(wordRefundPart), Units: r.get(wordRefunded)}
 }
 
-// takesRefunds reports whether the allowance's total can take a refund. All unreported refunds in that total must be for one part.
-// A refund waits for the carry, which may include its advance.
+// takesRefunds reports whether the allowance's total can take a refund for a part.
 func (e *entry) takesRefunds(part int64) bool {
-	return e.mine.ID != 0 && !e.closing && e.carry == 0 && (e.refunded == e.mine.Refunded || part == e.fileRecord.get(wordRefundPart))
+	allowanceStays := e.mine.ID != 0 && !e.closing // otherwise the refund would be lost with the allowance
+	// An item names one part for all unreported refunds. A refund for another part would go to the wrong window.
+	onePart := e.refunded == e.mine.Refunded || part == e.fileRecord.get(wordRefundPart)
+	// A refund waits for the carry, which may include its advance.
+	return allowanceStays && onePart && e.carry == 0
 }
 
+// addRefund adds a refund to the allowance's total. takesRefunds must be true.
 func (e *entry) addRefund(u quota.Units) {
 	e.refunded = min(e.refunded+u.Units, quota.MaxUnits)
-	e.fileRecord.set(wordRefundPart, u.Part)
+	e.fileRecord.set(wordRefundPart, u.Part) // first, so that a crash cannot leave the refund with the previous part
 	e.fileRecord.set(wordRefunded, e.refunded)
 }
 
-// refund writes a refund to the file.
+// refund adds a refund to the allowance's total, or lets it wait until the total can take it. Either way the refund is
+// in the file, so that a crash does not leave the customer billed for the whole advance.
 func (n *Node) refund(e *entry, u quota.Units) {
 	if len(e.refunds) == 0 && e.takesRefunds(u.Part) {
 		e.addRefund(u)
 		return
 	}
-	i := slices.IndexFunc(e.refunds, func(r refund) bool { return r.units().Part == u.Part && r.words[wordSince] == e.record.Since })
+	i := slices.IndexFunc(e.refunds, func(r refund) bool {
+		return r.units().Part == u.Part && r.words[wordSince] == e.record.Since
+	})
 	if i < 0 {
-		i, e.refunds = len(e.refunds), append(e.refunds, n.newRefund(e, u.Part))
+		i = len(e.refunds)
+		e.refunds = append(e.refunds, n.newRefund(e, u.Part))
 	}
-	e.refunds[i].set(wordRefunded, min(e.refunds[i].units().Units+u.Units, quota.MaxUnits))
+	waiting := e.refunds[i]
+	waiting.set(wordRefunded, min(waiting.units().Units+u.Units, quota.MaxUnits))
 }
 
-// newRefund returns a refund of 0 units.
+// newRefund returns a waiting refund of 0 units.
 func (n *Node) newRefund(e *entry, part int64) refund {
 	n.tenants.mu.Lock()
 	defer n.tenants.mu.Unlock()
 	s, err := n.takeFileRecord()
 	if err != nil {
-		s = NewPage(1).fileRecords()[0]
+		s = NewPage(1).fileRecords()[0] // from plain memory, the refund still reaches the log unless the process ends
 	}
 	s.assign(e.id, [RecordWords]uint64{wordAllowance: refundMark, wordRefundPart: uint64(part), wordSince: e.record.Since})
-	return refund{s, err == nil}
+	return refund{fileRecord: s, inFile: err == nil}
 }
 
+// freeRefund frees the file record of a refund that no longer waits.
 func (n *Node) freeRefund(r refund) {
-	if r.set(wordInUse, 0); r.inFile {
-		n.tenants.mu.Lock()
-		defer n.tenants.mu.Unlock()
-		n.tenants.free = append(n.tenants.free, r.fileRecord)
+	r.set(wordInUse, 0)
+	if !r.inFile {
+		return // a quota that counted in plain memory would lose its charges in a crash
 	}
+	n.tenants.mu.Lock()
+	defer n.tenants.mu.Unlock()
+	n.tenants.free = append(n.tenants.free, r.fileRecord)
 }
 
-// moveRefunds adds waiting refunds to the allowance's total. A refund from before a reset counts only in its period.
+// moveRefunds adds the waiting refunds to the allowance's total, as far as the total can take them.
 func (n *Node) moveRefunds(e *entry) {
 	e.refunds = slices.DeleteFunc(e.refunds, func(r refund) bool {
-		switch u, since := r.units(), r.words[wordSince]; {
-		case since != 0 && since != e.record.Since && !n.Off.Lacks(quota.RefundNotAcrossReset):
+		u, since := r.units(), r.words[wordSince]
+		renewed := since != 0 && since != e.record.Since
+		switch {
+		case renewed && n.Off.Keeps(quota.RefundNotAcrossReset):
+			// A reset or a deletion has removed the advance from the record. The refund would erase what later requests
+			// have spent, so it counts only in its period.
 			e.addLate(u.Part, -u.Units)
 		case e.takesRefunds(u.Part):
 			r.set(wordMoved, e.refunded+u.Units) // first, so that a crash cannot refund it twice
@@ -89,12 +106,18 @@ func (n *Node) moveRefunds(e *entry) {
 
 // loadRefund gives a refund from the file to its entry, unless the previous process had already moved it.
 func (n *Node) loadRefund(s fileRecord) {
-	r, moved := refund{s, true}, s.get(wordMoved)
+	r := refund{fileRecord: s, inFile: true}
 	e := n.shardOf(s.quota()).byID[s.quota()]
-	if e == nil || r.units().Units == 0 || moved != 0 && e.fileRecord.get(wordRefunded) >= moved {
+	if e == nil || r.units().Units == 0 {
 		n.freeRefund(r)
 		return
 	}
-	s.set(wordMoved, 0)
+	// The process may have ended within moveRefunds. If the total has the refund already, it must not count twice.
+	totalAfterMove := s.get(wordMoved)
+	if totalAfterMove != 0 && e.fileRecord.get(wordRefunded) >= totalAfterMove {
+		n.freeRefund(r)
+		return
+	}
+	s.set(wordMoved, 0) // otherwise other refunds could reach that total, and the next start would drop this one
 	e.refunds = append(e.refunds, r)
 }

@@ -33,17 +33,22 @@ type Request struct {
 	Wake    chan struct{}
 	Verdict rule.Verdict
 
-	entry             *entry // set while the request waits or holds
-	allowance         uint64 // the ID of the allowance that admitted it
-	waiting           bool
-	arrived, askedAt  int64
-	asked             bool // the item under way covers the request
-	answered, lastTry bool // answered: a draw got too little; lastTry: if the next one does too, refuse the request
-	answeredAt        int64
+	entry     *entry // set while the request waits or holds
+	allowance uint64 // the ID of the allowance that admitted it
+
+	// The request's wait; see serve. The times are monotonic nanoseconds.
+	waiting    bool
+	asked      bool  // the item under way draws for the request
+	answered   bool  // a draw for the request got too little
+	lastTry    bool  // if the next draw gets too little too, the request is refused
+	arrived    int64 // when it began to wait for any limit
+	askedAt    int64 // when the entry's last item was built
+	answeredAt int64 // when the wait for other nodes' units began
 }
 
 // Hold decides a request, or returns true if the request needs a draw. Such a request is queued only if mayWait is true.
 func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
+	// Nothing may remain from an earlier use of r.
 	*r = Request{Charge: r.Charge, Total: max(r.Total, r.Charge.Cost), Wake: r.Wake, arrived: t.Mono - int64(r.Waited)}
 	*rule.TicketOf(&r.Charge) = rule.Ticket{}
 	sh := n.shardOf(r.Charge.Quota)
@@ -55,15 +60,22 @@ func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 		return false
 	}
 	e.cost = min(r.Charge.Cost, e.record.LimitFor(e.id, e.limit))
-	if n.decide(t, e, r, false) || n.isolated(t) && n.passIsolated(t, e, r) {
+	decided := n.decide(t, e, r, false)
+	if !decided && n.isolated(t) {
+		decided = n.passIsolated(t, e, r)
+	}
+	if decided {
 		return false
 	}
 	if len(e.waiters) >= maxWaiters || n.leaderless() {
+		// The units may exist, so the request is not Refused.
 		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, 0)
 		return false
 	}
 	if mayWait {
-		r.entry, r.waiting, e.waiters = e, true, append(e.waiters, r)
+		r.entry = e
+		r.waiting = true
+		e.waiters = append(e.waiters, r)
 		n.waits.Add(1)
 		n.review(t, sh, e)
 	}
@@ -72,59 +84,94 @@ func (n *Node) Hold(t rule.Instant, r *Request, mayWait bool) (waits bool) {
 
 // decide admits or refuses a request if the node can do so now. drawn means that an item for the request has just been applied.
 func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided bool) {
-	limit, cost, clock := e.record.LimitFor(e.id, r.Charge.Rule.Limit), r.Charge.Cost, t.Millis
-	if drawn && !n.Off.Lacks(quota.LogDecides) || n.Off.Lacks(quota.EndsByOwnClock) {
-		clock = 0
+	limit := e.record.LimitFor(e.id, r.Charge.Rule.Limit)
+	// An allowance ends by the node's clock too. Otherwise a node that lags would count requests in an ended window.
+	// But after a draw, only the log's time counts. Otherwise a node whose clock is ahead could not use what it has drawn.
+	nowMillis := t.Millis
+	logDecides := drawn && n.Off.Keeps(quota.LogDecides)
+	if logDecides || n.Off.Lacks(quota.EndsByOwnClock) {
+		nowMillis = logTimeOnly
 	}
 	// During a recall, a released slot goes back to the log. Otherwise busy nodes could pass it among themselves while another waits.
 	recalled := !drawn && t.Mono < e.tightUntil && quota.IsSlots(e.id)
-	if cost <= e.room() && !recalled && n.usable(t, e, limit, clock) {
-		first, end := e.mine.Part, e.untilMillis
-		if r.Charge.Rule.Algorithm == rule.SlidingWindow {
-			g := e.parts()
-			first, end = g.First(e.mine.Part), g.End(g.Last(e.mine.Part))
+	covered := r.Charge.Cost <= e.room() && !recalled && n.usable(t, e, limit, nowMillis)
+	if !covered {
+		if quota.Windowless(e.id) {
+			return n.refuseWindowless(t, e, r, limit)
 		}
-		remaining := limit - e.used - e.unreported()
-		if e.refunded > e.mine.Refunded && e.fileRecord.get(wordRefundPart) < first { // that refund goes to an earlier window
-			remaining -= e.refunded - e.mine.Refunded
-		}
-		e.hold(r, e.mine.Part, min(remaining, limit), end)
-		return true
+		return n.refuseQuota(t, e, r, limit)
 	}
-	if quota.Windowless(e.id) {
-		return n.refuseWindowless(t, e, r, limit)
+
+	firstPart, resetMillis := e.mine.Part, e.untilMillis
+	if r.Charge.Rule.Algorithm == rule.SlidingWindow {
+		parts := e.parts()
+		firstPart = parts.First(e.mine.Part)
+		resetMillis = parts.End(parts.Last(e.mine.Part))
 	}
-	// Do not refuse from a record that may be wrong. Before the first Sync is applied, the record may be old. If it is ahead of the
-	// log's time, an item must move it back first. But a node that serves without a leader will get no better record.
-	mayBeOld := n.holder.Load() == 0 && (!n.Available || !n.leaderless())
-	if r.Total <= limit && (mayBeOld || e.record.At > n.book.Load().Time || !r.answered && n.Off.Lacks(quota.LocalRefusal)) {
-		return false
+	remaining := limit - e.used - e.unreported()
+	if e.refunded > e.mine.Refunded && e.fileRecord.get(wordRefundPart) < firstPart {
+		remaining -= e.refunded - e.mine.Refunded // that refund goes to an earlier window, and frees nothing in this one
 	}
-	if clock = t.Millis; r.answered || n.Off.Lacks(quota.RefusalByOwnClock) {
-		clock = 0
-	}
-	switch w := n.view(e, limit, clock); {
-	case w.Used()+r.Total > limit:
-		r.Verdict = quota.UsedUp(t, &w, e.parts(), limit, r.Total)
-		n.refusals[r.Verdict.Reason].Add(1)
-		n.noteRefusal(t, e, r, &w)
-	case w.Load()+cost > limit && t.Mono < e.refusedUntil && !n.awaitsReports(e) && (r.answered || !n.Off.Lacks(quota.RepeatRefusal)):
-		n.refuseBusy(t, r, &w, limit)
-	default:
-		return false
-	}
+	e.hold(r, e.mine.Part, min(remaining, limit), resetMillis)
 	return true
 }
 
-// hold admits a request in a part. remaining is what was left before it, and endMillis is when the whole limit is free again.
+// refuseQuota refuses a request that the allowance does not cover, and reports whether the node can do so now. If the
+// node always asked the log first, a flood of requests for a used-up quota would cause a flood of writes.
+func (n *Node) refuseQuota(t rule.Instant, e *entry, r *Request, limit int64) (decided bool) {
+	// Do not refuse from a record that may be wrong. Before the first Sync is applied, the record may be old.
+	mayBeOld := n.holder.Load() == 0
+	if mayBeOld && n.Available && n.leaderless() {
+		mayBeOld = false // a node that serves without a leader will get no better record
+	}
+	aheadOfLog := e.record.At > n.book.Load().Time // the log's time has fallen, and an item must move the record back
+	alwaysAsks := !r.answered && n.Off.Lacks(quota.LocalRefusal)
+	couldFit := r.Total <= limit
+	if couldFit && (mayBeOld || aheadOfLog || alwaysAsks) {
+		return false
+	}
+
+	// The log's time moves only with commands. Without the node's clock, a used-up quota would stay refused after its
+	// window has ended.
+	nowMillis := t.Millis
+	if r.answered || n.Off.Lacks(quota.RefusalByOwnClock) {
+		nowMillis = logTimeOnly
+	}
+	w := n.view(e, limit, nowMillis)
+	if w.Used()+r.Total > limit {
+		r.Verdict = quota.UsedUp(t, &w, e.parts(), limit, r.Total)
+		n.refusals[r.Verdict.Reason].Add(1)
+		n.noteRefusal(t, e, r, &w)
+		return true
+	}
+
+	// The units exist. But if a recall has just failed to get them, a silent node or a hold has them, and a recall for
+	// each request would flood the log.
+	recallFailed := t.Mono < e.refusedUntil
+	mayRepeat := r.answered || n.Off.Keeps(quota.RepeatRefusal)
+	if recallFailed && mayRepeat && w.Load()+r.Charge.Cost > limit && !n.awaitsReports(e) {
+		n.refuseBusy(t, r, &w, limit)
+		return true
+	}
+	return false
+}
+
+// hold admits a request in a part, and sets its cost aside. remaining is what is left of the limit before the entry's
+// holds are subtracted, and endMillis is when the whole limit is free again.
 func (e *entry) hold(r *Request, part, remaining, endMillis int64) {
 	e.held += r.Charge.Cost
-	r.entry, r.Verdict = e, rule.Verdict{Outcome: rule.Admitted, Limit: r.Charge.Rule.Limit, Remaining: max(remaining-e.held, 0)}
-	if r.allowance = e.mine.ID; endMillis != rule.Forever {
+	r.entry = e
+	r.allowance = e.mine.ID
+	r.Verdict = rule.Verdict{Outcome: rule.Admitted, Limit: r.Charge.Rule.Limit, Remaining: max(remaining-e.held, 0)}
+	if endMillis != rule.Forever {
 		rule.SetReset(&r.Verdict, endMillis)
 	}
 	*rule.TicketOf(&r.Charge) = rule.Ticket{Charged: part + 1, Since: e.record.Since}
 }
+
+// admittedPart returns the part in which hold has admitted a charge. Ticket.Charged is one more, because 0 means that
+// the charge was not admitted.
+func admittedPart(ticket *rule.Ticket) int64 { return ticket.Charged - 1 }
 
 // refuse ends a request for a temporary reason, with a RetryAfter of one second.
 func (n *Node) refuse(t rule.Instant, r *Request, outcome rule.Outcome, reason rule.Reason, remaining int64) {
@@ -139,15 +186,18 @@ func (n *Node) refuseBusy(t rule.Instant, r *Request, w *quota.Tally, limit int6
 	n.refusals[r.Verdict.Reason].Add(1)
 }
 
+// busyVerdict returns the refusal for refuseBusy. w is the node's view of the window.
 func busyVerdict(t rule.Instant, c *rule.Charge, w *quota.Tally, limit int64) rule.Verdict {
 	v := rule.Verdict{Outcome: rule.Refused, Limit: c.Rule.Limit, RetryAfter: 1}
 	switch {
 	case quota.IsSlots(c.Quota):
 		v.Reason = rule.ReasonInFlight
 	case quota.IsBalance(c.Quota):
-		v.Reason, v.Remaining = rule.ReasonHeld, max(limit-w.Load(), 0)
+		v.Reason = rule.ReasonHeld
+		v.Remaining = max(limit-w.Load(), 0)
 	default:
-		v.Reason, v.Remaining = rule.ReasonSilent, max(limit-w.Used()-w.Held, 0)
+		v.Reason = rule.ReasonSilent
+		v.Remaining = max(limit-w.Used()-w.Held, 0)
 	}
 	rule.SetReset(&v, t.Millis+1000)
 	return v
@@ -162,25 +212,39 @@ func (n *Node) patience() int64 {
 }
 
 // serve decides the waiting requests that can be decided. applied means that the entry's item has just been applied.
+//
+// If a request's first draw gets too little, it starts a recall, and the request is answered. After the node's
+// patience, Poll starts the last try. If that draw gets too little too, the request is refused.
 func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
 	e.waiters = slices.DeleteFunc(e.waiters, func(r *Request) bool {
-		drawn := applied && (r.asked || n.Off.Lacks(quota.ItemAfterRequest))
+		// An item that was built before the request came shows the log of an earlier moment. It could refuse the request
+		// although a grant has come since, or admit it in a window that has ended.
+		askedFor := r.asked || n.Off.Lacks(quota.ItemAfterRequest)
+		drawn := applied && askedFor
+		if applied {
+			r.asked = false
+		}
 		// If the item took long, the log was stuck and other nodes could not return anything. The request's wait then begins again.
-		if drawn && (!r.answered || t.Mono-r.askedAt > n.patience()) {
-			r.answered, r.answeredAt, r.lastTry = true, t.Mono, false
+		firstAnswer := drawn && !r.answered
+		logWasStuck := drawn && t.Mono-r.askedAt > n.patience()
+		if firstAnswer || logWasStuck {
+			r.answered = true
+			r.answeredAt = t.Mono
+			r.lastTry = false
 		}
-		r.asked = r.asked && !applied
-		if r.waiting = !n.decide(t, e, r, drawn); r.waiting && drawn && r.lastTry {
-			e.refusedUntil = t.Mono + tightFor
-			r.waiting = !n.decide(t, e, r, drawn)
+		decided := n.decide(t, e, r, drawn)
+		if !decided && drawn && r.lastTry {
+			e.refusedUntil = t.Mono + tightFor // lets decide refuse for units that others keep
+			decided = n.decide(t, e, r, drawn)
 		}
-		if drawn || !r.waiting {
+		r.waiting = !decided
+		if decided || drawn { // after a draw, Poll has a new time to wait for
 			select {
 			case r.Wake <- struct{}{}:
 			default:
 			}
 		}
-		return !r.waiting
+		return decided
 	})
 }
 
@@ -196,30 +260,43 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 		return false, 0
 	}
 	e := r.entry
-	next = min(r.arrived+int64(MaxWait), max(r.arrived+int64(n.DrawWait), n.sentAt.Load()+int64(MaxWait)))
-	if t.Mono < next && !sh.closed && !n.leaderless() {
-		if due := r.answeredAt + n.patience(); r.answered && !r.lastTry && t.Mono < due {
-			next = min(next, due)
-		} else if r.answered && !r.lastTry {
-			r.lastTry = true
-			n.review(t, sh, e)
-		}
-		return true, next
-	}
-	n.stopWaiting(t, sh, e, r)
-	if sh.closed || !n.refresh(t, sh, e) {
-		n.refuse(t, r, rule.Undecided, rule.ReasonClosed, 0)
+	// A request waits for MaxWait. It stops earlier if a Sync has been under way for that long, but not before DrawWait.
+	syncOverdueAt := n.sentAt.Load() + int64(MaxWait)
+	deadline := min(r.arrived+int64(MaxWait), max(r.arrived+int64(n.DrawWait), syncOverdueAt))
+	if t.Mono >= deadline || sh.closed || n.leaderless() {
+		n.stopWaiting(t, sh, e, r)
+		n.decideAfterWait(t, sh, e, r)
 		return false, 0
 	}
+	if r.answered && !r.lastTry {
+		recallEnd := r.answeredAt + n.patience()
+		if t.Mono < recallEnd {
+			return true, min(deadline, recallEnd)
+		}
+		r.lastTry = true
+		n.review(t, sh, e)
+	}
+	return true, deadline
+}
+
+// decideAfterWait gives a verdict to a request that has waited in vain.
+func (n *Node) decideAfterWait(t rule.Instant, sh *shard, e *entry, r *Request) {
+	if ok := n.refresh(t, sh, e); !ok {
+		n.refuse(t, r, rule.Undecided, rule.ReasonClosed, 0)
+		return
+	}
 	limit := e.record.LimitFor(e.id, r.Charge.Rule.Limit)
-	switch w := n.view(e, limit, 0); {
-	case r.answered && w.Load()+r.Charge.Cost > limit && !n.awaitsReports(e) && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load()):
+	w := n.view(e, limit, logTimeOnly)
+	logWorks := r.answered && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load())
+	othersKeepUnits := w.Load()+r.Charge.Cost > limit && !n.awaitsReports(e)
+	if logWorks && othersKeepUnits {
 		e.refusedUntil = t.Mono + tightFor
 		n.refuseBusy(t, r, &w, limit)
-	case !n.passIsolated(t, e, r):
+		return
+	}
+	if ok := n.passIsolated(t, e, r); !ok {
 		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, limit-w.Used())
 	}
-	return false, 0
 }
 
 // stopWaiting takes a request out of its entry's queue. The others may need an item then, because they relied on its recall.
@@ -238,12 +315,14 @@ func (n *Node) Commit(t rule.Instant, r *Request) bool { return n.finish(t, r, r
 // Release ends a request that waits or holds units, without spending. It does nothing for other requests.
 func (n *Node) Release(t rule.Instant, r *Request) { n.finish(t, r, 0) }
 
-func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
+// finish ends a request's wait or hold, and reports whether it has committed the request. cost is the request's cost
+// for Commit, and 0 for Release.
+func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 	sh := n.shardOf(r.Charge.Quota)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	e, ticket := r.entry, rule.TicketOf(&r.Charge)
-	r.entry = nil
+	r.entry = nil // so that a second call cannot spend or release the units again
 	if r.waiting {
 		n.stopWaiting(t, sh, e, r)
 	}
@@ -252,32 +331,36 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 	}
 	n.refresh(t, sh, e) // after Reload, the record may have been reset
 	if cost > 0 && quota.Windowless(e.id) {
-		if n.keepHold(t, sh, e, r) {
+		if ok := n.keepHold(t, sh, e, r); ok {
 			return true
 		}
 		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, 0)
-		cost = 0
+		cost = 0 // the slots have ended, so the request is released
 	}
 	e.held -= r.Charge.Cost
 	e.countRunning(&r.Charge, cost)
 	switch {
 	case cost == 0:
-		*ticket = rule.Ticket{}
+		*ticket = rule.Ticket{} // nothing was spent, so a later Settle must refund nothing
 	case ticket.Booked:
 		n.inDoubt.Add(uint64(cost))
-		n.addBooking(t, e, &r.Charge, quota.Booking{Part: ticket.Charged - 1, Units: cost, Since: ticket.Since}, true)
+		n.addBooking(t, e, &r.Charge, quota.Booking{Part: admittedPart(ticket), Units: cost, Since: ticket.Since}, true)
 		if len(e.waiters) == 0 { // urgent items would pile up, and delay the first draws after the outage
 			sh.queueRoutine(t, e)
 			return true
 		}
-	case ticket.Isolated:
+	case ticket.Isolated: // the cluster's level has no bookings
 		n.inDoubt.Add(uint64(cost))
 		e.setCarry(e.carry + cost)
 	case ticket.Since != e.record.Since || e.mine.ID == 0:
-		e.addLate(ticket.Charged-1, cost)
+		// The allowance that admitted the request is gone, as after a reset. The request must not use up the new limit.
+		e.addLate(admittedPart(ticket), cost)
 	default:
 		n.spend(e, cost)
-		e.low = e.low || 2*e.room() < e.target
+		if e.belowHalf() {
+			e.low = true
+		}
+		// Most requests end here. Nobody needs a refill or returned units, so planning an item would be wasted work.
 		if !e.low && len(e.waiters) == 0 && t.Mono >= e.tightUntil {
 			sh.queueRoutine(t, e)
 			return true
@@ -291,8 +374,9 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) bool {
 // Settle sets a request's final cost, even beyond the limit. If c was committed, c.Cost was the advance, and Settle charges or refunds
 // the difference. Afterwards c counts as never charged. The result is Admitted unless the node could not record the cost.
 func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome, rule.Reason) {
-	ticket, more := *rule.TicketOf(c), cost
-	defer func() { *rule.TicketOf(c) = rule.Ticket{} }()
+	ticket := rule.TicketOf(c)
+	defer func() { *ticket = rule.Ticket{} }() // so that the advance cannot be refunded twice
+	more := cost
 	if ticket.Charged != 0 {
 		more -= c.Cost
 	}
@@ -310,36 +394,61 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 		n.settleWindowless(t, sh, e, c, cost)
 		return rule.Admitted, 0
 	}
-	if e.countRunning(c, -c.Cost); more == 0 {
-		sh.queueRoutine(t, e)
+	e.countRunning(c, -c.Cost)
+	if more == 0 {
+		sh.queueRoutine(t, e) // the period stays open until the log knows that the advance is final
 		return rule.Admitted, 0
 	}
+	// The true cost can be far above the advance, and the next allowance must cover such costs.
 	e.recent = max(e.recent, min(cost, e.limit)*leastRequests)
 	if more > 0 {
+		// If the limit was lowered while the request ran, the rest of its cost must not become a debt for that reason.
 		e.admittedUnder = max(e.admittedUnder, c.Rule.Limit)
 	}
-	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
-	renewed := ticket.Charged != 0 && ticket.Since != e.record.Since && (!ticket.Isolated || e.record.Reset)
-	switch {
-	case more < 0 && ticket.Booked: // bookings keep their order, so the refund cannot overtake its advance
-		n.addBooking(t, e, c, quota.Booking{Part: ticket.Charged - 1, Units: more, Since: ticket.Since}, false)
-	case renewed && (more > 0 && e.record.Reset && !n.Off.Lacks(quota.ChargeNotAcrossReset) || more < 0 && !n.Off.Lacks(quota.RefundNotAcrossReset)):
-		e.addLate(ticket.Charged-1, more)
-	case more > 0 && n.isolated(t) && n.mayBook():
-		part := e.parts().At(max(n.book.Load().Time, t.Millis))
-		n.addBooking(t, e, c, quota.Booking{Part: part, Units: more, Since: e.record.Since}, false)
-	case more > 0 && n.takesCharges(e, t.Millis):
-		n.spend(e, more)
-		e.low = e.low || 2*e.room() < e.target
-	case more > 0, // an isolated request's refund comes out of the carry, unless the part of its advance has ended
-		ticket.Isolated && e.carry+more >= 0 && ticket.Charged > e.parts().At(max(n.book.Load().Time, t.Millis)):
-		e.setCarry(e.carry + more)
-	default:
-		n.refund(e, quota.Units{Part: ticket.Charged - 1, Units: -more})
-	}
+	n.settleDifference(t, e, c, more)
 	n.serve(t, e, false)
 	n.review(t, sh, e)
 	return rule.Admitted, 0
+}
+
+// settleDifference records the difference between a request's final cost and its advance, for a quota. more is
+// negative for a refund, and is never 0.
+func (n *Node) settleDifference(t rule.Instant, e *entry, c *rule.Charge, more int64) {
+	ticket := rule.TicketOf(c)
+	// renewed means that the record was reset, or deleted and made again, while the request ran. A request that passed
+	// without the log can be older than its record, so only a reset counts for such a request.
+	otherRecord := ticket.Charged != 0 && ticket.Since != e.record.Since
+	predatesRecord := ticket.Isolated && !e.record.Reset
+	renewed := otherRecord && !predatesRecord
+	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
+	lateCost := more > 0 && e.record.Reset && n.Off.Keeps(quota.ChargeNotAcrossReset)
+	lateRefund := more < 0 && n.Off.Keeps(quota.RefundNotAcrossReset)
+
+	switch {
+	case more < 0 && ticket.Booked: // bookings keep their order, so the refund cannot overtake its advance
+		n.addBooking(t, e, c, quota.Booking{Part: admittedPart(ticket), Units: more, Since: ticket.Since}, false)
+	case renewed && (lateCost || lateRefund):
+		// What began before a reset must not count after it. A cost would use up the new limit, and a refund would
+		// erase what later requests have spent.
+		e.addLate(admittedPart(ticket), more)
+	case more > 0 && n.isolated(t) && n.mayBook():
+		// A booking names its part. Otherwise the period in which the outage ends would be billed for the cost.
+		part := n.presentPart(e, t.Millis)
+		n.addBooking(t, e, c, quota.Booking{Part: part, Units: more, Since: e.record.Since}, false)
+	case more > 0 && n.takesCharges(e, t.Millis):
+		n.spend(e, more)
+		if e.belowHalf() {
+			e.low = true
+		}
+	case more > 0:
+		e.setCarry(e.carry + more)
+	case ticket.Isolated && e.carry+more >= 0 && admittedPart(ticket) >= n.presentPart(e, t.Millis):
+		// The advance went into the carry, so the refund comes out of it, unless the part of the advance has ended.
+		e.setCarry(e.carry + more)
+	default:
+		// The refund goes to the part of its advance. In the present part, it would let more than the limit pass.
+		n.refund(e, quota.Units{Part: admittedPart(ticket), Units: -more})
+	}
 }
 
 // Prepare makes room for a charge's quota on this node, and spends nothing. If the result is Admitted, Settle can record a cost.
@@ -347,7 +456,8 @@ func (n *Node) Prepare(t rule.Instant, c *rule.Charge) (rule.Outcome, rule.Reaso
 	sh := n.shardOf(c.Quota)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if e, outcome, reason := n.obtain(t, sh, c); e == nil {
+	e, outcome, reason := n.obtain(t, sh, c)
+	if e == nil {
 		return outcome, reason
 	}
 	return rule.Admitted, 0
@@ -363,14 +473,19 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	if e == nil {
 		return rule.Verdict{Outcome: rule.Undecided, Reason: rule.ReasonClosed, Limit: limit, RetryAfter: 1}
 	}
+	book := n.book.Load()
 	if quota.Windowless(e.id) {
-		return e.peekWindowless(t, n.book.Load(), c)
+		return e.peekWindowless(t, book, c)
 	}
 	e.noteBilling(c)
-	if book := n.book.Load(); e.record.Since == 0 && book.Upgrading() || e.record.Outdated(book) {
+	neverAdopted := e.record.Since == 0 && book.Upgrading()
+	if neverAdopted || e.record.Outdated(book) {
+		// The record lacks what the ledgers have counted. Preview adds that in place, so it gets a copy.
 		e = new(*e)
 		r := &e.record
-		r.Spent, r.Allowances, r.Losses = slices.Clone(r.Spent), slices.Clone(r.Allowances), slices.Clone(r.Losses)
+		r.Spent = slices.Clone(r.Spent)
+		r.Allowances = slices.Clone(r.Allowances)
+		r.Losses = slices.Clone(r.Losses)
 		r.Preview(n.Read, *book, &quota.Item{Quota: c.Quota, Bucket: c.Bucket, Limit: limit})
 	}
 	w := n.view(e, limit, t.Millis)
@@ -378,17 +493,19 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 		return quota.UsedUp(t, &w, e.parts(), limit, c.Cost)
 	}
 	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: max(limit-w.Used()-w.Held, 0)}
-	rule.SetReset(&v, e.parts().End(max(w.NextPass(limit, limit)-1, w.Part)))
+	allFreeIn := w.NextPass(limit, limit) // the first part in which the whole limit is free
+	rule.SetReset(&v, e.parts().End(max(allFreeIn-1, w.Part)))
 	return v
 }
 
-// inspect returns a quota's entry, or a temporary one if the node has none. It returns nil if the state cannot be read.
+// inspect returns a quota's entry, or a temporary one if the node has none. The temporary entry has no file record, so
+// nothing may be charged to it. inspect returns nil if the node is closed, or the state cannot be read.
 func (n *Node) inspect(t rule.Instant, sh *shard, id quota.ID) *entry {
 	if sh.closed {
 		return nil
 	}
-	if e := sh.byID[id]; e != nil {
-		if !n.refresh(t, sh, e) {
+	if e, ok := sh.byID[id]; ok {
+		if ok := n.refresh(t, sh, e); !ok {
 			return nil
 		}
 		return e

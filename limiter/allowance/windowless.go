@@ -26,34 +26,51 @@ func (n *Node) announceLease(t rule.Instant, s *quota.Sync) (due bool) {
 	if n.tenants.windowless.Load() > 0 {
 		s.Lease = n.Lease
 	}
-	return s.Lease != n.lease || s.Lease > 0 && t.Mono-n.builtAt >= int64(min(n.Lease/4, longestPause))
+	renewalDue := s.Lease > 0 && t.Mono-n.builtAt >= int64(min(n.Lease/4, longestPause))
+	return renewalDue || s.Lease != n.lease
 }
 
-// leased reports whether the node may use the entry's slots.
+// leased reports whether the node may use the entry's slots. After the lease, the leader may give them to other nodes.
 func (n *Node) leased(t rule.Instant, e *entry) bool {
-	return n.Available || t.Mono < n.LeaseEnd() && !n.book.Load().Ended(e.id, &e.mine)
+	if n.Available {
+		return true
+	}
+	return t.Mono < n.LeaseEnd() && !n.book.Load().Ended(e.id, &e.mine)
 }
 
 // usable reports whether requests may use the entry's allowance under a limit. It is like current, with the checks of the load, the
 // grants and the lease.
 func (n *Node) usable(t rule.Instant, e *entry, limit, nowMillis int64) bool {
-	switch b := e.record.Balance; {
-	case b != nil && n.Off.Lacks(quota.StopAtGrantEnd):
-		return true
-	case b != nil && (e.mine.Era != b.Account.Era || max(n.book.Load().Time, nowMillis) >= b.Account.NextExpiry()),
-		quota.IsSlots(e.id) && !n.leased(t, e):
+	b := e.record.Balance
+	if b != nil {
+		if n.Off.Lacks(quota.StopAtGrantEnd) {
+			return true
+		}
+		// The allowance may be from a grant that has ended, so the node would spend credits that are expired or revoked.
+		grantEnded := e.mine.Era != b.Account.Era
+		grantDue := max(n.book.Load().Time, nowMillis) >= b.Account.NextExpiry()
+		if grantEnded || grantDue {
+			return false
+		}
+	}
+	if quota.IsSlots(e.id) && !n.leased(t, e) {
 		return false
 	}
-	return n.current(e, nowMillis) && (e.load <= limit || n.Off.Lacks(quota.LoadChecked))
+	// The allowance may be older than a debt or a lowered limit. Spending it would then exceed the limit.
+	withinLimit := e.load <= limit || n.Off.Lacks(quota.LoadChecked)
+	return withinLimit && n.current(e, nowMillis)
 }
 
-// windowlessView is view for a balance or slots.
+// windowlessView is view for a balance or slots. Their only part is 0.
 func (e *entry) windowlessView(book *quota.Book) quota.Tally {
-	t := e.record.TallyWithout(e.mine.Holder, e.id, book)
-	if t.Allow(0, e.held); e.mine.Era == e.record.Era() { // otherwise a grant that has ended may take the costs
-		t.Book(0, e.unreported())
+	w := e.record.TallyWithout(e.mine.Holder, e.id, book)
+	w.Allow(0, e.held)
+	// The costs of an earlier era may go to a grant that has ended. Taking them from the open grants could refuse a
+	// request that those grants cover.
+	if e.mine.Era == e.record.Era() {
+		w.Book(0, e.unreported())
 	}
-	return t
+	return w
 }
 
 // refuseWindowless refuses a request that the allowance does not cover, and reports whether the node can do so now.
@@ -61,24 +78,30 @@ func (e *entry) windowlessView(book *quota.Book) quota.Tally {
 // Unlike a quota, a balance can grow at any moment. So the node asks the log before it refuses, but only once a second.
 func (n *Node) refuseWindowless(t rule.Instant, e *entry, r *Request, limit int64) (decided bool) {
 	book := n.book.Load()
-	switch w := e.windowlessView(book); {
-	case e.record.Balance.RefillDue(book.Time):
-		return false
-	case w.Used()+r.Total > limit:
-		if r.answered && !n.Off.Lacks(quota.RepeatEmpty) {
-			e.emptyUntil = t.Mono + tightFor
-		} else if !r.answered && t.Mono >= e.emptyUntil && quota.IsBalance(e.id) && !n.Off.Lacks(quota.AskBeforeEmpty) {
+	if e.record.Balance.RefillDue(book.Time) {
+		return false // the request's item will bring the refill
+	}
+	w := e.windowlessView(book)
+	if w.Used()+r.Total > limit {
+		// The node may not have applied a grant yet, and would refuse a customer who has just paid.
+		mayHaveGrown := quota.IsBalance(e.id) && !r.answered && t.Mono >= e.emptyUntil
+		if mayHaveGrown && n.Off.Keeps(quota.AskBeforeEmpty) {
 			return false
+		}
+		if r.answered && n.Off.Keeps(quota.RepeatEmpty) {
+			e.emptyUntil = t.Mono + tightFor // so that a flood of requests causes no flood of writes
 		}
 		r.Verdict = e.tooLittle(book, &w, limit)
 		n.refusals[r.Verdict.Reason].Add(1)
 		n.noteRefusal(t, e, r, &w)
-	case w.Load()+r.Charge.Cost > limit && t.Mono < e.refusedUntil:
-		n.refuseBusy(t, r, &w, limit)
-	default:
-		return false
+		return true
 	}
-	return true
+	recallFailed := t.Mono < e.refusedUntil
+	if recallFailed && w.Load()+r.Charge.Cost > limit {
+		n.refuseBusy(t, r, &w, limit)
+		return true
+	}
+	return false
 }
 
 // tooLittle returns the refusal of a cost that a balance or slots cannot cover, even if all allowances and holds come back.
@@ -87,17 +110,26 @@ func (e *entry) tooLittle(book *quota.Book, w *quota.Tally, limit int64) rule.Ve
 		return rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonInFlight, Limit: limit, RetryAfter: 1}
 	}
 	v := rule.Verdict{Outcome: rule.Refused, Reason: rule.ReasonBalance, Remaining: max(limit-w.Used()-w.Held-e.held, 0)}
-	if b := e.record.Balance; b != nil {
-		others := e.record.TallyWithout(e.mine.Holder, e.id, book)
-		v.InDoubt, v.Debt = b.Account.InDoubt+min(others.Used(), limit), b.Account.Owed+min(max(e.unreported()-limit, 0), w.Used())
+	b := e.record.Balance
+	if b == nil {
+		return v
 	}
+	// The account lacks what lost and lapsed nodes still have, and what this node has overspent since its last item.
+	others := e.record.TallyWithout(e.mine.Holder, e.id, book)
+	v.InDoubt = b.Account.InDoubt + min(others.Used(), limit)
+	overspent := max(e.unreported()-limit, 0)
+	v.Debt = b.Account.Owed + min(overspent, w.Used())
 	return v
 }
 
 // peekWindowless is Peek for a balance or slots.
 func (e *entry) peekWindowless(t rule.Instant, book *quota.Book, c *rule.Charge) rule.Verdict {
-	w, limit := e.windowlessView(book), e.record.LimitFor(e.id, c.Rule.Limit)
-	if b := e.record.Balance; b != nil && (b.RefillDue(t.Millis) || t.Millis >= b.Account.NextExpiry()) {
+	w := e.windowlessView(book)
+	limit := e.record.LimitFor(e.id, c.Rule.Limit)
+	// Refills and expiries reach the record only with its next item or command, and Peek sends neither.
+	b := e.record.Balance
+	expiryDue := b != nil && t.Millis >= b.Account.NextExpiry()
+	if expiryDue || b.RefillDue(t.Millis) {
 		limit = b.AccountAt(t.Millis).Left()
 	}
 	if w.Used()+c.Cost > limit {
@@ -108,11 +140,13 @@ func (e *entry) peekWindowless(t rule.Instant, book *quota.Book, c *rule.Charge)
 
 // keepHold commits a request for a balance or slots, whose units stay held. It reports false if the slots have ended while the request
 // waited for its other limits.
-func (n *Node) keepHold(t rule.Instant, sh *shard, e *entry, r *Request) bool {
+func (n *Node) keepHold(t rule.Instant, sh *shard, e *entry, r *Request) (ok bool) {
 	if quota.IsSlots(e.id) {
-		return n.Available || n.leased(t, e) && r.allowance == e.mine.ID
+		// After a lapse, the node can have a new lease and a new allowance. The request's slot was not part of that one.
+		stillOurs := n.leased(t, e) && r.allowance == e.mine.ID
+		return stillOurs || n.Available
 	}
-	if 2*e.room() < e.target {
+	if e.belowHalf() {
 		e.low = true
 		n.review(t, sh, e)
 	}
@@ -122,17 +156,21 @@ func (n *Node) keepHold(t rule.Instant, sh *shard, e *entry, r *Request) bool {
 // settleWindowless releases what a committed charge holds, and books the cost if the charge is for a balance.
 func (n *Node) settleWindowless(t rule.Instant, sh *shard, e *entry, c *rule.Charge, cost int64) {
 	ticket := rule.TicketOf(c)
-	if ticket.Charged != 0 {
+	wasHeld := ticket.Charged != 0
+	if wasHeld {
 		e.held = max(e.held-c.Cost, 0)
 	}
 	switch {
-	case e.record.Balance == nil, ticket.Charged != 0 && ticket.Since != e.record.Since: // slots, or a balance that was deleted
+	case e.record.Balance == nil: // slots cost nothing, and a missing balance takes no cost
+	case wasHeld && ticket.Since != e.record.Since: // a new balance must not pay for a request of a deleted one
 	case n.takesCharges(e, t.Millis):
 		n.spend(e, cost)
 	default:
 		e.setCarry(e.carry + cost)
 	}
-	if cost <= c.Cost && ticket.Charged != 0 && len(e.waiters) == 0 && t.Mono >= e.tightUntil && !n.draining.Load() {
+	withinHold := wasHeld && cost <= c.Cost
+	unitsWanted := len(e.waiters) > 0 || t.Mono < e.tightUntil || n.draining.Load()
+	if withinHold && !unitsWanted {
 		sh.queueRoutine(t, e)
 		return
 	}
@@ -154,8 +192,8 @@ func (n *Node) DoubtMissing(id quota.ID) bool {
 	return true
 }
 
-// PlanHold returns a charge as the part of a quota.Hold. If the node's state has too few free units for it, busy is the refusal to
-// give once the caller has waited long enough. Otherwise busy is zero.
+// PlanHold returns a charge as the part of a quota.Hold, with the dates for the Unix millisecond at. If the node's state
+// has too few free units for it, busy is the refusal to give once the caller has waited long enough. Otherwise busy is zero.
 func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.HoldPart, busy rule.Verdict) {
 	sh := n.shardOf(c.Quota)
 	sh.mu.Lock()
@@ -167,9 +205,13 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 	e.noteBilling(c)
 	part.Item = quota.Item{Limit: c.Rule.Limit, Need: c.Cost, Label: n.newLabel(t, c)}
 	e.describe(&part.Item, at)
-	part.Item.Bucket = c.Bucket
-	w, limit := e.record.Tally(e.id, n.book.Load(), n.Off), e.record.LimitFor(e.id, c.Rule.Limit)
-	if w.Roll(part.Item.Dates.Part, limit); w.Load()+c.Cost > limit && !e.record.Balance.RefillDue(at) {
+	part.Item.Bucket = c.Bucket // e may be temporary, and then has no bucket
+
+	// A hold in the log cannot use this node's allowance. So the record counts as it is, and not the node's view.
+	w := e.record.Tally(e.id, n.book.Load(), n.Off)
+	limit := e.record.LimitFor(e.id, c.Rule.Limit)
+	w.Roll(part.Item.Dates.Part, limit)
+	if w.Load()+c.Cost > limit && !e.record.Balance.RefillDue(at) {
 		busy = busyVerdict(t, c, &w, limit)
 	}
 	return part, busy
