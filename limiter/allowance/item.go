@@ -17,7 +17,8 @@ const (
 	shortestSample = int64(100 * time.Millisecond)
 )
 
-// targetSize returns how many units the node should hold for requests that have not come yet. w is the node's view of the window.
+// targetSize returns how many units the node should have for requests that have not come yet. w is the node's view of
+// the window.
 func (n *Node) targetSize(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
 	if t.Mono < e.tightUntil || n.draining.Load() || n.idle(t, e) {
 		return 0
@@ -25,81 +26,136 @@ func (n *Node) targetSize(t rule.Instant, e *entry, w *quota.Tally, limit int64)
 	if quota.IsSlots(e.id) {
 		return e.room() // the node keeps the slots that it has, and draws none ahead
 	}
-	most := min(int64(float64(limit)*n.Allowance), (limit-w.Used())/int64(2*max(len(n.book.Load().Holders), 1)))
+	// If the node is lost, its allowance counts as spent. So this bounds what the customer can lose.
+	mostAtRisk := int64(float64(limit) * n.Allowance)
+	// All nodes together draw ahead at most half of what is left. The other half stays free for waiting requests.
+	nodes := max(len(n.book.Load().Holders), 1)
+	shareOfRest := (limit - w.Used()) / int64(2*nodes)
+	most := min(mostAtRisk, shareOfRest)
 	if most < e.cost || most < 0 {
-		return 0
+		return 0 // it would not cover one request
 	}
 	return min(most, max(e.recent, leastRequests*e.cost))
 }
 
-// plan returns the item that the entry would send now, how soon it is needed, and the size of the allowance that it aims at. ask means
-// that the item draws for the waiting requests.
-func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size int64, ask bool) {
-	// An item has one limit. If the waiting requests have several, those that were never answered come first.
-	given := e.limit
-	if len(e.waiters) > 0 {
-		given = e.waiters[max(slices.IndexFunc(e.waiters, func(r *Request) bool { return !r.answered }), 0)].Charge.Rule.Limit
+// itemLimit returns the limit for the entry's next item. An item has one limit. If the waiting requests have several,
+// those that were never answered come first.
+func (e *entry) itemLimit() int64 {
+	if len(e.waiters) == 0 {
+		return e.limit
 	}
-	limit := e.record.LimitFor(e.id, given)
-	w := n.view(e, limit, 0)
-	free := limit - w.Load() // includes this node's room
-	size = n.targetSize(t, e, &w, limit)
-	usable := n.usable(t, e, limit, t.Millis)
-	var kept int64
-	if usable {
-		kept = min(e.room(), size)
-	}
-	it = quota.Item{Limit: given, Keep: kept + e.held, Close: n.idle(t, e) && e.carry == 0 && len(e.refunds)+len(e.running) == 0}
-	if n.Off.Lacks(quota.KeepHolds) {
-		it.Keep = kept
-	}
+	unanswered := slices.IndexFunc(e.waiters, func(r *Request) bool { return !r.answered })
+	return e.waiters[max(unanswered, 0)].Charge.Rule.Limit
+}
 
-	var wanted int64
+// demand returns the units that an item with the limit itemLimit should get for the waiting requests, and whether the
+// item should ask for them now. If not, wanted is 0. w is the node's view of the window.
+func (n *Node) demand(e *entry, w *quota.Tally, itemLimit int64) (wanted int64, ask bool) {
+	limit := e.record.LimitFor(e.id, itemLimit)
+	free := limit - w.Load()
 	recalling := slices.ContainsFunc(e.waiters, func(r *Request) bool { return r.answered })
-	outdated := n.canAdopt(e) || e.record.Balance.RefillDue(n.book.Load().Time)
+	itemMayFreeUnits := n.canAdopt(e) || e.record.Balance.RefillDue(n.book.Load().Time)
 	for _, r := range e.waiters {
-		if r.Charge.Rule.Limit == given {
-			if !quota.IsBalance(e.id) || w.Used()+r.Charge.Cost <= limit { // otherwise the item only confirms the refusal
-				wanted = min(wanted+r.Charge.Cost, quota.MaxUnits)
-			}
-			// While a recall is under way, further requests need no items of their own.
-			ask = ask || r.lastTry && !n.awaitsReports(e) || r.Charge.Cost <= free || !r.answered && !recalling || outdated
+		if r.Charge.Rule.Limit != itemLimit {
+			continue
+		}
+		// If the balance is too low for the request, the item only confirms the refusal. A recall would not help.
+		tooLow := quota.IsBalance(e.id) && w.Used()+r.Charge.Cost > limit
+		if !tooLow {
+			wanted = min(wanted+r.Charge.Cost, quota.MaxUnits)
+		}
+		// While a recall is under way, further requests need no items of their own.
+		firstTry := !r.answered && !recalling
+		lastTry := r.lastTry && !n.awaitsReports(e)
+		if firstTry || lastTry || r.Charge.Cost <= free || itemMayFreeUnits {
+			ask = true
 		}
 	}
 	// An allowance of an ended part cannot grow until its holds have ended.
-	ask = ask && (e.held == 0 || e.mine.Part >= w.Part || e.mine.ID == 0)
-	if !ask {
-		wanted = 0 // otherwise an item that returns units would take them again, and two nodes could block each other
+	heldInEndedPart := e.held != 0 && e.mine.ID != 0 && e.mine.Part < w.Part
+	if !ask || heldInEndedPart {
+		return 0, false // otherwise an item that returns units would take them again, and two nodes could block each other
 	}
-	refill := usable && (e.low && 2*kept < size && free > kept || 2*kept < size && n.Off.Lacks(quota.RefillNeedsFree))
-	refill = refill || size > 0 && free > 0 && n.renews(e)
+	return wanted, true
+}
+
+// plan returns the item that the entry would send now, how soon it is needed, and the size of the allowance that it aims at. ask means
+// that the item draws for the waiting requests. plan changes nothing, and leaves the item's report to build.
+func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size int64, ask bool) {
+	it.Limit = e.itemLimit()
+	limit := e.record.LimitFor(e.id, it.Limit)
+	w := n.view(e, limit, logTimeOnly)
+	free := limit - w.Load() // includes this node's room
+	size = n.targetSize(t, e, &w, limit)
+	usable := n.usable(t, e, limit, t.Millis)
+	tight := t.Mono < e.tightUntil
+
+	// What the node keeps.
+	var kept int64 // of its room
+	if usable {
+		kept = min(e.room(), size)
+	}
+	it.Keep = kept
+	if n.Off.Keeps(quota.KeepHolds) {
+		it.Keep += e.held // otherwise another node could draw the units that admitted requests are about to spend
+	}
+	// Even an empty allowance stays while a charge or a refund may still need it.
+	it.Close = n.idle(t, e) && e.carry == 0 && len(e.refunds) == 0 && len(e.running) == 0
+
+	// What the node asks for.
+	wanted, ask := n.demand(e, &w, it.Limit)
+	it.Need = max(wanted-kept, 0)
+	halfEmpty := usable && 2*kept < size
+	canGetMore := e.low && free > kept // a refill that gets nothing would be repeated for ever
+	renews := size > 0 && free > 0 && n.renews(e)
+	replenishes := halfEmpty && (canGetMore || n.Off.Lacks(quota.RefillNeedsFree))
+	refill := replenishes || renews
 	// With many quotas, a report also replaces what was spent. That saves most refills.
 	many := n.Len() >= n.Many
 	topUp := many && usable && e.spent > e.mine.Spent && len(e.waiters) == 0 && !quota.Windowless(e.id)
-	if it.Need = max(wanted-kept, 0); (wanted > 0 || refill || topUp) && !quota.IsSlots(e.id) {
-		it.Spare = size - max(kept-wanted, 0)
+	draws := wanted > 0 || refill || topUp
+	if draws && !quota.IsSlots(e.id) {
+		keptForLater := max(kept-wanted, 0)
+		it.Spare = size - keptForLater
 	}
-	if t.Mono < e.tightUntil && n.Off.Lacks(quota.NoSpareWhenShort) {
+	if tight && n.Off.Lacks(quota.NoSpareWhenShort) {
 		it.Spare = int64(float64(limit) * n.Allowance)
 	}
 
-	refunds := e.refunded - e.mine.Refunded
+	// How soon the item is needed.
+	refillCanWait := many && !e.inBurst(t)
 	surplus := e.room() > kept
+	closes := it.Close && e.mine.ID != 0
 	switch {
-	case ask, refill && (!many || e.inBurst(t)),
-		t.Mono < e.tightUntil && (surplus || e.dirty()),  // another node waits
-		e.spent > e.mine.Spent+e.mine.Out || e.carry > 0, // other nodes must learn of spending beyond the allowance
-		refunds > 0 && 8*refunds > free,                  // and of a refund that decides whether requests pass
-		len(e.refunds)+len(e.late) > 0:                   // these may need several items
-		return it, urgent, size, ask
-	case e.evicted && it.Close && e.mine.ID != 0:
-		return it, eviction, size, ask
+	case ask, refill && !refillCanWait:
+		due = urgent
+	case tight && (surplus || e.dirty()): // another node waits
+		due = urgent
+	case e.reportIsUrgent(free):
+		due = urgent
+	case closes && e.evicted:
+		due = eviction
 	case refill:
-		return it, soon, size, ask
-	case surplus, e.dirty(), it.Close && e.mine.ID != 0, n.canAdopt(e):
-		return it, routine, size, ask
+		due = soon
+	case surplus, e.dirty(), closes, n.canAdopt(e):
+		due = routine
+	default:
+		due = never
 	}
-	return it, never, size, ask
+	return it, due, size, ask
+}
+
+// reportIsUrgent reports whether the entry has counts that must not wait for a routine item. free is the quota's free
+// units in the node's view.
+func (e *entry) reportIsUrgent(free int64) bool {
+	// Until other nodes learn of spending beyond the allowance, they admit requests for units that are gone.
+	beyondAllowance := e.spent > e.mine.Spent+e.mine.Out || e.carry > 0
+	// Near the end of the quota, they refuse requests that a refund would let pass.
+	refunds := e.refunded - e.mine.Refunded
+	refundDecides := refunds > 0 && 8*refunds > free
+	// An item has refunds and late units for only one part each, so these may need several items.
+	backlog := len(e.refunds) > 0 || len(e.late) > 0
+	return beyondAllowance || refundDecides || backlog
 }
 
 // inBurst reports whether several requests have come in the second since the last item. A refill must not wait for others then.
@@ -131,24 +187,34 @@ func (n *Node) enqueue(t rule.Instant, p priority, e *entry) {
 		return
 	}
 	e.queued[p] = true
-	if n.tenants.push(t, p, e); p != soon {
+	n.tenants.push(t, p, e)
+	if p != soon { // refills are gathered, so that they share a Sync
 		n.Wake()
 	}
 }
 
-// queueRoutine queues the entry for a routine item.
+// queueRoutine queues the entry for a routine item. The entry waits in its shard until tidy hands it to its tenant, so
+// that a request needs no lock but the shard's.
 func (sh *shard) queueRoutine(t rule.Instant, e *entry) {
-	if !e.queued[routine] {
-		e.queued[routine], e.queuedAt, sh.changed = true, t.Mono, append(sh.changed, e)
+	if e.queued[routine] {
+		return
 	}
+	e.queued[routine] = true
+	e.queuedAt = t.Mono
+	sh.changed = append(sh.changed, e)
 }
 
 // build handles an entry that was taken from the queue p. If the entry still needs an item, build adds one to s and marks it as sent.
+// The caller holds syncMu, and build takes the shard's lock.
 func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	sh := n.shardOf(e.id)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	if e.queued[p] = false; sh.closed || e.removed || e.sent || !n.refresh(t, sh, e) {
+	e.queued[p] = false
+	if e.removed || e.sent {
+		return
+	}
+	if ok := n.refresh(t, sh, e); !ok {
 		return
 	}
 	n.serve(t, e, false)
@@ -157,48 +223,79 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 		e.setCarry(0) // first, so that a crash cannot charge it twice
 		n.spend(e, carry)
 	}
-	recent := e.recent
-	e.recent = max(recent-recent/8, rule.MulFloor(e.spent-e.mine.Spent, aheadFor, max(t.Mono-e.sentAt, shortestSample)))
-	it, due, size, asks := n.plan(t, e)
+
+	// The estimate follows higher spending at once, and falls by at most an eighth with each item.
+	oldRecent := e.recent
+	sampleTime := max(t.Mono-e.sentAt, shortestSample)
+	e.recent = max(oldRecent-oldRecent/8, rule.MulFloor(e.spent-e.mine.Spent, aheadFor, sampleTime))
+	it, due, size, ask := n.plan(t, e)
 	if due == never {
-		if e.recent, e.low = recent, false; e.evicted {
+		e.recent = oldRecent // without an item, the sample goes on
+		e.low = false
+		if e.evicted {
 			n.removeIfDone(t, sh, e)
 		}
 		return
 	}
-	if it.Need > 0 && it.Spare > 0 && !quota.Windowless(e.id) && !n.current(e, t.Millis) {
+	firstDraw := it.Need > 0 && it.Spare > 0 && !quota.Windowless(e.id) && !n.current(e, t.Millis)
+	if firstDraw {
 		n.countFirstDraw(t)
 	}
 	e.describe(&it, s.At)
 	n.reportTerms(e, &it)
-	it.Allowance, it.Spent, it.Refunded = e.mine.ID, e.spent, e.refunded
-	if e.refunded > e.mine.Refunded {
-		it.RefundPart = e.fileRecord.get(wordRefundPart)
-	}
-	if rise := e.spent - e.mine.Spent; e.dirty() && quota.HasPeriods(e.id) {
-		it.Rise, it.RefundRise = quota.Units{Part: e.mine.Part, Units: rise}, e.refunded-e.mine.Refunded
-	}
-	if len(e.late) > 0 {
-		it.Late, e.late = e.late[0], e.late[1:]
-	}
-	if !n.Off.Lacks(quota.LowerFirst) {
+	e.reportCounts(&it)
+
+	// Other nodes can draw the returned units before this node has applied the item. If it went on spending them, they
+	// would be spent twice.
+	if n.Off.Keeps(quota.LowerFirst) {
 		e.ceiling = min(e.ceiling, e.spent+it.Keep)
 	}
-	e.sent, e.sentAt, e.closing, e.target, e.low = true, t.Mono, it.Close, size, false
-	e.reported.spent, e.reported.refunded = e.spent, e.refunded
+	e.sent = true
+	e.sentAt = t.Mono
+	e.closing = it.Close
+	e.target = size
+	e.low = false
 	for _, r := range e.waiters {
-		r.asked, r.askedAt = asks && r.Charge.Rule.Limit == it.Limit, t.Mono
+		r.asked = ask && r.Charge.Rule.Limit == it.Limit
+		r.askedAt = t.Mono
 	}
-	s.Items, n.entries = append(s.Items, it), append(n.entries, e)
+	s.Items = append(s.Items, it)
+	n.entries = append(n.entries, e)
 	n.bytes += len(quota.Encode(&it))
 }
 
-// describe sets the fields that name an item's record, and its dates at a time.
+// reportCounts puts the allowance's totals into an item, and moves the oldest late units there.
+func (e *entry) reportCounts(it *quota.Item) {
+	it.Allowance = e.mine.ID
+	it.Spent = e.spent
+	it.Refunded = e.refunded
+	e.reported.spent = e.spent
+	e.reported.refunded = e.refunded
+	if e.refunded > e.mine.Refunded {
+		it.RefundPart = e.fileRecord.get(wordRefundPart)
+	}
+	// If a reset deletes the allowance before the item arrives, the log cannot compute the increases from the totals.
+	// The period's invoice would then lack them.
+	if e.dirty() && quota.HasPeriods(e.id) {
+		it.Rise = quota.Units{Part: e.mine.Part, Units: e.spent - e.mine.Spent}
+		it.RefundRise = e.refunded - e.mine.Refunded
+	}
+	if len(e.late) > 0 {
+		it.Late = e.late[0]
+		e.late = e.late[1:]
+	}
+}
+
+// describe sets the fields that name an item's record, and its dates at the Unix millisecond at. The node computes the
+// dates, because the replicas' tables of time zones may differ.
 func (e *entry) describe(it *quota.Item, at int64) {
 	it.Quota = e.id
-	if b := e.record.Balance; b != nil {
-		it.Refill = b.Refill.Dates(at)
-	} else if !quota.Windowless(e.id) {
-		it.Bucket, it.Dates, it.Cycle = e.bucket, e.parts().Dates(at), e.cycle
+	switch {
+	case e.record.Balance != nil:
+		it.Refill = e.record.Balance.Refill.Dates(at)
+	case !quota.Windowless(e.id):
+		it.Bucket = e.bucket
+		it.Dates = e.parts().Dates(at)
+		it.Cycle = e.cycle
 	}
 }

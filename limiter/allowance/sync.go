@@ -49,22 +49,31 @@ type syncer struct {
 func (n *Node) Next(t rule.Instant) *quota.Sync {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
-	if n.pending && (n.number == 1 || !n.Off.Lacks(quota.OneSyncAtATime)) {
+	// The log ignores a Sync that a later one has overtaken. This node would then keep units that it meant to return.
+	oneAtATime := n.number == 1 || n.Off.Keeps(quota.OneSyncAtATime)
+	if n.pending && oneAtATime {
 		return nil
 	}
 	s := &quota.Sync{Incarnation: n.Incarnation, Number: n.number + 1, File: n.File.ID, At: n.book.Load().Time}
 	s.Books = n.Available && n.mayBook()
 	// The first Sync is empty. Until it is applied, the last Sync of the previous process could still return units.
-	if n.number > 0 {
+	first := n.number == 0
+	if !first {
 		n.tidy(t)
 		n.fill(t, s)
 		s.Recount = n.recount.Swap(false)
 	}
-	leaseDue, offersDue := n.announceLease(t, s), n.announceOffers(t, s)
-	if !leaseDue && !offersDue && n.number > 0 && len(s.Items) == 0 && !s.Recount && s.Counted == 0 {
+	leaseDue := n.announceLease(t, s)
+	offersDue := n.announceOffers(t, s)
+	hasContent := len(s.Items) > 0 || s.Recount || s.Counted != 0
+	due := first || hasContent || leaseDue || offersDue
+	if !due {
 		return nil
 	}
-	n.number, n.pending, n.builtAt, n.lease = s.Number, true, t.Mono, s.Lease
+	n.number = s.Number
+	n.pending = true
+	n.builtAt = t.Mono
+	n.lease = s.Lease
 	n.announced = n.taken
 	n.accepting.Store(s.Accepts > 0)
 	n.sentAt.Store(t.Mono)
@@ -76,28 +85,42 @@ func (n *Node) Next(t rule.Instant) *quota.Sync {
 // Pending reports whether the last Sync has not been applied yet.
 func (n *Node) Pending() bool { return n.sentAt.Load() != rule.Forever }
 
-// fill adds bookings to s, and then items in the order of their priorities.
+// fill adds bookings to s, and then items in the order of their priorities. If s ends a flush, s answers the recount.
 func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	n.bytes = 0
 	n.fillBookings(t, s)
 	for p := range priorities {
-		// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
-		for tries := 4 * quota.MaxItems; tries > 0 && !quota.Full(s.Items, n.bytes) && n.wantsItem(s, p); tries-- {
-			e, before := n.tenants.pop(p), len(s.Items)
-			if e == nil {
-				break
-			}
-			if n.build(t, e, p, s); p == routine && !n.flushing {
-				n.budget -= int64(len(s.Items) - before)
-			}
-		}
+		n.fillItems(t, s, p)
 	}
 	n.refilling = n.refilling && n.tenants.waiting(soon)
+	flushGoesOn := n.flushing && n.tenants.waiting(routine)
 	switch {
-	case n.tenants.waiting(eviction), n.tenants.waiting(urgent), n.refilling, n.flushing && n.tenants.waiting(routine):
+	case n.tenants.waiting(eviction), n.tenants.waiting(urgent), n.refilling, flushGoesOn:
 		n.Wake()
 	case n.flushing && n.Journal.Len() == 0:
-		n.flushing, s.Counted = false, n.counting
+		// The answer says that the log has all of this node's counts. If it came before the last item or booking, an
+		// invoice or a backup would lack them.
+		n.flushing = false
+		s.Counted = n.counting
+	}
+}
+
+// fillItems adds items for the entries in the queue p, until the queue is empty or s should get no more of them.
+func (n *Node) fillItems(t rule.Instant, s *quota.Sync, p priority) {
+	// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
+	for range 4 * quota.MaxItems {
+		if quota.Full(s.Items, n.bytes) || !n.wantsItem(s, p) {
+			return
+		}
+		e := n.tenants.pop(p)
+		if e == nil {
+			return
+		}
+		before := len(s.Items)
+		n.build(t, e, p, s)
+		if p == routine && !n.flushing {
+			n.budget -= int64(len(s.Items) - before)
+		}
 	}
 }
 
@@ -105,7 +128,7 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 func (n *Node) wantsItem(s *quota.Sync, p priority) bool {
 	switch p {
 	case eviction:
-		return len(s.Items) < quota.MaxItems/2
+		return len(s.Items) < quota.MaxItems/2 // the other half is for the draws that requests wait for
 	case soon:
 		return n.refilling || len(s.Items) > 0
 	case routine:
@@ -115,26 +138,44 @@ func (n *Node) wantsItem(s *quota.Sync, p priority) bool {
 	return true
 }
 
-// tidy queues the routine items that are due, and drops the entries that hold nothing.
+// tidy starts a flush if one is due, queues the routine items that are due, and drops the entries that hold nothing.
 func (n *Node) tidy(t rule.Instant) {
-	book, elapsed := n.book.Load(), min(t.Mono-n.tidiedAt, scanEvery)
+	book := n.book.Load()
 	self := book.Holder(n.Node)
-	flush := self != nil && book.Recount > max(self.Counted, n.counting) || n.draining.Load() && !n.drained || book.Reported > n.reported
-	n.refilling = n.refilling || elapsed >= int64(TidyEvery)/2
-	if !flush && (n.flushing || elapsed < int64(TidyEvery)/2) {
+	newRecount := self != nil && book.Recount > max(self.Counted, n.counting)
+	newDrain := n.draining.Load() && !n.drained
+	newReport := book.Reported > n.reported
+	startsFlush := newRecount || newDrain || newReport
+
+	elapsed := min(t.Mono-n.tidiedAt, scanEvery)
+	due := elapsed >= int64(TidyEvery)/2
+	if due {
+		n.refilling = true
+	}
+	switch {
+	case startsFlush:
+		n.flushing = true
+		n.drained = n.draining.Load()
+		n.counting = book.Recount
+		n.reported = book.Reported
+		elapsed = scanEvery // so that the scan below reaches every entry
+	case n.flushing:
+		return // a flush ends when its queue is empty, so new routine items could keep it from ending
+	case !due:
 		return
 	}
-	if n.tidiedAt = t.Mono; flush {
-		n.flushing, n.drained, n.counting, elapsed = true, n.draining.Load(), book.Recount, scanEvery
-		n.reported = book.Reported
-	}
+	n.tidiedAt = t.Mono
 	n.budget = min(n.budget+elapsed*routinePerSecond/int64(time.Second), routinePerSecond)
 	for i := range n.shards {
 		sh := &n.shards[i]
 		sh.mu.Lock()
 		n.scan(t, sh, int(rule.CeilDiv(int64(len(sh.all))*elapsed, scanEvery)))
-		for len(sh.changed) > 0 && (flush || t.Mono-sh.changed[0].queuedAt >= reportAfter) {
-			n.tenants.push(t, routine, sh.changed[0])
+		for len(sh.changed) > 0 {
+			oldest := sh.changed[0]
+			if !startsFlush && t.Mono-oldest.queuedAt < reportAfter {
+				break
+			}
+			n.tenants.push(t, routine, oldest)
 			sh.changed[0] = nil
 			sh.changed = sh.changed[1:]
 		}
@@ -142,21 +183,25 @@ func (n *Node) tidy(t rule.Instant) {
 	}
 }
 
-// scan looks at the next count entries of a shard. It goes backwards, because a removal fills a gap from the end.
+// scan looks at the next count entries of a shard. It queues those with something to report or return, and removes the
+// other idle ones. It goes backwards, because a removal fills a gap from the end.
 func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 	if count >= len(sh.all) {
 		sh.cursor = 0
 	}
 	for ; count > 0 && !sh.closed; count-- {
-		if sh.cursor--; sh.cursor < 0 || sh.cursor >= len(sh.all) {
+		sh.cursor--
+		if sh.cursor < 0 || sh.cursor >= len(sh.all) {
 			sh.cursor = len(sh.all) - 1
 		}
 		e := sh.all[sh.cursor]
-		switch e.expireRunning(t); {
-		case e.epoch != n.epoch.Load(), n.canAdopt(e), e.dirty(): // after a start, the file may have counts that no request has queued
+		e.expireRunning(t)
+		unread := e.epoch != n.epoch.Load() // after a start, the file may have counts that no request has queued
+		switch {
+		case unread, n.canAdopt(e), e.dirty():
 			sh.queueRoutine(t, e)
 		case !n.idle(t, e):
-		case e.mine.ID != 0:
+		case e.mine.ID != 0: // an item must return the allowance before the entry can go
 			sh.queueRoutine(t, e)
 		default:
 			n.removeIfDone(t, sh, e)
@@ -168,6 +213,7 @@ func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 func (n *Node) Applied(t rule.Instant, changes []quota.Change) error {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
+	// The Book comes first, because its time and its holders give the records their meaning.
 	for _, c := range changes {
 		if c.Key[0] == quota.BookPrefix {
 			book, err := quota.Decode[quota.Book](c.Value)
@@ -177,7 +223,7 @@ func (n *Node) Applied(t rule.Instant, changes []quota.Change) error {
 			n.book.Store(book)
 		}
 	}
-	if err := n.takeOffers(t); err != nil { // first, so that the new entries get their records below
+	if err := n.takeOffers(t); err != nil { // before the records, so that the new entries get theirs below
 		return err
 	}
 	for _, c := range changes {
@@ -203,7 +249,7 @@ func (n *Node) recordChanged(t rule.Instant, id quota.ID, value []byte) error {
 	if err := n.follow(t, e, value, n.epoch.Load()); err != nil {
 		return err
 	}
-	if !e.sent {
+	if !e.sent { // otherwise confirmItem does this
 		n.serve(t, e, false)
 		n.review(t, sh, e)
 	}
@@ -219,54 +265,78 @@ func (n *Node) Reload(t rule.Instant) error {
 		return err
 	}
 	n.book.Store(book)
-	if self := book.Holder(n.Node); self != nil && self.File == n.File.ID && n.Off.Lacks(quota.FirstSyncEmpty) {
-		n.holder.Store(self.ID)
+	if n.Off.Lacks(quota.FirstSyncEmpty) { // a real node learns its holder only in confirm
+		self := book.Holder(n.Node)
+		if self != nil && self.File == n.File.ID {
+			n.holder.Store(self.ID)
+		}
 	}
 	n.epoch.Add(1)
 	n.confirm(t)
 	return n.takeOffers(t)
 }
 
-// confirm ends the Sync under way if the Book shows that it was applied. Only then do the ceilings of its entries rise.
+// confirm acts on what the Book says of this node. It drops the bookings that the log has, and ends the Sync under way
+// if that was applied. Only then do the ceilings of the Sync's entries rise.
 func (n *Node) confirm(t rule.Instant) {
-	self := n.book.Load().Holder(n.Node)
+	book := n.book.Load()
+	self := book.Holder(n.Node)
 	if self == nil {
 		return
 	}
 	n.dropBookings(self.Booked)
-	if self.Counted < n.book.Load().Recount || n.reported < n.book.Load().Reported {
+	flushDue := self.Counted < book.Recount || n.reported < book.Reported
+	if flushDue {
 		n.Wake()
 	}
-	if !n.pending || self.Incarnation != n.Incarnation || self.Number != n.number {
+	applied := n.pending && self.Incarnation == n.Incarnation && self.Number == n.number
+	if !applied {
 		return
 	}
+
+	// The lease counts from the sending. A node that applies the Sync late would otherwise still use its slots when the
+	// leader has given them to others.
 	if n.Off.Lacks(quota.LeaseFromSending) {
 		n.builtAt = t.Mono
 	}
 	n.leaseEnd.Store(n.builtAt + int64(n.lease))
-	if took := min(t.Mono-n.sentAt.Swap(rule.Forever), int64(MaxWait)); n.number == 1 {
+	sentAt := n.sentAt.Swap(rule.Forever)
+	if n.number == 1 {
+		// No Sync of the previous process can count any more, so this process may use the allowances. Each entry reads
+		// its record again to find its own.
 		n.holder.Store(self.ID)
 		n.epoch.Add(1)
-		n.reported = n.book.Load().Reported
+		n.reported = book.Reported
 	} else {
-		n.commit.Add((took - n.commit.Load()) / 4)
+		took := min(t.Mono-sentAt, int64(MaxWait))
+		n.commit.Add((took - n.commit.Load()) / 4) // a moving average
 	}
 	for _, e := range n.entries {
-		sh := n.shardOf(e.id)
-		sh.mu.Lock()
-		if e.sent, e.closing = false, false; !sh.closed && n.refresh(t, sh, e) {
-			e.ceiling = e.mine.Spent + e.mine.Out
-			n.moveRefunds(e)
-			n.serve(t, e, true)
-			if n.review(t, sh, e); e.evicted {
-				n.removeIfDone(t, sh, e)
-			}
-		}
-		sh.mu.Unlock()
+		n.confirmItem(t, e)
 	}
 	clear(n.entries)
-	n.pending, n.entries = false, n.entries[:0]
+	n.entries = n.entries[:0]
+	n.pending = false
 	n.Wake()
+}
+
+// confirmItem lets an entry use what its applied item has drawn. It takes the shard's lock.
+func (n *Node) confirmItem(t rule.Instant, e *entry) {
+	sh := n.shardOf(e.id)
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	e.sent = false
+	e.closing = false
+	if ok := n.refresh(t, sh, e); !ok {
+		return
+	}
+	e.ceiling = e.mine.Spent + e.mine.Out
+	n.moveRefunds(e)
+	n.serve(t, e, true)
+	n.review(t, sh, e)
+	if e.evicted {
+		n.removeIfDone(t, sh, e)
+	}
 }
 
 // Recount asks all nodes, through the log, to report their counts now. Book.Recount rises, and Holder.Counted follows it.
@@ -285,5 +355,10 @@ func (n *Node) Drain() {
 func (n *Node) Drained() bool {
 	n.syncMu.Lock()
 	defer n.syncMu.Unlock()
-	return n.Idle() || n.drained && !n.flushing && !n.pending && !n.tenants.waiting(urgent) && !n.expectsOffers()
+	if n.Idle() {
+		return true
+	}
+	flushed := n.drained && !n.flushing
+	itemsLeft := n.pending || n.tenants.waiting(urgent)
+	return flushed && !itemsLeft && !n.expectsOffers()
 }
