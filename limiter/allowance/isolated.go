@@ -14,38 +14,52 @@ func (n *Node) leaderless() bool { return n.Leaderless != nil && n.Leaderless() 
 
 // isolated reports whether requests pass at once without the log.
 func (n *Node) isolated(t rule.Instant) bool {
-	return n.Available && (n.leaderless() || n.overdue(t, int64(MaxWait)))
+	if !n.Available {
+		return false
+	}
+	return n.leaderless() || n.overdue(t, int64(MaxWait))
 }
 
 // mayBook reports whether the log takes bookings. Otherwise the units go into the entry's carry.
 func (n *Node) mayBook() bool { return n.Level != nil && n.Level() >= quota.BookingsLevel }
 
-// passIsolated admits a request without asking the log, if the settings allow that. The node spends at most an equal share of the
-// units that its state shows as free.
-func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) bool {
+// passIsolated admits a request without asking the log, and reports whether it has. That needs Config.Available, and
+// room in the node's share. A balance gets no share, because it must never be overspent.
+func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) (ok bool) {
 	if !n.Available || quota.IsBalance(e.id) {
 		return false
 	}
-	book, limit, g := n.book.Load(), r.Charge.Rule.Limit, e.parts()
+	limit := r.Charge.Rule.Limit
 	w := n.view(e, limit, t.Millis)
-
-	// Only the record gives the share, so that a restart does not change it.
-	known := e.record.Tally(e.id, book, n.Off)
-	known.Roll(w.Part, limit)
-	share := max(limit-known.Load(), 0) / int64(max(len(book.Holders), 1))
-	if self := book.Holder(n.Node); self != nil && quota.IsSlots(e.id) {
-		if a := e.record.AllowanceOf(self.ID); a != nil {
-			share = min(share+a.Out, limit) // a new process has no other way to use the slots that its node has drawn
-		}
-	}
+	// The record may lack the bookings that were sent. Leaving them out would let the node spend its share again.
 	taken := n.unbooked(e, w.Part, true) + e.carry + e.overdrawn() + e.held
-	if taken+r.Charge.Cost > share {
+	if taken+r.Charge.Cost > n.isolatedShare(e, w.Part, limit) {
 		return false
 	}
-	e.hold(r, w.Part, limit-w.Used(), g.End(g.Last(w.Part)))
+	parts := e.parts()
+	e.hold(r, w.Part, limit-w.Used(), parts.End(parts.Last(w.Part)))
 	ticket := rule.TicketOf(&r.Charge)
-	ticket.Isolated, ticket.Booked = true, n.mayBook()
+	ticket.Isolated = true
+	ticket.Booked = n.mayBook()
 	return true
+}
+
+// isolatedShare returns what the node may admit without the log in the window that ends with the part last. That is an
+// equal share of the free units. Only the record gives the share, so that a restart does not change it.
+func (n *Node) isolatedShare(e *entry, last, limit int64) int64 {
+	book := n.book.Load()
+	known := e.record.Tally(e.id, book, n.Off)
+	known.Roll(last, limit)
+	share := max(limit-known.Load(), 0) / int64(max(len(book.Holders), 1))
+	self := book.Holder(n.Node)
+	if self == nil || !quota.IsSlots(e.id) {
+		return share
+	}
+	drawn := e.record.AllowanceOf(self.ID)
+	if drawn == nil {
+		return share
+	}
+	return min(share+drawn.Out, limit) // a new process has no other way to use the slots that its node has drawn
 }
 
 // overdrawn returns what the node has spent beyond its allowance, and has not reported. It reads the file, which has the total
@@ -63,10 +77,16 @@ func (e *entry) overdrawn() int64 {
 // than the Book, and may then include bookings that were sent. So those count only if withSent is true.
 func (n *Node) unbooked(e *entry, last int64, withSent bool) (units int64) {
 	for _, b := range n.shardOf(e.id).bookings[e.id] {
+		// The bookings of earlier processes count too. Otherwise each restart would give the node a new share.
 		if b.ID.Incarnation != n.Incarnation && n.Off.Lacks(quota.ShareSurvivesRestart) {
 			continue
 		}
-		if (withSent || !b.sent) && b.Part >= e.parts().First(last) && !b.Precedes(&e.record) {
+		if b.sent && !withSent {
+			continue
+		}
+		inWindow := b.Part >= e.parts().First(last)
+		beforeReset := b.Precedes(&e.record)
+		if inWindow && !beforeReset {
 			units += b.Units
 		}
 	}
@@ -77,6 +97,7 @@ func (n *Node) unbooked(e *entry, last int64, withSent bool) (units int64) {
 func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Booking, admits bool) {
 	sh := n.shardOf(e.id)
 	for _, open := range sh.bookings[e.id] {
+		// The log counts each ID once, so units that were added to a sent booking could be lost.
 		if !open.sent && open.Part == b.Part && open.Since == b.Since {
 			open.Units = min(open.Units+b.Units, quota.MaxUnits)
 			n.Journal.write(open)
@@ -85,7 +106,8 @@ func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Book
 	}
 	// The booking has all that a new record needs, because the customer may never come again.
 	it := quota.Item{Quota: e.id, Bucket: e.bucket, Limit: c.Rule.Limit, Cycle: e.cycle, Booking: new(b)}
-	if admits || rule.TicketOf(c).Charged == 0 {
+	settlesAdvance := !admits && rule.TicketOf(c).Charged != 0
+	if !settlesAdvance { // a settlement has the terms of its admission, which may be out of date
 		it.Label = n.newLabel(t, c)
 	}
 	sh.addBooking(n.Journal.add(n.Incarnation, &it))
@@ -102,17 +124,25 @@ func (sh *shard) addBooking(b *booking) {
 // fillBookings adds the oldest bookings to s. It leaves half of s for the draws that requests wait for.
 func (n *Node) fillBookings(t rule.Instant, s *quota.Sync) {
 	oldest := n.Journal.oldest(quota.MaxItems / 2)
-	if len(oldest) == 0 || oldest[0].ID == n.firstBooking && t.Mono < n.repeatAt || !n.mayBook() {
+	if len(oldest) == 0 || !n.mayBook() {
 		return
 	}
-	n.firstBooking, n.repeatAt = oldest[0].ID, t.Mono+int64(TidyEvery)
-	for i := 0; i < len(oldest) && !quota.Full(s.Items, 2*n.bytes); i++ {
-		it := *oldest[i].item
+	putOff := oldest[0].ID == n.firstBooking // the log did not take it the last time
+	if putOff && t.Mono < n.repeatAt {
+		return
+	}
+	n.firstBooking = oldest[0].ID
+	n.repeatAt = t.Mono + int64(TidyEvery)
+	for _, b := range oldest {
+		if quota.Full(s.Items, 2*n.bytes) {
+			return
+		}
+		it := *b.item
 		sh := n.shardOf(it.Quota)
 		sh.mu.Lock()
-		oldest[i].sent = true
-		if e := sh.byID[it.Quota]; e != nil {
-			it.Cycle = it.Cycle.Newer(e.cycle)
+		b.sent = true
+		if e, ok := sh.byID[it.Quota]; ok {
+			it.Cycle = it.Cycle.Newer(e.cycle) // the billing day may have changed since the booking began
 		}
 		sh.mu.Unlock()
 		it.Dates = quota.PartsOf(it.Quota, it.Cycle).Dates(s.At)

@@ -61,11 +61,14 @@ func OpenJournal(node string, file JournalFile, data []byte) (j *Journal, damage
 	for at := 0; at+recordHeader <= len(data); {
 		it, size := j.decode(data[at:], int64(at))
 		if it == nil {
-			at += recordHeader
+			at += recordHeader // each record begins at a multiple of this
 			continue
 		}
+		// The previous process may have sent the booking, so this one must not add to it.
 		j.queue = append(j.queue, &booking{Booking: it.Booking, item: it, sent: true})
-		damaged = damaged || int64(at) != j.size
+		if int64(at) != j.size { // bytes were skipped since the last valid record
+			damaged = true
+		}
 		at += size
 		j.size = int64(at)
 	}
@@ -73,15 +76,23 @@ func OpenJournal(node string, file JournalFile, data []byte) (j *Journal, damage
 	slices.SortFunc(j.queue, func(a, b *booking) int { return a.ID.Compare(b.ID) })
 	j.count.Store(int64(len(j.queue)))
 	j.unsynced.Store(len(data) > 0)
-	if rest := data[j.size:]; len(rest) > 0 {
-		interrupted := len(data)%writeStep == 0 && recordSize(int(binary.LittleEndian.Uint32(rest[4:]))) > len(rest)
-		return j, damaged || !interrupted, file.Truncate(j.size)
+	rest := data[j.size:]
+	if len(rest) == 0 {
+		return j, damaged, nil
 	}
-	return j, damaged, nil
+	// A record that kill -9 has cut off is not damage, because its request was not answered. The file then ends at a step
+	// of the write, before the end that the record's header announces.
+	interrupted := len(data)%writeStep == 0 && recordSize(int(binary.LittleEndian.Uint32(rest[4:]))) > len(rest)
+	if !interrupted {
+		damaged = true
+	}
+	return j, damaged, file.Truncate(j.size)
 }
 
+// recordSize returns the bytes of a record's header and item, rounded up to a multiple of recordHeader.
 func recordSize(itemLength int) int { return (2*recordHeader + itemLength - 1) &^ (recordHeader - 1) }
 
+// checksum returns the value for a record's first four bytes. It is valid only for this node and at this offset.
 func (j *Journal) checksum(record []byte, offset int64) uint32 {
 	return crc32.Update(j.seed+uint32(offset), crc32.IEEETable, record[4:])
 }
@@ -97,11 +108,12 @@ func (j *Journal) decode(data []byte, offset int64) (it *quota.Item, size int) {
 	if err != nil || it.Booking == nil {
 		return nil, 0
 	}
+	// The item has only the units of the first write. The header has those that were added since, too.
 	it.Booking.Units = int64(binary.LittleEndian.Uint64(data[8:]))
 	return it, size
 }
 
-// add gives the item's booking its ID, and appends it.
+// add gives the item's booking its ID, and appends it to the queue and the file.
 func (j *Journal) add(incarnation uint64, it *quota.Item) *booking {
 	j.mu.Lock()
 	j.number++
@@ -110,7 +122,8 @@ func (j *Journal) add(incarnation uint64, it *quota.Item) *booking {
 	b := &booking{Booking: it.Booking, item: it, record: make([]byte, recordSize(len(encoded))), offset: j.size}
 	binary.LittleEndian.PutUint32(b.record[4:], uint32(len(encoded)))
 	copy(b.record[recordHeader:], encoded)
-	j.queue, j.size = append(j.queue, b), j.size+int64(len(b.record))
+	j.queue = append(j.queue, b)
+	j.size += int64(len(b.record))
 	j.count.Add(1)
 	j.write(b) // under the lock, so that kill -9 leaves no hole
 	j.mu.Unlock()
@@ -143,7 +156,8 @@ func (j *Journal) oldest(limit int) []*booking {
 	return slices.Clone(j.queue[:min(len(j.queue), limit)])
 }
 
-// take removes and returns the bookings up to last.
+// take removes and returns the bookings up to last. They stay in the file until Flush empties it. If a new process
+// sends them again, the log knows their IDs and does not count them twice.
 func (j *Journal) take(last quota.BookingID) (taken []*booking) {
 	if j.Len() == 0 {
 		return nil
@@ -152,7 +166,8 @@ func (j *Journal) take(last quota.BookingID) (taken []*booking) {
 	defer j.mu.Unlock()
 	for len(j.queue) > 0 && j.queue[0].ID.Compare(last) <= 0 {
 		taken = append(taken, j.queue[0])
-		j.queue[0], j.queue = nil, j.queue[1:]
+		j.queue[0] = nil
+		j.queue = j.queue[1:]
 	}
 	j.count.Store(int64(len(j.queue)))
 	return taken
@@ -165,13 +180,16 @@ func (j *Journal) Flush() (err error) {
 	}
 	j.mu.Lock()
 	if len(j.queue) == 0 && j.size > 0 {
-		j.size, err = 0, j.file.Truncate(0)
+		err = j.file.Truncate(0)
+		j.size = 0
 	}
 	j.mu.Unlock()
-	if failure := j.failure.Swap(nil); failure != nil {
+	failure := j.failure.Swap(nil)
+	if failure != nil {
 		err = errors.Join(err, *failure)
 	}
-	if j.unsynced.Swap(false) {
+	unsynced := j.unsynced.Swap(false) // before Sync, so that the next Flush covers a write that comes meanwhile
+	if unsynced {
 		err = errors.Join(err, j.file.Sync())
 	}
 	return err
