@@ -24,58 +24,81 @@ const (
 // spareRoom returns how many more entries the node may have that no request needs now. It can be negative.
 func (n *Node) spareRoom() int { return n.MaxAllowances/2 - n.Len() }
 
-// crowded reports whether a tenant with so many entries is near the bounds in register.
+// crowded reports whether a tenant with so many entries is near the bounds in checkBounds.
 func (n *Node) crowded(entries int64) bool {
 	room := int64(n.MaxAllowances - n.Len())
 	return entries > (fairShare-1)*room || room < int64(n.MaxAllowances/8)
 }
 
-// idle reports whether the node should give up a quota.
+// idle reports whether the node should give up a quota: return its allowance, and then remove its entry.
 func (n *Node) idle(t rule.Instant, e *entry) bool {
-	switch unused := t.Mono - e.usedAt; {
+	unusedFor := t.Mono - e.usedAt
+	switch {
 	case e.held > 0 || len(e.waiters) > 0:
 		return false
 	case n.draining.Load() || e.evicted:
 		return true
-	case e.epoch != 0 && e.mine.ID == 0:
-		return unused >= emptyFor
-	case unused < idleFor:
+	case e.epoch != 0 && e.mine.ID == 0: // the record was read, and has no allowance for this node
+		return unusedFor >= emptyFor
+	case unusedFor < idleFor:
 		return false
+	case quota.Windowless(e.id):
+		return true // what a balance loses with a node is lost for good, so only quotas stay longer
 	}
-	// What a balance loses with a node is lost for good, so only quotas stay longer.
-	return quota.Windowless(e.id) || e.room() == 0 || !n.current(e, t.Millis) || n.Len() >= keepBelow || n.spareRoom() < 0
+	useless := e.room() == 0 || !n.current(e, t.Millis)
+	tooMany := n.Len() >= keepBelow || n.spareRoom() < 0
+	return useless || tooMany
 }
 
 // makeRoom evicts up to two entries of crowded tenants. It is called for each new entry, so evictions keep ahead of any load.
+// An evicted entry stays until an item has reported its counts and returned its allowance.
 func (n *Node) makeRoom(t rule.Instant, sh *shard) {
-	for i := 0; i < 2 && n.crowded(int64(n.Len())); i++ {
-		var oldest *entry
-		for range min(evictionSample, len(sh.all)) {
-			sh.hand = (sh.hand + 1) % len(sh.all)
-			e := sh.all[sh.hand]
-			inUse := t.Mono-e.usedAt < evictAfter || e.held > 0 || len(e.waiters)+len(e.running) > 0
-			if !inUse && !e.evicted && n.crowded(e.tenant.entries.Load()) && (oldest == nil || e.usedAt < oldest.usedAt) {
-				oldest = e
-			}
+	for range 2 {
+		if !n.crowded(int64(n.Len())) {
+			return // not even a tenant with all entries would be crowded
 		}
-		if oldest != nil {
-			oldest.evicted = true
+		e := n.nextToEvict(t, sh)
+		if e != nil {
+			e.evicted = true
 			n.evictions.Add(1)
-			n.enqueue(t, eviction, oldest)
+			n.enqueue(t, eviction, e)
 		}
 	}
 }
 
-// removeIfDone removes an idle entry that has no allowance and nothing to report. The caller holds syncMu.
-//
-// The last entry stays while offers may come. So an Idle node has no allowance, even if it is a new process that has read no state yet.
+// nextToEvict moves the shard's hand over evictionSample entries. It returns the least recently used of those that may
+// be evicted, or nil.
+func (n *Node) nextToEvict(t rule.Instant, sh *shard) (oldest *entry) {
+	for range min(evictionSample, len(sh.all)) {
+		sh.hand = (sh.hand + 1) % len(sh.all)
+		e := sh.all[sh.hand]
+		inUse := t.Mono-e.usedAt < evictAfter || e.held > 0 || len(e.waiters) > 0 || len(e.running) > 0
+		if inUse || e.evicted || !n.crowded(e.tenant.entries.Load()) {
+			continue
+		}
+		if oldest == nil || e.usedAt < oldest.usedAt {
+			oldest = e
+		}
+	}
+	return oldest
+}
+
+// removeIfDone removes an idle entry that has no allowance and nothing to report. The caller holds syncMu too.
 func (n *Node) removeIfDone(t rule.Instant, sh *shard, e *entry) {
-	needed := e.mine.ID != 0 || e.dirty() || n.canAdopt(e) || e.queued[eviction] || e.queued[urgent] || e.queued[soon]
-	if needed || !n.idle(t, e) || n.Len() == 1 && n.expectsOffers() {
+	// The entry's file record goes with it, so unreported charges and refunds would be lost.
+	needsItem := e.mine.ID != 0 || e.dirty() || n.canAdopt(e)
+	queued := e.queued[eviction] || e.queued[urgent] || e.queued[soon]
+	if needsItem || queued || !n.idle(t, e) {
+		return
+	}
+	// The last entry stays while offers may come. So an Idle node has no allowance, even if it is a new process that
+	// has read no state yet.
+	if n.Len() == 1 && n.expectsOffers() {
 		return
 	}
 	last := sh.all[len(sh.all)-1]
-	sh.all[e.index], last.index = last, e.index
+	sh.all[e.index] = last
+	last.index = e.index
 	sh.all[len(sh.all)-1] = nil
 	sh.all = sh.all[:len(sh.all)-1]
 	delete(sh.byID, e.id)

@@ -79,6 +79,7 @@ func (ts *tenants) join(t rule.Instant, account rule.Tenant, id quota.ID) *tenan
 	return ts.countIn(t, tenantOf(account, id))
 }
 
+// countIn counts one more entry for a tenant, and returns the tenant. A new tenant may begin with a whole burst.
 func (ts *tenants) countIn(t rule.Instant, id tenantID) *tenant {
 	owner := ts.byID[id]
 	if owner == nil {
@@ -89,8 +90,10 @@ func (ts *tenants) countIn(t rule.Instant, id tenantID) *tenant {
 	return owner
 }
 
+// countOut counts one entry less for a tenant, and forgets the tenant with its last entry.
 func (ts *tenants) countOut(owner *tenant) {
-	if owner.entries.Add(-1) == 0 {
+	left := owner.entries.Add(-1)
+	if left == 0 {
 		delete(ts.byID, owner.id)
 	}
 }
@@ -103,14 +106,16 @@ func (ts *tenants) claim(t rule.Instant, e *entry, account rule.Tenant) {
 	e.tenant = ts.countIn(t, tenantOf(account, e.id))
 }
 
-// Crowding returns the entries of each account that has just been refused because it has filled its room. An account whose entries
-// are only evicted is not listed, because its requests pass.
+// Crowding returns the entries of each account that was refused in the last minute because it has filled its room. An
+// account whose entries are only evicted is not listed, because its requests pass.
 func (n *Node) Crowding(t rule.Instant) map[rule.Tenant]int {
-	ts, crowding := &n.tenants, map[rule.Tenant]int{}
+	ts := &n.tenants
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
+	crowding := map[rule.Tenant]int{}
 	for account, refusedAt := range ts.refusedAt {
-		if owner := ts.byID[tenantID{account: account}]; owner != nil && t.Mono-refusedAt < int64(time.Minute) {
+		owner := ts.byID[tenantID{account: account}]
+		if owner != nil && t.Mono-refusedAt < int64(time.Minute) {
 			crowding[account] = int(owner.entries.Load())
 		} else {
 			delete(ts.refusedAt, account)
@@ -119,52 +124,76 @@ func (n *Node) Crowding(t rule.Instant) map[rule.Tenant]int {
 	return crowding
 }
 
-// register gives a new entry its tenant and its file record, or returns why it cannot. isNew means that the quota has no record yet. admitted
-// means that the entry is for a request that has passed already or for an offer, so no bound applies.
-//
-// A tenant beyond its bounds is Refused and not Undecided, because proxies take a node out of service after some 503s.
-func (n *Node) register(t rule.Instant, e *entry, account rule.Tenant, isNew, admitted bool) (rule.Outcome, rule.Reason) {
+// register gives a new entry its tenant and its file record. If it cannot, the reason is not 0. needsRecord means that
+// the quota has no record yet. exempt means that no bound applies, because the entry is for an offer or for a request
+// that has passed already.
+func (n *Node) register(t rule.Instant, e *entry, account rule.Tenant, needsRecord, exempt bool) (rule.Outcome, rule.Reason) {
 	ts := &n.tenants
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	room := int64(n.MaxAllowances) - ts.entries.Load()
-	switch owner := ts.byID[tenantOf(account, e.id)]; {
-	case admitted:
-	case room <= 0 || owner != nil && owner.entries.Load() >= fairShare*room:
-		if owner != nil && account != 0 {
-			ts.refusedAt[account] = t.Mono
+	if !exempt {
+		outcome, reason := n.checkBounds(t, e.id, account, needsRecord)
+		if reason != 0 {
+			return outcome, reason
 		}
-		return rule.Refused, rule.ReasonRoom
-	case owner == nil || !isNew:
-	case n.isolated(t) && owner.paidUntil <= t.Mono: // the request needs no item
-	case len(owner.queues[urgent]) >= maxQueued && n.overdue(t, n.patience()): // the log is stuck, which is not the tenant's fault
-		return rule.Undecided, rule.ReasonDraw
-	case len(owner.queues[urgent]) >= maxQueued || owner.paidUntil > t.Mono:
-		return rule.Refused, rule.ReasonQueue
 	}
-	var err error
-	if e.fileRecord, err = n.takeFileRecord(); err != nil {
-		return rule.Undecided, rule.ReasonRoom
+	s, err := n.takeFileRecord()
+	if err != nil {
+		return rule.Undecided, rule.ReasonRoom // what the node cannot count in its file, a crash would leave unbilled
 	}
-	e.fileRecord.assign(e.id, [RecordWords]uint64{})
+	s.assign(e.id, [RecordWords]uint64{})
+	e.fileRecord = s
 	e.tenant = ts.join(t, account, e.id)
-	if e.tenant.pay(t); ts.entries.Load() == 1 {
+	e.tenant.pay(t)
+	if ts.entries.Load() == 1 {
 		n.Wake() // routine work begins
 	}
 	return 0, 0
 }
 
+// checkBounds returns why a tenant can have no further entry, or zeros if it can. It notes a lack of room for Crowding.
+// The caller holds tenants.mu.
+//
+// A tenant beyond its bounds is Refused and not Undecided, because proxies take a node out of service after some 503s.
+func (n *Node) checkBounds(t rule.Instant, id quota.ID, account rule.Tenant, needsRecord bool) (rule.Outcome, rule.Reason) {
+	ts := &n.tenants
+	owner := ts.byID[tenantOf(account, id)]
+	room := int64(n.MaxAllowances) - ts.entries.Load()
+	hasItsShare := owner != nil && owner.entries.Load() >= fairShare*room
+	if room <= 0 || hasItsShare {
+		if owner != nil && account != 0 {
+			ts.refusedAt[account] = t.Mono
+		}
+		return rule.Refused, rule.ReasonRoom
+	}
+	// The bounds on items refuse only new quotas, so a tenant's known customers are still served.
+	if owner == nil || !needsRecord {
+		return 0, 0
+	}
+	queueFull := len(owner.queues[urgent]) >= maxQueued
+	tooFast := owner.paidUntil > t.Mono
+	switch {
+	case n.isolated(t) && !tooFast: // the request needs no item, so the queue does not matter
+	case queueFull && n.overdue(t, n.patience()): // the log is stuck, which is not the tenant's fault
+		return rule.Undecided, rule.ReasonDraw
+	case queueFull || tooFast:
+		return rule.Refused, rule.ReasonQueue
+	}
+	return 0, 0
+}
+
 // takeFileRecord returns a free file record, and grows the file if there is none. The caller holds tenants.mu.
-func (n *Node) takeFileRecord() (s fileRecord, err error) {
+func (n *Node) takeFileRecord() (fileRecord, error) {
 	ts := &n.tenants
 	if len(ts.free) == 0 {
 		page, err := n.File.Grow()
 		if err != nil {
-			return s, err
+			return fileRecord{}, err
 		}
 		ts.free = page.fileRecords()
 	}
-	s, ts.free = ts.free[len(ts.free)-1], ts.free[:len(ts.free)-1]
+	s := ts.free[len(ts.free)-1]
+	ts.free = ts.free[:len(ts.free)-1]
 	return s, nil
 }
 
@@ -179,10 +208,11 @@ func (ts *tenants) leave(e *entry) {
 		ts.windowless.Add(-1)
 	}
 	ts.countOut(e.tenant)
-	if e.removed = true; e.queued[routine] {
+	e.removed = true
+	if e.queued[routine] {
 		ts.removed++
 	}
-	if ts.removed > int(ts.entries.Load()/16) {
+	if ts.removed > int(ts.entries.Load()/16) { // dropRemoved walks all routine queues, so it must run seldom
 		ts.dropRemoved()
 	}
 }
@@ -213,10 +243,12 @@ func (ts *tenants) push(t rule.Instant, p priority, e *entry) {
 // pay counts one entry or item against itemsPerSecond.
 func (owner *tenant) pay(t rule.Instant) {
 	const second = int64(time.Second)
-	owner.paidUntil = min(max(owner.paidUntil, t.Mono-savedSeconds*second)+second/itemsPerSecond, t.Mono+second)
+	from := max(owner.paidUntil, t.Mono-savedSeconds*second)
+	// A tenant that slows down can start new quotas again within a second, however many items it has caused.
+	owner.paidUntil = min(from+second/itemsPerSecond, t.Mono+second)
 }
 
-// pop returns the next entry of the tenant whose turn it is, or nil.
+// pop takes the next entry of the tenant whose turn it is out of the queue p. It returns nil if the queue is empty.
 func (ts *tenants) pop(p priority) *entry {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -224,9 +256,10 @@ func (ts *tenants) pop(p priority) *entry {
 		return nil
 	}
 	owner := ts.turns[p][0]
+	ts.turns[p] = ts.turns[p][1:]
 	e := owner.queues[p][0]
 	owner.queues[p][0] = nil
-	ts.turns[p], owner.queues[p] = ts.turns[p][1:], owner.queues[p][1:]
+	owner.queues[p] = owner.queues[p][1:]
 	if len(owner.queues[p]) > 0 {
 		ts.turns[p] = append(ts.turns[p], owner)
 	}

@@ -31,12 +31,14 @@ const longestRun = 24 * 60 * 60 * 1000
 // parts returns the parts of the entry's quota.
 func (e *entry) parts() quota.Parts { return quota.PartsOf(e.id, e.cycle) }
 
-// setCycle changes the entry's cycle if c is newer. The allowance then ends with its part in the new cycle.
+// setCycle changes the entry's cycle if c is newer. The allowance then ends with its part in the new cycle. An older
+// cycle, as from a request that began before the billing day changed, could end the period on the wrong day.
 func (e *entry) setCycle(c calendar.Cycle) {
 	if c.Version <= e.cycle.Version {
 		return
 	}
-	if e.cycle = c; e.mine.ID != 0 {
+	e.cycle = c
+	if e.mine.ID != 0 {
 		e.untilMillis = e.parts().End(e.mine.Part)
 	}
 }
@@ -51,9 +53,11 @@ func (e *entry) noteBilling(c *rule.Charge) {
 
 // noteTerms takes the cycle and the label from a charge. It allocates only if they have changed.
 func (n *Node) noteTerms(t rule.Instant, sh *shard, e *entry, c *rule.Charge) {
-	switch e.noteBilling(c); {
-	case c.Terms.Policy == nil, quota.Windowless(e.id):
-	case rule.TicketOf(c).Charged != 0 && e.record.Label != nil: // a settlement has the terms of its admission
+	e.noteBilling(c)
+	switch {
+	case c.Terms.Policy == nil, quota.Windowless(e.id): // these have no label
+	case rule.TicketOf(c).Charged != 0 && e.record.Label != nil:
+		// A settlement has the terms of its admission. They could put an old limit or plan on the invoice.
 	case e.label != nil:
 		e.label.Update(c, t.Millis)
 		n.setPlan(e.label, c)
@@ -72,6 +76,7 @@ func (n *Node) newLabel(t rule.Instant, c *rule.Charge) *quota.Label {
 	return l
 }
 
+// lacksPlan reports whether a label should get the charge's plan. Below quota.TermsLevel, labels have no plan.
 func (n *Node) lacksPlan(l *quota.Label, c *rule.Charge) bool {
 	return l.Plan != c.Terms.Plan && n.keepsTerms()
 }
@@ -85,42 +90,57 @@ func (n *Node) setPlan(l *quota.Label, c *rule.Charge) {
 // noteRefusal queues an item if a refusal for lack of units may cause a notice. w is the node's view of the window.
 func (n *Node) noteRefusal(t rule.Instant, e *entry, r *Request, w *quota.Tally) {
 	// A cost above a quota's whole limit says nothing about what is left.
-	if (r.Total <= r.Charge.Rule.Limit || quota.IsBalance(e.id)) && e.record.AwaitsRefusal(w, &r.Charge) && n.keepsTerms() {
-		e.refused, e.refusalDue = min(r.Total, quota.MaxUnits), true
+	if r.Total > r.Charge.Rule.Limit && !quota.IsBalance(e.id) {
+		return
+	}
+	if e.record.AwaitsRefusal(w, &r.Charge) && n.keepsTerms() {
+		e.refused = min(r.Total, quota.MaxUnits)
+		e.refusalDue = true
 		n.shardOf(e.id).queueRoutine(t, e)
 	}
 }
 
 // reportTerms moves what the record lacks of the terms into an item.
 func (n *Node) reportTerms(e *entry, it *quota.Item) {
-	it.Running, it.Label, e.label = e.unsettled(), e.label, nil
-	if !e.refusalDue && !e.record.NoticesDue {
+	it.Running = e.unsettled()
+	it.Label = e.label
+	e.label = nil
+
+	// The log does not store a refused cost. So the node repeats it while the log has put off the record's notices.
+	if e.refusalDue || e.record.NoticesDue {
+		it.Refused = e.refused
+	} else {
 		e.refused = 0
 	}
-	it.Refused, e.refusalDue = e.refused, false
+	e.refusalDue = false
+
 	if e.admittedUnder > it.Limit && n.keepsTerms() {
 		it.AdmittedUnder = e.admittedUnder
 	}
-	if e.carry == 0 {
+	if e.carry == 0 { // otherwise the item that reports the carry needs that limit too
 		e.admittedUnder = 0
 	}
 }
 
 // termsChanged reports whether the record lacks a label or a notice, or has an old count of the running charges.
 func (e *entry) termsChanged() bool {
-	return e.label != nil && e.record.Since != 0 || e.record.NoticesDue || e.refusalDue || e.unsettled() != e.mine.Running
+	labelDue := e.label != nil && e.record.Since != 0 // a label alone is no reason to make a record
+	noticeDue := e.record.NoticesDue || e.refusalDue
+	return labelDue || noticeDue || e.unsettled() != e.mine.Running
 }
 
-// isRunning reports whether a charge counts in entry.running.
+// isRunning reports whether a charge counts in entry.running: it is an admitted advance that Settle may still change.
 func isRunning(c *rule.Charge) bool {
 	return c.Provisional && c.Terms.Policy != nil && rule.TicketOf(c).Charged != 0
 }
 
 // countRunning adds units to the running charges of c's part. They are negative when c is settled.
 func (e *entry) countRunning(c *rule.Charge, units int64) {
-	if isRunning(c) {
-		e.running = slices.DeleteFunc(addUnits(e.running, rule.TicketOf(c).Charged-1, units), func(u quota.Units) bool { return u.Units <= 0 })
+	if !isRunning(c) {
+		return
 	}
+	e.running = addUnits(e.running, admittedPart(rule.TicketOf(c)), units)
+	e.running = slices.DeleteFunc(e.running, func(u quota.Units) bool { return u.Units <= 0 })
 }
 
 // expireRunning forgets the charges that have run for too long, so that their periods can close.
@@ -128,7 +148,8 @@ func (e *entry) expireRunning(t rule.Instant) {
 	e.running = slices.DeleteFunc(e.running, func(u quota.Units) bool { return e.parts().End(u.Part)+longestRun < t.Millis })
 }
 
-// unsettled returns the value for quota.Allowance.Running.
+// unsettled returns the value for quota.Allowance.Running: the sum of the running charges and the waiting refunds, and
+// the oldest part among them. These units may still leave the bill, so they keep their period open and cause no notice.
 func (e *entry) unsettled() (total quota.Units) {
 	add := func(u quota.Units) {
 		if total.Units == 0 || u.Part < total.Part {
