@@ -22,24 +22,33 @@ func (l *Limiter) Spend(c Charge) Verdict {
 		return Verdict{Outcome: Undecided, Limit: c.Rule.Limit, RetryAfter: 1}
 	default:
 	}
-	if isBalance := c.Rule.Algorithm == Balance && l.quotas.keeps(&c); !isBalance && (!rule.ValidCharge(&c) || c.Rule.Limit == 0) {
+	isBalance := c.Rule.Algorithm == Balance && l.quotas.keeps(&c)
+	canPay := rule.ValidCharge(&c) && c.Rule.Limit != 0
+	if !isBalance && !canPay {
 		v := l.Peek(c)
 		v.Outcome = Refused
 		return v
 	}
 	c = rule.OfDebt(c)
-	if *rule.TicketOf(&c) = (rule.Ticket{}); l.quotas.lockLedger([]Charge{c}) {
+	*rule.TicketOf(&c) = rule.Ticket{} // this cost has paid no advance
+	if l.quotas.lockLedger([]Charge{c}) {
 		l.collector.Spend(c)
 		l.quotas.upgrade.deciding.RUnlock()
 	} else if !l.quotas.keeps(&c) {
 		l.collector.Spend(c)
-	} else if outcome, reason := l.quotas.node.Settle(l.instant(), &c, c.Cost); outcome != Admitted {
-		return Verdict{Outcome: outcome, Reason: reason, Limit: c.Rule.Limit, RetryAfter: 1}
+	} else {
+		outcome, reason := l.quotas.node.Settle(l.instant(), &c, c.Cost)
+		if outcome != Admitted {
+			return Verdict{Outcome: outcome, Reason: reason, Limit: c.Rule.Limit, RetryAfter: 1}
+		}
 	}
 	c.Cost = 1
 	v := l.Peek(c)
-	if v.Outcome = Refused; v.Debt == 0 {
-		v.Outcome, v.RetryAfter, v.Reason = Admitted, 0, 0
+	v.Outcome = Refused
+	if v.Debt == 0 {
+		v.Outcome = Admitted
+		v.RetryAfter = 0
+		v.Reason = 0
 	}
 	return v
 }
