@@ -60,7 +60,8 @@ type Grant struct {
 	Pool GrantID `cbor:"91,keyasint,omitzero"`
 }
 
-func (g *Grant) end() int64 { return cmp.Or(g.ExpiresAt, math.MaxInt64) }
+// expiry returns ExpiresAt, or math.MaxInt64 if the grant never expires.
+func (g *Grant) expiry() int64 { return cmp.Or(g.ExpiresAt, math.MaxInt64) }
 
 // Clone returns a copy that shares nothing with a.
 func (a *Account) Clone() Account {
@@ -88,7 +89,7 @@ func (a *Account) Left() (units int64) {
 func (a *Account) NextExpiry() int64 {
 	for i := range a.Grants {
 		if a.Grants[i].Ended == 0 {
-			return a.Grants[i].end()
+			return a.Grants[i].expiry()
 		}
 	}
 	return math.MaxInt64
@@ -104,8 +105,11 @@ func (a *Account) Find(id GrantID) *Grant {
 
 // Add adds a grant, which first pays what is owed. It reports false, and changes nothing, if the total would exceed MaxTotal.
 func (a *Account) Add(g Grant) bool {
+	// The grant begins empty, so that Raise alone checks the total and pays the debt.
 	units := g.Amount
-	if g.Amount, g.Left = 0, 0; !a.Raise(&g, units) {
+	g.Amount = 0
+	g.Left = 0
+	if !a.Raise(&g, units) {
 		return false
 	}
 	if a.InOrder {
@@ -122,13 +126,16 @@ func (a *Account) Raise(g *Grant, units int64) bool {
 		return false
 	}
 	paid := min(a.Owed, units)
-	a.Granted, a.Owed = a.Granted+units, a.Owed-paid
-	g.Amount, g.Left = g.Amount+units, g.Left+units-paid
+	a.Granted += units
+	a.Owed -= paid
+	g.Amount += units
+	g.Left += units - paid
 	return true
 }
 
+// sort puts the grants into the order in which they are spent. Grants with the same expiry keep their order.
 func (a *Account) sort() {
-	slices.SortStableFunc(a.Grants, func(x, y Grant) int { return cmp.Compare(x.end(), y.end()) })
+	slices.SortStableFunc(a.Grants, func(x, y Grant) int { return cmp.Compare(x.expiry(), y.expiry()) })
 }
 
 // SetExpiry changes when one of the account's grants expires. g is invalid afterwards.
@@ -140,13 +147,15 @@ func (a *Account) SetExpiry(g *Grant, at int64) {
 // Withdraw takes units from the open grants, and what they lack is owed. It begins with the grant that is spent last, so it does not
 // matter which costs have been reported yet. It reports false, and changes nothing, if a total could exceed MaxTotal.
 func (a *Account) Withdraw(units int64) bool {
-	if units-a.Left() > MaxTotal-a.Granted-a.Owed {
+	uncovered := units - a.Left()
+	if uncovered > MaxTotal-a.Granted-a.Owed {
 		return false
 	}
-	a.Era++
+	a.Era++ // nodes stop using what they have set aside, because the grants may no longer cover it
 	a.Withdrawn += units
 	for i := range slices.Backward(a.Grants) {
-		if g := &a.Grants[i]; g.Ended == 0 {
+		g := &a.Grants[i]
+		if g.Ended == 0 {
 			units -= g.take(units)
 		}
 	}
@@ -156,7 +165,7 @@ func (a *Account) Withdraw(units int64) bool {
 
 // Expire ends the grants whose time has come.
 func (a *Account) Expire(now int64) {
-	a.endIf(false, func(g *Grant) bool { return g.end() <= now })
+	a.endIf(false, func(g *Grant) bool { return g.expiry() <= now })
 }
 
 // Revoke ends a grant, and reports whether it was open.
@@ -167,11 +176,16 @@ func (a *Account) Revoke(id GrantID) bool {
 // Clear revokes all grants.
 func (a *Account) Clear() { a.endIf(true, func(*Grant) bool { return true }) }
 
+// endIf ends the open grants that the function ends selects, and reports whether there were any. Each end begins a new era.
+// The grants keep their Left and stay in the account until Finish, because costs of earlier eras may still be reported.
 func (a *Account) endIf(revoked bool, ends func(*Grant) bool) (found bool) {
 	for i := range a.Grants {
-		if g := &a.Grants[i]; g.Ended == 0 && ends(g) {
+		g := &a.Grants[i]
+		if g.Ended == 0 && ends(g) {
 			a.Era++
-			g.Ended, g.Revoked, found = a.Era, revoked, true
+			g.Ended = a.Era
+			g.Revoked = revoked
+			found = true
 		}
 	}
 	return found
@@ -183,7 +197,8 @@ func (a *Account) Spend(units int64, era uint64) { a.Spent += a.charge(units, er
 // Lose is like Spend, for units that a lost node may or may not have spent.
 func (a *Account) Lose(units int64, era uint64) { a.InDoubt += a.charge(units, era) }
 
-// charge returns how many units it has booked. It drops those that would bring a total above MaxTotal.
+// charge takes units from the grants of an era, and adds the rest to Owed. It returns how many units it has booked in either way.
+// It drops those that would bring a total above MaxTotal.
 func (a *Account) charge(units int64, era uint64) int64 {
 	covered := a.take(units, era)
 	owed := max(min(units-covered, MaxTotal-a.Granted-a.Owed), 0)
@@ -191,14 +206,15 @@ func (a *Account) charge(units int64, era uint64) int64 {
 	return covered + owed
 }
 
-// take removes up to units from the grants that had not ended in the era, and returns how many it has found. The grants that were
-// added in later eras come last.
+// take removes up to units from the grants that had not ended in the era, and returns how many it has found. It makes two passes,
+// each by expiry: first over the grants that paysFirst selects, and then over the others.
 func (a *Account) take(units int64, era uint64) (taken int64) {
-	for _, first := range [...]bool{true, false} {
+	for _, firstPass := range [...]bool{true, false} {
 		for i := range a.Grants {
 			g := &a.Grants[i]
-			early := a.InOrder && g.Added <= era || !a.InOrder && g.Ended != 0
-			if early == first && (g.Ended == 0 || g.Ended > era) {
+			// A grant that has ended since still pays. Otherwise a late cost would take other credits, or become a debt.
+			mayPay := g.Ended == 0 || g.Ended > era
+			if mayPay && a.paysFirst(g, era) == firstPass {
 				taken += g.take(units - taken)
 			}
 		}
@@ -206,6 +222,16 @@ func (a *Account) take(units int64, era uint64) (taken int64) {
 	return taken
 }
 
+// paysFirst reports whether a grant is among the first that pay a cost of this era.
+func (a *Account) paysFirst(g *Grant, era uint64) bool {
+	if a.InOrder {
+		// A cost that is reported late must not use up a newer grant, such as the next refill, while its own grants cover it.
+		return g.Added <= era
+	}
+	return g.Ended != 0
+}
+
+// take removes up to units from Left, and returns how many it has removed.
 func (g *Grant) take(units int64) (taken int64) {
 	taken = min(units, g.Left)
 	g.Left -= taken
@@ -213,16 +239,21 @@ func (g *Grant) take(units int64) (taken int64) {
 }
 
 // Finish removes and returns the grants that can take no further cost. oldest is the earliest era that a cost may still name.
+// If the account has too many grants, Finish also removes ended ones that such a cost could still use, the earliest expiry first.
 func (a *Account) Finish(oldest uint64) (finished []Grant) {
 	excess := len(a.Grants) - maxKept
 	if a.InOrder {
 		excess -= MaxOpen - MaxGrants // pools take no room from the ended grants
 	}
 	a.Grants = slices.DeleteFunc(a.Grants, func(g Grant) bool {
-		if g.Left > 0 && (g.Ended == 0 || g.Ended > oldest && excess <= 0) {
+		open := g.Ended == 0
+		awaitsCosts := g.Ended > oldest && excess <= 0
+		if g.Left > 0 && (open || awaitsCosts) {
 			return false
 		}
-		if finished, excess = append(finished, g), excess-1; g.Revoked {
+		finished = append(finished, g)
+		excess--
+		if g.Revoked {
 			a.Withdrawn += g.Left
 		} else {
 			a.Expired += g.Left
@@ -249,15 +280,18 @@ type Claim struct {
 // Statement returns the account's figures with the open holds, and with the units of nodes that may still report. Both count
 // only as far as grants cover them.
 func (a *Account) Statement(held, inDoubt []Claim) Statement {
-	rest := a.Clone()
 	s := Statement{Granted: a.Granted, Owed: a.Owed, Spent: a.Spent, InDoubt: a.InDoubt, Grants: a.Open()}
+	// The claims are taken from a copy, as if they were costs. So no unit shows both as claimed and as remaining or expired.
+	rest := a.Clone()
 	for _, c := range inDoubt {
 		s.InDoubt += rest.take(c.Units, c.Era)
 	}
 	for _, c := range held {
 		s.Held += rest.take(c.Units, c.Era)
 	}
-	rest.Finish(rest.Era)
-	s.Expired, s.Withdrawn, s.Remaining = rest.Expired, rest.Withdrawn, rest.Left()
+	rest.Finish(rest.Era) // adds what the ended grants have left to Expired and Withdrawn
+	s.Expired = rest.Expired
+	s.Withdrawn = rest.Withdrawn
+	s.Remaining = rest.Left()
 	return s
 }

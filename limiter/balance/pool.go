@@ -11,6 +11,7 @@ import (
 // poolReference is the Reference of every pool.
 const poolReference = "pooled grants"
 
+// pool returns the open pool with this expiry, or nil.
 func (a *Account) pool(expiresAt int64) *Grant {
 	fits := func(g Grant) bool { return g.Pool != GrantID{} && g.Ended == 0 && g.ExpiresAt == expiresAt }
 	if i := slices.IndexFunc(a.Grants, fits); i >= 0 {
@@ -30,20 +31,23 @@ func (a *Account) AddToPool(g *Grant) bool {
 		g.Pool = pool.ID
 		return a.Raise(pool, g.Amount)
 	}
+	// The pool must not have the ID of its first grant, or revoking that grant would end the whole pool.
 	sum := sha256.Sum256(g.ID[:])
 	g.Pool = GrantID(sum[:])
 	pool := *g
-	pool.ID, pool.Reference = g.Pool, poolReference
+	pool.ID = g.Pool
+	pool.Reference = poolReference
 	return a.Add(pool)
 }
 
 // LeftInPool returns what is left of a pooled grant. A pool does not know whose units were spent, so a grant counts as unspent as far
 // as the pool covers it.
 func (a *Account) LeftInPool(g Grant) int64 {
-	if pool := a.Find(g.Pool); pool != nil && !g.Revoked {
-		return min(g.Amount, pool.Left)
+	pool := a.Find(g.Pool)
+	if pool == nil || g.Revoked {
+		return 0
 	}
-	return 0
+	return min(g.Amount, pool.Left)
 }
 
 // RevokeInPool is like Revoke, for a pooled grant. The caller must store the changed g.
@@ -52,10 +56,16 @@ func (a *Account) RevokeInPool(g *Grant) bool {
 	if left == 0 {
 		return false
 	}
-	pool, own := a.Find(g.Pool), *g
+	// The units move out of the pool into a separate grant, which is then revoked like any other. So they still cover the costs
+	// that nodes have not reported yet.
+	pool := a.Find(g.Pool)
 	pool.Amount -= left
-	own.Left, own.Added, own.Pool = pool.take(left), pool.Added, GrantID{}
-	a.Grants, g.Revoked = append(a.Grants, own), true
+	separate := *g
+	separate.Left = pool.take(left)
+	separate.Added = pool.Added
+	separate.Pool = GrantID{}
+	a.Grants = append(a.Grants, separate)
 	a.sort()
+	g.Revoked = true // so that a second revocation takes no further units from the pool
 	return a.Revoke(g.ID)
 }
