@@ -63,7 +63,7 @@ func (s *Rules) adopt(r *Record, t *Tally, it *Item) {
 
 func (s *Rules) adoptReports(r *Record, t *Tally, it *Item) {
 	u, a, g := s.upgrade(), &r.Adoption, GridOf(it.Quota)
-	inView := g.Begin(g.First(t.Part)) <= max(u.Horizon, u.Reported) || u.DebtsUntil > s.book.Time
+	inWindow := g.Begin(g.First(t.Part)) <= max(u.Horizon, u.Reported) || u.DebtsUntil > s.book.Time
 	overflow := rule.OverflowID(&it.Bucket, g.Span, it.Quota.Rule(0).Algorithm)
 	var taken, debts []Count
 	var lent [rule.SlidingSubwindows]int64 // by age
@@ -71,7 +71,7 @@ func (s *Rules) adoptReports(r *Record, t *Tally, it *Item) {
 	a.Done = true
 	for i := range u.Sources {
 		src := &u.Sources[i]
-		if a.Done = a.Done && !src.Awaited && !u.unknown(src, g, t.Part+1); !inView || src.Done == 0 || !src.Paged {
+		if a.Done = a.Done && !src.Awaited && !u.unknown(src, g, t.Part+1); !inWindow || src.Done == 0 || !src.Paged {
 			continue
 		}
 		counts, owed := countsOf(s.page(i, pageOf(&it.Bucket)), it.Bucket, overflow)
@@ -90,27 +90,27 @@ func (s *Rules) adoptReports(r *Record, t *Tally, it *Item) {
 				if fresh || c.Part > a.Part {
 					taken = append(taken, c)
 				}
-				if t.inView(c.Part) && !s.off.Lacks(LoansReported) {
+				if t.inWindow(c.Part) && !s.off.Lacks(LoansReported) {
 					lent[t.Part-c.Part] += c.Lent
 				}
 			}
 		}
 	}
-	s.bookOld(r, t, it, taken, debts)
-	units, part := s.doubt(it, a.Limit, t, &lent)
+	s.bookLedgerCounts(r, t, it, taken, debts)
+	units, part := s.mostUnreported(it, a.Limit, t, &lent)
 	switch a.Taken, a.Reserved = s.book.Counter, max(units, 0)+ahead; {
 	case a.Done && units > 0:
 		t.Book(part, units)
-		s.serve(it.Quota, r, part, Period{InDoubt: units})
+		s.countInPeriod(it.Quota, r, part, Period{InDoubt: units})
 		r.Losses, a.Reserved = append(r.Losses, Loss{Part: part, Units: units}), 0
 	case a.Done && units < 0:
 		t.Book(part, units)
-		s.serve(it.Quota, r, part, Period{Served: units})
+		s.countInPeriod(it.Quota, r, part, Period{Served: units})
 	}
 }
 
-// bookOld adds the ledger's counts and debts to t. The parts that have ended since the debts were reported pay what they can.
-func (s *Rules) bookOld(r *Record, t *Tally, it *Item, counts, debts []Count) {
+// bookLedgerCounts adds the ledger's counts and debts to t. The parts that have ended since the debts were reported pay what they can.
+func (s *Rules) bookLedgerCounts(r *Record, t *Tally, it *Item, counts, debts []Count) {
 	old := Tally{Part: t.Part, parts: t.parts}
 	for _, c := range debts {
 		old.Part, old.Owed, r.Adoption.Debt = min(old.Part, c.Part), min(old.Owed+max(c.Used, 0), MaxUnits), true
@@ -123,8 +123,8 @@ func (s *Rules) bookOld(r *Record, t *Tally, it *Item, counts, debts []Count) {
 		}
 	}
 	for _, c := range slices.Concat(counts, debts) {
-		if t.inView(c.Part) {
-			s.serve(it.Quota, r, c.Part, Period{Served: c.Used})
+		if t.inWindow(c.Part) {
+			s.countInPeriod(it.Quota, r, c.Part, Period{Served: c.Used})
 		}
 	}
 	old.Roll(t.Part, it.Limit)
@@ -139,12 +139,12 @@ func (u *Upgrade) unknown(src *Source, g rule.Grid, part int64) bool {
 	return g.Aligned(part) <= src.Unknown && g.Begin(part) <= u.Horizon
 }
 
-// doubt returns the most that the sources with unknown counts can have spent in the window t, and the last part in which they can
+// mostUnreported returns the most that the sources with unknown counts can have spent in the window t, and the last part in which they can
 // have done so. The units are their shares, or their pledges if those are lower, plus what the other sources have lent.
 //
 // The result is negative if all counts are known, and more was borrowed than lent. That happens because the ledger's records of
 // level 1 count a loan as used by its lender.
-func (s *Rules) doubt(it *Item, limit int64, t *Tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
+func (s *Rules) mostUnreported(it *Item, limit int64, t *Tally, lent *[rule.SlidingSubwindows]int64) (units, part int64) {
 	u, g := s.upgrade(), GridOf(it.Quota)
 	first := g.First(t.Part)
 	var unknown []string

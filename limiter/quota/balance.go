@@ -146,9 +146,9 @@ func (s *Rules) finishGrants(id ID, r *Record) {
 
 // AccountAt returns a copy of the account, with the expiries and the refill that a command at this time would bring. The state
 // machine must not call it.
-func (b *Balance) AccountAt(now int64) *balance.Account { return &b.at(now).Account }
+func (b *Balance) AccountAt(now int64) *balance.Account { return &b.copyAt(now).Account }
 
-func (b *Balance) at(now int64) *Balance {
+func (b *Balance) copyAt(now int64) *Balance {
 	later := *b
 	later.Account = b.Account.Clone()
 	later.Account.Expire(now)

@@ -51,8 +51,8 @@ func (b *Book) AwaitsBookings(until int64, mark uint64) bool {
 	return slices.ContainsFunc(b.Holders, func(h Holder) bool { return h.Counted <= mark && h.BooksFrom != 0 && h.BooksFrom < until })
 }
 
-// booking applies an item with a Booking. If it returns false, the node must send this booking and all later ones again.
-func (s *Rules) booking(h *Holder, at int64, it *Item) (done bool) {
+// bookingItem applies an item with a Booking. If it returns false, the node must send this booking and all later ones again.
+func (s *Rules) bookingItem(h *Holder, at int64, it *Item) (done bool) {
 	id, b, now := it.Quota, it.Booking, s.book.Time
 	if b.ID.Compare(h.Booked) <= 0 {
 		return true
@@ -62,7 +62,7 @@ func (s *Rules) booking(h *Holder, at int64, it *Item) (done bool) {
 		return false
 	}
 	h.Booked = b.ID
-	r, t := s.begin(at, it)
+	r, t := s.openQuota(at, it)
 	s.adopt(r, &t, it)
 	part := min(b.Part, t.Part) // the node's clock may be ahead
 	if s.off.Lacks(BookingInItsPart) {
@@ -75,12 +75,12 @@ func (s *Rules) booking(h *Holder, at int64, it *Item) (done bool) {
 			period.Limit, period.Plan = it.Limit, it.Label.plan()
 		}
 	}
-	s.serve(id, r, part, period)
+	s.countInPeriod(id, r, part, period)
 	if !b.Precedes(r) {
 		t.bookLate(part, b.Units, it.Limit, earlier)
 	}
 	t.pay(it.Limit)
-	s.end(r, &t, it)
+	s.saveQuota(r, &t, it)
 	return true
 }
 
@@ -89,11 +89,11 @@ func (s *Rules) booking(h *Holder, at int64, it *Item) (done bool) {
 func (t *Tally) bookLate(part, units, limit, earlier int64) {
 	var owed int64
 	switch {
-	case units > 0 && t.inView(part):
+	case units > 0 && t.inWindow(part):
 		owed = min(max(t.Load()+units-limit, 0), units)
 	case units > 0:
 		owed = min(max(earlier+units-limit, 0), units)
-	case t.inView(part):
+	case t.inWindow(part):
 		owed = max(units, -t.Owed)
 	}
 	t.Book(part, units-owed)

@@ -63,11 +63,11 @@ func (s *Rules) setCycle(id ID, r *Record, c calendar.Cycle) {
 		return
 	}
 	if r.Part < c.Number {
-		t := s.touch(id, r, 0, Dates{Part: c.Number, End: rule.Forever}, r.Limit)
+		t := s.catchUp(id, r, 0, Dates{Part: c.Number, End: rule.Forever}, r.Limit)
 		r.store(&t)
 	}
 	if r.Cycle = c; s.store.Get(PeriodKey(id, c.Number)) != nil {
-		s.addToPeriod(id, r, c.Number, Period{Cycle: c})
+		s.addToStoredPeriod(id, r, c.Number, Period{Cycle: c})
 	}
 }
 

@@ -183,7 +183,7 @@ func (s *Rules) setAside(h *Hold) (ok bool) {
 // openForHold returns a record at the log's time, and its free units. The record is nil for a missing balance.
 func (s *Rules) openForHold(at int64, it *Item) (r *Record, free int64) {
 	if !Windowless(it.Quota) {
-		r, t := s.begin(at, it)
+		r, t := s.openQuota(at, it)
 		s.adopt(r, &t, it)
 		r.store(&t)
 		return r, it.Limit - t.Load()
@@ -216,7 +216,7 @@ func (s *Rules) endHold(h *Hold, end Outcome, cost int64) {
 func (s *Rules) settleQuota(at int64, it Item, cost int64) {
 	admittedUnder := it.Limit
 	it.Limit, it.Label = read[Record](s, RecordKey(it.Quota)).Limit, nil // the hold's own may be out of date
-	r, t := s.begin(at, &it)
+	r, t := s.openQuota(at, &it)
 	r.addHold(balance.Claim{Units: -it.Need})
 	t.Held, t.Owed = r.held(), min(t.Owed+cost, MaxUnits)
 	if s.keepsTerms() {
@@ -224,8 +224,8 @@ func (s *Rules) settleQuota(at int64, it Item, cost int64) {
 		t.payUpTo(cost-it.Need, admittedUnder)
 	}
 	t.pay(it.Limit)
-	s.serve(it.Quota, r, t.Part, Period{Served: cost})
-	s.end(r, &t, &it)
+	s.countInPeriod(it.Quota, r, t.Part, Period{Served: cost})
+	s.saveQuota(r, &t, &it)
 	s.written += maxWritten / MaxItems // no more quotas, with their notices, than a Sync has
 }
 

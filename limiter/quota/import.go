@@ -34,15 +34,15 @@ func (s *Rules) Import(c *Import) error {
 	}
 	for i := range c.Items {
 		it := &c.Items[i]
-		r, t := s.begin(0, it)
-		if !t.inView(r.Imported.Part) {
+		r, t := s.openQuota(0, it)
+		if !t.inWindow(r.Imported.Part) {
 			r.Imported = Units{Part: t.Part}
 		}
 		more := it.Spent - r.Imported.Units
 		t.Book(r.Imported.Part, more)
-		s.serve(it.Quota, r, r.Imported.Part, Period{Served: more})
+		s.countInPeriod(it.Quota, r, r.Imported.Part, Period{Served: more})
 		r.Imported.Units = it.Spent
-		s.end(r, &t, it)
+		s.saveQuota(r, &t, it)
 	}
 	return nil
 }

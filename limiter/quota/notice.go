@@ -31,14 +31,14 @@ const maxNotified = 128
 // notified reports whether a percentage of a limit has had its notice in the window t.
 func (r *Record) notified(t *Tally, percent, limit int64) bool {
 	return slices.ContainsFunc(r.Notified, func(n Notified) bool {
-		return n.Percent == percent && t.inView(n.Part) && (n.Limit == 0 || max(n.Limit, 0) == limit)
+		return n.Percent == percent && t.inWindow(n.Part) && (n.Limit == 0 || max(n.Limit, 0) == limit)
 	})
 }
 
 // AwaitsRefusal reports whether a refusal of the charge in the window t may cause a notice or a Low.
 func (r *Record) AwaitsRefusal(t *Tally, c *rule.Charge) bool {
 	if r.Balance != nil {
-		return r.Balance.unwarned()
+		return r.Balance.awaitsLow()
 	}
 	return c.Terms.Policy != nil && slices.ContainsFunc(c.Terms.Policy.NotifyAt, func(percent int64) bool {
 		return percent <= 100 && !r.notified(t, percent, c.Rule.Limit)
@@ -71,7 +71,7 @@ func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 	if it.Refused > 0 && it.Refused <= limit && spent+it.Refused > limit {
 		reached = max(spent, limit)
 	}
-	r.Notified = slices.DeleteFunc(r.Notified, func(n Notified) bool { return !t.inView(n.Part) })
+	r.Notified = slices.DeleteFunc(r.Notified, func(n Notified) bool { return !t.inWindow(n.Part) })
 	for _, percent := range slices.Sorted(slices.Values(r.Label.Policy.NotifyAt)) {
 		switch {
 		case r.notified(t, percent, limit) || reached < max(rule.CeilDiv(limit*percent, 100), 1):
@@ -88,9 +88,9 @@ func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 	}
 }
 
-// remembers reports whether the record has a notice or an import in the window t. Without the record, either could be repeated.
-func (r *Record) remembers(t *Tally) bool {
-	return r.Imported.Units > 0 && t.inView(r.Imported.Part) || slices.ContainsFunc(r.Notified, func(n Notified) bool { return t.inView(n.Part) })
+// hasNoticeOrImport reports whether the record has a notice or an import in the window t. Without the record, either could be repeated.
+func (r *Record) hasNoticeOrImport(t *Tally) bool {
+	return r.Imported.Units > 0 && t.inWindow(r.Imported.Part) || slices.ContainsFunc(r.Notified, func(n Notified) bool { return t.inWindow(n.Part) })
 }
 
 // Low says that a balance has fallen to its LowAt or below, or that it no longer covers a request.
@@ -102,8 +102,8 @@ type Low struct {
 // Lows returns the balances that the command has made low.
 func (s *Rules) Lows() []Low { return s.lows }
 
-// unwarned reports whether the balance causes Lows, but has caused none since its last grant.
-func (b *Balance) unwarned() bool { return b.LowAt != NeverLow && b.Warned < b.Account.Granted }
+// awaitsLow reports whether the balance causes Lows, but has caused none since its last grant.
+func (b *Balance) awaitsLow() bool { return b.LowAt != NeverLow && b.Warned < b.Account.Granted }
 
 // noteLow adds a Low if one is due. refused means that the balance does not cover a request that a node has refused.
 func (s *Rules) noteLow(b *Balance, refused bool) {
@@ -111,7 +111,7 @@ func (s *Rules) noteLow(b *Balance, refused bool) {
 	if b.RefillDue(s.book.Time) { // the last refill has expired, and the next is about to come
 		return
 	}
-	if b.Above && left <= b.LowAt || s.keepsTerms() && (refused || left == 0) && b.unwarned() {
+	if b.Above && left <= b.LowAt || s.keepsTerms() && (refused || left == 0) && b.awaitsLow() {
 		if s.lows = append(s.lows, Low{b.Name, b.LowAt, left}); s.keepsTerms() {
 			b.Warned = b.Account.Granted
 		}

@@ -64,10 +64,10 @@ func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) boo
 	}
 	t := r.Tally(id, book, off)
 	t.Roll(part, r.Limit)
-	if slices.ContainsFunc(r.Dropped, func(a Allowance) bool { return t.inView(a.Part) }) {
+	if slices.ContainsFunc(r.Dropped, func(a Allowance) bool { return t.inWindow(a.Part) }) {
 		return false
 	}
-	return sum(t.spent[:]) == 0 && (t.Owed == 0 || off.Lacks(PruneSparesDebts)) && !r.remembers(&t)
+	return sum(t.spent[:]) == 0 && (t.Owed == 0 || off.Lacks(PruneSparesDebts)) && !r.hasNoticeOrImport(&t)
 }
 
 // Prune deletes the periods, and those of the records that still hold nothing. It returns how many records and periods it has
@@ -95,7 +95,7 @@ func (s *Rules) Prune(c *Prune) (deleted int, err error) {
 		if r.Since == 0 || r.Cycle.Version != u.Cycle || !r.holdsNothing(id, s.book, u.Dates.Part, s.off) && !s.off.Lacks(PruneChecksAgain) {
 			continue
 		}
-		s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the periods
+		s.catchUp(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the periods
 		s.closePeriod(id, r)
 		s.store.Delete(RecordKey(id))
 		s.countRecords(id, -1)

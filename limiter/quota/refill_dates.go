@@ -37,7 +37,7 @@ func (f Refill) Dates(at int64) *RefillDates {
 //
 // A new billing day or time zone moves the end of the running period, as for a quota that is in use.
 func (b *Balance) PlanRefill(f Refill, billing calendar.Billing, now int64) *RefillChange {
-	b = b.at(now)
+	b = b.copyAt(now)
 	c := &RefillChange{Old: b.Refill, OldUntil: b.RefilledUntil, Until: b.RefilledUntil}
 	if f.Amount == 0 {
 		return c

@@ -73,7 +73,7 @@ func (m *Merge) Add(key, ownValue, backupValue []byte) error {
 	case key[0] == PeriodPrefix:
 		return m.period(parsePeriodKey(key), values)
 	case slices.Contains([]byte{HoldPrefix, DuePrefix, EntryPrefix, GrantPrefix, ListPrefix}, key[0]):
-		return m.belongings(key, values)
+		return m.holdOrHistory(key, values)
 	case key[0] == TenantPrefix, key[0] == StoredPrefix:
 		return nil // the records are counted again
 	}
@@ -192,7 +192,7 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 		r.Losses = append(r.Losses, from.Losses...)
 		t.add(other)
 	}
-	r.Losses = slices.DeleteFunc(r.Losses[max(len(r.Losses)-maxLost, 0):], func(l Loss) bool { return !t.inView(l.Part) })
+	r.Losses = slices.DeleteFunc(r.Losses[max(len(r.Losses)-maxLost, 0):], func(l Loss) bool { return !t.inWindow(l.Part) })
 	if from.At > r.At || r.Since == 0 {
 		r.At, r.Limit = from.At, from.Limit
 	}

@@ -53,9 +53,9 @@ func (m *Merge) addCosts(to, from *balance.Account) {
 	to.Lose(inDoubt, to.Era)
 }
 
-// belongings merges a key of a hold, or of a balance's history. A history comes from the same side as its balance. Holds come from
+// holdOrHistory merges a key of a hold, or of a balance's history. A history comes from the same side as its balance. Holds come from
 // both sides, unless the cluster may have got the backup's holds before.
-func (m *Merge) belongings(key []byte, values [2][]byte) error {
+func (m *Merge) holdOrHistory(key []byte, values [2][]byte) error {
 	value := values[own]
 	if isHold := key[0] == HoldPrefix || key[0] == DuePrefix; isHold && value == nil && !m.related || !isHold && m.replaced[ID(key[1:])] {
 		value = values[backup]
@@ -69,7 +69,7 @@ func (m *Merge) belongings(key []byte, values [2][]byte) error {
 	return m.Put(key, value)
 }
 
-// flushStored writes the counts that belongings has made.
+// flushStored writes the counts that holdOrHistory has made.
 func (m *Merge) flushStored() error {
 	defer clear(m.stored)
 	for _, key := range slices.Sorted(maps.Keys(m.stored)) {

@@ -215,7 +215,7 @@ func (s *Rules) Sync(node string, c *Sync) error {
 	for i := range c.Items {
 		switch it := &c.Items[i]; {
 		case it.Booking != nil:
-			inOrder = inOrder && s.booking(h, c.At, it)
+			inOrder = inOrder && s.bookingItem(h, c.At, it)
 		case Windowless(it.Quota):
 			s.windowlessItem(h.ID, it)
 		default:
@@ -229,21 +229,21 @@ func (s *Rules) Sync(node string, c *Sync) error {
 	return nil
 }
 
-// begin reads or makes an item's record, and brings it up to date. The parameter at is as for touch.
-func (s *Rules) begin(at int64, it *Item) (*Record, Tally) {
+// openQuota reads or makes an item's record, and brings it up to date. The parameter at is as for catchUp.
+func (s *Rules) openQuota(at int64, it *Item) (*Record, Tally) {
 	id, r := it.Quota, s.readRecord(it.Quota)
 	if r.Since == 0 {
 		r.Since = s.book.next()
 		s.countRecords(id, 1)
 	}
 	s.setCycle(id, r, it.Cycle)
-	t := s.touch(id, r, at, r.datesFor(it), it.Limit)
+	t := s.catchUp(id, r, at, r.datesFor(it), it.Limit)
 	s.setLabel(id, r, it.Label)
 	return r, t
 }
 
-// end stores the record that begin has returned.
-func (s *Rules) end(r *Record, t *Tally, it *Item) {
+// saveQuota stores the record that openQuota has returned.
+func (s *Rules) saveQuota(r *Record, t *Tally, it *Item) {
 	s.notify(r, t, it)
 	r.store(t)
 	s.store.Put(RecordKey(it.Quota), Encode(r))
@@ -252,7 +252,7 @@ func (s *Rules) end(r *Record, t *Tally, it *Item) {
 // item counts what a node has spent, and resizes its allowance.
 func (s *Rules) item(holder uint64, at int64, it *Item) {
 	id := it.Quota
-	r, t := s.begin(at, it)
+	r, t := s.openQuota(at, it)
 	s.adopt(r, &t, it)
 	mayOffer := s.mayOffer(r, it)
 	a := r.AllowanceOf(holder)
@@ -263,17 +263,17 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	}
 	before, owed := a.Out, t.Owed
 	if a.ID != 0 && a.ID == it.Allowance {
-		s.report(r, &t, a, it)
+		s.countTotals(r, &t, a, it)
 	} else {
 		t.Allow(a.Part, -a.Out)
 		*a = Allowance{ID: s.book.next(), Holder: holder, Part: t.Part}
-		s.serve(id, r, it.Rise.Part, Period{Served: it.Rise.Units})
-		s.serve(id, r, it.RefundPart, Period{Served: -it.RefundRise})
+		s.countInPeriod(id, r, it.Rise.Part, Period{Served: it.Rise.Units})
+		s.countInPeriod(id, r, it.RefundPart, Period{Served: -it.RefundRise})
 		if s.off.Lacks(ItemNamesAllowance) {
-			s.report(r, &t, a, it)
+			s.countTotals(r, &t, a, it)
 		}
 	}
-	s.serve(id, r, it.Late.Part, Period{Served: it.Late.Units})
+	s.countInPeriod(id, r, it.Late.Part, Period{Served: it.Late.Units})
 	a.Running = it.Running
 
 	t.Allow(a.Part, -a.Out)
@@ -301,12 +301,12 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	if mayOffer {
 		s.offer(r, it, left)
 	}
-	s.end(r, &t, it)
+	s.saveQuota(r, &t, it)
 	s.spare = r
 }
 
-// report counts the increase in an allowance's totals.
-func (s *Rules) report(r *Record, t *Tally, a *Allowance, it *Item) {
+// countTotals counts the increase in an allowance's totals.
+func (s *Rules) countTotals(r *Record, t *Tally, a *Allowance, it *Item) {
 	spent, refunded, refundPart := max(it.Spent-a.Spent, 0), max(it.Refunded-a.Refunded, 0), it.RefundPart
 	covered := t.Spend(a, spent)
 	a.Spent, a.Refunded, a.Out = a.Spent+spent, a.Refunded+refunded, a.Out-covered
@@ -314,23 +314,23 @@ func (s *Rules) report(r *Record, t *Tally, a *Allowance, it *Item) {
 		refundPart = t.Part
 	}
 	t.Book(refundPart, -refunded)
-	s.serve(it.Quota, r, a.Part, Period{Served: covered})
-	s.serve(it.Quota, r, t.Part, Period{Served: spent - covered})
-	s.serve(it.Quota, r, refundPart, Period{Served: -refunded})
+	s.countInPeriod(it.Quota, r, a.Part, Period{Served: covered})
+	s.countInPeriod(it.Quota, r, t.Part, Period{Served: spent - covered})
+	s.countInPeriod(it.Quota, r, refundPart, Period{Served: -refunded})
 }
 
-// touch counts a record's lost allowances as spent, advances the record to the log's time, and returns its window. The caller must
+// catchUp counts a record's lost allowances as spent, advances the record to the log's time, and returns its window. The caller must
 // store the window in the record afterwards. The parameter at is the time for which dates were computed.
 //
 // If the command was delayed for longer than a calendar period, the record stays behind the log's time. No node uses an allowance
 // of such a part.
-func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) Tally {
+func (s *Rules) catchUp(id ID, r *Record, at int64, dates Dates, limit int64) Tally {
 	t, misplaced := r.Tally(id, s.book, s.off), int64(0)
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
 		lost := s.book.IsLost(a.Holder)
 		if lost && a.Out > 0 {
 			r.Losses = append(r.Losses[max(len(r.Losses)+1-maxLost, 0):], Loss{a.Holder, a.Part, a.Out})
-			s.serve(id, r, a.Part, Period{InDoubt: a.Out})
+			s.countInPeriod(id, r, a.Part, Period{InDoubt: a.Out})
 			if s.off.Lacks(LostIsSpent | LostInItsPart) {
 				t.Book(a.Part, -a.Out)
 			}
@@ -360,7 +360,7 @@ func (s *Rules) touch(id ID, r *Record, at int64, dates Dates, limit int64) Tall
 	}
 	t.Book(t.Part, misplaced)
 	r.Limit = limit
-	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inView(l.Part) })
+	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inWindow(l.Part) })
 	return t
 }
 
@@ -375,17 +375,17 @@ func (r *Record) moveBack(parts int64) {
 	}
 }
 
-// serve adds to what a calendar period has served.
-func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
+// countInPeriod adds to what a calendar period has served.
+func (s *Rules) countInPeriod(id ID, r *Record, part int64, p Period) {
 	switch {
 	case p == Period{} || !HasPeriods(id):
 	case part == r.Part:
 		rest := r.Period.Served + p.Served
 		if r.Period.add(p); rest < 0 { // the refunded advance moved to the period's key when an earlier record was deleted
-			s.addToPeriod(id, r, part, Period{Served: rest})
+			s.addToStoredPeriod(id, r, part, Period{Served: rest})
 		}
 	default:
-		s.addToPeriod(id, r, part, p)
+		s.addToStoredPeriod(id, r, part, p)
 	}
 }
 
@@ -393,12 +393,12 @@ func (s *Rules) serve(id ID, r *Record, part int64, p Period) {
 func (s *Rules) closePeriod(id ID, r *Record) {
 	if r.Period != (Period{}) || HasPeriods(id) && len(r.Allowances) > 0 { // the allowances may have unreported counts
 		r.Period.Limit, r.Period.Plan, r.Period.Cycle = r.lastLimit(), r.Label.plan(), r.Cycle
-		s.addToPeriod(id, r, r.Part, r.Period)
+		s.addToStoredPeriod(id, r, r.Part, r.Period)
 	}
 	r.Period = Period{}
 }
 
-func (s *Rules) addToPeriod(id ID, r *Record, part int64, p Period) {
+func (s *Rules) addToStoredPeriod(id ID, r *Record, part int64, p Period) {
 	closed := read[Period](s, PeriodKey(id, part))
 	if *closed == (Period{}) {
 		closed.Cycle = r.Cycle
@@ -432,7 +432,7 @@ func (s *Rules) Reset(id ID) {
 		}
 		s.countRecords(id, 1) // a reset record is stored, so that the quota adopts no counts of the ledger
 	}
-	s.touch(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the period
+	s.catchUp(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the period
 	for _, a := range r.Allowances {
 		if s.book.countAllowance(a.Holder, a.Out, 0); HasPeriods(id) {
 			r.Dropped = append(r.Dropped, a)

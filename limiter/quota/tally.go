@@ -40,19 +40,19 @@ func (r *Record) store(t *Tally) {
 	r.Part, r.Owed, r.Spent = t.Part, t.Owed, append(r.Spent[:0], t.spent[:n]...)
 }
 
-// inView reports whether a part belongs to the window.
-func (t *Tally) inView(part int64) bool { return part <= t.Part && part > t.Part-t.parts }
+// inWindow reports whether a part belongs to the window.
+func (t *Tally) inWindow(part int64) bool { return part <= t.Part && part > t.Part-t.parts }
 
 // Book adds units, which are negative for a refund, to what was spent in a part.
 func (t *Tally) Book(part, units int64) {
-	if t.inView(part) {
+	if t.inWindow(part) {
 		t.spent[t.Part-part] = min(max(t.spent[t.Part-part]+units, 0), MaxUnits)
 	}
 }
 
 // Allow adds units, which may be negative, to the allowances of a part.
 func (t *Tally) Allow(part, units int64) {
-	if t.inView(part) {
+	if t.inWindow(part) {
 		t.out[t.Part-part] += units
 	}
 }
