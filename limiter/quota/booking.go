@@ -29,18 +29,27 @@ type Booking struct {
 	Since uint64 `cbor:"4,keyasint,omitempty"`
 }
 
-// Precedes reports whether the booking belongs to the time before a reset of r. It then counts only in its calendar period.
+// Precedes reports whether the booking belongs to the time before a reset of r, or refunds units of a record that was deleted.
+// It then counts only in its calendar period.
 func (b *Booking) Precedes(r *Record) bool {
-	return b.Since != r.Since && (r.Reset || b.Units < 0 && b.Since != 0)
+	if b.Since == r.Since {
+		return false
+	}
+	// In r, such a refund would free units that r has never counted.
+	refundsOtherRecord := b.Units < 0 && b.Since != 0
+	return r.Reset || refundsOtherRecord
 }
 
-// noteBooks updates BooksFrom. A node answers a recount only when the log has all its bookings.
+// noteBooks updates BooksFrom after a Sync.
 func (h *Holder) noteBooks(c *Sync, now int64) {
-	switch {
-	case c.Counted == 0 && h.BooksFrom != 0:
-	case c.Books:
+	// Only the answer to a recount shows that the log has all of the node's bookings. If BooksFrom moved without one, an invoice
+	// could become final while a booking for its period is still in the node's journal.
+	if h.BooksFrom != 0 && c.Counted == 0 {
+		return
+	}
+	if c.Books {
 		h.BooksFrom = cmp.Or(c.At, now)
-	default:
+	} else {
 		h.BooksFrom = 0
 	}
 }
@@ -48,17 +57,25 @@ func (h *Holder) noteBooks(c *Sync, now int64) {
 // AwaitsBookings reports whether a node that has answered no recount after the mark may have bookings for a time before until.
 // Such a node needs no allowance to add to a period.
 func (b *Book) AwaitsBookings(until int64, mark uint64) bool {
-	return slices.ContainsFunc(b.Holders, func(h Holder) bool { return h.Counted <= mark && h.BooksFrom != 0 && h.BooksFrom < until })
+	return slices.ContainsFunc(b.Holders, func(h Holder) bool {
+		silent := h.Counted <= mark
+		return silent && h.BooksFrom != 0 && h.BooksFrom < until
+	})
 }
 
 // bookingItem applies an item with a Booking. If it returns false, the node must send this booking and all later ones again.
 func (s *Rules) bookingItem(h *Holder, at int64, it *Item) (done bool) {
 	id, b, now := it.Quota, it.Booking, s.book.Time
 	if b.ID.Compare(h.Booked) <= 0 {
-		return true
+		return true // a repeated booking must not be charged twice
 	}
-	// Right after an outage, the horizon and the item's dates may still be those from before it.
-	if at > now || b.Part > it.Dates.Part && (s.capped || now >= it.Dates.End) && !s.off.Lacks(BookingAwaitsTime) {
+	if at > now { // the log's time has fallen, and the dates are in the future
+		return false
+	}
+	// Right after an outage, the horizon and the item's dates may still be those from before it. The booking would then be
+	// billed in a part before its own.
+	datesLag := s.capped || now >= it.Dates.End
+	if b.Part > it.Dates.Part && datesLag && s.off.Keeps(BookingAwaitsTime) {
 		return false
 	}
 	h.Booked = b.ID
@@ -68,16 +85,19 @@ func (s *Rules) bookingItem(h *Holder, at int64, it *Item) (done bool) {
 	if s.off.Lacks(BookingInItsPart) {
 		part = t.Part
 	}
-	period, earlier := Period{Served: b.Units}, int64(0)
+	period := Period{Served: b.Units}
+	var servedEarlier int64
 	if part < t.Part && HasPeriods(id) {
 		ended := read[Period](s, PeriodKey(id, part))
-		if earlier = ended.Served; ended.Limit == 0 {
-			period.Limit, period.Plan = it.Limit, it.Label.plan()
+		servedEarlier = ended.Served
+		if ended.Limit == 0 { // the period has no terms yet, and its invoice needs them
+			period.Limit = it.Limit
+			period.Plan = it.Label.plan()
 		}
 	}
 	s.countInPeriod(id, r, part, period)
 	if !b.Precedes(r) {
-		t.bookLate(part, b.Units, it.Limit, earlier)
+		t.bookLate(part, b.Units, it.Limit, servedEarlier)
 	}
 	t.pay(it.Limit)
 	s.saveQuota(r, &t, it)
@@ -94,6 +114,7 @@ func (t *Tally) bookLate(part, units, limit, earlier int64) {
 	case units > 0:
 		owed = min(max(earlier+units-limit, 0), units)
 	case t.inWindow(part):
+		// A refund first lowers the debt, or later parts would pay for units that were given back.
 		owed = max(units, -t.Owed)
 	}
 	t.Book(part, units-owed)

@@ -49,10 +49,12 @@ func (p Parts) Dates(at int64) Dates {
 // Reschedule gives the quota with this key of the index the cycle that its owner's new calendar.Billing has for it. That cannot wait
 // for the next request: by its old cycle, the record would move on or be deleted before an extended period ends.
 func (s *Rules) Reschedule(indexKey []byte, billing string) {
-	id, label := IndexedQuota(indexKey), read[Label](s, indexKey)
+	id := IndexedQuota(indexKey)
+	label := read[Label](s, indexKey)
 	cycle := calendar.Billing(billing).Stored(label.Policy.Name, calendar.Window(id.Rule(0).Window))
 	r := read[Record](s, RecordKey(id))
-	if s.setCycle(id, r, cycle); r.Since != 0 {
+	s.setCycle(id, r, cycle) // even without a record, because the running period may be stored under its own key
+	if r.Since != 0 {
 		s.store.Put(RecordKey(id), Encode(r))
 	}
 }
@@ -63,10 +65,12 @@ func (s *Rules) setCycle(id ID, r *Record, c calendar.Cycle) {
 		return
 	}
 	if r.Part < c.Number {
+		// The record's period ended before the change. Close it under the old cycle, or its invoice would get other dates.
 		t := s.catchUp(id, r, 0, Dates{Part: c.Number, End: rule.Forever}, r.Limit)
 		r.store(&t)
 	}
-	if r.Cycle = c; s.store.Get(PeriodKey(id, c.Number)) != nil {
+	r.Cycle = c
+	if s.store.Get(PeriodKey(id, c.Number)) != nil { // counts of the running period that are stored apart get the new bounds too
 		s.addToStoredPeriod(id, r, c.Number, Period{Cycle: c})
 	}
 }
@@ -74,10 +78,11 @@ func (s *Rules) setCycle(id ID, r *Record, c calendar.Cycle) {
 // datesFor returns the item's dates. If they were computed from an older cycle than the record's, it returns dates that cannot end
 // a period too early.
 func (r *Record) datesFor(it *Item) Dates {
-	switch c := r.Cycle; {
+	c := r.Cycle
+	switch {
 	case it.Cycle.Version >= c.Version:
 		return it.Dates
-	case c.Until == 0:
+	case c.Until == 0: // only the table of time zones knows this cycle's dates, so the record waits for a newer item
 		return Dates{Part: r.Part, End: rule.Forever}
 	default:
 		return Dates{Part: c.Number, Begin: c.From * 1000, End: c.Until * 1000}

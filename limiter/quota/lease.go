@@ -15,6 +15,7 @@ type Lapse struct {
 	Number      uint64 `cbor:"3,keyasint"`
 }
 
+// lapse returns the command that would end the holder's present lease.
 func (h *Holder) lapse() Lapse { return Lapse{h.ID, h.Incarnation, h.Number} }
 
 // leased reports whether the holder may be using slots.
@@ -32,6 +33,7 @@ func (b *Book) find(holder uint64) *Holder {
 	return nil
 }
 
+// lapsed reports whether the leader has ended a holder's lease, and the holder has sent no Sync since.
 func (b *Book) lapsed(holder uint64) bool {
 	h := b.find(holder)
 	return h != nil && h.Lapsed
@@ -39,17 +41,27 @@ func (b *Book) lapsed(holder uint64) bool {
 
 // Ended reports whether an allowance of the record id will never be reported. Its slots are then free, and other units are in doubt.
 func (b *Book) Ended(id ID, a *Allowance) bool {
-	if h := b.find(a.Holder); h != nil && IsSlots(id) {
+	h := b.find(a.Holder)
+	if h != nil && IsSlots(id) {
+		// Only a lapse frees these slots. A removed node may still run their requests.
 		return a.ID < h.LastLapse
 	}
+	// A lapsed node may return and report what it has spent, so only its loss ends other allowances.
 	return b.IsLost(a.Holder)
 }
 
+// lapse ends a holder's lease, which frees its slots.
 func (s *Rules) lapse(c Lapse) {
-	if h := s.book.find(c.Holder); h != nil && (h.lapse() == c || s.off.Lacks(LapseNamesSync)) && !s.off.Lacks(NodesLapse) {
-		h.Lapsed, h.LastLapse = true, s.book.next()
-		s.book.Removed = slices.DeleteFunc(s.book.Removed, func(h Holder) bool { return h.Lapsed })
+	h := s.book.find(c.Holder)
+	if h == nil || s.off.Lacks(NodesLapse) {
+		return
 	}
+	if h.lapse() != c && s.off.Keeps(LapseNamesSync) {
+		return // a later Sync has renewed the lease, so the node still uses its slots
+	}
+	h.Lapsed = true
+	h.LastLapse = s.book.next()
+	s.book.Removed = slices.DeleteFunc(s.book.Removed, func(h Holder) bool { return h.Lapsed })
 }
 
 // LeaseWatch finds the holders that have stopped sending Syncs. It is not replicated. The zero value is ready to use.
@@ -60,13 +72,14 @@ type LeaseWatch struct {
 // Overdue returns the leases that have not been renewed for deadAfter. Call it regularly, with the time of a monotonic clock.
 // The nodes' settings may differ, so it also waits for one and a half times the lease that the holder has announced.
 func (w *LeaseWatch) Overdue(book *Book, now, deadAfter time.Duration) (overdue []Lapse) {
-	since := map[Lapse]time.Duration{}
+	since := map[Lapse]time.Duration{} // a new map, so that earlier Syncs are forgotten
 	for _, h := range slices.Concat(book.Holders, book.Removed) {
 		at, seen := w.since[h.lapse()]
 		if !seen {
 			at = now
 		}
-		if since[h.lapse()] = at; h.leased() && now-at >= max(deadAfter, h.Lease*3/2) {
+		since[h.lapse()] = at
+		if h.leased() && now-at >= max(deadAfter, h.Lease*3/2) {
 			overdue = append(overdue, h.lapse())
 		}
 	}

@@ -27,27 +27,34 @@ func OffersKey(holder uint64) []byte {
 // acceptOffers notes how many offers a holder has room for, and removes those that it has taken from its list.
 func (s *Rules) acceptOffers(h *Holder, c *Sync) {
 	taken := min(c.Taken, h.Offered)
-	if h.AcceptsUntil, h.AcceptsUpTo = 0, 0; c.Accepts > 0 {
-		h.AcceptsUntil, h.AcceptsUpTo = s.book.Time+acceptsFor, taken+min(c.Accepts, MaxOffers)
+	h.AcceptsUntil = 0
+	h.AcceptsUpTo = 0
+	if c.Accepts > 0 {
+		h.AcceptsUntil = s.book.Time + acceptsFor
+		h.AcceptsUpTo = taken + min(c.Accepts, MaxOffers)
 	}
 	if taken == 0 {
 		return
 	}
 	key := OffersKey(h.ID)
-	switch list, rest := s.store.Get(key), int(h.Offered-taken)*len(ID{}); {
-	case rest >= len(list):
-	case rest == 0:
+	list := s.store.Get(key)
+	untakenBytes := int(h.Offered-taken) * len(ID{})
+	switch {
+	case untakenBytes >= len(list): // an earlier Sync has removed the taken offers
+	case untakenBytes == 0:
 		s.store.Delete(key)
 	default:
-		s.store.Put(key, list[len(list)-rest:])
+		s.store.Put(key, list[len(list)-untakenBytes:])
 	}
 }
 
 // mayOffer reports whether an item is the first draw in the record's present part. Later draws make no offers, because a node
 // may be waiting for the free units. Nor does a record that was reset, because nodes may still report on its deleted allowances.
 func (s *Rules) mayOffer(r *Record, it *Item) bool {
-	return it.Need > 0 && it.Spare > 0 && !r.Reset && !s.book.Upgrading() &&
-		!slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return a.Part == r.Part })
+	if it.Need <= 0 || it.Spare <= 0 || r.Reset || s.book.Upgrading() {
+		return false
+	}
+	return !slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return a.Part == r.Part })
 }
 
 // offer gives it.Spare units to each holder that accepts offers and has no allowance. It gives out at most half of the free units.
@@ -58,13 +65,15 @@ func (s *Rules) offer(r *Record, it *Item, free int64) {
 		if left < it.Spare || len(r.Allowances) >= maxSharers {
 			return
 		}
-		if s.book.Time >= h.AcceptsUntil || h.Offered >= h.AcceptsUpTo || r.AllowanceOf(h.ID) != nil {
+		accepts := s.book.Time < h.AcceptsUntil && h.Offered < h.AcceptsUpTo
+		if !accepts || r.AllowanceOf(h.ID) != nil {
 			continue
 		}
 		r.Allowances = append(r.Allowances, Allowance{ID: s.book.next(), Holder: h.ID, Part: r.Part, Out: it.Spare})
 		left -= it.Spare
 		h.Offered++
 		h.Allowances++
+		// listOffers writes each holder's list once for the whole Sync.
 		if s.offers == nil {
 			s.offers = make([][]byte, len(s.book.Holders))
 		}
@@ -75,7 +84,8 @@ func (s *Rules) offer(r *Record, it *Item, free int64) {
 // listOffers adds the offers of a Sync to their holders' lists.
 func (s *Rules) listOffers() {
 	for i, ids := range s.offers {
-		if key := OffersKey(s.book.Holders[i].ID); ids != nil {
+		if ids != nil {
+			key := OffersKey(s.book.Holders[i].ID)
 			s.store.Put(key, slices.Concat(s.store.Get(key), ids))
 		}
 	}
@@ -84,7 +94,8 @@ func (s *Rules) listOffers() {
 
 // lose marks a node's holder as lost, and deletes its list of offers.
 func (s *Rules) lose(node, cause string) {
-	if h := s.book.Holder(node); h != nil && h.Offered > 0 {
+	h := s.book.Holder(node)
+	if h != nil && h.Offered > 0 {
 		s.store.Delete(OffersKey(h.ID))
 	}
 	s.book.lose(node, cause)

@@ -65,6 +65,7 @@ var ErrInvalid = errors.New("invalid command for quotas")
 
 // Check returns an error if this version cannot read a stored value.
 func Check(key, value []byte) (err error) {
+	// A key is of the same kind as an example if it has its prefix and its length.
 	is := func(like []byte) bool { return len(key) == len(like) && key[0] == like[0] }
 	switch {
 	case is(BookKey()):
@@ -109,7 +110,8 @@ func Valid(id ID) bool {
 
 // ValidLimit reports whether id names a quota, a balance or slots, and limit is in the range of a rule.
 func ValidLimit(id ID, limit int64) bool {
-	return (Windowless(id) || Valid(id)) && limit >= 0 && limit <= rule.MaxLimit
+	validID := Windowless(id) || Valid(id)
+	return validID && limit >= 0 && limit <= rule.MaxLimit
 }
 
 // GridOf returns the parts of a quota's windows.

@@ -99,9 +99,12 @@ type Units struct {
 	Units int64 `cbor:"2,keyasint,omitempty"`
 }
 
+// valid reports whether the item's amounts are in the range in which the rules' sums cannot overflow.
 func (it *Item) valid() bool {
-	if b := it.Booking; b != nil && (Windowless(it.Quota) || b.Units < -MaxUnits || b.Units > MaxUnits) {
-		return false
+	if b := it.Booking; b != nil {
+		if Windowless(it.Quota) || b.Units < -MaxUnits || b.Units > MaxUnits {
+			return false
+		}
 	}
 	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units, it.Refused, it.AdmittedUnder}
 	return ValidLimit(it.Quota, it.Limit) && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
@@ -148,6 +151,7 @@ const TermsLevel = 6
 // SetLevel gives the rules the cluster's level at this entry of the log. Without it, they are those of the first release with quotas.
 func (s *Rules) SetLevel(level uint64) { s.level = level }
 
+// keepsTerms reports whether the rules of TermsLevel apply to this entry of the log.
 func (s *Rules) keepsTerms() bool { return s.level >= TermsLevel }
 
 // Close ends the command. An error means that the state is damaged, and that nothing may be committed.
@@ -158,15 +162,18 @@ func (s *Rules) Close() error {
 	return s.err
 }
 
+// read returns a stored value, or the zero T if the key is missing. If the value is damaged, Close returns the error.
 func read[T any](s *Rules, key []byte) *T {
 	v, err := Decode[T](s.store.Get(key))
 	s.err = cmp.Or(s.err, err)
 	return v
 }
 
+// readRecord is like read, but reuses the memory of the previous item's record.
 func (s *Rules) readRecord(id ID) *Record {
 	r := s.spare
-	if s.spare = nil; r == nil {
+	s.spare = nil
+	if r == nil {
 		r = new(Record)
 	}
 	s.err = cmp.Or(s.err, DecodeInto(r, s.store.Get(RecordKey(id))))
@@ -182,10 +189,12 @@ const maxPause = 10 * 60 * 1000
 // The time does not fall when a leader with a slower clock takes over. It falls only if stamp is more than maxPause behind.
 // Without that exception, no window would end for years after a whole cluster has run with a date in the future.
 func (s *Rules) Advance(stamp, horizon int64) {
-	if !s.off.Lacks(HorizonCaps) {
-		stamp, s.capped = min(stamp, horizon), stamp > horizon
+	if s.off.Keeps(HorizonCaps) {
+		s.capped = stamp > horizon
+		stamp = min(stamp, horizon)
 	}
-	if stamp > s.book.Time || stamp < s.book.Time-maxPause || s.off.Lacks(TimeNeverFalls) {
+	farBehind := stamp < s.book.Time-maxPause
+	if stamp > s.book.Time || farBehind || s.off.Lacks(TimeNeverFalls) {
 		s.book.Time = stamp
 	}
 }
@@ -197,25 +206,33 @@ func (s *Rules) Sync(node string, c *Sync) error {
 	}
 	b := s.book
 	h := b.Holder(node)
-	if h != nil && cmp.Or(cmp.Compare(c.Incarnation, h.Incarnation), cmp.Compare(c.Number, h.Number)) <= 0 && !s.off.Lacks(IgnoreRepeats) {
+	if h != nil && h.hasApplied(c) && s.off.Keeps(IgnoreRepeats) {
+		// An old item would take away units that the node has drawn since. They would be spent twice, or their charges lost.
 		return nil
 	}
-	if h == nil || h.File != c.File && !s.off.Lacks(NewFileLoses) {
-		old := *cmp.Or(h, new(Holder))
-		s.lose(node, CauseFile)
-		b.Holders = append(b.Holders, Holder{ID: b.next(), Node: node, File: c.File, Booked: old.Booked, BooksFrom: old.BooksFrom})
-		h, b.ID = b.Holder(node), cmp.Or(b.ID, c.File)
+	// With another file, the node no longer knows what it has spent, and could spend its old allowances again.
+	lostFile := h != nil && h.File != c.File && s.off.Keeps(NewFileLoses)
+	if h == nil || lostFile {
+		h = s.newHolder(node, c.File)
 	}
-	h.Incarnation, h.Number, h.Counted = c.Incarnation, c.Number, max(h.Counted, c.Counted)
-	h.Lease, h.Lapsed = c.Lease, false
+	h.Incarnation = c.Incarnation
+	h.Number = c.Number
+	h.Counted = max(h.Counted, c.Counted)
+	h.Lease = c.Lease
+	h.Lapsed = false
 	h.noteBooks(c, b.Time)
 	s.acceptOffers(h, c)
 	s.tidyUpgrade()
-	inOrder := true
+
+	// After one booking is put off, the later ones must wait too. Otherwise Holder.Booked would pass it, and it would never count.
+	takesBookings := true
 	for i := range c.Items {
-		switch it := &c.Items[i]; {
+		it := &c.Items[i]
+		switch {
 		case it.Booking != nil:
-			inOrder = inOrder && s.bookingItem(h, c.At, it)
+			if takesBookings {
+				takesBookings = s.bookingItem(h, c.At, it)
+			}
 		case Windowless(it.Quota):
 			s.windowlessItem(h.ID, it)
 		default:
@@ -224,25 +241,48 @@ func (s *Rules) Sync(node string, c *Sync) error {
 	}
 	s.listOffers()
 	if c.Recount {
-		b.Recount, b.RecountAt = b.next(), b.Time
+		b.Recount = b.next()
+		b.RecountAt = b.Time
 	}
 	return nil
 }
 
-// openQuota reads or makes an item's record, and brings it up to date. The parameter at is as for catchUp.
+// hasApplied reports whether the log already has c, or a later Sync of the holder's node.
+func (h *Holder) hasApplied(c *Sync) bool {
+	return cmp.Or(cmp.Compare(c.Incarnation, h.Incarnation), cmp.Compare(c.Number, h.Number)) <= 0
+}
+
+// newHolder gives a node a holder for this file. If the node has a holder already, that one is lost.
+func (s *Rules) newHolder(node string, file uint64) *Holder {
+	b := s.book
+	h := Holder{ID: b.next(), Node: node, File: file}
+	if old := b.Holder(node); old != nil {
+		// The node's journal outlasts its file. Without these fields, its bookings would be charged twice.
+		h.Booked = old.Booked
+		h.BooksFrom = old.BooksFrom
+	}
+	s.lose(node, CauseFile)
+	b.Holders = append(b.Holders, h)
+	b.ID = cmp.Or(b.ID, file)
+	return b.Holder(node)
+}
+
+// openQuota reads or makes an item's record, and brings it up to date. It returns the record and its window. The parameter at is
+// the time for which the item's dates were computed.
 func (s *Rules) openQuota(at int64, it *Item) (*Record, Tally) {
-	id, r := it.Quota, s.readRecord(it.Quota)
+	id := it.Quota
+	r := s.readRecord(id)
 	if r.Since == 0 {
 		r.Since = s.book.next()
 		s.countRecords(id, 1)
 	}
 	s.setCycle(id, r, it.Cycle)
 	t := s.catchUp(id, r, at, r.datesFor(it), it.Limit)
-	s.setLabel(id, r, it.Label)
+	s.setLabel(id, r, it.Label) // after catchUp, so that a period that has ended keeps its own limit and plan
 	return r, t
 }
 
-// saveQuota stores the record that openQuota has returned.
+// saveQuota adds the notices that are due, and stores the record and the window that openQuota has returned.
 func (s *Rules) saveQuota(r *Record, t *Tally, it *Item) {
 	s.notify(r, t, it)
 	r.store(t)
@@ -251,85 +291,118 @@ func (s *Rules) saveQuota(r *Record, t *Tally, it *Item) {
 
 // item counts what a node has spent, and resizes its allowance.
 func (s *Rules) item(holder uint64, at int64, it *Item) {
-	id := it.Quota
 	r, t := s.openQuota(at, it)
 	s.adopt(r, &t, it)
-	mayOffer := s.mayOffer(r, it)
+	mayOffer := s.mayOffer(r, it) // now, because the item's own allowance would hide that this is the first draw
 	a := r.AllowanceOf(holder)
 	if a == nil {
 		r.Dropped = slices.DeleteFunc(r.Dropped, func(a Allowance) bool { return a.Holder == holder || s.book.IsLost(a.Holder) })
 		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
 		a = r.AllowanceOf(holder)
 	}
-	before, owed := a.Out, t.Owed
+	outBefore := a.Out
+	owedBefore := t.Owed
+
 	if a.ID != 0 && a.ID == it.Allowance {
 		s.countTotals(r, &t, a, it)
 	} else {
-		t.Allow(a.Part, -a.Out)
-		*a = Allowance{ID: s.book.next(), Holder: holder, Part: t.Part}
-		s.countInPeriod(id, r, it.Rise.Part, Period{Served: it.Rise.Units})
-		s.countInPeriod(id, r, it.RefundPart, Period{Served: -it.RefundRise})
-		if s.off.Lacks(ItemNamesAllowance) {
-			s.countTotals(r, &t, a, it)
-		}
+		s.replaceAllowance(r, &t, a, it)
 	}
-	s.countInPeriod(id, r, it.Late.Part, Period{Served: it.Late.Units})
+	s.countInPeriod(it.Quota, r, it.Late.Part, Period{Served: it.Late.Units})
 	a.Running = it.Running
+	s.shrink(&t, a, it.Keep)
 
-	t.Allow(a.Part, -a.Out)
-	if a.Out > it.Keep || s.off.Lacks(KeepWithinOut) {
-		a.Out = it.Keep
-	}
-	if it.Keep == 0 || s.off.Lacks(OnlyEmptyMoves) {
-		a.Part = t.Part
-	}
-	t.Allow(a.Part, a.Out)
-	t.payUpTo(t.Owed-owed, it.AdmittedUnder)
+	// The new costs first get the limit that admitted them. Otherwise a lowered limit would turn admitted work into a debt.
+	t.payUpTo(t.Owed-owedBefore, it.AdmittedUnder)
 	t.pay(it.Limit)
-	var left int64 // the free units after the draw
-	if free := max(it.Limit-t.Load(), 0); a.Part == t.Part && at <= s.book.Time {
+
+	// An allowance grows only in the present part, and only if the item's dates are not in the log's future.
+	var freeAfterDraw int64
+	if a.Part == t.Part && at <= s.book.Time {
+		free := max(it.Limit-t.Load(), 0)
 		a.Out += min(it.Need+it.Spare, free)
-		left = free - it.Need - it.Spare
+		freeAfterDraw = free - it.Need - it.Spare
 		if it.Need > free {
 			r.Short = s.book.next()
 		}
 	}
-	s.book.countAllowance(holder, before, a.Out)
-	if it.Close && it.Keep == 0 && a.Out == 0 {
-		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
+	s.book.countAllowance(holder, outBefore, a.Out)
+	if it.closes(a) {
+		r.deleteAllowance(holder)
 	}
 	if mayOffer {
-		s.offer(r, it, left)
+		s.offer(r, it, freeAfterDraw)
 	}
 	s.saveQuota(r, &t, it)
 	s.spare = r
 }
 
-// countTotals counts the increase in an allowance's totals.
+// closes reports whether the item deletes a, which it has already resized.
+func (it *Item) closes(a *Allowance) bool { return it.Close && it.Keep == 0 && a.Out == 0 }
+
+// replaceAllowance makes a into a new and empty allowance, because the item does not name it. Either the holder had no allowance, or
+// a is one that the node has not used, such as an offer.
+//
+// The item's totals belong to an allowance that is gone, so they do not count against the limit. But the customer was served, and
+// so their increase counts in the calendar period.
+func (s *Rules) replaceAllowance(r *Record, t *Tally, a *Allowance, it *Item) {
+	t.Allow(a.Part, -a.Out)
+	*a = Allowance{ID: s.book.next(), Holder: a.Holder, Part: t.Part}
+	s.countInPeriod(it.Quota, r, it.Rise.Part, Period{Served: it.Rise.Units})
+	s.countInPeriod(it.Quota, r, it.RefundPart, Period{Served: -it.RefundRise})
+	if s.off.Lacks(ItemNamesAllowance) {
+		s.countTotals(r, t, a, it)
+	}
+}
+
+// shrink frees all but keep units of an allowance. If the node keeps nothing, the allowance moves to the present part.
+func (s *Rules) shrink(t *Tally, a *Allowance, keep int64) {
+	t.Allow(a.Part, -a.Out)
+	// Keep never raises Out. Only a draw does that, because only a draw checks that the units are free.
+	if a.Out > keep || s.off.Lacks(KeepWithinOut) {
+		a.Out = keep
+	}
+	// Kept units were drawn in their own part. If they moved, the present part would pay for them.
+	if keep == 0 || s.off.Lacks(OnlyEmptyMoves) {
+		a.Part = t.Part
+	}
+	t.Allow(a.Part, a.Out)
+}
+
+// countTotals counts by how much the item's Spent and Refunded exceed the totals that the allowance already has.
 func (s *Rules) countTotals(r *Record, t *Tally, a *Allowance, it *Item) {
-	spent, refunded, refundPart := max(it.Spent-a.Spent, 0), max(it.Refunded-a.Refunded, 0), it.RefundPart
+	spent := max(it.Spent-a.Spent, 0)
 	covered := t.Spend(a, spent)
-	a.Spent, a.Refunded, a.Out = a.Spent+spent, a.Refunded+refunded, a.Out-covered
+	a.Spent += spent
+	a.Out -= covered
+
+	// A refund goes to the part of its advance. In the present part, it would free units that were never spent there.
+	refunded := max(it.Refunded-a.Refunded, 0)
+	refundPart := it.RefundPart
 	if s.off.Lacks(RefundToItsPart) {
 		refundPart = t.Part
 	}
+	a.Refunded += refunded
 	t.Book(refundPart, -refunded)
+
 	s.countInPeriod(it.Quota, r, a.Part, Period{Served: covered})
-	s.countInPeriod(it.Quota, r, t.Part, Period{Served: spent - covered})
+	s.countInPeriod(it.Quota, r, t.Part, Period{Served: spent - covered}) // a debt is billed now, and not when it is paid
 	s.countInPeriod(it.Quota, r, refundPart, Period{Served: -refunded})
 }
 
-// catchUp counts a record's lost allowances as spent, advances the record to the log's time, and returns its window. The caller must
-// store the window in the record afterwards. The parameter at is the time for which dates were computed.
+// catchUp counts a record's lost allowances as spent, advances the record to the log's time, and returns its window.
+// The caller must store the window in the record afterwards. The parameter at is the time for which dates were computed.
 //
 // If the command was delayed for longer than a calendar period, the record stays behind the log's time. No node uses an allowance
 // of such a part.
 func (s *Rules) catchUp(id ID, r *Record, at int64, dates Dates, limit int64) Tally {
-	t, misplaced := r.Tally(id, s.book, s.off), int64(0)
+	t := r.Tally(id, s.book, s.off) // has the lost allowances as spent, each in its own part
+	var misplaced int64             // 0 unless the simulator has switched LostInItsPart off
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
 		lost := s.book.IsLost(a.Holder)
 		if lost && a.Out > 0 {
-			r.Losses = append(r.Losses[max(len(r.Losses)+1-maxLost, 0):], Loss{a.Holder, a.Part, a.Out})
+			// The units may not have been served, so the invoice shows them apart.
+			r.Losses = appendBounded(r.Losses, Loss{a.Holder, a.Part, a.Out}, maxLost)
 			s.countInPeriod(id, r, a.Part, Period{InDoubt: a.Out})
 			if s.off.Lacks(LostIsSpent | LostInItsPart) {
 				t.Book(a.Part, -a.Out)
@@ -340,29 +413,45 @@ func (s *Rules) catchUp(id ID, r *Record, at int64, dates Dates, limit int64) Ta
 		}
 		return lost
 	})
-	if now := s.book.Time; at <= now { // otherwise the log's time has fallen, and the dates are in the future
-		part := dates.Part + int64(rule.Bit(now >= dates.End))
-		if !HasPeriods(id) {
-			part = GridOf(id).At(now)
-		}
-		if now < r.At && part < r.Part {
-			r.moveBack(r.Part - part)
-			t.Part = part
-		}
-		if part > r.Part {
-			s.closePeriod(id, r)
-		}
-		if s.off.Lacks(PayAtNewLimit) {
-			t.Roll(part, r.Limit)
-		}
-		t.Roll(part, limit)
-		r.At, r.Part = now, t.Part
+	if at <= s.book.Time { // otherwise the log's time has fallen, and the dates are in the future
+		s.moveToPresent(id, r, &t, dates, limit)
 	}
 	t.Book(t.Part, misplaced)
 	r.Limit = limit
 	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inWindow(l.Part) })
 	return t
 }
+
+// moveToPresent moves a record and its window t to the part that contains the log's time.
+func (s *Rules) moveToPresent(id ID, r *Record, t *Tally, dates Dates, limit int64) {
+	now := s.book.Time
+	part := dates.Part
+	switch {
+	case !HasPeriods(id):
+		part = GridOf(id).At(now)
+	case now >= dates.End: // the period has ended while the command was on its way
+		part++
+	}
+	if now < r.At && part < r.Part {
+		// The log's time has fallen. The record must follow, or its window would not end until that future date.
+		r.moveBack(r.Part - part)
+		t.Part = part
+	}
+	if part > r.Part {
+		s.closePeriod(id, r)
+	}
+	if s.off.Lacks(PayAtNewLimit) {
+		t.Roll(part, r.Limit)
+	}
+	// The parts since the last item pay the debt at the new limit. At an old and lower one, it would last too long and refuse requests.
+	t.Roll(part, limit)
+	r.At = now
+	r.Part = t.Part
+}
+
+// countLosses adds a record's lost allowances to its periods, and leaves the record in its part. It is for a record whose window is
+// about to be discarded.
+func (s *Rules) countLosses(id ID, r *Record) { s.catchUp(id, r, rule.Forever, Dates{}, r.Limit) }
 
 // moveBack shifts a record to an earlier part after the log's time has fallen. What was spent stays spent.
 func (r *Record) moveBack(parts int64) {
@@ -375,44 +464,53 @@ func (r *Record) moveBack(parts int64) {
 	}
 }
 
-// countInPeriod adds to what a calendar period has served.
+// countInPeriod adds the counts of p to a calendar period, which is what invoices read. It does not change the load.
 func (s *Rules) countInPeriod(id ID, r *Record, part int64, p Period) {
-	switch {
-	case p == Period{} || !HasPeriods(id):
-	case part == r.Part:
-		rest := r.Period.Served + p.Served
-		if r.Period.add(p); rest < 0 { // the refunded advance moved to the period's key when an earlier record was deleted
-			s.addToStoredPeriod(id, r, part, Period{Served: rest})
-		}
-	default:
+	if p == (Period{}) || !HasPeriods(id) {
+		return
+	}
+	if part != r.Part {
 		s.addToStoredPeriod(id, r, part, p)
+		return
+	}
+	rest := r.Period.Served + p.Served
+	r.Period.add(p)
+	if rest < 0 {
+		// The refunded advance moved to the period's key when an earlier record was deleted. It would stay on the invoice there.
+		s.addToStoredPeriod(id, r, part, Period{Served: rest})
 	}
 }
 
 // closePeriod moves the record's period to its own key.
 func (s *Rules) closePeriod(id ID, r *Record) {
-	if r.Period != (Period{}) || HasPeriods(id) && len(r.Allowances) > 0 { // the allowances may have unreported counts
-		r.Period.Limit, r.Period.Plan, r.Period.Cycle = r.lastLimit(), r.Label.plan(), r.Cycle
+	// Counts that are reported later must find the period's limit, plan and bounds, even if it is empty so far.
+	awaitsCounts := HasPeriods(id) && len(r.Allowances) > 0
+	if r.Period != (Period{}) || awaitsCounts {
+		r.Period.Limit = r.lastLimit()
+		r.Period.Plan = r.Label.plan()
+		r.Period.Cycle = r.Cycle
 		s.addToStoredPeriod(id, r, r.Part, r.Period)
 	}
 	r.Period = Period{}
 }
 
+// addToStoredPeriod adds p to the period that is stored under its own key. A new period gets the record's cycle.
 func (s *Rules) addToStoredPeriod(id ID, r *Record, part int64, p Period) {
-	closed := read[Period](s, PeriodKey(id, part))
-	if *closed == (Period{}) {
-		closed.Cycle = r.Cycle
+	stored := read[Period](s, PeriodKey(id, part))
+	if *stored == (Period{}) {
+		stored.Cycle = r.Cycle
 	}
-	closed.add(p)
-	s.store.Put(PeriodKey(id, part), Encode(closed))
+	stored.add(p)
+	s.store.Put(PeriodKey(id, part), Encode(stored))
 }
 
 // countRecords changes the number of records of the quota's tenant.
 func (s *Rules) countRecords(id ID, change int64) { s.count(TenantKey(id.Tenant()), change) }
 
-// count changes the number in a Tenant.
+// count adds change to the number in a Tenant, and deletes the Tenant at 0.
 func (s *Rules) count(key []byte, change int64) {
-	if records := read[Tenant](s, key).Records + change; records > 0 {
+	records := read[Tenant](s, key).Records + change
+	if records > 0 {
 		s.store.Put(key, Encode(&Tenant{records}))
 	} else {
 		s.store.Delete(key)
@@ -432,10 +530,11 @@ func (s *Rules) Reset(id ID) {
 		}
 		s.countRecords(id, 1) // a reset record is stored, so that the quota adopts no counts of the ledger
 	}
-	s.catchUp(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the period
+	s.countLosses(id, r)
 	for _, a := range r.Allowances {
-		if s.book.countAllowance(a.Holder, a.Out, 0); HasPeriods(id) {
-			r.Dropped = append(r.Dropped, a)
+		s.book.countAllowance(a.Holder, a.Out, 0)
+		if HasPeriods(id) {
+			r.Dropped = append(r.Dropped, a) // or a node that crashes now could not bring its last counts to the invoice
 		}
 	}
 	s.store.Put(RecordKey(id), Encode(Record{
@@ -446,7 +545,9 @@ func (s *Rules) Reset(id ID) {
 
 // Remove gives up the allowances of a node that was removed. The caller must refuse the node's later Syncs.
 func (s *Rules) Remove(node string) {
-	if h := s.book.Holder(node); h != nil && h.leased() && !s.off.Lacks(RemovalKeepsSlots) {
+	h := s.book.Holder(node)
+	if h != nil && h.leased() && s.off.Keeps(RemovalKeepsSlots) {
+		// The node may still run requests. If its slots were free now, more than the limit would be in use.
 		s.book.Removed = append(s.book.Removed, *h)
 	}
 	s.lose(node, CauseRemoved)

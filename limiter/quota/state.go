@@ -100,6 +100,7 @@ func (b *Book) IsLost(holder uint64) bool {
 	return holder <= b.Counter && !slices.ContainsFunc(b.Holders, func(h Holder) bool { return h.ID == holder })
 }
 
+// next raises the counter, and returns its new value.
 func (b *Book) next() uint64 {
 	b.Counter++
 	return b.Counter
@@ -115,9 +116,14 @@ func (b *Book) countAllowance(holder uint64, before, after int64) {
 // lose marks a node's holder as lost. Each record counts the loss at its next change.
 func (b *Book) lose(node, cause string) {
 	if h := b.Holder(node); h != nil {
-		b.Lost = append(b.Lost[max(len(b.Lost)+1-maxLost, 0):], LostHolder{h.ID, node, cause, b.Time, h.Allowances})
+		b.Lost = appendBounded(b.Lost, LostHolder{h.ID, node, cause, b.Time, h.Allowances}, maxLost)
 		b.Holders = slices.DeleteFunc(b.Holders, func(h Holder) bool { return h.Node == node })
 	}
+}
+
+// appendBounded appends v, and drops the first elements if the list would be longer than most.
+func appendBounded[T any](list []T, v T, most int) []T {
+	return append(list[max(len(list)+1-most, 0):], v)
 }
 
 // Record is one quota. The zero value stands for a quota without a record.
@@ -196,11 +202,14 @@ type Period struct {
 	Plan string `cbor:"90,keyasint,omitempty"`
 }
 
-// add adds the counts of q. The limit and the plan are q's, if q has either.
+// add adds the counts of q, which may have a negative Served. The newer cycle wins. The limit and the plan are q's, if q has either.
 func (p *Period) add(q Period) {
-	p.Served, p.InDoubt = min(max(p.Served+q.Served, 0), MaxUnits), min(p.InDoubt+q.InDoubt, MaxUnits)
-	if p.Cycle = p.Cycle.Newer(q.Cycle); q.Limit != 0 || q.Plan != "" {
-		p.Limit, p.Plan = q.Limit, q.Plan
+	p.Served = min(max(p.Served+q.Served, 0), MaxUnits)
+	p.InDoubt = min(p.InDoubt+q.InDoubt, MaxUnits)
+	p.Cycle = p.Cycle.Newer(q.Cycle)
+	if q.Limit != 0 || q.Plan != "" {
+		p.Limit = q.Limit
+		p.Plan = q.Plan
 	}
 }
 
@@ -217,4 +226,9 @@ func (r *Record) AllowanceOf(holder uint64) *Allowance {
 		}
 	}
 	return nil
+}
+
+// deleteAllowance deletes a holder's allowance. Results of AllowanceOf are invalid afterwards.
+func (r *Record) deleteAllowance(holder uint64) {
+	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
 }

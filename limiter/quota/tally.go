@@ -31,26 +31,28 @@ func (r *Record) Tally(id ID, book *Book, off Safeguards) Tally {
 	return t
 }
 
-// store writes t into the record.
+// store writes t's part, debt and counts into the record. It does not change the allowances or the holds.
 func (r *Record) store(t *Tally) {
 	n := t.parts
 	for n > 0 && t.spent[n-1] == 0 {
 		n--
 	}
-	r.Part, r.Owed, r.Spent = t.Part, t.Owed, append(r.Spent[:0], t.spent[:n]...)
+	r.Part = t.Part
+	r.Owed = t.Owed
+	r.Spent = append(r.Spent[:0], t.spent[:n]...)
 }
 
 // inWindow reports whether a part belongs to the window.
 func (t *Tally) inWindow(part int64) bool { return part <= t.Part && part > t.Part-t.parts }
 
-// Book adds units, which are negative for a refund, to what was spent in a part.
+// Book adds units, which are negative for a refund, to what was spent in a part. It ignores a part outside the window.
 func (t *Tally) Book(part, units int64) {
 	if t.inWindow(part) {
 		t.spent[t.Part-part] = min(max(t.spent[t.Part-part]+units, 0), MaxUnits)
 	}
 }
 
-// Allow adds units, which may be negative, to the allowances of a part.
+// Allow adds units, which may be negative, to the allowances of a part. It ignores a part outside the window.
 func (t *Tally) Allow(part, units int64) {
 	if t.inWindow(part) {
 		t.out[t.Part-part] += units
@@ -58,6 +60,7 @@ func (t *Tally) Allow(part, units int64) {
 }
 
 // Spend counts units that were spent from the allowance a, and returns how many of them a covers. The rest is owed.
+// It does not change a.
 func (t *Tally) Spend(a *Allowance, units int64) (covered int64) {
 	covered = min(units, a.Out)
 	t.Allow(a.Part, -covered)
@@ -85,15 +88,17 @@ func (t *Tally) Load() int64 {
 // pay moves as much of the debt into the present part as the limit allows.
 func (t *Tally) pay(limit int64) { t.payUpTo(t.Owed, limit) }
 
-// payUpTo is like pay, for some units of the debt.
+// payUpTo is like pay, but moves at most this many units.
 func (t *Tally) payUpTo(units, limit int64) {
-	units = max(min(units, t.Owed, limit-t.Load()+t.Owed+t.Held), 0)
+	room := limit - t.Load() + t.Owed + t.Held // the debt and the holds are in the load, but fill no part
+	units = max(min(units, t.Owed, room), 0)
 	t.spent[0] += units
 	t.Owed -= units
 }
 
 // Roll advances to a later part. Each part that ends pays what it can of the debt.
 func (t *Tally) Roll(part, limit int64) {
+	// Parts without any request pay too. Otherwise a customer who has waited would still be refused for the debt.
 	for t.Part < part && t.Owed > 0 && limit > 0 {
 		t.pay(limit)
 		if t.off.Lacks(IdlePartsPay) {
@@ -102,7 +107,8 @@ func (t *Tally) Roll(part, limit int64) {
 		if sum(t.spent[:t.parts]) == limit && sum(t.out[:t.parts]) == 0 {
 			// Each further window pays exactly the limit, in the same parts. Skip them, because a debt can last for years.
 			windows := min((part-t.Part-1)/t.parts, t.Owed/limit)
-			t.Part, t.Owed = t.Part+windows*t.parts, t.Owed-windows*limit
+			t.Part += windows * t.parts
+			t.Owed -= windows * limit
 		}
 		t.shift(1)
 	}
@@ -110,6 +116,9 @@ func (t *Tally) Roll(part, limit int64) {
 		t.shift(part - t.Part)
 	}
 }
+
+// overLimit returns the part of the debt that the window has no room for.
+func (t *Tally) overLimit(limit int64) int64 { return max(min(t.Owed, t.Used()-limit), 0) }
 
 // shift advances by n parts without paying the debt.
 func (t *Tally) shift(n int64) {
@@ -128,7 +137,9 @@ func (t *Tally) NextPass(limit, cost int64) int64 {
 	if u.Owed/limit > farthest {
 		return u.Part + farthest*u.parts
 	}
-	u.Roll(u.Part+max(u.Owed/limit-2, 0)*u.parts, limit)
+	// Skip the windows that the debt is sure to fill, and search the rest part by part.
+	filled := max(u.Owed/limit-2, 0)
+	u.Roll(u.Part+filled*u.parts, limit)
 	for u.Used()+cost > limit {
 		u.Roll(u.Part+1, limit)
 	}
@@ -144,11 +155,13 @@ func UsedUp(t rule.Instant, w *Tally, g Parts, limit, cost int64) rule.Verdict {
 	} else {
 		last = w.NextPass(limit, cost) - 1
 	}
-	if v.Debt = max(min(w.Owed, w.Used()-limit), 0); v.Debt > 0 {
+	v.Debt = w.overLimit(limit)
+	if v.Debt > 0 {
 		v.Reason = rule.ReasonDebt
 	}
 	rule.SetReset(&v, g.End(last))
-	v.RetryAfter = max(rule.CeilDiv(max(v.ResetAtMillis-t.Millis, 0), 1000), 1)
+	waitMillis := max(v.ResetAtMillis-t.Millis, 0)
+	v.RetryAfter = max(rule.CeilDiv(waitMillis, 1000), 1)
 	return v
 }
 
