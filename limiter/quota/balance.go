@@ -1,7 +1,6 @@
 package quota
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
@@ -32,7 +31,10 @@ type BalanceName struct {
 
 // ID returns the balance's ID. It allocates only for subjects of several hundred bytes.
 func (n BalanceName) ID() ID {
-	subject := append(append(append(make([]byte, 0, 288), n.By...), 0), n.Subject...)
+	subject := make([]byte, 0, 288)
+	subject = append(subject, n.By...)
+	subject = append(subject, 0)
+	subject = append(subject, n.Subject...)
 	return rule.NewQuotaID(n.Organization, n.Policy, rule.Rule{Algorithm: BalanceAlgorithm}, subject)
 }
 
@@ -114,15 +116,21 @@ func ListOf(organization string) []byte {
 // Has reports whether an entry belongs to b, which may be nil.
 func (b *Balance) Has(e *Entry) bool { return b != nil && e.Number > b.First }
 
+// addEntry numbers and dates an entry, and adds it to a balance's history.
 func (s *Rules) addEntry(id ID, e Entry) {
-	e.Number, e.At = s.book.next(), s.book.Time
-	if s.putCounted(EntryKey(id, e.Number), Encode(e)); e.Kind == EntryGranted || e.Grant.Amount < 0 {
+	e.Number = s.book.next()
+	e.At = s.book.Time
+	s.putCounted(EntryKey(id, e.Number), Encode(e))
+	if e.Kind == EntryGranted || e.Grant.Amount < 0 {
+		// A retry finds its reference in this copy, even after the grant is used up. So no payment counts twice.
 		s.putCounted(GrantKey(id, e.Grant.ID), Encode(e))
 	}
 }
 
 // finishGrants moves the grants into the history that no allowance or hold can use any more.
 func (s *Rules) finishGrants(id ID, r *Record) {
+	// An ended grant stays while units that were set aside before its end may still be spent. Otherwise their cost would take
+	// other credits, or become a debt.
 	oldest := r.Era()
 	for _, h := range r.Holds {
 		oldest = min(oldest, h.Era)
@@ -133,14 +141,15 @@ func (s *Rules) finishGrants(id ID, r *Record) {
 		}
 	}
 	for _, g := range r.Balance.Account.Finish(oldest) {
-		kind := EntryExpired
-		if g.Left == 0 {
-			kind = EntryUsedUp
-		} else if g.Revoked {
-			kind = EntryWithdrawn
+		switch {
+		case g.Left == 0:
+			s.addEntry(id, Entry{Kind: EntryUsedUp, Amount: g.Amount, Grant: g})
+		case g.Revoked:
 			s.noteWithdrawn(r.Balance, &g)
+			s.addEntry(id, Entry{Kind: EntryWithdrawn, Amount: g.Left, Grant: g})
+		default:
+			s.addEntry(id, Entry{Kind: EntryExpired, Amount: g.Left, Grant: g})
 		}
-		s.addEntry(id, Entry{Kind: kind, Amount: cmp.Or(g.Left, g.Amount), Grant: g})
 	}
 }
 
@@ -148,6 +157,7 @@ func (s *Rules) finishGrants(id ID, r *Record) {
 // machine must not call it.
 func (b *Balance) AccountAt(now int64) *balance.Account { return &b.copyAt(now).Account }
 
+// copyAt is like AccountAt, for the whole balance.
 func (b *Balance) copyAt(now int64) *Balance {
 	later := *b
 	later.Account = b.Account.Clone()
@@ -159,20 +169,26 @@ func (b *Balance) copyAt(now int64) *Balance {
 // BalanceStatement returns the figures of a balance at a time. views has the counts that nodes have not reported yet, and may be
 // empty. complete is false if a node that has units of the balance has no view. r.Balance must be set.
 func (r *Record) BalanceStatement(book *Book, now int64, views []View) (s balance.Statement, complete bool) {
-	account, complete := r.Balance.AccountAt(max(now, book.Time)), true
+	account := r.Balance.AccountAt(max(now, book.Time))
 	held := slices.Clone(r.Holds)
 	var inDoubt []balance.Claim
+	complete = true
 	for _, a := range r.Allowances {
 		h := book.find(a.Holder)
-		switch i := slices.IndexFunc(views, func(v View) bool { return h != nil && v.Node == h.Node && v.File == h.File }); {
-		case book.IsLost(a.Holder):
+		i := slices.IndexFunc(views, func(v View) bool { return h != nil && v.Node == h.Node && v.File == h.File })
+		switch {
+		case book.IsLost(a.Holder): // as the balance's next change will book it
 			account.Lose(a.Out, a.Era)
 		case i < 0:
-			if complete = complete && a.Out == 0; book.lapsed(a.Holder) {
+			if a.Out != 0 {
+				complete = false
+			}
+			if book.lapsed(a.Holder) {
 				inDoubt = append(inDoubt, balance.Claim{Units: a.Out, Era: a.Era})
 			}
-		case views[i].Allowance == a.ID:
-			account.Spend(max(views[i].Spent+views[i].Carry-a.Spent, 0), a.Era)
+		case views[i].Allowance == a.ID: // the totals of another allowance would be charged twice
+			unreported := max(views[i].Spent+views[i].Carry-a.Spent, 0)
+			account.Spend(unreported, a.Era)
 			held = append(held, balance.Claim{Units: views[i].Held, Era: a.Era})
 		}
 	}

@@ -62,34 +62,50 @@ type NewGrant struct {
 }
 
 func (g *NewGrant) valid() bool {
+	if g.Reference == "" || len(g.Reference) > MaxReference {
+		return false
+	}
 	withdraws := g.Amount < 0 && g.Amount >= -balance.MaxTotal && g.ExpiresAt == 0
-	return (g.Amount > 0 || withdraws) && g.Reference != "" && len(g.Reference) <= MaxReference
+	return g.Amount > 0 || withdraws
 }
 
 func (f Refill) valid() bool {
-	return f == Refill{} || f.Amount > 0 && rule.ValidWindow(f.Window) && f.Month >= 0 && f.Month <= 12
+	if f == (Refill{}) {
+		return true
+	}
+	return f.Amount > 0 && rule.ValidWindow(f.Window) && f.Month >= 0 && f.Month <= 12
 }
 
 func (c *BalanceChange) valid() bool {
-	return c.Name.Organization != "" && c.Name.Policy != "" && (c.LowAt == nil || *c.LowAt >= NeverLow) &&
-		(c.Grant == nil || c.Grant.valid()) && (c.Refill == nil || c.Refill.valid()) && (c.NewRefill == nil || c.NewRefill.New.valid())
+	switch {
+	case c.Name.Organization == "" || c.Name.Policy == "",
+		c.LowAt != nil && *c.LowAt < NeverLow,
+		c.Grant != nil && !c.Grant.valid(),
+		c.Refill != nil && !c.Refill.valid(),
+		c.NewRefill != nil && !c.NewRefill.New.valid():
+		return false
+	}
+	return true
 }
 
 // Level returns TermsLevel if the command needs it, and otherwise 0.
 func (c *BalanceChange) Level() uint64 {
-	if c.NewRefill != nil || c.Grant != nil && c.Grant.Amount < 0 {
+	withdraws := c.Grant != nil && c.Grant.Amount < 0
+	if c.NewRefill != nil || withdraws {
 		return TermsLevel
 	}
 	return 0
 }
 
 // ChangeBalance applies a command. room is how many balances, entries and holds the organization may have together.
-func (s *Rules) ChangeBalance(c *BalanceChange, room int64) (outcome Outcome) {
+func (s *Rules) ChangeBalance(c *BalanceChange, room int64) Outcome {
 	if !c.valid() || c.Level() > s.level {
 		return Invalid
 	}
-	id, number := c.Name.ID(), s.book.next() // the counter also tells which of two nodes' views is newer
+	id := c.Name.ID()
+	number := s.book.next() // the counter also tells which of two nodes' views is newer
 	r := s.openWindowless(id, c.Dates)
+	outcome := Done
 	switch {
 	case r == nil && !c.Create:
 		return NotFound
@@ -112,8 +128,12 @@ func (s *Rules) ChangeBalance(c *BalanceChange, room int64) (outcome Outcome) {
 		s.deleteBalance(id)
 		return Done
 	case c.Delete:
-		r.Short, outcome = number, Short
+		// The nodes may have spent the rest without reporting it yet. After a recall, the next attempt knows.
+		r.Short = number
+		outcome = Short
 	}
+
+	// The settings change only if all that came before is Done.
 	if outcome == Done && c.NewRefill != nil {
 		outcome = s.changeRefill(id, r.Balance, c.NewRefill)
 	}
@@ -128,29 +148,45 @@ func (s *Rules) ChangeBalance(c *BalanceChange, room int64) (outcome Outcome) {
 	return outcome
 }
 
+// grant adds units to a balance, or withdraws them if the amount is negative. room is as for ChangeBalance.
 func (s *Rules) grant(id ID, b *Balance, c *NewGrant, room int64) Outcome {
-	g := balance.Grant{ID: GrantIDOf(id, c.Reference), Reference: c.Reference, Amount: c.Amount, CreatedAt: s.book.Time, ExpiresAt: c.ExpiresAt}
+	g := balance.Grant{
+		ID: GrantIDOf(id, c.Reference), Reference: c.Reference, Amount: c.Amount, CreatedAt: s.book.Time, ExpiresAt: c.ExpiresAt,
+	}
+	// The reference is checked first. So a retried payment is neither granted twice, nor refused for what has happened since.
+	first := read[Entry](s, GrantKey(id, g.ID))
+	if b.Has(first) {
+		if !s.repeats(c, &first.Grant) {
+			return ReferenceReused
+		}
+		if s.off.Keeps(ReferenceOnce) {
+			return Repeated
+		}
+	}
+	if g.ExpiresAt != 0 && g.ExpiresAt <= s.book.Time {
+		return AlreadyExpired
+	}
 	a := &b.Account
 	pooled := g.Amount > 0 && len(a.Open()) >= balance.MaxGrants
-	switch first := read[Entry](s, GrantKey(id, g.ID)); {
-	case b.Has(first) && !s.repeats(c, &first.Grant):
-		return ReferenceReused
-	case b.Has(first) && !s.off.Lacks(ReferenceOnce):
-		return Repeated
-	case g.ExpiresAt != 0 && g.ExpiresAt <= s.book.Time:
-		return AlreadyExpired
-	case pooled && (!s.keepsTerms() || !a.CanPool(g.ExpiresAt)):
-		return TooManyGrants
-	case s.stored(id[:]) >= room:
+	if pooled {
+		canPool := s.keepsTerms() && a.CanPool(g.ExpiresAt)
+		if !canPool {
+			return TooManyGrants
+		}
+	}
+	if s.stored(id[:]) >= room {
 		return NoRoom
 	}
+
 	var fits bool
 	e := Entry{Kind: EntryGranted, Amount: g.Amount, Grant: g}
 	switch {
 	case g.Amount < 0:
-		e.Kind, e.Amount, fits = EntryWithdrawn, -g.Amount, a.Withdraw(-g.Amount)
+		e.Kind = EntryWithdrawn
+		e.Amount = -g.Amount
+		fits = a.Withdraw(-g.Amount)
 	case pooled:
-		fits = a.AddToPool(&e.Grant)
+		fits = a.AddToPool(&e.Grant) // only the entry remembers this grant and its pool
 	default:
 		fits = a.Add(g)
 	}
@@ -161,24 +197,36 @@ func (s *Rules) grant(id ID, b *Balance, c *NewGrant, room int64) Outcome {
 	return Done
 }
 
-// repeats reports whether c asks for the grant first again. A retry may have computed its expiry from a later time.
+// repeats reports whether c asks again for the grant first, which has the same reference.
 func (s *Rules) repeats(c *NewGrant, first *balance.Grant) bool {
-	return c.Amount == first.Amount && (c.ExpiresAt == first.ExpiresAt || s.keepsTerms() && c.ExpiresAt != 0 && first.ExpiresAt != 0)
+	if c.Amount != first.Amount {
+		return false
+	}
+	bothExpire := c.ExpiresAt != 0 && first.ExpiresAt != 0
+	if bothExpire && s.keepsTerms() {
+		return true // a retry may have computed its expiry from a later time
+	}
+	return c.ExpiresAt == first.ExpiresAt
 }
 
+// revoke ends a grant. The outcome is Repeated if the grant has ended before, or is used up.
 func (s *Rules) revoke(id ID, b *Balance, grant balance.GrantID) Outcome {
-	switch e := read[Entry](s, GrantKey(id, grant)); {
-	case b.Account.Revoke(grant):
+	e := read[Entry](s, GrantKey(id, grant))
+	wasOpen := b.Account.Revoke(grant)
+	switch {
+	case wasOpen:
 		return Done
 	case !b.Has(e):
 		return NotFound
 	case e.Grant.Amount < 0:
 		return Irrevocable
-	case b.Account.RevokeInPool(&e.Grant):
-		s.put(GrantKey(id, grant), Encode(e))
-		return Done
 	}
-	return Repeated
+	wasInPool := b.Account.RevokeInPool(&e.Grant)
+	if !wasInPool {
+		return Repeated
+	}
+	s.put(GrantKey(id, grant), Encode(e)) // now marked as revoked, so a retry takes no other grant's units from the pool
+	return Done
 }
 
 // deleteBalance deletes a balance if it exists. Its entries may be many, so the leader deletes them later.
@@ -201,6 +249,7 @@ const tenantBytes = 8
 // storedKey returns the key that counts the balances, entries and holds of a tenant. id begins with the tenant's hash.
 func storedKey(id []byte) []byte { return append([]byte{StoredPrefix}, id[:tenantBytes]...) }
 
+// stored returns how many balances, entries and holds a tenant has. id is as for storedKey.
 func (s *Rules) stored(id []byte) int64 { return read[Tenant](s, storedKey(id)).Records }
 
 // putCounted stores a value that counts against its tenant's room.
@@ -211,6 +260,7 @@ func (s *Rules) putCounted(key, value []byte) {
 	s.put(key, value)
 }
 
+// deleteCounted deletes a value that putCounted has stored, if it still exists.
 func (s *Rules) deleteCounted(key []byte) {
 	if s.store.Get(key) != nil {
 		s.count(storedKey(key[1:]), -1)

@@ -69,6 +69,7 @@ func (h *Hold) due() int64 {
 	return h.ExpiresAt
 }
 
+// dueKey returns the key that lists a hold under the time at which it is due. The leader scans these keys.
 func dueKey(due int64, id HoldID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{DuePrefix}, uint64(due)), id[:]...)
 }
@@ -102,19 +103,27 @@ type HoldChange struct {
 }
 
 func (c *HoldChange) valid() bool {
-	if h := c.Open; h != nil {
-		for i := range h.Parts {
-			it := &h.Parts[i].Item
-			if !it.valid() || it.Need < max(h.Parts[i].Least, 1) ||
-				slices.ContainsFunc(h.Parts[:i], func(p HoldPart) bool { return p.Item.Quota == it.Quota }) {
-				return false
-			}
-		}
-		if len(h.Parts) > MaxItems || c.TTL == 0 || h.ExpiryCost < 0 || h.ExpiryCost > rule.MaxCost {
+	if c.Open != nil {
+		if c.TTL == 0 || !c.Open.valid() {
 			return false
 		}
 	}
 	return c.Organization != "" && c.TTL >= 0 && c.TTL <= MaxTTL && c.Cost >= 0 && c.Cost <= rule.MaxCost
+}
+
+// valid checks the fields that a proposer sets.
+func (h *Hold) valid() bool {
+	for i := range h.Parts {
+		p := &h.Parts[i]
+		if !p.Item.valid() || p.Item.Need < max(p.Least, 1) {
+			return false
+		}
+		// setAside reads all records before it writes one, so a second part of the same record would overwrite the first.
+		if slices.ContainsFunc(h.Parts[:i], func(other HoldPart) bool { return other.Item.Quota == p.Item.Quota }) {
+			return false
+		}
+	}
+	return len(h.Parts) <= MaxItems && h.ExpiryCost >= 0 && h.ExpiryCost <= rule.MaxCost
 }
 
 // ChangeHold applies a command, and returns the hold's expiry. room is as for ChangeBalance.
@@ -122,32 +131,38 @@ func (s *Rules) ChangeHold(c *HoldChange, room int64) (outcome Outcome, expiresA
 	if !c.valid() {
 		return Invalid, 0
 	}
-	s.book.next()
+	s.book.next() // the counter tells which of two nodes' views is newer
 	h := read[Hold](s, HoldKey(c.ID))
-	due := h.due()
-	switch isNew := h.Organization == "" && c.Open != nil; {
+	oldDue := h.due()
+	isNew := h.Organization == "" && c.Open != nil
+	sameSettlement := h.End == HoldSettled && c.TTL == 0 && c.Cost == h.Cost
+	switch {
 	case isNew && s.stored(c.ID[:]) >= room:
 		return NoRoom, 0
 	case isNew:
-		h = &Hold{Organization: c.Organization, At: c.Open.At, Parts: slices.Clone(c.Open.Parts), ExpiryCost: c.Open.ExpiryCost, Note: c.Open.Note}
-		if h.ExpiresAt = s.book.Time + c.TTL; !s.setAside(h) {
+		h = &Hold{
+			Organization: c.Organization, At: c.Open.At, Parts: slices.Clone(c.Open.Parts),
+			ExpiryCost: c.Open.ExpiryCost, Note: c.Open.Note, ExpiresAt: s.book.Time + c.TTL,
+		}
+		if ok := s.setAside(h); !ok {
 			return Short, 0
 		}
-	case h.Organization != c.Organization:
+	case h.Organization != c.Organization: // the hold is unknown, or belongs to another organization
 		return NotFound, 0
-	case c.Open != nil, h.End == HoldSettled && c.TTL == 0 && c.Cost == h.Cost:
+	case c.Open != nil, sameSettlement: // a retry must neither hold nor charge twice
 		return Repeated, h.ExpiresAt
-	case h.End != Done:
+	case h.End != Done: // the hold has ended, and was charged then
 		return h.End, h.ExpiresAt
 	case c.TTL > 0:
 		h.ExpiresAt = max(h.ExpiresAt, s.book.Time+c.TTL)
 	default:
 		s.endHold(h, HoldSettled, c.Cost)
 	}
-	s.saveHold(c.ID, h, due)
+	s.saveHold(c.ID, h, oldDue)
 	return Done, h.ExpiresAt
 }
 
+// saveHold stores a hold, and moves its dueKey. oldDue is when the hold was due before the command, or 0 for a new hold.
 func (s *Rules) saveHold(id HoldID, h *Hold, oldDue int64) {
 	if oldDue != 0 {
 		s.store.Delete(dueKey(oldDue, id))
@@ -158,23 +173,33 @@ func (s *Rules) saveHold(id HoldID, h *Hold, oldDue int64) {
 
 // setAside takes the units of all parts, or of none. It marks each record that has too few as short.
 func (s *Rules) setAside(h *Hold) (ok bool) {
-	records, ok := make([]*Record, len(h.Parts)), true
+	records := make([]*Record, len(h.Parts))
+	ok = true
 	for i := range h.Parts {
 		it := &h.Parts[i].Item
 		r, free := s.openForHold(h.At, it)
-		if records[i], ok = r, ok && free >= it.Need; r != nil && free < it.Need {
-			r.Short = s.book.next()
+		records[i] = r
+		if free < it.Need {
+			ok = false
+			if r != nil {
+				r.Short = s.book.next()
+			}
 		}
 	}
+	// The records are stored even if the hold fails. They have the marks for the recall, and opening them has changed other keys.
 	for i, r := range records {
-		if p := &h.Parts[i]; ok {
+		if r == nil {
+			continue
+		}
+		p := &h.Parts[i]
+		if ok {
 			p.Era = r.Era()
 			r.addHold(balance.Claim{Units: p.Item.Need, Era: p.Era})
 		}
-		if id := h.Parts[i].Item.Quota; !Windowless(id) {
-			s.store.Put(RecordKey(id), Encode(r))
-		} else if r != nil {
-			s.saveWindowless(id, r)
+		if Windowless(p.Item.Quota) {
+			s.saveWindowless(p.Item.Quota, r)
+		} else {
+			s.store.Put(RecordKey(p.Item.Quota), Encode(r))
 		}
 	}
 	return ok
@@ -188,45 +213,63 @@ func (s *Rules) openForHold(at int64, it *Item) (r *Record, free int64) {
 		r.store(&t)
 		return r, it.Limit - t.Load()
 	}
-	if r = s.openWindowless(it.Quota, it.Refill); r == nil {
+	r = s.openWindowless(it.Quota, it.Refill)
+	if r == nil {
 		return nil, 0
 	}
-	r.Limit = it.Limit
+	r.Limit = it.Limit // for slots; free replaces the limit of a balance
 	return r, s.free(it.Quota, r)
 }
 
-// endHold releases the units of an open hold, and charges its cost.
+// endHold releases the units of an open hold, and charges the cost to each of its parts. end is HoldSettled or HoldExpired.
 func (s *Rules) endHold(h *Hold, end Outcome, cost int64) {
 	for _, p := range h.Parts {
-		id, cost := p.Item.Quota, SettledCost(cost, p.Least)
+		id := p.Item.Quota
+		partCost := SettledCost(cost, p.Least)
 		if !Windowless(id) {
-			s.settleQuota(h.At, p.Item, cost)
-		} else if r := s.openWindowless(id, nil); r != nil {
-			r.addHold(balance.Claim{Units: -p.Item.Need, Era: p.Era})
-			s.spend(r, cost, p.Era)
-			s.saveWindowless(id, r)
+			s.settleQuota(h.At, p.Item, partCost)
+			continue
 		}
+		r := s.openWindowless(id, nil)
+		if r == nil { // the balance was deleted
+			continue
+		}
+		r.addHold(balance.Claim{Units: -p.Item.Need, Era: p.Era})
+		s.spend(r, partCost, p.Era)
+		s.saveWindowless(id, r)
 	}
-	if end == HoldExpired || !s.off.Lacks(SettleOnce) {
-		h.Parts, h.End, h.EndedAt, h.Cost = nil, end, s.book.Time, cost
+	if end == HoldSettled && s.off.Lacks(SettleOnce) {
+		return
 	}
+	// The hold remembers its end, so that a repeated or late settlement charges nothing.
+	h.Parts = nil
+	h.End = end
+	h.EndedAt = s.book.Time
+	h.Cost = cost
 }
 
 // settleQuota releases a hold's part of a quota. The cost counts in the present part, because the period of the hold may be closed.
 func (s *Rules) settleQuota(at int64, it Item, cost int64) {
+	// The hold's limit and label may be out of date, and must not replace those of the record.
 	admittedUnder := it.Limit
-	it.Limit, it.Label = read[Record](s, RecordKey(it.Quota)).Limit, nil // the hold's own may be out of date
+	it.Limit = read[Record](s, RecordKey(it.Quota)).Limit
+	it.Label = nil
 	r, t := s.openQuota(at, &it)
 	r.addHold(balance.Claim{Units: -it.Need})
-	t.Held, t.Owed = r.held(), min(t.Owed+cost, MaxUnits)
+	t.Held = r.held()
+
+	// The cost begins as a debt, and the present part pays what it can.
+	t.Owed = min(t.Owed+cost, MaxUnits)
 	if s.keepsTerms() {
-		t.payUpTo(min(cost, it.Need), 2*MaxUnits) // what was set aside never becomes a debt
+		// A limit that was lowered since must not turn admitted work into a debt. So what was set aside is paid whatever the
+		// limit is, and the rest under the limit that admitted the hold.
+		t.payUpTo(min(cost, it.Need), 2*MaxUnits)
 		t.payUpTo(cost-it.Need, admittedUnder)
 	}
 	t.pay(it.Limit)
 	s.countInPeriod(it.Quota, r, t.Part, Period{Served: cost})
 	s.saveQuota(r, &t, &it)
-	s.written += maxWritten / MaxItems // no more quotas, with their notices, than a Sync has
+	s.written += maxWritten / MaxItems // so a Sweep changes no more quotas, with their notices, than a Sync has
 }
 
 // sweepHold ends or forgets a hold that has been due for margin milliseconds.
@@ -235,15 +278,18 @@ func (s *Rules) sweepHold(id HoldID, margin int64) {
 		margin = 0
 	}
 	h := read[Hold](s, HoldKey(id))
-	switch due := h.due(); {
-	case h.Organization == "" || due > s.book.Time-margin || s.off.Lacks(HoldsExpire):
-	case h.End == Done:
+	due := h.due()
+	// The hold may have been forgotten, renewed or settled since the leader read it.
+	if h.Organization == "" || due > s.book.Time-margin || s.off.Lacks(HoldsExpire) {
+		return
+	}
+	if h.End == Done { // still open
 		s.endHold(h, HoldExpired, h.ExpiryCost)
 		s.saveHold(id, h, due)
-	default:
-		s.store.Delete(dueKey(due, id))
-		s.deleteCounted(HoldKey(id))
+		return
 	}
+	s.store.Delete(dueKey(due, id))
+	s.deleteCounted(HoldKey(id))
 }
 
 // addHold adds units, which are negative for a release, to the record's holds.
@@ -256,6 +302,7 @@ func (r *Record) addHold(c balance.Claim) {
 	r.Holds = slices.DeleteFunc(r.Holds, func(h balance.Claim) bool { return h.Units <= 0 })
 }
 
+// held returns the units of the record's open holds.
 func (r *Record) held() (units int64) {
 	for _, h := range r.Holds {
 		units += h.Units

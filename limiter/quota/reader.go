@@ -26,15 +26,24 @@ func EachBalance(r Reader, organization string, after ID, visit func(BalanceName
 	if organization != "" {
 		prefix = ListOf(organization)
 	}
-	return r.EachQuota(prefix, append(ListKey(after), 0), func(_, value []byte) (bool, error) {
+	from := append(ListKey(after), 0) // the first possible key above that of after
+	return r.EachQuota(prefix, from, func(_, value []byte) (bool, error) {
 		name, err := Decode[BalanceName](value)
-		return err == nil && (organization != "" && name.Organization != organization || visit(*name)), err
+		if err != nil {
+			return false, err
+		}
+		if organization != "" && name.Organization != organization {
+			return true, nil // the prefix is only a hash, which another organization may share
+		}
+		return visit(*name), nil
 	})
 }
 
 // Entries returns up to limit of the balance's entries, the newest first. Unless before is 0, their numbers are below it.
 func (b *Balance) Entries(r Reader, before uint64, limit int) (list []Entry, err error) {
-	err = r.EachQuota(EntriesOf(b.Name.ID()), EntryKey(b.Name.ID(), before-1), func(_, value []byte) (bool, error) {
+	id := b.Name.ID()
+	from := EntryKey(id, before-1) // 0 wraps around to the highest number
+	err = r.EachQuota(EntriesOf(id), from, func(_, value []byte) (bool, error) {
 		e, err := Decode[Entry](value)
 		more := err == nil && b.Has(e) && len(list) < limit
 		if more {

@@ -60,18 +60,27 @@ func (b *Balance) refillGrant(amount, now int64) balance.Grant {
 	return g
 }
 
-// takeRefill adds the refill if it is due, and d is its period.
+// takeRefill adds the refill to the account if it is due, and d is its present period. d may be nil.
 func (b *Balance) takeRefill(now int64, d *RefillDates) (g balance.Grant, added bool) {
-	if !b.RefillDue(now) || d == nil || d.Window != b.Refill.Window || d.Month != b.Refill.Month || now < d.From || now >= d.Until {
+	if !b.RefillDue(now) || d == nil {
 		return g, false
 	}
-	b.RefilledUntil, b.Last = d.Until, LastRefill{}
+	// The proposer may have known another refill, or its command may be late. Its dates would give the grant a wrong expiry.
+	sameCalendar := d.Window == b.Refill.Window && d.Month == b.Refill.Month
+	present := d.From <= now && now < d.Until
+	if !sameCalendar || !present {
+		return g, false
+	}
+	b.RefilledUntil = d.Until // so this period gets no second refill
+	b.Last = LastRefill{}
 	g = b.refillGrant(b.Refill.Amount, now)
 	return g, b.Account.Add(g)
 }
 
+// refill is like takeRefill, at the log's time and with an entry in the history.
 func (s *Rules) refill(id ID, b *Balance, d *RefillDates) {
-	if g, added := b.takeRefill(s.book.Time, d); added {
+	g, added := b.takeRefill(s.book.Time, d)
+	if added {
 		s.addEntry(id, Entry{Kind: EntryRefilled, Amount: g.Amount, Grant: g})
 	}
 	if s.off.Lacks(RefillOnce) {
@@ -79,20 +88,23 @@ func (s *Rules) refill(id ID, b *Balance, d *RefillDates) {
 	}
 }
 
+// lastRefill describes the refill that expires at RefilledUntil. If Last is not set, the balance's settings still describe it.
 func (b *Balance) lastRefill() LastRefill {
 	if b.Last != (LastRefill{}) {
 		return b.Last
 	}
 	last := LastRefill{Refill: b.Refill, Grant: b.refillGrant(0, 0).ID, Due: b.RefilledUntil}
-	if g := b.Account.Find(last.Grant); g != nil { // a change below TermsLevel has not set Last
+	if g := b.Account.Find(last.Grant); g != nil { // a change below TermsLevel may have replaced the amount without setting Last
 		last.Refill.Amount = g.Amount
 	}
 	return last
 }
 
-// noteWithdrawn takes a revoked grant that has left the account. If it is the last refill, the period can get its rest again.
+// noteWithdrawn is called when a revoked grant leaves the account. If that grant is the last refill, its unspent rest no longer
+// counts as received. So a customer who subscribes again in the same period gets the amount, less only what was spent.
 func (s *Rules) noteWithdrawn(b *Balance, g *balance.Grant) {
-	if last := b.lastRefill(); s.keepsTerms() && g.ID == last.Grant {
+	last := b.lastRefill()
+	if s.keepsTerms() && g.ID == last.Grant {
 		last.Refill.Amount = max(last.Refill.Amount-g.Left, 0)
 		b.Last = last
 	}
@@ -101,59 +113,71 @@ func (s *Rules) noteWithdrawn(b *Balance, g *balance.Grant) {
 // changeRefill applies a RefillChange.
 func (s *Rules) changeRefill(id ID, b *Balance, c *RefillChange) Outcome {
 	if b.Refill != c.Old || b.RefilledUntil != c.OldUntil {
-		return Stale
+		return Stale // the command's dates were computed from another refill or period
 	}
-	b.Last = b.lastRefill()
-	b.Refill, b.RefilledUntil = c.New, c.Until
+	b.Last = b.lastRefill() // before the settings change, because it may be derived from them
+	b.Refill = c.New
+	b.RefilledUntil = c.Until
 	if c.Due != 0 {
-		b.Last.Refill.Window, b.Last.Refill.Month, b.Last.Due = c.New.Window, c.New.Month, c.Due
+		// The running period continues. Its grant moves to the new end, so a new billing day neither grants nor takes anything.
+		b.Last.Refill.Window = c.New.Window
+		b.Last.Refill.Month = c.New.Month
+		b.Last.Due = c.Due
 		if g := b.Account.Find(b.Last.Grant); g != nil {
-			g.Reference = b.refillGrant(0, 0).Reference
+			g.Reference = b.refillGrant(0, 0).Reference // names the expiry
 			b.Account.SetExpiry(g, c.Until)
 		}
+		// A higher amount applies at once, and a lower one only from the next period on.
 		if c.New.Amount > c.Old.Amount && s.book.Time < c.Until {
 			s.topUp(id, b)
 		}
 	}
+	// The running period may have ended with this change, or there may have been none.
 	b.Account.Expire(s.book.Time)
 	s.refill(id, b, c.Dates)
 	return Done
 }
 
-// topUp grants what the running period lacks of the refill's amount.
+// topUp grants what the running period lacks of the refill's amount. b.Last must be set.
 func (s *Rules) topUp(id ID, b *Balance) {
-	a, got := &b.Account, &b.Last.Refill.Amount
+	a := &b.Account
 	if b.Refill.Amount > balance.MaxTotal-a.Granted {
-		return
+		return // the check comes first, so that Add and Raise below cannot fail
 	}
 	// A revoked refill may still wait for costs. The new units replace its rest, or the period could spend both.
-	isRevoked := func(g balance.Grant) bool { return g.ID == b.Last.Grant && g.Revoked }
-	units := b.Refill.Amount - *got
+	isRevokedRefill := func(g balance.Grant) bool { return g.ID == b.Last.Grant && g.Revoked }
+	units := b.Refill.Amount - b.Last.Refill.Amount
 	for _, g := range a.Grants {
-		if isRevoked(g) {
+		if isRevokedRefill(g) {
 			units += g.Left
 		}
 	}
 	if units <= 0 {
 		return
 	}
-	added, replaced := a.Era, int64(0)
+	var replaced int64
+	added := a.Era
 	for i := range a.Grants {
-		if old := &a.Grants[i]; isRevoked(*old) && replaced < units {
+		old := &a.Grants[i]
+		if isRevokedRefill(*old) && replaced < units {
 			part := min(old.Left, units-replaced)
 			s.addEntry(id, Entry{Kind: EntryWithdrawn, Amount: part, Grant: *old})
-			old.Left, replaced, added = old.Left-part, replaced+part, min(added, old.Added)
+			old.Left -= part
+			replaced += part
+			// A cost that is reported late must find the units that replace the old grant.
+			added = min(added, old.Added)
 		}
 	}
-	a.Grants = slices.DeleteFunc(a.Grants, func(g balance.Grant) bool { return isRevoked(g) && g.Left == 0 })
+	a.Grants = slices.DeleteFunc(a.Grants, func(g balance.Grant) bool { return isRevokedRefill(g) && g.Left == 0 })
 	a.Withdrawn += replaced
-	*got += units - replaced
+	b.Last.Refill.Amount += units - replaced
 
-	g := b.refillGrant(0, s.book.Time)
-	if g.ID = b.Last.Grant; a.Find(g.ID) == nil {
-		a.Add(g)
+	if a.Find(b.Last.Grant) == nil { // the period's grant was revoked or used up
+		empty := b.refillGrant(0, s.book.Time)
+		empty.ID = b.Last.Grant
+		a.Add(empty)
 	}
-	open := a.Find(g.ID)
+	open := a.Find(b.Last.Grant)
 	open.Added = min(open.Added, added)
 	a.Raise(open, units)
 	s.addEntry(id, Entry{Kind: EntryRefilled, Amount: units, Grant: *open})

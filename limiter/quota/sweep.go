@@ -21,12 +21,12 @@ func (s *Rules) Sweep(c *Sweep) error {
 	if c.Len() > MaxItems || c.Margin < 0 {
 		return ErrInvalid
 	}
-	s.book.next()
+	s.book.next() // the counter tells which of two nodes' views is newer
 	for _, l := range c.Lapses {
 		s.lapse(l)
 	}
 	for _, id := range c.Holds {
-		if s.written <= maxWritten {
+		if s.written <= maxWritten { // the other holds stay due, and wait for a later Sweep
 			s.sweepHold(id, c.Margin)
 		}
 	}
@@ -34,10 +34,22 @@ func (s *Rules) Sweep(c *Sweep) error {
 		s.deleteBalance(id)
 	}
 	for _, key := range c.Entries {
-		isEntry := len(key) > len(ID{}) && (key[0] == EntryPrefix || key[0] == GrantPrefix)
-		if isEntry && !read[Record](s, RecordKey(ID(key[1:]))).Balance.Has(read[Entry](s, key)) {
+		if !isEntryKey(key) {
+			continue
+		}
+		// A balance with the same name may have been created since. Without its entries, it would take a reference twice.
+		b := read[Record](s, RecordKey(ID(key[1:]))).Balance
+		if !b.Has(read[Entry](s, key)) {
 			s.deleteCounted(key)
 		}
 	}
 	return nil
+}
+
+// isEntryKey reports whether a key is an EntryKey or a GrantKey.
+func isEntryKey(key []byte) bool {
+	if len(key) <= len(ID{}) {
+		return false
+	}
+	return key[0] == EntryPrefix || key[0] == GrantPrefix
 }

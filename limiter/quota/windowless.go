@@ -52,9 +52,11 @@ func (r *Record) Era() uint64 {
 func (r *Record) TallyWithout(holder uint64, id ID, book *Book) Tally {
 	t := Tally{parts: 1, Held: r.held()}
 	for i := range r.Allowances {
-		switch a := &r.Allowances[i]; {
-		case a.Holder == holder, IsSlots(id) && book.Ended(id, a):
-		case IsBalance(id) && (book.Ended(id, a) || book.lapsed(a.Holder)):
+		a := &r.Allowances[i]
+		switch {
+		case a.Holder == holder:
+		case IsSlots(id) && book.Ended(id, a): // these slots are free again
+		case IsBalance(id) && book.beyondRecall(a.Holder):
 			t.Book(0, a.Out)
 		default:
 			t.Allow(0, a.Out)
@@ -63,13 +65,16 @@ func (r *Record) TallyWithout(holder uint64, id ID, book *Book) Tally {
 	return t
 }
 
+// beyondRecall reports whether a holder is lost or has lapsed, so that waiting for its units is useless.
+func (b *Book) beyondRecall(holder uint64) bool { return b.IsLost(holder) || b.lapsed(holder) }
+
 // free returns what a balance or slots can still give out. It is negative if a grant has ended, a cost was above its hold or the limit
-// was lowered, until the nodes have returned enough.
+// was lowered, until the nodes have returned enough. For a balance, free also brings r.Limit up to date.
 func (s *Rules) free(id ID, r *Record) int64 {
 	if r.Balance != nil {
 		r.Limit = r.Balance.Account.Left()
 	}
-	t := r.TallyWithout(0, id, s.book)
+	t := r.TallyWithout(0, id, s.book) // no holder has the ID 0
 	return r.Limit - t.Load()
 }
 
@@ -85,7 +90,8 @@ func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
 	}
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
 		ended := s.book.Ended(id, &a)
-		if ended && r.Balance != nil && a.Out > 0 && !s.off.Lacks(LostIsSpent) {
+		if ended && r.Balance != nil && a.Out > 0 && s.off.Keeps(LostIsSpent) {
+			// The lost node may have spent these units. If they became free, the balance could be overspent.
 			r.Balance.Account.Lose(a.Out, a.Era)
 			s.addEntry(id, Entry{Kind: EntryInDoubt, Amount: a.Out})
 		}
@@ -99,9 +105,11 @@ func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
 	return r
 }
 
-// saveWindowless stores a record that openWindowless has returned.
+// saveWindowless stores a record that openWindowless has returned. It first starts a recall, finishes grants and adds a Low,
+// as far as these are due.
 func (s *Rules) saveWindowless(id ID, r *Record) {
-	if s.free(id, r) < 0 {
+	free := s.free(id, r)
+	if free < 0 { // the nodes have more than the record covers, and must return it
 		r.Short = s.book.next()
 	}
 	if r.Balance != nil {
@@ -111,6 +119,7 @@ func (s *Rules) saveWindowless(id ID, r *Record) {
 	s.put(RecordKey(id), Encode(r))
 }
 
+// put stores a value, and counts its bytes against maxWritten.
 func (s *Rules) put(key, value []byte) {
 	s.written += len(key) + len(value)
 	s.store.Put(key, value)
@@ -128,10 +137,11 @@ func (s *Rules) spend(r *Record, units int64, era uint64) {
 
 // windowlessItem is like item, for a balance or slots.
 func (s *Rules) windowlessItem(holder uint64, it *Item) {
-	if s.written > maxWritten && len(s.store.Get(RecordKey(it.Quota))) > largeRecord {
+	id := it.Quota
+	if s.written > maxWritten && len(s.store.Get(RecordKey(id))) > largeRecord {
 		return // the node finds its allowance unchanged, and sends another item
 	}
-	id, r := it.Quota, s.openWindowless(it.Quota, it.Refill)
+	r := s.openWindowless(id, it.Refill)
 	if r == nil {
 		return
 	}
@@ -140,30 +150,36 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 		r.Allowances = append(r.Allowances, Allowance{ID: s.book.next(), Holder: holder, Era: r.Era()})
 	}
 	a := r.AllowanceOf(holder)
-	before := a.Out
-	if a.ID == it.Allowance {
+	outBefore := a.Out
+	if a.ID == it.Allowance { // the total of another allowance would be charged twice
 		rise := max(it.Spent-a.Spent, 0)
 		s.spend(r, rise, a.Era)
-		a.Spent, a.Out = a.Spent+rise, max(a.Out-rise, 0)
+		a.Spent += rise
+		a.Out = max(a.Out-rise, 0)
 	}
 	a.Out = min(a.Out, it.Keep)
+
+	// Kept units move to the present era only if the open grants cover them. Otherwise their cost could no longer go to the ended
+	// grant from which they were set aside, and would become a debt.
 	free := s.free(id, r)
 	if free >= 0 || it.Keep == 0 || s.off.Lacks(RenewOnlyIfCovered) {
 		a.Era = r.Era()
 	}
 	need := it.Need + it.Keep - a.Out // after a high cost or a lapse, running requests hold more than the allowance has
-	if a.Out += max(min(need+it.Spare, free), 0); need > free {
+	a.Out += max(min(need+it.Spare, free), 0)
+	if need > free {
 		r.Short = s.book.next()
 	}
 	if r.Balance != nil {
-		s.book.countAllowance(holder, before, a.Out)
+		s.book.countAllowance(holder, outBefore, a.Out)
+		if it.Refused > 0 {
+			// A grant may have come since the refusal. Only a balance that is still too low causes a Low.
+			others := r.TallyWithout(holder, id, s.book)
+			s.noteLow(r.Balance, others.Used()+it.Refused > r.Limit)
+		}
 	}
-	if r.Balance != nil && it.Refused > 0 {
-		others := r.TallyWithout(holder, id, s.book)
-		s.noteLow(r.Balance, others.Used()+it.Refused > r.Limit)
-	}
-	if it.Close && it.Keep == 0 && a.Out == 0 {
-		r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
+	if it.closes(a) {
+		r.deleteAllowance(holder)
 	}
 	s.saveWindowless(id, r)
 	s.spare = r
