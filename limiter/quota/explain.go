@@ -67,68 +67,85 @@ const (
 func Sum(views []View, cost int64) Total {
 	id, limit := views[0].Quota, views[0].Limit
 	newest := Newest(views)
-	book, r, g := &newest.Book, &newest.Record, PartsOf(id, newest.Record.Cycle)
-	w := r.Tally(id, book, 0)
+	book, r := &newest.Book, &newest.Record
+	g := PartsOf(id, r.Cycle)
+	present := g.At(max(book.Time, views[0].At))
+	inWindow := func(part int64) bool { return part > max(present, r.Part)-g.Subwindows }
 	total := Total{Holdings: map[string]Holding{}}
 
-	open := slices.Clone(r.Allowances) // Out becomes 0 for the nodes that have answered
-	now, carry := g.At(max(book.Time, views[0].At)), int64(0)
-	inWindow := func(part int64) bool { return part > max(now, r.Part)-g.Subwindows }
+	// The views change the window as if each node had reported and returned everything.
+	w := r.Tally(id, book, 0)
+	unanswered := slices.Clone(r.Allowances) // Out becomes 0 for the nodes that have answered
+	var carry int64
 	for _, v := range views {
-		h, a := book.Holder(v.Node), new(Allowance)
+		h := book.Holder(v.Node)
 		if h == nil || h.File != v.File {
-			continue
+			continue // the view is not that of a present holder, and a lost holder's allowance already counts as spent
 		}
-		if i := slices.IndexFunc(open, func(a Allowance) bool { return a.Holder == h.ID }); i >= 0 {
-			a = &open[i]
+		a := new(Allowance)
+		if i := slices.IndexFunc(unanswered, func(a Allowance) bool { return a.Holder == h.ID }); i >= 0 {
+			a = &unanswered[i]
 		}
-		if r.Reset && v.Record.Since != r.Since { // the node has not applied the reset yet
-			v.Carry, v.Refunds = 0, nil
+		if r.Reset && v.Record.Since != r.Since { // the node has not applied the reset yet, and will drop these
+			v.Carry = 0
+			v.Refunds = nil
 		}
 		var spent, refunded int64
 		if a.ID != 0 && a.ID == v.Allowance {
-			spent, refunded = max(v.Spent-a.Spent, 0), max(v.Refunded-a.Refunded, 0)
-			v.Carry = max(v.Carry-max(a.Spent-v.Spent, 0), 0) // a later item has reported it
+			spent = max(v.Spent-a.Spent, 0)
+			refunded = max(v.Refunded-a.Refunded, 0)
+			// If the record is ahead of the view, a later item has reported the carry. It must not count twice.
+			reportedSince := max(a.Spent-v.Spent, 0)
+			v.Carry = max(v.Carry-reportedSince, 0)
 		}
-		left := a.Out - w.Spend(a, spent)
+		covered := w.Spend(a, spent)
+		left := a.Out - covered
 		w.Allow(a.Part, -left)
 		w.Book(v.RefundPart, -refunded)
 		for _, u := range v.Refunds {
 			w.Book(u.Part, -u.Units)
 		}
-		if !inWindow(a.Part) {
-			left, spent = 0, 0
+		holding := Holding{Unreported: v.Carry}
+		if inWindow(a.Part) {
+			holding.Left = left
+			holding.Unreported += spent
 		}
-		a.Out, carry, total.Holdings[v.Node] = 0, carry+v.Carry, Holding{left, spent + v.Carry}
+		total.Holdings[v.Node] = holding
+		carry += v.Carry
+		a.Out = 0
 	}
-	w.Roll(now, limit)
-	w.Owed += carry
+	w.Roll(present, limit)
+	w.Owed += carry // after Roll, because the parts that have ended pay nothing of it
 
 	losses := slices.Clone(r.Losses)
-	for _, a := range open {
+	for _, a := range unanswered {
 		losses = append(losses, Loss{a.Holder, a.Part, a.Out})
 	}
-	var lost int64
+	var lost int64 // w has these units as spent, but the Total shows them only as Doubts
 	for _, l := range losses {
 		if l.Units > 0 && inWindow(l.Part) {
 			total.Doubts = append(total.Doubts, Doubt{book.describe(l.Holder), l.Units})
-			lost += l.Units * int64(rule.Bit(book.IsLost(l.Holder)))
+			if book.IsLost(l.Holder) {
+				lost += l.Units
+			}
 		}
 	}
-	if a := r.Adoption; a.Reserved > 0 && inWindow(a.Part) {
-		total.Doubts = append(total.Doubts, Doubt{LostHolder{Cause: CauseSilent}, a.Reserved})
+	if r.Adoption.Reserved > 0 && inWindow(r.Adoption.Part) {
+		total.Doubts = append(total.Doubts, Doubt{LostHolder{Cause: CauseSilent}, r.Adoption.Reserved})
 	}
 
-	total.Debt = max(min(w.Owed, w.Used()-limit), 0)
-	total.Used, total.Remaining = max(w.Used()-total.Debt-lost, 0), max(limit-w.Load(), 0)
+	total.Debt = w.overLimit(limit)
+	total.Used = max(w.Used()-total.Debt-lost, 0)
+	total.Remaining = max(limit-w.Load(), 0)
 	switch {
 	case total.Remaining >= cost:
 		total.Next = views[0].At
-	case w.Used()+cost <= limit:
+	case w.Used()+cost <= limit: // the cost would fit if the units that are set aside came back
 		total.Reason = rule.ReasonSilent
 	default:
 		v := UsedUp(rule.Instant{}, &w, g, limit, cost)
-		if total.Reason = v.Reason; cost <= limit {
+		total.Reason = v.Reason
+		if cost <= limit { // a higher cost never passes
 			total.Next = v.ResetAtMillis
 		}
 	}
@@ -138,10 +155,14 @@ func Sum(views []View, cost int64) Total {
 // compare orders two Books of one log by age. A new holder raises Counter, a removal drops a holder, and a Sync raises its holder's
 // numbers.
 func (b *Book) compare(other *Book) int {
-	return cmp.Or(cmp.Compare(b.Counter, other.Counter), cmp.Compare(len(other.Holders), len(b.Holders)),
-		slices.CompareFunc(b.Holders, other.Holders, func(x, y Holder) int {
-			return cmp.Or(cmp.Compare(x.Incarnation, y.Incarnation), cmp.Compare(x.Number, y.Number))
-		}))
+	bySync := func(x, y Holder) int {
+		return cmp.Or(cmp.Compare(x.Incarnation, y.Incarnation), cmp.Compare(x.Number, y.Number))
+	}
+	return cmp.Or(
+		cmp.Compare(b.Counter, other.Counter),
+		cmp.Compare(len(other.Holders), len(b.Holders)), // fewer holders are newer
+		slices.CompareFunc(b.Holders, other.Holders, bySync),
+	)
 }
 
 // describe says why a holder's allowance is in doubt.

@@ -20,7 +20,8 @@ func Shown(s rule.Subject) (_ rule.Subject, foreign bool) {
 		if i < 0 {
 			continue
 		}
-		s.Organization, foreign = name[:i], true
+		foreign = true
+		s.Organization = name[:i] // the issuer's URL
 		if strings.HasPrefix(name[i:], ForeignUser) {
 			s.User = name[i+1:]
 		} else {

@@ -14,22 +14,29 @@ type Import struct {
 
 // NewImports returns the commands that import each charge's cost at a time. Each command fits into one entry of the log.
 func NewImports(at int64, charges []rule.Charge) (list []Import) {
-	size := 0
+	size := 0 // of the last command's items
 	for i := range charges {
-		c, cycle := &charges[i], rule.CycleOf(&charges[i])
 		if i == 0 || Full(list[len(list)-1].Items, size) {
-			list, size = append(list, Import{}), 0
+			list = append(list, Import{})
+			size = 0
 		}
-		it := Item{Quota: c.Quota, Limit: c.Rule.Limit, Dates: PartsOf(c.Quota, cycle).Dates(at), Cycle: cycle, Label: NewLabel(c, at), Spent: c.Cost}
+		c := &charges[i]
+		cycle := rule.CycleOf(c)
+		it := Item{
+			Quota: c.Quota, Limit: c.Rule.Limit, Spent: c.Cost,
+			Dates: PartsOf(c.Quota, cycle).Dates(at), Cycle: cycle, Label: NewLabel(c, at),
+		}
 		last := &list[len(list)-1]
-		last.Items, size = append(last.Items, it), size+len(Encode(it))
+		last.Items = append(last.Items, it)
+		size += len(Encode(it))
 	}
 	return list
 }
 
 // Import applies an Import. Units beyond the limit are not owed. If it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Import(c *Import) error {
-	if len(c.Items) > MaxItems || slices.ContainsFunc(c.Items, func(it Item) bool { return !it.valid() || Windowless(it.Quota) }) {
+	invalid := func(it Item) bool { return !it.valid() || Windowless(it.Quota) }
+	if len(c.Items) > MaxItems || slices.ContainsFunc(c.Items, invalid) {
 		return ErrInvalid
 	}
 	for i := range c.Items {
@@ -38,6 +45,7 @@ func (s *Rules) Import(c *Import) error {
 		if !t.inWindow(r.Imported.Part) {
 			r.Imported = Units{Part: t.Part}
 		}
+		// Only the difference counts, so a repeated import is not billed twice. It is negative if the figure was corrected down.
 		more := it.Spent - r.Imported.Units
 		t.Book(r.Imported.Part, more)
 		s.countInPeriod(it.Quota, r, r.Imported.Part, Period{Served: more})

@@ -30,7 +30,8 @@ func NewLabel(c *rule.Charge, at int64) *Label {
 	l := &Label{Subject: c.Terms.Subject}
 	for _, name := range []*string{&l.Subject.Organization, &l.Subject.Owner, &l.Subject.Key, &l.Subject.User, &l.Subject.Route} {
 		// A Sync that is too large, or has invalid UTF-8, would be retried for ever.
-		*name = strings.Clone(strings.ToValidUTF8((*name)[:min(len(*name), maxName)], "?"))
+		short := (*name)[:min(len(*name), maxName)]
+		*name = strings.Clone(strings.ToValidUTF8(short, "?"))
 	}
 	l.Update(c, at)
 	return l
@@ -38,7 +39,9 @@ func NewLabel(c *rule.Charge, at int64) *Label {
 
 // Update takes the limit and the policy from a later charge of the same quota.
 func (l *Label) Update(c *rule.Charge, at int64) {
-	l.Policy, l.Limit, l.At = *c.Terms.Policy, c.Rule.Limit, at
+	l.Policy = *c.Terms.Policy
+	l.Limit = c.Rule.Limit
+	l.At = at
 }
 
 func (l *Label) clone() *Label {
@@ -76,11 +79,16 @@ func isIndexKey(key []byte) bool { return len(key) > len(ID{}) && key[0] == Inde
 
 // setLabel gives a record the label l, unless l is nil or older. The first label also puts the quota into the index.
 func (s *Rules) setLabel(id ID, r *Record, l *Label) {
-	old := r.Label
-	if l == nil || old != nil && l.At < old.At && old.At < s.book.Time+maxPause {
+	if l == nil {
 		return
 	}
-	if r.Label = l.clone(); old == nil && HasPeriods(id) && l.Subject.Organization != "" {
+	old := r.Label
+	// A late item must not put an earlier limit or plan on the invoice. But a label from a clock that was far ahead must not stay.
+	if old != nil && l.At < old.At && old.At < s.book.Time+maxPause {
+		return
+	}
+	r.Label = l.clone()
+	if old == nil && HasPeriods(id) && l.Subject.Organization != "" {
 		key := append(IndexOf(l.Subject.Organization, l.Subject.Owner, l.Policy.Name), id[:]...)
 		s.store.Put(key, Encode(&Label{Policy: rule.QuotaPolicy{Name: l.Policy.Name}, Subject: l.Subject}))
 	}

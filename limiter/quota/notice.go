@@ -31,7 +31,8 @@ const maxNotified = 128
 // notified reports whether a percentage of a limit has had its notice in the window t.
 func (r *Record) notified(t *Tally, percent, limit int64) bool {
 	return slices.ContainsFunc(r.Notified, func(n Notified) bool {
-		return n.Percent == percent && t.inWindow(n.Part) && (n.Limit == 0 || max(n.Limit, 0) == limit)
+		sameLimit := n.Limit == 0 || max(n.Limit, 0) == limit // see Notified.Limit for 0 and -1
+		return n.Percent == percent && t.inWindow(n.Part) && sameLimit
 	})
 }
 
@@ -53,44 +54,59 @@ func (s *Rules) Notices() []Notice { return s.notices }
 
 // notify adds the notices that are due after an item. t is the record's window.
 func (s *Rules) notify(r *Record, t *Tally, it *Item) {
-	if r.NoticesDue = false; r.Label == nil || len(r.Label.Policy.NotifyAt) == 0 {
+	r.NoticesDue = false
+	if r.Label == nil || len(r.Label.Policy.NotifyAt) == 0 {
 		return
 	}
-	id, dates, limit := it.Quota, r.datesFor(it), r.Label.Limit
-	if g := GridOf(id); !HasPeriods(id) {
+	id, limit := it.Quota, r.Label.Limit
+	dates := r.datesFor(it)
+	switch {
+	case !HasPeriods(id):
+		g := GridOf(id)
 		dates = Dates{Part: t.Part, Begin: g.Begin(g.First(t.Part)), End: g.End(t.Part)}
-	} else if dates.Part != t.Part || dates.End == rule.Forever {
+	case dates.Part != t.Part || dates.End == rule.Forever:
+		// A notice names its period, so it waits for an item with those dates. After a refusal, the record asks for that item.
 		r.NoticesDue = it.Refused > 0
-		return // the next item has the dates of this period
+		return
 	}
 	spent := t.Used()
 	for _, a := range r.Allowances {
 		spent -= a.Running.Units // these may still be refunded
 	}
+	// A customer who is refused has reached 100 %, even if a few units are left. A cost above the whole limit shows nothing.
 	reached := spent
-	if it.Refused > 0 && it.Refused <= limit && spent+it.Refused > limit {
+	cutOff := it.Refused > 0 && it.Refused <= limit && spent+it.Refused > limit
+	if cutOff {
 		reached = max(spent, limit)
 	}
 	r.Notified = slices.DeleteFunc(r.Notified, func(n Notified) bool { return !t.inWindow(n.Part) })
 	for _, percent := range slices.Sorted(slices.Values(r.Label.Policy.NotifyAt)) {
-		switch {
-		case r.notified(t, percent, limit) || reached < max(rule.CeilDiv(limit*percent, 100), 1):
-		case len(s.notices) >= maxNotices:
-			r.NoticesDue = true
-		default:
-			n := Notified{Percent: percent, Part: t.Part}
-			if s.keepsTerms() {
-				n.Limit, r.Notified = cmp.Or(limit, -1), r.Notified[max(len(r.Notified)+1-maxNotified, 0):]
-			}
-			r.Notified = append(r.Notified, n)
-			s.notices = append(s.notices, Notice{*r.Label.clone(), id, percent, spent, dates.Begin, dates.End})
+		threshold := max(rule.CeilDiv(limit*percent, 100), 1)
+		if reached < threshold || r.notified(t, percent, limit) {
+			continue
 		}
+		if len(s.notices) >= maxNotices {
+			r.NoticesDue = true
+			continue
+		}
+		n := Notified{Percent: percent, Part: t.Part}
+		if s.keepsTerms() {
+			n.Limit = cmp.Or(limit, -1)
+			r.Notified = appendBounded(r.Notified, n, maxNotified)
+		} else {
+			r.Notified = append(r.Notified, n)
+		}
+		s.notices = append(s.notices, Notice{*r.Label.clone(), id, percent, spent, dates.Begin, dates.End})
 	}
 }
 
-// hasNoticeOrImport reports whether the record has a notice or an import in the window t. Without the record, either could be repeated.
+// hasNoticeOrImport reports whether the record has a notice or an import in the window t. Without the record, either could be
+// repeated.
 func (r *Record) hasNoticeOrImport(t *Tally) bool {
-	return r.Imported.Units > 0 && t.inWindow(r.Imported.Part) || slices.ContainsFunc(r.Notified, func(n Notified) bool { return t.inWindow(n.Part) })
+	if r.Imported.Units > 0 && t.inWindow(r.Imported.Part) {
+		return true
+	}
+	return slices.ContainsFunc(r.Notified, func(n Notified) bool { return t.inWindow(n.Part) })
 }
 
 // Low says that a balance has fallen to its LowAt or below, or that it no longer covers a request.
@@ -107,12 +123,17 @@ func (b *Balance) awaitsLow() bool { return b.LowAt != NeverLow && b.Warned < b.
 
 // noteLow adds a Low if one is due. refused means that the balance does not cover a request that a node has refused.
 func (s *Rules) noteLow(b *Balance, refused bool) {
-	left := b.Account.Left()
 	if b.RefillDue(s.book.Time) { // the last refill has expired, and the next is about to come
 		return
 	}
-	if b.Above && left <= b.LowAt || s.keepsTerms() && (refused || left == 0) && b.awaitsLow() {
-		if s.lows = append(s.lows, Low{b.Name, b.LowAt, left}); s.keepsTerms() {
+	left := b.Account.Left()
+	crossed := b.Above && left <= b.LowAt
+	// A balance can run out without crossing LowAt: it may never have been above it, or its rest may be too small for a request.
+	exhausted := refused || left == 0
+	firstCutOff := s.keepsTerms() && exhausted && b.awaitsLow()
+	if crossed || firstCutOff {
+		s.lows = append(s.lows, Low{b.Name, b.LowAt, left})
+		if s.keepsTerms() {
 			b.Warned = b.Account.Granted
 		}
 	}

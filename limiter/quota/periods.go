@@ -41,6 +41,9 @@ func DecodeStatement(key, value []byte) (Statement, error) {
 // Statements returns all periods of a quota, the oldest first. To the stored periods it adds what only the record has: the period
 // of its last item, and the allowances that were lost since that item.
 func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
+	if !HasPeriods(id) {
+		return stored
+	}
 	add := func(part int64, p Period) {
 		i, found := slices.BinarySearchFunc(stored, part, func(s Statement, part int64) int { return cmp.Compare(s.Part, part) })
 		if !found {
@@ -48,10 +51,7 @@ func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
 		}
 		stored[i].add(p)
 	}
-	if !HasPeriods(id) {
-		return stored
-	}
-	if r.Period != (Period{}) || len(r.Allowances) > 0 {
+	if r.Period != (Period{}) || len(r.Allowances) > 0 { // as in closePeriod, so an invoice is the same before and after that
 		add(r.Part, Period{Limit: r.lastLimit(), Plan: r.Label.plan(), Cycle: r.Cycle, Served: r.Period.Served, InDoubt: r.Period.InDoubt})
 	}
 	for _, a := range r.Allowances {
@@ -73,15 +73,22 @@ type History struct {
 // Pending says what a period's Statement may lack. A node is silent if it has answered no recount after the mark. inDoubt is what
 // silent nodes may have spent of their allowances. final is true if no node can change the period once it has ended.
 func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
-	final = h.Record.Adoption.Reserved == 0 || h.Record.Adoption.Part != part
+	r := h.Record
+	awaitsLedgers := r.Adoption.Reserved != 0 && r.Adoption.Part == part
+	final = !awaitsLedgers
 	for _, holder := range h.Book.Holders {
-		a, silent := h.Record.AllowanceOf(holder.ID), holder.Counted <= mark
+		a := r.AllowanceOf(holder.ID)
+		silent := holder.Counted <= mark
 		switch {
-		case a == nil: // the node may still report on an allowance that a reset has deleted
-			final = final && (!silent || !h.Record.Reset || part < h.Record.Part-1)
+		case a == nil:
+			// The node may still report on an allowance that a reset has deleted, for the record's period or the one before it.
+			if silent && r.Reset && part >= r.Part-1 {
+				final = false
+			}
 		case silent && a.Part == part:
-			inDoubt, final = inDoubt+a.Out, false
-		case a.Running.Units > 0 && a.Running.Part <= part:
+			inDoubt += a.Out
+			final = false
+		case a.Running.Units > 0 && a.Running.Part <= part: // a refund may still lower the invoice
 			final = false
 		}
 	}
@@ -91,7 +98,10 @@ func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
 // Silent reports whether a silent node has an allowance for a period. Even an empty one may have unreported charges.
 func (h *History) Silent(part int64, mark uint64) bool {
 	return slices.ContainsFunc(h.Book.Holders, func(holder Holder) bool {
-		its := func(a Allowance) bool { return a.Holder == holder.ID && a.Part == part }
-		return holder.Counted <= mark && (slices.ContainsFunc(h.Record.Allowances, its) || slices.ContainsFunc(h.Record.Dropped, its))
+		if holder.Counted > mark {
+			return false
+		}
+		matches := func(a Allowance) bool { return a.Holder == holder.ID && a.Part == part }
+		return slices.ContainsFunc(h.Record.Allowances, matches) || slices.ContainsFunc(h.Record.Dropped, matches)
 	})
 }

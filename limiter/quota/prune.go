@@ -1,10 +1,6 @@
 package quota
 
-import (
-	"slices"
-
-	"sluice/limiter/internal/rule"
-)
+import "slices"
 
 // Prune is the leader's command to delete records that hold nothing, and old periods. It names at most MaxItems in total.
 type Prune struct {
@@ -35,7 +31,8 @@ func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
 			return err
 		}
 		id := ID(key[1:])
-		if dates := PartsOf(id, r.Cycle).Dates(c.At); r.holdsNothing(id, book, dates.Part, 0) {
+		dates := PartsOf(id, r.Cycle).Dates(c.At)
+		if r.holdsNothing(id, book, dates.Part, 0) {
 			c.Records = append(c.Records, Unused{id, dates, r.Cycle.Version})
 		}
 	case PeriodPrefix:
@@ -43,7 +40,8 @@ func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
 		if err != nil {
 			return err
 		}
-		if _, until := p.Bounds(); until < keepFrom {
+		_, until := p.Bounds()
+		if until < keepFrom {
 			c.Periods = append(c.Periods, p.PeriodID)
 		}
 	}
@@ -51,12 +49,14 @@ func (c *Prune) Consider(book *Book, key, value []byte, keepFrom int64) error {
 }
 
 // holdsNothing reports whether the quota would be the same without its record, from the given part on. Debts are paid at the limit
-// of the last item. Even an empty or old allowance keeps the record, because its node may still report a charge.
+// of the last item.
 func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) bool {
 	if r.Balance != nil || len(r.Holds) > 0 {
 		return false
 	}
-	if slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return !book.Ended(id, &a) }) && !off.Lacks(PruneSparesAllowances) {
+	// Even an empty or old allowance keeps the record, because its node may still report a charge. That charge would be lost.
+	mayReport := slices.ContainsFunc(r.Allowances, func(a Allowance) bool { return !book.Ended(id, &a) })
+	if mayReport && off.Keeps(PruneSparesAllowances) {
 		return false
 	}
 	if r.keptForUpgrade(book) {
@@ -65,9 +65,12 @@ func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) boo
 	t := r.Tally(id, book, off)
 	t.Roll(part, r.Limit)
 	if slices.ContainsFunc(r.Dropped, func(a Allowance) bool { return t.inWindow(a.Part) }) {
+		return false // a node needs these totals to report what the period lacks
+	}
+	if t.Owed != 0 && off.Keeps(PruneSparesDebts) {
 		return false
 	}
-	return sum(t.spent[:]) == 0 && (t.Owed == 0 || off.Lacks(PruneSparesDebts)) && !r.hasNoticeOrImport(&t)
+	return sum(t.spent[:]) == 0 && !r.hasNoticeOrImport(&t)
 }
 
 // Prune deletes the periods, and those of the records that still hold nothing. It returns how many records and periods it has
@@ -85,17 +88,26 @@ func (s *Rules) Prune(c *Prune) (deleted int, err error) {
 		deleted++
 	}
 	for _, key := range c.Index {
+		// The quota may have got a record since the proposer read it. Without the index, invoices would not find that record.
 		if isIndexKey(key) && s.store.Get(RecordKey(IndexedQuota(key))) == nil {
 			s.store.Delete(key)
 			deleted++
 		}
 	}
 	for _, u := range c.Records {
-		id, r := u.Quota, read[Record](s, RecordKey(u.Quota))
-		if r.Since == 0 || r.Cycle.Version != u.Cycle || !r.holdsNothing(id, s.book, u.Dates.Part, s.off) && !s.off.Lacks(PruneChecksAgain) {
+		id := u.Quota
+		r := read[Record](s, RecordKey(id))
+		if r.Since == 0 {
 			continue
 		}
-		s.catchUp(id, r, rule.Forever, Dates{}, r.Limit) // only adds the lost allowances to the periods
+		if r.Cycle.Version != u.Cycle {
+			continue // a new billing day may have extended the period that has ended by the command's dates
+		}
+		if s.off.Keeps(PruneChecksAgain) && !r.holdsNothing(id, s.book, u.Dates.Part, s.off) {
+			continue // the quota was used since the proposer read it, and those charges would be lost
+		}
+		// The invoice outlives the record.
+		s.countLosses(id, r)
 		s.closePeriod(id, r)
 		s.store.Delete(RecordKey(id))
 		s.countRecords(id, -1)

@@ -14,10 +14,11 @@ func StoredKey(tenant uint64) []byte { return storedKey(binary.BigEndian.AppendU
 // invoice may need the periods of a policy's quota, and a Sweep deletes balances.
 func (s *Rules) Abandon(id ID) {
 	r := read[Record](s, RecordKey(id))
-	if r.Since == 0 || Windowless(id) || r.Label != nil || len(r.Holds) > 0 {
+	ofPolicy := r.Label != nil
+	if r.Since == 0 || Windowless(id) || ofPolicy || len(r.Holds) > 0 {
 		return
 	}
-	s.book.next()
+	s.book.next() // the counter tells which of two nodes' views is newer
 	for _, a := range r.Allowances {
 		s.book.countAllowance(a.Holder, a.Out, 0)
 	}
