@@ -63,9 +63,9 @@ func (m *Merge) Add(key, ownValue, backupValue []byte) error {
 		return err
 	}
 	switch {
-	case key[0] == BookPrefix:
+	case key[0] == BookPrefix: // the first of all keys, which decides whether anything is merged
 		return m.book(values)
-	case m.books == nil:
+	case m.books == nil: // the cluster keeps what it has
 	case key[0] == IndexPrefix && ownValue == nil:
 		return m.Put(key, backupValue)
 	case key[0] == RecordPrefix:
@@ -77,6 +77,7 @@ func (m *Merge) Add(key, ownValue, backupValue []byte) error {
 	case key[0] == TenantPrefix, key[0] == StoredPrefix:
 		return nil // the records are counted again
 	}
+	// Of the other keys, such as offers and the ledgers' reports, only the cluster's own are valid here.
 	if ownValue == nil {
 		return nil
 	}
@@ -88,15 +89,21 @@ func (m *Merge) End() error { return m.flush([]byte{0xff}) }
 
 // flush writes the waiting periods and tenants whose keys are below next.
 func (m *Merge) flush(next []byte) error {
-	for next[0] > RecordPrefix && len(m.periods) > 0 && bytes.Compare(PeriodKey(m.periods[0].Quota, m.periods[0].Part), next) < 0 {
-		if err := m.period(m.periods[0].PeriodID, [2][]byte{}); err != nil {
+	for next[0] > RecordPrefix && len(m.periods) > 0 {
+		id := m.periods[0].PeriodID
+		if bytes.Compare(PeriodKey(id.Quota, id.Part), next) >= 0 {
+			break
+		}
+		// Neither side has this key. The call removes the period from m.periods.
+		if err := m.period(id, [2][]byte{}); err != nil {
 			return err
 		}
 	}
-	for ; next[0] >= TenantPrefix && len(m.tenants) > 0; m.tenants = m.tenants[1:] {
+	for next[0] >= TenantPrefix && len(m.tenants) > 0 {
 		if err := m.Put(TenantKey(m.tenants[0].tenant), Encode(Tenant{m.tenants[0].records})); err != nil {
 			return err
 		}
+		m.tenants = m.tenants[1:]
 	}
 	if next[0] >= StoredPrefix {
 		return m.flushStored()
@@ -104,86 +111,109 @@ func (m *Merge) flush(next []byte) error {
 	return nil
 }
 
+// decodeSides decodes the cluster's and the backup's value of a key. A missing value gives the zero T.
 func decodeSides[T any](values [2][]byte) (sides [2]*T, err error) {
 	for side, value := range values {
-		if sides[side], err = Decode[T](value); err != nil {
+		sides[side], err = Decode[T](value)
+		if err != nil {
 			break
 		}
 	}
 	return sides, err
 }
 
+// book merges the Books, and decides how the other keys are merged.
 func (m *Merge) book(values [2][]byte) error {
 	books, err := decodeSides[Book](values)
 	if err != nil {
 		return err
 	}
 	b, from := books[own], books[backup]
-	if values[backup] == nil || b.ID != 0 && b.ID == from.ID && !m.Off.Lacks(OwnBackupKeeps) {
+	// The cluster already has all counts of its own backup, and would charge them twice.
+	ownBackup := b.ID != 0 && b.ID == from.ID && m.Off.Keeps(OwnBackupKeeps)
+	if values[backup] == nil || ownBackup {
 		return m.Put(BookKey(), values[own])
 	}
 	for _, id := range append(from.Origins, from.ID) {
-		if id != 0 && (id == b.ID || slices.Contains(b.Origins, id)) {
+		switch {
+		case id == 0:
+		case id == b.ID || slices.Contains(b.Origins, id):
 			m.related = true
-		} else if id != 0 {
-			b.Origins = append(b.Origins[max(len(b.Origins)+1-maxLost, 0):], id)
+		default:
+			b.Origins = appendBounded(b.Origins, id, maxLost)
 		}
 	}
 	m.DroppedReports = from.Upgrading()
-	stale := from.Recount == 0 || max(from.Time, m.TakenAt)-from.RecountAt > recountValid
+
+	// A node that has not reported for this backup may have spent its allowances. If they became free, a quota could be exceeded.
+	recounted := from.Recount != 0 && max(from.Time, m.TakenAt)-from.RecountAt <= recountValid
 	for _, h := range slices.Clone(from.Holders) {
-		if (stale || h.Counted < from.Recount) && !m.Off.Lacks(RestoreLosesSilent) {
+		answered := recounted && h.Counted >= from.Recount
+		if !answered && m.Off.Keeps(RestoreLosesSilent) {
 			from.lose(h.Node, CauseRestored)
 		}
 	}
-	b.Counter, b.Time = max(b.Counter, from.Counter), max(b.Time, from.Time)
-	m.books, m.since, m.holders = books[:], b.next(), map[uint64]uint64{}
-	m.stored, m.replaced = map[string]int64{}, map[ID]bool{}
+	b.Counter = max(b.Counter, from.Counter) // new numbers must be above those in the backup's balances
+	b.Time = max(b.Time, from.Time)
+	m.books = books[:]
+	m.since = b.next()
+	m.holders = map[uint64]uint64{}
+	m.stored = map[string]int64{}
+	m.replaced = map[ID]bool{}
 	for _, h := range from.Lost {
+		// In this cluster, the old ID may be that of another holder.
 		id := b.next()
-		m.holders[h.ID], h.ID = id, id
-		b.Lost = append(b.Lost[max(len(b.Lost)+1-maxLost, 0):], h)
+		m.holders[h.ID] = id
+		h.ID = id
+		b.Lost = appendBounded(b.Lost, h, maxLost)
 	}
 	return m.Put(BookKey(), Encode(b))
 }
 
+// record merges the backup's record into the cluster's. Either may be missing.
 func (m *Merge) record(id ID, values [2][]byte) error {
 	records, err := decodeSides[Record](values)
 	if err != nil {
 		return err
 	}
 	r, from := records[own], records[backup]
-	for i := 0; i < len(from.Holds) && !m.related; i++ {
-		r.addHold(from.Holds[i])
+	if !m.related { // as in holdOrHistory, so that each hold's units come with it
+		for _, claim := range from.Holds {
+			r.addHold(claim)
+		}
 	}
 	if Windowless(id) {
 		m.windowless(id, r, from)
 		return m.putRecord(id, r)
 	}
-	part, first := max(r.Part, from.Part), len(m.periods)
 	// The missing reports will not come here, so what is reserved for them is like a lost holder's allowance.
-	if a := from.Adoption; a.Reserved > 0 && !from.Outdated(m.books[backup]) {
-		from.Allowances = append(from.Allowances, Allowance{Part: a.Part, Out: a.Reserved})
+	if from.Adoption.Reserved > 0 && !from.Outdated(m.books[backup]) {
+		from.Allowances = append(from.Allowances, Allowance{Part: from.Adoption.Part, Out: from.Adoption.Reserved})
 	}
 	from.Adoption = Adoption{}
+
+	// Both sides advance to the same part, so that the counts of an ended window are not added to the present one.
+	part := max(r.Part, from.Part)
+	firstPeriod := len(m.periods)
 	var windows [2]Tally
-	for side, r := range records {
+	for side, record := range records {
 		book := m.books[side]
-		statements := r.Statements(id, book, nil)
-		r.Period = Period{}
+		statements := record.Statements(id, book, nil)
+		record.Period = Period{} // the statements have it now
 		for _, s := range statements {
-			m.addPeriod(records[own], part, first, side, s)
+			m.addPeriod(r, part, firstPeriod, side, s)
 		}
-		windows[side] = r.Tally(id, book, m.Off)
-		windows[side].Roll(part, r.Limit)
-		r.dropLost(book)
+		windows[side] = record.Tally(id, book, m.Off)
+		windows[side].Roll(part, record.Limit)
+		record.dropLost(book)
 	}
 
 	for i := range from.Losses {
-		from.Losses[i].Holder = cmp.Or(m.holders[from.Losses[i].Holder], m.since)
+		from.Losses[i].Holder = cmp.Or(m.holders[from.Losses[i].Holder], m.since) // no holder has m.since, so it counts as lost
 	}
 	t, other := &windows[own], &windows[backup]
 	if m.related {
+		// Nothing tells which units both sides have counted. Their sum would charge those twice.
 		if other.Used() > t.Used() {
 			r.Losses = from.Losses
 		}
@@ -192,11 +222,15 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 		r.Losses = append(r.Losses, from.Losses...)
 		t.add(other)
 	}
-	r.Losses = slices.DeleteFunc(r.Losses[max(len(r.Losses)-maxLost, 0):], func(l Loss) bool { return !t.inWindow(l.Part) })
+	r.Losses = r.Losses[max(len(r.Losses)-maxLost, 0):]
+	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inWindow(l.Part) })
 	if from.At > r.At || r.Since == 0 {
-		r.At, r.Limit = from.At, from.Limit
+		r.At = from.At
+		r.Limit = from.Limit
 	}
-	r.Since, r.Cycle, r.Label = cmp.Or(r.Since, m.since), r.Cycle.Newer(from.Cycle), cmp.Or(r.Label, from.Label)
+	r.Since = cmp.Or(r.Since, m.since)
+	r.Cycle = r.Cycle.Newer(from.Cycle)
+	r.Label = cmp.Or(r.Label, from.Label)
 	r.Imported = cmp.Or(r.Imported, from.Imported)
 	for _, n := range from.Notified {
 		if !slices.Contains(r.Notified, n) {
@@ -209,7 +243,9 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 
 // putRecord writes a merged record, and counts it for its tenant.
 func (m *Merge) putRecord(id ID, r *Record) error {
-	if n := len(m.tenants); n == 0 || m.tenants[n-1].tenant != id.Tenant() {
+	// An ID begins with its tenant, so a tenant's records come one after the other.
+	n := len(m.tenants)
+	if n == 0 || m.tenants[n-1].tenant != id.Tenant() {
 		m.tenants = append(m.tenants, mergedTenant{tenant: id.Tenant()})
 	}
 	m.tenants[len(m.tenants)-1].records++
@@ -225,13 +261,15 @@ func (m *Merge) addPeriod(r *Record, part int64, first, side int, s Statement) {
 		r.Period.add(Period{Served: s.Served, InDoubt: s.InDoubt})
 		return
 	}
-	i, found := slices.BinarySearchFunc(m.periods[first:], s.Part, func(p mergedPeriod, part int64) int { return cmp.Compare(p.Part, part) })
+	byPart := func(p mergedPeriod, part int64) int { return cmp.Compare(p.Part, part) }
+	i, found := slices.BinarySearchFunc(m.periods[first:], s.Part, byPart)
 	if !found {
 		m.periods = slices.Insert(m.periods, first+i, mergedPeriod{PeriodID: s.PeriodID})
 	}
 	m.periods[first+i].sides[side] = s.Period
 }
 
+// period merges a stored period, together with what addPeriod has noted for it.
 func (m *Merge) period(id PeriodID, values [2][]byte) error {
 	sides, err := decodeSides[Period](values)
 	if err != nil {
@@ -243,13 +281,13 @@ func (m *Merge) period(id PeriodID, values [2][]byte) error {
 		from.add(m.periods[0].sides[backup])
 		m.periods = m.periods[1:]
 	}
-	if m.related {
+	if m.related { // a sum would bill the units twice that both sides have counted
 		p = &Period{
 			Limit: cmp.Or(p.Limit, from.Limit), Plan: cmp.Or(p.Plan, from.Plan), Cycle: p.Cycle.Newer(from.Cycle),
 			Served: max(p.Served, from.Served), InDoubt: max(p.InDoubt, from.InDoubt),
 		}
 	} else {
-		from.add(*p)
+		from.add(*p) // in this direction, so that the cluster's limit and plan win
 		p = from
 	}
 	return m.Put(PeriodKey(id.Quota, id.Part), Encode(p))
