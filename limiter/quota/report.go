@@ -79,46 +79,67 @@ func (b *ReportBuilder) Add(list int, id rule.BucketID, overflow bool, g rule.Gr
 // AddDebt adds a debt of c.Cost units, as it stands at the Unix millisecond ms.
 func (b *ReportBuilder) AddDebt(c *rule.Charge, ms int64) {
 	g := rule.GridOf(&c.Rule)
+	// Each window pays one limit of the debt. Three more windows are a margin.
 	windows := min(c.Cost/max(c.Rule.Limit, 1), longestWindow/g.Length()) + 3
 	b.debtsUntil = max(b.debtsUntil, ms+windows*g.Length())
 	b.put(pageOf(&c.Bucket), debtList, c.Bucket, []Count{{Part: g.At(ms), Used: c.Cost}})
 }
 
+// put appends one group to a page.
 func (b *ReportBuilder) put(page, list int, id rule.BucketID, counts []Count) {
 	body := make([]byte, 0, 128)
 	for _, c := range counts {
-		body = binary.AppendVarint(binary.AppendVarint(binary.AppendVarint(body, c.Part), c.Used), c.Lent)
+		body = binary.AppendVarint(body, c.Part)
+		body = binary.AppendVarint(body, c.Used)
+		body = binary.AppendVarint(body, c.Lent)
 	}
-	if n := len(b.pages[page]); n == 0 || len(b.pages[page][n-1]) >= maxReport/2 {
+	n := len(b.pages[page])
+	if n == 0 || len(b.pages[page][n-1]) >= maxReport/2 {
 		b.pages[page] = append(b.pages[page], nil)
 	}
 	piece := &b.pages[page][len(b.pages[page])-1]
-	*piece = binary.AppendVarint(binary.AppendVarint(append(*piece, id[:]...), int64(list)), int64(len(body)))
+	*piece = append(*piece, id[:]...)
+	*piece = binary.AppendVarint(*piece, int64(list))
+	*piece = binary.AppendVarint(*piece, int64(len(body)))
 	*piece = append(*piece, body...)
 }
 
 // Reports returns the messages of the report, which the node must commit in this order.
 func (b *ReportBuilder) Reports(incarnation uint64, leavers []string, unknown int64) []Report {
-	list, size := []Report{{Incarnation: incarnation}}, 0
+	const pieceOverhead = 16 // bytes, at most, for a Piece's encoding
+	list := []Report{{Incarnation: incarnation}}
+	size := 0 // of the last message
 	for page := range b.pages {
 		for _, data := range b.pages[page] {
-			if size += len(data) + 16; size > maxReport {
-				list, size = append(list, Report{Incarnation: incarnation, Number: len(list)}), len(data)+16
+			pieceSize := len(data) + pieceOverhead
+			if size+pieceSize > maxReport {
+				list = append(list, Report{Incarnation: incarnation, Number: len(list)})
+				size = 0
 			}
-			list[len(list)-1].Pieces = append(list[len(list)-1].Pieces, Piece{page, data})
+			last := &list[len(list)-1]
+			last.Pieces = append(last.Pieces, Piece{page, data})
+			size += pieceSize
 		}
 	}
 	last := &list[len(list)-1]
-	last.Last, last.Leavers, last.Unknown, last.CountsUntil, last.DebtsUntil = true, leavers, unknown, b.countsUntil, b.debtsUntil
+	last.Last = true
+	last.Leavers = leavers
+	last.Unknown = unknown
+	last.CountsUntil = b.countsUntil
+	last.DebtsUntil = b.debtsUntil
 	return list
 }
 
 // walk calls visit for each count of the bucket id in data, and reports whether data is well-formed. If id is nil, it only checks.
 func walk(data []byte, id *rule.BucketID, visit func(list int64, c Count)) (ok bool) {
 	ok = true
+	// number takes a varint from the front of *b. It clears ok if there is none, or if sums of such numbers could overflow.
 	number := func(b *[]byte) int64 {
 		x, n := binary.Varint(*b)
-		ok, *b = ok && n > 0 && x >= -MaxUnits && x <= MaxUnits, (*b)[max(n, 0):]
+		if n <= 0 || x < -MaxUnits || x > MaxUnits {
+			ok = false
+		}
+		*b = (*b)[max(n, 0):]
 		return x
 	}
 	for ok && len(data) > 0 {
@@ -127,16 +148,22 @@ func walk(data []byte, id *rule.BucketID, visit func(list int64, c Count)) (ok b
 		}
 		bucket := rule.BucketID(data)
 		data = data[len(bucket):]
-		list, size := number(&data), number(&data)
+		list := number(&data)
+		size := number(&data)
 		if !ok || size < 0 || size > int64(len(data)) {
 			return false
 		}
-		for body := data[:size]; ok && len(body) > 0 && (id == nil || *id == bucket); {
-			if c := (Count{number(&body), number(&body), number(&body)}); ok && id != nil {
+		body := data[:size]
+		data = data[size:]
+		if id != nil && *id != bucket {
+			continue
+		}
+		for ok && len(body) > 0 {
+			c := Count{Part: number(&body), Used: number(&body), Lent: number(&body)}
+			if ok && id != nil {
 				visit(list, c)
 			}
 		}
-		data = data[size:]
 	}
 	return ok
 }
@@ -144,13 +171,14 @@ func walk(data []byte, id *rule.BucketID, visit func(list int64, c Count)) (ok b
 // countsOf returns a bucket's counts and debts in a page. If a list lacks the bucket, the bucket may have been counted in its overflow
 // bucket, so it gets those counts.
 func countsOf(page []byte, id, overflow rule.BucketID) (counts, debts []Count) {
-	var lists []int64
+	var lists []int64 // those that have the bucket itself
 	walk(page, &id, func(list int64, c Count) {
 		if list == debtList {
 			debts = append(debts, c)
-		} else {
-			counts, lists = append(counts, c), append(lists, list)
+			return
 		}
+		counts = append(counts, c)
+		lists = append(lists, list)
 	})
 	walk(page, &overflow, func(list int64, c Count) {
 		if !slices.Contains(lists, list) {

@@ -54,6 +54,9 @@ type Source struct {
 // longestWindow is an upper bound on the length of any window, in milliseconds.
 const longestWindow = calendar.MaxSeconds*1000 + rule.DayMillis
 
+// upgradeOver is the Book.UpgradeUntil of an Upgrade that no longer matters at any time, but is still stored.
+const upgradeOver = 1
+
 // ReportWait is how long after the rise, or after a message of a report, requests wait for the missing reports, in milliseconds.
 const ReportWait = 60_000
 
@@ -102,6 +105,7 @@ func (u *Upgrade) OtherDebtors(member string) (nodes []string) {
 	return nodes
 }
 
+// indexOf returns a node's index in Sources, or -1.
 func (u *Upgrade) indexOf(node string) int {
 	return slices.IndexFunc(u.Sources, func(src Source) bool { return src.Node == node })
 }
@@ -109,6 +113,8 @@ func (u *Upgrade) indexOf(node string) int {
 // BeginUpgrade applies the rise of the level. members are the nodes that were not removed, the oldest first. heirs maps each node
 // that has left to its heir.
 func (s *Rules) BeginUpgrade(horizon int64, rosters []Roster, members []string, heirs map[string]string) {
+	// A node that has missed the rise can spend its old share until the horizon. If that share were free earlier, it could be
+	// spent twice.
 	if s.off.Lacks(DoubtToHorizon) {
 		horizon = s.book.Time
 	}
@@ -118,13 +124,14 @@ func (s *Rules) BeginUpgrade(horizon int64, rosters []Roster, members []string, 
 			u.Sources = append(u.Sources, Source{Node: node, Awaited: true, Unknown: horizon, Pledged: true})
 		}
 	}
+	// The other nodes of the rosters send no report, but may have spent in windows that are still open.
 	for i, r := range rosters {
 		end := horizon
 		if i+1 < len(rosters) {
 			end = min(rosters[i+1].From, horizon)
 		}
 		if end < horizon-longestWindow {
-			continue
+			continue // all windows of this roster have ended
 		}
 		u.Rosters = append(u.Rosters, r)
 		for _, node := range r.Nodes {
@@ -132,16 +139,25 @@ func (s *Rules) BeginUpgrade(horizon int64, rosters []Roster, members []string, 
 				u.Sources[k].Unknown = max(u.Sources[k].Unknown, end)
 				continue
 			}
-			heir := heirs[node]
-			for n := len(heirs); n > 0 && heirs[heir] != ""; n-- {
-				heir = heirs[heir]
-			}
+			heir := lastHeir(heirs, node)
 			u.Sources = append(u.Sources, Source{Node: node, Heir: heir, Unknown: end, Pledged: heir != ""})
 		}
 	}
 	s.book.next() // a Book is stored only if its counter has begun
 	s.book.ReportsDue = s.book.Time + ReportWait
 	s.storeUpgrade(u)
+}
+
+// lastHeir returns the node that now holds a node's shares, or "" if the node has no heir. An heir may have left too.
+func lastHeir(heirs map[string]string, node string) string {
+	heir := heirs[node]
+	for range len(heirs) { // bounded, so that it ends even if the heirs form a circle
+		if heirs[heir] == "" {
+			break
+		}
+		heir = heirs[heir]
+	}
+	return heir
 }
 
 // upgrade returns the Upgrade. It has no sources if there is none.
@@ -154,7 +170,7 @@ func (s *Rules) upgrade() *Upgrade {
 
 // storeUpgrade stores u, and notes in the Book how long it matters.
 func (s *Rules) storeUpgrade(u *Upgrade) {
-	until := max(u.CountsUntil, u.DebtsUntil, 1)
+	until := max(u.CountsUntil, u.DebtsUntil, upgradeOver)
 	for _, src := range u.Sources {
 		if src.Unknown > 0 {
 			until = max(until, src.Unknown+longestWindow)
@@ -163,13 +179,14 @@ func (s *Rules) storeUpgrade(u *Upgrade) {
 	if len(u.Awaited()) == 0 {
 		s.book.ReportsDue = 0
 	}
-	s.upgrading, s.book.UpgradeUntil = u, until
+	s.upgrading = u
+	s.book.UpgradeUntil = until
 	s.store.Put(UpgradeKey(), Encode(u))
 	s.tidyUpgrade()
 }
 
 // Upgrading reports whether counts of the ledger may still matter.
-func (b *Book) Upgrading() bool { return b.UpgradeUntil > max(b.Time, 1) }
+func (b *Book) Upgrading() bool { return b.UpgradeUntil > max(b.Time, upgradeOver) }
 
 // tidyUpgrade deletes the pages that no longer matter, and finally the Upgrade. Each call deletes the pages of one source, to keep the
 // change small.
@@ -177,12 +194,17 @@ func (s *Rules) tidyUpgrade() {
 	if s.book.UpgradeUntil == 0 {
 		return
 	}
-	u, over := s.upgrade(), !s.book.Upgrading()
-	expired := s.book.Time >= max(u.CountsUntil, u.DebtsUntil)
-	i := slices.IndexFunc(u.Sources, func(src Source) bool { return src.Paged && (over || expired && !src.Awaited) })
+	u := s.upgrade()
+	over := !s.book.Upgrading()
+	reportsExpired := s.book.Time >= max(u.CountsUntil, u.DebtsUntil)
+	i := slices.IndexFunc(u.Sources, func(src Source) bool {
+		expired := reportsExpired && !src.Awaited // an unfinished report has not said yet how long it matters
+		return src.Paged && (over || expired)
+	})
 	if i < 0 {
 		if over {
-			s.upgrading, s.book.UpgradeUntil = new(Upgrade), 0
+			s.upgrading = new(Upgrade)
+			s.book.UpgradeUntil = 0
 			s.store.Delete(UpgradeKey())
 		}
 		return
@@ -190,11 +212,12 @@ func (s *Rules) tidyUpgrade() {
 	for page := range pageCount {
 		s.store.Delete(pageKey(i, page))
 	}
-	if u.Sources[i].Paged = false; over {
+	u.Sources[i].Paged = false
+	if over {
 		for k := range u.Sources {
 			u.Sources[k].Awaited = false
 		}
-		s.book.UpgradeUntil = 1 // even if the log's time falls again
+		s.book.UpgradeUntil = upgradeOver // pages are gone, so the upgrade must stay over even if the log's time falls again
 	}
 	s.store.Put(UpgradeKey(), Encode(u))
 }
@@ -202,7 +225,8 @@ func (s *Rules) tidyUpgrade() {
 // Report applies one message of a member's report. It ignores any message except the next one, so the member can safely retry. If
 // it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Report(node string, c *Report) error {
-	if slices.ContainsFunc(c.Pieces, func(p Piece) bool { return p.Page < 0 || p.Page >= pageCount || !walk(p.Data, nil, nil) }) {
+	invalid := func(p Piece) bool { return p.Page < 0 || p.Page >= pageCount || !walk(p.Data, nil, nil) }
+	if slices.ContainsFunc(c.Pieces, invalid) {
 		return ErrInvalid
 	}
 	if !s.book.Upgrading() {
@@ -214,31 +238,43 @@ func (s *Rules) Report(node string, c *Report) error {
 		return nil
 	}
 	src := &u.Sources[i]
-	if c.Incarnation > src.Incarnation && c.Number == 0 {
-		src.Incarnation, src.Next = c.Incarnation, 0
+	if c.Incarnation > src.Incarnation && c.Number == 0 { // the node has restarted, and sends its whole report again
+		src.Incarnation = c.Incarnation
+		src.Next = 0
 	}
 	if c.Incarnation != src.Incarnation || c.Number != src.Next {
-		return nil
+		return nil // pieces are appended, so a repeated message would be charged twice
 	}
 	src.Next++
 	s.book.ReportsDue = s.book.Time + ReportWait
 	for _, p := range c.Pieces {
-		s.store.Put(pageKey(i, p.Page), slices.Concat(binary.BigEndian.AppendUint64(nil, src.Incarnation), s.page(i, p.Page), p.Data))
+		header := binary.BigEndian.AppendUint64(nil, src.Incarnation)
+		s.store.Put(pageKey(i, p.Page), slices.Concat(header, s.page(i, p.Page), p.Data))
 		src.Paged = true
 	}
 	if c.Last {
-		src.Awaited, src.Done, src.Unknown = false, s.book.next(), min(src.Unknown, c.Unknown)
-		for k := range u.Sources {
-			if leaver := &u.Sources[k]; leaver.Heir == node && slices.Contains(c.Leavers, leaver.Node) {
-				leaver.Unknown = min(leaver.Unknown, max(c.Unknown, c.LeaversUnknown))
-			}
-		}
-		most := s.book.Time + longestWindow
-		u.Reported, s.book.Reported = s.book.Time, src.Done
-		u.CountsUntil, u.DebtsUntil = max(u.CountsUntil, min(c.CountsUntil, most)), max(u.DebtsUntil, min(c.DebtsUntil, most))
+		s.finishReport(u, src, c)
 	}
 	s.storeUpgrade(u)
 	return nil
+}
+
+// finishReport applies the last message of a source's report. Records adopt the report only from now on.
+func (s *Rules) finishReport(u *Upgrade, src *Source, c *Report) {
+	src.Awaited = false
+	src.Done = s.book.next()
+	src.Unknown = min(src.Unknown, c.Unknown)
+	for k := range u.Sources {
+		leaver := &u.Sources[k]
+		if leaver.Heir == src.Node && slices.Contains(c.Leavers, leaver.Node) {
+			leaver.Unknown = min(leaver.Unknown, max(c.Unknown, c.LeaversUnknown))
+		}
+	}
+	u.Reported = s.book.Time
+	s.book.Reported = src.Done
+	latest := s.book.Time + longestWindow // no report can keep the upgrade open for longer
+	u.CountsUntil = max(u.CountsUntil, min(c.CountsUntil, latest))
+	u.DebtsUntil = max(u.DebtsUntil, min(c.DebtsUntil, latest))
 }
 
 // page returns a page of a source's report. A stored page begins with the incarnation that sent it. Pages from earlier
@@ -257,8 +293,10 @@ func (s *Rules) giveUpReport(node string) {
 		return
 	}
 	u := s.upgrade()
-	if i := u.indexOf(node); i >= 0 && u.Sources[i].Awaited {
-		u.Sources[i].Awaited, s.book.Reported = false, s.book.next()
+	i := u.indexOf(node)
+	if i >= 0 && u.Sources[i].Awaited {
+		u.Sources[i].Awaited = false
+		s.book.Reported = s.book.next()
 		s.storeUpgrade(u)
 	}
 }
