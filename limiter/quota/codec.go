@@ -35,7 +35,7 @@ func Encode(v any) []byte {
 	c := writers.Get().(*coder)
 	defer writers.Put(c)
 	c.data = c.data[:0]
-	if c.value(v) {
+	if ok := c.value(v); ok {
 		return bytes.Clone(c.data)
 	}
 	b, err := encoder.Marshal(v)
@@ -53,12 +53,14 @@ func Decode[T any](value []byte) (*T, error) {
 
 // DecodeInto is like Decode, but overwrites v. It reuses the memory of v's lists and pointers, so nothing else may refer to that.
 func DecodeInto[T any](v *T, value []byte) error {
-	if value != nil && decodeListed(value, v) {
+	if value == nil {
+		*v = *new(T)
 		return nil
 	}
-	if *v = *new(T); value == nil {
+	if ok := decodeListed(value, v); ok {
 		return nil
 	}
+	*v = *new(T) // the library leaves the fields alone that value lacks
 	if err := decoder.Unmarshal(value, v); err != nil {
 		return fmt.Errorf("decode %T: %w", v, err)
 	}
@@ -68,7 +70,8 @@ func DecodeInto[T any](v *T, value []byte) error {
 // decodeListed overwrites the value that v points to. If it returns false, the library must decide what the bytes mean.
 func decodeListed(value []byte, v any) bool {
 	c := coder{data: value}
-	return c.value(v) && !c.failed && len(c.data) == 0
+	listed := c.value(v)
+	return listed && !c.failed && len(c.data) == 0
 }
 
 // The first bytes of CBOR's items (RFC 8949, section 3). The low five bits hold a small number, or the size of a larger one.
@@ -96,8 +99,13 @@ type coder struct {
 	failed  bool
 }
 
-func (c *coder) fail() { c.failed, c.data = true, nil }
+// fail marks the bytes as unreadable. It drops the rest of them, so that further reads need no check.
+func (c *coder) fail() {
+	c.failed = true
+	c.data = nil
+}
 
+// appendHead appends the number or the length with which an item begins, in its shortest form.
 func appendHead(b []byte, major byte, n uint64) []byte {
 	switch {
 	case n < 24:
@@ -114,7 +122,7 @@ func appendHead(b []byte, major byte, n uint64) []byte {
 
 // readHead reads the number or the length with which an item begins.
 func (c *coder) readHead(major byte) (n uint64) {
-	if len(c.data) == 0 || c.data[0]-major > 27 {
+	if len(c.data) == 0 || c.data[0]-major > 27 { // also true for any other major type, because bytes wrap around
 		c.fail()
 		return 0
 	}
@@ -129,6 +137,7 @@ func (c *coder) readHead(major byte) (n uint64) {
 	return n
 }
 
+// take reads n bytes. It fails, and returns nil, if fewer are left.
 func (c *coder) take(n uint64) []byte {
 	if n > uint64(len(c.data)) {
 		c.fail()
@@ -141,15 +150,18 @@ func (c *coder) take(n uint64) []byte {
 
 // begin starts a struct. Pass its results to end.
 func (c *coder) begin() (head int, outer uint64) {
-	head, outer = len(c.data), c.fields
+	head = len(c.data)
+	outer = c.fields
 	if c.writing {
-		c.data, c.fields = append(c.data, cborMap), 0
+		c.data = append(c.data, cborMap) // end replaces this byte when the number of fields is known
+		c.fields = 0
 	} else {
 		c.fields = c.readHead(cborMap)
 	}
 	return head, outer
 }
 
+// end finishes a struct, and returns to the one around it. A reader fails if a field is left, which is unknown or out of order.
 func (c *coder) end(head int, outer uint64) {
 	if c.writing {
 		c.data = slices.Replace(c.data, head, head+1, appendHead(make([]byte, 0, 9), cborMap, c.fields)...)
@@ -218,17 +230,20 @@ func (c *coder) int(number byte, v *int64, p presence) {
 }
 
 func (c *coder) signed(v *int64) {
+	// A reader fails if the sign comes out wrong, because the number then does not fit into an int64.
 	switch {
 	case c.writing && *v < 0:
 		c.data = appendHead(c.data, cborNegative, uint64(^*v))
 	case c.writing:
 		c.data = appendHead(c.data, cborUint, uint64(*v))
 	case len(c.data) > 0 && c.data[0]&^cborLowBits == cborNegative:
-		if *v = ^int64(c.readHead(cborNegative)); *v >= 0 {
+		*v = ^int64(c.readHead(cborNegative))
+		if *v >= 0 {
 			c.fail()
 		}
 	default:
-		if *v = int64(c.readHead(cborUint)); *v < 0 {
+		*v = int64(c.readHead(cborUint))
+		if *v < 0 {
 			c.fail()
 		}
 	}
@@ -236,54 +251,69 @@ func (c *coder) signed(v *int64) {
 
 // flag is a bool that is written only if it is true.
 func (c *coder) flag(number byte, v *bool) {
-	switch {
-	case !follows(c, number, v, presence(*v)):
-	case c.writing:
+	present := follows(c, number, v, presence(*v))
+	if !present {
+		return
+	}
+	if c.writing {
 		c.data = append(c.data, cborTrue)
-	case bytes.Equal(c.take(1), []byte{cborTrue}):
+		return
+	}
+	value := c.take(1)
+	if bytes.Equal(value, []byte{cborTrue}) {
 		*v = true
-	default:
+	} else {
 		c.fail()
 	}
 }
 
 func (c *coder) text(number byte, v *string, p presence) {
-	switch {
-	case !follows(c, number, v, p || *v != ""):
-	case c.writing:
+	present := follows(c, number, v, p || *v != "")
+	if !present {
+		return
+	}
+	if c.writing {
 		c.data = append(appendHead(c.data, cborText, uint64(len(*v))), *v...)
-	default:
-		if text := c.take(c.readHead(cborText)); !utf8.Valid(text) {
-			c.fail()
-		} else if *v != string(text) {
-			*v = string(text)
-		}
+		return
+	}
+	text := c.take(c.readHead(cborText))
+	if !utf8.Valid(text) {
+		c.fail()
+	} else if *v != string(text) { // an unchanged text needs no allocation
+		*v = string(text)
 	}
 }
 
 // id is an array of bytes that is always written.
 func (c *coder) id(number byte, v []byte) {
-	switch size := uint64(len(v)); {
-	case !c.field(number, always):
+	present := c.field(number, always)
+	if !present {
 		clear(v)
-	case c.writing:
-		c.data = append(appendHead(c.data, cborBytes, size), v...)
-	case c.readHead(cborBytes) == size:
+		return
+	}
+	if c.writing {
+		c.data = append(appendHead(c.data, cborBytes, uint64(len(v))), v...)
+		return
+	}
+	size := c.readHead(cborBytes)
+	if size == uint64(len(v)) {
 		copy(v, c.take(size))
-	default:
+	} else {
 		c.fail()
 	}
 }
 
 // elements begins a list that is written unless it is empty. It returns how many elements must follow.
 func elements[T any](c *coder, number byte, v *[]T) int {
+	present := follows(c, number, v, len(*v) > 0)
 	switch {
-	case !follows(c, number, v, len(*v) > 0):
+	case !present:
 	case c.writing:
 		c.data = appendHead(c.data, cborArray, uint64(len(*v)))
 	default:
-		switch n := c.readHead(cborArray); {
-		case n > uint64(min(len(c.data), MaxItems)):
+		n := c.readHead(cborArray)
+		switch {
+		case n > uint64(min(len(c.data), MaxItems)): // a damaged length must not cause a large allocation
 			c.fail()
 		case *v == nil || n > uint64(cap(*v)):
 			*v = make([]T, n)
@@ -296,8 +326,9 @@ func elements[T any](c *coder, number byte, v *[]T) int {
 
 // pointer begins a field that is written unless it is nil. It reports whether the value must follow.
 func pointer[T any](c *coder, number byte, v **T) bool {
-	if follows(c, number, v, *v != nil) && *v == nil {
+	present := follows(c, number, v, *v != nil)
+	if present && *v == nil {
 		*v = new(T)
 	}
-	return *v != nil
+	return present
 }
