@@ -141,7 +141,7 @@ const (
 )
 
 // Lacks reports whether a safeguard is switched off. The receiver is the set of those that are.
-func (off Safeguards) Lacks(s Safeguards) bool { return off&s != 0 }
+func (s Safeguards) Lacks(g Safeguards) bool { return s&g != 0 }
 
 // Keeps reports whether a safeguard is in force.
 func (s Safeguards) Keeps(g Safeguards) bool { return !s.Lacks(g) }
