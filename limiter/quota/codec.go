@@ -14,7 +14,7 @@ import (
 )
 
 // The cbor tags and the library define the bytes of all values. The types that each item touches also have a list in fields.go, from
-// which a coder makes the same bytes without reflection.
+// which a coder makes the same bytes without reflection. `go generate ./raftfsm/state` writes these lists from the tags.
 
 var encoder, decoder = codec()
 

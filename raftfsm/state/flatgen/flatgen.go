@@ -1,13 +1,15 @@
-// Command flatgen writes flat.go of package state: the decoders of the records that are read without reflection.
+// Command flatgen writes the code that handles CBOR without reflection: the decoders in flat.go of package state, and the lists of
+// fields in limiter/quota/fields.go.
 //
 //	go generate ./raftfsm/state
 //
-// It takes each field's number from its cbor tag, and fails for a field that it cannot decode. It reads the package's source
-// instead of importing it, so it also runs while an outdated flat.go does not compile.
+// It takes each field's number from its cbor tag, and fails for a field that it cannot decode. It reads the packages' source
+// instead of importing it, so it also runs while an outdated file does not compile.
 package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"go/ast"
 	"go/format"
@@ -17,6 +19,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -34,14 +37,23 @@ var readers = map[string]string{
 }
 
 func main() {
-	text, err := generate(".", records)
-	if err == nil {
-		err = os.WriteFile(output, text, 0o644)
-	}
-	if err != nil {
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "flatgen:", err)
 		os.Exit(1)
 	}
+}
+
+// run writes both files. The working directory must be that of package state.
+func run() error {
+	flat, err := generate(".", records)
+	if err != nil {
+		return err
+	}
+	lists, err := generateLists(limiterDir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.WriteFile(output, flat, 0o644), os.WriteFile(filepath.Join(limiterDir, listsOutput), lists, 0o644))
 }
 
 // generate returns the text of flat.go for these records of the package in dir.
@@ -82,20 +94,12 @@ func writeMethods(out *bytes.Buffer, r record, declared map[string]ast.Expr) err
 	}
 	fmt.Fprintf(out, "\nfunc (%[1]s *%[2]s) clear() { *%[1]s = %[2]s{} }\n", r.receiver, r.name)
 	fmt.Fprintf(out, "\nfunc (%s *%s) read(r *flatReader, field uint64) {\nswitch field {\n", r.receiver, r.name)
-	for _, field := range definition.Fields.List {
-		kind := types.ExprString(field.Type)
-		if len(field.Names) != 1 || field.Tag == nil {
-			return fmt.Errorf("a field of type %s needs one name and a cbor tag", kind)
-		}
-		name := field.Names[0].Name
-		key, _, _ := strings.Cut(reflect.StructTag(strings.Trim(field.Tag.Value, "`")).Get("cbor"), ",")
-		if key == "-" {
-			continue
-		}
-		number, err := strconv.ParseUint(key, 10, 64)
-		if err != nil {
-			return fmt.Errorf("the cbor tag of %s has no number", name)
-		}
+	fields, err := taggedFields(definition)
+	if err != nil {
+		return err
+	}
+	for _, f := range fields {
+		kind := types.ExprString(f.kind)
 		var value string
 		switch underlying := declared[kind]; {
 		case readers[kind] != "":
@@ -103,12 +107,40 @@ func writeMethods(out *bytes.Buffer, r record, declared map[string]ast.Expr) err
 		case underlying != nil && readers[types.ExprString(underlying)] != "":
 			value = fmt.Sprintf("%s(r.%s())", kind, readers[types.ExprString(underlying)])
 		default:
-			return fmt.Errorf("flatReader cannot read %s, which has the type %s", name, kind)
+			return fmt.Errorf("flatReader cannot read %s, which has the type %s", f.name, kind)
 		}
-		fmt.Fprintf(out, "case %d:\n%s.%s = %s\n", number, r.receiver, name, value)
+		fmt.Fprintf(out, "case %d:\n%s.%s = %s\n", f.number, r.receiver, f.name, value)
 	}
 	out.WriteString(endOfSwitch)
 	return nil
+}
+
+// field is a struct's field with its cbor tag.
+type field struct {
+	name                string
+	kind                ast.Expr
+	number              uint64
+	omitEmpty, omitZero bool
+}
+
+// taggedFields returns the fields of a struct that are encoded, in the order of their declaration.
+func taggedFields(definition *ast.StructType) (fields []field, err error) {
+	for _, declared := range definition.Fields.List {
+		if len(declared.Names) != 1 || declared.Tag == nil {
+			return nil, fmt.Errorf("a field of type %s needs one name and a cbor tag", types.ExprString(declared.Type))
+		}
+		name := declared.Names[0].Name
+		tag := strings.Split(reflect.StructTag(strings.Trim(declared.Tag.Value, "`")).Get("cbor"), ",")
+		if tag[0] == "-" {
+			continue
+		}
+		number, err := strconv.ParseUint(tag[0], 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("the cbor tag of %s has no number", name)
+		}
+		fields = append(fields, field{name, declared.Type, number, slices.Contains(tag, "omitempty"), slices.Contains(tag, "omitzero")})
+	}
+	return fields, nil
 }
 
 // declaredTypes returns the definitions of the types that the package in dir declares, by their names.
