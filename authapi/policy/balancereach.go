@@ -1,21 +1,22 @@
 package policy
 
 import (
-	"slices"
-
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
 
 // IsLive reports whether a balance holds real credits. It does unless its policy counts only test keys.
 func (set *Set) IsLive(name quota.BalanceName) bool {
-	return !slices.ContainsFunc(set.policies.configured, func(l *Limit) bool {
-		return l.Stored == name.Policy && len(l.environments) > 0 && !slices.Contains(l.environments, state.EnvLive)
-	})
+	for _, l := range set.policies.configured {
+		if l.Stored == name.Policy {
+			return emptyOrHas(l.environments, state.EnvLive)
+		}
+	}
+	return true
 }
 
 // OutOfReach returns why a key may neither read a balance of its organization nor state a cost for it, or "". The key's own
-// requests may still spend the balance. owner is the key's.
+// requests may still spend the balance. test and owner describe the key.
 func (set *Set) OutOfReach(name quota.BalanceName, test bool, owner string) string {
 	switch {
 	case test && set.IsLive(name):

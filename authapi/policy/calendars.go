@@ -12,7 +12,12 @@ func (set *Set) OwnerCalendars() iter.Seq2[string, calendar.Window] {
 	return func(yield func(string, calendar.Window) bool) {
 		for _, p := range set.policies.configured {
 			w, ok := p.Rule.Calendar()
-			if ok && slices.Contains(p.by, ByOwner) && !slices.Contains(p.by, ByAddress) && !yield(p.Stored, w) {
+			followsOwner := ok && slices.Contains(p.by, ByOwner) && !slices.Contains(p.by, ByAddress)
+			if !followsOwner {
+				continue
+			}
+			more := yield(p.Stored, w)
+			if !more {
 				return
 			}
 		}

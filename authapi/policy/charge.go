@@ -29,7 +29,10 @@ func NewCharge(limits Limits, space string, rule limiter.Rule, subject []byte, o
 		c.Tenant = of.Customer
 		return c
 	}
-	c := limiter.Charge{Bucket: limits.Bucket(space, rule, subject), Rule: rule, Cost: cost, Tenant: of.Customer, ResumeIfLost: OfSignIn(space)}
+	c := limiter.Charge{
+		Bucket: limits.Bucket(space, rule, subject), Rule: rule, Cost: cost,
+		Tenant: of.Customer, ResumeIfLost: OfSignIn(space),
+	}
 	if rule.IsQuota(of.Account) {
 		c.Quota = limiter.QuotaOf(cmp.Or(of.ID, space), space, rule, subject)
 	}
@@ -45,8 +48,12 @@ func BalanceCharge(name quota.BalanceName, customer limiter.Tenant, cost int64) 
 
 // ResetTarget returns what a reset of the charge's limit must name in a cluster of this level.
 func ResetTarget(policy string, c *limiter.Charge, level uint64) state.ResetTarget {
-	t := state.ResetTarget{Bucket: slices.Clone(c.Bucket[:]), Policy: policy, Algorithm: uint8(c.Rule.Algorithm), Window: c.Rule.Length()}
-	if !c.Quota.IsZero() && level >= state.LevelOf(state.TypeSyncQuotas) {
+	t := state.ResetTarget{
+		Bucket: slices.Clone(c.Bucket[:]), Policy: policy,
+		Algorithm: uint8(c.Rule.Algorithm), Window: c.Rule.Length(),
+	}
+	logKeepsQuotas := level >= state.LevelOf(state.TypeSyncQuotas)
+	if logKeepsQuotas && !c.Quota.IsZero() {
 		t.Quota = slices.Clone(c.Quota[:])
 	}
 	return t

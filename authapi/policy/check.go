@@ -19,11 +19,17 @@ func (p *Policy) countsBy(some ...Dimension) bool {
 	return slices.ContainsFunc(p.By, func(d Dimension) bool { return slices.Contains(some, d) })
 }
 
+// countsByAccount reports whether the policy has a dimension that belongs to a customer.
+func (p *Policy) countsByAccount() bool { return p.countsBy(ByKey, ByOwner, ByUser, ByOrganization) }
+
 // Mistakes returns what is wrong with the policy's optional settings and its By, under the names of the settings.
 func (p *Policy) Mistakes(plans map[string]limiter.Rule) (wrong []web.FieldError) {
 	for _, field := range []web.FieldError{
-		{Field: "methods", Detail: p.methodsProblem()}, {Field: "plan_limits", Detail: p.planLimitsProblem(plans)},
-		{Field: "refund", Detail: p.refundProblem()}, {Field: "notify_at", Detail: p.noticesProblem()}, p.windowlessMistake(),
+		{Field: "methods", Detail: p.methodsProblem()},
+		{Field: "plan_limits", Detail: p.planLimitsProblem(plans)},
+		{Field: "refund", Detail: p.refundProblem()},
+		{Field: "notify_at", Detail: p.noticesProblem()},
+		p.windowlessMistake(),
 	} {
 		if field.Detail != "" {
 			wrong = append(wrong, field)
@@ -34,15 +40,17 @@ func (p *Policy) Mistakes(plans map[string]limiter.Rule) (wrong []web.FieldError
 
 // windowlessMistake returns the first mistake that concerns balances or slots. Its Detail is "" if there is none.
 func (p *Policy) windowlessMistake() web.FieldError {
-	switch balance := p.Rule.Algorithm == limiter.Balance; {
+	balance := p.Rule.Algorithm == limiter.Balance
+	byOneHolder := len(p.By) == 1 && p.countsBy(ByOwner, ByKey, ByOrganization, ByCheck)
+	switch {
 	case p.LowAt != 0 && !balance:
 		return web.FieldError{Field: "low_at", Detail: `needs algorithm = "balance"; a quota has notify_at`}
-	case p.LowAt < 0 || p.LowAt >= 1<<53:
+	case p.LowAt < 0 || p.LowAt >= 1<<53: // the bound of a balance, whose figures JavaScript must read exactly
 		return web.FieldError{Field: "low_at", Detail: fmt.Sprintf("want 0 to %d, not %d", int64(1<<53-1), p.LowAt)}
-	case !windowless(p.Rule):
+	case !windowless(p.Rule): // the other cases are about balances and slots
 	case p.Shadow:
 		return web.FieldError{Field: "shadow", Detail: "is not possible for a balance or slots; try them on test keys with environments"}
-	case balance && (len(p.By) != 1 || !p.countsBy(ByOwner, ByKey, ByOrganization, ByCheck)):
+	case balance && !byOneHolder:
 		return web.FieldError{Field: "by", Detail: "want exactly one of owner, key, organization and check for a balance"}
 	case balance && len(p.PlanLimits) > 0:
 		return web.FieldError{Field: "plan_limits", Detail: "means nothing to a balance, which admits what has been granted"}
@@ -54,10 +62,12 @@ func (p *Policy) windowlessMistake() web.FieldError {
 
 // checkRule is CheckRule for a configured policy, which may be a balance or slots.
 func (p *Policy) checkRule() error {
-	switch r := p.Rule; {
-	case !windowless(r):
+	r := p.Rule
+	if !windowless(r) {
 		return CheckRule(r)
-	case r.Window != 0 || r.Burst != 0 || r.Limit < 0 || r.Limit > MaxLimit || r.Algorithm == limiter.Balance && r.Limit != 0:
+	}
+	balanceWithLimit := r.Algorithm == limiter.Balance && r.Limit != 0
+	if r.Window != 0 || r.Burst != 0 || r.Limit < 0 || r.Limit > MaxLimit || balanceWithLimit {
 		return fmt.Errorf("a balance has only its algorithm, and slots also have a limit of 0 to %d", MaxLimit)
 	}
 	return nil
@@ -80,12 +90,13 @@ func (p *Policy) methodsProblem() string {
 func (p *Policy) planLimitsProblem(plans map[string]limiter.Rule) string {
 	for _, plan := range slices.Sorted(maps.Keys(p.PlanLimits)) {
 		_, known := plans[plan]
-		switch limit := p.PlanLimits[plan]; {
-		case !p.countsBy(ByKey, ByOwner, ByUser, ByOrganization):
+		limit := p.PlanLimits[plan]
+		switch {
+		case !p.countsByAccount():
 			return "needs a policy by key, owner, user or organization, because only those have a plan"
 		case !known && plan != PlanNone:
 			return fmt.Sprintf("%.80q is not a plan: add it to [plans]", plan)
-		case len(p.Plans) > 0 && !slices.Contains(p.Plans, plan):
+		case !emptyOrHas(p.Plans, plan):
 			return fmt.Sprintf("the policy does not count the plan %s: add it to the policy's plans", plan)
 		case limit < 0 || limit > MaxLimit:
 			return fmt.Sprintf("want a limit of 0 to %d for %s, not %d", MaxLimit, plan, limit)
@@ -109,9 +120,10 @@ func (p *Policy) refundProblem() string {
 }
 
 func (p *Policy) noticesProblem() string {
+	customersQuota := p.countsByAccount() && !p.countsBy(ByAddress) && !windowless(p.Rule) && p.Rule.IsQuota(true)
 	for i, percent := range p.NotifyAt {
 		switch {
-		case !p.countsBy(ByKey, ByOwner, ByUser, ByOrganization) || p.countsBy(ByAddress) || windowless(p.Rule) || !p.Rule.IsQuota(true):
+		case !customersQuota:
 			return "needs a quota: a window of more than an hour, by key, owner, user or organization"
 		case percent < 1 || percent > 100:
 			return fmt.Sprintf("want a percentage from 1 to 100, not %d", percent)
@@ -124,7 +136,7 @@ func (p *Policy) noticesProblem() string {
 	return ""
 }
 
-// checkPolicy says what is wrong with a policy by itself. taken are the names before it.
+// checkPolicy returns what is wrong with a policy by itself. taken has the names of the built-in and the earlier policies.
 func checkPolicy(p Policy, taken []string) error {
 	switch {
 	case !validName(p.Name):
@@ -139,10 +151,13 @@ func checkPolicy(p Policy, taken []string) error {
 			return fmt.Errorf("it counts by %q, which is not a property of a request", d)
 		}
 	}
-	if slices.Contains(p.By, ByCheck) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0 || p.Shadow) {
+	selectsRequests := len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0
+	standsAlone := len(p.By) == 1 && !selectsRequests
+	fitsChecks := standsAlone && !p.Shadow
+	if p.countsBy(ByCheck) && !fitsChecks {
 		return errors.New("it is for checks, which count by nothing else, select no requests and are always enforced")
 	}
-	if slices.Contains(p.By, ByDescriptor) && (len(p.By) > 1 || len(p.Layers)+len(p.Routes)+len(p.Plans)+len(p.Environments) > 0) {
+	if p.countsBy(ByDescriptor) && !standsAlone {
 		return errors.New("it is for descriptors, which count by nothing else and select no requests")
 	}
 	return errors.Join(p.checkRule(), route.CheckEnvironments(p.Environments), p.CheckCharge(nil))

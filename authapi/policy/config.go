@@ -67,12 +67,14 @@ const MaxCost = route.MaxCost
 
 // CheckRule returns an error if the limiter cannot enforce r.
 func CheckRule(r limiter.Rule) error {
-	switch _, byCalendar := r.Calendar(); {
+	_, byCalendar := r.Calendar()
+	lengthOutOfRange := r.Window < 1 || r.Window > MaxWindow
+	switch {
 	case r.Limit < 0 || r.Limit > MaxLimit:
 		return fmt.Errorf("limit %d is not between 0 and %d", r.Limit, MaxLimit)
 	case byCalendar && r.Algorithm != limiter.FixedWindow:
 		return errors.New("a calendar window must be a fixed window")
-	case !byCalendar && (r.Window < 1 || r.Window > MaxWindow):
+	case !byCalendar && lengthOutOfRange:
 		return fmt.Errorf("window %d s is not between 1 and %d", r.Window, MaxWindow)
 	}
 	switch r.Algorithm {

@@ -17,8 +17,8 @@ type DecisionCount struct {
 	Waited    uint64 // of all these, decisions that waited for a message of another node
 }
 
-// decisionStripes is how many cells a policy's counts are spread over, by the bucket: requests of different clients rarely
-// meet in one, and those of one bucket have met at the limiter's lock already.
+// decisionStripes is how many cells a policy's counts are spread over. The bucket chooses the cell, so different clients
+// rarely contend for one. The requests of one bucket contend for the limiter's lock anyway.
 const decisionStripes = 16
 
 // decisionCell fills a cache line.
@@ -38,7 +38,8 @@ func newDecisions(names []string, last *decisions) *decisions {
 	d := &decisions{names: names, cells: make([]*[decisionStripes]decisionCell, len(names))}
 	for i, name := range names {
 		if last != nil {
-			if j := slices.Index(last.names, name); j >= 0 {
+			j := slices.Index(last.names, name)
+			if j >= 0 {
 				d.cells[i] = last.cells[j]
 				continue
 			}
@@ -73,7 +74,8 @@ func (set *Set) Decisions() []DecisionCount {
 	d := set.decisions
 	out := make([]DecisionCount, 0, len(d.names))
 	for i, name := range d.names {
-		if slices.ContainsFunc(set.shadows.policies, func(p *Limit) bool { return p.index == i }) {
+		isShadow := slices.ContainsFunc(set.shadows.policies, func(p *Limit) bool { return p.index == i })
+		if isShadow {
 			continue
 		}
 		n := DecisionCount{Policy: name}

@@ -39,12 +39,14 @@ const (
 // Coverage returns the callers that a route admits, and how each pays. tokens are the kinds that other issuers add.
 func (set *Set) Coverage(r *route.CompiledRoute, tokens []string) map[Caller]Payment {
 	kinds := append([]string{OwnersKeys, OwnerlessKeys, TestKeys, Users}, tokens...)
-	coverage, plans := map[Caller]Payment{}, append(set.Plans(), "")
+	plans := append(set.Plans(), "")
+	coverage := map[Caller]Payment{}
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
 		need := r.Requirement([]byte(method))
 		for _, plan := range plans {
 			for _, kind := range kinds {
-				if payment := set.payment(&need, kind, plan); payment != 0 {
+				payment := set.payment(&need, kind, plan)
+				if payment != 0 {
 					coverage[Caller{kind, cmp.Or(set.StoredPlan(plan), PlanNone), method}] = payment
 				}
 			}
@@ -53,24 +55,28 @@ func (set *Set) Coverage(r *route.CompiledRoute, tokens []string) map[Caller]Pay
 	return coverage
 }
 
-// payment returns how a kind of caller with a plan ("" for none) pays for a request.
+// payment returns how a kind of caller with a plan ("" for none) pays for a request, or 0 if it is not admitted.
 func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
 	group, environment := set.policies.users[plan], state.EnvLive
-	switch keys := set.policies.keys[plan]; kind {
+	keys := set.policies.keys[plan]
+	switch kind {
 	case OwnersKeys, OwnersTokens:
 		group = keys.owned
 	case OwnerlessKeys:
 		group = keys
 	case TestKeys:
-		group, environment = keys.test.owned, state.EnvTest
+		group = keys.test.owned
+		environment = state.EnvTest
 	}
 	counts := func(p *Limit) bool { return p.sells() && need.Methods.Among(p.methods) }
-	switch rule := need.Rule; {
+	ofOtherIssuer := kind == ForeignTokens || kind == OwnersTokens
+	rule := need.Rule
+	switch {
 	case rule == nil, !rule.AdmitsPlan(cmp.Or(plan, PlanNone)), !rule.AdmitsEnvironment(environment):
 		return 0
 	case rule.Anonymous:
 		return Free
-	case kind != ForeignTokens && kind != OwnersTokens && slices.ContainsFunc(rule.Scopes, set.ForeignScope):
+	case !ofOtherIssuer && slices.ContainsFunc(rule.Scopes, set.ForeignScope):
 		return 0
 	case rule.Cost == 0:
 		return Free
@@ -82,5 +88,8 @@ func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
 
 // sells reports whether a configured policy is a balance, or a quota for each customer.
 func (p *Limit) sells() bool {
-	return p.IsBalance() || p.Rule.IsQuota(true) && !p.common() && !slices.Contains(p.by, ByAddress)
+	if p.IsBalance() {
+		return true
+	}
+	return p.Rule.IsQuota(true) && !p.common() && !slices.Contains(p.by, ByAddress)
 }

@@ -35,7 +35,7 @@ func (set *Set) Descriptor(domain string, entries []DescriptorEntry, own *limite
 	if found != nil {
 		p = set.policies.descriptors[found.Policy]
 	}
-	if own == nil || !set.HasDomain(domain) {
+	if own == nil || !set.HasDomain(domain) { // a descriptor's own rule counts only in a configured domain
 		return p, found != nil
 	}
 	made := newPolicy(policyDescriptor, set.policies.descriptor.index, *own)

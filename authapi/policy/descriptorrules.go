@@ -29,8 +29,8 @@ type DescriptorEntry struct{ Key, Value string }
 
 // DescriptorRule says which policy counts the descriptors of a domain that have exactly these entries, in this order. Rules are
 // matched entry by entry: an exact value wins, then the smallest network, then a pattern, then any value.
-// Of several patterns, the one with
-// the most text besides its stars wins, then the first. There is no backtracking, as in Envoy's reference service.
+// Of several patterns, the one with the most text besides its stars wins, then the first. There is no backtracking, as in
+// Envoy's reference service.
 type DescriptorRule struct {
 	Domain  string
 	Entries []DescriptorEntry
@@ -77,7 +77,8 @@ type entryPattern struct {
 // literal returns the length of the value without its stars.
 func (p *entryPattern) literal() int { return len(p.Value) - len(p.parts) + 1 }
 
-// matches takes the first occurrence of each inner part. That leaves the most for the later ones, so it never has to go back.
+// matches reports whether value fits the pattern. It takes the first occurrence of each inner part. That leaves the most
+// for the later ones, so it never has to go back.
 func (p *entryPattern) matches(value string) bool {
 	last := len(p.parts) - 1
 	value, ok := strings.CutPrefix(value, p.parts[0])
@@ -89,12 +90,13 @@ func (p *entryPattern) matches(value string) bool {
 
 // Add checks a rule and adds it.
 func (d Domains) Add(r DescriptorRule) error {
+	hasPolicy := r.Policy != ""
 	switch {
 	case r.Domain == "" || len(r.Domain) > MaxEntryText:
 		return fmt.Errorf("the domain must have 1 to %d bytes", MaxEntryText)
 	case len(r.Entries) == 0 || len(r.Entries) > MaxEntries:
 		return fmt.Errorf("it must have 1 to %d entries", MaxEntries)
-	case r.Unlimited == (r.Policy != ""):
+	case r.Unlimited == hasPolicy: // both, or neither
 		return errors.New("it must have a policy, or be unlimited")
 	}
 	n := d[r.Domain]
@@ -115,7 +117,7 @@ func (d Domains) Add(r DescriptorRule) error {
 	return nil
 }
 
-// child is the node of an entry of a rule, created if needed.
+// child returns the node for an entry of a rule, and creates it if needed.
 func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 	if e.Value == "" {
 		if n.any == nil {
@@ -126,7 +128,8 @@ func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 		}
 		return n.any[e.Key]
 	}
-	if parts := strings.Split(e.Value, "*"); len(parts) > 1 {
+	parts := strings.Split(e.Value, "*")
+	if len(parts) > 1 {
 		for _, p := range n.patterns {
 			if p.DescriptorEntry == e {
 				return p.node
@@ -150,9 +153,9 @@ func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 	return n.exact[e]
 }
 
-// next is the node of an entry of a descriptor, nil for none.
+// next returns the node that best matches an entry of a descriptor, or nil; see [DescriptorRule].
 func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
-	if found := n.exact[e]; found != nil {
+	if found, ok := n.exact[e]; ok {
 		return found
 	}
 	if slices.ContainsFunc(n.networks, func(r entryNetwork) bool { return r.key == e.Key }) {
@@ -164,7 +167,8 @@ func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
 		}
 	}
 	for i := range n.patterns {
-		if p := &n.patterns[i]; p.Key == e.Key && p.matches(e.Value) {
+		p := &n.patterns[i]
+		if p.Key == e.Key && p.matches(e.Value) {
 			return p.node
 		}
 	}
@@ -178,7 +182,8 @@ func (d Domains) Find(domain string, entries []DescriptorEntry) *DescriptorRule 
 		return nil
 	}
 	for _, e := range entries {
-		if n = n.next(e); n == nil {
+		n = n.next(e)
+		if n == nil {
 			return nil
 		}
 	}

@@ -48,7 +48,7 @@ const (
 	ByDescriptor Dimension = "descriptor"
 )
 
-// dimensions in the order in which a subject holds them.
+// dimensions has the order in which a subject holds its parts. Buckets are named by their subjects, so it must not change.
 var dimensions = []Dimension{ByOrganization, ByOwner, ByKey, ByUser, ByRoute, ByAddress, ByCheck, ByDescriptor}
 
 // PlanNone stands in Policy.Plans for organizations without a plan.
@@ -103,7 +103,7 @@ type Limit struct {
 	Rule   limiter.Rule
 	item   []byte // of RateLimit-Policy: "name";q=…;w=…; without the last value for a calendar window
 	head   []byte // the start of RateLimit: "name";r=
-	limit  []byte
+	limit  []byte // of X-RateLimit-Limit
 	window []byte // nil for a calendar window, whose length changes
 
 	// index is the position in policies.names, and selects the metrics. Plans and keys' own limits share the index of their
@@ -123,12 +123,12 @@ type Limit struct {
 	refund        statuses
 	byPlan        map[string]*Limit // see Policy.PlanLimits
 	quota         *limiter.QuotaPolicy
-	Shadow        bool
-	Charge        string
+	Shadow        bool         // see Policy.Shadow
+	Charge        string       // see Policy.Charge
 	prices        *price.Table // nil if every request pays its route's cost
 	advance       int64        // see Policy.Hold
-	advancePerKiB int64
-	LowAt         int64 // see Policy.LowAt
+	advancePerKiB int64        // see Policy.HoldPerKiB
+	LowAt         int64        // see Policy.LowAt
 }
 
 // packedLimit is a Limit with room for its texts. So a request can make a Limit without allocating.
@@ -137,6 +137,7 @@ type packedLimit struct {
 	Limit
 }
 
+// newPolicy returns a limit that has only a name and a rule. index selects its metrics.
 func newPolicy(name string, index int, rule limiter.Rule) *Limit {
 	return new(packedLimit).set(name, index, rule)
 }
@@ -150,12 +151,16 @@ func (l *packedLimit) set(name string, index int, rule limiter.Rule) *Limit {
 // vary overwrites the limit with a copy of p that has another rule, and returns it.
 func (l *packedLimit) vary(p *Limit, rule limiter.Rule) *Limit {
 	l.Limit = *p
-	l.Rule, l.window = rule, nil
+	l.Rule = rule
+	l.window = nil
 	return l.writeTexts()
 }
 
+// writeTexts writes the parts of the headers into l.room, and returns the limit.
 func (l *packedLimit) writeTexts() *Limit {
-	p, b, name, rule := &l.Limit, l.room[:0], l.Name, l.Rule
+	p, name, rule := &l.Limit, l.Name, l.Rule
+	b := l.room[:0]
+	// The texts lie side by side. Each is clipped, so that an append to one cannot overwrite the next.
 	since := func(start int) []byte { return slices.Clip(b[start:]) }
 	b = append(append(append(b, '"'), name...), `";q=`...)
 	start := len(b)
@@ -164,7 +169,7 @@ func (l *packedLimit) writeTexts() *Limit {
 	if p.isSlots() {
 		b = append(b, `;qu="concurrent-requests"`...)
 	} else if _, ok := rule.Calendar(); ok {
-		b = append(b, ";w="...)
+		b = append(b, ";w="...) // appendItem adds the length of the present window
 	} else {
 		b = append(b, ";w="...)
 		start = len(b)
@@ -186,7 +191,8 @@ func (p *Limit) AppendItem(b []byte, now int64) []byte { return p.appendItem(b, 
 
 // appendItem is AppendItem for an owner with this billing day.
 func (p *Limit) appendItem(b []byte, billing calendar.Billing, now int64) []byte {
-	if b = append(b, p.item...); p.window == nil && !p.isSlots() {
+	b = append(b, p.item...)
+	if p.window == nil && !p.isSlots() { // a calendar window, whose length is not in p.item
 		return p.appendWindow(b, billing, now)
 	}
 	return b
@@ -207,10 +213,19 @@ func (p *Limit) appendWindow(b []byte, billing calendar.Billing, now int64) []by
 func newConfigured(from Policy, index int) *Limit {
 	p := newPolicy(from.Name, index, from.Rule)
 	p.Stored = cmp.Or(from.OriginalName, from.Name)
-	p.layers, p.routes, p.plans, p.Shadow = from.Layers, from.Routes, from.Plans, from.Shadow
-	p.environments, p.Charge, p.advance, p.advancePerKiB, p.LowAt = from.Environments, from.Charge, from.Hold, from.HoldPerKiB, from.LowAt
-	p.methods, p.refund, p.quota = from.Methods, parseStatuses(from.Refund), &limiter.QuotaPolicy{Name: p.Stored}
-	if !p.Shadow {
+	p.layers = from.Layers
+	p.routes = from.Routes
+	p.plans = from.Plans
+	p.environments = from.Environments
+	p.methods = from.Methods
+	p.Shadow = from.Shadow
+	p.Charge = from.Charge
+	p.advance = from.Hold
+	p.advancePerKiB = from.HoldPerKiB
+	p.LowAt = from.LowAt
+	p.refund = parseStatuses(from.Refund)
+	p.quota = &limiter.QuotaPolicy{Name: p.Stored}
+	if !p.Shadow { // nobody is notified of a quota that is not enforced
 		p.quota.NotifyAt = slices.Sorted(slices.Values(from.NotifyAt))
 	}
 	p.prices = price.NewTable(from.Cost, from.Prices) // newPolicies reports mistakes
@@ -231,19 +246,24 @@ func newConfigured(from Policy, index int) *Limit {
 	return p
 }
 
+// emptyOrHas reports whether a list of the settings selects a name. An empty list selects all names.
+func emptyOrHas(list []string, name string) bool {
+	return len(list) == 0 || slices.Contains(list, name)
+}
+
 // counts reports whether p counts the requests of a layer, environment, plan ("" for none) and route (nil for none).
 func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRoute) bool {
-	if len(p.layers) > 0 && !slices.Contains(p.layers, layer) || len(p.environments) > 0 && !slices.Contains(p.environments, environment) {
+	if !emptyOrHas(p.layers, layer) || !emptyOrHas(p.environments, environment) {
 		return false
 	}
-	if len(p.routes) > 0 && (route == nil || !slices.Contains(p.routes, route.Name)) {
-		return false
+	if len(p.routes) > 0 {
+		if route == nil || !slices.Contains(p.routes, route.Name) {
+			return false
+		}
 	}
 	if len(p.plans) > 0 {
-		if plan == "" {
-			plan = PlanNone
-		}
-		if layer == policyAnonymous || !slices.Contains(p.plans, plan) {
+		// An anonymous request has no organization, so not even PlanNone selects it.
+		if layer == policyAnonymous || !slices.Contains(p.plans, cmp.Or(plan, PlanNone)) {
 			return false
 		}
 	}
@@ -252,12 +272,28 @@ func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRou
 		case d == ByCheck, d == ByDescriptor:
 			return false
 		case p.IsBalance():
-		case (d == ByKey || d == ByOwner) && layer != policyAPIKey, d == ByUser && layer != policyUser,
-			d == ByOrganization && layer == policyAnonymous, d == ByRoute && route == nil:
+			// A balance counts a request that lacks its dimension, and refuses it. Otherwise that request would be free.
+		case !hasDimension(d, layer, route):
 			return false
 		}
 	}
 	return true
+}
+
+// hasDimension reports whether the requests of a layer and a route (nil for none) can be counted by d.
+func hasDimension(d Dimension, layer string, r *route.CompiledRoute) bool {
+	switch d {
+	case ByKey, ByOwner:
+		return layer == policyAPIKey
+	case ByUser:
+		return layer == policyUser
+	case ByOrganization:
+		return layer != policyAnonymous
+	case ByRoute:
+		return r != nil
+	default:
+		return true
+	}
 }
 
 // subjectOf is what a bucket's subject is made of.
@@ -278,44 +314,56 @@ func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
 	if p.IsBalance() {
 		return BalanceCharge(p.balanceOf(s), s.organizationTenant, cost)
 	}
-	b, of := s.buf[:0], limiter.Terms{Policy: p.quota}
+	b := s.buf[:0]
+	terms := limiter.Terms{Policy: p.quota}
+	severalParts := len(p.by) > 1
 	for _, d := range p.by {
-		at := len(b)
-		if len(p.by) > 1 {
+		lengthAt := len(b)
+		if severalParts {
 			b = append(b, 0, 0)
 		}
-		from := len(b)
+		partAt := len(b)
 		switch d {
 		case ByAddress:
-			if s.claimed && p.ofNoAccount() {
+			if s.claimed && p.ofNoAccount() { // see Request.Claimed
 				b = append(b, s.organization...)
 			}
 			b = append(b, s.address...)
 		case ByKey:
-			b, of.Key = append(b, s.key...), s.key
+			b = append(b, s.key...)
+			terms.Key = s.key
 		case ByUser:
-			b, of.User = append(b, s.user...), s.user
+			b = append(b, s.user...)
+			terms.User = s.user
 		case ByOrganization:
 			b = append(b, s.organization...)
 		case ByOwner:
+			// Two organizations may use the same name for an owner, and one must not spend the other's quota.
 			b = append(append(append(b, s.organization...), 0), s.owner...)
-			of.Owner, of.Billing = s.owner, s.billing
+			terms.Owner = s.owner
+			terms.Billing = s.billing
 		case ByRoute:
-			b, of.Route = append(b, s.route...), s.route
+			b = append(b, s.route...)
+			terms.Route = s.route
 		}
-		if len(p.by) > 1 {
-			n := len(b) - from
-			b[at], b[at+1] = byte(n>>8), byte(n)
+		if severalParts {
+			length := len(b) - partAt
+			b[lengthAt] = byte(length >> 8)
+			b[lengthAt+1] = byte(length)
 		}
 	}
 	s.buf = b
+
 	tenant := p.tenant(s)
 	c := NewCharge(limits, p.Space, p.Rule, b, tenant, cost)
-	if tenant.Account && !c.Quota.IsZero() && !p.isSlots() {
-		if c.Terms = of; p.ofOrganization() {
-			c.Terms.Organization, c.Terms.Plan = s.organization, s.organizationPlan
+	customersQuota := tenant.Account && !c.Quota.IsZero() && !p.isSlots()
+	if customersQuota {
+		c.Terms = terms
+		if p.ofOrganization() {
+			c.Terms.Organization = s.organization
+			c.Terms.Plan = s.organizationPlan
 		}
-		if p.ofOwner() {
+		if p.ofOwner() { // an owner's plan decides only the limits that no other owner shares
 			c.Terms.Plan = s.plan
 		}
 	}
@@ -337,20 +385,20 @@ type policyGroup struct {
 	test     *policyGroup // in a plan's group for keys: the group of its test keys
 }
 
-// policies are those that the configuration names.
+// policies has all limits of a Set, and the groups that say which of them count a request.
 type policies struct {
 	anonymous, apiKey, user, documents, signIn, console *Limit
 	addresses                                           []addressLimits // by route.CompiledRoute.Slot
 	exemptNetworks                                      []netip.Prefix
-	// check counts the checks that bring their limit along; checks are the policies that others name.
+	// check counts the checks that bring their own limit. checks has the policies that a check can name.
 	check  *Limit
 	checks map[string]*Limit
-	// descriptor counts the descriptors that bring their limit along, gubernator what comes by Gubernator's API.
+	// descriptor counts the descriptors that bring their own limit. gubernator counts the requests of Gubernator's API.
 	descriptor, gubernator *Limit
 	domains                Domains
 	descriptors            map[string]*Limit // the policies that the rules in domains may name
 
-	keyPlans, userPlans map[string]*Limit
+	keyPlans, userPlans map[string]*Limit // the basic limits, by the plan's present name
 	exempt              KeyCeiling
 	// names of all policies by index, in an order that is the same for the same configuration: those that are always there
 	// and then the configured ones.
@@ -368,6 +416,7 @@ var builtInNames = []string{
 	policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn, policyConsole,
 }
 
+// newPolicies compiles the limits. The error joins all problems that it has found.
 func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 	p := policies{
 		anonymous: newPolicy(policyAnonymous, 0, cfg.Anonymous),
@@ -392,7 +441,8 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		keys:      map[string]*policyGroup{},
 		users:     map[string]*policyGroup{},
 	}
-	p.addresses, p.exemptNetworks = newAddressLimits(p.anonymous, m.Routes()), cfg.ExemptNetworks
+	p.addresses = newAddressLimits(p.anonymous, m.Routes())
+	p.exemptNetworks = cfg.ExemptNetworks
 	for name, rule := range cfg.Plans {
 		p.keyPlans[name] = newPolicy(policyAPIKey, p.apiKey.index, rule)
 		p.userPlans[name] = newPolicy(policyUser, p.user.index, rule)
@@ -407,7 +457,8 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		}
 		made := newConfigured(from, len(p.names))
 		if slices.Contains(from.By, ByCheck) {
-			p.checks[made.Name], p.checks[made.Stored] = made, made
+			p.checks[made.Name] = made
+			p.checks[made.Stored] = made // clients may still send the name from before a rename
 		}
 		if slices.Contains(from.By, ByDescriptor) {
 			p.descriptors[from.Name] = made
@@ -418,39 +469,50 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 	if err := p.addDescriptors(cfg.Descriptors); err != nil {
 		problems = append(problems, err)
 	}
-	group := func(layer, environment, plan string, only func(*Limit) bool) *policyGroup {
+
+	// group builds a group from the policies that count its requests and that pass the filter.
+	group := func(layer, environment, plan string, filter func(*Limit) bool) *policyGroup {
 		g, tooMany := newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.CompiledRoute) bool {
-			return c.counts(layer, environment, plan, r) && (only == nil || only(c))
+			return c.counts(layer, environment, plan, r) && filter(c)
 		})
 		if tooMany != nil {
-			tooMany.Layer, tooMany.Plan = layer, plan
+			tooMany.Layer = layer
+			tooMany.Plan = plan
 			problems = append(problems, tooMany)
 		}
 		g.plan = plan
 		return g
 	}
+	all := func(*Limit) bool { return true }
+	byAddress := func(c *Limit) bool { return slices.Contains(c.by, ByAddress) }
+	// A balance by owner refuses a key without an owner, which would otherwise be served for free.
+	forOwnerless := func(c *Limit) bool { return c.IsBalance() || !slices.Contains(c.by, ByOwner) }
 	keysIn := func(environment, plan string) *policyGroup {
-		g := group(policyAPIKey, environment, plan, func(c *Limit) bool { return c.IsBalance() || !slices.Contains(c.by, ByOwner) })
-		if g.owned = g; len(problems) == 0 { // otherwise the same problem would be reported twice
-			g.owned = group(policyAPIKey, environment, plan, nil)
+		g := group(policyAPIKey, environment, plan, forOwnerless)
+		g.owned = g
+		if len(problems) == 0 { // otherwise the same problem would be reported twice
+			g.owned = group(policyAPIKey, environment, plan, all)
 		}
 		return g
 	}
 	keys := func(plan string) *policyGroup {
 		g := keysIn(state.EnvLive, plan)
-		if g.test = g; len(problems) == 0 {
+		g.test = g
+		if len(problems) == 0 {
 			g.test = keysIn(state.EnvTest, plan)
 		}
 		return g
 	}
-	p.open = group(policyAnonymous, state.EnvLive, "", nil)
-	p.failed = group(policyAnonymous, state.EnvLive, "", func(c *Limit) bool { return slices.Contains(c.by, ByAddress) })
-	p.keys[""], p.users[""] = keys(""), group(policyUser, state.EnvLive, "", nil)
+	p.open = group(policyAnonymous, state.EnvLive, "", all)
+	p.failed = group(policyAnonymous, state.EnvLive, "", byAddress)
+	p.keys[""] = keys("")
+	p.users[""] = group(policyUser, state.EnvLive, "", all)
 	for _, plan := range slices.Sorted(maps.Keys(cfg.Plans)) {
 		if plan == PlanNone {
 			problems = append(problems, fmt.Errorf("plan %s: the name stands for organizations without a plan", plan))
 		}
-		p.keys[plan], p.users[plan] = keys(plan), group(policyUser, state.EnvLive, plan, nil)
+		p.keys[plan] = keys(plan)
+		p.users[plan] = group(policyUser, state.EnvLive, plan, all)
 	}
 	return p, errors.Join(problems...)
 }
@@ -484,17 +546,18 @@ func CheckPolicies(limits LimitConfig, routes []route.Route) error {
 	return err
 }
 
-// newPolicyGroup builds each route's set from the policies that count selects.
+// newPolicyGroup builds each route's set from the policies that count selects. The error is about the first route that
+// has too many.
 func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Limit, *route.CompiledRoute) bool) (*policyGroup, *TooManyPoliciesError) {
 	g := &policyGroup{}
-	known := map[string]*policySet{} // most routes have the same
+	known := map[string]*policySet{} // by the indexes of their policies; most routes can share a set
 	var tooMany *TooManyPoliciesError
 	for _, r := range append([]*route.CompiledRoute{nil}, routes...) {
 		var id strings.Builder
-		var of []*Limit
+		var selected []*Limit
 		for _, p := range all {
 			if count(p, r) {
-				of = append(of, p)
+				selected = append(selected, p)
 				fmt.Fprintf(&id, "%d ", p.index)
 			}
 		}
@@ -502,7 +565,7 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 		if set == nil {
 			set = &policySet{}
 			known[id.String()] = set
-			for _, p := range of {
+			for _, p := range selected {
 				if p.Shadow {
 					set.shadow = append(set.shadow, p)
 					continue
@@ -511,12 +574,12 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 			}
 			slices.SortStableFunc(set.enforced, func(a, b *Limit) int { return turn(a.Rule) - turn(b.Rule) })
 		}
-		if len(of)+1 > MaxCharges && tooMany == nil {
+		if len(selected)+1 > MaxCharges && tooMany == nil { // the layer's policy counts too
 			tooMany = &TooManyPoliciesError{}
 			if r != nil {
 				tooMany.Route = r.Name
 			}
-			for _, p := range of {
+			for _, p := range selected {
 				tooMany.Policies = append(tooMany.Policies, p.Name)
 			}
 		}
@@ -526,7 +589,7 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 	return g, tooMany
 }
 
-// most is how many units can be left at most, and pass at once.
+// most returns the most units that a bucket can have left, and so the highest cost that can pass.
 func (p *Limit) most() int64 {
 	if p.Rule.Algorithm == limiter.TokenBucket && p.Rule.Limit > 0 {
 		return p.Rule.Burst
@@ -534,11 +597,14 @@ func (p *Limit) most() int64 {
 	return p.Rule.Limit
 }
 
-// moreGenerous compares rules by what they let through in the long run.
+// moreGenerous reports whether a admits more than b in the long run. It cross-multiplies in 128 bits.
 func moreGenerous(a, b limiter.Rule) bool {
-	ah, al := bits.Mul64(uint64(a.Limit), uint64(b.Length()))
-	bh, bl := bits.Mul64(uint64(b.Limit), uint64(a.Length()))
-	return ah > bh || ah == bh && al > bl
+	highA, lowA := bits.Mul64(uint64(a.Limit), uint64(b.Length()))
+	highB, lowB := bits.Mul64(uint64(b.Limit), uint64(a.Length()))
+	if highA != highB {
+		return highA > highB
+	}
+	return lowA > lowB
 }
 
 // policyCheck counts the checks whose limit comes with them.

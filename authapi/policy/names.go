@@ -50,7 +50,9 @@ func NewNames(limits LimitConfig) (n Names, err error) {
 	plans := slices.Sorted(maps.Keys(limits.Plans))
 	for _, name := range plans {
 		original := limits.OriginalPlanNames[name]
-		if wrong := n.plans.add(name, original, plans, original == PlanNone); wrong != "" {
+		reserved := original == PlanNone
+		wrong := n.plans.add(name, original, plans, reserved)
+		if wrong != "" {
 			return n, &NameError{Plan: name, Detail: wrong}
 		}
 	}
@@ -60,7 +62,8 @@ func NewNames(limits LimitConfig) (n Names, err error) {
 	}
 	for _, p := range limits.Policies {
 		reserved := slices.Contains(builtInNames, p.OriginalName) || OfSignIn(p.OriginalName)
-		if wrong := n.policies.add(p.Name, p.OriginalName, policies, reserved); wrong != "" {
+		wrong := n.policies.add(p.Name, p.OriginalName, policies, reserved)
+		if wrong != "" {
 			return n, &NameError{Policy: p.Name, Detail: wrong}
 		}
 	}
@@ -82,12 +85,15 @@ func (r *renames) add(name, original string, inUse []string, reserved bool) (wro
 		return fmt.Sprintf("%s has the original name %q too: only one entry can keep it", r.present[original], original)
 	}
 	if r.present == nil {
-		r.present, r.original = map[string]string{}, map[string]string{}
+		r.present = map[string]string{}
+		r.original = map[string]string{}
 	}
-	r.present[original], r.original[name] = name, original
+	r.present[original] = name
+	r.original[name] = original
 	return ""
 }
 
+// validName reports whether a plan or a policy can have this name.
 func validName(name string) bool {
 	return name != "" && len(name) <= 63 && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789_-") == ""
 }

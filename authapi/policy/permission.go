@@ -12,10 +12,10 @@ import (
 //
 // Start with [NewCatalog] and [RoleAllows]. The checks that run for each request allocate nothing.
 
-// maxScopes bounds a key's scopes, maxScopeLen each, in bytes.
-const maxScopes = 100
-
-const maxScopeLen = 100
+const (
+	maxScopes   = 100 // of one key
+	maxScopeLen = 100 // in bytes
+)
 
 // CheckScopes checks scopes against the catalogue and drops repetitions. The list may be empty.
 func (c *Catalog) CheckScopes(scopes []string) (clean []string, wrong string) {
@@ -28,7 +28,8 @@ func (c *Catalog) CheckScopes(scopes []string) (clean []string, wrong string) {
 				return nil, "has a scope that is too long"
 			}
 			offered := strings.Join(c.offered, ", ")
-			if resource, action, _ := strings.Cut(scope, ":"); validAction(action) && validResource(resource) {
+			resource, action, _ := strings.Cut(scope, ":")
+			if validAction(action) && validResource(resource) {
 				return nil, fmt.Sprintf("%q is not a scope: add %s to scopes.resources in the cluster's settings, or use one of the resources %s",
 					scope, resource, offered)
 			}
@@ -61,14 +62,19 @@ func validResource(name string) bool {
 	return name != "*" && validAction(name) && !strings.Contains(name, "_")
 }
 
+// validAction reports whether action is "*", or a lower-case letter followed by such letters, digits, dashes and underscores.
 func validAction(action string) bool {
 	if action == "*" {
 		return true
 	}
 	for i, ch := range []byte(action) {
+		letter := ch >= 'a' && ch <= 'z'
+		digit := ch >= '0' && ch <= '9'
 		switch {
-		case ch >= 'a' && ch <= 'z':
-		case i > 0 && (ch >= '0' && ch <= '9' || ch == '-' || ch == '_'):
+		case letter:
+		case i == 0:
+			return false
+		case digit, ch == '-', ch == '_':
 		default:
 			return false
 		}
@@ -85,7 +91,7 @@ var (
 	RolesOwner = []string{state.RoleOwner}
 )
 
-// scopeClass is what kind of right a scope is, as far as roles go.
+// scopeClass groups the scopes that the same roles have.
 type scopeClass uint8
 
 const (
@@ -94,8 +100,8 @@ const (
 	classManage scopeClass = 2
 )
 
-// roleScopes is what a token gives of the scopes that a configured route or a forward-auth check asks for: by the role
-// in the organization that the token speaks for.
+// roleScopes says which roles have the scopes that a configured route or a forward-auth check asks for. A token has its
+// user's role in the token's organization.
 var roleScopes = [...]RoleGrant{
 	classRead:   {"`<resource>:read`, but for `audit-logs`", RolesAll},
 	classUse:    {"every other action on a resource that is not Sluice's own", []string{state.RoleOwner, state.RoleAdmin, state.RoleMember}},
@@ -111,10 +117,10 @@ type RoleGrant struct {
 // RoleGrants returns the table that RoleAllows decides by. The caller must not change it.
 func RoleGrants() []RoleGrant { return roleScopes[:] }
 
-// ownResources are Sluice's own: what is done with them is management.
+// ownResources are those of Sluice's own resources whose actions count as management.
 var ownResources = [...]string{"organizations", "api-keys", "audit-logs", "tokens"}
 
-// classOf allocates nothing: it runs in every check.
+// classOf returns the class of a scope. It allocates nothing, because it runs in every check.
 func classOf(scope string) scopeClass {
 	resource, action, _ := strings.Cut(scope, ":")
 	if resource == "*" || resource == "" {
@@ -140,10 +146,11 @@ func RoleAllows(role, scope string) bool {
 func (c *Catalog) ScopesOfRole(role string) []string {
 	var scopes []string
 	for _, resource := range c.all {
-		switch every := resource + ":*"; {
+		every := resource + ":*"
+		switch {
 		case RoleAllows(role, "*"):
 			return []string{"*"}
-		case c.ForeignScope(every):
+		case c.ForeignScope(every): // only another issuer grants it
 		case resource == balancesResource && !c.Shadowed(every): // only admins have a right to Sluice's balances
 		case RoleAllows(role, every):
 			scopes = append(scopes, every)
@@ -176,7 +183,10 @@ func (c *Catalog) ForeignScope(scope string) bool {
 // configured resources: the issuer may not mean it as a wildcard at all.
 func (c *Catalog) ForeignAllows(granted []string, need string) bool {
 	for i, scope := range granted {
-		if state.ScopeAllows(granted[i:i+1], need) && (scope != "*" || !c.ForeignScope(need)) {
+		if scope == "*" && c.ForeignScope(need) {
+			continue
+		}
+		if state.ScopeAllows(granted[i:i+1], need) {
 			return true
 		}
 	}

@@ -87,13 +87,15 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 		return nil, err
 	}
 	set := &Set{policies: p, matcher: m, Catalog: NewCatalog(scopes, routes), plans: limits.Plans}
-	if set.Names, err = NewNames(limits); err != nil {
+	set.Names, err = NewNames(limits)
+	if err != nil {
 		return nil, err
 	}
 	var counted *decisions
 	var shadowed *shadowSet
 	if last != nil {
-		counted, shadowed = last.decisions, last.shadows
+		counted = last.decisions
+		shadowed = last.shadows
 		set.seq = last.seq + 1
 	}
 	set.decisions = newDecisions(guardNames(p.names), counted)
@@ -119,8 +121,12 @@ func (set *Set) Routes() []*route.CompiledRoute { return set.matcher.Routes() }
 // Match returns the route of a request and the rule that the request has to meet.
 func (set *Set) Match(q *route.Request) route.Requirement {
 	n := set.matcher.Match(q)
+	twoReadings := n.Rule != nil && n.Rule.Other != nil
+	if !twoReadings {
+		return n
+	}
 	// If the path can be read as two routes, the client could get the expensive one at the other's price.
-	if n.Rule != nil && n.Rule.Other != nil && (set.pricedByRoute(n.Route) || set.pricedByRoute(n.Counted)) {
+	if set.pricedByRoute(n.Route) || set.pricedByRoute(n.Counted) {
 		return route.Requirement{Bad: route.AmbiguousPath(q.Names)}
 	}
 	return n

@@ -18,7 +18,8 @@ const maxPrices = 1000
 
 // priceMistakes returns what is wrong with the policy's Prices.
 func (p *Policy) priceMistakes() (wrong []web.FieldError) {
-	switch _, err := price.Compile(p.Cost); {
+	_, err := price.Compile(p.Cost)
+	switch {
 	case len(p.Prices) == 0, err != nil: // CheckCharge reports err, and each row would repeat it
 		return nil
 	case len(p.Prices) > maxPrices:
@@ -36,6 +37,7 @@ func (p *Policy) priceMistakes() (wrong []web.FieldError) {
 	return wrong
 }
 
+// checkPrice returns what is wrong with one row of the policy's Prices.
 func (p *Policy) checkPrice(row *price.Row) error {
 	compiled, err := row.Compile(p.Cost)
 	switch {
@@ -47,13 +49,14 @@ func (p *Policy) checkPrice(row *price.Row) error {
 		return errNeedlessHold
 	}
 	for _, name := range row.Routes {
-		if len(p.Routes) > 0 && !slices.Contains(p.Routes, name) {
+		if !p.hasRoute(name) {
 			return fmt.Errorf("the policy does not count the route %.80q: add it to the policy's routes", name)
 		}
 	}
 	// A price may be out of reach for a small plan, but not for all plans.
 	highest := slices.Max(append(slices.Collect(maps.Values(p.PlanLimits)), p.Rule.Limit))
-	rule, needed := withLimit(p.Rule, highest), max(row.Hold, compiled.CostOr(0))
+	rule := withLimit(p.Rule, highest)
+	needed := max(row.Hold, compiled.CostOr(0))
 	if len(row.Tags) == 0 && highest > 0 && Never(rule, needed) {
 		return fmt.Errorf("needs %d units and the policy admits at most %d at once, so no request could pass", needed, (&Limit{Rule: rule}).most())
 	}
@@ -83,10 +86,10 @@ func (p *Policy) checkUpstreams(routes []route.Route) error {
 	return nil
 }
 
-func (p *Policy) hasRoute(name string) bool {
-	return len(p.Routes) == 0 || slices.Contains(p.Routes, name)
-}
+// hasRoute reports whether the policy selects the route with this name.
+func (p *Policy) hasRoute(name string) bool { return emptyOrHas(p.Routes, name) }
 
+// nameOf returns the name by which policies refer to a route.
 func nameOf(r *route.Route) string { return cmp.Or(r.Name, r.PathPrefix) }
 
 func hasUpstream(r *route.Route) bool { return r.Upstream != "" || len(r.Upstreams) > 0 }
@@ -99,7 +102,8 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 	}
 	routes = slices.DeleteFunc(slices.Clone(routes), func(r route.Route) bool { return !p.hasRoute(nameOf(&r)) })
 	for i := range p.Prices {
-		if note := p.rowNote(i, routes); note != "" {
+		note := p.rowNote(i, routes)
+		if note != "" {
 			notes = append(notes, fmt.Sprintf("prices[%d] %s", i, note))
 		}
 	}
@@ -110,7 +114,8 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 		}
 		pays := row.DefaultCost(cmp.Or(row.Hold, p.Hold))
 		ignored := func(rule route.RouteRule) bool { return rule.Cost > 1 && rule.Cost < pays && rule.Overlaps(p.Methods) }
-		if i := slices.IndexFunc(r.Rules, ignored); i >= 0 {
+		i := slices.IndexFunc(r.Rules, ignored)
+		if i >= 0 {
 			notes = append(notes, fmt.Sprintf("the route %[1]s has a cost of %[2]d, but pays %[3]d if its answer states no cost: "+
 				"for a fixed price, add { routes = [%[1]q], cost = %[2]d } to prices", nameOf(&r), r.Rules[i].Cost, pays))
 		}
@@ -122,12 +127,15 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 func (p *Policy) rowNote(i int, routes []route.Route) string {
 	row := &p.Prices[i]
 	mayHaveTag := func(r route.Route) bool {
-		return row.HasRoute(nameOf(&r)) && (r.TagField != "" || r.TagHeader != "" || !hasUpstream(&r))
+		// At a route without an upstream, a service can state the tag.
+		getsTags := r.TagField != "" || r.TagHeader != "" || !hasUpstream(&r)
+		return getsTags && row.HasRoute(nameOf(&r))
 	}
-	switch first := slices.IndexFunc(p.Prices[:i], func(earlier price.Row) bool { return p.hides(&earlier, row) }); {
+	first := slices.IndexFunc(p.Prices[:i], func(earlier price.Row) bool { return p.hides(&earlier, row) })
+	switch {
 	case first >= 0:
 		return fmt.Sprintf("never applies, because prices[%d] matches first: put it before that row", first)
-	case len(row.Tags) == 0:
+	case len(row.Tags) == 0: // the other warnings are about tags
 	case len(routes) > 0 && !slices.ContainsFunc(routes, mayHaveTag):
 		return "has tags, but the gateway reads no tag at its routes: set tag_field or tag_header there"
 	case row.Hold > 0:
@@ -138,9 +146,16 @@ func (p *Policy) rowNote(i int, routes []route.Route) string {
 
 // hides reports whether earlier matches every request that row matches.
 func (p *Policy) hides(earlier, row *price.Row) bool {
-	all := func(names []string, has func(string) bool) bool {
-		return len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return !has(name) })
+	// An empty list stands for every name, so no other list covers it.
+	covered := func(names []string, has func(string) bool) bool {
+		for _, name := range names {
+			if !has(name) {
+				return false
+			}
+		}
+		return len(names) > 0
 	}
-	return (len(earlier.Routes) == 0 || all(row.Routes, earlier.HasRoute) || all(p.Routes, earlier.HasRoute)) &&
-		(len(earlier.Tags) == 0 || all(row.Tags, earlier.HasTag))
+	coversRoutes := len(earlier.Routes) == 0 || covered(row.Routes, earlier.HasRoute) || covered(p.Routes, earlier.HasRoute)
+	coversTags := len(earlier.Tags) == 0 || covered(row.Tags, earlier.HasTag)
+	return coversRoutes && coversTags
 }

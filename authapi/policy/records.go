@@ -1,8 +1,6 @@
 package policy
 
 import (
-	"slices"
-
 	"sluice/limiter/quota"
 )
 
@@ -32,5 +30,9 @@ func (set *Set) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool
 // LacksRoute reports whether a policy exists, but selects no route with this name. It is false for an empty name.
 func (set *Set) LacksRoute(policy, route string) bool {
 	p := set.Configured(policy)
-	return p != nil && route != "" && (set.Route([]byte(route)) == nil || len(p.routes) > 0 && !slices.Contains(p.routes, route))
+	if p == nil || route == "" {
+		return false
+	}
+	selected := set.Route([]byte(route)) != nil && emptyOrHas(p.routes, route)
+	return !selected
 }

@@ -44,7 +44,8 @@ func namedResources(routes []route.Route) (named []string) {
 	for _, r := range routes {
 		for _, rule := range r.Rules {
 			for _, scope := range rule.Scopes {
-				if resource := resourceOf(scope); validResource(resource) && !slices.Contains(named, resource) {
+				resource := resourceOf(scope)
+				if validResource(resource) && !slices.Contains(named, resource) {
 					named = append(named, resource)
 				}
 			}

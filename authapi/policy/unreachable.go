@@ -39,25 +39,29 @@ func UnreachablePolicies(limits LimitConfig, routes []route.Route) (list []Unrea
 
 // hiddenBy reports whether basic admits less than p, both at once and within p's window. A limit of 0 is meant to refuse everything.
 func (p *Limit) hiddenBy(basic limiter.Rule) bool {
-	windows := (p.Rule.Length() + basic.Length() - 1) / basic.Length()
-	most := float64(basic.Limit)*float64(windows) + float64(basic.Burst)
-	return basic.Limit > 0 && most < float64(p.Rule.Limit) && (&Limit{Rule: basic}).most() <= p.most()
+	windows := (p.Rule.Length() + basic.Length() - 1) / basic.Length() // of basic in one of p, rounded up
+	admitted := float64(basic.Limit)*float64(windows) + float64(basic.Burst)
+	return basic.Limit > 0 && admitted < float64(p.Rule.Limit) && (&Limit{Rule: basic}).most() <= p.most()
 }
 
 // unreachableInPlans checks each of p's limits for a plan. It reports p's general limit only if no plan reaches it, because
 // that may be meant for the highest plan.
 func (p *Limit) unreachableInPlans(layer string, basic limiter.Rule, plans map[string]limiter.Rule) (list []Unreachable) {
-	var general []Unreachable
-	reached := false
+	var general []Unreachable // the first plan that cannot reach p's general limit
+	reached := false          // some plan can reach it
 	for _, plan := range append([]string{""}, slices.Sorted(maps.Keys(plans))...) {
 		name := cmp.Or(plan, PlanNone)
 		limit := cmp.Or(p.byPlan[name], p)
-		u := Unreachable{Policy: p.index, Limit: limit.Rule.Limit, Layer: layer, Plan: plan, Route: -1, Basic: cmp.Or(plans[plan], basic)}
+		isGeneral := limit == p
+		u := Unreachable{
+			Policy: p.index, Limit: limit.Rule.Limit, Layer: layer, Plan: plan, Route: -1,
+			Basic: cmp.Or(plans[plan], basic),
+		}
 		switch {
-		case len(p.plans) > 0 && !slices.Contains(p.plans, name):
+		case !emptyOrHas(p.plans, name):
 		case !limit.hiddenBy(u.Basic):
-			reached = reached || limit == p
-		case limit != p:
+			reached = reached || isGeneral
+		case !isGeneral:
 			list = append(list, u)
 		case general == nil:
 			general = []Unreachable{u}
@@ -71,21 +75,24 @@ func (p *Limit) unreachableInPlans(layer string, basic limiter.Rule, plans map[s
 
 // unreachableByAddress checks a policy that is meant for anonymous requests: it names only their layer, or a route that admits them.
 func (p *Limit) unreachableByAddress(anonymous limiter.Rule, routes []route.Route) (list []Unreachable) {
-	alone, reached := slices.Equal(p.layers, []string{policyAnonymous}), !p.hiddenBy(anonymous)
+	onlyAnonymous := slices.Equal(p.layers, []string{policyAnonymous})
+	reached := !p.hiddenBy(anonymous)
 	u := Unreachable{Policy: p.index, Limit: p.Rule.Limit, Layer: policyAnonymous, Route: -1, Basic: anonymous}
 	open := func(rule route.RouteRule) bool { return rule.Anonymous && rule.Overlaps(p.methods) }
 	for i, r := range routes {
 		at := u
-		at.Route, at.Basic = i, *cmp.Or(r.AnonymousLimit, &anonymous)
+		at.Route = i
+		at.Basic = *cmp.Or(r.AnonymousLimit, &anonymous)
+		meantForAnonymous := onlyAnonymous || slices.ContainsFunc(r.Rules, open)
 		switch {
-		case !p.counts(policyAnonymous, state.EnvLive, "", &route.CompiledRoute{Name: cmp.Or(r.Name, r.PathPrefix)}):
+		case !p.counts(policyAnonymous, state.EnvLive, "", &route.CompiledRoute{Name: nameOf(&r)}):
 		case !p.hiddenBy(at.Basic):
 			reached = true
-		case len(p.routes) > 0 && (alone || slices.ContainsFunc(r.Rules, open)):
+		case len(p.routes) > 0 && meantForAnonymous:
 			list = append(list, at)
 		}
 	}
-	if len(p.routes) == 0 && alone && !reached {
+	if len(p.routes) == 0 && onlyAnonymous && !reached {
 		return []Unreachable{u}
 	}
 	return list
