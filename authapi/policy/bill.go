@@ -3,12 +3,10 @@ package policy
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -25,14 +23,17 @@ type Spender interface {
 	Debts() []limiter.Charge
 }
 
-// Spend charges a cost that has been incurred. If limits is no Spender, it spends what is left and keeps no debt.
+// Spend charges a cost that has been incurred. If limits is not a Spender, it spends what is left and keeps no debt.
 func Spend(limits Limits, c limiter.Charge) limiter.Verdict {
 	if s, ok := limits.(Spender); ok {
 		return s.Spend(c)
 	}
 	v := make([]limiter.Verdict, 2)
-	if limits.Take([]limiter.Charge{c}, v[:1]) == limiter.Refused && v[0].Remaining > 0 {
-		c.Cost, v[0].Remaining = v[0].Remaining, 0
+	outcome := limits.Take([]limiter.Charge{c}, v[:1])
+	if outcome == limiter.Refused && v[0].Remaining > 0 {
+		// A refusal spends nothing, so a cost above what is left would otherwise be free.
+		c.Cost = v[0].Remaining
+		v[0].Remaining = 0
 		limits.Take([]limiter.Charge{c}, v[1:])
 	}
 	return v[0]
@@ -50,7 +51,8 @@ func (p *Limit) Prepare(limits Limits, c limiter.Charge) error {
 	if !ok {
 		return nil
 	}
-	switch v := s.Prepare(c); v.Outcome {
+	v := s.Prepare(c)
+	switch v.Outcome {
 	case limiter.Admitted:
 		return nil
 	case limiter.Refused:
@@ -58,15 +60,13 @@ func (p *Limit) Prepare(limits Limits, c limiter.Charge) error {
 		if v.Reason == limiter.ReasonDebt {
 			why = "too many of your limits are in debt, so this one cannot go into debt"
 		}
-		bad := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", why+"; nothing was charged, so send the call again")
-		bad.Type, bad.Violated, bad.RetryAfter = quotaExceeded, []string{p.Name}, max(v.RetryAfter, 1)
-		return bad
+		return limitExceeded(p.Name, why+"; nothing was charged, so send the call again", v.RetryAfter)
 	default:
 		return state.ErrUnavailable
 	}
 }
 
-// Settle makes cost what a charge that was taken has spent in all. If limits is no Settler, it refunds and spends.
+// Settle replaces the advance paid with the request's whole cost. If limits is not a Settler, it refunds and spends.
 func Settle(limits Limits, paid *limiter.Charge, cost int64) {
 	if s, ok := limits.(Settler); ok {
 		s.Settle(paid, cost)
@@ -74,7 +74,7 @@ func Settle(limits Limits, paid *limiter.Charge, cost int64) {
 	}
 	rest := limiter.Charge{Bucket: paid.Bucket, Quota: paid.Quota, Rule: paid.Rule, Tenant: paid.Tenant, Cost: cost}
 	if cost < paid.Cost {
-		limits.Refund([]limiter.Charge{*paid})
+		limits.Refund([]limiter.Charge{*paid}) // only a whole charge can be refunded, so the cost is then spent again
 	} else {
 		rest.Cost -= paid.Cost
 	}
@@ -85,7 +85,8 @@ func Settle(limits Limits, paid *limiter.Charge, cost int64) {
 
 // CheckCharge returns what is wrong with the policy's Charge, Cost and Hold, given the routes.
 func (p *Policy) CheckCharge(routes []route.Route) error {
-	m, err := price.Compile(p.Cost)
+	finder, err := price.Compile(p.Cost)
+	setsCharges := finder != nil || p.Hold != 0 || p.HoldPerKiB != 0 || len(p.Refund) > 0
 	switch {
 	case err != nil:
 		return err
@@ -93,9 +94,9 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 		return fmt.Errorf(`want the charge "before" or "after", not %.80q`, p.Charge)
 	case p.Charge != "" && !slices.Contains(p.By, ByDescriptor):
 		return errors.New("charge is only for descriptors: a route's cost comes from cost_header or cost_fields, and a check has a field for it")
-	case p.Rule.Algorithm == limiter.Slots && (m != nil || p.Hold != 0 || p.HoldPerKiB != 0 || len(p.Refund) > 0):
+	case p.Rule.Algorithm == limiter.Slots && setsCharges:
 		return errors.New("a request takes one slot whatever it costs, so slots have no cost, hold or refund")
-	case m != nil && len(p.Routes) == 0:
+	case finder != nil && len(p.Routes) == 0:
 		return errNeedsRoutes
 	case p.Hold < 0 || p.Hold > MaxCost:
 		return fmt.Errorf("want a hold of 0 to %d, not %d", MaxCost, p.Hold)

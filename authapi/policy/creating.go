@@ -3,10 +3,8 @@ package policy
 import (
 	"cmp"
 	"fmt"
-	"net/http"
 	"time"
 
-	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -21,26 +19,31 @@ const creatingKeys = 5
 // making more keys. Users are exempt, because each has only one limit, and must be able to replace a stolen key. A seller's own
 // keys are exempt too. No header shows this limit.
 func (p *Payer) SpendCreating(limits Limits, now time.Time) error {
-	if p.key == "" || p.seller && p.owner == "" {
+	isUser := p.key == ""
+	isSellersOwnKey := p.seller && p.owner == ""
+	if isUser || isSellersOwnKey {
 		return nil
 	}
-	whose, rule, subject := "owner", perMinute(DefaultPerMinute), []byte(p.organization+"\x00"+p.owner)
+	whose := "owner"
+	rule := perMinute(DefaultPerMinute)
+	subject := []byte(p.organization + "\x00" + p.owner)
 	if p.owner == "" {
+		whose = "account"
+		rule = perMinute(min(creatingKeys*p.grantedPerMinute(now), MaxLimit))
 		// An operator may have given keys different limits, and a bucket must have only one rule.
-		whose, rule = "account", perMinute(min(creatingKeys*p.grantedPerMinute(now), MaxLimit))
 		subject = fmt.Appendf(nil, "%d %d", p.organizationTenant, rule.Limit)
 	}
+	charges := []limiter.Charge{NewCharge(limits, nameCreating, rule, subject, p.OrganizationTenant(), 1)}
 	verdicts := make([]limiter.Verdict, 1)
-	switch limits.Take([]limiter.Charge{NewCharge(limits, nameCreating, rule, subject, p.OrganizationTenant(), 1)}, verdicts) {
+	outcome := limits.Take(charges, verdicts)
+	switch outcome {
 	case limiter.Admitted:
 		return nil
 	case limiter.Undecided:
 		return state.ErrUnavailable
 	}
 	why := cmp.Or(troubleOf(verdicts), fmt.Sprintf("all keys of this %s together may create %d things a minute", whose, rule.Limit))
-	problem := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", why+"; retry_after says when to retry")
-	problem.Type, problem.Violated, problem.RetryAfter = quotaExceeded, []string{nameCreating}, max(verdicts[0].RetryAfter, 1)
-	return problem
+	return limitExceeded(nameCreating, why+"; retry_after says when to retry", verdicts[0].RetryAfter)
 }
 
 // grantedPerMinute returns how many managing calls a minute the operator allows a key. It ignores a limit that the account chose.
@@ -50,6 +53,6 @@ func (p *Payer) grantedPerMinute(now time.Time) int64 {
 		granted.own = limiter.Rule{}
 	}
 	limit, _ := new(keyLimits).of(&granted, now.UnixMilli())
-	_, rule := managingLimit(limit, nil, true)
+	_, rule := managingLimit(limit, nil, true) // with shared, a rate is converted to a minute too
 	return rule.Limit
 }

@@ -2,7 +2,6 @@ package policy
 
 import (
 	"cmp"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -15,9 +14,9 @@ import (
 // guard is a limit on guesses. Every attempt is charged first and refunded if it succeeds, so parallel guesses count too. No
 // header shows the guards.
 type guard struct {
-	policy           string
-	rule             limiter.Rule
-	account, address bool // what it counts by
+	policy               string
+	rule                 limiter.Rule
+	byAccount, byAddress bool
 }
 
 // guardRules has the guards of passwords first. They all count by address, so an attacker cannot lock an owner out from
@@ -30,16 +29,13 @@ var guardRules = [...]guard{
 }
 
 const (
-	passwordGuards = 3
+	passwordGuards = 3 // how many of guardRules are for passwords
 	guardCharges   = len(guardRules)
 )
 
 // OfSignIn reports whether a policy with this name limits sign-ins. If such a policy's counts are lost, they begin again, so that
 // people are not locked out. No configured policy may have such a name.
 func OfSignIn(name string) bool { return strings.HasPrefix(name, policySignIn) }
-
-// quotaExceeded is the problem type of a 429.
-const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
 
 // guardNames returns the policies' names followed by the guard's and policyQuestions, in the order of the counters.
 func guardNames(policies []string) []string {
@@ -54,7 +50,11 @@ func guardNames(policies []string) []string {
 func GuardBucket(policy string, bucket limiter.BucketID, ofUser bool) (_ SubjectBucket, ok bool) {
 	for _, g := range guardRules {
 		if g.policy == policy {
-			return SubjectBucket{Policy: policy, Rule: g.rule, Bucket: bucket, Shared: ofUser && !g.account || !ofUser && !g.address}, true
+			bySubject := g.byAddress
+			if ofUser {
+				bySubject = g.byAccount
+			}
+			return SubjectBucket{Policy: policy, Rule: g.rule, Bucket: bucket, Shared: !bySubject}, true
 		}
 	}
 	return SubjectBucket{}, false
@@ -73,11 +73,12 @@ type Attempt struct {
 // PasswordAttempt returns a guess at the password that subject names.
 func PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
 	address := web.AddressKey(from, new([16]byte))
+	// The length comes first, so that no two pairs of an address and an account share a bucket.
 	both := append(append([]byte{byte(len(address))}, address...), subject...)
 	a := &Attempt{limits: limits}
 	for _, g := range guardRules[:passwordGuards] {
 		of := address
-		if g.account {
+		if g.byAccount {
 			of = both
 		}
 		a.charges = append(a.charges, NewCharge(limits, g.policy, g.rule, of, Tenant{}, 1))
@@ -105,7 +106,8 @@ func (set *Set) Guard(a *Attempt) error {
 	verdicts := make([]limiter.Verdict, len(a.charges))
 	outcome := a.limits.Take(a.charges, verdicts)
 	for i := range a.charges {
-		set.decisions.note(len(set.policies.names)+a.first+i, &a.charges[i].Bucket, &verdicts[i], outcome)
+		counter := len(set.policies.names) + a.first + i // see guardNames
+		set.decisions.note(counter, &a.charges[i].Bucket, &verdicts[i], outcome)
 	}
 	switch outcome {
 	case limiter.Admitted:
@@ -113,16 +115,13 @@ func (set *Set) Guard(a *Attempt) error {
 	case limiter.Undecided:
 		return state.ErrUnavailable
 	}
-	why := cmp.Or(troubleOf(verdicts), "too many attempts to sign in")
-	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", why+"; retry_after says when to retry")
-	p.Type = quotaExceeded
-	p.Violated = []string{"sign_in"}
-	p.RetryAfter = 1
+	var longestWait int64
 	for i, v := range verdicts {
 		if v.Outcome == limiter.Refused {
-			p.RetryAfter = max(p.RetryAfter, v.RetryAfter)
+			longestWait = max(longestWait, v.RetryAfter)
 			a.Refused = append(a.Refused, SubjectBucket{Policy: guardRules[a.first+i].policy, Bucket: a.charges[i].Bucket})
 		}
 	}
-	return p
+	why := cmp.Or(troubleOf(verdicts), "too many attempts to sign in")
+	return limitExceeded(policySignIn, why+"; retry_after says when to retry", longestWait)
 }

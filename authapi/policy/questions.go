@@ -2,7 +2,6 @@ package policy
 
 import (
 	"cmp"
-	"net/http"
 	"net/netip"
 
 	"sluice/authapi/web"
@@ -22,12 +21,16 @@ type Asker struct{ Addr netip.Addr }
 // questionCharge returns one unit of an asker's limit. The limit is at least as generous as the anonymous limit.
 func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 	rule := clientQuestions
-	if anonymous := set.policies.anonymous.Rule; moreGenerous(anonymous, rule) {
+	anonymous := set.policies.anonymous.Rule
+	if moreGenerous(anonymous, rule) {
 		rule = anonymous
 	}
 	var buf [16]byte
 	return NewCharge(limits, policyQuestions, rule, web.AddressKey(by.Addr, &buf), Tenant{}, 1)
 }
+
+// questionCounter returns the index of policyQuestions in the metrics; see guardNames.
+func (set *Set) questionCounter() int { return len(set.policies.names) + guardCharges }
 
 // MayAskIssuer returns a 429 if the asker has used up its limit for invalid tokens. It spends nothing, so any number of valid
 // tokens can arrive at once.
@@ -40,11 +43,10 @@ func (set *Set) MayAskIssuer(limits Limits, by Asker) error {
 	if v.Outcome != limiter.Refused {
 		return nil
 	}
-	set.decisions.note(len(set.policies.names)+guardCharges, &charge.Bucket, &v, v.Outcome)
-	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded",
-		cmp.Or(Trouble(&v), "this address has sent too many invalid tokens")+", so the issuer is not asked about new ones; retry_after says when to retry")
-	p.Type, p.Violated, p.RetryAfter = quotaExceeded, []string{policyQuestions}, max(v.RetryAfter, 1)
-	return p
+	set.decisions.note(set.questionCounter(), &charge.Bucket, &v, v.Outcome)
+	why := cmp.Or(Trouble(&v), "this address has sent too many invalid tokens")
+	detail := why + ", so the issuer is not asked about new ones; retry_after says when to retry"
+	return limitExceeded(policyQuestions, detail, v.RetryAfter)
 }
 
 // CountInvalidToken spends one unit of the asker's limit, if one is left.
@@ -52,7 +54,8 @@ func (set *Set) CountInvalidToken(limits Limits, by Asker) {
 	if !by.Addr.IsValid() {
 		return
 	}
-	charges, verdicts := []limiter.Charge{set.questionCharge(limits, by)}, make([]limiter.Verdict, 1)
+	charges := []limiter.Charge{set.questionCharge(limits, by)}
+	verdicts := make([]limiter.Verdict, 1)
 	outcome := limits.Take(charges, verdicts)
-	set.decisions.note(len(set.policies.names)+guardCharges, &charges[0].Bucket, &verdicts[0], outcome)
+	set.decisions.note(set.questionCounter(), &charges[0].Bucket, &verdicts[0], outcome)
 }

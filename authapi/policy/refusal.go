@@ -3,18 +3,32 @@ package policy
 import (
 	"cmp"
 	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
+// quotaExceeded is the problem type of a 429.
+const quotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exceeded"
+
+// limitExceeded returns the 429 of one policy. retryAfter is in seconds, and is raised to at least 1.
+func limitExceeded(policy, detail string, retryAfter int64) *web.Problem {
+	p := web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", detail)
+	p.Type = quotaExceeded
+	p.Violated = []string{policy}
+	p.RetryAfter = max(retryAfter, 1)
+	return p
+}
+
 // Never reports whether r refuses this cost however long the client waits. Such a refusal names no time to come back.
 func Never(r limiter.Rule, cost int64) bool { return max(cost, 1) > (&Limit{Rule: r}).most() }
 
-// never returns the first policy that has refused the request and always will, or -1.
+// never returns the position of the first policy that has refused the request and always will, or -1.
 func (d *Decision) never() int {
 	for i := range d.windows {
 		if d.verdicts[i].Outcome == limiter.Refused && d.charges[i].Cost > d.policies[i].most() {
@@ -27,11 +41,16 @@ func (d *Decision) never() int {
 // Exceeded returns "quota", "slots" or "balance" if such a limit has too little left for the request, and "rate" after any other refusal.
 func (d *Decision) Exceeded() string {
 	for i := range d.n {
-		if v := &d.verdicts[i]; v.Outcome == limiter.Refused && !d.charges[i].Quota.IsZero() && Postponed(v) == "" {
+		if tooLittleLeft(&d.verdicts[i]) && !d.charges[i].Quota.IsZero() {
 			return [...]string{"quota", "slots", "balance"}[turn(d.policies[i].Rule)]
 		}
 	}
 	return "rate"
+}
+
+// tooLittleLeft reports whether a limit has refused a request for lack of units, and has not merely postponed it.
+func tooLittleLeft(v *limiter.Verdict) bool {
+	return v.Outcome == limiter.Refused && Postponed(v) == ""
 }
 
 // Postponed returns why a limit has refused a request although it may have enough units. It returns "" for any other verdict.
@@ -71,16 +90,21 @@ func Trouble(v *limiter.Verdict) string {
 // another reason.
 func (d *Decision) Trouble() string { return troubleOf(d.verdicts[:d.n]) }
 
+// troubleOf is [Decision.Trouble] for any verdicts.
 func troubleOf(verdicts []limiter.Verdict) (why string) {
-	wait := int64(-1)
+	longestWait := int64(-1)
 	for i := range verdicts {
 		v := &verdicts[i]
-		switch text := Trouble(v); {
-		case v.Outcome != limiter.Refused:
-		case text == "":
-			return ""
-		case v.RetryAfter > wait:
-			why, wait = text, v.RetryAfter
+		if v.Outcome != limiter.Refused {
+			continue
+		}
+		text := Trouble(v)
+		if text == "" {
+			return "" // a healthy cluster would refuse the request too
+		}
+		if v.RetryAfter > longestWait {
+			why = text
+			longestWait = v.RetryAfter
 		}
 	}
 	return why
@@ -88,11 +112,13 @@ func troubleOf(verdicts []limiter.Verdict) (why string) {
 
 // why returns the reason for a refusal that will end.
 func (d *Decision) why() string {
-	if why := d.Trouble(); why != "" {
-		return why
+	trouble := d.Trouble()
+	if trouble != "" {
+		return trouble
 	}
 	for i := range d.n {
-		if v := &d.verdicts[i]; v.Outcome == limiter.Refused && v.Remaining <= 0 && Trouble(v) == "" {
+		v := &d.verdicts[i]
+		if v.Outcome == limiter.Refused && v.Remaining <= 0 && Trouble(v) == "" {
 			return "the limit is used up"
 		}
 	}
@@ -153,16 +179,18 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 				continue
 			}
 			check := func(policy, plan string, r limiter.Rule) {
-				if u := (Unpayable{i, j, policy, plan, r}); r.Limit > 0 && Never(r, rule.Cost) && !slices.Contains(list, u) {
+				u := Unpayable{Route: i, Rule: j, Policy: policy, Plan: plan, Limit: r}
+				if r.Limit > 0 && Never(r, rule.Cost) && !slices.Contains(list, u) {
 					list = append(list, u)
 				}
 			}
-			caller := func(layer, environment, plan string, r limiter.Rule) {
-				if len(rule.Environments) > 0 && !slices.Contains(rule.Environments, environment) {
+			// checkCaller checks the basic limit and the configured policies of one kind of caller.
+			checkCaller := func(layer, environment, plan string, layerLimit limiter.Rule) {
+				if !emptyOrHas(rule.Environments, environment) {
 					return
 				}
 				if plan == "" {
-					check(layer, "", r)
+					check(layer, "", layerLimit)
 				} else {
 					check("", plan, limits.Plans[plan])
 				}
@@ -170,25 +198,31 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 					if limit, ok := p.PlanLimits[cmp.Or(plan, PlanNone)]; ok {
 						p.Rule = withLimit(p.Rule, limit)
 					}
-					if !p.Shadow && !windowless(p.Rule) && Never(p.Rule, rule.Cost) && rule.Overlaps(p.Methods) {
+					if p.Shadow || windowless(p.Rule) {
+						continue
+					}
+					if Never(p.Rule, rule.Cost) && rule.Overlaps(p.Methods) {
 						l := newConfigured(p, 0)
-						if l.counts(layer, environment, plan, at) && (l.prices == nil || l.prices.At(at.Name).Untagged.Cost == nil) {
+						// A fixed price takes the place of the rule's cost.
+						hasFixedPrice := l.prices != nil && l.prices.At(at.Name).Untagged.Cost != nil
+						if l.counts(layer, environment, plan, at) && !hasFixedPrice {
 							check(p.Name, "", p.Rule)
 						}
 					}
 				}
 			}
 			if rule.Anonymous {
-				caller(policyAnonymous, state.EnvLive, "", *cmp.Or(entry.AnonymousLimit, &limits.Anonymous))
+				checkCaller(policyAnonymous, state.EnvLive, "", *cmp.Or(entry.AnonymousLimit, &limits.Anonymous))
 			}
+			admitsUsers := entry.Cookies || emptyOrHas(entry.Credentials, "authorization")
 			for _, plan := range plans {
-				if len(rule.Plans) > 0 && !slices.Contains(rule.Plans, cmp.Or(plan, PlanNone)) {
+				if !emptyOrHas(rule.Plans, cmp.Or(plan, PlanNone)) {
 					continue
 				}
-				caller(policyAPIKey, state.EnvLive, plan, limits.APIKey)
-				caller(policyAPIKey, state.EnvTest, plan, limits.APIKey)
-				if len(entry.Credentials) == 0 || entry.Cookies || slices.Contains(entry.Credentials, "authorization") {
-					caller(policyUser, state.EnvLive, plan, limits.User)
+				checkCaller(policyAPIKey, state.EnvLive, plan, limits.APIKey)
+				checkCaller(policyAPIKey, state.EnvTest, plan, limits.APIKey)
+				if admitsUsers {
+					checkCaller(policyUser, state.EnvLive, plan, limits.User)
 				}
 			}
 		}

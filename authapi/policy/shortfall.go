@@ -32,20 +32,28 @@ func Shortfall(v *limiter.Verdict) string {
 // or 429, or state.ErrUnavailable if the node could not decide. needed is what the request asked for.
 func ShortfallProblem(policy string, needed int64, v *limiter.Verdict) error {
 	code, why := v.Reason.String(), Shortfall(v)
+	hitBound := v.Reason == limiter.ReasonRoom || v.Reason == limiter.ReasonQueue
 	switch {
-	case v.Outcome == limiter.Refused && (v.Reason == limiter.ReasonRoom || v.Reason == limiter.ReasonQueue):
-		code, why = "rate_limit_exceeded", "the account has too many limits in use, or too many requests that wait for them"
+	case v.Outcome == limiter.Refused && hitBound:
+		code = "rate_limit_exceeded"
+		why = "the account has too many limits in use, or too many requests that wait for them"
 	case why == "":
 		return state.ErrUnavailable
 	}
 	detail := fmt.Sprintf("%s (policy %s)", why, policy)
-	p := web.NewProblem(http.StatusPaymentRequired, code, fmt.Sprintf("%s; the request needs %d", detail, needed))
-	if v.Reason != limiter.ReasonBalance {
+	var p *web.Problem
+	if v.Reason == limiter.ReasonBalance { // a 402 tells the customer to pay, which is wrong if a short wait would do
+		p = web.NewProblem(http.StatusPaymentRequired, code, fmt.Sprintf("%s; the request needs %d", detail, needed))
+	} else {
 		p = web.NewProblem(http.StatusTooManyRequests, code, detail+"; retry in a moment")
-		p.RetryAfter, p.Violated = 1, []string{policy}
+		p.RetryAfter = 1 // a guess, because nobody knows when running requests end
+		p.Violated = []string{policy}
 	}
-	if p.Policy = policy; v.Reason == limiter.ReasonBalance || v.Reason == limiter.ReasonHeld {
-		p.Needed, p.Remaining, p.InDoubt = needed, new(v.Remaining), new(v.InDoubt)
+	p.Policy = policy
+	if v.Reason == limiter.ReasonBalance || v.Reason == limiter.ReasonHeld {
+		p.Needed = needed
+		p.Remaining = new(v.Remaining)
+		p.InDoubt = new(v.InDoubt)
 	}
 	return p
 }

@@ -30,33 +30,38 @@ func (d *Decision) Standing(now int64) (s Standing) {
 	if d.n == 0 {
 		return s
 	}
-	i := d.tightest()
-	s.Limit = d.policies[i].Rule.Limit
-	s.Remaining, s.ResetAt, _ = d.shown(i, now)
-	if d.verdicts[i].Outcome == limiter.Refused {
-		s.RetryAfter, s.Trouble, s.Exceeded = d.RetryAfter(), d.Trouble(), d.Exceeded()
+	tightest := d.tightest()
+	s.Limit = d.policies[tightest].Rule.Limit
+	s.Remaining, s.ResetAt, _ = d.shown(tightest, now)
+	if d.verdicts[tightest].Outcome == limiter.Refused {
+		s.RetryAfter = d.RetryAfter()
+		s.Trouble = d.Trouble()
+		s.Exceeded = d.Exceeded()
 	}
-	next, balances := 0, 0
+	violated, balances := 0, 0
 	for i, p := range d.policies[:d.n] {
 		v := &d.verdicts[i]
 		if p.IsBalance() {
-			s.Balances[balances] = BalanceLeft{p.Name, d.charges[i].Quota, v.Remaining}
+			s.Balances[balances] = BalanceLeft{Policy: p.Name, ID: d.charges[i].Quota, Remaining: v.Remaining}
 			balances++
 		}
-		if v.Outcome == limiter.Refused && i >= d.windows {
-			s.RetryAfter, s.Exceeded = v.RetryAfter, d.Exceeded()
+		if v.Outcome != limiter.Refused {
+			continue
 		}
-		if v.Outcome == limiter.Refused {
-			s.Violated[next] = p.Name
-			next++
+		if i >= d.windows { // the tightest policy is never a balance or slots
+			s.RetryAfter = v.RetryAfter
+			s.Exceeded = d.Exceeded()
 		}
+		s.Violated[violated] = p.Name
+		violated++
 	}
 	return s
 }
 
 // DryRun returns the error that Take would return as far as this node knows. It spends nothing.
 func (d *Decision) DryRun() error {
-	if d.Peek() {
+	refused := d.Peek()
+	if refused {
 		return d.refusal()
 	}
 	for i := range d.n {
