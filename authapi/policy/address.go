@@ -53,5 +53,8 @@ func (d *Decision) exempt() bool { return d.Route != nil && d.live.exempts(d.Fro
 
 // selects reports whether a configured policy of the request's set counts it.
 func (d *Decision) selects(p *Limit) bool {
-	return d.Methods.Among(p.methods) && (!slices.Contains(p.by, ByAddress) || !d.exempt())
+	if slices.Contains(p.by, ByAddress) && d.exempt() {
+		return false
+	}
+	return d.Methods.Among(p.methods)
 }

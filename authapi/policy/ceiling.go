@@ -24,8 +24,10 @@ const nameCeiling = policyAPIKey + ".ceiling"
 // A capped key always spends from the plan's bucket, however low its own limit is. A new window means a new bucket, so otherwise a
 // customer could get a fresh limit by changing the window.
 func (set *Set) KeyPayer(k *Key) Payer {
-	p := Payer{key: k.First.KeyID, organization: k.Organization, owner: k.Owner, shared: k.Shared, self: k.ID, narrower: k.Narrower}
-	p.organizationTenant, p.seller = k.Tenant, k.Seller
+	p := Payer{
+		key: k.First.KeyID, self: k.ID, shared: k.Shared, narrower: k.Narrower,
+		organization: k.Organization, organizationTenant: k.Tenant, seller: k.Seller, owner: k.Owner,
+	}
 	p.terms = set.newTerms(k.Plan, k.OrgOverrides, &k.Terms)
 	p.policy, p.group = set.keyPlan(p.terms.plan)
 	if k.Environment == state.EnvTest {
@@ -35,7 +37,8 @@ func (set *Set) KeyPayer(k *Key) Payer {
 		p.group = p.group.owned
 	}
 	if own, ok := set.ownRule(k.First); ok {
-		p.own, p.capped = own, set.underCeiling(k.First, k.Organization, p.group)
+		p.own = own
+		p.capped = set.underCeiling(k.First, k.Organization, p.group)
 	}
 	return p
 }
@@ -50,19 +53,22 @@ type keyLimits struct {
 // of returns the payer's limit at a time in Unix milliseconds, and its ceiling if that needs a second bucket. They are valid until
 // the next call.
 func (l *keyLimits) of(p *Payer, now int64) (limit, ceiling *Limit) {
-	plan, own := p.terms.apply(p.policy, now, &l.overridden), p.own
+	plan := p.terms.apply(p.policy, now, &l.overridden)
+	own := p.own
 	switch {
-	case own.Window == 0:
+	case own.Window == 0: // the key has no own limit
 		return plan, nil
-	case !p.capped:
-	case own.Window == plan.Rule.Window && own.Algorithm == plan.Rule.Algorithm: // both name the same bucket
-		own.Limit, own.Burst = min(own.Limit, plan.Rule.Limit), min(own.Burst, plan.Rule.Burst)
+	case !p.capped: // its own limit replaces the plan's
+	case own.Window == plan.Rule.Window && own.Algorithm == plan.Rule.Algorithm:
+		// Both limits name the same bucket, so two charges would count the request twice. The lower limit stands for both.
+		own.Limit = min(own.Limit, plan.Rule.Limit)
+		own.Burst = min(own.Burst, plan.Rule.Burst)
 		if own == plan.Rule {
 			return plan, nil
 		}
 	default:
 		ceiling = l.ceiling.set(nameCeiling, plan.index, plan.Rule)
-		ceiling.Space = plan.Space
+		ceiling.Space = plan.Space // the plan's bucket, with what the key spent before it got its own limit
 	}
 	return l.own.set(policyAPIKey, plan.index, own), ceiling
 }
@@ -82,8 +88,11 @@ func (set *Set) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
 // underCeiling reports whether the plan's limit applies besides a key's own.
 func (set *Set) underCeiling(l state.KeyLimit, organizationID string, group *policyGroup) bool {
 	exempt := &set.policies.exempt
-	return l.RateCapped && !slices.Contains(exempt.ExemptOrganizations, organizationID) &&
-		(group.plan != "" || !slices.Contains(exempt.ExemptEnvironments, l.Environment))
+	if !l.RateCapped || slices.Contains(exempt.ExemptOrganizations, organizationID) {
+		return false
+	}
+	exemptEnvironment := group.plan == "" && slices.Contains(exempt.ExemptEnvironments, l.Environment)
+	return !exemptEnvironment
 }
 
 // LimitInForce is a limit that a key's requests have to pass.
@@ -120,7 +129,10 @@ func (set *Set) LimitsInForce(k *state.APIKey, a Account) (inForce []LimitInForc
 	})
 	most := func(r limiter.Rule) int64 { return (&Limit{Rule: r}).most() }
 	for _, l := range all {
-		if !slices.ContainsFunc(inForce, func(t LimitInForce) bool { return most(t.Rule) <= most(l.Rule) && t.Rule.Length() >= l.Rule.Length() }) {
+		hides := func(tighter LimitInForce) bool {
+			return most(tighter.Rule) <= most(l.Rule) && tighter.Rule.Length() >= l.Rule.Length()
+		}
+		if !slices.ContainsFunc(inForce, hides) {
 			inForce = append(inForce, l)
 		}
 	}
@@ -129,7 +141,8 @@ func (set *Set) LimitsInForce(k *state.APIKey, a Account) (inForce []LimitInForc
 
 // keyPlan returns the limit of an organization's plan, or the layer's limit without a plan, and the other policies of its keys.
 func (set *Set) keyPlan(plan string) (*Limit, *policyGroup) {
-	if limit := set.policies.keyPlans[plan]; limit != nil {
+	limit := set.policies.keyPlans[plan]
+	if limit != nil {
 		return limit, set.policies.keys[plan]
 	}
 	return set.policies.apiKey, set.policies.keys[""]
@@ -138,21 +151,26 @@ func (set *Set) keyPlan(plan string) (*Limit, *policyGroup) {
 // AbovePlan reports whether a key may send more than its plan allows, in the long run or at once.
 func (set *Set) AbovePlan(k *state.APIKey, a Account) bool {
 	p := set.KeyPayer(KeyOf(k, a))
+	if p.own.Window == 0 || p.capped {
+		return false
+	}
 	own := Limit{Rule: p.own}
-	return p.own.Window != 0 && !p.capped && (moreGenerous(own.Rule, p.policy.Rule) || own.most() > p.policy.most())
+	return moreGenerous(own.Rule, p.policy.Rule) || own.most() > p.policy.most()
 }
 
 // count adds the verdicts to the metrics. The limits of a key, its ceiling and its makers come first and have one label, so only one of
-// them is counted.
+// them is counted: the first whose outcome is that of the whole request, or else the last.
 func (d *Decision) count(whole limiter.Outcome) {
-	shown, end := 0, 1
-	for ; end < d.n && d.policies[end].index == d.policies[0].index; end++ {
-		if d.verdicts[shown].Outcome != whole {
-			shown = end
+	chosen := 0
+	ownEnd := 1 // the position after the limits with the first label
+	for ownEnd < d.n && d.policies[ownEnd].index == d.policies[0].index {
+		if d.verdicts[chosen].Outcome != whole {
+			chosen = ownEnd
 		}
+		ownEnd++
 	}
 	for i := range d.n {
-		if i == shown || i >= end {
+		if i == chosen || i >= ownEnd {
 			d.live.decisions.note(d.policies[i].index, &d.charges[i].Bucket, &d.verdicts[i], whole)
 		}
 	}

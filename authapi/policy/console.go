@@ -8,7 +8,7 @@ const policyConsole = "console.reads"
 // consoleRule is enough for several open pages that each make a few calls every two seconds.
 var consoleRule = limiter.Rule{Limit: 600, Window: 60, Algorithm: limiter.SlidingWindow}
 
-// GatherConsole names a user's limit for the console's reads, and no other policy.
+// GatherConsole adds a user's limit for the console's reads, and no other policy.
 func (d *Decision) GatherConsole(userID string) {
 	d.addID(d.live.policies.console, userID, Tenant{ID: userID, Account: true}, 1)
 }

@@ -28,18 +28,21 @@ func newFailedAddress(anonymous *Limit) *Limit {
 	return p
 }
 
-// GatherFailure names what a failed check of a service spends from. byAddress means that the service has named its client.
+// GatherFailure adds what a failed check of a service spends from. byAddress means that the service has named its client.
 func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
 	limit, ceiling := d.key.of(service, d.Now)
 	own := cmp.Or(ceiling, limit)
-	calls := max(own.Rule.Limit*60/own.Rule.Length(), DefaultPerMinute)
-	made := d.made.set(nameFailures, own.index, perMinute(min(calls*failuresPerCall, MaxLimit)))
+	callsPerMinute := max(own.Rule.Limit*60/own.Rule.Length(), DefaultPerMinute)
+	made := d.made.set(nameFailures, own.index, perMinute(min(callsPerMinute*failuresPerCall, MaxLimit)))
 	d.addID(made, service.key, service.tenant(), 1)
-	if !byAddress || d.exempt() || d.limits.Peek(d.charges[0]).Outcome == limiter.Refused {
+	if !byAddress || d.exempt() {
 		return
 	}
+	if d.limits.Peek(d.charges[0]).Outcome == limiter.Refused {
+		return // a service that is over this limit must not create more buckets for addresses
+	}
 	var of Tenant
-	if d.Claimed {
+	if d.Claimed { // the organization becomes a part of the subject; see Request.Claimed
 		of = service.OrganizationTenant()
 	}
 	d.subject = append(append(d.subject[:0], of.ID...), web.AddressKey(d.From, &d.address)...)

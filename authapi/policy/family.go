@@ -9,7 +9,8 @@ import (
 // childNames are what headers call the lower limits of keys that also spend from their maker's, down the chain of makers.
 var childNames = func() (names [state.MaxKeyChain]string) {
 	for i := range names {
-		if names[i] = policyAPIKey + ".child"; i > 0 {
+		names[i] = policyAPIKey + ".child"
+		if i > 0 {
 			names[i] += strconv.Itoa(i + 1)
 		}
 	}
@@ -23,6 +24,6 @@ func (l *keyLimits) child(set *Set, p *Payer, i int) *Limit {
 	}
 	rule, _ := set.ownRule(p.narrower[i])
 	limit := l.narrower[i].set(childNames[i], p.policy.index, rule)
-	limit.Space = policyAPIKey
+	limit.Space = policyAPIKey // the name depends on the key's place in the chain, and its bucket must not
 	return limit
 }

@@ -8,18 +8,26 @@ import "sluice/limiter/quota"
 // The names contain the issuer and a control character. So they differ from all ids of this cluster and from the names of other issuers.
 func (set *Set) ForeignPayer(issuer, subject, organization string, plans []string) (p Payer) {
 	p.user = issuer + quota.ForeignUser + subject
-	if p.organization = p.user; organization != "" {
+	p.organization = p.user
+	if organization != "" {
 		p.organization = issuer + quota.ForeignOrganization + organization
 	}
 	p.policy = set.policies.user
 	plan := ""
 	for _, name := range plans {
 		name = set.PlanName(name)
-		if limit := set.policies.userPlans[name]; limit != nil && (plan == "" || moreGenerous(limit.Rule, p.policy.Rule)) {
-			p.policy, plan = limit, name
+		limit := set.policies.userPlans[name]
+		if limit == nil {
+			continue
+		}
+		// The first plan replaces the layer's limit even if it is lower.
+		if plan == "" || moreGenerous(limit.Rule, p.policy.Rule) {
+			p.policy = limit
+			plan = name
 		}
 	}
-	p.group, p.terms.organizationPlan = set.policies.users[plan], plan
+	p.group = set.policies.users[plan]
+	p.terms.organizationPlan = plan
 	return p
 }
 

@@ -2,14 +2,16 @@ package policy
 
 import (
 	"cmp"
-	"slices"
 
 	"sluice/limiter"
 )
 
 // Charge returns a charge of one unit for the bucket.
 func (b *SubjectBucket) Charge() limiter.Charge {
-	return limiter.Charge{Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Tenant: b.Tenant, Terms: b.Terms, Cost: 1, ResumeIfLost: OfSignIn(b.Policy)}
+	return limiter.Charge{
+		Bucket: b.Bucket, Quota: b.Quota, Rule: b.Rule, Cost: 1,
+		Tenant: b.Tenant, Terms: b.Terms, ResumeIfLost: OfSignIn(b.Policy),
+	}
 }
 
 // NextCost returns the cost with which explanations predict whether the next request passes.
@@ -22,9 +24,14 @@ func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) 
 	return remaining, reset
 }
 
-// common reports whether a configured policy counts all organizations together.
+// common reports whether a configured policy counts all organizations together, because it counts only by route.
 func (p *Limit) common() bool {
-	return !slices.ContainsFunc(p.by, func(d Dimension) bool { return d != ByRoute })
+	for _, d := range p.by {
+		if d != ByRoute {
+			return false
+		}
+	}
+	return true
 }
 
 // Exact is what is left of a quota, after all nodes were asked.

@@ -13,7 +13,8 @@ import (
 // longestRate is the longest window, in seconds, of a limit that managing calls spend from.
 const longestRate = 3600
 
-// isRate reports whether a limit that is used up admits requests again within an hour.
+// isRate reports whether a limit that is used up admits requests again within an hour. That is not the opposite of
+// being a quota: a day by address is neither.
 func isRate(r limiter.Rule) bool { return r.Limit > 0 && r.Length() <= longestRate }
 
 // perMinute returns a sliding window of one minute.
@@ -27,7 +28,10 @@ func (p *Limit) countsManaging() bool { return isRate(p.Rule) && slices.Contains
 // managing returns the part of a set that counts managing calls.
 func (s *policySet) managing() *policySet {
 	other := func(p *Limit) bool { return !p.countsManaging() }
-	return &policySet{slices.DeleteFunc(slices.Clone(s.enforced), other), slices.DeleteFunc(slices.Clone(s.shadow), other)}
+	return &policySet{
+		enforced: slices.DeleteFunc(slices.Clone(s.enforced), other),
+		shadow:   slices.DeleteFunc(slices.Clone(s.shadow), other),
+	}
 }
 
 // managingLimit returns the name and the rule of the limit that managing calls spend from in place of p and its ceiling, as far as
@@ -37,18 +41,23 @@ func (s *policySet) managing() *policySet {
 // The dot keeps the names apart from those of configured policies. They are also the namespaces of the buckets, so a node of
 // an earlier release sees only one more bucket, and never two rules for the same one.
 func managingLimit(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
-	limit := int64(-1)
+	lowest := int64(-1) // a minute, of the limits that are replaced
 	for _, l := range [...]*Limit{p, ceiling} {
-		if l == nil || !shared && isRate(l.Rule) {
+		if l == nil {
 			continue
 		}
-		// A window of less than a minute keeps its rate.
-		if n := min(max(l.Rule.Limit, l.Rule.Limit*60/l.Rule.Length()), MaxLimit); limit < 0 || n < limit {
-			limit = n
+		stays := !shared && isRate(l.Rule)
+		if stays {
+			continue
+		}
+		// A longer window gives its whole limit for each minute. A window of less than a minute keeps its rate.
+		n := min(max(l.Rule.Limit, l.Rule.Limit*60/l.Rule.Length()), MaxLimit)
+		if lowest < 0 || n < lowest {
+			lowest = n
 		}
 	}
 	switch {
-	case limit < 0:
+	case lowest < 0:
 		return "", rule
 	case p.Name == policyUser:
 		name = policyUser + ".managing"
@@ -57,10 +66,10 @@ func managingLimit(p, ceiling *Limit, shared bool) (name string, rule limiter.Ru
 	default:
 		name = policyAPIKey + ".managing"
 	}
-	return name, perMinute(max(limit, DefaultPerMinute))
+	return name, perMinute(max(lowest, DefaultPerMinute))
 }
 
-// GatherManaging names what a managing call with a good credential spends from: the caller's own limit, and short policies by
+// GatherManaging adds what a managing call with a good credential spends from: the caller's own limit, and short policies by
 // address. A limit of 0 or of more than an hour is replaced by the same number a minute, and at least by the layer's default.
 func (d *Decision) GatherManaging(p *Payer) {
 	d.payer = p
@@ -86,7 +95,7 @@ func (d *Decision) GatherRenewal(session string) {
 	d.gatherSet(d.live.policies.open.managing, 1)
 }
 
-// GatherManagingAddress names what a managing call without a good credential spends from: the anonymous limit, and short policies
+// GatherManagingAddress adds what a managing call without a good credential spends from: the anonymous limit, and short policies
 // by address. The caller may be an owner whose token has expired and who needs the 401 to renew it, or whose token this node
 // does not know yet, or who revokes a token by sending only that.
 func (d *Decision) GatherManagingAddress() {
@@ -96,7 +105,8 @@ func (d *Decision) GatherManagingAddress() {
 
 // addManagingLimit adds the limit of managingLimit, if there is one. It is made for each request, so that no cached credential has to hold it.
 func (d *Decision) addManagingLimit(p, ceiling *Limit, shared bool, subject string, customer limiter.Tenant) {
-	if name, rule := managingLimit(p, ceiling, shared); name != "" {
+	name, rule := managingLimit(p, ceiling, shared)
+	if name != "" {
 		d.addID(d.made.set(name, p.index, rule), subject, Tenant{Customer: customer}, 1)
 	}
 }
@@ -107,7 +117,8 @@ func appendManagingLimit(list []SubjectBucket, limits Limits, p, ceiling *Limit,
 	if name == "" {
 		return list
 	}
-	b := layerBucket(limits, newPolicy(name, p.index, rule), "for calls that manage keys, sessions and accounts", []byte(subject), Tenant{Customer: customer})
+	const source = "for calls that manage keys, sessions and accounts"
+	b := layerBucket(limits, newPolicy(name, p.index, rule), source, []byte(subject), Tenant{Customer: customer})
 	b.Managing = true
 	return append(list, b)
 }

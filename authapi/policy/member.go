@@ -8,9 +8,12 @@ import (
 func (set *Set) MemberPayer(userID string, org *state.Organization) Payer {
 	p := Payer{user: userID, organization: org.ID, policy: set.policies.user, group: set.policies.users[""]}
 	name := set.PlanName(org.Plan)
-	if plan := set.policies.userPlans[name]; plan != nil {
-		p.policy, p.group = plan, set.policies.users[name]
+	plan := set.policies.userPlans[name]
+	if plan != nil {
+		p.policy = plan
+		p.group = set.policies.users[name]
 	}
-	p.terms.organizationPlan, p.terms.organizationOverrides = p.group.plan, org.Overrides
+	p.terms.organizationPlan = p.group.plan
+	p.terms.organizationOverrides = org.Overrides
 	return p
 }

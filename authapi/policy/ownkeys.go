@@ -9,7 +9,7 @@ import (
 	"sluice/limiter"
 )
 
-// AppendCheck appends the subject of a check's bucket. No id has a NUL in it, so no two pairs meet in one subject.
+// AppendCheck appends the subject of a check's bucket. No id contains a NUL, so no two pairs give the same subject.
 func AppendCheck(b []byte, organization string, key []byte) []byte {
 	return append(append(append(b, organization...), 0), key...)
 }
@@ -49,7 +49,8 @@ func (set *Set) CheckBuckets(limits Limits, of Tenant, key string) []SubjectBuck
 // CheckBalances returns the balances that a check's key may have.
 func (set *Set) CheckBalances(of Tenant, key string) (list []SubjectBucket) {
 	for _, p := range set.BalancePolicies() {
-		if c := p.CheckBalance(of, []byte(key), 1); p.by[0] == ByCheck {
+		if p.by[0] == ByCheck {
+			c := p.CheckBalance(of, []byte(key), 1)
 			list = append(list, SubjectBucket{Policy: p.Name, Rule: c.Rule, Bucket: c.Bucket, Quota: c.Quota})
 		}
 	}
@@ -60,9 +61,11 @@ func (set *Set) CheckBalances(of Tenant, key string) (list []SubjectBucket) {
 func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
 	subject := AppendDescriptor(nil, domain, entries)
 	list := ownLimits(limits, set.policies.descriptor, subject, Tenant{})
-	if p, _ := set.Descriptor(domain, entries, nil); p != nil {
-		list = append(list, layerBucket(limits, p, "", subject, Tenant{}))
-		list[len(list)-1].Shadow = p.Shadow
+	p, _ := set.Descriptor(domain, entries, nil)
+	if p != nil {
+		b := layerBucket(limits, p, "", subject, Tenant{})
+		b.Shadow = p.Shadow
+		list = append(list, b)
 	}
 	return list
 }
@@ -78,7 +81,10 @@ func ownLimits(limits Limits, p *Limit, subject []byte, of Tenant) (list []Subje
 	add := func(rule limiter.Rule) {
 		c := NewCharge(limits, p.Space, rule, subject, of, 1)
 		if !slices.ContainsFunc(list, func(b SubjectBucket) bool { return b.Bucket == c.Bucket }) {
-			list = append(list, SubjectBucket{Policy: p.Name, Rule: rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Source: "the caller's own limit"})
+			list = append(list, SubjectBucket{
+				Policy: p.Name, Rule: rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant,
+				Source: "the caller's own limit",
+			})
 		}
 	}
 	if f, ok := limits.(QuotaFinder); ok {

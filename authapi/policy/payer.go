@@ -18,7 +18,7 @@ type Payer struct {
 	own limiter.Rule
 	// capped means that policy counts the key besides own.
 	capped bool
-	seller bool // the key's organization is one
+	seller bool // the key's organization is a seller
 	// shared means that several keys spend from the limit. self is then the key's id, and key that of the key that pays.
 	shared   bool
 	self     string
@@ -42,15 +42,18 @@ type Key struct {
 
 	Terms        state.OwnerTerms // of the owner
 	OrgOverrides state.Overrides
-	Seller       bool // the organization is one
+	Seller       bool // the organization is a seller
 }
 
 // KeyOf returns what decides the limits of k, which belongs to a. It leaves out the Tenant.
 func KeyOf(k *state.APIKey, a Account) *Key {
 	org := a.Organization
-	key := &Key{ID: k.ID, Organization: k.OrganizationID, Owner: k.Owner, Environment: k.Environment, Plan: org.Plan, Shared: k.SharesItsLimit()}
+	key := &Key{
+		ID: k.ID, Organization: k.OrganizationID, Owner: k.Owner, Environment: k.Environment,
+		Shared: k.SharesItsLimit(), Terms: a.Owner.Terms(org),
+		Plan: org.Plan, OrgOverrides: org.Overrides, Seller: org.Seller,
+	}
 	key.First, key.Narrower = k.Limits()
-	key.Terms, key.OrgOverrides, key.Seller = a.Owner.Terms(org), org.Overrides, org.Seller
 	return key
 }
 
@@ -63,13 +66,16 @@ type PlanState interface {
 
 // UserPayer returns the limits of a user whose token is for the organization own.
 func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err error) {
-	p.user, p.organization = userID, own
-	if p.policy, p.group, err = set.userPolicy(plans, userID, own); err != nil {
+	p.user = userID
+	p.organization = own
+	p.policy, p.group, err = set.userPolicy(plans, userID, own)
+	if err != nil {
 		return p, err
 	}
 	p.terms.organizationPlan = p.group.plan
-	if !slices.ContainsFunc(set.policies.configured, func(l *Limit) bool { return l.by[0] == ByOrganization }) {
-		return p, nil // no override can apply
+	byOrganization := func(l *Limit) bool { return l.by[0] == ByOrganization } // it is the first of the dimensions
+	if !slices.ContainsFunc(set.policies.configured, byOrganization) {
+		return p, nil // no override can apply, so the organization need not be read
 	}
 	org, err := plans.Organization(own)
 	if org != nil {
@@ -110,14 +116,18 @@ func (set *Set) userPolicy(plans PlanState, userID, own string) (*Limit, *policy
 		return nil, nil, err
 	}
 	for i := range planned {
-		if p := set.policies.userPlans[set.PlanName(planned[i].Plan)]; p != nil && planned[i].ID == own {
-			base, group = p, set.policies.users[set.PlanName(planned[i].Plan)]
+		name := set.PlanName(planned[i].Plan)
+		p := set.policies.userPlans[name]
+		if p != nil && planned[i].ID == own {
+			base = p
+			group = set.policies.users[name]
 		}
 	}
 	best := base
 	for i := range planned {
+		p := set.policies.userPlans[set.PlanName(planned[i].Plan)]
 		// A higher rate is not enough: 2 a second would refuse a client that sends its 100 a minute at once.
-		if p := set.policies.userPlans[set.PlanName(planned[i].Plan)]; p != nil && moreGenerous(p.Rule, best.Rule) && p.most() >= base.most() {
+		if p != nil && moreGenerous(p.Rule, best.Rule) && p.most() >= base.most() {
 			best = p
 		}
 	}

@@ -6,18 +6,21 @@ package policy
 // nameService counts a service's calls under its key's own limit, if the basic limit has taken the bucket of that.
 const nameService = policyAPIKey + ".service"
 
-// GatherService names what a call about somebody else's credential or hold spends from. A key's own limit is never waived, and
+// GatherService adds what a call about somebody else's credential or hold spends from. A key's own limit is never waived, and
 // neither is a limit of 0.
 func (d *Decision) GatherService(p *Payer, cost int64, introspector bool) {
-	if d.Denied || p.key == "" || p.owner != "" || len(p.narrower) > 0 || !p.seller && !introspector {
+	trusted := p.seller || introspector
+	serviceKey := p.key != "" && p.owner == "" && len(p.narrower) == 0
+	if d.Denied || !trusted || !serviceKey {
 		d.GatherOwn(p, cost)
 		return
 	}
 	d.payer = p
-	switch limit, ceiling := d.key.of(p, d.Now); {
+	limit, ceiling := d.key.of(p, d.Now)
+	switch {
 	case limit.Rule.Limit == 0, ceiling != nil && ceiling.Rule.Limit == 0:
 		d.GatherOwn(p, cost)
-	case p.own.Window == 0:
+	case p.own.Window == 0: // the key has only the basic limit
 		// The headers need a limit to show. A quota that is never spent would have to be read from the state for each call, so
 		// the limit for managing calls takes its place.
 		if isRate(limit.Rule) {
@@ -26,10 +29,10 @@ func (d *Decision) GatherService(p *Payer, cost int64, introspector bool) {
 			d.addManagingLimit(limit, nil, false, p.key, p.tenant().Customer)
 		}
 		d.waived = d.policies[0]
-	case limit.Rule != p.own:
+	case limit.Rule != p.own: // the basic limit is lower than the key's own, and has the same bucket
 		d.addID(d.made.set(nameService, limit.index, p.own), p.key, p.tenant(), cost)
 		d.waived = limit
-	default:
+	default: // limit is the key's own, and the ceiling, if there is one, is the basic limit
 		d.addOwn(limit, p.key, cost)
 		d.waived = ceiling
 	}

@@ -47,27 +47,27 @@ type SubjectBucket struct {
 	RefusedCost int64
 }
 
+// layerBucket returns the bucket of a complete subject under p. For source, see [SubjectBucket.Source].
 func layerBucket(limits Limits, p *Limit, source string, subject []byte, of Tenant) SubjectBucket {
 	c := NewCharge(limits, p.Space, p.Rule, subject, of, 1)
 	return SubjectBucket{Policy: p.Name, Rule: p.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Source: source}
 }
 
-// countedBy adds the buckets that the configured policies of groups count the subject in. have are the dimensions that it has,
-// the first of which is its own.
-func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, a Account, subject subjectOf, have ...Dimension) {
-	t, now := set.termsOf(a), a.Now.UnixMilli()
-	subject.billing = t.billing
-	type place struct {
-		p     *Limit
-		route string
-	}
-	seen := map[place]bool{}
-	var found []place
+// policyAtRoute is a configured policy. If the policy counts by route, it also names one of the routes.
+type policyAtRoute struct {
+	p     *Limit
+	route string
+}
+
+// policiesOf returns each configured policy of the groups once, or once for each route if it counts by route. They are
+// in the order of the configuration.
+func (set *Set) policiesOf(groups []*policyGroup) (found []policyAtRoute) {
+	seen := map[policyAtRoute]bool{}
 	for _, g := range groups {
 		for slot, policies := range g.routes {
-			for _, m := range slices.Concat(policies.enforced, policies.shadow) {
-				at := place{p: m}
-				if slices.Contains(m.by, ByRoute) {
+			for _, p := range slices.Concat(policies.enforced, policies.shadow) {
+				at := policyAtRoute{p: p}
+				if slices.Contains(p.by, ByRoute) { // slot 0 is for requests without a route, and has no such policy
 					at.route = set.matcher.Routes()[slot-1].Name
 				}
 				if !seen[at] {
@@ -77,38 +77,47 @@ func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, a 
 			}
 		}
 	}
-	slices.SortStableFunc(found, func(a, b place) int {
+	slices.SortStableFunc(found, func(a, b policyAtRoute) int {
 		if a.p.index != b.p.index {
 			return a.p.index - b.p.index
 		}
 		return strings.Compare(a.route, b.route)
 	})
-	for _, f := range found {
-		mine, others := 0, 0
+	return found
+}
+
+// countedBy adds to out the buckets in which the configured policies of groups count the subject. have lists the
+// subject's dimensions, and begins with its own.
+func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, a Account, subject subjectOf, have ...Dimension) {
+	t, now := set.termsOf(a), a.Now.UnixMilli()
+	subject.billing = t.billing
+	for _, f := range set.policiesOf(groups) {
+		present, missing := 0, 0 // of the policy's dimensions
 		for _, d := range f.p.by {
 			switch {
 			case slices.Contains(have, d):
-				mine++
+				present++
 			case d != ByRoute:
-				others++
+				missing++
 			}
 		}
-		switch {
-		case others > 0 && mine > 0:
-			if !slices.Contains(out.Others, f.p.Name) {
+		if missing > 0 { // the subject alone names no bucket
+			if present > 0 && !slices.Contains(out.Others, f.p.Name) {
 				out.Others = append(out.Others, f.p.Name)
 			}
-		case others == 0:
-			subject.route = f.route
-			c := t.apply(f.p, now, new(packedLimit)).charge(limits, &subject, 1)
-			list := &out.Buckets
-			if windowless(c.Rule) {
-				list = &out.Windowless
-			}
-			*list = append(*list, SubjectBucket{
-				Policy: f.p.Name, Rule: c.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Hold: f.p.advance, Route: f.route,
-				Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]), Terms: c.Terms, Source: t.source(f.p, now),
-			})
+			continue
+		}
+		subject.route = f.route
+		c := t.apply(f.p, now, new(packedLimit)).charge(limits, &subject, 1)
+		b := SubjectBucket{
+			Policy: f.p.Name, Rule: c.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Terms: c.Terms,
+			Hold: f.p.advance, Route: f.route, Source: t.source(f.p, now),
+			Shadow: f.p.Shadow, Common: f.p.common(), Shared: !slices.Contains(f.p.by, have[0]),
+		}
+		if windowless(c.Rule) {
+			out.Windowless = append(out.Windowless, b)
+		} else {
+			out.Buckets = append(out.Buckets, b)
 		}
 	}
 }
@@ -139,7 +148,7 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 		return "the limit of its maker " + keyID
 	}
 	source := sourceOf(payer.key)
-	if p != &made.own.Limit {
+	if p != &made.own.Limit { // the key has no own limit, or the plan's has taken its place
 		source = planSource
 	}
 	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(payer.key), payer.tenant())}
@@ -147,7 +156,8 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(payer.key), payer.tenant()))
 	}
 	for i, l := range payer.narrower {
-		out.Buckets = append(out.Buckets, layerBucket(limits, made.child(set, &payer, i), sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
+		child := made.child(set, &payer, i)
+		out.Buckets = append(out.Buckets, layerBucket(limits, child, sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
 	}
 	of := subjectOf{key: payer.key, self: k.ID, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
 	set.countedBy(limits, &out, []*policyGroup{group}, a, of, ByKey, ByOrganization, ByOwner)
@@ -173,7 +183,8 @@ func (set *Set) ExplainOwner(limits Limits, out Subject, a Account, owner string
 	for i, g := range groups {
 		groups[i] = g.owned
 	}
-	set.countedBy(limits, &out, groups, a, subjectOf{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, org.Tenant())}, ByOwner, ByOrganization)
+	of := subjectOf{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, org.Tenant())}
+	set.countedBy(limits, &out, groups, a, of, ByOwner, ByOrganization)
 	return out.named()
 }
 
@@ -203,7 +214,8 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subj
 	if out.Environment == "" { // a member's requests count for the token's organization, with the users' policies of its plan
 		groups = append(groups, set.policies.users[groups[0].plan])
 	}
-	set.countedBy(limits, &out, groups, a, subjectOf{organization: org.ID, organizationTenant: TenantOf(limits, org.Tenant())}, ByOrganization)
+	of := subjectOf{organization: org.ID, organizationTenant: TenantOf(limits, org.Tenant())}
+	set.countedBy(limits, &out, groups, a, of, ByOrganization)
 	return out.named()
 }
 

@@ -11,9 +11,8 @@ import (
 // All customers share the limiter's memory, and the one that holds most is refused first. The limiter knows a customer by a number,
 // which is the same on all nodes. A credential gets its numbers when it is looked up, so that a request computes no further hash.
 
-// TenantOf returns the number by which the limiter knows a [state.Organization.Tenant].
-// The hash is keyed, so a user cannot choose an id that has
-// another customer's number. The result is 0 only if the limiter has not started.
+// TenantOf returns the number by which the limiter knows a [state.Organization.Tenant]. The hash is keyed, so a user
+// cannot choose an id that has another customer's number. The result is 0 only if the limiter has not started.
 func TenantOf(limits Limits, customer string) limiter.Tenant {
 	id := limits.Bucket("tenant", limiter.Rule{}, []byte(customer))
 	if id == (limiter.BucketID{}) {
@@ -26,7 +25,8 @@ func TenantOf(limits Limits, customer string) limiter.Tenant {
 // organization counts.
 func (p Payer) WithCustomer(limits Limits, customer string) Payer {
 	p.organizationTenant = TenantOf(limits, customer)
-	if p.userTenant = p.organizationTenant; p.user != customer {
+	p.userTenant = p.organizationTenant
+	if p.user != customer {
 		p.userTenant = TenantOf(limits, p.user)
 	}
 	return p
@@ -52,11 +52,16 @@ func (p *Payer) tenant() Tenant {
 // a key never changes its organization, but a user can act for several.
 func (p *Limit) tenant(s *subjectOf) Tenant {
 	var t Tenant
-	switch first := p.by[0]; { // they are in the order of dimensions
-	case first == ByOrganization, first == ByOwner, first == ByKey, s.claimed && p.ofNoAccount() && !p.common():
-		t.ID, t.Customer = s.organization, s.organizationTenant
+	first := p.by[0] // they are in the order of dimensions
+	// The subject of a claimed address includes the organization; see Limit.charge.
+	claimedAddress := s.claimed && p.ofNoAccount() && !p.common()
+	switch {
+	case first == ByOrganization, first == ByOwner, first == ByKey, claimedAddress:
+		t.ID = s.organization
+		t.Customer = s.organizationTenant
 	case first == ByUser:
-		t.ID, t.Customer = s.user, s.userTenant
+		t.ID = s.user
+		t.Customer = s.userTenant
 	}
 	t.Account = t.ID != "" && !slices.Contains(p.by, ByAddress)
 	return t

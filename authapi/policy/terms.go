@@ -30,11 +30,14 @@ type terms struct {
 // have is ignored.
 func (set *Set) newTerms(plan string, overrides state.Overrides, owner *state.OwnerTerms) terms {
 	t := terms{overrides: owner.Overrides, organizationOverrides: overrides, billing: owner.Billing}
-	if plan = set.PlanName(plan); plan != "" && set.policies.keyPlans[plan] != nil {
-		t.plan, t.organizationPlan = plan, plan
-	}
-	if plan = set.PlanName(owner.Plan); plan != "" && set.policies.keyPlans[plan] != nil {
+	plan = set.PlanName(plan)
+	if plan != "" && set.policies.keyPlans[plan] != nil {
 		t.plan = plan
+		t.organizationPlan = plan
+	}
+	ownersPlan := set.PlanName(owner.Plan)
+	if ownersPlan != "" && set.policies.keyPlans[ownersPlan] != nil {
+		t.plan = ownersPlan
 	}
 	return t
 }
@@ -78,7 +81,8 @@ func (t *terms) planFor(p *Limit) string {
 
 // apply returns p with the customer's limit at a time in Unix milliseconds. It allocates nothing: an overridden limit is made in room.
 func (t *terms) apply(p *Limit, now int64, room *packedLimit) *Limit {
-	if limit, source := t.override(p, now); source != "" {
+	limit, source := t.override(p, now)
+	if source != "" {
 		return room.vary(p, withLimit(p.Rule, limit))
 	}
 	if p.byPlan == nil {
@@ -90,10 +94,15 @@ func (t *terms) apply(p *Limit, now int64, room *packedLimit) *Limit {
 // source returns where the result of apply comes from; see [SubjectBucket.Source].
 func (t *terms) source(p *Limit, now int64) string {
 	_, source := t.override(p, now)
-	if plan := t.planFor(p); source == "" && (p.byPlan[plan] != nil || p.Name == policyAPIKey && plan != PlanNone) {
+	if source != "" {
+		return source
+	}
+	plan := t.planFor(p)
+	basicLimitOfPlan := p.Name == policyAPIKey && plan != PlanNone
+	if basicLimitOfPlan || p.byPlan[plan] != nil {
 		return "plan " + plan
 	}
-	return source
+	return ""
 }
 
 // ofOwner reports whether each bucket of p counts the keys of at most one owner. Only then do an owner's terms change its limit.
@@ -107,7 +116,9 @@ func (p *Limit) ofOrganization() bool { return p.ofOwner() || slices.Contains(p.
 // withLimit returns r with another limit. A token bucket's burst changes in proportion.
 func withLimit(r limiter.Rule, limit int64) limiter.Rule {
 	if r.Burst > 0 && r.Limit > 0 {
-		r.Burst = int64(min(max(float64(r.Burst)/float64(r.Limit)*float64(limit)+0.5, 1), float64(MaxLimit)))
+		// Integers could overflow here. The 0.5 rounds to the nearest unit.
+		burst := float64(r.Burst)/float64(r.Limit)*float64(limit) + 0.5
+		r.Burst = int64(min(max(burst, 1), float64(MaxLimit)))
 	}
 	r.Limit = limit
 	return r
@@ -115,15 +126,18 @@ func withLimit(r limiter.Rule, limit int64) limiter.Rule {
 
 // Configured returns the configured policy with this present or original name, or nil.
 func (set *Set) Configured(name string) *Limit {
-	if i := slices.IndexFunc(set.policies.configured, func(p *Limit) bool { return p.Name == name || p.Stored == name }); i >= 0 {
-		return set.policies.configured[i]
+	for _, p := range set.policies.configured {
+		if p.Name == name || p.Stored == name {
+			return p
+		}
 	}
 	return nil
 }
 
 // CheckOverride returns why an owner, or else an organization, cannot have this limit under a policy. It returns "" if it can.
 func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem string) {
-	switch p := set.Configured(policy); {
+	p := set.Configured(policy)
+	switch {
 	case limit < 0 || limit > MaxLimit:
 		return fmt.Sprintf("must have a limit from 0 to %d", MaxLimit)
 	case policy == policyAPIKey:
@@ -144,7 +158,8 @@ func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem
 
 // PlanLimit returns a policy's limit for an owner of org who has this plan and no overrides. It returns 0 for an unknown policy.
 func (set *Set) PlanLimit(org *state.Organization, plan, policy string, now time.Time) int64 {
-	t, p := set.newTerms(org.Plan, org.Overrides, &state.OwnerTerms{Plan: plan}), set.Configured(policy)
+	t := set.newTerms(org.Plan, org.Overrides, &state.OwnerTerms{Plan: plan})
+	p := set.Configured(policy)
 	if policy == policyAPIKey {
 		p = cmp.Or(set.policies.keyPlans[t.plan], set.policies.apiKey)
 	}
