@@ -13,11 +13,13 @@ import (
 // IsBalance reports whether p is a policy for balances. p may be nil.
 func (p *Limit) IsBalance() bool { return p != nil && p.Rule.Algorithm == limiter.Balance }
 
+// isSlots reports whether p limits how many requests run at the same time.
 func (p *Limit) isSlots() bool { return p.Rule.Algorithm == limiter.Slots }
 
+// windowless reports whether r is the rule of a balance or of slots.
 func windowless(r limiter.Rule) bool { return turn(r) > 0 }
 
-// turn orders the policies of a request.
+// turn says when a request takes this limit: windows first (0), then slots (1), then balances (2).
 func turn(r limiter.Rule) int {
 	switch r.Algorithm {
 	case limiter.Slots:
@@ -40,11 +42,14 @@ func (set *Set) BalancePolicies() []*Limit {
 // balanceOf returns the name of a subject's balance. If the request lacks the policy's dimension, By is "", and no balance has that name.
 func (p *Limit) balanceOf(s *subjectOf) quota.BalanceName {
 	name := quota.BalanceName{Organization: s.organization, Policy: p.Stored}
-	switch by := p.by[0]; {
+	by := p.by[0] // a balance has exactly one dimension
+	switch {
 	case by == ByOwner && s.owner != "":
-		name.By, name.Subject = quota.ByOwner, s.owner
+		name.By = quota.ByOwner
+		name.Subject = s.owner
 	case by == ByKey && s.self != "":
-		name.By, name.Subject = quota.ByKey, s.self
+		name.By = quota.ByKey
+		name.Subject = s.self // s.key may be the key's maker, whose credits are not this key's
 	case by == ByOrganization && s.organization != "":
 		name.By = quota.ByOrganization
 	}
@@ -53,7 +58,8 @@ func (p *Limit) balanceOf(s *subjectOf) quota.BalanceName {
 
 // CheckBalance returns the charge for the balance of a check's key.
 func (p *Limit) CheckBalance(of Tenant, key []byte, cost int64) limiter.Charge {
-	return BalanceCharge(quota.BalanceName{Organization: of.ID, Policy: p.Stored, By: quota.ByCheck, Subject: string(key)}, of.Customer, cost)
+	name := quota.BalanceName{Organization: of.ID, Policy: p.Stored, By: quota.ByCheck, Subject: string(key)}
+	return BalanceCharge(name, of.Customer, cost)
 }
 
 // Balances returns the balances that the payer's requests spend on any route. They need not exist.
@@ -61,7 +67,11 @@ func (p *Payer) Balances() (names []quota.BalanceName) {
 	of := subjectOf{organization: p.organization, owner: p.owner, self: p.self}
 	for _, set := range p.group.routes {
 		for _, l := range set.enforced {
-			if name := l.balanceOf(&of); l.IsBalance() && name.By != "" && !slices.Contains(names, name) {
+			if !l.IsBalance() {
+				continue
+			}
+			name := l.balanceOf(&of)
+			if name.By != "" && !slices.Contains(names, name) {
 				names = append(names, name)
 			}
 		}
@@ -83,25 +93,38 @@ func LimiterOf(limits Limits) *limiter.Limiter {
 
 // skips reports whether p is a balance or slots that the request does not take, although p selects it.
 func (d *Decision) skips(p *Limit) bool {
-	return windowless(p.Rule) && (!d.Serves || d.Denied || p.isSlots() && !d.Proxied && d.Hold == nil)
+	switch {
+	case !windowless(p.Rule):
+		return false
+	case !d.Serves, d.Denied: // a customer's credits pay neither for Sluice's own API nor for a forbidden request
+		return true
+	}
+	// Sluice learns of a request's end only at the gateway or through a hold. Elsewhere it could not free the slot.
+	return p.isSlots() && !d.Proxied && d.Hold == nil
 }
 
-// refusal returns the error of a request that a policy has refused. Limits with a window come first, and hide the other refusals.
+// refusal returns the error of a request that a policy has refused. Limits with a window come first, and hide the other
+// refusals. It changes the verdicts of slots and balances, so that they agree with the error.
 func (d *Decision) refusal() error {
 	var err error
 	for i, p := range d.policies[:d.n] {
 		v := &d.verdicts[i]
-		if p.isSlots() && v.Outcome == limiter.Admitted && v.Remaining == 0 { // an empty balance has cut the wait for a slot short
-			v.Outcome, v.Reason, v.RetryAfter = limiter.Refused, limiter.ReasonInFlight, 1
+		if p.isSlots() && v.Outcome == limiter.Admitted && v.Remaining == 0 {
+			// An empty balance has cut the wait for a slot short. No slot is free, and slots come before balances.
+			v.Outcome = limiter.Refused
+			v.Reason = limiter.ReasonInFlight
+			v.RetryAfter = 1
+		}
+		if v.Outcome != limiter.Refused {
+			continue
 		}
 		switch {
-		case v.Outcome != limiter.Refused:
 		case i < d.windows:
 			err = ErrRefused
 		case err == nil:
 			err = ShortfallProblem(p.Name, d.charges[i].Cost, v)
 		default:
-			v.Outcome = limiter.Admitted
+			v.Outcome = limiter.Admitted // the answer is about an earlier refusal, and must not name this policy
 		}
 	}
 	if err == nil {
@@ -114,7 +137,11 @@ func (d *Decision) refusal() error {
 func (d *Decision) leastBalance() int64 {
 	least := int64(-1)
 	for i := d.windows; i < d.n; i++ {
-		if v := &d.verdicts[i]; d.policies[i].IsBalance() && v.Outcome != limiter.Undecided && (least < 0 || v.Remaining < least) {
+		v := &d.verdicts[i]
+		if !d.policies[i].IsBalance() || v.Outcome == limiter.Undecided {
+			continue
+		}
+		if least < 0 || v.Remaining < least {
 			least = v.Remaining
 		}
 	}

@@ -57,19 +57,20 @@ type Decision struct {
 	Request
 
 	limits Limits
-	live   *Set
+	live   *Set   // the settings that were in force when the request began
 	payer  *Payer // nil without a good credential
 
-	n         int // enforced
-	windows   int // how many of them are neither slots nor balances
-	shadows   int
+	// The three arrays have one entry for each policy: first the windows, then slots, balances and shadow policies.
 	policies  [mostCharges]*Limit
 	charges   [mostCharges]limiter.Charge
 	verdicts  [mostCharges]limiter.Verdict
+	n         int        // how many policies are enforced
+	windows   int        // how many of those are neither slots nor balances
+	shadows   int        // how many shadow policies have admitted the request
 	rates     subset     // the buffer of takeRates
 	admission *Admission // reused, unless it is kept
 
-	cost   int64 // of the route
+	cost   int64 // of the route, or what a service states in its place
 	sold   bool  // the request is for something that quotas pay for
 	priced bool  // a service states the cost, and a policy with a price selects the request
 	guard  int   // the position of the limit of guardUnpaid, or 0
@@ -78,9 +79,9 @@ type Decision struct {
 	// routeCost is the cost before a service has raised it. Only GatherPayer sets it.
 	routeCost int64
 
-	set        *policySet  // nil: the layer's policy is alone
-	made       packedLimit // a limit that exists only for this request
-	key        keyLimits
+	set        *policySet               // nil: the layer's policy is alone
+	made       packedLimit              // a limit that exists only for this request
+	key        keyLimits                // room for the limits of the payer's key
 	overridden [mostCharges]packedLimit // by the position in policies
 	// Buffers for a bucket's subject. Local variables would escape to the heap.
 	subject []byte
@@ -93,13 +94,23 @@ func (d *Decision) Reset() { d.Begin(nil, nil, &Request{}) }
 
 // Begin starts the decision about a request. One of the Gather methods comes next.
 func (d *Decision) Begin(limits Limits, set *Set, r *Request) {
-	d.Request, d.limits, d.live, d.payer, d.set = *r, limits, set, nil, nil
-	d.n, d.windows, d.shadows, d.guard = 0, 0, 0, 0
-	d.cost, d.sold, d.priced, d.waived = 0, false, false, nil
+	d.Request = *r
+	d.limits = limits
+	d.live = set
+	d.payer = nil
+	d.set = nil
+	d.n = 0
+	d.windows = 0
+	d.shadows = 0
+	d.guard = 0
+	d.cost = 0
+	d.sold = false
+	d.priced = false
+	d.waived = nil
 	if d.admission != nil && !d.admission.kept {
 		d.admission.reset()
 	} else {
-		d.admission = nil
+		d.admission = nil // a kept one still has the charges of an earlier request, which may be running
 	}
 }
 
@@ -111,9 +122,11 @@ func (d *Decision) At(i int) (name string, charge *limiter.Charge, outcome limit
 	return d.policies[i].Name, &d.charges[i], d.verdicts[i].Outcome
 }
 
-// add appends an enforced policy. Compile ensures that there is room.
+// add appends an enforced policy, and replaces the charge's cost with the policy's advance. Compile ensures that there
+// is room. Windows must be added before slots and balances.
 func (d *Decision) add(p *Limit, charge limiter.Charge) {
 	if !windowless(p.Rule) {
+		// The upstream's answer can still change the charge, so its period must not be closed for invoices before then.
 		charge.Provisional = d.Proxied && !charge.Quota.IsZero()
 		d.windows++
 	}
@@ -130,11 +143,20 @@ func (d *Decision) counted() subjectOf {
 	if d.Route != nil {
 		s.route = d.Route.Name
 	}
-	if p := d.payer; p != nil {
-		s.key, s.self, s.user, s.organization, s.owner = p.key, p.self, p.user, p.organization, p.owner
-		s.userTenant, s.organizationTenant, s.billing = p.userTenant, p.organizationTenant, p.terms.billing
-		s.plan, s.organizationPlan = d.live.StoredPlan(p.terms.plan), d.live.StoredPlan(p.terms.organizationPlan)
+	p := d.payer
+	if p == nil {
+		return s
 	}
+	s.key = p.key
+	s.self = p.self
+	s.user = p.user
+	s.organization = p.organization
+	s.owner = p.owner
+	s.userTenant = p.userTenant
+	s.organizationTenant = p.organizationTenant
+	s.billing = p.terms.billing
+	s.plan = d.live.StoredPlan(p.terms.plan)
+	s.organizationPlan = d.live.StoredPlan(p.terms.organizationPlan)
 	return s
 }
 
@@ -145,7 +167,7 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 }
 
 // applied returns a configured policy with the limit that it has for this request, or nil if it does not count the request.
-// The result is valid for the next free position.
+// An overridden limit is made in the room of the next free position, so the caller must add it there or drop it.
 func (d *Decision) applied(p *Limit) *Limit {
 	switch {
 	case !d.selects(p), d.skips(p), d.costsNothing(p), d.protects(p):
@@ -163,18 +185,23 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 	}
 	d.set = set
 	s := d.counted()
-	for _, p := range set.enforced {
-		if p = d.applied(p); p == nil {
+	for _, configured := range set.enforced {
+		p := d.applied(configured)
+		if p == nil {
 			continue
 		}
-		if c := p.charge(d.limits, &s, max(cost, 1)); c.Quota.IsZero() || p.isSlots() || !d.free() {
-			d.add(p, c)
+		c := p.charge(d.limits, &s, max(cost, 1))
+		quotaOrBalance := !c.Quota.IsZero() && !p.isSlots()
+		if quotaOrBalance && d.free() {
+			continue // a free request must neither spend credits nor be refused for lack of them
 		}
+		d.add(p, c)
 	}
-	d.subject = s.buf[:0]
+	d.subject = s.buf[:0] // the buffer may have grown
 }
 
-// GatherOwn names the limit of a credential's layer, plan or key with its ceiling and its makers' limits, and no configured policy.
+// GatherOwn adds the limit of a credential's layer, plan or key with its ceiling and its makers' limits, and no
+// configured policy.
 func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.payer = p
 	limit, ceiling := d.key.of(p, d.Now)
@@ -198,7 +225,8 @@ var keyQuota = &limiter.QuotaPolicy{Name: KeyQuota}
 func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 	p := d.payer
 	d.addID(limit, id, p.tenant(), max(cost, 1))
-	if c := &d.charges[d.n-1]; p.key != "" && !c.Quota.IsZero() {
+	c := &d.charges[d.n-1]
+	if p.key != "" && !c.Quota.IsZero() {
 		if _, ok := c.Rule.Calendar(); ok {
 			c.Terms = limiter.Terms{Policy: keyQuota, Subject: limiter.QuotaSubject{Organization: p.organization, Key: id}}
 			c.Terms.Plan = d.live.StoredPlan(p.terms.plan)
@@ -206,7 +234,8 @@ func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 	}
 }
 
-// GatherPayer names every limit that selects a request with a good credential. A cost of 0 spends no quota, and one unit of each rate.
+// GatherPayer adds every limit that selects a request with a good credential. cost is the route's. A cost of 0 spends
+// no quota, and one unit of each rate.
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.routeCost = cost
 	set := p.group.routes[d.Route.Slot()]
@@ -214,10 +243,13 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 		d.priced = slices.ContainsFunc(set.enforced, func(l *Limit) bool { return l.hasPrice() && d.selects(l) })
 		cost = max(cost, 1) // the service asks for a charge, even on a free route
 	}
+	// If a policy has a price, the stated cost is in its units, such as tokens. Limits that count requests must then not
+	// be charged that cost.
 	if !d.priced {
 		cost = max(cost, d.Stated)
 	}
-	d.sold, d.cost = true, cost
+	d.sold = true
+	d.cost = cost
 	d.GatherOwn(p, cost)
 	if d.Denied || d.free() {
 		d.guardUnpaid(p)
@@ -225,7 +257,7 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.gatherSet(set, cost)
 }
 
-// GatherAddress names what a request without a good credential spends from. open means that the request may pass without one.
+// GatherAddress adds what a request without a good credential spends from. open means that the request may pass without one.
 // Otherwise only policies by address count it, so that it cannot use up a limit that others share.
 func (d *Decision) GatherAddress(open bool, cost int64) {
 	p := d.addressLimits().anonymous
@@ -240,23 +272,27 @@ func (d *Decision) GatherSignIn(open bool, cost int64) {
 	d.gatherAddress(d.live.policies.signIn, open, cost)
 }
 
-// GatherDocument names the address's limit for documents, and no other policy.
+// GatherDocument adds the address's limit for documents, and no other policy.
 func (d *Decision) GatherDocument() {
 	d.addAddress(d.live.policies.documents, 1)
 }
 
-// GatherUnreadable names the address's anonymous limit, and no other policy. It is for a request that could not be parsed.
+// GatherUnreadable adds the address's anonymous limit, and no other policy. It is for a request that could not be parsed.
 func (d *Decision) GatherUnreadable() {
 	d.addAddress(d.live.policies.anonymous, 1)
 }
 
-// gatherAddress names the address's bucket under p, and the configured policies of anonymous requests.
+// gatherAddress adds the address's bucket under p, and the configured policies of anonymous requests.
 func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 	group := d.live.policies.failed
 	if open {
 		group = d.live.policies.open
 	}
-	d.Proxied, d.sold, d.cost = d.Proxied && open, open && d.Route != nil, cost
+	// A request that may not pass reaches no upstream, so it must pay no advance. It is not sold either: a quota that
+	// counts wrong credentials must keep its charge although the request fails.
+	d.Proxied = d.Proxied && open
+	d.sold = open && d.Route != nil
+	d.cost = cost
 	d.addAddress(p, max(cost, 1))
 	d.gatherSet(group.routes[d.Route.Slot()], cost)
 }
@@ -264,7 +300,7 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 // addAddress appends p, which is a layer's policy, and counts by the client's address.
 func (d *Decision) addAddress(p *Limit, cost int64) {
 	if d.exempt() {
-		d.waived = p // every answer has the headers of a limit
+		d.waived = p // p is still added, because every answer has the headers of a limit
 	}
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, web.AddressKey(d.From, &d.address), Tenant{}, cost))
 }
@@ -280,7 +316,7 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 		d.admit()
 	}
 	// The node tells the limiter of a horizon only after all earlier settings are in force. So if the limiter has opened a
-	// window in which the old limits apply nowhere any more, the change is visible here.
+	// window in which the old limits apply nowhere any more, the change is visible here. With a hold, takeHold has checked this.
 	if outcome == limiter.Admitted && d.Hold == nil && settings.Live() != d.live {
 		d.admission.Finish(Ending{Kind: Undone})
 		return ErrMoved
@@ -305,7 +341,7 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 // ErrWouldWait means that a Decision with NoDraw has spent and counted nothing, because it would have had to wait.
 var ErrWouldWait = errors.New("the decision has to wait")
 
-// take asks the limiter.
+// take spends from the enforced policies, and fills in their verdicts.
 func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
 	if d.Hold != nil {
 		return d.takeHold(settings)
@@ -314,11 +350,13 @@ func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
 		return d.takeRates(), nil
 	}
 	charges, verdicts := d.charges[:d.n], d.verdicts[:d.n]
-	if d.NoDraw && slices.ContainsFunc(charges, func(c limiter.Charge) bool { return !c.Quota.IsZero() }) {
-		if outcome, wouldWait := d.limits.TryTake(charges, verdicts); !wouldWait {
-			return outcome, nil
+	isQuota := func(c limiter.Charge) bool { return !c.Quota.IsZero() }
+	if d.NoDraw && slices.ContainsFunc(charges, isQuota) {
+		outcome, wouldWait := d.limits.TryTake(charges, verdicts)
+		if wouldWait {
+			return 0, ErrWouldWait
 		}
-		return 0, ErrWouldWait
+		return outcome, nil
 	}
 	return d.limits.Take(charges, verdicts), nil
 }
@@ -326,25 +364,29 @@ func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
 // Peek fills in the verdicts for the limit headers without spending. It reports whether a policy would refuse.
 func (d *Decision) Peek() (refused bool) {
 	for i := range d.n {
-		refused = d.peekAt(i) || refused
+		refusedHere := d.peekAt(i)
+		refused = refused || refusedHere
 	}
 	return refused
 }
 
-// tightest returns the policy that the X-RateLimit headers show; see Tighter.
+// tightest returns the position of the policy that the X-RateLimit headers show; see Tighter.
 func (d *Decision) tightest() int {
-	if i := d.never(); i >= 0 {
-		return i
+	permanent := d.never()
+	if permanent >= 0 {
+		return permanent
 	}
 	best := 0
 	for i := 1; i < d.windows; i++ {
-		if d.tighter(i, best) && (i != d.guard || d.verdicts[i].Outcome == limiter.Refused) {
+		hidden := i == d.guard && d.verdicts[i].Outcome != limiter.Refused // see guardUnpaid
+		if !hidden && d.tighter(i, best) {
 			best = i
 		}
 	}
 	return best
 }
 
+// tighter calls Tighter for the i-th and the j-th policy.
 func (d *Decision) tighter(i, j int) bool {
 	return Tighter(d.policies[i], &d.verdicts[i], d.policies[j], &d.verdicts[j])
 }
@@ -353,21 +395,27 @@ func (d *Decision) tighter(i, j int) bool {
 // the longer wait. Otherwise the smaller remaining fraction of the limit wins. The longer window breaks a tie.
 func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool {
 	longer := pa.Rule.Length() > pb.Rule.Length()
-	switch refusedA, refusedB := a.Outcome == limiter.Refused, b.Outcome == limiter.Refused; {
+	refusedA, refusedB := a.Outcome == limiter.Refused, b.Outcome == limiter.Refused
+	bothEmpty := a.Remaining <= 0 && b.Remaining <= 0
+	bothBlock := refusedA || bothEmpty // after the first case, refusedA means that both refuse
+	switch {
 	case refusedA != refusedB:
 		return refusedA
 	case refusedA && a.RetryAfter != b.RetryAfter:
 		return a.RetryAfter > b.RetryAfter
-	case (refusedA || a.Remaining <= 0 && b.Remaining <= 0) && a.ResetAt != b.ResetAt:
+	case bothBlock && a.ResetAt != b.ResetAt:
 		return a.ResetAt > b.ResetAt // the next request has to wait for both
 	case refusedA:
 		return longer
 	}
 	// Compare the remaining fractions by cross-multiplying in 128 bits. A limit of 0 counts as used up.
-	ah, al := bits.Mul64(uint64(max(a.Remaining, 0)), uint64(max(pb.most(), 1)))
-	bh, bl := bits.Mul64(uint64(max(b.Remaining, 0)), uint64(max(pa.most(), 1)))
-	if ah != bh || al != bl {
-		return ah < bh || ah == bh && al < bl
+	highA, lowA := bits.Mul64(uint64(max(a.Remaining, 0)), uint64(max(pb.most(), 1)))
+	highB, lowB := bits.Mul64(uint64(max(b.Remaining, 0)), uint64(max(pa.most(), 1)))
+	switch {
+	case highA != highB:
+		return highA < highB
+	case lowA != lowB:
+		return lowA < lowB
 	}
 	return longer
 }
@@ -380,11 +428,13 @@ func (d *Decision) RetryAfter() int64 {
 	}
 	wait := int64(1)
 	for i := range d.n {
-		if v := &d.verdicts[i]; v.Outcome == limiter.Refused {
+		v := &d.verdicts[i]
+		if v.Outcome == limiter.Refused {
 			wait = max(wait, v.RetryAfter)
 		}
 	}
-	if d.Expires != 0 && d.Now+wait*1000 >= d.Expires {
+	keyExpiresFirst := d.Expires != 0 && d.Now+wait*1000 >= d.Expires
+	if keyExpiresFirst {
 		return 0
 	}
 	return wait
@@ -396,7 +446,7 @@ var ErrRefused = errors.New("refused by a limit")
 
 // WriteHeaders sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
 // draft-ietf-httpapi-ratelimit-headers, which list all that are enforced. Slots are only in RateLimit-Policy, and balances have
-// their own header.
+// their own header. now is in Unix seconds.
 func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHeader bool) {
 	if d.n == 0 {
 		return
@@ -411,11 +461,13 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 	b = strconv.AppendInt(b[:0], reset, 10)
 	h.SetCanonical(web.HeaderReset, b)
 	h.SetCanonical(web.HeaderWindow, p.appendWindow(b[:0], d.charges[tightest].Terms.Billing, now))
+
 	b = d.policies[0].AppendItem(b[:0], now)
-	for i := 1; i < d.n && !d.policies[i].IsBalance(); i++ {
+	for i := 1; i < d.n && !d.policies[i].IsBalance(); i++ { // balances come last
 		b = d.policies[i].appendItem(append(b, ", "...), d.charges[i].Terms.Billing, now)
 	}
 	h.SetCanonical(web.HeaderPolicy, b)
+
 	b = b[:0]
 	for i := range d.windows {
 		if i > 0 {
@@ -425,11 +477,15 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 		b = d.policies[i].AppendState(b, remaining, wait)
 	}
 	h.SetCanonical(web.HeaderRateLimit, b)
-	if left := d.leastBalance(); left >= 0 {
+
+	left := d.leastBalance()
+	if left >= 0 {
 		h.SetCanonical(web.HeaderBalance, strconv.AppendInt(b[:0], left, 10))
 	}
-	d.text = b[:0]
-	if !debugHeader || d.verdicts[0].Outcome == 0 {
+	d.text = b[:0] // the buffer may have grown
+
+	hasVerdict := d.verdicts[0].Outcome != 0
+	if !debugHeader || !hasVerdict {
 		return
 	}
 	if d.verdicts[0].Waited {
@@ -457,10 +513,11 @@ func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
 // Shown returns a verdict's values for the headers: the units left, the reset in Unix seconds, and the seconds to wait. The
 // reset of a refusal is when the request passes. Otherwise it is when the whole limit is there again.
 func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
-	remaining, reset = min(max(v.Remaining, 0), p.most()), Reset(p.Rule, v, now)
+	remaining = min(max(v.Remaining, 0), p.most())
+	reset = Reset(p.Rule, v, now)
 	wait = max(reset-now, 0)
 	if p.Rule.Algorithm == limiter.SlidingWindow && wait == p.Rule.Window+1 {
-		wait-- // reset is rounded up, and now down
+		wait-- // reset is rounded up and now is rounded down, which would give a wait longer than the window
 	}
 	if v.Outcome == limiter.Refused {
 		wait = max(v.RetryAfter, 1) // it must not be longer than Retry-After

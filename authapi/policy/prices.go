@@ -13,7 +13,10 @@ import (
 
 // hasPrice reports whether p counts what a request's work costs, such as tokens or credits, and not requests. Fixed
 // prices alone do not make it so: like a route's cost, they only give requests a weight.
-func (p *Limit) hasPrice() bool { return p.prices != nil && p.prices.ReadsAnswers || p.IsBalance() }
+func (p *Limit) hasPrice() bool {
+	readsAnswers := p.prices != nil && p.prices.ReadsAnswers
+	return readsAnswers || p.IsBalance()
+}
 
 // pricesOf returns p's prices at the request's route. It returns nil if p has none, or if the request buys nothing.
 func (d *Decision) pricesOf(p *Limit) *price.List {
@@ -34,16 +37,20 @@ func (d *Decision) awaitsTag(prices *price.List) bool {
 // readsAnswer reports whether the request's answer will decide its cost under p.
 func (d *Decision) readsAnswer(p *Limit) bool {
 	prices := d.pricesOf(p)
-	return prices != nil && d.Proxied && (prices.Untagged.Finder != nil || d.awaitsTag(prices))
+	if prices == nil || !d.Proxied {
+		return false
+	}
+	return prices.Untagged.Finder != nil || d.awaitsTag(prices)
 }
 
-// fixedPrice returns the request's fixed price under p as far as its tag is known, or otherwise if it has none.
+// fixedPrice returns the request's fixed price under p, or otherwise if there is no such price. It knows the tag that
+// a service states, but not the tag of an answer.
 func (d *Decision) fixedPrice(p *Limit, otherwise int64) int64 {
 	prices := d.pricesOf(p)
 	switch {
 	case prices == nil:
 		return otherwise
-	case d.beyondTrust(p):
+	case d.beyondTrust(p): // with a tag, the service could choose what a bucket of other callers pays
 		return prices.Untagged.CostOr(otherwise)
 	}
 	return prices.For(d.Tag).CostOr(otherwise)
@@ -66,7 +73,11 @@ func (p *Payer) TagSetsPrice(stored string, r *route.CompiledRoute, tag string) 
 
 // takesStated reports whether a service states the request's cost under p, now or when it settles a hold.
 func (d *Decision) takesStated(p *Limit) bool {
-	return (d.Stated > 0 || d.Hold != nil) && !d.Denied && (!d.priced || p.hasPrice()) && !d.distrusts(p)
+	states := d.Stated > 0 || d.Hold != nil
+	if !states || d.Denied || d.distrusts(p) {
+		return false
+	}
+	return !d.priced || p.hasPrice()
 }
 
 // costsNothing reports whether the request has a fixed price of 0 under p, which nothing can raise.
@@ -74,21 +85,23 @@ func (d *Decision) costsNothing(p *Limit) bool {
 	return p.prices != nil && d.fixedPrice(p, 1) == 0 && !d.readsAnswer(p) && !d.takesStated(p)
 }
 
-// advance returns what p takes at admission. c has the route's cost.
+// advance returns what p takes at admission. c has the route's cost, or what a service states in its place.
 func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
 	switch {
-	case d.distrusts(p):
+	case d.distrusts(p): // with c.Cost, the service could empty a bucket that other callers need
 		return d.fixedPrice(p, d.routeCost)
-	case d.holds(p, c):
+	case d.holds(p, c): // the settlement charges at least the fixed price, so a smaller hold would not cover it
 		return max(d.Hold.Units, d.fixedPrice(p, 0))
 	case p.prices == nil && !p.IsBalance():
 		return c.Cost
 	case d.readsAnswer(p):
-		row := d.pricesOf(p).Untagged
-		hold := max(cmp.Or(row.Hold, p.advance, row.CostOr(c.Cost)), row.CostOr(0), 1)
-		kib := min(d.BodyBytes/1024+min(d.BodyBytes%1024, 1), MaxCost/max(p.advancePerKiB, 1)+1)
+		row := d.pricesOf(p).Untagged // the answer's tag is not known yet
+		hold := cmp.Or(row.Hold, p.advance, row.CostOr(c.Cost))
+		hold = max(hold, row.CostOr(0), 1)                 // it must cover a fixed price
+		kib := d.BodyBytes/1024 + min(d.BodyBytes%1024, 1) // rounded up
+		kib = min(kib, MaxCost/max(p.advancePerKiB, 1)+1)  // or a huge body could make the product overflow
 		return min(hold+kib*p.advancePerKiB, MaxCost)
-	case d.takesStated(p):
+	case d.takesStated(p): // a stated cost can raise a fixed price, but not lower it
 		return max(d.fixedPrice(p, c.Cost), d.Stated, 1)
 	default:
 		return d.fixedPrice(p, c.Cost)
@@ -98,6 +111,6 @@ func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
 // pricedByRoute reports whether r belongs to a policy whose prices differ by route. r may be nil.
 func (set *Set) pricedByRoute(r *route.CompiledRoute) bool {
 	return r != nil && slices.ContainsFunc(set.policies.configured, func(p *Limit) bool {
-		return !p.Shadow && p.prices.DiffersByRoute() && (len(p.routes) == 0 || slices.Contains(p.routes, r.Name))
+		return !p.Shadow && p.prices.DiffersByRoute() && emptyOrHas(p.routes, r.Name)
 	})
 }

@@ -27,10 +27,10 @@ type ShadowCount struct {
 	Undecided uint64 // the node could not decide, or too many decisions were waiting
 }
 
-// shadowCounter is a ShadowCount in the making. It fills a cache line, so that policies do not slow each other down.
+// shadowCounter has the counts of one shadow policy. It fills a cache line, so that policies do not slow each other down.
 type shadowCounter struct {
 	admitted, refused, undecided atomic.Uint64
-	logged                       uint64 // refusals told so far; the reporting goroutine's own
+	logged                       uint64 // the refusals that were logged so far; only Report uses it
 	_                            [32]byte
 }
 
@@ -72,7 +72,8 @@ func newShadowSet(p *policies, last *shadowSet) *shadowSet {
 		if last == nil {
 			continue
 		}
-		if i := slices.IndexFunc(last.policies, func(old *Limit) bool { return old.Name == c.Name }); i >= 0 {
+		i := slices.IndexFunc(last.policies, func(old *Limit) bool { return old.Name == c.Name })
+		if i >= 0 {
 			shadows.counters[c.index] = last.counters[last.policies[i].index]
 		}
 	}
@@ -113,33 +114,37 @@ func (s *Shadows) closed() bool {
 func (d *Decision) takeShadow(s *Shadows) {
 	counters := d.live.shadows.counters
 	of := d.counted()
-	for _, m := range d.set.shadow {
-		if m = d.applied(m); m == nil {
+	for _, configured := range d.set.shadow {
+		p := d.applied(configured)
+		if p == nil {
 			continue
 		}
-		at := d.n + d.shadows
+		at := d.n + d.shadows // the next policy overwrites this position, unless this one admits the request
+		d.policies[at] = p
 		charge := &d.charges[at]
-		d.policies[at], *charge = m, m.charge(d.limits, &of, max(d.cost, 1))
-		charge.Cost = d.advance(m, charge)
+		*charge = p.charge(d.limits, &of, max(d.cost, 1))
+		charge.Cost = d.advance(p, charge)
 		if d.spares(at) {
 			continue
 		}
-		outcome, wait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
-		switch {
-		case wait && (d.readsAnswer(m) || d.holds(m, charge)):
+		outcome, wouldWait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
+		if wouldWait {
+			costComesLater := d.readsAnswer(p) || d.holds(p, charge)
+			if !costComesLater {
+				s.later(counters[p.index], *charge)
+				continue
+			}
 			// An advance that is taken later could not be corrected. So the ending charges the whole cost.
 			outcome = d.limits.Peek(*charge).Outcome
-		case wait:
-			s.later(counters[m.index], *charge)
-			continue
 		}
-		counters[m.index].note(outcome)
+		counters[p.index].note(outcome)
 		if outcome == limiter.Admitted { // otherwise there would be no answer if the policy were enforced
-			d.addItem().deferred = wait
+			it := d.addItem()
+			it.deferred = wouldWait
 			d.shadows++
 		}
 	}
-	d.subject = of.buf[:0]
+	d.subject = of.buf[:0] // the buffer may have grown
 }
 
 // later makes a decision that has to wait in a new goroutine. So it does not wait for other decisions, and one commit can serve
@@ -148,13 +153,19 @@ func (s *Shadows) later(counter *shadowCounter, charge limiter.Charge) {
 	tenant := strconv.FormatUint(uint64(charge.Tenant), 36)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed() || !s.places.Begin(tenant) {
+	if s.closed() {
+		counter.undecided.Add(1)
+		return
+	}
+	hasPlace := s.places.Begin(tenant)
+	if !hasPlace {
 		counter.undecided.Add(1)
 		return
 	}
 	s.done.Go(func() {
 		defer s.places.End(tenant)
-		counter.note(s.limits.Take([]limiter.Charge{charge}, make([]limiter.Verdict, 1)))
+		outcome := s.limits.Take([]limiter.Charge{charge}, make([]limiter.Verdict, 1))
+		counter.note(outcome)
 	})
 }
 
@@ -169,6 +180,7 @@ func (n *shadowCounter) note(outcome limiter.Outcome) {
 	}
 }
 
+// reportAll calls Report at intervals until Close.
 func (s *Shadows) reportAll() {
 	ticker := time.NewTicker(shadowLogEvery)
 	defer ticker.Stop()
@@ -188,8 +200,10 @@ func (s *Shadows) Report() {
 	shadows := s.now.Load()
 	for _, p := range shadows.policies {
 		n := shadows.counters[p.index]
-		if refused := n.refused.Load(); refused != n.logged {
-			s.log.Info("shadow policy would have refused", "policy", p.Name, "requests", refused-n.logged, "admitted_in_all", n.admitted.Load(), "refused_in_all", refused)
+		refused := n.refused.Load()
+		if refused != n.logged {
+			s.log.Info("shadow policy would have refused", "policy", p.Name, "requests", refused-n.logged,
+				"admitted_in_all", n.admitted.Load(), "refused_in_all", refused)
 			n.logged = refused
 		}
 	}
@@ -211,8 +225,8 @@ func (set *Set) ShadowCounts() []ShadowCount {
 func (s *Shadows) Take(set *Set, p *Limit, charge limiter.Charge) limiter.Verdict {
 	charges, verdicts := [1]limiter.Charge{charge}, [1]limiter.Verdict{}
 	counter := set.shadows.counters[p.index]
-	outcome, wait := s.limits.TryTake(charges[:], verdicts[:])
-	if wait {
+	outcome, wouldWait := s.limits.TryTake(charges[:], verdicts[:])
+	if wouldWait {
 		s.later(counter, charge)
 		return s.limits.Peek(charge)
 	}

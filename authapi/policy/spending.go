@@ -12,7 +12,16 @@ import (
 
 // spares reports whether the i-th charge is of a quota, a shared limit or a waived limit that the request does not spend.
 func (d *Decision) spares(i int) bool {
-	return d.policies[i] == d.waived || (d.Denied || d.free()) && d.isSold(i) || d.Denied && d.shared(d.policies[i])
+	p := d.policies[i]
+	switch {
+	case p == d.waived:
+		return true
+	case d.Denied:
+		// The customer gets nothing to pay for, and must not be able to use up a limit that others need.
+		return d.isSold(i) || d.shared(p)
+	default:
+		return d.free() && d.isSold(i)
+	}
 }
 
 // free reports whether the request's rule has a cost of 0.
@@ -21,13 +30,15 @@ func (d *Decision) free() bool { return d.sold && d.cost == 0 }
 // isSold reports whether the i-th charge is of a customer's quota or balance. The quotas that count wrong credentials, sign-ins and
 // registrations by address are there to count failures too.
 func (d *Decision) isSold(i int) bool {
-	return (d.sold || d.payer != nil) && !d.charges[i].Quota.IsZero() && !d.policies[i].isSlots()
+	ofCustomer := d.sold || d.payer != nil
+	return ofCustomer && !d.charges[i].Quota.IsZero() && !d.policies[i].isSlots()
 }
 
 // guardUnpaid adds the limit for managing calls if all of the payer's own limits are quotas. Otherwise nothing would bound its denied
 // and free requests. The X-RateLimit headers show that limit only if it refuses.
 func (d *Decision) guardUnpaid(p *Payer) {
-	if slices.ContainsFunc(d.charges[:d.n], func(c limiter.Charge) bool { return c.Quota.IsZero() }) {
+	hasRate := slices.ContainsFunc(d.charges[:d.n], func(c limiter.Charge) bool { return c.Quota.IsZero() })
+	if hasRate {
 		return
 	}
 	limit, ceiling := d.key.of(p, d.Now)
@@ -39,23 +50,40 @@ func (d *Decision) guardUnpaid(p *Payer) {
 // used up, because limits are checked before permissions.
 func (d *Decision) peekAt(i int) (refused bool) {
 	v := &d.verdicts[i]
-	if p := d.policies[i]; p == d.waived && d.exempt() { // what the address has spent elsewhere must not slow its clients down
+	p := d.policies[i]
+	waived := p == d.waived
+	if waived && d.exempt() { // what the address has spent elsewhere must not slow its clients down
 		*v = limiter.Verdict{Outcome: limiter.Admitted, Remaining: p.most(), ResetAt: (d.Now + 999) / 1000}
 		return false
 	}
-	if *v = d.limits.Peek(d.charges[i]); d.spares(i) && (d.free() || d.policies[i] == d.waived || v.Outcome != limiter.Refused || Postponed(v) != "") {
-		v.Outcome, v.RetryAfter, v.Reason = limiter.Admitted, 0, 0
+	*v = d.limits.Peek(d.charges[i])
+	if !d.spares(i) {
+		return v.Outcome == limiter.Refused
 	}
-	return v.Outcome == limiter.Refused
+	if tooLittleLeft(v) && !d.free() && !waived {
+		return true
+	}
+	// The request needs no units of this limit, so it does not matter whether the limiter could give them now.
+	v.Outcome = limiter.Admitted
+	v.RetryAfter = 0
+	v.Reason = 0
+	return false
 }
 
-// takeRates spends from all limits that the request does not spare, or from none.
+// takeRates spends from all limits that the request does not spare, or from none. A spared limit can still refuse the
+// request; see peekAt.
 func (d *Decision) takeRates() limiter.Outcome {
 	d.rates.clear()
 	for i := range d.n {
 		if !d.spares(i) {
 			d.rates.add(d, i)
-		} else if d.peekAt(i) && d.Peek() {
+			continue
+		}
+		refused := d.peekAt(i)
+		if refused {
+			refused = d.Peek() // the headers need all verdicts. This reads the i-th again, and it may have changed
+		}
+		if refused {
 			return limiter.Refused
 		}
 	}

@@ -31,7 +31,10 @@ func (p *Payer) Trust() Trust {
 
 // ofNoAccount reports whether p is a configured policy that counts only by route, address or both.
 func (p *Limit) ofNoAccount() bool {
-	return len(p.by) > 0 && (p.by[0] == ByRoute || p.by[0] == ByAddress) // they are in the order of dimensions
+	if len(p.by) == 0 {
+		return false
+	}
+	return p.by[0] == ByRoute || p.by[0] == ByAddress // any dimension of an account would come before these
 }
 
 // ofAllOwners reports whether the owners of an organization share the buckets of p.
@@ -39,7 +42,8 @@ func (p *Limit) ofAllOwners() bool { return p.ofOrganization() && !p.ofOwner() }
 
 // distrusts reports whether p ignores the cost or the hold that the service states.
 func (d *Decision) distrusts(p *Limit) bool {
-	return (d.Stated != 0 || d.Hold != nil) && d.beyondTrust(p)
+	states := d.Stated != 0 || d.Hold != nil
+	return states && d.beyondTrust(p)
 }
 
 // beyondTrust reports whether the service's Trust does not cover the request's bucket under p.
@@ -50,17 +54,30 @@ func (d *Decision) beyondTrust(p *Limit) bool {
 	case TrustOwner:
 		return p.ofNoAccount() || p.ofAllOwners()
 	default:
-		return p.ofNoAccount() && (p.common() || !d.Claimed) // a claimed address has a bucket for each organization
+		if !p.ofNoAccount() {
+			return false
+		}
+		return p.common() || !d.Claimed // a claimed address has a bucket for each organization
 	}
 }
 
 // protects reports whether the configured policy p does not count the request, because only a distrusted service asks for that.
 func (d *Decision) protects(p *Limit) bool {
-	return d.distrusts(p) && (p.isSlots() || d.routeCost == 0)
+	if !d.distrusts(p) {
+		return false
+	}
+	// Without the service's hold or cost, the request would take no slot, and a free route would stay free.
+	return p.isSlots() || d.routeCost == 0
 }
 
 // shared reports whether other customers than the caller spend from its bucket under p.
 func (d *Decision) shared(p *Limit) bool {
-	ofSeller := d.payer != nil && d.payer.seller && d.payer.owner != "" // any other organization is one customer
-	return (p.ofNoAccount() || ofSeller && p.ofAllOwners()) && !slices.Contains(p.by, ByAddress)
+	if slices.Contains(p.by, ByAddress) {
+		return false
+	}
+	if p.ofNoAccount() {
+		return true
+	}
+	sellersCustomer := d.payer != nil && d.payer.seller && d.payer.owner != "" // any other organization is one customer
+	return sellersCustomer && p.ofAllOwners()
 }
