@@ -20,27 +20,27 @@ import (
 type Admission struct {
 	limits Limits
 	lease  context.Context // nil unless the request has slots on this node
-	kept   bool
+	kept   bool            // it outlives its Decision
 
 	mu      sync.Mutex       // guards what follows, if the Admission is kept
 	items   []item           // in the order of the Decision's policies
 	charges []limiter.Charge // for each item
 	units   int64            // see meter.Request.Units
 	ended   bool             // units is final
-	undone  bool
-	row     *openRow       // nil unless the row waits for an upstream's answer
-	buffer  []meter.Charge // for a row's charges
+	undone  bool             // the first ending was Undone
+	row     *openRow         // nil unless the row waits for an upstream's answer
+	buffer  []meter.Charge   // for a row's charges
 }
 
 // item is what one policy charges.
 type item struct {
 	tariff
-	policy   string
+	policy   string // the stored name
 	shadow   bool
-	reported bool // the row shows it
-	deferred bool // a shadow policy has not taken its advance
-	open     bool
-	paid     int64 // once it is no longer open
+	reported bool  // the usage row shows it
+	deferred bool  // a shadow policy has not taken its advance
+	open     bool  // no ending has decided the charge yet
+	paid     int64 // the final charge, once the item is no longer open
 	paidAt   int64 // in Unix milliseconds; set only for an openRow
 }
 
@@ -55,17 +55,29 @@ type openRow struct {
 
 // reset empties an Admission that is not kept.
 func (a *Admission) reset() {
-	a.limits, a.lease, a.items, a.charges = nil, nil, a.items[:0], nil
-	a.units, a.ended, a.undone = 0, false, false
+	a.limits = nil
+	a.lease = nil
+	a.items = a.items[:0]
+	a.charges = nil
+	a.units = 0
+	a.ended = false
+	a.undone = false
 }
 
 // keep lets the Admission outlive its Decision.
-func (a *Admission) keep() { a.kept, a.charges = true, slices.Clone(a.charges) }
+func (a *Admission) keep() {
+	a.kept = true
+	// The next request overwrites the Decision's array. Without a copy, this request would settle that one's charges.
+	a.charges = slices.Clone(a.charges)
+}
 
 // AwaitUpstream prepares for a request that the gateway passes on. If the request has money, slots or a tag at stake,
 // the Admission is kept, and row counts even if the process is killed. Its organization is empty if no customer is billed.
 func (a *Admission) AwaitUpstream(m *meter.Meter, row *meter.Request, tagged bool, clock func() time.Time) {
-	atStake := func(it item) bool { return it.open && (it.sold || it.slots || it.prices != nil) }
+	atStake := func(it item) bool {
+		moneyOrSlot := it.sold || it.prices != nil || it.slots
+		return it.open && moneyOrSlot
+	}
 	if !tagged && !slices.ContainsFunc(a.items, atStake) {
 		return
 	}
@@ -88,7 +100,8 @@ func (a *Admission) Finders() (finders []*price.Finder) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i := range a.items {
-		if it := &a.items[i]; it.open && it.prices != nil {
+		it := &a.items[i]
+		if it.open && it.prices != nil {
 			finders = append(finders, it.prices.AllFields)
 		}
 	}
@@ -110,18 +123,25 @@ func (a *Admission) Charge(e Ending) (unpriced uint64) {
 	return a.settle(&e, false)
 }
 
-// settle makes the charges final that e decides.
+// settle makes the charges final that e decides. It returns how many policies have charged their default cost. If the
+// Admission is kept, the caller must hold a.mu.
 func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 	changed := false // since the draft was written
 	if !a.ended {
-		a.ended, a.undone = true, e.Kind == Undone
+		a.ended = true
+		a.undone = e.Kind == Undone
 		if e.Kind != Passed && !countsUnits(a.items, e) {
-			a.units, changed = 0, true
+			// Otherwise the usage report would bill the route's cost for a request that spends no quota.
+			a.units = 0
+			changed = true
 		}
 	}
 	for i := range a.items {
 		it := &a.items[i]
-		if !it.open || it.slots && !freeSlots {
+		if !it.open {
+			continue // a second ending must neither charge nor refund again
+		}
+		if it.slots && !freeSlots {
 			continue
 		}
 		units, basis := it.pays(e)
@@ -132,14 +152,19 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 			unpriced++
 		}
 		if a.row != nil {
-			changed, it.paidAt = changed || units != it.counted(), a.row.clock().UnixMilli()
+			changed = changed || units != it.counted()
+			// What exceeds the advance is charged now, and the period may have changed since the admission.
+			it.paidAt = a.row.clock().UnixMilli()
 		}
-		it.open, it.paid = false, units
+		it.open = false
+		it.paid = units
 		a.tellLimiter(i)
 	}
-	if row := a.row; row != nil {
-		if row.awaitsTag && e.Kind != Passed && e.Kind != Answering {
-			row.Tag, row.awaitsTag = e.Tag, false
+	if a.row != nil {
+		tagIsFinal := e.Kind != Passed && e.Kind != Answering // until then, the answer's body may still bring it
+		if a.row.awaitsTag && tagIsFinal {
+			a.row.Tag = e.Tag
+			a.row.awaitsTag = false
 		}
 		a.report(changed)
 	}
@@ -150,18 +175,25 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 func (a *Admission) tellLimiter(i int) {
 	it, charge := &a.items[i], &a.charges[i]
 	switch {
-	case it.deferred && it.paid == 0:
 	case it.deferred:
-		charge.Cost = it.paid
-		Spend(a.limits, *charge)
+		// No advance was taken. A refund or a settlement would give back units that the request never spent.
+		if it.paid != 0 {
+			charge.Cost = it.paid
+			Spend(a.limits, *charge)
+		}
 	case it.paid == 0:
 		a.limits.Refund(a.charges[i : i+1])
-	case it.paid != it.advance, it.balance, charge.Provisional:
+	case it.paid != it.advance:
+		Settle(a.limits, charge, it.paid)
+	case it.balance, charge.Provisional:
+		// The advance was right, but these need a settlement all the same. Without one, a balance would only hold the
+		// units and never spend them, and a provisional charge would keep its period from being closed.
 		Settle(a.limits, charge, it.paid)
 	}
 }
 
-// counted returns what the limiter would keep of the item if the process died now.
+// counted returns what the limiter would keep of the item if the process died now. A draft has this amount, so that
+// the usage report agrees with the limiter after a crash.
 func (it *item) counted() int64 {
 	if !it.open {
 		return it.paid
@@ -174,14 +206,17 @@ func (it *item) counted() int64 {
 func (a *Admission) fill(row *meter.Request) {
 	a.buffer = a.buffer[:0]
 	for i := range a.items {
-		if it := &a.items[i]; it.reported {
-			a.buffer = append(a.buffer, meter.Charge{Policy: it.policy, Units: it.counted(), Advance: it.advance, At: it.paidAt})
+		it := &a.items[i]
+		if it.reported {
+			charge := meter.Charge{Policy: it.policy, Units: it.counted(), Advance: it.advance, At: it.paidAt}
+			a.buffer = append(a.buffer, charge)
 		}
 	}
-	row.Units, row.Charges = a.units, a.buffer
+	row.Units = a.units
+	row.Charges = a.buffer
 }
 
-// report counts the open row if it is complete. Otherwise it brings the draft up to date.
+// report counts the open row if it is complete. Otherwise it writes the draft again, if its amounts have changed.
 func (a *Admission) report(changed bool) {
 	row := a.row
 	awaitsCost := slices.ContainsFunc(a.items, func(it item) bool { return it.open && it.reported })
@@ -189,7 +224,7 @@ func (a *Admission) report(changed bool) {
 	switch {
 	case !awaitsCost && !row.awaitsOutcome && !row.awaitsTag:
 		row.draft.Commit(&row.Request, row.clock())
-		a.row = nil
+		a.row = nil // a later ending must not count the request again
 	case changed:
 		row.draft.Write(&row.Request)
 	}
@@ -207,41 +242,60 @@ func (d *Decision) Admission() *Admission {
 func (d *Decision) admit() {
 	a := d.Admission()
 	a.limits = d.limits
-	if d.sold && !d.Denied && (d.Hold == nil || d.priced) { // otherwise the settlement counts the units
+	// A hold without a priced policy reports its settled cost as the units. The route's cost must not come on top.
+	settlementCountsUnits := d.Hold != nil && !d.priced
+	if d.sold && !d.Denied && !settlementCountsUnits {
 		a.units = d.cost
 	}
 	for range d.n {
 		d.addItem()
 	}
-	if d.Hold == nil && d.windows < d.n && d.policies[d.windows].isSlots() {
+	// Slots come right after the windows. Those of a hold are in the log, so they do not depend on this node's lease.
+	hasSlots := d.windows < d.n && d.policies[d.windows].isSlots()
+	if hasSlots && d.Hold == nil {
 		a.lease = context.Background()
-		if l := LimiterOf(d.limits); l != nil {
+		l := LimiterOf(d.limits)
+		if l != nil {
 			a.lease = l.QuotaLog().Lease()
 		}
 	}
 }
 
-// addItem hands the next charge to the Admission.
+// addItem hands the next charge to the Admission. The result is valid until the next call.
 func (d *Decision) addItem() *item {
 	a := d.admission
 	i := len(a.items)
-	a.items, a.charges = append(a.items, item{}), d.charges[:i+1]
+	a.items = append(a.items, item{})
+	a.charges = d.charges[:i+1]
+
 	it, p, charge := &a.items[i], d.policies[i], &d.charges[i]
-	it.policy, it.shadow, it.refund = p.Stored, p.Shadow, p.refund
-	it.sold, it.balance, it.slots, it.signIn = d.isSold(i), p.IsBalance(), p.isSlots(), p == d.live.policies.signIn
+	it.policy = p.Stored
+	it.shadow = p.Shadow
+	it.refund = p.refund
+	it.sold = d.isSold(i)
+	it.balance = p.IsBalance()
+	it.slots = p.isSlots()
+	it.signIn = p == d.live.policies.signIn
 	if d.spares(i) || d.inLog(i) {
+		// The item stays closed. An ending would refund what was never taken, or charge what the log charges too.
 		return it
 	}
-	it.open, it.advance, it.route, it.held = true, charge.Cost, charge.Cost, d.holds(p, charge)
+
+	it.open = true
+	it.advance = charge.Cost
+	it.route = charge.Cost
 	if d.readsAnswer(p) {
-		it.prices, it.route = d.pricesOf(p), d.cost
+		it.prices = d.pricesOf(p)
 		it.byTag = d.awaitsTag(it.prices)
+		it.route = d.cost // charge.Cost is only an estimate, and an error without a stated cost must not pay it
 	}
+	it.held = d.holds(p, charge)
 	if it.held {
 		it.least = d.fixedPrice(p, 0)
 	}
-	configured := p.by != nil
-	it.reported = (configured || !charge.Quota.IsZero()) && !it.shadow && !it.slots && !it.held
+	configuredOrQuota := p.by != nil || !charge.Quota.IsZero()
+	// The settlement reports a held charge, so this row would put it on the invoice twice.
+	it.reported = configuredOrQuota && !it.shadow && !it.slots && !it.held
 	return it
 }
 
@@ -253,23 +307,27 @@ func (d *Decision) End(m *meter.Meter, row *meter.Request, now time.Time) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 	}
-	waits := a.row != nil
-	if waits {
-		a.row.Outcome, a.row.awaitsOutcome = row.Outcome, false
+	// The Admission counts an open row itself, perhaps in the call of settle below. Record would count it a second time.
+	hasOpenRow := a.row != nil
+	if hasOpenRow {
+		a.row.Outcome = row.Outcome
+		a.row.awaitsOutcome = false
 	}
 	a.settle(&Ending{Kind: Passed}, false)
-	if !waits && row.Organization != "" {
+	if !hasOpenRow && row.Organization != "" {
 		a.fill(row)
 		m.Record(row, now)
 	}
 	for i := range a.items {
-		if it := &a.items[i]; !it.open && it.paid != it.advance && !it.shadow {
+		it := &a.items[i]
+		corrected := !it.open && it.paid != it.advance
+		if corrected && !it.shadow {
 			d.showPaid(i, it)
 		}
 	}
 }
 
-// showPaid updates the limit headers of the i-th policy.
+// showPaid updates the i-th verdict, so that the limit headers count what the item has paid in place of its advance.
 func (d *Decision) showPaid(i int, it *item) {
 	shown := &d.verdicts[i]
 	if it.prices == nil {
@@ -279,7 +337,9 @@ func (d *Decision) showPaid(i int, it *item) {
 	c := d.charges[i]
 	c.Cost = 1 // the reset of a refusal depends on the cost
 	v := d.limits.Peek(c)
-	shown.Remaining, shown.ResetAt, shown.ResetAtMillis = v.Remaining, v.ResetAt, v.ResetAtMillis
+	shown.Remaining = v.Remaining
+	shown.ResetAt = v.ResetAt
+	shown.ResetAtMillis = v.ResetAtMillis
 }
 
 // Charged reports whether the request was admitted, and was not undone. Call it after End.

@@ -55,9 +55,9 @@ type Ending struct {
 type tariff struct {
 	advance int64       // what the policy takes at admission
 	route   int64       // what it charges without a stated cost: usually the route's cost
-	least   int64       // see quota.HoldPart.Least
+	least   int64       // a fixed price, which a settlement can raise but not lower; see quota.HoldPart.Least
 	prices  *price.List // nil unless the answer decides the cost
-	refund  statuses
+	refund  statuses    // the upstream's statuses for which the request pays nothing
 
 	byTag   bool // the answer's tag chooses among the prices
 	held    bool // the settlement of a hold states the cost
@@ -78,16 +78,24 @@ const (
 
 // pays returns what the policy charges in all for a request with this ending. It changes nothing.
 func (t *tariff) pays(e *Ending) (int64, basis) {
+	awaitsEnd := t.prices != nil || t.held || t.slots // of the answer, or of the hold
 	switch {
-	case e.Kind == Passed && (t.prices != nil || t.held || t.slots):
+	case e.Kind == Passed && awaitsEnd:
 		return 0, notYet
-	case t.slots, e.Kind == Undone, e.Kind == Cut && e.Status == 0, t.refund.has(e.Status):
+	case t.slots: // they are only held, and never spent
+		return 0, known
+	case e.Kind == Undone, t.refund.has(e.Status):
+		return 0, known
+	case e.Kind == Cut && e.Status == 0: // no answer had begun, so the client gets a 503
 		return 0, known
 	}
 	switch e.Kind {
 	case Failed, WrongPassword:
+		if t.sold { // the customer has got nothing
+			return 0, known
+		}
 		// If wrong passwords spent sign-ins, a script with an old password would lock out everyone at its address.
-		if t.sold || t.signIn && e.Kind == WrongPassword {
+		if t.signIn && e.Kind == WrongPassword {
 			return 0, known
 		}
 	case Killed:
@@ -112,15 +120,18 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	row := t.prices.For(e.Tag)
 	switch {
 	case t.byTag && e.Kind == Answering:
+		// The body may still bring the tag. A charge now would bill a cheap model at the price for unknown ones.
 		return 0, notYet
-	case t.byTag && e.Kind == Cut && e.Tag == "": // the price for an unknown tag is usually the highest
+	case t.byTag && e.Kind == Cut && e.Tag == "":
+		// The price for an unknown tag is usually the highest, and it is this node's fault that the tag is unknown.
 		return 0, known
-	case row.Finder == nil:
+	case row.Finder == nil: // a fixed price, or the route's cost, holds even if the answer breaks off
 		return row.CostOr(t.route), known
 	}
+
 	defaultCost := max(row.DefaultCost(t.advance), t.route)
 	switch e.Kind {
-	case Unanswered:
+	case Unanswered: // the upstream may have done all the work
 		return defaultCost, byDefault
 	case Answering:
 		if cost, ok := row.Finder.Early(e.Answer); ok {
@@ -128,13 +139,21 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		}
 		return 0, notYet
 	}
+
 	stated, outcome := row.Finder.Judge(e.Answer)
 	switch {
-	case outcome == price.Stated, e.Kind == Cut: // a client cannot cause a cut, so it cannot save money by one
+	case outcome == price.Stated:
+		return stated, known
+	case e.Kind == Cut:
+		// The customer must not pay the default cost for an answer that this node broke off. A client cannot cause a
+		// cut, so it cannot save money by one.
 		return stated, known
 	case outcome == price.Unserved:
+		// An error, or an answer without a body, must not cost as much as an expensive answer.
 		return max(stated, t.route), known
 	default:
+		// The upstream may have done more than it has stated. If only the stated cost counted, a client could ask for
+		// an answer without token counts, and get it for nothing.
 		return max(stated, defaultCost), byDefault
 	}
 }
@@ -142,18 +161,19 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 // countsUnits reports whether a usage report without a policy shows the route's cost for a request with this ending.
 // It does if the request spends its quotas, or would if it had any.
 func countsUnits(items []item, e *Ending) bool {
-	if e.Status == 0 {
+	if e.Status == 0 { // no refund list applies without an answer, so one quota stands for all
 		anyQuota := tariff{advance: 1, route: 1, sold: true}
 		units, _ := anyQuota.pays(e)
 		return units > 0
 	}
 	refunded := false
 	for i := range items {
-		switch it := &items[i]; {
-		case it.shadow:
+		it := &items[i]
+		switch {
+		case it.shadow: // a policy that is only tried out must not change an invoice
 		case it.refund.has(e.Status):
 			refunded = true
-		case it.sold:
+		case it.sold: // one quota or balance that keeps its charge outweighs the refunds of the others
 			return true
 		}
 	}
@@ -168,13 +188,17 @@ func parseStatuses(texts []string) (list statuses) {
 	for _, text := range texts {
 		if text == "4xx" || text == "5xx" {
 			list = append(list, int(text[0]-'0'))
-		} else if n, err := strconv.Atoi(text); err == nil && len(text) == 3 && n >= 400 && n < 600 {
+			continue
+		}
+		n, err := strconv.Atoi(text)
+		if err == nil && len(text) == 3 && n >= 400 && n < 600 {
 			list = append(list, n)
 		}
 	}
 	return list
 }
 
+// has reports whether the list has the status or its class.
 func (s statuses) has(status int) bool {
 	return slices.Contains(s, status) || slices.Contains(s, status/100)
 }
