@@ -20,7 +20,7 @@ func newAddressLimits(anonymous *Limit, routes []*route.CompiledRoute) []address
 	list := slices.Repeat([]addressLimits{{anonymous, newFailedAddress(anonymous)}}, len(routes)+1)
 	for _, r := range routes {
 		if r.AnonymousLimit != nil {
-			own := newPolicy(policyAnonymous, anonymous.index, *r.AnonymousLimit)
+			own := newLimit(policyAnonymous, anonymous.index, *r.AnonymousLimit)
 			own.Space += "/" + r.Place // names need not be unique
 			list[r.Slot()] = addressLimits{own, newFailedAddress(own)}
 		}

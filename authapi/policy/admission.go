@@ -152,7 +152,7 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 			unpriced++
 		}
 		if a.row != nil {
-			changed = changed || units != it.counted()
+			changed = changed || units != it.keptIfKilled()
 			// What exceeds the advance is charged now, and the period may have changed since the admission.
 			it.paidAt = a.row.clock().UnixMilli()
 		}
@@ -192,9 +192,9 @@ func (a *Admission) tellLimiter(i int) {
 	}
 }
 
-// counted returns what the limiter would keep of the item if the process died now. A draft has this amount, so that
+// keptIfKilled returns what the limiter would keep of the item if the process died now. A draft has this amount, so that
 // the usage report agrees with the limiter after a crash.
-func (it *item) counted() int64 {
+func (it *item) keptIfKilled() int64 {
 	if !it.open {
 		return it.paid
 	}
@@ -208,7 +208,7 @@ func (a *Admission) fill(row *meter.Request) {
 	for i := range a.items {
 		it := &a.items[i]
 		if it.reported {
-			charge := meter.Charge{Policy: it.policy, Units: it.counted(), Advance: it.advance, At: it.paidAt}
+			charge := meter.Charge{Policy: it.policy, Units: it.keptIfKilled(), Advance: it.advance, At: it.paidAt}
 			a.buffer = append(a.buffer, charge)
 		}
 	}
@@ -283,11 +283,11 @@ func (d *Decision) addItem() *item {
 
 	it.open = true
 	it.advance = charge.Cost
-	it.route = charge.Cost
+	it.routeCost = charge.Cost
 	if d.readsAnswer(p) {
 		it.prices = d.pricesOf(p)
 		it.byTag = d.awaitsTag(it.prices)
-		it.route = d.cost // charge.Cost is only an estimate, and an error without a stated cost must not pay it
+		it.routeCost = d.cost // charge.Cost is only an estimate, and an error without a stated cost must not pay it
 	}
 	it.held = d.holds(p, charge)
 	if it.held {

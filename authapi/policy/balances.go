@@ -17,10 +17,10 @@ func (p *Limit) IsBalance() bool { return p != nil && p.Rule.Algorithm == limite
 func (p *Limit) isSlots() bool { return p.Rule.Algorithm == limiter.Slots }
 
 // windowless reports whether r is the rule of a balance or of slots.
-func windowless(r limiter.Rule) bool { return turn(r) > 0 }
+func windowless(r limiter.Rule) bool { return chargeOrder(r) > 0 }
 
-// turn says when a request takes this limit: windows first (0), then slots (1), then balances (2).
-func turn(r limiter.Rule) int {
+// chargeOrder says when a request takes this limit: windows first (0), then slots (1), then balances (2).
+func chargeOrder(r limiter.Rule) int {
 	switch r.Algorithm {
 	case limiter.Slots:
 		return 1
@@ -40,7 +40,7 @@ func (set *Set) BalancePolicies() []*Limit {
 }
 
 // balanceOf returns the name of a subject's balance. If the request lacks the policy's dimension, By is "", and no balance has that name.
-func (p *Limit) balanceOf(s *subjectOf) quota.BalanceName {
+func (p *Limit) balanceOf(s *subjectParts) quota.BalanceName {
 	name := quota.BalanceName{Organization: s.organization, Policy: p.Stored}
 	by := p.by[0] // a balance has exactly one dimension
 	switch {
@@ -64,7 +64,7 @@ func (p *Limit) CheckBalance(of Tenant, key []byte, cost int64) limiter.Charge {
 
 // Balances returns the balances that the payer's requests spend on any route. They need not exist.
 func (p *Payer) Balances() (names []quota.BalanceName) {
-	of := subjectOf{organization: p.organization, owner: p.owner, self: p.self}
+	of := subjectParts{organization: p.organization, owner: p.owner, self: p.self}
 	for _, set := range p.group.routes {
 		for _, l := range set.enforced {
 			if !l.IsBalance() {

@@ -87,7 +87,7 @@ func (set *Set) ownRule(l state.KeyLimit) (own limiter.Rule, ok bool) {
 
 // underCeiling reports whether the plan's limit applies besides a key's own.
 func (set *Set) underCeiling(l state.KeyLimit, organizationID string, group *policyGroup) bool {
-	exempt := &set.policies.exempt
+	exempt := &set.policies.keyCeiling
 	if !l.RateCapped || slices.Contains(exempt.ExemptOrganizations, organizationID) {
 		return false
 	}
@@ -127,10 +127,9 @@ func (set *Set) LimitsInForce(k *state.APIKey, a Account) (inForce []LimitInForc
 		}
 		return 0
 	})
-	most := func(r limiter.Rule) int64 { return (&Limit{Rule: r}).most() }
 	for _, l := range all {
 		hides := func(tighter LimitInForce) bool {
-			return most(tighter.Rule) <= most(l.Rule) && tighter.Rule.Length() >= l.Rule.Length()
+			return capacityOf(tighter.Rule) <= capacityOf(l.Rule) && tighter.Rule.Length() >= l.Rule.Length()
 		}
 		if !slices.ContainsFunc(inForce, hides) {
 			inForce = append(inForce, l)
@@ -154,13 +153,12 @@ func (set *Set) AbovePlan(k *state.APIKey, a Account) bool {
 	if p.own.Window == 0 || p.capped {
 		return false
 	}
-	own := Limit{Rule: p.own}
-	return moreGenerous(own.Rule, p.policy.Rule) || own.most() > p.policy.most()
+	return moreGenerous(p.own, p.policy.Rule) || capacityOf(p.own) > p.policy.capacity()
 }
 
-// count adds the verdicts to the metrics. The limits of a key, its ceiling and its makers come first and have one label, so only one of
-// them is counted: the first whose outcome is that of the whole request, or else the last.
-func (d *Decision) count(whole limiter.Outcome) {
+// countVerdicts adds the verdicts to the metrics. The limits of a key, its ceiling and its makers come first and have
+// one label. So only one of them is counted: the first whose outcome is that of the whole request, or else the last.
+func (d *Decision) countVerdicts(whole limiter.Outcome) {
 	chosen := 0
 	ownEnd := 1 // the position after the limits with the first label
 	for ownEnd < d.n && d.policies[ownEnd].index == d.policies[0].index {

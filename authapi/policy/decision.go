@@ -70,10 +70,10 @@ type Decision struct {
 	rates     subset     // the buffer of takeRates
 	admission *Admission // reused, unless it is kept
 
-	cost   int64 // of the route, or what a service states in its place
-	sold   bool  // the request is for something that quotas pay for
-	priced bool  // a service states the cost, and a policy with a price selects the request
-	guard  int   // the position of the limit of guardUnpaid, or 0
+	cost    int64 // of the route, or what a service states in its place
+	sold    bool  // the request is for something that quotas pay for
+	priced  bool  // a service states the cost, and a policy with a price selects the request
+	guardAt int   // the position of the limit of guardUnpaid, or 0
 	// waived is a limit that the request does not spend even if it is in policies, or nil; see GatherService and addAddress.
 	waived *Limit
 	// routeCost is the cost before a service has raised it. Only GatherPayer sets it.
@@ -102,7 +102,7 @@ func (d *Decision) Begin(limits Limits, set *Set, r *Request) {
 	d.n = 0
 	d.windows = 0
 	d.shadows = 0
-	d.guard = 0
+	d.guardAt = 0
 	d.cost = 0
 	d.sold = false
 	d.priced = false
@@ -137,9 +137,9 @@ func (d *Decision) add(p *Limit, charge limiter.Charge) {
 	d.n++
 }
 
-// counted returns what the request can be counted by.
-func (d *Decision) counted() subjectOf {
-	s := subjectOf{address: web.AddressKey(d.From, &d.address), claimed: d.Claimed, buf: d.subject}
+// subjectParts returns what the request can be counted by.
+func (d *Decision) subjectParts() subjectParts {
+	s := subjectParts{address: web.AddressKey(d.From, &d.address), claimed: d.Claimed, buf: d.subject}
 	if d.Route != nil {
 		s.route = d.Route.Name
 	}
@@ -170,7 +170,7 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 // An overridden limit is made in the room of the next free position, so the caller must add it there or drop it.
 func (d *Decision) applied(p *Limit) *Limit {
 	switch {
-	case !d.selects(p), d.skips(p), d.costsNothing(p), d.protects(p):
+	case !d.selects(p), d.skips(p), d.costsNothing(p), d.skipsDistrusted(p):
 		return nil
 	case d.payer == nil:
 		return p
@@ -184,7 +184,7 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 		return
 	}
 	d.set = set
-	s := d.counted()
+	s := d.subjectParts()
 	for _, configured := range set.enforced {
 		p := d.applied(configured)
 		if p == nil {
@@ -321,7 +321,7 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 		d.admission.Finish(Ending{Kind: Undone})
 		return ErrMoved
 	}
-	d.count(outcome)
+	d.countVerdicts(outcome)
 	switch outcome {
 	case limiter.Admitted:
 		if d.set != nil && len(d.set.shadow) > 0 {
@@ -372,13 +372,13 @@ func (d *Decision) Peek() (refused bool) {
 
 // tightest returns the position of the policy that the X-RateLimit headers show; see Tighter.
 func (d *Decision) tightest() int {
-	permanent := d.never()
+	permanent := d.permanentRefusal()
 	if permanent >= 0 {
 		return permanent
 	}
 	best := 0
 	for i := 1; i < d.windows; i++ {
-		hidden := i == d.guard && d.verdicts[i].Outcome != limiter.Refused // see guardUnpaid
+		hidden := i == d.guardAt && d.verdicts[i].Outcome != limiter.Refused // see guardUnpaid
 		if !hidden && d.tighter(i, best) {
 			best = i
 		}
@@ -409,8 +409,8 @@ func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool 
 		return longer
 	}
 	// Compare the remaining fractions by cross-multiplying in 128 bits. A limit of 0 counts as used up.
-	highA, lowA := bits.Mul64(uint64(max(a.Remaining, 0)), uint64(max(pb.most(), 1)))
-	highB, lowB := bits.Mul64(uint64(max(b.Remaining, 0)), uint64(max(pa.most(), 1)))
+	highA, lowA := bits.Mul64(uint64(max(a.Remaining, 0)), uint64(max(pb.capacity(), 1)))
+	highB, lowB := bits.Mul64(uint64(max(b.Remaining, 0)), uint64(max(pa.capacity(), 1)))
 	switch {
 	case highA != highB:
 		return highA < highB
@@ -423,7 +423,7 @@ func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool 
 // RetryAfter returns the longest wait among the policies that refuse, in seconds, at least 1. An earlier retry would be
 // refused. It returns 0 if no wait helps.
 func (d *Decision) RetryAfter() int64 {
-	if d.never() >= 0 {
+	if d.permanentRefusal() >= 0 {
 		return 0
 	}
 	wait := int64(1)
@@ -513,7 +513,7 @@ func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
 // Shown returns a verdict's values for the headers: the units left, the reset in Unix seconds, and the seconds to wait. The
 // reset of a refusal is when the request passes. Otherwise it is when the whole limit is there again.
 func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
-	remaining = min(max(v.Remaining, 0), p.most())
+	remaining = min(max(v.Remaining, 0), p.capacity())
 	reset = Reset(p.Rule, v, now)
 	wait = max(reset-now, 0)
 	if p.Rule.Algorithm == limiter.SlidingWindow && wait == p.Rule.Window+1 {

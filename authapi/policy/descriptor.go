@@ -38,7 +38,7 @@ func (set *Set) Descriptor(domain string, entries []DescriptorEntry, own *limite
 	if own == nil || !set.HasDomain(domain) { // a descriptor's own rule counts only in a configured domain
 		return p, found != nil
 	}
-	made := newPolicy(policyDescriptor, set.policies.descriptor.index, *own)
+	made := newLimit(policyDescriptor, set.policies.descriptor.index, *own)
 	if p != nil {
 		made.Charge = p.Charge
 	}

@@ -53,11 +53,11 @@ type Ending struct {
 
 // tariff is how one policy charges one request.
 type tariff struct {
-	advance int64       // what the policy takes at admission
-	route   int64       // what it charges without a stated cost: usually the route's cost
-	least   int64       // a fixed price, which a settlement can raise but not lower; see quota.HoldPart.Least
-	prices  *price.List // nil unless the answer decides the cost
-	refund  statuses    // the upstream's statuses for which the request pays nothing
+	advance   int64       // what the policy takes at admission
+	routeCost int64       // what it charges without a stated cost: usually the route's cost
+	least     int64       // a fixed price, which a settlement can raise but not lower; see quota.HoldPart.Least
+	prices    *price.List // nil unless the answer decides the cost
+	refund    statuses    // the upstream's statuses for which the request pays nothing
 
 	byTag   bool // the answer's tag chooses among the prices
 	held    bool // the settlement of a hold states the cost
@@ -112,7 +112,7 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 			return t.paysForAnswer(e)
 		}
 	}
-	return t.route, known
+	return t.routeCost, known
 }
 
 // paysForAnswer is pays for a policy that reads its cost from the answer.
@@ -126,10 +126,10 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		// The price for an unknown tag is usually the highest, and it is this node's fault that the tag is unknown.
 		return 0, known
 	case row.Finder == nil: // a fixed price, or the route's cost, holds even if the answer breaks off
-		return row.CostOr(t.route), known
+		return row.CostOr(t.routeCost), known
 	}
 
-	defaultCost := max(row.DefaultCost(t.advance), t.route)
+	defaultCost := max(row.DefaultCost(t.advance), t.routeCost)
 	switch e.Kind {
 	case Unanswered: // the upstream may have done all the work
 		return defaultCost, byDefault
@@ -150,7 +150,7 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		return stated, known
 	case outcome == price.Unserved:
 		// An error, or an answer without a body, must not cost as much as an expensive answer.
-		return max(stated, t.route), known
+		return max(stated, t.routeCost), known
 	default:
 		// The upstream may have done more than it has stated. If only the stated cost counted, a client could ask for
 		// an answer without token counts, and get it for nothing.
@@ -162,7 +162,7 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 // It does if the request spends its quotas, or would if it had any.
 func countsUnits(items []item, e *Ending) bool {
 	if e.Status == 0 { // no refund list applies without an answer, so one quota stands for all
-		anyQuota := tariff{advance: 1, route: 1, sold: true}
+		anyQuota := tariff{advance: 1, routeCost: 1, sold: true}
 		units, _ := anyQuota.pays(e)
 		return units > 0
 	}

@@ -23,7 +23,7 @@ func newFailedAddress(anonymous *Limit) *Limit {
 	if anonymous.Rule.Limit > 0 {
 		return anonymous
 	}
-	p := newPolicy(policyAnonymous, anonymous.index, DefaultLimits().Anonymous)
+	p := newLimit(policyAnonymous, anonymous.index, DefaultLimits().Anonymous)
 	p.Space = policyAnonymous + ".failures"
 	return p
 }

@@ -37,8 +37,8 @@ const (
 // people are not locked out. No configured policy may have such a name.
 func OfSignIn(name string) bool { return strings.HasPrefix(name, policySignIn) }
 
-// guardNames returns the policies' names followed by the guard's and policyQuestions, in the order of the counters.
-func guardNames(policies []string) []string {
+// counterNames returns the policies' names followed by the guard's and policyQuestions, in the order of the counters.
+func counterNames(policies []string) []string {
 	names := slices.Clone(policies)
 	for _, r := range guardRules {
 		names = append(names, r.policy)
@@ -106,7 +106,7 @@ func (set *Set) Guard(a *Attempt) error {
 	verdicts := make([]limiter.Verdict, len(a.charges))
 	outcome := a.limits.Take(a.charges, verdicts)
 	for i := range a.charges {
-		counter := len(set.policies.names) + a.first + i // see guardNames
+		counter := len(set.policies.names) + a.first + i // see counterNames
 		set.decisions.note(counter, &a.charges[i].Bucket, &verdicts[i], outcome)
 	}
 	switch outcome {

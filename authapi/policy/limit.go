@@ -137,8 +137,8 @@ type packedLimit struct {
 	Limit
 }
 
-// newPolicy returns a limit that has only a name and a rule. index selects its metrics.
-func newPolicy(name string, index int, rule limiter.Rule) *Limit {
+// newLimit returns a limit that has only a name and a rule. index selects its metrics.
+func newLimit(name string, index int, rule limiter.Rule) *Limit {
 	return new(packedLimit).set(name, index, rule)
 }
 
@@ -211,7 +211,7 @@ func (p *Limit) appendWindow(b []byte, billing calendar.Billing, now int64) []by
 
 // newConfigured prepares a configured policy.
 func newConfigured(from Policy, index int) *Limit {
-	p := newPolicy(from.Name, index, from.Rule)
+	p := newLimit(from.Name, index, from.Rule)
 	p.Stored = cmp.Or(from.OriginalName, from.Name)
 	p.layers = from.Layers
 	p.routes = from.Routes
@@ -296,8 +296,8 @@ func hasDimension(d Dimension, layer string, r *route.CompiledRoute) bool {
 	}
 }
 
-// subjectOf is what a bucket's subject is made of.
-type subjectOf struct {
+// subjectParts is what a bucket's subject is made of.
+type subjectParts struct {
 	address                        []byte
 	claimed                        bool // as Decision.Claimed
 	key, user, organization        string
@@ -310,7 +310,7 @@ type subjectOf struct {
 }
 
 // charge returns p's charge for a subject. A subject of several parts has each part's length before it.
-func (p *Limit) charge(limits Limits, s *subjectOf, cost int64) limiter.Charge {
+func (p *Limit) charge(limits Limits, s *subjectParts, cost int64) limiter.Charge {
 	if p.IsBalance() {
 		return BalanceCharge(p.balanceOf(s), s.organizationTenant, cost)
 	}
@@ -399,7 +399,7 @@ type policies struct {
 	descriptors            map[string]*Limit // the policies that the rules in domains may name
 
 	keyPlans, userPlans map[string]*Limit // the basic limits, by the plan's present name
-	exempt              KeyCeiling
+	keyCeiling          KeyCeiling
 	// names of all policies by index, in an order that is the same for the same configuration: those that are always there
 	// and then the configured ones.
 	names      []string
@@ -419,33 +419,33 @@ var builtInNames = []string{
 // newPolicies compiles the limits. The error joins all problems that it has found.
 func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 	p := policies{
-		anonymous: newPolicy(policyAnonymous, 0, cfg.Anonymous),
-		apiKey:    newPolicy(policyAPIKey, 1, cfg.APIKey),
-		user:      newPolicy(policyUser, 2, cfg.User),
-		documents: newPolicy(policyDocuments, 3, cfg.Documents),
-		check:     newPolicy(policyCheck, 4, limiter.Rule{}),
+		anonymous: newLimit(policyAnonymous, 0, cfg.Anonymous),
+		apiKey:    newLimit(policyAPIKey, 1, cfg.APIKey),
+		user:      newLimit(policyUser, 2, cfg.User),
+		documents: newLimit(policyDocuments, 3, cfg.Documents),
+		check:     newLimit(policyCheck, 4, limiter.Rule{}),
 		checks:    map[string]*Limit{},
 
-		descriptor: newPolicy(policyDescriptor, 5, limiter.Rule{}),
-		gubernator: newPolicy(NameGubernator, 6, limiter.Rule{}),
-		signIn:     newPolicy(policySignIn, 7, cfg.SignIn),
-		console:    newPolicy(policyConsole, 8, consoleRule),
+		descriptor: newLimit(policyDescriptor, 5, limiter.Rule{}),
+		gubernator: newLimit(NameGubernator, 6, limiter.Rule{}),
+		signIn:     newLimit(policySignIn, 7, cfg.SignIn),
+		console:    newLimit(policyConsole, 8, consoleRule),
 
 		domains:     Domains{},
 		descriptors: map[string]*Limit{},
 
-		exempt:    cfg.KeyCeiling,
-		keyPlans:  map[string]*Limit{},
-		userPlans: map[string]*Limit{},
-		names:     slices.Clone(builtInNames),
-		keys:      map[string]*policyGroup{},
-		users:     map[string]*policyGroup{},
+		keyCeiling: cfg.KeyCeiling,
+		keyPlans:   map[string]*Limit{},
+		userPlans:  map[string]*Limit{},
+		names:      slices.Clone(builtInNames),
+		keys:       map[string]*policyGroup{},
+		users:      map[string]*policyGroup{},
 	}
 	p.addresses = newAddressLimits(p.anonymous, m.Routes())
 	p.exemptNetworks = cfg.ExemptNetworks
 	for name, rule := range cfg.Plans {
-		p.keyPlans[name] = newPolicy(policyAPIKey, p.apiKey.index, rule)
-		p.userPlans[name] = newPolicy(policyUser, p.user.index, rule)
+		p.keyPlans[name] = newLimit(policyAPIKey, p.apiKey.index, rule)
+		p.userPlans[name] = newLimit(policyUser, p.user.index, rule)
 	}
 	var problems []error
 	for _, from := range cfg.Policies {
@@ -572,7 +572,7 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 				}
 				set.enforced = append(set.enforced, p)
 			}
-			slices.SortStableFunc(set.enforced, func(a, b *Limit) int { return turn(a.Rule) - turn(b.Rule) })
+			slices.SortStableFunc(set.enforced, func(a, b *Limit) int { return chargeOrder(a.Rule) - chargeOrder(b.Rule) })
 		}
 		if len(selected)+1 > MaxCharges && tooMany == nil { // the layer's policy counts too
 			tooMany = &TooManyPoliciesError{}
@@ -589,13 +589,15 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 	return g, tooMany
 }
 
-// most returns the most units that a bucket can have left, and so the highest cost that can pass.
-func (p *Limit) most() int64 {
-	if p.Rule.Algorithm == limiter.TokenBucket && p.Rule.Limit > 0 {
-		return p.Rule.Burst
+// capacityOf returns the most units that a bucket with this rule can have left, and so the highest cost that can pass.
+func capacityOf(r limiter.Rule) int64 {
+	if r.Algorithm == limiter.TokenBucket && r.Limit > 0 {
+		return r.Burst
 	}
-	return p.Rule.Limit
+	return r.Limit
 }
+
+func (p *Limit) capacity() int64 { return capacityOf(p.Rule) }
 
 // moreGenerous reports whether a admits more than b in the long run. It cross-multiplies in 128 bits.
 func moreGenerous(a, b limiter.Rule) bool {

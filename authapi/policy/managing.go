@@ -118,7 +118,7 @@ func appendManagingLimit(list []SubjectBucket, limits Limits, p, ceiling *Limit,
 		return list
 	}
 	const source = "for calls that manage keys, sessions and accounts"
-	b := layerBucket(limits, newPolicy(name, p.index, rule), source, []byte(subject), Tenant{Customer: customer})
+	b := bucketOf(limits, newLimit(name, p.index, rule), source, []byte(subject), Tenant{Customer: customer})
 	b.Managing = true
 	return append(list, b)
 }

@@ -34,13 +34,13 @@ func AppendText(b []byte, text string) []byte {
 	return append(b, text...)
 }
 
-// CheckBuckets returns the buckets of a check's key: those of named policies, and those that ownLimits finds.
+// CheckBuckets returns the buckets of a check's key: those of named policies, and those that callerRuleBuckets finds.
 func (set *Set) CheckBuckets(limits Limits, of Tenant, key string) []SubjectBucket {
 	subject := AppendCheck(nil, of.ID, []byte(key))
-	list := ownLimits(limits, set.policies.check, subject, of)
+	list := callerRuleBuckets(limits, set.policies.check, subject, of)
 	for _, p := range set.policies.configured {
 		if slices.Contains(p.by, ByCheck) && !p.IsBalance() {
-			list = append(list, layerBucket(limits, p, "", subject, of))
+			list = append(list, bucketOf(limits, p, "", subject, of))
 		}
 	}
 	return list
@@ -57,13 +57,13 @@ func (set *Set) CheckBalances(of Tenant, key string) (list []SubjectBucket) {
 	return list
 }
 
-// DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those that ownLimits finds.
+// DescriptorBuckets returns the buckets of a descriptor: that of its rule, and those that callerRuleBuckets finds.
 func (set *Set) DescriptorBuckets(limits Limits, domain string, entries []DescriptorEntry) []SubjectBucket {
 	subject := AppendDescriptor(nil, domain, entries)
-	list := ownLimits(limits, set.policies.descriptor, subject, Tenant{})
+	list := callerRuleBuckets(limits, set.policies.descriptor, subject, Tenant{})
 	p, _ := set.Descriptor(domain, entries, nil)
 	if p != nil {
-		b := layerBucket(limits, p, "", subject, Tenant{})
+		b := bucketOf(limits, p, "", subject, Tenant{})
 		b.Shadow = p.Shadow
 		list = append(list, b)
 	}
@@ -76,8 +76,9 @@ type QuotaFinder interface {
 	QuotaRules(like limiter.QuotaID) []limiter.Rule
 }
 
-// ownLimits finds a subject's buckets under p, whose callers bring their own rules. Only quotas and debts remember those rules.
-func ownLimits(limits Limits, p *Limit, subject []byte, of Tenant) (list []SubjectBucket) {
+// callerRuleBuckets finds a subject's buckets under p, whose callers bring their own rules. Only quotas and debts
+// remember those rules.
+func callerRuleBuckets(limits Limits, p *Limit, subject []byte, of Tenant) (list []SubjectBucket) {
 	add := func(rule limiter.Rule) {
 		c := NewCharge(limits, p.Space, rule, subject, of, 1)
 		if !slices.ContainsFunc(list, func(b SubjectBucket) bool { return b.Bucket == c.Bucket }) {

@@ -127,7 +127,7 @@ func (set *Set) userPolicy(plans PlanState, userID, own string) (*Limit, *policy
 	for i := range planned {
 		p := set.policies.userPlans[set.PlanName(planned[i].Plan)]
 		// A higher rate is not enough: 2 a second would refuse a client that sends its 100 a minute at once.
-		if p != nil && moreGenerous(p.Rule, best.Rule) && p.most() >= base.most() {
+		if p != nil && moreGenerous(p.Rule, best.Rule) && p.capacity() >= base.capacity() {
 			best = p
 		}
 	}

@@ -98,7 +98,7 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 		shadowed = last.shadows
 		set.seq = last.seq + 1
 	}
-	set.decisions = newDecisions(guardNames(p.names), counted)
+	set.decisions = newDecisions(counterNames(p.names), counted)
 	set.shadows = newShadowSet(&set.policies, shadowed)
 	return set, nil
 }

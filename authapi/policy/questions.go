@@ -29,7 +29,7 @@ func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 	return NewCharge(limits, policyQuestions, rule, web.AddressKey(by.Addr, &buf), Tenant{}, 1)
 }
 
-// questionCounter returns the index of policyQuestions in the metrics; see guardNames.
+// questionCounter returns the index of policyQuestions in the metrics; see counterNames.
 func (set *Set) questionCounter() int { return len(set.policies.names) + guardCharges }
 
 // MayAskIssuer returns a 429 if the asker has used up its limit for invalid tokens. It spends nothing, so any number of valid

@@ -23,7 +23,7 @@ func (set *Set) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool
 	if p == nil || set.LacksRoute(p.Name, of.Route) {
 		return false
 	}
-	subject := subjectOf{organization: of.Organization, owner: of.Owner, key: of.Key, user: of.User, route: of.Route}
+	subject := subjectParts{organization: of.Organization, owner: of.Owner, key: of.Key, user: of.User, route: of.Route}
 	return p.charge(limits, &subject, 1).Quota == id
 }
 

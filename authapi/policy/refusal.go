@@ -26,12 +26,12 @@ func limitExceeded(policy, detail string, retryAfter int64) *web.Problem {
 }
 
 // Never reports whether r refuses this cost however long the client waits. Such a refusal names no time to come back.
-func Never(r limiter.Rule, cost int64) bool { return max(cost, 1) > (&Limit{Rule: r}).most() }
+func Never(r limiter.Rule, cost int64) bool { return max(cost, 1) > capacityOf(r) }
 
-// never returns the position of the first policy that has refused the request and always will, or -1.
-func (d *Decision) never() int {
+// permanentRefusal returns the position of the first policy that has refused the request and always will, or -1.
+func (d *Decision) permanentRefusal() int {
 	for i := range d.windows {
-		if d.verdicts[i].Outcome == limiter.Refused && d.charges[i].Cost > d.policies[i].most() {
+		if d.verdicts[i].Outcome == limiter.Refused && d.charges[i].Cost > d.policies[i].capacity() {
 			return i
 		}
 	}
@@ -42,7 +42,7 @@ func (d *Decision) never() int {
 func (d *Decision) Exceeded() string {
 	for i := range d.n {
 		if tooLittleLeft(&d.verdicts[i]) && !d.charges[i].Quota.IsZero() {
-			return [...]string{"quota", "slots", "balance"}[turn(d.policies[i].Rule)]
+			return [...]string{"quota", "slots", "balance"}[chargeOrder(d.policies[i].Rule)]
 		}
 	}
 	return "rate"
@@ -110,8 +110,8 @@ func troubleOf(verdicts []limiter.Verdict) (why string) {
 	return why
 }
 
-// why returns the reason for a refusal that will end.
-func (d *Decision) why() string {
+// refusalReason returns the reason for a refusal that will end.
+func (d *Decision) refusalReason() string {
 	trouble := d.Trouble()
 	if trouble != "" {
 		return trouble
@@ -144,21 +144,21 @@ func Reset(rule limiter.Rule, v *limiter.Verdict, now int64) int64 {
 
 // AppendRefusal appends a sentence that says why the request was refused. It needs no escaping in JSON.
 func (d *Decision) AppendRefusal(b []byte) []byte {
-	i := d.never()
+	i := d.permanentRefusal()
 	switch {
 	case i < 0 && d.RetryAfter() == 0:
-		return append(append(b, d.why()...), ", and the key expires before the request could pass, so waiting does not help"...)
+		return append(append(b, d.refusalReason()...), ", and the key expires before the request could pass, so waiting does not help"...)
 	case i < 0:
-		return append(append(b, d.why()...), "; retry_after says when to come back"...)
+		return append(append(b, d.refusalReason()...), "; retry_after says when to come back"...)
 	}
 	p := d.policies[i]
 	b = strconv.AppendInt(append(b, "the request costs "...), d.charges[i].Cost, 10)
-	if p.most() == p.Rule.Limit {
+	if p.capacity() == p.Rule.Limit {
 		b = append(b, " and the limit is "...)
 	} else {
 		b = append(b, " and the burst is "...)
 	}
-	return append(strconv.AppendInt(b, p.most(), 10), ", so waiting does not help"...)
+	return append(strconv.AppendInt(b, p.capacity(), 10), ", so waiting does not help"...)
 }
 
 // Unpayable is a rule of a route that costs more than one of its limits ever admits at once.

@@ -113,7 +113,7 @@ func (s *Shadows) closed() bool {
 // nothing about the request.
 func (d *Decision) takeShadow(s *Shadows) {
 	counters := d.live.shadows.counters
-	of := d.counted()
+	of := d.subjectParts()
 	for _, configured := range d.set.shadow {
 		p := d.applied(configured)
 		if p == nil {

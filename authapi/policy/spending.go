@@ -18,7 +18,7 @@ func (d *Decision) spares(i int) bool {
 		return true
 	case d.Denied:
 		// The customer gets nothing to pay for, and must not be able to use up a limit that others need.
-		return d.isSold(i) || d.shared(p)
+		return d.isSold(i) || d.othersShare(p)
 	default:
 		return d.free() && d.isSold(i)
 	}
@@ -42,7 +42,7 @@ func (d *Decision) guardUnpaid(p *Payer) {
 		return
 	}
 	limit, ceiling := d.key.of(p, d.Now)
-	d.guard = d.n
+	d.guardAt = d.n
 	d.addManagingLimit(limit, ceiling, p.shared, cmp.Or(p.self, p.user), p.tenant().Customer)
 }
 
@@ -53,7 +53,7 @@ func (d *Decision) peekAt(i int) (refused bool) {
 	p := d.policies[i]
 	waived := p == d.waived
 	if waived && d.exempt() { // what the address has spent elsewhere must not slow its clients down
-		*v = limiter.Verdict{Outcome: limiter.Admitted, Remaining: p.most(), ResetAt: (d.Now + 999) / 1000}
+		*v = limiter.Verdict{Outcome: limiter.Admitted, Remaining: p.capacity(), ResetAt: (d.Now + 999) / 1000}
 		return false
 	}
 	*v = d.limits.Peek(d.charges[i])

@@ -47,8 +47,8 @@ type SubjectBucket struct {
 	RefusedCost int64
 }
 
-// layerBucket returns the bucket of a complete subject under p. For source, see [SubjectBucket.Source].
-func layerBucket(limits Limits, p *Limit, source string, subject []byte, of Tenant) SubjectBucket {
+// bucketOf returns the bucket of a complete subject under p. For source, see [SubjectBucket.Source].
+func bucketOf(limits Limits, p *Limit, source string, subject []byte, of Tenant) SubjectBucket {
 	c := NewCharge(limits, p.Space, p.Rule, subject, of, 1)
 	return SubjectBucket{Policy: p.Name, Rule: p.Rule, Bucket: c.Bucket, Quota: c.Quota, Tenant: c.Tenant, Source: source}
 }
@@ -86,9 +86,9 @@ func (set *Set) policiesOf(groups []*policyGroup) (found []policyAtRoute) {
 	return found
 }
 
-// countedBy adds to out the buckets in which the configured policies of groups count the subject. have lists the
+// addConfiguredBuckets adds to out the buckets in which the configured policies of groups count the subject. have lists the
 // subject's dimensions, and begins with its own.
-func (set *Set) countedBy(limits Limits, out *Subject, groups []*policyGroup, a Account, subject subjectOf, have ...Dimension) {
+func (set *Set) addConfiguredBuckets(limits Limits, out *Subject, groups []*policyGroup, a Account, subject subjectParts, have ...Dimension) {
 	t, now := set.termsOf(a), a.Now.UnixMilli()
 	subject.billing = t.billing
 	for _, f := range set.policiesOf(groups) {
@@ -151,16 +151,16 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 	if p != &made.own.Limit { // the key has no own limit, or the plan's has taken its place
 		source = planSource
 	}
-	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(payer.key), payer.tenant())}
+	out.Buckets = []SubjectBucket{bucketOf(limits, p, source, []byte(payer.key), payer.tenant())}
 	if ceiling != nil {
-		out.Buckets = append(out.Buckets, layerBucket(limits, ceiling, planSource, []byte(payer.key), payer.tenant()))
+		out.Buckets = append(out.Buckets, bucketOf(limits, ceiling, planSource, []byte(payer.key), payer.tenant()))
 	}
 	for i, l := range payer.narrower {
 		child := made.child(set, &payer, i)
-		out.Buckets = append(out.Buckets, layerBucket(limits, child, sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
+		out.Buckets = append(out.Buckets, bucketOf(limits, child, sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
 	}
-	of := subjectOf{key: payer.key, self: k.ID, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
-	set.countedBy(limits, &out, []*policyGroup{group}, a, of, ByKey, ByOrganization, ByOwner)
+	of := subjectParts{key: payer.key, self: k.ID, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
+	set.addConfiguredBuckets(limits, &out, []*policyGroup{group}, a, of, ByKey, ByOrganization, ByOwner)
 	out.Buckets = appendManagingLimit(out.Buckets, limits, p, ceiling, payer.shared, k.ID, key.Tenant)
 	return out.named()
 }
@@ -183,8 +183,8 @@ func (set *Set) ExplainOwner(limits Limits, out Subject, a Account, owner string
 	for i, g := range groups {
 		groups[i] = g.owned
 	}
-	of := subjectOf{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, org.Tenant())}
-	set.countedBy(limits, &out, groups, a, of, ByOwner, ByOrganization)
+	of := subjectParts{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, org.Tenant())}
+	set.addConfiguredBuckets(limits, &out, groups, a, of, ByOwner, ByOrganization)
 	return out.named()
 }
 
@@ -200,10 +200,10 @@ func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *s
 			source = "plan " + name
 		}
 	}
-	out.Buckets = []SubjectBucket{layerBucket(limits, p, source, []byte(user.ID), Tenant{ID: user.ID, Account: true})}
+	out.Buckets = []SubjectBucket{bucketOf(limits, p, source, []byte(user.ID), Tenant{ID: user.ID, Account: true})}
 	tenant := TenantOf(limits, user.ID)
-	of := subjectOf{user: user.ID, organization: user.PersonalOrg, userTenant: tenant, organizationTenant: tenant}
-	set.countedBy(limits, &out, []*policyGroup{group}, a, of, ByUser, ByOrganization)
+	of := subjectParts{user: user.ID, organization: user.PersonalOrg, userTenant: tenant, organizationTenant: tenant}
+	set.addConfiguredBuckets(limits, &out, []*policyGroup{group}, a, of, ByUser, ByOrganization)
 	out.Buckets = appendManagingLimit(out.Buckets, limits, p, nil, false, user.ID, 0)
 	return out.named()
 }
@@ -214,8 +214,8 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subj
 	if out.Environment == "" { // a member's requests count for the token's organization, with the users' policies of its plan
 		groups = append(groups, set.policies.users[groups[0].plan])
 	}
-	of := subjectOf{organization: org.ID, organizationTenant: TenantOf(limits, org.Tenant())}
-	set.countedBy(limits, &out, groups, a, of, ByOrganization)
+	of := subjectParts{organization: org.ID, organizationTenant: TenantOf(limits, org.Tenant())}
+	set.addConfiguredBuckets(limits, &out, groups, a, of, ByOrganization)
 	return out.named()
 }
 
@@ -223,11 +223,11 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subj
 func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
 	subject := web.AddressKey(addr, new([16]byte))
 	for _, p := range []*Limit{set.policies.anonymous, set.policies.documents, set.policies.signIn} {
-		out.Buckets = append(out.Buckets, layerBucket(limits, p, "", subject, Tenant{}))
+		out.Buckets = append(out.Buckets, bucketOf(limits, p, "", subject, Tenant{}))
 	}
 	for _, r := range set.Routes() {
 		if r.AnonymousLimit != nil {
-			b := layerBucket(limits, set.policies.addresses[r.Slot()].anonymous, "the route's anonymous_limit", subject, Tenant{})
+			b := bucketOf(limits, set.policies.addresses[r.Slot()].anonymous, "the route's anonymous_limit", subject, Tenant{})
 			b.Route = r.Name
 			out.Buckets = append(out.Buckets, b)
 		}
@@ -242,6 +242,6 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 	for _, g := range set.policies.users {
 		groups = append(groups, g)
 	}
-	set.countedBy(limits, &out, groups, Account{}, subjectOf{address: subject}, ByAddress)
+	set.addConfiguredBuckets(limits, &out, groups, Account{}, subjectParts{address: subject}, ByAddress)
 	return out.named()
 }

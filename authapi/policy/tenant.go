@@ -50,7 +50,7 @@ func (p *Payer) tenant() Tenant {
 
 // tenant returns the Tenant of a subject under a configured policy. It uses only what is part of the subject, or follows from it:
 // a key never changes its organization, but a user can act for several.
-func (p *Limit) tenant(s *subjectOf) Tenant {
+func (p *Limit) tenant(s *subjectParts) Tenant {
 	var t Tenant
 	first := p.by[0] // they are in the order of dimensions
 	// The subject of a claimed address includes the organization; see Limit.charge.

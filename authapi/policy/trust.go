@@ -61,8 +61,9 @@ func (d *Decision) beyondTrust(p *Limit) bool {
 	}
 }
 
-// protects reports whether the configured policy p does not count the request, because only a distrusted service asks for that.
-func (d *Decision) protects(p *Limit) bool {
+// skipsDistrusted reports whether the configured policy p leaves the request out. It does if it would count the request
+// only because of a cost or a hold that it distrusts.
+func (d *Decision) skipsDistrusted(p *Limit) bool {
 	if !d.distrusts(p) {
 		return false
 	}
@@ -70,8 +71,8 @@ func (d *Decision) protects(p *Limit) bool {
 	return p.isSlots() || d.routeCost == 0
 }
 
-// shared reports whether other customers than the caller spend from its bucket under p.
-func (d *Decision) shared(p *Limit) bool {
+// othersShare reports whether other customers than the caller spend from its bucket under p.
+func (d *Decision) othersShare(p *Limit) bool {
 	if slices.Contains(p.by, ByAddress) {
 		return false
 	}

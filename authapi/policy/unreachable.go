@@ -41,7 +41,7 @@ func UnreachablePolicies(limits LimitConfig, routes []route.Route) (list []Unrea
 func (p *Limit) hiddenBy(basic limiter.Rule) bool {
 	windows := (p.Rule.Length() + basic.Length() - 1) / basic.Length() // of basic in one of p, rounded up
 	admitted := float64(basic.Limit)*float64(windows) + float64(basic.Burst)
-	return basic.Limit > 0 && admitted < float64(p.Rule.Limit) && (&Limit{Rule: basic}).most() <= p.most()
+	return basic.Limit > 0 && admitted < float64(p.Rule.Limit) && capacityOf(basic) <= p.capacity()
 }
 
 // unreachableInPlans checks each of p's limits for a plan. It reports p's general limit only if no plan reaches it, because
