@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest/contract"
-	"sluice/authapi/internal/testhook"
+	"sluice/authapi/openapi"
 )
 
 func TestOpenAPI_IsValid(t *testing.T) {
 	t.Parallel()
-	contract.New(testhook.OpenAPI).CheckDocument(t)
+	contract.New(openapi.Document()).CheckDocument(t)
 }

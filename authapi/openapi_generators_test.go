@@ -8,13 +8,13 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest"
-	"sluice/authapi/internal/testhook"
+	"sluice/authapi/openapi"
 )
 
 // Programs make clients of the OpenAPI document. These tests hold it to what such programs need beyond a valid document.
 
 var openAPIDocument = sync.OnceValue(func() (doc object) {
-	if err := json.Unmarshal(testhook.OpenAPI, &doc); err != nil {
+	if err := json.Unmarshal(openapi.Document(), &doc); err != nil {
 		panic(err)
 	}
 	return doc

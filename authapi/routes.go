@@ -18,6 +18,6 @@ func (s *Server) edgeRoutes() []edge.Route {
 		{Method: "GET", Pattern: "/livez", Handle: handleLivez, Query: edge.AnyQuery, Layer: edge.LayerNone},
 		{Method: "GET", Pattern: "/readyz", Handle: s.handleReadyz, Query: edge.AnyQuery, Layer: edge.LayerNone},
 		{Method: "GET", Pattern: "/api/v1/health", Handle: s.handleHealth, Layer: edge.LayerAll, Query: edge.AnyQuery},
-		{Method: "GET", Pattern: "/openapi.json", Handle: handleOpenAPI, Layer: edge.LayerDocuments},
+		{Method: "GET", Pattern: "/openapi.json", Handle: openAPIHandler(), Layer: edge.LayerDocuments},
 	}...)
 }

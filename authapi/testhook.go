@@ -3,7 +3,6 @@ package authapi
 import "sluice/authapi/internal/testhook"
 
 func init() {
-	testhook.OpenAPI = openAPI
 	testhook.Inspect = func(server any) testhook.Parts {
 		s := server.(*Server)
 		return testhook.Parts{

@@ -9,11 +9,11 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest/contract"
-	"sluice/authapi/internal/testhook"
+	"sluice/authapi/openapi"
 )
 
 // checker is built before the tests run, so that it delays no request.
-var checker = contract.New(testhook.OpenAPI)
+var checker = contract.New(openapi.Document())
 
 // holdToContract reports what the OpenAPI document does not describe of a request and its answer.
 func holdToContract(t testing.TB, req *http.Request, body string, a Answer) {

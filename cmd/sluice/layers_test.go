@@ -57,7 +57,7 @@ var layers = []area{
 			"apitest",
 			"apitest/contract apitest/authtest apitest/authtest/idp apitest/authtest/issuertest grpcapi why",
 			".",
-			"explain internal/testhook",
+			"explain internal/testhook openapi/print",
 			"account/oauth operator",
 			"owner prepaid",
 			"usage",
@@ -69,7 +69,7 @@ var layers = []area{
 			"edge/conn credential usage/period",
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route",
-			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration textfile tick web",
+			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick web",
 		},
 	},
 	{
@@ -112,8 +112,9 @@ var layers = []area{
 		},
 	},
 	{
-		folder: "docs",
-		rows:   []string{"docstest"},
+		folder:   "docs",
+		testsUse: "authapi/openapi",
+		rows:     []string{"docstest"},
 	},
 }
 

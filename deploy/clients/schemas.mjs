@@ -1,11 +1,11 @@
-// Writes the schemas that the clients use into a directory, as one OpenAPI document for each language's generator.
+// Reads openapi.json in a directory, and writes the schemas that the clients use there: one OpenAPI document for each language's generator.
 
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-const source = join(import.meta.dirname, "../../authapi/openapi");
-const parts = readdirSync(source).map((name) => JSON.parse(readFileSync(join(source, name), "utf8")));
-const operations = parts.flatMap((part) => Object.values(part.paths ?? {})).flatMap(Object.values);
+const directory = process.argv[2];
+const api = JSON.parse(readFileSync(join(directory, "openapi.json"), "utf8"));
+const operations = Object.values(api.paths).flatMap(Object.values);
 const operation = (id) => operations.find((o) => o.operationId === id);
 const body = (id) => operation(id).requestBody.content["application/json"].schema;
 const mapValues = (object, f) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, f(value, name)]));
@@ -27,7 +27,7 @@ const unnamed = {
   UsageFilter: filter("getUsage"),
   PeriodFilter: filter("getUsagePeriods"),
 };
-const all = Object.assign({}, ...parts.map((part) => part.components?.schemas), unnamed);
+const all = { ...api.components.schemas, ...unnamed };
 
 const roots = [
   "KeyChecks", "KeyVerdicts", "LimitChecks", "LimitAnswers", "NewAPIKey", "APIKeyList", "RotatedKey", "Problem",
@@ -89,7 +89,7 @@ function goField(parent, name, { oneOf, enum: values, ...field }) {
 
 function write(file, schemas) {
   const document = { openapi: "3.1.0", info: { title: "Sluice", version: "1" }, paths: {}, components: { schemas } };
-  writeFileSync(join(process.argv[2], file), JSON.stringify(document));
+  writeFileSync(join(directory, file), JSON.stringify(document));
 }
 
 write("typescript.json", schemas);

@@ -5,11 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"sluice/authapi/openapi"
 )
 
 func TestPublicAPI_AsDocumented(t *testing.T) {
 	t.Parallel()
-	CheckAPI(t, "../../docs/reference/api", ReadJSON(t, "../../authapi/openapi/*.json"))
+	CheckAPI(t, "../../docs/reference/api", ParseJSON(t, openapi.Document()))
 }
 
 func TestRow_KeepsTextInItsCell(t *testing.T) {
@@ -22,7 +24,7 @@ func TestRow_KeepsTextInItsCell(t *testing.T) {
 
 func TestAPIPages_DescribeAnObjectOnce(t *testing.T) {
 	t.Parallel()
-	pages := apiPages(t, ReadJSON(t, "../../authapi/openapi/*.json"))
+	pages := apiPages(t, ParseJSON(t, openapi.Document()))
 	all := strings.Join(slices.Collect(maps.Values(pages)), "")
 	for _, row := range []string{"| `last_used_ip` ", "| `withdrawn` "} { // of a key and a balance, which many calls return
 		if n := strings.Count(all, row); n != 1 || !strings.Contains(pages[objectsPage], row) {

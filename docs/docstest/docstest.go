@@ -4,8 +4,9 @@
 // [Check]. With the flag -update, Check writes the list into the page. `go generate ./docs/docstest` does that for all lists.
 package docstest
 
-// The test of cmd/sluice writes codes.json, which others read, so they run one after the other.
-//go:generate go test -p 1 -count 1 ../../cmd/sluice ../../node/metrics ../../node/adminapi ../../node/config . -run AsDocumented -update
+// The test of cmd/sluice writes codes.json, which the other tests embed. So they are compiled after it has run.
+//go:generate go test -count 1 ../../cmd/sluice -run AsDocumented -update
+//go:generate go test -p 1 -count 1 ../../node/metrics ../../node/adminapi ../../node/config . -run AsDocumented -update
 
 import (
 	"flag"

@@ -1,10 +1,10 @@
 package docstest
 
 import (
+	"bytes"
 	"encoding/json"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -57,38 +57,35 @@ func (o Object) Resolve(part Object) Object {
 	return whole
 }
 
-func (o Object) merge(part Object) {
-	for name, value := range part {
-		if inner := o.At(name); inner != nil {
-			inner.merge(AsObject(value))
-		} else {
-			o[name] = value
-		}
+// ReadJSON returns the object in the file at path. Numbers are of type json.Number.
+func ReadJSON(t testing.TB, path string) Object {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
 	}
+	o, err := parseJSON(text)
+	if err != nil {
+		t.Fatalf("%s: %v", path, err)
+	}
+	return o
 }
 
-// ReadJSON merges the objects in the files that match the pattern. Numbers are of type json.Number.
-func ReadJSON(t testing.TB, pattern string) Object {
+// ParseJSON is like [ReadJSON], but takes the text itself.
+func ParseJSON(t testing.TB, text []byte) Object {
 	t.Helper()
-	paths, err := filepath.Glob(pattern)
-	if len(paths) == 0 {
-		t.Fatalf("no file matches %s: %v", pattern, err)
+	o, err := parseJSON(text)
+	if err != nil {
+		t.Fatal(err)
 	}
-	whole := Object{}
-	for _, path := range paths {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		decoder := json.NewDecoder(strings.NewReader(string(text)))
-		decoder.UseNumber()
-		var part Object
-		if err := decoder.Decode(&part); err != nil {
-			t.Fatalf("%s: %v", path, err)
-		}
-		whole.merge(part)
-	}
-	return whole
+	return o
+}
+
+func parseJSON(text []byte) (o Object, err error) {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	err = decoder.Decode(&o)
+	return o, err
 }
 
 // JSON returns v as indented JSON, with a line break at the end.

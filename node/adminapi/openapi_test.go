@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/authapi/openapi"
 	"sluice/docs/docstest"
 )
 
@@ -27,7 +28,7 @@ func TestCalls_AsDocumented(t *testing.T) {
 	t.Parallel()
 	doc, calls := docstest.ReadJSON(t, "reference/base.json"), docstest.ReadJSON(t, "reference/calls.json")
 	s := &schemas{
-		t: t, public: docstest.ReadJSON(t, "../../authapi/openapi/*.json"),
+		t: t, public: docstest.ParseJSON(t, openapi.Document()),
 		texts: docstest.ReadJSON(t, "reference/fields.json"), named: doc.At("components", "schemas"),
 	}
 	doc.At("info")["version"] = s.public.At("info")["version"]

@@ -1,7 +1,7 @@
 // Package testhook lets the tests of the packages below authapi reach the parts of a running server.
 //
 // Those tests cannot use an export_test.go of package authapi, and what authapi exports is promised to programs. So authapi sets
-// [Inspect] and [OpenAPI] when it is initialized, and reads [PasswordFloor]. No other code of the product uses this package.
+// [Inspect] when it is initialized, and reads [PasswordFloor]. No other code of the product uses this package.
 package testhook
 
 import (
@@ -34,9 +34,6 @@ type Parts struct {
 var (
 	// Inspect returns the parts of an *authapi.Server. It panics if server has another type.
 	Inspect func(server any) Parts
-
-	// OpenAPI is the document that servers serve.
-	OpenAPI []byte
 
 	// PasswordFloor is the lowest cost of password hashes. The zero value means the safe default. Only tests lower it, before they
 	// start a server: they would take minutes otherwise.
