@@ -307,7 +307,9 @@ func (b builder) cluster() {
 	// The record stays a little below the size from which it would take no room in a transaction.
 	b.Store(record.AtLimiter, state.LimiterState{
 		Horizon: largestNow,
-		Rosters: listOf(190, func(i int) state.Roster { return state.Roster{Index: uint64(i), From: 2*largestNow - 1000 + int64(i), Nodes: nodes} }),
+		Rosters: listOf(190, func(i int) state.Roster {
+			return state.Roster{Index: uint64(i), From: 2*largestNow - 1000 + int64(i), Nodes: nodes}
+		}),
 		Leaves: listOf(1023, func(i int) state.LeaveInfo {
 			return state.LeaveInfo{Leaver: idOf("nod", 4000+i), Heir: nodes[0], List: fsmtest.Hash("list")}
 		}),
