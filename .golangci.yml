@@ -3,7 +3,7 @@ version: "2"
 
 run:
   timeout: 10m
-  build-tags: [contract, full]
+  build-tags: [contract]
 
 linters:
   default: none

@@ -145,3 +145,8 @@ func TestProviderNames_GoBeforeNewEndpoints(t *testing.T) {
 		x.Want(b.Get(apitest.CallbackPath(t, back)), 200, "")
 	}
 }
+
+func TestOpenAPI_IsValid(t *testing.T) {
+	t.Parallel()
+	apitest.CheckDocument(t)
+}

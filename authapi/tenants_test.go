@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
@@ -90,6 +91,7 @@ func (u *heavyUser) callEverything(credential string, key apitest.Object) {
 
 // TestOneAccountHurtsNobody_Long has the default rates. The bounds of storage and memory are scaled down.
 func TestOneAccountHurtsNobody_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const room, rounds, day = 1 << 20, 8, 24 * time.Hour
 	e := apitest.StartMetered(t, func(cfg *authapi.Config) {

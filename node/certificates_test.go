@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -93,6 +94,7 @@ func (a *authority) trust() *tls.Config {
 }
 
 func TestTLS_ServesAndReloads_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	a := newAuthority(t)
 	dir := t.TempDir()

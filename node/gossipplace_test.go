@@ -5,6 +5,7 @@ import (
 	"net"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -12,6 +13,7 @@ import (
 // A machine leads its own name to an address that no other machine can use, as /etc/hosts does on Debian and in containers. The others know
 // better, and gossip goes where their connections go.
 func TestGossip_OwnNameLeadsElsewhere_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var own []*nodetest.DNS // what each machine looks up
 	for range 3 {

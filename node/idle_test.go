@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -30,6 +31,7 @@ func (l countedLog) StoreLogs(entries []*raft.Log) error {
 // An idle leader sends an entry and then its commit, and does not repeat itself. It reads the log for every such call. An entry
 // needs 8 reads in a cluster of three; a leader that never rests makes more than a hundred a second.
 func TestIdle_LeaderDoesNotRepeatItself_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const nodes, entries, mostReads = 3, 4, 20
 	var reads, appends atomic.Int64

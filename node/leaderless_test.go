@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
@@ -17,6 +18,7 @@ import (
 
 // A node that has lost its state rebuilds exactly the committed part without a leader, and serves from it.
 func TestStart_WithoutLeader_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	disks := make(nodetest.Disks, 3)
 	c := nodetest.Start(t, 3, nodetest.WithOptions(disks.Options), nodetest.WithConfig(func(i int, cfg *node.Config) {
@@ -100,6 +102,7 @@ func TestStart_WithoutLeader_Long(t *testing.T) {
 
 // Even with "serve", a write waits through an election, and a restarted node that finds a leader catches up before it serves.
 func TestServe_WaitsIfThereIsALeader_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	disks := make(nodetest.Disks, 3)
 	c := nodetest.Start(t, 3, nodetest.WithOptions(disks.Options), nodetest.WithConfig(func(_ int, cfg *node.Config) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -136,6 +137,7 @@ func TestOAuth_AnyNodeFinishes(t *testing.T) {
 // TestOAuth_RaceBetweenNodes_Long: of callbacks of one sign-in on several nodes at the same instant exactly one wins, and of
 // exchanges of one code too.
 func TestOAuth_RaceBetweenNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c, provider := newOAuthCluster(t, 3)
 	const rounds = 20

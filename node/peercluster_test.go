@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -61,6 +62,7 @@ func newAuthorityOf(t *testing.T, cluster string) node.PeerPair {
 // Three nodes with certificates of an operator's own get new ones, and another authority, while writes go on through each of them; a
 // node with another's certificate does not start, and one of another authority is not taken in.
 func TestPeerCertificates_RotateUnderLoad_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	old, next := newAuthorityOf(t, "test"), newAuthorityOf(t, "test")
 	c := nodetest.New(t, 3, nodetest.WithConfig(nodetest.Admin))

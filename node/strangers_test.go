@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -34,6 +35,7 @@ func sumOf(e nodetest.Metrics, name string) (sum float64) {
 // Random bytes on every port between nodes, plain and in frames that look like a beginning, cost no memory, stop no write, exceed no
 // limit, and are counted. It runs alone, because it measures the memory of the whole process.
 func TestStrangers_RandomBytes_Long(t *testing.T) {
+	longtest.Skip(t)
 	const limit = 60
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Monthly(i, cfg)

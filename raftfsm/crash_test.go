@@ -3,7 +3,6 @@ package raftfsm_test
 import (
 	"bufio"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -28,10 +27,6 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 		return
-	}
-	flag.Parse()
-	if flag.Lookup("test.run").Value.String() == "" { // `.ci/run long` runs those that take long
-		flag.Set("test.skip", "_Long$")
 	}
 	os.Exit(m.Run())
 }

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
@@ -90,6 +91,7 @@ func TestHashIndex_IsAMap(t *testing.T) {
 // Every id comes back as it was, whichever form it has.
 // After a start the index is filled in the order of the hashes.
 func TestHashIndex_FilledInOrder_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	x := raftfsm.NewHashIndex()
 	const n = 20_000 // of one shard

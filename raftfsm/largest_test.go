@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"sluice/limiter/calendar"
+	"sluice/limiter/longtest"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/fsmtest"
@@ -34,6 +35,7 @@ type largest struct {
 
 // Every command is stored, with its largest input and on the largest state. Each row is undone, so that all share one state.
 func TestLargest_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := largestState(t)
 	for _, row := range largestRows() {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/recordtest"
@@ -15,6 +16,7 @@ import (
 
 // The same log gives the same results and reads in Badger, with its indexes and a warm cache, and in memory without either.
 func TestView_AgreesWithPlainReadsInMemory_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for level := uint64(1); level <= state.Level; level++ {
 		logs := randomLog(t, level, 1000)

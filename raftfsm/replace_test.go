@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
@@ -165,6 +166,7 @@ func TestWriteReplaced_EndsSessions(t *testing.T) {
 }
 
 func TestWriteReplaced_RefusesDamage_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := fsmtest.GoldenState(t)
 	backup := fsmtest.TakeSnapshot(t, f.FSM)

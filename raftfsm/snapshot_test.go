@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
@@ -113,6 +114,7 @@ func TestSnapshot_PersistFailureCancels(t *testing.T) {
 
 // Whatever is wrong with a snapshot, the restore ends the process, and the old state is there after the next start.
 func TestRestore_BadSnapshotLeavesTheOldState_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	good := fsmtest.TakeSnapshot(t, fsmtest.GoldenState(t).FSM)
 	other := fsmtest.Fresh(t)

@@ -25,19 +25,12 @@ import (
 
 func init() { testhook.PasswordFloor = CheapArgon2 }
 
-// Main runs a package's tests and exits. It leaves out long tests unless tests are named.
+// Main runs a package's tests and exits.
 func Main(m *testing.M) {
 	flag.Parse()
 	// More at a time than there are cores: most of the time tests wait for a timeout or for their server's end.
 	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
 		parallel.Value.Set(strconv.Itoa(max(runtime.GOMAXPROCS(0), 4)))
-	}
-	whole := true
-	for _, name := range []string{"test.run", "test.skip", "test.list", "test.fuzz", "test.bench"} {
-		whole = whole && flag.Lookup(name).Value.String() == ""
-	}
-	if whole {
-		flag.Set("test.skip", "_Long$")
 	}
 	code := m.Run()
 	if err := reportCalls(); err != nil {

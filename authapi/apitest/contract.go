@@ -35,3 +35,9 @@ func reportCalls() error {
 	_, err = f.WriteString(checker.Calls())
 	return errors.Join(err, f.Close())
 }
+
+// CheckDocument fails the test if the OpenAPI document does not fit the schema of OpenAPI 3.1, or an example does not fit its schema.
+func CheckDocument(t testing.TB) {
+	t.Helper()
+	contract.New(openapi.Document()).CheckDocument(t)
+}

@@ -11,3 +11,9 @@ import (
 func holdToContract(testing.TB, *http.Request, string, Answer) {}
 
 func reportCalls() error { return nil }
+
+// CheckDocument skips the test without the tag contract.
+func CheckDocument(t testing.TB) {
+	t.Helper()
+	t.Skip("needs a validator that takes minutes to compile: run it with go test -tags contract")
+}

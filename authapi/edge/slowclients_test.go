@@ -12,6 +12,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/limiter/longtest"
 )
 
 const (
@@ -22,6 +23,7 @@ const (
 
 // TestSlowClients_DelayNobody_Long attacks with slow headers and slow bodies while a good client goes about its business.
 func TestSlowClients_DelayNobody_Long(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("takes seconds")
 	}

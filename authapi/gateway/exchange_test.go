@@ -15,6 +15,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/limiter/longtest"
 )
 
 // within fails the test where a channel says nothing in time.
@@ -441,6 +442,7 @@ func TestExchange_Continue(t *testing.T) {
 // TestExchange_ManyDownloads_Long holds a thousand downloads open at once, each in the middle of a body that is far larger than what
 // memory there is for it, and reads them all to the end.
 func TestExchange_ManyDownloads_Long(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("takes some seconds")
 	}

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
 )
 
@@ -94,6 +95,7 @@ func TestLeakReport_RepeatedWarningsWriteNothing(t *testing.T) {
 
 // The report takes longer than the read timeout, but each of its parts takes a fifth of it.
 func TestLeakReport_OnASlowLine_Long(t *testing.T) {
+	longtest.Skip(t)
 	if testing.Short() {
 		t.Skip("it takes seconds of real time")
 	}

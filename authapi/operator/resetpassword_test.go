@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
 )
 
@@ -56,6 +57,7 @@ func TestResetPassword_ChainsOfLargeKeys(t *testing.T) {
 }
 
 func TestResetPassword_EachStepHasItsOwnDeadline_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	p := e.Register()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi/apitest"
+	"sluice/limiter/longtest"
 )
 
 var leakSeeds = flag.Uint64("leak-seeds", 24, "how many histories TestLeak_Recovery_Long plays")
@@ -186,6 +187,7 @@ func (h *leakHistory) followManual(leaked *heldKey, before time.Time) {
 
 // After the manual's recovery, no secret that the thief has seen works, and the other keys work as they did.
 func TestLeak_Recovery_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for seed := range *leakSeeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {

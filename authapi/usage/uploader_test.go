@@ -1,5 +1,3 @@
-//go:build full
-
 package usage_test
 
 import (

@@ -17,7 +17,7 @@ var layers = []area{
 	{
 		folder:   "cmd/sluice",
 		uses:     "authapi/... bench bench/balances bench/floor bench/scale node/...",
-		testsUse: "docs/docstest raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
+		testsUse: "docs/docstest limiter/longtest raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
 			"internal/cli sluicetest systemtest/checker",
@@ -31,7 +31,7 @@ var layers = []area{
 	{
 		folder:   "node",
 		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
-		testsUse: "docs/docstest raftfsm/fsmtest",
+		testsUse: "docs/docstest limiter/longtest raftfsm/fsmtest",
 		rows: []string{
 			"clustertest nodetest tracing/tracingtest",
 			".",
@@ -52,7 +52,7 @@ var layers = []area{
 	{
 		folder:   "authapi",
 		uses:     "limiter limiter/balance limiter/calendar limiter/checksum limiter/quota raftfsm/state",
-		testsUse: "raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
+		testsUse: "limiter/longtest raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
 		rows: []string{
 			"apitest",
 			"apitest/contract apitest/authtest apitest/authtest/idp apitest/authtest/issuertest grpcapi why",
@@ -82,13 +82,13 @@ var layers = []area{
 			"internal/table",
 			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/wire",
 			"internal/rule",
-			"balance calendar checksum",
+			"balance calendar checksum longtest",
 		},
 	},
 	{
 		folder:   "raftfsm",
 		uses:     "limiter/calendar limiter/quota",
-		testsUse: "limiter", // they make the IDs of quotas
+		testsUse: "limiter limiter/longtest", // they make the IDs of quotas
 		rows: []string{
 			"fsmtest",
 			". recordtest",
@@ -100,7 +100,8 @@ var layers = []area{
 		},
 	},
 	{
-		folder: "bench", // it sees a cluster only through HTTP
+		folder:   "bench", // it sees a cluster only through HTTP
+		testsUse: "limiter/longtest",
 		rows: []string{
 			". balances floor scale",
 			"internal/compare",

@@ -16,11 +16,12 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/limiter/quota"
 )
 
 var (
-	schedules = flag.Uint64("schedules", 500, "number of schedules for the simulator")
+	schedules = flag.Uint64("schedules", defaultSchedules(), "number of schedules for the simulator")
 	onlySeed  = flag.Uint64("seed", 0, "run this one schedule of the simulator; with -v, print it")
 	without   = flag.Int("without", -1, "switch off the safeguard with this bit number in TestSimulator_Schedules")
 )
@@ -97,6 +98,13 @@ func TestSimulator_Schedules(t *testing.T) {
 	t.Run("terms", func(t *testing.T) { playSchedules(t, runTerms, *schedules/8) })
 }
 
+func defaultSchedules() uint64 {
+	if longtest.Enabled() {
+		return 500
+	}
+	return 50
+}
+
 func playSchedules(t *testing.T, shop func(*world), count uint64) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // a schedule leaves nothing but garbage
 	var off quota.Safeguards
@@ -105,12 +113,9 @@ func playSchedules(t *testing.T, shop func(*world), count uint64) {
 	}
 	var broken violation
 	seed := *onlySeed
-	switch {
-	case seed != 0:
+	if seed != 0 {
 		broken = play(seed, shop, off, t.Logf)
-	case testing.Short():
-		seed, broken = search(count/10, shop, off)
-	default:
+	} else {
 		seed, broken = search(count, shop, off)
 	}
 	if broken != "" {
@@ -119,10 +124,8 @@ func playSchedules(t *testing.T, shop func(*world), count uint64) {
 }
 
 // Without any one of the safeguards, some schedule breaks a promise. With it, the same schedule does not.
-func TestSimulator_NeedsEverySafeguard(t *testing.T) {
-	if testing.Short() {
-		t.Skip("searches thousands of schedules")
-	}
+func TestSimulator_NeedsEverySafeguard_Long(t *testing.T) {
+	longtest.Skip(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	for bit := 0; quota.Safeguards(1)<<bit < quota.EndOfSafeguards; bit++ {
 		shop := pick(quota.Safeguards(1)<<bit >= quota.ReferenceOnce, runShop, nil)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -137,6 +138,7 @@ func TestAdminAccounts(t *testing.T) {
 // Tokens of the key before a rotation verify on every node until they end; the new key signs on every node once it has
 // been known for long enough.
 func TestRotateSigningKey_OnAllNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var ahead atomic.Int64
 	clock := func(int) func() time.Time {

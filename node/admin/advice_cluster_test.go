@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
@@ -103,6 +104,7 @@ func TestAdvice_FullDisk(t *testing.T) {
 
 // A node loses its disk and starts at the same address. Until it is removed, its allowance of the month is in doubt.
 func TestAdvice_LostDisk_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Admin(i, cfg)
@@ -165,6 +167,7 @@ func namedCluster(t *testing.T) (c *nodetest.Cluster, dns []*nodetest.DNS, host 
 func peerName(m *nodetest.Member) string { return m.Config.Name + ".example.test" }
 
 func TestAdvice_CutPeerLinks_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c, dns, host := namedCluster(t)
 	for i := range c.Members {
@@ -206,6 +209,7 @@ func TestAdvice_CutPeerLinks_Long(t *testing.T) {
 }
 
 func TestAdvice_CutGossip_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c, dns, host := namedCluster(t)
 	if host == "127.0.0.1" {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
@@ -110,6 +111,7 @@ func longestList() adminapi.BlocksRequest {
 }
 
 func TestBlocks_LongestListAfterManyHaveExpired_Long(t *testing.T) {
+	longtest.Skip(t)
 	m := nodetest.Start(t, 2, nodetest.WithConfig(nodetest.Hourly)).Members[0]
 	// Expired blocks count until the other node has confirmed the clock. From then on, each change removes them first.
 	nodetest.WaitFor(t, "a confirmed clock", func() error {

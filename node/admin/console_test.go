@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"sluice/authapi/explain"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/metrics/history"
 	"sluice/node/nodetest"
@@ -52,6 +53,7 @@ func (p *consolePage) want(status int, m *nodetest.Member, call, body string, he
 }
 
 func TestConsole_OperatorsSessions_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	read := node.NewSecret()
 	c := nodetest.Start(t, 2, nodetest.WithConfig(func(_ int, cfg *node.Config) {
@@ -119,6 +121,7 @@ func TestConsole_OperatorsSessions_Long(t *testing.T) {
 }
 
 func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		if nodetest.Hourly(i, cfg); i == 2 {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"sluice/authapi"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -52,6 +53,7 @@ func hexHash(key string) string {
 }
 
 func TestAdminImport_PeopleMoveHere_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
@@ -245,6 +247,7 @@ func TestAdminImport_OrderOfLines(t *testing.T) {
 // The audit log tells of every user that an import added, also if its caller has gone. What comes out of that cluster goes into
 // another one.
 func TestAdminImport_CutOffAndMoved_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	first := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
 	ctx, cancel := context.WithCancel(nodetest.Context(t))

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
@@ -17,6 +18,7 @@ import (
 // The keys of gossip change under three nodes that share out limits all the while: nobody loses sight of anybody, no packet is
 // unreadable, and exactly the limit passes.
 func TestKeyring_RotatesUnderLoad_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const limit = 600
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
@@ -130,6 +132,7 @@ func TestKeyring_RotatesUnderLoad_Long(t *testing.T) {
 // A node that sleeps through a rotation gets the keys from the log when it comes back, as does one that joins later: neither could
 // read a packet of the others before.
 func TestKeyring_NodesThatWereAway_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
 	away := c.Followers()[0]

@@ -1,5 +1,3 @@
-//go:build full
-
 package backup_test
 
 import (

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -15,12 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/backupfile"
 	"sluice/node/nodetest"
 )
 
 func TestRestore_IntoAnotherCluster_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	key := node.Secret(node.NewSecret())
 	source := nodetest.Start(t, 1, nodetest.WithSecretsKey(key))
@@ -163,6 +163,7 @@ func TestRestore_AnotherKeyForSecrets(t *testing.T) {
 // Writes go on while a backup comes in, again and again: each is answered for good or not at all, the horizon never falls,
 // and in the end all nodes hold the same.
 func TestRestore_WhileWriting_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous))
 	nodetest.SignUp(t, c.Members[0], "anna")
@@ -227,6 +228,7 @@ func TestRestore_WhileWriting_Long(t *testing.T) {
 
 // What a refused restore says to do makes the next one work.
 func TestRestore_OtherKeyAsAdvised_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	source := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous))
 	nodetest.SignUp(t, source.Members[0], "anna")

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/backupfile"
 	"sluice/node/nodetest"
@@ -34,6 +33,7 @@ func keyFile(t *testing.T) (path string, key backupfile.Key) {
 }
 
 func TestAdminBackup_FromAnyNode_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	path, configured := keyFile(t)
 	_, asked := keyFile(t)

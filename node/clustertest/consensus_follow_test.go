@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -15,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/logstore"
@@ -38,6 +37,7 @@ func registerAll(t *testing.T, n *node.Node, count int) {
 // A follower whose own log goes on where the cluster's was another gets a snapshot in its place. It ends then, and follows after its next
 // start: Raft would refuse all that comes after the snapshot.
 func TestFollow_AfterLogOfItsOwn_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var logs [3]node.LogStore
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.FrequentSnapshots), nodetest.WithOptions(func(i int) []node.Option {
@@ -137,6 +137,7 @@ func TestOpen_LogLost(t *testing.T) {
 }
 
 func TestRecovery_FromSnapshot_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.FrequentSnapshots))
 	const users = 100
@@ -196,6 +197,7 @@ func TestOpen_StateAheadOfTheLog(t *testing.T) {
 
 // Raft's own retries would reach this follower only 20 seconds after it stopped.
 func TestFollow_SoonAfterAnOutage_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	leader, late := c.Members[c.Leader()].Node, c.Followers()[0]

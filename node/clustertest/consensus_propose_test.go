@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
@@ -133,6 +132,7 @@ func TestPropose_SameRequestHappensOnce(t *testing.T) {
 }
 
 func TestPropose_WithoutMajority_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
 		cfg.Auth.MaxStaleness = node.DefaultConfig().Auth.MaxStaleness

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
@@ -22,6 +21,7 @@ func atLevel6(int) []node.Option { return []node.Option{node.WithLevel(6)} }
 
 // This entry stopped the nodes of 0.6.0. They were left with the entry in the log, and a state that had not applied it.
 func TestEntryThatDoesNotFit_StartAndRecover_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithOptions(atLevel6))
 	m := c.Members[0]

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -12,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
@@ -134,6 +133,7 @@ func TestStorage_CriticalDisk(t *testing.T) {
 
 // A snapshot that would bring the volume below the critical threshold is not written; it is once there is space.
 func TestStorage_NoSnapshotWithoutSpace_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	free := nodetest.NewSpaces(1)
 	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.FrequentSnapshots), nodetest.WithOptions(free.Options))

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -14,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/datadir"
 	"sluice/node/nodetest"
@@ -130,6 +129,7 @@ func wantAdvice(t *testing.T, err error, advice string) {
 
 // A node without peers survives damage to any file, except to those that nothing can replace.
 func TestDamage_EachFile_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	original := filled(t, 1)
 	original.Stop(0)
@@ -219,6 +219,7 @@ func TestDamage_WithoutPeers(t *testing.T) {
 
 // A node without a usable snapshot gets one from a peer, even if the peer has no leader. It keeps its counts.
 func TestDamage_SnapshotFromPeer_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := filled(t, 2)
 	const client = "203.0.113.1"
@@ -248,6 +249,7 @@ func TestDamage_SnapshotFromPeer_Long(t *testing.T) {
 
 // While a node waits for a snapshot, the status says so. A leader that cannot read its snapshot writes a new one.
 func TestDamage_LeadersSnapshot_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, file := range []string{contents, "raft/snapshots/*/meta.*"} {
 		t.Run(filepath.Base(file), func(t *testing.T) {

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -12,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/consensus"
 	"sluice/node/nodetest"
@@ -21,6 +20,7 @@ import (
 // One node loses its counters, and another is lost for good. Each costs a client one step of its month. That holds while the
 // ledger counts with pledges, and for a client who comes back only after the level has risen.
 func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	level := uint64(4)
 	ofLevel := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(level)} })
@@ -88,6 +88,7 @@ func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 
 // A token bucket of one a day needs every node's part. Unused ones are full after a node was replaced, and a used one is not.
 func TestTokenBucket_FullAfterAReplacement_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Monthly(i, cfg)

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -29,6 +28,7 @@ func waitEnded(t *testing.T, m *nodetest.Member) {
 
 // Four of ten are spent; then all three nodes are replaced, one after another. Six more pass, and the seventh does not.
 func TestLeave_ReplaceAll_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Monthly))
 	if got := nodetest.Spend(t, c, "203.0.113.1", 4, 0, 1, 2); got != 4 {
@@ -80,6 +80,7 @@ func TestLeave_ReplaceAll_Long(t *testing.T) {
 }
 
 func TestRemove_Guards_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Monthly))
 	leader, followers := c.Leader(), c.Followers()
@@ -134,6 +135,7 @@ func TestRemove_Guards_Long(t *testing.T) {
 
 // A leaver that is stopped on its way goes on at its next start; the leader among them.
 func TestLeave_GoesOnAfterARestart_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 4, nodetest.WithConfig(nodetest.Monthly))
 	if got := nodetest.Spend(t, c, "203.0.113.1", 4, 0, 1, 2, 3); got != 4 {
@@ -196,6 +198,7 @@ func markOf(t *testing.T, m *nodetest.Member) string {
 
 // A node that stalls for a moment is not taken for dead. It counts for the majority, and it hands its shares over when it is removed.
 func TestRemove_NodeThatStalls_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const stall = 1500 * time.Millisecond
 	clocks, option := nodetest.Clocks(3)

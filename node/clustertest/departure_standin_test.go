@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -8,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -75,6 +74,7 @@ func TestStandIn_KeepsSharesInUse(t *testing.T) {
 }
 
 func TestStandIn_PassesSharesOn_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 5, nodetest.WithConfig(perMinute))
 	waitLevel(t, c)
@@ -106,6 +106,7 @@ func TestStandIn_PassesSharesOn_Long(t *testing.T) {
 
 // A node that is slow to catch up with the log leaves its shares in use at the stand-in, and gets them back afterwards.
 func TestStandIn_LendsWhileTheNodeCatchesUp_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	disks := make(nodetest.Disks, 3)
 	c := nodetest.Start(t, 3, nodetest.WithConfig(perMinute), nodetest.WithOptions(disks.Options))

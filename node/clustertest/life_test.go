@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -13,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node/limits/quotas"
 	"sluice/node/nodetest"
 )
@@ -69,6 +68,7 @@ type life struct {
 // TestLife_Long plays three months of a seller, and compares each answer, invoice, balance and notice with life_model_test.go.
 // To play more seeds, add -lives 50. To repeat one of them, also add -run 'TestLife/^17$'.
 func TestLife_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for seed := range *lives {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -10,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -52,6 +51,7 @@ func move(t *testing.T, c *nodetest.Cluster, i int) {
 
 // A cluster forms by an SRV record, all its nodes come back at other addresses at once, and one more joins by the record.
 func TestDiscovery_AllAddressesChangeAtOnce_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const record = "_peer._tcp.sluice.test"
 	dns := nodetest.NewDNS(t)
@@ -182,6 +182,7 @@ func TestDiscovery_SaysWhatIsWrong(t *testing.T) {
 
 // Nobody is called silent while a node joins: it shares limits once it votes, which takes its time.
 func TestJoin_RingsNoAlarm_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
@@ -208,6 +209,7 @@ func TestJoin_RingsNoAlarm_Long(t *testing.T) {
 
 // A node may come back under other addresses: what it says of itself at its start is enough for the others to reach it.
 func TestRecovery_OtherAddresses_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
 	moved := c.Followers()[0]

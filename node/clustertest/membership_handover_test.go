@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (

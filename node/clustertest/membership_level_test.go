@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -8,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
@@ -16,6 +15,7 @@ import (
 
 // An operator's use of a new feature raises the level, but only if all members support it. Until then the status says when it rises.
 func TestLevel_RisesForAnOperator_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for path, body := range map[string]any{
 		"/organizations/org_ada/seller": adminapi.SellerRequest{Seller: new(true)},

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -11,12 +9,14 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
 
 // A node was removed while it was down, and all members that it remembers have been replaced since.
 func TestRemoved_StaysOutOfAReplacedCluster_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dns := nodetest.NewDNS(t)
 	c := nodetest.Start(t, 2, nodetest.WithResolver(dns.Resolver()), nodetest.WithConfig(func(i int, cfg *node.Config) {

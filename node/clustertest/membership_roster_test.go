@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -8,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
 
 func TestRoster_SilentNodeLosesItsShareAndGetsItBack_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(_ int, cfg *node.Config) {
 		cfg.Limits.DeadAfter = node.Duration(2 * time.Second)

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -14,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
@@ -70,6 +69,7 @@ func demote(t *testing.T, asked *nodetest.Member, name string) {
 }
 
 func TestVotes_FollowHealthyNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startLevelled(t, 3, func(*node.Config) {})
 	startAll(c, c.Add(), c.Add(), c.Add())
@@ -93,6 +93,7 @@ func TestVotes_FollowHealthyNodes_Long(t *testing.T) {
 
 // A new node has no shares before its limiter runs. It need not be stable to replace a voter that stops.
 func TestVotes_NewNodeOnDemand_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startLevelled(t, 3, func(cfg *node.Config) { cfg.Membership.StabilizationTime = node.Duration(time.Hour) })
 	joining := c.Start(c.Add())
@@ -121,6 +122,7 @@ func TestVotes_NewNodeOnDemand_Long(t *testing.T) {
 }
 
 func TestStop_WholeCluster_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, leave := range []bool{false, true} {
 		t.Run(fmt.Sprintf("leave_on_stop=%t", leave), func(t *testing.T) {
@@ -176,6 +178,7 @@ func TestStop_WholeCluster_Long(t *testing.T) {
 
 // A node that joins again keeps what an operator has decided about it.
 func TestLeaveOnStop_OperatorPrevails_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startLevelled(t, 4, func(cfg *node.Config) { cfg.LeaveOnStop = true })
 	asked := c.Members[1]
@@ -197,6 +200,7 @@ func TestLeaveOnStop_OperatorPrevails_Long(t *testing.T) {
 }
 
 func TestLeaveOnStop_WhileJoining_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startLevelled(t, 1, func(cfg *node.Config) {
 		cfg.LeaveOnStop = true
@@ -210,6 +214,7 @@ func TestLeaveOnStop_WhileJoining_Long(t *testing.T) {
 
 // A member may be restarting at another address while a new node gets its old one.
 func TestJoin_AtAddressOfRestartingMember_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startLevelled(t, 3, func(*node.Config) {})
 	moved := c.Followers()[0]
@@ -226,6 +231,7 @@ func TestJoin_AtAddressOfRestartingMember_Long(t *testing.T) {
 
 // The node ends after its removal, but before it has recorded that.
 func TestLeaveOnStop_Interrupted_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startLevelled(t, 4, func(cfg *node.Config) { cfg.LeaveOnStop = true })
 	stopTogether(t, c, 0)

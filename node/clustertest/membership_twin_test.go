@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -12,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/clustertime"
 	"sluice/node/nodetest"
@@ -22,6 +21,7 @@ import (
 // A machine that was cloned with its data directory ends, at another address, and the node that it is a copy of goes on. Once that one is
 // down, its current directory at the other address is a node that has moved.
 func TestTwin_OfRunningNode_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	original := c.Followers()[0]
@@ -53,6 +53,7 @@ func TestTwin_OfRunningNode_Long(t *testing.T) {
 // A node with an old copy of its directory has forgotten entries that it acknowledged, so it could elect a leader that lacks them.
 // Any member can tell it so, even if the leader is down.
 func TestOldCopy_DoesNotStart_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	leader, restored, witness := c.Leader(), c.Followers()[0], c.Followers()[1]

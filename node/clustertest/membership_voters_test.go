@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -8,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -24,6 +23,7 @@ func roleOf(s node.ClusterStatus, id string) string {
 // A node that only listens validates and limits like any other; votes are given and taken by operators, and stay as they were
 // said over restarts.
 func TestVoters_PromoteAndDemote_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Monthly))
 	nodetest.MustRegister(t, c.Members[0].Node, "anna")
@@ -94,6 +94,7 @@ func TestVoters_PromoteAndDemote_Long(t *testing.T) {
 
 // The leader removes a dead node by itself, where enough voters are left, and says so.
 func TestCleanup_RemovesTheDead_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.New(t, 4, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Admin(i, cfg)

@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -18,6 +16,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
@@ -250,6 +249,7 @@ func TestDeadNode_IsOutOfReachThenLost(t *testing.T) {
 
 // Without leave_on_stop, replaced machines take all shares of a long window with them. One command gives them back.
 func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	token, tokenFile := node.NewSecret(), filepath.Join(t.TempDir(), "token")
 	nodetest.WriteFiles(t, map[string][]byte{tokenFile: []byte(token)})

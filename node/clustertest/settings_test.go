@@ -1,5 +1,3 @@
-//go:build full
-
 package clustertest_test
 
 import (
@@ -15,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -237,6 +236,7 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 // Settings that do not go with what is another node's own are refused before anything changes; where that node was away, it keeps
 // what it has and says that it is not fit.
 func TestSettings_OtherNodesConfiguration_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Admin(i, cfg)
@@ -283,6 +283,7 @@ func TestSettings_OtherNodesConfiguration_Long(t *testing.T) {
 
 // A node that was away when everything was forbidden lets nothing pass by the limit that it knew, from its first answer on.
 func TestSettings_OldLimitEndsWithTheHorizon_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("waits for a horizon")
@@ -347,6 +348,7 @@ type admissions struct {
 // A limit is lowered, raised and lowered again while clients ask all nodes for more: in no window more passes than the highest limit
 // that was in force in it, or, for a sliding window, in the one before.
 func TestSettings_LimitsChangeUnderLoad_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("asks for some seconds")

@@ -17,10 +17,6 @@ func Main(m *testing.M) {
 	// The command line may say otherwise.
 	flag.Set("test.parallel", strconv.Itoa(max(runtime.GOMAXPROCS(0), 4)))
 	flag.Parse()
-	// `.ci/run long` runs those that take long.
-	if flag.Lookup("test.run").Value.String() == "" && flag.Lookup("test.skip").Value.String() == "" {
-		flag.Set("test.skip", "_Long$")
-	}
 	goleak.VerifyTestMain(m,
 		// Sleeps up to 10s between looks for idle workers and ends at the look after the server's end.
 		goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.(*workerPool).Start.func2"),

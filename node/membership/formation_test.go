@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node/datadir"
 	"sluice/node/peer"
 )
@@ -273,6 +274,7 @@ func TestFormation_ListsThatCannotBe(t *testing.T) {
 
 // Random schedules of rounds, restarts and lost disks: no two nodes ever form different clusters.
 func TestFormation_NeverTwo_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for seed := range uint64(100) {
 		n := &formers{up: make(map[string]*former), formed: make(map[string]string)}

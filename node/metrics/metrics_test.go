@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/docs/docstest"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -143,6 +144,7 @@ func TestMetrics_AsDocumented(t *testing.T) {
 // A node that has lost the others goes on where it may, and says so: in /readyz?verbose, to clients and operators, and in
 // metrics.
 func TestDegraded_Shows_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Admin(i, cfg)

@@ -1,5 +1,3 @@
-//go:build full
-
 package settings_test
 
 import (

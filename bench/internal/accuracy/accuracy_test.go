@@ -1,5 +1,3 @@
-//go:build full
-
 package accuracy_test
 
 import (

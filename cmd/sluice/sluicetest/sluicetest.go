@@ -1,5 +1,5 @@
-// Package sluicetest supports the TestMain of tests that run the program as processes. [Begin] skips long tests unless the run
-// names them, and makes sure that no process outlives the run.
+// Package sluicetest supports the TestMain of tests that run the program as processes. [Begin] makes sure that no process outlives
+// the run.
 package sluicetest
 
 import (
@@ -14,9 +14,6 @@ import (
 	"syscall"
 	"time"
 )
-
-// Named reports whether the run names tests with -run.
-func Named() bool { return flag.Lookup("test.run").Value.String() != "" }
 
 // Build makes the program under test.
 func Build(path string) error {
@@ -43,16 +40,9 @@ func Compile(ctx context.Context, dir, pattern, command string, args ...string) 
 	return out, nil
 }
 
-// Begin parses the flags. A run that names no tests leaves out those whose names end with _Long: `go test ./...` has to be quick, and
-// `.ci/run` runs all of them. Then it makes sure that every process which is started from here on ends with this one.
+// Begin parses the flags, and makes sure that every process which is started from here on ends with this one.
 func Begin() error {
 	flag.Parse()
-	if !Named() {
-		skip := flag.Lookup("test.skip").Value
-		if err := skip.Set(strings.TrimPrefix(skip.String()+"|_Long$", "|")); err != nil {
-			return fmt.Errorf("leave out long tests: %w", err)
-		}
-	}
 	// More at a time than there are cores: most of the time clusters wait, for an election, an answer or a node's end.
 	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
 		if err := parallel.Value.Set(strconv.Itoa(max(runtime.GOMAXPROCS(0), 3))); err != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 var autoscaleRounds = flag.Int("autoscale-rounds", 0,
@@ -227,6 +228,7 @@ func (g *scalingGroup) waitThreeVoters(clean bool) {
 
 // TestAutoscale_LeaveOnStop_Long replaces machines while clients use 60 % of their limits through the shipped proxy files.
 func TestAutoscale_LeaveOnStop_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	g := startGroup(t, "SLUICE_LEAVE_ON_STOP=true")
 	exact := map[string]request{
@@ -292,6 +294,7 @@ func TestAutoscale_LeaveOnStop_Long(t *testing.T) {
 
 // TestAutoscale_Defaults_Long replaces machines that take their counts with them. The majority must hold all the same.
 func TestAutoscale_Defaults_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	g := startGroup(t)
 	key := g.newKey(1, "customer", ampleQuota)

@@ -12,11 +12,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // TestBackup_UnderLoadAndElsewhere_Long takes a backup of a cluster that is written to, restores it into another one, and holds
 // the two against each other by their content hashes.
 func TestBackup_UnderLoadAndElsewhere_Long(t *testing.T) {
+	longtest.Skip(t)
 	secret, _, err := offline(t, "secret", "new")
 	if err != nil {
 		t.Fatal(err)

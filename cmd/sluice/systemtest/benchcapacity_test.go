@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/bench"
+	"sluice/limiter/longtest"
 )
 
 // capacity runs `sluice bench capacity` as a user would, with short steps.
@@ -33,6 +34,7 @@ func capacity(t *testing.T, args ...string) (c bench.Capacity, stderr string, er
 // TestBenchCapacity_AgreesWithWrk_Long compares the answer with that of another load generator. Whoever else uses the machine
 // disturbs both, so only gross disagreement counts.
 func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
+	longtest.Skip(t)
 	wrk := needProgram(t, "wrk")
 	c := startCluster(t, options{nodes: 1, variables: []string{"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000000"}})
 	rate := func() float64 {
@@ -62,6 +64,7 @@ func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
 
 // TestBenchRun_TellsItsOwnPause_Long stops the program in the middle of a measurement.
 func TestBenchRun_TellsItsOwnPause_Long(t *testing.T) {
+	longtest.Skip(t)
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	run := exec.CommandContext(t.Context(), binary, "bench", "run", "--progress", "--target", server.URL, "--key", "abc", "--rate", "100", "--duration", "5s", "--warmup", "0s")

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sluice/bench"
+	"sluice/limiter/longtest"
 )
 
 // benchCommand returns `sluice bench` with the words of line as its arguments.
@@ -59,6 +60,7 @@ func interruptBench(t *testing.T, line, at string) {
 // TestBench_NeedsOnlyTheAdminListener_Long measures a cluster of `sluice init`. Its API is not served on the nodes' addresses, and
 // its algorithm is not the bench's default.
 func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startInitCluster(t, 3, `SLUICE_API_HOSTS=["auth.example"]`, "SLUICE_LIMITS__API_KEY__ALGORITHM=fixed_window")
 	admin := " --admin " + c.adminURL(t, 1)
@@ -119,6 +121,7 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 
 // TestBench_StopsAtTheCeiling_Long has open registration, and the default limit of 100 requests a minute.
 func TestBench_StopsAtTheCeiling_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startInitCluster(t, 1, "SLUICE_AUTH__REGISTRATION=open", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100")
 	for _, line := range []string{"run", "capacity", "accuracy"} {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"sluice/bench"
+	"sluice/limiter/longtest"
 )
 
 // runBench runs `sluice bench run` as a user would.
@@ -25,6 +26,7 @@ func runBench(t *testing.T, args ...string) (stdout []byte, stderr string, err e
 
 // TestBenchRun_EveryScenario_Long runs each for a second and looks at what the report says of it.
 func TestBenchRun_EveryScenario_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := startCluster(t, options{nodes: 2, variables: []string{
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000", "SLUICE_LIMITS__USER__LIMIT=1000000",
 	}})

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"sluice/bench/scale"
+	"sluice/limiter/longtest"
 )
 
 // benchScale runs one round of a command of `sluice bench` that starts its own clusters, and decodes the report.
@@ -39,6 +40,7 @@ func benchScale(t *testing.T, report any, args string) {
 }
 
 func TestBenchKeys_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for credential, revoke := range map[string]string{"keys": "keys", "tokens": "sessions"} {
 		var report scale.KeysReport
@@ -55,6 +57,7 @@ func TestBenchKeys_Long(t *testing.T) {
 }
 
 func TestBenchLimits_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var report scale.LimitsReport
 	benchScale(t, &report, "keys --limit 100/minute+50/month+2/balance --nodes 1 --keys 3 --duration 2500ms --concurrency 1")
@@ -68,6 +71,7 @@ func TestBenchLimits_Long(t *testing.T) {
 }
 
 func TestBenchGateway_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needProgram(t, "nginx")
 	var report scale.GatewayReport
@@ -78,6 +82,7 @@ func TestBenchGateway_Long(t *testing.T) {
 }
 
 func TestBenchQuotas_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var report scale.QuotasReport
 	benchScale(t, &report, "quotas --nodes 1 --keys 50 --duration 200ms --concurrency 2")
@@ -87,6 +92,7 @@ func TestBenchQuotas_Long(t *testing.T) {
 }
 
 func TestBenchStart_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var report scale.StartReport
 	benchScale(t, &report, "start --keys 50 --organizations 3")

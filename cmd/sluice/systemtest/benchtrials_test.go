@@ -16,6 +16,7 @@ import (
 
 	"sluice/bench/balances"
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // boundsWhenBusy replace the bounds that depend on the machine's speed, because other tests share its processors. They still
@@ -29,6 +30,7 @@ var boundsWhenBusy = map[string]float64{
 
 // TestBenchAccuracy_Balances_Long runs all trials as docs/operate/bench.md describes them, with real faults. With -v it prints the report.
 func TestBenchAccuracy_Balances_Long(t *testing.T) {
+	longtest.Skip(t)
 	// A dead node's slots return after dead_after, so that is short.
 	c := control{startCluster(t, options{variables: []string{"SLUICE_LIMITS__LEASE=6s", "SLUICE_LIMITS__DEAD_AFTER=9s"}}), t}
 	port, err := sluicetest.Ports(1)

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // TestCheck_IsNeverExceeded spreads the crowd's checks of one key over the nodes: never more than the limit, and all of it in the
@@ -84,6 +86,7 @@ func runPythonExample(t *testing.T, index int, variables ...string) string {
 
 // TestVerify_PythonExample_Long gives the manual's program a good key, and keys that it must refuse.
 func TestVerify_PythonExample_Long(t *testing.T) {
+	longtest.Skip(t)
 	node := sharedCluster(t).urls[0]
 	a := register(t, node)
 	service := a.newKey(t, node, 0, "tokens:introspect")
@@ -101,6 +104,7 @@ func TestVerify_PythonExample_Long(t *testing.T) {
 
 // TestCheck_PythonExample_Long runs the manual's program at all nodes in turn, until it has used up its limit.
 func TestCheck_PythonExample_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := sharedCluster(t)
 	key := register(t, c.urls[0]).newKey(t, c.urls[0], 0, "limits:check")
 	turn, allowed := 0, 0

@@ -11,6 +11,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
 )
 
@@ -56,6 +57,7 @@ const namesNode2 = `(?s)3 of 3 voters answer[^!]*! nod_\w+ \(node2\): contents: 
 
 // A difference from before the upgrade is found without a command, and before the level rises.
 func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	before := previousBinary(t)
 	c := control{startCluster(t, options{binary: before}), t}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/pquerna/otp/totp"
+
+	"sluice/limiter/longtest"
 )
 
 // choice: a viewer signs in for the team, and every node knows for whom the session speaks.
@@ -60,6 +62,7 @@ func (w *walk) keyTokens(at *place) {
 
 // TestContract_Closed_Long walks a cluster in which only operators create accounts, and members are invited.
 func TestContract_Closed_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_AUTH__REGISTRATION=closed", "SLUICE_AUTH__INVITATIONS=true"}})
 	w := &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // attackWalk sends what an attacker would, each from an address and with a request id of its own, and finds each in the audit log.
@@ -34,6 +36,7 @@ func (w *attackWalk) attack(k call, status int, event, reason string) response {
 // TestContract_Attacks_Long attacks three nodes that sign with EdDSA, whose public key everybody has: forged and stolen credentials,
 // guessed keys, and reaching for what belongs to others or takes another role. Each is refused, and each is in the audit log.
 func TestContract_Attacks_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: append([]string{"SLUICE_AUTH__SIGNING_ALGORITHM=EdDSA"}, wide...)})
 	w := &attackWalk{walk: &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, events: map[string]string{}}

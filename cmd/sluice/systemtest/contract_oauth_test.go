@@ -15,6 +15,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"sluice/authapi/apitest/authtest/idp"
+	"sluice/limiter/longtest"
 )
 
 const (
@@ -152,6 +153,7 @@ func landed(t *testing.T, res response, separator string) url.Values {
 // TestContract_Providers_Long walks sign-in, link and unlink with providers over three nodes, with every request at another node
 // than the one before, and tries what an attacker would.
 func TestContract_Providers_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	w := &providerWalk{walk: &walk{t: t, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, reasons: map[string]bool{}}
 	w.google = idp.Start(t, time.Now)

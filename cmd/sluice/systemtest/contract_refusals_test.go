@@ -15,6 +15,7 @@ import (
 
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // refusalWalk walks what the operations answer when a limit is used up, and when the node cannot decide.
@@ -61,6 +62,7 @@ var (
 // takes a node's cluster away: each 429 and 503 that the document knows, at two nodes at least, and what a gateway answers
 // for its upstream.
 func TestContract_Refusals_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dead, hanging := upstreams(t)
 	provider := idp.Start(t, time.Now)

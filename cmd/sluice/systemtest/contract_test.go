@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // walk calls the operations of the OpenAPI document, each request at another node and from another address, and notes
@@ -292,6 +294,7 @@ func (r organizationRow) call(p *place) call {
 // TestContract_Long calls every operation of the document: the good path, each answer that the document knows, and each role,
 // with every request at another node than the one before.
 func TestContract_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: []string{
 		"SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__API_KEY__LIMIT=100000", creditsPolicy,

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/backupfile"
 )
@@ -48,6 +49,7 @@ func unpackDebug(t *testing.T, path string) map[string]string {
 }
 
 func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const patience = time.Minute
 	dir, secrets := t.TempDir(), map[string]string{}

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/pb33f/go-yaml"
+
+	"sluice/limiter/longtest"
 )
 
 func readDeploy(t *testing.T, name string) string {
@@ -25,6 +27,7 @@ func readDeploy(t *testing.T, name string) string {
 
 // TestDeploy_SystemdUnit_Long lets systemd read the unit, and rate how much it leaves the service.
 func TestDeploy_SystemdUnit_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	program := needProgram(t, "systemd-analyze")
 	unit := filepath.Join(t.TempDir(), "sluice.service")
@@ -68,6 +71,7 @@ func TestDeploy_SystemdRestarts(t *testing.T) {
 
 // TestDeploy_DockerBuild_Long runs the build step of the Dockerfile, which has to make a program that needs nothing else of an image.
 func TestDeploy_DockerBuild_Long(t *testing.T) {
+	longtest.Skip(t)
 	m := regexp.MustCompile(`(?m)^RUN (CGO_ENABLED=0 go build .*) -o /out/sluice (\S+)$`).FindStringSubmatch(readDeploy(t, "Dockerfile"))
 	if m == nil {
 		t.Fatal("the Dockerfile has no such step")
@@ -98,6 +102,7 @@ func TestDeploy_DockerBuild_Long(t *testing.T) {
 
 // TestDeploy_KubernetesConfiguration_Long checks the node's file in the chart, with the environment that a pod gives it.
 func TestDeploy_KubernetesConfiguration_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	type object struct {
 		Kind string

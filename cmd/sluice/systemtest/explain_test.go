@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 )
 
@@ -69,6 +70,7 @@ func pass(t *testing.T, c *cluster, r request, count int) (each []int, all int) 
 // TestLimits_ExplainAndReset_Long spends a key's limit on all nodes, has it explained and reset by others, and holds what was
 // said against what then happens.
 func TestLimits_ExplainAndReset_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const limit, window = 30, 20 * time.Second
 	c := sharedCluster(t)

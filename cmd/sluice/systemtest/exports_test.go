@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // promisedPackages are the packages of the main module whose exported names have to stay usable.
@@ -23,6 +25,7 @@ var promisedPackages = []string{"sluice/authapi", "sluice/bench", "sluice/limite
 // TestUpgrade_ExportedNames_Long writes a program that uses every exported name of the release with the type that it had there, and compiles
 // it against this tree. apidiff cannot do this job: it reports each type that is defined behind an alias as changed.
 func TestUpgrade_ExportedNames_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const client = "deploy/clients/go"
 	// Each release has passed this test, so the newest one has all names of the releases in between.

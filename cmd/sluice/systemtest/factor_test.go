@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // enrolled is a user with a second factor. oathtool plays the authenticator app.
@@ -46,6 +48,7 @@ func (a account) signInWith(password, code string) request {
 }
 
 func TestSecondFactor_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needProgram(t, "oathtool")
 	c := startCluster(t, options{variables: []string{"SLUICE_LOG__LEVEL=debug"}})

@@ -12,11 +12,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // TestForwardAuth_TwoHosts_Long has clients name one host in the first line and another one in Host, behind nginx with the lines of
 // docs/protect/proxies.md. The rules of the host that nginx goes by count.
 func TestForwardAuth_TwoHosts_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	program := needProgram(t, "nginx")
 	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "protect", "proxies.md"))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest"
+	"sluice/limiter/longtest"
 )
 
 // protected is a cluster whose routes are rules for checks alone, and the application that a proxy guards with them.
@@ -88,6 +89,7 @@ var proxyKinds = []proxyKind{
 // TestForwardAuth_Long puts each kind of proxy between clients and an application, with the configuration in deploy/forward-auth.
 // TestProxyFiles_Long has the trials that all shipped files share.
 func TestForwardAuth_Long(t *testing.T) {
+	longtest.Skip(t)
 	p := startProtected(t)
 	for i, kind := range proxyKinds {
 		t.Run(kind.name, func(t *testing.T) {

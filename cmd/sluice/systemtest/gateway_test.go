@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // backend is an upstream that can be killed and started again at the same address. What it is asked as a WebSocket handshake it
@@ -114,6 +116,7 @@ func gatewayRoutes(backends ...*backend) []string {
 // TestGateway_UpstreamKilled_Long kills one of three upstreams under load and starts it again: no client of any node sees an error, of a GET
 // that was on its way neither, and the upstream is used again.
 func TestGateway_UpstreamKilled_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	backends := []*backend{startBackend(t), startBackend(t), startBackend(t)}
 	c := startCluster(t, options{variables: gatewayRoutes(backends...)})
@@ -203,6 +206,7 @@ func TestGateway_UpstreamKilled_Long(t *testing.T) {
 
 // TestGateway_WebSocketRevoked_Long opens WebSockets on every node by one key and revokes it on one of them: all end.
 func TestGateway_WebSocketRevoked_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: gatewayRoutes(startBackend(t))})
 	a := register(t, c.urls[0])

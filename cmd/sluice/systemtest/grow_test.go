@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // growing is a cluster whose nodes come and go, each with certificates of an authority of its own, under load.
@@ -318,6 +319,7 @@ func (g *growing) gossipKeys() (ids []string) {
 // TestGrow_Long grows a cluster from one node to three and to five, two of them without a vote, replaces each node, changes every key between
 // nodes and the one that signs, and shrinks it to three, under load all the time.
 func TestGrow_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	g := &growing{cluster: &cluster{dir: t.TempDir(), cmd: &exec.Cmd{Env: cleanEnvironment()}}, t: t, failed: map[string]int{}}
 	for _, name := range []string{"cluster.secret", "key.secret"} {

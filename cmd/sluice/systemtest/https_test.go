@@ -17,10 +17,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // TestHTTPS_Long runs a node with a certificate, and lets it read that again at a hangup.
 func TestHTTPS_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{nodes: 1})
 	c.stop() // its file is enough to go on

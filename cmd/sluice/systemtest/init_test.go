@@ -9,10 +9,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // TestInit_OneNode_Long follows the three commands, and then grows the node into a cluster.
 func TestInit_OneNode_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := newInitCluster(t)
 	folder := t.TempDir()
@@ -117,6 +120,7 @@ func wantStrangerRefused(t *testing.T, url string) {
 
 // TestInit_ThreeNodes_Long uses a cluster whose files are as `sluice init` wrote them.
 func TestInit_ThreeNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, program := range []string{"bash", "curl", "jq"} {
 		needProgram(t, program)

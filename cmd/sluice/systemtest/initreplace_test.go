@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // hourlyLimit is each key's limit in TestInit_ReplaceAndRebuild_Long.
@@ -123,6 +125,7 @@ func (f *initFleet) rebuild(node int, signal syscall.Signal) {
 // One of three nodes cannot leave, so its empty disk costs a third of the open window, whether the node was stopped or killed.
 // Clients that keep to 60 % of their limits do not notice, and one command gives that third back.
 func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const sixtyPercent = hourlyLimit * 6 / 10
 	c := startInitCluster(t, 3, fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", hourlyLimit), "SLUICE_LIMITS__API_KEY__WINDOW=1h")

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -117,6 +118,7 @@ func (c *issuersCluster) command(stdin string, code int, says string, args ...st
 
 // TestIssuers_Long uses fake issuers for what oidc-provider cannot show: the claims of other products, forged tokens and outages.
 func TestIssuers_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	auth0, keycloak := issuertest.Start(t, issuertest.Auth0), issuertest.Start(t, issuertest.Keycloak)
 	entra, okta := issuertest.Start(t, issuertest.Entra), issuertest.Start(t, issuertest.Okta)

@@ -6,10 +6,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // TestKeyCeiling_Long raises a key above its ceiling from the command line, and takes that back.
 func TestKeyCeiling_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__API_KEY__LIMIT=1000"}})
 	a := register(t, c.urls[0])

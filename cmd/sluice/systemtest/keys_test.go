@@ -10,10 +10,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // TestKeys_Nginx_Long sells access on three nodes. One nginx balances the API, and another guards the application.
 func TestKeys_Nginx_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	nginx := nginxCommand(needProgram(t, "nginx"))
 	c := startCluster(t, options{variables: append(slices.Clone(protectedRoutes),

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // failover is how long the cluster may refuse writes after it lost a node.
@@ -124,6 +126,7 @@ func (c *cluster) leader(t *testing.T) int {
 
 // TestKill_AllNodes_Long kills every process at once while writes run, and finds every acknowledged one after the restart.
 func TestKill_AllNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: wide})
 	a := register(t, c.urls[0])

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // Spreads of requests over nodes.
@@ -114,6 +116,7 @@ func attack(t *testing.T, c *cluster, r request, pick func(i, nodes int) int, li
 
 // TestLimit_SlidesOut_Long spends a limit on one node. The other nodes admit nothing for 15 sixteenths of the window, and then all of it.
 func TestLimit_SlidesOut_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := sharedCluster(t)
 	t.Parallel() // what follows mostly waits
 	const limit = 100

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // shownCommand is a command in a block of console, with the output below it.
@@ -78,6 +80,7 @@ func TestManual_NoticesAWrongExample(t *testing.T) {
 
 // TestManual_Commands_Long runs each page's commands in one shell, at a new cluster.
 func TestManual_Commands_Long(t *testing.T) {
+	longtest.Skip(t)
 	for _, program := range []string{"bash", "curl", "jq"} {
 		needProgram(t, program)
 	}

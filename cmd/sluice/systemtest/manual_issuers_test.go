@@ -9,10 +9,12 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/limiter/longtest"
 )
 
 // TestManual_Issuers_Long follows the walk-through of issuers.md, with the page's own file and the commands in its sentences.
 func TestManual_Issuers_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	needProgram(t, "bash")
 	const name = "docs/identify/issuers.md"

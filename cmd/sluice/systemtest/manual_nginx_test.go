@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // manualSite returns the nginx site of docs/protect/proxies.md. It includes the files of the checkout in place of the installed ones.
@@ -53,6 +55,7 @@ func startSite(t *testing.T, p *protected, site string) string {
 
 // TestManual_NginxSite_Long moves a site behind Sluice with what docs/protect/proxies.md says, and nothing else.
 func TestManual_NginxSite_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, program := range []string{"nginx", "bash", "curl", "jq"} {
 		needProgram(t, program)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 )
 
@@ -20,6 +21,7 @@ secrets = { cluster_file = "cluster.secret", key_file = "key.secret" }
 
 // TestManual_Settings_Long gives each block of toml to `sluice config check`.
 func TestManual_Settings_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, page := range readManual(t) {
 		for _, f := range page.blocks("toml") {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // mcpServer answers the handshake of MCP's streamable transport. It gives the caller's key as its own name.
@@ -29,6 +31,7 @@ func mcpServer(w http.ResponseWriter, r *http.Request) {
 
 // TestMCPClient_Long lets the library @modelcontextprotocol/sdk find the token endpoint, and connect through the gateway.
 func TestMCPClient_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	script := installPrograms(t, "testdata/mcp")
 	c := startCluster(t, options{nodes: 1, variables: []string{fmt.Sprintf(

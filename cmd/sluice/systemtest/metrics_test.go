@@ -11,12 +11,15 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 var alerts = filepath.Join("..", "..", "..", "deploy", "prometheus", "alerts.yml")
 
 // TestAlerts_Promtool_Long has Prometheus' own tool check the rules, and what they do with some histories.
 func TestAlerts_Promtool_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	promtool := needProgram(t, "promtool")
 	for _, args := range [][]string{
@@ -80,6 +83,7 @@ func TestMetrics_Live(t *testing.T) {
 
 // TestMetrics_Promtool_Long has Prometheus' own tool look at the form of what a running node serves.
 func TestMetrics_Promtool_Long(t *testing.T) {
+	longtest.Skip(t)
 	cmd := exec.Command(needProgram(t, "promtool"), "check", "metrics")
 	cmd.Stdin = bytes.NewReader(scrape(t, sharedCluster(t), 1))
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // modelAnswers has, by path, an answer of 100 input and 50 output tokens: first as a document, then as the events of a stream.
@@ -62,6 +64,7 @@ func hostedModel(w http.ResponseWriter, r *http.Request) {
 
 // TestModelClients_Long lets the libraries openai and @anthropic-ai/sdk call a model through the gateway.
 func TestModelClients_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	script, model := installPrograms(t, "testdata/models"), httptest.NewServer(http.HandlerFunc(hostedModel))
 	defer model.Close()

@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // TestLimit_SurvivesKill_Long spends half of a key's limit, kills a node and starts it again within the same window: what it
 // had admitted still counts.
 func TestLimit_SurvivesKill_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := startCluster(t, options{})
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[0], 0, "triggers:read")
@@ -131,6 +133,7 @@ func TestDrain(t *testing.T) {
 
 // TestFormation_WaitsForAll_Long starts two of three initial members, and the third when the others have waited for it.
 func TestFormation_WaitsForAll_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{})
 	c.stop()
@@ -211,6 +214,7 @@ func (c *cluster) join(t *testing.T, by int) (node int) {
 
 // TestJoin_Long adds a fourth node to a running cluster, by a file that names one of the others.
 func TestJoin_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := startCluster(t, options{})
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[0], 0, "triggers:read")

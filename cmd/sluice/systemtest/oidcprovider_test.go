@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/oauth2"
+
+	"sluice/limiter/longtest"
 )
 
 // What testdata/oauth/provider.js knows.
@@ -157,6 +159,7 @@ func (p *oidcProvider) signIn(provider string, first int) {
 
 // TestOIDCProvider_Long runs a certified OpenID provider against three nodes.
 func TestOIDCProvider_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const publicURL = "http://sluice.example"
 	p, secretFile := startOIDCProvider(t, publicURL), filepath.Join(t.TempDir(), "secret")

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node/secret"
 )
 
@@ -29,6 +30,7 @@ const (
 
 // TestOnFailure_Long counts what clients get through the shipped proxy files while nodes fail, in both modes of on_failure.
 func TestOnFailure_Long(t *testing.T) {
+	longtest.Skip(t)
 	for name, run := range map[string]func(*testing.T){
 		"majority lost": serveWithoutMajority,
 		"shares lost":   serveWithLostShares,

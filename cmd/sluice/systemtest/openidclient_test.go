@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/limiter/longtest"
 )
 
 // TestOpenIDClient_Long lets the library openid-client use the OAuth endpoints of `sluice dev`.
 func TestOpenIDClient_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	script := installPrograms(t, "testdata/oauth")
 	issuer := issuertest.Start(t, issuertest.Okta)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // operate runs a command of an operator against one node; nodes count from 1.
@@ -29,6 +31,7 @@ func (c *cluster) operate(t *testing.T, node int, args ...string) string {
 // TestOperators_ChangesHoldEverywhere_Long disables a user by one node's admin listener and sees how long the others honour the
 // user's token and key.
 func TestOperators_ChangesHoldEverywhere_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := sharedCluster(t)
 	for turn := range len(c.urls) {
 		origin := c.urls[turn]
@@ -101,6 +104,7 @@ func (a account) act(t *testing.T, base, method, path string, body any, status i
 // TestOrganizations_ChangesHoldEverywhere_Long changes roles and memberships on one node and sees how long the others go by
 // the old ones.
 func TestOrganizations_ChangesHoldEverywhere_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := sharedCluster(t)
 	for turn := range len(c.urls) {
 		origin := c.urls[turn]

@@ -7,12 +7,15 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // TestLimit_SeveralPoliciesAreNeverExceeded_Long spends from a limit per second and one per minute of each key and one per day
 // of their organization, on all nodes: none is ever exceeded, and what one refuses costs the others nothing, so that in the
 // end each is used up to the last unit.
 func TestLimit_SeveralPoliciesAreNeverExceeded_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const (
 		second, minute, day = 5, 12, 20

@@ -12,10 +12,12 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // TestPrices_Long sells by each example of docs/sell/prices.md.
 func TestPrices_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{nodes: 3, variables: []string{"SLUICE_LIMITS__API_KEY__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=1000"}})
 	seller := register(t, c.urls[0])

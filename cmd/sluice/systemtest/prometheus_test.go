@@ -29,6 +29,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/node/tracing/tracingtest"
@@ -132,6 +133,7 @@ func TestDashboard_WellFormed(t *testing.T) {
 // TestPrometheus_Long has a real Prometheus scrape three nodes with some of every kind of traffic. The rules are evaluated by it, every
 // query of the dashboard returns data, and so does every alert's expression that is not about what is wrong.
 func TestPrometheus_Long(t *testing.T) {
+	longtest.Skip(t)
 	program := needProgram(t, "prometheus")
 	t.Parallel()
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // proxied sends everything to a load balancer, which says where it went in X-Served-By.
@@ -34,6 +35,7 @@ func (p *proxied) went(t *testing.T, res response) {
 }
 
 func TestReferenceFlow_Nginx_Long(t *testing.T) {
+	longtest.Skip(t)
 	program := needProgram(t, "nginx")
 	c := sharedCluster(t)
 	url := startProxy(t, c, "nginx.conf", func(dir, config string) *exec.Cmd {
@@ -43,6 +45,7 @@ func TestReferenceFlow_Nginx_Long(t *testing.T) {
 }
 
 func TestReferenceFlow_HAProxy_Long(t *testing.T) {
+	longtest.Skip(t)
 	program := needProgram(t, "haproxy")
 	c := sharedCluster(t)
 	url := startProxy(t, c, "haproxy.cfg", func(_, config string) *exec.Cmd {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/limiter/longtest"
 )
 
 // proxyFiles are all shipped configurations that a real program runs.
@@ -47,6 +48,7 @@ type trials struct {
 
 // TestProxyFiles_Long is the table of trials for every shipped proxy file. All files go through each failure of a node at once.
 func TestProxyFiles_Long(t *testing.T) {
+	longtest.Skip(t)
 	tr := startTrials(t)
 	for _, f := range tr.fronts {
 		t.Run(f.kind.name, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest"
+	"sluice/limiter/longtest"
 )
 
 // faultyApp answers a path that ends with a number with that fault, and any other path with 200.
@@ -57,6 +58,7 @@ var faultMethods = map[string]string{"GET": "", "PUT": "a body", "POST": strings
 // TestProxyFiles_FaultyUpstreams_Long shows that no fault of an application looks like a failed node to a shipped balancer.
 // Each request runs once and is billed once, and another customer is served right after it.
 func TestProxyFiles_FaultyUpstreams_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	app := &faultyApp{faults: authtest.UpstreamFaults(), runs: map[string]int{}}
 	c := startCluster(t, options{variables: append([]string{app.routes(serve(t, app).URL)}, wide...)})

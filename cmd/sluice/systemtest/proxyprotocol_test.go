@@ -9,11 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // TestProxyProtocol_HAProxy_Long lets HAProxy name clients in PROXY headers, of both versions. It connects from an address that the nodes
 // trust; the test itself asks from another, without such a header.
 func TestProxyProtocol_HAProxy_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	program := needProgram(t, "haproxy")
 	const from = "127.0.0.9"

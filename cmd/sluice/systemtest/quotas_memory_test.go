@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 var (
@@ -35,6 +37,7 @@ func (s *seller) quotaMetric(node int, name string) float64 {
 //
 //	-quotas 1000000 -quotas-memory 512 -quotas-nodes 3 -timeout 30m
 func TestQuotaMemory_Long(t *testing.T) {
+	longtest.Skip(t)
 	if runtime.GOOS != "linux" {
 		t.Skip("reads /proc")
 	}

@@ -13,11 +13,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // TestQuotas_Long counts from outside what each event costs a quota. With -v it prints the figures of limiter/quota/DESIGN.md.
 // Its clusters keep the processors busy, so they run beside each other and not beside other tests.
 func TestQuotas_Long(t *testing.T) {
+	longtest.Skip(t)
 	for name, run := range map[string]func(*testing.T){
 		"restarts":            quotasRestarts,
 		"members":             quotasMembers,

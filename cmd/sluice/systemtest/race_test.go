@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 var raceTries = flag.Int("tries", 200, "how often the tests of races between nodes try")
@@ -36,8 +38,9 @@ func answersOf(t *testing.T, urls []string, requests ...request) []response {
 
 // TestRegister_OneOfTwo_Long registers one user name, or one address, on two nodes at the same moment, again and again:
 //
-//	go test ./cmd/sluice/systemtest -run OneOfTwo -tries 1000
+//	LONG_TESTS=1 go test ./cmd/sluice/systemtest -run OneOfTwo -tries 1000
 func TestRegister_OneOfTwo_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := sharedCluster(t)
 	for try := range *raceTries {
 		person := func(name, email string) request {
@@ -67,6 +70,7 @@ func TestRegister_OneOfTwo_Long(t *testing.T) {
 // TestRefresh_OneSuccessor_Long spends one refresh token on all nodes at the same moment: an honest race gets one successor.
 // Without a grace one wins, and the session ends.
 func TestRefresh_OneSuccessor_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := sharedCluster(t)
 	strict := startCluster(t, options{variables: []string{"SLUICE_AUTH__REFRESH_REUSE_GRACE=0s"}})
@@ -129,6 +133,7 @@ func TestRefresh_EveryTabGetsTheNewestPair(t *testing.T) {
 // TestIdempotency_OverALeaderChange_Long repeats a write under its key while its leader dies, on the nodes that are left: it
 // happens once.
 func TestIdempotency_OverALeaderChange_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{})
 	a := register(t, c.urls[0])

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // longWindow is a window whose present sixteenth lasts ten more minutes.
@@ -55,6 +57,7 @@ func passes(t *testing.T, url string, r request) bool {
 // TestReplace_ThreeNodes_Long spends 4 of 10 and replaces all three nodes, one after another: exactly 6 more pass,
 // spread over the new ones.
 func TestReplace_ThreeNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow()}})
 	r := request{path: "/api/v1/auth/verify", address: newAddress()}
@@ -125,6 +128,7 @@ func TestReplace_ThreeNodes_Long(t *testing.T) {
 // TestRestart_AllInTurn_Long spends 20 of 100, then kills each node and starts it again: never more than 100 pass, and
 // at least 60 of the 80 left.
 func TestRestart_AllInTurn_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=100"}})
 	r := request{path: "/api/v1/auth/verify", address: newAddress()}

@@ -10,10 +10,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // TestRestart_FiresNoAlert_Long restarts nodes in turn, while a real Prometheus watches and clients send 11 requests a second.
 func TestRestart_FiresNoAlert_Long(t *testing.T) {
+	longtest.Skip(t)
 	program := needProgram(t, "prometheus")
 	t.Parallel()
 	// Nodes stay members of a cluster of three, so only the last case lets them leave and join again.

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // steadyClient sends evenly spaced checks, at 90 % of its limit.
@@ -57,6 +59,7 @@ func (c control) waitCleanStatus() {
 
 // TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/operate/nodes.md says. They are down for 4, 8 and 12 seconds.
 func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := startSeller(t, 3)
 	key := s.newKey(1, "", ampleQuota)

@@ -7,11 +7,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"sluice/limiter/longtest"
 )
 
 // TestRunbook_Restarts_Long replaces secrets as the runbook and docs/operate/secure.md say. After each step every node reads its files again, and
 // then is restarted: none of the steps may leave a node that does not start.
 func TestRunbook_Restarts_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	r := &runbook{
 		control: control{startCluster(t, options{variables: []string{"SLUICE_HTTP__DRAIN_DELAY=0s"}}), t}, work: t.TempDir(),

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // notRunnable are the programs of the runbook that a test cannot run, and why. Nothing else of it is left out.
@@ -194,6 +196,7 @@ func (r *runbook) leader() {
 
 // TestRunbook_Long runs every command of docs/operate/runbook.md: on a sound cluster, and on one to which happens what the page is about.
 func TestRunbook_Long(t *testing.T) {
+	longtest.Skip(t)
 	for _, program := range []string{"curl", "openssl"} {
 		needProgram(t, program)
 	}

@@ -20,6 +20,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 var (
@@ -42,8 +44,9 @@ const (
 // a backup while reads and writes go on, starts the nodes again, and brings the backup back elsewhere. It prints what
 // that took. The command that shows the promises, on a machine with nothing else to do:
 //
-//	go test -count=1 -timeout 30m -run TestScale_Accounts_Long ./cmd/sluice/systemtest -v -accounts 1000000
+//	LONG_TESTS=1 go test -count=1 -timeout 30m -run TestScale_Accounts_Long ./cmd/sluice/systemtest -v -accounts 1000000
 func TestScale_Accounts_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	n, dir := *scaleAccounts, *scaleDir
 	if dir == "" {

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // refused runs a command of an operator that is to fail, and gives its exit code and standard error.
@@ -32,6 +34,7 @@ func (c *cluster) refused(t *testing.T, node int, args ...string) (code int, std
 // changes live; that wrong ones are refused with their lines and change nothing; that they outlive a kill and can be rolled back;
 // and that the audit log has it all.
 func TestSettings_ApplyHoldsEverywhere_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{})
 	a := register(t, c.urls[0])

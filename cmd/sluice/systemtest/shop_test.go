@@ -14,10 +14,12 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // TestShop_BehindNginx_Long follows docs/sell/tutorial.md, and then takes more customers through a month.
 func TestShop_BehindNginx_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := openWeatherShop(t)
 	s.importCustomers()

@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest"
+	"sluice/limiter/longtest"
 )
 
 // TestSlowClients_Long attacks a node with 2,000 connections that drip headers and bodies, while a good client goes on.
 func TestSlowClients_Long(t *testing.T) {
+	longtest.Skip(t)
 	const (
 		connections = 2000
 		readTimeout = 2 * time.Second

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 var allSlowDisks = flag.Bool("all-slow-disks", false, "whether TestSlowDisk_Long tries every delay, for a minute each")
@@ -37,6 +38,7 @@ type diskFault struct {
 // TestSlowDisk_Long delays the syncs of nodes with default time-outs, behind the shipped files for HAProxy and nginx. It runs
 // alone, because every disk is slow on an overloaded machine.
 func TestSlowDisk_Long(t *testing.T) {
+	longtest.Skip(t)
 	const ms = time.Millisecond
 	faults, lasts := []diskFault{{"leader", 800 * ms, 1}, {"leader", 1200 * ms, 4}, {"all", 500 * ms, 1}}, diskSettles+7*time.Second
 	if *allSlowDisks {

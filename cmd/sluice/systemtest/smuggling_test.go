@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"sluice/authapi/apitest/authtest"
+	"sluice/limiter/longtest"
 )
 
 // rawStatuses sends bytes and lists the statuses of what comes back until nothing has come for a while, "-" for none.
@@ -48,6 +49,7 @@ func rawStatuses(address, raw string) (string, error) {
 // TestSmuggling_Nginx_Long sends the corpus through nginx: each request is refused by one of the two, or means the same to both. While
 // it goes on and afterwards, others' requests over the same connections between nginx and the nodes get their own answers.
 func TestSmuggling_Nginx_Long(t *testing.T) {
+	longtest.Skip(t)
 	program := needProgram(t, "nginx")
 	corpus, err := authtest.ReadSmuggling(filepath.Join("..", "..", "..", "authapi", "gateway", "testdata", "smuggling", "corpus.txt"))
 	if err != nil {

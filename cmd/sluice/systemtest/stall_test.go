@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // stall stops a process, and lets it go on after the duration. It does not wait for that.
@@ -28,6 +29,7 @@ func stall(t *testing.T, pid int, duration time.Duration) {
 
 // TestStall_SlowHash_Long registers a user whose hash takes longer than the eight seconds that a change may take.
 func TestStall_SlowHash_Long(t *testing.T) {
+	longtest.Skip(t)
 	pgrep := needProgram(t, "pgrep")
 	t.Parallel()
 	c := startCluster(t, options{nodes: 1})
@@ -46,6 +48,7 @@ func TestStall_SlowHash_Long(t *testing.T) {
 
 // TestStall_SilentLeader_Long signs in at a follower while the leader is silent for longer than a second.
 func TestStall_SilentLeader_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	// An election takes a random time, so these settings prevent one.
 	c := startCluster(t, options{variables: []string{"SLUICE_RAFT__HEARTBEAT_TIMEOUT=4s", "SLUICE_RAFT__ELECTION_TIMEOUT=4s"}})

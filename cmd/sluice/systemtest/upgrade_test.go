@@ -24,6 +24,7 @@ import (
 	"github.com/pquerna/otp/totp"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
@@ -368,6 +369,7 @@ func (c *cluster) startElsewhere(t *testing.T) {
 
 // TestUpgrade_ExampleConfiguration_Long checks the previous release's example, which spells out every setting with its default.
 func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := sourcesOf(t, previousCommit(t))
 	for _, name := range []string{"cluster.secret", "key.secret"} {
@@ -391,6 +393,7 @@ func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 // TestUpgrade_Rolling_Long replaces the program of three nodes under load, one after another, from the version before to this one, and
 // two of them back in between. Rates, quotas, balances and usage go on where they were.
 func TestUpgrade_Rolling_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	before := previousBinary(t)
 	dir := t.TempDir()

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // usagePatience bounds each wait of the tests of usage.
@@ -84,6 +86,7 @@ func usageByKey(url string, r request, since time.Time) (map[string]used, error)
 
 // The leader is killed with counts that only it has, while requests arrive. Later another node leaves for good. Neither makes a gap.
 func TestUsage_ExactAcrossKill_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: wide})
 	a := register(t, c.urls[0])

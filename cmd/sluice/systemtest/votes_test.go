@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // signalNodes sends a signal to nodes that the test has started itself.
@@ -33,6 +35,7 @@ func (c *cluster) waitStatus(t *testing.T, node int, want string) (status string
 // TestVotes_FiveSurviveTwo_Long lets two of five nodes lose their votes and return. As soon as they are ready, two others die.
 // The nodes return first from a silence, and then from a restart.
 func TestVotes_FiveSurviveTwo_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startInitCluster(t, 5, "SLUICE_MEMBERSHIP__STABILIZATION_TIME=1h")
 	killTwoAndWrite := func(returned, killed []int) {

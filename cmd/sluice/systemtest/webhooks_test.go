@@ -15,6 +15,8 @@ import (
 	"time"
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+
+	"sluice/limiter/longtest"
 )
 
 var exampleWebhookSecret = "whsec_" + strings.Repeat("c2x1", 8)
@@ -63,6 +65,7 @@ func (k *keyReceiver) await(want []string) {
 }
 
 func TestWebhooks_SurviveAnOutageAndTheLeader_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	receiver := &keyReceiver{t: t}
 	server := httptest.NewServer(receiver)
@@ -106,6 +109,7 @@ func TestWebhooks_SurviveAnOutageAndTheLeader_Long(t *testing.T) {
 }
 
 func TestWebhooks_HeedRetryAfter_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	attempts := make(chan time.Time, 100)
 	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -133,6 +137,7 @@ func TestWebhooks_HeedRetryAfter_Long(t *testing.T) {
 
 // The command that the list suggests also ends a long pause that the receiver has asked for.
 func TestWebhooks_SkipARefusedEvent_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var attempts atomic.Int64
 	server := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

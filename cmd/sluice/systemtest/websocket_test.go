@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // openSocket opens a WebSocket to the upstream of gatewayRoutes through url and wants it to echo. It closes with the test.
@@ -41,6 +43,7 @@ func openSocket(t *testing.T, url, key, address string) net.Conn {
 
 // TestWebSocket_BehindProxies_Long opens a WebSocket through each shipped configuration of a proxy in front of the gateway.
 func TestWebSocket_BehindProxies_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	nginx, haproxy := needProgram(t, "nginx"), needProgram(t, "haproxy")
 	c := startCluster(t, options{variables: gatewayRoutes(startBackend(t))})

@@ -1,5 +1,3 @@
-//go:build full
-
 package debt
 
 import "sluice/limiter/internal/wire"

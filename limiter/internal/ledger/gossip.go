@@ -17,7 +17,7 @@ import (
 // Overflow buckets are not sent, because they count different clients on each node.
 //
 // rule.DefaultGossipBytes keeps a node's traffic below 1 MiB a second, including transfers and overhead (see
-// TestGossip_HundredThousandBuckets).
+// TestGossip_HundredThousandBuckets_Long).
 
 const (
 	// heartbeatEvery is how long this node sends nothing to a peer before it sends a heartbeat. If a peer's loan requests get

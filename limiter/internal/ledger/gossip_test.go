@@ -1,5 +1,3 @@
-//go:build full
-
 package ledger_test
 
 import (
@@ -12,6 +10,7 @@ import (
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 // tellers are ledgers joined without loss or delay; it counts what each sends.
@@ -68,9 +67,10 @@ func (c *tellers) gossip(i, budget int) {
 
 // A hundred thousand buckets change all the time, one in a hundred of them near its limit: each node sends less than a
 // MiB a second, asks and answers included, and of those near their limit the others know everything at once.
-func TestGossip_HundredThousandBuckets(t *testing.T) {
+func TestGossip_HundredThousandBuckets_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if sim.Short() {
+	if sim.RaceEnabled {
 		t.Skip("some seconds; one goroutine, so nothing for the race detector")
 	}
 	const (

@@ -1,5 +1,3 @@
-//go:build full
-
 package ledger_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/tokenbucket"
 	"sluice/limiter/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 // bigCluster is a cluster at rest in the middle of a window.
@@ -88,6 +87,7 @@ func rounds(s *sim.Sim, count int) {
 
 // Whatever the size of the cluster, after two intervals every node has heard of every change, and none of them twice.
 func TestRelay_ReachesEveryone_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, nodes := range []int{tokenbucket.MaxDirectPeers + 1, tokenbucket.MaxDirectPeers + 2, 50, 101, 200} {
 		if sim.RaceEnabled && nodes > 50 {
@@ -111,6 +111,7 @@ func TestRelay_ReachesEveryone_Long(t *testing.T) {
 
 // The same of token buckets, of which most nodes cannot know by themselves what is left.
 func TestRelay_TokensReachEveryone_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, nodes := range []int{tokenbucket.MaxDirectPeers + 1, 50, 101} {
 		if sim.RaceEnabled && nodes > 50 {
@@ -140,6 +141,7 @@ func entriesHeard(s *sim.Sim) (entries int) {
 // A node that is down is not trusted to pass anything on once it has been silent for some seconds; before, what it
 // would have passed on comes with the next change.
 func TestRelay_DeadNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := bigCluster(50, 2, 1_000_000)
 	spendSome(s, 200)
@@ -246,6 +248,7 @@ func TestRelay_MergesByOrigin(t *testing.T) {
 // With the same load on each node, what it sends grows no faster than the number of nodes, and takes fewer bytes than
 // telling each node directly.
 func TestRelay_BytesGrowLinearly_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if sim.RaceEnabled {
 		t.Skip("one goroutine, so nothing for the race detector")

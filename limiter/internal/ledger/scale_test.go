@@ -1,5 +1,3 @@
-//go:build full
-
 package ledger_test
 
 import (
@@ -8,13 +6,15 @@ import (
 
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
+	"sluice/limiter/longtest"
 )
 
 // Large clusters: the limit holds, hardly anything of it is wasted, and what a node sends grows no faster than
 // the number of nodes.
 func TestLedger_Scale_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if sim.Short() {
+	if sim.RaceEnabled {
 		t.Skip("one goroutine, so nothing for the race detector")
 	}
 	const limit, buckets = 100, 4

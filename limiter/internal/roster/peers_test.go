@@ -1,5 +1,3 @@
-//go:build full
-
 package roster_test
 
 import (

@@ -5,6 +5,7 @@ import (
 
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/longtest"
 )
 
 // without names the fault that each safeguard prevents.
@@ -84,8 +85,9 @@ const slowSafeguards = rule.RecordSpentTokens | rule.RecordLentTokens | rule.Rep
 
 // Each safeguard is missed when it is switched off: the simulator can see what it looks for.
 func TestLedger_SafeguardsMatter_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if Short() {
+	if RaceEnabled {
 		t.Skip("tests the simulator, not the ledger; slow with the race detector")
 	}
 	for s := rule.Safeguards(1); s < rule.SafeguardsEnd; s <<= 1 {

@@ -5,14 +5,26 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"sluice/limiter/longtest"
 )
 
 // The command-line flags that select the schedules to run.
 var (
 	simSeed      = flag.Uint64("seed", 0, "run this one schedule of the simulator; with -v, print it")
 	SimFirst     = flag.Uint64("first", 1, "the first seed of the simulator's schedules")
-	SimSchedules = flag.Int("schedules", 1000, "number of schedules for the simulator")
+	SimSchedules = flag.Int("schedules", defaultSchedules(), "number of schedules for the simulator")
 )
+
+// Short reports whether tests should keep their simulations small.
+func Short() bool { return RaceEnabled || !longtest.Enabled() }
+
+func defaultSchedules() int {
+	if longtest.Enabled() || RaceEnabled { // with the detector, each test takes fewer by itself
+		return 1000
+	}
+	return 100
+}
 
 // simTotals holds the sums of some of Sim's counters over all schedules. Tests use them to check that the schedules cover enough.
 type simTotals struct {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/longtest"
 )
 
 func TestLedger_NeverOver(t *testing.T) {
@@ -114,9 +115,10 @@ func pour(nodes int, limit int64, alg rule.Algorithm, pick func(s *Sim, i int) i
 
 // Under an attack that goes on for longer than a window, what slides out is used in full, though it slides out in
 // parts of units on each node, and hardly a refusal waits.
-func TestLedger_SlidingSteadyState(t *testing.T) {
+func TestLedger_SlidingSteadyState_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if Short() {
+	if RaceEnabled {
 		t.Skip("half a million requests; one goroutine, so nothing for the race detector")
 	}
 	for _, limit := range []int64{3, 10, 100} {

@@ -11,6 +11,7 @@ import (
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/standin"
 	"sluice/limiter/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 // restarts adds orderly restarts to a simulation, as limiter.StandIns and package departure carry them out. While a stand-in holds
@@ -402,8 +403,9 @@ func rollingRestart(nodes int, downMillis int64, orderly bool) *restarts {
 }
 
 func TestStandIn_RollingRestartRefusesNobody_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if Short() {
+	if RaceEnabled {
 		t.Skip("uses one goroutine; slow with the race detector")
 	}
 	for _, c := range []struct {

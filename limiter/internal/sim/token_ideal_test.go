@@ -9,6 +9,7 @@ import (
 
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 // tokenClient sends requests to a token bucket of a connected cluster, and keeps one ideal, central bucket beside it. The ideal
@@ -157,9 +158,10 @@ func idealTokenSchedule(seed uint64, off rule.Safeguards) *tokenClient {
 }
 
 // On a connected cluster, a client gets what one ideal bucket gives, within 5 % and one token.
-func TestTokens_LikeAnIdealBucket(t *testing.T) {
+func TestTokens_LikeAnIdealBucket_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if Short() {
+	if RaceEnabled {
 		t.Skip("one goroutine, so nothing for the race detector")
 	}
 	for seed := range uint64(max(*SimSchedules/40, 48)) {

@@ -1,5 +1,3 @@
-//go:build full
-
 package table_test
 
 import (
@@ -9,6 +7,7 @@ import (
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
+	"sluice/limiter/longtest"
 )
 
 // usedAround is what was admitted in the windows that contain subwindow k.
@@ -22,6 +21,7 @@ func usedAround(s *sim.Sim, k sim.SimKey) (used int64) {
 
 // A clock that was wrong costs nothing once it is right: of windows that it left the rest can be used, and of later ones all.
 func TestStretch_UsableOnceTheClockIsRight_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const hour = int64(3_600_000)
 	for _, nodes := range []int{1, 3} {

@@ -1,5 +1,3 @@
-//go:build full
-
 package table_test
 
 import (
@@ -17,6 +15,7 @@ import (
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/tokenbucket"
 	"sluice/limiter/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 // filling is a ledger on a mapped file, with buckets in use.
@@ -204,8 +203,9 @@ func (f *filling) inTokens(tb testing.TB) {
 // A million live token buckets take no more than windows may: spent from twice, so that what has accrued since is in
 // fractions of a unit.
 func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures the heap
-	if sim.Short() {
-		t.Skip("some seconds; the race detector takes memory of its own")
+	longtest.Skip(t)
+	if sim.RaceEnabled {
+		t.Skip("the race detector takes memory of its own")
 	}
 	const buckets = 1_000_000
 	before := heapBytes()
@@ -230,8 +230,9 @@ func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures
 
 // A million live buckets take less than 100 bytes each, the file and what two peers said of them included.
 func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the heap
-	if sim.Short() {
-		t.Skip("some seconds; the race detector takes memory of its own")
+	longtest.Skip(t)
+	if sim.RaceEnabled {
+		t.Skip("the race detector takes memory of its own")
 	}
 	const buckets = 1_000_000
 	before := heapBytes()
@@ -321,8 +322,9 @@ func BenchmarkMemory(b *testing.B) {
 // A flood of addresses fills what one policy may have and no more; the limits of others are exact meanwhile; and when the
 // windows have ended, the memory is given back a little at a time.
 func TestMemory_Flood_Long(t *testing.T) { // not parallel: it measures the heap
-	if sim.Short() {
-		t.Skip("some seconds; the race detector takes memory of its own")
+	longtest.Skip(t)
+	if sim.RaceEnabled {
+		t.Skip("the race detector takes memory of its own")
 	}
 	const most = 100_000
 	before := heapBytes()

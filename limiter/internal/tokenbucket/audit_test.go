@@ -1,5 +1,3 @@
-//go:build full
-
 package tokenbucket_test
 
 import (
@@ -11,6 +9,7 @@ import (
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/tokenbucket"
 	"sluice/limiter/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 // tellAgain lets every node say of all its token buckets what it counts, once the others' clocks are known.
@@ -34,9 +33,10 @@ func tellAgain(s *sim.Sim) {
 
 // The auditor sees too much admitted of a token bucket where a safeguard is switched off. (That it sees nothing where all are on,
 // every schedule of the simulator holds.)
-func TestAudit_FindsTokenOverAdmission(t *testing.T) {
+func TestAudit_FindsTokenOverAdmission_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if sim.Short() {
+	if sim.RaceEnabled {
 		t.Skip("one goroutine for each; slow with the race detector")
 	}
 	for name, unsafely := range map[string]func(*ledger.Ledger){

@@ -1,5 +1,3 @@
-//go:build full
-
 package tokenbucket_test
 
 import (

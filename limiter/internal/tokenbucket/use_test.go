@@ -1,5 +1,3 @@
-//go:build full
-
 package tokenbucket_test
 
 import (
@@ -8,6 +6,7 @@ import (
 
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
+	"sluice/limiter/longtest"
 )
 
 // pourTokens asks a token bucket of a resting cluster for more than it has for some seconds, and gives what passed and what
@@ -37,6 +36,7 @@ func pourTokens(nodes int, rl rule.Rule, ms int64, pick func(s *sim.Sim, i int) 
 // On a connected cluster a client that asks for more gets burst + rate · t, or 99 of 100 of it, however its requests are
 // spread over the nodes.
 func TestTokens_NothingWasted_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for name, pick := range sim.LoadPatterns {
 		t.Run(name, func(t *testing.T) {
@@ -71,9 +71,10 @@ func TestTokens_NothingWasted_Long(t *testing.T) {
 }
 
 // Under an attack that goes on, hardly a refusal waits for a message: of the nodes that could each gather a token, one does.
-func TestTokens_RefusalsHardlyWait(t *testing.T) {
+func TestTokens_RefusalsHardlyWait_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if sim.Short() {
+	if sim.RaceEnabled {
 		t.Skip("some million requests; one goroutine, so nothing for the race detector")
 	}
 	for name, pick := range sim.LoadPatterns {

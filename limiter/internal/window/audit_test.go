@@ -1,5 +1,3 @@
-//go:build full
-
 package window_test
 
 import (
@@ -12,6 +10,7 @@ import (
 	"sluice/limiter/internal/table"
 	"sluice/limiter/internal/window"
 	"sluice/limiter/internal/wire"
+	"sluice/limiter/longtest"
 )
 
 // aftermath lets the updates about a violation spread, as it does in a cluster that lives on, and returns what the auditors found.
@@ -36,8 +35,9 @@ func aftermath(s *sim.Sim) (found uint64) {
 // The auditor sees a limit exceeded where a safeguard is switched off. (That it sees none where all are on, every schedule of the
 // simulator holds.) Of what goes wrong at restarts it sees the windows that follow.
 func TestAudit_FindsOverAdmission_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
-	if sim.Short() {
+	if sim.RaceEnabled {
 		t.Skip("one goroutine for each; slow with the race detector")
 	}
 	for name, unsafely := range map[string]func(*ledger.Ledger){

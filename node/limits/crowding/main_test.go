@@ -1,5 +1,3 @@
-//go:build full
-
 package crowding_test
 
 import (

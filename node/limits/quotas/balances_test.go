@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"sluice/authapi/prepaid"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -44,6 +45,7 @@ func (s *seller) restore(backup []byte) {
 }
 
 func TestBalances_OnThreeNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	type object = map[string]any
 	const verify = "/api/v1/auth/verify"

@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
 
 // One node serves alone, restarts, and serves on into the next month. The other two return before it does.
 func TestPeriods_ServedWithoutALeader_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const verify = "/api/v1/auth/verify"
 	midnight := time.Date(time.Now().Year()+1, time.April, 1, 0, 0, 0, 0, time.UTC)

@@ -14,6 +14,7 @@ import (
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/period"
 	"sluice/limiter"
+	"sluice/limiter/longtest"
 	"sluice/limiter/quota"
 	"sluice/node"
 	"sluice/node/config/routes"
@@ -106,6 +107,7 @@ func (s *seller) wantPeriods(want ...string) {
 }
 
 func TestPeriods_OnThreeNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	arrived, held := make(chan struct{}, 1), make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -1,5 +1,3 @@
-//go:build full
-
 package rates
 
 import (

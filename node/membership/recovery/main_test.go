@@ -1,5 +1,3 @@
-//go:build full
-
 package recovery_test
 
 import (

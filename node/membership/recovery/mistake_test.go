@@ -1,5 +1,3 @@
-//go:build full
-
 package recovery_test
 
 import (
@@ -13,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -94,6 +93,7 @@ func waitOthers(t *testing.T, c *nodetest.Cluster, want int, members ...int) {
 }
 
 func TestRecover_ByMistake_NewNodeWaits_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := recoveredByMistake(t)
 	added := c.Start(c.Add()) // its first address leads to the recovered node
@@ -112,6 +112,7 @@ func TestRecover_ByMistake_NewNodeWaits_Long(t *testing.T) {
 }
 
 func TestRecover_RefusedWhileThereIsALeader_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3)
 	leader := c.Leader()
@@ -135,6 +136,7 @@ func TestRecover_RefusedOnACopyOfTheOnlyNode(t *testing.T) {
 
 // A second recovery is a real one if the first recovered cluster has lost its majority too. A survivor may still run.
 func TestRecover_Twice_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 2, nodetest.WithConfig(nodetest.Admin))
 	stopAll(c)
@@ -163,6 +165,7 @@ func TestRecover_Twice_Long(t *testing.T) {
 }
 
 func TestRecover_ByMistake_BothServe_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := recoveredByMistake(t)
 	waitOthers(t, c, 1, 0, 1, 2)
@@ -213,6 +216,7 @@ func waitLeaderless(t *testing.T, n *node.Node) {
 
 // The copy has the id of a running node, and an address that the cluster does not know.
 func TestRecover_ByMistake_OnACopy_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
 	stopAll(c)
@@ -235,6 +239,7 @@ func TestRecover_ByMistake_OnACopy_Long(t *testing.T) {
 }
 
 func TestRecover_GivesWayAfterAMinute_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := recoveredByMistake(t)
 	began := time.Now()

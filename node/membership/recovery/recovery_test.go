@@ -1,5 +1,3 @@
-//go:build full
-
 package recovery_test
 
 import (
@@ -14,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -31,6 +30,7 @@ func recovered(t *testing.T, c *nodetest.Cluster, i int, deadSince time.Time) no
 // Two of three are lost with their disks. The third goes on as a cluster of its own with all that it had, two new nodes join it, and
 // no limit is exceeded on the way.
 func TestRecover_FromOneOfThree_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Monthly))
 	const users = 20
@@ -172,6 +172,7 @@ func TestRecover_TheLostComeBack(t *testing.T) {
 
 // A recovery that is cut off is gone on with, wherever it was, and no node starts in between.
 func TestRecover_CutOff_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 2, nodetest.WithConfig(nodetest.FrequentSnapshots))
 	for i := range 40 {

@@ -1,5 +1,3 @@
-//go:build full
-
 package rotation_test
 
 import (
@@ -9,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -16,6 +15,7 @@ import (
 // The keys of gossip follow the key for secrets at rest: nothing is heard of it in gossip, and a node that starts with the new key alone
 // takes part.
 func TestSecretsKey_KeyringIsSealedAnew_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var ahead atomic.Int64
 	clock := func(int) func() time.Time {
@@ -116,6 +116,7 @@ func rotateKeyAtRest(t *testing.T, c *nodetest.Cluster, ahead *atomic.Int64, rec
 
 // A node that was down for a whole rotation finds everything on its disk sealed under a key that is nowhere any more. It starts all the same.
 func TestSecretsKey_RotatedWhileANodeIsDown_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var ahead atomic.Int64
 	clock := func(int) func() time.Time {

@@ -1,5 +1,3 @@
-//go:build full
-
 package rotation_test
 
 import (
@@ -16,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -52,6 +51,7 @@ func tellOnce(t *testing.T, url, credential, once string, body any) (int, string
 // The key for secrets at rest is rotated under sign-ins and changes with an Idempotency-Key, the leader changes in the middle, and the
 // old key goes at the end. No request fails but for the change of the leader, and nothing needs the old key.
 func TestSecretsKey_RotatedInARunningCluster_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var ahead atomic.Int64
 	clock := func(int) func() time.Time {

@@ -15,6 +15,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/checker"
+	"sluice/limiter/longtest"
 )
 
 var (
@@ -73,6 +74,7 @@ type campaign struct {
 
 // TestCampaign_Long makes overlapping faults under a mixed load, and finds no broken promise. CONTRIBUTING.md describes it.
 func TestCampaign_Long(t *testing.T) {
+	longtest.Skip(t)
 	for _, v := range runCampaign(t, sluice) {
 		t.Error(v)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // A node's clock is moved without touching the machine's: the program is built with a time.Now that adds an offset from a
@@ -145,6 +146,7 @@ func (k *clocks) move(t *testing.T, c *cluster, node int, offset time.Duration) 
 // TestMovedClock_Long steps clocks under load: within what is allowed and far beyond, forwards and backwards, of the leader (which
 // then hands over) and of a follower, and over a kill. Another node's clock is behind all the while.
 func TestMovedClock_Long(t *testing.T) {
+	longtest.Skip(t)
 	needCluster(t)
 	program := buildShifted(t)
 	t.Parallel() // no other test is parallel, so this one goes on alone after them; meanwhile the program is built

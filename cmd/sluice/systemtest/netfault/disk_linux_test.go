@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 const (
@@ -124,6 +126,7 @@ func readiness(node int) (response, error) {
 // TestDiskFull_Long fills the leader's disk to the last byte while clients write: writes go on through another leader, nothing that was acknowledged is
 // lost, the node lives on and says what is wrong, and it is as before once there is space.
 func TestDiskFull_Long(t *testing.T) {
+	longtest.Skip(t)
 	needCluster(t)
 	c := prepareCluster(t, sluice, "strict", false)
 	for node := 1; node <= nodes; node++ {

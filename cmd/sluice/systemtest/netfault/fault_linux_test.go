@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // What is promised.
@@ -118,6 +119,7 @@ func faults() []fault {
 
 // TestNetworkFaults_Long goes through all faults on one cluster.
 func TestNetworkFaults_Long(t *testing.T) {
+	longtest.Skip(t)
 	needCluster(t)
 	c := startCluster(t, sluice, "strict", false)
 	a := register(t, 1)

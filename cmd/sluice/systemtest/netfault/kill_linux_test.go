@@ -5,11 +5,14 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // TestKill_Long kills each node without warning and starts it again inside the window, under load: what was admitted before still
 // counts, and at most a chunk of the killed node's share (an eighth, at least a unit) is lost for each kill.
 func TestKill_Long(t *testing.T) {
+	longtest.Skip(t)
 	needCluster(t)
 	c := startCluster(t, sluice, "strict", false)
 	a := register(t, 1)
@@ -58,6 +61,7 @@ func TestKill_Long(t *testing.T) {
 // TestAvailable_Long cuts a node of three off where limits.on_isolation is "available". It goes on admitting, and the excess is at
 // most its base share: what it admits in one window is no more than that, and the others keep to the limit.
 func TestAvailable_Long(t *testing.T) {
+	longtest.Skip(t)
 	needCluster(t)
 	c := startCluster(t, sluice, "available", false)
 	a := register(t, 1)

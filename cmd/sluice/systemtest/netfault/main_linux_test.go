@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // The run happens in two processes: the one that `go test` started makes the namespaces, starts itself again in the hub and
@@ -67,7 +68,7 @@ func runTests(m *testing.M) int {
 	if prefix != "" || flag.Lookup("test.list").Value.String() != "" {
 		return m.Run()
 	}
-	if !sluicetest.Named() { // all tests of clusters are long
+	if !longtest.Enabled() { // all tests of clusters are long
 		return m.Run()
 	}
 	if unavailable = missing(); unavailable != "" {

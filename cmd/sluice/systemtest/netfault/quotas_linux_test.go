@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 var roundTrip = flag.Duration("round-trip", 160*time.Millisecond, "the round trip between the nodes in TestQuotas_OverRegions_Long")
@@ -22,6 +24,7 @@ func (a account) quotaKey(t *testing.T, rateLimit map[string]any) string {
 
 // TestQuotas_WithoutGossip_Long spends a whole quota at a node that gets no gossip, after the other nodes have drawn from it.
 func TestQuotas_WithoutGossip_Long(t *testing.T) {
+	longtest.Skip(t)
 	needCluster(t)
 	startCluster(t, sluice, "strict", false)
 	check := request{path: "/api/v1/auth/verify", key: register(t, 1).quotaKey(t, map[string]any{"limit": 300, "window_seconds": 86_400})}
@@ -37,6 +40,7 @@ func TestQuotas_WithoutGossip_Long(t *testing.T) {
 
 // TestQuotas_OverRegions_Long sends bursts of 20 to distant nodes, for quotas that no node has drawn from yet. All requests pass.
 func TestQuotas_OverRegions_Long(t *testing.T) {
+	longtest.Skip(t)
 	r := needRelay(t)
 	c := startCluster(t, sluice, "strict", false)
 	a := register(t, 1)

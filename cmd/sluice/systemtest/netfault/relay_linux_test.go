@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"sluice/limiter/longtest"
 )
 
 // The kernel here has no netem, so delay, reordering and duplication come from a relay: each node's namespace gets a TUN
@@ -321,6 +323,7 @@ func (r *relay) change(w weather) map[string]int {
 // TestRelay_Long delays packets between all nodes, lets them overtake each other and arrive twice, while clients ask on all of
 // them. Limits hold; the cluster takes writes meanwhile, and afterwards limits can be used to the full.
 func TestRelay_Long(t *testing.T) {
+	longtest.Skip(t)
 	r := needRelay(t)
 	c := startCluster(t, sluice, "strict", false)
 	if r.change(weather{})["carried"] == 0 {
