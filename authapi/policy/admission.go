@@ -123,8 +123,8 @@ func (a *Admission) Charge(e Ending) (unpriced uint64) {
 	return a.settle(&e, false)
 }
 
-// settle makes the charges final that e decides. It returns how many policies have charged their default cost. If the
-// Admission is kept, the caller must hold a.mu.
+// settle makes the charges final that e decides. It returns how many policies have charged their default cost. Slots stay
+// taken unless freeSlots is true. If the Admission is kept, the caller must hold a.mu.
 func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 	changed := false // since the draft was written
 	if !a.ended {

@@ -120,6 +120,7 @@ func (p *Policy) refundProblem() string {
 }
 
 func (p *Policy) noticesProblem() string {
+	// A bucket by address is never a customer's quota, even if it is also by key; see Tenant.Account.
 	customersQuota := p.countsByAccount() && !p.countsBy(ByAddress) && !windowless(p.Rule) && p.Rule.IsQuota(true)
 	for i, percent := range p.NotifyAt {
 		switch {

@@ -49,10 +49,10 @@ func DefaultLimits() LimitConfig {
 	}
 }
 
-// Bounds of limiter.Rule.
+// Bounds of limiter.Rule. They repeat the limiter's own bounds, which keep its sums from overflowing an int64.
 const (
-	MaxLimit  = int64(1e12)
-	MaxWindow = int64(31 * 24 * 3600)
+	MaxLimit  = int64(1e12)           // in units; it bounds a burst too
+	MaxWindow = int64(31 * 24 * 3600) // in seconds; a calendar window may be longer
 )
 
 // CalendarLevel is the cluster's level from which every node counts calendar windows. CalendarTooEarly is the detail for a
@@ -65,16 +65,18 @@ const (
 // MaxCost bounds what one request may spend, in units.
 const MaxCost = route.MaxCost
 
-// CheckRule returns an error if the limiter cannot enforce r.
+// CheckRule returns an error unless r is a valid fixed window, sliding window or token bucket. So it also rejects valid balances
+// and slots. Only a configured policy can have those, and Policy.checkRule checks them.
 func CheckRule(r limiter.Rule) error {
+	// r.Window holds either a length in seconds or the code of a calendar.Window. Every such code is above MaxWindow.
 	_, byCalendar := r.Calendar()
-	lengthOutOfRange := r.Window < 1 || r.Window > MaxWindow
+	notALength := r.Window < 1 || r.Window > MaxWindow
 	switch {
 	case r.Limit < 0 || r.Limit > MaxLimit:
 		return fmt.Errorf("limit %d is not between 0 and %d", r.Limit, MaxLimit)
 	case byCalendar && r.Algorithm != limiter.FixedWindow:
 		return errors.New("a calendar window must be a fixed window")
-	case !byCalendar && lengthOutOfRange:
+	case !byCalendar && notALength:
 		return fmt.Errorf("window %d s is not between 1 and %d", r.Window, MaxWindow)
 	}
 	switch r.Algorithm {

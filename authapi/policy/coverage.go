@@ -36,7 +36,7 @@ const (
 	Uncounted
 )
 
-// Coverage returns the callers that a route admits, and how each pays. tokens are the kinds that other issuers add.
+// Coverage returns the callers that a route admits, and how each pays. tokens are the kinds of Caller that other issuers add.
 func (set *Set) Coverage(r *route.CompiledRoute, tokens []string) map[Caller]Payment {
 	kinds := append([]string{OwnersKeys, OwnerlessKeys, TestKeys, Users}, tokens...)
 	plans := append(set.Plans(), "")
@@ -91,5 +91,6 @@ func (p *Limit) sells() bool {
 	if p.IsBalance() {
 		return true
 	}
+	// All customers share a bucket that is only by route, and a client gets a new bucket by address with each new address.
 	return p.Rule.IsQuota(true) && !p.common() && !slices.Contains(p.by, ByAddress)
 }

@@ -191,7 +191,7 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 			continue
 		}
 		c := p.charge(d.limits, &s, max(cost, 1))
-		quotaOrBalance := !c.Quota.IsZero() && !p.isSlots()
+		quotaOrBalance := !c.Quota.IsZero() && !p.isSlots() // a charge for slots has a Quota too
 		if quotaOrBalance && d.free() {
 			continue // a free request must neither spend credits nor be refused for lack of them
 		}
@@ -446,7 +446,7 @@ var ErrRefused = errors.New("refused by a limit")
 
 // WriteHeaders sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
 // draft-ietf-httpapi-ratelimit-headers, which list all that are enforced. Slots are only in RateLimit-Policy, and balances have
-// their own header. now is in Unix seconds.
+// their own header. now is in Unix seconds. debugHeader is [LimitConfig.DebugHeader].
 func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHeader bool) {
 	if d.n == 0 {
 		return

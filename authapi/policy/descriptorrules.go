@@ -39,16 +39,16 @@ type DescriptorRule struct {
 	Unlimited bool
 }
 
-// Domains are the trees that descriptors are looked up in.
+// Domains has the trees that descriptors are looked up in, by the name of their domain.
 type Domains map[string]*descriptorNode
 
 // descriptorNode is an entry of a tree.
 type descriptorNode struct {
 	rule     *DescriptorRule // of descriptors that end here; nil for none
 	exact    map[DescriptorEntry]*descriptorNode
-	networks []entryNetwork // the smallest first; they are in exact too
-	patterns []entryPattern // in the order in which they are tried
-	any      map[string]*descriptorNode
+	networks []entryNetwork             // the smallest first; they are in exact too
+	patterns []entryPattern             // in the order in which they are tried
+	anyByKey map[string]*descriptorNode // the entries without a value, which match every value
 }
 
 // entryNetwork is an entry whose value is a network.
@@ -120,13 +120,13 @@ func (d Domains) Add(r DescriptorRule) error {
 // child returns the node for an entry of a rule, and creates it if needed.
 func (n *descriptorNode) child(e DescriptorEntry) *descriptorNode {
 	if e.Value == "" {
-		if n.any == nil {
-			n.any = map[string]*descriptorNode{}
+		if n.anyByKey == nil {
+			n.anyByKey = map[string]*descriptorNode{}
 		}
-		if n.any[e.Key] == nil {
-			n.any[e.Key] = &descriptorNode{}
+		if n.anyByKey[e.Key] == nil {
+			n.anyByKey[e.Key] = &descriptorNode{}
 		}
-		return n.any[e.Key]
+		return n.anyByKey[e.Key]
 	}
 	parts := strings.Split(e.Value, "*")
 	if len(parts) > 1 {
@@ -172,7 +172,7 @@ func (n *descriptorNode) next(e DescriptorEntry) *descriptorNode {
 			return p.node
 		}
 	}
-	return n.any[e.Key]
+	return n.anyByKey[e.Key]
 }
 
 // Find returns the rule of a descriptor, or nil. The caller must not change it.

@@ -28,7 +28,7 @@ func (d *Decision) holds(p *Limit, c *limiter.Charge) bool {
 	case d.priced:
 		return false // the hold is in the units of a price, such as tokens, and p counts requests
 	default:
-		return !c.Quota.IsZero() && !p.isSlots()
+		return !c.Quota.IsZero() && !p.isSlots() // slots have a Quota too, but a request takes one slot whatever it costs
 	}
 }
 

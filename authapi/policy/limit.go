@@ -356,7 +356,7 @@ func (p *Limit) charge(limits Limits, s *subjectParts, cost int64) limiter.Charg
 
 	tenant := p.tenant(s)
 	c := NewCharge(limits, p.Space, p.Rule, b, tenant, cost)
-	customersQuota := tenant.Account && !c.Quota.IsZero() && !p.isSlots()
+	customersQuota := tenant.Account && !c.Quota.IsZero() && !p.isSlots() // a charge for slots has a Quota too
 	if customersQuota {
 		c.Terms = terms
 		if p.ofOrganization() {
@@ -390,7 +390,8 @@ type policies struct {
 	anonymous, apiKey, user, documents, signIn, console *Limit
 	addresses                                           []addressLimits // by route.CompiledRoute.Slot
 	exemptNetworks                                      []netip.Prefix
-	// check counts the checks that bring their own limit. checks has the policies that a check can name.
+	// check counts the checks that bring their own limit. checks has the policies that a check can name, by both
+	// their present and their original names.
 	check  *Limit
 	checks map[string]*Limit
 	// descriptor counts the descriptors that bring their own limit. gubernator counts the requests of Gubernator's API.
@@ -550,7 +551,7 @@ func CheckPolicies(limits LimitConfig, routes []route.Route) error {
 // has too many.
 func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Limit, *route.CompiledRoute) bool) (*policyGroup, *TooManyPoliciesError) {
 	g := &policyGroup{}
-	known := map[string]*policySet{} // by the indexes of their policies; most routes can share a set
+	setByIndexes := map[string]*policySet{} // routes with the same policies share a set
 	var tooMany *TooManyPoliciesError
 	for _, r := range append([]*route.CompiledRoute{nil}, routes...) {
 		var id strings.Builder
@@ -561,10 +562,10 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 				fmt.Fprintf(&id, "%d ", p.index)
 			}
 		}
-		set := known[id.String()]
+		set := setByIndexes[id.String()]
 		if set == nil {
 			set = &policySet{}
-			known[id.String()] = set
+			setByIndexes[id.String()] = set
 			for _, p := range selected {
 				if p.Shadow {
 					set.shadow = append(set.shadow, p)

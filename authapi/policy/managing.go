@@ -41,7 +41,7 @@ func (s *policySet) managing() *policySet {
 // The dot keeps the names apart from those of configured policies. They are also the namespaces of the buckets, so a node of
 // an earlier release sees only one more bucket, and never two rules for the same one.
 func managingLimit(p, ceiling *Limit, shared bool) (name string, rule limiter.Rule) {
-	lowest := int64(-1) // a minute, of the limits that are replaced
+	lowest := int64(-1) // of the limits that are replaced, in units a minute; -1 until one is found
 	for _, l := range [...]*Limit{p, ceiling} {
 		if l == nil {
 			continue

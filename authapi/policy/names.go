@@ -17,22 +17,22 @@ type Names struct {
 	plans, policies renames
 }
 
-// renames has the present names by the original ones, and the reverse.
+// renames has only the plans, or only the policies, that were renamed.
 type renames struct {
-	present, original map[string]string
+	nameByOriginal, originalByName map[string]string
 }
 
 // PlanName returns the name under which a plan is shown.
-func (n Names) PlanName(name string) string { return cmp.Or(n.plans.present[name], name) }
+func (n Names) PlanName(name string) string { return cmp.Or(n.plans.nameByOriginal[name], name) }
 
 // StoredPlan returns the name under which records refer to a plan.
-func (n Names) StoredPlan(name string) string { return cmp.Or(n.plans.original[name], name) }
+func (n Names) StoredPlan(name string) string { return cmp.Or(n.plans.originalByName[name], name) }
 
 // PolicyName returns the name under which a policy is shown.
-func (n Names) PolicyName(name string) string { return cmp.Or(n.policies.present[name], name) }
+func (n Names) PolicyName(name string) string { return cmp.Or(n.policies.nameByOriginal[name], name) }
 
 // StoredPolicy returns the name under which records refer to a policy.
-func (n Names) StoredPolicy(name string) string { return cmp.Or(n.policies.original[name], name) }
+func (n Names) StoredPolicy(name string) string { return cmp.Or(n.policies.originalByName[name], name) }
 
 // NameError says why a plan or a policy cannot have its original name.
 type NameError struct {
@@ -50,8 +50,8 @@ func NewNames(limits LimitConfig) (n Names, err error) {
 	plans := slices.Sorted(maps.Keys(limits.Plans))
 	for _, name := range plans {
 		original := limits.OriginalPlanNames[name]
-		reserved := original == PlanNone
-		wrong := n.plans.add(name, original, plans, reserved)
+		originalReserved := original == PlanNone
+		wrong := n.plans.add(name, original, plans, originalReserved)
 		if wrong != "" {
 			return n, &NameError{Plan: name, Detail: wrong}
 		}
@@ -61,8 +61,8 @@ func NewNames(limits LimitConfig) (n Names, err error) {
 		policies = append(policies, p.Name)
 	}
 	for _, p := range limits.Policies {
-		reserved := slices.Contains(builtInNames, p.OriginalName) || OfSignIn(p.OriginalName)
-		wrong := n.policies.add(p.Name, p.OriginalName, policies, reserved)
+		originalReserved := slices.Contains(builtInNames, p.OriginalName) || OfSignIn(p.OriginalName)
+		wrong := n.policies.add(p.Name, p.OriginalName, policies, originalReserved)
 		if wrong != "" {
 			return n, &NameError{Policy: p.Name, Detail: wrong}
 		}
@@ -70,26 +70,27 @@ func NewNames(limits LimitConfig) (n Names, err error) {
 	return n, nil
 }
 
-// add notes a rename, or returns why it is not possible. inUse are all present names.
-func (r *renames) add(name, original string, inUse []string, reserved bool) (wrong string) {
+// add notes that the entry name was first called original, or returns why that is not possible. If original is "" or equals name,
+// the entry was not renamed. inUse are all present names. originalReserved is true if Sluice itself uses original as a name.
+func (r *renames) add(name, original string, inUse []string, originalReserved bool) (wrong string) {
 	switch {
 	case original == "" || original == name:
 		return ""
 	case !validName(original):
 		return fmt.Sprintf("want up to 63 lower-case letters, digits, dashes and underscores, not %.80q", original)
-	case reserved:
+	case originalReserved:
 		return fmt.Sprintf("%q is reserved: give the name that this entry had first", original)
 	case slices.Contains(inUse, original):
 		return fmt.Sprintf("another entry has the name %q: remove that entry, or choose another name for it", original)
-	case r.present[original] != "":
-		return fmt.Sprintf("%s has the original name %q too: only one entry can keep it", r.present[original], original)
+	case r.nameByOriginal[original] != "":
+		return fmt.Sprintf("%s has the original name %q too: only one entry can keep it", r.nameByOriginal[original], original)
 	}
-	if r.present == nil {
-		r.present = map[string]string{}
-		r.original = map[string]string{}
+	if r.nameByOriginal == nil {
+		r.nameByOriginal = map[string]string{}
+		r.originalByName = map[string]string{}
 	}
-	r.present[original] = name
-	r.original[name] = original
+	r.nameByOriginal[original] = name
+	r.originalByName[name] = original
 	return ""
 }
 

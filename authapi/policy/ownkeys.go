@@ -35,6 +35,7 @@ func AppendText(b []byte, text string) []byte {
 }
 
 // CheckBuckets returns the buckets of a check's key: those of named policies, and those that callerRuleBuckets finds.
+// It leaves the balances to [Set.CheckBalances].
 func (set *Set) CheckBuckets(limits Limits, of Tenant, key string) []SubjectBucket {
 	subject := AppendCheck(nil, of.ID, []byte(key))
 	list := callerRuleBuckets(limits, set.policies.check, subject, of)

@@ -8,6 +8,7 @@ import (
 
 // AppliesOverride reports whether an override for an owner, or else for an organization, changes a policy's limit.
 func (set *Set) AppliesOverride(policy string, ofOwner bool) bool {
+	// Requests look an override up by the policy's original name, so they never find one that is stored under a later name.
 	return set.StoredPolicy(policy) == policy && set.CheckOverride(policy, 0, ofOwner) == ""
 }
 

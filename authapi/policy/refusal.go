@@ -53,8 +53,11 @@ func tooLittleLeft(v *limiter.Verdict) bool {
 	return v.Outcome == limiter.Refused && Postponed(v) == ""
 }
 
-// Postponed returns why a limit has refused a request although it may have enough units. It returns "" for any other verdict.
-// The same request may pass after a short wait.
+// Postponed returns the message for the client if a limit has refused a request although it may have enough units. It returns ""
+// for any other verdict. The request is refused and not queued, but it may pass if the client sends it again after a short wait.
+//
+// ReasonLost and ReasonOverflow are left out, because the limit then counts as used up: lost units do not return in this window,
+// and the shared counter is exhausted. [Trouble] has the messages for those two.
 func Postponed(v *limiter.Verdict) string {
 	if v.Outcome != limiter.Refused {
 		return ""
@@ -72,8 +75,8 @@ func Postponed(v *limiter.Verdict) string {
 	return ""
 }
 
-// Trouble returns why a limit has refused a request if the cause is in the cluster, and not in what the client has spent. It
-// returns "" for any other verdict.
+// Trouble returns why a limit has refused a request if the cause is in the cluster, and not in what the client has spent. That
+// includes every refusal for which [Postponed] has a message. It returns "" for any other verdict.
 func Trouble(v *limiter.Verdict) string {
 	switch {
 	case v.Outcome != limiter.Refused:

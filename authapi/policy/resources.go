@@ -24,10 +24,10 @@ func DefaultResources() []string { return slices.Concat(demoResources, firstReso
 func FirstResources() []string { return slices.Clone(firstResources) }
 
 // Resources returns the resources that scopes may name: the application's, followed by Sluice's own. With the default list, the
-// application also has the resources that its rules name. That does not hold beside other issuers: a resource that is not listed
-// then belongs to them.
-func Resources(listed []string, routes []route.Route, issuers bool) []string {
-	if !issuers && slices.Equal(listed, DefaultResources()) {
+// application also has the resources that its rules name. That does not hold if otherIssuers is true, which means that the
+// settings name other issuers of tokens. A resource that is not listed then belongs to them.
+func Resources(listed []string, routes []route.Route, otherIssuers bool) []string {
+	if !otherIssuers && slices.Equal(listed, DefaultResources()) {
 		listed = slices.Concat(listed, namedResources(routes))
 	}
 	var application []string

@@ -7,7 +7,7 @@ package policy
 const nameService = policyAPIKey + ".service"
 
 // GatherService adds what a call about somebody else's credential or hold spends from. A key's own limit is never waived, and
-// neither is a limit of 0.
+// neither is a limit of 0. introspector is true if the settings list the payer's organization among the introspectors.
 func (d *Decision) GatherService(p *Payer, cost int64, introspector bool) {
 	trusted := p.seller || introspector
 	serviceKey := p.key != "" && p.owner == "" && len(p.narrower) == 0

@@ -63,7 +63,7 @@ func (p *Limit) tenant(s *subjectParts) Tenant {
 		t.ID = s.user
 		t.Customer = s.userTenant
 	}
-	t.Account = t.ID != "" && !slices.Contains(p.by, ByAddress)
+	t.Account = t.ID != "" && !slices.Contains(p.by, ByAddress) // strangers can choose their address
 	return t
 }
 

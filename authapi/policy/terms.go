@@ -106,6 +106,7 @@ func (t *terms) source(p *Limit, now int64) string {
 }
 
 // ofOwner reports whether each bucket of p counts the keys of at most one owner. Only then do an owner's terms change its limit.
+// The owner's billing day applies to fewer policies; see [Set.OwnerCalendars].
 func (p *Limit) ofOwner() bool {
 	return slices.Contains(p.by, ByOwner) || slices.Contains(p.by, ByKey) || p.Name == policyAPIKey
 }
