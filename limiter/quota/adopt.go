@@ -88,7 +88,7 @@ func (s *Rules) adoptReports(r *Record, t *Tally, it *Item) {
 			a.Done = false
 		}
 		if !reportsMatter || src.Done == 0 || !src.Paged {
-			continue
+			continue // a finished report has no pages if it was empty, or if tidyUpgrade has deleted them
 		}
 		counts, owed := countsOf(s.page(i, pageOf(&it.Bucket)), it.Bucket, overflow)
 		// Each item reads all reports again. One that the record has seen before must not be charged twice.

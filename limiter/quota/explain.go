@@ -34,9 +34,9 @@ type View struct {
 // Total is a quota in the whole cluster. Used, Remaining and the Doubts add up to the limit, unless the limit is exceeded.
 type Total struct {
 	Used      int64
-	Remaining int64 // includes the Holdings
-	Debt      int64 // what is owed beyond the limit
-	Holdings  map[string]Holding
+	Remaining int64              // includes the Holdings
+	Debt      int64              // what is owed beyond the limit
+	Holdings  map[string]Holding // by node
 	Doubts    []Doubt
 	// Reason is why the request is refused, or 0. Next is when it passes, in Unix milliseconds; 0 means never or unknown.
 	Reason rule.Reason

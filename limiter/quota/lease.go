@@ -66,23 +66,23 @@ func (s *Rules) lapse(c Lapse) {
 
 // LeaseWatch finds the holders that have stopped sending Syncs. It is not replicated. The zero value is ready to use.
 type LeaseWatch struct {
-	since map[Lapse]time.Duration // when each holder's last Sync was first seen
+	firstSeenAt map[Lapse]time.Duration // by each holder's last Sync
 }
 
 // Overdue returns the leases that have not been renewed for deadAfter. Call it regularly, with the time of a monotonic clock.
 // The nodes' settings may differ, so it also waits for one and a half times the lease that the holder has announced.
 func (w *LeaseWatch) Overdue(book *Book, now, deadAfter time.Duration) (overdue []Lapse) {
-	since := map[Lapse]time.Duration{} // a new map, so that earlier Syncs are forgotten
+	firstSeenAt := map[Lapse]time.Duration{} // a new map, so that earlier Syncs are forgotten
 	for _, h := range slices.Concat(book.Holders, book.Removed) {
-		at, seen := w.since[h.lapse()]
+		at, seen := w.firstSeenAt[h.lapse()]
 		if !seen {
 			at = now
 		}
-		since[h.lapse()] = at
+		firstSeenAt[h.lapse()] = at
 		if h.leased() && now-at >= max(deadAfter, h.Lease*3/2) {
 			overdue = append(overdue, h.lapse())
 		}
 	}
-	w.since = since
+	w.firstSeenAt = firstSeenAt
 	return overdue
 }

@@ -33,15 +33,15 @@ type Merge struct {
 	DroppedReports bool
 
 	// books is nil if the cluster keeps what it has. Of the backup's holders, only those that answered its recount are left.
-	books   []*Book
-	related bool              // the two sides have counts in common
-	since   uint64            // the Record.Since of the records that only the backup has
-	holders map[uint64]uint64 // the new IDs of the backup's lost holders
+	books      []*Book
+	related    bool              // the two sides have counts in common
+	since      uint64            // the Record.Since of the records that only the backup has
+	newIDByOld map[uint64]uint64 // of the backup's lost holders
 
 	// Values that were computed from the records, and wait for their turn in the order of the keys.
-	periods []mergedPeriod
-	tenants []mergedTenant
-	stored  map[string]int64
+	periods    []mergedPeriod
+	tenants    []mergedTenant
+	countByKey map[string]int64 // each tenant's holds and history, by its storedKey
 
 	replaced map[ID]bool // the balances that were taken from the backup
 }
@@ -157,13 +157,13 @@ func (m *Merge) book(values [2][]byte) error {
 	b.Time = max(b.Time, from.Time)
 	m.books = books[:]
 	m.since = b.next()
-	m.holders = map[uint64]uint64{}
-	m.stored = map[string]int64{}
+	m.newIDByOld = map[uint64]uint64{}
+	m.countByKey = map[string]int64{}
 	m.replaced = map[ID]bool{}
 	for _, h := range from.Lost {
 		// In this cluster, the old ID may be that of another holder.
 		id := b.next()
-		m.holders[h.ID] = id
+		m.newIDByOld[h.ID] = id
 		h.ID = id
 		b.Lost = appendBounded(b.Lost, h, maxLost)
 	}
@@ -209,7 +209,7 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 	}
 
 	for i := range from.Losses {
-		from.Losses[i].Holder = cmp.Or(m.holders[from.Losses[i].Holder], m.since) // no holder has m.since, so it counts as lost
+		from.Losses[i].Holder = cmp.Or(m.newIDByOld[from.Losses[i].Holder], m.since) // no holder has m.since, so it counts as lost
 	}
 	t, other := &windows[own], &windows[backup]
 	if m.related {

@@ -81,16 +81,16 @@ func (m *Merge) holdOrHistory(key []byte, values [2][]byte) error {
 		return nil
 	}
 	if key[0] != DuePrefix { // as putCounted would count it
-		m.stored[string(storedKey(key[1:]))]++
+		m.countByKey[string(storedKey(key[1:]))]++
 	}
 	return m.Put(key, value)
 }
 
 // flushStored writes the counts that holdOrHistory has made.
 func (m *Merge) flushStored() error {
-	defer clear(m.stored)
-	for _, key := range slices.Sorted(maps.Keys(m.stored)) {
-		if err := m.Put([]byte(key), Encode(Tenant{Records: m.stored[key]})); err != nil {
+	defer clear(m.countByKey)
+	for _, key := range slices.Sorted(maps.Keys(m.countByKey)) {
+		if err := m.Put([]byte(key), Encode(Tenant{Records: m.countByKey[key]})); err != nil {
 			return err
 		}
 	}

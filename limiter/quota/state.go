@@ -29,7 +29,8 @@ type Book struct {
 	RecountAt int64  `cbor:"7,keyasint,omitempty"`
 	// Origins are the IDs of the Books whose counts were merged from backups.
 	Origins []uint64 `cbor:"12,keyasint,omitempty"`
-	// UpgradeUntil is the time until which the Upgrade matters, or 0 if there is none.
+	// UpgradeUntil is the time until which the Upgrade matters, or 0 if there is none. The value 1 is not a time: it
+	// means that the Upgrade is over, but still stored.
 	UpgradeUntil int64 `cbor:"15,keyasint,omitempty"`
 	// ReportsDue is the time until which requests wait for the missing reports of ledgers, or 0 if no report is awaited.
 	ReportsDue int64 `cbor:"16,keyasint,omitempty"`
@@ -129,6 +130,7 @@ func appendBounded[T any](list []T, v T, most int) []T {
 // Record is one quota. The zero value stands for a quota without a record.
 type Record struct {
 	// Since is the Book's counter when the record was made or last reset. Reset is true if it was reset.
+	// A missing record decodes as the zero value, so a Since of 0 means that the record does not exist.
 	Since uint64 `cbor:"1,keyasint,omitempty"`
 	Reset bool   `cbor:"2,keyasint,omitempty"`
 	// Short is the Book's counter when a node last got less than it needed. It asks all nodes to return what they do not use.

@@ -43,7 +43,7 @@ type Source struct {
 	Unknown int64 `cbor:"4,keyasint,omitempty"`
 	// Pledged is true if the state has all of the node's pledges. A recovery may have lost those of the nodes that it removed.
 	Pledged bool `cbor:"5,keyasint,omitempty"`
-	// Incarnation and Next name the Report that must come next. Paged is true once a page was stored.
+	// Incarnation and Next name the Report that must come next. Paged is true while pages of the node's report are stored.
 	Incarnation uint64 `cbor:"6,keyasint,omitempty"`
 	Next        int    `cbor:"7,keyasint,omitempty"`
 	Paged       bool   `cbor:"8,keyasint,omitempty"`
@@ -54,8 +54,9 @@ type Source struct {
 // longestWindow is an upper bound on the length of any window, in milliseconds.
 const longestWindow = calendar.MaxSeconds*1000 + rule.DayMillis
 
-// upgradeOver is the Book.UpgradeUntil of an Upgrade that no longer matters at any time, but is still stored.
-const upgradeOver = 1
+// overButStored is a value of Book.UpgradeUntil that is not a time. It marks an Upgrade that is over whatever the log's time is,
+// and that tidyUpgrade has yet to delete. It cannot be 0, because 0 means that no Upgrade is stored.
+const overButStored = 1
 
 // ReportWait is how long after the rise, or after a message of a report, requests wait for the missing reports, in milliseconds.
 const ReportWait = 60_000
@@ -95,7 +96,7 @@ func (u *Upgrade) Unreported(node string) bool {
 }
 
 // OtherDebtors returns the nodes whose debts a member reports with its own. All nodes know the debts of a removed node, so only the
-// oldest member reports them.
+// oldest member reports them. The result has only sources that have not reported and never will.
 func (u *Upgrade) OtherDebtors(member string) (nodes []string) {
 	for _, src := range u.Sources {
 		if u.Sources[0].Node == member && !src.Awaited && src.Done == 0 {
@@ -168,9 +169,9 @@ func (s *Rules) upgrade() *Upgrade {
 	return s.upgrading
 }
 
-// storeUpgrade stores u, and notes in the Book how long it matters.
+// storeUpgrade stores u, notes in the Book how long it matters, and runs one step of tidyUpgrade.
 func (s *Rules) storeUpgrade(u *Upgrade) {
-	until := max(u.CountsUntil, u.DebtsUntil, upgradeOver)
+	until := max(u.CountsUntil, u.DebtsUntil, overButStored)
 	for _, src := range u.Sources {
 		if src.Unknown > 0 {
 			until = max(until, src.Unknown+longestWindow)
@@ -186,23 +187,26 @@ func (s *Rules) storeUpgrade(u *Upgrade) {
 }
 
 // Upgrading reports whether counts of the ledger may still matter.
-func (b *Book) Upgrading() bool { return b.UpgradeUntil > max(b.Time, upgradeOver) }
+func (b *Book) Upgrading() bool { return b.UpgradeUntil > max(b.Time, overButStored) }
 
-// tidyUpgrade deletes the pages that no longer matter, and finally the Upgrade. Each call deletes the pages of one source, to keep the
-// change small.
+// tidyUpgrade deletes the pages that no longer matter, and finally the Upgrade. Each call deletes the pages of at most one source, to
+// keep the change small. Every applied Sync calls it, so later Syncs delete the rest.
+//
+// Pages can expire before the upgrade is over, because the upgrade also lasts while a source's counts are unknown. If the log's time
+// falls afterwards, records skip the deleted report. They then lack its counts, as they would after the end of the upgrade.
 func (s *Rules) tidyUpgrade() {
 	if s.book.UpgradeUntil == 0 {
 		return
 	}
 	u := s.upgrade()
-	over := !s.book.Upgrading()
-	reportsExpired := s.book.Time >= max(u.CountsUntil, u.DebtsUntil)
+	upgradeEnded := !s.book.Upgrading()
+	finishedReportsExpired := s.book.Time >= max(u.CountsUntil, u.DebtsUntil)
 	i := slices.IndexFunc(u.Sources, func(src Source) bool {
-		expired := reportsExpired && !src.Awaited // an unfinished report has not said yet how long it matters
-		return src.Paged && (over || expired)
+		pagesExpired := finishedReportsExpired && !src.Awaited // an unfinished report has not said yet how long it matters
+		return src.Paged && (upgradeEnded || pagesExpired)
 	})
 	if i < 0 {
-		if over {
+		if upgradeEnded {
 			s.upgrading = new(Upgrade)
 			s.book.UpgradeUntil = 0
 			s.store.Delete(UpgradeKey())
@@ -213,12 +217,14 @@ func (s *Rules) tidyUpgrade() {
 		s.store.Delete(pageKey(i, page))
 	}
 	u.Sources[i].Paged = false
-	if over {
+	if upgradeEnded {
+		// Report ignores all further messages. A member that was still awaited would keep sending its report.
 		for k := range u.Sources {
 			u.Sources[k].Awaited = false
 		}
-		s.book.UpgradeUntil = upgradeOver // pages are gone, so the upgrade must stay over even if the log's time falls again
+		s.book.UpgradeUntil = overButStored // pages are gone, so the upgrade must stay over even if the log's time falls again
 	}
+	// storeUpgrade would overwrite UpgradeUntil, and would call tidyUpgrade again for the next source.
 	s.store.Put(UpgradeKey(), Encode(u))
 }
 
