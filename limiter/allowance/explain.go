@@ -30,8 +30,8 @@ func (n *Node) Explain(t rule.Instant, id quota.ID, bucket rule.BucketID, limit 
 		v.Limit = r.Limit
 	}
 	knowsLimit := v.Limit >= 0
-	mayLackReports := book.Upgrading() || r.Outdated(book) // of what the ledgers have counted
-	if knowsLimit && mayLackReports && !quota.Windowless(id) {
+	mayLackReports := book.Upgrading() || r.Outdated(book)     // of what the ledgers have counted
+	if knowsLimit && mayLackReports && !quota.Windowless(id) { // the ledgers count neither balances nor slots
 		r.Preview(n.Read, *book, &quota.Item{Quota: id, Bucket: bucket, Limit: v.Limit})
 	}
 	v.Book = *book

@@ -380,6 +380,8 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	if ticket.Charged != 0 {
 		more -= c.Cost
 	}
+	// An exact advance leaves nothing to do, with two exceptions. A running charge keeps its period open until it is settled,
+	// and a balance or slots only hold the units until then.
 	if more == 0 && !isRunning(c) && !quota.Windowless(c.Quota) {
 		return rule.Admitted, 0
 	}

@@ -89,7 +89,8 @@ func (n *Node) setPlan(l *quota.Label, c *rule.Charge) {
 
 // noteRefusal queues an item if a refusal for lack of units may cause a notice. w is the node's view of the window.
 func (n *Node) noteRefusal(t rule.Instant, e *entry, r *Request, w *quota.Tally) {
-	// A cost above a quota's whole limit says nothing about what is left.
+	// A cost above a quota's whole limit says nothing about what is left. A balance's rule has the limit 0, so every cost
+	// would be above it.
 	if r.Total > r.Charge.Rule.Limit && !quota.IsBalance(e.id) {
 		return
 	}

@@ -211,6 +211,7 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 	w := e.record.Tally(e.id, n.book.Load(), n.Off)
 	limit := e.record.LimitFor(e.id, c.Rule.Limit)
 	w.Roll(part.Item.Dates.Part, limit)
+	// The record does not include a refill that is due. That refill may cover the cost.
 	if w.Load()+c.Cost > limit && !e.record.Balance.RefillDue(at) {
 		busy = busyVerdict(t, c, &w, limit)
 	}
