@@ -95,7 +95,8 @@ func (a *Account) NextExpiry() int64 {
 	return math.MaxInt64
 }
 
-// Find returns the grant with this ID, or nil if it has ended.
+// Find returns the grant with this ID, or nil if the account does not have it or it has ended. For a pooled grant, see
+// [Account.LeftInPool].
 func (a *Account) Find(id GrantID) *Grant {
 	if i := slices.IndexFunc(a.Grants, func(g Grant) bool { return g.ID == id && g.Ended == 0 }); i >= 0 {
 		return &a.Grants[i]
@@ -178,6 +179,7 @@ func (a *Account) Clear() { a.endIf(true, func(*Grant) bool { return true }) }
 
 // endIf ends the open grants that the function ends selects, and reports whether there were any. Each end begins a new era.
 // The grants keep their Left and stay in the account until Finish, because costs of earlier eras may still be reported.
+// If revoked is true, Finish counts their Left as withdrawn, and otherwise as expired.
 func (a *Account) endIf(revoked bool, ends func(*Grant) bool) (found bool) {
 	for i := range a.Grants {
 		g := &a.Grants[i]

@@ -50,7 +50,8 @@ func (a *Account) LeftInPool(g Grant) int64 {
 	return min(g.Amount, pool.Left)
 }
 
-// RevokeInPool is like Revoke, for a pooled grant. The caller must store the changed g.
+// RevokeInPool is like Revoke, for a pooled grant. The caller must store the changed g. It reports false, and changes nothing,
+// if nothing is left of the grant.
 func (a *Account) RevokeInPool(g *Grant) bool {
 	left := a.LeftInPool(*g)
 	if left == 0 {
