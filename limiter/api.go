@@ -103,7 +103,7 @@ type (
 // predicts when it can pass.
 func Sum(parts []Explanation, cost int64) Total { return ledger.Sum(parts, cost) }
 
-// The reasons for Refused.
+// The reasons for Refused. [ReasonRoom] occurs with Refused too.
 const (
 	ReasonUsedUp   = rule.ReasonUsedUp   // the cluster has used so much of the limit that the request does not fit
 	ReasonWait     = rule.ReasonWait     // the peers reported units to spare, but none arrived in time
@@ -121,7 +121,7 @@ const (
 	ReasonRoster   = rule.ReasonRoster   // this node knows no roster for the window
 	ReasonHorizon  = rule.ReasonHorizon  // the window begins beyond the horizon, because the node does not receive the log
 	ReasonGone     = rule.ReasonGone     // the clock stepped back into a window whose counters may have been dropped
-	ReasonRoom     = rule.ReasonRoom     // the tenant has filled its room, or memory is full and no overflow bucket is available
+	ReasonRoom     = rule.ReasonRoom     // the node has no room to count the request; if the tenant has filled its own room, it is Refused
 	ReasonOpenNext = rule.ReasonOpenNext // the next window begins beyond the horizon; only earlier versions report this reason
 	ReasonClosed   = rule.ReasonClosed   // the limiter is closed
 	ReasonLeft     = rule.ReasonLeft     // the node is leaving the cluster permanently
