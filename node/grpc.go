@@ -88,5 +88,5 @@ func addrOf(ln net.Listener) net.Addr {
 // mayReset reports whether a client may reset a bucket. Repeating a remembered reset needs no more room.
 func (n *Node) mayReset(bucket limiter.BucketID) bool {
 	resets := n.fsm.Resets()
-	return n.fsm.Level() >= 3 || len(resets) < maxClientResets || slices.ContainsFunc(resets, func(r state.Reset) bool { return string(r.Bucket) == string(bucket[:]) })
+	return n.fsm.Level() >= state.Level3 || len(resets) < maxClientResets || slices.ContainsFunc(resets, func(r state.Reset) bool { return string(r.Bucket) == string(bucket[:]) })
 }

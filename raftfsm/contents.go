@@ -76,7 +76,7 @@ type inspector struct {
 }
 
 func newInspector(header SnapshotHeader) *inspector {
-	i := &inspector{contents: Contents{Header: header, Level: 1}}
+	i := &inspector{contents: Contents{Header: header, Level: state.Level1}}
 	for _, s := range sections {
 		i.digests = append(i.digests, sha256.New())
 		i.contents.Sections = append(i.contents.Sections, Section{Name: s.name, Counted: s.counted})

@@ -109,7 +109,7 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 	if p.Cleanup == (Cleanup{}) {
 		return p.Set, nil
 	}
-	if s.state.Level() < 3 {
+	if s.state.Level() < state.Level3 {
 		return nil, web.NewProblem(http.StatusConflict, "conflict",
 			"identities and keys cannot be removed in a password change until every node has the new version; change only the password, then unlink and revoke them")
 	}

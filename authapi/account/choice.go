@@ -10,9 +10,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// choiceLevel is the cluster's level from which a session can speak for any organization of its user.
-const choiceLevel = 3
-
 // NotAMember returns the 404 for a chosen organization that is not the user's, whether it exists or not.
 func NotAMember() *web.Problem {
 	return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the user is not a member of this organization; name one of the user's organizations in organization_id")
@@ -22,7 +19,7 @@ func NotAMember() *web.Problem {
 func (s *Service) CheckChoice(organizationID string) error {
 	switch {
 	case organizationID == "":
-	case s.state.Level() < choiceLevel:
+	case s.state.Level() < state.Level3:
 		return web.Invalid("organization_id", "cannot be used until every node has the new version; leave it out")
 	case !web.PlainID(organizationID):
 		return NotAMember()

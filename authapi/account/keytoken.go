@@ -11,11 +11,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-const (
-	grantClient = "client_credentials"
-	// keyTokenLevel is the cluster's level from which every node accepts the tokens of API keys.
-	keyTokenLevel = 3
-)
+const grantClient = "client_credentials"
 
 // keyTokenBody is the answer of RFC 6749, section 5.1.
 type keyTokenBody struct {
@@ -41,7 +37,7 @@ func (s *Service) handleToken(c *edge.Call) error {
 		return web.InvalidForm("the form has no grant_type; send grant_type=" + grantClient)
 	case form["grant_type"] != grantClient:
 		return web.NewProblem(http.StatusBadRequest, "unsupported_grant_type", "grant_type must be "+grantClient+"; users sign in at /api/v1/auth/login")
-	case s.state.Level() < keyTokenLevel:
+	case s.state.Level() < state.Level3:
 		return web.NewProblem(http.StatusBadRequest, "unsupported_grant_type", "tokens for API keys do not work until every node has the new version; use the key itself")
 	}
 	scope, err := grantedScope(c, form["scope"])

@@ -39,9 +39,6 @@ func errTokenReused() *web.Problem {
 	return web.NewProblem(http.StatusUnauthorized, "refresh_token_reused", "this refresh token was already used; the session has ended")
 }
 
-// graceLevel is the feature level from which every token spent within the grace period may come again, not only the last one.
-const graceLevel = 3
-
 // handleRefresh spends a refresh token for a new pair. A token that this cluster did not make changes nothing. A genuine token
 // that was spent longer ago than the grace period ends its session.
 func (s *Service) handleRefresh(c *edge.Call) error {
@@ -121,7 +118,7 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 		SessionID: session.ID, PresentedHash: presented.Hash(), SuccessorHash: next.Hash(), At: c.Now.UnixMilli(),
 		GraceMillis: s.cfg.Auth.RefreshReuseGrace.Milliseconds(), ExpiresAt: expires, ReuseAudit: cluster.InOrder(reused, ended),
 	}
-	if s.state.Level() >= graceLevel {
+	if s.state.Level() >= state.Level3 { // every token spent within the grace period may come again, not only the last
 		cmd.Generation = next.Generation()
 	}
 	if chosen != "" {

@@ -20,8 +20,6 @@ const (
 	keyBodyLen     = keyRandomLen + keyChecksumLen
 	keyShownLen    = 4 // random characters that listings show
 	maxKeyPrefix   = 16
-	// keyPrefixLevel is the cluster's level from which every node knows keys with any prefix.
-	keyPrefixLevel = 4
 	// DefaultKeyPrefix begins the keys of a cluster that has not chosen a prefix.
 	DefaultKeyPrefix = "sk"
 	base62           = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
@@ -41,7 +39,7 @@ func NewKey(env string) (secret string, hash [32]byte, prefix string) {
 
 // NewKey is like the function NewKey, with the configured prefix.
 func (s *Store) NewKey(env string) (secret string, hash [32]byte, prefix string) {
-	if s.cfg.Auth.KeyPrefix == "" || s.state.Level() < keyPrefixLevel {
+	if s.cfg.Auth.KeyPrefix == "" || s.state.Level() < state.Level4 { // an older node knows only the default prefix
 		return NewKey(env)
 	}
 	return newKey(s.cfg.Auth.KeyPrefix, env)

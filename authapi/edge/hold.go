@@ -13,9 +13,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// fixedPriceLevel is the cluster's level from which every node knows quota.HoldPart.Least.
-const fixedPriceLevel = 6
-
 // hold returns the hold for the described call c. It belongs to the service's organization, because the customer must not settle it.
 func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 	if q.DryRun { // service is nil if an operator asks
@@ -26,7 +23,7 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 	organization := service.Principal.OrganizationID
 	id := quota.NewHoldID(organization, random)
 	return &policy.Hold{ID: id, Units: q.Hold, Open: func(h *quota.Hold, held meter.Held) (bool, error) {
-		if len(held.Least) > 0 && c.Level() < fixedPriceLevel {
+		if len(held.Least) > 0 && c.Level() < state.Level6 {
 			return false, web.Invalid("hold", "cannot be used with a fixed price until all nodes are upgraded and the cluster's level is 6")
 		}
 		held.Who, held.Environment, held.Tag = whoIs(c.Principal), c.Principal.Environment, c.tag

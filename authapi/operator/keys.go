@@ -194,7 +194,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 	switch level := s.state.Level(); {
 	case level >= state.KeyFamilyLevel:
 		cmd = state.RevokeKeyAndSuspend(revoke)
-	case level < 4:
+	case level < state.Level4:
 		return s.revokeByHash(ctx, key, revoke)
 	}
 	_, err := s.cluster.Propose(ctx, cmd)

@@ -151,7 +151,7 @@ func (s *Service) nextAlgorithm(newest string) (algorithm string, changed bool) 
 	if newest != credential.AlgHS256 || algorithm != credential.AlgES256 {
 		return algorithm, newest != algorithm
 	}
-	if s.state.Level() < 3 {
+	if s.state.Level() < state.Level3 {
 		algorithm = newest
 	}
 	return algorithm, false
@@ -181,7 +181,7 @@ func (s *Service) rotateSigningKey(ctx context.Context, asked *Operator) (*state
 		return nil, nil
 	}
 	unused := len(keys) > 1 && newest.SignsFrom > now.UnixMilli()
-	if unused && s.state.Level() >= 3 {
+	if unused && s.state.Level() >= state.Level3 {
 		verifying-- // the new key takes its place
 	}
 	switch {

@@ -138,7 +138,7 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 // newKeyBody returns a key that is about to be created as it will be shown. The answer is needed beforehand, because the command stores it.
 func (s *Service) newKeyBody(c *edge.Call, key state.APIKey) (*KeyBody, error) {
 	level := s.state.Level()
-	key.RateCapped = level >= 3
+	key.RateCapped = level >= state.Level3
 	if c.Principal.Owner != "" && level >= state.KeyFamilyLevel {
 		maker, err := s.state.Key(c.Principal.KeyID)
 		if err != nil {
@@ -360,7 +360,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if cmd.Audit == nil && cmd.IfMatch == nil { // nothing to change or to decide
 		return s.writeKey(c, key)
 	}
-	if (cmd.IfMatch != nil || cmd.MetadataPatch != nil) && s.state.Level() < patchLevel {
+	if (cmd.IfMatch != nil || cmd.MetadataPatch != nil) && s.state.Level() < state.Level5 {
 		return conflict("If-Match and metadata_patch work ten minutes after all nodes run this version; the cluster is being upgraded")
 	}
 	if err := s.permitUpdate(c, key, &cmd); err != nil {
@@ -506,7 +506,7 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 	switch {
 	case keep == "true" && c.Principal.Method != credential.MethodJWT:
 		return errBeyond("only a signed-in user can keep the keys that a revoked key made")
-	case keep == "true" && s.state.Level() < 3:
+	case keep == "true" && s.state.Level() < state.Level3:
 		return conflict("the cluster is being upgraded; try again when all nodes run this version")
 	case keep == "true":
 		cmd = state.RevokeKeyAlone(revoke)

@@ -11,11 +11,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-const (
-	// invitationLevel is the cluster's level from which every node knows invitations.
-	invitationLevel = 3
-	invitationLife  = 7 * 24 * time.Hour
-)
+const invitationLife = 7 * 24 * time.Hour
 
 // invitationBody is an invitation as both sides see it.
 type invitationBody struct {
@@ -30,7 +26,7 @@ type invitationBody struct {
 
 // invite finishes handleAddMember if users must agree to a membership.
 func (s *Service) invite(c *edge.Call, once *idempotency.Once, m *state.Membership, answer *memberBody) error {
-	if s.state.Level() < invitationLevel {
+	if s.state.Level() < state.Level3 {
 		return web.NewProblem(http.StatusConflict, "conflict", "users cannot be invited until every node has the new version; try again after the upgrade")
 	}
 	answer.Status = "invited"

@@ -12,9 +12,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// patchLevel is the cluster's level from which the rules know If-Match and metadata_patch.
-const patchLevel = 5
-
 // maxETags bounds the entity tags of one request.
 const maxETags = 16
 

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // LimitConfig holds the policies by layer. Names are what RateLimit-Policy shows and part of a bucket's identity.
@@ -58,7 +59,7 @@ const (
 // CalendarLevel is the cluster's level from which every node counts calendar windows. CalendarTooEarly is the detail for a
 // field that asks for one below it.
 const (
-	CalendarLevel    = 4
+	CalendarLevel    = state.Level4
 	CalendarTooEarly = "cannot be a calendar window until all nodes are upgraded and the cluster's level is 4"
 )
 

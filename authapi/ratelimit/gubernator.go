@@ -382,7 +382,7 @@ func (l *rateLimit) resetFailed(err error) {
 func (s *Service) resetBuckets(ctx context.Context, customer string, now time.Time, targets []state.ResetTarget) (errs []error) {
 	errs = make([]error, len(targets))
 	cmd := state.ResetBucket{At: now.UnixMilli(), Buckets: targets}
-	if s.state.Level() >= 3 {
+	if s.state.Level() >= state.Level3 {
 		cmd.Owner = customer
 	} else {
 		for i := range targets {

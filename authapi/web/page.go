@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"sluice/raftfsm/state"
 )
 
 // Bounds of ?limit=.
@@ -16,8 +18,6 @@ const (
 )
 
 const (
-	// cursorLevel is the cluster's level from which every node can read a cursor that has a checksum.
-	cursorLevel = 3
 	// cursorSum is the length of the checksum in bytes.
 	cursorSum = 8
 	cursorMax = 800 // bytes of the longest id, which is an owner's
@@ -70,7 +70,7 @@ func (p Cursors) After(q string, most int) (string, error) {
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(q)
 	end := len(b)
-	if p.level >= cursorLevel {
+	if p.level >= state.Level3 {
 		end -= cursorSum
 	}
 	if err != nil || end < 1 || end > most || end < len(b) && subtle.ConstantTimeCompare(b[end:], p.sum(string(b[:end]))) != 1 {
@@ -85,7 +85,7 @@ func (p Cursors) Cursor(next string) *string {
 		return nil
 	}
 	b := []byte(next)
-	if p.level >= cursorLevel {
+	if p.level >= state.Level3 { // an older node cannot read a cursor that has a checksum
 		b = append(b, p.sum(next)...)
 	}
 	text := base64.RawURLEncoding.EncodeToString(b)

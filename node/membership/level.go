@@ -17,7 +17,7 @@ import (
 var errLevel = errors.New("the cluster's level is too low")
 
 // LevelOf returns the level of a node that reported said. Versions without levels report 0, which means 1.
-func LevelOf(said uint64) uint64 { return max(said, 1) }
+func LevelOf(said uint64) uint64 { return max(said, state.Level1) }
 
 // MayCommit returns nil if every member's version knows the command. A member would stop at an unknown command. MayCommit runs
 // on the leader, and raises the cluster's level if the command needs that.

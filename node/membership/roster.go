@@ -306,7 +306,7 @@ func (ll *leaderLoop) silence(id string) time.Duration {
 
 // keep returns how long a superseded roster is kept.
 func (ll *leaderLoop) keep() time.Duration {
-	if level := ll.fsm.Level(); level == 4 || level == 5 {
+	if level := ll.fsm.Level(); level == state.Level4 || level == state.Level5 {
 		return quotaRosterKeep
 	}
 	return rosterKeep

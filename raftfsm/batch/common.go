@@ -90,5 +90,5 @@ func (b *Batch) Level() uint64 {
 	if l := Load[state.ClusterLevel](b, record.AtLevel); l != nil {
 		return l.Level
 	}
-	return 1
+	return state.Level1
 }

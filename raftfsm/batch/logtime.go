@@ -4,13 +4,14 @@ import (
 	"encoding/binary"
 
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/state"
 )
 
 // logTime is the log's time at an entry that was proposed at a time. From level 3 on it is that time, whatever was there before: the leader
 // puts the cluster's time into each entry, so a wrong one is over with the next. Before, it was the greatest that any proposer
 // ever had.
 func logTime(b *Batch, proposedAt int64) int64 {
-	if proposedAt <= 0 || proposedAt < b.At.Time && b.Level() < 3 {
+	if proposedAt <= 0 || proposedAt < b.At.Time && b.Level() < state.Level3 {
 		return b.At.Time
 	}
 	return proposedAt

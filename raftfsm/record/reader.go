@@ -92,7 +92,7 @@ func ReadLimiter(r Reader) (*state.LimiterState, error) {
 func ReadLevel(r Reader) (uint64, error) {
 	value, err := r.Get(AtLevel)
 	if err != nil || value == nil {
-		return 1, err
+		return state.Level1, err
 	}
 	var l state.ClusterLevel
 	if err := state.Unmarshal(value, &l); err != nil {

@@ -40,7 +40,7 @@ type Store struct {
 // New returns an empty store of level 1.
 func New() *Store {
 	s := &Store{values: make(map[string][]byte)}
-	s.level.Store(1)
+	s.level.Store(state.Level1)
 	return s
 }
 

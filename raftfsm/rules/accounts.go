@@ -89,7 +89,7 @@ func createOrg(b *batch.Batch, c state.CreateOrg) state.Result {
 		return batch.Refuse(state.CodeNotFound)
 	case b.Has(record.Org.Key(c.Organization.ID)):
 		return batch.Refuse(state.CodeConflict)
-	case b.Level() >= 3 && len(membershipsOf(b, c.OwnerID)) >= maxMemberships:
+	case b.Level() >= state.Level3 && len(membershipsOf(b, c.OwnerID)) >= maxMemberships:
 		return batch.Refuse(state.CodeMembershipLimit)
 	}
 	addOrg(b, c.Organization, c.OwnerID)
@@ -229,7 +229,7 @@ func makeRoom(b *batch.Batch, open []state.Session, limit int, at int64) int {
 		}
 	}
 	live := slices.DeleteFunc(open, expired)
-	byRefresh := b.Level() >= 6
+	byRefresh := b.Level() >= state.Level6
 	slices.SortFunc(live, func(x, y state.Session) int {
 		if byRefresh && x.RefreshedAt != y.RefreshedAt {
 			return cmp.Compare(x.RefreshedAt, y.RefreshedAt)
@@ -279,7 +279,7 @@ func spendToken(b *batch.Batch, c state.RefreshSession) state.Result {
 	switch {
 	case bytes.Equal(c.PresentedHash, s.RefreshHash):
 		old := *s
-		if b.Level() >= 3 {
+		if b.Level() >= state.Level3 {
 			spend(s, c.At, c.GraceMillis)
 		}
 		s.PreviousHash, s.RefreshHash = s.RefreshHash, c.SuccessorHash
@@ -293,7 +293,7 @@ func spendToken(b *batch.Batch, c state.RefreshSession) state.Result {
 	case c.GraceMillis > 0 && len(s.PreviousHash) > 0 && bytes.Equal(c.PresentedHash, s.PreviousHash) &&
 		bytes.Equal(c.SuccessorHash, s.RefreshHash) && c.At-s.RefreshedAt <= c.GraceMillis:
 		return state.Result{Outcome: state.OutcomeReplayed, ExpiresAt: s.ExpiresAt}
-	case b.Level() >= 3 && c.GraceMillis > 0 && c.Generation > 0 && spentWithin(s, c.Generation-1, c.At, c.GraceMillis):
+	case b.Level() >= state.Level3 && c.GraceMillis > 0 && c.Generation > 0 && spentWithin(s, c.Generation-1, c.At, c.GraceMillis):
 		return state.Result{Outcome: state.OutcomeReplayed, ExpiresAt: s.ExpiresAt, Count: int(s.Generation - c.Generation)}
 	}
 	endOne(b, s, c.At, "token_reused")

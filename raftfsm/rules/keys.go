@@ -33,11 +33,11 @@ func createKey(b *batch.Batch, c state.CreateKey) state.Result {
 	if key.LastUsedAt != 0 {
 		b.Put(record.KeyUse.Key(key.ID), record.AppendTime(nil, key.LastUsedAt))
 	}
-	if b.Level() >= 3 && !countKeys(b, &key, 1) {
+	if b.Level() >= state.Level3 && !countKeys(b, &key, 1) {
 		return batch.Refuse(state.CodeKeyLimit)
 	}
 	decideFields(b, &key)
-	if c.Actor.KeyID != "" && b.Level() >= 3 {
+	if c.Actor.KeyID != "" && b.Level() >= state.Level3 {
 		// The maker may have got an earlier end since the change was proposed.
 		maker, _ := boundKey(b, c.Actor.KeyID)
 		key.ExpiresAt = state.Sooner(key.ExpiresAt, maker.ExpiresAt)
@@ -178,7 +178,7 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 		// A program that repeats the scopes of an older key must not give it a new right.
 		key.RotatesItself = slices.Contains(*c.Scopes, state.ScopeRotateSelf) && (key.RotatesItself || !slices.Contains(key.Scopes, state.ScopeRotateSelf))
 	}
-	if b.Level() >= 3 {
+	if b.Level() >= state.Level3 {
 		maker, _ := boundKey(b, key.CreatedBy)
 		key.Change(c.Scopes, c.ExpiresAt, c.Actor.KeyID == "", maker)
 	} else {
@@ -190,7 +190,7 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 		}
 	}
 	if c.SetRateLimit {
-		key.ChangeLimit(c.RateLimit, c.RateWindow, b.Level() >= 3)
+		key.ChangeLimit(c.RateLimit, c.RateWindow, b.Level() >= state.Level3)
 	}
 	if c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit {
 		b.Touch(state.OnRecord(key.ID))
@@ -300,7 +300,7 @@ func withDescendants(b *batch.Batch, events []state.AuditEvent, key *state.APIKe
 // markRevoked ends a key, which the caller saves. The record and both hashes stay: that the key is dead is something to be found, not
 // something missing. binds says what becomes of the descendants: state.BindsLife, state.BindsSuspension, or 0 if they live on.
 func markRevoked(b *batch.Batch, key *state.APIKey, at int64, binds uint64) {
-	if b.Level() >= 3 {
+	if b.Level() >= state.Level3 {
 		uncountKey(b, key, binds == 0)
 		key.Binds |= binds
 	}
@@ -360,7 +360,7 @@ func recordKeyUse(b *batch.Batch, c state.RecordKeyUse) state.Result {
 			}
 			usage = &state.KeyUsage{LastAt: record.TimeOf(b.Get(record.KeyUse.Key(use.KeyID)))}
 		}
-		if b.Level() >= 3 {
+		if b.Level() >= state.Level3 {
 			// A clock that was ahead must not hide the uses after it.
 			use.At, usage.RecordedAt = min(use.At, b.At.Time), min(usage.RecordedAt, b.At.Time)
 			if usage.LastAt > b.At.Time {

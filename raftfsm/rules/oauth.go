@@ -30,7 +30,7 @@ func takeOnce(b *batch.Batch, once state.Once, session string) string {
 	}
 	forgetOnce(b)
 	used := state.OnceRecord{Kind: once.Kind, ExpiresAt: once.ExpiresAt}
-	if b.Level() >= 3 {
+	if b.Level() >= state.Level3 {
 		used.SessionID = session
 	}
 	b.Store(key, used)
@@ -86,7 +86,7 @@ func registerIdentity(b *batch.Batch, c state.RegisterIdentity) state.Result {
 		return batch.Refuse(state.CodeIdentityTaken)
 	}
 	var holder *state.User
-	if c.TakeEmailFrom != "" && b.Level() >= 3 {
+	if c.TakeEmailFrom != "" && b.Level() >= state.Level3 {
 		holder = activeUser(b, c.TakeEmailFrom)
 		if holder != nil && (holder.Email != c.User.Email || emailVerified(b, holder)) {
 			holder = nil
@@ -119,7 +119,7 @@ func emailVerified(b *batch.Batch, user *state.User) bool {
 // keepVerified notes that a provider has verified a user's address, if that is known by an identity that is about to go.
 func keepVerified(b *batch.Batch, identity []byte) {
 	i := batch.Load[state.Identity](b, identity)
-	if i == nil || i.Email == "" || b.Level() < 3 {
+	if i == nil || i.Email == "" || b.Level() < state.Level3 {
 		return
 	}
 	if user := batch.Load[state.User](b, record.User.Key(i.UserID)); user != nil && user.Email == i.Email && !user.EmailVerified {

@@ -13,7 +13,7 @@ func raisePledges(b *batch.Batch, c state.RaisePledges) state.Result {
 	if !batch.ValidID(c.Node) || len(c.Pledges) > state.MaxPledges || slices.ContainsFunc(c.Pledges, invalid) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	if wasRemoved(b, c.Node) || b.Level() >= quotaLevel {
+	if wasRemoved(b, c.Node) || b.Level() >= state.Level5 { // the log keeps the quotas from that level on
 		return batch.Refuse(state.CodeConflict)
 	}
 	// More old pledges go than new ones come.

@@ -12,9 +12,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// quotaLevel is the level from which the log keeps the quotas.
-const quotaLevel = 5
-
 // beginUpgrade makes the log await each member's counts of quotas. Before the first horizon, no node has counted anything.
 func beginUpgrade(b *batch.Batch) {
 	limiter := loadLimiter(b)

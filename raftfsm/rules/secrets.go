@@ -40,7 +40,7 @@ func reseal(b *batch.Batch, c state.Reseal) state.Result {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	lastKind := state.SealedGossipKey
-	if b.Level() >= 6 {
+	if b.Level() >= state.Level6 {
 		lastKind = state.SealedSeed
 	}
 	signing := false

@@ -30,7 +30,7 @@ func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
 		b.Delete(r.Key)
 	}
 	b.Delete(record.UserName.Key(user.Username))
-	if b.Level() >= 3 {
+	if b.Level() >= state.Level3 {
 		// Applications may know the person by this name. The next one who registers it would be the same to them.
 		b.Put(record.PastNameKey(user.Username), nil)
 	}

@@ -50,7 +50,7 @@ func AddRoster(limiter *state.LimiterState, nodes []string, index, level uint64)
 	switch {
 	case n == 0:
 		roster.From = 0
-	case level < 3 && n <= mostUnbounded:
+	case level < state.Level3 && n <= mostUnbounded:
 	case n > 1 && limiter.Rosters[n-1].From > limiter.Horizon:
 		// The newest roster governs no window that was opened, so the new roster replaces it.
 		roster.From = limiter.Rosters[n-1].From

@@ -22,7 +22,7 @@ type ChangeHold struct {
 }
 
 // HoldUsageLevel is the level from which ChangeHold can have Usage.
-const HoldUsageLevel = 6
+const HoldUsageLevel = Level6
 
 // CommandType implements Command.
 func (ChangeHold) CommandType() uint16 { return TypeChangeHold }

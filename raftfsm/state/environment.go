@@ -17,7 +17,7 @@ func (k *APIKey) Env() string {
 }
 
 // EnvironmentLevel is the cluster's level from which every node tells test keys from live keys.
-const EnvironmentLevel = 5
+const EnvironmentLevel = Level5
 
 // maxEnvironments bounds the keys that an Environments remembers, to some 10 MB.
 const maxEnvironments = 100_000

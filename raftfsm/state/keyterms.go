@@ -7,7 +7,7 @@ import (
 )
 
 // KeyFamilyLevel is the cluster's level from which keys can be suspended, follow their maker's terms, or have ScopeRotateSelf.
-const KeyFamilyLevel = 5
+const KeyFamilyLevel = Level5
 
 // ScopeRotateSelf lets a key rotate itself, if APIKey.RotatesItself is set too.
 const ScopeRotateSelf = "api-keys:rotate-self"

@@ -8,8 +8,64 @@ package state
 // would have to stop. A database or snapshot of a higher level than Level is refused.
 const Level uint64 = Level7
 
-// Level7 is the level of 0.7.0.
-const Level7 = 7
+// The levels, and what each changed. Other code names a level by one of these constants. The table of commands has the level of
+// each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] is an alias that a release has exported.
+const (
+	// Level1 is the level of the builds before 0.2.0, and of a state that has no [ClusterLevel].
+	Level1 = 1
+
+	// Level2 is the level of 0.2.0.
+	//   - The cluster has a level, and can recover from a lost majority.
+	//   - The gossip keys and the key for secrets at rest can be replaced.
+	Level2 = 2
+
+	// Level3 is the level of 0.3.0.
+	//   - The log's time is that of the newest entry, so it can go back.
+	//   - Users: invitations, reset codes, normalized passwords, more kinds of hashes, and a bound on memberships. A password
+	//     change can remove identities and keys. The name of a deleted user stays taken.
+	//   - Sessions can act for any organization of their user. Every token spent within the grace period may come again.
+	//   - Providers: identities have an issuer, sign-ins have PKCE challenges, and a reused code ends its session. The verified
+	//     owner of an address can take it from the account that registered it first.
+	//   - Keys are counted, can get tokens, and are bound by the key that made them. The plan caps a key's own limit.
+	//   - Signing: ES256 replaces HS256, and a new key replaces one that has signed nothing. Other issuers' tokens can be revoked.
+	//   - Cursors have a checksum, and stored answers are sealed under their Idempotency-Key.
+	//   - Resets have an owner. Rosters are bounded, and removed nodes are forgotten.
+	Level3 = 3
+
+	// Level4 is the level of 0.4.0.
+	//   - Keys can have an owner, metadata, allowed networks and any prefix, and can be disabled.
+	//   - Organizations have metadata, and an operator can be the actor of a command.
+	//   - Limits can have calendar windows, with pledges, and with resets that last up to a year.
+	//   - The state keeps usage.
+	Level4 = 4
+
+	// Level5 is the level of 0.5.0.
+	//   - The log keeps the quotas, and takes no more pledges. It also keeps balances, holds and slots.
+	//   - Owners have records, and organizations can be sellers.
+	//   - Keys can be suspended, follow their maker's terms, and rotate themselves. The rules tell test keys from live keys, and
+	//     know If-Match and metadata_patch.
+	//   - Usage has labels, gaps, and a bound for each organization.
+	//   - Webhooks, blocks, and claims of requests whose effect is outside the log.
+	//   - Nodes can stand in for each other, and lost shares can be restored. A full list of resets can make room.
+	Level5 = 5
+
+	// Level6 is the level of 0.6.0.
+	//   - Quotas: offers and bookings. A cost is booked under the terms that admitted its request.
+	//   - Balances: negative and pooled grants, refills on billing days, and holds with usage or a fixed price.
+	//   - Users can have a second factor. A user with too many sessions loses the one that was refreshed longest ago.
+	//   - The rules record who can know a key's secret, bound what a tenant stores, and erase ended keys.
+	//   - Rows of usage have the owner's day.
+	//   - Lists of blocks, standby nodes, and the default organization.
+	Level6 = 6
+
+	// Level7 is the level of 0.7.0.
+	//   - Some commands may exceed [MaxCommandSize].
+	//   - The rules take several steps to revoke a user's keys, to prune blocks, and to move an owner's quotas to a new billing day.
+	//   - The blocks of a list share their note. An ended session drops its user agent and spent tokens. The organizations that
+	//     end with a user drop their overrides.
+	//   - Gossip carries each node's applied index.
+	Level7 = 7
+)
 
 // RaiseLevel raises the cluster's level; a lower or equal one changes nothing. Refused with CodeInvalid if it is above Level: a
 // version that does not know a level cannot say what belongs to it.

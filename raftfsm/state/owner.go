@@ -9,7 +9,7 @@ import (
 )
 
 // OwnerLevel is the cluster's level from which owners have records and organizations can be sellers.
-const OwnerLevel = 5
+const OwnerLevel = Level5
 
 // Owner is a customer of an organization. An owner that exists only on keys has no record, which means the zero values.
 type Owner struct {

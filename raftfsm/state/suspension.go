@@ -6,7 +6,7 @@ import (
 )
 
 // RecoveryLevel is the cluster's level from which the rules record who can know a key's secret.
-const RecoveryLevel = 6
+const RecoveryLevel = Level6
 
 // LastChange returns when k's secret was last shown, or k was last changed. A thief who came later knows no secret of k, unless
 // k itself has leaked.

@@ -3,7 +3,7 @@ package state
 import "cmp"
 
 // TenantLevel is the cluster's level from which the rules bound what a tenant stores.
-const TenantLevel = 6
+const TenantLevel = Level6
 
 // DefaultMaxTenantBytes applies until a [PruneEnded] sets another bound.
 const DefaultMaxTenantBytes = 64 << 20

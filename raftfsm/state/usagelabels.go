@@ -11,9 +11,9 @@ import "bytes"
 
 const (
 	// UsageLabelsLevel is the cluster's level from which usage has labels, a bound for each organization, and gaps.
-	UsageLabelsLevel = 5
+	UsageLabelsLevel = Level5
 	// OwnerDayLevel is the level from which rows have an [OwnerDay].
-	OwnerDayLevel = 6
+	OwnerDayLevel = Level6
 	// MaxLabeledUsageName takes the place of MaxUsageName from that level on.
 	MaxLabeledUsageName = 2048
 	// UsageOther is the owner, subject, route or tag of a row that sums up what had no room. No real one has this value.

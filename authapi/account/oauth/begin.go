@@ -92,7 +92,7 @@ func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	if err := s.checkTarget(c, p, &t, nil); err != nil {
 		return err
 	}
-	if err := t.checkChallenge(s.state.Level() >= challengeLevel); err != nil {
+	if err := t.checkChallenge(s.state.Level() >= state.Level3); err != nil {
 		return err
 	}
 	t.organization = c.Query("organization_id")

@@ -15,12 +15,9 @@ import (
 
 // A provider's subjects mean something within its issuer only (OpenID Connect Core 1.0, section 2): subject 7 of another one
 // is somebody else. The name of a provider stays when its issuer changes, so every identity keeps the issuer too.
-const (
-	// issuerLevel is the feature level from which identities have an issuer.
-	issuerLevel = 3
-	// issuerSample is how many identities of a provider are looked at for the warning after a reload.
-	issuerSample = 100
-)
+
+// issuerSample is how many identities of a provider are looked at for the warning after a reload.
+const issuerSample = 100
 
 // authority returns the issuer of the provider's subjects. For KindGitHub it is the origin of the API.
 func (p *Provider) authority() string {
@@ -48,7 +45,7 @@ func errIssuerChanged() *web.Problem {
 // newIdentity makes the record of a person's identity.
 func (s *Service) newIdentity(c *edge.Call, p *provider, who *person, userID, email string) state.Identity {
 	i := state.Identity{Provider: p.Name, Subject: who.subject, UserID: userID, Email: email, CreatedAt: c.Now.UnixMilli()}
-	if s.state.Level() >= issuerLevel {
+	if s.state.Level() >= state.Level3 {
 		i.Issuer = p.authority()
 	}
 	return i
@@ -57,7 +54,7 @@ func (s *Service) newIdentity(c *edge.Call, p *provider, who *person, userID, em
 // RecordIssuers assigns the currently configured issuers to the identities that were stored without an issuer. It takes effect
 // once per cluster, from feature level 3.
 func (s *Service) RecordIssuers(ctx context.Context) error {
-	if s.state.Level() < issuerLevel {
+	if s.state.Level() < state.Level3 {
 		return nil
 	}
 	if known, err := s.state.ProviderIssuers(); err != nil || known != nil {

@@ -12,11 +12,7 @@ import (
 // A code travels through the address of a page or an application, where other programs may see it. So whoever begins a sign-in
 // can bind its code to a secret (PKCE, RFC 7636): the hash comes with the beginning, the secret with the exchange. It is the
 // client's proof to Sluice; signIn.Verifier is Sluice's own to the provider.
-const (
-	methodS256 = "S256"
-	// challengeLevel is the feature level from which every node knows challenges. Below it a node may have dropped one.
-	challengeLevel = 3
-)
+const methodS256 = "S256"
 
 // checkChallenge refuses a challenge that could prove nothing. If strict, an application's own scheme requires a challenge:
 // every program on a device may register the same scheme (RFC 8252, section 8.1).

@@ -7,9 +7,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// takeLevel is the feature level from which the owner of an address can take it from an account that registered it first.
-const takeLevel = 3
-
 const (
 	eventEmailTaken = "user.email_taken"
 	eventEmailLost  = "user.email_lost"
@@ -19,7 +16,7 @@ const (
 // and that must not keep its owner out. If a provider has verified the address for the other account, it stays there. The
 // caller checks that the provider itself verified the address: TrustEmail is not enough.
 func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User) error {
-	if s.state.Level() < takeLevel {
+	if s.state.Level() < state.Level3 {
 		return nil
 	}
 	holder, err := s.state.UserByEmail(user.Email)

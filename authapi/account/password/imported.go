@@ -16,9 +16,6 @@ const (
 	maxScryptBlocks       = 1 << 21 // of 128 bytes: 256 MiB
 )
 
-// hashLevel is the feature level from which every node normalizes passwords and reads all kinds of hashes.
-const hashLevel = 3
-
 // isBcrypt reports whether encoded has the prefix of a bcrypt hash.
 func isBcrypt(encoded string) bool {
 	return strings.HasPrefix(encoded, "$2a$") || strings.HasPrefix(encoded, "$2b$") || strings.HasPrefix(encoded, "$2y$")

@@ -336,7 +336,7 @@ func (p *Hasher) Count() Count {
 }
 
 // upgrading reports whether some node of the cluster compares passwords only as they are sent.
-func (p *Hasher) upgrading() bool { return p.state != nil && p.state.Level() < hashLevel }
+func (p *Hasher) upgrading() bool { return p.state != nil && p.state.Level() < state.Level3 }
 
 // Queue returns the state of the queue in front of the workers.
 func (p *Hasher) Queue() queue.Count {

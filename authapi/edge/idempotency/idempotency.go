@@ -161,7 +161,7 @@ func (o *Once) Record(status int, answer any) (*state.Idempotency, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.store.state.Level() >= answerLevel {
+	if o.store.state.Level() >= state.Level3 { // an older node cannot open a sealed answer
 		if body, err = o.seal(body); err != nil {
 			return nil, err
 		}
@@ -207,12 +207,8 @@ func (o *Once) FirstAnswer(stored *state.Idempotency) ([]byte, error) {
 	return body, nil
 }
 
-const (
-	// answerLevel is the cluster's level from which every node can open an answer that is sealed under its Idempotency-Key.
-	answerLevel = 3
-	// answerSealed is the first byte of such an answer. Others are JSON.
-	answerSealed = 1
-)
+// answerSealed is the first byte of an answer that is sealed under its Idempotency-Key. Others are JSON.
+const answerSealed = 1
 
 // seal seals an answer under the request's Idempotency-Key: answerSealed, nonce (24), ciphertext.
 func (o *Once) seal(body []byte) ([]byte, error) {

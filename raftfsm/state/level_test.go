@@ -1,0 +1,24 @@
+package state
+
+import (
+	"testing"
+
+	"sluice/limiter/quota"
+)
+
+// The limiter may not import this package, so it has its own constants.
+func TestLevels_OfTheLimiterAgree(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name      string
+		got, want uint64
+	}{
+		{"BookingsLevel", quota.BookingsLevel, Level6},
+		{"OffersLevel", quota.OffersLevel, Level6},
+		{"TermsLevel", quota.TermsLevel, Level6},
+	} {
+		if tt.got != tt.want {
+			t.Errorf("quota.%s is %d, want %d", tt.name, tt.got, tt.want)
+		}
+	}
+}
