@@ -28,8 +28,8 @@ type AuthConfig struct {
 	SigningAlgorithm  string            `toml:"signing_algorithm"`
 	SigningRotation   tomlfile.Duration `toml:"signing_rotation"`
 	MaxSessions       int               `toml:"max_sessions"`
-	MaxAccountBytes   int64             `toml:"max_account_bytes"` // 0: the default
-	Registration      string            `toml:"registration"`      // "open" (default) or "closed"
+	MaxAccountBytes   int64             `toml:"max_account_bytes"`      // 0: the default
+	Registration      string            `toml:"registration" level:"6"` // "open" (default) or "closed"
 	Invitations       bool              `toml:"invitations"`
 	CookieSessions    bool              `toml:"cookie_sessions"`
 	AuditRetention    tomlfile.Duration `toml:"audit_retention"`
@@ -46,7 +46,7 @@ type AuthConfig struct {
 	Passwords           bool `toml:"passwords"`
 	RequireSecondFactor bool `toml:"require_second_factor"`
 	// Issuers are the other issuers whose tokens are accepted.
-	Issuers []issuers.Entry `toml:"issuers"`
+	Issuers []issuers.Entry `toml:"issuers" level:"1"`
 }
 
 // Argon2Config holds the parameters of new password hashes and the size of the hashing queue.

@@ -29,10 +29,7 @@ func (s *LiveSettings) Document(applied string) string {
 	}
 	var remarks strings.Builder
 	for _, v := range s.Config.liveValues() {
-		within := func(section string) bool {
-			return v.Key == section || strings.HasPrefix(v.Key, section+".") || strings.HasPrefix(v.Key, section+"[")
-		}
-		if v.Text != "[]" && !slices.ContainsFunc(sections, within) {
+		if v.Text != "[]" && !inSections(v.Key, sections) {
 			fmt.Fprintf(&remarks, "%s%s = %s\n", defaultRemark, v.Key, v.Text)
 		}
 	}

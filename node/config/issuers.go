@@ -65,14 +65,3 @@ func (c *Config) issuerValues() (list []tomlfile.Value) {
 	}
 	return list
 }
-
-// issuersLevel returns the cluster's level from which every member can read auth.issuers.
-func (c *Config) issuersLevel() (level uint64) {
-	for i := range c.Auth.Issuers {
-		level = max(level, c.Auth.Issuers[i].Level(func(key string) bool {
-			_, written := c.origins.Exactly(issuerKey(i) + "." + key)
-			return written
-		}))
-	}
-	return level
-}

@@ -1,13 +1,25 @@
 package config
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"sluice/authapi"
 	"sluice/node/config/routes"
-	"sluice/raftfsm/state"
+	"sluice/node/issuers"
+	"sluice/node/tomlfile"
+)
+
+// The cluster's levels from which every member accepts these values. The level of a setting's name is in the tag of its field.
+const (
+	calendarLevel         = 4 // a window such as "month"
+	byOwnerLevel          = 4
+	windowlessLevel       = 5 // a balance or slots
+	freeRuleLevel         = 5 // a rule that costs 0
+	extendedDurationLevel = 5 // "90d" or "hour": members store the text as it is
+	ownResourcesLevel     = 5 // a scope of Sluice's own, without an entry in scopes.resources
+	impliedResourcesLevel = 6 // a resource that only a rule names
+	negativePriceLevel    = 6
 )
 
 // Level returns the cluster's level from which every member can read the document. Only the sections that the document sets count:
@@ -19,29 +31,56 @@ func (s *LiveSettings) Level() uint64 {
 			section.reset(&c, &defaults)
 		}
 	}
-	return max(c.LimitsLevel(), c.issuersLevel(), routes.Level(c.Routes, c.origins), s.Config.scopesLevel(s.Sections), s.durationsLevel(),
-		s.sectionsLevel(), c.namesLevel())
-}
-
-// sectionsLevel returns the level from which every member accepts the sections of the document.
-func (s *LiveSettings) sectionsLevel() uint64 {
-	if slices.Contains(s.Sections, "auth.registration") || slices.Contains(s.Sections, "limits.exempt_networks") {
-		return 6
-	}
-	return 1
-}
-
-// durationsLevel returns the level from which every member can read the document's durations. Members store the text as it is.
-func (s *LiveSettings) durationsLevel() uint64 {
+	// An older member refuses a name that it does not know, even with an empty value. It never sees a default.
+	level := tomlfile.Level(c, func(key string, _ bool) bool {
+		return inSections(key, s.Sections) && c.origins.Named(key)
+	})
 	if s.extendedDurations {
-		return 5
+		level = max(level, extendedDurationLevel)
 	}
-	return 1
+	return max(level, c.limitValuesLevel(), routes.ValuesLevel(c.Routes), issuers.ValuesLevel(c.Auth.Issuers...), s.Config.scopesLevel(s.Sections))
+}
+
+// LimitsLevel returns the cluster's level from which every member can count the configured limits. It looks at limits and at the
+// rules of routes, but not at original_name. [LiveSettings.Level] looks at a whole document.
+func (c *Config) LimitsLevel() uint64 {
+	level := tomlfile.Level(*c, func(key string, empty bool) bool {
+		ofPolicy := strings.HasPrefix(key, "limits.policies[") && !strings.HasSuffix(key, ".original_name")
+		ofRule := strings.HasPrefix(key, "routes[") && strings.Contains(key, ".rules[")
+		written := c.origins != nil && c.origins.Named(key)
+		set := written || !empty // a program sets fields without a file
+		return set && (ofPolicy || ofRule)
+	})
+	return max(level, c.limitValuesLevel())
+}
+
+// limitValuesLevel returns the level from which every member accepts the values of the limits and the costs of the rules.
+func (c *Config) limitValuesLevel() uint64 {
+	level := uint64(1)
+	if slices.ContainsFunc(c.policies(), func(p namedPolicy) bool { return p.rule.Window.IsPeriod() }) {
+		level = calendarLevel
+	}
+	for _, p := range c.Limits.Policies {
+		if slices.Contains(p.By, string(authapi.ByOwner)) {
+			level = max(level, byOwnerLevel)
+		}
+		if p.windowless() {
+			level = max(level, windowlessLevel)
+		}
+		if slices.ContainsFunc(p.CostPerMillion, func(price int64) bool { return price < 0 }) {
+			level = max(level, negativePriceLevel)
+		}
+	}
+	for i := range c.Routes {
+		if slices.ContainsFunc(c.Routes[i].Rules, func(rule routes.Rule) bool { return rule.Cost == 0 }) {
+			level = max(level, freeRuleLevel)
+		}
+	}
+	return level
 }
 
 // scopesLevel returns the level that these sections need because of resources that are not listed. Older members know only the listed ones.
 func (c *Config) scopesLevel(sections []string) uint64 {
-	const ownResourcesLevel, impliedResourcesLevel = 5, 6
 	if slices.Contains(sections, "scopes.resources") && len(c.Scopes.Resources) == 0 {
 		return ownResourcesLevel
 	}
@@ -61,65 +100,4 @@ func (c *Config) scopesLevel(sections []string) uint64 {
 		}
 	}
 	return 1
-}
-
-// LimitsLevel returns the cluster's level from which every member can count the configured limits.
-func (c *Config) LimitsLevel() uint64 {
-	calendar := func(p namedPolicy) bool { return p.rule.Window.IsPeriod() }
-	newer := func(p PolicyConfig) bool {
-		return slices.Contains(p.By, string(authapi.ByOwner)) || p.Charge != "" || p.CostHeader != "" || len(p.CostFields) > 0
-	}
-	if c.setsPrices() {
-		return pricesLevel
-	}
-	if c.setsSelling() {
-		return sellingLevel
-	}
-	if c.selectsEnvironments() {
-		return state.EnvironmentLevel
-	}
-	if slices.ContainsFunc(c.policies(), calendar) || slices.ContainsFunc(c.Limits.Policies, newer) {
-		return 4
-	}
-	return 1
-}
-
-// sellingLevel is the cluster's level from which every member knows the settings that setsSelling looks for.
-const sellingLevel = 5
-
-// setsSelling reports whether a rule costs 0, or a policy is a balance or slots or has one of the settings below. An empty
-// value counts too, because older members do not know the name.
-func (c *Config) setsSelling() bool {
-	for i, p := range c.Limits.Policies {
-		for name, set := range map[string]bool{
-			"hold": p.Hold != 0, "methods": len(p.Methods) > 0, "plan_limits": len(p.PlanLimits) > 0, "refund": len(p.Refund) > 0,
-			"notify_at": len(p.NotifyAt) > 0, "cost_per_million": len(p.CostPerMillion) > 0, "hold_per_kib": p.HoldPerKiB != 0, "low_at": p.LowAt != 0,
-		} {
-			if set || p.windowless() || c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].%s", i, name)) {
-				return true
-			}
-		}
-	}
-	return slices.ContainsFunc(c.Routes, func(r routes.Entry) bool {
-		return slices.ContainsFunc(r.Rules, func(rule routes.Rule) bool { return rule.Cost == 0 })
-	})
-}
-
-// selectsEnvironments reports whether a policy or a route's rule has the setting environments. An empty list counts too, because
-// older members do not know the name.
-func (c *Config) selectsEnvironments() bool {
-	named := func(key string) bool { return c.origins != nil && c.origins.Named(key+".environments") }
-	for i, p := range c.Limits.Policies {
-		if len(p.Environments) > 0 || named(fmt.Sprintf("limits.policies[%d]", i)) {
-			return true
-		}
-	}
-	for i := range c.Routes {
-		for j, rule := range c.Routes[i].Rules {
-			if len(rule.Environments) > 0 || named(fmt.Sprintf("routes[%d].rules[%d]", i, j)) {
-				return true
-			}
-		}
-	}
-	return false
 }

@@ -1,6 +1,46 @@
 package config
 
-import "testing"
+import (
+	"reflect"
+	"strconv"
+	"strings"
+	"testing"
+
+	"sluice/node/tomlfile"
+	"sluice/raftfsm/state"
+)
+
+// Without its level, a new setting could get into the log while an older member cannot read it.
+func TestLiveSettings_EveryFieldHasALevel(t *testing.T) {
+	t.Parallel()
+	var walk func(table string, typ reflect.Type)
+	walk = func(table string, typ reflect.Type) {
+		for typ.Kind() == reflect.Slice || typ.Kind() == reflect.Map {
+			typ = typ.Elem()
+		}
+		if typ.Kind() != reflect.Struct {
+			return
+		}
+		for _, field := range reflect.VisibleFields(typ) {
+			name, ok := field.Tag.Lookup("toml")
+			if !ok {
+				continue
+			}
+			key := tomlfile.Join(table, name)
+			tag, tagged := field.Tag.Lookup("level")
+			level, err := strconv.ParseUint(strings.TrimSuffix(tag, ",nonempty"), 10, 64)
+			valid := err == nil && level >= 1 && level <= state.Level
+			switch live := inSections(key, liveKeys()); {
+			case live && !valid:
+				t.Errorf(`%s changes live, and %s.%s has the level %q: a new setting needs the tag level:"%d"`, key, typ, field.Name, tag, state.Level)
+			case !live && tagged:
+				t.Errorf("%s has a level, but does not change live: add it to liveSections, or remove the tag", key)
+			}
+			walk(key, field.Type)
+		}
+	}
+	walk("", reflect.TypeFor[Config]())
+}
 
 func TestLiveSettings_LevelIsThatOfTheText(t *testing.T) {
 	t.Parallel()
@@ -23,6 +63,7 @@ cost_header = "X-Cost"
 		"": 1, "limits.api_key.limit = 5": 1, calendar: 4,
 		"limits.user.window = '48h'": 1, "limits.user.window = '2d'": 5, "limits.user.window = 'hour'": 5,
 		priced: 4, priced + "hold = 5": 5, priced + "hold = 0": 5,
+		"limits.user.time_zone = ''": 1, "plans.a = { limit = 1, window = '1m', original_name = '' }": 6,
 		"scopes.resources = []": 5, "scopes.resources = ['orders']\n" + rule: 5, "scopes.resources = ['limits']\n" + rule: 1, rule: 1,
 		"routes = [{ path = '/a', rules = [{ methods = ['GET'], scopes = ['orders:read'] }] }]": 6, "auth.registration = 'open'": 6,
 	} {

@@ -50,6 +50,13 @@ func liveKeys() []string {
 	return keys
 }
 
+// inSections reports whether key is one of the sections, or lies inside one.
+func inSections(key string, sections []string) bool {
+	return slices.ContainsFunc(sections, func(section string) bool {
+		return key == section || strings.HasPrefix(key, section+".") || strings.HasPrefix(key, section+"[")
+	})
+}
+
 // LiveSettings is a configuration with a document of settings over it.
 type LiveSettings struct {
 	Config   Config

@@ -25,18 +25,3 @@ func (v *validator) originalNames(limits policy.LimitConfig) {
 		v.fail(key+".original_name", "%s", wrong.Detail)
 	}
 }
-
-// namesLevel returns the cluster's level from which every member knows original_name, if c has that setting. An empty value
-// counts too.
-func (c *Config) namesLevel() uint64 {
-	rules := c.policies()
-	for i, p := range c.Limits.Policies { // for balances and slots
-		rules = append(rules, namedPolicy{key: fmt.Sprintf("limits.policies[%d]", i), rule: p.RuleConfig})
-	}
-	for _, p := range rules {
-		if p.rule.OriginalName != "" || c.origins != nil && c.origins.Named(p.key+".original_name") {
-			return 6
-		}
-	}
-	return 1
-}

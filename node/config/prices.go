@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"slices"
 
 	"sluice/authapi/policy/price"
 	"sluice/node/config/routes"
@@ -11,28 +10,13 @@ import (
 
 // PriceConfig is one row of a policy's prices. What it leaves out comes from the policy.
 type PriceConfig struct {
-	Routes         []string `toml:"routes"` // names of [[routes]]; empty: all of the policy's
-	Tags           []string `toml:"tags"`   // a * at the end makes a prefix; empty: all requests
-	Cost           *int64   `toml:"cost"`   // a fixed price, which may be 0; nil: none
-	CostFields     []string `toml:"cost_fields"`
-	CostPerMillion []int64  `toml:"cost_per_million"`
-	CostDefault    int64    `toml:"cost_default"`
-	Hold           int64    `toml:"hold"`
-}
-
-// pricesLevel is the cluster's level from which every member accepts the settings that setsPrices looks for.
-const pricesLevel = 6
-
-// setsPrices reports whether a policy has a negative price or the setting prices. An empty list counts too, because
-// older members do not know the name.
-func (c *Config) setsPrices() bool {
-	for i, p := range c.Limits.Policies {
-		named := c.origins != nil && c.origins.Named(fmt.Sprintf("limits.policies[%d].prices", i))
-		if named || len(p.Prices) > 0 || slices.ContainsFunc(p.CostPerMillion, func(n int64) bool { return n < 0 }) {
-			return true
-		}
-	}
-	return false
+	Routes         []string `toml:"routes" level:"6"` // names of [[routes]]; empty: all of the policy's
+	Tags           []string `toml:"tags" level:"6"`   // a * at the end makes a prefix; empty: all requests
+	Cost           *int64   `toml:"cost" level:"6"`   // a fixed price, which may be 0; nil: none
+	CostFields     []string `toml:"cost_fields" level:"6"`
+	CostPerMillion []int64  `toml:"cost_per_million" level:"6"`
+	CostDefault    int64    `toml:"cost_default" level:"6"`
+	Hold           int64    `toml:"hold" level:"6"`
 }
 
 // copyPrices returns a deep copy, in which empty lists are nil.

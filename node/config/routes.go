@@ -12,7 +12,7 @@ import (
 
 // ScopesConfig lists the application's resources. Scopes may name these and Sluice's own.
 type ScopesConfig struct {
-	Resources []string `toml:"resources"`
+	Resources []string `toml:"resources" level:"1"`
 }
 
 func (v *validator) scopes() {

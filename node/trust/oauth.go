@@ -20,7 +20,7 @@ import (
 
 // OAuthConfig lists the providers.
 type OAuthConfig struct {
-	RedirectURIs []string                       `toml:"redirect_uris"`
+	RedirectURIs []string                       `toml:"redirect_uris" level:"1"`
 	Google       ProviderConfig                 `toml:"google"`
 	GitHub       ProviderConfig                 `toml:"github"`
 	Providers    map[string]NamedProviderConfig `toml:"providers"`

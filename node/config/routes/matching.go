@@ -9,19 +9,10 @@ import (
 	"sluice/node/tomlfile"
 )
 
-// matchingLevel is the cluster's level from which every member knows exact, anonymous_limit, and {name} in a path.
-const matchingLevel = 6
-
-// needsMatchingLevel reports whether the entry has one of those. An empty value counts too. origins may be nil.
-func (r *Entry) needsMatchingLevel(key string, origins *tomlfile.Origins) bool {
-	return r.IsTemplate() || r.Exact || r.AnonymousLimit.IsSet() ||
-		origins != nil && (origins.Named(key+".exact") || origins.Named(key+".anonymous_limit"))
-}
-
 // IsTemplate reports whether the path has a segment {name} that matches any text.
 func (r *Entry) IsTemplate() bool { return !r.literal && route.IsTemplate(r.Path) }
 
-// KeepLiteral makes braces in the path match only themselves, as they did before matchingLevel.
+// KeepLiteral makes braces in the path match only themselves, as they did before templateLevel.
 func (r *Entry) KeepLiteral() { r.literal = route.IsTemplate(r.Path) }
 
 func (r *Entry) place() string {
@@ -30,8 +21,8 @@ func (r *Entry) place() string {
 
 // AnonymousLimit takes the place of limits.anonymous at a route. The zero value leaves that in force.
 type AnonymousLimit struct {
-	Limit  int64             `toml:"limit"`
-	Window tomlfile.Duration `toml:"window"`
+	Limit  int64             `toml:"limit" level:"6"`
+	Window tomlfile.Duration `toml:"window" level:"6"`
 }
 
 // IsSet reports whether the route has its own limit.

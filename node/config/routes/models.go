@@ -3,40 +3,18 @@ package routes
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
 	"sluice/node/secret"
-	"sluice/node/tomlfile"
 )
 
 // This file has the settings that put a route in front of a hosted model or an existing API.
-
-// modelLevel is the cluster's level from which every member knows modelSettings, "header:NAME" and "query:NAME".
-const modelLevel = 5
 
 type setting struct{ name, value string }
 
 func (r *Entry) modelSettings() []setting {
 	return []setting{{"upstream_headers", r.UpstreamHeaders}, {"errors", r.Errors}, {"tag_header", r.TagHeader}, {"tag_field", r.TagField}}
-}
-
-// Level returns the cluster's level that the routes need. An empty value counts too, because older
-// members do not know the name. origins may be nil.
-func Level(list []Entry, origins *tomlfile.Origins) uint64 {
-	level := uint64(1)
-	for i := range list {
-		if list[i].needsMatchingLevel(Key(i), origins) {
-			return matchingLevel
-		}
-		written := func(s setting) bool { return s.value != "" || origins != nil && origins.Named(Key(i)+"."+s.name) }
-		named := func(place string) bool { return strings.Contains(place, ":") }
-		if slices.ContainsFunc(list[i].modelSettings(), written) || slices.ContainsFunc(list[i].Credentials, named) {
-			level = modelLevel
-		}
-	}
-	return level
 }
 
 func (v *Checker) modelSettings(key string, r *Entry) {

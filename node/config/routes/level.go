@@ -1,0 +1,26 @@
+package routes
+
+import (
+	"slices"
+	"strings"
+)
+
+// The cluster's levels from which every member accepts these values.
+const (
+	namedCredentialLevel = 5 // "header:NAME" and "query:NAME"
+	templateLevel        = 6 // {name} in a path
+)
+
+// ValuesLevel returns the cluster's level from which every member accepts the paths and the credentials of the routes.
+func ValuesLevel(list []Entry) uint64 {
+	level := uint64(1)
+	for i := range list {
+		if list[i].IsTemplate() {
+			level = max(level, templateLevel)
+		}
+		if slices.ContainsFunc(list[i].Credentials, func(place string) bool { return strings.Contains(place, ":") }) {
+			level = max(level, namedCredentialLevel)
+		}
+	}
+	return level
+}
