@@ -65,6 +65,17 @@ func shownLimit(t *testing.T, m *nodetest.Member) string {
 	return resp.Header.Get("X-RateLimit-Limit")
 }
 
+func TestSettings_RegistrationStaysClosedAfterARestart(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
+	put(t, c.Members[0], 0, `auth.registration = "closed"`)
+	c.Stop(0)
+	c.Start(0)
+	c.WaitReady()
+	nodetest.Exchange(t, "POST", nodetest.PublicURL(c.Members[0])+"/api/v1/auth/register", "",
+		map[string]string{"username": "anna", "email": "anna@example.com", "password": "a fine long password"}, nil, http.StatusForbidden)
+}
+
 func TestSettings_ApplyAndRollBack(t *testing.T) {
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))

@@ -150,7 +150,6 @@ func (c AuthConfig) api() authapi.AuthConfig {
 		SigningRotation:      c.SigningRotation.D(),
 		MaxSessions:          c.MaxSessions,
 		MaxAccountBytes:      c.MaxAccountBytes,
-		RegistrationClosed:   c.Registration == "closed",
 		Invitations:          c.Invitations,
 		NoPasswords:          !c.Passwords,
 		RequireSecondFactor:  c.RequireSecondFactor,

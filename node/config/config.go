@@ -259,6 +259,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 
 		Limit: live.Limit, Routes: live.Routes, Issuers: live.Issuers, ScopeResources: live.ScopeResources,
 	}
+	api.Auth.RegistrationClosed = *live.RegistrationClosed
 	c.HTTP.applyTo(&api)
 	return api, nil
 }
