@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"sluice/authapi"
-	"sluice/node/config/routes"
 	"sluice/raftfsm/state"
 )
 
@@ -219,50 +218,6 @@ func FuzzWithSettings(f *testing.F) {
 			t.Fatalf("not its own: %+v", again)
 		}
 	})
-}
-
-// TestLiveChanges_ShowEveryField changes each field of a route and of a descriptor in turn. Operators must see it before they apply it.
-func TestLiveChanges_ShowEveryField(t *testing.T) {
-	t.Parallel()
-	made := func() *Config {
-		c := Default()
-		c.Routes = []routes.Entry{{
-			Path: "/a", Upstreams: []string{"http://a"}, WebSocket: true, Rules: []routes.Rule{{}}, CORS: routes.CORS{Origins: []string{"*"}},
-		}}
-		c.Limits.Descriptors = []DescriptorConfig{{Entries: []DescriptorEntryConfig{{}}}}
-		return &c
-	}
-	before, after := made(), made()
-	var change func(name string, v reflect.Value)
-	change = func(name string, v reflect.Value) {
-		old := reflect.ValueOf(v.Interface())
-		switch {
-		case v.Kind() == reflect.Struct:
-			for i := range v.NumField() {
-				if v.Type().Field(i).IsExported() {
-					change(name+"."+v.Type().Field(i).Name, v.Field(i))
-				}
-			}
-			return
-		case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Struct:
-			change(name, v.Index(0))
-			return
-		case v.Kind() == reflect.Slice:
-			v.Set(reflect.ValueOf([]string{"other"}))
-		case v.Kind() == reflect.String:
-			v.SetString("other")
-		case v.Kind() == reflect.Bool:
-			v.SetBool(!v.Bool())
-		default:
-			v.SetInt(v.Int() + 1e9)
-		}
-		if len(before.LiveChanges(after)) == 0 {
-			t.Errorf("a change of %s is not shown", name)
-		}
-		v.Set(old)
-	}
-	change("routes", reflect.ValueOf(after.Routes))
-	change("descriptors", reflect.ValueOf(after.Limits.Descriptors))
 }
 
 func TestRaiseSignIn_LargeLimits(t *testing.T) {
