@@ -1,0 +1,108 @@
+package main
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// mayBeNumbers lists the constants that are rightly defined as a number.
+var mayBeNumbers = []string{
+	// The limiter may not import package state. TestLevels_OfTheLimiterAgree in that package checks these values.
+	"limiter/quota.BookingsLevel", "limiter/quota.OffersLevel", "limiter/quota.TermsLevel",
+	"raftfsm/state.TypeRaiseLevel", // the number of a command
+}
+
+// mayHaveBareLevels lists the files and folders that still write a level as a number. Add none.
+var mayHaveBareLevels = []string{"authapi/organization/keyeffect.go", "authapi/organization/keyfields.go", "node/config/"}
+
+// TestSource_NamesItsLevels checks that a search for a constant such as state.Level3 finds the code that depends on that level.
+func TestSource_NamesItsLevels(t *testing.T) {
+	t.Parallel()
+	for dir, files := range modulePackages(t) {
+		for _, file := range files {
+			if slices.ContainsFunc(mayHaveBareLevels, func(prefix string) bool { return strings.HasPrefix(file.name, prefix) }) {
+				continue
+			}
+			for _, bare := range bareLevels(file.syntax) {
+				if !slices.Contains(mayBeNumbers, dir+"."+bare) {
+					t.Errorf("%s: %s is compared with a number or set to one: use a constant of raftfsm/state/level.go", file.name, bare)
+				}
+			}
+		}
+	}
+}
+
+func TestBareLevels_FindsEachKind(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ code, want string }{
+		{"_ = b.Level() >= 3", "Level"},
+		{"_ = 4 < level", "level"},
+		{"const size, patchLevel = 1, 5", "patchLevel"},
+		{"c.Level = 2", "Level"},
+		{"_ = RaiseLevel{Level: 7}", "Level"},
+		{"_ = b.Level() >= state.Level3", ""},
+		{"_ = level == 0", ""},
+		{"_ = level + 1", ""},
+	} {
+		file, err := parser.ParseFile(token.NewFileSet(), "a.go", "package a; func f() {"+tt.code+"}", 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(bareLevels(file), "; "); got != tt.want {
+			t.Errorf("%s: found %q, want %q", tt.code, got, tt.want)
+		}
+	}
+}
+
+// bareLevels returns the names that end with "level" and are compared with a number, or set to one. 0 is not a level.
+func bareLevels(file *ast.File) (found []string) {
+	check := func(named, value ast.Expr) {
+		number, ok := value.(*ast.BasicLit)
+		if !ok || number.Kind != token.INT || number.Value == "0" {
+			return
+		}
+		if name := lastName(named); strings.HasSuffix(strings.ToLower(name), "level") {
+			found = append(found, name)
+		}
+	}
+	ast.Inspect(file, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.BinaryExpr:
+			if n.Op.Precedence() == token.EQL.Precedence() { // all comparisons, and nothing else
+				check(n.X, n.Y)
+				check(n.Y, n.X)
+			}
+		case *ast.ValueSpec:
+			for i, value := range n.Values {
+				check(n.Names[i], value)
+			}
+		case *ast.AssignStmt:
+			for i, value := range n.Rhs {
+				check(n.Lhs[i], value)
+			}
+		case *ast.KeyValueExpr:
+			check(n.Key, n.Value)
+		}
+		return true
+	})
+	return found
+}
+
+// lastName returns the name of the variable, field or called function that e stands for, or "".
+func lastName(e ast.Expr) string {
+	switch e := e.(type) {
+	case *ast.Ident:
+		return e.Name
+	case *ast.SelectorExpr:
+		return e.Sel.Name
+	case *ast.CallExpr:
+		return lastName(e.Fun)
+	case *ast.StarExpr:
+		return lastName(e.X)
+	}
+	return ""
+}
