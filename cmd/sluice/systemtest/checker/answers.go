@@ -71,7 +71,9 @@ func (h *History) owed(p *Probe) duty {
 	}
 	// The other nodes take over a share of a sliding window after two windows.
 	recent := Span{p.Call.Add(-2 * p.Window), p.Call}
-	members, healthy := h.count(recent, without(h.faultsIn(recent), SlowDisks, Delayed))
+	// A new node is ready before the roster that gives it a share takes effect. Until then, the others' shares are larger.
+	joins := slices.DeleteFunc(h.faultsIn(Span{recent.Call.Add(-h.RefillDelay), p.Call}), func(f Fault) bool { return f.Harm != Joining })
+	members, healthy := h.count(recent, append(joins, without(h.faultsIn(recent), SlowDisks, Delayed)...))
 	if p.Window > 0 && 3*healthy < 2*members {
 		return decision
 	}

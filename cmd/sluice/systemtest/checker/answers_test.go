@@ -47,6 +47,8 @@ func TestCheck_Answers(t *testing.T) {
 		{"after the grace time", hit(Down, "a"), rate(503, 15.1), true, true},
 		{"a fault that still lasts", []Fault{{Harm: Down, From: at(10)}}, rate(503, 99), false, false},
 		{"two thirds are enough", hit(Down, "a"), rate(429, 20), true, true},
+		{"a new node has no share yet", append(hit(Down, "a"), fault(Joining, "b", -10, -9)), rate(429, 20), false, true},
+		{"a new node has its share", append(hit(Down, "a"), fault(Joining, "b", -20, -19)), rate(429, 20), true, true},
 		{"no majority", hit(Down, "a", "b"), rate(503, 20), false, true},
 		{"all are cut off", hit(CutOff, "a", "b", "c"), quota(503, 20), false, true},
 		{"a node that cannot borrow", hit(NoGossip, "a"), rate(503, 20), false, true},
@@ -67,7 +69,7 @@ func TestCheck_Answers(t *testing.T) {
 		{"a rate with all disks slow", hit(SlowDisks, ""), rate(503, 30), true, true},
 		{"a quota with all disks slow", hit(SlowDisks, ""), quota(503, 30), false, false},
 	} {
-		h := History{Grace: 5 * time.Second, Members: three, Faults: c.faults, Probes: c.probes}
+		h := History{Grace: 5 * time.Second, RefillDelay: 10 * time.Second, Members: three, Faults: c.faults, Probes: c.probes}
 		wantViolation(t, c.name+", refuse", h, Unanswered, c.refuse)
 		h.Serve = true
 		wantViolation(t, c.name+", serve", h, Unanswered, c.serve)

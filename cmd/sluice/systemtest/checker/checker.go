@@ -22,7 +22,7 @@ type History struct {
 	Grace time.Duration
 	// Staleness is how long a node may answer from an old state.
 	Staleness time.Duration
-	// RefillDelay is how long after a restore a node may fill its token buckets.
+	// RefillDelay is how long after a restore a node may fill its token buckets. A new roster takes effect within the same time.
 	RefillDelay time.Duration
 
 	Members []Member
