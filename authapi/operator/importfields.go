@@ -5,16 +5,17 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"sluice/authapi/organization"
 )
 
 // lineFields lists the fields that each type of line takes, besides type.
 var lineFields = map[string][]string{
 	"user": {"id", "username", "email", "password_hash", "disabled_at", "created_at", "metadata", "personal_organization_id", "has_password"},
-	"api_key": {
-		"id", "name", "owner", "organization_id", "sha256", "key", "prefix", "scopes", "environment", "expires_at", "revoked_at",
-		"rate_limit", "metadata", "enabled", "allowed_networks", "created_at", "disabled_by", "created_by", "rotated_at",
-		"rate_limit_by_operator",
-	},
+	"api_key": append(organization.KeyFieldNames(),
+		"id", "name", "organization_id", "sha256", "key", "prefix", "scopes", "environment", "expires_at", "revoked_at",
+		"rate_limit", "created_at", "disabled_by", "created_by", "rotated_at", "rate_limit_by_operator",
+	),
 	"owner":        {"organization_id", "owner", "name", "plan", "enabled", "anchor_day", "time_zone", "metadata", "overrides", "spent"},
 	"organization": {"id", "organization_id", "name", "personal", "plan", "created_at", "metadata", "seller", "overrides"},
 	"member":       {"organization_id", "user_id", "role", "created_at"},

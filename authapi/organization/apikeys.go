@@ -178,7 +178,7 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 	if err := FillKey(c.Settings, c.Level(), c.Now, &key, req); err != nil {
 		return key, err
 	}
-	if err := refuseInherited(c, &key); err != nil {
+	if err := refuseInherited(c, &req.KeyFields, &key); err != nil {
 		return key, err
 	}
 	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {

@@ -58,12 +58,9 @@ func EffectiveLimits(set *policy.Set, k *state.APIKey, a policy.Account) []Effec
 	return list
 }
 
-// refuseInherited returns a 403 if the request asks for no expiry, networks, metadata or limit, and the new key inherits one from the
-// calling key.
-//
-// For owner, metadata and allowed_networks, null is the same as leaving the field out: released versions of `sluice key create` send it
-// for each flag that is not given.
-func refuseInherited(c *edge.Call, key *state.APIKey) error {
+// refuseInherited returns a 403 if the request asks for no expiry, no limit or an empty value of one of KeyFields, and the new key
+// inherits a value from the calling key.
+func refuseInherited(c *edge.Call, req *KeyFields, key *state.APIKey) error {
 	if c.Principal.Method != credential.MethodAPIKey {
 		return nil
 	}
@@ -72,10 +69,8 @@ func refuseInherited(c *edge.Call, key *state.APIKey) error {
 		return err
 	}
 	var asked struct {
-		ExpiresAt json.RawMessage   `json:"expires_at"`
-		RateLimit json.RawMessage   `json:"rate_limit"`
-		Metadata  map[string]string `json:"metadata"`
-		Networks  []string          `json:"allowed_networks"`
+		ExpiresAt json.RawMessage `json:"expires_at"`
+		RateLimit json.RawMessage `json:"rate_limit"`
 	}
 	if err := json.Unmarshal(web.TrimBOM(body), &asked); err != nil {
 		return err // the body has been decoded before
@@ -86,11 +81,10 @@ func refuseInherited(c *edge.Call, key *state.APIKey) error {
 		field = "expires_at"
 	case string(asked.RateLimit) == string(jsonNull) && key.RateLimit != 0:
 		field = "rate_limit"
-	case asked.Metadata != nil && len(asked.Metadata) == 0 && key.Metadata != "":
-		field = "metadata"
-	case asked.Networks != nil && len(asked.Networks) == 0 && key.Networks != "":
-		field = "allowed_networks"
 	default:
+		field = req.emptiedIn(key)
+	}
+	if field == "" {
 		return nil
 	}
 	return errBeyond(fmt.Sprintf("the calling key has %s, so it cannot make a key without; leave the field out to pass the value on", field))

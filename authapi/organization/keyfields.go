@@ -38,7 +38,7 @@ type KeyFields struct {
 }
 
 // keyField is the row of one of KeyFields. Creation, update and import all read these rows. The rows do not say who may set a
-// value: see [state.KeyBounds] and refuseInherited.
+// value: see [state.KeyBounds].
 type keyField struct {
 	name  string // in requests, error messages and audit events
 	level uint64 // the cluster's level from which every node knows the field
@@ -139,6 +139,22 @@ func (f *KeyFields) Fill(key *state.APIKey) (wrong []web.FieldError) {
 	return wrong
 }
 
+// emptiedIn returns the first field that the request gives as empty, although key has a value for it. It returns "" if there is none.
+//
+// null is the same as leaving the field out: released versions of `sluice key create` send it for each flag that is not given.
+func (f *KeyFields) emptiedIn(key *state.APIKey) string {
+	for _, row := range keyFields(f, nil, key) {
+		if row.sent == nil || bytes.Equal(row.sent, jsonNull) {
+			continue
+		}
+		wrong := row.value.parse(row.sent)
+		if wrong == "" && row.value.commandText() == "" && row.value.keyText() != "" {
+			return row.name
+		}
+	}
+	return ""
+}
+
 // update puts the fields that are present into cmd. It calls note for each of them, with its mistake or "". It returns their
 // details for the event api_key.updated.
 func (f *KeyFields) update(cmd *state.UpdateKey, note func(field, wrong string)) (detail []string) {
@@ -180,6 +196,14 @@ func NeedLevelFor(key *state.APIKey, level uint64) error {
 		return errUpgrading()
 	}
 	return nil
+}
+
+// KeyFieldNames returns the names that KeyFields have in requests.
+func KeyFieldNames() (names []string) {
+	for _, row := range keyFields(nil, nil, nil) {
+		names = append(names, row.name)
+	}
+	return names
 }
 
 // KeyFieldsAbove returns the names of the fields that some node of a cluster at this level may not know, as in "a, b and c".
