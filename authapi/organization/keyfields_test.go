@@ -31,6 +31,24 @@ func TestKeyFields_EachHasItsRow(t *testing.T) {
 	}
 }
 
+// A field of the command without a row could be set by no request, and the tests that walk the rows would miss it.
+func TestKeyFields_CoverTheCommand(t *testing.T) {
+	t.Parallel()
+	withoutRow := []string{
+		"KeyID", "Actor", "Audit", "IfMatch", "ForOrganization", // not values of the key
+		"Name", "Scopes", "ExpiresAt", "SetRateLimit", "RateLimit", "RateWindow", "MetadataPatch", // keyUpdate reads them itself
+	}
+	var cmd state.UpdateKey
+	for _, row := range keyFields(nil, &cmd, nil) {
+		row.value.parse([]byte("true")) // even a wrong text sets its field
+	}
+	for field, value := range reflect.ValueOf(cmd).Fields() {
+		if value.IsZero() && !slices.Contains(withoutRow, field.Name) {
+			t.Errorf("UpdateKey.%s needs a field in KeyFields and a row in keyFields", field.Name)
+		}
+	}
+}
+
 // Creation and update refuse the same fields below their level, and tell the audit log the same values.
 func TestKeyFields_LevelAndAudit(t *testing.T) {
 	t.Parallel()
