@@ -51,10 +51,10 @@ type keyField struct {
 func keyFields(req *KeyFields, cmd *state.UpdateKey, key *state.APIKey) []keyField {
 	req, cmd, key = cmp.Or(req, new(KeyFields)), cmp.Or(cmd, new(state.UpdateKey)), cmp.Or(key, new(state.APIKey))
 	return []keyField{
-		{"owner", 4, true, req.Owner, newText(readOwner, &cmd.Owner, &key.Owner)},
-		{"metadata", 4, false, req.Metadata, newText(ReadMetadata, &cmd.Metadata, &key.Metadata)}, // may be personal data
-		{"enabled", 4, true, req.Enabled, enabledValue{&cmd.Enabled, &key.DisabledBy}},
-		{"allowed_networks", 4, true, req.AllowedNetworks, newText(readNetworks, &cmd.Networks, &key.Networks)},
+		{"owner", state.Level4, true, req.Owner, newText(readOwner, &cmd.Owner, &key.Owner)},
+		{"metadata", state.Level4, false, req.Metadata, newText(ReadMetadata, &cmd.Metadata, &key.Metadata)}, // may be personal data
+		{"enabled", state.Level4, true, req.Enabled, enabledValue{&cmd.Enabled, &key.DisabledBy}},
+		{"allowed_networks", state.Level4, true, req.AllowedNetworks, newText(readNetworks, &cmd.Networks, &key.Networks)},
 	}
 }
 
@@ -222,7 +222,7 @@ func KeyFieldsAbove(level uint64) string {
 
 // NeedLevel returns a 409 if some node of a cluster at this level may not know organizations' metadata or operators as actors.
 func NeedLevel(level uint64) error {
-	if level < 4 {
+	if level < state.Level4 {
 		return errUpgrading()
 	}
 	return nil

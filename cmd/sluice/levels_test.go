@@ -16,17 +16,11 @@ var mayBeNumbers = []string{
 	"raftfsm/state.TypeRaiseLevel", // the number of a command
 }
 
-// mayHaveBareLevels lists the files and folders that still write a level as a number. Add none.
-var mayHaveBareLevels = []string{"authapi/organization/keyeffect.go", "authapi/organization/keyfields.go", "node/config/"}
-
 // TestSource_NamesItsLevels checks that a search for a constant such as state.Level3 finds the code that depends on that level.
 func TestSource_NamesItsLevels(t *testing.T) {
 	t.Parallel()
 	for dir, files := range modulePackages(t) {
 		for _, file := range files {
-			if slices.ContainsFunc(mayHaveBareLevels, func(prefix string) bool { return strings.HasPrefix(file.name, prefix) }) {
-				continue
-			}
 			for _, bare := range bareLevels(file.syntax) {
 				if !slices.Contains(mayBeNumbers, dir+"."+bare) {
 					t.Errorf("%s: %s is compared with a number or set to one: use a constant of raftfsm/state/level.go", file.name, bare)

@@ -8,18 +8,19 @@ import (
 	"sluice/node/config/routes"
 	"sluice/node/issuers"
 	"sluice/node/tomlfile"
+	"sluice/raftfsm/state"
 )
 
 // The cluster's levels from which every member accepts these values. The level of a setting's name is in the tag of its field.
 const (
-	calendarLevel         = 4 // a window such as "month"
-	byOwnerLevel          = 4
-	windowlessLevel       = 5 // a balance or slots
-	freeRuleLevel         = 5 // a rule that costs 0
-	extendedDurationLevel = 5 // "90d" or "hour": members store the text as it is
-	ownResourcesLevel     = 5 // a scope of Sluice's own, without an entry in scopes.resources
-	impliedResourcesLevel = 6 // a resource that only a rule names
-	negativePriceLevel    = 6
+	calendarLevel         = state.Level4 // a window such as "month"
+	byOwnerLevel          = state.Level4
+	windowlessLevel       = state.Level5 // a balance or slots
+	freeRuleLevel         = state.Level5 // a rule that costs 0
+	extendedDurationLevel = state.Level5 // "90d" or "hour": members store the text as it is
+	ownResourcesLevel     = state.Level5 // a scope of Sluice's own, without an entry in scopes.resources
+	impliedResourcesLevel = state.Level6 // a resource that only a rule names
+	negativePriceLevel    = state.Level6
 )
 
 // Level returns the cluster's level from which every member can read the document. Only the sections that the document sets count:
@@ -56,7 +57,7 @@ func (c *Config) LimitsLevel() uint64 {
 
 // limitValuesLevel returns the level from which every member accepts the values of the limits and the costs of the rules.
 func (c *Config) limitValuesLevel() uint64 {
-	level := uint64(1)
+	level := uint64(state.Level1)
 	if slices.ContainsFunc(c.policies(), func(p namedPolicy) bool { return p.rule.Window.IsPeriod() }) {
 		level = calendarLevel
 	}
@@ -85,7 +86,7 @@ func (c *Config) scopesLevel(sections []string) uint64 {
 		return ownResourcesLevel
 	}
 	if len(c.Auth.Issuers) > 0 || !slices.Contains(sections, "routes") && !slices.Contains(sections, "scopes.resources") {
-		return 1
+		return state.Level1
 	}
 	if len(c.impliedResources()) > 0 {
 		return impliedResourcesLevel
@@ -99,5 +100,5 @@ func (c *Config) scopesLevel(sections []string) uint64 {
 			}
 		}
 	}
-	return 1
+	return state.Level1
 }

@@ -23,6 +23,7 @@ import (
 	"sluice/node/logging"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
+	"sluice/raftfsm/state"
 )
 
 // Entry is one [[auth.issuers]] entry. Empty fields have the defaults of [issuer.Settings].
@@ -194,11 +195,10 @@ func (e *Entry) Level(written func(key string) bool) uint64 {
 
 // ValuesLevel returns the cluster's level from which every member accepts the values of the entries.
 func ValuesLevel(entries ...Entry) uint64 {
-	const ed25519Level = 5
 	if slices.ContainsFunc(entries, func(e Entry) bool { return slices.Contains(e.Algorithms, "Ed25519") }) {
-		return ed25519Level
+		return state.Level5
 	}
-	return 1
+	return state.Level1
 }
 
 // sharedIssuers are the beginnings of well-known issuers at which callers choose their audience, or get it without being admitted.

@@ -3,17 +3,19 @@ package routes
 import (
 	"slices"
 	"strings"
+
+	"sluice/raftfsm/state"
 )
 
 // The cluster's levels from which every member accepts these values.
 const (
-	namedCredentialLevel = 5 // "header:NAME" and "query:NAME"
-	templateLevel        = 6 // {name} in a path
+	namedCredentialLevel = state.Level5 // "header:NAME" and "query:NAME"
+	templateLevel        = state.Level6 // {name} in a path
 )
 
 // ValuesLevel returns the cluster's level from which every member accepts the paths and the credentials of the routes.
 func ValuesLevel(list []Entry) uint64 {
-	level := uint64(1)
+	level := uint64(state.Level1)
 	for i := range list {
 		if list[i].IsTemplate() {
 			level = max(level, templateLevel)
