@@ -96,8 +96,8 @@ func (q *QuotaLog) TakeHold(charges []Charge, verdicts []Verdict, open OpenHold)
 	if l.Quotas() == nil {
 		return Undecided, errors.New("the log keeps no holds yet")
 	}
-	s := splits.Get().(*split)
-	defer splits.Put(s)
+	s := l.splits.Get().(*split)
+	defer l.splits.Put(s)
 	s.divide(l, charges)
 	if outcome = l.takeRates(s.rates, s.verdicts); outcome == Admitted {
 		if outcome, err = q.openHold(s.quotas, open); outcome != Admitted {

@@ -70,6 +70,7 @@ type Limiter struct {
 	clock     func() time.Time
 	monotonic *clock.Monotonic
 	waiters   sync.Pool // holds unused *waitSlot values
+	splits    sync.Pool // holds unused *split values
 	sharing   sharedWaits
 	log       *slog.Logger
 	signal    gossipSignal
@@ -109,6 +110,7 @@ func Open(cfg Config) (*Limiter, error) {
 		cfg: cfg, clock: cfg.Clock, log: cfg.Logger, monotonic: clock.NewMonotonic(),
 		stop: make(chan struct{}), kick: make(chan struct{}, 1), signal: gossipSignal{wake: make(chan struct{}, 1)},
 	}
+	l.splits.New = newSplit
 	l.waiters.New = func() any {
 		return &waitSlot{Waiter: table.Waiter{Ch: make(chan struct{}, 1)}, timer: stoppedTimer()}
 	}

@@ -2,7 +2,6 @@ package limiter
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"sluice/limiter/allowance"
@@ -20,7 +19,7 @@ type split struct {
 	timer    *time.Timer
 }
 
-var splits = sync.Pool{New: func() any { return &split{wake: make(chan struct{}, 1), timer: stoppedTimer()} }}
+func newSplit() any { return &split{wake: make(chan struct{}, 1), timer: stoppedTimer()} }
 
 // keepsAny reports whether the log keeps the limit of any charge.
 func (q *QuotaLog) keepsAny(charges []Charge) bool {
@@ -35,8 +34,8 @@ func (q *QuotaLog) keepsAny(charges []Charge) bool {
 // takeWithQuotas is Take, or TryTake if mayWait is false, for a request with a quota. The quotas only hold their units until the
 // ledger has admitted the request too.
 func (l *Limiter) takeWithQuotas(charges []Charge, verdicts []Verdict, mayWait bool) (outcome Outcome, wouldWait bool) {
-	s := splits.Get().(*split)
-	defer splits.Put(s)
+	s := l.splits.Get().(*split)
+	defer l.splits.Put(s)
 	s.divide(l, charges)
 	t := l.instant()
 	outcome, wouldWait = s.reserve(l, t, false)
