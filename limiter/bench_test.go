@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"sluice/limiter/internal/sim"
 )
@@ -28,8 +29,12 @@ func TestTake_AllocatesNothing(t *testing.T) {
 	if sim.RaceEnabled {
 		t.Skip("the race detector allocates")
 	}
-	t.Run("alone", func(t *testing.T) { allocatesNothing(t, benchLimiter(t)) })
-	t.Run("heir", func(t *testing.T) { allocatesNothing(t, benchHeir(t)) })
+	t.Run("alone", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { allocatesNothing(t, benchLimiter(t)) })
+	})
+	t.Run("heir", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) { allocatesNothing(t, benchHeir(t)) })
+	})
 }
 
 // benchHeir is a limiter that inherited the share and the handoff of another node.

@@ -210,17 +210,19 @@ func TestDebt_WhoseEndWasMissedIsAskedFor(t *testing.T) {
 }
 
 func TestDebt_FloodStaysInItsPolicy(t *testing.T) {
-	l := openCluster(t, 1, nil).node(0)
-	rl := Rule{Limit: 1, Window: 60, Algorithm: FixedWindow}
-	charges, verdicts := []Charge{{Bucket: l.Bucket("p", rl, nil), Rule: rl, Cost: 5}}, make([]Verdict, 1)
-	l.Spend(charges[0])
-	for i := range 5000 {
-		l.Spend(Charge{Bucket: l.Bucket("flood", rl, fmt.Append(nil, i)), Rule: rl, Cost: rule.MaxCost})
-	}
-	if s := l.Stats(); s.Debts > l.cfg.MaxBuckets || s.DebtsEvicted == 0 {
-		t.Errorf("%d debts and %d evicted", s.Debts, s.DebtsEvicted)
-	}
-	if n := testing.AllocsPerRun(10_000, func() { l.Take(charges, verdicts) }); n != 0 || verdicts[0].Debt != 4 {
-		t.Errorf("%+v with %v allocations, want a debt of 4 and none", verdicts[0], n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		l := openCluster(t, 1, nil).node(0)
+		rl := Rule{Limit: 1, Window: 60, Algorithm: FixedWindow}
+		charges, verdicts := []Charge{{Bucket: l.Bucket("p", rl, nil), Rule: rl, Cost: 5}}, make([]Verdict, 1)
+		l.Spend(charges[0])
+		for i := range 5000 {
+			l.Spend(Charge{Bucket: l.Bucket("flood", rl, fmt.Append(nil, i)), Rule: rl, Cost: rule.MaxCost})
+		}
+		if s := l.Stats(); s.Debts > l.cfg.MaxBuckets || s.DebtsEvicted == 0 {
+			t.Errorf("%d debts and %d evicted", s.Debts, s.DebtsEvicted)
+		}
+		if n := testing.AllocsPerRun(10_000, func() { l.Take(charges, verdicts) }); n != 0 || verdicts[0].Debt != 4 {
+			t.Errorf("%+v with %v allocations, want a debt of 4 and none", verdicts[0], n)
+		}
+	})
 }

@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/roster"
@@ -21,84 +22,90 @@ func (c *testCluster) resetOn(id BucketID, generation uint64, count int) {
 
 func TestReset_FullLimitOnEveryNode(t *testing.T) {
 	t.Parallel()
-	c := openCluster(t, 3, nil)
-	for _, rule := range []Rule{{Limit: 10, Window: 3600, Algorithm: FixedWindow}, {Limit: 10, Window: 3600, Algorithm: SlidingWindow}} {
-		id := c.node(0).Bucket("p", rule, []byte("s"))
-		for generation := range uint64(4) {
-			if generation > 0 {
-				c.resetOn(id, generation+2*uint64(rule.Algorithm), 3)
-			}
-			passed := 0
-			for i := range 30 {
-				if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
-					passed++
+	synctest.Test(t, func(t *testing.T) {
+		c := openCluster(t, 3, nil)
+		for _, rule := range []Rule{{Limit: 10, Window: 3600, Algorithm: FixedWindow}, {Limit: 10, Window: 3600, Algorithm: SlidingWindow}} {
+			id := c.node(0).Bucket("p", rule, []byte("s"))
+			for generation := range uint64(4) {
+				if generation > 0 {
+					c.resetOn(id, generation+2*uint64(rule.Algorithm), 3)
+				}
+				passed := 0
+				for i := range 30 {
+					if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
+						passed++
+					}
+				}
+				if passed != 10 {
+					t.Errorf("algorithm %d, after %d resets: %d of 10 passed", rule.Algorithm, generation, passed)
 				}
 			}
-			if passed != 10 {
-				t.Errorf("algorithm %d, after %d resets: %d of 10 passed", rule.Algorithm, generation, passed)
+			if c.node(1).Bucket("p", rule, []byte("s")) != id {
+				t.Error("a reset changed the bucket's first name")
 			}
 		}
-		if c.node(1).Bucket("p", rule, []byte("s")) != id {
-			t.Error("a reset changed the bucket's first name")
-		}
-	}
+	})
 }
 
 // A node that learns of a reset late goes on with what is left of the old generation: both limits bound what passes.
 func TestReset_LateNode(t *testing.T) {
 	t.Parallel()
-	c := openCluster(t, 3, nil)
-	rule := Rule{Limit: 30, Window: 3600, Algorithm: FixedWindow}
-	for range 4 {
-		if o, _ := take(c.node(0), rule, "s", 1); o != Admitted {
-			t.Fatal("not admitted")
+	synctest.Test(t, func(t *testing.T) {
+		c := openCluster(t, 3, nil)
+		rule := Rule{Limit: 30, Window: 3600, Algorithm: FixedWindow}
+		for range 4 {
+			if o, _ := take(c.node(0), rule, "s", 1); o != Admitted {
+				t.Fatal("not admitted")
+			}
 		}
-	}
-	c.resetOn(c.node(0).Bucket("p", rule, []byte("s")), 5, 2)
-	passed := [3]int{}
-	for i := range 300 {
-		if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
-			passed[i%3]++
+		c.resetOn(c.node(0).Bucket("p", rule, []byte("s")), 5, 2)
+		passed := [3]int{}
+		for i := range 300 {
+			if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
+				passed[i%3]++
+			}
 		}
-	}
-	if passed[0]+passed[1] > 30 || passed[2] > 26 || passed[0] == 0 || passed[1] == 0 || passed[2] < 10 {
-		t.Errorf("passed %v: at most 30 on the first two together, 26 on the last", passed)
-	}
-	// Once it learns of it, it holds its part of the new one; what that lent away stays lent.
-	c.resetOn(c.node(0).Bucket("p", rule, []byte("s")), 5, 3)
-	more := 0
-	for i := range 90 {
-		if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
-			more++
+		if passed[0]+passed[1] > 30 || passed[2] > 26 || passed[0] == 0 || passed[1] == 0 || passed[2] < 10 {
+			t.Errorf("passed %v: at most 30 on the first two together, 26 on the last", passed)
 		}
-	}
-	if passed[0]+passed[1]+more != 30 {
-		t.Errorf("%d and %d of 30 in the new generation", passed[0]+passed[1], more)
-	}
+		// Once it learns of it, it holds its part of the new one; what that lent away stays lent.
+		c.resetOn(c.node(0).Bucket("p", rule, []byte("s")), 5, 3)
+		more := 0
+		for i := range 90 {
+			if o, _ := take(c.node(i%3), rule, "s", 1); o == Admitted {
+				more++
+			}
+		}
+		if passed[0]+passed[1]+more != 30 {
+			t.Errorf("%d and %d of 30 in the new generation", passed[0]+passed[1], more)
+		}
+	})
 }
 
 func TestReset_RefundStaysInItsGeneration(t *testing.T) {
 	t.Parallel()
-	c := openCluster(t, 1, nil)
-	rule := Rule{Limit: 3, Window: 3600, Algorithm: FixedWindow}
-	charges := []Charge{{Bucket: c.node(0).Bucket("p", rule, []byte("s")), Rule: rule, Cost: 3}}
-	verdicts := make([]Verdict, 1)
-	if o := c.node(0).Take(charges, verdicts); o != Admitted {
-		t.Fatalf("outcome %d", o)
-	}
-	old := append([]Charge(nil), charges...)
-	c.resetOn(charges[0].Bucket, 7, 1)
-	if o := c.node(0).Take(charges, verdicts); o != Admitted {
-		t.Fatalf("after the reset: outcome %d", o)
-	}
-	c.node(0).Refund(old)
-	if v := c.node(0).Peek(charges[0]); v.Outcome != Refused {
-		t.Errorf("a refund of the old generation gave units in the new one: %+v", v)
-	}
-	c.node(0).Refund(charges)
-	if v := c.node(0).Peek(charges[0]); v.Remaining != 3 {
-		t.Errorf("after the refund: %+v", v)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		c := openCluster(t, 1, nil)
+		rule := Rule{Limit: 3, Window: 3600, Algorithm: FixedWindow}
+		charges := []Charge{{Bucket: c.node(0).Bucket("p", rule, []byte("s")), Rule: rule, Cost: 3}}
+		verdicts := make([]Verdict, 1)
+		if o := c.node(0).Take(charges, verdicts); o != Admitted {
+			t.Fatalf("outcome %d", o)
+		}
+		old := append([]Charge(nil), charges...)
+		c.resetOn(charges[0].Bucket, 7, 1)
+		if o := c.node(0).Take(charges, verdicts); o != Admitted {
+			t.Fatalf("after the reset: outcome %d", o)
+		}
+		c.node(0).Refund(old)
+		if v := c.node(0).Peek(charges[0]); v.Outcome != Refused {
+			t.Errorf("a refund of the old generation gave units in the new one: %+v", v)
+		}
+		c.node(0).Refund(charges)
+		if v := c.node(0).Peek(charges[0]); v.Remaining != 3 {
+			t.Errorf("after the refund: %+v", v)
+		}
+	})
 }
 
 // An older state, without a reset that is known, changes nothing.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"sluice/limiter/allowance"
 	"sluice/limiter/quota"
@@ -96,24 +97,26 @@ func TestQuota_DamagedCountIsNotBilled(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			q := openQuotaLog(t, 1, nil)
-			spendAll(q.followers[0], "a", 100_000, 1)
-			q.periods("a")
-			q.down.Store(true)
-			spendAll(q.followers[0], "a", 100_000, 4)
-			q.stop(0, false)
-			q.down.Store(false)
-			rewrite(t, filepath.Join(q.dirs[0], quotaPrefix+"0"+tt.suffix), tt.change)
-			var log strings.Builder
-			q.start(0, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
-			got := q.periods("a")
-			q.stop(0, true)
-			if len(got) != 1 || got[0].Served != tt.want.Served || got[0].InDoubt != tt.want.InDoubt {
-				t.Errorf("the periods are %+v, want %+v", got, tt.want)
-			}
-			if strings.Contains(log.String(), "damaged") != (tt.want == lost) {
-				t.Errorf("the log has %q", log.String())
-			}
+			synctest.Test(t, func(t *testing.T) {
+				q := openQuotaLog(t, 1, nil)
+				spendAll(q.followers[0], "a", 100_000, 1)
+				q.periods("a")
+				q.down.Store(true)
+				spendAll(q.followers[0], "a", 100_000, 4)
+				q.stop(0, false)
+				q.down.Store(false)
+				rewrite(t, filepath.Join(q.dirs[0], quotaPrefix+"0"+tt.suffix), tt.change)
+				var log strings.Builder
+				q.start(0, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+				got := q.periods("a")
+				q.stop(0, true)
+				if len(got) != 1 || got[0].Served != tt.want.Served || got[0].InDoubt != tt.want.InDoubt {
+					t.Errorf("the periods are %+v, want %+v", got, tt.want)
+				}
+				if strings.Contains(log.String(), "damaged") != (tt.want == lost) {
+					t.Errorf("the log has %q", log.String())
+				}
+			})
 		})
 	}
 }

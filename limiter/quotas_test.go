@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sluice/limiter/calendar"
@@ -41,6 +42,7 @@ func (q *quotaLog) Put(key, value []byte) {
 }
 func (q *quotaLog) Delete(key []byte) { q.Put(key, nil) }
 
+// openQuotaLog starts n limiters that follow one log. Call it in a synctest bubble, like openCluster.
 func openQuotaLog(t testing.TB, n int, change func(*Config)) *quotaLog {
 	q := &quotaLog{testCluster: openCluster(t, 0, nil), t: t, followers: map[int]*Limiter{}, stops: map[int]func(){}}
 	for i := range n {
@@ -128,20 +130,22 @@ func spendAll(l *Limiter, subject string, limit, most int64) (n int64, v Verdict
 
 func TestQuota_ParallelRequestsGetExactlyTheLimit(t *testing.T) {
 	t.Parallel()
-	q := openQuotaLog(t, 3, func(c *Config) { c.DrawWait = time.Second })
-	var total atomic.Int64
-	var clients sync.WaitGroup
-	for i := range 12 {
-		clients.Go(func() {
-			n, v := spendAll(q.followers[i%3], "a", 2000, 2001)
-			if total.Add(n); v.Reason != ReasonUsedUp || v.Remaining != 0 {
-				t.Errorf("last verdict %+v", v)
-			}
-		})
-	}
-	if clients.Wait(); total.Load() != 2000 {
-		t.Errorf("%d of 2000 passed", total.Load())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		q := openQuotaLog(t, 3, func(c *Config) { c.DrawWait = time.Second })
+		var total atomic.Int64
+		var clients sync.WaitGroup
+		for i := range 12 {
+			clients.Go(func() {
+				n, v := spendAll(q.followers[i%3], "a", 2000, 2001)
+				if total.Add(n); v.Reason != ReasonUsedUp || v.Remaining != 0 {
+					t.Errorf("last verdict %+v", v)
+				}
+			})
+		}
+		if clients.Wait(); total.Load() != 2000 {
+			t.Errorf("%d of 2000 passed", total.Load())
+		}
+	})
 }
 
 func TestQuota_CountsSurviveUnlessTheFileMayBeIncomplete(t *testing.T) {
@@ -158,135 +162,149 @@ func TestQuota_CountsSurviveUnlessTheFileMayBeIncomplete(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			q := openQuotaLog(t, 1, nil)
-			l := q.followers[0]
-			for i := range 1100 { // more than the first page holds
-				c := monthly(l, fmt.Sprint(i), 1000, 1)
-				l.TryTake([]Charge{c}, make([]Verdict, 1))
-			}
-			if n, v := spendAll(l, "a", 1000, 5); n != 5 {
-				t.Fatalf("%d passed, then %+v", n, v)
-			}
-			q.stop(0, tt.sealed)
-			if tt.short {
-				if err := os.Remove(filepath.Join(q.dirs[0], quotaPrefix+"1")); err != nil {
-					t.Fatal(err)
+			synctest.Test(t, func(t *testing.T) {
+				q := openQuotaLog(t, 1, nil)
+				l := q.followers[0]
+				for i := range 1100 { // more than the first page holds
+					c := monthly(l, fmt.Sprint(i), 1000, 1)
+					l.TryTake([]Charge{c}, make([]Verdict, 1))
 				}
-			}
-			l = q.start(0, func(c *Config) { c.BootID = tt.boot })
-			verdicts := make([]Verdict, 1)
-			if l.Take([]Charge{monthly(l, "a", 1000, tt.want)}, verdicts) != Admitted || verdicts[0].Remaining != 0 {
-				t.Errorf("the last %d units: %+v", tt.want, verdicts[0])
-			}
+				if n, v := spendAll(l, "a", 1000, 5); n != 5 {
+					t.Fatalf("%d passed, then %+v", n, v)
+				}
+				q.stop(0, tt.sealed)
+				if tt.short {
+					if err := os.Remove(filepath.Join(q.dirs[0], quotaPrefix+"1")); err != nil {
+						t.Fatal(err)
+					}
+				}
+				l = q.start(0, func(c *Config) { c.BootID = tt.boot })
+				verdicts := make([]Verdict, 1)
+				if l.Take([]Charge{monthly(l, "a", 1000, tt.want)}, verdicts) != Admitted || verdicts[0].Remaining != 0 {
+					t.Errorf("the last %d units: %+v", tt.want, verdicts[0])
+				}
+			})
 		})
 	}
 }
 
 func TestQuota_RequestTakesFromAllLimitsOrFromNone(t *testing.T) {
 	t.Parallel()
-	l := openQuotaLog(t, 1, nil).followers[0]
-	perHour := Rule{Limit: 3, Window: 3600, Algorithm: FixedWindow}
-	request := func(rate, small string) (Outcome, []Verdict) {
-		verdicts := make([]Verdict, 3)
-		return l.Take([]Charge{
-			monthly(l, "large", 1000, 1), {Bucket: l.Bucket("r", perHour, []byte(rate)), Rule: perHour, Cost: 1}, monthly(l, small, 2, 1),
-		}, verdicts), verdicts
-	}
-	for i, tt := range []struct {
-		rate, small string
-		want        Outcome
-		left        [3]int64
-	}{
-		{"r", "s", Admitted, [3]int64{999, 2, 1}},
-		{"r", "s", Admitted, [3]int64{998, 1, 0}},
-		{"r", "s", Refused, [3]int64{998, 1, 0}},
-		{"r", "t", Admitted, [3]int64{997, 0, 1}},
-		{"r", "t", Refused, [3]int64{997, 0, 1}},
-		{"x", "t", Admitted, [3]int64{996, 2, 0}},
-	} {
-		if got, v := request(tt.rate, tt.small); got != tt.want || [3]int64{v[0].Remaining, v[1].Remaining, v[2].Remaining} != tt.left {
-			t.Fatalf("request %d: outcome %d with %+v, want %d with %v left", i, got, v, tt.want, tt.left)
+	synctest.Test(t, func(t *testing.T) {
+		l := openQuotaLog(t, 1, nil).followers[0]
+		perHour := Rule{Limit: 3, Window: 3600, Algorithm: FixedWindow}
+		request := func(rate, small string) (Outcome, []Verdict) {
+			verdicts := make([]Verdict, 3)
+			return l.Take([]Charge{
+				monthly(l, "large", 1000, 1), {Bucket: l.Bucket("r", perHour, []byte(rate)), Rule: perHour, Cost: 1}, monthly(l, small, 2, 1),
+			}, verdicts), verdicts
 		}
-	}
+		for i, tt := range []struct {
+			rate, small string
+			want        Outcome
+			left        [3]int64
+		}{
+			{"r", "s", Admitted, [3]int64{999, 2, 1}},
+			{"r", "s", Admitted, [3]int64{998, 1, 0}},
+			{"r", "s", Refused, [3]int64{998, 1, 0}},
+			{"r", "t", Admitted, [3]int64{997, 0, 1}},
+			{"r", "t", Refused, [3]int64{997, 0, 1}},
+			{"x", "t", Admitted, [3]int64{996, 2, 0}},
+		} {
+			if got, v := request(tt.rate, tt.small); got != tt.want || [3]int64{v[0].Remaining, v[1].Remaining, v[2].Remaining} != tt.left {
+				t.Fatalf("request %d: outcome %d with %+v, want %d with %v left", i, got, v, tt.want, tt.left)
+			}
+		}
+	})
 }
 
 func TestQuota_RefundsAndCharges(t *testing.T) {
 	t.Parallel()
-	l := openQuotaLog(t, 1, nil).followers[0]
-	verdicts := make([]Verdict, 1)
-	advance := func() []Charge {
-		paid := []Charge{monthly(l, "a", 100, 60)}
-		if l.Take(paid, verdicts) != Admitted {
-			t.Fatalf("advance: %+v", verdicts[0])
+	synctest.Test(t, func(t *testing.T) {
+		l := openQuotaLog(t, 1, nil).followers[0]
+		verdicts := make([]Verdict, 1)
+		advance := func() []Charge {
+			paid := []Charge{monthly(l, "a", 100, 60)}
+			if l.Take(paid, verdicts) != Admitted {
+				t.Fatalf("advance: %+v", verdicts[0])
+			}
+			return paid
 		}
-		return paid
-	}
-	paid := advance()
-	l.Refund(paid)
-	l.Refund(paid)
-	l.Settle(&advance()[0], 7)
-	if v := l.Peek(monthly(l, "a", 100, 1)); v.Remaining != 93 {
-		t.Errorf("after a refund and a cost of 7: %+v", v)
-	}
-	l.Settle(&advance()[0], 150)
-	if v := l.Spend(monthly(l, "a", 100, 3)); v.Outcome != Refused || v.Reason != ReasonDebt || v.Debt != 60 {
-		t.Errorf("after 160 of 100: %+v", v)
-	}
+		paid := advance()
+		l.Refund(paid)
+		l.Refund(paid)
+		l.Settle(&advance()[0], 7)
+		if v := l.Peek(monthly(l, "a", 100, 1)); v.Remaining != 93 {
+			t.Errorf("after a refund and a cost of 7: %+v", v)
+		}
+		l.Settle(&advance()[0], 150)
+		if v := l.Spend(monthly(l, "a", 100, 3)); v.Outcome != Refused || v.Reason != ReasonDebt || v.Debt != 60 {
+			t.Errorf("after 160 of 100: %+v", v)
+		}
+	})
 }
 
 func TestQuota_SilentNodeKeepsOnlyItsAllowance(t *testing.T) {
 	t.Parallel()
-	q := openQuotaLog(t, 2, nil)
-	spendAll(q.followers[0], "a", 300, 1)
-	q.stop(0, false)
-	if n, v := spendAll(q.followers[1], "a", 300, 300); n != 296 || v.Outcome != Refused || v.Reason != ReasonSilent || v.RetryAfter != 1 {
-		t.Errorf("%d passed, then %+v", n, v)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		q := openQuotaLog(t, 2, nil)
+		spendAll(q.followers[0], "a", 300, 1)
+		q.stop(0, false)
+		if n, v := spendAll(q.followers[1], "a", 300, 300); n != 296 || v.Outcome != Refused || v.Reason != ReasonSilent || v.RetryAfter != 1 {
+			t.Errorf("%d passed, then %+v", n, v)
+		}
+	})
 }
 
 func TestQuota_WithoutTheLog(t *testing.T) {
 	t.Parallel()
-	// The first request draws 1 + 3 units. With Available, the node adds its half of the 296 that were free.
-	for isolation, want := range map[Isolation]int64{Strict: 3, Available: 3 + 148} {
-		q := openQuotaLog(t, 2, func(c *Config) { c.Isolation = isolation })
-		spendAll(q.followers[1], "other", 300, 1)
-		spendAll(q.followers[0], "a", 300, 1)
-		q.down.Store(true)
-		if n, v := spendAll(q.followers[0], "a", 300, 300); n != want || v.Outcome != Undecided || v.Reason != ReasonDraw {
-			t.Errorf("isolation %d: %d passed, then %+v", isolation, n, v)
+	synctest.Test(t, func(t *testing.T) {
+		// The first request draws 1 + 3 units. With Available, the node adds its half of the 296 that were free.
+		for isolation, want := range map[Isolation]int64{Strict: 3, Available: 3 + 148} {
+			q := openQuotaLog(t, 2, func(c *Config) { c.Isolation = isolation })
+			spendAll(q.followers[1], "other", 300, 1)
+			spendAll(q.followers[0], "a", 300, 1)
+			q.down.Store(true)
+			if n, v := spendAll(q.followers[0], "a", 300, 300); n != want || v.Outcome != Undecided || v.Reason != ReasonDraw {
+				t.Errorf("isolation %d: %d passed, then %+v", isolation, n, v)
+			}
 		}
-	}
+	})
 }
 
 func TestQuota_IsolatedRequestIsRefunded(t *testing.T) {
 	t.Parallel()
-	q := openQuotaLog(t, 1, func(c *Config) { c.Isolation = Available })
-	l := q.followers[0]
-	spendAll(l, "other", 300, 1)
-	q.down.Store(true)
-	paid, verdicts := []Charge{monthly(l, "without a record", 300, 200)}, make([]Verdict, 1)
-	if l.Take(paid, verdicts) != Admitted {
-		t.Fatalf("%+v", verdicts[0])
-	}
-	if l.Refund(paid); l.Peek(paid[0]).Remaining != 300 {
-		t.Errorf("after the refund: %+v", l.Peek(paid[0]))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		q := openQuotaLog(t, 1, func(c *Config) { c.Isolation = Available })
+		l := q.followers[0]
+		spendAll(l, "other", 300, 1)
+		q.down.Store(true)
+		paid, verdicts := []Charge{monthly(l, "without a record", 300, 200)}, make([]Verdict, 1)
+		if l.Take(paid, verdicts) != Admitted {
+			t.Fatalf("%+v", verdicts[0])
+		}
+		if l.Refund(paid); l.Peek(paid[0]).Remaining != 300 {
+			t.Errorf("after the refund: %+v", l.Peek(paid[0]))
+		}
+	})
 }
 
 func TestQuota_DrainReturnsTheAllowances(t *testing.T) {
 	t.Parallel()
-	q := openQuotaLog(t, 2, nil)
-	spendAll(q.followers[0], "a", 300, 1)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	if err := errors.Join(q.followers[1].QuotaLog().Recount(ctx), q.followers[0].QuotaLog().Drain(ctx)); err != nil {
-		t.Fatal(err)
-	}
-	q.stop(0, true)
-	l, verdicts := q.followers[1], make([]Verdict, 1)
-	if l.Take([]Charge{monthly(l, "a", 300, 299)}, verdicts) != Admitted {
-		t.Errorf("the rest: %+v", verdicts[0])
-	}
+	synctest.Test(t, func(t *testing.T) {
+		q := openQuotaLog(t, 2, nil)
+		spendAll(q.followers[0], "a", 300, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if err := errors.Join(q.followers[1].QuotaLog().Recount(ctx), q.followers[0].QuotaLog().Drain(ctx)); err != nil {
+			t.Fatal(err)
+		}
+		q.stop(0, true)
+		l, verdicts := q.followers[1], make([]Verdict, 1)
+		if l.Take([]Charge{monthly(l, "a", 300, 299)}, verdicts) != Admitted {
+			t.Errorf("the rest: %+v", verdicts[0])
+		}
+	})
 }
 
 // busyQuota returns a request with a rate and a large quota, as a function.
@@ -308,10 +326,12 @@ func TestQuota_TakeAllocatesNothing(t *testing.T) {
 	if sim.RaceEnabled {
 		t.Skip("the race detector allocates")
 	}
-	// Refills allocate in the background, but far less than once a request. AllocsPerRun rounds down.
-	if allocs := testing.AllocsPerRun(20_000, busyQuota(t)); allocs != 0 {
-		t.Errorf("%v allocations a request", allocs)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		// Refills allocate in the background, but far less than once a request. AllocsPerRun rounds down.
+		if allocs := testing.AllocsPerRun(20_000, busyQuota(t)); allocs != 0 {
+			t.Errorf("%v allocations a request", allocs)
+		}
+	})
 }
 
 func BenchmarkTakeWithQuota(b *testing.B) {

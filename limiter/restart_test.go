@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/clock"
@@ -41,10 +41,9 @@ func inDirs(t testing.TB, n int) func(i int, c *Config) {
 // drain asks all nodes until nothing passes any more.
 func drain(t testing.TB, c *testCluster, rule Rule, subject string) (admitted int) {
 	t.Helper()
-	deadline := time.Now().Add(5 * time.Second)
 	for idle, i := 0, 0; idle < 3*30; i++ {
-		if time.Now().After(deadline) {
-			t.Fatal("requests do not end")
+		if int64(admitted) > rule.Limit {
+			t.Fatalf("%d admitted, want at most the limit of %d", admitted, rule.Limit)
 		}
 		o, v := take(c.node(i), rule, subject, 1)
 		if o == Undecided {
@@ -61,98 +60,104 @@ func drain(t testing.TB, c *testCluster, rule Rule, subject string) (admitted in
 // All nodes are killed and started again inside a window: what was spent stays spent, what was left can be used.
 func TestLimiter_RestartKeepsCounters(t *testing.T) {
 	t.Parallel()
-	for _, alg := range []Algorithm{FixedWindow, SlidingWindow} {
-		dirs := inDirs(t, 3)
-		c := openCluster(t, 3, dirs)
-		rule := Rule{Limit: 100, Window: 3600, Algorithm: alg}
-		spent := 0
-		for i := range 60 {
-			if o, _ := take(c.node(i%2), rule, "s", 1); o == Admitted {
-				spent++
+	synctest.Test(t, func(t *testing.T) {
+		for _, alg := range []Algorithm{FixedWindow, SlidingWindow} {
+			dirs := inDirs(t, 3)
+			c := openCluster(t, 3, dirs)
+			rule := Rule{Limit: 100, Window: 3600, Algorithm: alg}
+			spent := 0
+			for i := range 60 {
+				if o, _ := take(c.node(i%2), rule, "s", 1); o == Admitted {
+					spent++
+				}
+			}
+			for i := range 3 {
+				c.kill(t, i)
+				c.open(t, i, dirs)
+			}
+			left := drain(t, c, rule, "s")
+			// Loans whose answer a killed node never took in are lost; here none is.
+			if spent+left > 100 || spent+left < 99 {
+				t.Errorf("algorithm %d: %d spent before the restart, %d after, want 100 together", alg, spent, left)
+			}
+			for i := range 3 {
+				c.kill(t, i)
+			}
+			for i := range 3 {
+				c.open(t, i, dirs)
+			}
+			if more := drain(t, c, rule, "s"); spent+left+more > 100 {
+				t.Errorf("algorithm %d: %d admitted after the second restart", alg, more)
+			}
+			// A bucket that nobody touched is whole.
+			if n := drain(t, c, rule, "fresh"); n != 100 {
+				t.Errorf("algorithm %d: untouched bucket admits %d after restarts, want 100", alg, n)
 			}
 		}
-		for i := range 3 {
-			c.kill(t, i)
-			c.open(t, i, dirs)
-		}
-		left := drain(t, c, rule, "s")
-		// Loans whose answer a killed node never took in are lost; here none is.
-		if spent+left > 100 || spent+left < 99 {
-			t.Errorf("algorithm %d: %d spent before the restart, %d after, want 100 together", alg, spent, left)
-		}
-		for i := range 3 {
-			c.kill(t, i)
-		}
-		for i := range 3 {
-			c.open(t, i, dirs)
-		}
-		if more := drain(t, c, rule, "s"); spent+left+more > 100 {
-			t.Errorf("algorithm %d: %d admitted after the second restart", alg, more)
-		}
-		// A bucket that nobody touched is whole.
-		if n := drain(t, c, rule, "fresh"); n != 100 {
-			t.Errorf("algorithm %d: untouched bucket admits %d after restarts, want 100", alg, n)
-		}
-	}
+	})
 }
 
 // The windows of a minute and more that a new cluster is restarted in stay usable at once; shorter ones soon.
 func TestLimiter_RestartAllAtOnceIsUsable(t *testing.T) {
 	t.Parallel()
-	dirs := inDirs(t, 3)
-	c := openCluster(t, 3, dirs)
-	minute := Rule{Limit: 10, Window: 60, Algorithm: SlidingWindow}
-	for i := range 4 {
-		if o, v := take(c.node(i), minute, "s", 1); o != Admitted {
-			t.Fatalf("%v %+v", o, v)
+	synctest.Test(t, func(t *testing.T) {
+		dirs := inDirs(t, 3)
+		c := openCluster(t, 3, dirs)
+		minute := Rule{Limit: 10, Window: 60, Algorithm: SlidingWindow}
+		for i := range 4 {
+			if o, v := take(c.node(i), minute, "s", 1); o != Admitted {
+				t.Fatalf("%v %+v", o, v)
+			}
 		}
-	}
-	for i := range 3 {
-		c.kill(t, i)
-	}
-	c.clock.ms.Add(1500)
-	for i := range 3 {
-		c.open(t, i, dirs)
-	}
-	if n := drain(t, c, minute, "s"); n != 6 {
-		t.Errorf("%d admitted after the restart, want 6", n)
-	}
-	short := Rule{Limit: 9, Window: 1, Algorithm: FixedWindow}
-	if n := drain(t, c, short, "s"); n != 0 {
-		t.Errorf("%d admitted in a short window that may have been acted in", n)
-	}
-	c.move(t, c.clock.ms.Load()+table.HighWaterLead.Milliseconds()+1000)
-	if n := drain(t, c, short, "s"); n != 9 {
-		t.Errorf("%d admitted in a short window beyond the mark, want 9", n)
-	}
+		for i := range 3 {
+			c.kill(t, i)
+		}
+		c.clock.ms.Add(1500)
+		for i := range 3 {
+			c.open(t, i, dirs)
+		}
+		if n := drain(t, c, minute, "s"); n != 6 {
+			t.Errorf("%d admitted after the restart, want 6", n)
+		}
+		short := Rule{Limit: 9, Window: 1, Algorithm: FixedWindow}
+		if n := drain(t, c, short, "s"); n != 0 {
+			t.Errorf("%d admitted in a short window that may have been acted in", n)
+		}
+		c.move(t, c.clock.ms.Load()+table.HighWaterLead.Milliseconds()+1000)
+		if n := drain(t, c, short, "s"); n != 9 {
+			t.Errorf("%d admitted in a short window beyond the mark, want 9", n)
+		}
+	})
 }
 
 // After a power loss records prove nothing: the running window is lost, the next ones are whole.
 func TestLimiter_PowerLossLosesTheWindow(t *testing.T) {
 	t.Parallel()
-	dirs := inDirs(t, 1)
-	boot := "boot"
-	open := func(i int, c *Config) { dirs(i, c); c.BootID = boot }
-	c := openCluster(t, 1, open)
-	rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
-	take(c.node(0), rule, "s", 1)
-	l := c.node(0)
-	c.kill(t, 0)
-	unseal(t, l)
-	boot = "another"
-	c.open(t, 0, open)
-	if n := drain(t, c, rule, "s"); n != 0 {
-		t.Fatalf("%d admitted in a lost window", n)
-	}
-	c.kill(t, 0)
-	c.open(t, 0, open) // of the same boot again: what was lost stays lost
-	if n := drain(t, c, rule, "s"); n != 0 {
-		t.Fatalf("%d admitted in a window that an earlier start had lost", n)
-	}
-	c.move(t, sim.TestStart+60_000)
-	if n := drain(t, c, rule, "s"); n != 10 {
-		t.Fatalf("%d admitted in the next window, want 10", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		dirs := inDirs(t, 1)
+		boot := "boot"
+		open := func(i int, c *Config) { dirs(i, c); c.BootID = boot }
+		c := openCluster(t, 1, open)
+		rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
+		take(c.node(0), rule, "s", 1)
+		l := c.node(0)
+		c.kill(t, 0)
+		unseal(t, l)
+		boot = "another"
+		c.open(t, 0, open)
+		if n := drain(t, c, rule, "s"); n != 0 {
+			t.Fatalf("%d admitted in a lost window", n)
+		}
+		c.kill(t, 0)
+		c.open(t, 0, open) // of the same boot again: what was lost stays lost
+		if n := drain(t, c, rule, "s"); n != 0 {
+			t.Fatalf("%d admitted in a window that an earlier start had lost", n)
+		}
+		c.move(t, sim.TestStart+60_000)
+		if n := drain(t, c, rule, "s"); n != 10 {
+			t.Fatalf("%d admitted in the next window, want 10", n)
+		}
+	})
 }
 
 func TestLimiter_DamagedFiles(t *testing.T) {
@@ -169,23 +174,25 @@ func TestLimiter_DamagedFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dirs := inDirs(t, 1)
-			c := openCluster(t, 1, dirs)
-			take(c.node(0), rule, "s", 4)
-			c.kill(t, 0)
-			var cfg Config
-			dirs(0, &cfg)
-			if err := damage(cfg.Dir); err != nil {
-				t.Fatal(err)
-			}
-			c.open(t, 0, dirs)
-			if n := drain(t, c, rule, "s"); n != 0 {
-				t.Errorf("%d admitted in a window whose records are lost", n)
-			}
-			c.move(t, sim.TestStart+60_000)
-			if n := drain(t, c, rule, "s"); n != 10 {
-				t.Errorf("%d admitted in the next window, want 10", n)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				dirs := inDirs(t, 1)
+				c := openCluster(t, 1, dirs)
+				take(c.node(0), rule, "s", 4)
+				c.kill(t, 0)
+				var cfg Config
+				dirs(0, &cfg)
+				if err := damage(cfg.Dir); err != nil {
+					t.Fatal(err)
+				}
+				c.open(t, 0, dirs)
+				if n := drain(t, c, rule, "s"); n != 0 {
+					t.Errorf("%d admitted in a window whose records are lost", n)
+				}
+				c.move(t, sim.TestStart+60_000)
+				if n := drain(t, c, rule, "s"); n != 10 {
+					t.Errorf("%d admitted in the next window, want 10", n)
+				}
+			})
 		})
 	}
 }
@@ -234,32 +241,36 @@ func TestOpen_Errors(t *testing.T) {
 // A higher MaxBuckets makes a larger file; what the old one proves goes with it.
 func TestLimiter_ResizeKeepsRecords(t *testing.T) {
 	t.Parallel()
-	dirs := inDirs(t, 1)
-	size := 600
-	open := func(i int, c *Config) { dirs(i, c); c.MaxBuckets = size }
-	c := openCluster(t, 1, open)
-	rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
-	take(c.node(0), rule, "s", 4)
-	for _, size = range []int{6000, 100} {
-		c.kill(t, 0)
-		c.open(t, 0, open)
-	}
-	if n := drain(t, c, rule, "s"); n != 6 {
-		t.Fatalf("%d admitted, want 6", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		dirs := inDirs(t, 1)
+		size := 600
+		open := func(i int, c *Config) { dirs(i, c); c.MaxBuckets = size }
+		c := openCluster(t, 1, open)
+		rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
+		take(c.node(0), rule, "s", 4)
+		for _, size = range []int{6000, 100} {
+			c.kill(t, 0)
+			c.open(t, 0, open)
+		}
+		if n := drain(t, c, rule, "s"); n != 6 {
+			t.Fatalf("%d admitted, want 6", n)
+		}
+	})
 }
 
 func TestIncarnation_Rises(t *testing.T) {
 	t.Parallel()
-	dirs := inDirs(t, 1)
-	c := openCluster(t, 1, dirs)
-	for want := uint64(1); want < 4; want++ {
-		if got := c.node(0).Stats().Incarnation; got != want {
-			t.Fatalf("incarnation %d, want %d", got, want)
+	synctest.Test(t, func(t *testing.T) {
+		dirs := inDirs(t, 1)
+		c := openCluster(t, 1, dirs)
+		for want := uint64(1); want < 4; want++ {
+			if got := c.node(0).Stats().Incarnation; got != want {
+				t.Fatalf("incarnation %d, want %d", got, want)
+			}
+			c.kill(t, 0)
+			c.open(t, 0, dirs)
 		}
-		c.kill(t, 0)
-		c.open(t, 0, dirs)
-	}
+	})
 }
 
 // What a node has lent is not counted as used after its restart, beside the borrower's use. Every node learns what is left.
@@ -304,98 +315,104 @@ func unseal(t *testing.T, l *Limiter) {
 
 func TestSeal_OutlivesReboots(t *testing.T) {
 	t.Parallel()
-	for _, end := range []string{"power loss", "another version"} {
-		dir, boot := t.TempDir(), "first"
-		config := func(_ int, c *Config) { c.Dir, c.Incarnation, c.BootID = dir, 0, boot }
-		c := openCluster(t, 1, config)
-		l := c.nodes[c.names[0]]
-		want := func(outcome Outcome, left int64) {
-			t.Helper()
-			for _, rule := range []Rule{{Limit: 9, Window: int64(calendar.Month), Algorithm: FixedWindow, Burst: 0}, {Limit: 9, Window: 86_400, Algorithm: SlidingWindow, Burst: 0}, {Limit: 9, Window: 86_400, Algorithm: TokenBucket, Burst: 9}} {
-				v := make([]Verdict, 1)
-				if l.Take([]Charge{{Bucket: l.Bucket("p", rule, nil), Rule: rule, Cost: 1}}, v) != outcome || v[0].Remaining != left {
-					t.Errorf("%s boot, %+v: got %+v, want %d left", boot, rule, v[0], left)
+	synctest.Test(t, func(t *testing.T) {
+		for _, end := range []string{"power loss", "another version"} {
+			dir, boot := t.TempDir(), "first"
+			config := func(_ int, c *Config) { c.Dir, c.Incarnation, c.BootID = dir, 0, boot }
+			c := openCluster(t, 1, config)
+			l := c.nodes[c.names[0]]
+			want := func(outcome Outcome, left int64) {
+				t.Helper()
+				for _, rule := range []Rule{{Limit: 9, Window: int64(calendar.Month), Algorithm: FixedWindow, Burst: 0}, {Limit: 9, Window: 86_400, Algorithm: SlidingWindow, Burst: 0}, {Limit: 9, Window: 86_400, Algorithm: TokenBucket, Burst: 9}} {
+					v := make([]Verdict, 1)
+					if l.Take([]Charge{{Bucket: l.Bucket("p", rule, nil), Rule: rule, Cost: 1}}, v) != outcome || v[0].Remaining != left {
+						t.Errorf("%s boot, %+v: got %+v, want %d left", boot, rule, v[0], left)
+					}
+				}
+				if err := l.Close(); err != nil {
+					t.Fatal(err)
 				}
 			}
-			if err := l.Close(); err != nil {
+			want(Admitted, 8)
+			stale, err := os.ReadFile(filepath.Join(dir, clock.CleanShutdownName))
+			if err != nil {
 				t.Fatal(err)
 			}
-		}
-		want(Admitted, 8)
-		stale, err := os.ReadFile(filepath.Join(dir, clock.CleanShutdownName))
-		if err != nil {
-			t.Fatal(err)
-		}
-		boot = "second"
-		l = c.open(t, 0, config)
-		want(Admitted, 7)
-		unseal(t, l)
-		l = c.open(t, 0, config)
-		want(Admitted, 6)
-		if boot = end; end == "power loss" {
+			boot = "second"
+			l = c.open(t, 0, config)
+			want(Admitted, 7)
 			unseal(t, l)
-		} else if err := clock.ReplaceFile(dir, clock.CleanShutdownName, stale); err != nil {
-			t.Fatal(err)
+			l = c.open(t, 0, config)
+			want(Admitted, 6)
+			if boot = end; end == "power loss" {
+				unseal(t, l)
+			} else if err := clock.ReplaceFile(dir, clock.CleanShutdownName, stale); err != nil {
+				t.Fatal(err)
+			}
+			l = c.open(t, 0, config)
+			want(Refused, 0)
 		}
-		l = c.open(t, 0, config)
-		want(Refused, 0)
-	}
+	})
 }
 
 // A node of level 4 that stopped in a cluster below that level has set its records aside. They count at the next start.
 func TestRecords_SetAsideAreTakenBack(t *testing.T) {
 	t.Parallel()
-	rule, dir := Rule{Limit: 10, Window: 60, Algorithm: SlidingWindow}, t.TempDir()
-	open := func(_ int, c *Config) { c.Dir, c.BootID, c.Incarnation = dir, "boot", 0 }
-	c := openCluster(t, 1, open)
-	_, first := take(c.node(0), rule, "s", 4)
-	c.move(t, sim.TestStart+20_000)
-	take(c.node(0), rule, "s", 3)
-	aside := filepath.Join(dir, fmt.Sprint(asidePrefix, c.node(0).Stats().Incarnation))
-	c.kill(t, 0)
-	if err := os.Rename(filepath.Join(dir, table.RecordsName), aside); err != nil {
-		t.Fatal(err)
-	}
-	stale := filepath.Join(dir, asidePrefix+"99")
-	for _, path := range []string{stale, filepath.Join(dir, table.RecordsName)} {
-		if err := os.WriteFile(path, nil, 0o600); err != nil {
+	synctest.Test(t, func(t *testing.T) {
+		rule, dir := Rule{Limit: 10, Window: 60, Algorithm: SlidingWindow}, t.TempDir()
+		open := func(_ int, c *Config) { c.Dir, c.BootID, c.Incarnation = dir, "boot", 0 }
+		c := openCluster(t, 1, open)
+		_, first := take(c.node(0), rule, "s", 4)
+		c.move(t, sim.TestStart+20_000)
+		take(c.node(0), rule, "s", 3)
+		aside := filepath.Join(dir, fmt.Sprint(asidePrefix, c.node(0).Stats().Incarnation))
+		c.kill(t, 0)
+		if err := os.Rename(filepath.Join(dir, table.RecordsName), aside); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if o, v := take(c.open(t, 0, open), rule, "s", 7); o != Refused || v.Remaining != 3 || v.ResetAt != first.ResetAt {
-		t.Errorf("after the restart: %+v, want 3 left and more at %d", v, first.ResetAt)
-	}
-	if _, err := os.Stat(stale); err == nil {
-		t.Error("the file of another incarnation is still there")
-	}
+		stale := filepath.Join(dir, asidePrefix+"99")
+		for _, path := range []string{stale, filepath.Join(dir, table.RecordsName)} {
+			if err := os.WriteFile(path, nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if o, v := take(c.open(t, 0, open), rule, "s", 7); o != Refused || v.Remaining != 3 || v.ResetAt != first.ResetAt {
+			t.Errorf("after the restart: %+v, want 3 left and more at %d", v, first.ResetAt)
+		}
+		if _, err := os.Stat(stale); err == nil {
+			t.Error("the file of another incarnation is still there")
+		}
+	})
 }
 
 // Earlier versions wrote a high-water mark without clock epochs. It says that the node may have acted at any time up to it.
 // What was spent is still known.
 func TestMark_OfAnEarlierVersion(t *testing.T) {
 	t.Parallel()
-	dirs := inDirs(t, 1)
-	c := openCluster(t, 1, dirs)
-	rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
-	if o, v := take(c.node(0), rule, "s", 4); o != Admitted {
-		t.Fatalf("%v %+v", o, v)
-	}
-	c.kill(t, 0)
-	var cfg Config
-	dirs(0, &cfg)
-	words := []uint64{clock.HighWaterMagic, 9, 1, uint64(c.clock.ms.Load() + 5000)}
-	var old []byte
-	for _, w := range append(words, clock.HashWords(words...)) {
-		old = binary.LittleEndian.AppendUint64(old, w)
-	}
-	if err := os.WriteFile(filepath.Join(cfg.Dir, clock.HighWaterName), old, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	c.open(t, 0, dirs)
-	if n := drain(t, c, rule, "s"); n != 6 {
-		t.Errorf("%d admitted after the upgrade, want 6", n)
-	}
-	if n := drain(t, c, rule, "fresh"); n != 10 {
-		t.Errorf("%d admitted of an untouched bucket after the upgrade, want 10", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		dirs := inDirs(t, 1)
+		c := openCluster(t, 1, dirs)
+		rule := Rule{Limit: 10, Window: 60, Algorithm: FixedWindow}
+		if o, v := take(c.node(0), rule, "s", 4); o != Admitted {
+			t.Fatalf("%v %+v", o, v)
+		}
+		c.kill(t, 0)
+		var cfg Config
+		dirs(0, &cfg)
+		words := []uint64{clock.HighWaterMagic, 9, 1, uint64(c.clock.ms.Load() + 5000)}
+		var old []byte
+		for _, w := range append(words, clock.HashWords(words...)) {
+			old = binary.LittleEndian.AppendUint64(old, w)
+		}
+		if err := os.WriteFile(filepath.Join(cfg.Dir, clock.HighWaterName), old, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c.open(t, 0, dirs)
+		if n := drain(t, c, rule, "s"); n != 6 {
+			t.Errorf("%d admitted after the upgrade, want 6", n)
+		}
+		if n := drain(t, c, rule, "fresh"); n != 10 {
+			t.Errorf("%d admitted of an untouched bucket after the upgrade, want 10", n)
+		}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"sluice/limiter/calendar"
@@ -87,14 +88,11 @@ func takeUnits(l *Limiter, rl Rule, subject string, most int64) (n int64, v Verd
 	return n, verdicts[0]
 }
 
-// spendInLedger takes exactly this many units. A slow loan may refuse a request, so it goes on after a refusal.
+// spendInLedger takes exactly this many units.
 func spendInLedger(t *testing.T, l *Limiter, rl Rule, subject string, units int64) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); units > 0; {
-		n, v := takeUnits(l, rl, subject, units)
-		if units -= n; units > 0 && time.Now().After(deadline) {
-			t.Fatalf("%d units do not pass: %+v", units, v)
-		}
+	if n, v := takeUnits(l, rl, subject, units); n != units {
+		t.Fatalf("%d of %d units passed, then %+v", n, units, v)
 	}
 }
 
@@ -112,28 +110,32 @@ func wantRest(t *testing.T, l *Limiter, rl Rule, subject string, want int64, rea
 
 func TestUpgrade_RunningWindowsGoOn(t *testing.T) {
 	t.Parallel()
-	q := beforeUpgrade(t)
-	rules := []Rule{perMonth, perDay, in24h}
-	for _, rl := range rules {
-		spendInLedger(t, q.followers[0], rl, "a", 130) // with a loan
-		spendInLedger(t, q.followers[1], rl, "a", 20)
-	}
-	q.stop(0, true)
-	q.start(0, nil)
-	q.rise()
-	q.report(0, 1, 2)
-	for _, rl := range rules {
-		if v := q.followers[2].Peek(quotaCharge(q.followers[2], rl, "a", 1)); v.Remaining != 150 {
-			t.Errorf("%+v before its first use: %+v, want 150 left", rl, v)
+	synctest.Test(t, func(t *testing.T) {
+		q := beforeUpgrade(t)
+		rules := []Rule{perMonth, perDay, in24h}
+		for _, rl := range rules {
+			spendInLedger(t, q.followers[0], rl, "a", 130) // with a loan
+			spendInLedger(t, q.followers[1], rl, "a", 20)
 		}
-		if total := explained(q.followers[2], rl, "a"); total.Used != 150 || total.Remaining != 150 {
-			t.Errorf("%+v is explained as %+v, want 150 used", rl, total)
+		q.stop(0, true)
+		q.start(0, nil)
+		q.rise()
+		q.report(0, 1, 2)
+		for _, rl := range rules {
+			if v := q.followers[2].Peek(quotaCharge(q.followers[2], rl, "a", 1)); v.Remaining != 150 {
+				t.Errorf("%+v before its first use: %+v, want 150 left", rl, v)
+			}
+			if total := explained(q.followers[2], rl, "a"); total.Used != 150 || total.Remaining != 150 {
+				t.Errorf("%+v is explained as %+v, want 150 used", rl, total)
+			}
+			wantRest(t, q.followers[2], rl, "a", 150, ReasonUsedUp)
+			wantRest(t, q.followers[1], rl, "new", 300, ReasonUsedUp)
 		}
-		wantRest(t, q.followers[2], rl, "a", 150, ReasonUsedUp)
-		wantRest(t, q.followers[1], rl, "new", 300, ReasonUsedUp)
-	}
+	})
 }
 
+// This test runs in real time, and its clients retry after a wait that was too short. A bubble's time would stop: the report
+// blocks on a mutex that a request holds while it waits for a loan.
 func TestUpgrade_UnderLoad(t *testing.T) {
 	t.Parallel()
 	q := beforeUpgrade(t)
@@ -163,23 +165,25 @@ func TestUpgrade_UnderLoad(t *testing.T) {
 // The last node misses the rise, and goes on with its ledger. It gets its own share and no loan.
 func TestUpgrade_NodeThatLags(t *testing.T) {
 	t.Parallel()
-	q := beforeUpgrade(t)
-	spendInLedger(t, q.followers[0], perDay, "a", 10)
-	q.rise()
-	q.report(0, 1)
-	q.move(t, q.clock.ms.Load()+60_000) // requests no longer wait for the report
-	wantRest(t, q.followers[0], perDay, "a", 190, ReasonSilent)
-	if total := explained(q.followers[0], perDay, "a"); total.Used != 200 || len(total.Doubts) != 1 || total.Doubts[0].Units != 100 {
-		t.Errorf("explained as %+v, want 200 used and 100 in doubt", total)
-	}
-	spendInLedger(t, q.followers[0], perDay, "b", 1)
-	if n, _ := takeUnits(q.followers[2], perDay, "b", 300); n != 100 {
-		t.Errorf("the ledger admitted %d, want its share of 100", n)
-	}
-	spendInLedger(t, q.followers[2], perDay, "a", 30)
-	q.report(2)
-	wantRest(t, q.followers[1], perDay, "a", 70, ReasonUsedUp)
-	wantRest(t, q.followers[1], perDay, "b", 199, ReasonUsedUp)
+	synctest.Test(t, func(t *testing.T) {
+		q := beforeUpgrade(t)
+		spendInLedger(t, q.followers[0], perDay, "a", 10)
+		q.rise()
+		q.report(0, 1)
+		q.move(t, q.clock.ms.Load()+60_000) // requests no longer wait for the report
+		wantRest(t, q.followers[0], perDay, "a", 190, ReasonSilent)
+		if total := explained(q.followers[0], perDay, "a"); total.Used != 200 || len(total.Doubts) != 1 || total.Doubts[0].Units != 100 {
+			t.Errorf("explained as %+v, want 200 used and 100 in doubt", total)
+		}
+		spendInLedger(t, q.followers[0], perDay, "b", 1)
+		if n, _ := takeUnits(q.followers[2], perDay, "b", 300); n != 100 {
+			t.Errorf("the ledger admitted %d, want its share of 100", n)
+		}
+		spendInLedger(t, q.followers[2], perDay, "a", 30)
+		q.report(2)
+		wantRest(t, q.followers[1], perDay, "a", 70, ReasonUsedUp)
+		wantRest(t, q.followers[1], perDay, "b", 199, ReasonUsedUp)
+	})
 }
 
 func TestUpgrade_NodeWithoutCounts(t *testing.T) {
@@ -198,17 +202,19 @@ func TestUpgrade_NodeWithoutCounts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			q := beforeUpgrade(t)
-			spendInLedger(t, q.followers[2], perDay, "a", 150)
-			q.stop(2, false) // first, so that it returns no loan any more
-			lent := q.followers[0].ledgerNet(t, perDay, "a") + q.followers[1].ledgerNet(t, perDay, "a")
-			q.rise()
-			q.report(0, 1)
-			lose(q)
-			wantRest(t, q.followers[0], perDay, "a", 200-lent, ReasonUsedUp)
-			q.state.HorizonMillis += 86_400_000
-			q.move(t, q.clock.ms.Load()+86_400_000)
-			wantRest(t, q.followers[0], perDay, "a", 300, ReasonUsedUp)
+			synctest.Test(t, func(t *testing.T) {
+				q := beforeUpgrade(t)
+				spendInLedger(t, q.followers[2], perDay, "a", 150)
+				q.stop(2, false) // first, so that it returns no loan any more
+				lent := q.followers[0].ledgerNet(t, perDay, "a") + q.followers[1].ledgerNet(t, perDay, "a")
+				q.rise()
+				q.report(0, 1)
+				lose(q)
+				wantRest(t, q.followers[0], perDay, "a", 200-lent, ReasonUsedUp)
+				q.state.HorizonMillis += 86_400_000
+				q.move(t, q.clock.ms.Load()+86_400_000)
+				wantRest(t, q.followers[0], perDay, "a", 300, ReasonUsedUp)
+			})
 		})
 	}
 }
@@ -228,13 +234,17 @@ func (l *Limiter) ledgerNet(t *testing.T, rl Rule, subject string) int64 {
 
 func TestUpgrade_HeirReportsForTheNodeThatLeft(t *testing.T) {
 	t.Parallel()
-	wantRest(t, afterLeave(t, "boot"), in24h, "a", 255, ReasonUsedUp)
+	synctest.Test(t, func(t *testing.T) {
+		wantRest(t, afterLeave(t, "boot"), in24h, "a", 255, ReasonUsedUp)
+	})
 }
 
 // The share of the node that left is in doubt, but the heir's counts are exact.
 func TestUpgrade_PowerCutOfTheNodeThatLeft(t *testing.T) {
 	t.Parallel()
-	wantRest(t, afterLeave(t, "next"), in24h, "a", 195, ReasonUsedUp)
+	synctest.Test(t, func(t *testing.T) {
+		wantRest(t, afterLeave(t, "next"), in24h, "a", 195, ReasonUsedUp)
+	})
 }
 
 // afterLeave returns a limiter after the upgrade. Before it, one node has spent 40 units, has started again with this boot ID, and has
@@ -260,122 +270,134 @@ func afterLeave(t *testing.T, boot string) *Limiter {
 
 func TestUpgrade_DebtCountsOnce(t *testing.T) {
 	t.Parallel()
-	q := beforeUpgrade(t)
-	l := q.followers[0]
-	for _, subject := range []string{"now", "later"} {
-		l.Spend(quotaCharge(l, perMonth, subject, 750))
-	}
-	q.rise()
-	q.report(0, 1, 2)
-	wantRest(t, q.followers[1], perMonth, "now", 0, ReasonDebt)
-	for range 2 {
-		q.move(t, perMonth.End(q.clock.ms.Load()/1000)*1000)
-	}
-	wantRest(t, q.followers[1], perMonth, "now", 150, ReasonUsedUp)
-	wantRest(t, q.followers[1], perMonth, "later", 150, ReasonUsedUp)
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
-	if err := pollUntil(ctx, func() bool { return l.collector.Debts.Count() == 0 }); err != nil {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		q := beforeUpgrade(t)
+		l := q.followers[0]
+		for _, subject := range []string{"now", "later"} {
+			l.Spend(quotaCharge(l, perMonth, subject, 750))
+		}
+		q.rise()
+		q.report(0, 1, 2)
+		wantRest(t, q.followers[1], perMonth, "now", 0, ReasonDebt)
+		for range 2 {
+			q.move(t, perMonth.End(q.clock.ms.Load()/1000)*1000)
+		}
+		wantRest(t, q.followers[1], perMonth, "now", 150, ReasonUsedUp)
+		wantRest(t, q.followers[1], perMonth, "later", 150, ReasonUsedUp)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if err := pollUntil(ctx, func() bool { return l.collector.Debts.Count() == 0 }); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestUpgrade_ResetsHold(t *testing.T) {
 	t.Parallel()
-	q := beforeUpgrade(t)
-	l := q.followers[0]
-	reset := func(subject string) {
-		q.commit(func(rules *quota.Rules) error { rules.Reset(quotaCharge(l, perMonth, subject, 1).Quota); return nil })
-	}
-	for _, subject := range []string{"in the ledger", "unused", "adopted"} {
-		spendInLedger(t, l, perMonth, subject, 50)
-	}
-	q.state.Resets = []Reset{{Bucket: quotaCharge(l, perMonth, "in the ledger", 1).Bucket, Generation: 7}}
-	l.SetState(q.state)
-	spendInLedger(t, l, perMonth, "in the ledger", 20)
-	q.rise()
-	q.report(1, 2)
-	spendInLedger(t, q.followers[1], perMonth, "adopted", 1)
-	reset("unused")
-	reset("adopted")
-	q.report(0)
-	wantRest(t, l, perMonth, "in the ledger", 280, ReasonUsedUp)
-	wantRest(t, l, perMonth, "unused", 300, ReasonUsedUp)
-	wantRest(t, l, perMonth, "adopted", 300, ReasonUsedUp)
+	synctest.Test(t, func(t *testing.T) {
+		q := beforeUpgrade(t)
+		l := q.followers[0]
+		reset := func(subject string) {
+			q.commit(func(rules *quota.Rules) error { rules.Reset(quotaCharge(l, perMonth, subject, 1).Quota); return nil })
+		}
+		for _, subject := range []string{"in the ledger", "unused", "adopted"} {
+			spendInLedger(t, l, perMonth, subject, 50)
+		}
+		q.state.Resets = []Reset{{Bucket: quotaCharge(l, perMonth, "in the ledger", 1).Bucket, Generation: 7}}
+		l.SetState(q.state)
+		spendInLedger(t, l, perMonth, "in the ledger", 20)
+		q.rise()
+		q.report(1, 2)
+		spendInLedger(t, q.followers[1], perMonth, "adopted", 1)
+		reset("unused")
+		reset("adopted")
+		q.report(0)
+		wantRest(t, l, perMonth, "in the ledger", 280, ReasonUsedUp)
+		wantRest(t, l, perMonth, "unused", 300, ReasonUsedUp)
+		wantRest(t, l, perMonth, "adopted", 300, ReasonUsedUp)
+	})
 }
 
 // A request that is settled after the rise costs its advance, or more if its cost is higher.
 func TestUpgrade_AdvanceFromTheLedger(t *testing.T) {
 	t.Parallel()
-	q := beforeUpgrade(t)
-	l := q.followers[0]
-	paid := []Charge{quotaCharge(l, perMonth, "less", 40), quotaCharge(l, perMonth, "more", 40)}
-	if l.Take(paid, make([]Verdict, 2)) != Admitted {
-		t.Fatal("no advance")
-	}
-	q.rise()
-	q.report(0, 1, 2)
-	l.Settle(&paid[0], 30)
-	l.Settle(&paid[1], 70)
-	wantRest(t, l, perMonth, "less", 260, ReasonUsedUp)
-	wantRest(t, l, perMonth, "more", 230, ReasonUsedUp)
+	synctest.Test(t, func(t *testing.T) {
+		q := beforeUpgrade(t)
+		l := q.followers[0]
+		paid := []Charge{quotaCharge(l, perMonth, "less", 40), quotaCharge(l, perMonth, "more", 40)}
+		if l.Take(paid, make([]Verdict, 2)) != Admitted {
+			t.Fatal("no advance")
+		}
+		q.rise()
+		q.report(0, 1, 2)
+		l.Settle(&paid[0], 30)
+		l.Settle(&paid[1], 70)
+		wantRest(t, l, perMonth, "less", 260, ReasonUsedUp)
+		wantRest(t, l, perMonth, "more", 230, ReasonUsedUp)
+	})
 }
 
 func TestUpgrade_OlderStateAfterARestartDoesNotSwitchBack(t *testing.T) {
 	t.Parallel()
-	q := beforeUpgrade(t)
-	q.rise()
-	q.report(0, 1)
-	q.move(t, q.clock.ms.Load()+60_000) // requests no longer wait for the report
-	wantRest(t, q.followers[1], perDay, "a", 200, ReasonSilent)
-	q.stop(0, false)
-	wantRest(t, q.start(0, nil), perDay, "a", 0, ReasonSilent)
-	if n, _ := takeUnits(q.followers[2], perDay, "a", 300); n != 100 {
-		t.Errorf("the last node's ledger admitted %d, want its share of 100", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		q := beforeUpgrade(t)
+		q.rise()
+		q.report(0, 1)
+		q.move(t, q.clock.ms.Load()+60_000) // requests no longer wait for the report
+		wantRest(t, q.followers[1], perDay, "a", 200, ReasonSilent)
+		q.stop(0, false)
+		wantRest(t, q.start(0, nil), perDay, "a", 0, ReasonSilent)
+		if n, _ := takeUnits(q.followers[2], perDay, "a", 300); n != 100 {
+			t.Errorf("the last node's ledger admitted %d, want its share of 100", n)
+		}
+	})
 }
 
 // With 4,096 buckets, a policy has room for 16 in each shard. The other subjects are counted together.
 func TestUpgrade_OverflowBuckets(t *testing.T) {
 	t.Parallel()
-	q := beforeUpgrade(t)
-	l := q.followers[0]
-	const subjects = 2000
-	for i := range subjects {
-		spendInLedger(t, l, perDay, fmt.Sprint(i), 1)
-	}
-	q.rise()
-	q.report(0, 1, 2)
-	shared := 0
-	for i := range subjects {
-		v := l.Peek(quotaCharge(l, perDay, fmt.Sprint(i), 1))
-		if v.Remaining > 299 {
-			t.Fatalf("subject %d begins again: %+v", i, v)
-		} else if v.Remaining < 299 {
-			shared++
+	synctest.Test(t, func(t *testing.T) {
+		q := beforeUpgrade(t)
+		l := q.followers[0]
+		const subjects = 2000
+		for i := range subjects {
+			spendInLedger(t, l, perDay, fmt.Sprint(i), 1)
 		}
-	}
-	if shared == 0 || shared > subjects-1024 {
-		t.Errorf("%d subjects have a shared count", shared)
-	}
+		q.rise()
+		q.report(0, 1, 2)
+		shared := 0
+		for i := range subjects {
+			v := l.Peek(quotaCharge(l, perDay, fmt.Sprint(i), 1))
+			if v.Remaining > 299 {
+				t.Fatalf("subject %d begins again: %+v", i, v)
+			} else if v.Remaining < 299 {
+				shared++
+			}
+		}
+		if shared == 0 || shared > subjects-1024 {
+			t.Errorf("%d subjects have a shared count", shared)
+		}
+	})
 }
 
 func TestUpgrade_LeavesNothingBehind(t *testing.T) {
 	t.Parallel()
-	for _, units := range []int64{0, 1} {
-		q := beforeUpgrade(t)
-		spendInLedger(t, q.followers[0], perDay, "a", units)
-		q.rise()
-		q.report(0, 1, 2)
-		if units > 0 {
-			q.move(t, q.clock.ms.Load()+86_400_000)
-			wantRest(t, q.followers[0], perDay, "a", 300, ReasonUsedUp)
-		}
-		q.values.Range(func(key, value any) bool {
-			if prefix := key.(string)[0]; value.([]byte) != nil && (prefix == quota.UpgradePrefix || prefix == quota.PagePrefix) {
-				t.Errorf("after %d units, the state still has %q", units, key)
+	synctest.Test(t, func(t *testing.T) {
+		for _, units := range []int64{0, 1} {
+			q := beforeUpgrade(t)
+			spendInLedger(t, q.followers[0], perDay, "a", units)
+			q.rise()
+			q.report(0, 1, 2)
+			if units > 0 {
+				q.move(t, q.clock.ms.Load()+86_400_000)
+				wantRest(t, q.followers[0], perDay, "a", 300, ReasonUsedUp)
 			}
-			return true
-		})
-	}
+			q.values.Range(func(key, value any) bool {
+				if prefix := key.(string)[0]; value.([]byte) != nil && (prefix == quota.UpgradePrefix || prefix == quota.PagePrefix) {
+					t.Errorf("after %d units, the state still has %q", units, key)
+				}
+				return true
+			})
+		}
+	})
 }
