@@ -126,7 +126,6 @@ type Node struct {
 	wg      sync.WaitGroup // form and all the loops
 	ready   chan struct{}
 	started chan struct{} // closed when the node begins to serve: before ready, if it starts without a leader
-	once    logging.Throttle
 
 	serveOnce sync.Once
 	stopErr   error
