@@ -49,7 +49,10 @@ func reschedule(b *batch.Batch, o *state.Owner, from []byte) {
 
 // rescheduledEnough reports whether an entry that has moved this many quotas must stop. Counting the bytes is too slow for each quota.
 func rescheduledEnough(b *batch.Batch, moved int) bool {
-	return moved == rescheduleStep || moved%32 == 0 && b.Written() > rescheduleBytes
+	if moved == rescheduleStep {
+		return true
+	}
+	return moved%32 == 0 && b.Written() > rescheduleBytes
 }
 
 // resumeReschedule takes the next step for the first owner whose quotas have not all moved. It reports whether there was one.
