@@ -80,7 +80,7 @@ func TestResetPassword_FailsAfterThePasswordHasChanged(t *testing.T) {
 		e := apitest.StartAccounts(t, nil)
 		p := e.Register()
 		for range 40 {
-			e.CreateKey(p.Token, p.Org)
+			e.CreateKey(p.Token, p.Org, "events:read")
 		}
 		putOldKeys(e, p, 1)
 		e.Cluster.SetOnPropose(func(c state.Command) (bool, error) {
