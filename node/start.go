@@ -246,6 +246,9 @@ func (n *Node) openStores() error {
 		return n.data.ExplainDamage(err)
 	}
 	n.log = nodeLogger(n.log, n.data.NodeID, n.cfg.Name)
+	if err := n.data.ModeError(); err != nil {
+		n.log.Warn("the data directory keeps its mode", "component", "storage", "error", err)
+	}
 	for _, note := range n.cfg.SecretFileNotes() {
 		n.log.Warn("a secret is open to others", "component", "secrets", "problem", note)
 	}

@@ -91,8 +91,9 @@ type Membership struct {
 
 // Dir is an open, locked data directory. Only the methods that return paths are safe for concurrent use.
 type Dir struct {
-	path string
-	lock *os.File
+	path    string
+	lock    *os.File
+	modeErr error
 	identity
 }
 
@@ -140,12 +141,10 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("make data directory: %w", err)
+		return nil, fmt.Errorf("make data directory: %w: data_dir must be a place where the node can write", err)
 	}
-	// An existing directory may have a mode that is too permissive.
-	if err := os.Chmod(path, 0o700); err != nil {
-		return nil, fmt.Errorf("close data directory to others: %w", err)
-	}
+	// Only the owner can change the mode, and a volume of Kubernetes belongs to root. What the node creates in it is private anyway.
+	modeErr := os.Chmod(path, 0o700)
 	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
@@ -161,7 +160,7 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 		}
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	d := &Dir{path: path, lock: lock}
+	d := &Dir{path: path, lock: lock, modeErr: modeErr}
 	var left leftMark
 	gone, err := d.read(leftFile, &left)
 	if err != nil {
@@ -221,6 +220,9 @@ func readIdentity(path string) (id identity, found bool, err error) {
 
 // Path returns the directory's path.
 func (d *Dir) Path() string { return d.path }
+
+// ModeError returns why Open could not close the directory to other users, or nil.
+func (d *Dir) ModeError() error { return d.modeErr }
 
 // NextIncarnation increments the limiter's incarnation durably and returns it. Call it each time the limiter is opened. Only
 // incarnation 1 may treat an empty limiter directory as a first start.
