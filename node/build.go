@@ -121,6 +121,7 @@ func (n *Node) openAdmin() error {
 	if err != nil {
 		return err
 	}
+	access.InContainer = n.opts.inImage
 	var secure *tls.Config
 	if c.TLSCert != "" {
 		if n.adminCertificates, err = secret.OpenCertificates("admin", c.TLSCert, c.TLSKey, c.ClientCA, n.log.With("component", "tls", "listener", "admin")); err != nil {

@@ -18,6 +18,7 @@ type options struct {
 	version  string
 	level    uint64           // see WithLevel
 	echo     string           // see WithEchoUpstream
+	inImage  bool             // see WithContainer
 	clock    func() time.Time // once the node is open, its clustertime.Clock
 	given    func() time.Time // the uncorrected clock, for the limiter; nil for the system's
 	fatal    func(error)
@@ -97,3 +98,7 @@ func nodeLogger(logger *slog.Logger, nodeID, name string) *slog.Logger {
 	}
 	return logger
 }
+
+// WithContainer says whether the node runs in a container. If so, a link to the operators' console also works through a port that
+// is published on the host's loopback address.
+func WithContainer(inside bool) Option { return func(o *options) { o.inImage = inside } }

@@ -28,6 +28,9 @@ type Access struct {
 	log      *slog.Logger
 	sessions *consolesession.Store // nil: there are no sessions
 
+	// InContainer lets the sessions of local operators come through a published port. Set it before the first call.
+	InContainer bool
+
 	refused [len(refusalNames)]atomic.Uint64 // by refusal
 
 	mu      sync.Mutex // guards what follows
@@ -175,7 +178,7 @@ func (a *Access) isLocal(r *http.Request) bool {
 
 // onThisMachine reports whether the call comes from this machine, and not through a proxy.
 func onThisMachine(r *http.Request) bool {
-	if r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != "" {
+	if proxied(r) {
 		return false
 	}
 	if onSocket(r) {
@@ -183,6 +186,11 @@ func onThisMachine(r *http.Request) bool {
 	}
 	peer, err := netip.ParseAddrPort(r.RemoteAddr)
 	return err == nil && peer.Addr().Unmap().IsLoopback() && plainHost(r.Host)
+}
+
+// proxied reports whether a proxy says that it has passed the call on.
+func proxied(r *http.Request) bool {
+	return r.Header.Get("Forwarded") != "" || r.Header.Get("X-Forwarded-For") != ""
 }
 
 // onSocket reports whether the call came over a Unix socket.

@@ -2,6 +2,7 @@ package adminhttp
 
 import (
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/admin/consolesession"
 	"sluice/node/adminapi"
+	"sluice/node/config/netname"
 	"sluice/node/privilege"
 )
 
@@ -61,7 +63,7 @@ func (a *Access) grant(r *http.Request, token privilege.Token) consolesession.Gr
 
 // rights returns what the maker of a grant could do with this call: a session never has more.
 func (a *Access) rights(r *http.Request, g consolesession.Grant) (found privilege.Token) {
-	if g.Token == "" && onThisMachine(r) {
+	if g.Token == "" && a.localBrowser(r) {
 		found.Role = a.local
 	}
 	for _, t := range *a.tokens.Load() {
@@ -71,6 +73,16 @@ func (a *Access) rights(r *http.Request, g consolesession.Grant) (found privileg
 	}
 	found.Role = min(found.Role, adminapi.Role(g.Role))
 	return found
+}
+
+// localBrowser reports whether a browser reaches the listener without crossing a network. A published port hides the browser's
+// address, so a container goes by the host in the URL. That proves nothing about the caller, who needs a link or a session too.
+func (a *Access) localBrowser(r *http.Request) bool {
+	if onThisMachine(r) {
+		return true
+	}
+	called := url.URL{Host: r.Host}
+	return a.InContainer && !proxied(r) && netname.Loopback(called.Hostname())
 }
 
 // admit returns the grant of a token, or of a link if token is "". wrong says why there is none.
