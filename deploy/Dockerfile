@@ -2,10 +2,8 @@
 # A static binary, a user that is not root, and nothing else but certificates to reach OAuth providers with.
 #
 #     docker build -f deploy/Dockerfile -t sluice .
-#     docker run --read-only -v sluice:/var/lib/sluice -v /etc/sluice:/etc/sluice:ro -p 8080:8080 sluice
 #
-# node.toml and the secrets in /etc/sluice have to be readable by user 65532, and /var/lib/sluice, its data_dir, writable. Give a node
-# two seconds more than http.drain_delay and http.drain_timeout to stop: docker stop --time 20.
+# docs/operate/install.md#containers shows how to run it. deploy/package/image.json has the same settings for deploy/release.
 
 FROM golang:1.26-bookworm AS build
 WORKDIR /src
@@ -21,8 +19,10 @@ COPY --from=build /out/sluice /usr/local/bin/sluice
 COPY --from=build --chown=65532:65532 /out/data /var/lib/sluice
 USER 65532:65532
 VOLUME /var/lib/sluice
-# Clients, peers and gossip (TCP and UDP). The admin listener stays inside.
+# Temporary files go to the volume, so that the root can be read-only. The last variable gives commands the defaults for a container.
+ENV PATH=/usr/local/bin TMPDIR=/var/lib/sluice IN_SLUICE_IMAGE=1
+# Clients, peers and gossip (TCP and UDP). The admin listener is left out, so that -P does not publish it.
 EXPOSE 8080 7100 7101 7101/udp
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/sluice"]
-CMD ["node", "--config", "/etc/sluice/node.toml"]
+CMD ["node"]

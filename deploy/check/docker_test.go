@@ -2,7 +2,9 @@ package check_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -34,6 +36,7 @@ func TestDockerfile(t *testing.T) {
 		t.Fatalf("%d stages", len(stages))
 	}
 	var user, entry string
+	var start imageStart
 	copied := make(map[string]string) // destination by what
 	for _, c := range stages[1].Commands {
 		switch c := c.(type) {
@@ -44,6 +47,12 @@ func TestDockerfile(t *testing.T) {
 				t.Error("scratch has no shell")
 			}
 			entry = strings.Join(c.CmdLine, " ")
+		case *instructions.CmdCommand:
+			start.Cmd = c.CmdLine
+		case *instructions.EnvCommand:
+			for _, variable := range c.Env {
+				start.Env = append(start.Env, variable.Key+"="+variable.Value)
+			}
 		case *instructions.CopyCommand:
 			if c.From != stages[0].Name {
 				t.Errorf("copies from %q", c.From)
@@ -52,6 +61,9 @@ func TestDockerfile(t *testing.T) {
 		case *instructions.RunCommand, *instructions.AddCommand:
 			t.Errorf("%s in the last stage", c.Name())
 		}
+	}
+	if want := releasedStart(t); !reflect.DeepEqual(start, want) {
+		t.Errorf("the image starts with %+v, want %+v as in image.json", start, want)
 	}
 	if user == "" || strings.HasPrefix(user, "0") || strings.HasPrefix(user, "root") {
 		t.Errorf("runs as %q", user)
@@ -62,4 +74,20 @@ func TestDockerfile(t *testing.T) {
 	if copied["/etc/ssl/certs/ca-certificates.crt"] == "" {
 		t.Error("no certificates to reach providers with")
 	}
+}
+
+// imageStart is the default command and the variables of an image.
+type imageStart struct{ Cmd, Env []string }
+
+// releasedStart returns those of deploy/release, whose image the script containers runs.
+func releasedStart(t *testing.T) (start imageStart) {
+	t.Helper()
+	text, err := os.ReadFile("../package/image.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(text, &start); err != nil {
+		t.Fatal(err)
+	}
+	return start
 }

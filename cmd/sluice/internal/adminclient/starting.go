@@ -1,9 +1,11 @@
 package adminclient
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"syscall"
 	"time"
@@ -27,14 +29,29 @@ func (c *Client) AwaitStart(ctx context.Context, env shell.Env, patience time.Du
 
 // starting reports whether nothing listens yet, or the node is not ready.
 func (c *Client) starting(ctx context.Context) bool {
+	err := c.Ready(ctx)
+	return errors.Is(err, errNotReady) || errors.Is(err, syscall.ECONNREFUSED)
+}
+
+var errNotReady = errors.New("the node is not ready")
+
+// Ready returns nil if the node's /readyz answers 200. Otherwise the error has the node's reasons.
+func (c *Client) Ready(ctx context.Context) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Base+"/readyz", http.NoBody)
 	if err != nil {
-		return false
+		return err
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return errors.Is(err, syscall.ECONNREFUSED)
+		return err
 	}
 	defer resp.Body.Close()
-	return resp.StatusCode == http.StatusServiceUnavailable
+	switch resp.StatusCode {
+	case http.StatusOK:
+		return nil
+	case http.StatusServiceUnavailable:
+		reasons, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)) // the status has decided already
+		return fmt.Errorf("%w:\n%s", errNotReady, bytes.TrimSpace(reasons))
+	}
+	return fmt.Errorf("call %s: answered %s", c.Name, resp.Status)
 }

@@ -47,6 +47,27 @@ func TestInit_WritesValidNodes(t *testing.T) {
 	}
 }
 
+func TestInit_IfMissingKeepsTheSecrets(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	secretAfter := func(nodes string, want int) string {
+		t.Helper()
+		if _, stderr, code := clitest.Run(t, nil, "init", "--if-missing", "--dir", dir, "--nodes", nodes); code != want {
+			t.Fatalf("--nodes %s: got code %d, want %d: %s", nodes, code, want, stderr)
+		}
+		text, err := os.ReadFile(filepath.Join(dir, "a", "key.secret"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	first := secretAfter("a,b", cli.ExitDone)
+	if secretAfter("a,b", cli.ExitDone) != first {
+		t.Error("the second run has replaced the secret, want it kept")
+	}
+	secretAfter("a,b,c", cli.ExitUsage) // c would get other secrets than a and b
+}
+
 func TestInit_RefusalChangesNothing(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -31,7 +31,7 @@ const (
 // Command is `sluice dev`. It keeps nil for what was not given, because a directory that is started again knows its own values.
 type Command struct {
 	Nodes *int   `placeholder:"3" help:"Number of nodes (1 to 9). An existing DIR keeps its number."`
-	Port  *int   `placeholder:"8080" help:"Node i serves clients on 127.0.0.1 at this port plus i-1. Add 10 for peers, 20 for gossip, 30 for operators and 40 for the echo upstream. An existing DIR remembers its ports."`
+	Port  *int   `placeholder:"8080" help:"Node i serves clients on 127.0.0.1 (in the image: on every address) at this port plus i-1. Add 10 for peers, 20 for gossip, 30 for operators and 40 for the echo upstream. An existing DIR remembers its ports."`
 	Dir   string `placeholder:"DIR" help:"Directory for configuration, data, logs and pid files (default: a temporary one, removed on exit)."`
 }
 
@@ -111,6 +111,9 @@ func (c *Command) attend(ctx context.Context, cluster *devCluster, children *sup
 			fmt.Fprintf(env.Stdout, "ready %s\n", strings.Join(cluster.urls(), " "))
 			fmt.Fprint(env.Stderr, links, greeting(cluster.urls(), cluster.admins()))
 			say("everybody on this machine may do everything with these nodes: their operators' listeners take calls without a token")
+			if env.InImage() {
+				say("in this container, the nodes listen on every address. Publish the ports above, and put `docker exec CONTAINER` before each sluice command")
+			}
 		case e := <-children.ended:
 			left--
 			if !isReady && ctx.Err() == nil {

@@ -22,6 +22,7 @@ import (
 // devCluster is what a directory of `sluice dev` says.
 type devCluster struct {
 	dir   string
+	host  string // on which new listeners for clients and operators listen
 	nodes []devNode
 	echo  string   // address of the echo upstream
 	made  []string // files that this call has written
@@ -41,7 +42,7 @@ type devFile struct {
 func (c *devCluster) urls() []string {
 	urls := make([]string, len(c.nodes))
 	for i, n := range c.nodes {
-		urls[i] = "http://" + n.cfg.HTTP.Listen
+		urls[i] = "http://" + reachable(n.cfg.HTTP.Listen)
 	}
 	return urls
 }
@@ -49,17 +50,33 @@ func (c *devCluster) urls() []string {
 func (c *devCluster) admins() []string {
 	addresses := make([]string, len(c.nodes))
 	for i, n := range c.nodes {
-		addresses[i] = n.cfg.Admin.Listen
+		addresses[i] = reachable(n.cfg.Admin.Listen)
 	}
 	return addresses
 }
+
+const localhost = "127.0.0.1"
+
+// reachable returns the address at which this machine reaches a listener.
+func reachable(listen string) string {
+	if strings.HasPrefix(listen, ":") {
+		return localhost + listen
+	}
+	return listen
+}
+
+// listener returns the address of a listener for clients or operators.
+func (c *devCluster) listener(port int) string { return net.JoinHostPort(c.host, strconv.Itoa(port)) }
 
 func nodeFile(dir string, i int) string { return filepath.Join(dir, fmt.Sprintf("node%d.toml", i)) }
 
 // openDevCluster reads the directory, or fills it where it is new, and sees to it that every address is free. nodes and
 // port are 0 if the user left them open. After an error a new directory is as empty as before.
 func openDevCluster(dir string, nodes, port int, variables []string) (*devCluster, error) {
-	c := &devCluster{dir: dir}
+	c := &devCluster{dir: dir, host: localhost}
+	if (shell.Env{Variables: variables}).InImage() {
+		c.host = "" // a published port does not reach the container's loopback address
+	}
 	_, err := os.Stat(nodeFile(dir, 1))
 	switch {
 	case errors.Is(err, os.ErrNotExist):
@@ -129,7 +146,7 @@ func (c *devCluster) create(nodes, port int) error {
 			return shell.Usagef("%s is neither empty nor a cluster's, because it holds %s: choose another --dir", c.dir, e.Name())
 		}
 	}
-	address := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
+	address := func(port int) string { return net.JoinHostPort(localhost, strconv.Itoa(port)) }
 	c.echo = address(port + echoFrom)
 	for _, name := range []string{"cluster.secret", "key.secret"} {
 		if err := c.write(name, secret.New()+"\n"); err != nil {
@@ -149,8 +166,8 @@ func (c *devCluster) create(nodes, port int) error {
 	}
 	for i := nodes; i >= 1; i-- {
 		text := strings.NewReplacer(
-			"{i}", strconv.Itoa(i), "{n}", strconv.Itoa(nodes), "{members}", strings.Join(members, ", "), "{http}", address(port+i-1), "{first}", address(port),
-			"{peer}", address(port+peersFrom+i-1), "{gossip}", address(port+gossipFrom+i-1), "{admin}", address(port+adminFrom+i-1), "{echo}", c.echo,
+			"{i}", strconv.Itoa(i), "{n}", strconv.Itoa(nodes), "{members}", strings.Join(members, ", "), "{http}", c.listener(port+i-1), "{first}", address(port),
+			"{peer}", address(port+peersFrom+i-1), "{gossip}", address(port+gossipFrom+i-1), "{admin}", c.listener(port+adminFrom+i-1), "{echo}", c.echo,
 		).Replace(nodeTemplate)
 		if err := c.write(filepath.Base(nodeFile(c.dir, i)), text); err != nil {
 			return err
@@ -265,7 +282,7 @@ func (c *devCluster) move(port int) (before []string, err error) {
 	for i := range c.nodes {
 		http := &c.nodes[i].cfg.HTTP
 		before = append(before, http.Listen)
-		http.Listen = net.JoinHostPort("127.0.0.1", strconv.Itoa(port+i))
+		http.Listen = c.listener(port + i)
 	}
 	return before, nil
 }
@@ -296,7 +313,7 @@ func moveNode(path, listen, from, to string) error {
 		return fmt.Errorf("read configuration: %w", err)
 	}
 	const line = "public_url = \"http://%s\""
-	if text := strings.Replace(string(data), fmt.Sprintf(line, from), fmt.Sprintf(line, to), 1); text != string(data) {
+	if text := strings.Replace(string(data), fmt.Sprintf(line, reachable(from)), fmt.Sprintf(line, reachable(to)), 1); text != string(data) {
 		return replaceFile(path, text)
 	}
 	return nil

@@ -14,11 +14,15 @@ type ConfigCommand struct {
 }
 
 type configCheckCommand struct {
-	Config string `required:"" placeholder:"FILE" help:"The node's configuration."`
+	Config string `placeholder:"FILE" help:"The node's configuration (default: /etc/sluice/node.toml; in the image, then the file on its volume)."`
 }
 
 func (c *configCheckCommand) Run(env shell.Env) error {
-	cfg, err := loadConfig(c.Config, env)
+	path, err := findConfig(c.Config, env)
+	if err != nil {
+		return err
+	}
+	cfg, err := loadConfig(path, env)
 	if err != nil {
 		return err
 	}
@@ -28,7 +32,7 @@ func (c *configCheckCommand) Run(env shell.Env) error {
 	if err := cfg.CheckCosts(); err != nil {
 		return err
 	}
-	fmt.Fprintf(env.Stdout, "%s: ok\n", c.Config)
+	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
 	for _, note := range cfg.Notes() {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)
 	}

@@ -7,17 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net"
+	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"text/template"
 
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
-	"sluice/node/config/netname"
 	"sluice/node/secret"
 )
 
@@ -25,32 +22,67 @@ import (
 type InitCommand struct {
 	Upstream       string   `placeholder:"URL" help:"The application to protect. Every request to it then needs a key or a token."`
 	Listen         string   `default:":8080" placeholder:"ADDR" help:"Where clients reach a node (default: :8080)."`
-	Dir            string   `placeholder:"DIR" help:"Where to write (default: /etc/sluice if it exists; otherwise, and with --nodes, the current directory)."`
+	Dir            string   `placeholder:"DIR" help:"Where to write (default: /etc/sluice if it exists; otherwise, and with --nodes, the current directory or the image's volume)."`
 	Nodes          []string `placeholder:"HOST[:PORT]" help:"Write a folder for each of these nodes of a cluster. A node uses PORT (default: 7100) and the next two."`
 	PublicURL      string   `placeholder:"URL" help:"Where other machines reach Sluice's own API, as in https://auth.example.com."`
 	TrustedProxies []string `placeholder:"CIDR" help:"Addresses or networks of your load balancers."`
+	IfMissing      bool     `help:"If the configuration exists already, change nothing and succeed."`
 }
-
-// serviceDir is where the systemd unit reads the configuration and the secrets.
-const serviceDir = "/etc/sluice"
 
 // Run writes all files or none, and prints the next commands.
 func (c *InitCommand) Run(env shell.Env) error {
-	if _, err := os.Stat(serviceDir); err == nil && c.Dir == "" && c.Nodes == nil {
-		c.Dir = serviceDir
-	}
-	nodes, err := c.plan()
+	c.Dir = cmp.Or(c.Dir, c.defaultDir(env))
+	nodes, err := c.plan(env.InImage())
 	if err != nil {
 		return err
 	}
+	stdout := shell.Escaping(env.Stdout)
+	if c.IfMissing && allConfigured(nodes) {
+		fmt.Fprintf(stdout, "%s is there already. Nothing was changed.\n", nodes[0].configPath())
+		return nil
+	}
 	var files newFiles
-	clusterSecret, keySecret := secret.New(), secret.New()
+	if err := writeNodes(&files, nodes); err != nil {
+		if env.InImage() && errors.Is(err, fs.ErrPermission) {
+			err = shell.Usagef("%v: mount a named volume, or give the host's directory to the user %d", err, os.Geteuid())
+		}
+		return files.undo(err, "--dir")
+	}
+	c.printSteps(stdout, nodes)
+	return nil
+}
+
+// defaultDir returns where to write without --dir. "" is the current directory.
+func (c *InitCommand) defaultDir(env shell.Env) string {
+	switch {
+	case c.Nodes == nil && present(serviceDir):
+		return serviceDir
+	case env.InImage() && sameDir(".", "/"): // no --workdir was chosen
+		return imageVolume
+	}
+	return ""
+}
+
+func allConfigured(nodes []*newNode) bool {
 	for _, n := range nodes {
-		if err := n.write(&files, clusterSecret, keySecret); err != nil {
-			return files.undo(err, "--dir")
+		if _, err := os.Stat(n.configPath()); err != nil {
+			return false
 		}
 	}
-	c.printSteps(shell.Escaping(env.Stdout), nodes)
+	return true
+}
+
+// writeNodes creates the files of all nodes, with new secrets that they share.
+func writeNodes(files *newFiles, nodes []*newNode) error {
+	clusterSecret, keySecret := secret.New(), secret.New()
+	for _, n := range nodes {
+		if err := n.write(files, clusterSecret, keySecret); err != nil {
+			return err
+		}
+	}
+	if nodes[0].container && os.Geteuid() == 0 {
+		return files.giveTo(imageUser) // no systemd reads the secrets for this node
+	}
 	return nil
 }
 
@@ -71,7 +103,7 @@ func tomlList(texts []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-func (n *newNode) configPath() string { return filepath.Join(n.dir, "node.toml") }
+func (n *newNode) configPath() string { return filepath.Join(n.dir, configName) }
 
 // write creates the node's files, and checks them as the node will. The service's user must be able to read the configuration.
 // It gets the secrets from systemd.
@@ -105,54 +137,4 @@ func (n *newNode) write(files *newFiles, clusterSecret, keySecret string) error 
 // flagOfSetting names the flag to correct if a setting is invalid.
 var flagOfSetting = map[string]string{
 	"routes": "--upstream", "initial_members": "--nodes", "public_url": "--public-url", "trusted_proxies": "--trusted-proxies",
-}
-
-func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
-	for _, n := range nodes {
-		fmt.Fprintf(w, "Wrote %s, with cluster.secret and key.secret beside it.\n", n.configPath())
-	}
-	fmt.Fprintln(w, "Keep a copy of key.secret elsewhere: you need it to restore a backup.")
-	if len(nodes) == 1 {
-		fmt.Fprintln(w, "To add nodes later, list all nodes in initial_members, also on this one (docs/start/one-node.md).")
-	}
-	fmt.Fprintln(w)
-
-	first := nodes[0]
-	switch {
-	case !first.service:
-		fmt.Fprintln(w, "Start Sluice, and leave it running:")
-		for _, n := range nodes {
-			fmt.Fprintf(w, "    sluice node --config %s\n", shellWord(n.configPath()))
-		}
-	case c.Nodes == nil:
-		fmt.Fprintln(w, "Start the node:\n    systemctl enable --now sluice")
-	default:
-		fmt.Fprintln(w, "Copy each folder to its machine. In that folder, start the node as root:")
-		fmt.Fprintf(w, "    cp -n --preserve=mode node.toml *.secret %s/\n    systemctl enable --now sluice\n", serviceDir)
-	}
-
-	create := "sluice key create first"
-	if first.MovesAdmin() {
-		create += " --admin " + shellWord(first.Admin)
-	}
-	host, port, _ := net.SplitHostPort(first.HTTP)
-	if netname.Wildcard(first.HTTP) {
-		host = "localhost"
-	}
-	address := "http://" + net.JoinHostPort(host, port) + "/"
-	if c.Upstream == "" {
-		address += "api/v1/auth/me"
-	}
-	fmt.Fprintf(w, "\nThen create a key on the same machine, and try it:\n    KEY=$(%s)\n", create)
-	fmt.Fprintf(w, "    curl -i -H \"X-API-Key: $KEY\" %s\n", shellWord(address))
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
-
-// shellWord quotes a text if a shell would split or expand it.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -24,15 +24,19 @@ type newNode struct {
 	HTTP, Peer, Gossip, Admin string // its listeners
 	Members, APIHosts         []string
 
-	host    string // of Address
-	dir     string
-	service bool // systemd will run it; otherwise it runs from dir
+	host      string // of Address
+	dir       string
+	service   bool // it will find its files in serviceDir; otherwise it runs from dir
+	container bool // the image will run it
 }
 
 const localhost = "127.0.0.1"
 
 // MovesAdmin reports whether the admin listener is not at its default address.
 func (n *newNode) MovesAdmin() bool { return n.Admin != config.Default().Admin.Listen }
+
+// publishesAdmin reports whether a browser reaches the admin listener through a container's published port.
+func (n *newNode) publishesAdmin() bool { return n.container && n.Nodes == nil }
 
 // machine returns a text that is equal for nodes on the same machine.
 func (n *newNode) machine() string {
@@ -42,8 +46,8 @@ func (n *newNode) machine() string {
 	return n.host
 }
 
-// plan returns the nodes that the flags describe. A single node opens only its public listener to the network.
-func (c *InitCommand) plan() ([]*newNode, error) {
+// plan returns the nodes that the flags describe. A single node does not listen for peers on the network.
+func (c *InitCommand) plan(inImage bool) ([]*newNode, error) {
 	if problem := netname.Problem(c.Listen, true); problem != "" {
 		return nil, shell.Usagef("--listen: %s", problem)
 	}
@@ -76,17 +80,18 @@ func (c *InitCommand) plan() ([]*newNode, error) {
 	for _, n := range nodes {
 		n.Members, n.APIHosts, n.DataDir = members, c.apiHosts(nodes), "data"
 		// A machine has only one service, so nodes that share a machine run from their folders.
-		n.service = isServiceDir(n.dir) || n.machine() != localhost && len(machines) == len(nodes)
+		ownMachine := n.machine() != localhost && len(machines) == len(nodes)
+		n.service = ownMachine || sameDir(n.dir, serviceDir)
+		n.container = inImage && (n.service || sameDir(n.dir, imageVolume))
+		if n.publishesAdmin() {
+			_, port := splitPort(n.Admin)
+			n.Admin = joinPort("", port) // a published port does not reach the container's loopback address
+		}
 		if n.service {
 			n.DataDir = config.Default().DataDir
 		}
 	}
 	return nodes, nil
-}
-
-func isServiceDir(dir string) bool {
-	absolute, err := filepath.Abs(dir)
-	return err == nil && absolute == serviceDir
 }
 
 // nodeAt returns the node for an entry of --nodes, with its directory and its listeners.

@@ -45,6 +45,16 @@ func (n *newFiles) write(path string, text []byte, mode fs.FileMode) error {
 	return nil
 }
 
+// giveTo makes the user and the group with this number own all that was created.
+func (n *newFiles) giveTo(id int) error {
+	for _, path := range n.paths {
+		if err := os.Lchown(path, id, id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // undo removes all that was created, and returns the error to report for cause. flag is the one that chooses the directory.
 func (n *newFiles) undo(cause error, flag string) error {
 	switch failed, ok := errors.AsType[*fs.PathError](cause); {

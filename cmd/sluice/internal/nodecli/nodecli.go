@@ -24,7 +24,7 @@ import (
 
 // Command is `sluice node`.
 type Command struct {
-	Config     string `required:"" placeholder:"FILE" help:"The node's configuration. A restart needs no other flag."`
+	Config     string `placeholder:"FILE" help:"The node's configuration. Required, except in the image. A restart needs no other flag."`
 	WithParent bool   `hidden:"" help:"Exit at once when standard input ends. The process that started the node holds it open."`
 }
 
@@ -37,6 +37,15 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 	defer signal.Stop(hangups)
 	ctx, again, release := shell.UntilSignal(ctx)
 	defer release()
+	// On a machine, root would start the service's node by mistake, and leave files that the service cannot read.
+	if c.Config == "" && !env.InImage() {
+		return shell.Usagef("name the node's file with --config")
+	}
+	path, err := findConfig(c.Config, env)
+	if err != nil {
+		return err
+	}
+	c.Config = path
 	cfg, err := loadConfig(c.Config, env)
 	if err != nil {
 		return err
@@ -61,7 +70,7 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 	opened, ended := make(chan *node.Node, 1), make(chan error, 1)
 	run := func() {
 		n, err := node.Open(ctx, cfg, node.WithLogger(log), node.WithLogLevel(level), node.WithVersion(env.Build.Version), node.WithHashWorker(hashWorkerOf()),
-			node.WithEchoUpstream(devcluster.EchoURL(&cfg, c.Config)))
+			node.WithEchoUpstream(devcluster.EchoURL(&cfg, c.Config)), node.WithContainer(env.InImage()))
 		switch {
 		case err == nil:
 			opened <- n

@@ -39,6 +39,10 @@ func (env Env) Variable(name string) string {
 	return ""
 }
 
+// InImage reports whether the program runs in Sluice's container image, which sets this variable. Names that begin with SLUICE_
+// are taken by the settings.
+func (env Env) InImage() bool { return env.Variable("IN_SLUICE_IMAGE") != "" }
+
 // UsageError is a mistake in the command line that the parser cannot see. It ends the program with the code for wrong usage.
 type UsageError struct{ message string }
 

@@ -1,0 +1,96 @@
+package nodecli
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"sluice/node/config/netname"
+)
+
+// printSteps says what `sluice init` has written, and which commands come next.
+func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
+	for _, n := range nodes {
+		fmt.Fprintf(w, "Wrote %s, with cluster.secret and key.secret beside it.\n", n.configPath())
+	}
+	fmt.Fprintln(w, "Keep a copy of key.secret elsewhere: you need it to restore a backup.")
+	if len(nodes) == 1 {
+		fmt.Fprintln(w, "To add nodes later, list all nodes in initial_members, also on this one (docs/start/one-node.md).")
+	}
+	fmt.Fprintln(w)
+
+	first := nodes[0]
+	switch {
+	case first.container:
+		first.printContainerStart(w)
+	case !first.service:
+		fmt.Fprintln(w, "Start Sluice, and leave it running:")
+		for _, n := range nodes {
+			fmt.Fprintf(w, "    sluice node --config %s\n", shellWord(n.configPath()))
+		}
+	case c.Nodes == nil:
+		fmt.Fprintln(w, "Start the node:\n    systemctl enable --now sluice")
+	default:
+		fmt.Fprintln(w, "Copy each folder to its machine. In that folder, start the node as root:")
+		fmt.Fprintf(w, "    cp -n --preserve=mode node.toml *.secret %s/\n    systemctl enable --now sluice\n", serviceDir)
+	}
+
+	create := "sluice key create first"
+	if first.container {
+		create = "docker exec sluice " + create
+	}
+	if first.MovesAdmin() && !first.publishesAdmin() {
+		create += " --admin " + shellWord(first.Admin)
+	}
+	host, port, _ := net.SplitHostPort(first.HTTP)
+	if netname.Wildcard(first.HTTP) {
+		host = "localhost"
+	}
+	address := "http://" + net.JoinHostPort(host, port) + "/"
+	if c.Upstream == "" {
+		address += "api/v1/auth/me"
+	}
+	fmt.Fprintf(w, "\nThen create a key on the same machine, and try it:\n    KEY=$(%s)\n", create)
+	fmt.Fprintf(w, "    curl -i -H \"X-API-Key: $KEY\" %s\n", shellWord(address))
+	if first.publishesAdmin() {
+		fmt.Fprintln(w, "\nFor a link to the console:\n    docker exec sluice sluice console")
+	}
+}
+
+// stopSeconds is how long a container engine must wait for a node to stop: ten minutes for running answers, and one to
+// hand over.
+const stopSeconds = 660
+
+// printContainerStart prints the command that runs the image with the node's files.
+func (n *newNode) printContainerStart(w io.Writer) {
+	if u, err := url.Parse(n.Upstream); err == nil && netname.Loopback(u.Hostname()) {
+		fmt.Fprintf(w, "The upstream %s is the container itself, unless you start it with --network host.\n", u.Host)
+	}
+	flags := fmt.Sprintf("--name sluice --stop-timeout %d -v sluice:%s", stopSeconds, imageVolume)
+	if n.service {
+		flags += " -v FOLDER:" + serviceDir + ":ro"
+	}
+	if n.publishesAdmin() {
+		_, public := splitPort(n.HTTP)
+		_, admin := splitPort(n.Admin)
+		flags += fmt.Sprintf(" -p %[1]d:%[1]d -p 127.0.0.1:%[2]d:%[2]d", public, admin)
+		fmt.Fprintln(w, "Start the node with the volume that you gave to this command:")
+	} else {
+		flags += " --network host"
+		fmt.Fprintln(w, "Copy each folder to its machine, keeping the files' owner. Start the node there:")
+	}
+	fmt.Fprintf(w, "    docker run -d %s IMAGE\n", flags)
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
+
+// shellWord quotes a text if a shell would split or expand it.
+func shellWord(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
