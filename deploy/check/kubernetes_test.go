@@ -214,7 +214,7 @@ func TestKubernetes(t *testing.T) {
 	if pod.EnableServiceLinks == nil || *pod.EnableServiceLinks {
 		t.Error("Kubernetes would add variables that begin with SLUICE_ and are no settings")
 	}
-	if pod.TerminationGracePeriodSeconds == nil || *pod.TerminationGracePeriodSeconds < 30 {
+	if pod.TerminationGracePeriodSeconds == nil || *pod.TerminationGracePeriodSeconds <= 600 {
 		t.Error("a node has no time to drain")
 	}
 }
@@ -237,7 +237,7 @@ func TestChart_Manual(t *testing.T) {
 	helm := exec.Command("helm", strings.Fields("template "+strings.Replace(m[1], "values.yaml", "-", 1)+" "+m[2])...)
 	helm.Dir, helm.Stdin = "../..", bytes.NewReader(values)
 	out, err := helm.CombinedOutput()
-	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte(`registration = "closed"`)) {
+	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte("limits.api_key.limit = 1000")) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
@@ -259,6 +259,32 @@ func TestChart_Values(t *testing.T) {
 	for _, wrong := range []string{"replicas=2", "replica=3", "storage.class=fast", "env[0].nam=A", "grpc.from[0].app=envoy"} {
 		if exec.Command("helm", "template", "../helm", "--set", wrong).Run() == nil {
 			t.Errorf("%s is accepted", wrong)
+		}
+	}
+}
+
+func TestChart_SafeValuesYieldToTheOperators(t *testing.T) {
+	const route = `routes = [{ path = '/', upstream = 'http://app' }]`
+	for _, tt := range []struct{ values, variable, want string }{
+		{`replicas=3`, "AUTH__REGISTRATION", "closed"},
+		{`config="[auth]\ninvitations = true"`, "AUTH__REGISTRATION", "closed"},
+		{`config="[auth]\nregistration = 'open'"`, "AUTH__REGISTRATION", ""},
+		{`env=[{"name":"SLUICE_AUTH__REGISTRATION","value":"open"}]`, "AUTH__REGISTRATION", "open"},
+		{`replicas=3`, "LEAVE_ON_STOP", "true"},
+		{`config="leave_on_stop = false"`, "LEAVE_ON_STOP", ""},
+		{`replicas=3`, "API_HOSTS", ""},
+		{`config="api_hosts = []\n` + route + `"`, "API_HOSTS", ""},
+		{`publicURL="https://Auth.example:8443",config="` + route + `"`, "API_HOSTS",
+			`["auth.example","localhost","127.0.0.1","sluice","sluice.sluice","sluice.sluice.svc","sluice.sluice.svc.cluster.local"]`},
+	} {
+		got := ""
+		for _, e := range readManifests(t, "--set-json", tt.values).sets["sluice"].Spec.Template.Spec.Containers[0].Env {
+			if e.Name == "SLUICE_"+tt.variable {
+				got += e.Value
+			}
+		}
+		if got != tt.want {
+			t.Errorf("with %s, SLUICE_%s is %q, want %q", tt.values, tt.variable, got, tt.want)
 		}
 	}
 }

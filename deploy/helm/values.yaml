@@ -3,7 +3,7 @@ image:
   tag: "" # default: the chart's version of Sluice
   pullSecrets: []
 
-# The first three pods form the cluster, and others join it. Before you lower the number, set leave_on_stop (docs/operate/nodes.md).
+# The first three pods form the cluster, and others join it. If you lower the number, the surplus nodes leave it.
 replicas: 3
 
 # An existing Secret. The chart makes none, so that no upgrade can replace it:
@@ -16,7 +16,7 @@ publicURL: ""
 trustedProxies: []
 
 # More of node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
-# Unless strangers are meant to create accounts, begin with: auth.registration = "closed"
+# Unless config or env says otherwise, the chart has the safe values of `sluice init`, such as auth.registration = "closed".
 config: ""
 # More variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
 env: []

@@ -20,7 +20,6 @@ join = ["{{ $peers }}:7100"]
 listen = ":8080"
 # Endpoints and load balancers take a moment to hear that a pod is to be left alone.
 drain_delay = "5s"
-drain_timeout = "20s"
 
 [peer]
 listen = ":7100"

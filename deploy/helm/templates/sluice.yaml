@@ -99,13 +99,14 @@ spec:
       serviceAccountName: sluice
       automountServiceAccountToken: false
       enableServiceLinks: false # or SLUICE_PORT and the like, which are no settings, stop a node from starting
-      # More than drain_delay and drain_timeout together, and the handing over of the leadership.
-      terminationGracePeriodSeconds: 45
+      # A stop waits for running answers as long as their route's timeout. This allows ten minutes, and the handing over.
+      terminationGracePeriodSeconds: 660
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch # otherwise each start opens all files to the group
         seccompProfile: { type: RuntimeDefault }
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
@@ -140,6 +141,9 @@ spec:
               valueFrom: { secretKeyRef: { name: {{ quote .Values.secret }}, key: cluster } }
             - name: SLUICE_SECRETS__KEY
               valueFrom: { secretKeyRef: { name: {{ quote .Values.secret }}, key: key } }
+            {{- range $name, $value := include "sluice.defaults" . | fromJson }}
+            - { name: {{ $name }}, value: {{ quote $value }} }
+            {{- end }}
             {{- range $listeners }}
             {{- if .variable }}
             - { name: {{ .variable }}, value: ":{{ .port }}" }
