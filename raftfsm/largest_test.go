@@ -211,6 +211,21 @@ func largestOfOrganizations() []largest {
 		{command: state.UpdateOrg{OrganizationID: seller, Actor: byBob, Name: &longestName, Metadata: &longestMetadata}},
 		{command: state.TransferOrg{OrganizationID: seller, ToUserID: member, Actor: byBob, Idempotency: largestAnswer(answerWithMetadata)}},
 		{command: state.DeleteOrg{OrganizationID: seller, Actor: byBob}, kib: 600},
+		{command: state.DeleteUser{UserID: ada, Operator: true, At: largestNow}, kib: 1200, prepare: func(b builder) {
+			_, personal := largestUser(5000)
+			for i := range 999 {
+				b.member(personal.ID, idOf("usr", i), state.RoleMember)
+			}
+		}},
+		{command: state.TransferOrg{OrganizationID: seller, ToUserID: member, Actor: byOperator}, kib: 700, prepare: func(b builder) {
+			for i := range 998 {
+				b.member(seller, idOf("usr", i), state.RoleOwner)
+			}
+		}},
+		{command: state.PruneEnded{}, kib: 1000, repeat: true, prepare: func(b builder) {
+			b.must(state.SetOrgTerms{OrganizationID: seller, Seller: new(false)})
+			b.must(state.DeleteOrg{OrganizationID: seller, Actor: byOperator, At: largestNow})
+		}},
 		{command: state.SetPlan{OrganizationID: seller, Plan: longestName}},
 		{command: state.AddMember{Membership: newcomer, Actor: byBob, Idempotency: largestAnswer(8 << 10)}},
 		{command: state.UpdateMember{OrganizationID: seller, UserID: member, Role: state.RoleOwner, Actor: byBob}},

@@ -13,7 +13,18 @@ var (
 	AtMaxTenantBytes = Storage.Key("m") // -> int64
 	Budgets          = Storage.Key("b") // -> int64: the time at which the budget is full again
 	Reschedules      = Storage.Key("r") // -> the next key in the index of an owner's quotas. From level 7 on
+
+	// The erasing of organizations that operators have deleted. From level 7 on.
+	AtErasure       = Storage.Key("p") // -> Erasure
+	AwaitingErasure = Storage.Key("w") // w<org>: the next pass erases it
+	UnderErasure    = Storage.Key("e") // e<org>: the present pass erases it
 )
+
+// Erasure says how far the present pass has come.
+type Erasure struct {
+	Stage int    `cbor:"1,keyasint"`
+	From  []byte `cbor:"2,keyasint"` // the next key that the stage reads
+}
 
 // OrgStoredKey returns the key of a state.OrgStored. It takes quota.TenantOf the organization, because quotas know only that hash.
 func OrgStoredKey(hash uint64) []byte { return binary.BigEndian.AppendUint64(Storage.Key("o"), hash) }
@@ -53,7 +64,9 @@ func checkStorage(key, value []byte) error {
 		return state.Unmarshal(value, new(state.Stored))
 	case "b", "m":
 		return state.Unmarshal(value, new(int64))
-	case "c", "r":
+	case "p":
+		return state.Unmarshal(value, new(Erasure))
+	case "c", "r", "w", "e":
 		return nil
 	}
 	return errors.New("unknown kind")

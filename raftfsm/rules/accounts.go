@@ -74,6 +74,9 @@ func addOrg(b *batch.Batch, org state.Organization, owner string) {
 }
 
 func createOrg(b *batch.Batch, c state.CreateOrg) state.Result {
+	if c.Actor != nil && isRepair(b, *c.Actor) {
+		return createEmptyOrg(b, c)
+	}
 	if result, ok := batch.Replayed(b, c.Idempotency); ok {
 		return result
 	}

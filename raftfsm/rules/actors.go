@@ -65,6 +65,11 @@ func mayAct(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok
 	return nil, false
 }
 
+// isRepair reports whether the actor is an operator, at a level at which operators can do all that members can.
+func isRepair(b *batch.Batch, actor state.Actor) bool {
+	return actor.Operator && b.Level() >= state.Level7
+}
+
 // boundKey returns a key with its makers' restrictions applied, and those restrictions. The key is nil if it is missing.
 func boundKey(b *batch.Batch, id string) (*state.APIKey, state.Lineage) {
 	key := batch.Load[state.APIKey](b, record.APIKey.Key(id))

@@ -31,7 +31,7 @@ type eraser struct {
 
 func pruneEnded(b *batch.Batch, c state.PruneEnded) (result state.Result) {
 	storage.SetMaxBytes(b, c.MaxTenantBytes)
-	e := eraser{b: b, before: c.Before}
+	e := eraser{b: b, before: c.Before, more: resumeErasure(b)}
 	// This finds the organizations from imports and earlier releases, and the counts that a restore has changed.
 	e.walk(record.Org.Prefix(), func(at []byte) { storage.Count(b, string(at[1:]), 0) })
 	e.walk(record.Budgets, e.budget)

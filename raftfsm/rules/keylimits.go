@@ -30,12 +30,18 @@ func setKeyLimit(b *batch.Batch, c state.SetKeyLimit) state.Result {
 	if key == nil || endedWithMaker(b, key) {
 		return batch.Refuse(state.CodeNotFound)
 	}
-	key.RateLimit, key.RateWindow, key.RateCapped = c.RateLimit, c.RateWindow, false
-	if key.Inherits &^= state.InheritsLimit; c.RateLimit > 0 {
-		key.Inherits &^= state.SharesLimit
-	}
+	grantLimit(key, c.RateLimit, c.RateWindow)
 	saveKey(b, key)
 	b.Touch(state.OnRecord(key.ID))
 	batch.Audit(b, c.Audit)
 	return state.Result{}
+}
+
+// grantLimit gives a key an operator's limit, which neither its plan nor its maker caps.
+func grantLimit(key *state.APIKey, limit, window int64) {
+	key.RateLimit, key.RateWindow, key.RateCapped = limit, window, false
+	key.Inherits &^= state.InheritsLimit
+	if limit > 0 {
+		key.Inherits &^= state.SharesLimit
+	}
 }

@@ -189,7 +189,10 @@ func updateKey(b *batch.Batch, c state.UpdateKey) state.Result {
 			key.ExpiresAt = *c.ExpiresAt
 		}
 	}
-	if c.SetRateLimit {
+	switch {
+	case c.SetRateLimit && isRepair(b, c.Actor):
+		grantLimit(key, c.RateLimit, c.RateWindow)
+	case c.SetRateLimit:
 		key.ChangeLimit(c.RateLimit, c.RateWindow, b.Level() >= state.Level3)
 	}
 	if c.Scopes != nil || c.ExpiresAt != nil || c.SetRateLimit {

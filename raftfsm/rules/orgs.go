@@ -35,8 +35,12 @@ func mayGive(b *batch.Batch, actor state.Actor, grants *[]string, org string, ro
 	return true
 }
 
-// isOwner reports whether the actor is a user who owns the organization, whatever roles the command asks for.
+// isOwner reports whether the actor has an owner's rights, whatever roles the command asks for. Nobody has them in the default
+// organization, so nobody can delete it or give it away.
 func isOwner(b *batch.Batch, actor state.Actor, org string) bool {
+	if isRepair(b, actor) {
+		return org != state.DefaultOrgID
+	}
 	if actor.UserID == "" || actor.KeyID != "" {
 		return false
 	}
@@ -109,6 +113,20 @@ func createDefaultOrg(b *batch.Batch, c state.CreateDefaultOrg) state.Result {
 	return state.Result{}
 }
 
+// createEmptyOrg applies an operator's CreateOrg.
+func createEmptyOrg(b *batch.Batch, c state.CreateOrg) state.Result {
+	org := state.Organization{ID: c.Organization.ID, Name: c.Organization.Name, CreatedAt: c.Organization.CreatedAt}
+	switch {
+	case !batch.ValidID(org.ID) || !validName(org.Name):
+		return batch.Refuse(state.CodeInvalid)
+	case b.Has(record.Org.Key(org.ID)):
+		return batch.Refuse(state.CodeConflict)
+	}
+	b.Store(record.Org.Key(org.ID), org)
+	batch.Audit(b, c.Audit)
+	return state.Result{}
+}
+
 func updateOrg(b *batch.Batch, c state.UpdateOrg) state.Result {
 	if c.Name == nil && c.Metadata == nil || c.Name != nil && !validName(*c.Name) || c.Metadata != nil && len(*c.Metadata) > maxMetadata {
 		return batch.Refuse(state.CodeInvalid)
@@ -147,25 +165,45 @@ func ownersOrg(b *batch.Batch, actor state.Actor, id string) (*state.Organizatio
 }
 
 func deleteOrg(b *batch.Batch, c state.DeleteOrg) state.Result {
+	erase := isRepair(b, c.Actor)
+	if erase && batch.LoadOrZero[state.Organization](b, record.Org.Key(c.OrganizationID)).DeletedAt != 0 {
+		awaitErasure(b, c.OrganizationID)
+		batch.Audit(b, c.Audit)
+		return state.Result{}
+	}
 	org, code := ownersOrg(b, c.Actor, c.OrganizationID)
 	if code != "" {
 		return batch.Refuse(code)
 	}
+	if code := endOrg(b, org, max(c.At, 1), erase); code != "" {
+		return batch.Refuse(code)
+	}
+	batch.Audit(b, c.Audit)
+	return state.Result{}
+}
+
+// endOrg deletes an organization. With erase, its data does not wait for its usual time. It returns the code of a refusal, or "".
+func endOrg(b *batch.Batch, org *state.Organization, at int64, erase bool) string {
+	if erase && org.Seller {
+		return state.CodeConflict
+	}
 	// The record stays and marks the deletion. The memberships only grant rights, so they go.
 	list := members(b, org.ID, maxMembers+1)
 	if len(list) > maxMembers {
-		return batch.Refuse(state.CodeMembershipLimit)
+		return state.CodeMembershipLimit
 	}
 	for _, m := range list {
 		dropMembership(b, org.ID, m.UserID)
 	}
-	org.DeletedAt = max(c.At, 1)
+	org.DeletedAt = at
 	putMetadata(b, org.ID, "")
 	abandonOwners(b, org)
 	b.Store(record.Org.Key(org.ID), org)
 	b.Touch(state.OnRecord(org.ID))
-	batch.Audit(b, c.Audit)
-	return state.Result{}
+	if erase {
+		awaitErasure(b, org.ID)
+	}
+	return ""
 }
 
 func addMember(b *batch.Batch, c state.AddMember) state.Result {
@@ -268,6 +306,9 @@ func transferOrg(b *batch.Batch, c state.TransferOrg) state.Result {
 	if code != "" {
 		return batch.Refuse(code)
 	}
+	if isRepair(b, c.Actor) {
+		return replaceOwners(b, c)
+	}
 	if c.ToUserID == c.Actor.UserID {
 		return batch.Refuse(state.CodeConflict)
 	}
@@ -283,6 +324,31 @@ func transferOrg(b *batch.Batch, c state.TransferOrg) state.Result {
 	batch.Audit(b, c.Audit)
 	batch.RememberAnswer(b, c.Idempotency)
 	return state.Result{}
+}
+
+// replaceOwners applies an operator's transfer.
+func replaceOwners(b *batch.Batch, c state.TransferOrg) state.Result {
+	if activeUser(b, c.ToUserID) == nil {
+		return batch.Refuse(state.CodeNotFound)
+	}
+	for _, m := range members(b, c.OrganizationID, maxMembers) {
+		switch {
+		case m.UserID == c.ToUserID:
+			m.Role = state.RoleOwner
+		case m.Role == state.RoleOwner:
+			m.Role = state.RoleAdmin
+		default:
+			continue
+		}
+		PutMembership(b, &m)
+		b.Touch(state.OnAccount(m.UserID))
+	}
+	batch.Audit(b, c.Audit)
+	if membership(b, c.OrganizationID, c.ToUserID) != nil {
+		return state.Result{}
+	}
+	owner := state.Membership{OrganizationID: c.OrganizationID, UserID: c.ToUserID, Role: state.RoleOwner, CreatedAt: c.At}
+	return addMember(b, state.AddMember{Membership: owner, Actor: c.Actor})
 }
 
 func setPlan(b *batch.Batch, c state.SetPlan) state.Result {

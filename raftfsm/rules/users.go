@@ -7,15 +7,18 @@ import (
 )
 
 func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
-	user := activeUser(b, c.UserID)
+	user := batch.Load[state.User](b, record.User.Key(c.UserID))
 	switch {
-	case user == nil:
+	case user == nil || user.DeletedAt != 0:
+		return batch.Refuse(state.CodeNotFound)
+	case c.Operator:
+	case user.DisabledAt != 0:
 		return batch.Refuse(state.CodeNotFound)
 	case user.PasswordHash != c.PasswordHash:
 		return batch.Refuse(state.CodeConflict)
 	}
 	at := max(c.At, 1)
-	count, code := leaveAll(b, user, at)
+	count, code := leaveAll(b, user, at, c.Operator)
 	if code != "" {
 		return batch.Refuse(code)
 	}
@@ -39,15 +42,16 @@ func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
 	// The id stays taken, and whatever refers to it finds that the account is gone; what was the person's does not stay.
 	b.Store(record.User.Key(user.ID), state.User{
 		ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg, KeysRevokedAt: user.KeysRevokedAt,
+		DisabledAt: user.DisabledAt,
 	})
 	b.Touch(state.OnRecord(user.ID))
 	batch.Audit(b, c.Audit)
 	return state.Result{Count: count}
 }
 
-// leaveAll ends a user's memberships, and the organizations that have no other member. code is the refusal's, "" for
+// leaveAll ends a user's memberships, and the organizations that the user owns alone. code is the refusal's, "" for
 // none; count is the number of organizations ended.
-func leaveAll(b *batch.Batch, user *state.User, at int64) (count int, code string) {
+func leaveAll(b *batch.Batch, user *state.User, at int64, byOperator bool) (count int, code string) {
 	orgs := membershipsOf(b, user.ID)
 	if len(orgs) > maxMemberships {
 		return 0, state.CodeMembershipLimit
@@ -70,18 +74,17 @@ func leaveAll(b *batch.Batch, user *state.User, at int64) (count int, code strin
 		}
 		dropMembership(b, id, user.ID)
 		switch {
-		case len(list) == 1:
-			org.DeletedAt = at
-			putMetadata(b, id, "")
-			abandonOwners(b, org)
+		case own.Role != state.RoleOwner && b.Level() >= state.Level7: // the operators' organizations outlive their last member
+		case len(list) == 1, byOperator && org.Personal:
 			if org.Personal {
 				org.Name = "" // it was the user's own
 			}
 			if b.Level() >= state.Level7 { // those of hundreds of organizations would not fit into one transaction
 				org.Overrides = ""
 			}
-			b.Store(record.Org.Key(id), org)
-			b.Touch(state.OnRecord(id))
+			if code := endOrg(b, org, at, byOperator); code != "" {
+				return 0, code
+			}
 			if count++; count > maxEnded {
 				return 0, state.CodeMembershipLimit
 			}
@@ -95,7 +98,7 @@ func leaveAll(b *batch.Batch, user *state.User, at int64) (count int, code strin
 func setUserDisabled(b *batch.Batch, c state.SetUserDisabled) state.Result {
 	user := batch.Load[state.User](b, record.User.Key(c.UserID))
 	switch {
-	case user == nil || user.DeletedAt != 0:
+	case user == nil, user.DeletedAt != 0 && user.DisabledAt == 0:
 		return batch.Refuse(state.CodeNotFound)
 	case c.Disabled == (user.DisabledAt != 0):
 		return state.Result{}

@@ -115,6 +115,7 @@ type CreateOrg struct {
 	Audit        []AuditEvent `cbor:"3,keyasint"`
 	Idempotency  *Idempotency `cbor:"4,keyasint"`
 	// Actor is set if a key asks. The owner must then be a member of the key's organization.
+	// From level 7 on it may be an operator. The organization then has no members.
 	Actor *Actor `cbor:"5,keyasint,omitempty" level:"4"`
 }
 
@@ -127,6 +128,7 @@ type Actor struct {
 	Roles  []string `cbor:"3,keyasint"` // a user needs one of them
 	Scopes []string `cbor:"4,keyasint"` // a key needs all of them
 	// Operator stands in place of all other fields. It may create, change, rotate and revoke the keys of any organization.
+	// From level 7 on, it has an owner's rights in every organization but the default one, which has no owners.
 	Operator bool `cbor:"5,keyasint,omitempty" level:"4"`
 }
 

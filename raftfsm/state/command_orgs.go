@@ -12,6 +12,9 @@ type UpdateOrg struct {
 
 // DeleteOrg deletes an organization. Its keys become invalid and its memberships are removed; its record stays. Refused with
 // CodeNotFound, CodeForbidden (the actor is a key or not an owner) or CodePersonalOrganization.
+//
+// If the actor is an operator, the next commands [PruneEnded] erase the organization's data, even if it was deleted before.
+// A seller is then refused with CodeConflict.
 type DeleteOrg struct {
 	OrganizationID string       `cbor:"1,keyasint"`
 	Actor          Actor        `cbor:"2,keyasint"`
@@ -52,6 +55,8 @@ type RemoveMember struct {
 // TransferOrg makes a member the owner in the actor's place. The actor stays as an admin. Refused with CodeNotFound
 // (organization or membership gone, or the user disabled), CodeForbidden (the actor is not an owner), CodePersonalOrganization,
 // or CodeConflict (to the actor itself).
+//
+// If the actor is an operator, the user need not be a member yet, and all other owners become admins.
 type TransferOrg struct {
 	OrganizationID string       `cbor:"1,keyasint"`
 	ToUserID       string       `cbor:"2,keyasint"`
@@ -80,10 +85,14 @@ type DeleteUser struct {
 	PasswordHash string       `cbor:"2,keyasint"` // the one that was checked; "" for an account without a password
 	At           int64        `cbor:"3,keyasint"`
 	Audit        []AuditEvent `cbor:"4,keyasint"`
+	// Operator needs no PasswordHash. The organizations end as with an operator's DeleteOrg, the personal one even if it has other
+	// members. A disabled user is deleted too, and stays disabled: a deletion must not make the user's keys work again.
+	Operator bool `cbor:"5,keyasint,omitempty" level:"7"`
 }
 
 // SetUserDisabled disables a user, which ends all sessions for Reason, or enables one again. Only operators propose it, so it
 // has no actor. Result.Count is 1 if something changed; a repetition succeeds. Refused with CodeNotFound.
+// A user who was deleted while disabled can be enabled, which concerns only the keys in other organizations.
 type SetUserDisabled struct {
 	UserID   string       `cbor:"1,keyasint"`
 	Disabled bool         `cbor:"2,keyasint"`

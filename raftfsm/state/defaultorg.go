@@ -7,7 +7,7 @@ const (
 	DefaultOrgName = "default"
 )
 
-// CreateDefaultOrg creates the default organization, unless it exists. The organization has no members. It is a seller, because
+// CreateDefaultOrg creates the default organization, unless it exists. The organization has no owners. It is a seller, because
 // it belongs to the operators.
 type CreateDefaultOrg struct {
 	At    int64        `cbor:"1,keyasint"`

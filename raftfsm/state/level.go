@@ -63,6 +63,8 @@ const (
 	//   - The rules take several steps to revoke a user's keys, to prune blocks, and to move an owner's quotas to a new billing day.
 	//   - The blocks of a list share their note. An ended session drops its user agent and spent tokens. The organizations that
 	//     end with a user drop their overrides.
+	//   - Operators have an owner's rights, create organizations, and delete users. What they delete is erased at once. An organization
+	//     ends only with its owner's account. Enabling and rotating may use a full tenant's reserve.
 	//   - Gossip carries each node's applied index.
 	Level7 = 7
 )

@@ -50,7 +50,7 @@ func LineageOf(maker string, user func(id string) *User, key func(id string) *AP
 			l.Makers = append(l.Makers, OnRecord(maker))
 		}
 		if u := findMaker(maker, user); u != nil {
-			l.Disabled = u.DisabledAt != 0 && u.DeletedAt == 0
+			l.Disabled = u.DisabledAt != 0
 			l.UserID, l.keysRevokedAt = strings.Clone(u.ID), u.KeysRevokedAt
 		} else if maker != "" {
 			k = key(maker)

@@ -30,7 +30,8 @@ type OrgStored struct {
 // PruneEnded erases some of what revoked keys and deleted organizations have left. Each command goes on where the previous one
 // stopped. Result.Outcome is OutcomeMore if the next one should follow soon.
 //
-// From level 7 on, it also moves the quotas that an UpdateOwner has not reached to their owner's billing day.
+// From level 7 on, it also moves the quotas that an UpdateOwner has not reached to their owner's billing day. And it erases what
+// operators have deleted, whatever Before says.
 type PruneEnded struct {
 	// Before is the time before which a key or an organization must have ended, in Unix milliseconds.
 	Before int64 `cbor:"1,keyasint"`

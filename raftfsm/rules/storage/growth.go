@@ -27,6 +27,11 @@ var counted = [256]func(b *batch.Batch, id string, value []byte) string{
 	record.Idempotency:   ofAnswer,
 }
 
+// OrganizationOfRecord returns the organization for which a record counts, or "". The record must be of a kind that counts.
+func OrganizationOfRecord(b *batch.Batch, r batch.Record) string {
+	return counted[r.Key[0]](b, string(r.Key[1:]), r.Value)
+}
+
 // countsQuotas reports whether a key is that of an organization's number of quotas or balances.
 func countsQuotas(key string) bool {
 	return record.KindOf(key) == record.Quota && (key[1] == quota.TenantPrefix || key[1] == quota.StoredPrefix)

@@ -16,15 +16,13 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// API keys may fill only 1/keysPart of the room. So after a leak, a user can still replace the keys.
-const keysPart = 2
-
 // Settle counts what the command has changed in the current entry. It reports false if the command must be refused for lack of room.
 func Settle(b *batch.Batch, command state.Command) bool {
 	by := askerOf(command)
 	if by.imports || !changesCounted(b) || b.Level() < state.TenantLevel {
 		return true
 	}
+	by.restores = restores(command) && b.Level() >= state.Level7
 	grown, total := growth(b), int64(0)
 	for _, id := range slices.Sorted(maps.Keys(grown)) {
 		if by.operator {
@@ -43,6 +41,7 @@ type asker struct {
 	refusable, operator, imports, user bool
 	keyID                              string
 	restricts                          bool // the command can take access away, so it may use the reserve
+	restores                           bool // likewise, because the command gives access back
 }
 
 // askerOf names the commands that need room. Those that end something or sign a user in must always work, so they are not listed.
@@ -93,13 +92,28 @@ func restrictsKey(c *state.UpdateKey) bool {
 	return disables(c.Enabled) || c.Scopes != nil || c.Networks != nil || c.ExpiresAt != nil
 }
 
+// restores reports whether a command replaces a secret, or enables a key or an owner. Some backends send "enabled" with each change of
+// the metadata. That does not count, because it would use up the reserve.
+func restores(command state.Command) bool {
+	switch c := command.(type) {
+	case state.RotateKey, state.RepeatSecret:
+		return true
+	case state.UpdateKey:
+		return c.Enabled != nil && c.Metadata == nil && c.MetadataPatch == nil
+	case state.UpdateOwner:
+		return c.Enabled != nil && c.Metadata == nil && c.MetadataPatch == nil
+	}
+	return false
+}
+
 // fits reports whether the asker may add bytes to an organization, whose tenant has stored bytes then. It may spend the reserve.
 // Users and keys have separate reserves, so that a stolen key cannot use up that of the users.
 func (a asker) fits(b *batch.Batch, organization string, stored, added int64) bool {
 	if stored <= a.room(b) {
 		return true
 	}
-	if !a.restricts || stored-a.room(b) > maxBytes(b) {
+	mayUseReserve := a.restricts || a.restores
+	if !mayUseReserve || stored-a.room(b) > maxBytes(b) {
 		return false
 	}
 	return spend(b, record.ReserveKey(boundedTenant(b, organization), a.user), added, reserveMillis)
@@ -110,7 +124,7 @@ func (a asker) room(b *batch.Batch) int64 {
 	if a.user {
 		return maxBytes(b)
 	}
-	return maxBytes(b) / keysPart
+	return state.KeysRoom(maxBytes(b))
 }
 
 func maxBytes(b *batch.Batch) int64 {
