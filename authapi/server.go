@@ -72,6 +72,9 @@ type operations = operator.Service
 // Sellers returns the operators' commands about sellers and their owners.
 func (s *Server) Sellers() *operator.Sellers { return operator.NewSellers(s.operations) }
 
+// Repairs returns the operators' commands that do what members can do, and that delete accounts.
+func (s *Server) Repairs() *operator.Repairs { return operator.NewRepairs(s.operations) }
+
 // Importer returns what imports accounts in the name of an operator.
 func (s *Server) Importer(by operator.Operator) operator.Importer {
 	return operator.NewImporter(s.operations, by)

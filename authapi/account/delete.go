@@ -59,16 +59,17 @@ func (s *Service) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEven
 	}
 	events := []state.AuditEvent{
 		c.Event("user.deleted", user.PersonalOrg, cluster.KindUser, user.ID),
-		c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", endAccountDeleted),
+		c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", EndAccountDeleted),
 	}
 	for _, m := range memberships {
 		others, err := s.state.MembersOf(m.OrganizationID, "", 2)
 		if err != nil {
 			return nil, err
 		}
-		e := c.Event("member.removed", m.OrganizationID, cluster.KindUser, user.ID, "role", m.Role, "reason", endAccountDeleted)
-		if len(others) < 2 {
-			e = c.Event("organization.deleted", m.OrganizationID, cluster.KindOrganization, m.OrganizationID, "reason", endAccountDeleted)
+		e := c.Event("member.removed", m.OrganizationID, cluster.KindUser, user.ID, "role", m.Role, "reason", EndAccountDeleted)
+		mayEnd := m.Role == state.RoleOwner || s.state.Level() < state.Level7
+		if mayEnd && len(others) < 2 {
+			e = c.Event("organization.deleted", m.OrganizationID, cluster.KindOrganization, m.OrganizationID, "reason", EndAccountDeleted)
 		}
 		events = append(events, e)
 	}

@@ -26,11 +26,11 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	}
 	var alone []string
 	for _, m := range memberships {
-		others, err := s.hasOthers(m)
+		others, err := HasOthers(s.state, m)
 		switch {
 		case err != nil:
 			return err
-		case !others && m.OrganizationID != user.PersonalOrg:
+		case !others && m.Role == state.RoleOwner && m.OrganizationID != user.PersonalOrg:
 			alone = append(alone, m.OrganizationID)
 		}
 	}
@@ -42,7 +42,7 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 		indexes = append(indexes, i)
 		commands = append(commands, state.DeleteOrg{
 			OrganizationID: id, Actor: organization.Actor(c, organization.OpDeleteOrganization), At: c.Now.UnixMilli(),
-			Audit: []state.AuditEvent{c.Event("organization.deleted", id, cluster.KindOrganization, id, "reason", endAccountDeleted)},
+			Audit: []state.AuditEvent{c.Event("organization.deleted", id, cluster.KindOrganization, id, "reason", EndAccountDeleted)},
 		})
 	}
 	ctx, cancel := c.Context()
@@ -56,13 +56,13 @@ func (s *Service) endManyOrganizations(c *edge.Call, user *state.User) error {
 	return errors.Join(errs...)
 }
 
-// hasOthers reports whether an organization has members besides m. If it has and m is the only active owner, it also returns a
+// HasOthers reports whether an organization has members besides m. If it has and m is the only active owner, it also returns a
 // refusal.
-func (s *Service) hasOthers(m state.Membership) (bool, error) {
+func HasOthers(from cluster.State, m state.Membership) (bool, error) {
 	const page = 200
 	others, owners := false, m.Role != state.RoleOwner
 	for after := ""; ; {
-		list, err := s.state.MembersOf(m.OrganizationID, after, page)
+		list, err := from.MembersOf(m.OrganizationID, after, page)
 		if err != nil {
 			return false, err
 		}
@@ -72,7 +72,7 @@ func (s *Service) hasOthers(m state.Membership) (bool, error) {
 			}
 			others = true
 			if !owners && o.Role == state.RoleOwner {
-				u, err := s.state.User(o.UserID)
+				u, err := from.User(o.UserID)
 				if err != nil {
 					return false, err
 				}

@@ -19,7 +19,7 @@ const (
 	EndRevoked         = "revoked"
 	EndPasswordChanged = "password_changed"
 	endTokenReused     = "token_reused"
-	endAccountDeleted  = "account_deleted"
+	EndAccountDeleted  = "account_deleted"
 	EndDisabled        = "disabled"
 	endFactorChanged   = "second_factor_changed"
 	endTooMany         = "too_many_sessions"

@@ -33,6 +33,8 @@ type Organization struct {
 	Seller    bool           `json:"seller"`
 	// Overrides is nil if there are none, and includes expired ones. It is a pointer, so that an Organization stays comparable.
 	Overrides *[]owner.Override `json:"overrides"`
+	// Storage is nil for a seller, and in the answers of [Sellers].
+	Storage *Storage `json:"storage,omitempty"`
 }
 
 // Session is a live session of a user.
@@ -82,7 +84,15 @@ func (s *Service) ListUsers(query func(name string) string) (Page[User], error) 
 }
 
 // ListOrganizations lists the organizations that are not deleted, the oldest first. query has search, limit and cursor.
+// With largest=true, it lists those that take room instead, the largest account first.
 func (s *Service) ListOrganizations(query func(name string) string) (Page[Organization], error) {
+	switch query("largest") {
+	case "":
+	case "true":
+		return s.listLargest(query)
+	default:
+		return Page[Organization]{}, web.Invalid("largest", "must be true, or left out")
+	}
 	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
 		func(o *state.Organization) []string { return unlessDeleted(o.DeletedAt, o.ID, o.Name) }, s.showOrganization)
 }
@@ -95,13 +105,15 @@ func unlessDeleted(deletedAt int64, texts ...string) []string {
 	return texts
 }
 
-func (s *Service) showOrganization(o *state.Organization) (Organization, error) {
-	return newOrganization(s.settings.Live().Names, o), nil
+func (s *Service) showOrganization(o *state.Organization) (shown Organization, err error) {
+	shown = newOrganization(s.settings.Live().Names, o)
+	shown.Storage, err = s.storageOf(o)
+	return shown, err
 }
 
 func newOrganization(names policy.Names, o *state.Organization) Organization {
 	plan := web.TextOrNull(names.PlanName(o.Plan))
-	shown := Organization{o.ID, o.Name, o.Personal, plan, web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt), o.Metadata, o.Seller, nil}
+	shown := Organization{o.ID, o.Name, o.Personal, plan, web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt), o.Metadata, o.Seller, nil, nil}
 	if o.Overrides != "" {
 		shown.Overrides = new(owner.ShowOverrides(names, o.Overrides, time.Time{}))
 	}

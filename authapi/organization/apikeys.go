@@ -325,15 +325,15 @@ func (s *Service) handleGetKey(c *edge.Call) error {
 	return s.writeKey(c, key)
 }
 
-// updateKeyRequest tells an absent field (empty) from null. null removes the key's expiry or its own limit.
-type updateKeyRequest struct {
+// UpdateKeyRequest tells an absent field (empty) from null. null removes the key's expiry or its own limit.
+type UpdateKeyRequest struct {
 	KeyFields
-	Name      json.RawMessage `json:"name"`
-	Scopes    json.RawMessage `json:"scopes"`
-	ExpiresAt json.RawMessage `json:"expires_at"`
-	RateLimit json.RawMessage `json:"rate_limit"`
+	Name      json.RawMessage `json:"name,omitempty"`
+	Scopes    json.RawMessage `json:"scopes,omitempty"`
+	ExpiresAt json.RawMessage `json:"expires_at,omitempty"`
+	RateLimit json.RawMessage `json:"rate_limit,omitempty"`
 
-	MetadataPatch json.RawMessage `json:"metadata_patch"`
+	MetadataPatch json.RawMessage `json:"metadata_patch,omitempty"`
 }
 
 var jsonNull = []byte("null")
@@ -343,13 +343,16 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	var req updateKeyRequest
+	var req UpdateKeyRequest
 	if err := c.Decode(&req); err != nil {
 		return err
 	}
-	cmd, err := keyUpdate(c, key, req)
+	cmd, detail, err := KeyUpdate(c.Settings, c.Level(), c.Now, key, req)
 	if err != nil {
 		return err
+	}
+	if detail != nil {
+		cmd.Audit = []state.AuditEvent{c.Event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...)}
 	}
 	if cmd.IfMatch, err = IfMatch(c); err != nil {
 		return err
@@ -411,9 +414,9 @@ func (s *Service) permitUpdate(c *edge.Call, key *state.APIKey, cmd *state.Updat
 	return s.checkEffect(c, key, cmd)
 }
 
-// keyUpdate returns the command for a request, without its actor, or all mistakes at once. If the request changes nothing, the
-// command has no audit event.
-func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.UpdateKey, error) {
+// KeyUpdate returns the command for a request without its actor and event, and the event's details. It returns all mistakes at once.
+// If the request changes nothing, the details are nil.
+func KeyUpdate(set *policy.Set, level uint64, now time.Time, key *state.APIKey, req UpdateKeyRequest) (state.UpdateKey, []string, error) {
 	cmd := state.UpdateKey{KeyID: key.ID}
 	var wrong []web.FieldError
 	var changed []string
@@ -436,7 +439,7 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 		var scopes []string
 		detail := "must be an array of strings"
 		if json.Unmarshal(req.Scopes, &scopes) == nil && !bytes.Equal(req.Scopes, jsonNull) {
-			scopes, detail = c.Settings.CheckScopes(scopes)
+			scopes, detail = set.CheckScopes(scopes)
 		}
 		cmd.Scopes = &scopes
 		add("scopes", detail)
@@ -447,7 +450,7 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 		detail := "must be a string or null"
 		if json.Unmarshal(req.ExpiresAt, &text) == nil {
 			if detail = ""; text != nil {
-				at, detail = checkExpiry(*text, c.Now)
+				at, detail = checkExpiry(*text, now)
 			}
 		}
 		cmd.ExpiresAt = &at
@@ -464,7 +467,7 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 				add("rate_limit", "must be null or an object with limit and either window_seconds or window")
 			} else {
 				cmd.RateLimit, cmd.RateWindow = limit.Limit, limit.RateWindow()
-				wrong = append(wrong, CheckRateLimit(limit, c.Level())...)
+				wrong = append(wrong, CheckRateLimit(limit, level)...)
 			}
 		}
 	}
@@ -477,11 +480,9 @@ func keyUpdate(c *edge.Call, key *state.APIKey, req updateKeyRequest) (state.Upd
 	}
 	values := req.update(&cmd, add)
 	if err := web.InvalidFields(wrong); err != nil || len(changed) == 0 {
-		return cmd, err
+		return cmd, nil, err
 	}
-	detail := append([]string{"changed", strings.Join(changed, " ")}, values...)
-	cmd.Audit = []state.AuditEvent{c.Event("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...)}
-	return cmd, nil
+	return cmd, append([]string{"changed", strings.Join(changed, " ")}, values...), nil
 }
 
 // handleDeleteKey revokes a key and stops all keys that descend from it. If the key has no owner, it may be a backend's, and its

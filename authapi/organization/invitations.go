@@ -13,8 +13,8 @@ import (
 
 const invitationLife = 7 * 24 * time.Hour
 
-// invitationBody is an invitation as both sides see it.
-type invitationBody struct {
+// InvitationBody is an invitation as both sides see it.
+type InvitationBody struct {
 	OrganizationID   string `json:"organization_id"`
 	OrganizationName string `json:"organization_name"`
 	UserID           string `json:"user_id"`
@@ -74,24 +74,34 @@ func (s *Service) writeInvitations(c *edge.Call, of string, read func(of, after 
 	if err != nil {
 		return err
 	}
-	list, next := []invitationBody{}, ""
+	next := ""
 	if len(found) > limit {
 		found, next = found[:limit], key(&found[limit-1])
 	}
-	for _, i := range found {
-		org, err := s.state.Organization(i.OrganizationID)
-		if err != nil {
-			return err
-		}
-		name, err := s.username(i.UserID)
-		if err != nil {
-			return err
-		}
-		if org != nil && org.DeletedAt == 0 && name != "" && c.Now.UnixMilli() < i.ExpiresAt {
-			list = append(list, invitationBody{org.ID, org.Name, i.UserID, name, i.Role, web.FormatTime(i.CreatedAt), web.FormatTime(i.ExpiresAt)})
-		}
+	list, err := ShowInvitations(s.state, found, c.Now)
+	if err != nil {
+		return err
 	}
 	return c.WritePage(list, next)
+}
+
+// ShowInvitations returns those of the invitations that are not over.
+func ShowInvitations(from cluster.State, found []state.Invitation, now time.Time) ([]InvitationBody, error) {
+	list := []InvitationBody{}
+	for _, i := range found {
+		org, err := from.Organization(i.OrganizationID)
+		if err != nil {
+			return nil, err
+		}
+		user, err := from.User(i.UserID)
+		if err != nil {
+			return nil, err
+		}
+		if org != nil && org.DeletedAt == 0 && user != nil && user.DeletedAt == 0 && now.UnixMilli() < i.ExpiresAt {
+			list = append(list, InvitationBody{org.ID, org.Name, i.UserID, user.Username, i.Role, web.FormatTime(i.CreatedAt), web.FormatTime(i.ExpiresAt)})
+		}
+	}
+	return list, nil
 }
 
 // invitation finds an open invitation, or returns a 404.

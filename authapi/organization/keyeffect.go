@@ -98,13 +98,20 @@ func CheckEnable(key *state.APIKey) error {
 	return conflict(fmt.Sprintf("the key descends from %s, which is disabled; enable that key first", key.Makers.DisabledBy))
 }
 
-// checkEffect refuses an update that the rules would store, but that would not have the effect that it asks for. cmd has its actor.
-func (s *Service) checkEffect(c *edge.Call, key *state.APIKey, cmd *state.UpdateKey) error {
-	enables := cmd.Enabled != nil && *cmd.Enabled
-	if key.Suspended() && !enables && cmd.Owner != nil && *cmd.Owner == "" {
+// CheckUpdate returns a 409 if the key's makers would keep an update from having its effect, whoever asks for it.
+func CheckUpdate(key *state.APIKey, cmd *state.UpdateKey) error {
+	if cmd.Enabled != nil && *cmd.Enabled {
+		return CheckEnable(key)
+	}
+	if key.Suspended() && cmd.Owner != nil && *cmd.Owner == "" {
 		return conflict("without an owner the key would be revoked, as its maker is; enable the key first")
 	}
-	if err := CheckEnable(key); enables && err != nil {
+	return nil
+}
+
+// checkEffect refuses an update that the rules would store, but that would not have the effect that it asks for. cmd has its actor.
+func (s *Service) checkEffect(c *edge.Call, key *state.APIKey, cmd *state.UpdateKey) error {
+	if err := CheckUpdate(key, cmd); err != nil {
 		return err
 	}
 	if makers := key.Makers; makers != nil && cmd.Actor.KeyID != "" { // a user may give a key more than its makers have

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
@@ -168,8 +169,8 @@ func (s *Service) selectKeys(c *edge.Call, org, after string, limit int, filter 
 	}
 }
 
-// keyStatsBody sums up an organization's keys.
-type keyStatsBody struct {
+// KeyStats sums up an organization's keys.
+type KeyStats struct {
 	OrganizationID string  `json:"organization_id"`
 	Keys           int     `json:"keys"` // that are not revoked
 	Live           int     `json:"live"`
@@ -189,40 +190,49 @@ func (s *Service) handleKeyStats(c *edge.Call) error {
 	if _, err := s.Allow(c, OpManageKeys, org); err != nil {
 		return err
 	}
-	b := keyStatsBody{OrganizationID: org}
 	visible := KeyFilter{owner: c.Principal.Owner}
 	if c.Principal.IsTest() {
 		visible.environment = credential.EnvTest
 	}
+	stats, err := CountKeys(s.state, s.cfg.KeyUsage, org, visible, c.Now)
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusOK, stats)
+}
+
+// CountKeys sums up those keys of an organization that visible selects.
+func CountKeys(from cluster.State, uses KeyUsage, org string, visible KeyFilter, now time.Time) (KeyStats, error) {
+	b := KeyStats{OrganizationID: org}
 	var ids []string
-	after, states := "", NewKeyStates(s.state, c.Now)
+	after, states := "", NewKeyStates(from, now)
 	for looked := 0; looked < maxKeysCounted && !b.Complete; looked += KeyPage {
-		keys, err := visible.Candidates(s.state, org, after, KeyPage)
+		keys, err := visible.Candidates(from, org, after, KeyPage)
 		if err != nil {
-			return err
+			return b, err
 		}
 		for i := range keys {
 			after = keys[i].ID
 			if err := states.Apply(&keys[i]); err != nil {
-				return err
+				return b, err
 			}
-			if keys[i].RevokedAt != 0 || !visible.Selects(&keys[i], c.Now) {
+			if keys[i].RevokedAt != 0 || !visible.Selects(&keys[i], now) {
 				continue // it ended with its maker or its owner, or the caller does not see it
 			}
-			b.count(&keys[i], c.Now)
+			b.count(&keys[i], now)
 			ids = append(ids, strings.Clone(keys[i].ID)) // the id may share its memory with the whole record
 		}
 		b.Complete = len(keys) < KeyPage
 	}
-	usage, err := s.cfg.KeyUsage(ids...)
+	usage, err := uses(ids...)
 	if err != nil {
-		return err
+		return b, err
 	}
-	b.countUses(usage, c.Now)
-	return c.WriteJSON(http.StatusOK, b)
+	b.countUses(usage, now)
+	return b, nil
 }
 
-func (b *keyStatsBody) count(k *state.APIKey, now time.Time) {
+func (b *KeyStats) count(k *state.APIKey, now time.Time) {
 	b.Keys++
 	if k.Environment == credential.EnvTest {
 		b.Test++
@@ -234,7 +244,7 @@ func (b *keyStatsBody) count(k *state.APIKey, now time.Time) {
 	}
 }
 
-func (b *keyStatsBody) countUses(keys []state.KeyUsage, now time.Time) {
+func (b *KeyStats) countUses(keys []state.KeyUsage, now time.Time) {
 	lastUsed := int64(0)
 	for _, usage := range keys {
 		switch {

@@ -71,7 +71,8 @@ func (s *Service) userOf(r userRequest) (*state.User, error) {
 	return user, nil
 }
 
-func checkRole(role string, wrong []web.FieldError) []web.FieldError {
+// CheckRole adds a mistake to wrong if role is unknown.
+func CheckRole(role string, wrong []web.FieldError) []web.FieldError {
 	if slices.Contains(policy.RolesAll, role) {
 		return wrong
 	}
@@ -170,7 +171,7 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	if err := mayGive(c, a, req.Role); err != nil {
 		return err
 	}
-	if err := web.InvalidFields(checkRole(req.Role, req.check(nil))); err != nil {
+	if err := web.InvalidFields(CheckRole(req.Role, req.check(nil))); err != nil {
 		return err
 	}
 	once, err := s.idempotency.Begin(c)
@@ -223,7 +224,7 @@ func (s *Service) handleUpdateMember(c *edge.Call) error {
 	if err := mayGive(c, a, m.Role, req.Role); err != nil {
 		return err
 	}
-	if err := web.InvalidFields(checkRole(req.Role, nil)); err != nil {
+	if err := web.InvalidFields(CheckRole(req.Role, nil)); err != nil {
 		return err
 	}
 	ctx, cancel := c.Context()

@@ -21,7 +21,8 @@ import (
 
 // accountRoutes returns the calls about accounts with their handlers.
 func accountRoutes(api *authapi.Server, log *slog.Logger) []adminhttp.Route {
-	return slices.Concat(userRoutes(api), organizationRoutes(api), ownerRoutes(api), balanceRoutes(api), tokenRoutes(api), keyRoutes(api), usageRoutes(api, log))
+	return slices.Concat(userRoutes(api), organizationRoutes(api), ownerRoutes(api), balanceRoutes(api), tokenRoutes(api), keyRoutes(api),
+		repairRoutes(api), usageRoutes(api, log))
 }
 
 func userRoutes(api *authapi.Server) []adminhttp.Route {

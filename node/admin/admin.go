@@ -132,6 +132,7 @@ type Server struct {
 
 	http      *http.Server
 	importing *wait.Slots // accounts, by operators
+	full      fullAccounts
 }
 
 // New returns a server that does not listen yet.

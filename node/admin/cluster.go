@@ -175,6 +175,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		v.leaderNamedAt = a.membership.LeaderNamedAt(ctx)
 	}
 	v.others = a.membership.OtherClusters()
+	s.Warnings = append(s.Warnings, a.full.warnings(a.fsm.View())...)
 	v.countSpare()
 	v.diagnose()
 	return s, nil

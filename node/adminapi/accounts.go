@@ -24,7 +24,7 @@ var (
 
 // The calls about organizations.
 var (
-	ListOrganizations = get[operator.Page[operator.Organization]]("/v1/organizations", Read, pageQuery...)
+	ListOrganizations = get[operator.Page[operator.Organization]]("/v1/organizations", Read, append([]string{"largest"}, pageQuery...)...)
 	GetOrganization   = get[operator.Organization]("/v1/organizations/{organization}", Read)
 	ListMembers       = get[operator.Page[operator.Member]]("/v1/organizations/{organization}/members", Read, "limit", "cursor")
 	SetPlan           = post[PlanRequest, operator.PlanChange]("/v1/organizations/{organization}/plan", Operate)

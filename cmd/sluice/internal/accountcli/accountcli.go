@@ -24,6 +24,7 @@ type UserCommand struct {
 	Create      userCreateCommand   `cmd:"" help:"Create an account, and print its one-time password."`
 	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
 	Show        userShowCommand     `cmd:"" help:"Show a user and their organizations."`
+	Delete      userDeleteCommand   `cmd:"" help:"Delete a user with the organizations that the user owns alone. Their data is erased within the hour."`
 	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
 	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
 	SetPassword userPasswordCommand `cmd:"" help:"Give a user a one-time password, and print it."`

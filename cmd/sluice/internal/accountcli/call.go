@@ -27,6 +27,12 @@ type limitFlag struct {
 	Limit int `default:"100" help:"Maximum number of entries (1 to 100000)."`
 }
 
+// changeFlags are embedded by those of them that change an organization.
+type changeFlags struct {
+	Note string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
+	callFlags
+}
+
 func (f *callFlags) with(ctx context.Context, env shell.Env, caller adminclient.Caller, fn func(context.Context, call) error) error {
 	return f.As(ctx, env, caller, adminclient.DefaultTimeout, func(ctx context.Context, client *adminclient.Client) error {
 		return fn(ctx, call{Client: client, flags: &f.Flags, env: env})
@@ -49,6 +55,17 @@ func (f *callFlags) in(ctx context.Context, env shell.Env, caller adminclient.Ca
 // show sends a request and prints the answer.
 func show[T any](ctx context.Context, at call, to adminclient.Target, in any, text func(io.Writer, T) error) error {
 	return adminclient.Show(ctx, at.flags, at.env, at.Client, to, in, text)
+}
+
+// change is show for a body that may get an operator's note.
+func change[T any](ctx context.Context, at call, to adminclient.Target, body map[string]string, note string, text func(io.Writer, T) error) error {
+	if err := at.CheckNote(note); err != nil {
+		return err
+	}
+	if note != "" {
+		body["note"] = note
+	}
+	return show(ctx, at, to, body, text)
 }
 
 // showList prints up to limit elements of a list.

@@ -10,6 +10,7 @@ import (
 	"sluice/authapi/operator"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
 )
 
 // InvitationCommand is `sluice invitation`.
@@ -61,15 +62,16 @@ type invitationListCommand struct {
 
 // Run prints the invitations.
 func (c *invitationListCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.with(ctx, env, adminclient.UserOnly, func(ctx context.Context, at call) error {
-		list := publicMyInvitations
-		if c.Organization != "" {
-			org, err := at.Organization(ctx, c.Organization)
-			if err != nil {
-				return err
+	if c.Organization == "" {
+		return c.with(ctx, env, adminclient.UserFirst, func(ctx context.Context, at call) error {
+			if !at.Public {
+				return shell.Usagef("name an organization, or run `sluice login` to list your own invitations")
 			}
-			list = publicListInvitations.For(org)
-		}
+			return showList(ctx, at, publicMyInvitations, url.Values{}, c.Limit, writeInvitation)
+		})
+	}
+	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
+		list := at.Choose(publicListInvitations.For(at.org), adminapi.ListInvitations.For(at.org))
 		return showList(ctx, at, list, url.Values{}, c.Limit, writeInvitation)
 	})
 }
@@ -108,16 +110,17 @@ func (c *invitationDeclineCommand) Run(ctx context.Context, env shell.Env) error
 
 type invitationWithdrawCommand struct {
 	memberArguments
-	callFlags
+	changeFlags
 }
 
 // Run withdraws the invitation.
 func (c *invitationWithdrawCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		user, err := c.find(ctx, at, publicListInvitations)
 		if err != nil {
 			return err
 		}
-		return at.remove(ctx, publicWithdrawInvitation.For(at.org).For(user), "", user, ": invitation withdrawn")
+		to := at.Choose(publicWithdrawInvitation.For(at.org).For(user), adminapi.WithdrawInvitation.For(at.org).For(user))
+		return at.remove(ctx, to, c.Note, user, ": invitation withdrawn")
 	})
 }

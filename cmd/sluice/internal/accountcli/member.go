@@ -17,9 +17,9 @@ import (
 // MemberCommand is `sluice member`.
 type MemberCommand struct {
 	List    memberListCommand   `cmd:"" help:"List an organization's members."`
-	Add     memberAddCommand    `cmd:"" help:"Add a user to your organization. With auth.invitations, invite the user."`
-	SetRole memberRoleCommand   `cmd:"" help:"Give a member of your organization another role."`
-	Remove  memberRemoveCommand `cmd:"" help:"Remove a member from your organization, or leave it."`
+	Add     memberAddCommand    `cmd:"" help:"Add a user to an organization. With auth.invitations, members can only invite the user."`
+	SetRole memberRoleCommand   `cmd:"" help:"Give a member another role."`
+	Remove  memberRemoveCommand `cmd:"" help:"Remove a member from an organization, or leave it."`
 }
 
 // member is a member from either listener.
@@ -46,10 +46,17 @@ type memberArguments struct {
 // userID matches a whole id. A user name may also begin with usr_.
 var userID = regexp.MustCompile(`^usr_[0-9a-z]{26}$`)
 
-// find returns the user's id. It looks a name up in the organization's list of members or of invitations.
+// find returns the user's id. For a member, it looks a name up in the organization's list of members or of invitations.
 func (a memberArguments) find(ctx context.Context, at call, list adminapi.Endpoint) (id string, err error) {
 	if userID.MatchString(a.User) {
 		return a.User, nil
+	}
+	if !at.Public {
+		if err := adminclient.CheckName(a.User, "a user"); err != nil {
+			return "", err
+		}
+		user, err := adminclient.Call(ctx, at.Client, adminapi.GetUser.For(a.User), nil)
+		return user.ID, err
 	}
 	_, err = adminclient.EachListed(ctx, at.Client, list.For(at.org), url.Values{}, adminclient.MaxListed, func(m *member) error {
 		if strings.EqualFold(m.Username, a.User) {
@@ -61,6 +68,17 @@ func (a memberArguments) find(ctx context.Context, at call, list adminapi.Endpoi
 		err = fmt.Errorf("the user %q was not found in %s: see `sluice member list` and `sluice invitation list`", a.User, at.org)
 	}
 	return id, err
+}
+
+// userField returns the field of a body that takes this id or name of a user.
+func (at call) userField(user string) string {
+	switch {
+	case !at.Public:
+		return "user"
+	case userID.MatchString(user):
+		return "user_id"
+	}
+	return "username"
 }
 
 type memberListCommand struct {
@@ -79,49 +97,48 @@ func (c *memberListCommand) Run(ctx context.Context, env shell.Env) error {
 type memberAddCommand struct {
 	memberArguments
 	Role string `default:"member" help:"owner, admin, member or viewer."`
-	callFlags
+	changeFlags
 }
 
 // Run adds or invites the user.
 func (c *memberAddCommand) Run(ctx context.Context, env shell.Env) error {
-	field := "username"
-	if userID.MatchString(c.User) {
-		field = "user_id"
-	}
-	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
-		return show(ctx, at, publicAddMember.For(at.org), map[string]string{field: c.User, "role": c.Role}, writeMember)
+	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
+		to := at.Choose(publicAddMember.For(at.org), adminapi.AddOrgMember.For(at.org))
+		return change(ctx, at, to, map[string]string{at.userField(c.User): c.User, "role": c.Role}, c.Note, writeMember)
 	})
 }
 
 type memberRoleCommand struct {
 	memberArguments
 	Role string `arg:"" help:"owner, admin, member or viewer."`
-	callFlags
+	changeFlags
 }
 
 // Run changes the role.
 func (c *memberRoleCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		user, err := c.find(ctx, at, publicListMembers)
 		if err != nil {
 			return err
 		}
-		return show(ctx, at, publicUpdateMember.For(at.org).For(user), map[string]string{"role": c.Role}, writeMember)
+		to := at.Choose(publicUpdateMember.For(at.org).For(user), adminapi.UpdateOrgMember.For(at.org).For(user))
+		return change(ctx, at, to, map[string]string{"role": c.Role}, c.Note, writeMember)
 	})
 }
 
 type memberRemoveCommand struct {
 	memberArguments
-	callFlags
+	changeFlags
 }
 
 // Run removes the member.
 func (c *memberRemoveCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		user, err := c.find(ctx, at, publicListMembers)
 		if err != nil {
 			return err
 		}
-		return at.remove(ctx, publicRemoveMember.For(at.org).For(user), "", user, ": removed")
+		to := at.Choose(publicRemoveMember.For(at.org).For(user), adminapi.RemoveOrgMember.For(at.org).For(user))
+		return at.remove(ctx, to, c.Note, user, ": removed")
 	})
 }

@@ -18,11 +18,11 @@ import (
 // OrgCommand is `sluice org`.
 type OrgCommand struct {
 	List         orgListCommand      `cmd:"" help:"List organizations, the oldest first."`
-	Show         orgShowCommand      `cmd:"" help:"Show an organization."`
-	Create       orgCreateCommand    `cmd:"" help:"Create an organization, as a user. You become its owner."`
-	Rename       orgRenameCommand    `cmd:"" help:"Rename an organization, as a user."`
-	Transfer     orgTransferCommand  `cmd:"" help:"Make another member an owner, and yourself an admin."`
-	Delete       orgDeleteCommand    `cmd:"" help:"Delete an organization, as its owner. Its keys stop working."`
+	Show         orgShowCommand      `cmd:"" help:"Show an organization. Operators also see how much it stores."`
+	Create       orgCreateCommand    `cmd:"" help:"Create an organization. A user becomes its owner; an operator's has no members yet."`
+	Rename       orgRenameCommand    `cmd:"" help:"Rename an organization."`
+	Transfer     orgTransferCommand  `cmd:"" help:"Make another member an owner, and yourself an admin. An operator makes any user the only owner."`
+	Delete       orgDeleteCommand    `cmd:"" help:"Delete an organization. Its keys stop working. If an operator deletes it, its data is erased within the hour."`
 	SetPlan      orgPlanCommand      `cmd:"" help:"Set or remove an organization's plan."`
 	SetSeller    orgSellerCommand    `cmd:"" help:"Let an organization give plans, overrides and billing days to the owners of its keys."`
 	SetOverrides orgOverridesCommand `cmd:"" help:"Replace the limits of some policies for one organization."`
@@ -34,7 +34,8 @@ type orgArgument struct {
 }
 
 type orgListCommand struct {
-	Search *string `placeholder:"TEXT" help:"Only organizations with this text in their id or name (operators)."`
+	Search  *string `placeholder:"TEXT" help:"Only organizations with this text in their id or name (operators)."`
+	Largest bool    `help:"List those of the account that stores most first, including deleted ones that still take room (operators)."`
 	limitFlag
 	callFlags
 }
@@ -46,8 +47,11 @@ func (c *orgListCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	return c.with(ctx, env, adminclient.OperatorFirst, func(ctx context.Context, at call) error {
-		if at.Public && c.Search != nil {
-			return shell.Usagef("--search is for operators: add --config or --admin")
+		if at.Public && (c.Search != nil || c.Largest) {
+			return shell.Usagef("--search and --largest are for operators: add --config or --admin")
+		}
+		if c.Largest {
+			query.Set("largest", "true")
 		}
 		return showList(ctx, at, at.Organizations(), query, c.Limit, writeOrg)
 	})
@@ -67,6 +71,10 @@ func writeOrg(w io.Writer, o *operator.Organization) error {
 	if o.DeletedAt != nil {
 		kind += ", deleted since " + *o.DeletedAt
 	}
+	if s := o.Storage; s != nil {
+		kind += fmt.Sprintf(", stores %s (account %s, %s of %s)",
+			operator.FormatBytes(s.Bytes), s.AccountID, operator.FormatBytes(s.AccountBytes), operator.FormatBytes(s.MaxAccountBytes))
+	}
 	_, err := fmt.Fprintf(w, "%s made %s, plan %s%s: %s\n", o.ID, o.CreatedAt, shell.OrDash(shell.TextOf(o.Plan)), kind, o.Name)
 	return err
 }
@@ -85,58 +93,60 @@ func (c *orgShowCommand) Run(ctx context.Context, env shell.Env) error {
 
 type orgCreateCommand struct {
 	Name string `arg:"" help:"Name of the organization."`
-	callFlags
+	changeFlags
 }
 
 // Run creates the organization.
 func (c *orgCreateCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.with(ctx, env, adminclient.UserOnly, func(ctx context.Context, at call) error {
-		return show(ctx, at, publicCreateOrg, map[string]string{"name": c.Name}, writeOrg)
+	return c.with(ctx, env, adminclient.UserFirst, func(ctx context.Context, at call) error {
+		return change(ctx, at, at.Choose(publicCreateOrg, adminapi.CreateOrganization), map[string]string{"name": c.Name}, c.Note, writeOrg)
 	})
 }
 
 type orgRenameCommand struct {
 	orgArgument
 	Name string `arg:"" help:"New name."`
-	callFlags
+	changeFlags
 }
 
 // Run renames the organization.
 func (c *orgRenameCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
-		return show(ctx, at, publicUpdateOrg.For(at.org), map[string]string{"name": c.Name}, writeOrg)
+	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
+		to := at.Choose(publicUpdateOrg.For(at.org), adminapi.RenameOrganization.For(at.org))
+		return change(ctx, at, to, map[string]string{"name": c.Name}, c.Note, writeOrg)
 	})
 }
 
 type orgTransferCommand struct {
 	memberArguments
-	callFlags
+	changeFlags
 }
 
 // Run transfers the organization.
 func (c *orgTransferCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		user, err := c.find(ctx, at, publicListMembers)
 		if err != nil {
 			return err
 		}
-		return show(ctx, at, publicTransferOrg.For(at.org), map[string]string{"user_id": user}, writeOrg)
+		to := at.Choose(publicTransferOrg.For(at.org), adminapi.TransferOrganization.For(at.org))
+		return change(ctx, at, to, map[string]string{at.userField(user): user}, c.Note, writeOrg)
 	})
 }
 
 type orgDeleteCommand struct {
 	orgArgument
 	Yes bool `short:"y" help:"Confirm the deletion."`
-	callFlags
+	changeFlags
 }
 
 // Run deletes the organization.
 func (c *orgDeleteCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.in(ctx, env, adminclient.UserOnly, c.Organization, func(ctx context.Context, at call) error {
+	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		if !c.Yes {
 			return shell.Usagef("deleting %s stops all its keys and cannot be undone: add --yes", at.org)
 		}
-		return at.remove(ctx, publicDeleteOrg.For(at.org), "", at.org, ": deleted")
+		return at.remove(ctx, at.Choose(publicDeleteOrg.For(at.org), adminapi.DeleteOrganization.For(at.org)), c.Note, at.org, ": deleted")
 	})
 }
 

@@ -30,7 +30,7 @@ const (
 	UserFirst Caller = iota
 	// OperatorFirst acts as the user only if no admin listener is named, and none listens at the default address.
 	OperatorFirst
-	// UserOnly is for calls that only the public API has.
+	// UserOnly is for what only a person can decide, such as the answer to an invitation.
 	UserOnly
 	// OperatorOnly is for calls that only the admin listener has.
 	OperatorOnly

@@ -26,13 +26,8 @@ func TestCommands_AtANode(t *testing.T) {
 	ada, bob := []string{"HOME=" + t.TempDir(), nowhere}, []string{"HOME=" + t.TempDir(), nowhere}
 	operator := []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}
 	both := slices.Concat(ada, operator)
-	login, last := "login "+nodetest.PublicURL(m)+" --username ", ""
-	for _, step := range []struct {
-		who  []string
-		line string // LAST stands for the first word of the previous output
-		code int
-		want string
-	}{
+	login := "login " + nodetest.PublicURL(m) + " --username "
+	runCommandSteps(t, []commandStep{
 		{ada, login + "ada", 0, "signed in"},
 		{bob, login + "bob", 0, "signed in"},
 		{ada, "org create Old", 0, "^org_.*: Old"},
@@ -40,7 +35,7 @@ func TestCommands_AtANode(t *testing.T) {
 		{ada, "org list", 0, "(?s): Team.*using the public API"},
 		{ada, "org show Team --output json", 0, `"role": "owner"`},
 		{operator, "org show team", 1, `did you mean "Team"`},
-		{operator, "org create Other", 2, "sluice login"},
+		{operator, "invitation accept Team", 2, "sluice login"},
 		{operator, "org set-seller Team", 0, "seller yes"},
 
 		{ada, "member add Team bob", 0, "bob: invited as member"},
@@ -86,7 +81,21 @@ func TestCommands_AtANode(t *testing.T) {
 		{bob, "session end LAST", 0, "has ended"},
 		{operator, "user set-password bob", 0, "sessions have ended"},
 		{bob, "key list", 1, "run `sluice login` or `sluice logout`"},
-	} {
+	})
+}
+
+// commandStep is a command line with its exit code, and a regular expression for its output.
+type commandStep struct {
+	who  []string // the variables
+	line string   // LAST stands for the first word of the previous output
+	code int
+	want string
+}
+
+func runCommandSteps(t *testing.T, steps []commandStep) {
+	t.Helper()
+	last := ""
+	for _, step := range steps {
 		var stdout, stderr strings.Builder
 		env := shell.Env{Variables: step.who, Stdin: strings.NewReader("a fine long password"), Stdout: &stdout, Stderr: &stderr}
 		code := cli.Run(t.Context(), strings.Fields(strings.ReplaceAll(step.line, "LAST", last)), env)

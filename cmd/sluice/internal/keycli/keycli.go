@@ -24,7 +24,7 @@ type Command struct {
 	Create  keyCreateCommand  `cmd:"" help:"Create an API key and print its secret."`
 	List    keyListCommand    `cmd:"" help:"List API keys, by organization and age."`
 	Show    keyShowCommand    `cmd:"" help:"Show an API key with its organization and its last use."`
-	Update  keyUpdateCommand  `cmd:"" help:"Change an API key, as a user. What you leave out stays as it is."`
+	Update  keyUpdateCommand  `cmd:"" help:"Change an API key. What you leave out stays as it is."`
 	Enable  keyEnableCommand  `cmd:"" help:"Enable a disabled API key."`
 	Disable keyDisableCommand `cmd:"" help:"Disable an API key and the keys that it created."`
 	Rotate  keyRotateCommand  `cmd:"" help:"Give an API key a new secret and print it."`
@@ -33,7 +33,7 @@ type Command struct {
 	Verify  keyVerifyCommand  `cmd:"" help:"Check a key or a token. Exits with 1 if it is refused."`
 	Periods keyPeriodsCommand `cmd:"" help:"Show what each quota has served in each period, for invoices."`
 	Usage   keyUsageCommand   `cmd:"" help:"Show the requests of a key, an owner or an organization over time."`
-	Stats   keyStatsCommand   `cmd:"" help:"Count an organization's keys, as a user."`
+	Stats   keyStatsCommand   `cmd:"" help:"Count an organization's keys."`
 
 	SetLimit keySetLimitCommand `cmd:"" help:"Give an API key its own limit, which may be above its plan (operators)."`
 	Delete   keyRevokeCommand   `cmd:"" hidden:"" help:"Another name for 'sluice key revoke'."`

@@ -2,14 +2,13 @@ package keycli
 
 import (
 	"context"
-	"io"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
-	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
 )
 
 type keyUpdateCommand struct {
@@ -21,6 +20,7 @@ type keyUpdateCommand struct {
 	Expires  *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`
 	keyLimitFlags
 	Clear []string `placeholder:"FIELD" help:"Remove scope, owner, metadata, network, expires or limit."`
+	Note  string   `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
 	namedKey
 }
 
@@ -76,8 +76,11 @@ func (c *keyUpdateCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	c.caller = adminclient.UserOnly
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
-		return adminclient.Show(ctx, &c.Flags, env, client.Client, publicUpdateKey.For(id), body, func(w io.Writer, k shownKey) error { return k.write(w) })
+		key := new(shownKey)
+		if err := client.change(ctx, client.Choose(publicUpdateKey.For(id), adminapi.UpdateKey.For(id)), body, c.Note, key); err != nil {
+			return err
+		}
+		return c.Print(env, key, key.write)
 	})
 }

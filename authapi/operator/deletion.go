@@ -1,0 +1,171 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+
+	"sluice/authapi/account"
+	"sluice/authapi/cluster"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// DeleteOrganization deletes an organization. The leader then erases its data, also if its owner has deleted it before.
+func (rs *Repairs) DeleteOrganization(ctx context.Context, by Operator, id, note string) error {
+	r := repair{rs.s, by, note}
+	org, err := r.lookUpOrganization(id)
+	if err != nil {
+		return err
+	}
+	if err := checkDeletable(org); err != nil {
+		return err
+	}
+	return r.propose(ctx, r.deletion(id, "name", org.Name))
+}
+
+func checkDeletable(org Organization) error {
+	switch {
+	case org.ID == DefaultOrgID:
+		return errConflict("the organization default belongs to the operators and cannot be deleted")
+	case org.Seller && org.DeletedAt == nil:
+		return errConflict(fmt.Sprintf("%s is a seller, and its customers would lose their keys: "+
+			"if you want that, run `sluice org set-seller %[1]s --off` first", org.ID))
+	}
+	return nil
+}
+
+func (r repair) deletion(id string, detail ...string) state.Command {
+	return state.DeleteOrg{
+		OrganizationID: id, Actor: asOperator, At: r.now(), Audit: r.audit("organization.deleted", id, cluster.KindOrganization, id, detail...),
+	}
+}
+
+// DeleteUser deletes an account with its personal organization, and with the organizations that the user owns alone. The leader then
+// erases their data, and that of the account's organizations that were deleted before. So the user may be a deleted one.
+//
+// It checks all organizations before it changes any. If the cluster fails in between, call it again.
+func (rs *Repairs) DeleteUser(ctx context.Context, by Operator, name, note string) (User, error) {
+	r := repair{rs.s, by, note}
+	user, err := r.lookUpUser(name)
+	if err != nil {
+		return User{}, operatorError(err)
+	}
+	departures, err := r.departures(user)
+	if err != nil {
+		return User{}, err
+	}
+	leftovers, err := r.leftovers(user)
+	if err != nil {
+		return User{}, err
+	}
+	if err := r.proposeAll(ctx, departures); err != nil {
+		return User{}, err
+	}
+	if err := r.endAccount(ctx, user); err != nil {
+		return User{}, err
+	}
+	if err := r.proposeAll(ctx, leftovers); err != nil {
+		return User{}, err
+	}
+	return r.FindUser(user.ID)
+}
+
+// departures returns a command for each of the user's organizations but the personal one. They would not fit into one entry.
+func (r repair) departures(user *state.User) (commands []state.Command, err error) {
+	memberships, err := r.state.MembershipsOf(user.ID)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range memberships {
+		ends, err := r.endsWith(user, m)
+		if err != nil {
+			return nil, err
+		}
+		if !ends {
+			commands = append(commands, r.removal(&m, "reason", account.EndAccountDeleted))
+			continue
+		}
+		org, err := r.FindOrganization(m.OrganizationID)
+		if err != nil {
+			return nil, err
+		}
+		if err := checkDeletable(org); err != nil {
+			return nil, err
+		}
+		if !org.Personal {
+			commands = append(commands, r.deletion(org.ID, "reason", account.EndAccountDeleted))
+		}
+	}
+	return commands, nil
+}
+
+// endsWith reports whether the organization of a membership ends with the user. It returns an error if other members would be left
+// without an owner.
+func (r repair) endsWith(user *state.User, m state.Membership) (bool, error) {
+	switch {
+	case m.OrganizationID == user.PersonalOrg:
+		return true, nil
+	case m.Role != state.RoleOwner:
+		return false, nil
+	}
+	others, err := account.HasOthers(r.state, m)
+	if cluster.RefusedWith(err, state.CodeLastOwner) {
+		return false, web.NewProblem(http.StatusConflict, state.CodeLastOwner, fmt.Sprintf("the other members of %s would have no active owner: "+
+			"run `sluice org transfer %[1]s USER` or `sluice org delete %[1]s` first", m.OrganizationID))
+	}
+	return !others, err
+}
+
+// leftovers returns a command for each deleted organization that still takes room of the user's account. The commands have no events,
+// because an account can have very many such organizations.
+func (r repair) leftovers(user *state.User) (commands []state.Command, err error) {
+	parts, err := r.storedParts(user.ID)
+	if err != nil {
+		return nil, err
+	}
+	for _, part := range parts {
+		org, err := r.state.Organization(part.OrganizationID)
+		if err != nil {
+			return nil, err
+		}
+		if org != nil && org.DeletedAt != 0 {
+			commands = append(commands, state.DeleteOrg{OrganizationID: org.ID, Actor: asOperator})
+		}
+	}
+	return commands, nil
+}
+
+func (r repair) endAccount(ctx context.Context, user *state.User) error {
+	org := user.PersonalOrg
+	deleted := r.audit("user.deleted", org, cluster.KindUser, user.ID)
+	if user.DeletedAt != 0 {
+		return r.propose(ctx, state.DeleteOrg{OrganizationID: org, Actor: asOperator, Audit: deleted})
+	}
+	events := slices.Concat(deleted,
+		r.audit("session.ended", org, cluster.KindUser, user.ID, "reason", account.EndAccountDeleted),
+		r.audit("organization.deleted", org, cluster.KindOrganization, org, "reason", account.EndAccountDeleted))
+	return r.propose(ctx, state.DeleteUser{UserID: user.ID, Operator: true, At: r.now(), Audit: cluster.InOrder(events...)})
+}
+
+// deletesAtOnce is how many commands of a deletion wait for the log at the same time.
+const deletesAtOnce = 16
+
+// proposeAll stops after the first error.
+func (r repair) proposeAll(ctx context.Context, commands []state.Command) error {
+	for some := range slices.Chunk(commands, deletesAtOnce) {
+		failures := make([]error, len(some))
+		var wg sync.WaitGroup
+		for i, cmd := range some {
+			wg.Go(func() { failures[i] = r.propose(ctx, cmd) })
+		}
+		wg.Wait()
+		if err := cmp.Or(failures...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

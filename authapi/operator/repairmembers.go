@@ -1,0 +1,185 @@
+package operator
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// checkRole returns an error unless members of the organization can have this role.
+func checkRole(organizationID, role string) error {
+	if organizationID == DefaultOrgID && role == state.RoleOwner {
+		return errConflict("the organization default belongs to the operators and has no owners: make the user an admin")
+	}
+	return web.InvalidFields(organization.CheckRole(role, nil))
+}
+
+// userFor finds a user whose place in an organization is about to change.
+func (r repair) userFor(organizationID, name string) (*state.User, error) {
+	user, err := r.lookUpUser(name)
+	if err != nil {
+		return nil, operatorError(err)
+	}
+	_, err = r.FindOrganization(organizationID)
+	return user, err
+}
+
+// newcomer is userFor for a user who is to get a role.
+func (r repair) newcomer(organizationID, name, role string) (*state.User, error) {
+	if name == "" {
+		return nil, web.Invalid("user", "is required: an id, a user name or an e-mail address")
+	}
+	user, err := r.userFor(organizationID, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case user.DisabledAt != 0:
+		return nil, errConflict("the user is disabled; enable the user first")
+	}
+	return user, checkRole(organizationID, role)
+}
+
+func (r repair) member(organizationID, name string) (*state.Membership, error) {
+	user, err := r.userFor(organizationID, name)
+	if err != nil {
+		return nil, err
+	}
+	m, err := r.state.Membership(organizationID, user.ID)
+	if err == nil && m == nil {
+		return nil, web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the user is not a member of this organization: see `sluice member list`")
+	}
+	return m, err
+}
+
+// AddMember makes a user a member at once, even if members must send invitations.
+func (rs *Repairs) AddMember(ctx context.Context, by Operator, organizationID, name, role, note string) (Member, error) {
+	r := repair{rs.s, by, note}
+	user, err := r.newcomer(organizationID, name, role)
+	if err != nil {
+		return Member{}, err
+	}
+	m := state.Membership{OrganizationID: organizationID, UserID: user.ID, Role: role, CreatedAt: r.now()}
+	err = r.propose(ctx, state.AddMember{
+		Membership: m, Actor: asOperator, Audit: r.audit("member.added", organizationID, cluster.KindUser, user.ID, "role", role),
+	})
+	if err != nil {
+		return Member{}, err
+	}
+	return showMember(r.state, &m)
+}
+
+// SetRole gives a member another role.
+func (rs *Repairs) SetRole(ctx context.Context, by Operator, organizationID, name, role, note string) (Member, error) {
+	r := repair{rs.s, by, note}
+	if err := checkRole(organizationID, role); err != nil {
+		return Member{}, err
+	}
+	m, err := r.member(organizationID, name)
+	if err != nil {
+		return Member{}, err
+	}
+	err = r.propose(ctx, state.UpdateMember{
+		OrganizationID: organizationID, UserID: m.UserID, Role: role, Actor: asOperator, At: r.now(),
+		Audit: r.audit("member.updated", organizationID, cluster.KindUser, m.UserID, "from", m.Role, "role", role),
+	})
+	if err != nil {
+		return Member{}, err
+	}
+	m.Role = role
+	return showMember(r.state, m)
+}
+
+// RemoveMember ends a membership.
+func (rs *Repairs) RemoveMember(ctx context.Context, by Operator, organizationID, name, note string) error {
+	r := repair{rs.s, by, note}
+	m, err := r.member(organizationID, name)
+	if err != nil {
+		return err
+	}
+	return r.propose(ctx, r.removal(m))
+}
+
+func (r repair) removal(m *state.Membership, detail ...string) state.Command {
+	return state.RemoveMember{
+		OrganizationID: m.OrganizationID, UserID: m.UserID, Actor: asOperator, At: r.now(),
+		Audit: r.audit("member.removed", m.OrganizationID, cluster.KindUser, m.UserID, append([]string{"role", m.Role}, detail...)...),
+	}
+}
+
+// TransferOrganization makes a user the only owner. The user need not be a member. The previous owners stay as admins.
+func (rs *Repairs) TransferOrganization(ctx context.Context, by Operator, id, name, note string) (Organization, error) {
+	r := repair{rs.s, by, note}
+	user, err := r.newcomer(id, name, state.RoleOwner)
+	if err != nil {
+		return Organization{}, err
+	}
+	previous, err := r.ownersOf(id)
+	if err != nil {
+		return Organization{}, err
+	}
+	err = r.propose(ctx, state.TransferOrg{
+		OrganizationID: id, ToUserID: user.ID, Actor: asOperator, At: r.now(),
+		Audit: r.audit("organization.transferred", id, cluster.KindOrganization, id, "from", strings.Join(previous, " "), "to", user.ID),
+	})
+	if err != nil {
+		return Organization{}, err
+	}
+	return r.FindOrganization(id)
+}
+
+// ownersOf returns the ids of the users who own an organization.
+func (r repair) ownersOf(organizationID string) (ids []string, err error) {
+	const maxMembers = 1000
+	members, err := r.state.MembersOf(organizationID, "", maxMembers)
+	for _, m := range members {
+		if m.Role == state.RoleOwner {
+			ids = append(ids, m.UserID)
+		}
+	}
+	return ids, err
+}
+
+// ListInvitations lists an organization's open invitations by their users' ids. query has limit and cursor.
+func (rs *Repairs) ListInvitations(organizationID string, query func(name string) string) (page Page[organization.InvitationBody], err error) {
+	s := rs.s
+	if _, err := s.FindOrganization(organizationID); err != nil {
+		return page, err
+	}
+	read := func(after string, limit int) ([]state.Invitation, error) {
+		return s.state.InvitationsTo(organizationID, after, limit)
+	}
+	found, err := listForOperator(s, "invitations", organizationID, query, read, func(i *state.Invitation) string { return i.UserID },
+		func(i *state.Invitation) []string { return []string{i.UserID} },
+		func(i *state.Invitation) (state.Invitation, error) { return *i, nil })
+	if err != nil {
+		return page, err
+	}
+	page.NextCursor = found.NextCursor
+	page.Data, err = organization.ShowInvitations(s.state, found.Data, s.clock())
+	return page, err
+}
+
+// WithdrawInvitation ends a user's invitation.
+func (rs *Repairs) WithdrawInvitation(ctx context.Context, by Operator, organizationID, name, note string) error {
+	r := repair{rs.s, by, note}
+	user, err := r.userFor(organizationID, name)
+	if err != nil {
+		return err
+	}
+	i, err := r.state.Invitation(organizationID, user.ID)
+	if err != nil {
+		return err
+	}
+	if i == nil {
+		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "this organization has not invited the user: see `sluice invitation list`")
+	}
+	return r.propose(ctx, state.EndInvitation{
+		OrganizationID: organizationID, UserID: user.ID, Actor: asOperator,
+		Audit: r.audit("invitation.withdrawn", organizationID, cluster.KindUser, user.ID, "role", i.Role),
+	})
+}

@@ -1,0 +1,140 @@
+package operator
+
+import (
+	"context"
+	"net/http"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// Repairs lets operators do in any organization what its members can do, and delete accounts. It proposes the members' own commands
+// with the operator as their actor, so the same rules decide. It is safe for concurrent use.
+//
+// A user is named by id, user name or e-mail address. A note goes into the audit log and may be "".
+type Repairs struct{ s *Service }
+
+// NewRepairs returns these commands for the cluster of s.
+func NewRepairs(s *Service) *Repairs { return &Repairs{s} }
+
+// repair is one call of an operator.
+type repair struct {
+	*Service
+	by   Operator
+	note string
+}
+
+// audit returns an event that names the operator.
+func (r repair) audit(name, organizationID, subjectType, subjectID string, detail ...string) []state.AuditEvent {
+	return []state.AuditEvent{r.by.event(r.clock(), name, organizationID, subjectType, subjectID, noted(r.note, detail...)...)}
+}
+
+func (r repair) now() int64 { return r.clock().UnixMilli() }
+
+func (r repair) propose(ctx context.Context, cmd state.Command) error {
+	if err := checkNote(r.note); err != nil {
+		return err
+	}
+	ctx, cancel := r.operatorContext(ctx)
+	defer cancel()
+	if err := r.cluster.NeedLevel(ctx, asOperator, r.state.Level(), state.Level7); err != nil {
+		return operatorError(err)
+	}
+	_, err := r.cluster.Propose(ctx, cmd)
+	return operatorError(err)
+}
+
+func errConflict(detail string) error {
+	return web.NewProblem(http.StatusConflict, state.CodeConflict, detail)
+}
+
+// lookUpOrganization finds an organization that is about to be changed, even a deleted one.
+func (s *Service) lookUpOrganization(id string) (Organization, error) {
+	if err := s.cluster.CatchUpToWrite(); err != nil {
+		return Organization{}, operatorError(err)
+	}
+	return s.FindOrganization(id)
+}
+
+// CreateOrganization creates an organization without members.
+func (rs *Repairs) CreateOrganization(ctx context.Context, by Operator, name, note string) (Organization, error) {
+	r := repair{rs.s, by, note}
+	name, err := checkOrganizationName(name)
+	if err != nil {
+		return Organization{}, err
+	}
+	org := state.Organization{ID: web.NewID(web.IDOrganization, r.clock()), Name: name, CreatedAt: r.now()}
+	err = r.propose(ctx, state.CreateOrg{
+		Organization: org, Actor: &asOperator, Audit: r.audit("organization.created", org.ID, cluster.KindOrganization, org.ID, "name", name),
+	})
+	if err != nil {
+		return Organization{}, err
+	}
+	return r.showOrganization(&org)
+}
+
+func checkOrganizationName(given string) (string, error) {
+	name, wrong := web.CheckName(given)
+	if name == DefaultOrgName { // the commands would take it for the other one
+		wrong = "is that of the operators' own organization, which `sluice key create NAME` creates: choose another"
+	}
+	if wrong != "" {
+		return "", web.Invalid("name", wrong)
+	}
+	return name, nil
+}
+
+// RenameOrganization gives an organization another name.
+func (rs *Repairs) RenameOrganization(ctx context.Context, by Operator, id, name, note string) (org Organization, err error) {
+	r := repair{rs.s, by, note}
+	if org, err = r.lookUpOrganization(id); err != nil {
+		return org, err
+	}
+	if id != DefaultOrgID || name != DefaultOrgName {
+		if name, err = checkOrganizationName(name); err != nil {
+			return org, err
+		}
+	}
+	org.Name = name
+	return org, r.propose(ctx, state.UpdateOrg{
+		OrganizationID: id, Actor: asOperator, Name: &name, At: r.now(),
+		Audit: r.audit("organization.updated", id, cluster.KindOrganization, id, "name", name),
+	})
+}
+
+// UpdateKey changes the fields of a key that req has. As with [Service.SetKeyLimit], a limit may be above the plan.
+func (rs *Repairs) UpdateKey(ctx context.Context, by Operator, name string, req organization.UpdateKeyRequest, note string) (Key, error) {
+	r := repair{rs.s, by, note}
+	key, err := r.lookUpKey(name)
+	if err != nil {
+		return Key{}, operatorError(err)
+	}
+	cmd, detail, err := organization.KeyUpdate(r.settings.Live(), r.state.Level(), r.clock(), key, req)
+	if err != nil {
+		return Key{}, err
+	}
+	if err := organization.CheckUpdate(key, &cmd); err != nil {
+		return Key{}, err
+	}
+	if detail == nil {
+		return r.operatorKey(key)
+	}
+	cmd.Actor = asOperator
+	cmd.Audit = r.audit("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...)
+	if err := r.propose(ctx, cmd); err != nil {
+		return Key{}, err
+	}
+	return r.changedKey(key.ID, "")
+}
+
+// CountKeys sums up an organization's keys.
+func (rs *Repairs) CountKeys(organizationID string) (organization.KeyStats, error) {
+	s := rs.s
+	s.cluster.CatchUpToRead()
+	if _, err := s.FindOrganization(organizationID); err != nil {
+		return organization.KeyStats{}, err
+	}
+	return organization.CountKeys(s.state, s.cfg.KeyUsage, organizationID, organization.KeyFilter{}, s.clock())
+}
