@@ -249,6 +249,9 @@ func (n *Node) openStores() error {
 	if err := n.data.ModeError(); err != nil {
 		n.log.Warn("the data directory keeps its mode", "component", "storage", "error", err)
 	}
+	for _, note := range n.cfg.EmptyVariableNotes() {
+		n.log.Warn("an environment variable is empty", "component", "config", "problem", note)
+	}
 	for _, note := range n.cfg.SecretFileNotes() {
 		n.log.Warn("a secret is open to others", "component", "secrets", "problem", note)
 	}

@@ -102,7 +102,8 @@ type Config struct {
 	// IdentityHeaders names the headers that identify the caller to applications.
 	IdentityHeaders IdentityHeadersConfig `toml:"identity_headers"`
 
-	origins *tomlfile.Origins // nil if the Config was not loaded
+	origins        *tomlfile.Origins // nil if the Config was not loaded
+	emptyVariables []string          // see EmptyVariableNotes
 }
 
 // Default returns the configuration of an empty file. It is not complete: a node also needs its two secrets and either

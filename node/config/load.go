@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -298,6 +299,8 @@ func (c *Config) override(environ []string) []tomlfile.Problem {
 		})
 	})
 	s := tomlfile.NewSetter(c, c.origins, false)
+	fromFile := c.origins.Clone()
+	s.SkipEmpty = func(variable, key string, typ reflect.Type) bool { return c.skipEmpty(fromFile, variable, key, typ) }
 	for _, v := range variables {
 		s.SetVariable(v.name, v.path, v.value)
 	}

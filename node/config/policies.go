@@ -95,7 +95,7 @@ func (c *Config) policies() []namedPolicy {
 
 // Notes returns warnings about a valid configuration, one sentence each.
 func (c Config) Notes() []string {
-	var notes []string
+	notes := c.EmptyVariableNotes()
 	if failover := c.Raft.HeartbeatTimeout + c.Raft.ElectionTimeout; c.Auth.MaxStaleness <= failover && c.Auth.OnStale == "refuse" {
 		notes = append(notes, fmt.Sprintf("auth.max_staleness is %s and a failover may take longer than %s: nodes will refuse credentials for a moment whenever the leader is lost",
 			c.Auth.MaxStaleness, failover))

@@ -19,6 +19,9 @@ import (
 
 // Setter writes what TOML or the environment says into a struct and notes what does not fit.
 type Setter struct {
+	// SkipEmpty is called for each variable that is empty, and reports whether to ignore it. If it is nil, none is ignored.
+	SkipEmpty func(variable, key string, typ reflect.Type) bool
+
 	root     reflect.Value // the struct
 	origins  *Origins
 	kept     bool // the values are in force already: texts are taken as they are
@@ -293,6 +296,9 @@ func (s *Setter) descend(v reflect.Value, key, name string, path []string, text 
 // setText writes an environment variable's text: texts and durations as they are, numbers and truth values as in TOML,
 // lists separated by commas or as in TOML, tables and lists of tables as in TOML.
 func (s *Setter) setText(v reflect.Value, key, name, text string) {
+	if hasNoValue(v, text) && s.SkipEmpty != nil && s.SkipEmpty(name, key, v.Type()) {
+		return
+	}
 	s.origins.Forget(key)
 	s.origins.places[key] = Place{Source: name, Environment: true}
 	trimmed := strings.TrimSpace(text)
@@ -347,6 +353,14 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 		}
 		s.set(v, key, document["value"])
 	}
+}
+
+// hasNoValue reports whether a variable's text has no value for v. Of a list "${A},${B}", only the comma may be left.
+func hasNoValue(v reflect.Value, text string) bool {
+	if v.Kind() == reflect.Slice {
+		text = strings.ReplaceAll(text, ",", "")
+	}
+	return strings.TrimSpace(text) == ""
 }
 
 func setIndex(v reflect.Value, name string, element reflect.Value) {
