@@ -199,6 +199,9 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"tracing.ca":              {ca, ".Tracing.RootCAs", "certificates"},
 
 		"routes.0.upstream_ca_file":            {ca, ".Routes.0.UpstreamCA", "certificates"},
+		"oauth.google.ca_file":                 {ca, ".OAuth.Google.CA", "certificates"},
+		"oauth.github.ca_file":                 {ca, ".OAuth.GitHub.CA", "certificates"},
+		"oauth.providers.x.ca_file":            {ca, ".OAuth.Providers.x.CA", "certificates"},
 		"oauth.google.client_secret_file":      {tokenFile, ".OAuth.Google.ClientSecret", token},
 		"oauth.github.client_secret_file":      {tokenFile, ".OAuth.GitHub.ClientSecret", token},
 		"oauth.providers.x.client_secret_file": {tokenFile, ".OAuth.Providers.x.ClientSecret", token},

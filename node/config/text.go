@@ -74,6 +74,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 	}
 	for _, p := range c.OAuth.All() {
 		fn(p.Key+".client_secret_file", &p.ClientSecretFile)
+		fn(p.Key+".ca_file", &p.CAFile)
 		p.Put() // what a map holds has no address
 	}
 	if socket, ok := netname.SocketPath(c.Admin.Listen); ok && !strings.HasPrefix(socket, "@") {

@@ -2,6 +2,7 @@ package trust
 
 import (
 	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -37,6 +38,7 @@ type ProviderConfig struct {
 	TokenURL         string        `toml:"token_url"`
 	UserInfoURL      string        `toml:"userinfo_url"`
 	JWKSURL          string        `toml:"jwks_url"`
+	CAFile           string        `toml:"ca_file"` // PEM; "": the system's authorities
 	Scopes           []string      `toml:"scopes"`
 }
 
@@ -108,6 +110,14 @@ func (p *Provider) clientSecret() (string, error) {
 	return string(p.ClientSecret), nil
 }
 
+// authorities reads a provider's ca_file. It returns nil if the provider has none.
+func (p *Provider) authorities() (*x509.CertPool, error) {
+	if p.CAFile == "" {
+		return nil, nil
+	}
+	return secret.LoadPool(p.CAFile)
+}
+
 // Load translates the enabled providers for package authapi. It reads their secret files.
 func (c *OAuthConfig) Load() (authapi.OAuthConfig, error) {
 	out := authapi.OAuthConfig{RedirectURIs: slices.Clone(c.RedirectURIs)}
@@ -116,10 +126,14 @@ func (c *OAuthConfig) Load() (authapi.OAuthConfig, error) {
 		if err != nil {
 			return out, err
 		}
+		ca, err := p.authorities()
+		if err != nil {
+			return out, fmt.Errorf("read %s.ca_file: %w", p.Key, err)
+		}
 		out.Providers = append(out.Providers, authapi.OAuthProvider{
 			Name: p.name, Kind: p.kind, ClientID: p.ClientID, ClientSecret: secret, Issuer: p.Issuer, PreviousIssuers: append([]string(nil), p.PreviousIssuers...), AuthURL: p.AuthURL,
 			TokenURL: p.TokenURL, UserInfoURL: p.UserInfoURL, JWKSURL: p.JWKSURL, Scopes: slices.Clone(p.Scopes),
-			TrustEmail: p.trustEmail,
+			TrustEmail: p.trustEmail, CA: ca,
 		})
 	}
 	return out, nil
@@ -202,6 +216,9 @@ func (v *Checker) provider(p Provider) {
 	}
 	if problem := tomlfile.WordProblem(p.ClientID); problem != "" {
 		v.Fail(p.Key+".client_id", "%s (it is %s)", problem, logging.Quote(p.ClientID))
+	}
+	if _, err := p.authorities(); err != nil {
+		v.Fail(p.Key+".ca_file", "%v", err)
 	}
 	type setting struct{ name, value string }
 	urls := []setting{{"issuer", p.Issuer}, {"auth_url", p.AuthURL}, {"token_url", p.TokenURL}, {"userinfo_url", p.UserInfoURL}, {"jwks_url", p.JWKSURL}}

@@ -2,6 +2,7 @@ package oauth
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -44,6 +45,8 @@ type Provider struct {
 	// TrustEmail treats the provider's e-mail addresses as verified, whatever it says. It is allowed only for KindOIDC, and not
 	// for Google.
 	TrustEmail bool
+	// CA has the authorities of the provider's TLS certificates. nil means those of the system.
+	CA *x509.CertPool
 }
 
 // Kinds of providers.
@@ -188,9 +191,9 @@ func CheckRedirectURI(uri string, secure bool) error {
 type clients struct {
 	providers map[string]*provider
 
-	stop context.CancelFunc
-	wg   sync.WaitGroup // discoveries
-	idle func()         // closes idle connections
+	stop       context.CancelFunc
+	wg         sync.WaitGroup // discoveries
+	transports []*http.Transport
 }
 
 // Configure replaces the providers and the redirect URIs while the server runs. Sign-ins in progress continue with the new
@@ -217,7 +220,9 @@ func (s *Service) Configure(cfg Settings) error {
 func samePlace(a, b Provider) bool {
 	a.ClientID, a.ClientSecret, a.Scopes, a.PreviousIssuers = b.ClientID, b.ClientSecret, nil, nil
 	b.Scopes, b.PreviousIssuers = nil, nil
-	return reflect.DeepEqual(a, b)
+	sameCA := a.CA.Equal(b.CA) // DeepEqual cannot compare pools
+	a.CA, b.CA = nil, nil
+	return sameCA && reflect.DeepEqual(a, b)
 }
 
 func (s *Service) newOAuthClients(cfg Settings) (*clients, error) {
@@ -239,12 +244,13 @@ func (s *Service) newOAuthClients(cfg Settings) (*clients, error) {
 	if err := errors.Join(problems...); err != nil {
 		return nil, err
 	}
-	transport := newProviderTransport(cfg.Timeout)
-	x.idle = transport.CloseIdleConnections
 	ctx, cancel := context.WithCancel(context.Background())
 	x.stop = cancel
 	last := s.clients.Load()
 	for _, p := range x.providers {
+		transport := newProviderTransport(cfg.Timeout)
+		transport.TLSClientConfig.RootCAs = p.CA
+		x.transports = append(x.transports, transport)
 		p.open(transport, cfg.Timeout)
 		if last != nil {
 			// What was found out stays known: a reload makes no provider unavailable.
@@ -263,7 +269,9 @@ func (s *Service) newOAuthClients(cfg Settings) (*clients, error) {
 func (x *clients) close() {
 	x.stop()
 	x.wg.Wait()
-	x.idle()
+	for _, transport := range x.transports {
+		transport.CloseIdleConnections()
+	}
 }
 
 func errNoProvider() *web.Problem {
