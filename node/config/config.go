@@ -29,6 +29,7 @@ package config
 import (
 	"fmt"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -185,6 +186,16 @@ func (v *validator) general() {
 		}
 	}
 	v.oneOf("forwarded_header", v.c.ForwardedHeader, "x-forwarded-for", "forwarded")
+}
+
+// publicURLNotes warns of a path in public_url. That is not an error, because a cluster may run behind a proxy that removes the path.
+func (c *Config) publicURLNotes() []string {
+	u, err := url.Parse(c.PublicURL)
+	if err != nil || strings.Trim(u.Path, "/") == "" {
+		return nil
+	}
+	return []string{fmt.Sprintf("public_url has the path %s, but Sluice serves its calls at the root, so callbacks and discovery may fail: "+
+		"remove the path, unless a proxy takes it off each request", logging.Quote(u.Path))}
 }
 
 // maxInitialMembers is as many voters as consensus carries well.

@@ -108,6 +108,7 @@ func (c Config) Notes() []string {
 		notes = append(notes, "leave_on_stop gives this node a new id at a restart, and peer.tls_cert names the present one: "+
 			"remove leave_on_stop, unless you issue a certificate before each start")
 	}
+	notes = append(notes, c.publicURLNotes()...)
 	notes = append(notes, c.OAuth.Notes()...)
 	notes = append(notes, c.openNotes()...)
 	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)

@@ -23,10 +23,10 @@ import (
 
 var (
 	srvRecord = regexp.MustCompile(`^[A-Za-z0-9_]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?\.?$`)
-	hostName  = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$`)
+	hostName  = regexp.MustCompile(`^[a-z0-9]([a-z0-9._-]{0,251}[a-z0-9])?$`)
 )
 
-// IsHost reports whether text is a host name in lower case.
+// IsHost reports whether text is a host name in lower case. It may have underscores, as the names of Swarm and Compose do.
 func IsHost(text string) bool { return hostName.MatchString(text) }
 
 // OriginProblem says what is wrong with a web page's origin, "" if nothing is. Browsers spell one in one way only, and it is

@@ -11,14 +11,18 @@ import (
 const (
 	namedCredentialLevel = state.Level5 // "header:NAME" and "query:NAME"
 	templateLevel        = state.Level6 // {name} in a path
+	underscoreLevel      = state.Level7 // "_" in a host
 )
 
-// ValuesLevel returns the cluster's level from which every member accepts the paths and the credentials of the routes.
+// ValuesLevel returns the cluster's level from which every member accepts the hosts, the paths and the credentials of the routes.
 func ValuesLevel(list []Entry) uint64 {
 	level := uint64(state.Level1)
 	for i := range list {
 		if list[i].IsTemplate() {
 			level = max(level, templateLevel)
+		}
+		if strings.Contains(list[i].Host, "_") {
+			level = max(level, underscoreLevel)
 		}
 		if slices.ContainsFunc(list[i].Credentials, func(place string) bool { return strings.Contains(place, ":") }) {
 			level = max(level, namedCredentialLevel)
