@@ -103,6 +103,9 @@ func (s *Service) RotateKey(ctx context.Context, by Operator, name string, grace
 		return Key{}, operatorError(err)
 	}
 	now := s.clock()
+	if err := organization.CheckRotate(key, now); err != nil {
+		return Key{}, err
+	}
 	until, err := organization.GraceEnd(now, graceSeconds)
 	if err != nil {
 		return Key{}, err

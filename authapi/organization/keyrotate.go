@@ -39,6 +39,15 @@ func GraceEnd(now time.Time, seconds int64) (int64, error) {
 	return now.UnixMilli() + seconds*1000, nil
 }
 
+// CheckRotate returns a 409 if a new secret would not work, because the key has expired.
+func CheckRotate(key *state.APIKey, now time.Time) error {
+	if key.State(now.UnixMilli()) != state.KeyExpired {
+		return nil
+	}
+	return conflict("the key expired at " + web.FormatTime(key.ExpiresAt) + ", so a new secret would not work; " +
+		"change its expires_at first, or create another key")
+}
+
 // rotatesItself reports whether the caller is the key in the path.
 func rotatesItself(c *edge.Call) bool {
 	return c.Principal.Method == credential.MethodAPIKey && c.Principal.KeyID == c.Param(0) && c.Credential.IsKey()
@@ -100,6 +109,14 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
+	expired := CheckRotate(key, c.Now)
+	if expired != nil {
+		if !once.Active {
+			return expired
+		}
+		// The request may repeat a rotation that came in time. Without OldHash, the rules can only repeat that answer or refuse.
+		cmd.OldHash = nil
+	}
 	at := c.Now.UnixMilli()
 	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	answer := rotateKeyResponse{
@@ -114,6 +131,9 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	cmd.NewHash, cmd.NewPrefix, cmd.At, cmd.PreviousUntil, cmd.Idempotency = hash[:], prefix, at, previousUntil, record
 	cmd.Audit = []state.AuditEvent{c.Event("api_key.rotated", key.OrganizationID, cluster.KindKey, key.ID, "grace_period_seconds", fmt.Sprint(grace))}
 	res, err := s.cluster.Propose(ctx, cmd)
+	if cluster.RefusedWith(err, state.CodeConflict) && expired != nil {
+		return expired
+	}
 	if cluster.RefusedWith(err, state.CodeConflict) && rotatesItself(c) {
 		return errBeyond("this secret has been replaced; only the present secret can rotate the key")
 	}
