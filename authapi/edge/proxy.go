@@ -73,6 +73,10 @@ func (c *Call) permitProxied(r *route.CompiledRoute, need *route.Rule) error {
 		return err
 	}
 	if err := c.permitRule(need); err != nil {
+		lacksCredential := c.Principal.Method == credential.MethodAnonymous && !need.Anonymous
+		if lacksCredential && c.edge.servesElsewhere(c.HTTP.URI()) {
+			return noCredentialOnThisHost()
+		}
 		return err
 	}
 	if int64(c.HTTP.Request.Header.ContentLength()) > r.Settings.MaxBodyBytes {

@@ -160,3 +160,20 @@ func hiddenCall() *web.Problem {
 	return web.NewProblem(http.StatusNotFound, state.CodeNotFound,
 		"on this host, a gateway route gives this path to an application: call Sluice under a host name that is in the setting api_hosts")
 }
+
+// servesElsewhere reports whether the API has an endpoint at this path, but only on other hosts.
+func (e *Edge) servesElsewhere(uri *fasthttp.URI) bool {
+	if e.apiHost(uri.Host()) {
+		return false
+	}
+	var params [maxParams][]byte
+	path := uri.PathOriginal()
+	return e.routes.Find(path, &params) != nil || e.yielding.Find(path, &params) != nil
+}
+
+// noCredentialOnThisHost returns a gateway route's 401 for a request that may be meant for Sluice, such as a login.
+func noCredentialOnThisHost() *web.Problem {
+	p := web.NoCredential()
+	p.Detail += ". If the call is meant for Sluice and not for the application, use a host name that is in the setting api_hosts"
+	return p
+}
