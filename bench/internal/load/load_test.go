@@ -102,6 +102,7 @@ func TestLoad_SplitsNodesAndKinds(t *testing.T) {
 		w.Header().Set("X-RateLimit-Limit", "10")
 		w.Header().Set("X-RateLimit-Window", "5")
 		w.WriteHeader(http.StatusTooManyRequests)
+		fmt.Fprint(w, `{"code":"rate_limit_exceeded","violated-policies":["api_key"]}`)
 	}))
 	defer refusing.Close()
 	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -188,7 +188,24 @@ func verifyAnonymous(l *Load, _ *material, random *rand.Rand) operation {
 
 func gateway(l *Load, m *material, random *rand.Rand) operation {
 	w := l.writer("GET", l.Path, m.keys, "X-API-Key: ", random)
-	return operation{render: w.bodyless}
+	return operation{render: w.bodyless, judge: judgeGateway}
+}
+
+var (
+	errApplicationLimit = errors.New("the 429 comes from the application, not from a limit of Sluice: send fewer, or raise the application's limit")
+	errPathNotFound     = errors.New("no route or no page has this --path (404). If the route has a host, use that name in --target")
+)
+
+// judgeGateway is byStatus for answers that may be the application's. Those have Sluice's limit headers too.
+func judgeGateway(a wire.Answer) outcome {
+	o := byStatus(a)
+	switch {
+	case o.refused && !bytes.Contains(a.Body, []byte(`"violated-policies":`)):
+		return outcome{status: a.Status, kind: "status 429", err: errApplicationLimit}
+	case a.Status == 404:
+		o.err = errPathNotFound
+	}
+	return o
 }
 
 var errForeignAnswer = errors.New("the answer is not Sluice's: use a target whose host is in api_hosts, or pass --admin")
