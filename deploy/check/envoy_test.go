@@ -49,6 +49,11 @@ func TestEnvoy(t *testing.T) {
 	clusters := make(map[string]bool)
 	for _, c := range b.GetStaticResources().GetClusters() {
 		clusters[c.GetName()] = true
+		for _, check := range c.GetHealthChecks() {
+			if got, want := check.GetNoTrafficInterval().AsDuration(), check.GetInterval().AsDuration(); got != want {
+				t.Errorf("%s: no_traffic_interval is %v, want %v", c.GetName(), got, want)
+			}
+		}
 		if c.GetName() == "sluice" && (len(c.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()) != 3 || c.GetHealthChecks()[0].GetHttpHealthCheck().GetPath() != "/readyz?noleader") {
 			t.Error("the cluster sluice is not three nodes that /readyz is asked of")
 		}

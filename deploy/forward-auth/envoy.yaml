@@ -125,6 +125,7 @@ static_resources:
       health_checks:
         - timeout: 1s
           interval: 0.5s
+          no_traffic_interval: 0.5s # until the first request; 60 s if left out
           unhealthy_threshold: 1
           healthy_threshold: 1
           http_health_check: { path: "/readyz?noleader" } # stays 200 while the nodes elect a leader
