@@ -27,6 +27,9 @@ func (s *Server) Connections() ConnectionCount { return s.acceptor.Connections()
 // UntrustedDescriptions calls [conn.Acceptor.UntrustedDescriptions].
 func (s *Server) UntrustedDescriptions() []UntrustedCount { return s.acceptor.UntrustedDescriptions() }
 
+// ProxyMistakes calls [edge.Edge.ProxyMistakes].
+func (s *Server) ProxyMistakes() []string { return s.edge.ProxyMistakes() }
+
 // RefusedRequests calls [refusal.Memory.Entries].
 func (s *Server) RefusedRequests(id string) []AuditEntry {
 	return s.edge.Refusals().Entries(id, s.cfg.NodeID)

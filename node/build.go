@@ -68,12 +68,7 @@ func (n *Node) build() {
 		Settings: n.settings, Limits: n.limits, Ready: func() bool { return n.healthError() == nil },
 		Isolated: func() bool { _, all := n.unheard(); return all },
 	})
-	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, func() *authapi.Server {
-		if n.replica.Running() == nil { // peers may call before the API is made; Raft starts after it
-			return nil
-		}
-		return n.api
-	})
+	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.runningAPI)
 	n.cluster = &apiCluster{
 		replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go,
 		servesWithoutLeader: n.cfg.ServesWithoutLeader(),
@@ -86,6 +81,14 @@ func (n *Node) build() {
 
 // publicAPI is how the components reach the API's server. That server is made after them, because it needs them.
 func (n *Node) publicAPI() *authapi.Server { return n.api }
+
+// runningAPI returns the API, or nil until Raft runs. Peers may call before the API is made, and Raft starts after that.
+func (n *Node) runningAPI() *authapi.Server {
+	if n.replica.Running() == nil {
+		return nil
+	}
+	return n.api
+}
 
 // peerCalls returns the server with the calls that each component answers for peers.
 func (n *Node) peerCalls() *peer.Server {
@@ -193,6 +196,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
+		Warnings: n.warnings(),
 		Doubt:    checkDoubt(n.doubt()).Degraded,
 		Problems: n.problems(), Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
 		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),

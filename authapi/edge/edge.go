@@ -103,6 +103,8 @@ type Edge struct {
 	requests *Traffic
 	refused  *refusal.Memory
 	yielding routeTree // the routes with Yields
+
+	proxyMistakes [len(proxyCures)]conn.Warning
 }
 
 // New returns the Edge for cfg. It starts no goroutines.

@@ -35,7 +35,10 @@ func (c *Call) describe() forwardedRequest {
 func (e *Edge) verify(c *Call) error {
 	d := c.describe()
 	var n route.Requirement
-	if d.Given {
+	switch {
+	case e.lacksPath(c, &d):
+		n.Bad = e.refusePathless(c)
+	case d.Given:
 		n = d.Need(c.Settings, &c.HTTP.Request.Header, e.cfg.HTTP.RoutesDefaultAllow)
 		c.target = n.Counted
 		if n.Route != nil {

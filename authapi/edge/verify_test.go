@@ -83,7 +83,7 @@ func TestVerify_Described(t *testing.T) {
 		{"by host, scopes", path, []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/x", "X-Forwarded-Host", "admin.example.com."}, writer, 403, "insufficient_scope"},
 		{"host goes before prefix", path, []string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/api/v1/events", "X-Forwarded-Host", "admin.example.com"}, reader, 403, "insufficient_scope"},
 		{"not described", path, []string{"X-Forwarded-Host", "a", "X-Forwarded-Proto", "https"}, "", 200, ""},
-		{"other dialect's headers", path, []string{"X-Original-URL", "/api/v1/events/private", "X-Original-Method", "GET"}, "", 200, ""},
+		{"other dialect's headers", path, []string{"X-Original-URL", "/api/v1/events/private", "X-Original-Method", "GET"}, "", 403, "no_route"},
 		{"query tightens", path + "?anonymous=deny", fwd("GET", "/api/v1/events"), "", 401, "authentication_required"},
 		{"query's scope", path + "?scope=events:write", fwd("GET", "/api/v1/events"), reader, 403, "insufficient_scope"},
 		{"query's scope for anonymous", path + "?scope=events:read", fwd("GET", "/api/v1/events"), "", 401, "authentication_required"},
@@ -94,7 +94,7 @@ func TestVerify_Described(t *testing.T) {
 		{"nginx", path + "/nginx", []string{"X-Original-URL", "https://x.example/api/v1/events?x", "X-Original-Method", "POST"}, writer, 200, ""},
 		{"nginx, path alone", path + "/nginx", []string{"X-Original-URL", "/api/v1/events", "X-Original-Method", "POST"}, admin, 403, "no_route"},
 		{"nginx, by host", path + "/nginx", []string{"X-Original-URL", "http://admin.example.com/api", "X-Original-Method", "GET"}, writer, 403, "insufficient_scope"},
-		{"nginx ignores forwarded", path + "/nginx", fwd("POST", "/api/v1/events"), "", 200, ""},
+		{"nginx ignores forwarded", path + "/nginx", fwd("GET", "/api/v1/events"), "", 403, "no_route"},
 		{"envoy", path + "/envoy/api/v1/events?q=1", nil, reader, 200, ""},
 		{"envoy, root", path + "/envoy", nil, reader, 403, "no_route"},
 		{"envoy, the client's query", path + "/envoy/api/v1/events?scope=all&anonymous=deny&cost=9", nil, "", 200, ""},
@@ -138,14 +138,6 @@ func rawRequest(method, path string, headers ...string) string {
 		b += headers[i] + ": " + headers[i+1] + "\r\n"
 	}
 	return b + "Host: " + host + "\r\n\r\n"
-}
-
-func TestVerify_DescriptionsFromStrangersAreIgnored(t *testing.T) {
-	t.Parallel()
-	e := apitest.StartRealTime(t, apitest.AddRoutes)
-	for _, path := range []string{"", "/nginx", "/envoy/nowhere"} {
-		e.Want(e.Do("GET", "/api/v1/auth/verify"+path, "", "X-Forwarded-Uri", "/nowhere", "X-Original-URL", "/nowhere"), 200, "")
-	}
 }
 
 func TestVerify_Cost(t *testing.T) {

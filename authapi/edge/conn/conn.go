@@ -44,8 +44,8 @@ type Acceptor struct {
 	nat64       []netip.Prefix // see Untranslated
 	malformed   malformed
 	strangers   strangers
-	loopback    warning // see noteLoopback
-	wrongHeader warning
+	loopback    Warning // see noteLoopback
+	wrongHeader Warning
 }
 
 // New returns the Acceptor for cfg. It starts no goroutines.

@@ -13,28 +13,28 @@ import (
 )
 
 // strangers counts headers that describe a client and do not come from a trusted proxy. They are ignored. If the sender is a
-// proxy that is missing in TrustedProxies, no route's rules apply to its checks, and all its clients count as one: operators
+// proxy that is missing in TrustedProxies, its checks can match no route, and all its clients count as one: operators
 // have to see that. Clients can send such headers too, in any number, so the log has at most one line in strangerLogEvery.
 type strangers struct {
 	counts [len(strangerSources)]atomic.Uint64
-	warning
+	Warning
 }
 
-// warning is a sign of a wrong setting that can come with every request.
-type warning struct {
+// Warning is a sign of a wrong setting that can come with every request.
+type Warning struct {
 	seen, reported atomic.Int64 // Unix nanoseconds of the last one, and of the last that was logged; 0: none
 }
 
-// note records the sign, and reports whether it is time to log it.
-func (w *warning) note(now time.Time) bool {
+// Note records the sign, and reports whether it is time to log it.
+func (w *Warning) Note(now time.Time) bool {
 	at := now.UnixNano()
 	w.seen.Store(at)
 	last := w.reported.Load()
 	return (last == 0 || time.Duration(at-last).Abs() >= strangerLogEvery) && w.reported.CompareAndSwap(last, at)
 }
 
-// recent reports whether the sign was seen within strangerShown.
-func (w *warning) recent(now time.Time) bool {
+// Recent reports whether the sign was seen within strangerShown.
+func (w *Warning) Recent(now time.Time) bool {
 	seen := w.seen.Load()
 	return seen != 0 && time.Duration(now.UnixNano()-seen).Abs() <= strangerShown
 }
@@ -127,7 +127,7 @@ func (ac *Acceptor) noteProxyHeader(from net.Addr) {
 // stranger counts a description that is ignored, and logs it if none was logged for a while.
 func (ac *Acceptor) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
 	ac.strangers.counts[source].Add(1)
-	if !ac.strangers.note(now) {
+	if !ac.strangers.Note(now) {
 		return
 	}
 	ac.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
@@ -135,27 +135,27 @@ func (ac *Acceptor) stranger(source int, from netip.Addr, header []byte, setting
 }
 
 // SawUntrusted reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
-func (ac *Acceptor) SawUntrusted() bool { return ac.strangers.recent(ac.clock()) }
+func (ac *Acceptor) SawUntrusted() bool { return ac.strangers.Recent(ac.clock()) }
 
 // noteLoopback is called if a trusted proxy names an untrusted loopback address as the client. That is probably a hop inside the
 // proxy's machine, which then stands for all clients. A proxy on this machine may have local clients, so it counts only if the
 // address is the machine's usual one and the list goes on to its left.
 func (ac *Acceptor) noteLoopback(cl *Client, listGoesOn bool) {
 	usual := cl.Addr == netip.IPv6Loopback() || cl.Addr == netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	if (!cl.peer.IsLoopback() || usual && listGoesOn) && ac.loopback.note(ac.clock()) {
+	if (!cl.peer.IsLoopback() || usual && listGoesOn) && ac.loopback.Note(ac.clock()) {
 		ac.log.Warn("a trusted proxy names a loopback address as the client; if that is a hop inside the proxy, all its clients share this address",
 			"address", cl.peer.String(), "client", cl.Addr.String(), "setting", "trusted_proxies")
 	}
 }
 
 // SawLoopback reports whether a trusted proxy has named a loopback address as a client in the last ten minutes.
-func (ac *Acceptor) SawLoopback() bool { return ac.loopback.recent(ac.clock()) }
+func (ac *Acceptor) SawLoopback() bool { return ac.loopback.Recent(ac.clock()) }
 
 // noteWrongHeader is called if a trusted proxy names no client in the configured header. It warns if the request has one of
 // the ignored headers instead. A request with none of them is the proxy's own, such as a health check.
 func (ac *Acceptor) noteWrongHeader(h *fasthttp.RequestHeader, proxy netip.Addr, ignored ...string) {
 	for _, name := range ignored {
-		if len(h.Peek(name)) > 0 && ac.wrongHeader.note(ac.clock()) {
+		if len(h.Peek(name)) > 0 && ac.wrongHeader.Note(ac.clock()) {
 			ac.log.Warn("a trusted proxy names its clients only in a header that is ignored, so they all share its address",
 				"address", proxy.String(), "header", name, "setting", "forwarded_header")
 		}
@@ -163,4 +163,4 @@ func (ac *Acceptor) noteWrongHeader(h *fasthttp.RequestHeader, proxy netip.Addr,
 }
 
 // SawWrongHeader reports whether a trusted proxy has named a client only in an ignored header in the last ten minutes.
-func (ac *Acceptor) SawWrongHeader() bool { return ac.wrongHeader.recent(ac.clock()) }
+func (ac *Acceptor) SawWrongHeader() bool { return ac.wrongHeader.Recent(ac.clock()) }

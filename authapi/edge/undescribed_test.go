@@ -1,0 +1,93 @@
+package edge_test
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+)
+
+func TestVerify_UnusedDescription(t *testing.T) {
+	t.Parallel()
+	const open = "/api/v1/events" // anybody may read it
+	for name, tt := range map[string]struct {
+		trusted  bool
+		endpoint string
+		headers  []string
+		cure     string // "" if the check passes
+	}{
+		"no path":                  {true, "", nil, ""},
+		"no path, untrusted":       {false, "", []string{"X-Forwarded-For", "192.0.2.1"}, ""},
+		"beside a used one":        {true, "/nginx", []string{"X-Original-Method", "GET", "X-Original-URL", "http://a" + open, "X-Original-URI", "/x"}, ""},
+		"untrusted":                {false, "", []string{"X-Forwarded-Uri", open}, "to trusted_proxies"},
+		"untrusted nginx":          {false, "/nginx", []string{"X-Original-URL", open}, "to trusted_proxies"},
+		"untrusted Envoy":          {false, "/envoy" + open, nil, "to trusted_proxies"},
+		"nginx's manual":           {true, "", []string{"X-Original-URI", open}, "send X-Forwarded-Uri"},
+		"nginx's manual at /nginx": {true, "/nginx", []string{"X-Original-URI", open}, "send X-Original-URL"},
+		"nginx's dialect":          {true, "", []string{"X-Original-URL", open}, "send X-Forwarded-Uri"},
+		"after an empty line":      {true, "", []string{"X-Original-URL", "", "X-Original-URL", open}, "send X-Forwarded-Uri"},
+		"other dialect at /nginx":  {true, "/nginx", []string{"X-Forwarded-Uri", open}, "send X-Original-URL"},
+		"nothing at /nginx":        {true, "/nginx", nil, "send X-Original-URL"},
+		"only a method":            {true, "", []string{"X-Forwarded-Method", "GET"}, "send X-Forwarded-Uri"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			log := new(logLines)
+			e := apitest.Start(t, func(c *authapi.Config) {
+				c.Logger = slog.New(slog.NewJSONHandler(log, nil))
+				apitest.AddRoutes(c)
+				if tt.trusted {
+					apitest.TrustLoopback(c)
+				}
+			})
+			check := func(more ...string) {
+				a, err := e.Raw(rawRequest("GET", "/api/v1/auth/verify"+tt.endpoint, append(more, tt.headers...)...))
+				if err != nil {
+					t.Fatal(err)
+				}
+				if tt.cure == "" {
+					e.Want(a, 200, "")
+					return
+				}
+				e.Want(a, 403, "no_route")
+				if !strings.Contains(a.Body, tt.cure) {
+					t.Errorf("got %s, want %q in it", a.Body, tt.cure)
+				}
+			}
+			check()
+			check("X-API-Key", e.PutKey(nil, "*"))
+			if tt.cure == "" {
+				return
+			}
+			e.Clock.Advance(time.Minute)
+			check()
+			if got := strings.Count(strings.Join(log.all(), "\n"), tt.cure); got != 2 {
+				t.Errorf("the log names the cure %d times, want once in each minute: %q", got, log.all())
+			}
+			if got := e.Server.ProxyMistakes(); len(got) != 1 || !strings.Contains(got[0], tt.cure) {
+				t.Errorf("the mistakes are %q, want one with %q", got, tt.cure)
+			}
+			e.Clock.Advance(11 * time.Minute)
+			if got := e.Server.ProxyMistakes(); got != nil {
+				t.Errorf("the mistakes are still %q, want none", got)
+			}
+		})
+	}
+}
+
+func TestVerify_UnusedDescriptionPassesIfNoRouteIsNeeded(t *testing.T) {
+	t.Parallel()
+	allow := func(c *authapi.Config) {
+		apitest.AddRoutes(c)
+		c.RoutesDefaultAllow = true
+	}
+	for _, change := range []func(*authapi.Config){nil, allow} {
+		e := apitest.Start(t, change)
+		for _, path := range []string{"", "/nginx", "/envoy/nowhere"} {
+			e.Want(e.Do("GET", "/api/v1/auth/verify"+path, "", "X-Forwarded-Uri", "/nowhere", "X-Original-URL", "/nowhere"), 200, "")
+		}
+	}
+}
