@@ -1,6 +1,7 @@
 package account_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -62,7 +63,7 @@ func TestSignInLimit(t *testing.T) {
 		counted(x.Do("GET", "/api/v1/auth/google", ""), "sign_in")
 		counted(x.Do("GET", "/api/v1/auth/google/callback?state=x", ""), "sign_in")
 	}
-	// It is a limit all the same, and a backend's key has its own.
+	// It is a limit all the same, and a seller's key has its own.
 	var status int
 	for range 100 {
 		if status = x.Do("GET", "/api/v1/auth/google", "").Status; status == 429 {
@@ -71,6 +72,7 @@ func TestSignInLimit(t *testing.T) {
 	}
 	login := object{"username": people[1].Name, "password": apitest.GoodPassword}
 	x.Want(x.Send("POST", "/api/v1/auth/login", "", login), 429, "rate_limit_exceeded")
+	makeSeller(x.API, people[0].Org)
 	a := x.Send("POST", "/api/v1/auth/login", "", login, "X-API-Key", backend)
 	x.Want(a, 200, "")
 	counted(a, "api_key")
@@ -81,5 +83,39 @@ func TestSignInLimit_FollowsAHigherAnonymousLimit(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(5000) })
 	if got := e.Do("GET", "/api/v1/auth/google", "").Header.Get("X-RateLimit-Limit"); got != "5000" {
 		t.Errorf("a sign-in has the limit %s", got)
+	}
+}
+
+func makeSeller(e *apitest.API, id string) {
+	org, _ := e.Cluster.Organization(id)
+	org.Seller = true
+	e.Cluster.PutOrganization(*org)
+}
+
+func TestSignInLimit_AHundredKeysGainNothing(t *testing.T) {
+	t.Parallel()
+	const registrations, signIns = 10, 20
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		c.Limit.Anonymous, c.Limit.SignIn = apitest.Rule(registrations), apitest.Rule(signIns)
+	})
+	stranger, seller := e.Register(), e.Register()
+	makeSeller(e, seller.Org)
+	customer := e.KeyWith(seller.Token, seller.Org, object{"owner": "cus_1"})
+	credentials := []string{stranger.Token, seller.Token, apitest.SecretOf(customer), e.KeyToken(customer, "")}
+	for range 100 {
+		credentials = append(credentials, apitest.SecretOf(e.CreateKey(stranger.Token, stranger.Org, "events:read")))
+	}
+	for from, sent := range map[string][]string{"192.0.2.1": make([]string, len(credentials)), "192.0.2.2": credentials} {
+		answers := map[int]int{}
+		for _, credential := range sent {
+			name := fmt.Sprint("new-", from[len(from)-1:], "-", answers[201])
+			account := object{"username": name, "email": name + "@example.com", "password": apitest.GoodPassword}
+			answers[e.Send("POST", "/api/v1/auth/register", credential, account, "X-Forwarded-For", from).Status]++
+			login := object{"username": stranger.Name, "password": apitest.GoodPassword}
+			answers[e.Send("POST", "/api/v1/auth/login", credential, login, "X-Forwarded-For", from).Status]++
+		}
+		if answers[201] != registrations || answers[200] != signIns {
+			t.Errorf("%s got %d registrations and %d sign-ins, want %d and %d", from, answers[201], answers[200], registrations, signIns)
+		}
 	}
 }

@@ -25,9 +25,9 @@ type authenticator struct {
 // authenticate finds out who calls and whose limit the request spends from, and spends. cost is what the route takes.
 // permit returns why the caller may not make the request. Such a request spends no quota, and gets that error if its limits admit it.
 //
-// A known credential is not refused because of its address, unless a configured policy counts its layer by address. A wrong
-// credential spends from the address. A well-formed but unknown one makes the node catch up once, unless the address has used
-// up its limit.
+// A known credential is not refused because of its address, unless a configured policy counts its layer by address, or the request
+// begins a session. A wrong credential spends from the address. A well-formed but unknown one makes the node catch up once, unless
+// the address has used up its limit.
 //
 // If the route needs no credential, an invalid one is ignored: clients send what they have stored with every request.
 func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) error {

@@ -9,6 +9,10 @@ import (
 
 // gatherCaller names what a request with a valid credential spends from.
 func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
+	if c.beginsSession() && !cred.Payer.IsSellersOwnKey() { // otherwise each new key or account would bring a new limit
+		c.gatherNewSession(cost)
+		return
+	}
 	layer := LayerAll
 	if c.route != nil && !c.onBehalf {
 		layer = c.route.Layer
@@ -23,6 +27,21 @@ func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
 	}
 }
 
+// beginsSession reports whether the request is a registration, or a step of a sign-in.
+func (c *Call) beginsSession() bool {
+	return c.route != nil && (c.route.Layer == LayerRegistration || c.route.Layer == LayerSignIn)
+}
+
+// gatherNewSession names the address's limits for such a request. Sign-ins have their own policy, because an office, a school or a
+// mobile carrier is one address.
+func (c *Call) gatherNewSession(cost int64) {
+	if c.route.Layer == LayerSignIn {
+		c.decide().GatherSignIn(true, cost)
+	} else {
+		c.decide().GatherAddress(true, cost)
+	}
+}
+
 // SpendWaived makes a call of LayerService pay its basic limit after all, if that was waived.
 func (c *Call) SpendWaived() error {
 	if !c.decision.Waived() {
@@ -33,18 +52,18 @@ func (c *Call) SpendWaived() error {
 	return c.take()
 }
 
-// gatherAnonymous names what a request without a good credential spends from. Sign-ins have their own policy, because an
-// office, a school or a mobile carrier is one address.
+// gatherAnonymous names what a request without a good credential spends from.
 func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
+	if c.beginsSession() {
+		c.gatherNewSession(cost)
+		return
+	}
 	if c.Console().reads() { // its cookie has expired, and it needs the 401 to renew it
 		c.decide().GatherDocument()
 		return
 	}
 	if c.route != nil {
 		switch c.route.Layer {
-		case LayerSignIn:
-			c.decide().GatherSignIn(open, cost)
-			return
 		case LayerManaging:
 			if id := a.revokedID(c); id != "" {
 				c.decide().GatherRenewal("revoke " + id) // a thief's refreshes must not use this bucket up

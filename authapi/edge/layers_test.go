@@ -29,10 +29,12 @@ func TestRoutes_SpendWhatTheirLayerSays(t *testing.T) {
 		}
 	})
 	const managing, service, all = "api_key address", "api_key", "api_key shared address address-day"
+	const signIn = "sign_in address address-day"
 	others := map[string]string{
 		"/api/v1/auth/verify": all, "/api/v1/limits/": all, "/v1/GetRateLimits": all, "/api/v1/health": all,
 		"/api/v1/keys/verify": service, "/oauth2/introspect": service, "/api/v1/holds/": service, "/api/v1/balances/{id}/holds": service,
 		"/.well-known/": "documents", "/openapi.json": "documents", "/api/v1/keys/leaks": "documents", "/livez": "", "/readyz": "",
+		"/api/v1/auth/register": "anonymous address address-day", "/api/v1/auth/login": signIn, "/api/v1/auth/exchange": signIn, "/api/v1/auth/{provider}": signIn,
 	}
 	key, parameter := e.PutKey(nil, "events:read"), regexp.MustCompile(`\{\w+\}|\*`)
 	for _, r := range apitest.RouteRows(e.Server) {

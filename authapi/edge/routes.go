@@ -26,7 +26,7 @@ const (
 	// LayerManaging is for calls about keys, tokens, sessions, accounts, organizations and usage. They work while every quota
 	// is used up; see [policy.Decision.GatherManaging]. Without a valid credential, only short policies count them too.
 	LayerManaging Layer = 6
-	// LayerRegistration is LayerManaging for a call that creates something without a credential. Every policy may count that.
+	// LayerRegistration counts a request as anonymous, even with a valid credential. For a seller's own key, it is LayerManaging.
 	LayerRegistration Layer = 9
 	// LayerService is the caller's own limit alone. It is for calls about somebody else's credential, which pays the policies.
 	// Sellers and introspectors spend none of their basic limit; see [policy.Decision.GatherService].
@@ -35,10 +35,10 @@ const (
 	LayerDocuments Layer = 1
 	// LayerNone means no limit and no limit headers.
 	LayerNone Layer = 2
-	// LayerSignIn is LayerRegistration for sign-ins. Without a valid credential, the address spends from the policy for sign-ins.
+	// LayerSignIn is LayerRegistration for sign-ins. The address spends from the policy for sign-ins.
 	LayerSignIn Layer = 3
-	// LayerRenewal is like LayerSignIn, but counts by the refresh token's session. With an invalid token the request counts as
-	// anonymous.
+	// LayerRenewal is LayerManaging with a valid credential. Otherwise the policy for sign-ins counts by the refresh token's session.
+	// With an invalid token the request counts as anonymous.
 	LayerRenewal Layer = 4
 	// LayerReports is for requests that nothing may refuse unread. Credentials and the query are ignored. The handler calls
 	// [Call.OpenReport], which spends from the limit for documents.

@@ -20,8 +20,7 @@ const creatingKeys = 5
 // keys are exempt too. No header shows this limit.
 func (p *Payer) SpendCreating(limits Limits, now time.Time) error {
 	isUser := p.key == ""
-	isSellersOwnKey := p.seller && p.owner == ""
-	if isUser || isSellersOwnKey {
+	if isUser || p.IsSellersOwnKey() {
 		return nil
 	}
 	whose := "owner"

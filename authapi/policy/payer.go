@@ -87,6 +87,9 @@ func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err err
 // subject returns the id that the payer's own limit counts by.
 func (p *Payer) subject() string { return cmp.Or(p.key, p.user) }
 
+// IsSellersOwnKey reports whether the credential is a seller's key that belongs to none of its customers. Strangers cannot get one.
+func (p *Payer) IsSellersOwnKey() bool { return p.key != "" && p.seller && p.owner == "" }
+
 // Rule returns the limit of the payer's layer, plan or key.
 func (p *Payer) Rule(now time.Time) limiter.Rule {
 	limit, _ := new(keyLimits).of(p, now.UnixMilli())
