@@ -153,7 +153,7 @@ func (s *Service) introspect(c *edge.Call, token, org string) (*introspection, e
 
 func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*introspection, error) {
 	cred, err := s.credentials.LookupKey(c.Settings, hash, c.Now.UnixMilli())
-	if err != nil || org != anyOrganization && cred.Principal.OrganizationID != org || cred.CheckOwner() != nil {
+	if err != nil || org != anyOrganization && cred.Principal.OrganizationID != org || cred.CheckHolder() != nil {
 		return nil, err
 	}
 	key, err := s.state.Key(cred.Principal.KeyID)
@@ -172,7 +172,7 @@ func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*intro
 
 func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspection, error) {
 	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
-	if err != nil || cred.CheckOwner() != nil {
+	if err != nil || cred.CheckHolder() != nil {
 		return nil, err
 	}
 	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)
@@ -241,7 +241,7 @@ func (s *Service) introspectUser(userID, own, org string) (*introspection, error
 // or none, because organization_id always means one of this cluster's.
 func (s *Service) introspectForeign(c *edge.Call, token, org string) (*introspection, error) {
 	cred, err := s.credentials.Examine(c.Settings, []byte(token), c.Asker(netip.Addr{}), c.Now)
-	if err != nil || cred.Principal.Foreign == nil || org != anyOrganization && cred.Principal.OrganizationID != org || cred.CheckOwner() != nil {
+	if err != nil || cred.Principal.Foreign == nil || org != anyOrganization && cred.Principal.OrganizationID != org || cred.CheckHolder() != nil {
 		return nil, err
 	}
 	t := cred.Principal.Foreign

@@ -73,7 +73,7 @@ func (s *Store) WatchOwner(set *policy.Set, t *issuer.Token, now time.Time) func
 	return func() error {
 		cred, err := s.foreignEntry(set, t, nil, now)
 		if err == nil && cred.ownerDisabled {
-			return cred.CheckOwner()
+			return cred.CheckHolder()
 		}
 		return err
 	}

@@ -88,19 +88,19 @@ func (e *Entry) Networks() []netip.Prefix {
 
 // CheckUse returns the 403 for a valid credential that this client may not use now, or nil.
 func (e *Entry) CheckUse(client netip.Addr) *web.Problem {
+	if outside := e.checkNetwork(client); outside != nil {
+		return outside
+	}
+	return e.CheckHolder()
+}
+
+// CheckHolder returns the 403 for a valid credential that no client may use now, or nil: its user lacks a required second factor, or
+// its owner is disabled. Such a credential stays in the cache, because a suspended customer's programs keep sending it.
+func (e *Entry) CheckHolder() *web.Problem {
 	if e.MustEnrol {
 		return web.NewProblem(http.StatusForbidden, "second_factor_required",
 			"this service requires a second factor; set one up in the console, or with POST /api/v1/auth/me/totp")
 	}
-	if outside := e.checkNetwork(client); outside != nil {
-		return outside
-	}
-	return e.CheckOwner()
-}
-
-// CheckOwner returns the 403 for a credential whose owner is disabled, or nil. Such a credential stays in the cache, because a
-// suspended customer's programs keep sending it.
-func (e *Entry) CheckOwner() *web.Problem {
 	if !e.ownerDisabled {
 		return nil
 	}

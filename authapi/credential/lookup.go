@@ -28,7 +28,7 @@ type Entry struct {
 	key       packedKey // of a key or a key's token
 	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
 
-	ownerDisabled bool // see CheckOwner
+	ownerDisabled bool // see CheckHolder
 	// MustEnrol is true for the session of a user who lacks a required second factor. CheckUse refuses it.
 	MustEnrol bool
 }

@@ -64,8 +64,8 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 		return CredentialReport{Reason: "this cluster does not know the credential"}, nil
 	case err != nil:
 		return CredentialReport{}, err
-	case cred.CheckOwner() != nil:
-		return CredentialReport{Reason: cred.CheckOwner().Detail}, nil
+	case cred.CheckHolder() != nil:
+		return CredentialReport{Reason: cred.CheckHolder().Detail}, nil
 	}
 	p, limit := cred.Principal, cred.Payer.Rule(e.clock())
 	report := CredentialReport{

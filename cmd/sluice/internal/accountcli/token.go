@@ -68,6 +68,9 @@ func writeCredential(w io.Writer, r *edge.CredentialReport) error {
 			fmt.Fprintf(table, "%s\t%s\n", row[0], row[1])
 		}
 	}
+	for _, network := range r.Networks {
+		fmt.Fprintf(table, "only from\t%s\n", network)
+	}
 	for _, name := range slices.Sorted(maps.Keys(r.Headers)) {
 		fmt.Fprintf(table, "header\t%s: %s\n", name, r.Headers[name])
 	}
