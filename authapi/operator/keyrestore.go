@@ -21,7 +21,7 @@ func (s *Service) RestoreKeys(ctx context.Context, by Operator, name, before str
 		return done, operatorError(err)
 	}
 	var filter organization.KeyFilter
-	if err := filter.OnlyRestorable(maker, before); err != nil {
+	if err := filter.OnlyRestorable(maker, before, s.clock()); err != nil {
 		return done, err
 	}
 	for after := ""; ; {

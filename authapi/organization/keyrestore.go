@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
@@ -13,6 +14,9 @@ import (
 
 // restoresAtOnce is how many keys are enabled at the same time.
 const restoresAtOnce = 32
+
+// clockSlack is how far the caller's clock may be ahead.
+const clockSlack = 5 * time.Second
 
 type restoreKeysRequest struct {
 	KeyID  string `json:"key_id"`
@@ -85,13 +89,13 @@ func (s *Service) readRestore(c *edge.Call) (maker *state.APIKey, filter KeyFilt
 		return nil, filter, err
 	}
 	if filter, err = s.callersFilter(c, maker.OrganizationID); err == nil {
-		err = filter.OnlyRestorable(maker, req.Before)
+		err = filter.OnlyRestorable(maker, req.Before, c.Now)
 	}
 	return maker, filter, err
 }
 
 // OnlyRestorable narrows f to the keys that the revocation of maker has disabled, and that are untouched since beforeLeak (RFC 3339).
-func (f *KeyFilter) OnlyRestorable(maker *state.APIKey, beforeLeak string) error {
+func (f *KeyFilter) OnlyRestorable(maker *state.APIKey, beforeLeak string, now time.Time) error {
 	before, ok := web.ParseTime(beforeLeak)
 	switch {
 	case !ok || before <= 0:
@@ -100,6 +104,8 @@ func (f *KeyFilter) OnlyRestorable(maker *state.APIKey, beforeLeak string) error
 		return conflict("this key is not revoked; if it is disabled, enable it, and the keys that it made work again")
 	case maker.Binds&state.BindsSuspension == 0:
 		return conflict("the revocation of this key disabled no keys; give the id that the disabled keys show as disabled_by")
+	case before > now.Add(clockSlack).UnixMilli():
+		return web.Invalid("before", "is in the future, so it would enable a thief's keys too; give a time before the key leaked")
 	}
 	f.disabledBy, f.unchangedSince = maker.ID, before
 	return nil

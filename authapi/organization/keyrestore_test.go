@@ -174,7 +174,7 @@ func TestRestoreKeys_Refusals(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
 	p, stranger := e.Register(), e.Register()
-	const before = "2090-01-01T00:00:00Z"
+	before := e.Clock.Now().Add(3 * time.Second).Format(time.RFC3339) // after all keys below
 	for _, disabled := range []string{"the revoked key", "a key in between"} {
 		f := e.Family(p)
 		key := e.KeyWith(apitest.SecretOf(f.Child), p.Org, object{"owner": "a"})
@@ -203,4 +203,19 @@ func TestRestoreKeys_Refusals(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestRestoreKeys_RefusesAFutureTime(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	leaked := e.CreateKey(p.Token, p.Org, "*")
+	thiefs := e.KeyWith(apitest.SecretOf(leaked), p.Org, object{"owner": "thief"})
+	reportLeak(e, leaked)
+	future := e.Clock.Now().Add(time.Minute).Format(time.RFC3339)
+	e.Want(e.Send("POST", restorePath, p.Token, object{"key_id": leaked["id"], "before": future}), 422, "invalid_input")
+	if done, err := e.Server.RestoreKeys(t.Context(), apitest.Operator, leaked["id"].(string), future); err == nil {
+		t.Errorf("an operator restored %d keys, want a refusal", done.Restored)
+	}
+	e.WantKeys("the thief's key", 401, thiefs)
 }
