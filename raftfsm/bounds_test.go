@@ -10,6 +10,19 @@ import (
 	"sluice/raftfsm/record"
 )
 
+// recordKinds returns all kinds of records. No node can restore a snapshot with a kind that Check does not know.
+func recordKinds() []record.Kind {
+	var kinds []record.Kind
+	for i := range 256 {
+		kind := record.Kind(i)
+		err := record.Check(kind.Key("c"), nil)
+		if kind == record.Meta || kind == record.Quota || err == nil || err.Error() != "unknown kind" {
+			kinds = append(kinds, kind)
+		}
+	}
+	return kinds
+}
+
 // TestEveryRecordHasABound makes whoever adds a kind of record say what bounds it and what frees it.
 func TestEveryRecordHasABound(t *testing.T) {
 	t.Parallel()
@@ -22,17 +35,15 @@ func TestEveryRecordHasABound(t *testing.T) {
 		}
 	}
 	var prefixes []string
-	for kind := range 256 {
-		key := []byte{byte(kind), 'c'}
-		// No node can restore a snapshot with a kind that Check does not know.
-		if err := record.Check(key, nil); record.KindOf(key) != record.Quota && (err == nil || err.Error() != "unknown kind") {
-			prefixes = append(prefixes, string(key[:1]))
+	for _, kind := range recordKinds() {
+		if kind != record.Quota {
+			prefixes = append(prefixes, string(kind))
 		}
 	}
 	for _, match := range regexp.MustCompile(`Prefix\s+= '(.)'`).FindAllStringSubmatch(read("../limiter/quota/quota.go"), -1) {
 		prefixes = append(prefixes, string(record.Quota)+match[1])
 	}
-	for _, prefix := range append(prefixes, string(record.Meta)) {
+	for _, prefix := range prefixes {
 		if !listed[prefix] {
 			t.Errorf("%s has no row for the records with the prefix %q: say what bounds them and what frees them", page, prefix)
 		}

@@ -39,7 +39,7 @@ func (s *Service) invite(c *edge.Call, once *idempotency.Once, m *state.Membersh
 	res, err := s.cluster.Propose(ctx, state.Invite{
 		Invitation: state.Invitation{
 			OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, CreatedAt: m.CreatedAt,
-			ExpiresAt: c.Now.Add(invitationLife).UnixMilli(), By: Actor(c, opManageMembers),
+			ExpiresAt: invitationEnd(c), By: Actor(c, opManageMembers),
 		},
 		Audit:       []state.AuditEvent{c.Event("invitation.created", m.OrganizationID, cluster.KindUser, m.UserID, "role", m.Role)},
 		Idempotency: record,
@@ -48,6 +48,21 @@ func (s *Service) invite(c *edge.Call, once *idempotency.Once, m *state.Membersh
 		return err
 	}
 	return once.Answer(res, http.StatusCreated, answer)
+}
+
+// invitationEnd returns when the caller's invitation expires. It does not outlast a key's secret, which may be in its grace period.
+func invitationEnd(c *edge.Call) int64 {
+	end := c.Now.Add(invitationLife).UnixMilli()
+	if c.Principal.KeyID != "" {
+		return min(end, c.Credential.ValidTo)
+	}
+	return end
+}
+
+// isOpen reports whether an invitation can still be answered.
+func isOpen(from cluster.State, i *state.Invitation, now time.Time) (bool, error) {
+	sender, err := from.User(i.By.UserID)
+	return i.Open(sender, now.UnixMilli()), err
 }
 
 func (s *Service) handleListInvitations(c *edge.Call) error {
@@ -97,7 +112,11 @@ func ShowInvitations(from cluster.State, found []state.Invitation, now time.Time
 		if err != nil {
 			return nil, err
 		}
-		if org != nil && org.DeletedAt == 0 && user != nil && user.DeletedAt == 0 && now.UnixMilli() < i.ExpiresAt {
+		open, err := isOpen(from, &i, now)
+		if err != nil {
+			return nil, err
+		}
+		if open && org != nil && org.DeletedAt == 0 && user != nil && user.DeletedAt == 0 {
 			list = append(list, InvitationBody{org.ID, org.Name, i.UserID, user.Username, i.Role, web.FormatTime(i.CreatedAt), web.FormatTime(i.ExpiresAt)})
 		}
 	}
@@ -114,7 +133,11 @@ func (s *Service) invitation(c *edge.Call, organizationID, userID string) (*stat
 		return nil, err
 	}
 	i, err := s.state.Invitation(organizationID, userID)
-	if err == nil && (i == nil || i.ExpiresAt <= c.Now.UnixMilli()) {
+	open := false
+	if err == nil && i != nil {
+		open, err = isOpen(s.state, i, c.Now)
+	}
+	if err == nil && !open {
 		return nil, web.NotFound()
 	}
 	return i, err

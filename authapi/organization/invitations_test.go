@@ -11,6 +11,9 @@ import (
 
 const ownInvitations = "/api/v1/auth/me/invitations"
 
+// ownersPassword replaces a stolen one.
+const ownersPassword = "nine lamps by the tide"
+
 func withInvitations(cfg *authapi.Config) { cfg.Auth.Invitations = true }
 
 func invite(e *apitest.API, by apitest.Person, org string, p apitest.Person, role string) apitest.Answer {
@@ -89,4 +92,45 @@ func TestInvitations_Permissions(t *testing.T) {
 	e.Want(e.Send("POST", ownInvitations+"/"+org+"/accept", p.Token, nil), 409, "conflict")
 	e.Cluster.SetLevel(2)
 	e.Want(invite(e, owner, org, p, "viewer"), 409, "conflict")
+}
+
+func TestInvitations_EndWithTheSendersSecret(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, withInvitations)
+	owner, thief, colleague := e.Register(), e.Register(), e.Register()
+	org := e.Team(owner)
+	key, otherKey := e.CreateKey(owner.Token, org, "*"), e.CreateKey(owner.Token, org, "*")
+	send := func(credential string, to apitest.Person) {
+		t.Helper()
+		e.Want(invite(e, apitest.Person{Token: credential}, org, to, "admin"), 201, "")
+	}
+	accept := ownInvitations + "/" + org + "/accept"
+	wantEnded := func() {
+		t.Helper()
+		wantListed(e, ownInvitations, thief.Token, 0)
+		e.Want(e.Send("POST", accept, thief.Token, nil), 404, "not_found")
+	}
+	send(apitest.SecretOf(otherKey), colleague)
+
+	send(apitest.SecretOf(key), thief)
+	rotated(e, owner.Token, key, 60)
+	wantEnded()
+
+	send(apitest.SecretOf(key), thief) // during the grace period
+	e.Clock.Advance(time.Minute)
+	wantEnded()
+
+	previous := rotated(e, owner.Token, key, 0)
+	rotated(e, owner.Token, key, 60)
+	send(apitest.SecretOf(previous), thief)
+	e.Want(e.Revoke("", apitest.SecretOf(previous)), 200, "")
+	wantEnded()
+
+	send(owner.Token, thief)
+	e.Want(e.Send("POST", "/api/v1/auth/password", owner.Token, object{"current_password": apitest.GoodPassword, "new_password": ownersPassword}), 204, "")
+	wantEnded()
+
+	e.Want(e.Send("POST", accept, colleague.Token, nil), 200, "")
+	send(owner.Token, thief)
+	e.Want(e.Send("POST", accept, thief.Token, nil), 200, "")
 }

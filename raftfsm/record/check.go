@@ -113,7 +113,7 @@ func Check(key, value []byte) error {
 			err = errors.New("not an age")
 		}
 	case UserName, UserEmail, UserIdentity, UserMember, UserInvitation, KeyHash, OrgKey, OwnerKey, Metadata,
-		UserSession, OrgAudit, Gone, BlockNote:
+		UserSession, OrgAudit, Gone, BlockNote, Recipient:
 	default:
 		err = errors.New("unknown kind")
 	}

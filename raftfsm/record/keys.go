@@ -40,6 +40,7 @@ const (
 	APIKey         Kind = 'k' // k<key> -> APIKey, LastUsedAt left 0
 	KeyHash        Kind = 'h' // h<hash> -> key; present and previous secret
 	EarlierSecret  Kind = '6' // 6h<hash> -> SecretSeries of a replaced secret; 6k<key> -> the key's present one. From level 5 on
+	Recipient      Kind = '4' // 4<user> 0 <org>; the user was shown the secret of a key there. From level 7 on
 	OrgKey         Kind = 'K' // K<org> 0 <key>; keys that are not revoked
 	OwnerKey       Kind = 'O' // O<org> 0 <owner> 0 <key>; keys with an owner that are not revoked. From level 4 on
 	Owner          Kind = 'z' // z<org> 0 <owner> -> Owner. From level 5 on

@@ -166,3 +166,15 @@ func (v *View) keysIn(prefix, after []byte, limit int) (keys []state.APIKey, err
 	})
 	return keys, err
 }
+
+// SecretsShownIn lists the organizations in which a user was shown the secret of a key, by id. It leaves out the user's personal one.
+func (v *View) SecretsShownIn(userID string) (organizations []string, err error) {
+	prefix := Recipient.Pair(userID, "")
+	err = v.read(func(r Reading) error {
+		return each(r, prefix, prefix, func(id string) (bool, error) {
+			organizations = append(organizations, id)
+			return true, nil
+		})
+	})
+	return organizations, err
+}

@@ -95,6 +95,12 @@ func createOrg(b *batch.Batch, c state.CreateOrg) state.Result {
 	case b.Level() >= state.Level3 && len(membershipsOf(b, c.OwnerID)) >= maxMemberships:
 		return batch.Refuse(state.CodeMembershipLimit)
 	}
+	if c.Actor != nil && c.Actor.KeyID != "" && b.Level() >= state.Level7 {
+		c.Organization.CountsFor = liveOrg(b, orgOfKey(b, c.Actor.KeyID)).Tenant()
+		if !mayImpose(b, &c.Organization, c.OwnerID) {
+			return batch.Refuse(state.CodeMembershipLimit)
+		}
+	}
 	addOrg(b, c.Organization, c.OwnerID)
 	if c.Organization.Plan != "" { // it may be the owner's most generous one
 		b.Touch(state.OnAccount(c.OwnerID))
@@ -352,6 +358,10 @@ func setPassword(b *batch.Batch, c state.SetPassword) state.Result {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	user.PasswordHash, user.RehashedFrom = c.NewHash, ""
+	if b.Level() >= state.Level7 {
+		user.PasswordVersion++
+		user.WrongCodes = 0
+	}
 	b.Store(record.User.Key(user.ID), user)
 	count := endAll(b, user.ID, c.KeepSessionID, c.At, "password_changed")
 	b.Touch(state.OnAccount(user.ID))

@@ -24,7 +24,10 @@ func Apply(b *batch.Batch, at *record.Applied, e state.Envelope) (state.Result, 
 // withinBounds applies a command, unless a tenant has no room for what it stores.
 func withinBounds(b *batch.Batch, command state.Command) state.Result {
 	result := dispatch(b, command)
-	if result.Refused == "" && result.Replay == nil && !storage.Settle(b, command) {
+	if result.Refused != "" || result.Replay != nil {
+		return result
+	}
+	if !moveToNewOwner(b, command) || !storage.Settle(b, command) {
 		return batch.Refuse(state.CodeStorageLimit)
 	}
 	return result
@@ -115,7 +118,7 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 	case state.DeleteOrg:
 		return deleteOrg(b, c)
 	case state.AddMember:
-		return addMember(b, c)
+		return addMemberUnasked(b, c)
 	case state.Invite:
 		return invite(b, c)
 	case state.AcceptInvitation:

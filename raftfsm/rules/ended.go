@@ -2,6 +2,7 @@ package rules
 
 import (
 	"slices"
+	"strings"
 
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
@@ -35,6 +36,7 @@ func pruneEnded(b *batch.Batch, c state.PruneEnded) (result state.Result) {
 	// This finds the organizations from imports and earlier releases, and the counts that a restore has changed.
 	e.walk(record.Org.Prefix(), func(at []byte) { storage.Count(b, string(at[1:]), 0) })
 	e.walk(record.Budgets, e.budget)
+	e.walk(record.Recipient.Prefix(), e.recipient)
 	e.walk(record.QuotaKey([]byte{quota.RecordPrefix}), e.quota)
 	e.walk(record.EarlierSecret.Prefix(), e.earlierSecret)
 	e.walk(record.APIKey.Prefix(), e.key)
@@ -70,6 +72,13 @@ func (e *eraser) deletedAt(org string) int64 {
 
 func (e *eraser) budget(at []byte) {
 	if *batch.LoadOrZero[int64](e.b, at) < e.b.At.Time {
+		e.b.Delete(at)
+	}
+}
+
+func (e *eraser) recipient(at []byte) {
+	user, org, _ := strings.Cut(string(at[1:]), "\x00")
+	if liveOrg(e.b, org) == nil || batch.LoadOrZero[state.User](e.b, record.User.Key(user)).DeletedAt != 0 {
 		e.b.Delete(at)
 	}
 }

@@ -29,6 +29,7 @@ func setSecondFactor(b *batch.Batch, c state.SetSecondFactor) state.Result {
 	}
 	user.SetSealedSeed(c.SealedSeed)
 	user.FactorAt, user.TOTPStep, user.RecoveryHashes = 0, 0, ""
+	user.WrongCodes = 0
 	if len(c.SealedSeed) > 0 {
 		user.FactorAt, user.TOTPStep, user.RecoveryHashes = max(c.At, 1), c.Step, c.RecoveryHashes
 	}
@@ -46,10 +47,13 @@ func useCode(b *batch.Batch, c state.UseCode) state.Result {
 	}
 	hashes := strings.Fields(user.RecoveryHashes)
 	switch i := slices.Index(hashes, c.RecoveryHash); {
+	case c.Wrong:
+		user.WrongCodes++
 	case i >= 0:
 		user.RecoveryHashes = strings.Join(slices.Delete(hashes, i, i+1), " ")
 	case c.RecoveryHash == "" && c.Step > user.TOTPStep:
 		user.TOTPStep = c.Step
+		user.WrongCodes = 0
 	default:
 		return batch.Refuse(state.CodeAlreadyUsed)
 	}

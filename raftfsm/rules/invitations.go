@@ -39,8 +39,11 @@ func invite(b *batch.Batch, c state.Invite) state.Result {
 	}
 	pruneInvitations(b, invitationStep)
 	dropInvitation(b, org.ID, i.UserID)
-	if prefix := record.Invitation.Pair(org.ID, ""); isFull(b, org.ID) || len(b.Scan(prefix, prefix, maxInvitations)) >= maxInvitations {
+	if isFull(b, org.ID) || !makeRoomToInvite(b, org.ID) {
 		return batch.Refuse(state.CodeMembershipLimit)
+	}
+	if sender := senderOf(b, &i); sender != nil {
+		i.PasswordVersion = sender.PasswordVersion
 	}
 	b.Store(record.Invitation.Pair(org.ID, i.UserID), i)
 	b.Put(record.UserInvitation.Pair(i.UserID, org.ID), nil)
@@ -79,16 +82,53 @@ func mayInvite(b *batch.Batch, actor state.Actor, i *state.Invitation) bool {
 	return ok && mayGive(b, actor, grants, i.OrganizationID, i.Role)
 }
 
-// openInvitation loads an invitation that has not expired.
+// openInvitation loads an invitation that can still be answered.
 func openInvitation(b *batch.Batch, org, user string) *state.Invitation {
 	if !batch.ValidID(org) || !batch.ValidID(user) {
 		return nil
 	}
 	i := batch.Load[state.Invitation](b, record.Invitation.Pair(org, user))
-	if i == nil || i.ExpiresAt <= b.At.Time {
+	if i == nil || !i.Open(senderOf(b, i), b.At.Time) {
 		return nil
 	}
 	return i
+}
+
+// senderOf loads the user who sent an invitation. It returns nil for a key or an operator.
+func senderOf(b *batch.Batch, i *state.Invitation) *state.User {
+	return batch.Load[state.User](b, record.User.Key(i.By.UserID))
+}
+
+func invitationsTo(b *batch.Batch, org string) []batch.Record {
+	prefix := record.Invitation.Pair(org, "")
+	return b.Scan(prefix, prefix, maxInvitations)
+}
+
+// makeRoomToInvite reports whether an organization can have one more invitation. If it is full, the invitations that have ended go.
+func makeRoomToInvite(b *batch.Batch, org string) bool {
+	if len(invitationsTo(b, org)) < maxInvitations {
+		return true
+	}
+	ended := func(i *state.Invitation) bool { return !i.Open(senderOf(b, i), b.At.Time) }
+	return b.Level() >= state.Level7 && dropInvitations(b, org, ended) > 0
+}
+
+// endInvitationsOfKey removes the invitations that a key has sent. Its secret is replaced, and may have been a thief's.
+func endInvitationsOfKey(b *batch.Batch, key *state.APIKey) {
+	if b.Level() >= state.Level7 {
+		dropInvitations(b, key.OrganizationID, func(i *state.Invitation) bool { return i.By.KeyID == key.ID })
+	}
+}
+
+// dropInvitations removes an organization's invitations that match, and returns their number.
+func dropInvitations(b *batch.Batch, org string, match func(*state.Invitation) bool) (count int) {
+	for _, r := range invitationsTo(b, org) {
+		if i := batch.Load[state.Invitation](b, r.Key); i != nil && match(i) {
+			dropInvitation(b, org, i.UserID)
+			count++
+		}
+	}
+	return count
 }
 
 func invitationEnd(i *state.Invitation) []byte {

@@ -40,3 +40,29 @@ func TestInvitations_SurviveSnapshotsAndExpire(t *testing.T) {
 		t.Errorf("left: %+v", left)
 	}
 }
+
+func TestInvitations_EndWithTheSendersSecretFromLevel7(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[uint64]string{state.Level6: "", state.Level7: state.CodeNotFound} {
+		f := fsmtest.Fresh(t)
+		f.Must(state.RaiseLevel{Level: state.Level6})
+		f.Register("ada")
+		f.CreateKey("key_1", "ada", "*")
+		senders := map[string]state.Actor{"bob": fsmtest.Owner("ada"), "cyd": fsmtest.KeyActor("key_1")}
+		for name, by := range senders {
+			f.Register(name)
+			f.Must(state.Invite{Invitation: state.Invitation{OrganizationID: "org_ada", UserID: "usr_" + name, Role: state.RoleViewer, ExpiresAt: f.Now + 600_000, By: by}})
+		}
+		f.Must(state.RaiseLevel{Level: level})
+		user := fsmtest.Get[*state.User](t)(f.View.User("usr_ada"))
+		f.Must(state.SetPassword{UserID: user.ID, OldHash: user.PasswordHash, NewHash: "new"})
+		key := fsmtest.Get[*state.APIKey](t)(f.View.Key("key_1"))
+		f.Must(state.RotateKey{KeyID: key.ID, OldHash: key.Hash, NewHash: fsmtest.Hash("new"), Actor: fsmtest.Owner("ada")})
+		for name := range senders {
+			accept := state.AcceptInvitation{Membership: state.Membership{OrganizationID: "org_ada", UserID: "usr_" + name, Role: state.RoleViewer}}
+			if got := f.Do(accept).Refused; got != want {
+				t.Errorf("at level %d, %s is refused with %q, want %q", level, name, got, want)
+			}
+		}
+	}
+}

@@ -231,6 +231,7 @@ func rotateKey(b *batch.Batch, c state.RotateKey) state.Result {
 	}
 	noteRecipient(b, c.Actor, key)
 	noteEarlierSecret(b, key, &c)
+	endInvitationsOfKey(b, key)
 	if c.Actor.KeyID == "" && c.Actor.UserID != key.CreatedBy {
 		key.RevocableFrom = 0 // a former member who no longer knows the secret must not be able to revoke the key
 	}
@@ -337,6 +338,7 @@ func revokeKeyBySecret(b *batch.Batch, c state.RevokeKeyBySecret) state.Result {
 	switch {
 	case c.Previous:
 		key.PreviousUntil = 0
+		endInvitationsOfKey(b, key)
 	case b.Level() >= state.KeyFamilyLevel: // anybody may have sent the secret, so the loss must be one that can be undone
 		markRevoked(b, key, c.At, state.BindsSuspension)
 	default:

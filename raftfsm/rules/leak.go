@@ -44,6 +44,9 @@ func disabledByMaker(b *batch.Batch, key *state.APIKey) bool {
 
 // noteRecipient records that the actor gets a secret of key. It changes key only if that is the actor; the caller saves it.
 func noteRecipient(b *batch.Batch, actor state.Actor, key *state.APIKey) {
+	if actor.UserID != "" && b.Level() >= state.Level7 {
+		noteUserAsRecipient(b, actor.UserID, key.OrganizationID)
+	}
 	if actor.KeyID == "" || b.Level() < state.RecoveryLevel {
 		return
 	}
@@ -52,6 +55,15 @@ func noteRecipient(b *batch.Batch, actor state.Actor, key *state.APIKey) {
 	} else if caller := liveKey(b, actor.KeyID); caller != nil && !caller.GotSecrets {
 		caller.GotSecrets = true
 		saveKey(b, caller)
+	}
+}
+
+// noteUserAsRecipient lets a recovery find an organization's keys after a thief has made the user leave it. Users cannot leave their
+// personal organizations.
+func noteUserAsRecipient(b *batch.Batch, userID, org string) {
+	at := record.Recipient.Pair(userID, org)
+	if user := activeUser(b, userID); user != nil && user.PersonalOrg != org && !b.Has(at) {
+		b.Put(at, nil)
 	}
 }
 

@@ -33,3 +33,19 @@ func TestDisableKey(t *testing.T) {
 	rotate("newer")
 	f.Refused(state.CodeNotFound, second)
 }
+
+func TestRecipients_GoWithTheOrganization(t *testing.T) {
+	f := newTenants(t, state.Level7)
+	f.Must(f.key("org_a", "", fsmtest.Owner("a")))
+	f.Must(f.key("org_2", "", fsmtest.Owner("a")))
+	wantAfterPruning := func(want int) {
+		t.Helper()
+		f.Must(state.PruneEnded{})
+		if got := fsmtest.Get[[]string](t)(f.View.SecretsShownIn("usr_a")); len(got) != want {
+			t.Errorf("secrets were shown in %v, want %d organizations", got, want)
+		}
+	}
+	wantAfterPruning(1)
+	f.Must(state.DeleteOrg{OrganizationID: "org_2", Actor: fsmtest.Owner("a")})
+	wantAfterPruning(0)
+}

@@ -26,6 +26,8 @@ type UseCode struct {
 	Step         int64        `cbor:"3,keyasint"`
 	RecoveryHash string       `cbor:"4,keyasint"` // "" for a TOTP code
 	Audit        []AuditEvent `cbor:"5,keyasint"`
+	// Wrong means that the code was wrong. The command then spends nothing, and raises User.WrongCodes.
+	Wrong bool `cbor:"90,keyasint,omitempty" level:"7"`
 }
 
 // CommandType implements Command.

@@ -11,6 +11,17 @@ type Invitation struct {
 	// By made the offer, and must still be allowed to when the user accepts. Otherwise a removed admin could come back through
 	// an invitation to a second account.
 	By Actor `cbor:"6,keyasint"`
+	// PasswordVersion is that of the user who made the offer, at that time. The rules decide it.
+	PasswordVersion int64 `cbor:"90,keyasint,omitempty" level:"7"`
+}
+
+// Open reports whether the invitation can be answered at a time in Unix milliseconds. sender is the user who made the offer, or nil.
+//
+// A thief may have sent the invitation, so it ends with the sender's password. One log entry could not remove a user's invitations
+// from all organizations. Those of a key are in one organization, so the rules remove them when they replace its secret.
+func (i *Invitation) Open(sender *User, at int64) bool {
+	passwordReplaced := sender != nil && sender.PasswordVersion != i.PasswordVersion
+	return at < i.ExpiresAt && !passwordReplaced
 }
 
 // Invite stores an invitation, or replaces the one that the user has. Refused like AddMember; CodeMembershipLimit means that the
@@ -21,7 +32,7 @@ type Invite struct {
 	Idempotency *Idempotency `cbor:"3,keyasint"`
 }
 
-// AcceptInvitation turns an invitation into the membership. Refused with CodeNotFound (no invitation, or an expired one),
+// AcceptInvitation turns an invitation into the membership. Refused with CodeNotFound (no invitation is open),
 // CodeConflict (it offers another role now), or like an AddMember by the actor who invited.
 type AcceptInvitation struct {
 	Membership Membership   `cbor:"1,keyasint"`

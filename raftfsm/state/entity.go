@@ -22,6 +22,10 @@ type User struct {
 	TOTPStep int64 `cbor:"22,keyasint,omitempty" level:"6"`
 	// RecoveryHashes are the hashes of the unused recovery codes, separated by spaces.
 	RecoveryHashes string `cbor:"23,keyasint,omitempty" level:"6"`
+	// WrongCodes counts the wrong codes since the last right TOTP code, new password or new second factor.
+	WrongCodes int64 `cbor:"90,keyasint,omitempty" level:"7"`
+	// PasswordVersion rises with each new password. A new hash of the same password leaves it alone.
+	PasswordVersion int64 `cbor:"91,keyasint,omitempty" level:"7"`
 	// KeysRevokedAt is when the user's API keys were last revoked all at once; 0 for never. It rises each time.
 	KeysRevokedAt int64 `cbor:"60,keyasint,omitempty" level:"6"`
 	// RehashedFrom is the [HashDigest] of the password's first hash, if ReplacePassword has replaced that.
@@ -85,6 +89,8 @@ type Organization struct {
 	Overrides Overrides `cbor:"51,keyasint,omitempty" level:"5"`
 	// Owners counts the records of the organization's owners, deleted ones too.
 	Owners int64 `cbor:"52,keyasint,omitempty" level:"5"`
+	// CountsFor takes the place of CreatedBy in [Organization.Tenant]. The rules decide it.
+	CountsFor string `cbor:"90,keyasint,omitempty" level:"7"`
 }
 
 // Roles of a member, strongest first.

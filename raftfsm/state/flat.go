@@ -173,6 +173,10 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.TOTPStep = r.int()
 	case 23:
 		u.RecoveryHashes = r.string()
+	case 90:
+		u.WrongCodes = r.int()
+	case 91:
+		u.PasswordVersion = r.int()
 	case 60:
 		u.KeysRevokedAt = r.int()
 	case 61:
@@ -227,6 +231,8 @@ func (o *Organization) read(r *flatReader, field uint64) {
 		o.Overrides = Overrides(r.string())
 	case 52:
 		o.Owners = r.int()
+	case 90:
+		o.CountsFor = r.string()
 	default:
 		r.failed = true
 	}

@@ -65,6 +65,9 @@ const (
 	//     end with a user drop their overrides.
 	//   - Operators have an owner's rights, create organizations, and delete users. What they delete is erased at once. An organization
 	//     ends only with its owner's account. Enabling and rotating may use a full tenant's reserve.
+	//   - An organization counts for the account whose key made it, and moves to a new owner who changes something in it. One
+	//     account can take only a part of another user's memberships.
+	//   - An invitation ends with its sender's secret. The rules count wrong codes, and record where a user got keys' secrets.
 	//   - Gossip carries each node's applied index.
 	Level7 = 7
 )

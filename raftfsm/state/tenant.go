@@ -8,10 +8,10 @@ const TenantLevel = Level6
 // DefaultMaxTenantBytes applies until a [PruneEnded] sets another bound.
 const DefaultMaxTenantBytes = 64 << 20
 
-// Tenant returns the id of the account against whose bounds the organization counts: that of the user who made it. So making more
-// organizations gains nothing. The owner is not used, because a user can transfer an organization to another user without asking.
-// An organization that no user made counts for itself.
-func (o *Organization) Tenant() string { return cmp.Or(o.CreatedBy, o.ID) }
+// Tenant returns the id of the account against whose bounds the organization counts: the one whose user or key made it. So making more
+// organizations gains nothing. A user can be made an owner without being asked, so the count moves only with a new owner's first
+// change. An organization that no account made counts for itself.
+func (o *Organization) Tenant() string { return cmp.Or(o.CountsFor, o.CreatedBy, o.ID) }
 
 // Stored is what an organization has in the state, or all organizations of a tenant that are not sellers.
 type Stored struct {

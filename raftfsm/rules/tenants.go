@@ -1,0 +1,119 @@
+package rules
+
+import (
+	"sluice/limiter/quota"
+	"sluice/raftfsm/batch"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/storage"
+	"sluice/raftfsm/state"
+)
+
+// This file keeps one account from using up the bounds of another. Users can be made members and owners without being asked.
+
+// moveToNewOwner makes an organization count for the owner who has just changed something in it, unless it counts for an owner already.
+// It reports false if the command must be refused, because that owner has no room and would fill the other account's.
+func moveToNewOwner(b *batch.Batch, command state.Command) bool {
+	actor, id := changeOf(b, command)
+	if actor.UserID == "" || b.Level() < state.Level7 {
+		return true
+	}
+	org := liveOrg(b, id)
+	if org == nil || !isNewOwner(b, org, actor.UserID) {
+		return true
+	}
+	if !storage.Move(b, org, actor.UserID, smallRoom) {
+		return storage.WorksWhenFull(command)
+	}
+	touchPlan(b, id) // the same credentials hold the tenant
+	return true
+}
+
+// isNewOwner reports whether a user owns an organization that counts for an account which does not own it.
+func isNewOwner(b *batch.Batch, org *state.Organization, user string) bool {
+	if org.Tenant() == user || org.Tenant() == org.ID {
+		return false
+	}
+	owner := []string{state.RoleOwner}
+	return hasRole(b, org.ID, user, owner) && !hasRole(b, org.ID, org.Tenant(), owner)
+}
+
+// changeOf returns who changes which organization, or zero values. It leaves out deletion and transfer, with which an owner gets rid
+// of an unwanted organization.
+func changeOf(b *batch.Batch, command state.Command) (actor state.Actor, org string) {
+	var key string
+	switch c := command.(type) {
+	case state.UpdateOrg:
+		return c.Actor, c.OrganizationID
+	case state.AddMember:
+		return c.Actor, c.Membership.OrganizationID
+	case state.UpdateMember:
+		return c.Actor, c.OrganizationID
+	case state.RemoveMember:
+		return c.Actor, c.OrganizationID
+	case state.Invite:
+		return c.Invitation.By, c.Invitation.OrganizationID
+	case state.EndInvitation:
+		return c.Actor, c.OrganizationID
+	case state.UpdateOwner:
+		return c.Actor, c.OrganizationID
+	case state.DeleteOwner:
+		return c.Actor, c.OrganizationID
+	case state.ChangeBalance:
+		if change, err := quota.Decode[quota.BalanceChange](c.Change); err == nil {
+			return c.Actor, change.Name.Organization
+		}
+	case state.CreateKey:
+		return c.Actor, c.Key.OrganizationID
+	case state.UpdateKey:
+		actor, key = c.Actor, c.KeyID
+	case state.RotateKey:
+		actor, key = c.Actor, c.KeyID
+	case state.RevokeKey:
+		actor, key = c.Actor, c.KeyID
+	case state.RevokeKeyAlone:
+		actor, key = c.Actor, c.KeyID
+	case state.RevokeKeyAndSuspend:
+		actor, key = c.Actor, c.KeyID
+	}
+	if key == "" {
+		return state.Actor{}, ""
+	}
+	return actor, orgOfKey(b, key)
+}
+
+func orgOfKey(b *batch.Batch, id string) string {
+	return batch.LoadOrZero[state.APIKey](b, record.APIKey.Key(id)).OrganizationID
+}
+
+// addMemberUnasked is addMember for a user who has accepted no invitation.
+func addMemberUnasked(b *batch.Batch, c state.AddMember) state.Result {
+	result := addMember(b, c)
+	added := result.Refused == "" && result.Replay == nil
+	if !added || c.Actor.Operator || b.Level() < state.Level7 {
+		return result
+	}
+	if !mayImpose(b, liveOrg(b, c.Membership.OrganizationID), c.Membership.UserID) {
+		return batch.Refuse(state.CodeMembershipLimit)
+	}
+	return result
+}
+
+// mayImpose reports whether an organization may take one of a user's memberships without asking. Its account gets half of the places
+// that other accounts leave free. It does not matter whether the membership is already stored.
+func mayImpose(b *batch.Batch, org *state.Organization, user string) bool {
+	ids := membershipsOf(b, user)
+	if org.Tenant() == user || len(ids) < maxMemberships/2 {
+		return true
+	}
+	taken, free := 0, maxMemberships
+	for _, id := range ids {
+		if id == org.ID {
+			continue
+		}
+		free--
+		if other := liveOrg(b, id); other != nil && other.Tenant() == org.Tenant() {
+			taken++
+		}
+	}
+	return taken < free
+}
