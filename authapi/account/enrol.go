@@ -181,7 +181,7 @@ func (s *Service) handleRemoveFactor(c *edge.Call) error {
 	if err := s.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
-	if err := s.SpendCode(c, user, "code", req.Code); err != nil {
+	if err := s.spendCode(c, user, "code", req.Code, removalGuesses(user)); err != nil {
 		return err
 	}
 	if err := s.setFactor(c, user, state.SetSecondFactor{}, EventFactorRemoved); err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -35,6 +34,10 @@ func CodeRequired(advice string) *web.Problem {
 // SpendCode checks and spends a TOTP or recovery code. field is its name in the request. Call it only after the first factor
 // has been proved, or strangers could use up the user's guesses. For a user without a second factor, code must be empty.
 func (s *Service) SpendCode(c *edge.Call, user *state.User, field, code string) error {
+	return s.spendCode(c, user, field, code, signInGuesses(user))
+}
+
+func (s *Service) spendCode(c *edge.Call, user *state.User, field, code string, guesses codeGuesses) error {
 	code = plainCode(code)
 	switch {
 	case user.FactorAt == 0 && code == "":
@@ -44,30 +47,38 @@ func (s *Service) SpendCode(c *edge.Call, user *state.User, field, code string) 
 	case code == "":
 		return CodeRequired("send the code of the authenticator app, or a recovery code, as " + field)
 	}
-	use := s.useTOTP
-	if slices.Contains(strings.Fields(user.RecoveryHashes), recoveryHash(user.ID, code)) {
-		use = s.useRecoveryCode
+	var ok bool
+	var err error
+	advice := "the code is wrong or already used; wait for the next one, or use a recovery code"
+	switch {
+	case slices.Contains(strings.Fields(user.RecoveryHashes), recoveryHash(user.ID, code)):
+		ok, err = s.useRecoveryCode(c, user, code)
+	case user.WrongCodes >= guesses.inARow:
+		advice = "too many codes were wrong, so the app's codes are refused until the password or the second factor is replaced; " +
+			"use a recovery code, or ask an operator for a new password"
+	default:
+		ok, err = s.useTOTP(c, user, code, guesses)
 	}
-	if ok, err := use(c, user, code); ok || err != nil {
+	if ok || err != nil {
 		return err
 	}
 	c.Note(cluster.SessionFailed, web.Concern{Organization: user.PersonalOrg, Kind: cluster.KindUser, ID: user.ID, Why: "wrong_code"})
-	return web.NewProblem(http.StatusUnauthorized, "wrong_code", "the code is wrong or already used; wait for the next one, or use a recovery code")
+	return web.NewProblem(http.StatusUnauthorized, "wrong_code", advice)
 }
 
 // useTOTP spends a code of the authenticator app, within the limit on guesses. It reports whether the code was valid.
-func (s *Service) useTOTP(c *edge.Call, user *state.User, code string) (bool, error) {
+func (s *Service) useTOTP(c *edge.Call, user *state.User, code string, guesses codeGuesses) (bool, error) {
 	seed, err := s.cfg.Sealer.Open(state.SeedPurpose(user.ID), user.SealedSeed())
 	if err != nil {
 		return false, fmt.Errorf("open the second factor of %s: %w", user.ID, err)
 	}
-	attempt := s.codeAttempt(user)
+	attempt := policy.CodeAttempt(s.limits, guesses.subject)
 	if err := c.Guard(attempt, user); err != nil {
 		return false, err
 	}
 	step, ok := stepOf(code, string(seed), c.Now)
 	if !ok {
-		return false, nil
+		return false, s.countWrongCode(c, user)
 	}
 	ok, err = s.useCode(c, state.UseCode{UserID: user.ID, FactorAt: user.FactorAt, Step: step})
 	if ok || err != nil {
@@ -95,8 +106,13 @@ func (s *Service) useCode(c *edge.Call, use state.UseCode) (bool, error) {
 	return err == nil, err
 }
 
-func (s *Service) codeAttempt(user *state.User) *policy.Attempt {
-	return policy.CodeAttempt(s.limits, user.ID+" "+strconv.FormatInt(user.FactorAt, 10))
+// countWrongCode keeps the count in the replicated state, because no window or restart may end it.
+func (s *Service) countWrongCode(c *edge.Call, user *state.User) error {
+	if s.state.Level() < state.Level7 {
+		return nil
+	}
+	_, err := s.useCode(c, state.UseCode{UserID: user.ID, FactorAt: user.FactorAt, Wrong: true})
+	return err
 }
 
 // stepOf returns the latest time step at which a seed in base32 gives this code. Clocks may differ by one step.

@@ -143,6 +143,77 @@ func TestFactor_GuessesCountByUser(t *testing.T) {
 	e.Want(loginWith(e, p, d.code(0)), 200, "")
 }
 
+// guess sends wrong codes with the right password, as fast as the hourly limit allows.
+func guess(e *apitest.API, p apitest.Person, codes int) {
+	e.T.Helper()
+	for i := range codes {
+		if i%10 == 0 {
+			e.Clock.Advance(2 * time.Hour)
+		}
+		e.Want(loginWith(e, p, "1"), 401, "wrong_code")
+	}
+}
+
+func TestFactor_ANewPasswordRestartsTheGuesses(t *testing.T) {
+	t.Parallel()
+	// Each way returns the passwords of the next sign-in.
+	for name, replace := range map[string]func(*apitest.API, apitest.Person, device) object{
+		"reset code": func(e *apitest.API, p apitest.Person, _ device) object {
+			return object{"password": resetCode(e, p), "new_password": nextPassword}
+		},
+		"operator": func(e *apitest.API, p apitest.Person, _ device) object {
+			made, err := e.Server.SetOneTimePassword(e.T.Context(), apitest.Operator, p.Name)
+			if err != nil {
+				e.T.Fatal(err)
+			}
+			return object{"password": made.Password, "new_password": nextPassword}
+		},
+		"recovery code": func(e *apitest.API, p apitest.Person, d device) object {
+			token, _ := e.SpeaksFor(loginWith(e, p, d.recovery[0]), p.Org)
+			e.Want(e.Send("POST", "/api/v1/auth/password", token, object{"current_password": apitest.GoodPassword, "new_password": nextPassword}), 204, "")
+			return object{"password": nextPassword}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := apitest.StartAccounts(t, nil)
+			p := e.Register()
+			d := enrol(e, p.Token)
+			guess(e, p, 100)
+			login := replace(e, p, d)
+			login["username"], login["code"] = p.Name, d.code(0)
+			e.Want(e.Send("POST", "/api/v1/auth/login", "", login), 200, "")
+		})
+	}
+}
+
+func TestFactor_GuessingEndsAfterAHundredInARow(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	d := enrol(e, p.Token)
+	for _, wrong := range []int{5, 99} {
+		guess(e, p, wrong)
+		e.Want(loginWith(e, p, d.code(0)), 200, "")
+	}
+	guess(e, p, 100)
+	e.Clock.Advance(48 * time.Hour)
+	e.Want(loginWith(e, p, d.code(0)), 401, "wrong_code")
+}
+
+// A thief with a session and the password could otherwise get ten more guesses with each change of the password.
+func TestFactor_ANewPasswordGivesNoGuessesAtTheRemoval(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	enrol(e, p.Token)
+	for range 10 {
+		e.Want(e.Send("DELETE", totpPath, p.Token, object{"password": apitest.GoodPassword, "code": "1"}), 401, "wrong_code")
+	}
+	e.Want(e.Send("POST", "/api/v1/auth/password", p.Token, object{"current_password": apitest.GoodPassword, "new_password": nextPassword}), 204, "")
+	e.Want(e.Send("DELETE", totpPath, p.Token, object{"password": nextPassword, "code": "1"}), 429, "rate_limit_exceeded")
+}
+
 func TestFactor_ResetsDoNotSkipIt(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
@@ -206,6 +277,9 @@ func TestFactor_Required(t *testing.T) {
 	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Auth.RequireSecondFactor = true })
 	p := e.Register()
 	e.Want(e.VerifyBearer(p.Token), 403, "second_factor_required")
+	if report, err := e.Server.CheckCredential(p.Token); err != nil || report.Valid || !strings.Contains(report.Reason, "second factor") {
+		t.Errorf("the check of the token says %+v, %v; want a refusal for the second factor", report, err)
+	}
 	d := enrol(e, p.Token)
 	e.Want(e.VerifyBearer(p.Token), 200, "")
 	key := e.CreateKey(p.Token, p.Org, "*")["key"].(string)

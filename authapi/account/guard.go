@@ -2,6 +2,7 @@ package account
 
 import (
 	"net/netip"
+	"strconv"
 
 	"sluice/authapi/policy"
 	"sluice/limiter"
@@ -17,6 +18,33 @@ func (s *Service) passwordAttempt(from netip.Addr, name string, user *state.User
 	return policy.PasswordAttempt(s.limits, from, name)
 }
 
+// Three codes in a million are valid at a time, so maxWrongCodes guesses succeed once in about 3,300 cases.
+const (
+	maxWrongCodes = 100
+	resetReserve  = 20 // further guesses for the holder of a reset code
+)
+
+// codeGuesses says how guesses at the codes of a second factor are limited. That depends on what the caller has proved before.
+type codeGuesses struct {
+	subject string // of the hourly limit
+	inARow  int64  // no code is checked once state.User.WrongCodes has reached this
+}
+
+// signInGuesses begin again with a new password, which the thief does not have.
+func signInGuesses(user *state.User) codeGuesses {
+	return codeGuesses{factorID(user) + " password " + user.PasswordHash, maxWrongCodes}
+}
+
+// resetGuesses are for a sign-in with a reset code. It replaces the password, so a thief of the password must not use them up.
+func resetGuesses(user *state.User) codeGuesses {
+	return codeGuesses{factorID(user) + " reset " + user.PasswordHash, maxWrongCodes + resetReserve}
+}
+
+// removalGuesses are for turning the factor off. That caller can change the password, so a new one does not restart the hourly limit.
+func removalGuesses(user *state.User) codeGuesses { return codeGuesses{factorID(user), maxWrongCodes} }
+
+func factorID(user *state.User) string { return user.ID + " " + strconv.FormatInt(user.FactorAt, 10) }
+
 // GuardedBy reports whether a bucket counts the user's next sign-in from an address.
 func (s *Service) GuardedBy(bucket limiter.BucketID, user *state.User, from netip.Addr) bool {
 	for _, name := range []string{guardedName(user.Username), guardedName(user.Email), user.ID} {
@@ -24,5 +52,10 @@ func (s *Service) GuardedBy(bucket limiter.BucketID, user *state.User, from neti
 			return true
 		}
 	}
-	return s.codeAttempt(user).Spends(bucket)
+	for _, guesses := range []codeGuesses{signInGuesses(user), resetGuesses(user), removalGuesses(user)} {
+		if policy.CodeAttempt(s.limits, guesses.subject).Spends(bucket) {
+			return true
+		}
+	}
+	return false
 }

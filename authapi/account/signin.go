@@ -87,7 +87,11 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if err := req.checkNewPassword(user, once); err != nil {
 		return err
 	}
-	if err := s.SpendCode(c, user, "code", req.Code); err != nil {
+	guesses := signInGuesses(user)
+	if once == resetKind {
+		guesses = resetGuesses(user)
+	}
+	if err := s.spendCode(c, user, "code", req.Code, guesses); err != nil {
 		return err
 	}
 	hash, err := s.replaceOneTime(c, user, once, req)
