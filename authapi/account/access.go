@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"slices"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
@@ -52,7 +53,7 @@ type PasswordChange struct {
 	User    *state.User
 	Set     state.SetPassword
 	Cleanup Cleanup
-	// roles are those that let the user revoke an organization's keys. Keys of other organizations are not listed. For an
+	// roles are those that let the user revoke an organization's keys. Keys of other organizations are listed without names. For an
 	// operator, who may revoke every key, roles is nil.
 	roles []string
 	// Event returns an audit event with the caller as its actor.
@@ -130,7 +131,7 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 }
 
 // standingAccess returns a user's identities and the keys that descend from the user or that the user rotated. It reads about
-// maxRead keys at most, in the organizations in which the user has one of the roles, or any role if roles is nil.
+// maxRead keys at most. roles is as in PasswordChange.
 func (s *Service) standingAccess(userID string, roles []string, maxRead int) (StandingAccess, error) {
 	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}}
 	identities, err := s.state.IdentitiesOf(userID)
@@ -140,13 +141,28 @@ func (s *Service) standingAccess(userID string, roles []string, maxRead int) (St
 	for i := range identities {
 		a.Identities = append(a.Identities, NewIdentityBody(&identities[i]))
 	}
+	managed, others, err := s.organizationsOf(userID, roles)
+	if err != nil {
+		return a, err
+	}
+	match := func(k *state.APIKey, maker string) bool {
+		// A former member learns nothing about keys whose secrets others have replaced.
+		replaced := k.RotatedAt != 0 || k.RotatedBy != ""
+		if replaced && slices.Contains(others, k.OrganizationID) {
+			return k.RotatedBy == userID
+		}
+		return maker == userID || k.RotatedBy == userID
+	}
 	looked := 0
-	err = s.searchKeys(userID, roles, true, func(keys []state.APIKey, read int) (bool, error) {
+	err = s.searchKeys(slices.Concat(managed, others), match, func(keys []state.APIKey, read int) (bool, error) {
 		if a.More = looked >= maxRead || len(a.APIKeys) >= maxStandingKeys; a.More {
 			return false, nil
 		}
 		looked += read
 		for _, k := range keys {
+			if roles != nil && slices.Contains(others, k.OrganizationID) {
+				k.Name = ""
+			}
 			if k.RevokedAt == 0 {
 				a.APIKeys = append(a.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, web.FormatTime(k.CreatedAt)})
 			}

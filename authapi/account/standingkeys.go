@@ -33,7 +33,12 @@ func (s *Service) revokeKeys(ctx context.Context, p *PasswordChange) bool {
 
 // revokeEachKey revokes the user's keys, except those that skip selects.
 func (s *Service) revokeEachKey(ctx context.Context, p *PasswordChange, skip func(state.APIKey) bool) error {
-	return s.searchKeys(p.User.ID, p.roles, false, func(keys []state.APIKey, _ int) (bool, error) {
+	managed, _, err := s.organizationsOf(p.User.ID, p.roles)
+	if err != nil {
+		return err
+	}
+	descends := func(_ *state.APIKey, maker string) bool { return maker == p.User.ID }
+	return s.searchKeys(managed, descends, func(keys []state.APIKey, _ int) (bool, error) {
 		commands := s.revocations(p, slices.DeleteFunc(keys, skip))
 		// Concurrent commands share a write to the log, and the wait for the other nodes.
 		failures := make([]error, len(commands))
@@ -75,20 +80,47 @@ func (s *Service) untilDone(ctx context.Context, c state.SecureAccount) error {
 	}
 }
 
-// searchKeys reads the keys of the organizations in which the user has one of the roles, or any role if roles is nil. For each page,
-// it calls visit with the keys that descend from the user, and with the number of keys read. If rotated is true, it adds the keys
-// whose RotatedBy is the user.
-func (s *Service) searchKeys(userID string, roles []string, rotated bool,
-	visit func(keys []state.APIKey, read int) (goOn bool, err error),
-) error {
+// organizationsOf returns where a user may know the secrets of keys. In the managed organizations, the user has one of the roles, or any
+// role if roles is nil. The others include those that the user has left.
+func (s *Service) organizationsOf(userID string, roles []string) (managed, others []string, err error) {
 	memberships, err := s.state.MembershipsOf(userID)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
-	states := organization.NewKeyStates(s.state, time.Time{}) // a lineage does not depend on the time
 	for _, m := range memberships {
-		for after, more := "", roles == nil || slices.Contains(roles, m.Role); more; {
-			page, err := s.state.Keys(m.OrganizationID, after, organization.KeyPage)
+		if roles == nil || slices.Contains(roles, m.Role) {
+			managed = append(managed, m.OrganizationID)
+		}
+	}
+	recipients, ok := s.state.(cluster.Recipients)
+	if !ok {
+		return managed, nil, nil
+	}
+	shownIn, err := recipients.SecretsShownIn(userID)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, id := range shownIn {
+		org, err := s.state.Organization(id)
+		if err != nil {
+			return nil, nil, err
+		}
+		if org != nil && org.DeletedAt == 0 && !slices.Contains(managed, id) {
+			others = append(others, id)
+		}
+	}
+	return managed, others, nil
+}
+
+// searchKeys reads the keys of organizations. For each page, it calls visit with the keys that match, and with the number of keys read.
+// maker is the user from whom a key descends.
+func (s *Service) searchKeys(organizations []string, match func(k *state.APIKey, maker string) bool,
+	visit func(keys []state.APIKey, read int) (goOn bool, err error),
+) error {
+	states := organization.NewKeyStates(s.state, time.Time{}) // a lineage does not depend on the time
+	for _, id := range organizations {
+		for after, more := "", true; more; {
+			page, err := s.state.Keys(id, after, organization.KeyPage)
 			if err != nil {
 				return err
 			}
@@ -98,7 +130,8 @@ func (s *Service) searchKeys(userID string, roles []string, rotated bool,
 				if err != nil {
 					return err
 				}
-				if after = k.ID; makers.UserID == userID || rotated && k.RotatedBy == userID {
+				after = k.ID
+				if match(&k, makers.UserID) {
 					found = append(found, k)
 				}
 			}

@@ -120,6 +120,12 @@ func OwnerOf(s State, organizationID, id string) (*state.Owner, error) {
 	return records.Owner(organizationID, id)
 }
 
+// Recipients is an optional part of a State. Without it, a password change lists only the keys of the user's present organizations.
+type Recipients interface {
+	// SecretsShownIn lists the organizations in which a user was shown the secret of a key. It may leave out the personal one.
+	SecretsShownIn(userID string) ([]string, error)
+}
+
 // Blocks is an optional part of a State. Without it, no address is blocked.
 type Blocks interface {
 	// Blocked reports whether an address is blocked at a time in Unix milliseconds. Every request calls it.

@@ -200,3 +200,25 @@ func TestKeyState_AgreesWithRequests(t *testing.T) {
 		}
 	}
 }
+
+func TestRevokeAPIKeys_ListsKeysThatTheUserNoLongerManages(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	for method, body := range map[string]any{"DELETE": nil, "PATCH": object{"role": "viewer"}} {
+		colleague, victim := e.Register(), e.Register()
+		org := e.Team(colleague)
+		e.Join(victim, org, "admin")
+		e.CreateKey(colleague.Token, org, "*")
+		rotated(e, colleague.Token, e.CreateKey(victim.Token, org, "*"), 0)
+		stolen := rotated(e, victim.Token, e.CreateKey(colleague.Token, org, "*"), 0)
+		if a := e.Send(method, apitest.OrganizationsPath+org+"/members/"+victim.ID, victim.Token, body); a.Status >= 300 {
+			t.Fatalf("%s of the membership: %d %s, want success", method, a.Status, a.Body)
+		}
+		change := object{"current_password": apitest.GoodPassword, "new_password": ownersPassword, "revoke_api_keys": true}
+		listed := e.Send("POST", "/api/v1/auth/password", victim.Token, change).Object(t)["api_keys"].([]any)
+		if len(listed) != 1 {
+			t.Fatalf("after %s of the membership, the answer lists %v, want only %s", method, listed, stolen["id"])
+		}
+		apitest.WantFields(t, listed[0], object{"id": stolen["id"], "name": ""})
+	}
+}
