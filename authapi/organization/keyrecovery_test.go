@@ -9,11 +9,14 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/limiter/longtest"
 )
 
-var leakSeeds = flag.Uint64("leak-seeds", 24, "how many histories TestLeak_Recovery_Long plays")
+const defaultLeakSeeds = 36
+
+var leakSeeds = flag.Uint64("leak-seeds", defaultLeakSeeds, "how many histories TestLeak_Recovery_Long plays")
 
 // heldKey is what the rightful holder knows of a key.
 type heldKey struct {
@@ -30,23 +33,34 @@ func (k *heldKey) descendsFrom(maker *heldKey) bool {
 	return k.maker != nil && (k.maker == maker || k.maker.descendsFrom(maker))
 }
 
-// keyCaller is a credential. key is nil for the signed-in user.
+// keyCaller is a credential. key is nil for a signed-in user.
 type keyCaller struct {
 	key    *heldKey
 	secret string
 	thief  bool
 }
 
+// sameAs reports whether both callers are one key, or one session.
+func (c keyCaller) sameAs(other keyCaller) bool {
+	if c.key == nil {
+		return c.secret == other.secret
+	}
+	return c.key == other.key
+}
+
 // keyCall is a call that was answered with a secret. The thief can guess all of it.
 type keyCall struct {
-	by, about  *heldKey
+	by         keyCaller
+	about      *heldKey
 	path, once string
 	body       object
 }
 
-// leakHistory plays the life of an organization's keys. It knows what each side was shown, and none of the rules.
+// leakHistory plays the life of an organization's keys and members. It knows what each side was shown, and none of the rules.
 type leakHistory struct {
-	*apitest.API
+	*apitest.OAuth
+	intruder
+	org    string
 	rand   *rand.Rand
 	admin  apitest.Person
 	keys   []*heldKey
@@ -81,9 +95,9 @@ func (h *leakHistory) post(by keyCaller, c keyCall) object {
 }
 
 func (h *leakHistory) create(by keyCaller, body object) {
-	body["name"], body["organization_id"] = "k", h.admin.Org
+	body["name"], body["organization_id"] = "k", h.org
 	k := &heldKey{maker: by.key, thiefs: by.thief}
-	if answer := h.post(by, keyCall{by.key, k, apitest.KeyListPath, fmt.Sprint(len(h.calls)), body}); answer != nil {
+	if answer := h.post(by, keyCall{by, k, apitest.KeyListPath, fmt.Sprint(len(h.calls)), body}); answer != nil {
 		k.fields = object{"owner": answer["owner"], "scopes": answer["scopes"]}
 		h.keys = append(h.keys, k)
 	}
@@ -92,7 +106,7 @@ func (h *leakHistory) create(by keyCaller, body object) {
 func (h *leakHistory) importKey() {
 	n := len(h.keys)
 	k := &heldKey{id: fmt.Sprintf("key_%026d", n), secret: fmt.Sprint("an-imported-secret-", n), fields: h.someFields()}
-	line := object{"type": "api_key", "id": k.id, "name": "k", "organization_id": h.admin.Org, "key": k.secret, "created_at": "2020-01-01T00:00:00Z"}
+	line := object{"type": "api_key", "id": k.id, "name": "k", "organization_id": h.org, "key": k.secret, "created_at": "2020-01-01T00:00:00Z"}
 	maps.Copy(line, k.fields)
 	if r := h.Import(line); r.Keys != 1 {
 		h.T.Fatalf("import: %+v", r)
@@ -111,9 +125,9 @@ func (h *leakHistory) step(by keyCaller) {
 			target = by.key
 		}
 		body := object{"grace_period_seconds": pick(h, 0, 3600)}
-		h.post(by, keyCall{by.key, target, target.path() + "/rotate", fmt.Sprint(len(h.calls)), body})
+		h.post(by, keyCall{by, target, target.path() + "/rotate", fmt.Sprint(len(h.calls)), body})
 	case n < 9:
-		if own := slices.DeleteFunc(slices.Clone(h.calls), func(c keyCall) bool { return c.by != by.key }); len(own) > 0 {
+		if own := slices.DeleteFunc(slices.Clone(h.calls), func(c keyCall) bool { return !c.by.sameAs(by) }); len(own) > 0 {
 			h.post(by, pick(h, own...))
 		}
 	case by.thief:
@@ -134,11 +148,16 @@ func (h *leakHistory) honestStep() {
 	}
 }
 
-func (h *leakHistory) thiefsStep() { h.step(pick(h, h.stolen[0], pick(h, h.stolen...))) }
+func (h *leakHistory) thiefsStep() {
+	key := pick(h, h.stolen[0], pick(h, h.stolen...))
+	session := keyCaller{secret: pick(h, h.sessions...), thief: true}
+	h.step(pick(h, key, key, key, session))
+	h.intrude(pick(h, key, session).secret)
+}
 
 // list returns the keys that a query selects, the makers first.
 func (h *leakHistory) list(query string) []*heldKey {
-	a := h.Send("GET", apitest.KeyListPath+"?limit=200&"+query, h.admin.Token, nil)
+	a := h.Send("GET", apitest.KeyListPath+"?limit=200&organization_id="+h.org+"&"+query, h.admin.Token, nil)
 	h.Want(a, 200, "")
 	rows := a.Object(h.T)["data"].([]any)
 	return slices.DeleteFunc(slices.Clone(h.keys), func(k *heldKey) bool {
@@ -158,7 +177,10 @@ func (h *leakHistory) followManual(leaked *heldKey, before time.Time) {
 		restoreKeys(h.API, h.admin.Token, object{"id": leaked.id}, before)
 	}
 	changed := "changed_since=" + before.Format(time.RFC3339)
-	for working := h.list(changed + "&enabled=true"); len(working) > 0; working = h.list(changed + "&enabled=true") {
+	for found := true; found; {
+		strangers := h.removeStrangers()
+		working := h.list(changed + "&enabled=true")
+		found = strangers > 0 || len(working) > 0
 		for _, k := range working {
 			h.thiefsStep()
 			h.patch(k, object{"enabled": false})
@@ -185,15 +207,19 @@ func (h *leakHistory) followManual(leaked *heldKey, before time.Time) {
 	}
 }
 
-// After the manual's recovery, no secret that the thief has seen works, and the other keys work as they did.
+// After the manual's recovery, the thief has nothing, and the owner has the account, the organization and its keys as they were.
 func TestLeak_Recovery_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	moves := requireAllMoves(t)
 	for seed := range *leakSeeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
-			h := &leakHistory{API: apitest.StartAccounts(t, nil), rand: rand.New(rand.NewPCG(seed, 0))}
+			invitations, passwordLeaks := seed%4 != 0, seed%3 == 0
+			h := &leakHistory{rand: rand.New(rand.NewPCG(seed, 0))}
+			h.OAuth = apitest.StartOAuth(t, func(c *authapi.Config) { c.Auth.Invitations = invitations }).Ready("google")
 			h.admin = h.Register()
+			h.org = h.Team(h.admin)
 			h.create(keyCaller{secret: h.admin.Token}, object{"scopes": []string{"*"}})
 			for range 40 {
 				h.honestStep()
@@ -201,11 +227,16 @@ func TestLeak_Recovery_Long(t *testing.T) {
 			h.Clock.Advance(time.Second)
 			before, leaked := h.Clock.Now(), pick(h, h.keys[0], h.keys[0], pick(h, h.keys...))
 			h.stolen = []keyCaller{{leaked, leaked.secret, true}}
+			h.beginIntrusion(moves, passwordLeaks)
 			for range 30 {
 				pick(h, h.honestStep, h.thiefsStep, h.thiefsStep)()
 			}
 			reportLeak(h.API, object{"key": h.stolen[0].secret})
+			if passwordLeaks {
+				h.takeAccountBack()
+			}
 			h.followManual(leaked, before)
+			h.checkPeople()
 			h.check(leaked)
 		})
 	}
