@@ -3,7 +3,6 @@ package history
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"math"
 	"net/url"
@@ -25,6 +24,11 @@ type Report struct {
 	RefusedByPolicy   map[string]Values `json:"refused_by_policy"`
 	UnitsBeyondLimits uint64            `json:"units_beyond_limits"` // the most that one node has found: several audit the same window
 	Nodes             []Node            `json:"nodes"`
+
+	// Counts and RefusedCounts have the events of each step, for the rates in Series and RefusedByPolicy. A rate does not tell
+	// them, because a node measures only a part of its first step and of the running one.
+	Counts        map[string]Values `json:"counts"`
+	RefusedCounts map[string]Values `json:"refused_counts"`
 }
 
 // Node is one member in a Report.
@@ -67,6 +71,7 @@ func (rec *Recorder) Cluster(ctx context.Context, query url.Values) (Report, err
 	}
 	replies := peer.AskAll(ctx, rec.client, rec.members.Members(), pathFigures, req, maxReply, rec.serve)
 	out := Report{AnsweredBy: replies[0].Node, StepSeconds: rec.ring(req.Week).step, Series: map[string]Values{}, RefusedByPolicy: map[string]Values{}}
+	out.Counts, out.RefusedCounts = map[string]Values{}, map[string]Values{}
 	for i := range req.Count {
 		out.Times = append(out.Times, (req.First+i)*out.StepSeconds)
 	}
@@ -82,6 +87,7 @@ func (rec *Recorder) Cluster(ctx context.Context, query url.Values) (Report, err
 			out.UnitsBeyondLimits = max(out.UnitsBeyondLimits, node.UnitsBeyondLimits)
 			if only == "" || only == r.Node {
 				out.add(r.Value.Columns)
+				out.addCounts(r.Value, rec.isCounter)
 			}
 		}
 		out.Nodes = append(out.Nodes, node)
@@ -122,7 +128,7 @@ func (r *Report) add(columns []column) {
 		}
 		values := table[c.Name]
 		for i := range min(len(values), len(c.Values)/4) {
-			switch v := float64(math.Float32frombits(binary.LittleEndian.Uint32(c.Values[4*i:]))); {
+			switch v := unpack(c.Values, i); {
 			case math.IsNaN(v):
 			case math.IsNaN(values[i]):
 				values[i] = v
@@ -130,6 +136,30 @@ func (r *Report) add(columns []column) {
 				values[i] = max(values[i], v)
 			default:
 				values[i] += v
+			}
+		}
+	}
+}
+
+// addCounts adds one node's events to the report.
+func (r *Report) addCounts(from reply, isCounter func(name string) bool) {
+	for _, c := range from.Columns {
+		table := r.Counts
+		if c.Kind == byPolicy {
+			table = r.RefusedCounts
+		} else if !isCounter(c.Name) {
+			continue
+		}
+		if table[c.Name] == nil {
+			table[c.Name] = make(Values, len(r.Times))
+		}
+		for i := range min(len(r.Times), len(c.Values)/4) {
+			seconds := float64(r.StepSeconds)
+			if i < len(from.Seconds)/4 {
+				seconds = unpack(from.Seconds, i)
+			}
+			if n := unpack(c.Values, i) * seconds; !math.IsNaN(n) {
+				table[c.Name][i] += n
 			}
 		}
 	}

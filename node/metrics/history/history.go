@@ -130,6 +130,17 @@ func (rec *Recorder) sample() Facts {
 	return r.Facts
 }
 
+// isCounter reports whether a series is kept as an increase per second.
+func (rec *Recorder) isCounter(name string) bool {
+	rec.mu.Lock()
+	defer rec.mu.Unlock()
+	if rec.hour.base == nil {
+		return false
+	}
+	_, ok := rec.hour.base.Counters[name]
+	return ok
+}
+
 func (rec *Recorder) ring(week bool) *ring {
 	if week {
 		return rec.week
@@ -153,6 +164,8 @@ type request struct {
 type reply struct {
 	Facts   Facts    `cbor:"1,keyasint"`
 	Columns []column `cbor:"2,keyasint"`
+	// Seconds says how much of each step was measured, in the form of column.Values. Releases up to 0.6.0 leave it out.
+	Seconds []byte `cbor:"3,keyasint,omitempty"`
 }
 
 // column is a part of one series.
@@ -178,5 +191,5 @@ func (rec *Recorder) serve(_ context.Context, _ string, req request) (reply, err
 		return reply{}, &peer.RefusedError{Reason: "too many steps"}
 	}
 	facts := rec.sample()
-	return reply{Facts: facts, Columns: r.columns(req)}, nil
+	return reply{Facts: facts, Columns: r.columns(req), Seconds: r.pack(r.seconds, req)}, nil
 }

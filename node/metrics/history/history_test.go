@@ -69,6 +69,8 @@ func TestRecorder_RatesQuantilesAndSums(t *testing.T) {
 	r := s.last(t, "hour", 30)
 	wantJSON(t, r.Series, `{"n":[null,3,3,3],"p":[null,1.99,null,0.99]}`)
 	wantJSON(t, s.last(t, "week", 0).Series, `{"n":[3],"p":[1.98]}`)
+	wantJSON(t, r.Counts, `{"n":[0,30,30,12]}`)
+	wantJSON(t, s.last(t, "week", 0).Counts, `{"n":[72]}`)
 	r.add(s.hour.columns(request{First: r.Times[1] / 10, Count: 4})) // like a node that began a step earlier
 	wantJSON(t, r.Series, `{"n":[3,6,6,3],"p":[1.99,1.99,0.99,0.99]}`)
 }
@@ -84,6 +86,7 @@ func TestRecorder_BoundedOverJumpsOfTheClock(t *testing.T) {
 	if len(r.Times) != 360 || len(r.RefusedByPolicy) != maxPolicies+1 || r.RefusedByPolicy[otherPolicies][0] != 15 {
 		t.Errorf("%d steps, %d policies, others %v", len(r.Times), len(r.RefusedByPolicy), r.RefusedByPolicy[otherPolicies])
 	}
+	wantJSON(t, r.RefusedCounts[otherPolicies][:1], `[150]`)
 	s.policies = 0
 	for _, jump := range []int{7200, -86405} {
 		s.pass(jump)
@@ -107,6 +110,7 @@ func FuzzCluster(f *testing.F) {
 			return
 		}
 		r.add([]column{{kind(count), "n", values}})
+		r.addCounts(reply{Columns: []column{{kind(count), "n", values}}, Seconds: values[len(values)/2:]}, s.isCounter)
 		if _, err := json.Marshal(r); err != nil || len(r.Times) == 0 || len(r.Times) > 2016 {
 			t.Errorf("%d steps: %v", len(r.Times), err)
 		}

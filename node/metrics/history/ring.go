@@ -32,8 +32,9 @@ type seriesID struct {
 
 // ring holds the last size steps of every series. Step n begins at the Unix time n*step.
 type ring struct {
-	step, size int64   // they never change
-	steps      []int64 // which step each place holds
+	step, size int64     // they never change
+	steps      []int64   // which step each place holds
+	seconds    []float32 // how much of each step was measured
 	series     map[seriesID][]float32
 	policies   map[string]int64 // the last step with a refusal, for the policies that have a series
 
@@ -42,7 +43,10 @@ type ring struct {
 }
 
 func newRing(step, size int64) *ring {
-	return &ring{step: step, size: size, steps: make([]int64, size), series: map[seriesID][]float32{}, policies: map[string]int64{}}
+	return &ring{
+		step: step, size: size, steps: make([]int64, size), seconds: make([]float32, size),
+		series: map[seriesID][]float32{}, policies: map[string]int64{},
+	}
 }
 
 func (r *ring) place(step int64) int64 { return (step%r.size + r.size) % r.size }
@@ -65,6 +69,7 @@ func (r *ring) record(now time.Time, next *Reading) {
 func (r *ring) write(step int64, seconds float64, next *Reading) {
 	at := r.place(step)
 	r.steps[at] = step
+	r.seconds[at] = float32(seconds)
 	for _, values := range r.series {
 		values[at] = 0
 	}
@@ -131,15 +136,25 @@ func (r *ring) columns(req request) []column {
 		if id.kind != byPolicy && len(req.Series) > 0 && !slices.Contains(req.Series, id.name) {
 			continue
 		}
-		packed := make([]byte, 0, 4*req.Count)
-		for i := range req.Count {
-			value := float32(math.NaN())
-			if at := r.place(req.First + i); r.steps[at] == req.First+i {
-				value = values[at]
-			}
-			packed = binary.LittleEndian.AppendUint32(packed, math.Float32bits(value))
-		}
-		list = append(list, column{id.kind, id.name, packed})
+		list = append(list, column{id.kind, id.name, r.pack(values, req)})
 	}
 	return list
+}
+
+// pack returns the values of the steps that req asks for, in the form of column.Values.
+func (r *ring) pack(values []float32, req request) []byte {
+	packed := make([]byte, 0, 4*req.Count)
+	for i := range req.Count {
+		value := float32(math.NaN())
+		if at := r.place(req.First + i); r.steps[at] == req.First+i {
+			value = values[at]
+		}
+		packed = binary.LittleEndian.AppendUint32(packed, math.Float32bits(value))
+	}
+	return packed
+}
+
+// unpack returns the value of step i in a result of pack.
+func unpack(packed []byte, i int) float64 {
+	return float64(math.Float32frombits(binary.LittleEndian.Uint32(packed[4*i:])))
 }
