@@ -86,7 +86,7 @@ func (s *Blocks) changeOne(r *http.Request, in adminapi.BlockRequest, remove boo
 		return b, web.Invalid("network", err.Error())
 	}
 	if b, err = s.newBlock(network, in.Seconds, in.Note); err == nil {
-		_, err = s.propose(r, []netip.Prefix{network}, b, remove)
+		_, err = s.propose(r, []netip.Prefix{network}, state.SetBlocks{Block: b, Remove: remove})
 	}
 	return b, err
 }
@@ -109,7 +109,11 @@ func (s *Blocks) changeMany(r *http.Request, in adminapi.BlocksRequest, remove b
 		return out, err
 	}
 	out.ExpiresAt = web.TimeOrNull(b.ExpiresAt)
-	out.Count, err = s.propose(r, networks, b, remove)
+	out.Count, err = s.propose(r, networks, state.SetBlocks{Block: b, Remove: remove, OnlyExtend: !remove})
+	if !remove {
+		out.Kept = int64(len(networks)) - out.Count
+		out.Count += out.Kept
+	}
 	return out, err
 }
 
@@ -151,14 +155,17 @@ func blockEvent(r *http.Request, networks []netip.Prefix, b state.Block, remove 
 	return []state.AuditEvent{e}
 }
 
-// propose stores or removes the blocks of networks, and returns their number. b is the block of the first network.
-func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, b state.Block, remove bool) (int64, error) {
+// propose stores or removes the blocks of networks, and returns their number. all says what to do, and has the block of the first network.
+func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, all state.SetBlocks) (int64, error) {
 	s.Cluster.CatchUpToRead()
-	all := state.SetBlocks{Networks: state.PackNetworks(networks), Block: b, Remove: remove, Audit: blockEvent(r, networks, b, remove)}
+	b, remove, level := all.Block, all.Remove, s.View.Level()
+	all.Networks = state.PackNetworks(networks)
+	all.Audit = blockEvent(r, networks, b, remove)
+	all.OnlyExtend = all.OnlyExtend && level >= state.Level7 // a daily list must still work during an upgrade
 	if s.ClockConfirmed() {
 		all.PruneAt = b.CreatedAt
 	}
-	cmd, most, level := state.Command(all), state.MaxListedBlocks, s.View.Level()
+	cmd, most := state.Command(all), state.MaxListedBlocks
 	if len(networks) == 1 && level < state.LevelOf(state.TypeSetBlocks) { // this must work during an upgrade
 		cmd, most = state.SetBlock{Block: b, Remove: remove, PruneAt: all.PruneAt, Audit: all.Audit}, state.MaxBlocks
 	}
@@ -171,8 +178,10 @@ func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, b state.Block
 		result, err = s.step(r.Context(), cmd, need)
 	}
 	switch {
+	case err == nil && cmd.CommandType() == state.TypeSetBlock: // it does not count
+		return 1, nil
 	case err == nil:
-		return max(int64(result.Count), 1), nil // SetBlock does not count
+		return int64(result.Count), nil
 	case cluster.RefusedWith(err, state.CodeNotFound):
 		what := "exactly " + b.Network
 		if len(networks) > 1 {

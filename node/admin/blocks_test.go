@@ -84,6 +84,9 @@ func TestBlocks_Lists(t *testing.T) {
 	if _, err := many("add-many", 10, 12_000, "192.0.2.7"); !nodetest.Refused(err, "invalid_input", "split the list") {
 		t.Errorf("too long a list: %v", err)
 	}
+	if _, err := many("add-many", 10, 30_000, "192.0.2.7"); !nodetest.Refused(err, "invalid_input", "at most 20000") {
+		t.Errorf("a list that no split would help: got %v, want the cluster's bound", err)
+	}
 	want(200)
 	if out, err := many("add-many", 10, 11_999, "192.0.2.7/32"); err != nil || out.Count != 12_000 {
 		t.Fatalf("the longest list: %+v, %v", out, err)
@@ -99,6 +102,47 @@ func TestBlocks_Lists(t *testing.T) {
 	if err := nodetest.AdminPost(m, "/v1/blocks", adminapi.BlockRequest{Network: "192.0.2.7"}, new(adminapi.Block)); err != nil {
 		t.Errorf("one network beside a long list: %v", err)
 	}
+}
+
+func TestBlocks_AListShortensNoBlock(t *testing.T) {
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly)).Members[0]
+	networks := []string{"192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"}
+	for i, seconds := range []int64{0, 7200, 600} {
+		nodetest.AdminCall(t, m, "/v1/blocks", adminapi.BlockRequest{Network: networks[i], Seconds: seconds, Note: "own"}, new(adminapi.Block))
+	}
+	wantBlocks := func(want string) {
+		t.Helper()
+		var list struct{ Data []adminapi.Block }
+		nodetest.AdminCall(t, m, "/v1/blocks", nil, &list)
+		var got []string
+		for _, b := range list.Data {
+			if b.ExpiresAt == nil {
+				b.Note += " for ever"
+			}
+			got = append(got, b.Note)
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("the blocks are %q, want %s", got, want)
+		}
+	}
+	for _, step := range []struct {
+		networks      []string
+		seconds, kept int64
+		want          string
+	}{
+		{networks[:1], 3600, 1, "own for ever, own, own"},
+		{networks, 3600, 2, "own for ever, own, list, list"},
+		{networks[:2], 0, 1, "own for ever, list for ever, list, list"},
+	} {
+		var out adminapi.ChangedBlocks
+		err := nodetest.AdminPost(m, "/v1/blocks/add-many", adminapi.BlocksRequest{Networks: step.networks, Seconds: step.seconds, Note: "list"}, &out)
+		if err != nil || out.Count != int64(len(step.networks)) || out.Kept != step.kept {
+			t.Errorf("got %+v and %v, want %d blocked and %d kept", out, err, len(step.networks), step.kept)
+		}
+		wantBlocks(step.want)
+	}
+	nodetest.AdminCall(t, m, "/v1/blocks", adminapi.BlockRequest{Network: networks[0], Seconds: 600, Note: "shortened"}, new(adminapi.Block))
+	wantBlocks("shortened, list for ever, list, list")
 }
 
 // longestList returns the longest list of IPv4 addresses, with the longest note that is stored.

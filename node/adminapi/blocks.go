@@ -38,7 +38,7 @@ type Unblocked struct {
 	Network string `json:"network"`
 }
 
-// BlocksRequest is a BlockRequest for several networks. All are blocked, or none.
+// BlocksRequest is a BlockRequest for several networks. All are blocked, or none. It shortens no block.
 type BlocksRequest struct {
 	Networks []string `json:"networks"`
 	Seconds  int64    `json:"seconds,omitempty"`
@@ -51,10 +51,12 @@ type UnblocksRequest struct {
 	Note     string   `json:"note,omitempty"`
 }
 
-// ChangedBlocks says how many blocks were stored or removed.
+// ChangedBlocks says how many networks were blocked, or how many blocks were removed.
 type ChangedBlocks struct {
 	Count     int64   `json:"count"`
 	ExpiresAt *string `json:"expires_at"` // null: never, or they were removed
+	// Kept is the part of Count that was already blocked for at least as long. These blocks keep their ends and notes.
+	Kept int64 `json:"kept,omitempty"`
 }
 
 // Block is a blocked network.
@@ -85,6 +87,9 @@ func ParseNetwork(text string) (netip.Prefix, error) {
 func DistinctNetworks(list []netip.Prefix) ([]netip.Prefix, error) {
 	slices.SortFunc(list, netip.Prefix.Compare)
 	list = slices.Compact(list)
+	if len(list) > state.MaxListedBlocks {
+		return nil, fmt.Errorf("are %d, and a cluster can block at most %d: shorten the list, or use larger networks", len(list), state.MaxListedBlocks)
+	}
 	if size := len(state.PackNetworks(list)); size > state.MaxPackedNetworks {
 		return nil, fmt.Errorf("are %d, and one call takes about %d of this kind: split the list", len(list), state.MaxPackedNetworks*len(list)/size)
 	}

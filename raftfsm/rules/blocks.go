@@ -67,6 +67,8 @@ func setBlocks(b *batch.Batch, c state.SetBlocks) (result state.Result) {
 			continue
 		case c.Remove:
 			b.Delete(key)
+		case exists && c.OnlyExtend && lastsUntil(batch.LoadOrZero[record.StoredBlock](b, key), block.ExpiresAt):
+			continue
 		case exists:
 			b.Store(key, block)
 		case total >= state.MaxListedBlocks:
@@ -77,12 +79,20 @@ func setBlocks(b *batch.Batch, c state.SetBlocks) (result state.Result) {
 		}
 		result.Count++
 	}
-	if result.Count == 0 {
+	if result.Count == 0 && c.Remove {
 		return batch.Refuse(state.CodeNotFound)
 	}
 	b.Touch(state.OnBlocks)
 	batch.Audit(b, c.Audit)
 	return result
+}
+
+// lastsUntil reports whether a block ends at end or later. An end of 0 means never.
+func lastsUntil(block *record.StoredBlock, end int64) bool {
+	if block.ExpiresAt == 0 {
+		return true
+	}
+	return end != 0 && block.ExpiresAt >= end
 }
 
 // shareNote moves a block's note, if it has one, into a separate record.

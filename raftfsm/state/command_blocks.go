@@ -43,6 +43,8 @@ type SetBlocks struct {
 	Remove   bool           `cbor:"3,keyasint"`
 	PruneAt  int64          `cbor:"4,keyasint"`
 	Audit    []AuditEvent   `cbor:"5,keyasint"`
+	// OnlyExtend skips each network whose block lasts at least as long as Block. Result.Count can then be 0.
+	OnlyExtend bool `cbor:"6,keyasint,omitempty" level:"7"`
 }
 
 // CommandType implements Command.

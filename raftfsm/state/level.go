@@ -61,6 +61,7 @@ const (
 	// Level7 is the level of 0.7.0.
 	//   - Some commands may exceed [MaxCommandSize].
 	//   - The rules take several steps to revoke a user's keys, to prune blocks, and to move an owner's quotas to a new billing day.
+	//   - A list of blocks shortens no block.
 	//   - The blocks of a list share their note. An ended session drops its user agent and spent tokens. The organizations that
 	//     end with a user drop their overrides.
 	//   - Operators have an owner's rights, create organizations, and delete users. What they delete is erased at once. An organization

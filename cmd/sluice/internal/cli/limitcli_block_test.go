@@ -15,6 +15,7 @@ func TestBlock_Lists(t *testing.T) {
 	list := []clitest.Exchange{
 		{Args: []string{"block", "add", "198.51.100.7", "192.0.2.0/24"}, Call: call, Answer: `{"count":2}`, Stdout: "blocked: 2"},
 		{Args: []string{"block", "add", "198.51.100.7", "x"}, Code: cli.ExitUsage, Stderr: `not "x"`},
+		{Args: []string{"block", "add", "198.51.100.7", "192.0.2.0/24"}, Call: call, Answer: `{"count":2,"kept":1}`, Stdout: "unchanged: 1"},
 		{Args: []string{"block", "add"}, Code: cli.ExitUsage, Stderr: "--file"},
 	}
 	for text, problem := range map[string]string{
@@ -28,6 +29,21 @@ func TestBlock_Lists(t *testing.T) {
 		"192.0.2.0 255.255.255.0\n":                                         "may be a mask",
 		"192.0.2.0,24\n":                                                    "may be a mask",
 		"why;ip\na bot;192.0.2.0/24\n;198.51.100.7\n":                       "",
+
+		"ticket,ip\nT-7,192.0.2.0/24\n# a comment\n#812,198.51.100.7\n":     "",
+		"note,ip\nseen at 203.0.113.1,\na,192.0.2.0/24\nb,198.51.100.7\n":   "",
+		"url,ip\nhttps://a.example/#b,192.0.2.0/24\n\"a,\nb\",198.51.100.7": "",
+		"reporter_ip,ip,note\n203.0.113.1,192.0.2.0/24,\n,198.51.100.7,::1": "",
+		"No.\tip_version\tSource IP\n\t4\t192.0.2.0/24\n2\t4\t198.51.100.7": "",
+		"sep=;\nwhy, and who;ip\na, b;192.0.2.0/24\n;198.51.100.7\n":        "",
+		"Source IP\n192.0.2.0/24\n198.51.100.7\n":                           "",
+
+		"# list\nnote,ip\na,203.0.113.1,192.0.2.1\n": "line 3: the header has 2 columns",
+		"ip,note\n192.0.2.1,\"open\n192.0.2.2,b\n":   "line 2",
+		"src_ip,dst_ip\n192.0.2.1,192.0.2.2\n":       "both have networks",
+		"network,netmask\n192.0.2.0,255.255.255.0\n": "may be a mask",
+		"192.0.2.300,bad ip\n192.0.2.1,b\n":          "line 1",
+
 		"<html>\n":                    "line 1",
 		"# the download has failed\n": "has no networks",
 	} {

@@ -67,7 +67,11 @@ func (c *blockAddCommand) addMany(ctx context.Context, env shell.Env, networks [
 	body := adminapi.BlocksRequest{Networks: texts(networks), Seconds: seconds, Note: c.Note}
 	req := adminclient.NewRequest(adminapi.AddBlocks, body, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, b adminapi.ChangedBlocks) error {
-		_, err := fmt.Fprintf(w, "networks blocked: %d, until %s\n", b.Count, cmp.Or(shell.TextOf(b.ExpiresAt), "the blocks are removed"))
+		text := fmt.Sprintf("networks blocked: %d, until %s\n", b.Count, cmp.Or(shell.TextOf(b.ExpiresAt), "the blocks are removed"))
+		if b.Kept > 0 {
+			text += fmt.Sprintf("already blocked for at least as long, and unchanged: %d\n", b.Kept)
+		}
+		_, err := io.WriteString(w, text)
 		return err
 	})
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -67,47 +65,60 @@ func readNetworks(env shell.Env, path string) ([]netip.Prefix, error) {
 	if text, err = textfile.Decode(text); err != nil {
 		return nil, err
 	}
-	return parseNetworks(string(text))
+	var list []netip.Prefix
+	if table, ok := findTable(string(text)); ok {
+		list, err = table.networks(env.Stderr)
+	} else {
+		list, err = parseLines(string(text))
+	}
+	if err == nil && list == nil {
+		err = errors.New("has no networks")
+	}
+	return list, err
 }
 
-// heading matches a word in a spreadsheet's header row that names the networks' column.
-var heading = regexp.MustCompile(`(?i)^(sep=|([a-z]+_)?(ip|cidr|net|addr|prefix|subnet)[a-z46_/-]*)$`)
-
-// parseNetworks reads the first field of each line, unless a header row names another column. Published lists and spreadsheets
-// add comments and further columns.
-func parseNetworks(text string) (list []netip.Prefix, err error) {
-	separates := func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\ufeff", r) }
-	elsewhere := false // the networks are not in the first column
+// parseLines reads the first word of each line. Published lists add comments and further columns.
+func parseLines(text string) (list []netip.Prefix, err error) {
 	for i, line := range strings.Split(text, "\n") {
-		line, _, _ = strings.Cut(strings.TrimSpace(line), "#")
-		line, _, _ = strings.Cut(line, "//")
-		fields := strings.FieldsFunc(line, separates)
-		if len(fields) == 0 || line[0] == ';' && !elsewhere {
+		words := wordsOf(line)
+		heads := list == nil && isHeader(line)
+		if len(words) == 0 || heads {
 			continue
 		}
-		if list == nil && !strings.ContainsAny(line, ".:") && slices.ContainsFunc(fields, heading.MatchString) {
-			elsewhere = !heading.MatchString(fields[0])
-			continue
-		}
-		if elsewhere {
-			fields = fields[max(slices.IndexFunc(fields, isNetwork), 0):]
-		}
-		network, err := adminapi.ParseNetwork(fields[0])
+		network, err := parseEntry(words)
 		if err != nil {
-			return nil, fmt.Errorf("line %d: the network %w; a comment begins with #", i+1, err)
-		}
-		for _, field := range fields[1:] {
-			if extends(network, field) {
-				return nil, fmt.Errorf("line %d: %.60q may be a mask, the end of a range or another network: "+
-					"write one prefix on each line, as in 203.0.113.0/24, and begin a comment with #", i+1, field)
-			}
+			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
 		list = append(list, network)
 	}
-	if list == nil {
-		return nil, errors.New("has no networks")
-	}
 	return list, nil
+}
+
+// wordsOf returns the words of a line or a cell that come before its comment.
+func wordsOf(text string) []string {
+	text, _, _ = strings.Cut(strings.TrimSpace(text), "#")
+	text, _, _ = strings.Cut(text, "//")
+	if strings.HasPrefix(text, ";") {
+		return nil
+	}
+	return strings.FieldsFunc(text, separates)
+}
+
+func separates(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\ufeff", r) }
+
+// parseEntry returns the network in the first word. It fails if another word may belong to that network.
+func parseEntry(words []string) (netip.Prefix, error) {
+	network, err := adminapi.ParseNetwork(words[0])
+	if err != nil {
+		return network, fmt.Errorf("the network %w; a comment begins with #", err)
+	}
+	for _, word := range words[1:] {
+		if extends(network, word) {
+			return network, fmt.Errorf("%.60q may be a mask, the end of a range or another network: "+
+				"write one prefix on each line, as in 203.0.113.0/24, and begin a comment with #", word)
+		}
+	}
+	return network, nil
 }
 
 func isNetwork(text string) bool {
