@@ -269,6 +269,9 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	}
 	slices.SortStableFunc(out.Refusals, func(a, b refusal.Refusal) int { return cmp.Compare(b.Millis, a.Millis) })
 	buckets := t.buckets(by, out.Refusals)
+	if t.Kind == kindOwner {
+		s.addKeysRules(buckets, out.Refusals)
+	}
 	out.Balances = s.balances(ctx, buckets)
 	buckets = slices.DeleteFunc(buckets, func(b policy.SubjectBucket) bool { return quota.Windowless(b.Quota) })
 	if len(buckets) > 0 {
@@ -282,6 +285,27 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	out.Refusals = out.Refusals[:min(len(out.Refusals), refusal.MaxFound)]
 	out.At, out.Subject = s.Clock().UTC(), out.Matches[0].Subject
 	return out, nil
+}
+
+// addKeysRules gives each bucket without a rule that of the key which it has refused. The nodes know a bucket's rule only as long as
+// they have its counters, but they remember a refusal for longer.
+func (s *Service) addKeysRules(buckets []policy.SubjectBucket, refusals []refusal.Refusal) {
+	for i, b := range buckets {
+		at := slices.IndexFunc(refusals, func(r refusal.Refusal) bool { return r.Bucket == b.Bucket && r.KeyID != "" && !r.IsCheck() })
+		if b.Rule.Window != 0 || at < 0 {
+			continue
+		}
+		key, err := s.Subjects.Subject(refusals[at].KeyID)
+		if err != nil { // the key may be erased, and the rest of the answer is still of use
+			continue
+		}
+		for _, own := range key.Buckets {
+			if own.Bucket == b.Bucket {
+				own.Source, own.RefusedCost = b.Source, b.RefusedCost
+				buckets[i] = own
+			}
+		}
+	}
 }
 
 // checks returns the refused checks whose key is the question's text. That text may name something else too, such as an address.
