@@ -190,11 +190,11 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		{[]string{`["owner", "route"]`, `["key", "route"]`}, []string{"restart at zero", "each has another window, algorithm or dimension: 1 running period"}},
 		{[]string{`"data"`, `"facts"`}, []string{"the route data is removed from quotas that count by route: 1 running period loses"}},
 		{[]string{"credits", "money"}, []string{"no longer spend", "refuses each request", "credits is removed: 1 balance loses its policy"}},
-		{[]string{`"balance"`, `"balance", environments = ["live"]`}, []string{"at the route chat, no quota or balance counts test keys."}},
-		{[]string{`"balance"`, `"balance", methods = ["POST"]`}, []string{"1 owner is now served uncounted", "counts any requests."}},
-		{[]string{"plans.basic =", "plans.trial.limit = 50\nplans.basic ="}, []string{"counts callers on the plan trial."}},
-		{issuer(""), []string{"at the route data, no quota or balance counts tokens of issuers without claims.owner."}},
-		{issuer(`, claims.owner = "org", seller = "` + s.org + `"`), []string{"counts callers that have no plan."}},
+		{[]string{`"balance"`, `"balance", environments = ["live"]`}, []string{"Test keys can use the route chat for free."}},
+		{[]string{`"balance"`, `"balance", methods = ["POST"]`}, []string{"1 owner is now served uncounted", "Callers can use the route chat for free."}},
+		{[]string{"plans.basic =", "plans.trial.limit = 50\nplans.basic ="}, []string{"Callers can use the route data for free if they have the plan trial."}},
+		{issuer(""), []string{"Tokens of issuers without claims.owner can use the route data for free."}},
+		{issuer(`, claims.owner = "org", seller = "` + s.org + `"`), []string{"Callers can use the route data for free if they have no plan."}},
 	} {
 		var plan node.SettingsApplied
 		text := strings.NewReplacer(test.replace...).Replace(s.text)
@@ -202,7 +202,10 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		wantNotes(t, plan.Notes, test.want...)
 	}
 	s.apply("pro", "top")
-	s.shows("/cluster", "plans.pro is removed: 1 owner", "1 owner is now refused at the route chat", "callers that have no plan")
+	s.shows("/cluster", "plans.pro is removed: 1 owner", "1 owner is now refused at the route chat")
+	if status, err := nodetest.ClusterStatus(s.m); err != nil || strings.Contains(fmt.Sprint(status.Warnings), "should pay") {
+		t.Errorf("got the warnings %q and %v, want none about callers who never paid", status.Warnings, err)
+	}
 	if notes := strings.Join(s.rollBack(0), "\n"); !strings.Contains(notes, "plans.basic is removed: 1 owner") {
 		t.Errorf("the rollback says %s", notes)
 	}
@@ -246,5 +249,18 @@ func TestWhy_PredictsWithTheRefusedCost(t *testing.T) {
 	a := why(s.call("small", "/data", 200, 200, 429).Get("X-Request-Id"))
 	if l := a.Limits[0]; l.Policy != "volume" || l.Remaining != 6 || l.Cost != 7 || l.Quota.Refusing != "used_up" || a.Subject.Note != "" {
 		t.Errorf("got %+v and the note %q, want a quota that refuses a cost of 7", l, a.Subject.Note)
+	}
+}
+
+// A limit of 0 leaves no counters, just as a limit whose window has passed.
+func TestWhy_ShowsTheKeysLimitThatRefusedAnOwner(t *testing.T) {
+	t.Parallel()
+	s := newSeller(t)
+	s.apply("limit = 1000", "limit = 0")
+	s.call("small", "/data", 429)
+	var a explain.Answer
+	nodetest.Exchange(t, "POST", s.url("/why"), "", explain.Question{Subject: "small"}, &a, 200)
+	if len(a.Limits) == 0 || a.Limits[0].Policy != "api_key" || a.Limits[0].WindowSeconds != 60 {
+		t.Errorf("the limits are %+v, want api_key first", a.Limits)
 	}
 }

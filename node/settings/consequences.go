@@ -30,7 +30,7 @@ type lastWarnings struct {
 	texts    []string
 }
 
-// Warnings says which records name a plan, policy or route that the settings in force lack, and who is served uncounted. It finds
+// Warnings says which records name a plan, policy or route that the settings in force lack. It finds
 // the consequences of changed files, which no `settings diff` has shown. The caller must not change the result.
 func (lv *Live) Warnings() ([]string, error) {
 	last := &lv.warnings

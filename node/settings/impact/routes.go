@@ -112,7 +112,12 @@ func routesText(names []string) string {
 }
 
 // uncountedNotes names the callers that pass a paid route without spending a quota or a balance, unless they did so before.
+// That is often intended, so only the change that causes it has a note.
 func (c *Change) uncountedNotes(routes []routeChange) (notes []string) {
+	if c.Before == nil {
+		return nil
+	}
+	groups := map[string][]policy.Caller{}
 	at := map[string][]string{}
 	for _, r := range routes {
 		wasPaid := r.before.paid()
@@ -126,13 +131,14 @@ func (c *Change) uncountedNotes(routes []routeChange) (notes []string) {
 			}
 		}
 		if len(fresh) > 0 {
-			who := list(c.describe(fresh, r.after))
+			free := widestGroups(fresh, r.after)
+			who := fmt.Sprint(free)
+			groups[who] = free
 			at[who] = append(at[who], r.name)
 		}
 	}
 	for _, who := range slices.Sorted(maps.Keys(at)) {
-		notes = append(notes, fmt.Sprintf("at %s, no quota or balance counts %s. If they should pay, add a policy for them, "+
-			"or name plans and environments in the rules", routesText(at[who]), who))
+		notes = append(notes, c.freeNote(groups[who], routesText(at[who])))
 	}
 	return notes
 }
@@ -154,8 +160,8 @@ func groupsOf(c policy.Caller) []policy.Caller {
 	}
 }
 
-// describe names each caller by a group in which no caller is counted. It prefers the group that has most of the callers.
-func (c *Change) describe(callers []policy.Caller, v coverage) (texts []string) {
+// widestGroups returns for each caller a group in which no caller is counted. It prefers the group that has most of the callers.
+func widestGroups(callers []policy.Caller, v coverage) (groups []policy.Caller) {
 	counted := map[policy.Caller]bool{}
 	for caller, payment := range v {
 		for _, group := range groupsOf(caller) {
@@ -172,24 +178,39 @@ func (c *Change) describe(callers []policy.Caller, v coverage) (texts []string) 
 	}
 	for _, caller := range callers {
 		best := slices.MaxFunc(groupsOf(caller), func(a, b policy.Caller) int { return size[a] - size[b] })
-		texts = append(texts, c.groupText(best))
+		groups = append(groups, best)
 	}
-	slices.Sort(texts)
-	return slices.Compact(texts)
+	slices.SortFunc(groups, func(a, b policy.Caller) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Plan, b.Plan), cmp.Compare(a.Method, b.Method))
+	})
+	return slices.Compact(groups)
 }
 
-func (c *Change) groupText(group policy.Caller) string {
-	text := cmp.Or(group.Kind, "callers")
-	switch {
-	case group.Plan == policy.PlanNone:
-		text += " that have no plan"
-	case group.Plan != "":
-		text += " on the plan " + c.After.PlanName(group.Plan)
-	case group.Kind == "":
-		return cmp.Or(group.Method, "any") + " requests"
+// freeNote returns a sentence for each of the first groups, and then the cure.
+func (c *Change) freeNote(groups []policy.Caller, routes string) string {
+	const most = 6
+	var sentences []string
+	for _, group := range groups[:min(len(groups), most)] {
+		sentences = append(sentences, c.freeSentence(group, routes))
 	}
+	if len(groups) > most {
+		sentences = append(sentences, "So can some other callers")
+	}
+	return strings.Join(sentences, ". ") + ". If they should pay, add a quota or balance for them, or keep them out with the route's rules"
+}
+
+// freeSentence returns a text such as "Test keys can use the route app for free".
+func (c *Change) freeSentence(group policy.Caller, routes string) string {
+	who, verb := cmp.Or(group.Kind, "callers"), "use"
 	if group.Method != "" {
-		return group.Method + " requests of " + text
+		verb = "send " + group.Method + " requests to"
 	}
-	return text
+	text := fmt.Sprintf("%s can %s %s for free", strings.ToUpper(who[:1])+who[1:], verb, routes)
+	switch group.Plan {
+	case "":
+		return text
+	case policy.PlanNone:
+		return text + " if they have no plan"
+	}
+	return text + " if they have the plan " + c.After.PlanName(group.Plan)
 }
