@@ -143,6 +143,9 @@ func (x *exchange) send(out *outgoing) error {
 		stale, err := x.try(out, u)
 		now := x.gateway.clock()
 		what := x.outcomeOf(err)
+		if what != outcomeAbandoned && !stale {
+			u.streak.note(out.answer.status, err, now)
+		}
 		if p.note(u, what, stale, now) {
 			x.gateway.log.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
 		}

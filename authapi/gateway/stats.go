@@ -17,6 +17,10 @@ type UpstreamCount struct {
 	Answered, Failed, TimedOut, Abandoned uint64
 	Broken                                uint64 // answers that were cut off, stalled or were too long
 	Ejections                             uint64
+	// Failure describes the last attempt if the upstream keeps failing, and is otherwise "". Silent means that the upstream does
+	// not even answer with an error.
+	Failure string
+	Silent  bool
 }
 
 // RouteCount holds the counters of one route.
@@ -51,6 +55,7 @@ func (g *Gateway) Upstreams() []UpstreamCount {
 			n.Abandoned += u.counts[outcomeAbandoned].Load()
 			n.Broken += u.counts[outcomeBroken].Load()
 			n.Ejections += u.ejected.Load()
+			u.streak.report(n, g.clock())
 		}
 	}
 	return out

@@ -63,6 +63,7 @@ type upstream struct {
 	took    *histogram.Histogram
 
 	health health
+	streak streak
 }
 
 // health is what an upstream's requests say about it.

@@ -22,6 +22,7 @@ var finders = []func(survey) []cause{
 	survey.failingDisks,
 	survey.wrongClocks,
 	survey.cutLinks,
+	survey.silentUpstreams,
 	survey.lostShares,
 	survey.conflictingSettings,
 	survey.laggingNodes,

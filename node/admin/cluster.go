@@ -161,6 +161,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	}
 	addAllowances(&s, a.settings.Quotas(), names, a.clock())
 	a.addShortfalls(ctx, v, members)
+	a.inquiry.addFindings(ctx, v, members)
 	a.addCrowding(ctx, v, members)
 	if err := a.addWebhooks(ctx, &s); err != nil {
 		return s, fmt.Errorf("read webhooks: %w", err)

@@ -37,9 +37,10 @@ func NewInquiry(network *peer.Network, members *membership.Membership, live *set
 	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, api: api}
 }
 
-// Register adds the call for refusals to the server for peers.
+// Register adds the calls for refusals and findings to the server for peers.
 func (a *Inquiry) Register(s *peer.Server) {
 	peer.Handle(s, pathRefusals, peer.Members, peer.MaxSmallBody, a.serveRefusals)
+	peer.Handle(s, pathFindings, peer.Members, peer.MaxSmallBody, a.serveFindings)
 }
 
 func (a *Inquiry) serveRefusals(_ context.Context, _ string, f refused.Filter) ([]refused.Refusal, error) {

@@ -16,6 +16,7 @@ type observed struct {
 	heard bool // the member does not answer, but its gossip still arrives
 	// awaited means that the member has not yet reported what it spent of quotas before the upgrade.
 	awaited bool
+	found   findings
 }
 
 // survey is a status with the observations behind it, by node id.

@@ -35,6 +35,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -140,6 +141,7 @@ func (r *runningSettings) isOf(kept []state.Settings) bool {
 	return slices.ContainsFunc(kept, func(s state.Settings) bool { return s.Version == r.version && s.Text == r.text })
 }
 
+// logSettings reads base, so the caller holds mu unless it is New.
 func (lv *Live) logSettings(s *runningSettings) {
 	log := lv.log.With("component", "settings")
 	if err := s.live.Config.CheckPlans(); err != nil {
@@ -151,6 +153,16 @@ func (lv *Live) logSettings(s *runningSettings) {
 	case s.version > 0:
 		log.Info("settings are in force", "version", s.version)
 	}
+	if hidden := lv.base.HiddenBy(&s.live); len(hidden) > 0 {
+		log.Warn("live settings override sections of this node's configuration: change them with `sluice settings apply`",
+			"sections", strings.Join(hidden, ", "))
+	}
+}
+
+// HiddenSections returns the sections of this node's configuration that the settings in force replace with other values.
+func (lv *Live) HiddenSections() []string {
+	base := lv.settingsBase()
+	return base.HiddenBy(&lv.now.Load().live)
 }
 
 // Adopt puts the newest stored settings into force in the public API. It is cheap if nothing has changed.

@@ -154,6 +154,8 @@ var remedies = []struct {
 	{regexp.MustCompile("Two clusters serve"), func(c *campaign, _ status, _ []string) { c.stopRecovered() }},
 	// The campaign has already repaired the network and the disks.
 	{advice: regexp.MustCompile("let (them|all nodes) reach|make room if it is full|its disk is too slow")},
+	// A paused node may time out at the upstream, which still runs. The next request of the load shows that.
+	{advice: regexp.MustCompile("^start your application")},
 	// The advice is to wait.
 	{advice: regexp.MustCompile("an election takes a second or two|such problems end within seconds|it should catch up|start it again once it has stopped")},
 }

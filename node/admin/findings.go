@@ -1,0 +1,117 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"sluice/node/datadir"
+	"sluice/node/logging"
+	"sluice/node/peer"
+	"sluice/raftfsm/state"
+)
+
+// This file asks each member for what is wrong around it, although the member itself is ready.
+
+const (
+	pathFindings = "/v1/findings"
+	// These bounds keep a reply below maxFindingsReply.
+	maxFailingUpstreams = 32
+	maxUpstreamText     = 300
+	maxFindingsReply    = 128 << 10
+)
+
+// findings is what one member reports. Keys are on the wire between versions: never reuse a number.
+type findings struct {
+	Upstreams []failingUpstream `cbor:"1,keyasint,omitempty"`
+	// Hidden has the sections of the member's configuration that differ from the live settings which replace them.
+	Hidden []string `cbor:"2,keyasint,omitempty"`
+}
+
+// failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
+type failingUpstream struct {
+	Route   string `cbor:"1,keyasint"`
+	URL     string `cbor:"2,keyasint"`
+	Failure string `cbor:"3,keyasint"`
+	Silent  bool   `cbor:"4,keyasint"`
+}
+
+func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, error) {
+	api := a.api()
+	if api == nil {
+		return findings{}, state.ErrUnavailable
+	}
+	found := findings{Hidden: a.settings.HiddenSections()}
+	for _, u := range api.Upstreams() {
+		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
+			found.Upstreams = append(found.Upstreams, failingUpstream{
+				Route: logging.Clip(u.Route, maxUpstreamText), URL: logging.Clip(u.URL, maxUpstreamText), Failure: u.Failure, Silent: u.Silent,
+			})
+		}
+	}
+	return found, nil
+}
+
+// addFindings asks the members that answer for their findings, and adds the warnings. Releases up to 0.6.0 report nothing.
+func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.Member) {
+	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return v.seen[m.ID].Err != nil })
+	for _, reply := range peer.AskAll(ctx, a.network.Client(), answering, pathFindings, struct{}{}, maxFindingsReply, a.serveFindings) {
+		if seen, member := v.seen[reply.Node]; member && reply.Err == nil {
+			seen.found = reply.Value
+			v.seen[reply.Node] = seen
+		}
+	}
+	// One client's requests can make a sound application answer with errors, so these leave the exit code alone.
+	v.Warnings = append(v.Warnings, v.upstreamLines(false)...)
+	v.Warnings = append(v.Warnings, v.hiddenSections()...)
+}
+
+func (v survey) silentUpstreams() (causes []cause) {
+	for _, text := range v.upstreamLines(true) {
+		causes = append(causes, cause{
+			text:   text,
+			advice: advice(`start your application, or give the route an upstream that every node can reach ("An upstream fails" in docs/operate/runbook.md)`),
+		})
+	}
+	return causes
+}
+
+// upstreamLines returns a line for each upstream that is silent, or for each that answers with errors.
+func (v survey) upstreamLines(silent bool) (lines []string) {
+	nodes, routes, failure := map[string][]string{}, map[string][]string{}, map[string]string{}
+	for _, n := range v.Nodes {
+		for _, u := range v.seen[n.ID].found.Upstreams {
+			if u.Silent == silent {
+				nodes[u.URL] = append(nodes[u.URL], nameOf(&n))
+				routes[u.URL] = append(routes[u.URL], u.Route)
+				failure[u.URL] = u.Failure
+			}
+		}
+	}
+	for _, url := range slices.Sorted(maps.Keys(nodes)) {
+		lines = append(lines, fmt.Sprintf("the upstream %s (route %s) keeps failing on %s: %s",
+			url, distinctNames(routes[url]), distinctNames(nodes[url]), failure[url]))
+	}
+	return lines
+}
+
+// hiddenSections returns one warning for all nodes whose files have the same hidden sections.
+func (v survey) hiddenSections() (warnings []string) {
+	nodes := map[string][]string{}
+	for _, n := range v.Nodes {
+		if sections := strings.Join(v.seen[n.ID].found.Hidden, ", "); sections != "" {
+			nodes[sections] = append(nodes[sections], nameOf(&n))
+		}
+	}
+	for _, sections := range slices.Sorted(maps.Keys(nodes)) {
+		warnings = append(warnings, fmt.Sprintf("live settings override %s in the configuration of %s. Make changes with `sluice settings apply`. "+
+			"This warning ends when the configuration has the live values, or none", sections, distinctNames(nodes[sections])))
+	}
+	return warnings
+}
+
+func distinctNames(names []string) string {
+	return strings.Join(slices.Compact(slices.Sorted(slices.Values(names))), ", ")
+}
