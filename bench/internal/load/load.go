@@ -41,6 +41,7 @@ type Load struct {
 	// Users, Keys and Addresses are how many of each the load uses; 0 selects DefaultUsers and DefaultKeys. For Addresses, 0 selects
 	// DefaultAddresses if the scenario is about addresses, otherwise this machine's address. Addresses are sent in X-Forwarded-For,
 	// which the cluster accepts only from trusted proxies.
+	// With Operators and without a Limit, the default is 16 API keys.
 	Users, Keys, Addresses int
 	Distribution           string  // Uniform or Zipf; "": Uniform
 	ZipfExponent           float64 // above 1; 0: DefaultZipfExponent
@@ -140,6 +141,12 @@ func (l Load) withDefaults() (*Load, error) {
 			wrong("mix: %s: want a weight of 1 to %d, not %d", s.Scenario, MaxWeight, s.Weight)
 		}
 		want.addresses = want.addresses || scenario.needs.addresses
+		want.manyKeys = want.manyKeys || scenario.needs.manyKeys
+	}
+	// Each new key leaves events in the audit log. If an operator lifts the keys' limits, a few keys carry any load.
+	unlimited := len(l.Operators) > 0 && l.Limit == 0 && len(l.APIKeys) == 0
+	if want.manyKeys && unlimited {
+		l.Keys = cmp.Or(l.Keys, fewKeys)
 	}
 	l.Mix = shares
 	if want.addresses && l.Addresses == 0 {

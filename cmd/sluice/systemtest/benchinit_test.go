@@ -76,6 +76,9 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 		run.Provenance.Cluster.Seen != 3 || s.Limit != bench.MaxLimit || s.Refused > 0 || len(s.Usage) != 3 || s.NodeMicros <= 0 {
 		t.Errorf("want one key above the default limit, at all three nodes: %+v", run)
 	}
+	if usual := benchJSON[bench.LoadReport](t, "run --rate 50 --duration 1s --warmup 0s"+admin); usual.Keys != 16 {
+		t.Errorf("a run without --keys has created %d keys, want 16", usual.Keys)
+	}
 	accuracy := benchJSON[bench.Report](t, "accuracy --limit 120 --window 2 --requests 200 --patterns round_robin --after 100ms"+admin)
 	if len(accuracy.Targets) != 3 || accuracy.Algorithm != "fixed_window" || accuracy.Results[0].Admitted <= 100 {
 		t.Errorf("want fixed windows above the default limit: %+v", accuracy)

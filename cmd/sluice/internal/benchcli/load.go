@@ -82,7 +82,7 @@ type benchLoadFlags struct {
 	Mix          []string      `placeholder:"SCENARIO=WEIGHT" help:"Parts of a mixed load."`
 	Concurrency  int           `default:"${benchConnections}" help:"Maximum requests in flight, on separate connections (1 to 4096). A search for the highest rate adds more as needed."`
 	Users        *int          `placeholder:"${benchUsers}" help:"Number of accounts whose tokens and passwords are used (1 to 1000)."`
-	Keys         *int          `placeholder:"${benchKeys}" help:"Number of API keys, and of keys for the check API (1 to 10000000)."`
+	Keys         *int          `placeholder:"${benchKeys}" help:"Number of API keys, and of keys for the check API (1 to 10000000). With --admin and without --limit, the default is 16 API keys."`
 	Addresses    int           `placeholder:"N" help:"Number of client addresses to send in X-Forwarded-For; this machine must be a trusted proxy (default: ${benchAddresses} for requests without a credential, otherwise this machine's address)."`
 	Distribution string        `enum:"uniform,zipf" default:"uniform" help:"Distribution of keys, users and addresses over requests: uniform or zipf."`
 	Zipf         *float64      `placeholder:"${benchZipf}" help:"Exponent of zipf (above 1, up to 10)."`
