@@ -173,7 +173,7 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 		}
 		var dial *net.OpError
 		if errors.As(err, &dial) && dial.Op == "dial" && !c.Public {
-			return nil, fmt.Errorf("call %s: %w: name a node's admin listener with --admin, SLUICE_ADMIN or --config", c.Name, err)
+			return nil, c.dialError(err)
 		}
 		if problem := certificateProblem(err); problem != "" && !c.Public {
 			return nil, fmt.Errorf("call %s: %s", c.Name, problem)

@@ -55,3 +55,15 @@ func (c *Client) Ready(ctx context.Context) error {
 	}
 	return fmt.Errorf("call %s: answered %s", c.Name, resp.Status)
 }
+
+// dialError explains why there is no connection to an admin listener.
+func (c *Client) dialError(err error) error {
+	const flags = "--admin, SLUICE_ADMIN or --config"
+	nothingListens := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
+	if !nothingListens {
+		return fmt.Errorf("call %s: %w: name a node's admin listener with %s", c.Name, err, flags)
+	}
+	return fmt.Errorf("the node at %s is not running: %w. "+
+		"If it has stopped, its log says why: see `journalctl -u sluice`, or the output of its container or of `sluice node`. "+
+		"To call another node, use %s; `sluice dev` listens at 127.0.0.1:8110 by default", c.Name, err, flags)
+}

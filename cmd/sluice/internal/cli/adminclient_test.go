@@ -59,7 +59,8 @@ func TestAdminClient_Errors(t *testing.T) {
 		{[]string{"--admin", "nonsense"}, nil, cli.ExitUsage, "want host:port"},
 		{[]string{"--admin", address, "--output", "xml"}, nil, cli.ExitUsage, "--output"},
 		{[]string{"--admin", address, "--timeout", "1ms"}, nil, cli.ExitUsage, "--timeout: want 100ms to 1h"},
-		{[]string{"--admin", "127.0.0.1:1"}, nil, cli.ExitFailed, "connection refused: name a node's admin listener with --admin, SLUICE_ADMIN or --config"},
+		{[]string{"--admin", "127.0.0.1:1"}, nil, cli.ExitFailed, "the node at http://127.0.0.1:1 is not running"},
+		{[]string{"--admin", "unix:" + on + ".not"}, nil, cli.ExitFailed, "its log says why: see `journalctl -u sluice`"},
 		{[]string{"--admin", other}, nil, cli.ExitFailed, "not an answer of a node"},
 		{[]string{"--admin", moved}, nil, cli.ExitFailed, "not an admin listener?"},
 	} {
