@@ -6,6 +6,7 @@ import { patience, startBalancer, startCluster, until } from './cluster.js';
 import { walkSecondFactor } from './factor.js';
 import { supportSteps } from './support.js';
 import { makeSite } from './site.js';
+import { walkFailingUpstream } from './upstream.js';
 import { Visitor, launch } from './visitor.js';
 
 const markup = `<marquee>"it's" & $HOME</marquee>`;
@@ -249,6 +250,20 @@ const steps = {
     assert(ada.sent.some((text) => text.includes('/auth/refresh')));
   },
 
+  async 'the user changes her password'() {
+    const next = 'nine boats under the moon';
+    await ada.visit('Account');
+    await ada.fill({ 'Current password': 'a typing mistake', 'New password': next });
+    await ada.send('Change password');
+    await ada.see('password is wrong');
+    await ada.inspect('account');
+    await ada.fill({ 'Current password': password });
+    await ada.send('Change password');
+    await ada.see('Your password is changed');
+    assert((await post(1, 'auth/login', { username: 'ada', password: next })).token, 'the new password does not work');
+    await ada.visit('Organizations');
+  },
+
   async 'a viewer joins, and sees only what viewers may do'() {
     await operator.visit('Users');
     await operator.change('New user', { 'User name': 'bob', 'E-mail': 'bob@example.com' }, 'Create');
@@ -317,6 +332,8 @@ const steps = {
     await inForce('1000');
     await operator.row('Versions', 'restores 0', 'in force').waitFor();
   },
+
+  'the overview names a failing upstream, and counts the refusals': () => walkFailingUpstream(cluster, operator),
 
   ...supportSteps(() => ({ cluster, operator, open })),
 

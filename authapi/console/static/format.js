@@ -9,6 +9,9 @@ export const number = (n) => whole.format(n);
 /** @param {number} n */
 export const short = (n) => rough.format(n);
 
+/** A number of events, rounded if it is long. @param {number} n */
+export const total = (n) => (n < 1e5 ? number(n) : short(n));
+
 /** @param {number} n @param {string} one */
 export const count = (n, one, many = `${one}s`) => `${number(n)} ${n === 1 ? one : many}`;
 

@@ -63,7 +63,7 @@ export const ownerLink = component((/** @type {{org: string, owner: string, with
 export const prefixOf = (k) => k.prefix && html`<code class="prefix">${k.prefix}…</code>`;
 
 /** @param {string} id */
-const kindOf = (id) => /^(key|org|usr)_\w{26}$/.exec(id)?.[1];
+export const kindOf = (id) => /^(key|org|usr|nod)_\w{26}$/.exec(id)?.[1];
 
 /** @param {string} id @param {View} text */
 function linked(id, text) {
@@ -73,17 +73,30 @@ function linked(id, text) {
   return kind === 'usr' && isOperator() ? link(text, href(`users/${id}`)) : text;
 }
 
+/** @type {Values} */
+const nouns = { key: 'key', org: 'organization', usr: 'user', nod: 'node' };
+
+/** Stands for something whose name is erased, or hidden from the viewer. @param {string} id */
+const nameless = (id) => `${nouns[kindOf(id) ?? '']} …${id.slice(-6)}`;
+
+/** @param {string} id @returns {Promise<{name?: string, key?: Key}>} */
+async function lookUp(id) {
+  const kind = kindOf(id);
+  if (kind === 'key') return loadKey(id).then((key) => ({ name: key.name, key }));
+  if (kind === 'org') return loadOrganization(id);
+  if (kind === 'usr') return { name: (await loadUser(id)).username };
+  const cluster = isOperator() ? await once('nodes', () => admin('GET /v1/cluster').send()) : null;
+  return cluster?.nodes.find((node) => node.id === id) ?? {};
+}
+
 const lookedUp = component((/** @type {{id: string}} */ { id }) => {
-  const { data } = useData(() => once(id, async () => {
-    const key = kindOf(id) === 'key' ? await loadKey(id) : null;
-    return { key, name: key?.name ?? (kindOf(id) === 'org' ? (await loadOrganization(id)).name : (await loadUser(id)).username) };
-  }), id);
+  const { data } = useData(() => once(id, () => lookUp(id)), id);
   const k = data?.key;
-  return [linked(id, data?.name || code(id)), k && [' ', prefixOf(k), k.owner && small(ownerLink({ org: k.organization_id, owner: k.owner }))]];
+  return [linked(id, html`<span title=${id}>${data?.name || nameless(id)}</span>`), k && [' ', prefixOf(k), k.owner && small(ownerLink({ org: k.organization_id, owner: k.owner }))]];
 });
 
 /**
- * A key, user or organization, as a link if the viewer has a page for it. Without a name, the name is looked up, and a key
+ * A key, user, organization or node, as a link if the viewer has a page for it. Without a name, the name is looked up, and a key
  * also shows its prefix and owner.
  * @param {string} id @param {string} [name]
  */

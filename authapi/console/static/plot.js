@@ -1,7 +1,8 @@
-// Plots over time. The legend shows the values under the cursor, which the arrow keys move too.
+// Plots over time. The legend sums up the whole span, or shows the values under the cursor, which the arrow keys move too.
 
 import { useEffect, useRef, useState } from './lib/hooks.js';
 import uPlot from './lib/uplot.js';
+import { total } from './format.js';
 import { shared } from './state.js';
 import { component, html } from './view.js';
 
@@ -86,17 +87,22 @@ export const plot = component((/** @type {Plot} */ p) => {
   }
   const at = cursor !== null && cursor < p.times.length ? cursor : null;
   /** @param {Line} line */
-  function value({ values }) {
-    const n = at !== null ? values[at] : p.bars ? values.reduce((sum, n) => (sum ?? 0) + (n ?? 0), 0) : (values.at(-1) ?? values.at(-2));
-    return n == null ? '–' : p.format(n);
+  function value({ values, counts = values }) {
+    if (at !== null) return values[at] == null ? '–' : p.format(values[at]);
+    const known = (p.peaks ? values : counts).filter((n) => n !== null);
+    if (known.length === 0) return '–';
+    return p.peaks ? p.format(Math.max(...known)) : total(known.reduce((sum, n) => sum + n));
   }
+  const summary = p.peaks ? 'Highest in this span' : 'Total in this span';
   return html`<section class="card">
-    <div class="head"><h2>${p.title}</h2><small>${at === null ? p.unit : p.when(p.times[at] * 1000)}</small>${p.controls}</div>
+    <div class="head"><h2>${p.title}</h2><small>${p.unit}</small>${p.controls}</div>
     <div class="plot" ref=${box} role="img" tabindex="0" aria-label="Plot: ${p.title}. The arrow keys choose the time that the legend shows."
       onKeyDown=${move} onBlur=${() => chart.current?.setCursor({ left: -10, top: -10 })}>
       <p>${p.lines.some((line) => line.values.some(Boolean)) ? '' : p.ifEmpty}</p>
     </div>
-    <div class="legend" aria-live=${at === null ? 'off' : 'polite'}>${p.lines.map((line) => html`<span title=${line.name}>
+    <div class="legend" aria-live=${at === null ? 'off' : 'polite'}>
+      <small>${at === null ? p.lines.length > 0 && summary : p.when(p.times[at] * 1000)}</small>
+      ${p.lines.map((line) => html`<span title=${line.name}>
       <i class="dot" style=${{ background: `var(--${line.color})` }} /><span>${line.name}</span><b>${value(line)}</b>
     </span>`)}</div>
   </section>`;

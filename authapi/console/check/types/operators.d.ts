@@ -64,6 +64,8 @@ interface Figures {
   times: number[];
   series: Series;
   refused_by_policy: Series;
+  counts?: Series;
+  refused_counts?: Series;
   units_beyond_limits: number;
   nodes: NodeFigures[];
 }

@@ -35,7 +35,8 @@ interface Change<T> {
   done(answer: T): View | Promise<View>;
 }
 
-type Line = { name: string; color: string; values: (number | null)[] };
+/** If the values are rates, `counts` has the events of each step. */
+type Line = { name: string; color: string; values: (number | null)[]; counts?: (number | null)[] };
 
 interface Plot {
   title: string;
@@ -44,6 +45,8 @@ interface Plot {
   times: number[];
   lines: Line[];
   bars?: boolean;
+  /** The values cannot be added, so the legend shows the highest. */
+  peaks?: boolean;
   /** The vertical axis reaches at least this value. */
   least: number;
   ifEmpty: string;

@@ -1,6 +1,7 @@
-// A user's own second factor. These forms use no dialog, because a dialog would show the password in its shell command.
+// A user's own password and second factor. These forms use no dialog, because a dialog would show the password in its shell command.
 
 import { api, session } from '../api.js';
+import { announce } from '../change.js';
 import { useLayoutEffect, useRef, useState } from '../lib/hooks.js';
 import { card, component, copyable, facts, failure, field, focusTitle, heading, html, note, submit, time, useAction } from '../view.js';
 import { account, loadAccount, mustEnrol } from '../viewer.js';
@@ -18,8 +19,8 @@ const qrCode = component((/** @type {{png: string}} */ { png }) => {
   return html`<canvas ref=${canvas} class="qr" width="280" height="280" role="img" aria-label="QR code for the authenticator app" />`;
 });
 
-const passwordField = () => !session.get()?.no_passwords && field({
-  label: 'Password', name: 'password', type: 'password', autocomplete: 'current-password',
+const passwordField = (label = 'Password', name = 'password') => !session.get()?.no_passwords && field({
+  label, name, type: 'password', autocomplete: 'current-password',
   hint: 'Leave it empty if you sign in only through a provider.',
 });
 
@@ -72,4 +73,30 @@ const secondFactor = component(() => {
   ], ({ password }) => api('post', path, { body: { password } }).send().then(setSeed));
 });
 
-export const ownAccount = component(() => [heading('Account'), card('Second factor', secondFactor({}))]);
+const ownPassword = component(() => {
+  const [changes, setChanges] = useState(0); // a new key empties the form
+  const { busy, error, run } = useAction();
+  /** @param {Values} values */
+  async function save({ current_password, new_password }) {
+    await api('post', '/api/v1/auth/password', { body: { current_password: current_password || undefined, new_password } }).send();
+    setChanges(changes + 1);
+    focusTitle();
+    announce('Your password is changed, and your other sessions have ended.');
+  }
+  return html`
+    <form class="stack factor" key=${changes} onSubmit=${submit((values) => run(() => save(values)))}>
+      ${passwordField('Current password', 'current_password')}
+      ${field({ label: 'New password', name: 'new_password', type: 'password', autocomplete: 'new-password', required: true })}
+      ${failure(error)}
+      <div class="row"><button class="primary" aria-disabled=${busy}>Change password</button></div>
+    </form>`;
+});
+
+export const ownAccount = component(() => {
+  const enrolling = mustEnrol(account.use()?.factor ?? null);
+  return [
+    heading('Account'),
+    card('Second factor', secondFactor({})),
+    !enrolling && !session.get()?.no_passwords && card('Change your password', ownPassword({})),
+  ];
+});

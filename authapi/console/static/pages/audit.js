@@ -2,7 +2,7 @@
 
 import { admin, api, everything, isOperator } from '../api.js';
 import { fromLocal, toLocal } from '../format.js';
-import { named, organizationField, ownerLink } from '../names.js';
+import { kindOf, named, organizationField, ownerLink } from '../names.js';
 import { filters } from '../secret.js';
 import { useList } from '../state.js';
 import { button, card, component, download, empty, failure, field, heading, html, pages, small, tag, time, useAction } from '../view.js';
@@ -13,8 +13,19 @@ function party({ type, id }, { organization_id: org, detail }) {
   const ownerOf = (/** @type {unknown} */ owner) => org && typeof owner === 'string' && owner && ownerLink({ org, owner });
   if (type === 'owner') return [ownerOf(id), small('owner')];
   if (type === 'balance' && detail.policy) return [`balance “${detail.policy}”`, small(ownerOf(detail.owner) || id)];
-  return id && /^(key|org|usr)_/.test(id) ? named(id) : html`<span title=${id}>${type.replaceAll('_', ' ')} ${id?.replace(/^[a-z]{3}_\w{20}(?=\w{6}$)/, '…')}</span>`;
+  return id && /^(key|org|usr|nod)_/.test(id) ? named(id) : html`<span title=${id}>${type.replaceAll('_', ' ')} ${id?.replace(/^[a-z]{3}_\w{20}(?=\w{6}$)/, '…')}</span>`;
 }
+
+/** @param {unknown} value */
+function detailValue(value) {
+  if (typeof value !== 'string') return JSON.stringify(value);
+  return kindOf(value) ? named(value) : value || 'none';
+}
+
+/** @param {Schemas['AuditEvent']} e */
+const details = (e) => Object.entries(e.detail)
+  .filter(([, value]) => value !== e.subject.id)
+  .map(([name, value], i) => [i > 0 && ' · ', `${name}: `, detailValue(value)]);
 
 export const audit = component((/** @type {Place} */ { query }) => {
   const { event, actor, subject, request_id, since, until } = query;
@@ -52,7 +63,7 @@ export const audit = component((/** @type {Place} */ { query }) => {
       ['Time', 4.5, (e) => time(e.at)],
       ['Event', 9, (e) => [
         e.event, ' ', e.result !== 'success' && tag(e.result, 'bad'),
-        small(Object.entries(e.detail).filter(([, value]) => value !== e.subject.id).map(([name, value]) => `${name}: ${typeof value === 'string' ? value || 'none' : JSON.stringify(value)}`).join(' · ')),
+        small(details(e)),
       ], 'wide'],
       ['Actor', 3, (e) => [party(e.actor, e), small(e.ip)]],
       ['Subject', 5, (e) => party(e.subject, e)],

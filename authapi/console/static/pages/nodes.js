@@ -44,13 +44,14 @@ export function health(c) {
   if (!c) return ['–', 'asking the nodes'];
   const problems = problemsOf(c).length;
   if (!hasMajority(c)) return ['No majority', 'see below what to do', 'bad'];
-  return problems ? ['Degraded', `${count(problems, 'problem')}, see below`, 'warn'] : ['Healthy', 'nothing is wrong', 'good'];
+  if (problems) return ['Degraded', `${count(problems, 'problem')}, see below`, 'warn'];
+  return ['Healthy', c.warnings?.length ? `${count(c.warnings.length, 'warning')}, see below` : 'nothing is wrong', 'good'];
 }
 
 /** @param {NodeFigures['certificates'][0]} certificate */
 const isDue = ({ failing, expires_at }) => failing || Date.parse(expires_at) - Date.now() < 14 * 86400e3;
 
-/** What is wrong and what to do, or false if there is nothing to say. @param {Cluster} c @param {NodeFigures[]} figures */
+/** What is wrong, what to do, and the warnings. @param {Cluster} c @param {NodeFigures[]} figures */
 export function troubles(c, figures = []) {
   const problems = problemsOf(c);
   const advice = [
@@ -58,9 +59,10 @@ export function troubles(c, figures = []) {
     ...figures.flatMap((node) => (node.certificates ?? []).filter(isDue).map((due) => `${node.name}: renew its certificate (${due.listener}), which ends on ${day(due.expires_at)}.`)),
   ];
   const list = (/** @type {string[]} */ lines) => html`<ul>${lines.map((line) => html`<li>${prose(line)}</li>`)}</ul>`;
-  return problems.length + advice.length > 0 && [
-    advice.length > 0 && note([html`<h2>What to do</h2>`, list(advice)], hasMajority(c) ? 'warn' : 'bad'),
+  return [
     problems.length > 0 && card('What is wrong', list(problems)),
+    advice.length > 0 && note([html`<h2>What to do</h2>`, list(advice)], hasMajority(c) ? 'warn' : 'bad'),
+    c.warnings?.map((text) => note(prose(`Warning: ${text}.`), 'warn')),
   ];
 }
 
@@ -113,7 +115,6 @@ export const nodes = component(() => {
       mayOperate() && ['', 6, (n) => row(control(n, n.role === 'nonvoter' ? 'promote' : 'demote'), control(n, 'remove'))],
     ]), small(prose('To add a node, run `sluice cluster add`. It prints the settings that the node needs.'))]),
     troubles(c, data),
-    c.warnings?.map((text) => note(prose(`Warning: ${text}.`), 'warn')),
     c.lost_allowances?.map((lost) => note(sentence(lost.detail))),
   ])];
 });

@@ -6,7 +6,7 @@ import { day, shell } from '../format.js';
 import { loadOrganization, named } from '../names.js';
 import { filters } from '../secret.js';
 import { go, href, useData, useList } from '../state.js';
-import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, pages, row, tag, time } from '../view.js';
+import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, pages, row, small, tag, time } from '../view.js';
 import { account, mayInspect, mayManage, mayOperate, roleIn } from '../viewer.js';
 import { usage } from './usage.js';
 
@@ -24,8 +24,7 @@ export const organizations = component((/** @type {Place} */ { query: { search }
     card('', pages('Organizations', list, search
       ? empty('No organization matches', 'Try a shorter part of the name.')
       : empty('No organizations yet', 'Every user has one. Create a user on the page “Users”.'), [
-      ['Name', 5, (o) => [named(o.id, o.name), ' ', o.personal && tag('personal'), ' ', o.seller && tag('seller', 'good')]],
-      ['Id', 5, (o) => code(o.id), 'wide'],
+      ['Name', 8, (o) => [named(o.id, o.name), ' ', o.personal && tag('personal'), ' ', o.seller && tag('seller', 'good'), small(o.id)], 'wide'],
       !isOperator() && ['Your role', 2, (o) => o.role],
       ['Plan', 2, (o) => o.plan ?? 'none'],
       ['Created', 2, (o) => time(o.created_at, day)],

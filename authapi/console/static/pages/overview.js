@@ -6,7 +6,7 @@ import { count, dates, duration, moment, number, short } from '../format.js';
 import { plot } from '../plot.js';
 import { live, useData } from '../state.js';
 import { card, choice, component, failure, figures, heading, html, loaded, pick, table } from '../view.js';
-import { hasMajority, health, loadFigures, nodeColumns, troubles, useCluster } from './nodes.js';
+import { byName, hasMajority, health, loadFigures, nodeColumns, troubles, useCluster } from './nodes.js';
 import { busiest } from './usage.js';
 
 const minute = dates({ timeStyle: 'short' });
@@ -35,24 +35,29 @@ function follow({ ring, seconds }) {
     const step = fresh.step_seconds;
     const end = fresh.times.at(-1) ?? known?.times.at(-1) ?? 0;
     const times = Array.from({ length: seconds / step }, (_, i) => end - seconds + (i + 1) * step);
-    /** @param {'series' | 'refused_by_policy'} group */
+    /** @param {'series' | 'refused_by_policy' | 'counts' | 'refused_counts'} group */
     const join = (group) => Object.fromEntries(Object.keys({ ...known?.[group], ...fresh[group] }).map((name) => [name, times.map((t) => {
       const from = known && !(t >= fresh.times[0]) ? known : fresh;
       const i = (t - from.times[0]) / step;
-      return from[group][name]?.[i] ?? (group === 'refused_by_policy' && from.series.requests_ok?.[i] != null ? 0 : null);
+      return from[group]?.[name]?.[i] ?? (group === 'refused_by_policy' && from.series.requests_ok?.[i] != null ? 0 : null);
     })]));
-    return (known = { ...fresh, times, series: join('series'), refused_by_policy: join('refused_by_policy') });
+    known = { ...fresh, times, series: join('series'), refused_by_policy: join('refused_by_policy'), counts: join('counts'), refused_counts: join('refused_counts') };
+    return known;
   };
 }
 
-/** The policies that refused most. The rest share a line. @param {Series} policies @returns {Line[]} */
-function refusals(policies) {
+/** The policies that refused most. The rest share a line. @param {Figures} data @returns {Line[]} */
+function refusals({ times, refused_by_policy, refused_counts }) {
   const sum = (/** @type {Line['values']} */ values) => values.reduce((/** @type {number} */ a, b) => a + (b ?? 0), 0);
-  const all = Object.entries(policies).filter(([, values]) => values.some(Boolean)).sort((a, b) => sum(b[1]) - sum(a[1]));
+  const all = Object.entries(refused_by_policy)
+    .map(([name, values]) => ({ name, values, counts: refused_counts?.[name] ?? [] }))
+    .filter((line) => line.values.some(Boolean))
+    .sort((a, b) => sum(b.counts) - sum(a.counts));
   const rest = all.splice(5);
-  all.sort(([a], [b]) => a.localeCompare(b));
-  if (rest.length) all.push(['all others', rest[0][1].map((_, i) => sum(rest.map(([, values]) => values[i])))]);
-  return all.map(([name, values], i) => ({ name, values, color: colors[(i + 1) % colors.length] }));
+  all.sort(byName);
+  const together = (/** @type {'values' | 'counts'} */ part) => times.map((_, i) => sum(rest.map((line) => line[part][i])));
+  if (rest.length) all.push({ name: 'all others', values: together('values'), counts: together('counts') });
+  return all.map((line, i) => ({ ...line, color: colors[(i + 1) % colors.length] }));
 }
 
 export const overview = component((/** @type {Place} */ { query }) => {
@@ -62,7 +67,7 @@ export const overview = component((/** @type {Place} */ { query }) => {
   const c = cluster.data;
   const [state, detail, tone] = lostAt.use() ? /** @type {const} */ (['Unknown', 'no answer', 'warn']) : health(c);
   /** @param {Values} names */
-  const lines = (names) => Object.entries(names).map(([id, name], i) => ({ name, color: colors[i], values: data?.series[id] ?? [] }));
+  const lines = (names) => Object.entries(names).map(([id, name], i) => ({ name, color: colors[i], values: data?.series[id] ?? [], counts: data?.counts?.[id] ?? [] }));
   const axes = { times: data?.times ?? [], tick: range.tick, when: moment, format: short, least: 1, unit: 'per second' };
   const leader = c && (c.nodes.find((n) => n.id === c.leader && n.alive)?.name ?? 'None');
   return [
@@ -77,8 +82,8 @@ export const overview = component((/** @type {Place} */ { query }) => {
     !data && failure(error),
     html`<div class="columns live">
       ${plot({ ...axes, title: 'Requests', lines: lines(outcomes), ifEmpty: 'Send a request to see it here.' })}
-      ${plot({ ...axes, title: 'Time, p99', unit: 'slowest node', lines: lines(latencies), format: duration, least: 0.0001, ifEmpty: 'No checks in this time.' })}
-      ${plot({ ...axes, title: 'Refusals by policy', lines: refusals(data?.refused_by_policy ?? {}), ifEmpty: 'No limit has refused anything.' })}
+      ${plot({ ...axes, title: 'Time, p99', unit: 'slowest node', peaks: true, lines: lines(latencies), format: duration, least: 0.0001, ifEmpty: 'No checks in this time.' })}
+      ${plot({ ...axes, title: 'Refusals by policy', lines: data ? refusals(data) : [], ifEmpty: 'No limit has refused anything.' })}
     </div>`,
     loaded(cluster, (c) => html`<div class="columns">
       <div class="stack">${card('Nodes', table('Nodes', c.nodes, nodeColumns))}</div>

@@ -2,7 +2,7 @@
 
 import { useState } from '../lib/hooks.js';
 import { admin, api, isOperator } from '../api.js';
-import { dates, minute, number, short } from '../format.js';
+import { dates, minute, number, total } from '../format.js';
 import { named } from '../names.js';
 import { plot } from '../plot.js';
 import { live, place, useData } from '../state.js';
@@ -76,7 +76,7 @@ export const usage = component((/** @type {{org: string, owner?: string, keyID?:
     plot({
       title: 'Usage', bars: true, least: 4, tick: span.tick, when: span.when, times: data?.times ?? [],
       unit: data?.complete_until === null ? 'incomplete: a node does not answer' : span.unit + (data && span.by === 'day' ? ` (${data.time_zone})` : ''),
-      format: (n) => (n < 1e5 ? number(n) : short(n)),
+      format: total,
       lines: measure.lines.map(([column, name, color]) => ({ name, color, values: data?.steps.map((rows) => rows.reduce((sum, row) => sum + (row[column] ?? 0), 0)) ?? [] })),
       ifEmpty: data ? 'Nothing was counted in this time.' : '',
       controls: [choice('measure', measures, measure), choice('span', spans, span), button('Export CSV', () => data && saving.run(() => save(data.times[0] * 1000)))],

@@ -18,7 +18,7 @@ export const users = component((/** @type {Place} */ { query: { search } }) => [
   card('', pages('Users', useList((cursor) => admin('GET /v1/users', { query: { search, cursor } }).send(), search), search
     ? empty('No user matches', 'Try a shorter part of the name.')
     : empty('No users yet', `Create the first one, or let users sign up at \`${publicURL()}/console/\`.`), [
-    ['User', 4, (p) => named(p.id, p.username || p.id)],
+    ['User', 4, (p) => named(p.id, p.username)],
     ['E-mail', 5, (p) => p.email, 'wide'],
     ['State', 2, stateOf],
     ['Created', 2, (p) => time(p.created_at, day)],

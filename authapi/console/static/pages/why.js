@@ -196,6 +196,7 @@ function verdict(e, wait) {
     if (blamed) return [shortfall(blamed), 'warn'];
     if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
     if (!worst && short.length) return [`Within its limits. ${shortfall(short[0])}`, 'warn'];
+    if (!worst && last?.policy) return [`Last refused by the limit “${last.policy}”. The next request passes now.`, 'good'];
     if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
     if (!isOperator() && (worst.rate?.detail || worst.quota?.refusing === 'nodes_silent')) return [`The limit “${worst.policy}” may have units remaining, but the service cannot use them now.`, 'warn'];
     if (worst.rate?.detail) return [`Refused by “${worst.policy}” because ${worst.rate.detail}.${passesAt(worst, e) < Infinity ? ` The next request passes ${wait(passesAt(worst, e))}.` : ''}`, 'warn'];
