@@ -131,7 +131,7 @@ func TestInit_ThreeNodes_Long(t *testing.T) {
 	t.Run("the README's three uses", func(t *testing.T) {
 		readme, commands := readPage(t, "README.md"), slices.Clone(asOperator)
 		for _, s := range readme.commands(t) {
-			if !strings.Contains(s.command, "seven lamps") { // an operator neither registers nor signs in
+			if !strings.Contains(s.command, "seven lamps") && !strings.Contains(s.command, "logout") { // an operator neither registers nor signs in
 				s.command = strings.ReplaceAll(s.command, "triggers", "orders")
 				commands = append(commands, s)
 			}
