@@ -49,6 +49,9 @@ const (
 	closing = "data: {\"type\":\"message_delta\",\"n\":30}\n\n"
 )
 
+// failure returns the event of an error with this type.
+func failure(kind string) string { return fmt.Sprintf("data: {\"error\":{\"type\":%q}}\n\n", kind) }
+
 // endings has each way in which a request can end, by its way in.
 var endings = map[string][]ending{
 	"gateway": append(refusals((*till).send),
@@ -61,6 +64,11 @@ var endings = map[string][]ending{
 		ending{"The answer breaks off before its cost is final", answers(200, events(opening+output), hangUp), "admitted", served(defaultCost)},
 		ending{"it breaks off behind a relay", answers(200, events(opening+output)), "admitted", served(defaultCost)},
 		ending{"a stream fails before any output", answers(200, events("event: error\ndata: {}\n\n")), "admitted", served(routeCost)},
+		ending{"A stream ends with the provider's own fault", answers(200, events(opening+output+failure("overloaded_error"))), "admitted", served(openingCost)},
+		ending{"the provider then hangs up", answers(200, events(opening+output+failure("api_error")), hangUp), "admitted", served(openingCost)},
+		ending{"the provider fails before it states a cost", answers(200, events(output+failure("server_error"))), "admitted", served(0)},
+		ending{"a stream ends with another error", answers(200, events(opening+output+failure("invalid_request_error"))), "admitted", served(defaultCost)},
+		ending{"the default cost is below the advance", (*till).sendWithHighAdvance, "admitted", served(defaultCost)},
 		ending{"The upstream gets the request, but times out", timesOut("POST"), "failed", served(defaultCost)},
 		ending{"a HEAD times out", timesOut("HEAD"), "failed", served(routeCost)},
 		ending{"the upstream closes a new connection", answers(502, hangUp), "failed", served(defaultCost)},
@@ -160,9 +168,11 @@ func TestEndings_AreThoseOfTheManual(t *testing.T) {
 		what, pays, _ := strings.Cut(strings.Trim(line, "| \n"), " | ")
 		pays, _, _ = strings.Cut(pays, ",")
 		amount, known := amounts[pays]
-		agrees := func(e ending) bool { return e.name == what && e.want.pricedQuota == amount }
-		if !known || !slices.ContainsFunc(endings["gateway"], agrees) {
-			t.Errorf("no ending agrees with %s", line)
+		for name := range strings.SplitSeq(what, ". ") {
+			agrees := func(e ending) bool { return e.name == name && e.want.pricedQuota == amount }
+			if !known || !slices.ContainsFunc(endings["gateway"], agrees) {
+				t.Errorf("no ending %q agrees with %s", name, line)
+			}
 		}
 	}
 }

@@ -111,7 +111,7 @@ func TestPrices(t *testing.T) {
 		"a discount":                      {modelRows, says(`{"model":"cached","n":30,"c":21}`), served(38)},
 		"a discount above the cost":       {modelRows, says(`{"model":"cached","n":30,"c":99}`), served(0)},
 		"the default of a tag":            {modelRows, says(`{"model":"small"}`), served(90)},
-		"the hold of a route":             {modelRows, says(`{}`), served(500)},
+		"a hold is not the default":       {modelRows, says(`{}`), served(defaultCost)},
 		"an error":                        {modelRows, answers(400, status(400)), served(routeCost)},
 		"a stop after the tag":            {modelRows, (*till).stopAfterTag, served(2 * openingCost)},
 		"a stop before the tag":           {pictureRows, duringAnswer((*till).stop), served(0)},

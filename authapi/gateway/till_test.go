@@ -248,6 +248,20 @@ func answers(status int, steps ...http.HandlerFunc) func(*till) {
 	}
 }
 
+// sendWithHighAdvance gets an answer without a cost, after an advance above the default cost.
+func (s *till) sendWithHighAdvance() {
+	s.live.Limit.Policies = tillPolicies()
+	for i, p := range s.live.Limit.Policies {
+		if p.Hold > 0 {
+			s.live.Limit.Policies[i].Hold = highCost
+		}
+	}
+	if err := s.Server.SetLive(s.live); err != nil {
+		s.T.Fatal(err)
+	}
+	answers(200, status(200))(s)
+}
+
 func timesOut(method string) func(*till) {
 	return func(s *till) {
 		s.upstream(s.pause)

@@ -54,6 +54,8 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 	stated := inHeader || most >= 0
 	bodiless := a.Head || a.Status == http.StatusNoContent || a.Status == http.StatusResetContent
 	switch {
+	case a.Body.stream && seen.ownFault && a.Status < http.StatusMultipleChoices:
+		// The customer must not pay for more than was stated. After other errors it does, because it could provoke them.
 	case bodiless || a.Status >= http.StatusMultipleChoices || seen.failed() && !seen.served:
 		if !stated {
 			return cost, Unserved

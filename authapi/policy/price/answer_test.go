@@ -24,6 +24,7 @@ func stream(data ...string) string { return "data: " + strings.Join(data, "\n\nd
 
 func TestJudge(t *testing.T) {
 	const start, text, usage, failure = `{"type":"message_start","n":101}`, `{"text":"error"}`, `{"n":150}`, `{"error":{"code":529}}`
+	const overloaded = `{"type":"error","error":{"type":"overloaded_error"}}`
 	m, _ := Compile(Source{Header: "X-Cost", Fields: []string{"n"}})
 	for name, tt := range map[string]struct {
 		kind, header, body, trailer string
@@ -56,6 +57,17 @@ func TestJudge(t *testing.T) {
 		"only input has a price":    {sse, "", stream(start, text, `{"type":"message_delta"}`), "", 101, Stated},
 		"half an event":             {sse, "", stream(usage) + `data: {"text":"a`, "", 150, Unpriced},
 		"half a document":           {plainJSON, "", `{"n":150,"text":"a`, "", 150, Unpriced},
+		"overloaded":                {sse, "", stream(start, text, overloaded), "", 101, Stated},
+		"overloaded at once":        {sse, "", stream(overloaded), "", 0, Stated},
+		"api_error":                 {sse, "", stream(start, text, `{"error":{"type":"api_error"},"type":"error"}`), "", 101, Stated},
+		"server_error in a chat":    {sse, "", stream(text, `{"error":{"type":"server_error","code":null}}`, "[DONE]"), "", 0, Stated},
+		"server_error as a code":    {lines, "", text + `{"error":{"code":"server_error"}}`, "", 0, Stated},
+		"server_error as an event":  {sse, "", stream(text, `{"type":"error","code":"server_error"}`), "", 0, Stated},
+		"a response's own fault":    {sse, "", stream(text, `{"type":"response.failed","response":{"error":{"code":"server_error"}}}`), "", 0, Stated},
+		"output after a fault":      {sse, "", stream(start, overloaded, text), "", 101, Unpriced},
+		"an error after a fault":    {sse, "", stream(start, text, overloaded, failure), "", 101, Unpriced},
+		"a quoted fault":            {sse, "", stream(text, `{"error":{"message":"server_error","param":"api_error"}}`), "", 0, Unpriced},
+		"a code in the output":      {sse, "", stream(text, `{"code":"server_error"}`), "", 0, Unpriced},
 		"dictated error":            {"text/plain", "", failure, "", 0, Unpriced},
 	} {
 		a := read(tt.kind, tt.body, nil, m)

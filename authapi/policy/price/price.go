@@ -85,9 +85,12 @@ func compileField(field string) ([]string, error) {
 	return paths, nil
 }
 
+// HasFields reports whether m reads the answer's body.
+func (m *Finder) HasFields() bool { return len(m.fields) > 0 }
+
 // Prepare changes a request's headers, so that the client cannot ask for an answer whose fields are unreadable or cut off.
 func (m *Finder) Prepare(h http.Header) {
-	if len(m.fields) > 0 {
+	if m.HasFields() {
 		askForReadable(h)
 	}
 }

@@ -7,6 +7,7 @@ type progress struct {
 	served     bool // a message had output
 	errorEvent bool // a message had the type of an error
 	errorLast  bool // the last message had a member "error" with some text in it
+	ownFault   bool // the last error was the provider's own fault, and no output has followed
 	opened     bool // an opening event has come, and after it neither a closing event nor a cost
 }
 
@@ -15,6 +16,7 @@ type message struct {
 	data, errorType, errorMember, noOutput bool
 	opening, closing                       bool
 	cost                                   bool // it has one of the fields
+	ownFault                               bool // see setErrorKind
 }
 
 // setType takes the name of an event, or a message's member "type". The names are those of OpenAI's and Anthropic's streams.
@@ -31,6 +33,14 @@ func (m *message) setType(name []byte) {
 	}
 }
 
+// setErrorKind takes the type or the code of an error. With these names, a provider reports a fault that no client can cause at will.
+func (m *message) setErrorKind(name []byte) {
+	switch string(name) {
+	case "overloaded_error", "api_error", "server_error":
+		m.ownFault = true
+	}
+}
+
 // next ends the current message.
 func (p *progress) next() {
 	m := p.current
@@ -38,10 +48,13 @@ func (p *progress) next() {
 	switch {
 	case m.errorType:
 		p.errorEvent = true
+		p.ownFault = m.ownFault
 	case m.errorMember:
 		p.errorLast = true
+		p.ownFault = m.ownFault
 	case m.data && !m.noOutput:
 		p.served, p.errorLast = true, false
+		p.ownFault = false
 	}
 	p.current = message{}
 }

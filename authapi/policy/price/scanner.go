@@ -15,9 +15,11 @@ const (
 	maxText = 256
 	maxLine = 32
 
-	dataField = "data:"
-	typePath  = string(separator) + "type"
-	errorPath = string(separator) + "error"
+	dataField    = "data:"
+	typePath     = string(separator) + "type"
+	errorPath    = string(separator) + "error"
+	codePath     = string(separator) + "code"
+	responsePath = string(separator) + "response"
 )
 
 // scanner finds numbers, a tag and errors in a sequence of JSON values, or in the data of server-sent events. It takes the text in
@@ -176,8 +178,11 @@ func (s *scanner) endString() {
 	if bytes.HasPrefix(v.path, []byte(errorPath+string(separator))) || string(v.path) == errorPath && len(v.text) > 0 {
 		s.progress.current.errorMember = true
 	}
-	if string(v.path) == typePath {
+	switch string(v.path) {
+	case typePath:
 		s.progress.current.setType(v.text)
+	case errorPath + typePath, errorPath + codePath, codePath, responsePath + errorPath + codePath:
+		s.progress.current.setErrorKind(v.text)
 	}
 	for _, path := range s.tagPaths {
 		if s.tag == "" && string(v.path) == path && v.depth <= maxDepth {

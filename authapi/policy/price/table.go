@@ -80,14 +80,8 @@ func (p *Price) CostOr(routeCost int64) int64 {
 	return *p.Cost
 }
 
-// DefaultCost returns the cost of an answer that should have stated one. It is at least the advance, unless a row with
-// tags sets it: the advance was meant for the most expensive tag.
-func (p *Price) DefaultCost(advance int64) int64 {
-	if len(p.Tags) > 0 && p.Default > 0 {
-		return p.Default
-	}
-	return max(p.Finder.fallback, advance)
-}
+// DefaultCost returns the cost of an answer that should have stated one. The advance counts only if no default cost is set.
+func (p *Price) DefaultCost(advance int64) int64 { return cmp.Or(p.Finder.fallback, advance) }
 
 // List holds a policy's prices at one route. It is immutable.
 type List struct {
