@@ -141,7 +141,10 @@ func (r *proxy) addUpstreamHeaders(out *outgoing) error {
 		return web.MethodNotAllowed(r.Allow())
 	}
 	for name, value := range r.headers.all() {
-		out.own.SetCanonical(name, value)
+		// Providers refuse some empty headers. An empty value only blanks one of this node's, and withholds drops the client's.
+		if len(value) > 0 || out.own.index(name) >= 0 {
+			out.own.SetCanonical(name, value)
+		}
 	}
 	return nil
 }

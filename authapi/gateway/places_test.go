@@ -67,12 +67,16 @@ func TestUpstreamHeaders(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartGateway(t, echoHeader, func(_ *authapi.Config, r *authapi.Route) {
 		r.Rules, r.Credentials = nil, []string{"header:authorization"}
-		r.UpstreamHeaders = map[string]string{"authorization": "Bearer ours", "x-api-key": "ours"}
+		r.UpstreamHeaders = map[string]string{"authorization": "Bearer ours", "x-api-key": "ours", "anthropic-beta": ""}
 	})
 	key := e.PutKey(nil, "events:read")
 	got := e.Do("GET", "/api/v1/events", "", "Authorization", key, "X-API-Key", "theirs", "X_Api_Key", "theirs", "Connection", "x-api-key").Body
 	if !strings.Contains(got, "Authorization: Bearer ours\r") || !strings.Contains(got, "X-Api-Key: ours\r") || strings.Contains(got, "theirs") || strings.Contains(got, key) {
 		t.Errorf("the upstream got %s", got)
+	}
+	got = e.Do("GET", "/api/v1/events", "", "Authorization", key, "Anthropic-Beta", "compact", "Anthropic_Beta", "compact").Body
+	if strings.Contains(got, "Anthropic") {
+		t.Errorf("the upstream got %s, want no header whose value in the file is empty", got)
 	}
 	e.Want(e.Do("TRACE", "/api/v1/events", "", "Authorization", "Bearer "+key), 405, "method_not_allowed")
 }
