@@ -136,6 +136,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return nil
 }
 
+// LongestRunningTimeout returns the longest timeout of the gateway routes that have requests in flight, or 0.
+func (s *Server) LongestRunningTimeout() time.Duration { return s.gateway.LongestRunningTimeout() }
+
 // Handler returns the handler that Serve runs, for tests and for callers that bring their own server.
 func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
 

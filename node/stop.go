@@ -23,13 +23,16 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 }
 
-// Drain makes the node unready, waits drain_delay, finishes the requests in flight within drain_timeout, and hands its
+// Drain makes the node unready, waits drain_delay, finishes the requests in flight within drainTimeout, and hands its
 // shares of short windows and the leadership over. If enough voters remain, the node gives up its vote, and with leave_on_stop it
 // leaves the cluster. The caller must still call Close. The error says what did not finish in time. If ctx ends, Drain stops waiting.
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
-		deadline := time.Now().Add(n.cfg.HTTP.DrainDelay.D() + n.cfg.HTTP.DrainTimeout.D() + departure.LeaveTime)
+		began := time.Now()
 		n.drainErr = n.stopServing(ctx)
+		// Leaving may use the time that the requests did not need, and loses none if they needed more.
+		drainTime := max(time.Since(began), n.cfg.HTTP.DrainDelay.D()+n.cfg.HTTP.DrainTimeout.D())
+		deadline := began.Add(drainTime + departure.LeaveTime)
 		n.sendLastCounts(ctx, lastCountsStopping, n.api.Usage().Flush)
 		if n.cfg.LeaveOnStop {
 			if n.contents.Differs() {
@@ -83,11 +86,19 @@ func (n *Node) stopServing(ctx context.Context) error {
 			case <-n.ctx.Done():
 			}
 		}
-		timeout, cancel := context.WithTimeout(ctx, time.Duration(n.cfg.HTTP.DrainTimeout))
+		timeout, cancel := context.WithTimeout(ctx, n.drainTimeout())
 		defer cancel()
 		n.stopErr = n.shutdownAPI(timeout)
 	})
 	return n.stopErr
+}
+
+// drainTimeout returns how long the requests that are running now may take to finish.
+func (n *Node) drainTimeout() time.Duration {
+	if !n.cfg.DrainFollowsRoutes() {
+		return n.cfg.HTTP.DrainTimeout.D()
+	}
+	return max(n.cfg.HTTP.DrainTimeout.D(), n.api.LongestRunningTimeout())
 }
 
 func (n *Node) shutdownAPI(ctx context.Context) error {

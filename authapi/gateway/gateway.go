@@ -42,6 +42,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -144,6 +145,19 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 			}
 		}
 	}
+}
+
+// LongestRunningTimeout returns the longest timeout of the routes that have requests in flight, or 0.
+func (g *Gateway) LongestRunningTimeout() (longest time.Duration) {
+	for _, p := range *g.proxies.Load() {
+		if p.pool.inUse() {
+			longest = max(longest, p.pool.timeout)
+		}
+	}
+	for b := range g.billings.Range { // their routes may have been replaced meanwhile
+		longest = max(longest, b.(*billing).x.route.pool.timeout)
+	}
+	return longest
 }
 
 // CloseWebSockets ends all WebSockets and refuses new ones. It waits until they have ended or ctx ends.

@@ -130,6 +130,13 @@ func (p *upstreams) take(i int) *upstream {
 	return p.all[i]
 }
 
+// inUse reports whether an upstream has requests in flight.
+func (p *upstreams) inUse() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.all, func(u *upstream) bool { return u.health.inFlight > 0 })
+}
+
 // leave ends what pick began.
 func (p *upstreams) leave(u *upstream) {
 	p.mu.Lock()

@@ -125,7 +125,10 @@ groups:
 
       # A node takes no traffic. sluice_check_failing says which check fails, /readyz?verbose on its admin listener why.
       - alert: SluiceNodeNotReady
-        expr: sluice_ready == 0
+        # An unready node whose checks all pass is stopping. It may finish slow answers for as long as the systemd unit waits.
+        expr: >-
+          sluice_ready == 0 unless
+          (max without (check) (sluice_check_failing) == 0 and max_over_time(sluice_ready[11m]) == 1)
         for: 1m
         labels:
           severity: page

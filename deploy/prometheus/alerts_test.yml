@@ -94,6 +94,24 @@ tests:
       - {eval_time: 30m, alertname: SluiceDiskStopsWrites, exp_alerts: []}
       - {eval_time: 30m, alertname: SluiceDiskStalls, exp_alerts: []}
       - {eval_time: 30m, alertname: SluiceQueueFull, exp_alerts: []}
+  - name: a node that finishes slow answers rings only if its stop hangs
+    interval: 1m
+    input_series:
+      - series: 'sluice_ready{instance="stops"}'
+        values: '1 0x20'
+      - series: 'sluice_check_failing{instance="stops",check="leader"}'
+        values: '0x21'
+      - series: 'sluice_ready{instance="fails"}'
+        values: '1 0x20'
+      - series: 'sluice_check_failing{instance="fails",check="leader"}'
+        values: '0 1x20'
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="SluiceNodeNotReady",alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{instance="fails"}', value: 1}]
+      - expr: count(ALERTS{alertname="SluiceNodeNotReady",alertstate="firing"})
+        eval_time: 14m
+        exp_samples: [{labels: '{}', value: 2}]
   - name: everything that can go wrong rings
     interval: 1m
     input_series:

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apiconfig"
 	"sluice/node/config/netname"
+	"sluice/node/config/routes"
 	"sluice/node/tomlfile"
 )
 
@@ -48,11 +49,22 @@ func (v *validator) http() {
 	v.between("http.write_timeout", h.WriteTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
 	v.between("http.idle_timeout", h.IdleTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
 	v.between("http.drain_delay", h.DrainDelay, 0, tomlfile.Duration(5*time.Minute))
-	v.between("http.drain_timeout", h.DrainTimeout, 0, tomlfile.Duration(5*time.Minute))
+	v.between("http.drain_timeout", h.DrainTimeout, 0, tomlfile.Duration(time.Hour))
 	v.count("http.max_connections", int64(h.MaxConns), 1, 1<<20)
 	v.certificate("http", h.TLSCert, h.TLSKey)
 	v.count("http.max_header_bytes", int64(h.MaxHeader), 4<<10, 1<<20)
 	v.count("http.max_connections_per_address", int64(h.MaxConnsPerIP), 1, 1<<20)
+}
+
+// DrainFollowsRoutes reports whether a stop waits beyond http.drain_timeout for requests whose routes have a longer timeout. It does
+// if the setting is left out.
+func (c *Config) DrainFollowsRoutes() bool { return c.origins.Omitted("http.drain_timeout") }
+
+func (c *Config) timeoutNotes() []string {
+	if c.DrainFollowsRoutes() {
+		return routes.TimeoutNotes(c.Routes, nil)
+	}
+	return routes.TimeoutNotes(c.Routes, &c.HTTP.DrainTimeout)
 }
 
 // applyTo sets the fields of the API's configuration that this section determines.

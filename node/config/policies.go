@@ -117,6 +117,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.unreachableNotes()...)
 	notes = append(notes, c.priceNotes()...)
+	notes = append(notes, c.timeoutNotes()...)
 	notes = append(notes, c.SecretFileNotes()...)
 	notes = append(notes, webhook.Notes(c.Webhooks)...)
 	notes = append(notes, c.failureNotes()...)

@@ -103,7 +103,7 @@ func (f *initFleet) retire(node int, signal syscall.Signal) {
 	f.signalNodes(f.t, signal, node)
 	select {
 	case <-f.byHand[node].done:
-	case <-time.After(45 * time.Second): // as the shipped unit waits
+	case <-time.After(45 * time.Second): // as the manual allows without slow answers
 		f.t.Fatalf("node%d does not stop", node)
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// LeaveTime is what leaving may add to the longest drain. By default, a stop then fits into the 45 s of the shipped unit and chart.
+	// LeaveTime is what leaving may add to the longest drain. The stop times of the shipped unit and chart allow for it.
 	LeaveTime = 25 * time.Second
 	// handoffTime is the time before the deadline that is kept for the handoff and the removal.
 	handoffTime = 10 * time.Second

@@ -1,0 +1,30 @@
+package routes
+
+import (
+	"fmt"
+	"time"
+
+	"sluice/node/tomlfile"
+)
+
+// ShippedTimeout is the longest timeout of a route that the balancer files, the systemd unit and the chart in deploy/ allow for.
+const ShippedTimeout = 10 * time.Minute
+
+// TimeoutNotes names the timeouts that would cut an answer before its route does. drain is http.drain_timeout, or nil if the drain
+// follows the routes. A route with the default timeout gets no note, because nothing suggests that its answers are slow.
+func TimeoutNotes(list []Entry, drain *tomlfile.Duration) (notes []string) {
+	for i, r := range list {
+		if !r.gateway() {
+			continue
+		}
+		if drain != nil && *drain < r.Timeout && r.Timeout != defaultTimeout {
+			notes = append(notes, fmt.Sprintf("%s.timeout is %s, but http.drain_timeout is %s, so a restart cuts slower answers: "+
+				"remove http.drain_timeout, and a stop waits as long as the route allows", Key(i), r.Timeout, *drain))
+		}
+		if longest := max(r.Timeout, r.IdleTimeout); longest.D() > ShippedTimeout {
+			notes = append(notes, fmt.Sprintf("%s waits %s for an answer, but the shipped files allow for %s: raise HAProxy's timeout server "+
+				"or nginx's proxy_read_timeout, and TimeoutStopSec or the container's grace period", Key(i), longest, tomlfile.Duration(ShippedTimeout)))
+		}
+	}
+	return notes
+}
