@@ -57,10 +57,14 @@ func (x *exchange) takeBody(c *edge.Call, out *outgoing) error {
 func (x *exchange) upload(c *upstreamConn, header []byte, length int64) {
 	defer x.gateway.recovered("upload")
 	x.body.expect(x.body.idle)
+	body := io.Reader(x.body)
+	if x.chat != nil {
+		body = x.chat
+	}
 	var readErr error
 	_, writeErr := c.conn.Write(header)
 	if writeErr == nil {
-		readErr, writeErr = copyBody(c.conn, x.body, length)
+		readErr, writeErr = copyBody(c.conn, body, length)
 	}
 	if readErr != nil {
 		c.abort(x) // so that the upstream does not take a part of the body for the whole

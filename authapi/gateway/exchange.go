@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/gateway/chatusage"
 	"sluice/raftfsm/state"
 )
 
@@ -35,14 +36,15 @@ type exchange struct {
 	gateway *Gateway
 	route   *proxy
 	conn    net.Conn
-	body    *uploadReader // nil if there is no body or a short one
-	billing *billing      // nil unless the request's Admission is kept
-	scheme  string        // that upstreams are told the client uses
-	prefix  string        // what strip_prefix has removed, if the route's path is a template
-	up      *upstream     // of the present attempt; nil between attempts
-	sent    bool          // the upstream of the present attempt may have received the request
-	reached bool          // the upstream of any attempt may have handled it
-	reused  bool          // the present attempt's last connection came from the pool
+	body    *uploadReader      // nil if there is no body or a short one
+	billing *billing           // nil unless the request's Admission is kept
+	chat    *chatusage.Request // nil unless the gateway asks for the usage; it reads the body
+	scheme  string             // that upstreams are told the client uses
+	prefix  string             // what strip_prefix has removed, if the route's path is a template
+	up      *upstream          // of the present attempt; nil between attempts
+	sent    bool               // the upstream of the present attempt may have received the request
+	reached bool               // the upstream of any attempt may have handled it
+	reused  bool               // the present attempt's last connection came from the pool
 
 	traced context.Context // as edge.Call.Traced
 

@@ -90,6 +90,9 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		finder.Prepare(out.changing)
 	}
 	r.Tagger.Prepare(out.changing)
+	if r.Settings.IncludeUsage && finders != nil {
+		x.askForUsage(out)
+	}
 	if err := x.send(out); err != nil {
 		return g.upstreamError(c, x, err)
 	}
@@ -108,6 +111,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	if t != nil {
 		t.unneeded()
 	}
+	x.hideUsage(a)
 	kept, err = g.copyResponse(c, x, a)
 	return err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
@@ -107,6 +108,7 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 			notes = append(notes, fmt.Sprintf("prices[%d] %s", i, note))
 		}
 	}
+	notes = append(notes, unpricedNotes(table, routes)...)
 	for _, r := range routes {
 		row := table.At(nameOf(&r)).Untagged
 		if row.Finder == nil || len(row.Routes) > 0 {
@@ -119,6 +121,28 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 			notes = append(notes, fmt.Sprintf("the route %[1]s has a cost of %[2]d, but pays %[3]d if its answer states no cost: "+
 				"for a fixed price, add { routes = [%[1]q], cost = %[2]d } to prices", nameOf(&r), r.Rules[i].Cost, pays))
 		}
+	}
+	return notes
+}
+
+// unpricedNotes returns warnings about answers that state no cost. routes are the policy's.
+func unpricedNotes(table *price.Table, routes []route.Route) (notes []string) {
+	lacksDefault := func(row *price.Price) bool { return row.Finder != nil && row.DefaultCost(0) == 0 }
+	paysAdvance := false
+	for _, r := range routes {
+		prices := table.At(nameOf(&r))
+		if lacksDefault(prices.Untagged) || slices.ContainsFunc(prices.Tagged, lacksDefault) {
+			paysAdvance = true
+		}
+		isChat := strings.HasSuffix(r.PathPrefix, "/chat/completions")
+		if isChat && prices.AllFields.HasFields() && !r.IncludeUsage {
+			notes = append(notes, fmt.Sprintf("streams at the route %s pay the default cost unless the client asks for their usage: "+
+				"set include_usage = true in the route", nameOf(&r)))
+		}
+	}
+	if paysAdvance {
+		notes = append(notes, "cost_default is not set, so an answer that states no cost pays its advance, which is only an estimate: "+
+			"set cost_default to the cost of the most expensive answer")
 	}
 	return notes
 }

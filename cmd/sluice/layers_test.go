@@ -64,6 +64,7 @@ var layers = []area{
 			"account",
 			"keycheck organization ratelimit",
 			"gateway edge/idempotency",
+			"gateway/chatusage",
 			"edge",
 			"edge/browser refusal",
 			"edge/conn credential usage/period",

@@ -100,3 +100,41 @@ func TestPrices_ACostOfZeroDiffersFromNone(t *testing.T) {
 		t.Errorf("the prices do not survive as %s: %v", w.Document(sections), err)
 	}
 }
+
+func TestNotes_EstimatesAndTimeouts(t *testing.T) {
+	t.Parallel()
+	const chat = `
+[[limits.policies]]
+name = "p"
+algorithm = "balance"
+by = ["owner"]
+routes = ["chat"]
+cost_fields = ["a"]
+cost_default = 9
+[[routes]]
+name = "chat"
+path = "/v1/chat/completions"
+upstream = "http://127.0.0.1:1"
+rules = [{ methods = ["POST"] }]
+include_usage = true
+timeout = "10m"
+`
+	for _, tt := range []struct{ old, new, want string }{
+		{"", "", "[] []"},
+		{"cost_default = 9", "", "cost_default is not set"},
+		{"cost_default = 9", "prices = [{ cost_default = 9 }]", "[] []"},
+		{"cost_default = 9", "prices = [{ tags = ['a'] }, { cost = 9 }]", "cost_default is not set"},
+		{"include_usage = true", "", "set include_usage = true"},
+		{"10m", "11m", "raise HAProxy's timeout server"},
+		{"", "http.drain_timeout = '15s'", "but http.drain_timeout is 15s"},
+		{"", "http.drain_timeout = '10m'", "[] []"},
+	} {
+		c, err := LoadUnchecked(write(t, strings.Replace(chat, tt.old, tt.new, 1)), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.priceNotes(), c.timeoutNotes()); !strings.Contains(got, tt.want) {
+			t.Errorf("%q in place of %q: got %s, want %s", tt.new, tt.old, got, tt.want)
+		}
+	}
+}

@@ -64,11 +64,14 @@ type Route struct {
 	// CORS.
 	CORS *RouteCORS
 	// UpstreamHeaders are set on every request to an upstream, in place of the client's. The values may be secret.
+	// An empty value only removes the client's header.
 	UpstreamHeaders map[string]string
 	// Errors is "" or ErrorsOpenAI.
 	Errors string
 	// TagHeader and TagField say where an answer has the tag for usage reports; see [price.NewTagger].
 	TagHeader, TagField string
+	// IncludeUsage makes the gateway ask for the usage of streams in OpenAI's chat format, if a policy reads their cost.
+	IncludeUsage bool
 }
 
 // ErrorsOpenAI gives the problems of a gateway route the member "error", which OpenAI's clients read.

@@ -1,0 +1,41 @@
+package gateway
+
+import (
+	"bytes"
+	"io"
+
+	"sluice/authapi/gateway/chatusage"
+	"sluice/authapi/web"
+)
+
+// This file applies a route's include_usage.
+
+// askForUsage makes a request for a stream ask for its usage. Call it after takeBody, if the request is billed.
+func (x *exchange) askForUsage(out *outgoing) {
+	switch {
+	case x.body == nil:
+		x.chat = chatusage.NewRequest(bytes.NewReader(out.body))
+		edited, _ := io.ReadAll(x.chat) // reading from memory cannot fail
+		if !x.chat.Added() {
+			return
+		}
+		out.body, out.length = edited, int64(len(edited))
+	case out.length < 0:
+		x.chat = chatusage.NewRequest(x.body)
+	default:
+		x.chat = chatusage.NewRequest(x.body)
+		out.length += x.chat.FixGrowth()
+		x.body.stall.Stop() // the first read has started it, but no upstream is connected yet
+	}
+	out.changing.Set("Accept-Encoding", "identity") // an event cannot be removed from a compressed stream
+}
+
+// hideUsage removes the event with the usage from an answer whose client has not asked for it. Billing still sees the event.
+func (x *exchange) hideUsage(a *answer) {
+	if x.chat == nil || !x.chat.Added() || a.body == nil || !isEventStream(&a.header) {
+		return
+	}
+	if coding := a.header.get("Content-Encoding"); len(coding) == 0 || web.EqualFold(coding, "identity") {
+		a.body, a.length = chatusage.Hide(a.body), -1
+	}
+}
