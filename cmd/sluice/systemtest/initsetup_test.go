@@ -30,6 +30,12 @@ func startApplication(t *testing.T) string {
 // registration, the resource "orders" for scopes, and no trusted proxy. variables change further settings.
 func startInitCluster(t *testing.T, nodes int, variables ...string) *cluster {
 	t.Helper()
+	return startInitClusterWith(t, nodes, "", variables...)
+}
+
+// startInitClusterWith is startInitCluster with further sections at the end of each node's file.
+func startInitClusterWith(t *testing.T, nodes int, sections string, variables ...string) *cluster {
+	t.Helper()
 	c := newInitCluster(t, variables...)
 	var peers []string
 	for node := 1; node <= nodes; node++ {
@@ -39,7 +45,10 @@ func startInitCluster(t *testing.T, nodes int, variables ...string) *cluster {
 	starting.Lock()
 	defer starting.Unlock()
 	for _, peer := range peers {
-		c.startFolder(t, filepath.Join(c.dir, strings.ReplaceAll(peer, ":", "_")))
+		folder := filepath.Join(c.dir, strings.ReplaceAll(peer, ":", "_"))
+		file := filepath.Join(folder, "node.toml")
+		writeExample(t, file, string(read(t, file))+sections)
+		c.startFolder(t, folder)
 	}
 	for node := 1; node <= nodes; node++ {
 		c.waitReadyz(t, node, 3*readyWithin)

@@ -74,6 +74,11 @@ func supplySecrets(t *testing.T, dir string, settings any) {
 				}
 				settings[key] = name
 			}
+			if key == "upstream_headers" {
+				name := filepath.Join(dir, "upstream.headers")
+				writeExample(t, name, "X-Api-Key: "+node.NewSecret())
+				settings[key] = name
+			}
 			supplySecrets(t, dir, value)
 		}
 	}

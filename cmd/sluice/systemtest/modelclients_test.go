@@ -47,18 +47,23 @@ func hostedModel(w http.ResponseWriter, r *http.Request) {
 	case bytes.Contains(body, []byte("crash")):
 		panic(http.ErrAbortHandler)
 	case bytes.Contains(body, []byte(`"stream":true`)):
-		w.Header().Set("Content-Type", "text/event-stream")
-		for _, data := range answers[1:] {
-			w.(http.Flusher).Flush()
-			var event struct{ Type string }
-			if json.Unmarshal([]byte(data), &event) == nil && event.Type != "" {
-				fmt.Fprintf(w, "event: %s\n", event.Type)
-			}
-			fmt.Fprintf(w, "data: %s\n\n", data)
-		}
+		sendEvents(w, answers[1:]...)
 	default:
 		w.Header().Set("Content-Type", "application/json")
 		io.WriteString(w, answers[0])
+	}
+}
+
+// sendEvents sends server-sent events at once. If the data has a type, that is the event's name.
+func sendEvents(w http.ResponseWriter, events ...string) {
+	w.Header().Set("Content-Type", "text/event-stream")
+	for _, data := range events {
+		var event struct{ Type string }
+		if json.Unmarshal([]byte(data), &event) == nil && event.Type != "" {
+			fmt.Fprintf(w, "event: %s\n", event.Type)
+		}
+		fmt.Fprintf(w, "data: %s\n\n", data)
+		w.(http.Flusher).Flush()
 	}
 }
 

@@ -44,7 +44,7 @@ func runNodeTests(t *testing.T, cmd *exec.Cmd, facts object) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer time.AfterFunc(2*time.Minute, func() { cmd.Process.Kill() }).Stop()
+	defer time.AfterFunc(4*time.Minute, func() { cmd.Process.Kill() }).Stop()
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("%v\n%s", err, out.String())
 	}

@@ -32,17 +32,23 @@ func TestPrices_Long(t *testing.T) {
 	t.Run("the shop across a rolling restart", func(t *testing.T) { shop(t).sellAcrossRestart() })
 }
 
-// applyPrices applies one of the page's files, with another upstream.
-func (s *weatherShop) applyPrices(file, upstream string) {
-	for _, f := range readPage(s.t, "docs/sell/prices.md").blocks("toml") {
+// priceExample returns one of the page's files, with another upstream.
+func priceExample(t *testing.T, file, upstream string) string {
+	t.Helper()
+	for _, f := range readPage(t, "docs/sell/prices.md").blocks("toml") {
 		if strings.HasPrefix(f.text, "# "+file) {
-			name := filepath.Join(s.dir, file)
-			writeExample(s.t, name, regexp.MustCompile(`https?://[^"]+`).ReplaceAllString(f.text, upstream))
-			s.run(1, "settings", "apply", name, "--yes")
-			return
+			return regexp.MustCompile(`https?://[^"]+`).ReplaceAllString(f.text, upstream)
 		}
 	}
-	s.t.Fatalf("the page has no %s", file)
+	t.Fatalf("the page has no %s", file)
+	return ""
+}
+
+// applyPrices applies an example as live settings. Those cannot bring a file of headers, which TestResale_Long covers.
+func (s *weatherShop) applyPrices(file, upstream string) {
+	name := filepath.Join(s.dir, file)
+	writeExample(s.t, name, strings.ReplaceAll(priceExample(s.t, file, upstream), "upstream_headers", "# upstream_headers"))
+	s.run(1, "settings", "apply", name, "--yes")
 }
 
 // prepay gives a new customer credits. It returns the customer's key, and the path of the balance.
