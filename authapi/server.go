@@ -96,6 +96,7 @@ func New(cfg Config) (*Server, error) {
 		s.workers.Go(func() { flushLoop(ctx, time.Second, s.usage.FlushUses) })
 	}
 	s.workers.Go(func() { flushLoop(ctx, cluster.IncidentTick, s.incidents.Flush) })
+	s.workers.Go(func() { s.cluster.ReleaseAbandoned(ctx) })
 	s.workers.Go(func() { s.passwords.Survey(ctx) })
 	return s, nil
 }

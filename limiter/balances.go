@@ -90,7 +90,7 @@ const holdPoll = 10 * time.Millisecond
 type OpenHold func(h *quota.Hold) (ok bool, err error)
 
 // TakeHold is like Take, but the log holds the units of quotas, balances and slots, so that any node can settle them. Rates are
-// spent at once. The charges need no Settle. If open returns an error, the outcome is Undecided, and the hold may exist until it expires.
+// spent at once. The charges need no Settle. If open returns an error, the outcome is Undecided, and the caller must see that no hold stays.
 func (q *QuotaLog) TakeHold(charges []Charge, verdicts []Verdict, open OpenHold) (outcome Outcome, err error) {
 	l := q.limiter
 	if l.Quotas() == nil {

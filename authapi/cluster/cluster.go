@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"sluice/authapi/internal/queue"
+	"sluice/limiter/quota"
 )
 
 // Client changes the replicated state and waits for this node to catch up with it. It is safe for concurrent use.
@@ -24,11 +25,13 @@ type Client struct {
 
 	catchUps         atomic.Int64  // requests that wait now
 	catchUpsRejected atomic.Uint64 // requests that found too many waiting
+
+	abandoned chan *quota.HoldChange // the settlements that release the holds of failed calls
 }
 
 // New returns a client of c.
 func New(c Cluster, log *slog.Logger) *Client {
-	return &Client{cluster: c, log: log}
+	return &Client{cluster: c, log: log, abandoned: make(chan *quota.HoldChange, maxAbandoned)}
 }
 
 // Fresh reports whether this node's state is recent enough to accept credentials by it.

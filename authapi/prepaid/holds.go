@@ -79,12 +79,12 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	verdicts := make([]limiter.Verdict, 1)
 	outcome, err := l.QuotaLog().TakeHold([]limiter.Charge{policy.BalanceCharge(name, of.Customer, amount)}, verdicts, func(h *quota.Hold) (bool, error) {
 		h.ExpiryCost, change.Open = expiryCost, h
-		result, failure = s.proposeHold(ctx, change)
+		result, failure = s.Cluster.OpenHold(ctx, change)
 		return result.Outcome != string(quota.Short), failure
 	})
 	switch {
 	case err != nil:
-		return Hold{}, cmp.Or(failure, state.ErrOverloaded)
+		return Hold{}, cmp.Or(problemOf(failure), state.ErrOverloaded)
 	case outcome != limiter.Admitted:
 		return Hold{}, policy.ShortfallProblem(s.Settings.Live().PolicyName(name.Policy), amount, &verdicts[0])
 	}
