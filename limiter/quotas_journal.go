@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -14,25 +13,20 @@ import (
 )
 
 const (
-	// bookingsName is the name of the file of the allowance.Journal. Only a node with the isolation Available creates it.
+	// bookingsName is the name of the file of the allowance.Journal.
 	bookingsName = "limits.bookings"
 	// flushEvery bounds the time whose bookings a power cut can lose.
 	flushEvery = time.Second
 )
 
-// openJournal returns the bookings that earlier processes have left. It returns nil if the node needs no file for bookings.
+// openJournal returns the bookings that earlier processes have left. It returns nil if the node keeps no files.
 func (q *QuotaLog) openJournal() (*allowance.Journal, error) {
-	c, flags := &q.limiter.cfg, os.O_RDWR
+	c := &q.limiter.cfg
 	if c.Dir == "" {
 		return nil, nil
 	}
-	if c.Isolation == Available {
-		flags |= os.O_CREATE
-	}
-	f, err := os.OpenFile(filepath.Join(c.Dir, bookingsName), flags, 0o600)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
+	f, err := os.OpenFile(filepath.Join(c.Dir, bookingsName), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
 		return nil, err
 	}
 	q.bookings = f

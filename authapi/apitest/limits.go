@@ -170,3 +170,10 @@ func (e *API) Spent(name string, r limiter.Rule, organization string) int64 {
 	v := e.limits.Peek(policy.NewCharge(e.limits, "policy/"+name+"/organization", r, []byte(organization), of, 1))
 	return r.Limit - v.Remaining + v.Debt
 }
+
+// Advances returns the part of Spent that running requests only hold. r must be the rule of a quota.
+func (e *API) Advances(name string, r limiter.Rule, organization string) int64 {
+	of := policy.Tenant{ID: organization, Account: true}
+	c := policy.NewCharge(e.limits, "policy/"+name+"/organization", r, []byte(organization), of, 1)
+	return policy.LimiterOf(e.limits).QuotaLog().Explain(c.Quota, c.Bucket, r).Held
+}

@@ -110,13 +110,16 @@ type Quota struct {
 	// InDoubt is the sum of Doubts.
 	InDoubt int64   `json:"in_doubt"`
 	Doubts  []Doubt `json:"doubts"`
-	// Refusing is why the next request is refused: "used_up", "in_debt", "cost_above_limit", "nodes_silent" or "no_room". It is ""
-	// if the request passes, and "no_leader" if it may be refused.
+	// Refusing is why the next request is refused: "used_up", "in_debt", "cost_above_limit", "quota_held", "nodes_silent" or "no_room".
+	// It is "" if the request passes, and "no_leader" if it may be refused.
 	Refusing string `json:"refusing"`
 }
 
 // Silent is the value of Quota.Refusing and of Doubt.Cause if nodes hold units and do not answer.
 const Silent = "nodes_silent"
+
+// Held is the value of Quota.Refusing if running requests have set the last units aside.
+const Held = "quota_held"
 
 // NoRoom is the value of Refusing if the limit has just been refused because too many quotas or rates are in use.
 const NoRoom = "no_room"

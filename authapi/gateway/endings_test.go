@@ -81,8 +81,8 @@ var endings = map[string][]ending{
 		ending{"Sluice cuts the answer off, for example because you stop the node", duringAnswer((*till).stop), "admitted", served(openingCost)},
 		ending{"the slots' lease ends before the answer", beforeAnswer((*till).isolate), "failed", bill{}},
 		ending{"the slots' lease ends during the answer", duringAnswer((*till).isolate), "admitted", served(openingCost)},
-		ending{"the node is killed before the answer", beforeAnswer((*till).kill), "admitted", bill{5, 5, 0, advance, advance, 0, 1}},
-		ending{"the node is killed during the answer", duringAnswer((*till).kill), "admitted", bill{5, 5, 5, advance, advance, 0, 1}},
+		ending{"the node is killed before the answer", beforeAnswer((*till).kill), "admitted", bill{5, 5, 0, advance, 0, 0, 1}},
+		ending{"the node is killed during the answer", duringAnswer((*till).kill), "admitted", bill{5, 5, 5, advance, 0, 0, 1}},
 	),
 	"forward auth": checks(served(routeCost), func(s *till, method, path string) int {
 		return s.Described(method, path, "X-API-Key", s.key).Status
@@ -107,6 +107,8 @@ var endings = map[string][]ending{
 		ending{"settled at level 5", (*till).settleAtLevel5, "admitted", stated(statedCost)},
 		ending{"expired", (*till).expire, "admitted", stated(0)},
 		ending{"the log does not take the hold", (*till).failToHold, "failed", bill{}},
+		ending{"the node never hears that the log has the hold", (*till).holdUnheard, "failed", bill{}},
+		ending{"the hold reaches the log after the call has failed", (*till).holdLate, "failed", bill{}},
 	),
 }
 
@@ -175,6 +177,28 @@ func TestEndings_AreThoseOfTheManual(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestAdvance_AsksOtherRequestsToRetrySoon(t *testing.T) {
+	t.Parallel()
+	s := newTill(t)
+	s.wantStatus(verifies("hold", 1)(s, "POST", "/llm"), 200)
+	s.wantStatus(s.settle(tillQuota.Limit-advance-statedCost), 200)
+	s.Grant(balanceOf("balance"), tillQuota.Limit)
+	s.Grant(balanceOf("priced_balance"), tillQuota.Limit)
+	running := s.beginStream(closing)
+
+	a := s.Send("POST", "/llm", s.key, apitest.Object{})
+	s.Want(a, 429, "rate_limit_exceeded")
+	if wait, advice := a.Header.Get("Retry-After"), a.Header.Get("X-Should-Retry"); wait != "1" || advice != "" {
+		t.Errorf("got Retry-After %q and X-Should-Retry %q, want 1 and none", wait, advice)
+	}
+	if detail := fmt.Sprint(a.Object(t)["detail"]); !strings.Contains(detail, "running requests") {
+		t.Errorf("got the detail %q, want one that names the running requests", detail)
+	}
+	s.resume()
+	io.Copy(io.Discard, running)
+	answers(200, costing("1"))(s)
 }
 
 func TestEndings_AcrossTheEndOfAPeriod(t *testing.T) {

@@ -115,7 +115,7 @@ func TestPrices(t *testing.T) {
 		"an error":                        {modelRows, answers(400, status(400)), served(routeCost)},
 		"a stop after the tag":            {modelRows, (*till).stopAfterTag, served(2 * openingCost)},
 		"a stop before the tag":           {pictureRows, duringAnswer((*till).stop), served(0)},
-		"a kill":                          {modelRows, duringAnswer((*till).kill), bill{5, 5, 5, 500, 500, 0, 1}},
+		"a kill":                          {modelRows, duringAnswer((*till).kill), bill{5, 5, 5, 500, 0, 0, 1}},
 		"a change during the answer":      {modelRows, (*till).changePricesDuringAnswer, served(2 * statedCost)},
 		"a fixed price":                   {fixedRows, says(`{"n":30}`), served(fixedPrice)},
 		"a fixed price is its advance":    {fixedRows, beforeAnswer((*till).kill), bill{5, 5, 0, fixedPrice, fixedPrice, 0, 1}},

@@ -18,6 +18,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/cluster"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/meter"
 	"sluice/limiter"
@@ -119,9 +120,10 @@ func openMeter(t *testing.T, dir string) *meter.Meter {
 // counted returns what the limiter has.
 func (s *till) counted() bill {
 	spent := func(name string, r limiter.Rule) int64 { return s.Spent(name, r, "org_1") }
+	pricedQuota := spent("priced_quota", tillQuota) - s.Advances("priced_quota", tillQuota, "org_1")
 	return bill{
 		spent("rate", tillRate), spent("quota", tillQuota), s.Statement(balanceOf("balance")).Spent,
-		spent("priced_rate", tillRate), spent("priced_quota", tillQuota), s.Statement(balanceOf("priced_balance")).Spent,
+		spent("priced_rate", tillRate), pricedQuota, s.Statement(balanceOf("priced_balance")).Spent,
 		spent("slots", tillSlots.Rule),
 	}
 }
@@ -152,8 +154,12 @@ func (s *till) check(outcome string, want bill) error {
 		return fmt.Errorf("the limiter has %+v, want %+v", got, want)
 	}
 	held := s.Statement(balanceOf("balance")).Held + s.Statement(balanceOf("priced_balance")).Held
+	held += s.Advances("priced_quota", tillQuota, "org_1")
 	if held != 0 && want.slots == 0 {
 		return fmt.Errorf("%d units are still held", held)
+	}
+	if want.slots != 0 {
+		want.pricedRate = want.pricedQuota // a rate counts the advance of a request that has not ended, but no report shows it
 	}
 	want.slots = 0 // they are not usage
 	got := bill{
@@ -405,6 +411,43 @@ func (s *till) settleUnheard() {
 func (s *till) failToHold() {
 	s.failHolds(false)
 	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 403)
+}
+
+// loseLeaderDuringHold makes a call with a hold fail without a known outcome. It returns the call's proposal, once the node has
+// released the hold.
+func (s *till) loseLeaderDuringHold(applied bool) state.Command {
+	proposals := make(chan state.ChangeHold, 1)
+	s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+		open, isHold := cmd.(state.ChangeHold)
+		if !isHold {
+			return false, nil
+		}
+		proposals <- open
+		s.Cluster.SetUnavailable(cluster.ErrNoLeader)
+		return applied, state.ErrUnknown
+	})
+	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 403)
+	s.Cluster.SetOnPropose(nil)
+	s.Cluster.SetUnavailable(nil)
+	if len(proposals) == 0 {
+		s.T.Fatal("the call has proposed no hold")
+	}
+	open := <-proposals
+	change, _ := quota.Decode[quota.HoldChange](open.Change)
+	apitest.Eventually(s.T, "the release of the hold", func() bool {
+		value, _ := s.Cluster.Quota(quota.HoldKey(change.ID))
+		h, _ := quota.Decode[quota.Hold](value)
+		return h.End == quota.HoldSettled
+	})
+	return open
+}
+
+func (s *till) holdUnheard() { s.loseLeaderDuringHold(true) }
+
+func (s *till) holdLate() {
+	if _, err := s.propose(s.loseLeaderDuringHold(false)); err != nil {
+		s.T.Fatal(err)
+	}
 }
 
 func (s *till) expire() {

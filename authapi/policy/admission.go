@@ -185,15 +185,15 @@ func (a *Admission) tellLimiter(i int) {
 		a.limits.Refund(a.charges[i : i+1])
 	case it.paid != it.advance:
 		Settle(a.limits, charge, it.paid)
-	case it.balance, charge.Provisional:
-		// The advance was right, but these need a settlement all the same. Without one, a balance would only hold the
-		// units and never spend them, and a provisional charge would keep its period from being closed.
+	case it.balance, charge.Provisional, charge.Estimate:
+		// The advance was right, but these need a settlement all the same. Without one, a balance or an estimate would
+		// only hold the units, and a provisional charge would keep its period from being closed.
 		Settle(a.limits, charge, it.paid)
 	}
 }
 
-// keptIfKilled returns what the limiter would keep of the item if the process died now. A draft has this amount, so that
-// the usage report agrees with the limiter after a crash.
+// keptIfKilled returns what the item would pay if the process died now. A draft has this amount, so that the usage report
+// agrees with the quotas and balances after a crash.
 func (it *item) keptIfKilled() int64 {
 	if !it.open {
 		return it.paid

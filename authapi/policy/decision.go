@@ -128,6 +128,7 @@ func (d *Decision) add(p *Limit, charge limiter.Charge) {
 	if !windowless(p.Rule) {
 		// The upstream's answer can still change the charge, so its period must not be closed for invoices before then.
 		charge.Provisional = d.Proxied && !charge.Quota.IsZero()
+		charge.Estimate = d.readsAnswer(p)
 		d.windows++
 	}
 	charge.Cost = d.advance(p, &charge)

@@ -36,7 +36,7 @@ const (
 	Answered
 	// Cut means that this node has cancelled the request, because it stops or has lost the request's slots.
 	Cut
-	// Killed means that the process has died. No code runs then, so it describes what the limiter's files keep.
+	// Killed means that the process has died. No code runs then, so it describes what the usage report shows.
 	Killed
 	// Settled means that the request's hold was settled, or has expired with a cost of 0.
 	Settled
@@ -99,10 +99,10 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 			return 0, known
 		}
 	case Killed:
-		if t.balance { // its advance is only set aside, in memory
+		// These advances are only held, in memory. A rate still counts its advance, but no invoice may show an estimate.
+		if t.balance || t.prices != nil {
 			return 0, known
 		}
-		return t.advance, known
 	case Settled:
 		if t.held {
 			return quota.SettledCost(e.Cost, t.least), known

@@ -65,6 +65,8 @@ func Postponed(v *limiter.Verdict) string {
 	switch v.Reason {
 	case limiter.ReasonSilent:
 		return "the limit may have units left, but other nodes hold them and have not answered"
+	case limiter.ReasonRunning:
+		return "the rest of the limit is set aside for running requests"
 	case limiter.ReasonWait:
 		return "the limit may have units left, but other nodes hold them and did not hand them over in time"
 	case limiter.ReasonRoom:

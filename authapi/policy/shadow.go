@@ -124,13 +124,13 @@ func (d *Decision) takeShadow(s *Shadows) {
 		charge := &d.charges[at]
 		*charge = p.charge(d.limits, &of, max(d.cost, 1))
 		charge.Cost = d.advance(p, charge)
+		charge.Estimate = d.readsAnswer(p) || d.holds(p, charge)
 		if d.spares(at) {
 			continue
 		}
 		outcome, wouldWait := d.limits.TryTake(d.charges[at:at+1], d.verdicts[at:at+1])
 		if wouldWait {
-			costComesLater := d.readsAnswer(p) || d.holds(p, charge)
-			if !costComesLater {
+			if !charge.Estimate {
 				s.later(counters[p.index], *charge)
 				continue
 			}

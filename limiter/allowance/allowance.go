@@ -298,7 +298,7 @@ func (n *Node) Stats() Stats {
 	}
 	for _, reason := range []rule.Reason{
 		rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost, rule.ReasonSilent, rule.ReasonQueue, rule.ReasonRoom, rule.ReasonDraw,
-		rule.ReasonBalance, rule.ReasonHeld, rule.ReasonInFlight,
+		rule.ReasonBalance, rule.ReasonHeld, rule.ReasonInFlight, rule.ReasonRunning,
 	} {
 		s.Refusals[reason.String()] = n.refusals[reason].Load()
 	}

@@ -24,13 +24,17 @@ type entry struct {
 	record      quota.Record    // only follow changes it
 	caughtUp    bool            // the record was read after the process had applied its first Sync
 	mine        quota.Allowance // this node's allowance in the record; zero if there is none
-	used, load  int64           // of the record's window; used includes its holds
+	used, load  int64           // of the record's window; used includes its holds, and other nodes' advances
 	untilMillis int64           // the end of mine.Part
 
-	// The allowance. A request passes if spent + carry + held + its cost ≤ ceiling.
+	// The allowance. A request passes if spent + carry + held + advanced + its cost ≤ ceiling.
 	ceiling         int64
 	spent, refunded int64 // totals, which only rise; the file record has them too
 	held            int64 // by requests that other limits may still refuse, and by running requests for a balance or slots
+	heldIsolated    int64 // the part of a quota's held that has passed without the allowance
+	// advances are those of a quota's running requests. advanced is the sum of those that the allowance must cover.
+	advances []advance
+	advanced int64
 	// carry is what was charged while no allowance could take it. It is in the file record too, and waits for the next allowance.
 	carry int64
 	// refunds wait to be added to the total refunded; see moveRefunds.
@@ -63,7 +67,7 @@ type entry struct {
 }
 
 // room returns what requests can take without a draw.
-func (e *entry) room() int64 { return max(e.ceiling-e.spent-e.carry-e.held, 0) }
+func (e *entry) room() int64 { return max(e.ceiling-e.spent-e.carry-e.held-e.advanced, 0) }
 
 // belowHalf reports whether less than half of the allowance that the last item aimed at is left.
 func (e *entry) belowHalf() bool { return 2*e.room() < e.target }
@@ -75,7 +79,7 @@ func (e *entry) unreported() int64 {
 
 // dirty reports whether the node knows anything that the record lacks.
 func (e *entry) dirty() bool {
-	totalsChanged := e.spent != e.mine.Spent || e.refunded != e.mine.Refunded
+	totalsChanged := e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.advanced != e.mine.Held
 	unitsWait := e.carry > 0 || len(e.refunds) > 0 || len(e.late) > 0
 	return totalsChanged || unitsWait || e.termsChanged()
 }
@@ -96,9 +100,10 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	}
 	window := r.Tally(e.id, book, n.Off)
 	e.epoch = epoch
-	e.used = window.Used() + window.Held
+	e.used = window.Used() + window.Held + n.heldElsewhere(e, r.Part)
 	e.load = window.Load()
 	e.setCycle(r.Cycle)
+	e.countAdvances()
 	if e.limit < 0 {
 		e.limit = r.Limit
 	}
@@ -293,6 +298,8 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	w.Roll(e.parts().At(max(book.Time, nowMillis)), limit)
 	// These units were served without an allowance. They are added after Roll, so that no ended part pays for them.
 	w.Owed += e.carry + n.unbooked(e, w.Part, n.leaderless())
+	advances, _ := e.advancesIn(w.Part)
+	w.Held += advances
 	return w
 }
 

@@ -34,7 +34,7 @@ func (n *Node) crowded(entries int64) bool {
 func (n *Node) idle(t rule.Instant, e *entry) bool {
 	unusedFor := t.Mono - e.usedAt
 	switch {
-	case e.held > 0 || len(e.waiters) > 0:
+	case e.held > 0 || len(e.advances) > 0 || len(e.waiters) > 0:
 		return false
 	case n.draining.Load() || e.evicted:
 		return true
@@ -72,7 +72,8 @@ func (n *Node) nextToEvict(t rule.Instant, sh *shard) (oldest *entry) {
 	for range min(evictionSample, len(sh.all)) {
 		sh.hand = (sh.hand + 1) % len(sh.all)
 		e := sh.all[sh.hand]
-		inUse := t.Mono-e.usedAt < evictAfter || e.held > 0 || len(e.waiters) > 0 || len(e.running) > 0
+		hasRequests := e.held > 0 || len(e.waiters) > 0 || len(e.running) > 0 || len(e.advances) > 0
+		inUse := t.Mono-e.usedAt < evictAfter || hasRequests
 		if inUse || e.evicted || !n.crowded(e.tenant.entries.Load()) {
 			continue
 		}

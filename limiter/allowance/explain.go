@@ -48,6 +48,9 @@ func (n *Node) explainEntry(t rule.Instant, e *entry, v *quota.View) {
 	v.RefundPart = e.fileRecord.get(wordRefundPart)
 	v.Carry = e.carry + n.unbooked(e, e.parts().At(t.Millis), n.leaderless())
 	v.Held = e.held
+	if !quota.Windowless(e.id) {
+		v.Held, _ = e.advancesIn(n.presentPart(e, t.Millis))
+	}
 	for _, r := range e.refunds {
 		v.Refunds = append(v.Refunds, r.units())
 	}

@@ -25,6 +25,7 @@ type explained struct {
 	applied map[string]version
 	nodes   map[string]*Node
 	starts  uint64
+	level   uint64
 	notices []quota.Notice
 }
 
@@ -52,6 +53,7 @@ func (x *explained) start(name string, file *File) {
 	x.nodes[name] = NewNode(x.now, Config{
 		Node: name, Incarnation: x.starts, File: *file, Wake: func() {}, DrawWait: DefaultDrawWait, Allowance: DefaultAllowance,
 		MaxAllowances: 100, MaxQuotas: 100, Read: func(key []byte) ([]byte, error) { return x.applied[name].Get(key), nil },
+		Level: func() uint64 { return x.level },
 	})
 	x.applied[name] = x.newest
 	x.must(x.nodes[name].Reload(x.now))
@@ -68,6 +70,7 @@ func (x *explained) must(err error) {
 func (x *explained) commit(change func(*quota.Rules)) {
 	x.newest = maps.Clone(x.newest)
 	rules := quota.Open(x.newest, 0)
+	rules.SetLevel(x.level)
 	rules.Advance(x.now.Millis, rule.Forever)
 	change(rules)
 	x.notices = append(x.notices, rules.Notices()...)

@@ -32,15 +32,19 @@ func (n *Node) passIsolated(t rule.Instant, e *entry, r *Request) (ok bool) {
 	limit := r.Charge.Rule.Limit
 	w := n.view(e, limit, t.Millis)
 	// The record may lack the bookings that were sent. Leaving them out would let the node spend its share again.
-	taken := n.unbooked(e, w.Part, true) + e.carry + e.overdrawn() + e.held
+	advances, isolatedAdvances := e.advancesIn(w.Part)
+	taken := n.unbooked(e, w.Part, true) + e.carry + e.overdrawn() + e.held + isolatedAdvances
 	if taken+r.Charge.Cost > n.isolatedShare(e, w.Part, limit) {
 		return false
 	}
 	parts := e.parts()
-	e.hold(r, w.Part, limit-w.Used(), parts.End(parts.Last(w.Part)))
+	e.hold(r, w.Part, limit-w.Used()-advances, parts.End(parts.Last(w.Part)))
 	ticket := rule.TicketOf(&r.Charge)
 	ticket.Isolated = true
 	ticket.Booked = n.mayBook()
+	if !quota.Windowless(e.id) {
+		e.heldIsolated += r.Charge.Cost
+	}
 	return true
 }
 
@@ -98,7 +102,7 @@ func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Book
 	sh := n.shardOf(e.id)
 	for _, open := range sh.bookings[e.id] {
 		// The log counts each ID once, so units that were added to a sent booking could be lost.
-		if !open.sent && open.Part == b.Part && open.Since == b.Since {
+		if !open.sent && open.Part == b.Part && open.Since == b.Since && open.PeriodOnly == b.PeriodOnly {
 			open.Units = min(open.Units+b.Units, quota.MaxUnits)
 			n.Journal.write(open)
 			return
@@ -106,9 +110,12 @@ func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Book
 	}
 	// The booking has all that a new record needs, because the customer may never come again.
 	it := quota.Item{Quota: e.id, Bucket: e.bucket, Limit: c.Rule.Limit, Cycle: e.cycle, Booking: new(b)}
-	settlesAdvance := !admits && rule.TicketOf(c).Charged != 0
-	if !settlesAdvance { // a settlement has the terms of its admission, which may be out of date
+	// A settlement has the terms of its admission, which may be out of date.
+	switch ticket := rule.TicketOf(c); {
+	case admits, ticket.Charged == 0:
 		it.Label = n.newLabel(t, c)
+	case ticket.Held: // its admission has made no booking
+		it.Label = n.undatedLabel(c)
 	}
 	sh.addBooking(n.Journal.add(n.Incarnation, &it))
 	n.Wake()

@@ -97,8 +97,10 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	}
 	it.Keep = kept
 	if n.Off.Keeps(quota.KeepHolds) {
-		it.Keep += e.held // otherwise another node could draw the units that admitted requests are about to spend
+		// Otherwise another node could draw the units that admitted requests are about to spend.
+		it.Keep += e.held - e.heldIsolated + e.advanced
 	}
+	it.Held = e.advanced
 	// Even an empty allowance stays while a charge or a refund may still need it.
 	it.Close = n.idle(t, e) && e.carry == 0 && len(e.refunds) == 0 && len(e.running) == 0
 
@@ -110,7 +112,9 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	renews := size > 0 && free > 0 && n.renews(e)
 	replenishes := halfEmpty && (canGetMore || n.Off.Lacks(quota.RefillNeedsFree))
 	refill := replenishes || renews
-	// With many quotas, a report also replaces what was spent. That saves most refills.
+	// With many quotas, a report also replaces what was spent. That saves most refills. It does not while requests wait:
+	// if demand has asked for nothing, a recall is under way, and spare units would be taken from those that it collects.
+	// Nor does it for a balance, which loses a lost node's units for good, and so draws only when half is spent.
 	many := n.Len() >= n.Many
 	topUp := many && usable && e.spent > e.mine.Spent && len(e.waiters) == 0 && !quota.Windowless(e.id)
 	draws := wanted > 0 || refill || topUp
@@ -149,9 +153,9 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 // units in the node's view.
 func (e *entry) reportIsUrgent(free int64) bool {
 	// Until other nodes learn of spending beyond the allowance, they admit requests for units that are gone.
-	beyondAllowance := e.spent > e.mine.Spent+e.mine.Out || e.carry > 0
-	// Near the end of the quota, they refuse requests that a refund would let pass.
-	refunds := e.refunded - e.mine.Refunded
+	beyondAllowance := e.spent > e.mine.Spent+max(e.mine.Out-e.advanced, 0) || e.carry > 0
+	// Near the end of the quota, they refuse requests that a refund or a released advance would let pass.
+	refunds := e.refunded - e.mine.Refunded + max(e.mine.Held-e.advanced, 0)
 	refundDecides := refunds > 0 && 8*refunds > free
 	// An item has refunds and late units for only one part each, so these may need several items.
 	backlog := len(e.refunds) > 0 || len(e.late) > 0
@@ -160,7 +164,7 @@ func (e *entry) reportIsUrgent(free int64) bool {
 
 // inBurst reports whether several requests have come in the second since the last item. A refill must not wait for others then.
 func (e *entry) inBurst(t rule.Instant) bool {
-	return e.spent+e.held-e.mine.Spent >= 4*max(e.cost, 1) && t.Mono-e.sentAt < int64(time.Second)
+	return e.spent+e.held+e.advanced-e.mine.Spent >= 4*max(e.cost, 1) && t.Mono-e.sentAt < int64(time.Second)
 }
 
 // review queues the entry for an item if it needs one.

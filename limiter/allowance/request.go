@@ -108,7 +108,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 		firstPart = parts.First(e.mine.Part)
 		resetMillis = parts.End(parts.Last(e.mine.Part))
 	}
-	remaining := limit - e.used - e.unreported()
+	remaining := limit - e.used - e.unreported() - e.advanced
 	if e.refunded > e.mine.Refunded && e.fileRecord.get(wordRefundPart) < firstPart {
 		remaining -= e.refunded - e.mine.Refunded // that refund goes to an earlier window, and frees nothing in this one
 	}
@@ -150,7 +150,7 @@ func (n *Node) refuseQuota(t rule.Instant, e *entry, r *Request, limit int64) (d
 	recallFailed := t.Mono < e.refusedUntil
 	mayRepeat := r.answered || n.Off.Keeps(quota.RepeatRefusal)
 	if recallFailed && mayRepeat && w.Load()+r.Charge.Cost > limit && !n.awaitsReports(e) {
-		n.refuseBusy(t, r, &w, limit)
+		n.refuseBusy(t, e, r, &w, limit)
 		return true
 	}
 	return false
@@ -181,13 +181,13 @@ func (n *Node) refuse(t rule.Instant, r *Request, outcome rule.Outcome, reason r
 }
 
 // refuseBusy ends a request whose units exist, but are with holds or other nodes.
-func (n *Node) refuseBusy(t rule.Instant, r *Request, w *quota.Tally, limit int64) {
-	r.Verdict = busyVerdict(t, &r.Charge, w, limit)
+func (n *Node) refuseBusy(t rule.Instant, e *entry, r *Request, w *quota.Tally, limit int64) {
+	r.Verdict = n.busyVerdict(t, e, &r.Charge, w, limit)
 	n.refusals[r.Verdict.Reason].Add(1)
 }
 
 // busyVerdict returns the refusal for refuseBusy. w is the node's view of the window.
-func busyVerdict(t rule.Instant, c *rule.Charge, w *quota.Tally, limit int64) rule.Verdict {
+func (n *Node) busyVerdict(t rule.Instant, e *entry, c *rule.Charge, w *quota.Tally, limit int64) rule.Verdict {
 	v := rule.Verdict{Outcome: rule.Refused, Limit: c.Rule.Limit, RetryAfter: 1}
 	switch {
 	case quota.IsSlots(c.Quota):
@@ -197,10 +197,18 @@ func busyVerdict(t rule.Instant, c *rule.Charge, w *quota.Tally, limit int64) ru
 		v.Remaining = max(limit-w.Load(), 0)
 	default:
 		v.Reason = rule.ReasonSilent
-		v.Remaining = max(limit-w.Used()-w.Held, 0)
+		v.Remaining = n.remaining(e, w, limit)
+		if v.Remaining < c.Cost && w.Used()+c.Cost <= limit {
+			v.Reason = rule.ReasonRunning
+		}
 	}
 	rule.SetReset(&v, t.Millis+1000)
 	return v
+}
+
+// remaining returns the units of a quota that are neither used nor held. w is the node's view of the window.
+func (n *Node) remaining(e *entry, w *quota.Tally, limit int64) int64 {
+	return max(limit-w.Used()-w.Held-n.heldElsewhere(e, w.Part), 0)
 }
 
 // overdue reports whether the Sync under way has taken longer than the given nanoseconds.
@@ -291,7 +299,7 @@ func (n *Node) decideAfterWait(t rule.Instant, sh *shard, e *entry, r *Request) 
 	othersKeepUnits := w.Load()+r.Charge.Cost > limit && !n.awaitsReports(e)
 	if logWorks && othersKeepUnits {
 		e.refusedUntil = t.Mono + tightFor
-		n.refuseBusy(t, r, &w, limit)
+		n.refuseBusy(t, e, r, &w, limit)
 		return
 	}
 	if ok := n.passIsolated(t, e, r); !ok {
@@ -308,8 +316,8 @@ func (n *Node) stopWaiting(t rule.Instant, sh *shard, e *entry, r *Request) {
 	}
 }
 
-// Commit spends the units that an admitted request holds. Those of a balance or slots stay held until Settle. Commit reports
-// false, and releases the units, if the node was closed or the slots have ended meanwhile.
+// Commit spends the units that an admitted request holds. Those of an estimate, a balance or slots stay held until Settle.
+// Commit reports false, and releases the units, if the node was closed or the slots have ended meanwhile.
 func (n *Node) Commit(t rule.Instant, r *Request) bool { return n.finish(t, r, r.Charge.Cost) }
 
 // Release ends a request that waits or holds units, without spending. It does nothing for other requests.
@@ -338,6 +346,16 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 		cost = 0 // the slots have ended, so the request is released
 	}
 	e.held -= r.Charge.Cost
+	if ticket.Isolated && !quota.Windowless(e.id) {
+		e.heldIsolated -= r.Charge.Cost
+	}
+	if cost > 0 {
+		n.noteAdmission(t, sh, e, &r.Charge)
+		if r.Charge.Estimate && n.holdsAdvances() {
+			n.holdAdvance(t, sh, e, &r.Charge)
+			return true
+		}
+	}
 	e.countRunning(&r.Charge, cost)
 	switch {
 	case cost == 0:
@@ -360,19 +378,27 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 		if e.belowHalf() {
 			e.low = true
 		}
-		// Most requests end here. Nobody needs a refill or returned units, so planning an item would be wasted work.
-		if !e.low && len(e.waiters) == 0 && t.Mono >= e.tightUntil {
-			sh.queueRoutine(t, e)
-			return true
-		}
+		n.afterSpending(t, sh, e)
+		return true
 	}
 	n.serve(t, e, false)
 	n.review(t, sh, e)
 	return cost > 0
 }
 
-// Settle sets a request's final cost, even beyond the limit. If c was committed, c.Cost was the advance, and Settle charges or refunds
-// the difference. Afterwards c counts as never charged. The result is Admitted unless the node could not record the cost.
+// afterSpending queues the item that an entry needs after a commit.
+func (n *Node) afterSpending(t rule.Instant, sh *shard, e *entry) {
+	// Most requests end here. Nobody needs a refill or returned units, so planning an item would be wasted work.
+	if !e.low && len(e.waiters) == 0 && t.Mono >= e.tightUntil {
+		sh.queueRoutine(t, e)
+		return
+	}
+	n.serve(t, e, false)
+	n.review(t, sh, e)
+}
+
+// Settle sets a request's final cost, even beyond the limit. If Commit has spent c.Cost, Settle charges or refunds the difference.
+// Afterwards c counts as never charged. The result is Admitted unless the node could not record the cost.
 func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome, rule.Reason) {
 	ticket := rule.TicketOf(c)
 	defer func() { *ticket = rule.Ticket{} }() // so that the advance cannot be refunded twice
@@ -381,8 +407,8 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 		more -= c.Cost
 	}
 	// An exact advance leaves nothing to do, with two exceptions. A running charge keeps its period open until it is settled,
-	// and a balance or slots only hold the units until then.
-	if more == 0 && !isRunning(c) && !quota.Windowless(c.Quota) {
+	// and an estimate, a balance or slots only hold the units until then.
+	if more == 0 && !isRunning(c) && !ticket.Held && !quota.Windowless(c.Quota) {
 		return rule.Admitted, 0
 	}
 	sh := n.shardOf(c.Quota)
@@ -397,17 +423,25 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 		return rule.Admitted, 0
 	}
 	e.countRunning(c, -c.Cost)
-	if more == 0 {
+	switch {
+	case ticket.Held:
+		n.spendAdvance(t, e, c, min(cost, c.Cost))
+		more = max(more, 0) // the rest of the advance was never spent, and needs no refund
+	case more == 0:
 		sh.queueRoutine(t, e) // the period stays open until the log knows that the advance is final
 		return rule.Admitted, 0
+	case ticket.Charged == 0: // a cost without an admission
+		n.noteAdmission(t, sh, e, c)
 	}
 	// The true cost can be far above the advance, and the next allowance must cover such costs.
 	e.recent = max(e.recent, min(cost, e.limit)*leastRequests)
-	if more > 0 {
+	if more > 0 || ticket.Held {
 		// If the limit was lowered while the request ran, the rest of its cost must not become a debt for that reason.
 		e.admittedUnder = max(e.admittedUnder, c.Rule.Limit)
 	}
-	n.settleDifference(t, e, c, more)
+	if more != 0 {
+		n.settleDifference(t, e, c, more)
+	}
 	n.serve(t, e, false)
 	n.review(t, sh, e)
 	return rule.Admitted, 0
@@ -494,7 +528,7 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	if w.Used()+c.Cost > limit {
 		return quota.UsedUp(t, &w, e.parts(), limit, c.Cost)
 	}
-	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: max(limit-w.Used()-w.Held, 0)}
+	v := rule.Verdict{Outcome: rule.Admitted, Limit: limit, Remaining: n.remaining(e, &w, limit)}
 	allFreeIn := w.NextPass(limit, limit) // the first part in which the whole limit is free
 	rule.SetReset(&v, e.parts().End(max(allFreeIn-1, w.Part)))
 	return v

@@ -1,6 +1,7 @@
 package allowance
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -18,8 +19,9 @@ type terms struct {
 	// admittedUnder is the highest limit of the requests whose costs above their advances wait for an item.
 	admittedUnder int64
 	// refused is the cost of the last refused request that may cause a notice. refusalDue is true until an item has it.
-	refused    int64
-	refusalDue bool
+	refused      int64
+	refusalDue   bool
+	refusedUnder *quota.Label // the undated label of that request; nil below quota.AdvancesLevel
 }
 
 // keepsTerms reports whether all nodes can read the fields that need quota.TermsLevel.
@@ -51,13 +53,26 @@ func (e *entry) noteBilling(c *rule.Charge) {
 	}
 }
 
-// noteTerms takes the cycle and the label from a charge. It allocates only if they have changed.
+// noteTerms takes the cycle from a charge that may still be refused. If the record has no label, the next item brings one.
 func (n *Node) noteTerms(t rule.Instant, sh *shard, e *entry, c *rule.Charge) {
 	e.noteBilling(c)
 	switch {
 	case c.Terms.Policy == nil, quota.Windowless(e.id): // these have no label
-	case rule.TicketOf(c).Charged != 0 && e.record.Label != nil:
-		// A settlement has the terms of its admission. They could put an old limit or plan on the invoice.
+	case !n.holdsAdvances():
+		// The log knows no undated labels, and the notice of a refusal needs its terms. Those of a settlement may be out of date.
+		if rule.TicketOf(c).Charged == 0 || e.record.Label == nil {
+			n.noteAdmission(t, sh, e, c)
+		}
+	case e.label == nil && e.record.Label == nil:
+		e.label = n.undatedLabel(c)
+		sh.queueRoutine(t, e)
+	}
+}
+
+// noteAdmission puts the limit and the plan of an admitted charge on its period. It allocates only if they have changed.
+func (n *Node) noteAdmission(t rule.Instant, sh *shard, e *entry, c *rule.Charge) {
+	switch {
+	case c.Terms.Policy == nil:
 	case e.label != nil:
 		e.label.Update(c, t.Millis)
 		n.setPlan(e.label, c)
@@ -75,6 +90,9 @@ func (n *Node) newLabel(t rule.Instant, c *rule.Charge) *quota.Label {
 	}
 	return l
 }
+
+// undatedLabel returns a label that replaces no other; see quota.Label.
+func (n *Node) undatedLabel(c *rule.Charge) *quota.Label { return n.newLabel(rule.Instant{}, c) }
 
 // lacksPlan reports whether a label should get the charge's plan. Below quota.TermsLevel, labels have no plan.
 func (n *Node) lacksPlan(l *quota.Label, c *rule.Charge) bool {
@@ -97,6 +115,9 @@ func (n *Node) noteRefusal(t rule.Instant, e *entry, r *Request, w *quota.Tally)
 	if e.record.AwaitsRefusal(w, &r.Charge) && n.keepsTerms() {
 		e.refused = min(r.Total, quota.MaxUnits)
 		e.refusalDue = true
+		if n.holdsAdvances() && !quota.Windowless(e.id) && !e.refusedUnder.Describes(&r.Charge) {
+			e.refusedUnder = n.undatedLabel(&r.Charge)
+		}
 		n.shardOf(e.id).queueRoutine(t, e)
 	}
 }
@@ -107,19 +128,30 @@ func (n *Node) reportTerms(e *entry, it *quota.Item) {
 	it.Label = e.label
 	e.label = nil
 
-	// The log does not store a refused cost. So the node repeats it while the log has put off the record's notices.
-	if e.refusalDue || e.record.NoticesDue {
-		it.Refused = e.refused
-	} else {
-		e.refused = 0
-	}
-	e.refusalDue = false
+	e.reportRefusal(it)
 
 	if e.admittedUnder > it.Limit && n.keepsTerms() {
 		it.AdmittedUnder = e.admittedUnder
 	}
 	if e.carry == 0 { // otherwise the item that reports the carry needs that limit too
 		e.admittedUnder = 0
+	}
+}
+
+// reportRefusal puts the last refusal into an item, if a notice may need it.
+func (e *entry) reportRefusal(it *quota.Item) {
+	// The log does not store a refused cost. So the node repeats it while the log has put off the record's notices.
+	due := e.refusalDue || e.record.NoticesDue
+	// An item has only one label. If that has another limit, the refusal waits for the next item.
+	otherTerms := it.Label != nil && e.refusedUnder != nil && it.Label.Limit != e.refusedUnder.Limit
+	e.refusalDue = due && otherTerms
+	switch {
+	case !due:
+		e.refused = 0
+		e.refusedUnder = nil
+	case !otherTerms:
+		it.Refused = e.refused
+		it.Label = cmp.Or(it.Label, e.refusedUnder)
 	}
 }
 
@@ -130,9 +162,11 @@ func (e *entry) termsChanged() bool {
 	return labelDue || noticeDue || e.unsettled() != e.mine.Running
 }
 
-// isRunning reports whether a charge counts in entry.running: it is an admitted advance that Settle may still change.
+// isRunning reports whether a charge counts in entry.running: it is spent, but Settle may still change it.
 func isRunning(c *rule.Charge) bool {
-	return c.Provisional && c.Terms.Policy != nil && rule.TicketOf(c).Charged != 0
+	ticket := rule.TicketOf(c)
+	mayChange := c.Provisional || c.Estimate
+	return mayChange && c.Terms.Policy != nil && ticket.Charged != 0 && !ticket.Held
 }
 
 // countRunning adds units to the running charges of c's part. They are negative when c is settled.
@@ -146,20 +180,29 @@ func (e *entry) countRunning(c *rule.Charge, units int64) {
 
 // expireRunning forgets the charges that have run for too long, so that their periods can close.
 func (e *entry) expireRunning(t rule.Instant) {
-	e.running = slices.DeleteFunc(e.running, func(u quota.Units) bool { return e.parts().End(u.Part)+longestRun < t.Millis })
+	expired := func(part int64) bool { return e.parts().End(part)+longestRun < t.Millis }
+	e.running = slices.DeleteFunc(e.running, func(u quota.Units) bool { return expired(u.Part) })
+	for i, a := range e.advances {
+		e.advances[i].overdue = expired(a.part)
+	}
 }
 
 // unsettled returns the value for quota.Allowance.Running: the sum of the running charges and the waiting refunds, and
 // the oldest part among them. These units may still leave the bill, so they keep their period open and cause no notice.
 func (e *entry) unsettled() (total quota.Units) {
 	add := func(u quota.Units) {
-		if total.Units == 0 || u.Part < total.Part {
+		if total == (quota.Units{}) || u.Part < total.Part {
 			total.Part = u.Part
 		}
 		total.Units = min(total.Units+u.Units, quota.MaxUnits)
 	}
 	for _, u := range e.running {
 		add(u)
+	}
+	for _, a := range e.advances {
+		if !a.overdue {
+			add(quota.Units{Part: a.part}) // it is not spent, and only keeps its period open
+		}
 	}
 	for _, r := range e.refunds {
 		add(r.units())

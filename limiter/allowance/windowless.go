@@ -98,7 +98,7 @@ func (n *Node) refuseWindowless(t rule.Instant, e *entry, r *Request, limit int6
 	}
 	recallFailed := t.Mono < e.refusedUntil
 	if recallFailed && w.Load()+r.Charge.Cost > limit {
-		n.refuseBusy(t, r, &w, limit)
+		n.refuseBusy(t, e, r, &w, limit)
 		return true
 	}
 	return false
@@ -213,7 +213,9 @@ func (n *Node) PlanHold(t rule.Instant, c *rule.Charge, at int64) (part quota.Ho
 	w.Roll(part.Item.Dates.Part, limit)
 	// The record does not include a refill that is due. That refill may cover the cost.
 	if w.Load()+c.Cost > limit && !e.record.Balance.RefillDue(at) {
-		busy = busyVerdict(t, c, &w, limit)
+		advances, _ := e.advancesIn(w.Part)
+		w.Held += advances
+		busy = n.busyVerdict(t, e, c, &w, limit)
 	}
 	return part, busy
 }

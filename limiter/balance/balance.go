@@ -279,6 +279,24 @@ type Claim struct {
 	Era   uint64 `cbor:"2,keyasint,omitempty"`
 }
 
+// HasEnded reports whether an ended grant is still in the account.
+func (a *Account) HasEnded() bool {
+	return slices.ContainsFunc(a.Grants, func(g Grant) bool { return g.Ended != 0 })
+}
+
+// Reserved returns what the claims need beyond what the ended grants would pay of them.
+func (a *Account) Reserved(lists ...[]Claim) int64 {
+	// An older claim can use all grants of a newer one. It goes first, because that leaves the least for the newer one.
+	claims := slices.Concat(lists...)
+	slices.SortStableFunc(claims, func(x, y Claim) int { return cmp.Compare(x.Era, y.Era) })
+	rest := a.Clone()
+	var uncovered int64
+	for _, c := range claims {
+		uncovered += c.Units - rest.take(c.Units, c.Era)
+	}
+	return a.Left() - rest.Left() + uncovered
+}
+
 // Statement returns the account's figures with the open holds, and with the units of nodes that may still report. Both count
 // only as far as grants cover them.
 func (a *Account) Statement(held, inDoubt []Claim) Statement {

@@ -62,6 +62,9 @@ type Balance struct {
 	Last LastRefill `cbor:"90,keyasint,omitzero"`
 	// Warned is Account.Granted at the last Low.
 	Warned int64 `cbor:"91,keyasint,omitempty"`
+	// ReservesByEra is true if holds and allowances reserve only what their ended grants do not cover. The first change at
+	// AdvancesLevel sets it, so that nodes and the log agree on what is free.
+	ReservesByEra bool `cbor:"100,keyasint,omitempty"`
 }
 
 // NeverLow is the Balance.LowAt of a balance that causes no notices.

@@ -19,19 +19,24 @@ func (id BookingID) Compare(other BookingID) int {
 	return cmp.Or(cmp.Compare(id.Incarnation, other.Incarnation), cmp.Compare(id.Number, other.Number))
 }
 
-// Booking is what a node has served in one part without an allowance, because the log did not answer. A node sends its bookings
-// in the order of their IDs, and repeats each until Holder.Booked has reached it.
+// Booking is what a node has served in one part without an allowance, because the log did not answer or the part had ended.
+// A node sends its bookings in the order of their IDs, and repeats each until Holder.Booked has reached it.
 type Booking struct {
 	ID    BookingID `cbor:"1,keyasint"`
 	Part  int64     `cbor:"2,keyasint,omitempty"`
 	Units int64     `cbor:"3,keyasint,omitempty"` // negative if it refunds an earlier booking
 	// Since is the Record.Since that the node knew.
 	Since uint64 `cbor:"4,keyasint,omitempty"`
+	// PeriodOnly means that an allowance held the units until their window ended or was reset. It requires AdvancesLevel.
+	PeriodOnly bool `cbor:"100,keyasint,omitempty"`
 }
 
-// Precedes reports whether the booking belongs to the time before a reset of r, or refunds units of a record that was deleted.
+// Precedes reports whether the booking is from before r's window or last reset, or refunds units of a record that was deleted.
 // It then counts only in its calendar period.
 func (b *Booking) Precedes(r *Record) bool {
+	if b.PeriodOnly {
+		return true
+	}
 	if b.Since == r.Since {
 		return false
 	}

@@ -27,11 +27,11 @@ type View struct {
 	// Carry and Refunds are the charges and refunds that are in no allowance's totals yet.
 	Carry   int64   `cbor:"12,keyasint,omitempty"`
 	Refunds []Units `cbor:"13,keyasint,omitempty"`
-	// Held is what running requests hold of a balance or slots.
+	// Held is what running requests hold.
 	Held int64 `cbor:"75,keyasint,omitempty"`
 }
 
-// Total is a quota in the whole cluster. Used, Remaining and the Doubts add up to the limit, unless the limit is exceeded.
+// Total is a quota in the whole cluster. Used, Remaining, the Doubts and what is held add up to the limit, unless it is exceeded.
 type Total struct {
 	Used      int64
 	Remaining int64              // includes the Holdings
@@ -89,6 +89,7 @@ func Sum(views []View, cost int64) Total {
 		if r.Reset && v.Record.Since != r.Since { // the node has not applied the reset yet, and will drop these
 			v.Carry = 0
 			v.Refunds = nil
+			v.Held = 0
 		}
 		var spent, refunded int64
 		if a.ID != 0 && a.ID == v.Allowance {
@@ -107,11 +108,12 @@ func Sum(views []View, cost int64) Total {
 		}
 		holding := Holding{Unreported: v.Carry}
 		if inWindow(a.Part) {
-			holding.Left = left
+			holding.Left = max(left-v.Held, 0)
 			holding.Unreported += spent
 		}
 		total.Holdings[v.Node] = holding
 		carry += v.Carry
+		w.Held += v.Held
 		a.Out = 0
 	}
 	w.Roll(present, limit)
@@ -140,8 +142,10 @@ func Sum(views []View, cost int64) Total {
 	switch {
 	case total.Remaining >= cost:
 		total.Next = views[0].At
-	case w.Used()+cost <= limit: // the cost would fit if the units that are set aside came back
+	case w.Used()+w.Held+cost <= limit: // the cost would fit if the silent nodes' units came back
 		total.Reason = rule.ReasonSilent
+	case w.Used()+cost <= limit:
+		total.Reason = rule.ReasonRunning
 	default:
 		v := UsedUp(rule.Instant{}, &w, g, limit, cost)
 		total.Reason = v.Reason

@@ -160,6 +160,7 @@ func (c *coder) item(v *Item) {
 	}
 	c.int(90, &v.Refused, omitZero)
 	c.int(91, &v.AdmittedUnder, omitZero)
+	c.int(100, &v.Held, omitZero)
 }
 
 func (c *coder) label(v *Label) {
@@ -233,6 +234,7 @@ func (c *coder) allowance(v *Allowance) {
 		c.units(&v.Running)
 	}
 	c.uint(75, &v.Era, omitZero)
+	c.int(100, &v.Held, omitZero)
 }
 
 func (c *coder) loss(v *Loss) {
@@ -304,6 +306,7 @@ func (c *coder) balance(v *Balance) {
 		c.lastRefill(&v.Last)
 	}
 	c.int(91, &v.Warned, omitZero)
+	c.flag(100, &v.ReservesByEra)
 }
 
 func (c *coder) dates(v *Dates) {
@@ -329,6 +332,7 @@ func (c *coder) booking(v *Booking) {
 	c.int(2, &v.Part, omitZero)
 	c.int(3, &v.Units, omitZero)
 	c.uint(4, &v.Since, omitZero)
+	c.flag(100, &v.PeriodOnly)
 }
 
 func (c *coder) quotaPolicy(v *rule.QuotaPolicy) {

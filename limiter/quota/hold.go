@@ -176,7 +176,8 @@ func (s *Rules) setAside(h *Hold) (ok bool) {
 	records := make([]*Record, len(h.Parts))
 	ok = true
 	for i := range h.Parts {
-		it := &h.Parts[i].Item
+		it := new(h.Parts[i].Item)
+		it.Label = s.undated(it.Label) // the hold may still be refused
 		r, free := s.openForHold(h.At, it)
 		records[i] = r
 		if free < it.Need {
@@ -198,9 +199,12 @@ func (s *Rules) setAside(h *Hold) (ok bool) {
 		}
 		if Windowless(p.Item.Quota) {
 			s.saveWindowless(p.Item.Quota, r)
-		} else {
-			s.store.Put(RecordKey(p.Item.Quota), Encode(r))
+			continue
 		}
+		if ok {
+			s.setLabel(p.Item.Quota, r, p.Item.Label)
+		}
+		s.store.Put(RecordKey(p.Item.Quota), Encode(r))
 	}
 	return ok
 }

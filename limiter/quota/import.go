@@ -40,7 +40,8 @@ func (s *Rules) Import(c *Import) error {
 		return ErrInvalid
 	}
 	for i := range c.Items {
-		it := &c.Items[i]
+		it := new(c.Items[i])
+		it.Label = s.undated(it.Label)
 		r, t := s.openQuota(0, it)
 		if !t.inWindow(r.Imported.Part) {
 			r.Imported = Units{Part: t.Part}

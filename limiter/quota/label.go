@@ -7,7 +7,10 @@ import (
 	"sluice/limiter/internal/rule"
 )
 
-// Label says whose quota a record is, and under which terms its last request came.
+// Label says whose quota a record is, and under which terms its last request was admitted.
+//
+// From AdvancesLevel on, the label of a refusal or an import is undated: At is 0. It gives the terms for its item's notices, and
+// names a record that has no label. It replaces none, because it would put a plan on the invoice that has served nothing.
 type Label struct {
 	Policy  rule.QuotaPolicy `cbor:"1,keyasint"`
 	Subject rule.Subject     `cbor:"2,keyasint"`
@@ -50,6 +53,19 @@ func (l *Label) clone() *Label {
 	return &c
 }
 
+// undated returns a copy of l without its time. It returns l itself if l is nil, or below AdvancesLevel.
+func (s *Rules) undated(l *Label) *Label {
+	if l == nil || s.level < AdvancesLevel {
+		return l
+	}
+	c := *l
+	c.At = 0
+	return &c
+}
+
+// isUndated reports whether l is an undated label. l may be nil.
+func (s *Rules) isUndated(l *Label) bool { return l != nil && l.At == 0 && s.level >= AdvancesLevel }
+
 // Describes reports whether Update would change only the time. l may be nil.
 func (l *Label) Describes(c *rule.Charge) bool {
 	return l != nil && l.Limit == c.Rule.Limit && slices.Equal(l.Policy.NotifyAt, c.Terms.Policy.NotifyAt)
@@ -83,6 +99,9 @@ func (s *Rules) setLabel(id ID, r *Record, l *Label) {
 		return
 	}
 	old := r.Label
+	if old != nil && s.isUndated(l) {
+		return
+	}
 	// A late item must not put an earlier limit or plan on the invoice. But a label from a clock that was far ahead must not stay.
 	if old != nil && l.At < old.At && old.At < s.book.Time+maxPause {
 		return
@@ -94,7 +113,7 @@ func (s *Rules) setLabel(id ID, r *Record, l *Label) {
 	}
 }
 
-// lastLimit returns the limit of the quota's last request, as far as the record knows it.
+// lastLimit returns the limit of the quota's last admitted request, as far as the record knows it.
 func (r *Record) lastLimit() int64 {
 	if r.Label != nil {
 		return r.Label.Limit

@@ -55,10 +55,14 @@ func (s *Rules) Notices() []Notice { return s.notices }
 // notify adds the notices that are due after an item. t is the record's window.
 func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 	r.NoticesDue = false
-	if r.Label == nil || len(r.Label.Policy.NotifyAt) == 0 {
+	label := r.Label
+	if s.isUndated(it.Label) && it.Booking == nil { // a booking's terms may be out of date
+		label = it.Label
+	}
+	if label == nil || len(label.Policy.NotifyAt) == 0 {
 		return
 	}
-	id, limit := it.Quota, r.Label.Limit
+	id, limit := it.Quota, label.Limit
 	dates := r.datesFor(it)
 	switch {
 	case !HasPeriods(id):
@@ -80,7 +84,7 @@ func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 		reached = max(spent, limit)
 	}
 	r.Notified = slices.DeleteFunc(r.Notified, func(n Notified) bool { return !t.inWindow(n.Part) })
-	for _, percent := range slices.Sorted(slices.Values(r.Label.Policy.NotifyAt)) {
+	for _, percent := range slices.Sorted(slices.Values(label.Policy.NotifyAt)) {
 		threshold := max(rule.CeilDiv(limit*percent, 100), 1)
 		if reached < threshold || r.notified(t, percent, limit) {
 			continue
@@ -96,7 +100,7 @@ func (s *Rules) notify(r *Record, t *Tally, it *Item) {
 		} else {
 			r.Notified = append(r.Notified, n)
 		}
-		s.notices = append(s.notices, Notice{*r.Label.clone(), id, percent, spent, dates.Begin, dates.End})
+		s.notices = append(s.notices, Notice{*label.clone(), id, percent, spent, dates.Begin, dates.End})
 	}
 }
 

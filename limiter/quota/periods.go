@@ -88,7 +88,7 @@ func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
 		case silent && a.Part == part:
 			inDoubt += a.Out
 			final = false
-		case a.Running.Units > 0 && a.Running.Part <= part: // a refund may still lower the invoice
+		case a.Running != Units{} && a.Running.Part <= part: // a running request may still change the invoice
 			final = false
 		}
 	}

@@ -80,6 +80,8 @@ type Item struct {
 	Refused int64 `cbor:"90,keyasint,omitempty"`
 	// AdmittedUnder is set if Spent includes costs of requests that were admitted under a higher limit than Limit.
 	AdmittedUnder int64 `cbor:"91,keyasint,omitempty"`
+	// Held is the part of Keep that running requests hold as advances. It requires AdvancesLevel.
+	Held int64 `cbor:"100,keyasint,omitempty"`
 }
 
 // Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of
@@ -106,7 +108,7 @@ func (it *Item) valid() bool {
 			return false
 		}
 	}
-	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units, it.Refused, it.AdmittedUnder}
+	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units, it.Refused, it.AdmittedUnder, it.Held}
 	return ValidLimit(it.Quota, it.Limit) && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
 }
 
@@ -147,6 +149,10 @@ func Open(store Store, off Safeguards) *Rules {
 // TermsLevel is the level from which a cost is booked under the terms that admitted its request. It also brings negative and pooled
 // grants, RefillChange, notices for refusals, and the plan of a period.
 const TermsLevel = 6
+
+// AdvancesLevel is the level from which nodes hold the advances of quotas, and do not spend them. It also brings undated labels,
+// and Balance.ReservesByEra.
+const AdvancesLevel = 7
 
 // SetLevel gives the rules the cluster's level at this entry of the log. Without it, they are those of the first release with quotas.
 func (s *Rules) SetLevel(level uint64) { s.level = level }
@@ -310,6 +316,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	}
 	s.countInPeriod(it.Quota, r, it.Late.Part, Period{Served: it.Late.Units})
 	a.Running = it.Running
+	a.Held = it.Held
 	s.shrink(&t, a, it.Keep)
 
 	// The new costs first get the limit that admitted them. Otherwise a lowered limit would turn admitted work into a debt.
@@ -363,7 +370,9 @@ func (s *Rules) shrink(t *Tally, a *Allowance, keep int64) {
 		a.Out = keep
 	}
 	// Kept units were drawn in their own part. If they moved, the present part would pay for them.
-	if keep == 0 || s.off.Lacks(OnlyEmptyMoves) {
+	// Advances may move within a sliding window, where that changes no load. Otherwise one long request would stop all draws.
+	onlyAdvances := keep == a.Held && t.inWindow(a.Part)
+	if keep == 0 || onlyAdvances || s.off.Lacks(OnlyEmptyMoves) {
 		a.Part = t.Part
 	}
 	t.Allow(a.Part, a.Out)
@@ -372,7 +381,12 @@ func (s *Rules) shrink(t *Tally, a *Allowance, keep int64) {
 // countTotals counts by how much the item's Spent and Refunded exceed the totals that the allowance already has.
 func (s *Rules) countTotals(r *Record, t *Tally, a *Allowance, it *Item) {
 	spent := max(it.Spent-a.Spent, 0)
-	covered := t.Spend(a, spent)
+	payer := *a
+	if s.level >= AdvancesLevel {
+		// A high cost must not take the units that other requests hold, or their costs would no longer be covered.
+		payer.Out = max(a.Out-it.Keep, 0)
+	}
+	covered := t.Spend(&payer, spent)
 	a.Spent += spent
 	a.Out -= covered
 

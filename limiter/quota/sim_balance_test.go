@@ -186,11 +186,15 @@ func (s *shop) newCall(hold int64, ids ...quota.ID) *call {
 	for _, id := range ids {
 		limit := map[quota.ID]int64{slots: s.slotLimit, yearly: s.yearLimit}[id]
 		part := rule.Charge{Quota: id, Rule: id.Rule(limit), Cost: pick(id == slots, 1, hold), Terms: s.terms}
+		part.Estimate = s.estimates()
 		c.parts = append(c.parts, &charge{Request: allowance.Request{Charge: part, Wake: c.wake}})
 	}
 	s.calls = append(s.calls, c)
 	return c
 }
+
+// estimates reports whether the schedule's calls tell the quota that their holds are estimates.
+func (s *shop) estimates() bool { return s.loss%4 != 0 }
 
 func (c *call) has(id quota.ID) bool {
 	return slices.ContainsFunc(c.parts, func(p *charge) bool { return p.Charge.Quota == id })

@@ -184,9 +184,9 @@ func (s *shop) checkCalm() {
 func (s *shop) checkLastUnit(remaining int64) {
 	n, r := oneOf(s.world, s.up()...), s.record(s.log.last(), credits)
 	least := remaining
-	for _, a := range r.Allowances { // a dead node's allowance from ended grants may block as much of the open ones
+	for _, a := range r.Allowances { // below AdvancesLevel, a dead node's allowance from ended grants may block as much of the open ones
 		dead := !slices.ContainsFunc(s.up(), func(n *node) bool { return s.book().Holder(n.name).ID == a.Holder })
-		least -= pick(dead && a.Era < r.Era(), a.Out, 0)
+		least -= pick(dead && a.Era < r.Era() && s.level < quota.AdvancesLevel, a.Out, 0)
 	}
 	if least > 0 {
 		reason := s.try(oneOf(s.world, s.up()...), s.newCall(least, credits))
@@ -194,6 +194,12 @@ func (s *shop) checkLastUnit(remaining int64) {
 	}
 	tooMuch := remaining - max(least, 0) + 1
 	s.pause(1500 * time.Millisecond)
+	// A dead node's claim may have passed from a grant that is now used up to a revoked one. What that frees can be spent too.
+	if more := s.statement(s.up()).Remaining; more > 0 && s.level >= quota.AdvancesLevel {
+		s.check(r.Balance.Account.HasEnded(), "wrong statement: %d remains after the last unit", more)
+		s.checkLastUnit(more)
+		return
+	}
 	before := n.Stats().Items
 	for range 10 {
 		reason := s.try(n, s.newCall(tooMuch, credits))

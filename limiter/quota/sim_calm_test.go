@@ -141,7 +141,12 @@ func (w *world) useUp(q *subject) {
 	left, away := max(q.limit-used(w.log.record(w.log.last(), q)), 0), w.away(q)
 	n := oneOf(w, w.up()...)
 	remaining := n.Peek(w.clock(n), &w.newCharge(q, q.limit, 1, 1).Charge).Remaining
-	w.check(remaining == left, "wrong Remaining: %d, and %d is left", remaining, left)
+	var held int64 // by the requests that a silent node has last reported
+	for _, a := range w.log.record(w.log.last(), q).Allowances {
+		held += pick(q.inWindow(a.Part, q.grid.At(w.now)), min(a.Held, a.Out), 0)
+	}
+	w.check(held <= away, "stranded: %d stays held, and silent nodes have only %d", held, away)
+	w.check(remaining == max(left-held, 0), "wrong Remaining: %d, and %d is left, of which %d is held", remaining, left, held)
 
 	first := w.Int64N(max(left-away, 0) + 1)
 	w.mustPass(q, "stranded", first, left-away-first)
@@ -158,7 +163,9 @@ func (w *world) useUp(q *subject) {
 		w.takeAt([]*node{n}, q, 1)
 		before := n.Stats()
 		for range 8 {
-			w.check(w.takeAt([]*node{n}, q, 1).Reason == rule.ReasonSilent, "over: %s gives out the units of a silent node", q.name)
+			reason := w.takeAt([]*node{n}, q, 1).Reason
+			wasRunning := reason == rule.ReasonRunning && held > 0
+			w.check(reason == rule.ReasonSilent || wasRunning, "over: %s gives out the units of a silent node", q.name)
 			w.tick()
 		}
 		after := n.Stats() // one empty Sync may end the node's offers

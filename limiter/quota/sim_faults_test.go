@@ -102,7 +102,7 @@ func newWorld(random *rand.Rand, isShop bool, off quota.Safeguards, logf func(st
 	}
 	w.config.Many = w.loss % 2 // half of the schedules have offers and gathered refills
 	if !w.config.Available {
-		w.level = quota.OffersLevel
+		w.level = w.highestLevel()
 	}
 	for range pick(w.one(4), 2, 1) {
 		w.addSubject("customer")
@@ -119,6 +119,11 @@ func newWorld(random *rand.Rand, isShop bool, off quota.Safeguards, logf func(st
 		w.start(n)
 	}
 	return w
+}
+
+// highestLevel returns the level that the cluster has or reaches. Some schedules stay with the rules of the previous release.
+func (w *world) highestLevel() uint64 {
+	return pick[uint64](w.delay%5 == 0, quota.TermsLevel, quota.AdvancesLevel)
 }
 
 func (w *world) addSubject(tenant string) *subject {
@@ -173,7 +178,9 @@ func (w *world) randomRequest(n *node) {
 			delete(n.limits, q)
 		}
 		cost := pick(w.one(2), units, pick(w.overages && w.one(2), units+w.Int64N(1+w.Int64N(50)), w.Int64N(units+1)))
-		r.charges = append(r.charges, w.newCharge(q, pick(w.twoLimits && w.one(2), limit/2, limit), units, cost))
+		c := w.newCharge(q, pick(w.twoLimits && w.one(2), limit/2, limit), units, cost)
+		c.Charge.Estimate = w.ticks%3 < w.loss%4 // a schedule has no estimates, some, or only those
+		r.charges = append(r.charges, c)
 	}
 	if w.overages && w.one(10) && n.visible == n.applied {
 		w.settle(n, r.charges[0])

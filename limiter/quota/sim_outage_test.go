@@ -18,7 +18,7 @@ func withOutage(w *world) {
 	from, until, riseAt := w.IntN(faultyTicks), 30+w.IntN(faultyTicks), pick(w.one(4), w.IntN(2*faultyTicks), 0)
 	w.onTick = append(w.onTick, func() {
 		if w.ticks >= riseAt {
-			w.level = quota.BookingsLevel
+			w.level = w.highestLevel()
 		}
 		if w.ticks == until && w.wild {
 			w.horizonStuckUntil = until + w.IntN(20)
@@ -86,8 +86,9 @@ func (w *world) cutPower(n *node) {
 }
 
 // committed adds an admission to the truth about bookings. Its period is certain unless the node's clock is ahead of the leader's.
-func (w *world) committed(n *node, c *charge) {
-	if ticket := rule.TicketOf(&c.Charge); ticket.Booked {
+func (w *world) committed(n *node, c *charge, ticket rule.Ticket) {
+	c.advance.committed = true
+	if ticket.Booked {
 		n.journal.note(c.advance)
 		if part := ticket.Charged - 1; !w.wildLeader && part <= c.subject.grid.At(w.now-maxSkew) {
 			c.advance.period = part
@@ -105,6 +106,9 @@ func (w *world) checkShare(n *node, c *charge) {
 	taken := c.Charge.Cost + q.sum(func(e *event) bool {
 		sure := q.inWindow(e.period, rule.TicketOf(&c.Charge).Charged-1) && !e.file.lost
 		return slices.Contains(n.journal.events, e) && (sure || e.kind == refund)
+	})
+	taken += q.sum(func(e *event) bool {
+		return e.runs && e.kind == overage && e.process == n.process && e.heldIn == rule.TicketOf(&c.Charge).Charged-1
 	})
 	share := c.Charge.Rule.Limit / int64(max(len(n.Book().Holders), 1))
 	w.check(taken <= share, "over: %s has spent %d of %s without the log, and its share is %d", n.name, taken, q.name, share)

@@ -124,8 +124,14 @@ func (w *world) step(n *node, r *request) bool {
 		for _, c := range r.charges {
 			w.trace("%s commits %d of %s", n.name, c.Charge.Cost, c.subject.name)
 			w.check(n.Commit(t, &c.Request), "charge lost: Commit has failed")
-			c.advance.committed = true
-			w.committed(n, c)
+			ticket := *rule.TicketOf(&c.Charge)
+			if c.Charge.Estimate && w.level >= quota.AdvancesLevel {
+				c.advance.runs = true
+				c.advance.estimate = c.Charge.Cost
+				c.advance.heldIn = ticket.Charged - 1
+			} else {
+				w.committed(n, c, ticket)
+			}
 		}
 	case r.state == running && w.ticks >= r.since+r.runFor && n.visible == n.applied: // the truth must know the era
 		for _, c := range r.charges {
@@ -143,7 +149,8 @@ func (w *world) step(n *node, r *request) bool {
 func (n *node) open(id quota.ID, since int) (units int64) {
 	for _, r := range n.requests {
 		for _, c := range r.charges {
-			units += pick((r.state != running || r.since >= since) && c.Charge.Quota == id, c.Charge.Cost, 0)
+			holds := r.state != running || r.since >= since || c.advance.runs
+			units += pick(holds && c.Charge.Quota == id, c.Charge.Cost, 0)
 		}
 	}
 	return units
@@ -152,7 +159,7 @@ func (n *node) open(id quota.ID, since int) (units int64) {
 // forgetHolds takes the units out of the truth that a request only holds.
 func (r *request) forgetHolds() {
 	for _, c := range r.charges {
-		if c.advance != nil && r.state < running {
+		if c.advance != nil && (r.state < running || c.advance.runs) {
 			c.advance.units = 0
 		}
 	}
@@ -161,7 +168,8 @@ func (r *request) forgetHolds() {
 // settle charges the true cost, with or without an advance.
 func (w *world) settle(n *node, c *charge) {
 	more := c.cost - pick(c.advance != nil, c.Charge.Cost, 0)
-	if more == 0 {
+	held := c.advance != nil && c.advance.runs
+	if more == 0 && !held {
 		return
 	}
 	w.trace("%s settles %+d of %s", n.name, more, c.subject.name)
@@ -170,6 +178,16 @@ func (w *world) settle(n *node, c *charge) {
 	if outcome != rule.Admitted {
 		w.check(c.subject.invented, "charge lost: Settle has answered %v, %v", outcome, reason)
 		return
+	}
+	if held {
+		c.advance.runs = false
+		c.advance.units = min(c.cost, c.Charge.Cost)
+		ticket.Booked = ticket.Isolated
+		w.committed(n, c, ticket)
+		if more <= 0 {
+			return
+		}
+		writes++ // the first write may be that of the advance
 	}
 	w.settled(n, c, ticket, more)
 	if n.journal.writes > writes {

@@ -27,7 +27,7 @@ const proLimit, basicLimit = 100_000, 20
 
 func runTerms(w *world) {
 	s := &seller{shop: newShop(w), paid: map[string]int64{}, deposit: pick[int64](w.one(2), proLimit, 0)}
-	w.level, w.wild, w.wildLeader = quota.TermsLevel, false, false
+	w.level, w.wild, w.wildLeader = w.highestLevel(), false, false
 	w.onPoll, w.onCommit = append(w.onPoll, s.poll), append(w.onCommit, s.checkBooks)
 	s.terms.Policy = &rule.QuotaPolicy{Name: "yearly", NotifyAt: []int64{100}}
 	s.setPlan(true)
@@ -143,6 +143,10 @@ func (s *seller) rest() {
 func (s *seller) checkFigures() {
 	b, got := s.balance(), s.statement(s.up())
 	s.check(got.Spent == s.spent[credits], "charge lost: %d was spent, and the statement is %+v", s.spent[credits], got)
+	if s.estimates() && s.level >= quota.AdvancesLevel {
+		billed := s.record(s.log.last(), yearly).Period.Served
+		s.check(billed == s.spent[yearly], "wrong invoice: the period has %d, and the calls have cost %d", billed, s.spent[yearly])
+	}
 	if s.deposit > 0 {
 		left := b.Account.Find(quota.GrantIDOf(credits, "deposit")).Left
 		s.check(left == s.deposit-got.Spent, "a revoked grant has paid %d that the first one covers", left-s.deposit+got.Spent)
@@ -176,6 +180,9 @@ func (s *seller) checkNotices() {
 	s.check(s.try(s.nodes[0], s.newCall(1, yearly)) == 0, "false 429 under a new plan")
 	s.recount()
 	s.notices, s.lows = nil, nil
+	if s.level >= quota.AdvancesLevel {
+		s.terms.Plan = "cancelled" // it admits nothing, so no period may name it
+	}
 	for range 2 {
 		for _, n := range s.nodes {
 			s.check(s.try(n, s.newCall(s.yearLimit, yearly)) == rule.ReasonUsedUp, "over: the quota is not used up")

@@ -39,6 +39,9 @@ type event struct {
 	// booked means that the event is in a booking. If period is not 0, the event must count in that calendar period.
 	booked bool
 	period int64
+	// estimate is what a request has held in the part heldIn, if it spends only its cost. runs is true until that cost is known.
+	estimate, heldIn int64
+	runs             bool
 }
 
 // The kinds of events.
@@ -91,11 +94,27 @@ func (q *subject) least(era int, last int64) int64 {
 // most returns what can count as used in the windows that end with the part last or later. reported means that the nodes have reported.
 func (q *subject) most(era int, last int64, reported bool) int64 {
 	return q.sum(func(e *event) bool {
+		if e.runs { // it is only held
+			return false
+		}
 		if e.kind == overage {
 			return e.era >= era || e.blind || e.process.killed || q.deleted
 		}
+		if e.estimate > 0 && q.grid.Subwindows > 1 { // it may have moved to a later part with its allowance
+			return e.era >= era
+		}
 		return e.era >= era && e.part >= q.grid.First(last) && (e.kind != refund || reported && e.arrives())
 	})
+}
+
+// mostHeld returns what estimates have held beyond their costs. Other nodes learn late that these units are free again.
+func (q *subject) mostHeld() (units int64) {
+	for _, e := range q.events {
+		if e.estimate > 0 {
+			units += e.estimate - pick(e.runs, 0, e.units)
+		}
+	}
+	return units
 }
 
 // arrives reports whether a refund must reach the log.
@@ -124,11 +143,13 @@ func (w *world) decided(n *node, r *request, c *charge) {
 	switch v.Reason {
 	case 0:
 		w.check(v.Outcome == rule.Admitted && v.RetryAfter == 0, "a verdict without a reason: %+v", v)
+		most += q.mostHeld()
 		w.check(v.Remaining <= limit-c.Charge.Cost && v.Remaining >= limit-most-n.open(q.id, w.ticks), "wrong Remaining: %d of %d, at most %d used", v.Remaining, limit, most)
 	case rule.ReasonUsedUp, rule.ReasonDebt, rule.ReasonCost:
 		w.check(most+c.Total > limit, "false 429: %d of %s is refused, and at most %d of %d is used", c.Total, q.name, most, limit)
 		w.check(v.RetryAfter >= 1 && v.Remaining < c.Total, "wrong figures in a refusal of %d: %+v", c.Total, v)
-	case rule.ReasonSilent:
+	case rule.ReasonSilent, rule.ReasonRunning:
+		w.check(v.RetryAfter == 1, "wrong Retry-After for units that are only set aside: %+v", v)
 		at, ok := n.heardAt[q.id]
 		w.check(ok && int64(w.ticks-at) <= (allowance.MaxWait.Milliseconds()+1000)/tickMillis, "false 429: the log has not answered %s", n.name)
 	case rule.ReasonDraw:

@@ -178,10 +178,13 @@ type Allowance struct {
 	Refunded int64 `cbor:"5,keyasint,omitempty"`
 	// Out is what the node may spend beyond Spent.
 	Out int64 `cbor:"6,keyasint,omitempty"`
-	// Running has the reported units that the node may still refund, and the oldest part that has any of them.
+	// Running has the reported units that the node may still refund, and the oldest part that has any of them. That part may also be
+	// the one of an advance that the node only holds.
 	Running Units `cbor:"55,keyasint,omitzero"`
 	// Era is the last era of a balance in which the open grants covered the allowance.
 	Era uint64 `cbor:"75,keyasint,omitempty"`
+	// Held is what the advances of a quota's running requests need of Out.
+	Held int64 `cbor:"100,keyasint,omitempty"`
 }
 
 // Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent. If
@@ -200,7 +203,7 @@ type Period struct {
 	InDoubt int64 `cbor:"3,keyasint,omitempty"` // not included in Served
 	// Cycle gives the period's bounds.
 	Cycle calendar.Cycle `cbor:"55,keyasint,omitzero"`
-	// Plan, like Limit, is that of the period's last request.
+	// Plan, like Limit, is that of the period's last admitted request.
 	Plan string `cbor:"90,keyasint,omitempty"`
 }
 

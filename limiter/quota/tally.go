@@ -10,7 +10,7 @@ type Tally struct {
 	spent, out [rule.SlidingSubwindows]int64
 	Owed       int64
 	off        Safeguards
-	Held       int64 // by Holds
+	Held       int64 // by Holds; a node's view of a quota adds its own advances
 }
 
 // Tally returns the record's window as of its last item. The allowances of lost holders count as spent.

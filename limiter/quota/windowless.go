@@ -3,6 +3,7 @@ package quota
 import (
 	"slices"
 
+	"sluice/limiter/balance"
 	"sluice/limiter/internal/rule"
 )
 
@@ -50,6 +51,9 @@ func (r *Record) Era() uint64 {
 // TallyWithout returns the load of a balance or of slots, without the allowance of one holder. What a lost or lapsed holder has of
 // a balance counts as used, because no recall brings it back.
 func (r *Record) TallyWithout(holder uint64, id ID, book *Book) Tally {
+	if b := r.Balance; b != nil && b.ReservesByEra && b.Account.HasEnded() {
+		return r.tallyByEra(holder, book)
+	}
 	t := Tally{parts: 1, Held: r.held()}
 	for i := range r.Allowances {
 		a := &r.Allowances[i]
@@ -62,6 +66,29 @@ func (r *Record) TallyWithout(holder uint64, id ID, book *Book) Tally {
 			t.Allow(0, a.Out)
 		}
 	}
+	return t
+}
+
+// tallyByEra is TallyWithout for a balance whose ended grants may still pay. The load has only what the open grants would pay.
+// Otherwise a hold from last month would block this month's refill.
+func (r *Record) tallyByEra(without uint64, book *Book) Tally {
+	var gone, out []balance.Claim
+	for _, a := range r.Allowances {
+		switch {
+		case a.Holder == without:
+		case book.beyondRecall(a.Holder):
+			gone = append(gone, balance.Claim{Units: a.Out, Era: a.Era})
+		default:
+			out = append(out, balance.Claim{Units: a.Out, Era: a.Era})
+		}
+	}
+	// All claims share the ended grants. Those that a recall ends come last, so the figures before them stay true after one.
+	account := &r.Balance.Account
+	used := account.Reserved(gone)
+	usedOrHeld := account.Reserved(gone, r.Holds)
+	t := Tally{parts: 1, Held: usedOrHeld - used}
+	t.Book(0, used)
+	t.Allow(0, account.Reserved(gone, r.Holds, out)-usedOrHeld)
 	return t
 }
 
@@ -99,6 +126,7 @@ func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
 	})
 	if r.Balance != nil {
 		r.Balance.Account.InOrder = s.keepsTerms()
+		r.Balance.ReservesByEra = s.level >= AdvancesLevel
 		r.Balance.Account.Expire(s.book.Time)
 		s.refill(id, r.Balance, refill)
 	}
@@ -161,9 +189,11 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 
 	// Kept units move to the present era only if the open grants cover them. Otherwise their cost could no longer go to the ended
 	// grant from which they were set aside, and would become a debt.
+	oldEra := a.Era
+	a.Era = r.Era()
 	free := s.free(id, r)
-	if free >= 0 || it.Keep == 0 || s.off.Lacks(RenewOnlyIfCovered) {
-		a.Era = r.Era()
+	if free < 0 && it.Keep != 0 && s.off.Keeps(RenewOnlyIfCovered) {
+		a.Era = oldEra
 	}
 	need := it.Need + it.Keep - a.Out // after a high cost or a lapse, running requests hold more than the allowance has
 	a.Out += max(min(need+it.Spare, free), 0)

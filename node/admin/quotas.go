@@ -18,11 +18,12 @@ import (
 
 // quotaRefusalTexts replaces refusalTexts for quotas, which have no shares.
 var quotaRefusalTexts = map[limiter.Reason]string{
-	limiter.ReasonUsedUp: "the quota had less left than the request costs",
-	limiter.ReasonSilent: "other nodes held the last units, and did not return them in time",
-	limiter.ReasonQueue:  "the organization or policy began to use too many new quotas within a short time",
-	limiter.ReasonRoom:   "there was no room for another quota of this organization or policy",
-	limiter.ReasonDraw:   "the node needed more units, and the cluster's log did not answer in time",
+	limiter.ReasonUsedUp:  "the quota had less left than the request costs",
+	limiter.ReasonSilent:  "other nodes held the last units, and did not return them in time",
+	limiter.ReasonRunning: "running requests held the last units",
+	limiter.ReasonQueue:   "the organization or policy began to use too many new quotas within a short time",
+	limiter.ReasonRoom:    "there was no room for another quota of this organization or policy",
+	limiter.ReasonDraw:    "the node needed more units, and the cluster's log did not answer in time",
 }
 
 // lossTexts completes a sentence that begins with a node's name, for each cause of a loss.

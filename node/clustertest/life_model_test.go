@@ -153,23 +153,36 @@ func (c *modelCustomer) setPlan(plan string, limits map[string]int64) {
 // admit returns the status of a request that needs so many units. The route "data" has the quota, and "chat" the balance.
 func (c *modelCustomer) admit(route string, units, limit int64) int {
 	c.charges = append(c.charges, modelCharge{at: c.now, zone: c.billing.zone})
-	free := c.left()
-	if route == "data" {
-		v := c.running()
-		v.plan, v.limit, free = c.plan, limit, limit-v.spent
-		c.noticeQuota(units > free && units <= limit)
-	} else if units > free {
+	switch {
+	case route == "data":
+		return c.admitToQuota(units, limit)
+	case units > c.left():
 		c.noticeLow(true)
 		return http.StatusPaymentRequired
+	case units > c.statement().Remaining:
+		return http.StatusTooManyRequests
+	}
+	return http.StatusOK
+}
+
+// admitToQuota is admit for the route "data". Only an admitted request puts its plan and its limit on the invoice.
+func (c *modelCustomer) admitToQuota(units, limit int64) int {
+	v := c.running()
+	free := limit - v.spent
+	if units > free && units <= limit {
+		c.noticeQuota(limit, true)
 	}
 	for _, h := range c.holds {
-		if h.route == route {
-			free -= h.units // even if a grant that has ended will pay it
+		if h.route == "data" {
+			free -= h.units
 		}
 	}
 	if units > free {
 		return http.StatusTooManyRequests
 	}
+	v.plan = c.plan
+	v.limit = limit
+	c.noticeQuota(limit, false)
 	return http.StatusOK
 }
 
@@ -186,7 +199,7 @@ func (c *modelCustomer) settle(h *modelHold, cost int64) {
 	c.charges = append(c.charges, modelCharge{c.now, h.zone, h.route, cost})
 	if h.route == "data" {
 		c.running().spent += cost
-		c.noticeQuota(false)
+		c.noticeQuota(c.running().limit, false)
 		return
 	}
 	c.spent += cost
@@ -194,12 +207,12 @@ func (c *modelCustomer) settle(h *modelHold, cost int64) {
 	c.noticeLow(false)
 }
 
-func (c *modelCustomer) noticeQuota(refused bool) {
+func (c *modelCustomer) noticeQuota(limit int64, refused bool) {
 	v := c.running()
 	for _, percent := range []int64{80, 100} {
-		if n := [2]int64{percent, v.limit}; (refused || v.spent*100 >= percent*v.limit) && !slices.Contains(v.noticed, n) {
+		if n := [2]int64{percent, limit}; (refused || v.spent*100 >= percent*limit) && !slices.Contains(v.noticed, n) {
 			v.noticed = append(v.noticed, n)
-			c.notices = append(c.notices, fmt.Sprintf("%d%% of %d from %s", percent, v.limit, utcText(v.from)))
+			c.notices = append(c.notices, fmt.Sprintf("%d%% of %d from %s", percent, limit, utcText(v.from)))
 		}
 	}
 }

@@ -69,6 +69,7 @@ const (
 	//   - An organization counts for the account whose key made it, and moves to a new owner who changes something in it. One
 	//     account can take only a part of another user's memberships.
 	//   - An invitation ends with its sender's secret. The rules count wrong codes, and record where a user got keys' secrets.
+	//   - Quotas hold advances, and only admitted requests name a period's plan. A balance reserves nothing that ended grants cover.
 	//   - Gossip carries each node's applied index.
 	Level7 = 7
 )

@@ -21,7 +21,7 @@ type Row struct {
 	UserID         *string `json:"user_id"`
 	Route          *string `json:"route"`
 	Policy         string  `json:"policy"`
-	Plan           *string `json:"plan"` // of the period's last request, like Limit
+	Plan           *string `json:"plan"` // of the period's last admitted request, like Limit
 	From           string  `json:"from"`
 	Until          string  `json:"until"`
 	Limit          int64   `json:"limit"`

@@ -17,14 +17,14 @@ type product struct{ customer, policy string }
 var shopOrders = []struct {
 	request
 	policy string
-	most   int // its advance or its cost, whichever is higher
+	most   int // its cost; a killed request never pays its advance
 	status int
 }{
 	{request{path: "/forecast?city=oslo"}, "forecasts", 1, http.StatusOK},
-	{chatRequest("Rain?"), "tokens", 50, http.StatusOK},
+	{chatRequest("Rain?"), "tokens", 4, http.StatusOK},
 	{request{path: "/forecast?city=atlantis"}, "forecasts", 1, http.StatusBadGateway},
 	{chatRequest(strings.Repeat("Rain? ", 70)), "tokens", 73, http.StatusOK},
-	{chatRequest(`"`), "tokens", 50, http.StatusBadRequest},
+	{chatRequest(`"`), "tokens", 1, http.StatusBadRequest},
 }
 
 func chatRequest(text string) request {

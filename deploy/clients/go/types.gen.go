@@ -965,7 +965,7 @@ type Period struct {
 	// KeyID The id of the key, or null if the policy does not count by key.
 	KeyID string `json:"key_id"`
 
-	// Limit The limit of the period's last request.
+	// Limit The limit of the period's last admitted request.
 	Limit int64 `json:"limit"`
 
 	// OrganizationID The id of the organization.
@@ -974,7 +974,7 @@ type Period struct {
 	// Owner The owner, or null if the policy does not count by owner.
 	Owner string `json:"owner"`
 
-	// Plan The plan of the period's last request. It is null if that request had no plan, or came before level 6.
+	// Plan The plan of the period's last admitted request. It is null if that request had no plan, or came before level 6.
 	Plan string `json:"plan"`
 
 	// Policy The name of the policy.

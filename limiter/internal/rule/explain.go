@@ -21,6 +21,8 @@ const (
 	ReasonQueue Reason = 6
 	// ReasonSilent means that this node's share is used up, and some nodes that may have spare units do not answer.
 	ReasonSilent Reason = 7
+	// ReasonRunning means that a quota has enough units, but running requests or holds have set them aside.
+	ReasonRunning Reason = 11
 	// ReasonDebt means that the bucket must first pay off a debt. A debt arises if a request is charged after its answer
 	// (Limiter.Spend), and the bucket cannot pay in full.
 	ReasonDebt Reason = 12
@@ -62,7 +64,8 @@ const (
 
 // Passing reports whether the reason may end at any moment, because the units that the request needs are only out of reach.
 func (r Reason) Passing() bool {
-	return r == ReasonWait || r == ReasonQueue || r == ReasonSilent || r == ReasonUnreachable || r == ReasonHeld || r == ReasonInFlight
+	setAside := r == ReasonHeld || r == ReasonRunning || r == ReasonInFlight
+	return r == ReasonWait || r == ReasonQueue || r == ReasonSilent || r == ReasonUnreachable || setAside
 }
 
 // Milli is an amount in milliunits (thousandths of a unit). Token buckets need fractions, because they refill gradually.
@@ -173,6 +176,7 @@ var ReasonTexts = map[Reason]string{
 	ReasonOverflow: "overflow_cell",
 	ReasonQueue:    "too_many_waiting",
 	ReasonSilent:   "nodes_silent",
+	ReasonRunning:  "quota_held",
 	ReasonDebt:     "in_debt",
 	ReasonBalance:  "insufficient_balance",
 	ReasonHeld:     "balance_held",

@@ -5,7 +5,7 @@ import "testing"
 func TestReason_EveryOneHasAName(t *testing.T) {
 	t.Parallel()
 	for r := ReasonUsedUp; r <= ReasonUnreachable; r++ {
-		defined := r <= ReasonSilent || r >= ReasonDebt
+		defined := r <= ReasonSilent || r >= ReasonRunning
 		if got := r.String(); (got != "unknown") != defined {
 			t.Errorf("reason %d is called %q", r, got)
 		}

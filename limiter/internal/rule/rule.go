@@ -46,6 +46,8 @@ type Charge struct {
 	Tenant Tenant
 	// Provisional promises that Settle or Refund follows if a quota admits the charge. Until then, its period is not closed.
 	Provisional bool
+	// Estimate promises the same, and means that Cost is only an advance. A quota holds it, and spends only what Settle states.
+	Estimate bool
 	// ResumeIfLost lets a rate's lost shares be spent once more, even on a node that otherwise refuses in doubt.
 	ResumeIfLost bool
 	// Terms are optional, and matter only for a quota.
@@ -97,6 +99,8 @@ type Ticket struct {
 	Isolated bool
 	// Booked is true if such a charge counts in a quota.Booking.
 	Booked bool
+	// Held is true if a quota holds the charge as an advance, and has spent nothing yet.
+	Held bool
 	// NoRoom is true if the ledger has refused the charge because its tenant has filled its room.
 	NoRoom bool
 	// InDoubt is the part of the cost that was paid with shares that are lost or out of reach. The ledger has paid the rest.

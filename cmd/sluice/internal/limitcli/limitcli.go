@@ -199,6 +199,8 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 			}
 		case p.Quota != nil && p.Quota.Refusing == explain.Silent:
 			fmt.Fprintln(w, "no request passes now: nodes that do not answer hold the last units")
+		case p.Quota != nil && p.Quota.Refusing == explain.Held:
+			fmt.Fprintln(w, "no request passes now: running requests hold the last units")
 		case p.Quota != nil && p.Quota.Refusing == explain.NoLeader:
 			fmt.Fprintln(w, noLeaderText)
 		case p.Quota != nil && p.Quota.Refusing == explain.NoRoom:

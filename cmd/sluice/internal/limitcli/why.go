@@ -80,6 +80,8 @@ func outlook(a *explain.Answer, l *explain.Limit) string {
 		return "refused because " + l.Rate.Detail
 	case l.Quota != nil && l.Quota.Refusing == explain.Silent:
 		return "nodes that do not answer hold the last units"
+	case l.Quota != nil && l.Quota.Refusing == explain.Held:
+		return "running requests hold the last units"
 	case l.Quota != nil && l.Quota.Refusing == explain.NoLeader:
 		return noLeaderText
 	case l.Quota != nil && l.Quota.Refusing == explain.NoRoom:

@@ -831,7 +831,7 @@ export interface components {
             route: string | null;
             /** @description The name of the policy. */
             policy: string;
-            /** @description The plan of the period's last request. It is null if that request had no plan, or came before level 6. */
+            /** @description The plan of the period's last admitted request. It is null if that request had no plan, or came before level 6. */
             plan: string | null;
             /**
              * Format: date-time
@@ -845,7 +845,7 @@ export interface components {
             until: string;
             /**
              * Format: int64
-             * @description The limit of the period's last request.
+             * @description The limit of the period's last admitted request.
              */
             limit: number;
             /**

@@ -1,0 +1,119 @@
+package allowance
+
+import (
+	"slices"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+// This file holds the advances of a quota's running requests. An advance is only an estimate, so it stays in memory and is never
+// spent. If the process dies, its requests cost nothing. A balance does the same with entry.held, but has no parts to tell apart.
+
+// admission says where the requests of an advance were admitted.
+type admission struct {
+	part     int64
+	since    uint64 // Record.Since
+	isolated bool   // without an allowance
+}
+
+func admissionOf(ticket *rule.Ticket) admission {
+	return admission{part: admittedPart(ticket), since: ticket.Since, isolated: ticket.Isolated}
+}
+
+// advance is what the running requests with the same admission hold together.
+type advance struct {
+	admission
+	units   int64
+	overdue bool // they have run for too long to keep their period open
+}
+
+// holdsAdvances reports whether the log has the rules of quota.AdvancesLevel.
+func (n *Node) holdsAdvances() bool { return n.Level != nil && n.Level() >= quota.AdvancesLevel }
+
+// needsAllowance reports whether the allowance must cover an advance. It need not after the advance's window has ended or was
+// reset. So a request of March blocks nothing in April.
+func (e *entry) needsAllowance(a admission) bool {
+	return !a.isolated && a.since == e.record.Since && a.part >= e.parts().First(e.record.Part)
+}
+
+// addAdvance adds units to the entry's advances. They are negative when the request is settled.
+func (e *entry) addAdvance(of admission, units int64) {
+	i := slices.IndexFunc(e.advances, func(a advance) bool { return a.admission == of })
+	if i < 0 {
+		i = len(e.advances)
+		e.advances = append(e.advances, advance{admission: of})
+	}
+	e.advances[i].units += units
+	if e.advances[i].units <= 0 {
+		e.advances = slices.Delete(e.advances, i, i+1)
+	}
+	e.countAdvances()
+}
+
+// countAdvances brings e.advanced up to date, after a change of the advances or of the record.
+func (e *entry) countAdvances() {
+	e.advanced = 0
+	for _, a := range e.advances {
+		if e.needsAllowance(a.admission) {
+			e.advanced += a.units
+		}
+	}
+}
+
+// advancesIn returns the advances in the window that ends with the part last, and how much of them was admitted without the log.
+func (e *entry) advancesIn(last int64) (all, isolated int64) {
+	for _, a := range e.advances {
+		beforeReset := e.record.Reset && a.since != e.record.Since
+		if beforeReset || a.part < e.parts().First(last) {
+			continue
+		}
+		all += a.units
+		if a.isolated {
+			isolated += a.units
+		}
+	}
+	return all, isolated
+}
+
+// heldElsewhere returns the advances that other nodes have reported for the window that ends with the part last.
+func (n *Node) heldElsewhere(e *entry, last int64) (units int64) {
+	for i := range e.record.Allowances {
+		a := &e.record.Allowances[i]
+		if a.Held == 0 || a.Holder == n.holder.Load() || n.book.Load().IsLost(a.Holder) {
+			continue
+		}
+		if a.Part >= e.parts().First(last) {
+			units += min(a.Held, a.Out)
+		}
+	}
+	return units
+}
+
+// holdAdvance commits a request whose cost is an estimate.
+func (n *Node) holdAdvance(t rule.Instant, sh *shard, e *entry, c *rule.Charge) {
+	ticket := rule.TicketOf(c)
+	ticket.Held = true
+	e.addAdvance(admissionOf(ticket), c.Cost)
+	if !ticket.Isolated && e.belowHalf() {
+		e.low = true
+	}
+	n.afterSpending(t, sh, e)
+}
+
+// spendAdvance releases the advance of c, and spends units of it. They count in the window that has admitted the request.
+func (n *Node) spendAdvance(t rule.Instant, e *entry, c *rule.Charge, units int64) {
+	a := admissionOf(rule.TicketOf(c))
+	e.addAdvance(a, -c.Cost)
+	switch {
+	case units == 0:
+	case a.isolated:
+		n.inDoubt.Add(uint64(units))
+		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, Since: a.since}, false)
+	case e.needsAllowance(a) && e.mine.ID != 0:
+		n.spend(e, units)
+	case quota.HasPeriods(e.id):
+		// The window is over, and only its invoice lacks the cost. Unlike addLate, a booking survives the process.
+		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, PeriodOnly: true}, false)
+	}
+}
