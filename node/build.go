@@ -16,6 +16,7 @@ import (
 	"sluice/node/admin/consolesession"
 	"sluice/node/admin/diagnosis"
 	"sluice/node/backup"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
 	"sluice/node/limits/crowding"
@@ -125,6 +126,9 @@ func (n *Node) openAdmin() error {
 		return err
 	}
 	access.InContainer = n.opts.inImage
+	if config.RestrictsLocalOperators(&n.cfg) {
+		access.RestrictLocalOperators()
+	}
 	var secure *tls.Config
 	if c.TLSCert != "" {
 		if n.adminCertificates, err = secret.OpenCertificates("admin", c.TLSCert, c.TLSKey, c.ClientCA, n.log.With("component", "tls", "listener", "admin")); err != nil {

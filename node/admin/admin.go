@@ -150,6 +150,7 @@ func New(c Config) *Server {
 	a.importing = wait.NewSlots(maxImports)
 	a.http = &http.Server{
 		Handler:           adminhttp.NewMux(a.access, a.log, a.routes()),
+		ConnContext:       adminhttp.ConnContext,
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       5 * time.Second,
 		WriteTimeout:      adminhttp.WriteTimeout,

@@ -2,6 +2,7 @@ package config
 
 import (
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -43,6 +44,26 @@ func TestConfig_AdminListener(t *testing.T) {
 			if err := cfg.Show(&shown); err != nil || strings.Contains(shown.String(), token) {
 				t.Errorf("%s: the token is shown, %v", test.text, err)
 			}
+		}
+	}
+}
+
+func TestNotes_EveryLocalUserIsAnOperator(t *testing.T) {
+	t.Parallel()
+	for line, want := range map[string]bool{
+		``:                                      true,
+		`admin.listen = ":7102"`:                true,
+		`admin.listen = "unix:/run/admin.sock"`: false,
+		`admin.listen = ""`:                     false,
+		`admin.local_role = "none"`:             false,
+		`restrict_local_operators = true`:       runtime.GOOS != "linux",
+	} {
+		cfg, err := Load(write(t, line+"\n"+minimal), secretVariables())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(strings.Join(cfg.Notes(), "\n"), "every user of this machine"); got != want {
+			t.Errorf("with %q, the warning is %t, want %t", line, got, want)
 		}
 	}
 }

@@ -74,6 +74,9 @@ type Config struct {
 	Join []string `toml:"join"`
 	// LeaveOnStop makes a stopping node hand over its counts and leave the cluster, if membership.min_voters allows that.
 	LeaveOnStop bool `toml:"leave_on_stop"`
+	// RestrictLocalOperators gives admin.local_role over loopback only to root and to the node's own user. It is not in Admin,
+	// because scripts append that section to the file of `sluice init`.
+	RestrictLocalOperators bool `toml:"restrict_local_operators"`
 
 	HTTP   HTTPConfig        `toml:"http"`
 	CORS   CORSConfig        `toml:"cors"`

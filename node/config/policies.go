@@ -111,6 +111,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.publicURLNotes()...)
 	notes = append(notes, c.OAuth.Notes()...)
 	notes = append(notes, c.openNotes()...)
+	notes = append(notes, c.operatorNotes()...)
 	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)
 	notes = append(notes, c.consoleNotes()...)
 	notes = append(notes, c.doorNotes()...)

@@ -23,10 +23,11 @@ import (
 
 // Access decides who may call the admin listener. It is safe for concurrent use, and its tokens can be replaced.
 type Access struct {
-	local    adminapi.Role // of callers on this machine without a token
-	tokens   atomic.Pointer[[]privilege.Token]
-	log      *slog.Logger
-	sessions *consolesession.Store // nil: there are no sessions
+	local      adminapi.Role // of callers on this machine without a token
+	restricted bool          // over loopback, only root and the node's own user have that role
+	tokens     atomic.Pointer[[]privilege.Token]
+	log        *slog.Logger
+	sessions   *consolesession.Store // nil: there are no sessions
 
 	// InContainer lets the sessions of local operators come through a published port. Set it before the first call.
 	InContainer bool
@@ -151,6 +152,11 @@ func (a *Access) caller(r *http.Request) (adminapi.Role, *web.AdminProblem, refu
 	if local && a.local != adminapi.Open {
 		if r.Header.Get(adminapi.OperatorHeader) != "1" && !onSocket(r) {
 			return adminapi.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+adminapi.OperatorHeader+": 1"), refusedWithout
+		}
+		if a.restricted && !onSocket(r) {
+			if p := checkLocalUser(r); p != nil {
+				return adminapi.Open, p, refusedWithout
+			}
 		}
 		return a.local, nil, 0
 	}
