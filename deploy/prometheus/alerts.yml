@@ -784,7 +784,7 @@ groups:
         annotations:
           summary: "A node has lost its allowances of quotas"
           description: "They count as spent until the quotas' windows end: by default at most 1 % of each quota."
-          action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Quotas need no repair."
+          action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Give back the prepaid units that the status names."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#allowances-are-lost"
 
       # Requests go on, so nothing else shows that invoices will be too low.

@@ -987,7 +987,7 @@ tests:
             exp_annotations:
               summary: "A node has lost its allowances of quotas"
               description: "They count as spent until the quotas' windows end: by default at most 1 % of each quota."
-              action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Quotas need no repair."
+              action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Give back the prepaid units that the status names."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#allowances-are-lost"
       - eval_time: 75m
         alertname: SluiceAllowancesLost

@@ -171,8 +171,8 @@ func (b *Book) compare(other *Book) int {
 
 // describe says why a holder's allowance is in doubt.
 func (b *Book) describe(holder uint64) LostHolder {
-	if i := slices.IndexFunc(b.Lost, func(h LostHolder) bool { return h.ID == holder }); i >= 0 {
-		return b.Lost[i]
+	if h := b.lostHolder(holder); h != nil {
+		return *h
 	}
 	d := LostHolder{ID: holder}
 	if holder == 0 {
@@ -189,7 +189,7 @@ func (b *Book) describe(holder uint64) LostHolder {
 // LostSince returns the holders that were lost with allowances after the older Book, the newest first.
 func (b *Book) LostSince(older *Book) (list []LostHolder) {
 	for _, h := range slices.Backward(b.Lost) {
-		if slices.Contains(older.Lost, h) {
+		if older.lostHolder(h.ID) != nil {
 			break
 		}
 		if h.Allowances > 0 {

@@ -220,6 +220,9 @@ func (c *coder) lostHolder(v *LostHolder) {
 	c.text(3, &v.Cause, always)
 	c.int(4, &v.At, always)
 	c.int(5, &v.Allowances, omitZero)
+	c.int(6, &v.Balances, omitZero)
+	c.int(7, &v.Prepaid, omitZero)
+	c.int(8, &v.BookedAt, omitZero)
 }
 
 func (c *coder) allowance(v *Allowance) {

@@ -134,6 +134,7 @@ type Rules struct {
 	upgrading *Upgrade // read when it is first needed
 	notices   []Notice
 	lows      []Low
+	losses    []BalanceLoss
 	offers    [][]byte // the IDs for listOffers, in the order of Book.Holders
 	written   int      // bytes of balances, slots, entries and holds; see maxWritten
 	spare     *Record  // that an item has finished with; readRecord reuses its memory

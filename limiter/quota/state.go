@@ -75,6 +75,11 @@ type LostHolder struct {
 	At    int64  `cbor:"4,keyasint"`
 	// Allowances is Holder.Allowances at that time.
 	Allowances int64 `cbor:"5,keyasint,omitempty"`
+	// Balances is the number of balances that have booked this loss, and Prepaid is the sum of their lost units. Both are complete
+	// from the time BookedAt, which is 0 until then. All three need LossesLevel.
+	Balances int64 `cbor:"6,keyasint,omitempty"`
+	Prepaid  int64 `cbor:"7,keyasint,omitempty"`
+	BookedAt int64 `cbor:"8,keyasint,omitempty"`
 }
 
 // The causes of a LostHolder.
@@ -117,7 +122,7 @@ func (b *Book) countAllowance(holder uint64, before, after int64) {
 // lose marks a node's holder as lost. Each record counts the loss at its next change.
 func (b *Book) lose(node, cause string) {
 	if h := b.Holder(node); h != nil {
-		b.Lost = appendBounded(b.Lost, LostHolder{h.ID, node, cause, b.Time, h.Allowances}, maxLost)
+		b.Lost = appendBounded(b.Lost, LostHolder{ID: h.ID, Node: node, Cause: cause, At: b.Time, Allowances: h.Allowances}, maxLost)
 		b.Holders = slices.DeleteFunc(b.Holders, func(h Holder) bool { return h.Node == node })
 	}
 }

@@ -11,14 +11,21 @@ type Sweep struct {
 	Balances []ID `cbor:"4,keyasint,omitempty"`
 	// Entries are keys that begin with EntryPrefix or GrantPrefix. They are deleted if their balance is gone.
 	Entries [][]byte `cbor:"5,keyasint,omitempty"`
+	// Lost are balances that book what lost holders have taken. Booked are lost holders for which all balances have done so. Both
+	// need LossesLevel.
+	Lost   []ID     `cbor:"6,keyasint,omitempty"`
+	Booked []uint64 `cbor:"7,keyasint,omitempty"`
 }
 
 // Len returns the number of things that the command names.
-func (c *Sweep) Len() int { return len(c.Lapses) + len(c.Holds) + len(c.Balances) + len(c.Entries) }
+func (c *Sweep) Len() int {
+	return len(c.Lapses) + len(c.Holds) + len(c.Balances) + len(c.Entries) + len(c.Lost) + len(c.Booked)
+}
 
 // Sweep applies the command. If it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Sweep(c *Sweep) error {
-	if c.Len() > MaxItems || c.Margin < 0 {
+	tooNew := len(c.Lost)+len(c.Booked) > 0 && s.level < LossesLevel
+	if c.Len() > MaxItems || c.Margin < 0 || tooNew {
 		return ErrInvalid
 	}
 	s.book.next() // the counter tells which of two nodes' views is newer
@@ -26,10 +33,11 @@ func (s *Rules) Sweep(c *Sweep) error {
 		s.lapse(l)
 	}
 	for _, id := range c.Holds {
-		if s.written <= maxWritten { // the other holds stay due, and wait for a later Sweep
+		if s.written <= maxWritten && len(s.losses) < MaxLosses { // the other holds stay due, and wait for a later Sweep
 			s.sweepHold(id, c.Margin)
 		}
 	}
+	s.sweepLosses(c)
 	for _, id := range c.Balances {
 		s.deleteBalance(id)
 	}

@@ -118,9 +118,7 @@ func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
 		ended := s.book.Ended(id, &a)
 		if ended && r.Balance != nil && a.Out > 0 && s.off.Keeps(LostIsSpent) {
-			// The lost node may have spent these units. If they became free, the balance could be overspent.
-			r.Balance.Account.Lose(a.Out, a.Era)
-			s.addEntry(id, Entry{Kind: EntryInDoubt, Amount: a.Out})
+			s.loseAllowance(id, r.Balance, a)
 		}
 		return ended
 	})
@@ -166,7 +164,8 @@ func (s *Rules) spend(r *Record, units int64, era uint64) {
 // windowlessItem is like item, for a balance or slots.
 func (s *Rules) windowlessItem(holder uint64, it *Item) {
 	id := it.Quota
-	if s.written > maxWritten && len(s.store.Get(RecordKey(id))) > largeRecord {
+	tooLarge := s.written > maxWritten && len(s.store.Get(RecordKey(id))) > largeRecord
+	if tooLarge || s.postponesLoss(id) {
 		return // the node finds its allowance unchanged, and sends another item
 	}
 	r := s.openWindowless(id, it.Refill)

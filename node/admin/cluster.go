@@ -159,7 +159,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	if voters > 0 && alive < voters/2+1 {
 		s.Problems = append(s.Problems, fmt.Sprintf("%d of %d %s", alive, voters, textNoMajority))
 	}
-	addAllowances(&s, a.settings.Quotas(), names, a.clock())
+	a.addAllowances(&s, a.settings.Quotas(), names, a.clock())
 	a.addShortfalls(ctx, v, members)
 	a.inquiry.addFindings(ctx, v, members)
 	a.addCrowding(ctx, v, members)

@@ -12,6 +12,9 @@ func (a *Server) removeNode(r *http.Request, in adminapi.RemoveNode) (adminapi.R
 	if removed.LostShares = []adminapi.RatePart{}; err == nil && removed.Heir == "" && removed.Node != a.self {
 		removed.LostShares = a.inquiry.rates.Settled(r.Context(), removed.Node).Lost()
 	}
+	if removed.LostAllowances > 0 {
+		removed.Prepaid = a.awaitPrepaidLoss(r.Context(), removed.Node)
+	}
 	return removed, err
 }
 

@@ -124,7 +124,7 @@ func wholeUnits(n int64) adminapi.Units { return adminapi.Units(min(n, math.MaxI
 const lossShown = 24 * time.Hour
 
 // addAllowances tells s, which already lists the nodes, who holds allowances and who has lost some. q may be nil.
-func addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, names map[string]string, now time.Time) {
+func (a *Server) addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, names map[string]string, now time.Time) {
 	s.LostAllowances = []adminapi.LostAllowances{}
 	if q == nil {
 		return
@@ -136,13 +136,21 @@ func addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, names map[strin
 		}
 	}
 	for _, h := range book.LostSince(new(quota.Book)) {
-		if at := *unixMillis(h.At); now.Sub(at) < lossShown {
-			s.LostAllowances = append(s.LostAllowances, adminapi.LostAllowances{
-				Node: h.Node, Name: names[h.Node], At: at, Cause: h.Cause, Quotas: h.Allowances,
-				Detail: fmt.Sprintf("%s. Its allowances of %s count as spent until the windows end: at most %.3g %% of each quota",
-					lossText(h, names), quotasText(h.Allowances), 100*q.Allowance),
-			})
+		at := *unixMillis(h.At)
+		if now.Sub(at) >= lossShown {
+			continue
 		}
+		lost := adminapi.LostAllowances{
+			Node: h.Node, Name: names[h.Node], At: at, Cause: h.Cause, Quotas: h.Allowances, Detail: lossText(h, names), Prepaid: a.prepaidLoss(h),
+		}
+		if quotas := h.Allowances - h.Balances; quotas > 0 {
+			lost.Detail += fmt.Sprintf(". Its allowances of %s count as spent until the windows end: at most %.3g %% of each quota",
+				quotasText(quotas), 100*q.Allowance)
+		}
+		if lost.Prepaid != nil {
+			lost.Detail += ". " + lost.Prepaid.Detail
+		}
+		s.LostAllowances = append(s.LostAllowances, lost)
 	}
 }
 

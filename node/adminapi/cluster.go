@@ -106,12 +106,20 @@ type NodeStatus struct {
 
 // LostAllowances says that a node can no longer report what it has spent of its allowances. They count as spent.
 type LostAllowances struct {
-	Node   string    `json:"node"`
-	Name   string    `json:"name"`
-	At     time.Time `json:"at"`
-	Cause  string    `json:"cause"`  // "counts_lost", "removed" or "restored"
-	Quotas int64     `json:"quotas"` // of how many it held units
-	Detail string    `json:"detail"` // for people
+	Node    string       `json:"node"`
+	Name    string       `json:"name"`
+	At      time.Time    `json:"at"`
+	Cause   string       `json:"cause"`  // "counts_lost", "removed" or "restored"
+	Quotas  int64        `json:"quotas"` // of how many it held units
+	Detail  string       `json:"detail"` // for people
+	Prepaid *PrepaidLoss `json:"prepaid,omitempty"`
+}
+
+// PrepaidLoss is what a lost node has taken of balances.
+type PrepaidLoss struct {
+	Balances int64  `json:"balances"`
+	Units    int64  `json:"units"`
+	Detail   string `json:"detail"` // for people
 }
 
 // IdleShare is a part of a configured rate that no client can use, because it is lost or out of reach.
@@ -137,6 +145,8 @@ type RemovedNode struct {
 	Heir string `json:"heir"`
 	// LostAllowances is the number of quotas of which the node held units that it did not return. Those units count as spent.
 	LostAllowances int64 `json:"lost_allowances"`
+	// Prepaid is set if some of those were balances.
+	Prepaid *PrepaidLoss `json:"prepaid,omitempty"`
 	// LostShares lists the parts of the rates' open windows that are now lost, if the node handed nothing over.
 	LostShares []RatePart `json:"lost_shares"`
 }

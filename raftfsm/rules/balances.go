@@ -102,22 +102,28 @@ func sweepBalances(b *batch.Batch, c state.SweepBalances) state.Result {
 	return state.Result{}
 }
 
-// lowEvents returns an audit event for each balance that has become low.
-func lowEvents(b *batch.Batch, lows []quota.Low) (events []state.AuditEvent) {
-	for i, low := range lows {
-		id := low.Name.ID()
-		detail := []state.Pair{
-			{Name: "policy", Value: low.Name.Policy},
-			{Name: "low_at", Value: strconv.FormatInt(low.LowAt, 10)},
-			{Name: "remaining", Value: strconv.FormatInt(low.Remaining, 10)},
-		}
-		if field := low.Name.SubjectField(); field != "" {
-			detail = append(detail, state.Pair{Name: field, Value: low.Name.Subject})
+// balanceEvents returns an audit event for each balance that has become low, and for each loss.
+func balanceEvents(b *batch.Batch, rules *quota.Rules) (events []state.AuditEvent) {
+	add := func(event string, name quota.BalanceName, detail ...state.Pair) {
+		id := name.ID()
+		detail = append([]state.Pair{{Name: "policy", Value: name.Policy}}, detail...)
+		if field := name.SubjectField(); field != "" {
+			detail = append(detail, state.Pair{Name: field, Value: name.Subject})
 		}
 		events = append(events, state.AuditEvent{
-			ID: eventID(b, i, id[:]), OrganizationID: low.Name.Organization, Event: "balance.low", ActorType: "system",
+			ID: eventID(b, len(events), id[:]), OrganizationID: name.Organization, Event: event, ActorType: "system",
 			SubjectType: "balance", SubjectID: quota.FormatBalanceID(id), Result: "success", At: b.At.Time, Detail: detail,
 		})
+	}
+	for _, low := range rules.Lows() {
+		add("balance.low", low.Name,
+			state.Pair{Name: "low_at", Value: strconv.FormatInt(low.LowAt, 10)},
+			state.Pair{Name: "remaining", Value: strconv.FormatInt(low.Remaining, 10)})
+	}
+	for _, loss := range rules.Losses() {
+		add("balance.in_doubt", loss.Name,
+			state.Pair{Name: "amount", Value: strconv.FormatInt(loss.Units, 10)},
+			state.Pair{Name: "node", Value: loss.Node})
 	}
 	return events
 }

@@ -30,7 +30,7 @@ func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
 	rules.Advance(b.At.Time, horizon)
 	change(rules)
 	batch.Audit(b, noticeEvents(b, rules.Notices()))
-	batch.Audit(b, lowEvents(b, rules.Lows()))
+	batch.Audit(b, balanceEvents(b, rules))
 	if err := rules.Close(); err != nil {
 		b.Fail(fmt.Errorf("decode state: quotas: %w", err))
 	}

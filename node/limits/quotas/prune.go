@@ -27,6 +27,8 @@ const (
 type Pruner struct {
 	View    *raftfsm.View
 	Propose func(context.Context, [16]byte, state.Command) (state.Result, error)
+	// Level returns the cluster's level.
+	Level func() uint64
 	// Leads reports whether this node is the leader.
 	Leads func() bool
 	// ClockConfirmed reports whether Clock is reliable enough to delete records by age.
@@ -50,6 +52,7 @@ func (p *Pruner) Run(ctx context.Context) {
 	for _, prefix := range []byte{quota.ListPrefix, quota.EntryPrefix, quota.GrantPrefix} {
 		scans.Go(func() { p.passes(ctx, prefix, p.BalancePage) })
 	}
+	scans.Go(func() { p.watchLosses(ctx) })
 	p.sweep(ctx)
 	scans.Wait()
 }

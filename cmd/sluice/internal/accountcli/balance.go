@@ -62,7 +62,11 @@ func writeBalanceLine(w io.Writer, b *prepaid.Balance) error {
 	if subject := cmp.Or(b.Owner, b.KeyID, b.Key); subject != nil {
 		whose = fmt.Sprintf("%s %q in %s", b.By, *subject, whose)
 	}
-	_, err := fmt.Fprintf(w, "%s: %s of %s, %d remaining\n", b.ID, b.Policy, whose, b.Remaining)
+	line := fmt.Sprintf("%s: %s of %s, %d remaining", b.ID, b.Policy, whose, b.Remaining)
+	if b.InDoubt > 0 {
+		line += fmt.Sprintf(", %d in doubt", b.InDoubt)
+	}
+	_, err := fmt.Fprintln(w, line)
 	return err
 }
 

@@ -184,13 +184,17 @@ func writeAllowances(w io.Writer, s adminapi.ClusterStatus) {
 	}
 	var causes []string
 	for i, newest := range s.LostAllowances {
+		if newest.Prepaid != nil { // each sum must be given back, so each gets a line
+			fmt.Fprintf(w, "note: %s\n", newest.Detail)
+			continue
+		}
 		if slices.Contains(causes, newest.Cause) {
 			continue
 		}
 		causes = append(causes, newest.Cause)
 		var earlier []string
 		for _, lost := range s.LostAllowances[i+1:] {
-			if lost.Cause == newest.Cause {
+			if lost.Cause == newest.Cause && lost.Prepaid == nil {
 				earlier = append(earlier, cmp.Or(lost.Name, lost.Node))
 			}
 		}
@@ -277,8 +281,13 @@ func (c *clusterRemoveCommand) Run(ctx context.Context, env shell.Env) error {
 		if len(removed.LostShares) > 0 {
 			text += "> `sluice limits restore` gives that back, and says by how much limits can then be exceeded\n"
 		}
-		if removed.LostAllowances > 0 {
-			text += fmt.Sprintf("its allowances of quotas (%d) count as spent until their windows end; the rest of each quota stays available\n", removed.LostAllowances)
+		quotas := removed.LostAllowances
+		if removed.Prepaid != nil {
+			text += "! " + removed.Prepaid.Detail + "\n"
+			quotas -= removed.Prepaid.Balances
+		}
+		if quotas > 0 {
+			text += fmt.Sprintf("its allowances of quotas (%d) count as spent until their windows end; the rest of each quota stays available\n", quotas)
 		}
 		_, err := io.WriteString(w, text)
 		return err
