@@ -178,7 +178,9 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	if err := s.revokeForOperator(ctx, by, key, note); err != nil {
 		return Key{}, operatorError(err)
 	}
-	return s.FindKey(key.ID)
+	revoked, err := s.FindKey(key.ID)
+	revoked.Descendants = key.Made // the revocation has reset the count
+	return revoked, err
 }
 
 // revokeForOperator revokes a key by its id, so that a thief cannot escape by rotating the key.

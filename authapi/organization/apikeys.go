@@ -43,6 +43,8 @@ type KeyBody struct {
 	RotatedAt      *string        `json:"rotated_at"`
 	PreviousUntil  *string        `json:"previous_key_valid_until"`
 	KeyFieldsBody
+	// Descendants is the number of keys that stop working if this one is revoked.
+	Descendants int64 `json:"descendants,omitempty"`
 	// State says whether the key works: see [state.KeyAuth.Resolve]. Nodes of earlier releases do not send it.
 	State string `json:"state,omitempty"`
 	// EffectiveLimits are the limits in force, the tightest in the long run first. Nodes of earlier releases do not send them.
@@ -56,7 +58,7 @@ func NewKeyBody(set *policy.Set, k *state.APIKey, a policy.Account, usage *state
 		CreatedBy: k.CreatedBy, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt),
 		LastUsedAt: web.TimeOrNull(usage.LastAt), LastUsedIP: web.TextOrNull(usage.LastIP), UsageCount: usage.Count,
 		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: NewKeyFieldsBody(k), EffectiveLimits: EffectiveLimits(set, k, a),
-		State: k.State(a.Now.UnixMilli()),
+		State: k.State(a.Now.UnixMilli()), Descendants: k.Made,
 	}
 	if b.Scopes == nil {
 		b.Scopes = []string{}

@@ -157,16 +157,26 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 	return (&namedKey{c.Key, c.keyFlags}).withKey(ctx, env, func(ctx context.Context, client keyClient, id string) (err error) {
 		var out any
 		var what string
+		var descendants int64
 		if client.Public {
+			// The revocation's answer has no body. A key that cannot be read must still be revoked.
+			if key, err := client.get(ctx, id); err == nil {
+				descendants = key.Descendants
+			}
 			what = id
 			out, err = map[string]string{"id": what}, client.change(ctx, publicRevokeKey.For(id), map[string]any{}, c.Note, nil)
 		} else {
 			var key *shownKey
 			key, err = callKey(ctx, client, adminapi.RevokeKey.For(id), adminapi.NoteRequest{Note: c.Note})
 			out, what = key, key.ID+" of "+key.OrganizationID
+			descendants = key.Descendants
 		}
 		if err != nil {
 			return err
+		}
+		if descendants > 0 {
+			fmt.Fprintf(env.Stderr, "keys that descend from it, and stop working too: %d\n"+
+				"`sluice key restore %s --before TIME` enables those that have an owner\n", descendants, id)
 		}
 		return c.Print(env, out, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s: revoked\n", what)
