@@ -68,8 +68,8 @@ func TestPassword_NamesWhatStays(t *testing.T) {
 	x.Join(p, other.Org, state.RoleMember)
 	a = change(object{"unlink_identities": true})
 	x.Want(a, 200, "")
-	if got := standing(t, a.Object(t)); !slices.Equal(got, []string{key["id"].(string), child["id"].(string)}) {
-		t.Errorf("named %v after the identities had gone", got)
+	if got := standing(t, a.Object(t)); !slices.Equal(got, want[1:]) { // a thief must not hide keys by giving up a role
+		t.Errorf("named %v after the identities had gone, want %v", got, want[1:])
 	}
 	if got := identities(x.API, p.Token); len(got) != 0 {
 		t.Errorf("identities %v", got)
