@@ -95,5 +95,6 @@ func (s *Service) renewedToken(c *edge.Call, user *state.User, sessionID, chosen
 	if session == nil {
 		return "", 0, SessionEnded()
 	}
-	return s.credentials.Tokens().Issue(user.ID, sessionID, cmp.Or(chosen, session.OrganizationID, user.PersonalOrg), c.Now)
+	organizationID := cmp.Or(chosen, session.OrganizationID, user.PersonalOrg)
+	return s.credentials.Tokens().IssueUntil(user.ID, sessionID, organizationID, c.Now, s.cfg.Auth.SessionDeadline(session.CreatedAt))
 }

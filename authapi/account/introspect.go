@@ -200,7 +200,7 @@ func (s *Service) introspectRefresh(c *edge.Call, presented credential.RefreshTo
 	if session == nil {
 		return nil, credential.ErrUnknown
 	}
-	if session.EndedAt != 0 || session.ExpiresAt <= c.Now.UnixMilli() {
+	if session.EndedAt != 0 || s.cfg.Auth.SessionExpiry(session) <= c.Now.UnixMilli() {
 		return nil, nil
 	}
 	if string(presented.Hash()) != string(session.RefreshHash) {
@@ -214,7 +214,7 @@ func (s *Service) introspectRefresh(c *edge.Call, presented credential.RefreshTo
 		return nil, err
 	}
 	in.TokenType, in.SessionID, in.ClientID = tokenRefresh, session.ID, credential.OwnClient
-	in.Issued, in.Expires = session.RefreshedAt/1000, session.ExpiresAt/1000
+	in.Issued, in.Expires = session.RefreshedAt/1000, s.cfg.Auth.SessionExpiry(session)/1000
 	return in, nil
 }
 

@@ -2,7 +2,6 @@ package account
 
 import (
 	"net/http"
-	"time"
 
 	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
@@ -187,7 +186,7 @@ func (s *Service) NewSession(c *edge.Call, userID, organizationID string) (state
 		return session, nil, err
 	}
 	session.RefreshHash = refresh.Hash()
-	token, expires, err := s.credentials.Tokens().Issue(userID, session.ID, organizationID, c.Now)
+	token, expires, err := s.credentials.Tokens().IssueUntil(userID, session.ID, organizationID, c.Now, s.cfg.Auth.SessionDeadline(at))
 	if err != nil {
 		return session, nil, err
 	}
@@ -203,11 +202,8 @@ func newTokensBody(token string, expires int64, refresh string, refreshExpires i
 	}
 }
 
-// maxSessionAge is how long a session lives at most, however often it is refreshed.
-const maxSessionAge = 365 * 24 * time.Hour
-
 // refreshExpiry returns when a refresh token issued now expires, for a session created at createdAt (both Unix milliseconds).
 func (s *Service) refreshExpiry(c *edge.Call, createdAt int64) int64 {
 	expires := c.Now.Add(s.cfg.Auth.RefreshTTL).UnixMilli()
-	return min(expires, createdAt+maxSessionAge.Milliseconds())
+	return min(expires, s.cfg.Auth.SessionDeadline(createdAt))
 }

@@ -91,7 +91,7 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 	if user == nil {
 		return SessionEnded()
 	}
-	if session.EndedAt != 0 {
+	if session.EndedAt != 0 || s.cfg.Auth.SessionDeadline(session.CreatedAt) <= c.Now.UnixMilli() {
 		return endedAnswer(session).Concerning(user.PersonalOrg, cluster.KindSession, session.ID, cluster.WhySessionEnded)
 	}
 	pair, err := s.renew(c, keys, presented, user, session, req.OrganizationID)
@@ -236,7 +236,8 @@ func (s *Service) handleListSessions(c *edge.Call) error {
 	}
 	list, next := []sessionBody{}, ""
 	for _, session := range sessions {
-		if session.ID <= after || session.EndedAt != 0 || session.ExpiresAt <= c.Now.UnixMilli() {
+		expires := s.cfg.Auth.SessionExpiry(&session)
+		if session.ID <= after || session.EndedAt != 0 || expires <= c.Now.UnixMilli() {
 			continue
 		}
 		if len(list) == limit {
@@ -245,7 +246,7 @@ func (s *Service) handleListSessions(c *edge.Call) error {
 		}
 		list = append(list, sessionBody{
 			ID: session.ID, Current: session.ID == c.Principal.SessionID, CreatedAt: web.FormatTime(session.CreatedAt), RefreshedAt: web.FormatTime(session.RefreshedAt),
-			ExpiresAt: web.FormatTime(session.ExpiresAt), UserAgent: web.TextOrNull(session.UserAgent), IP: web.TextOrNull(session.Address),
+			ExpiresAt: web.FormatTime(expires), UserAgent: web.TextOrNull(session.UserAgent), IP: web.TextOrNull(session.Address),
 		})
 	}
 	return c.WritePage(list, next)

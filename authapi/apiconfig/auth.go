@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/account/password"
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // Auth configures tokens, sessions, API keys and password hashing.
@@ -13,6 +14,7 @@ type Auth struct {
 	TokenTTL          time.Duration // lifetime of an access token, at most 24 hours; 0: DefaultTokenTTL
 	RefreshTTL        time.Duration // lifetime of a refresh token; 0: DefaultRefreshTTL
 	RefreshReuseGrace time.Duration // how long a spent refresh token may be presented again; 0: not at all
+	MaxSessionAge     time.Duration // how long after its sign-in a session ends; 0: a year
 	ServeStale        bool          // accept credentials even if this node's state is old
 	SigningAlgorithm  string        // of new signing keys: "ES256", "EdDSA" or "HS256"; "": DefaultSigningAlgorithm
 	SigningRotation   time.Duration // how often the signing key is replaced; 0: only by command
@@ -68,6 +70,19 @@ func (a Auth) WithDefaults() Auth {
 	web.SetDefault(&a.Argon2.Iterations, password.MinIterations)
 	web.SetDefault(&a.Argon2.Parallelism, password.MinParallelism)
 	return a
+}
+
+// SessionDeadline returns when a session that began at createdAt ends, however often it is refreshed. Both are Unix milliseconds.
+func (a *Auth) SessionDeadline(createdAt int64) int64 {
+	return createdAt + cmp.Or(a.MaxSessionAge, 365*24*time.Hour).Milliseconds()
+}
+
+// SessionExpiry returns when a session ends unless it is refreshed. The stored time is too late if MaxSessionAge was lowered since.
+func (a *Auth) SessionExpiry(s *state.Session) int64 {
+	if a.MaxSessionAge == 0 {
+		return s.ExpiresAt
+	}
+	return min(s.ExpiresAt, a.SessionDeadline(s.CreatedAt))
 }
 
 // DefaultCredentialCacheBytes has room for more than a million API keys and a hundred thousand tokens.

@@ -183,12 +183,13 @@ func (s *Store) lookupSession(set *policy.Set, cl *Claims, now time.Time) (*Entr
 		return nil, ErrUnknown
 	}
 	session, org := &auth.Session, auth.OrganizationID
-	if session.EndedAt != 0 || session.UserID != cl.UserID || session.ExpiresAt <= now.UnixMilli() || !auth.UserActive {
+	expires := s.cfg.Auth.SessionExpiry(session)
+	if session.EndedAt != 0 || session.UserID != cl.UserID || expires <= now.UnixMilli() || !auth.UserActive {
 		return nil, failedSession(cl)
 	}
 	// Keep the claims' strings: the session's strings would keep its whole record in memory.
 	cred := &Entry{
-		ValidTo: min(cl.ExpiresAt, session.ExpiresAt),
+		ValidTo: min(cl.ExpiresAt, expires),
 		Role:    auth.Role,
 		Principal: &Principal{
 			Method: MethodJWT, UserID: cl.UserID, SessionID: cl.SessionID, OrganizationID: org, ExpiresAt: cl.ExpiresAt, TokenID: cl.TokenID,

@@ -131,6 +131,12 @@ func newTokens(cfg Config) *Tokens {
 // Issue returns a new access token. expiresAt is in Unix milliseconds, rounded down to a second. The error is
 // state.ErrUnavailable if the cluster has no signing key yet.
 func (t *Tokens) Issue(userID, sessionID, organizationID string, now time.Time) (token string, expiresAt int64, err error) {
+	return t.IssueUntil(userID, sessionID, organizationID, now, Never)
+}
+
+// IssueUntil is Issue for a session that ends at deadline, in Unix milliseconds. The token expires by then, because other services
+// check only its claims.
+func (t *Tokens) IssueUntil(userID, sessionID, organizationID string, now time.Time, deadline int64) (token string, expiresAt int64, err error) {
 	ring, err := t.current()
 	if err != nil {
 		return "", 0, err
@@ -139,7 +145,7 @@ func (t *Tokens) Issue(userID, sessionID, organizationID string, now time.Time) 
 	if key == nil {
 		return "", 0, state.ErrUnavailable
 	}
-	issued, expires := now.Unix(), now.Unix()+int64(t.ttl/time.Second)
+	issued, expires := now.Unix(), min(now.Unix()+int64(t.ttl/time.Second), deadline/1000)
 	token, err = key.token(&accessClaims{
 		Issuer: t.issuer, Subject: userID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
 		ID: web.NewID(web.IDToken, now), SessionID: sessionID, OrganizationID: organizationID, ClientID: OwnClient,

@@ -129,6 +129,7 @@ func (s *Service) ListSessions(name string) (Page[Session], error) {
 	}
 	sessions, err := s.state.SessionsOf(user.ID)
 	for _, x := range sessions {
+		x.ExpiresAt = s.cfg.Auth.SessionExpiry(&x)
 		page.Data = append(page.Data, Session{
 			ID: x.ID, UserID: x.UserID, CreatedAt: web.FormatTime(x.CreatedAt), RefreshedAt: web.FormatTime(x.RefreshedAt), ExpiresAt: web.FormatTime(x.ExpiresAt),
 			UserAgent: web.TextOrNull(x.UserAgent), IP: web.TextOrNull(x.Address),

@@ -23,6 +23,7 @@ type AuthConfig struct {
 	TokenTTL          tomlfile.Duration `toml:"token_ttl"`
 	RefreshTTL        tomlfile.Duration `toml:"refresh_ttl"`
 	RefreshReuseGrace tomlfile.Duration `toml:"refresh_reuse_grace"`
+	MaxSessionAge     tomlfile.Duration `toml:"max_session_age"`
 	MaxStaleness      tomlfile.Duration `toml:"max_staleness"`
 	OnStale           string            `toml:"on_stale"` // "refuse" (default) or "serve"
 	SigningAlgorithm  string            `toml:"signing_algorithm"`
@@ -97,6 +98,9 @@ func (v *validator) auth() {
 	if a.RefreshReuseGrace < 0 || a.RefreshReuseGrace >= a.RefreshTTL {
 		v.fail("auth.refresh_reuse_grace", "%s is negative or not shorter than %s, which is %s", a.RefreshReuseGrace, v.also("auth.refresh_ttl"), a.RefreshTTL)
 	}
+	if a.MaxSessionAge != 0 {
+		v.between("auth.max_session_age", a.MaxSessionAge, tomlfile.Duration(time.Second), 3650*day)
+	}
 	v.between("auth.max_staleness", a.MaxStaleness, tomlfile.Duration(500*time.Millisecond), tomlfile.Duration(time.Hour))
 	v.organizations("auth.introspectors", a.Introspectors)
 	if problem := credential.KeyPrefixProblem(a.KeyPrefix); problem != "" && a.KeyPrefix != "" {
@@ -145,6 +149,7 @@ func (c AuthConfig) api() authapi.AuthConfig {
 		TokenTTL:             c.TokenTTL.D(),
 		RefreshTTL:           c.RefreshTTL.D(),
 		RefreshReuseGrace:    c.RefreshReuseGrace.D(),
+		MaxSessionAge:        c.MaxSessionAge.D(),
 		ServeStale:           c.OnStale == "serve",
 		SigningAlgorithm:     c.SigningAlgorithm,
 		SigningRotation:      c.SigningRotation.D(),

@@ -318,6 +318,7 @@ func TestLoadConfig_Problems(t *testing.T) {
 		{"max_quotas", "[limits]\nmax_quotas = 0\n", 2, "limits.max_quotas: want 1 to"},
 		{"token_ttl", "[auth]\ntoken_ttl = \"-1s\"\n", 2, "auth.token_ttl: want 1s to"},
 		{"refresh before token", "[auth]\ntoken_ttl = \"2h\"\nrefresh_ttl = \"1h\"\n", 3, "auth.refresh_ttl: 1h is not longer than auth.token_ttl"},
+		{"session age", "[auth]\nmax_session_age = \"1ms\"\n", 2, "auth.max_session_age: "},
 		{"grace", "[auth]\ntoken_ttl = \"1s\"\nrefresh_ttl = \"5s\"\n", 1, "auth.refresh_reuse_grace: 10s is negative or not shorter than auth.refresh_ttl"},
 		{"negative grace", "[auth]\nrefresh_reuse_grace = \"-1s\"\n", 2, "auth.refresh_reuse_grace: -1s is negative"},
 		{"staleness", "[auth]\nmax_staleness = \"100ms\"\n", 2, "auth.max_staleness: want 500ms to 1h"},
