@@ -143,6 +143,8 @@ func largestOfAccounts() []largest {
 	user, org := largestUser(7000)
 	passwordless := user
 	passwordless.PasswordHash = ""
+	invited := user
+	invited.PasswordHash = padded(state.OneTimePrefix, 512)
 	password := state.SetPassword{UserID: ada, OldHash: longestName, NewHash: padded("new", 512), At: largestNow}
 	signIn := state.CreateSession{Session: largestSession(7000, ada), MaxSessions: 1}
 	once := state.Once{Hash: fsmtest.Hash("once"), ExpiresAt: largestNow + 60_000}
@@ -182,6 +184,10 @@ func largestOfAccounts() []largest {
 		{command: state.RegisterIdentity{User: passwordless, Organization: org, Identity: largestIdentity(0, user.ID), Session: largestSession(7000, user.ID)}},
 		{command: state.SignInByIdentity{Provider: identity.Provider, Subject: identity.Subject, Session: signIn.Session, MaxSessions: 1, Once: once}, kib: 500},
 		{command: state.LinkIdentity{Identity: largestIdentity(0, bob), SessionID: idOf("ses", 1000)}},
+		{command: state.ClaimAccount{Identity: largestIdentity(0, user.ID), OldHash: invited.PasswordHash, NewHash: longestName},
+			prepare: func(b builder) { rules.PutUser(b.Batch, &invited) }},
+		{command: state.SetEmail{UserID: user.ID, OldEmail: user.Email, NewEmail: padded("new@", 512)},
+			prepare: func(b builder) { rules.PutUser(b.Batch, &user) }},
 		{command: state.UnlinkIdentity{UserID: ada, Provider: identity.Provider}},
 		{command: state.RecordIssuers{Issuers: state.ProviderIssuers{Issuers: listOf(100, func(i int) state.Pair {
 			return state.Pair{Name: padded("", 64), Value: longestName}

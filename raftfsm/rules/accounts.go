@@ -357,6 +357,7 @@ func setPassword(b *batch.Batch, c state.SetPassword) state.Result {
 	case len(c.NewHash) > maxName:
 		return batch.Refuse(state.CodeInvalid)
 	}
+	user.Unclaimed = unclaimedAfter(b, user, c.NewHash)
 	user.PasswordHash, user.RehashedFrom = c.NewHash, ""
 	if b.Level() >= state.Level7 {
 		user.PasswordVersion++

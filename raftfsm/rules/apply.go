@@ -191,6 +191,10 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return signInByIdentity(b, c)
 	case state.LinkIdentity:
 		return linkIdentity(b, c)
+	case state.ClaimAccount:
+		return claimAccount(b, c)
+	case state.SetEmail:
+		return setEmail(b, c)
 	case state.UnlinkIdentity:
 		return unlinkIdentity(b, c)
 	case state.RecordIssuers:

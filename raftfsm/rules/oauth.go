@@ -194,6 +194,11 @@ func linkIdentity(b *batch.Batch, c state.LinkIdentity) state.Result {
 	if s == nil || s.UserID != i.UserID || s.EndedAt != 0 || s.ExpiresAt <= c.At || activeUser(b, i.UserID) == nil {
 		return batch.Refuse(state.CodeSessionEnded)
 	}
+	return addIdentity(b, i, c.Audit)
+}
+
+// addIdentity links a valid identity. The caller has checked that the account's owner asks for it.
+func addIdentity(b *batch.Batch, i state.Identity, events []state.AuditEvent) state.Result {
 	if taken := batch.Load[state.Identity](b, record.IdentityKey(i.Provider, i.Subject)); taken != nil {
 		switch {
 		case taken.UserID != i.UserID:
@@ -204,7 +209,7 @@ func linkIdentity(b *batch.Batch, c state.LinkIdentity) state.Result {
 		keepVerified(b, record.IdentityKey(i.Provider, i.Subject))
 		b.Store(record.IdentityKey(i.Provider, i.Subject), i)
 		b.Touch(state.OnAccount(i.UserID))
-		batch.Audit(b, c.Audit)
+		batch.Audit(b, events)
 		return state.Result{Count: 1}
 	}
 	prefix := record.UserIdentity.Pair(i.UserID, "")
@@ -213,7 +218,7 @@ func linkIdentity(b *batch.Batch, c state.LinkIdentity) state.Result {
 	}
 	PutIdentity(b, i)
 	b.Touch(state.OnAccount(i.UserID)) // it may have verified the user's address
-	batch.Audit(b, c.Audit)
+	batch.Audit(b, events)
 	return state.Result{Count: 1}
 }
 

@@ -39,7 +39,7 @@ var samples = []state.Command{
 	&state.RecordKeyUse{}, &state.RevokeKeyBySecret{},
 	&state.ImportAccounts{}, &state.ReplacePassword{},
 	&state.UseOnce{}, &state.RegisterIdentity{}, &state.SignInByIdentity{}, &state.LinkIdentity{}, &state.UnlinkIdentity{},
-	&state.StartSession{},
+	&state.StartSession{}, &state.ClaimAccount{}, &state.SetEmail{},
 	&state.PutSettings{},
 	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ImportSpent{}, &state.ReportLedger{},
 	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{}, &state.SetStandby{},

@@ -72,6 +72,8 @@ const (
 	TypeSignInByIdentity uint16 = 36
 	TypeLinkIdentity     uint16 = 37
 	TypeUnlinkIdentity   uint16 = 38
+	TypeClaimAccount     uint16 = 310
+	TypeSetEmail         uint16 = 311
 
 	TypePutSettings      uint16 = 41
 	TypeStartSession     uint16 = 44
@@ -126,6 +128,7 @@ var commands = table(
 	define[RegisterUser](1, 0),
 	define[SetPassword](1, narrows|essential),
 	define[ReplacePassword](1, 0),
+	define[SetEmail](7, narrows|essential),
 	define[SetSecondFactor](6, narrows|essential),
 	define[UseCode](6, 0),
 	define[SecureAccount](3, narrows|essential),
@@ -145,6 +148,7 @@ var commands = table(
 	define[RegisterIdentity](1, 0),
 	define[SignInByIdentity](1, 0),
 	define[LinkIdentity](1, 0),
+	define[ClaimAccount](7, 0),
 	define[UnlinkIdentity](1, narrows|essential),
 	define[RecordIssuers](3, 0),
 	define[UseOnce](1, 0),

@@ -181,6 +181,8 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.KeysRevokedAt = r.int()
 	case 61:
 		u.RehashedFrom = r.string()
+	case 70:
+		u.Unclaimed = r.string()
 	default:
 		r.failed = true
 	}

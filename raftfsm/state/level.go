@@ -60,6 +60,7 @@ const (
 
 	// Level7 is the level of 0.7.0.
 	//   - Some commands may exceed [MaxCommandSize].
+	//   - A user's address can change. An identity can claim an account that an operator has made, imported or reset.
 	//   - The rules take several steps to revoke a user's keys, to prune blocks, and to move an owner's quotas to a new billing day.
 	//   - A list of blocks shortens no block.
 	//   - The blocks of a list share their note. An ended session drops its user agent and spent tokens. The organizations that

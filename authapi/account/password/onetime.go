@@ -16,7 +16,7 @@ import (
 // It is stored as the user's password hash, in the form "once:<expiry in Unix milliseconds>:<PHC string>". Replacing it is an
 // ordinary compare-and-set, so it works at most once.
 const (
-	oneTimePrefix = "once:"
+	oneTimePrefix = state.OneTimePrefix
 	// OneTimeLife is how long a one-time password is valid.
 	OneTimeLife = 24 * time.Hour
 )

@@ -1,0 +1,50 @@
+package state
+
+// OneTimePrefix begins the User.PasswordHash of a one-time password.
+const OneTimePrefix = "once:"
+
+// The origins of an account that its owner has not used yet. They are stored: never change one.
+const (
+	UnclaimedCreated  = "created"
+	UnclaimedImported = "imported"
+)
+
+// UnclaimedAs returns the origin of an account that has never had an identity or a lasting password. Otherwise it returns "".
+func (u *User) UnclaimedAs(hasIdentity bool) string {
+	switch {
+	case hasIdentity:
+		return ""
+	case u.Unclaimed == "" && u.PasswordHash == "":
+		// No command removes the last way to sign in. So only an import, of any version, can have made this account.
+		return UnclaimedImported
+	}
+	return u.Unclaimed
+}
+
+// ClaimAccount links an identity without a session, and ends the user's one-time password. The person has proved either the
+// address of an unclaimed account, or that an operator gave them the one-time password.
+//
+// Refused with CodeNotFound if the user is gone or disabled, or if the proof no longer holds. Otherwise refused like LinkIdentity.
+type ClaimAccount struct {
+	Identity Identity `cbor:"1,keyasint"`
+	// ByEmail is true if the proof is Identity.Email.
+	ByEmail bool `cbor:"2,keyasint"`
+	// NewHash replaces the user's PasswordHash, which must be OldHash. No password may match it.
+	OldHash string       `cbor:"3,keyasint"`
+	NewHash string       `cbor:"4,keyasint"`
+	Audit   []AuditEvent `cbor:"5,keyasint"`
+}
+
+// SetEmail changes a user's address by compare-and-set, and frees the previous one. Refused with CodeNotFound, CodeConflict
+// (OldEmail is no longer the user's) or CodeEmailTaken.
+type SetEmail struct {
+	UserID   string `cbor:"1,keyasint"`
+	OldEmail string `cbor:"2,keyasint"`
+	NewEmail string `cbor:"3,keyasint"` // OldEmail to change only the identity
+	// Identity may name one of the user's identities, with the address that its provider reports now.
+	Identity *Identity    `cbor:"4,keyasint"`
+	Audit    []AuditEvent `cbor:"5,keyasint"`
+}
+
+func (ClaimAccount) CommandType() uint16 { return TypeClaimAccount }
+func (SetEmail) CommandType() uint16     { return TypeSetEmail }
