@@ -134,6 +134,10 @@ func (c *Call) WriteProblem(p *web.Problem) {
 	if p.Status == http.StatusTooManyRequests && p.RetryAfter > 0 || c.unfunded {
 		adviseRetry(h, p.RetryAfter)
 	}
+	if c.WantsHTML() {
+		c.writeProblemHTML(p)
+		return
+	}
 	body := p.Encode()
 	if c.speaksOpenAI() {
 		body = withOpenAIError(body, p)
@@ -164,6 +168,10 @@ func (c *Call) writeRefused() {
 	b := strconv.AppendInt(c.scratch[:0], wait, 10)
 	if wait > 0 {
 		h.SetCanonical(web.HeaderRetryAfter, b)
+	}
+	if c.WantsHTML() {
+		c.writeProblemHTML(web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", string(d.AppendRefusal(nil))))
+		return
 	}
 	b = append(b[:0], `{"type":"https://iana.org/assignments/http-problem-types#quota-exceeded","title":"Too Many Requests","status":429,`...)
 	b = d.AppendRefusal(append(b, `"detail":"`...))

@@ -23,7 +23,16 @@ func (r *Route) checkQuery(uri *fasthttp.URI) error {
 	if len(uri.QueryString()) == 0 || slices.Equal(r.Query, AnyQuery) {
 		return nil
 	}
-	return web.CheckQuery(uri.QueryArgs(), r.Query)
+	if !r.Visited {
+		return web.CheckQuery(uri.QueryArgs(), r.Query)
+	}
+	var known fasthttp.Args
+	for name, value := range uri.QueryArgs().All() {
+		if slices.Contains(r.Query, string(name)) {
+			known.AddBytesKV(name, value)
+		}
+	}
+	return web.CheckQuery(&known, r.Query)
 }
 
 // cursors names the list that c asks for: the endpoint, whose list it is, and the filters.

@@ -64,6 +64,9 @@ type Route struct {
 	verify dialect
 	// OAuth marks an OAuth endpoint. Its problems are application/json, and also have `error` and `error_description`.
 	OAuth bool
+	// Visited marks a URL that people open in a browser. A browser gets its problems as pages. Parameters that are not in Query
+	// are ignored, because mail and analytics tools add them to links.
+	Visited bool
 	// Lean marks a handler that does not use RequestID, ClientIP or Param. That saves their allocations.
 	Lean bool
 	// Foreign also admits tokens of other issuers that have Scope.
