@@ -142,7 +142,7 @@ func (s *Server) buildHandlers() {
 	s.operations = operator.New(operator.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Settings: s.edge, Sealer: cfg.Sealer,
 		Credentials: s.credentials, Passwords: s.passwords, Accounts: s.accounts, Acceptor: s.acceptor, Clock: cfg.Clock,
-		NodeID: cfg.NodeID, ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers,
+		NodeID: cfg.NodeID, ClockConfirmed: cfg.ClockConfirmed, RecordIssuers: s.providers.RecordIssuers, OneTimeLinks: s.providers.OneTimeLinks,
 		Owners: s.owners, KeyUsage: keyUsage, HandlerTimeout: handlerTimeout, Auth: cfg.Auth,
 	})
 	s.explain = &explain.Service{

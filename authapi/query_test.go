@@ -31,7 +31,9 @@ func TestQuery_UnknownParameters(t *testing.T) {
 		if strings.HasPrefix(r.Pattern, "/api/v1/limits/") || strings.HasPrefix(r.Pattern, apitest.KeyVerifyPath) {
 			credential = key
 		}
-		refused(r.Method, path+"?organisation_id=x", credential, "organisation_id", "is not known")
+		if r.Pattern != "/api/v1/auth/{provider}" { // mail tools add parameters to this link
+			refused(r.Method, path+"?organisation_id=x", credential, "organisation_id", "is not known")
+		}
 		for _, name := range r.Query {
 			if name != "redirect_uri" { // which has a code of its own
 				refused(r.Method, path+"?"+name+"=1&"+name+"=1", credential, name, "is there twice")

@@ -326,11 +326,14 @@ func TestNoPasswords(t *testing.T) {
 		x.Want(x.Send("POST", "/api/v1/auth/"+call, token, object{}), 403, "passwords_disabled")
 	}
 	x.Want(x.Send("DELETE", "/api/v1/auth/identities/google", token, nil), 409, "last_sign_in")
-	_, create := x.Server.CreateUser(t.Context(), authapi.Operator{}, "bob", "bob@example.com")
+	created, create := x.Server.CreateUser(t.Context(), authapi.Operator{}, "bob", "bob@example.com")
 	_, reset := x.Server.IssueResetCode(t.Context(), authapi.Operator{}, "ada")
-	_, set := x.Server.SetOneTimePassword(t.Context(), authapi.Operator{}, "ada")
-	if create == nil || reset == nil || set == nil {
-		t.Errorf("an operator got a password that cannot work: %v, %v, %v", create, reset, set)
+	replaced, set := x.Server.SetOneTimePassword(t.Context(), authapi.Operator{}, "bob")
+	if create != nil || set != nil || reset == nil {
+		t.Errorf("create: %v, set a password: %v, reset code: %v; want only the reset code to be refused", create, set, reset)
+	}
+	if created.Password != "" || replaced.Password != "" {
+		t.Errorf("an operator got the passwords %q and %q, want none because they cannot work", created.Password, replaced.Password)
 	}
 	enrol(x.API, token)
 	if made, err := x.Server.ResetPassword(t.Context(), authapi.Operator{}, "ada", authapi.Cleanup{SecondFactor: true}); err != nil || made.Password != "" {

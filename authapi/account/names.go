@@ -10,6 +10,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
+// EventEmailChanged is the audit event for a new address. It names no address, because events outlast a deleted account.
+const EventEmailChanged = "user.email_changed"
+
 // UserWithEmail finds the account that has an address, nil if there is none.
 func (s *Service) UserWithEmail(address string) (*state.User, error) {
 	for _, form := range web.EmailForms(address) {

@@ -37,6 +37,8 @@ type User struct {
 	Organizations []Membership `json:"organizations"` // by id
 	// SecondFactor is true if sign-ins need a code.
 	SecondFactor bool `json:"second_factor,omitempty"`
+	// Identities are the accounts at providers that sign in as this user.
+	Identities []account.IdentityBody `json:"identities,omitempty"`
 }
 
 // Membership is one organization of a user.
@@ -54,6 +56,8 @@ type OneTimePassword struct {
 	Username  string `json:"username"`
 	Password  string `json:"password"` // shown here only; "" if passwords are turned off
 	ExpiresAt string `json:"expires_at"`
+	// Links has a URL for each provider. Instead of using the password, the user can open one to link an identity.
+	Links []string `json:"links,omitempty"`
 	// Stays lists the identities and keys that still work.
 	Stays account.StandingAccess `json:"stays"`
 	// Unfinished says which parts of the cleanup have failed after the password was replaced.
@@ -134,6 +138,13 @@ func (s *Service) operatorUser(user *state.User) (User, error) {
 		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: web.FormatTime(user.CreatedAt), DisabledAt: web.TimeOrNull(user.DisabledAt),
 		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []Membership{}, SecondFactor: user.FactorAt != 0,
 	}
+	identities, err := s.state.IdentitiesOf(user.ID)
+	if err != nil {
+		return u, err
+	}
+	for i := range identities {
+		u.Identities = append(u.Identities, account.NewIdentityBody(&identities[i]))
+	}
 	memberships, err := s.state.MembershipsOf(user.ID)
 	if err != nil {
 		return u, err
@@ -209,9 +220,10 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if user.DisabledAt != 0 {
 		return OneTimePassword{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable the user first")
 	}
-	// Without passwords, only the cleanup has a use. Unlinking would take away the last way to sign in.
-	if s.cfg.Auth.NoPasswords && (cleanup.Identities || cleanup == account.Cleanup{}) {
-		return OneTimePassword{}, errNoPasswords()
+	if s.cfg.Auth.NoPasswords && cleanup.Identities {
+		if err := s.needClaims(ctx); err != nil {
+			return OneTimePassword{}, operatorError(err)
+		}
 	}
 	secret, hash, err := s.newOneTime(ctx)
 	if err != nil {
@@ -219,6 +231,10 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	}
 	now := s.clock()
 	until := now.Add(password.OneTimeLife).UnixMilli()
+	links, err := s.cfg.OneTimeLinks(user.ID, password.OneTimeHash(hash, until))
+	if err != nil {
+		return OneTimePassword{}, operatorError(err)
+	}
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 		return by.event(now, name, organizationID, subjectType, subjectID, detail...)
 	}
@@ -233,7 +249,7 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 		return OneTimePassword{}, operatorError(err)
 	}
 	// The previous password is gone, so nothing may keep the new one from the operator.
-	made := OneTimePassword{UserID: user.ID, Username: user.Username, Password: secret, ExpiresAt: web.FormatTime(until), Stays: stays}
+	made := OneTimePassword{UserID: user.ID, Username: user.Username, Password: secret, ExpiresAt: web.FormatTime(until), Links: links, Stays: stays}
 	if s.cfg.Auth.NoPasswords {
 		made.Password = ""
 	}
@@ -264,7 +280,7 @@ func (s *Service) removeFactor(ctx context.Context, by Operator, userID string) 
 }
 
 func errNoPasswords() *web.Problem {
-	return web.NewProblem(http.StatusConflict, "conflict", "auth.passwords is false, so users can register and sign in only through a provider")
+	return web.NewProblem(http.StatusConflict, "conflict", "auth.passwords is false, so users sign in only through a provider; `sluice user set-password` prints a one-time link")
 }
 
 // SetPlan assigns a configured plan to an organization. An empty plan removes the assignment.

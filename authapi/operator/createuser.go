@@ -15,17 +15,14 @@ type CreatedUser struct {
 	UserID         string `json:"user_id"`
 	Username       string `json:"username"`
 	Email          string `json:"email"`
-	OrganizationID string `json:"organization_id"` // the personal one
-	Password       string `json:"password"`        // a one-time password, shown here only
-	ExpiresAt      string `json:"expires_at"`      // of the password
+	OrganizationID string `json:"organization_id"`      // the personal one
+	Password       string `json:"password"`             // a one-time password, shown here only; "" if passwords are turned off
+	ExpiresAt      string `json:"expires_at,omitempty"` // of the password
 }
 
-// CreateUser creates an account, even if registration is closed. The account gets a one-time password, so the operator never
-// knows the password that the user keeps.
+// CreateUser creates an account, even if registration is closed. The first identity with its address can claim it. Unless
+// passwords are off, it also gets a one-time password, so the operator never knows the password that the user keeps.
 func (s *Service) CreateUser(ctx context.Context, by Operator, username, email string) (CreatedUser, error) {
-	if s.cfg.Auth.NoPasswords {
-		return CreatedUser{}, errNoPasswords()
-	}
 	username, email, wrong := account.CheckNames(username, email)
 	if err := web.InvalidFields(wrong); err != nil {
 		return CreatedUser{}, err
@@ -33,25 +30,46 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 	if err := s.accounts.CheckLegacyEmail(email); err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
-	secret, hash, err := s.newOneTime(ctx)
-	if err != nil {
-		return CreatedUser{}, operatorError(err)
+	now := s.clock()
+	at, org := now.UnixMilli(), web.NewID(web.IDOrganization, now)
+	user := state.User{ID: web.NewID(web.IDUser, now), Username: username, Email: email, CreatedAt: at, PersonalOrg: org}
+	made := CreatedUser{UserID: user.ID, Username: username, Email: email, OrganizationID: org}
+	if s.cfg.Auth.NoPasswords {
+		if err := s.needClaims(ctx); err != nil {
+			return CreatedUser{}, operatorError(err)
+		}
+	} else {
+		secret, hash, err := s.newOneTime(ctx)
+		if err != nil {
+			return CreatedUser{}, operatorError(err)
+		}
+		until := now.Add(password.OneTimeLife).UnixMilli()
+		user.PasswordHash = password.OneTimeHash(hash, until)
+		made.Password, made.ExpiresAt = secret, web.FormatTime(until)
+	}
+	if s.state.Level() >= state.Level7 {
+		user.Unclaimed = state.UnclaimedCreated
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	now := s.clock()
-	at, until := now.UnixMilli(), now.Add(password.OneTimeLife).UnixMilli()
-	user, org := web.NewID(web.IDUser, now), web.NewID(web.IDOrganization, now)
-	_, err = s.cluster.Propose(ctx, state.RegisterUser{
-		User:         state.User{ID: user, Username: username, Email: email, PasswordHash: password.OneTimeHash(hash, until), CreatedAt: at, PersonalOrg: org},
-		Organization: state.Organization{ID: org, Name: username, Personal: true, CreatedAt: at, CreatedBy: user},
+	_, err := s.cluster.Propose(ctx, state.RegisterUser{
+		User:         user,
+		Organization: state.Organization{ID: org, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID},
 		Audit: cluster.InOrder(
-			by.event(now, "user.registered", org, cluster.KindUser, user),
+			by.event(now, "user.registered", org, cluster.KindUser, user.ID),
 			by.event(now, "organization.created", org, cluster.KindOrganization, org),
 		),
 	})
 	if err != nil {
 		return CreatedUser{}, operatorError(err)
 	}
-	return CreatedUser{UserID: user, Username: username, Email: email, OrganizationID: org, Password: secret, ExpiresAt: web.FormatTime(until)}, nil
+	return made, nil
+}
+
+// needClaims returns an error unless the cluster knows [state.ClaimAccount]. Without passwords, no other way leads into an account
+// that has no identity.
+func (s *Service) needClaims(ctx context.Context) error {
+	ctx, cancel := s.operatorContext(ctx)
+	defer cancel()
+	return s.cluster.NeedLevel(ctx, asOperator, s.state.Level(), state.Level7)
 }

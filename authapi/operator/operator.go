@@ -57,6 +57,9 @@ type Config struct {
 	RecordIssuers  func(context.Context) error // records the providers' issuers; part of each round of upkeep
 	HandlerTimeout time.Duration               // bounds one command
 
+	// OneTimeLinks returns the URLs that link an identity in exchange for a one-time password.
+	OneTimeLinks func(userID, passwordHash string) ([]string, error)
+
 	Auth apiconfig.Auth
 }
 

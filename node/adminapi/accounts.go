@@ -18,6 +18,7 @@ var (
 	EnableUser     = post[UserStateRequest, operator.User]("/v1/users/{user}/enable", Operate)
 	ResetPassword  = post[PasswordRequest, operator.OneTimePassword]("/v1/users/{user}/password", Operate)
 	IssueResetCode = post[struct{}, operator.ResetCode]("/v1/users/{user}/reset-code", Operate)
+	SetEmail       = post[EmailRequest, operator.User]("/v1/users/{user}/email", Operate)
 	ListSessions   = get[operator.Page[operator.Session]]("/v1/users/{user}/sessions", Read)
 	EndSession     = post[NoteRequest, struct{}]("/v1/sessions/{session}/end", Operate)
 )
@@ -62,6 +63,11 @@ type UserRequest struct {
 
 // UserStateRequest is the body of [DisableUser] and [EnableUser].
 type UserStateRequest = NoteRequest
+
+// EmailRequest is the body of [SetEmail].
+type EmailRequest struct {
+	Email string `json:"email"`
+}
 
 // PasswordRequest is the body of [ResetPassword]. It selects what is revoked together with the old password.
 type PasswordRequest struct {

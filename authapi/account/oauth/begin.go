@@ -2,6 +2,8 @@ package oauth
 
 import (
 	"net/http"
+	"net/netip"
+	"net/url"
 	"strings"
 
 	"sluice/authapi/edge"
@@ -21,7 +23,8 @@ type target struct {
 	takeEmail bool   // of a sign-in only; see signIn
 	challenge string // the client's own code_challenge, of a sign-in only: a link returns nothing that is worth stealing
 
-	organization string // of a sign-in only; see signIn
+	organization string     // of a sign-in only; see signIn
+	hints        url.Values // parameters that the provider gets
 }
 
 // checkTarget refuses everything that the configuration does not allow, and settles the mode. user is the caller, or nil if not
@@ -50,7 +53,10 @@ func (s *Service) checkTarget(c *edge.Call, p *provider, t *target, user *state.
 	return nil
 }
 
-var signInQuery = []string{"redirect_uri", "response_mode", "state", "code_challenge", "code_challenge_method", "take_email", "organization_id"}
+var signInQuery = []string{
+	"redirect_uri", "response_mode", "state", "code_challenge", "code_challenge_method", "take_email", "organization_id",
+	"prompt", "login_hint", "link_code",
+}
 
 // queryTarget reads the target from the query.
 func queryTarget(c *edge.Call) (target, error) {
@@ -66,6 +72,16 @@ func queryTarget(c *edge.Call) (target, error) {
 	if t.takeEmail = take == "true"; take != "" && take != "true" && take != "false" {
 		return t, web.Invalid("take_email", "must be true or false")
 	}
+	t.hints = url.Values{}
+	for _, name := range []string{"prompt", "login_hint"} {
+		value := c.Query(name)
+		if len(value) > maxClientState {
+			return t, web.Invalid(name, "must be up to 512 bytes")
+		}
+		if value != "" {
+			t.hints.Set(name, value)
+		}
+	}
 	return t, nil
 }
 
@@ -78,7 +94,7 @@ func single(c *edge.Call, name string) (value string, ok bool) {
 	return string(values[0]), len(values) == 1
 }
 
-// handleBeginSignIn sends the browser to a provider. It makes no network call and writes nothing.
+// handleBeginSignIn sends the browser to a provider. It does not call the provider, and writes nothing.
 func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	x := s.clients.Load()
 	p, err := x.provider(c.Param(0))
@@ -99,12 +115,50 @@ func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	if err := s.accounts.CheckChoice(t.organization); err != nil {
 		return err
 	}
-	address, err := s.begin(c, p, t, "", "")
+	if address := s.atPublicHost(c, p); address != "" {
+		redirect(c, address)
+		return nil
+	}
+	link, err := s.openLinkCode(c, p)
+	if err != nil {
+		return err
+	}
+	address, err := s.begin(c, p, t, link)
 	if err != nil {
 		return err
 	}
 	redirect(c, address)
 	return nil
+}
+
+// movedParameter marks a request that atPublicHost has redirected. Without it, a proxy that rewrites Host would cause a loop.
+const movedParameter = "sluice_moved"
+
+// atPublicHost returns the request's URL at the public host, if the callback would not get a cookie that is set here. Otherwise
+// it returns "". Cookies ignore ports.
+func (s *Service) atPublicHost(c *edge.Call, p *provider) string {
+	public, err := url.Parse(s.cfg.HTTP.PublicURL)
+	if err != nil || public.Host == "" || c.Query(movedParameter) != "" {
+		return ""
+	}
+	host := (&url.URL{Host: c.ClientHost()}).Hostname()
+	_, err = netip.ParseAddr(host)
+	programAtNode := err == nil && !c.WantsHTML() // it has chosen a node by its address, and passes the cookie on by itself
+	if programAtNode || strings.EqualFold(host, public.Hostname()) {
+		return ""
+	}
+	query := url.Values{movedParameter: {"true"}}
+	for _, name := range signInQuery {
+		if value := c.Query(name); value != "" {
+			query.Set(name, value)
+		}
+	}
+	return s.signInURL(p.Name, query)
+}
+
+// signInURL returns the URL that begins a sign-in. Without a public URL, it returns only the path and the query.
+func (s *Service) signInURL(provider string, query url.Values) string {
+	return strings.TrimRight(s.cfg.HTTP.PublicURL, "/") + authPath + "/" + provider + "?" + query.Encode()
 }
 
 // linkRequest is a target with the password for reauthentication.
@@ -141,15 +195,15 @@ func (s *Service) handleBeginLink(c *edge.Call) error {
 	if err := s.accounts.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
-	address, err := s.begin(c, p, req.target, c.Principal.UserID, c.Principal.SessionID)
+	address, err := s.begin(c, p, req.target, linking{UserID: c.Principal.UserID, SessionID: c.Principal.SessionID})
 	if err != nil {
 		return err
 	}
 	return c.WriteJSON(http.StatusOK, linkResponse{AuthorizationURL: address, ExpiresAt: web.FormatTime(c.Now.Add(stateLife).UnixMilli())})
 }
 
-// begin starts a sign-in, or a link if userID is set. It sets the cookie and returns the provider's authorization URL.
-func (s *Service) begin(c *edge.Call, p *provider, t target, userID, sessionID string) (string, error) {
+// begin starts a sign-in, or a link if link names a user. It sets the cookie and returns the provider's authorization URL.
+func (s *Service) begin(c *edge.Call, p *provider, t target, link linking) (string, error) {
 	e, err := p.endpoints()
 	if err != nil {
 		return "", err
@@ -158,11 +212,11 @@ func (s *Service) begin(c *edge.Call, p *provider, t target, userID, sessionID s
 	st.Callback = s.callbackURL(c, p)
 	st.Return, st.Mode, st.Client = t.RedirectURI, t.ResponseMode, t.State
 	st.Challenge, st.TakeEmail, st.Organization = t.challenge, t.takeEmail, t.organization
-	st.UserID, st.SessionID = userID, sessionID
+	st.linking = link
 	if err := s.keepSignIn(c, p, st, text); err != nil {
 		return "", err
 	}
-	return p.authorizationURL(e, st, text), nil
+	return p.authorizationURL(e, st, text, t.hints), nil
 }
 
 // callbackURL returns the URL to which the provider sends the browser back. Without a public URL it uses the Host header. A

@@ -13,9 +13,6 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// maxProviderCode bounds the code that a provider gives, in bytes.
-const maxProviderCode = 2048
-
 // handleCallback finishes what any node began. Until the state is known to be this browser's there is nowhere to send the
 // browser; afterwards it goes back where it came from, with tokens, a code, or the reason why there are none.
 func (s *Service) handleCallback(c *edge.Call) error {
@@ -38,7 +35,7 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	}
 	if st == nil {
 		noteFailure(c, p.Name, reason, nil)
-		return errState("this sign-in did not start in this browser, or has expired; start again")
+		return errState("this sign-in has finished or expired, or did not start in this browser under this host name; start again")
 	}
 	e, err := p.endpoints()
 	if err != nil {
@@ -81,7 +78,7 @@ func answered(ctx context.Context, p *provider, e *endpoints, st *signIn, code, 
 		return nil, &providerError{web.NewProblem(http.StatusForbidden, "provider_denied", "the sign-in was denied at the provider"), "denied", nil}
 	case failure != "":
 		return nil, failedAt("provider_refused", errors.New(plainCode(failure)))
-	case code == "" || len(code) > maxProviderCode:
+	case code == "":
 		return nil, &providerError{errInvalidCode(), "invalid_code", nil}
 	}
 	return p.identify(ctx, e, st, code)

@@ -55,10 +55,11 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 		email = normal // as the account's own address is
 	}
 	identity := s.newIdentity(c, p, who, user.ID, email)
-	_, err = s.cluster.Propose(ctx, state.LinkIdentity{
-		Identity: identity, SessionID: st.SessionID, At: c.Now.UnixMilli(),
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event(account.EventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name, "subject", who.subject))},
-	})
+	if st.OneTime != "" {
+		err = s.spendLink(ctx, c, user, st.OneTime, identity)
+	} else {
+		_, err = s.cluster.Propose(ctx, state.LinkIdentity{Identity: identity, SessionID: st.SessionID, At: c.Now.UnixMilli(), Audit: linked(c, user, identity)})
+	}
 	if cluster.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has an identity from this provider; unlink that identity first")
 	}
@@ -69,7 +70,17 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 		returnTo(c, st, "linked", p.Name)
 		return nil
 	}
+	if st.OneTime != "" && c.WantsHTML() {
+		c.WriteHTML(http.StatusOK, "Your account is linked", "Open the application, and sign in with "+p.Name+". Your user name is "+user.Username+".")
+		return nil
+	}
 	return c.WriteJSON(http.StatusOK, account.NewIdentityBody(&identity))
+}
+
+// linked returns the audit event of a new identity. more holds further pairs of name and value.
+func linked(c *edge.Call, user *state.User, i state.Identity, more ...string) []state.AuditEvent {
+	detail := append([]string{"provider", i.Provider, "subject", i.Subject}, more...)
+	return []state.AuditEvent{cluster.ByUser(user.ID, c.Event(account.EventIdentityLinked, user.PersonalOrg, cluster.KindUser, user.ID, detail...))}
 }
 
 type unlinkRequest struct {

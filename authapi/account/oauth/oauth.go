@@ -19,7 +19,8 @@
 // An identity is a provider, an issuer and a subject. A new identity gets an account without a password if its e-mail address
 // is verified or trusted, and no account has that address.
 //
-// An identity is never linked to an account because their e-mail addresses match. Otherwise whoever registered an address first
+// A matching address links an identity only to an account that an operator made or imported, and that has never been used (claim.go).
+// Any other account needs its session or an operator's one-time link (onetimelink.go). Otherwise whoever registered an address first
 // would share the account with its real owner, and a provider could open other people's accounts. The owner can claim the
 // address, but only on request: most people in that situation own both accounts and want to link them. The other account is
 // kept, because its address may be a typing mistake.
@@ -85,8 +86,8 @@ func New(cfg Config) *Service {
 // Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
-		{Method: "GET", Pattern: authPath + "/{provider}", Handle: s.handleBeginSignIn, Layer: edge.LayerSignIn, Query: signInQuery, Claims: s.hasProvider},
-		{Method: "GET", Pattern: authPath + "/{provider}/callback", Handle: s.handleCallback, Layer: edge.LayerSignIn, Query: edge.AnyQuery},
+		{Method: "GET", Pattern: authPath + "/{provider}", Handle: s.handleBeginSignIn, Layer: edge.LayerSignIn, Query: signInQuery, Claims: s.hasProvider, Visited: true},
+		{Method: "GET", Pattern: authPath + "/{provider}/callback", Handle: s.handleCallback, Layer: edge.LayerSignIn, Query: edge.AnyQuery, Visited: true},
 		{Method: "POST", Pattern: authPath + "/exchange", Handle: s.handleExchange, Layer: edge.LayerSignIn},
 		{Method: "GET", Pattern: authPath + "/identities", Handle: s.handleListIdentities, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "POST", Pattern: authPath + "/identities/{provider}/link", Handle: s.handleBeginLink, Layer: edge.LayerManaging, Auth: edge.AuthJWT},

@@ -232,10 +232,16 @@ func (p *provider) config(e *endpoints, callback string) *oauth2.Config {
 }
 
 // authorizationURL returns where the browser goes.
-func (p *provider) authorizationURL(e *endpoints, st *signIn, state string) string {
+func (p *provider) authorizationURL(e *endpoints, st *signIn, state string, hints url.Values) string {
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(st.Verifier)}
 	if p.Kind == KindOIDC {
 		options = append(options, oidc.Nonce(st.Nonce))
+	}
+	for name := range hints {
+		options = append(options, oauth2.SetAuthURLParam(name, hints.Get(name)))
+	}
+	if p.Kind == KindGitHub && hints.Has("login_hint") { // GitHub has its own name for it
+		options = append(options, oauth2.SetAuthURLParam("login", hints.Get("login_hint")))
 	}
 	return p.config(e, st.Callback).AuthCodeURL(state, options...)
 }

@@ -15,7 +15,13 @@ import (
 )
 
 func errEmailInUse() *web.Problem {
-	return web.NewProblem(http.StatusConflict, "email_in_use", "an account has this e-mail address already: sign in to it another way, and link this identity to it; if the account is not yours, take_email=true claims the address")
+	return web.NewProblem(http.StatusConflict, "email_in_use", "an account has this e-mail address already: sign in to it another way, and link this identity to it, or ask an operator for a one-time link; if the account is not yours, take_email=true claims the address")
+}
+
+// errNoAccount is the same whether or not an account has the person's address.
+func errNoAccount() *web.Problem {
+	return web.NewProblem(http.StatusForbidden, "registration_closed",
+		"this identity has no account, and registration is closed; ask an operator for an account with your verified address, or for a one-time link to the account that you have")
 }
 
 func errEmailNotVerified() *web.Problem {
@@ -53,7 +59,7 @@ func (s *Service) finishSignIn(ctx context.Context, c *edge.Call, p *provider, s
 // signInPerson creates a session for the user who has the identity. If no user has it, it registers one.
 func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) (*account.TokensBody, error) {
 	for range 3 {
-		user, err := s.userWith(c, p, who.subject)
+		user, err := s.accountOf(ctx, c, p, who)
 		if err != nil {
 			return nil, err
 		}
@@ -70,6 +76,9 @@ func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, s
 		pair, err = s.signInUserWith(ctx, c, p.Name, who.subject, user, st.Organization, "", state.Once{})
 		if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 			continue // taken away, or given to another, meanwhile
+		}
+		if err == nil {
+			s.followEmail(ctx, c, user, p.Name, who.subject, s.currentEmail(ctx, c, p, who))
 		}
 		return pair, err
 	}
@@ -119,8 +128,8 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 // registerPerson creates an account with the e-mail address that the provider has verified. If another account has that
 // address, only its owner can link the two.
 func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
-	if err := s.accounts.MayRegister(); err != nil {
-		return nil, err
+	if s.accounts.MayRegister() != nil {
+		return nil, errNoAccount()
 	}
 	if st.Organization != "" {
 		return nil, account.NotAMember() // a new account would not be a member
@@ -186,7 +195,7 @@ func randomEnding() string {
 
 // finishWithCode answers with a code, which the client's server or page exchanges for the tokens.
 func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person) error {
-	user, err := s.userWith(c, p, who.subject)
+	user, err := s.accountOf(ctx, c, p, who)
 	if err != nil {
 		return err
 	}
@@ -214,7 +223,7 @@ func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider,
 	}
 	code, err := keys.SealOAuth(purposeCode, exchangeCode{
 		Provider: p.Name, Subject: who.subject, UserID: user.ID, ExpiresAt: c.Now.Add(life).UnixMilli(), Challenge: st.Challenge,
-		Organization: st.Organization,
+		Organization: st.Organization, Email: s.currentEmail(ctx, c, p, who),
 	})
 	if err != nil {
 		return err
@@ -291,6 +300,7 @@ func (s *Service) handleExchange(c *edge.Call) error {
 	case err != nil:
 		return err
 	}
+	s.followEmail(ctx, c, user, code.Provider, code.Subject, code.Email)
 	return s.accounts.WritePair(c, pair, pair.Session, cookies)
 }
 

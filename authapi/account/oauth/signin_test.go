@@ -76,7 +76,7 @@ func TestOAuth_GitHub(t *testing.T) {
 	if got := x.IDP.Requests("/user/emails"); got != 1 {
 		t.Errorf("asked for e-mails %d times", got)
 	}
-	// An identity that is known needs no e-mail, so that nothing is asked that may fail.
+	// An identity that is known signs in even if its address cannot be read.
 	x.IDP.Fail(idp.Faults{EmailsStatus: 500})
 	if got := x.WantUser(fragment(t, x.SignIn(b, "github", apitest.SignInQuery(apitest.ReturnTo, ""))).Get("token"), "octo-cat"); got != id {
 		t.Errorf("another user: %s, want %s", got, id)

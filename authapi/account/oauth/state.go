@@ -41,6 +41,7 @@ const (
 	clockAhead = 30 * time.Second
 
 	purposeCode  = "code"
+	purposeLink  = "link"
 	purposeState = "state " // and the provider's name
 
 	onceState = "oauth_state"
@@ -66,11 +67,17 @@ type signIn struct {
 	Challenge string `json:"h,omitempty"` // the client's own; see exchangeCode
 	TakeEmail bool   `json:"e,omitempty"` // the new account may get an address that another one has
 	At        int64  `json:"t"`           // Unix milliseconds
-	// For a link: the user and the session that began it.
-	UserID    string `json:"u"`
-	SessionID string `json:"i"`
+	linking
 	// Organization is the id of the organization that the tokens will speak for; "" for the personal one.
 	Organization string `json:"o,omitempty"`
+}
+
+// linking names the user who gets the identity, and one proof that this user has asked for it. It is empty for a sign-in.
+type linking struct {
+	UserID    string `json:"u"`
+	SessionID string `json:"i"`
+	// OneTime is the [state.HashDigest] of the one-time password that came with an operator's link.
+	OneTime string `json:"p,omitempty"`
 }
 
 // expiresAt returns when the sign-in is over, Unix milliseconds.
@@ -102,6 +109,7 @@ type exchangeCode struct {
 	UserID    string `json:"u"`
 	ExpiresAt int64  `json:"t"`           // Unix milliseconds
 	Challenge string `json:"h,omitempty"` // only its verifier exchanges the code; "": whoever has the code
+	Email     string `json:"e,omitempty"` // see Service.currentEmail
 	// Organization is the id of the organization that the tokens will speak for; "" for the personal one.
 	Organization string `json:"o,omitempty"`
 }

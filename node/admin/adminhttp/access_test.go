@@ -129,6 +129,7 @@ var adminRoles = map[string]adminapi.Role{
 	"POST /v1/users/{user}/disable":                     adminapi.Operate,
 	"POST /v1/users/{user}/enable":                      adminapi.Operate,
 	"POST /v1/users/{user}/password":                    adminapi.Operate,
+	"POST /v1/users/{user}/email":                       adminapi.Operate,
 	"POST /v1/users/{user}/reset-code":                  adminapi.Operate,
 	"POST /v1/organizations/{organization}/plan":        adminapi.Operate,
 	"GET /v1/audit":                                     adminapi.Read,

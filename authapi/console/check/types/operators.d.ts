@@ -71,7 +71,7 @@ interface Figures {
 }
 
 type User = Schemas['User'] & { disabled_at: string | null; deleted_at: string | null; organizations: { id: string; name: string; role: Role }[] };
-type OneTimePassword = { username: string; password: string; expires_at: string };
+type OneTimePassword = { username: string; password: string; expires_at?: string; links?: string[] };
 type SettingsVersion = { version: number; applied_at: string | null; bytes: number; restores: number | null; address: string };
 type Settings = SettingsVersion & { text: string; in_force?: string; problem?: string };
 type SettingsPlan = { version: number; same: boolean; changes: { key: string; from: string | null; to: string | null }[]; notes: string[] };

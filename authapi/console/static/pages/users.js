@@ -42,10 +42,15 @@ export const user = component((/** @type {Place} */ { id }) => {
 });
 
 /** @param {OneTimePassword} made */
-const passwordOnce = ({ username, password, expires_at }) => [
-  note(`Give this password to ${username}. It works once, until ${moment(expires_at)}. It is not shown again.`, 'warn'),
-  copyable({ label: 'One-time password', text: password }),
-];
+const passwordOnce = ({ username, password, expires_at, links = [] }) => {
+  if (!expires_at) return `${username} can now sign in through a provider.`;
+  const secret = links.length > 0 ? 'one of these' : 'this password';
+  return [
+    note(`Give ${secret} to ${username}. It works once, until ${moment(expires_at)}. It is not shown again.`, 'warn'),
+    password !== '' && copyable({ label: 'One-time password', text: password }),
+    links.map((text) => copyable({ label: 'One-time link to a provider', text })),
+  ];
+};
 
 const create = () => change({
   title: 'New user', action: 'Create',
@@ -57,7 +62,7 @@ const create = () => change({
 
 /** @param {User} p */
 const resetPassword = ({ id, username }) => change({
-  title: `Reset the password of ${username}`, action: 'Reset password', danger: true, effect: 'The password and all sessions end. You get a one-time password to pass on.',
+  title: `Reset the password of ${username}`, action: 'Reset password', danger: true, effect: 'The password and all sessions end. You get a one-time password or link to pass on.',
   call: () => admin('POST /v1/users/{id}/password', { path: { id } }),
   command: () => shell('sluice', 'user', 'set-password', id),
   done: passwordOnce,

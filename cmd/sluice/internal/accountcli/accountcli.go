@@ -21,13 +21,14 @@ import (
 
 // UserCommand is `sluice user`.
 type UserCommand struct {
-	Create      userCreateCommand   `cmd:"" help:"Create an account, and print its one-time password."`
+	Create      userCreateCommand   `cmd:"" help:"Create an account. Its owner signs in with the printed one-time password, or through a provider."`
 	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
 	Show        userShowCommand     `cmd:"" help:"Show a user and their organizations."`
 	Delete      userDeleteCommand   `cmd:"" help:"Delete a user with the organizations that the user owns alone. Their data is erased within the hour."`
 	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
 	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
-	SetPassword userPasswordCommand `cmd:"" help:"Give a user a one-time password, and print it."`
+	SetPassword userPasswordCommand `cmd:"" help:"End a user's sessions and password. Print a one-time password, and a one-time link for each provider."`
+	SetEmail    userEmailCommand    `cmd:"" help:"Correct a user's e-mail address."`
 	ResetCode   userResetCommand    `cmd:"" help:"Print a code with which a user can set a new password. The old password works until then."`
 }
 
@@ -49,6 +50,10 @@ type userCreateCommand struct {
 func (c *userCreateCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.CreateUser, adminapi.UserRequest{Username: c.Username, Email: c.Email}, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, made operator.CreatedUser) error {
+		if made.Password == "" {
+			_, err := fmt.Fprintf(w, "%s (%s, organization %s) signs in through a provider, as %s\n", made.Username, made.UserID, made.OrganizationID, made.Email)
+			return err
+		}
 		_, err := fmt.Fprintf(w, "%s\n%s (%s, organization %s) signs in with it once, until %s, with new_password beside it\n",
 			made.Password, made.Username, made.UserID, made.OrganizationID, made.ExpiresAt)
 		return err
@@ -87,12 +92,22 @@ func writeUser(w io.Writer, u operator.User) error {
 	if err := writeUserLine(w, &u); err != nil {
 		return err
 	}
+	if len(u.Identities) > 0 {
+		fmt.Fprintln(w, "signs in with these identities:")
+		writeIdentities(w, u.Identities)
+	}
 	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(table, "ORGANIZATION\tROLE\tPERSONAL\tPLAN\tNAME")
 	for _, o := range u.Organizations {
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", o.ID, o.Role, shell.YesNo(o.Personal), shell.OrDash(shell.TextOf(o.Plan)), o.Name)
 	}
 	return table.Flush()
+}
+
+func writeIdentities(w io.Writer, identities []account.IdentityBody) {
+	for _, i := range identities {
+		fmt.Fprintf(w, "  %s %s <%s>, linked %s\n", i.Provider, i.Subject, shell.TextOf(i.Email), i.CreatedAt)
+	}
 }
 
 func writeUserLine(w io.Writer, u *operator.User) error {
@@ -174,10 +189,14 @@ func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
 	err = c.Print(env, made, func(w io.Writer) error {
 		if made.Password == "" {
 			fmt.Fprintf(w, "%s signs in through a provider; all sessions have ended\n", made.Username)
-			return writeStanding(w, made.Stays)
+		} else {
+			fmt.Fprintf(w, "%s\n%s signs in with it once, until %s, with new_password beside it; all sessions have ended\n",
+				made.Password, made.Username, made.ExpiresAt)
 		}
-		fmt.Fprintf(w, "%s\n%s signs in with it once, until %s, with new_password beside it; all sessions have ended\n",
-			made.Password, made.Username, made.ExpiresAt)
+		if len(made.Links) > 0 {
+			fmt.Fprintf(w, "to link an identity, %s opens one of these links, once, until %s; keep them as secret as a password:\n  %s\n",
+				made.Username, made.ExpiresAt, strings.Join(made.Links, "\n  "))
+		}
 		return writeStanding(w, made.Stays)
 	})
 	if err == nil && len(made.Unfinished) > 0 {
@@ -188,6 +207,21 @@ func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
 
 // revokeKeysTimeout is longer than the ten minutes after which a node stops revoking keys, so that its answer with the password arrives.
 const revokeKeysTimeout = 11 * time.Minute
+
+type userEmailCommand struct {
+	userArgument
+	Address string `arg:"" help:"New e-mail address."`
+	adminclient.Flags
+}
+
+// Run changes the address.
+func (c *userEmailCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.check(); err != nil {
+		return err
+	}
+	req := adminclient.NewRequest(adminapi.SetEmail.For(c.User), adminapi.EmailRequest{Email: c.Address}, adminclient.DefaultTimeout)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, user operator.User) error { return writeUserLine(w, &user) })
+}
 
 type userResetCommand struct {
 	userArgument
@@ -211,9 +245,7 @@ func (c *userResetCommand) Run(ctx context.Context, env shell.Env) error {
 func writeStanding(w io.Writer, a account.StandingAccess) error {
 	if len(a.Identities) > 0 {
 		fmt.Fprintln(w, "these identities still sign in to the account; --unlink-identities unlinks them:")
-		for _, i := range a.Identities {
-			fmt.Fprintf(w, "  %s %s <%s>, linked %s\n", i.Provider, i.Subject, shell.TextOf(i.Email), i.CreatedAt)
-		}
+		writeIdentities(w, a.Identities)
 	}
 	if len(a.APIKeys) > 0 {
 		fmt.Fprintln(w, "these API keys still work; --revoke-keys revokes those that the user made, and you must rotate the others:")

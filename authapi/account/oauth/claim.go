@@ -1,0 +1,73 @@
+package oauth
+
+import (
+	"context"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// accountOf returns the user who has the person's identity, or nil. A new identity first claims the account that waits for it.
+func (s *Service) accountOf(ctx context.Context, c *edge.Call, p *provider, who *person) (*state.User, error) {
+	user, err := s.userWith(c, p, who.subject)
+	if err != nil || user != nil {
+		return user, err
+	}
+	if err := s.claim(ctx, c, p, who); err != nil {
+		return nil, err
+	}
+	return s.userWith(c, p, who.subject) // also finds what another tab has claimed meanwhile
+}
+
+// claim links the identity to the unclaimed account with the person's address, if there is one.
+func (s *Service) claim(ctx context.Context, c *edge.Call, p *provider, who *person) error {
+	user, err := s.unclaimedFor(ctx, who)
+	if err != nil || user == nil {
+		return err
+	}
+	if user.DisabledAt != 0 {
+		return identityRefused(c, p.Name, user)
+	}
+	if err := s.cluster.NeedLevel(ctx, state.Actor{}, s.state.Level(), state.Level7); err != nil {
+		return err
+	}
+	identity := s.newIdentity(c, p, who, user.ID, user.Email)
+	_, err = s.cluster.Propose(ctx, state.ClaimAccount{
+		Identity: identity, ByEmail: true, OldHash: user.PasswordHash, Audit: linked(c, user, identity, "reason", "first_sign_in"),
+	})
+	if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeIdentityTaken) {
+		return nil // another request was first
+	}
+	return err
+}
+
+// unclaimedFor returns the account that the person may claim, or nil.
+func (s *Service) unclaimedFor(ctx context.Context, who *person) (*state.User, error) {
+	address, err := who.address(ctx)
+	if err != nil {
+		return nil, err
+	}
+	email, ok := web.NormalEmail(address)
+	if !ok {
+		return nil, nil
+	}
+	user, err := s.state.UserByEmail(email)
+	if err != nil || user == nil {
+		return nil, err
+	}
+	identities, err := s.state.IdentitiesOf(user.ID)
+	if err != nil {
+		return nil, err
+	}
+	switch user.UnclaimedAs(len(identities) > 0) {
+	case state.UnclaimedCreated:
+		return user, nil
+	case state.UnclaimedImported:
+		if who.verified { // TrustEmail is not enough: an import has the addresses and keys of people from anywhere
+			return user, nil
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,68 @@
+package oauth_test
+
+import (
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest/idp"
+	"sluice/raftfsm/state"
+)
+
+func wantEmails(x *apitest.OAuth, ofAccount, ofIdentity string) {
+	x.T.Helper()
+	if user, err := x.Server.FindUser(ofAccount); err != nil || user.Username != "cyra" {
+		x.T.Errorf("%s belongs to %q (%v), want cyra", ofAccount, user.Username, err)
+	}
+	if identity, _ := x.Cluster.Identity("google", "1"); identity.Email != ofIdentity {
+		x.T.Errorf("the identity has the address %s, want %s", identity.Email, ofIdentity)
+	}
+}
+
+func TestEmail_FollowsTheProvider(t *testing.T) {
+	t.Parallel()
+	x := apitest.StartOAuth(t, nil).Ready("google")
+	signInAs := func(address string, verified bool) string {
+		x.IDP.Set(idp.User{Subject: "1", Name: "cyra", Email: address, Unverified: !verified})
+		return tokenFrom(x, "google")
+	}
+	signInAs("old@example.com", true)
+	signInAs("new@example.com", false)
+	x.Cluster.SetLevel(state.Level6)
+	signInAs("new@example.com", true)
+	wantEmails(x, "old@example.com", "old@example.com")
+	x.Cluster.SetLevel(state.Level7)
+	signInAs("New@example.com", true)
+	wantEmails(x, "new@example.com", "new@example.com")
+
+	x.IDP.Set(idp.User{Subject: "2", Name: "successor", Email: "old@example.com"})
+	x.WantUser(tokenFrom(x, "google"), "successor")
+	token := signInAs("old@example.com", true)
+	wantEmails(x, "new@example.com", "old@example.com")
+	if events := x.Events(token, "?event=user.email_changed"); len(events) != 2 || events[0]["result"] != "failure" {
+		t.Errorf("the events are %v, want a change and then a failure", events)
+	}
+}
+
+func TestEmail_CorrectedByAnOperator(t *testing.T) {
+	t.Parallel()
+	x := apitest.StartOAuth(t, nil).Ready("google")
+	x.IDP.Set(idp.User{Subject: "1", Name: "cyra", Email: cyrasAddress})
+	tokenFrom(x, "google")
+	reset, err := x.Server.IssueResetCode(t.Context(), authapi.Operator{}, "cyra")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for address, accepted := range map[string]bool{"no address": false, x.Register().Email: false, "Work@example.com": true} {
+		if _, err := x.Server.SetEmail(t.Context(), authapi.Operator{Name: "olga"}, "cyra", address); (err == nil) != accepted {
+			t.Errorf("%q: the error is %v, want accepted = %t", address, err, accepted)
+		}
+	}
+	x.Want(useOneTime(x, reset.Code), 401, "invalid_credentials")
+	x.IDP.Set(idp.User{Subject: "1", Email: "private@example.com"})
+	tokenFrom(x, "google")
+	wantEmails(x, "work@example.com", "private@example.com")
+	if events := x.OperatorEvents("user.email_changed"); len(events) != 1 || events[0].ActorID != "olga" {
+		t.Errorf("the events are %+v, want one by olga", events)
+	}
+}
