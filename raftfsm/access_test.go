@@ -27,6 +27,7 @@ var leftBehind = map[string]stateParts{
 	"Members":         {kinds: []record.Kind{record.Member}},
 	"Identities":      {kinds: []record.Kind{record.Identity}},
 	"A password":      {kinds: []record.Kind{record.User}, userFields: []string{"PasswordHash"}},
+	"An address":      {userFields: []string{"Email"}},
 	"Reset codes":     {kinds: []record.Kind{record.Once}},
 	"A second factor": {userFields: []string{"FactorAt", "SealedTOTP", "RecoveryHashes"}},
 }
@@ -42,7 +43,8 @@ var grantsNothing = map[string]stateParts{
 		kinds:      []record.Kind{record.PastName, record.EarlierSecret, record.Denial, record.Block, record.BlockNote},
 		userFields: []string{"DisabledAt", "DeletedAt", "EmailVerified", "TOTPStep", "WrongCodes", "PasswordVersion", "KeysRevokedAt"},
 	},
-	"of no use without a credential": {kinds: []record.Kind{record.Org, record.Owner, record.Metadata, record.Quota, record.Reset}},
+	"of no use without a credential":   {kinds: []record.Kind{record.Org, record.Owner, record.Metadata, record.Quota, record.Reset}},
+	"it ends before the first session": {userFields: []string{"Unclaimed"}},
 	"history or counts": {
 		kinds: []record.Kind{
 			record.Audit, record.WebhookEvent, record.KeyUse, record.KeyUsage, record.KeyUsePage, record.Request, record.Storage,
@@ -55,7 +57,7 @@ var grantsNothing = map[string]stateParts{
 			record.Meta, record.SigningKey, record.Webhook, record.Secrets, record.Limiter, record.Node, record.Pledge, record.Settings,
 			record.Level, record.GossipKeyring, record.Gone, record.Horizon, record.Issuers,
 		},
-		userFields: []string{"ID", "Username", "Email", "PersonalOrg"},
+		userFields: []string{"ID", "Username", "PersonalOrg"},
 	},
 }
 
