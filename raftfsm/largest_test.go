@@ -230,7 +230,7 @@ func largestOfOrganizations() []largest {
 		}},
 		{command: state.PruneEnded{}, kib: 1000, repeat: true, prepare: func(b builder) {
 			b.must(state.SetOrgTerms{OrganizationID: seller, Seller: new(false)})
-			b.must(state.DeleteOrg{OrganizationID: seller, Actor: byOperator, At: largestNow})
+			b.must(state.DeleteOrg{OrganizationID: seller, Actor: byOperator, At: 1}) // before all usage, so no key has to stay
 		}},
 		{command: state.SetPlan{OrganizationID: seller, Plan: longestName}},
 		{command: state.AddMember{Membership: newcomer, Actor: byBob, Idempotency: largestAnswer(8 << 10)}},

@@ -5,7 +5,6 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
@@ -166,11 +165,8 @@ func checkLargestIsFreed(t *testing.T, deletesAccount bool) {
 	}
 
 	mustDeleteUser(e, stranger.ID)
-	for range 70 { // seconds of the leader's upkeep
-		e.Clock.Advance(time.Second)
-		if err := e.Server.Maintain(t.Context()); err != nil {
-			t.Fatal(err)
-		}
+	if err := e.Server.Maintain(t.Context()); err != nil {
+		t.Fatal(err)
 	}
 	if list := largest(); len(list) != 1 || *list[0].Storage != honests {
 		t.Errorf("%d organizations take room, first %+v; want only %+v", len(list), list[0].Storage, honests)

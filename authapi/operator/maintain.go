@@ -230,14 +230,22 @@ func (s *Service) pruneState(ctx context.Context, now time.Time) (more bool, err
 
 // pruneEnded proposes a state.PruneEnded if one is due. The caller holds upkeep.mu.
 func (s *Service) pruneEnded(ctx context.Context, now time.Time) error {
-	if now.Before(s.upkeep.pruneEnded) || s.state.Level() < state.TenantLevel {
+	if s.state.Level() < state.TenantLevel {
+		return nil
+	}
+	erasing, err := s.erasing() // that does not depend on age, so it does not wait for the clock
+	if err != nil {
+		return err
+	}
+	first := s.upkeep.pruneEnded.IsZero() // nor does the first command, because it brings the bound into force
+	confirmed := s.cfg.ClockConfirmed()
+	due := confirmed && !now.Before(s.upkeep.pruneEnded)
+	if !erasing && !first && !due {
 		return nil
 	}
 	cmd := state.PruneEnded{MaxTenantBytes: cmp.Or(s.cfg.Auth.MaxAccountBytes, state.DefaultMaxTenantBytes)}
-	if s.cfg.ClockConfirmed() {
+	if confirmed {
 		cmd.Before = now.Add(-endedKeep).UnixMilli()
-	} else if !s.upkeep.pruneEnded.IsZero() { // the first command does not wait, because it brings the bound into force
-		return nil
 	}
 	res, err := s.cluster.Propose(ctx, cmd)
 	if err != nil {

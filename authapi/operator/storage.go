@@ -21,6 +21,16 @@ type storedBytes interface {
 	MaxTenantBytes() (int64, error)
 	StoredBy(*state.Organization) (own state.OrgStored, tenant state.Stored, err error)
 	EachOrgStored(func(state.OrgStored)) error
+	Erasing() (bool, error)
+}
+
+// erasing reports whether the leader has yet to erase something that an operator has deleted.
+func (s *Service) erasing() (bool, error) {
+	counts, ok := s.state.(storedBytes)
+	if !ok {
+		return false, nil
+	}
+	return counts.Erasing()
 }
 
 // FormatBytes returns a size as text for people.

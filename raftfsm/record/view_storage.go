@@ -1,6 +1,8 @@
 package record
 
 import (
+	"errors"
+
 	"sluice/limiter/quota"
 	"sluice/raftfsm/state"
 )
@@ -26,6 +28,18 @@ func (v *View) StoredBy(org *state.Organization) (own state.OrgStored, tenant st
 		return err
 	})
 	return own, tenant, err
+}
+
+// Erasing reports whether state.PruneEnded has yet to erase something that an operator has deleted.
+func (v *View) Erasing() (erasing bool, err error) {
+	found := func(_, _ []byte) (bool, error) {
+		erasing = true
+		return false, nil
+	}
+	err = v.read(func(r Reading) error {
+		return errors.Join(r.Ascend(AtErasure, nil, found), r.Ascend(AwaitingErasure, nil, found))
+	})
+	return erasing, err
 }
 
 // EachOrgStored calls fn for each organization that is counted, even a deleted one.

@@ -130,7 +130,11 @@ func (e *erasure) finishAll() (done bool) {
 	marks := e.b.Scan(record.UnderErasure, nil, erasurePage)
 	for _, mark := range marks {
 		org := string(mark.Key[len(record.UnderErasure):])
-		if !e.invitations(org) || !e.events(org) {
+		if !e.owners(org) {
+			return false
+		}
+		e.invitations(org)
+		if !e.events(org) {
 			return false
 		}
 		// What stays takes no room, because nobody can free it: the organization's id, and the ids of keys that usage names.
@@ -140,17 +144,26 @@ func (e *erasure) finishAll() (done bool) {
 	return len(marks) < erasurePage
 }
 
-// invitations erases an organization's invitations, and reports whether none is left. It needs no position, because none stays.
-func (e *erasure) invitations(org string) (done bool) {
-	if e.exhausted() {
-		return false
+// owners erases some of an organization's owners, and reports whether none is left. state.Prune would do that too, but the leader
+// proposes it only once its clock is confirmed.
+func (e *erasure) owners(org string) (done bool) {
+	for !e.exhausted() {
+		if !dropOwners(e.b, org) {
+			return true
+		}
+		e.reads += 2 * ownerStep // with their metadata
+		e.full = e.b.Written() > erasureBytes
 	}
+	return false
+}
+
+// invitations erases an organization's invitations. They are few enough for one step.
+func (e *erasure) invitations(org string) {
 	prefix := record.Invitation.Pair(org, "")
 	for _, r := range e.b.Scan(prefix, nil, maxInvitations) {
 		dropInvitation(e.b, org, string(r.Key[len(prefix):]))
 	}
 	e.full = e.b.Written() > erasureBytes
-	return true
 }
 
 // events erases an organization's audit log, and reports whether it has reached the end. What operators have done stays, so that

@@ -28,6 +28,7 @@ func fillOrg(b *batch.Batch, org string, n int) {
 		answer.OrganizationID = org
 		batch.RememberAnswer(b, answer)
 		batch.Audit(b, []state.AuditEvent{fsmtest.Event(id, org, "api_key.created", 1)})
+		b.Store(record.Owner.Pair(org, id), state.Owner{OrganizationID: org, ID: id, Version: 1})
 		b.Store(record.Invitation.Pair(org, id), state.Invitation{OrganizationID: org, UserID: id})
 	}
 }
@@ -64,7 +65,7 @@ func TestErasure_TakesStepsAndLeavesOthersAlone(t *testing.T) {
 	}
 	for kind, want := range map[record.Kind]int{
 		record.APIKey: each, record.KeyHash: each, record.OrgKey: each / 2, record.Metadata: each, record.EarlierSecret: each,
-		record.Idempotency: each, record.IdempotencyAge: each, record.Invitation: each,
+		record.Idempotency: each, record.IdempotencyAge: each, record.Invitation: each, record.Owner: each,
 		record.Audit: each + 1, record.OrgAudit: each + 1, record.AuditTime: each + 1,
 	} {
 		if got := len(store.Keys(kind)); got != want {

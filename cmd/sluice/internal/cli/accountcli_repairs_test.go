@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -81,5 +82,12 @@ func TestCommands_OperatorRepairs(t *testing.T) {
 	runCommandSteps(t, []commandStep{
 		{operator, "org list --largest --limit 1", 0, stores},
 		{operator, "org show eve", 0, stores},
+		{operator, "user delete eve --yes", 0, "deleted"},
+	})
+	nodetest.WaitFor(t, "the erasing, although a new single node has no confirmed clock", func() error {
+		if stdout, stderr, code := clitest.Run(t, operator, "org", "list", "--largest"); stdout != "" || code != 0 {
+			return fmt.Errorf("exit code %d: %s%s", code, stdout, stderr)
+		}
+		return nil
 	})
 }
