@@ -17,7 +17,7 @@ export async function walkFailingUpstream(cluster, operator) {
   const upstream = `http://127.0.0.1:${application.address().port}`;
   writeFileSync(join(cluster.dir, 'shop.toml'), `
     routes = [{ name = "shop", path = "/shop", upstream = "${upstream}", rules = [{ methods = ["GET"], anonymous = true }] }]
-    limits.policies = [{ name = "closed", by = ["ip"], routes = ["shop"], limit = 9, window = "1h" }]`);
+    limits.policies = [{ name = "closed", by = ["address"], routes = ["shop"], limit = 9, window = "1h" }]`);
   await cluster.shell('sluice settings apply shop.toml --yes');
   const seen = { 429: 0, 502: 0 };
   await until('failures and refusals', async () => {
