@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 	"sluice/raftfsm/state"
@@ -241,7 +242,8 @@ func forgeries(t testing.TB, c *callers, token, refresh string) (good string, li
 }
 
 // Every forged, expired or misdirected token is a 401 on every node, and is in the audit log.
-func TestAttack_Tokens(t *testing.T) {
+func TestAttack_Tokens_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startForCallers(t, 3)
 	token, refresh, _ := c.account(0, "ada")
@@ -294,7 +296,8 @@ func TestAttack_Tokens(t *testing.T) {
 }
 
 // What is revoked by holding it at one node is dead at the others with the answer, and introspection there says so.
-func TestRevokeAndIntrospect_OverNodes(t *testing.T) {
+func TestRevokeAndIntrospect_OverNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startForCallers(t, 3)
 	token, _, org := c.account(0, "ada")

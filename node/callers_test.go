@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/clustertime"
 	"sluice/node/nodetest"
@@ -16,7 +17,8 @@ import (
 )
 
 // A node that was removed still has the cluster secret. It can greet the members, but it can make none of their other calls.
-func TestPeerCalls_RefuseARemovedNode(t *testing.T) {
+func TestPeerCalls_RefuseARemovedNode_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
 	leader, followers := c.Members[c.Leader()], c.Followers()

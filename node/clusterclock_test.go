@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node/nodetest"
 )
 
 // A clock that is set wrong on one node, the leader or another one, does nothing to the accounts of the cluster, neither while it is wrong
 // nor later.
-func TestClock_SetWrongWhileItServes(t *testing.T) {
+func TestClock_SetWrongWhileItServes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	clocks := make([]nodetest.Clock, 3)
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithClock(func(i int) func() time.Time { return clocks[i].Now }))

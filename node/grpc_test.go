@@ -28,6 +28,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"sluice/authapi/gubernatorpb"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -79,7 +80,8 @@ func described(pairs ...string) *commonv3.RateLimitDescriptor {
 
 // Many clients of all nodes at once: what passes is the limit, of each user and of all, never one more. What is refused for one of
 // the two spends nothing of the other.
-func TestGRPC_NeverOver(t *testing.T) {
+func TestGRPC_NeverOver_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(withGRPC))
 	conns := dialAll(t, c)
@@ -245,7 +247,8 @@ func TestGRPC_CountsWithHTTP(t *testing.T) {
 }
 
 // A leaky bucket lets burst + rate · t through, and no more, whichever nodes are asked.
-func TestGRPC_LeakyBucket(t *testing.T) {
+func TestGRPC_LeakyBucket_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(withGRPC))
 	conns := dialAll(t, c)

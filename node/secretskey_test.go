@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
 
 // The cluster secret is replaced while all nodes are down; what they have stays.
-func TestClusterSecret_ReplacedWhileAllAreDown(t *testing.T) {
+func TestClusterSecret_ReplacedWhileAllAreDown_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous))
 	p := nodetest.SignUp(t, c.Members[0], "anna")

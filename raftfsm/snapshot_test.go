@@ -167,7 +167,8 @@ func TestRestore_ClusterFromConfig(t *testing.T) {
 }
 
 // A crash between any two steps leaves the old state or the new one, complete, and nothing else.
-func TestRestore_CrashAtEveryStep(t *testing.T) {
+func TestRestore_CrashAtEveryStep_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	source := fsmtest.GoldenState(t)
 	snapshot := fsmtest.TakeSnapshot(t, source.FSM)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 )
@@ -63,7 +64,8 @@ func opensDamaged(t *testing.T, dir, ending string, at int64) {
 }
 
 // A state of which a page is damaged is refused: what Badger cannot read would look as if it had never been there.
-func TestOpen_Damaged(t *testing.T) {
+func TestOpen_Damaged_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	f := fsmtest.Open(t, dir)

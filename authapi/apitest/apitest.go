@@ -30,7 +30,7 @@ func Main(m *testing.M) {
 	flag.Parse()
 	// More at a time than there are cores: most of the time tests wait for a timeout or for their server's end.
 	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
-		parallel.Value.Set(strconv.Itoa(max(runtime.GOMAXPROCS(0), 4)))
+		parallel.Value.Set(strconv.Itoa(max(runtime.GOMAXPROCS(0), 8)))
 	}
 	code := m.Run()
 	if err := reportCalls(); err != nil {

@@ -29,6 +29,7 @@ import (
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/gubernatorpb"
 	"sluice/limiter"
+	"sluice/limiter/longtest"
 )
 
 func TestServer_Token(t *testing.T) {
@@ -171,7 +172,8 @@ func TestServer_BoundsMessages(t *testing.T) {
 }
 
 // What is not HTTP/2 at all is cut off, and does nothing to others.
-func TestServer_Garbage(t *testing.T) {
+func TestServer_Garbage_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	s := newService(t, edgeDomain)
 	for _, text := range []string{"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x16\x03\x01\x02\x00\x01", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff"} {

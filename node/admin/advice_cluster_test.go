@@ -61,7 +61,8 @@ func awaitStandIns(t *testing.T, c *nodetest.Cluster) {
 }
 
 // A stand-in goes on sending packets in the name of the stopped node.
-func TestAdvice_AfterAnOrderlyStop(t *testing.T) {
+func TestAdvice_AfterAnOrderlyStop_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
 	cured(t, c)
@@ -80,7 +81,8 @@ func TestAdvice_AfterAnOrderlyStop(t *testing.T) {
 	cured(t, c)
 }
 
-func TestAdvice_FullDisk(t *testing.T) {
+func TestAdvice_FullDisk_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	free := nodetest.NewSpaces(3)
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin), nodetest.WithOptions(free.Options))

@@ -15,6 +15,7 @@ import (
 )
 
 func TestBlocks(t *testing.T) {
+	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Hourly))
 	m := c.Members[c.Followers()[0]]
 	everywhere := func(want int) {
@@ -62,6 +63,7 @@ func TestBlocks(t *testing.T) {
 }
 
 func TestBlocks_Lists(t *testing.T) {
+	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly)).Members[0]
 	want := func(status int) {
 		t.Helper()
@@ -105,6 +107,7 @@ func TestBlocks_Lists(t *testing.T) {
 }
 
 func TestBlocks_AListShortensNoBlock(t *testing.T) {
+	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly)).Members[0]
 	networks := []string{"192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"}
 	for i, seconds := range []int64{0, 7200, 600} {
@@ -193,6 +196,7 @@ func TestBlocks_LongestListAfterManyHaveExpired_Long(t *testing.T) {
 
 // A list that does not fit must not reach the log while a member may run a release that stops at it.
 func TestBlocks_LongestListNeedsLevel7(t *testing.T) {
+	t.Parallel()
 	level6 := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(6)} })
 	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Hourly), level6).Members[0]
 	in := longestList()

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -70,7 +71,8 @@ func wantCause(t *testing.T, m *nodetest.Member, symptoms int, text string) (s n
 }
 
 // The nodes stop in turn, and the first one starts alone. Its stand-in is down, so it cannot take its shares back.
-func TestClusterStatus_AfterAFullStop(t *testing.T) {
+func TestClusterStatus_AfterAFullStop_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin))
 	cured(t, c)

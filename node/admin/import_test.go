@@ -209,7 +209,8 @@ func TestAdminImport_RevokedStaysRevoked(t *testing.T) {
 
 // Lines are applied while later ones are read: neither keys before their owners nor keys behind them lose their way, and what is
 // wrong is told in the order of the lines.
-func TestAdminImport_OrderOfLines(t *testing.T) {
+func TestAdminImport_OrderOfLines_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous))
 	const n = 1100 // more than two commands of users, and of keys

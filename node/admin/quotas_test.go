@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/explain"
 	"sluice/authapi/usage"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/datadir"
@@ -80,7 +81,8 @@ func (c *customer) want(m *nodetest.Member, used, remaining, inDoubt int64) (adm
 }
 
 // A node holds an allowance, stops, and comes back without its counts.
-func TestQuota_SilentAndLostNode(t *testing.T) {
+func TestQuota_SilentAndLostNode_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := newCustomer(t, 3)
 	down := c.Followers()[0]
@@ -230,7 +232,8 @@ func TestQuota_ResetByName(t *testing.T) {
 	c.want(m, 0, 1000, 0)
 }
 
-func TestQuota_ServingWithoutALeader(t *testing.T) {
+func TestQuota_ServingWithoutALeader_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := newCustomer(t, 3, func(cfg *node.Config) { cfg.OnFailure = "serve" })
 	m := c.Members[0]

@@ -13,6 +13,7 @@ import (
 
 	"filippo.io/age"
 
+	"sluice/limiter/longtest"
 	"sluice/node/backupfile"
 	"sluice/raftfsm"
 )
@@ -109,7 +110,8 @@ func TestBackup_ReadsWhatWasWritten(t *testing.T) {
 }
 
 // Every byte of a backup counts, and so does its end.
-func TestBackup_RefusesDamage(t *testing.T) {
+func TestBackup_RefusesDamage_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	secret, _ := newKey(t)
 	for name, recipients := range map[string][]age.Recipient{"plain": nil, "encrypted": secret.Recipients} {

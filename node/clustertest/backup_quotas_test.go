@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi/usage"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
@@ -39,7 +40,8 @@ func (c checker) wantLeft(m *nodetest.Member, key string, limit, units int) {
 	}
 }
 
-func TestRestore_KeepsQuotasDebtsAndUsage(t *testing.T) {
+func TestRestore_KeepsQuotasDebtsAndUsage_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	secret := nodetest.WithSecretsKey(node.Secret(node.NewSecret()))
 	source, target := nodetest.Start(t, 2, secret), nodetest.Start(t, 1, secret).Members[0]

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/backupfile"
 	"sluice/node/nodetest"
@@ -144,7 +145,8 @@ func TestBackupSchedule_CountsFailures(t *testing.T) {
 }
 
 // A backup that was written while the clock was a day ahead does not push out those that come after it.
-func TestBackupSchedule_ClockWasAhead(t *testing.T) {
+func TestBackupSchedule_ClockWasAhead_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "backups")
 	clocks, option := nodetest.Clocks(1)

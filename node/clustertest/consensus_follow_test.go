@@ -98,7 +98,8 @@ func TestFollow_AfterLogOfItsOwn_Long(t *testing.T) {
 }
 
 // A node without room for a snapshot is sent none of it, and gets it once there is room.
-func TestFollow_NoSnapshotWithoutRoom(t *testing.T) {
+func TestFollow_NoSnapshotWithoutRoom_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	free := nodetest.NewSpaces(2)
 	c := nodetest.New(t, 1, nodetest.WithConfig(nodetest.FrequentSnapshots), nodetest.WithOptions(free.Options))

@@ -93,7 +93,8 @@ func TestStorage_LowDisk(t *testing.T) {
 }
 
 // A node without space takes no entry, leads nobody and says so; the others go on, and it catches up once there is space.
-func TestStorage_CriticalDisk(t *testing.T) {
+func TestStorage_CriticalDisk_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	free := nodetest.NewSpaces(3)
 	c := nodetest.Start(t, 3, nodetest.WithOptions(free.Options))
@@ -175,7 +176,8 @@ func TestStorage_NoStartWithoutSpace(t *testing.T) {
 
 // A leader whose disk does not answer would stay in office: Raft's heartbeats go on. Another is elected all the same, writes go on, and
 // the old one follows once its disk answers.
-func TestWatchdog_BlockedAppend(t *testing.T) {
+func TestWatchdog_BlockedAppend_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	d := make(nodetest.Disks, 3)
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.ShortAppends), nodetest.WithOptions(d.Options))

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi"
+	"sluice/limiter/longtest"
 	"sluice/limiter/quota"
 	"sluice/node"
 	"sluice/node/nodetest"
@@ -240,7 +241,8 @@ func TestContents_NodeThatDiffersOnlyVotes(t *testing.T) {
 }
 
 // At its next start, a node that has left deletes its data, which may be the only copy of a write.
-func TestContents_NodeThatDiffersDoesNotLeaveAtItsStop(t *testing.T) {
+func TestContents_NodeThatDiffersDoesNotLeaveAtItsStop_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := startForged(t, forgedBlock, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
@@ -267,7 +269,8 @@ func TestContents_NodeThatDiffersDoesNotLeaveAtItsStop(t *testing.T) {
 }
 
 // A restore, a node that gets a snapshot, and writes during the comparison raise no alarm.
-func TestContents_NoFalseAlarm(t *testing.T) {
+func TestContents_NoFalseAlarm_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)

@@ -157,7 +157,8 @@ func TestDamage_EachFile_Long(t *testing.T) {
 	}
 }
 
-func TestDamage_WithoutPeers(t *testing.T) {
+func TestDamage_WithoutPeers_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	original := filled(t, 1)
 	original.Stop(0)

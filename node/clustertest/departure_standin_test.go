@@ -41,7 +41,8 @@ func waitLevel(t *testing.T, c *nodetest.Cluster) {
 	})
 }
 
-func TestStandIn_KeepsSharesInUse(t *testing.T) {
+func TestStandIn_KeepsSharesInUse_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(perMinute))
 	waitLevel(t, c)

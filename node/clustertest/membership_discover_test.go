@@ -105,7 +105,8 @@ func TestDiscovery_AllAddressesChangeAtOnce_Long(t *testing.T) {
 
 // One name leads to all nodes, as that of a headless service does; one configuration serves those that form the cluster and the
 // one that comes later, and the node that lost its volume.
-func TestDiscovery_OneNameForAll(t *testing.T) {
+func TestDiscovery_OneNameForAll_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const name = "peers.sluice.test"
 	dns := nodetest.NewDNS(t)

@@ -7,13 +7,15 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
 
 // A hand-over to a node that is down, or stops working in the middle, is refused and takes nothing from the cluster. Before the node works
 // again a second try does nothing at all; afterwards one succeeds.
-func TestHandOver_SilentSuccessor(t *testing.T) {
+func TestHandOver_SilentSuccessor_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	d := make(nodetest.Disks, 3)
 	c := nodetest.Start(t, 3, nodetest.WithOptions(d.Options), nodetest.WithConfig(nodetest.Admin))
@@ -69,7 +71,8 @@ func TestHandOver_SilentSuccessor(t *testing.T) {
 }
 
 // A draining leader does not wait for a voter that stands still.
-func TestHandOver_DrainPassesOverWhoStandsStill(t *testing.T) {
+func TestHandOver_DrainPassesOverWhoStandsStill_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	d := make(nodetest.Disks, 3)
 	c := nodetest.Start(t, 3, nodetest.WithOptions(d.Options), nodetest.WithConfig(nodetest.ShortAppends))

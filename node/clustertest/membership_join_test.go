@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -96,7 +97,8 @@ func TestJoin_NewNodeAndWipedMember(t *testing.T) {
 	nodetest.MustRegister(t, n, "cora")
 }
 
-func TestStatus_WarnsOfANodeThatListsOnlyItself(t *testing.T) {
+func TestStatus_WarnsOfANodeThatListsOnlyItself_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
 	first := c.Members[0]

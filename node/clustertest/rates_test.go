@@ -122,7 +122,8 @@ func restore(t *testing.T, m *nodetest.Member, confirm bool) (out adminapi.Limit
 	return out
 }
 
-func TestPowerCut_OnAllNodes(t *testing.T) {
+func TestPowerCut_OnAllNodes_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const client = "203.0.113.1"
 	c := nodetest.Start(t, 3, nodetest.WithConfig(daily))
@@ -190,7 +191,8 @@ func TestPowerCut_OnAllNodes(t *testing.T) {
 	}
 }
 
-func TestDeadNode_IsOutOfReachThenLost(t *testing.T) {
+func TestDeadNode_IsOutOfReachThenLost_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const client = "203.0.113.1"
 	c := nodetest.Start(t, 3, nodetest.WithConfig(daily))
@@ -297,7 +299,8 @@ func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
 }
 
 // A cluster grows from one node, which keeps the whole day. Then the new node's gossip is cut.
-func TestNewNode_WithoutShareAndGossip(t *testing.T) {
+func TestNewNode_WithoutShareAndGossip_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(daily))
 	first, i := c.Members[0], c.Add()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi/explain"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/nodetest"
 )
@@ -211,7 +212,8 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 	}
 }
 
-func TestStatus_WarnsAfterAChangeOfTheFiles(t *testing.T) {
+func TestStatus_WarnsAfterAChangeOfTheFiles_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous))
 	m := c.Members[0]

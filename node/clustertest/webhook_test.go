@@ -88,6 +88,7 @@ func waitStatus(t *testing.T, m *nodetest.Member, want ...string) (status node.C
 }
 
 func TestDelivery(t *testing.T) {
+	t.Parallel()
 	got := &receivers{t: t}
 	server := httptest.NewServer(got)
 	t.Cleanup(server.Close)

@@ -15,7 +15,7 @@ import (
 func Main(m *testing.M) {
 	// More at a time than there are cores: most of the time clusters wait, for an election, a lease or a horizon.
 	// The command line may say otherwise.
-	flag.Set("test.parallel", strconv.Itoa(max(runtime.GOMAXPROCS(0), 4)))
+	flag.Set("test.parallel", strconv.Itoa(max(runtime.GOMAXPROCS(0), 8)))
 	flag.Parse()
 	goleak.VerifyTestMain(m,
 		// Sleeps up to 10s between looks for idle workers and ends at the look after the server's end.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/logstore"
 )
 
@@ -170,7 +171,8 @@ func TestKill_AcknowledgedEntriesSurvive(t *testing.T) {
 
 // A file with a cut or garbled end opens with the right entries or is refused; wrong entries are never read. In a
 // process of its own, since a garbled file may make bbolt panic in a goroutine of its own.
-func TestDamage_IsFoundOrHarmless(t *testing.T) {
+func TestDamage_IsFoundOrHarmless_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")

@@ -6,10 +6,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/limiter/longtest"
 )
 
 // Appends wait while entries are deleted, and so do the requests that need a draw.
-func TestDeleteRange_TakesLinearTime(t *testing.T) {
+func TestDeleteRange_TakesLinearTime_Long(t *testing.T) {
+	longtest.Skip(t)
 	s := open(t, filepath.Join(t.TempDir(), "log"))
 	logs := make([]*raft.Log, 100_000)
 	for i := range logs {

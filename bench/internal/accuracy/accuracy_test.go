@@ -15,6 +15,7 @@ import (
 
 	"sluice/bench/internal/accuracy"
 	"sluice/bench/internal/option"
+	"sluice/limiter/longtest"
 )
 
 // fake is a cluster of a few nodes with one exact counter behind them, and with faults where a test wants them.
@@ -164,7 +165,8 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
-func TestAccuracy_EveryPattern(t *testing.T) {
+func TestAccuracy_EveryPattern_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := new(fake)
 	a := quick(f.start(t, 3))
@@ -265,7 +267,8 @@ func TestAccuracy_WithoutDebugHeader(t *testing.T) {
 	}
 }
 
-func TestAccuracy_WithAKeyOrAToken(t *testing.T) {
+func TestAccuracy_WithAKeyOrAToken_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	f := &fake{closedDoor: true}
 	targets := f.start(t, 2)

@@ -14,9 +14,10 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// TestCheck_IsNeverExceeded spreads the crowd's checks of one key over the nodes: never more than the limit, and all of it in the
+// TestCheck_IsNeverExceeded_Long spreads the crowd's checks of one key over the nodes: never more than the limit, and all of it in the
 // end, give or take one.
-func TestCheck_IsNeverExceeded(t *testing.T) {
+func TestCheck_IsNeverExceeded_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := sharedCluster(t)
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[1], 1_000_000, "limits:check")

@@ -15,10 +15,12 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
-// TestDev_Life walks through what `sluice dev` promises about its directory and its processes.
-func TestDev_Life(t *testing.T) {
+// TestDev_Life_Long walks through what `sluice dev` promises about its directory and its processes.
+func TestDev_Life_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "made", "by dev")
 	c := startCluster(t, options{dir: dir})

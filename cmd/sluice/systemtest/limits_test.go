@@ -38,7 +38,8 @@ func TestLimit_KeyIsNeverExceeded(t *testing.T) {
 	}
 }
 
-func TestLimit_AddressIsNeverExceeded(t *testing.T) {
+func TestLimit_AddressIsNeverExceeded_Long(t *testing.T) {
+	longtest.Skip(t)
 	c := sharedCluster(t)
 	for _, spread := range spreads {
 		t.Run(spread.name, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/explain"
+	"sluice/limiter/longtest"
 	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
@@ -80,7 +81,8 @@ func has(lines []string, text string) bool {
 	return slices.ContainsFunc(lines, func(line string) bool { return strings.Contains(line, text) })
 }
 
-func TestFlood_OnlyItsCustomerSuffers(t *testing.T) {
+func TestFlood_OnlyItsCustomerSuffers_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous)) // with room for 4,096 buckets
 	first := c.Members[0]
