@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"reflect"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -343,4 +345,18 @@ func TestSetLive_BesideRequests(t *testing.T) {
 		setLive(e, set(i%7))
 	}
 	wg.Wait()
+}
+
+// A field that SetLive never reads would show as changed, and stay as it was until a restart.
+func TestSetLive_ReadsEveryField(t *testing.T) {
+	t.Parallel()
+	source, err := os.ReadFile("live.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for field := range reflect.TypeFor[authapi.LiveConfig]().Fields() {
+		if !strings.Contains(string(source), "cfg."+field.Name) {
+			t.Errorf("Server.SetLive in live.go must apply LiveConfig.%s", field.Name)
+		}
+	}
 }
