@@ -16,6 +16,7 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"BookingsLevel", quota.BookingsLevel, Level6},
 		{"OffersLevel", quota.OffersLevel, Level6},
 		{"TermsLevel", quota.TermsLevel, Level6},
+		{"LossesLevel", quota.LossesLevel, Level7},
 		{"AdvancesLevel", quota.AdvancesLevel, Level7},
 	} {
 		if tt.got != tt.want {
