@@ -149,6 +149,8 @@ func (a *Server) addAllowances(s *adminapi.ClusterStatus, q *allowance.Node, nam
 		}
 		if lost.Prepaid != nil {
 			lost.Detail += ". " + lost.Prepaid.Detail
+		} else if h.Cause == quota.CauseRestored || a.fsm.Level() < quota.LossesLevel { // these losses have no events
+			lost.Detail += ". Balances lose such units permanently: give back what `sluice balance list` shows as in doubt"
 		}
 		s.LostAllowances = append(s.LostAllowances, lost)
 	}
