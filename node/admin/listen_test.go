@@ -185,3 +185,14 @@ func TestAdmin_OwnTLS(t *testing.T) {
 		t.Errorf("an authority that was taken out lets its callers in: %d", status)
 	}
 }
+
+func TestAdmin_RestrictedAdmitsTheNodesOwnUser(t *testing.T) {
+	t.Parallel()
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Admin(i, cfg)
+		cfg.RestrictLocalOperators = true
+	})).Members[0]
+	if _, err := nodetest.ClusterStatus(m); err != nil {
+		t.Error(err)
+	}
+}

@@ -12,8 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"golang.org/x/sys/unix"
 )
 
 var errNoSocket = errors.New("no process on this machine has the connection open")
@@ -21,11 +19,11 @@ var errNoSocket = errors.New("no process on this machine has the connection open
 // loopbackUser returns the user who opened the other end of a TCP connection within this network namespace. It reads /proc/net,
 // because the shipped systemd unit forbids netlink sockets.
 func loopbackUser(conn net.Conn) (uid int, err error) {
-	tcp, ok := conn.(*net.TCPConn)
-	if !ok {
-		return 0, errNoSocket
+	client, clientErr := netip.ParseAddrPort(conn.RemoteAddr().String())
+	server, serverErr := netip.ParseAddrPort(conn.LocalAddr().String())
+	if err := errors.Join(clientErr, serverErr); err != nil {
+		return 0, err
 	}
-	client, server := tcp.RemoteAddr().(*net.TCPAddr).AddrPort(), tcp.LocalAddr().(*net.TCPAddr).AddrPort()
 	// The kernel prints its table page by page, and can skip a row if another socket closes meanwhile.
 	for range 3 {
 		uid, err = socketOwner(client, server)
@@ -37,7 +35,8 @@ func loopbackUser(conn net.Conn) (uid int, err error) {
 		return 0, err
 	}
 	// A caller could send its request, reset the connection, and hope that root's next connection gets the same port.
-	if !connected(tcp) {
+	// An empty write sends nothing, and fails after a reset.
+	if _, err := conn.Write(nil); err != nil {
 		return 0, errNoSocket
 	}
 	if uid == os.Geteuid() && standsForOthers(uid) {
@@ -95,17 +94,6 @@ func findSocket(table, local, remote string) (uid int, err error) {
 		return 0, err
 	}
 	return 0, errNoSocket
-}
-
-// connected reports whether conn still has its two addresses, so that no other connection can have them.
-func connected(conn *net.TCPConn) bool {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return false
-	}
-	var peerErr error
-	err = raw.Control(func(fd uintptr) { _, peerErr = unix.Getpeername(int(fd)) })
-	return err == nil && peerErr == nil
 }
 
 // standsForOthers reports whether the kernel may show other users under this id. A user namespace, such as that of systemd's
