@@ -39,6 +39,8 @@ type User struct {
 	SecondFactor bool `json:"second_factor,omitempty"`
 	// Identities are the accounts at providers that sign in as this user.
 	Identities []account.IdentityBody `json:"identities,omitempty"`
+	// Remaining is set by a deletion. It has the ids of the organizations that count for the account, but belong to other users.
+	Remaining []string `json:"remaining_organizations,omitempty"`
 }
 
 // Membership is one organization of a user.

@@ -58,7 +58,7 @@ func (rs *Repairs) DeleteUser(ctx context.Context, by Operator, name, note strin
 	if err != nil {
 		return User{}, err
 	}
-	leftovers, err := r.leftovers(user)
+	leftovers, _, err := r.leftovers(user)
 	if err != nil {
 		return User{}, err
 	}
@@ -71,7 +71,12 @@ func (rs *Repairs) DeleteUser(ctx context.Context, by Operator, name, note strin
 	if err := r.proposeAll(ctx, leftovers); err != nil {
 		return User{}, err
 	}
-	return r.FindUser(user.ID)
+	deleted, err := r.FindUser(user.ID)
+	if err != nil {
+		return User{}, err
+	}
+	_, deleted.Remaining, err = r.leftovers(user)
+	return deleted, err
 }
 
 // departures returns a command for each of the user's organizations but the personal one. They would not fit into one entry.
@@ -121,22 +126,26 @@ func (r repair) endsWith(user *state.User, m state.Membership) (bool, error) {
 }
 
 // leftovers returns a command for each deleted organization that still takes room of the user's account. The commands have no events,
-// because an account can have very many such organizations.
-func (r repair) leftovers(user *state.User) (commands []state.Command, err error) {
+// because an account can have very many such organizations. live has the ids of the account's other organizations.
+func (r repair) leftovers(user *state.User) (commands []state.Command, live []string, err error) {
 	parts, err := r.storedParts(user.ID)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, part := range parts {
 		org, err := r.state.Organization(part.OrganizationID)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		if org != nil && org.DeletedAt != 0 {
+		switch {
+		case org == nil:
+		case org.DeletedAt == 0:
+			live = append(live, org.ID)
+		default:
 			commands = append(commands, state.DeleteOrg{OrganizationID: org.ID, Actor: asOperator})
 		}
 	}
-	return commands, nil
+	return commands, live, nil
 }
 
 func (r repair) endAccount(ctx context.Context, user *state.User) error {

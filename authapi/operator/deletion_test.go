@@ -175,3 +175,17 @@ func checkLargestIsFreed(t *testing.T, deletesAccount bool) {
 		t.Errorf("the account has left %d bytes in the store, want at most 4 KiB", left)
 	}
 }
+
+func TestDeleteUser_NamesTheOrganizationsThatStay(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	stranger, victim := e.Register(), e.Register()
+	e.Join(victim, stranger.Org, state.RoleViewer)
+	key := apitest.SecretOf(e.CreateKey(stranger.Token, stranger.Org, "organizations:manage"))
+	made := e.Send("POST", "/api/v1/organizations", key, apitest.Object{"name": "unwanted", "owner_id": victim.ID})
+	e.Want(made, 201, "")
+	deleted, err := e.Server.Repairs().DeleteUser(t.Context(), olga, stranger.ID, "")
+	if want := made.Object(t)["id"]; err != nil || strings.Join(deleted.Remaining, " ") != want {
+		t.Errorf("got %q and %v, want %s", deleted.Remaining, err, want)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"sluice/authapi/operator"
@@ -38,6 +39,10 @@ func (c *userDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 			keys = "stay disabled, unless you run `sluice user enable " + user.ID + "`"
 		}
 		_, err := fmt.Fprintf(w, "%s: deleted\nif the user made keys in other organizations, they %s\n", user.ID, keys)
+		if len(user.Remaining) > 0 {
+			fmt.Fprintf(env.Stderr, "this account made organizations that other users own; they keep their data until `sluice org delete`:\n  %s\n",
+				strings.Join(user.Remaining, "\n  "))
+		}
 		return err
 	})
 }
