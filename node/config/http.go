@@ -57,8 +57,10 @@ func (v *validator) http() {
 }
 
 // DrainFollowsRoutes reports whether a stop waits beyond http.drain_timeout for requests whose routes have a longer timeout. It does
-// if the setting is left out.
-func (c *Config) DrainFollowsRoutes() bool { return c.origins.Omitted("http.drain_timeout") }
+// if the setting is left out, and no program has changed it after loading.
+func (c *Config) DrainFollowsRoutes() bool {
+	return c.origins.Omitted("http.drain_timeout") && c.HTTP.DrainTimeout == defaultHTTP.DrainTimeout
+}
 
 func (c *Config) timeoutNotes() []string {
 	if c.DrainFollowsRoutes() {

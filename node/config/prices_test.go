@@ -138,3 +138,15 @@ timeout = "10m"
 		}
 	}
 }
+
+func TestDrain_KeepsTheBoundThatAProgramSets(t *testing.T) {
+	t.Parallel()
+	c, err := LoadUnchecked(write(t, ""), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.HTTP.DrainTimeout /= 3
+	if c.DrainFollowsRoutes() {
+		t.Errorf("the drain follows the routes, want the bound of %s", c.HTTP.DrainTimeout)
+	}
+}

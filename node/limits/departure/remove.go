@@ -58,7 +58,8 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in admi
 // haveLeave tells a node to leave and waits until it has.
 func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
 	req := leaveRequest{By: d.membership.AskedBy(by), Force: force}
-	ctx, cancel := context.WithTimeoutCause(ctx, removeTimeout, fmt.Errorf("the node has not left after %s; it keeps trying", removeTimeout))
+	late := fmt.Errorf("the node has not left after %s; it keeps trying, and first finishes its running answers", removeTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, removeTimeout, late)
 	defer cancel()
 	if id == d.self {
 		if err := d.startLeaving(ctx, req); err != nil {
