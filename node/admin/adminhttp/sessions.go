@@ -76,7 +76,7 @@ func (a *Access) rights(r *http.Request, g consolesession.Grant) (found privileg
 }
 
 // localBrowser reports whether a browser reaches the listener without crossing a network. A published port hides the browser's
-// address, so a container goes by the host in the URL. That proves nothing about the caller, who needs a link or a session too.
+// address, so a container checks the host in the URL. That proves nothing about the caller, who needs a link or a session too.
 func (a *Access) localBrowser(r *http.Request) bool {
 	if onThisMachine(r) {
 		return true

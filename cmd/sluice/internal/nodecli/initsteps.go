@@ -69,7 +69,7 @@ func (n *newNode) printContainerStart(w io.Writer) {
 	if u, err := url.Parse(n.Upstream); err == nil && netname.Loopback(u.Hostname()) {
 		fmt.Fprintf(w, "The upstream %s is the container itself, unless you start it with --network host.\n", u.Host)
 	}
-	flags := fmt.Sprintf("--name sluice --stop-timeout %d -v sluice:%s", stopSeconds, imageVolume)
+	flags := fmt.Sprintf("--name sluice --restart unless-stopped --stop-timeout %d -v sluice:%s", stopSeconds, imageVolume)
 	if n.service {
 		flags += " -v FOLDER:" + serviceDir + ":ro"
 	}
