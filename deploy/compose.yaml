@@ -68,7 +68,7 @@ services:
     volumes: ["node3:/var/lib/sluice", "config:/etc/sluice:ro"]
 
   haproxy:
-    image: docker.io/library/haproxy:lts
+    image: haproxy:lts
     depends_on: [node1, node2, node3]
     restart: unless-stopped
     stop_grace_period: 11m
