@@ -13,6 +13,7 @@ import (
 // Paths of the calls around leaving.
 const (
 	pathLeave   = "/v1/leave"
+	pathDrained = "/v1/drained"
 	pathBequest = "/v1/bequest"
 )
 
@@ -75,6 +76,7 @@ func callBequest(ctx context.Context, c *peer.Client, target string, part beques
 // Register adds the calls of this package to the server for peers.
 func (d *Departure) Register(s *peer.Server) {
 	peer.HandlePost(s, pathLeave, peer.Members, d.serveLeave)
+	peer.HandlePost(s, pathDrained, peer.Members, func(context.Context, string, struct{}) error { return d.checkDrained() })
 	s.HandleRequest("POST "+pathBequest, peer.Members, d.receivePart)
 	d.registerCensus(s)
 	d.registerStandIn(s)

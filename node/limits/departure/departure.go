@@ -37,6 +37,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"sluice/limiter"
@@ -85,6 +86,7 @@ type Departure struct {
 	stopServing func(context.Context) error
 
 	leaving leaving
+	drained atomic.Bool // finishRequests has returned
 }
 
 // New returns the departure of a node that is not leaving. It starts nothing.
@@ -213,6 +215,14 @@ func (d *Departure) Resume(ctx context.Context) {
 	}
 }
 
+// finishRequests stops serving, and waits for the running requests.
+func (d *Departure) finishRequests(ctx context.Context) {
+	if err := d.stopServing(ctx); err != nil {
+		d.log.Info("requests not finished in time", "error", err)
+	}
+	d.drained.Store(true)
+}
+
 // leave does steps 2 to 6 of the package comment. It gives up only if ctx ends or left.json cannot be written.
 func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRequest) (heir string, err error) {
 	resumed := lim.Leaving()
@@ -220,9 +230,7 @@ func (d *Departure) leave(ctx context.Context, lim *limiter.Limiter, req leaveRe
 		heir = d.membership.HeirOf(d.self)
 		return heir, d.markLeft(heir)
 	}
-	if err := d.stopServing(ctx); err != nil {
-		d.log.Info("requests not finished in time", "error", err)
-	}
+	d.finishRequests(ctx)
 	for {
 		err := lim.Leave()
 		if err == nil {

@@ -2,6 +2,7 @@ package departure
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -17,11 +18,17 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// removeTimeout is how long an operator's call waits for a node to leave cleanly.
-const removeTimeout = 2 * time.Minute
+const (
+	// removeTimeout is how long an operator's call waits for a node to leave cleanly.
+	removeTimeout = 2 * time.Minute
+	// drainPatience is the part of removeTimeout in which it waits for the node's running answers. The rest is for the hand-over.
+	drainPatience = time.Minute
+
+	stillDraining = "the node is finishing slow answers, and will then leave by itself"
+)
 
 // RemoveNode asks a node to leave and waits until it has. A node that does not answer is removed without a hand-over. With
-// in.Force, so is a node that fails to leave.
+// in.Force, so is a node that fails to leave. A node that finishes its answers has not failed, and would lose their charges.
 func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in adminapi.RemoveNode) (adminapi.RemovedNode, error) {
 	if in.Node == "" {
 		return adminapi.RemovedNode{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "node is missing")
@@ -37,7 +44,7 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in admi
 			answer.Heir = d.membership.HeirOf(target.ID)
 			return answer, nil
 		}
-		if !in.Force {
+		if !in.Force || isStillDraining(err) {
 			return adminapi.RemovedNode{}, err
 		}
 		d.log.Warn("node does not leave by itself and is removed", "removed", target.ID, "error", err)
@@ -58,12 +65,18 @@ func (d *Departure) RemoveNode(ctx context.Context, by authapi.Operator, in admi
 // haveLeave tells a node to leave and waits until it has.
 func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id string, force bool) error {
 	req := leaveRequest{By: d.membership.AskedBy(by), Force: force}
-	late := fmt.Errorf("the node has not left after %s; it keeps trying, and first finishes its running answers", removeTimeout)
+	late := fmt.Errorf("the node has not left after %s; it keeps trying", removeTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, removeTimeout, late)
 	defer cancel()
+	due := d.clock().Add(drainPatience)
 	if id == d.self {
 		if err := d.startLeaving(ctx, req); err != nil {
 			return err
+		}
+		for d.checkDrained() != nil && wait.Pause(ctx, membership.RemovePoll) {
+			if d.clock().After(due) {
+				return &peer.RefusedError{Reason: stillDraining}
+			}
 		}
 		return d.leaving.wait(ctx)
 	}
@@ -79,6 +92,12 @@ func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 		} else {
 			silent = 0
 		}
+		if silent == 0 && d.clock().After(due) {
+			err := d.network.Client().Post(ctx, id, pathDrained, struct{}{}) // older versions do not know this call
+			if isStillDraining(err) {
+				return err
+			}
+		}
 		if silent > 50 {
 			return &peer.RefusedError{Reason: "the node stopped answering while it was leaving; --force removes it without a handover"}
 		}
@@ -86,6 +105,20 @@ func (d *Departure) haveLeave(ctx context.Context, by authapi.Operator, id strin
 			return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
 		}
 	}
+}
+
+// checkDrained returns a refusal while this node's departure waits for running requests.
+func (d *Departure) checkDrained() error {
+	if d.Begun() && !d.drained.Load() {
+		return &peer.RefusedError{Reason: stillDraining}
+	}
+	return nil
+}
+
+// isStillDraining reports whether err is the refusal of checkDrained, from any node.
+func isStillDraining(err error) bool {
+	var refused *peer.RefusedError
+	return errors.As(err, &refused) && refused.Reason == stillDraining
 }
 
 // serveLeave makes this node leave. It returns once that has begun.

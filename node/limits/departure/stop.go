@@ -144,9 +144,7 @@ func (d *Departure) awaitTurn(ctx context.Context) {
 
 // withdraw removes a node that has never had shares.
 func (d *Departure) withdraw(ctx context.Context) error {
-	if err := d.stopServing(ctx); err != nil {
-		d.log.Info("requests not finished in time", "error", err)
-	}
+	d.finishRequests(ctx)
 	if err := d.membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: d.self, By: d.self, Left: true}); err != nil {
 		return err
 	}
