@@ -147,15 +147,24 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 	}
 }
 
-// LongestRunningTimeout returns the longest timeout of the routes that have requests in flight, or 0.
+// maxIdleDrain bounds what a route's idle_timeout adds to a stop. Routes with endless streams have hours there, and a service manager
+// would kill the node first.
+const maxIdleDrain = 10 * time.Minute
+
+// answerTime returns how long a stop waits for the route's answers.
+func (r *proxy) answerTime() time.Duration {
+	return max(r.pool.timeout, min(r.Settings.IdleTimeout, maxIdleDrain))
+}
+
+// LongestRunningTimeout returns the longest timeout or idle timeout of the routes that have requests in flight, or 0.
 func (g *Gateway) LongestRunningTimeout() (longest time.Duration) {
 	for _, p := range *g.proxies.Load() {
 		if p.pool.inUse() {
-			longest = max(longest, p.pool.timeout)
+			longest = max(longest, p.answerTime())
 		}
 	}
 	for b := range g.billings.Range { // their routes may have been replaced meanwhile
-		longest = max(longest, b.(*billing).x.route.pool.timeout)
+		longest = max(longest, b.(*billing).x.route.answerTime())
 	}
 	return longest
 }

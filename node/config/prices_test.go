@@ -127,6 +127,7 @@ timeout = "10m"
 		{"include_usage = true", "", "set include_usage = true"},
 		{"10m", "11m", "raise HAProxy's timeout server"},
 		{"", "http.drain_timeout = '15s'", "but http.drain_timeout is 15s"},
+		{`timeout = "10m"`, "idle_timeout = '10m'\n[http]\ndrain_timeout = '1m'", "but http.drain_timeout is 1m"},
 		{"", "http.drain_timeout = '10m'", "[] []"},
 	} {
 		c, err := LoadUnchecked(write(t, strings.Replace(chat, tt.old, tt.new, 1)), nil)

@@ -17,11 +17,12 @@ func TimeoutNotes(list []Entry, drain *tomlfile.Duration) (notes []string) {
 		if !r.gateway() {
 			continue
 		}
-		if drain != nil && *drain < r.Timeout && r.Timeout != defaultTimeout {
-			notes = append(notes, fmt.Sprintf("%s.timeout is %s, but http.drain_timeout is %s, so a restart cuts slower answers: "+
-				"remove http.drain_timeout, and a stop waits as long as the route allows", Key(i), r.Timeout, *drain))
+		longest := max(r.Timeout, r.IdleTimeout)
+		if drain != nil && *drain < longest && longest != defaultTimeout {
+			notes = append(notes, fmt.Sprintf("%s waits %s for an answer, but http.drain_timeout is %s, so a restart cuts slower answers: "+
+				"remove http.drain_timeout, and a stop waits as long as the route allows", Key(i), longest, *drain))
 		}
-		if longest := max(r.Timeout, r.IdleTimeout); longest.D() > ShippedTimeout {
+		if longest.D() > ShippedTimeout {
 			notes = append(notes, fmt.Sprintf("%s waits %s for an answer, but the shipped files allow for %s: raise HAProxy's timeout server "+
 				"or nginx's proxy_read_timeout, and TimeoutStopSec or the container's grace period", Key(i), longest, tomlfile.Duration(ShippedTimeout)))
 		}
