@@ -57,11 +57,11 @@ static_resources:
                         - match: { prefix: / }
                           route: { cluster: app, timeout: 35s }
                 http_filters:
-                  - name: envoy.filters.http.ext_authz
+                  - name: envoy.filters.http.ext_authz # vital: this is the check
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
                       transport_api_version: V3
-                      failure_mode_allow: false # a request passes only where Sluice says so
+                      failure_mode_allow: false # vital: a request passes only where Sluice says so
                       status_on_error: { code: ServiceUnavailable }
                       # What goes along besides method, host, path and Authorization.
                       allowed_headers:
@@ -79,9 +79,9 @@ static_resources:
                           - { exact: origin, ignore_case: true }
                           - { exact: access-control-request-method, ignore_case: true }
                           # They override the method in some applications.
-                          - { exact: x-http-method-override, ignore_case: true }
-                          - { exact: x-http-method, ignore_case: true }
-                          - { exact: x-method-override, ignore_case: true }
+                          - { exact: x-http-method-override, ignore_case: true } # vital
+                          - { exact: x-http-method, ignore_case: true } # vital
+                          - { exact: x-method-override, ignore_case: true } # vital
                       http_service:
                         path_prefix: /api/v1/auth/verify/envoy
                         server_uri: { uri: "http://sluice", cluster: sluice, timeout: 5s } # for all tries; 200 ms if left out

@@ -1,5 +1,6 @@
 -- The action "sluice": asks /api/v1/auth/verify whether a request may pass. Where it may, the request gets the identity headers; where
 -- not, the client gets Sluice's own answer.
+-- If a line marked "vital" is missing or misspelt, requests can pass without a key, and Sluice cannot tell.
 
 local checks = "http://127.0.0.1:8001/api/v1/auth/verify" -- the frontend of that name in haproxy.cfg
 local timeout = 4000 -- milliseconds; more than its backend takes for two nodes
@@ -8,7 +9,7 @@ local timeout = 4000 -- milliseconds; more than its backend takes for two nodes
 -- the request if they do not go along.
 local decisive = {
   "authorization", "x-api-key", "sec-websocket-protocol", "origin", "access-control-request-method", "x-csrf-token", "sec-websocket-key",
-  "x-http-method-override", "x-http-method", "x-method-override",
+  "x-http-method-override", "x-http-method", "x-method-override", -- vital
 }
 
 local identity = {
@@ -78,9 +79,9 @@ core.register_action("sluice", { "http-req" }, function(txn)
     ["x-forwarded-proto"] = all(client, "x-forwarded-proto"),
     ["x-request-id"] = all(client, "x-request-id"),
   }
-  for _, name in ipairs(decisive) do
-    if client[name] then
-      headers[name] = all(client, name)
+  for _, name in ipairs(decisive) do -- vital
+    if client[name] then -- vital
+      headers[name] = all(client, name) -- vital
     end
   end
   -- The list that came along, and who sent it: "option forwardfor" is added behind this action.
@@ -114,7 +115,7 @@ core.register_action("sluice", { "http-req" }, function(txn)
     return
   end
 
-  local reply = txn:reply()
+  local reply = txn:reply({ status = 503 })
   if denials[status] then
     reply:set_status(status)
     for _, name in ipairs(denial) do
@@ -130,7 +131,6 @@ core.register_action("sluice", { "http-req" }, function(txn)
     reply:set_body(answer.body or "")
   else
     -- Nobody could be asked. A request passes only where Sluice says so.
-    reply:set_status(503)
     reply:add_header("retry-after", "1")
   end
   txn:done(reply)

@@ -1,12 +1,13 @@
+# If a line marked "vital" is missing or misspelt, requests can pass without a key, and Sluice cannot tell.
 http:
   routers:
     check:
       entryPoints: ["web"]
       rule: "PathPrefix(`/`)"
-      middlewares: ["sluice", "no-credentials"]
+      middlewares: ["sluice", "no-credentials"] # vital: this is the check
     # Only a request that Sluice has identified goes on, whatever answered the check. Others get a 404.
     app:
-      parentRefs: ["check"]
+      parentRefs: ["check"] # vital: or a client that sends X-Auth-Method skips the check
       rule: "HeaderRegexp(`X-Auth-Method`, `^(anonymous|api_key|jwt)$`)"
       service: app
     # Where OAuth and MCP clients learn where to sign in. Remove this if the application serves these documents itself.
@@ -38,9 +39,9 @@ http:
           - X-Csrf-Token
           - Sec-WebSocket-Key
           - Access-Control-Request-Method
-          - X-Http-Method-Override
-          - X-Http-Method
-          - X-Method-Override
+          - X-Http-Method-Override # vital
+          - X-Http-Method # vital
+          - X-Method-Override # vital
         # Traefik removes the client's headers that match, and then copies those of the check's answer: X-Auth-Method, X-Auth-User,
         # X-Auth-Environment and the others. Applications may take X_Auth_User or X.Auth.User for X-Auth-User, so the second
         # half removes every name that has more than letters, digits and hyphens.
