@@ -35,13 +35,16 @@ func TestManual_NginxIncludesAreComplete(t *testing.T) {
 	}
 }
 
+// aroundSite adds what a distribution's nginx.conf has around a site. nginx writes to dir.
+func aroundSite(dir, site string) string {
+	return "events {}\npid " + dir + "/pid;\nhttp {\n access_log off; client_body_temp_path " + dir + "; proxy_temp_path " + dir + "; fastcgi_temp_path " + dir +
+		"; uwsgi_temp_path " + dir + "; scgi_temp_path " + dir + ";\n" + site + "}\n"
+}
+
 // startSite runs nginx with a site, and returns its URL.
 func startSite(t *testing.T, p *protected, site string) string {
 	t.Helper()
-	dir := t.TempDir()
-	// What a distribution's nginx.conf has around it.
-	around := "events {}\npid " + dir + "/pid;\nhttp {\n access_log off; client_body_temp_path " + dir + "; proxy_temp_path " + dir + "; fastcgi_temp_path " + dir +
-		"; uwsgi_temp_path " + dir + "; scgi_temp_path " + dir + ";\n" + site + "}\n"
+	around := aroundSite(t.TempDir(), site)
 	url := runProxy(t, proxyConfig{text: around, example: "nginx.conf", nodes: p.cluster.urls, replace: []string{"127.0.0.1:9000", p.app.address}}, nginxCommand(needProgram(t, "nginx")))
 	eventually(t, readyWithin, "nginx listens", func() error {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))

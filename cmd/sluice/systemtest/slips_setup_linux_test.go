@@ -1,0 +1,193 @@
+package systemtest
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// nginxDirectory is where the shipped files let nginx write.
+	nginxDirectory = "/tmp/sluice-nginx"
+	// shortPatience bounds the wait for a program that a slip may have made deaf. fullPatience is for one that must answer.
+	shortPatience = 3 * time.Second
+	fullPatience  = 3 * readyWithin
+)
+
+// enterOwnNetwork moves the calling goroutine, its new sockets and its child processes into a network that has only loopback.
+// A slip can make a program listen on any port, or look up any name. The shipped ports are free there too.
+func enterOwnNetwork(t *testing.T) {
+	t.Helper()
+	machine, err := os.Open("/proc/thread-self/ns/net")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { machine.Close() })
+	runtime.LockOSThread()
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		runtime.UnlockOSThread()
+		if os.Getenv("CI") == "true" {
+			t.Fatalf("make a network namespace: %v", err)
+		}
+		t.Skipf("a network namespace needs root: %v", err)
+	}
+	t.Cleanup(func() {
+		if err := unix.Setns(int(machine.Fd()), unix.CLONE_NEWNET); err != nil {
+			t.Fatalf("leave the network namespace: %v", err)
+		}
+		runtime.UnlockOSThread()
+	})
+	if out, err := exec.Command(needProgram(t, "ip"), "link", "set", "lo", "up").CombinedOutput(); err != nil {
+		t.Fatalf("ip link: %v\n%s", err, out)
+	}
+}
+
+// serveAt listens in the caller's network. The handler runs on other threads, so it dials in the machine's network.
+func serveAt(t *testing.T, handler http.Handler, ports ...int) {
+	t.Helper()
+	server := &http.Server{Handler: handler}
+	t.Cleanup(func() { server.Close() })
+	for _, port := range ports {
+		listener, err := net.Listen("tcp", loopbackAt(port))
+		if err != nil {
+			t.Fatal(err)
+		}
+		go server.Serve(listener)
+	}
+}
+
+// slipSetup is a program with its files. Call its methods after enterOwnNetwork, on the same goroutine.
+type slipSetup struct {
+	command   []string
+	variables []string
+	files     map[string]string
+	readyAt   string // a path that answers 200 once the program is ready; "" if it is ready when it listens
+	slip      string // what was changed
+}
+
+// with returns the setup with one line replaced.
+func (s slipSetup) with(line shippedLine, text string) slipSetup {
+	lines := strings.Split(s.files[line.file], "\n")
+	lines[line.index] = text
+	s.files = maps.Clone(s.files)
+	s.files[line.file] = strings.Join(lines, "\n")
+	s.slip = fmt.Sprintf("%v as %q", line, strings.TrimSpace(text))
+	return s
+}
+
+func (s slipSetup) write(t *testing.T, dir string) {
+	t.Helper()
+	for name, text := range s.files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(strings.ReplaceAll(text, nginxDirectory, dir)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// wantSound checks that the files work without a slip.
+func (s slipSetup) wantSound(t *testing.T, allowed request, refused []request) {
+	t.Helper()
+	got, want := s.passed(t, fullPatience, append(slices.Clone(refused), allowed)), []string{allowed.method + " " + allowed.path}
+	if !slices.Equal(got, want) {
+		t.Fatalf("without a slip, %q passed, want %q", got, want)
+	}
+}
+
+// passed starts the program, and returns the requests that succeed. None does if the program refuses its files.
+func (s slipSetup) passed(t *testing.T, patience time.Duration, requests []request) []string {
+	t.Helper()
+	dir := t.TempDir()
+	defer os.RemoveAll(dir)
+	s.write(t, dir)
+	ctx, stop := context.WithTimeout(t.Context(), patience)
+	defer stop()
+	cmd := exec.CommandContext(ctx, s.command[0], s.command[1:]...)
+	cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Env = append(cleanEnvironment(), "HOME="+dir, "XDG_DATA_HOME="+dir, "XDG_CONFIG_HOME="+dir)
+	cmd.Env = append(cmd.Env, s.variables...)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	exited := make(chan struct{})
+	go func() {
+		cmd.Wait()
+		close(exited)
+	}()
+	defer func() {
+		if ctx.Err() != nil {
+			t.Logf("no answers within %v: %s", patience, s.slip)
+		}
+		stop()
+		<-exited
+	}()
+	for tick := time.Tick(5 * time.Millisecond); ; {
+		select {
+		case <-exited:
+			return nil
+		case <-tick:
+		}
+		if address := s.readyAddress(); address != "" {
+			return succeeding(address, requests)
+		}
+	}
+}
+
+// readyAddress returns where the program serves, or "".
+func (s slipSetup) readyAddress() string {
+	ports := []int{8000, 80} // the files' port, and the program's default
+	if s.command[0] == binary {
+		ports[1] = 8080
+	}
+	for _, port := range ports {
+		conn, err := net.Dial("tcp", loopbackAt(port))
+		if err != nil {
+			continue
+		}
+		conn.Close()
+		if s.readyAt == "" || succeeding(loopbackAt(port), []request{{method: "GET", path: s.readyAt}}) != nil {
+			return loopbackAt(port)
+		}
+	}
+	return ""
+}
+
+// succeeding sends all requests at once, and returns those that get a 2xx. It waits until the server answers or ends.
+// An http.Client would dial on another thread, outside the caller's network.
+func succeeding(address string, requests []request) (list []string) {
+	var conns []net.Conn
+	for _, r := range requests {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			break
+		}
+		defer conn.Close()
+		conns = append(conns, conn)
+		req, _ := http.NewRequest(r.method, "http://"+cmp.Or(r.header["Host"], "localhost")+r.path, strings.NewReader(r.raw))
+		for name, value := range r.header {
+			req.Header.Set(name, value)
+		}
+		req.Write(conn)
+	}
+	for i, conn := range conns {
+		res, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err == nil && res.StatusCode/100 == 2 {
+			list = append(list, requests[i].method+" "+requests[i].path)
+		}
+	}
+	return list
+}
