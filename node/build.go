@@ -200,7 +200,6 @@ func (n *Node) hello(caller string) peer.Hello {
 		NodeID: n.data.NodeID, Name: n.cfg.Name, Version: n.opts.version,
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
-		Warnings: n.warnings(),
 		Doubt:    checkDoubt(n.doubt()).Degraded,
 		Problems: n.problems(), Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
 		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),

@@ -268,18 +268,6 @@ func (n *Node) problems() []string {
 	return list
 }
 
-// warnings says what operators should know, but what must not fail the status, because a stranger can cause it.
-func (n *Node) warnings() (list []string) {
-	api := n.runningAPI()
-	if api == nil {
-		return nil
-	}
-	for _, mistake := range api.ProxyMistakes() {
-		list = append(list, "has refused forward-auth checks in the last ten minutes, because "+mistake+". The node's log names the sender")
-	}
-	return list
-}
-
 // healthError joins what keeps the node from being ready, nil if nothing does.
 func (n *Node) healthError() error {
 	var problems []string

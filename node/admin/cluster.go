@@ -172,7 +172,6 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	}
 	s.Warnings = append(s.Warnings, warnings...)
 	s.Warnings = append(s.Warnings, v.loneLists()...)
-	s.Warnings = append(s.Warnings, v.nodeWarnings()...)
 	if voters > 0 && !v.majorityRuns() {
 		v.leaderNamedAt = a.membership.LeaderNamedAt(ctx)
 	}

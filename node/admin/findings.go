@@ -28,6 +28,8 @@ type findings struct {
 	Upstreams []failingUpstream `cbor:"1,keyasint,omitempty"`
 	// Hidden has the sections of the member's configuration that differ from the live settings which replace them.
 	Hidden []string `cbor:"2,keyasint,omitempty"`
+	// ProxyMistakes says why the member has recently refused forward-auth checks that had no usable path.
+	ProxyMistakes []string `cbor:"3,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -43,7 +45,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	if api == nil {
 		return findings{}, state.ErrUnavailable
 	}
-	found := findings{Hidden: a.settings.HiddenSections()}
+	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes()}
 	for _, u := range api.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
@@ -66,6 +68,7 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	// One client's requests can make a sound application answer with errors, so these leave the exit code alone.
 	v.Warnings = append(v.Warnings, v.upstreamLines(false)...)
 	v.Warnings = append(v.Warnings, v.hiddenSections()...)
+	v.Warnings = append(v.Warnings, v.proxyMistakes()...) // a stranger can cause these
 }
 
 func (v survey) silentUpstreams() (causes []cause) {
@@ -108,6 +111,21 @@ func (v survey) hiddenSections() (warnings []string) {
 	for _, sections := range slices.Sorted(maps.Keys(nodes)) {
 		warnings = append(warnings, fmt.Sprintf("live settings override %s in the configuration of %s. Make changes with `sluice settings apply`. "+
 			"This warning ends when the configuration has the live values, or none", sections, distinctNames(nodes[sections])))
+	}
+	return warnings
+}
+
+// proxyMistakes returns one warning for all nodes that refuse checks for the same reason.
+func (v survey) proxyMistakes() (warnings []string) {
+	nodes := map[string][]string{}
+	for _, n := range v.Nodes {
+		for _, mistake := range v.seen[n.ID].found.ProxyMistakes {
+			nodes[mistake] = append(nodes[mistake], nameOf(&n))
+		}
+	}
+	for _, mistake := range slices.Sorted(maps.Keys(nodes)) {
+		warnings = append(warnings, fmt.Sprintf("%s refused forward-auth checks in the last ten minutes, because %s. The log names the sender",
+			distinctNames(nodes[mistake]), mistake))
 	}
 	return warnings
 }

@@ -49,16 +49,6 @@ func (v survey) nodes(match func(*adminapi.NodeStatus) bool) (list []*adminapi.N
 	return list
 }
 
-// nodeWarnings returns the warnings that the members report of themselves.
-func (v survey) nodeWarnings() (list []string) {
-	for _, n := range v.Nodes {
-		for _, text := range v.seen[n.ID].Reply.Warnings {
-			list = append(list, title(&n)+" "+text)
-		}
-	}
-	return list
-}
-
 // firstWith returns the first of the problems with this prefix, or "".
 func firstWith(problems []string, prefix string) string {
 	i := slices.IndexFunc(problems, func(p string) bool { return strings.HasPrefix(p, prefix) })

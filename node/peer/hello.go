@@ -37,8 +37,6 @@ type Hello struct {
 	Problems []string `cbor:"13,keyasint"`
 	// Doubt says since when the node serves in doubt, as text for people. It is "" if the node is not in doubt.
 	Doubt string `cbor:"83,keyasint,omitempty"`
-	// Warnings may need no action. Each is a sentence for people that follows the node's name.
-	Warnings []string `cbor:"130,keyasint,omitempty"`
 	// Settings is the version of the settings in force on the node.
 	Settings uint64 `cbor:"14,keyasint"`
 	// Level is the state.Level of the node's version. Versions without levels send 0, which means 1.
