@@ -18,7 +18,8 @@ http:
       service: sluice
     sluice:
       entryPoints: ["sluice"]
-      rule: "PathPrefix(`/api/v1/auth/verify`)"
+      # Without trustedIPs in traefik.yml, a check loses this header and would pass as anonymous. It gets a 404 instead.
+      rule: "PathPrefix(`/api/v1/auth/verify`) && HeaderRegexp(`X-Forwarded-Uri`, `.`)"
       middlewares: ["another-node"]
       service: sluice
 
