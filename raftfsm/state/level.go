@@ -72,7 +72,7 @@ const (
 	//   - An invitation ends with its sender's secret. The rules count wrong codes, and record where a user got keys' secrets.
 	//   - Quotas hold advances, and only admitted requests name a period's plan. A balance reserves nothing that ended grants cover.
 	//   - A balance writes an event if a lost node takes some of its units, and the leader books such losses at once.
-	//   - Gossip carries each node's applied index.
+	//   - Gossip carries each node's applied index. A route's host may have underscores.
 	Level7 = 7
 )
 
