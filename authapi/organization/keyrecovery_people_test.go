@@ -16,6 +16,7 @@ import (
 const (
 	loginPath      = "/api/v1/auth/login"
 	thiefsPassword = "a password of the thief"
+	thiefsAddress  = "thief@example.com"
 )
 
 // intruder is what the thief has beside keys.
@@ -46,7 +47,7 @@ func (m *moveCounts) add(move string) {
 func requireAllMoves(t *testing.T) *moveCounts {
 	m := &moveCounts{of: map[string]uint64{}}
 	t.Cleanup(func() {
-		for _, move := range []string{"invite", "accept", "transfer", "expel", "link", "enrol", "password"} {
+		for _, move := range []string{"invite", "accept", "transfer", "expel", "link", "address", "enrol", "password"} {
 			if m.of["begin"] >= defaultLeakSeeds && m.of[move] == 0 {
 				t.Errorf("the move %q never succeeded; the counts are %v", move, m.of)
 			}
@@ -59,7 +60,7 @@ func (h *leakHistory) beginIntrusion(moves *moveCounts, passwordLeaks bool) {
 	moves.add("begin")
 	h.intruder = intruder{accomplice: h.Register(), sleeper: h.Register(), moves: moves}
 	h.sessions = []string{h.accomplice.Token}
-	h.IDP.Set(idp.User{Subject: "666", Name: "thief", Email: "thief@example.com"})
+	h.showAtProvider(thiefsAddress)
 	if passwordLeaks {
 		h.password = apitest.GoodPassword
 		h.token, h.refresh = h.SpeaksFor(h.LoginFor(h.admin, h.admin.Org), h.admin.Org)
@@ -101,12 +102,21 @@ func (h *leakHistory) intrude(credential string) {
 	}
 }
 
+func (h *leakHistory) showAtProvider(address string) {
+	h.IDP.Set(idp.User{Subject: "666", Name: "thief", Email: address})
+}
+
+// link adds an identity with the owner's address, whose mail the thief reads. The thief then changes the address at the provider.
 func (h *leakHistory) link() {
 	browser := h.Browser()
 	a := browser.Post("/api/v1/auth/identities/google/link", h.token, object{"password": h.password})
 	if a.Status == 200 {
+		h.showAtProvider(h.admin.Email)
 		callback := h.IDP.Authorize(h.T, a.Object(h.T)["authorization_url"].(string))
-		h.tried("link", browser.Get(apitest.CallbackPath(h.T, callback)))
+		h.showAtProvider(thiefsAddress)
+		if h.tried("link", browser.Get(apitest.CallbackPath(h.T, callback))) {
+			h.SignIn(browser, "google", "")
+		}
 	}
 }
 
@@ -139,9 +149,13 @@ func (h *leakHistory) takeAccountBack() {
 	}
 	h.resetCode = mailed.Code // the thief has read the mail
 
-	made, err := h.Server.ResetPassword(ctx, apitest.Operator, h.admin.Name, authapi.Cleanup{Identities: true, SecondFactor: true})
-	if err != nil {
-		h.T.Fatal(err)
+	made := h.resetAccount()
+	if shown, _ := h.Server.FindUser(h.admin.Name); shown.Email == thiefsAddress {
+		h.moves.add("address")
+		if _, err := h.Server.SetEmail(ctx, apitest.Operator, h.admin.Name, h.admin.Email); err != nil {
+			h.T.Fatal(err)
+		}
+		made = h.resetAccount()
 	}
 	h.thiefsStep()
 	login := object{"username": h.admin.Name, "password": made.Password, "new_password": ownersPassword}
@@ -150,6 +164,14 @@ func (h *leakHistory) takeAccountBack() {
 	if _, err := h.Server.Repairs().TransferOrganization(ctx, apitest.Operator, h.org, h.admin.Name, ""); err != nil {
 		h.T.Fatal(err)
 	}
+}
+
+func (h *leakHistory) resetAccount() authapi.OneTimePassword {
+	made, err := h.Server.ResetPassword(h.T.Context(), apitest.Operator, h.admin.Name, authapi.Cleanup{Identities: true, SecondFactor: true})
+	if err != nil {
+		h.T.Fatal(err)
+	}
+	return made
 }
 
 // members returns the roles by the users' ids.
@@ -196,5 +218,5 @@ func (h *leakHistory) checkPeople() {
 	byProvider := h.SignIn(h.Browser(), "google", "")
 	h.Want(byProvider, 200, "")
 	h.WantUser(byProvider.Object(h.T)["token"].(string), "thief") // a new account
-	h.Want(h.Send("POST", loginPath, "", object{"username": h.admin.Name, "password": ownersPassword}), 200, "")
+	h.Want(h.Send("POST", loginPath, "", object{"email": h.admin.Email, "password": ownersPassword}), 200, "")
 }
