@@ -222,7 +222,8 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if user.DisabledAt != 0 {
 		return OneTimePassword{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable the user first")
 	}
-	if s.cfg.Auth.NoPasswords && cleanup.Identities {
+	needsLinks := cleanup.Identities || cleanup == account.Cleanup{}
+	if s.cfg.Auth.NoPasswords && needsLinks {
 		if err := s.needClaims(ctx); err != nil {
 			return OneTimePassword{}, operatorError(err)
 		}

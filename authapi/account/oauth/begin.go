@@ -137,6 +137,9 @@ const movedParameter = "sluice_moved"
 // atPublicHost returns the request's URL at the public host, if the callback would not get a cookie that is set here. Otherwise
 // it returns "". Cookies ignore ports.
 func (s *Service) atPublicHost(c *edge.Call, p *provider) string {
+	if s.state.Level() < state.Level7 { // a node of the previous version refuses movedParameter
+		return ""
+	}
 	public, err := url.Parse(s.cfg.HTTP.PublicURL)
 	if err != nil || public.Host == "" || c.Query(movedParameter) != "" {
 		return ""
