@@ -41,7 +41,7 @@
 //
 // Server also has the methods of [operator.Service]:
 //
-//   - users: CreateUser, FindUser, ListUsers, SetEmail, SetUserDisabled, SetOneTimePassword, ResetPassword, IssueResetCode, ListSessions, EndSession, Import
+//   - users: CreateUser, FindUser, ListUsers, SetUserDisabled, SetOneTimePassword, ResetPassword, IssueResetCode, ListSessions, EndSession, Import
 //   - organizations: ListOrganizations, SetPlan, AuditLog
 //   - API keys: FindKey, ListKeys, RevokeKey, RevokeKeys
 //   - tokens: RevokeToken, ListRevokedTokens

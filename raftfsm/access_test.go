@@ -50,7 +50,7 @@ var grantsNothing = map[string]stateParts{
 			record.Audit, record.WebhookEvent, record.KeyUse, record.KeyUsage, record.KeyUsePage, record.Request, record.Storage,
 			record.UsagePage, record.UsageMark, record.UsageExtent,
 		},
-		userFields: []string{"CreatedAt", "RehashedFrom"},
+		userFields: []string{"CreatedAt", "RehashedFrom", "FirstEmail"},
 	},
 	"no user or key can change it": {
 		kinds: []record.Kind{

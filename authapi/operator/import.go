@@ -402,6 +402,7 @@ var rowErrors = map[byte]ImportError{
 	state.RowNoOwner:       {Code: "not_found", Detail: "there is no such owner or organization"},
 	state.RowKeyTaken:      {Code: "conflict", Detail: "this key belongs to another organization, or was revoked or replaced"},
 	state.RowConflict:      {Code: "conflict", Detail: "the id is taken"},
+	rowEmailChanged:        {Code: "differs", Detail: "email: this user has another address now; put that address in the line"},
 	rowSharedOwner:         {Code: "conflict", Detail: "several users have the name of this key's owner: give the owner's e-mail address"},
 	state.RowInvalid:       {Code: "invalid_line", Detail: "the record cannot be stored"},
 }

@@ -63,6 +63,10 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 		}
 		s.passwords.Learn(user.PasswordHash)
 	}
+	lacksItsHash := l.PasswordHash == "" && string(l.HasPassword) == "true"
+	if lacksItsHash && s.state.Level() >= state.Level7 {
+		user.Unclaimed = state.UsedElsewhere
+	}
 	if l.DisabledAt != "" {
 		if user.DisabledAt, detail = importfile.ParseTime(l.DisabledAt); detail != "" {
 			return line, "disabled_at: " + detail
@@ -92,14 +96,21 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 	if user == nil || code != state.RowUsernameTaken && (code != state.RowEmailTaken || !line.made) {
 		return code, false, nil
 	}
+	holder, err := s.state.UserByName(user.Username)
+	if err != nil {
+		return code, false, err
+	}
+	if holder != nil && holder.FirstEmail == state.HashDigest(user.Email) {
+		return rowEmailChanged, false, nil
+	}
 	known, err := s.state.UserByEmail(user.Email)
 	if err != nil || known != nil || coming[user.Email] != "" {
 		return state.RowExists, false, err
 	}
-	holder, err := s.state.UserByName(user.Username)
 	// The name of a deleted account stays taken. It may have been this person's, and an import must not bring the account back.
-	if err != nil || holder == nil && coming[user.Username] == "" || line.tries == account.MaxNameTries-1 {
-		return code, false, err
+	deleted := holder == nil && coming[user.Username] == ""
+	if deleted || line.tries == account.MaxNameTries-1 {
+		return code, false, nil
 	}
 	if line.made {
 		line.tries++
@@ -113,6 +124,9 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 // rowSharedOwner is the result for a key whose owner's name is shared by several users in the file. The state machine never
 // returns it.
 const rowSharedOwner = 0xff
+
+// rowEmailChanged is the result for a user whose address has changed here. The line's address may be another person's by now.
+const rowEmailChanged = 0xfe
 
 // noteShared notes the name of a line if another user has it.
 func noteShared(shared map[string]bool, line *importedRow, code byte) {

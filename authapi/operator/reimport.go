@@ -123,7 +123,11 @@ func (r *reimport) add(line *importedRow) error {
 	case old.Key != nil:
 		cmds = r.compareKey(line, old)
 	default:
-		cmds = r.compareUser(line, old)
+		sure, err := r.surelyNames(line, old.User)
+		if err != nil {
+			return err
+		}
+		cmds = r.compareUser(line, old, sure)
 	}
 	if cmds == nil {
 		return nil
@@ -204,9 +208,22 @@ func (r *reimport) compareKey(line *importedRow, stored state.ImportRow) []state
 	return []state.Command{cmd}
 }
 
+// surelyNames reports whether a line is about the user who has its address. Addresses can pass to other people, so an address alone
+// names only an imported account that has never been used or corrected.
+func (r *reimport) surelyNames(line *importedRow, user *state.User) (bool, error) {
+	if line.has("id") {
+		return line.row.User.ID == user.ID, nil
+	}
+	if !line.made && line.row.User.Username == user.Username {
+		return true, nil
+	}
+	identities, err := r.s.state.IdentitiesOf(user.ID)
+	return len(identities) == 0 && user.FirstEmail == "" && user.Unclaimed != state.UnclaimedCreated, err
+}
+
 // compareUser is compareKey for a user. It compares only the fields that the line has, because some systems export the users and
-// their passwords as two files.
-func (r *reimport) compareUser(line *importedRow, stored state.ImportRow) (cmds []state.Command) {
+// their passwords as two files. sure is the result of surelyNames.
+func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure bool) (cmds []state.Command) {
 	user, old := line.row.User, stored.User
 	var d difference
 	d.note("id", line.has("id") && user.ID != old.ID, false)
@@ -214,7 +231,7 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow) (cmds 
 	d.note("created_at", line.has("created_at") && user.CreatedAt/1000 != old.CreatedAt/1000, false)
 	d.note("metadata", line.has("metadata") && line.row.Organization.Metadata != stored.Organization.Metadata, false)
 	same := user.PasswordHash == "" || user.PasswordHash == old.PasswordHash || state.HashDigest(user.PasswordHash) == old.RehashedFrom
-	if d.note("password_hash", !same, old.PasswordHash == "" && old.DisabledAt == 0) {
+	if d.note("password_hash", !same, sure && old.PasswordHash == "" && old.DisabledAt == 0) {
 		old.PasswordHash = user.PasswordHash
 		cmds = append(cmds, state.SetPassword{
 			UserID: old.ID, NewHash: user.PasswordHash, At: r.s.clock().UnixMilli(),

@@ -152,7 +152,7 @@ func (h *leakHistory) takeAccountBack() {
 	made := h.resetAccount()
 	if shown, _ := h.Server.FindUser(h.admin.Name); shown.Email == thiefsAddress {
 		h.moves.add("address")
-		if _, err := h.Server.SetEmail(ctx, apitest.Operator, h.admin.Name, h.admin.Email); err != nil {
+		if _, err := h.Server.Repairs().SetEmail(ctx, apitest.Operator, h.admin.Name, h.admin.Email); err != nil {
 			h.T.Fatal(err)
 		}
 		made = h.resetAccount()

@@ -50,7 +50,7 @@ func userRoutes(api *authapi.Server) []adminhttp.Route {
 			return api.IssueResetCode(r.Context(), adminhttp.Operator(r), r.PathValue("user"))
 		}),
 		adminhttp.JSON(adminapi.SetEmail, func(r *http.Request, in adminapi.EmailRequest) (operator.User, error) {
-			return api.SetEmail(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.Email)
+			return api.Repairs().SetEmail(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.Email)
 		}),
 		adminhttp.Get(adminapi.ListSessions, func(r *http.Request) (operator.Page[operator.Session], error) {
 			return api.ListSessions(r.PathValue("user"))

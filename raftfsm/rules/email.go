@@ -29,6 +29,9 @@ func setEmail(b *batch.Batch, c state.SetEmail) state.Result {
 		b.Store(key, identity)
 	}
 	if moves {
+		if user.FirstEmail == "" {
+			user.FirstEmail = state.HashDigest(user.Email)
+		}
 		b.Delete(record.UserEmail.Key(user.Email))
 		user.Email = c.NewEmail
 		user.EmailVerified = false // that was about the previous address

@@ -7,12 +7,14 @@ const OneTimePrefix = "once:"
 const (
 	UnclaimedCreated  = "created"
 	UnclaimedImported = "imported"
+	// UsedElsewhere is an imported account that had a password, and came without its hash. No address can claim it.
+	UsedElsewhere = "used"
 )
 
 // UnclaimedAs returns the origin of an account that has never had an identity or a lasting password. Otherwise it returns "".
 func (u *User) UnclaimedAs(hasIdentity bool) string {
 	switch {
-	case hasIdentity:
+	case hasIdentity, u.Unclaimed == UsedElsewhere:
 		return ""
 	case u.Unclaimed == "" && u.PasswordHash == "":
 		// No command removes the last way to sign in. So only an import, of any version, can have made this account.

@@ -30,9 +30,11 @@ type User struct {
 	KeysRevokedAt int64 `cbor:"60,keyasint,omitempty" level:"6"`
 	// RehashedFrom is the [HashDigest] of the password's first hash, if ReplacePassword has replaced that.
 	RehashedFrom string `cbor:"61,keyasint,omitempty" level:"6"`
-	// Unclaimed is UnclaimedCreated or UnclaimedImported until the account gets an identity or a lasting password. Read it with
-	// [User.UnclaimedAs].
+	// Unclaimed is UnclaimedCreated, UnclaimedImported or UsedElsewhere until the account gets an identity or a lasting password.
+	// Read it with [User.UnclaimedAs].
 	Unclaimed string `cbor:"70,keyasint,omitempty" level:"7"`
+	// FirstEmail is the [HashDigest] of the account's first address, if SetEmail has replaced that. A repeated import looks for it.
+	FirstEmail string `cbor:"71,keyasint,omitempty" level:"7"`
 }
 
 // Identity ties an account to a subject of an OAuth provider. Unique by (Provider, Subject).

@@ -183,6 +183,8 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.RehashedFrom = r.string()
 	case 70:
 		u.Unclaimed = r.string()
+	case 71:
+		u.FirstEmail = r.string()
 	default:
 		r.failed = true
 	}

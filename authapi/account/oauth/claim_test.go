@@ -9,7 +9,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-const cyrasAddress = "cyra@example.com"
+const (
+	cyrasAddress = "cyra@example.com"
+	cyrasHash    = "$2a$04$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
+)
 
 // startCompany starts a server with closed registration. Its second provider, "trusted", has trust_email.
 func startCompany(t *testing.T, passwords bool) *apitest.OAuth {
@@ -65,9 +68,9 @@ func TestClaim_OnlyAnUnusedAccount(t *testing.T) {
 	choosePassword := func(x *apitest.OAuth) { x.Want(useOneTime(x, resetCyra(x).Password), 200, "") }
 	imported := func(x *apitest.OAuth) { x.Import(object{"type": "user", "username": "cyra", "email": cyrasAddress}) }
 	importHash := func(x *apitest.OAuth) {
-		const hash = "$2a$04$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
-		x.Import(object{"type": "user", "username": "cyra", "email": cyrasAddress, "password_hash": hash})
+		x.Import(object{"type": "user", "username": "cyra", "email": cyrasAddress, "password_hash": cyrasHash})
 	}
+	exported := func(x *apitest.OAuth) { x.Import(object{"type": "user", "email": cyrasAddress, "has_password": true}) }
 	level6 := func(x *apitest.OAuth) { x.Cluster.SetLevel(state.Level6) }
 	level7 := func(x *apitest.OAuth) { x.Cluster.SetLevel(state.Level7) }
 	disable := func(x *apitest.OAuth) { x.Server.SetUserDisabled(x.T.Context(), authapi.Operator{}, "cyra", true, "") }
@@ -90,6 +93,8 @@ func TestClaim_OnlyAnUnusedAccount(t *testing.T) {
 		{"imported, address trusted", history{imported, reset}, "trusted", false, 403, closed},
 		{"imported with a password", history{importHash, reset}, "google", true, 403, closed},
 		{"password imported later", history{imported, importHash}, "google", true, 403, closed},
+		{"had a password elsewhere", history{exported}, "google", true, 403, closed},
+		{"had a password elsewhere, and is reset", history{exported, reset}, "google", true, 403, closed},
 		{"has had a password", history{create, choosePassword, reset}, "google", true, 403, closed},
 		{"has an identity", history{create, signIn}, "google", true, 403, closed},
 		{"has had an identity", history{imported, signIn, reset, reset}, "google", true, 403, closed},

@@ -14,15 +14,17 @@ import (
 // emailWait bounds how long the sign-in of a known identity waits for its address. The sign-in does not depend on the answer.
 const emailWait = 2 * time.Second
 
-// currentEmail returns the normal form of the person's verified or trusted address, or "" if the provider gives none.
-func (s *Service) currentEmail(ctx context.Context, c *edge.Call, p *provider, who *person) string {
+// currentEmail returns the normal form of the person's verified address, or "". An address that is only trusted must not move the
+// account, so it counts only if the user has it already.
+func (s *Service) currentEmail(ctx context.Context, c *edge.Call, p *provider, who *person, user *state.User) string {
 	ctx, cancel := context.WithTimeout(ctx, emailWait)
 	defer cancel()
 	address, err := who.address(ctx)
 	if err != nil {
 		s.log.Warn("a provider did not give a user's address; the stored one stays", "provider", p.Name, "error", err, "request_id", c.RequestID)
 	}
-	if email, ok := web.NormalEmail(address); ok {
+	email, ok := web.NormalEmail(address)
+	if ok && (who.verified || email == user.Email) {
 		return email
 	}
 	return ""

@@ -54,7 +54,7 @@ func TestEmail_CorrectedByAnOperator(t *testing.T) {
 		t.Fatal(err)
 	}
 	for address, accepted := range map[string]bool{"no address": false, x.Register().Email: false, "Work@example.com": true} {
-		if _, err := x.Server.SetEmail(t.Context(), authapi.Operator{Name: "olga"}, "cyra", address); (err == nil) != accepted {
+		if _, err := x.Server.Repairs().SetEmail(t.Context(), authapi.Operator{Name: "olga"}, "cyra", address); (err == nil) != accepted {
 			t.Errorf("%q: the error is %v, want accepted = %t", address, err, accepted)
 		}
 	}
@@ -65,4 +65,38 @@ func TestEmail_CorrectedByAnOperator(t *testing.T) {
 	if events := x.OperatorEvents("user.email_changed"); len(events) != 1 || events[0].ActorID != "olga" {
 		t.Errorf("the events are %+v, want one by olga", events)
 	}
+}
+
+func TestEmail_TrustMovesNoAccount(t *testing.T) {
+	t.Parallel()
+	x := startCompany(t, false)
+	createCyra(x)
+	tokenFrom(x, "trusted")
+	x.IDP.Set(idp.User{Subject: "1", Email: "new@example.com", Unverified: true})
+	tokenFrom(x, "trusted")
+	if user, _ := x.Server.FindUser("cyra"); user.Email != cyrasAddress {
+		t.Errorf("the address is %s, want %s", user.Email, cyrasAddress)
+	}
+}
+
+func TestEmail_AnOldImportOpensNoOtherAccount(t *testing.T) {
+	t.Parallel()
+	x := apitest.StartOAuth(t, nil).Ready("google")
+	line := object{"type": "user", "username": "cyra", "email": "old@example.com", "password_hash": cyrasHash}
+	wantRefused := func(when string) {
+		t.Helper()
+		if report := x.Import(line); report.Failed != 1 || report.Updated != 0 {
+			t.Errorf("%s: the report is %+v, want one failure and no change", when, report)
+		}
+	}
+	x.Import(line)
+	if _, err := x.Server.Repairs().SetEmail(t.Context(), authapi.Operator{}, "cyra", "new@example.com"); err != nil {
+		t.Fatal(err)
+	}
+	wantRefused("the address is free")
+	x.IDP.Set(idp.User{Subject: "2", Name: "bob", Email: "old@example.com"})
+	tokenFrom(x, "google")
+	wantRefused("bob has the address")
+	delete(line, "username")
+	wantRefused("the line has only the address")
 }

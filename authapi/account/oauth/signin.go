@@ -78,7 +78,7 @@ func (s *Service) signInPerson(ctx context.Context, c *edge.Call, p *provider, s
 			continue // taken away, or given to another, meanwhile
 		}
 		if err == nil {
-			s.followEmail(ctx, c, user, p.Name, who.subject, s.currentEmail(ctx, c, p, who))
+			s.followEmail(ctx, c, user, p.Name, who.subject, s.currentEmail(ctx, c, p, who, user))
 		}
 		return pair, err
 	}
@@ -223,7 +223,7 @@ func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider,
 	}
 	code, err := keys.SealOAuth(purposeCode, exchangeCode{
 		Provider: p.Name, Subject: who.subject, UserID: user.ID, ExpiresAt: c.Now.Add(life).UnixMilli(), Challenge: st.Challenge,
-		Organization: st.Organization, Email: s.currentEmail(ctx, c, p, who),
+		Organization: st.Organization, Email: s.currentEmail(ctx, c, p, who, user),
 	})
 	if err != nil {
 		return err
