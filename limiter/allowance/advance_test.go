@@ -136,9 +136,7 @@ func TestPeriods_OnlyAdmittedRequestsNameThePlan(t *testing.T) {
 	x.wantNotices("80% 500/100 03-01 04-01", "100% 500/100 03-01 04-01")
 
 	x.charge.Cost = 20
-	part, _ := x.nodes["c"].PlanHold(x.now, &x.charge, x.now.Millis)
-	hold := &quota.HoldChange{Organization: "org", TTL: 1000, Open: &quota.Hold{At: x.now.Millis, Parts: []quota.HoldPart{part}}}
-	x.commit(func(rules *quota.Rules) { rules.ChangeHold(hold, 10) })
+	x.openHold()
 	wantTerms("a refused hold", "pro 500/1000")
 
 	x.commit(func(rules *quota.Rules) {
@@ -152,6 +150,19 @@ func TestPeriods_OnlyAdmittedRequestsNameThePlan(t *testing.T) {
 	wantTerms("a refusal by another limit", "pro 520/1000")
 	x.wantReason("a", 1, 0)
 	wantTerms("an admitted request", "max 521/5000")
+
+	x.charge.Terms.Plan = "basic"
+	x.charge.Rule.Limit = 600
+	x.openHold()
+	wantTerms("an admitted hold", "basic 521/600")
+	x.wantNotices("80% 521/600 03-01 04-01")
+}
+
+// openHold asks the log to hold the charge.
+func (x *explained) openHold() {
+	part, _ := x.nodes["c"].PlanHold(x.now, &x.charge, x.now.Millis)
+	hold := &quota.HoldChange{Organization: "org", TTL: 1000, Open: &quota.Hold{At: x.now.Millis, Parts: []quota.HoldPart{part}}}
+	x.commit(func(rules *quota.Rules) { rules.ChangeHold(hold, 10) })
 }
 
 // holdOnly returns a request that the quota has admitted, and that other limits may still refuse.

@@ -201,8 +201,10 @@ func (s *Rules) setAside(h *Hold) (ok bool) {
 			s.saveWindowless(p.Item.Quota, r)
 			continue
 		}
-		if ok {
+		if ok && s.level >= AdvancesLevel {
 			s.setLabel(p.Item.Quota, r, p.Item.Label)
+			t := r.Tally(p.Item.Quota, s.book, s.off)
+			s.notify(r, &t, &p.Item) // what is spent may reach a percentage of a new limit
 		}
 		s.store.Put(RecordKey(p.Item.Quota), Encode(r))
 	}
