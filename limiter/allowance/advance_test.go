@@ -215,3 +215,24 @@ func TestBalance_AHoldOfAnEndedGrantBlocksNoOther(t *testing.T) {
 		}
 	}
 }
+
+func TestNotices_IgnoreTheLimitOfAnOldRefusal(t *testing.T) {
+	x := newEstimated(t)
+	x.wantReason("a", 2000, rule.ReasonCost)
+	x.charge.Rule.Limit = 1e6
+	x.charge.Cost = 5000
+	x.commit(func(rules *quota.Rules) { x.must(rules.Import(&quota.NewImports(x.now.Millis, []rule.Charge{x.charge})[0])) })
+	x.wantNotices()
+}
+
+func TestPeriods_ANewPlanIsReportedAtOnce(t *testing.T) {
+	x := newEstimated(t)
+	x.take("a", 1)
+	x.reportAll()
+	x.charge.Terms.Plan = "pro"
+	x.take("a", 1)
+	x.sync("a")
+	if got := x.history().Statements[0].Plan; got != "pro" {
+		t.Errorf("the period has the plan %q, want pro", got)
+	}
+}

@@ -97,6 +97,9 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	if r.Label != nil { // no decision needs the names, and each would be another object for the garbage collector
 		r.Label.Policy.Name = ""
 		r.Label.Subject = rule.Subject{}
+		if e.label != nil && e.label.At == 0 {
+			e.label = nil // it was only to name the record, and its limit could cause a wrong notice
+		}
 	}
 	window := r.Tally(e.id, book, n.Off)
 	e.epoch = epoch

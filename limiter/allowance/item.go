@@ -159,7 +159,7 @@ func (e *entry) reportIsUrgent(free int64) bool {
 	refundDecides := refunds > 0 && 8*refunds > free
 	// An item has refunds and late units for only one part each, so these may need several items.
 	backlog := len(e.refunds) > 0 || len(e.late) > 0
-	return beyondAllowance || refundDecides || backlog
+	return beyondAllowance || refundDecides || backlog || e.planChanged()
 }
 
 // inBurst reports whether several requests have come in the second since the last item. A refill must not wait for others then.

@@ -80,6 +80,15 @@ func (n *Node) noteAdmission(t rule.Instant, sh *shard, e *entry, c *rule.Charge
 		e.label = n.newLabel(t, c)
 		sh.queueRoutine(t, e)
 	}
+	if e.planChanged() {
+		n.review(t, sh, e)
+	}
+}
+
+// planChanged reports whether the record lacks a new plan. The file does not have it, so a crash would leave the old one on the
+// invoice. A new limit alone can wait, because one change of a policy brings it to all quotas at once.
+func (e *entry) planChanged() bool {
+	return e.label != nil && e.record.Label != nil && e.label.Plan != e.record.Label.Plan
 }
 
 // newLabel is quota.NewLabel, with the plan.
