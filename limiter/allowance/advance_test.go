@@ -221,7 +221,9 @@ func TestNotices_IgnoreTheLimitOfAnOldRefusal(t *testing.T) {
 	x.wantReason("a", 2000, rule.ReasonCost)
 	x.charge.Rule.Limit = 1e6
 	x.charge.Cost = 5000
-	x.commit(func(rules *quota.Rules) { x.must(rules.Import(&quota.NewImports(x.now.Millis, []rule.Charge{x.charge})[0])) })
+	x.commit(func(rules *quota.Rules) {
+		x.must(rules.Import(&quota.NewImports(x.now.Millis, []rule.Charge{x.charge})[0]))
+	})
 	x.wantNotices()
 }
 
