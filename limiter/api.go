@@ -112,7 +112,6 @@ const (
 	ReasonOverflow = rule.ReasonOverflow // memory is full, and the overflow bucket that counts this client is exhausted
 	ReasonQueue    = rule.ReasonQueue    // too many requests wait for this bucket
 	ReasonSilent   = rule.ReasonSilent   // this node's share is used up, and some peers do not answer
-	ReasonRunning  = rule.ReasonRunning  // running requests or holds have set the rest of a quota aside
 	ReasonDebt     = rule.ReasonDebt     // the bucket has a debt from Limiter.Spend that must be paid first
 )
 

@@ -32,6 +32,9 @@ const (
 	ReasonInFlight = rule.ReasonInFlight
 )
 
+// ReasonRunning is like ReasonHeld, for a quota: running requests or holds have set its rest aside.
+const ReasonRunning = rule.ReasonRunning
+
 // BalanceCharge returns the charge that holds units of a balance. quota.BalanceName.ID computes id.
 func BalanceCharge(id QuotaID, units int64) Charge {
 	return Charge{Bucket: BucketID(id[4:]), Quota: id, Rule: id.Rule(0), Cost: units}
