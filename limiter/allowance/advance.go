@@ -34,7 +34,17 @@ func (n *Node) holdsAdvances() bool { return n.Level != nil && n.Level() >= quot
 // needsAllowance reports whether the allowance must cover an advance. It need not after the advance's window has ended or was
 // reset. So a request of March blocks nothing in April.
 func (e *entry) needsAllowance(a admission) bool {
-	return !a.isolated && a.since == e.record.Since && a.part >= e.parts().First(e.record.Part)
+	if a.isolated && e.mine.ID != 0 && e.mine.Part < a.part {
+		return false // not yet: it would keep the allowance in a part that has ended
+	}
+	predatesRecord := a.isolated && !e.record.Reset
+	return (a.since == e.record.Since || predatesRecord) && a.part >= e.parts().First(e.record.Part)
+}
+
+// uncovered returns how many units the allowance lacks for the advances that were admitted without the log.
+func (e *entry) uncovered() int64 {
+	_, isolated := e.advancesIn(e.record.Part)
+	return min(isolated, e.advanced, max(e.spent+e.carry+e.held+e.advanced-e.ceiling, 0))
 }
 
 // addAdvance adds units to the entry's advances. They are negative when the request is settled.
@@ -95,7 +105,7 @@ func (n *Node) holdAdvance(t rule.Instant, sh *shard, e *entry, c *rule.Charge) 
 	ticket := rule.TicketOf(c)
 	ticket.Held = true
 	e.addAdvance(admissionOf(ticket), c.Cost)
-	if !ticket.Isolated && e.belowHalf() {
+	if ticket.Isolated || e.belowHalf() {
 		e.low = true
 	}
 	n.afterSpending(t, sh, e)
@@ -104,14 +114,15 @@ func (n *Node) holdAdvance(t rule.Instant, sh *shard, e *entry, c *rule.Charge) 
 // spendAdvance releases the advance of c, and spends units of it. They count in the window that has admitted the request.
 func (n *Node) spendAdvance(t rule.Instant, e *entry, c *rule.Charge, units int64) {
 	a := admissionOf(rule.TicketOf(c))
+	covered := e.needsAllowance(a) && e.mine.ID != 0 && (!a.isolated || e.uncovered() == 0)
 	e.addAdvance(a, -c.Cost)
 	switch {
 	case units == 0:
+	case covered:
+		n.spend(e, units)
 	case a.isolated:
 		n.inDoubt.Add(uint64(units))
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, Since: a.since}, false)
-	case e.needsAllowance(a) && e.mine.ID != 0:
-		n.spend(e, units)
 	case quota.HasPeriods(e.id):
 		// The window is over, and only its invoice lacks the cost. Unlike addLate, a booking survives the process.
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, PeriodOnly: true}, false)

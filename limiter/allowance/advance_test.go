@@ -238,3 +238,32 @@ func TestPeriods_ANewPlanIsReportedAtOnce(t *testing.T) {
 		t.Errorf("the period has the plan %q, want pro", got)
 	}
 }
+
+func TestAdvance_WithoutALeaderIsReservedAfterwards(t *testing.T) {
+	for name, c := range map[string]struct {
+		before  func(*explained)
+		free    int64
+		invoice string
+	}{
+		"a new quota":   {func(*explained) {}, 700, "03-01 04-01 200/1000"},
+		"a known quota": {func(x *explained) { x.nodes["a"].Settle(x.now, x.take("a", 1), 1) }, 699, "03-01 04-01 201/1000"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newEstimated(t)
+			c.before(x)
+			a, r := x.nodes["a"], &Request{Charge: x.charge}
+			a.Available, a.Leaderless = true, func() bool { return true }
+			r.Charge.Cost = 300
+			if a.Hold(x.now, r, true) || !a.Commit(x.now, r) {
+				t.Fatalf("got %+v, want an admission at once", r.Verdict)
+			}
+			a.Leaderless = nil
+			x.reportAll()
+			x.wantReason("b", c.free+1, rule.ReasonRunning)
+			a.Settle(x.now, &r.Charge, 200)
+			x.wantInvoice(c.invoice)
+			x.wantReason("a", c.free+101, rule.ReasonUsedUp)
+			x.wantReason("b", c.free+100, 0)
+		})
+	}
+}

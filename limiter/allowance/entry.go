@@ -132,6 +132,7 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 		e.caughtUp = true
 	}
 	n.followAllowance(e, r.AllowanceOf(holder))
+	e.countAdvances() // the allowance may have moved to the present part
 
 	// A new entry has seen no Short yet. One from before its allowance does not concern it.
 	predatesAllowance := firstRead && r.Short <= e.mine.ID

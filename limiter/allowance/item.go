@@ -106,7 +106,9 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 
 	// What the node asks for.
 	wanted, ask := n.demand(e, &w, it.Limit)
-	it.Need = max(wanted-kept, 0)
+	// Until the allowance covers what was admitted without the log, other nodes can spend those units a second time.
+	cover := min(e.uncovered(), max(free, 0))
+	it.Need = min(max(wanted-kept, 0)+cover, quota.MaxUnits)
 	halfEmpty := usable && 2*kept < size
 	canGetMore := e.low && free > kept // a refill that gets nothing would be repeated for ever
 	renews := size > 0 && free > 0 && n.renews(e)
@@ -132,6 +134,8 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	closes := it.Close && e.mine.ID != 0
 	switch {
 	case ask, refill && !refillCanWait:
+		due = urgent
+	case cover > 0 && e.advanced > e.mine.Held: // once only, because the item may get nothing
 		due = urgent
 	case tight && (surplus || e.dirty()): // another node waits
 		due = urgent
