@@ -56,6 +56,8 @@ type Cluster struct {
 	names   *net.Resolver
 	Members []*Member
 	logs    *logBuffer
+
+	addresses sync.Map // those that listen has handed out
 }
 
 // Member is one node's place in a cluster: its directory and addresses, which outlive the node.
@@ -194,8 +196,8 @@ func (c *Cluster) add() *Member {
 	cfg.Auth.MaxStaleness = node.Duration(time.Minute)
 	cfg.Limits.MaxBuckets = 4096
 	cfg.Membership.StabilizationTime = node.Duration(100 * time.Millisecond)
-	m.peer = c.listen("0")
-	m.http = c.listen("0")
+	m.peer = c.listen()
+	m.http = c.listen()
 	cfg.Peer.Listen = m.peer.Addr().String()
 	cfg.HTTP.Listen = m.http.Addr().String()
 	if c.change != nil {
@@ -218,12 +220,26 @@ func (c *Cluster) Add() int {
 	return len(c.Members) - 1
 }
 
-func (c *Cluster) listen(port string) net.Listener {
+// listen takes a port that no member has had, and that is free for UDP too. The system would also hand out a stopped member's port.
+func (c *Cluster) listen() (ln net.Listener) {
 	c.t.Helper()
-	ln, err := net.Listen("tcp", net.JoinHostPort(c.host, port))
-	if err != nil {
-		c.t.Fatalf("listen: %v", err)
-	}
+	WaitFor(c.t, "a new port", func() (err error) {
+		ln, err = net.Listen("tcp", net.JoinHostPort(c.host, "0"))
+		if err != nil {
+			return err
+		}
+		address := ln.Addr().String()
+		if _, taken := c.addresses.LoadOrStore(address, true); taken {
+			ln.Close()
+			return fmt.Errorf("%s belongs to a member", address)
+		}
+		packets, err := net.ListenPacket("udp", address)
+		if err != nil {
+			ln.Close()
+			return err
+		}
+		return packets.Close()
+	})
 	return ln
 }
 
@@ -266,6 +282,11 @@ func (c *Cluster) Open(i int) (*node.Node, error) {
 				return err
 			})
 		}
+	}
+	if m.Config.Gossip.Listen == net.JoinHostPort(c.host, "0") {
+		free := c.listen()
+		free.Close()
+		m.Config.Gossip.Listen = free.Addr().String()
 	}
 	logger := slog.New(slog.NewTextHandler(c.logs, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	opts := []node.Option{
