@@ -44,7 +44,7 @@ type KeyBody struct {
 	PreviousUntil  *string        `json:"previous_key_valid_until"`
 	KeyFieldsBody
 	// Descendants is the number of keys that stop working if this one is revoked.
-	Descendants int64 `json:"descendants,omitempty"`
+	Descendants int64 `json:"descendants"`
 	// State says whether the key works: see [state.KeyAuth.Resolve]. Nodes of earlier releases do not send it.
 	State string `json:"state,omitempty"`
 	// EffectiveLimits are the limits in force, the tightest in the long run first. Nodes of earlier releases do not send them.

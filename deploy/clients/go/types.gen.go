@@ -20,8 +20,8 @@ type APIKey struct {
 	// CreatedBy The id of the user or key that made the key, or `operator`.
 	CreatedBy string `json:"created_by"`
 
-	// Descendants How many keys stop working if this one is revoked, because they descend from it. Left out if 0.
-	Descendants int64 `json:"descendants,omitzero"`
+	// Descendants How many keys stop working if this one is revoked, because they descend from it.
+	Descendants int64 `json:"descendants"`
 
 	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
@@ -742,6 +742,9 @@ type NewAPIKey struct {
 
 	// CreatedBy The id of the user or key that made the key, or `operator`.
 	CreatedBy string `json:"created_by"`
+
+	// Descendants How many keys stop working if this one is revoked, because they descend from it.
+	Descendants int64 `json:"descendants"`
 
 	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked.
 	DisabledBy string `json:"disabled_by"`

@@ -44,8 +44,8 @@ export interface components {
             last_used_at: string | null;
             /** @description The client's address then. */
             last_used_ip: string | null;
-            /** @description How many keys stop working if this one is revoked, because they descend from it. Left out if 0. */
-            descendants?: number;
+            /** @description How many keys stop working if this one is revoked, because they descend from it. */
+            descendants: number;
             /** @description How often it was used. While a node does not answer, that node's latest uses are missing. */
             usage_count: number;
             /**
@@ -671,6 +671,8 @@ export interface components {
             last_used_at: string | null;
             /** @description The client's address then. */
             last_used_ip: string | null;
+            /** @description How many keys stop working if this one is revoked, because they descend from it. */
+            descendants: number;
             /** @description How often it was used. While a node does not answer, that node's latest uses are missing. */
             usage_count: number;
             /**
