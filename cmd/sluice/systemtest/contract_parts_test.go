@@ -411,6 +411,8 @@ func (w *walk) providers(who people) {
 	w.do(call{op: begin, args: []string{"google"}, code: "provider_not_configured"}, 404)
 	w.do(call{op: begin, args: []string{"github"}, query: "?redirect_uri=https://evil.example/", code: "invalid_redirect_uri"}, 400)
 	w.do(call{op: begin, args: []string{"github"}, query: "?response_mode=post", code: "invalid_input"}, 422)
+	w.do(call{op: begin, args: []string{"github"}, query: "?utm_source=mail"}, 302)
+	w.do(call{op: begin, args: []string{"github"}, query: "?link_code=made-up", code: "invalid_code"}, 401)
 	w.do(call{op: callback, args: []string{"google"}, code: "provider_not_configured"}, 404)
 	w.do(call{op: callback, args: []string{"github"}, query: "?code=x&state=" + to.Query().Get("state"), code: "invalid_state"}, 400)
 	w.do(call{op: exchange, body: object{"code": "made up"}, code: "invalid_code"}, 401)

@@ -463,7 +463,7 @@ func (w *walk) everywhere(operations map[string]operation, who people, at *place
 				k.token = owner
 			}
 		}
-		if o.Responses["422"] != nil && op != "POST /v1/GetRateLimits" && !strings.HasSuffix(op, "/callback") {
+		if o.Responses["422"] != nil && op != "POST /v1/GetRateLimits" && !strings.HasPrefix(op, "GET /api/v1/auth/{provider}") {
 			w.do(with(func(k *call) { caller(k); k.query, k.code = "?is_admin=true", "invalid_input" }), 422)
 		}
 		if slices.Contains(documents, op) {
