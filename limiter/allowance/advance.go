@@ -43,8 +43,13 @@ func (e *entry) needsAllowance(a admission) bool {
 
 // uncovered returns how many units the allowance lacks for the advances that were admitted without the log.
 func (e *entry) uncovered() int64 {
-	_, isolated := e.advancesIn(e.record.Part)
-	return min(isolated, e.advanced, max(e.spent+e.carry+e.held+e.advanced-e.ceiling, 0))
+	var isolated int64
+	for _, a := range e.advances {
+		if a.isolated && e.needsAllowance(a.admission) {
+			isolated += a.units
+		}
+	}
+	return min(isolated, max(e.spent+e.carry+e.held+e.advanced-e.ceiling, 0))
 }
 
 // addAdvance adds units to the entry's advances. They are negative when the request is settled.

@@ -98,7 +98,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	it.Keep = kept
 	if n.Off.Keeps(quota.KeepHolds) {
 		// Otherwise another node could draw the units that admitted requests are about to spend.
-		it.Keep += e.held - e.heldIsolated + e.advanced
+		it.Keep += e.held - e.heldIsolated + e.advanced - e.uncovered()
 	}
 	it.Held = e.advanced
 	// Even an empty allowance stays while a charge or a refund may still need it.

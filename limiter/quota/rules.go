@@ -372,7 +372,7 @@ func (s *Rules) shrink(t *Tally, a *Allowance, keep int64) {
 	}
 	// Kept units were drawn in their own part. If they moved, the present part would pay for them.
 	// Advances may move within a sliding window, where that changes no load. Otherwise one long request would stop all draws.
-	onlyAdvances := keep == a.Held && t.inWindow(a.Part)
+	onlyAdvances := keep <= a.Held && t.inWindow(a.Part)
 	if keep == 0 || onlyAdvances || s.off.Lacks(OnlyEmptyMoves) {
 		a.Part = t.Part
 	}

@@ -173,7 +173,7 @@ func (w *world) settle(n *node, c *charge) {
 		return
 	}
 	w.trace("%s settles %+d of %s", n.name, more, c.subject.name)
-	ticket, writes := *rule.TicketOf(&c.Charge), n.journal.writes
+	ticket, writes, inDoubt := *rule.TicketOf(&c.Charge), n.journal.writes, n.AdmittedInDoubt()
 	outcome, reason := n.Settle(w.clock(n), &c.Charge, c.cost)
 	if outcome != rule.Admitted {
 		w.check(c.subject.invented, "charge lost: Settle has answered %v, %v", outcome, reason)
@@ -182,7 +182,7 @@ func (w *world) settle(n *node, c *charge) {
 	if held {
 		c.advance.runs = false
 		c.advance.units = min(c.cost, c.Charge.Cost)
-		ticket.Booked = ticket.Isolated
+		ticket.Booked = n.AdmittedInDoubt() > inDoubt // otherwise an allowance has paid
 		w.committed(n, c, ticket)
 		if more <= 0 {
 			return
