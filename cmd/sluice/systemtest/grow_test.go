@@ -26,6 +26,7 @@ type growing struct {
 	account account
 	key     apiKey
 	limited request // of a limit of 100 in a long window
+	window  string  // chosen once: longWindow depends on the time, and a node with another window would count apart
 
 	mu       sync.Mutex
 	serving  []int // nodes that a load balancer would send to
@@ -91,7 +92,7 @@ window = %[9]q
 [limits.user]
 limit = 100000000
 window = %[9]q
-`, node, entry, port, port+1, port+2, port+3, voter, growthLimit, longWindow())
+`, node, entry, port, port+1, port+2, port+3, voter, growthLimit, g.window)
 	if err := os.WriteFile(filepath.Join(g.dir, fmt.Sprintf("node%d.toml", node)), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -321,7 +322,7 @@ func (g *growing) gossipKeys() (ids []string) {
 func TestGrow_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	g := &growing{cluster: &cluster{dir: t.TempDir(), cmd: &exec.Cmd{Env: cleanEnvironment()}}, t: t, failed: map[string]int{}}
+	g := &growing{cluster: &cluster{dir: t.TempDir(), cmd: &exec.Cmd{Env: cleanEnvironment()}}, t: t, window: longWindow(), failed: map[string]int{}}
 	for _, name := range []string{"cluster.secret", "key.secret"} {
 		g.replace(filepath.Join(g.dir, name), []byte(g.run("secret", "new")))
 	}
