@@ -40,8 +40,13 @@ func TestLoad_BesideAnother(t *testing.T) {
 	if len(report.Steps) != 2 || report.Steps[0].Beside != nil || report.Steps[1].Beside == nil || report.Steps[1].Beside.Admitted == 0 {
 		t.Fatalf("steps %+v", report.Steps)
 	}
+	// One stall of the machine decides the p99 of 50 requests, so the medians tell which step was the slow one.
+	alone, beside := report.Steps[0].Latency, report.Steps[1].Latency
+	if alone.P50Micros >= beside.P50Micros || beside.P99Micros < 60_000 {
+		t.Errorf("alone %+v, beside %+v, want the second to be slow", alone, beside)
+	}
 	b := report.Beside
-	if b == nil || b.BesideP99 < 60_000 || b.AloneP99 >= b.BesideP99 || b.Ratio.Median <= 1 || b.Allowed < 5_000 {
+	if b == nil || b.AloneP99 != alone.P99Micros || b.BesideP99 != beside.P99Micros || b.Ratio.Median != b.BesideP99/b.AloneP99 || b.Allowed < 5_000 {
 		t.Errorf("beside: %+v", b)
 	}
 	// One round cannot be told from chance.
