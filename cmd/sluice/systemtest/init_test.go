@@ -136,11 +136,11 @@ func TestInit_ThreeNodes_Long(t *testing.T) {
 				commands = append(commands, s)
 			}
 		}
-		runCommands(t, c, readme.blocks("toml"), commands)
+		runCommands(t, c, commands)
 	})
 	t.Run("a stranger", func(t *testing.T) { wantStrangerRefused(t, c.urls[2]) })
 	t.Run("users, consoles, owners and balances", func(t *testing.T) {
 		page := readPage(t, "cmd/sluice/systemtest/testdata/init.md")
-		runCommands(t, c, page.blocks("toml"), slices.Concat(asOperator, page.commands(t)))
+		runCommands(t, c, slices.Concat(asOperator, page.commands(t)))
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -21,10 +20,17 @@ type shownCommand struct {
 	place, command, output string
 }
 
-// commands returns what follows "$ " in the page's blocks of console. A backslash continues a command.
+// commands returns what follows "$ " in the page's blocks of console. A backslash continues a command. A block of toml that
+// names its file becomes a command too, so the file changes in the order of the page.
 func (p manualPage) commands(t *testing.T) (commands []shownCommand) {
 	t.Helper()
-	for _, f := range p.blocks("console") {
+	for _, f := range p.fences {
+		if f.language == "toml" && fileHeading.MatchString(f.text) {
+			commands = append(commands, f.save())
+		}
+		if f.language != "console" {
+			continue
+		}
 		if !strings.HasPrefix(f.text, "$ ") {
 			t.Fatalf("%s: the block does not begin with a command", f.place)
 		}
@@ -40,6 +46,18 @@ func (p manualPage) commands(t *testing.T) (commands []shownCommand) {
 		}
 	}
 	return commands
+}
+
+// fileHeading matches the first line of a block that is a whole file, or that the reader appends to a file.
+var fileHeading = regexp.MustCompile(`^# (Add to )?([\w/-]+\.toml)\n`)
+
+// save returns a command that does what the block's heading tells the reader.
+func (f fence) save() shownCommand {
+	heading, redirect := fileHeading.FindStringSubmatch(f.text), ">"
+	if heading[1] != "" {
+		redirect = ">>"
+	}
+	return shownCommand{place: f.place, command: "cat " + redirect + heading[2] + " <<'END'\n" + f.text + "END\n"}
 }
 
 // agrees reports whether a run did what the page shows. The exit code is 0, unless a comment says "exits with N". If the page shows output,
@@ -78,7 +96,8 @@ func TestManual_NoticesAWrongExample(t *testing.T) {
 	}
 }
 
-// TestManual_Commands_Long runs each page's commands in one shell, at a new cluster.
+// TestManual_Commands_Long runs each page's commands in one shell. The first two pages are for `sluice dev`, and each other
+// page gets a new node from `sluice init`.
 func TestManual_Commands_Long(t *testing.T) {
 	longtest.Skip(t)
 	for _, program := range []string{"bash", "curl", "jq"} {
@@ -90,31 +109,19 @@ func TestManual_Commands_Long(t *testing.T) {
 		}
 		t.Run(filepath.Base(page.name), func(t *testing.T) {
 			t.Parallel()
-			followPage(t, startCluster(t, options{}), page)
+			if page.name == "README.md" || page.name == "docs/start/try.md" {
+				runCommands(t, startCluster(t, options{}), page.commands(t))
+				return
+			}
+			startReadersNode(t).follow(t, page.commands(t))
 		})
 	}
 }
 
-// followPage runs the page's commands, and fails at the first difference from what the page shows.
-func followPage(t *testing.T, c *cluster, page manualPage) {
-	t.Helper()
-	commands := page.commands(t)
-	if page.name != "README.md" && page.name != firstStepsPage {
-		commands = append(firstSteps(t), commands...)
-	}
-	runCommands(t, c, page.blocks("toml"), commands)
-}
-
-// runCommands runs the commands in one shell. They can read each of the files whose first line names it.
-func runCommands(t *testing.T, c *cluster, files []fence, commands []shownCommand) {
+// runCommands runs the commands in one shell, and fails at the first difference from what the page shows.
+func runCommands(t *testing.T, c *cluster, commands []shownCommand) {
 	t.Helper()
 	home := t.TempDir()
-	fileName := regexp.MustCompile(`^# ([\w-]+\.toml)\n`)
-	for _, f := range files {
-		if m := fileName.FindStringSubmatch(f.text); m != nil {
-			writeExample(t, filepath.Join(home, m[1]), c.localize(f.text))
-		}
-	}
 	var script strings.Builder
 	for _, s := range commands {
 		script.WriteString(c.localize(s.command) + `printf '\0%d\0' $?` + "\n")
@@ -126,7 +133,7 @@ func runCommands(t *testing.T, c *cluster, files []fence, commands []shownComman
 	shell.Env = []string{"HOME=" + home, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
 	// A command that was not pointed at the cluster must fail, and not find a developer's node.
 	shell.Env = append(shell.Env, "SLUICE_ADMIN__LISTEN=unix:"+filepath.Join(home, "none"))
-	out, err := shell.CombinedOutput()
+	out, err := runWithSystemctl(t, c, shell)
 	results := strings.Split(string(out), "\x00")
 	if err != nil || len(results) != 2*len(commands)+1 {
 		t.Fatalf("the shell did not run all commands: %v\n%s", err, strings.Join(results, "\n"))
@@ -148,15 +155,6 @@ func (c *cluster) localize(text string) string {
 		return strconv.Itoa(port - devPort + c.port)
 	})
 	return strings.NewReplacer("/etc/sluice/node.toml", c.dir+"/node1.toml", "/etc/sluice", c.dir, "/tmp/cluster", c.dir).Replace(text)
-}
-
-const firstStepsPage = "docs/start/try.md"
-
-// firstSteps returns the commands with which a reader has set the variables that later pages use.
-func firstSteps(t *testing.T) []shownCommand {
-	t.Helper()
-	assignment := regexp.MustCompile(`^(export )?[A-Z_]+=`)
-	return slices.DeleteFunc(readPage(t, firstStepsPage).commands(t), func(s shownCommand) bool { return !assignment.MatchString(s.command) })
 }
 
 func writeExample(t *testing.T, name, text string) {

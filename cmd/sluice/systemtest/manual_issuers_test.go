@@ -42,7 +42,8 @@ func TestManual_Issuers_Long(t *testing.T) {
 
 	c := startCluster(t, options{nodes: 1})
 	// The reader answers the question at a terminal, and finds the node at the default address.
-	runCommands(t, c, []fence{file}, []shownCommand{
+	runCommands(t, c, []shownCommand{
+		file.save(),
 		{name, "export JWT=" + token + " SLUICE_ADMIN=127.0.0.1:7102\n", ""},
 		{name, shown[0][1] + " --yes\n", "… version 1 is in force"},
 		{name, shown[1][1] + "\n", "… alice … orders:read …"},

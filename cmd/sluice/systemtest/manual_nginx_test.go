@@ -65,7 +65,7 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	}
 	c := startCluster(t, options{variables: []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}})
 	p := &protected{cluster: c, app: startApp(t), owner: register(t, c.urls[0])}
-	followPage(t, c, readPage(t, "docs/protect/proxies.md"))
+	runCommands(t, c, readPage(t, "docs/protect/proxies.md").commands(t))
 	url := startSite(t, p, manualSite(t))
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",

@@ -84,7 +84,7 @@ func openWeatherShop(t *testing.T) *weatherShop {
 	for i, f := range page.fences {
 		page.fences[i].text = strings.NewReplacer("http://127.0.0.1:8000", s.front, "127.0.0.1:9000", address).Replace(f.text)
 	}
-	followPage(t, c, page)
+	runCommands(t, c, page.commands(t))
 	s.key = strings.TrimSpace(s.read(filepath.Join(c.dir, "shop.key")))
 	s.org = must(t, s.front, request{path: "/api/v1/auth/me", key: s.key}, http.StatusOK).field(t, "auth", "organization_id")
 	s.reopen(address)
