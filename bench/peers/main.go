@@ -77,6 +77,8 @@ type plan struct {
 	// Of the rows "limits by owner": how many owners there are, and their limits as local.ParseLimits reads them.
 	owners      int
 	ownerLimits string
+	// Of the rows "other nodes": the checks a second.
+	rate int
 }
 
 func parse(args []string, stderr io.Writer) (*plan, error) {
@@ -103,8 +105,9 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.StringVar(&p.only, "only", "", "rows of -table whose names contain this")
 	flags.IntVar(&p.addresses, "addresses", 1_000_000, "addresses of the flood of -table")
 	flags.IntVar(&p.manyKeys, "many-keys", 300_000, "keys in use in the rows \"many keys\" of -table")
-	flags.IntVar(&p.owners, "owners", 50_000, "owners in the rows \"limits by owner\" of -table; each has one key")
-	flags.StringVar(&p.ownerLimits, "owner-limits", "1000/minute+100000/month", "limits of each of these owners, which the load must not reach")
+	flags.IntVar(&p.owners, "owners", 50_000, "owners in the rows of -table that have owners; each has one key")
+	flags.StringVar(&p.ownerLimits, "owner-limits", ownerRate+"+"+ownerQuota, "limits of each owner in the rows \"limits by owner\", which the load must not reach")
+	flags.IntVar(&p.rate, "rate", 5000, "checks a second in the rows \"other nodes\" of -table")
 	flags.StringVar(&p.gubernatorProgram, "gubernator-program", "", "the program gubernator, which -table starts three times (default: its rows are left out)")
 	if err := flags.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
@@ -123,14 +126,17 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			return wrong("-table: its rows say what -%s would", name)
 		}
 	}
-	if !p.whole && (set["only"] || set["addresses"] || set["many-keys"] || set["owners"] || set["owner-limits"] || set["gubernator-program"]) {
-		return wrong("-only, -addresses, -many-keys, -owners, -owner-limits and -gubernator-program are for -table")
+	if !p.whole && (set["only"] || set["addresses"] || set["many-keys"] || set["owners"] || set["owner-limits"] || set["rate"] || set["gubernator-program"]) {
+		return wrong("-only, -addresses, -many-keys, -owners, -owner-limits, -rate and -gubernator-program are for -table")
 	}
 	if p.manyKeys < 1 || p.manyKeys > bench.MaxKeys {
 		return wrong("-many-keys: want 1 to %d, not %d", bench.MaxKeys, p.manyKeys)
 	}
 	if p.owners < 1 || p.owners > bench.MaxKeys {
 		return wrong("-owners: want 1 to %d, not %d", bench.MaxKeys, p.owners)
+	}
+	if p.rate < 1 || p.rate > bench.MaxRate {
+		return wrong("-rate: want 1 to %.0f, not %d", bench.MaxRate, p.rate)
 	}
 	if _, err := local.ParseLimits(p.ownerLimits); err != nil {
 		return wrong("-owner-limits: %v", err)

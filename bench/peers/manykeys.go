@@ -84,7 +84,11 @@ func redisWithKeys(ctx context.Context, p *plan, dir string) (*server, error) {
 // clusterWithKeys starts Sluice with the plan's number of keys.
 func clusterWithKeys(nodes int) func(context.Context, *plan, string) (*server, error) {
 	return func(ctx context.Context, p *plan, dir string) (*server, error) {
-		return startWithKeys(ctx, p, dir, local.ClusterConfig{Nodes: nodes, Keys: p.keys}, nil)
+		s, err := startWithKeys(ctx, p, dir, local.ClusterConfig{Nodes: nodes, Keys: p.keys}, nil)
+		if err != nil {
+			return nil, err
+		}
+		return s.withLoop(ctx, p, verifyLoop(s), p.keys)
 	}
 }
 
@@ -98,7 +102,7 @@ func startWithKeys(ctx context.Context, p *plan, dir string, cfg local.ClusterCo
 		s.stop()
 		return nil, err
 	}
-	return s.withLoop(ctx, p, verifyLoop(s), p.keys)
+	return s, nil
 }
 
 func verifyLoop(s *server) local.Loop {
@@ -109,20 +113,25 @@ func verifyLoop(s *server) local.Loop {
 // that no round pays for a first use. After an error the server is stopped.
 func (s *server) withLoop(ctx context.Context, p *plan, loop local.Loop, n int) (*server, error) {
 	loop.Connections = p.concurrency
-	if _, err := loop.Each(ctx, 0, n); err != nil {
+	// counted notes the failures of a part of the load, also of one that is not measured.
+	counted := func(r local.Result, err error) (local.Result, error) {
+		if r.Failed > 0 {
+			s.failed += r.Failed
+			fmt.Fprintf(p.stderr, "peers: %d requests failed, for example with %s\n", r.Failed, r.Failure)
+		}
+		return r, err
+	}
+	if _, err := counted(loop.Each(ctx, 0, n)); err != nil {
 		s.stop()
 		return nil, err
 	}
 	zipf := p.distribution == bench.Zipf
 	s.load = func(ctx context.Context) (bench.PeerRound, error) {
-		if _, err := loop.Random(ctx, n, zipf, p.warmup); err != nil {
+		if _, err := counted(loop.Random(ctx, n, zipf, p.warmup)); err != nil {
 			return bench.PeerRound{}, err
 		}
 		before, own := s.usage().CPU, ownCPU()
-		r, err := loop.Random(ctx, n, zipf, p.duration)
-		if err == nil && r.Failed > 0 {
-			err = fmt.Errorf("%d requests failed, for example with %s", r.Failed, r.Failure)
-		}
+		r, err := counted(loop.Random(ctx, n, zipf, p.duration))
 		return bench.PeerRound{
 			Throughput: r.Rate(), P50Micros: float64(r.P50.Microseconds()), P99Micros: float64(r.P99.Microseconds()), Admitted: r.Good,
 			ServerMicros: r.MicrosEach(s.usage().CPU - before), ClientMicros: r.MicrosEach(ownCPU() - own),

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"context"
 	"errors"
+	"io"
 	"testing"
 
 	"sluice/bench/internal/local"
@@ -11,13 +11,12 @@ import (
 // TestOwners_HaveTheSameLimits makes sure that Redis and Sluice both keep the lowest of an owner's limits.
 func TestOwners_HaveTheSameLimits(t *testing.T) {
 	t.Parallel()
-	servers := map[string]func(context.Context, *plan, string) (*server, error){redisName: redisWithOwners, sluiceName: clusterWithOwners(1)}
-	for name, start := range servers {
-		for _, limits := range []string{"2/hour+9/year", "9/hour+2/year"} {
+	for _, limits := range []string{"2/hour+9/year", "9/hour+2/year"} {
+		for name, start := range map[string]starter{redisName: redisWithOwners, sluiceName: clusterWithOwners(1, limits)} {
 			t.Run(name+" "+limits, func(t *testing.T) {
 				t.Parallel()
 				// The start uses each of the three keys once.
-				s, err := start(t.Context(), &plan{sluice: built, keys: 3, ownerLimits: limits, concurrency: 1}, t.TempDir())
+				s, err := start(t.Context(), &plan{sluice: built, keys: 3, ownerLimits: limits, concurrency: 1, stderr: io.Discard}, t.TempDir())
 				if _, missing := errors.AsType[*local.MissingError](err); missing {
 					t.Skip(err)
 				}

@@ -29,6 +29,7 @@ func redisFront(ctx context.Context, args []string, stdout io.Writer) error {
 	window := flags.Int("window", 1, "seconds")
 	keys := flags.Int("keys", 0, "store so many keys, and admit only those")
 	ownerLimits := flags.String("owner-limits", "", "count by the owners of the stored keys, under these limits")
+	perKey := flags.Bool("per-key", false, "with -owner-limits, also count each key's own rate and its usage")
 	if err := flags.Parse(args); err != nil {
 		return &usageError{err.Error()}
 	}
@@ -66,7 +67,7 @@ func redisFront(ctx context.Context, args []string, stdout io.Writer) error {
 			if err != nil {
 				return err
 			}
-			script = ownerScript(limits)
+			script = ownerScript(limits, *perKey)
 		}
 		server.Handler = func(c *fasthttp.RequestCtx) { checkStoredKey(ctx, client, script, c) }
 	}

@@ -32,6 +32,9 @@ const (
 // createKey is the scenario of writes.
 const createKey = "create-key"
 
+// starter starts a server that keeps its files in dir.
+type starter = func(ctx context.Context, p *plan, dir string) (*server, error)
+
 // peer is a kind of server.
 type peer struct {
 	name, describe string
@@ -70,6 +73,9 @@ func peerNames() []string {
 
 // server is a peer that runs.
 type server struct {
+	name      string   // its role in a row of the table
+	failed    int64    // requests of the row so far
+	redis     []string // addresses of the primary and its replicas; nil unless it is Redis
 	targets   []string
 	version   string
 	keys      []string // API keys to send; none: keys are made by its API
@@ -216,44 +222,6 @@ func startConfigured(ctx context.Context, p *plan, dir string, cfg local.Cluster
 	}
 	return &server{version: local.VersionOf(ctx, program, "version"), targets: c.URLs, processes: []*local.Process{c.Process}, cluster: c}, nil
 }
-
-func startRedis(ctx context.Context, p *plan, dir string) (*server, error) {
-	return startRedisWith(ctx, p, dir)
-}
-
-// startRedisWith starts Redis and its front, which gets these further flags.
-func startRedisWith(ctx context.Context, p *plan, dir string, flags ...string) (*server, error) {
-	program, err := local.Find("redis-server", "redis-server")
-	if err != nil {
-		return nil, err
-	}
-	port, err := local.FreePort(1)
-	if err != nil {
-		return nil, err
-	}
-	// Without persistence: what it loses at a restart it may lose, and it is faster so.
-	redis, err := startProcess(program, nil, "--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", dir)
-	if err != nil {
-		return nil, err
-	}
-	s := &server{version: local.VersionOf(ctx, program, "--version"), keys: madeUp(p.keys), processes: []*local.Process{redis}}
-	address := local.Address(port)
-	if err := redis.AwaitPort(ctx, address); err != nil {
-		s.stop()
-		return nil, err
-	}
-	self, err := os.Executable()
-	if err != nil {
-		s.stop()
-		return nil, fmt.Errorf("find this program: %w", err)
-	}
-	return startReady(ctx, s, self, []string{frontVariable + "=1"}, append([]string{
-		redisFrontCommand, "-redis", address, "-limit", strconv.FormatInt(p.limit, 10), "-window", strconv.FormatInt(p.window, 10),
-	}, flags...)...)
-}
-
-// frontVariable lets a test binary know that it is to be the front.
-const frontVariable = "SLUICE_PEERS_FRONT"
 
 // fill puts the plan's limit into a configuration.
 func (p *plan) fill(text string) string {

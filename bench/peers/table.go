@@ -29,12 +29,19 @@ type row struct {
 	Least float64 `json:"least,omitempty"`
 	P99   float64 `json:"p99,omitempty"`
 	// Reference and Subject are what the ratio is of.
-	Reference bench.Peer `json:"reference"`
-	Subject   bench.Peer `json:"subject"`
+	Reference bench.Peer `json:"reference,omitzero"`
+	Subject   bench.Peer `json:"subject,omitzero"`
 	// AddressBytes is by how much the subject's resident memory grew for each address that it saw.
 	AddressBytes float64 `json:"address_bytes,omitempty"`
 	LeftOut      string  `json:"left_out,omitempty"`
+	// Failed counts the failed requests of the reference and the subject.
+	Failed   int64     `json:"failed"`
+	HalfLoad *halfLoad `json:"half_load,omitempty"`
+	// OtherNodes takes the place of the reference and the subject in a row that compares the nodes of one cluster.
+	OtherNodes *otherNodes `json:"other_nodes,omitempty"`
 
+	group              string // rows that follow each other with the same group differ only in their reference
+	atHalfLoad         bool
 	scenario           string // "" if the servers bring their own load
 	limit, window      int64
 	addresses, keys    int
@@ -52,7 +59,14 @@ func (p *plan) rows() []row {
 	unseen := func(algorithm string) func(context.Context, *plan, string) (*server, error) {
 		return cluster(1, "SLUICE_AUTH__CREDENTIAL_CACHE=false", "SLUICE_AUTH__SIGNING_ALGORITHM="+algorithm)
 	}
-	return []row{
+	threeNodesTo := func(name string, least float64, reference starter) row {
+		const group = "limits by owner, 3 nodes"
+		return row{
+			Name: group + " to " + name, Least: least, group: group, atHalfLoad: true, limit: manyLimit, window: 60, keys: p.owners,
+			reference: reference, subject: clusterWithOwners(3, p.ownerLimits),
+		}
+	}
+	rows := []row{
 		{Name: "verify, JWT", Least: 0.75, P99: 1.3, scenario: "verify-jwt", reference: startFloor, subject: one},
 		{Name: "verify, key", Least: 0.75, P99: 1.3, scenario: "verify-key", reference: startFloor, subject: one},
 		{Name: "verify, anonymous, 1000 addresses", scenario: "verify-anonymous", reference: startFloor, subject: one},
@@ -69,11 +83,31 @@ func (p *plan) rows() []row {
 		{Name: "nginx auth_request", Least: 0.85, scenario: "verify-key", reference: behindNginx(startFloor), subject: behindNginx(one)},
 		{Name: "many keys, 1 node to Redis", Least: 1.5, limit: manyLimit, window: 60, keys: p.manyKeys, reference: redisWithKeys, subject: clusterWithKeys(1)},
 		{Name: "many keys, 3 nodes to Redis", Least: 1.5, limit: manyLimit, window: 60, keys: p.manyKeys, reference: redisWithKeys, subject: clusterWithKeys(3)},
-		{Name: "limits by owner, 1 node to Redis", Least: 1.3, keys: p.owners, reference: redisWithOwners, subject: clusterWithOwners(1)},
-		{Name: "limits by owner, 3 nodes to Redis", Least: 1.3, keys: p.owners, reference: redisWithOwners, subject: clusterWithOwners(3)},
+		{Name: "limits by owner, 1 node to Redis", Least: 1.3, keys: p.owners, reference: redisWithOwners, subject: clusterWithOwners(1, p.ownerLimits)},
+		threeNodesTo("Redis", 1.3, redisWithOwners),
+		threeNodesTo("Redis with the same promises", 2, redisWithSamePromises),
+		{Name: "quota to no quota, 3 nodes", keys: p.owners, reference: clusterWithOwners(3, local.NoLimits), subject: clusterWithOwners(3, ownerQuota)},
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
+	return append(rows, otherNodesRows()...)
+}
+
+// groups returns the rows that -only selects. The rows of a group are measured together.
+func (p *plan) groups() (groups [][]row) {
+	previous := ""
+	for _, r := range p.rows() {
+		if !strings.Contains(r.Name, p.only) {
+			continue
+		}
+		if r.group == "" || r.group != previous {
+			groups = append(groups, nil)
+		}
+		last := len(groups) - 1
+		groups[last] = append(groups[last], r)
+		previous = r.group
+	}
+	return groups
 }
 
 // table measures all rows, one after the other, each in rounds of its reference and its subject, and prints their ratios. What is measured before
@@ -88,20 +122,17 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.Report
 		return err
 	}
 	var done []row
-	for i, r := range p.rows() {
-		if p.only != "" && !strings.Contains(r.Name, p.only) {
-			continue
-		}
-		home := filepath.Join(dir, strconv.Itoa(i))
-		var missing *local.MissingError
-		if err = p.measureRow(ctx, &r, home); errors.As(err, &missing) {
-			r.LeftOut, err = missing.Error(), nil
-		}
-		if err != nil {
-			err = fmt.Errorf("%s: %w", r.Name, err)
+	for i, rows := range p.groups() {
+		if err = p.measureGroup(ctx, rows, filepath.Join(dir, strconv.Itoa(i))); err != nil {
+			err = fmt.Errorf("%s: %w", rows[0].Name, err)
 			break
 		}
-		done = append(done, r)
+		done = append(done, rows...)
+	}
+	for _, r := range done {
+		if r.Failed > 0 {
+			err = errors.Join(err, fmt.Errorf("%s: %d requests failed", r.Name, r.Failed))
+		}
 	}
 	if len(done) == 0 && err == nil {
 		return &usageError{"-only: no row has " + strconv.Quote(p.only) + " in its name"}
@@ -118,73 +149,19 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.Report
 	}))
 }
 
-// measureRow fills a row in.
-func (p *plan) measureRow(ctx context.Context, r *row, home string) error {
-	q := *p
-	q.scenario = r.scenario
-	if r.limit > 0 {
-		q.limit, q.window = r.limit, r.window
+// measureGroup fills in the rows of a group. If a server is not installed, they are left out.
+func (p *plan) measureGroup(ctx context.Context, rows []row, home string) error {
+	if rows[0].OtherNodes != nil {
+		return p.measureOtherNodes(ctx, &rows[0], home)
 	}
-	if r.keys > 0 {
-		q.keys = r.keys
+	err := p.measureRows(ctx, rows, home)
+	if missing, found := errors.AsType[*local.MissingError](err); found {
+		for i := range rows {
+			rows[i].LeftOut = missing.Error()
+		}
+		return nil
 	}
-	var servers [2]*server
-	peers := [2]*bench.Peer{&r.Reference, &r.Subject}
-	peers[0].Name, peers[1].Name = "reference", "subject"
-	for i, start := range []func(context.Context, *plan, string) (*server, error){r.reference, r.subject} {
-		at := filepath.Join(home, peers[i].Name)
-		if err := os.MkdirAll(at, 0o755); err != nil {
-			return fmt.Errorf("make a directory: %w", err)
-		}
-		s, err := start(ctx, &q, at)
-		if err != nil {
-			return fmt.Errorf("start the %s: %w", peers[i].Name, err)
-		}
-		defer s.stopAll()
-		servers[i], peers[i].Version = s, s.version
-		if len(s.keys) > 0 && r.scenario == "verify-jwt" {
-			s.token = strings.Repeat("e30", 140) // as long as a real one
-		}
-		if s.load == nil && len(s.keys) == 0 && r.scenario != "verify-jwt" && r.addresses == 0 {
-			if s.keys, err = makeKeys(ctx, s.api(), &q); err != nil {
-				return fmt.Errorf("prepare the %s: %w", peers[i].Name, err)
-			}
-		}
-	}
-	if r.addresses > 0 {
-		// What a server keeps once it is busy is not for addresses.
-		q.flood = 1000
-		if _, _, err := q.measure(ctx, servers[1]); err != nil {
-			return fmt.Errorf("warm the subject up: %w", err)
-		}
-	}
-	q.flood = r.addresses
-	before, asked := servers[1].usage().Resident, int64(0)
-	for round := range p.rounds {
-		for i := range servers {
-			at := (i + round) % len(servers)
-			fmt.Fprintf(p.stderr, "peers: %s: round %d of %d: %s\n", r.Name, round+1, p.rounds, peers[at].Name)
-			measured, _, err := q.measure(ctx, servers[at])
-			if err != nil {
-				return fmt.Errorf("measure the %s: %w", peers[at].Name, err)
-			}
-			if measured.Failed > 0 {
-				return fmt.Errorf("measure the %s: %d requests failed", peers[at].Name, measured.Failed)
-			}
-			peers[at].Rounds = append(peers[at].Rounds, measured)
-			if at == 1 {
-				asked += measured.Admitted + measured.Refused
-			}
-		}
-	}
-	if r.addresses > 0 {
-		// Drawn evenly, so many requests hit so many different ones. Each round has addresses of its own.
-		all, each := float64(r.addresses), float64(asked)/float64(p.rounds)
-		if seen := all * (1 - math.Exp(-each/all)) * float64(p.rounds); seen > 0 {
-			r.AddressBytes = float64(servers[1].usage().Resident-before) / seen
-		}
-	}
-	return nil
+	return err
 }
 
 // api is where a server makes keys.
@@ -297,33 +274,63 @@ func median(values []float64) float64 {
 	return (values[(n-1)/2] + values[n/2]) / 2
 }
 
+func figuresOf[T any](rounds []T, figure func(*T) float64) []float64 {
+	values := make([]float64, len(rounds))
+	for i := range rounds {
+		values[i] = figure(&rounds[i])
+	}
+	return values
+}
+
+func medianOf[T any](rounds []T, figure func(*T) float64) float64 {
+	return median(figuresOf(rounds, figure))
+}
+
+func throughputOf(r *bench.PeerRound) float64 { return r.Throughput }
+func p50Of(r *bench.PeerRound) float64        { return r.P50Micros }
+func p99Of(r *bench.PeerRound) float64        { return r.P99Micros }
+
 // printRows prints the ratios of all rows.
 func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) error {
-	fmt.Fprintf(w, "%s\n%s, %s, %d cores, commit %s\n\n", strings.Join(provenance.Command, " "), provenance.Go, provenance.CPU, provenance.CPUs, provenance.Commit)
+	fmt.Fprintf(w, "%s\n%s, %s, %d cores, commit %s\n", strings.Join(provenance.Command, " "), provenance.Go, provenance.CPU, provenance.CPUs, provenance.Commit)
+	var pairs, clusters []row
+	for _, r := range rows {
+		if r.OtherNodes == nil {
+			pairs = append(pairs, r)
+		} else {
+			clusters = append(clusters, r)
+		}
+	}
+	fmt.Fprintf(w, "Medians of %d rounds of %v.\n", p.rounds, p.duration)
+	return errors.Join(printPairs(w, pairs), printOtherNodes(w, clusters))
+}
+
+// printPairs prints a table of rows that have a reference and a subject.
+func printPairs(w io.Writer, rows []row) error {
+	if len(rows) == 0 {
+		return nil
+	}
 	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(out, "row\treference/s\tsubject/s\tratio (least-greatest)\twanted\tp99 ratio\twanted\tby CPU time\tserver CPU us\treference CPU us\t")
+	fmt.Fprintln(out, "\nrow\treference/s\tsubject/s\tratio (least-greatest)\twanted\tp99 ratio\twanted\tby CPU time\tserver CPU us\treference CPU us\tratio\tfailed\t")
 	for i := range rows {
 		r := &rows[i]
 		if r.LeftOut != "" {
-			fmt.Fprintf(out, "%s\tleft out: %s\t\t\t\t\t\t\t\t\t\n", r.Name, r.LeftOut)
+			fmt.Fprintf(out, "%s\tleft out: %s\t\t\t\t\t\t\t\t\t\t\t\n", r.Name, r.LeftOut)
 			continue
 		}
-		of := func(peer *bench.Peer, figure func(*bench.PeerRound) float64) float64 {
-			var values []float64
-			for j := range peer.Rounds {
-				values = append(values, figure(&peer.Rounds[j]))
-			}
-			return median(values)
+		ratios := bench.Ratios(&r.Subject, &r.Reference, throughputOf)
+		if len(ratios) == 0 { // all requests failed
+			ratios = []float64{math.NaN()}
 		}
-		rate := func(m *bench.PeerRound) float64 { return m.Throughput }
-		p99 := func(m *bench.PeerRound) float64 { return m.P99Micros }
-		ratios := bench.Ratios(&r.Subject, &r.Reference, rate)
 		// What two cores that are busy with nothing else would give: all that one request costs, client and server.
 		cost := func(m *bench.PeerRound) float64 { return m.ServerMicros + m.ClientMicros }
 		server := func(m *bench.PeerRound) float64 { return m.ServerMicros }
-		fmt.Fprintf(out, "%s\t%.0f\t%.0f\t%.2f (%.2f-%.2f)\t%s\t%.2f\t%s\t%.2f\t%.1f\t%.1f\t\n", r.Name, of(&r.Reference, rate), of(&r.Subject, rate),
-			median(ratios), slices.Min(ratios), slices.Max(ratios), bound(">=", r.Least), median(bench.Ratios(&r.Subject, &r.Reference, p99)), bound("<=", r.P99),
-			median(bench.Ratios(&r.Reference, &r.Subject, cost)), of(&r.Subject, server), of(&r.Reference, server))
+		fmt.Fprintf(out, "%s\t%.0f\t%.0f\t", r.Name, medianOf(r.Reference.Rounds, throughputOf), medianOf(r.Subject.Rounds, throughputOf))
+		fmt.Fprintf(out, "%.2f (%.2f-%.2f)\t%s\t", median(ratios), slices.Min(ratios), slices.Max(ratios), bound(">=", r.Least))
+		fmt.Fprintf(out, "%.2f\t%s\t", median(bench.Ratios(&r.Subject, &r.Reference, p99Of)), bound("<=", r.P99))
+		fmt.Fprintf(out, "%.2f\t", median(bench.Ratios(&r.Reference, &r.Subject, cost)))
+		fmt.Fprintf(out, "%.1f\t%.1f\t", medianOf(r.Subject.Rounds, server), medianOf(r.Reference.Rounds, server))
+		fmt.Fprintf(out, "%.2f\t%d\t\n", median(bench.Ratios(&r.Subject, &r.Reference, server)), r.Failed)
 	}
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("print the table: %w", err)
@@ -332,8 +339,11 @@ func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) e
 		if r := &rows[i]; r.AddressBytes != 0 {
 			fmt.Fprintf(w, "%s: %.0f bytes of resident memory for each address (wanted <= 150)\n", r.Name, r.AddressBytes)
 		}
+		if r := &rows[i]; r.HalfLoad != nil {
+			r.HalfLoad.print(w, r.Name)
+		}
 	}
-	_, err := fmt.Fprintf(w, "\nMedians of %d rounds of %v. By CPU time: what a request costs client and reference, over what it costs client and subject.\n", p.rounds, p.duration)
+	_, err := fmt.Fprintln(w, "\nBy CPU time: what a request costs client and reference, over what it costs client and subject.")
 	return err
 }
 

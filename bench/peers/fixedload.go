@@ -1,0 +1,70 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"sluice/bench"
+	"sluice/bench/internal/local"
+)
+
+// fixedLoad returns a load of so many checks a second, each with a random one of the stored keys.
+func (p *plan) fixedLoad(targets []string, rate float64) bench.Load {
+	keys := make([]string, p.keys)
+	for i := range keys {
+		keys[i] = string(local.AppendKey(nil, i))
+	}
+	return bench.Load{
+		Targets: targets, Nodes: len(targets), Scenario: "verify-key", APIKeys: keys, Keys: p.keys, Distribution: p.distribution,
+		Rates: []float64{rate}, Concurrency: p.concurrency, Warmup: -1,
+		Duration: max(p.duration, time.Second), // the client takes no shorter one
+	}
+}
+
+// sendFixed sends one round of a fixed load. That load stays below all limits, so a refusal counts as a failure.
+func sendFixed(ctx context.Context, load bench.Load) (bench.PeerRound, error) {
+	report, err := load.Run(ctx)
+	if err != nil {
+		return bench.PeerRound{}, err
+	}
+	f := &report.Steps[0].Figures
+	return bench.PeerRound{
+		Throughput: f.Throughput, P50Micros: f.Typical().P50Micros, P99Micros: f.Typical().P99Micros,
+		Admitted: f.Admitted, Failed: f.Failed + f.Refused,
+	}, nil
+}
+
+// halfLoad has the rounds of a row at half of the slowest server's capacity. Under full load, latency shows only the queue.
+type halfLoad struct {
+	Rate      float64    `json:"rate"`
+	Reference bench.Peer `json:"reference"`
+	Subject   bench.Peer `json:"subject"`
+}
+
+// measureHalfLoad adds a halfLoad to rows whose capacities are known. The servers are the rows' references, and then the subject.
+func (p *plan) measureHalfLoad(ctx context.Context, rows []row, servers []*server) error {
+	slowest := medianOf(rows[0].Subject.Rounds, throughputOf)
+	for i := range rows {
+		slowest = min(slowest, medianOf(rows[i].Reference.Rounds, throughputOf))
+	}
+	rate := slowest / 2
+	peers, err := p.takeTurns(ctx, rows[0].Name+", at half load", servers, func(s *server) (bench.PeerRound, error) {
+		load := p.fixedLoad(s.targets, rate)
+		load.Warmup = cmpOr(p.warmup, -1)
+		return sendFixed(ctx, load)
+	})
+	if err != nil {
+		return err
+	}
+	for i := range rows {
+		rows[i].HalfLoad = &halfLoad{Rate: rate, Reference: peers[i], Subject: peers[len(rows)]}
+	}
+	return nil
+}
+
+func (h *halfLoad) print(w io.Writer, name string) {
+	fmt.Fprintf(w, "%s, at %.0f a second: p50 %.0f us and p99 %.0f us; the reference has %.0f us and %.0f us\n", name, h.Rate,
+		medianOf(h.Subject.Rounds, p50Of), medianOf(h.Subject.Rounds, p99Of), medianOf(h.Reference.Rounds, p50Of), medianOf(h.Reference.Rounds, p99Of))
+}
