@@ -27,6 +27,9 @@ type Batch struct {
 	requests *Requests
 	// seen caches the records that reader has found. Under load, entries ask for the same few callers and organizations.
 	seen map[string][]byte
+	// missing caches the keys that reader has not found. A rule makes sure that a new record does not exist, and package storage then
+	// asks for its previous size. Those keys are all different, so they must not take the room of seen.
+	missing map[string]bool
 	// err is the first storage error. All later reads find nothing, so the rules need no error handling. Err returns it.
 	err error
 	// reading is true during a call of reader.
@@ -64,6 +67,9 @@ const (
 // maxSeen bounds Batch.seen; commands that read many records read each once.
 const maxSeen = 256
 
+// maxMissing bounds Batch.missing. A full cache is emptied, because mostly the latest keys are asked for again.
+const maxMissing = 256
+
 // NewBatch returns an empty batch on top of r. All batches of one store share requests.
 func NewBatch(r record.Reader, requests *Requests) *Batch {
 	b := &Batch{requests: requests, cmd: make(map[string][]byte)}
@@ -75,6 +81,7 @@ func NewBatch(r record.Reader, requests *Requests) *Batch {
 // The current entry's changes stay: they were made on top of the finished ones.
 func (b *Batch) Restart(r record.Reader) {
 	b.reader, b.seen = r, make(map[string][]byte)
+	b.missing = make(map[string]bool)
 	b.done, b.size, b.doneEffects, b.doneTouched = make(map[string][]byte), 0, 0, nil
 }
 
@@ -128,16 +135,30 @@ func (b *Batch) Before(key []byte) []byte {
 	if value, ok := b.seen[string(key)]; ok {
 		return value
 	}
+	if b.missing[string(key)] {
+		return nil
+	}
 	b.reading = true
 	value, err := b.reader.Get(key)
 	b.reading = false
 	if err != nil {
 		b.Fail(err)
 	}
-	if value != nil && len(b.seen) < maxSeen {
+	b.remember(key, value)
+	return value
+}
+
+// remember caches an answer of the reader.
+func (b *Batch) remember(key, value []byte) {
+	switch {
+	case value == nil:
+		if len(b.missing) == maxMissing {
+			clear(b.missing)
+		}
+		b.missing[string(key)] = true
+	case len(b.seen) < maxSeen:
 		b.seen[string(key)] = value
 	}
-	return value
 }
 
 // Has reports whether the key exists.
