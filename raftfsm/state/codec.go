@@ -91,16 +91,19 @@ func Marshal(v any) ([]byte, error) { return encMode.Marshal(v) }
 
 // Unmarshal decodes what Marshal wrote into v, which is zero. Unknown fields, duplicate keys and trailing bytes are errors. v shares no
 // memory with data.
-func Unmarshal(data []byte, v any) error {
+func Unmarshal(data []byte, v any) error { return unmarshal(recordMode, data, v) }
+
+// unmarshal gives the same result as mode, but needs no reflection for a flat record.
+func unmarshal(mode cbor.DecMode, data []byte, v any) error {
 	record, ok := v.(flat)
 	if !ok {
-		return recordMode.Unmarshal(data, v)
+		return mode.Unmarshal(data, v)
 	}
 	if unmarshalFlat(data, record) {
 		return nil
 	}
 	record.clear()
-	return recordMode.Unmarshal(data, v)
+	return mode.Unmarshal(data, v)
 }
 
 // TypeOf returns the type number of an encoded command, or 0 if the bytes are too short.

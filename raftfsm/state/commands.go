@@ -263,7 +263,7 @@ func define[T Command](level uint64, t traits) definition {
 	var zero T
 	return definition{number: zero.CommandType(), level: level, traits: t, decode: func(payload []byte) (Command, error) {
 		var command T
-		if err := decMode.Unmarshal(payload, &command); err != nil {
+		if err := unmarshal(decMode, payload, &command); err != nil {
 			return nil, err
 		}
 		return command, nil

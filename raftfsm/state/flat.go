@@ -22,6 +22,20 @@ func readFlatField(r *flatReader, record flat, field uint64) {
 		record.read(r, field)
 	case *ClusterLevel:
 		record.read(r, field)
+	case *AuditEvent:
+		record.read(r, field)
+	case *Pair:
+		record.read(r, field)
+	case *Idempotency:
+		record.read(r, field)
+	case *OrgStored:
+		record.read(r, field)
+	case *Stored:
+		record.read(r, field)
+	case *Actor:
+		record.read(r, field)
+	case *CreateKey:
+		record.read(r, field)
 	default:
 		r.failed = true
 	}
@@ -308,6 +322,150 @@ func (l *ClusterLevel) read(r *flatReader, field uint64) {
 	switch field {
 	case 1:
 		l.Level = r.uint()
+	default:
+		r.failed = true
+	}
+}
+
+func (e *AuditEvent) clear() { *e = AuditEvent{} }
+
+func (e *AuditEvent) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		e.ID = r.string()
+	case 2:
+		e.OrganizationID = r.string()
+	case 3:
+		e.Event = r.string()
+	case 4:
+		e.ActorType = r.string()
+	case 5:
+		e.ActorID = r.string()
+	case 6:
+		e.SubjectType = r.string()
+	case 7:
+		e.SubjectID = r.string()
+	case 8:
+		e.IP = r.string()
+	case 9:
+		e.UserAgent = r.string()
+	case 10:
+		e.RequestID = r.string()
+	case 11:
+		e.Result = r.string()
+	case 12:
+		e.At = r.int()
+	case 13:
+		e.Detail = make([]Pair, r.length())
+		for at := range e.Detail {
+			r.record(&e.Detail[at])
+		}
+	default:
+		r.failed = true
+	}
+}
+
+func (p *Pair) clear() { *p = Pair{} }
+
+func (p *Pair) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		p.Name = r.string()
+	case 2:
+		p.Value = r.string()
+	default:
+		r.failed = true
+	}
+}
+
+func (i *Idempotency) clear() { *i = Idempotency{} }
+
+func (i *Idempotency) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		i.Scope = r.bytes()
+	case 2:
+		i.Fingerprint = r.bytes()
+	case 3:
+		i.Status = r.nativeInt()
+	case 4:
+		i.SealedBody = r.bytes()
+	case 5:
+		i.CreatedAt = r.int()
+	case 80:
+		i.OrganizationID = r.string()
+	default:
+		r.failed = true
+	}
+}
+
+func (o *OrgStored) clear() { *o = OrgStored{} }
+
+func (o *OrgStored) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		o.OrganizationID = r.string()
+	case 2:
+		o.Tenant = r.string()
+	case 3:
+		r.record(&o.Stored)
+	default:
+		r.failed = true
+	}
+}
+
+func (s *Stored) clear() { *s = Stored{} }
+
+func (s *Stored) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		s.Bytes = r.int()
+	case 2:
+		s.Quotas = r.int()
+	case 3:
+		s.Ledger = r.int()
+	default:
+		r.failed = true
+	}
+}
+
+func (a *Actor) clear() { *a = Actor{} }
+
+func (a *Actor) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		a.UserID = r.string()
+	case 2:
+		a.KeyID = r.string()
+	case 3:
+		a.Roles = r.strings()
+	case 4:
+		a.Scopes = r.strings()
+	case 5:
+		a.Operator = r.bool()
+	default:
+		r.failed = true
+	}
+}
+
+func (c *CreateKey) clear() { *c = CreateKey{} }
+
+func (c *CreateKey) read(r *flatReader, field uint64) {
+	switch field {
+	case 1:
+		r.record(&c.Key)
+	case 2:
+		r.record(&c.Actor)
+	case 3:
+		c.Audit = make([]AuditEvent, r.length())
+		for at := range c.Audit {
+			r.record(&c.Audit[at])
+		}
+	case 4:
+		if !r.null() {
+			c.Idempotency = new(Idempotency)
+			r.record(c.Idempotency)
+		}
 	default:
 		r.failed = true
 	}

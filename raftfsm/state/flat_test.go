@@ -11,7 +11,10 @@ import (
 
 // flatRecords are the records that are read without reflection.
 func flatRecords() []any {
-	return []any{state.APIKey{}, state.User{}, state.Session{}, state.Organization{}, state.Membership{}, state.Owner{}, state.Reset{}, state.ClusterLevel{}}
+	return []any{
+		state.APIKey{}, state.User{}, state.Session{}, state.Organization{}, state.Membership{}, state.Owner{}, state.Reset{}, state.ClusterLevel{},
+		state.AuditEvent{}, state.Pair{}, state.Idempotency{}, state.OrgStored{}, state.Stored{}, state.Actor{}, state.CreateKey{},
+	}
 }
 
 // same holds the two ways of decoding a record of record's type against each other.
@@ -69,6 +72,7 @@ func encodings(t testing.TB) (list [][]byte) {
 		[]byte{0xa1, 1, 0xf6}, []byte{0xa1, 3, 0xf4}, []byte{0xa1, 3, 0xf7}, // null, false, undefined
 		[]byte{0xa2, 2, 0x60, 1, 0x60}, []byte{0xa2, 1, 0x60, 1, 0x60}, []byte{0xa1, 0, 0x60}, []byte{0xa1, 18, 0x60}, // order, twice, unknown
 		[]byte{0xa1, 9, 0x18, 5}, []byte{0xa1, 9, 0x1b, 0xff, 0, 0, 0, 0, 0, 0, 0}, []byte{0xa1, 9, 0x1c}, []byte{0xa1, 9, 0xfb, 0, 0, 0, 0, 0, 0, 0, 0}, // not shortest, too large, reserved, a float
+		[]byte{0xa1, 1, 0xa2, 1, 0x60, 1, 0x60}, []byte{0xa1, 3, 0x81, 0xf6}, []byte{0xa1, 4, 0xa1, 9, 0}, // twice, null and unknown in inner records
 		[]byte{0xa1, 1, 0x61, 0xff}, []byte{0xa1, 1, 0x62, 'k'}, []byte{0xa1, 7, 0x9b, 1, 0, 0, 0, 0, 0, 0, 0}, []byte{0xbf, 0xff}, []byte{0xa0, 0}, nil,
 	)
 }

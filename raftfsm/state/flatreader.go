@@ -10,7 +10,7 @@ import (
 
 // A flat record is one that is decoded while a request waits, or by the thousand: without reflection, with an allocation for
 // all its text, one for its hashes and one for a list. Its strings share the text, so keeping one string keeps all of them in
-// memory. The program flatgen lists the flat records, and writes their methods into flat.go.
+// memory. The program flatgen lists the flat records, and writes their methods into flat.go. A flat record may hold others.
 type flat interface {
 	// clear sets the record to its zero value.
 	clear()
@@ -21,15 +21,7 @@ type flat interface {
 func unmarshalFlat(data []byte, record flat) bool {
 	record.clear()
 	r := flatReader{text: string(data)}
-	last := uint64(0)
-	for range r.head(flatMap) {
-		field := r.head(flatUint)
-		if field <= last {
-			return false // twice, or not in order; and a reader that has failed gives 0
-		}
-		last = field
-		readFlatField(&r, record, field)
-	}
+	r.record(record)
 	return !r.failed && r.at == len(r.text)
 }
 
@@ -78,6 +70,30 @@ func (r *flatReader) head(major byte) uint64 {
 	return value
 }
 
+// record reads the fields of a record that is zero.
+func (r *flatReader) record(record flat) {
+	last := uint64(0)
+	for range r.head(flatMap) {
+		field := r.head(flatUint)
+		if field <= last { // twice, or not in order; and a reader that has failed gives 0
+			r.failed = true
+			return
+		}
+		last = field
+		readFlatField(r, record, field)
+	}
+}
+
+// null skips a null, and reports whether there was one.
+func (r *flatReader) null() bool {
+	const null = 7<<5 | 22
+	if r.at >= len(r.text) || r.text[r.at] != null {
+		return false
+	}
+	r.at++
+	return true
+}
+
 // span reads what a head says the length of.
 func (r *flatReader) span(major byte) string {
 	n := r.head(major)
@@ -119,6 +135,15 @@ func (r *flatReader) int() int64 {
 	return int64(n)
 }
 
+func (r *flatReader) nativeInt() int {
+	n := r.head(flatUint)
+	if n > math.MaxInt {
+		r.failed = true
+		return 0
+	}
+	return int(n)
+}
+
 func (r *flatReader) uint() uint64 { return r.head(flatUint) }
 
 func (r *flatReader) byte() uint8 {
@@ -140,13 +165,18 @@ func (r *flatReader) bool() bool {
 	return r.text[r.at-1] == yes
 }
 
-func (r *flatReader) strings() []string {
+// length reads the head of an array. Its bound is that of commands, which is the lower one.
+func (r *flatReader) length() int {
 	n := r.head(flatArray)
 	if r.failed || n > maxElements || n > uint64(len(r.text)-r.at) { // each is a byte at least
 		r.failed = true
-		return nil
+		return 0
 	}
-	list := make([]string, n)
+	return int(n)
+}
+
+func (r *flatReader) strings() []string {
+	list := make([]string, r.length())
 	for i := range list {
 		list[i] = r.string()
 	}

@@ -27,13 +27,17 @@ import (
 const output = "flat.go"
 
 // records are the types that get a decoder, each with the name of its receiver.
-var records = []record{{"APIKey", "k"}, {"Session", "s"}, {"User", "u"}, {"Membership", "m"}, {"Organization", "o"}, {"Owner", "o"}, {"Reset", "e"}, {"ClusterLevel", "l"}}
+var records = []record{
+	{"APIKey", "k"}, {"Session", "s"}, {"User", "u"}, {"Membership", "m"}, {"Organization", "o"}, {"Owner", "o"}, {"Reset", "e"}, {"ClusterLevel", "l"},
+	{"AuditEvent", "e"}, {"Pair", "p"}, {"Idempotency", "i"}, {"OrgStored", "o"}, {"Stored", "s"}, {"Actor", "a"}, {"CreateKey", "c"},
+}
 
 type record struct{ name, receiver string }
 
 // readers maps a field's type to the method of flatReader that reads it.
 var readers = map[string]string{
 	"string": "string", "[]string": "strings", "[]byte": "bytes", "bool": "bool", "int64": "int", "uint64": "uint", "uint8": "byte",
+	"int": "nativeInt",
 }
 
 func main() {
@@ -77,7 +81,7 @@ switch record := record.(type) {
 	}
 	out.WriteString(endOfSwitch)
 	for _, r := range records {
-		if err := writeMethods(&out, r, declared); err != nil {
+		if err := writeMethods(&out, r, records, declared); err != nil {
 			return nil, fmt.Errorf("%s: %w", r.name, err)
 		}
 	}
@@ -87,7 +91,7 @@ switch record := record.(type) {
 const endOfSwitch = "default:\nr.failed = true\n}\n}\n"
 
 // writeMethods writes the methods clear and read of a record.
-func writeMethods(out *bytes.Buffer, r record, declared map[string]ast.Expr) error {
+func writeMethods(out *bytes.Buffer, r record, records []record, declared map[string]ast.Expr) error {
 	definition, ok := declared[r.name].(*ast.StructType)
 	if !ok {
 		return fmt.Errorf("package state has no struct %s", r.name)
@@ -100,19 +104,35 @@ func writeMethods(out *bytes.Buffer, r record, declared map[string]ast.Expr) err
 	}
 	for _, f := range fields {
 		kind := types.ExprString(f.kind)
-		var value string
-		switch underlying := declared[kind]; {
-		case readers[kind] != "":
-			value = fmt.Sprintf("r.%s()", readers[kind])
-		case underlying != nil && readers[types.ExprString(underlying)] != "":
-			value = fmt.Sprintf("%s(r.%s())", kind, readers[types.ExprString(underlying)])
-		default:
+		statements := readInto(r.receiver+"."+f.name, kind, records, declared)
+		if statements == "" {
 			return fmt.Errorf("flatReader cannot read %s, which has the type %s", f.name, kind)
 		}
-		fmt.Fprintf(out, "case %d:\n%s.%s = %s\n", f.number, r.receiver, f.name, value)
+		fmt.Fprintf(out, "case %d:\n%s\n", f.number, statements)
 	}
 	out.WriteString(endOfSwitch)
 	return nil
+}
+
+// readInto returns the statements that read a value of this type into target, or "" if flatReader cannot read the type.
+func readInto(target, kind string, records []record, declared map[string]ast.Expr) string {
+	if readers[kind] != "" {
+		return fmt.Sprintf("%s = r.%s()", target, readers[kind])
+	}
+	if underlying := declared[kind]; underlying != nil && readers[types.ExprString(underlying)] != "" {
+		return fmt.Sprintf("%s = %s(r.%s())", target, kind, readers[types.ExprString(underlying)])
+	}
+	for _, inner := range records {
+		switch kind {
+		case inner.name:
+			return fmt.Sprintf("r.record(&%s)", target)
+		case "*" + inner.name:
+			return fmt.Sprintf("if !r.null() {\n%[1]s = new(%[2]s)\nr.record(%[1]s)\n}", target, inner.name)
+		case "[]" + inner.name:
+			return fmt.Sprintf("%[1]s = make(%[2]s, r.length())\nfor at := range %[1]s {\nr.record(&%[1]s[at])\n}", target, kind)
+		}
+	}
+	return ""
 }
 
 // field is a struct's field with its cbor tag.
