@@ -62,7 +62,7 @@ func TestRows_ShareRoundsAndHalveTheSlowest(t *testing.T) {
 	needRedis(t)
 	p := &plan{
 		sluice: built, only: "limits by owner, 3 nodes", owners: 10, ownerLimits: "1000000000/minute",
-		rounds: 1, concurrency: 3, duration: 200 * time.Millisecond, stderr: io.Discard,
+		rounds: 1, concurrency: 3, duration: time.Second, stderr: io.Discard,
 	}
 	groups := p.groups()
 	if len(groups) != 1 || len(groups[0]) != 2 {
