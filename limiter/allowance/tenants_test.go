@@ -37,6 +37,23 @@ func TestTenants_OrganizationsOfAnAccountShareItsRoom(t *testing.T) {
 	}
 }
 
+func TestTenants_EachGetsThreeQuartersOfWhatOthersLeave(t *testing.T) {
+	c := newCrowd(t, 100, 16)
+	for i, want := range []int{12, 3, 1} {
+		got := 0
+		for customer := range 16 {
+			charge := rule.Charge{Quota: c.id(16*i + customer), Tenant: rule.Tenant(i + 1), Rule: c.rule, Cost: 1}
+			outcome, _ := c.nodes[0].Prepare(c.now, &charge)
+			if outcome == rule.Admitted {
+				got++
+			}
+		}
+		if got != want {
+			t.Errorf("account %d gets %d of 16 entries, want %d", i+1, got, want)
+		}
+	}
+}
+
 func TestTenants_AnOfferCountsForTheAccountThatUsesIt(t *testing.T) {
 	const account = 7
 	c := newCrowd(t, 100_000, DefaultMaxAllowances)

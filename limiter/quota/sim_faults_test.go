@@ -47,6 +47,7 @@ type world struct {
 	overages          bool
 	twoLimits         bool
 	cramped           bool   // the nodes have room only for the customers
+	inventor          bool   // another tenant goes beyond its bounds
 	level             uint64 // of the cluster
 	horizonStuckUntil int    // the tick until which the leader does not raise the horizon
 
@@ -146,7 +147,8 @@ func (w *world) customers() []*subject {
 }
 
 func (w *world) runWithFaults() {
-	harmEvery, requestEvery, inventor, quiet := 2+w.IntN(8), 1+w.IntN(4), w.one(16) && !w.upgrading && !w.cramped, false
+	harmEvery, requestEvery, quiet := 2+w.IntN(8), 1+w.IntN(4), false
+	w.inventor = w.one(16) && !w.upgrading && !w.cramped
 	for ; w.ticks < faultyTicks; w.tick() {
 		w.now += w.Int64N(2 * tickMillis)
 		if w.one(6) {
@@ -155,7 +157,7 @@ func (w *world) runWithFaults() {
 		quiet = quiet != w.one(pick(quiet, 15, 30))
 		if up := w.up(); len(up) > 0 && !quiet && w.one(requestEvery) {
 			w.randomRequest(oneOf(w, up...))
-		} else if len(up) > 0 && inventor && w.one(4) {
+		} else if len(up) > 0 && w.inventor && w.one(4) {
 			w.invent(up[0])
 		}
 		if w.one(harmEvery) {

@@ -18,6 +18,10 @@ func withNewCustomers(w *world) {
 		most, w.config.MaxAllowances, w.cramped = 6, 7, true
 	}
 	w.onTick = append(w.onTick, func() {
+		if w.inventor {
+			// The inventor may leave only a quarter of a node's room, and the customers' bound is three quarters of that.
+			most = w.config.MaxAllowances / 4 * 3 / 4
+		}
 		if len(w.customers()) >= most || w.upgrading || w.ticks < 10 || !w.one(pick(w.cramped, 4, 10)) {
 			return
 		}
