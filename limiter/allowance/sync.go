@@ -13,6 +13,8 @@ const (
 	// reportAfter is how long a change waits for a routine item. Except in a flush, at most routinePerSecond of these go out a second.
 	reportAfter      = int64(time.Second)
 	routinePerSecond = 500
+	// Routine items begin a Sync only if the budget would nearly fill it, because each Sync costs every node a write to its disk.
+	leastBudget = quota.MaxItems * 3 / 4
 	// scanEvery is how often each entry is checked for idleness.
 	scanEvery = int64(30 * time.Second)
 )
@@ -132,7 +134,8 @@ func (n *Node) wantsItem(s *quota.Sync, p priority) bool {
 	case soon:
 		return n.refilling || len(s.Items) > 0
 	case routine:
-		return n.flushing || n.budget > 0
+		joinsOthers := len(s.Items) > 0 && n.budget > 0
+		return n.flushing || joinsOthers || n.budget >= leastBudget
 	case urgent, never:
 	}
 	return true
