@@ -19,6 +19,7 @@ type crowd struct {
 	level   uint64
 	nodes   []*Node
 	changes []quota.Change
+	onSync  func(*quota.Sync) // may be nil
 }
 
 func newCrowd(t *testing.T, limit int64, maxAllowances int) *crowd {
@@ -57,6 +58,9 @@ func (c *crowd) pass(d time.Duration) {
 	c.now.Mono += int64(d)
 	for _, n := range c.nodes {
 		for s := n.Next(c.now); s != nil; s = n.Next(c.now) {
+			if c.onSync != nil {
+				c.onSync(s)
+			}
 			c.changes = nil
 			rules := quota.Open(c, 0)
 			rules.Advance(c.now.Millis, rule.Forever)
