@@ -151,9 +151,7 @@ func (l *Limiter) tick() {
 // save memory. It logs an error if the auditor has found a limit exceeded. The result unsent is true if any update still waits
 // for gossip.
 //
-// The parameter intervals is the number of gossip intervals since the last sweep. The work is proportional to that time, so every
-// bucket is examined about once a minute. A small shard gets a few extra visits, so that the auditor sees its short windows. No
-// lock is held for long.
+// The parameter intervals is the number of gossip intervals since the last sweep. The work is proportional to that time.
 func (l *Limiter) sweep(intervals int) (unsent bool) {
 	now := l.instant()
 	var over uint64
@@ -161,7 +159,7 @@ func (l *Limiter) sweep(intervals int) (unsent bool) {
 		sh := &l.ledger.Shards[i]
 		sh.Mu.Lock()
 		l.ledger.Advance(sh, now.Millis)
-		l.ledger.SweepShard(sh, max(8*sweepRounds-sh.Live/128, 0)+intervals*sh.Live/1000)
+		l.ledger.Tidy(sh, intervals)
 		l.ledger.SweepOverflows(sh)
 		l.ledger.PackIdle(sh, now.Mono, intervals*packEach)
 		unsent = unsent || sh.Pending()

@@ -148,7 +148,7 @@ func tidy(l *ledger.Ledger, now rule.Instant) {
 	for i := range l.Shards {
 		sh := &l.Shards[i]
 		l.Advance(sh, now.Millis)
-		l.SweepShard(sh, max(32-sh.Live/128, 0)+4*sh.Live/1000)
+		l.Tidy(sh, 4)
 		l.PackIdle(sh, now.Mono, 8)
 	}
 }

@@ -73,11 +73,8 @@ func (c *tellers) passMillisecond() {
 		if c.now.Millis%50 == 0 {
 			c.gossip(i, rule.DefaultGossipBytes/20)
 		}
-		for s := 0; s < len(l.Shards) && c.now.Millis%200 == 0; s++ {
-			sh := &l.Shards[s]
-			l.Advance(sh, c.now.Millis)
-			l.SweepShard(sh, max(32-sh.Live/128, 0)+4*sh.Live/1000)
-			l.PackIdle(sh, c.now.Mono, 8)
+		if c.now.Millis%200 == 0 {
+			tidy(l, c.now)
 		}
 		if c.now.Millis%2000 == 0 {
 			sim.Allow(l, c.now)

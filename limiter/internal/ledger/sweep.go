@@ -2,23 +2,51 @@ package ledger
 
 import "sluice/limiter/internal/table"
 
+const (
+	// sweepIntervals is the number of gossip intervals in which Tidy examines all buckets. By default, they last 50 seconds.
+	sweepIntervals = 1000
+	// extraVisits is how many further buckets Tidy considers in a small shard, so that the auditor sees short windows.
+	extraVisits = 32
+	// bucketsPerLostVisit is the number of buckets for which a shard gets one extra visit less. So no lock is held for long.
+	bucketsPerLostVisit = 128
+)
+
+// Tidy does the sweeping that is due in a shard after so many gossip intervals. Every bucket is examined about once a minute. In
+// a small shard, those that cannot wait so long get extra visits (see table.Bucket.CanWait). The caller holds the shard's lock.
+func (l *Ledger) Tidy(sh *table.Shard, intervals int) {
+	if sh.Closed {
+		return
+	}
+	regular := 1 + intervals*sh.Live/sweepIntervals
+	if extra := extraVisits - sh.Live/bucketsPerLostVisit; extra > 0 {
+		l.sweepPacked(sh, &sh.ExtraSweep, regular+extra, true)
+		l.sweepUnpacked(sh, &sh.ExtraSweep, regular+extra, true)
+	}
+	l.SweepShard(sh, regular)
+}
+
 // sweepPacked examines up to n packed buckets (idle buckets, serialized in the memory pages of sh.Arena). It audits them, drops
 // their expired subwindows, and frees the buckets whose state no longer matters. If a bucket needs no change, it may be moved to
-// a fuller page, so that nearly empty pages can be released.
-func (l *Ledger) sweepPacked(sh *table.Shard, n int) {
+// a fuller page, so that nearly empty pages can be released. If extra is true, it skips the buckets that can wait.
+func (l *Ledger) sweepPacked(sh *table.Shard, cursor *table.SweepCursor, n int, extra bool) {
 	for ; n > 0; n-- {
-		at := sh.Arena.Next(sh.SweepBlock)
+		at := sh.Arena.Next(cursor.Packed)
 		if at == 0 {
-			sh.SweepBlock = 0
+			cursor.Packed = 0
 			return
 		}
-		sh.SweepBlock = at + 1
+		cursor.Packed = at + 1
+		canWait := sh.PackedCanWait(at)
+		if extra && canWait {
+			continue
+		}
 		b := sh.Open(at)
 		had, audited, lent := len(b.Subwindows), b.Audited(), b.Loans()
 		l.Audit(sh, b)
 		l.DropExpired(b)
 		idle := l.idle(sh, b)
-		if !idle && len(b.Subwindows) == had && b.Audited() == audited && b.Loans() == lent {
+		unchanged := len(b.Subwindows) == had && b.Audited() == audited && b.Loans() == lent && b.CanWait() == canWait
+		if !idle && unchanged {
 			if to := sh.Arena.Compact(at); to != 0 {
 				sh.Index.Change(table.IndexHash(&b.ID), at, to)
 			}
@@ -67,14 +95,23 @@ func (l *Ledger) SweepShard(sh *table.Shard, n int) {
 	if sh.Closed {
 		return
 	}
-	l.sweepPacked(sh, n)
+	l.sweepPacked(sh, &sh.RegularSweep, n, false)
+	l.sweepUnpacked(sh, &sh.RegularSweep, n, false)
+}
+
+// sweepUnpacked is like sweepPacked for the buckets in sh.Slab.
+func (l *Ledger) sweepUnpacked(sh *table.Shard, cursor *table.SweepCursor, n int, extra bool) {
 	for n = min(n, len(sh.Slab)); n > 0; n-- {
-		if sh.SweepAt >= len(sh.Slab) {
-			sh.SweepAt = 0
+		if cursor.Unpacked >= len(sh.Slab) {
+			cursor.Unpacked = 0
 		}
-		b := sh.Slab[sh.SweepAt]
-		sh.SweepAt++
+		b := sh.Slab[cursor.Unpacked]
+		cursor.Unpacked++
 		if b == nil || !b.Live {
+			continue
+		}
+		if extra && (b.SkipSweep || b.CanWait()) {
+			b.SkipSweep = true
 			continue
 		}
 		l.Audit(sh, b)

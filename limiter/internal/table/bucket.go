@@ -104,6 +104,8 @@ type Bucket struct {
 	// recent is true if the bucket was used since packNext last searched for idle buckets to serialize. The search spares it
 	// then.
 	recent bool
+	// SkipSweep is true if the sweep has found CanWait to be true, and the bucket has not been looked up since.
+	SkipSweep bool
 	// NoTenant is true if this token bucket is known to have no tenant, because a request at some node has said so.
 	NoTenant bool
 	// Index is the bucket's position in Shard.Slab.

@@ -18,7 +18,8 @@ import (
 // amount is stored as units <<1 if it is a whole number of units, otherwise as milliunits <<1 | 1. The lines "subwindow",
 // "counter" and "peer" list the fields of a [Subwindow], a [wire.TransferCounter] and a [PeerState].
 //
-//	bucket     algorithm | packedSlot | packedOwn (1) · with packedSlot: the main slot (4); without: the ID (16) ·
+//	bucket     algorithm | packedSlot | packedOwn | packedCanWait (1) ·
+//	           with packedSlot: the main slot (4); without: the ID (16) ·
 //	           with packedOwn: the tenant (4) · without packedSlot: the window length in seconds ·
 //	           limit · number of subwindows <<2 | number of peers, or packedMore ·
 //	           with packedMore: number of peers · number of further slots · each further slot ·
@@ -39,6 +40,8 @@ const (
 	packedAlg = 0x03
 	// packedOwn is set in the first byte if the packed bucket holds its tenant. Otherwise the tenant is the main slot's, or 0.
 	packedOwn = 0x04
+	// packedCanWait is set in the first byte of a window's bucket only if Bucket.CanWait is true.
+	packedCanWait = 0x08
 	// packedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
 	// bucket's first slot in the records file, its main slot.
 	packedSlot = 0x10
@@ -125,8 +128,8 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	for i := 0; i < len(b.Subwindows) && main == NoSlot; i++ {
 		main = b.Subwindows[i].Slot
 	}
+	first := len(p)
 	if main != NoSlot {
-		first := len(p)
 		p = binary.LittleEndian.AppendUint32(append(p, byte(b.Alg)|packedSlot), uint32(main))
 		if b.Tenant != r.Tenants.At(int(main)) {
 			p = appendTenant(p, first, b.Tenant)
@@ -134,6 +137,7 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	} else {
 		p = b.appendName(p)
 	}
+	p[first] |= rule.Bit(b.CanWait()) * packedCanWait
 	p = binary.AppendUvarint(p, uint64(b.Limit))
 	if further := b.Slots[min(len(b.Slots), 1):]; len(further) == 0 && len(b.Peers) < packedMore {
 		p = binary.AppendUvarint(p, uint64(len(b.Subwindows)<<2|len(b.Peers)))

@@ -71,7 +71,7 @@ func (sh *Shard) Find(id *rule.BucketID) *Bucket {
 		}
 		*h = hint{tag: rule.LowHash(id), bucket: b}
 	}
-	b.recent = true
+	b.recent, b.SkipSweep = true, false
 	return b
 }
 

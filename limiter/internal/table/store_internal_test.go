@@ -16,7 +16,7 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		of   any
 		want string
 	}{
-		{Bucket{}, "ID Span Alg Overflow Live Dirty recent NoTenant Index Tenant dirtyKind ListAt Limit Subwindows Headroom Slots rank Peers transfers Ask Tokens Spare First"},
+		{Bucket{}, "ID Span Alg Overflow Live Dirty recent SkipSweep NoTenant Index Tenant dirtyKind ListAt Limit Subwindows Headroom Slots rank Peers transfers Ask Tokens Spare First"},
 		{Subwindow{}, "N Used Given Received Transfers Slot Lost Inexact Audited Refused"},
 		{wire.TransferCounter{}, "Value Inc Peer Out Kind After"},
 		{wire.Counters{}, "N Limit Base Wait Lost Inexact Ages Subwindows"},

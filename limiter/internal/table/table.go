@@ -177,8 +177,8 @@ type Shard struct {
 	// Overflows holds the overflow buckets by their rule.OverflowID.
 	Overflows map[rule.BucketID]*Bucket
 	Pledges   map[PledgeKey]Pledge
-	// SweepAt is the index in Slab at which Table.Sweep continues its search for buckets to free.
-	SweepAt int
+	// RegularSweep is where Table.Sweep continues. ExtraSweep is the same for the faster pass over the buckets that cannot wait.
+	RegularSweep, ExtraSweep SweepCursor
 	// trimAt is the index in Slab at which the search for idle buckets to pack last stopped.
 	trimAt int
 	// newest is the bucket that was last unpacked or created, or nil if Trim has run since.
@@ -187,8 +187,6 @@ type Shard struct {
 	newcomers uint
 	// crowded counts the calls of evictIdle since it last freed a bucket. A high count means that the shard stays full.
 	crowded uint
-	// SweepBlock is where Table.Sweep continues its search among the packed (serialized) buckets. It is an address in Arena.
-	SweepBlock arena.Block
 	// DirtyBlock is where gossip continues its search for packed (serialized) buckets with unsent changes. It holds one address
 	// in Arena for each queue in Dirty.
 	DirtyBlock [dirtyKinds]arena.Block
