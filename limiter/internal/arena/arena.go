@@ -12,6 +12,8 @@ import "math/bits"
 type Arena struct {
 	// Pages holds the pages by their number. Pages[0] and released pages are nil.
 	Pages []*page
+	// heads holds a pageHead for each element of Pages.
+	heads []pageHead
 	// Holes holds the numbers of released pages, for reuse.
 	Holes []uint16
 	// avail holds one linked list for each block size: the pages with free blocks. Each element is the number of the list's first
@@ -57,6 +59,12 @@ var classOf = func() (table [maxBlock/4 + 1]uint8) {
 	return table
 }()
 
+// pageHead is what nearly every access needs to know of a page. It lies outside the page, where it would cost a cache miss.
+type pageHead struct {
+	class  uint8 // the size class, an index into blockSizes
+	queued uint8 // the number of blocks that wait in a gossip queue; a page has fewer than 256 blocks
+}
+
 // page holds up to 256 blocks of one size class.
 type page struct {
 	taken  [4]uint64            // a bitmap of the allocated blocks
@@ -64,7 +72,6 @@ type page struct {
 	Used   uint16               // the number of allocated blocks
 	next   uint16               // the next page that has free blocks of the same size, or 0
 	prev   uint16               // the previous page that has free blocks of the same size, or 0
-	class  uint8                // the size class, an index into blockSizes
 	listed bool                 // true while the page is in Arena.avail, the lists of pages with free blocks
 	data   [pageData]byte
 }
@@ -100,7 +107,7 @@ func (a *Arena) Alloc(length int) Block {
 // newPage adds an empty page of a size class and returns its number. It returns 0 if the arena is full.
 func (a *Arena) newPage(class uint8) uint16 {
 	var n uint16
-	p := &page{class: class}
+	p := &page{}
 	switch {
 	case len(a.Holes) > 0:
 		n = a.Holes[len(a.Holes)-1]
@@ -110,11 +117,12 @@ func (a *Arena) newPage(class uint8) uint16 {
 		return 0
 	default:
 		if len(a.Pages) == 0 {
-			a.Pages = append(a.Pages, nil)
+			a.Pages, a.heads = append(a.Pages, nil), append(a.heads, pageHead{})
 		}
 		n = uint16(len(a.Pages))
-		a.Pages = append(a.Pages, p)
+		a.Pages, a.heads = append(a.Pages, p), append(a.heads, pageHead{})
 	}
+	a.heads[n].class = class
 	// The bitmap has more bits than the page has blocks. The surplus bits are set, so that Alloc never chooses them.
 	for i := pageData / int(blockSizes[class]); i < 256; i++ {
 		p.taken[i>>6] |= 1 << (i & 63)
@@ -126,11 +134,11 @@ func (a *Arena) newPage(class uint8) uint16 {
 // list links page n into a.avail, as the first of the pages that have free blocks of its size.
 func (a *Arena) list(n uint16) {
 	p := a.Pages[n]
-	p.next, p.prev, p.listed = a.avail[p.class], 0, true
+	p.next, p.prev, p.listed = a.avail[a.heads[n].class], 0, true
 	if p.next != 0 {
 		a.Pages[p.next].prev = n
 	}
-	a.avail[p.class] = n
+	a.avail[a.heads[n].class] = n
 }
 
 // unlist removes page n from a.avail, the linked lists of the pages that have free blocks.
@@ -139,7 +147,7 @@ func (a *Arena) unlist(n uint16) {
 	if p.prev != 0 {
 		a.Pages[p.prev].next = p.next
 	} else {
-		a.avail[p.class] = p.next
+		a.avail[a.heads[n].class] = p.next
 	}
 	if p.next != 0 {
 		a.Pages[p.next].prev = p.prev
@@ -170,7 +178,7 @@ func (a *Arena) Free(at Block) {
 func (a *Arena) Compact(at Block) Block {
 	n := uint16(at >> 8)
 	p := a.Pages[n]
-	first := a.avail[p.class]
+	first := a.avail[a.heads[n].class]
 	if !p.listed || first == n {
 		return 0
 	}
@@ -179,8 +187,26 @@ func (a *Arena) Compact(at Block) Block {
 		a.list(n) // Page n is fuller than the first page, so put it first. Alloc then fills it next.
 		return 0
 	}
-	to := a.Alloc(int(blockSizes[p.class]))
-	copy(a.Bytes(to), a.Bytes(at))
+	return a.move(at, a.Bytes(at))
+}
+
+// Replace gives a block new content, and returns its address, which changes if the content needs another size. The block stays
+// in its gossip queue. If there is no space, Replace returns 0 and changes nothing.
+func (a *Arena) Replace(at Block, content []byte) Block {
+	if len(content) > maxBlock || classOf[(len(content)+3)/4] != a.heads[at>>8].class {
+		return a.move(at, content)
+	}
+	copy(a.Bytes(at), content)
+	return at
+}
+
+// move is like Replace, but always takes a new block.
+func (a *Arena) move(at Block, content []byte) Block {
+	to := a.Alloc(len(content))
+	if to == 0 {
+		return 0
+	}
+	copy(a.Bytes(to), content)
 	if kind := a.ClearDirty(at); kind >= 0 {
 		a.SetDirty(to, kind)
 	}
@@ -191,7 +217,7 @@ func (a *Arena) Compact(at Block) Block {
 // Bytes returns the memory of a block. The block can be longer than the packed bucket in it.
 func (a *Arena) Bytes(at Block) []byte {
 	p := a.Pages[at>>8]
-	size := int(blockSizes[p.class])
+	size := int(blockSizes[a.heads[at>>8].class])
 	off := int(at&255) * size
 	return p.data[off : off+size : off+size]
 }
@@ -203,6 +229,7 @@ func (a *Arena) SetDirty(at Block, kind int) {
 		p.dirty[i][at>>6&3] |= uint64(kind+1) >> i & 1 << (at & 63)
 	}
 	a.Dirty[kind]++
+	a.heads[at>>8].queued++
 }
 
 // SetAllDirty queues every allocated block for gossip. The function kind chooses the queue from the block's bytes. A block that
@@ -232,6 +259,7 @@ func (a *Arena) ClearDirty(at Block) (kind int) {
 			p.dirty[i][at>>6&3] &^= 1 << (at & 63)
 		}
 		a.Dirty[kind]--
+		a.heads[at>>8].queued--
 	}
 	return kind
 }
@@ -255,7 +283,7 @@ func (p *page) waiting(kind int) (set [4]uint64) {
 func (a *Arena) Next(at Block) Block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
 		if p := a.Pages[n]; p != nil {
-			if i := firstBit(&p.taken, int(at&255)); i < pageData/int(blockSizes[p.class]) {
+			if i := firstBit(&p.taken, int(at&255)); i < pageData/int(blockSizes[a.heads[n].class]) {
 				return n<<8 | Block(i)
 			}
 		}
@@ -267,8 +295,8 @@ func (a *Arena) Next(at Block) Block {
 // NextDirty is like Next, but considers only the blocks in the given gossip queue.
 func (a *Arena) NextDirty(at Block, kind int) Block {
 	for n := at >> 8; int(n) < len(a.Pages); n++ {
-		if p := a.Pages[n]; p != nil {
-			set := p.waiting(kind)
+		if a.heads[n].queued > 0 {
+			set := a.Pages[n].waiting(kind)
 			if i := firstBit(&set, int(at&255)); i < 256 {
 				return n<<8 | Block(i)
 			}

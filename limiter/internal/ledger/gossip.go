@@ -152,7 +152,7 @@ func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, ki
 			sh.DirtyBlock[kind] = 0
 			continue
 		}
-		if !l.Encode(sh, v, sh.Open(at), t, p) {
+		if !l.Encode(sh, v, sh.OpenOwn(at), t, p) {
 			break
 		}
 		sh.DirtyBlock[kind] = at + 1

@@ -2,6 +2,7 @@ package table
 
 import (
 	"encoding/binary"
+	"math/bits"
 
 	"sluice/limiter/internal/arena"
 	"sluice/limiter/internal/rule"
@@ -78,7 +79,36 @@ func (b *Bucket) MinorMargin(win *Subwindow) int64 {
 // Crowded reports whether the shard has about as many buckets in recent use as it keeps unpacked, or more. Gossip is then the
 // larger part of the limiter's work, so admissions with minor usage (see Bucket.MinorMargin) are not gossiped. This changes no
 // decision: a peer that overestimates this node's spare units learns the truth from the answer to its request for a loan.
-func (sh *Shard) Crowded() bool { return len(sh.Slab)-len(sh.Free) > UnpackedPerShard*7/8 }
+func (sh *Shard) Crowded() bool {
+	return len(sh.Slab)-len(sh.Free)+sh.updated.count > UnpackedPerShard*7/8
+}
+
+// recentNanos is how long an update makes a packed bucket count as in use. An idle bucket stays unpacked for about as long.
+const recentNanos = int64(4e9)
+
+// recentBuckets counts different buckets in periods of recentNanos. Buckets can share a bit, so the count errs low.
+type recentBuckets struct {
+	count int       // of the last complete period
+	since int64     // the start of the current period, in monotonic nanoseconds
+	seen  [8]uint64 // a bit for each bucket of the current period, by its hash
+}
+
+func (r *recentBuckets) add(id *rule.BucketID) {
+	hash := IndexHash(id)
+	r.seen[hash/64%uint64(len(r.seen))] |= 1 << (hash % 64)
+}
+
+// advance begins a new period if the current one has ended.
+func (r *recentBuckets) advance(mono int64) {
+	if mono-r.since < recentNanos {
+		return
+	}
+	count := 0
+	for _, word := range r.seen {
+		count += bits.OnesCount64(word)
+	}
+	*r = recentBuckets{count: count, since: mono}
+}
 
 // UpdatePacket is a gossip packet under construction. It has one entry for each bucket that it reports.
 type UpdatePacket struct {

@@ -141,7 +141,7 @@ func (f *filling) rest() {
 	f.l.TokenUpdates(f.now, 1<<40, 0, func([]byte) {})
 	f.now.Mono += int64(1e9)
 	for i := range f.l.Shards {
-		for range 2 {
+		for range 3 { // the first call may only note that no more buckets arrive
 			f.l.PackIdle(&f.l.Shards[i], f.now.Mono, len(f.l.Shards[i].Slab))
 		}
 	}

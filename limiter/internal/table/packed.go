@@ -2,6 +2,7 @@ package table
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
@@ -139,15 +140,10 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	}
 	p[first] |= rule.Bit(b.CanWait()) * packedCanWait
 	p = binary.AppendUvarint(p, uint64(b.Limit))
-	if further := b.Slots[min(len(b.Slots), 1):]; len(further) == 0 && len(b.Peers) < packedMore {
-		p = binary.AppendUvarint(p, uint64(len(b.Subwindows)<<2|len(b.Peers)))
-	} else {
-		for _, count := range [...]int{len(b.Subwindows)<<2 | packedMore, len(b.Peers), len(further)} {
-			p = binary.AppendUvarint(p, uint64(count))
-		}
-		for _, slot := range further {
-			p = binary.AppendUvarint(p, uint64(slot))
-		}
+	further := b.Slots[min(len(b.Slots), 1):]
+	p = appendSizes(p, packedSizes{subwindows: len(b.Subwindows), peers: len(b.Peers), furtherSlots: len(further)})
+	for _, slot := range further {
+		p = binary.AppendUvarint(p, uint64(slot))
 	}
 	n := int64(0)
 	for i := range b.Subwindows {
@@ -159,6 +155,19 @@ func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 		k := &b.Peers[i]
 		p = appendPeerState(p, k, b.Limit, n)
 		n = k.N
+	}
+	return p
+}
+
+// packedSizes holds the lengths of a packed bucket's lists.
+type packedSizes struct{ subwindows, peers, furtherSlots int }
+
+func appendSizes(p []byte, s packedSizes) []byte {
+	if s.furtherSlots == 0 && s.peers < packedMore {
+		return binary.AppendUvarint(p, uint64(s.subwindows<<2|s.peers))
+	}
+	for _, count := range [...]int{s.subwindows<<2 | packedMore, s.peers, s.furtherSlots} {
+		p = binary.AppendUvarint(p, uint64(count))
 	}
 	return p
 }
@@ -229,16 +238,27 @@ func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 	return p
 }
 
+// peerStart is the start of a packed PeerState. Only this part depends on the peer or subwindow before it.
+type peerStart struct {
+	peer  uint16
+	flags uint64 // without peerSubwindow
+	n     int64
+}
+
+func appendPeerStart(p []byte, start peerStart, before int64) []byte {
+	p = binary.AppendUvarint(p, uint64(start.peer)<<4|start.flags|flagIf(start.n != before, peerSubwindow))
+	if start.n != before {
+		p = binary.AppendVarint(p, start.n-before)
+	}
+	return p
+}
+
 // appendPeerState appends to p the packed form of k, which is what this node knows about one peer. To save space, k.Limit is
 // omitted if it equals limit, the bucket's limit. k.N is omitted if it equals before, the N of the previous peer or subwindow.
 func appendPeerState(p []byte, k *PeerState, limit, before int64) []byte {
 	width := k.DenseWidth()
-	flags := flagIf(k.N != before, peerSubwindow) | flagIf(k.Limit != limit, peerLimit) |
-		flagIf(k.Denied != 0, peerDenied) | flagIf(width != 0, peerDense)
-	p = binary.AppendUvarint(p, uint64(k.Peer)<<4|flags)
-	if k.N != before {
-		p = binary.AppendVarint(p, k.N-before)
-	}
+	flags := flagIf(k.Limit != limit, peerLimit) | flagIf(k.Denied != 0, peerDenied) | flagIf(width != 0, peerDense)
+	p = appendPeerStart(p, peerStart{peer: k.Peer, flags: flags, n: k.N}, before)
 	if k.Limit != limit {
 		p = binary.AppendUvarint(p, uint64(k.Limit))
 	}
@@ -296,21 +316,15 @@ func (r *recordFile) PackedID(p []byte) (id rule.BucketID) {
 }
 
 // Unpack decodes the packed bucket p into b. b must be empty, except for memory that it keeps for reuse.
-func (r *recordFile) Unpack(p []byte, b *Bucket) {
+func (r *recordFile) Unpack(p []byte, b *Bucket) { r.unpack(p, b, true) }
+
+// unpack is like Unpack, but leaves b.Peers empty unless withPeers is true.
+func (r *recordFile) unpack(p []byte, b *Bucket, withPeers bool) {
 	b.ID, b.Tenant = r.PackedID(p), r.packedTenant(p)
 	b.NoTenant = b.Tenant == 0 && p[0]&(packedOwn|packedSlot) == packedOwn
-	tenantLen := int(flagIf(p[0]&packedOwn != 0, 4))
-	b.Alg = rule.Algorithm(p[0] & packedAlg)
-	u := unpacker{p[1:]}
-	main := NoSlot
-	if p[0]&packedSlot != 0 {
-		main = int32(binary.LittleEndian.Uint32(u.p))
-		u.p = u.p[4+tenantLen:]
-		b.Span = r.span(main)
-	} else {
-		u.p = u.p[len(b.ID)+tenantLen:]
-		b.Span = rule.SpanOf(int64(u.uvarint()))
-	}
+	u := unpacker{p}
+	var main int32
+	b.Alg, b.Span, main = u.name(r)
 	if b.Alg == rule.TokenBucket {
 		b.unpackTokens(&u, p[0])
 		return
@@ -319,34 +333,62 @@ func (r *recordFile) Unpack(p []byte, b *Bucket) {
 	if main != NoSlot && b.Alg == rule.SlidingWindow {
 		b.Slots = append(b.Slots, main)
 	}
-	counts := u.uvarint()
-	subwindows, peers := counts>>2, counts&packedMore
-	if peers == packedMore {
-		peers = u.uvarint()
-		for range u.uvarint() {
-			b.Slots = append(b.Slots, int32(u.uvarint()))
-		}
+	sizes := u.sizes()
+	for range sizes.furtherSlots {
+		b.Slots = append(b.Slots, int32(u.uvarint()))
 	}
 	n := int64(0)
-	for range subwindows {
+	for range sizes.subwindows {
 		b.Subwindows = append(b.Subwindows, Subwindow{})
 		w := &b.Subwindows[len(b.Subwindows)-1]
-		unpackSubwindow(&u, b, w, main, n)
+		from := len(b.transfers)
+		for range u.subwindow(w, main, n) {
+			b.transfers = append(b.transfers, u.transfer())
+			w.Transfers = slices.Clip(b.transfers[from:])
+		}
 		n = w.N
 	}
-	for range peers {
+	if !withPeers {
+		return
+	}
+	for range sizes.peers {
 		b.Peers = append(b.Peers, PeerState{})
 		k := &b.Peers[len(b.Peers)-1]
-		unpackPeerState(&u, k, b.Limit, n)
+		u.peerState(k, u.peerStart(n), b.Limit)
 		n = k.N
 	}
 }
 
-func unpackSubwindow(u *unpacker, b *Bucket, w *Subwindow, main int32, before int64) {
+// name reads a packed bucket from its first byte to its window length. The result main is its main slot in r, or NoSlot.
+func (u *unpacker) name(r *recordFile) (alg rule.Algorithm, span rule.Span, main int32) {
+	first := u.byte()
+	alg = rule.Algorithm(first & packedAlg)
+	tenantLen := int(flagIf(first&packedOwn != 0, 4))
+	if first&packedSlot == 0 {
+		u.p = u.p[len(rule.BucketID{})+tenantLen:]
+		return alg, rule.SpanOf(int64(u.uvarint())), NoSlot
+	}
+	main = int32(binary.LittleEndian.Uint32(u.p))
+	u.p = u.p[4+tenantLen:]
+	return alg, r.span(main), main
+}
+
+func (u *unpacker) sizes() packedSizes {
+	counts := int(u.uvarint())
+	s := packedSizes{subwindows: counts >> 2, peers: counts & packedMore}
+	if s.peers == packedMore {
+		s.peers = int(u.uvarint())
+		s.furtherSlots = int(u.uvarint())
+	}
+	return s
+}
+
+// subwindow decodes a subwindow into w, which must be zero. It returns the number of transfer counters that follow.
+func (u *unpacker) subwindow(w *Subwindow, main int32, before int64) (transfers uint64) {
 	head := u.uvarint()
 	if w.Slot = NoSlot; head&1 == 0 {
 		w.N, w.Used = before+1, int64(head>>1)*rule.Unit
-		return
+		return 0
 	}
 	flags := head >> 1
 	w.N, w.Used = before+u.varint(), u.milliunits()
@@ -366,37 +408,44 @@ func unpackSubwindow(u *unpacker, b *Bucket, w *Subwindow, main int32, before in
 		w.Refused = u.byte()
 	}
 	if flags&winTransfers == 0 {
-		return
+		return 0
 	}
-	from := len(b.transfers)
-	for range u.uvarint() {
-		ends := u.uvarint()
-		c := wire.TransferCounter{Peer: uint16(ends >> 3), Kind: wire.TransferKind(ends >> 1 & 3), Out: ends&1 != 0}
-		if c.Kind == wire.TransferGrant {
-			c.After = u.byte()
-		}
-		c.Inc, c.Value = u.uvarint(), u.milliunits()
-		b.transfers = append(b.transfers, c)
-	}
-	w.Transfers = b.transfers[from:len(b.transfers):len(b.transfers)]
+	return u.uvarint()
 }
 
-func unpackPeerState(u *unpacker, k *PeerState, limit, before int64) {
-	head := u.uvarint()
-	k.Peer, k.N, k.Limit = uint16(head>>4), before, limit
-	if head&peerSubwindow != 0 {
-		k.N += u.varint()
+func (u *unpacker) transfer() wire.TransferCounter {
+	ends := u.uvarint()
+	c := wire.TransferCounter{Peer: uint16(ends >> 3), Kind: wire.TransferKind(ends >> 1 & 3), Out: ends&1 != 0}
+	if c.Kind == wire.TransferGrant {
+		c.After = u.byte()
 	}
-	if head&peerLimit != 0 {
+	c.Inc, c.Value = u.uvarint(), u.milliunits()
+	return c
+}
+
+func (u *unpacker) peerStart(before int64) peerStart {
+	head := u.uvarint()
+	start := peerStart{peer: uint16(head >> 4), flags: head & (peerLimit | peerDenied | peerDense), n: before}
+	if head&peerSubwindow != 0 {
+		start.n += u.varint()
+	}
+	return start
+}
+
+// peerState decodes the rest of a peer's state into k, whose counts must be zero. The parameter limit is the bucket's limit.
+func (u *unpacker) peerState(k *PeerState, start peerStart, limit int64) {
+	k.Peer, k.N, k.Limit = start.peer, start.n, limit
+	if start.flags&peerLimit != 0 {
 		k.Limit = int64(u.uvarint())
 	}
-	if head&peerDenied != 0 {
+	if start.flags&peerDenied != 0 {
 		k.Denied, k.AskSubwindow = u.byte(), k.N+u.varint()
 	}
 	k.Inc, k.Seq = u.uvarint(), u.uvarint()
 	r := wire.Reader{B: u.p}
 	r.Counts(&k.Counters)
-	if u.p = r.B; head&peerDense != 0 {
+	u.p = r.B
+	if start.flags&peerDense != 0 {
 		u.dense(&k.Counters)
 	}
 }

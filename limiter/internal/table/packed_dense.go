@@ -34,14 +34,19 @@ func appendDense(p []byte, c *wire.Counters, width int) []byte {
 	return p
 }
 
+// denseShape decodes the byte before the bit fields: the width of each field, and their number.
+func (u *unpacker) denseShape() (width, ages int) {
+	head := int(u.byte())
+	return head>>5 + 1, head & 31
+}
+
 // dense decodes the units used, which appendDense wrote as bit fields, and adds them to c. The other counts of c must already be
 // decoded.
 func (u *unpacker) dense(c *wire.Counters) {
-	head := int(u.byte())
-	width := head>>5 + 1
+	width, ages := u.denseShape()
 	var bitBuf uint64
 	bitCount := 0
-	for age := range head & 31 {
+	for age := range ages {
 		if bitCount < width {
 			bitBuf, bitCount = bitBuf|uint64(u.byte())<<bitCount, bitCount+8
 		}

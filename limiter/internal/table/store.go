@@ -213,6 +213,7 @@ func (tb *Table) PackNewest(sh *Shard, mono int64) {
 	if b == nil || !b.Live || sh.Closed || len(sh.Slab)-len(sh.Free) <= tb.UnpackedPerShard {
 		return
 	}
+	sh.overfull = true
 	if sh.newcomers++; sh.newcomers%keepEvery != 0 {
 		tb.Pack(sh, b, mono)
 	}
@@ -227,7 +228,14 @@ func (tb *Table) Trim(sh *Shard, mono int64) {
 }
 
 // PackIdle visits the next n buckets in sh.Slab, and packs (serializes) those that were not used since the previous visit.
+//
+// While buckets keep finding sh.Slab full, it visits none. That would save no memory, because others would take their places.
 func (tb *Table) PackIdle(sh *Shard, mono int64, n int) {
+	sh.updated.advance(mono)
+	if sh.overfull {
+		sh.overfull = false
+		return
+	}
 	for n = min(n, len(sh.Slab)); n > 0 && !sh.Closed; n-- {
 		tb.packNext(sh, mono)
 	}
@@ -270,7 +278,12 @@ func (sh *Shard) unlistDirty(b *Bucket) {
 
 // Open decodes the packed bucket at the given arena address into sh.Scratch, and returns this copy. The copy is valid until the
 // next call. The bucket itself stays packed.
-func (sh *Shard) Open(at Entry) *Bucket {
+func (sh *Shard) Open(at Entry) *Bucket { return sh.open(at, true) }
+
+// OpenOwn is like Open, but saves the time to decode Bucket.Peers, which stays empty.
+func (sh *Shard) OpenOwn(at Entry) *Bucket { return sh.open(at, false) }
+
+func (sh *Shard) open(at Entry, withPeers bool) *Bucket {
 	b := sh.Scratch
 	if b == nil {
 		b = &Bucket{Index: -1}
@@ -278,7 +291,7 @@ func (sh *Shard) Open(at Entry) *Bucket {
 	}
 	b.reset()
 	b.Live = true
-	sh.Records.Unpack(sh.Arena.Bytes(at), b)
+	sh.Records.unpack(sh.Arena.Bytes(at), b, withPeers)
 	return b
 }
 

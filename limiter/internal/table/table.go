@@ -163,6 +163,8 @@ type Shard struct {
 	Free  []int32
 	Stats shardStats
 	near  nearby
+	// updated counts the packed buckets for which peers have recently sent updates.
+	updated recentBuckets
 	// Records is the same file as Table.Records.
 	Records *recordFile
 	room    *room.Account
@@ -185,6 +187,8 @@ type Shard struct {
 	newest *Bucket
 	// newcomers counts the buckets that were unpacked or created while Slab was full. See PackNewest.
 	newcomers uint
+	// overfull is true if a bucket has found Slab full since the last call of PackIdle.
+	overfull bool
 	// crowded counts the calls of evictIdle since it last freed a bucket. A high count means that the shard stays full.
 	crowded uint
 	// DirtyBlock is where gossip continues its search for packed (serialized) buckets with unsent changes. It holds one address

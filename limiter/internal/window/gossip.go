@@ -16,6 +16,10 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 	sh := &ws.Shards[rule.ShardOf(&name.ID)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
+	if c.Limit != 0 && ws.mergePacked(sh, t, from, h, name, c) {
+		sh.Stats.Merged++
+		return
+	}
 	defer ws.Trim(sh, t.Mono)
 	var headroom table.Headroom
 	if b := sh.Find(&name.ID); b != nil {
@@ -32,11 +36,25 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 	}
 }
 
+// mergePacked is the fast path of Merge, for a bucket that can stay packed. It reports whether it has done the work.
+func (ws *Windows) mergePacked(sh *table.Shard, t rule.Instant, from uint16, h wire.Header, name *wire.BucketName, c *wire.Counters) bool {
+	var at table.PackedPeer
+	k := table.PeerState{Peer: from, Counters: wire.Counters{N: noUpdate}}
+	if !sh.OpenPeer(name, &at, &k) {
+		return false
+	}
+	ws.Advance(sh, t.Millis)
+	ws.mergeReport(rule.GridOf(&name.Rule), &k, h, c, t)
+	return sh.SavePeer(&at, &k)
+}
+
 // Encode appends b's counters for the current window to the gossip packet p. It reports false if they do not fit. If b has had no
 // request since this node started, its limit is unknown, and is sent as 0.
 //
 // If b has no counters in the current window, Encode normally appends nothing. But an heir that knows b's limit reports b anyway,
 // because its report includes the usage of the removed node.
+//
+// Encode must not read b.Peers, which the caller may have left undecoded.
 func (ws *Windows) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
 	g := b.Grid()
 	n := g.At(t.Millis)

@@ -55,14 +55,20 @@ func EnsurePeer(b *table.Bucket, peer uint16) *table.PeerState {
 // mergePeer stores the counters m that a peer has reported, unless b already has a newer report. It returns the peer's state.
 // It may modify m.
 func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant) *table.PeerState {
-	g, k := b.Grid(), EnsurePeer(b, peer)
+	k := EnsurePeer(b, peer)
+	ws.mergeReport(b.Grid(), k, h, m, t)
+	return k
+}
+
+// mergeReport is like mergePeer for the peer's state k, in a bucket with the grid g.
+func (ws *Windows) mergeReport(g rule.Grid, k *table.PeerState, h wire.Header, m *wire.Counters, t rule.Instant) {
 	if h.Inc < k.Inc || h.Inc == k.Inc && h.Seq <= k.Seq {
-		return k
+		return
 	}
 	// Ignore a report that is about an earlier subwindow than the stored report. But accept it if the stored subwindow has not
 	// begun yet. Then the peer's clock or this node's clock was ahead when that report was stored.
 	if m.N < k.N && g.Begin(k.N) <= t.Millis+ws.SkewMillis {
-		return k
+		return
 	}
 	if shift := m.N - k.N; shift >= 0 && shift <= g.Subwindows {
 		m.Inexact |= k.Inexact << shift & (2<<g.Subwindows - 1)
@@ -82,8 +88,8 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 	if m.Limit == 0 {
 		m.Limit = k.Limit
 	}
-	k.Inc, k.Seq, k.Counters = h.Inc, h.Seq, *m
-	return k
+	k.Inc, k.Seq = h.Inc, h.Seq
+	k.Counters = *m
 }
 
 // ownCounts fills c, which must be zero, with this node's counts for the subwindows up to n: the units used, and the net (used +

@@ -152,6 +152,32 @@ func (r *Reader) Counts(c *Counters) {
 	}
 }
 
+// SkipCounts skips the output of [AppendCounts], and checks no value.
+func (r *Reader) SkipCounts() {
+	flags := r.Byte()
+	r.SkipVarints(1 + bits.OnesCount8(flags&(countsWait|countsInexact)))
+	used := uint64(1)
+	if flags&countsNewest == 0 {
+		used = r.Uvarint()
+	}
+	r.SkipVarints(bits.OnesCount64(used))
+	if flags&countsLoans != 0 {
+		r.SkipVarints(bits.OnesCount64(r.Uvarint()))
+	}
+}
+
+// SkipVarints skips count varints.
+func (r *Reader) SkipVarints(count int) {
+	length := 0
+	for ; count > 0 && length < len(r.B); length++ {
+		count -= int(rule.Bit(r.B[length] < 0x80))
+	}
+	r.B = r.B[length:]
+	if count > 0 {
+		r.fail()
+	}
+}
+
 // Entry reads one entry of an update. It returns the bucket's name, and overwrites c with the counters.
 func (r *Reader) Entry(c *Counters) (m BucketName) {
 	m, *c = r.Bucket(), Counters{}
