@@ -30,6 +30,9 @@ type Batch struct {
 	// missing caches the keys that reader has not found. A rule makes sure that a new record does not exist, and package storage then
 	// asks for its previous size. Those keys are all different, so they must not take the room of seen.
 	missing map[string]bool
+	// level is what levelRecord decodes to. One entry may ask for the level ten times.
+	level       uint64
+	levelRecord []byte
 	// err is the first storage error. All later reads find nothing, so the rules need no error handling. Err returns it.
 	err error
 	// reading is true during a call of reader.

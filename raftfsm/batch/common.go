@@ -87,8 +87,12 @@ func PruneByTime(b *Batch, prefix record.Kind, before int64, limit int, remove f
 // Level returns the cluster's level at the current entry. Rules that behave in a new way ask it, because older entries must
 // apply as they did.
 func (b *Batch) Level() uint64 {
-	if l := Load[state.ClusterLevel](b, record.AtLevel); l != nil {
-		return l.Level
+	value := b.Get(record.AtLevel)
+	if value == nil {
+		return state.Level1
 	}
-	return state.Level1
+	if b.levelRecord == nil || !bytes.Equal(value, b.levelRecord) {
+		b.levelRecord, b.level = value, LoadOrZero[state.ClusterLevel](b, record.AtLevel).Level
+	}
+	return b.level
 }
