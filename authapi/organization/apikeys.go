@@ -154,7 +154,9 @@ func (s *Service) newKeyBody(c *edge.Call, key state.APIKey) (*KeyBody, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := NewKeyStates(s.state, c.Now).Apply(&key); err != nil {
+	states := NewKeyStates(s.state, c.Now)
+	states.makers[key.CreatedBy] = state.Lineage{} // no need to read them: a caller whose makers stop it cannot create a key
+	if err := states.Apply(&key); err != nil {
 		return nil, err
 	}
 	return NewKeyBody(c.Settings, &key, a, &state.KeyUsage{}), nil
