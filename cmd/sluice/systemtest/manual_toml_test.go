@@ -24,7 +24,7 @@ func TestManual_Settings_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for _, page := range readManual(t) {
-		for _, f := range page.blocks("toml") {
+		for _, f := range page.settingsFiles() {
 			if out, err := checkExample(t, f.text); err != nil {
 				t.Errorf("%s: %v\n%s", f.place, err, out)
 			}
@@ -33,6 +33,23 @@ func TestManual_Settings_Long(t *testing.T) {
 	if out, err := checkExample(t, "peer.lisen = ':1'"); err == nil || !strings.Contains(string(out), "lisen") {
 		t.Errorf("a misspelled setting: got %v, %s", err, out)
 	}
+}
+
+// settingsFiles returns the page's blocks of toml. A block that adds to a file begins with what the page has written there before.
+func (p manualPage) settingsFiles() []fence {
+	blocks, files := p.blocks("toml"), map[string]string{}
+	for i, f := range blocks {
+		heading := fileHeading.FindStringSubmatch(f.text)
+		if heading == nil {
+			continue
+		}
+		adds, name := heading[1] != "", heading[2]
+		if adds {
+			blocks[i].text = files[name] + f.text
+		}
+		files[name] = blocks[i].text
+	}
+	return blocks
 }
 
 func checkExample(t *testing.T, example string) ([]byte, error) {
