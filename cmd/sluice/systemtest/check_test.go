@@ -4,12 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
-	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"sluice/limiter/longtest"
 )
@@ -73,51 +69,25 @@ func TestCheck_IsNeverExceeded_Long(t *testing.T) {
 	}
 }
 
-// runPythonExample runs the Python program with this index in docs/protect/from-code.md, and returns what it prints.
-func runPythonExample(t *testing.T, index int, variables ...string) string {
-	t.Helper()
-	cmd := exec.Command(needProgram(t, "python3"), "-c", readPage(t, "docs/protect/from-code.md").blocks("python")[index].text)
-	cmd.Env = append(append(os.Environ(), "no_proxy=*"), variables...)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return string(out)
-}
-
-// TestVerify_PythonExample_Long gives the manual's program a good key, and keys that it must refuse.
-func TestVerify_PythonExample_Long(t *testing.T) {
+// TestManual_PythonExamples_Long runs the programs of docs/protect/from-code.md with the keys and the route that the page creates.
+func TestManual_PythonExamples_Long(t *testing.T) {
 	longtest.Skip(t)
-	node := sharedCluster(t).urls[0]
-	a := register(t, node)
-	service := a.newKey(t, node, 0, "tokens:introspect")
-	good := a.newKey(t, node, 0, "events:read")
-	for _, tt := range []struct{ name, key, want string }{
-		{"a good key", good.secret, "admitted: " + good.id},
-		{"another scope", a.newKey(t, node, 0, "triggers:read").secret, "refused: insufficient_scope"},
-		{"an unknown key", "guessed", "refused: invalid_credential"},
-	} {
-		if got := runPythonExample(t, 0, "NODE="+node, "KEY="+service.secret, "ACME="+tt.key); got != tt.want+"\n" {
-			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
-		}
+	t.Parallel()
+	for _, program := range []string{"python3", "bash", "curl", "jq"} {
+		needProgram(t, program)
 	}
-}
-
-// TestCheck_PythonExample_Long runs the manual's program at all nodes in turn, until it has used up its limit.
-func TestCheck_PythonExample_Long(t *testing.T) {
-	longtest.Skip(t)
-	c := sharedCluster(t)
-	key := register(t, c.urls[0]).newKey(t, c.urls[0], 0, "limits:check")
-	turn, allowed := 0, 0
-	eventually(t, time.Minute, "five checks pass, and the next is refused", func() error {
-		turn++
-		out := runPythonExample(t, 1, "NODE="+c.urls[turn%len(c.urls)], "KEY="+key.secret)
-		if out == "allowed\n" {
-			allowed++
-		}
-		if allowed != 5 || !strings.HasPrefix(out, "try again in ") {
-			return fmt.Errorf("%d have passed, and it printed %q", allowed, out)
-		}
-		return nil
-	})
+	page := readPage(t, "docs/protect/from-code.md")
+	verify, check := page.blocks("python")[0], page.blocks("python")[1]
+	commands := page.commands(t)
+	expect := func(program fence, variable, output string) {
+		commands = append(commands, shownCommand{program.place, variable + " python3 <<'END'\n" + program.text + "END\n", output})
+	}
+	expect(verify, "", "admitted: hooli")
+	expect(verify, "CALLER_KEY=$SERVICE_KEY", "refused: insufficient_scope")
+	expect(verify, "CALLER_KEY=guessed", "refused: invalid_credential")
+	for range 5 {
+		expect(check, "", "allowed")
+	}
+	expect(check, "", "try again in … s")
+	startReadersNode(t).follow(t, commands)
 }

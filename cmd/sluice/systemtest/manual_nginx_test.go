@@ -11,8 +11,14 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// manualSite returns the nginx site of docs/protect/proxies.md. It includes the files of the checkout in place of the installed ones.
+// manualSite returns oneNodeSite for a cluster of three. As the page says, each node gets a line.
 func manualSite(t *testing.T) string {
+	t.Helper()
+	return regexp.MustCompile(`(.*:)8080(.*\n)`).ReplaceAllString(oneNodeSite(t), "${1}8080${2}${1}8081${2}${1}8082${2}")
+}
+
+// oneNodeSite returns the nginx site of docs/protect/proxies.md. It includes the files of the checkout in place of the installed ones.
+func oneNodeSite(t *testing.T) string {
 	t.Helper()
 	examples, err := filepath.Abs(filepath.Join(repository, "deploy"))
 	if err != nil {
@@ -63,10 +69,10 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	for _, program := range []string{"nginx", "bash", "curl", "jq"} {
 		needProgram(t, program)
 	}
-	c := startCluster(t, options{variables: []string{"SLUICE_TRUSTED_PROXIES=" + proxyAddress}})
-	p := &protected{cluster: c, app: startApp(t), owner: register(t, c.urls[0])}
-	runCommands(t, c, readPage(t, "docs/protect/proxies.md").commands(t))
-	url := startSite(t, p, manualSite(t))
+	c := startReadersNode(t, "SLUICE_AUTH__REGISTRATION=open") // a user's token must pass the site too
+	c.follow(t, readPage(t, "docs/protect/proxies.md").commands(t))
+	p := &protected{cluster: c.cluster, app: startApp(t), owner: register(t, c.urls[0])}
+	url := startSite(t, p, oneNodeSite(t))
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",
 		"X-Auth-Owner": "spoofed", "X-Auth-Metadata": "spoofed", "X-Auth-Email": "spoofed", "X-Auth-Client": "spoofed", "X-Rewrite-Url": "spoofed",
@@ -100,7 +106,7 @@ func TestManual_NginxSite_Long(t *testing.T) {
 		}
 	}
 	refused(request{method: "GET", path: "/open"}, f.client, 429, "rate_limit_exceeded", "Retry-After")
-	key := p.owner.newKey(t, c.urls[1], 3, "*")
+	key := p.owner.newKey(t, c.urls[0], 3, "*")
 	refused(request{method: "GET", path: "/open", key: key.secret, token: p.owner.token}, "127.0.9.3", 400, "invalid_request")
 	refused(request{method: "GET", path: "/open", key: key.secret + "x"}, "127.0.9.3", 401, "invalid_credential", "WWW-Authenticate")
 	res, s, _ := f.get(t, "127.0.9.2", request{method: "POST", path: "/open/cart", key: key.secret, raw: "a body"})

@@ -46,9 +46,10 @@ func startReadersNode(t *testing.T, variables ...string) readersNode {
 func (n readersNode) follow(t *testing.T, commands []shownCommand) {
 	t.Helper()
 	local := []shownCommand{{command: "export SLUICE_ADMIN__LISTEN=127.0.0.1:7102\n"}}
-	toApplication := strings.NewReplacer("127.0.0.1:9000", n.application)
+	grpc := loopbackAt(n.initPeerPort(1) + 3)
+	toFreePorts := strings.NewReplacer("127.0.0.1:9000", n.application, "127.0.0.1:7103", grpc)
 	for _, s := range commands {
-		local = append(local, shownCommand{s.place, toApplication.Replace(s.command), toApplication.Replace(s.output)})
+		local = append(local, shownCommand{s.place, toFreePorts.Replace(s.command), toFreePorts.Replace(s.output)})
 	}
 	runCommands(t, n.cluster, local)
 }
