@@ -89,10 +89,10 @@ func (r *runbook) contents() {
 
 	here, dir := r.values["FILE"], r.values["DIR"]
 	r.values["FILE"], r.values["DIR"], r.values["NODE"] = filepath.Join(r.dir, "node2.toml"), filepath.Join(r.dir, "node2"), "node2"
-	r.do("sluice export differs.jsonl --config FILE", 0, "")
-	r.do("sluice cluster remove NODE --config FILE", 0, "")
+	r.do("sluice export differs.jsonl", 0, "")
+	r.do("sluice cluster remove NODE", 0, "")
 	r.ended(2)
-	r.do("mv DIR DIR.old", 0, "^$")
+	r.do(`mv "$(realpath /var/lib/sluice)" /var/lib/sluice.old`, 0, "^$")
 	read(r.t, filepath.Join(r.dir, "node2.old", "state", "CURRENT"))
 	r.values["FILE"], r.values["DIR"] = here, dir
 	r.start(2)

@@ -21,6 +21,7 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 		page: runbookCommands(t), ran: make(map[string]bool),
 	}
 	r.values = map[string]string{"FILE": filepath.Join(r.dir, "node1.toml")}
+	r.env = []string{"SLUICE_ADMIN__TOKEN_FILE=" + filepath.Join(r.dir, "operators")}
 	put := func(name string, lines ...string) {
 		t.Helper()
 		if err := os.WriteFile(filepath.Join(r.dir, name), []byte(strings.Join(lines, "\n")), 0o600); err != nil {
@@ -61,23 +62,23 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 	}
 	step("before")
 
-	r.values["OLDKEY"] = r.first(`(?m)^(\w{16}) +yes`, r.do("sluice cluster keyring list --config FILE", 0, ""))
-	r.values["NEWKEY"] = r.first(`^(\w{16}) is installed`, r.do("sluice cluster keyring install --config FILE", 0, ""))
+	r.values["OLDKEY"] = r.first(`(?m)^(\w{16}) +yes`, r.do("sluice cluster keyring list", 0, ""))
+	r.values["NEWKEY"] = r.first(`^(\w{16}) is installed`, r.do("sluice cluster keyring install", 0, ""))
 	put("operators", second, first)
 	put("previous.secret", file("key.secret"))
-	r.do("sluice config check --config FILE", 0, ": ok") // with the present key in both places
+	r.do("sluice config check --config /etc/sluice/node.toml", 0, ": ok") // with the present key in both places
 	put("key.secret", secret())
 	step("the new ones are there")
 
-	r.do("sluice secret rotate --config FILE", 0, "is needed until")
-	r.do("sluice cluster keyring use NEWKEY --config FILE", 0, "is in use")
-	r.do("sluice cluster rotate-signing-key --config FILE", 0, "signs from")
+	r.do("sluice secret rotate", 0, "is needed until")
+	r.do("sluice cluster keyring use NEWKEY", 0, "is in use")
+	r.do("sluice cluster rotate-signing-key", 0, "signs from")
 	put("operators", second)
 	step("the new ones are in use")
 
-	r.do("sluice cluster keyring remove OLDKEY --config FILE", 0, "is removed")
+	r.do("sluice cluster keyring remove OLDKEY", 0, "is removed")
 	eventually(t, 12*readyWithin, "the old key is not needed any more", func() error {
-		out, _ := r.try("sluice secret status --config FILE")
+		out, _ := r.try("sluice secret status")
 		if !strings.Contains(out, "not needed any more") {
 			return fmt.Errorf("%s", out)
 		}
@@ -85,7 +86,7 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 	})
 	put("previous.secret", "")
 	step("the old ones are gone")
-	r.do("sluice secret status --config FILE", 0, `(?s)(yes +\w{16}\n.*){3}`)
+	r.do("sluice secret status", 0, `(?s)(yes +\w{16}\n.*){3}`)
 	register(t, r.urls[0])
 }
 

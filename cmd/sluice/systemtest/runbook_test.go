@@ -69,18 +69,20 @@ type runbook struct {
 	page   []string
 	ran    map[string]bool
 	values map[string]string
-	token  string
+	env    []string // further variables of the commands
 }
 
 var placeholder = regexp.MustCompile(`\b[A-Z]{3,}\b`)
 
+// packaged turns the package's paths and address into placeholders, because each node of the test has its own.
+var packaged = strings.NewReplacer("/etc/sluice/node.toml", "FILE", "/var/lib/sluice", "DIR", "127.0.0.1:7102", "ADMIN")
+
 // fill puts values into a line.
 func (r *runbook) fill(line string) string {
 	r.t.Helper()
-	line = strings.ReplaceAll(line, "/etc/sluice/", r.dir+"/")
+	line = strings.ReplaceAll(packaged.Replace(line), "/etc/sluice/", r.dir+"/")
 	return placeholder.ReplaceAllStringFunc(line, func(name string) string {
-		switch name {
-		case "TOKEN", "DELETE", "API": // a variable, a method, a part of a header's name
+		if name == "API" { // a part of a header's name
 			return name
 		}
 		value, ok := r.values[name]
@@ -91,7 +93,7 @@ func (r *runbook) fill(line string) string {
 	})
 }
 
-// try runs a line, whatever comes of it.
+// try runs a line as on the machine of the node in FILE, whatever comes of it.
 func (r *runbook) try(line string) (out string, code int) {
 	r.t.Helper()
 	if !slices.Contains(r.page, line) {
@@ -100,7 +102,9 @@ func (r *runbook) try(line string) (out string, code int) {
 	r.ran[line] = true
 	cmd := exec.CommandContext(r.t.Context(), "sh", "-c", r.fill(line))
 	cmd.Dir = r.work
-	cmd.Env = append(cleanEnvironment(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "TOKEN="+r.token)
+	admin := r.first(`(?s)\[admin\].*?listen = "([^"]+)"`, string(read(r.t, r.values["FILE"])))
+	cmd.Env = append(cleanEnvironment(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "SLUICE_ADMIN__LISTEN="+admin)
+	cmd.Env = append(cmd.Env, r.env...)
 	text, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
@@ -132,19 +136,19 @@ func (r *runbook) until(line string, code int, want string) {
 }
 
 const (
-	lookMetrics   = "curl -s http://ADMIN/metrics | grep "
+	lookMetrics   = "curl -s http://127.0.0.1:7102/metrics | grep "
 	lookMetric    = lookMetrics + "^METRIC"
-	lookReadiness = "curl -s 'http://ADMIN/readyz?verbose'"
-	lookErrors    = `curl -s http://ADMIN/metrics | grep -E '^sluice_http_requests_total.*status="50[03]"'` // for when there are some
-	lookStatus    = "sluice cluster status --config FILE"
+	lookReadiness = "curl -s 'http://127.0.0.1:7102/readyz?verbose'"
+	lookErrors    = `curl -s http://127.0.0.1:7102/metrics | grep -E '^sluice_http_requests_total.*status="50[03]"'` // for when there are some
+	lookStatus    = "sluice cluster status"
 )
 
 // looks runs what only looks at a sound node. Each metric that the runbook or an alert names must have a sample.
 func (r *runbook) looks() {
 	r.t.Helper()
 	r.do(lookReadiness, 0, `(?m)^\[\+\] leader: ok`)
-	r.do("sluice debug --config FILE", 0, `sluice-debug-\w+\.zip: .* nodes`)
-	r.do("sluice webhook list --config FILE", 0, `DROPPED +STATE`)
+	r.do("sluice debug", 0, `sluice-debug-\w+\.zip: .* nodes`)
+	r.do("sluice webhook list", 0, `DROPPED +STATE`)
 	for _, line := range r.page {
 		if strings.HasPrefix(line, lookMetrics) && line != lookErrors && line != lookMetric {
 			r.do(line, 0, "^sluice_")
@@ -303,17 +307,14 @@ func (r *runbook) sound() {
 	r.do(lookStatus, 0, "3 of 3 voters answer, 1 more may fail")
 	r.leader()
 	r.looks()
-	r.do("curl -s http://PUBLIC/readyz", 0, "^ready")
-	r.do(`curl -s -o /dev/null -w '%{http_code}\n' http://PUBLIC/readyz`, 0, "^200\n$")
-	r.do("sluice config check --config FILE", 0, ": ok")
-	r.do(`sluice config show --config FILE | grep -E '^\[|tls_'`, 0, `(?s)\[http\].*tls_cert.*\[admin\].*tls_cert`)
-	r.do("sluice config show --config FILE | grep -E 'trusted_proxies|max_connections'", 0, `(?s)trusted_proxies = [^\n]*127.*max_connections_per_address`)
-	r.do("sluice config show --config FILE | grep -E 'drain_(delay|timeout)'", 0, "(?s)drain_delay.*drain_timeout")
-	r.do("sluice version", 0, "^sluice ")
-	r.do(`sluice cluster status --config FILE --output json | grep '"level"'`, 0, `"level": \d`)
-	r.do("df -h DIR", 0, "%")
-	r.do("df -i DIR", 0, "%")
-	r.do("du -xhD --max-depth=2 DIR", 0, "raft")
+	r.do("curl -s http://127.0.0.1:7102/readyz", 0, "^ready")
+	r.do("sluice config check --config /etc/sluice/node.toml", 0, ": ok")
+	r.do(`sluice config show --config /etc/sluice/node.toml | grep -E '^\[|tls_'`, 0, `(?s)\[http\].*tls_cert.*\[admin\].*tls_cert`)
+	r.do("sluice config show --config /etc/sluice/node.toml | grep -E 'trusted_proxies|max_connections'", 0, `(?s)trusted_proxies = [^\n]*127.*max_connections_per_address`)
+	r.do("sluice config show --config /etc/sluice/node.toml | grep -E 'drain_(delay|timeout)'", 0, "(?s)drain_delay.*drain_timeout")
+	r.do("df -h /var/lib/sluice", 0, "%")
+	r.do("df -i /var/lib/sluice", 0, "%")
+	r.do("du -xhD --max-depth=2 /var/lib/sluice", 0, "raft")
 	r.do("mkdir -m 700 successor && sluice cert new ca --cluster NAME --out successor", 0, "peer-ca.key")
 	r.move(filepath.Join(r.work, "successor"), filepath.Join(r.work, "authority"))
 	r.do("sluice secret new", 0, ".{40}")
@@ -326,87 +327,82 @@ func (r *runbook) sound() {
 			r.t.Fatal(err)
 		}
 	}
-	r.do("sluice limits explain SUBJECT --config FILE", 0, "last refused")
-	r.do("sluice limits reset SUBJECT --config FILE", 0, "reset: anonymous")
-	r.do("sluice settings show --config FILE >live.toml", 0, "version 0")
-	r.write("live.toml", "[limits.anonymous]\nlimit = 20\n")
-	r.do("sluice settings diff live.toml --config FILE", 0, "10 → 20")
-	r.do("sluice settings apply live.toml --yes --config FILE", 0, "version 1 is in force")
-	r.do("sluice settings history --config FILE", 0, `(?m)^1 `)
+	r.do("sluice limits explain SUBJECT", 0, "last refused")
+	r.do("sluice limits reset SUBJECT", 0, "reset: anonymous")
+	r.write("settings.toml", "[limits.anonymous]\nlimit = 20\n")
+	r.do("sluice settings diff settings.toml", 0, "10 → 20")
+	r.do("sluice settings apply settings.toml --yes", 0, "version 1 is in force")
+	r.do("sluice settings history", 0, `(?m)^1 `)
 	r.values["VERSION"] = "0"
-	r.do("sluice settings rollback VERSION --yes --config FILE", 0, "version 2 is in force")
-	r.do("sluice cluster transfer-leader --config FILE", 0, "leads")
+	r.do("sluice settings rollback VERSION --yes", 0, "version 2 is in force")
+	r.do("sluice cluster transfer-leader", 0, "leads")
 }
 
 // accounts runs what is about users and keys of them that have leaked.
 func (r *runbook) accounts() {
 	a := register(r.t, r.urls[1])
 	key := a.newKey(r.t, r.urls[1], 0, "triggers:read")
-	r.token = a.token
 	r.write("leaked", key.secret+"\n")
 	r.values["USER"], r.values["USERID"] = a.username, a.userID
-	out := r.do("sluice key show - --config FILE <leaked", 0, "made .* by "+a.userID)
+	out := r.do("sluice key show - <leaked", 0, "made .* by "+a.userID)
 	r.values["KEYID"], r.values["ORGID"] = r.first(`^id +(key_\w+)`, out), r.first(`organization +(org_\w+)`, out)
-	r.do("sluice audit --actor KEYID --config FILE", 0, "")
+	r.do("sluice audit --actor KEYID", 0, "")
 	r.values["CUSTOMER"] = a.organization
-	r.do("sluice limits free CUSTOMER --config FILE", 0, "(?s)^customer "+a.userID+".*start again")
-	r.do("sluice user show USER --config FILE", 0, "^"+a.userID)
-	r.do("sluice audit --actor USERID --since TIME --config FILE", 0, "user.registered")
-	r.do("sluice key revoke KEYID --note 'found in a public repository' --config FILE", 0, "revoked")
+	r.do("sluice limits free CUSTOMER", 0, "(?s)^customer "+a.userID+".*start again")
+	r.do("sluice user show USER", 0, "^"+a.userID)
+	r.do("sluice audit --actor USERID --since TIME", 0, "user.registered")
+	r.do("sluice key revoke KEYID --note 'found in a public repository'", 0, "revoked")
 	r.until(`curl -s -o /dev/null -w '%{http_code}\n' -H "X-API-Key: $(cat leaked)" http://PUBLIC/api/v1/auth/me`, 0, "^401\n$")
-	r.values["KEYID"] = a.newKey(r.t, r.urls[1], 0, "triggers:read").id
-	r.until(`curl -s -o /dev/null -w '%{http_code}\n' -X DELETE -H "Authorization: Bearer $TOKEN" 'http://PUBLIC/api/v1/api-keys/KEYID?keep_children=true'`, 0, "^204\n$")
 	a.newKey(r.t, r.urls[1], 0, "triggers:read")
-	r.do("sluice key revoke --organization ORGID --config FILE", 0, "1 keys revoked")
-	r.values["SESSIONID"] = r.first(`^(ses_\w+) `, r.do("sluice session list USER --config FILE", 0, "^ses_"))
-	r.do("sluice session end SESSIONID --config FILE", 0, "has ended")
-	r.do("sluice user set-password USER --config FILE", 0, "")
-	r.do("sluice audit --event session.failed --limit 50 --config FILE", 0, "failure session.failed")
-	r.do("sluice audit --since TIME --limit 1000 --config FILE | grep operator:", 0, "api_key.revoked")
+	r.do("sluice key revoke --organization ORGID", 0, "1 keys revoked")
+	r.values["SESSIONID"] = r.first(`^(ses_\w+) `, r.do("sluice session list USER", 0, "^ses_"))
+	r.do("sluice session end SESSIONID", 0, "has ended")
+	r.do("sluice user set-password USER", 0, "")
+	r.do("sluice audit --event session.failed --limit 50", 0, "failure session.failed")
+	r.do("sluice audit --since TIME --limit 1000 | grep operator:", 0, "api_key.revoked")
 }
 
 // backups runs what makes and restores them, the latter into a new cluster and into this one.
 func (r *runbook) backups() {
-	r.do("sluice backup by-hand.backup --config FILE", 0, "not encrypted")
-	r.do("sluice backup verify by-hand.backup", 0, "content hash")
+	r.do("sluice backup by-hand.backup", 0, "not encrypted")
 	r.move(filepath.Join(r.work, "by-hand.backup"), filepath.Join(r.work, "nightly.backup"))
 	hash := r.first(`content hash (\w+)`, r.do("sluice backup verify nightly.backup", 0, "content hash"))
 	register(r.t, r.urls[2]) // after the backup
-	r.do("sluice backup before-restore.backup --config FILE", 0, "not encrypted")
+	r.do("sluice backup before-restore.backup", 0, "not encrypted")
 
-	restore := "sluice restore nightly.backup --config FILE"
+	restore := "sluice restore nightly.backup"
 	r.do(restore, 1, "has users")
 	key := strings.TrimSpace(string(read(r.t, filepath.Join(r.dir, "key.secret"))))
 	fresh := startCluster(r.t, options{nodes: 1, variables: []string{"SLUICE_SECRETS__KEY=" + key}})
 	here := r.values["FILE"]
 	r.values["FILE"] = filepath.Join(fresh.dir, "node1.toml")
 	r.do(restore, 0, "now has what this backup holds")
-	r.do("sluice cluster contents --config FILE", 0, "content hash "+hash)
+	r.do("sluice cluster contents", 0, "content hash "+hash)
 	fresh.stop()
 
 	r.values["FILE"] = here
 	r.values["CLUSTER"] = r.first(`\((clu_\w+)\)`, r.do(lookStatus, 0, ""))
-	r.do("sluice restore nightly.backup --force --yes-replace CLUSTER --revoke-sessions --config FILE", 0, "now has what this backup holds")
-	if got := r.first(`content hash (\w+)`, r.do("sluice cluster contents --config FILE", 0, "")); got == hash {
+	r.do("sluice restore nightly.backup --force --yes-replace CLUSTER --revoke-sessions", 0, "now has what this backup holds")
+	if got := r.first(`content hash (\w+)`, r.do("sluice cluster contents", 0, "")); got == hash {
 		r.t.Error("the content hash is the backup's though sessions were ended")
 	}
 	// The events of both backups, of which the second came after the restored one.
-	r.do("sluice audit --since TIME --result success --limit 100000 --config FILE", 0, "(?s)cluster.backed_up.*user.registered.*cluster.backed_up")
+	r.do("sluice audit --since TIME --result success --limit 100000", 0, "(?s)cluster.backed_up.*user.registered.*cluster.backed_up")
 	r.until(lookStatus, 0, "3 of 3 voters answer")
 }
 
 // secrets replaces all of them.
 func (r *runbook) secrets() {
-	r.do("sluice cluster rotate-signing-key --config FILE", 0, "signs from")
-	r.values["OLDKEY"] = r.first(`(?m)^(\w{16}) +yes`, r.do("sluice cluster keyring list --config FILE", 0, ""))
-	r.values["NEWKEY"] = r.first(`^(\w{16}) is installed`, r.do("sluice cluster keyring install --config FILE", 0, ""))
-	r.do("sluice cluster keyring use NEWKEY --config FILE", 0, "is in use")
-	r.do("sluice cluster keyring remove OLDKEY --config FILE", 0, "is removed")
-	r.do("sluice cluster keyring list --config FILE", 0, `(?m)^`+r.values["NEWKEY"]+` +yes .*3 of 3 +3 of 3$`)
+	r.do("sluice cluster rotate-signing-key", 0, "signs from")
+	r.values["OLDKEY"] = r.first(`(?m)^(\w{16}) +yes`, r.do("sluice cluster keyring list", 0, ""))
+	r.values["NEWKEY"] = r.first(`^(\w{16}) is installed`, r.do("sluice cluster keyring install", 0, ""))
+	r.do("sluice cluster keyring use NEWKEY", 0, "is in use")
+	r.do("sluice cluster keyring remove OLDKEY", 0, "is removed")
+	r.do("sluice cluster keyring list", 0, `(?m)^`+r.values["NEWKEY"]+` +yes .*3 of 3 +3 of 3$`)
 
 	r.do("(umask 077 && sluice secret new >key.secret.new)", 0, "^$")
-	r.move(filepath.Join(r.dir, "key.secret"), filepath.Join(r.dir, "previous.secret"))
-	r.move(filepath.Join(r.work, "key.secret.new"), filepath.Join(r.dir, "key.secret"))
+	r.do("cp -p /etc/sluice/key.secret /etc/sluice/previous.secret", 0, "^$")
+	r.do("mv key.secret.new /etc/sluice/key.secret", 0, "^$")
 	for node := 1; node <= 3; node++ {
 		path := filepath.Join(r.dir, fmt.Sprintf("node%d.toml", node))
 		text := strings.Replace(string(read(r.t, path)), "key_file = \"key.secret\"", "key_file = \"key.secret\"\nprevious_key_file = \"previous.secret\"", 1)
@@ -415,9 +411,9 @@ func (r *runbook) secrets() {
 		}
 	}
 	r.signal(syscall.SIGHUP, 1, 2, 3)
-	r.until("sluice secret status --config FILE", 0, `(?s)(yes +\w{16} \w{16}\n.*){3}would seal under`)
-	r.do("sluice secret rotate --config FILE", 0, "is needed until")
-	r.do("sluice secret status --config FILE", 0, `(?s)(yes +\w{16} \w{16}\n.*){3}`)
+	r.until("sluice secret status", 0, `(?s)(yes +\w{16} \w{16}\n.*){3}would seal under`)
+	r.do("sluice secret rotate", 0, "is needed until")
+	r.do("sluice secret status", 0, `(?s)(yes +\w{16} \w{16}\n.*){3}`)
 
 	r.do("(umask 077 && sluice secret new >cluster.secret.new)", 0, "^$")
 	r.signal(syscall.SIGTERM, 1, 2, 3)
@@ -447,25 +443,25 @@ func (r *runbook) nodes() {
 			r.t.Fatal(err)
 		}
 	}
-	r.do("sluice limits explain SUBJECT --config FILE", 0, "last refused")
+	r.do("sluice limits explain SUBJECT", 0, "last refused")
 	r.startNode(r.t, 3)
 	r.until(lookStatus, 0, "3 of 3 voters answer")
 
-	r.do("sluice cluster add --config FILE", 0, `join = \[`)
+	r.do("sluice cluster add", 0, `join = \[`)
 	r.join(r.t, 1)
 	r.until(lookStatus, 0, "4 of 4 voters answer")
 	r.signal(syscall.SIGKILL, 3)
 	r.ended(3)
 	r.values["NODE"] = "node3"
-	r.do("sluice cluster remove NODE --config FILE", 0, "(?s)is removed.*is lost until.*sluice limits restore")
+	r.do("sluice cluster remove NODE", 0, "(?s)is removed.*is lost until.*sluice limits restore")
 	r.restoreShares()
 }
 
 // restoreShares follows the status's advice after shares were lost.
 func (r *runbook) restoreShares() {
 	r.until(lookStatus, 1, "(?s)! [^\n]* is lost until .*> [^\n]*sluice limits restore")
-	r.until("sluice limits restore --config FILE", 0, "(?s)above the limit.*Nothing was changed")
-	r.do("sluice limits restore --yes --config FILE", 0, "are restored")
+	r.until("sluice limits restore", 0, "(?s)above the limit.*Nothing was changed")
+	r.do("sluice limits restore --yes", 0, "are restored")
 	r.until(lookStatus, 0, "voters answer")
 }
 
@@ -475,24 +471,22 @@ func (r *runbook) majority() {
 	r.ended(2, 4)
 	r.until(lookStatus, 1, "nobody leads; 1 of 3 voters answer, 0 more may fail")
 	r.values["ADMIN"] = nodeSetting(r.t, r.cluster, 1, "admin")
-	r.do(`curl -s -o /dev/null -w '%{http_code}\n' http://PUBLIC/readyz`, 0, "^503\n$")
+	must(r.t, r.urls[0], request{method: "GET", path: "/readyz"}, http.StatusServiceUnavailable)
 	r.do(lookErrors, 0, `status="503"`)
 	r.do(lookReadiness, 0, `(?m)^\[-\] leader: `)
-	r.do("sluice backup --stale stale.backup --config FILE", 0, "not encrypted")
-	recovery := "sluice cluster recover --config FILE"
+	r.do("sluice backup --stale stale.backup", 0, "not encrypted")
+	recovery := "sluice cluster recover --config /etc/sluice/node.toml"
 	r.signal(syscall.SIGTERM, 1)
 	r.ended(1)
-	r.do("sluice cert id --config FILE", 0, "^nod_")
-	r.do("mkdir -m 700 renewed && sluice cert new node --config FILE --ca authority --out renewed", 0, "peer.tls_cert of nod_")
+	r.do("mkdir -m 700 renewed && sluice cert new node --config /etc/sluice/node.toml --ca authority --out renewed", 0, "peer.tls_cert of nod_")
 	r.values["CERT"] = filepath.Join("renewed", "peer.crt")
 	r.do("openssl x509 -in CERT -noout -enddate -subject -issuer", 0, "notAfter=")
 	r.do(recovery, 0, `(?s)its log ends with entry.*limits.anonymous.* is lost until.*sluice limits restore.*Nothing was changed`)
-	r.do("SLUICE_SECRETS__CLUSTER_FILE=/etc/sluice/cluster.secret SLUICE_SECRETS__KEY_FILE=/etc/sluice/key.secret "+recovery, 0, "Nothing was changed")
-	r.do("sluice cluster recover --yes --config FILE", 0, "It is the cluster clu_\\w+_r1_")
-	r.do("chown -R -H --reference=DIR DIR", 0, "^$")
+	r.do("sluice cluster recover --yes --config /etc/sluice/node.toml", 0, "It is the cluster clu_\\w+_r1_")
+	r.do("chown -R -H --reference=/var/lib/sluice /var/lib/sluice", 0, "^$")
 	r.startNode(r.t, 1)
 	r.restoreShares()
 	r.do(lookStatus, 0, "1 of 1 voters answer")
-	r.do("sluice backup recovered.backup --config FILE", 0, "not encrypted")
-	r.do("sluice cluster add --config FILE", 0, `join = \["`+regexp.QuoteMeta(nodeSetting(r.t, r.cluster, 1, "peer"))+`"\]`)
+	r.do("sluice backup recovered.backup", 0, "not encrypted")
+	r.do("sluice cluster add", 0, `join = \["`+regexp.QuoteMeta(nodeSetting(r.t, r.cluster, 1, "peer"))+`"\]`)
 }
