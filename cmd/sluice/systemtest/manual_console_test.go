@@ -97,7 +97,7 @@ func TestManual_NoticesAWrongExample(t *testing.T) {
 }
 
 // TestManual_Commands_Long runs each page's commands in one shell. The first two pages are for `sluice dev`, and each other
-// page gets a new node from `sluice init`.
+// page gets a new node from `sluice init`, or three if it is about a cluster.
 func TestManual_Commands_Long(t *testing.T) {
 	longtest.Skip(t)
 	for _, program := range []string{"bash", "curl", "jq"} {
@@ -109,11 +109,15 @@ func TestManual_Commands_Long(t *testing.T) {
 		}
 		t.Run(filepath.Base(page.name), func(t *testing.T) {
 			t.Parallel()
-			if page.name == "README.md" || page.name == "docs/start/try.md" {
+			switch page.name {
+			case "README.md", "docs/start/try.md":
 				runCommands(t, startCluster(t, options{}), page.commands(t))
-				return
+			case "docs/operate/nodes.md":
+				atFirstNode := shownCommand{command: "export SLUICE_ADMIN__LISTEN=127.0.0.1:7102; until sluice cluster status; do sleep 1; done\n"}
+				runCommands(t, startInitCluster(t, 3), append([]shownCommand{atFirstNode}, page.commands(t)...))
+			default:
+				startReadersNode(t).follow(t, page.commands(t))
 			}
-			startReadersNode(t).follow(t, page.commands(t))
 		})
 	}
 }

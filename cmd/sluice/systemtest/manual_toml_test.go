@@ -19,6 +19,9 @@ peer.listen = "127.0.0.1:7100"
 secrets = { cluster_file = "cluster.secret", key_file = "key.secret" }
 `
 
+// exampleBackupKey is the public half of a key from `sluice backup key`.
+const exampleBackupKey = "age10v2s82mjxgpgdg5878t942avlq8ydqy6k4ypa2uw2zupg2aamunqf7jkvv"
+
 // TestManual_Settings_Long gives each block of toml to `sluice config check`.
 func TestManual_Settings_Long(t *testing.T) {
 	longtest.Skip(t)
@@ -88,6 +91,9 @@ func supplySecrets(t *testing.T, dir string, settings any) {
 				writeExample(t, name, node.NewSecret())
 				if key == "secret_file" {
 					writeExample(t, name, exampleWebhookSecret)
+				}
+				if filepath.Base(name) == "backup.pub" {
+					writeExample(t, name, exampleBackupKey)
 				}
 				settings[key] = name
 			}
