@@ -37,13 +37,11 @@ func (b *billing) signUp(w http.ResponseWriter, r *http.Request) error {
 	// A repeated call shows the key's secret again, so nobody else must be able to guess its idempotency key.
 	once := hmac.New(sha256.New, []byte(b.webhookSecret))
 	fmt.Fprint(once, "sign-up ", customer)
-	key, err := b.sluice.CreateKey(ctx, sluice.KeyCreation{
-		Name: "API", Owner: customer, Scopes: []string{"events:read"}, IdempotencyKey: hex.EncodeToString(once.Sum(nil)),
-	})
+	key, err := b.sluice.CreateKey(ctx, sluice.KeyCreation{Name: "API", Owner: customer, IdempotencyKey: hex.EncodeToString(once.Sum(nil))})
 	if err != nil {
 		return err
 	}
-	balance, err := b.sluice.CreateBalance(ctx, sluice.BalanceRequest{Policy: "trial", KeyID: key.ID})
+	balance, err := b.sluice.CreateBalance(ctx, sluice.BalanceRequest{Policy: "trial", Owner: customer})
 	if err != nil {
 		return err
 	}

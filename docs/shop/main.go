@@ -1,4 +1,4 @@
-// Shop is the example of docs/sell/tutorial.md: it sells weather forecasts and two models' answers.
+// Shop is an example backend: it sells weather forecasts and two models' answers. README.md shows how to run it.
 //
 // It has no database and checks no key. It trusts the X-Auth headers, so customers must reach it only through Sluice.
 package main
@@ -15,7 +15,7 @@ import (
 
 func main() {
 	listen := flag.String("listen", "127.0.0.1:9000", "the shop's address")
-	cluster := flag.String("sluice", "http://127.0.0.1:8000", "the URL of Sluice")
+	cluster := flag.String("sluice", "http://127.0.0.1:8080", "the URL of Sluice")
 	flag.Parse()
 	log.SetFlags(0)
 	client, err := sluice.New(sluice.Config{Nodes: []string{*cluster}, Key: read("shop.key"), Timeout: 10 * time.Second})

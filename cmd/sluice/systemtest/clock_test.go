@@ -73,8 +73,12 @@ func goBuild(t *testing.T, dir string, args ...string) {
 	}
 }
 
-func (k *movableClock) options() options {
-	return options{binary: k.program, variables: []string{"TEST_CLOCK=" + k.file}}
+// newCluster is newInitCluster for nodes that have this clock.
+func (k *movableClock) newCluster(t *testing.T, variables ...string) *cluster {
+	t.Helper()
+	c := newInitCluster(t, append(variables, "TEST_CLOCK="+k.file)...)
+	c.program = k.program
+	return c
 }
 
 func (k *movableClock) now() time.Time { return time.Now().Add(k.ahead) }

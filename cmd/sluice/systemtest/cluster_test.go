@@ -3,6 +3,7 @@ package systemtest
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -74,6 +75,8 @@ type cluster struct {
 	took   time.Duration // from the start to the ready line
 	stdout lockedBuffer
 	stderr lockedBuffer
+
+	program string // what startNode runs; "" for the usual program
 
 	mu     sync.Mutex
 	byHand map[int]process          // nodes that were started by startNode
@@ -271,7 +274,7 @@ func (c *cluster) kill(t *testing.T, node int) {
 // startNode runs one node of the directory by its file alone, until the end of the test.
 func (c *cluster) startNode(t *testing.T, node int) *exec.Cmd {
 	t.Helper()
-	return c.startProgram(t, binary, node)
+	return c.startProgram(t, cmp.Or(c.program, binary), node)
 }
 
 // startProgram is startNode with another program than the one under test.

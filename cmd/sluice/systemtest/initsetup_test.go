@@ -37,6 +37,13 @@ func startInitCluster(t *testing.T, nodes int, variables ...string) *cluster {
 func startInitClusterWith(t *testing.T, nodes int, sections string, variables ...string) *cluster {
 	t.Helper()
 	c := newInitCluster(t, variables...)
+	c.initNodes(t, nodes, sections)
+	return c
+}
+
+// initNodes runs `sluice init --nodes`, adds the sections to each file, and waits until all nodes are ready.
+func (c *cluster) initNodes(t *testing.T, nodes int, sections string) {
+	t.Helper()
 	var peers []string
 	for node := 1; node <= nodes; node++ {
 		peers = append(peers, loopbackAt(c.initPeerPort(node)))
@@ -53,7 +60,6 @@ func startInitClusterWith(t *testing.T, nodes int, sections string, variables ..
 	for node := 1; node <= nodes; node++ {
 		c.waitReadyz(t, node, 3*readyWithin)
 	}
-	return c
 }
 
 // newInitCluster returns a cluster without nodes. No `sluice dev` runs, so its cmd only holds the nodes' environment.

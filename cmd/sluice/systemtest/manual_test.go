@@ -36,7 +36,7 @@ var claims = []claim{
 	{"docs/operate/install.md", "sh", "deploy/check/containers", 3},
 	{"docs/operate/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
 	{"docs/sell/prices.md", "text", "cmd/sluice/systemtest/resale_test.go", 1},
-	{"docs/sell/tutorial.md", "console", "cmd/sluice/systemtest/shop_test.go", 0},
+	{"docs/shop/README.md", "console", "cmd/sluice/systemtest/shop_test.go", 0},
 }
 
 // manualPage is a Markdown file, named by its path in the repository.

@@ -12,7 +12,7 @@ import (
 // modelProvider is the API of a hosted model. The answers follow the types in openai 7.79, @anthropic-ai/sdk 1.25 and
 // @google/genai 2.32.
 type modelProvider struct {
-	file             string // in docs/sell/prices.md
+	example          string // in docs/sell/prices.md
 	path, streamPath string
 	keyHeader        string
 	unsold           string // a path that states no cost
@@ -31,7 +31,7 @@ var modelProviders = []modelProvider{
 		`"prompt_tokens_details":{"cached_tokens":20000,"cache_write_tokens":4000}}`, cachedPrompt+4000*3.75),
 	chatProvider(`{"prompt_tokens":20,"completion_tokens":100,"total_tokens":8120}`, 20*3+8100*15), // thinking is only in the total
 	{
-		file: "openai-responses.toml", path: "/v1/responses", unsold: "/v1/responses/resp_1/cancel", cheapModel: "gpt-5-mini",
+		example: "openai-responses", path: "/v1/responses", unsold: "/v1/responses/resp_1/cancel", cheapModel: "gpt-5-mini",
 		usage: `{"input_tokens":25000,"input_tokens_details":{"cached_tokens":20000,"cache_write_tokens":4000},` +
 			`"output_tokens":1000,"output_tokens_details":{"reasoning_tokens":800},"total_tokens":26000}`,
 		plain: `{"object":"response","error":null,"model":"MODEL","output":[],"usage":USAGE}`,
@@ -43,7 +43,7 @@ var modelProviders = []modelProvider{
 		tokens: cachedPrompt + 4000*3.75,
 	},
 	{
-		file: "anthropic.toml", path: "/v1/messages", unsold: "/v1/messages/batches", cheapModel: "claude-haiku-4-5",
+		example: "anthropic", path: "/v1/messages", unsold: "/v1/messages/batches", cheapModel: "claude-haiku-4-5",
 		usage: `"input_tokens":1000,"cache_read_input_tokens":20000,"cache_creation_input_tokens":150000,` +
 			`"cache_creation":{"ephemeral_5m_input_tokens":100000,"ephemeral_1h_input_tokens":50000}`,
 		plain: `{"type":"message","model":"MODEL","content":[],"usage":{USAGE,` + anthropicOutput + `}}`,
@@ -56,7 +56,7 @@ var modelProviders = []modelProvider{
 		tokens: cachedPrompt + 100000*3.75 + 50000*6, fees: 2 * 10000,
 	},
 	{
-		file: "gemini.toml", path: geminiModel + ":generateContent", streamPath: geminiModel + ":streamGenerateContent?alt=sse",
+		example: "gemini", path: geminiModel + ":generateContent", streamPath: geminiModel + ":streamGenerateContent?alt=sse",
 		keyHeader: "X-Goog-Api-Key", unsold: geminiModel + ":batchGenerateContent", cheapModel: "gemini-2.5-flash",
 		usage: `{"promptTokenCount":21000,"cachedContentTokenCount":20000,"toolUsePromptTokenCount":70,` +
 			`"candidatesTokenCount":200,"thoughtsTokenCount":800,"totalTokenCount":22070}`,
@@ -76,7 +76,7 @@ const (
 
 func chatProvider(usage string, cost int) modelProvider {
 	return modelProvider{
-		file: "openai-chat.toml", path: "/v1/chat/completions", unsold: "/v1/chat/completions/chatcmpl-1", cheapModel: "gpt-5-mini-2025-08-07",
+		example: "openai-chat", path: "/v1/chat/completions", unsold: "/v1/chat/completions/chatcmpl-1", cheapModel: "gpt-5-mini-2025-08-07",
 		usage: usage, tokens: cost,
 		plain: `{"model":"MODEL","choices":[{"message":{"content":"Hello"}}],"usage":USAGE}`,
 		events: []string{
@@ -104,8 +104,8 @@ func (p modelProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *weatherShop) resell(p modelProvider) {
 	upstream := httptest.NewServer(p)
 	defer upstream.Close()
-	s.applyPrices(p.file, upstream.URL)
-	customer := fmt.Sprint(p.file, p.tokens)
+	s.applyPrices(p.example, upstream.URL)
+	customer := fmt.Sprint(p.example, p.tokens)
 	key, balance := s.prepay(customer)
 	header, want := map[string]string{cmp.Or(p.keyHeader, "X-Api-Key"): key}, map[string]int{}
 	must(s.t, s.front, request{path: p.path, header: header}, http.StatusMethodNotAllowed)

@@ -19,35 +19,35 @@ import (
 func TestPrices_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startCluster(t, options{nodes: 3, variables: []string{"SLUICE_LIMITS__API_KEY__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=1000"}})
-	seller := register(t, c.urls[0])
-	key := seller.newKey(t, c.urls[0], 0, "*").secret
-	control{c, t}.run(1, "org", "set-seller", seller.organization)
+	// The delay lets the clients leave a node that stops.
+	c := startInitCluster(t, 3, "SLUICE_HTTP__DRAIN_DELAY=500ms", "SLUICE_LIMITS__API_KEY__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=1000")
+	made := response{body: []byte(c.operate(t, 1, "key", "create", "backend", "--scope", "*", "--output", "json"))}
+	key, org := made.field(t, "key"), made.field(t, "organization_id")
 	shop := func(t *testing.T) *weatherShop {
-		return &weatherShop{control: control{c, t}, front: c.urls[0], key: key, org: seller.organization, log: filepath.Join(c.dir, "sales.txt")}
+		return &weatherShop{control: control{c, t}, front: c.urls[0], key: key, org: org, log: filepath.Join(c.dir, "sales.txt")}
 	}
 	for _, p := range modelProviders {
-		t.Run(p.file, func(t *testing.T) { shop(t).resell(p) })
+		t.Run(p.example, func(t *testing.T) { shop(t).resell(p) })
 	}
 	t.Run("the shop across a rolling restart", func(t *testing.T) { shop(t).sellAcrossRestart() })
 }
 
-// priceExample returns one of the page's files, with another upstream.
-func priceExample(t *testing.T, file, upstream string) string {
+// priceExample returns one of the page's examples, with another upstream.
+func priceExample(t *testing.T, example, upstream string) string {
 	t.Helper()
 	for _, f := range readPage(t, "docs/sell/prices.md").blocks("toml") {
-		if strings.HasPrefix(f.text, "# "+file) {
+		if strings.HasPrefix(f.text, "# Example: "+example+"\n") {
 			return regexp.MustCompile(`https?://[^"]+`).ReplaceAllString(f.text, upstream)
 		}
 	}
-	t.Fatalf("the page has no %s", file)
+	t.Fatalf("the page has no example %s", example)
 	return ""
 }
 
 // applyPrices applies an example as live settings. Those cannot bring a file of headers, which TestResale_Long covers.
-func (s *weatherShop) applyPrices(file, upstream string) {
-	name := filepath.Join(s.dir, file)
-	writeExample(s.t, name, strings.ReplaceAll(priceExample(s.t, file, upstream), "upstream_headers", "# upstream_headers"))
+func (s *weatherShop) applyPrices(example, upstream string) {
+	name := filepath.Join(s.dir, "settings.toml")
+	writeExample(s.t, name, strings.ReplaceAll(priceExample(s.t, example, upstream), "upstream_headers", "# upstream_headers"))
 	s.run(1, "settings", "apply", name, "--yes")
 }
 
@@ -107,7 +107,7 @@ func (s *weatherShop) sellAcrossRestart() {
 	address := fmt.Sprint("127.0.0.1:", port)
 	s.back = "http://" + address
 	s.reopen(address)
-	s.applyPrices("prices.toml", s.back)
+	s.applyPrices("two-models", s.back)
 	key, balance := s.prepay("acme")
 	s.forecasts(key, "atlantis", 3, http.StatusBadGateway)
 

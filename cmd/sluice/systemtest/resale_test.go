@@ -19,15 +19,15 @@ const dollar = 1_000_000
 
 // modelOffer is an example of docs/sell/prices.md, with its balance or with a monthly quota of one dollar in its place.
 type modelOffer struct {
-	name, file, client string
-	quota              bool
+	name, example, client string
+	quota                 bool
 }
 
 var modelOffers = []modelOffer{
-	{"openai-prepaid", "openai-chat.toml", "openai", false},
-	{"openai-monthly", "openai-chat.toml", "openai", true},
-	{"anthropic-prepaid", "anthropic.toml", "anthropic", false},
-	{"anthropic-monthly", "anthropic.toml", "anthropic", true},
+	{"openai-prepaid", "openai-chat", "openai", false},
+	{"openai-monthly", "openai-chat", "openai", true},
+	{"anthropic-prepaid", "anthropic", "anthropic", false},
+	{"anthropic-monthly", "anthropic", "anthropic", true},
 }
 
 // settings returns the example with the offer's name in its names and its path, so that one cluster can have all offers.
@@ -42,7 +42,7 @@ func (o modelOffer) settings(t *testing.T, upstream string) string {
 	if o.quota {
 		edits = append(edits, `algorithm = "balance"`, fmt.Sprintf("window = 'month'\nlimit = %d", dollar))
 	}
-	return strings.NewReplacer(edits...).Replace(priceExample(t, o.file, upstream))
+	return strings.NewReplacer(edits...).Replace(priceExample(t, o.example, upstream))
 }
 
 // modelBuyer is a customer of one offer. resale.test.js reads the exported fields.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -94,12 +95,12 @@ func (s *weatherShop) killLeaderUnderLoad() {
 	s.awaitAnswers(steady)
 	leader := s.leader(s.t)
 	steady.between(func() {
-		s.kill(s.t, leader)
+		s.signal(syscall.SIGKILL, leader)
 		s.ended(leader)
 	})
 	unlucky.between(func() { dead = true })
 	s.awaitAnswers(steady)
-	s.startProgram(s.t, s.clock.program, leader)
+	s.startNode(s.t, leader)
 	s.waitReadyz(s.t, leader, usagePatience)
 	s.awaitAnswers(steady)
 	steady.stop()

@@ -17,7 +17,7 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// TestShop_BehindNginx_Long follows docs/sell/tutorial.md, and then takes more customers through a month.
+// TestShop_BehindNginx_Long follows docs/shop/README.md, and then takes more customers through a month.
 func TestShop_BehindNginx_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -42,7 +42,7 @@ func TestShop_BehindNginx_Long(t *testing.T) {
 	s.checkBooks()
 }
 
-// weatherShop is docs/shop behind three nodes and nginx.
+// weatherShop is docs/shop behind nginx and three nodes from `sluice init`.
 type weatherShop struct {
 	control
 	clock        *movableClock
@@ -67,24 +67,29 @@ func openWeatherShop(t *testing.T) *weatherShop {
 	for _, program := range []string{"bash", "curl", "jq"} {
 		needProgram(t, program)
 	}
-	clock := buildMovableClock(t)
-	c := startCluster(t, clock.options())
-	goBuild(t, "docs/shop", "-o", filepath.Join(c.dir, "shop"))
 	port, err := sluicetest.Ports(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := fmt.Sprint("127.0.0.1:", port)
+	address, clock := loopbackAt(port), buildMovableClock(t)
+	c := clock.newCluster(t, `SLUICE_TRUSTED_PROXIES=["127.0.0.1/32"]`)
+	goBuild(t, "docs/shop", "-o", filepath.Join(c.dir, "shop"))
+	secret := filepath.Join(t.TempDir(), "webhook.secret")
+	writeExample(t, secret, exampleWebhookSecret)
+	page := readPage(t, "docs/shop/README.md")
+	local := strings.NewReplacer("127.0.0.1:9000", address, "/etc/sluice/webhook.secret", secret, "/tmp/shop", c.dir)
+	webhook := page.blocks("toml")[1]
+	c.initNodes(t, 3, local.Replace(webhook.text))
+
 	s := &weatherShop{
 		control: control{c, t}, clock: clock, front: startProxy(t, c, "nginx.conf", nginxCommand(nginx)), back: "http://" + address,
 		log: filepath.Join(c.dir, "sales.txt"), cutOff: map[product]int{},
 		monthEnd: time.Now().UTC().Truncate(24*time.Hour).AddDate(0, 0, 14),
 	}
-	page := readPage(t, "docs/sell/tutorial.md")
 	for i, f := range page.fences {
-		page.fences[i].text = strings.NewReplacer("http://127.0.0.1:8000", s.front, "127.0.0.1:9000", address).Replace(f.text)
+		page.fences[i].text = strings.ReplaceAll(local.Replace(f.text), "http://127.0.0.1:8080", s.front)
 	}
-	runCommands(t, c, page.commands(t))
+	readersNode{c, address}.follow(t, page.commands(t))
 	s.key = strings.TrimSpace(s.read(filepath.Join(c.dir, "shop.key")))
 	s.org = must(t, s.front, request{path: "/api/v1/auth/me", key: s.key}, http.StatusOK).field(t, "auth", "organization_id")
 	s.reopen(address)
@@ -163,7 +168,7 @@ func (s *weatherShop) importCustomers() {
 	for name, plan := range shopCustomers {
 		fmt.Fprintf(&lines, `{"type":"owner","organization_id":%q,"owner":%q,"plan":%q,"anchor_day":%d,"spent":{"forecasts":%d}}`+"\n",
 			s.org, name, plan, s.monthEnd.Day(), importedForecasts)
-		fmt.Fprintf(&lines, `{"type":"api_key","organization_id":%q,"owner":%q,"name":"old","scopes":["events:read"],"key":%q}`+"\n", s.org, name, oldKey(name))
+		fmt.Fprintf(&lines, `{"type":"api_key","organization_id":%q,"owner":%q,"name":"old","key":%q}`+"\n", s.org, name, oldKey(name))
 	}
 	file := filepath.Join(s.dir, "old.ndjson")
 	writeExample(s.t, file, lines.String())
@@ -176,7 +181,8 @@ func (s *weatherShop) importCustomers() {
 		}
 	}
 	must(s.t, s.front, request{method: "POST", path: "/payments?customer=mover&plan=pro", key: oldKey("mover")}, http.StatusNotFound)
-	s.forecasts(register(s.t, s.urls[0]).newKey(s.t, s.urls[0], 0, "*").secret, "rome", 3, http.StatusForbidden)
+	withoutPlan := strings.TrimSpace(s.operate(s.t, 1, "key", "create", "without-plan", "--scope", "*"))
+	s.forecasts(withoutPlan, "rome", 3, http.StatusForbidden)
 }
 
 func (s *weatherShop) changePlans() {
