@@ -5,8 +5,7 @@ name: sluice
 
 # Settings of all nodes. They override the file that `sluice init` has written to the volume config.
 x-settings: &settings
-  # To protect an application, enable the next two lines. On api_hosts, Sluice answers its own calls.
-  # SLUICE_ROUTES: '[{ name = "app", path = "/", upstream = "http://app:9000", rules = [{ methods = ["*"] }] }]'
+  # To protect an application, enable the next line. Sluice then answers its own calls only on these hosts.
   # SLUICE_API_HOSTS: '["localhost", "127.0.0.1"]'
   SLUICE_INITIAL_MEMBERS: '["10.213.47.201:7100", "10.213.47.202:7100", "10.213.47.203:7100"]'
   SLUICE_TRUSTED_PROXIES: '["10.213.47.200"]'

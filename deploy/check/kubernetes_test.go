@@ -237,7 +237,7 @@ func TestChart_Manual(t *testing.T) {
 	helm := exec.Command("helm", strings.Fields("template "+strings.Replace(m[1], "values.yaml", "-", 1)+" "+m[2])...)
 	helm.Dir, helm.Stdin = "../..", bytes.NewReader(values)
 	out, err := helm.CombinedOutput()
-	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte("limits.api_key.limit = 1000")) {
+	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte(`api_hosts = ["localhost", "sluice.sluice"]`)) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

@@ -33,7 +33,7 @@ var claims = []claim{
 	{"docs/protect/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
 	{"docs/protect/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
 	{"docs/protect/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
-	{"docs/operate/install.md", "sh", "deploy/check/containers", 3},
+	{"docs/operate/install.md", "sh", "deploy/check/containers", 6},
 	{"docs/operate/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
 	{"docs/sell/prices.md", "text", "cmd/sluice/systemtest/resale_test.go", 1},
 	{"docs/shop/README.md", "console", "cmd/sluice/systemtest/shop_test.go", 0},
