@@ -128,13 +128,10 @@ func TestInit_ThreeNodes_Long(t *testing.T) {
 	c := startInitCluster(t, 3)
 	asOperator := []shownCommand{{command: "export SLUICE_ADMIN=localhost:8110\n"}}
 
-	t.Run("the README's three uses", func(t *testing.T) {
-		readme, commands := readPage(t, "README.md"), slices.Clone(asOperator)
-		for _, s := range readme.commands(t) {
-			if !strings.Contains(s.command, "seven lamps") && !strings.Contains(s.command, "logout") { // an operator neither registers nor signs in
-				s.command = strings.ReplaceAll(s.command, "triggers", "orders")
-				commands = append(commands, s)
-			}
+	t.Run("the README's key and limit", func(t *testing.T) {
+		commands := readPage(t, "README.md").commands(t)
+		for i, s := range commands {
+			commands[i].command = strings.ReplaceAll(s.command, "triggers", "orders")
 		}
 		runCommands(t, c, commands)
 	})
