@@ -307,7 +307,7 @@ func (r *runbook) sound() {
 	r.do(lookStatus, 0, "3 of 3 voters answer, 1 more may fail")
 	r.leader()
 	r.looks()
-	r.do("curl -s http://127.0.0.1:7102/readyz", 0, "^ready")
+	r.do("curl -s http://127.0.0.1:7102/readyz", 0, "\nready\n$")
 	r.do("sluice config check --config /etc/sluice/node.toml", 0, ": ok")
 	r.do(`sluice config show --config /etc/sluice/node.toml | grep -E '^\[|tls_'`, 0, `(?s)\[http\].*tls_cert.*\[admin\].*tls_cert`)
 	r.do("sluice config show --config /etc/sluice/node.toml | grep -E 'trusted_proxies|max_connections'", 0, `(?s)trusted_proxies = [^\n]*127.*max_connections_per_address`)
