@@ -10,6 +10,7 @@
 {{- /*
 sluice.probe is the port and scheme of the probes. The admin listener answers them whatever the table http says. The kubelet has
 no client certificate, so the public listener answers if the admin listener demands one, listens elsewhere or is off.
+If that listener speaks the PROXY protocol, trustedProxies must not include the kubelet, which sends no PROXY header.
 */}}
 {{- define "sluice.probe" -}}
 {{- $env := include "sluice.variables" . | fromJson }}
