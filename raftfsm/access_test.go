@@ -64,9 +64,9 @@ var grantsNothing = map[string]stateParts{
 // TestRecovery_ListsAllAccess makes whoever adds to the state say whether a thief can keep access with it, and what ends that.
 func TestRecovery_ListsAllAccess(t *testing.T) {
 	t.Parallel()
-	const page, heading = "../docs/identify/accounts.md", "### What a thief can leave behind"
+	const page, heading = "../docs/identify/accounts.md", "| what a thief can leave behind |"
 	_, section, _ := strings.Cut(string(fsmtest.Get[[]byte](t)(os.ReadFile(page))), heading)
-	section, _, _ = strings.Cut(section, "\n#")
+	section, _, _ = strings.Cut(section, "\n\n")
 	for row := range leftBehind {
 		if !strings.Contains(section, "\n| "+row) {
 			t.Errorf("%s has no row %q under %q: say what ends that access", page, row, heading)

@@ -1,0 +1,109 @@
+package systemtest
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi/apitest/authtest/idp"
+	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/limiter/longtest"
+)
+
+// commandsWithMocks returns a page's commands, with each key of mocks replaced by its value. It fails if the commands lack a key,
+// so that an edit of the page cannot send the test to a real host.
+func commandsWithMocks(t *testing.T, page string, mocks map[string]string) []shownCommand {
+	t.Helper()
+	for _, program := range []string{"bash", "curl", "jq"} {
+		needProgram(t, program)
+	}
+	commands := readPage(t, page).commands(t)
+	for shown, mock := range mocks {
+		commandWith(t, commands, shown)
+		for i, s := range commands {
+			commands[i] = shownCommand{s.place, strings.ReplaceAll(s.command, shown, mock), strings.ReplaceAll(s.output, shown, mock)}
+		}
+	}
+	return commands
+}
+
+// commandWith returns the index of the first command that contains text, and fails if there is none.
+func commandWith(t *testing.T, commands []shownCommand, text string) int {
+	t.Helper()
+	i := slices.IndexFunc(commands, func(s shownCommand) bool { return strings.Contains(s.command, text) })
+	if i < 0 {
+		t.Fatalf("the page has no command with %q", text)
+	}
+	return i
+}
+
+// TestManual_Issuers_Long follows issuers.md with a local issuer. The page revokes alice, which must not affect bob.
+func TestManual_Issuers_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const page = "docs/identify/issuers.md"
+	issuer := issuertest.Start(t, issuertest.Auth0)
+	tokenOf := func(user string) string {
+		return issuer.Token(issuertest.M{"sub": user, "aud": "https://api.example.com", "permissions": []string{"parcels:read"}})
+	}
+	alice, bob := tokenOf("alice"), tokenOf("bob")
+	commands := commandsWithMocks(t, page, map[string]string{"https://login.example.com/": issuer.Name, "$JWT": alice})
+
+	n := startReadersNode(t)
+	n.follow(t, append(commands,
+		shownCommand{page, "sluice settings apply settings.toml --yes\n", ""},
+		shownCommand{
+			page, "curl -s -H 'Host: api.example.com' localhost:8080/.well-known/oauth-protected-resource/parcels\n",
+			"…//api.example.com/parcels…" + issuer.Name + "…",
+		},
+	))
+	must(t, n.urls[0], request{method: "GET", path: "/parcels", token: bob}, http.StatusOK)
+	must(t, n.urls[0], request{method: "POST", path: "/parcels", token: bob}, http.StatusForbidden)
+	must(t, n.urls[0], request{method: "GET", path: "/parcels", token: alice}, http.StatusUnauthorized)
+	must(t, n.urls[0], request{method: "GET", path: "/parcels"}, http.StatusUnauthorized)
+}
+
+// TestManual_Accounts_Long follows accounts.md with a local provider. curl plays Bob's browser.
+func TestManual_Accounts_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const page, public = "docs/identify/accounts.md", "http://localhost:8080"
+	provider := idp.Start(t, time.Now)
+	provider.Set(idp.User{Subject: "1002", Name: "bob", Email: "bob@example.com"})
+	commands := commandsWithMocks(t, page, map[string]string{
+		"https://login.example.com": provider.URL,
+		"https://auth.example.com":  public,
+		"CLIENT-ID":                 idp.ClientID,
+		"install -o sluice":         "install",
+	})
+	prepare := []shownCommand{
+		{page, "sluice key create first\n", ""},
+		{page, "echo " + idp.ClientSecret + " >company.secret\n", ""},
+	}
+	const begin = public + "/api/v1/auth/company"
+	const organizations = "curl -s " + public + `/api/v1/organizations -H "Authorization: Bearer $BOB"` + "\n"
+	signIn := []shownCommand{
+		{page, "curl -s " + public + "/console/session | jq -c .providers\n", `["company"]`},
+		// The node answers 503 until it has discovered the provider's endpoints.
+		{page, "curl -fs --retry 30 " + begin + "\n", ""},
+		{page, "BOB=$(curl -sL -c cookies " + begin + " | jq -er .token)\n", ""},
+		{page, organizations, `…"name":"default"…`},
+	}
+	lockedOut := []shownCommand{{page, organizations, `…"status":401…`}}
+	added := commandWith(t, commands, "member add default bob") + 1
+	startReadersNode(t).follow(t, slices.Concat(prepare, commands[:added], signIn, commands[added:], lockedOut))
+}
+
+// TestManual_Secure_Long follows secure.md with the test's user as the node's user. The page's token must then be able to apply settings.
+func TestManual_Secure_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const page = "docs/operate/secure.md"
+	commands := commandsWithMocks(t, page, map[string]string{"chown sluice": "chown $UID"})
+	startReadersNode(t).follow(t, append(commands,
+		shownCommand{page, "echo 'limits.api_key.limit = 7' >settings.toml\n", ""},
+		shownCommand{page, "SLUICE_ADMIN__TOKEN=$(cat /etc/sluice/pipeline.tokens) sluice settings apply settings.toml --yes\n", "… version 1 is in force"},
+	))
+}
