@@ -91,9 +91,14 @@ func TestManual_Accounts_Long(t *testing.T) {
 		{page, "BOB=$(curl -sL -c cookies " + begin + " | jq -er .token)\n", ""},
 		{page, organizations, `…"name":"default"…`},
 	}
-	lockedOut := []shownCommand{{page, organizations, `…"status":401…`}}
+	afterwards := []shownCommand{
+		{page, organizations, `…"status":401…`},
+		{page, "sluice member add default carol --role admin\n", ""},
+		{page, "echo 'seven lamps by the tide' | sluice login " + public + " --username carol --organization default\n", ""},
+		{page, "sluice key list\n", "… first"},
+	}
 	added := commandWith(t, commands, "member add default bob") + 1
-	startReadersNode(t).follow(t, slices.Concat(prepare, commands[:added], signIn, commands[added:], lockedOut))
+	startReadersNode(t).follow(t, slices.Concat(prepare, commands[:added], signIn, commands[added:], afterwards))
 }
 
 // TestManual_Secure_Long follows secure.md with the test's user as the node's user. The page's token must then be able to apply settings.
