@@ -980,7 +980,7 @@ type Period struct {
 	// Owner The owner, or null if the policy does not count by owner.
 	Owner string `json:"owner"`
 
-	// Plan The plan of the period's last admitted request. It is null if that request had no plan, or came before level 6.
+	// Plan The plan of the period's last admitted request. It is null if that request had no plan, or was served by a version before 0.6.0.
 	Plan string `json:"plan"`
 
 	// Policy The name of the policy.

@@ -835,7 +835,7 @@ export interface components {
             route: string | null;
             /** @description The name of the policy. */
             policy: string;
-            /** @description The plan of the period's last admitted request. It is null if that request had no plan, or came before level 6. */
+            /** @description The plan of the period's last admitted request. It is null if that request had no plan, or was served by a version before 0.6.0. */
             plan: string | null;
             /**
              * Format: date-time
