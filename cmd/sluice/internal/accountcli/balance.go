@@ -19,7 +19,7 @@ import (
 
 // BalanceCommand is `sluice balance`.
 type BalanceCommand struct {
-	Create  balanceCreateCommand  `cmd:"" help:"Create a balance. One that exists stays as it is."`
+	Create  balanceCreateCommand  `cmd:"" help:"Create a balance, or change its refill or threshold."`
 	List    balanceListCommand    `cmd:"" help:"List balances, by id."`
 	Show    balanceShowCommand    `cmd:"" help:"Show a balance with the counts of all nodes, and its open grants."`
 	Entries balanceEntriesCommand `cmd:"" help:"List the history of a balance's grants, newest first."`
