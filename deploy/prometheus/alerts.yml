@@ -808,7 +808,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot send its usage counts"
           description: "Its journal is more than half full."
-          action: "Finish an upgrade that is under way, because usage needs level 4. Otherwise look for slow or failing writes. Keep the node's data_dir."
+          action: "Finish an upgrade that is under way. Otherwise look for slow or failing writes. Keep the node's data_dir."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # Every node reports the same queues. The minimum ignores a node that is behind.
