@@ -54,7 +54,8 @@ func (n readersNode) follow(t *testing.T, commands []shownCommand) {
 	runCommands(t, n.cluster, local)
 }
 
-// runWithSystemctl runs bash and returns its output. In that shell, `systemctl restart sluice` restarts the first node.
+// runWithSystemctl runs bash and returns its output. In that shell, `systemctl restart sluice` restarts the first node. Like the real
+// command, it returns before the node is ready.
 func runWithSystemctl(t *testing.T, c *cluster, shell *exec.Cmd) (out []byte, err error) {
 	t.Helper()
 	asked, restarted, ended := make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{})
@@ -76,7 +77,6 @@ func runWithSystemctl(t *testing.T, c *cluster, shell *exec.Cmd) (out []byte, er
 		case <-asked:
 			c.end(t, 1)
 			c.startNode(t, 1)
-			c.waitReadyz(t, 1, 3*readyWithin)
 			restarted <- struct{}{}
 		}
 	}
