@@ -26,6 +26,9 @@ func (n *Node) Run(ctx context.Context) error {
 // Drain makes the node unready, waits drain_delay, finishes the requests in flight within drainTimeout, and hands its
 // shares of short windows and the leadership over. If enough voters remain, the node gives up its vote, and with leave_on_stop it
 // leaves the cluster. The caller must still call Close. The error says what did not finish in time. If ctx ends, Drain stops waiting.
+//
+// Each step has a time limit, because a service manager kills a node that stops too slowly. Operators plan with the sum, which
+// docs/operate/nodes.md#restarting-a-node states.
 func (n *Node) Drain(ctx context.Context) error {
 	n.drainOnce.Do(func() {
 		began := time.Now()

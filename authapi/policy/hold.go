@@ -149,6 +149,7 @@ func (d *Decision) openHold(h *quota.Hold) (ok bool, err error) {
 
 // awaitSettlement keeps the Admission until its hold ends, if the hold covers rates or shadow policies. The log does
 // not count those, and only this node can give their advances back.
+// The Admission is only in memory. If the node restarts first, a rate keeps the held amount, whatever cost is settled.
 func (d *Decision) awaitSettlement() {
 	a := d.admission
 	if slices.ContainsFunc(a.items, func(it item) bool { return it.held }) {

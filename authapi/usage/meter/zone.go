@@ -54,6 +54,7 @@ func (z Zone) LastMidnight(day int64) uint16 {
 
 // cellOf returns when the cell begins that counts a request at this time. timeZone is the owner's, or "". No cell lies in two hours
 // of the cluster or of the owner, so that reports are exact in both zones.
+// If the zones differ by a fraction of an hour, each hour therefore has two cells, and the owner takes twice as many rows.
 func (m *Meter) cellOf(at int64, timeZone string) (start int64, day state.OwnerDay) {
 	start = m.zone.HourStart(at)
 	if timeZone == "" || !m.labeled() || m.level() < state.OwnerDayLevel {
