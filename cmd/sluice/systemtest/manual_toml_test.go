@@ -27,7 +27,7 @@ func TestManual_Settings_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for _, page := range readManual(t) {
-		for _, f := range page.settingsFiles() {
+		for _, f := range page.settingsFiles(t) {
 			if out, err := checkExample(t, f.text); err != nil {
 				t.Errorf("%s: %v\n%s", f.place, err, out)
 			}
@@ -39,8 +39,11 @@ func TestManual_Settings_Long(t *testing.T) {
 }
 
 // settingsFiles returns the page's blocks of toml. A block that adds to a file begins with what the page has written there before.
-func (p manualPage) settingsFiles() []fence {
-	blocks, files := p.blocks("toml"), map[string]string{}
+// Every reader starts with the settings.toml of one-node.md.
+func (p manualPage) settingsFiles(t *testing.T) []fence {
+	t.Helper()
+	blocks := p.blocks("toml")
+	files := map[string]string{"settings.toml": readPage(t, "docs/start/one-node.md").blocks("toml")[0].text}
 	for i, f := range blocks {
 		heading := fileHeading.FindStringSubmatch(f.text)
 		if heading == nil {
