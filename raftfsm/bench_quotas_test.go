@@ -5,7 +5,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -72,32 +71,4 @@ func randomNumbers(count, below int) []int {
 		numbers[i] = rand.IntN(below)
 	}
 	return numbers
-}
-
-// BenchmarkReports measures one item in full Syncs among 20,000 quotas. cpu-ns/item includes the garbage collector and Badger's
-// background work.
-func BenchmarkReports(b *testing.B) {
-	const quotas, itemsPerEntry = 20_000, 250
-	sorted := numbersFrom(0, quotas)
-	slices.SortFunc(sorted, func(x, y int) int {
-		return slices.Compare(quota.RecordKey(fsmtest.Month(x)), quota.RecordKey(fsmtest.Month(y)))
-	})
-	measure := func(name string, numbers func() []int) {
-		b.Run(name, func(b *testing.B) {
-			f := fsmtest.Fresh(b)
-			f.Must(state.RaiseLevel{Level: state.Level})
-			f.Must(state.Horizon{Until: f.Now + 3_600_000})
-			applyAll(b, f.FSM, drawEntries(f, rand.Perm(quotas), 128, true), func() int { return 1 })
-			var spent time.Duration
-			for b.Loop() {
-				entries := drawEntries(f, numbers(), itemsPerEntry, false)
-				before := processorTime(b)
-				applyAll(b, f.FSM, entries, func() int { return 1 })
-				spent += processorTime(b) - before
-			}
-			b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N*quotas), "cpu-ns/item")
-		})
-	}
-	measure("random", func() []int { return rand.Perm(quotas) })
-	measure("sorted", func() []int { return sorted })
 }

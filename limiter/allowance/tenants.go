@@ -65,8 +65,7 @@ func tenantOf(account rule.Tenant, id quota.ID) tenantID {
 type tenant struct {
 	id      tenantID
 	entries atomic.Int64
-	queues  [routine][]*entry // for the priorities before routine, the oldest entry first
-	reports reportQueue
+	queues  [priorities][]*entry
 	// paidUntil is the time up to which the tenant's items have used up itemsPerSecond, in monotonic nanoseconds.
 	paidUntil int64
 }
@@ -222,22 +221,18 @@ func (ts *tenants) leave(e *entry) {
 func (ts *tenants) dropRemoved() {
 	ts.removed = 0
 	ts.turns[routine] = slices.DeleteFunc(ts.turns[routine], func(owner *tenant) bool {
-		owner.reports.dropRemoved()
-		return !owner.waiting(routine)
+		owner.queues[routine] = slices.DeleteFunc(owner.queues[routine], func(e *entry) bool { return e.removed })
+		return len(owner.queues[routine]) == 0
 	})
 }
 
-// push queues an entry with the others of its tenant.
+// push queues an entry behind the others of its tenant.
 func (ts *tenants) push(t rule.Instant, p priority, e *entry) {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
 	owner := e.tenant
-	if !owner.waiting(p) {
+	if len(owner.queues[p]) == 0 {
 		ts.turns[p] = append(ts.turns[p], owner)
-	}
-	if p == routine {
-		owner.reports.push(e)
-		return
 	}
 	owner.queues[p] = append(owner.queues[p], e)
 	if p == urgent {
@@ -262,28 +257,13 @@ func (ts *tenants) pop(p priority) *entry {
 	}
 	owner := ts.turns[p][0]
 	ts.turns[p] = ts.turns[p][1:]
-	e := owner.pop(p)
-	if owner.waiting(p) {
-		ts.turns[p] = append(ts.turns[p], owner)
-	}
-	return e
-}
-
-func (owner *tenant) pop(p priority) *entry {
-	if p == routine {
-		return owner.reports.pop()
-	}
 	e := owner.queues[p][0]
 	owner.queues[p][0] = nil
 	owner.queues[p] = owner.queues[p][1:]
-	return e
-}
-
-func (owner *tenant) waiting(p priority) bool {
-	if p == routine {
-		return owner.reports.waiting.Len() > 0
+	if len(owner.queues[p]) > 0 {
+		ts.turns[p] = append(ts.turns[p], owner)
 	}
-	return len(owner.queues[p]) > 0
+	return e
 }
 
 // waiting reports whether any entry is queued with this priority.

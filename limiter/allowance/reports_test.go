@@ -1,7 +1,6 @@
 package allowance
 
 import (
-	"bytes"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -13,7 +12,6 @@ import (
 // reporting is what a node has sent under a steady load.
 type reporting struct {
 	syncs, items int
-	descents     int           // items whose ID is below that of the item before
 	longestLag   time.Duration // from a request to the item that reports it
 }
 
@@ -28,15 +26,10 @@ func reportsUnder(t *testing.T, customers int) (got reporting) {
 	}
 
 	unreportedSince := map[quota.ID]int64{}
-	var previous quota.ID
 	c.onSync = func(s *quota.Sync) {
 		got.syncs++
 		for _, it := range s.Items {
 			got.items++
-			if bytes.Compare(it.Quota[:], previous[:]) < 0 {
-				got.descents++
-			}
-			previous = it.Quota
 			if since, ok := unreportedSince[it.Quota]; ok {
 				got.longestLag = max(got.longestLag, time.Duration(c.now.Mono-since))
 				delete(unreportedSince, it.Quota)
@@ -82,8 +75,5 @@ func TestReports_BeyondTheBudget(t *testing.T) {
 	}
 	if each := got.items / got.syncs; each < 200 {
 		t.Errorf("a Sync has %d items on average, want at least 200", each)
-	}
-	if got.descents > got.syncs {
-		t.Errorf("%d of %d items are out of order, want at most %d", got.descents, got.items, got.syncs)
 	}
 }
