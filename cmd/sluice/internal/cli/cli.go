@@ -132,6 +132,26 @@ func setBenchVariables(parser *kong.Kong) error {
 	return nil
 }
 
+// withoutOtherCommands leaves out of the parser the commands that args cannot reach. Building all of them takes longer than most
+// commands run. The commands about the program stay, and get the whole parser, because they describe the others.
+func withoutOtherCommands(args []string) kong.Option {
+	var others []string
+	named := false
+	for field := range reflect.TypeFor[commandLine]().Fields() {
+		switch {
+		case field.Tag.Get("group") == "program":
+		case len(args) > 0 && args[0] == strings.ToLower(field.Name):
+			named = true
+		default:
+			others = append(others, field.Name)
+		}
+	}
+	if !named {
+		return kong.IgnoreFields()
+	}
+	return kong.IgnoreFields(`^commandLine\.(` + strings.Join(others, "|") + `)$`)
+}
+
 // Run runs a command line, which does not include the program's name, and returns the exit code.
 func Run(ctx context.Context, args []string, env shell.Env) (code int) {
 	defer func() {
@@ -148,6 +168,7 @@ func Run(ctx context.Context, args []string, env shell.Env) (code int) {
 	}()
 	env.Args = args
 	parser, err := NewParser(
+		withoutOtherCommands(args),
 		kong.Writers(env.Stdout, env.Stderr),
 		kong.Exit(func(code int) { panic(helpShown{code}) }),
 		kong.Help(printHelp),
