@@ -271,6 +271,15 @@ func (c *cluster) kill(t *testing.T, node int) {
 	}
 }
 
+// configFile returns the path of a node's configuration. A node from `sluice init` has it in its own folder: see startFolder.
+func (c *cluster) configFile(node int) string {
+	file := filepath.Join(c.dir, fmt.Sprintf("node%d.toml", node))
+	if target, err := os.Readlink(file); err == nil {
+		return target
+	}
+	return file
+}
+
 // startNode runs one node of the directory by its file alone, until the end of the test.
 func (c *cluster) startNode(t *testing.T, node int) *exec.Cmd {
 	t.Helper()
@@ -285,11 +294,7 @@ func (c *cluster) startProgram(t *testing.T, program string, node int) *exec.Cmd
 		t.Fatal(err)
 	}
 	defer log.Close()
-	file := filepath.Join(c.dir, fmt.Sprintf("node%d.toml", node))
-	if target, err := os.Readlink(file); err == nil { // see startFolder
-		file = target
-	}
-	cmd := exec.Command(program, "node", "--config", file)
+	cmd := exec.Command(program, "node", "--config", c.configFile(node))
 	cmd.Env = append(cleanEnvironment(), c.cmd.Env[len(cleanEnvironment()):]...)
 	cmd.Stdout, cmd.Stderr = log, log
 	if disk := c.disks[node]; disk != nil {

@@ -15,15 +15,10 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// forgetRevocation revokes a new key, and then undoes that in the database of one node. It leaves that node stopped.
-func (c control) forgetRevocation(node int) request {
+// forgetRevocation undoes a key's revocation in the data directory of a stopped node.
+func (c control) forgetRevocation(dataDir string, key apiKey) {
 	c.t.Helper()
-	a := register(c.t, c.urls[node-1])
-	key := a.newKey(c.t, c.urls[node-1], 0, "triggers:read")
-	must(c.t, c.urls[node-1], request{method: "DELETE", path: "/api/v1/api-keys/" + key.id, token: a.token, address: a.address}, http.StatusNoContent)
-	c.end(syscall.SIGTERM, node)
-
-	dir := filepath.Join(c.dir, fmt.Sprint("node", node), "state")
+	dir := filepath.Join(dataDir, "state")
 	current := strings.TrimSpace(string(read(c.t, filepath.Join(dir, "CURRENT"))))
 	db, err := badger.Open(badger.DefaultOptions(filepath.Join(dir, current)).WithLogger(nil).WithMemTableSize(16 << 20))
 	if err != nil {
@@ -49,7 +44,6 @@ func (c control) forgetRevocation(node int) request {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return request{path: "/api/v1/auth/verify", key: key.secret, address: a.address}
 }
 
 // namesNode2 matches a status whose only cause is the data of node2.
@@ -61,7 +55,12 @@ func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
 	t.Parallel()
 	before := previousBinary(t)
 	c := control{startCluster(t, options{binary: before}), t}
-	revoked := c.forgetRevocation(2)
+	a := register(t, c.urls[1])
+	key := a.newKey(t, c.urls[1], 0, "triggers:read")
+	must(t, c.urls[1], request{method: "DELETE", path: "/api/v1/api-keys/" + key.id, token: a.token, address: a.address}, http.StatusNoContent)
+	revoked := request{path: "/api/v1/auth/verify", key: key.secret, address: a.address}
+	c.end(syscall.SIGTERM, 2)
+	c.forgetRevocation(filepath.Join(c.dir, "node2"), key)
 	c.startProgram(t, before, 2)
 	c.waitReadyz(t, 2, readyWithin)
 	must(t, c.urls[1], revoked, http.StatusOK)
@@ -82,19 +81,21 @@ func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
 
 // contents lets node2 differ, and cures it.
 func (r *runbook) contents() {
-	revoked := r.forgetRevocation(2)
+	key := r.newKey()
+	r.run(2, "key", "revoke", key.id)
+	revoked := request{path: "/orders", key: key.secret}
+	r.end(syscall.SIGTERM, 2)
+	r.forgetRevocation(filepath.Join(r.folder(2), "data"), key)
 	r.startNode(r.t, 2)
 	r.until(lookStatus, 1, namesNode2)
 	must(r.t, r.urls[1], revoked, http.StatusServiceUnavailable)
 
-	here, dir := r.values["FILE"], r.values["DIR"]
-	r.values["FILE"], r.values["DIR"], r.values["NODE"] = filepath.Join(r.dir, "node2.toml"), filepath.Join(r.dir, "node2"), "node2"
-	r.do("sluice export differs.jsonl", 0, "")
-	r.do("sluice cluster remove NODE", 0, "")
+	r.values["NODE"] = "node2"
+	r.on(2).do("sluice export differs.jsonl", 0, "")
+	r.on(2).do("sluice cluster remove NODE", 0, "")
 	r.ended(2)
-	r.do(`mv "$(realpath /var/lib/sluice)" /var/lib/sluice.old`, 0, "^$")
-	read(r.t, filepath.Join(r.dir, "node2.old", "state", "CURRENT"))
-	r.values["FILE"], r.values["DIR"] = here, dir
+	r.on(2).do(moveDataAside, 0, "^$")
+	read(r.t, filepath.Join(r.folder(2), "data.old", "state", "CURRENT"))
 	r.start(2)
 	must(r.t, r.urls[1], revoked, http.StatusUnauthorized)
 }

@@ -44,15 +44,10 @@ func startInitClusterWith(t *testing.T, nodes int, sections string, variables ..
 // initNodes runs `sluice init --nodes`, adds the sections to each file, and waits until all nodes are ready.
 func (c *cluster) initNodes(t *testing.T, nodes int, sections string) {
 	t.Helper()
-	var peers []string
-	for node := 1; node <= nodes; node++ {
-		peers = append(peers, loopbackAt(c.initPeerPort(node)))
-	}
-	runInit(t, "--dir", c.dir, "--listen", loopbackAt(c.port), "--upstream", startApplication(t), "--nodes", strings.Join(peers, ","))
+	folders := c.initFolders(t, nodes)
 	starting.Lock()
 	defer starting.Unlock()
-	for _, peer := range peers {
-		folder := filepath.Join(c.dir, strings.ReplaceAll(peer, ":", "_"))
+	for _, folder := range folders {
 		file := filepath.Join(folder, "node.toml")
 		writeExample(t, file, string(read(t, file))+sections)
 		c.startFolder(t, folder)
@@ -60,6 +55,19 @@ func (c *cluster) initNodes(t *testing.T, nodes int, sections string) {
 	for node := 1; node <= nodes; node++ {
 		c.waitReadyz(t, node, 3*readyWithin)
 	}
+}
+
+// initFolders runs `sluice init --nodes`, and returns the folder of each node.
+func (c *cluster) initFolders(t *testing.T, nodes int) (folders []string) {
+	t.Helper()
+	var peers []string
+	for node := 1; node <= nodes; node++ {
+		peer := loopbackAt(c.initPeerPort(node))
+		peers = append(peers, peer)
+		folders = append(folders, filepath.Join(c.dir, strings.ReplaceAll(peer, ":", "_")))
+	}
+	runInit(t, "--dir", c.dir, "--listen", loopbackAt(c.port), "--upstream", startApplication(t), "--nodes", strings.Join(peers, ","))
+	return folders
 }
 
 // newInitCluster returns a cluster without nodes. No `sluice dev` runs, so its cmd only holds the nodes' environment.

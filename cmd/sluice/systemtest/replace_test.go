@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -26,7 +25,7 @@ func longWindow() string {
 // command runs the program against a node of the cluster and returns what it prints.
 func (c *cluster) command(t *testing.T, node int, args ...string) (stdout, stderr string, err error) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), binary, append(args, "--config", filepath.Join(c.dir, fmt.Sprintf("node%d.toml", node)))...)
+	cmd := exec.CommandContext(t.Context(), binary, append(args, "--config", c.configFile(node))...)
 	cmd.Env = cleanEnvironment()
 	var out, errs lockedBuffer
 	cmd.Stdout, cmd.Stderr = &out, &errs

@@ -2,7 +2,7 @@ package systemtest
 
 import (
 	"fmt"
-	"os"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -16,20 +16,17 @@ import (
 func TestRunbook_Restarts_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	r := &runbook{
-		control: control{startCluster(t, options{variables: []string{"SLUICE_HTTP__DRAIN_DELAY=0s"}}), t}, work: t.TempDir(),
-		page: runbookCommands(t), ran: make(map[string]bool),
-	}
-	r.values = map[string]string{"FILE": filepath.Join(r.dir, "node1.toml")}
-	r.env = []string{"SLUICE_ADMIN__TOKEN_FILE=" + filepath.Join(r.dir, "operators")}
+	r := startRunbook(t)
+	r.env = []string{"SLUICE_ADMIN__TOKEN_FILE=" + filepath.Join(r.machine, "operators")}
 	put := func(name string, lines ...string) {
 		t.Helper()
-		if err := os.WriteFile(filepath.Join(r.dir, name), []byte(strings.Join(lines, "\n")), 0o600); err != nil {
-			t.Fatal(err)
+		for node := 1; node <= 3; node++ {
+			writeExample(t, filepath.Join(r.folder(node), name), strings.Join(lines, "\n"))
 		}
 	}
+	call := request{path: "/orders", key: r.newKey().secret}
 	secret := func() string { return strings.TrimSpace(r.do("sluice secret new", 0, "^slsec_")) }
-	file := func(name string) string { return strings.TrimSpace(string(read(t, filepath.Join(r.dir, name)))) }
+	file := func(name string) string { return strings.TrimSpace(string(read(t, filepath.Join(r.machine, name)))) }
 	step := func(what string) {
 		t.Helper()
 		before := strings.Count(r.nodeLogs(), "configuration reloaded")
@@ -52,14 +49,8 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 	first, second := secret(), secret()
 	put("operators", first)
 	put("previous.secret", "")
-	for node := 1; node <= 3; node++ {
-		path := filepath.Join(r.dir, fmt.Sprintf("node%d.toml", node))
-		text := strings.Replace(string(read(t, path)), "key_file = \"key.secret\"", "key_file = \"key.secret\"\nprevious_key_file = \"previous.secret\"", 1)
-		text = strings.Replace(text, "[admin]\n", "[admin]\ntoken_file = \"operators\"\n", 1)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	r.addSetting("secrets", `previous_key_file = "previous.secret"`)
+	r.addSetting("admin", `token_file = "operators"`)
 	step("before")
 
 	r.values["OLDKEY"] = r.first(`(?m)^(\w{16}) +yes`, r.do("sluice cluster keyring list", 0, ""))
@@ -87,7 +78,8 @@ func TestRunbook_Restarts_Long(t *testing.T) {
 	put("previous.secret", "")
 	step("the old ones are gone")
 	r.do("sluice secret status", 0, `(?s)(yes +\w{16}\n.*){3}`)
-	register(t, r.urls[0])
+	must(t, r.urls[0], call, http.StatusOK)
+	r.newUser()
 }
 
 // nodeLogs is what all nodes have logged.

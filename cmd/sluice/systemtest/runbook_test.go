@@ -62,26 +62,46 @@ func runbookCommands(t *testing.T) (lines []string) {
 	return lines
 }
 
-// runbook runs the lines of the runbook, with what stands for something replaced.
+// runbook runs the lines of the runbook on three nodes from `sluice init`, with what stands for something replaced.
 type runbook struct {
 	control
-	work   string // where commands run
-	page   []string
-	ran    map[string]bool
-	values map[string]string
-	env    []string // further variables of the commands
+	machine string // the folder of the node on whose machine commands run
+	work    string // their working directory
+	page    []string
+	ran     map[string]bool
+	values  map[string]string
+	env     []string // further variables of the commands
+}
+
+func startRunbook(t *testing.T) *runbook {
+	t.Helper()
+	r := &runbook{control: control{startInitCluster(t, 3), t}, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool)}
+	r.values = map[string]string{"PUBLIC": strings.TrimPrefix(r.urls[0], "http://"), "NAME": "sluice", "TIME": "1h"}
+	r.machine = r.folder(1)
+	return r
+}
+
+// folder returns what stands for a node's /etc/sluice.
+func (r *runbook) folder(node int) string { return filepath.Dir(r.configFile(node)) }
+
+// on returns the runbook on another node's machine.
+func (r *runbook) on(node int) *runbook {
+	there := *r
+	there.machine = r.folder(node)
+	return &there
+}
+
+// admin returns the address of this machine's admin listener.
+func (r *runbook) admin() string {
+	return r.first(`(?s)\[admin\].*?listen = "([^"]+)"`, string(read(r.t, filepath.Join(r.machine, "node.toml"))))
 }
 
 var placeholder = regexp.MustCompile(`\b[A-Z]{3,}\b`)
 
-// packaged turns the package's paths and address into placeholders, because each node of the test has its own.
-var packaged = strings.NewReplacer("/etc/sluice/node.toml", "FILE", "/var/lib/sluice", "DIR", "127.0.0.1:7102", "ADMIN")
-
-// fill puts values into a line.
+// fill puts values into a line, and this machine's paths and address in place of the package's.
 func (r *runbook) fill(line string) string {
 	r.t.Helper()
-	line = strings.ReplaceAll(packaged.Replace(line), "/etc/sluice/", r.dir+"/")
-	return placeholder.ReplaceAllStringFunc(line, func(name string) string {
+	filled := placeholder.ReplaceAllStringFunc(line, func(name string) string {
 		if name == "API" { // a part of a header's name
 			return name
 		}
@@ -91,9 +111,10 @@ func (r *runbook) fill(line string) string {
 		}
 		return value
 	})
+	return strings.NewReplacer("/etc/sluice", r.machine, "/var/lib/sluice", r.machine+"/data", "127.0.0.1:7102", r.admin()).Replace(filled)
 }
 
-// try runs a line as on the machine of the node in FILE, whatever comes of it.
+// try runs a line, whatever comes of it.
 func (r *runbook) try(line string) (out string, code int) {
 	r.t.Helper()
 	if !slices.Contains(r.page, line) {
@@ -102,8 +123,7 @@ func (r *runbook) try(line string) (out string, code int) {
 	r.ran[line] = true
 	cmd := exec.CommandContext(r.t.Context(), "sh", "-c", r.fill(line))
 	cmd.Dir = r.work
-	admin := r.first(`(?s)\[admin\].*?listen = "([^"]+)"`, string(read(r.t, r.values["FILE"])))
-	cmd.Env = append(cleanEnvironment(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "SLUICE_ADMIN__LISTEN="+admin)
+	cmd.Env = append(cleanEnvironment(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "SLUICE_ADMIN__LISTEN="+r.admin())
 	cmd.Env = append(cmd.Env, r.env...)
 	text, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
@@ -141,6 +161,7 @@ const (
 	lookReadiness = "curl -s 'http://127.0.0.1:7102/readyz?verbose'"
 	lookErrors    = `curl -s http://127.0.0.1:7102/metrics | grep -E '^sluice_http_requests_total.*status="50[03]"'` // for when there are some
 	lookStatus    = "sluice cluster status"
+	moveDataAside = `mv "$(realpath /var/lib/sluice)" /var/lib/sluice.old`
 )
 
 // looks runs what only looks at a sound node. Each metric that the runbook or an alert names must have a sample.
@@ -187,15 +208,46 @@ func (r *runbook) first(pattern, text string) string {
 	return m[1]
 }
 
-// leader makes the node that leads the one that looks are at.
-func (r *runbook) leader() {
+// leader returns the node that leads.
+func (r *runbook) leader() int {
 	r.t.Helper()
-	out := r.do(lookStatus, 0, "0 more may fail|1 more may fail")
-	n, err := strconv.Atoi(r.first(`(?m)^node(\d+) leads`, out))
+	node, err := strconv.Atoi(r.first(`(?m)^node(\d+) leads`, r.do(lookStatus, 0, "")))
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.values["ADMIN"] = nodeSetting(r.t, r.cluster, n, "admin")
+	return node
+}
+
+// newKey creates a key as the operator does, in the organization default.
+func (r *runbook) newKey(flags ...string) apiKey {
+	r.t.Helper()
+	out := r.operate(r.t, 1, append([]string{"key", "create", unique("key"), "--output", "json"}, flags...)...)
+	return apiKey{id: r.first(`"id": ?"(key_\w+)"`, out), secret: r.first(`"key": ?"([^"]+)"`, out)}
+}
+
+// newUser creates an account as the operator does, and lets its owner choose a password.
+func (r *runbook) newUser() account {
+	r.t.Helper()
+	a := account{username: unique("user"), password: unique("a fine long password ")}
+	oneTime, _, _ := strings.Cut(r.operate(r.t, 1, "user", "create", a.username, a.username+"@example.com"), "\n")
+	body := map[string]any{"username": a.username, "password": oneTime, "new_password": a.password}
+	must(r.t, r.urls[0], request{method: "POST", path: "/api/v1/auth/login", body: body}, http.StatusOK)
+	return a
+}
+
+// explainRefusal lets a new key reach its limit, and asks why it is refused.
+func (r *runbook) explainRefusal() request {
+	r.t.Helper()
+	key := r.newKey("--limit", "3")
+	call := request{path: "/orders", key: key.secret}
+	for range 12 {
+		if _, err := send(r.urls[0], call); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	r.values["SUBJECT"] = key.id
+	r.do("sluice limits explain SUBJECT", 0, "last refused")
+	return call
 }
 
 // TestRunbook_Long runs every command of docs/operate/runbook.md: on a sound cluster, and on one to which happens what the page is about.
@@ -205,32 +257,28 @@ func TestRunbook_Long(t *testing.T) {
 		needProgram(t, program)
 	}
 	t.Parallel()
-	r := &runbook{
-		control: control{startCluster(t, options{}), t}, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool),
-	}
-	r.values = map[string]string{
-		"FILE": filepath.Join(r.dir, "node1.toml"), "ADMIN": nodeSetting(t, r.cluster, 1, "admin"), "PUBLIC": strings.TrimPrefix(r.urls[0], "http://"),
-		"DIR": filepath.Join(r.dir, "node1"), "NAME": "dev", "TIME": time.Now().Add(-time.Hour).UTC().Format(time.RFC3339),
-	}
+	r := startRunbook(t)
 	for _, part := range []struct {
-		name    string
-		run     func()
-		members []int // afterwards; each has to start again
+		name string
+		run  func()
 	}{
-		{"sound", r.sound, []int{1, 2, 3}},
-		{"accounts", r.accounts, []int{1, 2, 3}},
-		{"backups", r.backups, []int{1, 2, 3}},
-		{"secrets", r.secrets, []int{1, 2, 3}},
-		{"contents", r.contents, []int{1, 2, 3}},
-		{"nodes", r.nodes, []int{1, 2, 4}},
-		{"majority", r.majority, []int{1}},
+		{"sound", r.sound},
+		{"leaked keys", r.leakedKeys},
+		{"leaked password", r.leakedPassword},
+		{"backups", r.backups},
+		{"secrets", r.secrets},
+		{"contents", r.contents},
+		{"nodes", r.nodes},
 	} {
 		begun := time.Now()
 		part.run()
-		r.restart(part.members...)
-		r.until(lookStatus, 0, fmt.Sprintf("%[1]d of %[1]d voters answer", len(part.members)))
+		// No cure may leave a node that cannot start again.
+		r.until(lookStatus, 0, "3 of 3 voters answer")
+		r.restart(1, 2, 3)
+		r.until(lookStatus, 0, "3 of 3 voters answer")
 		t.Logf("%s: %d commands so far, %v", part.name, len(r.ran), time.Since(begun).Round(time.Millisecond))
 	}
+	r.majority()
 
 	for _, line := range r.page {
 		program, _, _ := strings.Cut(line, " ")
@@ -298,19 +346,19 @@ func TestRunbook_NotRun(t *testing.T) {
 
 // sound runs what looks at a sound cluster, or works without one.
 func (r *runbook) sound() {
-	a := register(r.t, r.urls[0])
+	a, key := r.newUser(), r.newKey()
 	for _, url := range r.urls {
+		must(r.t, url, request{path: "/orders", key: key.secret}, http.StatusOK)
 		for password, status := range map[string]int{a.password: http.StatusOK, "not the one": http.StatusUnauthorized} {
-			must(r.t, url, request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: map[string]any{"username": a.username, "password": password}}, status)
+			must(r.t, url, request{method: "POST", path: "/api/v1/auth/login", body: map[string]any{"username": a.username, "password": password}}, status)
 		}
 	}
-	r.do(lookStatus, 0, "3 of 3 voters answer, 1 more may fail")
-	r.leader()
-	r.looks()
+	r.until(lookStatus, 0, "3 of 3 voters answer, 1 more may fail")
+	r.on(r.leader()).looks()
 	r.do("curl -s http://127.0.0.1:7102/readyz", 0, "\nready\n$")
 	r.do("sluice config check --config /etc/sluice/node.toml", 0, ": ok")
 	r.do(`sluice config show --config /etc/sluice/node.toml | grep -E '^\[|tls_'`, 0, `(?s)\[http\].*tls_cert.*\[admin\].*tls_cert`)
-	r.do("sluice config show --config /etc/sluice/node.toml | grep -E 'trusted_proxies|max_connections'", 0, `(?s)trusted_proxies = [^\n]*127.*max_connections_per_address`)
+	r.do("sluice config show --config /etc/sluice/node.toml | grep -E 'trusted_proxies|max_connections'", 0, `(?s)trusted_proxies = \[\].*max_connections_per_address`)
 	r.do("sluice config show --config /etc/sluice/node.toml | grep -E 'drain_(delay|timeout)'", 0, "(?s)drain_delay.*drain_timeout")
 	r.do("df -h /var/lib/sluice", 0, "%")
 	r.do("df -i /var/lib/sluice", 0, "%")
@@ -321,16 +369,11 @@ func (r *runbook) sound() {
 	r.do("(umask 077 && sluice backup key >backup.key.new)", 0, "^$")
 	r.do("grep -o 'age1.*' backup.key.new", 0, "^age1")
 
-	r.values["SUBJECT"] = newAddress()
-	for range 12 {
-		if _, err := send(r.urls[0], request{path: "/api/v1/auth/verify", address: r.values["SUBJECT"]}); err != nil {
-			r.t.Fatal(err)
-		}
-	}
-	r.do("sluice limits explain SUBJECT", 0, "last refused")
-	r.do("sluice limits reset SUBJECT", 0, "reset: anonymous")
-	r.write("settings.toml", "[limits.anonymous]\nlimit = 20\n")
-	r.do("sluice settings diff settings.toml", 0, "10 → 20")
+	refused := r.explainRefusal()
+	r.do("sluice limits reset SUBJECT", 0, "reset: ")
+	must(r.t, r.urls[0], refused, http.StatusOK)
+	r.write("settings.toml", "[limits.api_key]\nlimit = 200\n")
+	r.do("sluice settings diff settings.toml", 0, "100 → 200")
 	r.do("sluice settings apply settings.toml --yes", 0, "version 1 is in force")
 	r.do("sluice settings history", 0, `(?m)^1 `)
 	r.values["VERSION"] = "0"
@@ -338,23 +381,31 @@ func (r *runbook) sound() {
 	r.do("sluice cluster transfer-leader", 0, "leads")
 }
 
-// accounts runs what is about users and keys of them that have leaked.
-func (r *runbook) accounts() {
-	a := register(r.t, r.urls[1])
-	key := a.newKey(r.t, r.urls[1], 0, "triggers:read")
+// leakedKeys revokes one key, and then all.
+func (r *runbook) leakedKeys() {
+	const tryKey = `curl -s -o /dev/null -w '%{http_code}\n' -H "X-API-Key: $(cat leaked)" http://PUBLIC/api/v1/auth/me`
+	key, other := r.newKey(), r.newKey()
 	r.write("leaked", key.secret+"\n")
-	r.values["USER"], r.values["USERID"] = a.username, a.userID
-	out := r.do("sluice key show - <leaked", 0, "made .* by "+a.userID)
-	r.values["KEYID"], r.values["ORGID"] = r.first(`^id +(key_\w+)`, out), r.first(`organization +(org_\w+)`, out)
-	r.do("sluice audit --actor KEYID", 0, "")
-	r.values["CUSTOMER"] = a.organization
-	r.do("sluice limits free CUSTOMER", 0, "(?s)^customer "+a.userID+".*start again")
-	r.do("sluice user show USER", 0, "^"+a.userID)
-	r.do("sluice audit --actor USERID --since TIME", 0, "user.registered")
+	r.do(tryKey, 0, "^200\n$")
+	out := r.do("sluice key show - <leaked", 0, "^id +"+key.id)
+	r.values["KEYID"], r.values["ORGID"] = key.id, r.first(`organization +(org_\w+)`, out)
+	r.values["CUSTOMER"] = r.values["ORGID"]
+	r.do("sluice limits free CUSTOMER", 0, "(?s)^customer .*start again")
 	r.do("sluice key revoke KEYID --note 'found in a public repository'", 0, "revoked")
-	r.until(`curl -s -o /dev/null -w '%{http_code}\n' -H "X-API-Key: $(cat leaked)" http://PUBLIC/api/v1/auth/me`, 0, "^401\n$")
-	a.newKey(r.t, r.urls[1], 0, "triggers:read")
-	r.do("sluice key revoke --organization ORGID", 0, "1 keys revoked")
+	r.do("sluice audit --actor KEYID", 0, "")
+	r.do(tryKey, 0, "^401\n$")
+
+	r.write("leaked", other.secret+"\n")
+	r.do(tryKey, 0, "^200\n$")
+	r.do("sluice key revoke --organization ORGID", 0, "3 keys revoked")
+	r.do(tryKey, 0, "^401\n$")
+}
+
+// leakedPassword ends a user's session, and resets the password.
+func (r *runbook) leakedPassword() {
+	r.values["USER"] = r.newUser().username
+	r.values["USERID"] = r.first(`^(usr_\w+)`, r.do("sluice user show USER", 0, r.values["USER"]))
+	r.do("sluice audit --actor USERID --since TIME", 0, "session.created")
 	r.values["SESSIONID"] = r.first(`^(ses_\w+) `, r.do("sluice session list USER", 0, "^ses_"))
 	r.do("sluice session end SESSIONID", 0, "has ended")
 	r.do("sluice user set-password USER", 0, "")
@@ -367,28 +418,28 @@ func (r *runbook) backups() {
 	r.do("sluice backup by-hand.backup", 0, "not encrypted")
 	r.move(filepath.Join(r.work, "by-hand.backup"), filepath.Join(r.work, "nightly.backup"))
 	hash := r.first(`content hash (\w+)`, r.do("sluice backup verify nightly.backup", 0, "content hash"))
-	register(r.t, r.urls[2]) // after the backup
+	r.newKey() // after the backup
 	r.do("sluice backup before-restore.backup", 0, "not encrypted")
 
 	restore := "sluice restore nightly.backup"
 	r.do(restore, 1, "has users")
-	key := strings.TrimSpace(string(read(r.t, filepath.Join(r.dir, "key.secret"))))
-	fresh := startCluster(r.t, options{nodes: 1, variables: []string{"SLUICE_SECRETS__KEY=" + key}})
-	here := r.values["FILE"]
-	r.values["FILE"] = filepath.Join(fresh.dir, "node1.toml")
-	r.do(restore, 0, "now has what this backup holds")
-	r.do("sluice cluster contents", 0, "content hash "+hash)
-	fresh.stop()
+	fresh := *r
+	fresh.cluster = newInitCluster(r.t)
+	fresh.machine = fresh.initFolders(r.t, 1)[0]
+	writeExample(r.t, filepath.Join(fresh.machine, "key.secret"), string(read(r.t, filepath.Join(r.machine, "key.secret"))))
+	fresh.startFolder(r.t, fresh.machine)
+	fresh.waitReadyz(r.t, 1, 3*readyWithin)
+	fresh.do(restore, 0, "now has what this backup holds")
+	fresh.do("sluice cluster contents", 0, "content hash "+hash)
+	fresh.end(syscall.SIGTERM, 1)
 
-	r.values["FILE"] = here
 	r.values["CLUSTER"] = r.first(`\((clu_\w+)\)`, r.do(lookStatus, 0, ""))
 	r.do("sluice restore nightly.backup --force --yes-replace CLUSTER --revoke-sessions", 0, "now has what this backup holds")
 	if got := r.first(`content hash (\w+)`, r.do("sluice cluster contents", 0, "")); got == hash {
 		r.t.Error("the content hash is the backup's though sessions were ended")
 	}
 	// The events of both backups, of which the second came after the restored one.
-	r.do("sluice audit --since TIME --result success --limit 100000", 0, "(?s)cluster.backed_up.*user.registered.*cluster.backed_up")
-	r.until(lookStatus, 0, "3 of 3 voters answer")
+	r.do("sluice audit --since TIME --result success --limit 100000", 0, "(?s)cluster.backed_up.*api_key.created.*cluster.backed_up")
 }
 
 // secrets replaces all of them.
@@ -401,28 +452,36 @@ func (r *runbook) secrets() {
 	r.do("sluice cluster keyring list", 0, `(?m)^`+r.values["NEWKEY"]+` +yes .*3 of 3 +3 of 3$`)
 
 	r.do("(umask 077 && sluice secret new >key.secret.new)", 0, "^$")
-	r.do("cp -p /etc/sluice/key.secret /etc/sluice/previous.secret", 0, "^$")
-	r.do("mv key.secret.new /etc/sluice/key.secret", 0, "^$")
+	key := string(read(r.t, filepath.Join(r.work, "key.secret.new")))
 	for node := 1; node <= 3; node++ {
-		path := filepath.Join(r.dir, fmt.Sprintf("node%d.toml", node))
-		text := strings.Replace(string(read(r.t, path)), "key_file = \"key.secret\"", "key_file = \"key.secret\"\nprevious_key_file = \"previous.secret\"", 1)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			r.t.Fatal(err)
-		}
+		r.write("key.secret.new", key)
+		r.on(node).do("cp -p /etc/sluice/key.secret /etc/sluice/previous.secret", 0, "^$")
+		r.on(node).do("mv key.secret.new /etc/sluice/key.secret", 0, "^$")
 	}
+	r.addSetting("secrets", `previous_key_file = "previous.secret"`)
 	r.signal(syscall.SIGHUP, 1, 2, 3)
 	r.until("sluice secret status", 0, `(?s)(yes +\w{16} \w{16}\n.*){3}would seal under`)
 	r.do("sluice secret rotate", 0, "is needed until")
 	r.do("sluice secret status", 0, `(?s)(yes +\w{16} \w{16}\n.*){3}`)
 
 	r.do("(umask 077 && sluice secret new >cluster.secret.new)", 0, "^$")
-	r.signal(syscall.SIGTERM, 1, 2, 3)
-	r.ended(1, 2, 3)
-	r.do("mv cluster.secret.new /etc/sluice/cluster.secret", 0, "^$")
+	secret := string(read(r.t, filepath.Join(r.work, "cluster.secret.new")))
+	r.end(syscall.SIGTERM, 1, 2, 3)
 	for node := 1; node <= 3; node++ {
-		r.startNode(r.t, node)
+		r.write("cluster.secret.new", secret)
+		r.on(node).do("mv cluster.secret.new /etc/sluice/cluster.secret", 0, "^$")
 	}
-	r.until(lookStatus, 0, "3 of 3 voters answer, 1 more may fail")
+	r.start(1, 2, 3)
+}
+
+// addSetting adds a line to a section of every node's file.
+func (r *runbook) addSetting(section, line string) {
+	r.t.Helper()
+	for node := 1; node <= 3; node++ {
+		text := string(read(r.t, r.configFile(node)))
+		beginning := r.first(`(\[`+section+`\]\n.*\n)`, text) // nodeSetting expects the first line to stay first
+		writeExample(r.t, r.configFile(node), strings.Replace(text, beginning, beginning+line+"\n", 1))
+	}
 }
 
 func (r *runbook) move(from, to string) {
@@ -434,27 +493,20 @@ func (r *runbook) move(from, to string) {
 
 // nodes has one die and come back, and another take its place.
 func (r *runbook) nodes() {
-	r.signal(syscall.SIGKILL, 3)
+	r.end(syscall.SIGKILL, 3)
 	r.until(lookStatus, 1, `(?s)2 of 3 voters answer, 0 more may fail.*! nod_\w+ \(node3\): does not answer.*> node3`)
 	// A limit is explained though the node that was asked for its share is dead.
-	r.values["SUBJECT"] = newAddress()
-	for range 12 {
-		if _, err := send(r.urls[0], request{path: "/api/v1/auth/verify", address: r.values["SUBJECT"]}); err != nil {
-			r.t.Fatal(err)
-		}
-	}
-	r.do("sluice limits explain SUBJECT", 0, "last refused")
+	r.explainRefusal()
 	r.startNode(r.t, 3)
 	r.until(lookStatus, 0, "3 of 3 voters answer")
 
-	r.do("sluice cluster add", 0, `join = \[`)
-	r.join(r.t, 1)
-	r.until(lookStatus, 0, "4 of 4 voters answer")
-	r.signal(syscall.SIGKILL, 3)
-	r.ended(3)
+	r.end(syscall.SIGKILL, 3)
 	r.values["NODE"] = "node3"
 	r.do("sluice cluster remove NODE", 0, "(?s)is removed.*is lost until.*sluice limits restore")
+	r.do("sluice cluster add", 0, `join = \[`)
 	r.restoreShares()
+	r.on(3).do(moveDataAside, 0, "^$")
+	r.start(3)
 }
 
 // restoreShares follows the status's advice after shares were lost.
@@ -465,12 +517,11 @@ func (r *runbook) restoreShares() {
 	r.until(lookStatus, 0, "voters answer")
 }
 
-// majority loses it, and makes a cluster of the node that is left.
+// majority loses it, makes a cluster of the node that is left, and adds the other machines again.
 func (r *runbook) majority() {
-	r.signal(syscall.SIGKILL, 2, 4)
-	r.ended(2, 4)
+	call := request{path: "/orders", key: r.newKey().secret}
+	r.end(syscall.SIGKILL, 2, 3)
 	r.until(lookStatus, 1, "nobody leads; 1 of 3 voters answer, 0 more may fail")
-	r.values["ADMIN"] = nodeSetting(r.t, r.cluster, 1, "admin")
 	must(r.t, r.urls[0], request{method: "GET", path: "/readyz"}, http.StatusServiceUnavailable)
 	r.do(lookErrors, 0, `status="503"`)
 	r.do(lookReadiness, 0, `(?m)^\[-\] leader: `)
@@ -486,7 +537,15 @@ func (r *runbook) majority() {
 	r.do("chown -R -H --reference=/var/lib/sluice /var/lib/sluice", 0, "^$")
 	r.startNode(r.t, 1)
 	r.restoreShares()
-	r.do(lookStatus, 0, "1 of 1 voters answer")
+	r.restart(1)
+	r.until(lookStatus, 0, "1 of 1 voters answer")
 	r.do("sluice backup recovered.backup", 0, "not encrypted")
 	r.do("sluice cluster add", 0, `join = \["`+regexp.QuoteMeta(nodeSetting(r.t, r.cluster, 1, "peer"))+`"\]`)
+	r.on(2).do(moveDataAside, 0, "^$")
+	r.on(3).do(moveDataAside, 0, "^$")
+	r.start(2, 3)
+	r.voters(1, 3)
+	for _, url := range r.urls {
+		must(r.t, url, call, http.StatusOK)
+	}
 }

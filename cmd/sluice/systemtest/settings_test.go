@@ -18,7 +18,7 @@ import (
 // refused runs a command of an operator that is to fail, and gives its exit code and standard error.
 func (c *cluster) refused(t *testing.T, node int, args ...string) (code int, stderr string) {
 	t.Helper()
-	cmd := exec.Command(binary, append(args, "--config", filepath.Join(c.dir, fmt.Sprintf("node%d.toml", node)))...)
+	cmd := exec.Command(binary, append(args, "--config", c.configFile(node))...)
 	cmd.Env = cleanEnvironment()
 	var out bytes.Buffer
 	cmd.Stderr = &out
