@@ -44,10 +44,8 @@ func TestManual_ExampleRuns(t *testing.T) {
 	must(0, os.Symlink(must(filepath.Abs("../../..")), filepath.Join(dir, "../sluice")))
 	must(0, os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module shop\ngo 1.24\n"), 0o600))
 	must(0, os.WriteFile(filepath.Join(dir, "main.go"), fmt.Appendf(nil, exampleProgram, blocks("go")), 0o600))
-	must(clientOf(dev.nodes...).Verify(t.Context(), KeyCheck{Credential: newKey(t, KeyCreation{Owner: "cus_1"}).Key, Route: "events", Method: "GET"}))
-	service := newKey(t, KeyCreation{Scopes: []string{"tokens:introspect", "limits:check", "api-keys:manage", "organizations:read"}})
-	cmd := exec.Command("sh", "-ec", blocks("sh")+"go run . "+dev.nodes[0])
-	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "GOPROXY=off", "SERVICE_KEY="+service.Key), os.Stderr
+	cmd := exec.Command(must(filepath.Abs("../run-example")), dev.dir+"/../sluice", "sh", "-ec", blocks("sh")+`go run . "$0"`)
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "GOPROXY=off"), os.Stderr
 	out, err := cmd.Output()
 	equal(t, "output", list{string(out), err}, list{"pro\n2 of 5\ncus_2\n401\nstarted\nstarted\n429\n400\n", nil})
 }

@@ -5,18 +5,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { dev, newKey, sluice, startSelling } from "./cluster.ts";
+import { dev } from "./cluster.ts";
 
 const root = join(import.meta.dirname, "..");
 
 test("the packed package installs, has its types, and runs the examples of docs/protect/from-code.md", async (t) => {
   const cwd = mkdtempSync(join(tmpdir(), "sluice-client-"));
   t.after(() => rmSync(cwd, { recursive: true }));
-  const service = await newKey({ scopes: ["tokens:introspect", "limits:check", "api-keys:manage", "organizations:read", "events:read"] });
-  startSelling();
-  await sluice.verify({ credential: (await newKey({ owner: "cus_1" })).key, route: "events", method: "GET" });
-  const env = { ...process.env, SERVICE_KEY: service.key };
-  const run = async (program: string, ...args: string[]) => (await promisify(execFile)(program, args, { cwd, env })).stdout.trim();
+  const run = async (program: string, ...args: string[]) => (await promisify(execFile)(program, args, { cwd })).stdout.trim();
   const write = (name: string, text: string) => writeFileSync(join(cwd, name), text);
 
   write("package.json", "{}");
@@ -48,6 +44,6 @@ test("the packed package installs, has its types, and runs the examples of docs/
       server.close().closeAllConnections();
     });`);
   await run(join(root, "node_modules/.bin/tsc"), "--module", "nodenext", "--lib", "es2023", "--strict", "--skipLibCheck", "example.mts");
-  const lines = (await run("node", "example.mjs", ...dev.nodes)).split("\n");
+  const lines = (await run(join(root, "../run-example"), join(dev.dir, "../sluice"), "node", "example.mjs")).split("\n");
   assert.equal(lines.join(), "pro,2 of 5,cus_2,cus_2,started,started,429,ok,ok,ok,ok,ok,429,401,400,503,unknown");
 });
