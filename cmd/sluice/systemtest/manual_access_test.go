@@ -112,3 +112,18 @@ func TestManual_Secure_Long(t *testing.T) {
 		shownCommand{page, "SLUICE_ADMIN__TOKEN=$(cat /etc/sluice/pipeline.tokens) sluice settings apply settings.toml --yes\n", "… version 1 is in force"},
 	))
 }
+
+// TestManual_Gateway_Long follows gateway.md with the application as the model's provider, which must get the seller's key.
+func TestManual_Gateway_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const page = "docs/protect/gateway.md"
+	commands := commandsWithMocks(t, page, map[string]string{"chown sluice": "chown $UID", "https://api.openai.com": "http://127.0.0.1:9000"})
+	liveRoute := commands[commandWith(t, commands, "upstream_headers")]
+	liveRoute.command = strings.ReplaceAll(liveRoute.command, "/etc/sluice/node.toml", "settings.toml")
+	startReadersNode(t).follow(t, append(commands,
+		liveRoute,
+		shownCommand{page, "sluice settings apply settings.toml --yes\n", ""},
+		shownCommand{page, `curl -s -X POST localhost:8080/v1/chat/completions -H "Authorization: Bearer $KEY"` + "\n", "… Authorization: Bearer YOUR-KEY …"},
+	))
+}

@@ -35,6 +35,7 @@ var claims = []claim{
 	{"docs/protect/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
 	{"docs/operate/install.md", "sh", "deploy/check/containers", 6},
 	{"docs/identify/accounts.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
+	{"docs/protect/gateway.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
 	{"docs/operate/secure.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
 	{"docs/identify/issuers.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
 	{"docs/operate/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
