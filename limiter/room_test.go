@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // tenantCluster is three nodes with files and room for 4,096 buckets, at the level at which packets name tenants. It runs in a
@@ -99,7 +101,8 @@ func (c *tenantCluster) wantAdmitted(node int, tenant Tenant, rl Rule, key strin
 }
 
 // Whatever other tenants send, a tenant and an address under the same policy get their whole limit, also across a restart.
-func TestRoom_OnlyFloodersSuffer(t *testing.T) {
+func TestRoom_OnlyFloodersSuffer_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const month, victim = 2_678_400, 100
 	mixed := func(i int) Rule { return ruleOf(Algorithm(1+i%3), 30, month-int64(i)) }

@@ -7,12 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node/nodetest"
 )
 
 // A clock that is hours ahead for a moment makes the node unready for as long, and leaves nothing behind: not on a follower, on the
 // leader or on a single node, and not after a restart.
-func TestClock_AheadForAMoment(t *testing.T) {
+func TestClock_AheadForAMoment_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, tt := range []struct {
 		name  string

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 )
@@ -62,7 +63,8 @@ func child(dir string) error {
 }
 
 // A killed process loses nothing that it applied, and the index that it finds says exactly what is in the state.
-func TestKill_IndexAndStateStayTogether(t *testing.T) {
+func TestKill_IndexAndStateStayTogether_Long(t *testing.T) {
+	longtest.Skip(t)
 	// Not parallel: until the child runs, it shares the open files of this process, and so the locks of other tests' databases.
 	if testing.Short() {
 		t.Skip("starts and kills processes")

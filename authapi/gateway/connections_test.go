@@ -18,6 +18,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/limiter/longtest"
 )
 
 // TestConnections_IdleOnesAreWatched has an upstream that spoils an idle connection. The gateway closes that connection, so
@@ -146,9 +147,10 @@ func (c *endNoting) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestConnections_IdleTLSEndsWithAnAlert waits until an idle connection is closed. crypto/tls returns io.EOF with or without
+// TestConnections_IdleTLSEndsWithAnAlert_Long waits until an idle connection is closed. crypto/tls returns io.EOF with or without
 // close_notify, but without it only after the TCP connection has ended.
-func TestConnections_IdleTLSEndsWithAnAlert(t *testing.T) {
+func TestConnections_IdleTLSEndsWithAnAlert_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	certified := httptest.NewTLSServer(nil) // only its certificate is used
 	certified.Close()

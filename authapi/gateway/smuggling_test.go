@@ -17,6 +17,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest"
+	"sluice/limiter/longtest"
 )
 
 // statuses sends bytes and lists the statuses of all answers until the connection ends, "-" for none.
@@ -50,7 +51,8 @@ func statuses(t *testing.T, addr, raw string) string {
 	return strings.Join(list, " ")
 }
 
-func TestSmuggling_Alone(t *testing.T) {
+func TestSmuggling_Alone_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) {
 		c.ReadTimeout, c.IdleTimeout = time.Second, time.Second

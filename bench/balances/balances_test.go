@@ -6,10 +6,13 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
-// TestTrials_FindFlaws shows that the checks can fail. The system tests run the trials at a real cluster.
-func TestTrials_FindFlaws(t *testing.T) {
+// TestTrials_FindFlaws_Long shows that the checks can fail. The system tests run the trials at a real cluster.
+func TestTrials_FindFlaws_Long(t *testing.T) {
+	longtest.Skip(t)
 	var all sync.WaitGroup // the cases mostly wait, so all run at once
 	for _, c := range []struct{ trial, flaw, fails string }{
 		{"spend", "", ""},

@@ -38,9 +38,10 @@ func TestRoster_SilentNodeLosesItsShareAndGetsItBack_Long(t *testing.T) {
 	}
 }
 
-// TestRoster_DeadAfter holds dead_after: windows that begin so long after a death, of a follower and of the leader, are
+// TestRoster_DeadAfter_Long holds dead_after: windows that begin so long after a death, of a follower and of the leader, are
 // shared out without the dead node.
-func TestRoster_DeadAfter(t *testing.T) {
+func TestRoster_DeadAfter_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	const lease = nodetest.ShortLease + time.Second
 	const deadAfter = lease + 12*time.Second // gossip needs some of these seconds to declare a node dead

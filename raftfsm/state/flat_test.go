@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
 )
 
@@ -81,10 +82,19 @@ func TestUnmarshal_FlatRecordsAreAsByReflection(t *testing.T) {
 	t.Parallel()
 	for _, data := range encodings(t) {
 		for _, record := range flatRecords() {
+			same(t, record, bytes.Clone(data))
+		}
+	}
+}
+
+func TestUnmarshal_CutRecordsAreAsByReflection_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	for _, data := range encodings(t) {
+		for _, record := range flatRecords() {
 			for end := range data {
 				same(t, record, bytes.Clone(data[:end]))
 			}
-			same(t, record, bytes.Clone(data))
 		}
 	}
 }

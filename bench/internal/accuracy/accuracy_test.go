@@ -207,7 +207,8 @@ func TestAccuracy_EveryPattern_Long(t *testing.T) {
 	}
 }
 
-func TestAccuracy_FindsFaults(t *testing.T) {
+func TestAccuracy_FindsFaults_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name         string

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/bench/internal/accuracy"
+	"sluice/limiter/longtest"
 )
 
 // spans makes samples of one outcome from pairs of the milliseconds at which they were sent and answered.
@@ -125,7 +126,8 @@ func TestCheck_TokensAgainstAnExactBucket(t *testing.T) {
 	}
 }
 
-func TestAccuracy_TokenBucket(t *testing.T) {
+func TestAccuracy_TokenBucket_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	for _, test := range []struct {
 		name         string

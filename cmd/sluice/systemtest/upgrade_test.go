@@ -124,8 +124,14 @@ func unpack(t *testing.T, r io.Reader, dir string) {
 	}
 }
 
-// TestUpgrade_DataOfReleases opens what each release left behind.
-func TestUpgrade_DataOfReleases(t *testing.T) {
+func TestUpgrade_DataOfThePreviousRelease(t *testing.T) {
+	t.Parallel()
+	openArchive(t, filepath.Join(releases, previousCommit(t)[:7]+".tar.gz"))
+}
+
+// TestUpgrade_DataOfReleases_Long opens what each release left behind.
+func TestUpgrade_DataOfReleases_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	archives, err := filepath.Glob(filepath.Join(releases, "*.tar.gz"))
 	if err != nil || len(archives) == 0 {
@@ -134,89 +140,94 @@ func TestUpgrade_DataOfReleases(t *testing.T) {
 	for _, path := range archives {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".tar.gz"), func(t *testing.T) {
 			t.Parallel()
-			file, err := os.Open(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer file.Close()
-			unzipped, err := gzip.NewReader(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			c := &cluster{dir: t.TempDir(), cmd: new(exec.Cmd)}
-			unpack(t, unzipped, c.dir)
-			var keys struct {
-				Live    string `json:"live_key"`
-				Revoked string `json:"revoked_key"`
-				Child   string `json:"child_key"` // made by the revoked one; "": none
-
-				Others []string    `json:"other_keys"`
-				Sold   *soldData   `json:"sold"`   // nil below level 5
-				Level6 *level6Data `json:"level6"` // nil below level 6
-			}
-			text, err := os.ReadFile(strings.TrimSuffix(path, ".tar.gz") + ".json")
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := json.Unmarshal(text, &keys); err != nil {
-				t.Fatal(err)
-			}
-			c.startElsewhere(t)
-			c.waitReadyz(t, 1, readyWithin)
-			login := request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: map[string]any{"username": "ada", "password": "seven lamps by the tide"}}
-			token := must(t, c.urls[0], login, http.StatusOK).field(t, "token")
-			res := must(t, c.urls[0], request{path: "/api/v1/auth/me", token: token, address: newAddress()}, http.StatusOK)
-			if got := res.header.Get("X-RateLimit-Limit"); got != "77" {
-				t.Errorf("limit %q, want the 77 of the live settings", got)
-			}
-			must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
-			must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Revoked, address: newAddress()}, http.StatusUnauthorized)
-			if keys.Child != "" { // it was good then, and stays so
-				must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Child, address: newAddress()}, http.StatusOK)
-			}
-			if keys.Sold != nil {
-				keys.Sold.check(t, c.urls[0], token, 37)
-			}
-			othersWork := func() {
-				t.Helper()
-				for _, key := range keys.Others {
-					must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: key, address: newAddress()}, http.StatusOK)
-				}
-				if keys.Level6 != nil {
-					keys.Level6.check(t, c)
-				}
-			}
-			othersWork()
-			if keys.Level6 != nil {
-				keys.Level6.checkOnce(t, c)
-			}
-			register(t, c.urls[0])
-
-			before := c.status(t, 1).Level
-			if keys.Sold == nil {
-				c.operate(t, 1, "policy", "apply", level5Settings(t), "--yes")
-			} else {
-				if err := raiseLevel(t, c.embed(t, 1)); err != nil {
-					t.Fatal(err)
-				}
-				keys.Sold.check(t, c.urls[0], token, 38)
-			}
-			if after := c.status(t, 1).Level; before >= state.Level || after != state.Level {
-				t.Errorf("the level went from %d to %d, want it to rise to %d", before, after, state.Level)
-			}
-			othersWork()
-			if len(keys.Others) == 0 {
-				return // these archives have no backup and no export
-			}
-			c.operate(t, 1, "import", filepath.Join(c.dir, "export.ndjson"), "--dry-run")
-			c.operate(t, 1, "key", "revoke", keys.Live)
-			must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusUnauthorized)
-			c.operate(t, 1, "restore", filepath.Join(c.dir, "state.backup"), "--force", "--yes-replace", c.status(t, 1).ClusterID)
-			c.waitReadyz(t, 1, readyWithin)
-			must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
-			othersWork()
+			openArchive(t, path)
 		})
 	}
+}
+
+// openArchive starts a node on a release's data, raises its level, and restores its backup.
+func openArchive(t *testing.T, path string) {
+	file, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	unzipped, err := gzip.NewReader(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &cluster{dir: t.TempDir(), cmd: new(exec.Cmd)}
+	unpack(t, unzipped, c.dir)
+	var keys struct {
+		Live    string `json:"live_key"`
+		Revoked string `json:"revoked_key"`
+		Child   string `json:"child_key"` // made by the revoked one; "": none
+
+		Others []string    `json:"other_keys"`
+		Sold   *soldData   `json:"sold"`   // nil below level 5
+		Level6 *level6Data `json:"level6"` // nil below level 6
+	}
+	text, err := os.ReadFile(strings.TrimSuffix(path, ".tar.gz") + ".json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(text, &keys); err != nil {
+		t.Fatal(err)
+	}
+	c.startElsewhere(t)
+	c.waitReadyz(t, 1, readyWithin)
+	login := request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: map[string]any{"username": "ada", "password": "seven lamps by the tide"}}
+	token := must(t, c.urls[0], login, http.StatusOK).field(t, "token")
+	res := must(t, c.urls[0], request{path: "/api/v1/auth/me", token: token, address: newAddress()}, http.StatusOK)
+	if got := res.header.Get("X-RateLimit-Limit"); got != "77" {
+		t.Errorf("limit %q, want the 77 of the live settings", got)
+	}
+	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
+	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Revoked, address: newAddress()}, http.StatusUnauthorized)
+	if keys.Child != "" { // it was good then, and stays so
+		must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Child, address: newAddress()}, http.StatusOK)
+	}
+	if keys.Sold != nil {
+		keys.Sold.check(t, c.urls[0], token, 37)
+	}
+	othersWork := func() {
+		t.Helper()
+		for _, key := range keys.Others {
+			must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: key, address: newAddress()}, http.StatusOK)
+		}
+		if keys.Level6 != nil {
+			keys.Level6.check(t, c)
+		}
+	}
+	othersWork()
+	if keys.Level6 != nil {
+		keys.Level6.checkOnce(t, c)
+	}
+	register(t, c.urls[0])
+
+	before := c.status(t, 1).Level
+	if keys.Sold == nil {
+		c.operate(t, 1, "policy", "apply", level5Settings(t), "--yes")
+	} else {
+		if err := raiseLevel(t, c.embed(t, 1)); err != nil {
+			t.Fatal(err)
+		}
+		keys.Sold.check(t, c.urls[0], token, 38)
+	}
+	if after := c.status(t, 1).Level; before >= state.Level || after != state.Level {
+		t.Errorf("the level went from %d to %d, want it to rise to %d", before, after, state.Level)
+	}
+	othersWork()
+	if len(keys.Others) == 0 {
+		return // these archives have no backup and no export
+	}
+	c.operate(t, 1, "import", filepath.Join(c.dir, "export.ndjson"), "--dry-run")
+	c.operate(t, 1, "key", "revoke", keys.Live)
+	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusUnauthorized)
+	c.operate(t, 1, "restore", filepath.Join(c.dir, "state.backup"), "--force", "--yes-replace", c.status(t, 1).ClusterID)
+	c.waitReadyz(t, 1, readyWithin)
+	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
+	othersWork()
 }
 
 // soldData names what a release has sold to the owner cus_42.

@@ -109,7 +109,8 @@ func TestBalances_OnThreeNodes_Long(t *testing.T) {
 }
 
 // A single node has no peer that confirms its clock.
-func TestHold_ExpiresOnANodeThatHasJustStarted(t *testing.T) {
+func TestHold_ExpiresOnANodeThatHasJustStarted_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	type object = map[string]any
 	s := &seller{t: t, Cluster: nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {

@@ -211,7 +211,8 @@ func TestSecretsKey_RotatedInARunningCluster_Long(t *testing.T) {
 }
 
 // While the key is replaced, a node with the old one alone is refused, and one with the new one alone waits until that is all it needs.
-func TestSecretsKey_JoinDuringARotation(t *testing.T) {
+func TestSecretsKey_JoinDuringARotation_Long(t *testing.T) {
+	longtest.Skip(t)
 	t.Parallel()
 	var ahead atomic.Int64
 	clock := func(int) func() time.Time {
