@@ -76,7 +76,6 @@ func TestManual_Accounts_Long(t *testing.T) {
 		"https://login.example.com": provider.URL,
 		"https://auth.example.com":  public,
 		"CLIENT-ID":                 idp.ClientID,
-		"install -o sluice":         "install",
 	})
 	prepare := []shownCommand{
 		{page, "sluice key create first\n", ""},
@@ -101,12 +100,12 @@ func TestManual_Accounts_Long(t *testing.T) {
 	startReadersNode(t).follow(t, slices.Concat(prepare, commands[:added], signIn, commands[added:], afterwards))
 }
 
-// TestManual_Secure_Long follows secure.md with the test's user as the node's user. The page's token must then be able to apply settings.
+// TestManual_Secure_Long follows secure.md. The page's token must then be able to apply settings.
 func TestManual_Secure_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const page = "docs/operate/secure.md"
-	commands := commandsWithMocks(t, page, map[string]string{"chown sluice": "chown $UID"})
+	commands := commandsWithMocks(t, page, nil)
 	startReadersNode(t).follow(t, append(commands,
 		shownCommand{page, "echo 'limits.api_key.limit = 7' >settings.toml\n", ""},
 		shownCommand{page, "SLUICE_ADMIN__TOKEN=$(cat /etc/sluice/pipeline.tokens) sluice settings apply settings.toml --yes\n", "… version 1 is in force"},
@@ -118,7 +117,8 @@ func TestManual_Gateway_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const page = "docs/protect/gateway.md"
-	commands := commandsWithMocks(t, page, map[string]string{"chown sluice": "chown $UID", "https://api.openai.com": "http://127.0.0.1:9000"})
+	commands := commandsWithMocks(t, page, map[string]string{"https://api.openai.com": "http://127.0.0.1:9000"})
+	commands = slices.Insert(commands, 0, shownCommand{page, "echo 'Authorization: Bearer YOUR-KEY' >model.headers\n", ""})
 	liveRoute := commands[commandWith(t, commands, "upstream_headers")]
 	liveRoute.command = strings.ReplaceAll(liveRoute.command, "/etc/sluice/node.toml", "settings.toml")
 	startReadersNode(t).follow(t, append(commands,

@@ -42,14 +42,14 @@ func startReadersNode(t *testing.T, variables ...string) readersNode {
 	return readersNode{c, application.Listener.Addr().String()}
 }
 
-// follow runs a page's commands as the operator on the node's machine.
+// follow runs a page's commands as the operator on the node's machine. The test's user stands for the user sluice.
 func (n readersNode) follow(t *testing.T, commands []shownCommand) {
 	t.Helper()
 	local := []shownCommand{{command: "export SLUICE_ADMIN__LISTEN=127.0.0.1:7102\n"}}
 	grpc := loopbackAt(n.initPeerPort(1) + 3)
-	toFreePorts := strings.NewReplacer("127.0.0.1:9000", n.application, "127.0.0.1:7103", grpc)
+	toLocal := strings.NewReplacer("127.0.0.1:9000", n.application, "127.0.0.1:7103", grpc, "chown sluice", "chown $UID", "install -o sluice", "install")
 	for _, s := range commands {
-		local = append(local, shownCommand{s.place, toFreePorts.Replace(s.command), toFreePorts.Replace(s.output)})
+		local = append(local, shownCommand{s.place, toLocal.Replace(s.command), toLocal.Replace(s.output)})
 	}
 	runCommands(t, n.cluster, local)
 }

@@ -76,7 +76,7 @@ type runbook struct {
 func startRunbook(t *testing.T) *runbook {
 	t.Helper()
 	r := &runbook{control: control{startInitCluster(t, 3), t}, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool)}
-	r.values = map[string]string{"PUBLIC": strings.TrimPrefix(r.urls[0], "http://"), "NAME": "sluice", "TIME": "1h"}
+	r.values = map[string]string{"NAME": "sluice", "TIME": "1h"}
 	r.machine = r.folder(1)
 	return r
 }
@@ -111,7 +111,9 @@ func (r *runbook) fill(line string) string {
 		}
 		return value
 	})
-	return strings.NewReplacer("/etc/sluice", r.machine, "/var/lib/sluice", r.machine+"/data", "127.0.0.1:7102", r.admin()).Replace(filled)
+	return strings.NewReplacer(
+		"/etc/sluice", r.machine, "/var/lib/sluice", r.machine+"/data", "127.0.0.1:7102", r.admin(), "http://127.0.0.1:8080", r.urls[0],
+	).Replace(filled)
 }
 
 // try runs a line, whatever comes of it.
@@ -383,7 +385,7 @@ func (r *runbook) sound() {
 
 // leakedKeys revokes one key, and then all.
 func (r *runbook) leakedKeys() {
-	const tryKey = `curl -s -o /dev/null -w '%{http_code}\n' -H "X-API-Key: $(cat leaked)" http://PUBLIC/api/v1/auth/me`
+	const tryKey = `curl -s -o /dev/null -w '%{http_code}\n' -H "X-API-Key: $(cat leaked)" http://127.0.0.1:8080/api/v1/auth/me`
 	key, other := r.newKey(), r.newKey()
 	r.write("leaked", key.secret+"\n")
 	r.do(tryKey, 0, "^200\n$")
