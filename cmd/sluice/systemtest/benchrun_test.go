@@ -79,9 +79,10 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 	if s := mixed.Steps[1]; s.Requests+s.Unsent != 100 || s.Scenarios[0].Requests <= s.Scenarios[2].Requests {
 		t.Errorf("mixed: %d requests and %d unsent of 100, by scenario %+v", s.Requests, s.Unsent, s.Scenarios)
 	}
-	refused := run("verify-key", "--limit", "3", "--window", "60", "--rate", "100")
-	if s := refused.Steps[0]; s.Refused == 0 || s.Admitted > 15 || s.AdmissibleRate == nil || *s.AdmissibleRate != 0.25 || s.Limit != 3 || s.Window != 60 {
-		t.Errorf("five keys with three a minute: %d admitted, %d refused, told %d in %d s", s.Admitted, s.Refused, s.Limit, s.Window)
+	// Before it measures, the bench sends up to 17 requests, most with random keys. The keys' limits must outlast those.
+	refused := run("verify-key", "--limit", "6", "--window", "60", "--rate", "100")
+	if s := refused.Steps[0]; s.Refused == 0 || s.Admitted > 30 || s.AdmissibleRate == nil || *s.AdmissibleRate != 0.5 || s.Limit != 6 || s.Window != 60 {
+		t.Errorf("five keys with six a minute: %d admitted, %d refused, told %d in %d s", s.Admitted, s.Refused, s.Limit, s.Window)
 	}
 	// No answer comes within a microsecond, whatever the rate.
 	found := run("verify-key", "--find-max", "--p99", "1us", "--rate", "4")
