@@ -95,7 +95,9 @@ func (r *runbook) contents() {
 	r.on(2).do("sluice cluster remove NODE", 0, "")
 	r.ended(2)
 	r.on(2).do(moveDataAside, 0, "^$")
-	read(r.t, filepath.Join(r.folder(2), "data.old", "state", "CURRENT"))
+	if kept, err := filepath.Glob(filepath.Join(r.folder(2), "data.*", "state", "CURRENT")); err != nil || len(kept) != 1 {
+		r.t.Errorf("want the old state beside the data directory, got %q, %v", kept, err)
+	}
 	r.start(2)
 	must(r.t, r.urls[1], revoked, http.StatusUnauthorized)
 }

@@ -163,7 +163,7 @@ const (
 	lookReadiness = "curl -s 'http://127.0.0.1:7102/readyz?verbose'"
 	lookErrors    = `curl -s http://127.0.0.1:7102/metrics | grep -E '^sluice_http_requests_total.*status="50[03]"'` // for when there are some
 	lookStatus    = "sluice cluster status"
-	moveDataAside = `mv "$(realpath /var/lib/sluice)" /var/lib/sluice.old`
+	moveDataAside = `mv "$(realpath /var/lib/sluice)" "/var/lib/sluice.$(date +%s)"`
 )
 
 // looks runs what only looks at a sound node. Each metric that the runbook or an alert names must have a sample.
@@ -372,7 +372,7 @@ func (r *runbook) sound() {
 	r.do("grep -o 'age1.*' backup.key.new", 0, "^age1")
 
 	refused := r.explainRefusal()
-	r.do("sluice limits reset SUBJECT", 0, "reset: ")
+	r.do("sluice limits reset SUBJECT", 0, "reset: api_key")
 	must(r.t, r.urls[0], refused, http.StatusOK)
 	r.write("settings.toml", "[limits.api_key]\nlimit = 200\n")
 	r.do("sluice settings diff settings.toml", 0, "100 → 200")
@@ -389,10 +389,10 @@ func (r *runbook) leakedKeys() {
 	key, other := r.newKey(), r.newKey()
 	r.write("leaked", key.secret+"\n")
 	r.do(tryKey, 0, "^200\n$")
-	out := r.do("sluice key show - <leaked", 0, "^id +"+key.id)
+	out := r.do("sluice key show - <leaked", 0, "(?s)^id +"+key.id+".*made [^\n]* by operator")
 	r.values["KEYID"], r.values["ORGID"] = key.id, r.first(`organization +(org_\w+)`, out)
 	r.values["CUSTOMER"] = r.values["ORGID"]
-	r.do("sluice limits free CUSTOMER", 0, "(?s)^customer .*start again")
+	r.do("sluice limits free CUSTOMER", 0, "(?s)^customer "+r.values["ORGID"]+".*start again")
 	r.do("sluice key revoke KEYID --note 'found in a public repository'", 0, "revoked")
 	r.do("sluice audit --actor KEYID", 0, "")
 	r.do(tryKey, 0, "^401\n$")
