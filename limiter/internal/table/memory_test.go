@@ -291,6 +291,7 @@ func BenchmarkMemory(b *testing.B) {
 					f.now.Mono += 1_234_567_891
 					f.spend(b, buckets)
 				}
+				f.rest() // as a node would long before the last report, by which time some buckets have refilled
 				f.hear(buckets)
 				heap, mapped := f.footprint(b, before, buckets)
 				b.ReportMetric(heap, "heap_B/bucket")
