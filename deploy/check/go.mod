@@ -3,7 +3,7 @@ module sluice/deploy/check
 go 1.26.8
 
 require (
-	github.com/envoyproxy/go-control-plane/envoy v1.40.0
+	github.com/envoyproxy/go-control-plane/envoy v1.40.1-0.20261014170222-9c4befd3c419
 	github.com/moby/buildkit v0.34.2
 	google.golang.org/protobuf v1.36.12
 	k8s.io/api v0.37.2
