@@ -38,6 +38,8 @@ type Route struct {
 	// The fields below apply only to routes with upstreams, and zero means the default.
 	Upstream  string
 	Upstreams []string
+	// Sticky sends all requests of a caller to the same one of Upstreams, from every node.
+	Sticky bool
 	// UpstreamCA verifies the certificates of https upstreams; nil: the system's roots.
 	UpstreamCA *x509.CertPool
 	// StripPrefix removes PathPrefix before the upstream sees the path.

@@ -36,6 +36,7 @@ type Entry struct {
 	Upstream    string   `toml:"upstream" level:"1"`
 	Upstreams   []string `toml:"upstreams" level:"1"` // several in place of one, in turn
 
+	Sticky         bool              `toml:"sticky" level:"8"`           // each caller stays with one of Upstreams
 	UpstreamCAFile string            `toml:"upstream_ca_file" level:"1"` // PEM; "": the system's
 	StripPrefix    bool              `toml:"strip_prefix" level:"1"`
 	PreserveHost   bool              `toml:"preserve_host" level:"1"` // the client's Host goes to upstreams
@@ -169,7 +170,7 @@ func API(list []Entry) []authapi.Route {
 	for _, r := range list {
 		route := authapi.Route{
 			Name: r.Name, Host: r.Host, PathPrefix: r.Path, CaseSensitive: r.CaseSensitive, Upstream: r.Upstream, Upstreams: slices.Clone(r.Upstreams), StripPrefix: r.StripPrefix,
-			Credentials: slices.Clone(r.Credentials), Cookies: r.Cookies, PreserveHost: r.PreserveHost,
+			Credentials: slices.Clone(r.Credentials), Cookies: r.Cookies, PreserveHost: r.PreserveHost, Sticky: r.Sticky,
 			ConnectTimeout: time.Duration(r.ConnectTimeout), Timeout: time.Duration(r.Timeout), IdleTimeout: time.Duration(r.IdleTimeout),
 			MaxBodyBytes: r.MaxBodyBytes, MaxAnswerBytes: r.MaxAnswerBytes, MaxRequests: r.MaxRequests, Retries: r.Retries,
 			MaxFails: r.MaxFails, EjectTime: time.Duration(r.EjectTime),
@@ -230,7 +231,7 @@ func Values(list []Entry) (values []tomlfile.Value) {
 		l.Always("path")
 		l.If(r.AnonymousLimit.IsSet(), "anonymous_limit.limit", "anonymous_limit.window")
 		l.IfSet("exact", "case_sensitive", "host", "upstream", "upstream_ca_file", "upstream_headers", "errors", "tag_header", "tag_field",
-			"include_usage", "credentials", "cookies", "preserve_host", "upstreams")
+			"include_usage", "credentials", "cookies", "preserve_host", "sticky", "upstreams")
 		l.If(r.gateway(), "strip_prefix", "timeout", "max_body_bytes", "max_answer_bytes", "connect_timeout", "idle_timeout",
 			"max_requests", "retries", "max_fails", "eject_time")
 		l.If(r.WebSocket, "websocket", "websocket_idle_timeout", "max_websockets")

@@ -70,6 +70,7 @@ upstreams = ["https://a:1/v1", "https://b"]
 upstream_ca_file = "ca.pem"
 strip_prefix = true
 preserve_host = true
+sticky = true
 credentials = ["x-api-key"]
 connect_timeout = "1s"
 timeout = "2s"
@@ -112,7 +113,7 @@ rules = [{ methods = ["*"], anonymous = true }]
 	got[0].UpstreamCA = nil
 	want := []authapi.Route{{
 		Name: "all", PathPrefix: "/all", Upstreams: []string{"https://a:1/v1", "https://b"}, StripPrefix: true,
-		Credentials: []string{"x-api-key"}, PreserveHost: true,
+		Credentials: []string{"x-api-key"}, PreserveHost: true, Sticky: true,
 		ConnectTimeout: time.Second, Timeout: 2 * time.Second, IdleTimeout: 3 * time.Second, MaxBodyBytes: 4, MaxAnswerBytes: 5, MaxRequests: 6,
 		Retries: -1, MaxFails: 7, EjectTime: 8 * time.Second, WebSocket: true, WebSocketIdleTimeout: 9 * time.Second, MaxWebSockets: 10,
 		CORS: &authapi.RouteCORS{
