@@ -16,7 +16,7 @@ func (s *Server) SetDraining() { s.draining.Store(true) }
 // checks returns the node's health checks together with the server's. ready is true if no check has failed.
 func (s *Server) checks() (list []HealthCheck, ready bool) {
 	list = s.cfg.Cluster.Health()
-	if s.draining.Load() {
+	if s.draining.Load() || s.shutDown.Load() {
 		list = append(list[:len(list):len(list)], HealthCheck{Name: "draining", Err: errDraining})
 	}
 	if check, ok := s.ProxyCheck(); ok {

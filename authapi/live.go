@@ -49,7 +49,7 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 
 // use puts next into force.
 func (s *Server) use(next *policy.Set) {
-	if !s.draining.Load() { // otherwise Shutdown has run or is about to
+	if !s.shutDown.Load() { // otherwise nothing would close them
 		s.shadows.Start(next)
 	}
 	proxies, retire := s.gateway.Configure(next)
@@ -99,7 +99,7 @@ func (s *Server) SetOAuth(cfg OAuthConfig) error {
 	if err := s.providers.Configure(cfg); err != nil {
 		return err
 	}
-	if s.draining.Load() {
+	if s.shutDown.Load() {
 		s.providers.Close() // Shutdown may have run already
 	}
 	return nil

@@ -60,7 +60,8 @@ type Server struct {
 	explain       *explain.Service
 
 	http, gubernator *fasthttp.Server
-	draining         atomic.Bool
+	draining         atomic.Bool        // /readyz fails
+	shutDown         atomic.Bool        // Shutdown has been called
 	liveMu           sync.Mutex         // held while settings change
 	stop             context.CancelFunc // ends the workers
 	workers          sync.WaitGroup
@@ -114,11 +115,30 @@ func (s *Server) Serve(ln net.Listener) error {
 	return nil
 }
 
-// Shutdown closes the listener, idle connections and WebSockets, waits for the requests in flight until ctx ends, and stops the
-// workers. It is safe to call more than once.
+// BeginStop notes which requests are running, for EarlierRequests and KeepServing. It changes no answer.
+func (s *Server) BeginStop() { s.edge.MarkRequests() }
+
+// EarlierRequests returns how many requests still run that were running at BeginStop or, once it is called, at Shutdown.
+func (s *Server) EarlierRequests() int { return s.edge.EarlierRequests() }
+
+// KeepServing undoes SetDraining, for a node that is stopping and that no other can replace. It ends the WebSockets and subscriptions
+// among the earlier requests, as Shutdown does, because they would never end. After Shutdown, the server stays unready.
+func (s *Server) KeepServing() {
+	s.gateway.EndEarlierSubscriptions()
+	s.draining.Store(false)
+}
+
+// Shutdown closes the listener and the idle connections. It ends WebSockets, and the event streams that answer a GET and whose cost is
+// not read from the answer. It waits for the other requests until ctx ends, and stops the workers. It is safe to call more than once.
 func (s *Server) Shutdown(ctx context.Context) error {
-	s.SetDraining()
-	err := errors.Join(s.acceptor.Stop(), s.gateway.CloseWebSockets(ctx), s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
+	s.shutDown.Store(true)
+	err := s.acceptor.Stop()
+	s.edge.MarkRequests()
+	s.gateway.EndSubscriptions()
+	err = errors.Join(err, s.http.ShutdownWithContext(ctx), s.gubernator.ShutdownWithContext(ctx))
+	if err == nil {
+		err = s.awaitHijacked(ctx)
+	}
 	if err != nil {
 		s.edge.Stop() // fasthttp goes on serving the connections that it has not closed in time
 	}
@@ -127,12 +147,26 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.workers.Wait()
 	s.providers.Close()
 	s.credentials.Issuers().Close()
-	s.liveMu.Lock() // a change that comes later finds the server draining
+	s.liveMu.Lock() // a change that comes later finds the server shut down
 	defer s.liveMu.Unlock()
 	s.shadows.Close()
-	s.gateway.CloseIdle()
+	s.gateway.Close()
 	if err != nil {
 		return fmt.Errorf("shut down http: %w", err)
+	}
+	return nil
+}
+
+// awaitHijacked waits for the connections that fasthttp has given up. Streamed answers to HTTP/1.0 clients run on them, and nginx is
+// such a client by default.
+func (s *Server) awaitHijacked(ctx context.Context) error {
+	const poll = 10 * time.Millisecond
+	for s.edge.MarkRequests(); s.edge.EarlierRequests() > 0; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(poll):
+		}
 	}
 	return nil
 }

@@ -123,6 +123,9 @@ type Pass struct {
 	epoch   uint64
 	validTo int64         // Unix milliseconds
 	foreign *issuer.Token // nil unless the credential is of another issuer
+
+	token   *credential.Bearer // nil unless the pass outlasts the expiry of its token
+	routing *routing           // nil unless the pass keeps the settings that have admitted it
 }
 
 // NewPass returns the pass of an admitted request.
@@ -136,6 +139,19 @@ func (c *Call) NewPass() *Pass {
 	return p
 }
 
+// NewEventPass is NewPass for an event stream. Its token may expire, because a client cannot renew the token of an open stream. Only a
+// GET follows new settings. Any other request cannot simply be sent again, so it ends only if its caller loses access.
+func (c *Call) NewEventPass() *Pass {
+	p := c.NewPass()
+	if c.Credential != nil && !c.Credential.IsKey() {
+		p.token = credential.BearerOf(c.Credential)
+	}
+	if !c.HTTP.IsGet() {
+		p.routing = c.routing
+	}
+	return p
+}
+
 // StillAdmits reports whether the request of p would still be admitted. It spends nothing, and looks only at what may have
 // changed. If this node cannot tell, the result is true. leads reports whether the route that now covers the path leads to the
 // same place, and whether that is final.
@@ -143,9 +159,9 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	if e.blocked(p.from.Addr, now) {
 		return false
 	}
-	routes := e.routing.Load()
+	routes := cmp.Or(p.routing, e.routing.Load())
 	set := routes.live
-	if set.Seq() == p.live && (!p.known || epoch == p.epoch && now.UnixMilli() < p.validTo) && (p.foreign == nil || !p.foreign.Withdrawn()) {
+	if set.Seq() == p.live && p.credentialHolds(now, epoch) {
 		return true
 	}
 	var ctx fasthttp.RequestCtx
@@ -169,21 +185,13 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	}
 	var validTo int64
 	if secret != nil {
-		hash := sha256.Sum256(secret)
-		cred := e.credentials.Remembered(&c.key, &hash, set, now)
-		if cred == nil {
-			var err error
-			cred, err = e.credentials.Lookup(set, secret, hash, c.inKeyPlace(), now)
-			if errors.Is(err, issuer.ErrMustAsk) {
-				cred, err = e.credentials.Renew(set, p.foreign, secret, hash, now)
-			}
-			var bad *web.Problem
-			switch {
-			case errors.As(err, &bad), errors.Is(err, credential.ErrUnknown):
-				return false
-			case err != nil:
-				return true
-			}
+		cred, err := e.lookUpAgain(c, p, secret)
+		var bad *web.Problem
+		switch {
+		case errors.As(err, &bad), errors.Is(err, credential.ErrUnknown):
+			return false
+		case err != nil:
+			return true
 		}
 		if cred.CheckUse(c.Client.Addr) != nil || cred.Principal.Owner != p.owner {
 			return false
@@ -201,4 +209,30 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		p.live = set.Seq()
 	}
 	return true
+}
+
+// credentialHolds reports whether nothing has happened that may have ended the credential of p.
+func (p *Pass) credentialHolds(now time.Time, epoch uint64) bool {
+	if !p.known {
+		return true
+	}
+	// An issuer replaces its keys as a routine, so that says nothing about a token that has expired anyway.
+	withdrawn := p.foreign != nil && p.foreign.Withdrawn() && !p.token.Expired(now)
+	return epoch == p.epoch && now.UnixMilli() < p.validTo && !withdrawn
+}
+
+// lookUpAgain returns what the credential of p is now. It never waits. The errors are those of [credential.Store.Lookup].
+func (e *Edge) lookUpAgain(c *Call, p *Pass, secret []byte) (*credential.Entry, error) {
+	hash := sha256.Sum256(secret)
+	if p.token.Expired(c.Now) {
+		return e.credentials.LookupBearer(c.Settings, p.token, c.Now)
+	}
+	if cred := e.credentials.Remembered(&c.key, &hash, c.Settings, c.Now); cred != nil {
+		return cred, nil
+	}
+	cred, err := e.credentials.Lookup(c.Settings, secret, hash, c.inKeyPlace(), c.Now)
+	if errors.Is(err, issuer.ErrMustAsk) {
+		return e.credentials.Renew(c.Settings, p.foreign, secret, hash, c.Now)
+	}
+	return cred, err
 }

@@ -27,6 +27,12 @@ func (e *Edge) hasStarted() bool {
 // Stop refuses all further requests except health probes, and ends each connection as soon as it is idle.
 func (e *Edge) Stop() { e.conns.Stop() }
 
+// MarkRequests makes the requests that are running now the earlier ones.
+func (e *Edge) MarkRequests() { e.conns.Mark() }
+
+// EarlierRequests returns how many of the requests that MarkRequests has found are still running.
+func (e *Edge) EarlierRequests() int { return e.conns.Earlier() }
+
 func (e *Edge) unavailable() bool {
 	return e.conns.Stopped() || e.cfg.Unavailable != nil && e.cfg.Unavailable()
 }

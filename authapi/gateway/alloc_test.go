@@ -23,9 +23,10 @@ func TestGateway_Allocations(t *testing.T) {
 	up := &fasthttp.Server{Handler: func(ctx *fasthttp.RequestCtx) { ctx.SetBodyString("the answer") }}
 	go up.Serve(ln)
 	t.Cleanup(func() { ln.Close() })
-	e := newRoute(t, func(c *authapi.Config, _ *authapi.Route) {
+	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+		r.Sticky = true
 		c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.UseLog(t, c)
-	}, "http://"+ln.Addr().String())
+	}, "http://"+ln.Addr().String(), "http://"+ln.Addr().String()+"/second")
 	header := " /x?a=1 HTTP/1.1\r\nHost: a\r\nAccept: */*\r\nConnection: keep-alive\r\nX-API-Key: " + e.PutKey(nil, "*") + "\r\n"
 	for _, request := range []string{"GET" + header + "\r\n", "POST" + header + "Content-Length: 4\r\n\r\nbody"} {
 		conn, _ := dial(e, "")

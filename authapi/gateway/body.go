@@ -292,13 +292,20 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 		}
 		d.x.broke(err)
 	}
+	// The client of a subscription reconnects, and a balancer would count a broken answer against this node. Any other answer must
+	// not look complete.
+	if errors.Is(err, errStreamEnded) && d.x.events.subscription {
+		err = io.EOF
+	}
 	d.err = err
 	return n, err
 }
 
 // broke counts and logs an answer that broke off. The client notices by the framing.
 func (x *exchange) broke(err error) {
-	if errors.Is(err, errClientGone) || errors.Is(err, errEnded) || x.wasCut() || x.body != nil && x.body.failure() != nil {
+	endedHere := errors.Is(err, errEnded) || errors.Is(err, errStreamEnded) || x.wasCut()
+	uploadFailed := x.body != nil && x.body.failure() != nil
+	if endedHere || uploadFailed || errors.Is(err, errClientGone) {
 		return
 	}
 	x.route.pool.note(x.up, outcomeBroken, false, x.gateway.clock())

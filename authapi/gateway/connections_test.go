@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -57,6 +58,25 @@ func TestConnections_IdleOnesAreWatched(t *testing.T) {
 					t.Errorf("the next request got %d %q", a.Status, a.Body)
 				}
 			})
+		}
+	}
+}
+
+// Gunicorn closes a connection after two idle seconds. This upstream does so just as the next request arrives.
+func TestConnections_ClosedAsARequestArrives(t *testing.T) {
+	t.Parallel()
+	var used sync.Map
+	s := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
+		_, again := used.LoadOrStore(conn, true)
+		return !again && good(n, conn, r, req)
+	})
+	e := newRoute(t, nil, s.url)
+	for _, method := range []string{"GET", "POST", "PATCH", "GET", "PUT"} {
+		for _, body := range []string{"short", strings.Repeat("long", 10_000)} {
+			if a := e.Do(method, "/x", body); a.Status != 200 {
+				t.Errorf("%s with %d bytes got %d, want 200", method, len(body), a.Status)
+			}
+			e.Clock.Advance(1900 * time.Millisecond)
 		}
 	}
 }
@@ -224,13 +244,13 @@ func TestConnections_OldOnesAreReplaced(t *testing.T) {
 	pool := x509.NewCertPool()
 	pool.AddCert(up.Certificate())
 	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.UpstreamCA = pool }, up.URL)
-	first := e.Do("POST", "/x", "")
+	first := e.Do("GET", "/x", "")
 	e.Clock.Advance(59 * time.Second)
-	if a := e.Do("POST", "/x", ""); a.Body != first.Body {
+	if a := e.Do("GET", "/x", ""); a.Body != first.Body {
 		t.Errorf("within a minute, requests came from %s and %s", first.Body, a.Body)
 	}
 	e.Clock.Advance(time.Second)
-	if a := e.Do("POST", "/x", ""); a.Body == first.Body || a.Header.Get("X-Resumed") != "true" {
+	if a := e.Do("GET", "/x", ""); a.Body == first.Body || a.Header.Get("X-Resumed") != "true" {
 		t.Errorf("after a minute, requests came from %s and %s, with %v", first.Body, a.Body, a.Header)
 	}
 }

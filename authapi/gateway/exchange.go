@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -16,7 +17,7 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway/chatusage"
-	"sluice/raftfsm/state"
+	"sluice/authapi/policy/route"
 )
 
 // Why an exchange was ended from outside.
@@ -25,7 +26,15 @@ var (
 	errStalled    = errors.New("the upstream stood still for longer than the route's idle_timeout")
 	errStopped    = errors.New("the node is stopping")
 	errEnded      = errors.New("the exchange is over")
+	// errStreamEnded is the cause of stream.end.
+	errStreamEnded = errors.New("this node has ended the event stream")
 )
+
+// lastWrite is how long the client of an ended event stream has to take what is still being written.
+const lastWrite = time.Second
+
+// maxEvictions bounds the streams that end for one request. A freed place is rarely taken by another request first.
+const maxEvictions = 3
 
 // maxStale is how often one attempt may go on to another connection because a reused one turned out to be closed.
 const maxStale = 3
@@ -46,9 +55,14 @@ type exchange struct {
 	reached bool               // the upstream of any attempt may have handled it
 	reused  bool               // the present attempt's last connection came from the pool
 
+	events *stream // nil unless the answer is an event stream
+	// pass is made before a long body is sent, in case the answer is an event stream. Later, trailers may change the request's header.
+	pass *edge.Pass
+
 	traced context.Context // as edge.Call.Traced
 
 	once sync.Once
+	left atomic.Bool // the exchange does not count against max_requests of up any more
 
 	mu       sync.Mutex      // guards what follows
 	cause    error           // why the exchange was cancelled; nil until then
@@ -69,18 +83,31 @@ func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
 }
 
 // end releases everything. It may be called more than once, from anywhere.
-func (x *exchange) end() {
+func (x *exchange) end() { x.endWith(errEnded) }
+
+func (x *exchange) endWith(cause error) {
 	x.once.Do(func() {
 		x.unwatch()
-		x.cancel(errEnded)
+		x.cancel(cause)
+		if errors.Is(cause, errStreamEnded) { // a client that does not read must not hold up a stop
+			_ = x.conn.SetWriteDeadline(time.Now().Add(lastWrite))
+		}
 		x.billing.finish(false)
 		if x.body != nil {
 			x.body.stop()
 		}
-		if x.up != nil {
-			x.route.pool.leave(x.up)
+		if x.events != nil {
+			x.gateway.streams.remove(x.events)
 		}
+		x.leaveUpstream()
 	})
+}
+
+// leaveUpstream frees the exchange's place at the upstream that has answered. Later calls do nothing.
+func (x *exchange) leaveUpstream() {
+	if x.up != nil && x.left.CompareAndSwap(false, true) {
+		x.route.pool.leave(x.up)
+	}
 }
 
 // cancel interrupts whatever waits for the upstream. Only the first cause counts. It may be called from any goroutine.
@@ -120,21 +147,22 @@ func (x *exchange) context() context.Context {
 }
 
 // send sends the request, with retries, and leaves the answer in out. It returns the last attempt's error. If no attempt was
-// made, the error is a *web.Problem or state.ErrOverloaded.
-func (x *exchange) send(out *outgoing) error {
+// made, the error is a *web.Problem.
+func (x *exchange) send(c *edge.Call, out *outgoing) error {
 	p := x.route.pool
 	var tried uint64
 	var last error
 	for attempt := 0; ; attempt++ {
 		began := x.gateway.clock()
-		u, index, busy := p.pick(began, tried)
+		u, index, full := x.choose(c, began, tried)
 		if u == nil {
 			switch {
 			case last != nil:
 				return last
-			case busy:
+			case full != 0:
 				x.gateway.upstreamsBusy.Add(1)
-				return state.ErrOverloaded
+				x.route.noteFull(c, "max_requests", p.maxRequests)
+				return errTooManyRequests
 			}
 			return errBadGateway()
 		}
@@ -166,6 +194,22 @@ func (x *exchange) send(out *outgoing) error {
 		}
 		if !stale {
 			tried |= 1 << index
+		}
+	}
+}
+
+// choose is upstreams.pick for the request's caller. If the upstreams are full, it makes room if it can.
+func (x *exchange) choose(c *edge.Call, now time.Time, tried uint64) (u *upstream, index int, full uint64) {
+	p := x.route.pool
+	var order []uint8
+	if x.route.Settings.Sticky {
+		var buf [route.MaxUpstreams]uint8
+		order = p.rank(callerOf(c), buf[:0])
+	}
+	for evictions := 0; ; evictions++ {
+		u, index, full = p.pick(now, tried, order)
+		if full == 0 || evictions == maxEvictions || !x.gateway.streams.makeRoom(c, p, full) {
+			return u, index, full
 		}
 	}
 }
@@ -235,7 +279,8 @@ func (x *exchange) connect(out *outgoing, u *upstream) (*upstreamConn, error) {
 	}
 	now := x.gateway.clock()
 	for c := u.conns.take(); c != nil; c = u.conns.take() {
-		if now.Sub(c.opened).Abs() >= maxConnAge {
+		mayBeClosing := now.Sub(c.idleSince).Abs() >= safeIdle && !x.idempotent(out)
+		if mayBeClosing || now.Sub(c.opened).Abs() >= maxConnAge {
 			c.close()
 		} else if c.begin(x, out, x.answerDue()) {
 			x.reused = true

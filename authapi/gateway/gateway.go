@@ -27,16 +27,17 @@
 // several times in a row is ejected for a while. No status counts as a failure, because a client can provoke a 500 at will. A
 // client can provoke timeouts too, so the last upstream in use is never ejected.
 //
-// # WebSockets
+// # Streams
 //
-// A tunnel needs a complete handshake from both sides. Otherwise any 101 would let a client use the upstream's connection
-// unchecked. The handshake is checked again when credentials or settings change, and when its credential expires. Without that,
-// a revoked key would work as long as its connection lasts. Ending all tunnels instead would let one revocation disconnect
-// every client.
+// A WebSocket needs a complete handshake from both sides. Otherwise any 101 would let a client use the upstream's connection
+// unchecked.
+//
+// WebSockets and event streams may never end, so their requests are checked again when credentials or settings change
+// (streams.go). Without that, a revoked key would work as long as its connection lasts. Ending all streams instead would let one
+// revocation disconnect every client. An answer whose cost is read from it is left alone, because it pays at its end.
 package gateway
 
 import (
-	"context"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -50,6 +51,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/browser"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 )
@@ -67,7 +69,7 @@ type Config struct {
 	HTTP apiconfig.HTTP
 }
 
-// Gateway holds the connections to upstreams and the open WebSockets of all routes. It is safe for concurrent use.
+// Gateway holds the connections to upstreams and the open streams of all routes. It is safe for concurrent use.
 type Gateway struct {
 	cfg      Config
 	edge     *edge.Edge
@@ -76,7 +78,7 @@ type Gateway struct {
 	log      *slog.Logger
 
 	proxies atomic.Pointer[[]*proxy] // of the routes in force, in their order
-	tunnels tunnels
+	streams streams
 	// Requests that were refused because all upstreams were busy, or because the route had too many WebSockets.
 	upstreamsBusy, webSocketsBusy atomic.Uint64
 
@@ -90,7 +92,7 @@ func New(cfg Config) *Gateway {
 	g := &Gateway{
 		cfg: cfg, edge: cfg.Edge, browsers: cfg.Browsers, clock: cfg.Clock,
 		log:     cfg.Logger,
-		tunnels: tunnels{edge: cfg.Edge, state: cfg.State, clock: cfg.Clock},
+		streams: streams{edge: cfg.Edge, state: cfg.State, clock: cfg.Clock},
 	}
 	g.proxies.Store(new([]*proxy))
 	return g
@@ -105,10 +107,19 @@ type State interface {
 // proxy is a configured route with its connections.
 type proxy struct {
 	*route.CompiledRoute
-	gateway    *Gateway
-	pool       *upstreams
-	headers    fields        // Settings.UpstreamHeaders
-	webSockets *atomic.Int64 // open now, also those that earlier settings admitted
+	*history
+	gateway *Gateway
+	pool    *upstreams
+	headers fields // Settings.UpstreamHeaders
+}
+
+// history is what a route keeps when its settings change.
+type history struct {
+	webSockets     atomic.Int64 // open now; written under streams.mu
+	socketHoldings holdings
+
+	refusing, evicting                        conn.Warning
+	saidWebSocket, saidHandshake, saidUpgrade atomic.Bool // see noteDroppedUpgrade
 }
 
 // Serve passes an admitted request on to an upstream.
@@ -125,12 +136,12 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 		if r.Upstreams == nil {
 			continue
 		}
-		p := &proxy{CompiledRoute: r, gateway: g, pool: newUpstreams(r), webSockets: new(atomic.Int64)}
+		p := &proxy{CompiledRoute: r, gateway: g, pool: newUpstreams(r), history: new(history)}
 		for name, value := range r.Settings.UpstreamHeaders {
 			p.headers.add([]byte(http.CanonicalHeaderKey(name)), []byte(value))
 		}
 		if i := slices.IndexFunc(last, func(old *proxy) bool { return old.SamePlace(r) }); i >= 0 {
-			p.webSockets = last[i].webSockets
+			p.history = last[i].history
 			if last[i].pool.same(p.pool) {
 				p.pool = last[i].pool
 			}
@@ -169,11 +180,22 @@ func (g *Gateway) LongestRunningTimeout() (longest time.Duration) {
 	return longest
 }
 
-// CloseWebSockets ends all WebSockets and refuses new ones. It waits until they have ended or ctx ends.
-func (g *Gateway) CloseWebSockets(ctx context.Context) error { return g.tunnels.close(ctx) }
+// EndEarlierSubscriptions ends the WebSockets and the event streams of GET requests that [conn.Earlier] selects, unless their cost is
+// read from the answer. That includes those whose answer has not begun yet. It does not wait.
+func (g *Gateway) EndEarlierSubscriptions() {
+	g.streams.stopping.Store(true)
+	g.streams.endStopped()
+}
 
-// CloseIdle closes the idle connections to all upstreams.
-func (g *Gateway) CloseIdle() {
+// EndSubscriptions is EndEarlierSubscriptions for all requests. It also refuses new WebSockets.
+func (g *Gateway) EndSubscriptions() {
+	g.streams.closed.Store(true)
+	g.streams.endStopped()
+}
+
+// Close stops checking streams, and closes the idle connections to all upstreams.
+func (g *Gateway) Close() {
+	g.streams.halt()
 	for _, p := range *g.proxies.Load() {
 		p.pool.close()
 	}

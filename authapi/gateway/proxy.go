@@ -52,6 +52,7 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 // pass does the work of proxy, with the buffers of out.
 func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	finders := c.Admission().Finders()
+	costIsRead := finders != nil && c.Admission().AwaitsCost()
 	out.billed = finders != nil || r.Tagger != nil
 	if err := g.prepare(out, c, r); err != nil {
 		return err
@@ -74,6 +75,9 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	if err := x.takeBody(c, out); err != nil {
 		return err
 	}
+	if x.body != nil && !costIsRead {
+		x.pass = c.NewEventPass()
+	}
 	var t *tunnel
 	if out.length == 0 && asksForWebSocket(c, r) {
 		if t, err = g.newTunnel(c, x); err != nil {
@@ -85,6 +89,8 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 				t.end()
 			}
 		}()
+	} else {
+		r.noteDroppedUpgrade(c)
 	}
 	for _, finder := range finders {
 		finder.Prepare(out.changing)
@@ -93,7 +99,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	if r.Settings.IncludeUsage && finders != nil {
 		x.askForUsage(out)
 	}
-	if err := x.send(out); err != nil {
+	if err := x.send(c, out); err != nil {
 		return g.upstreamError(c, x, err)
 	}
 	a := &out.answer
@@ -112,6 +118,9 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		t.unneeded()
 	}
 	x.hideUsage(a)
+	if a.body != nil && isEventStream(&a.header) {
+		g.followEvents(c, x, costIsRead)
+	}
 	kept, err = g.copyResponse(c, x, a)
 	return err
 }

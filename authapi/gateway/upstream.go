@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"crypto/x509"
 	"slices"
 	"sync"
@@ -32,7 +33,7 @@ const (
 	outcomes = 5
 )
 
-// upstreams holds the upstreams of one route, which get its requests in turn.
+// upstreams holds the upstreams of one route, which get its requests in turn, or by their caller if the route is sticky.
 //
 // After maxFails failures in a row, an upstream is ejected for eject. Then a single request tries it. Each failed trial doubles
 // the time, up to eight times eject. The last upstream in use is never ejected, because its own error says more than ours. If a
@@ -62,8 +63,9 @@ type upstream struct {
 	ejected atomic.Uint64 // ejections so far
 	took    *histogram.Histogram
 
-	health health
-	streak streak
+	health   health
+	streak   streak
+	holdings holdings
 }
 
 // health is what an upstream's requests say about it.
@@ -91,21 +93,38 @@ func newUpstreams(matched *route.CompiledRoute) *upstreams {
 	return p
 }
 
+// rank appends the indexes of all upstreams to order, beginning with the one that a sticky route prefers for the caller.
+func (p *upstreams) rank(who caller, order []uint8) []uint8 {
+	var weights [route.MaxUpstreams]uint64
+	for i, u := range p.all {
+		weights[i] = who.weight(u.URL)
+		order = append(order, uint8(i))
+	}
+	slices.SortFunc(order, func(a, b uint8) int { return cmp.Compare(weights[b], weights[a]) })
+	return order
+}
+
 // pick chooses the upstream for the next attempt and counts the request as in flight until leave. tried is a bit set of the
-// upstreams at which the request has failed. If none is left, u is nil, and busy reports whether one was skipped for having too
-// many requests.
-func (p *upstreams) pick(now time.Time, tried uint64) (u *upstream, index int, busy bool) {
+// upstreams at which the request has failed. order is from rank, or nil to take the upstreams in turn. If none is left, u is nil,
+// and full is a bit set of the upstreams that were skipped for having too many requests.
+func (p *upstreams) pick(now time.Time, tried uint64, order []uint8) (u *upstream, index int, full uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	best := -1
 	for k := range p.all {
 		i := (p.next + k) % len(p.all)
+		if order != nil {
+			i = int(order[k])
+		}
 		h := &p.all[i].health
 		switch {
 		case tried&(1<<i) != 0:
 			continue
 		case h.inFlight >= p.maxRequests:
-			busy = true
+			if order != nil && h.inUse() { // another upstream does not know the caller's session
+				return nil, 0, 1 << i
+			}
+			full |= 1 << i
 			continue
 		case h.inUse():
 		case h.trying || now.Before(h.until):
@@ -116,12 +135,12 @@ func (p *upstreams) pick(now time.Time, tried uint64) (u *upstream, index int, b
 		default:
 			h.trying = true
 		}
-		return p.take(i), i, false
+		return p.take(i), i, 0
 	}
-	if best < 0 || busy {
-		return nil, 0, busy
+	if best < 0 || full != 0 {
+		return nil, 0, full
 	}
-	return p.take(best), best, false
+	return p.take(best), best, 0
 }
 
 func (p *upstreams) take(i int) *upstream {

@@ -17,8 +17,11 @@ const (
 	// maxAnswerHeader bounds the header of an upstream's answer, together with the 1xx answers before it, in bytes. It is
 	// also the size of a connection's read buffer.
 	maxAnswerHeader = 16 << 10
-	// upstreamIdle is shorter than the idle time of common servers (5 s in Node.js), so that they rarely close first.
+	// upstreamIdle is how long an idle connection is kept.
 	upstreamIdle = 4 * time.Second
+	// safeIdle is shorter than the idle time of common servers (2 s in Gunicorn). After it, a request may meet the server's close on
+	// its way. So the connection gets only requests that can be sent again.
+	safeIdle = time.Second
 	// maxConnAge is the age at which a connection gets no more requests. The next one looks up the upstream's name again.
 	maxConnAge = time.Minute
 	// connTick is how often a connection that waits for an answer or a request wakes up.
@@ -40,7 +43,8 @@ type upstreamConn struct {
 	in   *bufio.Reader
 	left int64 // how many more bytes in may read from conn
 
-	opened time.Time // by the gateway's clock
+	// Both are by the gateway's clock. Whoever has taken the connection from the pool may read them.
+	opened, idleSince time.Time
 
 	mu      sync.Mutex // guards what follows; lock order: mu -> exchange.mu
 	user    *exchange  // nil while the connection is idle
@@ -137,6 +141,7 @@ func (c *upstreamConn) completed() {
 	if c.busy--; c.busy > 0 || c.closed {
 		return
 	}
+	c.idleSince = c.user.gateway.clock()
 	c.user = nil
 	c.setDeadlineLocked(time.Now().Add(upstreamIdle))
 	if !c.pool.put(c) {

@@ -2,9 +2,9 @@ package gateway
 
 import (
 	"bytes"
-	"context"
 	"crypto/sha1"
 	"encoding/base64"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -13,48 +13,26 @@ import (
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
-// tunnelCheck is how often open tunnels are checked.
-const tunnelCheck = 100 * time.Millisecond
-
 // tunnelBuffer is the buffer size for one direction, in bytes.
 const tunnelBuffer = 4 << 10
 
-// tunnels are the connections that were upgraded to WebSocket, whose bytes go both ways unread. The request that began one was
-// authenticated and counted like any other; what follows is not counted. A tunnel ends with either side, after idle time
-// without a byte in either direction, when the same handshake would be refused or go elsewhere, and when the server shuts down:
-// then clients come back, to another node.
-type tunnels struct {
-	edge  *edge.Edge
-	state State
-	clock cluster.Clock
-	mu    sync.Mutex
-	all   map[*tunnel]struct{}
-	wait  sync.WaitGroup // the tunnels, and the goroutine that checks them
-	// closed: none may begin any more. checking: the goroutine runs.
-	closed, checking bool
-}
-
-// tunnel is one WebSocket connection, from its handshake on.
+// tunnel is one WebSocket connection, from its handshake on. The handshake is authenticated and counted like any request. After it,
+// bytes go both ways unread and uncounted.
 type tunnel struct {
-	in *tunnels
-	x  *exchange
-	// Once the tunnel is among the others, only the goroutine that checks them uses admitted.
-	admitted *edge.Pass
-	client   net.Conn
-	last     atomic.Int64 // when a byte came, in nanoseconds since begun; 0 during the handshake
-	begun    time.Time
-	once     sync.Once
+	stream *stream
+	x      *exchange
+	last   atomic.Int64 // when a byte came, in nanoseconds since begun; 0 during the handshake
+	begun  time.Time
+	once   sync.Once
 
 	mu   sync.Mutex         // guards what follows
 	peer io.ReadWriteCloser // the upstream's side, once there is one
-	up   *upstream          // which one that is
 	over bool
 }
 
@@ -72,54 +50,45 @@ func asksForWebSocket(c *edge.Call, r *proxy) bool {
 	return listed(connectionList(h.PeekAll("Connection")), []byte("upgrade"))
 }
 
-// newTunnel registers a tunnel. It returns state.ErrOverloaded if the route has too many or the server is shutting down.
+// noteDroppedUpgrade tells the operators once that a route passes a request on without its Upgrade header. Clients report only a
+// status that they did not expect, or fall back to polling.
+func (r *proxy) noteDroppedUpgrade(c *edge.Call) {
+	upgrade := c.HTTP.Request.Header.PeekBytes(headerUpgrade)
+	if len(upgrade) == 0 {
+		return
+	}
+	said, cure := &r.saidUpgrade, "the gateway upgrades only to WebSocket; other protocols need a proxy of your own (docs/protect/proxies.md)"
+	if listed(upgrade, []byte("websocket")) {
+		said, cure = &r.saidWebSocket, "set websocket = true in the route"
+		if r.Settings.WebSocket {
+			said, cure = &r.saidHandshake, "the handshake is incomplete: a balancer must use HTTP/1.1, and forward Upgrade and Connection"
+		}
+	}
+	if said.CompareAndSwap(false, true) {
+		r.gateway.log.Warn("a request goes to the upstream without its Upgrade header", "route", r.Name, "cure", cure, c.LogIDs())
+	}
+}
+
+var headerUpgrade = []byte("Upgrade")
+
+// newTunnel registers a tunnel. The error is a 503 if the route has too many or the server is shutting down.
 func (g *Gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
-	t := &tunnel{in: &g.tunnels, x: x, admitted: c.NewPass(), client: x.conn, begun: time.Now()}
-	if x.route.webSockets.Add(1) > int64(x.route.Settings.MaxWebSockets) {
-		x.route.webSockets.Add(-1)
-		x.gateway.webSocketsBusy.Add(1)
-		return nil, state.ErrOverloaded
+	s := newStream(c, x)
+	s.tunnel = &tunnel{stream: s, x: x, begun: time.Now()}
+	s.admitted, s.subscription = c.NewPass(), true
+	err := g.streams.addWebSocket(s)
+	if errors.Is(err, errTooManyWebSockets) {
+		g.webSocketsBusy.Add(1)
+		x.route.noteFull(c, "max_websockets", x.route.Settings.MaxWebSockets)
 	}
-	if !t.in.add(t) {
-		x.route.webSockets.Add(-1)
-		return nil, state.ErrOverloaded
+	if err != nil {
+		return nil, err
 	}
-	return t, nil
-}
-
-// add takes a tunnel in, unless the server shuts down.
-func (ts *tunnels) add(t *tunnel) bool {
-	ts.mu.Lock()
-	defer ts.mu.Unlock()
-	if ts.closed {
-		return false
-	}
-	if ts.all == nil {
-		ts.all = map[*tunnel]struct{}{}
-	}
-	ts.all[t] = struct{}{}
-	ts.wait.Add(1)
-	if !ts.checking {
-		ts.checking = true
-		ts.wait.Add(1)
-		go ts.check()
-	}
-	return true
-}
-
-// remove gives a tunnel's place back.
-func (t *tunnel) remove() {
-	t.in.mu.Lock()
-	defer t.in.mu.Unlock()
-	if _, in := t.in.all[t]; in {
-		delete(t.in.all, t)
-		t.x.route.webSockets.Add(-1)
-		t.in.wait.Done()
-	}
+	return s.tunnel, nil
 }
 
 // unneeded unregisters a tunnel whose handshake the upstream declined.
-func (t *tunnel) unneeded() { t.once.Do(t.remove) }
+func (t *tunnel) unneeded() { t.once.Do(func() { t.x.gateway.streams.remove(t.stream) }) }
 
 // end closes both sides and gives the place back. It may be called more than once, from anywhere.
 func (t *tunnel) end() {
@@ -130,21 +99,21 @@ func (t *tunnel) end() {
 		t.mu.Unlock()
 		if peer != nil {
 			_ = peer.Close()
-			_ = t.client.Close() // fasthttp closes it again
+			_ = t.x.conn.Close() // fasthttp closes it again
 			t.x.end()
 		} else {
 			t.x.cancel(errEnded) // the handshake is under way, and whoever sees to it ends the exchange
 		}
-		t.remove()
+		t.x.gateway.streams.remove(t.stream)
 	})
 }
 
 // attach gives the tunnel its other side, unless it is over already.
-func (t *tunnel) attach(peer io.ReadWriteCloser, up *upstream) bool {
+func (t *tunnel) attach(peer io.ReadWriteCloser) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.over {
-		t.peer, t.up = peer, up
+		t.peer = peer
 	}
 	return !t.over
 }
@@ -158,9 +127,10 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answe
 		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
 		return errBadGateway()
 	}
-	if !t.attach(peer, x.up) {
+	if !t.attach(peer) {
 		return state.ErrOverloaded // the server shuts down, or the credential ended meanwhile
 	}
+	g.streams.reached(t.stream, x.up)
 	c.SetProxied()
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(http.StatusSwitchingProtocols)
@@ -219,80 +189,16 @@ func (t *tunnel) pass(to io.Writer, from io.Reader) {
 	}
 }
 
-// check ends tunnels that would not be opened any more or that were silent for too long. It ends when there are none.
-func (ts *tunnels) check() {
-	defer ts.wait.Done()
-	ticker := time.NewTicker(tunnelCheck)
-	defer ticker.Stop()
-	var list []*tunnel
-	for {
-		<-ticker.C
-		list = list[:0]
-		ts.mu.Lock()
-		for t := range ts.all {
-			list = append(list, t)
-		}
-		if len(list) == 0 {
-			ts.checking = false
-			ts.mu.Unlock()
-			return
-		}
-		ts.mu.Unlock()
-		now, epoch := ts.clock(), ts.state.Epoch()
-		for _, t := range list {
-			if t.silent() || t.x.wasCut() || !t.entitled(now, epoch) {
-				go t.end() // closing a TLS connection may block on a slow client
-			}
-		}
-		clear(list)
-	}
-}
-
-// silent reports whether no byte came for too long. A handshake that is under way has the timeouts of any request.
-func (t *tunnel) silent() bool {
+// broken reports whether the tunnel has lost its slots, or whether no byte came for too long. A handshake that is under way has the
+// timeouts of any request.
+func (t *tunnel) broken() bool {
 	last := t.last.Load()
-	return last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.Settings.WebSocketIdleTimeout
-}
-
-// entitled reports whether the same handshake would open the tunnel still, and to the same place. Only what may have changed is
-// asked again. If this node cannot tell, the tunnel stays, as a request under way does.
-func (t *tunnel) entitled(now time.Time, epoch uint64) bool {
-	return t.in.edge.StillAdmits(t.admitted, now, epoch, func(next *route.CompiledRoute, path []byte) (same, final bool) {
-		t.mu.Lock()
-		up := t.up
-		t.mu.Unlock()
-		// Without an upstream yet, the handshake may still go to one that the route no longer has.
-		return next.Settings.WebSocket && t.x.route.leadsAs(next, path, up), up != nil
-	})
+	silent := last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.Settings.WebSocketIdleTimeout
+	return silent || t.x.wasCut()
 }
 
 // leadsAs reports whether next would send a request for path to up in the same way as r. A nil up matches any upstream.
 func (r *proxy) leadsAs(next *route.CompiledRoute, path []byte, up *upstream) bool {
 	return next.Settings.PreserveHost == r.Settings.PreserveHost && bytes.Equal(upstreamPath(next, path), upstreamPath(r.CompiledRoute, path)) &&
 		(up == nil || slices.ContainsFunc(next.Upstreams, func(u route.Upstream) bool { return u.URL == up.URL }))
-}
-
-// close ends all tunnels and refuses new ones. It waits until they have ended or ctx ends.
-func (ts *tunnels) close(ctx context.Context) error {
-	ts.mu.Lock()
-	ts.closed = true
-	var list []*tunnel
-	for t := range ts.all {
-		list = append(list, t)
-	}
-	ts.mu.Unlock()
-	for _, t := range list {
-		go t.end()
-	}
-	over := make(chan struct{})
-	go func() {
-		ts.wait.Wait()
-		close(over)
-	}()
-	select {
-	case <-over:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -108,6 +108,13 @@ func (a *Admission) Finders() (finders []*price.Finder) {
 	return finders
 }
 
+// AwaitsCost reports whether an enforced policy still awaits a cost from the answer.
+func (a *Admission) AwaitsCost() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.ContainsFunc(a.items, func(it item) bool { return it.open && it.prices != nil && !it.shadow })
+}
+
 // Finish makes the charges final, and frees the slots. It returns how many policies have charged their default cost.
 func (a *Admission) Finish(e Ending) (unpriced uint64) {
 	a.mu.Lock()

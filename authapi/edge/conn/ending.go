@@ -26,6 +26,9 @@ type ending struct {
 	used   atomic.Bool  // the first byte of a request has come
 	active atomic.Bool  // a request is being read or answered
 	linger atomic.Int64 // how many bytes Close discards at most
+	// earlier is true if the last request began before Tracker.Mark.
+	earlier atomic.Bool
+	forget  atomic.Pointer[func()] // removes the connection from its Tracker
 }
 
 // endingOf returns nil for a connection of another listener.
@@ -45,6 +48,12 @@ func Unused(raw net.Conn) bool {
 	return e != nil && !e.used.Load()
 }
 
+// Earlier reports whether the connection's request was already running at the last [Tracker.Mark].
+func Earlier(raw net.Conn) bool {
+	e := endingOf(raw)
+	return e != nil && e.earlier.Load()
+}
+
 // Linger makes a connection read and discard what the client still sends before it closes. declared is the length of the
 // request's body, or less than 1 if that is unknown. accepted is the length of the longest body that its route takes.
 func Linger(raw net.Conn, declared, accepted int64) {
@@ -57,6 +66,14 @@ func Linger(raw net.Conn, declared, accepted int64) {
 		most = minLinger
 	}
 	e.linger.Store(most)
+}
+
+// close must be called before the connection is closed.
+func (e *ending) close(raw net.Conn) {
+	if forget := e.forget.Swap(nil); forget != nil {
+		(*forget)()
+	}
+	e.drain(raw)
 }
 
 // drain closes the sending side and discards input, if Linger was called. Otherwise the system would reset the connection. A

@@ -253,7 +253,7 @@ func (c *conn) Close() error {
 	if !first {
 		return c.Conn.Close()
 	}
-	c.ending.drain(c.Conn) // the connection still counts, so one address cannot fill all slots with refused uploads
+	c.ending.close(c.Conn) // the connection still counts, so one address cannot fill all slots with refused uploads
 	ad.mu.Lock()
 	if a := c.counted; a.IsValid() {
 		if ad.counts[a]--; ad.counts[a] <= 0 {
@@ -397,7 +397,7 @@ type plainConn struct {
 
 // Close implements net.Conn.
 func (c *plainConn) Close() error {
-	c.ending.drain(c.Conn)
+	c.ending.close(c.Conn)
 	return c.Conn.Close()
 }
 

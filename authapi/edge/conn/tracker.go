@@ -24,17 +24,41 @@ func (t *Tracker) NoteState(raw net.Conn, state fasthttp.ConnState) {
 	switch state {
 	case fasthttp.StateNew:
 		t.open.Store(raw, e)
+		forget := func() { t.open.Delete(raw) }
+		e.forget.Store(&forget)
 		t.endIfIdle(raw, e)
 	case fasthttp.StateActive:
 		e.used.Store(true)
+		if e.earlier.Load() { // a load is cheaper than a store
+			e.earlier.Store(false)
+		}
 		e.active.Store(true)
 	case fasthttp.StateIdle:
 		e.linger.Store(0) // the body was read to its end
 		e.active.Store(false)
 		t.endIfIdle(raw, e)
-	case fasthttp.StateHijacked, fasthttp.StateClosed:
+	case fasthttp.StateClosed:
 		t.open.Delete(raw)
+	case fasthttp.StateHijacked: // its answer goes on until the connection is closed
 	}
+}
+
+// Mark makes the requests that are running now the earlier ones.
+func (t *Tracker) Mark() {
+	for _, value := range t.open.Range {
+		e := value.(*ending)
+		e.earlier.Store(e.active.Load())
+	}
+}
+
+// Earlier returns how many of the requests that Mark has found are still running.
+func (t *Tracker) Earlier() (n int) {
+	for _, value := range t.open.Range {
+		if e := value.(*ending); e.earlier.Load() && e.active.Load() {
+			n++
+		}
+	}
+	return n
 }
 
 // Stop ends the idle connections now, and each of the others after its request.

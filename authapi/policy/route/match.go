@@ -239,8 +239,8 @@ func (r *CompiledRoute) prepareGateway(from Route) error {
 	if from.Upstream != "" {
 		urls = append([]string{from.Upstream}, urls...)
 	}
-	if len(urls) > maxUpstreams {
-		return fmt.Errorf("%d upstreams are more than %d", len(urls), maxUpstreams)
+	if len(urls) > MaxUpstreams {
+		return fmt.Errorf("%d upstreams are more than %d", len(urls), MaxUpstreams)
 	}
 	for _, text := range urls {
 		u, err := parseUpstream(text)

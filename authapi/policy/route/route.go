@@ -136,8 +136,8 @@ const (
 	DefaultRouteMaxWebSockets = 1000
 )
 
-// maxUpstreams lets a set of upstreams fit into 64 bits.
-const maxUpstreams = 64
+// MaxUpstreams lets a set of upstreams fit into 64 bits.
+const MaxUpstreams = 64
 
 // maxRetries bounds what one request may cost when all is broken.
 const maxRetries = 5

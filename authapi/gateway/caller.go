@@ -1,0 +1,57 @@
+package gateway
+
+import (
+	"github.com/cespare/xxhash/v2"
+
+	"sluice/authapi/credential"
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+)
+
+// caller says who has sent a request: a key, otherwise a user, otherwise an address. It may outlive the call.
+type caller struct {
+	id      string   // of a key or a user, or the subject of another issuer's token
+	issuer  string   // of that token
+	address [16]byte // as limits count it
+}
+
+// callerOf allocates nothing.
+func callerOf(c *edge.Call) (who caller) {
+	switch p := c.Principal; {
+	case p.Foreign != nil:
+		who.id, who.issuer = p.Foreign.Subject, p.Foreign.Issuer
+	case p.Method == credential.MethodAPIKey:
+		who.id = p.KeyID
+	case p.Method == credential.MethodJWT:
+		who.id = p.UserID
+	default:
+		web.AddressKey(c.Client.Addr, &who.address)
+	}
+	return who
+}
+
+// weight ranks an upstream for the caller (rendezvous hashing). It depends on nothing else, so all nodes agree, and an upstream that
+// goes moves only its own callers. A release that computes it differently would break sessions during its upgrade.
+func (who *caller) weight(upstreamURL string) uint64 {
+	var hash xxhash.Digest
+	hash.Reset()
+	for _, text := range [...]string{upstreamURL, "\x00", who.issuer, "\x00", who.id} {
+		_, _ = hash.WriteString(text)
+	}
+	_, _ = hash.Write(who.address[:])
+	return hash.Sum64()
+}
+
+// holder says whose share of a bound a stream is: its caller's, or that of the customer who owns the caller's key. Otherwise a customer
+// could fill a bound with eleven keys.
+type holder struct {
+	caller
+	organization, owner string
+}
+
+func holderOf(c *edge.Call) holder {
+	if p := c.Principal; p.Owner != "" {
+		return holder{organization: p.OrganizationID, owner: p.Owner}
+	}
+	return holder{caller: callerOf(c)}
+}

@@ -1,0 +1,78 @@
+package gateway
+
+import (
+	"net/http"
+	"slices"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/web"
+)
+
+// This file shares max_requests and max_websockets among callers. Nothing is reserved, so one caller may use a whole bound while no
+// other needs it. Once the bound is full, whoever has filled it makes room.
+
+// fairShares is how many holders fit into a bound without losing a stream.
+const fairShares = 10
+
+// holdings lists the streams that count against one bound, by holder and with the oldest first. streams.mu guards it.
+type holdings struct{ by map[holder][]*stream }
+
+func (h *holdings) add(s *stream) {
+	if h.by == nil {
+		h.by = map[holder][]*stream{}
+	}
+	h.by[s.holder] = append(h.by[s.holder], s)
+}
+
+func (h *holdings) remove(s *stream) {
+	rest := slices.DeleteFunc(h.by[s.holder], func(other *stream) bool { return other == s })
+	if len(rest) == 0 {
+		delete(h.by, s.holder)
+		return
+	}
+	h.by[s.holder] = rest
+}
+
+// victim returns the stream that must end if a request of who finds this bound full, or nil. share is the request's holder.
+func (h *holdings) victim(who caller, share holder, bound int) (victim *stream) {
+	most, own := bound/fairShares, len(h.by[share])
+	for other, list := range h.by {
+		// If the request's holder could take from a smaller one, it would end up with even more.
+		smaller := other != share && len(list) <= own
+		if smaller || len(list) <= most {
+			continue
+		}
+		i := slices.IndexFunc(list, func(s *stream) bool { return s.admitted != nil && s.caller != who })
+		if i >= 0 {
+			victim, most = list[i], len(list)
+		}
+	}
+	return victim
+}
+
+// The refusals of a request that finds a bound full.
+var (
+	errTooManyRequests   = errFull("the route has as many requests at its upstream as its max_requests allows; nothing was changed")
+	errTooManyWebSockets = errFull("the route has as many WebSockets as its max_websockets allows")
+)
+
+func errFull(detail string) *web.Problem {
+	p := web.NewProblem(http.StatusServiceUnavailable, "overloaded", detail)
+	p.RetryAfter = web.RetryUnavailable
+	return p
+}
+
+// noteFull tells the operators which bound has refused a request.
+func (r *proxy) noteFull(c *edge.Call, setting string, bound int) {
+	if r.refusing.Note(c.Now) {
+		r.gateway.log.Warn("requests are refused, because a bound of the route is full", "route", r.Name, setting, bound, c.LogIDs())
+	}
+}
+
+// noteEviction tells the operators whose streams make room.
+func (r *proxy) noteEviction(s *stream) {
+	if r.evicting.Note(r.gateway.clock()) {
+		r.gateway.log.Warn("streams are ended for other callers, because one caller holds over a tenth of max_requests or max_websockets",
+			"route", r.Name, "caller", s.caller.id, "owner", s.holder.owner)
+	}
+}

@@ -1,0 +1,248 @@
+package gateway
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/edge/conn"
+	"sluice/authapi/policy/route"
+	"sluice/raftfsm/state"
+)
+
+// streamCheck is how often open streams are checked.
+const streamCheck = 100 * time.Millisecond
+
+// stream is an exchange that may never end by itself: a WebSocket from its handshake on, or an event stream from its header on.
+type stream struct {
+	x      *exchange
+	tunnel *tunnel // nil for an event stream
+	caller caller
+	holder holder
+	// admitted is nil if a policy reads the stream's cost from the answer. Such a stream must run to its end, because a customer
+	// can revoke its own token. Once the stream is registered, only streams.check uses the Pass.
+	admitted *edge.Pass
+	// subscription marks a WebSocket, or an event stream that answers a GET and whose cost is not read. Its client can open it again.
+	subscription bool
+
+	up atomic.Pointer[upstream] // nil during a WebSocket's handshake; written under streams.mu
+}
+
+func newStream(c *edge.Call, x *exchange) *stream {
+	return &stream{x: x, caller: callerOf(c), holder: holderOf(c)}
+}
+
+// end ends the stream although both sides would go on. It may block, because closing TLS writes to the peer.
+func (s *stream) end() {
+	if s.tunnel != nil {
+		s.tunnel.end()
+	} else {
+		s.x.endWith(errStreamEnded)
+	}
+}
+
+// followEvents registers an answer that is an event stream.
+func (g *Gateway) followEvents(c *edge.Call, x *exchange, costIsRead bool) {
+	s := newStream(c, x)
+	if !costIsRead {
+		s.subscription = c.HTTP.IsGet()
+		s.admitted = x.pass
+		if s.admitted == nil {
+			s.admitted = c.NewEventPass()
+		}
+	}
+	x.events = s
+	g.streams.mu.Lock()
+	defer g.streams.mu.Unlock()
+	g.streams.addLocked(s)
+	g.streams.reachedLocked(s, x.up)
+}
+
+// streams holds the open streams of all routes. It ends those whose caller has lost access, those that make room for another caller
+// (holdings.go), and the subscriptions of a node that stops.
+type streams struct {
+	edge  *edge.Edge
+	state State
+	clock cluster.Clock
+
+	stopping atomic.Bool // subscriptions end if their request is older than the stop
+	closed   atomic.Bool // all subscriptions end
+
+	mu       sync.Mutex // guards what follows, and all holdings; lock order: mu -> upstreams.mu
+	all      map[*stream]struct{}
+	checking bool // check runs
+	halted   bool // check must return
+	checker  sync.WaitGroup
+}
+
+func (ss *streams) addLocked(s *stream) {
+	if ss.all == nil {
+		ss.all = map[*stream]struct{}{}
+	}
+	ss.all[s] = struct{}{}
+	if !ss.checking && !ss.halted {
+		ss.checking = true
+		ss.checker.Go(ss.check)
+	}
+}
+
+// addWebSocket registers a handshake. The error is a 503 if the route has no room for it, or if the server is shutting down.
+func (ss *streams) addWebSocket(s *stream) error {
+	r := s.x.route
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	if ss.closed.Load() {
+		return state.ErrOverloaded
+	}
+	if r.webSockets.Load() >= int64(r.Settings.MaxWebSockets) {
+		victim := r.socketHoldings.victim(s.caller, s.holder, r.Settings.MaxWebSockets)
+		if victim == nil {
+			return errTooManyWebSockets
+		}
+		ss.evictLocked(victim)
+	}
+	r.webSockets.Add(1)
+	r.socketHoldings.add(s)
+	ss.addLocked(s)
+	return nil
+}
+
+// reached notes the upstream that has accepted a WebSocket.
+func (ss *streams) reached(s *stream, up *upstream) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	ss.reachedLocked(s, up)
+}
+
+func (ss *streams) reachedLocked(s *stream, up *upstream) {
+	if _, open := ss.all[s]; open {
+		s.up.Store(up)
+		up.holdings.add(s)
+	}
+}
+
+// remove unregisters a stream. Later calls do nothing.
+func (ss *streams) remove(s *stream) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	ss.removeLocked(s)
+}
+
+func (ss *streams) removeLocked(s *stream) {
+	if _, open := ss.all[s]; !open {
+		return
+	}
+	delete(ss.all, s)
+	if s.tunnel != nil {
+		s.x.route.webSockets.Add(-1)
+		s.x.route.socketHoldings.remove(s)
+	}
+	if up := s.up.Load(); up != nil {
+		up.holdings.remove(s)
+	}
+}
+
+// makeRoom ends a stream of another caller at one of the full upstreams, if one holds too much. It reports whether it has done so.
+func (ss *streams) makeRoom(c *edge.Call, p *upstreams, full uint64) bool {
+	who, share := callerOf(c), holderOf(c)
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for i, u := range p.all {
+		if full&(1<<i) == 0 {
+			continue
+		}
+		if victim := u.holdings.victim(who, share, p.maxRequests); victim != nil {
+			ss.evictLocked(victim)
+			return true
+		}
+	}
+	return false
+}
+
+// evictLocked frees a stream's places at once. Its connections close a moment later, so that its client cannot delay the other caller.
+func (ss *streams) evictLocked(s *stream) {
+	ss.removeLocked(s)
+	if s.up.Load() != nil {
+		s.x.leaveUpstream()
+	}
+	go func() {
+		s.x.route.noteEviction(s)
+		s.end()
+	}()
+}
+
+// check ends the streams that must not go on. It returns when none is open.
+func (ss *streams) check() {
+	ticker := time.NewTicker(streamCheck)
+	defer ticker.Stop()
+	var list []*stream
+	for range ticker.C {
+		ss.mu.Lock()
+		list = slices.AppendSeq(list[:0], maps.Keys(ss.all))
+		goesOn := len(list) > 0 && !ss.halted
+		ss.checking = goesOn
+		ss.mu.Unlock()
+		if !goesOn {
+			return
+		}
+		now, epoch := ss.clock(), ss.state.Epoch()
+		for _, s := range list {
+			brokenTunnel := s.tunnel != nil && s.tunnel.broken()
+			if brokenTunnel || ss.stops(s) || !ss.admits(s, now, epoch) {
+				go s.end()
+			}
+		}
+		clear(list)
+	}
+}
+
+// stops reports whether the node's stop ends the stream now. A node that keeps serving accepts new subscriptions until it closes.
+// Otherwise their clients would spend their limits on reconnecting.
+func (ss *streams) stops(s *stream) bool {
+	if !s.subscription {
+		return false
+	}
+	if ss.closed.Load() {
+		return true
+	}
+	return ss.stopping.Load() && conn.Earlier(s.x.conn)
+}
+
+// admits reports whether the stream's request would still be admitted, and go to the same place. If this node cannot tell, the stream
+// stays, as a running request does.
+func (ss *streams) admits(s *stream, now time.Time, epoch uint64) bool {
+	if s.admitted == nil {
+		return true
+	}
+	return ss.edge.StillAdmits(s.admitted, now, epoch, func(next *route.CompiledRoute, path []byte) (same, final bool) {
+		up := s.up.Load()
+		if s.tunnel != nil && !next.Settings.WebSocket {
+			return false, true
+		}
+		// Without an upstream yet, the handshake may still go to one that the route no longer has.
+		return s.x.route.leadsAs(next, path, up), up != nil
+	})
+}
+
+// endStopped ends the subscriptions that stops selects. It does not wait for them.
+func (ss *streams) endStopped() {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for s := range ss.all {
+		if ss.stops(s) {
+			go s.end()
+		}
+	}
+}
+
+// halt ends the checks for good, and waits for their goroutine.
+func (ss *streams) halt() {
+	ss.mu.Lock()
+	ss.halted = true
+	ss.mu.Unlock()
+	ss.checker.Wait()
+}
