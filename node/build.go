@@ -152,7 +152,7 @@ func (n *Node) openAdmin() error {
 		Self: n.data.NodeID, Node: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
-		Health: n.Health, Draining: n.draining.Load, WriteMetrics: sources.Write,
+		Health: n.Health, Draining: n.unready.Load, WriteMetrics: sources.Write,
 		History: n.history, Inquiry: n.inquiry, Crowding: n.crowding, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
 		Webhooks: n.webhooks, Blocks: blocks,
 	})
@@ -203,7 +203,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Doubt:    checkDoubt(n.doubt()).Degraded,
 		Problems: n.problems(), Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
 		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
-		ListsOnlyItself: n.membership.ListsOnlyItself(),
+		ListsOnlyItself: n.membership.ListsOnlyItself(), AwaitsAnswers: n.awaitsAnswers(),
 	}
 	reply.CallerApplied = n.gossip.AppliedBy(caller)
 	if k := n.replica.Running(); k != nil {

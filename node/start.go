@@ -57,7 +57,8 @@ import (
 //
 // Order of the stop (Drain, then Close):
 //
-//  1. The node turns unready, so that load balancers look elsewhere; drain_delay lets them notice.
+//  1. The node turns unready, so that load balancers look elsewhere; drain_delay lets them notice. If no other node
+//     can serve, it first stays ready until the running requests have ended (drain.go).
 //  2. The listeners for clients close and requests in flight are finished; all of the node still works for them.
 //  3. The vote is given up and leadership is handed over, before Raft stops, so that writes elsewhere do not wait for an election.
 //  4. Gossip says goodbye. Without leave_on_stop, the node stays in the Raft configuration: it is expected back.
@@ -118,7 +119,8 @@ type Node struct {
 	httpAddress                      net.Addr
 
 	formedID atomic.Pointer[string]
-	draining atomic.Bool
+	draining atomic.Bool // the node stops or leaves
+	unready  atomic.Bool // its probes fail for that reason; see drain.go
 	reloads  reloads
 
 	ctx     context.Context // ends with Close or a failure; its cause is the failure
@@ -496,6 +498,7 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 			n.wg.Go(func() { n.rates.Watch(ctx) })
 			if l.Leaving() {
 				n.draining.Store(true)
+				n.unready.Store(true)
 				n.departure.Resume(ctx)
 			}
 			return nil

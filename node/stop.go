@@ -23,9 +23,10 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 }
 
-// Drain makes the node unready, waits drain_delay, finishes the requests in flight within drainTimeout, and hands its
-// shares of short windows and the leadership over. If enough voters remain, the node gives up its vote, and with leave_on_stop it
-// leaves the cluster. The caller must still call Close. The error says what did not finish in time. If ctx ends, Drain stops waiting.
+// Drain makes the node unready, waits drain_delay, finishes the requests in flight, and hands its shares of short windows and the
+// leadership over. If no other node can serve, it stays ready until the requests that were running have ended.
+// If enough voters remain, the node gives up its vote, and with leave_on_stop it leaves the cluster. The caller must still call Close.
+// The error says what did not finish in time. If ctx ends, Drain stops waiting.
 //
 // Each step has a time limit, because a service manager kills a node that stops too slowly. Operators plan with the sum, which
 // docs/operate/nodes.md#restarting-a-node states.
@@ -73,37 +74,6 @@ func (n *Node) longestShortWindow() time.Duration {
 	return time.Duration(seconds) * time.Second
 }
 
-// stopServing makes the node unready and finishes its requests. It is idempotent.
-func (n *Node) stopServing(ctx context.Context) error {
-	n.serveOnce.Do(func() {
-		n.draining.Store(true)
-		n.log.Info("draining")
-		n.api.SetDraining()
-		if n.grpc != nil {
-			n.grpc.SetDraining()
-		}
-		if delay := time.Duration(n.cfg.HTTP.DrainDelay); delay > 0 {
-			select {
-			case <-time.After(delay):
-			case <-ctx.Done():
-			case <-n.ctx.Done():
-			}
-		}
-		timeout, cancel := context.WithTimeout(ctx, n.drainTimeout())
-		defer cancel()
-		n.stopErr = n.shutdownAPI(timeout)
-	})
-	return n.stopErr
-}
-
-// drainTimeout returns how long the requests that are running now may take to finish.
-func (n *Node) drainTimeout() time.Duration {
-	if !n.cfg.DrainFollowsRoutes() {
-		return n.cfg.HTTP.DrainTimeout.D()
-	}
-	return max(n.cfg.HTTP.DrainTimeout.D(), n.api.LongestRunningTimeout())
-}
-
 func (n *Node) shutdownAPI(ctx context.Context) error {
 	n.apiOnce.Do(func() {
 		if n.api == nil {
@@ -122,6 +92,7 @@ const closeGrace = 200 * time.Millisecond
 func (n *Node) Close() error {
 	n.closeOnce.Do(func() {
 		n.draining.Store(true)
+		n.unready.Store(true)
 		n.cancel(errClosed)
 		var errs []error
 		add := func(what string, err error) {

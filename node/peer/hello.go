@@ -61,6 +61,8 @@ type Hello struct {
 	Caller string `cbor:"62,keyasint,omitempty"`
 	// ListsOnlyItself is true if the node would form a cluster alone with an empty data directory. Versions up to 0.6.0 never set it.
 	ListsOnlyItself bool `cbor:"57,keyasint,omitempty"`
+	// AwaitsAnswers is true if the node is stopping, and waits for running requests. Versions up to 0.7.0 never set it.
+	AwaitsAnswers bool `cbor:"140,keyasint,omitempty"`
 }
 
 // TakesEntries reports whether the node's disks can store new entries of the log.
