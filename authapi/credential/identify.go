@@ -66,7 +66,7 @@ func (s *Store) Identify(raw []byte, hash [32]byte, now time.Time) (Identity, er
 			return Identity{Kind: KindAccess}, nil
 		}
 	}
-	if len(raw) < importedKeyMin {
+	if len(raw) < ImportedKeyMin {
 		return Identity{Failure: invalidToken()}, nil
 	}
 	return Identity{Failure: ErrUnknown}, nil
@@ -101,8 +101,8 @@ func (s *Store) hasImportedPrefix(raw []byte) bool {
 	return false
 }
 
-// importedKeyMin is the length, in bytes, from which an unknown text makes the node catch up with the cluster.
-const importedKeyMin = 16
+// ImportedKeyMin is the length, in bytes, from which an unknown text makes the node catch up with the cluster.
+const ImportedKeyMin = 16
 
 var errUnknownAPIKey = fmt.Errorf("%w: an API key", ErrUnknown)
 
@@ -114,7 +114,7 @@ func (s *Store) unknownKey(raw []byte) error {
 		return errUnknownAPIKey
 	case looksLikeKey(raw, s.cfg.Auth.KeyPrefix) && !s.hasImportedPrefix(raw):
 		return Invalid("the API key is mistyped").Because(cluster.WhyMistyped)
-	case len(raw) < importedKeyMin:
+	case len(raw) < ImportedKeyMin:
 		return Invalid("the API key is not valid").Because(cluster.WhyMalformed)
 	}
 	return errUnknownAPIKey

@@ -5,6 +5,7 @@ package edge_test
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"net"
 	"net/netip"
 	"strconv"
@@ -86,6 +87,23 @@ func TestRouteCookies_AllocateNothing(t *testing.T) {
 	cookie, csrf := e.CookieSession(e.Register(), "")
 	wantNoAllocations(t, "cookie", apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-Forwarded-Method: POST\r\n"+
 		"X-Forwarded-Uri: /a\r\nOrigin: "+apitest.PageOrigin+"\r\nCookie: "+cookie+"\r\nX-CSRF-Token: "+csrf+"\r\n\r\n"))
+}
+
+func TestSchemes_AllocateNothing(t *testing.T) {
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		c.Limit.APIKey = apitest.Rule(1e12)
+		c.Routes = []authapi.Route{{PathPrefix: "/", Credentials: []string{"authorization", "basic", "scheme:Token"}}}
+	})
+	key := e.PutKey(nil, "events:read")
+	for name, value := range map[string]string{
+		"password":  "Basic " + base64.StdEncoding.EncodeToString([]byte("ann:"+key)),
+		"user name": "Basic " + base64.StdEncoding.EncodeToString([]byte(key+":")),
+		"Token":     "Token " + key,
+	} {
+		wantNoAllocations(t, name, apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-Forwarded-Method: POST\r\n"+
+			"X-Forwarded-Uri: /a\r\nX-Forwarded-Host: a.example\r\nOrigin: https://a.example\r\nAuthorization: "+value+"\r\n\r\n"))
+	}
 }
 
 func TestRouteTemplates_AllocateNothing(t *testing.T) {

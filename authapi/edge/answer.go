@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"errors"
 	"net/http"
 	"strconv"
@@ -87,6 +88,7 @@ func (c *Call) fail(err error) {
 		c.oauth.AddToProblem(p)
 	}
 	c.edge.nameResourceMetadata(c, p)
+	c.offerBasic(p)
 	c.HTTP.Response.Reset()
 	c.HTTP.Response.Header.SetNoDefaultContentType(true)
 	if offer := c.retryOffer(); errors.Is(err, state.ErrUnavailable) && len(offer) > 0 && string(offer) != web.RetryIfStale {
@@ -94,6 +96,18 @@ func (c *Call) fail(err error) {
 		return
 	}
 	c.WriteProblem(p)
+}
+
+// offerBasic adds Basic to the challenge of a 401 if the route takes it. Both schemes share one line, because nginx copies only one.
+// Basic comes first, because browsers read only the first scheme of a line.
+func (c *Call) offerBasic(p *web.Problem) {
+	switch {
+	case p.Status != http.StatusUnauthorized || !c.places.Basic():
+	case c.places.Bearer():
+		p.Challenge = challengeBasic + ", " + cmp.Or(p.Challenge, web.ChallengeNone)
+	default:
+		p.Challenge = challengeBasic
+	}
 }
 
 // askForRetry makes nginx send the request to another node. nginx cannot tell this node's 503 from an upstream's by the status. The

@@ -57,15 +57,35 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 	}
 	if cred == nil {
 		c.denial = permit()
-		a.gatherAnonymous(c, c.target == nil || c.open, cost)
-		if err = c.take(); errors.Is(err, policy.ErrRefused) && c.needsChallenge() {
-			return c.denial
-		}
-		return cmp.Or(err, c.denial)
+		return a.admitAnonymous(c, cost)
 	}
 	c.Credential, c.Principal = cred, cred.Principal
 	c.denial = permit()
 	return cmp.Or(a.admit(c, cost), c.denial)
+}
+
+// admitAnonymous spends cost from the limits of a request without a credential.
+//
+// A client of HTTP Basic sends its key only after a 401, and git asks for one at every fetch. So at a route with Basic, the 401 spends
+// nothing, and it takes the place of every 429.
+func (a *authenticator) admitAnonymous(c *Call, cost int64) error {
+	a.gatherAnonymous(c, c.target == nil || c.open, cost)
+	if c.places.Basic() && c.needsChallenge() {
+		c.decision.Peek()
+		return c.denial
+	}
+	switch err := c.take(); {
+	case !errors.Is(err, policy.ErrRefused):
+		return cmp.Or(err, c.denial)
+	case c.needsChallenge():
+		return c.denial
+	case c.places.Basic():
+		p := web.NoCredential()
+		p.Detail = "the limit for requests without a credential is used up; send a credential, or wait"
+		return p
+	default:
+		return err
+	}
 }
 
 // needsChallenge reports whether a request without a credential gets its 401 even if its address has used up its limit. An

@@ -79,10 +79,13 @@ func (c *Call) sentCookie() []byte {
 	return c.Browser().AccessCookie()
 }
 
-// guardRoute calls [browser.Request.GuardRoute] if the credential came in a cookie.
+// guardRoute refuses a request if a page of another site may have made the browser add the credential.
 func (c *Call) guardRoute(host []byte) error {
-	if !c.byCookie {
-		return nil
+	switch {
+	case c.byCookie:
+		return c.Browser().GuardRoute(&c.need, c.Principal.SessionID, host)
+	case c.byBasic:
+		return c.Browser().GuardBasic(c.need.Route, host)
 	}
-	return c.Browser().GuardRoute(&c.need, c.Principal.SessionID, host)
+	return nil
 }

@@ -54,6 +54,7 @@ type Call struct {
 	sent            []byte // the body, once it has been read
 	unread          error  // why it could not be read
 	scratch         []byte
+	decoded         []byte // holds the user name and the password of HTTP Basic; reused with the call
 	// traced holds the request's span and none of its bytes; nil if the request is not traced.
 	traced context.Context
 	// stripe selects the counters that the call writes to. It stays the same when the call is reused.
@@ -95,6 +96,7 @@ type attempt struct {
 	usedKey     bool // the credential is a key, and its limits have admitted the request
 	unfunded    bool // a balance has refused the request, whatever the status of the answer
 	byCookie    bool // the credential came in a cookie, which the browser sends by itself
+	byBasic     bool // the credential came as HTTP Basic, which the browser sends by itself
 	fromConsole bool // the console calls the API, so its cookies count
 	closeAfter  bool // the connection ends with this response
 }
@@ -138,7 +140,7 @@ func (c *Call) again() {
 func (c *Call) release() {
 	scratch, decision := c.scratch[:0], c.decision
 	decision.Reset()
-	*c = Call{scratch: scratch, decision: decision, stripe: c.stripe}
+	*c = Call{scratch: scratch, decoded: c.decoded[:0], decision: decision, stripe: c.stripe}
 	callPool.Put(c)
 }
 

@@ -42,6 +42,7 @@ type Answer struct {
 	Body    []byte
 
 	places *route.Places // of the request's route
+	scheme bool          // the request's Authorization has a scheme that the route lists
 }
 
 // WithheldParameters returns the query parameters that the proxy must remove from the request that a admits.
@@ -51,6 +52,9 @@ func (a *Answer) WithheldParameters() []string { return slices.Clone(a.places.Pa
 // says what only this node may say. The headers that the proxy itself maintains stay. Safe for concurrent use.
 func (e *Edge) Withheld(a *Answer, name string) bool {
 	key := []byte(name)
+	if a.scheme && web.EqualFold(key, "authorization") {
+		return true
+	}
 	return a.places.Names(key) || e.Claims(key) && (identity.Respelled(name) || !identity.SetByProxies(key) && !a.places.Leaves(key))
 }
 
@@ -112,6 +116,7 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	}
 	places := e.handleDescribed(&ctx, d)
 	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...), places: places}
+	a.scheme = slices.ContainsFunc(h.PeekAll(headerAuthorization), places.ListsScheme)
 	for name, value := range ctx.Response.Header.All() {
 		if string(name) != fasthttp.HeaderContentLength {
 			a.Headers = append(a.Headers, web.HeaderPair{Name: string(name), Value: string(value)})

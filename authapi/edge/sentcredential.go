@@ -2,6 +2,7 @@ package edge
 
 import (
 	"bytes"
+	"crypto/sha256"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
@@ -15,7 +16,7 @@ const (
 
 // sentCredential returns the request's credential, or nil. Generated clients send it in every place that the API names, so
 // equal copies count as one. Two different credentials or a repeated header get a 400. An unknown scheme gets a 401. Headers
-// that the route leaves to the application are ignored.
+// and schemes that the route leaves to the application are ignored.
 func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	h := &c.HTTP.Request.Header
 	c.inKeyHeader = false
@@ -26,7 +27,7 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 		}
 		found, c.inKeyHeader = web.TrimSpace(lines[0]), true
 	}
-	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.places.Authorization() {
+	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.places.Authorization() && !c.places.ListsScheme(lines[0]) {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("Authorization")
 		}
@@ -48,7 +49,7 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	var other []byte
 	var bad *web.Problem
 	if c.places != nil {
-		found, bad = c.namedCredential(found)
+		found, bad = a.namedCredential(c, found)
 	}
 	switch {
 	case bad != nil:
@@ -77,16 +78,20 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	return found, nil
 }
 
-// namedCredential adds the headers and parameters that the route names to what was found in the usual headers. A bare value that
-// is not a JWT is meant as a key, so it is never sent to another issuer.
-func (c *Call) namedCredential(found []byte) ([]byte, *web.Problem) {
+// namedCredential adds the schemes, headers and parameters that the route names to what was found in the usual headers. A value
+// that is neither a JWT nor comes after Bearer is meant as a key, so it is never sent to another issuer.
+func (a *authenticator) namedCredential(c *Call, found []byte) ([]byte, *web.Problem) {
 	query := c.HTTP.URI().QueryString()
 	if c.route.verify != 0 {
 		query = c.describedQuery
 	}
-	switch sent, bad := c.places.Find(&c.HTTP.Request.Header, query); {
+	switch sent, bad := c.places.Find(&c.HTTP.Request.Header, query, &c.decoded); {
 	case bad != nil:
 		return nil, bad
+	case sent.NotBase64:
+		return nil, credential.Invalid("HTTP Basic has to hold a user name, a colon and the key, in Base64").Because(cluster.WhyMalformed)
+	case sent.NoPassword && a.mereName(c, sent.Value):
+		return found, nil
 	case len(found) > 0 && sent.Value != nil && !bytes.Equal(found, sent.Value):
 		return nil, web.TwoCredentials()
 	case len(found) > 0 || !sent.Present:
@@ -94,9 +99,19 @@ func (c *Call) namedCredential(found []byte) ([]byte, *web.Problem) {
 	case sent.Value == nil:
 		return nil, credential.Invalid("the header or parameter for the API key is empty").Because(cluster.WhyMalformed)
 	default:
-		c.inKeyHeader = !sent.Bearer && !looksLikeToken(sent.Value)
+		c.inKeyHeader, c.byBasic = !sent.Bearer && !looksLikeToken(sent.Value), sent.Basic
 		return sent.Value, nil
 	}
+}
+
+// mereName reports whether a user name without a password is no attempt at a key. If a URL has a user name, git sends that name alone
+// before it asks for the password. A longer name cannot be told from a wrong key.
+func (a *authenticator) mereName(c *Call, name []byte) bool {
+	if len(name) >= credential.ImportedKeyMin {
+		return false
+	}
+	hash := sha256.Sum256(name)
+	return a.credentials.Remembered(&c.key, &hash, c.Settings, c.Now) == nil && !a.credentials.MeantAsKey(name)
 }
 
 // looksLikeToken reports whether a credential has the form of a JWT. One that is in X-API-Key and in another place, too, is a

@@ -1,6 +1,8 @@
 package gateway_test
 
 import (
+	"crypto/sha256"
+	"encoding/base64"
 	"net/http"
 	"strings"
 	"testing"
@@ -260,4 +262,164 @@ func TestCredentials_OneInEveryPlace(t *testing.T) {
 	// What is in a header was put there by a page of ours, so the cookie beside it needs no further proof.
 	a := e.Do("POST", "/api/v1/organizations", `{"name":"x"}`, "Content-Type", "application/json", "X-API-Key", token, "Cookie", "sluice="+token)
 	e.Want(a, 201, "")
+}
+
+func basic(user, password string) string {
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+password))
+}
+
+// importKey stores a key that another system has made.
+func importKey(e *apitest.API, secret string) string {
+	hash := sha256.Sum256([]byte(secret))
+	e.PutKey(func(k *state.APIKey) { k.Hash = hash[:] }, "events:read")
+	return secret
+}
+
+// startSchemes serves one route for each list of places, at the path that is its key. Every request needs a credential.
+func startSchemes(t *testing.T, places map[string][]string, change func(*authapi.Config)) *apitest.API {
+	t.Helper()
+	return apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+		apitest.TrustLoopback(c)
+		for path, list := range places {
+			c.Routes = append(c.Routes, authapi.Route{PathPrefix: path, Upstream: r.Upstream, Credentials: list})
+		}
+		change(c)
+	})
+}
+
+func TestSchemes(t *testing.T) {
+	t.Parallel()
+	e := startSchemes(t, map[string][]string{
+		"/listed": {"x-api-key", "basic", "scheme:Token"}, "/all": {"authorization", "basic"}, "/bare": {"header:Authorization", "scheme:ApiKey"},
+	}, func(*authapi.Config) {})
+	key, other := e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read")
+	imported, short := importKey(e, "an+old/key:0123456789=="), importKey(e, "short-key")
+	token := apitest.SignedIn(t, e.Server, e.Cluster)
+	for name, tt := range map[string]struct {
+		path, authorization, apiKey string
+		status                      int
+		passed                      bool // the application gets Authorization
+	}{
+		"password":                 {"/listed", basic("ann", key), "", 200, false},
+		"user name":                {"/listed", basic(key, ""), "", 200, false},
+		"the password counts":      {"/listed", basic(key, "x"), "", 401, false},
+		"imported":                 {"/listed", basic("", imported), "", 200, false},
+		"short, as user name":      {"/listed", basic(short, ""), "", 200, false},
+		"a user's token":           {"/listed", basic("ann", token), "", 200, false},
+		"a name alone":             {"/listed", basic("ann", ""), "", 401, false},
+		"a name beside a key":      {"/listed", basic("ann", ""), key, 200, false},
+		"not encoded":              {"/listed", "Basic " + key, "", 401, false},
+		"Token":                    {"/listed", "Token " + imported, "", 200, false},
+		"another case":             {"/listed", "tOKEN \t" + key, "", 200, false},
+		"Token alone":              {"/listed", "Token", "", 401, false},
+		"equal copies":             {"/listed", basic("ann", key), key, 200, false},
+		"two keys":                 {"/listed", basic("ann", key), other, 400, false},
+		"two keys, with Token":     {"/listed", "Token " + key, other, 400, false},
+		"the application's":        {"/listed", "Tokens theirs", key, 200, true},
+		"the application's Bearer": {"/listed", "Bearer theirs", key, 200, true},
+		"Bearer is not listed":     {"/listed", "Bearer " + key, "", 401, false},
+		"Basic beside Bearer":      {"/all", basic("ann", key), "", 200, false},
+		"Bearer beside Basic":      {"/all", "Bearer " + key, "", 200, false},
+		"Token is not listed":      {"/all", "Token " + key, "", 401, false},
+		"a scheme beside none":     {"/bare", "ApiKey " + imported, "", 200, false},
+		"none beside a scheme":     {"/bare", imported, "", 200, false},
+		"Basic is not listed":      {"/bare", basic("ann", key), "", 401, false},
+	} {
+		headers := []string{"Authorization", tt.authorization}
+		if tt.apiKey != "" {
+			headers = append(headers, "X-API-Key", tt.apiKey)
+		}
+		answers := e.EveryWay("GET", tt.path, headers...)
+		e.WantEveryWay(name, answers, tt.status, "")
+		if tt.status != 200 {
+			continue
+		}
+		if got := answers["gateway"].Body; strings.Contains(got, "Authorization:") != tt.passed || strings.Contains(got, key) {
+			t.Errorf("%s: the upstream got %s, want no key, and Authorization: %v", name, got, tt.passed)
+		}
+		a := e.Server.CheckDescribed(&authapi.Description{
+			Method: "GET", Host: "a.example", Path: tt.path, Headers: []authapi.HeaderPair{{Name: "authorization", Value: tt.authorization}},
+		})
+		if got := e.Server.Withheld(&a, "authorization"); got == tt.passed {
+			t.Errorf("%s: Envoy removes Authorization: %v, want %v", name, got, !tt.passed)
+		}
+	}
+	twice := e.EveryWay("GET", "/listed", "X-API-Key", key, "Authorization", "Digest theirs", "Authorization", basic("ann", key))
+	e.WantEveryWay("two lines", twice, 400, "invalid_request")
+	for path, want := range map[string]string{
+		"/listed": `Basic realm="sluice"`, "/all": `Basic realm="sluice", Bearer realm="sluice"`, "/bare": `Bearer realm="sluice"`,
+	} {
+		for way, a := range e.EveryWay("GET", path) {
+			if got := strings.Join(a.Header.Values("WWW-Authenticate"), "|"); way != "gRPC" && got != want {
+				t.Errorf("%s, %s: the challenge is %q, want %q", path, way, got, want)
+			}
+		}
+	}
+}
+
+func TestBasic_Origin(t *testing.T) {
+	t.Parallel()
+	e := startSchemes(t, map[string][]string{"/git": {"basic", "scheme:Token"}}, func(c *authapi.Config) {
+		c.CORS.Origins = []string{"https://listed.example"}
+	})
+	key := e.PutKey(nil, "events:read")
+	for origin, status := range map[string]int{
+		"https://a.example": 200, "http://A.example": 200, "https://listed.example": 200,
+		"https://other.example": 403, "https://a.example:8443": 403, "https://b.a.example": 403, "null": 403,
+	} {
+		answers := e.EveryWay("POST", "/git", "Authorization", basic("ann", key), "Origin", origin)
+		e.WantEveryWay(origin, answers, status, map[int]string{403: "csrf_failed"}[status])
+		e.WantEveryWay(origin+" with Token", e.EveryWay("POST", "/git", "Authorization", "Token "+key, "Origin", origin), 200, "")
+	}
+	e.Want(e.Do("GET", "/git", "", "Authorization", basic("ann", key), "Origin", "https://a.example", "Host", "a.example:443"), 200, "")
+}
+
+// TestBasic_Limits sends what git does at each fetch: no credential, then the URL's user name alone, then the key.
+func TestBasic_Limits(t *testing.T) {
+	t.Parallel()
+	e := startSchemes(t, map[string][]string{"/git": {"basic"}}, func(c *authapi.Config) {
+		c.Limit.Anonymous = apitest.Window(2, 86_400)
+		open := c.Routes[0]
+		open.PathPrefix, open.Rules = "/open", []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}
+		c.Routes = append(c.Routes, open)
+	})
+	key := e.PutKey(nil, "events:read")
+	fetch := func() {
+		t.Helper()
+		e.WantEveryWay("no credential", e.EveryWay("GET", "/git"), 401, "authentication_required")
+		e.WantEveryWay("a name alone", e.EveryWay("GET", "/git", "Authorization", basic("ann", "")), 401, "authentication_required")
+		e.WantEveryWay("the key", e.EveryWay("GET", "/git", "Authorization", basic("ann", key)), 200, "")
+	}
+	fetch()
+	e.Want(e.Do("GET", "/open", ""), 200, "") // the challenges have spent nothing
+	e.Want(e.Do("GET", "/git", "", "Authorization", basic("ann", "wrong")), 401, "invalid_credential")
+	e.Want(e.Do("GET", "/git", "", "Authorization", basic("ann", "wrong")), 429, "rate_limit_exceeded")
+	e.Want(e.Do("GET", "/git", "", "Authorization", basic(key+"x", "")), 429, "rate_limit_exceeded")
+	e.Want(e.Do("GET", "/open", ""), 401, "authentication_required")
+	fetch()
+}
+
+func TestBasic_WebSocket(t *testing.T) {
+	t.Parallel()
+	e, handshakes := apitest.StartSocketGateway(t, func(_ *authapi.Config, r *authapi.Route) {
+		r.Credentials = []string{"basic"}
+		r.CORS = &authapi.RouteCORS{CORSConfig: authapi.CORSConfig{Origins: []string{"https://listed.example"}}}
+	})
+	var record state.APIKey
+	secret := e.PutKey(func(k *state.APIKey) { record = *k }, "events:read")
+	header := http.Header{"Authorization": {basic("ann", secret)}, "Origin": {"https://other.example"}}
+	if _, resp, err := offer(e, header); resp == nil || resp.StatusCode != 403 {
+		t.Fatalf("a page of another origin: %v, %v, want 403", resp, err)
+	}
+	header.Set("Origin", "https://listed.example")
+	conn, _, err := offer(e, header)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := <-handshakes; got.Get("Authorization") != "" || got.Get("X-Auth-Key") != record.ID {
+		t.Errorf("the upstream got %v, want the key's id and no Authorization", got)
+	}
+	record.RevokedAt = 1
+	e.Cluster.PutKey(record)
+	apitest.WantEnd(t, conn, "revoked")
 }

@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"bytes"
 	"net/http"
 	"strings"
 
@@ -32,6 +33,26 @@ func (r Request) GuardRoute(need *route.Requirement, sessionID string, host []by
 		return nil
 	}
 	return r.Rules.checkCSRFToken(h, sessionID)
+}
+
+// GuardBasic refuses a request with HTTP Basic that comes from a page of another origin. A browser remembers the password, and adds it
+// to the requests of any page. host is as for GuardRoute.
+func (r Request) GuardBasic(to *route.CompiledRoute, host []byte) error {
+	origin := r.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)
+	lists := func(cors *web.CORS) bool { return cors != nil && cors.Allows(origin) }
+	if len(origin) == 0 || originHasHost(origin, host) || lists(to.CORS) || lists(r.Rules.cors) {
+		return nil
+	}
+	return web.NewProblem(http.StatusForbidden, "csrf_failed", "with HTTP Basic, Origin must be the request's own host or one of cors.origins")
+}
+
+// originHasHost reports whether an origin has this host and port. Unlike an origin, host may name the scheme's default port.
+func originHasHost(origin, host []byte) bool {
+	if name, ok := bytes.CutPrefix(origin, []byte("https://")); ok {
+		return bytes.EqualFold(name, bytes.TrimSuffix(host, []byte(":443")))
+	}
+	name, ok := bytes.CutPrefix(origin, []byte("http://"))
+	return ok && bytes.EqualFold(name, bytes.TrimSuffix(host, []byte(":80")))
 }
 
 // WithoutCookies returns the value of a Cookie header without the cookies of sessions and sign-ins, "" if it has no others.

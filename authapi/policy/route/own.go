@@ -29,13 +29,13 @@ func OwnPrefix[T string | []byte](path T) string {
 }
 
 // ServesBrowsers reports whether a browser can open an upstream's answer as a page of this host. It cannot if every request
-// needs a credential in a header, because links, forms and frames send none. Routes take no HTTP Basic, and [NewPlaces]
+// needs a credential in a header, because links, forms and frames send none. They do send HTTP Basic. [NewPlaces]
 // refuses the header Cookie.
 func (r *CompiledRoute) ServesBrowsers(host []byte) bool {
 	if r.Upstreams == nil || !r.serves(HostOnly(host)) {
 		return false
 	}
-	return len(r.Places.Parameters()) > 0 || slices.ContainsFunc(r.rules, func(p Rule) bool { return p.Anonymous || p.cookies })
+	return r.Places.Basic() || len(r.Places.Parameters()) > 0 || slices.ContainsFunc(r.rules, func(p Rule) bool { return p.Anonymous || p.cookies })
 }
 
 // Covering returns the route of a plain path on a host, or nil. It ignores other readings, so it is not enough to admit a request.

@@ -66,6 +66,8 @@ func TestOwnPaths_ConsoleSharesNoHostWithPages(t *testing.T) {
 		"anonymous":             {authapi.Route{Rules: anybody}, 404},
 		"cookies":               {authapi.Route{Rules: guarded, Cookies: true}, 404},
 		"keys in links":         {authapi.Route{Rules: guarded, Credentials: []string{"query:key"}}, 404},
+		"HTTP Basic":            {authapi.Route{Rules: guarded, Credentials: []string{"basic"}}, 404},
+		"another scheme":        {authapi.Route{Rules: guarded, Credentials: []string{"scheme:Token"}}, 200},
 	} {
 		test.route.PathPrefix = "/"
 		s := newShop(t, func(c *authapi.Config) { c.APIHosts = []string{"auth.example"} }, test.route)

@@ -3,6 +3,8 @@ package route
 import (
 	"bytes"
 	"crypto/subtle"
+	"encoding/base64"
+	"errors"
 	"fmt"
 	"net/url"
 	"regexp"
@@ -10,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/valyala/fasthttp"
+	"golang.org/x/net/http/httpguts"
 
 	"sluice/authapi/web"
 )
@@ -18,7 +21,10 @@ import (
 type Places struct {
 	apiKey, authorization bool
 	headers, parameters   []string // from "header:NAME", in lower case, and from "query:NAME"
+	schemes               []string // from "basic" and "scheme:NAME", in lower case
 }
+
+const schemeBasic = "basic"
 
 var parameterName = regexp.MustCompile(`^[A-Za-z0-9_.~$-]{1,128}$`)
 
@@ -34,6 +40,16 @@ func NewPlaces(list []string) (*Places, error) {
 			p.apiKey = true
 		case strings.EqualFold(entry, "authorization"):
 			p.authorization = true
+		case strings.EqualFold(entry, schemeBasic):
+			p.schemes = append(p.schemes, schemeBasic)
+		case named && kind == "scheme":
+			if !httpguts.ValidHeaderFieldName(name) { // both are tokens
+				return nil, fmt.Errorf(`want the first word of Authorization, as in "scheme:Token", not %.80q`, entry)
+			}
+			if strings.EqualFold(name, schemeBasic) {
+				return nil, errors.New(`write "basic" for HTTP Basic`)
+			}
+			p.schemes = append(p.schemes, strings.ToLower(name))
 		case named && kind == "header":
 			if err := checkSecretHeader(name); err != nil {
 				return nil, err
@@ -45,7 +61,7 @@ func NewPlaces(list []string) (*Places, error) {
 			}
 			p.parameters = append(p.parameters, name)
 		default:
-			return nil, fmt.Errorf(`want "x-api-key", "authorization", "header:NAME" or "query:NAME", not %.80q`, entry)
+			return nil, fmt.Errorf(`want "x-api-key", "authorization", "basic", "scheme:NAME", "header:NAME" or "query:NAME", not %.80q`, entry)
 		}
 	}
 	p.authorization = p.authorization && !slices.Contains(p.headers, "authorization") // Find reads it, also without a scheme
@@ -55,8 +71,39 @@ func NewPlaces(list []string) (*Places, error) {
 // APIKey reports whether X-API-Key holds a key.
 func (p *Places) APIKey() bool { return p == nil || p.apiKey }
 
-// Authorization reports whether Authorization holds a credential after a scheme.
+// Authorization reports whether Authorization is always meant for Sluice. It must then hold Bearer or a listed scheme.
 func (p *Places) Authorization() bool { return p == nil || p.authorization }
+
+// Basic reports whether the route takes HTTP Basic.
+func (p *Places) Basic() bool { return p != nil && slices.Contains(p.schemes, schemeBasic) }
+
+// Bearer reports whether the route takes a credential after Bearer in Authorization.
+func (p *Places) Bearer() bool {
+	return p.Authorization() || slices.Contains(p.headers, "authorization") || slices.Contains(p.schemes, "bearer")
+}
+
+// ListsScheme reports whether a value of Authorization begins with a scheme from "basic" or "scheme:NAME".
+func (p *Places) ListsScheme(value []byte) bool {
+	scheme, _ := p.cutScheme(value)
+	return scheme != ""
+}
+
+// cutScheme splits a value of Authorization. scheme is in lower case, or "" if the route does not list it.
+func (p *Places) cutScheme(value []byte) (scheme string, rest []byte) {
+	if p == nil || len(p.schemes) == 0 {
+		return "", nil
+	}
+	word := web.TrimSpace(value)
+	if end := bytes.IndexAny(word, " \t"); end >= 0 {
+		word, rest = word[:end], web.TrimSpace(word[end:])
+	}
+	for _, scheme := range p.schemes {
+		if web.EqualFold(word, scheme) {
+			return scheme, rest
+		}
+	}
+	return "", nil
+}
 
 // Headers returns the names from "header:NAME", in lower case. The caller must not change them.
 func (p *Places) Headers() []string {
@@ -79,17 +126,21 @@ func (p *Places) Names(key []byte) bool {
 	return slices.ContainsFunc(p.Headers(), func(name string) bool { return sameHeader(key, name) })
 }
 
-// Leaves reports whether a request header is X-API-Key or Authorization, and belongs to the application.
+// Leaves reports whether a request header is X-API-Key or Authorization, and belongs to the application. That does not hold for an
+// Authorization with a listed scheme: see [Places.ListsScheme].
 func (p *Places) Leaves(key []byte) bool {
 	return (!p.APIKey() && sameHeader(key, "x-api-key") || !p.Authorization() && sameHeader(key, "authorization")) && !p.Names(key)
 }
 
 // Sent is the result of [Places.Find].
 type Sent struct {
-	Present bool   // the request has one of the places, which may be empty
-	Value   []byte // valid as long as the request
-	Bearer  bool   // the value came after that scheme
-	differ  bool
+	Present    bool   // the request has one of the places, which may be empty
+	Value      []byte // valid as long as the request
+	Bearer     bool   // the value came after that scheme
+	Basic      bool   // the request has HTTP Basic, which a browser sends by itself
+	NoPassword bool   // the password of HTTP Basic is empty, so the user name was read
+	NotBase64  bool   // HTTP Basic could not be decoded
+	differ     bool
 }
 
 func (s *Sent) add(value []byte) {
@@ -99,9 +150,43 @@ func (s *Sent) add(value []byte) {
 	}
 }
 
-// Find returns the credential in Headers and Parameters. Equal copies count as one. It allocates only for escapes in the query.
-func (p *Places) Find(h *fasthttp.RequestHeader, query []byte) (sent Sent, bad *web.Problem) {
+// addBasic adds the password of HTTP Basic (RFC 7617), or the user name if the password is empty.
+func (s *Sent) addBasic(encoded []byte, buffer *[]byte) {
+	pair, err := base64.RawStdEncoding.AppendDecode((*buffer)[:0], bytes.TrimRight(encoded, "="))
+	*buffer = pair
+	user, password, _ := bytes.Cut(pair, []byte(":"))
+	s.Basic = true
+	switch {
+	case err != nil:
+		s.NotBase64 = true
+	case len(password) == 0:
+		s.NoPassword = true
+		s.add(user)
+	default:
+		s.add(password)
+	}
+}
+
+// Find returns the credential after a listed scheme, in Headers and in Parameters. Equal copies count as one. HTTP Basic is decoded
+// into buffer. Find allocates only to grow buffer, and for escapes in the query.
+func (p *Places) Find(h *fasthttp.RequestHeader, query []byte, buffer *[]byte) (sent Sent, bad *web.Problem) {
+	authorization := h.PeekAll(fasthttp.HeaderAuthorization)
+	listed := slices.ContainsFunc(authorization, p.ListsScheme)
+	if listed {
+		if len(authorization) > 1 {
+			return Sent{}, web.DuplicateHeader(fasthttp.HeaderAuthorization)
+		}
+		if scheme, rest := p.cutScheme(authorization[0]); scheme == schemeBasic {
+			sent.addBasic(rest, buffer)
+		} else {
+			sent.Bearer = scheme == "bearer"
+			sent.add(rest)
+		}
+	}
 	for _, name := range p.Headers() {
+		if listed && name == "authorization" {
+			continue
+		}
 		switch lines := h.PeekAll(name); len(lines) {
 		case 0:
 		case 1:

@@ -1,7 +1,9 @@
 package route_test
 
 import (
+	"encoding/base64"
 	"net/url"
+	"strings"
 	"testing"
 
 	"github.com/valyala/fasthttp"
@@ -16,12 +18,35 @@ func FuzzPlaces(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string) {
 		kept := places.AppendQuery(nil, []byte(query))
 		want, _ := url.ParseQuery(query)
-		if sent, bad := places.Find(new(fasthttp.RequestHeader), []byte(query)); want.Has("key") && bad == nil && !sent.Present {
+		if sent, bad := places.Find(new(fasthttp.RequestHeader), []byte(query), new([]byte)); want.Has("key") && bad == nil && !sent.Present {
 			t.Errorf("%q: no credential was found", query)
 		}
 		want.Del("key")
 		if got, _ := url.ParseQuery(string(kept)); got.Encode() != want.Encode() {
 			t.Errorf("%q becomes %q", query, kept)
+		}
+	})
+}
+
+// FuzzPlaces_Basic compares what is read from HTTP Basic with what the client encoded.
+func FuzzPlaces_Basic(f *testing.F) {
+	f.Add("ann", "a:b")
+	f.Add("key", "")
+	places, _ := route.NewPlaces([]string{"basic"})
+	f.Fuzz(func(t *testing.T, user, password string) {
+		var h fasthttp.RequestHeader
+		h.Set("Authorization", "Basic "+user)
+		if _, bad := places.Find(&h, nil, new([]byte)); bad != nil {
+			t.Errorf("Basic %q: %v, want no problem", user, bad)
+		}
+		user = strings.ReplaceAll(user, ":", "")
+		want := password
+		if want == "" {
+			want = user
+		}
+		h.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+password)))
+		if sent, _ := places.Find(&h, nil, new([]byte)); string(sent.Value) != want {
+			t.Errorf("%q and %q give %q, want %q", user, password, sent.Value, want)
 		}
 	})
 }

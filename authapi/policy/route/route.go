@@ -29,8 +29,9 @@ type Route struct {
 	// case.
 	CaseSensitive bool
 	Rules         []RouteRule
-	// Credentials lists the places that may hold a credential for Sluice: "x-api-key", "authorization", "header:NAME" and
-	// "query:NAME"; empty for the first two. A header that is not listed belongs to the application and is passed on unchanged.
+	// Credentials lists the places that may hold a credential for Sluice: "x-api-key", "authorization", "basic", "scheme:NAME",
+	// "header:NAME" and "query:NAME"; empty for the first two. A header that is not listed belongs to the application and is passed
+	// on unchanged.
 	Credentials []string
 	// Cookies accepts the cookie of a session as a credential, with protection against CSRF.
 	Cookies bool

@@ -193,7 +193,7 @@ func (v *Checker) route(i int) {
 	for j, name := range r.Credentials {
 		at := fmt.Sprintf("%s.credentials[%d]", key, j)
 		if !strings.Contains(name, ":") {
-			v.OneOf(at, name, "x-api-key", "authorization", "header:NAME", "query:NAME")
+			v.OneOf(at, name, "x-api-key", "authorization", "basic", "scheme:NAME", "header:NAME", "query:NAME")
 		} else if _, err := route.NewPlaces([]string{name}); err != nil {
 			v.Fail(at, "%v", err)
 		}

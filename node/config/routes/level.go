@@ -1,7 +1,6 @@
 package routes
 
 import (
-	"slices"
 	"strings"
 
 	"sluice/raftfsm/state"
@@ -12,6 +11,7 @@ const (
 	namedCredentialLevel = state.Level5 // "header:NAME" and "query:NAME"
 	templateLevel        = state.Level6 // {name} in a path
 	underscoreLevel      = state.Level7 // "_" in a host
+	schemeLevel          = state.Level8 // "basic" and "scheme:NAME"
 )
 
 // ValuesLevel returns the cluster's level from which every member accepts the hosts, the paths and the credentials of the routes.
@@ -24,8 +24,13 @@ func ValuesLevel(list []Entry) uint64 {
 		if strings.Contains(list[i].Host, "_") {
 			level = max(level, underscoreLevel)
 		}
-		if slices.ContainsFunc(list[i].Credentials, func(place string) bool { return strings.Contains(place, ":") }) {
-			level = max(level, namedCredentialLevel)
+		for _, place := range list[i].Credentials {
+			switch kind, _, _ := strings.Cut(place, ":"); kind {
+			case "header", "query":
+				level = max(level, namedCredentialLevel)
+			case "basic", "scheme":
+				level = max(level, schemeLevel)
+			}
 		}
 	}
 	return level

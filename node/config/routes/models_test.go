@@ -38,6 +38,10 @@ func TestModelSettings_Live(t *testing.T) {
 		upstream + "tag_header = 'a b'":                                           "tag_header: want a header",
 		"tag_field = 'model'":                                                     "means nothing without upstream",
 		"credentials = ['header:X_Request_Id']":                                   "means something else",
+		"credentials = ['scheme:']":                                               `credentials[0]: want the first word of Authorization`,
+		"credentials = ['scheme:Api Key']":                                        `as in "scheme:Token"`,
+		"credentials = ['scheme:Basic']":                                          `write "basic"`,
+		"credentials = ['Basic']":                                                 `"basic", "scheme:NAME"`,
 		"credentials = ['header:']":                                               "want a header's name",
 		"credentials = ['query:a=b']":                                             "want a parameter's name",
 	} {
@@ -56,6 +60,22 @@ func TestUpstreamHeaders_BadFile(t *testing.T) {
 		_, err := load(write(t, minimal+modelRoute+fmt.Sprintf("upstream = 'https://model.example'\nupstream_headers = %q", write(t, text))))
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hidden") {
 			t.Errorf("%q: %v, want %q and no secret", text, err, want)
+		}
+	}
+}
+
+func TestSchemes_NeedLevel8(t *testing.T) {
+	t.Parallel()
+	cfg, err := load(write(t, minimal))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, list := range []string{"['basic']", "['scheme:Token', 'header:apikey']"} {
+		live, err := cfg.WithSettings("new.toml", modelRoute+"credentials = "+list)
+		if err != nil {
+			t.Errorf("%s: %v", list, err)
+		} else if live.Level() != 8 {
+			t.Errorf("%s needs level %d, want 8", list, live.Level())
 		}
 	}
 }
