@@ -41,7 +41,7 @@ func TestModelSettings_Live(t *testing.T) {
 		"credentials = ['scheme:']":                                               `credentials[0]: want the first word of Authorization`,
 		"credentials = ['scheme:Api Key']":                                        `as in "scheme:Token"`,
 		"credentials = ['scheme:Basic']":                                          `write "basic"`,
-		"credentials = ['Basic']":                                                 `"basic", "scheme:NAME"`,
+		"credentials = ['Basic']":                                                 "did you mean basic?",
 		"credentials = ['header:']":                                               "want a header's name",
 		"credentials = ['query:a=b']":                                             "want a parameter's name",
 	} {
