@@ -107,7 +107,7 @@ func New(cfg Config) (*Server, error) {
 func (s *Server) Serve(ln net.Listener) error {
 	ln = s.acceptor.Listen(ln)
 	if s.cfg.TLS != nil {
-		ln = tls.NewListener(ln, s.cfg.TLS) // the handshake runs in the connection's first read, within the read timeout
+		ln = tls.NewListener(ln, s.acceptor.WatchTLS(s.cfg.TLS)) // the handshake runs in the connection's first read, within the read timeout
 	}
 	if err := s.http.Serve(ln); err != nil {
 		return fmt.Errorf("serve http: %w", err)

@@ -21,6 +21,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"sync"
 	"time"
 
 	"sluice/authapi/apiconfig"
@@ -46,6 +47,7 @@ type Acceptor struct {
 	strangers   strangers
 	loopback    Warning // see noteLoopback
 	wrongHeader Warning
+	http2       sync.Once // see noteHTTP2
 }
 
 // New returns the Acceptor for cfg. It starts no goroutines.

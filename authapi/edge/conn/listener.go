@@ -2,6 +2,7 @@ package conn
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -129,17 +130,25 @@ const KeepAlive = 30 * time.Second
 
 // Read implements net.Conn. Under PROXY protocol the first one reads the header, within the deadline that is set.
 func (c *conn) Read(p []byte) (int, error) {
-	if c.behind == nil {
-		n, err := c.read(p)
-		if !c.greeted && n > 0 {
-			c.greeted = true
-			if isProxyHeader(p[:n]) {
-				c.ad.acceptor.noteProxyHeader(c.Conn.RemoteAddr())
-			}
-		}
+	n, err := c.readPayload(p)
+	if c.greeted || n == 0 {
 		return n, err
 	}
 	c.greeted = true
+	switch {
+	case !c.identified && isProxyHeader(p[:n]):
+		c.ad.acceptor.noteProxyHeader(c.Conn.RemoteAddr())
+	case bytes.HasPrefix(p[:n], http2Preface):
+		c.ad.acceptor.noteHTTP2(c.RemoteAddr())
+	}
+	return n, err
+}
+
+// readPayload reads what follows the PROXY header, if the connection must begin with one.
+func (c *conn) readPayload(p []byte) (int, error) {
+	if c.behind == nil {
+		return c.read(p)
+	}
 	if !c.identified {
 		c.identified = true
 		c.failed = c.identify()
