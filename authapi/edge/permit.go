@@ -2,6 +2,7 @@ package edge
 
 import (
 	"cmp"
+	"errors"
 	"net/http"
 
 	"sluice/authapi/credential"
@@ -42,20 +43,17 @@ func (c *Call) permitRule(r *route.Rule) error {
 	if err := c.meets(r); err != nil || r.Other == nil {
 		return err
 	}
-	if c.meets(r.Other) != nil {
-		p := route.AmbiguousPath(route.SentNames)
-		if c.route.verify == 0 {
-			return web.NewProblem(http.StatusBadRequest, p.Code, p.Detail)
-		}
-		return p
+	err := c.meets(r.Other)
+	if p, refused := errors.AsType[*web.Problem](err); refused {
+		p.Detail += " (the request can be read as one for another route, whose rules apply too)"
 	}
-	return nil
+	return err
 }
 
 // meets is permitRule for the rule of one reading of the path.
 func (c *Call) meets(r *route.Rule) error {
 	if r.Never {
-		return web.MissingScope("*")
+		return route.Unclear("no_route", "no rule allows this method")
 	}
 	if c.Principal.Method == credential.MethodAnonymous {
 		if r.Anonymous {

@@ -166,7 +166,7 @@ func TestVerify_Cost(t *testing.T) {
 func TestVerify_RoutesDefaultAllow(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) { apitest.TrustLoopback(c); apitest.AddRoutes(c); c.RoutesDefaultAllow = true })
-	for uri, want := range map[string]int{"/elsewhere": 200, "/api/v1/events/%2e%2e/x": 403, "/api//v1/events/private": 403, "/api/v1/events/private": 401} {
+	for uri, want := range map[string]int{"/elsewhere": 200, "/api/v1/events/%2e%2e/x": 403, "/api//v1/events/private": 401, "/api/v1/events/private": 401} {
 		if a := e.Do("GET", "/api/v1/auth/verify", "", "X-Forwarded-Method", "GET", "X-Forwarded-Uri", uri, "X-Forwarded-Host", "a.example"); a.Status != want {
 			t.Errorf("%s: status %d, want %d", uri, a.Status, want)
 		}

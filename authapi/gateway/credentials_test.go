@@ -117,7 +117,7 @@ func TestCredentials_OfTheRouteThatAnswers(t *testing.T) {
 		c.Routes = []authapi.Route{admin}
 	})
 	const theirs = "Basic YWRhOnB3"
-	e.Want(e.Do("GET", "/Admin", "", "Authorization", theirs, "X-API-Key", e.PutKey(nil, "events:read")), 400, "invalid_path")
+	e.Want(e.Do("GET", "/Admin", "", "Authorization", theirs, "X-API-Key", e.PutKey(nil, "events:read")), 403, "insufficient_scope")
 	e.Want(e.Do("GET", "/Admin", "", "Authorization", theirs, "X-API-Key", e.PutKey(nil, "events:read", "triggers:write")), 200, "")
 	if got := <-seen; got != theirs {
 		t.Errorf("the application's Authorization is %q", got)

@@ -63,7 +63,7 @@ func TestRulePlans(t *testing.T) {
 			got := e.EveryWay(tt.method, "/orders", "Authorization", "Bearer "+secret, "X-HTTP-Method-Override", tt.override)
 			e.WantEveryWay(tt.plan+" "+tt.method+" "+tt.override, got, tt.status, map[int]string{403: "forbidden"}[tt.status])
 		}
-		e.Want(e.Described("POST", "/ORDERS", "Authorization", "Bearer "+secret), 403, "invalid_path")
+		e.Want(e.Described("POST", "/ORDERS", "Authorization", "Bearer "+secret), 403, "forbidden")
 		e.Want(e.Verify("X-Forwarded-Uri", "/orders", "Authorization", "Bearer "+secret), 403, "no_route")
 	}
 }

@@ -200,7 +200,7 @@ func TestNeed_OtherReadings(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, nil, authapi.Route{Name: "all", PathPrefix: "/", Rules: anybody},
 		authapi.Route{Name: "admin", PathPrefix: "/admin/caf%C3%A9", Rules: guarded}, authapi.Route{Name: "keys", PathPrefix: "/keys", Rules: guarded})
-	writer := s.PutKey(nil, "triggers:write")
+	reader, writer := s.PutKey(nil, "triggers:read"), s.PutKey(nil, "triggers:write")
 	for _, target := range []string{"/", "/logo.png", "/keysx", "/keyring/x.json", "/a%20b/%E2%82%AC", "/x/keys", "/oidc%2Dgithub", "/group%2Fproject", "/x//y",
 		"/a;jsessionid=1", "/100%25", "/caf%E9", "/x/caf%E9.html", "/%7Eann", "/v1.2/x", "/a...b", "/.well-known/x", "/admin/cafe"} {
 		s.want(t, request{method: "GET", target: target}, "200")
@@ -215,7 +215,8 @@ func TestNeed_OtherReadings(t *testing.T) {
 		"/%2Fkeys", "/keys;v=1", "/keys;v=1/x", "/keys%3Bv", "/;x/keys", "/%256Beys", "/%25256beys", "/keys%252F7", "/keys%5Cx", "/%5Ckeys", "/keys%3Fx", "/keys%23",
 		"/keys." + strings.Repeat("x", 600), "/keys." + strings.Repeat("x", 600) + "/", "/;" + strings.Repeat("x", 600) + "/keys",
 		"/%E2%84%AAeys", "/adm%C4%B1n/caf%C3%A9", "/admin/CAF%C3%89", "/admin//caf%C3%A9", "/admin%2Fcaf%25C3%25A9", "/%c3/keys"} {
-		s.want(t, request{method: "GET", target: target}, "400 invalid_path", "403 invalid_path")
+		s.want(t, request{method: "GET", target: target}, "401 authentication_required")
+		s.want(t, request{method: "GET", target: target, key: reader}, "403 insufficient_scope")
 		s.want(t, request{method: "GET", target: target, key: writer}, "200")
 	}
 	for _, target := range []string{"/x/../keys", "/x/%2e%2e/keys", "/x/.%2E/keys", "/x/..%2fkeys", "/x/..;/keys", "/x/%252e%252e/keys", "/x/..%5ckeys", "/x/..%20/keys", "/./x", "/x/.",
@@ -236,7 +237,7 @@ func TestNeed_OwnSpelling(t *testing.T) {
 	)
 	for target, want := range map[string][]string{
 		"/app.js": {"200"}, "/v1.1/x": {"200"}, "/Shop/7": {"200"}, "/shop/7": {"401 authentication_required"}, "/app": {"401 authentication_required"},
-		"/Cart": {"400 invalid_path", "403 invalid_path"}, "/cart": {"401 authentication_required"},
+		"/Cart": {"401 authentication_required"}, "/cart": {"401 authentication_required"},
 		"/other": {"404 not_found", "403 no_route"}, "/APP": {"404 not_found", "403 no_route"}, "/other//x": {"400 invalid_path", "403 no_route"},
 	} {
 		s.want(t, request{method: "GET", target: target}, want...)
@@ -253,10 +254,23 @@ func TestNeed_DefaultAllow(t *testing.T) {
 			t.Errorf("%s: %v", target, got)
 		}
 	}
-	for _, target := range []string{"/Keys", "//keys", "/keys.json", "/keys%2f1", "/keys;a", "/x/../keys"} {
-		if got := s.ways(t, request{method: "GET", target: target, key: key}); got["forwarded"] != "403 invalid_path" || got["envoy"] != "403 invalid_path" || got["grpc"] != "403 invalid_path" {
-			t.Errorf("%s: %v", target, got)
+	const lacks = "403 insufficient_scope"
+	for target, want := range map[string]string{
+		"/Keys": lacks, "//keys": lacks, "/keys.json": lacks, "/keys%2f1": lacks, "/keys;a": lacks, "/x/../keys": "403 invalid_path",
+	} {
+		if got := s.ways(t, request{method: "GET", target: target, key: key}); got["forwarded"] != want || got["envoy"] != want || got["grpc"] != want {
+			t.Errorf("%s: %v, want %s", target, got, want)
 		}
+	}
+}
+
+// TestNeed_OtherReadingLacksTheMethod sends a method that only the broader of two routes allows.
+func TestNeed_OtherReadingLacksTheMethod(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: anybody},
+		authapi.Route{PathPrefix: "/keys", Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}})
+	for _, key := range []string{"", s.PutKey(nil, "*")} {
+		s.want(t, request{method: "DELETE", target: "/keys.json", key: key}, "403 no_route")
 	}
 }
 
@@ -312,7 +326,7 @@ func TestNeed_Hosts(t *testing.T) {
 func TestNeed_HostsThatUpstreamsAreTold(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, nil, authapi.Route{Host: "shop.example", PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/", Rules: anybody})
-	for told, want := range map[string]int{"other.example": 200, "shop.example": 400, "SHOP.example:80": 400, "shop.example, lb.internal": 400, "cdn.example, lb.internal": 200,
+	for told, want := range map[string]int{"other.example": 200, "shop.example": 401, "SHOP.example:80": 401, "shop.example, lb.internal": 401, "cdn.example, lb.internal": 200,
 		"shop.example:1:2": 400, "a@shop.example": 400, "shop.example/": 400} {
 		if a := s.plain(t, "/cart", "other.example", "X-Forwarded-Host: "+told); a.Status != want {
 			t.Errorf("X-Forwarded-Host %q: %d, want %d; %s", told, a.Status, want, a.Body)
