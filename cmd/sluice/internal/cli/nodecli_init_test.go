@@ -47,6 +47,39 @@ func TestInit_WritesValidNodes(t *testing.T) {
 	}
 }
 
+func TestInit_RouteSuitsAnOrdinaryApplication(t *testing.T) {
+	t.Parallel()
+	for upstream, preserves := range map[string]bool{
+		"http://127.0.0.1:9000": true, "https://10.0.0.5": true, "http://[fd00::1]:9000": true, "http://localhost:9000": true,
+		"http://app:8000": true, "https://shop.hosting.example": false,
+	} {
+		dir := t.TempDir()
+		stdout, stderr, code := clitest.Run(t, nil, "init", "--dir", dir, "--upstream", upstream, "--public-url", "https://auth.example")
+		if code != cli.ExitDone {
+			t.Fatalf("%s: got code %d, want success: %s", upstream, code, stderr)
+		}
+		c, err := config.Load(filepath.Join(dir, "node.toml"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := c.Routes[0].PreserveHost; got != preserves {
+			t.Errorf("%s: preserve_host is %t, want %t", upstream, got, preserves)
+		}
+		if !c.Routes[0].WebSocket {
+			t.Errorf("%s: websocket is false, want true", upstream)
+		}
+		aboutHost := "add preserve_host = true"
+		if preserves {
+			aboutHost = "must accept that host"
+		}
+		for _, want := range []string{aboutHost, "messages are not counted", "api_hosts (auth.example, localhost, 127.0.0.1)"} {
+			if !strings.Contains(stdout, want) {
+				t.Errorf("%s: the output lacks %q:\n%s", upstream, want, stdout)
+			}
+		}
+	}
+}
+
 func TestInit_IfMissingKeepsTheSecrets(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

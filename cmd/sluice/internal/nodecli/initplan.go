@@ -165,6 +165,16 @@ func (n *newNode) isUpstream() bool {
 	return address == n.HTTP || (netname.Loopback(host) || host == n.host) && netname.Collide(address, n.HTTP)
 }
 
+// PreservesHost reports whether the upstream gets the client's Host header. An application builds its links from that header. But an
+// upstream with a full domain name may be a hosted service, which finds the application by that name.
+func (c *InitCommand) PreservesHost() bool {
+	u, err := url.Parse(c.Upstream)
+	if err != nil {
+		return false
+	}
+	return net.ParseIP(u.Hostname()) != nil || !strings.Contains(u.Hostname(), ".")
+}
+
 // apiHosts returns the names by which operators and services reach the nodes. All other names are left to the upstream. Without an
 // upstream, the result is nil, and Sluice answers on every host.
 func (c *InitCommand) apiHosts(nodes []*newNode) (hosts []string) {

@@ -23,6 +23,9 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 	fmt.Fprintln(w)
 
 	first := nodes[0]
+	if c.Upstream != "" {
+		first.printRoute(w)
+	}
 	switch {
 	case first.container:
 		first.printContainerStart(w)
@@ -58,6 +61,19 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 	if first.publishesAdmin() {
 		fmt.Fprintln(w, "\nFor a link to the console:\n    docker exec sluice sluice console")
 	}
+}
+
+// printRoute says what the route means for the application.
+func (n *newNode) printRoute(w io.Writer) {
+	if n.PreservesHost() {
+		fmt.Fprintln(w, "Your application gets the client's Host header, and must accept that host (in Django: ALLOWED_HOSTS).")
+	} else {
+		fmt.Fprintln(w, "Your application gets the upstream's name as Host. If its links need the client's host, add preserve_host = true to the route.")
+	}
+	fmt.Fprintln(w, "WebSockets are allowed. Opening one counts as a request, and its messages are not counted.")
+	fmt.Fprintf(w, "On the hosts in api_hosts (%s), Sluice itself answers paths such as /openapi.json and /api/v1/auth/login.\n",
+		strings.Join(n.APIHosts, ", "))
+	fmt.Fprint(w, "Give your application any other host name, where it gets these paths too.\n\n")
 }
 
 // stopSeconds is how long a container engine must wait for a node to stop: ten minutes for running answers, and one to
