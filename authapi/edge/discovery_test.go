@@ -215,3 +215,48 @@ func TestDiscovery_AnswersPreflightsOfEveryPage(t *testing.T) {
 		}
 	}
 }
+
+func TestResourceMetadata_BelievesTheHostsInAudience(t *testing.T) {
+	t.Parallel()
+	e, _ := newResource(t, func(c *authapi.Config, _ *authapi.Route) {
+		c.Issuers[1].Audience = []string{"api://forged.example", "https://MCP.example.com/mcp", "http://inside.example:8080"}
+	})
+	for host, origin := range map[string]string{
+		"mcp.example.com": "https://mcp.example.com", "inside.example:8080": "http://inside.example:8080",
+		"forged.example": "https://api.example.com", "example.com": "https://api.example.com",
+	} {
+		challenge := e.Do("POST", "/mcp", "", "Host", host).Header.Get("WWW-Authenticate")
+		if got, want := metadataURL(challenge), origin+resourceDocument+"/mcp"; got != want {
+			t.Errorf("%s: the challenge names %q, want %q", host, got, want)
+		}
+		if got := e.Do("GET", resourceDocument+"/mcp", "", "Host", host).Object(t)["resource"]; got != origin+"/mcp" {
+			t.Errorf("%s: the resource is %v, want %s/mcp", host, got, origin)
+		}
+	}
+}
+
+func TestResourceMetadata_BesideARouteWithAHost(t *testing.T) {
+	t.Parallel()
+	e, _ := newResource(t, func(c *authapi.Config, r *authapi.Route) {
+		r.Host, r.PathPrefix = "closed.example", "/"
+		everybody := []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true}}
+		c.Routes = append(c.Routes,
+			authapi.Route{Name: "open", Host: "open.example", PathPrefix: "/", Upstream: r.Upstream, Rules: everybody},
+			authapi.Route{Name: "metadata", PathPrefix: resourceDocument, Rules: everybody})
+	})
+	const document = resourceDocument + "/mcp"
+	challenge := e.Do("POST", "/mcp", "", "Host", "closed.example").Header.Get("WWW-Authenticate")
+	if got, want := metadataURL(challenge), "https://closed.example"+document; got != want {
+		t.Errorf("the challenge names %q, want %q", got, want)
+	}
+	for host, want := range map[string]string{"closed.example": `"resource":"https://closed.example/mcp"`, "open.example": "the application"} {
+		a, err := e.Raw("GET " + document + " HTTP/1.1\r\nHost: " + host + "\r\n\r\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if a.Status != 200 || !strings.Contains(a.Body, want) {
+			t.Errorf("%s: got %d %s, want 200 with %s", host, a.Status, a.Body, want)
+		}
+	}
+	e.Want(e.Do("GET", resourceDocument+"s", "", "Host", "closed.example"), 401, "authentication_required")
+}

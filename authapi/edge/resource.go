@@ -9,6 +9,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -19,7 +20,7 @@ import (
 // called. So the document and the challenge that names it depend on the request's host, and no cache may keep either.
 
 const (
-	resourcePath = "/.well-known/oauth-protected-resource"
+	resourcePath = route.MetadataPath
 	// maxResourcePart bounds the host and the path in a challenge, in bytes. Proxies have little room for headers.
 	maxResourcePart = 512
 )
@@ -84,10 +85,19 @@ func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 		path = nil // the document of the whole host
 	}
 	document := resourcePath + string(path)
-	if r := c.routeOfGet(host, document); r != nil && r.Upstreams != nil && !e.listedHost([]byte(host)) {
+	r := c.routeOfGet(host, document)
+	if r != nil && r.Upstreams != nil && !e.listedHost([]byte(host)) && !keepsMetadata(c.Settings, r, []byte(host), []byte(document)) {
 		return // the path is an application's, which may have no document there
 	}
 	p.Challenge = cmp.Or(p.Challenge, web.ChallengeNone) + `, resource_metadata="` + scheme + "://" + host + document + `"`
+}
+
+// keepsMetadata reports whether Sluice serves a document at this host and path, although the gateway route winner covers them.
+func keepsMetadata(set *policy.Set, winner *route.CompiledRoute, host, path []byte) bool {
+	if winner.Host() == "" || !bytes.HasPrefix(path, []byte(resourcePath)) {
+		return false
+	}
+	return slices.ContainsFunc(set.Routes(), func(r *route.CompiledRoute) bool { return r.Includes(host, path) && r.KeepsMetadataFrom(winner) })
 }
 
 // routeOfGet returns the configured route that covers a GET of this host and path, or nil.
@@ -110,15 +120,33 @@ func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) 
 	name, ownName := string(route.HostOnly([]byte(host))), string(route.HostOnly([]byte(ownHost)))
 	believed := d.Given || c.Client.Trusted || ownHost == "" || name == ownName || slices.Contains(e.cfg.HTTP.APIHosts, name) ||
 		slices.ContainsFunc(c.Settings.Routes(), func(r *route.CompiledRoute) bool { return r.Host() == name })
+	usualScheme := ownScheme
+	if !believed {
+		usualScheme = e.audienceScheme(name)
+		believed = usualScheme != ""
+	}
 	// Some proxies drop the port, so the public URL's name alone means the public URL.
 	if name == "" || len(host) > maxResourcePart || !web.PlainHost(sent) || !believed || host == ownHost || host == ownName {
 		return ownScheme, ownHost
 	}
 	if scheme = strings.ToLower(string(d.Scheme)); scheme != "http" && scheme != "https" {
-		scheme = cmp.Or(string(e.acceptor.ForwardedScheme(c.HTTP, &c.Client)), ownScheme, "http")
+		scheme = cmp.Or(string(e.acceptor.ForwardedScheme(c.HTTP, &c.Client)), usualScheme, "http")
 	}
 	if scheme == "https" {
 		return scheme, strings.TrimSuffix(host, ":443")
 	}
 	return scheme, strings.TrimSuffix(host, ":80")
+}
+
+// audienceScheme returns the scheme of the first audience that is an HTTP URL with this host name, or "". name is in lower case.
+func (e *Edge) audienceScheme(name string) string {
+	for _, audience := range e.credentials.Issuers().Audiences() {
+		scheme, rest, _ := strings.Cut(strings.ToLower(audience), "://")
+		host, _, _ := strings.Cut(rest, "/")
+		isHTTP := scheme == "http" || scheme == "https"
+		if isHTTP && string(route.HostOnly([]byte(host))) == name {
+			return scheme
+		}
+	}
+	return ""
 }

@@ -47,8 +47,11 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: route.SentNames,
 		HasBody: length > 0 || length == -1,
 	})
-	if r := n.Route; r != nil && r.Upstreams != nil && e.belowOwnPrefix(uri.Host(), plain) && route.OwnPrefix(r.Path) == "" {
-		n = route.Requirement{}
+	if r := n.Route; r != nil && r.Upstreams != nil {
+		tooBroad := e.belowOwnPrefix(uri.Host(), plain) && route.OwnPrefix(r.Path) == ""
+		if tooBroad || keepsMetadata(set, r, uri.Host(), plain) {
+			n = route.Requirement{}
+		}
 	}
 	switch {
 	case n.Bad != nil:

@@ -211,6 +211,14 @@ func (r *Registry) URLs() (urls []string) {
 	return urls
 }
 
+// Audiences returns the audiences of all issuers, in the order of the settings.
+func (r *Registry) Audiences() (audiences []string) {
+	for _, e := range r.now.Load().entries {
+		audiences = append(audiences, e.Audience...)
+	}
+	return audiences
+}
+
 // Headers returns the headers that any issuer fills from claims. It allocates nothing. The caller must not change the result.
 func (r *Registry) Headers() []HeaderName { return r.now.Load().headers }
 
