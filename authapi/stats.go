@@ -30,6 +30,9 @@ func (s *Server) UntrustedDescriptions() []UntrustedCount { return s.acceptor.Un
 // ProxyMistakes calls [edge.Edge.ProxyMistakes].
 func (s *Server) ProxyMistakes() []string { return s.edge.ProxyMistakes() }
 
+// MisdirectedCalls calls [edge.Edge.MisdirectedCalls].
+func (s *Server) MisdirectedCalls() bool { return s.edge.MisdirectedCalls() }
+
 // RefusedRequests calls [refusal.Memory.Entries].
 func (s *Server) RefusedRequests(id string) []AuditEntry {
 	return s.edge.Refusals().Entries(id, s.cfg.NodeID)

@@ -105,6 +105,9 @@ type Edge struct {
 	yielding routeTree // the routes with Yields
 
 	proxyMistakes [len(proxyCures)]conn.Warning
+
+	telltales   routeTree // see isTelltale
+	misdirected conn.Warning
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -135,6 +138,9 @@ func (e *Edge) Mount(routes []Route) {
 			e.yielding.Add(r.Method, r.Pattern, r)
 		} else {
 			e.routes.Add(r.Method, r.Pattern, r)
+		}
+		if isTelltale(r) {
+			e.telltales.Add(r.Method, r.Pattern, r)
 		}
 	}
 }

@@ -47,6 +47,7 @@ func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 	} else if err := e.auth.authenticate(c, cost, permit); err != nil {
 		return err
 	}
+	e.noteMisdirected(c, r)
 	row := meter.Request{Outcome: state.UsageAdmitted}
 	c.describeUsage(&row)
 	c.Admission().AwaitUpstream(e.cfg.Meter, &row, r.Tagger != nil, e.clock)

@@ -30,6 +30,8 @@ type findings struct {
 	Hidden []string `cbor:"2,keyasint,omitempty"`
 	// ProxyMistakes says why the member has recently refused forward-auth checks that had no usable path.
 	ProxyMistakes []string `cbor:"3,keyasint,omitempty"`
+	// MisdirectedCalls is true if the member has recently passed one of Sluice's own calls to an application.
+	MisdirectedCalls bool `cbor:"4,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -45,7 +47,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	if api == nil {
 		return findings{}, state.ErrUnavailable
 	}
-	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes()}
+	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes(), MisdirectedCalls: api.MisdirectedCalls()}
 	for _, u := range api.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
@@ -68,7 +70,8 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	// One client's requests can make a sound application answer with errors, so these leave the exit code alone.
 	v.Warnings = append(v.Warnings, v.upstreamLines(false)...)
 	v.Warnings = append(v.Warnings, v.hiddenSections()...)
-	v.Warnings = append(v.Warnings, v.proxyMistakes()...) // a stranger can cause these
+	v.Warnings = append(v.Warnings, v.proxyMistakes()...)    // a stranger can cause these
+	v.Warnings = append(v.Warnings, v.misdirectedCalls()...) // the application may really have such a path
 }
 
 func (v survey) silentUpstreams() (causes []cause) {
@@ -128,6 +131,21 @@ func (v survey) proxyMistakes() (warnings []string) {
 			distinctNames(nodes[mistake]), mistake))
 	}
 	return warnings
+}
+
+// misdirectedCalls returns one warning for all nodes that have passed Sluice's own calls to an application.
+func (v survey) misdirectedCalls() []string {
+	var nodes []string
+	for _, n := range v.Nodes {
+		if v.seen[n.ID].found.MisdirectedCalls {
+			nodes = append(nodes, nameOf(&n))
+		}
+	}
+	if nodes == nil {
+		return nil
+	}
+	return []string{distinctNames(nodes) + " passed one of Sluice's own calls to an application in the last ten minutes. " +
+		"If the call is meant for Sluice, send it to a host name that is in api_hosts. The log names the call and its host"}
 }
 
 func distinctNames(names []string) string {

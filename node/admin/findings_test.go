@@ -51,3 +51,30 @@ func TestStatus_NamesAFailingUpstream(t *testing.T) {
 		})
 	}
 }
+
+func TestStatus_NamesAPIHostsAfterAMisdirectedCall(t *testing.T) {
+	t.Parallel()
+	upstream := httptest.NewServer(http.NotFoundHandler())
+	defer upstream.Close()
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
+	text := fmt.Sprintf(`routes = [{ name = "app", path = "/", upstream = %q, rules = [{ methods = ["*"] }] }]`, upstream.URL)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	token := nodetest.SignUp(t, m, "ada").Token
+
+	for _, step := range []struct {
+		path    string
+		warning bool
+	}{{"/orders", false}, {"/api/v1/balances", true}} {
+		nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+step.path, token, nil, nil, 404)
+		s, err := nodetest.ClusterStatus(m)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(fmt.Sprint(s.Warnings), "api_hosts"); got != step.warning {
+			t.Errorf("after %s, the warnings %q name api_hosts: %t, want %t", step.path, s.Warnings, got, step.warning)
+		}
+		if strings.Contains(fmt.Sprint(s.Causes), "api_hosts") {
+			t.Errorf("after %s, the causes are %q, want the exit code left alone", step.path, s.Causes)
+		}
+	}
+}
