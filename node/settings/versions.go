@@ -97,6 +97,7 @@ func (lv *Live) Plan(source, text string) (adminapi.SettingsPlan, error) {
 		Changes: running.live.Config.LiveChanges(&next.Config),
 		Notes:   append(base.LiveNotes(fresh), running.live.Config.BucketNotes(&next.Config)...),
 	}
+	plan.Notes = append(plan.Notes, base.LostFieldNotes(&next)...)
 	plan.Notes = append(plan.Notes, running.live.Config.ResourceNotes(&next.Config)...)
 	// A note is left out only if it is about the node's own configuration and holds already.
 	own, current := base.Notes(), running.live.Config.Notes()

@@ -27,20 +27,23 @@ func ownHost(apiHosts []string, host, path string) bool {
 // Notes says what in valid routes may surprise.
 func Notes(list []Entry, apiHosts []string) []string {
 	var notes []string
-	byHost := false
+	byHost := slices.IndexFunc(list, func(r Entry) bool { return r.Host != "" })
+	if byHost >= 0 && usesForwardAuth(list) {
+		notes = append(notes, fmt.Sprintf("routes[%d].host: rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, as nginx does "+
+			"with $host and not with $http_host: docs/protect/proxies.md", byHost))
+	}
 	for i, r := range list {
-		if r.Host != "" && !byHost {
-			byHost = true
-			notes = append(notes, fmt.Sprintf("routes[%d].host: rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, as nginx does "+
-				"with $host and not with $http_host: docs/protect/proxies.md", i))
-		}
 		if slices.ContainsFunc(r.Credentials, func(place string) bool { return strings.HasPrefix(place, "query:") }) {
 			notes = append(notes, fmt.Sprintf("routes[%d].credentials takes keys from the query, and proxies log queries: "+
 				"keep the query out of their logs, and move clients to a header", i))
 		}
 		if hidden := r.hiddenPaths(apiHosts); len(hidden) > 0 {
-			notes = append(notes, fmt.Sprintf("routes[%d].path is %s, and Sluice itself answers below %s: if the upstream has such paths, "+
-				"name the hosts of Sluice's API in api_hosts", i, r.Path, strings.Join(hidden, ", ")))
+			notes = append(notes, fmt.Sprintf("routes[%d].path is %s, and Sluice itself answers below %s: if the upstream has such paths, %s",
+				i, r.Path, strings.Join(hidden, ", "), r.ownPathCure(apiHosts)))
+		}
+		if hosts := r.blockedHosts(apiHosts); hosts != "" {
+			notes = append(notes, fmt.Sprintf("routes[%d] (%s) never gets Sluice's own calls at %s on %s, because Sluice answers them first: %s",
+				i, r.Name, r.Path, hosts, r.ownPathCure(apiHosts)))
 		}
 		for j, other := range list[:i] {
 			if other.Host == r.Host && other.Path != r.Path && strings.EqualFold(other.Path, r.Path) && !other.CaseSensitive && !r.CaseSensitive {
@@ -49,7 +52,43 @@ func Notes(list []Entry, apiHosts []string) []string {
 			}
 		}
 	}
-	return append(notes, hiddenCallNotes(list, apiHosts)...)
+	return slices.Concat(notes, hiddenRouteNotes(list), hiddenCallNotes(list, apiHosts))
+}
+
+// usesForwardAuth reports whether a route can serve only a proxy's checks. The gateway uses a route without an upstream for the metadata.
+func usesForwardAuth(list []Entry) bool {
+	return slices.ContainsFunc(list, func(r Entry) bool { return !r.gateway() && !below(r.Path, route.MetadataPath) })
+}
+
+// keyCallPaths are Sluice's on every host that serves the API. They are newer than [route.OwnPrefixes], so nothing below them is.
+var keyCallPaths = []string{"/api/v1/keys/verify", "/api/v1/keys/verify-many", "/api/v1/keys/leaks"}
+
+// blockedHosts names the hosts on which Sluice itself answers at the path of a gateway route. It returns "" if there are none.
+func (r *Entry) blockedHosts(apiHosts []string) string {
+	always := route.OwnPrefix(r.Path) != "" || slices.Contains(keyCallPaths, r.Path)
+	onListedHosts := always || slices.Contains(route.YieldingPaths, r.Path) || below(r.Path, route.MetadataPath)
+	switch {
+	case !r.gateway():
+		return ""
+	case len(apiHosts) == 0 && always:
+		return "any host"
+	case onListedHosts && r.Host == "":
+		return strings.Join(apiHosts, ", ")
+	case onListedHosts && slices.Contains(apiHosts, r.Host):
+		return r.Host
+	}
+	return ""
+}
+
+// ownPathCure says how the route's upstream can get paths that Sluice has too.
+func (r *Entry) ownPathCure(apiHosts []string) string {
+	switch {
+	case len(apiHosts) == 0:
+		return "name the hosts of Sluice's API in api_hosts"
+	case r.Host == "":
+		return "set the route's host to the application's host name, and keep that name out of api_hosts"
+	}
+	return "give Sluice its own host name, and remove " + r.Host + " from api_hosts"
 }
 
 // hiddenPaths are those of the API that a route covers and that its upstream never gets.
