@@ -6,7 +6,8 @@ name: sluice
 # Settings of all nodes. They override the file that `sluice init` has written to the volume config.
 x-settings: &settings
   # To protect an application, enable the next line. Sluice then answers its own calls only on these hosts.
-  # SLUICE_API_HOSTS: '["localhost", "127.0.0.1"]'
+  # Your other services reach it as haproxy. Leave out the application's host name.
+  # SLUICE_API_HOSTS: '["localhost", "127.0.0.1", "haproxy"]'
   SLUICE_INITIAL_MEMBERS: '["10.213.47.201:7100", "10.213.47.202:7100", "10.213.47.203:7100"]'
   SLUICE_TRUSTED_PROXIES: '["10.213.47.200"]'
   SLUICE_PEER__LISTEN: ":7100"

@@ -51,14 +51,19 @@ func TestManual_Issuers_Long(t *testing.T) {
 	alice, bob := tokenOf("alice"), tokenOf("bob")
 	commands := commandsWithMocks(t, page, map[string]string{"https://login.example.com/": issuer.Name, "$JWT": alice})
 
+	document := shownCommand{
+		page, "curl -s api.example.com:8080/.well-known/oauth-protected-resource/parcels\n",
+		"…//api.example.com:8080/parcels…" + issuer.Name + "…",
+	}
 	n := startReadersNode(t)
-	n.follow(t, append(commands,
+	n.follow(t, underRealHosts(t, append(commands,
 		shownCommand{page, "sluice settings apply settings.toml --yes\n", ""},
-		shownCommand{
-			page, "curl -s -H 'Host: api.example.com' localhost:8080/.well-known/oauth-protected-resource/parcels\n",
-			"…//api.example.com/parcels…" + issuer.Name + "…",
-		},
-	))
+		document,
+		shownCommand{page, `sed 's|^name = "app"|&\nhost = "api.example.com"|' settings.toml >hosted.toml` + "\n", ""},
+		shownCommand{page, "sluice settings apply hosted.toml --yes\n", "… (parcels) is hidden by the route app on api.example.com …"},
+		document,
+		shownCommand{page, "sluice settings apply settings.toml --yes\n", ""},
+	)))
 	must(t, n.urls[0], request{method: "GET", path: "/parcels", token: bob}, http.StatusOK)
 	must(t, n.urls[0], request{method: "POST", path: "/parcels", token: bob}, http.StatusForbidden)
 	must(t, n.urls[0], request{method: "GET", path: "/parcels", token: alice}, http.StatusUnauthorized)
@@ -77,10 +82,10 @@ func TestManual_Accounts_Long(t *testing.T) {
 		"https://auth.example.com":  public,
 		"CLIENT-ID":                 idp.ClientID,
 	})
-	prepare := []shownCommand{
-		{page, "sluice key create first\n", ""},
-		{page, "echo " + idp.ClientSecret + " >company.secret\n", ""},
-	}
+	prepare := append(giveOwnHost(t, public),
+		shownCommand{page, "sluice key create first\n", ""},
+		shownCommand{page, "echo " + idp.ClientSecret + " >company.secret\n", ""},
+	)
 	const begin = public + "/api/v1/auth/company"
 	const organizations = "curl -s " + public + `/api/v1/organizations -H "Authorization: Bearer $BOB"` + "\n"
 	signIn := []shownCommand{

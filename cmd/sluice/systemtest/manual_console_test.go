@@ -116,7 +116,11 @@ func TestManual_Commands_Long(t *testing.T) {
 				atFirstNode := shownCommand{command: "export SLUICE_ADMIN__LISTEN=127.0.0.1:7102; until sluice cluster status; do sleep 1; done\n"}
 				runCommands(t, startInitCluster(t, 3), append([]shownCommand{atFirstNode}, page.commands(t)...))
 			default:
-				startReadersNode(t).follow(t, page.commands(t))
+				commands := page.commands(t)
+				if strings.HasPrefix(page.name, "docs/sell/") {
+					commands = underRealHosts(t, commands)
+				}
+				startReadersNode(t).follow(t, commands)
 			}
 		})
 	}

@@ -24,7 +24,7 @@ func startReadersNode(t *testing.T, variables ...string) readersNode {
 	t.Helper()
 	application := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
-		fmt.Fprintln(w, r.Method, r.URL)
+		fmt.Fprintf(w, "%s %s\nHost: %s\n", r.Method, r.URL, r.Host)
 		for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 			fmt.Fprintf(w, "%s: %s\n", name, r.Header.Get(name))
 		}
