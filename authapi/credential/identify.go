@@ -81,6 +81,12 @@ func (s *Store) MeantAsKey(raw []byte) bool {
 	return err == nil && key != nil
 }
 
+// MeantForSluice reports whether a text begins like a key or a token of this cluster. It runs for admitted requests, so it does not
+// read the store, and misses an imported key that has no prefix.
+func (s *Store) MeantForSluice(raw []byte) bool {
+	return s.hasKeyPrefix(raw) || s.ownToken(raw) || bytes.HasPrefix(raw, []byte(RefreshPrefix))
+}
+
 // ownToken reports whether a text begins like an access token of this cluster. Such a text is never sent to another issuer.
 func (s *Store) ownToken(raw []byte) bool {
 	header, _, _ := bytes.Cut(raw, []byte("."))

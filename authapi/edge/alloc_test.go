@@ -106,6 +106,16 @@ func TestSchemes_AllocateNothing(t *testing.T) {
 	}
 }
 
+func TestSchemes_SharedAllocateNothing(t *testing.T) {
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		c.Limit.APIKey = apitest.Rule(1e12)
+		c.Routes = []authapi.Route{{PathPrefix: "/", Credentials: []string{"x-api-key", "scheme:Bearer"}}}
+	})
+	wantNoAllocations(t, "the application's token", apitest.NewHot(t, e.Server.Handler(), "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n"+
+		"X-Forwarded-Method: GET\r\nX-Forwarded-Uri: /a\r\nAuthorization: Bearer eyJhbGciOiJIUzI1NiJ9.e30.theirs\r\nX-API-Key: "+e.PutKey(nil)+"\r\n\r\n"))
+}
+
 func TestRouteTemplates_AllocateNothing(t *testing.T) {
 	e := apitest.Start(t, func(c *authapi.Config) {
 		apitest.TrustLoopback(c)

@@ -99,6 +99,8 @@ type attempt struct {
 	byBasic     bool // the credential came as HTTP Basic, which the browser sends by itself
 	fromConsole bool // the console calls the API, so its cookies count
 	closeAfter  bool // the connection ends with this response
+
+	sharedScheme bool // Authorization has a scheme that the route lists, but holds the application's own token
 }
 
 // Handler answers a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's

@@ -42,7 +42,7 @@ type Answer struct {
 	Body    []byte
 
 	places *route.Places // of the request's route
-	scheme bool          // the request's Authorization has a scheme that the route lists
+	scheme bool          // the request's Authorization has a credential after a scheme that the route lists
 }
 
 // WithheldParameters returns the query parameters that the proxy must remove from the request that a admits.
@@ -114,9 +114,8 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	if d.Cost > 1 {
 		args.Set("cost", strconv.FormatInt(d.Cost, 10))
 	}
-	places := e.handleDescribed(&ctx, d)
-	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...), places: places}
-	a.scheme = slices.ContainsFunc(h.PeekAll(headerAuthorization), places.ListsScheme)
+	places, scheme := e.handleDescribed(&ctx, d)
+	a := Answer{Status: ctx.Response.StatusCode(), Body: append([]byte(nil), ctx.Response.Body()...), places: places, scheme: scheme}
 	for name, value := range ctx.Response.Header.All() {
 		if string(name) != fasthttp.HeaderContentLength {
 			a.Headers = append(a.Headers, web.HeaderPair{Name: string(name), Value: string(value)})
@@ -125,8 +124,8 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 	return a
 }
 
-// handleDescribed is handle for a described request. It returns where the route has credentials.
-func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) *route.Places {
+// handleDescribed is handle for a described request. Its results are for the fields of Answer with their names.
+func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places *route.Places, scheme bool) {
 	err := e.AwaitStart()
 	c := e.acquireCall(ctx)
 	defer c.finish()
@@ -146,7 +145,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) *route.
 	if err != nil {
 		c.fail(err)
 	}
-	return c.places
+	return c.places, slices.ContainsFunc(ctx.Request.Header.PeekAll(headerAuthorization), c.WithholdsAuthorization)
 }
 
 func (e *Edge) verifyDescribed(c *Call) error {

@@ -85,7 +85,8 @@ func (a *authenticator) namedCredential(c *Call, found []byte) ([]byte, *web.Pro
 	if c.route.verify != 0 {
 		query = c.describedQuery
 	}
-	switch sent, bad := c.places.Find(&c.HTTP.Request.Header, query, &c.decoded); {
+	c.sharedScheme = a.isApplications(c.places.Shared(&c.HTTP.Request.Header), found)
+	switch sent, bad := c.places.Find(&c.HTTP.Request.Header, query, c.sharedScheme, &c.decoded); {
 	case bad != nil:
 		return nil, bad
 	case sent.NotBase64:
@@ -102,6 +103,17 @@ func (a *authenticator) namedCredential(c *Call, found []byte) ([]byte, *web.Pro
 		c.inKeyHeader, c.byBasic = !sent.Bearer && !looksLikeToken(sent.Value), sent.Basic
 		return sent.Value, nil
 	}
+}
+
+// isApplications reports whether the value after a listed scheme is the application's own token. It is if the request has a key in
+// X-API-Key, unless Sluice has issued the value: the application must never get such a secret.
+func (a *authenticator) isApplications(value, key []byte) bool {
+	return len(value) > 0 && len(key) > 0 && !bytes.Equal(value, key) && !a.credentials.MeantForSluice(value)
+}
+
+// WithholdsAuthorization reports whether a line of Authorization has a credential for Sluice after a scheme that the route lists.
+func (c *Call) WithholdsAuthorization(line []byte) bool {
+	return !c.sharedScheme && c.places.ListsScheme(line)
 }
 
 // mereName reports whether a user name without a password is no attempt at a key. If a URL has a user name, git sends that name alone

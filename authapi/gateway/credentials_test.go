@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -291,6 +292,7 @@ func TestSchemes(t *testing.T) {
 	t.Parallel()
 	e := startSchemes(t, map[string][]string{
 		"/listed": {"x-api-key", "basic", "scheme:Token"}, "/all": {"authorization", "basic"}, "/bare": {"header:Authorization", "scheme:ApiKey"},
+		"/init": {"x-api-key", "scheme:Bearer"},
 	}, func(*authapi.Config) {})
 	key, other := e.PutKey(nil, "events:read"), e.PutKey(nil, "events:read")
 	imported, short := importKey(e, "an+old/key:0123456789=="), importKey(e, "short-key")
@@ -323,6 +325,16 @@ func TestSchemes(t *testing.T) {
 		"Token is not listed":      {"/all", "Token " + key, "", 401, false},
 		"a scheme beside none":     {"/bare", "ApiKey " + imported, "", 200, false},
 		"none beside a scheme":     {"/bare", imported, "", 200, false},
+		"a key after Bearer":       {"/init", "Bearer " + key, "", 200, false},
+		"a token after Bearer":     {"/init", "Bearer " + token, "", 200, false},
+		"theirs beside a key":      {"/init", "Bearer eyJhbGciOiJIUzI1NiJ9.e30.theirs", key, 200, true},
+		"their Token beside a key": {"/listed", "Token theirs", key, 200, true},
+		"their Basic beside a key": {"/init", basic("ann", "theirs"), key, 200, true},
+		"theirs alone":             {"/init", "Bearer theirs", "", 401, false},
+		"theirs, with a wrong key": {"/init", "Bearer theirs", key + "x", 401, false},
+		"our token beside a key":   {"/init", "Bearer " + token, key, 400, false},
+		"our key beside another":   {"/init", "Bearer " + other, key, 400, false},
+		"one key in both places":   {"/init", "Bearer " + imported, imported, 200, false},
 		"Basic is not listed":      {"/bare", basic("ann", key), "", 401, false},
 	} {
 		headers := []string{"Authorization", tt.authorization}
@@ -337,9 +349,11 @@ func TestSchemes(t *testing.T) {
 		if got := answers["gateway"].Body; strings.Contains(got, "Authorization:") != tt.passed || strings.Contains(got, key) {
 			t.Errorf("%s: the upstream got %s, want no key, and Authorization: %v", name, got, tt.passed)
 		}
-		a := e.Server.CheckDescribed(&authapi.Description{
-			Method: "GET", Host: "a.example", Path: tt.path, Headers: []authapi.HeaderPair{{Name: "authorization", Value: tt.authorization}},
-		})
+		described := authapi.Description{Method: "GET", Host: "a.example", Path: tt.path}
+		for pair := range slices.Chunk(headers, 2) {
+			described.Headers = append(described.Headers, authapi.HeaderPair{Name: strings.ToLower(pair[0]), Value: pair[1]})
+		}
+		a := e.Server.CheckDescribed(&described)
 		if got := e.Server.Withheld(&a, "authorization"); got == tt.passed {
 			t.Errorf("%s: Envoy removes Authorization: %v, want %v", name, got, !tt.passed)
 		}

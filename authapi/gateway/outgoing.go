@@ -85,7 +85,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	// Unlike All, AllInOrder yields the lines as they were sent, and does not parse cookies.
 	// The edge has refused folded lines and invalid names: see web.Misreadable.
 	for key, value := range in.Header.AllInOrder() {
-		if hopHeader(key, named) || r.withholds(key, value) || out.own.index(key) >= 0 {
+		if hopHeader(key, named) || r.withholds(c, key, value) || out.own.index(key) >= 0 {
 			continue
 		}
 		if !plainName(key) || !plainValue(value) {
@@ -150,8 +150,8 @@ func (r *proxy) addUpstreamHeaders(out *outgoing) error {
 }
 
 // withholds reports whether a client's header, in any spelling, holds a credential for Sluice or may be set only by this node.
-func (r *proxy) withholds(key, value []byte) bool {
-	if web.EqualFold(key, "authorization") && r.Places.ListsScheme(value) {
+func (r *proxy) withholds(c *edge.Call, key, value []byte) bool {
+	if web.EqualFold(key, "authorization") && c.WithholdsAuthorization(value) {
 		return true
 	}
 	for name := range r.headers.all() {

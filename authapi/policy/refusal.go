@@ -219,7 +219,7 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 			if rule.Anonymous {
 				checkCaller(policyAnonymous, state.EnvLive, "", *cmp.Or(entry.AnonymousLimit, &limits.Anonymous))
 			}
-			admitsUsers := entry.Cookies || emptyOrHas(entry.Credentials, "authorization")
+			admitsUsers := entry.Cookies || emptyOrHas(entry.Credentials, "authorization") || slices.Contains(entry.Credentials, "scheme:Bearer")
 			for _, plan := range plans {
 				if !emptyOrHas(rule.Plans, cmp.Or(plan, PlanNone)) {
 					continue

@@ -88,6 +88,22 @@ func (p *Places) ListsScheme(value []byte) bool {
 	return scheme != ""
 }
 
+// Shared returns what follows a scheme from "scheme:NAME", if the application may use that scheme too. Otherwise it returns nil.
+func (p *Places) Shared(h *fasthttp.RequestHeader) []byte {
+	if p.Authorization() || len(p.schemes) == 0 || slices.Contains(p.headers, "authorization") {
+		return nil
+	}
+	lines := h.PeekAll(fasthttp.HeaderAuthorization)
+	if len(lines) != 1 {
+		return nil
+	}
+	scheme, rest := p.cutScheme(lines[0])
+	if scheme == schemeBasic { // rest is encoded, so a key in it would go unnoticed
+		return nil
+	}
+	return rest
+}
+
 // cutScheme splits a value of Authorization. scheme is in lower case, or "" if the route does not list it.
 func (p *Places) cutScheme(value []byte) (scheme string, rest []byte) {
 	if p == nil || len(p.schemes) == 0 {
@@ -168,10 +184,10 @@ func (s *Sent) addBasic(encoded []byte, buffer *[]byte) {
 }
 
 // Find returns the credential after a listed scheme, in Headers and in Parameters. Equal copies count as one. HTTP Basic is decoded
-// into buffer. Find allocates only to grow buffer, and for escapes in the query.
-func (p *Places) Find(h *fasthttp.RequestHeader, query []byte, buffer *[]byte) (sent Sent, bad *web.Problem) {
+// into buffer. Find allocates only to grow buffer, and for escapes in the query. shared means that Authorization is the application's.
+func (p *Places) Find(h *fasthttp.RequestHeader, query []byte, shared bool, buffer *[]byte) (sent Sent, bad *web.Problem) {
 	authorization := h.PeekAll(fasthttp.HeaderAuthorization)
-	listed := slices.ContainsFunc(authorization, p.ListsScheme)
+	listed := !shared && slices.ContainsFunc(authorization, p.ListsScheme)
 	if listed {
 		if len(authorization) > 1 {
 			return Sent{}, web.DuplicateHeader(fasthttp.HeaderAuthorization)

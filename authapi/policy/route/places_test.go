@@ -18,7 +18,7 @@ func FuzzPlaces(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string) {
 		kept := places.AppendQuery(nil, []byte(query))
 		want, _ := url.ParseQuery(query)
-		if sent, bad := places.Find(new(fasthttp.RequestHeader), []byte(query), new([]byte)); want.Has("key") && bad == nil && !sent.Present {
+		if sent, bad := places.Find(new(fasthttp.RequestHeader), []byte(query), false, new([]byte)); want.Has("key") && bad == nil && !sent.Present {
 			t.Errorf("%q: no credential was found", query)
 		}
 		want.Del("key")
@@ -36,7 +36,7 @@ func FuzzPlaces_Basic(f *testing.F) {
 	f.Fuzz(func(t *testing.T, user, password string) {
 		var h fasthttp.RequestHeader
 		h.Set("Authorization", "Basic "+user)
-		if _, bad := places.Find(&h, nil, new([]byte)); bad != nil {
+		if _, bad := places.Find(&h, nil, false, new([]byte)); bad != nil {
 			t.Errorf("Basic %q: %v, want no problem", user, bad)
 		}
 		user = strings.ReplaceAll(user, ":", "")
@@ -45,7 +45,7 @@ func FuzzPlaces_Basic(f *testing.F) {
 			want = user
 		}
 		h.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+password)))
-		if sent, _ := places.Find(&h, nil, new([]byte)); string(sent.Value) != want {
+		if sent, _ := places.Find(&h, nil, false, new([]byte)); string(sent.Value) != want {
 			t.Errorf("%q and %q give %q, want %q", user, password, sent.Value, want)
 		}
 	})
