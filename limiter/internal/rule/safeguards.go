@@ -153,3 +153,7 @@ const (
 	// SafeguardsEnd is the first unused bit.
 	SafeguardsEnd
 )
+
+// Keeps reports whether the safeguard x is in force, if s is the set of those that are switched off.
+// If x has several bits, all of them must be in force.
+func (s Safeguards) Keeps(x Safeguards) bool { return s&x == 0 }
