@@ -84,7 +84,8 @@ func (a *Arena) Alloc(length int) Block {
 	class := classOf[(length+3)/4]
 	n := a.avail[class]
 	if n == 0 {
-		if n = a.newPage(class); n == 0 {
+		n = a.newPage(class)
+		if n == 0 {
 			return 0
 		}
 	}
@@ -116,11 +117,13 @@ func (a *Arena) newPage(class uint8) uint16 {
 	case len(a.Pages) == maxPages:
 		return 0
 	default:
-		if len(a.Pages) == 0 {
-			a.Pages, a.heads = append(a.Pages, nil), append(a.heads, pageHead{})
+		if len(a.Pages) == 0 { // Page 0 stays unused, so that no block has the address 0.
+			a.Pages = append(a.Pages, nil)
+			a.heads = append(a.heads, pageHead{})
 		}
 		n = uint16(len(a.Pages))
-		a.Pages, a.heads = append(a.Pages, p), append(a.heads, pageHead{})
+		a.Pages = append(a.Pages, p)
+		a.heads = append(a.heads, pageHead{})
 	}
 	a.heads[n].class = class
 	// The bitmap has more bits than the page has blocks. The surplus bits are set, so that Alloc never chooses them.
@@ -134,7 +137,9 @@ func (a *Arena) newPage(class uint8) uint16 {
 // list links page n into a.avail, as the first of the pages that have free blocks of its size.
 func (a *Arena) list(n uint16) {
 	p := a.Pages[n]
-	p.next, p.prev, p.listed = a.avail[a.heads[n].class], 0, true
+	p.next = a.avail[a.heads[n].class]
+	p.prev = 0
+	p.listed = true
 	if p.next != 0 {
 		a.Pages[p.next].prev = n
 	}
@@ -161,12 +166,14 @@ func (a *Arena) Free(at Block) {
 	n := uint16(at >> 8)
 	p := a.Pages[n]
 	p.taken[at>>6&3] &^= 1 << (at & 63)
-	if p.Used--; !p.listed {
+	p.Used--
+	if !p.listed {
 		a.list(n)
 	}
 	// An empty page is released only if another page has free blocks of this size. Otherwise, packing and unpacking one bucket
 	// repeatedly would allocate a page each time.
-	if p.Used == 0 && (p.next != 0 || p.prev != 0) {
+	othersHaveSpace := p.next != 0 || p.prev != 0
+	if p.Used == 0 && othersHaveSpace {
 		a.unlist(n)
 		a.Pages[n] = nil
 		a.Holes = append(a.Holes, n)
@@ -207,7 +214,8 @@ func (a *Arena) move(at Block, content []byte) Block {
 		return 0
 	}
 	copy(a.Bytes(to), content)
-	if kind := a.ClearDirty(at); kind >= 0 {
+	kind := a.ClearDirty(at)
+	if kind >= 0 {
 		a.SetDirty(to, kind)
 	}
 	a.Free(at)
@@ -253,7 +261,8 @@ func (a *Arena) queue(at Block) (kind int) {
 
 // ClearDirty takes a block out of its gossip queue and returns that queue, or -1 if it was in no queue.
 func (a *Arena) ClearDirty(at Block) (kind int) {
-	if kind = a.queue(at); kind >= 0 {
+	kind = a.queue(at)
+	if kind >= 0 {
 		p := a.Pages[at>>8]
 		for i := range p.dirty {
 			p.dirty[i][at>>6&3] &^= 1 << (at & 63)

@@ -46,7 +46,9 @@ func (a *Absence) Gone(h *History, g rule.Grid, n, slackMillis int64) bool {
 
 // LastLost returns the latest subwindow from first to last whose counters did not come back or are gone, or first-1 if there is
 // none. The parameters waived and generation are as for rule.Loss.Waives. a may be nil.
-func (a *Absence) LastLost(h *History, g rule.Grid, first, last, slackMillis int64, waived *rule.Loss, generation uint64) int64 {
+func (a *Absence) LastLost(
+	h *History, g rule.Grid, first, last, slackMillis int64, waived *rule.Loss, generation uint64,
+) int64 {
 	found := first - 1
 	if !a.Touches(g, first) {
 		return found

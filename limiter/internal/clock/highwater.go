@@ -95,22 +95,29 @@ func (m *HighWaterFile) read() (found, empty bool, err error) {
 	}
 	for i := range int64(2) {
 		var b [maxCopyLen]byte // Bytes beyond the end of the file stay zero.
-		if n, err := m.f.ReadAt(b[:], i*copyStride); err != nil && err != io.EOF {
+		n, err := m.f.ReadAt(b[:], i*copyStride)
+		if err != nil && err != io.EOF {
 			return false, false, err
-		} else if n < 8*highWaterWords {
+		}
+		if n < 8*highWaterWords {
 			continue
 		}
 		var w [maxCopyLen / 8]uint64
 		for i := range w {
 			w[i] = binary.LittleEndian.Uint64(b[8*i:])
 		}
-		if w[0] != HighWaterMagic && w[0] != leaveMagic || w[4] != HashWords(w[:4]...) || found && w[1] <= m.generation {
+		magic, generation, inc, hash := w[0], w[1], w[2], w[4]
+		knownMagic := magic == HighWaterMagic || magic == leaveMagic
+		older := found && generation <= m.generation
+		if !knownMagic || hash != HashWords(w[:4]...) || older {
 			continue
 		}
 		found = true
-		m.generation, m.Inc, m.Past = w[1], w[2], readEpochs(w[:])
+		m.generation = generation
+		m.Inc = inc
+		m.Past = readEpochs(w[:])
 		// A node cannot cancel its departure from the cluster, so a newer copy never clears m.Leaving.
-		m.Leaving = m.Leaving || w[0] == leaveMagic
+		m.Leaving = m.Leaving || magic == leaveMagic
 	}
 	return found, false, nil
 }
@@ -156,7 +163,8 @@ func (m *HighWaterFile) Write(inc uint64, history *History) error {
 	if err := m.f.Sync(); err != nil {
 		return fmt.Errorf("sync mark: %w", err)
 	}
-	m.generation, m.Inc = next, inc
+	m.generation = next
+	m.Inc = inc
 	return nil
 }
 

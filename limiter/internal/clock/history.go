@@ -70,6 +70,7 @@ const (
 // also counts if it ended up to skewMillis before the epoch. The node may have lent units of such a subwindow to a peer with a
 // slow clock.
 func (s *Epoch) Touches(g rule.Grid, first, last, skewMillis int64) bool {
+	// A later subwindow of a sliding window can be a millisecond longer than the first. The bit allows for that.
 	return g.Begin(first) <= s.To && g.End(last)+skewMillis >= s.From &&
 		g.End(first)-g.Begin(first)+int64(rule.Bit(first < last)) > s.MinWindow
 }
@@ -139,10 +140,14 @@ func Unproven(past []Epoch, boot uint64) (lostThrough int64) {
 // It merges only if the earlier epoch belongs to this process, the clock has passed that epoch's end, and no gap lies between the
 // two epochs. So the merged epoch covers no window that neither of them covered.
 func (s *Epoch) Absorb(earlier *Epoch, ms, skewMillis int64) bool {
-	if earlier.EarlierProcess || max(earlier.Ended, earlier.Last) > ms || earlier.From < s.From && earlier.To < s.From-skewMillis {
+	ahead := max(earlier.Ended, earlier.Last) > ms
+	gap := earlier.From < s.From && earlier.To < s.From-skewMillis
+	if earlier.EarlierProcess || ahead || gap {
 		return false
 	}
-	s.From, s.To, s.MinWindow = min(s.From, earlier.From), max(s.To, earlier.To), min(s.MinWindow, earlier.MinWindow)
+	s.From = min(s.From, earlier.From)
+	s.To = max(s.To, earlier.To)
+	s.MinWindow = min(s.MinWindow, earlier.MinWindow)
 	return true
 }
 
@@ -164,17 +169,25 @@ func MergeExcess(list []Epoch, ms int64) []Epoch {
 		best, bestClass, bestGap := 0, byte(math.MaxUint8), int64(0)
 		for i := range len(past) - 1 {
 			a, b := &past[i], &past[i+1]
-			class, gap := 2*rule.Bit(a.From <= ms && b.From > ms)+rule.Bit(a.Boot != b.Boot), b.From-a.To
-			if class < bestClass || class == bestClass && gap < bestGap {
-				best, bestClass, bestGap = i, class, gap
+			aroundNow := a.From <= ms && b.From > ms
+			class := 2*rule.Bit(aroundNow) + rule.Bit(a.Boot != b.Boot) // a lower class is better
+			gap := b.From - a.To
+			closer := class == bestClass && gap < bestGap
+			if class < bestClass || closer {
+				best = i
+				bestClass = class
+				bestGap = gap
 			}
 		}
 		a, b := &past[best], past[best+1]
-		a.To, a.MinWindow = max(a.To, b.To), min(a.MinWindow, b.MinWindow)
+		a.To = max(a.To, b.To)
+		a.MinWindow = min(a.MinWindow, b.MinWindow)
 		a.EarlierProcess = a.EarlierProcess || b.EarlierProcess
-		a.Ended, a.Last = max(a.Ended, b.Ended), max(a.Last, b.Last)
-		if a.Boot != b.Boot {
-			a.Boot, a.EarlierProcess = BootUnknown, true
+		a.Ended = max(a.Ended, b.Ended)
+		a.Last = max(a.Last, b.Last)
+		if a.Boot != b.Boot { // The records of one boot would be taken as proof for the other, and hide its spending.
+			a.Boot = BootUnknown
+			a.EarlierProcess = true
 		}
 		past = slices.Delete(past, best+1, best+2)
 	}

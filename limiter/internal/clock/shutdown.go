@@ -35,7 +35,14 @@ func OpenCleanShutdown(dir, boot string, before, inc uint64) CleanShutdown {
 	s := CleanShutdown{Incarnation: inc, Boot: boot, Name: boot}
 	var old CleanShutdown
 	b, err := os.ReadFile(filepath.Join(dir, CleanShutdownName))
-	if err == nil && json.Unmarshal(b, &old) == nil && old.Incarnation == before && (old.Closed || old.Boot == boot) {
+	if err != nil {
+		return s
+	}
+	if err := json.Unmarshal(b, &old); err != nil {
+		return s
+	}
+	filesComplete := old.Closed || old.Boot == boot
+	if old.Incarnation == before && filesComplete {
 		s.Name = old.Name
 	}
 	return s

@@ -41,7 +41,8 @@ func Map(path string, size, backed int64) (words []uint64, unmap func() error, e
 		if err != nil {
 			return nil, nil, err
 		}
-		if size = st.Size(); size == 0 || size%8 != 0 || size > RecordBytes(MaxSlots) {
+		size = st.Size()
+		if size == 0 || size%8 != 0 || size > RecordBytes(MaxSlots) {
 			// The limiter never writes a file of this size. Callers treat the empty result as a damaged file.
 			return nil, func() error { return nil }, nil
 		}
@@ -60,7 +61,8 @@ func Map(path string, size, backed int64) (words []uint64, unmap func() error, e
 
 // Sync flushes a mapped file to disk. words is the slice that Map returned.
 func Sync(words []uint64) error {
-	_, _, errno := syscall.Syscall(syscall.SYS_MSYNC, uintptr(unsafe.Pointer(&words[0])), uintptr(8*len(words)), syscall.MS_SYNC)
+	start, length := unsafe.Pointer(&words[0]), uintptr(8*len(words))
+	_, _, errno := syscall.Syscall(syscall.SYS_MSYNC, uintptr(start), length, syscall.MS_SYNC)
 	if errno != 0 {
 		return errno
 	}

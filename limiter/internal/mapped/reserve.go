@@ -27,7 +27,8 @@ func Reserve(path string, unused, size int64) error {
 		return errors.Join(err, f.Close())
 	}
 	size = wholePages(size, st.Size())
-	if err = reserve(f, unused, size); err != nil {
+	err = reserve(f, unused, size)
+	if err != nil {
 		err = fmt.Errorf("reserve %d bytes: %w", size, err)
 	}
 	return errors.Join(err, f.Close())

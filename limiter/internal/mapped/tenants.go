@@ -30,10 +30,14 @@ func tenantBytes(n int) int64 { return 8 * int64(TenantWords(n)) }
 // it reserves disk space. If keep is true and a list of this size exists, its entries are kept. Otherwise all entries are 0.
 func LoadTenants(path string, n, backed int, keep bool) (t Tenants, err error) {
 	t.path = path + tenantsSuffix
-	if st, statErr := os.Stat(t.path); statErr == nil && keep && st.Size() == tenantBytes(n) {
+	st, statErr := os.Stat(t.path)
+	if statErr == nil && keep && st.Size() == tenantBytes(n) {
 		t.Words, t.Unmap, err = Map(t.path, -1, tenantBytes(backed))
-	} else if err = os.Remove(t.path); err == nil || errors.Is(err, os.ErrNotExist) {
-		t.Words, t.Unmap, err = Map(t.path, tenantBytes(n), tenantBytes(backed))
+	} else {
+		err = os.Remove(t.path)
+		if err == nil || errors.Is(err, os.ErrNotExist) {
+			t.Words, t.Unmap, err = Map(t.path, tenantBytes(n), tenantBytes(backed))
+		}
 	}
 	if err != nil {
 		return Tenants{}, fmt.Errorf("open tenants: %w", err)

@@ -144,10 +144,14 @@ func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 	if was := f.uptime.Load(); was <= passed {
 		passed -= was
 	}
-	clock := f.clock.Load() + max(min(passed/1e6, s.Millis-f.wall.Load()), 0)*1e6
+	// Count only the time that the wall clock confirms too. Time that has not passed would refill the buckets.
+	passedMillis := max(min(passed/1e6, s.Millis-f.wall.Load()), 0)
+	clock := f.clock.Load() + passedMillis*1e6
+	// The last lease and the records may be newer than the last Stamp. The file's clock must not fall behind them.
 	clock = max(clock, f.Lent.Load()-rule.LeaseNanos-rule.GraceNanos)
 	in := func(v, bound int64) bool { return v >= 0 && v <= bound }
-	valid := in(clock, rule.MaxRefill) && f.Since >= -rule.Forever && f.Since <= clock && in(f.Lent.Load(), rule.MaxRefill)
+	validSince := f.Since >= -rule.Forever && f.Since <= clock
+	valid := in(clock, rule.MaxRefill) && validSince && in(f.Lent.Load(), rule.MaxRefill)
 	for i := 0; i < len(f.Sets) && f.Used.Load(); i++ {
 		f.Sets[i].Each(func(_ uint64, r *TokenRecord) {
 			clock = max(clock, r.At.Load())
@@ -159,7 +163,9 @@ func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 	if !valid {
 		return nil
 	}
-	f.Ahead, f.inc, f.Continued = clock-s.Mono, s.Inc, true
+	f.Ahead = clock - s.Mono
+	f.inc = s.Inc
+	f.Continued = true
 	f.Stamp(s.Instant, s.Uptime)
 	return f
 }
@@ -167,11 +173,13 @@ func OpenTokens(words []uint64, s TokenStart) *TokenFile {
 // NewTokens initializes an empty token file in words, which must be all zero.
 func NewTokens(words []uint64, s TokenStart) *TokenFile {
 	f := tokensIn(words)
-	f.boot, f.inc, f.Ahead = s.Boot, s.Inc, -s.Mono
+	f.boot = s.Boot
+	f.inc = s.Inc
+	f.Ahead = -s.Mono // The file's clock starts at 0.
 	if s.First {
 		f.Since = -rule.Forever
 	} else {
-		f.Lent.Store(rule.LeaseNanos + rule.GraceNanos)
+		f.Lent.Store(rule.LeaseNanos + rule.GraceNanos) // Peers may still hold leases of the previous process.
 	}
 	f.Stamp(s.Instant, s.Uptime)
 	f.magic = tokensMagic
@@ -241,7 +249,8 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	path := filepath.Join(dir, tokensName)
 	words, unmap, err := Map(path, -1, math.MaxInt64)
 	if err == nil {
-		if f := OpenTokens(words, s); f != nil {
+		f := OpenTokens(words, s)
+		if f != nil {
 			return f.withTenants(path, unmap)
 		}
 		err = errors.Join(unmap(), os.Remove(path))
@@ -249,7 +258,8 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 	if err != nil && !os.IsNotExist(err) {
 		return nil, fmt.Errorf("open token file: %w", err)
 	}
-	if words, unmap, err = Map(path, 8*int64(TokenWords(maxBuckets)), math.MaxInt64); err != nil {
+	words, unmap, err = Map(path, 8*int64(TokenWords(maxBuckets)), math.MaxInt64)
+	if err != nil {
 		return nil, fmt.Errorf("make token file: %w", err)
 	}
 	return NewTokens(words, s).withTenants(path, unmap)
@@ -257,7 +267,8 @@ func LoadTokens(dir string, maxBuckets int, s TokenStart) (*TokenFile, error) {
 
 // withTenants opens the list of tenants of the token file at path, and returns f. The function unmap closes the token file.
 func (f *TokenFile) withTenants(path string, unmap func() error) (_ *TokenFile, err error) {
-	if f.Tenants, err = LoadTenants(path, f.TenantCount(), f.TenantCount(), f.Continued); err != nil {
+	f.Tenants, err = LoadTenants(path, f.TenantCount(), f.TenantCount(), f.Continued)
+	if err != nil {
 		return nil, errors.Join(err, unmap())
 	}
 	f.Unmap = func() error { return errors.Join(unmap(), f.Tenants.Unmap()) }

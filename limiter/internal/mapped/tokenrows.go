@@ -47,7 +47,7 @@ func (f *TokenFile) share(s *tokenSet, first int, tenant rule.Tenant, clock int6
 		word := &f.Tenants.Words[(first+TokenWays)/2]
 		spared := *word
 		if !s.Overflow.Within(2, clock) {
-			spared = math.MaxUint64
+			spared = math.MaxUint64 // The shared record has expired, so it stands for no tenant any more.
 		}
 		atomic.StoreUint64(word, spared&^sparedBits(first, tenant))
 	}
@@ -74,7 +74,8 @@ func (f *TokenFile) Claim(tag uint64, tenant rule.Tenant, clock int64) (r *Token
 		i++
 	}
 	if i == TokenWays {
-		if i = f.evict(s, first, tenant, clock); i < 0 {
+		i = f.evict(s, first, tenant, clock)
+		if i < 0 {
 			return f.share(s, first, tenant, clock), false
 		}
 	}
@@ -102,8 +103,11 @@ func (f *TokenFile) evict(s *tokenSet, first int, tenant rule.Tenant, clock int6
 	}
 	way, expires := -1, int64(math.MaxInt64)
 	for i := range s.ways {
-		if at := s.ways[i].At.Load()/2 + s.ways[i].Fill.Load(); tenants[i] == most && at < expires {
-			way, expires = i, at
+		// A record expires at about At + 2·Fill. Half of that time gives the same order.
+		at := s.ways[i].At.Load()/2 + s.ways[i].Fill.Load()
+		if tenants[i] == most && at < expires {
+			way = i
+			expires = at
 		}
 	}
 	// The shared record covers the bucket before its own record goes, so the process may die between any two stores.

@@ -38,7 +38,9 @@ const AllInexact = 1<<SentSubwindows - 1
 // received). It does nothing if both counts are 0.
 func (c *Counters) Set(age, used, net int64) {
 	if used != 0 || net != 0 {
-		c.Subwindows[age].Used, c.Subwindows[age].Net, c.Ages = used, net, max(c.Ages, int(age)+1)
+		c.Subwindows[age].Used = used
+		c.Subwindows[age].Net = net
+		c.Ages = max(c.Ages, int(age)+1)
 	}
 }
 
@@ -50,7 +52,8 @@ func (c *Counters) Set(age, used, net int64) {
 func (c *Counters) SumWindow(g rule.Grid, n int64) (used, load, net int64) {
 	for age := max(c.N-n, 0); age < min(c.N-n+g.Subwindows, int64(c.Ages)); age++ {
 		p := &c.Subwindows[age]
-		if used += p.Used; c.N-age == n {
+		used += p.Used
+		if c.N-age == n {
 			net = p.Net
 		} else {
 			load += max(p.Net, 0)

@@ -44,9 +44,14 @@ func AppendNote(b []byte, n *DebtNote) []byte {
 func (r *Reader) Note() DebtNote {
 	n := DebtNote{Bucket: r.bucketID()}
 	n.Rule = rule.Rule{
-		Limit: r.Bounded(rule.MaxLimit), Window: r.Bounded(rule.MaxLimit), Algorithm: rule.Algorithm(r.Byte()), Burst: r.Bounded(rule.MaxLimit),
+		Limit:     r.Bounded(rule.MaxLimit),
+		Window:    r.Bounded(rule.MaxLimit),
+		Algorithm: rule.Algorithm(r.Byte()),
+		Burst:     r.Bounded(rule.MaxLimit),
 	}
-	n.Generation, n.Units, n.Idle = r.Uvarint(), r.Bounded(MaxDebt), r.signed(rule.MaxWireUnit)
+	n.Generation = r.Uvarint()
+	n.Units = r.Bounded(MaxDebt)
+	n.Idle = r.signed(rule.MaxWireUnit)
 	if !rule.ValidRule(&n.Rule) || n.Rule.Limit == 0 {
 		r.fail()
 	}

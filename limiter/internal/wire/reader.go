@@ -16,7 +16,10 @@ type Reader struct {
 }
 
 // fail marks the packet as malformed and discards its remaining bytes.
-func (r *Reader) fail() { r.Bad, r.B = true, nil }
+func (r *Reader) fail() {
+	r.Bad = true
+	r.B = nil
+}
 
 // Byte reads one byte.
 func (r *Reader) Byte() uint8 {
@@ -99,7 +102,8 @@ func (r *Reader) tenant() (tenant rule.Tenant, none bool) {
 	if len(r.B) < 5 || r.B[0] != 0 {
 		return 0, false
 	}
-	tenant, r.B = rule.Tenant(binary.LittleEndian.Uint32(r.B[1:])), r.B[5:]
+	tenant = rule.Tenant(binary.LittleEndian.Uint32(r.B[1:]))
+	r.B = r.B[5:]
 	return tenant, tenant == 0
 }
 
@@ -121,14 +125,16 @@ func (r *Reader) Bucket() BucketName {
 // Counters decodes the output of [AppendCounters] into c, which must be zero. n is the number of the newest subwindow in the
 // counters.
 func (r *Reader) Counters(c *Counters, n int64) {
-	c.N, c.Limit = n, r.Bounded(rule.MaxLimit)
+	c.N = n
+	c.Limit = r.Bounded(rule.MaxLimit)
 	r.Counts(c)
 }
 
 // Counts decodes the output of [AppendCounts] into c. All fields of c except N and Limit must be zero.
 func (r *Reader) Counts(c *Counters) {
 	flags := r.Bounded(countsFlags)
-	c.Base, c.Lost = r.Bounded(maxCount)*rule.Unit, flags&countsLost != 0
+	c.Base = r.Bounded(maxCount) * rule.Unit
+	c.Lost = flags&countsLost != 0
 	if flags&countsWait != 0 {
 		c.Wait = uint8(r.Bounded(2 * rule.SlidingSubwindows))
 	}
@@ -148,7 +154,8 @@ func (r *Reader) Counts(c *Counters) {
 	}
 	for ; set != 0; set &= set - 1 {
 		age := int64(bits.TrailingZeros64(set))
-		c.Set(age, c.Subwindows[age].Used, c.Subwindows[age].Used+r.signed(maxCount)*rule.Unit)
+		used := c.Subwindows[age].Used
+		c.Set(age, used, used+r.signed(maxCount)*rule.Unit)
 	}
 }
 
@@ -180,7 +187,8 @@ func (r *Reader) SkipVarints(count int) {
 
 // Entry reads one entry of an update. It returns the bucket's name, and overwrites c with the counters.
 func (r *Reader) Entry(c *Counters) (m BucketName) {
-	m, *c = r.Bucket(), Counters{}
+	m = r.Bucket()
+	*c = Counters{}
 	r.Counters(c, m.N)
 	return m
 }
@@ -188,10 +196,14 @@ func (r *Reader) Entry(c *Counters) (m BucketName) {
 // Transfers reads the body of a TypeTransfers packet.
 func (r *Reader) Transfers() TransferMessage {
 	m := TransferMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
-	m.Limit, m.Inexact = r.Bounded(rule.MaxLimit), r.Bounded(1) == 1
+	m.Limit = r.Bounded(rule.MaxLimit)
+	m.Inexact = r.Bounded(1) == 1
 	most := rule.GridOf(&m.Rule).Subwindows - 1
 	for range r.Bounded(MaxTransfers) {
-		x := Transfer{m.N + r.Bounded(most), TransferCounter{After: uint8(r.Bounded(most)), Inc: r.Uvarint(), Value: r.Bounded(rule.MaxWireUnit)}}
+		x := Transfer{N: m.N + r.Bounded(most)}
+		x.After = uint8(r.Bounded(most))
+		x.Inc = r.Uvarint()
+		x.Value = r.Bounded(rule.MaxWireUnit)
 		if x.After != 0 {
 			x.Kind = TransferGrant
 		}
@@ -205,7 +217,8 @@ func (r *Reader) Ask() AskMessage {
 	m := AskMessage{Receiver: r.Fixed64(), BucketName: r.Bucket()}
 	m.Limit = r.Bounded(rule.MaxLimit)
 	m.Want = r.Bounded(rule.MaxWireUnit)
-	m.Extra, m.Search = r.Bounded(rule.MaxWireUnit), r.Bounded(1) == 1
+	m.Extra = r.Bounded(rule.MaxWireUnit)
+	m.Search = r.Bounded(1) == 1
 	m.KnownInc = r.Uvarint()
 	m.Known = r.Bounded(rule.MaxWireUnit)
 	r.Counters(&m.Counters, m.N)

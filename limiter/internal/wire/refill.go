@@ -64,8 +64,12 @@ func (r *Reader) Refill(buf *[MaxRefillEntries]RefillEntry) RefillMessage {
 	m.Entries = buf[:count]
 	for i := range m.Entries {
 		m.Entries[i] = RefillEntry{
-			TokenName: r.token(), Birth: r.Bounded(MaxRefillNumber), Until: r.Bounded(MaxRefillNumber), Amount: r.Bounded(rule.MaxWireUnit),
-			Age: r.Bounded(rule.MaxRefill), Content: r.Bounded(rule.MaxWireUnit),
+			TokenName: r.token(),
+			Birth:     r.Bounded(MaxRefillNumber),
+			Until:     r.Bounded(MaxRefillNumber),
+			Amount:    r.Bounded(rule.MaxWireUnit),
+			Age:       r.Bounded(rule.MaxRefill),
+			Content:   r.Bounded(rule.MaxWireUnit),
 		}
 	}
 	return m

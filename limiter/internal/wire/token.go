@@ -156,7 +156,10 @@ func (r *Reader) token() TokenName {
 	m := TokenName{ID: r.bucketID()}
 	m.Tenant, m.NoTenant = r.tenant()
 	m.Rule = rule.Rule{
-		Algorithm: rule.TokenBucket, Window: r.Bounded(rule.MaxWindow), Limit: r.Bounded(rule.MaxLimit), Burst: r.Bounded(rule.MaxLimit),
+		Algorithm: rule.TokenBucket,
+		Window:    r.Bounded(rule.MaxWindow),
+		Limit:     r.Bounded(rule.MaxLimit),
+		Burst:     r.Bounded(rule.MaxLimit),
 	}
 	if !rule.ValidRule(&m.Rule) {
 		r.fail()
@@ -176,8 +179,8 @@ func (r *Reader) sequence() uint64 {
 // LeaseAsk reads the body of a TypeLeaseAsk packet.
 func (r *Reader) LeaseAsk() LeaseAsk {
 	return LeaseAsk{
-		Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Want: r.Bounded(rule.MaxWireUnit), More: r.Bounded(rule.MaxWireUnit),
-		Content: r.Bounded(rule.MaxWireUnit),
+		Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(),
+		Want: r.Bounded(rule.MaxWireUnit), More: r.Bounded(rule.MaxWireUnit), Content: r.Bounded(rule.MaxWireUnit),
 	}
 }
 
@@ -196,7 +199,10 @@ func (r *Reader) LeaseAnswer() LeaseAnswer {
 
 // LeaseEnd reads the body of a TypeLeaseEnd packet.
 func (r *Reader) LeaseEnd() LeaseEnd {
-	m := LeaseEnd{Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(), Back: r.Bounded(rule.MaxWireUnit), Flags: r.Byte()}
+	m := LeaseEnd{
+		Receiver: r.Fixed64(), TokenName: r.token(), Ask: r.sequence(),
+		Back: r.Bounded(rule.MaxWireUnit), Flags: r.Byte(),
+	}
 	if m.Flags&^FlagInexact != 0 {
 		r.fail()
 	}
@@ -227,7 +233,9 @@ func (r *Reader) reading() int64 {
 // about token buckets. TokenGroup calls the function visit for each update. It passes the header as g, and that node's monotonic
 // clock reading as mono.
 func (r *Reader) TokenGroup(visit func(g Header, mono int64, e PeerTokens)) Header {
-	g := Header{Kind: TypeTokenUpdates, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64)}
+	g := Header{
+		Kind: TypeTokenUpdates, Sender: r.Fixed64(), Inc: r.Uvarint(), Seq: r.Uvarint(), Clock: r.signed(math.MaxInt64),
+	}
 	if g.Inc == 0 {
 		r.fail()
 	}

@@ -179,7 +179,8 @@ func AppendHeader(b []byte, h Header) []byte {
 // appendName appends a bucket's ID, tenant and window length to b. No window has the length 0, so that value announces a tenant.
 // The tenant 0 is left out, unless the parameter none is true.
 func appendName(b []byte, id *rule.BucketID, tenant rule.Tenant, none bool, window int64) []byte {
-	if b = append(b, id[:]...); tenant != 0 || none {
+	b = append(b, id[:]...)
+	if tenant != 0 || none {
 		b = binary.LittleEndian.AppendUint32(append(b, 0), uint32(tenant))
 	}
 	return binary.AppendUvarint(b, uint64(window))
@@ -204,8 +205,12 @@ func AppendCounts(b []byte, c *Counters) []byte {
 		inUse |= uint64(rule.Bit(p.Used != 0)) << age
 		loans |= uint64(rule.Bit(p.Net != p.Used)) << age
 	}
-	b = append(b, rule.Bit(c.Wait != 0)*countsWait|rule.Bit(c.Lost)*countsLost|rule.Bit(c.Inexact != 0)*countsInexact|
-		rule.Bit(loans != 0)*countsLoans|rule.Bit(inUse == 1)*countsNewest)
+	flags := rule.Bit(c.Wait != 0)*countsWait |
+		rule.Bit(c.Lost)*countsLost |
+		rule.Bit(c.Inexact != 0)*countsInexact |
+		rule.Bit(loans != 0)*countsLoans |
+		rule.Bit(inUse == 1)*countsNewest
+	b = append(b, flags)
 	b = binary.AppendUvarint(b, uint64(min(c.Base/rule.Unit, maxCount)))
 	if c.Wait != 0 {
 		b = append(b, c.Wait)
@@ -217,24 +222,30 @@ func AppendCounts(b []byte, c *Counters) []byte {
 		b = binary.AppendUvarint(b, inUse)
 	}
 	for ; inUse != 0; inUse &= inUse - 1 {
-		b = binary.AppendUvarint(b, uint64(min(c.Subwindows[bits.TrailingZeros64(inUse)].Used/rule.Unit, maxCount)))
+		used := c.Subwindows[bits.TrailingZeros64(inUse)].Used / rule.Unit
+		b = binary.AppendUvarint(b, uint64(min(used, maxCount)))
 	}
 	if loans != 0 {
 		b = binary.AppendUvarint(b, loans)
 	}
 	for ; loans != 0; loans &= loans - 1 {
 		p := c.Subwindows[bits.TrailingZeros64(loans)]
-		b = binary.AppendVarint(b, min(max(rule.CeilUnits(p.Net)-p.Used/rule.Unit, -maxCount), maxCount))
+		netMinusUsed := rule.CeilUnits(p.Net) - p.Used/rule.Unit
+		b = binary.AppendVarint(b, min(max(netMinusUsed, -maxCount), maxCount))
 	}
 	return b
 }
 
 // AppendTransfers appends a whole packet of type TypeTransfers to b.
 func AppendTransfers(b []byte, h Header, m *TransferMessage) []byte {
-	b = AppendBucket(binary.LittleEndian.AppendUint64(AppendHeader(b, h), m.Receiver), &m.BucketName)
-	b = append(binary.AppendUvarint(b, uint64(m.Limit)), rule.Bit(m.Inexact), byte(len(m.Transfers)))
+	b = AppendHeader(b, h)
+	b = binary.LittleEndian.AppendUint64(b, m.Receiver)
+	b = AppendBucket(b, &m.BucketName)
+	b = binary.AppendUvarint(b, uint64(m.Limit))
+	b = append(b, rule.Bit(m.Inexact), byte(len(m.Transfers)))
 	for _, x := range m.Transfers {
-		b = binary.AppendUvarint(append(b, byte(x.N-m.N), x.After), x.Inc)
+		b = append(b, byte(x.N-m.N), x.After)
+		b = binary.AppendUvarint(b, x.Inc)
 		b = binary.AppendUvarint(b, uint64(x.Value))
 	}
 	return b
