@@ -85,7 +85,8 @@ func (w *Subwindow) AddTransfer(key wire.TransferCounter, amount int64) *wire.Tr
 		w.Transfers = append(w.Transfers, key)
 		c = &w.Transfers[len(w.Transfers)-1]
 	}
-	c.Value, c.After = c.Value+amount, max(c.After, key.After)
+	c.Value += amount
+	c.After = max(c.After, key.After)
 	return c
 }
 

@@ -30,7 +30,8 @@ const (
 // MarkDirty queues b for gossip after a change in its subwindow win. If b is near its limit, it goes into the urgent queue,
 // because the peers then need its counters most. limit is in units. Overflow buckets are never queued.
 func (sh *Shard) MarkDirty(b *Bucket, limit int64, win *Subwindow) {
-	if b.Overflow || b.Dirty && b.dirtyKind%DirtyLarge == DirtyUrgent {
+	alreadyUrgent := b.Dirty && b.dirtyKind%DirtyLarge == DirtyUrgent
+	if b.Overflow || alreadyUrgent {
 		return
 	}
 	kind, _ := b.Urgency(limit, win)
@@ -52,7 +53,8 @@ func (sh *Shard) MarkDirtyAs(b *Bucket, kind int) {
 // (such as loans), or if this node's spending and lending add up to at least an eighth of the limit. Otherwise it is DirtyNormal.
 // The result margin is the number of milliunits that the node can still spend before the bucket becomes urgent.
 func (b *Bucket) Urgency(limit int64, win *Subwindow) (kind int, margin int64) {
-	if margin = limit*rule.Unit/8 - 1 - b.Load(win.N); len(win.Transfers) > 0 || margin < 0 {
+	margin = limit*rule.Unit/8 - 1 - b.Load(win.N)
+	if len(win.Transfers) > 0 || margin < 0 {
 		return DirtyUrgent, 0
 	}
 	return DirtyNormal, margin
@@ -127,9 +129,11 @@ func (tb *Table) BeginPacket(p *UpdatePacket, t rule.Instant) {
 	p.Buf = wire.AppendHeader(p.Buf, h)
 	switch p.Kind {
 	case wire.TypeRelay:
-		p.Buf = wire.AppendGroup(append(p.Buf, 1, 1), h)
+		const forward, groups = 1, 1
+		p.Buf = wire.AppendGroup(append(p.Buf, forward, groups), h)
 	case wire.TypeTokenUpdates:
-		p.Buf = wire.AppendGroup(append(p.Buf, p.Pass, 1), h)
+		const groups = 1
+		p.Buf = wire.AppendGroup(append(p.Buf, p.Pass, groups), h)
 		p.Buf = binary.LittleEndian.AppendUint64(p.Buf, uint64(t.Mono))
 	}
 	p.Lead = len(p.Buf)

@@ -19,29 +19,44 @@ const HighWaterLead = 5 * time.Second
 // it in tb.History.
 func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	old := tb.History.Load()
-	next := &clock.History{HighWater: t.Millis + HighWaterLead.Milliseconds(), EpochNumber: old.EpochNumber, Millis: t.Millis, Mono: t.Mono}
+	next := &clock.History{
+		HighWater: t.Millis + HighWaterLead.Milliseconds(), EpochNumber: old.EpochNumber,
+		Millis: t.Millis, Mono: t.Mono,
+	}
 	elapsed := max(t.Mono-old.Mono, 0) / 1e6
-	step := t.Millis - old.Millis - elapsed
+	step := t.Millis - old.Millis - elapsed // how far the wall clock has shifted against the monotonic clock
+	steady := step <= clock.StepMillis && step >= -clock.StepMillis
 	past := slices.Clone(old.Epochs)
 	var current clock.Epoch
-	if old.EpochNumber != 0 && step <= clock.StepMillis && step >= -clock.StepMillis && t.Millis >= past[0].From {
-		current, past = past[0], past[1:]
+	if old.EpochNumber != 0 && steady && t.Millis >= past[0].From {
+		current = past[0]
+		past = past[1:]
 		current.Ended = max(current.Ended, t.Millis)
 		next.HighWater = max(next.HighWater, old.HighWater)
-	} else {
+	} else { // This is the first history of the process, or the clock has jumped.
 		next.EpochNumber++
 		if old.EpochNumber != 0 {
 			past[0].Last = old.HighWater
 		}
-		current = clock.Epoch{From: t.Millis - tb.SlackMillis, To: clock.LongAgo, MinWindow: math.MaxInt64, Ended: t.Millis, Boot: tb.Boot}
+		// With these values of To and MinWindow, the epoch covers no window yet.
+		current = clock.Epoch{
+			From: t.Millis - tb.SlackMillis, To: clock.LongAgo, MinWindow: math.MaxInt64,
+			Ended: t.Millis, Boot: tb.Boot,
+		}
 	}
+
 	to, minWindow := next.HighWater, int64(0)
 	if horizon := tb.View.Load().Horizon; !tb.Available && horizon != 0 && horizon < t.Millis {
 		// The clock has passed the horizon, and limits.on_isolation is not "available". So the node acts only in windows that
 		// began before the horizon and are long enough to be still open.
-		to, minWindow = horizon, max(t.Millis-horizon-tb.SlackMillis, 0)
+		to = horizon
+		minWindow = max(t.Millis-horizon-tb.SlackMillis, 0)
 	}
-	current.To, current.MinWindow = max(current.To, to), min(current.MinWindow, minWindow)
+	current.To = max(current.To, to)
+	current.MinWindow = min(current.MinWindow, minWindow)
+
+	// An epoch that the clock has left by a forward jump ages only by the time that really passes. So its counters
+	// still exist if the clock jumps back. Only the latest of these open epochs may keep that memory.
 	var open []*clock.Epoch
 	for i := range past {
 		if epoch := &past[i]; epoch.Ended < t.Millis {
@@ -55,8 +70,12 @@ func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	for _, epoch := range open[min(len(open), clock.MaxOpenEpochs):] {
 		epoch.Ended = t.Millis
 	}
+
 	past = slices.DeleteFunc(past, func(epoch clock.Epoch) bool {
-		return tb.Disabled&rule.RememberEpochs != 0 && !epoch.EarlierProcess || current.Absorb(&epoch, t.Millis, tb.SkewMillis)
+		if !tb.Disabled.Keeps(rule.RememberEpochs) && !epoch.EarlierProcess {
+			return true
+		}
+		return current.Absorb(&epoch, t.Millis, tb.SkewMillis)
 	})
 	next.Epochs = clock.MergeExcess(append([]clock.Epoch{current}, past...), t.Millis)
 	return next
@@ -98,8 +117,14 @@ func (tb *Table) Acted(b *Bucket, n int64) bool {
 func (tb *Table) expired(b *Bucket, n int64) bool {
 	g, epochs := b.Grid(), tb.History.Load().Epochs
 	goneAt := g.End(g.Last(n)) + g.Length() + tb.SlackMillis
-	return tb.Gone(b, n) || g.Subwindows > 1 && len(epochs) > 0 && epochs[0].Ended >= goneAt &&
-		!slices.ContainsFunc(epochs, func(e clock.Epoch) bool { return e.Ended < goneAt && e.Touches(g, n, g.Last(n), tb.SkewMillis) })
+	if tb.Gone(b, n) {
+		return true
+	}
+	if g.Subwindows == 1 || len(epochs) == 0 || epochs[0].Ended < goneAt {
+		return false
+	}
+	stillNeeds := func(e clock.Epoch) bool { return e.Ended < goneAt && e.Touches(g, n, g.Last(n), tb.SkewMillis) }
+	return !slices.ContainsFunc(epochs, stillNeeds)
 }
 
 // lastLost returns the latest lost subwindow in the inclusive range [first, last], or first-1 if there is none. A subwindow is
@@ -107,19 +132,27 @@ func (tb *Table) expired(b *Bucket, n int64) bool {
 // if the counters were dropped because of their age. An earlier process does not count if the replicated state waives its loss.
 func (tb *Table) lastLost(v *roster.View, b *Bucket, first, last int64) int64 {
 	g, history, absence := b.Grid(), tb.History.Load(), tb.Absence.Load()
-	epochs, found := history.Epochs, absence.LastLost(history, g, first, last, tb.SlackMillis, v.OwnLoss, v.Generation(&b.ID))
+	found := absence.LastLost(history, g, first, last, tb.SlackMillis, v.OwnLoss, v.Generation(&b.ID))
+	if !tb.Disabled.Keeps(rule.RememberPastStarts) {
+		return found
+	}
+	// If missing counters were read as 0, the node would spend its share of those subwindows a second time.
 	goneAt := g.End(first) + g.Length() + tb.SlackMillis
-	for i := 0; i < len(epochs) && tb.Disabled&rule.RememberPastStarts == 0; i++ {
-		epoch := &epochs[i]
-		if !epoch.EarlierProcess && epoch.Ended < goneAt || !epoch.Touches(g, first, last, tb.SkewMillis) {
+	for i := range history.Epochs {
+		epoch := &history.Epochs[i]
+		inMemory := !epoch.EarlierProcess && epoch.Ended < goneAt
+		if inMemory || !epoch.Touches(g, first, last, tb.SkewMillis) {
 			continue
 		}
 		for n := first; n <= last; n++ {
-			unproven := epoch.EarlierProcess && !absence.Replaces(g) &&
-				(g.Length() < rule.RecordedMillis || epoch.Boot != tb.Boot || g.Aligned(n) <= tb.LostThrough) &&
-				!v.OwnLoss.Waives(tb.Mark(epoch), v.Generation(&b.ID))
+			unproven := false
+			if epoch.EarlierProcess && !absence.Replaces(g) {
+				neverRecorded := g.Length() < rule.RecordedMillis
+				mayLackRecord := neverRecorded || epoch.Boot != tb.Boot || g.Aligned(n) <= tb.LostThrough
+				unproven = mayLackRecord && !v.OwnLoss.Waives(tb.Mark(epoch), v.Generation(&b.ID))
+			}
 			if !unproven && epoch.Ended < g.End(n)+g.Length()+tb.SlackMillis {
-				break
+				break // This epoch's counters are complete from subwindow n on.
 			}
 			if epoch.Touches(g, n, n, tb.SkewMillis) {
 				found = max(found, n)
@@ -163,9 +196,14 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 	g := b.Grid()
 	if g.Subwindows == 1 {
 		w := b.Find(n)
-		lost := w != nil && w.Lost || (w == nil || tb.Absence.Load().Touches(g, n)) && tb.lostWindow(b, n)
+		lost := w != nil && w.Lost
+		if !lost {
+			// The bucket's counters do not settle the question if a stand-in may have lent from this window too.
+			mayLack := w == nil || tb.Absence.Load().Touches(g, n)
+			lost = mayLack && tb.lostWindow(b, n)
+		}
 		if lost && v.OwnLoss != nil && tb.lostWindow(b, n) {
-			lost = tb.lastLost(v, b, n, n) == n
+			lost = tb.lastLost(v, b, n, n) == n // false if the replicated state has waived the loss
 		}
 		return int64(rule.Bit(lost))
 	}
@@ -175,9 +213,10 @@ func (tb *Table) LostFor(v *roster.View, b *Bucket, n int64) int64 {
 		// longer known, so the node cannot tell what it spent.
 		return g.Subwindows
 	}
-	if tb.Disabled&rule.LostForAWindow != 0 {
+	if !tb.Disabled.Keeps(rule.LostForAWindow) {
 		first = n
 	}
+	// A lost subwindow may have used the whole share of every window that contains it.
 	return tb.lastLost(v, b, first, g.Last(n)) + 1 - first
 }
 

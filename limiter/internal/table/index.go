@@ -77,7 +77,8 @@ func (sh *Shard) Lookup(id *rule.BucketID) *Entry {
 		if e&entryTag == tag && e != Tombstone && sh.named(e, id) {
 			return &p.entries[i]
 		}
-		if i++; i == indexSlots {
+		i++
+		if i == indexSlots {
 			i = 0
 		}
 	}
@@ -91,7 +92,8 @@ func (sh *Shard) insert(h uint64, e Entry) bool {
 		x.Dir = []*indexPage{{}}
 	}
 	for x.page(h).used >= indexMaxUsed {
-		if !sh.split(h) {
+		madeRoom := sh.split(h)
+		if !madeRoom {
 			return false
 		}
 	}
@@ -102,7 +104,8 @@ func (sh *Shard) insert(h uint64, e Entry) bool {
 func (p *indexPage) put(h uint64, e Entry) {
 	i := p.place(h)
 	for p.entries[i] > Tombstone {
-		if i++; i == indexSlots {
+		i++
+		if i == indexSlots {
 			i = 0
 		}
 	}
@@ -135,9 +138,11 @@ func (sh *Shard) split(h uint64) bool {
 		}
 		dir := make([]*indexPage, 2*len(x.Dir))
 		for i, p := range x.Dir {
-			dir[2*i], dir[2*i+1] = p, p
+			dir[2*i] = p
+			dir[2*i+1] = p
 		}
-		x.Dir, x.depth = dir, x.depth+1
+		x.Dir = dir
+		x.depth++
 	}
 	depth := old.depth + 1
 	halves := [2]*indexPage{{depth: depth}, {depth: depth}}
@@ -164,13 +169,16 @@ func (x *index) Change(h uint64, from, to Entry) {
 	p := x.page(h)
 	for i := p.place(h); ; {
 		if p.entries[i] == from|tag {
-			if p.entries[i] = to | tag; to == Tombstone {
+			if to == Tombstone {
 				p.entries[i] = Tombstone
 				p.live--
+			} else {
+				p.entries[i] = to | tag
 			}
 			return
 		}
-		if i++; i == indexSlots {
+		i++
+		if i == indexSlots {
 			i = 0
 		}
 	}

@@ -88,7 +88,8 @@ func (b *Bucket) Packable(mono int64) bool {
 	}
 	for i := range b.Peers {
 		k := &b.Peers[i]
-		if k.BackoffUntil > mono || k.AskSeq != 0 && mono-k.AskSent < forgetAsk {
+		awaitsAnswer := k.AskSeq != 0 && mono-k.AskSent < forgetAsk
+		if k.BackoffUntil > mono || awaitsAnswer {
 			return false
 		}
 	}
@@ -175,7 +176,9 @@ func appendSizes(p []byte, s packedSizes) []byte {
 // appendName appends the start of a packed bucket that has no slot: the first byte, the ID, the tenant and the window length.
 func (b *Bucket) appendName(p []byte) []byte {
 	first := len(p)
-	if p = append(append(p, byte(b.Alg)), b.ID[:]...); b.Tenant != 0 || b.NoTenant {
+	p = append(p, byte(b.Alg))
+	p = append(p, b.ID[:]...)
+	if b.Tenant != 0 || b.NoTenant {
 		p = appendTenant(p, first, b.Tenant)
 	}
 	return binary.AppendUvarint(p, uint64(b.Span.Window()))
@@ -205,15 +208,22 @@ func flagIf(set bool, flag uint64) uint64 { return uint64(rule.Bit(set)) * flag 
 // appendSubwindow appends the packed form of w to p. The parameter main is the bucket's first slot in the records file, and
 // before is the number of the previous subwindow.
 func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
-	flags := flagIf(w.Given != 0, winGiven) | flagIf(w.Received != 0, winReceived) | flagIf(len(w.Transfers) > 0, winTransfers) |
-		flagIf(w.Inexact, winInexact) | flagIf(w.Audited, winAudited) | flagIf(w.Refused != 0, winRefused) | flagIf(w.Lost, winIsLost)
+	flags := flagIf(w.Given != 0, winGiven) |
+		flagIf(w.Received != 0, winReceived) |
+		flagIf(len(w.Transfers) > 0, winTransfers) |
+		flagIf(w.Inexact, winInexact) |
+		flagIf(w.Audited, winAudited) |
+		flagIf(w.Refused != 0, winRefused) |
+		flagIf(w.Lost, winIsLost)
 	if w.Slot != NoSlot {
 		flags |= flagIf(w.Slot == main, winSlotMain) | flagIf(w.Slot != main, winSlotOther)
 	}
 	if flags == 0 && w.N == before+1 && w.Used%rule.Unit == 0 {
-		return appendMilliunits(p, w.Used)
+		return appendMilliunits(p, w.Used) // Whole units have a lowest bit of 0, which marks the short form.
 	}
-	p = appendMilliunits(binary.AppendVarint(binary.AppendUvarint(p, flags<<1|1), w.N-before), w.Used)
+	p = binary.AppendUvarint(p, flags<<1|1)
+	p = binary.AppendVarint(p, w.N-before)
+	p = appendMilliunits(p, w.Used)
 	if flags&winSlotOther != 0 {
 		p = binary.AppendUvarint(p, uint64(w.Slot))
 	}
@@ -230,10 +240,12 @@ func appendSubwindow(p []byte, w *Subwindow, main int32, before int64) []byte {
 		p = binary.AppendUvarint(p, uint64(len(w.Transfers)))
 	}
 	for _, c := range w.Transfers {
-		if p = binary.AppendUvarint(p, uint64(c.Peer)<<3|uint64(c.Kind)<<1|flagIf(c.Out, 1)); c.Kind == wire.TransferGrant {
+		p = binary.AppendUvarint(p, uint64(c.Peer)<<3|uint64(c.Kind)<<1|flagIf(c.Out, 1))
+		if c.Kind == wire.TransferGrant {
 			p = append(p, c.After)
 		}
-		p = appendMilliunits(binary.AppendUvarint(p, c.Inc), c.Value)
+		p = binary.AppendUvarint(p, c.Inc)
+		p = appendMilliunits(p, c.Value)
 	}
 	return p
 }
@@ -263,9 +275,12 @@ func appendPeerState(p []byte, k *PeerState, limit, before int64) []byte {
 		p = binary.AppendUvarint(p, uint64(k.Limit))
 	}
 	if k.Denied != 0 {
-		p = binary.AppendVarint(append(p, k.Denied), k.AskSubwindow-k.N)
+		p = append(p, k.Denied)
+		p = binary.AppendVarint(p, k.AskSubwindow-k.N)
 	}
-	if p = binary.AppendUvarint(binary.AppendUvarint(p, k.Inc), k.Seq); width != 0 {
+	p = binary.AppendUvarint(p, k.Inc)
+	p = binary.AppendUvarint(p, k.Seq)
+	if width != 0 {
 		return appendDense(p, &k.Counters, width)
 	}
 	return wire.AppendCounts(p, &k.Counters)
@@ -320,7 +335,8 @@ func (r *recordFile) Unpack(p []byte, b *Bucket) { r.unpack(p, b, true) }
 
 // unpack is like Unpack, but leaves b.Peers empty unless withPeers is true.
 func (r *recordFile) unpack(p []byte, b *Bucket, withPeers bool) {
-	b.ID, b.Tenant = r.PackedID(p), r.packedTenant(p)
+	b.ID = r.PackedID(p)
+	b.Tenant = r.packedTenant(p)
 	b.NoTenant = b.Tenant == 0 && p[0]&(packedOwn|packedSlot) == packedOwn
 	u := unpacker{p}
 	var main int32
@@ -386,13 +402,18 @@ func (u *unpacker) sizes() packedSizes {
 // subwindow decodes a subwindow into w, which must be zero. It returns the number of transfer counters that follow.
 func (u *unpacker) subwindow(w *Subwindow, main int32, before int64) (transfers uint64) {
 	head := u.uvarint()
-	if w.Slot = NoSlot; head&1 == 0 {
-		w.N, w.Used = before+1, int64(head>>1)*rule.Unit
+	w.Slot = NoSlot
+	if head&1 == 0 { // the short form
+		w.N = before + 1
+		w.Used = int64(head>>1) * rule.Unit
 		return 0
 	}
 	flags := head >> 1
-	w.N, w.Used = before+u.varint(), u.milliunits()
-	w.Inexact, w.Audited, w.Lost = flags&winInexact != 0, flags&winAudited != 0, flags&winIsLost != 0
+	w.N = before + u.varint()
+	w.Used = u.milliunits()
+	w.Inexact = flags&winInexact != 0
+	w.Audited = flags&winAudited != 0
+	w.Lost = flags&winIsLost != 0
 	if flags&winSlotMain != 0 {
 		w.Slot = main
 	} else if flags&winSlotOther != 0 {
@@ -419,7 +440,8 @@ func (u *unpacker) transfer() wire.TransferCounter {
 	if c.Kind == wire.TransferGrant {
 		c.After = u.byte()
 	}
-	c.Inc, c.Value = u.uvarint(), u.milliunits()
+	c.Inc = u.uvarint()
+	c.Value = u.milliunits()
 	return c
 }
 
@@ -434,14 +456,18 @@ func (u *unpacker) peerStart(before int64) peerStart {
 
 // peerState decodes the rest of a peer's state into k, whose counts must be zero. The parameter limit is the bucket's limit.
 func (u *unpacker) peerState(k *PeerState, start peerStart, limit int64) {
-	k.Peer, k.N, k.Limit = start.peer, start.n, limit
+	k.Peer = start.peer
+	k.N = start.n
+	k.Limit = limit
 	if start.flags&peerLimit != 0 {
 		k.Limit = int64(u.uvarint())
 	}
 	if start.flags&peerDenied != 0 {
-		k.Denied, k.AskSubwindow = u.byte(), k.N+u.varint()
+		k.Denied = u.byte()
+		k.AskSubwindow = k.N + u.varint()
 	}
-	k.Inc, k.Seq = u.uvarint(), u.uvarint()
+	k.Inc = u.uvarint()
+	k.Seq = u.uvarint()
 	r := wire.Reader{B: u.p}
 	r.Counts(&k.Counters)
 	u.p = r.B

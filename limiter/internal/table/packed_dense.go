@@ -17,15 +17,19 @@ import (
 func appendDense(p []byte, c *wire.Counters, width int) []byte {
 	rest := *c
 	for age, counts := range c.Subwindows[:c.Ages] {
-		rest.Subwindows[age].Used, rest.Subwindows[age].Net = 0, counts.Net-counts.Used
+		rest.Subwindows[age].Used = 0
+		rest.Subwindows[age].Net = counts.Net - counts.Used
 	}
 	p = append(wire.AppendCounts(p, &rest), byte((width-1)<<5|c.Ages))
 	var bitBuf uint64
 	bitCount := 0
 	for _, counts := range c.Subwindows[:c.Ages] {
 		bitBuf |= uint64(counts.Used/rule.Unit) << bitCount
-		if bitCount += width; bitCount >= 8 {
-			p, bitBuf, bitCount = append(p, byte(bitBuf)), bitBuf>>8, bitCount-8
+		bitCount += width
+		if bitCount >= 8 {
+			p = append(p, byte(bitBuf))
+			bitBuf >>= 8
+			bitCount -= 8
 		}
 	}
 	if bitCount > 0 {
@@ -48,10 +52,12 @@ func (u *unpacker) dense(c *wire.Counters) {
 	bitCount := 0
 	for age := range ages {
 		if bitCount < width {
-			bitBuf, bitCount = bitBuf|uint64(u.byte())<<bitCount, bitCount+8
+			bitBuf |= uint64(u.byte()) << bitCount
+			bitCount += 8
 		}
 		used := int64(bitBuf&(1<<width-1)) * rule.Unit
-		bitBuf, bitCount = bitBuf>>width, bitCount-width
+		bitBuf >>= width
+		bitCount -= width
 		c.Set(int64(age), used, c.Subwindows[age].Net+used)
 	}
 }

@@ -44,7 +44,8 @@ func (sh *Shard) OpenPeer(name *wire.BucketName, at *PackedPeer, k *PeerState) b
 		return false
 	}
 	at.limit = int64(u.uvarint())
-	if at.limit == 0 || (name.Tenant != 0 && sh.Records.packedTenant(p) == 0) {
+	learnsTenant := name.Tenant != 0 && sh.Records.packedTenant(p) == 0
+	if at.limit == 0 || learnsTenant {
 		return false
 	}
 	sh.updated.add(&name.ID)
@@ -62,7 +63,8 @@ func (sh *Shard) OpenPeer(name *wire.BucketName, at *PackedPeer, k *PeerState) b
 		}
 		n = w.N
 	}
-	at.middle, at.before = u.since(middle), n
+	at.middle = u.since(middle)
+	at.before = n
 	var back []byte
 	for range at.sizes.peers {
 		start := u.peerStart(n)
@@ -70,13 +72,15 @@ func (sh *Shard) OpenPeer(name *wire.BucketName, at *PackedPeer, k *PeerState) b
 		switch {
 		case start.peer < k.Peer:
 			u.skipPeerState(start)
-			at.middle, at.before = u.since(middle), n
+			at.middle = u.since(middle)
+			at.before = n
 		case start.peer == k.Peer:
 			u.peerState(k, start, at.limit)
 			at.known = true
 		default:
 			if back == nil {
-				at.next, back = start, u.p
+				at.next = start
+				back = u.p
 			}
 			u.skipPeerState(start)
 			at.back = u.since(back)

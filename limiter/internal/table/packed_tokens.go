@@ -70,7 +70,8 @@ func (b *Bucket) MakeTokens() *Tokens {
 		*loans = TokenLoans{In: loans.In[:0], Out: loans.Out[:0], Peers: loans.Peers[:0]}
 	}
 	*tk = Tokens{Loans: loans}
-	b.Tokens, b.Spare = tk, nil
+	b.Tokens = tk
+	b.Spare = nil
 	return tk
 }
 
@@ -101,7 +102,8 @@ func (b *Bucket) tokensPackable(mono int64) bool {
 	now := max(mono, tk.At)
 	for i := range tk.Loans.Peers {
 		k := &tk.Loans.Peers[i]
-		if k.BackoffUntil > mono || k.AskSeq != 0 && now < k.AskMono+rule.LeaseNanos || k.Content >= maxPacked {
+		awaitsAnswer := k.AskSeq != 0 && now < k.AskMono+rule.LeaseNanos
+		if k.BackoffUntil > mono || awaitsAnswer || k.Content >= maxPacked {
 			return false
 		}
 	}
@@ -119,7 +121,8 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	var reports []PeerTokens
 	var out []Lease
 	if tk.Loans != nil {
-		reports, out = tk.Loans.Peers, tk.Loans.Out
+		reports = tk.Loans.Peers
+		out = tk.Loans.Out
 	}
 	flags := byte(min(len(reports), manyPeers)) << tokPeers
 	if tk.Burst == tk.Limit {
@@ -170,7 +173,8 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	}
 	if tk.Loans != nil && tk.Loans.FailedBorrows > 0 {
 		p[first] |= tokensLost
-		p = binary.AppendVarint(append(p, tk.Loans.FailedBorrows), tk.Loans.YieldTo-tk.At)
+		p = append(p, tk.Loans.FailedBorrows)
+		p = binary.AppendVarint(p, tk.Loans.YieldTo-tk.At)
 	}
 	if len(out) > 0 {
 		p[first] |= tokensLent
@@ -286,19 +290,25 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 		peers = int(u.uvarint())
 	}
 	tk.Limit = int64(u.uvarint())
-	if tk.Burst = tk.Limit; flags&tokBurst == 0 {
+	tk.Burst = tk.Limit
+	if flags&tokBurst == 0 {
 		tk.Burst = int64(u.uvarint())
 	}
 	tk.Content = u.milliunits()
-	tk.Frac, tk.At = int64(u.uvarint()), int64(u.uvarint())
+	tk.Frac = int64(u.uvarint())
+	tk.At = int64(u.uvarint())
 	tk.Missing = u.missing(tk)
 	tk.Filled = u.milliunits()
 	tk.Birth = int64(u.uvarint())
-	if tk.Highest = tk.Burst; flags&tokHighest == 0 {
+	tk.Highest = tk.Burst
+	if flags&tokHighest == 0 {
 		tk.Highest = int64(u.uvarint())
 	}
-	if tk.Spent = kind&tokensSpent != 0; tk.Spent {
-		if tk.SpentAt, tk.SpentLimit = tk.At, tk.Limit; flags&tokSpentNow == 0 {
+	tk.Spent = kind&tokensSpent != 0
+	if tk.Spent {
+		tk.SpentAt = tk.At
+		tk.SpentLimit = tk.Limit
+		if flags&tokSpentNow == 0 {
 			tk.SpentAt -= u.varint()
 			tk.SpentLimit = int64(u.uvarint())
 		}
@@ -306,13 +316,15 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 	if flags&tokGeneration != 0 {
 		tk.Generation = u.uvarint()
 	}
-	if tk.CountFrom = tk.At / wire.TickNanos * wire.TickNanos; flags&tokCounted != 0 {
+	tk.CountFrom = tk.At / wire.TickNanos * wire.TickNanos
+	if flags&tokCounted != 0 {
 		tk.Counted = int64(u.uvarint())
 		tk.CountFrom -= u.varint() * wire.TickNanos
 	}
 	if kind&tokensLost != 0 {
 		loans := tk.EnsureLoans()
-		loans.FailedBorrows, loans.YieldTo = u.byte(), tk.At+u.varint()
+		loans.FailedBorrows = u.byte()
+		loans.YieldTo = tk.At + u.varint()
 	}
 	if kind&tokensLent != 0 {
 		loans := tk.EnsureLoans()
@@ -334,17 +346,20 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 
 func unpackPeerTokens(u *unpacker, k *PeerTokens, before int64) {
 	flags := u.byte()
-	if k.Peer = uint16(flags >> reportPeer); k.Peer == manyPeers {
+	k.Peer = uint16(flags >> reportPeer)
+	if k.Peer == manyPeers {
 		k.Peer = uint16(u.uvarint())
 	}
 	if flags&reportHeard != 0 {
 		k.Content = u.milliunits()
 		k.Heard = (before + u.varint()) * wire.TickNanos
-		k.Inc, k.Seq = u.uvarint(), u.uvarint()
+		k.Inc = u.uvarint()
+		k.Seq = u.uvarint()
 	}
 	if flags&reportServed != 0 {
 		k.ServedSeq = k.Seq - uint64(u.varint())
-		if k.ServedInc = k.Inc; flags&reportServedInc == 0 {
+		k.ServedInc = k.Inc
+		if flags&reportServedInc == 0 {
 			k.ServedInc = u.uvarint()
 		}
 	}

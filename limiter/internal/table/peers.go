@@ -34,7 +34,9 @@ func (tb *Table) Sender(t rule.Instant, from string, h wire.Header, receiver uin
 		tb.Foreign.Add(1)
 		return 0, false
 	}
-	if h.Inc > tb.Peers.At(p).Inc.Load() && (h.Inc > 1 || tb.RanBefore) {
+	newProcess := h.Inc > tb.Peers.At(p).Inc.Load()
+	eitherRestarted := h.Inc > 1 || tb.RanBefore
+	if newProcess && eitherRestarted {
 		tb.Restarted.Store(true)
 	}
 	tb.Peers.At(p).NoteHeard(h.Inc, h.Clock-t.Millis, t.Mono)
@@ -70,7 +72,8 @@ func (tb *Table) OutranksAsker(b *Bucket, asker uint64) bool {
 // Absent reports whether the peer is missing from the newest roster and has sent nothing for roster.AliveNanos.
 func (tb *Table) Absent(v *roster.View, peer uint16, t rule.Instant) bool {
 	heard := tb.Peers.At(peer).HeardAt.Load()
-	return (heard == 0 || t.Mono-heard > roster.AliveNanos) && v.Rosters[len(v.Rosters)-1].Position(peer) < 0
+	silent := heard == 0 || t.Mono-heard > roster.AliveNanos
+	return silent && v.Rosters[len(v.Rosters)-1].Position(peer) < 0
 }
 
 // Header returns the header for a new packet of the given kind. Each call takes a new sequence number.

@@ -124,16 +124,19 @@ func NewRecords(words []uint64, slots int, boot string, lostThrough int64) *reco
 // result lostThrough is the time up to which records may be missing, in Unix milliseconds. The result ok is false if words is not
 // a records file, is damaged, or has another version or boot ID.
 func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record, lostThrough int64, ok bool) {
-	if len(words) < mapped.HeaderWords || words[0] != clock.RecordMagic || words[1] != recordVersion ||
-		words[5] != clock.HashWords(words[:5]...) || words[2] > mapped.MaxSlots ||
-		uint64(len(words)) != mapped.HeaderWords+words[2]*mapped.SlotWords ||
-		words[wordUsed] > words[2] {
+	if len(words) < mapped.HeaderWords {
+		return nil, nil, 0, false
+	}
+	slots := words[2]
+	intact := words[0] == clock.RecordMagic && words[1] == recordVersion && words[5] == clock.HashWords(words[:5]...)
+	sizeMatches := slots <= mapped.MaxSlots && uint64(len(words)) == mapped.HeaderWords+slots*mapped.SlotWords
+	if !intact || !sizeMatches || words[wordUsed] > slots {
 		return nil, nil, 0, false
 	}
 	if b0, b1 := BootWords(boot); words[3] != b0 || words[4] != b1 {
 		return nil, nil, 0, false
 	}
-	r = &recordFile{Words: words, slots: int(words[2]), backed: int(words[2])}
+	r = &recordFile{Words: words, slots: int(slots), backed: int(slots)}
 	for i := int32(words[wordUsed]) - 1; i >= 0; i-- {
 		s := r.slot(i)
 		if s[0] == 0 {
@@ -145,11 +148,14 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 			Slot: i, Span: rule.SpanOf(int64(shape & (1<<shapeAlg - 1))), Alg: rule.Algorithm(shape >> shapeAlg & 15),
 			Overflow: shape&shapeOverflow != 0,
 		}
-		if w.Sliding = w.Alg == algSubwindows; w.Sliding {
-			w.Alg, w.Lane = rule.SlidingWindow, r.lane(i)
+		w.Sliding = w.Alg == algSubwindows
+		if w.Sliding {
+			w.Alg = rule.SlidingWindow
+			w.Lane = r.lane(i)
 		}
 		rl := rule.Rule{Window: w.Span.Window(), Algorithm: w.Alg}
-		if uint32(s[0]) != slotCheck(shape, s[1], s[2]) || !rule.ValidRule(&rl) || w.Lane>>3 > CountBorrowed || w.Lane&7 >= countBytes {
+		validLane := w.Lane>>3 <= CountBorrowed && w.Lane&7 < countBytes
+		if uint32(s[0]) != slotCheck(shape, s[1], s[2]) || !rule.ValidRule(&rl) || !validLane {
 			return nil, nil, 0, false
 		}
 		r.inUse++
@@ -157,27 +163,44 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 		had := len(restored)
 		if w.Sliding {
 			restored = r.appendDigits(restored, w)
-		}
-		for odd := int64(0); odd < 2 && !w.Sliding; odd++ {
-			c := s[4+odd]
-			if c&winPresent == 0 {
-				continue
-			}
-			w.N = int64(uint32(s[3] >> (32 * odd)))
-			w.Ceiling, w.Received, w.Lost = mapped.Unscale(c>>winCeiling&winCount), mapped.Unscale(c&winCount), c&winLost != 0
-			if w.Given = 0; c&mapped.CountIsLent == mapped.CountIsLent {
-				w.Given, w.Received = min(mapped.UnscaleLent(c), w.Ceiling), 0
-			}
-			if w.N&1 != odd || w.Ceiling > rule.MaxWireUnit || w.Received > rule.MaxWireUnit {
+		} else {
+			restored, ok = r.appendWindows(restored, w)
+			if !ok {
 				return nil, nil, 0, false
 			}
-			restored = append(restored, w)
 		}
 		if len(restored) == had { // The process claimed the slot, but died before it stored a count.
 			r.vacate(i)
 		}
 	}
 	return r, restored, int64(words[wordLost]), true
+}
+
+// appendWindows appends a copy of w to restored for each fixed window in the slot w.Slot. The result ok is false if
+// the slot is damaged.
+func (r *recordFile) appendWindows(restored []Record, w Record) (_ []Record, ok bool) {
+	s := r.slot(w.Slot)
+	for odd := range int64(2) {
+		c := s[4+odd]
+		if c&winPresent == 0 {
+			continue
+		}
+		w.N = int64(uint32(s[3] >> (32 * odd)))
+		w.Lost = c&winLost != 0
+		w.Ceiling = mapped.Unscale(c >> winCeiling & winCount)
+		if c&mapped.CountIsLent == mapped.CountIsLent {
+			w.Given = min(mapped.UnscaleLent(c), w.Ceiling)
+			w.Received = 0
+		} else {
+			w.Given = 0
+			w.Received = mapped.Unscale(c & winCount)
+		}
+		if w.N&1 != odd || w.Ceiling > rule.MaxWireUnit || w.Received > rule.MaxWireUnit {
+			return nil, false
+		}
+		restored = append(restored, w)
+	}
+	return restored, true
 }
 
 // slotCheck returns the checksum of a slot's bucket ID and shape (its window length, algorithm and flags). The checksum is never
@@ -273,10 +296,14 @@ func (r *recordFile) Grow() error {
 		return nil
 	}
 	backed := min(r.backed+spareSlots, r.slots)
-	err := errors.Join(mapped.Reserve(r.path, mapped.RecordBytes(r.backed), mapped.RecordBytes(backed)), r.Tenants.Reserve(r.backed, backed))
+	err := errors.Join(
+		mapped.Reserve(r.path, mapped.RecordBytes(r.backed), mapped.RecordBytes(backed)),
+		r.Tenants.Reserve(r.backed, backed),
+	)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.stuck = err != nil; r.stuck {
+	r.stuck = err != nil
+	if r.stuck {
 		return fmt.Errorf("grow records: %w", err)
 	}
 	r.backed = backed
@@ -298,13 +325,16 @@ func LoadRecords(
 		old, windows, lost, ok := OpenRecords(words, boot)
 		switch {
 		case ok && old.slots >= slots: // a smaller file might not hold all records
-			old.Unmap, old.path, old.backed = unmap, path, min(max(int(words[wordUsed]), spareSlots), old.slots)
+			old.Unmap = unmap
+			old.path = path
+			old.backed = min(max(int(words[wordUsed]), spareSlots), old.slots)
 			// Restoring a record in an old format needs a new slot, so the file must have spare slots already. If the disk is
 			// full, the limiter's next call of Grow reports it.
 			_ = old.Grow()
 			return old, windows, lost, nil
 		case ok:
-			restored, lostThrough = windows, lost
+			restored = windows
+			lostThrough = lost
 		}
 		if err := unmap(); err != nil {
 			return nil, nil, 0, fmt.Errorf("unmap records: %w", err)
@@ -323,7 +353,9 @@ func LoadRecords(
 		return nil, nil, 0, fmt.Errorf("make records: %w", err)
 	}
 	r = NewRecords(words, slots, boot, lostThrough)
-	r.Unmap, r.path, r.backed = unmap, path, backed
+	r.Unmap = unmap
+	r.path = path
+	r.backed = backed
 	r.CopyFrom(restored)
 	// Flush the new file to disk before the rename. Otherwise a power cut could leave it incomplete, and the node might still
 	// trust it: the note from the last clean shutdown (clock.CleanShutdown) may still say that the records are safely on disk.

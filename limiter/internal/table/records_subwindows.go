@@ -75,8 +75,15 @@ func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 		old[ln>>3] += int64(r.digit(slot, win.N)) << (ln & 7 * 8)
 	}
 	lent := win.Given - win.Received
-	for count, to := range [3]int64{rule.CeilDiv(win.Used, rule.Unit), rule.CeilDiv(max(lent, 0), rule.Unit), max(-lent, 0) / rule.Unit} {
+	counts := [3]int64{
+		CountUsed:     rule.CeilDiv(win.Used, rule.Unit),
+		CountLent:     rule.CeilDiv(max(lent, 0), rule.Unit),
+		CountBorrowed: max(-lent, 0) / rule.Unit,
+	}
+	for count, to := range counts {
 		from := old[count]
+		// This order keeps a crash between two digits from freeing spent units (see the top of this file). Borrowed
+		// units are subtracted, so their order is the opposite.
 		highFirst := (to > from) != (count == CountBorrowed)
 		for i := 0; i < countBytes && from != to; i++ {
 			place := i
@@ -96,15 +103,16 @@ func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 func (r *recordFile) putDigit(b *Bucket, ln lane, n int64, digit byte) int32 {
 	i := slices.IndexFunc(b.Slots, func(s int32) bool { return r.lane(s) == ln && r.digit(s, n) != 0 })
 	if i < 0 {
-		if i = r.slotFor(b, ln, n); i < 0 {
-			return NoSlot
-		}
+		i = r.slotFor(b, ln, n)
+	}
+	if i < 0 {
+		return NoSlot
 	}
 	slot := b.Slots[i]
 	s := r.slot(slot)
 	word, shift := ringPlace(n)
 	r.set(r.at(slot)+word, s[word]&^(0xff<<shift)|uint64(digit)<<shift)
-	if s[3]>>32|s[4]|s[5] == 0 {
+	if s[3]>>32|s[4]|s[5] == 0 { // all digits of the ring are 0
 		b.Slots = slices.Delete(b.Slots, i, i+1)
 		r.vacate(slot)
 	}
@@ -126,7 +134,11 @@ func (r *recordFile) slotFor(b *Bucket, ln lane, n int64) int {
 		return -1
 	}
 	for i, slot := range b.Slots {
-		if r.lane(slot) == ln && r.rotate(slot, n) {
+		if r.lane(slot) != ln {
+			continue
+		}
+		covers := r.rotate(slot, n)
+		if covers {
 			return i
 		}
 	}

@@ -165,7 +165,7 @@ func (r *recordFile) CopyFrom(restored []Record) {
 // Persist writes at every change, which is cheap because the file is mapped into memory. Recording more than was spent would save
 // writes, but after a restart the surplus would count as spent.
 func (tb *Table) Persist(b *Bucket, win *Subwindow) {
-	if tb.Records == nil || tb.Disabled&rule.WriteRecords != 0 || int64(b.Span) < rule.RecordedMillis {
+	if tb.Records == nil || !tb.Disabled.Keeps(rule.WriteRecords) || int64(b.Span) < rule.RecordedMillis {
 		return
 	}
 	if b.Alg == rule.SlidingWindow {

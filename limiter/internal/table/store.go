@@ -66,12 +66,14 @@ func (sh *Shard) Find(id *rule.BucketID) *Bucket {
 	h := sh.near.hint(id)
 	b := h.bucket
 	if b == nil || h.tag != rule.LowHash(id) || !b.Live || b.ID != *id {
-		if b = sh.getIndexed(id); b == nil {
+		b = sh.getIndexed(id)
+		if b == nil {
 			return nil
 		}
 		*h = hint{tag: rule.LowHash(id), bucket: b}
 	}
-	b.recent, b.SkipSweep = true, false
+	b.recent = true
+	b.SkipSweep = false
 	return b
 }
 
@@ -87,7 +89,8 @@ func (sh *Shard) getIndexed(id *rule.BucketID) *Bucket {
 	at := *e & entryAt
 	b := sh.Alloc()
 	sh.Records.Unpack(sh.Arena.Bytes(at), b)
-	if kind := sh.Arena.ClearDirty(at); kind >= 0 {
+	kind := sh.Arena.ClearDirty(at)
+	if kind >= 0 {
 		sh.ListDirty(b, kind)
 	}
 	sh.Arena.Free(at)
@@ -116,8 +119,12 @@ func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 // Add creates an empty bucket, without checking the shard's capacity. It returns nil if too many IDs have colliding hashes.
 func (sh *Shard) Add(id *rule.BucketID, s rule.Span, alg rule.Algorithm, tenant rule.Tenant) *Bucket {
 	b := sh.Alloc()
-	b.ID, b.Span, b.Alg, b.Tenant = *id, s, alg, tenant
-	if !sh.insert(IndexHash(id), EntryUnpacked|Entry(b.Index)) {
+	b.ID = *id
+	b.Span = s
+	b.Alg = alg
+	b.Tenant = tenant
+	inserted := sh.insert(IndexHash(id), EntryUnpacked|Entry(b.Index))
+	if !inserted {
 		sh.recycle(b)
 		return nil
 	}
@@ -140,7 +147,9 @@ func (sh *Shard) Alloc() *Bucket {
 		b.Subwindows = b.First[:0]
 		sh.Slab[i] = b
 	}
-	b.Live, b.recent, sh.newest = true, true, b
+	b.Live = true
+	b.recent = true
+	sh.newest = b
 	return b
 }
 
@@ -178,7 +187,7 @@ func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	if !b.Packable(mono) {
 		return false
 	}
-	if tb.Disabled&rule.PackTransfers != 0 {
+	if !tb.Disabled.Keeps(rule.PackTransfers) { // A bucket that forgets its loans spends the lent units again.
 		for i := range b.Subwindows {
 			b.Subwindows[i].Given = 0
 		}
@@ -214,7 +223,8 @@ func (tb *Table) PackNewest(sh *Shard, mono int64) {
 		return
 	}
 	sh.overfull = true
-	if sh.newcomers++; sh.newcomers%keepEvery != 0 {
+	sh.newcomers++
+	if sh.newcomers%keepEvery != 0 {
 		tb.Pack(sh, b, mono)
 	}
 }
@@ -243,7 +253,8 @@ func (tb *Table) PackIdle(sh *Shard, mono int64, n int) {
 
 // packNext visits the next bucket in sh.Slab. If the bucket was not used since the previous visit, it tries to serialize it.
 func (tb *Table) packNext(sh *Shard, mono int64) {
-	if sh.trimAt++; sh.trimAt >= len(sh.Slab) {
+	sh.trimAt++
+	if sh.trimAt >= len(sh.Slab) {
 		sh.trimAt = 0
 	}
 	b := sh.Slab[sh.trimAt]
@@ -259,7 +270,9 @@ func (tb *Table) packNext(sh *Shard, mono int64) {
 // ListDirty marks b as changed, and appends it to the given gossip queue, such as DirtyUrgent. b must be in sh.Slab, and must not
 // be queued already.
 func (sh *Shard) ListDirty(b *Bucket, kind int) {
-	b.Dirty, b.dirtyKind, b.ListAt = true, uint8(kind), int32(len(sh.Dirty[kind]))
+	b.Dirty = true
+	b.dirtyKind = uint8(kind)
+	b.ListAt = int32(len(sh.Dirty[kind]))
 	sh.Dirty[kind] = append(sh.Dirty[kind], b.Index)
 }
 

@@ -139,7 +139,8 @@ func New(c *Config) *Table {
 	tb.Peers.Add(c.Self)
 	tb.Room.Max = tb.MaxPerShard * rule.ShardCount
 	for i := range tb.Shards {
-		tb.Shards[i].Records, tb.Shards[i].room = c.Records, &tb.Room
+		tb.Shards[i].Records = c.Records
+		tb.Shards[i].room = &tb.Room
 	}
 	c.Records.countIn(&tb.Room)
 	return tb
@@ -233,9 +234,11 @@ type shardStats struct {
 func (tb *Table) Advance(sh *Shard, ms int64) {
 	history := tb.History.Load()
 	if sh.epoch != history.EpochNumber {
-		sh.epoch, sh.MaxMillis = history.EpochNumber, history.Millis
+		sh.epoch = history.EpochNumber
+		sh.MaxMillis = history.Millis
 	}
-	if ms = min(ms, history.HighWater); ms > sh.MaxMillis {
+	ms = min(ms, history.HighWater)
+	if ms > sh.MaxMillis {
 		sh.MaxMillis = ms
 	}
 }
@@ -248,7 +251,9 @@ func (tb *Table) Advance(sh *Shard, ms int64) {
 func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.Tenant, remote bool) *Bucket {
 	b := sh.Get(id)
 	if b != nil {
-		if tenant != b.Tenant && tenant != 0 && (b.Tenant == 0 || !remote) && tb.Room.Admits(tenant, remote) {
+		otherTenant := tenant != b.Tenant && tenant != 0
+		mayAssign := b.Tenant == 0 || !remote // a peer's packet only fills in a missing tenant
+		if otherTenant && mayAssign && tb.Room.Admits(tenant, remote) {
 			sh.assign(b, tenant)
 		}
 		b.NoTenant = b.NoTenant && tenant == 0
@@ -280,11 +285,13 @@ func (tb *Table) Obtain(sh *Shard, id *rule.BucketID, rl rule.Rule, tenant rule.
 // nothing, it saves time by working only on every eighth call.
 func (tb *Table) evictIdle(sh *Shard) {
 	const every = 8
-	if sh.crowded++; sh.crowded > every && sh.crowded%every != 0 {
+	sh.crowded++
+	if sh.crowded > every && sh.crowded%every != 0 {
 		return
 	}
 	before := sh.Live
-	if tb.Sweep(sh, 4); sh.Live < before {
+	tb.Sweep(sh, 4)
+	if sh.Live < before {
 		sh.crowded = 0
 	}
 }
@@ -292,17 +299,23 @@ func (tb *Table) evictIdle(sh *Shard) {
 // ChargeOverflow copies the counts of b's overflow bucket into b. While memory was full, b's requests were counted there, so any
 // of those units may be b's. Fixed windows for which b already has counters are skipped.
 func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
-	if len(sh.Overflows) == 0 || tb.Disabled&rule.AdoptOverflow != 0 {
+	if len(sh.Overflows) == 0 || !tb.Disabled.Keeps(rule.AdoptOverflow) {
 		return
 	}
 	id := rule.OverflowID(&b.ID, b.Span, b.Alg)
 	overflow := sh.Overflows[id]
-	if overflow == nil || b.Tenant != 0 && overflow.Tenant == NoTenants {
+	if overflow == nil {
 		return
+	}
+	if b.Tenant != 0 && overflow.Tenant == NoTenants {
+		return // None of the units can be b's.
 	}
 	for i := range overflow.Subwindows {
 		w := &overflow.Subwindows[i]
-		if !w.touched() && !w.Lost || b.Alg != rule.SlidingWindow && b.Find(w.N) != nil {
+		if !w.touched() && !w.Lost {
+			continue
+		}
+		if b.Alg != rule.SlidingWindow && b.Find(w.N) != nil {
 			continue
 		}
 		// The copied count is not written to the records file. After a restart, it is copied again from the overflow bucket.
@@ -312,7 +325,9 @@ func (tb *Table) ChargeOverflow(sh *Shard, b *Bucket) {
 		//
 		// In a sliding window, b may have a count already. A crash may have left that count too low, so the greater one is used.
 		own := b.Open(w.N)
-		own.Used, own.Lost, own.Inexact = max(own.Used, w.Used), w.Lost || tb.lostWindow(b, w.N), true
+		own.Used = max(own.Used, w.Used)
+		own.Lost = w.Lost || tb.lostWindow(b, w.N)
+		own.Inexact = true // The units may be other clients', so the auditor must not count them.
 	}
 }
 
@@ -356,7 +371,9 @@ func (tb *Table) Subwindow(b *Bucket, n int64) *Subwindow {
 	}
 	tb.DropExpired(b)
 	g := b.Grid()
-	if int64(len(b.Subwindows)) >= maxWindows*g.Subwindows+2*tb.SlackMillis*(g.Subwindows-1)/g.Length() || tb.expired(b, n) {
+	forSlack := 2 * tb.SlackMillis * (g.Subwindows - 1) / g.Length() // 0 for a fixed window
+	full := int64(len(b.Subwindows)) >= maxWindows*g.Subwindows+forSlack
+	if full || tb.expired(b, n) {
 		return nil
 	}
 	w := b.Open(n)
@@ -372,7 +389,7 @@ func (tb *Table) DropExpired(b *Bucket) {
 	for _, w := range b.Subwindows[:old] {
 		if tb.expired(b, w.N) {
 			if len(b.Slots) > 0 {
-				tb.Records.WriteSubwindow(b, &Subwindow{N: w.N})
+				tb.Records.WriteSubwindow(b, &Subwindow{N: w.N}) // Counts of 0 erase a sliding window's record.
 			}
 			if w.Slot != NoSlot {
 				tb.Records.Erase(w.Slot, w.N)
@@ -398,7 +415,8 @@ func (tb *Table) oldSubwindows(b *Bucket) (count int) {
 	for _, epoch := range tb.History.Load().Epochs {
 		ended = max(ended, epoch.Ended)
 	}
-	for g := b.Grid(); count < len(b.Subwindows) && g.End(b.Subwindows[count].N)+g.Length()+tb.SlackMillis <= ended; {
+	g := b.Grid()
+	for count < len(b.Subwindows) && g.End(b.Subwindows[count].N)+g.Length()+tb.SlackMillis <= ended {
 		count++
 	}
 	return count
@@ -415,7 +433,8 @@ func (tb *Table) Unlock(mask uint64) {
 // returns the overflow bucket that counts for it, or nil. No overflow bucket counts for a tenant.
 func (tb *Table) BucketOf(c *rule.Charge) (*Shard, *Bucket) {
 	sh := &tb.Shards[rule.ShardOf(&c.Bucket)]
-	if b := sh.Get(&rule.TicketOf(c).ID); b != nil || c.Tenant != 0 {
+	b := sh.Get(&rule.TicketOf(c).ID)
+	if b != nil || c.Tenant != 0 {
 		return sh, b
 	}
 	return sh, sh.Overflows[rule.OverflowID(&rule.TicketOf(c).ID, rule.SpanOf(c.Rule.Window), c.Rule.Algorithm)]

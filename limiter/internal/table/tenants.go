@@ -24,13 +24,16 @@ func (tb *Table) fits(sh *Shard, id *rule.BucketID, tenant rule.Tenant, remote b
 	if remote {
 		capacity -= capacity / 8
 	}
-	return int(sh.classes[rule.Class(id)]) < max(capacity/rule.ClassShare, 1) && sh.ofPolicies < capacity-capacity/rule.ClassShare &&
-		tb.Room.AdmitsPolicies()
+	part := capacity / rule.ClassShare
+	policyFits := int(sh.classes[rule.Class(id)]) < max(part, 1)
+	shardFits := sh.ofPolicies < capacity-part
+	return policyFits && shardFits && tb.Room.AdmitsPolicies()
 }
 
 // count adds n to the counts that include the bucket b.
 func (sh *Shard) count(b *Bucket, n int) {
-	if sh.room.Add(b.Tenant, n, 0); b.Tenant == 0 {
+	sh.room.Add(b.Tenant, n, 0)
+	if b.Tenant == 0 {
 		sh.ofPolicies += n
 		sh.classes[rule.Class(&b.ID)] += int32(n)
 	}
@@ -92,7 +95,8 @@ func (r *recordFile) countIn(a *room.Account) {
 // LoadTenants opens the file that lists the tenant of each slot, and makes r.Unmap close it too. The list starts empty if the
 // records file has changed its size.
 func (r *recordFile) LoadTenants() (err error) {
-	if r.Tenants, err = mapped.LoadTenants(r.path, r.slots, r.backed, true); err == nil {
+	r.Tenants, err = mapped.LoadTenants(r.path, r.slots, r.backed, true)
+	if err == nil {
 		unmap := r.Unmap
 		r.Unmap = func() error { return errors.Join(unmap(), r.Tenants.Unmap()) }
 	}

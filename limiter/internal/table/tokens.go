@@ -146,10 +146,14 @@ type PeerTokens struct {
 // seq identify the packet, and mono is its monotonic arrival time. Merge returns false, and changes nothing, unless the report is
 // newer than the stored one.
 func (k *PeerTokens) Merge(content int64, inc, seq uint64, mono int64) bool {
-	if inc < k.Inc || inc == k.Inc && seq <= k.Seq {
+	overtaken := inc == k.Inc && seq <= k.Seq
+	if inc < k.Inc || overtaken {
 		return false
 	}
-	k.Content, k.Heard, k.Inc, k.Seq = content, rule.CeilDiv(mono, wire.TickNanos)*wire.TickNanos, inc, seq
+	k.Content = content
+	k.Heard = rule.CeilDiv(mono, wire.TickNanos) * wire.TickNanos
+	k.Inc = inc
+	k.Seq = seq
 	return true
 }
 

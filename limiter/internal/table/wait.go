@@ -67,10 +67,16 @@ func (w *Waiter) Retried(mono, overdueAt int64) {
 	passed := max(mono-w.retriedAt, 0)
 	w.total += min(passed, roster.MaxPause)
 	w.prompt += min(passed, AskAgainNanos)
-	if w.LongWait || overdueAt > w.overdueAt || w.Woken && passed > AskAgainNanos || w.prompt >= w.short() && 2*w.Borrowed >= w.Cost {
-		w.prompt, w.Borrowed = 0, 0
+	newlyOverdue := overdueAt > w.overdueAt
+	wokenLate := w.Woken && passed > AskAgainNanos
+	progressing := w.prompt >= w.short() && 2*w.Borrowed >= w.Cost
+	if w.LongWait || newlyOverdue || wokenLate || progressing {
+		// The short wait starts again. Giving up now could refuse a client that is within its limit.
+		w.prompt = 0
+		w.Borrowed = 0
 	}
-	w.retriedAt, w.overdueAt = mono, overdueAt
+	w.retriedAt = mono
+	w.overdueAt = overdueAt
 }
 
 // MayAsk reports whether the request may ask the peers for a loan now. Once it has asked maxRounds times, it may ask again only
@@ -92,7 +98,8 @@ func (p *waitTimer) Pause() int64 {
 
 // Overdue records that a peer has not answered a request for a loan in time. If the peer seems alive, b's requests wait longer.
 func (tb *Table) Overdue(b *Bucket, peer uint16, t rule.Instant) {
-	if tb.Peers.At(peer).NoteUnanswered(t.Mono) && tb.Disabled&rule.AwaitOverdue == 0 {
+	busy := tb.Peers.At(peer).NoteUnanswered(t.Mono)
+	if busy && tb.Disabled.Keeps(rule.AwaitOverdue) {
 		b.Ask.OverdueAt = t.Mono
 	}
 }
@@ -100,7 +107,7 @@ func (tb *Table) Overdue(b *Bucket, peer uint16, t rule.Instant) {
 // AnsweredLate records that a peer's answer for b arrived late, so that b's requests wait longer. Overdue alone could miss the
 // delay, because it is called only for a message that has been unanswered for too long. Resending a message restarts that time.
 func (tb *Table) AnsweredLate(b *Bucket, t rule.Instant) {
-	if b.Ask.Queued > 0 && tb.Disabled&(rule.AwaitOverdue|rule.NoteLateAnswers) == 0 {
+	if b.Ask.Queued > 0 && tb.Disabled.Keeps(rule.AwaitOverdue|rule.NoteLateAnswers) {
 		b.Ask.OverdueAt = t.Mono
 	}
 }
@@ -109,7 +116,7 @@ func (tb *Table) AnsweredLate(b *Bucket, t rule.Instant) {
 // On a slow network, b's requests may then wait for nine round trips: 45 ms instead of 18 ms if a round trip takes 5 ms. They get
 // the longer wait only if the client seems to stay within its limit.
 func (tb *Table) AnsweredAfter(b *Bucket, trip int64, t rule.Instant) {
-	if borrowTrips*trip <= shortWait || tb.Disabled&rule.AwaitRoundTrips != 0 || !tb.WithinLimit(b, t) {
+	if borrowTrips*trip <= shortWait || !tb.Disabled.Keeps(rule.AwaitRoundTrips) || !tb.WithinLimit(b, t) {
 		return
 	}
 	if b.Tokens != nil && b.Tokens.Content < b.Ask.Waiting/4 {
@@ -139,7 +146,8 @@ func (b *Bucket) NoteBorrowed(lent int64) {
 func (tb *Table) CountTrip(b *Bucket, n int64, askSeq uint64) {
 	for w := b.Ask.Waiters; w != nil; w = w.next {
 		if w.Subwindow == n && askSeq > w.tripFrom {
-			w.Trips, w.tripFrom = w.Trips+1, tb.Seq.Load()
+			w.Trips++
+			w.tripFrom = tb.Seq.Load()
 		}
 	}
 }
@@ -147,7 +155,9 @@ func (tb *Table) CountTrip(b *Bucket, n int64, askSeq uint64) {
 // Stuck reports whether the request should stop borrowing in its current subwindow and try the next one. This is so once half of
 // its waiting time has passed, if the peers have answered but have not lent enough.
 func (p *waitTimer) Stuck() bool {
-	return p.prompt >= p.short()/2 && p.Trips > 0 || p.total >= roster.LongWait/2 && p.Trips >= subwindowTrips
+	halfOfShortWait := p.prompt >= p.short()/2 && p.Trips > 0
+	halfOfLongWait := p.total >= roster.LongWait/2 && p.Trips >= subwindowTrips
+	return halfOfShortWait || halfOfLongWait
 }
 
 // ask holds a bucket's borrowing state: the requests that wait for a loan, and the timers that limit how often the node asks its
@@ -210,7 +220,12 @@ type Waiter struct {
 
 // AddWaiter queues the request w at b. cost is the number of milliunits that the request needs.
 func (b *Bucket) AddWaiter(w *Waiter, cost int64) {
-	w.On, w.Cost, w.Woken, w.Waited, w.prev, w.next = b, cost, false, true, nil, b.Ask.Waiters
+	w.On = b
+	w.Cost = cost
+	w.Woken = false
+	w.Waited = true
+	w.prev = nil
+	w.next = b.Ask.Waiters
 	if w.next != nil {
 		w.next.prev = w
 	}
@@ -236,7 +251,9 @@ func (b *Bucket) DropWaiter(w *Waiter) {
 	b.Ask.Waiting -= w.Cost
 	b.Ask.BySubwindow[w.Subwindow&1] -= w.Cost
 	b.Ask.Queued--
-	w.On, w.next, w.prev = nil, nil, nil
+	w.On = nil
+	w.next = nil
+	w.prev = nil
 	// If the request was woken just as its timer fired, the signal is still in the channel. It is discarded so that it does not
 	// end the next wait early.
 	select {
