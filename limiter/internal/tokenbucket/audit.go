@@ -58,7 +58,8 @@ func SetClockBound(p *roster.Peer, c roster.ClockBound, now int64) {
 	old := p.Bound.Load()
 	if old != nil {
 		known := old.At(c.Theirs)
-		if old.Inc > c.Inc || old.Inc == c.Inc && known > c.Mine && known <= now {
+		morePrecise := old.Inc == c.Inc && known > c.Mine && known <= now
+		if old.Inc > c.Inc || morePrecise {
 			return
 		}
 	}
@@ -83,8 +84,10 @@ func (bs *Buckets) AskClocks(t rule.Instant, to []uint16, send func(peer uint16,
 		}
 		p.ClockAskedAt = max(t.Mono, 1)
 		p.WantClock.Store(false)
-		send(peer, wire.AppendClock(nil, bs.Header(wire.TypeClock, t), &wire.ClockMessage{Receiver: p.Hash, Mono: t.Mono}))
-		if asked++; asked == maxClockAsks {
+		question := wire.ClockMessage{Receiver: p.Hash, Mono: t.Mono}
+		send(peer, wire.AppendClock(nil, bs.Header(wire.TypeClock, t), &question))
+		asked++
+		if asked == maxClockAsks {
 			return
 		}
 	}
@@ -106,18 +109,19 @@ func (bs *Buckets) onClock(t rule.Instant, from uint16, h wire.Header, m *wire.C
 // count adds admitted units to tk.Counted, the total that the auditor checks. The total starts again from 0 if the bucket was
 // full, or if counting began too long ago. The parameter nanos is the length of the rule's window.
 func count(tk *table.Tokens, units, nanos int64) {
-	if tk.At < tk.CountFrom {
+	if tk.Inexact() {
 		return
 	}
 	if !tk.Spent || tk.At-tk.CountFrom > max(countNanos, fillNanos(tk, nanos, countFills)) {
-		tk.CountFrom, tk.Counted = tk.At/wire.TickNanos*wire.TickNanos, 0
+		tk.CountFrom = tk.At / wire.TickNanos * wire.TickNanos
+		tk.Counted = 0
 	}
 	tk.Counted = min(tk.Counted+units, rule.MaxWireUnit)
 }
 
 // uncount undoes the preceding call of [count] with the same units. The bucket must not have been refilled between the two calls.
 func uncount(tk *table.Tokens, units int64) {
-	if tk.At >= tk.CountFrom {
+	if !tk.Inexact() {
 		tk.Counted = max(tk.Counted-units, 0)
 	}
 }
@@ -128,7 +132,8 @@ func fillNanos(tk *table.Tokens, nanos, times int64) int64 {
 	if tk.Limit == 0 {
 		return rule.MaxRefill
 	}
-	return min(NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, tk.Limit*rule.Unit, nanos), rule.MaxRefill/times) * times
+	once := NanosUntil(max(tk.Burst, tk.Highest)*rule.Unit, 0, tk.Limit*rule.Unit, nanos)
+	return min(once, rule.MaxRefill/times) * times
 }
 
 // markInexact pauses the counting of admissions for the auditor, so that a refund or a changed rule cannot cause a false alarm.
@@ -142,7 +147,8 @@ func markInexact(tk *table.Tokens, lowestLimit, nanos int64) {
 	// Lent tokens can stay in use for two lease durations. If the lender's answer is lost, the lender may send it again for one
 	// duration. The borrower may then hold the tokens for another.
 	till = rule.CeilDiv(tk.At+till+2*(rule.LeaseNanos+rule.GraceNanos), wire.TickNanos) * wire.TickNanos
-	tk.CountFrom, tk.Counted = max(tk.CountFrom, till), 0
+	tk.CountFrom = max(tk.CountFrom, till)
+	tk.Counted = 0
 }
 
 // forgetCounts drops the counts that peers have reported. It is called when the rule changes, because the counts belong to the
@@ -174,7 +180,10 @@ func (bs *Buckets) mergeCount(b *table.Bucket, k *table.PeerTokens, rl *rule.Rul
 		p.WantClock.Store(true)
 	}
 	c := p.Bound.Load()
-	if counted == 0 || rl.Limit != b.Tokens.Limit || rl.Burst != b.Tokens.Burst || c == nil || c.Inc != k.Inc {
+	if counted == 0 || rl.Limit != b.Tokens.Limit || rl.Burst != b.Tokens.Burst {
+		return
+	}
+	if c == nil || c.Inc != k.Inc {
 		return
 	}
 	if c.At(theirs) > k.Heard {
@@ -182,7 +191,9 @@ func (bs *Buckets) mergeCount(b *table.Bucket, k *table.PeerTokens, rl *rule.Rul
 		p.Bound.CompareAndSwap(c, nil)
 		return
 	}
-	k.Counted, k.CountFrom = counted, min(rule.FloorDiv(c.At(theirs-age*wire.TickNanos), wire.TickNanos)*wire.TickNanos, k.Heard)
+	began := c.At(theirs - age*wire.TickNanos)
+	k.Counted = counted
+	k.CountFrom = min(rule.FloorDiv(began, wire.TickNanos)*wire.TickNanos, k.Heard)
 }
 
 // Audit checks whether the nodes together have admitted more than b's rule allows. It notes any excess in the shard's statistics.
@@ -215,21 +226,24 @@ func excess(b *table.Bucket, start int64) int64 {
 	tk := b.Tokens
 	sum, end := int64(0), start
 	if tk.Counted > 0 && tk.CountFrom >= start {
-		sum, end = tk.Counted, max(end, tk.At)
+		sum = tk.Counted
+		end = max(end, tk.At)
 	}
 	for i := range tk.Loans.Peers {
 		if k := &tk.Loans.Peers[i]; k.Counted > 0 && k.CountFrom >= start {
-			sum, end = min(sum+k.Counted, table.MaxSum/rule.Unit), max(end, k.Heard)
+			sum = min(sum+k.Counted, table.MaxSum/rule.Unit)
+			end = max(end, k.Heard)
 		}
 	}
 	t := end - start
-	if t += t/roster.DriftDivisor + wire.TickNanos; t < 0 || sum <= tk.Burst {
+	t += t/roster.DriftDivisor + wire.TickNanos // Clock drift and rounding must not cause a false alarm.
+	if t < 0 || sum <= tk.Burst {
 		return 0
 	}
 	hi, lo := bits.Mul64(uint64(t), uint64(tk.Limit*rule.Unit))
 	nanos := uint64(b.Span.Nanos())
 	if hi >= nanos {
-		return 0
+		return 0 // The refill of the period exceeds 64 bits, so it covers any sum.
 	}
 	gained, _ := bits.Div64(hi, lo, nanos)
 	return max((sum-tk.Burst)*rule.Unit-int64(min(gained, uint64(table.MaxSum))), 0)

@@ -162,7 +162,9 @@ type lender struct {
 // lenders finds the peers that have the most tokens. It appends them to the slice best, the richest first, up to the slice's
 // capacity. The second result estimates the milliunits that all available peers hold together. A peer that has yet to answer a
 // loan request counts towards that total, but is not appended.
-func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t rule.Instant, best []lender) (_ []lender, sum int64) {
+func (bs *Buckets) lenders(
+	b *table.Bucket, r *roster.Version, rl *rule.Rule, t rule.Instant, best []lender,
+) (_ []lender, sum int64) {
 	withinLimit, now := bs.WithinLimit(b, t), max(t.Mono, b.Tokens.At)
 	for pos, peer := range r.Peers {
 		if pos == r.Self || r.Left(pos) {
@@ -174,10 +176,15 @@ func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t 
 			spare = expectedAtMost(b, r, pos, k, rl, now)
 		}
 		if k != nil && k.AskPending(t.Mono) {
-			sum += max(k.AskWant, spare*int64(rule.Bit(withinLimit)))
+			if withinLimit {
+				sum += max(k.AskWant, spare)
+			} else {
+				sum += k.AskWant
+			}
 			continue
 		}
-		if k != nil && t.Mono < k.BackoffUntil || bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
+		recentlyDenied := k != nil && t.Mono < k.BackoffUntil
+		if recentlyDenied || bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
 			continue
 		}
 		if k != nil && k.AskSeq != 0 && t.Mono < k.AskMono+rule.LeaseNanos/2 {
@@ -188,7 +195,7 @@ func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t 
 			continue
 		}
 		sum += spare
-		c := lender{pos, spare, rule.Mix64(rule.LowHash(&b.ID) ^ r.Hashes[pos] ^ bs.SelfHash)}
+		c := lender{pos: pos, spare: spare, tie: rule.Mix64(rule.LowHash(&b.ID) ^ r.Hashes[pos] ^ bs.SelfHash)}
 		if len(best) < cap(best) {
 			best = append(best, c)
 		} else if last := &best[len(best)-1]; c.before(last) {
@@ -205,7 +212,10 @@ func (bs *Buckets) lenders(b *table.Bucket, r *roster.Version, rl *rule.Rule, t 
 
 // before reports whether c should be asked before d.
 func (c *lender) before(d *lender) bool {
-	return c.spare > d.spare || c.spare == d.spare && c.tie < d.tie
+	if c.spare != d.spare {
+		return c.spare > d.spare
+	}
+	return c.tie < d.tie
 }
 
 // MayBorrow reports whether a request should wait for a loan. The cost is in milliunits, and w may be nil. The request should
@@ -215,13 +225,17 @@ func (bs *Buckets) MayBorrow(
 	_ *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter,
 ) bool {
 	begun := w != nil && w.Waited
-	return begun && b.Tokens != nil && bs.WithinLimit(b, t) || bs.tokensElsewhere(v, b, &c.Rule, cost, begun, t)
+	if begun && b.Tokens != nil && bs.WithinLimit(b, t) {
+		return true
+	}
+	return bs.tokensElsewhere(v, b, &c.Rule, cost, begun, t)
 }
 
 // Borrow asks peers for the tokens that b lacks for this request and for the requests that are already waiting. The request's
 // cost is given in milliunits.
 func (bs *Buckets) Borrow(
-	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant,
+	w *table.Waiter, out *wire.Outbox,
 ) {
 	if w.MayAsk() {
 		bs.askLenders(sh, v, b, &c.Rule, cost-b.Tokens.Content+b.Ask.Waiting, t, out)
@@ -229,7 +243,7 @@ func (bs *Buckets) Borrow(
 			bs.refresh(sh, b, &c.Rule, t, out)
 		}
 	}
-	if !bs.WithinLimit(b, t) || bs.Disabled&rule.AwaitProgress != 0 {
+	if !bs.WithinLimit(b, t) || !bs.Disabled.Keeps(rule.AwaitProgress) {
 		// A request may wait longer while it keeps receiving tokens, as counted in w.Borrowed. Deny this extra time to a client
 		// that is over its limit.
 		w.Borrowed = 0
@@ -243,7 +257,9 @@ func (bs *Buckets) Borrow(
 // false, unless the parameter begun is true, which means that the request has already begun to borrow. Such a request has drained
 // the peers itself, and must not mistake that for competition. A client that has waited for its Retry-After is not held back
 // either.
-func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rule, cost int64, begun bool, t rule.Instant) bool {
+func (bs *Buckets) tokensElsewhere(
+	v *roster.View, b *table.Bucket, rl *rule.Rule, cost int64, begun bool, t rule.Instant,
+) bool {
 	ps := bs.Governing(v, t)
 	if ps == nil || ps.Roster() == nil || b.Tokens == nil {
 		return false
@@ -251,7 +267,13 @@ func (bs *Buckets) tokensElsewhere(v *roster.View, b *table.Bucket, rl *rule.Rul
 	need := cost + b.Ask.Waiting - b.Tokens.Content
 	var buf [maxAsks]lender
 	_, sum := bs.lenders(b, ps.Roster(), rl, t, buf[:0])
-	return sum >= need && (need <= 0 || begun || !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono) || bs.WithinLimit(b, t))
+	if sum < need {
+		return false
+	}
+	if need <= 0 || begun {
+		return true
+	}
+	return !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono) || bs.WithinLimit(b, t)
 }
 
 // askLenders asks peers for loans. The parameter need is the number of milliunits that this node lacks. Amounts that it has
@@ -292,15 +314,19 @@ func (bs *Buckets) askLenders(
 	for i := range best {
 		want := min(best[i].spare, need)
 		bs.askTokens(sh, b, r, best[i].pos, rl, want, more, t, out)
-		if need -= want; need <= 0 {
+		need -= want
+		if need <= 0 {
 			return
 		}
 		more = 0
 	}
+	if !search {
+		return
+	}
 	for pos, peer := range r.Peers {
 		k := peerTokens(tr, peer)
-		if search && k != nil && k.AskSeq == 0 && t.Mono-k.AskSent >= table.PollNanos &&
-			!r.Left(pos) && !bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
+		mayPoll := k != nil && k.AskSeq == 0 && t.Mono-k.AskSent >= table.PollNanos
+		if mayPoll && !r.Left(pos) && !bs.Peers.At(peer).Avoid(b.Span, t.Mono) {
 			bs.askTokens(sh, b, r, pos, rl, need, 0, t, out)
 		}
 	}
@@ -327,15 +353,20 @@ func (bs *Buckets) refresh(sh *table.Shard, b *table.Bucket, rl *rule.Rule, t ru
 //
 // If an unanswered ask is repeated within half a second, it keeps its sequence number, so that the peer does not lend twice.
 func (bs *Buckets) askTokens(
-	sh *table.Shard, b *table.Bucket, r *roster.Version, pos int, rl *rule.Rule, want, more int64, t rule.Instant, out *wire.Outbox,
+	sh *table.Shard, b *table.Bucket, r *roster.Version, pos int, rl *rule.Rule, want, more int64,
+	t rule.Instant, out *wire.Outbox,
 ) {
 	peer := r.Peers[pos]
 	k := EnsurePeer(b.Tokens.EnsureLoans(), peer)
 	now := max(t.Mono, b.Tokens.At)
 	if k.AskSeq == 0 || now >= k.AskMono+rule.LeaseNanos/2 {
-		k.Replaced, k.AskSeq, k.AskMono = max(k.Replaced, k.AskSeq), bs.Seq.Add(1), now
+		k.Replaced = max(k.Replaced, k.AskSeq)
+		k.AskSeq = bs.Seq.Add(1)
+		k.AskMono = now // A repetition keeps this time, so that the lease does not end later here than on the donor.
 	}
-	k.AskSent, k.AskWant, k.AskSilent = t.Mono, want, false
+	k.AskSent = t.Mono
+	k.AskWant = want
+	k.AskSilent = false
 	sh.Stats.Asks++
 	m := wire.LeaseAsk{
 		Receiver: r.Hashes[pos], TokenName: bs.withTenant(wire.TokenName{ID: b.ID, Rule: *rl}, b),
@@ -347,7 +378,9 @@ func (bs *Buckets) askTokens(
 
 // borrowAhead borrows tokens when less than an eighth of this node's capacity is left, so that no request has to wait. It does
 // nothing if the capacity is below table.AheadShare tokens.
-func (bs *Buckets) borrowAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
+func (bs *Buckets) borrowAhead(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox,
+) {
 	tk := b.Tokens
 	if b.Overflow || c.Rule.Limit == 0 || t.Mono < b.Ask.BackoffUntil {
 		return

@@ -70,24 +70,26 @@ func (l *claimList) find(id *rule.BucketID) *claim {
 // remove deletes the claim at position i, and moves the last claim there.
 func (l *claimList) remove(i int) {
 	last, tenant := len(l.list)-1, l.list[i].tenant
-	if l.held[tenant]--; l.held[tenant] == 0 {
+	l.held[tenant]--
+	if l.held[tenant] == 0 {
 		delete(l.held, tenant)
 	}
 	l.index[l.list[last].id] = i
 	delete(l.index, l.list[i].id)
 	l.list[i] = l.list[last]
-	if l.list = l.list[:last]; last == 0 && cap(l.list) > 4*fewClaims {
-		*l = claimList{}
+	l.list = l.list[:last]
+	if last == 0 && cap(l.list) > 4*fewClaims {
+		*l = claimList{} // Release the memory that a busy time has left.
 	}
 }
 
 // mayClaim reports whether this node may claim refill for b: its share is not full, and it has peers that understand claims.
 func (bs *Buckets) mayClaim(b *table.Bucket, ps *roster.Phases) bool {
-	if b.Tokens.Missing == 0 || b.Overflow || b.Tokens.Limit == 0 || bs.Disabled&rule.ClaimSpill != 0 {
+	if b.Tokens.Missing == 0 || b.Overflow || b.Tokens.Limit == 0 || !bs.Disabled.Keeps(rule.ClaimSpill) {
 		return false
 	}
 	r := ps.Roster()
-	return r != nil && len(r.Peers) > 1 && ps.View.State.Quotas
+	return r != nil && len(r.Peers) > 1 && ps.View.State.Quotas // Claims and quotas both begin with level 5.
 }
 
 // minorLack returns the most milliunits that a bucket may lack without causing claims.
@@ -111,7 +113,7 @@ func freeRoom(tk *table.Tokens, ps *roster.Phases) room {
 	if tk.Spent && !tk.Inexact() {
 		since = min(since, max(tk.SpentAt, ps.List[len(ps.List)-1].Mono))
 	}
-	return room{tk.Filled + tk.Missing, since}
+	return room{until: tk.Filled + tk.Missing, since: since}
 }
 
 // chooseRoom lets c name b's present room, if the peers can have spilled more for it than for the room that c names.
@@ -121,7 +123,8 @@ func (c *claim) chooseRoom(b *table.Bucket, ps *roster.Phases) {
 		return min(r.until-tk.Filled, rule.MulFloor(max(tk.At-r.since, 0), tk.Limit*rule.Unit, b.Span.Nanos()))
 	}
 	if present := freeRoom(tk, ps); c.birth != tk.Birth || worth(present) >= worth(c.room) {
-		c.birth, c.room = tk.Birth, present
+		c.birth = tk.Birth
+		c.room = present
 	}
 }
 
@@ -142,7 +145,10 @@ func lackElsewhere(b *table.Bucket, r *roster.Version, mono int64) (sum int64) {
 func lackOf(b *table.Bucket, r *roster.Version, pos int, mono int64) int64 {
 	rl := tokenName(b).Rule
 	lack := portionOf(r, pos, rl.Burst) - expected(b, r, pos, peerTokensOf(b.Tokens, r.Peers[pos]), &rl, mono)
-	return lack * int64(rule.Bit(lack > int64(r.Size)))
+	if lack <= int64(r.Size) {
+		return 0
+	}
+	return lack
 }
 
 // watch lists b for claims if the cluster lacks more than a little of it. It is called after a change of b here or on a peer. It
@@ -176,7 +182,8 @@ func (bs *Buckets) listClaim(b *table.Bucket, ps *roster.Phases) bool {
 		l.remove(i)
 	}
 	if l.index == nil {
-		l.index, l.held = map[rule.BucketID]int{}, map[rule.Tenant]int{}
+		l.index = map[rule.BucketID]int{}
+		l.held = map[rule.Tenant]int{}
 	}
 	l.held[b.Tenant]++
 	free := freeRoom(b.Tokens, ps)
@@ -193,7 +200,8 @@ func (bs *Buckets) listClaim(b *table.Bucket, ps *roster.Phases) bool {
 func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps *roster.Phases) []addressedClaim {
 	tk, r, first := b.Tokens, ps.Roster(), len(to)
 	c.chooseRoom(b, ps)
-	free, age := min(c.room.until-tk.Filled, tk.Missing), min(tk.At-c.room.since, rule.MaxRefill)
+	free := min(c.room.until-tk.Filled, tk.Missing)
+	age := min(tk.At-c.room.since, rule.MaxRefill)
 	e := wire.RefillEntry{TokenName: tokenName(b), Birth: tk.Birth, Until: c.room.until, Age: age, Content: tk.Content}
 	e.TokenName = bs.withTenant(e.TokenName, b)
 	// wait is the time until the first share is full.
@@ -211,7 +219,9 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 	for i := first; i < len(to); i++ {
 		to[i].entry.Amount = rule.CeilDiv(free, int64(len(to)-first))
 	}
-	c.room, c.sent, c.due = freeRoom(tk, ps), tk.At, tk.At+wait+bs.claims[rule.ShardOf(&b.ID)].claimInterval(b, r)
+	c.room = freeRoom(tk, ps)
+	c.sent = tk.At
+	c.due = tk.At + wait + bs.claims[rule.ShardOf(&b.ID)].claimInterval(b, r)
 	return to
 }
 
@@ -219,7 +229,11 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 // milliunits, because a peer that has lent tokens is no longer full, and forgets what it has spilled.
 func (bs *Buckets) claimBeforeAsking(b *table.Bucket, ps *roster.Phases, need int64, t rule.Instant, out *wire.Outbox) {
 	tk, l := b.Tokens, &bs.claims[rule.ShardOf(&b.ID)]
-	if !bs.mayClaim(b, ps) || tk.Missing+tk.Content+need <= minorLack(tk) || !bs.listClaim(b, ps) {
+	if !bs.mayClaim(b, ps) || tk.Missing+tk.Content+need <= minorLack(tk) {
+		return
+	}
+	listed := bs.listClaim(b, ps)
+	if !listed {
 		return
 	}
 	if c := l.find(&b.ID); tk.At-c.sent >= l.claimInterval(b, ps.Roster()) {
@@ -229,7 +243,9 @@ func (bs *Buckets) claimBeforeAsking(b *table.Bucket, ps *roster.Phases, need in
 
 // dueClaims visits the shard's buckets whose claim is due, and appends their claims to the slice "to". It stops visiting when it
 // has used up the budget. It drops the buckets that need no more claims, and sets bs.claimSoon if a claim is due soon.
-func (bs *Buckets) dueClaims(to []addressedClaim, shard int, v *roster.View, t rule.Instant, budget *int) []addressedClaim {
+func (bs *Buckets) dueClaims(
+	to []addressedClaim, shard int, v *roster.View, t rule.Instant, budget *int,
+) []addressedClaim {
 	sh, l := &bs.Shards[shard], &bs.claims[shard]
 	i := l.cursor
 	for left := len(l.list); left > 0 && len(l.list) > 0 && *budget > 0; left-- {
@@ -237,13 +253,16 @@ func (bs *Buckets) dueClaims(to []addressedClaim, shard int, v *roster.View, t r
 		c := &l.list[i]
 		if c.due <= t.Mono {
 			*budget--
-			b, _ := bs.leasedBucket(sh, &wire.TokenName{ID: c.id, Rule: rule.Rule{Algorithm: rule.TokenBucket, Window: c.window}}, t)
-			if ps := bs.Phases.Load(); b != nil && !sh.Left && underCurrentName(bs, v, b, t) && bs.mayClaim(b, ps) {
+			name := wire.TokenName{ID: c.id, Rule: rule.Rule{Algorithm: rule.TokenBucket, Window: c.window}}
+			b, _ := bs.leasedBucket(sh, &name, t)
+			ps := bs.Phases.Load()
+			current := b != nil && !sh.Left && underCurrentName(bs, v, b, t)
+			if current && bs.mayClaim(b, ps) {
 				before := len(to)
 				to = bs.makeClaims(to, c, b, ps)
 				*budget -= len(to) - before
 			} else {
-				l.remove(i)
+				l.remove(i) // Another claim moves to position i, so i must not advance.
 				c = nil
 			}
 			bs.Trim(sh, t.Mono)

@@ -41,8 +41,9 @@ func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64)
 	if tr == nil || tr.FailedBorrows == 0 {
 		return false
 	}
-	margin := (rl.Burst*rule.Unit - cost) / 2
-	if full := rl.Burst*rule.Unit - tk.Content - tk.Missing; margin > 0 && sum >= full-full/64 {
+	margin := (rl.Burst*rule.Unit - cost) / 2 // half of the tokens that can pile up beyond one request
+	peersCapacity := rl.Burst*rule.Unit - tk.Content - tk.Missing
+	if margin > 0 && sum >= peersCapacity-peersCapacity/64 {
 		// The peers hold nearly all the tokens that they can. So no other node is borrowing from them, and waiting would bring no
 		// more tokens.
 		return false
@@ -53,7 +54,9 @@ func yields(tk *table.Tokens, rl *rule.Rule, cost, need, sum, nanos, mono int64)
 		return pilesUp(rl, cost, nanos) && sum < need+min(margin, cost)
 	}
 	rate := rl.Limit * rule.Unit
-	more := min(rule.MulFloor(yieldPause(tr.FailedBorrows), rate, nanos), cost+rule.MulFloor(table.StaleNanos, rate, nanos))
+	gainedInPause := rule.MulFloor(yieldPause(tr.FailedBorrows), rate, nanos)
+	gainedSinceReport := rule.MulFloor(table.StaleNanos, rate, nanos)
+	more := min(gainedInPause, cost+gainedSinceReport)
 	return margin <= 0 || sum < need+min(margin, more)
 }
 
@@ -89,15 +92,23 @@ func lose(tk *table.Tokens, rl *rule.Rule, cost, mono int64, jitter uint8) {
 func (bs *Buckets) NoteLoss(charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, t rule.Instant) {
 	for i := range charges {
 		c := &charges[i]
-		if verdicts[i].Outcome != rule.Refused || c.Rule.Algorithm != rule.TokenBucket || !rule.ValidCharge(c) ||
-			rule.TotalCost(charges, i) > rule.MaxAtOnce(&c.Rule) {
+		if verdicts[i].Outcome != rule.Refused || c.Rule.Algorithm != rule.TokenBucket || !rule.ValidCharge(c) {
 			continue
+		}
+		units := rule.TotalCost(charges, i)
+		if units > rule.MaxAtOnce(&c.Rule) {
+			continue // No loan could have helped, so the refusal is not a sign of competition.
 		}
 		_, b := bs.BucketOf(c)
-		if b == nil || b.Tokens == nil || b.Overflow || w == nil && (b.Tokens.Loans == nil || !borrowing(b.Tokens.Loans)) {
+		if b == nil || b.Tokens == nil || b.Overflow {
 			continue
 		}
-		lose(b.Tokens, &c.Rule, rule.TotalCost(charges, i)*rule.Unit, t.Mono, uint8(rule.Mix64(rule.LowHash(&b.ID)^bs.SelfHash)))
+		borrows := b.Tokens.Loans != nil && borrowing(b.Tokens.Loans)
+		if w == nil && !borrows {
+			continue
+		}
+		jitter := uint8(rule.Mix64(rule.LowHash(&b.ID) ^ bs.SelfHash))
+		lose(b.Tokens, &c.Rule, units*rule.Unit, t.Mono, jitter)
 	}
 }
 

@@ -10,7 +10,9 @@ import (
 // burst. It sets e.Used to the tokens that the node lacks to be full: share − lent + borrowed − the tokens that it has now.
 func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, e *rule.Explanation) {
 	n := b.Span.At(t.Millis)
-	e.Window, e.BeginMillis, e.EndMillis = n, b.Span.Begin(n), b.Span.End(n)
+	e.Window = n
+	e.BeginMillis = b.Span.Begin(n)
+	e.EndMillis = b.Span.End(n)
 	if r := v.Governing(t.Millis); r != nil {
 		e.RosterIndex = r.Index
 	}
@@ -27,11 +29,15 @@ func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	own := bs.refill(b, ps, &e.Rule, t.Mono)
 	tk := b.Tokens
 	lent, borrowed := lent(tk), Borrowed(tk)
-	e.Base, e.Given, e.Received, e.Room = rule.Milli(own+lent), rule.Milli(lent), rule.Milli(borrowed), rule.Milli(tk.Content)
+	e.Base = rule.Milli(own + lent)
+	e.Given = rule.Milli(lent)
+	e.Received = rule.Milli(borrowed)
+	e.Room = rule.Milli(tk.Content)
 	e.Used = rule.Milli(max(own+borrowed-tk.Content, 0))
 	e.Lost = own == 0 && t.Mono < bs.EmptyUntil
 	held := tk.Content + HeldElsewhere(b, ps, &e.Rule, tk.At)
-	e.NextMillis = t.Millis + rule.CeilDiv(NanosUntil(rule.Unit-held, tk.Frac, e.Rule.Limit*rule.Unit, b.Span.Nanos()), 1e6)
+	untilOneToken := NanosUntil(rule.Unit-held, tk.Frac, e.Rule.Limit*rule.Unit, b.Span.Nanos())
+	e.NextMillis = t.Millis + rule.CeilDiv(untilOneToken, 1e6)
 	if b.Ask.Queued > 0 {
 		e.Ask = &rule.AskView{Waiting: b.Ask.Queued, Units: rule.Milli(b.Ask.Waiting)}
 	}
@@ -49,23 +55,26 @@ func (bs *Buckets) explainLoans(b *table.Bucket, ps *roster.Phases, t rule.Insta
 		})
 	}
 	for _, in := range tr.In {
+		donor := bs.Peers.At(in.Peer)
 		e.Cells = append(e.Cells, rule.CellView{
-			Peer: bs.Peers.At(in.Peer).ID, Incarnation: bs.Peers.At(in.Peer).Inc.Load(), Given: false, Units: rule.Milli(in.Amount),
+			Peer: donor.ID, Incarnation: donor.Inc.Load(), Given: false, Units: rule.Milli(in.Amount),
 		})
 	}
 	for i := range tr.Peers {
 		k := &tr.Peers[i]
 		p := bs.Peers.At(k.Peer)
 		view := rule.PeerView{
-			Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0, Silent: p.Avoid(b.Span, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
+			Peer: p.ID, Window: e.Window, Owing: k.AskSeq != 0,
+			Silent: p.Avoid(b.Span, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
 		}
-		if r != nil && r.Position(k.Peer) >= 0 {
-			view.Base = rule.Milli(portionOf(r, r.Position(k.Peer), e.Rule.Burst))
-			view.Used = view.Base - rule.Milli(expected(b, r, r.Position(k.Peer), k, &e.Rule, b.Tokens.At))
+		if pos := r.Position(k.Peer); pos >= 0 {
+			view.Base = rule.Milli(portionOf(r, pos, e.Rule.Burst))
+			view.Used = view.Base - rule.Milli(expected(b, r, pos, k, &e.Rule, b.Tokens.At))
 			view.Net = view.Used
 		}
 		if e.Ask != nil && k.AskPending(t.Mono) {
-			e.Ask.Peer, e.Ask.AgeMillis = p.ID, max(t.Mono-k.AskSent, 0)/1e6
+			e.Ask.Peer = p.ID
+			e.Ask.AgeMillis = max(t.Mono-k.AskSent, 0) / 1e6
 		}
 		e.Peers = append(e.Peers, view)
 	}

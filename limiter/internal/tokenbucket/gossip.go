@@ -30,7 +30,8 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
+		p, ok := bs.Sender(t, from, h, m.Receiver)
+		if ok {
 			bs.onLeaseAsk(t, p, h, &m, out)
 		}
 	case wire.TypeLeaseAnswer:
@@ -38,7 +39,8 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
+		p, ok := bs.Sender(t, from, h, m.Receiver)
+		if ok {
 			bs.onLeaseAnswer(t, p, h, &m, out)
 		}
 	case wire.TypeLeaseEnd:
@@ -46,7 +48,8 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
+		p, ok := bs.Sender(t, from, h, m.Receiver)
+		if ok {
 			bs.onLeaseEnd(t, p, h, &m)
 		}
 	case wire.TypeRefill:
@@ -55,7 +58,8 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
+		p, ok := bs.Sender(t, from, h, m.Receiver)
+		if ok {
 			bs.onRefill(t, p, h, &m, out)
 		}
 	case wire.TypeClock:
@@ -63,7 +67,8 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		if p, ok := bs.Sender(t, from, h, m.Receiver); ok {
+		p, ok := bs.Sender(t, from, h, m.Receiver)
+		if ok {
 			bs.onClock(t, p, h, &m, out)
 		}
 	default:
@@ -92,7 +97,8 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 		bs.refill(b, ps, &e.Rule, t.Mono)
 	}
 	k := EnsurePeer(b.Tokens.EnsureLoans(), from)
-	if k.Merge(e.Content, g.Inc, g.Seq, max(t.Mono, b.Tokens.At)) {
+	newer := k.Merge(e.Content, g.Inc, g.Seq, max(t.Mono, b.Tokens.At))
+	if newer {
 		bs.mergeCount(b, k, &e.Rule, e.Counted, e.Age, mono)
 		bs.watch(b, ps, max(t.Mono, b.Tokens.At))
 	}
@@ -115,7 +121,8 @@ func (bs *Buckets) Encode(_ *table.Shard, _ *roster.View, b *table.Bucket, t rul
 	}
 	e := wire.PeerTokens{TokenName: name, Content: b.Tokens.Content}
 	if tk := b.Tokens; !tk.Inexact() && tk.Counted > 0 {
-		e.Counted, e.Age = tk.Counted, countAge(tk, t.Mono)
+		e.Counted = tk.Counted
+		e.Age = countAge(tk, t.Mono)
 	}
 	p.Buf = wire.AppendPeerTokens(p.Buf, &e)
 	p.Count++

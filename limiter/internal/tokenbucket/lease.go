@@ -14,7 +14,9 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	if age := t.Millis - h.Clock; age > bs.PauseMillis() || age < -bs.PauseMillis() {
 		return
 	}
-	answer := wire.LeaseAnswer{Receiver: h.Sender, TokenName: m.TokenName, ReceiverInc: h.Inc, Ask: m.Ask, Flags: wire.FlagDenied}
+	answer := wire.LeaseAnswer{
+		Receiver: h.Sender, TokenName: m.TokenName, ReceiverInc: h.Inc, Ask: m.Ask, Flags: wire.FlagDenied,
+	}
 	sh := &bs.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
 	if sh.Closed {
@@ -28,7 +30,8 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 		own := bs.refill(b, ps, &m.Rule, t.Mono)
 		current := underCurrentName(bs, v, b, t)
 		k := EnsurePeer(b.Tokens.EnsureLoans(), from)
-		if h.Inc < k.ServedInc || h.Inc == k.ServedInc && m.Ask < k.ServedSeq {
+		overtaken := h.Inc == k.ServedInc && m.Ask < k.ServedSeq
+		if h.Inc < k.ServedInc || overtaken {
 			sh.Mu.Unlock()
 			return
 		}
@@ -38,7 +41,8 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 				answer.Lent = b.Tokens.Loans.Out[i].Amount
 			}
 		} else {
-			k.ServedInc, k.ServedSeq = h.Inc, m.Ask
+			k.ServedInc = h.Inc
+			k.ServedSeq = m.Ask
 			k.Merge(m.Content, h.Inc, h.Seq, t.Mono)
 			if current {
 				answer.Lent = bs.lend(sh, b, own, from, h, m)
@@ -50,13 +54,13 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 			}
 		}
 		if answer.Lent > 0 {
-			answer.Flags = rule.Bit(b.Tokens.Inexact()) * wire.FlagInexact
+			answer.Flags = rule.Bit(b.Tokens.Inexact()) * wire.FlagInexact // This also clears FlagDenied.
 		}
 		answer.Content = b.Tokens.Content
 	}
 	sh.Stats.AsksAnswered++
 	bs.Trim(sh, t.Mono)
-	seq := bs.Seq.Add(1)
+	seq := bs.Seq.Add(1) // under the lock, so that a later report of the content has a higher number
 	sh.Mu.Unlock()
 	out.Add(from, func(buf []byte) []byte {
 		header := wire.Header{Kind: wire.TypeLeaseAnswer, Sender: bs.SelfHash, Inc: bs.Inc, Seq: seq, Clock: t.Millis}
@@ -78,18 +82,21 @@ func findLent(tr *table.TokenLoans, peer uint16, inc, seq uint64) int {
 // lend debits b for a new lease to the peer that sent m, and returns the lent milliunits, or 0. It lends at most the parameter
 // own: this node's share of the burst, minus what it has already lent. It never lends borrowed tokens, because their lease would
 // end before the new lease.
-func (bs *Buckets) lend(sh *table.Shard, b *table.Bucket, own int64, from uint16, h wire.Header, m *wire.LeaseAsk) int64 {
+func (bs *Buckets) lend(
+	sh *table.Shard, b *table.Bucket, own int64, from uint16, h wire.Header, m *wire.LeaseAsk,
+) int64 {
 	tk := b.Tokens
 	have := min(tk.Content, own)
-	if bs.Disabled&rule.LendOwnOnly != 0 {
+	if !bs.Disabled.Keeps(rule.LendOwnOnly) {
 		have = tk.Content
 	}
 	if have <= 0 || sh.Left || bs.OutranksAsker(b, h.Sender) || len(tk.Loans.Out) >= maxLeases {
 		return 0
 	}
 	x := min(have, max(m.Want, min(tk.Content/2, m.More)))
+	// If the capacity came back while the borrower still holds the tokens, the nodes could hold more than the burst.
 	end := tk.At + rule.LeaseNanos + rule.GraceNanos
-	if bs.Disabled&rule.DonorWaits != 0 {
+	if !bs.Disabled.Keeps(rule.DonorWaits) {
 		end = tk.At + 1
 	}
 	tk.Loans.Out = append(tk.Loans.Out, table.Lease{Amount: x, End: end, Inc: h.Inc, Seq: m.Ask, Peer: from})
@@ -125,13 +132,16 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 		bs.AnsweredAfter(b, t.Mono-k.AskMono, t)
 	}
 	if m.Ask == k.Replaced && m.Lent > 0 {
+		// The node no longer awaits this lease. Without the return, the donor would lose the tokens.
 		bs.sendLeaseEnd(&table.Lease{Seq: m.Ask, Peer: from}, m.Lent, b, t, out)
 		return
 	}
-	if k.AskSeq != m.Ask && (bs.Disabled&rule.LeaseOnce == 0 || m.Ask == 0) {
+	// The first answer closes the ask. A duplicate would credit tokens that the donor has debited only once.
+	onlyOpenAsk := bs.Disabled.Keeps(rule.LeaseOnce) || m.Ask == 0
+	if k.AskSeq != m.Ask && onlyOpenAsk {
 		return
 	}
-	end := k.AskMono + rule.LeaseNanos
+	end := k.AskMono + rule.LeaseNanos // counted from the ask, so that no delay lets the lease outlast the donor's
 	k.AskSeq = 0
 	switch {
 	case m.Flags&wire.FlagDenied != 0:
@@ -148,7 +158,7 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 			markInexact(tk, min(tk.Limit, m.Rule.Limit), b.Span.Nanos())
 		}
 		sh.Stats.Received += uint64(m.Lent)
-		if tk.Content <= own {
+		if tk.Content <= own { // The tokens fit without the borrowed capacity, so the donor can refill it at once.
 			bs.giveBack(sh, b, own, t, out)
 		} else if !tk.Loans.Listed {
 			tk.Loans.Listed = true
@@ -163,7 +173,7 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 // hold without a lease. The node keeps up to that many, and returns the excess to the lenders.
 func (bs *Buckets) giveBack(sh *table.Shard, b *table.Bucket, own int64, t rule.Instant, out *wire.Outbox) {
 	tk := b.Tokens
-	if tk.Loans == nil || len(tk.Loans.In) == 0 || bs.Disabled&rule.LeaseExpires != 0 {
+	if tk.Loans == nil || len(tk.Loans.In) == 0 || !bs.Disabled.Keeps(rule.LeaseExpires) {
 		return
 	}
 	for i := range tk.Loans.In {
@@ -212,7 +222,7 @@ func (bs *Buckets) onLeaseEnd(t rule.Instant, from uint16, h wire.Header, m *wir
 	tk := b.Tokens
 	i := findLent(tk.Loans, from, h.Inc, m.Ask)
 	if i < 0 {
-		return
+		return // The lease has expired, or the packet is a duplicate, which would return the tokens twice.
 	}
 	back := min(m.Back, tk.Loans.Out[i].Amount)
 	tk.Loans.Out = append(tk.Loans.Out[:i], tk.Loans.Out[i+1:]...)
@@ -247,14 +257,16 @@ func (bs *Buckets) leasedBucket(sh *table.Shard, name *wire.TokenName, t rule.In
 // that no request waits for any more, and claims the refill that peers have spilled.
 func (bs *Buckets) Tick(t rule.Instant, out *wire.Outbox) {
 	v := bs.View.Load()
-	if ps := bs.Governing(v, t); ps == nil {
+	ps := bs.Governing(v, t) // This call notices a roster change even if no request comes.
+	if ps == nil {
 		return
 	}
 	bs.ticked.Store(t.Mono)
 	bs.claimSoon.Store(false)
 	var claims []addressedClaim
 	// Start at a different shard each time, so that no shard starves if the budget is too small for all of them.
-	budget, first := claimBudget, int(rule.Mix64(uint64(t.Mono))%rule.ShardCount)
+	first := int(rule.Mix64(uint64(t.Mono)) % rule.ShardCount)
+	budget := claimBudget
 	for i := range bs.Shards {
 		shard := (first + i) % rule.ShardCount
 		sh := &bs.Shards[shard]

@@ -17,8 +17,11 @@ func (ev *Evidence) EmptySince(v *roster.View, t rule.Instant) int64 {
 		return 0
 	}
 	refilled := ps != nil && ps.Refilled
-	if since := ev.emptySince.Load(); since != 0 && (since < 0 || !refilled) {
-		return max(since, 0)
+	switch cached := ev.emptySince.Load(); {
+	case cached < 0:
+		return 0
+	case cached > 0 && !refilled:
+		return cached
 	}
 	for i := range ev.tb.Shards {
 		ev.tb.Shards[i].Mu.Lock()
@@ -40,12 +43,15 @@ func (ev *Evidence) EmptySince(v *roster.View, t rule.Instant) int64 {
 // obeysRefill reports whether this node must fill its share of all token buckets at t, and notes the order in q. The parameter p
 // holds the phases so far, and q is their successor.
 func (tl *timeline) obeysRefill(p, q *roster.Phases, t rule.Instant) bool {
-	q.Refill, q.Refilled = p.Refill, p.Refilled
+	q.Refill = p.Refill
+	q.Refilled = p.Refilled
 	v := q.View
 	switch {
 	case v.State.Refill <= p.Refill:
 		return false
 	case !tl.tb.RanBefore && p.View == nil, !tl.orderedAfterStart(v):
+		// The order is older than this node, or an earlier process may have obeyed it. Obeying an order twice would
+		// admit the share twice.
 		q.Refill = v.State.Refill
 		return false
 	case t.Millis < v.UnlistedUntil+tl.PauseMillis():
@@ -53,7 +59,8 @@ func (tl *timeline) obeysRefill(p, q *roster.Phases, t rule.Instant) bool {
 		// to them empty.
 		return false
 	}
-	q.Refill, q.Refilled = v.State.Refill, true
+	q.Refill = v.State.Refill
+	q.Refilled = true
 	return true
 }
 
@@ -63,8 +70,11 @@ func (tl *timeline) orderedAfterStart(v *roster.View) bool {
 	epochs := tl.tb.History.Load().Epochs
 	for i := range epochs {
 		epoch := &epochs[i]
+		if !epoch.EarlierProcess {
+			continue
+		}
 		reported := func(m rule.Mark) bool { return m.Millis >= epoch.To && m.Index < v.State.Refill }
-		if epoch.EarlierProcess && (v.OwnLoss == nil || !slices.ContainsFunc(v.OwnLoss.Marks, reported)) {
+		if v.OwnLoss == nil || !slices.ContainsFunc(v.OwnLoss.Marks, reported) {
 			return false
 		}
 	}
@@ -85,10 +95,13 @@ func refillShare(b *table.Bucket, p *roster.Phase, limit, burst int64) {
 func lacksLostTokens(v *roster.View, b *table.Bucket, c *rule.Charge, held int64, t rule.Instant) bool {
 	fill := NanosUntil(c.Rule.Burst*rule.Unit, 0, c.Rule.Limit*rule.Unit, b.Span.Nanos()) / 1e6
 	for i := range v.State.Losses {
-		if since := v.State.Losses[i].EmptyMillis; since != 0 && t.Millis < since+fill &&
-			v.HeldShare(v.State.Losses[i].Node, t.Millis-fill, t.Millis) {
+		loss := &v.State.Losses[i]
+		since := loss.EmptyMillis
+		stillRefilling := since != 0 && t.Millis < since+fill
+		if stillRefilling && v.HeldShare(loss.Node, t.Millis-fill, t.Millis) {
 			nodes := int64(max(v.Rosters[max(v.IndexAt(since-1), 0)].Size, 1))
-			held += rule.MulFloor(c.Rule.Burst*rule.Unit/nodes, min(since+fill-t.Millis, fill), max(fill, 1))
+			share := c.Rule.Burst * rule.Unit / nodes
+			held += rule.MulFloor(share, min(since+fill-t.Millis, fill), max(fill, 1))
 		}
 	}
 	return held >= c.Cost*rule.Unit

@@ -33,8 +33,11 @@ type timeline struct {
 // So the node's buckets stay empty until those leases have ended. Then each bucket gets only the tokens that are provably
 // unspent, according to the file in which the node records its token buckets.
 func (bs *Buckets) Load(tb *table.Table, c *table.Config) {
-	bs.Table, bs.tb = tb, tb
-	bs.Evidence.tb, bs.Evidence.timeline, bs.Evidence.TokenFile = tb, &bs.timeline, c.Tokens
+	bs.Table = tb
+	bs.timeline.tb = tb
+	bs.Evidence.tb = tb
+	bs.Evidence.timeline = &bs.timeline
+	bs.Evidence.TokenFile = c.Tokens
 	mono := c.StartMono
 	if f := bs.Evidence.TokenFile; f != nil && f.Continued {
 		bs.EmptyUntil = f.Lent.Load() - f.Ahead
@@ -57,7 +60,7 @@ func (bs *Buckets) Load(tb *table.Table, c *table.Config) {
 // A node cannot miss a roster: an unknown roster starts at or after the node's horizon, and the node decides nothing beyond its
 // horizon. Unlike the proof for windows, this proof fails if clocks differ by more than limits.max_clock_skew.
 func (tl *timeline) PauseMillis() int64 {
-	if tl.tb.Disabled&rule.RostersOverlap != 0 {
+	if !tl.tb.Disabled.Keeps(rule.RostersOverlap) {
 		return 0
 	}
 	return tl.tb.SlackMillis + (rule.LeaseNanos+rule.GraceNanos)/1e6
@@ -67,8 +70,11 @@ func (tl *timeline) PauseMillis() int64 {
 // tokens at t. To spend or lend, the node must know the roster for t. Also, t must lie before the horizon, unless
 // limits.on_isolation is "available".
 func (tl *timeline) Governing(v *roster.View, t rule.Instant) *roster.Phases {
-	if v.Governing(t.Millis) == nil || t.Millis >= v.Horizon && !tl.tb.Available {
+	if v.Governing(t.Millis) == nil {
 		return nil
+	}
+	if t.Millis >= v.Horizon && !tl.tb.Available {
+		return nil // A roster that this node does not know may have given its share to others.
 	}
 	return tl.observe(v, t)
 }
@@ -78,8 +84,11 @@ func (tl *timeline) Governing(v *roster.View, t rule.Instant) *roster.Phases {
 func (tl *timeline) observe(v *roster.View, t rule.Instant) *roster.Phases {
 	for {
 		p := tl.Phases.Load()
-		if t.Mono < tl.EmptyUntil || p.View == v && t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono &&
-			p.AwayUntil == tl.awayUntil() {
+		if t.Mono < tl.EmptyUntil {
+			return p // The first phase has no roster, and so no share. It lasts until the earlier leases have ended.
+		}
+		unexpired := t.Millis >= p.From && t.Millis < p.Until && t.Mono < p.UntilMono
+		if p.View == v && unexpired && p.AwayUntil == tl.awayUntil() {
 			return p
 		}
 		q := tl.nextPhase(p, v, t)
@@ -98,7 +107,9 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 		newest++ // A clock that stepped back must not bring an old roster back.
 	}
 	oldest := v.IndexAt(t.Millis - tl.PauseMillis())
-	q := &roster.Phases{List: p.List, View: v, From: t.Millis - stepBack, Until: rule.Forever, Wall: t.Millis - t.Mono/1e6}
+	q := &roster.Phases{
+		List: p.List, View: v, From: t.Millis - stepBack, Until: rule.Forever, Wall: t.Millis - t.Mono/1e6,
+	}
 	if newest+1 < len(v.Rosters) {
 		q.Until = v.Rosters[newest+1].From
 	}
@@ -109,14 +120,22 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 	if oldest >= 0 {
 		rosters = v.Rosters[oldest : newest+1]
 		q.Newest = &rosters[len(rosters)-1]
-		q.First, q.Last = rosters[0].Index+1, rosters[len(rosters)-1].Index+1
+		q.First = rosters[0].Index + 1
+		q.Last = rosters[len(rosters)-1].Index + 1
 	}
-	was := p.List[len(p.List)-1].Inherits
-	q.Leave, q.HeirMono, q.UntilMono = p.Leave, p.HeirMono, rule.Forever
+
+	last := &p.List[len(p.List)-1]
+	wasHeir := last.Inherits
+	q.Leave = p.Leave
+	q.HeirMono = p.HeirMono
+	q.UntilMono = rule.Forever
 	if v.Leave != p.Leave {
 		// A node that was removed without a handoff may still run, and refill its share until its last roster has ended.
 		running := max(v.UnlistedUntil+tl.tb.SlackMillis-t.Millis, 0) * 1e6
-		q.Leave, q.HeirMono, was = v.Leave, t.Mono+running+rule.LeaseNanos+rule.GraceNanos, false
+		q.Leave = v.Leave
+		// The heir also waits for the leaver's leases to end. Otherwise heir and borrower would hold the same capacity.
+		q.HeirMono = t.Mono + running + rule.LeaseNanos + rule.GraceNanos
+		wasHeir = false
 	}
 	heir := inherits(rosters) && t.Mono >= q.HeirMono
 	if inherits(rosters) && !heir {
@@ -124,18 +143,22 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 	}
 	refill := tl.obeysRefill(p, q, t)
 	q.AwayUntil = tl.awayUntil()
-	away, last := t.Millis < q.AwayUntil, &p.List[len(p.List)-1]
+	away := t.Millis < q.AwayUntil
 	if away {
 		q.Until = min(q.Until, q.AwayUntil)
 	}
 	if q.First == p.First && q.Last == p.Last && heir == last.Inherits && away == last.Away && !refill {
 		return q
 	}
+
 	list := append(make([]roster.Phase, 0, len(p.List)+2), p.List...)
-	mono := max(t.Mono, list[len(list)-1].Mono)
+	mono := max(t.Mono, last.Mono)
+	firstShare := p.Last == 0 && len(list) == 1
+	// A restarted node that started full would spend again what its earlier process has spent.
+	unspent := !tl.tb.RanBefore || !tl.tb.Disabled.Keeps(rule.RestartEmpty)
+	knowsAllRosters := newest >= 0 && v.Rosters[0].From == 0
 	switch {
-	case p.Last == 0 && len(list) == 1 && (!tl.tb.RanBefore || tl.tb.Disabled&rule.RestartEmpty != 0) &&
-		newest >= 0 && v.Rosters[0].From == 0:
+	case firstShare && unspent && knowsAllRosters:
 		// The node has never run before, and it knows every roster since the cluster began. No tokens of its share can have been
 		// spent, so its buckets start full.
 		list[0] = roster.Phase{Mono: list[0].Mono, Full: true, Rosters: v.Rosters[:newest+1]}
@@ -147,7 +170,8 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 		if before < 0 {
 			list = append(list, roster.Phase{Mono: mono})
 		} else if before < oldest {
-			list = append(list, roster.Phase{Mono: mono, Rosters: v.Rosters[before : newest+1], Inherits: heir && was})
+			since := v.Rosters[before : newest+1]
+			list = append(list, roster.Phase{Mono: mono, Rosters: since, Inherits: heir && wasHeir})
 		}
 	}
 	list = append(list, roster.Phase{Mono: mono, Full: refill, Rosters: rosters, Inherits: heir, Away: away})
@@ -158,7 +182,12 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 // inherits reports whether any of the rosters gives this node the share of a removed node.
 func inherits(rosters []roster.Version) bool {
 	for i := range rosters {
-		if r := &rosters[i]; r.Holds != nil && r.Self >= 0 && len(r.Holds[r.Self]) > 0 && (r.Self >= r.Size || len(r.Holds[r.Self]) > 1) {
+		r := &rosters[i]
+		if r.Holds == nil || r.Self < 0 {
+			continue
+		}
+		ownShares := int(rule.Bit(r.Self < r.Size))
+		if len(r.Holds[r.Self]) > ownShares {
 			return true
 		}
 	}

@@ -73,15 +73,26 @@ func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, bur
 	const loan = rule.LeaseNanos + rule.GraceNanos
 	f, tag := ev.TokenFile, mapped.TokenTag(&b.ID)
 	fill := NanosUntil(burst*rule.Unit, 0, limit*rule.Unit, b.Span.Nanos())
-	p := proof{at: max(tk.At-2*fill, f.Since-f.Ahead+loan), limit: limit, burst: burst, roster: len(ps.View.Rosters) - 1}
-	if set, r := f.Find(tag); r != nil && r.Within(2, tk.At+f.Ahead) {
-		p.content, p.at, p.roster = r.Content.Load(), r.At.Load()-f.Ahead+loan, indexOfRoster(ps.View, uint64(r.Roster.Load())-1)
-		p.limit, p.burst = min(limit, r.Limit.Load()), min(burst, r.Burst.Load())
-	} else if set.Overflow.Within(2, tk.At+f.Ahead) && !ev.spared(b, tag) && ev.tb.Disabled&rule.RecordCrowdedTokens == 0 {
+	fileClock := tk.At + f.Ahead
+	// Without a record, the node has not touched b for twice its time to fill, or since the file was created.
+	p := proof{
+		at: max(tk.At-2*fill, f.Since-f.Ahead+loan), limit: limit, burst: burst, roster: len(ps.View.Rosters) - 1,
+	}
+	set, r := f.Find(tag)
+	switch {
+	case r != nil && r.Within(2, fileClock):
+		p.content = r.Content.Load()
+		p.at = r.At.Load() - f.Ahead + loan
+		p.roster = indexOfRoster(ps.View, uint64(r.Roster.Load())-1)
+		p.limit = min(limit, r.Limit.Load())
+		p.burst = min(burst, r.Burst.Load())
+	case set.Overflow.Within(2, fileClock) && !ev.spared(b, tag) && ev.tb.Disabled.Keeps(rule.RecordCrowdedTokens):
+		// The row's shared record may stand for b. Ignoring it would bring back tokens that b has spent.
 		p.at = max(p.at, set.Overflow.At.Load()-f.Ahead+loan)
 	}
 	if back := monoAt(ps, ps.AwayUntil); b.Span.Short() && p.at < back {
-		p.content, p.at = 0, back // a stand-in may have lent the recorded tokens
+		p.content = 0 // a stand-in may have lent the recorded tokens
+		p.at = back
 	}
 	content := ev.replay(b, ps, p)
 	for _, c := range ev.Summaries() {
@@ -89,15 +100,21 @@ func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, bur
 			continue
 		}
 		q := p
-		if quiet, untouched := idleFor(c, tag); untouched && quiet >= fill || ev.tb.Disabled&rule.SummaryOfSpending != 0 {
-			q.content, q.at, q.roster = burst*rule.Unit, c.At, indexOfRoster(ps.View, c.Roster)
-		} else {
-			q.quietFrom, q.quietTo = c.At-quiet+ev.timeline.PauseMillis()*1e6, c.At
+		quiet, untouched := idleFor(c, tag)
+		full := untouched && quiet >= fill
+		if full || !ev.tb.Disabled.Keeps(rule.SummaryOfSpending) { // case 1 in summary.go
+			q.content = burst * rule.Unit
+			q.at = c.At
+			q.roster = indexOfRoster(ps.View, c.Roster)
+		} else { // case 2
+			q.quietFrom = c.At - quiet + ev.timeline.PauseMillis()*1e6
+			q.quietTo = c.At
 		}
 		content = max(content, ev.replay(b, ps, q))
 	}
 	if capacity := tk.Content + tk.Missing; content > tk.Content {
-		tk.Content, tk.Frac = content, 0
+		tk.Content = content
+		tk.Frac = 0
 		applyCap(tk, capacity)
 	}
 }
@@ -109,32 +126,44 @@ func (ev *Evidence) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 	rosters, now, pause := ps.View.Rosters, b.Tokens.At, ev.timeline.PauseMillis()*1e6
 	begins := func(i int) int64 { return monoAt(ps, rosters[i].From) }
 	oldest := max(len(rosters)-maxReplayed, 0)
+	// Go back to the oldest roster that was in force at p.at. A later roster may give this node a larger share, and
+	// would credit refill that went to other nodes.
 	lo := p.roster
-	for lo >= oldest && begins(lo)+pause > min(p.at, now) && ev.tb.Disabled&rule.ReplayRosters == 0 {
+	for lo >= oldest && begins(lo)+pause > min(p.at, now) && ev.tb.Disabled.Keeps(rule.ReplayRosters) {
 		lo--
 	}
-	if lo < oldest {
-		lo, p.content, p.at = oldest, 0, max(p.at, begins(oldest)+pause)
+	if lo < oldest { // The shares of that time are unknown, so the bucket starts empty under the oldest known roster.
+		lo = oldest
+		p.content = 0
+		p.at = max(p.at, begins(oldest)+pause)
 	}
+	// Each round covers the period [from, to), in which the rosters lo to hi are in force.
 	tk := table.Tokens{Content: p.content}
 	for hi, from := lo, -rule.Forever; ; {
 		phase := roster.Phase{Rosters: rosters[lo : hi+1]}
 		to := rule.Forever
+		hasNext := hi+1 < len(rosters)
+		oldestEndsFirst := lo < hi
+		if oldestEndsFirst && hasNext {
+			oldestEndsFirst = begins(lo+1)+pause < begins(hi+1)
+		}
 		switch {
-		case hi+1 < len(rosters) && (lo == hi || begins(hi+1) <= begins(lo+1)+pause):
-			hi++
-			to = begins(hi)
-		case lo < hi:
+		case oldestEndsFirst:
 			lo++
 			to = begins(lo) + pause
+		case hasNext:
+			hi++
+			to = begins(hi)
 		}
 		capacity := minPortion(b, &phase, p.burst)
-		if tk.Content < capacity || from < p.quietFrom || from >= p.quietTo {
+		quiet := from >= p.quietFrom && from < p.quietTo
+		if tk.Content < capacity || !quiet { // accrue also discards the tokens above the capacity
 			accrue(&tk, min(to, now)-max(from, p.at), minPortion(b, &phase, p.limit), b.Span.Nanos(), capacity)
 		}
-		if from = to; to > now {
+		if to > now {
 			return min(tk.Content, capacity)
 		}
+		from = to
 	}
 }
 
@@ -170,7 +199,7 @@ func (ev *Evidence) recordsTokens(b *table.Bucket) bool {
 // recordTokens writes the number of tokens in b to the token file, under the given bucket ID. An overflow bucket is recorded as
 // empty. Call recordTokens before a client or a peer learns of a change to b, so that a crash cannot undo the spending.
 func (ev *Evidence) recordTokens(b *table.Bucket, id *rule.BucketID) {
-	if !ev.recordsTokens(b) || ev.tb.Disabled&rule.RecordSpentTokens != 0 {
+	if !ev.recordsTokens(b) || !ev.tb.Disabled.Keeps(rule.RecordSpentTokens) {
 		return
 	}
 	tk := b.Tokens
@@ -178,28 +207,31 @@ func (ev *Evidence) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	r, own := ev.TokenFile.Claim(mapped.TokenTag(id), ev.recordedTenant(b), fileClock)
 	fill := min(max(fillNanos(tk, b.Span.Nanos(), 1), tk.Due-tk.At), rule.MaxRefill)
 	if r.Within(2, fileClock) {
+		// The record must not expire sooner than it would have, because a bucket without one counts as refilled.
 		fill = max(fill, r.Fill.Load()-max(fileClock-r.At.Load(), 0))
 	}
-	mapped.Put(&r.Content, 0)
+	mapped.Put(&r.Content, 0) // If the process dies before the last store, the record shows an empty bucket.
 	mapped.Put(&r.At, max(fileClock, r.At.Load()))
 	mapped.Put(&r.Fill, fill)
 	mapped.Put(&r.Limit, tk.Limit)
 	mapped.Put(&r.Burst, tk.Burst)
 	mapped.Put(&r.Roster, int64(ev.timeline.Phases.Load().First))
 	if own && !b.Overflow {
-		mapped.Put(&r.Content, max(tk.Content-Borrowed(tk), 0))
+		mapped.Put(&r.Content, max(tk.Content-Borrowed(tk), 0)) // Borrowed tokens must not outlast their lease.
 	}
 }
 
 // recordLoan writes b's content to the token file after b has lent tokens. It also records the monotonic time at which the lease
 // ends, so that a restarted node can wait until the borrower no longer holds the tokens.
 func (ev *Evidence) recordLoan(b *table.Bucket, end int64) {
-	if ev.TokenFile == nil || ev.tb.Disabled&rule.RecordLentTokens != 0 {
+	if ev.TokenFile == nil || !ev.tb.Disabled.Keeps(rule.RecordLentTokens) {
 		return
 	}
 	ev.recordTokens(b, &b.ID)
-	for end += ev.TokenFile.Ahead; ; {
-		if was := ev.TokenFile.Lent.Load(); was >= end || ev.TokenFile.Lent.CompareAndSwap(was, end) {
+	end += ev.TokenFile.Ahead
+	for {
+		was := ev.TokenFile.Lent.Load()
+		if was >= end || ev.TokenFile.Lent.CompareAndSwap(was, end) {
 			return
 		}
 	}

@@ -39,7 +39,8 @@ func Borrowed(tk *table.Tokens) (sum int64) {
 // adds any decrease of that space to tk.Filled. Call it whenever the content or the capacity has changed.
 func applyCap(tk *table.Tokens, capacity int64) {
 	if tk.Content >= capacity {
-		tk.Content, tk.Frac = capacity, 0
+		tk.Content = capacity
+		tk.Frac = 0
 	}
 	free := capacity - tk.Content
 	if free < tk.Missing {
@@ -55,7 +56,8 @@ func accrue(tk *table.Tokens, elapsed, rate, nanos, capacity int64) {
 	if elapsed > 0 && rate > 0 {
 		hi, lo := bits.Mul64(uint64(elapsed), uint64(rate))
 		lo, carry := bits.Add64(lo, uint64(tk.Frac), 0)
-		if hi += carry; hi >= uint64(nanos) {
+		hi += carry
+		if hi >= uint64(nanos) { // The gain exceeds 64 bits.
 			tk.Content = capacity
 		} else {
 			q, rest := bits.Div64(hi, lo, uint64(nanos))
@@ -112,8 +114,11 @@ func slotPortion(b *table.Bucket, r *roster.Version, slot int, units int64) int6
 // minPortion returns this node's share of a limit or a burst, in milliunits. The parameter units is the whole limit or burst. If
 // p.Rosters holds several rosters, as it does after a roster change, the smallest share applies. If it is empty, the result is 0.
 func minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
-	if len(p.Rosters) == 0 || p.Away && b.Span.Short() {
+	if len(p.Rosters) == 0 {
 		return 0
+	}
+	if p.Away && b.Span.Short() {
+		return 0 // A stand-in may still lend this share, so using it here too would double it.
 	}
 	share := portion(b, &p.Rosters[0], units, p.Inherits)
 	for i := 1; i < len(p.Rosters); i++ {
@@ -137,7 +142,10 @@ func ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) int64 {
 func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mono int64) (own int64) {
 	if b.Tokens == nil {
 		tk := b.MakeTokens()
-		tk.Birth, tk.Limit, tk.Burst, tk.Highest = bs.births.Add(1), rl.Limit, rl.Burst, rl.Burst
+		tk.Birth = bs.births.Add(1)
+		tk.Limit = rl.Limit
+		tk.Burst = rl.Burst
+		tk.Highest = rl.Burst
 		// The bucket may have existed before, and been dropped from memory once it was full again. The new state assumes that
 		// nothing is spent, which is true only from that drop on. So start no earlier than the shard's last drop (ForgotMono).
 		mono = max(mono, bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
@@ -153,35 +161,46 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	if b.Overflow {
 		// The buckets that share an overflow bucket may have different rules. Under the lowest limit and burst, the overflow
 		// bucket holds no more than any of those buckets would hold alone.
-		limit, burst = min(limit, tk.Limit), min(burst, tk.Burst)
+		limit = min(limit, tk.Limit)
+		burst = min(burst, tk.Burst)
 	}
 	// If the rule has changed since the last refill, the node does not know when. So it refills the whole period with the lower
 	// of the two limits and the lower of the two bursts, which never credits too much.
 	bs.advance(b, ps, now, min(limit, tk.Limit), min(burst, tk.Burst))
 	if limit != tk.Limit || burst != tk.Burst {
-		if burst >= tk.Burst {
-			clearIfFull(tk)
-		}
-		if refilledByNow(tk, b.Span.Nanos()) {
-			tk.Spent = false
-		}
-		lowestLimit := min(limit, tk.Limit)
-		tk.Limit, tk.Burst = limit, burst
-		tk.Highest = max(tk.Highest, burst)
-		markInexact(tk, lowestLimit, b.Span.Nanos())
-		forgetCounts(tk)
-		if !tk.Spent && !hasLoans(tk) {
-			tk.Highest = burst
-			tk.Filled += tk.Missing // An answer to an earlier claim must find no room.
-			bs.fillUntouched(b, ps, now)
-		} else if b.Overflow {
-			bs.lowerToUntouched(b, ps)
-		}
-		tk.Spilled = 0
-		applyCap(tk, ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
+		bs.changeRule(b, ps, limit, burst, now)
 	}
 	clearIfFull(tk)
 	return ownCap(b, ps.At(now), limit, burst)
+}
+
+// changeRule gives b a new limit and burst. The caller must have refilled b up to the monotonic time now.
+//
+// An unspent bucket is computed again under the new rule, so a higher burst can add tokens at once. In a spent bucket,
+// the new capacity starts empty. Otherwise a client could get fresh tokens each time the burst falls and rises.
+func (bs *Buckets) changeRule(b *table.Bucket, ps *roster.Phases, limit, burst, now int64) {
+	tk := b.Tokens
+	if burst >= tk.Burst { // A bucket that is full only under the lower burst still counts as spent.
+		clearIfFull(tk)
+	}
+	if refilledByNow(tk, b.Span.Nanos()) {
+		tk.Spent = false
+	}
+	lowestLimit := min(limit, tk.Limit)
+	tk.Limit = limit
+	tk.Burst = burst
+	tk.Highest = max(tk.Highest, burst)
+	markInexact(tk, lowestLimit, b.Span.Nanos())
+	forgetCounts(tk)
+	if !tk.Spent && !hasLoans(tk) {
+		tk.Highest = burst
+		tk.Filled += tk.Missing // An answer to an earlier claim must find no room.
+		bs.fillUntouched(b, ps, now)
+	} else if b.Overflow {
+		bs.lowerToUntouched(b, ps)
+	}
+	tk.Spilled = 0
+	applyCap(tk, ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
 }
 
 // underCurrentName reports whether the client's requests count under b's ID at the time t. After a reset they count under a
@@ -201,7 +220,9 @@ func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Insta
 	if tk := b.Tokens; tk.Generation < g.Number {
 		tk.Generation = g.Number
 		tk.Missing += tk.Content
-		tk.Content, tk.Frac, tk.Spilled = 0, 0, 0
+		tk.Content = 0
+		tk.Frac = 0
+		tk.Spilled = 0
 		noteSpent(tk)
 	}
 	return true
@@ -224,7 +245,11 @@ func spend(tk *table.Tokens, milliunits int64) {
 // noteSpent records that the bucket may not be full as of its last refill (tk.At). It is called when tokens are spent or lent. It
 // is also called when a lease that this node gave ends: the node gets the lent capacity back, but the borrower may have spent the
 // tokens in it.
-func noteSpent(tk *table.Tokens) { tk.Spent, tk.SpentAt, tk.SpentLimit = true, tk.At, max(tk.Limit, 1) }
+func noteSpent(tk *table.Tokens) {
+	tk.Spent = true
+	tk.SpentAt = tk.At
+	tk.SpentLimit = max(tk.Limit, 1)
+}
 
 // advance refills b from its last refill up to the monotonic time now, with the given limit and burst. It proceeds in steps,
 // because the capacity or the rate changes whenever a lease ends or the rosters in force change.
@@ -234,11 +259,14 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 	if tk.At < ps.List[0].Mono {
 		// The node no longer remembers which rosters were in force at the last refill. It may have had no share at that time, so
 		// the bucket restarts empty.
-		tk.Content, tk.Frac, tk.At = 0, 0, min(ps.List[0].Mono, now)
+		tk.Content = 0
+		tk.Frac = 0
+		tk.At = min(ps.List[0].Mono, now)
 	}
 	i := ps.Index(tk.At)
 	for {
-		to, next := now, (*roster.Phase)(nil)
+		to := now
+		var next *roster.Phase // the next phase, if it has begun by now
 		if i+1 < len(ps.List) && ps.List[i+1].Mono <= now {
 			next = &ps.List[i+1]
 			to = next.Mono
@@ -251,15 +279,21 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 		if next != nil {
 			// The next change of rosters was noticed at next.Mono, but may have happened at any time before. So use the lower of
 			// the old and new capacities, and the lower of the two rates.
-			own, rate = min(own, ownCap(b, next, limit, burst)), min(rate, minPortion(b, next, limit))
+			own = min(own, ownCap(b, next, limit, burst))
+			rate = min(rate, minPortion(b, next, limit))
 		}
 		capacity := own + Borrowed(tk)
 		lacked := capacity - tk.Content
 		accrue(tk, to-tk.At, rate, b.Span.Nanos(), capacity)
 		noteSpill(tk, lacked, to-tk.At, rate, b.Span.Nanos())
 		tk.At = to
-		if tk.Loans != nil && expireLoans(tk.Loans, to, bs.Disabled&rule.LeaseExpires != 0) {
-			noteSpent(tk)
+		if tk.Loans != nil {
+			// A borrower that kept an ended lease would hold capacity that the donor has taken back.
+			keepBorrowed := !bs.Disabled.Keeps(rule.LeaseExpires)
+			capacityBack := expireLoans(tk.Loans, to, keepBorrowed)
+			if capacityBack {
+				noteSpent(tk)
+			}
 		}
 		if next != nil && to == next.Mono {
 			if next.Full {
@@ -319,7 +353,10 @@ func dropEnded(list []table.Lease, now int64) []table.Lease {
 func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64) {
 	tk := b.Tokens
 	first := &ps.List[0]
-	tk.Content, tk.Frac, tk.At, tk.Spilled = 0, 0, first.Mono, 0
+	tk.Content = 0
+	tk.Frac = 0
+	tk.Spilled = 0
+	tk.At = first.Mono
 	own := ownCap(b, first, tk.Limit, tk.Burst)
 	if first.Full {
 		tk.Content = own
@@ -339,8 +376,10 @@ func (bs *Buckets) lowerToUntouched(b *table.Bucket, ps *roster.Phases) {
 	tk, before := b.Tokens, *b.Tokens
 	bs.fillUntouched(b, ps, tk.At)
 	most, full := tk.Content, tk.Missing == 0
-	if *tk = before; !full {
-		tk.Content, tk.Frac = min(tk.Content, most), 0
+	*tk = before
+	if !full {
+		tk.Content = min(tk.Content, most)
+		tk.Frac = 0
 		tk.Birth = bs.births.Add(1) // A refund of an earlier charge must not bring the tokens back.
 	}
 }
@@ -348,7 +387,9 @@ func (bs *Buckets) lowerToUntouched(b *table.Bucket, ps *roster.Phases) {
 // refilledFor returns for how many nanoseconds an untouched share has at least been refilled at the monotonic time mono.
 func refilledFor(ps *roster.Phases, mono int64) int64 {
 	first, last := &ps.List[0], &ps.List[len(ps.List)-1]
-	if last.Full || first.Full && len(ps.List) == 2 && len(first.Rosters) == 1 && first.Rosters[0].Index+1 == ps.Last {
+	// fullFromStart is true if the node started full, and has known only one roster.
+	fullFromStart := first.Full && len(ps.List) == 2 && len(first.Rosters) == 1 && first.Rosters[0].Index+1 == ps.Last
+	if last.Full || fullFromStart {
 		return rule.MaxRefill
 	}
 	return max(mono-last.Mono, 0)
@@ -370,8 +411,11 @@ func (bs *Buckets) recallHighest(b *table.Bucket, ps *roster.Phases) {
 	if !bs.Evidence.recordsTokens(b) || !f.Continued {
 		return
 	}
-	if _, r := f.Find(mapped.TokenTag(&b.ID)); r != nil && r.At.Load()-f.Ahead <= ps.List[0].Mono && r.Within(1, tk.At+f.Ahead) {
-		tk.Highest = max(tk.Highest, min(rule.MulFloor(r.Fill.Load(), r.Limit.Load(), b.Span.Nanos()), rule.MaxLimit))
+	_, r := f.Find(mapped.TokenTag(&b.ID))
+	ofEarlierProcess := r != nil && r.At.Load()-f.Ahead <= ps.List[0].Mono
+	if ofEarlierProcess && r.Within(1, tk.At+f.Ahead) {
+		burst := rule.MulFloor(r.Fill.Load(), r.Limit.Load(), b.Span.Nanos())
+		tk.Highest = max(tk.Highest, min(burst, rule.MaxLimit))
 	}
 }
 
@@ -382,20 +426,28 @@ func refilledByNow(tk *table.Tokens, nanos int64) bool {
 	if tk.Due != 0 {
 		return tk.Spent && tk.At >= tk.Due
 	}
-	return tk.Spent && !hasLoans(tk) && tk.At-tk.SpentAt >= NanosUntil(tk.Highest*rule.Unit, 0, tk.SpentLimit*rule.Unit, nanos)
+	if !tk.Spent || hasLoans(tk) {
+		return false
+	}
+	return tk.At-tk.SpentAt >= NanosUntil(tk.Highest*rule.Unit, 0, tk.SpentLimit*rule.Unit, nanos)
 }
 
 // chargeOverflow lowers the content of the new bucket b to the content of its overflow bucket, because b's earlier requests may
 // have been charged there while memory was full.
 func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
 	overflow := bs.Shards[rule.ShardOf(&b.ID)].Overflows[rule.OverflowID(&b.ID, b.Span, b.Alg)]
-	if b.Overflow || b.Tenant != 0 || overflow == nil || overflow.Tokens == nil || bs.Disabled&rule.AdoptOverflow != 0 {
+	if b.Overflow || b.Tenant != 0 || overflow == nil || overflow.Tokens == nil {
+		return
+	}
+	if !bs.Disabled.Keeps(rule.AdoptOverflow) {
 		return
 	}
 	b.Tokens.Spilled = 0 // The overflow bucket may have used the refill.
 	bs.advance(overflow, ps, max(b.Tokens.At, overflow.Tokens.At), overflow.Tokens.Limit, overflow.Tokens.Burst)
 	if tk := b.Tokens; overflow.Tokens.Spent && !refilledByNow(overflow.Tokens, b.Span.Nanos()) {
-		tk.Spent, tk.SpentAt, tk.SpentLimit = true, overflow.Tokens.SpentAt, overflow.Tokens.SpentLimit
+		tk.Spent = true
+		tk.SpentAt = overflow.Tokens.SpentAt
+		tk.SpentLimit = overflow.Tokens.SpentLimit
 		tk.Highest = max(tk.Highest, overflow.Tokens.Highest)
 		if spent := tk.Content - overflow.Tokens.Content; spent > 0 {
 			tk.Content -= spent
@@ -415,7 +467,8 @@ func NanosUntil(want, frac, rate, nanos int64) int64 {
 	lo, borrow := bits.Sub64(lo, uint64(frac), 0)
 	hi -= borrow
 	lo, carry := bits.Add64(lo, uint64(rate-1), 0)
-	if hi += carry; hi >= uint64(rate) {
+	hi += carry
+	if hi >= uint64(rate) { // The quotient exceeds 64 bits, or the rate is 0.
 		return rule.MaxRefill
 	}
 	q, _ := bits.Div64(hi, lo, uint64(rate))

@@ -40,10 +40,17 @@ func (bs *Buckets) waitWithSpill(b *table.Bucket, ps *roster.Phases, need, ideal
 	}
 	// If only this node's share lacks tokens, it claims them even if they are few. Peers do not know that a client waits.
 	elsewhere := lackElsewhere(b, r, tk.At)
-	if tk.Missing+elsewhere <= minorLack(tk) && elsewhere > 0 || bs.mayClaim(b, ps) && !bs.listClaim(b, ps) {
+	if tk.Missing+elsewhere <= minorLack(tk) && elsewhere > 0 {
 		return wait
 	}
-	return min(wait, ideal+2*(bs.claims[rule.ShardOf(&b.ID)].claimInterval(b, r)+int64(rule.DefaultGossipInterval)))
+	if bs.mayClaim(b, ps) {
+		listed := bs.listClaim(b, ps)
+		if !listed {
+			return wait
+		}
+	}
+	lag := bs.claims[rule.ShardOf(&b.ID)].claimInterval(b, r) + int64(rule.DefaultGossipInterval)
+	return min(wait, ideal+2*lag)
 }
 
 // waitWithoutSpill returns the nanoseconds until the cluster holds "need" milliunits of b if each share refills only at its own
@@ -51,17 +58,24 @@ func (bs *Buckets) waitWithSpill(b *table.Bucket, ps *roster.Phases, need, ideal
 func waitWithoutSpill(b *table.Bucket, ps *roster.Phases, need, ideal int64) int64 {
 	tk, r, nanos := b.Tokens, ps.Roster(), b.Span.Nanos()
 	rl, ownRate := tokenName(b).Rule, minPortion(b, ps.At(tk.At), tk.Limit)
-	wait, longest := ideal, max(ideal, NanosUntil(tk.Burst*rule.Unit, 0, tk.Limit*rule.Unit, nanos))
+	wait := ideal
+	longest := max(ideal, NanosUntil(tk.Burst*rule.Unit, 0, tk.Limit*rule.Unit, nanos))
 	// Each round extends the wait, assuming that the shares that are not full at its end do not become full.
 	for range r.Peers {
 		own := table.Tokens{Content: tk.Content, Frac: tk.Frac}
 		accrue(&own, wait, ownRate, nanos, tk.Content+tk.Missing)
-		held, rate := own.Content, ownRate*int64(rule.Bit(own.Missing > 0))
+		held := own.Content
+		var rate int64 // of the shares that are not full after the wait
+		if own.Missing > 0 {
+			rate = ownRate
+		}
 		for pos, peer := range r.Peers {
 			if pos != r.Self && !r.Left(pos) {
 				has := expected(b, r, pos, peerTokensOf(tk, peer), &rl, tk.At+wait)
 				held += has
-				rate += portionOf(r, pos, rl.Limit) * int64(rule.Bit(has < portionOf(r, pos, rl.Burst)))
+				if has < portionOf(r, pos, rl.Burst) {
+					rate += portionOf(r, pos, rl.Limit)
+				}
 			}
 		}
 		if need-held <= int64(r.Size) || rate == 0 {

@@ -21,7 +21,10 @@ import (
 // onRefill handles a peer's claims for spilled refill, or its answers to this node's claims.
 func (bs *Buckets) onRefill(t rule.Instant, from uint16, h wire.Header, m *wire.RefillMessage, out *wire.Outbox) {
 	if m.ReceiverInc != 0 {
-		for i := 0; i < len(m.Entries) && m.ReceiverInc == bs.Inc; i++ {
+		if m.ReceiverInc != bs.Inc {
+			return // The answer is for an earlier process, whose buckets may have had the same serial numbers.
+		}
+		for i := range m.Entries {
 			bs.onSpill(t, from, h, &m.Entries[i])
 		}
 		return
@@ -30,7 +33,8 @@ func (bs *Buckets) onRefill(t rule.Instant, from uint16, h wire.Header, m *wire.
 	header := bs.Header(wire.TypeRefill, t)
 	answer := wire.RefillMessage{Receiver: h.Sender, ReceiverInc: h.Inc, Entries: m.Entries[:0]}
 	for _, e := range m.Entries {
-		if bs.onClaim(t, &e) {
+		answered := bs.onClaim(t, &e)
+		if answered {
 			answer.Entries = append(answer.Entries, e)
 		}
 	}
@@ -61,18 +65,22 @@ func (bs *Buckets) onClaim(t rule.Instant, e *wire.RefillEntry) bool {
 		rl = tokenName(b).Rule
 	}
 	bs.refill(b, ps, &rl, t.Mono)
-	if !underCurrentName(bs, v, b, t) {
+	current := underCurrentName(bs, v, b, t)
+	if !current {
 		return false
 	}
-	e.Amount, e.Age, e.Content = bs.giveSpill(b, ps, e), 0, b.Tokens.Content
+	e.Amount = bs.giveSpill(b, ps, e)
+	e.Age = 0
+	e.Content = b.Tokens.Content
 	return true
 }
 
 // giveSpill returns the milliunits of spilled refill that b gives for the claim e. The caller must have just refilled b.
 func (bs *Buckets) giveSpill(b *table.Bucket, ps *roster.Phases, e *wire.RefillEntry) int64 {
 	tk, p := b.Tokens, &ps.List[len(ps.List)-1]
-	period := min(tk.Spilled, tk.At-p.Mono)
-	if bs.Disabled&rule.SpillIntoOldRoom == 0 {
+	period := min(tk.Spilled, tk.At-p.Mono) // The rate below holds only since the present phase began.
+	if bs.Disabled.Keeps(rule.SpillIntoOldRoom) {
+		// Before the claimant had room, the whole bucket may have been full. Refill of that time would exceed the burst.
 		period = min(period, e.Age-e.Age/roster.DriftDivisor)
 	}
 	rate := minPortion(b, p, min(tk.Limit, e.Rule.Limit))
@@ -80,7 +88,7 @@ func (bs *Buckets) giveSpill(b *table.Bucket, ps *roster.Phases, e *wire.RefillE
 	if x == 0 {
 		return 0
 	}
-	if bs.Disabled&rule.SpillOnce == 0 {
+	if bs.Disabled.Keeps(rule.SpillOnce) { // Otherwise a second claim would get the same refill.
 		tk.Spilled = period - NanosUntil(x, 0, rate, b.Span.Nanos())
 	}
 	// Under a higher burst, the share might not have been full, and would have needed this refill. So the bucket counts as spent
@@ -102,18 +110,24 @@ func (bs *Buckets) onSpill(t rule.Instant, from uint16, h wire.Header, e *wire.R
 		return
 	}
 	tk := b.Tokens
-	if !EnsurePeer(tk.EnsureLoans(), from).Merge(e.Content, h.Inc, h.Seq, tk.At) || tk.Limit != e.Rule.Limit {
+	newer := EnsurePeer(tk.EnsureLoans(), from).Merge(e.Content, h.Inc, h.Seq, tk.At)
+	if !newer {
+		return // The answer may be a duplicate, which would add the refill twice.
+	}
+	if tk.Limit != e.Rule.Limit {
 		return
 	}
 	x := min(e.Amount, tk.Missing)
-	if bs.Disabled&rule.SpillIntoOldRoom == 0 {
+	if bs.Disabled.Keeps(rule.SpillIntoOldRoom) {
+		// The claimed room may have been filled since. Room that was freed later must not get refill from before.
 		x = min(x, e.Until-tk.Filled)
 	}
 	if x <= 0 {
 		return
 	}
+	capacity := tk.Content + tk.Missing
 	tk.Content += x
-	applyCap(tk, tk.Content-x+tk.Missing)
+	applyCap(tk, capacity)
 	clearIfFull(tk)
 	bs.Evidence.recordTokens(b, &b.ID)
 	markDirty(sh, b)

@@ -38,7 +38,7 @@ type received struct {
 
 // awayUntil returns until when this node has no share of short buckets because of a stand-in, in Unix milliseconds, or 0.
 func (tl *timeline) awayUntil() int64 {
-	if a := tl.tb.Absence.Load(); a != nil && a.TokensTo != 0 && tl.tb.Disabled&rule.AwaitStandIn == 0 {
+	if a := tl.tb.Absence.Load(); a != nil && a.TokensTo != 0 && tl.tb.Disabled.Keeps(rule.AwaitStandIn) {
 		return a.TokensTo + tl.PauseMillis()
 	}
 	return 0
@@ -54,7 +54,8 @@ func (bs *Buckets) Holding(t rule.Instant) Holding {
 	if ps == nil || bs.Away(t) {
 		return h
 	}
-	h.First, h.Last = ps.First, ps.Last
+	h.First = ps.First
+	h.Last = ps.Last
 	h.Refilled = max(refilledFor(ps, t.Mono), bs.refilledSinceReceipt(ps, t.Mono))
 	return h
 }
@@ -71,10 +72,14 @@ func (bs *Buckets) refilledSinceReceipt(ps *roster.Phases, mono int64) int64 {
 
 // raiseToReceived raises the content of b, from which this process has not spent, to that of a received Holding.
 func (bs *Buckets) raiseToReceived(b *table.Bucket, ps *roster.Phases) {
-	if tk := b.Tokens; b.Span.Short() && !b.Overflow && bs.refilledSinceReceipt(ps, tk.At) > 0 {
+	if !b.Span.Short() || b.Overflow {
+		return
+	}
+	tk := b.Tokens
+	if refilled := bs.refilledSinceReceipt(ps, tk.At); refilled > 0 {
 		var held table.Tokens
 		capacity := tk.Content + tk.Missing
-		accrue(&held, bs.refilledSinceReceipt(ps, tk.At), minPortion(b, ps.At(tk.At), tk.Limit), b.Span.Nanos(), capacity)
+		accrue(&held, refilled, minPortion(b, ps.At(tk.At), tk.Limit), b.Span.Nanos(), capacity)
 		tk.Content = max(tk.Content, held.Content)
 		applyCap(tk, capacity)
 	}
@@ -120,7 +125,10 @@ func (bs *Buckets) SetStock(sh *table.Shard, b *table.Bucket, s *Stock, t rule.I
 		tk.EnsureLoans().Out = append(tk.EnsureLoans().Out, table.Lease{Amount: s.Lent, End: end})
 		bs.Evidence.recordLoan(b, end)
 	}
-	tk.Content, tk.Frac, tk.Highest, tk.Generation = s.Content, 0, s.Highest, s.Generation
+	tk.Content = s.Content
+	tk.Frac = 0
+	tk.Highest = s.Highest
+	tk.Generation = s.Generation
 	applyCap(tk, max(own-s.Lent, 0))
 	noteSpent(tk)
 	markInexact(tk, s.Limit, b.Span.Nanos())

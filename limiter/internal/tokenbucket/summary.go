@@ -65,9 +65,11 @@ func ageOf(code byte) int64 {
 // knows to have been spent have been refilled since.
 func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 	code := c.Ages[tag&uint64(len(c.Ages)-1)]
-	if nanos = c.Known; code != ageUntouched {
+	nanos = c.Known
+	if code != ageUntouched {
 		nanos = min(nanos, ageOf(code))
 	}
+	// The nodes answered at any time up to c.Ended, and a borrower may spend tokens for as long as their lease lasts.
 	return nanos - (c.Ended - c.At) - rule.LeaseNanos - rule.GraceNanos, code == ageUntouched
 }
 
@@ -78,7 +80,9 @@ func idleFor(c *roster.SpendSummary, tag uint64) (nanos int64, untouched bool) {
 func later(c *roster.SpendSummary, ms int64) *roster.SpendSummary {
 	d := *c
 	passed := min(max(ms-c.Taken, 0), rule.MaxRefill/1e6) * 1e6
-	if d.Known, d.Due = min(c.Known+passed, 2*rule.MaxRefill), max(c.Due-passed, 0); d.Due == 0 {
+	d.Known = min(c.Known+passed, 2*rule.MaxRefill)
+	d.Due = max(c.Due-passed, 0)
+	if d.Due == 0 {
 		d.Ages = []byte{ageUntouched}
 	}
 	return &d
@@ -103,12 +107,19 @@ func EncodeSummary(c *roster.SpendSummary) []byte {
 func DecodeSummary(b []byte) *roster.SpendSummary {
 	b, ok := bytes.CutPrefix(b, []byte(summaryMagic))
 	r := wire.Reader{B: b}
-	c := &roster.SpendSummary{Known: r.Bounded(2 * rule.MaxRefill), Due: r.Bounded(2 * rule.MaxRefill), Taken: r.Bounded(rule.MaxWireUnit)}
+	c := &roster.SpendSummary{
+		Known: r.Bounded(2 * rule.MaxRefill),
+		Due:   r.Bounded(2 * rule.MaxRefill),
+		Taken: r.Bounded(rule.MaxWireUnit),
+	}
 	names := int(r.Bounded(maxSummaryNames))
-	if n := len(r.B) - names; !ok || r.Bad || n < 1 || n > mapped.MaxSummarySlots || n&(n-1) != 0 {
+	ages := len(r.B) - names
+	powerOfTwo := ages >= 1 && ages&(ages-1) == 0
+	if !ok || r.Bad || !powerOfTwo || ages > mapped.MaxSummarySlots {
 		return nil
 	}
-	c.Nodes, c.Ages = strings.Split(string(r.B[:names]), "\n"), slices.Clone(r.B[names:])
+	c.Nodes = strings.Split(string(r.B[:names]), "\n")
+	c.Ages = slices.Clone(r.B[names:])
 	return c
 }
 
@@ -120,7 +131,8 @@ func (ev *Evidence) OwnSummary(t rule.Instant) *roster.SpendSummary {
 	}
 	c := &roster.SpendSummary{Nodes: []string{ev.tb.Self}, Taken: t.Millis, Ages: []byte{ageUntouched}}
 	for i := range ev.tb.Shards {
-		if !ev.summarizeShard(i, t.Mono+ev.TokenFile.Ahead, c) {
+		open := ev.summarizeShard(i, t.Mono+ev.TokenFile.Ahead, c)
+		if !open {
 			return nil
 		}
 	}
@@ -149,8 +161,9 @@ func (ev *Evidence) summarizeShard(shard int, fileClock int64, c *roster.SpendSu
 			age := max(fileClock-r.At.Load(), 0)
 			c.Due = max(c.Due, r.Fill.Load()+mapped.RecordMargin-age)
 			at, step := int(tag&uint64(len(c.Ages)-1)), len(c.Ages)
-			if tag == 0 {
-				at, step = i, len(f.Sets)
+			if tag == 0 { // The shared record may stand for any bucket of its row.
+				at = i
+				step = len(f.Sets)
 			}
 			for ; at < len(c.Ages); at += step {
 				c.Ages[at] = min(c.Ages[at], ageCode(age))
@@ -178,7 +191,8 @@ func (ev *Evidence) BeginSummary(t rule.Instant) *roster.SpendSummary {
 	}
 	c := ev.OwnSummary(t)
 	if c != nil {
-		c.At, c.Roster = t.Mono, v.Newest()
+		c.At = t.Mono
+		c.Roster = v.Newest()
 	}
 	return c
 }
@@ -196,7 +210,7 @@ func (ev *Evidence) EndSummary(t rule.Instant, c *roster.SpendSummary, running [
 		return false
 	}
 	lacks := func(r *roster.Version, nodes []string) bool {
-		return ev.tb.Disabled&rule.SummaryOfAll == 0 &&
+		return ev.tb.Disabled.Keeps(rule.SummaryOfAll) &&
 			slices.ContainsFunc(r.Peers, func(p uint16) bool { return !slices.Contains(nodes, ev.tb.Peers.At(p).ID) })
 	}
 	i := len(v.Rosters) - 1
@@ -212,7 +226,8 @@ func (ev *Evidence) EndSummary(t rule.Instant, c *roster.SpendSummary, running [
 	c.Ended = t.Mono + 1
 	list := []*roster.SpendSummary{c}
 	for _, old := range ev.Summaries() {
-		if len(list) < maxSummaries && old.Known+c.At-old.At > c.Known {
+		reachesFurther := old.Known+c.At-old.At > c.Known
+		if len(list) < maxSummaries && reachesFurther {
 			list = append(list, old)
 		}
 	}

@@ -8,7 +8,8 @@ import (
 
 // withTenant returns the name for a packet that may make the receiver create the bucket b. The name then includes b's tenant.
 func (bs *Buckets) withTenant(name wire.TokenName, b *table.Bucket) wire.TokenName {
-	name.Tenant, name.NoTenant = bs.PublicTenant(b), b.NoTenant && bs.TenantsKnown.Load()
+	name.Tenant = bs.PublicTenant(b)
+	name.NoTenant = b.NoTenant && bs.TenantsKnown.Load()
 	return name
 }
 

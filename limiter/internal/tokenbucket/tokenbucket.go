@@ -52,25 +52,32 @@ func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	}
 	bs.refill(b, ps, &c.Rule, t.Mono)
 	tk := b.Tokens
-	if !b.Overflow && !underCurrentName(bs, v, b, t) || c.Cost*rule.Unit > tk.Content {
+	current := b.Overflow || underCurrentName(bs, v, b, t)
+	cost := c.Cost * rule.Unit
+	if !current || cost > tk.Content {
 		return rule.Refused
 	}
-	if tk.Missing > 0 && tk.At-tk.SpentAt >= pauseNanos && tk.Missing+c.Cost*rule.Unit > minorLack(tk) && bs.mayClaim(b, ps) {
+	roomAfterPause := tk.Missing > 0 && tk.At-tk.SpentAt >= pauseNanos
+	if roomAfterPause && tk.Missing+cost > minorLack(tk) && bs.mayClaim(b, ps) {
 		bs.listClaim(b, ps) // Afterwards, the bucket no longer shows how long its present room has been free.
 	}
 	count(tk, c.Cost, b.Span.Nanos())
-	spend(tk, c.Cost*rule.Unit)
-	tk.Missing += c.Cost * rule.Unit
+	spend(tk, cost)
+	tk.Missing += cost
 	if b.Overflow {
 		tk.Due = max(tk.Due, tk.At+NanosUntil(c.Rule.Burst*rule.Unit, 0, c.Rule.Limit*rule.Unit, b.Span.Nanos()))
 	}
-	rule.TicketOf(c).Charged, rule.TicketOf(c).RefundUntil = tk.Birth, tk.Filled+tk.Missing
+	ticket := rule.TicketOf(c)
+	ticket.Charged = tk.Birth
+	ticket.RefundUntil = tk.Filled + tk.Missing
 	return rule.Admitted
 }
 
 // Commit makes the spending of Try final: it marks b for the next gossip update and writes b's record. It also ends leases that
 // are no longer needed, and borrows in advance if b is running low.
-func (bs *Buckets) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
+func (bs *Buckets) Commit(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox,
+) {
 	markDirty(sh, b)
 	ps := bs.Phases.Load()
 	if tk := b.Tokens; tk.Loans != nil && len(tk.Loans.In) > 0 {
@@ -101,14 +108,16 @@ func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 		return false
 	}
 	x := min(c.Cost*rule.Unit, rule.TicketOf(c).RefundUntil-tk.Filled)
-	if bs.Disabled&rule.RefundWithinRoom != 0 {
+	if !bs.Disabled.Keeps(rule.RefundWithinRoom) {
 		x = c.Cost * rule.Unit
 	}
-	if x = min(x, tk.Missing); x <= 0 {
+	x = min(x, tk.Missing)
+	if x <= 0 {
 		return false
 	}
+	capacity := tk.Content + tk.Missing
 	tk.Content += x
-	applyCap(tk, tk.Content-x+tk.Missing)
+	applyCap(tk, capacity)
 	markInexact(tk, tk.Limit, b.Span.Nanos())
 	clearIfFull(tk)
 	markDirty(sh, b)
@@ -117,7 +126,9 @@ func (bs *Buckets) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 
 // Report fills in the verdict's remaining units, reset time and retry delay. It returns the reason for not admitting c, or 0 if c
 // was admitted. The unnamed parameters only make the signature match that of package window.
-func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, _, _ bool) (why rule.Reason) {
+func (bs *Buckets) Report(
+	v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, _, _ bool,
+) (why rule.Reason) {
 	rule.SetReset(verdict, t.Millis+rule.SpanOf(c.Rule.Window).Length())
 	if verdict.Outcome == rule.Undecided {
 		verdict.RetryAfter = 1
@@ -151,13 +162,14 @@ func (bs *Buckets) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	verdict.RetryAfter = rule.CeilDiv(wait, 1e9)
 	rule.SetReset(verdict, t.Millis+rule.CeilDiv(wait, 1e6))
 	switch {
-	case held >= c.Cost*rule.Unit:
+	case held >= c.Cost*rule.Unit: // The tokens seem to exist, but this node did not get them.
 		why = v.Reach(bs.Peers, b.Span, t.Millis, t.Millis, t.Mono)
 	case lacksLostTokens(v, b, c, held, t):
 		why = rule.ReasonLost
 	case own == 0 && t.Mono < bs.EmptyUntil:
 		// The node has just started. It gets its recorded tokens back when its earlier leases have ended.
-		why, verdict.RetryAfter = rule.ReasonWait, 1
+		why = rule.ReasonWait
+		verdict.RetryAfter = 1
 		rule.SetReset(verdict, t.Millis+1)
 	default:
 		why = rule.ReasonUsedUp
@@ -190,8 +202,11 @@ func (bs *Buckets) Idle(sh *table.Shard, b *table.Bucket) bool {
 		bs.advance(b, ps, now, tk.Limit, tk.Burst)
 		clearIfFull(tk)
 	}
-	if hasLoans(tk) || tk.Spent && !refilledByNow(tk, b.Span.Nanos()) {
+	if hasLoans(tk) {
 		return false
+	}
+	if tk.Spent && !refilledByNow(tk, b.Span.Nanos()) {
+		return false // A new bucket would count as untouched, and bring the spent tokens back.
 	}
 	if tk.Loans != nil && !forgettable(b, ps) {
 		return false
