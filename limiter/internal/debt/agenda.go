@@ -63,7 +63,8 @@ func (h byTime[T]) Less(i, j int) bool { return h[i].position().at < h[j].positi
 
 func (h byTime[T]) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
-	h[i].position().index, h[j].position().index = i, j
+	h[i].position().index = i
+	h[j].position().index = j
 }
 
 func (h *byTime[T]) Push(x any) {
@@ -87,10 +88,12 @@ func (a *agenda) set(k *task, d *debt, at, points int64) {
 	if k.queue != nil && k.queue.account != d.account() {
 		a.removeLocked(k)
 	}
-	if k.at = at; k.queue != nil {
+	k.at = at
+	if k.queue != nil {
 		heap.Fix(&k.queue.tasks, k.index)
 	} else {
-		k.debt, k.queue = d, a.queueLocked(d.account())
+		k.debt = d
+		k.queue = a.queueLocked(d.account())
 		heap.Push(&k.queue.tasks, k)
 	}
 	k.queue.spentUntil = max(k.queue.spentUntil-points*a.nanosPerPointLocked(), longAgo)
@@ -129,12 +132,13 @@ func (a *agenda) removeLocked(k *task) {
 // placeLocked moves q to the time of its next turn, or deletes q if it is empty.
 func (a *agenda) placeLocked(q *queue) {
 	switch {
-	case q.busy:
+	case q.busy: // q is not in a.waiting; agenda.end places it
 	case len(q.tasks) == 0:
 		heap.Remove(&a.waiting, q.index)
 		delete(a.queues, q.account)
 	default:
-		if q.at = q.tasks[0].at; q.at < q.spentUntil {
+		q.at = q.tasks[0].at
+		if q.at < q.spentUntil {
 			q.at = q.spentUntil + restNanos
 		}
 		heap.Fix(&a.waiting, q.index)
@@ -152,7 +156,8 @@ func (a *agenda) begin(now int64) (due []*queue) {
 	defer a.mu.Unlock()
 	for len(a.waiting) > 0 && a.waiting[0].at <= now {
 		q := heap.Pop(&a.waiting).(*queue)
-		q.busy, due = true, append(due, q)
+		q.busy = true
+		due = append(due, q)
 	}
 	return due
 }

@@ -48,7 +48,8 @@ type Collector struct {
 // Spend charges c to its bucket, and never refuses. It pays as much as it can at once, and records the rest as a debt of this
 // node.
 func (co *Collector) Spend(c rule.Charge) {
-	if paid, _ := co.pay(c); paid < c.Cost {
+	paid, _ := co.pay(c)
+	if paid < c.Cost {
 		c.Cost -= paid
 		co.owe(c)
 	}
@@ -116,7 +117,8 @@ func (co *Collector) owe(c rule.Charge) {
 	generation := generation(co.Ledger.View.Load(), id)
 	d := sh.Find(id, self)
 	if d == nil {
-		if d = co.Debts.add(sh, n, self); d == nil {
+		d = co.Debts.add(sh, n, self)
+		if d == nil { // The shard is full, and this debt is the one to forgive.
 			sh.mu.Unlock()
 			return
 		}
@@ -124,17 +126,20 @@ func (co *Collector) owe(c rule.Charge) {
 	}
 	units := min(sh.Owed(d, generation, t.Millis)+c.Cost, wire.MaxDebt)
 	sh.assign(d, cmp.Or(c.Tenant, d.Tenant))
-	d.Rule, d.sentAt = rl, t.Mono
-	co.Debts.payments.set(&d.payment, d, d.schedule(&v, t), chargePoints)
+	d.Rule = rl
+	d.sentAt = t.Mono
+	due := d.schedule(&v, t)
+	co.Debts.payments.set(&d.payment, d, due, chargePoints)
 	co.postpone(sh, d, d.Idle, t.Millis)
-	d.Units, d.Generation = units, max(d.Generation, generation)
+	d.Units = units
+	d.Generation = max(d.Generation, generation)
 	sh.changed(d)
 	packets := co.PackNotes(t, co.notesKind(), []wire.DebtNote{d.DebtNote})
 	sh.mu.Unlock()
 	peers := co.Ledger.GossipPeers()
 	co.sendPayment(t, id, rl, peers)
 	co.sendNotes(packets, peers...)
-	if co.Ledger.Disabled&rule.SaveDebts == 0 {
+	if co.Ledger.Disabled.Keeps(rule.SaveDebts) { // Otherwise a crash before the next Collect could lose the charge.
 		co.Debts.save(rule.ShardOf(&id))
 	}
 	co.Debts.wakeCollector()
@@ -194,7 +199,8 @@ func (co *Collector) collectOne(d *debt, peers []uint16) (points int64) {
 	}
 	sh.mu.Unlock()
 	paid, attempts := co.pay(charge(&before, units))
-	if t = co.Now(); paid > 0 {
+	t = co.Now()
+	if paid > 0 {
 		co.sendPayment(t, before.Bucket, before.Rule, peers)
 	}
 	v := co.Peek(t, charge(&before, 1))
@@ -213,15 +219,18 @@ func (co *Collector) collectOne(d *debt, peers []uint16) (points int64) {
 			// credited the units that expired unused, which count as payment.
 			units = d.Units
 		}
-		co.Debts.payments.set(&d.payment, d, d.schedule(&v, t), 0)
+		due := d.schedule(&v, t)
+		co.Debts.payments.set(&d.payment, d, due, 0)
 		co.postpone(sh, d, d.Idle, t.Millis)
 		d.Units = max(units-paid, 0)
-		if d.Units == before.Units && max(d.Idle-before.Idle, before.Idle-d.Idle) < 1000 && before.Idle > t.Millis {
+		idleShift := max(d.Idle-before.Idle, before.Idle-d.Idle)
+		if d.Units == before.Units && idleShift < 1000 && before.Idle > t.Millis {
 			d.Idle = before.Idle // A change of less than a second is only rounding, and is not worth saving.
 		} else {
 			// Report the reduced debt at once, because until then the peers count the paid units both as spent and as owed.
 			sh.changed(d)
-			d.sentAt, packets = t.Mono, co.PackNotes(t, co.notesKind(), []wire.DebtNote{d.DebtNote})
+			d.sentAt = t.Mono
+			packets = co.PackNotes(t, co.notesKind(), []wire.DebtNote{d.DebtNote})
 		}
 		if d.Units == 0 {
 			co.Debts.remove(sh, d)

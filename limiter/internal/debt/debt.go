@@ -97,7 +97,11 @@ func (ds *Debts) Count() (n int) {
 func (ds *Debts) MayCover(charges []rule.Charge, verdicts []rule.Verdict) (may bool) {
 	for i := range charges {
 		verdicts[i].Debt = 0
-		may = may || ds.used.Load() && ds.Shard(&charges[i].Bucket).count.Load() != 0 && ds.Rule(charges[i].Bucket) != rule.Rule{}
+		if may || !ds.used.Load() {
+			continue
+		}
+		id := &charges[i].Bucket
+		may = ds.Shard(id).count.Load() != 0 && ds.Rule(*id) != rule.Rule{} // Rule takes a lock, so it comes last.
 	}
 	return may
 }
@@ -127,12 +131,15 @@ func (ds *Debts) Put(d *debt) {
 	ds.used.Store(true)
 	sh := ds.Shard(&d.Bucket)
 	if sh.buckets == nil {
-		sh.buckets, sh.unsaved, sh.held = map[rule.BucketID][]*debt{}, map[int]struct{}{}, map[account]int{}
+		sh.buckets = map[rule.BucketID][]*debt{}
+		sh.unsaved = map[int]struct{}{}
+		sh.held = map[account]int{}
 	}
 	for len(sh.slots) <= d.slot {
 		sh.slots = append(sh.slots, nil)
 	}
-	sh.slots[d.slot], d.shard = d, sh
+	sh.slots[d.slot] = d
+	d.shard = sh
 	sh.buckets[d.Bucket] = append(sh.buckets[d.Bucket], d)
 	sh.hold(d, 1)
 	sh.count.Add(1)
@@ -146,9 +153,11 @@ func (sh *debtShard) has(d *debt) bool { return sh.slots[d.slot] == d }
 func (ds *Debts) remove(sh *debtShard, d *debt) {
 	ds.reviews.remove(&d.review)
 	ds.payments.remove(&d.payment)
-	sh.slots[d.slot], sh.free = nil, append(sh.free, d.slot)
+	sh.slots[d.slot] = nil
+	sh.free = append(sh.free, d.slot)
 	sh.changed(d)
-	if rest := slices.DeleteFunc(sh.buckets[d.Bucket], func(o *debt) bool { return o == d }); len(rest) > 0 {
+	rest := slices.DeleteFunc(sh.buckets[d.Bucket], func(o *debt) bool { return o == d })
+	if len(rest) > 0 {
 		sh.buckets[d.Bucket] = rest
 	} else {
 		delete(sh.buckets, d.Bucket)
@@ -197,16 +206,18 @@ func (sh *debtShard) Owed(d *debt, generation uint64, ms int64) int64 {
 // milliseconds. The caller holds sh.mu, and must call this method before it changes d.Units.
 func (co *Collector) postpone(sh *debtShard, d *debt, idle, ms int64) {
 	list, v := sh.buckets[d.Bucket], co.Ledger.View.Load()
-	if len(list) == 1 || idle+MaxCollectPause < ms || co.Ledger.Disabled&rule.ExpireUnused != 0 {
+	if len(list) == 1 || idle+MaxCollectPause < ms || !co.Ledger.Disabled.Keeps(rule.ExpireUnused) {
 		return
 	}
+	// Owed divides by the sum of the bucket's debts, so compute all amounts before changing any.
 	left := make([]int64, len(list))
 	for i, o := range list {
 		left[i] = sh.Owed(o, generation(v, d.Bucket), min(ms, v.Horizon))
 	}
 	for i, o := range list {
 		if o != d && o.Units > 0 && o.Idle < min(idle, ms+MaxCollectPause) {
-			o.Units, o.Idle = left[i], max(idle, ms)
+			o.Units = left[i]
+			o.Idle = max(idle, ms)
 			sh.changed(o)
 		}
 	}
@@ -231,7 +242,8 @@ func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 	for _, d := range sh.buckets[c.Bucket] {
 		d.Rule = c.Rule
 		if units := sh.Owed(d, generation, t.Millis); units > 0 {
-			all = owing{all.units + units, max(all.idle, d.Idle)}
+			all.units += units
+			all.idle = max(all.idle, d.Idle)
 		}
 	}
 	return all
@@ -245,14 +257,19 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 		return co.Peek(t, c)
 	}
 	need, most := owed+c.Cost, rule.MaxAtOnce(&c.Rule)
+	// The ledger never admits more than "most" at once. So Peek gets only a part of the need, and the time for the rest
+	// is added below.
 	var windows int64 // the number of whole windows that are needed to pay the debt
-	if c.Cost = min(need, most); c.Rule.Algorithm != rule.TokenBucket {
+	if c.Rule.Algorithm == rule.TokenBucket {
+		c.Cost = min(need, most)
+	} else {
 		windows = (need - 1) / most
 		c.Cost = need - windows*most
 	}
 	v := co.Peek(t, c)
 	held := v.Remaining
-	v.Remaining, v.Debt = max(held-owed, 0), max(owed-held, 0)
+	v.Remaining = max(held-owed, 0)
+	v.Debt = max(owed-held, 0)
 	switch {
 	case v.Outcome != rule.Refused:
 	case v.Debt > 0 || !v.Reason.Passing():
@@ -269,7 +286,7 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	switch s := rule.SpanOf(c.Rule.Window); c.Rule.Algorithm {
 	case rule.FixedWindow:
 		if v.Outcome == rule.Admitted && wait <= 0 {
-			windows--
+			windows-- // The current window is one of those that pay.
 		}
 		wait = s.End(s.At(t.Millis)+min(windows, maxDebtWait/s.Length())) - t.Millis
 	case rule.SlidingWindow:
@@ -277,7 +294,9 @@ func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Ve
 	case rule.TokenBucket:
 		wait = max(accrual(&c.Rule, need-held), wait+accrual(&c.Rule, need-most))
 	}
-	v.Outcome, v.Reason, v.RetryAfter = rule.Refused, rule.ReasonDebt, max(rule.CeilDiv(wait, 1000), 1)
+	v.Outcome = rule.Refused
+	v.Reason = rule.ReasonDebt
+	v.RetryAfter = max(rule.CeilDiv(wait, 1000), 1)
 	rule.SetReset(&v, t.Millis+wait)
 	return v
 }
@@ -303,7 +322,8 @@ func (co *Collector) RefusedForDebt(charges []rule.Charge, verdicts []rule.Verdi
 				c.Cost += charges[j].Cost
 			}
 		}
-		if verdicts[i] = co.PeekOwing(t, c, owed); verdicts[i].Outcome == rule.Refused {
+		verdicts[i] = co.PeekOwing(t, c, owed)
+		if verdicts[i].Outcome == rule.Refused {
 			refused = true
 			sh := &co.Ledger.Shards[rule.ShardOf(&c.Bucket)]
 			sh.Mu.Lock()
@@ -312,13 +332,16 @@ func (co *Collector) RefusedForDebt(charges []rule.Charge, verdicts []rule.Verdi
 			sh.Mu.Unlock()
 		}
 	}
-	for i := 0; refused && i < len(charges); i++ {
-		*rule.TicketOf(&charges[i]) = rule.Ticket{}
+	if !refused {
+		return false
+	}
+	for i := range charges {
+		*rule.TicketOf(&charges[i]) = rule.Ticket{} // Nothing was charged, so a refund must find nothing.
 		if verdicts[i].Outcome == 0 {
 			verdicts[i] = co.Peek(t, charges[i])
 		}
 	}
-	return refused
+	return true
 }
 
 // DeductDebts subtracts each bucket's debts from the remaining units in its verdict.
@@ -334,7 +357,8 @@ func (co *Collector) DeductDebts(charges []rule.Charge, verdicts []rule.Verdict)
 func (co *Collector) ExplainDebt(t rule.Instant, e *rule.Explanation) {
 	c := rule.OfDebt(rule.Charge{Bucket: e.Bucket, Rule: e.Rule, Cost: 1, Tenant: co.Debts.tenant(e.Bucket)})
 	owed := co.Owed(t, &c)
-	if e.Debt = owed.units; e.Debt > 0 {
+	e.Debt = owed.units
+	if e.Debt > 0 {
 		if v := co.PeekOwing(t, c, owed); v.Outcome == rule.Refused {
 			e.NextMillis = v.ResetAt * 1000
 		}
@@ -375,7 +399,8 @@ func (co *Collector) ListOf(selects func(origin uint64) bool) (list []rule.Charg
 		for id, all := range sh.buckets {
 			c := rule.Charge{Bucket: id, Rule: all[0].Rule}
 			for _, d := range all {
-				if c.Tenant = max(c.Tenant, d.Tenant); selects(d.Origin) {
+				c.Tenant = max(c.Tenant, d.Tenant)
+				if selects(d.Origin) {
 					c.Cost += sh.Owed(d, generation(v, id), t.Millis)
 				}
 			}

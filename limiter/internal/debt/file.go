@@ -60,7 +60,8 @@ func encodeDebt(d *debt) (slot [debtSlotLen]byte) {
 		return slot
 	}
 	b := binary.LittleEndian.AppendUint64([]byte{debtsVersion}, d.Origin)
-	b = binary.AppendUvarint(binary.AppendUvarint(b, d.Inc), d.Seq)
+	b = binary.AppendUvarint(b, d.Inc)
+	b = binary.AppendUvarint(b, d.Seq)
 	copy(slot[4:], wire.AppendTenantNote(b, &d.DebtNote))
 	binary.LittleEndian.PutUint32(slot[:], crc32.ChecksumIEEE(slot[4:]))
 	return slot
@@ -82,7 +83,8 @@ func decodeDebt(slot [debtSlotLen]byte) *debt {
 // Open initializes ds, opens or creates the debt file in dir, and loads the debts of earlier processes. If dir is "", debts are
 // kept only in memory. maxBuckets determines how many debts ds can hold.
 func (ds *Debts) Open(dir string, maxBuckets int, log *slog.Logger) error {
-	ds.PerShard, ds.Wake = max(maxBuckets/rule.ShardCount, 32), make(chan struct{}, 1)
+	ds.PerShard = max(maxBuckets/rule.ShardCount, 32)
+	ds.Wake = make(chan struct{}, 1)
 	if dir == "" {
 		return nil
 	}
@@ -103,7 +105,8 @@ func (ds *Debts) Open(dir string, maxBuckets int, log *slog.Logger) error {
 // called before ds is used.
 func (ds *Debts) Load(data []byte) {
 	for i := range len(data) / debtSlotLen {
-		d, sh := decodeDebt([debtSlotLen]byte(data[i*debtSlotLen:])), &ds.Shards[i%rule.ShardCount]
+		d := decodeDebt([debtSlotLen]byte(data[i*debtSlotLen:]))
+		sh := &ds.Shards[i%rule.ShardCount]
 		if d == nil || ds.Shard(&d.Bucket) != sh {
 			continue
 		}
@@ -149,7 +152,8 @@ func (ds *Debts) save(shard int) {
 	}
 	for i, slot := range slots {
 		_, err := ds.File.F.WriteAt(slot[:], int64(i*rule.ShardCount+shard)*debtSlotLen)
-		if ds.File.report(err); err == nil {
+		ds.File.report(err)
+		if err == nil {
 			ds.File.unsynced.Store(true)
 			continue
 		}
@@ -161,7 +165,8 @@ func (ds *Debts) save(shard int) {
 
 // report logs err, unless err is nil or the previous operation on the file failed too.
 func (f *DebtFile) report(err error) {
-	if !f.failing.Swap(err != nil) && err != nil {
+	wasFailing := f.failing.Swap(err != nil)
+	if err != nil && !wasFailing {
 		f.log.Error("debts cannot be saved; a restart would forget the newest", "error", err)
 	}
 }
@@ -169,7 +174,11 @@ func (f *DebtFile) report(err error) {
 // syncSometimes syncs the file if it has unsynced writes, but at most once every debtSyncNanos. The parameter mono is the current
 // time in monotonic nanoseconds. f may be nil.
 func (f *DebtFile) syncSometimes(mono int64) {
-	if f != nil && mono-f.syncedAt >= debtSyncNanos && f.unsynced.Swap(false) {
+	if f == nil || mono-f.syncedAt < debtSyncNanos {
+		return
+	}
+	unsynced := f.unsynced.Swap(false)
+	if unsynced {
 		f.syncedAt = mono
 		f.report(f.F.Sync())
 	}

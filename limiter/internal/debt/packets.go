@@ -103,7 +103,8 @@ func (co *Collector) sendNotes(packets [][]byte, to ...uint16) {
 func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	r := wire.Reader{B: packet}
 	h := r.Header()
-	if h.Kind != TypeDebts && h.Kind != typeTenantDebts && h.Kind != typeDebtQuery || h.Inc == 0 || len(packet) > rule.MaxPacket {
+	aboutDebts := h.Kind == TypeDebts || h.Kind == typeTenantDebts || h.Kind == typeDebtQuery
+	if !aboutDebts || h.Inc == 0 || len(packet) > rule.MaxPacket {
 		return false
 	}
 	var notes []wire.DebtNote
@@ -119,11 +120,14 @@ func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 	}
 	t := co.Now()
 	p, ok := co.Ledger.Sender(t, from, h, co.Ledger.SelfHash)
-	for i := 0; ok && i < len(notes); i++ {
-		if h.Kind != typeDebtQuery {
-			co.mergeNote(t, h, notes[i])
+	if !ok {
+		return true
+	}
+	for _, n := range notes {
+		if h.Kind == typeDebtQuery {
+			co.sendNotes(co.answerQuery(t, n), p)
 		} else {
-			co.sendNotes(co.answerQuery(t, notes[i]), p)
+			co.mergeNote(t, h, n)
 		}
 	}
 	return true
@@ -136,14 +140,23 @@ func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
 	d := sh.Find(n.Bucket, h.Sender)
-	if d == nil && (n.Units > 0 || !co.Debts.full(sh)) {
-		if d = co.Debts.add(sh, n, h.Sender); d != nil {
-			d.Units, d.Idle = 0, 0 // postpone needs the debt as it was before the note
-			co.Debts.wakeCollector()
+	if d == nil {
+		if n.Units == 0 && co.Debts.full(sh) {
+			return // A paid debt is not worth an eviction.
 		}
+		d = co.Debts.add(sh, n, h.Sender)
+		if d == nil {
+			return
+		}
+		// postpone needs the debt as it was before the note.
+		d.Units = 0
+		d.Idle = 0
+		co.Debts.wakeCollector()
 	}
-	if d == nil || (h.Inc < d.Inc || h.Inc == d.Inc && h.Seq <= d.Seq) && co.Ledger.Disabled&rule.NewestNote == 0 {
-		return
+	overtaken := h.Inc == d.Inc && h.Seq <= d.Seq
+	stale := h.Inc < d.Inc || overtaken
+	if stale && co.Ledger.Disabled.Keeps(rule.NewestNote) {
+		return // An old note would hide later charges, or bring back units that are paid.
 	}
 	co.postpone(sh, d, n.Idle, t.Millis)
 	if n.Idle < t.Millis {
@@ -151,11 +164,15 @@ func (co *Collector) mergeNote(t rule.Instant, h wire.Header, n wire.DebtNote) {
 		// must not move it back, or the debt would shrink too early.
 		n.Idle = max(n.Idle, d.Idle)
 	}
-	if n.Tenant = cmp.Or(n.Tenant, d.Tenant); d.DebtNote != n {
+	n.Tenant = cmp.Or(n.Tenant, d.Tenant)
+	if d.DebtNote != n {
 		sh.changed(d)
 	}
 	sh.assign(d, n.Tenant)
-	d.DebtNote, d.Inc, d.Seq, d.sentAt = n, h.Inc, h.Seq, t.Mono
+	d.DebtNote = n
+	d.Inc = h.Inc
+	d.Seq = h.Seq
+	d.sentAt = t.Mono
 }
 
 // answerQuery returns the packets that answer a query about the debt n. If this node no longer has that debt, the answer reports

@@ -28,7 +28,8 @@ func (co *Collector) reviewDebts(t rule.Instant, peers []uint16) {
 	r := review{overdue: map[uint64][]wire.DebtNote{}}
 	for _, q := range reviews.begin(t.Mono) {
 		for d, n := reviews.next(q, t.Mono, 0); d != nil; d, n = reviews.next(q, t.Mono, points) {
-			co.reviewOne(t, d, reviewNanos*(1+int64(n)*points/pointsPerSecond), &r)
+			round := reviewNanos * (1 + int64(n)*points/pointsPerSecond)
+			co.reviewOne(t, d, round, &r)
 		}
 		reviews.end(q)
 	}
@@ -57,17 +58,20 @@ func (co *Collector) reviewOne(t rule.Instant, d *debt, round int64, r *review) 
 		if d.payment.queue == nil { // the debt comes from the file
 			ds.payments.set(&d.payment, d, t.Mono, 0)
 		}
-		if t.Mono-d.sentAt >= reviewNanos/2 && co.Ledger.Disabled&rule.RepeatNotes == 0 {
-			d.sentAt, r.own = t.Mono, append(r.own, d)
+		// A peer that has missed the note admits requests as if nothing were owed, so the note is repeated.
+		if t.Mono-d.sentAt >= reviewNanos/2 && co.Ledger.Disabled.Keeps(rule.RepeatNotes) {
+			d.sentAt = t.Mono
+			r.own = append(r.own, d)
 		}
 	case t.Mono-d.sentAt < silentRounds*round:
 		// The account may shrink, which makes its rounds shorter. So do not wait for all the rounds at their present length.
 		next += round - reviewNanos
-	case sh.Owed(d, 0, min(t.Millis, v.Horizon)) == 0:
+	case sh.Owed(d, 0, min(t.Millis, v.Horizon)) == 0: // A clock beyond the horizon must not end the debt early.
 		ds.remove(sh, d)
 		return
 	default:
-		d.sentAt, r.overdue[d.Origin] = t.Mono, append(r.overdue[d.Origin], d.DebtNote)
+		d.sentAt = t.Mono
+		r.overdue[d.Origin] = append(r.overdue[d.Origin], d.DebtNote)
 	}
 	// Reviews are due at whole seconds, so that their notes share packets.
 	ds.reviews.set(&d.review, d, (next/reviewNanos+1)*reviewNanos, 0)

@@ -36,7 +36,8 @@ func (a account) holder() account {
 // hold adds n to the number of debts that d's holder has in sh. The caller holds sh.mu.
 func (sh *debtShard) hold(d *debt, n int) {
 	h := d.account().holder()
-	if sh.held[h] += n; sh.held[h] == 0 {
+	sh.held[h] += n
+	if sh.held[h] == 0 {
 		delete(sh.held, h)
 	}
 }
@@ -57,9 +58,12 @@ func (sh *debtShard) victim(fresh *debt) *debt {
 	own := fresh.account().holder()
 	heaviest, most := own, sh.held[own]+1
 	for h, n := range sh.held {
-		// The comparison of the keys makes the result independent of the map's order.
-		if n > most || n == most && heaviest != own && cmp.Or(cmp.Compare(h.tenant, heaviest.tenant), cmp.Compare(h.class, heaviest.class)) < 0 {
-			heaviest, most = h, n
+		// In a tie, fresh's own holder pays. Between others, the keys decide, so that the map's order does not.
+		order := cmp.Or(cmp.Compare(h.tenant, heaviest.tenant), cmp.Compare(h.class, heaviest.class))
+		winsTie := n == most && heaviest != own && order < 0
+		if n > most || winsTie {
+			heaviest = h
+			most = n
 		}
 	}
 	var counts [256]int32
@@ -70,7 +74,8 @@ func (sh *debtShard) victim(fresh *debt) *debt {
 			return
 		}
 		class := rule.Class(&d.Bucket)
-		if counts[class]++; counts[class] > counts[largest] {
+		counts[class]++
+		if counts[class] > counts[largest] {
 			largest = class
 		}
 		if smallest[class] == nil || d.Units < smallest[class].Units {
@@ -99,7 +104,8 @@ func (ds *Debts) add(sh *debtShard, n wire.DebtNote, origin uint64) *debt {
 		ds.remove(sh, victim)
 	}
 	if last := len(sh.free) - 1; last >= 0 {
-		d.slot, sh.free = sh.free[last], sh.free[:last]
+		d.slot = sh.free[last]
+		sh.free = sh.free[:last]
 	} else {
 		d.slot = len(sh.slots)
 	}
