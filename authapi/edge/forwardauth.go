@@ -81,7 +81,7 @@ func readForwarded(in dialect, check *fasthttp.Request) (d forwardedRequest) {
 	case dialectNginx:
 		d.names = nginxNames
 		d.method = d.one(h, d.names.Method)
-		d.Path = d.one(h, "X-Original-Url")
+		d.Path = d.one(h, originalURL)
 		d.Given = d.Given || len(d.method) > 0 || len(d.Path) > 0
 		if i := bytes.Index(d.Path, []byte("://")); i > 0 && d.Path[0] != '/' {
 			d.Scheme, d.Host = d.Path[:i], d.Path[i+3:]

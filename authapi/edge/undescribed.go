@@ -1,6 +1,9 @@
 package edge
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/policy/route"
@@ -28,31 +31,58 @@ var proxyCures = [...]string{
 		"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at " + verifyPath,
 }
 
-// pathHeaders are the headers in which proxies name a path. No dialect reads the last one, but nginx's manual suggests it.
-var pathHeaders = [...]string{"X-Forwarded-Uri", "X-Original-Url", "X-Original-Uri"}
+// originalURL is the header in which nginx's dialect names a path.
+const originalURL = "X-Original-Url"
 
-// namesPath reports whether one of pathHeaders has a value.
+// hasValue reports whether some line of a header is not empty.
+func hasValue(h *fasthttp.RequestHeader, name string) bool {
+	return slices.ContainsFunc(h.PeekAll(name), func(line []byte) bool { return len(line) > 0 })
+}
+
+// namesItself reports whether X-Original-URL is exactly the target of the check. Azure's Application Gateway and IIS add this header to
+// every request.
+func namesItself(h *fasthttp.RequestHeader) bool {
+	lines := h.PeekAll(originalURL)
+	return len(lines) == 1 && bytes.Equal(lines[0], h.RequestURI())
+}
+
+// namesPath reports whether a check names the path of another request. No dialect reads X-Original-URI, but nginx's manual suggests it.
+//
+// The client of a misconfigured proxy can ask for the check's own URL, so that the proxy's header names the check. Therefore only the form
+// that balancers write is ignored, and only if no header names a method: a client cannot remove what its proxy adds.
 func namesPath(h *fasthttp.RequestHeader) bool {
-	for _, name := range pathHeaders {
-		for _, line := range h.PeekAll(name) {
-			if len(line) > 0 {
-				return true
-			}
-		}
+	switch {
+	case hasValue(h, forwardedNames.Path), hasValue(h, "X-Original-Uri"):
+		return true
+	case namesItself(h):
+		return hasValue(h, forwardedNames.Method) || hasValue(h, nginxNames.Method)
 	}
-	return false
+	return hasValue(h, originalURL)
+}
+
+// needsRoute reports whether a request may pass only by the rule of a route.
+func (e *Edge) needsRoute(c *Call) bool {
+	return !e.cfg.HTTP.RoutesDefaultAllow && len(c.Settings.Routes()) > 0
 }
 
 // lacksPath reports whether a check has to match a route, and d has no path for that.
 func (e *Edge) lacksPath(c *Call, d *forwardedRequest) bool {
-	if len(d.Path) > 0 || d.twice != "" || c.route.verify == dialectDescribed {
+	if d.twice != "" || c.route.verify == dialectDescribed || !e.needsRoute(c) {
 		return false
 	}
-	if e.cfg.HTTP.RoutesDefaultAllow || len(c.Settings.Routes()) == 0 {
-		return false
+	h := &c.HTTP.Request.Header
+	if len(d.Path) > 0 {
+		// A balancer before the node may have replaced the proxy's header. One route's rules would then apply to all paths.
+		return c.route.verify == dialectNginx && namesItself(h)
 	}
 	// Programs call the plain endpoint without a description, to check only a credential.
-	return c.route.verify != dialectForwarded || d.Given || namesPath(&c.HTTP.Request.Header)
+	return c.route.verify != dialectForwarded || d.Given || namesPath(h)
+}
+
+// mayHidePath reports whether a check has no description, but an X-Original-URL that namesPath ignores. A proxy may have written
+// that header, so the check must not admit a request without a credential.
+func (e *Edge) mayHidePath(c *Call, d *forwardedRequest) bool {
+	return !d.Given && e.needsRoute(c) && namesItself(&c.HTTP.Request.Header)
 }
 
 // refusePathless returns the refusal of a check that lacks a path, and tells the operators.

@@ -13,6 +13,7 @@ import (
 func TestVerify_UnusedDescription(t *testing.T) {
 	t.Parallel()
 	const open = "/api/v1/events" // anybody may read it
+	const verify = "/api/v1/auth/verify"
 	for name, tt := range map[string]struct {
 		trusted  bool
 		endpoint string
@@ -31,7 +32,18 @@ func TestVerify_UnusedDescription(t *testing.T) {
 		"after an empty line":      {true, "", []string{"X-Original-URL", "", "X-Original-URL", open}, "send X-Forwarded-Uri"},
 		"other dialect at /nginx":  {true, "/nginx", []string{"X-Forwarded-Uri", open}, "send X-Original-URL"},
 		"nothing at /nginx":        {true, "/nginx", nil, "send X-Original-URL"},
-		"only a method":            {true, "", []string{"X-Forwarded-Method", "GET"}, "send X-Forwarded-Uri"},
+		"replaced by a balancer":   {true, "/nginx", []string{"X-Original-Method", "GET", "X-Original-URL", verify + "/nginx"}, "straight to a node"},
+		// The client of a misconfigured proxy asks for the check's own URL.
+		"itself, untrusted":                {false, "", []string{"X-Forwarded-Uri", verify}, "to trusted_proxies"},
+		"itself, nginx's manual":           {true, "", []string{"X-Original-URI", verify}, "send X-Forwarded-Uri"},
+		"itself, with a host":              {true, "", []string{"X-Original-URL", "http://a" + verify}, "send X-Forwarded-Uri"},
+		"itself, with a method":            {true, "", []string{"X-Original-URL", verify, "X-Original-Method", "GET"}, "send X-Forwarded-Uri"},
+		"itself, with an untrusted method": {false, "", []string{"X-Original-URL", verify, "X-Forwarded-Method", "GET"}, "to trusted_proxies"},
+		"itself, with another query":       {true, "", []string{"X-Original-URL", verify + "?page=admin"}, "send X-Forwarded-Uri"},
+		"itself, and further":              {true, "", []string{"X-Original-URL", verify + "/../../../../admin"}, "send X-Forwarded-Uri"},
+		"itself, and a second line":        {true, "", []string{"X-Original-URL", verify, "X-Original-URL", open}, "send X-Forwarded-Uri"},
+		"itself, and another header":       {true, "", []string{"X-Original-URL", verify, "X-Original-URI", open}, "send X-Forwarded-Uri"},
+		"only a method":                    {true, "", []string{"X-Forwarded-Method", "GET"}, "send X-Forwarded-Uri"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -44,7 +56,7 @@ func TestVerify_UnusedDescription(t *testing.T) {
 				}
 			})
 			check := func(more ...string) {
-				a, err := e.Raw(rawRequest("GET", "/api/v1/auth/verify"+tt.endpoint, append(more, tt.headers...)...))
+				a, err := e.Raw(rawRequest("GET", verify+tt.endpoint, append(more, tt.headers...)...))
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -88,6 +100,27 @@ func TestVerify_UnusedDescriptionPassesIfNoRouteIsNeeded(t *testing.T) {
 		e := apitest.Start(t, change)
 		for _, path := range []string{"", "/nginx", "/envoy/nowhere"} {
 			e.Want(e.Do("GET", "/api/v1/auth/verify"+path, "", "X-Forwarded-Uri", "/nowhere", "X-Original-URL", "/nowhere"), 200, "")
+		}
+	}
+}
+
+// Azure's Application Gateway adds X-Original-URL to every request.
+func TestVerify_HeaderThatNamesTheCheck(t *testing.T) {
+	t.Parallel()
+	for _, trusted := range []bool{false, true} {
+		e := apitest.Start(t, func(c *authapi.Config) {
+			apitest.AddRoutes(c)
+			if trusted {
+				apitest.TrustLoopback(c)
+			}
+		})
+		key := e.PutKey(nil, "events:read")
+		for _, target := range []string{"/api/v1/auth/verify", "/api/v1/auth/verify?anonymous=deny", "/api/v1/auth/verify?scope=events%3Aread"} {
+			e.Want(e.Do("GET", target, "", "X-Original-URL", target, "X-API-Key", key), 200, "")
+			e.Want(e.Do("GET", target, "", "X-Original-URL", target), 401, "authentication_required")
+		}
+		if got := e.Server.ProxyMistakes(); got != nil {
+			t.Errorf("the mistakes are %q, want none", got)
 		}
 	}
 }

@@ -66,6 +66,7 @@ func (e *Edge) verify(c *Call) error {
 		}
 	}
 	refuseAnonymous := args != nil && (string(args.Peek("anonymous")) == "deny" || args.Has("scope"))
+	refuseAnonymous = refuseAnonymous || e.mayHidePath(c, &d)
 	c.open = c.open && !refuseAnonymous
 	if err := e.auth.authenticate(c, cost, func() error { return c.permitDescribed(d.Host, args, refuseAnonymous) }); err != nil {
 		return err
