@@ -21,15 +21,23 @@ func (e *Edge) Claims(key []byte) bool {
 	return e.identity.Has(key)
 }
 
-// setIdentity sets all identity headers, even empty ones. Proxies differ in what they do with a client's copy of a header that
-// the check did not send.
+// RealIPHeader tells an application the client's address, as limits and the audit log have it. No setting can give this name to
+// another header.
+const RealIPHeader = "X-Real-Ip"
+
+var headerRealIP = []byte(RealIPHeader)
+
+// setIdentity sets the client's address and all identity headers, even empty ones. Proxies differ in what they do with a client's
+// copy of a header that the check did not send.
 func (c *Call) setIdentity(h web.HeaderSetter) {
 	p, names := c.Principal, &c.edge.identity
 	user, organization := p.UserID, p.OrganizationID
 	if p.Foreign != nil {
 		user, organization = p.Foreign.Subject, cmp.Or(organization, p.Foreign.Organization)
 	}
-	b := append(c.scratch[:0], p.Method...)
+	b := c.Client.Addr.AppendTo(c.scratch[:0])
+	h.SetCanonical(headerRealIP, b)
+	b = append(b[:0], p.Method...)
 	h.SetCanonical(names.Method, b)
 	b = append(b[:0], user...)
 	h.SetCanonical(names.User, b)

@@ -125,7 +125,7 @@ func TestIdentityHeaderProblem(t *testing.T) {
 		}
 	}
 	for _, name := range []string{"", "X-", "Remote-", "Authorization", "Host", "User", "X_User", "X-User:", "X-Us er", "X-Usér", "X-Forwarded-For", "x-request-ID", "X-API-Key",
-		"X-RateLimit-Limit", "X-Original-URL", "Remote-Addr", "X-" + strings.Repeat("a", 63)} {
+		"X-RateLimit-Limit", "X-Original-URL", "X-Real-IP", "Remote-Addr", "X-" + strings.Repeat("a", 63)} {
 		if authapi.IdentityHeaderProblem(name) == "" {
 			t.Errorf("%q may be a name", name)
 		}

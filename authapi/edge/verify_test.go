@@ -45,6 +45,25 @@ func TestVerify_IdentityHeaders(t *testing.T) {
 	}
 }
 
+func TestVerify_RealIP(t *testing.T) {
+	t.Parallel()
+	direct, behind := apitest.Start(t, nil), apitest.Start(t, apitest.TrustLoopback)
+	for _, tt := range []struct {
+		node               *apitest.API
+		forwardedFor, want string
+	}{
+		{direct, "192.0.2.1", "127.0.0.1"},
+		{behind, "192.0.2.66, 192.0.2.1, 127.0.0.1", "192.0.2.1"},
+		{behind, "[2001:db8::7]:443", "2001:db8::7"},
+		{behind, "unknown", "127.0.0.1"},
+	} {
+		a := tt.node.Do("GET", "/api/v1/auth/verify", "", "X-Forwarded-For", tt.forwardedFor, "X-Real-IP", "192.0.2.66")
+		if got := a.Header.Values("X-Real-IP"); len(got) != 1 || got[0] != tt.want {
+			t.Errorf("with X-Forwarded-For %q, X-Real-IP is %q, want %s", tt.forwardedFor, got, tt.want)
+		}
+	}
+}
+
 func TestVerify_Described(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) { apitest.TrustLoopback(c); apitest.AddRoutes(c) })

@@ -54,7 +54,7 @@ func TestGateway_Request(t *testing.T) {
 	for name, want := range map[string]string{
 		"X-Auth-Method": "api_key", "X-Auth-User": "", "X-Auth-Organization": "org_1", "X-Auth-Scopes": "events:write",
 		"X-Forwarded-For": "127.0.0.1", "X-Forwarded-Proto": "http", "X-Forwarded-Host": e.Addr, "X-Request-Id": a.Header.Get("X-Request-Id"),
-		"Cookie": "c=1; d=2", "Content-Type": "text/x",
+		"X-Real-Ip": "127.0.0.1", "Cookie": "c=1; d=2", "Content-Type": "text/x",
 	} {
 		if got := r.Header.Values(name); len(got) != 1 || got[0] != want {
 			t.Errorf("upstream's %s = %q, want %q", name, got, want)
@@ -63,7 +63,7 @@ func TestGateway_Request(t *testing.T) {
 	if got := r.Header.Values("X-Kept"); len(got) != 2 {
 		t.Errorf("X-Kept = %q", got)
 	}
-	for _, name := range []string{"X-Api-Key", "Authorization", "X_auth_method", "X_Auth_Method", "Remote-User", "X-Forwarded-Prefix", "Forwarded", "X-Real-Ip",
+	for _, name := range []string{"X-Api-Key", "Authorization", "X_auth_method", "X_Auth_Method", "Remote-User", "X-Forwarded-Prefix", "Forwarded",
 		"X-Secret", "Te", "Proxy-Authorization", "Keep-Alive", "User-Agent-X"} {
 		if got := r.Header.Values(name); len(got) > 0 {
 			t.Errorf("upstream saw %s = %q", name, got)

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"sluice/authapi"
+	"sluice/authapi/edge"
 )
 
 // authorization is envoy.service.auth.v3.Authorization.
@@ -40,7 +41,8 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 	answer := a.server.api.CheckDescribed(d)
 	switch {
 	case answer.Status == http.StatusOK:
-		resp := allowed(answer, a.server.api.IdentityHeaderNames(), a.withheld(&answer, req.GetAttributes().GetRequest().GetHttp()))
+		names := append(a.server.api.IdentityHeaderNames(), edge.RealIPHeader)
+		resp := allowed(answer, names, a.withheld(&answer, req.GetAttributes().GetRequest().GetHttp()))
 		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", authapi.WithoutCredential)
 		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", a.server.api.WithoutCookies)
 		resp.GetOkResponse().QueryParametersToRemove = answer.WithheldParameters()

@@ -217,6 +217,10 @@ func TestCheck_ReservedHeadersAreRemoved(t *testing.T) {
 				}
 			}
 			got := apply(sent, s.authorize(asked{method: "GET", host: "x.example", path: path, headers: sent, raw: raw}).GetOkResponse())
+			if address := got["x-real-ip"]; address != "192.0.2.1" {
+				t.Errorf("%s, raw headers %v: x-real-ip is %q, want the address of Envoy's peer", path, raw, address)
+			}
+			delete(got, "x-real-ip")
 			for name := range sent {
 				if _, has := got[name]; has != slices.Contains(kept, name) {
 					t.Errorf("%s, raw headers %v: the application gets %s: %v", path, raw, name, has)

@@ -17,6 +17,7 @@ const checkBody = `{"allowed":true,"limit":1000000,"remaining":999999,"reset_at"
 // headers are those of an admitted forward-auth check, with values of the usual length.
 var headers = [][2]string{
 	{"Cache-Control", "no-store"},
+	{"X-Real-Ip", "127.0.0.1"},
 	{"X-Auth-Method", "api_key"},
 	{"X-Auth-User", ""},
 	{"X-Auth-Organization", "org_01m8a2mscxd7wxswqskrn2ct45"},
