@@ -97,6 +97,7 @@ static_resources:
                           allowed_upstream_headers:
                             patterns:
                               - { prefix: x-auth-, ignore_case: true }
+                              - { exact: x-real-ip, ignore_case: true }
                           allowed_client_headers_on_success:
                             patterns:
                               - { prefix: x-ratelimit-, ignore_case: true }

@@ -103,6 +103,10 @@ core.register_action("sluice", { "http-req" }, function(txn)
     for _, name in ipairs(identity) do
       txn.http:req_set_header(name, all(answer.headers, name)[1] or "")
     end
+    local address = all(answer.headers, "x-real-ip")[1] -- nodes of 0.7.0 send none
+    if address then
+      txn.http:req_set_header("x-real-ip", address)
+    end
     if client["sec-websocket-protocol"] then
       hide_credential(txn.http, all(client, "sec-websocket-protocol"))
     end

@@ -99,7 +99,7 @@ func TestIssuers_ProxiesReplaceTheHeadersOfThePage(t *testing.T) {
 	t.Parallel()
 	// Each pattern finds what a file replaces or removes: names, or regular expressions for them.
 	for file, pattern := range map[string]string{
-		"nginx.conf":          `proxy_set_header (\S+) +\$sluice_`,
+		"nginx-location.conf": `proxy_set_header (\S+) +\$sluice_`,
 		"traefik/dynamic.yml": `authResponseHeadersRegex: "(.+)"`,
 		"envoy.yaml":          `remove_on_match: .* regex: "(.+)"`,
 	} {

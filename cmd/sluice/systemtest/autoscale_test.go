@@ -78,6 +78,7 @@ func startGroup(t *testing.T, variables ...string) *scalingGroup {
 	}
 	for _, dir := range []string{"", "forward-auth"} {
 		c := proxyConfig{example: filepath.Join(dir, "nginx.conf"), replace: []string{"127.0.0.1:9000", app.Listener.Addr().String()}}
+		c.beside = []string{"forward-auth/nginx-location.conf"}
 		g.proxies = append(g.proxies, runProxy(t, c, func(dir, config string) *exec.Cmd {
 			shipped, cmd := string(read(t, config)), nginxCommand(nginx)(dir, config)
 			g.listServers(config, shipped, g.inService())

@@ -41,6 +41,7 @@ func behindTLS(hop bool) []string {
 func startAuthNginx(t *testing.T, p *protected, hop bool) string {
 	t.Helper()
 	c := p.authConfig("nginx.conf")
+	c.beside = []string{filepath.Join("forward-auth", "nginx-location.conf")}
 	c.replace = append(c.replace, behindTLS(hop)...)
 	return p.started(t, "nginx", runProxy(t, c, nginxCommand(needProgram(t, "nginx"))))
 }
@@ -77,11 +78,15 @@ func startAuthCaddy(t *testing.T, p *protected, hop bool) string {
 	if hop {
 		c.replace = append(c.replace, "# trusted_proxies 10.0.0.5", "trusted_proxies "+proxyAddress)
 	}
-	return p.started(t, "Caddy", runProxy(t, c, func(dir, config string) *exec.Cmd {
+	return p.started(t, "Caddy", runProxy(t, c, caddyCommand(program)))
+}
+
+func caddyCommand(program string) func(dir, config string) *exec.Cmd {
+	return func(dir, config string) *exec.Cmd {
 		cmd := exec.Command(program, "run", "--adapter", "caddyfile", "--config", config)
 		cmd.Env = append(cleanEnvironment(), "HOME="+dir, "XDG_DATA_HOME="+dir, "XDG_CONFIG_HOME="+dir)
 		return cmd
-	}))
+	}
 }
 
 func startAuthTraefik(t *testing.T, p *protected, hop bool) string {

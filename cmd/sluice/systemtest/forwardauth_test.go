@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httputil"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -34,6 +35,7 @@ var protectedRoutes = []string{
 	  { name = "tight", path = "/tight", rules = [{ methods = ["*"], anonymous = true }] },
 	  { name = "corpus", path = "/api/v1/auth", rules = [{ methods = ["*"], anonymous = true }] },
 	  { name = "app", path = "/app", cookies = true, rules = [{ methods = ["GET"], scopes = ["triggers:read"] }, { methods = ["*"], scopes = ["triggers:write"] }] },
+	  { name = "keyed", path = "/keyed", credentials = ["x-api-key"], rules = [{ methods = ["*"] }] },
 	  { name = "private", host = "private.example", path = "/", rules = [{ methods = ["*"], scopes = ["events:read"] }] },
 	]`,
 	`SLUICE_LIMITS__POLICIES=[{ name = "tight", by = ["address"], routes = ["tight"], limit = 3, window = "24h", algorithm = "token_bucket", burst = 3 }]`,
@@ -46,7 +48,18 @@ const proxyAddress = "127.0.0.1"
 
 func startProtected(t *testing.T) *protected {
 	t.Helper()
-	p := &protected{cluster: startCluster(t, options{variables: protectedRoutes}), app: startApp(t)}
+	return protect(t, startCluster(t, options{variables: protectedRoutes}))
+}
+
+// startProtectedNode is startProtected with a single node.
+func startProtectedNode(t *testing.T) *protected {
+	t.Helper()
+	return protect(t, startCluster(t, options{nodes: 1, variables: protectedRoutes}))
+}
+
+func protect(t *testing.T, c *cluster) *protected {
+	t.Helper()
+	p := &protected{cluster: c, app: startApp(t)}
 	base := p.cluster.urls[0]
 	p.owner = register(t, base)
 	p.reader = p.owner.newKey(t, base, 0, "triggers:read")
@@ -59,7 +72,7 @@ func startProtected(t *testing.T) *protected {
 // limitedKey may be used that often in a day.
 func (p *protected) limitedKey(t *testing.T, limit int) apiKey {
 	t.Helper()
-	res := must(t, p.cluster.urls[1], request{method: "POST", path: "/api/v1/api-keys", token: p.owner.token, address: p.owner.address, body: map[string]any{
+	res := must(t, p.cluster.urls[1%len(p.cluster.urls)], request{method: "POST", path: "/api/v1/api-keys", token: p.owner.token, address: p.owner.address, body: map[string]any{
 		"name": unique("key"), "organization_id": p.owner.organization, "scopes": []string{"triggers:*"},
 		"environment": "test", "rate_limit": map[string]any{"limit": limit, "window_seconds": 86400},
 	}}, http.StatusCreated)
@@ -99,6 +112,7 @@ func TestForwardAuth_Long(t *testing.T) {
 			t.Run("cookies", f.cookies)
 			t.Run("spoofing", f.spoofing)
 			t.Run("behind a balancer", f.behindBalancer)
+			t.Run("an older node", f.olderNode)
 			t.Run("dodges", f.dodges)
 			if kind.program != "" { // a stand-in has another's HTTP
 				t.Run("smuggling", f.smuggling)
@@ -390,6 +404,26 @@ func mapWith(m map[string]string, key, value string) map[string]string {
 func (f *front) behindBalancer(t *testing.T) {
 	hop := &front{protected: f.protected, kind: f.kind, url: startEdge(t, f.kind.start(t, f.protected, true)), client: f.client}
 	hop.addresses(t)
+}
+
+// olderNode: a node of 0.7.0 sends no X-Real-IP. The application then gets none, and never the client's.
+func (f *front) olderNode(t *testing.T) {
+	node := serve(t, &httputil.ReverseProxy{
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme, r.Out.URL.Host = "http", strings.TrimPrefix(f.cluster.urls[0], "http://")
+			r.Out.Header = r.In.Header
+		},
+		ModifyResponse: func(res *http.Response) error {
+			res.Header.Del("X-Real-Ip")
+			return nil
+		},
+	}).URL
+	p := &protected{cluster: &cluster{urls: []string{node, node, node}}, app: f.app}
+	older := &front{protected: p, url: f.kind.start(t, p, false), client: f.client}
+	_, s := older.want(t, request{method: "GET", path: "/open", header: map[string]string{"X-Real-Ip": "192.0.2.9"}}, 200)
+	if got := s.header.Values("X-Real-Ip"); len(got) > 0 {
+		t.Errorf("the application got X-Real-IP %q, want none", got)
+	}
 }
 
 // spellings are other ways to write paths below /app, and ways out of /open.

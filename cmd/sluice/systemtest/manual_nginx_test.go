@@ -33,10 +33,29 @@ func TestManual_NginxIncludesAreComplete(t *testing.T) {
 	t.Parallel()
 	const prefix = "deploy/forward-auth/nginx"
 	includes := repositoryFile(t, prefix+"-server.conf") + repositoryFile(t, prefix+"-location.conf")
-	directives := regexp.MustCompile(`(?:auth_request_set |add_header |proxy_set_header X-|return \d).*;`)
+	directives := regexp.MustCompile(`(?:auth_request_set |add_header |proxy_set_header X-|set \$sluice_grpc|return \d).*;`)
 	for _, directive := range directives.FindAllString(repositoryFile(t, prefix+".conf"), -1) {
 		if !strings.Contains(includes, directive) {
 			t.Errorf("the include files lack: %s", directive)
+		}
+	}
+}
+
+// TestManual_NginxProtocolsAgree notices a header that is replaced for proxy_pass, but not for another protocol.
+func TestManual_NginxProtocolsAgree(t *testing.T) {
+	t.Parallel()
+	file := regexp.MustCompile(` +`).ReplaceAllString(repositoryFile(t, "deploy/forward-auth/nginx-location.conf"), " ")
+	for _, header := range regexp.MustCompile(`(?m)^proxy_set_header (\S+) (\S+);`).FindAllStringSubmatch(file, -1) {
+		name, value := header[1], header[2]
+		variable := "HTTP_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+		starts := []string{"fastcgi_param " + variable, "uwsgi_param " + variable, "scgi_param " + variable}
+		if name != "Host" {
+			starts = append(starts, "grpc_set_header "+name)
+		}
+		for _, start := range starts {
+			if !strings.Contains(file, "\n"+start+" "+value) {
+				t.Errorf("nginx-location.conf lacks: %s %s", start, value)
+			}
 		}
 	}
 }
@@ -52,14 +71,22 @@ func startSite(t *testing.T, p *protected, site string) string {
 	t.Helper()
 	around := aroundSite(t.TempDir(), site)
 	url := runProxy(t, proxyConfig{text: around, example: "nginx.conf", nodes: p.cluster.urls, replace: []string{"127.0.0.1:9000", p.app.address}}, nginxCommand(needProgram(t, "nginx")))
-	eventually(t, readyWithin, "nginx listens", func() error {
-		conn, err := net.Dial("tcp", strings.TrimPrefix(url, "http://"))
+	waitListening(t, url)
+	return url
+}
+
+// waitListening waits until a program accepts connections at url, and returns its address.
+func waitListening(t *testing.T, url string) string {
+	t.Helper()
+	address := strings.TrimPrefix(url, "http://")
+	eventually(t, readyWithin, "a program listens at "+address, func() error {
+		conn, err := net.Dial("tcp", address)
 		if err == nil {
 			err = conn.Close()
 		}
 		return err
 	})
-	return url
+	return address
 }
 
 // TestManual_NginxSite_Long moves a site behind Sluice with what docs/protect/proxies.md says, and nothing else.

@@ -133,10 +133,14 @@ func startTrials(t *testing.T) *trials {
 func (f *front) addresses(t *testing.T) {
 	one, other := strings.Replace(f.client, "127.0.1.", "127.0.2.", 1), strings.Replace(f.client, "127.0.1.", "127.0.3.", 1)
 	for n, claim := range []map[string]string{
-		{"X-Forwarded-For": "192.0.2.7"}, {"x-forwarded-for": "192.0.2.7, 127.0.0.1, ::1"}, {"Forwarded": `for="192.0.2.8"`}, {"X-Real-Ip": "192.0.2.9"},
+		{"X-Forwarded-For": "192.0.2.7"}, {"x-forwarded-for": "192.0.2.7, 127.0.0.1, ::1"}, {"Forwarded": `for="192.0.2.8"`}, {},
 		{"X-Forwarded-For": "unknown, 192.0.2.10:80, [2001:db8::1]"}, {"X-Forwarded-For": other},
 	} {
-		res, _, _ := f.get(t, one, request{method: "GET", path: "/tight", header: claim})
+		claim["X-Real-Ip"] = "192.0.2.9"
+		res, s, reached := f.get(t, one, request{method: "GET", path: "/tight", header: claim})
+		if got := s.header.Values("X-Real-Ip"); reached && !slices.Equal(got, []string{one}) {
+			t.Errorf("the application got X-Real-IP %q, want %s", got, one)
+		}
 		if want := map[bool]int{true: 200, false: 429}[n < 3]; res.status != want {
 			t.Errorf("request %d of one address: %v, want %d", n+1, res, want)
 		}

@@ -19,7 +19,8 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// These tests leave out and misspell each line of the shipped files in turn, and then send requests without a key.
+// These tests leave out and misspell each line of the shipped files in turn, and then send requests without a key, or with a forged
+// identity.
 
 var allSlips = flag.Bool("all-slips", false, "misspell every word of the shipped files; takes some minutes")
 
@@ -72,11 +73,11 @@ func relayTo(t *testing.T, node string) http.Handler {
 
 func answerOK(http.ResponseWriter, *http.Request) {}
 
-// TestSlips_ProxyFiles_Long wants the comment "vital" on exactly those lines in which a slip lets a request pass.
+// TestSlips_ProxyFiles_Long wants the comment "vital" on exactly those lines in which a slip lets a request or a forged header pass.
 func TestSlips_ProxyFiles_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	upstream := httptest.NewServer(http.HandlerFunc(answerOK))
+	upstream := httptest.NewServer(http.HandlerFunc(slipApplication))
 	t.Cleanup(upstream.Close)
 	c := startCluster(t, options{nodes: 1, variables: []string{fmt.Sprintf(slipRoutes, upstream.URL), "SLUICE_LIMITS__ANONYMOUS__LIMIT=1000000"}})
 	shipped := func(paths ...string) map[string]string {
@@ -88,6 +89,12 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 	}
 	site := shipped("forward-auth/nginx-server.conf", "forward-auth/nginx-location.conf")
 	site["site.conf"] = regexp.MustCompile(`"[^"]*/forward-auth/`).ReplaceAllString(manualSite(t), `"`)
+	site["site.conf"] = strings.Replace(site["site.conf"], "location / {", "include protocols.conf;\nlocation / {", 1)
+	site["protocols.conf"] = protocolLocations()
+	var protocolPaths []string
+	for protocol := range protocolPorts {
+		protocolPaths = append(protocolPaths, "/open/"+protocol)
+	}
 	site["nginx.conf"] = strings.ReplaceAll(aroundSite(nginxDirectory, "include site.conf;"), "\n", " ") // one line, which stays as it is
 
 	nginx := []string{"nginx", "-p", ".", "-c", "nginx.conf", "-e", "stderr", "-g", "daemon off; master_process off;"}
@@ -98,8 +105,8 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 	}
 	haproxy := []string{"haproxy", "-db", "-f", "haproxy.cfg", "-f", quick}
 	setups := map[string]slipSetup{
-		"nginx":            {command: nginx, files: shipped("forward-auth/nginx.conf")},
-		"nginx site":       {command: nginx, files: site},
+		"nginx":            {command: nginx, files: shipped("forward-auth/nginx.conf", "forward-auth/nginx-location.conf"), untried: "nginx-location.conf"},
+		"nginx site":       {command: nginx, files: site, untried: "protocols.conf", paths: protocolPaths},
 		"nginx balancer":   {command: nginx, files: shipped("nginx.conf")},
 		"HAProxy":          {command: haproxy, files: shipped("forward-auth/haproxy.cfg", "forward-auth/haproxy.lua")},
 		"HAProxy balancer": {command: haproxy, files: shipped("haproxy.cfg")},
@@ -111,16 +118,25 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 			setup.command = append([]string{needProgram(t, setup.command[0])}, setup.command[1:]...)
 			enterOwnNetwork(t)
 			serveAt(t, relayTo(t, c.urls[0]), 8080, 8081, 8082)
-			serveAt(t, http.HandlerFunc(answerOK), 9000)
-			setup.wantSound(t, request{method: "GET", path: "/open?stale"}, keyless())
+			serveAt(t, http.HandlerFunc(slipApplication), 9000)
+			serveProtocols(t)
+			requests := append(keyless(), forgery("/open"))
+			for _, path := range setup.paths {
+				requests = append(requests, forgery(path), request{method: "POST", path: path})
+				setup.wantSound(t, request{method: "GET", path: path}, nil)
+			}
+			setup.wantSound(t, request{method: "GET", path: "/open?stale"}, requests)
 			for _, line := range linesOf(setup.files) {
+				if line.file == setup.untried {
+					continue
+				}
 				vital, opens := vitalMark.MatchString(line.text), false
 				patience := shortPatience
 				if vital {
 					patience = fullPatience
 				}
 				for _, slip := range line.slips(*allSlips || vital) {
-					passed := setup.with(line, slip).passed(t, patience, keyless())
+					passed := setup.with(line, slip).passed(t, patience, requests)
 					if len(passed) > 0 && !vital {
 						t.Errorf("%v is not marked as vital, but as %q it admits %q", line, strings.TrimSpace(slip), passed)
 					}

@@ -60,7 +60,9 @@ func enterOwnNetwork(t *testing.T) {
 // serveAt listens in the caller's network. The handler runs on other threads, so it dials in the machine's network.
 func serveAt(t *testing.T, handler http.Handler, ports ...int) {
 	t.Helper()
-	server := &http.Server{Handler: handler}
+	server := &http.Server{Handler: handler, Protocols: new(http.Protocols)}
+	server.Protocols.SetHTTP1(true)
+	server.Protocols.SetUnencryptedHTTP2(true) // for grpc_pass
 	t.Cleanup(func() { server.Close() })
 	for _, port := range ports {
 		listener, err := net.Listen("tcp", loopbackAt(port))
@@ -76,8 +78,10 @@ type slipSetup struct {
 	command   []string
 	variables []string
 	files     map[string]string
-	readyAt   string // a path that answers 200 once the program is ready; "" if it is ready when it listens
-	slip      string // what was changed
+	untried   string   // a file that gets no slips
+	paths     []string // below /open, which the proxy passes on in further protocols
+	readyAt   string   // a path that answers 200 once the program is ready; "" if it is ready when it listens
+	slip      string   // what was changed
 }
 
 // with returns the setup with one line replaced.

@@ -44,9 +44,9 @@ http:
           - X-Http-Method # vital
           - X-Method-Override # vital
         # Traefik removes the client's headers that match, and then copies those of the check's answer: X-Auth-Method, X-Auth-User,
-        # X-Auth-Environment and the others. Applications may take X_Auth_User or X.Auth.User for X-Auth-User, so the second
-        # half removes every name that has more than letters, digits and hyphens.
-        authResponseHeadersRegex: "^X-Auth-|[^A-Za-z0-9-]"
+        # X-Auth-Environment, X-Real-Ip and the others. Applications may take X_Auth_User or X.Auth.User for X-Auth-User, so the last
+        # part removes every name that has more than letters, digits and hyphens.
+        authResponseHeadersRegex: "^X-Auth-|^X-Real-Ip$|[^A-Za-z0-9-]"
         maxResponseBodySize: 65536
     # The application needs no credential. Behind forwardAuth, which does.
     no-credentials:
