@@ -132,6 +132,7 @@ func (a *Account) Admits(tenant rule.Tenant, remote bool) bool {
 // Overdrawn reports whether the tenant may not even use the buckets that it has. A sliding window takes more slots of the records
 // file as its counts grow. A tenant is overdrawn if its slots outweigh its buckets, and it holds twice its bound.
 func (a *Account) Overdrawn(tenant rule.Tenant) bool {
+	// The hint spares most requests the lock. The empty update judges the tenant again, because room may have been freed.
 	return a.overdrawn[tenant%hints].Load() != 0 && tenant != 0 && a.update(tenant, 0, 0).overdrawn
 }
 
@@ -156,7 +157,8 @@ func (a *Account) Buckets(tenant rule.Tenant) int { return int(a.of(tenant).buck
 // Crowding returns up to n tenants that have filled seven eighths of their room, starting with the one that holds most.
 func (a *Account) Crowding(n int) []rule.Tenant {
 	allowed := a.allowed()
-	if allowed -= allowed / 8; a.tenants.Load() < allowed {
+	allowed -= allowed / 8
+	if a.tenants.Load() < allowed {
 		return nil
 	}
 	var found []rule.Tenant
@@ -166,11 +168,14 @@ func (a *Account) Crowding(n int) []rule.Tenant {
 		s.mu.Lock()
 		for tenant, h := range s.held {
 			if h.weight() >= allowed {
-				found, weights[tenant] = append(found, tenant), h.weight()
+				found = append(found, tenant)
+				weights[tenant] = h.weight()
 			}
 		}
 		s.mu.Unlock()
 	}
-	slices.SortFunc(found, func(x, y rule.Tenant) int { return cmp.Or(cmp.Compare(weights[y], weights[x]), cmp.Compare(x, y)) })
+	slices.SortFunc(found, func(x, y rule.Tenant) int {
+		return cmp.Or(cmp.Compare(weights[y], weights[x]), cmp.Compare(x, y))
+	})
 	return found[:min(n, len(found))]
 }

@@ -62,10 +62,12 @@ func NewGenerations(resets []rule.Reset, before *generations) *generations {
 		id := GenerationID(r.Bucket, r.Generation)
 		g.numbers[id] = r.Generation
 		g.Names[r.Bucket] = generation{
-			ID: id, Number: r.Generation, Until: r.UntilMillis, ended: max(r.UntilMillis, r.EarlierMillis), Earlier: r.EarlierMillis,
+			ID: id, Number: r.Generation,
+			Until: r.UntilMillis, Earlier: r.EarlierMillis, ended: max(r.UntilMillis, r.EarlierMillis),
 		}
 		if r.UntilMillis != 0 {
-			g.OtherIDs[r.Bucket], g.OtherIDs[id] = id, r.Bucket
+			g.OtherIDs[r.Bucket] = id
+			g.OtherIDs[id] = r.Bucket
 		}
 	}
 	return g

@@ -109,8 +109,16 @@ func (l *HandoffList) Covers(g rule.Grid, n int64) bool {
 	if l.OfPledges() && !g.Span.Pledged() {
 		return false
 	}
-	return g.Length() >= rule.RecordedMillis && g.Aligned(n) > l.LostThrough && g.End(n)+g.Length()+l.Slack > l.Ended &&
-		(g.End(n)+g.Length() > l.Until || l.Entries.Load() != nil)
+	// Wherever the list may lack an entry, the heir would take the leaver's spending for 0 and spend it again.
+	if g.Length() < rule.RecordedMillis || g.Aligned(n) <= l.LostThrough {
+		return false // the leaver lists no such window, or had lost its counters
+	}
+	expires := g.End(n) + g.Length()
+	if expires+l.Slack <= l.Ended {
+		return false // the leaver may have dropped its counters
+	}
+	// Once the entries are freed, the list covers only the subwindows that are too late to have had one.
+	return expires > l.Until || l.Entries.Load() != nil
 }
 
 // Dropped reports whether the removed node had recorded subwindow n of the grid g, but may have dropped its counters since. That
@@ -165,7 +173,8 @@ func (v *View) applyLeaves(leaves []rule.Leave, peers *PeerTable, self string, l
 	index := map[string]int{} // maps a leaver's ID to its index in v.InheritedLeaves
 	var highWater int64
 	for _, f := range leaves {
-		if highWater = max(highWater, f.MarkMillis); f.Heir == self {
+		highWater = max(highWater, f.MarkMillis)
+		if f.Heir == self {
 			// This node is the heir, so its counts may include the removed node's spending. That node may itself have inherited
 			// from any node that was removed earlier. None of them spent after its own high-water mark, so the latest of these
 			// marks bounds the windows with inherited spending.
@@ -230,7 +239,8 @@ func (r *Version) applyLeaves(v *View, leaves []rule.Leave, peers *PeerTable, se
 		pos := slices.Index(r.Peers, p)
 		if pos < 0 {
 			pos = len(r.Peers)
-			r.Peers, r.Hashes = append(r.Peers, p), append(r.Hashes, peers.At(p).Hash)
+			r.Peers = append(r.Peers, p)
+			r.Hashes = append(r.Hashes, peers.At(p).Hash)
 			holds = append(holds, nil)
 			if heir == self {
 				r.Self = pos

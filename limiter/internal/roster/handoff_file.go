@@ -110,7 +110,8 @@ func (o *ListWriter) Entries(list []HandoffEntry) {
 			}
 		}
 		o.Bytes(b)
-		o.buf, list = b, list[n:]
+		o.buf = b
+		list = list[n:]
 	}
 }
 
@@ -122,7 +123,8 @@ func (o *ListWriter) End() { o.Bytes([]byte{0, 0, 0, 0}) }
 func ReadHandoff(r io.Reader, maxEntries int) (*Handoff, [32]byte, error) {
 	in := listReader{r: bufio.NewReaderSize(r, 64<<10), digest: sha256.New()}
 	var digest [32]byte
-	if string(in.bytes(8)) != HandoffMagic {
+	magic := in.bytes(len(HandoffMagic))
+	if string(magic) != HandoffMagic {
 		return nil, digest, in.fail("not a list")
 	}
 	h := &Handoff{}
@@ -132,10 +134,13 @@ func ReadHandoff(r io.Reader, maxEntries int) (*Handoff, [32]byte, error) {
 	}
 	for range count {
 		l, entries := &HandoffList{}, []HandoffEntry(nil)
-		l.Leaver = string(in.bytes(int(in.bytes(1)[0])))
-		l.LostThrough, l.Ended, l.Slack = in.int64(), in.int64(), in.int64()
-		if l.Leaver == "" || h.of(l.Leaver) != nil || l.Slack < 0 || l.Slack > rule.MaxWireUnit ||
-			!inRange(l.LostThrough) || !inRange(l.Ended) {
+		nameLen := int(in.bytes(1)[0])
+		l.Leaver = string(in.bytes(nameLen))
+		l.LostThrough = in.int64()
+		l.Ended = in.int64()
+		l.Slack = in.int64()
+		validTimes := inRange(l.LostThrough) && inRange(l.Ended) && l.Slack >= 0 && l.Slack <= rule.MaxWireUnit
+		if l.Leaver == "" || h.of(l.Leaver) != nil || !validTimes {
 			return nil, digest, in.fail("head of a list")
 		}
 		for {
@@ -143,7 +148,8 @@ func ReadHandoff(r io.Reader, maxEntries int) (*Handoff, [32]byte, error) {
 			if n == 0 {
 				break
 			}
-			if maxEntries -= n; n > blockEntries || maxEntries < 0 {
+			maxEntries -= n
+			if n > blockEntries || maxEntries < 0 {
 				return nil, digest, in.fail("number of entries")
 			}
 			for range n {
@@ -165,9 +171,11 @@ func ReadHandoff(r io.Reader, maxEntries int) (*Handoff, [32]byte, error) {
 	if in.err != nil {
 		return nil, digest, in.fail("cut short")
 	}
-	if _, err := in.r.ReadByte(); err == nil {
+	_, err := in.r.ReadByte()
+	if err == nil {
 		return nil, digest, in.fail("trailing bytes")
-	} else if !errors.Is(err, io.EOF) {
+	}
+	if !errors.Is(err, io.EOF) {
 		return nil, digest, err
 	}
 	in.digest.Sum(digest[:0])
@@ -214,18 +222,38 @@ func (in *listReader) entry() (e HandoffEntry, ok bool) {
 	b := in.bytes(entryLen)
 	word := func(at int) int64 { return int64(binary.LittleEndian.Uint64(b[at:])) }
 	copy(e.ID[:], b)
-	e.N, e.Used, e.Net, e.Limit = word(16), word(24), word(32), word(40)
+	e.N = word(16)
+	e.Used = word(24)
+	e.Net = word(32)
+	e.Limit = word(40)
 	e.Span = rule.SpanOf(int64(binary.LittleEndian.Uint32(b[48:])))
 	e.Alg = rule.Algorithm(b[52])
-	e.Overflow, e.Lost = b[53]&entryOverflow != 0, b[53]&entryLost != 0
-	e.WholeWindow = e.Alg == rule.SlidingWindow && b[53]&entrySubwindow == 0
-	rl := rule.Rule{Limit: e.Limit, Window: e.Span.Window(), Algorithm: e.Alg}
-	ok = b[53]&^(entryOverflow|entryLost|entrySubwindow) == 0 && b[55] == 0
-	if e.GrantedAfter = b[54]; e.GrantedAfter != 0 {
-		e.Granted = in.int64()
-		ok = ok && e.Alg == rule.SlidingWindow && !e.WholeWindow && !e.Overflow && e.Granted > 0 && e.Granted <= rule.MaxWireUnit
+	flags, padding := b[53], b[55]
+	e.Overflow = flags&entryOverflow != 0
+	e.Lost = flags&entryLost != 0
+	e.WholeWindow = e.Alg == rule.SlidingWindow && flags&entrySubwindow == 0
+	e.GrantedAfter = b[54]
+	if e.GrantedAfter != 0 {
+		e.Granted = in.int64() // this overwrites b
 	}
-	return e, ok && in.err == nil && rule.ValidRule(&rl) &&
-		e.Used >= 0 && e.Used <= rule.MaxWireUnit && e.Net >= -rule.MaxWireUnit && e.Net <= rule.MaxWireUnit &&
-		e.N > -(int64(1)<<60)/e.Span.Length() && e.N < (int64(1)<<60)/e.Span.Length()
+	knownFormat := flags&^(entryOverflow|entryLost|entrySubwindow) == 0 && padding == 0
+	return e, knownFormat && in.err == nil && e.valid()
+}
+
+// valid reports whether e has a valid rule, a grant only where one can exist, and numbers that cannot overflow.
+func (e *HandoffEntry) valid() bool {
+	if e.GrantedAfter != 0 {
+		mayHaveGrant := e.Alg == rule.SlidingWindow && !e.WholeWindow && !e.Overflow
+		if !mayHaveGrant || e.Granted <= 0 || e.Granted > rule.MaxWireUnit {
+			return false
+		}
+	}
+	rl := rule.Rule{Limit: e.Limit, Window: e.Span.Window(), Algorithm: e.Alg}
+	if !rule.ValidRule(&rl) {
+		return false
+	}
+	validUsed := e.Used >= 0 && e.Used <= rule.MaxWireUnit
+	validNet := e.Net >= -rule.MaxWireUnit && e.Net <= rule.MaxWireUnit
+	maxN := (int64(1) << 60) / e.Span.Length()
+	return validUsed && validNet && e.N > -maxN && e.N < maxN
 }

@@ -19,12 +19,16 @@ func (v *View) applyLosses(peers *PeerTable, self string) {
 			witness = leave.Loss
 		}
 		leave.LoansEnded = witness != nil && slices.ContainsFunc(v.State.Leaves, func(l rule.Leave) bool {
-			return l.Leaver == id && slices.ContainsFunc(witness.Marks, func(m rule.Mark) bool { return m.Restored && m.Index > l.Index })
+			restoredSince := func(m rule.Mark) bool { return m.Restored && m.Index > l.Index }
+			return l.Leaver == id && slices.ContainsFunc(witness.Marks, restoredSince)
 		})
 		// If the leaver's clock was once ahead, it may have reported that mark itself. The mark's index is then before the leave.
-		leave.LoansEnded = leave.LoansEnded || leave.Next >= 0 && leave.Loss.Waives(leave.Mark(), 0)
+		if leave.Next >= 0 && leave.Loss.Waives(leave.Mark(), 0) {
+			leave.LoansEnded = true
+		}
 		v.InheritedUntil = max(v.InheritedUntil, leave.LatestWindow+1)
 	}
+	// An inherited share matters in all windows that begin under a roster that lists the leaver.
 	for i := range v.Rosters {
 		for _, slot := range v.Rosters[i].InheritedSlots {
 			if slot.Slot >= 0 && i+1 == len(v.Rosters) {
@@ -36,7 +40,8 @@ func (v *View) applyLosses(peers *PeerTable, self string) {
 	}
 	for i := range v.State.Losses {
 		loss := &v.State.Losses[i]
-		v.recordedLost, v.shortLost = max(v.recordedLost, loss.RecordedMillis, loss.MinuteMillis), max(v.shortLost, loss.ShortMillis)
+		v.recordedLost = max(v.recordedLost, loss.RecordedMillis, loss.MinuteMillis)
+		v.shortLost = max(v.shortLost, loss.ShortMillis)
 		for _, m := range loss.Marks {
 			if m.Restored {
 				v.RestoredMarks++
@@ -76,7 +81,8 @@ func (v *View) Lost(r *Version, pos int, id *rule.BucketID, g rule.Grid, n, limi
 	}
 	for _, slot := range slots {
 		if last := v.State.LastLost(r.IDs[slot], g, v.Generation(id)); last >= g.First(n) {
-			units, wait = units+r.Share(rule.LowHash(id), slot, limit), max(wait, last+1-g.First(n))
+			units += r.Share(rule.LowHash(id), slot, limit)
+			wait = max(wait, last+1-g.First(n))
 		}
 	}
 	return units, wait
@@ -98,7 +104,7 @@ func (v *View) Restored(r *Version, pos int) bool {
 // node hears no holder, although one is in the newest roster, and if it also holds no share itself or hears no other node at all.
 // Otherwise the result is rule.ReasonSilent.
 func (v *View) Reach(peers *PeerTable, span rule.Span, from, to, mono int64) rule.Reason {
-	var silent, heard, holds, kept bool
+	var anySilent, silentInNewest, anyHeard, holds bool
 	newest := &v.Rosters[len(v.Rosters)-1]
 	for i := max(v.IndexAt(from), 0); i <= v.IndexAt(to); i++ {
 		r := &v.Rosters[i]
@@ -108,20 +114,27 @@ func (v *View) Reach(peers *PeerTable, span rule.Span, from, to, mono int64) rul
 			case pos == r.Self:
 				holds = true
 			case peers.At(peer).Silent(mono) || peers.At(peer).Stopped(span):
-				silent, kept = true, kept || newest.Position(peer) >= 0
+				anySilent = true
+				silentInNewest = silentInNewest || newest.Position(peer) >= 0
 			default:
-				heard = true
+				anyHeard = true
 			}
 		}
 	}
-	if !silent {
+	if !anySilent {
 		return rule.ReasonWait
 	}
-	others := false
-	for pos, peer := range newest.Peers {
-		others = others || pos != newest.Self && !newest.Left(pos) && !peers.At(peer).Silent(mono)
+	if anyHeard || !silentInNewest {
+		return rule.ReasonSilent
 	}
-	if !heard && kept && (!others || !holds) {
+	hearsOthers := false
+	for pos, peer := range newest.Peers {
+		if pos != newest.Self && !newest.Left(pos) && !peers.At(peer).Silent(mono) {
+			hearsOthers = true
+			break
+		}
+	}
+	if !hearsOthers || !holds {
 		return rule.ReasonUnreachable
 	}
 	return rule.ReasonSilent

@@ -87,8 +87,9 @@ func (p *Peer) NoteHeard(inc uint64, ahead, mono int64) {
 		if inc <= old {
 			break
 		}
-		if p.Inc.CompareAndSwap(old, inc) {
-			p.NoteAnswered()
+		swapped := p.Inc.CompareAndSwap(old, inc)
+		if swapped {
+			p.NoteAnswered() // the silence of an earlier process does not count against the new one
 		}
 	}
 	if p.unanswered.Load() != 0 {
@@ -108,11 +109,14 @@ func (p *Peer) NoteAnswered() { p.silence.Store(0) }
 // node has waited less than LongWait in total since the peer's last answer. Otherwise the timeout counts against the peer, and
 // after several such timeouts the peer is suspected to be down.
 func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
-	silence := p.silence.Add(min(max(mono-p.silentAt.Swap(mono), -MaxPause), MaxPause))
-	if silence < LongWait && mono-max(p.HeardAt.Load(), p.AwaitedAt.Load()) < AliveNanos {
+	sinceLast := mono - p.silentAt.Swap(mono)
+	silence := p.silence.Add(min(max(sinceLast, -MaxPause), MaxPause))
+	alive := mono-max(p.HeardAt.Load(), p.AwaitedAt.Load()) < AliveNanos
+	if silence < LongWait && alive {
 		return true
 	}
-	if n := p.unanswered.Add(1); n >= suspectAfter {
+	n := p.unanswered.Add(1)
+	if n >= suspectAfter {
 		p.suspectUntil.Store(mono + suspectNanos<<min(n-suspectAfter, 3))
 	}
 	return false
@@ -120,8 +124,9 @@ func (p *Peer) NoteUnanswered(mono int64) (busy bool) {
 
 // Suspect reports whether the peer is suspected to be down at the monotonic time mono, and should not be asked.
 func (p *Peer) Suspect(mono int64) bool {
-	u := p.suspectUntil.Load()
-	return u != 0 && mono < u || p.Skipped(mono)
+	until := p.suspectUntil.Load()
+	paused := until != 0 && mono < until
+	return paused || p.Skipped(mono)
 }
 
 // Skipped reports whether requests must not wait for the peer at the monotonic time mono. See [PeerTable.SkipUnheard].

@@ -91,7 +91,10 @@ func (r *Version) Rank(low uint64, pos int) int {
 		if i == pos {
 			continue
 		}
-		if m := rule.Mix64(low ^ h); m < mine || m == mine && i < pos {
+		theirs := rule.Mix64(low ^ h)
+		// Two nodes with the same rank could both get the last unit of a remainder, so the position breaks a tie.
+		winsTie := theirs == mine && i < pos
+		if theirs < mine || winsTie {
 			rank++
 		}
 	}
@@ -147,20 +150,13 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 				rv.Self = len(rv.Peers)
 			}
 			rv.Peers = append(rv.Peers, p)
-			rv.Hashes, rv.IDs = append(rv.Hashes, peers.At(p).Hash), append(rv.IDs, id)
+			rv.Hashes = append(rv.Hashes, peers.At(p).Hash)
+			rv.IDs = append(rv.IDs, id)
 		}
 		rv.Size = len(rv.Peers)
 		v.Rosters = append(v.Rosters, rv)
 	}
-	slices.SortStableFunc(v.Rosters, func(a, b Version) int {
-		switch {
-		case a.Index < b.Index:
-			return -1
-		case a.Index > b.Index:
-			return 1
-		}
-		return 0
-	})
+	slices.SortStableFunc(v.Rosters, func(a, b Version) int { return cmp.Compare(a.Index, b.Index) })
 	v.applyLeaves(s.Leaves, peers, self, lists)
 	v.applyLosses(peers, self)
 	return v
@@ -170,12 +166,19 @@ func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]by
 // the log index of the newest roster and the log index of the newest reset. The two indexes cannot fall, because the state always
 // keeps its newest roster and its newest reset.
 func (v *View) Older(w *View) bool {
-	if w.Generations != nil && (v.Generations == nil || v.Generations.newest < w.Generations.newest) {
-		return true
+	if w.Generations != nil {
+		if v.Generations == nil || v.Generations.newest < w.Generations.newest {
+			return true
+		}
 	}
 	// The field Leave is the log index of the latest node removal. It only breaks ties, because it can fall: a log entry that
 	// sets a roster may drop earlier removals from the state.
-	return cmp.Or(cmp.Compare(v.Horizon, w.Horizon), cmp.Compare(v.Newest(), w.Newest()), cmp.Compare(v.Leave, w.Leave)) < 0
+	order := cmp.Or(
+		cmp.Compare(v.Horizon, w.Horizon),
+		cmp.Compare(v.Newest(), w.Newest()),
+		cmp.Compare(v.Leave, w.Leave),
+	)
+	return order < 0
 }
 
 // Newest returns the log index of the newest roster, or 0 if v has no roster.

@@ -31,7 +31,9 @@ func (g Grid) Begin(n int64) int64 {
 	if g.Subwindows == 1 {
 		return g.Span.Begin(n)
 	}
-	return g.Aligned(n) + (n&(SlidingSubwindows-1)*int64(g.Span)+SlidingSubwindows-1)/SlidingSubwindows
+	// A sixteenth of a window may not be whole milliseconds. Rounding up gives the first millisecond that At maps to n.
+	place := n & (SlidingSubwindows - 1)
+	return g.Aligned(n) + (place*int64(g.Span)+SlidingSubwindows-1)/SlidingSubwindows
 }
 
 // End returns the time at which subwindow n ends. That time is not part of the subwindow.
@@ -48,7 +50,7 @@ func (g Grid) Aligned(n int64) int64 {
 	if g.Subwindows == 1 {
 		return g.Span.Begin(n)
 	}
-	return n &^ (SlidingSubwindows - 1) / SlidingSubwindows * int64(g.Span)
+	return (n &^ (SlidingSubwindows - 1)) / SlidingSubwindows * int64(g.Span)
 }
 
 // First returns the first subwindow of the window that ends with subwindow n.

@@ -10,7 +10,12 @@ import (
 func Hash128(key *[16]byte, parts ...[]byte) (lo, hi uint64) {
 	k0 := binary.LittleEndian.Uint64(key[:8])
 	k1 := binary.LittleEndian.Uint64(key[8:])
-	s := sipState{k0 ^ 0x736f6d6570736575, k1 ^ 0x646f72616e646f6d ^ 0xee, k0 ^ 0x6c7967656e657261, k1 ^ 0x7465646279746573}
+	s := sipState{
+		v0: k0 ^ 0x736f6d6570736575,
+		v1: k1 ^ 0x646f72616e646f6d ^ 0xee,
+		v2: k0 ^ 0x6c7967656e657261,
+		v3: k1 ^ 0x7465646279746573,
+	}
 	var block [8]byte
 	fill, total := 0, 0
 	for _, p := range parts {
@@ -61,7 +66,12 @@ func (s sipState) round() sipState {
 	s.v3 = bits.RotateLeft64(s.v3, 16) ^ s.v2
 	s.v0 = bits.RotateLeft64(s.v0, 32) + s.v3
 	s.v2 += s.v1
-	return sipState{s.v0, bits.RotateLeft64(s.v1, 17) ^ s.v2, bits.RotateLeft64(s.v2, 32), bits.RotateLeft64(s.v3, 21) ^ s.v0}
+	return sipState{
+		s.v0,
+		bits.RotateLeft64(s.v1, 17) ^ s.v2,
+		bits.RotateLeft64(s.v2, 32),
+		bits.RotateLeft64(s.v3, 21) ^ s.v0,
+	}
 }
 
 // Mix64 is the finalizer of SplitMix64: every bit of x affects every bit of the result.

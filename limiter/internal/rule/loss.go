@@ -47,8 +47,14 @@ type Mark struct {
 // cannot have spent under the new ID. The parameter generation is the log index of that reset, or 0. l may be nil.
 func (l *Loss) Waives(markMillis int64, generation uint64) bool {
 	return l != nil && slices.ContainsFunc(l.Marks, func(m Mark) bool {
-		return m.Millis == markMillis && (m.Restored || generation > m.Index)
+		waived := m.Restored || generation > m.Index
+		return m.Millis == markMillis && waived
 	})
+}
+
+// hasMark reports whether l has a mark with the time ms. l may be nil.
+func (l *Loss) hasMark(ms int64) bool {
+	return l != nil && slices.ContainsFunc(l.Marks, func(m Mark) bool { return m.Millis == ms })
 }
 
 // Reports reports whether l already says all that the given report says. l may be nil.
@@ -73,9 +79,10 @@ func (s *State) LossOf(node string) *Loss {
 func (s *State) AwaitedLosses() (list []Loss) {
 	for _, l := range s.Leaves {
 		ms, mark := l.MarkMillis, l.MarkMillis+1 // as an heir without a list reports them
-		logged := s.LossOf(l.Leaver)
-		if l.List == [32]byte{} && (logged == nil || !slices.ContainsFunc(logged.Marks, func(m Mark) bool { return m.Millis == mark })) {
-			list = append(list, Loss{Node: l.Leaver, RecordedMillis: ms, ShortMillis: ms, EmptyMillis: ms, Marks: []Mark{{Millis: mark}}})
+		if l.List == [32]byte{} && !s.LossOf(l.Leaver).hasMark(mark) {
+			list = append(list, Loss{
+				Node: l.Leaver, RecordedMillis: ms, ShortMillis: ms, EmptyMillis: ms, Marks: []Mark{{Millis: mark}},
+			})
 		}
 	}
 	return list
@@ -99,7 +106,7 @@ const NoneLost = math.MinInt64 / 4
 // is as for [Loss.Waives].
 func (s *State) LastLost(node string, g Grid, generation uint64) int64 {
 	last := int64(NoneLost)
-	for range len(s.Leaves) + 1 {
+	for range len(s.Leaves) + 1 { // follow the chain of heirs, with a bound as in FinalHeir
 		leave := s.leaveOf(node)
 		if l := s.LossOf(node); l != nil {
 			through := l.RecordedMillis
@@ -109,12 +116,14 @@ func (s *State) LastLost(node string, g Grid, generation uint64) int64 {
 				through = max(through, l.MinuteMillis)
 			}
 			n := g.At(through)
+			endOfWindow := n | (g.Subwindows - 1) // the last subwindow of the whole window that contains n
 			if leave != nil {
 				// A handoff says in whole windows which counters it lacks.
-				n = min(n|(g.Subwindows-1), g.At(leave.MarkMillis))
-			} else if through != 0 && !slices.ContainsFunc(l.Marks, func(m Mark) bool { return m.Millis == through }) {
+				n = min(endOfWindow, g.At(leave.MarkMillis))
+			} else if through != 0 && !l.hasMark(through) {
+				// A process ran on after records were lost, so the rest of the whole window is incomplete too.
 				through = max(through, l.ShortMillis)
-				n = min(n|(g.Subwindows-1), g.At(through))
+				n = min(endOfWindow, g.At(through))
 			}
 			if through != 0 && !l.waivesFrom(through, generation) {
 				last = max(last, n)
@@ -165,11 +174,15 @@ type Shortfall struct {
 func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (list []Shortfall) {
 	s.eachGoverning(&rl, ms, func(r *Roster, first, untilMillis int64) {
 		for _, node := range r.Nodes {
-			f := Shortfall{Node: node, Holder: FinalHeir(s.Leaves, node), Nodes: len(r.Nodes), Percent: max(100/len(r.Nodes), 1)}
+			f := Shortfall{
+				Node: node, Holder: FinalHeir(s.Leaves, node), Nodes: len(r.Nodes), Percent: max(100/len(r.Nodes), 1),
+			}
 			if lostUntil := s.lostUntil(node, &rl, first); lostUntil > ms {
-				f.Reason, f.UntilMillis = ReasonLost, min(lostUntil, cmp.Or(untilMillis, lostUntil))
+				f.Reason = ReasonLost
+				f.UntilMillis = min(lostUntil, cmp.Or(untilMillis, lostUntil))
 			} else if s.outOfReach(f.Holder, &rl, silent) {
-				f.Reason, f.UntilMillis = ReasonSilent, untilMillis
+				f.Reason = ReasonSilent
+				f.UntilMillis = untilMillis
 			} else {
 				continue
 			}
@@ -178,7 +191,8 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 			case i < 0:
 				list = append(list, f)
 			case list[i].Reason == f.Reason: // the rosters come oldest first, so f ends later
-				list[i].Nodes, list[i].Percent = min(list[i].Nodes, f.Nodes), max(list[i].Percent, f.Percent)
+				list[i].Nodes = min(list[i].Nodes, f.Nodes)
+				list[i].Percent = max(list[i].Percent, f.Percent)
 				list[i].UntilMillis = f.UntilMillis
 			}
 		}
@@ -198,7 +212,10 @@ func (s *State) lostUntil(node string, rl *Rule, first int64) int64 {
 		return 0
 	}
 	since := s.EmptySince(node, rl)
-	return int64(Bit(since != 0)) * (since + FillMillis(rl))
+	if since == 0 {
+		return 0
+	}
+	return since + FillMillis(rl)
 }
 
 // EmptySince returns when the node's share of the rule's token buckets was last assumed to be empty, in Unix milliseconds, or 0.
@@ -231,6 +248,7 @@ func (s *State) eachGoverning(rl *Rule, ms int64, visit func(r *Roster, first, u
 		return
 	}
 	g := GridOf(rl)
+	// firstUnder returns the first subwindow that begins at or after the start of r.
 	firstUnder := func(r *Roster) int64 {
 		n := g.At(r.FromMillis)
 		return n + int64(Bit(g.Begin(n) < r.FromMillis))
@@ -244,7 +262,9 @@ func (s *State) eachGoverning(rl *Rule, ms int64, visit func(r *Roster, first, u
 		governs := r.FromMillis <= ms
 		if i+1 < len(s.Rosters) {
 			next := &s.Rosters[i+1]
-			last, until = min(last, firstUnder(next)-1), g.End(g.Last(firstUnder(next)-1))
+			lastUnder := firstUnder(next) - 1
+			last = min(last, lastUnder)
+			until = g.End(g.Last(lastUnder))
 			if rl.Algorithm == TokenBucket {
 				until = next.FromMillis + FillMillis(rl)
 				governs = governs && until > ms && next.FromMillis > r.FromMillis

@@ -46,7 +46,8 @@ func (r Rule) IsQuota(byAccount bool) bool {
 		return false
 	}
 	c, ok := r.Calendar()
-	return byAccount || ok && c.Seconds() > 2*day
+	weekOrLonger := ok && c.Seconds() > 2*day
+	return byAccount || weekOrLonger
 }
 
 // MayBeQuota reports whether a limit with these windows is a quota if it counts by account.

@@ -163,7 +163,10 @@ type Verdict struct {
 }
 
 // SetReset sets v.ResetAtMillis to ms, a time in Unix milliseconds, and v.ResetAt to that time rounded up to seconds.
-func SetReset(v *Verdict, ms int64) { v.ResetAt, v.ResetAtMillis = CeilDiv(ms, 1000), ms }
+func SetReset(v *Verdict, ms int64) {
+	v.ResetAt = CeilDiv(ms, 1000)
+	v.ResetAtMillis = ms
+}
 
 // Calendar returns the rule's calendar window, if it has one.
 func (r Rule) Calendar() (calendar.Window, bool) {
@@ -214,7 +217,7 @@ func TotalCost(charges []Charge, i int) int64 {
 	units := charges[i].Cost
 	for j := range charges {
 		if j != i && charges[j].Bucket == charges[i].Bucket {
-			units += min(max(charges[j].Cost, 0), MaxCost)
+			units += min(max(charges[j].Cost, 0), MaxCost) // an invalid cost must not lower or overflow the sum
 		}
 	}
 	return units
@@ -227,8 +230,11 @@ func ValidCharge(c *Charge) bool {
 
 // ValidRule reports whether all fields of r are within the ranges that [Rule] documents.
 func ValidRule(r *Rule) bool {
-	if r.Limit < 0 || r.Limit > MaxLimit || !ValidWindow(r.Window) || r.Window > MaxWindow && r.Algorithm != FixedWindow {
+	if r.Limit < 0 || r.Limit > MaxLimit || !ValidWindow(r.Window) {
 		return false
+	}
+	if r.Window > MaxWindow && r.Algorithm != FixedWindow {
+		return false // only a fixed window can follow the calendar
 	}
 	switch r.Algorithm {
 	case FixedWindow, SlidingWindow:

@@ -13,7 +13,10 @@ func SpanOf(window int64) Span { return Span(window * 1000) }
 func (w Span) Window() int64 { return int64(w) / 1000 }
 
 // ValidWindow reports whether w is a valid Rule.Window: a number of seconds from 1 to MaxWindow, or a calendar window.
-func ValidWindow(w int64) bool { return w >= 1 && w <= MaxWindow || calendar.Window(w).Valid() }
+func ValidWindow(w int64) bool {
+	inSeconds := w >= 1 && w <= MaxWindow
+	return inSeconds || calendar.Window(w).Valid()
+}
 
 func (w Span) calendar() (calendar.Window, bool) {
 	return calendar.Window(w.Window()), w >= calendar.Least*1000

@@ -29,7 +29,9 @@ func (s *State) StandInFor(node string) StandIn {
 // Revoked reports whether no stand-in may lend the shares of this process of a node any longer.
 func (s *State) Revoked(node string, incarnation uint64) bool {
 	in := s.StandInFor(node)
-	return in.Incarnation > incarnation || in.Incarnation == incarnation && in.Holder == "" || s.leaveOf(node) != nil
+	superseded := in.Incarnation > incarnation
+	ended := in.Incarnation == incarnation && in.Holder == ""
+	return superseded || ended || s.leaveOf(node) != nil
 }
 
 // outOfReach reports whether a node's shares of a rule are out of reach. It allows for a stand-in. The function silent reports

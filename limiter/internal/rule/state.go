@@ -117,13 +117,14 @@ func (s State) Idle(rule Rule, ms int64) (percent int, untilMillis int64) {
 			last++
 		}
 		if last < g.First(now) || g.Begin(min(last, now)) < r.FromMillis {
-			continue
+			continue // r governs no subwindow of the open window
 		}
 		gone := slices.DeleteFunc(slices.Clone(r.Nodes), func(node string) bool {
 			return slices.Contains(present, FinalHeir(s.Leaves, node))
 		})
 		if len(gone) > 0 {
-			percent, untilMillis = max(percent, 100*len(gone)/len(r.Nodes), 1), g.End(g.Last(last))
+			percent = max(percent, 100*len(gone)/len(r.Nodes), 1)
+			untilMillis = g.End(g.Last(last))
 		}
 	}
 	return percent, untilMillis
