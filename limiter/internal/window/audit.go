@@ -49,7 +49,9 @@ type tally struct {
 func (a *tally) add(used, limit int64, inexact bool) {
 	if used != 0 || inexact {
 		// The sum is capped, so that it cannot overflow whatever a peer reports.
-		a.Used, a.limit, a.Inexact = min(a.Used+used, table.MaxSum), max(a.limit, limit), a.Inexact || inexact
+		a.Used = min(a.Used+used, table.MaxSum)
+		a.limit = max(a.limit, limit)
+		a.Inexact = a.Inexact || inexact
 	}
 }
 
@@ -70,6 +72,7 @@ func sum(b *table.Bucket, v *roster.View, n int64) (a tally) {
 	}
 	for i := range b.Peers {
 		k := &b.Peers[i]
+		// A report lists its subwindows by age: subwindow n has the age k.N-n.
 		reported := int64(max(k.Ages, bits.Len32(k.Inexact)))
 		for age := max(k.N-n, 0); age < min(k.N-n+g.Subwindows, reported, wire.SentSubwindows); age++ {
 			a.add(k.Subwindows[age].Used, k.Limit, k.Inexact>>age&1 != 0)
@@ -94,10 +97,15 @@ func (ws *Windows) Audit(sh *table.Shard, b *table.Bucket) {
 		newest = max(newest, w.N)
 		// Sliding windows overlap, so the statistics take only a sample. With a limit per minute, they count one window for each
 		// minute of the clock: the window that ends with that minute's last subwindow with counters. Skip the other subwindows.
-		if w.Audited || i+1 < len(b.Subwindows) && g.Aligned(b.Subwindows[i+1].N) == g.Aligned(w.N) {
+		if w.Audited {
 			continue
 		}
-		if sh.MaxMillis >= g.End(w.N|(g.Subwindows-1))+auditDelay(ws.Table, b.Span)/g.Subwindows && !ws.ComesBack(b, w.N) {
+		if i+1 < len(b.Subwindows) && g.Aligned(b.Subwindows[i+1].N) == g.Aligned(w.N) {
+			continue
+		}
+		alignedEnd := g.End(w.N | (g.Subwindows - 1)) // in the example, the end of w's minute
+		due := alignedEnd + auditDelay(ws.Table, b.Span)/g.Subwindows
+		if sh.MaxMillis >= due && !ws.ComesBack(b, w.N) {
 			w.Audited = true
 			closeWindow(ws.Table, sh, b, w)
 		}
@@ -128,8 +136,9 @@ func closeWindow(tb *table.Table, sh *table.Shard, b *table.Bucket, w *table.Sub
 	st.Contested++
 	// Count the units that stayed unused although a request was refused. Count no more than were left at the refusal: a sliding
 	// window may have freed more since, but those came too late for the request.
-	left := min(int64(w.Refused-1)*million/refusedSteps, rule.MulFloor(max(a.limit*rule.Unit-a.Used, 0), million, a.limit*rule.Unit))
-	st.Unused += uint64(left)
+	leftAtRefusal := int64(w.Refused-1) * million / refusedSteps
+	leftAtEnd := rule.MulFloor(max(a.limit*rule.Unit-a.Used, 0), million, a.limit*rule.Unit)
+	st.Unused += uint64(min(leftAtRefusal, leftAtEnd))
 }
 
 // noteRefusal records for the auditor that the charge c was refused in subwindow n. The parameter left is how many units the

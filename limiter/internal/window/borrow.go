@@ -43,29 +43,38 @@ func (ws *Windows) MayBorrow(
 		return ws.awaitsRecheck(b, n, t, w)
 	}
 	r := v.Governing(b.Grid().Begin(n))
-	if w != nil && (ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t) ||
-		ws.Book.needsPledge(b) && ws.awaitsPledge(v, b, r, &s, n, limit, cost+b.Ask.BySubwindow[n&1], t)) {
-		if !w.Probe {
-			w.LongWait = true
+	all := cost + b.Ask.BySubwindow[n&1] // this request, and those that already wait in subwindow n
+	if w != nil {
+		longWait := ws.waitsWithoutShare(sh, v, b, r, &s, n, c, t)
+		if !longWait && ws.Book.needsPledge(b) {
+			longWait = ws.awaitsPledge(v, b, r, &s, n, limit, all, t)
 		}
-		return true
+		if longWait {
+			if !w.Probe { // concurrent calls share a probe
+				w.LongWait = true
+			}
+			return true
+		}
 	}
-	all := cost + b.Ask.BySubwindow[n&1]
 	own, used := ws.usedInWindow(sh, v, b, n)
 	if b.Alg == rule.SlidingWindow && own+all > limit*rule.Unit {
 		// This node's own spending plus this request and the waiting ones would already exceed the limit, so no loan can help.
 		// The peers' reports may still show spare units, if the limit was lowered recently.
 		return false
 	}
-	return ws.spareElsewhere(v, b, r, n, limit, t, all-s.available) >= all-s.available ||
-		ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used, all, t)
+	lacking := all - s.available
+	if ws.spareElsewhere(v, b, r, n, limit, t, lacking) >= lacking {
+		return true
+	}
+	return ws.worthSearch(v, b, &s, n, limit, limit*rule.Unit-used, all, t)
 }
 
 // Borrow adds loan requests (asks) to out, for the milliunits that this node lacks. It asks for enough to pay for the request w
 // and for all requests that already wait. If the peers have not reported enough spare units, Borrow starts a search: it asks
 // every node that may hold units (see stranded.go).
 func (ws *Windows) Borrow(
-	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64,
+	t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) {
 	if !w.MayAsk() {
 		return
@@ -74,25 +83,30 @@ func (ws *Windows) Borrow(
 	n := g.At(t.Millis)
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	if ws.exceedsLowered(sh, v, b, &s, n, limit, cost) {
-		ws.recheck(sh, v, b, n, limit, t, out)
+		ws.recheck(sh, v, b, n, limit, t, out) // no loan can help, but a fresh report may show a refund
 		return
 	}
 	r := v.Governing(g.Begin(n))
 	m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit}
-	need := cost + b.Ask.BySubwindow[n&1] - s.available - ws.awaited(sh, b, n, t)
+	awaited := ws.awaited(sh, b, n, t)
+	need := cost + b.Ask.BySubwindow[n&1] - s.available - awaited
 	for need > 0 {
 		pos, spare := ws.chooseDonor(v, b, r, n, limit, t)
 		if pos < 0 {
 			break
 		}
-		m.Want, m.Extra = min(need, spare), expectedDemand(b, r, n)
+		m.Want = min(need, spare)
+		m.Extra = expectedDemand(b, r, n)
 		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 		need -= m.Want
 	}
-	m.Want, m.Extra, m.Search = 0, 0, need > 0 && ws.spareElsewhere(v, b, r, n, limit, t, need) < need
+	m.Want, m.Extra = 0, 0
+	// chooseDonor skips the peers that still owe an answer. If they can spare the rest, no search is needed.
+	m.Search = need > 0 && ws.spareElsewhere(v, b, r, n, limit, t, need) < need
 	ws.passOnStranded(sh, v, b, n, limit, m.Search, t, out)
 	if m.Search {
-		m.Want, b.Ask.SearchedAt = need, t.Mono
+		m.Want = need
+		b.Ask.SearchedAt = t.Mono
 	} else if !b.Ask.Missed {
 		return
 	}
@@ -101,14 +115,19 @@ func (ws *Windows) Borrow(
 	b.Ask.Missed = false
 	poll := func(peer uint16) {
 		k := EnsurePeer(b, peer)
-		if k.AskSeq == 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= table.PollNanos) && ws.askable(b, peer, k, n, t) {
+		justAsked := k.AskSent != 0 && t.Mono-k.AskSent < table.PollNanos
+		if k.AskSeq == 0 && !justAsked && ws.askable(b, peer, k, n, t) {
 			ws.SendAsk(sh, v, b, peer, &m, t, out)
 		}
 	}
 	holders(v, g, n, func(of *roster.Version, pos int) {
-		if m.Search || of == r && ws.peerSpare(v, b, r, pos, n, limit, t) > 0 {
-			poll(of.Peers[pos])
+		if !m.Search {
+			// Only a search also asks the peers of earlier rosters, and those that report nothing to spare.
+			if of != r || ws.peerSpare(v, b, r, pos, n, limit, t) <= 0 {
+				return
+			}
 		}
+		poll(of.Peers[pos])
 	})
 	if m.Search {
 		guests(v, g, n, poll)
@@ -121,7 +140,7 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 	for i := range b.Peers {
 		k := &b.Peers[i]
 		switch age := t.Mono - k.AskSent; {
-		case k.AskSeq == 0:
+		case k.AskSeq == 0: // no ask is open
 		case age >= table.AskAgainNanos || age <= -table.AskAgainNanos:
 			k.AskSeq = 0
 			sh.Stats.AsksUnanswered++
@@ -158,6 +177,7 @@ func expectedDemand(b *table.Bucket, r *roster.Version, n int64) int64 {
 	if w := b.Find(n - 1); w != nil {
 		before = w.Used
 	}
+	// Expect this subwindow's usage to reach that of the previous one, or to grow by half, whichever is more.
 	return rule.FloorToUnit(max(before-now-rule.Unit, now/2))
 }
 
@@ -168,27 +188,36 @@ func (ws *Windows) SendAsk(
 ) {
 	p, k := ws.Peers.At(peer), EnsurePeer(b, peer)
 	if k.AskSubwindow != m.N {
-		k.Denied, k.BackoffUntil = 0, 0
+		k.Denied, k.BackoffUntil = 0, 0 // a denial holds only for its subwindow
 	}
-	k.AskSeq, k.AskSubwindow, k.AskWant, k.AskSent, k.Unanswered = ws.Seq.Add(1), m.N, m.Want, t.Mono, true
+	k.AskSeq = ws.Seq.Add(1)
+	k.AskSubwindow = m.N
+	k.AskWant = m.Want
+	k.AskSent = t.Mono
+	k.Unanswered = true
 	if m.Search {
 		k.AskWant = 0 // this request goes to all peers, even those with nothing to spare, so expect no units
 	}
+	m.Receiver = p.Hash
 	key := wire.TransferCounter{Peer: peer, Inc: p.Inc.Load()}
 	// m.Known tells the peer how much this node has received from it in this subwindow. That makes a repeated request harmless.
 	// Suppose that the peer has lent 8 units, but only 5 have arrived. If this node asks for 3 again, the peer lends nothing new
 	// and only repeats its total of 8.
-	m.Receiver, m.KnownInc, m.Known = p.Hash, key.Inc, b.Find(m.N).Transferred(key)
+	m.Known = b.Find(m.N).Transferred(key)
+	m.KnownInc = key.Inc
 	m.Counters = wire.Counters{}
 	ws.ownCounters(&m.Counters, sh, v, b, m.N, m.Limit, t)
 	sh.Stats.Asks++
 	out.Add(peer, func(buf []byte) []byte {
-		return wire.AppendAsk(buf, wire.Header{Kind: wire.TypeAsk, Sender: ws.SelfHash, Inc: ws.Inc, Seq: k.AskSeq, Clock: t.Millis}, m)
+		header := wire.Header{Kind: wire.TypeAsk, Sender: ws.SelfHash, Inc: ws.Inc, Seq: k.AskSeq, Clock: t.Millis}
+		return wire.AppendAsk(buf, header, m)
 	})
 }
 
 // askAhead asks for a loan shortly before a large share is used up, so that no request has to wait.
-func (ws *Windows) askAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
+func (ws *Windows) askAhead(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox,
+) {
 	n, limit := rule.TicketOf(c).Charged-1, c.Rule.Limit
 	if b.Overflow || t.Mono < b.Ask.BackoffUntil || limit < table.AheadShare || b.Ask.Queued > 0 {
 		return
@@ -199,7 +228,12 @@ func (ws *Windows) askAhead(sh *table.Shard, v *roster.View, b *table.Bucket, c 
 		return
 	}
 	want := min(rule.FloorToUnit(share/table.AheadDivisor), expectedDemand(b, r, n))
-	if s := ws.evaluate(sh, v, b, n, limit, t); s.undecided || want == 0 || s.available >= want || ws.awaited(sh, b, n, t) > 0 {
+	s := ws.evaluate(sh, v, b, n, limit, t)
+	if s.undecided || want == 0 || s.available >= want {
+		return
+	}
+	awaited := ws.awaited(sh, b, n, t)
+	if awaited > 0 {
 		return
 	}
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
@@ -217,7 +251,9 @@ func evenShare(r *roster.Version, limit int64) int64 {
 
 // wireName returns the value that identifies subwindow n of b in packets.
 func (ws *Windows) wireName(b *table.Bucket, n int64) wire.BucketName {
-	return wire.BucketName{ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n, Tenant: ws.PublicTenant(b)}
+	return wire.BucketName{
+		ID: b.ID, Rule: rule.Rule{Window: b.Span.Window(), Algorithm: b.Alg}, N: n, Tenant: ws.PublicTenant(b),
+	}
 }
 
 // Receive processes a packet with an ask, an answer or transfers. h is the packet's header, and r reads the rest. Receive
@@ -229,7 +265,8 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		if p, ok := ws.Sender(t, from, h, m.Receiver); ok {
+		p, ok := ws.Sender(t, from, h, m.Receiver)
+		if ok {
 			ws.onAsk(t, p, h, &m, out)
 		}
 	case wire.TypeAnswer:
@@ -237,7 +274,8 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		if p, ok := ws.Sender(t, from, h, m.Receiver); ok {
+		p, ok := ws.Sender(t, from, h, m.Receiver)
+		if ok {
 			ws.onAnswer(t, p, h, &m)
 		}
 	case wire.TypeTransfers:
@@ -245,7 +283,8 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		if p, ok := ws.Sender(t, from, h, m.Receiver); ok {
+		p, ok := ws.Sender(t, from, h, m.Receiver)
+		if ok {
 			ws.onTransfers(t, p, h, &m)
 		}
 	default:
@@ -267,13 +306,17 @@ func (ws *Windows) onAsk(t rule.Instant, from uint16, h wire.Header, m *wire.Ask
 		sh.Mu.Unlock()
 		return
 	}
-	if b := ws.ObtainRemote(sh, &m.BucketName, m.Limit, t); b != nil {
+	b := ws.ObtainRemote(sh, &m.BucketName, m.Limit, t)
+	if b != nil {
 		v, g, n := ws.View.Load(), b.Grid(), m.N
 		ws.mergePeer(b, from, h, &m.Counters, t)
 		SetLimit(b, m.Limit)
+		// The clock's history allows for loans only up to SkewMillis after a subwindow's end (see clock.Epoch.Touches).
+		// After a restart without records, the node might not know that it has lent in an older subwindow.
 		if t.Millis >= g.Begin(n)-ws.SkewMillis && t.Millis <= g.End(n)+ws.SkewMillis {
 			ws.lend(sh, v, b, t, from, h, m, &answer)
 			ws.passOnStranded(sh, v, b, n, m.Limit, m.Search, t, out)
+			// Report up to this node's own subwindow, but only so far that the report still includes the asker's.
 			n = min(max(n, g.At(t.Millis)), n+g.Subwindows)
 		}
 		ws.ownCounters(&answer.Counters, sh, v, b, n, m.Limit, t)
@@ -302,25 +345,36 @@ func (ws *Windows) lend(
 	key := wire.TransferCounter{Peer: from, Inc: h.Inc, Out: true}
 	answer.Total = b.Find(m.N).Transferred(key)
 	confirmed := int64(0)
-	if m.KnownInc == ws.Inc {
+	if m.KnownInc == ws.Inc { // otherwise m.Known counts the loans of an earlier process
 		confirmed = min(m.Known, answer.Total)
 	}
 	// An earlier answer may have been lost, so the borrower may not know of all that it was lent. Subtract that part from the
 	// wanted amount. This answer delivers it anyway, because every answer carries the total of all loans.
 	need := rule.CeilUnits(m.Want-(answer.Total-confirmed)) * rule.Unit
 	if ws.exceedsLowered(sh, v, b, &s, m.N, m.Limit, rule.Unit) {
-		s.available = 0
+		s.available = 0 // the cluster has used up a lowered limit, even if this node's share has units left
 	}
-	if need > 0 && ws.Book.needsPledge(b) && ws.Disabled&rule.PledgeTransfers == 0 {
+	if need > 0 && ws.Book.needsPledge(b) && ws.Disabled.Keeps(rule.PledgeTransfers) {
+		// If this node is removed, its heir gets all that was not pledged. A loan beyond the pledge would be spent twice.
 		pledged, _ := ws.Book.pledgedAvailable(sh, b, m.N, need, &s, t)
 		s.available = min(s.available, pledged)
 	}
-	if w := b.Ask.Waiters; w != nil && (s.available >= w.Cost || ws.OutranksAsker(b, h.Sender)) {
-		s.available -= b.Ask.Waiting
+	if w := b.Ask.Waiters; w != nil {
+		// Keep the units of this node's own waiting requests if the newest of them can pass now. If it cannot, one of
+		// the two nodes must give way, or neither would ever gather enough.
+		if s.available >= w.Cost || ws.OutranksAsker(b, h.Sender) {
+			s.available -= b.Ask.Waiting
+		}
 	}
-	if x := rule.FloorToUnit(min(s.available, max(need, min(need+m.Extra, s.available/2)))); need > 0 && x > 0 {
-		if win := ws.Subwindow(b, m.N); win != nil && ws.debit(sh, b, win, key, x) != nil {
-			answer.Total += x
+	withExtra := min(need+m.Extra, s.available/2)
+	loan := rule.FloorToUnit(min(s.available, max(need, withExtra)))
+	if need > 0 && loan > 0 {
+		win := ws.Subwindow(b, m.N)
+		if win != nil {
+			total := ws.debit(sh, b, win, key, loan)
+			if total != nil { // the borrower may learn only of units that this node can no longer spend
+				answer.Total += loan
+			}
 		}
 	}
 	if need <= 0 || answer.Total > confirmed {
@@ -342,8 +396,8 @@ func (ws *Windows) debit(
 		return nil
 	}
 	win.Given += amount
-	if ws.Disabled&rule.DebitFirst == 0 {
-		ws.Persist(b, win)
+	if ws.Disabled.Keeps(rule.DebitFirst) {
+		ws.Persist(b, win) // without the record, a restarted node would spend the units that it has given away
 	}
 	sh.Stats.Given += uint64(amount)
 	sh.MarkDirty(b, b.Limit, win)
@@ -354,8 +408,8 @@ func (ws *Windows) debit(
 // requests.
 func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.AnswerMessage) {
 	ws.Peers.At(from).NoteAnswered()
-	if m.ReceiverInc != ws.Inc && ws.Disabled&rule.MatchIncarnation == 0 {
-		return // the loan was made to an earlier process of this node
+	if m.ReceiverInc != ws.Inc && ws.Disabled.Keeps(rule.MatchIncarnation) {
+		return // the loan was made to an earlier process of this node, which may have spent it
 	}
 	sh := &ws.Shards[rule.ShardOf(&m.ID)]
 	sh.Mu.Lock()
@@ -369,7 +423,8 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	}
 	k := EnsurePeer(b, from)
 	x := wire.Transfer{N: m.N, TransferCounter: wire.TransferCounter{Peer: from, Inc: h.Inc, Value: m.Total}}
-	got := ws.credit(sh, b, x, m.Counters.Inexact != 0 || m.Counters.Limit != b.Limit)
+	inexact := m.Counters.Inexact != 0 || m.Counters.Limit != b.Limit
+	got := ws.credit(sh, b, x, inexact)
 	ws.mergePeer(b, from, h, &m.Counters, t)
 	ws.CountTrip(b, m.N, m.AskSeq)
 	if k.AskSeq != m.AskSeq || t.Mono-k.AskSent >= table.AskAgainNanos {
@@ -378,17 +433,20 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 		ws.AnsweredAfter(b, t.Mono-k.AskSent, t)
 	}
 	if k.AskSeq != m.AskSeq {
-		return
+		return // the answer is to an earlier ask, so it does not close the latest one
 	}
-	k.AskSeq, k.Unanswered = 0, false
+	k.AskSeq = 0
+	k.Unanswered = false
 	b.Ask.Missed = b.Ask.Missed || got < k.AskWant
 	v := ws.View.Load()
 	r := v.Governing(b.Grid().Begin(m.N))
 	// Ignore a denial that was overtaken by a newer packet from the peer, because the peer may have gained units in between.
-	denied := m.Flags&wire.FlagDenied != 0 && (k.Seq <= h.Seq || ws.Disabled&rule.NewestDenial != 0)
+	overtaken := k.Seq > h.Seq && ws.Disabled.Keeps(rule.NewestDenial)
 	// Also ignore the denial of a loan in advance (see askAhead). A request that needs the units must still be able to ask.
-	denied = denied && b.Ask.BackoffUntil != k.AskSent+table.AheadNanos
+	askedAhead := b.Ask.BackoffUntil == k.AskSent+table.AheadNanos
+	denied := m.Flags&wire.FlagDenied != 0 && !overtaken && !askedAhead
 	if pos := r.Position(from); denied && pos >= 0 && ws.peerSpare(v, b, r, pos, m.N, b.Limit, t) > 0 {
+		// The peer's report still shows spare units. Without a pause, each retry would ask it again in vain.
 		k.BackoffUntil = t.Mono + min(denyNanos<<k.Denied, denyMaxNanos)
 		k.Denied = min(k.Denied+1, 8)
 	} else if got > 0 {
@@ -406,7 +464,7 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 // applied another limit (see audit.go).
 func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, inexact bool) int64 {
 	more := x.Value
-	if ws.Disabled&rule.MergeByMaximum == 0 {
+	if ws.Disabled.Keeps(rule.MergeByMaximum) {
 		more -= b.Find(x.N).Transferred(x.TransferCounter)
 	}
 	// A repeated packet adds nothing only while this node remembers the transfer. After it has dropped a subwindow's counters,
@@ -416,10 +474,14 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 		return 0
 	}
 	win := ws.Subwindow(b, x.N)
-	if win == nil || win.AddTransfer(x.TransferCounter, more) == nil {
+	if win == nil {
 		return 0
 	}
-	if x.Kind != wire.TransferGrant {
+	total := win.AddTransfer(x.TransferCounter, more)
+	if total == nil {
+		return 0 // without a stored total, a repeated packet would be credited again
+	}
+	if x.Kind != wire.TransferGrant { // a grant raises the share instead (see freeByWindow)
 		win.Received += more
 	}
 	win.Inexact = win.Inexact || inexact
@@ -442,7 +504,7 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 // But a moved request counts against the client's limit until a later time. So moving is the last resort, and advances by only
 // one subwindow at a time.
 func (ws *Windows) MoveOn(charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter) bool {
-	if !w.Waited || w.Pause() == 0 || ws.Disabled&rule.MoveOvertaken != 0 {
+	if !w.Waited || w.Pause() == 0 || !ws.Disabled.Keeps(rule.MoveOvertaken) {
 		return false
 	}
 	for i := range charges {
@@ -452,8 +514,11 @@ func (ws *Windows) MoveOn(charges []rule.Charge, verdicts []rule.Verdict, t rule
 		}
 		g := rule.GridOf(&c.Rule)
 		next := g.At(t.Millis) + 1
-		if _, b := ws.BucketOf(c); b != nil && g.Begin(next) <= w.NowMillis && ws.WithinLimit(b, t) {
-			w.Millis, w.Subwindow, w.Rounds, w.Trips = g.Begin(next), next, 0, 0
+		_, b := ws.BucketOf(c)
+		if b != nil && g.Begin(next) <= w.NowMillis && ws.WithinLimit(b, t) {
+			w.Millis = g.Begin(next)
+			w.Subwindow = next
+			w.Rounds, w.Trips = 0, 0
 			b.AddWaiter(w, rule.TotalCost(charges, i)*rule.Unit)
 			w.Wake()
 			return true

@@ -10,7 +10,8 @@ import (
 // whyUndecided returns the reason why [Windows.Try] could neither admit nor refuse the charge c. It repeats that method's work,
 // because speed matters little in this case.
 func (ws *Windows) whyUndecided(v *roster.View, c *rule.Charge, t rule.Instant) rule.Reason {
-	if sh, b := ws.BucketOf(c); b != nil {
+	sh, b := ws.BucketOf(c)
+	if b != nil {
 		if st := ws.evaluate(sh, v, b, b.Grid().At(t.Millis), c.Rule.Limit, t); st.undecided {
 			return st.undecidedBy
 		}
@@ -27,7 +28,9 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	explainPeers(ws.Table, b, t, e)
 	g, limit := b.Grid(), e.Rule.Limit
 	n := g.At(t.Millis)
-	e.Window, e.BeginMillis, e.EndMillis = b.Span.At(t.Millis), g.End(n-g.Subwindows), g.End(n)
+	e.Window = b.Span.At(t.Millis)
+	e.BeginMillis = g.End(n - g.Subwindows) // g.Begin can be early for a calendar window
+	e.EndMillis = g.End(n)
 	if r := v.Governing(g.Begin(n)); r != nil {
 		e.RosterIndex = r.Index
 	}
@@ -35,28 +38,37 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	var sum table.Subwindow
 	for i := range b.Subwindows {
 		if w := &b.Subwindows[i]; w.N >= g.First(n) && w.N <= n {
-			sum.Given, sum.Received = sum.Given+w.Given, sum.Received+w.Received
+			sum.Given += w.Given
+			sum.Received += w.Received
 			for _, c := range w.Transfers {
 				sum.AddTransfer(c, c.Value)
 			}
 		}
 	}
 	for _, c := range sum.Transfers {
-		e.Cells = append(e.Cells, rule.CellView{Peer: ws.Peers.At(c.Peer).ID, Incarnation: c.Inc, Given: c.Out, Units: rule.Milli(c.Value)})
+		e.Cells = append(e.Cells, rule.CellView{
+			Peer: ws.Peers.At(c.Peer).ID, Incarnation: c.Inc, Given: c.Out, Units: rule.Milli(c.Value),
+		})
 	}
 	var c wire.Counters
 	ws.ownCounts(&c, sh, v, b, n)
 	used, load, net := c.SumWindow(g, n)
 	for _, p := range c.Subwindows[1:g.Subwindows] {
-		e.Charge -= rule.Milli(min(p.Net, 0))
+		e.Charge -= rule.Milli(min(p.Net, 0)) // the unused loans of earlier subwindows
 	}
+	// The counts in c can include a removed node's. Its handoff has only a net, so the part of the net that b's
+	// counters do not explain is shown as given or received.
 	inherited := load + net - int64(e.Charge) - used - sum.Net()
-	e.Used, e.Given, e.Received = rule.Milli(used), rule.Milli(sum.Given+max(inherited, 0)), rule.Milli(sum.Received-min(inherited, 0))
+	e.Used = rule.Milli(used)
+	e.Given = rule.Milli(sum.Given + max(inherited, 0))
+	e.Received = rule.Milli(sum.Received - min(inherited, 0))
 	if g.Subwindows == 1 {
 		e.UsedBefore = rule.Milli(c.Subwindows[1].Used)
 	}
 	st := ws.evaluate(sh, v, b, n, limit, t)
-	e.Base, e.Room, e.Lost = rule.Milli(st.base), rule.Milli(st.available), st.lost
+	e.Base = rule.Milli(st.base)
+	e.Room = rule.Milli(st.available)
+	e.Lost = st.lost
 	if sh.Closed {
 		st = undecided(rule.ReasonClosed)
 	}
@@ -69,7 +81,8 @@ func (ws *Windows) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 		e.Free = append(e.Free, rule.Milli(free))
 	}
 	all, lost := ws.forecast(sh, v, b, &st, n, limit)
-	e.Idle, e.NextMillis = e.Idle || lost, max(all.When(g, n, rule.Unit, t.Millis), ws.loweredRetryMillis(sh, v, b, &st, n, limit, rule.Unit))
+	e.Idle = e.Idle || lost
+	e.NextMillis = max(all.When(g, n, rule.Unit, t.Millis), ws.loweredRetryMillis(sh, v, b, &st, n, limit, rule.Unit))
 }
 
 // explainPeers fills e.Peers with the peers' last reports on b. If a loan request is still unanswered, it describes that request
@@ -88,7 +101,8 @@ func explainPeers(tb *table.Table, b *table.Bucket, t rule.Instant, e *rule.Expl
 		}
 		used, load, net := k.SumWindow(g, k.N)
 		e.Peers = append(e.Peers, rule.PeerView{
-			Peer: p.ID, Window: k.N / g.Subwindows, Base: rule.Milli(k.Base), Used: rule.Milli(used), Net: rule.Milli(load + net),
+			Peer: p.ID, Window: k.N / g.Subwindows,
+			Base: rule.Milli(k.Base), Used: rule.Milli(used), Net: rule.Milli(load + net),
 			Owing: k.Unanswered, Silent: p.Avoid(b.Span, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
 		})
 	}

@@ -11,10 +11,11 @@ import (
 //
 // A reset moves a bucket to a temporary ID, and later the bucket returns to its original ID. If it returns in the middle of a
 // sliding window, that window has counters under both IDs, but b holds only those of one ID. Of the other ID's counters,
-// addOtherID adds the subwindows during which that ID was in use.
+// addOtherID adds the subwindows during which that ID was in use. Otherwise the window would admit its limit once
+// under each ID.
 func (ws *Windows) addOtherID(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	id, ok := table.OtherID(v, b)
-	if !ok || ws.Disabled&rule.ChargeHandedBack != 0 {
+	if !ok || !ws.Disabled.Keeps(rule.ChargeHandedBack) {
 		return
 	}
 	gen, isOriginal := v.Generations.Names[b.ID]
@@ -29,15 +30,16 @@ func (ws *Windows) addOtherID(s *usageBySubwindow, sh *table.Shard, v *roster.Vi
 	}
 	for i := range s.net {
 		k := s.first + int64(i)
-		if (b.Grid().Aligned(k) < gen.Until) != isOriginal {
-			continue
+		underOriginal := b.Grid().Aligned(k) >= gen.Until
+		if underOriginal == isOriginal {
+			continue // b's own ID was in use
 		}
 		if otherBucket != nil && otherBucket.Find(k) != nil {
 			other.used[i] += otherBucket.Find(k).Used
 			other.net[i] += otherBucket.Find(k).Net()
 		}
 		s.used[i] += other.used[i]
-		if other.net[i] > 0 && ws.Disabled&rule.LoanUnderItsName == 0 {
+		if other.net[i] > 0 && ws.Disabled.Keeps(rule.LoanUnderItsName) {
 			s.net[i] = max(s.net[i], 0) // a negative value is an unused loan, which must not offset the other ID's usage
 		}
 		s.net[i] += max(other.net[i], 0)

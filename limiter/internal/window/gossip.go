@@ -10,22 +10,29 @@ import (
 // Merge stores the counters c that a peer has gossiped for one bucket. It ignores counters that are more than a window old. It
 // also ignores counters from the future, unless the allowed clock skew explains them.
 func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.BucketName, c *wire.Counters) {
-	if g := rule.GridOf(&name.Rule); name.N < g.At(t.Millis)-g.Subwindows || g.Begin(name.N) > t.Millis+ws.SkewMillis {
+	g := rule.GridOf(&name.Rule)
+	if name.N < g.At(t.Millis)-g.Subwindows || g.Begin(name.N) > t.Millis+ws.SkewMillis {
 		return
 	}
 	sh := &ws.Shards[rule.ShardOf(&name.ID)]
 	sh.Mu.Lock()
 	defer sh.Mu.Unlock()
-	if c.Limit != 0 && ws.mergePacked(sh, t, from, h, name, c) {
-		sh.Stats.Merged++
-		return
+	if c.Limit != 0 {
+		merged := ws.mergePacked(sh, t, from, h, name, c)
+		if merged {
+			sh.Stats.Merged++
+			return
+		}
 	}
 	defer ws.Trim(sh, t.Mono)
+	// ObtainRemote invalidates the headroom, so copy it first.
 	var headroom table.Headroom
-	if b := sh.Find(&name.ID); b != nil {
-		headroom = b.Headroom
+	known := sh.Find(&name.ID)
+	if known != nil {
+		headroom = known.Headroom
 	}
-	if b := ws.ObtainRemote(sh, name, c.Limit, t); b != nil {
+	b := ws.ObtainRemote(sh, name, c.Limit, t)
+	if b != nil {
 		// A restarted peer does not know the bucket's limit until it gets a request. Until then, its updates have a limit of 0
 		// and show no usable share. Such an update must not replace an earlier one that has a limit.
 		if k := peerState(b, from); c.Limit != 0 || k == nil || k.Limit == 0 {
@@ -37,10 +44,13 @@ func (ws *Windows) Merge(t rule.Instant, from uint16, h wire.Header, name *wire.
 }
 
 // mergePacked is the fast path of Merge, for a bucket that can stay packed. It reports whether it has done the work.
-func (ws *Windows) mergePacked(sh *table.Shard, t rule.Instant, from uint16, h wire.Header, name *wire.BucketName, c *wire.Counters) bool {
+func (ws *Windows) mergePacked(
+	sh *table.Shard, t rule.Instant, from uint16, h wire.Header, name *wire.BucketName, c *wire.Counters,
+) bool {
 	var at table.PackedPeer
 	k := table.PeerState{Peer: from, Counters: wire.Counters{N: noUpdate}}
-	if !sh.OpenPeer(name, &at, &k) {
+	opened := sh.OpenPeer(name, &at, &k)
+	if !opened {
 		return false
 	}
 	ws.Advance(sh, t.Millis)
@@ -55,10 +65,14 @@ func (ws *Windows) mergePacked(sh *table.Shard, t rule.Instant, from uint16, h w
 // because its report includes the usage of the removed node.
 //
 // Encode must not read b.Peers, which the caller may have left undecoded.
-func (ws *Windows) Encode(sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket) bool {
+func (ws *Windows) Encode(
+	sh *table.Shard, v *roster.View, b *table.Bucket, t rule.Instant, p *table.UpdatePacket,
+) bool {
 	g := b.Grid()
 	n := g.At(t.Millis)
-	if (len(b.Subwindows) == 0 || b.Subwindows[len(b.Subwindows)-1].N < g.First(n)) && (len(v.InheritedLeaves) == 0 || b.Limit == 0) {
+	hasCounters := len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N >= g.First(n)
+	reportsAsHeir := len(v.InheritedLeaves) > 0 && b.Limit != 0
+	if !hasCounters && !reportsAsHeir {
 		return true
 	}
 	if p.Count == 0 {

@@ -9,12 +9,14 @@ import (
 // eachInherited calls visit for each count that a removed node has handed over for b. It visits the subwindows of all windows
 // that contain subwindow n, each at most once. If the handoff has no entry for b in a subwindow, visit gets the entry of b's
 // overflow bucket, if there is one.
-func eachInherited(leave *roster.InheritedLeave, b *table.Bucket, n int64, visit func(sub int64, e *roster.HandoffEntry)) {
+func eachInherited(
+	leave *roster.InheritedLeave, b *table.Bucket, n int64, visit func(sub int64, e *roster.HandoffEntry),
+) {
 	g := b.Grid()
 	if leave.List == nil || leave.List.OfPledges() || g.Begin(g.First(n)) > leave.LatestWindow {
 		return
 	}
-	var seen uint32
+	var seen uint32 // bit i is set once subwindow g.First(n)+i has been visited
 	for _, id := range [...]rule.BucketID{b.ID, rule.OverflowID(&b.ID, b.Span, b.Alg)} {
 		list := leave.List.Of(id)
 		for i := range list {
@@ -41,13 +43,13 @@ func inherits(tb *table.Table, v *roster.View, k int, b *table.Bucket, n int64) 
 	// An overflow bucket inherits no share. It counts many clients together, but the removed node may have counted each of them
 	// in a separate bucket. The overflow bucket's ID does not lead to those buckets, so their spending is unknown.
 	ok := !b.Overflow
-	for ; k >= 0 && ok && tb.Disabled&rule.InheritCovered == 0; k = v.InheritedLeaves[k].Next {
+	for ; k >= 0 && ok && tb.Disabled.Keeps(rule.InheritCovered); k = v.InheritedLeaves[k].Next {
 		leave := &v.InheritedLeaves[k]
 		switch {
-		case g.Begin(g.First(n)) > leave.LatestWindow:
+		case g.Begin(g.First(n)) > leave.LatestWindow: // the removed node never acted in these windows
 		case leave.Loss.Waives(leave.Mark(), v.Generation(&b.ID)):
 			// The account of losses does not list counts that were dropped, so a restore must not waive them.
-			ok = !leave.List.Dropped(g, g.First(n)) || tb.Disabled&rule.WaiveListedOnly != 0
+			ok = !leave.List.Dropped(g, g.First(n)) || !tb.Disabled.Keeps(rule.WaiveListedOnly)
 		default:
 			// The removed node's counts must be complete for all windows that contain n. Only old counts can be missing, so it is
 			// enough to check the earliest subwindow of those windows.
@@ -61,14 +63,19 @@ func inherits(tb *table.Table, v *roster.View, k int, b *table.Bucket, n int64) 
 // loanEnded reports whether a removed node's unused loan in subwindow n of b counts as spent. It does not if the records of the
 // only heir show what became of it. In short windows a stand-in may have had the counters, so the records prove nothing.
 func loanEnded(tb *table.Table, leave *roster.InheritedLeave, b *table.Bucket, n int64) bool {
-	if !leave.LoansEnded || tb.Disabled&rule.EndInheritedLoans != 0 {
+	if !leave.LoansEnded || !tb.Disabled.Keeps(rule.EndInheritedLoans) {
 		return false
 	}
-	ended, epochs := leave.Next >= 0 || b.Span.Short(), tb.History.Load().Epochs
-	for i := range epochs {
-		ended = ended || epochs[i].EarlierProcess && b.Grid().Aligned(n) <= tb.UnprovenThrough(&epochs[i])
+	if leave.Next >= 0 || b.Span.Short() {
+		return true
 	}
-	return ended
+	epochs := tb.History.Load().Epochs
+	for i := range epochs {
+		if epochs[i].EarlierProcess && b.Grid().Aligned(n) <= tb.UnprovenThrough(&epochs[i]) {
+			return true // an earlier process may have spent the loan without leaving a record
+		}
+	}
+	return false
 }
 
 // addInheritedUsage adds to s what removed nodes have spent from b, if this node has inherited their shares. The parameter s
@@ -79,14 +86,16 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 			// The removed node's pledge counts as spent. Add it to s.used, which lowers the remaining units that clients are
 			// told. Do not add it to s.net, which limits this node's spending, because inheritedShare already subtracts it.
 			r := v.Governing(b.Span.Begin(n))
-			s.used[0] += min(taken(leave.List, b, n), r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), b.Limit)*rule.Unit)
+			share := r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), b.Limit) * rule.Unit
+			s.used[0] += min(taken(leave.List, b, n), share)
 			s.foreign = true
 		} else if inherits(tb, v, k, b, n) {
-			eachInherited(&v.InheritedLeaves[k], b, n, func(sub int64, e *roster.HandoffEntry) {
-				if sub > n && tb.Disabled&rule.CountSubwindowsAhead != 0 {
+			eachInherited(leave, b, n, func(sub int64, e *roster.HandoffEntry) {
+				if sub > n && !tb.Disabled.Keeps(rule.CountSubwindowsAhead) {
 					return
 				}
 				s.used[sub-s.first] += e.Used
+				// A negative net is an unused loan. If it has ended, adding it would let an heir spend it twice.
 				if e.Net > 0 || !loanEnded(tb, leave, b, sub) {
 					s.net[sub-s.first] += rule.CeilUnits(e.Net) * rule.Unit
 				}
@@ -98,7 +107,9 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 
 // addInheritedGrants adds the grants that removed nodes had received to free, which has an element for each window that contains
 // subwindow n. A later restore ends them: an heir may have spent them before it lost its counters.
-func addInheritedGrants(tb *table.Table, free *[rule.SlidingSubwindows]int64, v *roster.View, b *table.Bucket, n int64) {
+func addInheritedGrants(
+	tb *table.Table, free *[rule.SlidingSubwindows]int64, v *roster.View, b *table.Bucket, n int64,
+) {
 	if b.Alg != rule.SlidingWindow {
 		return
 	}
@@ -118,22 +129,31 @@ func addInheritedGrants(tb *table.Table, free *[rule.SlidingSubwindows]int64, v 
 // inheritedShare returns the sum of the shares that this node has inherited under the roster r, in milliunits. It counts only
 // what the node may use in subwindow n.
 func inheritedShare(tb *table.Table, v *roster.View, r *roster.Version, b *table.Bucket, n, limit int64) (sum int64) {
-	for i := 0; r != nil && i < len(r.InheritedSlots); i++ {
-		if slot := r.InheritedSlots[i]; inherits(tb, v, slot.Leave, b, n) {
-			share := r.Share(rule.LowHash(&b.ID), slot.Slot, limit) * rule.Unit
-			if list := v.InheritedLeaves[slot.Leave].List; list.OfPledges() && tb.Disabled&rule.InheritUnpledged == 0 {
-				share = max(share-taken(list, b, n), 0)
-			}
-			for k := v.InheritedLeaves[slot.Leave].Next; k >= 0 && tb.Disabled&rule.ChargeLostHeir == 0; k = v.InheritedLeaves[k].Next {
-				// The share came here through another heir, which was removed too. If that heir left only pledges and no counts,
-				// assume that it spent all that it pledged. Any amount above its own share came from the inherited share. For
-				// example, if its own share was 100 and it pledged 130, subtract 30.
-				if leave := &v.InheritedLeaves[k]; leave.List.OfPledges() && b.Span.Pledged() && b.Span.Begin(n) <= leave.LatestWindow {
-					share -= max(taken(leave.List, b, n)-r.Share(rule.LowHash(&b.ID), r.Position(leave.Leaver), limit)*rule.Unit, 0)
-				}
-			}
-			sum += max(share, 0)
+	if r == nil {
+		return 0
+	}
+	low := rule.LowHash(&b.ID)
+	for _, slot := range r.InheritedSlots {
+		if !inherits(tb, v, slot.Leave, b, n) {
+			continue
 		}
+		owner := &v.InheritedLeaves[slot.Leave]
+		share := r.Share(low, slot.Slot, limit) * rule.Unit
+		if owner.List.OfPledges() && tb.Disabled.Keeps(rule.InheritUnpledged) {
+			// The removed node may have spent all that it pledged, and may even still be spending it.
+			share = max(share-taken(owner.List, b, n), 0)
+		}
+		for k := owner.Next; k >= 0 && tb.Disabled.Keeps(rule.ChargeLostHeir); k = v.InheritedLeaves[k].Next {
+			// The share came here through another heir, which was removed too. If that heir left only pledges and no counts,
+			// assume that it spent all that it pledged. Any amount above its own share came from the inherited share. For
+			// example, if its own share was 100 and it pledged 130, subtract 30.
+			heir := &v.InheritedLeaves[k]
+			if heir.List.OfPledges() && b.Span.Pledged() && b.Span.Begin(n) <= heir.LatestWindow {
+				heirsShare := r.Share(low, r.Position(heir.Leaver), limit) * rule.Unit
+				share -= max(taken(heir.List, b, n)-heirsShare, 0)
+			}
+		}
+		sum += max(share, 0)
 	}
 	return sum
 }

@@ -24,12 +24,20 @@ import (
 // SaveHeadroom caches how many more units the bucket can admit after the charge c. The cache stays valid only until the
 // replicated state v or the clock's history is replaced. So the caller must pass the same v and history that it loaded before it
 // decided on c.
-func (ws *Windows) SaveHeadroom(v *roster.View, history *clock.History, c *rule.Charge, verdict *rule.Verdict, t rule.Instant) {
+func (ws *Windows) SaveHeadroom(
+	v *roster.View, history *clock.History, c *rule.Charge, verdict *rule.Verdict, t rule.Instant,
+) {
 	_, b := ws.BucketOf(c)
 	g, n := b.Grid(), rule.TicketOf(c).Charged-1
-	if b.Alg == rule.TokenBucket || b.Overflow || ws.Book.needsPledge(b) || !ownCountersOnly(v, b, n) || v.MayLack(g, n) || ws.NoHeadroom {
+	if b.Alg == rule.TokenBucket || b.Overflow || ws.NoHeadroom {
 		return
 	}
+	// TakeHeadroom knows nothing of pledges, of usage outside b, or of lost shares.
+	if ws.Book.needsPledge(b) || !ownCountersOnly(v, b, n) || v.MayLack(g, n) {
+		return
+	}
+	// The headroom ends where a full decision would do more than count: where it would borrow in advance, make the
+	// bucket's update urgent, or find that the usage is no longer minor.
 	available := rule.TicketOf(c).Spare - evenShare(v.Governing(g.Begin(n)), b.Limit)/table.AheadDivisor
 	win := b.Find(n)
 	kind, untilUrgent := b.Urgency(b.Limit, win)
@@ -56,13 +64,18 @@ func (ws *Windows) TakeHeadroom(
 		c := &charges[i]
 		sh := &ws.Shards[rule.ShardOf(&rule.TicketOf(c).ID)]
 		b := sh.Find(&rule.TicketOf(c).ID)
-		if b == nil || sh.Left || b.Headroom.Stale && ws.Disabled&rule.InvalidateHeadroom == 0 || !covers(b, v, history, c, t) ||
-			ws.Room.Overdrawn(b.Tenant) {
-			// Earlier iterations have already subtracted their costs from their buckets' cached spare units. That needs no
-			// undoing: the caller now takes the slow path, which invalidates those caches.
+		// Earlier iterations have already subtracted their costs from their buckets' cached spare units. A return
+		// need not undo that: the caller then takes the slow path, which invalidates those caches.
+		if b == nil || sh.Left {
 			return false
 		}
-		b.Headroom.Available -= c.Cost
+		if b.Headroom.Stale && ws.Disabled.Keeps(rule.InvalidateHeadroom) {
+			return false // the cached units may have been lent since, and would be spent twice
+		}
+		if !covers(b, v, history, c, t) || ws.Room.Overdrawn(b.Tenant) {
+			return false
+		}
+		b.Headroom.Available -= c.Cost // at once, because a later charge may use the same bucket
 	}
 	for i := range charges {
 		c := &charges[i]
@@ -76,7 +89,8 @@ func (ws *Windows) TakeHeadroom(
 			sh.MarkDirtyAs(b, int(headroom.DirtyKind))
 		}
 		sh.Stats.Admitted++
-		rule.TicketOf(c).Charged, headroom.Remaining = headroom.Subwindow+1, max(headroom.Remaining-c.Cost, 0)
+		rule.TicketOf(c).Charged = headroom.Subwindow + 1
+		headroom.Remaining = max(headroom.Remaining-c.Cost, 0)
 		verdicts[i] = rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: headroom.Remaining}
 		rule.SetReset(&verdicts[i], headroom.ResetAt)
 	}
@@ -92,7 +106,9 @@ func (ws *Windows) TakeHeadroom(
 // may have been lowered (see lowered.go).
 //
 // The caller's lookup of b has already invalidated b.Headroom. So the parameter headroom must be a copy from before that lookup.
-func (ws *Windows) mergeUpdate(b *table.Bucket, headroom table.Headroom, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant) {
+func (ws *Windows) mergeUpdate(
+	b *table.Bucket, headroom table.Headroom, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant,
+) {
 	if headroom.Stale || headroom.Remaining == 0 || slices.Contains(headroom.View.Leavers, peer) {
 		ws.mergePeer(b, peer, h, m, t)
 		return

@@ -7,8 +7,10 @@ import (
 
 // Load initializes ws on tb, and rebuilds the counters from c.Restored, the records that earlier processes wrote.
 func (ws *Windows) Load(tb *table.Table, c *table.Config) {
-	ws.Table, ws.Book.tb = tb, tb
-	ws.Book.On, ws.Book.Ready = c.Pledges, make(chan struct{}, 1)
+	ws.Table = tb
+	ws.Book.tb = tb
+	ws.Book.On = c.Pledges
+	ws.Book.Ready = make(chan struct{}, 1)
 	// A sliding window's records can have two formats. The current one (r.Sliding is true) has a count for each subwindow. The
 	// old one has a single count for the whole window. Load the current format first, because an old count is merged into the
 	// restored subwindows.
@@ -25,7 +27,8 @@ func (ws *Windows) Load(tb *table.Table, c *table.Config) {
 		// bucket, that count was copied into it, but only in memory. The copy is saved only once the bucket spends in the window.
 		// So the restart may have lost the copy. Make it again.
 		sh := &ws.Shards[rule.ShardOf(&r.ID)]
-		if b := sh.Get(&r.ID); b != nil {
+		b := sh.Get(&r.ID)
+		if b != nil {
 			ws.ChargeOverflow(sh, b)
 		}
 		ws.Trim(sh, 0)
@@ -51,7 +54,8 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		tenant = tb.Records.Tenants.At(int(r.Slot))
 	}
 	if r.Overflow {
-		if b = sh.Overflows[r.ID]; b == nil {
+		b = sh.Overflows[r.ID]
+		if b == nil {
 			b = sh.AddOverflow(r.ID, r.Span, r.Alg)
 			b.Tenant = tenant
 		} else if b.Tenant != tenant {
@@ -60,12 +64,20 @@ func restoreRecord(tb *table.Table, r table.Record) {
 		// The records of windows that began by tb.LostThrough may be incomplete, for example because the file was full. This
 		// overflow bucket's count may then be too low. Mark the window as lost, so that the node has no share in it.
 		r.Lost = r.Lost || g.Begin(r.N) <= tb.LostThrough
-	} else if b = sh.Get(&r.ID); b == nil {
-		if b = sh.Add(&r.ID, r.Span, r.Alg, tenant); b == nil {
+	} else {
+		b = sh.Get(&r.ID)
+		if b == nil {
+			b = sh.Add(&r.ID, r.Span, r.Alg, tenant)
+		}
+		if b == nil {
 			// The shard's hash table has rejected the ID, which happens only if IDs were crafted to collide. So the spending in
 			// this record cannot be restored. To be safe, the node gives up its share in the record's windows and in all earlier
 			// ones.
-			tb.LostThrough = max(tb.LostThrough, g.Begin(r.N+table.RingLen*int64(rule.Bit(r.Sliding))))
+			last := r.N
+			if r.Sliding {
+				last += table.RingLen
+			}
+			tb.LostThrough = max(tb.LostThrough, g.Begin(last))
 			return
 		}
 	}
@@ -102,8 +114,9 @@ func RestoreDigits(tb *table.Table, b *table.Bucket, r *table.Record) {
 		}
 		w := b.Open(r.N + int64(i))
 		w.Inexact = true // the auditor must skip w, because the record does not say which limit applied
-		x := int64(digit) << (r.Lane & 7 * 8) * rule.Unit
-		switch r.Lane >> 3 {
+		counter, place := r.Lane>>3, r.Lane&7
+		x := (int64(digit) << (8 * place)) * rule.Unit
+		switch counter {
 		case table.CountUsed:
 			w.Used += x
 		case table.CountLent:
@@ -129,8 +142,11 @@ func restoreWholeWindow(tb *table.Table, b *table.Bucket, r *table.Record) {
 		tb.Records.NoteLost(g.Begin(n))
 	}
 	w := b.Open(n)
-	w.Used, w.Inexact = max(w.Used, rule.FloorToUnit(r.Ceiling-r.Received+rule.Unit-1)), true
-	w.Received = max(w.Received, rule.FloorToUnit(r.Received-r.Ceiling))
+	// Keep only the net, in whole units. Spending is rounded up and an unused loan down, so rounding frees nothing.
+	net := r.Ceiling - r.Received
+	w.Used = max(w.Used, rule.FloorToUnit(net+rule.Unit-1))
+	w.Received = max(w.Received, rule.FloorToUnit(-net))
+	w.Inexact = true
 	tb.Persist(b, w)
 	if r.Slot != table.NoSlot {
 		tb.Records.Erase(r.Slot, r.N)

@@ -23,16 +23,20 @@ const recheckNanos = int64(1e9)
 // overdrawn reports whether this node or a peer may have taken more than its share of limit, in the window that ends with
 // subwindow n. The parameter s is what this node may spend in n.
 func (ws *Windows) overdrawn(v *roster.View, b *table.Bucket, s *spendable, n, limit int64) bool {
-	if ws.Disabled&rule.CountOverdrawn != 0 {
+	if !ws.Disabled.Keeps(rule.CountOverdrawn) {
 		return false
 	}
 	for i := range b.Peers {
 		// A peer that has learned of a lowered limit marks its counts as inexact. Any other peer still reports the higher limit.
 		k := &b.Peers[i]
-		if k.Limit <= limit && k.Inexact == 0 || slices.Contains(v.Leavers, k.Peer) {
+		mayBeLowered := k.Limit > limit || k.Inexact != 0
+		if !mayBeLowered || slices.Contains(v.Leavers, k.Peer) {
 			continue
 		}
-		if _, load, net := k.SumWindow(b.Grid(), n); load+net > max(k.Base-max(k.Limit-limit, 0)*rule.Unit, 0) {
+		// If the peer has reported its share of a higher limit, assume that the whole cut comes out of that share.
+		cut := max(k.Limit-limit, 0) * rule.Unit
+		_, load, net := k.SumWindow(b.Grid(), n)
+		if load+net > max(k.Base-cut, 0) {
 			return true
 		}
 	}
@@ -41,7 +45,9 @@ func (ws *Windows) overdrawn(v *roster.View, b *table.Bucket, s *spendable, n, l
 
 // exceedsLowered reports whether cost more milliunits in subwindow n would exceed a lowered limit, according to the peers'
 // reports. The parameter s is what this node may spend in n.
-func (ws *Windows) exceedsLowered(sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit, cost int64) bool {
+func (ws *Windows) exceedsLowered(
+	sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit, cost int64,
+) bool {
 	if !ws.overdrawn(v, b, s, n, limit) {
 		return false
 	}
@@ -51,7 +57,9 @@ func (ws *Windows) exceedsLowered(sh *table.Shard, v *roster.View, b *table.Buck
 
 // loweredRetryMillis returns when so much of the cluster's usage has left the window that cost milliunits fit into a lowered
 // limit. The result is in Unix milliseconds, or 0 if they fit in subwindow n.
-func (ws *Windows) loweredRetryMillis(sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit, cost int64) int64 {
+func (ws *Windows) loweredRetryMillis(
+	sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit, cost int64,
+) int64 {
 	if !ws.exceedsLowered(sh, v, b, s, n, limit, cost) {
 		return 0
 	}
@@ -68,13 +76,19 @@ func (ws *Windows) loweredRetryMillis(sh *table.Shard, v *roster.View, b *table.
 // fresh report.
 func (ws *Windows) needsRecheck(b *table.Bucket, k *table.PeerState, n int64, t rule.Instant) bool {
 	used, _, _ := k.SumWindow(b.Grid(), n)
-	return used > 0 && (k.AskSent == 0 || t.Mono-k.AskSent >= recheckNanos) && ws.askable(b, k.Peer, k, n, t)
+	recentlyAsked := k.AskSent != 0 && t.Mono-k.AskSent < recheckNanos
+	return used > 0 && !recentlyAsked && ws.askable(b, k.Peer, k, n, t)
 }
 
 // awaitsRecheck reports whether the request w should wait for fresh reports before a lowered limit refuses it. w may be nil.
 func (ws *Windows) awaitsRecheck(b *table.Bucket, n int64, t rule.Instant, w *table.Waiter) bool {
-	for i := 0; i < len(b.Peers) && w != nil; i++ {
-		if k := &b.Peers[i]; w.Waited && k.AskSeq != 0 || ws.needsRecheck(b, k, n, t) {
+	if w == nil {
+		return false
+	}
+	for i := range b.Peers {
+		k := &b.Peers[i]
+		answerDue := w.Waited && k.AskSeq != 0
+		if answerDue || ws.needsRecheck(b, k, n, t) {
 			return true
 		}
 	}
@@ -82,7 +96,9 @@ func (ws *Windows) awaitsRecheck(b *table.Bucket, n int64, t rule.Instant, w *ta
 }
 
 // recheck asks the peers with old reports for fresh ones. It asks them for a loan of 0 units, whose answer has their counters.
-func (ws *Windows) recheck(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant, out *wire.Outbox) {
+func (ws *Windows) recheck(
+	sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant, out *wire.Outbox,
+) {
 	m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit}
 	for i := range b.Peers {
 		if k := &b.Peers[i]; ws.needsRecheck(b, k, n, t) {

@@ -27,22 +27,31 @@ const MaxHolderSilence = int64(time.Second)
 //   - According to their gossip, the running nodes have at least half of the limit left, and enough for c. Lost shares
 //     do not count.
 func (ws *Windows) waitsWithoutShare(
-	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *spendable, n int64, c *rule.Charge, t rule.Instant,
+	sh *table.Shard, v *roster.View, b *table.Bucket, r *roster.Version, s *spendable, n int64,
+	c *rule.Charge, t rule.Instant,
 ) bool {
 	g := b.Grid()
-	if first := v.Governing(g.Begin(g.First(n))); r.Self >= 0 && (first == nil || first.Self >= 0) || s.available < 0 {
-		return false // this node has a share (its own or an inherited one), or has already spent more than it holds
+	first := v.Governing(g.Begin(g.First(n)))
+	hadShare := first == nil || first.Self >= 0
+	if r.Self >= 0 && hadShare {
+		return false
 	}
-	if !slices.ContainsFunc(r.Peers, func(p uint16) bool {
+	if s.available < 0 {
+		return false
+	}
+	anyHeard := slices.ContainsFunc(r.Peers, func(p uint16) bool {
 		// A node that has just started treats no peer as silent. HeardAt is 0 until the peer's first packet, and t.Mono also
 		// starts near 0, so their difference is small.
 		return t.Mono-ws.Peers.At(p).HeardAt.Load() < MaxHolderSilence
-	}) {
+	})
+	if !anyHeard {
 		return false
 	}
 	left := ws.Remaining(sh, v, b, n, c.Rule.Limit)
 	for pos, peer := range r.Peers {
-		if p := ws.Peers.At(peer); pos != r.Self && (ws.Absent(v, peer, t) || p.Skipped(t.Mono) || p.Stopped(b.Span)) {
+		p := ws.Peers.At(peer)
+		down := ws.Absent(v, peer, t) || p.Skipped(t.Mono) || p.Stopped(b.Span)
+		if pos != r.Self && down {
 			left -= r.Holding(rule.LowHash(&b.ID), pos, c.Rule.Limit)
 		} else {
 			lost, _ := v.Lost(r, pos, &b.ID, g, n, c.Rule.Limit)

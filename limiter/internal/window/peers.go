@@ -54,7 +54,9 @@ func EnsurePeer(b *table.Bucket, peer uint16) *table.PeerState {
 
 // mergePeer stores the counters m that a peer has reported, unless b already has a newer report. It returns the peer's state.
 // It may modify m.
-func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant) *table.PeerState {
+func (ws *Windows) mergePeer(
+	b *table.Bucket, peer uint16, h wire.Header, m *wire.Counters, t rule.Instant,
+) *table.PeerState {
 	k := EnsurePeer(b, peer)
 	ws.mergeReport(b.Grid(), k, h, m, t)
 	return k
@@ -62,7 +64,9 @@ func (ws *Windows) mergePeer(b *table.Bucket, peer uint16, h wire.Header, m *wir
 
 // mergeReport is like mergePeer for the peer's state k, in a bucket with the grid g.
 func (ws *Windows) mergeReport(g rule.Grid, k *table.PeerState, h wire.Header, m *wire.Counters, t rule.Instant) {
-	if h.Inc < k.Inc || h.Inc == k.Inc && h.Seq <= k.Seq {
+	fromEarlierProcess := h.Inc < k.Inc
+	overtaken := h.Inc == k.Inc && h.Seq <= k.Seq
+	if fromEarlierProcess || overtaken {
 		return
 	}
 	// Ignore a report that is about an earlier subwindow than the stored report. But accept it if the stored subwindow has not
@@ -71,7 +75,9 @@ func (ws *Windows) mergeReport(g rule.Grid, k *table.PeerState, h wire.Header, m
 		return
 	}
 	if shift := m.N - k.N; shift >= 0 && shift <= g.Subwindows {
-		m.Inexact |= k.Inexact << shift & (2<<g.Subwindows - 1)
+		// Inexact has one bit for each age. A subwindow that was inexact stays so, and is now older by shift.
+		allAges := uint32(2)<<g.Subwindows - 1
+		m.Inexact |= (k.Inexact << shift) & allAges
 		// A peer that has restarted may have forgotten what it admitted, so keep the higher count. The same holds if it reports
 		// no limit, and so does not know the bucket. Otherwise a lower count comes from a refund, and is true.
 		forgot := h.Inc != k.Inc || m.Lost || m.Limit == 0
@@ -110,7 +116,8 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 		return
 	}
 	var s usageBySubwindow
-	if ws.collectUsage(&s, sh, v, b, n); s.foreign {
+	ws.collectUsage(&s, sh, v, b, n)
+	if s.foreign {
 		// These counts include usage from a removed node or from before a reset, so tell the peers' auditors to skip them. An
 		// auditor may still have the removed node's last report, and would count its units twice.
 		c.Inexact = wire.AllInexact
@@ -122,10 +129,15 @@ func (ws *Windows) ownCounts(c *wire.Counters, sh *table.Shard, v *roster.View, 
 }
 
 // ownCounters fills c, which must be zero, with this node's full report for its peers: its usage, the limit and its share.
-func (ws *Windows) ownCounters(c *wire.Counters, sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) {
+func (ws *Windows) ownCounters(
+	c *wire.Counters, sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant,
+) {
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	ws.ownCounts(c, sh, v, b, n)
-	c.Limit, c.Base, c.Wait, c.Lost = limit, s.base, uint8(s.wait), s.lost
+	c.Limit = limit
+	c.Base = s.base
+	c.Wait = uint8(s.wait)
+	c.Lost = s.lost
 }
 
 // peerShare is a node's share, as far as this node knows. A restart or a roster change can reduce a share for some subwindows.
@@ -137,23 +149,34 @@ type peerShare struct {
 }
 
 // peerShareOf estimates the share, in subwindow n, of the peer at position pos of r. k is the peer's last report, or nil.
-func peerShareOf(v *roster.View, b *table.Bucket, r *roster.Version, pos int, k *table.PeerState, n, limit int64) (o peerShare) {
+func peerShareOf(
+	v *roster.View, b *table.Bucket, r *roster.Version, pos int, k *table.PeerState, n, limit int64,
+) (o peerShare) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	o.full = r.Holding(low, pos, limit) * rule.Unit
 	o.Base = o.full
-	switch units, wait := v.Lost(r, pos, &b.ID, g, n, limit); {
-	case k != nil && n < k.N+max(int64(k.Wait), 1) && k.N < n+g.Subwindows && (!k.Lost || !v.Restored(r, pos)):
+	lostUnits, lostFor := v.Lost(r, pos, &b.ID, g, n, limit)
+	// A reported share holds in its own subwindow, and for as long as the peer has said that it stays reduced.
+	current := k != nil && n < k.N+max(int64(k.Wait), 1) && k.N < n+g.Subwindows
+	restoredSince := current && k.Lost && v.Restored(r, pos)
+	switch {
+	case current && !restoredSince:
 		// Use the share that the peer reported, unless the limit has changed since and the reported share was not reduced. In
 		// that case, assume that the peer has its full share of the new limit.
 		if k.Limit == limit || k.Base != r.Holding(low, pos, k.Limit)*rule.Unit {
-			o.Base, o.wait, o.lost = k.Base, k.N+max(int64(k.Wait), 1)-n, k.Lost
+			o.Base = k.Base
+			o.wait = k.N + max(int64(k.Wait), 1) - n
+			o.lost = k.Lost
 		}
-		if units > 0 { // the report may be older than the loss, which an heir gets without any change to the bucket
-			o.Base, o.wait = min(o.Base, o.full-units*rule.Unit), max(o.wait, wait)
+		if lostUnits > 0 { // the report may be older than the loss, which an heir gets without any change to the bucket
+			o.Base = min(o.Base, o.full-lostUnits*rule.Unit)
+			o.wait = max(o.wait, lostFor)
 		}
-	case units > 0:
-		o.Base, o.wait = o.full-units*rule.Unit, wait
+	case lostUnits > 0:
+		o.Base = o.full - lostUnits*rule.Unit
+		o.wait = lostFor
 	case r.From > g.Begin(g.First(n)):
+		// The roster has changed in this window, so the peer keeps to the smaller of its two shares.
 		before := v.Governing(g.Begin(g.First(n)))
 		o.Base = min(o.full, before.Holding(low, before.Position(r.Peers[pos]), limit)*rule.Unit)
 		o.wait = g.At(r.From-1) + g.Subwindows - n
@@ -179,12 +202,15 @@ func (o *peerShare) spare(g rule.Grid, k *table.PeerState, n int64) int64 {
 // askable reports whether this node may ask the peer for a loan in subwindow n now. The result is false if the peer is suspected
 // to be down, or has recently denied a loan for n. k is the peer's state, or nil.
 func (ws *Windows) askable(b *table.Bucket, peer uint16, k *table.PeerState, n int64, t rule.Instant) bool {
-	return !ws.Peers.At(peer).Avoid(b.Span, t.Mono) && (k == nil || t.Mono >= k.BackoffUntil || k.AskSubwindow != n)
+	recentlyDenied := k != nil && t.Mono < k.BackoffUntil && k.AskSubwindow == n
+	return !ws.Peers.At(peer).Avoid(b.Span, t.Mono) && !recentlyDenied
 }
 
 // peerSpare returns the milliunits that the peer at position pos of r can lend, according to its last update. It returns 0 if
 // the position is this node's, or if the peer has left or may not be asked now.
-func (ws *Windows) peerSpare(v *roster.View, b *table.Bucket, r *roster.Version, pos int, n, limit int64, t rule.Instant) int64 {
+func (ws *Windows) peerSpare(
+	v *roster.View, b *table.Bucket, r *roster.Version, pos int, n, limit int64, t rule.Instant,
+) int64 {
 	k := peerState(b, r.Peers[pos])
 	if pos == r.Self || r.Left(pos) || !ws.askable(b, r.Peers[pos], k, n, t) {
 		return 0
@@ -209,7 +235,9 @@ func (ws *Windows) spareElsewhere(
 //
 // It picks the peer with the most to spare, and skips peers whose answer is still awaited. A peer whose last answer never came is
 // chosen last. Ties are broken by a hash of the bucket, the peer and this node, so that different nodes ask different peers.
-func (ws *Windows) chooseDonor(v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant) (pos int, spare int64) {
+func (ws *Windows) chooseDonor(
+	v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant,
+) (pos int, spare int64) {
 	var best int64
 	var bestTie uint64
 	pos = -1
@@ -223,8 +251,10 @@ func (ws *Windows) chooseDonor(v *roster.View, b *table.Bucket, r *roster.Versio
 		if k != nil && k.Unanswered {
 			score = min(score, 1)
 		}
-		if score > best || score > 0 && score == best && tie < bestTie {
-			pos, spare, best, bestTie = i, has, score, tie
+		winsTie := score > 0 && score == best && tie < bestTie
+		if score > best || winsTie {
+			pos, spare = i, has
+			best, bestTie = score, tie
 		}
 	}
 	return pos, spare
@@ -269,19 +299,20 @@ type Forecast [rule.SlidingSubwindows]int64
 // parameter c holds the node's counters, and may be nil. Units that the node has borrowed but not used count as free, because it
 // will return them to the lender.
 func (f *Forecast) add(g rule.Grid, n int64, o peerShare, c *wire.Counters) {
-	var held, left int64
+	// The loop goes back in time, so each step adds one older subwindow to those that still count at index i.
+	var held, unusedLoans int64
 	for i := g.Subwindows - 1; i >= 0; i-- {
 		if c != nil {
 			if age := c.N - g.First(n+i); age >= 0 && age < int64(c.Ages) {
 				held += max(c.Subwindows[age].Net, 0)
-				left -= min(c.Subwindows[age].Net, 0)
+				unusedLoans -= min(c.Subwindows[age].Net, 0)
 			}
 		}
 		base := o.full
 		if i < o.wait {
 			base = o.Base
 		}
-		f[i] += min(max(base-held, 0), o.full) + left
+		f[i] += min(max(base-held, 0), o.full) + unusedLoans
 	}
 }
 
@@ -297,7 +328,9 @@ func (f *Forecast) When(g rule.Grid, n, cost, ms int64) int64 {
 
 // ownForecast returns how much of this node's share will be free in subwindow n and in the following ones. The parameter s is the
 // node's spendable in n.
-func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit int64) (f Forecast) {
+func (ws *Windows) ownForecast(
+	sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit int64,
+) (f Forecast) {
 	var c wire.Counters
 	ws.ownCounts(&c, sh, v, b, n)
 	o := peerShare{Base: s.base, full: s.base, wait: s.wait}
@@ -310,10 +343,13 @@ func (ws *Windows) ownForecast(sh *table.Shard, v *roster.View, b *table.Bucket,
 
 // forecast returns how much of the whole limit will be free in subwindow n and in the following ones, if all nodes answer. The
 // parameter s is what this node may spend in n. The result lost is true if the forecast lacks a lost share.
-func (ws *Windows) forecast(sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit int64) (f Forecast, lost bool) {
+func (ws *Windows) forecast(
+	sh *table.Shard, v *roster.View, b *table.Bucket, s *spendable, n, limit int64,
+) (f Forecast, lost bool) {
 	g := b.Grid()
 	r := v.Governing(g.Begin(n))
-	f, lost = ws.ownForecast(sh, v, b, s, n, limit), s.lost && r != nil && r.Self >= 0 // a node without a share has lost none
+	f = ws.ownForecast(sh, v, b, s, n, limit)
+	lost = s.lost && r != nil && r.Self >= 0 // a node without a share has lost none
 	if r == nil || b.Overflow {
 		return f, lost
 	}
@@ -323,15 +359,18 @@ func (ws *Windows) forecast(sh *table.Shard, v *roster.View, b *table.Bucket, s 
 		}
 		k := peerState(b, peer)
 		o := peerShareOf(v, b, r, pos, k, n, limit)
-		if lost = lost || o.lost; k != nil {
+		lost = lost || o.lost
+		if k != nil {
 			f.add(g, n, o, &k.Counters)
 		} else {
 			f.add(g, n, o, nil)
 		}
 	}
+	// The log may know of a loss that no report shows, under any roster of this window.
 	var checked *roster.Version
 	for i := g.First(n); !lost && v.MayLack(g, n) && i <= n; i++ {
-		if r = v.Governing(g.Begin(i)); r == nil || r == checked {
+		r = v.Governing(g.Begin(i))
+		if r == nil || r == checked {
 			continue
 		}
 		checked = r

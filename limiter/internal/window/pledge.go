@@ -53,16 +53,22 @@ func (k *PledgeBook) pledgedAvailable(
 	key := table.PledgeKey{ID: b.ID, Span: b.Span, N: n}
 	p := sh.Pledges[key]
 	held, all := max(p.Held, unpledged), net+s.available
-	if p.Wanted <= p.Held && held < all && net+need > held-max(p.Step, unpledged)/2 {
+	pending := p.Wanted > p.Held
+	nearlyUsed := net+need > held-max(p.Step, unpledged)/2
+	if !pending && held < all && nearlyUsed {
 		if t.Mono-p.At >= pledgeHurry {
 			p.Step = 0
 		}
 		p.Step = max(min(2*p.Step, all), s.base/pledgeSteps, unpledged)
-		p.Wanted, p.At = rule.CeilUnits(min(max(net+need+p.Step, held+rule.Unit), all))*rule.Unit, t.Mono
+		wanted := max(net+need+p.Step, held+rule.Unit)
+		p.Wanted = rule.CeilUnits(min(wanted, all)) * rule.Unit
+		p.At = t.Mono
 		setPledge(sh, key, p)
 		k.Enqueue(key)
 	}
-	if k.tb.Disabled&rule.KeepPledges != 0 || k.tb.Available && t.Millis >= k.tb.View.Load().Horizon {
+	// A node that is cut off can commit no pledge. With limits.on_isolation = "available", it spends without one.
+	isolated := k.tb.Available && t.Millis >= k.tb.View.Load().Horizon
+	if !k.tb.Disabled.Keeps(rule.KeepPledges) || isolated {
 		return s.available, false
 	}
 	return held - net, p.Wanted > p.Held && t.Mono-p.At >= pledgeTimeout
@@ -78,8 +84,11 @@ func setPledge(sh *table.Shard, key table.PledgeKey, p table.Pledge) {
 // tryPledged checks a cost, in milliunits, against this node's committed pledge. The caller has already checked the cost against
 // the node's share. If the pledge is too low, the outcome is Refused, and the request may wait for a higher pledge. If the higher
 // pledge is overdue or the request cannot wait, the outcome is Undecided.
-func (k *PledgeBook) tryPledged(sh *table.Shard, b *table.Bucket, n, cost int64, s *spendable, t rule.Instant) rule.Outcome {
-	switch available, late := k.pledgedAvailable(sh, b, n, cost, s, t); {
+func (k *PledgeBook) tryPledged(
+	sh *table.Shard, b *table.Bucket, n, cost int64, s *spendable, t rule.Instant,
+) rule.Outcome {
+	available, late := k.pledgedAvailable(sh, b, n, cost, s, t)
+	switch {
 	case cost <= available:
 		return rule.Admitted
 	case late || b.Overflow: // requests cannot wait on an overflow bucket
@@ -106,10 +115,19 @@ func (ws *Windows) awaitsPledge(
 
 // recoverable returns the most milliunits that this node can have taken from window n before it lost its counters. The node's
 // pledges give this bound. The second result is false if the pledges are not known, or if the bound exceeds the node's share.
-func (k *PledgeBook) recoverable(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64) (taken int64, ok bool) {
+func (k *PledgeBook) recoverable(
+	sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64,
+) (taken int64, ok bool) {
 	known := k.Resumed.Load()
-	if !k.needsPledge(b) || b.Overflow || known == 0 && k.tb.Disabled&rule.ResumePledges == 0 || rule.PledgedUntil(b.Span, n) <= known {
+	if !k.needsPledge(b) || b.Overflow {
 		return 0, false
+	}
+	// A pledge that is missing would count as no spending, so its units would be spent again.
+	if known == 0 && k.tb.Disabled.Keeps(rule.ResumePledges) {
+		return 0, false // the node has not read its earlier pledges yet
+	}
+	if rule.PledgedUntil(b.Span, n) <= known {
+		return 0, false // the pledge may have been deleted
 	}
 	own := sh.Pledges[table.PledgeKey{ID: b.ID, Span: b.Span, N: n}]
 	overflow := sh.Pledges[table.PledgeKey{ID: rule.OverflowID(&b.ID, b.Span, b.Alg), Span: b.Span, N: n}]
@@ -130,13 +148,19 @@ func (ws *Windows) recoverLost(sh *table.Shard, v *roster.View, b *table.Bucket,
 	if ws.LostFor(v, b, n) == 0 || ws.blockedBy(sh, v, b, n, t) != 0 {
 		return
 	}
-	if taken, ok := ws.Book.recoverable(sh, v, b, n, limit); ok {
-		if w := ws.Subwindow(b, n); w != nil {
-			w.Used, w.Lost, w.Inexact = w.Used+taken, false, true
-			ws.Persist(b, w)
-			sh.MarkDirty(b, limit, w)
-		}
+	taken, ok := ws.Book.recoverable(sh, v, b, n, limit)
+	if !ok {
+		return
 	}
+	w := ws.Subwindow(b, n)
+	if w == nil {
+		return
+	}
+	w.Used += taken
+	w.Lost = false
+	w.Inexact = true // the node may have spent less than it pledged
+	ws.Persist(b, w)
+	sh.MarkDirty(b, limit, w)
 }
 
 // NextPledges removes a limited number of pledges from the queue and returns them, so that the caller can propose them to the
@@ -149,6 +173,7 @@ func (k *PledgeBook) NextPledges(most int) (list []rule.Pledge) {
 	sweep := horizon > k.SweptAt+rule.DayMillis && k.Resumed.Load() != 0
 	if sweep {
 		k.SweptAt = horizon
+		// Raise Resumed before any pledge is deleted, so that recoverable never takes a deleted pledge for no spending.
 		k.Resumed.Store(max(horizon, k.Resumed.Load()))
 	}
 	k.Mu.Unlock()
@@ -163,7 +188,9 @@ func (k *PledgeBook) NextPledges(most int) (list []rule.Pledge) {
 	for i := 0; sweep && i < rule.ShardCount; i++ {
 		sh := &k.tb.Shards[i]
 		sh.Mu.Lock()
-		maps.DeleteFunc(sh.Pledges, func(key table.PledgeKey, _ table.Pledge) bool { return rule.PledgedUntil(key.Span, key.N) < horizon })
+		maps.DeleteFunc(sh.Pledges, func(key table.PledgeKey, _ table.Pledge) bool {
+			return rule.PledgedUntil(key.Span, key.N) < horizon
+		})
 		sh.Mu.Unlock()
 	}
 	return list
@@ -175,13 +202,15 @@ func (k *PledgeBook) Pledged(t rule.Instant, list []rule.Pledge) {
 		if !rule.ValidPledge(c) {
 			continue
 		}
-		key, sh := table.PledgeKey{ID: c.Bucket, Span: rule.SpanOf(c.Window), N: c.Number}, &k.tb.Shards[rule.ShardOf(&c.Bucket)]
+		key := table.PledgeKey{ID: c.Bucket, Span: rule.SpanOf(c.Window), N: c.Number}
+		sh := &k.tb.Shards[rule.ShardOf(&c.Bucket)]
 		sh.Mu.Lock()
 		p := sh.Pledges[key]
 		p.Held = max(p.Held, c.Units*rule.Unit)
 		if p.Wanted > 0 && !sh.Closed {
 			p.At = t.Mono
-			if b := sh.Get(&key.ID); b != nil {
+			b := sh.Get(&key.ID)
+			if b != nil {
 				b.Wake()
 			}
 			k.tb.Trim(sh, t.Mono)
@@ -225,7 +254,7 @@ func taken(list *roster.HandoffList, b *table.Bucket, n int64) int64 {
 func PledgeList(node string, list []rule.Pledge, horizon int64) ([]byte, error) {
 	var b bytes.Buffer
 	out := roster.ListWriter{W: bufio.NewWriter(&b), Digest: sha256.New()}
-	out.Bytes([]byte(roster.HandoffMagic + "\x01\x00"))
+	out.Bytes([]byte(roster.HandoffMagic + "\x01\x00")) // one list follows
 	out.Head(&roster.HandoffList{Leaver: node, Ended: horizon - horizon%rule.DayMillis + rule.DayMillis})
 	var entries []roster.HandoffEntry
 	for _, p := range list {

@@ -22,20 +22,26 @@ func (ws *Windows) refusal(
 	n := g.At(t.Millis)
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	f, lost := ws.forecast(sh, v, b, &s, n, limit)
+	cost := c.Cost * rule.Unit
 	why = rule.ReasonUsedUp
 	if left >= c.Cost {
-		reach := v.Reach(ws.Peers, b.Span, g.Begin(g.First(n)), g.Begin(n), t.Mono)
-		// After a roster change, the forecast lacks the units that the previous holders can still grant.
-		settled := v.Governing(g.Begin(n)) == v.Governing(g.Begin(g.First(n)))
-		lost = lost && (settled || reach == rule.ReasonWait) || reach == rule.ReasonWait && ws.lacksLoan(sh, v, b, c, n)
-		if why = reach; lost && f[0] < c.Cost*rule.Unit {
+		why = v.Reach(ws.Peers, b.Span, g.Begin(g.First(n)), g.Begin(n), t.Mono)
+		if why == rule.ReasonWait { // all holders answer
+			lost = lost || ws.lacksLoan(sh, v, b, c, n)
+		} else {
+			// After a roster change, the forecast lacks the units that the previous holders can still grant.
+			settled := v.Governing(g.Begin(n)) == v.Governing(g.Begin(g.First(n)))
+			lost = lost && settled
+		}
+		if lost && f[0] < cost {
 			why = rule.ReasonLost
 		}
 	}
-	if why = table.WhyRefused(b, c, why); why.Passing() {
+	why = table.WhyRefused(b, c, why)
+	if why.Passing() {
 		return why, t.Millis + 1
 	}
-	return why, max(f.When(g, n, c.Cost*rule.Unit, t.Millis), ws.loweredRetryMillis(sh, v, b, &s, n, limit, c.Cost*rule.Unit), t.Millis+1)
+	return why, max(f.When(g, n, cost, t.Millis), ws.loweredRetryMillis(sh, v, b, &s, n, limit, cost), t.Millis+1)
 }
 
 // lacksLoan reports whether the units that c needs in subwindow n were lent to a process that has ended. The nodes' reports then

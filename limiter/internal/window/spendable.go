@@ -44,16 +44,22 @@ func (ws *Windows) blockedBy(sh *table.Shard, v *roster.View, b *table.Bucket, n
 	begin, history := b.Grid().Begin(n), ws.History.Load()
 	switch {
 	case sh.Left:
+		// An heir or a stand-in gets the share with a copy of the counters. It would spend any later units again.
 		return rule.ReasonLeft
 	case !history.Allows(t.Millis) || begin > history.HighWater:
+		// After a restart, the node assumes that it has spent nothing beyond the mark on its disk.
 		return rule.ReasonMark
 	case v.Governing(begin) == nil:
 		return rule.ReasonRoster
 	case begin >= v.Horizon && !ws.Available:
+		// A roster that this node does not know yet may give its share of this window to other nodes.
 		return rule.ReasonHorizon
 	case begin > history.Epochs[0].To:
+		// The epoch on disk ends before the mark if the clock had passed the horizon. After a restart without records,
+		// the node would not know that it has spent in a later window.
 		return rule.ReasonMark
 	case b.Find(n) == nil && ws.Gone(b, n):
+		// The counters may have been dropped. New ones would start at 0, and the share would be spent again.
 		return rule.ReasonGone
 	}
 	return 0
@@ -61,26 +67,31 @@ func (ws *Windows) blockedBy(sh *table.Shard, v *roster.View, b *table.Bucket, n
 
 // evaluate returns how much this node may spend in subwindow n of b. The amount fits the node's share in every window that
 // contains n.
-func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant) spendable {
+func (ws *Windows) evaluate(
+	sh *table.Shard, v *roster.View, b *table.Bucket, n, limit int64, t rule.Instant,
+) spendable {
 	if why := ws.blockedBy(sh, v, b, n, t); why != 0 {
 		return undecided(why)
 	}
 	g := b.Grid()
-	if wait := ws.LostFor(v, b, n); wait > 0 && (ws.Disabled&rule.InheritWithCounters == 0 || len(v.InheritedLeaves) == 0) {
+	lossCounts := ws.Disabled.Keeps(rule.InheritWithCounters) || len(v.InheritedLeaves) == 0
+	if wait := ws.LostFor(v, b, n); wait > 0 && lossCounts {
 		// The node has lost its counters, so it must assume that it has spent its whole share. For the same reason, it cannot use
 		// the shares that it has inherited from removed nodes.
 		s := spendable{lost: true, wait: wait}
 		if w := b.Find(n); w != nil {
-			s.available = -w.Net()
+			s.available = -w.Net() // the unused rest of a loan needs no share
 		}
-		if taken, ok := ws.Book.recoverable(sh, v, b, n, limit); ok {
+		if taken, ok := ws.Book.recoverable(sh, v, b, n, limit); ok { // a pledge bounds what the lost counters held
 			base := ownShare(b, v.Governing(g.Begin(n)), limit) - taken
 			s = spendable{base: base, available: s.available + base}
 		}
 		return s
 	}
 	r := v.Governing(g.Begin(n))
-	if r.From > g.Begin(g.First(n)) || !ownCountersOnly(v, b, n) || len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N > n {
+	rosterChanged := r.From > g.Begin(g.First(n))
+	countersAhead := len(b.Subwindows) > 0 && b.Subwindows[len(b.Subwindows)-1].N > n
+	if rosterChanged || !ownCountersOnly(v, b, n) || countersAhead {
 		return ws.evaluateAll(sh, v, b, n, limit)
 	}
 	// Several sliding windows contain subwindow n, but it is enough to check the one that ends with n. The later ones have the
@@ -90,11 +101,14 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 	for i := len(b.Subwindows) - 1; i >= 0 && b.Subwindows[i].N >= g.First(n); i-- {
 		if w := &b.Subwindows[i]; w.N == n {
 			s.available = -w.Net()
-		} else if w.Net() > 0 || ws.Disabled&rule.LoanInItsSubwindow != 0 {
+		} else if w.Net() > 0 || !ws.Disabled.Keeps(rule.LoanInItsSubwindow) {
+			// A negative net is an unused loan, and frees nothing here. The donor is debited only in the loan's
+			// subwindow, so a window that contains n but not that subwindow could exceed the limit.
 			free -= w.Net()
 		}
 	}
-	s.available, s.overdrawn = s.available+max(free, 0), free < 0
+	s.available += max(free, 0)
+	s.overdrawn = free < 0
 	return s
 }
 
@@ -103,7 +117,10 @@ func (ws *Windows) evaluate(sh *table.Shard, v *roster.View, b *table.Bucket, n,
 // between its original ID and a temporary ID.
 func ownCountersOnly(v *roster.View, b *table.Bucket, n int64) bool {
 	_, renamed := table.OtherID(v, b)
-	return !renamed && (len(v.InheritedLeaves) == 0 || b.Grid().Begin(b.Grid().First(n)) >= v.InheritedUntil)
+	if renamed {
+		return false
+	}
+	return len(v.InheritedLeaves) == 0 || b.Grid().Begin(b.Grid().First(n)) >= v.InheritedUntil
 }
 
 // evaluateAll is the general case of evaluate: it checks every window that contains subwindow n. It handles roster changes,
@@ -117,10 +134,12 @@ func (ws *Windows) evaluateAll(sh *table.Shard, v *roster.View, b *table.Bucket,
 	for i := int64(1); i < g.Subwindows; i++ {
 		least = min(least, free[i])
 		if a := g.First(n) + i; v.IndexAt(g.Begin(a)) != v.IndexAt(g.Begin(a-1)) {
-			s.wait = i
+			s.wait = i // in i subwindows, the window that ends then begins under the new roster
 		}
 	}
-	s.available, s.overdrawn = max(least, 0)-usage.net[g.Subwindows-1], least < 0
+	s.available = max(least, 0) - usage.net[g.Subwindows-1] // that is the net of subwindow n
+	s.overdrawn = least < 0
+	// The base is the share before spending, so add back what the earlier subwindows have taken.
 	for _, net := range usage.net[:g.Subwindows-1] {
 		least += max(net, 0)
 	}
@@ -142,13 +161,16 @@ type usageBySubwindow struct {
 func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.View, b *table.Bucket, n int64) {
 	g := b.Grid()
 	s.first = g.First(n)
+	// Subwindows after n can have counters, as when the clock has stepped back. They share windows with n, so those
+	// windows could exceed the limit if the counters were left out.
 	last := g.Last(n)
-	if ws.Disabled&rule.CountSubwindowsAhead != 0 {
+	if !ws.Disabled.Keeps(rule.CountSubwindowsAhead) {
 		last = n
 	}
 	for i := range b.Subwindows {
 		if w := &b.Subwindows[i]; w.N >= s.first && w.N <= last {
-			s.used[w.N-s.first], s.net[w.N-s.first] = w.Used, w.Net()
+			s.used[w.N-s.first] = w.Used
+			s.net[w.N-s.first] = w.Net()
 		}
 	}
 	addInheritedUsage(ws.Table, s, v, b, n)
@@ -160,7 +182,9 @@ func (ws *Windows) collectUsage(s *usageBySubwindow, sh *table.Shard, v *roster.
 // is a transfer of unspent units from a node whose share has shrunk. Each element is
 //
 //	share + grants received after a roster change − Σ max(0, used + given − received) over the other subwindows
-func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bucket, limit int64) (free [rule.SlidingSubwindows]int64) {
+func (ws *Windows) freeByWindow(
+	s *usageBySubwindow, v *roster.View, b *table.Bucket, limit int64,
+) (free [rule.SlidingSubwindows]int64) {
 	g := b.Grid()
 	n := g.Last(s.first)
 	var load, share int64
@@ -169,14 +193,17 @@ func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bu
 		load += max(net, 0)
 	}
 	for i := range g.Subwindows {
+		// Each window has the roster of its first subwindow. Otherwise a node whose share has grown could spend the
+		// growth in a window in which another node has already spent it.
 		r := v.Governing(g.Begin(s.first + i))
-		if ws.Disabled&rule.ShareOfEachWindow != 0 {
+		if !ws.Disabled.Keeps(rule.ShareOfEachWindow) {
 			r = v.Governing(g.Begin(n))
 		}
 		if r != shareRoster {
-			shareRoster, share = r, ownShare(b, r, limit)+inheritedShare(ws.Table, v, r, b, n, limit)
+			shareRoster = r
+			share = ownShare(b, r, limit) + inheritedShare(ws.Table, v, r, b, n, limit)
 		}
-		if i > 0 {
+		if i > 0 { // the window slides: one subwindow enters it, and one leaves
 			load += max(s.net[g.Subwindows-1+i], 0) - max(s.net[i-1], 0)
 		}
 		free[i] = share - load
@@ -184,11 +211,14 @@ func (ws *Windows) freeByWindow(s *usageBySubwindow, v *roster.View, b *table.Bu
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
 		for _, c := range w.Transfers {
-			if c.Kind != wire.TransferGrant || c.Out || w.N >= n ||
-				n < w.N+int64(c.After) && ws.Disabled&rule.GrantFromItsSubwindow == 0 {
+			receivedGrant := c.Kind == wire.TransferGrant && !c.Out
+			if !receivedGrant || w.N >= n {
 				continue
 			}
-			for a := s.first; a <= w.N; a++ {
+			if n < w.N+int64(c.After) && ws.Disabled.Keeps(rule.GrantFromItsSubwindow) {
+				continue // the giver may have spent the same units in the windows that ended before it gave them
+			}
+			for a := s.first; a <= w.N; a++ { // the windows that contain w
 				free[a-s.first] += c.Value
 			}
 		}

@@ -82,7 +82,9 @@ func guests(v *roster.View, g rule.Grid, n int64, visit func(peer uint16)) {
 // request needs, and left is what the cluster has not used, both in milliunits. Enough must be left without the units that are
 // out of reach: those of nodes that have lost their counters, and of peers that cannot be asked now. During the pause after a
 // failed search, the result is false.
-func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *spendable, n, limit, left, need int64, t rule.Instant) bool {
+func (ws *Windows) worthSearch(
+	v *roster.View, b *table.Bucket, s *spendable, n, limit, left, need int64, t rule.Instant,
+) bool {
 	if left < need || t.Mono < b.Ask.SearchFrom {
 		return false
 	}
@@ -96,10 +98,12 @@ func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *spendable, n,
 		peer := r.Peers[pos]
 		k := peerState(b, peer)
 		o := peerShareOf(v, b, r, pos, k, n, limit)
+		// A peer that is only in an earlier roster may have been shut down.
+		departed := r != now && t.Mono-ws.Peers.At(peer).HeardAt.Load() > roster.AliveNanos
 		switch {
 		case o.lost:
 			left -= o.full
-		case !ws.askable(b, peer, k, n, t) || r != now && t.Mono-ws.Peers.At(peer).HeardAt.Load() > roster.AliveNanos:
+		case !ws.askable(b, peer, k, n, t) || departed:
 			left -= o.spare(g, k, n)
 		default:
 			reachable = true
@@ -112,7 +116,9 @@ func (ws *Windows) worthSearch(v *roster.View, b *table.Bucket, s *spendable, n,
 // noteFailedWait records that a request for b has waited for a loan in vain. If the node has just asked all peers (a search), it
 // pauses further searches for b.
 func noteFailedWait(b *table.Bucket, t rule.Instant) {
-	if t.Mono >= b.Ask.SearchFrom && t.Mono < b.Ask.SearchedAt+table.StaleNanos && b.Ask.SearchedAt != 0 {
+	justSearched := b.Ask.SearchedAt != 0 && t.Mono < b.Ask.SearchedAt+table.StaleNanos
+	paused := t.Mono < b.Ask.SearchFrom
+	if justSearched && !paused {
 		b.Ask.SearchFrom = t.Mono + searchPause<<b.Ask.FailedSearches
 		b.Ask.FailedSearches = min(b.Ask.FailedSearches+1, maxFailedSearches)
 	}
@@ -133,7 +139,7 @@ func (ws *Windows) passOnStranded(
 		ws.ResendTransfers(b, n, t, out)
 	}
 	if g.Subwindows == 1 {
-		return
+		return // a fixed window has no earlier subwindows, and only one roster
 	}
 	var s usageBySubwindow
 	lost := ws.LostFor(v, b, n) > 0
@@ -143,15 +149,20 @@ func (ws *Windows) passOnStranded(
 		ws.collectUsage(&s, sh, v, b, n)
 	}
 	for i, net := range s.net[:g.Subwindows-1] {
+		// A negative net is an unused loan. It stays here while a request still waits in that subwindow.
 		if j := s.first + int64(i); net < 0 && !b.Awaits(j) {
 			ws.returnRest(sh, b, j, rule.FloorToUnit(-net), search, t, out)
 		}
 	}
-	if lost || v.Governing(g.Begin(n)).From <= g.Begin(s.first) {
-		return
+	if lost {
+		return // the node may have spent its whole share, so a grant could be spent twice
+	}
+	if v.Governing(g.Begin(n)).From <= g.Begin(s.first) {
+		return // the roster has not changed in this window
 	}
 	for change := s.first + 1; change <= n; change++ {
-		if before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change)); before != after && before != nil {
+		before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
+		if before != after && before != nil {
 			ws.grant(sh, v, b, change, n, limit, t, out)
 		}
 	}
@@ -163,7 +174,9 @@ func (ws *Windows) passOnStranded(
 // The node does not know the lenders if it has restarted, or has inherited the loan from a removed node. It then guesses, but
 // only if the parameter search is true, which means that a request needs the units now. It picks the peers that have used and
 // lent more in subwindow j than they received.
-func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, search bool, t rule.Instant, out *wire.Outbox) {
+func (ws *Windows) returnRest(
+	sh *table.Shard, b *table.Bucket, j, rest int64, search bool, t rule.Instant, out *wire.Outbox,
+) {
 	w := ws.Subwindow(b, j)
 	if w == nil {
 		return
@@ -171,16 +184,22 @@ func (ws *Windows) returnRest(sh *table.Shard, b *table.Bucket, j, rest int64, s
 	for pass := range 1 + rule.Bit(search) {
 		for i := range b.Peers {
 			k := &b.Peers[i]
-			x := owed(w, k.Peer)
-			if pass == 1 {
-				_, _, x = k.SumWindow(b.Grid(), j)
+			amount := owed(w, k.Peer)
+			if pass == 1 { // guess the lenders of what is still left
+				_, _, amount = k.SumWindow(b.Grid(), j)
+			}
+			amount = min(amount, rest)
+			if amount <= 0 {
+				continue
 			}
 			to := wire.TransferCounter{Peer: k.Peer, Inc: ws.Peers.At(k.Peer).Inc.Load(), Out: true}
-			if x = min(x, rest); x > 0 && ws.transfer(sh, b, w, to, x, t, out) {
-				rest -= x
-				if ws.Disabled&rule.DebitReturns != 0 {
-					w.Given -= x
-				}
+			sent := ws.transfer(sh, b, w, to, amount, t, out)
+			if !sent {
+				continue
+			}
+			rest -= amount
+			if !ws.Disabled.Keeps(rule.DebitReturns) {
+				w.Given -= amount // without the debit, both nodes can spend the returned units
 			}
 		}
 	}
@@ -207,11 +226,14 @@ func owed(w *table.Subwindow, peer uint16) (sum int64) {
 // All nodes agree without a message on who gives to whom. Each node lists the lost units in the order of the old roster, and the
 // gained units in the order of the new roster, and pairs them off. For example, A loses 2 units and B loses 1 (A, A, B), while C
 // gains 1 and D gains 2 (C, D, D). Then A gives 1 each to C and D, and B gives 1 to D.
-func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, change, n, limit int64, t rule.Instant, out *wire.Outbox) {
+func (ws *Windows) grant(
+	sh *table.Shard, v *roster.View, b *table.Bucket, change, n, limit int64, t rule.Instant, out *wire.Outbox,
+) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
-	more := func(r, than *roster.Version, pos int) int64 {
-		return max(r.Holding(low, pos, limit)-than.Holding(low, than.Position(r.Peers[pos]), limit), 0) * rule.Unit
+	// more returns how many more milliunits the node at position pos of r holds under r than under the other roster.
+	more := func(r, other *roster.Version, pos int) int64 {
+		return max(r.Holding(low, pos, limit)-other.Holding(low, other.Position(r.Peers[pos]), limit), 0) * rule.Unit
 	}
 	if before.Self < 0 || more(before, after, before.Self) == 0 {
 		return
@@ -219,26 +241,42 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, chang
 	var s usageBySubwindow
 	ws.collectUsage(&s, sh, v, b, n)
 	free := ws.freeByWindow(&s, v, b, limit)
-	spare := rule.FloorToUnit(slices.Min(free[:change-s.first]) - max(free[change-s.first], s.net[g.Subwindows-1], 0))
+	// The grant is debited in all windows that begin under the old roster, so it must fit into the fullest of them.
+	// The node keeps what it has taken in subwindow n, or what the new roster lets it take there.
+	freeBefore := slices.Min(free[:change-s.first])
+	keep := max(free[change-s.first], s.net[g.Subwindows-1], 0)
+	spare := rule.FloorToUnit(freeBefore - keep)
 	if spare <= 0 {
 		return
 	}
+	// This node's units are the range [from, to) of the list of lost units.
 	var from int64
 	for pos := range before.Self {
 		from += more(before, after, pos)
 	}
 	to := from + more(before, after, before.Self)
 	w := ws.Subwindow(b, change-1)
-	for pos := 0; pos < len(after.Peers) && w != nil; pos++ {
+	if w == nil {
+		return
+	}
+	for pos, peer := range after.Peers {
+		// The peer's units are the range [0, gain), because from and to are shifted past each peer's gain.
 		gain := more(after, before, pos)
-		x := min(to, gain) - max(from, 0)
-		from, to = from-gain, to-gain
-		key := ws.grantKey(w, after.Peers[pos], n)
-		if x = min(x-w.Transferred(key), spare); x > 0 && ws.transfer(sh, b, w, key, x, t, out) {
-			spare -= x
-			if ws.Disabled&rule.DebitGrants != 0 {
-				w.Given -= x
-			}
+		overlap := min(to, gain) - max(from, 0)
+		from -= gain
+		to -= gain
+		key := ws.grantKey(w, peer, n)
+		amount := min(overlap-w.Transferred(key), spare) // earlier calls may have given a part
+		if amount <= 0 {
+			continue
+		}
+		sent := ws.transfer(sh, b, w, key, amount, t, out)
+		if !sent {
+			continue
+		}
+		spare -= amount
+		if !ws.Disabled.Keeps(rule.DebitGrants) {
+			w.Given -= amount // without the debit, both nodes can spend the granted units
 		}
 	}
 }
@@ -246,7 +284,9 @@ func (ws *Windows) grant(sh *table.Shard, v *roster.View, b *table.Bucket, chang
 // grantKey identifies the total that w has granted to a peer, for a further grant in subwindow n. The total outlasts the peer's
 // restarts. It names the peer's process at the first grant, because no earlier process can have spent from it.
 func (ws *Windows) grantKey(w *table.Subwindow, peer uint16, n int64) wire.TransferCounter {
-	key := wire.TransferCounter{Peer: peer, Inc: ws.Peers.At(peer).Inc.Load(), Kind: wire.TransferGrant, Out: true, After: uint8(n - w.N)}
+	key := wire.TransferCounter{
+		Peer: peer, Inc: ws.Peers.At(peer).Inc.Load(), Kind: wire.TransferGrant, Out: true, After: uint8(n - w.N),
+	}
 	for _, c := range w.Transfers {
 		if c.Peer == peer && c.Kind == wire.TransferGrant && c.Out {
 			key.Inc = c.Inc
@@ -259,7 +299,8 @@ func (ws *Windows) grantKey(w *table.Subwindow, peer uint16, n int64) wire.Trans
 // nothing and reports false if the peer is suspected to be down. It does the same if the transfer needs a new counter in
 // w.Transfers, and that list is full.
 func (ws *Windows) transfer(
-	sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, amount int64, t rule.Instant, out *wire.Outbox,
+	sh *table.Shard, b *table.Bucket, w *table.Subwindow, to wire.TransferCounter, amount int64,
+	t rule.Instant, out *wire.Outbox,
 ) bool {
 	if ws.Peers.At(to.Peer).Avoid(b.Span, t.Mono) {
 		return false
@@ -296,7 +337,9 @@ func (ws *Windows) ResendTransfers(b *table.Bucket, n int64, t rule.Instant, out
 
 // sendTransfers adds a packet to out that tells the peer the running totals of this node's transfers to it. The slice must not be
 // empty, and its earliest subwindow must come first.
-func (ws *Windows) sendTransfers(b *table.Bucket, peer uint16, transfers []wire.Transfer, t rule.Instant, out *wire.Outbox) {
+func (ws *Windows) sendTransfers(
+	b *table.Bucket, peer uint16, transfers []wire.Transfer, t rule.Instant, out *wire.Outbox,
+) {
 	m := wire.TransferMessage{
 		Receiver: ws.Peers.At(peer).Hash, BucketName: ws.wireName(b, transfers[0].N), Limit: b.Limit, Transfers: transfers,
 	}
@@ -322,10 +365,15 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 		// Accept a loan only if it was made to this process (x.Inc numbers the node's starts). Otherwise this node may have spent
 		// the loan before it restarted. A grant after a roster change is part of the node's share, so it stays valid after a
 		// restart. But it ends if the counters that show its use are missing, because a restore announces only the roster's share.
-		if x.Inc == ws.Inc || x.Kind == wire.TransferGrant &&
-			(!ws.LacksCounters(b, x.N+1, b.Grid().Last(x.N)) || ws.Disabled&rule.EndLostGrants != 0) {
-			x.Peer, x.Inc = from, h.Inc
-			ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)
+		if x.Inc != ws.Inc {
+			if x.Kind != wire.TransferGrant {
+				continue
+			}
+			if ws.LacksCounters(b, x.N+1, b.Grid().Last(x.N)) && ws.Disabled.Keeps(rule.EndLostGrants) {
+				continue
+			}
 		}
+		x.Peer, x.Inc = from, h.Inc // the packet names the receiver, but this node's counter names the sender
+		ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)
 	}
 }

@@ -42,8 +42,9 @@ func (ws *Windows) Withhold(from func(node string) bool) { ws.withheld.Store(&fr
 func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant) rule.Outcome {
 	g := b.Grid()
 	n := g.At(t.Millis)
-	if b.Overflow && g.Subwindows > 1 && ws.Disabled&rule.NoHandBackToOverflow == 0 &&
-		v.HandedBack(&rule.TicketOf(c).ID, g.Aligned(g.First(n))) {
+	ticket, cost := rule.TicketOf(c), c.Cost*rule.Unit
+	slidingOverflow := b.Overflow && g.Subwindows > 1
+	if slidingOverflow && ws.Disabled.Keeps(rule.NoHandBackToOverflow) && v.HandedBack(&ticket.ID, g.Aligned(g.First(n))) {
 		// A reset gave the client's bucket a temporary ID, and the bucket has recently returned to its original ID. So part of
 		// the sliding window was counted under the temporary ID. The client is now counted in the overflow bucket b, which cannot
 		// look up that part. Admitting the request could therefore exceed the limit.
@@ -55,20 +56,25 @@ func (ws *Windows) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	if s.undecided {
 		return rule.Undecided
 	}
-	if c.Cost*rule.Unit > s.available || ws.exceedsLowered(sh, v, b, &s, n, c.Rule.Limit, c.Cost*rule.Unit) {
+	// The shares add up to the limit, so spending more than is available could exceed it. After the limit was
+	// lowered, even a free share is not enough: another node may have spent more than its new share.
+	if cost > s.available || ws.exceedsLowered(sh, v, b, &s, n, c.Rule.Limit, cost) {
 		return rule.Refused
 	}
 	if ws.Book.needsPledge(b) {
-		if outcome := ws.Book.tryPledged(sh, b, n, c.Cost*rule.Unit, &s, t); outcome != rule.Admitted {
+		// If this node is removed, its heir gets all that was not pledged. Units beyond the pledge would be spent twice.
+		outcome := ws.Book.tryPledged(sh, b, n, cost, &s, t)
+		if outcome != rule.Admitted {
 			return outcome
 		}
 	}
 	win := ws.Subwindow(b, n)
 	if win == nil {
-		return rule.Undecided
+		return rule.Undecided // units that no counter holds could be spent again
 	}
-	win.Used += c.Cost * rule.Unit
-	rule.TicketOf(c).Charged, rule.TicketOf(c).Spare = n+1, s.available-c.Cost*rule.Unit
+	win.Used += cost
+	ticket.Charged = n + 1
+	ticket.Spare = s.available - cost
 	return rule.Admitted
 }
 
@@ -81,10 +87,12 @@ func (ws *Windows) Undo(b *table.Bucket, c *rule.Charge) {
 
 // Commit makes the charge of Try final. If the share is nearly used up, it may also ask a peer for a loan. It writes the bucket's
 // record at once, because the response goes out right afterwards and a crash must not lose the count.
-func (ws *Windows) Commit(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox) {
+func (ws *Windows) Commit(
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox,
+) {
 	win := b.Find(rule.TicketOf(c).Charged - 1)
 	ws.Persist(b, win)
-	if !sh.Crowded() || b.MinorMargin(win) < 0 {
+	if !sh.Crowded() || b.MinorMargin(win) < 0 { // a crowded shard gossips no minor usage
 		sh.MarkDirty(b, c.Rule.Limit, win)
 	}
 	ws.askAhead(sh, v, b, c, t, out)
@@ -98,7 +106,7 @@ func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 		return false
 	}
 	win.Used -= c.Cost * rule.Unit
-	win.Inexact = true
+	win.Inexact = true // a peer that misses the refund would audit a count that is too high
 	sh.MarkDirty(b, c.Rule.Limit, win)
 	return true
 }
@@ -108,7 +116,9 @@ func (ws *Windows) Refund(sh *table.Shard, b *table.Bucket, c *rule.Charge) bool
 //
 // If the caller only inspects the bucket, it passes counted = false, and Report records no refusal for the auditor. If the
 // request has waited for a loan in vain and this is its final try, the caller passes last = true.
-func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool) (why rule.Reason) {
+func (ws *Windows) Report(
+	v *roster.View, c *rule.Charge, verdict *rule.Verdict, t rule.Instant, counted, last bool,
+) (why rule.Reason) {
 	g := rule.GridOf(&c.Rule)
 	n := g.At(t.Millis)
 	at := g.End(g.Last(n))
@@ -136,7 +146,8 @@ func (ws *Windows) Report(v *roster.View, c *rule.Charge, verdict *rule.Verdict,
 	default:
 		verdict.Remaining = ws.usable(sh, v, b, n, c.Rule.Limit, t)
 	}
-	if rule.SetReset(verdict, at); verdict.Outcome == rule.Refused {
+	rule.SetReset(verdict, at)
+	if verdict.Outcome == rule.Refused {
 		verdict.RetryAfter = rule.CeilDiv(at-t.Millis, 1000)
 	}
 	return why
@@ -147,8 +158,12 @@ func (ws *Windows) Idle(sh *table.Shard, b *table.Bucket) bool {
 	if len(b.Subwindows) > 0 {
 		return false
 	}
+	g := b.Grid()
 	for i := range b.Peers {
-		if n := b.Peers[i].N; b.Grid().End(n)+b.Span.Length() > sh.MaxMillis && b.Grid().Begin(n) <= sh.MaxMillis+ws.SlackMillis {
+		n := b.Peers[i].N
+		expired := g.End(n)+b.Span.Length() <= sh.MaxMillis
+		// A report from a clock that was far ahead must not keep the bucket in memory until that time.
+		if !expired && g.Begin(n) <= sh.MaxMillis+ws.SlackMillis {
 			return false
 		}
 	}
