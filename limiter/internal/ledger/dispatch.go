@@ -19,18 +19,26 @@ func (l *Ledger) try(v *roster.View, c *rule.Charge, t rule.Instant) rule.Outcom
 		return rule.Refused
 	}
 	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
-	b := l.Obtain(sh, &rule.TicketOf(c).ID, c.Rule, c.Tenant, false)
-	if rule.TicketOf(c).NoRoom = c.Tenant != 0 && (b == nil || l.Room.Overdrawn(b.Tenant)); rule.TicketOf(c).NoRoom {
+	ticket := rule.TicketOf(c)
+	b := l.Obtain(sh, &ticket.ID, c.Rule, c.Tenant, false)
+	ticket.NoRoom = false
+	if c.Tenant != 0 {
+		// A tenant whose room is full is refused. Evicting a bucket instead would forget what that bucket has spent.
+		ticket.NoRoom = b == nil || l.Room.Overdrawn(b.Tenant)
+	}
+	if ticket.NoRoom {
 		return rule.Refused
 	}
 	if b == nil || !b.Is(&c.Rule) {
-		return rule.Undecided
+		return rule.Undecided // no counter could hold the charge, so admitting it could exceed the limit
 	}
 	switch b.Alg {
 	case rule.FixedWindow, rule.SlidingWindow:
 		return l.Windows.Try(sh, v, b, c, t)
 	case rule.TokenBucket:
-		b.NoTenant = b.NoTenant || b.Tenant == 0 && rule.Tenantless(c)
+		if b.Tenant == 0 && rule.Tenantless(c) {
+			b.NoTenant = true
+		}
 		return l.Tokens.Try(sh, v, b, c, t)
 	}
 	return rule.Undecided
@@ -41,7 +49,8 @@ func (l *Ledger) undo(c *rule.Charge) {
 	if rule.TicketOf(c).Charged == 0 {
 		return
 	}
-	if _, b := l.BucketOf(c); b != nil {
+	_, b := l.BucketOf(c)
+	if b != nil {
 		switch b.Alg {
 		case rule.FixedWindow, rule.SlidingWindow:
 			l.Windows.Undo(b, c)
@@ -127,7 +136,8 @@ func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.
 
 // borrow asks peers for the part of the cost that b cannot pay, and adds the packets to out. The cost is in milliunits.
 func (l *Ledger) borrow(
-	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64, t rule.Instant, w *table.Waiter, out *wire.Outbox,
+	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64,
+	t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) {
 	switch b.Alg {
 	case rule.FixedWindow, rule.SlidingWindow:
@@ -142,7 +152,8 @@ func (l *Ledger) borrow(
 func (l *Ledger) Receive(t rule.Instant, from string, packet []byte, out *wire.Outbox) {
 	r := wire.Reader{B: packet}
 	understood := false
-	if h := r.Header(); !r.Bad && h.Inc != 0 && len(packet) <= rule.MaxPacket {
+	h := r.Header()
+	if !r.Bad && h.Inc != 0 && len(packet) <= rule.MaxPacket {
 		switch h.Kind {
 		case wire.TypeAsk, wire.TypeAnswer, wire.TypeTransfers:
 			understood = l.Windows.Receive(t, from, h, r, out)

@@ -29,29 +29,30 @@ func (l *Ledger) Explain(t rule.Instant, id rule.BucketID, rl rule.Rule) (e rule
 	defer sh.Mu.Unlock()
 	defer l.Trim(sh, t.Mono)
 	if rl.Window == 0 {
-		if rl, ok = ruleInMemory(sh, v, &id); !ok {
+		rl, ok = ruleInMemory(sh, v, &id)
+		if !ok {
 			return e, false
 		}
 	}
 	if !rule.ValidRule(&rl) {
 		return e, false
 	}
-	c := rule.Charge{Bucket: id, Rule: rl, Cost: 1}
-	rule.TicketOf(&c).ID = v.Name(id, rl.Window, t.Millis)
+	current := v.Name(id, rl.Window, t.Millis)
 	e = rule.Explanation{Bucket: id, Rule: rl, AtMillis: t.Millis, HorizonMillis: v.Horizon}
-	if rule.TicketOf(&c).ID != id {
+	if current != id {
 		e.Generation = v.Generations.Names[id].Number
 	}
 	if n := sh.RefusalSlot(&id); n.ID == id && n.Millis != 0 {
 		e.Refusal = &rule.Refusal{AtMillis: n.Millis, Cost: n.Cost, Reason: n.Why}
 	}
-	b := sh.Get(&rule.TicketOf(&c).ID)
+	b := sh.Get(&current)
 	if b == nil {
-		b = sh.Overflows[rule.OverflowID(&rule.TicketOf(&c).ID, rule.SpanOf(rl.Window), rl.Algorithm)]
+		b = sh.Overflows[rule.OverflowID(&current, rule.SpanOf(rl.Window), rl.Algorithm)]
 	}
-	e.Known, e.Shared = b != nil, b != nil && b.Overflow
+	e.Known = b != nil
+	e.Shared = b != nil && b.Overflow
 	if b == nil {
-		b = NewBucket(rule.TicketOf(&c).ID, rl)
+		b = NewBucket(current, rl)
 	}
 	l.explainBucket(sh, v, b, t, &e)
 	return e, true
@@ -67,7 +68,8 @@ func ruleInMemory(sh *table.Shard, v *roster.View, id *rule.BucketID) (rule.Rule
 		}
 	}
 	for i := range ids {
-		if b := sh.Get(&ids[i]); b != nil {
+		b := sh.Get(&ids[i])
+		if b != nil {
 			rl := rule.Rule{Limit: b.Limit, Window: b.Span.Window(), Algorithm: b.Alg}
 			if b.Tokens != nil {
 				rl.Limit, rl.Burst = b.Tokens.Limit, b.Tokens.Burst
@@ -107,11 +109,13 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 		if e.Window != first.Window && g.Subwindows == 1 {
 			continue
 		}
-		total.Used, total.UsedBefore = total.Used+e.Used, total.UsedBefore+e.UsedBefore
+		total.Used += e.Used
+		total.UsedBefore += e.UsedBefore
 		if e.Undecided != 0 {
 			continue
 		}
-		decided, idle = true, idle || e.Idle || e.Lost
+		decided = true
+		idle = idle || e.Idle || e.Lost
 		available += max(int64(e.Room), 0)
 		for k := range forecast {
 			if k < len(e.Free) {
@@ -122,14 +126,15 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 		}
 	}
 	windows := first.Rule.Algorithm != rule.TokenBucket
-	if total.Remaining = available / rule.Unit; windows {
+	total.Remaining = available / rule.Unit
+	if windows {
 		total.Remaining = max(first.Rule.Limit*rule.Unit-int64(total.Used), 0) / rule.Unit
-		if idle {
+		if idle { // a part of the limit is unspent, but no node can use it
 			total.Remaining = min(total.Remaining, forecast[0]/rule.Unit)
 		}
 	}
 	switch {
-	case !decided || cost > rule.MaxAtOnce(&first.Rule):
+	case !decided || cost > rule.MaxAtOnce(&first.Rule): // NextMillis stays 0
 	case windows:
 		total.NextMillis = forecast.When(g, g.At(now), cost*rule.Unit, now)
 		if total.Remaining < cost && total.NextMillis == now {
@@ -140,9 +145,13 @@ func Sum(explanations []rule.Explanation, cost int64) (total Total) {
 		}
 	case available >= cost*rule.Unit:
 		total.NextMillis = now
-	default:
+	default: // a token bucket lacks tokens, so take the earliest time that any node names
 		for i := range explanations {
-			if at := explanations[i].NextMillis; at != 0 && (total.NextMillis == 0 || at < total.NextMillis) {
+			at := explanations[i].NextMillis
+			if at == 0 {
+				continue
+			}
+			if total.NextMillis == 0 || at < total.NextMillis {
 				total.NextMillis = at
 			}
 		}
@@ -158,7 +167,9 @@ func deductDebt(total *Total, explanations []rule.Explanation) {
 			owed, next = e.Debt, e.NextMillis
 		}
 	}
-	total.Remaining, total.Debt = max(total.Remaining-owed, 0), max(owed-total.Remaining, 0)
+	balance := total.Remaining - owed
+	total.Remaining = max(balance, 0)
+	total.Debt = max(-balance, 0)
 	if total.NextMillis != 0 {
 		total.NextMillis = max(total.NextMillis, next)
 	}

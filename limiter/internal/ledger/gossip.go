@@ -70,7 +70,11 @@ func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packe
 	send := func(queue, upTo int) {
 		for i := range l.Shards {
 			sh := &l.Shards[(first+i)%rule.ShardCount]
-			for bytes < upTo && l.encodeShard(sh, v, t, queue, &p) {
+			for bytes < upTo {
+				full := l.encodeShard(sh, v, t, queue, &p)
+				if !full {
+					break
+				}
 				flush()
 			}
 		}
@@ -81,7 +85,8 @@ func (l *Ledger) Updates(t rule.Instant, budget int, kind uint8, emit func(packe
 		send(table.DirtyUrgent+table.DirtyLarge, bytes+(budget-bytes+1)/2)
 		send(table.DirtyNormal, budget)
 	}
-	if send(table.DirtyUrgent+table.DirtyLarge, budget); !l.Relay.batching {
+	send(table.DirtyUrgent+table.DirtyLarge, budget)
+	if !l.Relay.batching {
 		send(table.DirtyNormal+table.DirtyLarge, budget)
 	}
 	if p.Count > 0 {
@@ -107,7 +112,11 @@ func (l *Ledger) TokenUpdates(t rule.Instant, budget int, mustForward uint8, emi
 	for _, queue := range [...]int{table.DirtyTokens, table.DirtyTokens + table.DirtyLarge} {
 		for i := range l.Shards {
 			sh := &l.Shards[(first+i)%rule.ShardCount]
-			for bytes < budget && l.encodeShard(sh, v, t, queue, &p) {
+			for bytes < budget {
+				full := l.encodeShard(sh, v, t, queue, &p)
+				if !full {
+					break
+				}
 				flush()
 			}
 		}
@@ -134,7 +143,8 @@ func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, ki
 	encoded := 0
 	for ; encoded < len(list) && p.HasSpace(); encoded++ {
 		b := sh.Slab[list[encoded]]
-		if !l.Encode(sh, v, b, t, p) {
+		fitted := l.Encode(sh, v, b, t, p)
+		if !fitted {
 			break
 		}
 		b.Dirty = false
@@ -152,7 +162,8 @@ func (l *Ledger) encodeShard(sh *table.Shard, v *roster.View, t rule.Instant, ki
 			sh.DirtyBlock[kind] = 0
 			continue
 		}
-		if !l.Encode(sh, v, sh.OpenOwn(at), t, p) {
+		fitted := l.Encode(sh, v, sh.OpenOwn(at), t, p)
+		if !fitted {
 			break
 		}
 		sh.DirtyBlock[kind] = at + 1
@@ -189,7 +200,8 @@ func (l *Ledger) GossipPeers() []uint16 {
 func (l *Ledger) ExpectPeers(mono int64) {
 	// A node that serves in doubt can do without loans. But it gets heartbeats only while it is in the roster.
 	rosters := l.View.Load().Rosters
-	l.Peers.SkipUnheard(l.ServeInDoubt && len(rosters) > 0 && rosters[len(rosters)-1].Self >= 0, mono)
+	inRoster := len(rosters) > 0 && rosters[len(rosters)-1].Self >= 0
+	l.Peers.SkipUnheard(l.ServeInDoubt && inRoster, mono)
 	to := l.GossipPeers()
 	for i, p := range *l.Peers.List.Load() {
 		if !slices.Contains(to, uint16(i)) {
@@ -204,6 +216,6 @@ func (l *Ledger) ExpectPeers(mono int64) {
 // the roster, and while token buckets claim refill. It is also false in large clusters, where nodes forward updates for others.
 func (l *Ledger) Steady(t rule.Instant) bool {
 	phases := l.Tokens.Governing(l.View.Load(), t)
-	return phases != nil && phases.Until == rule.Forever && phases.UntilMono == rule.Forever && !l.Tokens.Claiming() &&
-		len(l.GossipPeers()) <= tokenbucket.MaxDirectPeers
+	settled := phases != nil && phases.Until == rule.Forever && phases.UntilMono == rule.Forever
+	return settled && !l.Tokens.Claiming() && len(l.GossipPeers()) <= tokenbucket.MaxDirectPeers
 }

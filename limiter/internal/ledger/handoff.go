@@ -16,12 +16,12 @@ import (
 )
 
 // Depart permanently stops this node from spending and lending. After Depart has returned, the counters of the node's shares no
-// longer change.
+// longer change. The heir spends all that the handoff shows as free, so any later unit would be spent twice.
 func (l *Ledger) Depart() {
 	for i := range l.Shards {
 		sh := &l.Shards[i]
 		sh.Mu.Lock()
-		sh.Left = l.Disabled&rule.LeaverStops == 0
+		sh.Left = l.Disabled.Keeps(rule.LeaverStops)
 		sh.Mu.Unlock()
 	}
 }
@@ -30,10 +30,12 @@ func (l *Ledger) Depart() {
 // node's list, still without its entries. The result others holds the lists that this node has inherited from nodes that left
 // earlier. The result applied is the log index of the latest removal of a node that the lists take into account.
 // The parameter waived is this node's loss in the replicated state, or nil if its restored shares are to count as lost.
-func (l *Ledger) handoffLists(waived *rule.Loss) (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
-	list := l.History.Load().Epochs
-	own = &roster.HandoffList{Leaver: l.Self, Ended: list[0].From, Slack: l.SlackMillis}
-	for _, epoch := range list {
+func (l *Ledger) handoffLists(
+	waived *rule.Loss,
+) (own *roster.HandoffList, others []*roster.HandoffList, applied uint64) {
+	epochs := l.History.Load().Epochs
+	own = &roster.HandoffList{Leaver: l.Self, Ended: epochs[0].From, Slack: l.SlackMillis}
+	for _, epoch := range epochs {
 		if epoch.EarlierProcess && !waived.Waives(l.Mark(&epoch), 0) {
 			own.LostThrough = max(own.LostThrough, l.UnprovenThrough(&epoch))
 		}
@@ -70,12 +72,14 @@ func (l *Ledger) handoffEntries(shard int, own *roster.HandoffList, out []roster
 		for i := range b.Subwindows {
 			w := &b.Subwindows[i]
 			granted, after := l.grantsToHandOff(b, w)
-			if !own.Covers(b.Grid(), w.N) || !w.Lost && w.Used == 0 && w.Net() == 0 && granted == 0 {
+			empty := !w.Lost && w.Used == 0 && w.Net() == 0 && granted == 0
+			if !own.Covers(b.Grid(), w.N) || empty {
 				continue
 			}
-			lost := w.Lost && l.LostFor(l.View.Load(), b, w.N) > 0
+			lost := w.Lost && l.LostFor(l.View.Load(), b, w.N) > 0 // a restore may have waived the loss
 			out = append(out, roster.HandoffEntry{
-				ID: b.ID, N: w.N, Used: w.Used, Net: w.Net(), Limit: b.Limit, Span: b.Span, Alg: b.Alg, Overflow: b.Overflow, Lost: lost,
+				ID: b.ID, Span: b.Span, Alg: b.Alg, Limit: b.Limit, Overflow: b.Overflow,
+				N: w.N, Used: w.Used, Net: w.Net(), Lost: lost,
 				Granted: granted, GrantedAfter: after,
 			})
 		}
@@ -92,7 +96,8 @@ func (l *Ledger) grantsToHandOff(b *table.Bucket, w *table.Subwindow) (granted i
 	}
 	for _, c := range w.Transfers {
 		if c.Kind == wire.TransferGrant && !c.Out && c.Value > 0 {
-			granted, after = min(granted+c.Value, rule.MaxWireUnit), max(after, c.After)
+			granted = min(granted+c.Value, rule.MaxWireUnit)
+			after = max(after, c.After) // with the latest start, the heir spends no grant before it was given
 		}
 	}
 	return granted, after
@@ -163,8 +168,11 @@ func (l *Ledger) ExpireHandoffs() {
 func (l *Ledger) announce(old, v *roster.View) {
 	for k := range v.InheritedLeaves {
 		list := v.InheritedLeaves[k].List
-		if list == nil || list.Entries.Load() == nil ||
-			slices.ContainsFunc(old.InheritedLeaves, func(g roster.InheritedLeave) bool { return g.List == list }) {
+		if list == nil || list.Entries.Load() == nil {
+			continue
+		}
+		announced := slices.ContainsFunc(old.InheritedLeaves, func(g roster.InheritedLeave) bool { return g.List == list })
+		if announced {
 			continue
 		}
 		for _, e := range *list.Entries.Load() {
@@ -176,7 +184,8 @@ func (l *Ledger) announce(old, v *roster.View) {
 			sh := &l.Shards[rule.ShardOf(&e.ID)]
 			sh.Mu.Lock()
 			rl := rule.Rule{Limit: e.Limit, Window: e.Span.Window(), Algorithm: e.Alg}
-			if b := l.Obtain(sh, &e.ID, rl, 0, true); b != nil && !sh.Closed && b.Span == e.Span && b.Alg == e.Alg {
+			b := l.Obtain(sh, &e.ID, rl, 0, true)
+			if b != nil && !sh.Closed && b.Span == e.Span && b.Alg == e.Alg {
 				if b.Limit == 0 {
 					window.SetLimit(b, e.Limit)
 				}
@@ -185,8 +194,11 @@ func (l *Ledger) announce(old, v *roster.View) {
 			sh.Mu.Unlock()
 		}
 	}
-	restored := len(old.Rosters) > 0 && (v.State.Refill > old.State.Refill || v.RestoredMarks > old.RestoredMarks)
-	if n := len(v.InheritedLeaves); restored || v.AddsNode(old) || n > len(old.InheritedLeaves) && v.InheritedLeaves[n-1].List.OfPledges() {
+	newRestore := v.State.Refill > old.State.Refill || v.RestoredMarks > old.RestoredMarks
+	restored := newRestore && len(old.Rosters) > 0 // the first state after a start shows old restores too
+	n := len(v.InheritedLeaves)
+	inheritedPledges := n > len(old.InheritedLeaves) && v.InheritedLeaves[n-1].List.OfPledges()
+	if restored || v.AddsNode(old) || inheritedPledges {
 		l.MarkAllDirty()
 	}
 }
@@ -203,9 +215,10 @@ func WriteHandoff(w io.Writer, l *Ledger) (bequest roster.Bequest, err error) {
 	}
 	mark := l.History.Load().LatestWindow()
 	if a := l.Absence.Load(); a != nil {
+		mark = max(mark, a.To) // the heir gets the whole share after the mark, but a stand-in may have lent until a.To
 		// If the counters of a minute did not come back from a stand-in, the heir must treat them as dropped.
 		gone := 2*rule.RecordedMillis + l.SlackMillis
-		mark, own.Ended = max(mark, a.To), max(own.Ended, min(a.Ended, a.To+gone), a.Lost[1]+gone)
+		own.Ended = max(own.Ended, min(a.Ended, a.To+gone), a.Lost[1]+gone)
 	}
 	out.Bytes([]byte(roster.HandoffMagic))
 	out.Bytes(binary.LittleEndian.AppendUint16(nil, uint16(1+len(others))))

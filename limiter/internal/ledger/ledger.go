@@ -40,8 +40,8 @@ type Ledger struct {
 	// freed holds, for each shard and under its lock, the tenants for which [Ledger.Free] was called.
 	freed [rule.ShardCount]map[rule.Tenant]bool
 
-	handoffMu sync.Mutex
-	handoffs  map[[32]byte]*roster.Handoff // the handoffs that leaving nodes sent to this node, by SHA-256; guarded by handoffMu
+	handoffMu sync.Mutex                   // guards handoffs
+	handoffs  map[[32]byte]*roster.Handoff // the handoffs that leaving nodes sent to this node, by SHA-256
 }
 
 // New returns a ledger, and restores its buckets from the files in c. Before the ledger can decide, the caller must call SetState
@@ -105,10 +105,12 @@ func (l *Ledger) takeLocked(
 	}
 	for i := range charges {
 		c := &charges[i]
-		rule.TicketOf(c).Charged, rule.TicketOf(c).ID = 0, v.Name(c.Bucket, c.Rule.Window, t.Millis)
+		rule.TicketOf(c).ID = v.Name(c.Bucket, c.Rule.Window, t.Millis)
+		rule.TicketOf(c).Charged = 0
 	}
 	outcome, pending := rule.Admitted, false
-	if !l.Windows.TakeHeadroom(v, history, charges, verdicts, t) {
+	taken := l.Windows.TakeHeadroom(v, history, charges, verdicts, t)
+	if !taken {
 		outcome, pending = l.decide(v, history, charges, verdicts, t, w, out)
 	}
 	for m := mask; m != 0; m &= m - 1 {
@@ -125,61 +127,71 @@ func (l *Ledger) takeLocked(
 // decide is the slow path of Take. It evaluates all charges from the buckets' counters, and fills verdicts. It returns the
 // request's outcome, and whether the request must wait for a loan. The caller holds the locks of the charges' shards.
 func (l *Ledger) decide(
-	v *roster.View, history *clock.History, charges []rule.Charge, verdicts []rule.Verdict, t rule.Instant, w *table.Waiter,
-	out *wire.Outbox,
+	v *roster.View, history *clock.History, charges []rule.Charge, verdicts []rule.Verdict,
+	t rule.Instant, w *table.Waiter, out *wire.Outbox,
 ) (rule.Outcome, bool) {
 	outcome := rule.Admitted
 	for i := range charges {
 		verdicts[i].Outcome = l.try(v, &charges[i], t)
-		outcome = max(outcome, verdicts[i].Outcome)
+		outcome = max(outcome, verdicts[i].Outcome) // Undecided outranks Refused, which outranks Admitted
 	}
-	pending, sent := false, len(out.To)
-	if outcome != rule.Admitted {
-		for i := range charges {
-			l.undo(&charges[i])
-		}
-		if outcome == rule.Refused && w != nil {
-			pending = l.borrowOrRefuse(v, charges, verdicts, t, w, out)
-		}
-		if outcome == rule.Refused && !pending && (w == nil || w.Waited) {
-			l.Tokens.NoteLoss(charges, verdicts, w, t)
-		}
-	} else {
+	sent := len(out.To)
+	waited := w != nil && w.Waited
+	if outcome == rule.Admitted {
 		for i := range charges {
 			l.commit(v, &charges[i], t, out)
 		}
-		if w != nil && w.Waited {
+		if waited {
 			l.Tokens.NoteWin(charges)
 		}
-	}
-	if !pending {
+	} else {
+		// A request that is not admitted must not use up its other limits, not even while it waits.
 		for i := range charges {
-			c, verdict := charges[i], &verdicts[i]
-			refused := verdict.Outcome == rule.Refused && rule.ValidCharge(&c)
-			if refused {
-				c.Cost = min(rule.TotalCost(charges, i), rule.MaxCost) // the reason depends on all that the request needs of the bucket
-			}
-			if verdict.Reason = l.report(v, &c, verdict, t, true, w == nil); refused {
-				verdict.Remaining = min(verdict.Remaining, charges[i].Cost-1)
+			l.undo(&charges[i])
+		}
+	}
+	if outcome == rule.Refused {
+		if w != nil {
+			pending := l.borrowOrRefuse(v, charges, verdicts, t, w, out)
+			if pending {
+				return outcome, true
 			}
 		}
-		outcome = leaveToOthers(outcome, verdicts[:len(charges)])
-		final := outcome == rule.Admitted || !l.Doubtful(charges, verdicts)
-		for i := range charges {
-			if final {
-				l.count(&charges[i], outcome, verdicts[i].Reason, t)
-			}
-			if outcome != rule.Admitted {
-				l.Tokens.ReturnUnused(&charges[i], t, out) // Only now, or the verdict would miss the tokens that are on their way back.
-			}
+		if w == nil || waited {
+			l.Tokens.NoteLoss(charges, verdicts, w, t)
+		}
+	}
+	for i := range charges {
+		c, verdict := charges[i], &verdicts[i]
+		refused := verdict.Outcome == rule.Refused && rule.ValidCharge(&c)
+		if refused {
+			// The reason depends on all that the request needs of the bucket. Only the copy c gets that cost.
+			c.Cost = min(rule.TotalCost(charges, i), rule.MaxCost)
+		}
+		verdict.Reason = l.report(v, &c, verdict, t, true, w == nil)
+		if refused {
+			verdict.Remaining = min(verdict.Remaining, charges[i].Cost-1)
+		}
+	}
+	outcome = leaveToOthers(outcome, verdicts[:len(charges)])
+	final := outcome == rule.Admitted || !l.Doubtful(charges, verdicts)
+	for i := range charges {
+		if final {
+			l.count(&charges[i], outcome, verdicts[i].Reason, t)
+		}
+		if outcome != rule.Admitted {
+			// Only now, or the verdict would miss the tokens that are on their way back.
+			l.Tokens.ReturnUnused(&charges[i], t, out)
 		}
 	}
 	// Cache how many units each bucket has left, so that the next requests only need to subtract from that number. Skip this if
 	// the decision has produced a packet. The packet may give units away, which would make the cached number too high.
-	for i := 0; i < len(charges) && outcome == rule.Admitted && len(out.To) == sent; i++ {
-		l.Windows.SaveHeadroom(v, history, &charges[i], &verdicts[i], t)
+	if outcome == rule.Admitted && len(out.To) == sent {
+		for i := range charges {
+			l.Windows.SaveHeadroom(v, history, &charges[i], &verdicts[i], t)
+		}
 	}
-	return outcome, pending
+	return outcome, false
 }
 
 // leaveToOthers returns the final outcome of a request. A refusal becomes Undecided if this node only failed to reach the units
@@ -190,6 +202,7 @@ func leaveToOthers(outcome rule.Outcome, verdicts []rule.Verdict) rule.Outcome {
 	}
 	for i := range verdicts {
 		if verdicts[i].Outcome == rule.Refused && verdicts[i].Reason != rule.ReasonUnreachable {
+			// This refusal stands, so no verdict may say that another node could admit the request.
 			for j := range verdicts {
 				if verdicts[j].Reason == rule.ReasonUnreachable {
 					verdicts[j].Reason = rule.ReasonSilent
@@ -200,7 +213,8 @@ func leaveToOthers(outcome rule.Outcome, verdicts []rule.Verdict) rule.Outcome {
 	}
 	for i := range verdicts {
 		if verdicts[i].Outcome == rule.Refused {
-			verdicts[i].Outcome, outcome = rule.Undecided, rule.Undecided
+			verdicts[i].Outcome = rule.Undecided
+			outcome = rule.Undecided
 		}
 	}
 	return outcome
@@ -260,11 +274,12 @@ func (l *Ledger) Refund(charges []rule.Charge) {
 		sh.Mu.Lock()
 		// A client that is counted in an overflow bucket gets no refund. It is safe to call BucketOf before checking sh.Closed.
 		// The records file of a closed shard is no longer mapped, but BucketOf does not read it then.
-		if _, b := l.BucketOf(c); b != nil && !b.Overflow && !sh.Closed {
+		_, b := l.BucketOf(c)
+		if b != nil && !b.Overflow && !sh.Closed {
 			l.refundCharge(sh, b, c)
 		}
 		sh.Mu.Unlock()
-		rule.TicketOf(c).Charged = 0
+		rule.TicketOf(c).Charged = 0 // a second refund would free units that other requests have spent
 	}
 }
 
@@ -285,16 +300,20 @@ func (l *Ledger) SetState(s rule.State) {
 	}
 	v := roster.NewView(s, l.Peers, l.Self, l.Handoff)
 	v.Generations = roster.NewGenerations(s.Resets, l.View.Load().Generations)
-	if l.Disabled&rule.ObeyHorizon != 0 && len(v.Rosters) > 0 {
+	if !l.Disabled.Keeps(rule.ObeyHorizon) && len(v.Rosters) > 0 {
+		// Without the safeguard, each node divides all windows by the newest roster that it knows. Shares from
+		// different rosters can add up to more than the limit.
 		v.Rosters = v.Rosters[len(v.Rosters)-1:]
-		v.Rosters[0].From, v.Horizon = 0, 1<<60
+		v.Rosters[0].From = 0
+		v.Horizon = 1 << 60
 	}
 	for {
 		old := l.View.Load()
 		if v.Older(old) {
 			return
 		}
-		if l.View.CompareAndSwap(old, v) {
+		swapped := l.View.CompareAndSwap(old, v)
+		if swapped {
 			l.noteStandIns(&v.State)
 			l.announce(old, v)
 			return
@@ -305,8 +324,14 @@ func (l *Ledger) SetState(s rule.State) {
 // noteStandIns records which peers have a stand-in that sends packets in their name.
 func (l *Ledger) noteStandIns(s *rule.State) {
 	for _, in := range s.StandIns {
-		if p, ok := l.Peers.Find(in.Node); ok {
-			l.Peers.At(p).StandInFor.Store(in.Incarnation * uint64(rule.Bit(in.Holder != "")))
+		p, ok := l.Peers.Find(in.Node)
+		if !ok {
+			continue
 		}
+		incarnation := in.Incarnation
+		if in.Holder == "" { // the stand-in was revoked
+			incarnation = 0
+		}
+		l.Peers.At(p).StandInFor.Store(incarnation)
 	}
 }

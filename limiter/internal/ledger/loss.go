@@ -21,7 +21,8 @@ func (l *Ledger) Losses(t rule.Instant) (unreported []rule.Loss) {
 	for i := range epochs {
 		epoch := &epochs[i]
 		// A mark must not name the running process as well, or restoring would waive what that process loses later.
-		if !epoch.EarlierProcess || !epochs[0].EarlierProcess && epoch.To == epochs[0].To {
+		namesRunning := !epochs[0].EarlierProcess && epoch.To == epochs[0].To
+		if !epoch.EarlierProcess || namesRunning {
 			continue
 		}
 		own.Marks = append(own.Marks, rule.Mark{Millis: l.Mark(epoch)})
@@ -30,31 +31,43 @@ func (l *Ledger) Losses(t rule.Instant) (unreported []rule.Loss) {
 			if through != 0 && through < epoch.To {
 				through++ // The process ran on after records were lost, so the time must differ from every mark (see rule.Loss).
 			}
-			own.ShortMillis, own.RecordedMillis = max(own.ShortMillis, epoch.To), max(own.RecordedMillis, through)
+			own.ShortMillis = max(own.ShortMillis, epoch.To) // windows under a minute are never recorded
+			own.RecordedMillis = max(own.RecordedMillis, through)
 		}
 	}
 	if absence != nil {
-		own.ShortMillis *= int64(rule.Bit(!absence.Complete))
+		if absence.Complete {
+			own.ShortMillis = 0 // the stand-in's counters make up for those of the earlier processes
+		}
 		for i, field := range []*int64{&own.ShortMillis, &own.MinuteMillis} {
-			if lost := absence.Lost[i]; lost != 0 {
-				own.Marks = append(own.Marks, rule.Mark{Millis: lost})
-				*field = max(*field, lost*int64(rule.Bit(!v.OwnLoss.Waives(lost, 0))))
+			lost := absence.Lost[i]
+			if lost == 0 {
+				continue
+			}
+			own.Marks = append(own.Marks, rule.Mark{Millis: lost})
+			if !v.OwnLoss.Waives(lost, 0) {
+				*field = max(*field, lost)
 			}
 		}
 	}
 	slices.SortFunc(own.Marks, func(a, b rule.Mark) int { return cmp.Compare(a.Millis, b.Millis) })
-	if own.Marks = slices.Compact(own.Marks); absence == nil || !absence.Pending { // the shares may still come back
+	own.Marks = slices.Compact(own.Marks)
+	mayComeBack := absence != nil && absence.Pending
+	if !mayComeBack {
 		report(own)
 	}
 	for k := range v.InheritedLeaves {
 		leave := &v.InheritedLeaves[k]
 		loss := rule.Loss{Node: l.Peers.At(leave.Leaver).ID, Marks: []rule.Mark{{Millis: leave.Mark()}}}
 		switch {
-		case leave.Loss.Waives(leave.Mark(), 0):
-		case leave.List == nil || leave.List.OfPledges():
-			loss.ShortMillis, loss.RecordedMillis, loss.EmptyMillis = leave.LatestWindow, leave.LatestWindow, leave.LatestWindow
+		case leave.Loss.Waives(leave.Mark(), 0): // an operator has restored the share, so only the mark is left
+		case leave.List == nil || leave.List.OfPledges(): // this node has none of the leaver's counters
+			loss.ShortMillis = leave.LatestWindow
+			loss.RecordedMillis = leave.LatestWindow
+			loss.EmptyMillis = leave.LatestWindow
 		default:
-			loss.ShortMillis, loss.RecordedMillis = leave.LatestWindow, min(leave.List.LostThrough, leave.LatestWindow)
+			loss.ShortMillis = leave.LatestWindow // a handoff lists no window under a minute
+			loss.RecordedMillis = min(leave.List.LostThrough, leave.LatestWindow)
 		}
 		report(loss)
 	}

@@ -24,7 +24,8 @@ type Missing struct {
 
 // MayDoubt reports whether c may be paid with units that the ledger lacks.
 func (l *Ledger) MayDoubt(c *rule.Charge) bool {
-	return (l.ServeInDoubt || c.ResumeIfLost) && c.Quota.IsZero() && rule.ValidCharge(c)
+	allowed := l.ServeInDoubt || c.ResumeIfLost
+	return allowed && c.Quota.IsZero() && rule.ValidCharge(c)
 }
 
 // Doubtful reports whether a request that Take has not admitted may have failed only because shares are missing. The decision is
@@ -37,7 +38,8 @@ func (l *Ledger) Doubtful(charges []rule.Charge, verdicts []rule.Verdict) bool {
 		why := verdicts[i].Reason
 		// A token bucket's content on other nodes is an estimate, so it can seem used up although a share is missing.
 		estimated := why == rule.ReasonUsedUp && charges[i].Rule.Algorithm == rule.TokenBucket
-		if !l.MayDoubt(&charges[i]) || !why.Passing() && why != rule.ReasonLost && !estimated {
+		mayLackShares := why.Passing() || why == rule.ReasonLost || estimated
+		if !l.MayDoubt(&charges[i]) || !mayLackShares {
 			return false
 		}
 	}
@@ -85,7 +87,9 @@ func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
 	defer sh.Mu.Unlock()
 	defer l.Trim(sh, t.Mono)
 	id, g := &rule.TicketOf(c).ID, rule.GridOf(&c.Rule)
-	n, b, left := g.At(t.Millis), sh.Get(id), c.Rule.Limit
+	n := g.At(t.Millis)
+	left := c.Rule.Limit
+	b := sh.Get(id)
 	if b != nil {
 		left = l.Windows.Remaining(sh, v, b, n, c.Rule.Limit)
 	}
@@ -97,11 +101,18 @@ func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
 			continue
 		}
 		checked = r
-		units, gone := int64(0), l.writesOff(v, r, g.Span, t)
+		writeOff := l.writesOff(v, r, g.Span, t)
+		var units int64
 		for slot, node := range r.IDs {
 			pos := r.Holder(slot)
-			if s.LastLost(node, g, v.Generation(id)) >= first || gone && l.outOfReach(v, r, pos, g.Span, t) ||
-				b != nil && l.lacksCounters(v, r, pos, b, n) {
+			missing := s.LastLost(node, g, v.Generation(id)) >= first
+			if !missing && writeOff {
+				missing = l.outOfReach(v, r, pos, g.Span, t)
+			}
+			if !missing && b != nil {
+				missing = l.lacksCounters(v, r, pos, b, n) // the log may not show that loss
+			}
+			if missing {
 				units += r.Share(rule.LowHash(id), slot, c.Rule.Limit)
 			}
 		}
@@ -124,14 +135,19 @@ func (l *Ledger) lacksCounters(v *roster.View, r *roster.Version, pos int, b *ta
 func (l *Ledger) missingTokens(v *roster.View, s *rule.State, rl *rule.Rule, t rule.Instant) Missing {
 	span, pause := rule.SpanOf(rl.Window), l.Tokens.PauseMillis()
 	m := Missing{LastsMillis: rule.FillMillis(rl) + 2*pause}
-	oldest, refill := t.Millis-rule.FillMillis(rl)-pause, int64(0) // refill is in milliunits a window
+	oldest := t.Millis - rule.FillMillis(rl) - pause // a share that was empty before this time is full again
+	var refill int64                                 // the missing refill, in milliunits a window
 	for i := max(v.IndexAt(oldest), 0); i <= v.IndexAt(t.Millis); i++ {
 		r := &v.Rosters[i]
-		gone, size := l.writesOff(v, r, span, t), int64(max(r.Size, 1))
+		writeOff := l.writesOff(v, r, span, t)
+		size := int64(max(r.Size, 1))
+		// An empty share lacks only its burst. A stopped share lacks its refill too.
 		var empty, stopped int64
 		for slot, node := range r.IDs {
 			pos, since := r.Holder(slot), s.EmptySince(node, rl)
-			if since > t.Millis || gone && l.outOfReach(v, r, pos, span, t) || pos == r.Self && t.Mono < l.Tokens.EmptyUntil {
+			unreachable := writeOff && l.outOfReach(v, r, pos, span, t)
+			ownStillEmpty := pos == r.Self && t.Mono < l.Tokens.EmptyUntil
+			if since > t.Millis || unreachable || ownStillEmpty {
 				stopped++
 			} else if since != 0 && since > oldest {
 				empty++
@@ -141,7 +157,7 @@ func (l *Ledger) missingTokens(v *roster.View, s *rule.State, rl *rule.Rule, t r
 		if rl.Burst*(size-stopped) < size {
 			stopped = size // the other shares never add up to a whole token, so their refill is useless
 		}
-		if i >= v.IndexAt(t.Millis-pause) {
+		if i >= v.IndexAt(t.Millis-pause) { // only the rosters that are still in force divide the refill
 			refill = max(refill, rule.MulFloor(rl.Limit*rule.Unit, stopped, size))
 		}
 	}
@@ -154,11 +170,14 @@ func (l *Ledger) missingTokens(v *roster.View, s *rule.State, rl *rule.Rule, t r
 // outOfReach reports whether this node cannot borrow from the node at position pos of r. Without ServeInDoubt, the log must also
 // say that the node is down, so that a node that is cut off does not take the others for gone.
 func (l *Ledger) outOfReach(v *roster.View, r *roster.Version, pos int, span rule.Span, t rule.Instant) bool {
+	if pos == r.Self {
+		return false
+	}
 	p := l.Peers.At(r.Peers[pos])
 	if l.ServeInDoubt {
-		return pos != r.Self && (p.Stopped(span) || p.Unreachable(t.Mono))
+		return p.Stopped(span) || p.Unreachable(t.Mono)
 	}
-	return pos != r.Self && (p.Stopped(span) || l.Absent(v, r.Peers[pos], t))
+	return p.Stopped(span) || l.Absent(v, r.Peers[pos], t)
 }
 
 // writesOff reports whether the shares of r that are out of reach count as missing. Without ServeInDoubt, only lost shares do. But
@@ -169,7 +188,9 @@ func (l *Ledger) writesOff(v *roster.View, r *roster.Version, span rule.Span, t 
 	}
 	down := 0
 	for slot := range r.IDs {
-		down += int(rule.Bit(l.outOfReach(v, r, r.Holder(slot), span, t)))
+		if l.outOfReach(v, r, r.Holder(slot), span, t) {
+			down++
+		}
 	}
 	return 2*down > r.Size
 }

@@ -58,8 +58,9 @@ type relayQueue struct {
 // parameter budget is the average number of bytes that a round may send, to all peers together. The function send is called with
 // no lock held, and must not retain the packet.
 func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packet []byte)) {
-	if l.Restarted.Swap(false) {
-		l.MarkAllDirty()
+	restarted := l.Restarted.Swap(false)
+	if restarted {
+		l.MarkAllDirty() // a restarted node has forgotten its peers' reports
 	}
 	to := l.GossipPeers()
 	if len(to) == 0 {
@@ -82,7 +83,8 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 		l.Relay.batching = !l.Relay.batching && sent > rule.MaxPacket && l.Relay.own > 0
 		return
 	}
-	l.Relay.batching = false // Hold no updates back for a later round, because forwarding already delays them by one round.
+	// Hold no updates back for a later round, because forwarding already delays them by one round.
+	l.Relay.batching = false
 	r := &v.Rosters[len(v.Rosters)-1]
 	mates, relays := l.routes(r, to, t.Mono)
 	// Work out how many bytes of its own updates this node can afford. It sends each byte several times, and also forwards its
@@ -99,6 +101,7 @@ func (l *Ledger) Gossip(t rule.Instant, budget int, send func(peer uint16, packe
 				send(p, packet)
 				l.Relay.credit -= len(packet)
 			}
+			// The mates get this node's updates below, together with those that it forwards.
 			q.Sending = append(q.Sending, packet[wire.RelayLead:]...)
 			q.cuts = append(q.cuts, len(q.Sending))
 		}
@@ -215,6 +218,7 @@ func (r *relayQueue) push(group []byte) {
 func (l *Ledger) forward(t rule.Instant, r *relayQueue, mates []uint16, send func(peer uint16, packet []byte)) {
 	from, done := 0, 0
 	for done < len(r.cuts) && l.Relay.credit > 0 {
+		// Two bytes follow the header: 0 for "do not forward again", and the number of groups.
 		p := append(wire.AppendHeader(l.Relay.packet[:0], l.Header(r.kind, t)), 0, 0)
 		for done < len(r.cuts) && p[wire.RelayLead-1] < wire.MaxEntries && len(p)+r.cuts[done]-from <= rule.MaxPacket {
 			p = append(p, r.Sending[from:r.cuts[done]]...)
@@ -267,7 +271,8 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 	if !check.Done() || mustForward > 1 {
 		return false
 	}
-	if _, ok := l.Sender(t, from, h, l.SelfHash); !ok {
+	_, ok := l.Sender(t, from, h, l.SelfHash)
+	if !ok {
 		return true
 	}
 	v, queue := l.View.Load(), &l.Relay.Updates
@@ -276,8 +281,10 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 	}
 	for range count {
 		rest := r.B
-		if l.mergeGroup(t, h.Kind, &r, v) && mustForward == 1 {
-			queue.push(rest[:len(rest)-len(r.B)])
+		merged := l.mergeGroup(t, h.Kind, &r, v)
+		if merged && mustForward == 1 {
+			group := rest[:len(rest)-len(r.B)]
+			queue.push(group)
 		}
 	}
 	return true

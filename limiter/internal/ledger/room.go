@@ -10,7 +10,8 @@ const roomRetrySeconds = 60
 
 // reportNoRoom fills in the verdict of a charge whose tenant has filled its room, and returns the reason.
 func reportNoRoom(c *rule.Charge, verdict *rule.Verdict, t rule.Instant) rule.Reason {
-	verdict.RetryAfter, verdict.Reason = min(c.Rule.Length(), roomRetrySeconds), rule.ReasonRoom
+	verdict.Reason = rule.ReasonRoom
+	verdict.RetryAfter = min(c.Rule.Length(), roomRetrySeconds)
 	rule.SetReset(verdict, t.Millis+1000*verdict.RetryAfter)
 	return rule.ReasonRoom
 }
@@ -27,7 +28,10 @@ func (l *Ledger) blameRoom(c *rule.Charge, why rule.Reason) rule.Reason {
 // Free drops the tenant's buckets and their records, and returns the number of buckets. The node forgets what they have spent. A
 // bucket stays if a request waits for it.
 func (l *Ledger) Free(tenant rule.Tenant) (freed int) {
-	for i := 0; i < len(l.Shards) && tenant != 0; i++ {
+	if tenant == 0 {
+		return 0 // 0 is not a customer: it stands for all buckets without a tenant
+	}
+	for i := range l.Shards {
 		freed += l.freeShard(i, tenant)
 	}
 	return freed
@@ -52,7 +56,8 @@ func (l *Ledger) freeShard(i int, tenant rule.Tenant) (freed int) {
 		}
 	}
 	for at := sh.Arena.Next(0); at != 0; at = sh.Arena.Next(at + 1) {
-		if b := sh.Open(at); b.Tenant == tenant {
+		b := sh.Open(at)
+		if b.Tenant == tenant {
 			l.Records.EraseAll(b)
 			sh.Arena.Free(at)
 			sh.Index.Change(table.IndexHash(&b.ID), at, table.Tombstone)

@@ -47,7 +47,8 @@ func (l *Ledger) sweepPacked(sh *table.Shard, cursor *table.SweepCursor, n int, 
 		idle := l.idle(sh, b)
 		unchanged := len(b.Subwindows) == had && b.Audited() == audited && b.Loans() == lent && b.CanWait() == canWait
 		if !idle && unchanged {
-			if to := sh.Arena.Compact(at); to != 0 {
+			to := sh.Arena.Compact(at)
+			if to != 0 {
 				sh.Index.Change(table.IndexHash(&b.ID), at, to)
 			}
 			continue
@@ -74,7 +75,7 @@ func (l *Ledger) sweepPacked(sh *table.Shard, cursor *table.SweepCursor, n int, 
 			*unpacked = *b
 			unpacked.Index = i
 			unpacked.Subwindows = append(unpacked.First[:0], b.Subwindows...)
-			sh.Scratch = nil
+			sh.Scratch = nil // b is the scratch bucket, whose slices now belong to unpacked
 			if kind >= 0 {
 				sh.ListDirty(unpacked, kind)
 			}
@@ -110,9 +111,11 @@ func (l *Ledger) sweepUnpacked(sh *table.Shard, cursor *table.SweepCursor, n int
 		if b == nil || !b.Live {
 			continue
 		}
-		if extra && (b.SkipSweep || b.CanWait()) {
-			b.SkipSweep = true
-			continue
+		if extra {
+			b.SkipSweep = b.SkipSweep || b.CanWait()
+			if b.SkipSweep {
+				continue
+			}
 		}
 		l.Audit(sh, b)
 		l.DropExpired(b)

@@ -31,22 +31,29 @@ func (l *Ledger) LongCounts(
 	var group []roster.HandoffEntry
 	add := func(number int, list *roster.HandoffList, entries []roster.HandoffEntry) {
 		through := &lost[min(number, 1)]
-		if *through = max(*through, list.LostThrough); list.Ended > ms+list.Slack {
+		*through = max(*through, list.LostThrough)
+		if list.Ended > ms+list.Slack {
 			*through = max(*through, list.Ended) // the clock was ahead, so counters may have been dropped early
 		}
 		for i, e := range entries {
 			g := rule.NewGrid(e.Span, e.Alg)
 			if e.WholeWindow {
-				e.N, e.WholeWindow = g.Nearest(e.N, ms), false
+				e.N = g.Nearest(e.N, ms)
+				e.WholeWindow = false
 			}
-			if g.MayBeQuota() && e.N >= g.First(g.At(ms-clockMargin)) && inForce(v, originals, &e) {
+			countedAs := e.ID
+			if original, ok := originals[countedAs]; ok {
+				e.ID = original
+			}
+			if g.MayBeQuota() && e.N >= g.First(g.At(ms-clockMargin)) && inForce(v, &e, countedAs) {
 				if e.Lost {
 					*through = max(*through, g.Begin(e.N))
 				} else {
 					group = append(group, e)
 				}
 			}
-			if len(group) > 0 && (i+1 == len(entries) || entries[i+1].ID != entries[i].ID) {
+			lastOfBucket := i+1 == len(entries) || entries[i+1].ID != entries[i].ID
+			if len(group) > 0 && lastOfBucket {
 				visit(number, group)
 				group = group[:0]
 			}
@@ -62,7 +69,8 @@ func (l *Ledger) LongCounts(
 		if list.OfPledges() || !slices.Contains(leavers, list.Leaver) {
 			continue
 		}
-		covered, block = append(covered, list.Leaver), nil
+		covered = append(covered, list.Leaver)
+		block = nil
 		if entries := list.Entries.Load(); entries != nil {
 			block = *entries
 		}
@@ -71,12 +79,8 @@ func (l *Ledger) LongCounts(
 	return covered, lost
 }
 
-// inForce gives e the original ID of its bucket, and reports whether e was counted under the ID that the bucket's latest reset
-// prescribes for its subwindow. The parameter originals maps the IDs that resets have given to the original ones.
-func inForce(v *roster.View, originals map[rule.BucketID]rule.BucketID, e *roster.HandoffEntry) bool {
-	id := e.ID
-	if original, ok := originals[id]; ok {
-		e.ID = original
-	}
-	return v.Name(e.ID, e.Span.Window(), e.Grid().End(e.N)-1) == id
+// inForce reports whether countedAs is the ID that the bucket's latest reset prescribes for e's subwindow. The entry
+// e must have the bucket's original ID.
+func inForce(v *roster.View, e *roster.HandoffEntry, countedAs rule.BucketID) bool {
+	return v.Name(e.ID, e.Span.Window(), e.Grid().End(e.N)-1) == countedAs
 }

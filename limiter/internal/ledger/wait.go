@@ -33,7 +33,8 @@ func (l *Ledger) borrowOrRefuse(
 		if verdicts[i].Outcome != rule.Refused {
 			continue
 		}
-		if l.mayBorrow(v, charges, i, t, w) {
+		mayBorrow := l.mayBorrow(v, charges, i, t, w)
+		if mayBorrow {
 			borrowable |= 1 << i
 		} else {
 			exhausted = true
@@ -62,21 +63,29 @@ func (l *Ledger) borrowOrRefuse(
 			continue
 		}
 		sh, b := l.BucketOf(c)
-		l.borrow(sh, v, b, c, rule.TotalCost(charges, i)*rule.Unit, t, w, out)
+		need := rule.TotalCost(charges, i) * rule.Unit
+		l.borrow(sh, v, b, c, need, t, w, out)
 		overdueAt = max(overdueAt, b.Ask.OverdueAt)
-		if on == nil {
-			on, cost = b, rule.TotalCost(charges, i)*rule.Unit
+		if on == nil { // the request borrows for all its buckets, but waits only at the first
+			on, cost = b, need
 		}
 	}
 	if on == nil {
 		return false
 	}
-	w.Rounds += int(rule.Bit(len(out.To) > sent))
-	w.Millis, w.Subwindow = t.Millis, on.Grid().At(t.Millis)
-	w.Retried(t.Mono, overdueAt)
-	if !w.Stuck() || !l.Windows.MoveOn(charges, verdicts, t, w) {
-		on.AddWaiter(w, cost)
+	if len(out.To) > sent {
+		w.Rounds++
 	}
+	w.Millis = t.Millis
+	w.Subwindow = on.Grid().At(t.Millis)
+	w.Retried(t.Mono, overdueAt)
+	if w.Stuck() {
+		moved := l.Windows.MoveOn(charges, verdicts, t, w)
+		if moved {
+			return true // MoveOn has queued w
+		}
+	}
+	on.AddWaiter(w, cost)
 	return true
 }
 
