@@ -36,8 +36,9 @@ type Receipt struct {
 // valid reports whether no calculation with d overflows.
 func (d *Debit) valid() bool {
 	within := func(x, most int64) bool { return x >= 0 && x <= most }
-	return rule.ValidRule(&d.Rule) && within(d.Millis, maxMillis) && within(d.Units+rule.MaxCost, 2*rule.MaxCost) &&
-		within(d.Part, rule.MaxLimit) && within(d.RefillNanos, rule.Forever) && within(d.LastsMillis, maxMillis)
+	validTimes := within(d.Millis, maxMillis) && within(d.LastsMillis, maxMillis) && within(d.RefillNanos, rule.Forever)
+	validUnits := d.Units >= -rule.MaxCost && d.Units <= rule.MaxCost && within(d.Part, rule.MaxLimit)
+	return rule.ValidRule(&d.Rule) && validTimes && validUnits
 }
 
 // hint is what the peers have last said about their parts of a bucket. It is kept only in memory.
@@ -121,7 +122,7 @@ func (c *Counts) Apply(d Debit) Receipt {
 		e = c.obtain(sh, &d)
 	}
 	switch {
-	case e.record == nil:
+	case e.record == nil: // units that no record counts could be paid again and again
 		return Receipt{Free: d.Part}
 	case d.Units < 0:
 		e.refund(&d)
@@ -143,7 +144,8 @@ func (c *Counts) obtain(sh *shard, d *Debit) entry {
 	if found || sh.entries == nil || !c.room.Admits(tenant, false) {
 		return e
 	}
-	if e.record = c.files.take(d.Millis); e.record != nil {
+	e.record = c.files.take(d.Millis)
+	if e.record != nil {
 		e.begin(d.Bucket, tenant, d.Millis+recheckMillis)
 		sh.entries[d.Bucket] = e
 		c.room.Add(tenant, 1, 0)
@@ -169,7 +171,8 @@ func (c *Counts) look(d Debit) (free int64, peers hint) {
 func (c *Counts) remember(d Debit, peers hint) {
 	sh := c.lock(&d.Bucket)
 	defer sh.mu.Unlock()
-	if e := c.obtain(sh, &d); e.record != nil {
+	e := c.obtain(sh, &d)
+	if e.record != nil {
 		e.peers = &peers
 		sh.entries[d.Bucket] = e
 	}
@@ -180,7 +183,8 @@ func (c *Counts) refundedElsewhere(id rule.BucketID, units int64) {
 	sh := c.lock(&id)
 	defer sh.mu.Unlock()
 	if peers := sh.entries[id].peers; peers != nil {
-		peers.free, peers.next = peers.free+units, 0
+		peers.free += units
+		peers.next = 0 // that peer may be one that had nothing left
 	}
 }
 

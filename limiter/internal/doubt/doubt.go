@@ -81,12 +81,18 @@ func (s *Spender) divide(t rule.Instant, c *rule.Charge, sc *scratch) division {
 	sc.nodes = append(sc.nodes[:0], self)
 	newest := &v.Rosters[len(v.Rosters)-1]
 	for pos, peer := range newest.Peers {
-		if p := s.Ledger.Peers.At(peer); pos != newest.Self && !newest.Left(pos) && !p.Silent(t.Mono) && !p.Stopped(longSpan) {
+		if pos == newest.Self || newest.Left(pos) {
+			continue
+		}
+		// A stand-in sends packets in a stopped node's name, so that node is not silent. But it cannot answer a call.
+		if p := s.Ledger.Peers.At(peer); !p.Silent(t.Mono) && !p.Stopped(longSpan) {
 			sc.nodes = append(sc.nodes, member{p.ID, rule.Mix64(low ^ p.Hash)})
 		}
 	}
 	slices.SortFunc(sc.nodes, func(a, b member) int { return cmp.Compare(a.rank, b.rank) })
-	d.nodes, d.self, d.base = sc.nodes, slices.Index(sc.nodes, self), debitOf(c, t.Millis, 0)
+	d.nodes = sc.nodes
+	d.self = slices.Index(sc.nodes, self)
+	d.base = debitOf(c, t.Millis, 0)
 	return d
 }
 
@@ -103,7 +109,9 @@ func (d *division) part(i int) int64 {
 // debit returns a debit of up to the given units for nodes[i].
 func (d *division) debit(i int, units int64) Debit {
 	debit := d.base
-	debit.Units, debit.Part, debit.LastsMillis = units, d.part(i), d.LastsMillis
+	debit.Units = units
+	debit.Part = d.part(i)
+	debit.LastsMillis = d.LastsMillis
 	debit.RefillNanos = rule.CeilDiv(d.FillNanos, max(debit.Part, 1))
 	return debit
 }
@@ -112,7 +120,10 @@ func (d *division) debit(i int, units int64) Debit {
 // as unspent.
 func (s *Spender) free(d *division) (own int64, peers hint) {
 	own, peers = s.Counts.look(d.debit(d.self, 0))
-	if ms := d.base.Millis; peers.missing != d.Units || peers.nodes != len(d.nodes) || ms >= peers.until || ms < peers.until-2*recheckMillis {
+	ms := d.base.Millis
+	otherDivision := peers.missing != d.Units || peers.nodes != len(d.nodes)
+	clockSteppedBack := ms < peers.until-2*recheckMillis
+	if otherDivision || ms >= peers.until || clockSteppedBack {
 		peers = hint{missing: d.Units, nodes: len(d.nodes), free: d.Units - d.part(d.self), until: ms + recheckMillis}
 		if g := rule.GridOf(&d.base.Rule); d.base.Rule.Algorithm != rule.TokenBucket {
 			peers.until = min(peers.until, g.End(g.At(ms)))
@@ -130,7 +141,8 @@ func (s *Spender) Peek(t rule.Instant, c rule.Charge) rule.Verdict {
 		sc := scratches.Get().(*scratch)
 		defer scratches.Put(sc)
 		rule.TicketOf(&c).ID = s.Ledger.View.Load().Name(c.Bucket, c.Rule.Window, t.Millis)
-		if free, fits := s.fits(t, &c, &v, sc); fits {
+		free, fits := s.fits(t, &c, &v, sc)
+		if fits {
 			admit(&v, &c, t, max(free, c.Cost))
 		}
 	}
@@ -148,8 +160,14 @@ func (s *Spender) fits(t rule.Instant, c *rule.Charge, v *rule.Verdict, sc *scra
 	free = own + peers.free
 	rest := *c
 	rest.Cost -= free
-	if rest.Cost <= 0 || free > 0 && s.Ledger.Peek(t, rest).Outcome == rule.Admitted {
+	if rest.Cost <= 0 {
 		return free, true
+	}
+	if free > 0 { // otherwise the rest is the whole charge, which the ledger has not admitted
+		ofRest := s.Ledger.Peek(t, rest)
+		if ofRest.Outcome == rule.Admitted {
+			return free, true
+		}
 	}
 	refuse(v, t, peers.failed)
 	v.Remaining = min(v.Remaining+free, c.Cost-1)
@@ -160,7 +178,8 @@ func (s *Spender) fits(t rule.Instant, c *rule.Charge, v *rule.Verdict, sc *scra
 func admit(v *rule.Verdict, c *rule.Charge, t rule.Instant, remaining int64) {
 	*v = rule.Verdict{Outcome: rule.Admitted, Limit: c.Rule.Limit, Remaining: remaining, Waited: v.Waited}
 	if g := rule.GridOf(&c.Rule); c.Rule.Algorithm == rule.TokenBucket {
-		rule.SetReset(v, t.Millis+rule.MulFloor(rule.FillMillis(&c.Rule), max(c.Rule.Burst-remaining, 0), c.Rule.Burst))
+		lacking := max(c.Rule.Burst-remaining, 0)
+		rule.SetReset(v, t.Millis+rule.MulFloor(rule.FillMillis(&c.Rule), lacking, c.Rule.Burst))
 	} else {
 		rule.SetReset(v, g.End(g.Last(g.At(t.Millis))))
 	}
@@ -171,7 +190,8 @@ func admit(v *rule.Verdict, c *rule.Charge, t rule.Instant, remaining int64) {
 func refuse(v *rule.Verdict, t rule.Instant, failed bool) {
 	v.Outcome = rule.Refused
 	if failed || v.Reason == rule.ReasonUnreachable {
-		v.Reason, v.RetryAfter = rule.ReasonSilent, 1
+		v.Reason = rule.ReasonSilent
+		v.RetryAfter = 1
 		rule.SetReset(v, t.Millis+1)
 	} else if v.Reason == rule.ReasonLost {
 		v.Reason = rule.ReasonUsedUp
@@ -180,14 +200,17 @@ func refuse(v *rule.Verdict, t rule.Instant, failed bool) {
 
 // Take decides a request for which the ledger's Doubtful is true, and corrects its verdicts. If mayWait is false and the decision
 // needs a peer, Take charges nothing and returns wouldWait = true.
-func (s *Spender) Take(charges []rule.Charge, verdicts []rule.Verdict, mayWait bool) (outcome rule.Outcome, wouldWait bool) {
+func (s *Spender) Take(
+	charges []rule.Charge, verdicts []rule.Verdict, mayWait bool,
+) (outcome rule.Outcome, wouldWait bool) {
 	sc := scratches.Get().(*scratch)
 	defer scratches.Put(sc)
 	t, final := s.Now(), false
 	// The ledger may lack units for a further charge when it is asked for the rest. Each round pays at least one more charge.
 	for !final && !wouldWait {
 		var paid bool
-		if paid, wouldWait = s.payAll(t, charges, verdicts, sc, mayWait); !paid {
+		paid, wouldWait = s.payAll(t, charges, verdicts, sc, mayWait)
+		if !paid {
 			break
 		}
 		final, wouldWait = s.takeRest(charges, verdicts, sc, mayWait)
@@ -200,11 +223,12 @@ func (s *Spender) Take(charges []rule.Charge, verdicts []rule.Verdict, mayWait b
 		c := &charges[i]
 		inDoubt := rule.TicketOf(c).InDoubt.Units
 		units = max(units, inDoubt)
-		if !wouldWait && (!final || inDoubt == c.Cost) { // the ledger has counted the others
+		countedByLedger := final && inDoubt != c.Cost // when it decided the rest of the charge
+		if !wouldWait && !countedByLedger {
 			s.Ledger.Count(t, c, outcome, verdicts[i].Reason)
 		}
 		if outcome != rule.Admitted || wouldWait {
-			s.giveBack(c)
+			s.giveBack(c) // a request that has not passed must not use up any part
 		}
 	}
 	if outcome == rule.Admitted && !wouldWait && s.Ledger.ServeInDoubt {
@@ -214,8 +238,11 @@ func (s *Spender) Take(charges []rule.Charge, verdicts []rule.Verdict, mayWait b
 }
 
 // payAll pays as much as it can of each charge that the ledger has not admitted. It pays nothing if one of them is known not to fit.
-func (s *Spender) payAll(t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, sc *scratch, mayWait bool) (paid, wouldWait bool) {
+func (s *Spender) payAll(
+	t rule.Instant, charges []rule.Charge, verdicts []rule.Verdict, sc *scratch, mayWait bool,
+) (paid, wouldWait bool) {
 	paid = true
+	// The first loop only checks, but overwrites the ledger's verdicts. The second loop pays, and needs them again.
 	sc.verdicts = append(sc.verdicts[:0], verdicts[:len(charges)]...)
 	for i := range charges {
 		c, v := &charges[i], &verdicts[i]
@@ -225,7 +252,10 @@ func (s *Spender) payAll(t rule.Instant, charges []rule.Charge, verdicts []rule.
 		if rule.TicketOf(c).InDoubt.Units > 0 { // the ledger has refused the rest of it
 			refuse(v, t, false)
 			paid = false
-		} else if free, fits := s.fits(t, c, v, sc); fits {
+			continue
+		}
+		free, fits := s.fits(t, c, v, sc)
+		if fits {
 			admit(v, c, t, free) // so that a refusal names only the exhausted limits
 		} else {
 			paid = false
@@ -275,15 +305,17 @@ func (s *Spender) payElsewhere(t rule.Instant, d *division, peers *hint, paid *r
 		switch {
 		case i == d.self || d.part(i) == 0:
 		case paid.Units == cost:
-			peers.free += d.part(i)
+			peers.free += d.part(i) // a peer that is not asked counts as unspent
 		case s.Now().Mono-t.Mono > roster.LongWait && peers.failed:
+			// A call has failed and the request has waited long enough, so no further peer is called.
 		default:
 			r, err := s.Call(d.nodes[i].id, d.debit(i, cost-paid.Units))
 			if err != nil || r.Paid < 0 || r.Paid > cost-paid.Units {
 				peers.failed = true
 				continue
 			}
-			peers.next, peers.free = i, min(max(r.Free, 0), d.part(i))
+			peers.next = i
+			peers.free = min(max(r.Free, 0), d.part(i))
 			if r.Paid > 0 {
 				paid.Units += r.Paid
 				paid.Peers = &rule.PaidByPeer{Node: d.nodes[i].id, Units: r.Paid, Next: paid.Peers}
@@ -293,10 +325,13 @@ func (s *Spender) payElsewhere(t rule.Instant, d *division, peers *hint, paid *r
 }
 
 // takeRest takes from the ledger what is not paid yet. The result final is false if the ledger finds the rest doubtful too.
-func (s *Spender) takeRest(charges []rule.Charge, verdicts []rule.Verdict, sc *scratch, mayWait bool) (final, wouldWait bool) {
+func (s *Spender) takeRest(
+	charges []rule.Charge, verdicts []rule.Verdict, sc *scratch, mayWait bool,
+) (final, wouldWait bool) {
 	sc.rest = sc.rest[:0]
 	for _, c := range charges {
-		if c.Cost -= rule.TicketOf(&c).InDoubt.Units; c.Cost > 0 {
+		c.Cost -= rule.TicketOf(&c).InDoubt.Units
+		if c.Cost > 0 {
 			sc.rest = append(sc.rest, c)
 		}
 	}
@@ -309,8 +344,9 @@ func (s *Spender) takeRest(charges []rule.Charge, verdicts []rule.Verdict, sc *s
 	for i := range charges {
 		ticket := rule.TicketOf(&charges[i])
 		if paid := ticket.InDoubt; paid.Units < charges[i].Cost {
-			*ticket, verdicts[i] = *rule.TicketOf(&sc.rest[next]), sc.verdicts[next]
-			ticket.InDoubt = paid
+			verdicts[i] = sc.verdicts[next]
+			*ticket = *rule.TicketOf(&sc.rest[next])
+			ticket.InDoubt = paid // the ledger clears it, but a refund needs it
 			next++
 		}
 	}
@@ -334,7 +370,8 @@ func (s *Spender) giveBack(c *rule.Charge) {
 	rule.TicketOf(c).InDoubt = rule.PaidInDoubt{}
 	for p := paid.Peers; p != nil; p = p.Next {
 		paid.Units -= p.Units
-		if _, err := s.Call(p.Node, debitOf(c, paid.Millis, -p.Units)); err == nil {
+		_, err := s.Call(p.Node, debitOf(c, paid.Millis, -p.Units))
+		if err == nil { // otherwise the units may stay spent, because a retry could refund them twice
 			s.Counts.refundedElsewhere(rule.TicketOf(c).ID, p.Units)
 		}
 	}
@@ -347,7 +384,8 @@ func (s *Spender) giveBack(c *rule.Charge) {
 func (s *Spender) Explain(t rule.Instant, e *rule.Explanation) {
 	c := rule.Charge{Bucket: e.Bucket, Rule: e.Rule}
 	rule.TicketOf(&c).ID = s.Ledger.View.Load().Name(c.Bucket, c.Rule.Window, t.Millis)
-	if d := s.divide(t, &c, new(scratch)); d.Units > 0 {
+	d := s.divide(t, &c, new(scratch))
+	if d.Units > 0 {
 		e.PartInDoubt = d.part(d.self)
 		e.FreeInDoubt, _ = s.free(&d)
 	}
@@ -356,7 +394,8 @@ func (s *Spender) Explain(t rule.Instant, e *rule.Explanation) {
 // note records an admission.
 func (s *Spender) note(t rule.Instant, units int64) {
 	s.units.Add(uint64(units))
-	if t.Millis-s.latest.Swap(t.Millis) > quietMillis {
+	previous := s.latest.Swap(t.Millis)
+	if t.Millis-previous > quietMillis {
 		s.since.Store(t.Millis)
 	}
 }

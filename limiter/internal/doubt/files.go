@@ -46,7 +46,9 @@ func (f *files) open(dir string, keep func(*record) bool) error {
 		}
 		f.unmap = append(f.unmap, unmap)
 		for ; len(words) >= recordWords; words = words[recordWords:] {
-			if r := (*record)(words); r.get(wordEnd) != 0 && keep(r) {
+			r := (*record)(words)
+			wanted := r.get(wordEnd) != 0 && keep(r)
+			if wanted {
 				kept = true
 			} else {
 				f.put(r)
@@ -68,8 +70,11 @@ func (f *files) open(dir string, keep func(*record) bool) error {
 func (f *files) take(ms int64) *record {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.free) == 0 && max(ms-f.failedAt, f.failedAt-ms) >= recheckMillis && f.grow() != nil {
-		f.failedAt = ms
+	sinceFailure := max(ms-f.failedAt, f.failedAt-ms) // the clock may have stepped back
+	if len(f.free) == 0 && sinceFailure >= recheckMillis {
+		if err := f.grow(); err != nil {
+			f.failedAt = ms
+		}
 	}
 	if len(f.free) == 0 {
 		return nil
@@ -93,7 +98,8 @@ func (f *files) grow() error {
 		if err != nil {
 			return err
 		}
-		words, f.unmap = fresh, append(f.unmap, unmap)
+		words = fresh
+		f.unmap = append(f.unmap, unmap)
 	}
 	f.count++
 	for ; len(words) > 0; words = words[recordWords:] {

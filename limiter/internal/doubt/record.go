@@ -50,9 +50,10 @@ func (r *record) sound() bool {
 // begin makes a free record the empty count of a bucket.
 func (r *record) begin(id rule.BucketID, tenant rule.Tenant, endMillis int64) {
 	*r = record{}
-	r[wordBucket], r[wordBucket+1] = binary.LittleEndian.Uint64(id[:]), binary.LittleEndian.Uint64(id[8:])
+	r[wordBucket] = binary.LittleEndian.Uint64(id[:])
+	r[wordBucket+1] = binary.LittleEndian.Uint64(id[8:])
 	r[wordTenant] = uint64(tenant)
-	r.set(wordEnd, endMillis)
+	r.set(wordEnd, endMillis) // last, because it marks the record as in use
 }
 
 // cell returns the word that counts subwindow n.
@@ -67,7 +68,7 @@ func (r *record) spent(d *Debit) (units int64) {
 	g := rule.GridOf(&d.Rule)
 	n, at := g.At(d.Millis), r.get(wordAt)
 	if at > g.At(d.Millis+jumpMillis) {
-		at = n - g.Subwindows
+		at = n - g.Subwindows // the count is that of a wrong clock, so the loop below clears the whole ring
 	}
 	if n > at {
 		for i := max(at+1, g.First(n)); i <= n; i++ {
@@ -85,16 +86,17 @@ func (r *record) spent(d *Debit) (units int64) {
 func (r *record) refill(d *Debit) int64 {
 	now, at, units := d.Millis*1e6, r.get(wordAt), r.get(wordSpent)
 	switch {
-	case d.Millis >= r.get(wordEnd) || at > now+jumpMillis*1e6:
+	case d.Millis >= r.get(wordEnd) || at > now+jumpMillis*1e6: // the count has ended, or is that of a wrong clock
 		at, units = now, 0
-	case now <= at:
+	case now <= at: // moving back would refill the same time twice
 	case d.RefillNanos == 0:
 		at = now
 	case (now-at)/d.RefillNanos >= units:
 		at, units = now, 0
 	default:
 		gained := (now - at) / d.RefillNanos
-		at, units = at+gained*d.RefillNanos, units-gained
+		units -= gained
+		at += gained * d.RefillNanos // not now, which would lose the fraction of the next unit
 	}
 	r.set(wordAt, at)
 	r.set(wordSpent, units)
@@ -107,7 +109,9 @@ func (r *record) spend(d *Debit, units int64) {
 	word := cell(g, at)
 	units += r.get(word)
 	if d.Rule.Algorithm == rule.TokenBucket {
-		r.set(wordEnd, d.Millis+max(d.LastsMillis, min(rule.MulFloor(units, d.RefillNanos, 1e6), maxMillis)+1))
+		// A count that ended before it has been refilled would renew the part early.
+		refillMillis := min(rule.MulFloor(units, d.RefillNanos, 1e6), maxMillis) + 1
+		r.set(wordEnd, d.Millis+max(d.LastsMillis, refillMillis))
 	} else {
 		r.set(wordEnd, g.End(g.Last(at)))
 	}
@@ -122,7 +126,7 @@ func (r *record) refund(d *Debit) {
 		// The refill since the debit may have replaced the units already.
 		units -= rule.MulFloor(max(at-d.Millis*1e6, 0), d.Rule.Limit, g.Span.Nanos())
 	} else if n > at || n < g.First(at) {
-		return
+		return // the word of n counts another subwindow, whose units are not refunded
 	}
 	r.set(cell(g, n), max(r.get(cell(g, n))-max(units, 0), 0))
 }

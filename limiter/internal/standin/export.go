@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
-	"slices"
 
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/ledger"
@@ -46,14 +45,20 @@ func Export(l *ledger.Ledger, t rule.Instant, untilMillis int64) (data []byte, e
 			body = appendBucket(body, l, v, b, t)
 		}
 	})
-	if after := l.Tokens.Holding(t); after.First != holding.First || after.Last != holding.Last || after.Refill != holding.Refill {
-		holding.Last, holding.Refill = 0, after.Refill
+	after := l.Tokens.Holding(t)
+	if after.First != holding.First || after.Last != holding.Last || after.Refill != holding.Refill {
+		// The shares have changed during the export. A Last of 0 makes the receiver start its token buckets empty.
+		holding.Last = 0
+		holding.Refill = after.Refill
 	}
 	// The clock's history is read last, because it tells which counters may have been dropped meanwhile.
 	a := absenceOf(l, v.OwnLoss)
 	peers := *l.Peers.List.Load()
-	data = appendNumbers([]byte(magic), int64(l.Inc), int64(l.Seq.Load()+seqMargin), untilMillis, a.To, a.Ended, a.Lost[0], a.Lost[1],
-		a.TokensTo, int64(holding.First), int64(holding.Last), holding.Refilled, holding.Births, int64(holding.Refill), int64(len(peers)))
+	data = appendNumbers([]byte(magic), int64(l.Inc), int64(l.Seq.Load()+seqMargin), untilMillis)
+	data = appendNumbers(data, a.To, a.Ended, a.Lost[0], a.Lost[1], a.TokensTo)
+	data = appendNumbers(data, int64(holding.First), int64(holding.Last))
+	data = appendNumbers(data, holding.Refilled, holding.Births, int64(holding.Refill))
+	data = appendNumbers(data, int64(len(peers)))
 	for _, p := range peers {
 		data = append(appendNumbers(data, int64(len(p.ID))), p.ID...)
 	}
@@ -65,13 +70,17 @@ func absenceOf(l *ledger.Ledger, waived *rule.Loss) (a clock.Absence) {
 	if before := l.Absence.Load(); before != nil {
 		a = *before
 		for i, lost := range a.Lost {
-			a.Lost[i] = lost * int64(rule.Bit(!waived.Waives(lost, 0)))
+			if waived.Waives(lost, 0) {
+				a.Lost[i] = 0
+			}
 		}
 	}
 	for _, epoch := range l.History.Load().Epochs {
-		a.To, a.Ended = max(a.To, epoch.To), max(a.Ended, epoch.Ended)
+		a.To = max(a.To, epoch.To)
+		a.Ended = max(a.Ended, epoch.Ended)
 		if epoch.EarlierProcess && !a.Complete && !waived.Waives(epoch.To, 0) {
-			a.Lost = [2]int64{max(a.Lost[0], epoch.To), max(a.Lost[1], unrecorded(l, &epoch))}
+			a.Lost[0] = max(a.Lost[0], epoch.To) // windows under a minute are never recorded
+			a.Lost[1] = max(a.Lost[1], unrecorded(l, &epoch))
 		}
 	}
 	return a
@@ -93,7 +102,8 @@ func appendBucket(out []byte, l *ledger.Ledger, v *roster.View, b *table.Bucket,
 	out = appendNumbers(out, b.Limit, int64(len(b.Subwindows)))
 	for i := range b.Subwindows {
 		w := &b.Subwindows[i]
-		out = appendNumbers(out, w.N, w.Used, w.Given, w.Received, int64(rule.Bit(w.Lost && l.LostFor(v, b, w.N) > 0)), int64(len(w.Transfers)))
+		lost := w.Lost && l.LostFor(v, b, w.N) > 0 // a restore may have waived the loss
+		out = appendNumbers(out, w.N, w.Used, w.Given, w.Received, int64(rule.Bit(lost)), int64(len(w.Transfers)))
 		for _, c := range w.Transfers {
 			out = appendNumbers(out, int64(c.Peer), int64(c.Inc), c.Value, int64(rule.Bit(c.Out)), int64(c.Kind), int64(c.After))
 		}
@@ -116,15 +126,24 @@ type reader struct {
 func readHead(data []byte) (*reader, error) {
 	data, ok := bytes.CutPrefix(data, []byte(magic))
 	in := &reader{Reader: wire.Reader{B: data}}
-	in.absence.Incarnation, in.seq, in.until = in.Uvarint(), in.Uvarint(), in.amount()
-	for _, field := range []*int64{&in.absence.To, &in.absence.Ended, &in.absence.Lost[0], &in.absence.Lost[1], &in.absence.TokensTo} {
-		*field = in.amount()
-	}
+	in.absence.Incarnation = in.Uvarint()
+	in.seq = in.Uvarint()
+	in.until = in.amount()
+	in.absence.To = in.amount()
+	in.absence.Ended = in.amount()
+	in.absence.Lost[0] = in.amount()
+	in.absence.Lost[1] = in.amount()
+	in.absence.TokensTo = in.amount()
 	in.holding = tokenbucket.Holding{
-		First: in.Uvarint(), Last: in.Uvarint(), Refilled: in.Bounded(rule.MaxRefill), Births: in.amount(), Refill: in.Uvarint(),
+		First:    in.Uvarint(),
+		Last:     in.Uvarint(),
+		Refilled: in.Bounded(rule.MaxRefill),
+		Births:   in.amount(),
+		Refill:   in.Uvarint(),
 	}
 	for range in.Bounded(roster.MaxPeers) {
-		in.names = append(in.names, string(in.bytes(int(in.Bounded(math.MaxUint8)))))
+		length := int(in.Bounded(math.MaxUint8))
+		in.names = append(in.names, string(in.bytes(length)))
 	}
 	if !ok || in.Bad || len(in.names) == 0 || in.absence.Incarnation == 0 {
 		return nil, ErrMalformed
@@ -149,7 +168,8 @@ func (in *reader) bytes(n int) (b []byte) {
 // fill puts the rest of the export into l.
 func (in *reader) fill(l *ledger.Ledger, t rule.Instant) error {
 	a := in.absence
-	a.Complete, a.Boot = true, l.Boot
+	a.Complete = true
+	a.Boot = l.Boot
 	// Under other rosters, the tokens may exceed the share. The buckets then start empty, once all leases have ended.
 	fits := l.Tokens.ReceiveHolding(in.holding, t)
 	if !fits {
@@ -157,9 +177,15 @@ func (in *reader) fill(l *ledger.Ledger, t rule.Instant) error {
 	}
 	l.Absence.Store(&a)
 	for len(in.B) > 0 {
-		name := wire.BucketName{ID: rule.BucketID(in.bytes(len(rule.BucketID{}))), Tenant: rule.Tenant(in.Bounded(math.MaxUint32))}
-		rl := rule.Rule{Window: in.Bounded(rule.RecordedMillis / 1000), Algorithm: rule.Algorithm(in.Bounded(math.MaxUint8))}
-		rl.Limit = in.Bounded(rule.MaxLimit)
+		name := wire.BucketName{
+			ID:     rule.BucketID(in.bytes(len(rule.BucketID{}))),
+			Tenant: rule.Tenant(in.Bounded(math.MaxUint32)),
+		}
+		rl := rule.Rule{
+			Window:    in.Bounded(rule.RecordedMillis / 1000),
+			Algorithm: rule.Algorithm(in.Bounded(math.MaxUint8)),
+			Limit:     in.Bounded(rule.MaxLimit),
+		}
 		var stock tokenbucket.Stock
 		if rl.Algorithm == rule.TokenBucket {
 			rl.Burst = in.Bounded(rule.MaxLimit)
@@ -192,9 +218,12 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 	defer sh.Mu.Unlock()
 	defer l.Trim(sh, t.Mono)
 	b := l.ObtainRemote(sh, name, name.Rule.Limit, t)
-	if b == nil && !sh.Closed && sh.Get(&name.ID) == nil {
-		// The exporting node had room for the bucket. A tenant that has filled its room must not cost the others their shares.
-		b = sh.Add(&name.ID, rule.SpanOf(name.Rule.Window), name.Rule.Algorithm, name.Tenant)
+	if b == nil && !sh.Closed {
+		existing := sh.Get(&name.ID)
+		if existing == nil {
+			// The exporting node had room for the bucket. A tenant that has filled its room must not cost the others their shares.
+			b = sh.Add(&name.ID, rule.SpanOf(name.Rule.Window), name.Rule.Algorithm, name.Tenant)
+		}
 	}
 	if b == nil {
 		return ErrFull
@@ -205,13 +234,20 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 	}
 	b.Limit = max(b.Limit, name.Rule.Limit)
 	for range in.Bounded(math.MaxUint16) {
-		got := table.Subwindow{N: in.Bounded(1 << 40), Used: in.amount(), Given: in.amount(), Received: in.amount(), Lost: in.Bounded(1) == 1}
+		got := table.Subwindow{
+			N:        in.Bounded(1 << 40),
+			Used:     in.amount(),
+			Given:    in.amount(),
+			Received: in.amount(),
+			Lost:     in.Bounded(1) == 1,
+		}
 		for range in.Bounded(math.MaxUint16) {
 			if err := in.transfer(l, &got); err != nil {
 				return err
 			}
 		}
-		if in.Bad || slices.ContainsFunc([]int64{got.Used, got.Given, got.Received}, func(x int64) bool { return x%rule.Unit != 0 }) {
+		wholeUnits := got.Used%rule.Unit == 0 && got.Given%rule.Unit == 0 && got.Received%rule.Unit == 0
+		if in.Bad || !wholeUnits {
 			return ErrMalformed
 		}
 		if l.Gone(b, got.N) {
@@ -219,9 +255,14 @@ func (in *reader) fillBucket(l *ledger.Ledger, name *wire.BucketName, stock *tok
 		}
 		// A restarted node has counters from its records already. They only rise, so that a crash cannot leave them too low.
 		w := b.Open(got.N)
-		w.Used, w.Lost, w.Inexact, w.Transfers = max(w.Used, got.Used), w.Lost || got.Lost, true, got.Transfers
+		w.Used = max(w.Used, got.Used)
+		w.Lost = w.Lost || got.Lost
+		w.Inexact = true // the export does not say which counts were inexact
+		w.Transfers = got.Transfers
+		// Reach the exported net by raising either Given or Received.
 		more := got.Net() - w.Net()
-		w.Given, w.Received = w.Given+max(more, 0), w.Received+max(-more, 0)
+		w.Given += max(more, 0)
+		w.Received += max(-more, 0)
 		l.Persist(b, w)
 	}
 	sh.MarkDirtyNormal(b)
@@ -236,12 +277,16 @@ func (in *reader) transfer(l *ledger.Ledger, w *table.Subwindow) error {
 		After: uint8(in.Bounded(math.MaxUint8)),
 	}
 	var known bool
-	if c.Peer, known = l.Peers.Add(name); !known || in.Bad || c.Value%rule.Unit != 0 {
+	c.Peer, known = l.Peers.Add(name)
+	if !known || in.Bad || c.Value%rule.Unit != 0 {
 		return ErrMalformed
 	}
 	// The total of a transfer belongs to one incarnation. A stand-in continues that incarnation, but the restarted node does not. If
 	// it sent an old total again, the peer would credit it again. Only a grant that the node has received stays valid.
-	if c.Kind == wire.TransferGrant && !c.Out || l.Inc == in.absence.Incarnation && l.Disabled&rule.MoveTransfers == 0 {
+	receivedGrant := c.Kind == wire.TransferGrant && !c.Out
+	// A stand-in needs all totals. Without them, it would credit a repeated packet a second time.
+	continues := l.Inc == in.absence.Incarnation && l.Disabled.Keeps(rule.MoveTransfers)
+	if receivedGrant || continues {
 		w.Transfers = append(w.Transfers, c)
 	}
 	return nil

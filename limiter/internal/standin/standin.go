@@ -43,12 +43,15 @@ func Open(data []byte, host *ledger.Ledger, t rule.Instant) (*Share, error) {
 		return nil, err
 	}
 	s := &Share{UntilMillis: in.until, Ledger: ledger.New(table.Config{
-		Self: in.node, Inc: in.absence.Incarnation, SkewMillis: host.SkewMillis, MaxBuckets: host.MaxPerShard * rule.ShardCount,
-		StartMono: t.Mono,
+		Self: in.node, Inc: in.absence.Incarnation, StartMono: t.Mono,
+		SkewMillis: host.SkewMillis, MaxBuckets: host.MaxPerShard * rule.ShardCount,
 	})}
-	s.RanBefore, s.ShortOnly, s.Disabled = true, true, host.Disabled
-	s.Seq.Store(in.seq)
-	if !s.Follow(host.View.Load().State) {
+	s.RanBefore = true
+	s.ShortOnly = true
+	s.Disabled = host.Disabled
+	s.Seq.Store(in.seq) // peers ignore a report with a lower number than they have seen from this incarnation
+	valid := s.Follow(host.View.Load().State)
+	if !valid {
 		return nil, ErrUnsettled
 	}
 	s.History.Store(s.NextHistory(t))
@@ -60,6 +63,8 @@ func (s *Share) Follow(state rule.State) bool {
 	if state.Revoked(s.Self, s.Inc) {
 		return false
 	}
+	// Even if the export never comes back, the restarted node spends in the windows after UntilMillis. A loan from
+	// the Share in such a window would be spent on top of that.
 	state.HorizonMillis = min(state.HorizonMillis, s.UntilMillis)
 	s.SetState(state)
 	return true
@@ -67,8 +72,10 @@ func (s *Share) Follow(state rule.State) bool {
 
 // Check returns why the shares of l should not be moved at the time t, or nil.
 func Check(l *ledger.Ledger, t rule.Instant) (err error) {
+	holding := l.Tokens.Holding(t)
 	// If the clock was once far ahead, a stand-in would mistake the current windows for old ones.
-	if l.Tokens.Holding(t).Last == 0 || l.History.Load().MaxMillis() > t.Millis+table.HighWaterLead.Milliseconds()+l.SlackMillis {
+	wasAhead := l.History.Load().MaxMillis() > t.Millis+table.HighWaterLead.Milliseconds()+l.SlackMillis
+	if holding.Last == 0 || wasAhead {
 		return ErrUnsettled
 	}
 	eachShort(l, func(b *table.Bucket) {
@@ -83,26 +90,30 @@ func Check(l *ledger.Ledger, t rule.Instant) (err error) {
 // until untilMillis at the latest.
 func Pending(incarnation uint64, untilMillis int64) clock.Absence {
 	return clock.Absence{
-		Incarnation: incarnation, Pending: true, To: untilMillis, Lost: [2]int64{untilMillis, untilMillis}, TokensTo: untilMillis,
+		Incarnation: incarnation, Pending: true,
+		To: untilMillis, Lost: [2]int64{untilMillis, untilMillis}, TokensTo: untilMillis,
 	}
 }
 
 // Resume passes the stored absence to the ledger of a node that has just started. If it is pending, the node has no share of
 // short windows until [TakeBack] or [Settle].
 func Resume(l *ledger.Ledger, a clock.Absence) {
-	a.Complete, a.Lost[0] = false, a.To
+	a.Complete = false // only the process that received the counters has them all
+	a.Lost[0] = a.To   // windows under a minute are never recorded
 	a.Lost[1] = max(a.Lost[1], unrecorded(l, &clock.Epoch{To: a.To, Boot: a.Boot}))
 	l.Absence.Store(&a)
-	if !a.Pending || l.Disabled&rule.ForgetMovedLoans != 0 {
+	if !a.Pending || !l.Disabled.Keeps(rule.ForgetMovedLoans) {
 		return
 	}
-	// The records may show loans that this node had not spent. They went to the stand-in too.
+	// The records may show loans that this node had not spent. They went to the stand-in too, which may lend
+	// them on. So book them as given, or they could be spent twice.
 	var ids []rule.BucketID
 	eachShort(l, func(b *table.Bucket) { ids = append(ids, b.ID) })
 	for i := range ids {
 		sh := &l.Shards[rule.ShardOf(&ids[i])]
 		sh.Mu.Lock()
-		if b := sh.Get(&ids[i]); b != nil {
+		b := sh.Get(&ids[i])
+		if b != nil {
 			for j := range b.Subwindows {
 				if w := &b.Subwindows[j]; w.Net() < 0 {
 					w.Given -= w.Net()
@@ -132,7 +143,10 @@ func TakeBack(l *ledger.Ledger, data []byte, t rule.Instant) error {
 		return err
 	}
 	pending := l.Absence.Load()
-	if pending == nil || !pending.Pending || in.node != l.Self || in.absence.Incarnation != pending.Incarnation {
+	if pending == nil || !pending.Pending {
+		return ErrUnsettled // the node may have spent since, and the export does not show that
+	}
+	if in.node != l.Self || in.absence.Incarnation != pending.Incarnation {
 		return ErrUnsettled
 	}
 	if err := in.fill(l, t); err != nil {
@@ -146,11 +160,17 @@ func TakeBack(l *ledger.Ledger, data []byte, t rule.Instant) error {
 // then lost up to the horizon at most. The caller should store l's new absence.
 func Settle(l *ledger.Ledger) bool {
 	a, state := l.Absence.Load(), &l.View.Load().State
-	if a == nil || !a.Pending || !state.Revoked(l.Self, a.Incarnation) && state.HorizonMillis < a.To {
+	if a == nil || !a.Pending {
 		return false
 	}
+	expired := state.HorizonMillis >= a.To
+	if !state.Revoked(l.Self, a.Incarnation) && !expired {
+		return false
+	}
+	// The shares stay lost wherever the stand-in may have lent. Otherwise this node would spend those units again.
 	settled := Pending(a.Incarnation, min(a.To, state.HorizonMillis))
-	if settled.Pending = false; l.Disabled&rule.AwaitStandIn != 0 {
+	settled.Pending = false
+	if !l.Disabled.Keeps(rule.AwaitStandIn) {
 		settled = clock.Absence{}
 	}
 	l.Absence.Store(&settled)
