@@ -201,10 +201,11 @@ func (n *Node) hello(caller string) peer.Hello {
 		Peer: n.network.Self().Peer, Gossip: n.gossip.Address(), Members: membership.MembersHash(n.cfg.InitialMembers, n.cfg.InitialCount),
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Doubt:    checkDoubt(n.doubt()).Degraded,
-		Problems: n.problems(), Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
+		Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
 		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
 		ListsOnlyItself: n.membership.ListsOnlyItself(), AwaitsAnswers: n.awaitsAnswers(),
 	}
+	reply.SetProblems(n.problems())
 	reply.CallerApplied = n.gossip.AppliedBy(caller)
 	if k := n.replica.Running(); k != nil {
 		if servers, err := k.Servers(); err == nil {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"sluice/node/limits/rates"
 	"sluice/node/logging"
 	"sluice/node/peer"
+	"sluice/node/problem"
 	"sluice/raftfsm/state"
 )
 
@@ -36,22 +38,56 @@ const (
 // A failed check takes the node out of the load balancer, so a check fails only if the node cannot decide correctly. Lesser
 // problems, such as a silent peer or a full table, are reported as Degraded.
 func (n *Node) Health() []authapi.HealthCheck {
+	checks := n.checks()
+	list := make([]authapi.HealthCheck, len(checks))
+	for i, c := range checks {
+		list[i] = c.HealthCheck
+	}
+	return list
+}
+
+// check is a health check, with the facts that other nodes decide by.
+type check struct {
+	authapi.HealthCheck
+	code  problem.Code // of its problem; "" means the check's name
+	nodes []string     // the ids of the peers that its problem is about
+}
+
+func plain(c authapi.HealthCheck) check { return check{HealthCheck: c} }
+
+func failed(name string, code problem.Code, text string) check {
+	return check{HealthCheck: authapi.HealthCheck{Name: name, Err: errors.New(text)}, code: code}
+}
+
+// problem returns what the check has found. ok is false if nothing is wrong.
+func (c check) problem() (p problem.Problem, ok bool) {
+	text := c.Degraded
+	if c.Err != nil {
+		text = c.Err.Error()
+	}
+	if text == "" {
+		return p, false
+	}
+	return problem.Problem{Code: cmp.Or(c.code, problem.Code(c.Name)), Text: c.Name + ": " + logging.Clip(text, 200), Nodes: c.nodes}, true
+}
+
+func (n *Node) checks() []check {
 	shared := n.fsm.Limiter()
-	return []authapi.HealthCheck{
-		n.checkCluster(),
+	return []check{
+		plain(n.checkCluster()),
 		checkStorage(n.disks),
-		n.contents.Health(),
-		checkLeader(n.replica, &n.cfg),
+		plain(n.contents.Health()),
+		plain(checkLeader(n.replica, &n.cfg)),
 		checkFresh(n.replica, &n.cfg.Auth),
-		checkHorizon(shared.Horizon, n.opts.clock().UnixMilli(), n.strict()),
-		checkRoster(shared.Rosters, n.data.NodeID),
-		checkLimiter(n.limits.Limiter(), n.cfg.Limits.MaxBuckets, n.strict()),
-		checkClock(n.clocks, time.Duration(n.cfg.Limits.MaxClockSkew), n.strict()),
+		plain(checkHorizon(shared.Horizon, n.opts.clock().UnixMilli(), n.strict())),
+		plain(checkRoster(shared.Rosters, n.data.NodeID)),
+		n.checkLimiter(),
+		plain(checkClock(n.clocks, time.Duration(n.cfg.Limits.MaxClockSkew), n.strict())),
 		n.checkGossip(),
-		n.rates.Health(),
-		n.settings.Health(),
-		n.checkConfiguration(),
-		checkDoubt(n.doubt()),
+		plain(n.rates.Health()),
+		plain(n.settings.Health()),
+		plain(n.checkConfiguration()),
+		plain(checkDoubt(n.doubt())),
 	}
 }
 
@@ -84,10 +120,12 @@ func (n *Node) checkCluster() authapi.HealthCheck {
 	return c
 }
 
-func checkStorage(disks *consensus.Disks) authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "storage"}
-	c.Degraded, c.Err = disks.Health()
-	return c
+func checkStorage(disks *consensus.Disks) check {
+	found, fails := disks.Health()
+	if fails {
+		return failed("storage", found.Code, found.Text)
+	}
+	return check{HealthCheck: authapi.HealthCheck{Name: "storage", Degraded: found.Text}, code: found.Code}
 }
 
 func checkLeader(replica *consensus.Replica, cfg *Config) authapi.HealthCheck {
@@ -101,8 +139,8 @@ func checkLeader(replica *consensus.Replica, cfg *Config) authapi.HealthCheck {
 	return c
 }
 
-func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "fresh"}
+func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) check {
+	c := plain(authapi.HealthCheck{Name: "fresh"})
 	age, known := replica.Freshness().Age(time.Now())
 	if known {
 		c.Detail = age.Round(time.Millisecond).String() + " old"
@@ -110,7 +148,8 @@ func checkFresh(replica *consensus.Replica, auth *config.AuthConfig) authapi.Hea
 	var err error
 	switch {
 	case !known:
-		err = errors.New(peer.ProblemUnconfirmed)
+		err = errors.New("state never confirmed by a leader")
+		c.code = problem.Unconfirmed
 		c.Tolerated = replica.Resumed()
 	case age > time.Duration(auth.MaxStaleness):
 		err = fmt.Errorf("state may be older than %s", time.Duration(auth.MaxStaleness))
@@ -151,35 +190,31 @@ func checkRoster(rosters []state.Roster, self string) authapi.HealthCheck {
 	return c
 }
 
-func checkLimiter(lim *limiter.Limiter, maxBuckets int, strict bool) authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "limiter"}
+func (n *Node) checkLimiter() check {
+	lim := n.limits.Limiter()
 	if lim == nil {
-		c.Err = errors.New(peer.ProblemNotOpen)
-		return c
+		return failed("limiter", problem.Starting, "not open yet")
 	}
 	stats := lim.Stats()
-	if stats.MarkFailing {
-		c.Err = errors.New("its mark cannot be written")
-		return c
+	return checkOpenLimiter(&stats, lim.StandIns().Away(), n.cfg.Limits.MaxBuckets, n.strict())
+}
+
+// checkOpenLimiter checks a limiter that runs. away means that a stand-in has its shares.
+func checkOpenLimiter(stats *limiter.Stats, away bool, maxBuckets int, strict bool) check {
+	switch {
+	case stats.MarkFailing:
+		return failed("limiter", problem.MarkFailing, "its mark cannot be written")
+	case stats.Leaving:
+		return failed("limiter", problem.Leaving, "this node leaves the cluster")
+	case away:
+		return failed("limiter", problem.StandIn, "a stand-in has this node's shares")
+	case stats.Held:
+		return failed("limiter", problem.ClockMoved, "the clock has moved on or jumped, and its mark is being written")
+	case stats.GoneUntilMillis != 0:
+		until := time.UnixMilli(stats.GoneUntilMillis).UTC().Format(time.RFC3339)
+		return failed("limiter", problem.ClockMoved, "this node's clock was ahead, and limits were counted there: it decides again at "+until)
 	}
-	if stats.Leaving {
-		c.Err = errors.New("this node leaves the cluster")
-		return c
-	}
-	if lim.StandIns().Away() {
-		c.Err = errors.New("a stand-in has this node's shares")
-		return c
-	}
-	if stats.Held {
-		c.Err = errors.New("the clock has moved on or jumped, and its mark is being written")
-		return c
-	}
-	if stats.GoneUntilMillis != 0 {
-		c.Err = fmt.Errorf("this node's clock was ahead, and limits were counted there: it decides again at %s", time.UnixMilli(stats.GoneUntilMillis).UTC().Format(time.RFC3339))
-		return c
-	}
-	c.Degraded = limiterTrouble(&stats, maxBuckets, strict)
-	return c
+	return plain(authapi.HealthCheck{Name: "limiter", Degraded: limiterTrouble(stats, maxBuckets, strict)})
 }
 
 // limiterTrouble describes problems that need attention but do not stop decisions.
@@ -215,11 +250,20 @@ func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) a
 
 // checkGossip reports silent peers. Without gossip the shares stay correct, but move less between nodes. The check
 // fails only if this node then has nothing to spend, while another node can still spend.
-func (n *Node) checkGossip() authapi.HealthCheck {
-	c := authapi.HealthCheck{Name: "gossip"}
+func (n *Node) checkGossip() check {
 	silent, all := n.unheard()
-	switch text := "nothing heard from " + strings.Join(silent, ", "); {
-	case all && n.rates.StepsAside():
+	return checkSilentPeers(silent, all && n.rates.StepsAside())
+}
+
+func checkSilentPeers(silent []limiter.PeerStats, stranded bool) check {
+	c := plain(authapi.HealthCheck{Name: "gossip"})
+	var parts []string
+	for _, p := range silent {
+		c.nodes = append(c.nodes, p.Node)
+		parts = append(parts, fmt.Sprintf("%s for %s", p.Node, p.Unheard.Round(time.Second)))
+	}
+	switch text := "nothing heard from " + strings.Join(parts, ", "); {
+	case stranded:
 		c.Err = errors.New(text + ", and this node lacks its share of some rates")
 	case len(silent) > 0:
 		c.Degraded = text
@@ -227,8 +271,8 @@ func (n *Node) checkGossip() authapi.HealthCheck {
 	return c
 }
 
-// unheard describes each member whose gossip does not arrive. The result all is true if this node has peers and hears none of them.
-func (n *Node) unheard() (silent []string, all bool) {
+// unheard returns the members whose gossip does not arrive. The result all is true if this node has peers and hears none of them.
+func (n *Node) unheard() (silent []limiter.PeerStats, all bool) {
 	lim := n.limits.Limiter()
 	if lim == nil {
 		return nil, false
@@ -241,7 +285,7 @@ func (n *Node) unheard() (silent []string, all bool) {
 		// A link that has been cut from the start looks the same, because other members vouch for the peer.
 		joins := p.Incarnation == 0 && n.gossip.IsAlive(p.Node) && p.Unheard <= joinerUnheard
 		if member && !joins && p.Unheard > peerUnheard {
-			silent = append(silent, fmt.Sprintf("%s for %s", p.Node, p.Unheard.Round(time.Second)))
+			silent = append(silent, p)
 		} else if member {
 			heard = true
 		}
@@ -249,21 +293,20 @@ func (n *Node) unheard() (silent []string, all bool) {
 	return silent, len(silent) > 0 && !heard
 }
 
-// problems says what keeps the node from being ready, and what is degraded, a line each.
-func (n *Node) problems() []string {
-	var list []string
-	for _, c := range n.Health() {
-		text := c.Degraded
-		if c.Err != nil {
-			text = c.Err.Error()
-		}
+// problems returns what keeps the node from being ready, and what is degraded. Releases up to 0.7.0 decide by the texts: see
+// [problem.FromText].
+func (n *Node) problems() (list problem.List) {
+	for _, c := range n.checks() {
 		// A loss belongs to the whole cluster, so the status lists it once, and not for each node.
-		if text != "" && c.Name != rates.Check && c.Name != doubtCheck && len(list) < peer.MaxHelloProblems {
-			list = append(list, c.Name+": "+logging.Clip(text, 200))
+		if c.Name == rates.Check || c.Name == doubtCheck {
+			continue
+		}
+		if p, ok := c.problem(); ok && len(list) < peer.MaxHelloProblems {
+			list = append(list, p)
 		}
 	}
 	if n.draining.Load() {
-		list = append(list, peer.ProblemStopping)
+		list = append(list, problem.Problem{Code: problem.Stopping, Text: "draining: going down"})
 	}
 	return list
 }

@@ -8,9 +8,8 @@ import (
 	"strings"
 
 	"sluice/node/adminapi"
-	"sluice/node/consensus"
-	"sluice/node/contents"
 	"sluice/node/peer"
+	"sluice/node/problem"
 	"sluice/raftfsm/state"
 )
 
@@ -18,11 +17,15 @@ import (
 func advice(format string, args ...any) []string { return []string{fmt.Sprintf(format, args...)} }
 
 func (v survey) notFormed() []cause {
-	text := firstWith(v.Problems, textNotFormed)
+	text := v.problems[wholeCluster].Text(codeNotFormed)
 	if text == "" {
 		return nil
 	}
-	return []cause{{text: text, explains: func(s symptom) bool { return s.text == text || s.needsLeader() }}}
+	return []cause{{text: text, explains: func(s symptom) bool { return s.Is(codeNotFormed) || s.needsLeader() }}}
+}
+
+func (v survey) noMajorityText() string {
+	return fmt.Sprintf("%d of %d voters answer: no majority", v.VotersAnswering, v.Voters)
 }
 
 // noMajority also stands for the nodes that are down.
@@ -31,11 +34,11 @@ func (v survey) noMajority() []cause {
 		return nil
 	}
 	down := v.nodes(v.down)
-	text := fmt.Sprintf("%d of %d %s", v.VotersAnswering, v.Voters, textNoMajority)
+	text := v.noMajorityText()
 	if len(down) > 0 {
 		text += "; no answer from " + listOf(down, nameOf)
 	}
-	if effect := firstWith(v.Problems, textNoLeader); effect != "" {
+	if effect := v.problems[wholeCluster].Text(codeNoLeader); effect != "" {
 		text += "; " + effect
 	}
 	voters := v.nodes(func(n *adminapi.NodeStatus) bool { return n.Role != "nonvoter" && !n.Alive })
@@ -51,7 +54,7 @@ func (v survey) noMajority() []cause {
 }
 
 func (v survey) noLeader() []cause {
-	text := firstWith(v.Problems, textNoLeader)
+	text := v.problems[wholeCluster].Text(codeNoLeader)
 	if text == "" || !v.leaderless() || v.tooFewFit() {
 		return nil
 	}
@@ -184,14 +187,17 @@ func (v survey) adviseDown(down []*adminapi.NodeStatus) []string {
 	return []string{text}
 }
 
-// failing returns a cause for each node that lists a problem for this health check. follows reports what else that explains, and
+// failing returns a cause for each node that has a problem with this code. follows reports what else that explains, and
 // may be nil.
-func (v survey) failing(check, do string, follows func(*adminapi.NodeStatus, symptom) bool) (causes []cause) {
-	for _, n := range v.nodes(func(n *adminapi.NodeStatus) bool { return says(n, check) }) {
-		own := symptom{n.ID, firstWith(n.Problems, check+": ")}
-		c := cause{text: about(n, own.text), advice: advice("%s: %s", title(n), do), explains: func(s symptom) bool { return s == own }}
+func (v survey) failing(code problem.Code, do string, follows func(*adminapi.NodeStatus, symptom) bool) (causes []cause) {
+	for _, n := range v.nodesWith(code) {
+		c := cause{
+			text:     about(n, v.problems[n.ID].Text(code)),
+			advice:   advice("%s: %s", title(n), do),
+			explains: func(s symptom) bool { return s.of(n, code) },
+		}
 		if follows != nil {
-			c.explains = func(s symptom) bool { return s == own || follows(n, s) }
+			c.explains = func(s symptom) bool { return s.of(n, code) || follows(n, s) }
 		}
 		causes = append(causes, c)
 	}
@@ -202,16 +208,16 @@ func (v survey) failing(check, do string, follows func(*adminapi.NodeStatus, sym
 func (v survey) differingContents() (causes []cause) {
 	const runbook = `("A node's data differs" in docs/operate/runbook.md)`
 	explains := func(nodes ...*adminapi.NodeStatus) func(symptom) bool {
-		return func(s symptom) bool { return s.begins(contents.Check+": ") && slices.Contains(nodes, v.node(s.node)) }
+		return func(s symptom) bool { return s.Is(problem.Contents) && slices.Contains(nodes, v.node(s.node)) }
 	}
 	var disputed []*adminapi.NodeStatus
-	for _, n := range v.nodes(func(n *adminapi.NodeStatus) bool { return says(n, contents.Check) }) {
+	for _, n := range v.nodesWith(problem.Contents) {
 		if !v.seen[n.ID].Reply.Diverged {
 			disputed = append(disputed, n)
 			continue
 		}
 		causes = append(causes, cause{
-			text:     about(n, firstWith(n.Problems, contents.Check+": ")),
+			text:     about(n, v.problems[n.ID].Text(problem.Contents)),
 			advice:   advice("%s: run `sluice cluster remove %s`, move its data directory aside, and start it again %s", title(n), n.ID, runbook),
 			explains: explains(n),
 		})
@@ -227,7 +233,7 @@ func (v survey) differingContents() (causes []cause) {
 }
 
 func (v survey) failingDisks() []cause {
-	causes := v.failing("storage", "check its disk, and make room if it is full (docs/operate/runbook.md); the node resumes automatically",
+	causes := v.failing(problem.Storage, "check its disk, and make room if it is full (docs/operate/runbook.md); the node resumes automatically",
 		func(n *adminapi.NodeStatus, s symptom) bool {
 			hello := v.seen[n.ID].Reply
 			switch {
@@ -236,10 +242,10 @@ func (v survey) failingDisks() []cause {
 			case v.tooFewFit() && s.needsLeader():
 				return true
 			}
-			return s == symptom{n.ID, "limiter: its mark cannot be written"} || v.followsStall(s, n.ID)
+			return s.of(n, problem.MarkFailing) || v.followsStall(s, n.ID)
 		})
-	for i, n := range v.nodes(func(n *adminapi.NodeStatus) bool { return says(n, "storage") }) {
-		if mentions(n, "storage", consensus.SlowDiskText) || mentions(n, "storage", consensus.StalledDiskText) {
+	for i, n := range v.nodesWith(problem.Storage) {
+		if v.has(n, problem.SlowDisk) {
 			causes[i].advice = advice(`%s: its disk is too slow; look for throttling, other load or a defect ("A node is slow" in docs/operate/runbook.md); the node resumes automatically`, title(n))
 		}
 	}
@@ -247,27 +253,29 @@ func (v survey) failingDisks() []cause {
 }
 
 func (v survey) wrongClocks() []cause {
-	return v.failing("clock", "repair its time service; the node resumes automatically", func(n *adminapi.NodeStatus, s symptom) bool {
+	return v.failing(problem.Clock, "repair its time service; the node resumes automatically", func(n *adminapi.NodeStatus, s symptom) bool {
 		if v.tooFewFit() && s.needsLeader() {
 			return true
 		}
-		return s.node == n.ID && s.begins("horizon: ", "limiter: the clock", "limiter: this node's clock")
+		return s.of(n, problem.Horizon, problem.ClockMoved)
 	})
 }
 
 func (v survey) conflictingSettings() []cause {
-	return v.failing("settings", "correct its configuration and restart it, or apply compatible settings (`sluice settings apply`)", nil)
+	return v.failing(problem.Settings, "correct its configuration and restart it, or apply compatible settings (`sluice settings apply`)", nil)
 }
 
 func (v survey) wrongFiles() []cause {
-	return v.failing("configuration", "correct its configuration and reload it; do not restart it until then", nil)
+	return v.failing(problem.Configuration, "correct its configuration and reload it; do not restart it until then", nil)
 }
 
 func (v survey) stoppingNodes() []cause {
-	return v.failing("draining", "it is shutting down; unless it is being removed, start it again once it has stopped", func(n *adminapi.NodeStatus, s symptom) bool {
-		return s == symptom{n.ID, "limiter: this node leaves the cluster"} || v.followsStall(s, n.ID) || v.followsSilence(s, n.ID)
+	return v.failing(problem.Stopping, "it is shutting down; unless it is being removed, start it again once it has stopped", func(n *adminapi.NodeStatus, s symptom) bool {
+		return s.of(n, problem.Leaving) || v.followsStall(s, n.ID) || v.followsSilence(s, n.ID)
 	})
 }
+
+func lagText(entries uint64) string { return fmt.Sprintf("is %d entries behind", entries) }
 
 // laggingNodes leaves out a node whose lag has a known reason: its disk, or that it has no leader.
 func (v survey) laggingNodes() (causes []cause) {
@@ -277,12 +285,12 @@ func (v survey) laggingNodes() (causes []cause) {
 			continue
 		}
 		c := cause{
-			text:     about(n, fmt.Sprintf("is %d %s", *n.Lag, textBehind)),
+			text:     about(n, lagText(*n.Lag)),
 			advice:   advice("%s: it should catch up; if its lag does not fall, check its disk, its load and its connection to the leader", title(n)),
 			explains: func(s symptom) bool { return v.followsStall(s, n.ID) || v.followsSilence(s, n.ID) },
 		}
 		if v.needsSnapshot(n) {
-			c.text = about(n, firstWith(n.Problems, textSnapshot))
+			c.text = about(n, v.problems[n.ID].Text(codeSnapshot))
 			c.advice = advice("%s: it should catch up once it has the leader's snapshot; if that takes long, check its free disk space and the leader's log", title(n))
 		}
 		causes = append(causes, c)
@@ -308,7 +316,7 @@ func (v survey) outdatedRoster() []cause {
 	}
 	return []cause{{
 		text:     fmt.Sprintf("%d nodes are in the roster but are not members: their shares are unused until the next roster takes effect", len(gone)),
-		explains: func(s symptom) bool { return strings.HasSuffix(s.text, textNoMember) },
+		explains: func(s symptom) bool { return s.Is(codeNoMember) },
 	}}
 }
 
@@ -317,13 +325,12 @@ func (v survey) restorable() bool { return v.Level >= state.LevelOf(state.TypeRe
 // lostShares returns one cause for all lost shares, because one command restores them.
 func (v survey) lostShares() []cause {
 	const mostNames = 3
-	var parts, details, names []string
+	var parts, names []string
 	for _, f := range v.Shortfalls {
 		if f.Cause != adminapi.CauseLost {
 			continue
 		}
 		parts = append(parts, f.LossText())
-		details = append(details, f.Detail)
 		for _, id := range f.Nodes {
 			names = append(names, cmp.Or(v.names[id], id))
 		}
@@ -340,7 +347,7 @@ func (v survey) lostShares() []cause {
 	c := cause{
 		text:     fmt.Sprintf("%s: the cluster does not know what %s spent", strings.Join(parts, "; "), who),
 		advice:   advice("give the lost shares back with `sluice limits restore --yes`; without --yes, it only says by how much limits can then be exceeded"),
-		explains: func(s symptom) bool { return slices.Contains(details, s.text) },
+		explains: func(s symptom) bool { return s.Is(codeSharesLost) },
 	}
 	if !v.restorable() {
 		c.advice = advice("lost shares return when their windows end; once all nodes are upgraded, they can be restored earlier (docs/operate/runbook.md)")

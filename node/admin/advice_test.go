@@ -8,11 +8,13 @@ import (
 
 	"sluice/node/adminapi"
 	"sluice/node/peer"
+	"sluice/node/problem"
 )
 
 // soundSurvey returns what a sees of voters a, b, … that follow a and have no problem. They report no links, as in an earlier release.
 func soundSurvey(voters int) survey {
 	v := survey{ClusterStatus: &adminapi.ClusterStatus{Voters: voters, VotersAnswering: voters, Leader: "a", AnsweredBy: "a"}, seen: map[string]observed{}}
+	v.problems = map[string]problem.List{}
 	for i := range voters {
 		id := string(rune('a' + i))
 		v.Nodes = append(v.Nodes, adminapi.NodeStatus{ID: id, Role: "voter", Alive: true, InRoster: true, PeerAddress: id + ":7100", GossipAddress: id + ":7101"})
@@ -27,14 +29,15 @@ func (v survey) observe(id string, change func(*observed)) {
 	v.seen[id] = o
 }
 
-func (v survey) say(id, problem string) { v.node(id).Problems = append(v.node(id).Problems, problem) }
-
 func (v survey) silence(id string, err error, heard bool) {
 	v.node(id).Alive = false
-	v.node(id).Problems = []string{"does not answer: " + err.Error(), textUnseen, textNoRoster}
+	v.problems[id] = nil
+	v.report(id, codeNoAnswer, "does not answer: "+err.Error())
+	v.report(id, codeUnseen, "is not seen by gossip")
+	v.report(id, codeNoRoster, "is not in the roster")
 	v.VotersAnswering--
 	if v.VotersAnswering == v.majority()-1 {
-		v.Problems = append(v.Problems, "1 of 3 "+textNoMajority)
+		v.report(wholeCluster, codeNoMajority, v.noMajorityText())
 	}
 	v.observe(id, func(o *observed) { *o = observed{heard: heard}; o.Err = err })
 }
@@ -45,16 +48,16 @@ func TestClusterStatus_Advice(t *testing.T) {
 	leaderless := func(v survey, ids ...string) {
 		for _, id := range ids {
 			v.observe(id, func(o *observed) { o.Reply.LeaderID = "" })
-			v.say(id, "leader: no leader known")
+			v.say(id, noLeader)
 			if id == v.AnsweredBy {
 				v.Leader = ""
-				v.Problems = append(v.Problems, textNoLeader)
+				v.report(wholeCluster, codeNoLeader, "no leader is known")
 			}
 		}
 	}
 	full := func(v survey, id string) {
 		v.observe(id, func(o *observed) { o.Reply.Storage = peer.SpaceCritical })
-		v.say(id, "storage: not ready for writes")
+		v.say(id, diskFull)
 	}
 	reaches := func(v survey, from, to string, reached bool) {
 		v.observe(from, func(o *observed) { o.Links.Reached = map[string]bool{to: reached} })
@@ -102,31 +105,31 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"only the asked node misses it", 3, func(v survey) { v.silence("c", dead, true); reaches(v, "b", "c", true) }, 0, []string{"a and c: let them reach each other's peer"}},
 		{"followers are cut apart", 3, func(v survey) { reaches(v, "c", "b", false) }, 0, []string{"b and c: let them reach each other's peer addresses, b:7100 and c:7100"}},
 		{"cut from the leader", 3, func(v survey) { v.AnsweredBy = "b"; leaderless(v, "c") }, 0, []string{"a and c: let them reach each other's peer"}},
-		{"gossip is cut between two", 3, func(v survey) { v.say("b", "gossip: c") }, 1, []string{"b and c: let them reach each other's gossip addresses, b:7101 and c:7101"}},
+		{"gossip is cut between two", 3, func(v survey) { v.say("b", unheard("c")) }, 1, []string{"b and c: let them reach each other's gossip addresses, b:7101 and c:7101"}},
 		{"waits for a snapshot", 3, func(v survey) {
 			v.observe("a", func(o *observed) { o.Reply.Applied, o.Reply.Compacted = 90, 50 })
 			v.observe("b", func(o *observed) { o.Reply.Applied = 50 })
 			v.node("c").Lag = new(uint64(90))
-			v.say("c", "fresh: state never confirmed by a leader")
-			v.say("b", "gossip: c")
+			v.say("c", unconfirmed)
+			v.say("b", unheard("c"))
 		}, 0, []string{"c: it should catch up once it has the leader's snapshot"}},
-		{"unheard until its limiter runs", 3, func(v survey) { v.say("b", "gossip: c"); v.say("c", "limiter: not open yet") }, 1, []string{"A check fails"}},
+		{"unheard until its limiter runs", 3, func(v survey) { v.say("b", unheard("c")); v.say("c", notOpen) }, 1, []string{"A check fails"}},
 		{"no leader", 3, func(v survey) { leaderless(v, "a", "b", "c") }, 0, []string{"there is no leader"}},
 		{"no leader since disks are full", 1, func(v survey) { leaderless(v, "a"); full(v, "a") }, 0, []string{"a: check its disk"}},
 		{"a full disk", 3, func(v survey) { full(v, "c") }, 0, []string{"c: check its disk"}},
 		{"a full disk among five", 5, func(v survey) { full(v, "c") }, 1, []string{"c: check its disk"}},
+		{"a slow disk", 3, func(v survey) { v.say("c", diskSlow) }, 1, []string{"c: its disk is too slow"}},
+		{"a stalled disk", 3, func(v survey) { v.say("c", diskStalled) }, 1, []string{"c: its disk is too slow"}},
+		{"conflicting settings", 1, func(v survey) { v.say("a", settingsConflict) }, 0, []string{"a: correct its configuration and restart it"}},
 		{"a low disk", 3, func(v survey) { v.observe("c", func(o *observed) { o.Reply.Storage = peer.SpaceLow }) }, 1, nil},
-		{"draining", 3, func(v survey) { v.say("c", "draining: going down") }, 0, []string{"c: it is shutting down"}},
-		{"stale", 3, func(v survey) { v.say("c", "fresh: state may be older than 5s") }, 0, []string{"A check fails"}},
-		{"a wrong file", 1, func(v survey) { v.say("a", "configuration: the node does not start") }, 0, []string{"a: correct its configuration and reload it; do not restart"}},
+		{"draining", 3, func(v survey) { v.say("c", stopping) }, 0, []string{"c: it is shutting down"}},
+		{"stale", 3, func(v survey) { v.say("c", stale) }, 0, []string{"A check fails"}},
+		{"a wrong file", 1, func(v survey) { v.say("a", wrongFile) }, 0, []string{"a: correct its configuration and reload it; do not restart"}},
 		{"not seen", 3, func(v survey) { v.node("b").GossipTried = "192.0.2.1:7101" }, 1,
 			[]string{"b: let all nodes reach 192.0.2.1:7101 by UDP and TCP; if that is not its address, set gossip.advertise"}},
 		{"behind", 3, func(v survey) { v.node("b").Lag = new(uint64(9999)) }, 0, []string{"b: it should catch up"}},
 	} {
-		v := soundSurvey(test.voters)
-		test.trouble(v)
-		v.countSpare()
-		v.diagnose()
+		v := diagnosed(t, test.name, test.voters, test.trouble)
 		if v.MayFail != test.mayFail || len(v.Advice) != len(test.want) {
 			t.Errorf("%s: %d may fail, advice %q; want %d, %q", test.name, v.MayFail, v.Advice, test.mayFail, test.want)
 			continue

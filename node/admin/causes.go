@@ -3,11 +3,9 @@ package admin
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"sluice/node/adminapi"
-	"sluice/node/limits/rates"
-	"sluice/node/peer"
+	"sluice/node/problem"
 )
 
 // finders lists everything that the status looks for, the worst first. To add a cause, write a function that returns it, and put
@@ -43,38 +41,48 @@ type cause struct {
 	explains func(symptom) bool
 }
 
-// symptom is an element of the problems of a node, or of the cluster's problems if node is "".
-type symptom struct{ node, text string }
-
-// The beginnings of some problems. Those that a node reports about itself begin with the name of a health check.
-const (
-	textNotFormed   = "not formed yet"
-	textNoLeader    = "no leader is known"
-	textSnapshot    = "waits for a snapshot"
-	textUnreached   = "gets no answer from"
-	textOtherLeader = "believes that"
-	textUnseen      = "is not seen by gossip"
-	textNoRoster    = "is not in the roster"
-	textAway        = "limiter: a stand-in has"
-	textNoShare     = "has no base share"
-)
-
-// The ends of other such problems.
-const (
-	textBehind     = "entries behind"
-	textNoMajority = "voters answer: no majority"
-	textNoMember   = "is in the roster but is not a member: its share is unused until the next roster takes effect"
-)
-
-func (s symptom) begins(prefixes ...string) bool {
-	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(s.text, prefix) })
+// symptom is a problem of a node, or of the whole cluster.
+type symptom struct {
+	node string // an id, or wholeCluster
+	problem.Problem
 }
+
+// wholeCluster takes the place of a node's id for the problems that belong to no node.
+const wholeCluster = ""
+
+// The codes of the problems that the status finds itself. They never leave this node. Package problem has the codes of what a
+// node reports about itself.
+const (
+	// Problems of the whole cluster.
+	codeNotFormed     problem.Code = "not_formed"
+	codeNoLeader      problem.Code = "no_leader"
+	codeNoMajority    problem.Code = "no_majority"
+	codeNoMember      problem.Code = "no_member"     // the roster lists a node that is not a member
+	codeOtherCluster  problem.Code = "other_cluster" // two clusters serve
+	codeSharesLost    problem.Code = "shares_lost"
+	codeSharesSilent  problem.Code = "shares_silent"          // the shares of Problem.Nodes are out of reach
+	codeSharesStandIn problem.Code = "shares_silent.stand_in" // a stand-in still has some of those shares
+
+	// Problems of a node.
+	codeNoAnswer    problem.Code = "no_answer"
+	codeBehind      problem.Code = "behind"
+	codeSnapshot    problem.Code = "behind.snapshot" // it waits for a snapshot
+	codeUnreached   problem.Code = "unreached"       // it gets no answer from Problem.Nodes
+	codeOtherLeader problem.Code = "other_leader"
+	codeUnseen      problem.Code = "unseen" // gossip does not see it
+	codeNoRoster    problem.Code = "no_roster"
+	codeNoShare     problem.Code = "no_share"
+)
 
 // needsLeader reports whether the symptom appears whenever a node does not follow a leader, whatever the reason.
 func (s symptom) needsLeader() bool {
-	return s.begins(textNoLeader, textSnapshot, textOtherLeader, textNoRoster, textNoShare, "cluster: ", "leader: ", "fresh: ", "horizon: ",
-		"roster: ", "limiter: "+peer.ProblemNotOpen, textAway) || strings.Contains(s.text, rates.StandInText) ||
-		strings.HasSuffix(s.text, textBehind) || strings.HasSuffix(s.text, textNoMajority) || strings.HasSuffix(s.text, textNoMember)
+	return s.Is(codeNoLeader, codeNoMajority, codeNoMember, codeSharesStandIn, codeBehind, codeOtherLeader, codeNoRoster, codeNoShare,
+		problem.Cluster, problem.Leader, problem.Fresh, problem.Horizon, problem.Roster, problem.Starting, problem.StandIn)
+}
+
+// of reports whether the symptom is a problem of the node, and has one of the codes.
+func (s symptom) of(n *adminapi.NodeStatus, codes ...problem.Code) bool {
+	return s.node == n.ID && s.Is(codes...)
 }
 
 // followsStall reports whether a symptom is to be expected if the node does not follow the leader. The answering node then also
@@ -87,14 +95,14 @@ func (v survey) followsStall(s symptom, id string) bool {
 func (v survey) followsSilence(s symptom, id string) bool {
 	switch {
 	case s.node == id:
-		return s.begins(textUnseen)
-	case s.node != "":
-		return s.begins("gossip: ") && strings.Contains(s.text, id)
+		return s.Is(codeUnseen)
+	case s.node != wholeCluster:
+		return s.IsAbout(problem.Gossip, id)
 	}
-	return slices.ContainsFunc(v.unreachableShares(id), func(f adminapi.Shortfall) bool { return f.Detail == s.text })
+	return s.IsAbout(codeSharesSilent, id)
 }
 
-// diagnose sets Causes and Advice. Every problem is either explained by a cause or becomes one, so none is hidden.
+// diagnose sets Problems, Causes and Advice. Every problem is either explained by a cause or becomes one, so none is hidden.
 func (v survey) diagnose() {
 	var causes []cause
 	for _, find := range finders {
@@ -103,6 +111,11 @@ func (v survey) diagnose() {
 	causes = append(causes, v.unsettledNodes(causes)...)
 	for _, s := range v.unexplained(causes) {
 		causes = append(causes, v.causeOf(s))
+	}
+	v.Problems = append(v.Problems, v.problems[wholeCluster].Texts()...)
+	for i := range v.Nodes {
+		n := &v.Nodes[i]
+		n.Problems = append(n.Problems, v.problems[n.ID].Texts()...)
 	}
 	v.Causes, v.Advice = []string{}, []string{}
 	for _, c := range causes {
@@ -121,12 +134,12 @@ func (v survey) diagnose() {
 
 // unexplained returns the symptoms that none of the causes explains.
 func (v survey) unexplained(causes []cause) (list []symptom) {
-	for _, text := range v.Problems {
-		list = append(list, symptom{text: text})
+	for _, p := range v.problems[wholeCluster] {
+		list = append(list, symptom{wholeCluster, p})
 	}
 	for _, n := range v.Nodes {
-		for _, text := range n.Problems {
-			list = append(list, symptom{n.ID, text})
+		for _, p := range v.problems[n.ID] {
+			list = append(list, symptom{n.ID, p})
 		}
 	}
 	return slices.DeleteFunc(list, func(s symptom) bool {
@@ -136,9 +149,9 @@ func (v survey) unexplained(causes []cause) (list []symptom) {
 
 // causeOf makes a symptom a cause, because no other cause is known for it.
 func (v survey) causeOf(s symptom) cause {
-	c := cause{text: s.text, explains: func(other symptom) bool { return other == s }}
+	c := cause{text: s.Text, explains: func(other symptom) bool { return other.node == s.node && other.Code == s.Code }}
 	if n := v.node(s.node); n != nil {
-		c.text = about(n, s.text)
+		c.text = about(n, s.Text)
 		c.advice = []string{`after a start or an election, such problems end within seconds; if they stay, see "A check fails" in docs/operate/runbook.md`}
 	}
 	return c
@@ -150,11 +163,11 @@ func (v survey) unsettledNodes(known []cause) (causes []cause) {
 	var listed []string
 	for _, first := range v.unexplained(known) {
 		id := first.node
-		if id == "" || !first.needsLeader() || slices.Contains(listed, id) {
+		if id == wholeCluster || !first.needsLeader() || slices.Contains(listed, id) {
 			continue
 		}
 		listed = append(listed, id)
-		c, starts := v.causeOf(first), starting(v.node(id))
+		c, starts := v.causeOf(first), v.starting(v.node(id))
 		c.explains = func(s symptom) bool {
 			if starts && v.followsSilence(s, id) {
 				return true

@@ -12,6 +12,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/problem"
 	"sluice/raftfsm/state"
 )
 
@@ -26,6 +27,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 		Nodes: []adminapi.NodeStatus{}, Leaves: []adminapi.LeaveEntry{}, Problems: []string{}, Advice: []string{}, Roster: adminapi.RosterStatus{Nodes: []string{}},
 		Level: a.fsm.Level(), Certificates: a.cfg.Peer.TLSCert != "",
 	}
+	v := survey{ClusterStatus: &s, problems: map[string]problem.List{}}
 	limits := a.fsm.Limiter()
 	if limits.Horizon != 0 {
 		s.Horizon = unixMillis(limits.Horizon)
@@ -40,11 +42,11 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	members := a.membership.Members()
 	k := a.replica.Running()
 	if k == nil {
-		s.Problems = append(s.Problems, textNotFormed+": waiting for "+a.membership.Waiting())
+		v.report(wholeCluster, codeNotFormed, "not formed yet: waiting for "+a.membership.Waiting())
 	} else {
 		s.Term, s.CommitIndex = k.Term(), k.CommitIndex()
 		if s.Leader == "" {
-			s.Problems = append(s.Problems, a.noLeaderProblem())
+			v.report(wholeCluster, codeNoLeader, a.noLeaderProblem())
 		}
 	}
 	infos, err := a.fsm.Nodes()
@@ -82,7 +84,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			newest = max(newest, h.Reply.Applied)
 		}
 	}
-	v := survey{ClusterStatus: &s, seen: seen, names: names}
+	v.seen, v.names = seen, names
 	if at := seen[s.Leader].Reply.LevelRises; at != 0 {
 		s.LevelRisesAt = unixMillis(at)
 	}
@@ -102,9 +104,8 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 				node.Standby = info.Standby && !m.Voter
 			}
 		}
-		problem := func(format string, args ...any) { node.Problems = append(node.Problems, fmt.Sprintf(format, args...)) }
 		if h := hellos[i]; h.Err != nil {
-			problem("does not answer: %v", peer.RootCause(h.Err))
+			v.report(m.ID, codeNoAnswer, fmt.Sprintf("does not answer: %v", peer.RootCause(h.Err)))
 		} else {
 			if m.Voter {
 				alive++
@@ -116,20 +117,19 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			level := membership.LevelOf(h.Reply.Level)
 			node.SettingsVersion, node.Level = &h.Reply.Settings, &level
 			if v.needsSnapshot(&node) {
-				problem("%s: it is %d %s", textSnapshot, lag, textBehind)
+				v.report(m.ID, codeSnapshot, "waits for a snapshot: it "+lagText(lag))
 			} else if lag > membership.MaxLag {
-				problem("is %d %s", lag, textBehind)
+				v.report(m.ID, codeBehind, lagText(lag))
 			}
-			for _, text := range h.Reply.Problems[:min(len(h.Reply.Problems), peer.MaxHelloProblems)] {
-				problem("%s", text)
-			}
+			own := h.Reply.Problems()
+			v.problems[m.ID] = append(v.problems[m.ID], own[:min(len(own), peer.MaxHelloProblems)]...)
 			for j, other := range members {
 				if reached, tried := reports[i].Links.Reached[other.ID]; tried && !reached && hellos[j].Err == nil {
-					problem(textUnreached+" %s at %s", other.ID, hellos[j].Reply.Peer)
+					v.report(m.ID, codeUnreached, fmt.Sprintf("gets no answer from %s at %s", other.ID, hellos[j].Reply.Peer), other.ID)
 				}
 			}
 			if s.Leader != "" && h.Reply.LeaderID != "" && h.Reply.LeaderID != s.Leader {
-				problem(textOtherLeader+" %s is the leader", h.Reply.LeaderID)
+				v.report(m.ID, codeOtherLeader, fmt.Sprintf("believes that %s is the leader", h.Reply.LeaderID))
 			}
 		}
 		if m.ID != a.self && a.gossip.Running() && !a.gossip.IsAlive(m.ID) && !v.catchesUp(&node) {
@@ -137,12 +137,13 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			if node.GossipTried = a.gossip.LastTriedAddress(m.ID); node.GossipTried != "" {
 				where = " at " + node.GossipTried
 			}
-			problem(textUnseen+"%s: shares cannot be moved to it or from it", where)
+			v.report(m.ID, codeUnseen, fmt.Sprintf("is not seen by gossip%s: shares cannot be moved to it or from it", where))
 		}
 		if s.Roster.Index != 0 && !node.InRoster {
-			problem(textNoRoster + ": it gets no base share in new windows")
+			v.report(m.ID, codeNoRoster, "is not in the roster: it gets no base share in new windows")
 		} else if from := returnsAt(limits.Rosters, m.ID); from > a.clock().UnixMilli() && len(members) > 1 {
-			problem(textNoShare+" until %s: wait until then before you stop another node", unixMillis(from).Format(time.TimeOnly+" MST"))
+			until := unixMillis(from).Format(time.TimeOnly + " MST")
+			v.report(m.ID, codeNoShare, fmt.Sprintf("has no base share until %s: wait until then before you stop another node", until))
 		}
 		node.Version = node.Release(s.Level)
 		s.Nodes = append(s.Nodes, node)
@@ -150,14 +151,14 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	slices.SortFunc(s.Nodes, func(a, b adminapi.NodeStatus) int { return strings.Compare(a.ID, b.ID) })
 	for _, id := range s.Roster.Nodes {
 		if !slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == id }) {
-			s.Problems = append(s.Problems, id+" "+textNoMember)
+			v.report(wholeCluster, codeNoMember, id+" is in the roster but is not a member: its share is unused until the next roster takes effect")
 		}
 	}
 	secrets := a.rotation.StatusOf(members, hellos)
 	s.Secrets = &secrets
 	s.Voters, s.VotersAnswering = voters, alive
 	if voters > 0 && alive < voters/2+1 {
-		s.Problems = append(s.Problems, fmt.Sprintf("%d of %d %s", alive, voters, textNoMajority))
+		v.report(wholeCluster, codeNoMajority, v.noMajorityText())
 	}
 	a.addAllowances(&s, a.settings.Quotas(), names, a.clock())
 	a.addShortfalls(ctx, v, members)
@@ -228,7 +229,7 @@ func unixMillis(ms int64) *time.Time {
 // noLeaderProblem says what this node does without a leader.
 func (a *Server) noLeaderProblem() string {
 	if a.cfg.Limits.OnIsolation == "available" {
-		return textNoLeader + ": writes wait, and each node serves only its part of each quota"
+		return "no leader is known: writes wait, and each node serves only its part of each quota"
 	}
-	return textNoLeader + ": writes wait, and windows end without new ones being opened"
+	return "no leader is known: writes wait, and windows end without new ones being opened"
 }

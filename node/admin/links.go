@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"sluice/node/adminapi"
+	"sluice/node/problem"
 )
 
 // peersCut reports whether two running members do not reach each other's peer addresses.
@@ -16,11 +17,11 @@ func (v survey) peersCut(a, b *adminapi.NodeStatus) bool {
 // gossipCut reports whether two running members do not get each other's gossip.
 func (v survey) gossipCut(a, b *adminapi.NodeStatus) bool {
 	unheard := func(n, by *adminapi.NodeStatus) bool {
-		if v.catchesUp(n) || says(n, "draining") {
+		if v.catchesUp(n) || v.has(n, problem.Stopping) {
 			return false
 		}
 		unseen := by.ID == v.AnsweredBy && n.GossipTried != ""
-		silent := mentions(by, "gossip", n.ID) && !starting(n)
+		silent := v.problems[by.ID].HasAbout(problem.Gossip, n.ID) && !v.starting(n)
 		return unseen || silent
 	}
 	return unheard(a, b) || unheard(b, a)
@@ -81,7 +82,7 @@ func (v survey) followsCut(s symptom, n, other *adminapi.NodeStatus) bool {
 	switch {
 	case !n.Alive:
 		return v.followsAbsence(s, []*adminapi.NodeStatus{n})
-	case s.node == n.ID && s.begins(textUnreached+" "+other.ID):
+	case s.node == n.ID && s.IsAbout(codeUnreached, other.ID):
 		return true
 	}
 	// A node that reaches no leader cannot tell which of the silent nodes leads.

@@ -29,12 +29,12 @@ func (v survey) otherClusters() (causes []cause) {
 		}
 		text := fmt.Sprintf("two clusters serve after a recovery: this one, %s, and %s at %s; neither gets the other's writes",
 			v.ClusterID, id, strings.Join(addresses, ", "))
-		v.Problems = append(v.Problems, text) // diagnose adds it only for a cause that explains nothing else
+		v.report(wholeCluster, codeOtherCluster, text) // diagnose adds it only for a cause that explains nothing else
 		gone := v.nodes(v.inOtherCluster)
 		causes = append(causes, cause{
 			text:     text,
 			advice:   advice(`stop one of the two clusters, %s, and keep its data ("Two clusters serve" in docs/operate/runbook.md)`, stop),
-			explains: func(s symptom) bool { return s.text == text || v.followsAbsence(s, gone) },
+			explains: func(s symptom) bool { return s.Is(codeOtherCluster) || v.followsAbsence(s, gone) },
 		})
 	}
 	return causes

@@ -16,6 +16,7 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/datadir"
 	"sluice/node/limits/rates"
+	"sluice/node/problem"
 )
 
 func (a *Server) restoreLimits(r *http.Request, in adminapi.LimitsRestore) (adminapi.LimitsRestored, error) {
@@ -33,8 +34,8 @@ func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.
 	account := a.inquiry.rates.Survey(ctx, answering)
 	// A share counts as out of reach only together with its node's problem, which comes with advice.
 	account.Silent = func(id string, _ bool) bool {
-		return v.seen[id].Err != nil && !v.seen[id].heard ||
-			slices.ContainsFunc(v.Nodes, func(n adminapi.NodeStatus) bool { return n.ID == a.self && mentions(&n, "gossip", id) })
+		absent := v.seen[id].Err != nil && !v.seen[id].heard
+		return absent || v.problems[a.self].HasAbout(problem.Gossip, id)
 	}
 	v.Shortfalls, v.IdleShares, v.Warnings = account.Shortfalls(), account.IdleShares(), []string{}
 	for _, n := range v.Nodes {
@@ -43,10 +44,15 @@ func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.
 		}
 	}
 	for _, f := range v.Shortfalls {
-		if f.Cause == adminapi.CauseBrief || f.Cause == adminapi.CauseDoubt {
+		switch {
+		case f.Cause == adminapi.CauseBrief, f.Cause == adminapi.CauseDoubt:
 			v.Warnings = append(v.Warnings, f.Detail)
-		} else {
-			v.Problems = append(v.Problems, f.Detail)
+		case f.Cause == adminapi.CauseLost:
+			v.report(wholeCluster, codeSharesLost, f.Detail, f.Nodes...)
+		case slices.ContainsFunc(f.Nodes, account.Returning):
+			v.report(wholeCluster, codeSharesStandIn, f.Detail, f.Nodes...)
+		default:
+			v.report(wholeCluster, codeSharesSilent, f.Detail, f.Nodes...)
 		}
 	}
 	v.Warnings = append(v.Warnings, account.Uneven()...)

@@ -7,7 +7,7 @@ import (
 
 	"sluice/node/adminapi"
 	"sluice/node/membership"
-	"sluice/node/peer"
+	"sluice/node/problem"
 )
 
 // observed is what the answering node has learned about a member.
@@ -24,6 +24,8 @@ type survey struct {
 	*adminapi.ClusterStatus
 	seen  map[string]observed
 	names map[string]string // also of nodes that are gone
+	// problems has the problems of each node, and those of wholeCluster. diagnose copies their texts into the status.
+	problems map[string]problem.List
 
 	others [][]membership.OtherNode // by cluster
 	// leaderNamedAt is an address at which a node has a leader, or "". It is looked for only if the majority is missing.
@@ -49,28 +51,26 @@ func (v survey) nodes(match func(*adminapi.NodeStatus) bool) (list []*adminapi.N
 	return list
 }
 
-// firstWith returns the first of the problems with this prefix, or "".
-func firstWith(problems []string, prefix string) string {
-	i := slices.IndexFunc(problems, func(p string) bool { return strings.HasPrefix(p, prefix) })
-	if i < 0 {
-		return ""
-	}
-	return problems[i]
+// report adds a problem of a node, or of wholeCluster. others are the ids of the other nodes that the problem is about.
+func (v survey) report(id string, code problem.Code, text string, others ...string) {
+	v.problems[id] = append(v.problems[id], problem.Problem{Code: code, Text: text, Nodes: others})
 }
 
-// says reports whether the node lists a problem for this check. All releases write problems as "check: text".
-func says(n *adminapi.NodeStatus, check string) bool { return mentions(n, check, "") }
+// has reports whether the node has a problem with one of the codes.
+func (v survey) has(n *adminapi.NodeStatus, codes ...problem.Code) bool {
+	return v.problems[n.ID].Has(codes...)
+}
 
-// mentions reports whether the node's problem for this check contains text.
-func mentions(n *adminapi.NodeStatus, check, text string) bool {
-	return slices.ContainsFunc(n.Problems, func(p string) bool { return strings.HasPrefix(p, check+": ") && strings.Contains(p, text) })
+// nodesWith returns the members that have a problem with the code.
+func (v survey) nodesWith(code problem.Code) []*adminapi.NodeStatus {
+	return v.nodes(func(n *adminapi.NodeStatus) bool { return v.has(n, code) })
 }
 
 func behind(n *adminapi.NodeStatus) bool { return n.Lag != nil && *n.Lag > membership.MaxLag }
 
 // starting reports whether the node's limiter does not run yet, or waits for its shares. Until then, the node sends no gossip.
-func starting(n *adminapi.NodeStatus) bool {
-	return mentions(n, "limiter", peer.ProblemNotOpen) || firstWith(n.Problems, textAway) != ""
+func (v survey) starting(n *adminapi.NodeStatus) bool {
+	return v.has(n, problem.Starting, problem.StandIn)
 }
 
 // needsSnapshot reports whether a node lacks entries that the leader has only in a snapshot.
@@ -105,7 +105,7 @@ func listOf(nodes []*adminapi.NodeStatus, text func(*adminapi.NodeStatus) string
 // works reports whether a node takes the leader's entries now, and will go on doing so.
 func (v survey) works(n *adminapi.NodeStatus) bool {
 	hello := v.seen[n.ID].Reply
-	return n.Alive && v.Leader != "" && hello.LeaderID == v.Leader && hello.TakesEntries() && !behind(n) && !says(n, "fresh") && !says(n, "draining")
+	return n.Alive && v.Leader != "" && hello.LeaderID == v.Leader && hello.TakesEntries() && !behind(n) && !v.has(n, problem.Fresh, problem.Stopping)
 }
 
 // misses reports whether from gets no answer at the peer address of to.
@@ -145,7 +145,7 @@ func (v survey) reachedByOthers(n *adminapi.NodeStatus) bool {
 func (v survey) lostLeader(n, leader *adminapi.NodeStatus) bool {
 	hello := v.seen[n.ID].Reply
 	return n.Alive && leader.Alive && v.seen[leader.ID].Reply.LeaderID == leader.ID &&
-		hello.LeaderID == "" && hello.TakesEntries() && !says(n, "cluster") && !says(n, "draining")
+		hello.LeaderID == "" && hello.TakesEntries() && !v.has(n, problem.Cluster, problem.Stopping)
 }
 
 func (v survey) majority() int { return v.Voters/2 + 1 }
@@ -168,7 +168,7 @@ func (v survey) leaderless() bool {
 func (v survey) tooFewFit() bool {
 	fit := v.nodes(func(n *adminapi.NodeStatus) bool {
 		hello := v.seen[n.ID].Reply
-		return n.Alive && n.Role != "nonvoter" && hello.TakesEntries() && !says(n, "clock")
+		return n.Alive && n.Role != "nonvoter" && hello.TakesEntries() && !v.has(n, problem.Clock)
 	})
 	return v.leaderless() && len(fit) < v.majority()
 }

@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi/tick"
 	"sluice/node/peer"
+	"sluice/node/problem"
 	"sluice/node/timeouts"
 	"sluice/raftfsm/state"
 )
@@ -423,12 +424,24 @@ func (s *Disks) Enough() error {
 	return nil
 }
 
-// Health returns an error if the disks make this node unfit for traffic. Otherwise degraded describes a lesser problem, or is "".
-func (s *Disks) Health() (degraded string, err error) {
-	if reason := s.unfit(); reason != "" {
-		return "", errors.New(reason)
+// Health returns the disks' worst problem, or the zero value. fails is true if the problem makes this node unready.
+func (s *Disks) Health() (p problem.Problem, fails bool) {
+	if text := s.unwritable(); text != "" {
+		return problem.Problem{Code: problem.Storage, Text: text}, true
 	}
-	return cmp.Or(s.low(), s.speed.Load().problem(), s.told()), nil
+	if text := s.unfit(); text != "" { // only a stall or slow writes remain
+		return problem.Problem{Code: problem.SlowDisk, Text: text}, true
+	}
+	if text := s.low(); text != "" {
+		return problem.Problem{Code: problem.Storage, Text: text}, false
+	}
+	if text := s.speed.Load().problem(); text != "" {
+		return problem.Problem{Code: problem.SlowDisk, Text: text}, false
+	}
+	if text := s.told(); text != "" {
+		return problem.Problem{Code: problem.Storage, Text: text}, false
+	}
+	return p, false
 }
 
 // spaceText formats the free space for people.

@@ -39,12 +39,6 @@ const (
 	reportAfter = 5 * time.Second
 )
 
-// The storage check contains these texts if a disk is slow or stalled. The status chooses its advice by them.
-const (
-	SlowDiskText    = "the raft log's disk is slow"
-	StalledDiskText = "disk has not answered"
-)
-
 // keyTrialWrite is the key that a node writes beside Raft's term and vote to time its disk. The value is never read.
 var keyTrialWrite = []byte("TrialWrite")
 
@@ -166,7 +160,7 @@ func (s speed) aside() bool { return !s.asideSince.IsZero() }
 
 // problem describes a slow disk, or returns "".
 func (s speed) problem() string {
-	const format = SlowDiskText + ": many writes take %s, %s"
+	const format = "the raft log's disk is slow: many writes take %s, %s"
 	switch took := s.took.Round(10 * time.Millisecond); {
 	case s.aside():
 		return fmt.Sprintf(format, took, "much longer than on the other nodes: this node neither leads nor serves")

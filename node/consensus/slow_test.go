@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"sluice/node/problem"
 )
 
 func newTestDisks() *Disks {
@@ -149,6 +151,37 @@ func TestDisks_AStallOutlastsItsWriteIfOthersCanLead(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestDisks_HealthTellsASlowDiskFromAFailedOne(t *testing.T) {
+	t.Parallel()
+	stall := func(s *Disks, writes *operations) {
+		writes.begin()
+		s.noteStalls(time.Now().Add(time.Hour))
+		s.noteStalls(time.Now().Add(time.Hour))
+	}
+	for _, test := range []struct {
+		name    string
+		trouble func(*Disks)
+		code    problem.Code
+		fails   bool
+	}{
+		{"a failed store", func(s *Disks) { s.fail(errors.New("EIO")) }, problem.Storage, true},
+		{"a stalled log", func(s *Disks) { stall(s, &s.appends) }, problem.SlowDisk, true},
+		{"a stalled state", func(s *Disks) { stall(s, &s.applies) }, problem.SlowDisk, true},
+		{"the only slow disk", func(s *Disks) { s.speed.Store(&speed{asideSince: time.Now()}) }, problem.SlowDisk, true},
+		{"one of many slow disks", func(s *Disks) { s.speed.Store(&speed{slowAt: time.Now()}) }, problem.SlowDisk, false},
+	} {
+		s := newTestDisks()
+		test.trouble(s)
+		got, fails := s.Health()
+		if got.Code != test.code || fails != test.fails {
+			t.Errorf("%s: the code is %q and fails is %t, want %q and %t", test.name, got.Code, fails, test.code, test.fails)
+		}
+		if older := problem.FromText("storage: " + got.Text); older.Code != test.code {
+			t.Errorf("%s: an older node reads %q as %q, want %q", test.name, got.Text, older.Code, test.code)
+		}
 	}
 }
 

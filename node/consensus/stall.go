@@ -109,9 +109,9 @@ func (s *Disks) noteStalls(now time.Time) {
 	var text string
 	switch {
 	case appending > 0:
-		text = fmt.Sprintf("the raft log's %s for %s", StalledDiskText, appending.Round(100*time.Millisecond))
+		text = fmt.Sprintf("the raft log's disk has not answered for %s", appending.Round(100*time.Millisecond))
 	case applying > 0:
-		text = fmt.Sprintf("the state's %s for %s", StalledDiskText, applying.Round(100*time.Millisecond))
+		text = fmt.Sprintf("the state's disk has not answered for %s", applying.Round(100*time.Millisecond))
 	case s.appends.latest() > bound && s.speed.Load().others.outpaced():
 		return // a stall lasts until a write is in time, or the node would lead again before the others could elect
 	default:

@@ -7,11 +7,10 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/netip"
-	"slices"
-	"strings"
 	"time"
 
 	"sluice/node/datadir"
+	"sluice/node/problem"
 	"sluice/node/secret"
 )
 
@@ -33,8 +32,10 @@ type Hello struct {
 	Servers []datadir.Member `cbor:"10,keyasint"`
 	Applied uint64           `cbor:"11,keyasint"`
 	Now     int64            `cbor:"12,keyasint"` // its clock, Unix nanoseconds
-	// Problems are the reasons why the node is not ready, as text for people.
-	Problems []string `cbor:"13,keyasint"`
+	// Coded lists why the node is not ready or is degraded. Releases up to 0.7.0 send and read only Texts, so use [Hello.Problems]
+	// and [Hello.SetProblems].
+	Coded problem.List `cbor:"130,keyasint,omitempty"`
+	Texts []string     `cbor:"13,keyasint"`
 	// Doubt says since when the node serves in doubt, as text for people. It is "" if the node is not in doubt.
 	Doubt string `cbor:"83,keyasint,omitempty"`
 	// Settings is the version of the settings in force on the node.
@@ -68,23 +69,29 @@ type Hello struct {
 // TakesEntries reports whether the node's disks can store new entries of the log.
 func (h *Hello) TakesEntries() bool { return h.Storage < SpaceCritical }
 
-// Stopping reports whether the node is shutting down. All releases list that among their problems.
-func (h *Hello) Stopping() bool { return slices.Contains(h.Problems, ProblemStopping) }
-
-// Starting reports whether the node's limiter does not run yet. All releases list that among their problems.
-func (h *Hello) Starting() bool { return slices.Contains(h.Problems, "limiter: "+ProblemNotOpen) }
-
-// Confirmed reports whether the node has had a leader since its start. All releases list the opposite among their problems.
-func (h *Hello) Confirmed() bool {
-	return !slices.ContainsFunc(h.Problems, func(p string) bool { return strings.HasPrefix(p, "fresh: "+ProblemUnconfirmed) })
+// Problems returns why the node is not ready or is degraded, whatever its release.
+func (h *Hello) Problems() problem.List {
+	if len(h.Coded) > 0 {
+		return h.Coded
+	}
+	var list problem.List
+	for _, text := range h.Texts {
+		list = append(list, problem.FromText(text))
+	}
+	return list
 }
 
-// Other nodes read these texts in Hello.Problems, so they must not change.
-const (
-	ProblemStopping    = "draining: going down"
-	ProblemNotOpen     = "not open yet"
-	ProblemUnconfirmed = "state never confirmed by a leader"
-)
+// SetProblems sets the node's problems for readers of every release.
+func (h *Hello) SetProblems(list problem.List) { h.Coded, h.Texts = list, list.Texts() }
+
+// Stopping reports whether the node is shutting down.
+func (h *Hello) Stopping() bool { return h.Problems().Has(problem.Stopping) }
+
+// Starting reports whether the node's limiter does not run yet.
+func (h *Hello) Starting() bool { return h.Problems().Has(problem.Starting) }
+
+// Confirmed reports whether the node has had a leader since its start.
+func (h *Hello) Confirmed() bool { return !h.Problems().Has(problem.Unconfirmed) }
 
 // Sealing is the part of a hello about secrets at rest.
 type Sealing struct {
@@ -146,5 +153,5 @@ func (c *Client) ConnectedTo(ctx context.Context, id string) (netip.Addr, error)
 	return remote.Addr().Unmap(), err
 }
 
-// MaxHelloProblems bounds the length of Hello.Problems.
+// MaxHelloProblems bounds the number of problems in a hello.
 const MaxHelloProblems = 16

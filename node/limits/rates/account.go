@@ -190,7 +190,7 @@ func (a *Account) describe(f *adminapi.Shortfall) string {
 	return text + again
 }
 
-// StandInText is part of the detail of a shortfall if a node is Returning.
+// StandInText is how the details of shortfalls say that a node is Returning.
 const StandInText = "a stand-in still has the shares of"
 
 // Returning reports whether a node answers, but has not taken its shares back from its stand-in.
