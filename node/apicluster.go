@@ -9,6 +9,7 @@ import (
 	"sluice/limiter"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
+	"sluice/node/limits"
 	"sluice/node/membership"
 	"sluice/node/settings"
 	"sluice/raftfsm"
@@ -90,7 +91,7 @@ func (a *apiCluster) Health() []authapi.HealthCheck { return a.health() }
 var (
 	_ authapi.State   = (*raftfsm.View)(nil)
 	_ authapi.Cluster = (*apiCluster)(nil)
-	_ authapi.Limits  = (*settings.Limits)(nil)
+	_ authapi.Limits  = (*limits.Limits)(nil)
 	_ authapi.Sealer  = (*Sealer)(nil)
 
 	_ limiter.Transport = (*gossip.Gossip)(nil)

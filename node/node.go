@@ -42,6 +42,7 @@
 //   - [config]: the configuration and its checks.
 //   - [consensus]: Raft, writes, freshness, and disks that fill up or stall.
 //   - [sluice/node/gossip]: memberlist with its keys, and the limiter's packets.
+//   - [sluice/node/limits]: the public API's way to the limiter.
 //   - [peer]: how nodes find, trust and call each other.
 //   - [sluice/node/clustertime]: the cluster's time, even if this node's clock is wrong.
 //   - [issuers]: the settings of other issuers of tokens.
@@ -52,6 +53,7 @@
 //   - [datadir]: what a node's directory remembers about it.
 //   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
 //   - [sluice/node/logging]: the log lines of libraries, without floods.
+//   - [sluice/node/problem]: the codes of what is wrong with a node.
 //   - [sluice/node/wait]: waiting for a free place or for a signal.
 //   - [sluice/node/backupfile]: the format of a backup file.
 //   - [sluice/node/tracing]: sending traces.

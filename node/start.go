@@ -27,6 +27,7 @@ import (
 	"sluice/node/contents"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
+	"sluice/node/limits"
 	"sluice/node/limits/crowding"
 	"sluice/node/limits/departure"
 	"sluice/node/limits/quotas"
@@ -78,7 +79,7 @@ type Node struct {
 	// The components. They are set while Open runs and never change afterwards.
 	clocks     *clustertime.Peers
 	time       *clustertime.Clock
-	limits     *settings.Limits
+	limits     *limits.Limits
 	keys       secret.ClusterKeys
 	sealer     *Sealer
 	data       *datadir.Dir
@@ -156,7 +157,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	if o.logger == nil {
 		o.logger = NewLogger(cfg.Log, os.Stderr)
 	}
-	n := &Node{cfg: cfg, opts: o, clocks: clustertime.NewPeers(o.clock), limits: settings.NewLimits(o.clock), ready: make(chan struct{})}
+	n := &Node{cfg: cfg, opts: o, clocks: clustertime.NewPeers(o.clock), limits: limits.New(o.clock), ready: make(chan struct{})}
 	n.started = make(chan struct{})
 	n.log = n.recent.Tee(o.logger)
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
@@ -302,6 +303,7 @@ func (n *Node) openStores() error {
 	if err := n.openTracing(); err != nil {
 		return err
 	}
+	n.limits.SetFSM(n.fsm)
 	n.settings = settings.New(settings.Config{
 		Node: n.cfg, Log: n.log, FSM: n.fsm, Limits: n.limits, API: n.publicAPI,
 	})

@@ -43,7 +43,7 @@ var layers = []area{
 			"contents membership settings/impact",
 			"config", // above consensus, gossip and peer, which have their own small Config
 			"consensus admin/consolesession admin/diagnosis gossip metrics/history trust webhook",
-			"issuers peer privilege config/routes",
+			"issuers limits peer privilege config/routes",
 			"adminapi",
 			"datadir config/netname tomlfile",
 			"backupfile clustertime durable leaktest logging problem secret timeouts tracing wait",

@@ -33,6 +33,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/contents"
 	"sluice/node/gossip"
+	"sluice/node/limits"
 	"sluice/node/limits/rates"
 	"sluice/node/membership"
 	"sluice/node/peer"
@@ -63,7 +64,7 @@ type Sources struct {
 	Membership        *membership.Membership
 	Contents          *contents.Service
 	Rotation          *rotation.Rotation
-	Limits            *settings.Limits
+	Limits            *limits.Limits
 	Settings          *settings.Live
 	Rates             *rates.Service
 	Backups           *backup.Service

@@ -49,7 +49,7 @@ func (lv *Live) Warnings() ([]string, error) {
 
 // consequences returns the notes of an [impact.Change]. before may be nil.
 func (lv *Live) consequences(before, after *config.Config, timeout time.Duration) (notes []string, err error) {
-	change := impact.Change{State: lv.fsm.View(), Limits: lv.limits, Now: lv.limits.now(), Timeout: timeout}
+	change := impact.Change{State: lv.fsm.View(), Limits: lv.limits, Now: lv.limits.Now(), Timeout: timeout}
 	change.TokensAfter = tokenKinds(after)
 	if before != nil {
 		change.TokensBefore = tokenKinds(before)

@@ -1,7 +1,7 @@
 // Package settings puts the settings and the shares of the replicated log into force on this node.
 //
 // Start with [Live.Adopt], which hands new settings to the API, and [Editor.Propose], which changes them for the whole cluster.
-// [Limits] connects the API to the limiter, and [Live.Explain] reports this node's part of a bucket.
+// [Live.Explain] reports this node's part of a bucket.
 //
 // # Changing the settings
 //
@@ -42,6 +42,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/config"
 	"sluice/node/config/routes"
+	"sluice/node/limits"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -61,7 +62,7 @@ type Config struct {
 	Node   config.Config // the configuration that the node was started with
 	Log    *slog.Logger
 	FSM    *raftfsm.FSM
-	Limits *Limits
+	Limits *limits.Limits
 	API    func() *authapi.Server // the API's server, which exists before Raft starts
 }
 
@@ -69,7 +70,7 @@ type Config struct {
 type Live struct {
 	log    *slog.Logger
 	fsm    *raftfsm.FSM
-	limits *Limits
+	limits *limits.Limits
 	api    func() *authapi.Server
 
 	mu   sync.Mutex    // guards base and writes to now
@@ -84,9 +85,8 @@ type Live struct {
 // New returns a Live that starts with the newest stored settings that fit the configuration.
 func New(c Config) *Live {
 	lv := &Live{
-		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API,
+		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node,
 	}
-	lv.base, c.Limits.fsm = c.Node, c.FSM
 	next := chooseSettings(c.Node, c.FSM.Settings(), nil)
 	lv.now.Store(next)
 	lv.logSettings(next)
@@ -193,7 +193,7 @@ func (lv *Live) Adopt() {
 // Health returns a check that fails unless the newest settings are in force on this node.
 func (lv *Live) Health() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "settings"}
-	lv.Adopt() // or a probe in between would find the node unfit
+	lv.Adopt() // or a probe in between would find the node unready
 	switch s := lv.now.Load(); {
 	case s.problem != nil:
 		c.Err = fmt.Errorf("version %d runs, because version %d conflicts with this node's configuration: %w", s.version, s.newest.Version, firstProblem(s.problem))

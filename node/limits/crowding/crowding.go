@@ -20,9 +20,9 @@ import (
 	"sluice/limiter"
 	"sluice/node/adminapi"
 	"sluice/node/datadir"
+	"sluice/node/limits"
 	"sluice/node/membership"
 	"sluice/node/peer"
-	"sluice/node/settings"
 	"sluice/raftfsm"
 )
 
@@ -47,7 +47,7 @@ type Config struct {
 	FSM        *raftfsm.FSM
 	Network    *peer.Network
 	Membership *membership.Membership
-	Limits     *settings.Limits
+	Limits     *limits.Limits
 	API        func() *authapi.Server // called only once the limiter is open
 	Context    context.Context        // ends when the node stops
 	Spawn      func(func())           // starts a goroutine that the node waits for when it stops

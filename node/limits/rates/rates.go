@@ -21,6 +21,7 @@ import (
 	"sluice/node/config"
 	"sluice/node/consensus"
 	"sluice/node/datadir"
+	"sluice/node/limits"
 	"sluice/node/membership"
 	"sluice/node/peer"
 	"sluice/node/settings"
@@ -44,7 +45,7 @@ type Config struct {
 	Replica    *consensus.Replica
 	Membership *membership.Membership
 	Settings   *settings.Live
-	Limits     *settings.Limits
+	Limits     *limits.Limits
 	Ready      func() bool // reports whether this node is ready
 	Isolated   func() bool // reports whether this node has peers, and hears the gossip of none
 }

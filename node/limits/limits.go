@@ -1,4 +1,7 @@
-package settings
+// Package limits connects the public API to this node's limiter.
+//
+// Start with [Limits], through which every request reaches the limiter. The packages below this one tie the limiter to the cluster.
+package limits
 
 import (
 	"sync/atomic"
@@ -9,7 +12,6 @@ import (
 	"sluice/limiter"
 	"sluice/limiter/quota"
 	"sluice/raftfsm"
-	"sluice/raftfsm/state"
 )
 
 // Limits implements authapi.Limits. The limiter opens only once the cluster's secrets are known. Until then, every request is
@@ -17,12 +19,18 @@ import (
 type Limits struct {
 	limiter atomic.Pointer[limiter.Limiter]
 	now     func() time.Time
-	fsm     *raftfsm.FSM // set by New
+	fsm     *raftfsm.FSM // see SetFSM
 	seen    seenRules
 }
 
-// NewLimits returns limits without a limiter. now is the node's uncorrected clock.
-func NewLimits(now func() time.Time) *Limits { return &Limits{now: now} }
+// New returns limits without a limiter. now is the node's uncorrected clock.
+func New(now func() time.Time) *Limits { return &Limits{now: now} }
+
+// SetFSM installs the replicated state. Call it once, before the API serves.
+func (l *Limits) SetFSM(fsm *raftfsm.FSM) { l.fsm = fsm }
+
+// Now returns the time of the node's uncorrected clock.
+func (l *Limits) Now() time.Time { return l.now() }
 
 // Set installs the limiter.
 func (l *Limits) Set(lim *limiter.Limiter) { l.limiter.Store(lim) }
@@ -151,59 +159,4 @@ func (l *Limits) undecided(c limiter.Charge) limiter.Verdict {
 		v.ResetAt = c.Rule.End(l.now().Unix())
 	}
 	return v
-}
-
-// Peek calls [Limits.Peek].
-func (lv *Live) Peek(charge limiter.Charge) limiter.Verdict { return lv.limits.Peek(charge) }
-
-// TellLimiter passes the replicated shares and resets to the limiter, if it is open.
-//
-// Concurrent calls take turns, so that the states arrive in the order of the log. The limiter cannot tell which of two states is
-// older if they differ only in losses, stand-ins or the level.
-func (lv *Live) TellLimiter() {
-	lv.tellMu.Lock()
-	defer lv.tellMu.Unlock()
-	if l := lv.limits.Limiter(); l != nil {
-		l.SetState(lv.LimiterNow())
-	}
-}
-
-// LimiterNow returns the replicated shares and resets. It also takes up all settings that precede the returned horizon in the
-// log, so that the limiter never learns of a horizon before the API has those settings.
-func (lv *Live) LimiterNow() limiter.State {
-	s := LimiterState(lv.fsm.Limiter(), lv.fsm.Resets())
-	s.Quotas = lv.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
-	lv.Adopt()
-	return s
-}
-
-// LimiterState maps the replicated state of shares. resets must have been read after l.
-func LimiterState(l state.LimiterState, resets []state.Reset) limiter.State {
-	out := limiter.State{HorizonMillis: l.Horizon, Refill: l.Refill, Rosters: make([]limiter.Roster, len(l.Rosters))}
-	for i, r := range l.Rosters {
-		out.Rosters[i] = limiter.Roster{Index: r.Index, FromMillis: r.From, Nodes: r.Nodes}
-	}
-	for _, f := range l.Leaves {
-		out.Leaves = append(out.Leaves, limiter.Leave{Index: f.Index, Leaver: f.Leaver, Heir: f.Heir, MarkMillis: f.Mark, List: [32]byte(f.List)})
-	}
-	for _, loss := range l.Losses {
-		marks := make([]limiter.Mark, len(loss.Marks))
-		for i, m := range loss.Marks {
-			marks[i] = limiter.Mark(m)
-		}
-		out.Losses = append(out.Losses, limiter.Loss{
-			Node: loss.Node, RecordedMillis: loss.Recorded, ShortMillis: loss.Short, MinuteMillis: loss.Minute,
-			EmptyMillis: loss.Empty, Marks: marks,
-		})
-	}
-	for _, in := range l.StandIns {
-		out.StandIns = append(out.StandIns, limiter.StandIn(in))
-	}
-	if len(resets) > 0 {
-		out.Resets = make([]limiter.Reset, len(resets))
-		for i, r := range resets {
-			out.Resets[i] = limiter.Reset{Bucket: limiter.BucketID(r.Bucket), Generation: r.Generation, UntilMillis: r.Until, EarlierMillis: r.Earlier}
-		}
-	}
-	return out
 }
