@@ -202,7 +202,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Agreed: n.membership.AgreedID(), Formed: n.clusterID(), LeaderID: n.replica.LeaderID(), Applied: n.fsm.AppliedIndex(), Now: n.clocks.Own().UnixNano(),
 		Doubt:    checkDoubt(n.doubt()).Degraded,
 		Settings: n.settings.Version(), Level: n.opts.level, Sealing: n.rotation.Sealing(),
-		Storage: n.disks.Fitness(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
+		Storage: n.disks.ReportedLevel(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
 		ListsOnlyItself: n.membership.ListsOnlyItself(), AwaitsAnswers: n.awaitsAnswers(),
 	}
 	reply.SetProblems(n.problems())

@@ -252,7 +252,7 @@ func checkClock(clocks *clustertime.Peers, maxSkew time.Duration, strict bool) a
 // fails only if this node then has nothing to spend, while another node can still spend.
 func (n *Node) checkGossip() check {
 	silent, all := n.unheard()
-	return checkSilentPeers(silent, all && n.rates.StepsAside())
+	return checkSilentPeers(silent, all && n.rates.Stranded())
 }
 
 func checkSilentPeers(silent []limiter.PeerStats, stranded bool) check {

@@ -195,12 +195,12 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 	n.replica = consensus.New(consensus.Config{
 		Self: n.data.NodeID, MaxStaleness: time.Duration(n.cfg.Auth.MaxStaleness), Log: n.log, Time: n.time, FSM: n.fsm,
 		Disks: n.disks, Network: n.network, Context: n.ctx, Spawn: n.wg.Go, Fail: n.fail,
-		Abdicate: func(ctx context.Context) error { return n.membership.HandOver(ctx, "", peer.SpaceEnough) },
+		TransferLeadership: func(ctx context.Context) error { return n.membership.TransferLeadership(ctx, "", peer.SpaceEnough) },
 	})
 	n.contents, err = contents.New(contents.Config{
 		Self: n.data.NodeID, Version: o.version, Log: n.log.With("component", "contents"), Data: n.data, FSM: n.fsm,
 		Client: n.network.Client(), Replica: n.replica, Members: func() []datadir.Member { return n.membership.Members() },
-		HandOver: func(ctx context.Context) error { return n.membership.HandOver(ctx, "", peer.SpaceLow) },
+		TransferLeadership: func(ctx context.Context) error { return n.membership.TransferLeadership(ctx, "", peer.SpaceLow) },
 	})
 	if err != nil {
 		return nil, err

@@ -52,7 +52,7 @@ func (n *Node) Drain(ctx context.Context) error {
 		n.departure.FindStandIn(ctx) // before an election can delay its entry
 		timeout, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if err := n.membership.HandOver(timeout, "", peer.SpaceLow); err != nil {
+		if err := n.membership.TransferLeadership(timeout, "", peer.SpaceLow); err != nil {
 			n.log.Info("leadership not handed over", "error", err)
 		}
 		if err := n.gossip.Leave(); err != nil {

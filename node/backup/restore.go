@@ -28,11 +28,11 @@ import (
 //
 //  1. All of it is on this node's disk and was checked, and its secrets can be opened: until here nothing has changed.
 //  2. The horizon is raised, so that limits go on deciding while nothing can be committed.
-//  3. The fence goes up: no more proposals reach Raft. A barrier waits until the earlier ones are applied.
+//  3. The leader blocks proposals, so that no more reach Raft. A barrier waits until the earlier ones are applied.
 //  4. The backup is merged with what stays the cluster's own as of that moment (raftfsm.Moment.WriteReplaced).
 //  5. Raft takes the result as a snapshot, installs it here and on the followers, and a first entry after it is committed.
 //
-// Step 5 fails if the term has changed since the fence went up, because another leader's entries would be lost. Before that step,
+// Step 5 fails if the term has changed since step 3, because another leader's entries would be lost. Before that step,
 // a crash or an error leaves the accounts unchanged. Every node stores the snapshot before using it. If the leader dies halfway,
 // the cluster has either all of the backup or none of it.
 const (
@@ -111,7 +111,7 @@ func (sv *Service) restore(ctx context.Context, file *os.File, level uint64, how
 	return k.ReplaceState(ctx, func() (*os.File, error) { return sv.mergeBackup(file, how) }, dropFile)
 }
 
-// mergeBackup writes what the nodes are to restore, with the fence up.
+// mergeBackup writes what the nodes are to restore, while proposals are blocked.
 func (sv *Service) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err

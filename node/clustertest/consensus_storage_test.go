@@ -16,7 +16,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// A leader whose disk is nearly full hands over to a node with space and goes on serving; where there is none it takes only what must not
+// A leader whose disk is nearly full transfers leadership to a node with space and goes on serving; where there is none it takes only what must not
 // wait; and all is as before once there is space.
 func TestStorage_LowDisk(t *testing.T) {
 	t.Parallel()
@@ -230,7 +230,7 @@ func TestWatchdog_BlockedAppend_Long(t *testing.T) {
 	}
 }
 
-// A leader whose log cannot be written steps down, acknowledges nothing and stays aside; a closed store is one that fails.
+// A leader whose log cannot be written steps down, acknowledges nothing and stays fenced; a closed store is one that fails.
 func TestStorage_LogStoreFails(t *testing.T) {
 	t.Parallel()
 	for _, failure := range []error{syscall.EIO, syscall.ENOSPC, errors.New("database not open")} {

@@ -11,8 +11,8 @@ import (
 )
 
 // batchGate holds proposals back on a slow disk until the previous ones are committed. Otherwise a proposal waits at the end of
-// every write. Raft's main loop chooses at random between that and a commit or a hand-over, so those can be put off for any
-// number of writes. The zero value is ready. It is safe for concurrent use.
+// every write. Raft's main loop chooses at random between that and a commit or a transfer of leadership, so those can be put
+// off for any number of writes. The zero value is ready. It is safe for concurrent use.
 type batchGate struct {
 	mu   sync.Mutex
 	open chan struct{} // closed to release the waiting proposals; nil if there are none

@@ -1,6 +1,7 @@
 // Package consensus runs Raft on this node: writes, freshness, and disks that fill up or stall.
 //
-// Start with [Replica], which exists for the node's whole life. [Raft] exists once the cluster is known.
+// Start with [Replica], which exists for the node's whole life. [Raft] exists once the cluster is known. node/DESIGN.md lists each
+// place where this package corrects or bypasses hashicorp/raft.
 //
 // # Writes
 //
@@ -36,20 +37,20 @@
 // [Disks] checks free space on a timer and before each write. A statfs costs a microsecond, and an append hundreds. Each
 // threshold is the lesser of a size and a percentage, so that one default suits small and large volumes.
 //
-//   - Low space: the leader hands over to a node with space. If there is no such node, it stays and accepts only essential
-//     commands, such as revocations. Without a leader, reads would fail too.
+//   - Low space: the leader transfers leadership to a node with space. If there is no such node, it stays and accepts only
+//     essential commands, such as revocations. Without a leader, reads would fail too.
 //   - Critical space: appends are refused before they touch the disk, and applying waits. Term and vote have reserved space.
-//     The node stands back, or it could be elected, fail at its first entry, and be elected again.
+//     The node is fenced, or it could be elected, fail at its first entry, and be elected again.
 //   - Slow writes, in a row or among fast ones: the node asks the voters about their writes. If a majority is much faster, the
-//     node steps aside: it hands over, stands back and refuses requests. It still votes and stores entries. If the others are
-//     slow too, it stays in service, even if a write stalls.
-//   - A stalled write: the node stands back until the disk answers. Ending the process would not help, because a thread that
+//     node is ejected: it transfers leadership, is fenced and refuses requests. It still votes and stores entries. If the
+//     others are slow too, it stays in service, even if a write stalls.
+//   - A stalled write: the node is fenced until the disk answers. Ending the process would not help, because a thread that
 //     waits for a disk cannot be killed and keeps the sockets open. Real writes are timed, because a probe file says little
 //     about the log.
 //   - A failed write: the process ends. A second sync may succeed although the kernel has dropped the pages, so only a restart
 //     can trust the disk's contents.
 //
-// A node that stands back cuts Raft's outgoing connections and dials no new ones, so that the others elect a new leader.
+// A fenced node cuts Raft's outgoing connections and dials no new ones, so that the others elect a new leader.
 package consensus
 
 import (
@@ -73,17 +74,17 @@ import (
 
 // Config is what New needs. All fields are required.
 type Config struct {
-	Self         string        // this node's id
-	MaxStaleness time.Duration // how old a fresh state may be
-	Log          *slog.Logger
-	Time         *clustertime.Clock
-	FSM          *raftfsm.FSM
-	Disks        *Disks
-	Network      *peer.Network
-	Context      context.Context             // ends with the node
-	Spawn        func(func())                // starts a goroutine that the node waits for when it closes
-	Fail         func(error)                 // ends the node
-	Abdicate     func(context.Context) error // hands the leadership to a voter with enough disk space
+	Self               string        // this node's id
+	MaxStaleness       time.Duration // how old a fresh state may be
+	Log                *slog.Logger
+	Time               *clustertime.Clock
+	FSM                *raftfsm.FSM
+	Disks              *Disks
+	Network            *peer.Network
+	Context            context.Context             // ends with the node
+	Spawn              func(func())                // starts a goroutine that the node waits for when it closes
+	Fail               func(error)                 // ends the node
+	TransferLeadership func(context.Context) error // transfers leadership to a voter with enough disk space
 }
 
 // Replica is this node's part in the replicated log. It exists before Raft runs, so that callers get an answer while the cluster
@@ -98,13 +99,13 @@ type Replica struct {
 	ctx      context.Context
 	spawn    func(func())
 	fail     func(error)
-	abdicate func(context.Context) error
+	transfer func(context.Context) error
 
 	proposer  *proposer
 	freshness *Freshness
 	barriers  *Barriers
 	current   atomic.Pointer[Raft] // nil before Raft runs
-	standBack atomic.Bool          // set while this node may not lead; see Raft.retire
+	fenced    atomic.Bool          // set while this node may not lead; see Raft.setFenced
 	diverged  atomic.Bool
 
 	leaderless leaderless
@@ -114,10 +115,10 @@ type Replica struct {
 func New(c Config) *Replica {
 	rp := &Replica{
 		self: c.Self, log: c.Log, time: c.Time, fsm: c.FSM, disks: c.Disks, network: c.Network, ctx: c.Context, spawn: c.Spawn,
-		fail: c.Fail, abdicate: c.Abdicate,
+		fail: c.Fail, transfer: c.TransferLeadership,
 	}
 	rp.proposer = newProposer(c.Self, rp.Running, peer.NewForwarder(c.Context, c.Network.Client()), c.Time.Now)
-	rp.proposer.standby, rp.proposer.admit = c.Disks.retired, c.Disks.admit
+	rp.proposer.fenceReason, rp.proposer.admit = c.Disks.fenceReason, c.Disks.admit
 	rp.proposer.level = c.FSM.Level
 	rp.freshness = newFreshness(rp.confirm, c.FSM.WaitApplied, c.MaxStaleness)
 	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
@@ -158,8 +159,8 @@ func (rp *Replica) Barriers() *Barriers { return rp.barriers }
 func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 	k, err := openConsensus(consensusConfig{
 		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, may: c.May, fatal: c.Fatal, wrap: c.Wrap,
-		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, standBack: &rp.standBack, room: rp.maySendSnapshot,
-		stream: rp.network.RaftStream(c.ClusterID, &rp.standBack),
+		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, fenced: &rp.fenced, room: rp.maySendSnapshot,
+		stream: rp.network.RaftStream(c.ClusterID, &rp.fenced),
 		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },
 		resume: c.Resume, seenAt: c.SeenAt,
 		hangUp: rp.network.HangUpRaft,

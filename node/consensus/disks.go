@@ -26,9 +26,9 @@ const (
 	stallLook = 250 * time.Millisecond
 	// roomLook is the polling interval of a writer that waits for space.
 	roomLook = 100 * time.Millisecond
-	// handoverInterval is the time from one try to find a node with space to the next.
-	handoverInterval = time.Second
-	handoverTimeout  = 3 * time.Second
+	// transferInterval is the time from one try to find a node with space to the next.
+	transferInterval = time.Second
+	transferTimeout  = 3 * time.Second
 	// collectInterval is how often Badger's value log is garbage-collected.
 	collectInterval = time.Hour
 	// spaceReturn is the hysteresis: a volume recovers at 1/spaceReturn above its threshold. Otherwise each compaction could
@@ -78,7 +78,7 @@ type Disks struct {
 	// replaced the state since the last append. Both may be nil.
 	opened, installed atomic.Pointer[lastEntry]
 
-	stalls, handovers, refusedAppends, refusedWrites, collections, rewritten atomic.Uint64
+	stalls, transfers, refusedAppends, refusedWrites, collections, rewritten atomic.Uint64
 
 	stop     chan struct{}
 	stopOnce sync.Once
@@ -236,8 +236,8 @@ func (s *Disks) unwritable() string {
 	return ""
 }
 
-// retired returns why this node must stop leading at once, or "".
-func (s *Disks) retired() string {
+// fenceReason returns why this node must be fenced at once, or "".
+func (s *Disks) fenceReason() string {
 	if reason := s.unwritable(); reason != "" {
 		return reason
 	}
@@ -247,15 +247,15 @@ func (s *Disks) retired() string {
 	return ""
 }
 
-// unfit returns why this node should neither lead nor serve, or "".
-func (s *Disks) unfit() string {
-	if current := s.speed.Load(); current.aside() {
-		return cmp.Or(s.retired(), current.problem())
+// unreadyReason returns why the disks make this node unready, or "".
+func (s *Disks) unreadyReason() string {
+	if current := s.speed.Load(); current.ejected() {
+		return cmp.Or(s.fenceReason(), current.problem())
 	}
-	return s.retired()
+	return s.fenceReason()
 }
 
-// low returns why this node should hand the leadership over, or "".
+// low returns why this node should transfer leadership, or "".
 func (s *Disks) low() string {
 	v, level := s.worst()
 	if level != peer.SpaceLow {
@@ -277,9 +277,9 @@ func (s *Disks) told() string {
 	return strings.Join(list, ", ")
 }
 
-// Fitness returns the level that this node reports to its peers. An unfit disk counts as critical.
-func (s *Disks) Fitness() peer.SpaceLevel {
-	if s.unfit() != "" {
+// ReportedLevel returns the level that this node reports to its peers. A disk that makes the node unready counts as critical.
+func (s *Disks) ReportedLevel() peer.SpaceLevel {
+	if s.unreadyReason() != "" {
 		return peer.SpaceCritical
 	}
 	if s.low() != "" {
@@ -313,12 +313,12 @@ func (s *Disks) WatchSpace(ctx context.Context) {
 	}
 }
 
-// WatchLeadership makes this node give up the leadership if its disk is slow, stalls or runs out of space. It runs until ctx ends.
+// WatchLeadership transfers leadership or fences this node if its disk is slow, stalls or runs out of space. It runs until ctx ends.
 func (rp *Replica) WatchLeadership(ctx context.Context) {
 	s := rp.disks
 	bound := time.Duration(s.config.AppendTimeout)
 	every := min(max(bound/8, 5*time.Millisecond), stallLook)
-	var handing atomic.Bool
+	var transferring atomic.Bool
 	var next time.Time
 	rp.spawn(func() { rp.watchSpeed(ctx) })
 	for {
@@ -332,36 +332,36 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 		if k == nil {
 			continue
 		}
-		reason, current := s.unfit(), s.speed.Load()
-		if current.aside() && k.Leads() && time.Since(current.asideSince) < handoverTimeout {
-			reason = s.retired() // a hand-over comes first, because it is quicker than an election
+		reason, current := s.unreadyReason(), s.speed.Load()
+		if current.ejected() && k.Leads() && time.Since(current.ejectedSince) < transferTimeout {
+			reason = s.fenceReason() // a transfer comes first, because it is quicker than an election
 		}
-		if k.retire(reason != "") {
+		if k.setFenced(reason != "") {
 			if reason != "" {
 				rp.log.Error("this node stands back from leading: nothing goes to its followers", "reason", reason)
 			} else {
 				rp.log.Info("this node may lead again")
 			}
 		}
-		if s.low() == "" && !current.aside() || !k.Leads() {
+		if s.low() == "" && !current.ejected() || !k.Leads() {
 			s.alone.Store(false)
 			continue
 		}
-		if now := time.Now(); !now.Before(next) && handing.CompareAndSwap(false, true) {
-			next = now.Add(handoverInterval)
+		if now := time.Now(); !now.Before(next) && transferring.CompareAndSwap(false, true) {
+			next = now.Add(transferInterval)
 			rp.spawn(func() {
-				defer handing.Store(false)
-				rp.handOver(ctx, k)
+				defer transferring.Store(false)
+				rp.transferLeadership(ctx, k)
 			})
 		}
 	}
 }
 
-// handOver hands the leadership to a voter that has space and is not behind.
-func (rp *Replica) handOver(ctx context.Context, k *Raft) {
-	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
+// transferLeadership transfers leadership to a voter that has space and is not behind.
+func (rp *Replica) transferLeadership(ctx context.Context, k *Raft) {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	err := rp.abdicate(ctx)
+	err := rp.transfer(ctx)
 	switch {
 	case errors.Is(err, ErrNoSuccessor) && rp.disks.low() != "":
 		if !rp.disks.alone.Swap(true) || k.once.Allow("nobody to hand over to", time.Minute) {
@@ -374,8 +374,8 @@ func (rp *Replica) handOver(ctx context.Context, k *Raft) {
 		}
 	default:
 		rp.disks.alone.Store(false)
-		rp.disks.handovers.Add(1)
-		rp.log.Warn("leadership handed over, because of the disk", "to", k.Leader(), "reason", cmp.Or(rp.disks.unfit(), rp.disks.low()))
+		rp.disks.transfers.Add(1)
+		rp.log.Warn("leadership handed over, because of the disk", "to", k.Leader(), "reason", cmp.Or(rp.disks.unreadyReason(), rp.disks.low()))
 	}
 }
 
@@ -429,7 +429,7 @@ func (s *Disks) Health() (p problem.Problem, fails bool) {
 	if text := s.unwritable(); text != "" {
 		return problem.Problem{Code: problem.Storage, Text: text}, true
 	}
-	if text := s.unfit(); text != "" { // only a stall or slow writes remain
+	if text := s.unreadyReason(); text != "" { // only a stall or slow writes remain
 		return problem.Problem{Code: problem.SlowDisk, Text: text}, true
 	}
 	if text := s.low(); text != "" {

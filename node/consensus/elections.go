@@ -21,7 +21,7 @@ func (t raftTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddres
 
 // retryVote repeats a request that fails quickly, until it has had a new connection. Voters accept repeated requests.
 //
-// A follower does not use its pooled connections, so it does not notice that a peer's restart or [Raft.retire] has closed them.
+// A follower does not use its pooled connections, so it does not notice that a peer's restart or [Raft.setFenced] has closed them.
 // Raft asks each voter once, and each closed connection would cost a whole election time-out.
 func (t raftTransport) retryVote(request func() error) error {
 	began := time.Now()

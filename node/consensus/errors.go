@@ -10,8 +10,8 @@ var ErrLogLost = errors.New("the log of a node that had joined a cluster is gone
 // The node can start once there is more.
 var ErrNoSpace = errors.New("no space to start on")
 
-// errHandoverStuck: Raft never ended a hand-over of its leadership. Only a new start does.
-var errHandoverStuck = errors.New("raft takes no entries because it still hands its leadership over")
+// errTransferStuck: Raft never ended a transfer of its leadership. Only a new start does.
+var errTransferStuck = errors.New("raft takes no entries because it still hands its leadership over")
 
 // errLogSuperseded: the node's log was longer than the snapshot that replaced it. The next start follows the leader.
 var errLogSuperseded = errors.New("a snapshot has replaced a log that the cluster does not have: the node has to start again to follow")

@@ -168,7 +168,7 @@ func startFollower(t *testing.T) *follower {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	f.Raft, err = openConsensus(consensusConfig{
 		self: "f", dir: dir, raft: settings, stream: cuttableStream{Listener: listener}, fsm: openState(t), log: log, bootstrap: formation,
-		disks: NewDisks(StorageSettings{}, ReadDiskSpace, dir, dir, dir, log), standBack: new(atomic.Bool), cut: func(string) {},
+		disks: NewDisks(StorageSettings{}, ReadDiskSpace, dir, dir, dir, log), fenced: new(atomic.Bool), cut: func(string) {},
 		time: clustertime.New(time.Now, clustertime.NewPeers(time.Now), time.Second),
 		wrap: func(inner LogStore) LogStore { return failingStore{inner, &f.failingWrite} },
 		end:  func(err error) { t.Errorf("the node ends: %v", err) },

@@ -39,7 +39,7 @@ func (p *idlePacer) noteRole(leads bool) {
 	}
 }
 
-// keepAwake wakes the resting senders, and keeps them awake until done is called. During a hand-over, Raft waits for a sender
+// keepAwake wakes the resting senders, and keeps them awake until done is called. During a transfer, Raft waits for a sender
 // and appends no entry that would wake it.
 func (p *idlePacer) keepAwake() (done func()) {
 	p.keptAwake.Add(1)

@@ -33,7 +33,7 @@ func TestRaft_LateVotesElectNoSecondLeader(t *testing.T) {
 	b.elect(t)
 	waitForEntry(t, b.commit(t), nodes...)
 
-	// B hands over to A. The others vote for A, but their answers are held, and so are all calls to A.
+	// B transfers leadership to A. The others vote for A, but their answers are held, and so are all calls to A.
 	votes, heartbeats, rest := newHold(t), newHold(t), newHold(t)
 	holdVotes := func(call any) {
 		if vote, ok := call.(*raft.RequestVoteRequest); ok && string(vote.ID) == a.self {
@@ -199,7 +199,7 @@ func startRelayed(t *testing.T) []*relayedNode {
 		stream := cuttableStream{listener, make(chan net.Conn, 1024)}
 		n.Raft, err = openConsensus(consensusConfig{
 			self: formation.Members[i].ID, dir: dir, raft: settings, stream: stream, fsm: fsm, log: log, bootstrap: formation,
-			disks: NewDisks(StorageSettings{}, ReadDiskSpace, dir, dir, dir, log), standBack: new(atomic.Bool), cut: func(string) {},
+			disks: NewDisks(StorageSettings{}, ReadDiskSpace, dir, dir, dir, log), fenced: new(atomic.Bool), cut: func(string) {},
 			time: clustertime.New(time.Now, clustertime.NewPeers(time.Now), time.Second),
 			wrap: func(inner LogStore) LogStore { return delayedLog{inner, &n.beforeWrite} },
 		})
@@ -252,7 +252,7 @@ func headerOf(id string) raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: []byte(id)}
 }
 
-// beginElection sends the node the call that ends a hand-over.
+// beginElection sends the node the call that ends a transfer.
 func (n *relayedNode) beginElection(t *testing.T) {
 	t.Helper()
 	if err := n.relay.TimeoutNow("", n.address, &raft.TimeoutNowRequest{RPCHeader: headerOf(n.self)}, new(raft.TimeoutNowResponse)); err != nil {

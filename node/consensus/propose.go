@@ -40,11 +40,11 @@ type proposer struct {
 
 	done, unavailable, unknown atomic.Uint64 // by outcome
 	took                       *histogram.Histogram
-	// standby returns why this node neither proposes nor forwards, or "". admit returns an error if the leader refuses a
+	// fenceReason returns why this node neither proposes nor forwards, or "". admit returns an error if the leader refuses a
 	// command.
-	standby func() string
-	admit   func(state.Command) error
-	level   func() uint64 // the cluster's
+	fenceReason func() string
+	admit       func(state.Command) error
+	level       func() uint64 // the cluster's
 	// own are the proposals of this node's clients that wait, foreign those that were forwarded to it.
 	own, foreign *wait.Slots
 }
@@ -52,7 +52,7 @@ type proposer struct {
 func newProposer(self string, consensus func() *Raft, forwarder *peer.Forwarder, now func() time.Time) *proposer {
 	return &proposer{
 		self: self, consensus: consensus, forwarder: forwarder, now: now,
-		standby: func() string { return "" }, admit: func(state.Command) error { return nil }, level: func() uint64 { return state.Level },
+		fenceReason: func() string { return "" }, admit: func(state.Command) error { return nil }, level: func() uint64 { return state.Level },
 		own: wait.NewSlots(maxProposals), foreign: wait.NewSlots(maxProposals), took: histogram.New(histogram.SlowBounds),
 	}
 }
@@ -93,8 +93,8 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 		ctx, cancel = context.WithTimeout(ctx, ProposeTimeout)
 		defer cancel()
 	}
-	// A node that stands back could not apply the entry, so it does not forward either.
-	if reason := p.standby(); reason != "" {
+	// A fenced node could not apply the entry, so it does not forward either.
+	if reason := p.fenceReason(); reason != "" {
 		return state.Result{}, fmt.Errorf("%w: %s", state.ErrUnavailable, reason)
 	}
 	if !p.own.Take() {
@@ -234,7 +234,7 @@ func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err
 		return state.Result{}, err
 	}
 	err = k.await(ctx, future)
-	k.noteHandover(err)
+	k.noteTransfer(err)
 	if err != nil {
 		return state.Result{}, Classify(err)
 	}
@@ -274,9 +274,9 @@ func (k *Raft) ProposeHere(ctx context.Context, now time.Time, cmd state.Command
 
 // enqueue hands a proposal to Raft, unless nothing may be proposed now.
 func (k *Raft) enqueue(envelope []byte) (raft.ApplyFuture, error) {
-	k.fence.RLock()
-	defer k.fence.RUnlock()
-	if k.fenced {
+	k.proposing.RLock()
+	defer k.proposing.RUnlock()
+	if k.restoring {
 		return nil, fmt.Errorf("%w: a backup is being restored", state.ErrUnavailable)
 	}
 	return k.raft.Apply(k.stamped(envelope), enqueueTimeout), nil

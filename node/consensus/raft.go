@@ -31,8 +31,8 @@ const (
 	raftTimeout = 5 * time.Second
 	// raftStop bounds the wait for Raft's goroutines at the end.
 	raftStop = 10 * time.Second
-	// handoverSlack is what a hand-over may take beyond Raft's own time-outs before the node ends: see Raft.noteHandover.
-	handoverSlack = 2 * time.Second
+	// transferSlack is what a transfer may take beyond Raft's own time-outs before the node ends: see Raft.noteTransfer.
+	transferSlack = 2 * time.Second
 	// SnapshotsKept is how many snapshots stay on disk: an unreadable one must not be the only one.
 	SnapshotsKept = 3
 	// enqueueTimeout bounds the wait for Raft's main loop to take an entry. The loop takes none during a write.
@@ -60,7 +60,7 @@ type consensusConfig struct {
 	hangUp    func()                  // ends the connections that Raft has accepted
 	room      func(id string, size int64) error
 	time      *clustertime.Clock
-	standBack *atomic.Bool                                         // nothing is dialled for Raft while it is set
+	fenced    *atomic.Bool                                         // nothing is dialled for Raft while it is set
 	fetch     func(into raft.SnapshotStore, minIndex uint64) error // gets a snapshot from a peer
 }
 
@@ -89,12 +89,12 @@ type Raft struct {
 	commits   *commitFile
 	resumable bool // at the start, the state had all that this node had applied before
 
-	// retired is set while this node must not lead, whatever its role in Raft.
-	retired      *atomic.Bool
+	// fenced is set while this node must not lead, whatever its role in Raft.
+	fenced       *atomic.Bool
 	cut          func(peer string)
 	end          func(error)
-	handovers    handovers
-	maxHandover  time.Duration // how long Raft can take to end a hand-over
+	transfers    transfers
+	maxTransfer  time.Duration // how long Raft can take to end a transfer
 	once         logging.Throttle
 	leadership   wait.Broadcast // leader or state changed; re-read, never count
 	silenceEnded wait.Broadcast
@@ -111,9 +111,9 @@ type Raft struct {
 	contactMu    sync.Mutex
 	contactLost  map[string]time.Time // as leader: since when a peer does not answer heartbeats
 	becameLeader time.Time            // guarded by contactMu
-	// fence is read-locked while a proposal is handed to Raft. The write lock therefore excludes new proposals.
-	fence  sync.RWMutex
-	fenced bool // a backup is being restored: nothing is proposed; guarded by fence
+	// proposing is read-locked while a proposal is handed to Raft. The write lock therefore excludes new proposals.
+	proposing sync.RWMutex
+	restoring bool // a backup is being restored: nothing is proposed; guarded by proposing
 	// followed is the last leader that this node followed. predecessor is its value when this node became the leader, and
 	// predecessorHeard the last contact with that node. Guarded by contactMu.
 	followed, predecessor string
@@ -215,7 +215,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
 		commits: commits, resumable: resumable,
-		retired: cfg.standBack, cut: cfg.cut, end: cfg.end, maxHandover: c.ElectionTimeout + raftTimeout + handoverSlack,
+		fenced: cfg.fenced, cut: cfg.cut, end: cfg.end, maxTransfer: c.ElectionTimeout + raftTimeout + transferSlack,
 	}
 	var logs LogStore = store
 	if cfg.wrap != nil {
@@ -390,22 +390,22 @@ func (k *Raft) Leader() string {
 		return later
 	}
 	_, id := k.raft.LeaderWithID()
-	if string(id) == k.self && k.retired.Load() {
+	if string(id) == k.self && k.fenced.Load() {
 		return "" // the others elect one, or have, and Raft may not have heard of it
 	}
 	return string(id)
 }
 
 // Leads reports whether this node considers itself the leader. Only a committed entry proves that it is.
-func (k *Raft) Leads() bool { return !k.retired.Load() && k.Role() == raft.Leader }
+func (k *Raft) Leads() bool { return !k.fenced.Load() && k.Role() == raft.Leader }
 
-// retire starts or ends standing back, and reports whether that is a change.
+// setFenced fences this node or lifts the fence, and reports whether that is a change.
 //
 // Raft keeps a leader whose disk stalls: the main loop waits, but other goroutines send the heartbeats. A transfer of the
 // leadership would wait for the main loop too. So the node blocks Raft's outgoing connections, and the followers elect a new
 // leader. Incoming connections stay open for that leader's heartbeats.
-func (k *Raft) retire(on bool) (changed bool) {
-	if k.retired.Swap(on) == on {
+func (k *Raft) setFenced(on bool) (changed bool) {
+	if k.fenced.Swap(on) == on {
 		return false
 	}
 	if on {
@@ -523,7 +523,7 @@ func (k *Raft) CommitIndex() uint64 { return k.raft.CommitIndex() }
 // Term returns the current term.
 func (k *Raft) Term() uint64 { return k.raft.CurrentTerm() }
 
-// Role returns this node's state in Raft. A leader that stands back is still reported as the leader, until it hears its
+// Role returns this node's state in Raft. A fenced leader is still reported as the leader, until it hears its
 // successor.
 func (k *Raft) Role() raft.RaftState {
 	role := k.raft.State()

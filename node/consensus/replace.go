@@ -18,10 +18,10 @@ import (
 // applied, and then calls prepare for the snapshot. drop gets that file once Raft is done with it, which may be after the return.
 func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error), drop func(*os.File)) error {
 	term := k.raft.CurrentTerm()
-	if !k.setFence(true) {
+	if !k.setRestoring(true) {
 		return &peer.RefusedError{Reason: "another backup is being restored"}
 	}
-	defer k.setFence(false)
+	defer k.setRestoring(false)
 	if err := k.await(ctx, k.raft.Barrier(enqueueTimeout)); err != nil {
 		return Classify(err) // in either case nothing of the backup is in the log
 	}
@@ -39,7 +39,7 @@ func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error
 	}
 	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: k.fsm.AppliedIndex(), Term: term, Size: info.Size()}
 	guarded := &guardedReader{r: merged, k: k, term: term}
-	// Raft changes nothing before its first read. After that read the fence can be lifted safely, because proposals queue
+	// Raft changes nothing before its first read. After that read proposals can be allowed again, because they queue
 	// behind the restore.
 	defer guarded.givenUp.Store(true)
 	done := make(chan error, 1)
@@ -64,18 +64,18 @@ func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error
 	return fmt.Errorf("%w: %w", state.ErrUnknown, err)
 }
 
-// setFence blocks or allows proposals, and reports whether that is a change.
-func (k *Raft) setFence(up bool) bool {
-	k.fence.Lock()
-	defer k.fence.Unlock()
-	if k.fenced == up {
+// setRestoring blocks or allows proposals, and reports whether that is a change.
+func (k *Raft) setRestoring(on bool) bool {
+	k.proposing.Lock()
+	defer k.proposing.Unlock()
+	if k.restoring == on {
 		return false
 	}
-	k.fenced = up
+	k.restoring = on
 	return true
 }
 
-// guardedReader fails if the term has changed since the fence went up, or if the restore was abandoned before the first read.
+// guardedReader fails if the term has changed since proposals were blocked, or if the restore was abandoned before the first read.
 // Raft reads from its leader loop, so no new leader or proposal can come between the check and the end of the reading.
 type guardedReader struct {
 	r                io.Reader

@@ -23,14 +23,14 @@ const (
 	// A disk is slow once that time reaches slowAfter, which one write cannot do. It stays slow until the time is below steadyBelow.
 	slowAfter   = 3 * time.Second
 	steadyBelow = time.Second
-	// A node steps aside if a majority is muchFaster times as fast, and stays aside while that is stillFaster times as fast.
+	// A node is ejected if a majority is muchFaster times as fast, and stays ejected while that is stillFaster times as fast.
 	muchFaster  = 3
 	stillFaster = 2
 	// compareInterval is how often a node with slow writes asks the voters about their disks. A voter waits as long for a write.
 	compareInterval = 2 * timeouts.SlowWrite
 	// unfinished is the duration that a voter reports for a write that has not ended in time.
 	unfinished = time.Hour
-	// A node that has stepped aside returns if no majority has been faster for returnAfter. It also returns if its disk is not
+	// An ejected node returns if no majority has been faster for returnAfter. It also returns if its disk is not
 	// slow, and no write has been slow for returnAfter.
 	returnAfter = 5 * time.Second
 	// refuseAfter gives load balancers time to notice the failed check before the node refuses requests.
@@ -123,8 +123,8 @@ type speed struct {
 	others   comparison    // the latest
 	unsteady bool          // the time in slow writes has reached slowAfter, and has not fallen below steadyBelow since
 
-	slowSince, asideSince time.Time // zero if the disk is not slow, or the node is in service
-	slowAt, outpacedAt    time.Time // when a write was last slow, and a majority last faster
+	slowSince, ejectedSince time.Time // zero if the disk is not slow, or the node is in service
+	slowAt, outpacedAt      time.Time // when a write was last slow, and a majority last faster
 }
 
 // next returns the conclusion after another look at the disks.
@@ -146,23 +146,23 @@ func (s speed) next(now time.Time, p pace, c comparison) speed {
 		s.outpacedAt = now
 	}
 	switch {
-	case p.slow() && c.outpaced() && !s.aside():
-		s.asideSince = now
-	case !slow && (!s.aside() || now.Sub(s.slowAt) >= returnAfter):
+	case p.slow() && c.outpaced() && !s.ejected():
+		s.ejectedSince = now
+	case !slow && (!s.ejected() || now.Sub(s.slowAt) >= returnAfter):
 		return speed{others: c}
 	case now.Sub(s.outpacedAt) >= returnAfter:
-		s.asideSince = time.Time{}
+		s.ejectedSince = time.Time{}
 	}
 	return s
 }
 
-func (s speed) aside() bool { return !s.asideSince.IsZero() }
+func (s speed) ejected() bool { return !s.ejectedSince.IsZero() }
 
 // problem describes a slow disk, or returns "".
 func (s speed) problem() string {
 	const format = "the raft log's disk is slow: many writes take %s, %s"
 	switch took := s.took.Round(10 * time.Millisecond); {
-	case s.aside():
+	case s.ejected():
 		return fmt.Sprintf(format, took, "much longer than on the other nodes: this node neither leads nor serves")
 	case s.slowAt.Sub(s.slowSince) >= reportAfter:
 		return fmt.Sprintf(format, took, "and no majority is much faster: writes and draws from quotas can fail")
@@ -170,11 +170,11 @@ func (s speed) problem() string {
 	return ""
 }
 
-// RefusesRequests reports whether this node has stepped aside for its slow disk, so that proxies must ask another node. It is
+// RefusesRequests reports whether this node is ejected for its slow disk, so that proxies must ask another node. It is
 // wait-free.
 func (s *Disks) RefusesRequests() bool {
 	current := s.speed.Load()
-	return current.aside() && time.Since(current.asideSince) >= refuseAfter
+	return current.ejected() && time.Since(current.ejectedSince) >= refuseAfter
 }
 
 // pace describes the recent writes to the log.
@@ -199,16 +199,16 @@ func (rp *Replica) watchSpeed(ctx context.Context) {
 		before, p := s.speed.Load(), s.pace()
 		var c comparison
 		switch {
-		case before.aside():
+		case before.ejected():
 			c = rp.compare(ctx, max(p.typical, before.took)/stillFaster, p.slowFor/stillFaster)
 		case p.slow(), p.last >= s.config.AppendTimeout.D()/4: // the answer must be known before a write stalls
 			c = rp.compare(ctx, p.typical/muchFaster, p.slowFor/muchFaster)
 		}
 		after := before.next(time.Now(), s.pace(), c) // all disks may have recovered during the comparison
 		s.speed.Store(&after)
-		if after.aside() && !before.aside() {
+		if after.ejected() && !before.ejected() {
 			s.log.Error("the disk is much slower than those of the other nodes: this node steps aside", "write", after.took.String())
-		} else if before.aside() && !after.aside() {
+		} else if before.ejected() && !after.ejected() {
 			s.log.Info("this node no longer steps aside for its disk")
 		}
 	}

@@ -66,7 +66,7 @@ func TestPace_WritesBehindASlowOneCountOnce(t *testing.T) {
 	})
 }
 
-// If all disks are slow at times, a voter's one fast write must not make the leader hand over.
+// If all disks are slow at times, a voter's one fast write must not make the leader transfer leadership.
 func TestServeWriteTime_CountsRecentSlowWrites(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct{ negligible, want time.Duration }{
@@ -84,16 +84,16 @@ func TestServeWriteTime_CountsRecentSlowWrites(t *testing.T) {
 	}
 }
 
-func TestSpeed_StepsAsideOnlyForAFasterMajority(t *testing.T) {
+func TestSpeed_EjectsOnlyForAFasterMajority(t *testing.T) {
 	t.Parallel()
 	fast, allSlow, oneDead := comparison{voters: 3, faster: 2}, comparison{voters: 3, similar: 2}, comparison{voters: 3, faster: 1}
 	var s speed
 	now := time.Now()
 	for _, step := range []struct {
-		name            string
-		after, slowFor  time.Duration
-		others          comparison
-		aside, reported bool
+		name              string
+		after, slowFor    time.Duration
+		others            comparison
+		ejected, reported bool
 	}{
 		{"one long write", 0, 2 * time.Second, fast, false, false},
 		{"all become slow", time.Second, slowAfter, allSlow, false, false},
@@ -109,8 +109,8 @@ func TestSpeed_StepsAsideOnlyForAFasterMajority(t *testing.T) {
 	} {
 		now = now.Add(step.after)
 		s = s.next(now, pace{typical: time.Second, slowFor: step.slowFor, slowAt: now}, step.others)
-		if s.aside() != step.aside || (s.problem() != "") != step.reported {
-			t.Fatalf("%s: aside is %t, and the problem is %q", step.name, s.aside(), s.problem())
+		if s.ejected() != step.ejected || (s.problem() != "") != step.reported {
+			t.Fatalf("%s: ejected is %t, and the problem is %q", step.name, s.ejected(), s.problem())
 		}
 	}
 }
@@ -127,8 +127,8 @@ func TestDisks_AStalledLeaderStaysIfNoMajorityIsBetter(t *testing.T) {
 		s := newTestDisks()
 		s.stall.Store(new("stalled"))
 		s.speed.Store(new(speed{}.next(time.Now(), pace{typical: time.Minute, stalled: true}, others)))
-		if reason := s.unfit(); (reason == "") != stays {
-			t.Errorf("%+v: the reason to stand back is %q", others, reason)
+		if reason := s.unreadyReason(); (reason == "") != stays {
+			t.Errorf("%+v: the reason for a fence is %q", others, reason)
 		}
 	}
 }
@@ -146,8 +146,8 @@ func TestDisks_AStallOutlastsItsWriteIfOthersCanLead(t *testing.T) {
 				s.noteStalls(time.Now())
 				end()
 				s.noteStalls(time.Now())
-				if reason := s.retired(); (reason != "") != (others.faster > 0 && took > time.Second) {
-					t.Errorf("%+v: after a write of %v, the reason to stand back is %q", others, took, reason)
+				if reason := s.fenceReason(); (reason != "") != (others.faster > 0 && took > time.Second) {
+					t.Errorf("%+v: after a write of %v, the reason for a fence is %q", others, took, reason)
 				}
 			}
 		})
@@ -170,7 +170,7 @@ func TestDisks_HealthTellsASlowDiskFromAFailedOne(t *testing.T) {
 		{"a failed store", func(s *Disks) { s.fail(errors.New("EIO")) }, problem.Storage, true},
 		{"a stalled log", func(s *Disks) { stall(s, &s.appends) }, problem.SlowDisk, true},
 		{"a stalled state", func(s *Disks) { stall(s, &s.applies) }, problem.SlowDisk, true},
-		{"the only slow disk", func(s *Disks) { s.speed.Store(&speed{asideSince: time.Now()}) }, problem.SlowDisk, true},
+		{"the only slow disk", func(s *Disks) { s.speed.Store(&speed{ejectedSince: time.Now()}) }, problem.SlowDisk, true},
 		{"one of many slow disks", func(s *Disks) { s.speed.Store(&speed{slowAt: time.Now()}) }, problem.SlowDisk, false},
 	} {
 		s := newTestDisks()

@@ -98,7 +98,7 @@ type DiskStats struct {
 	Appending      time.Duration // age of the oldest write to the log that is under way
 	Applying       time.Duration // the same for the state
 	Stalls         uint64
-	Handovers      uint64 // of the leadership, for lack of space or a slow disk
+	Transfers      uint64 // of leadership, for lack of space or a slow disk
 	RefusedAppends uint64
 	RefusedWrites  uint64
 	Collections    uint64 // of Badger's value log
@@ -123,7 +123,7 @@ func (s *Disks) Stats() DiskStats {
 		Appending:      appending,
 		Applying:       applying,
 		Stalls:         s.stalls.Load(),
-		Handovers:      s.handovers.Load(),
+		Transfers:      s.transfers.Load(),
 		RefusedAppends: s.refusedAppends.Load(),
 		RefusedWrites:  s.refusedWrites.Load(),
 		Collections:    s.collections.Load(),

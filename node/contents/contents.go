@@ -11,7 +11,7 @@
 // If a majority of the voters has another hash at two checkpoints in a row, the node has diverged. It refuses requests, makes no
 // backup and sends no snapshot, also after a restart. It returns to service if it agrees with a majority again.
 //
-// It keeps its vote, and may win an election. It then hands the leadership over at once. If it could not be elected, no node could
+// It keeps its vote, and may win an election. It then transfers leadership at once. If it could not be elected, no node could
 // be while it has the longest log.
 //
 // # A false alarm causes no outage
@@ -44,22 +44,22 @@ const (
 	pathDigest = "/v1/contents"
 	// digestsKept is for how many checkpoints a node keeps its hash, so that a node that lags can ask for them.
 	digestsKept = 16
-	// handOverPause is the time between two attempts to hand the leadership over, and handOverTimeout bounds one.
-	handOverPause   = time.Second
-	handOverTimeout = 3 * time.Second
+	// transferPause is the time between two attempts to transfer leadership, and transferTimeout bounds one.
+	transferPause   = time.Second
+	transferTimeout = 3 * time.Second
 )
 
 // Config is what New needs. All fields are required.
 type Config struct {
-	Self     string // this node's id
-	Version  string // of the program
-	Log      *slog.Logger
-	Data     *datadir.Dir
-	FSM      *raftfsm.FSM
-	Client   *peer.Client
-	Replica  *consensus.Replica
-	Members  func() []datadir.Member
-	HandOver func(context.Context) error // makes another voter the leader
+	Self               string // this node's id
+	Version            string // of the program
+	Log                *slog.Logger
+	Data               *datadir.Dir
+	FSM                *raftfsm.FSM
+	Client             *peer.Client
+	Replica            *consensus.Replica
+	Members            func() []datadir.Member
+	TransferLeadership func(context.Context) error // makes another voter the leader
 }
 
 // Service compares the contents. It is safe for concurrent use.
@@ -110,18 +110,18 @@ func (s *Service) Run(ctx context.Context, k *consensus.Raft) {
 	wg.Wait()
 }
 
-// avoidLeading hands the leadership over whenever this node has diverged and leads.
+// avoidLeading transfers leadership whenever this node has diverged and leads.
 func (s *Service) avoidLeading(ctx context.Context, k *consensus.Raft) {
 	for {
 		diverged, elected := s.diverged.Wait(), k.LeaderChanged()
 		var retry <-chan time.Time
 		if s.cfg.Replica.Diverged() && k.Leads() {
-			attempt, cancel := context.WithTimeout(ctx, handOverTimeout)
-			if err := s.cfg.HandOver(attempt); err != nil {
+			attempt, cancel := context.WithTimeout(ctx, transferTimeout)
+			if err := s.cfg.TransferLeadership(attempt); err != nil {
 				s.cfg.Log.Debug("leadership not handed over", "error", err)
 			}
 			cancel()
-			retry = time.After(handOverPause)
+			retry = time.After(transferPause)
 		}
 		select {
 		case <-diverged:

@@ -47,7 +47,7 @@ type RemoveRequest struct {
 	Left   bool   `cbor:"5,keyasint"` // the node asks for its own removal after handing over its shares
 }
 
-// transferRequest asks the leader to hand the leadership to NodeID. If NodeID is "", the leader chooses.
+// transferRequest asks the leader to transfer leadership to NodeID. If NodeID is "", the leader chooses.
 type transferRequest struct {
 	NodeID string `cbor:"1,keyasint"`
 	By     string `cbor:"2,keyasint"`

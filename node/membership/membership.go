@@ -37,7 +37,7 @@
 //
 // # Recovered clusters
 //
-// A recovery may be a mistake, so a node gives way to a recovered cluster only if it finds no leader of its own: at its start,
+// A recovery may be a mistake, so a node is superseded by a recovered cluster only if it finds no leader of its own: at its start,
 // or after a minute without one. If both clusters have a leader, both serve and report each other (others.go).
 //
 // # The leader's work
@@ -47,11 +47,11 @@
 //
 // A node leaves the roster only if both gossip and Raft have lost it, and returns when both hear it. Either alone is often
 // wrong: UDP is filtered, a busy machine misses pings, or Raft's connections break. A leader whose clock is off by more than
-// limits.max_clock_skew raises no horizon and hands the leadership over.
+// limits.max_clock_skew raises no horizon and transfers leadership.
 //
 // A node enters the roster only once its limiter runs. Until then, it could neither spend nor lend its shares.
 //
-// [Membership.HandOver] chooses a successor that has just answered. Raft's own choice may be a silent node or one with a full
+// [Membership.TransferLeadership] chooses a successor that has just answered. Raft's own choice may be a silent node or one with a full
 // disk, and Raft accepts no entry while it waits for the successor.
 package membership
 
@@ -153,7 +153,7 @@ func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func
 		lease: time.Duration(ms.cfg.Limits.Lease), deadAfter: time.Duration(ms.cfg.Limits.DeadAfter),
 		maxSkew: time.Duration(ms.cfg.Limits.MaxClockSkew),
 		now:     ms.clock, maintain: ms.maintain(k),
-		probation: &ms.probation, abdicate: func(ctx context.Context) error { return ms.HandOver(ctx, "", peer.SpaceLow) },
+		probation: &ms.probation, transfer: func(ctx context.Context) error { return ms.TransferLeadership(ctx, "", peer.SpaceLow) },
 		members: func(ctx context.Context, entrants chan<- []string) { ms.keepMembers(ctx, k, entrants) },
 		log:     ms.log.With("component", "leader"),
 	}

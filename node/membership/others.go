@@ -204,14 +204,14 @@ func (ms *Membership) lookForOthers(ctx context.Context) {
 		}
 	}
 	ms.noteOthers(ctx, ms.network.Probe(ctx, peer.Probe{Entries: further, Skip: append(asked, ms.network.Self().Peer), Timeout: probeTimeout}))
-	ms.dismissFailed(ctx, answers)
+	ms.supersedeFailed(ctx, answers)
 }
 
-// dismissFailed applies the rule of giveWay to the nodes of older clusters. Versions up to 0.6.0 cannot apply it themselves.
-func (ms *Membership) dismissFailed(ctx context.Context, answers []peer.Answer) {
+// supersedeFailed applies the rule of checkSuperseded to the nodes of older clusters. Versions up to 0.6.0 cannot apply it themselves.
+func (ms *Membership) supersedeFailed(ctx context.Context, answers []peer.Answer) {
 	sightings := ms.others.recent()
 	for _, s := range sightings {
-		led := slices.ContainsFunc(sightings, func(o sighting) bool { return o.ClusterID == s.ClusterID && time.Since(o.led) < giveWayAfter })
+		led := slices.ContainsFunc(sightings, func(o sighting) bool { return o.ClusterID == s.ClusterID && time.Since(o.led) < supersededAfter })
 		answered := slices.ContainsFunc(answers, func(a peer.Answer) bool { return a.Formed == s.ClusterID && a.NodeID == s.ID })
 		if led || !answered || !peer.Supersedes(ms.clusterID(), s.ClusterID) {
 			continue
@@ -219,11 +219,11 @@ func (ms *Membership) dismissFailed(ctx context.Context, answers []peer.Answer) 
 		// A node that has just started may be about to find a leader that this node cannot reach.
 		patience := othersExpiry
 		if slices.ContainsFunc(answers, func(a peer.Answer) bool { return a.Formed == s.ClusterID && a.Confirmed() }) {
-			patience = giveWayAfter
+			patience = supersededAfter
 		}
 		if time.Since(s.first) >= patience {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-			ms.network.Client().Dismiss(ctx, s.Address)
+			ms.network.Client().Supersede(ctx, s.Address)
 			cancel()
 		}
 	}

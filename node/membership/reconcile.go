@@ -100,7 +100,7 @@ func (ms *Membership) checkHealth(ctx context.Context, k *consensus.Raft, server
 		case h.Err != nil:
 			m.condition = silent
 		case behind || !h.Reply.TakesEntries():
-			m.condition = unfit
+			m.condition = unhealthy
 		case h.Reply.Stopping():
 			m.condition = stopping
 		default:
@@ -114,7 +114,7 @@ func (ms *Membership) checkHealth(ctx context.Context, k *consensus.Raft, server
 
 // moveVotes makes all changes that are due, and notes them in health. The caller holds ms.votes.
 //
-// A stopping leader demotes no other stopping node. It hands over first and returns peer.ErrNotLeader. So the election is over
+// A stopping leader demotes no other stopping node. It transfers leadership first, and returns peer.ErrNotLeader. So the election is over
 // before those nodes hand over their shares.
 func (ms *Membership) moveVotes(ctx context.Context, k *consensus.Raft, health clusterHealth) error {
 	stays := health.find(func(m memberHealth) bool { return m.ID == ms.self && m.condition == healthy }) != nil
@@ -127,7 +127,7 @@ func (ms *Membership) moveVotes(ctx context.Context, k *consensus.Raft, health c
 		case !m.Voter:
 			_, err = k.AddVoter(ctx, m.ID, m.Address)
 		case m.ID == ms.self || !stays && m.condition != silent:
-			return ms.handOverToHealthy(ctx, health)
+			return ms.transferToHealthy(ctx, health)
 		default:
 			// The record comes first. Otherwise the next leader could mistake the demotion for an operator's.
 			if err = ms.setStandby(ctx, k, m.ID, true); err == nil {
@@ -142,10 +142,10 @@ func (ms *Membership) moveVotes(ctx context.Context, k *consensus.Raft, health c
 	}
 }
 
-// handOverToHealthy makes a voter the leader that does not stop. The error tells the caller to ask again.
-func (ms *Membership) handOverToHealthy(ctx context.Context, health clusterHealth) error {
+// transferToHealthy makes a voter the leader that does not stop. The error tells the caller to ask again.
+func (ms *Membership) transferToHealthy(ctx context.Context, health clusterHealth) error {
 	for _, m := range health {
-		if m.Voter && m.condition == healthy && m.ID != ms.self && ms.HandOver(ctx, m.ID, peer.SpaceLow) == nil {
+		if m.Voter && m.condition == healthy && m.ID != ms.self && ms.TransferLeadership(ctx, m.ID, peer.SpaceLow) == nil {
 			return peer.ErrNotLeader
 		}
 	}

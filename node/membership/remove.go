@@ -143,7 +143,7 @@ func (ms *Membership) serveRemove(ctx context.Context, caller string, req Remove
 	if req.NodeID == ms.self {
 		try, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if err := ms.HandOver(try, "", peer.SpaceLow); err != nil {
+		if err := ms.TransferLeadership(try, "", peer.SpaceLow); err != nil {
 			return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 		}
 		return peer.ErrNotLeader
@@ -195,7 +195,7 @@ func (ms *Membership) mayRemove(ctx context.Context, servers []datadir.Member, t
 	return nil
 }
 
-// serveTransfer hands the leadership over, as the leader.
+// serveTransfer transfers leadership, as the leader.
 func (ms *Membership) serveTransfer(ctx context.Context, _ string, req transferRequest) error {
 	k := ms.replica.Running()
 	if k == nil || !k.Leads() {
@@ -204,7 +204,7 @@ func (ms *Membership) serveTransfer(ctx context.Context, _ string, req transferR
 	if req.NodeID == ms.self {
 		return nil
 	}
-	if err := ms.HandOver(ctx, req.NodeID, peer.SpaceLow); errors.Is(err, consensus.ErrNoSuccessor) {
+	if err := ms.TransferLeadership(ctx, req.NodeID, peer.SpaceLow); errors.Is(err, consensus.ErrNoSuccessor) {
 		return &peer.RefusedError{Reason: err.Error()}
 	} else if err != nil {
 		return err

@@ -29,8 +29,8 @@ const (
 	// year's quota may still depend on rosters.
 	rosterKeep      = 62 * 24 * time.Hour
 	quotaRosterKeep = 2 * 367 * 24 * time.Hour
-	// abdicateInterval keeps a leader with a bad clock from doing nothing but handing over.
-	abdicateInterval = 10 * time.Second
+	// transferInterval keeps a leader with a bad clock from doing nothing but transferring leadership.
+	transferInterval = 10 * time.Second
 )
 
 // leaderLoop is what a leader does besides committing entries: it raises the horizon, keeps the roster and runs the API's
@@ -52,9 +52,9 @@ type leaderLoop struct {
 	growth    growth
 	log       *slog.Logger
 
-	abdicate  func(ctx context.Context) error // makes another node the leader
-	abdicated time.Time                       // monotonic
-	once      logging.Throttle
+	transfer    func(ctx context.Context) error // makes another node the leader
+	transferred time.Time                       // monotonic
+	once        logging.Throttle
 }
 
 // run serves one term as leader after another until ctx ends.
@@ -147,10 +147,10 @@ func (ll *leaderLoop) keepUp(ctx context.Context) {
 func (ll *leaderLoop) round(ctx context.Context, raiseHorizon func() error) error {
 	if skew, peers := ll.clocks.Skew(); peers > 0 && skew.Abs() > ll.maxSkew {
 		// The horizon never falls: one leader with a clock in the future would freeze the roster for as long.
-		if time.Since(ll.abdicated) >= abdicateInterval {
-			ll.abdicated = time.Now()
+		if time.Since(ll.transferred) >= transferInterval {
+			ll.transferred = time.Now()
 			ll.log.Warn("this node's clock is off: giving up leadership", "skew", skew.String(), "max", ll.maxSkew.String())
-			return ll.abdicate(ctx)
+			return ll.transfer(ctx)
 		}
 		return nil
 	}

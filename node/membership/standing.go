@@ -22,8 +22,8 @@ const (
 	probeTimeout = 1500 * time.Millisecond
 	// searchInterval is how often a node without a leader asks whether it is still a member.
 	searchInterval = 3 * time.Second
-	// giveWayAfter is how long a cluster may be without a leader before its nodes give way to a recovered cluster.
-	giveWayAfter = time.Minute
+	// supersededAfter is how long a cluster may be without a leader before its nodes are superseded by a recovered cluster.
+	supersededAfter = time.Minute
 	// lostAsked is how long a recovered cluster asks at the addresses of the nodes that it has lost.
 	lostAsked = 30 * 24 * time.Hour
 )
@@ -133,7 +133,7 @@ func (ms *Membership) LeaderNamedAt(ctx context.Context) string {
 }
 
 // CheckStart asks at all known addresses. Call it once Raft runs, and before the node serves. It returns ErrSuperseded if the
-// node gives way to a recovered cluster.
+// node is superseded by a recovered cluster.
 //
 // The cluster may be without a leader only because this node was down. If a recovered cluster runs too, CheckStart waits for the
 // election.
@@ -148,7 +148,7 @@ func (ms *Membership) CheckStart(ctx context.Context, k *consensus.Raft, found F
 		if s.Leader || ms.others.superseding(ms.clusterID()) == nil {
 			return s, context.Cause(ctx)
 		}
-		if err := ms.giveWay(ctx, k, s, time.Since(began)); err != nil {
+		if err := ms.checkSuperseded(ctx, k, s, time.Since(began)); err != nil {
 			return s, err
 		}
 		select {
@@ -160,15 +160,15 @@ func (ms *Membership) CheckStart(ctx context.Context, k *consensus.Raft, found F
 	}
 }
 
-// giveWay returns ErrSuperseded if a recovered cluster runs and this node's cluster has failed. It has failed if it has had no
-// leader for giveWayAfter, or if none of its running nodes has had one since its start.
-func (ms *Membership) giveWay(ctx context.Context, k *consensus.Raft, s Standing, leaderless time.Duration) error {
+// checkSuperseded returns ErrSuperseded if a recovered cluster runs and this node's cluster has failed. It has failed if it has had no
+// leader for supersededAfter, or if none of its running nodes has had one since its start.
+func (ms *Membership) checkSuperseded(ctx context.Context, k *consensus.Raft, s Standing, leaderless time.Duration) error {
 	failed := func(s Standing) bool {
 		if s.Leader || k.Leader() != "" {
 			return false
 		}
 		hadLeader := s.established || ms.replica.Freshness().Confirmed()
-		return !hadLeader || leaderless >= giveWayAfter
+		return !hadLeader || leaderless >= supersededAfter
 	}
 	newer := ms.others.superseding(ms.clusterID())
 	// One late answer must not end the node, so the others are asked a second time.
@@ -221,7 +221,7 @@ func (ms *Membership) watchLeader(ctx context.Context, k *consensus.Raft, leavin
 // whyLeaderless returns the error with which a node without a leader has to end, or nil. A node that is leaving expects its removal.
 func (ms *Membership) whyLeaderless(ctx context.Context, k *consensus.Raft, leaderless time.Duration, leaving bool) error {
 	s := ms.standing(ctx, k)
-	if err := ms.giveWay(ctx, k, s, leaderless); err != nil || leaving {
+	if err := ms.checkSuperseded(ctx, k, s, leaderless); err != nil || leaving {
 		return err
 	}
 	if s.Removed != nil {

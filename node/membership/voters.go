@@ -125,7 +125,7 @@ func (ms *Membership) serveVote(ctx context.Context, _ string, req voteRequest) 
 		if target.ID == ms.self {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
-			if err := ms.HandOver(try, "", peer.SpaceLow); err != nil {
+			if err := ms.TransferLeadership(try, "", peer.SpaceLow); err != nil {
 				return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 			}
 			return peer.ErrNotLeader

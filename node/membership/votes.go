@@ -11,9 +11,9 @@ import (
 type condition int
 
 const (
-	silent   condition = iota // it does not answer
-	unfit                     // it is far behind, or its disk takes no entries
-	stopping                  // it is healthy, but shuts down
+	silent    condition = iota // it does not answer
+	unhealthy                  // it is far behind, or its disk takes no entries
+	stopping                   // it is healthy, but shuts down
 	healthy
 )
 

@@ -6,7 +6,7 @@ import (
 )
 
 // A word describes one member. It begins with V for a voter, S for a standby or N for another non-voter. Then come x for silent,
-// u for unfit, s for stopping, ! for due and + for stable.
+// u for unhealthy, s for stopping, ! for due and + for stable.
 func TestNextChange(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct{ name, members, want string }{
@@ -33,7 +33,7 @@ func TestNextChange(t *testing.T) {
 		for word := range strings.FieldsSeq(test.members) {
 			m := memberHealth{condition: healthy, standby: word[0] == 'S', due: strings.Contains(word, "!"), stable: strings.Contains(word, "+")}
 			m.Voter = word[0] == 'V'
-			for letter, c := range map[string]condition{"x": silent, "u": unfit, "s": stopping} {
+			for letter, c := range map[string]condition{"x": silent, "u": unhealthy, "s": stopping} {
 				if strings.Contains(word, letter) {
 					m.condition = c
 				}

@@ -40,7 +40,7 @@ var diskMetrics = []metric{
 		out.add("", `operation="apply"`, s.disks.Applying.Seconds())
 	}},
 	{"sluice_storage_stalls_total", kindCounter, "Times that a disk write stalled. The node then withdraws from leadership, unless the other disks are slow too.", one(func(s *scrape) float64 { return float64(s.disks.Stalls) })},
-	{"sluice_storage_handovers_total", kindCounter, "Times that this node handed leadership over because its disk was slow or nearly full.", one(func(s *scrape) float64 { return float64(s.disks.Handovers) })},
+	{"sluice_storage_handovers_total", kindCounter, "Times that this node handed leadership over because its disk was slow or nearly full.", one(func(s *scrape) float64 { return float64(s.disks.Transfers) })},
 	{"sluice_storage_refused_appends_total", kindCounter, "Appends to the Raft log refused for lack of space.", one(func(s *scrape) float64 { return float64(s.disks.RefusedAppends) })},
 	{"sluice_storage_refused_writes_total", kindCounter, "Clients' writes that this node refused as the leader for lack of space.", one(func(s *scrape) float64 { return float64(s.disks.RefusedWrites) })},
 	{"sluice_state_value_log_collections_total", kindCounter, "Garbage collections of Badger's value log, which run once an hour.", one(func(s *scrape) float64 { return float64(s.disks.Collections) })},

@@ -28,8 +28,8 @@ var (
 	errNoProtocol = errors.New("the peer chose no protocol")
 	// ErrNotLeader means that the asked node does not lead. Nothing happened.
 	ErrNotLeader = errors.New("not the leader")
-	// errStandsBack: this node stands back from leading and sends nothing through Raft.
-	errStandsBack = errors.New("this node stands back from leading")
+	// errFenced: this node is fenced, and sends nothing through Raft.
+	errFenced = errors.New("this node stands back from leading")
 	// ErrNotSent means that the call never left this node.
 	ErrNotSent = errors.New("call not sent")
 	// ErrNoSuchCall means that the peer's version does not know the call. Nothing happened.

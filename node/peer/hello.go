@@ -113,7 +113,7 @@ type SpaceLevel int32
 // The levels of free space. Their numbers are on the wire.
 const (
 	SpaceEnough   SpaceLevel = 0
-	SpaceLow      SpaceLevel = 1 // the node gives up leading
+	SpaceLow      SpaceLevel = 1 // the node transfers leadership
 	SpaceCritical SpaceLevel = 2 // the node accepts no more entries
 )
 

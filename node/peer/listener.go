@@ -442,9 +442,9 @@ func (d *dialer) dial(ctx context.Context, target, proto string) (*tls.Conn, err
 type streamLayer struct {
 	*protoListener
 	dialer *dialer
-	// standBack: this node stands back from leading; see consensus.Raft.retire.
-	standBack *atomic.Bool
-	proto     string // of the cluster
+	// fenced is set while this node must not lead; see consensus.Raft.setFenced.
+	fenced *atomic.Bool
+	proto  string // of the cluster
 }
 
 var _ raft.StreamLayer = (*streamLayer)(nil)
@@ -453,16 +453,16 @@ var _ raft.StreamLayer = (*streamLayer)(nil)
 func (s *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	if s.standBack.Load() {
-		return nil, errStandsBack
+	if s.fenced.Load() {
+		return nil, errFenced
 	}
 	conn, err := s.dialer.dial(ctx, string(address), s.proto)
 	if err != nil {
 		return nil, err
 	}
-	if s.standBack.Load() { // set during the dial, so cut may have missed this connection
+	if s.fenced.Load() { // set during the dial, so cut may have missed this connection
 		conn.Close()
-		return nil, errStandsBack
+		return nil, errFenced
 	}
 	return conn, nil
 }

@@ -137,12 +137,12 @@ func (w *Network) Serve(ctx context.Context, ln net.Listener, s *Server, spawn f
 	spawn(func() { w.server.Serve(w.listener.listener(w.listener.rpc, advertisedAddr(w.Self().Peer))) })
 }
 
-// RaftStream admits the Raft connections of a cluster and returns Raft's transport. Nothing is dialled while standBack is set.
-func (w *Network) RaftStream(clusterID string, standBack *atomic.Bool) raft.StreamLayer {
+// RaftStream admits the Raft connections of a cluster and returns Raft's transport. Nothing is dialled while fenced is set.
+func (w *Network) RaftStream(clusterID string, fenced *atomic.Bool) raft.StreamLayer {
 	w.listener.setCluster(clusterID)
 	return &streamLayer{
 		protoListener: w.listener.listener(w.listener.raft, advertisedAddr(w.Self().Peer)),
-		dialer:        w.dialer, standBack: standBack, proto: raftProto(clusterID),
+		dialer:        w.dialer, fenced: fenced, proto: raftProto(clusterID),
 	}
 }
 

@@ -70,7 +70,7 @@ func (w *Network) Probe(ctx context.Context, p Probe) []Answer {
 }
 
 // Up to 0.6.0, a node ends as soon as it hears the id of a cluster that supersedes its own, even if its own cluster is healthy.
-// So a recovered cluster keeps its id from the nodes of older clusters, except in [Client.Dismiss].
+// So a recovered cluster keeps its id from the nodes of older clusters, except in [Client.Supersede].
 
 // checkAddress returns an error if this node's cluster is a recovered one, and another cluster's node answers at the target.
 // A target that is a node id needs no check, because only members' ids have addresses.
@@ -89,8 +89,8 @@ func (c *Client) checkAddress(ctx context.Context, target string) error {
 	return nil
 }
 
-// Dismiss tells this cluster's id to a node of an older cluster. A node of 0.6.0 or earlier then ends. Later versions decide for
+// Supersede tells this cluster's id to a node of an older cluster. A node of 0.6.0 or earlier then ends. Later versions decide for
 // themselves.
-func (c *Client) Dismiss(ctx context.Context, address string) {
+func (c *Client) Supersede(ctx context.Context, address string) {
 	_, _ = c.Incognito().Do(ctx, address, http.MethodGet, pathHello, nil, MaxHelloBytes, headerClusterID, c.clusterID()) // always refused
 }

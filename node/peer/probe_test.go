@@ -53,13 +53,13 @@ func TestRecoveredCluster_KeepsItsIDFromOlderOnes(t *testing.T) {
 	if len(heard) > 0 {
 		t.Fatalf("the older cluster has heard of %s", <-heard)
 	}
-	recovered.Dismiss(ctx, olderAt)
+	recovered.Supersede(ctx, olderAt)
 	select {
 	case id := <-heard:
 		if id != newer {
-			t.Errorf("the dismissed node has heard of %s, want %s", id, newer)
+			t.Errorf("the superseded node has heard of %s, want %s", id, newer)
 		}
 	case <-ctx.Done():
-		t.Error("the dismissed node has heard nothing")
+		t.Error("the superseded node has heard nothing")
 	}
 }

@@ -1,7 +1,7 @@
 // Package timeouts derives the time bounds that depend on the speed of the log's disks.
 //
 // They begin with the time that a request may wait for a draw. While writes are faster than [SlowWrite], every request is
-// decided in time. If only a minority is slower, those nodes step aside. If all nodes are slower, draws fail first. Freshness
+// decided in time. If only a minority is slower, those nodes are ejected. If all nodes are slower, draws fail first. Freshness
 // and the horizon last longer, because neither waits for one commit before it starts the next.
 package timeouts
 

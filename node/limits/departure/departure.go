@@ -10,7 +10,7 @@
 //  2. It becomes unready and finishes its requests, as for a stop.
 //  3. Its limiter stops spending and giving, and records that on disk.
 //  4. It sends its list to an heir, which stores it. One log entry then names the heir.
-//  5. It hands the leadership over, and the leader removes it from the configuration.
+//  5. It transfers leadership, and the leader removes it from the configuration.
 //  6. It writes left.json, so that the directory never starts again. It leaves gossip, and the process ends.
 //
 // After a crash before step 3, the node restarts as a normal member. After step 3, a restart serves no client and continues to
@@ -395,13 +395,13 @@ func (d *Departure) sendBequest(ctx context.Context, heir string, q limiter.Bequ
 	}
 }
 
-// removeSelf hands the leadership over and asks the leader to remove this node. It retries until ctx ends, because the node can
+// removeSelf transfers leadership and asks the leader to remove this node. It retries until ctx ends, because the node can
 // no longer serve.
 func (d *Departure) removeSelf(ctx context.Context, req leaveRequest) error {
 	for {
 		if k := d.replica.Running(); k != nil && k.Leads() {
 			try, cancel := context.WithTimeout(ctx, 5*time.Second)
-			if err := d.membership.HandOver(try, "", peer.SpaceLow); err != nil {
+			if err := d.membership.TransferLeadership(try, "", peer.SpaceLow); err != nil {
 				d.log.Info("leadership not handed over", "error", err)
 			}
 			cancel()

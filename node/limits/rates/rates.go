@@ -54,9 +54,9 @@ type Config struct {
 type Service struct {
 	c Config
 
-	degraded   atomic.Pointer[string] // what Watch has last found lost
-	stepsAside atomic.Bool            // see StepsAside
-	debits     chan struct{}          // has an element for each CallDebit under way
+	degraded atomic.Pointer[string] // what Watch has last found lost
+	stranded atomic.Bool            // see Stranded
+	debits   chan struct{}          // has an element for each CallDebit under way
 }
 
 // New returns a Service. Call Register and Watch next.
@@ -80,7 +80,7 @@ func (s *Service) Register(server *peer.Server) {
 
 func (s *Service) serveReport(context.Context, string, struct{}) (report, error) {
 	r := s.ownReport()
-	r.Serves = s.c.Limits.Limiter() != nil && s.c.Ready() && !s.stranded()
+	r.Serves = s.c.Limits.Limiter() != nil && s.c.Ready() && !s.lacksShare()
 	return r, nil
 }
 

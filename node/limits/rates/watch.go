@@ -18,7 +18,7 @@ const (
 	watchEvery = time.Second
 )
 
-// Watch logs each lasting loss, and keeps Health and StepsAside up to date. It returns when ctx ends.
+// Watch logs each lasting loss, and keeps Health and Stranded up to date. It returns when ctx ends.
 func (s *Service) Watch(ctx context.Context) {
 	for s.c.Replica.UpToDate(ctx) != nil { // an old state may show losses that were restored since
 		if !wait.Pause(ctx, watchEvery) {
@@ -44,7 +44,7 @@ func (s *Service) Watch(ctx context.Context) {
 			text = fmt.Sprintf("up to %d %% of some rates is lost until their windows end", most)
 		}
 		s.degraded.Store(&text)
-		s.stepsAside.Store(s.stranded() && slices.ContainsFunc(s.reports(ctx, s.c.Membership.Members()), func(r report) bool { return r.Serves }))
+		s.stranded.Store(s.lacksShare() && slices.ContainsFunc(s.reports(ctx, s.c.Membership.Members()), func(r report) bool { return r.Serves }))
 	}
 }
 
@@ -58,13 +58,13 @@ func (s *Service) Health() authapi.HealthCheck {
 	return c
 }
 
-// StepsAside reports whether this node should leave the traffic to others: it can neither spend nor borrow under some rate, and
+// Stranded reports whether this node should leave the traffic to others: it can neither spend nor borrow under some rate, and
 // another node can. If no node can, all stay ready, and go on serving whatever needs no such rate.
-func (s *Service) StepsAside() bool { return s.stepsAside.Load() }
+func (s *Service) Stranded() bool { return s.stranded.Load() }
 
-// stranded reports whether this node hears no peer, and has no share in the open window of some rate. A node that serves in doubt
-// is never stranded.
-func (s *Service) stranded() bool {
+// lacksShare reports whether this node hears no peer, and has no share in the open window of some rate. A node that serves in doubt
+// never lacks one.
+func (s *Service) lacksShare() bool {
 	lim := s.c.Limits.Limiter()
 	if lim == nil || !s.c.Isolated() {
 		return false

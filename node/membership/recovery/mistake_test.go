@@ -238,7 +238,7 @@ func TestRecover_ByMistake_OnACopy_Long(t *testing.T) {
 	waitOthers(t, c, 0, copied)
 }
 
-func TestRecover_GivesWayAfterAMinute_Long(t *testing.T) {
+func TestRecover_SupersedesAfterAMinute_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := recoveredByMistake(t)

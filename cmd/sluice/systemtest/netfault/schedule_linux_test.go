@@ -144,7 +144,7 @@ func deck() []*faultKind {
 			c.planRemoval(m)
 			c.join()
 		}},
-		// This fault stands alone, because nodes that start without a leader rightly give way to a recovered cluster.
+		// This fault stands alone, because nodes that start without a leader are rightly superseded by a recovered cluster.
 		{name: "needless recovery", first: true, last: true, inject: (*campaign).recoverNeedlessly},
 		{name: "old disk", whole: true, inject: (*campaign).startWithOldDisk},
 		{name: "empty disk", whole: true, inject: (*campaign).startWithEmptyDisk},

@@ -11,18 +11,18 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// handovers avoids a deadlock in Raft, which accepts no entry during a hand-over. Each attempt queues a request for the
-// follower's replication, and that queue holds one request. If the follower is silent, a second attempt blocks forever. So a
+// transfers avoids a deadlock in Raft, which accepts no entry during a transfer of leadership. Each attempt queues a request for
+// the follower's replication, and that queue holds one request. If the follower is silent, a second attempt blocks forever. So a
 // follower gets another attempt only after it has applied a later entry, which shows that its replication runs. The zero value
 // is ready. Safe for concurrent use.
-type handovers struct {
+type transfers struct {
 	mu     sync.Mutex
 	failed map[string]uint64 // by node, the last index at the end of its failed attempt
 
-	since atomic.Int64 // Unix nanoseconds of Raft's first refusal for a hand-over in progress; 0 for none
+	since atomic.Int64 // Unix nanoseconds of Raft's first refusal for a transfer in progress; 0 for none
 }
 
-func (h *handovers) fail(id string, last uint64) {
+func (h *transfers) fail(id string, last uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.failed == nil {
@@ -32,7 +32,7 @@ func (h *handovers) fail(id string, last uint64) {
 }
 
 // mayRetry reports whether a node that has applied an entry can be tried.
-func (h *handovers) mayRetry(id string, applied uint64) bool {
+func (h *transfers) mayRetry(id string, applied uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	last, failed := h.failed[id]
@@ -43,8 +43,8 @@ func (h *handovers) mayRetry(id string, applied uint64) bool {
 	return true
 }
 
-// note takes the error of an entry that was proposed, and returns for how long Raft has refused entries because of a hand-over.
-func (h *handovers) note(err error, now time.Time) time.Duration {
+// note takes the error of an entry that was proposed, and returns for how long Raft has refused entries because of a transfer.
+func (h *transfers) note(err error, now time.Time) time.Duration {
 	switch {
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		if h.since.CompareAndSwap(0, now.UnixNano()) {
@@ -57,7 +57,7 @@ func (h *handovers) note(err error, now time.Time) time.Duration {
 	return 0
 }
 
-// TransferTo hands the leadership to a voter that has just answered. After a failure it cuts the connections to that voter,
+// TransferTo transfers leadership to a voter that has just answered. After a failure it cuts the connections to that voter,
 // because Raft accepts no entry while it still waits for the answer.
 func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
 	done := k.pacer.keepAwake()
@@ -67,21 +67,21 @@ func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
 		return nil
 	}
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) && !errors.Is(err, raft.ErrEnqueueTimeout) {
-		k.handovers.fail(id, k.raft.LastIndex())
+		k.transfers.fail(id, k.raft.LastIndex())
 		k.cut(id)
 	}
 	return fmt.Errorf("hand over: %w", err)
 }
 
-// noteHandover ends the node if a hand-over has blocked entries for longer than it can take. Only a restart unblocks Raft.
-func (k *Raft) noteHandover(err error) {
-	if refusing := k.handovers.note(err, time.Now()); refusing > k.maxHandover {
-		k.end(fmt.Errorf("%w: for %s", errHandoverStuck, refusing.Round(time.Second)))
+// noteTransfer ends the node if a transfer has blocked entries for longer than it can take. Only a restart unblocks Raft.
+func (k *Raft) noteTransfer(err error) {
+	if refusing := k.transfers.note(err, time.Now()); refusing > k.maxTransfer {
+		k.end(fmt.Errorf("%w: for %s", errTransferStuck, refusing.Round(time.Second)))
 	}
 }
 
 // MayTransferTo reports whether a node that has applied the given index can be offered the leadership. After a failed attempt it
 // has to apply a later entry first.
 func (k *Raft) MayTransferTo(id string, applied uint64) bool {
-	return k.handovers.mayRetry(id, applied)
+	return k.transfers.mayRetry(id, applied)
 }

@@ -12,9 +12,9 @@ import (
 	"sluice/node/nodetest"
 )
 
-// A hand-over to a node that is down, or stops working in the middle, is refused and takes nothing from the cluster. Before the node works
+// A transfer of leadership to a node that is down, or stops working in the middle, is refused and takes nothing from the cluster. Before the node works
 // again a second try does nothing at all; afterwards one succeeds.
-func TestHandOver_SilentSuccessor_Long(t *testing.T) {
+func TestTransferLeadership_SilentSuccessor_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	d := make(nodetest.Disks, 3)
@@ -23,7 +23,7 @@ func TestHandOver_SilentSuccessor_Long(t *testing.T) {
 	followers := c.Followers()
 	target, asked := followers[0], c.Members[followers[1]]
 	name := c.Members[target].Config.Name
-	handOver := func() (took time.Duration, err error) {
+	transfer := func() (took time.Duration, err error) {
 		began := time.Now()
 		err = nodetest.AdminPost(asked, "/v1/cluster/transfer-leader", node.TransferLeader{Node: name}, new(node.TransferredLeader))
 		return time.Since(began), err
@@ -42,19 +42,19 @@ func TestHandOver_SilentSuccessor_Long(t *testing.T) {
 	unblock := d.Freeze(target)
 	t.Cleanup(unblock)
 	writes()
-	if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" did not take the leadership over") || took > nodetest.Failover {
+	if took, err := transfer(); !nodetest.Refused(err, "conflict", name+" did not take the leadership over") || took > nodetest.Failover {
 		t.Errorf("to a node whose disk stands still: %v after %s", err, took)
 	}
 	writes()
 	for range 3 {
-		if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" did not take the leadership over a moment ago") || took > nodetest.Stall {
+		if took, err := transfer(); !nodetest.Refused(err, "conflict", name+" did not take the leadership over a moment ago") || took > nodetest.Stall {
 			t.Errorf("the same again: %v after %s", err, took)
 		}
 	}
 	writes()
 	unblock()
 	nodetest.WaitFor(t, "the leadership to be taken over", func() error {
-		_, err := handOver()
+		_, err := transfer()
 		return err
 	})
 	if got := c.Leader(); got != target {
@@ -64,14 +64,14 @@ func TestHandOver_SilentSuccessor_Long(t *testing.T) {
 
 	name = c.Members[first].Config.Name
 	c.Stop(first)
-	if took, err := handOver(); !nodetest.Refused(err, "conflict", name+" does not answer") || took > time.Second+nodetest.Stall {
+	if took, err := transfer(); !nodetest.Refused(err, "conflict", name+" does not answer") || took > time.Second+nodetest.Stall {
 		t.Errorf("to a node that is down: %v after %s", err, took)
 	}
 	writes()
 }
 
 // A draining leader does not wait for a voter that stands still.
-func TestHandOver_DrainPassesOverWhoStandsStill_Long(t *testing.T) {
+func TestTransferLeadership_DrainPassesOverWhoStandsStill_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	d := make(nodetest.Disks, 3)

@@ -16,11 +16,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// HandOver makes another voter the leader and waits until this node no longer leads, or ctx ends. If to names a node, that node
+// TransferLeadership makes another voter the leader and waits until this node no longer leads, or ctx ends. If to names a node, that node
 // is tried once. Otherwise the voters that answer are tried, best first. Nodes with a storage level above worst are skipped. On
 // a follower nothing happens. Errors: consensus.ErrNoSuccessor, state.ErrUnavailable, or a *peer.RefusedError if to cannot
 // lead.
-func (ms *Membership) HandOver(ctx context.Context, to string, worst peer.SpaceLevel) error {
+func (ms *Membership) TransferLeadership(ctx context.Context, to string, worst peer.SpaceLevel) error {
 	k := ms.replica.Running()
 	for {
 		if k == nil || !k.Leads() {
@@ -46,7 +46,7 @@ func (ms *Membership) HandOver(ctx context.Context, to string, worst peer.SpaceL
 	}
 }
 
-// successor chooses the voter to hand over to.
+// successor chooses the voter that leads next.
 func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to string, worst peer.SpaceLevel) (datadir.Member, error) {
 	servers, err := k.Servers()
 	if err != nil {
@@ -64,7 +64,7 @@ func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to strin
 	last := k.LastIndex()
 	var best datadir.Member
 	var bestReply peer.Hello
-	var unfit []string
+	var reasons []string
 	for i, h := range ms.AskMembers(ctx, others) {
 		m, r := others[i], h.Reply
 		why := ""
@@ -81,7 +81,7 @@ func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to strin
 			why = "did not take the leadership over a moment ago"
 		}
 		if why != "" {
-			unfit = append(unfit, ms.nameOf(m.ID)+" "+why)
+			reasons = append(reasons, ms.nameOf(m.ID)+" "+why)
 			continue
 		}
 		if best.ID == "" || leadsBetter(&r, &bestReply) {
@@ -92,11 +92,11 @@ func (ms *Membership) successor(ctx context.Context, k *consensus.Raft, to strin
 	case best.ID != "":
 		return best, nil
 	case to != "":
-		return datadir.Member{}, &peer.RefusedError{Reason: strings.Join(unfit, ", ")}
+		return datadir.Member{}, &peer.RefusedError{Reason: strings.Join(reasons, ", ")}
 	case len(others) == 0:
 		return datadir.Member{}, fmt.Errorf("%w: there is none", consensus.ErrNoSuccessor)
 	}
-	return datadir.Member{}, fmt.Errorf("%w: %s", consensus.ErrNoSuccessor, strings.Join(unfit, ", "))
+	return datadir.Member{}, fmt.Errorf("%w: %s", consensus.ErrNoSuccessor, strings.Join(reasons, ", "))
 }
 
 // leadsBetter reports whether a would be a better leader than b.

@@ -1,0 +1,33 @@
+package consensus
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Only a transfer that Raft never ends ends the node.
+func TestConsensus_EndsStuckTransfer(t *testing.T) {
+	t.Parallel()
+	var ended error
+	k := &Raft{maxTransfer: 50 * time.Millisecond, end: func(err error) { ended = err }}
+	busy := func() { k.noteTransfer(raft.ErrLeadershipTransferInProgress) }
+	busy()
+	k.transfers.since.Add(-int64(time.Second)) // as if a second had passed
+	k.noteTransfer(nil)
+	busy()
+	k.transfers.since.Add(-int64(time.Second))
+	k.noteTransfer(raft.ErrNotLeader)
+	busy()
+	if ended != nil {
+		t.Fatalf("ended by transfers that ended: %v", ended)
+	}
+	k.transfers.since.Add(-int64(time.Second))
+	k.noteTransfer(errors.New("no answer in time"))
+	busy()
+	if !errors.Is(ended, errTransferStuck) {
+		t.Errorf("a transfer for a second: %v", ended)
+	}
+}
