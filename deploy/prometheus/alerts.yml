@@ -191,11 +191,11 @@ groups:
           severity: page
         annotations:
           summary: "The disk of {{ $labels.instance }} stops its writes"
-          description: "It is full, does not answer or has failed; the node stands back from leading."
+          description: "It is full, does not answer or has failed; the node is fenced, and does not lead."
           action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
-      # Writes of the Raft log took so long that the node stood back from leading, more than once: each time writes stood still for some
+      # Writes of the Raft log took so long that the node was fenced, more than once: each time writes stood still for some
       # seconds.
       - alert: SluiceDiskStalls
         expr: increase(sluice_storage_stalls_total[1h]) > 2
@@ -204,7 +204,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} stands still again and again"
           description: "{{ $value | humanize }} times in an hour."
-          action: "Search the log for 'this node stands back from leading'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
+          action: "Search the log for 'this node is fenced'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # A queue is full and work is turned away. docs/operate/sizing.md says what that means for each.
@@ -515,7 +515,7 @@ groups:
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upgrade-has-gone-wrong"
 
       # Writing to the log takes long: every write of every client waits for the disks of a majority. This is the early
-      # warning. A node that steps aside for its disk raises SluiceNodeNotReady, and slow disks on most nodes raise SluiceDegraded.
+      # warning. A node that is ejected for its disk raises SluiceNodeNotReady, and slow disks on most nodes raise SluiceDegraded.
       - alert: SluiceLogSlow
         expr: >
           histogram_quantile(0.99, sum by (job, instance, le) (rate(sluice_raft_log_append_duration_seconds_bucket[5m]))) > 0.25

@@ -336,13 +336,13 @@ tests:
           - exp_labels: {instance: a, job: sluice, severity: page}
             exp_annotations:
               summary: "The disk of a stops its writes"
-              description: "It is full, does not answer or has failed; the node stands back from leading."
+              description: "It is full, does not answer or has failed; the node is fenced, and does not lead."
               action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
           - exp_labels: {instance: c, job: sluice, severity: page}
             exp_annotations:
               summary: "The disk of c stops its writes"
-              description: "It is full, does not answer or has failed; the node stands back from leading."
+              description: "It is full, does not answer or has failed; the node is fenced, and does not lead."
               action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
@@ -352,7 +352,7 @@ tests:
             exp_annotations:
               summary: "The disk of a stands still again and again"
               description: "30 times in an hour."
-              action: "Search the log for 'this node stands back from leading'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
+              action: "Search the log for 'this node is fenced'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceQueueFull

@@ -338,7 +338,7 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 		}
 		if k.setFenced(reason != "") {
 			if reason != "" {
-				rp.log.Error("this node stands back from leading: nothing goes to its followers", "reason", reason)
+				rp.log.Error("this node is fenced: it does not lead, and nothing goes to its followers", "reason", reason)
 			} else {
 				rp.log.Info("this node may lead again")
 			}

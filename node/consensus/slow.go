@@ -207,9 +207,9 @@ func (rp *Replica) watchSpeed(ctx context.Context) {
 		after := before.next(time.Now(), s.pace(), c) // all disks may have recovered during the comparison
 		s.speed.Store(&after)
 		if after.ejected() && !before.ejected() {
-			s.log.Error("the disk is much slower than those of the other nodes: this node steps aside", "write", after.took.String())
+			s.log.Error("the disk is much slower than those of the other nodes: this node is ejected", "write", after.took.String())
 		} else if before.ejected() && !after.ejected() {
-			s.log.Info("this node no longer steps aside for its disk")
+			s.log.Info("this node is no longer ejected for its disk")
 		}
 	}
 }

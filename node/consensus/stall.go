@@ -129,7 +129,7 @@ func (s *Disks) noteStalls(now time.Time) {
 // fail notes that a store has failed for good; the first error counts.
 func (s *Disks) fail(err error) {
 	if s.failed.CompareAndSwap(nil, &err) {
-		s.log.Error("a store has failed: this node stands back until it is started again", "error", err)
+		s.log.Error("a store has failed: this node is fenced until it is started again", "error", err)
 	}
 }
 

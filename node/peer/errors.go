@@ -29,7 +29,7 @@ var (
 	// ErrNotLeader means that the asked node does not lead. Nothing happened.
 	ErrNotLeader = errors.New("not the leader")
 	// errFenced: this node is fenced, and sends nothing through Raft.
-	errFenced = errors.New("this node stands back from leading")
+	errFenced = errors.New("this node is fenced")
 	// ErrNotSent means that the call never left this node.
 	ErrNotSent = errors.New("call not sent")
 	// ErrNoSuchCall means that the peer's version does not know the call. Nothing happened.
