@@ -2,8 +2,8 @@
 // replicates the state through Raft, gossips the limiter's packets and serves the public API.
 //
 // Start with [Open], which returns a running [Node], and [Node.Run], which waits until it ends. [LoadConfig] reads the
-// configuration for Open. The top of start.go explains the order of start and stop. The comment of each package explains its
-// design.
+// configuration for Open. DESIGN.md is the guide to the code, and the top of start.go explains the order of start and stop.
+// The comment of each package explains its design.
 //
 // Guarantees. Two processes never share a data directory. A cluster is formed once, by all initial members together, never by a
 // count or a time-out. A node that lost its log but not its identity refuses to start. Every connection between nodes is mutually
