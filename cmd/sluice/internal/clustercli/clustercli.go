@@ -33,7 +33,7 @@ type Command struct {
 	Promote          clusterPromoteCommand     `cmd:"" help:"Make a non-voting node a voter."`
 	Demote           clusterDemoteCommand      `cmd:"" help:"Make a node a non-voter. It still validates credentials and enforces limits."`
 	Recover          nodecli.RecoverCommand    `cmd:"" help:"Rebuild the cluster from one stopped node if the majority is permanently lost."`
-	TransferLeader   clusterTransferCommand    `cmd:"" name:"transfer-leader" help:"Hand the leadership to another node."`
+	TransferLeader   clusterTransferCommand    `cmd:"" name:"transfer-leader" help:"Transfer leadership to another node."`
 	Contents         backupcli.ContentsCommand `cmd:"" help:"Count the cluster's records, and print a hash to compare with a backup's."`
 	RotateSigningKey clusterRotateCommand      `cmd:"" help:"Create a key that starts signing tokens in 90 seconds. Existing tokens stay valid until they expire."`
 	Keyring          keyringCommand            `cmd:"" help:"Manage the keys that encrypt packets between nodes."`
