@@ -37,32 +37,39 @@ func (m *Finder) Early(a *Answer) (cost int64, ok bool) {
 // Judge returns the cost that an answer has stated by its end, or 0. A trailer replaces the header. If there are fields too, the
 // greater cost counts.
 func (m *Finder) Judge(a *Answer) (int64, Outcome) {
-	cost, most := m.sum(a.Body)
+	cost, greatestField := m.sum(a.Body)
 	if trailer, ok := m.stated(a.Trailer); ok {
 		return max(cost, trailer), Stated
 	}
 	header, inHeader := m.stated(a.Header)
-	if cost = max(cost, header); header > 0 && len(m.fields) == 0 {
+	cost = max(cost, header)
+	if header > 0 && len(m.fields) == 0 {
 		return cost, Stated
 	}
 	var seen progress
 	if a.Body.structured() {
 		seen = a.Body.scanner.progress
 	} else {
-		most = -1
+		// The client may have dictated this text. A field in it can raise the cost, but must not avert the default cost.
+		greatestField = -1
 	}
-	stated := inHeader || most >= 0
+	stated := inHeader || greatestField >= 0
+	success := a.Status < http.StatusMultipleChoices
 	bodiless := a.Head || a.Status == http.StatusNoContent || a.Status == http.StatusResetContent
+	failedBeforeOutput := seen.failed() && !seen.served
+	brokenOff := !a.Complete || a.Body.unfinished() || seen.failed()
 	switch {
-	case a.Body.stream && seen.ownFault && a.Status < http.StatusMultipleChoices:
+	case a.Body.stream && seen.ownFault && success:
 		// The customer must not pay for more than was stated. After other errors it does, because it could provoke them.
-	case bodiless || a.Status >= http.StatusMultipleChoices || seen.failed() && !seen.served:
-		if !stated {
-			return cost, Unserved
+		return cost, Stated
+	case bodiless || !success || failedBeforeOutput:
+		if stated {
+			return cost, Stated
 		}
-	case !stated || !a.Complete || a.Body.unfinished() || seen.failed():
+		return cost, Unserved
+	case !stated || brokenOff: // otherwise a client that makes the answer end before its cost would get the output for free
 		return cost, Unpriced
-	case a.Body.stream && header == 0 && most <= 0: // in a stream, 0 is a placeholder
+	case a.Body.stream && header == 0 && greatestField <= 0: // in a stream, 0 is a placeholder
 		return cost, Unpriced
 	}
 	return cost, Stated

@@ -24,9 +24,11 @@ func NewBody(h http.Header, finders []*Finder, tagger *Tagger) *Body {
 	b := &Body{to: io.Discard}
 	b.scanner.found = map[string]float64{}
 	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
-	b.json, b.scanner.events = strings.Contains(mediaType, "json"), strings.HasPrefix(mediaType, "text/event-stream")
+	b.json = strings.Contains(mediaType, "json")
+	b.scanner.events = strings.HasPrefix(mediaType, "text/event-stream")
 	lines := strings.Contains(mediaType, "ndjson") || strings.Contains(mediaType, "jsonl") || strings.Contains(mediaType, "json-seq")
-	b.stream = b.scanner.events || lines || !b.json && h.Get("Content-Length") == ""
+	openEnded := !b.json && h.Get("Content-Length") == ""
+	b.stream = b.scanner.events || lines || openEnded
 	if tagger != nil {
 		b.scanner.tagPaths = tagger.paths
 	}
@@ -49,9 +51,12 @@ func NewBody(h http.Header, finders []*Finder, tagger *Tagger) *Body {
 	return b
 }
 
+// decompress puts a goroutine between Scan and the scanner, because the decompressors pull their input.
 func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
 	r, w := io.Pipe()
-	b.to, b.pipe, b.done = w, w, make(chan struct{})
+	b.to = w
+	b.pipe = w
+	b.done = make(chan struct{})
 	go func() {
 		defer close(b.done)
 		defer r.Close()
@@ -68,7 +73,8 @@ func (b *Body) structured() bool { return b.json || b.scanner.events }
 // unfinished reports whether the content shows that the answer has broken off. HTTP cannot show that if the body ends
 // with its connection (RFC 9112, section 6.3), or if a relay ends it properly.
 func (b *Body) unfinished() bool {
-	return b.structured() && (b.scanner.progress.opened || b.scanner.value.depth > 0)
+	leftOpen := b.scanner.progress.opened || b.scanner.value.depth > 0
+	return b.structured() && leftOpen
 }
 
 // Scan takes the next bytes of the body, as the upstream sent them.

@@ -95,12 +95,14 @@ func (m *Finder) Prepare(h http.Header) {
 	}
 }
 
+// askForReadable allows only a whole answer in an encoding that a Body can read.
 func askForReadable(h http.Header) {
 	h.Del("Range")
 	accepted := "identity"
 	for coding := range strings.SplitSeq(strings.ToLower(strings.Join(h.Values("Accept-Encoding"), ",")), ",") {
 		name, weight, weighted := strings.Cut(coding, ";")
-		if strings.TrimSpace(name) == "gzip" && (!weighted || strings.ContainsAny(weight, "123456789")) {
+		refused := weighted && !strings.ContainsAny(weight, "123456789") // q=0
+		if strings.TrimSpace(name) == "gzip" && !refused {
 			accepted = "gzip"
 		}
 	}
@@ -111,7 +113,8 @@ func askForReadable(h http.Header) {
 func (m *Finder) stated(h http.Header) (cost int64, ok bool) {
 	for _, value := range h[m.header] {
 		if n, valid := parseValue(value); valid {
-			cost, ok = max(cost, roundUp(n)), true
+			cost = max(cost, roundUp(n))
+			ok = true
 		}
 	}
 	return cost, ok
@@ -126,7 +129,8 @@ func (m *Finder) sum(b *Body) (cost int64, most float64) {
 		for _, path := range paths {
 			value = max(value, b.scanner.found[path])
 		}
-		switch most = max(most, value); {
+		most = max(most, value)
+		switch {
 		case value <= 0:
 		case len(m.prices) == 0:
 			cost += roundUp(value)
@@ -158,7 +162,10 @@ func wholeUnits(millionths *big.Rat) int64 {
 // parseValue reads a number that is not negative.
 func parseValue(text string) (float64, bool) {
 	f, err := strconv.ParseFloat(text, 64)
-	if err != nil && !errors.Is(err, strconv.ErrRange) || text[0] < '0' || text[0] > '9' {
+	if err != nil && !errors.Is(err, strconv.ErrRange) { // a number that is too large costs the maximum, and not nothing
+		return 0, false
+	}
+	if text[0] < '0' || text[0] > '9' { // ParseFloat also accepts signs, "inf" and "nan"
 		return 0, false
 	}
 	return min(f, maxValue), true

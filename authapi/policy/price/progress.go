@@ -25,7 +25,8 @@ func (m *message) setType(name []byte) {
 	case "error", "response.failed":
 		m.errorType = true
 	case "message_start", "response.created", "response.queued", "response.in_progress":
-		m.opening, m.noOutput = true, true
+		m.opening = true
+		m.noOutput = true
 	case "message_delta", "response.completed", "response.incomplete":
 		m.closing = true
 	case "ping", "content_block_start", "message_stop":
@@ -44,7 +45,12 @@ func (m *message) setErrorKind(name []byte) {
 // next ends the current message.
 func (p *progress) next() {
 	m := p.current
-	p.opened = m.opening || p.opened && !m.closing && !m.cost
+	switch {
+	case m.opening:
+		p.opened = true
+	case m.closing || m.cost:
+		p.opened = false
+	}
 	switch {
 	case m.errorType:
 		p.errorEvent = true
@@ -53,7 +59,8 @@ func (p *progress) next() {
 		p.errorLast = true
 		p.ownFault = m.ownFault
 	case m.data && !m.noOutput:
-		p.served, p.errorLast = true, false
+		p.served = true
+		p.errorLast = false
 		p.ownFault = false
 	}
 	p.current = message{}

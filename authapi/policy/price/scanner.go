@@ -69,7 +69,7 @@ func (s *scanner) event(c byte) {
 	afterCR := s.afterCR
 	s.afterCR = c == '\r'
 	switch {
-	case c == '\n' && afterCR:
+	case c == '\n' && afterCR: // the CR has ended the line
 	case c == '\n' || c == '\r':
 		s.json('\n')
 		s.endLine()
@@ -84,9 +84,11 @@ func (s *scanner) event(c byte) {
 	}
 }
 
+// endLine takes the line of an event stream that has just ended.
 func (s *scanner) endLine() {
 	field, value, _ := bytes.Cut(s.line, []byte(":"))
-	switch value = bytes.TrimSpace(value); {
+	value = bytes.TrimSpace(value)
+	switch {
 	case len(s.line) == 0: // the event has ended; it need not have been JSON
 		s.value = valueState{path: s.value.path[:0], number: s.value.number[:0], text: s.value.text[:0]}
 		s.progress.next()
@@ -95,9 +97,11 @@ func (s *scanner) endLine() {
 	case s.data && string(value) != "[DONE]":
 		s.progress.current.data = true
 	}
-	s.line, s.data = s.line[:0], false
+	s.line = s.line[:0]
+	s.data = false
 }
 
+// json takes a byte of JSON. A number ends with the first byte that is not part of it.
 func (s *scanner) json(c byte) {
 	v := &s.value
 	if v.inString {
@@ -113,8 +117,8 @@ func (s *scanner) json(c byte) {
 		}
 		return
 	}
-	if c >= '0' && c <= '9' || c == '-' || len(v.number) > 0 && (c == '.' || c == '+' || c|0x20 == 'e') {
-		if len(v.number) <= maxNumber {
+	if v.belongsToNumber(c) {
+		if len(v.number) <= maxNumber { // one byte more tells endNumber that the number is too long
 			v.number = append(v.number, c)
 		}
 		return
@@ -124,14 +128,16 @@ func (s *scanner) json(c byte) {
 	}
 	switch c {
 	case '"':
-		if v.inString = true; v.name {
+		v.inString = true
+		if v.name {
 			v.extend(separator)
 		}
 	case ':':
 		v.name = false
 	case '{', '[':
 		if v.depth < maxDepth {
-			v.open[v.depth].object, v.open[v.depth].path = c == '{', len(v.path)
+			v.open[v.depth].object = c == '{'
+			v.open[v.depth].path = len(v.path)
 		}
 		v.depth++
 		v.nextElement()
@@ -139,12 +145,24 @@ func (s *scanner) json(c byte) {
 		v.nextElement()
 	case '}', ']':
 		v.nextElement()
-		v.depth, v.name = max(v.depth-1, 0), false
-		if c == '}' && len(v.path) == 0 && !s.events {
+		v.depth = max(v.depth-1, 0)
+		v.name = false
+		if c == '}' && len(v.path) == 0 && !s.events { // without events, each outermost object is a message
 			s.progress.current.data = true
 			s.progress.next()
 		}
 	}
+}
+
+// belongsToNumber reports whether c begins or continues a number.
+func (v *valueState) belongsToNumber(c byte) bool {
+	switch c {
+	case '0', '1', '2', '3', '4', '5', '6', '7', '8', '9', '-':
+		return true
+	case '.', '+', 'e', 'E':
+		return len(v.number) > 0
+	}
+	return false
 }
 
 // extend adds to the path. One that is longer than any field's stops growing.
@@ -154,13 +172,17 @@ func (v *valueState) extend(c byte) {
 	}
 }
 
+// nextElement cuts the path back to that of the innermost container. In an object, a name comes next.
 func (v *valueState) nextElement() {
-	if v.name = false; v.depth > 0 && v.depth <= maxDepth {
+	v.name = false
+	if v.depth > 0 && v.depth <= maxDepth {
 		in := v.open[v.depth-1]
-		v.path, v.name = v.path[:in.path], in.object
+		v.path = v.path[:in.path]
+		v.name = in.object
 	}
 }
 
+// endNumber takes the number that has just ended.
 func (s *scanner) endNumber() {
 	v := &s.value
 	if most, wanted := s.found[string(v.path)]; wanted && v.depth <= maxDepth && len(v.number) <= maxNumber {
@@ -175,7 +197,9 @@ func (s *scanner) endNumber() {
 // endString takes the name or the text that has just ended.
 func (s *scanner) endString() {
 	v := &s.value
-	if bytes.HasPrefix(v.path, []byte(errorPath+string(separator))) || string(v.path) == errorPath && len(v.text) > 0 {
+	inErrorObject := bytes.HasPrefix(v.path, []byte(errorPath+string(separator)))
+	errorText := string(v.path) == errorPath && len(v.text) > 0
+	if inErrorObject || errorText {
 		s.progress.current.errorMember = true
 	}
 	switch string(v.path) {

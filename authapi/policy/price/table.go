@@ -30,7 +30,9 @@ func (r *Row) HasRoute(name string) bool {
 // HasTag reports whether the row is for this tag, which is "" if the request has none.
 func (r *Row) HasTag(tag string) bool {
 	for _, pattern := range r.Tags {
-		if prefix, ok := strings.CutSuffix(pattern, "*"); tag == pattern || ok && tag != "" && strings.HasPrefix(tag, prefix) {
+		prefix, wildcard := strings.CutSuffix(pattern, "*")
+		prefixFits := wildcard && tag != "" && strings.HasPrefix(tag, prefix) // even "*" needs a tag
+		if tag == pattern || prefixFits {
 			return true
 		}
 	}
@@ -53,7 +55,7 @@ func (r *Row) Compile(s Source) (*Price, error) {
 	switch {
 	case r.Hold < 0 || r.Hold > maxCost:
 		return nil, fmt.Errorf("want a hold of 0 to %d, not %d", maxCost, r.Hold)
-	case r.Cost == nil:
+	case r.Cost == nil: // the price is not fixed
 	case *r.Cost < 0 || *r.Cost > maxCost:
 		return nil, fmt.Errorf("want a cost of 0 to %d, not %d", maxCost, *r.Cost)
 	case len(r.Fields) > 0 || len(r.PerMillion) > 0 || r.Default != 0:
@@ -115,7 +117,7 @@ type Table struct {
 func NewTable(s Source, rows []Row) *Table {
 	t := &Table{byRoute: map[string]*List{}}
 	var prices []*Price
-	for _, row := range append(slices.Clone(rows), Row{}) {
+	for _, row := range append(slices.Clone(rows), Row{}) { // the empty row gives the policy's own price
 		p, err := row.Compile(s)
 		if err != nil {
 			return nil

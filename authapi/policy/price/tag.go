@@ -26,7 +26,8 @@ func NewTagger(header, field string) (t *Tagger, err error) {
 	}
 	t = &Tagger{header: http.CanonicalHeaderKey(header)}
 	if field != "" {
-		if t.paths, err = compileField(field); err != nil {
+		t.paths, err = compileField(field)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -42,7 +43,10 @@ func (t *Tagger) Prepare(h http.Header) {
 
 // Awaits reports whether the tag may still come after the answer's header.
 func (t *Tagger) Awaits(a *Answer) bool {
-	return t != nil && a.Header.Get(t.header) == "" && (t.paths != nil || a.Chunked)
+	if t == nil || a.Header.Get(t.header) != "" {
+		return false
+	}
+	return t.paths != nil || a.Chunked // in the body, or in a trailer
 }
 
 // Tag returns the header, the trailer or the field's first value, in this order. It returns "" if there is none.
