@@ -40,19 +40,23 @@ func (s *Service) Writable(ctx context.Context, by state.Actor) error {
 // Command returns the command for a change, without its caller, and the owner's present record, which may be empty.
 func (s *Service) Command(ctx context.Context, c *Change) (cmd state.UpdateOwner, old *state.Owner, err error) {
 	cmd = c.cmd
-	if old, err = cluster.OwnerOf(s.State, cmd.OrganizationID, cmd.Owner); err != nil {
+	old, err = cluster.OwnerOf(s.State, cmd.OrganizationID, cmd.Owner)
+	if err != nil {
 		return cmd, nil, err
 	}
-	if old = cmp.Or(old, new(state.Owner)); old.Revoking {
+	old = cmp.Or(old, new(state.Owner))
+	if old.Revoking {
 		return cmd, nil, web.NewProblem(http.StatusConflict, state.CodeConflict, "the owner was deleted, and its keys are still being removed; try again later")
 	}
 	if c.anchorDay == nil && c.timeZone == nil {
 		return cmd, old, nil
 	}
 	billing := calendar.Billing(old.Billing)
-	day, zone := *cmp.Or(c.anchorDay, new(billing.AnchorDay())), *cmp.Or(c.timeZone, new(billing.TimeZone()))
+	day := *cmp.Or(c.anchorDay, new(billing.AnchorDay()))
+	zone := *cmp.Or(c.timeZone, new(billing.TimeZone()))
 	billing, err = period.Reschedule(ctx, s.Limits, s.Settings.Live(), s.Clock(), cmd.OrganizationID, cmd.Owner, billing, day, zone)
-	cmd.Billing, cmd.OldBilling = new(string(billing)), old.Billing
+	cmd.Billing = new(string(billing))
+	cmd.OldBilling = old.Billing // the command is refused if another change has moved the periods meanwhile
 	return cmd, old, err
 }
 
@@ -71,14 +75,17 @@ func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization
 			return Detail{}, err
 		}
 		detail := slices.Concat(change.detail, s.endOutgrownOverrides(&cmd, org, old))
-		cmd.Actor, cmd.IfMatch, cmd.Audit = by.Actor, by.IfMatch, by.audit("owner.updated", org.ID, id, detail...)
-		if _, err = s.Cluster.Propose(ctx, cmd); err == nil && cmd.Billing != nil {
+		cmd.Actor = by.Actor
+		cmd.IfMatch = by.IfMatch
+		cmd.Audit = by.audit("owner.updated", org.ID, id, detail...)
+		_, err = s.Cluster.Propose(ctx, cmd)
+		if err == nil && cmd.Billing != nil {
 			err = s.FollowOwner(ctx, org.ID, id)
 		}
 		if err == nil {
 			return s.Get(ctx, org, id)
 		}
-		// After a conflict, this node has the billing day that came first.
+		// After a conflict, this node has the billing day that came first. The next round starts from that day.
 		if !cluster.RefusedWith(err, state.CodeConflict) || ctx.Err() != nil {
 			return Detail{}, err
 		}

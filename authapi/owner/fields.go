@@ -37,7 +37,8 @@ type Change struct {
 
 // Read checks the fields for an owner of org. The error is a *web.Problem or a *state.Refusal.
 func (f *Fields) Read(set *policy.Set, org *state.Organization, id string, now time.Time) (*Change, error) {
-	if !org.Seller && (f.Plan != nil || f.Overrides != nil || f.AnchorDay != nil || f.TimeZone != nil) {
+	changesTerms := f.Plan != nil || f.Overrides != nil || f.AnchorDay != nil || f.TimeZone != nil
+	if changesTerms && !org.Seller {
 		return nil, &state.Refusal{Code: state.CodeNotASeller}
 	}
 	if wrong := organization.CheckOwner(id); wrong != "" {
@@ -82,7 +83,8 @@ func (r *reader) audit(name, value string) { r.detail = append(r.detail, name, v
 func nullable[T comparable](raw json.RawMessage) (value *T, ok bool) {
 	var zero T
 	err := json.Unmarshal(raw, &value)
-	return cmp.Or(value, &zero), err == nil && (value == nil || *value != zero)
+	sentZero := value != nil && *value == zero
+	return cmp.Or(value, &zero), err == nil && !sentZero
 }
 
 func (r *reader) readName(raw json.RawMessage) (wrong string) {
@@ -98,7 +100,8 @@ func (r *reader) readName(raw json.RawMessage) (wrong string) {
 
 func (r *reader) readPlan(raw json.RawMessage) string {
 	plan, ok := nullable[string](raw)
-	if !ok || *plan != "" && !r.set.HasPlan(*plan) {
+	unknown := *plan != "" && !r.set.HasPlan(*plan)
+	if !ok || unknown {
 		return "must be null or a plan of the settings, which have " + cmp.Or(strings.Join(r.set.Plans(), ", "), "no plans")
 	}
 	r.cmd.Plan = new(r.set.StoredPlan(*plan))

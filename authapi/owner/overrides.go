@@ -37,7 +37,8 @@ func ShowOverrides(names policy.Names, list state.Overrides, now time.Time) []Ov
 func DescribeOverrides(list []Override) string {
 	texts := make([]string, len(list))
 	for i, o := range list {
-		if texts[i] = fmt.Sprintf("%s=%d", o.Policy, *cmp.Or(o.Limit, new(int64))); o.ExpiresAt != nil {
+		texts[i] = fmt.Sprintf("%s=%d", o.Policy, *cmp.Or(o.Limit, new(int64)))
+		if o.ExpiresAt != nil {
 			texts[i] += " until " + *o.ExpiresAt
 		}
 	}
@@ -70,7 +71,8 @@ func (o Override) read(set *policy.Set, ofOwner bool, now time.Time) (read state
 	read = state.Override{Policy: set.StoredPolicy(o.Policy), Limit: *o.Limit}
 	if o.ExpiresAt != nil {
 		var ok bool
-		if read.ExpiresAt, ok = web.ParseTime(*o.ExpiresAt); !ok || read.ExpiresAt <= max(now.UnixMilli(), 0) {
+		read.ExpiresAt, ok = web.ParseTime(*o.ExpiresAt)
+		if !ok || read.ExpiresAt <= max(now.UnixMilli(), 0) { // a stored 0 would mean that it never expires
 			return read, "must have null or a future time in RFC 3339 as expires_at"
 		}
 	}
@@ -78,7 +80,7 @@ func (o Override) read(set *policy.Set, ofOwner bool, now time.Time) (read state
 }
 
 // endOutgrownOverrides adds to a change of plan. It ends each override that has raised the old plan's limit, and would lower the new
-// plan's. It returns what the audit event must say about that.
+// plan's. Otherwise a customer who buys a larger plan would get less than that plan. It returns the detail for the audit event.
 func (s *Service) endOutgrownOverrides(cmd *state.UpdateOwner, org *state.Organization, old *state.Owner) (detail []string) {
 	if cmd.Plan == nil || cmd.Overrides != nil {
 		return nil

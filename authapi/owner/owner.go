@@ -90,17 +90,23 @@ func (s *Service) find(org, id string) (*state.Owner, error) {
 	if err != nil || organization.CheckOwner(id) != "" {
 		return nil, errNoSuchOwner()
 	}
-	switch o, err := records.Owner(org, id); {
-	case err != nil, o != nil && !o.Deleted():
-		return o, err
-	case o != nil:
+	o, err := records.Owner(org, id)
+	switch {
+	case err != nil:
+		return nil, err
+	case o != nil && o.Deleted():
 		return nil, errNoSuchOwner()
+	case o != nil:
+		return o, nil
 	}
 	keys, err := records.KeysOfOwner(org, id, "", 1)
-	if err == nil && len(keys) == 0 {
-		err = errNoSuchOwner()
+	if err != nil {
+		return nil, err
 	}
-	return &state.Owner{OrganizationID: org, ID: id}, err
+	if len(keys) == 0 {
+		return nil, errNoSuchOwner()
+	}
+	return &state.Owner{OrganizationID: org, ID: id}, nil
 }
 
 // Get returns an owner. It asks the other nodes for the quotas.
@@ -123,7 +129,9 @@ const maxSearched = 100_000
 // List returns a page of the owners that the query selects. A page may be empty and still have a next.
 func (s *Service) List(org *state.Organization, query func(string) string, after string, limit int) (page []Summary, next string, err error) {
 	names := s.Settings.Live().Names
-	plan, enabled, search := names.StoredPlan(query("plan")), query("enabled"), fold(strings.TrimSpace(query("search")))
+	plan := names.StoredPlan(query("plan"))
+	enabled := query("enabled")
+	search := fold(strings.TrimSpace(query("search")))
 	if enabled != "" && enabled != "true" && enabled != "false" {
 		return nil, "", web.Invalid("enabled", "must be true or false")
 	}
@@ -132,9 +140,13 @@ func (s *Service) List(org *state.Organization, query func(string) string, after
 		return nil, "", err
 	}
 	found, next, err := records.Owners(org.ID, after, limit, maxSearched, func(o *state.Owner) bool {
-		return (plan == "" || plan == cmp.Or(names.StoredPlan(o.Terms(org).Plan), policy.PlanNone)) &&
-			(enabled == "" || enabled == strconv.FormatBool(!o.Disabled)) &&
-			(search == "" || strings.Contains(fold(o.ID), search) || strings.Contains(fold(o.Name), search))
+		if plan != "" && plan != cmp.Or(names.StoredPlan(o.Terms(org).Plan), policy.PlanNone) {
+			return false
+		}
+		if enabled != "" && enabled != strconv.FormatBool(!o.Disabled) {
+			return false
+		}
+		return search == "" || strings.Contains(fold(o.ID), search) || strings.Contains(fold(o.Name), search)
 	})
 	page = make([]Summary, len(found))
 	for i := range found {

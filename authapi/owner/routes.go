@@ -32,7 +32,8 @@ func (s *Service) allow(c *edge.Call) (org *state.Organization, id string, err e
 	if err != nil {
 		return nil, "", err
 	}
-	if id, err = url.PathUnescape(c.Param(1)); err != nil {
+	id, err = url.PathUnescape(c.Param(1))
+	if err != nil {
 		return nil, "", web.NewProblem(http.StatusBadRequest, "invalid_path", "the owner must be percent-encoded; write %25 for a percent sign")
 	}
 	return access.Organization(), id, nil

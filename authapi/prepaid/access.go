@@ -44,7 +44,8 @@ func (s *Service) mayChange(c *edge.Call, org *state.Organization, name quota.Ba
 	return nil
 }
 
-// refuseOwn returns a 403 if the caller is the key that pays, or descends from it.
+// refuseOwn returns a 403 if the caller is the key that pays, or descends from it. Otherwise a key could grant itself units or
+// settle its hold at no cost, directly or through a key that it has made.
 func (s *Service) refuseOwn(c *edge.Call, payer string) error {
 	for id, steps := c.Principal.KeyID, 0; id != "" && steps <= state.MaxKeyChain; steps++ {
 		key, err := s.State.Key(id)
@@ -80,16 +81,21 @@ func (s *Service) refuseLive(c *edge.Call, h *quota.Hold) error {
 func (s *Service) maySettle(c *edge.Call, h *quota.Hold) error {
 	held, verified := meter.ReadHeld(h.Note)
 	p := c.Principal
-	if verified && p.KeyID != "" && p.OrganizationID == h.Organization && p.Owner == "" && state.ScopeAllows(p.Scopes, scopeVerify) &&
-		(!p.IsTest() || held.Environment == state.EnvTest) {
+	organizationsKey := p.KeyID != "" && p.OrganizationID == h.Organization && p.Owner == "" // not a customer's
+	seesEnvironment := !p.IsTest() || held.Environment == state.EnvTest
+	if verified && organizationsKey && seesEnvironment && state.ScopeAllows(p.Scopes, scopeVerify) {
 		return cmp.Or(s.refuseOwn(c, held.Subject), s.refuseLive(c, h))
 	}
-	if _, err := s.Organizations.Allow(c, organization.OpSpendBalances, h.Organization); err != nil || verified {
-		return cmp.Or(err, s.refuseOwn(c, held.Subject))
+	if _, err := s.Organizations.Allow(c, organization.OpSpendBalances, h.Organization); err != nil {
+		return err
+	}
+	if verified {
+		return s.refuseOwn(c, held.Subject)
 	}
 	if len(h.Parts) == 0 { // it has ended
 		return nil
 	}
+	// Any other hold was opened on one balance, which names the payer.
 	r, err := s.record(h.Parts[0].Item.Quota)
 	if r == nil || r.Balance.Name.By != quota.ByKey {
 		return err

@@ -22,7 +22,8 @@ type Caller struct {
 }
 
 func (c Caller) audit(event string, name quota.BalanceName, detail ...string) state.AuditEvent {
-	if detail = append(detail, "policy", name.Policy); name.Subject != "" {
+	detail = append(detail, "policy", name.Policy)
+	if name.Subject != "" {
 		detail = append(detail, name.SubjectField(), name.Subject)
 	}
 	return c.Event(event, name.Organization, "balance", idOf(name), detail...)
@@ -49,11 +50,13 @@ func problemOf(err error) error {
 	return err
 }
 
+// propose applies a change to b. The change carries the present period of the refill, because the state machine reads no time zones.
 func (s *Service) propose(ctx context.Context, actor state.Actor, b *quota.Balance, c quota.BalanceChange, audit ...state.AuditEvent) (quota.Outcome, error) {
 	if err := s.Cluster.NeedLevel(ctx, actor, s.State.Level(), max(state.LevelOf(state.TypeChangeBalance), c.Level())); err != nil {
 		return "", err
 	}
-	c.Name, c.Dates = b.Name, cmp.Or(c.Refill, &b.Refill).Dates(s.Clock().UnixMilli())
+	c.Name = b.Name
+	c.Dates = cmp.Or(c.Refill, &b.Refill).Dates(s.Clock().UnixMilli())
 	result, err := s.Cluster.Propose(ctx, state.ChangeBalance{Actor: actor, Change: quota.Encode(c), Audit: audit})
 	return quota.Outcome(result.Outcome), problemOf(err)
 }
@@ -100,13 +103,14 @@ func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *Ne
 	if err != nil {
 		return g, false, err
 	}
-	id := quota.GrantIDOf(b.Name.ID(), in.Reference)
+	id := quota.GrantIDOf(b.Name.ID(), in.Reference) // so a payment that is reported twice is granted once
 	outcome, err := s.propose(ctx, by.Actor, b, quota.BalanceChange{Grant: grant}, by.audit("balance.granted", b.Name,
 		"grant_id", quota.FormatGrantID(id), "amount", strconv.FormatInt(grant.Amount, 10), "reference", in.Reference))
 	if err != nil {
 		return g, false, err
 	}
-	if b, err = s.Find(idOf(b.Name)); err != nil {
+	b, err = s.Find(idOf(b.Name)) // again, for the grant's present state
+	if err != nil {
 		return g, false, err
 	}
 	stored, err := b.Grant(s.records(), id)

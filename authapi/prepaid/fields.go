@@ -67,17 +67,21 @@ func (f *Fields) read() (c quota.BalanceChange, detail []string, err error) {
 	var m mistakes
 	switch {
 	case given(f.LowAt):
-		c.LowAt, detail = new(m.number("low_at", f.LowAt, 0, balance.MaxTotal)), []string{"low_at", string(f.LowAt)}
-	case f.LowAt != nil:
-		c.LowAt, detail = new(int64(quota.NeverLow)), []string{"low_at", ""}
+		c.LowAt = new(m.number("low_at", f.LowAt, 0, balance.MaxTotal))
+		detail = []string{"low_at", string(f.LowAt)}
+	case f.LowAt != nil: // null
+		c.LowAt = new(int64(quota.NeverLow))
+		detail = []string{"low_at", ""}
 	}
 	switch {
 	case given(f.Refill):
-		if c.Refill = m.refill(f.Refill); len(m) == 0 {
+		c.Refill = m.refill(f.Refill)
+		if len(m) == 0 {
 			detail = append(detail, "refill", describeRefill(*c.Refill))
 		}
-	case f.Refill != nil:
-		c.Refill, detail = new(quota.Refill), append(detail, "refill", "")
+	case f.Refill != nil: // null
+		c.Refill = new(quota.Refill)
+		detail = append(detail, "refill", "")
 	}
 	return c, detail, m.err()
 }
@@ -99,13 +103,16 @@ func (m *mistakes) refill(raw json.RawMessage) *quota.Refill {
 		m.add("refill", `must be null or an object such as {"amount": 100, "window": "month"}, optionally with anchor_day and time_zone`)
 		return nil
 	}
-	amount, day := m.number("refill.amount", in.Amount, 1, balance.MaxTotal), int64(0)
+	amount := m.number("refill.amount", in.Amount, 1, balance.MaxTotal)
+	var day int64
 	if given(in.AnchorDay) {
 		day = m.number("refill.anchor_day", in.AnchorDay, 1, 31)
 	}
 	f := &quota.Refill{Amount: amount, OfOwner: day == 0 && in.TimeZone == ""}
 	if in.Window == "year" && day != 0 {
-		in.Window, f.Month = "month", 1
+		// A year that begins on a billing day is twelve monthly windows. PlanRefill chooses the true first month.
+		in.Window = "month"
+		f.Month = 1
 	}
 	window, wrong := calendar.New(in.Window, in.TimeZone, day)
 	if wrong != nil && len(*m) == 0 {
@@ -130,7 +137,8 @@ func (in *NewGrant) read() (*quota.NewGrant, error) {
 		m.add("expires_at", "must be left out if amount is negative")
 	} else if in.ExpiresAt != nil { // the state machine compares it with the time, because a repeated grant may have expired
 		var ok bool
-		if g.ExpiresAt, ok = web.ParseTime(*in.ExpiresAt); !ok || g.ExpiresAt <= 0 {
+		g.ExpiresAt, ok = web.ParseTime(*in.ExpiresAt)
+		if !ok || g.ExpiresAt <= 0 {
 			m.add("expires_at", wantFuture)
 		}
 	}

@@ -47,7 +47,9 @@ func (s *Service) handleHold(ctx context.Context, c *edge.Call, b *quota.Balance
 		return err
 	}
 	var m mistakes
-	amount, ttl, expiryCost := m.number("amount", in.Amount, 1, policy.MaxCost), m.ttl(in.TTL), int64(0)
+	amount := m.number("amount", in.Amount, 1, policy.MaxCost)
+	ttl := m.ttl(in.TTL)
+	var expiryCost int64
 	switch {
 	case in.OnExpiry == nil || *in.OnExpiry == "release":
 	case *in.OnExpiry == "charge":
@@ -62,6 +64,7 @@ func (s *Service) handleHold(ctx context.Context, c *edge.Call, b *quota.Balance
 	return answer(c, h, true, err)
 }
 
+// hold reserves an amount of a balance for ttl milliseconds. If nobody settles the hold in that time, it costs expiryCost.
 func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl, expiryCost int64) (Hold, error) {
 	l := policy.LimiterOf(s.Limits)
 	if l == nil {
@@ -76,12 +79,15 @@ func (s *Service) hold(ctx context.Context, name quota.BalanceName, amount, ttl,
 	change := quota.HoldChange{ID: quota.NewHoldID(name.Organization, random), Organization: name.Organization, TTL: ttl}
 	var result state.Result
 	var failure error
-	verdicts := make([]limiter.Verdict, 1)
-	outcome, err := l.QuotaLog().TakeHold([]limiter.Charge{policy.BalanceCharge(name, of.Customer, amount)}, verdicts, func(h *quota.Hold) (bool, error) {
-		h.ExpiryCost, change.Open = expiryCost, h
+	open := func(h *quota.Hold) (bool, error) {
+		h.ExpiryCost = expiryCost
+		change.Open = h
 		result, failure = s.Cluster.OpenHold(ctx, change)
 		return result.Outcome != string(quota.Short), failure
-	})
+	}
+	charges := []limiter.Charge{policy.BalanceCharge(name, of.Customer, amount)}
+	verdicts := make([]limiter.Verdict, 1)
+	outcome, err := l.QuotaLog().TakeHold(charges, verdicts, open)
 	switch {
 	case err != nil:
 		return Hold{}, cmp.Or(problemOf(failure), state.ErrOverloaded)
@@ -137,7 +143,8 @@ func (s *Service) changeHold(c *edge.Call, change quota.HoldChange) error {
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	change.ID, change.Organization = id, h.Organization
+	change.ID = id
+	change.Organization = h.Organization
 	if change.TTL > 0 {
 		result, err := s.proposeHold(ctx, change)
 		return answer(c, openHold(id, result.ExpiresAt), false, err)
@@ -150,20 +157,23 @@ func (s *Service) changeHold(c *edge.Call, change quota.HoldChange) error {
 func (s *Service) settle(ctx context.Context, change quota.HoldChange, note []byte) (Hold, error) {
 	cmd := state.ChangeHold{Change: quota.Encode(change)}
 	if s.State.Level() >= state.HoldUsageLevel {
-		cmd.Usage, cmd.MaxRows = s.Meter.SettledRows(note, change.Cost, s.Clock()), uint64(s.MaxUsageRows)
+		// One command carries both, so that a crash cannot leave a charge that no report shows.
+		cmd.Usage = s.Meter.SettledRows(note, change.Cost, s.Clock())
+		cmd.MaxRows = uint64(s.MaxUsageRows)
 	}
 	result, err := s.Cluster.Propose(ctx, cmd)
 	if err != nil {
 		return Hold{}, problemOf(err)
 	}
-	if cmd.Usage == nil && result.Outcome == string(quota.Done) {
+	if cmd.Usage == nil && result.Outcome == string(quota.Done) { // a repeated settlement must not count twice
 		s.Meter.RecordSettled(note, change.Cost, s.Clock())
 	}
 	if l := policy.LimiterOf(s.Limits); l != nil {
 		l.QuotaLog().HoldEnded(change.ID, change.Cost)
 	}
 	shown := openHold(change.ID, result.ExpiresAt)
-	shown.Status, shown.Cost = "settled", &change.Cost
+	shown.Status = "settled"
+	shown.Cost = &change.Cost
 	return shown, nil
 }
 

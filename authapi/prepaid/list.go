@@ -31,19 +31,25 @@ func (s *Service) List(org string, query func(string) string, after string, limi
 	var names []quota.BalanceName
 	if org != "" && filter.Subject != "" {
 		names = s.namesOfSubject(filter, after)
-	} else if names, next, err = s.search(filter, after, limit+1); err != nil {
-		return nil, "", err
+	} else {
+		names, next, err = s.search(filter, after, limit+1) // one more tells whether another page follows
+		if err != nil {
+			return nil, "", err
+		}
 	}
 	page = []Balance{}
 	for _, name := range names {
-		switch r, err := s.record(name.ID()); {
-		case err != nil:
+		r, err := s.record(name.ID())
+		if err != nil {
 			return nil, "", err
-		case r != nil && len(page) == limit:
-			return page, page[limit-1].ID, nil
-		case r != nil:
-			page = append(page, showBalance(s.Settings.Live().Names, r, book, s.Clock().UnixMilli(), nil))
 		}
+		if r == nil {
+			continue
+		}
+		if len(page) == limit {
+			return page, page[limit-1].ID, nil
+		}
+		page = append(page, showBalance(s.Settings.Live().Names, r, book, s.Clock().UnixMilli(), nil))
 	}
 	return page, next, nil
 }
@@ -59,7 +65,8 @@ func readFilter(org string, query func(string) string) (quota.BalanceName, error
 		if filter.By != "" {
 			return filter, web.Invalid(field, "cannot be sent together with "+filter.SubjectField())
 		}
-		filter.By, filter.Subject = by, query(field)
+		filter.By = by
+		filter.Subject = query(field)
 	}
 	return filter, nil
 }
@@ -88,10 +95,14 @@ func (s *Service) search(filter quota.BalanceName, after string, limit int) (nam
 	}
 	searched := 0
 	err = quota.EachBalance(s.records(), filter.Organization, from, func(n quota.BalanceName) bool {
-		if (filter.Policy == "" || n.Policy == filter.Policy) && (filter.By == "" || n.By == filter.By && n.Subject == filter.Subject) {
+		sameSubject := n.By == filter.By && n.Subject == filter.Subject
+		subjectFits := filter.By == "" || sameSubject
+		policyFits := filter.Policy == "" || n.Policy == filter.Policy
+		if subjectFits && policyFits {
 			names = append(names, n)
 		}
-		if searched++; searched == maxSearched || len(names) == limit {
+		searched++
+		if searched == maxSearched || len(names) == limit {
 			next = idOf(n)
 		}
 		return next == ""

@@ -122,7 +122,8 @@ func (s *Service) Entries(ctx context.Context, b *quota.Balance, after string, l
 	}
 	entries, err := b.Entries(s.records(), before, limit+1)
 	if len(entries) > limit {
-		entries, next = entries[:limit], strconv.FormatUint(entries[limit-1].Number, 10)
+		entries = entries[:limit]
+		next = strconv.FormatUint(entries[limit-1].Number, 10)
 	}
 	page = make([]Entry, len(entries))
 	for i, e := range entries {

@@ -29,7 +29,8 @@ func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.B
 			return false, web.NotFound()
 		}
 		planned, refill := s.plan(b, billing, c)
-		if c.Create || refill != b.Refill || c.LowAt != nil && *c.LowAt != b.LowAt {
+		newLowAt := c.LowAt != nil && *c.LowAt != b.LowAt
+		if c.Create || refill != b.Refill || newLowAt {
 			outcome, err = s.propose(ctx, actor, b, planned, audit)
 		}
 		return false, err
@@ -46,12 +47,14 @@ func (s *Service) plan(b *quota.Balance, billing calendar.Billing, c quota.Balan
 		return c, b.Refill
 	}
 	f := *c.Refill
-	if s.State.Level() < quota.TermsLevel && f.Month == 0 {
-		f.OfOwner, c.Refill = false, &f
+	if s.State.Level() < quota.TermsLevel && f.Month == 0 { // older nodes know only a refill with a fixed calendar
+		f.OfOwner = false
+		c.Refill = &f
 		return c, f
 	}
 	f.OfOwner = f.OfOwner && b.Name.By == quota.ByOwner
-	c.Refill, c.NewRefill = nil, b.PlanRefill(f, billing, s.Clock().UnixMilli())
+	c.Refill = nil
+	c.NewRefill = b.PlanRefill(f, billing, s.Clock().UnixMilli())
 	return c, c.NewRefill.New
 }
 
@@ -73,10 +76,11 @@ func (s *Service) followOwner(ctx context.Context, name quota.BalanceName) error
 			return false, nil
 		}
 		c := b.Upkeep(billing, s.Clock().UnixMilli())
-		if again = c != nil && c.NewRefill != nil; again {
-			_, err = s.propose(ctx, state.Actor{Operator: true}, b, *c)
+		if c == nil || c.NewRefill == nil {
+			return false, nil
 		}
-		return again, err
+		_, err = s.propose(ctx, state.Actor{Operator: true}, b, *c)
+		return true, err
 	})
 }
 

@@ -30,13 +30,16 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "POST", Pattern: one + "/holds", Handle: s.onBalance(spend, s.handleHold), Layer: edge.LayerService},
 		{Method: "POST", Pattern: "/api/v1/holds/{id}/settle", Handle: s.handleSettle, Layer: edge.LayerService},
 		{Method: "POST", Pattern: "/api/v1/holds/{id}/renew", Handle: s.handleRenew, Layer: edge.LayerService},
+		// The customers themselves may make this call.
+		{Method: "GET", Pattern: "/api/v1/auth/balances", Handle: s.handleOwn, Customers: true},
 	}
 	for i := range routes {
 		r := &routes[i]
-		r.Layer, r.Auth, r.Yields = cmp.Or(r.Layer, edge.LayerManaging), edge.AuthAny, true
+		r.Layer = cmp.Or(r.Layer, edge.LayerManaging)
+		r.Auth = edge.AuthAny
+		r.Yields = true
 	}
-	// This path does not yield, because the route for providers would get it.
-	return append(routes, edge.Route{Method: "GET", Pattern: "/api/v1/auth/balances", Handle: s.handleOwn, Yields: true, Customers: true, Layer: edge.LayerManaging, Auth: edge.AuthAny})
+	return routes
 }
 
 // onBalance returns a handler that calls handle if the caller may do op with the balance in the path.

@@ -116,7 +116,8 @@ func showGrant(g *balance.Grant) Grant {
 func showEntry(e quota.Entry) Entry {
 	shown := Entry{Kind: e.Kind, Amount: e.Amount, CreatedAt: web.FormatTime(e.At)}
 	if e.Kind != quota.EntryInDoubt {
-		shown.GrantID, shown.Reference = new(quota.FormatGrantID(e.Grant.ID)), &e.Grant.Reference
+		shown.GrantID = new(quota.FormatGrantID(e.Grant.ID))
+		shown.Reference = &e.Grant.Reference
 	}
 	return shown
 }
