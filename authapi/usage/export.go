@@ -85,7 +85,7 @@ func (x *Export) Read(p []byte) (n int, err error) {
 			x.last = x.query.after == ""
 		}
 	}
-	if err == nil || x.last {
+	if err == nil || x.last { // also before the end, which tells the client that the export is whole
 		if err := x.Proceed(); err != nil {
 			return 0, err
 		}
@@ -96,6 +96,7 @@ func (x *Export) Read(p []byte) (n int, err error) {
 	return x.text.Read(p)
 }
 
+// encode moves the next groups into x.text.
 func (x *Export) encode() (err error) {
 	rows := x.query.by.rows(x.groups[:min(len(x.groups), exportLines)], x.query.zone)
 	x.groups = x.groups[len(rows):]

@@ -37,7 +37,7 @@ func (s *Service) gaps(organization string, since, until time.Time, more ...stat
 	if err != nil {
 		return nil, err
 	}
-	if !s.cfg.labeled() {
+	if !s.cfg.labeled() { // this level counts no units and records no losses, so no time is known to be complete
 		coverage.Add(state.UsageGap{Until: s.cfg.Clock().UnixMilli(), Reason: state.GapUpgrade})
 	}
 	if err := s.addSummedDays(&coverage, organization, since.Unix(), until.Unix()); err != nil {
@@ -45,7 +45,10 @@ func (s *Service) gaps(organization string, since, until time.Time, more ...stat
 	}
 	gaps := []Gap{}
 	for _, g := range slices.Concat(coverage.Gaps, departed, more) {
-		if from, to := max(g.From/1000, since.Unix()), min((g.Until+999)/1000, until.Unix()); from < to {
+		// Gaps are in milliseconds. They are rounded outwards, so that no second with a loss looks complete.
+		from := max(g.From/1000, since.Unix())
+		to := min((g.Until+999)/1000, until.Unix())
+		if from < to {
 			gaps = append(gaps, Gap{formatTime(from), formatTime(to), g.Reason})
 		}
 	}
@@ -90,7 +93,7 @@ func (s *Service) addSummedDays(coverage *state.UsageCoverage, organization stri
 func (s *Service) unreachable(members int) (state.UsageGap, error) {
 	gap := state.UsageGap{Until: s.cfg.Clock().UnixMilli(), Reason: gapUnreachable}
 	coverage, err := s.cfg.Table.UsageCoverage()
-	if len(coverage.Nodes) >= members {
+	if len(coverage.Nodes) >= members { // otherwise a member has never recorded its progress, and anything may be missing
 		gap.From = coverage.CompleteUntil()
 	}
 	return gap, err
@@ -108,14 +111,20 @@ func (u *uploader) noteProgress(ctx context.Context, final bool) error {
 		return ctx.Err()
 	}
 	progress := state.UsageProgress{Node: u.cfg.Node, Until: u.complete.Load(), Final: final}
-	due := final || time.Since(u.noted) >= noteEvery && u.cfg.Cluster.Fresh()
-	if !due || u.left || progress.Node == "" || progress.Until == 0 || !u.cfg.labeled() {
+	if !final {
+		if time.Since(u.noted) < noteEvery || !u.cfg.Cluster.Fresh() {
+			return nil
+		}
+	}
+	known := progress.Node != "" && progress.Until != 0
+	if u.left || !known || !u.cfg.labeled() {
 		return nil
 	}
 	if _, err := u.propose(ctx, state.NoteUsage{Progress: progress}); err != nil {
 		return err
 	}
-	u.noted, u.left = time.Now(), final
+	u.noted = time.Now()
+	u.left = final
 	return nil
 }
 

@@ -34,10 +34,14 @@ const maxGroupName = state.MaxLabeledUsageName + 5
 // rowEnvironment returns the environment of a row, given that of its key. A seller's owner may use another issuer's tokens in place of
 // keys. They count as live, so that an invoice with environment=live includes them.
 func rowEnvironment(organization, owner, subject []byte, ofKey string) string {
-	if ofKey == "" && len(owner) > 0 && !isKey(subject) && string(subject) != state.UsageOther && bytes.HasPrefix(organization, []byte(web.IDOrganization+"_")) {
+	if ofKey != "" || len(owner) == 0 {
+		return ofKey
+	}
+	isToken := !isKey(subject) && string(subject) != state.UsageOther
+	if isToken && bytes.HasPrefix(organization, []byte(web.IDOrganization+"_")) {
 		return state.EnvLive
 	}
-	return ofKey
+	return ""
 }
 
 // groupEnvironments are the environments of groups. The indexes are on the wire between nodes.
@@ -56,7 +60,7 @@ func (f Fields) appendName(name, organization, owner, subject []byte, environmen
 		name = append(name, owner...)
 	}
 	name = append(name, 0)
-	if f&byKey != 0 && isKey(subject) || f&byUser != 0 && !isKey(subject) || f&byKey != 0 && string(subject) == state.UsageOther {
+	if f.groupsBy(subject) {
 		name = append(name, subject...)
 	}
 	if f&byEnvironment != 0 {
@@ -65,15 +69,28 @@ func (f Fields) appendName(name, organization, owner, subject []byte, environmen
 	return name
 }
 
+// groupsBy reports whether a subject is part of its group's name. The subject is a key, a user, or the sum that stands for both.
+func (f Fields) groupsBy(subject []byte) bool {
+	switch {
+	case isKey(subject):
+		return f&byKey != 0
+	case string(subject) == state.UsageOther:
+		return f&(byKey|byUser) != 0
+	}
+	return f&byUser != 0
+}
+
 // appendLabels appends the labels that belong to a group's name.
 func (f Fields) appendLabels(name []byte, l *labels) []byte {
 	if f&byLabel == 0 {
 		return name
 	}
-	if name = append(name, 1); f&byRoute != 0 {
+	name = append(name, 1)
+	if f&byRoute != 0 {
 		name = append(name, l.Route...)
 	}
-	if name = append(name, 1); f&byTag != 0 {
+	name = append(name, 1)
+	if f&byTag != 0 {
 		name = append(name, l.Tag...)
 	}
 	return name
@@ -104,7 +121,8 @@ func newSums(after string, most int) *sums {
 // add ignores a group without a name.
 func (s *sums) add(g Group) {
 	name := g.Name
-	if string(name) <= s.after || s.beyond != "" && string(name) >= s.beyond {
+	onLaterPage := s.beyond != "" && string(name) >= s.beyond
+	if string(name) <= s.after || onLaterPage {
 		return
 	}
 	if sum := s.groups[string(name)]; sum != nil {
@@ -145,7 +163,8 @@ func (s *sums) list() (groups []Group, next string) {
 func eachDay(table Table, since, until int64, visit func(day int64) (bool, error)) error {
 	for day, end := clampTime(since)/daySeconds, clampTime(until); day*daySeconds < end; day++ {
 		next, err := table.NextUsageDay(state.UsageDay(uint16(day)))
-		if day = int64(next); err != nil || day < 0 || day*daySeconds >= end {
+		day = int64(next)
+		if err != nil || day < 0 || day*daySeconds >= end {
 			return err
 		}
 		if more, err := visit(day); err != nil || !more {
@@ -160,7 +179,7 @@ func (q *query) page(ctx context.Context, table Table) (groups []Group, next str
 	sums := newSums(q.after, q.limit)
 	err = eachDay(table, max(q.since, hourIn(q.after)*hourSeconds), q.until, func(day int64) (bool, error) {
 		if q.by&byTime != 0 && len(sums.groups) > q.limit {
-			sums.trim()
+			sums.trim() // sets beyond, so that the next condition can end the scan
 		}
 		if sums.beyond != "" && hourIn(sums.beyond) < int64(q.groupHour(day*daySeconds)) {
 			return false, nil // later rows belong to later pages
@@ -220,7 +239,8 @@ func (q *query) eachRow(table Table, day int64, visit func(name []byte, l *label
 			return
 		}
 		l = row.Labels()
-		if !matches(q.route, l.Route) || !matches(q.tag, l.Tag) || l.Measure == state.MeasureUnits && string(l.Policy) != q.policy {
+		otherPolicy := l.Measure == state.MeasureUnits && string(l.Policy) != q.policy // each policy counts the same request again
+		if !matches(q.route, l.Route) || !matches(q.tag, l.Tag) || otherPolicy {
 			return
 		}
 		name = q.by.appendLabels(q.by.appendName(name[:0], organization, owner, subject, environment), &l)
@@ -245,7 +265,7 @@ func (q *query) addCells(sums *sums, name []byte, day int64, l *labels, cells st
 		switch {
 		case l.Measure == state.MeasureUnits:
 			run.add(Group{Units: counts[0]})
-		case l.Measure == state.MeasureBoth && q.policy == "":
+		case l.Measure == state.MeasureBoth && q.policy == "": // each admitted request is one unit, but no policy's
 			run.add(Group{Counts: counts, Units: counts[state.UsageAdmitted]})
 		default:
 			run.add(Group{Counts: counts})

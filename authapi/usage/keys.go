@@ -23,14 +23,15 @@ func (s *Service) OfKeys(ids []string) ([]state.KeyUsage, error) {
 		defer cancel()
 		for _, a := range s.cfg.AskOthers(ctx, Question{Keys: strings.Join(ids, " ")}) {
 			if a != nil {
-				all.Unsent, all.SentIndex = append(all.Unsent, a.Unsent...), max(all.SentIndex, a.SentIndex)
+				all.Unsent = append(all.Unsent, a.Unsent...)
+				all.SentIndex = max(all.SentIndex, a.SentIndex)
 			}
 		}
 	}
 	// The state is read after the journals, so a use that moves meanwhile is in both. The state's marks count it once.
 	now := s.cfg.Clock().UnixMilli()
 	list, index, err := s.cfg.Table.KeyUsageWith(all.Unsent, now, ids)
-	if err == nil && index < all.SentIndex {
+	if err == nil && index < all.SentIndex { // some uses have left a journal, and this node has not applied them yet
 		s.cfg.Cluster.CatchUpToRead()
 		list, _, err = s.cfg.Table.KeyUsageWith(all.Unsent, now, ids)
 	}

@@ -80,7 +80,7 @@ func (s *Service) ask(ctx context.Context, q Question) ([]*Answer, error) {
 // collect asks all members to send their counts. It returns up to when this node's state then has all requests, in Unix
 // milliseconds, or 0 if that is unknown.
 func (s *Service) collect(ctx context.Context, all bool) (until int64, members int, err error) {
-	until = s.cfg.Clock().UnixMilli()
+	until = s.cfg.Clock().UnixMilli() // before asking: a later request may be in no member's batch
 	answers, err := s.ask(ctx, Question{All: all})
 	if err != nil {
 		return 0, 0, err
@@ -100,13 +100,15 @@ const collectRounds = 8
 // Collect asks all members to send all their counts, and returns up to when this node's state then has all usage. It returns the
 // zero time if a member does not answer, or if the cluster's level is too low to know of gaps.
 func (s *Service) Collect(ctx context.Context) (complete time.Time) {
-	began, labeled := s.cfg.Clock().UnixMilli(), s.cfg.labeled()
+	began := s.cfg.Clock().UnixMilli()
+	labeled := s.cfg.labeled()
 	for range collectRounds {
 		until, _, err := s.collect(ctx, labeled)
 		if err != nil || until == 0 || !labeled {
 			break
 		}
-		if complete = time.UnixMilli(until).UTC(); until >= began {
+		complete = time.UnixMilli(until).UTC()
+		if until >= began {
 			break
 		}
 	}

@@ -71,7 +71,7 @@ func (s *Service) Periods(ctx context.Context, r Request) (*Periods, error) {
 		return nil, err
 	}
 	set := s.cfg.InForce.Live()
-	if !page.Found && q.After == "" && page.Next == "" {
+	if !page.Found && q.After == "" && page.Next == "" { // the whole list is empty, not only this page
 		if err := checkHasPeriods(set, q.Policy); err != nil {
 			return nil, err
 		}

@@ -116,7 +116,8 @@ func (p *parser) fail(field, detail string) {
 }
 
 func readQuery(r Request, now time.Time, z zones) (q query, err error) {
-	p, zone := parser{Request: r}, z.zone
+	p := parser{Request: r}
+	zone := z.zone
 	q = query{
 		organization: r.Organization, owner: p.filter("owner"), key: p.key(), route: p.filter("route"), tag: p.filter("tag"),
 		policy: p.filter("policy"), by: p.fields(byTime|bySender|byLabel, byDay|byKey), span: span{zones: z},
@@ -124,15 +125,16 @@ func readQuery(r Request, now time.Time, z zones) (q query, err error) {
 	}
 	q.asIDs = p.asIDs
 	q.until = p.time("until", zone, zone.HourStart(now.Unix())+hourSeconds)
-	since := zone.Midnight(zone.Day(q.until-1) - defaultDays + 1)
+	defaultSince := zone.Midnight(zone.Day(q.until-1) - defaultDays + 1)
 	if q.by&byHour != 0 {
-		since = q.until - daySeconds
+		defaultSince = q.until - daySeconds
 	}
-	q.since = p.time("since", zone, since)
+	q.since = p.time("since", zone, defaultSince)
 	if q.since >= q.until && r.Query("until") != "" && len(p.wrong) == 0 {
 		p.fail("until", "must be later than since; it is not included, so give the next day to get one day")
 	}
-	if q.environment, err = p.finish(); err != nil {
+	q.environment, err = p.finish()
+	if err != nil {
 		return q, err
 	}
 	if q.environment != "" || q.by&byEnvironment != 0 {
@@ -168,7 +170,8 @@ func (p *parser) key() (id string) {
 
 // finish reads the filter by environment, and narrows it to what the caller sees. Its error has all mistakes of the query.
 func (p *parser) finish() (environment string, err error) {
-	if environment = p.filter("environment"); environment != "" && environment != state.EnvLive && environment != state.EnvTest {
+	environment = p.filter("environment")
+	if environment != "" && environment != state.EnvLive && environment != state.EnvTest {
 		p.fail("environment", `must be "live" or "test"`)
 	}
 	if err := web.InvalidFields(p.wrong); err != nil {
@@ -186,19 +189,25 @@ func (p *parser) filter(name string) string {
 	return value
 }
 
+// fields reads the parameter by. It returns otherwise if the parameter is missing or wrong.
 func (p *parser) fields(allowed, otherwise Fields) (by Fields) {
 	if p.Query("by") == "" {
 		return otherwise
 	}
 	for name := range strings.SplitSeq(p.Query("by"), ",") {
 		name, asID := strings.CutSuffix(strings.TrimSpace(name), idSuffix)
-		i := slices.Index(fieldNames[:], name)
-		if i < 0 || allowed&(1<<i) == 0 || asID && byID&(1<<i) == 0 {
+		var field Fields // stays 0 for an unknown name
+		if i := slices.Index(fieldNames[:], name); i >= 0 {
+			field = 1 << i
+		}
+		wrongSuffix := asID && field&byID == 0
+		if field&allowed == 0 || wrongSuffix {
 			p.fail("by", "must be one or more of "+strings.Join(allowed.names(), ", ")+", separated by commas")
 			return otherwise
 		}
-		if by |= 1 << i; asID {
-			p.asIDs |= 1 << i
+		by |= field
+		if asID {
+			p.asIDs |= field
 		}
 	}
 	return by
@@ -247,11 +256,14 @@ func (p *parser) mediaType() (chosen string) {
 		if err != nil {
 			quality = 1
 		}
+		isExport := name == typeCSV || name == typeNDJSON
 		switch {
-		case name == "application/json" && quality >= best:
-			chosen, best = "", quality
-		case (name == typeCSV || name == typeNDJSON) && quality > best:
-			chosen, best = name, quality
+		case name == "application/json" && quality >= best: // JSON wins a tie
+			chosen = ""
+			best = quality
+		case isExport && quality > best:
+			chosen = name
+			best = quality
 		}
 	}
 	return chosen

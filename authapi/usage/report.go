@@ -59,7 +59,8 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 		return nil, nil, web.NotFound()
 	}
 	if org != nil {
-		q.organization, q.tenant = org.ID, org.Tenant()
+		q.organization = org.ID
+		q.tenant = org.Tenant()
 	}
 	if r.self != nil {
 		if err := q.confine(r.self, key); err != nil {
@@ -83,14 +84,16 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 	if err != nil {
 		return nil, nil, err
 	}
-	report.Data, report.NextCursor = q.by.rows(groups, q.zone), q.cursors.Cursor(next)
+	report.Data = q.by.rows(groups, q.zone)
+	report.NextCursor = q.cursors.Cursor(next)
 	report.Quotas, err = s.Quotas(ctx, org, q.owner, q.environment, key)
 	return report, nil, err
 }
 
 // zonesOf returns the time zones of a request. If it is about one owner, dates and days are those of the owner.
 func (s *Service) zonesOf(r Request) (zones, error) {
-	z, id := zones{zone: s.cfg.Zone, cluster: s.cfg.Zone}, r.Query("owner")
+	z := zones{zone: s.cfg.Zone, cluster: s.cfg.Zone}
+	id := r.Query("owner")
 	if r.self != nil {
 		id = r.self.Owner
 	}
@@ -111,10 +114,13 @@ func (s *Service) zonesOf(r Request) (zones, error) {
 
 // confine narrows the query to the rows of a key's owner, or of the key if it has no owner. named is the key in the query, or nil.
 func (q *query) confine(self, named *state.APIKey) error {
-	if !matches(q.owner, self.Owner) || named != nil && (named.Owner != self.Owner || self.Owner == "" && named.ID != self.ID) {
+	otherOwner := named != nil && named.Owner != self.Owner
+	otherKey := named != nil && self.Owner == "" && named.ID != self.ID
+	if !matches(q.owner, self.Owner) || otherOwner || otherKey {
 		return web.NotFound()
 	}
-	if q.owner = self.Owner; q.owner == "" {
+	q.owner = self.Owner
+	if q.owner == "" {
 		q.key = self.ID
 	}
 	q.tenant += " keys" // so that customers cannot take the turns of their seller
@@ -127,9 +133,10 @@ func (s *Service) begin(ctx context.Context, q *query) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	var open state.UsageGap
+	var open state.UsageGap // the zero value covers no time
 	if complete == 0 {
-		if open, err = s.unreachable(members); err != nil {
+		open, err = s.unreachable(members)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -183,7 +190,8 @@ func (s *Service) checkPolicy(ctx context.Context, q *query) error {
 // key of another organization is not found.
 func (s *Service) find(organizationID, keyID string) (org *state.Organization, key *state.APIKey, err error) {
 	if keyID != "" {
-		if key, err = found(s, keyID, s.cfg.State.Key); err != nil {
+		key, err = found(s, keyID, s.cfg.State.Key)
+		if err != nil {
 			return nil, nil, err
 		}
 		if organizationID != "" && organizationID != key.OrganizationID {
@@ -240,12 +248,14 @@ func (s *Service) Quotas(ctx context.Context, org *state.Organization, owner, en
 		remaining, reset := b.Left(limits, s.cfg.Clock().Unix())
 		quotas = append(quotas, Quota{Policy: b.Policy, Route: web.TextOrNull(b.Route), Limit: b.Rule.Limit, Remaining: remaining, ResetAt: web.FormatTime(reset * 1000)})
 		if !b.Quota.IsZero() {
-			asked, at = append(asked, b), append(at, len(quotas)-1)
+			asked = append(asked, b)
+			at = append(at, len(quotas)-1)
 		}
 	}
 	for i, left := range s.cfg.AskQuotas(ctx, asked) {
 		if left != nil {
-			quotas[at[i]].Remaining, quotas[at[i]].InDoubt = left.Remaining, left.InDoubt
+			quotas[at[i]].Remaining = left.Remaining
+			quotas[at[i]].InDoubt = left.InDoubt
 		}
 	}
 	return quotas, err

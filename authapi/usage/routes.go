@@ -49,8 +49,11 @@ func (s *Service) handleOwnReport(c *edge.Call) (err error) {
 	r := requestOf(c, c.Principal.OrganizationID)
 	if c.Principal.Foreign != nil {
 		r.self = &state.APIKey{Owner: c.Principal.Owner}
-	} else if r.self, err = found(s, c.Principal.KeyID, s.cfg.State.Key); err != nil {
-		return err
+	} else {
+		r.self, err = found(s, c.Principal.KeyID, s.cfg.State.Key)
+		if err != nil {
+			return err
+		}
 	}
 	return s.writeReport(c, r, s.cfg.Organizations.WatchKey(c))
 }

@@ -35,6 +35,7 @@ func (f Fields) rows(groups []Group, zone meter.Zone) []Row {
 	rows := make([]Row, len(groups))
 	for i, g := range groups {
 		rows[i] = f.row(g)
+		// The name has the hour of UTC in which the group begins. A local hour may begin in the middle of that hour.
 		at := zone.HourStart((hourIn(g.Name)+1)*hourSeconds - 1)
 		if f&byDay != 0 {
 			rows[i].Day = formatDate(zone.Day(at))
@@ -55,7 +56,7 @@ func (f Fields) recentRows(groups []Group) []Row {
 	return rows
 }
 
-// row returns a group without its time.
+// row returns a group without its time. It reads [Group.Name] from the end.
 func (f Fields) row(g Group) Row {
 	r := Row{by: f, Admitted: g.Counts[state.UsageAdmitted], Refused: g.Counts[state.UsageRefused], Failed: g.Counts[state.UsageFailed], Units: g.Units}
 	organization, rest, _ := bytes.Cut(g.Name[min(4, len(g.Name)):], []byte{0})
@@ -63,13 +64,16 @@ func (f Fields) row(g Group) Row {
 		var route, tag []byte
 		rest, tag = cutLast(rest, 1)
 		rest, route = cutLast(rest, 1)
-		r.Route, r.Tag = shown(route), shown(tag)
+		r.Route = shown(route)
+		r.Tag = shown(tag)
 	}
 	if last := len(rest) - 1; f&byEnvironment != 0 && last >= 0 && int(rest[last]) < len(groupEnvironments) {
-		r.Environment, rest = groupEnvironments[rest[last]], rest[:last]
+		r.Environment = groupEnvironments[rest[last]]
+		rest = rest[:last]
 	}
 	owner, subject := cutLast(rest, 0)
-	r.Organization, r.Owner = string(organization), shown(owner)
+	r.Organization = string(organization)
+	r.Owner = shown(owner)
 	if isKey(subject) || f&byUser == 0 {
 		r.Key = shown(subject)
 	} else {

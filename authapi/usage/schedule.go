@@ -46,7 +46,8 @@ func delay(entries int) time.Duration {
 // due reports whether the open batch is to be closed, and how long sending it may take. 0 means that it is sent at once.
 // phase is the time within each cycle at which this node closes the largest batches.
 func (s *schedule) due(now time.Time, entries int, bytes int64, phase time.Duration) (spread time.Duration, due bool) {
-	age, latest := now.Sub(s.opened), delay(entries)
+	age := now.Sub(s.opened)
+	latest := delay(entries)
 	if entries > askedEntries {
 		spread = latest / spreadDivisor
 	}
@@ -69,5 +70,7 @@ func (s *schedule) part(now time.Time, bytes int64) float64 {
 	if max(bytes, s.bytes) >= sentBytes {
 		return 1
 	}
-	return max(float64(now.Sub(s.opened)+time.Second)/float64(s.spread), float64(bytes-s.bytes)/float64(sentBytes-s.bytes))
+	forTime := float64(now.Sub(s.opened)+time.Second) / float64(s.spread)
+	forGrowth := float64(bytes-s.bytes) / float64(sentBytes-s.bytes) // of the room that the journal had left
+	return max(forTime, forGrowth)
 }

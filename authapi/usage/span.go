@@ -33,7 +33,7 @@ func (q *query) fit(extent state.UsageExtent, now int64) (gaps []Gap) {
 		}
 		*bound = rounded
 	}
-	kept := int64(0)
+	kept := int64(0) // from when the state has whole days, or hours if the report needs them
 	if extent.DaysFrom > 0 {
 		kept = q.zone.Midnight(q.zone.Day(int64(extent.DaysFrom)*daySeconds-1) + 1)
 	}
@@ -67,8 +67,9 @@ func cellStart(day int64, l *labels, hour uint8) int64 {
 
 // cellEnd returns when the cell ends that begins at start.
 func (s *span) cellEnd(l *labels, start int64) int64 {
-	day, lastHour := start/daySeconds, start
-	if start < s.hourly {
+	day := start / daySeconds
+	lastHour := start
+	if start < s.hourly { // the cell is a sum of hours, which only a midnight or the end of the day of UTC cuts
 		lastHour = cellStart(day, l, 23)
 	}
 	end := min(s.cluster.HourStart(lastHour)+hourSeconds, s.cluster.Midnight(s.cluster.Day(start)+1))
@@ -93,7 +94,10 @@ func (s *span) countsAt(l *labels, start int64) int64 {
 // splits reports whether the report, or one of its days or hours, begins or ends within a cell.
 func (q *query) splits(start, end int64) bool {
 	overlaps := start < q.until && q.since < end
-	return overlaps && (start < q.since || q.until < end || q.groupHour(start) != q.groupHour(end-1))
+	if !overlaps {
+		return false
+	}
+	return start < q.since || q.until < end || q.groupHour(start) != q.groupHour(end-1)
 }
 
 // splitCells returns the times of an owner's cells that the report would have to split.
@@ -112,7 +116,8 @@ func (q *query) splitCells(ctx context.Context, table Table) ([]state.UsageGap, 
 				hour, _ := cells.Next()
 				start := cellStart(day, l, hour)
 				end := q.cellEnd(l, start)
-				if gap := (state.UsageGap{From: start * 1000, Until: end * 1000, Reason: gapRounded}); q.splits(start, end) && !seen[gap] {
+				gap := state.UsageGap{From: start * 1000, Until: end * 1000, Reason: gapRounded}
+				if q.splits(start, end) && !seen[gap] {
 					seen[gap] = true
 					found.Add(gap)
 				}

@@ -32,13 +32,15 @@ type Top struct {
 // Top asks all members who is busy. Its errors are those of [Service.Report].
 func (s *Service) Top(ctx context.Context, r Request) (*Top, error) {
 	p := parser{Request: r}
-	by, limit := p.fields(bySender, byOwner|byKey|byUser), p.limit(maxTop, defaultTop)
+	by := p.fields(bySender, byOwner|byKey|byUser)
+	limit := p.limit(maxTop, defaultTop)
 	environment, err := p.finish()
 	if err != nil {
 		return nil, err
 	}
 	// An older member would ignore the environment, and show live keys to a test key.
-	if (environment != "" || by&byEnvironment != 0) && s.cfg.State.Level() < state.EnvironmentLevel {
+	needsEnvironment := environment != "" || by&byEnvironment != 0
+	if needsEnvironment && s.cfg.State.Level() < state.EnvironmentLevel {
 		return nil, web.NewProblem(http.StatusConflict, "conflict",
 			"the busiest cannot be listed by environment or for a test key until all nodes are upgraded and the cluster's level is 5")
 	}
@@ -52,8 +54,11 @@ func (s *Service) Top(ctx context.Context, r Request) (*Top, error) {
 	}
 	sums := newSums("", math.MaxInt)
 	for _, a := range answers {
-		for i := 0; a != nil && i < len(a.Top); i++ {
-			sums.add(a.Top[i])
+		if a == nil {
+			continue
+		}
+		for _, g := range a.Top {
+			sums.add(g)
 		}
 	}
 	groups, _ := sums.list()

@@ -71,7 +71,9 @@ func (u *uploader) send(ctx context.Context, how sender) error {
 
 // all is the sender that sends everything at once.
 func (u *uploader) all(_ int, propose meter.Propose) error {
-	attempt, level, now := u.begun.Add(1), u.cfg.State.Level(), u.cfg.Clock()
+	attempt := u.begun.Add(1)
+	level := u.cfg.State.Level()
+	now := u.cfg.Clock() // before sending: later requests go into the next batch
 	err := u.cfg.Meter.Send(level, propose)
 	u.sent = time.Now()
 	if err != nil {
@@ -109,11 +111,13 @@ func (u *uploader) onSchedule(entries int, propose meter.Propose) error {
 	case !u.cfg.Cluster.Fresh():
 		return nil
 	case u.cfg.recordsUses():
-		if now.Sub(s.opened) >= min(delay(entries), recordLatest) || u.takesCounts() && m.Bytes() >= closeBytes {
+		late := now.Sub(s.opened) >= min(delay(entries), recordLatest)
+		filling := u.takesCounts() && m.Bytes() >= closeBytes
+		if late || filling {
 			return u.all(entries, propose)
 		}
 		return nil
-	case s.spread == 0:
+	case s.spread == 0: // no closed batch is being sent
 		phase, err := u.phase()
 		if err != nil {
 			return err
@@ -164,7 +168,9 @@ func (s *Service) Flush(ctx context.Context) error {
 // Run sends and syncs this node's counts until ctx ends. On the leader it also removes old usage.
 func (s *Service) Run(ctx context.Context) {
 	m, log := s.cfg.Meter, s.cfg.Logger
-	synced, pruned, lost := time.Now(), time.Now(), uint64(0)
+	synced := time.Now()
+	pruned := time.Now()
+	var lost uint64 // requests that were logged as lost
 	for {
 		select {
 		case <-ctx.Done():
@@ -177,12 +183,14 @@ func (s *Service) Run(ctx context.Context) {
 			if err != nil || m.Lost() > lost {
 				log.Error("usage cannot be written to the journal", "error", err, "requests_lost", m.Lost()-lost)
 			}
-			synced, lost = time.Now(), m.Lost()
+			synced = time.Now()
+			lost = m.Lost()
 		}
 		round, cancel := context.WithTimeout(ctx, roundTimeout)
 		err = errors.Join(s.uploader.send(round, s.uploader.onSchedule), s.uploader.noteProgress(round, false))
 		if time.Since(pruned) >= pruneEvery && s.cfg.Leader() {
-			pruned, err = time.Now(), errors.Join(err, s.Prune(round))
+			pruned = time.Now()
+			err = errors.Join(err, s.Prune(round))
 		}
 		cancel()
 		if err != nil {
@@ -193,7 +201,7 @@ func (s *Service) Run(ctx context.Context) {
 
 // Prune drops the days that are too old or too many, and sums up old hours. If nothing is due, it proposes nothing.
 func (s *Service) Prune(ctx context.Context) error {
-	for s.cfg.ClockConfirmed() {
+	for s.cfg.ClockConfirmed() { // a clock that is far ahead would drop usage that is not yet invoiced
 		extent, err := s.cfg.Table.UsageExtent()
 		if err != nil {
 			return err
@@ -208,10 +216,11 @@ func (s *Service) Prune(ctx context.Context) error {
 		}
 		now := s.cfg.Clock()
 		today := int(clampTime(now.Unix()) / daySeconds)
-		drop := max(int(s.cfg.Zone.DayStart(clampTime(now.Add(-s.cfg.Retention).Unix()))/daySeconds), int(extent.DaysFrom))
+		keepFrom := s.cfg.Zone.DayStart(clampTime(now.Add(-s.cfg.Retention).Unix()))
+		drop := max(int(keepFrom/daySeconds), int(extent.DaysFrom))
 		cmd := s.fold(hourly, today)
 		switch {
-		case oldest < drop, cmd.FoldBefore > 0:
+		case oldest < drop, cmd.FoldBefore > 0: // this comes first, because it may free enough room
 		case extent.Bytes > s.cfg.MaxBytes && oldest < today:
 			drop = oldest + 1
 			s.cfg.Logger.Warn("a day of usage is dropped early; raise usage.max_bytes", "day", formatDate(int64(oldest)))
@@ -232,7 +241,7 @@ func (s *Service) fold(day, today int) state.PruneUsage {
 		return state.PruneUsage{}
 	}
 	midnight := s.cfg.Zone.LastMidnight(int64(day))
-	if midnight != 0 && !s.cfg.labeled() {
+	if midnight != 0 && !s.cfg.labeled() { // older nodes would sum up across the local midnight, and mix two days
 		return state.PruneUsage{}
 	}
 	return state.PruneUsage{FoldBefore: uint16(day + 1), Midnight: midnight}

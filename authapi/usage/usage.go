@@ -114,7 +114,8 @@ func New(cfg Config) *Service {
 	web.SetDefault(&cfg.MaxRows, DefaultMaxRows)
 	cfg.Meter.Configure(cfg.State.Level, cfg.Zone)
 	s := &Service{cfg: cfg, reports: queue.NewSemaphore("usage_reports", 64, 0), exports: queue.NewSemaphore("usage_exports", 16, 0)}
-	s.uploader.cfg, s.uploader.turn = &s.cfg, make(chan struct{}, 1)
+	s.uploader.cfg = &s.cfg
+	s.uploader.turn = make(chan struct{}, 1)
 	return s
 }
 

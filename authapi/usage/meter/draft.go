@@ -37,7 +37,7 @@ func (d *Draft) Write(r *Request) {
 	d.end = m.cellEnd(secondsOf(d.began), r.TimeZone)
 	s.running[d.end]++
 	d.written = true
-	if s.parts != nil && m.labeled() && m.Bytes() < CrowdedJournal {
+	if s.parts != nil && m.labeled() && m.Bytes() < CrowdedJournal { // a crowded journal keeps its room for finished requests
 		d.tail.batch.id = s.batch.id
 		d.tail.batch.id.number = firstDraft + m.drafts.Add(1)
 		m.write(s, &d.tail, new(index), r, hash, d.began)
@@ -56,7 +56,8 @@ func (d *Draft) erase(s *shard) {
 	if s.parts != nil {
 		d.meter.journal.release(d.tail.batch)
 	}
-	d.written, d.tail = false, tail{}
+	d.written = false
+	d.tail = tail{}
 }
 
 // Commit counts r in place of the draft, and may change r. It counts in the way that a quota does, so that a report

@@ -131,7 +131,9 @@ const clockSetBack = 60_000
 func (e entry) use(use Use, now int64) {
 	u, began := e.uses(), e.began()*1000
 	at := min(max(use.At.UnixMilli()-began, math.MinInt32), math.MaxInt32)
-	if last := int64(int32(u.last().Load())); at >= last || began+last > now+clockSetBack || u.count().Load() == 0 {
+	last := int64(int32(u.last().Load()))
+	lastIsWrong := began+last > now+clockSetBack
+	if at >= last || lastIsWrong || u.count().Load() == 0 {
 		u.last().Store(uint32(at))
 		if address := use.From.As16(); address != [16]byte(u[16:]) {
 			copy(u[16:], address[:])

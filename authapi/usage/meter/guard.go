@@ -39,7 +39,7 @@ func (e entry) words() [2]uint64 { return [2]uint64{uint64(e.word(1).Load()), e.
 
 // addRequest counts a request with this outcome.
 func (g guarded) addRequest(outcome int) {
-	i := min(outcome, 1)
+	i := min(outcome, 1) // refused and failed requests share the second of entry.words
 	old := g.words()[i]
 	g.sum.Change(i, old, old+requestSteps[outcome], func() { g.word(1 + outcome).Add(1) })
 }
@@ -66,12 +66,14 @@ func (m *Meter) dropDamaged(b batch, now time.Time, powerLoss bool) {
 			if g.mark.Load() != b.id.mark() {
 				continue
 			}
-			switch words, valid := g.words(), g.valid(b.id); {
+			words := g.words()
+			valid := g.valid(b.id)
+			switch {
 			case valid && g.sum.Fits(checksum.Of(words[:])):
 				continue
-			case valid:
+			case valid: // only the counts are damaged, so the entry still tells its hour
 				m.noteDamage(g.began(), min(g.began()+3599, now.Unix()))
-			case !powerLoss:
+			case !powerLoss: // the hour is unknown, so the gap begins with the run
 				m.noteDamage(int64(b.id.started), now.Unix())
 			}
 			g.word(0).Store(0)

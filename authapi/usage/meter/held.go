@@ -55,7 +55,8 @@ func (m *Meter) SettledRows(note []byte, cost int64, now time.Time) []byte {
 	for _, policy := range h.charged() {
 		units := quota.SettledCost(cost, h.Least[policy])
 		cell := state.UsageCells{}.Append(uint8(hour/3600%24), state.UsageCounts{uint64(units)})
-		l.Measure, l.Policy = state.MeasureUnits, label(policy, maxPolicy)
+		l.Measure = state.MeasureUnits
+		l.Policy = label(policy, maxPolicy)
 		name := string(appendName(nil, hour, &h.Who, &l))
 		if len(name) > state.MaxLabeledUsageName {
 			return nil // RecordSettled sums it up

@@ -48,6 +48,7 @@ func (x *index) add(hash, at uint32) {
 	x.put(place(hash)<<32 | place(at))
 }
 
+// put stores p. The entries with its hash each move to the place of the next one, so that p comes first.
 func (x *index) put(p place) {
 	last := uint32(len(x.places) - 1)
 	i := p.hash() & last

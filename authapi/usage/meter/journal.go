@@ -48,8 +48,10 @@ type batch struct {
 
 // note adds entries whose requests are not older than oldest.
 func (b *batch) note(entries int, oldest int64) {
-	if entries > 0 && (b.entries == 0 || oldest < b.oldest) {
-		b.oldest = oldest
+	if entries > 0 {
+		if b.entries == 0 || oldest < b.oldest {
+			b.oldest = oldest
+		}
 	}
 	b.entries += entries
 }
@@ -74,7 +76,8 @@ func openJournal(dir string) (_ *journal, err error) {
 	if dir == "" {
 		return j, nil
 	}
-	if j.file, err = os.OpenFile(filepath.Join(dir, journalFile), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	j.file, err = os.OpenFile(filepath.Join(dir, journalFile), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
 		return nil, err
 	}
 	info, err := j.file.Stat()
@@ -120,7 +123,8 @@ func (j *journal) mapSegment() error {
 			return err
 		}
 	}
-	if j.segments[j.mapped], err = unix.Mmap(int(j.file.Fd()), start, segmentSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
+	j.segments[j.mapped], err = unix.Mmap(int(j.file.Fd()), start, segmentSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	if err != nil {
 		return err
 	}
 	j.mapped++
@@ -151,6 +155,7 @@ func (j *journal) grow(spare int64, retry bool) (grown bool, err error) {
 	return true, nil
 }
 
+// reserve grows the journal until twice as many pages are free as in use, or sparePages.
 func (j *journal) reserve() error {
 	for {
 		if grown, err := j.grow(min(2*j.inUse.Load(), sparePages), true); !grown {
@@ -179,7 +184,9 @@ func (j *journal) join(b *batch, more batch) {
 	if b.pages == 0 {
 		b.first = more.first
 	}
-	j.previous[more.first], b.last, b.pages = b.last, more.last, b.pages+more.pages
+	j.previous[more.first] = b.last
+	b.last = more.last
+	b.pages += more.pages
 	b.note(more.entries, more.oldest)
 }
 
@@ -239,7 +246,8 @@ func (j *journal) eachEntry(b batch, visit func(at uint32, e entry)) {
 			e, size := j.entry(at), 16 // entries may follow a damaged one
 			if e.valid(b.id) {
 				visit(at, e)
-				if size = entrySize(e.length()); e.hasUses() {
+				size = entrySize(e.length())
+				if e.hasUses() {
 					size += usesSize
 				}
 			}

@@ -159,9 +159,10 @@ func newMeter(j *journal, now time.Time) *Meter {
 		for _, b := range m.closed {
 			s.parts = append(s.parts, part{id: b.id})
 		}
-		s.batch.id, s.parts = m.open, append(s.parts, part{id: m.open})
+		s.batch.id = m.open
+		s.parts = append(s.parts, part{id: m.open})
 	}
-	for n, b := range m.closed {
+	for n, b := range m.closed { // so that Unsent and Send find the uses that earlier processes have left
 		j.eachEntry(b, func(at uint32, e entry) {
 			if e.hasUses() && e.uses().count().Load() > 0 {
 				s, hash := m.shardOf(maphash.Bytes(m.seed, e.subject()))
@@ -201,10 +202,12 @@ func (m *Meter) Close() error {
 	for i := range m.shards {
 		s := &m.shards[i]
 		s.mu.Lock()
-		s.batch, s.parts = batch{}, nil
+		s.batch = batch{}
+		s.parts = nil
 		s.mu.Unlock()
 	}
-	m.closed, m.head = nil, progress{}
+	m.closed = nil
+	m.head = progress{}
 	err := m.journal.close()
 	return errors.Join(err, m.status.close(err == nil))
 }

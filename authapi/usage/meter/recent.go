@@ -29,10 +29,11 @@ type recentPlace struct {
 
 func (s *recentSet) count(who *Who, hash uint32, outcome int, minute uint32) {
 	s.advance(minute)
-	at, known := 0, false
+	at, known := 0, false // who's place, or else the lightest
 	for i := range s.hashes {
 		if s.hashes[i] == hash && s.places[i].who == *who {
-			at, known = i, true
+			at = i
+			known = true
 			break
 		}
 		if s.weights[i] < s.weights[at] {
@@ -40,7 +41,8 @@ func (s *recentSet) count(who *Who, hash uint32, outcome int, minute uint32) {
 		}
 	}
 	if !known {
-		s.hashes[at], s.places[at] = hash, recentPlace{who: *who}
+		s.hashes[at] = hash
+		s.places[at] = recentPlace{who: *who}
 	}
 	s.weights[at]++
 	s.places[at].counts[s.minute-minute][outcome]++
@@ -54,7 +56,8 @@ func (s *recentSet) advance(minute uint32) {
 		s.minute = minute
 		for i := range s.places {
 			last := s.places[i].counts[0]
-			s.places[i].counts, s.weights[i] = [2][3]uint32{1: last}, last[0]+last[1]+last[2]
+			s.places[i].counts = [2][3]uint32{1: last}
+			s.weights[i] = last[0] + last[1] + last[2]
 		}
 	default:
 		*s = recentSet{minute: minute}

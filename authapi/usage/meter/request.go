@@ -70,7 +70,8 @@ func (m *Meter) Record(r *Request, now time.Time) {
 
 // writeOrLose adds r to the open batch, or notes that it is lost. The caller holds s.mu.
 func (m *Meter) writeOrLose(s *shard, r *Request, hash uint32, now time.Time) {
-	if s.parts == nil || !m.write(s, &s.tail, &s.parts[len(s.parts)-1].index, r, hash, now) {
+	closed := s.parts == nil
+	if closed || !m.write(s, &s.tail, &s.parts[len(s.parts)-1].index, r, hash, now) {
 		m.lost.Add(1)
 		m.status.lose(now)
 	}
@@ -122,7 +123,7 @@ func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now 
 	var l labels
 	if w.labeled {
 		l, w.hour = m.labelsOf(r.Route, r.Tag, r.TimeZone, w.seconds)
-		if r.onlyUnits || r.Units != r.usualUnits() {
+		if r.onlyUnits || r.Units != r.usualUnits() { // otherwise one entry counts both the request and its unit
 			l.Measure = state.MeasureRequests
 		}
 	}
@@ -154,7 +155,8 @@ func (w *writer) addUnits(r *Request, l labels) bool {
 		if units <= 0 {
 			return
 		}
-		l.Measure, l.Policy = state.MeasureUnits, label(policy, maxPolicy)
+		l.Measure = state.MeasureUnits
+		l.Policy = label(policy, maxPolicy)
 		if e := w.entry(&r.Who, &l); e.entry != nil {
 			e.addUnits(uint64(units))
 		} else {
@@ -183,16 +185,26 @@ func (w *writer) entry(who *Who, l *labels) guarded {
 		}
 	}
 	share := w.meter.share(w.tenant, who.Organization)
-	tooLong := len(name) > state.MaxLabeledUsageName || !w.labeled && len(name) > state.MaxUsageName
-	if who.Subject != state.UsageOther && (tooLong || w.meter.Bytes() >= CrowdedJournal && share.Load() >= fairShare) {
+	longest := state.MaxUsageName
+	if w.labeled {
+		longest = state.MaxLabeledUsageName
+	}
+	tooLong := len(name) > longest
+	overShare := w.meter.Bytes() >= CrowdedJournal && share.Load() >= fairShare
+	needsSum := tooLong || overShare
+	if needsSum && who.Subject != state.UsageOther {
+		// The request loses its detail, but still counts for its organization and under its policy.
 		w.summed = true
 		sum := *l
 		if w.labeled {
-			sum.Route, sum.Tag, sum.OwnerDay = state.UsageOther, state.UsageOther, 0
+			sum.Route = state.UsageOther
+			sum.Tag = state.UsageOther
+			sum.OwnerDay = 0
 		}
 		return w.entry(&Who{who.Organization, state.UsageOther, state.UsageOther}, &sum)
 	}
-	size, t := guardSize+entrySize(len(name))+usesSize, w.tail
+	size := guardSize + entrySize(len(name)) + usesSize
+	t := w.tail
 	if tooLong || !t.makeRoom(j, size) {
 		return guarded{}
 	}

@@ -82,6 +82,7 @@ func (m *Meter) SendClosed(level uint64, fraction float64, propose Propose) (don
 	return len(m.closed) == 0, err
 }
 
+// closeBatch appends the open batch to m.closed, and opens the next one. The caller holds m.sending.
 func (m *Meter) closeBatch() {
 	whole := batch{id: m.open}
 	m.open.number++
@@ -93,7 +94,8 @@ func (m *Meter) closeBatch() {
 		s.mu.Lock()
 		if s.parts != nil {
 			m.journal.join(&whole, s.batch)
-			s.batch, s.parts = batch{id: m.open}, append(s.parts, part{id: m.open})
+			s.batch = batch{id: m.open}
+			s.parts = append(s.parts, part{id: m.open})
 		}
 		s.mu.Unlock()
 	}
@@ -131,8 +133,9 @@ func (m *Meter) sendClosed(level uint64, fraction float64, propose Propose) erro
 		if done, err := m.sendCounts(b, 2*fraction-1, propose); !done {
 			return err
 		}
-		m.release(b)
-		m.closed, m.head = slices.Delete(m.closed, 0, 1), progress{}
+		m.release(b) // only now: after a crash the batch is sent again, and the state skips the rows that it has
+		m.closed = slices.Delete(m.closed, 0, 1)
+		m.head = progress{}
 	}
 	return nil
 }
@@ -183,7 +186,8 @@ func usageRows(j *journal, id batchID) rowFormat {
 		cells: func(cells state.UsageCells, entries []sortable) state.UsageCells {
 			for _, item := range entries {
 				e := j.entry(item.at)
-				cell, before = cell[:0].Append(e.hour(), e.counts()), append(before[:0], cells...)
+				cell = cell[:0].Append(e.hour(), e.counts())
+				before = append(before[:0], cells...)
 				cells = cells[:0].AppendSum(before, cell)
 			}
 			return cells
@@ -196,17 +200,22 @@ func usageRows(j *journal, id batchID) rowFormat {
 func (j *journal) send(u *upload, fraction float64, propose Propose) (done bool, err error) {
 	var cells state.UsageCells
 	var ends []int // of the command's rows in list
-	for keep := int(max(1-fraction, 0) * float64(u.total)); len(u.unsent) > keep; {
+	keep := int(max(1-fraction, 0) * float64(u.total))
+	for len(u.unsent) > keep {
 		list := u.unsent
 		rows := state.UsageWriter{Rows: make([]byte, 0, min(64*u.most, state.MaxCommandSize))}
 		ends = ends[:0]
-		for i := 0; i < len(list) && len(ends) < u.most && len(rows.Rows) < commandRows; ends = append(ends, i) {
-			first, name := i, j.rowName(list[i])
-			for i++; i < len(list) && bytes.Equal(j.rowName(list[i]), name); {
-				i++
+		for first := 0; first < len(list) && len(ends) < u.most && len(rows.Rows) < commandRows; {
+			// All entries with one name become one row. The state would skip a second row with that name as a repetition.
+			name := j.rowName(list[first])
+			end := first + 1
+			for end < len(list) && bytes.Equal(j.rowName(list[end]), name) {
+				end++
 			}
-			cells = u.format.cells(cells[:0], list[first:i])
+			cells = u.format.cells(cells[:0], list[first:end])
 			rows.Add(name, cells)
+			ends = append(ends, end)
+			first = end
 		}
 		result, err := propose(u.format.command(rows.Rows))
 		if err != nil {
@@ -215,8 +224,9 @@ func (j *journal) send(u *upload, fraction float64, propose Propose) (done bool,
 		if result.Count < 1 || result.Count > len(ends) {
 			return false, fmt.Errorf("the cluster took %d of %d rows", result.Count, len(ends))
 		}
+		u.unsent = list[ends[result.Count-1]:]
 		// Rows that the state does not take are in the log for nothing, so the next command has only a few more than it took.
-		u.unsent, u.most = list[ends[result.Count-1]:], result.Count+result.Count/8+8
+		u.most = result.Count + result.Count/8 + 8
 	}
 	return len(u.unsent) == 0, nil
 }

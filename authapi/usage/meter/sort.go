@@ -42,7 +42,8 @@ func (j *journal) sort(list []sortable, skip int) {
 		var part [8]byte
 		name := j.rowName(list[i])
 		copy(part[:], name[min(skip, len(name)):])
-		list[i].part, longest = binary.BigEndian.Uint64(part[:]), max(longest, len(name))
+		list[i].part = binary.BigEndian.Uint64(part[:])
+		longest = max(longest, len(name))
 	}
 	if longest <= skip {
 		slices.SortFunc(list, j.compare)

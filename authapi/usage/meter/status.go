@@ -31,7 +31,8 @@ func (s *span) widen(from, until int64) {
 	if *s == (span{}) {
 		s.From = from
 	}
-	s.From, s.Until = min(s.From, from), max(s.Until, until)
+	s.From = min(s.From, from)
+	s.Until = max(s.Until, until)
 }
 
 // status remembers when counts were lost, until the cluster knows it. The zero value is only in memory.
@@ -43,7 +44,8 @@ type status struct {
 
 // open reads the file in dir. It reports whether the machine has stopped while the previous process had the journal open.
 func (s *status) open(dir, boot string, now time.Time) (powerLoss bool, err error) {
-	if s.file, err = os.OpenFile(filepath.Join(dir, statusFile), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	s.file, err = os.OpenFile(filepath.Join(dir, statusFile), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
 		return false, err
 	}
 	info, err := s.file.Stat()
@@ -54,7 +56,10 @@ func (s *status) open(dir, boot string, now time.Time) (powerLoss bool, err erro
 		return false, err
 	}
 	hash := sha256.Sum256([]byte(boot))
-	if powerLoss = s.saved.Boot != [sha256.Size]byte{} && (s.saved.Boot != hash || boot == ""); powerLoss {
+	leftOpen := s.saved.Boot != [sha256.Size]byte{}
+	mayHaveRebooted := s.saved.Boot != hash || boot == ""
+	powerLoss = leftOpen && mayHaveRebooted
+	if powerLoss {
 		s.saved.PowerLoss.widen(s.saved.SyncedAt, now.UnixMilli())
 	}
 	s.saved.Boot = hash
@@ -96,7 +101,8 @@ func (s *status) lose(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	before := s.saved.Lost
-	if s.saved.Lost.widen(now.Unix()*1000, now.Unix()*1000+1000); s.saved.Lost != before {
+	s.saved.Lost.widen(now.Unix()*1000, now.Unix()*1000+1000)
+	if s.saved.Lost != before {
 		_ = s.saveLocked() // the next sync tries again, and reports the error
 	}
 }
@@ -112,7 +118,8 @@ func (s *status) close(clean bool) (err error) {
 		clear(s.saved.Boot[:])
 		err = errors.Join(s.saveLocked(), s.file.Sync())
 	}
-	err, s.file = errors.Join(err, s.file.Close()), nil
+	err = errors.Join(err, s.file.Close())
+	s.file = nil
 	return err
 }
 
@@ -136,7 +143,8 @@ func (m *Meter) SendGaps(propose Propose) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The next sync saves this. Sending a gap again does no harm.
-	if s.saved.PowerLoss = (span{}); s.saved.Lost == sent.Lost {
+	s.saved.PowerLoss = span{}
+	if s.saved.Lost == sent.Lost { // otherwise more was lost during the proposal, and the wider gap must still be sent
 		s.saved.Lost = span{}
 	}
 	return nil

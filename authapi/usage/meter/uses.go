@@ -29,7 +29,9 @@ func (m *Meter) Unsent(ids []string) []state.AddKeyUses {
 			}
 			n := slices.Index(batches, p.id)
 			if n < 0 {
-				n, batches, rows = len(batches), append(batches, p.id), append(rows, state.UsageWriter{})
+				n = len(batches)
+				batches = append(batches, p.id)
+				rows = append(rows, state.UsageWriter{})
 			}
 			cells = cells[:0].AppendTally(sum)
 			rows[n].Add([]byte(id), cells)
@@ -112,7 +114,7 @@ func (m *Meter) recordUses(id batchID, propose Propose) error {
 		if _, err := propose(state.RecordKeyUse{Keys: keys}); err != nil {
 			return err
 		}
-		for i, item := range some {
+		for i, item := range some { // the counts are lowered and not cleared, because new uses may have come meanwhile
 			m.journal.entry(item.at).uses().count().Add(-uint32(keys[i].Count))
 		}
 	}

@@ -82,17 +82,35 @@ func (q *Query) prefix() []byte {
 	return quota.IndexOf(q.Organization, q.Owner)
 }
 
+// selects reports whether a quota has the query's policy and owner.
+func (q *Query) selects(x quota.Indexed) bool {
+	if q.Policy != "" && x.Policy.Name != q.Policy {
+		return false
+	}
+	of, _ := quota.Shown(x.Subject)
+	return q.Owner == "" || of.Owner == q.Owner
+}
+
+// covers reports whether the query selects a period with this end. Only the end counts, so no period is on two invoices.
+func (q *Query) covers(until int64) bool {
+	tooOld := until < q.Now.Add(-q.Retention).UnixMilli()
+	tooLate := q.Until != 0 && until > q.Until
+	return until > q.Since && !tooOld && !tooLate
+}
+
 // List returns a page of periods. It has no row for a period in which nothing is spent or in doubt.
 func List(ctx context.Context, limits policy.Limits, q Query) (*Page, error) {
-	r, page := newReader(limits), &Page{Rows: []Row{}}
-	from := []byte(max(q.After[:max(len(q.After)-8, 0)], string(q.prefix())))
+	r := newReader(limits)
+	page := &Page{Rows: []Row{}}
+	afterKey := q.After[:max(len(q.After)-8, 0)] // without the period: see position
+	from := []byte(max(afterKey, string(q.prefix())))
 	for range maxSteps {
 		indexed, err := r.index(q.prefix(), from, stepQuotas+1)
 		if err != nil {
 			return nil, err
 		}
 		for _, x := range indexed[:min(len(indexed), stepQuotas)] {
-			if of, _ := quota.Shown(x.Subject); q.Policy != "" && x.Policy.Name != q.Policy || q.Owner != "" && of.Owner != q.Owner {
+			if !q.selects(x) {
 				continue
 			}
 			page.Found = true
@@ -100,7 +118,8 @@ func List(ctx context.Context, limits policy.Limits, q Query) (*Page, error) {
 			if err != nil {
 				return nil, err
 			}
-			if page.add(&q, x, h, r.mark); page.Next != "" {
+			page.add(&q, x, h, r.mark)
+			if page.Next != "" {
 				return page, nil
 			}
 		}
@@ -118,15 +137,21 @@ func (p *Page) add(q *Query, x quota.Indexed, h *quota.History, mark uint64) {
 	for _, s := range h.Statements {
 		from, until := s.Bounds()
 		at := position(x.Key, s.Part)
-		if at < q.After || until < q.Now.Add(-q.Retention).UnixMilli() || until <= q.Since || q.Until != 0 && until > q.Until {
+		if at < q.After || !q.covers(until) {
 			continue
 		}
-		if p.From = min(cmp.Or(p.From, from), from); h.Silent(s.Part, mark) {
+		p.From = min(cmp.Or(p.From, from), from)
+		if h.Silent(s.Part, mark) {
 			p.SilentFrom = min(cmp.Or(p.SilentFrom, from), from)
 		}
+		// A seller writes the invoice once the period is closed, so nothing may be added afterwards. The period must have
+		// ended by the log's time too, because this node's clock may be ahead.
 		unreported, final := h.Pending(s.Part, mark)
-		closed := final && !h.Book.AwaitsBookings(until, mark) && until+closeAfter <= min(q.Now.UnixMilli(), h.Book.Time)
-		if s.Served+s.InDoubt+unreported == 0 || q.Closed != nil && *q.Closed != closed {
+		ended := until+closeAfter <= min(q.Now.UnixMilli(), h.Book.Time)
+		closed := ended && final && !h.Book.AwaitsBookings(until, mark)
+		unused := s.Served+s.InDoubt+unreported == 0
+		unwanted := q.Closed != nil && *q.Closed != closed
+		if unused || unwanted {
 			continue
 		}
 		if len(p.Rows) == q.Limit {

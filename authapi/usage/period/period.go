@@ -48,7 +48,8 @@ func (r *reader) history(ctx context.Context, id quota.ID) (_ *quota.History, er
 	if !r.counted {
 		ctx, cancel := context.WithTimeout(ctx, recountTimeout)
 		defer cancel()
-		if r.mark, err = r.source.Recount(ctx); err != nil {
+		r.mark, err = r.source.Recount(ctx)
+		if err != nil {
 			return nil, err
 		}
 		r.counted = true

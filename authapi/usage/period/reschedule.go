@@ -39,11 +39,12 @@ func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Set, now 
 	find := func(name string, w calendar.Window) *schedule {
 		i := slices.IndexFunc(list, func(s schedule) bool { return s.policy == name && s.window == w })
 		if i < 0 {
-			i, list = len(list), append(list, schedule{policy: name, window: w, cycle: old.Cycle(name, w)})
+			i = len(list)
+			list = append(list, schedule{policy: name, window: w, cycle: old.Cycle(name, w)})
 		}
 		return &list[i]
 	}
-	for name, w := range set.OwnerCalendars() {
+	for name, w := range set.OwnerCalendars() { // also the policies that the owner has not used yet
 		find(name, w)
 	}
 	r := newReader(limits)
@@ -77,8 +78,10 @@ func (s *schedule) add(h *quota.History, mark uint64, now time.Time) {
 			s.usedUntil = max(s.usedUntil, until/1000)
 		}
 	}
-	running, window := s.cycle.At(now.Unix()), h.Record.Tally(h.Quota, h.Book, 0)
-	if window.Roll(running, h.Record.Limit); window.Used() > 0 {
+	running := s.cycle.At(now.Unix())
+	window := h.Record.Tally(h.Quota, h.Book, 0)
+	window.Roll(running, h.Record.Limit)
+	if window.Used() > 0 {
 		s.usedUntil = s.cycle.Begin(running + 1)
 	}
 }
