@@ -60,11 +60,12 @@ func addBounded(b *batch.Batch, in *arrivingRows, most uint64) (grown int64) {
 	// A coarser row lies in the page of its origin, or where its subject, owner or organization begins. So few pages are added.
 	for len(d.coarser) > 0 {
 		sums := arriving(d.takeCoarser(), state.UsageCells.AppendSum)
-		for sums.admit = d.admit; sums.more; {
+		sums.admit = d.admit
+		for sums.more {
 			grown += usageTable.add(b, sums)
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(d.rooms)) {
+	for _, key := range slices.Sorted(maps.Keys(d.rooms)) { // sorted, because the rules must not depend on a map's order
 		if *d.rooms[key] == (state.UsageRoom{}) && b.Level() >= state.TenantLevel {
 			continue
 		}
@@ -84,7 +85,8 @@ func firstRooms(rows []byte) []byte {
 		if rooms > 0 && bytes.HasPrefix(r.Name, prefix) {
 			continue
 		}
-		if rooms++; rooms > maxRooms {
+		rooms++
+		if rooms > maxRooms {
 			break
 		}
 		organization, _, _ := r.Name.Parts()
@@ -96,15 +98,22 @@ func firstRooms(rows []byte) []byte {
 // admit reports whether there is room for a new row after the previous one. Otherwise it keeps the cells for a coarser row.
 func (d *bound) admit(name, previous state.UsageName, cells state.UsageCells) bool {
 	organization, owner, subject := name.Parts()
-	room, labels, other := d.room(name, organization), name.Labels(), []byte(state.UsageOther)
-	tagged, summed := len(labels.Tag) > 0 && !bytes.Equal(labels.Tag, other), bytes.Equal(subject, other)
+	room := d.room(name, organization)
+	labels := name.Labels()
+	other := []byte(state.UsageOther)
+	tagged := len(labels.Tag) > 0 && !bytes.Equal(labels.Tag, other)
+	summed := bytes.Equal(subject, other)
+	// Each case makes the row one step coarser. The coarser row comes here again, and may then take the next step.
 	switch {
 	case tagged && room.Tagged >= room.most/4:
 		labels.Tag = other
 	case !summed && room.Rows >= room.most:
-		subject, labels.Route, labels.Tag = other, other, other
+		subject = other
+		labels.Route = other
+		labels.Tag = other
 	case !bytes.Equal(owner, other) && room.Rows >= room.most+room.most/2:
-		owner, labels.OwnerDay = other, 0
+		owner = other
+		labels.OwnerDay = 0
 	default:
 		n := weight(name, previous)
 		room.Rows += n
@@ -146,11 +155,13 @@ func (d *bound) room(name state.UsageName, organization []byte) room {
 		return d.lastRoom
 	}
 	own := d.load(name.Day(), string(organization))
-	d.lastRoom, d.roomPrefix = room{own, own, d.most}, append(d.roomPrefix[:0], prefix...)
+	d.lastRoom = room{UsageRoom: own, own: own, most: d.most}
+	d.roomPrefix = append(d.roomPrefix[:0], prefix...)
 	if d.b.Level() >= state.TenantLevel {
 		// An issuer has no record. Only operators add issuers, so each has the room of a seller.
 		if org := batch.Load[state.Organization](d.b, record.Org.Key(string(organization))); org != nil && !org.Seller {
-			d.lastRoom = room{d.load(name.Day(), org.Tenant()), own, max(d.most/tenantPart, min(d.most, leastRows))}
+			most := max(d.most/tenantPart, min(d.most, leastRows))
+			d.lastRoom = room{UsageRoom: d.load(name.Day(), org.Tenant()), own: own, most: most}
 		}
 	}
 	return d.lastRoom

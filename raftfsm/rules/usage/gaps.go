@@ -19,7 +19,9 @@ func Note(b *batch.Batch, c state.NoteUsage) state.Result {
 		for _, gap := range c.Gaps {
 			coverage.Add(gap)
 		}
-		if id := c.Progress.Node; batch.ValidID(id) && !b.Has(record.Gone.Key(id)) && nodeInfo(b, id).RemovedAt == 0 {
+		// A late note of a removed node is ignored: nothing would remove its progress again.
+		id := c.Progress.Node
+		if batch.ValidID(id) && !b.Has(record.Gone.Key(id)) && nodeInfo(b, id).RemovedAt == 0 {
 			takeProgress(b, coverage, id)
 			coverage.Nodes = append(coverage.Nodes, c.Progress)
 		}

@@ -53,20 +53,25 @@ func (t table) add(b *batch.Batch, in *arrivingRows) (grown int64) {
 	var merged state.UsageWriter
 	// A scan costs several times as much as one more page in it. So scans get longer while the rows touch every page.
 	var ahead []batch.Record
-	for pages, length := 0, 1; in.more && pages < t.pages; pages++ {
-		group, key := t.kind.Key(string(in.Name[:t.group])), t.kind.Key(string(in.Name))
-		for len(ahead) > 0 && bytes.Compare(ahead[0].Key, key) < 0 {
-			ahead, length = ahead[1:], 1
+	length := 1 // of the next scan
+	for pages := 0; in.more && pages < t.pages; pages++ {
+		group := t.kind.Key(string(in.Name[:t.group]))
+		key := t.kind.Key(string(in.Name))
+		for len(ahead) > 0 && bytes.Compare(ahead[0].Key, key) < 0 { // no row touches this page
+			ahead = ahead[1:]
+			length = 1
 		}
 		if len(ahead) == 0 {
 			ahead = b.Scan(group, key, min(length, t.pages-pages))
 			length = min(4*length, 16)
 		}
-		page := batch.Record{Key: append(group, 0xff)}
+		page := batch.Record{Key: append(group, 0xff)} // a new last page of the group, if no page has a bound at or above key
 		if len(ahead) > 0 {
-			page, ahead = ahead[0], ahead[1:]
+			page = ahead[0]
+			ahead = ahead[1:]
 		}
-		merged.Rows, merged.Last = slices.Grow(merged.Rows[:0], len(page.Value)), merged.Last[:0]
+		merged.Rows = slices.Grow(merged.Rows[:0], len(page.Value))
+		merged.Last = merged.Last[:0]
 		in.merge(&merged, page)
 		grown += t.replace(b, page, merged.Rows)
 	}
@@ -118,10 +123,11 @@ func (t table) replace(b *batch.Batch, page batch.Record, rows []byte) (grown in
 			part.Add(r.Name, r.Cells)
 			if len(part.Rows) >= t.pageSize/2 && len(r.Rest) >= t.pageSize/4 {
 				put(t.kind.Key(string(part.Last)), part.Rows)
-				part.Rows, part.Last = part.Rows[:0], part.Last[:0]
+				part.Rows = part.Rows[:0]
+				part.Last = part.Last[:0]
 			}
 		}
-		put(page.Key, part.Rows)
+		put(page.Key, part.Rows) // the last part keeps the page's bound
 	}
 	return grown
 }

@@ -29,12 +29,19 @@ func Add(b *batch.Batch, c state.AddUsage) state.Result {
 	if !batch.ValidID(c.Run) || !state.ValidUsage(c.Rows) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	extent, mark := batch.LoadOrZero[state.UsageExtent](b, record.AtUsageExtent), batch.LoadOrZero[state.UsageMark](b, record.UsageMark.Key(c.Run))
+	extent := batch.LoadOrZero[state.UsageExtent](b, record.AtUsageExtent)
+	mark := batch.LoadOrZero[state.UsageMark](b, record.UsageMark.Key(c.Run))
 	if c.MaxRows > 0 {
 		c.Rows = firstRooms(c.Rows)
 	}
 	in := arriving(c.Rows, state.UsageCells.AppendSum)
-	for in.more && (in.Name.Day() < extent.DaysFrom || mark.Covers(c.Batch, in.Name)) {
+	for in.more {
+		// A node sends a batch again after a crash or a lost answer. The rows that were added must not be invoiced twice.
+		// A dropped day takes no rows at all, because its marks may be gone too.
+		dropped := in.Name.Day() < extent.DaysFrom
+		if !dropped && !mark.Covers(c.Batch, in.Name) {
+			break
+		}
 		in.take()
 	}
 	if !in.more {
@@ -141,7 +148,8 @@ func foldUsage(b *batch.Batch, extent *state.UsageExtent, before, midnight uint1
 			folded.Add(r.Name, cell)
 		}
 		extent.Bytes += usageTable.replace(b, page, folded.Rows)
-		extent.Folded, extent.HoursFrom = page.Key[1:], day+1
+		extent.Folded = page.Key[1:]
+		extent.HoursFrom = day + 1
 		count++
 	}
 	return count
@@ -151,22 +159,32 @@ func foldUsage(b *batch.Batch, extent *state.UsageExtent, before, midnight uint1
 // hour of its first cell.
 func appendFolded(out state.UsageCells, name state.UsageName, cells state.UsageCells, midnight uint16) state.UsageCells {
 	labels := name.Labels()
-	owners := labels.OwnerDay.Minute()
-	if midnight == 0 && owners == 0 {
+	ownersMidnight := labels.OwnerDay.Minute()
+	if midnight == 0 && ownersMidnight == 0 {
 		return out.Append(state.WholeDay, cells.Total())
 	}
-	for _, end := range [...]uint16{min(midnight, owners), max(midnight, owners), math.MaxUint16} {
-		part := cells
-		for rest := cells; len(rest) > 0; cells = rest {
-			if hour, _ := rest.Next(); 60*uint16(hour)+15*uint16(labels.Quarter) >= end {
-				break
-			}
-		}
-		part = part[:len(part)-len(cells)]
-		if total := part.Total(); len(part) > 0 {
-			first, _ := part.Next()
-			out = out.Append(first, total)
+	for _, end := range [...]uint16{min(midnight, ownersMidnight), max(midnight, ownersMidnight), math.MaxUint16} {
+		var part state.UsageCells
+		part, cells = cutCells(cells, labels.Quarter, end)
+		if len(part) > 0 {
+			total := part.Total()
+			firstHour, _ := part.Next()
+			out = out.Append(firstHour, total)
 		}
 	}
 	return out
+}
+
+// cutCells divides a row's cells into those that begin before a minute of the day, and the others. quarter is the row's label.
+func cutCells(cells state.UsageCells, quarter uint8, minute uint16) (before, after state.UsageCells) {
+	after = cells
+	for len(after) > 0 {
+		rest := after
+		hour, _ := rest.Next()
+		if 60*uint16(hour)+15*uint16(quarter) >= minute {
+			break
+		}
+		after = rest
+	}
+	return cells[:len(cells)-len(after)], after
 }
