@@ -20,6 +20,9 @@ const (
 	maxTries   = 4 // signature checks for one token, if several keys fit
 )
 
+// By default the library refuses a key above 4,096 bits. An issuer with such a key would look as if it had withdrawn the key.
+func init() { jose.MaxRSAModulusBits = max(jose.MaxRSAModulusBits, maxRSABits) }
+
 // key is one public key of an issuer.
 type key struct {
 	id         string
@@ -137,7 +140,7 @@ func readKey(raw []byte) (k *key, flaw string) {
 	material, err := json.Marshal(parameters)
 	var decoded jose.JSONWebKey
 	if err != nil || decoded.UnmarshalJSON(material) != nil {
-		return k, "its type is not supported, or its parameters are malformed"
+		return k, "its type or size is not supported, or its parameters are malformed"
 	}
 	k.material, k.public = string(material), decoded.Key
 	switch public := decoded.Key.(type) {
@@ -149,9 +152,7 @@ func readKey(raw []byte) (k *key, flaw string) {
 	case *ecdsa.PublicKey:
 		k.algorithms = map[string][]string{"P-256": {"ES256"}, "P-384": {"ES384"}, "P-521": {"ES512"}}[in.Crv]
 	case ed25519.PublicKey:
-		if len(parameters["x"]) == strictBase64.EncodedLen(ed25519.PublicKeySize) { // the library pads a short one
-			k.algorithms = []string{"EdDSA"}
-		}
+		k.algorithms = []string{"EdDSA"}
 	}
 	if k.algorithms = slices.DeleteFunc(k.algorithms, func(name string) bool { return in.Alg != "" && methods[name] != methods[in.Alg] }); len(k.algorithms) == 0 {
 		return k, "it fits no supported algorithm"

@@ -1,6 +1,7 @@
 package issuer
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/rand"
 	"fmt"
@@ -69,6 +70,33 @@ func TestKeys_ManyAndBothNamesOfEd25519(t *testing.T) {
 			f.valid(i.Sign("EdDSA", key, m{"kid": fmt.Sprint(n), "alg": names[n/2%2]}, i.JSON(i.Claims(nil))))
 		}
 		f.refused(i.Sign("RS256", i.Key, m{"alg": "Ed25519"}, i.JSON(i.Claims(nil))), "not a key for Ed25519")
+	}
+}
+
+func TestKeys_Sizes(t *testing.T) {
+	t.Parallel()
+	ones := func(n int) string { return strictBase64.EncodeToString(bytes.Repeat([]byte{0xff}, n)) }
+	rsa := func(bits int) string { return fmt.Sprintf(`{"kty":"RSA","e":"AQAB","n":%q}`, ones(bits/8)) }
+	edwards := func(x []byte) string {
+		return fmt.Sprintf(`{"kty":"OKP","crv":"Ed25519","x":%q}`, strictBase64.EncodeToString(x))
+	}
+	public, _, _ := ed25519.GenerateKey(rand.Reader)
+	for _, test := range []struct {
+		name, key string
+		usable    bool
+	}{
+		{"RSA of 2040 bits", rsa(2040), false},
+		{"RSA of 2048 bits", rsa(2048), true},
+		{"RSA of 8192 bits", rsa(8192), true},
+		{"RSA of 8200 bits", rsa(8200), false},
+		{"Ed25519", edwards(public), true},
+		{"Ed25519 that is too short", edwards(public[1:]), false},
+		{"Ed25519 that is too long", edwards(append([]byte{1}, public...)), false},
+		{"Ed25519 of zeros, for which anybody can sign", edwards(make([]byte, ed25519.PublicKeySize)), false},
+	} {
+		if _, flaw := readKey([]byte(test.key)); (flaw == "") != test.usable {
+			t.Errorf("%s: the flaw is %q, want usable = %t", test.name, flaw, test.usable)
+		}
 	}
 }
 
