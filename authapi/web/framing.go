@@ -23,7 +23,7 @@ func Misreadable(req *fasthttp.Request) string {
 	if !PlainHost(host) {
 		return "the host is not a name or an address"
 	}
-	if target[0] != '/' && !bytes.EqualFold(req.URI().Host(), host) {
+	if target[0] != '/' && !bytes.EqualFold(req.URI().Host(), sentHost(h.RawHeaders())) {
 		return "the host in the request's target differs from its Host header"
 	}
 	for _, ch := range target {
@@ -32,6 +32,16 @@ func Misreadable(req *fasthttp.Request) string {
 		}
 	}
 	return ""
+}
+
+// sentHost returns the Host header as it was sent, or nil. If the target has a host, fasthttp has put that in the header's place.
+func sentHost(raw []byte) []byte {
+	for line := range bytes.Lines(raw) {
+		if name, value, _ := bytes.Cut(line, []byte(":")); EqualFold(name, "host") {
+			return bytes.TrimSpace(value)
+		}
+	}
+	return nil
 }
 
 // plainLines reports whether all header lines end with CR and LF and begin with a name and its colon. Others take a line that begins
