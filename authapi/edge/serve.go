@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
+	"strings"
 
 	"github.com/valyala/fasthttp"
 
@@ -299,5 +300,11 @@ func (e *Edge) brokenProblem(err error) *web.Problem {
 type httpLogger struct{ log *slog.Logger }
 
 func (l httpLogger) Printf(format string, args ...any) {
+	for i, arg := range args {
+		if err, ok := arg.(error); ok {
+			// Even with SecureErrorLogMessage, fasthttp quotes a malformed line of a request. That line may hold a credential.
+			args[i], _, _ = strings.Cut(err.Error(), `"`)
+		}
+	}
 	l.log.Debug("http server", "message", fmt.Sprintf(format, args...))
 }
