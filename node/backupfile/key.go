@@ -23,7 +23,7 @@ type Key struct {
 
 // NewKey makes the text of a key file: an age identity, as age-keygen writes one, and its public key.
 func NewKey() (text, public string, err error) {
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // a post-quantum public key has 2 KiB, and age before 1.3 cannot use it
 	if err != nil {
 		return "", "", fmt.Errorf("make backup key: %w", err)
 	}
@@ -98,7 +98,7 @@ func parseKey(text string) (Key, error) {
 
 // ParseRecipients reads public keys, a line each.
 func ParseRecipients(text string) ([]age.Recipient, error) {
-	recipients, err := age.ParseRecipients(strings.NewReader(text))
+	recipients, err := age.ParseRecipients(strings.NewReader(text)) //nolint:staticcheck // its successor refuses the X25519 keys that are in use
 	if err != nil {
 		return nil, errors.New("not an age public key (age1…)")
 	}
