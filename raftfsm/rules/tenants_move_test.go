@@ -1,10 +1,17 @@
 package rules_test
 
 import (
+	"encoding/binary"
 	"fmt"
+	"reflect"
 	"testing"
 
+	"sluice/limiter/quota"
+	"sluice/raftfsm/batch"
 	"sluice/raftfsm/fsmtest"
+	"sluice/raftfsm/record"
+	"sluice/raftfsm/recordtest"
+	"sluice/raftfsm/rules"
 	"sluice/raftfsm/state"
 )
 
@@ -115,4 +122,69 @@ func TestTenant_CannotTakeAllMembershipsOfAUser(t *testing.T) {
 	f.Register("c")
 	add.Membership.OrganizationID, add.Actor = "org_c", fsmtest.Owner("c")
 	f.Must(add)
+}
+
+// If changeOf lacked a command, a new owner could use that command to fill the previous owner's room.
+func TestChangeOf_KnowsEveryCommandWithAnActor(t *testing.T) {
+	t.Parallel()
+	leftOut := map[uint16]string{
+		state.TypeCreateOrg:    "it chooses the tenant itself",
+		state.TypeDeleteOrg:    "an owner must be able to get rid of an organization without paying for it",
+		state.TypeTransferOrg:  "an owner must be able to get rid of an organization without paying for it",
+		state.TypeRepeatSecret: "it only notes who has seen the secret of an existing key",
+	}
+	const id = "x" // of every user, key and organization
+	store := recordtest.New()
+	store.Set(record.APIKey.Key(id), &state.APIKey{ID: id, OrganizationID: id})
+	empty, err := state.Encode(state.Envelope{Command: state.Barrier{}}) // its payload decodes as the zero value of any command
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, number := range state.CommandTypes() {
+		binary.BigEndian.PutUint16(empty[1:], number)
+		zero, err := state.Decode(empty)
+		if err != nil {
+			t.Fatal(err)
+		}
+		filled := reflect.New(reflect.TypeOf(zero.Command)).Elem()
+		hasActor := fillStrings(filled, id)
+		command := filled.Interface().(state.Command)
+		if c, ok := command.(state.ChangeBalance); ok {
+			c.Change = quota.Encode(quota.BalanceChange{Name: quota.BalanceName{Organization: id}})
+			command = c
+		}
+		var actor state.Actor
+		var org string
+		store.Edit(func(b *batch.Batch) { actor, org = rules.ChangeOf(b, command) })
+		switch reason := leftOut[number]; {
+		case reason != "" && org != "":
+			t.Errorf("changeOf returns an organization for %T, want none: %s", command, reason)
+		case reason == "" && hasActor && org != id:
+			t.Errorf("changeOf returns the organization %q for %T, want %q: add the command there, or a reason to leftOut", org, command, id)
+		case org != "" && actor.UserID != id:
+			t.Errorf("changeOf returns the user %q for %T, want %q", actor.UserID, command, id)
+		}
+	}
+}
+
+// fillStrings sets all strings in v and in the structs below it. It reports whether one of these structs is a state.Actor.
+func fillStrings(v reflect.Value, text string) (hasActor bool) {
+	if !v.CanSet() {
+		return false
+	}
+	switch v.Kind() {
+	case reflect.String:
+		v.SetString(text)
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		return fillStrings(v.Elem(), text)
+	case reflect.Struct:
+		hasActor = v.Type() == reflect.TypeFor[state.Actor]()
+		for _, field := range v.Fields() {
+			if fillStrings(field, text) {
+				hasActor = true
+			}
+		}
+	}
+	return hasActor
 }
