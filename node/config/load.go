@@ -24,18 +24,7 @@ import (
 const maxConfigBytes = 4 << 20
 
 // ConfigError lists every problem in a configuration, in the order of the file.
-type ConfigError struct {
-	Mistakes []tomlfile.Problem
-}
-
-// Error is one line per problem.
-func (e *ConfigError) Error() string {
-	lines := make([]string, len(e.Mistakes))
-	for i, m := range e.Mistakes {
-		lines[i] = m.String()
-	}
-	return strings.Join(lines, "\n")
-}
+type ConfigError = tomlfile.Error
 
 // Load reads the file, applies the overrides of environ (as os.Environ gives them) and checks the result. path ""
 // reads no file. Relative paths in the file are taken from the file's directory, those from the environment from the

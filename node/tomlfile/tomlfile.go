@@ -45,6 +45,20 @@ func (m Problem) String() string {
 	return b.String()
 }
 
+// Error lists every problem in a file, in the order of the file.
+type Error struct {
+	Mistakes []Problem
+}
+
+// Error is one line per problem.
+func (e *Error) Error() string {
+	lines := make([]string, len(e.Mistakes))
+	for i, m := range e.Mistakes {
+		lines[i] = m.String()
+	}
+	return strings.Join(lines, "\n")
+}
+
 // Place is where a setting was made.
 type Place struct {
 	Source       string

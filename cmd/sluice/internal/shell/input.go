@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"sluice/authapi/textfile"
-	"sluice/node/config"
 	"sluice/node/tomlfile"
 )
 
@@ -35,7 +34,7 @@ func ReadText(env Env, path string, most int64) (text []byte, source string, err
 	text, err = textfile.Decode(text)
 	var wrong *textfile.Error
 	if errors.As(err, &wrong) {
-		err = &config.ConfigError{Mistakes: []tomlfile.Problem{{Source: source, Line: wrong.Line, Column: wrong.Column, Message: wrong.Problem}}}
+		err = &tomlfile.Error{Mistakes: []tomlfile.Problem{{Source: source, Line: wrong.Line, Column: wrong.Column, Message: wrong.Problem}}}
 	}
 	return text, source, err
 }
@@ -105,7 +104,7 @@ func OneFile(argument, flag, name string) (string, error) {
 
 // Readable passes on the results of loading a configuration. A missing or unreadable file becomes wrong usage, because
 // the command line named it.
-func Readable(cfg config.Config, err error) (config.Config, error) {
+func Readable[T any](cfg T, err error) (T, error) {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return cfg, Usagef("%v", err)
 	}
