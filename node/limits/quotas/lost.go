@@ -37,7 +37,7 @@ func (p *Pruner) BookLosses(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if len(page) == 0 {
+		if len(page) == 0 { // only after the last balance is the loss marked as booked, so a new leader repeats an unfinished walk
 			return p.commit(ctx, state.SweepBalances{Sweep: quota.Encode(quota.Sweep{Booked: book.Unbooked()})})
 		}
 		if err := p.bookPage(ctx, book, page); err != nil {

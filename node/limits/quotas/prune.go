@@ -57,19 +57,24 @@ func (p *Pruner) Run(ctx context.Context) {
 	scans.Wait()
 }
 
+// passes reads the keys with a prefix page by page, again and again, until ctx ends. A page that fails is repeated after passPause.
 func (p *Pruner) passes(ctx context.Context, prefix byte, page func(context.Context, byte, []byte) ([]byte, error)) {
 	var from []byte
 	for pause := passPause; wait.Pause(ctx, pause); {
-		if pause = passPause; !p.Leads() || !p.ClockConfirmed() {
+		pause = passPause
+		if !p.Leads() || !p.ClockConfirmed() { // a clock that is far ahead would delete periods that are not yet invoiced
 			continue
 		}
 		next, err := page(ctx, prefix, from)
-		if err == nil {
-			if from = next; next != nil {
-				pause = pagePause
+		if err != nil {
+			if ctx.Err() == nil {
+				p.Log.Warn("unused quotas not deleted", "error", err)
 			}
-		} else if ctx.Err() == nil {
-			p.Log.Warn("unused quotas not deleted", "error", err)
+			continue
+		}
+		from = next
+		if next != nil {
+			pause = pagePause
 		}
 	}
 }
@@ -82,10 +87,13 @@ func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byt
 		return nil, err
 	}
 	now := p.Clock()
-	c, keepFrom, read := quota.Prune{At: now.UnixMilli()}, now.Add(-p.Retention).UnixMilli(), 0
+	c := quota.Prune{At: now.UnixMilli()}
+	keepFrom := now.Add(-p.Retention).UnixMilli()
+	read := 0
 	var indexed [][]byte
 	err = p.View.EachQuota([]byte{prefix}, from, func(key, value []byte) (bool, error) {
-		if read++; read > pageKeys || c.Len() == quota.MaxItems {
+		read++
+		if read > pageKeys || c.Len() == quota.MaxItems {
 			next = bytes.Clone(key)
 			return false, nil
 		}
@@ -95,7 +103,8 @@ func (p *Pruner) Page(ctx context.Context, prefix byte, from []byte) (next []byt
 		return true, c.Consider(book, key, value, keepFrom)
 	})
 	if err == nil {
-		if indexed, err = p.considerIndexed(&c, indexed); len(indexed) > 0 {
+		indexed, err = p.considerIndexed(&c, indexed)
+		if len(indexed) > 0 { // the command is full, so the next page begins with the keys that had no room
 			next = indexed[0]
 		}
 	}
@@ -119,18 +128,19 @@ func (p *Pruner) commit(ctx context.Context, c state.Command) error {
 // considerIndexed adds those keys of the index to c whose quotas have nothing left. If c gets full, it returns the remaining keys.
 func (p *Pruner) considerIndexed(c *quota.Prune, keys [][]byte) ([][]byte, error) {
 	for ; len(keys) > 0 && c.Len() < quota.MaxItems; keys = keys[1:] {
-		id, used := quota.IndexedQuota(keys[0]), false
+		id := quota.IndexedQuota(keys[0])
+		hasPeriods := false
 		record, err := p.View.Quota(quota.RecordKey(id))
 		if err == nil && record == nil {
 			err = p.View.EachQuota(quota.PeriodsOf(id), nil, func(_, _ []byte) (bool, error) {
-				used = true
+				hasPeriods = true
 				return false, nil
 			})
 		}
 		if err != nil {
 			return nil, err
 		}
-		if record == nil && !used {
+		if record == nil && !hasPeriods { // invoices find a quota's periods only through the index
 			c.Index = append(c.Index, keys[0])
 		}
 	}

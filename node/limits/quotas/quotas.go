@@ -30,7 +30,8 @@ func Sync(ctx context.Context, self string, lim *limiter.Limiter, replica *conse
 		case err == nil && failing:
 			log.Info("drawing from quotas again")
 		}
-		if failing = err != nil; lim.Quotas().Pending() {
+		failing = err != nil
+		if lim.Quotas().Pending() {
 			wait.Pause(ctx, retryPause)
 		}
 	})
@@ -59,7 +60,8 @@ func Drain(ctx context.Context, timeout time.Duration, lim *limiter.Limiter, log
 	if lim == nil || lim.Quotas() == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(timeout, min(time.Duration(lim.Quotas().Len())*drainPerQuota, longestDrain)))
+	forQuotas := min(time.Duration(lim.Quotas().Len())*drainPerQuota, longestDrain)
+	ctx, cancel := context.WithTimeout(ctx, max(timeout, forQuotas))
 	defer cancel()
 	if err := lim.QuotaLog().Drain(ctx); err != nil {
 		log.Info("some allowances of quotas stay with this node", "error", err)

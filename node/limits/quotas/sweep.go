@@ -43,9 +43,11 @@ func (p *Pruner) sweep(ctx context.Context) {
 			lapses = nil
 		}
 		if time.Now().After(rescanAt) {
-			p.sweptUntil, rescanAt = 0, time.Now().Add(rescanEvery)
+			p.sweptUntil = 0
+			rescanAt = time.Now().Add(rescanEvery)
 		}
-		if more, err := p.Sweep(ctx, lapses); err != nil && ctx.Err() == nil {
+		more, err := p.Sweep(ctx, lapses)
+		if err != nil && ctx.Err() == nil {
 			p.Log.Warn("overdue holds and leases not ended", "error", err)
 		} else if more {
 			pause = sweepEvery / 25
@@ -61,10 +63,12 @@ func (p *Pruner) Sweep(ctx context.Context, lapses []quota.Lapse) (more bool, er
 	p.sweptUntil = until
 	visit := func(key, _ []byte) (bool, error) {
 		due, id := quota.ParseDueKey(key)
-		if more = c.Len() >= quota.MaxItems; more || due > until {
+		more = c.Len() >= quota.MaxItems
+		if more || due > until {
 			return false, nil
 		}
-		c.Holds, p.sweptUntil = append(c.Holds, id), min(p.sweptUntil, due)
+		c.Holds = append(c.Holds, id)
+		p.sweptUntil = min(p.sweptUntil, due) // the command may fail, so the next sweep must find this hold again
 		return true, nil
 	}
 	for i := 0; i < len(prefixes) && err == nil && !more; i++ {
@@ -102,19 +106,23 @@ func (p *Pruner) BalancePage(ctx context.Context, prefix byte, from []byte) (nex
 	return next, err
 }
 
+// considerBalance adds a balance to c if it is to be deleted. If its key and organization exist, it keeps the balance up to date.
 func (p *Pruner) considerBalance(ctx context.Context, c *quota.Sweep, value []byte) error {
 	name, err := quota.Decode[quota.BalanceName](value)
 	if err != nil {
 		return err
 	}
 	goneAt, err := p.goneAt(name)
-	if err == nil && goneAt == 0 {
+	if err != nil {
+		return err
+	}
+	if goneAt == 0 {
 		return p.keepUp(ctx, name)
 	}
-	if err == nil && goneAt < p.Clock().Add(-p.Retention).UnixMilli() {
+	if goneAt < p.Clock().Add(-p.Retention).UnixMilli() {
 		c.Balances = append(c.Balances, name.ID())
 	}
-	return err
+	return nil
 }
 
 // keepUp proposes a balance's quota.Balance.Upkeep. An import or a restore changes billing days, but no refills.
@@ -125,7 +133,8 @@ func (p *Pruner) keepUp(ctx context.Context, name *quota.BalanceName) error {
 	}
 	var owner *state.Owner
 	if r.Balance.Refill.OfOwner {
-		if owner, err = p.View.Owner(name.Organization, name.Subject); err != nil {
+		owner, err = p.View.Owner(name.Organization, name.Subject)
+		if err != nil {
 			return err
 		}
 	}
@@ -156,6 +165,7 @@ func (p *Pruner) goneAt(name *quota.BalanceName) (int64, error) {
 	return key.RevokedAt, err
 }
 
+// considerEntry adds an entry of a history to c if its balance no longer has it.
 func (p *Pruner) considerEntry(c *quota.Sweep, key, value []byte) error {
 	entry, err := quota.Decode[quota.Entry](value)
 	if err != nil {
