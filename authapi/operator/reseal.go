@@ -19,16 +19,16 @@ import (
 const (
 	// resealPage is how many records are read at once, and the most that one command re-encrypts.
 	resealPage = 128
-	// resealSpan bounds the work of one round of maintenance, which others wait for.
+	// resealSpan bounds the work of one round of maintenance, which others wait for. A pass over all records takes many rounds.
 	resealSpan = 300 * time.Millisecond
-	// resealBytes bounds the sealed values of one command, whose size is bounded (64 KiB). One value alone always fits: it came
-	// in a command, with more beside it.
+	// resealBytes bounds the encrypted values of one command, which may have 64 KiB. One value alone always fits, because it
+	// has arrived in a command too.
 	resealBytes = 32 << 10
 	// resealPause is the time between two passes. It is longer than a proposal can take, so whatever a lagging node encrypted
 	// under the previous key is in the log before the second pass.
 	resealPause = 30 * time.Second
-	// resealLooks is how many passes in a row must find nothing before the work is complete.
-	resealLooks = 2
+	// resealQuietPasses is how many passes in a row must find nothing before the work is complete.
+	resealQuietPasses = 2
 	// resealAgain is the time between passes after that. They find what a restored backup brings.
 	resealAgain = time.Hour
 )
@@ -47,24 +47,25 @@ type Resealing struct {
 
 // resealing is the leader's state between rounds. Only Maintain changes it.
 type resealing struct {
-	check   []byte // ClusterSecrets.SealedCheck: which key this is about
-	look    look
-	quiet   int       // looks in a row that found nothing
-	next    time.Time // when the next look begins
-	through bool      // enough looks found nothing
+	check    []byte    // ClusterSecrets.SealedCheck: which key this is about
+	pass     pass      // the running one
+	quiet    int       // passes in a row that found nothing under another key
+	next     time.Time // when the next pass begins
+	complete bool      // enough passes found nothing
 
 	resealed int
 	last     atomic.Pointer[Resealing]
 }
 
-// look is one pass over all encrypted records.
-type look struct {
+// pass is the position and the counts of one walk over all encrypted records: first the cluster's keys, then the users' seeds for
+// their second factor, and last the stored answers to requests with an Idempotency-Key.
+type pass struct {
 	begun               bool
-	after               []byte // scope up to which answers were looked at; nil before the first
-	afterUser           string // id up to which users were looked at
+	afterUser           string // the id of the last user that was checked
 	usersDone           bool
+	afterAnswer         []byte // the scope of the last answer that was checked; nil before the first
 	records, unopenable int
-	found               int // under another key
+	found               int // records under another key
 }
 
 // Resealing returns this node's progress, which advances only on the leader. ok is false until the node has begun a pass under
@@ -135,8 +136,7 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 		return err
 	}
 	if !bytes.Equal(r.check, secrets.SealedCheck) {
-		r.check, r.look, r.quiet, r.through, r.next, r.resealed = secrets.SealedCheck, look{}, 0, false, now, 0
-		r.last.Store(nil)
+		r.restart(secrets.SealedCheck, now)
 	}
 	if now.Before(r.next) {
 		return nil
@@ -145,51 +145,73 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 	if fresh, err := s.sealer.Reseal(checkPurpose, secrets.SealedCheck); err != nil || fresh != nil {
 		return s.UseSecretsKey()
 	}
-	if !r.look.begun {
-		r.look = look{begun: true}
+	if !r.pass.begun {
+		r.pass = pass{begun: true}
 		if err := s.resealKeys(ctx, secrets); err != nil {
-			r.look = look{}
+			r.pass = pass{}
 			return err
 		}
 	}
 	// With a single key there is nothing to re-encrypt. Answers may be many, so check only once that the key opens them.
 	last := r.last.Load()
-	more := s.sealer.Keys() > 1 || !r.through || last != nil && last.Unopenable > 0
-	for end := time.Now().Add(resealSpan); more && time.Now().Before(end) && ctx.Err() == nil; {
-		if more, err = s.resealNext(ctx); err != nil {
-			return err // the next round goes on here
+	hadUnopenable := last != nil && last.Unopenable > 0
+	more := s.sealer.Keys() > 1 || !r.complete || hadUnopenable
+	end := time.Now().Add(resealSpan)
+	for more && time.Now().Before(end) && ctx.Err() == nil {
+		more, err = s.resealNext(ctx)
+		if err != nil {
+			return err // the next round repeats this page
 		}
 	}
-	if !more {
-		if r.look.found > 0 {
-			r.quiet = 0
-		} else {
-			r.quiet++
-		}
-		r.through = r.quiet >= resealLooks || s.sealer.Keys() == 1
-		r.next = now.Add(resealPause)
-		if r.through {
-			r.next = now.Add(resealAgain)
-		}
+	if more {
+		r.publish(now, true)
+		return nil
 	}
-	r.publish(now, more)
-	if !more {
-		r.look = look{}
-	}
+	r.endPass(now, s.sealer.Keys())
 	return nil
 }
 
-// publish makes the progress available to Resealing.
-func (r *resealing) publish(now time.Time, more bool) {
-	p := Resealing{Records: r.look.records, Checked: r.look.records, Resealed: r.resealed, Unopenable: r.look.unopenable, CheckedAt: now, check: r.check}
-	if last := r.last.Load(); more && last != nil {
-		p.Records, p.Unopenable = max(p.Records, last.Records), max(p.Unopenable, last.Unopenable)
+// restart forgets all progress, because the cluster has another key.
+func (r *resealing) restart(check []byte, now time.Time) {
+	r.check = check
+	r.pass = pass{}
+	r.quiet = 0
+	r.next = now
+	r.complete = false
+	r.resealed = 0
+	r.last.Store(nil)
+}
+
+// endPass publishes the result of a whole pass, and plans the next one. keys is the number of keys that this node holds.
+func (r *resealing) endPass(now time.Time, keys int) {
+	if r.pass.found > 0 {
+		r.quiet = 0
+	} else {
+		r.quiet++
 	}
-	p.Done = r.through && p.Unopenable == 0
+	r.complete = r.quiet >= resealQuietPasses || keys == 1
+	if r.complete {
+		r.next = now.Add(resealAgain)
+	} else {
+		r.next = now.Add(resealPause)
+	}
+	r.publish(now, false)
+	r.pass = pass{}
+}
+
+// publish makes the progress available to Resealing. running is true in the middle of a pass.
+func (r *resealing) publish(now time.Time, running bool) {
+	p := Resealing{Records: r.pass.records, Checked: r.pass.records, Resealed: r.resealed, Unopenable: r.pass.unopenable, CheckedAt: now, check: r.check}
+	if last := r.last.Load(); running && last != nil {
+		// This pass may not have reached the records that the previous one could not open. Without them it would report Done.
+		p.Unopenable = max(p.Unopenable, last.Unopenable)
+		p.Records = max(p.Records, last.Records)
+	}
+	p.Done = r.complete && p.Unopenable == 0
 	r.last.Store(&p)
 }
 
-// resealKeys looks at the refresh key, the signing keys and the keys of gossip, of which there are few.
+// resealKeys re-encrypts the refresh key, the signing keys and the gossip keys. They are few, so one command has room for all.
 func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets) error {
 	keys, err := s.state.SigningKeys()
 	if err != nil {
@@ -212,17 +234,18 @@ func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets)
 	return b.send(ctx)
 }
 
-// resealNext looks at one page of users or, after the last user, of answers. more says that there is another page.
+// resealNext re-encrypts one page of users or, after the last user, of answers. It reports whether more pages may follow.
 func (s *Service) resealNext(ctx context.Context) (more bool, err error) {
-	l := &s.resealing.look
-	if l.usersDone {
+	p := &s.resealing.pass
+	if p.usersDone {
 		return s.resealAnswers(ctx)
 	}
-	users, err := s.state.Users(l.afterUser, resealPage)
+	users, err := s.state.Users(p.afterUser, resealPage)
 	if err != nil {
 		return false, fmt.Errorf("read users: %w", err)
 	}
-	b, last := resealBatch{s: s}, l.afterUser
+	b := resealBatch{s: s}
+	last := p.afterUser
 	for _, user := range users { // seeds are short, so a page fits into one command
 		if user.FactorAt != 0 {
 			b.add(state.SealedSeed, []byte(user.ID), state.SeedPurpose(user.ID), user.SealedSeed())
@@ -232,14 +255,14 @@ func (s *Service) resealNext(ctx context.Context) (more bool, err error) {
 	if err := b.send(ctx); err != nil {
 		return true, err
 	}
-	l.afterUser, l.usersDone = last, len(users) < resealPage
+	p.afterUser = last
+	p.usersDone = len(users) < resealPage
 	return true, nil
 }
 
-// resealAnswers looks at one page of answers; more says that there is another one.
+// resealAnswers re-encrypts one page of answers. It reports whether more pages may follow.
 func (s *Service) resealAnswers(ctx context.Context) (more bool, err error) {
-	l := &s.resealing.look
-	page, err := s.state.Answers(l.after, resealPage)
+	page, err := s.state.Answers(s.resealing.pass.afterAnswer, resealPage)
 	if err != nil {
 		return false, fmt.Errorf("read answers: %w", err)
 	}
@@ -249,7 +272,7 @@ func (s *Service) resealAnswers(ctx context.Context) (more bool, err error) {
 			return true, err
 		}
 		b.add(state.SealedAnswer, page[i].Scope, credential.AnswerPurpose(page[i].Scope), page[i].SealedBody)
-		b.after = page[i].Scope
+		b.lastAnswer = page[i].Scope
 	}
 	return len(page) == resealPage, b.send(ctx)
 }
@@ -258,11 +281,13 @@ func (s *Service) resealAnswers(ctx context.Context) (more bool, err error) {
 type resealBatch struct {
 	s                   *Service
 	cmd                 state.Reseal
-	size                int
+	size                int // of the encrypted values in cmd
 	records, unopenable int
-	after               []byte
+	lastAnswer          []byte // its scope; nil if the batch has had no answer
 }
 
+// add counts a record, and puts it into the command if it is under another key. The command has the hash of the old value, so that
+// it does not overwrite a record that has changed meanwhile.
 func (b *resealBatch) add(kind uint8, id []byte, purpose string, sealed []byte) {
 	b.records++
 	fresh, err := b.s.sealer.Reseal(purpose, sealed)
@@ -284,7 +309,8 @@ func (b *resealBatch) makeRoom(ctx context.Context, size int) error {
 	return b.send(ctx)
 }
 
-// send proposes what there is, and counts. On an error nothing of it is counted, and the same records are looked at again.
+// send proposes the command, adds the batch's counts to the pass, and empties the batch. After an error the pass is unchanged, so
+// the next round reads the same records again.
 func (b *resealBatch) send(ctx context.Context) error {
 	r := &b.s.resealing
 	if len(b.cmd.Records) > 0 {
@@ -292,15 +318,15 @@ func (b *resealBatch) send(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("re-encrypt: %w", err)
 		}
-		r.look.found += len(b.cmd.Records) // what was not replaced has changed or gone meanwhile: the next look will tell
+		r.pass.found += len(b.cmd.Records) // also those that have changed or gone meanwhile: the next pass checks them
 		r.resealed += res.Count
 	}
-	r.look.records += b.records
-	r.look.unopenable += b.unopenable
-	if b.after != nil {
-		r.look.after = b.after
+	r.pass.records += b.records
+	r.pass.unopenable += b.unopenable
+	if b.lastAnswer != nil {
+		r.pass.afterAnswer = b.lastAnswer
 	}
-	*b = resealBatch{s: b.s, after: b.after}
+	*b = resealBatch{s: b.s, lastAnswer: b.lastAnswer}
 	return nil
 }
 
