@@ -17,8 +17,8 @@ var (
 	shortInteger = regexp.MustCompile(`^(0|[1-9]\d{0,10})$`)
 )
 
-// csvField returns a user's text as a field that spreadsheets keep as text. Package csv would not quote a semicolon.
-func csvField(text string) string {
+// CSVField returns a user's text as a field that spreadsheets keep as text. Package csv would not quote a semicolon.
+func CSVField(text string) string {
 	if numeric.MatchString(text) && !shortInteger.MatchString(text) {
 		text = "'" + text
 	} else if strings.ContainsAny(text, "=+-@'＝＋－＠\t\r\n") {
@@ -38,7 +38,7 @@ func (r Row) appendCSV(line []byte) []byte {
 		case field&byTime != 0:
 			line = append(append(line, text...), ',')
 		default:
-			line = append(append(line, csvField(text)...), ',')
+			line = append(append(line, CSVField(text)...), ',')
 		}
 	}
 	return fmt.Appendf(line, "%d,%d,%d,%d\n", r.Admitted, r.Refused, r.Failed, r.Units)

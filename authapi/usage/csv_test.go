@@ -1,6 +1,10 @@
-package usage
+package usage_test
 
-import "testing"
+import (
+	"testing"
+
+	"sluice/authapi/usage"
+)
 
 func TestCSVField(t *testing.T) {
 	t.Parallel()
@@ -10,7 +14,7 @@ func TestCSVField(t *testing.T) {
 		"x;=1+1;": `"x;'=1+1;"`, `x; "-1;@a`: `"x;' ""-1;'@a"`, "x;;=1": `"x;;'=1"`, "x;'a": `"x;''a"`,
 		"00123": "'00123", "1234567890123456789": "'1234567890123456789", "1e5": "'1e5", "1.10": "'1.10", "3-4": "'3-4",
 	} {
-		if got := csvField(text); got != want {
+		if got := usage.CSVField(text); got != want {
 			t.Errorf("%q: %q, want %q", text, got, want)
 		}
 	}

@@ -13,8 +13,11 @@ import (
 
 const (
 	// For a report, a node sends up to askedEntries, and pauses between two such batches. So readers cannot flood the log.
-	askedEntries = 4096
+	askedEntries = meter.SmallBatch
 	askedPause   = 100 * time.Millisecond
+
+	// recordLatest bounds the delay of counts while readers of keys see only the state.
+	recordLatest = 40 * time.Second
 
 	// syncEvery and roundTimeout add up to less than the minute that a power cut may take.
 	syncEvery    = 20 * time.Second
@@ -33,7 +36,7 @@ type uploader struct {
 	turn     chan struct{} // holds an element while a goroutine sends; guards what follows
 	done     uint64        // the last attempt that succeeded
 	sent     time.Time     // when the last attempt with entries ended
-	schedule schedule
+	schedule meter.Schedule
 	noted    time.Time // when the progress was last recorded
 	left     bool      // that progress was final
 }
@@ -64,7 +67,7 @@ func (u *uploader) send(ctx context.Context, how sender) error {
 		u.complete.Store(backlog.Oldest.UnixMilli())
 		return how(backlog.Entries, propose)
 	}
-	u.schedule = schedule{opened: time.Now()}
+	u.schedule = meter.Schedule{Opened: time.Now()}
 	u.complete.Store(now.UnixMilli())
 	return nil
 }
@@ -79,7 +82,7 @@ func (u *uploader) all(_ int, propose meter.Propose) error {
 	if err != nil {
 		return err
 	}
-	u.schedule = schedule{opened: u.sent}
+	u.schedule = meter.Schedule{Opened: u.sent}
 	if level >= state.LevelOf(state.TypeAddUsage) { // otherwise only the uses of keys were sent
 		u.done = attempt
 		u.complete.Store(now.UnixMilli())
@@ -111,29 +114,29 @@ func (u *uploader) onSchedule(entries int, propose meter.Propose) error {
 	case !u.cfg.Cluster.Fresh():
 		return nil
 	case u.cfg.recordsUses():
-		late := now.Sub(s.opened) >= min(delay(entries), recordLatest)
-		filling := u.takesCounts() && m.Bytes() >= closeBytes
+		late := now.Sub(s.Opened) >= min(meter.Delay(entries), recordLatest)
+		filling := u.takesCounts() && m.Bytes() >= meter.CloseBytes
 		if late || filling {
 			return u.all(entries, propose)
 		}
 		return nil
-	case s.spread == 0: // no closed batch is being sent
+	case s.Spread == 0: // no closed batch is being sent
 		phase, err := u.phase()
 		if err != nil {
 			return err
 		}
-		spread, due := s.due(now, entries, m.Bytes(), phase)
+		spread, due := s.Due(now, entries, m.Bytes(), phase)
 		if !due {
 			return nil
 		}
 		if spread == 0 || !m.CloseBatch() {
 			return u.all(entries, propose)
 		}
-		s.begin(now, spread, m.Bytes())
+		s.Begin(now, spread, m.Bytes())
 	}
-	done, err := m.SendClosed(u.cfg.State.Level(), s.part(now, m.Bytes()), propose)
+	done, err := m.SendClosed(u.cfg.State.Level(), s.Part(now, m.Bytes()), propose)
 	if done {
-		s.spread = 0
+		s.Spread = 0
 	}
 	return err
 }
@@ -147,7 +150,7 @@ func (u *uploader) phase() (time.Duration, error) {
 			rank++
 		}
 	}
-	return cycle * time.Duration(rank) / time.Duration(max(len(coverage.Nodes), 1)), err
+	return meter.Cycle * time.Duration(rank) / time.Duration(max(len(coverage.Nodes), 1)), err
 }
 
 // forReport is the sender of a node that is asked for a report.

@@ -6,7 +6,7 @@
 // # How new a report is
 //
 // Before a report, every node is asked to send what it has counted. A node with many unsent counts declines, because a batch costs
-// less per key the larger it is. The report says up to when it is complete. schedule.go decides when such a batch is sent.
+// less per key the larger it is. The report says up to when it is complete. [meter.Schedule] decides when such a batch is sent.
 //
 // # Days and hours
 //

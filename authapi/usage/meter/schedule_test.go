@@ -1,15 +1,13 @@
-package usage
+package meter
 
 import (
 	"testing"
 	"time"
-
-	"sluice/authapi/usage/meter"
 )
 
 // simulatedNode follows a schedule second by second, as the uploader does.
 type simulatedNode struct {
-	schedule
+	Schedule
 	phase        time.Duration
 	open, closed int       // entries
 	oldest       time.Time // of the counts that are not sent
@@ -21,18 +19,18 @@ func (n *simulatedNode) journal() int64 { return int64(n.open+n.closed) * 160 }
 
 // step returns the fraction of a batch that the node sends in this second.
 func (n *simulatedNode) step(now time.Time) float64 {
-	if n.spread == 0 {
-		spread, due := n.due(now, n.open, n.journal(), n.phase)
+	if n.Spread == 0 {
+		spread, due := n.Due(now, n.open, n.journal(), n.phase)
 		if !due {
 			return 0
 		}
-		n.begin(now, max(spread, 1), n.journal())
+		n.Begin(now, max(spread, 1), n.journal())
 		n.closed, n.open, n.sent = n.open, 0, 0
 		n.batches++
 	}
 	before := n.sent
-	if n.sent = min(n.part(now, n.journal()), 1); n.sent == 1 {
-		n.closed, n.spread, n.oldest = 0, 0, n.opened
+	if n.sent = min(n.Part(now, n.journal()), 1); n.sent == 1 {
+		n.closed, n.Spread, n.oldest = 0, 0, n.Opened
 	}
 	return n.sent - before
 }
@@ -54,14 +52,14 @@ func TestSchedule_IsEvenAndOnTime(t *testing.T) {
 		start := time.Date(2026, 3, 4, 12, 0, 17, 0, time.UTC)
 		var nodes [3]simulatedNode
 		for i := range nodes {
-			nodes[i] = simulatedNode{schedule: schedule{opened: start}, oldest: start, phase: cycle * time.Duration(i) / 3}
+			nodes[i] = simulatedNode{Schedule: Schedule{Opened: start}, oldest: start, phase: Cycle * time.Duration(i) / 3}
 		}
 		for now := start; now.Sub(start) < time.Hour; now = now.Add(time.Second) {
 			work := 0.0
 			for i := range nodes {
 				n := &nodes[i]
 				n.open = min(n.open+test.newPerSecond, test.keys)
-				if age := now.Sub(n.oldest); age > test.latest || n.journal() >= meter.CrowdedJournal || n.batches > test.batches {
+				if age := now.Sub(n.oldest); age > test.latest || n.journal() >= CrowdedJournal || n.batches > test.batches {
 					t.Fatalf("%d keys: a count is %v old, and the journal has %d bytes after %d batches", test.keys, age, n.journal(), n.batches)
 				}
 				work += n.step(now)
@@ -76,9 +74,9 @@ func TestSchedule_IsEvenAndOnTime(t *testing.T) {
 func TestSchedule_SendsALateBatchAtOnce(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
-	for _, s := range []schedule{{}, {opened: now.Add(-sendLatest)}} {
-		if spread, due := s.due(now, 300_000, 0, time.Minute); spread != 0 || !due {
-			t.Errorf("a batch from %v: due is %v, within %v", s.opened, due, spread)
+	for _, s := range []Schedule{{}, {Opened: now.Add(-sendLatest)}} {
+		if spread, due := s.Due(now, 300_000, 0, time.Minute); spread != 0 || !due {
+			t.Errorf("a batch from %v: due is %v, within %v", s.Opened, due, spread)
 		}
 	}
 }
