@@ -373,7 +373,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if err := s.permitUpdate(c, key, &cmd); err != nil {
 		return err
 	}
-	if err := req.needLevel(s.state.Level()); err != nil {
+	if err := req.NeedLevel(s.state.Level()); err != nil {
 		return err
 	}
 	ctx, cancel := c.Context()
@@ -482,7 +482,7 @@ func KeyUpdate(set *policy.Set, level uint64, now time.Time, key *state.APIKey, 
 		}
 		add("metadata_patch", detail)
 	}
-	values := req.update(&cmd, add)
+	values := req.Update(&cmd, add)
 	if err := web.InvalidFields(wrong); err != nil || len(changed) == 0 {
 		return cmd, nil, err
 	}

@@ -155,9 +155,9 @@ func (f *KeyFields) emptiedIn(key *state.APIKey) string {
 	return ""
 }
 
-// update puts the fields that are present into cmd. It calls note for each of them, with its mistake or "". It returns their
+// Update puts the fields that are present into cmd. It calls note for each of them, with its mistake or "". It returns their
 // details for the event api_key.updated.
-func (f *KeyFields) update(cmd *state.UpdateKey, note func(field, wrong string)) (detail []string) {
+func (f *KeyFields) Update(cmd *state.UpdateKey, note func(field, wrong string)) (detail []string) {
 	for _, row := range keyFields(f, cmd, nil) {
 		if row.sent == nil {
 			continue
@@ -182,8 +182,8 @@ func CreatedDetail(k *state.APIKey) []string {
 	return detail
 }
 
-// needLevel returns a 409 if some node of a cluster at this level may not know a field that is present.
-func (f *KeyFields) needLevel(level uint64) error {
+// NeedLevel returns a 409 if some node of a cluster at this level may not know a field that is present.
+func (f *KeyFields) NeedLevel(level uint64) error {
 	if slices.ContainsFunc(keyFields(f, nil, nil), func(row keyField) bool { return row.sent != nil && row.level > level }) {
 		return errUpgrading()
 	}

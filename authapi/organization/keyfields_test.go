@@ -1,4 +1,4 @@
-package organization
+package organization_test
 
 import (
 	"encoding/json"
@@ -7,27 +7,24 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/authapi/organization"
 	"sluice/raftfsm/state"
 )
 
 // A field without a row would be accepted and ignored.
 func TestKeyFields_EachHasItsRow(t *testing.T) {
 	t.Parallel()
-	var req KeyFields
+	var req organization.KeyFields
 	fields := reflect.ValueOf(&req).Elem()
-	var want, got []string
 	for i := range fields.NumField() {
 		name, _, _ := strings.Cut(fields.Type().Field(i).Tag.Get("json"), ",")
-		fields.Field(i).SetBytes([]byte(name))
-		want = append(want, name)
-	}
-	for _, row := range keyFields(&req, nil, nil) {
-		if got = append(got, row.name); string(row.sent) != row.name {
-			t.Errorf("the row %s reads the field %s", row.name, row.sent)
+		fields.SetZero()
+		fields.Field(i).SetBytes([]byte("true"))
+		var read []string
+		req.Update(new(state.UpdateKey), func(row, _ string) { read = append(read, row) })
+		if !slices.Equal(read, []string{name}) {
+			t.Errorf("the field %s is read by the rows %v, want only by its own", name, read)
 		}
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("got the rows %v, want %v", got, want)
 	}
 }
 
@@ -38,10 +35,12 @@ func TestKeyFields_CoverTheCommand(t *testing.T) {
 		"KeyID", "Actor", "Audit", "IfMatch", "ForOrganization", // not values of the key
 		"Name", "Scopes", "ExpiresAt", "SetRateLimit", "RateLimit", "RateWindow", "MetadataPatch", // keyUpdate reads them itself
 	}
-	var cmd state.UpdateKey
-	for _, row := range keyFields(nil, &cmd, nil) {
-		row.value.parse([]byte("true")) // even a wrong text sets its field
+	var req organization.KeyFields
+	for _, field := range reflect.ValueOf(&req).Elem().Fields() {
+		field.SetBytes([]byte("true")) // even a wrong text sets its field of the command
 	}
+	var cmd state.UpdateKey
+	req.Update(&cmd, func(_, _ string) {})
 	for field, value := range reflect.ValueOf(cmd).Fields() {
 		if value.IsZero() && !slices.Contains(withoutRow, field.Name) {
 			t.Errorf("UpdateKey.%s needs a field in KeyFields and a row in keyFields", field.Name)
@@ -58,22 +57,22 @@ func TestKeyFields_LevelAndAudit(t *testing.T) {
 		`{"enabled":false}`:            {"enabled", "false"},
 		`{"allowed_networks":["::1"]}`: {"allowed_networks", "::1/128"},
 	} {
-		var req KeyFields
+		var req organization.KeyFields
 		var key state.APIKey
 		if err := json.Unmarshal([]byte(body), &req); err != nil || req.Fill(&key) != nil {
 			t.Fatalf("%s is refused: %v", body, err)
 		}
-		created, updated := CreatedDetail(&key)[4:], req.update(new(state.UpdateKey), func(_, _ string) {})
+		created, updated := organization.CreatedDetail(&key)[4:], req.Update(new(state.UpdateKey), func(_, _ string) {})
 		if !slices.Equal(created, want) || !slices.Equal(updated, want) {
 			t.Errorf("%s: got the details %q and %q, want %q", body, created, updated, want)
 		}
 		for level, refused := range map[uint64]bool{3: true, 4: false} {
-			if create, update := NeedLevelFor(&key, level), req.needLevel(level); (create != nil) != refused || (update != nil) != refused {
+			if create, update := organization.NeedLevelFor(&key, level), req.NeedLevel(level); (create != nil) != refused || (update != nil) != refused {
 				t.Errorf("%s at level %d: got %v and %v, want refused = %t", body, level, create, update, refused)
 			}
 		}
 	}
-	if got, want := KeyFieldsAbove(3), "owner, metadata, enabled and allowed_networks"; got != want {
+	if got, want := organization.KeyFieldsAbove(3), "owner, metadata, enabled and allowed_networks"; got != want {
 		t.Errorf("above level 3: got %q, want %q", got, want)
 	}
 }
@@ -83,7 +82,7 @@ func FuzzKeyFields(f *testing.F) {
 	f.Add([]byte(`{"owner":"ü","metadata":{"a":"\n","b":""},"enabled":false,"allowed_networks":["::ffff:10.0.0.0/104","::1"]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		read := func(text []byte) (key state.APIKey, ok bool) {
-			var fields KeyFields
+			var fields organization.KeyFields
 			ok = json.Unmarshal(text, &fields) == nil && fields.Fill(&key) == nil
 			return key, ok
 		}
@@ -91,7 +90,7 @@ func FuzzKeyFields(f *testing.F) {
 		if !ok {
 			return
 		}
-		shown, err := json.Marshal(NewKeyFieldsBody(&key))
+		shown, err := json.Marshal(organization.NewKeyFieldsBody(&key))
 		again, ok := read(shown)
 		if err != nil || !ok || again.Bounds() != key.Bounds() || !key.Networks.Covers(key.Networks) || strings.ContainsAny(key.Owner, "\x00\r\n") {
 			t.Errorf("%s is shown as %s, %v", text, shown, err)
