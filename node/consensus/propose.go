@@ -12,8 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"sluice/authapi/histogram"
+	"sluice/node/internal/span"
 	"sluice/node/peer"
-	"sluice/node/tracing"
 	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
@@ -66,7 +66,7 @@ func NewRequestID() (id [16]byte) {
 // propose implements authapi.Cluster.Propose.
 func (p *proposer) propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
 	defer since(p.took, time.Now())
-	ctx, ended := tracing.SpanWithin(ctx, "propose "+strings.TrimPrefix(fmt.Sprintf("%T", cmd), "state."))
+	ctx, ended := span.Within(ctx, "propose "+strings.TrimPrefix(fmt.Sprintf("%T", cmd), "state."))
 	result, err := p.try(ctx, requestID, cmd)
 	ended(err)
 	switch {
@@ -224,7 +224,7 @@ func (k *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error)
 // StartConfig.May. peer.ErrNotLeader and state.ErrUnavailable mean that nothing happened. Any other error leaves the outcome
 // unknown.
 func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
-	ctx, ended := tracing.SpanWithin(ctx, "replicate")
+	ctx, ended := span.Within(ctx, "replicate")
 	defer func() { ended(err) }()
 	if err := k.gate.wait(ctx, k.commitsSlowly); err != nil {
 		return state.Result{}, err

@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
-	"sluice/node/tracing"
+	"sluice/node/internal/span"
 )
 
 var traceContext propagation.TraceContext
@@ -19,7 +19,7 @@ func traceCall(req *http.Request) (*http.Request, func(error)) {
 	if !trace.SpanContextFromContext(req.Context()).IsValid() {
 		return req, func(error) {}
 	}
-	ctx, ended := tracing.SpanWithin(req.Context(), "call "+req.URL.Path, trace.WithSpanKind(trace.SpanKindClient),
+	ctx, ended := span.Within(req.Context(), "call "+req.URL.Path, trace.WithSpanKind(trace.SpanKindClient),
 		trace.WithAttributes(attribute.String("sluice.peer", req.URL.Host)))
 	traceContext.Inject(ctx, propagation.HeaderCarrier(req.Header))
 	return req.WithContext(ctx), ended
@@ -34,6 +34,6 @@ func (s *Server) traceServed(ctx context.Context, r *http.Request) (context.Cont
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		return ctx, func() {}
 	}
-	ctx, span := s.tracer.Start(ctx, "serve "+r.URL.Path, trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(attribute.String("sluice.peer", s.caller(r.WithContext(ctx)))))
-	return ctx, func() { span.End() }
+	ctx, served := s.tracer.Start(ctx, "serve "+r.URL.Path, trace.WithSpanKind(trace.SpanKindServer), trace.WithAttributes(attribute.String("sluice.peer", s.caller(r.WithContext(ctx)))))
+	return ctx, func() { served.End() }
 }

@@ -5,7 +5,7 @@
 // Traced code never waits for the collector. Spans pass through a bounded queue, which drops and counts them when it is full. The
 // SDK's batch processor does not report how many it drops. A failed batch is dropped too: traces are only samples.
 //
-// [SpanWithin] starts a span only below a recorded one, so heartbeats, probes and the leader's work create no traces. Calls to
+// Package span starts a span only below a recorded one, so heartbeats, probes and the leader's work create no traces. Calls to
 // peers carry the trace even if it is not recorded, so one sampling decision holds for all nodes. Only peers and trusted proxies
 // may supply a parent. Otherwise strangers could fill the queue and write into other traces.
 //

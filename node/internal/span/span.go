@@ -1,4 +1,7 @@
-package tracing
+// Package span adds spans to a trace that has begun elsewhere.
+//
+// It is not part of package tracing, so that its callers need not link the exporter and gRPC.
+package span
 
 import (
 	"context"
@@ -7,8 +10,8 @@ import (
 	"go.opentelemetry.io/otel/trace"
 )
 
-// SpanWithin starts a child of the span in ctx, if that span is being recorded. The returned function ends the child.
-func SpanWithin(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, func(error)) {
+// Within starts a child of the span in ctx, if that span is being recorded. The returned function ends the child.
+func Within(ctx context.Context, name string, options ...trace.SpanStartOption) (context.Context, func(error)) {
 	parent := trace.SpanFromContext(ctx)
 	if !parent.IsRecording() {
 		return ctx, func(error) {}
