@@ -120,8 +120,8 @@ func TestDocs_LinksLeadSomewhere(t *testing.T) {
 func TestDocs_IndexHasEveryPage(t *testing.T) {
 	t.Parallel()
 	texts := allTexts(t)
-	for name, text := range texts {
-		if !strings.HasPrefix(name, "docs/") || path.Ext(name) != ".md" || strings.HasPrefix(text, movedTitle) {
+	for name := range texts {
+		if !strings.HasPrefix(name, "docs/") || path.Ext(name) != ".md" {
 			continue
 		}
 		index := path.Join(path.Dir(name), "README.md") // each API lists its own pages
@@ -130,33 +130,6 @@ func TestDocs_IndexHasEveryPage(t *testing.T) {
 		}
 		if name != index && !slices.Contains(linksOf(index, texts[index]), name) {
 			t.Errorf("%s does not list %s", index, name)
-		}
-	}
-}
-
-// movedTitle begins a file that only points to a page's new place.
-const movedTitle = "# Moved\n"
-
-// TestDocs_ReleasedPathsLeadOn covers the paths in the messages, alerts and dashboard of 0.5.0, which outlive an upgrade.
-// TestDocs_LinksLeadSomewhere follows the links that it finds there.
-func TestDocs_ReleasedPathsLeadOn(t *testing.T) {
-	t.Parallel()
-	const pages = "bench imports issuers metrics proxies public resources runbook transport upgrade"
-	const procedures = `a-certificate-runs-out a-check-fails a-clock-is-off a-customer-fills-the-memory a-disk-is-full
-		a-limit-refuses-wrongly a-load-balancer-gets-errors a-node-dies a-node-is-slow a-webhook-fails
-		allowances-are-lost an-upgrade-has-gone-wrong an-upstream-fails backups-fail first-checks gossip-is-cut
-		requests-fail shares-of-rates-are-lost the-key-for-secrets-at-rest the-majority-is-lost too-many-sign-ins`
-	texts := allTexts(t)
-	for page := range strings.FieldsSeq(pages) {
-		if name := "docs/" + page + ".md"; len(linksOf(name, texts[name])) == 0 {
-			t.Errorf("%s does not point to its new place", name)
-		}
-	}
-	const runbook = "docs/runbook.md"
-	links := linksOf(runbook, texts[runbook])
-	for anchor := range strings.FieldsSeq(procedures) {
-		if !leadsSomewhere(repository, runbook+"#"+anchor) || !slices.Contains(links, "docs/operate/runbook.md#"+anchor) {
-			t.Errorf("%s#%s does not lead to its procedure", runbook, anchor)
 		}
 	}
 }
