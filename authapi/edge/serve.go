@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strings"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
@@ -20,8 +21,8 @@ import (
 // NewServer returns the server of the public API. Serve it on a listener of the acceptor.
 func (e *Edge) NewServer() *fasthttp.Server {
 	server := e.baseServer()
-	server.Handler, server.ErrorHandler = e.handle, ifUsed(e.handleBroken)
-	server.ExpectHandler, server.HeaderReceived = e.expect, headerReceived
+	server.Handler, server.ErrorHandler = e.handle, e.ifUsed(e.handleBroken)
+	server.ExpectHandler, server.HeaderReceived = e.inTime(e.expect), headerReceived
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
 	server.Concurrency = 2 * e.cfg.HTTP.MaxConns // never reached: the acceptor is the bound
 	return server
@@ -42,7 +43,8 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 	server := e.baseServer()
 	server.MaxRequestBodySize, server.Concurrency = maxBytes, e.cfg.HTTP.MaxConns
 	server.Handler = func(ctx *fasthttp.RequestCtx) { run(ctx, handle) }
-	server.ErrorHandler = ifUsed(func(ctx *fasthttp.RequestCtx, err error) {
+	server.ExpectHandler = e.inTime(func(*fasthttp.RequestCtx) int { return http.StatusContinue })
+	server.ErrorHandler = e.ifUsed(func(ctx *fasthttp.RequestCtx, err error) {
 		run(ctx, func(c *Call) error {
 			c.closeAfter = true
 			p := e.brokenProblem(err)
@@ -57,14 +59,29 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 
 // ifUsed returns an ErrorHandler that closes a connection silently if no request has begun on it. A client that has connected
 // ahead would read a 408 as the answer to its first request. It retries after a closed connection, but not after an answer.
-func ifUsed(answer func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx, error) {
+func (e *Edge) ifUsed(answer func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx, error) {
 	return func(ctx *fasthttp.RequestCtx, err error) {
 		if conn.Unused(ctx.Conn()) {
 			_ = ctx.Conn().Close() // fasthttp writes a response in any case
 			return
 		}
 		answer(ctx, err)
+		e.renewWriteDeadline(ctx)
 	}
+}
+
+// inTime returns an ExpectHandler after which there is time to write 100 Continue.
+func (e *Edge) inTime(expect func(*fasthttp.RequestCtx) int) func(*fasthttp.RequestCtx) int {
+	return func(ctx *fasthttp.RequestCtx) int {
+		defer e.renewWriteDeadline(ctx)
+		return expect(ctx)
+	}
+}
+
+// renewWriteDeadline precedes 100 Continue and the answer to an unreadable request. fasthttp 1.81 writes these under the deadline of
+// the previous answer, which may have passed while the connection was idle. With fasthttp 1.84 this is no longer needed.
+func (e *Edge) renewWriteDeadline(ctx *fasthttp.RequestCtx) {
+	_ = ctx.Conn().SetWriteDeadline(time.Now().Add(e.cfg.HTTP.WriteTimeout)) // fails only if the connection is closed
 }
 
 // baseServer returns a server with the settings that all listeners share.
