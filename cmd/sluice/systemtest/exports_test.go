@@ -33,7 +33,8 @@ func TestUpgrade_ExportedNames_Long(t *testing.T) {
 		"9294a04": {commit: "9294a04", module: ".", packages: promisedPackages, minUses: 2000},
 		"5638358": {commit: "5638358", module: ".", packages: promisedPackages, minUses: 2000},
 		"cacd471": {commit: "cacd471", module: ".", packages: promisedPackages, minUses: 2000},
-		"client":  {commit: "cacd471", module: client, packages: []string{"sluice/" + client}, minUses: 150},
+		"e6929f1": {commit: "e6929f1", module: ".", packages: promisedPackages, minUses: 2000},
+		"client":  {commit: "e6929f1", module: client, packages: []string{"sluice/" + client}, minUses: 150},
 	} {
 		t.Run(name, func(t *testing.T) { compileAgainst(t, release) })
 	}

@@ -166,6 +166,7 @@ func openArchive(t *testing.T, path string) {
 		Others []string    `json:"other_keys"`
 		Sold   *soldData   `json:"sold"`   // nil below level 5
 		Level6 *level6Data `json:"level6"` // nil below level 6
+		Level7 *level7Data `json:"level7"` // nil below level 7
 	}
 	text, err := os.ReadFile(strings.TrimSuffix(path, ".tar.gz") + ".json")
 	if err != nil {
@@ -197,6 +198,9 @@ func openArchive(t *testing.T, path string) {
 		}
 		if keys.Level6 != nil {
 			keys.Level6.check(t, c)
+		}
+		if keys.Level7 != nil {
+			keys.Level7.check(t, c)
 		}
 	}
 	othersWork()
@@ -249,7 +253,11 @@ func (d *soldData) check(t *testing.T, url, token string, spent int) {
 	org := "/organizations/" + d.Organization
 	want(org+"/owners/cus_42", `"name":"Acme","plan":"pro","enabled":true,"anchor_day":15`)
 	want("/balances/"+d.Balance, fmt.Sprintf(`"granted":1000,"owed":0,"spent":%d,"held":0,"in_doubt":0`, spent))
-	if time.Since(d.At) < 17*day { // the month ends on the 15th
+	monthEnd := d.At.Add(day)
+	for monthEnd.Day() != 15 { // the owner's anchor day
+		monthEnd = monthEnd.Add(day)
+	}
+	if time.Now().Before(monthEnd) {
 		want(org+"/owners/cus_42", fmt.Sprintf(`"remaining":%d,"in_doubt":0`, 5000-spent))
 	}
 	if time.Since(d.At) < 365*day { // usage is kept for 400 days
@@ -309,6 +317,27 @@ func (d *level6Data) checkOnce(t *testing.T, c *cluster) {
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("the balance and its owner lack %q:\n%s", want, got)
+		}
+	}
+}
+
+// level7Data names the records that are new in level 7.
+type level7Data struct {
+	OperatorsKey    string `json:"operators_key"` // of the organization initech
+	DeletedUsersKey string `json:"deleted_users_key"`
+}
+
+// check tries the keys and the route for the host report_server, and reads what the operator has changed.
+func (d *level7Data) check(t *testing.T, c *cluster) {
+	t.Helper()
+	for host, status := range map[string]int{"report_server": http.StatusOK, "other_server": http.StatusForbidden} {
+		report := map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Host": host, "X-Forwarded-Uri": "/reports"}
+		must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: d.OperatorsKey, address: newAddress(), header: report}, status)
+	}
+	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: d.DeletedUsersKey, address: newAddress()}, http.StatusUnauthorized)
+	for command, want := range map[string]string{"user show linus": "linus@example.org", "member list initech": "linus", "block list": "scraping"} {
+		if got := c.operate(t, 1, strings.Fields(command)...); !strings.Contains(got, want) {
+			t.Errorf("sluice %s lacks %q:\n%s", command, want, got)
 		}
 	}
 }
