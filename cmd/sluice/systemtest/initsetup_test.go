@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,6 +40,18 @@ func startInitClusterWith(t *testing.T, nodes int, sections string, variables ..
 	c := newInitCluster(t, variables...)
 	c.initNodes(t, nodes, sections)
 	return c
+}
+
+// initNode starts a single node from `sluice init` with these flags, on free ports. Only the variables change further settings.
+func (c *cluster) initNode(t *testing.T, flags []string, variables ...string) {
+	t.Helper()
+	peer := c.initPeerPort(1)
+	c.cmd.Env = slices.Concat(cleanEnvironment(), []string{"SLUICE_ADMIN__LISTEN=" + loopbackAt(peer+2)}, variables)
+	runInit(t, append([]string{"--dir", c.dir, "--listen", loopbackAt(c.port)}, flags...)...)
+	file := filepath.Join(c.dir, "node.toml")
+	writeExample(t, file, strings.NewReplacer("127.0.0.1:7100", loopbackAt(peer), "127.0.0.1:7101", loopbackAt(peer+1)).Replace(string(read(t, file))))
+	c.startFolder(t, c.dir)
+	c.waitReadyz(t, 1, 3*readyWithin)
 }
 
 // initNodes runs `sluice init --nodes`, adds the sections to each file, and waits until all nodes are ready.

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -32,13 +31,7 @@ func startReadersNode(t *testing.T, variables ...string) readersNode {
 	t.Cleanup(application.Close)
 
 	c := newInitCluster(t)
-	peer := c.initPeerPort(1)
-	c.cmd.Env = slices.Concat(cleanEnvironment(), []string{"SLUICE_HTTP__DRAIN_DELAY=0s", "SLUICE_ADMIN__LISTEN=" + loopbackAt(peer+2)}, variables)
-	runInit(t, "--dir", c.dir, "--listen", loopbackAt(c.port), "--upstream", application.URL)
-	file := filepath.Join(c.dir, "node.toml")
-	writeExample(t, file, strings.NewReplacer("127.0.0.1:7100", loopbackAt(peer), "127.0.0.1:7101", loopbackAt(peer+1)).Replace(string(read(t, file))))
-	c.startFolder(t, c.dir)
-	c.waitReadyz(t, 1, 3*readyWithin)
+	c.initNode(t, []string{"--upstream", application.URL}, append([]string{"SLUICE_HTTP__DRAIN_DELAY=0s"}, variables...)...)
 	return readersNode{c, application.Listener.Addr().String()}
 }
 

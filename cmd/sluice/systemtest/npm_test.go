@@ -3,8 +3,11 @@ package systemtest
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -48,4 +51,33 @@ func runNodeTests(t *testing.T, cmd *exec.Cmd, facts object) {
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("%v\n%s", err, out.String())
 	}
+}
+
+var listeningURL = regexp.MustCompile(`(http://127\.0\.0\.1:\d+)\s`)
+
+// startServer starts a server that takes its port from the system, and returns the URL that the server prints. cmd must have the
+// test's context.
+func startServer(t *testing.T, cmd *exec.Cmd) (url string) {
+	t.Helper()
+	var said lockedBuffer
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &said, &said, stopWithin
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGINT) } // lets a server end its workers
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cmd.Wait()
+		if t.Failed() {
+			t.Logf("%s said:\n%s", cmd, said.String())
+		}
+	})
+	eventually(t, time.Minute, "the server listens", func() error {
+		found := listeningURL.FindStringSubmatch(said.String())
+		if found == nil {
+			return fmt.Errorf("it said %q", said.String())
+		}
+		url = found[1]
+		return nil
+	})
+	return url
 }

@@ -9,10 +9,8 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/oauth2"
 
@@ -36,27 +34,7 @@ type oidcProvider struct {
 
 func startOIDCProvider(t *testing.T, publicURL string) *oidcProvider {
 	t.Helper()
-	var said lockedBuffer
-	cmd := installPrograms(t, "testdata/oauth")("provider.js", publicURL)
-	cmd.Stdout, cmd.Stderr = &said, &said
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if cmd.Wait(); t.Failed() { // the end of the test has killed it
-			t.Logf("the provider said:\n%s", said.String())
-		}
-	})
-	p, line := &oidcProvider{t: t}, regexp.MustCompile(`(?m)^issuer (\S+)\n`)
-	eventually(t, time.Minute, "the provider listens", func() error {
-		found := line.FindStringSubmatch(said.String())
-		if found == nil {
-			return fmt.Errorf("it said %q", said.String())
-		}
-		p.issuer = found[1]
-		return nil
-	})
-	return p
+	return &oidcProvider{t: t, issuer: startServer(t, installPrograms(t, "testdata/oauth")("provider.js", publicURL))}
 }
 
 // post calls the provider as the client "web".

@@ -26,6 +26,7 @@ function newProvider(issuer, published) {
     enabledJWA: { idTokenSigningAlgValues: algorithms },
     clients: [
       { client_id: 'web', client_secret: secret, redirect_uris: ['https://app.example/back'], grant_types: ['authorization_code', 'refresh_token', 'client_credentials'] },
+      { client_id: 'agent', client_secret: 'secret-of-the-agent', response_types: [], grant_types: ['client_credentials'] },
       { client_id: 'sluice', client_secret: secret, response_types: [], grant_types: [] },
       ...algorithms.map((alg) => ({
         client_id: alg, client_secret: secret, id_token_signed_response_alg: alg,
@@ -47,9 +48,9 @@ function newProvider(issuer, published) {
       resourceIndicators: {
         enabled: true,
         useGrantedResource: () => true,
-        // A resource is urn:AUDIENCE:FORMAT. The format is an algorithm, or "opaque".
+        // A resource is urn:AUDIENCE:FORMAT. The format is an algorithm, or "opaque". An http URL is its own audience.
         getResourceServerInfo(_ctx, resource) {
-          const [, audience, alg] = resource.split(':');
+          const [, audience, alg] = resource.startsWith('http:') ? ['', resource, 'ES256'] : resource.split(':');
           const format = alg === 'opaque' ? { accessTokenFormat: 'opaque' } : { accessTokenFormat: 'jwt', jwt: { sign: { alg, kid: `${published[0]}-${alg}` } } };
           return { audience, scope: 'events:read', ...format };
         },

@@ -1,0 +1,98 @@
+package systemtest
+
+import (
+	"fmt"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"sluice/limiter/longtest"
+)
+
+// runPublicClient runs a script of tests whose names all resolve to loopback. The script gets the nodes' public URLs as `nodes`.
+func runPublicClient(t *testing.T, c *cluster, cmd *exec.Cmd, facts object) {
+	t.Helper()
+	resolver, err := filepath.Abs("testdata/loopback.cjs")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd.Env = append(cleanEnvironment(), fmt.Sprintf("NODE_OPTIONS=--require %q", resolver))
+	var nodes []string
+	for i := range c.urls {
+		nodes = append(nodes, c.publicURL(i+1))
+	}
+	facts["nodes"] = nodes
+	runNodeTests(t, cmd, facts)
+}
+
+func TestApplications_SocketIO_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	script := installPrograms(t, "testdata/socketio")
+	c := startInFrontOf(t, startServer(t, script("server.js")), "")
+	runPublicClient(t, c, script("client.test.js"), object{"key": c.createKey(t, "first")})
+}
+
+// commandAtLastNode returns an operator's command line, for a script to run.
+func (c *cluster) commandAtLastNode(args ...string) []string {
+	return append(append([]string{binary}, args...), "--config", c.configFile(len(c.urls)))
+}
+
+func TestApplications_MCPWithKey_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	script := installPrograms(t, "testdata/mcp")
+	c := startInFrontOf(t, startServer(t, script("server.js")), "")
+	runPublicClient(t, c, script("session.test.js"), object{"key": c.createKey(t, "first"), "revoke": c.commandAtLastNode("key", "revoke", "first")})
+}
+
+// TestApplications_MCPWithDiscovery_Long follows "Where MCP clients sign in" in docs/identify/issuers.md. Sluice's own API has another
+// host than the MCP server.
+func TestApplications_MCPWithDiscovery_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const ownHost = "auth.example.com"
+	script, issuer := installPrograms(t, "testdata/mcp"), startOIDCProvider(t, "http://"+ownHost).issuer
+	upstream := startServer(t, script("server.js"))
+	c := startInFrontOf(t, upstream, ownHost)
+	c.applySettings(t, fmt.Sprintf(`
+[[auth.issuers]]
+issuer = %q
+audience = %q
+
+[[routes]]
+name = "app"
+path = "/"
+upstream = %q
+rules = [{ methods = ["*"] }]
+
+[[routes]]
+name = "mcp-metadata"
+path = "/.well-known/oauth-protected-resource"
+rules = [{ methods = ["GET"], anonymous = true }]
+`, issuer, c.publicURL(1)+"/mcp", upstream))
+	runPublicClient(t, c, script("session.test.js"), object{
+		"credentials": object{"clientId": "agent", "clientSecret": "secret-of-the-agent", "expectedIssuer": issuer},
+		"revoke":      c.commandAtLastNode("token", "revoke", "--issuer", issuer, "--subject", "agent"),
+	})
+}
+
+// TestApplications_MCPOnTwoUpstreams_Long sends one session's requests to three nodes in turn. Only one upstream knows the session.
+func TestApplications_MCPOnTwoUpstreams_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	script := installPrograms(t, "testdata/mcp")
+	c := startInitCluster(t, 3)
+	c.applySettings(t, fmt.Sprintf(`
+[[routes]]
+name = "app"
+path = "/"
+upstreams = [%q, %q]
+sticky = true
+rules = [{ methods = ["*"] }]
+`, startServer(t, script("server.js")), startServer(t, script("server.js"))))
+	key := c.createKey(t, "first")
+	everywhere(t, c, request{path: "/health", key: key}, http.StatusNoContent)
+	runPublicClient(t, c, script("session.test.js"), object{"key": key, "revoke": c.commandAtLastNode("key", "revoke", "first")})
+}

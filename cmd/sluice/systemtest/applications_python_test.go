@@ -1,0 +1,99 @@
+package systemtest
+
+import (
+	"encoding/json"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"sluice/limiter/longtest"
+)
+
+// startPython runs a server with an application of testdata/python, and a node from `sluice init` in front of it.
+func startPython(t *testing.T, server string, args ...string) *cluster {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), needProgram(t, server), args...)
+	cmd.Dir = "testdata/python"
+	cmd.Env = append(cmd.Environ(), "PYTHONDONTWRITEBYTECODE=1", "HOME="+t.TempDir()) // gunicorn puts a socket into HOME
+	return startInFrontOf(t, startServer(t, cmd), "")
+}
+
+func startDjango(t *testing.T) *cluster {
+	t.Helper()
+	return startPython(t, "gunicorn", "--bind", "127.0.0.1:0", "--threads", "4", "orders:application")
+}
+
+// TestApplications_DjangoPages_Long follows the links of Django REST framework through a list.
+func TestApplications_DjangoPages_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := startDjango(t)
+	key := c.createKey(t, "first")
+	var orders []int
+	for next := c.publicURL(1) + "/orders/"; next != ""; {
+		if !strings.HasPrefix(next, c.publicURL(1)+"/") {
+			t.Fatalf("the next page is at %s, want it at %s", next, c.publicURL(1))
+		}
+		res, err := callPublic(t.Context(), "GET", next, key, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		var page struct {
+			Next    string
+			Results []int
+		}
+		if err := json.Unmarshal(res.body, &page); err != nil {
+			t.Fatalf("%v in %v", err, res)
+		}
+		next, orders = page.Next, append(orders, page.Results...)
+	}
+	if want := []int{1, 2, 3, 4, 5}; !slices.Equal(orders, want) {
+		t.Errorf("the pages have the orders %v, want %v", orders, want)
+	}
+}
+
+// TestApplications_GunicornIdleConnections_Long sends POSTs at about the time when gunicorn closes its idle connections. The gateway
+// cannot repeat a POST, so it must not use such a connection.
+func TestApplications_GunicornIdleConnections_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := startDjango(t)
+	key := c.createKey(t, "first")
+	c.operate(t, 1, "key", "set-limit", "first", "--limit", "10000")
+	for pause := 1980 * time.Millisecond; pause <= 2020*time.Millisecond; pause += 2 * time.Millisecond {
+		var posts sync.WaitGroup
+		for range 16 {
+			posts.Go(func() {
+				if _, err := callPublic(t.Context(), "POST", c.publicURL(1)+"/orders/", key, "{}"); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		posts.Wait()
+		time.Sleep(pause) // the pause is what is tested
+	}
+}
+
+// TestApplications_FastAPI_Long uses paths that Sluice has too, and a URL that FastAPI builds.
+func TestApplications_FastAPI_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := startPython(t, "uvicorn", "--host", "127.0.0.1", "--port", "0", "parcels:app")
+	key, base := c.createKey(t, "first"), c.publicURL(1)
+	for _, call := range []struct{ method, path, body, want string }{
+		{"GET", "/openapi.json", "", `"title":"Parcels"`},
+		{"POST", "/api/v1/auth/login", `{"username":"ada"}`, fmt.Sprintf(`{"profile":"%s/api/v1/users/ada"}`, base)},
+		{"GET", "/api/v1/users/ada", "", `{"name":"ada"}`},
+	} {
+		res, err := callPublic(t.Context(), call.method, base+call.path, key, call.body)
+		if err != nil {
+			t.Error(err)
+		} else if !strings.Contains(string(res.body), call.want) {
+			t.Errorf("%s %s: got %.300s, want %s", call.method, call.path, res.body, call.want)
+		}
+	}
+}

@@ -1,0 +1,163 @@
+package systemtest
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"sluice/limiter/longtest"
+)
+
+// The paid answer of slowApplication has one word a second, and then its cost.
+const (
+	paidWords = 60
+	paidWord  = "data: {\"text\":\"word\"}\n\n"
+	paidUsage = "data: {\"usage\":{\"prompt_tokens\":1000,\"completion_tokens\":200}}\n\n"
+)
+
+// slowApplication has an endless event stream at /events, and a paid answer at /summarize. It answers other requests at once.
+func slowApplication(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path != "/events" && r.URL.Path != "/summarize" {
+		return
+	}
+	w.Header().Set("Content-Type", "text/event-stream")
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for sent := 0; sent < paidWords || r.URL.Path == "/events"; sent++ {
+		io.WriteString(w, paidWord)
+		http.NewResponseController(w).Flush()
+		select {
+		case <-tick.C:
+		case <-r.Context().Done():
+			return
+		}
+	}
+	io.WriteString(w, paidUsage)
+}
+
+// paidSettings has the route and the policy of docs/sell/charges.md. The limit of keys leaves room for measureOutage.
+const paidSettings = `
+limits.api_key.limit = 10_000
+
+[[routes]]
+name = "app"
+path = "/"
+upstream = %[1]q
+rules = [{ methods = ["*"] }]
+
+[[routes]]
+name = "summarize"
+path = "/summarize"
+upstream = %[1]q
+rules = [{ methods = ["POST"] }]
+timeout = "10m"
+
+[[limits.policies]]
+name = "summaries"
+by = ["owner"]
+routes = ["summarize"]
+window = "month"
+limit = 20_000_000
+cost_fields = ["usage.prompt_tokens", "usage.completion_tokens"]
+cost_per_million = [3_000_000, 15_000_000]
+cost_default = 1_560_000
+hold = 4000
+`
+
+// TestApplications_RestartOfASingleNode_Long restarts the node as systemd does, while an endless stream and a paid answer are open.
+func TestApplications_RestartOfASingleNode_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	upstream := serve(t, http.HandlerFunc(slowApplication)).URL
+	c := startInFrontOf(t, upstream, "")
+	c.applySettings(t, fmt.Sprintf(paidSettings, upstream))
+	base, listener, other := c.publicURL(1), c.createKey(t, "listener"), c.createKey(t, "other")
+
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	defer cancel()
+	open := func(method, path, key string) io.ReadCloser {
+		t.Helper()
+		res, err := openPublic(ctx, method, base+path, key, "")
+		if err != nil || res.StatusCode != http.StatusOK {
+			t.Fatalf("%s %s: got %v, %v, want 200", method, path, res, err)
+		}
+		return res.Body
+	}
+	events := open("GET", "/events", listener)
+	callers.Go(func() { keepListening(ctx, events, base+"/events", listener) })
+	paid := open("POST", "/summarize", c.createKey(t, "customer", "--owner", "cus_1"))
+	defer paid.Close()
+	var outage time.Duration
+	callers.Go(func() { outage = measureOutage(ctx, base+"/orders", other) })
+
+	node := c.byHand[1]
+	node.cmd.Process.Signal(syscall.SIGTERM)
+	answer, err := io.ReadAll(paid)
+	if want := strings.Repeat(paidWord, paidWords) + paidUsage; err != nil || string(answer) != want {
+		t.Errorf("the paid answer ended with %v after %d bytes, want all %d", err, len(answer), len(want))
+	}
+	control{c, t}.ended(1)
+	if code := node.cmd.ProcessState.ExitCode(); code != 0 {
+		t.Fatalf("the node ended with the code %d, want 0", code)
+	}
+	c.startNode(t, 1)
+	eventually(t, 3*readyWithin, "the node serves again", func() error {
+		_, err := callPublic(ctx, "GET", base+"/orders", other, "")
+		return err
+	})
+	cancel()
+	callers.Wait()
+	t.Logf("other callers were refused for %v", outage)
+	if outage > 10*time.Second {
+		t.Errorf("other callers were refused for %v, want at most 10s", outage)
+	}
+
+	eventually(t, 2*time.Minute, "the answer is billed", func() error {
+		usage := c.operate(t, 1, "key", "usage", "--owner", "cus_1", "--policy", "summaries", "--by", "owner", "--output", "json")
+		if !strings.Contains(usage, `"units": 6000`+"\n") {
+			return fmt.Errorf("the usage is %s, want 6000 units", usage)
+		}
+		return nil
+	})
+}
+
+// keepListening reads an open event stream until ctx ends. Like a browser's EventSource, it connects again a second after each end.
+func keepListening(ctx context.Context, events io.ReadCloser, url, key string) {
+	io.Copy(io.Discard, events)
+	events.Close()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+		if res, err := openPublic(ctx, "GET", url, key, ""); err == nil {
+			io.Copy(io.Discard, res.Body)
+			res.Body.Close()
+		}
+	}
+}
+
+// measureOutage calls a URL ten times a second until ctx ends. It adds up the time that led to each call that failed, or that took
+// more than a second.
+func measureOutage(ctx context.Context, url, key string) (outage time.Duration) {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for previous := time.Now(); ctx.Err() == nil; <-tick.C {
+		_, err := callPublic(ctx, "GET", url, key, "")
+		took := time.Since(previous)
+		if err != nil || took > time.Second {
+			outage += took
+		}
+		previous = previous.Add(took)
+	}
+	return outage
+}
