@@ -28,15 +28,7 @@ func TestApplications_Git_Long(t *testing.T) {
 		backend.ServeHTTP(w, r)
 	})).URL
 	c := startInFrontOf(t, upstream, "")
-	c.applySettings(t, fmt.Sprintf(`
-[[routes]]
-name = "app"
-path = "/"
-upstream = %q
-credentials = ["basic"]
-max_body_bytes = 20_000_000
-rules = [{ methods = ["*"] }]
-`, upstream))
+	c.applySettings(t, firstSettings(t, upstream)+"credentials = ['basic']\nmax_body_bytes = 20_000_000\n")
 	remote := fmt.Sprintf("http://ada:%s@%s:%d/shop.git", c.createKey(t, "first"), publicHost, c.port)
 
 	config := filepath.Join(dir, "gitconfig")

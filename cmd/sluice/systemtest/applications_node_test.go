@@ -30,7 +30,7 @@ func TestApplications_SocketIO_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	script := installPrograms(t, "testdata/socketio")
-	c := startInFrontOf(t, startServer(t, script("server.js")), "")
+	c := startInFrontOf(t, startListening(t, script("server.js")), "")
 	runPublicClient(t, c, script("client.test.js"), object{"key": c.createKey(t, "first")})
 }
 
@@ -43,7 +43,7 @@ func TestApplications_MCPWithKey_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	script := installPrograms(t, "testdata/mcp")
-	c := startInFrontOf(t, startServer(t, script("server.js")), "")
+	c := startInFrontOf(t, startListening(t, script("server.js")), "")
 	runPublicClient(t, c, script("session.test.js"), object{"key": c.createKey(t, "first"), "revoke": c.commandAtLastNode("key", "revoke", "first")})
 }
 
@@ -54,24 +54,10 @@ func TestApplications_MCPWithDiscovery_Long(t *testing.T) {
 	t.Parallel()
 	const ownHost = "auth.example.com"
 	script, issuer := installPrograms(t, "testdata/mcp"), startOIDCProvider(t, "http://"+ownHost).issuer
-	upstream := startServer(t, script("server.js"))
+	upstream := startListening(t, script("server.js"))
 	c := startInFrontOf(t, upstream, ownHost)
-	c.applySettings(t, fmt.Sprintf(`
-[[auth.issuers]]
-issuer = %q
-audience = %q
-
-[[routes]]
-name = "app"
-path = "/"
-upstream = %q
-rules = [{ methods = ["*"] }]
-
-[[routes]]
-name = "mcp-metadata"
-path = "/.well-known/oauth-protected-resource"
-rules = [{ methods = ["GET"], anonymous = true }]
-`, issuer, c.publicURL(1)+"/mcp", upstream))
+	trust := fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = %q\n", issuer, c.publicURL(1)+"/mcp")
+	c.applySettings(t, firstSettings(t, upstream)+trust+settingsOfGuide(t, "docs/identify/issuers.md", "oauth-protected-resource"))
 	runPublicClient(t, c, script("session.test.js"), object{
 		"credentials": object{"clientId": "agent", "clientSecret": "secret-of-the-agent", "expectedIssuer": issuer},
 		"revoke":      c.commandAtLastNode("token", "revoke", "--issuer", issuer, "--subject", "agent"),
@@ -84,14 +70,8 @@ func TestApplications_MCPOnTwoUpstreams_Long(t *testing.T) {
 	t.Parallel()
 	script := installPrograms(t, "testdata/mcp")
 	c := startInitCluster(t, 3)
-	c.applySettings(t, fmt.Sprintf(`
-[[routes]]
-name = "app"
-path = "/"
-upstreams = [%q, %q]
-sticky = true
-rules = [{ methods = ["*"] }]
-`, startServer(t, script("server.js")), startServer(t, script("server.js"))))
+	first, second := startListening(t, script("server.js")), startListening(t, script("server.js"))
+	c.applySettings(t, firstSettings(t, first, second)+"sticky = true\n")
 	key := c.createKey(t, "first")
 	everywhere(t, c, request{path: "/health", key: key}, http.StatusNoContent)
 	runPublicClient(t, c, script("session.test.js"), object{"key": key, "revoke": c.commandAtLastNode("key", "revoke", "first")})

@@ -19,7 +19,7 @@ func startPython(t *testing.T, server string, args ...string) *cluster {
 	cmd := exec.CommandContext(t.Context(), needProgram(t, server), args...)
 	cmd.Dir = "testdata/python"
 	cmd.Env = append(cmd.Environ(), "PYTHONDONTWRITEBYTECODE=1", "HOME="+t.TempDir()) // gunicorn puts a socket into HOME
-	return startInFrontOf(t, startServer(t, cmd), "")
+	return startInFrontOf(t, startListening(t, cmd), "")
 }
 
 func startDjango(t *testing.T) *cluster {

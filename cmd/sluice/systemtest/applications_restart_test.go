@@ -14,7 +14,7 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// The paid answer of slowApplication has one word a second, and then its cost.
+// The paid answer of slowApplication has one word a second, and then its cost: 6,000 units at the prices of docs/sell/charges.md.
 const (
 	paidWords = 60
 	paidWord  = "data: {\"text\":\"word\"}\n\n"
@@ -41,42 +41,14 @@ func slowApplication(w http.ResponseWriter, r *http.Request) {
 	io.WriteString(w, paidUsage)
 }
 
-// paidSettings has the route and the policy of docs/sell/charges.md. The limit of keys leaves room for measureOutage.
-const paidSettings = `
-limits.api_key.limit = 10_000
-
-[[routes]]
-name = "app"
-path = "/"
-upstream = %[1]q
-rules = [{ methods = ["*"] }]
-
-[[routes]]
-name = "summarize"
-path = "/summarize"
-upstream = %[1]q
-rules = [{ methods = ["POST"] }]
-timeout = "10m"
-
-[[limits.policies]]
-name = "summaries"
-by = ["owner"]
-routes = ["summarize"]
-window = "month"
-limit = 20_000_000
-cost_fields = ["usage.prompt_tokens", "usage.completion_tokens"]
-cost_per_million = [3_000_000, 15_000_000]
-cost_default = 1_560_000
-hold = 4000
-`
-
 // TestApplications_RestartOfASingleNode_Long restarts the node as systemd does, while an endless stream and a paid answer are open.
 func TestApplications_RestartOfASingleNode_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	upstream := serve(t, http.HandlerFunc(slowApplication)).URL
 	c := startInFrontOf(t, upstream, "")
-	c.applySettings(t, fmt.Sprintf(paidSettings, upstream))
+	const roomToMeasure = "limits.api_key.limit = 10_000\n"
+	c.applySettings(t, roomToMeasure+firstSettings(t, upstream)+routeOfGuide(t, "docs/sell/charges.md", upstream))
 	base, listener, other := c.publicURL(1), c.createKey(t, "listener"), c.createKey(t, "other")
 
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -90,3 +90,30 @@ func (c *cluster) applySettings(t *testing.T, text string) {
 	writeExample(t, file, text)
 	c.operate(t, 1, "settings", "apply", file, "--yes")
 }
+
+// settingsOfGuide returns the first toml block of a page that contains text.
+func settingsOfGuide(t *testing.T, page, text string) string {
+	t.Helper()
+	for _, block := range readPage(t, page).blocks("toml") {
+		if strings.Contains(block.text, text) {
+			return block.text
+		}
+	}
+	t.Fatalf("%s has no toml block with %s", page, text)
+	return ""
+}
+
+// guidesUpstream is the line by which the guides' routes name the application.
+const guidesUpstream = `upstream = "http://127.0.0.1:9000"`
+
+// routeOfGuide returns the settings of a page that have a route to the application, with these upstreams in its place.
+func routeOfGuide(t *testing.T, page string, upstreams ...string) string {
+	t.Helper()
+	return strings.ReplaceAll(settingsOfGuide(t, page, guidesUpstream), guidesUpstream, `upstreams = ["`+strings.Join(upstreams, `", "`)+`"]`)
+}
+
+// firstSettings returns the settings file with which every reader begins. Lines that follow it belong to its route "app".
+func firstSettings(t *testing.T, upstreams ...string) string {
+	t.Helper()
+	return routeOfGuide(t, "docs/start/one-node.md", upstreams...)
+}

@@ -55,9 +55,9 @@ func runNodeTests(t *testing.T, cmd *exec.Cmd, facts object) {
 
 var listeningURL = regexp.MustCompile(`(http://127\.0\.0\.1:\d+)\s`)
 
-// startServer starts a server that takes its port from the system, and returns the URL that the server prints. cmd must have the
+// startListening starts a server that takes its port from the system, and returns the URL that the server prints. cmd must have the
 // test's context.
-func startServer(t *testing.T, cmd *exec.Cmd) (url string) {
+func startListening(t *testing.T, cmd *exec.Cmd) (url string) {
 	t.Helper()
 	var said lockedBuffer
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &said, &said, stopWithin

@@ -34,7 +34,7 @@ type oidcProvider struct {
 
 func startOIDCProvider(t *testing.T, publicURL string) *oidcProvider {
 	t.Helper()
-	return &oidcProvider{t: t, issuer: startServer(t, installPrograms(t, "testdata/oauth")("provider.js", publicURL))}
+	return &oidcProvider{t: t, issuer: startListening(t, installPrograms(t, "testdata/oauth")("provider.js", publicURL))}
 }
 
 // post calls the provider as the client "web".
