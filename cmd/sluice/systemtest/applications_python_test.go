@@ -3,6 +3,7 @@ package systemtest
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os/exec"
 	"slices"
 	"strings"
@@ -13,18 +14,18 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// startPython runs a server with an application of testdata/python, and a node from `sluice init` in front of it.
-func startPython(t *testing.T, server string, args ...string) *cluster {
+// startPython runs a server with an application of testdata/python, and returns its URL.
+func startPython(t *testing.T, server string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), needProgram(t, server), args...)
 	cmd.Dir = "testdata/python"
 	cmd.Env = append(cmd.Environ(), "PYTHONDONTWRITEBYTECODE=1", "HOME="+t.TempDir()) // gunicorn puts a socket into HOME
-	return startInFrontOf(t, startListening(t, cmd), "")
+	return startListening(t, cmd)
 }
 
 func startDjango(t *testing.T) *cluster {
 	t.Helper()
-	return startPython(t, "gunicorn", "--bind", "127.0.0.1:0", "--threads", "4", "orders:application")
+	return startInFrontOf(t, startPython(t, "gunicorn", "--bind", "127.0.0.1:0", "--threads", "4", "orders:application"), "")
 }
 
 // TestApplications_DjangoPages_Long follows the links of Django REST framework through a list.
@@ -82,7 +83,8 @@ func TestApplications_GunicornIdleConnections_Long(t *testing.T) {
 func TestApplications_FastAPI_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	c := startPython(t, "uvicorn", "--host", "127.0.0.1", "--port", "0", "parcels:app")
+	upstream := startPython(t, "uvicorn", "--host", "127.0.0.1", "--port", "0", "parcels:app")
+	c := startInFrontOf(t, upstream, "")
 	key, base := c.createKey(t, "first"), c.publicURL(1)
 	for _, call := range []struct{ method, path, body, want string }{
 		{"GET", "/openapi.json", "", `"title":"Parcels"`},
@@ -95,5 +97,11 @@ func TestApplications_FastAPI_Long(t *testing.T) {
 		} else if !strings.Contains(string(res.body), call.want) {
 			t.Errorf("%s %s: got %.300s, want %s", call.method, call.path, res.body, call.want)
 		}
+	}
+
+	// An application that has its own tokens in Authorization needs this one setting.
+	c.applySettings(t, firstSettings(t, upstream)+"credentials = ['x-api-key']\n")
+	if res := must(t, c.urls[0], request{path: "/session", key: key, token: "token-of-ada"}, http.StatusOK); res.field(t, "token") != "token-of-ada" {
+		t.Errorf("got %v, want the application's own token", res)
 	}
 }

@@ -1,6 +1,7 @@
 """A FastAPI application whose document and sign-in have the same paths as Sluice's."""
 
-from fastapi import Body, FastAPI, Request
+from fastapi import Body, Depends, FastAPI, Request
+from fastapi.security import OAuth2PasswordBearer
 
 app = FastAPI(title="Parcels")
 
@@ -13,3 +14,8 @@ def login(request: Request, username: str = Body(embed=True)):
 @app.get("/api/v1/users/{name}")
 def profile(name: str):
     return {"name": name}
+
+
+@app.get("/session")
+def session(token: str = Depends(OAuth2PasswordBearer("/api/v1/auth/login"))):
+    return {"token": token}
