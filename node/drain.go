@@ -29,7 +29,9 @@ const (
 // stopServing finishes the node's requests and closes its listeners for clients. It is idempotent.
 func (n *Node) stopServing(ctx context.Context) error {
 	n.serveOnce.Do(func() {
+		began := time.Now()
 		n.api.BeginStop()
+		n.answersDue.Store(new(n.drainDeadline(began)))
 		n.draining.Store(true)
 		n.log.Info("draining")
 
@@ -39,29 +41,29 @@ func (n *Node) stopServing(ctx context.Context) error {
 		defer cancel()
 		reporter.Go(func() { n.reportWaiting(ctx) })
 
-		n.stopErr = n.finishRequests(ctx)
+		n.stopErr = n.finishRequests(ctx, began)
 	})
 	return n.stopErr
 }
 
-func (n *Node) finishRequests(ctx context.Context) error {
-	deadline := time.Now().Add(n.cfg.HTTP.DrainDelay.D() + n.drainTimeout())
-	last, served := n.serveUntilReplaced(ctx, deadline)
+func (n *Node) finishRequests(ctx context.Context, began time.Time) error {
+	last, served := n.serveUntilReplaced(ctx)
 
 	grace := min(laterGrace, n.cfg.HTTP.DrainTimeout.D())
 	timeout := n.drainTimeout()
 	switch {
 	case last:
 		timeout = grace
-	case served: // the service manager's patience has counted from the start of the stop
-		timeout = max(time.Until(deadline), grace)
+	case served: // A peer is back. Later requests get their routes' time too, but the service manager has counted from the start.
+		timeout = max(time.Until(n.drainDeadline(began)), grace)
 	}
 	earlierEnded := n.api.EarlierRequests() == 0
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := n.shutdownAPI(bounded)
-	if last && earlierEnded && errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		n.log.Warn("requests that began during the stop were cut off", "after", grace)
+	keptOpen := last || served
+	if keptOpen && earlierEnded && errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		n.log.Warn("requests that began during the stop were cut off", "after", timeout)
 		return nil
 	}
 	return err
@@ -70,7 +72,7 @@ func (n *Node) finishRequests(ctx context.Context) error {
 // serveUntilReplaced returns when the listeners may close. Until then, the node is ready only if its clients have no other node and
 // if answers from before the stop are running. last reports whether they still have no other node. served reports whether the node
 // was ready during the stop.
-func (n *Node) serveUntilReplaced(ctx context.Context, deadline time.Time) (last, served bool) {
+func (n *Node) serveUntilReplaced(ctx context.Context) (last, served bool) {
 	delay := n.cfg.HTTP.DrainDelay.D()
 	closeAt := time.Now().Add(delay)
 	peers := stoppingPeers{node: n, said: map[string]bool{}}
@@ -84,10 +86,9 @@ func (n *Node) serveUntilReplaced(ctx context.Context, deadline time.Time) (last
 		var peerWaits bool
 		last, peerWaits = peers.ask(ctx, patience)
 
-		inTime := time.Now().Before(deadline)
-		ownAnswers := inTime && n.api.EarlierRequests() > 0
+		ownAnswers := n.awaitsAnswers()
 		// A peer needs this node for its majority. Its own routes bound that time, unless drain_timeout is set.
-		peerAnswers := peerWaits && (inTime || n.cfg.DrainFollowsRoutes())
+		peerAnswers := peerWaits && (n.beforeAnswersDue() || n.cfg.DrainFollowsRoutes())
 		needed := last && (ownAnswers || peerAnswers)
 		if !last && !n.unready.Load() {
 			closeAt = time.Now().Add(delay) // a peer is back, and balancers need time to notice
@@ -124,9 +125,21 @@ func (n *Node) drainTimeout() time.Duration {
 	return max(n.cfg.HTTP.DrainTimeout.D(), n.api.LongestRunningTimeout())
 }
 
-// awaitsAnswers reports whether the node is stopping, and waits for requests that it will not cut short.
+// drainDeadline returns when the time of the requests that are running now is over, in a stop that has begun at this moment.
+func (n *Node) drainDeadline(began time.Time) time.Time {
+	return began.Add(n.cfg.HTTP.DrainDelay.D() + n.drainTimeout())
+}
+
+// beforeAnswersDue reports whether the node is stopping, and the requests from before the stop still have time.
+func (n *Node) beforeAnswersDue() bool {
+	due := n.answersDue.Load()
+	return due != nil && time.Now().Before(*due)
+}
+
+// awaitsAnswers reports whether the node waits for requests from before its stop. Overdue requests do not count, or two nodes with
+// endless answers would wait for each other forever.
 func (n *Node) awaitsAnswers() bool {
-	return n.draining.Load() && n.api != nil && n.api.EarlierRequests() > 0
+	return n.beforeAnswersDue() && n.api.EarlierRequests() > 0
 }
 
 // reportWaiting says what a slow stop waits for, until ctx ends.

@@ -124,6 +124,8 @@ type Node struct {
 	unready  atomic.Bool // its probes fail for that reason; see drain.go
 	reloads  reloads
 
+	answersDue atomic.Pointer[time.Time] // when a stop no longer waits for earlier requests; nil before the stop
+
 	ctx     context.Context // ends with Close or a failure; its cause is the failure
 	cancel  context.CancelCauseFunc
 	wg      sync.WaitGroup // form and all the loops

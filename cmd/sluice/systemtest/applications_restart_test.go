@@ -101,6 +101,34 @@ func TestApplications_RestartOfASingleNode_Long(t *testing.T) {
 	})
 }
 
+// TestApplications_StopOfAllNodes_Long stops three nodes together. Two have an answer that never ends, and must not wait for each other.
+func TestApplications_StopOfAllNodes_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c := startInitCluster(t, 3, "SLUICE_HTTP__DRAIN_DELAY=2s") // the default, in which the nodes hear of each other's stop
+	c.applySettings(t, firstSettings(t, serve(t, http.HandlerFunc(slowApplication)).URL)+"timeout = '10s'\nidle_timeout = '10s'\n")
+	key := c.createKey(t, "listener")
+	everywhere(t, c, request{path: "/orders", key: key}, http.StatusOK)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var answers []io.Reader
+	for _, node := range []int{1, 2} {
+		res, err := openPublic(ctx, "POST", c.publicURL(node)+"/events", key, "")
+		if err != nil || res.StatusCode != http.StatusOK {
+			t.Fatalf("node %d: got %v, %v, want 200", node, res, err)
+		}
+		defer res.Body.Close()
+		answers = append(answers, res.Body)
+	}
+	for _, node := range c.byHand {
+		node.cmd.Process.Signal(syscall.SIGTERM)
+	}
+	if io.Copy(io.Discard, answers[0]); ctx.Err() != nil {
+		t.Fatal("the answer still runs after a minute, want it cut off after drain_timeout")
+	}
+	control{c, t}.ended(1, 2, 3)
+}
+
 // keepListening reads an open event stream until ctx ends. Like a browser's EventSource, it connects again a second after each end.
 func keepListening(ctx context.Context, events io.ReadCloser, url, key string) {
 	io.Copy(io.Discard, events)
