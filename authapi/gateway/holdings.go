@@ -42,12 +42,27 @@ func (h *holdings) victim(who caller, share holder, bound int) (victim *stream) 
 		if smaller || len(list) <= most {
 			continue
 		}
-		i := slices.IndexFunc(list, func(s *stream) bool { return s.admitted != nil && s.caller != who })
-		if i >= 0 {
-			victim, most = list[i], len(list)
+		if s := oldestOfLargest(list, who); s != nil {
+			victim, most = s, len(list)
 		}
 	}
 	return victim
+}
+
+// oldestOfLargest chooses among one holder's streams, so that a customer's modest keys do not suffer for its greedy one. It returns
+// the oldest stream that may end of the caller with the most streams, or nil if that caller has no more than who.
+func oldestOfLargest(list []*stream, who caller) (oldest *stream) {
+	counts := map[caller]int{}
+	for _, s := range list {
+		counts[s.caller]++
+	}
+	most := counts[who]
+	for _, s := range list {
+		if s.admitted != nil && counts[s.caller] > most {
+			oldest, most = s, counts[s.caller]
+		}
+	}
+	return oldest
 }
 
 // The refusals of a request that finds a bound full.

@@ -370,6 +370,23 @@ func TestEvents_MakeRoom_OneCustomersKeys(t *testing.T) {
 	streams[0].wantEnd("after another customer's request", nil)
 }
 
+func TestEvents_MakeRoom_NotOfTheOwnersOtherKeys(t *testing.T) {
+	t.Parallel()
+	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 10 })
+	acme := func(k *state.APIKey) { k.Owner = "acme" }
+	modest, greedy := f.open("GET", "/x", f.PutKey(acme)), f.PutKey(acme)
+	var streams []*listener
+	for range 9 {
+		streams = append(streams, f.open("GET", "/x", greedy))
+	}
+	f.wantFull("/x", greedy)
+	f.open("GET", "/x", f.PutKey(nil))
+	streams[0].wantEnd("after another customer's request", nil)
+	f.open("GET", "/x", f.PutKey(acme))
+	streams[1].wantEnd("after a request with the owner's third key", nil)
+	modest.wantOpen("after the greedy key has made room")
+}
+
 func TestEvents_MakeRoom_NotOfPaidAnswers(t *testing.T) {
 	t.Parallel()
 	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 1 })
