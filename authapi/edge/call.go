@@ -101,6 +101,7 @@ type attempt struct {
 	closeAfter  bool // the connection ends with this response
 
 	sharedScheme bool // Authorization has a scheme that the route lists, but holds the application's own token
+	repeatsKey   bool // Authorization has a copy of the key in X-API-Key
 }
 
 // Handler answers a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's

@@ -42,7 +42,7 @@ type Answer struct {
 	Body    []byte
 
 	places *route.Places // of the request's route
-	scheme bool          // the request's Authorization has a credential after a scheme that the route lists
+	scheme bool          // the request's Authorization has a credential for Sluice, although the route may leave it to the application
 }
 
 // WithheldParameters returns the query parameters that the proxy must remove from the request that a admits.

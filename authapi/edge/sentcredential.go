@@ -85,6 +85,7 @@ func (a *authenticator) namedCredential(c *Call, found []byte) ([]byte, *web.Pro
 	if c.route.verify != 0 {
 		query = c.describedQuery
 	}
+	c.repeatsKey = c.places.Repeats(&c.HTTP.Request.Header, found, &c.decoded)
 	c.sharedScheme = a.isApplications(c.places.Shared(&c.HTTP.Request.Header), found)
 	switch sent, bad := c.places.Find(&c.HTTP.Request.Header, query, c.sharedScheme, &c.decoded); {
 	case bad != nil:
@@ -95,6 +96,9 @@ func (a *authenticator) namedCredential(c *Call, found []byte) ([]byte, *web.Pro
 		return found, nil
 	case len(found) > 0 && sent.Value != nil && !bytes.Equal(found, sent.Value):
 		return nil, web.TwoCredentials()
+	case len(found) > 0 && sent.Value != nil:
+		c.inKeyHeader = c.inKeyHeader && !looksLikeToken(found)
+		return found, nil
 	case len(found) > 0 || !sent.Present:
 		return found, nil
 	case sent.Value == nil:
@@ -111,8 +115,11 @@ func (a *authenticator) isApplications(value, key []byte) bool {
 	return len(value) > 0 && len(key) > 0 && !bytes.Equal(value, key) && !a.credentials.MeantForSluice(value)
 }
 
-// WithholdsAuthorization reports whether a line of Authorization has a credential for Sluice after a scheme that the route lists.
+// WithholdsAuthorization reports whether a line of Authorization has a credential for Sluice, at a route that lists schemes.
 func (c *Call) WithholdsAuthorization(line []byte) bool {
+	if c.repeatsKey {
+		return true
+	}
 	return !c.sharedScheme && c.places.ListsScheme(line)
 }
 

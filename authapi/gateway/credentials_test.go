@@ -334,6 +334,10 @@ func TestSchemes(t *testing.T) {
 		"theirs, with a wrong key": {"/init", "Bearer theirs", key + "x", 401, false},
 		"our token beside a key":   {"/init", "Bearer " + token, key, 400, false},
 		"our key beside another":   {"/init", "Bearer " + other, key, 400, false},
+		"one token in both places": {"/init", "Bearer " + token, token, 200, false},
+		"the key again, bare":      {"/init", key, key, 200, false},
+		"the key again, as Token":  {"/init", "Token " + key, key, 200, false},
+		"the key again, as Basic":  {"/init", basic(key, ""), key, 200, false},
 		"one key in both places":   {"/init", "Bearer " + imported, imported, 200, false},
 		"Basic is not listed":      {"/bare", basic("ann", key), "", 401, false},
 	} {

@@ -104,6 +104,25 @@ func (p *Places) Shared(h *fasthttp.RequestHeader) []byte {
 	return rest
 }
 
+// Repeats reports whether the route lists schemes, and Authorization has a copy of key: alone, after any scheme, or in HTTP Basic.
+// The application must not get such a header. Repeats overwrites buffer.
+func (p *Places) Repeats(h *fasthttp.RequestHeader, key []byte, buffer *[]byte) bool {
+	if len(p.schemes) == 0 || len(key) == 0 {
+		return false
+	}
+	for _, line := range h.PeekAll(fasthttp.HeaderAuthorization) {
+		if scheme, encoded, _ := bytes.Cut(line, []byte(" ")); web.EqualFold(scheme, schemeBasic) {
+			// After an error, the buffer has what came before it.
+			*buffer, _ = base64.RawStdEncoding.AppendDecode((*buffer)[:0], bytes.Trim(encoded, "= "))
+			line = *buffer
+		}
+		if bytes.Contains(line, key) {
+			return true
+		}
+	}
+	return false
+}
+
 // cutScheme splits a value of Authorization. scheme is in lower case, or "" if the route does not list it.
 func (p *Places) cutScheme(value []byte) (scheme string, rest []byte) {
 	if p == nil || len(p.schemes) == 0 {

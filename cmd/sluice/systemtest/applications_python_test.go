@@ -99,8 +99,7 @@ func TestApplications_FastAPI_Long(t *testing.T) {
 		}
 	}
 
-	// An application that has its own tokens in Authorization needs this one setting.
-	c.applySettings(t, firstSettings(t, upstream)+"credentials = ['x-api-key']\n")
+	// Its own token goes into Authorization, beside the key in X-API-Key.
 	if res := must(t, c.urls[0], request{path: "/session", key: key, token: "token-of-ada"}, http.StatusOK); res.field(t, "token") != "token-of-ada" {
 		t.Errorf("got %v, want the application's own token", res)
 	}
