@@ -60,17 +60,17 @@ type debtShard struct {
 	// fileMu keeps the shard's writes to the file in order. It must be locked before mu.
 	fileMu sync.Mutex
 
-	mu      sync.Mutex                // guards the fields below and the debts themselves
-	buckets map[rule.BucketID][]*debt // each bucket's debts, one for each node that owes
-	slots   []*debt                   // the debts by slot number; a free slot is nil
-	unsaved map[int]struct{}          // the slots that have changed since they were last written to the file
-	free    []int                     // the numbers of the free slots
-	held    map[account]int           // the number of debts of each holder; see account.holder
+	mu        sync.Mutex                // guards the fields below and the debts themselves
+	buckets   map[rule.BucketID][]*debt // each bucket's debts, one for each node that owes
+	slots     []*debt                   // the debts by slot number; a free slot is nil
+	unsaved   map[int]struct{}          // the slots that have changed since they were last written to the file
+	free      []int                     // the numbers of the free slots
+	perHolder map[account]int           // the number of debts of each holder; see account.holder
 }
 
 // Debts holds all debts that a node knows: its own and those of its peers.
 type Debts struct {
-	used     atomic.Bool   // true once a debt has been added; until then, requests do not look at the shards
+	hadDebt  atomic.Bool   // true once a debt has been added; until then, requests do not look at the shards
 	PerShard int           // the maximum number of debts in one shard
 	File     *DebtFile     // the file that stores the debts, or nil if the node keeps no files
 	Wake     chan struct{} // signals the goroutine that pays debts, when a debt was added or raised
@@ -97,7 +97,7 @@ func (ds *Debts) Count() (n int) {
 func (ds *Debts) MayCover(charges []rule.Charge, verdicts []rule.Verdict) (may bool) {
 	for i := range charges {
 		verdicts[i].Debt = 0
-		if may || !ds.used.Load() {
+		if may || !ds.hadDebt.Load() {
 			continue
 		}
 		id := &charges[i].Bucket
@@ -125,15 +125,15 @@ func (sh *debtShard) Find(id rule.BucketID, origin uint64) *debt {
 	return nil
 }
 
-// Put stores d in the slot d.slot of its shard, without checking the shard's capacity. The caller holds the shard's lock, unless
-// ds is not in use yet.
+// Put stores d in the slot d.slot of its shard, without checking the shard's capacity. The slot must be free, and d.Origin must have
+// no other debt in the bucket. The caller holds the shard's lock, except during [Debts.Load].
 func (ds *Debts) Put(d *debt) {
-	ds.used.Store(true)
+	ds.hadDebt.Store(true)
 	sh := ds.Shard(&d.Bucket)
 	if sh.buckets == nil {
 		sh.buckets = map[rule.BucketID][]*debt{}
 		sh.unsaved = map[int]struct{}{}
-		sh.held = map[account]int{}
+		sh.perHolder = map[account]int{}
 	}
 	for len(sh.slots) <= d.slot {
 		sh.slots = append(sh.slots, nil)
@@ -141,15 +141,16 @@ func (ds *Debts) Put(d *debt) {
 	sh.slots[d.slot] = d
 	d.shard = sh
 	sh.buckets[d.Bucket] = append(sh.buckets[d.Bucket], d)
-	sh.hold(d, 1)
+	sh.countForHolder(d, 1)
 	sh.count.Add(1)
+	// The first review is due at once. After a restart, that review resumes the payment of this node's debt.
 	ds.reviews.set(&d.review, d, longAgo, 0)
 }
 
 // has reports whether d is still stored. The caller holds sh.mu.
 func (sh *debtShard) has(d *debt) bool { return sh.slots[d.slot] == d }
 
-// remove deletes d and frees its slot. The caller holds sh.mu.
+// remove deletes d and frees its slot. d must still be stored (see has). The caller holds sh.mu.
 func (ds *Debts) remove(sh *debtShard, d *debt) {
 	ds.reviews.remove(&d.review)
 	ds.payments.remove(&d.payment)
@@ -162,7 +163,7 @@ func (ds *Debts) remove(sh *debtShard, d *debt) {
 	} else {
 		delete(sh.buckets, d.Bucket)
 	}
-	sh.hold(d, -1)
+	sh.countForHolder(d, -1)
 	sh.count.Add(-1)
 }
 
@@ -250,7 +251,7 @@ func (co *Collector) Owed(t rule.Instant, c *rule.Charge) (all owing) {
 }
 
 // PeekOwing returns the verdict that c would get if its bucket first had to pay the given debts. Like the ledger's Peek, it
-// spends nothing.
+// spends nothing. The parameter all must be the result of [Collector.Owed] for c's bucket and rule.
 func (co *Collector) PeekOwing(t rule.Instant, c rule.Charge, all owing) rule.Verdict {
 	owed := all.units
 	if owed == 0 {

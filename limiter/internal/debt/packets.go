@@ -119,9 +119,9 @@ func (co *Collector) ReceiveDebts(from string, packet []byte) bool {
 		return false
 	}
 	t := co.Now()
-	p, ok := co.Ledger.Sender(t, from, h, co.Ledger.SelfHash)
+	p, ok := co.Ledger.AcceptSender(t, from, h, co.Ledger.SelfHash) // these packets name no receiver
 	if !ok {
-		return true
+		return true // foreign, but not malformed
 	}
 	for _, n := range notes {
 		if h.Kind == typeDebtQuery {

@@ -33,21 +33,21 @@ func (a account) holder() account {
 	return a
 }
 
-// hold adds n to the number of debts that d's holder has in sh. The caller holds sh.mu.
-func (sh *debtShard) hold(d *debt, n int) {
+// countForHolder adds n to the number of debts that d's holder has in sh. The caller holds sh.mu.
+func (sh *debtShard) countForHolder(d *debt, n int) {
 	h := d.account().holder()
-	sh.held[h] += n
-	if sh.held[h] == 0 {
-		delete(sh.held, h)
+	sh.perHolder[h] += n
+	if sh.perHolder[h] == 0 {
+		delete(sh.perHolder, h)
 	}
 }
 
 // assign moves d to a tenant. The caller holds sh.mu, and must save d.
 func (sh *debtShard) assign(d *debt, to rule.Tenant) {
 	if to != d.Tenant {
-		sh.hold(d, -1)
+		sh.countForHolder(d, -1)
 		d.Tenant = to
-		sh.hold(d, 1)
+		sh.countForHolder(d, 1)
 	}
 }
 
@@ -56,8 +56,8 @@ func (ds *Debts) full(sh *debtShard) bool { return int(sh.count.Load()) >= ds.Pe
 // victim returns the debt to evict if fresh is added to the full shard. That may be fresh itself. The caller holds sh.mu.
 func (sh *debtShard) victim(fresh *debt) *debt {
 	own := fresh.account().holder()
-	heaviest, most := own, sh.held[own]+1
-	for h, n := range sh.held {
+	heaviest, most := own, sh.perHolder[own]+1
+	for h, n := range sh.perHolder {
 		// In a tie, fresh's own holder pays. Between others, the keys decide, so that the map's order does not.
 		order := cmp.Or(cmp.Compare(h.tenant, heaviest.tenant), cmp.Compare(h.class, heaviest.class))
 		winsTie := n == most && heaviest != own && order < 0
@@ -90,7 +90,7 @@ func (sh *debtShard) victim(fresh *debt) *debt {
 }
 
 // add stores a new debt with the note n and returns it. origin is the hash of the owing node's ID. If the shard is full, add evicts
-// another debt, or returns nil if the new debt is the one to evict. The caller holds sh.mu.
+// another debt, or returns nil if the new debt is the one to evict. The caller holds sh.mu, and Find must have found no such debt.
 func (ds *Debts) add(sh *debtShard, n wire.DebtNote, origin uint64) *debt {
 	d := &debt{DebtNote: n, Origin: origin}
 	if ds.full(sh) {
@@ -138,7 +138,7 @@ func (ds *Debts) ByTenant() (counts map[rule.Tenant]int, crowding []rule.Tenant)
 	for i := range ds.Shards {
 		sh := &ds.Shards[i]
 		sh.mu.Lock()
-		for h, n := range sh.held {
+		for h, n := range sh.perHolder {
 			counts[h.tenant] += n
 			most = max(most, counts[h.tenant])
 		}

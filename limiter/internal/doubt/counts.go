@@ -41,13 +41,14 @@ func (d *Debit) valid() bool {
 	return rule.ValidRule(&d.Rule) && validTimes && validUnits
 }
 
-// hint is what the peers have last said about their parts of a bucket. It is kept only in memory.
-type hint struct {
+// peerEstimate is what this node assumes about the peers' parts of a bucket, from their last receipts. Requests share it for up to
+// recheckMillis. It is kept only in memory. A wrong estimate can refuse a request, but each peer still enforces its own part.
+type peerEstimate struct {
 	missing int64 // the division's units
 	nodes   int   // the division's number of nodes
-	free    int64 // the sum over all peers
-	next    int   // the peers before this index have nothing left
-	failed  bool  // a call has failed
+	free    int64 // the units that the peers seem able to pay together
+	next    int   // the index in division.nodes to ask first; earlier peers are skipped, even if they only failed or lacked room
+	failed  bool  // a call has failed, for this request or an earlier one
 	until   int64 // when to ask again, in Unix milliseconds
 }
 
@@ -66,7 +67,7 @@ type shard struct {
 
 type entry struct {
 	*record
-	peers *hint // nil until a peer was asked
+	estimate *peerEstimate // nil until a peer was asked
 }
 
 // Open loads the counts that are still open at the time ms from dir. If dir is "", the counts are kept only in memory. Tenants
@@ -154,26 +155,26 @@ func (c *Counts) obtain(sh *shard, d *Debit) entry {
 }
 
 // look returns what is left of this node's part, and what the peers have last said about theirs.
-func (c *Counts) look(d Debit) (free int64, peers hint) {
+func (c *Counts) look(d Debit) (free int64, estimate peerEstimate) {
 	sh := c.lock(&d.Bucket)
 	defer sh.mu.Unlock()
 	e, found := sh.entries[d.Bucket]
 	if !found {
-		return d.Part, hint{}
+		return d.Part, peerEstimate{}
 	}
-	if e.peers != nil {
-		peers = *e.peers
+	if e.estimate != nil {
+		estimate = *e.estimate
 	}
-	return max(d.Part-e.spent(&d), 0), peers
+	return max(d.Part-e.spent(&d), 0), estimate
 }
 
-// remember stores what the peers have said about d's bucket.
-func (c *Counts) remember(d Debit, peers hint) {
+// remember stores the estimate for d's bucket, if there is room.
+func (c *Counts) remember(d Debit, estimate peerEstimate) {
 	sh := c.lock(&d.Bucket)
 	defer sh.mu.Unlock()
 	e := c.obtain(sh, &d)
 	if e.record != nil {
-		e.peers = &peers
+		e.estimate = &estimate
 		sh.entries[d.Bucket] = e
 	}
 }
@@ -182,9 +183,9 @@ func (c *Counts) remember(d Debit, peers hint) {
 func (c *Counts) refundedElsewhere(id rule.BucketID, units int64) {
 	sh := c.lock(&id)
 	defer sh.mu.Unlock()
-	if peers := sh.entries[id].peers; peers != nil {
-		peers.free += units
-		peers.next = 0 // that peer may be one that had nothing left
+	if estimate := sh.entries[id].estimate; estimate != nil {
+		estimate.free += units
+		estimate.next = 0 // that peer may be one that had nothing left
 	}
 }
 

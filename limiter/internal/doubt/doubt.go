@@ -116,22 +116,22 @@ func (d *division) debit(i int, units int64) Debit {
 	return debit
 }
 
-// free returns what is left of this node's part, and what it knows of the peers' parts. Without a recent answer, those count
+// free returns what is left of this node's part, and an estimate of the peers' parts. Without a recent answer, those count
 // as unspent.
-func (s *Spender) free(d *division) (own int64, peers hint) {
-	own, peers = s.Counts.look(d.debit(d.self, 0))
+func (s *Spender) free(d *division) (own int64, estimate peerEstimate) {
+	own, estimate = s.Counts.look(d.debit(d.self, 0))
 	ms := d.base.Millis
-	otherDivision := peers.missing != d.Units || peers.nodes != len(d.nodes)
-	clockSteppedBack := ms < peers.until-2*recheckMillis
-	if otherDivision || ms >= peers.until || clockSteppedBack {
-		peers = hint{missing: d.Units, nodes: len(d.nodes), free: d.Units - d.part(d.self), until: ms + recheckMillis}
+	otherDivision := estimate.missing != d.Units || estimate.nodes != len(d.nodes)
+	clockSteppedBack := ms < estimate.until-2*recheckMillis
+	if otherDivision || ms >= estimate.until || clockSteppedBack {
+		estimate = peerEstimate{missing: d.Units, nodes: len(d.nodes), free: d.Units - d.part(d.self), until: ms + recheckMillis}
 		if g := rule.GridOf(&d.base.Rule); d.base.Rule.Algorithm != rule.TokenBucket {
-			peers.until = min(peers.until, g.End(g.At(ms)))
+			estimate.until = min(estimate.until, g.End(g.At(ms)))
 		} else if d.FillNanos > 0 {
-			peers.until = min(peers.until, ms+1+d.FillNanos/d.Units/2e6) // half the time of one token
+			estimate.until = min(estimate.until, ms+1+d.FillNanos/d.Units/2e6) // half the time of one token, in milliseconds
 		}
 	}
-	return own, peers
+	return own, estimate
 }
 
 // Peek is like the ledger's Peek, but counts the missing shares as unspent if the charge may use them.
@@ -156,8 +156,8 @@ func (s *Spender) fits(t rule.Instant, c *rule.Charge, v *rule.Verdict, sc *scra
 	if d.Units == 0 {
 		return 0, false
 	}
-	own, peers := s.free(&d)
-	free = own + peers.free
+	own, estimate := s.free(&d)
+	free = own + estimate.free
 	rest := *c
 	rest.Cost -= free
 	if rest.Cost <= 0 {
@@ -169,7 +169,7 @@ func (s *Spender) fits(t rule.Instant, c *rule.Charge, v *rule.Verdict, sc *scra
 			return free, true
 		}
 	}
-	refuse(v, t, peers.failed)
+	refuse(v, t, estimate.failed)
 	v.Remaining = min(v.Remaining+free, c.Cost-1)
 	return free, false
 }
@@ -278,44 +278,46 @@ func (s *Spender) pay(t rule.Instant, c *rule.Charge, v *rule.Verdict, sc *scrat
 	if d.Units == 0 {
 		return false
 	}
-	_, peers := s.free(&d)
+	_, estimate := s.free(&d)
 	own := s.Counts.Apply(d.debit(d.self, c.Cost))
 	paid := &rule.TicketOf(c).InDoubt
 	*paid = rule.PaidInDoubt{Units: own.Paid, Millis: t.Millis}
-	if paid.Units < c.Cost && peers.free > 0 && s.Call != nil {
+	if paid.Units < c.Cost && estimate.free > 0 && s.Call != nil {
 		if !mayWait {
 			return true
 		}
 		v.Waited = true
-		s.payElsewhere(t, &d, &peers, paid, c.Cost)
-		s.Counts.remember(d.base, peers)
+		s.payElsewhere(t, &d, &estimate, paid, c.Cost)
+		s.Counts.remember(d.base, estimate)
 	}
 	if paid.Units == 0 {
-		refuse(v, t, peers.failed || own.Free > 0)
+		refuse(v, t, estimate.failed || own.Free > 0)
 	} else {
-		admit(v, c, t, own.Free+peers.free)
+		admit(v, c, t, own.Free+estimate.free)
 	}
 	return false
 }
 
-// payElsewhere asks the peers in turn until the cost is paid, and updates what this node knows of their parts.
-func (s *Spender) payElsewhere(t rule.Instant, d *division, peers *hint, paid *rule.PaidInDoubt, cost int64) {
-	peers.free = 0
-	for i := peers.next; i < len(d.nodes); i++ {
+// payElsewhere asks the peers in turn for the unpaid rest of cost, and adds their payments to paid. Some or all of that rest may
+// stay unpaid. The loop goes on after the last call, to compute estimate.free. s.Call must not be nil.
+func (s *Spender) payElsewhere(t rule.Instant, d *division, estimate *peerEstimate, paid *rule.PaidInDoubt, cost int64) {
+	estimate.free = 0
+	for i := estimate.next; i < len(d.nodes); i++ {
 		switch {
 		case i == d.self || d.part(i) == 0:
 		case paid.Units == cost:
-			peers.free += d.part(i) // a peer that is not asked counts as unspent
-		case s.Now().Mono-t.Mono > roster.LongWait && peers.failed:
-			// A call has failed and the request has waited long enough, so no further peer is called.
+			estimate.free += d.part(i) // a peer that is not asked counts as unspent
+		case s.Now().Mono-t.Mono > roster.LongWait && estimate.failed:
+			// Further calls may time out too. This is not a deadline: while no call has failed, all peers may be asked.
 		default:
 			r, err := s.Call(d.nodes[i].id, d.debit(i, cost-paid.Units))
 			if err != nil || r.Paid < 0 || r.Paid > cost-paid.Units {
-				peers.failed = true
+				estimate.failed = true
 				continue
 			}
-			peers.next = i
-			peers.free = min(max(r.Free, 0), d.part(i))
+			// The earlier peers could not pay the rest, so they count as having nothing until the estimate expires.
+			estimate.next = i
+			estimate.free = min(max(r.Free, 0), d.part(i)) // the number comes from the network, so keep it in range
 			if r.Paid > 0 {
 				paid.Units += r.Paid
 				paid.Peers = &rule.PaidByPeer{Node: d.nodes[i].id, Units: r.Paid, Next: paid.Peers}

@@ -88,7 +88,8 @@ func (l *Ledger) refundCharge(sh *table.Shard, b *table.Bucket, c *rule.Charge) 
 }
 
 // report fills all fields of the verdict except its outcome and reason. It returns the reason why the charge is not admitted, or 0
-// if it is admitted.
+// if it is admitted. The outcome is already decided, and the reason only explains it. But two later steps read the reason:
+// leaveToOthers and [Ledger.Doubtful].
 //
 // The parameter counted is false for a Peek, which the statistics do not count. The parameter last is true on a request's last try,
 // after it has waited for a loan without success.
@@ -134,7 +135,8 @@ func (l *Ledger) mayBorrow(v *roster.View, charges []rule.Charge, i int, t rule.
 	return false
 }
 
-// borrow asks peers for the part of the cost that b cannot pay, and adds the packets to out. The cost is in milliunits.
+// borrow asks peers for the part of the cost that b cannot pay, and adds the packets to out. The cost is in milliunits. w must not be
+// nil, and mayBorrow must have returned true since the shard was locked.
 func (l *Ledger) borrow(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, cost int64,
 	t rule.Instant, w *table.Waiter, out *wire.Outbox,

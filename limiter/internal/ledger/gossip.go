@@ -11,8 +11,11 @@ import (
 	"sluice/limiter/internal/wire"
 )
 
-// An update tells the peers a bucket's counters, but never gives them a right to spend. Even the smallest change in a current
-// window is sent. The client's next request may reach any node, and that node must tell the client how many units remain.
+// An update tells the peers a bucket's counters, but moves no units in the ledger. Package doubt does depend on gossip: a peer's
+// share can count as missing if its packets stop, or if its update reports a loss (see missing.go).
+//
+// Even the smallest change in a current window is sent. The client's next request may reach any node, and that node must tell the
+// client how many units remain.
 // The exception is a tiny part of a large limit, while the node has very many buckets in use (see table.Shard.Crowded).
 // Overflow buckets are not sent, because they count different clients on each node.
 //
@@ -28,8 +31,8 @@ const (
 	heartbeatEveryLarge = time.Second
 )
 
-// onUpdates merges a packet with a peer's counters. It reports whether the packet was well-formed. If any entry is malformed,
-// onUpdates merges none of the entries.
+// onUpdates merges a packet with a peer's window counters. (Updates of token buckets go to onRelay.) A packet without entries is a
+// heartbeat. onUpdates reports whether the packet was well-formed. A malformed packet has no effect.
 func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Reader) bool {
 	count := int(r.Byte())
 	check := r
@@ -40,9 +43,9 @@ func (l *Ledger) onUpdates(t rule.Instant, from string, h wire.Header, r wire.Re
 	if !check.Done() {
 		return false
 	}
-	p, ok := l.Sender(t, from, h, l.SelfHash)
+	p, ok := l.AcceptSender(t, from, h, l.SelfHash) // updates name no receiver
 	if !ok {
-		return true
+		return true // foreign, but not malformed
 	}
 	for range count {
 		name := r.Entry(&c)

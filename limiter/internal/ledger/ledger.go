@@ -142,7 +142,7 @@ func (l *Ledger) decide(
 			l.commit(v, &charges[i], t, out)
 		}
 		if waited {
-			l.Tokens.NoteWin(charges)
+			l.Tokens.ResetFailedBorrows(charges)
 		}
 	} else {
 		// A request that is not admitted must not use up its other limits, not even while it waits.
@@ -158,7 +158,7 @@ func (l *Ledger) decide(
 			}
 		}
 		if w == nil || waited {
-			l.Tokens.NoteLoss(charges, verdicts, w, t)
+			l.Tokens.NoteFailedBorrow(charges, verdicts, w, t)
 		}
 	}
 	for i := range charges {
@@ -305,7 +305,7 @@ func (l *Ledger) SetState(s rule.State) {
 		// different rosters can add up to more than the limit.
 		v.Rosters = v.Rosters[len(v.Rosters)-1:]
 		v.Rosters[0].From = 0
-		v.Horizon = 1 << 60
+		v.Horizon = 1 << 60 // never reached
 	}
 	for {
 		old := l.View.Load()

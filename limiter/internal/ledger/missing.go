@@ -110,7 +110,7 @@ func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
 				missing = l.outOfReach(v, r, pos, g.Span, t)
 			}
 			if !missing && b != nil {
-				missing = l.lacksCounters(v, r, pos, b, n) // the log may not show that loss
+				missing = l.reportsLoss(v, r, pos, b, n) // the log may not show that loss
 			}
 			if missing {
 				units += r.Share(rule.LowHash(id), slot, c.Rule.Limit)
@@ -122,8 +122,8 @@ func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
 	return Missing{Units: min(most, left)}
 }
 
-// lacksCounters reports whether the node at position pos of r says itself that it has lost its counters of b.
-func (l *Ledger) lacksCounters(v *roster.View, r *roster.Version, pos int, b *table.Bucket, n int64) bool {
+// reportsLoss reports whether the node at position pos of r says itself that it has lost its counters of b.
+func (l *Ledger) reportsLoss(v *roster.View, r *roster.Version, pos int, b *table.Bucket, n int64) bool {
 	if pos == r.Self {
 		return l.LostFor(v, b, n) > 0
 	}

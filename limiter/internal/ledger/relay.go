@@ -271,9 +271,9 @@ func (l *Ledger) onRelay(t rule.Instant, from string, h wire.Header, r wire.Read
 	if !check.Done() || mustForward > 1 {
 		return false
 	}
-	_, ok := l.Sender(t, from, h, l.SelfHash)
+	_, ok := l.AcceptSender(t, from, h, l.SelfHash) // updates name no receiver
 	if !ok {
-		return true
+		return true // foreign, but not malformed
 	}
 	v, queue := l.View.Load(), &l.Relay.Updates
 	if h.Kind == wire.TypeTokenUpdates {

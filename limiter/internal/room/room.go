@@ -47,8 +47,8 @@ type Account struct {
 }
 
 type stripe struct {
-	mu   sync.Mutex
-	held map[rule.Tenant]holding
+	mu       sync.Mutex
+	byTenant map[rule.Tenant]holding
 }
 
 // holding is what one tenant holds.
@@ -88,7 +88,7 @@ func (a *Account) update(tenant rule.Tenant, buckets, slots int) holding {
 	s := &a.stripes[tenant%stripes]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	old := s.held[tenant]
+	old := s.byTenant[tenant]
 	h := holding{buckets: old.buckets + int32(buckets), slots: old.slots + int32(slots)}
 	a.tenants.Add(h.weight() - old.weight())
 	h.overdrawn = h.weight() > int64(h.buckets) && h.weight() >= 2*a.allowed()
@@ -96,11 +96,11 @@ func (a *Account) update(tenant rule.Tenant, buckets, slots int) holding {
 	track(&a.overdrawn[tenant%hints], old.overdrawn, h.overdrawn)
 	switch {
 	case h == holding{}:
-		delete(s.held, tenant)
-	case s.held == nil:
-		s.held = map[rule.Tenant]holding{tenant: h}
+		delete(s.byTenant, tenant)
+	case s.byTenant == nil:
+		s.byTenant = map[rule.Tenant]holding{tenant: h}
 	default:
-		s.held[tenant] = h
+		s.byTenant[tenant] = h
 	}
 	return h
 }
@@ -116,7 +116,7 @@ func (a *Account) of(tenant rule.Tenant) holding {
 	s := &a.stripes[tenant%stripes]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.held[tenant]
+	return s.byTenant[tenant]
 }
 
 // Admits reports whether the tenant may have another bucket. The parameter remote is true if only a peer's packet needs the
@@ -166,7 +166,7 @@ func (a *Account) Crowding(n int) []rule.Tenant {
 	for i := range a.stripes {
 		s := &a.stripes[i]
 		s.mu.Lock()
-		for tenant, h := range s.held {
+		for tenant, h := range s.byTenant {
 			if h.weight() >= allowed {
 				found = append(found, tenant)
 				weights[tenant] = h.weight()

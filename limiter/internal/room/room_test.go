@@ -57,7 +57,7 @@ func TestAccount_CountsSlots(t *testing.T) {
 		t.Error("only the tenant with 3,460 slots is overdrawn")
 	}
 	a.Add(1, -1600, -3460)
-	if a.Overdrawn(1) || a.Crowding(1) != nil || len(a.stripes[1].held) != 0 {
+	if a.Overdrawn(1) || a.Crowding(1) != nil || len(a.stripes[1].byTenant) != 0 {
 		t.Error("something is left of a tenant that holds nothing")
 	}
 }

@@ -254,6 +254,6 @@ func (e *HandoffEntry) valid() bool {
 	}
 	validUsed := e.Used >= 0 && e.Used <= rule.MaxWireUnit
 	validNet := e.Net >= -rule.MaxWireUnit && e.Net <= rule.MaxWireUnit
-	maxN := (int64(1) << 60) / e.Span.Length()
+	maxN := (int64(1) << 60) / e.Span.Length() // so that the window's times in milliseconds cannot overflow
 	return validUsed && validNet && e.N > -maxN && e.N < maxN
 }

@@ -102,7 +102,7 @@ func (v *View) Restored(r *Version, pos int) bool {
 //
 // It is rule.ReasonUnreachable if the fault seems to be this node's, so that another node may do better. That is the case if this
 // node hears no holder, although one is in the newest roster, and if it also holds no share itself or hears no other node at all.
-// Otherwise the result is rule.ReasonSilent.
+// Otherwise the result is rule.ReasonSilent. v must have a roster.
 func (v *View) Reach(peers *PeerTable, span rule.Span, from, to, mono int64) rule.Reason {
 	var anySilent, silentInNewest, anyHeard, holds bool
 	newest := &v.Rosters[len(v.Rosters)-1]

@@ -11,7 +11,8 @@ const (
 	// MaxPeers is the maximum number of nodes that one process can ever see. It keeps a peer's index within 16 bits.
 	MaxPeers = 1 << 14
 
-	// LongWait is the longest time, in nanoseconds, that a request waits for a loan.
+	// LongWait is the time, in nanoseconds, after which a request stops waiting for a loan. It does not bound the whole request:
+	// stalls of this node count only in part (see MaxPause), and package doubt may call peers afterwards.
 	LongWait = int64(500e6)
 	// MaxPause is the longest gap, in nanoseconds, that is normal between two retries of a request that waits for a loan. A
 	// longer gap means that this node itself was stalled. So at most MaxPause of each gap counts as time spent waiting for the

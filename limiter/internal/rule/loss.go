@@ -26,7 +26,8 @@ type Loss struct {
 	ShortMillis int64
 	// MinuteMillis is the same for windows of exactly a minute. Unlike longer windows, they are lost if a stand-in fails.
 	MinuteMillis int64
-	// EmptyMillis is when the node's share of all token buckets was assumed to be empty. It has refilled since.
+	// EmptyMillis is when the node's share of all token buckets was assumed to be empty. The share refills from that time on, and
+	// may not be full yet. For a node that has left, the time is its high-water mark, which can be in the future.
 	EmptyMillis int64
 	// Marks has the high-water mark of each of the node's earlier processes. A node that has left has one mark, that of its Leave.
 	Marks []Mark
@@ -219,6 +220,7 @@ func (s *State) lostUntil(node string, rl *Rule, first int64) int64 {
 }
 
 // EmptySince returns when the node's share of the rule's token buckets was last assumed to be empty, in Unix milliseconds, or 0.
+// The time can be in the future. Unlike Loss.EmptyMillis, it includes the losses that affect only windows of up to a minute.
 func (s *State) EmptySince(node string, rl *Rule) int64 {
 	l, g := s.LossOf(node), GridOf(rl)
 	if l == nil {

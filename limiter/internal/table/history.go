@@ -179,15 +179,15 @@ func (tb *Table) Mark(epoch *clock.Epoch) int64 {
 // noView is a view that waives no loss.
 var noView roster.View
 
-// LacksCounters reports whether any subwindow in the inclusive range [first, last] is lost, even if that loss is waived.
-func (tb *Table) LacksCounters(b *Bucket, first, last int64) bool {
+// AnyLost reports whether any subwindow in the inclusive range [first, last] is lost, even if that loss is waived.
+func (tb *Table) AnyLost(b *Bucket, first, last int64) bool {
 	return tb.lastLost(&noView, b, first, last) >= first
 }
 
 // lostWindow reports whether the node may have spent in the fixed window n, although b has no counters for that window. It
 // returns false for a sliding window.
 func (tb *Table) lostWindow(b *Bucket, n int64) bool {
-	return b.Alg != rule.SlidingWindow && tb.LacksCounters(b, n, n)
+	return b.Alg != rule.SlidingWindow && tb.AnyLost(b, n, n)
 }
 
 // LostFor returns the number of subwindows for which this node has no share of b, because it cannot prove what it spent. They are

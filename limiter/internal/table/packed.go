@@ -12,8 +12,8 @@ import (
 // is packed: it is serialized into a few bytes in Shard.Arena. The next lookup unpacks it. If the bucket has entries (slots) in
 // the records file, the packed form omits the ID and the window length. They are read from the first slot, the "main slot".
 //
-// Packing keeps everything that a decision depends on. A bucket that is waiting for a peer's answer is not packed. Token buckets
-// have a different format, which packed_tokens.go describes.
+// Packing keeps the counters, but drops the headroom and the state of past asks. A bucket that is waiting for a peer's answer is not
+// packed. Token buckets have a different format, which packed_tokens.go describes.
 //
 // In the format below, "·" separates fields, and a number in parentheses is a size in bytes. Other integers are varints. An
 // amount is stored as units <<1 if it is a whole number of units, otherwise as milliunits <<1 | 1. The lines "subwindow",
@@ -50,7 +50,8 @@ const (
 	// peers and of record slots follow separately. It is used for more than two peers, or more than one entry in Bucket.Slots.
 	packedMore = 3
 
-	// maxPacked is the exclusive upper bound on a packed amount. It leaves space for the bit that tells units from milliunits.
+	// maxPacked is the exclusive upper bound on a packed amount. The format needs only one spare bit, which tells units from
+	// milliunits. The other spare bits are a margin.
 	maxPacked = int64(1) << 60
 	// forgetAsk is how long an unanswered request for a loan prevents packing, in nanoseconds. After that, packing discards it.
 	forgetAsk = int64(1e9)
@@ -77,8 +78,8 @@ const (
 	peerDense     = 1 << 3 // The peer's used units are stored with a few bits for each subwindow (see packed_dense.go).
 )
 
-// Packable reports whether b can be serialized without losing state. The parameter mono is the current monotonic time in
-// nanoseconds. A waiting request, an expected answer, a pause between attempts to borrow, or a huge counter prevents packing.
+// Packable reports whether b may be serialized now. The parameter mono is the current monotonic time in nanoseconds. A waiting
+// request, an expected answer, a pause between attempts to borrow, or a huge counter prevents packing.
 func (b *Bucket) Packable(mono int64) bool {
 	if b.Ask.Waiters != nil || b.Ask.BackoffUntil > mono || b.Ask.SearchFrom > mono {
 		return false
@@ -94,15 +95,15 @@ func (b *Bucket) Packable(mono int64) bool {
 		}
 	}
 	for i := range b.Subwindows {
-		if w := &b.Subwindows[i]; !fits60(w.Used, w.Given, w.Received) {
+		if w := &b.Subwindows[i]; !inPackedRange(w.Used, w.Given, w.Received) {
 			return false
 		}
 	}
 	return true
 }
 
-// fits60 reports whether every count is at least 0 and below maxPacked.
-func fits60(counts ...int64) bool {
+// inPackedRange reports whether every count is at least 0 and below maxPacked.
+func inPackedRange(counts ...int64) bool {
 	for _, c := range counts {
 		if c < 0 || c >= maxPacked {
 			return false
@@ -118,7 +119,7 @@ func appendMilliunits(p []byte, amount int64) []byte {
 	return binary.AppendUvarint(p, uint64(amount)<<1|1)
 }
 
-// AppendPacked appends the packed (serialized) form of b to p. The caller must first check with b.Packable that no state is lost.
+// AppendPacked appends the packed (serialized) form of b to p. The caller must first check b.Packable.
 func (r *recordFile) AppendPacked(p []byte, b *Bucket) []byte {
 	if b.Alg == rule.TokenBucket {
 		return b.appendPackedTokens(p)

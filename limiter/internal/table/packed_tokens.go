@@ -12,14 +12,15 @@ import (
 // are fields of the structs Tokens, TokenLoans, Lease and PeerTokens, which tokens.go explains. Unlike a window, a token bucket has no
 // slot in the records file that could supply its ID, so the ID is always stored.
 //
-//	bucket  algorithm | tokensLost | tokensHeld | tokensSpent | tokensLent | packedOwn (1) · ID (16) ·
+//	bucket  algorithm | tokensBorrowFailed | tokensHeld | tokensSpent | tokensLent | packedOwn (1) · ID (16) ·
 //	        with packedOwn: the tenant (4) · window length in seconds ·
 //	        all further fields only with tokensHeld:
 //	        flags | number of peers <<5 (1) · if there are 7 or more peers: their number ·
 //	        Limit · without tokBurst: Burst · Content · Frac · At · Missing (see appendMissing) · Filled · Birth ·
 //	        without tokHighest: Highest · with tokensSpent but without tokSpentNow: At − SpentAt and SpentLimit ·
 //	        with tokGeneration: Generation · with tokCounted: Counted and At − CountFrom in milliseconds ·
-//	        with tokensLost: FailedBorrows (1) and YieldTo − At · with tokensLent: number of leases given out, and each lease ·
+//	        with tokensBorrowFailed: FailedBorrows (1) and YieldTo − At ·
+//	        with tokensLent: number of leases given out, and each lease ·
 //	        always: each peer
 //	lease   Amount · End − At · incarnation · sequence number · peer
 //	peer    flags | peer <<5 (1) · if the peer's number is 7 or more: that number ·
@@ -32,10 +33,10 @@ import (
 
 // The first byte of a packed (serialized) token bucket holds the algorithm's number and these flags.
 const (
-	tokensLost  = 0x08 // The node's last attempt to borrow failed (TokenLoans.FailedBorrows is not 0).
-	tokensHeld  = 0x20 // The bucket has a token state (Bucket.Tokens is not nil).
-	tokensSpent = 0x40 // The bucket may not have refilled since it last spent or lent (Tokens.Spent is true).
-	tokensLent  = 0x80 // The node has lent tokens to peers (TokenLoans.Out is not empty).
+	tokensBorrowFailed = 0x08 // The node's last attempt to borrow failed (TokenLoans.FailedBorrows is not 0).
+	tokensHeld         = 0x20 // The bucket has a token state (Bucket.Tokens is not nil).
+	tokensSpent        = 0x40 // The bucket may not be full again since it last spent or lent (Tokens.Spent is true).
+	tokensLent         = 0x80 // The node has lent tokens to peers (TokenLoans.Out is not empty).
 )
 
 // These constants describe the flag byte that follows the window length in a packed token bucket.
@@ -83,27 +84,34 @@ func (b *Bucket) TokenMemory() *Tokens {
 	return b.Spare
 }
 
-// tokensPackable reports whether the token bucket b can be serialized without losing state. An unanswered request for a lease
-// prevents this only for a lease's duration, because a lease that arrives later has already ended.
+// tokensPackable is Packable for a token bucket. Packing drops Tokens.Spilled, PeerTokens.Replaced and expired asks. That can waste
+// tokens, but creates none.
+//
+// An unanswered ask prevents packing only for a lease's duration, because this node could not spend a later lease. If such a lease
+// arrives after packing, the node ignores it instead of returning it, so the donor loses those tokens.
 func (b *Bucket) tokensPackable(mono int64) bool {
 	tk := b.Tokens
 	if tk == nil {
 		return true
 	}
-	if !fits60(tk.Content, tk.Missing, tk.Filled, tk.Frac) || tk.Due != 0 {
+	if tk.Due != 0 {
+		return false // The format has no place for Due. This is a precaution: only overflow buckets have it, and none is packed.
+	}
+	if !inPackedRange(tk.Content, tk.Missing, tk.Filled, tk.Frac) {
 		return false
 	}
 	if tk.Loans == nil {
 		return true
 	}
-	if len(tk.Loans.In) > 0 || tk.Loans.Listed {
+	if len(tk.Loans.In) > 0 || tk.Loans.InBorrowers {
 		return false
 	}
-	now := max(mono, tk.At)
+	leaseNow := max(mono, tk.At) // Leases and AskMono use the bucket's time, which can be ahead of mono. BackoffUntil does not.
 	for i := range tk.Loans.Peers {
 		k := &tk.Loans.Peers[i]
-		awaitsAnswer := k.AskSeq != 0 && now < k.AskMono+rule.LeaseNanos
-		if k.BackoffUntil > mono || awaitsAnswer || k.Content >= maxPacked {
+		awaitsAnswer := k.AskSeq != 0 && leaseNow < k.AskMono+rule.LeaseNanos
+		outOfRange := k.Content >= maxPacked // packets cannot report a negative content
+		if k.BackoffUntil > mono || awaitsAnswer || outOfRange {
 			return false
 		}
 	}
@@ -172,7 +180,7 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 		p = binary.AppendVarint(p, tk.At/wire.TickNanos-tk.CountFrom/wire.TickNanos)
 	}
 	if tk.Loans != nil && tk.Loans.FailedBorrows > 0 {
-		p[first] |= tokensLost
+		p[first] |= tokensBorrowFailed
 		p = append(p, tk.Loans.FailedBorrows)
 		p = binary.AppendVarint(p, tk.Loans.YieldTo-tk.At)
 	}
@@ -321,7 +329,7 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 		tk.Counted = int64(u.uvarint())
 		tk.CountFrom -= u.varint() * wire.TickNanos
 	}
-	if kind&tokensLost != 0 {
+	if kind&tokensBorrowFailed != 0 {
 		loans := tk.EnsureLoans()
 		loans.FailedBorrows = u.byte()
 		loans.YieldTo = tk.At + u.varint()

@@ -21,14 +21,19 @@ const (
 	PollNanos = int64(1e6)
 	// StaleNanos is the assumed age of the counters that a peer last reported. The peer may have spent more during that time.
 	StaleNanos = int64(20e6)
+	// MaxDenied caps the count of a peer's denials in a row. The pause after a denial is shifted left by that count, and must not
+	// overflow.
+	MaxDenied = 8
 )
 
-// Sender returns the index in tb.Peers of a packet's sender, and records that this peer is alive. The parameter "from" is the
-// sender's name according to the transport. The parameter "receiver" is the hashed name of the node that the packet is for.
+// AcceptSender checks a packet's sender, and returns its index in tb.Peers. It records that the peer is alive, its incarnation and
+// its clock's offset, and sets tb.Restarted after a restart. The parameter "from" is the sender's name according to the transport.
+// The parameter "receiver" is the hashed name of the node that the packet is for. Pass tb.SelfHash if the packet names none.
 //
-// Sender returns false if the packet's header and the transport name different senders, or if the packet is not addressed to this
-// node. Both can happen after a network address has passed to another node.
-func (tb *Table) Sender(t rule.Instant, from string, h wire.Header, receiver uint64) (uint16, bool) {
+// The result is false for a foreign packet: its header and the transport name different senders, or it is not addressed to this
+// node. Both can happen after a network address has passed to another node. It is also false if the sender is this node, or does
+// not fit into tb.Peers.
+func (tb *Table) AcceptSender(t rule.Instant, from string, h wire.Header, receiver uint64) (uint16, bool) {
 	p, ok := tb.Peers.Add(from)
 	if !ok || from == tb.Self || tb.Peers.At(p).Hash != h.Sender || receiver != tb.SelfHash {
 		tb.Foreign.Add(1)
@@ -69,7 +74,7 @@ func (tb *Table) OutranksAsker(b *Bucket, asker uint64) bool {
 	return b.Ask.Waiting > 0 && rule.Mix64(low^tb.SelfHash) < rule.Mix64(low^asker)
 }
 
-// Absent reports whether the peer is missing from the newest roster and has sent nothing for roster.AliveNanos.
+// Absent reports whether the peer is missing from the newest roster and has sent nothing for roster.AliveNanos. v must have a roster.
 func (tb *Table) Absent(v *roster.View, peer uint16, t rule.Instant) bool {
 	heard := tb.Peers.At(peer).HeardAt.Load()
 	silent := heard == 0 || t.Mono-heard > roster.AliveNanos

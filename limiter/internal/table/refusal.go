@@ -18,7 +18,8 @@ type RefusalNote struct {
 // place, so the note there may be another bucket's.
 func (sh *Shard) RefusalSlot(id *rule.BucketID) *RefusalNote { return &sh.refusals[id[9]%refusalSlots] }
 
-// WhyRefused returns the reason why the charge c was refused. The parameter why is the reason that the counters give.
+// WhyRefused returns the reason to report for the charge c, which is already refused. The parameter why is the reason that the
+// counters give.
 func WhyRefused(b *Bucket, c *rule.Charge, why rule.Reason) rule.Reason {
 	switch {
 	case c.Cost > rule.MaxAtOnce(&c.Rule):

@@ -116,7 +116,8 @@ func (sh *Shard) Peek(id *rule.BucketID) *Bucket {
 	return b
 }
 
-// Add creates an empty bucket, without checking the shard's capacity. It returns nil if too many IDs have colliding hashes.
+// Add creates an empty bucket, without checking the shard's capacity. The shard must have no bucket with this ID. Add returns nil
+// if too many IDs have colliding hashes.
 func (sh *Shard) Add(id *rule.BucketID, s rule.Span, alg rule.Algorithm, tenant rule.Tenant) *Bucket {
 	b := sh.Alloc()
 	b.ID = *id
@@ -181,8 +182,8 @@ func (sh *Shard) Forget(b *Bucket) {
 	}
 }
 
-// Pack serializes b into sh.Arena and frees its struct. If packing would lose state or the arena is full, Pack returns false and
-// changes nothing. The parameter mono is the current time in monotonic nanoseconds.
+// Pack serializes b into sh.Arena and frees its struct, which must be in sh.Slab. If b is not Packable or the arena is full, Pack
+// returns false and changes nothing. The parameter mono is the current time in monotonic nanoseconds.
 func (tb *Table) Pack(sh *Shard, b *Bucket, mono int64) bool {
 	if !b.Packable(mono) {
 		return false

@@ -289,7 +289,7 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 				tk.CountFrom += (1 + rng.Int64N(1<<rng.IntN(40))) * wire.TickNanos
 			}
 			if some(4) {
-				tk.EnsureLoans().FailedBorrows, tk.EnsureLoans().YieldTo = uint8(1+rng.IntN(tokenbucket.MaxLost)), tk.At+rng.Int64N(1<<40)-1<<39
+				tk.EnsureLoans().FailedBorrows, tk.EnsureLoans().YieldTo = uint8(1+rng.IntN(tokenbucket.MaxFailedBorrows)), tk.At+rng.Int64N(1<<40)-1<<39
 			}
 			for range rng.IntN(3) {
 				tr := tk.EnsureLoans()
@@ -329,7 +329,7 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 			continue
 		}
 		gotTrade, wantTrade := got.Tokens.EnsureLoans(), b.Tokens.EnsureLoans()
-		if !slices.Equal(gotTrade.Out, wantTrade.Out) || !slices.Equal(gotTrade.Peers, wantTrade.Peers) || len(gotTrade.In) > 0 || gotTrade.Listed ||
+		if !slices.Equal(gotTrade.Out, wantTrade.Out) || !slices.Equal(gotTrade.Peers, wantTrade.Peers) || len(gotTrade.In) > 0 || gotTrade.InBorrowers ||
 			gotTrade.FailedBorrows != wantTrade.FailedBorrows || gotTrade.YieldTo != wantTrade.YieldTo {
 			t.Fatalf("step %d: got %+v, want %+v", step, gotTrade, wantTrade)
 		}
@@ -346,7 +346,7 @@ func TestPacked_TokensInUse(t *testing.T) {
 	const now = int64(5e9)
 	for what, use := range map[string]func(b *table.Bucket){
 		"a loan from another": func(b *table.Bucket) { b.Tokens.Loans.In = append(b.Tokens.Loans.In, table.Lease{Amount: 1}) },
-		"a loan to return":    func(b *table.Bucket) { b.Tokens.Loans.Listed = true },
+		"a loan to return":    func(b *table.Bucket) { b.Tokens.Loans.InBorrowers = true },
 		"an ask under way": func(b *table.Bucket) {
 			tokenbucket.EnsurePeer(b.Tokens.Loans, 1).AskSeq, tokenbucket.EnsurePeer(b.Tokens.Loans, 1).AskMono = 1, now-rule.LeaseNanos+1
 		},

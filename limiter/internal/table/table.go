@@ -4,7 +4,7 @@
 // The guarantees:
 //   - Memory is bounded, and counters that still matter are never evicted. A tenant that has filled its room gets no new buckets
 //     (see package room). The new buckets of a policy that has filled its room share an overflow bucket, which is stricter.
-//   - Packing and unpacking a bucket changes no decision.
+//   - Packing a bucket keeps all that it has spent and lent, so it cannot let a limit be exceeded.
 //   - The process may die between any two stores to the records file. The records then show at least what the node has spent
 //     and given.
 //

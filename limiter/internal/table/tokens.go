@@ -71,8 +71,8 @@ type TokenLoans struct {
 	Out []Lease
 	// Peers holds each peer's last report on the bucket, sorted by the peer's number.
 	Peers []PeerTokens
-	// Listed is true while the bucket is in Shard.Borrowers, the list of buckets that may have borrowed tokens to give back.
-	Listed bool
+	// InBorrowers is true while the bucket is in Shard.Borrowers, the list of buckets that may have borrowed tokens to give back.
+	InBorrowers bool
 	// FailedBorrows counts how many times in a row this node failed to borrow enough for a request (see tokenbucket/contest.go).
 	FailedBorrows uint8
 	// YieldTo is the end of a pause in borrowing, in monotonic nanoseconds. A node pauses after it has failed to borrow enough

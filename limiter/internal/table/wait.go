@@ -96,26 +96,26 @@ func (p *waitTimer) Pause() int64 {
 	return max(min(next, roster.LongWait-p.total), 0)
 }
 
-// Overdue records that a peer has not answered a request for a loan in time. If the peer seems alive, b's requests wait longer.
-func (tb *Table) Overdue(b *Bucket, peer uint16, t rule.Instant) {
+// NoteOverdue records that a peer has not answered a request for a loan in time. If the peer seems alive, b's requests wait longer.
+func (tb *Table) NoteOverdue(b *Bucket, peer uint16, t rule.Instant) {
 	busy := tb.Peers.At(peer).NoteUnanswered(t.Mono)
 	if busy && tb.Disabled.Keeps(rule.AwaitOverdue) {
 		b.Ask.OverdueAt = t.Mono
 	}
 }
 
-// AnsweredLate records that a peer's answer for b arrived late, so that b's requests wait longer. Overdue alone could miss the
+// NoteLateAnswer records that a peer's answer for b arrived late, so that b's requests wait longer. NoteOverdue alone could miss the
 // delay, because it is called only for a message that has been unanswered for too long. Resending a message restarts that time.
-func (tb *Table) AnsweredLate(b *Bucket, t rule.Instant) {
+func (tb *Table) NoteLateAnswer(b *Bucket, t rule.Instant) {
 	if b.Ask.Queued > 0 && tb.Disabled.Keeps(rule.AwaitOverdue|rule.NoteLateAnswers) {
 		b.Ask.OverdueAt = t.Mono
 	}
 }
 
-// AnsweredAfter records how long a peer took for a timely answer about b. The parameter trip is that round trip in nanoseconds.
+// NoteTimelyAnswer records how long a peer took for a timely answer about b. The parameter trip is that round trip in nanoseconds.
 // On a slow network, b's requests may then wait for nine round trips: 45 ms instead of 18 ms if a round trip takes 5 ms. They get
 // the longer wait only if the client seems to stay within its limit.
-func (tb *Table) AnsweredAfter(b *Bucket, trip int64, t rule.Instant) {
+func (tb *Table) NoteTimelyAnswer(b *Bucket, trip int64, t rule.Instant) {
 	if borrowTrips*trip <= shortWait || !tb.Disabled.Keeps(rule.AwaitRoundTrips) || !tb.WithinLimit(b, t) {
 		return
 	}

@@ -132,7 +132,7 @@ func peerTokensOf(tk *table.Tokens, peer uint16) *table.PeerTokens {
 func forgettable(b *table.Bucket, ps *roster.Phases) bool {
 	tk := b.Tokens
 	r := ps.Roster()
-	if tk.Loans.Listed {
+	if tk.Loans.InBorrowers {
 		return false
 	}
 	for i := range tk.Loans.Peers {
@@ -298,7 +298,7 @@ func (bs *Buckets) askLenders(
 			k.AskSeq = 0
 		case k.AskSeq != 0 && !k.AskSilent:
 			k.AskSilent = true
-			bs.Overdue(b, k.Peer, t)
+			bs.NoteOverdue(b, k.Peer, t)
 		}
 	}
 	if need <= 0 || len(tr.In) >= maxLeases {
@@ -390,11 +390,11 @@ func (bs *Buckets) borrowAhead(
 		return
 	}
 	capacity := tk.Content + tk.Missing
-	if capacity < table.AheadShare*rule.Unit || tk.Content >= capacity/8 {
+	if capacity < table.AheadShare*rule.Unit || tk.Content >= capacity/table.AheadDivisor {
 		return
 	}
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
-	want := capacity / 8
+	want := capacity / table.AheadDivisor
 	var buf [maxAsks]lender
 	if _, sum := bs.lenders(b, ps.Roster(), &c.Rule, t, buf[:0]); sum >= want {
 		bs.askLenders(sh, v, b, &c.Rule, want, t, out)

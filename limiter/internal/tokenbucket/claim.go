@@ -47,10 +47,10 @@ type claim struct {
 
 // claimList holds the claims of one shard. The shard's lock guards it.
 type claimList struct {
-	list   []claim
-	index  map[rule.BucketID]int // the position of each bucket in list
-	held   map[rule.Tenant]int   // the number of each tenant's buckets in list
-	cursor int                   // the position at which the next visit starts, so that every bucket gets its turn
+	list      []claim
+	index     map[rule.BucketID]int // the position of each bucket in list
+	perTenant map[rule.Tenant]int   // the number of each tenant's buckets in list
+	cursor    int                   // the position at which the next visit starts, so that every bucket gets its turn
 }
 
 // addressedClaim is a claim that is ready to be sent to a peer.
@@ -70,9 +70,9 @@ func (l *claimList) find(id *rule.BucketID) *claim {
 // remove deletes the claim at position i, and moves the last claim there.
 func (l *claimList) remove(i int) {
 	last, tenant := len(l.list)-1, l.list[i].tenant
-	l.held[tenant]--
-	if l.held[tenant] == 0 {
-		delete(l.held, tenant)
+	l.perTenant[tenant]--
+	if l.perTenant[tenant] == 0 {
+		delete(l.perTenant, tenant)
 	}
 	l.index[l.list[last].id] = i
 	delete(l.index, l.list[i].id)
@@ -174,18 +174,18 @@ func (bs *Buckets) listClaim(b *table.Bucket, ps *roster.Phases) bool {
 	}
 	if len(l.list) >= maxClaims {
 		// An arbitrary entry most likely belongs to a tenant that has many. It is evicted if that tenant has more entries than b's
-		// tenant.
+		// tenant would have with b.
 		i := int(rule.Mix64(rule.LowHash(&b.ID)^uint64(b.Tokens.At)) % maxClaims)
-		if l.held[l.list[i].tenant] <= l.held[b.Tenant]+1 {
+		if l.perTenant[l.list[i].tenant] <= l.perTenant[b.Tenant]+1 {
 			return false
 		}
 		l.remove(i)
 	}
 	if l.index == nil {
 		l.index = map[rule.BucketID]int{}
-		l.held = map[rule.Tenant]int{}
+		l.perTenant = map[rule.Tenant]int{}
 	}
-	l.held[b.Tenant]++
+	l.perTenant[b.Tenant]++
 	free := freeRoom(b.Tokens, ps)
 	l.index[b.ID] = len(l.list)
 	l.list = append(l.list, claim{

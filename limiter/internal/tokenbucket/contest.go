@@ -27,8 +27,8 @@ const (
 	// maxYield is the longest pause, in nanoseconds, after a failure to borrow in a bucket where tokens cannot pile up. Such a
 	// bucket refills slowly, or its burst covers only one request. A longer pause would only leave a wanted token unused.
 	maxYield = int64(150e6)
-	// MaxLost is the number of consecutive failures to borrow after which a node's pause in borrowing stops doubling.
-	MaxLost = 9
+	// MaxFailedBorrows is the number of consecutive failures to borrow after which a node's pause in borrowing stops doubling.
+	MaxFailedBorrows = 9
 )
 
 // yields reports whether this node should leave the peers' tokens to other nodes, because it has recently failed to borrow them.
@@ -67,29 +67,30 @@ func pilesUp(rl *rule.Rule, cost, nanos int64) bool {
 	return rule.MulFloor(int64(1e9), rl.Limit*rule.Unit, nanos) >= cost
 }
 
-// yieldPause returns the number of nanoseconds for which a node stops asking for tokens. The parameter lost is the number of its
+// yieldPause returns the number of nanoseconds for which a node stops asking for tokens. The parameter failures is the number of its
 // consecutive failures to borrow, and must be at least 1.
-func yieldPause(lost uint8) int64 { return yieldNanos << (lost - 1) }
+func yieldPause(failures uint8) int64 { return yieldNanos << (failures - 1) }
 
-// lose notes that a request with the given cost, in milliunits, has waited for a loan in vain. It starts a pause in which this
+// beginYield notes that a request with the given cost, in milliunits, has waited for a loan in vain. It starts a pause in which this
 // node leaves the tokens to other nodes. The pause is lengthened by the fraction jitter/256. The jitter must differ between
 // nodes, because nodes that failed together would otherwise compete again at the same moment.
-func lose(tk *table.Tokens, rl *rule.Rule, cost, mono int64, jitter uint8) {
+func beginYield(tk *table.Tokens, rl *rule.Rule, cost, mono int64, jitter uint8) {
 	tr := tk.EnsureLoans()
-	tr.FailedBorrows = min(tr.FailedBorrows+1, MaxLost)
+	tr.FailedBorrows = min(tr.FailedBorrows+1, MaxFailedBorrows)
 	pause := yieldPause(tr.FailedBorrows)
-	if rl.Burst*rule.Unit-cost < 2 || !pilesUp(rl, cost, rl.Window*1e9) {
+	noMargin := rl.Burst*rule.Unit-cost < 2 // the margin in yields is half of this difference, rounded down
+	if noMargin || !pilesUp(rl, cost, rl.Window*1e9) {
 		pause = min(pause, maxYield)
 	}
 	tr.YieldTo = mono + pause + pause*int64(jitter)/256
 }
 
-// NoteLoss is called for a request that was refused although this node tried to borrow. It pauses the node's borrowing in each
-// token bucket that refused the request, so that other nodes can get the tokens.
+// NoteFailedBorrow is called for a request that was refused although this node tried to borrow. It pauses the node's borrowing in
+// each token bucket that refused the request, so that other nodes can get the tokens.
 //
 // The waiter w is nil if the request may not wait any longer. A bucket is then paused only if it has borrowed tokens or an
 // unanswered request for a loan.
-func (bs *Buckets) NoteLoss(charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, t rule.Instant) {
+func (bs *Buckets) NoteFailedBorrow(charges []rule.Charge, verdicts []rule.Verdict, w *table.Waiter, t rule.Instant) {
 	for i := range charges {
 		c := &charges[i]
 		if verdicts[i].Outcome != rule.Refused || c.Rule.Algorithm != rule.TokenBucket || !rule.ValidCharge(c) {
@@ -108,13 +109,13 @@ func (bs *Buckets) NoteLoss(charges []rule.Charge, verdicts []rule.Verdict, w *t
 			continue
 		}
 		jitter := uint8(rule.Mix64(rule.LowHash(&b.ID) ^ bs.SelfHash))
-		lose(b.Tokens, &c.Rule, units*rule.Unit, t.Mono, jitter)
+		beginYield(b.Tokens, &c.Rule, units*rule.Unit, t.Mono, jitter)
 	}
 }
 
-// NoteWin resets the count of failures to borrow in the charges' token buckets. The ledger calls it when a request is admitted
-// after waiting for a loan.
-func (bs *Buckets) NoteWin(charges []rule.Charge) {
+// ResetFailedBorrows ends the yielding in the charges' token buckets, after their request has waited for a loan. The shards must
+// have stayed locked since Try admitted all the charges.
+func (bs *Buckets) ResetFailedBorrows(charges []rule.Charge) {
 	for i := range charges {
 		if c := &charges[i]; c.Rule.Algorithm == rule.TokenBucket {
 			if _, b := bs.BucketOf(c); b.Tokens.Loans != nil {

@@ -30,7 +30,7 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		p, ok := bs.Sender(t, from, h, m.Receiver)
+		p, ok := bs.AcceptSender(t, from, h, m.Receiver)
 		if ok {
 			bs.onLeaseAsk(t, p, h, &m, out)
 		}
@@ -39,7 +39,7 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		p, ok := bs.Sender(t, from, h, m.Receiver)
+		p, ok := bs.AcceptSender(t, from, h, m.Receiver)
 		if ok {
 			bs.onLeaseAnswer(t, p, h, &m, out)
 		}
@@ -48,7 +48,7 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		p, ok := bs.Sender(t, from, h, m.Receiver)
+		p, ok := bs.AcceptSender(t, from, h, m.Receiver)
 		if ok {
 			bs.onLeaseEnd(t, p, h, &m)
 		}
@@ -58,7 +58,7 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		p, ok := bs.Sender(t, from, h, m.Receiver)
+		p, ok := bs.AcceptSender(t, from, h, m.Receiver)
 		if ok {
 			bs.onRefill(t, p, h, &m, out)
 		}
@@ -67,7 +67,7 @@ func (bs *Buckets) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		p, ok := bs.Sender(t, from, h, m.Receiver)
+		p, ok := bs.AcceptSender(t, from, h, m.Receiver)
 		if ok {
 			bs.onClock(t, p, h, &m, out)
 		}

@@ -93,6 +93,7 @@ func (bs *Buckets) lend(
 	if have <= 0 || sh.Left || bs.OutranksAsker(b, h.Sender) || len(tk.Loans.Out) >= maxLeases {
 		return 0
 	}
+	// Beyond what the asker needs, lend at most half of the content, so that this node's next requests need not borrow it back.
 	x := min(have, max(m.Want, min(tk.Content/2, m.More)))
 	// If the capacity came back while the borrower still holds the tokens, the nodes could hold more than the burst.
 	end := tk.At + rule.LeaseNanos + rule.GraceNanos
@@ -127,9 +128,9 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 	k := EnsurePeer(tk.EnsureLoans(), from)
 	k.Merge(m.Content, h.Inc, h.Seq, tk.At)
 	if k.AskSeq != m.Ask || t.Mono-k.AskMono >= table.AskAgainNanos {
-		bs.AnsweredLate(b, t)
+		bs.NoteLateAnswer(b, t)
 	} else {
-		bs.AnsweredAfter(b, t.Mono-k.AskMono, t)
+		bs.NoteTimelyAnswer(b, t.Mono-k.AskMono, t)
 	}
 	if m.Ask == k.Replaced && m.Lent > 0 {
 		// The node no longer awaits this lease. Without the return, the donor would lose the tokens.
@@ -146,7 +147,7 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 	switch {
 	case m.Flags&wire.FlagDenied != 0:
 		k.BackoffUntil = t.Mono + min(denyTokensNanos<<k.Denied, denyTokensMaxNanos)
-		k.Denied = min(k.Denied+1, 8)
+		k.Denied = min(k.Denied+1, table.MaxDenied)
 	case tk.At >= end || len(tk.Loans.In) >= maxLeases:
 		bs.sendLeaseEnd(&table.Lease{Seq: m.Ask, Peer: from}, m.Lent, b, t, out)
 	default:
@@ -160,8 +161,8 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 		sh.Stats.Received += uint64(m.Lent)
 		if tk.Content <= own { // The tokens fit without the borrowed capacity, so the donor can refill it at once.
 			bs.giveBack(sh, b, own, t, out)
-		} else if !tk.Loans.Listed {
-			tk.Loans.Listed = true
+		} else if !tk.Loans.InBorrowers {
+			tk.Loans.InBorrowers = true
 			sh.Borrowers = append(sh.Borrowers, b.Index)
 		}
 		markDirty(sh, b)
@@ -289,7 +290,7 @@ func (bs *Buckets) returnLoans(sh *table.Shard, v *roster.View, t rule.Instant, 
 	keep := sh.Borrowers[:0]
 	for _, index := range sh.Borrowers {
 		b := sh.Slab[index]
-		if b == nil || b.Tokens == nil || b.Tokens.Loans == nil || !b.Tokens.Loans.Listed {
+		if b == nil || b.Tokens == nil || b.Tokens.Loans == nil || !b.Tokens.Loans.InBorrowers {
 			continue
 		}
 		ps := bs.Governing(v, t)
@@ -299,7 +300,7 @@ func (bs *Buckets) returnLoans(sh *table.Shard, v *roster.View, t rule.Instant, 
 		}
 		rl := rule.Rule{Limit: b.Tokens.Limit, Burst: b.Tokens.Burst}
 		bs.giveBack(sh, b, bs.refill(b, ps, &rl, t.Mono), t, out)
-		b.Tokens.Loans.Listed = false
+		b.Tokens.Loans.InBorrowers = false
 	}
 	sh.Borrowers = keep
 }

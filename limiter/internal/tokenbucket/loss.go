@@ -40,9 +40,9 @@ func (ev *Evidence) EmptySince(v *roster.View, t rule.Instant) int64 {
 	return max(since, 0)
 }
 
-// obeysRefill reports whether this node must fill its share of all token buckets at t, and notes the order in q. The parameter p
+// takeRefillOrder reports whether this node must fill its share of all token buckets at t, and notes the order in q. The parameter p
 // holds the phases so far, and q is their successor.
-func (tl *timeline) obeysRefill(p, q *roster.Phases, t rule.Instant) bool {
+func (tl *timeline) takeRefillOrder(p, q *roster.Phases, t rule.Instant) bool {
 	q.Refill = p.Refill
 	q.Refilled = p.Refilled
 	v := q.View
@@ -90,18 +90,24 @@ func refillShare(b *table.Bucket, p *roster.Phase, limit, burst int64) {
 	markInexact(tk, limit, b.Span.Nanos()) // Even if this node has spent nothing, its peers may have.
 }
 
-// lacksLostTokens reports whether c might have passed if no node had lost its tokens. The cluster holds the given milliunits. A
-// lost share refills like a spent one, so its part of the lack shrinks evenly.
-func lacksLostTokens(v *roster.View, b *table.Bucket, c *rule.Charge, held int64, t rule.Instant) bool {
-	fill := NanosUntil(c.Rule.Burst*rule.Unit, 0, c.Rule.Limit*rule.Unit, b.Span.Nanos()) / 1e6
+// blameLostTokens reports whether c, which is already refused, might have passed if no node had lost its tokens. It only chooses the
+// reason to report. The parameter held is an estimate of the milliunits that all nodes hold together.
+//
+// It sees only the EmptyMillis of the losses in the log, unlike [rule.State.EmptySince]. So it misses a loss that affects only
+// windows of up to a minute.
+func blameLostTokens(v *roster.View, b *table.Bucket, c *rule.Charge, held int64, t rule.Instant) bool {
+	// This equals rule.FillMillis, except for rounding.
+	fillMillis := NanosUntil(c.Rule.Burst*rule.Unit, 0, c.Rule.Limit*rule.Unit, b.Span.Nanos()) / 1e6
 	for i := range v.State.Losses {
 		loss := &v.State.Losses[i]
 		since := loss.EmptyMillis
-		stillRefilling := since != 0 && t.Millis < since+fill
-		if stillRefilling && v.HeldShare(loss.Node, t.Millis-fill, t.Millis) {
-			nodes := int64(max(v.Rosters[max(v.IndexAt(since-1), 0)].Size, 1))
-			share := c.Rule.Burst * rule.Unit / nodes
-			held += rule.MulFloor(share, min(since+fill-t.Millis, fill), max(fill, 1))
+		stillRefilling := since != 0 && t.Millis < since+fillMillis
+		if stillRefilling && v.HeldShare(loss.Node, t.Millis-fillMillis, t.Millis) {
+			beforeLoss := &v.Rosters[max(v.IndexAt(since-1), 0)] // or the oldest roster that is still known
+			share := c.Rule.Burst * rule.Unit / int64(max(beforeLoss.Size, 1))
+			// A lost share refills evenly, like a spent one. If since is in the future, the whole share is still missing.
+			untilFull := min(since+fillMillis-t.Millis, fillMillis)
+			held += rule.MulFloor(share, untilFull, max(fillMillis, 1))
 		}
 	}
 	return held >= c.Cost*rule.Unit

@@ -141,7 +141,7 @@ func (tl *timeline) nextPhase(p *roster.Phases, v *roster.View, t rule.Instant) 
 	if inherits(rosters) && !heir {
 		q.UntilMono = q.HeirMono
 	}
-	refill := tl.obeysRefill(p, q, t)
+	refill := tl.takeRefillOrder(p, q, t)
 	q.AwayUntil = tl.awayUntil()
 	away := t.Millis < q.AwayUntil
 	if away {

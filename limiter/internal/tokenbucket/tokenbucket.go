@@ -164,7 +164,7 @@ func (bs *Buckets) Report(
 	switch {
 	case held >= c.Cost*rule.Unit: // The tokens seem to exist, but this node did not get them.
 		why = v.Reach(bs.Peers, b.Span, t.Millis, t.Millis, t.Mono)
-	case lacksLostTokens(v, b, c, held, t):
+	case blameLostTokens(v, b, c, held, t):
 		why = rule.ReasonLost
 	case own == 0 && t.Mono < bs.EmptyUntil:
 		// The node has just started. It gets its recorded tokens back when its earlier leases have ended.

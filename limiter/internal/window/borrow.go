@@ -88,7 +88,7 @@ func (ws *Windows) Borrow(
 	}
 	r := v.Governing(g.Begin(n))
 	m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit}
-	awaited := ws.awaited(sh, b, n, t)
+	awaited := ws.expireAsks(sh, b, n, t)
 	need := cost + b.Ask.BySubwindow[n&1] - s.available - awaited
 	for need > 0 {
 		pos, spare := ws.chooseDonor(v, b, r, n, limit, t)
@@ -134,9 +134,9 @@ func (ws *Windows) Borrow(
 	}
 }
 
-// awaited returns the milliunits that this node expects from its unanswered loan requests for subwindow n. It also abandons any
-// loan request that has been unanswered for table.AskAgainNanos or longer.
-func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Instant) (sum int64) {
+// expireAsks abandons each loan request that has been unanswered for table.AskAgainNanos or longer. It returns the milliunits that
+// this node expects from the remaining loan requests for subwindow n.
+func (ws *Windows) expireAsks(sh *table.Shard, b *table.Bucket, n int64, t rule.Instant) (sum int64) {
 	for i := range b.Peers {
 		k := &b.Peers[i]
 		switch age := t.Mono - k.AskSent; {
@@ -145,7 +145,7 @@ func (ws *Windows) awaited(sh *table.Shard, b *table.Bucket, n int64, t rule.Ins
 			k.AskSeq = 0
 			sh.Stats.AsksUnanswered++
 			if age < roster.LongWait { // only a recent unanswered request shows that the peer is slow now
-				ws.Overdue(b, k.Peer, t)
+				ws.NoteOverdue(b, k.Peer, t)
 			}
 		case k.AskSubwindow == n:
 			sum += k.AskWant
@@ -232,7 +232,7 @@ func (ws *Windows) askAhead(
 	if s.undecided || want == 0 || s.available >= want {
 		return
 	}
-	awaited := ws.awaited(sh, b, n, t)
+	awaited := ws.expireAsks(sh, b, n, t)
 	if awaited > 0 {
 		return
 	}
@@ -265,7 +265,7 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		p, ok := ws.Sender(t, from, h, m.Receiver)
+		p, ok := ws.AcceptSender(t, from, h, m.Receiver)
 		if ok {
 			ws.onAsk(t, p, h, &m, out)
 		}
@@ -274,7 +274,7 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		p, ok := ws.Sender(t, from, h, m.Receiver)
+		p, ok := ws.AcceptSender(t, from, h, m.Receiver)
 		if ok {
 			ws.onAnswer(t, p, h, &m)
 		}
@@ -283,7 +283,7 @@ func (ws *Windows) Receive(t rule.Instant, from string, h wire.Header, r wire.Re
 		if !r.Done() {
 			return false
 		}
-		p, ok := ws.Sender(t, from, h, m.Receiver)
+		p, ok := ws.AcceptSender(t, from, h, m.Receiver)
 		if ok {
 			ws.onTransfers(t, p, h, &m)
 		}
@@ -428,9 +428,9 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	ws.mergePeer(b, from, h, &m.Counters, t)
 	ws.CountTrip(b, m.N, m.AskSeq)
 	if k.AskSeq != m.AskSeq || t.Mono-k.AskSent >= table.AskAgainNanos {
-		ws.AnsweredLate(b, t)
+		ws.NoteLateAnswer(b, t)
 	} else {
-		ws.AnsweredAfter(b, t.Mono-k.AskSent, t)
+		ws.NoteTimelyAnswer(b, t.Mono-k.AskSent, t)
 	}
 	if k.AskSeq != m.AskSeq {
 		return // the answer is to an earlier ask, so it does not close the latest one
@@ -448,7 +448,7 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	if pos := r.Position(from); denied && pos >= 0 && ws.peerSpare(v, b, r, pos, m.N, b.Limit, t) > 0 {
 		// The peer's report still shows spare units. Without a pause, each retry would ask it again in vain.
 		k.BackoffUntil = t.Mono + min(denyNanos<<k.Denied, denyMaxNanos)
-		k.Denied = min(k.Denied+1, 8)
+		k.Denied = min(k.Denied+1, table.MaxDenied)
 	} else if got > 0 {
 		k.Denied = 0
 	}

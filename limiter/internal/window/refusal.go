@@ -27,7 +27,7 @@ func (ws *Windows) refusal(
 	if left >= c.Cost {
 		why = v.Reach(ws.Peers, b.Span, g.Begin(g.First(n)), g.Begin(n), t.Mono)
 		if why == rule.ReasonWait { // all holders answer
-			lost = lost || ws.lacksLoan(sh, v, b, c, n)
+			lost = lost || ws.blameLostLoan(sh, v, b, c, n)
 		} else {
 			// After a roster change, the forecast lacks the units that the previous holders can still grant.
 			settled := v.Governing(g.Begin(n)) == v.Governing(g.Begin(g.First(n)))
@@ -44,9 +44,9 @@ func (ws *Windows) refusal(
 	return why, max(f.When(g, n, cost, t.Millis), ws.loweredRetryMillis(sh, v, b, &s, n, limit, cost), t.Millis+1)
 }
 
-// lacksLoan reports whether the units that c needs in subwindow n were lent to a process that has ended. The nodes' reports then
-// show more lent than received, and searches find nothing.
-func (ws *Windows) lacksLoan(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, n int64) bool {
+// blameLostLoan reports whether the units that c needs in subwindow n seem to have been lent to a process that has ended. The nodes'
+// reports then show more lent than received, and searches find nothing. c is already refused, so this only chooses the reason.
+func (ws *Windows) blameLostLoan(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, n int64) bool {
 	g := b.Grid()
 	if b.Ask.FailedSearches < searchesUntilLost || !v.EndedSince(g.Begin(g.First(n))) {
 		return false

@@ -369,7 +369,7 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 			if x.Kind != wire.TransferGrant {
 				continue
 			}
-			if ws.LacksCounters(b, x.N+1, b.Grid().Last(x.N)) && ws.Disabled.Keeps(rule.EndLostGrants) {
+			if ws.AnyLost(b, x.N+1, b.Grid().Last(x.N)) && ws.Disabled.Keeps(rule.EndLostGrants) {
 				continue
 			}
 		}
