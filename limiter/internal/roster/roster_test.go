@@ -1,9 +1,10 @@
-package roster
+package roster_test
 
 import (
 	"fmt"
 	"testing"
 
+	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 )
 
@@ -15,7 +16,7 @@ func TestRoster_Shares(t *testing.T) {
 		for i := range n {
 			s.Rosters[0].Nodes = append(s.Rosters[0].Nodes, fmt.Sprint("node", i))
 		}
-		r := NewView(s, NewPeerTable(), "node0", nil).Governing(0)
+		r := roster.NewView(s, roster.NewPeerTable(), "node0", nil).Governing(0)
 		for low := range uint64(10) {
 			before := make([]int64, n)
 			for limit := range int64(3*n + 2) {
@@ -38,11 +39,11 @@ func TestRoster_Shares(t *testing.T) {
 
 func TestView_Governing(t *testing.T) {
 	t.Parallel()
-	v := NewView(rule.State{Rosters: []rule.Roster{
+	v := roster.NewView(rule.State{Rosters: []rule.Roster{
 		{Index: 9, FromMillis: 500, Nodes: []string{"c"}},
 		{Index: 2, Nodes: []string{"a"}},
 		{Index: 7, FromMillis: 500, Nodes: []string{"b", "b"}},
-	}}, NewPeerTable(), "b", nil)
+	}}, roster.NewPeerTable(), "b", nil)
 	for begin, want := range map[int64]uint64{0: 2, 499: 2, 500: 9, 9000: 9} {
 		if got := v.Governing(begin); got == nil || got.Index != want {
 			t.Errorf("at %d: got %+v, want roster %d", begin, got, want)
@@ -61,7 +62,7 @@ func TestGenerationID_KeepsWhatOthersGoBy(t *testing.T) {
 	id := rule.NewBucketID(&[16]byte{1}, "p", rule.Rule{Limit: 1, Window: 60, Algorithm: rule.FixedWindow}, []byte("s"))
 	seen := map[rule.BucketID]bool{id: true}
 	for n := range uint64(1000) {
-		g := GenerationID(id, n)
+		g := roster.GenerationID(id, n)
 		if rule.Class(&g) != rule.Class(&id) || rule.LowHash(&g) != rule.LowHash(&id) || rule.ShardOf(&g) != rule.ShardOf(&id) || seen[g] {
 			t.Fatalf("generation %d of %x is %x", n, id, g)
 		}
