@@ -54,10 +54,12 @@ func namesPath(h *fasthttp.RequestHeader) bool {
 	switch {
 	case hasValue(h, forwardedNames.Path), hasValue(h, "X-Original-Uri"):
 		return true
+	case !hasValue(h, originalURL):
+		return false
 	case namesItself(h):
 		return hasValue(h, forwardedNames.Method) || hasValue(h, nginxNames.Method)
 	}
-	return hasValue(h, originalURL)
+	return true
 }
 
 // needsRoute reports whether a request may pass only by the rule of a route.
