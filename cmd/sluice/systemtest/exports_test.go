@@ -31,8 +31,6 @@ func TestUpgrade_ExportedNames_Long(t *testing.T) {
 	// Each release has passed this test, so the newest one has all names of the releases in between.
 	for name, release := range map[string]promise{
 		"9294a04": {commit: "9294a04", module: ".", packages: promisedPackages, minUses: 2000},
-		"5638358": {commit: "5638358", module: ".", packages: promisedPackages, minUses: 2000},
-		"cacd471": {commit: "cacd471", module: ".", packages: promisedPackages, minUses: 2000},
 		"e6929f1": {commit: "e6929f1", module: ".", packages: promisedPackages, minUses: 2000},
 		"client":  {commit: "e6929f1", module: client, packages: []string{"sluice/" + client}, minUses: 150},
 	} {
