@@ -179,6 +179,10 @@ func (c *checker) Check(t testing.TB, req *http.Request, body string, a Answer) 
 	if strings.HasSuffix(pattern, "{path}") {
 		r.URL.Path, r.URL.RawPath = strings.Replace(pattern, "{path}", "x", 1), ""
 	}
+	// An owner may be named "..". Sluice does not resolve that segment, but the validator's router finds no operation for it.
+	if parent, dots := strings.CutSuffix(r.URL.Path, "/owners/.."); dots {
+		r.URL.Path, r.URL.RawPath = parent+"/owners/x", ""
+	}
 	r.Body = io.NopCloser(strings.NewReader(body))
 	resp := &http.Response{StatusCode: a.Status, Header: a.Header.Clone(), Body: io.NopCloser(bytes.NewReader([]byte(a.Body))), Request: r}
 	if resp.Header.Get("Content-Type") == "application/x-ndjson" && a.Status == http.StatusOK {
