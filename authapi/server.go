@@ -30,6 +30,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/prepaid"
 	"sluice/authapi/ratelimit"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/tick"
 	"sluice/authapi/usage"
 )
@@ -176,6 +177,9 @@ func (s *Server) LongestRunningTimeout() time.Duration { return s.gateway.Longes
 
 // Handler returns the handler that Serve runs, for tests and for callers that bring their own server.
 func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
+
+// RequestLog returns the records of this node's latest requests.
+func (s *Server) RequestLog() *requestlog.Log { return s.edge.RequestLog() }
 
 // Usage returns what keeps and reports use over time.
 func (s *Server) Usage() *usage.Service { return s.usage }

@@ -93,6 +93,7 @@ func (c *Call) fail(err error) {
 	c.HTTP.Response.Header.SetNoDefaultContentType(true)
 	if offer := c.retryOffer(); errors.Is(err, state.ErrUnavailable) && len(offer) > 0 && string(offer) != web.RetryIfStale {
 		askForRetry(&c.HTTP.Response, http.StatusServiceUnavailable)
+		c.entry.Code = p.Code
 		return
 	}
 	c.WriteProblem(p)
@@ -127,7 +128,7 @@ func (c *Call) problemType() []byte {
 
 // WriteProblem answers with p and sets its request id. Unlike an error that a handler returns, it is neither audited nor refunded.
 func (c *Call) WriteProblem(p *web.Problem) {
-	p.RequestID = string(c.id.bytes())
+	p.RequestID, c.entry.Code = string(c.id.bytes()), p.Code
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(p.Status)
 	h.SetContentTypeBytes(c.problemType())
@@ -176,7 +177,8 @@ func (c *Call) writeRefused() {
 	c.HTTP.SetStatusCode(http.StatusTooManyRequests)
 	h.SetContentTypeBytes(c.problemType())
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
-	c.writeErrorCode("rate_limit_exceeded")
+	c.writeErrorCode(limitUsedUp.Code)
+	c.entry.Code = limitUsedUp.Code
 	wait := d.RetryAfter()
 	adviseRetry(h, wait)
 	b := strconv.AppendInt(c.scratch[:0], wait, 10)

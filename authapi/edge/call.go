@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/web"
 )
 
@@ -56,7 +57,14 @@ type Call struct {
 	scratch         []byte
 	decoded         []byte // holds the user name and the password of HTTP Basic; reused with the call
 	// traced holds the request's span and none of its bytes; nil if the request is not traced.
-	traced context.Context
+	traced     context.Context
+	entry      *requestlog.Entry // reused with the call
+	openRecord *OpenRecord       // nil unless the answer goes on after the handler
+	checked    atomic.Bool       // a check that the call carries has got a record; checks may overlap
+	unreadable bool              // the request could not be parsed
+	described  bool              // entry has the method, host and path of the request that a check describes
+	settles    bool              // entry has the customer and the costs of a hold
+	clientGone bool
 	// stripe selects the counters that the call writes to. It stays the same when the call is reused.
 	stripe uint8
 }
@@ -118,7 +126,7 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 }
 
 var callPool = sync.Pool{New: func() any {
-	return &Call{scratch: make([]byte, 0, 256), decision: new(policy.Decision), stripe: uint8(callsMade.Add(1))}
+	return &Call{scratch: make([]byte, 0, 256), decision: new(policy.Decision), entry: new(requestlog.Entry), stripe: uint8(callsMade.Add(1))}
 }}
 
 var callsMade atomic.Uint32
@@ -143,7 +151,8 @@ func (c *Call) again() {
 func (c *Call) release() {
 	scratch, decision := c.scratch[:0], c.decision
 	decision.Reset()
-	*c = Call{scratch: scratch, decoded: c.decoded[:0], decision: decision, stripe: c.stripe}
+	c.entry.Reset()
+	*c = Call{scratch: scratch, decoded: c.decoded[:0], decision: decision, entry: c.entry, stripe: c.stripe}
 	callPool.Put(c)
 }
 

@@ -88,19 +88,23 @@ func whoIs(p *credential.Principal) meter.Who {
 	return meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
 }
 
-// endCheck is end for a check that has no answer of its own, and has ended with err.
-func (c *Call) endCheck(err error) {
+// endCheck counts and records a check of a service. The check has no answer of its own, and has ended with err.
+func (c *Call) endCheck(service *Call, err error) {
+	status := http.StatusOK
 	switch {
 	case err == nil:
-		c.end(http.StatusOK)
-	case errors.Is(err, policy.ErrMoved), errors.Is(err, policy.ErrWouldWait): // the check is repeated
+	case errors.Is(err, policy.ErrMoved), errors.Is(err, policy.ErrWouldWait):
+		return // the check is repeated
 	case errors.Is(err, policy.ErrRefused):
-		c.end(http.StatusTooManyRequests)
+		status, c.entry.Code = http.StatusTooManyRequests, limitUsedUp.Code
 	default:
 		p, _ := web.ProblemOf(err)
 		c.noteFailedKey(p)
-		c.end(p.Status)
+		status, c.entry.Code = p.Status, p.Code
 	}
+	c.end(status)
+	c.record(status, c.edge.clock())
+	service.checked.Store(true)
 }
 
 // noteFailedKey makes the call count for the key that p turns away, if p names one.

@@ -4,7 +4,8 @@
 // handlers get a [Call]. The gateway is a [Proxy]. The forward-auth check is in verify.go, and the package browser has
 // CORS and cookies.
 //
-// Every answer carries a request id, even after a panic. The check of a cached credential allocates nothing. Calls are
+// Every answer carries a request id, even after a panic, and every request leaves a record (record.go).
+// The check of a cached credential allocates nothing. Calls are
 // reused, so a handler must keep neither the Call nor bytes of the request.
 //
 // # The order of checks
@@ -52,6 +53,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/refusal"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/usage/meter"
 )
 
@@ -102,6 +104,7 @@ type Edge struct {
 	identity identity.Names
 	requests *Traffic
 	refused  *refusal.Memory
+	records  *requestlog.Log
 	yielding routeTree // the routes with Yields
 
 	proxyMistakes [len(proxyCures)]conn.Warning
@@ -116,7 +119,7 @@ func New(cfg Config) (*Edge, error) {
 		cfg: cfg, state: cfg.State, cluster: cfg.Cluster, incidents: cfg.Incidents,
 		limits: cfg.Limits, shadows: cfg.Shadows, credentials: cfg.Credentials, acceptor: cfg.Acceptor,
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
-		requests: newTraffic(), refused: refusal.NewMemory(),
+		requests: newTraffic(), refused: refusal.NewMemory(), records: requestlog.New(cfg.Clock()),
 	}
 	e.blocks, _ = cfg.State.(cluster.Blocks)
 	e.auth = authenticator{

@@ -50,6 +50,8 @@ func (c *waitingCall) Close() error {
 	call := (*Call)(c)
 	call.Admission().Finish(policy.Ending{Kind: policy.Failed})
 	call.end(http.StatusBadRequest)
+	call.NoteClientGone()
+	call.record(http.StatusBadRequest, call.edge.clock())
 	return nil
 }
 

@@ -68,13 +68,13 @@ func (c *Call) MayFail(q *Check) bool {
 }
 
 // OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, permission. It returns the error that
-// the request would get. After policy.ErrMoved, look the credential up again. It changes nothing in c, so calls may overlap.
+// the request would get. After policy.ErrMoved, look the credential up again. Calls may overlap.
 func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	other := q.described(c)
 	defer other.release()
 	err := q.run(other, c.Credential)
 	if !q.DryRun {
-		other.endCheck(err)
+		other.endCheck(c, err)
 	}
 	if p, refused := errors.AsType[*web.Problem](err); refused && !q.DryRun {
 		other.noteRefusal(p)

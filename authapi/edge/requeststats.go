@@ -2,6 +2,7 @@ package edge
 
 import (
 	"strings"
+	"time"
 )
 
 // groupOf is the group of one of Sluice's own routes.
@@ -41,13 +42,13 @@ func (e *Edge) CredentialCache() CacheCount {
 }
 
 // count counts a call that has its answer. A check that came over another protocol is counted there.
-func (e *Edge) count(c *Call) {
+func (e *Edge) count(c *Call, now time.Time) {
 	stats := e.requests.Unrouted
 	if c.route != nil {
 		stats = c.route.stats
 	}
 	if stats != nil {
-		e.requests.Add(stats, c.stripe, c.HTTP.Response.StatusCode(), e.clock().Sub(c.Now))
+		e.requests.Add(stats, c.stripe, c.HTTP.Response.StatusCode(), now.Sub(c.Now))
 	}
 }
 

@@ -46,7 +46,7 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 	server.ExpectHandler = e.inTime(func(*fasthttp.RequestCtx) int { return http.StatusContinue })
 	server.ErrorHandler = e.ifUsed(func(ctx *fasthttp.RequestCtx, err error) {
 		run(ctx, func(c *Call) error {
-			c.closeAfter = true
+			c.closeAfter, c.unreadable = true, true
 			p := e.brokenProblem(err)
 			if errors.Is(err, fasthttp.ErrBodyTooLarge) {
 				return web.NewProblem(p.Status, p.Code, tooLarge)
@@ -152,7 +152,9 @@ func (c *Call) finish() {
 		}
 		conn.Linger(c.HTTP.Conn(), int64(n), accepted)
 	}
-	c.edge.count(c)
+	now := c.edge.clock()
+	c.edge.count(c, now)
+	c.recordAnswer(now)
 	c.endSpan()
 	c.release()
 }
@@ -290,6 +292,7 @@ func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	c := e.acquireCall(ctx)
 	defer c.finish()
 	c.closeAfter = true // as fasthttp does
+	c.unreadable = true
 	c.id.generate()
 	c.Client = e.acceptor.Direct(ctx)
 	c.decide().GatherUnreadable()

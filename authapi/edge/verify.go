@@ -34,6 +34,9 @@ func (c *Call) describe() forwardedRequest {
 // verify runs a forward-auth check.
 func (e *Edge) verify(c *Call) error {
 	d := c.describe()
+	if d.Given {
+		c.entry.Method, c.entry.Host, c.entry.Path, c.described = d.method, d.Host, d.Path, true
+	}
 	var n route.Requirement
 	switch {
 	case e.lacksPath(c, &d):

@@ -286,6 +286,9 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+	if d.ctx != nil {
+		d.x.delivered.Add(int64(n))
+	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		if cause := d.x.cancelled(); cause != nil {
 			err = cause
@@ -308,6 +311,7 @@ func (x *exchange) broke(err error) {
 	if endedHere || uploadFailed || errors.Is(err, errClientGone) {
 		return
 	}
+	x.brokenOff.Store(true)
 	x.route.pool.note(x.up, outcomeBroken, false, x.gateway.clock())
 	x.gateway.log.Warn("answer broken off", "route", x.route.Name, "upstream", x.up.URL, "error", err)
 }

@@ -64,6 +64,10 @@ type exchange struct {
 	once sync.Once
 	left atomic.Bool // the exchange does not count against max_requests of up any more
 
+	// For the request's record, if the answer goes on after the handler.
+	delivered atomic.Int64 // bytes
+	brokenOff atomic.Bool
+
 	mu       sync.Mutex      // guards what follows
 	cause    error           // why the exchange was cancelled; nil until then
 	peer     *upstreamConn   // the last connection that it has used
@@ -71,6 +75,8 @@ type exchange struct {
 	due      time.Time       // zero until the first call of deadline
 	ctx      context.Context // nil until the first call of context
 	stop     context.CancelFunc
+	ended    bool
+	record   *edge.OpenRecord // nil unless it waits for the end
 }
 
 // newExchange begins an exchange. The caller must call end.
@@ -100,7 +106,27 @@ func (x *exchange) endWith(cause error) {
 			x.gateway.streams.remove(x.events)
 		}
 		x.leaveUpstream()
+		x.endRecord()
 	})
+}
+
+// keepRecordOpen makes the request's record wait for the end of the exchange. Another goroutine may have ended it already.
+func (x *exchange) keepRecordOpen(c *edge.Call) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if !x.ended {
+		x.record = c.KeepRecordOpen()
+	}
+}
+
+func (x *exchange) endRecord() {
+	x.mu.Lock()
+	x.ended = true
+	record := x.record
+	x.mu.Unlock()
+	if record != nil {
+		record.End(x.delivered.Load(), x.brokenOff.Load())
+	}
 }
 
 // leaveUpstream frees the exchange's place at the upstream that has answered. Later calls do nothing.
@@ -169,7 +195,7 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 		if attempt > 0 {
 			p.retried.Add(1)
 		}
-		x.up = u
+		x.up, c.Entry().Upstream = u, u.URL
 		stale, err := x.try(out, u)
 		now := x.gateway.clock()
 		what := x.outcomeOf(err)

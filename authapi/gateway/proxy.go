@@ -68,7 +68,9 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		if !answered {
 			x.unanswered(c, err)
 		}
-		if !kept {
+		if kept {
+			x.keepRecordOpen(c)
+		} else {
 			x.end()
 		}
 	}()
@@ -137,6 +139,7 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 	}
 	if errors.Is(err, errClientGone) {
 		c.CloseAfter()
+		c.NoteClientGone()
 		return errBadGateway() // the client will not read it
 	}
 	if x.body != nil {

@@ -162,9 +162,9 @@ func (t *tunnel) run(client net.Conn) {
 		defer close(done)
 		defer t.x.gateway.recovered("tunnel")
 		defer t.end()
-		t.pass(t.peer, client)
+		t.pass(t.peer, client, new(atomic.Int64))
 	}()
-	t.pass(client, t.peer)
+	t.pass(client, t.peer, &t.x.delivered)
 	t.end()
 	<-done // client is fasthttp's again after this
 }
@@ -172,8 +172,8 @@ func (t *tunnel) run(client net.Conn) {
 // touch notes that the tunnel is in use.
 func (t *tunnel) touch() { t.last.Store(int64(time.Since(t.begun))) }
 
-// pass copies from one side to the other.
-func (t *tunnel) pass(to io.Writer, from io.Reader) {
+// pass copies from one side to the other, and counts the bytes in passed.
+func (t *tunnel) pass(to io.Writer, from io.Reader, passed *atomic.Int64) {
 	buf := make([]byte, tunnelBuffer)
 	for {
 		n, err := from.Read(buf)
@@ -182,6 +182,7 @@ func (t *tunnel) pass(to io.Writer, from io.Reader) {
 			if _, err := to.Write(buf[:n]); err != nil {
 				return
 			}
+			passed.Add(int64(n))
 		}
 		if err != nil {
 			return

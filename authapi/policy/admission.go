@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi/policy/price"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/usage/meter"
 	"sluice/limiter"
 )
@@ -36,11 +37,13 @@ type Admission struct {
 type item struct {
 	tariff
 	policy   string // the stored name
+	name     string // as the settings have it now
 	shadow   bool
 	reported bool  // the usage row shows it
 	deferred bool  // a shadow policy has not taken its advance
 	open     bool  // no ending has decided the charge yet
 	paid     int64 // the final charge, once the item is no longer open
+	basis    basis // of paid; notYet if the item has charged nothing
 	paidAt   int64 // in Unix milliseconds; set only for an openRow
 }
 
@@ -164,7 +167,7 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 			it.paidAt = a.row.clock().UnixMilli()
 		}
 		it.open = false
-		it.paid = units
+		it.paid, it.basis = units, basis
 		a.tellLimiter(i)
 	}
 	if a.row != nil {
@@ -223,6 +226,23 @@ func (a *Admission) fill(row *meter.Request) {
 	row.Charges = a.buffer
 }
 
+// AppendCosts appends what each enforced policy has charged, for the request's record. A charge of 0 is left out, unless it has a
+// reason. So are slots, and charges that a hold's settlement will decide.
+func (a *Admission) AppendCosts(costs []requestlog.Cost) []requestlog.Cost {
+	if a.kept {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+	}
+	for i := range a.items {
+		it := &a.items[i]
+		free := it.paid == 0 && it.basis == fixed
+		if it.basis != notYet && !free && !it.shadow && !it.held {
+			costs = append(costs, requestlog.Cost{Policy: it.name, Units: it.paid, Basis: basisNames[it.basis]})
+		}
+	}
+	return costs
+}
+
 // report counts the open row if it is complete. Otherwise it writes the draft again, if its amounts have changed.
 func (a *Admission) report(changed bool) {
 	row := a.row
@@ -276,7 +296,7 @@ func (d *Decision) addItem() *item {
 	a.charges = d.charges[:i+1]
 
 	it, p, charge := &a.items[i], d.policies[i], &d.charges[i]
-	it.policy = p.Stored
+	it.policy, it.name = p.Stored, p.Name
 	it.shadow = p.Shadow
 	it.refund = p.refund
 	it.sold = d.isSold(i)
@@ -291,6 +311,7 @@ func (d *Decision) addItem() *item {
 	it.open = true
 	it.advance = charge.Cost
 	it.routeCost = charge.Cost
+	it.stated = d.Stated > 0 && charge.Cost == d.Stated
 	if d.readsAnswer(p) {
 		it.prices = d.pricesOf(p)
 		it.byTag = d.awaitsTag(it.prices)

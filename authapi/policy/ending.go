@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"sluice/authapi/policy/price"
+	"sluice/authapi/requestlog"
 	"sluice/limiter/quota"
 )
 
@@ -60,6 +61,7 @@ type tariff struct {
 	refund    statuses    // the upstream's statuses for which the request pays nothing
 
 	byTag   bool // the answer's tag chooses among the prices
+	stated  bool // a service has stated routeCost
 	held    bool // the settlement of a hold states the cost
 	sold    bool // a customer's quota or balance
 	balance bool
@@ -71,10 +73,17 @@ type tariff struct {
 type basis uint8
 
 const (
-	notYet    basis = iota // a later ending decides
-	known                  // the amount is final
-	byDefault              // it is final too, but the upstream should have stated it
+	notYet    basis = iota // a later ending decides; all other amounts are final
+	fixed                  // the route's cost or a fixed price, or nothing for a request that was not served
+	asStated               // by the upstream's answer, or by a service
+	byDefault              // the upstream should have stated it
+	waived                 // less than usual, because the upstream or this node has failed
 )
+
+// basisNames has the words of a request's record.
+var basisNames = [...]string{
+	fixed: requestlog.BasisFixed, asStated: requestlog.BasisStated, byDefault: requestlog.BasisDefault, waived: requestlog.BasisWaived,
+}
 
 // pays returns what the policy charges in all for a request with this ending. It changes nothing.
 func (t *tariff) pays(e *Ending) (int64, basis) {
@@ -83,36 +92,41 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 	case e.Kind == Passed && awaitsEnd:
 		return 0, notYet
 	case t.slots: // they are only held, and never spent
-		return 0, known
-	case e.Kind == Undone, t.refund.has(e.Status):
-		return 0, known
+		return 0, fixed
+	case e.Kind == Undone:
+		return 0, fixed
+	case t.refund.has(e.Status):
+		return 0, waived
 	case e.Kind == Cut && e.Status == 0: // no answer had begun, so the client gets a 503
-		return 0, known
+		return 0, waived
 	}
 	switch e.Kind {
 	case Failed, WrongPassword:
 		if t.sold { // the customer has got nothing
-			return 0, known
+			return 0, fixed
 		}
 		// If wrong passwords spent sign-ins, a script with an old password would lock out everyone at its address.
 		if t.signIn && e.Kind == WrongPassword {
-			return 0, known
+			return 0, fixed
 		}
 	case Killed:
 		// These advances are only held, in memory. A rate still counts its advance, but no invoice may show an estimate.
 		if t.balance || t.prices != nil {
-			return 0, known
+			return 0, fixed
 		}
 	case Settled:
 		if t.held {
-			return quota.SettledCost(e.Cost, t.least), known
+			return quota.SettledCost(e.Cost, t.least), asStated
 		}
 	case Unanswered, Answering, Answered, Cut:
 		if t.prices != nil {
 			return t.paysForAnswer(e)
 		}
 	}
-	return t.routeCost, known
+	if t.stated {
+		return t.routeCost, asStated
+	}
+	return t.routeCost, fixed
 }
 
 // paysForAnswer is pays for a policy that reads its cost from the answer.
@@ -124,9 +138,9 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		return 0, notYet
 	case t.byTag && e.Kind == Cut && e.Tag == "":
 		// The price for an unknown tag is usually the highest, and it is this node's fault that the tag is unknown.
-		return 0, known
+		return 0, waived
 	case row.Finder == nil: // a fixed price, or the route's cost, holds even if the answer breaks off
-		return row.CostOr(t.routeCost), known
+		return row.CostOr(t.routeCost), fixed
 	}
 
 	defaultCost := max(row.DefaultCost(t.advance), t.routeCost)
@@ -135,7 +149,7 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		return defaultCost, byDefault
 	case Answering:
 		if cost, ok := row.Finder.Early(e.Answer); ok {
-			return cost, known
+			return cost, asStated
 		}
 		return 0, notYet
 	}
@@ -143,14 +157,14 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	stated, outcome := row.Finder.Judge(e.Answer)
 	switch {
 	case outcome == price.Stated:
-		return stated, known
+		return stated, asStated
 	case e.Kind == Cut:
 		// The customer must not pay the default cost for an answer that this node broke off. A client cannot cause a
 		// cut, so it cannot save money by one.
-		return stated, known
+		return stated, waived
 	case outcome == price.Unserved:
 		// An error, or an answer without a body, must not cost as much as an expensive answer.
-		return max(stated, t.routeCost), known
+		return max(stated, t.routeCost), fixed
 	default:
 		// The upstream may have done more than it has stated. If only the stated cost counted, a client could ask for
 		// an answer without token counts, and get it for nothing.

@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
+	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -149,12 +150,12 @@ func (s *Service) changeHold(c *edge.Call, change quota.HoldChange) error {
 		result, err := s.proposeHold(ctx, change)
 		return answer(c, openHold(id, result.ExpiresAt), false, err)
 	}
-	shown, err := s.settle(ctx, change, h.Note)
+	shown, err := s.settle(ctx, c, change, h.Note)
 	return answer(c, shown, false, err)
 }
 
 // settle charges the cost of a hold with this note, and counts the cost as usage.
-func (s *Service) settle(ctx context.Context, change quota.HoldChange, note []byte) (Hold, error) {
+func (s *Service) settle(ctx context.Context, c *edge.Call, change quota.HoldChange, note []byte) (Hold, error) {
 	cmd := state.ChangeHold{Change: quota.Encode(change)}
 	if s.State.Level() >= state.HoldUsageLevel {
 		// One command carries both, so that a crash cannot leave a charge that no report shows.
@@ -165,8 +166,13 @@ func (s *Service) settle(ctx context.Context, change quota.HoldChange, note []by
 	if err != nil {
 		return Hold{}, problemOf(err)
 	}
-	if cmd.Usage == nil && result.Outcome == string(quota.Done) { // a repeated settlement must not count twice
-		s.Meter.RecordSettled(note, change.Cost, s.Clock())
+	if result.Outcome == string(quota.Done) { // a repeated settlement must not count twice
+		if cmd.Usage == nil {
+			s.Meter.RecordSettled(note, change.Cost, s.Clock())
+		}
+		if held, ok := meter.ReadHeld(note); ok {
+			c.RecordSettlement(&held, change.Cost)
+		}
 	}
 	if l := policy.LimiterOf(s.Limits); l != nil {
 		l.QuotaLog().HoldEnded(change.ID, change.Cost)

@@ -57,6 +57,8 @@ var ErrDescriptor = errors.New("invalid descriptors")
 //
 // Errors: ErrDescriptor and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
+	began := s.clock()
+	defer func() { s.recordDescriptors(began, statuses, over, err) }()
 	if err := checkDescriptors(domain, list); err != nil {
 		return nil, false, err
 	}

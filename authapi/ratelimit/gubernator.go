@@ -168,10 +168,11 @@ func zeros[T any](s []T, n int) []T {
 // response. organization separates the callers' buckets; it is "" for callers without a key.
 //
 // Errors: ErrGubernator and state.ErrUnavailable. After an error nothing is spent.
-func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (*gubernatorpb.GetRateLimitsResp, error) {
+func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (resp *gubernatorpb.GetRateLimitsResp, err error) {
+	began := s.clock()
+	defer func() { s.recordRateLimits(began, organization, resp, err) }()
 	var of policy.Tenant
 	if organization != "" {
-		var err error
 		if of, err = policy.ReadTenant(s.limits, s.state, organization); err != nil {
 			return nil, fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 		}

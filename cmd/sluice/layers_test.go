@@ -69,7 +69,7 @@ var layers = []area{
 			"edge/browser refusal",
 			"edge/conn credential usage/period",
 			"apiconfig policy",
-			"cluster edge/identity operator/importfile issuer account/password policy/route",
+			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",
 			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick web",
 		},
 	},

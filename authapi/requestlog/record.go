@@ -1,0 +1,61 @@
+package requestlog
+
+import (
+	"strings"
+	"time"
+)
+
+// timeFormat is RFC 3339 with milliseconds, for a time in UTC.
+const timeFormat = "2006-01-02T15:04:05.000Z"
+
+// Record is a request as people see it. Its JSON is a line of the access log. Its names are also on the wire between versions.
+//
+// Callers choose Method, Path and Owner, and other issuers choose UserID. These are valid UTF-8, but may have control characters.
+type Record struct {
+	Time           string   `json:"time"` // when the request ended
+	RequestID      string   `json:"request_id,omitempty"`
+	Node           string   `json:"node,omitempty"` // its name; set by the node that collects the records
+	Client         string   `json:"client,omitempty"`
+	Method         string   `json:"method,omitempty"`
+	Host           string   `json:"host,omitempty"`
+	Path           string   `json:"path,omitempty"`
+	Route          string   `json:"route,omitempty"` // the name of a configured route
+	Status         int      `json:"status"`
+	Code           string   `json:"code,omitempty"` // of Sluice's own error; an upstream's error has none
+	DurationMS     float64  `json:"duration_ms"`
+	Bytes          int64    `json:"bytes,omitempty"`
+	Upstream       string   `json:"upstream,omitempty"`
+	KeyID          string   `json:"key_id,omitempty"`
+	UserID         string   `json:"user_id,omitempty"`
+	OrganizationID string   `json:"organization_id,omitempty"`
+	Owner          string   `json:"owner,omitempty"`
+	RefusedBy      []string `json:"refused_by,omitempty"`
+	Costs          []Cost   `json:"costs,omitempty"`
+
+	Nanos int64 `json:"-" cbor:"nanos"` // Time in Unix nanoseconds
+}
+
+func (s *stored) record() Record {
+	// CBOR refuses a text that is not UTF-8. One such path would hide all records of this node.
+	text := func(field int) string { return strings.Map(func(r rune) rune { return r }, string(s.texts[field])) }
+	r := Record{
+		Time: time.Unix(0, s.ended).UTC().Format(timeFormat), Nanos: s.ended, RequestID: text(textID),
+		Method: text(textMethod), Host: text(textHost), Path: text(textPath), Route: text(textRoute),
+		Status: s.status, Code: text(textCode), DurationMS: float64(s.duration.Microseconds()) / 1000,
+		Bytes: s.bytes, Upstream: text(textUpstream),
+		KeyID: text(textKey), UserID: text(textUser), OrganizationID: text(textOrganization), Owner: text(textOwner),
+	}
+	if client := s.client(); client.IsValid() {
+		r.Client = client.String()
+	}
+	for rest := s.refusedBy; len(rest) > 0; {
+		var policy []byte
+		policy, rest = cutText(rest)
+		r.RefusedBy = append(r.RefusedBy, string(policy))
+	}
+	for rest := s.costs; len(rest) > 0; {
+		policy, basis, units, next := cutCost(rest)
+		r.Costs, rest = append(r.Costs, Cost{Policy: string(policy), Units: units, Basis: string(basis)}), next
+	}
+	return r
+}

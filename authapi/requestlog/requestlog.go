@@ -1,0 +1,150 @@
+// Package requestlog keeps a record of each request that a node has decided.
+//
+// Start with [Log.Add] and [Log.Find]. The records lie in memory of a fixed size, and the newest replace the oldest. Failed requests
+// have their own half, so they reach further back. The access log reads the same memory through a [Tail]. So a request does the same
+// work whether the access log is on or off, and never waits for it.
+//
+// A record has no secret, query or body. Its callers leave out headers and bodies, and [Log.Add] cleans the rest (redact.go).
+package requestlog
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// The halves of a Log.
+const (
+	succeeded = iota
+	failed    // with a status of 400 or more
+)
+
+// wakeEvery is after how many records of one half a Tail should read. A half holds about twenty times as many.
+const wakeEvery = 1024
+
+// Log holds the latest records of one node. It is safe for concurrent use.
+type Log struct {
+	halves  [2]ring
+	began   int64  // Unix nanoseconds
+	run     uint64 // tells this log's cursors from those of an earlier process
+	filling chan struct{}
+}
+
+// New returns an empty Log of a process that starts now.
+func New(now time.Time) *Log {
+	l := &Log{began: now.UnixNano(), run: rand.Uint64(), filling: make(chan struct{}, 1)}
+	for i := range l.halves {
+		l.halves[i].init()
+	}
+	return l
+}
+
+// Add keeps the record of a request that has ended, and empties e for the next one. It does not allocate once e has been used.
+func (l *Log) Add(e *Entry) {
+	half := succeeded
+	if e.Status >= http.StatusBadRequest {
+		half = failed
+	}
+	number := l.halves[half].add(e.encode())
+	e.Reset()
+	if number%wakeEvery == 0 {
+		select {
+		case l.filling <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Filter selects the records that match all its fields that are set. Keys are on the wire between versions: never reuse a number.
+type Filter struct {
+	Request      string `cbor:"1,keyasint,omitempty"`
+	Organization string `cbor:"2,keyasint,omitempty"`
+	Key          string `cbor:"3,keyasint,omitempty"`
+	User         string `cbor:"4,keyasint,omitempty"` // an id, or the subject of another issuer's token
+	Owner        string `cbor:"5,keyasint,omitempty"`
+	Route        string `cbor:"6,keyasint,omitempty"`
+	StatusFrom   int    `cbor:"7,keyasint,omitempty"` // the lowest status
+	StatusTo     int    `cbor:"8,keyasint,omitempty"` // the highest status
+}
+
+func (f *Filter) selects(s *stored) bool {
+	if s.status < f.StatusFrom {
+		return false
+	}
+	if f.StatusTo != 0 && s.status > f.StatusTo {
+		return false
+	}
+	fits := func(want string, field int) bool { return want == "" || want == string(s.texts[field]) }
+	return fits(f.Request, textID) && fits(f.Organization, textOrganization) && fits(f.Key, textKey) && fits(f.User, textUser) &&
+		fits(f.Owner, textOwner) && fits(f.Route, textRoute)
+}
+
+// reads reports whether f can select a record of this half.
+func (f *Filter) reads(half int) bool {
+	if half == failed {
+		return f.StatusTo == 0 || f.StatusTo >= http.StatusBadRequest
+	}
+	return f.StatusFrom < http.StatusBadRequest
+}
+
+// Page is what Find returns. Keys are on the wire between versions: never reuse a number.
+type Page struct {
+	Records []Record `cbor:"1,keyasint,omitempty"` // the newest first, and without Node
+	// Cursor makes the next Find return only records that are added later.
+	Cursor string `cbor:"2,keyasint,omitempty"`
+	// Since is the time from which the log has every record that the filter selects, in Unix milliseconds.
+	Since int64 `cbor:"3,keyasint,omitempty"`
+	// Missed means that records after the given cursor may be missing: they were replaced already, or there were too many.
+	Missed bool `cbor:"4,keyasint,omitempty"`
+}
+
+const cursorFormat = "%x.%x.%x"
+
+// position returns the number of the last record of each half that a cursor covers. The cursor of another process covers none.
+func (l *Log) position(cursor string) (after [2]uint64) {
+	var run uint64
+	_, err := fmt.Sscanf(cursor, cursorFormat, &run, &after[succeeded], &after[failed])
+	if err != nil || run != l.run {
+		return [2]uint64{}
+	}
+	return after
+}
+
+// Find returns the newest records that f selects, at most limit. If cursor is that of an earlier Page, it returns only records that
+// were added after that Page.
+func (l *Log) Find(f Filter, cursor string, limit int) Page {
+	after, since := l.position(cursor), l.began
+	var found []stored
+	var incomplete bool
+	for half := range l.halves {
+		if !f.reads(half) {
+			after[half] = l.halves[half].last.Load()
+			continue
+		}
+		var r reading
+		l.halves[half].read(&r, after[half])
+		r.each(func(s *stored) {
+			if f.selects(s) {
+				found = append(found, *s)
+			}
+		})
+		after[half], since = r.last, max(since, r.forgottenAt)
+		incomplete = incomplete || r.lost > 0
+	}
+	slices.SortFunc(found, func(a, b stored) int { return cmp.Or(cmp.Compare(b.ended, a.ended), cmp.Compare(b.number, a.number)) })
+	if len(found) > limit {
+		found, incomplete = found[:max(limit, 0)], true
+	}
+	page := Page{
+		Cursor: fmt.Sprintf(cursorFormat, l.run, after[succeeded], after[failed]),
+		Since:  time.Unix(0, since).UnixMilli(),
+		Missed: incomplete && cursor != "",
+	}
+	for i := range found {
+		page.Records = append(page.Records, found[i].record())
+	}
+	return page
+}
