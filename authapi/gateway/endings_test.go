@@ -149,6 +149,10 @@ func TestEndings(t *testing.T) {
 				})
 				e.run(s)
 				apitest.WaitFor(t, func() error { return s.check(e.outcome, e.want) })
+				neverEnds := e.want.slots != 0
+				if !neverEnds && !strings.Contains(e.name, "never hears of the commit") {
+					apitest.WaitFor(t, func() error { return s.checkRecords(e.want) })
+				}
 			})
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/cluster"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/meter"
 	"sluice/limiter"
@@ -177,6 +178,25 @@ func (s *till) check(outcome string, want bill) error {
 		}
 	}
 	return fmt.Errorf("usage has %+v, want one %s request with %d units", rows, outcome, want.quota)
+}
+
+// checkRecords compares the records of the customer's only request with want. The settlement of a hold has a second record.
+func (s *till) checkRecords(want bill) error {
+	units, requests := map[string]int64{}, 0
+	records := s.Server.RequestLog().Find(requestlog.Filter{Owner: "acme"}, "", 10).Records
+	for _, r := range records {
+		if !strings.HasSuffix(r.Path, "/settle") {
+			requests++
+		}
+		for _, c := range r.Costs {
+			units[c.Policy] += c.Units
+		}
+	}
+	got := bill{units["rate"], units["quota"], units["balance"], units["priced_rate"], units["priced_quota"], units["priced_balance"], units["slots"]}
+	if got != want || requests != 1 {
+		return fmt.Errorf("%d requests have records with %+v, want one with %+v: %+v", requests, got, want, records)
+	}
+	return nil
 }
 
 func (s *till) wantStatus(got, want int) {
