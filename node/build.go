@@ -232,7 +232,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Rates: n.rates, Backups: n.backups, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
 		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter, Webhooks: n.webhooks,
-		Doubt: n.doubt, Contents: n.contents, ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
+		Doubt: n.doubt, AccessLog: n.accessLog, Contents: n.contents, ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
 		URL: listenerURL(n.httpAddress.String(), n.PeerAddress(), n.cfg.HTTP.TLSCert != ""),
 	}
 }

@@ -36,8 +36,8 @@ func (r *reloads) config() Config {
 }
 
 // Reload reads the configuration again and applies what can change while the node runs: the log level (see WithLogLevel), the
-// sign-in providers, the webhooks, the operators' tokens, upstream_headers and the keys for secrets at rest. It applies all of
-// them or none. An error is logged, and health and metrics show it until a reload succeeds.
+// access log, the sign-in providers, the webhooks, the operators' tokens, upstream_headers and the keys for secrets at rest. It
+// applies all of them or none. An error is logged, and health and metrics show it until a reload succeeds.
 func (n *Node) Reload(load func() (Config, error)) error {
 	r := &n.reloads
 	r.one.Lock()
@@ -50,12 +50,15 @@ func (n *Node) Reload(load func() (Config, error)) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// Also after an error, because logrotate may have renamed the file.
+	defer func() { n.accessLog.Reopen(r.running.AccessLog) }()
 	if r.problem = err; err != nil {
 		n.log.Error("configuration not reloaded", "error", err)
 		return err
 	}
 	r.taken = n.opts.clock()
 	running := &r.running
+	running.AccessLog = next.AccessLog
 	running.Log.Level, running.OAuth, running.Webhooks = next.Log.Level, next.OAuth, next.Webhooks
 	running.Secrets.Key, running.Secrets.KeyFile = next.Secrets.Key, next.Secrets.KeyFile
 	running.Secrets.PreviousKey, running.Secrets.PreviousKeyFile = next.Secrets.PreviousKey, next.Secrets.PreviousKeyFile

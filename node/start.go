@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"sluice/authapi/account/password"
 	"sluice/authapi/grpcapi"
 	"sluice/authapi/usage/meter"
+	"sluice/node/accesslog"
 	"sluice/node/admin"
 	"sluice/node/admin/consolesession"
 	"sluice/node/admin/diagnosis"
@@ -109,6 +111,7 @@ type Node struct {
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
 	api        *authapi.Server
+	accessLog  *accesslog.Writer
 	admin      *admin.Server // nil if that listener is off
 
 	// certificates is the public listener's, grpcCertificates that of the listener for gRPC, adminCertificates the operators'; nil for
@@ -350,6 +353,9 @@ func (n *Node) listen() error {
 	if n.api, err = authapi.New(apiConfig); err != nil {
 		return err
 	}
+	n.accessLog = accesslog.Start(accesslog.Config{
+		Records: n.api.RequestLog(), Node: cmp.Or(n.cfg.Name, n.data.NodeID), Clock: n.opts.clock, Log: n.log.With("component", "access_log"),
+	}, n.cfg.AccessLog)
 	if err := n.listenGRPC(); err != nil { // before the admin listener, whose metrics tell of it
 		return err
 	}

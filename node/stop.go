@@ -107,6 +107,9 @@ func (n *Node) Close() error {
 			}
 			cancel()
 		}
+		if n.accessLog != nil {
+			n.accessLog.Close()
+		}
 		if n.hashing != nil {
 			add("end the hashing of passwords", n.hashing.Close())
 		}

@@ -16,10 +16,15 @@ type Tail struct {
 // Tail returns a Tail that begins after the newest record. node is the name in its lines.
 func (l *Log) Tail(node string) *Tail {
 	t := &Tail{log: l, lines: lineEncoder{node: []byte(node)}}
-	for half := range l.halves {
-		t.readings[half].last = l.halves[half].last.Load()
-	}
+	t.Skip()
 	return t
+}
+
+// Skip passes over all records that the Log has now.
+func (t *Tail) Skip() {
+	for half := range t.readings {
+		t.readings[half].last = t.log.halves[half].last.Load()
+	}
 }
 
 // Filling receives a value when so many records have come that it is time to read them.

@@ -46,7 +46,7 @@ var layers = []area{
 			"issuers limits peer privilege config/routes",
 			"adminapi",
 			"datadir config/netname tomlfile",
-			"backupfile clustertime durable internal/span leaktest logging problem secret timeouts tracing wait",
+			"accesslog backupfile clustertime durable internal/span leaktest logging problem secret timeouts tracing wait",
 		},
 	},
 	{

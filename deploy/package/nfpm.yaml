@@ -17,6 +17,7 @@ contents:
   - { dst: /usr/share/sluice, type: dir }
   - { dst: /usr/share/doc/sluice, type: dir }
   - { src: sluice.service, dst: /usr/lib/systemd/system/sluice.service }
+  - { src: sluice.logrotate, dst: /etc/logrotate.d/sluice, type: config|noreplace }
   - { src: cluster.example.toml, dst: /usr/share/sluice/cluster.example.toml }
   - { src: alerts.yml, dst: /usr/share/sluice/alerts.yml }
   - { src: dashboard.json, dst: /usr/share/sluice/dashboard.json }

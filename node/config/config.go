@@ -35,6 +35,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/policy"
+	"sluice/node/accesslog"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
 	"sluice/node/consensus"
@@ -90,6 +91,7 @@ type Config struct {
 
 	Secrets    trust.SecretsConfig   `toml:"secrets"`
 	Log        LogConfig             `toml:"log"`
+	AccessLog  accesslog.Settings    `toml:"access_log"`
 	Raft       RaftConfig            `toml:"raft"`
 	Tracing    TracingConfig         `toml:"tracing"`
 	Storage    StorageConfig         `toml:"storage"`

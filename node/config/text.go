@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"sluice/node/accesslog"
 	"sluice/node/config/netname"
 	"sluice/node/logging"
 	"sluice/node/secret"
@@ -56,6 +57,9 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 		{"backup.dir", &c.Backup.Dir}, {"backup.key_file", &c.Backup.KeyFile},
 	} {
 		fn(p.key, p.path)
+	}
+	if c.AccessLog.Path != accesslog.Stdout {
+		fn("access_log.path", &c.AccessLog.Path)
 	}
 	for i := range c.Auth.Issuers {
 		fn(issuerKey(i)+".ca_file", &c.Auth.Issuers[i].CAFile)

@@ -29,6 +29,7 @@ func (c *Config) problems() []tomlfile.Problem {
 	v.onFailure()
 	v.cors()
 	v.log()
+	v.accessLog()
 	v.members()
 	v.console()
 	v.listeners()

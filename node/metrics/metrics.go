@@ -26,6 +26,7 @@ import (
 	"sluice/limiter"
 	"sluice/limiter/allowance"
 	"sluice/limiter/quota"
+	"sluice/node/accesslog"
 	"sluice/node/admin"
 	"sluice/node/backup"
 	"sluice/node/clustertime"
@@ -73,8 +74,9 @@ type Sources struct {
 	Meter             *meter.Meter
 	Health            func() []authapi.HealthCheck
 	Doubt             func() limiter.Doubt
-	Draining          func() bool          // reports whether the node is going down
-	GRPC              *grpcapi.Server      // nil if that listener is off
+	Draining          func() bool     // reports whether the node is going down
+	GRPC              *grpcapi.Server // nil if that listener is off
+	AccessLog         *accesslog.Writer
 	Tracing           *tracing.Tracing     // nil if nothing is traced
 	Certificates      *secret.Certificates // nil without TLS
 	GRPCCertificates  *secret.Certificates // nil without TLS
@@ -178,7 +180,7 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 func (src *Sources) Write(w io.Writer) {
 	s := src.scrape()
 	var out samples
-	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, webhookMetrics, traceMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
+	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, webhookMetrics, traceMetrics, accessLogMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
 		fmt.Fprintf(&out.w, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
 		out.name = m.name
 		m.read(s, &out)

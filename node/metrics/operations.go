@@ -29,6 +29,12 @@ var traceMetrics = []metric{
 	{"sluice_trace_queue_length", kindGauge, "Spans that wait to be sent.", one(func(s *scrape) float64 { return float64(s.traces.Waiting) })},
 }
 
+var accessLogMetrics = []metric{
+	{"sluice_access_log_dropped_lines_total", kindCounter, "Lines of the access log that were not written, because its output was slow or failed.", one(func(s *scrape) float64 {
+		return float64(s.AccessLog.Dropped())
+	})},
+}
+
 // backupMetrics are 0 on a node without scheduled backups.
 var backupMetrics = []metric{
 	{"sluice_backup_interval_seconds", kindGauge, "Seconds between this node's scheduled backups; 0 if they are off.", one(func(s *scrape) float64 {

@@ -162,7 +162,7 @@ func (c *cluster) localize(text string) string {
 		port, _ := strconv.Atoi(strings.Replace(shown, "7102", devAdminPort, 1))
 		return strconv.Itoa(port - devPort + c.port)
 	})
-	return strings.NewReplacer("/etc/sluice/node.toml", c.dir+"/node1.toml", "/etc/sluice", c.dir, "/tmp/cluster", c.dir).Replace(text)
+	return strings.NewReplacer("/etc/sluice/node.toml", c.dir+"/node1.toml", "/etc/sluice", c.dir, "/tmp/cluster", c.dir, "/var/log/sluice", c.dir).Replace(text)
 }
 
 func writeExample(t *testing.T, name, text string) {

@@ -60,13 +60,12 @@ func (p manualPage) settingsFiles(t *testing.T) []fence {
 
 func checkExample(t *testing.T, example string) ([]byte, error) {
 	t.Helper()
-	settings := map[string]any{}
-	for _, text := range []string{smallestNode, example} {
+	settings, dir := map[string]any{}, t.TempDir()
+	for _, text := range []string{smallestNode, strings.ReplaceAll(example, "/var/log/sluice", dir)} {
 		if err := toml.Unmarshal([]byte(text), &settings); err != nil {
 			return nil, err
 		}
 	}
-	dir := t.TempDir()
 	supplySecrets(t, dir, settings)
 	text, err := toml.Marshal(settings)
 	if err != nil {

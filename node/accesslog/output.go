@@ -1,0 +1,73 @@
+package accesslog
+
+import (
+	"bytes"
+	"os"
+)
+
+// pipeAtomic is the most bytes that Linux writes to a pipe in one piece.
+const pipeAtomic = 4096
+
+// output is the file or the standard output. It writes only whole lines, even if the disk fills in the middle of one.
+type output struct {
+	path string   // "": none
+	file *os.File // nil until it has been opened
+	rest []byte   // of a line that was written in part
+}
+
+// write opens the file if necessary, and appends lines. After an error, lost has the lines that it has not begun to write.
+func (o *output) write(lines []byte) (lost []byte, err error) {
+	if o.path == "" {
+		return nil, nil
+	}
+	if err := o.open(); err != nil {
+		return lines, err
+	}
+	if len(o.rest) > 0 {
+		n, err := o.file.Write(o.rest)
+		o.rest = o.rest[n:]
+		if err != nil {
+			return lines, err
+		}
+	}
+	for len(lines) > 0 {
+		n, err := o.file.Write(o.piece(lines))
+		inLine := n > 0 && lines[n-1] != '\n'
+		lines = lines[n:]
+		if inLine {
+			end := bytes.IndexByte(lines, '\n') + 1
+			o.rest, lines = bytes.Clone(lines[:end]), lines[end:]
+		}
+		if err != nil {
+			return lines, err
+		}
+	}
+	return nil, nil
+}
+
+// piece returns the lines for one write. Standard output is often the same pipe as standard error, and a line of the node's log could
+// land in the middle of a long write.
+func (o *output) piece(lines []byte) []byte {
+	if o.path != Stdout || len(lines) <= pipeAtomic {
+		return lines
+	}
+	end := max(bytes.LastIndexByte(lines[:pipeAtomic], '\n'), bytes.IndexByte(lines, '\n'))
+	return lines[:end+1]
+}
+
+func (o *output) open() (err error) {
+	switch {
+	case o.file != nil:
+	case o.path == Stdout:
+		o.file = os.Stdout
+	default:
+		o.file, err = os.OpenFile(o.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+	}
+	return err
+}
+
+func (o *output) close() {
+	if o.file != nil && o.path != Stdout {
+		o.file.Close()
+	}
+}
