@@ -8,8 +8,9 @@
 //
 // An unknown, disabled or deleted account, an account without a password and a wrong password all get the same answer after the
 // same work. Guesses are limited by name and client address together, and by address alone, so a stranger elsewhere cannot lock
-// a user out. An attempt is charged before the hash is computed, so parallel guesses count too. Slow guessing from many
-// addresses remains possible, which is why package password refuses common passwords.
+// a user out. An attempt is charged before the hash is computed, so parallel guesses count too. If running attempts fill a
+// limit, the next one waits for them. Slow guessing from many addresses remains possible, which is why package password refuses
+// common passwords.
 //
 // If the user has a second factor, every way to a session calls [Service.SpendCode] before it changes anything. The state machine
 // refuses a session whose sign-in did not know of the factor.

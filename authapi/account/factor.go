@@ -78,13 +78,15 @@ func (s *Service) useTOTP(c *edge.Call, user *state.User, code string, guesses c
 	}
 	step, ok := stepOf(code, string(seed), c.Now)
 	if !ok {
+		attempt.Fail()
 		return false, s.countWrongCode(c, user)
 	}
-	ok, err = s.useCode(c, state.UseCode{UserID: user.ID, FactorAt: user.FactorAt, Step: step})
-	if ok || err != nil {
-		attempt.Refund()
+	// A right code is not a guess, even if it was already used. Parallel sign-ins all send the same one.
+	attempt.Refund()
+	if step <= user.TOTPStep {
+		return false, nil // repeating a used code must not write to the log
 	}
-	return ok, err
+	return s.useCode(c, state.UseCode{UserID: user.ID, FactorAt: user.FactorAt, Step: step})
 }
 
 // useRecoveryCode spends one of the user's recovery codes. The limit on guesses does not stop it: the code is too long to be

@@ -296,6 +296,7 @@ func (s *Service) confirm(c *edge.Call, guarded string, user *state.User, hash, 
 	}
 	found, err := s.check(c, hash, secret)
 	if err == nil && found == password.NoMatch {
+		attempt.Fail()
 		signInFailed(c, user)
 		return found, errInvalidCredentials()
 	}

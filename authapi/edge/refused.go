@@ -54,7 +54,9 @@ type guardRefusal struct {
 
 // Guard charges a guess at a user's password or code, or returns a 429. user is nil if no account has the name that was tried.
 func (c *Call) Guard(a *policy.Attempt, user *state.User) error {
-	err := c.Settings.Guard(a)
+	ctx, cancel := c.Context()
+	defer cancel()
+	err := c.Settings.Guard(ctx, a)
 	if err != nil {
 		c.guarded = &guardRefusal{a.Refused, user}
 	}

@@ -2,9 +2,12 @@ package policy
 
 import (
 	"cmp"
+	"context"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -13,24 +16,39 @@ import (
 
 // guard is a limit on guesses. Every attempt is charged first and refunded if it succeeds, so parallel guesses count too. No
 // header shows the guards.
+//
+// A full bucket may therefore hold only attempts that are still running, on any node. To tell that from a lockout, each guard has a
+// second bucket, which counts an attempt after it has failed. The second bucket admits nothing. It only decides whether a refused
+// attempt waits or gets its 429 at once.
 type guard struct {
 	policy               string
 	rule                 limiter.Rule
 	byAccount, byAddress bool
+	// bySite makes a guard by address count all of an IPv6 site together. Such a guard does not count IPv4 addresses.
+	bySite bool
+}
+
+// sitePrefix is the length of the largest IPv6 network that one customer of a provider usually gets (RFC 6177).
+const sitePrefix = 48
+
+func perHour(limit int64) limiter.Rule {
+	return limiter.Rule{Limit: limit, Window: 3600, Algorithm: limiter.SlidingWindow}
 }
 
 // guardRules has the guards of passwords first. They all count by address, so an attacker cannot lock an owner out from
 // elsewhere. The guard of second factors counts all addresses together, because a code has only six digits.
 var guardRules = [...]guard{
-	{"sign_in_minute", limiter.Rule{Limit: 10, Window: 60, Algorithm: limiter.SlidingWindow}, true, true},
-	{"sign_in_hour", limiter.Rule{Limit: 60, Window: 3600, Algorithm: limiter.SlidingWindow}, true, true},
-	{"sign_in_address", limiter.Rule{Limit: 300, Window: 3600, Algorithm: limiter.SlidingWindow}, false, true},
-	{"sign_in_code", limiter.Rule{Limit: 10, Window: 3600, Algorithm: limiter.SlidingWindow}, true, false},
+	{policy: "sign_in_minute", rule: perMinute(10), byAccount: true, byAddress: true},
+	{policy: "sign_in_hour", rule: perHour(60), byAccount: true, byAddress: true},
+	{policy: "sign_in_address", rule: perHour(300), byAddress: true},
+	{policy: "sign_in_network_minute", rule: perMinute(50), byAccount: true, byAddress: true, bySite: true},
+	{policy: "sign_in_network_hour", rule: perHour(300), byAccount: true, byAddress: true, bySite: true},
+	{policy: "sign_in_code", rule: perHour(10), byAccount: true},
 }
 
 const (
-	passwordGuards = 3 // how many of guardRules are for passwords
 	guardCharges   = len(guardRules)
+	passwordGuards = guardCharges - 1 // how many of guardRules are for passwords
 )
 
 // OfSignIn reports whether a policy with this name limits sign-ins. If such a policy's counts are lost, they begin again, so that
@@ -60,37 +78,51 @@ func GuardBucket(policy string, bucket limiter.BucketID, ofUser bool) (_ Subject
 	return SubjectBucket{}, false
 }
 
-// Attempt is one guess at a password or a code.
+// Attempt is one guess at a password or a code. If [Set.Guard] admits it, the caller must call Refund or Fail.
 type Attempt struct {
 	// Refused has the guards that refused the attempt in [Set.Guard].
 	Refused []SubjectBucket
 
-	limits  Limits
-	first   int // the index in guardRules of the first charge
-	charges []limiter.Charge
+	limits Limits
+	// These have one entry for each guard that counts the attempt.
+	guards   []int            // the index in guardRules
+	charges  []limiter.Charge // taken before the guess is checked
+	failures []limiter.Charge // taken after it has failed
 }
 
 // PasswordAttempt returns a guess at the password that subject names.
 func PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
-	address := web.AddressKey(from, new([16]byte))
-	// The length comes first, so that no two pairs of an address and an account share a bucket.
-	both := append(append([]byte{byte(len(address))}, address...), subject...)
 	a := &Attempt{limits: limits}
-	for _, g := range guardRules[:passwordGuards] {
-		of := address
-		if g.byAccount {
-			of = both
+	for i, g := range guardRules[:passwordGuards] {
+		of := web.AddressKey(from, new([16]byte))
+		if g.bySite {
+			if !from.Is6() {
+				continue
+			}
+			of = of[:sitePrefix/8]
 		}
-		a.charges = append(a.charges, NewCharge(limits, g.policy, g.rule, of, Tenant{}, 1))
+		if g.byAccount {
+			// The length comes first, so that no two pairs of an address and an account share a bucket.
+			of = slices.Concat([]byte{byte(len(of))}, of, []byte(subject))
+		}
+		a.add(i, of)
 	}
 	return a
 }
 
 // CodeAttempt returns a guess at a code of the second factor that subject names.
 func CodeAttempt(limits Limits, subject string) *Attempt {
-	g := guardRules[passwordGuards]
-	charge := NewCharge(limits, g.policy, g.rule, []byte(subject), Tenant{}, 1)
-	return &Attempt{limits: limits, first: passwordGuards, charges: []limiter.Charge{charge}}
+	a := &Attempt{limits: limits}
+	a.add(passwordGuards, []byte(subject))
+	return a
+}
+
+// add makes the guard with this index count the attempt.
+func (a *Attempt) add(index int, subject []byte) {
+	g := guardRules[index]
+	a.guards = append(a.guards, index)
+	a.charges = append(a.charges, NewCharge(a.limits, g.policy, g.rule, subject, Tenant{}, 1))
+	a.failures = append(a.failures, NewCharge(a.limits, g.policy+".failed", g.rule, subject, Tenant{}, 1))
 }
 
 // Spends reports whether the attempt counts in this bucket.
@@ -101,12 +133,42 @@ func (a *Attempt) Spends(bucket limiter.BucketID) bool {
 // Refund gives an attempt back: it succeeded, or this node could not decide it.
 func (a *Attempt) Refund() { a.limits.Refund(a.charges) }
 
-// Guard charges an attempt, or returns a 429.
-func (set *Set) Guard(a *Attempt) error {
+// Fail records that the guess was wrong. The attempt stays charged.
+func (a *Attempt) Fail() {
+	const tries = 5 // other nodes may be borrowing the same units
+	verdicts := make([]limiter.Verdict, 1)
+	for i := range a.failures { // one by one, because a reset can leave one of these buckets full
+		for range tries {
+			a.limits.Take(a.failures[i:i+1], verdicts)
+			if verdicts[0].Reason != limiter.ReasonWait {
+				break
+			}
+		}
+	}
+}
+
+// guardPause is the mean time between two tries of an attempt that waits. Checking a password takes longer.
+const guardPause = 20 * time.Millisecond
+
+// Guard charges an attempt, or returns a 429. If running attempts hold the guards' last units, it waits for them until ctx ends.
+func (set *Set) Guard(ctx context.Context, a *Attempt) error {
 	verdicts := make([]limiter.Verdict, len(a.charges))
-	outcome := a.limits.Take(a.charges, verdicts)
-	for i := range a.charges {
-		counter := len(set.policies.names) + a.first + i // see counterNames
+	var outcome limiter.Outcome
+	var lockout int64
+	for {
+		last := ctx.Err() != nil
+		outcome = a.limits.Take(a.charges, verdicts)
+		if outcome != limiter.Refused {
+			break
+		}
+		lockout = a.lockout(verdicts, last)
+		if lockout > 0 || last {
+			break
+		}
+		time.Sleep(guardPause/2 + rand.N(guardPause)) // at random, so that the waiting attempts do not all come back together
+	}
+	for i, index := range a.guards {
+		counter := len(set.policies.names) + index // see counterNames
 		set.decisions.note(counter, &a.charges[i].Bucket, &verdicts[i], outcome)
 	}
 	switch outcome {
@@ -115,13 +177,43 @@ func (set *Set) Guard(a *Attempt) error {
 	case limiter.Undecided:
 		return state.ErrUnavailable
 	}
-	var longestWait int64
 	for i, v := range verdicts {
 		if v.Outcome == limiter.Refused {
-			longestWait = max(longestWait, v.RetryAfter)
-			a.Refused = append(a.Refused, SubjectBucket{Policy: guardRules[a.first+i].policy, Bucket: a.charges[i].Bucket})
+			a.Refused = append(a.Refused, SubjectBucket{Policy: guardRules[a.guards[i]].policy, Bucket: a.charges[i].Bucket})
 		}
 	}
-	why := cmp.Or(troubleOf(verdicts), "too many attempts to sign in")
-	return limitExceeded(policySignIn, why+"; retry_after says when to retry", longestWait)
+	why := "other attempts to sign in are still running"
+	if lockout > 0 {
+		why = "too many attempts to sign in"
+	}
+	return limitExceeded(policySignIn, cmp.Or(troubleOf(verdicts), why)+"; retry_after says when to retry", lockout)
+}
+
+// lockout returns the seconds for which failed attempts keep a refused attempt out, or 0 if only running attempts are in its way.
+// For askPeers, see usedUp.
+func (a *Attempt) lockout(verdicts []limiter.Verdict, askPeers bool) (seconds int64) {
+	for i, v := range verdicts {
+		if v.Outcome == limiter.Refused && usedUp(a.limits, a.failures[i], askPeers) {
+			seconds = max(seconds, v.RetryAfter, 1)
+		}
+	}
+	return seconds
+}
+
+// usedUp reports whether a bucket has nothing left. It relies on gossip, unless askPeers is true or shares are missing. Then it takes a
+// unit and gives it back. That is not done each time, because another attempt would find the bucket full in between.
+func usedUp(limits Limits, c limiter.Charge, askPeers bool) bool {
+	v := limits.Peek(c)
+	switch {
+	case v.Outcome == limiter.Admitted && !askPeers:
+		return false
+	case v.Outcome == limiter.Refused && Trouble(&v) == "":
+		return true
+	}
+	charges := []limiter.Charge{c}
+	if limits.Take(charges, make([]limiter.Verdict, 1)) != limiter.Admitted {
+		return true
+	}
+	limits.Refund(charges)
+	return false
 }

@@ -75,8 +75,9 @@ type Config struct {
 const (
 	hashSaltLen = 16
 	hashLen     = 32
-	// queuePerWorker is how many requests may wait for each worker if the configuration does not say.
-	queuePerWorker = 64
+	// queuePerWorker is how many requests may wait for each worker if the configuration does not say. One worker has
+	// room for all the sign-ins that the default limit allows an address at once.
+	queuePerWorker = 128
 )
 
 // Hasher hashes and checks passwords. At most as many hashes run at once as there are workers, and only so many
@@ -315,7 +316,7 @@ type Argon2Config struct {
 	Iterations  uint32 // at least 2
 	Parallelism uint8  // at least 1
 	Workers     int    // hashes at once; 0: see HashesAtOnce
-	Queue       int    // requests that may wait; beyond it 503; 0: 64 a worker
+	Queue       int    // requests that may wait; beyond it 503; 0: 128 a worker
 }
 
 // Count holds the counters of the queue for hashing passwords.
