@@ -12,6 +12,7 @@ package cluster
 
 import (
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"sluice/authapi/internal/queue"
@@ -26,12 +27,15 @@ type Client struct {
 	catchUps         atomic.Int64  // requests that wait now
 	catchUpsRejected atomic.Uint64 // requests that found too many waiting
 
+	mu      sync.Mutex
+	waiting map[string]int // the calls of CatchUpFor, by client
+
 	abandoned chan *quota.HoldChange // the settlements that release the holds of failed calls
 }
 
 // New returns a client of c.
 func New(c Cluster, log *slog.Logger) *Client {
-	return &Client{cluster: c, log: log, abandoned: make(chan *quota.HoldChange, maxAbandoned)}
+	return &Client{cluster: c, log: log, waiting: map[string]int{}, abandoned: make(chan *quota.HoldChange, maxAbandoned)}
 }
 
 // Fresh reports whether this node's state is recent enough to accept credentials by it.

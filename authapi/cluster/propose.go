@@ -95,11 +95,38 @@ const (
 	catchUpToWriteTimeout = 5 * time.Second
 	// maxCatchUps bounds how many requests wait at once. They share one probe, but each takes memory.
 	maxCatchUps = 2048
+	// maxClientCatchUps is how many of those may come from one address.
+	maxClientCatchUps = maxCatchUps / 4
 )
 
 // CatchUp brings this node's state up to what was acknowledged before the call. It gives up after a second, so that a proxy
 // can still ask another node.
 func (c *Client) CatchUp() error { return c.catchUp(catchUpTimeout) }
+
+// CatchUpFor is CatchUp for a request that anybody can send. client stands for its address. One address may fill only a part of the
+// queue, so that its flood does not turn the others away.
+func (c *Client) CatchUpFor(client []byte) error {
+	key := string(client)
+	defer c.countWaiting(key, -1)
+	if c.countWaiting(key, 1) > maxClientCatchUps {
+		c.catchUpsRejected.Add(1)
+		return state.ErrOverloaded
+	}
+	return c.CatchUp()
+}
+
+// countWaiting changes the number of a client's calls of CatchUpFor, and returns it.
+func (c *Client) countWaiting(client string, change int) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.waiting[client] + change
+	if n == 0 {
+		delete(c.waiting, client)
+	} else {
+		c.waiting[client] = n
+	}
+	return n
+}
 
 // CatchUpToWrite is CatchUp for a request that goes on to make a change. It waits through an election, as the change would.
 func (c *Client) CatchUpToWrite() error { return c.catchUp(catchUpToWriteTimeout) }

@@ -26,8 +26,8 @@ type authenticator struct {
 // permit returns why the caller may not make the request. Such a request spends no quota, and gets that error if its limits admit it.
 //
 // A known credential is not refused because of its address, unless a configured policy counts its layer by address, or the request
-// begins a session. A wrong credential spends from the address. A well-formed but unknown one makes the node catch up once, unless
-// the address has used up its limit.
+// begins a session. A wrong credential spends from the address. A well-formed but unknown one makes the node catch up once; see
+// [Call.lookUpAgain].
 //
 // If the route needs no credential, an invalid one is ignored: clients send what they have stored with every request.
 func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) error {
@@ -200,20 +200,18 @@ func (c *Call) takeDocument() error {
 	return c.take()
 }
 
-// resolve looks a credential up in the state. Before catching up, it only peeks at the address's limit. That keeps made-up keys
-// from causing probes, and a burst with a key that another node has just created costs the address nothing.
+// resolve looks a credential up in the state, and then at its issuer.
 func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential.Entry, error) {
 	stale := !a.serveStale && !a.cluster.Fresh()
-	cred, err := a.credentials.Lookup(c.Settings, raw, hash, c.inKeyPlace(), c.Now)
+	lookUp := func() (*credential.Entry, error) {
+		return a.credentials.Lookup(c.Settings, raw, hash, c.inKeyPlace(), c.Now)
+	}
+	cred, err := lookUp()
 	if errors.Is(err, credential.ErrUnknown) && !stale {
-		// With a limit of 0 every address is exhausted, and a session that is new on another node must still work.
-		if c.peekAddress() && c.decision.RetryAfter() > 0 {
-			return nil, policy.ErrRefused
-		}
-		if err := a.cluster.CatchUp(); err != nil {
+		cred, err = c.lookUpAgain(c.peekAddress(), nil, lookUp)
+		if errors.Is(err, policy.ErrRefused) {
 			return nil, err
 		}
-		cred, err = a.credentials.Lookup(c.Settings, raw, hash, c.inKeyPlace(), c.Now)
 	}
 	if errors.Is(err, issuer.ErrMustAsk) && !stale {
 		cred, err = a.askIssuer(c, raw, hash)

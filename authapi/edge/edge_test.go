@@ -119,8 +119,8 @@ func TestCredential_UnknownKeyCatchesUpOnce(t *testing.T) {
 		e.Do("GET", "/", "")
 	}
 	e.Want(e.Do("GET", "/", "", "X-API-Key", unknown), 429, "rate_limit_exceeded")
-	if got := e.Cluster.CatchUps(); got != 2 {
-		t.Errorf("%d catch-ups, want none for an exhausted address", got)
+	if got := e.Cluster.CatchUps(); got != 3 {
+		t.Errorf("%d catch-ups, want one more: the key of an exhausted address may be new too", got)
 	}
 }
 

@@ -33,6 +33,8 @@ type Check struct {
 	Hold    int64
 	HoldFor time.Duration
 	HoldID  string
+
+	notSought bool // the limit for unknown credentials has kept LookUpAgain from catching up
 }
 
 // Detached returns a call without a request. It serves only for dry runs of OnBehalf.
@@ -53,18 +55,6 @@ func (q *Check) described(service *Call) *Call {
 // gatherFailure names what the check spends from if its credential is invalid. A dry run spends nothing of its client's.
 func (q *Check) gatherFailure(c *Call, service *credential.Entry) {
 	c.decide().GatherFailure(&service.Payer, q.Client.IsValid() && !q.DryRun)
-}
-
-// MayFail reports whether the limits for failures have room for the check. If they have none, an unknown credential is not worth
-// asking other nodes about. It changes nothing in c.
-func (c *Call) MayFail(q *Check) bool {
-	if c.Credential == nil {
-		return true // an operator asks
-	}
-	other := q.described(c)
-	defer other.release()
-	q.gatherFailure(other, c.Credential)
-	return !q.blocked(other) && !other.decision.Peek()
 }
 
 // OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, permission. It returns the error that
@@ -90,6 +80,11 @@ func (q *Check) reject(c *Call, service *credential.Entry) error {
 	bad, refused := errors.AsType[*web.Problem](q.Failure)
 	if !refused || bad.Status != http.StatusUnauthorized || service == nil || credential.ExpiredToken(bad) {
 		return q.Failure
+	}
+	if q.notSought { // the credential may be new, so the client is told the short wait
+		c.decide().GatherUnknown(&service.Payer)
+		c.decision.Peek()
+		return policy.ErrRefused
 	}
 	c.noteFailedKey(bad)
 	q.gatherFailure(c, service)

@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -71,8 +72,10 @@ func TestKeyVerify_FailuresCountForTheAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			arriving := make(chan state.APIKey, 1)
 			e := apitest.StartAccounts(t, func(c *authapi.Config) {
 				c.Limit.Anonymous, c.Auth.Introspectors = apitest.Rule(tc.anonymous), tc.introspectors
+				c.Cluster.(*authtest.Cluster).PutAtCatchUp(arriving)
 			})
 			service, good := e.PutKey(nil, "tokens:introspect"), e.PutKey(nil, "events:read")
 			madeUp, _ := apitest.NewKey()
@@ -80,10 +83,17 @@ func TestKeyVerify_FailuresCountForTheAddress(t *testing.T) {
 			for range tc.failures {
 				apitest.WantFields(t, e.VerifyKey(service, object{"credential": madeUp, "ip": ip}), object{"code": "invalid_credential", "rate_limit": nil})
 			}
+			// A key that another node has just made is still found.
+			fresh, record := apitest.NewKey("events:read")
+			arriving <- record
+			apitest.WantFields(t, e.VerifyKey(service, object{"credential": fresh, "ip": ip}), object{"valid": true})
+			for range 10 {
+				apitest.WantFields(t, e.VerifyKey(service, object{"credential": madeUp, "ip": ip}), object{"code": "rate_limit_exceeded"})
+			}
 			before := e.Cluster.CatchUps()
 			got := e.VerifyKey(service, object{"credential": madeUp, "ip": ip})
-			if got["code"] != "rate_limit_exceeded" || got["rate_limit"].(object)["retry_after"] == 0.0 || e.Cluster.CatchUps() != before {
-				t.Errorf("got %v after %d catch-ups, want a refusal with a wait and no catch-up", got, e.Cluster.CatchUps()-before)
+			if got["code"] != "rate_limit_exceeded" || got["rate_limit"].(object)["retry_after"] != 1.0 || e.Cluster.CatchUps() != before {
+				t.Errorf("got %v after %d catch-ups, want a refusal with a wait of one second and no catch-up", got, e.Cluster.CatchUps()-before)
 			}
 			answers := verifyKeys(e, service, object{"credential": "junk", "ip": ip}, object{"credential": good, "ip": ip}, object{"credential": "junk", "ip": "192.0.2.2"})
 			for i, code := range []string{"rate_limit_exceeded", "valid", "invalid_credential"} {

@@ -310,11 +310,10 @@ func (s *Service) seesAll(c *edge.Call) bool {
 // lookUp sets the credential of a check, or its failure. It changes nothing in c.
 func (s *Service) lookUp(c *edge.Call, q *check) {
 	store := s.Credentials
-	cred, err := store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
-	if errors.Is(err, credential.ErrUnknown) && c.MayFail(&q.Check) { // another node may just have made it
-		if err = s.Cluster.CatchUp(); err == nil {
-			cred, err = store.Lookup(q.Settings, q.raw, q.hash, false, c.Now)
-		}
+	lookUp := func() (*credential.Entry, error) { return store.Lookup(q.Settings, q.raw, q.hash, false, c.Now) }
+	cred, err := lookUp()
+	if errors.Is(err, credential.ErrUnknown) {
+		cred, err = c.LookUpAgain(&q.Check, lookUp)
 	}
 	if errors.Is(err, issuer.ErrMustAsk) && (q.Trusted || c.Principal.Owner == "" && store.Issuers().HasSeller(c.Principal.OrganizationID)) {
 		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Asker(q.Client), c.Now)

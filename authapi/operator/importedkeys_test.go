@@ -172,14 +172,14 @@ func TestImportedKey_OnANodeThatIsBehind(t *testing.T) {
 func TestMadeUpKeys_CatchUpOnlyWithinTheAddressLimit(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)
-	for range 3 {
+	for range 6 {
 		for _, text := range keyForms {
 			e.Do("GET", "/api/v1/auth/verify", "", "X-API-Key", text)
 			e.VerifyBearer(text)
 		}
 	}
-	if got := e.Cluster.CatchUps(); got > 10 {
-		t.Errorf("%d catch-ups, want at most the 10 of the address's limit", got)
+	if got := e.Cluster.CatchUps(); got > 20 {
+		t.Errorf("%d catch-ups, want at most the 10 of the anonymous limit and the 10 for unknown credentials", got)
 	}
 }
 

@@ -41,11 +41,15 @@ func (d *Decision) GatherFailure(service *Payer, byAddress bool) {
 	if d.limits.Peek(d.charges[0]).Outcome == limiter.Refused {
 		return // a service that is over this limit must not create more buckets for addresses
 	}
+	d.addClient(d.addressLimits().failed, service)
+}
+
+// addClient appends p, and counts by the address of a service's client. service may be nil unless the address is claimed.
+func (d *Decision) addClient(p *Limit, service *Payer) {
 	var of Tenant
 	if d.Claimed { // the organization becomes a part of the subject; see Request.Claimed
 		of = service.OrganizationTenant()
 	}
 	d.subject = append(append(d.subject[:0], of.ID...), web.AddressKey(d.From, &d.address)...)
-	p := d.addressLimits().failed
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, of, 1))
 }

@@ -390,6 +390,7 @@ type policies struct {
 	anonymous, apiKey, user, documents, signIn, console *Limit
 	addresses                                           []addressLimits // by route.CompiledRoute.Slot
 	exemptNetworks                                      []netip.Prefix
+	unknown                                             *Limit // see policyUnknown
 	// check counts the checks that bring their own limit. checks has the policies that a check can name, by both
 	// their present and their original names.
 	check  *Limit
@@ -415,6 +416,7 @@ type policies struct {
 // builtInNames are the names of the policies that are always there, by index.
 var builtInNames = []string{
 	policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn, policyConsole,
+	policyUnknown,
 }
 
 // newPolicies compiles the limits. The error joins all problems that it has found.
@@ -431,6 +433,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		gubernator: newLimit(NameGubernator, 6, limiter.Rule{}),
 		signIn:     newLimit(policySignIn, 7, cfg.SignIn),
 		console:    newLimit(policyConsole, 8, consoleRule),
+		unknown:    newLimit(policyUnknown, 9, unknownRule),
 
 		domains:     Domains{},
 		descriptors: map[string]*Limit{},

@@ -155,12 +155,15 @@ func TestPolicies_FailedCredential(t *testing.T) {
 	e.WantLeft(e.Verify("X-API-Key", "nonsense"), 401, "anonymous=9 hour=2")
 	e.WantLeft(e.Verify("X-API-Key", unknown), 401, "anonymous=8 hour=1")
 	e.WantLeft(e.Verify(), 200, "anonymous=7 hour=0")
-	// An address that any of its policies refuses drives no probes.
+	// An address that any of its policies refuses drives only ten probes a second.
 	before := e.Cluster.CatchUps()
 	a := e.Verify("X-API-Key", unknown)
 	e.WantLeft(a, 429, "anonymous=7 hour=0")
-	if !strings.Contains(a.Body, `"violated-policies":["hour"]`) || e.Cluster.CatchUps() != before {
-		t.Errorf("%d catch-ups more, body %s", e.Cluster.CatchUps()-before, a.Body)
+	for range 20 {
+		e.Verify("X-API-Key", unknown)
+	}
+	if !strings.Contains(a.Body, `"violated-policies":["hour"]`) || e.Cluster.CatchUps() != before+10 {
+		t.Errorf("%d catch-ups more, want 10; body %s", e.Cluster.CatchUps()-before, a.Body)
 	}
 	// By address for every layer means for keys, too; the operator can leave them out.
 	e.WantLeft(e.Verify("X-API-Key", e.PutKey(nil)), 429, "api_key=100 hour=0 known=100")

@@ -58,6 +58,17 @@ func (c *Cluster) SetUnavailable(err error) {
 	c.unavailable.Store(&err)
 }
 
+// PutAtCatchUp sets OnCatchUp, so that each CatchUp brings one of the keys, if one is waiting.
+func (c *Cluster) PutAtCatchUp(keys <-chan state.APIKey) {
+	c.OnCatchUp = func() {
+		select {
+		case key := <-keys:
+			c.PutKey(key)
+		default:
+		}
+	}
+}
+
 // CatchUps counts the calls of CatchUp.
 func (c *Cluster) CatchUps() int64 { return c.catchUps.Load() }
 
