@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/edge/browser"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
 
 // Browser returns c as it concerns cookies and CSRF.
@@ -41,10 +42,18 @@ func publicDocument(end *endpoint) bool {
 	return r != nil && r.Layer == LayerDocuments && !strings.HasPrefix(r.Pattern, console.Path)
 }
 
-// answerPreflight answers without a credential, because browsers send none. It spends from the limit for documents, so that it
-// does not use up what the request itself will need. An origin that is not listed may read only public documents.
+// takePreflight spends from the address's limit for preflights, and from nothing that the request itself will need.
+func (c *Call) takePreflight() error {
+	if c.edge.state.Level() < state.Level8 { // older nodes count preflights as documents, and two counters would admit both limits
+		return c.takeDocument()
+	}
+	c.decide().GatherPreflight()
+	return c.take()
+}
+
+// answerPreflight answers without a credential, because browsers send none. An origin that is not listed may read only public documents.
 func (e *Edge) answerPreflight(c *Call, end *endpoint) error {
-	if err := c.takeDocument(); err != nil {
+	if err := c.takePreflight(); err != nil {
 		return err
 	}
 	c.HTTP.SetStatusCode(http.StatusNoContent)

@@ -41,7 +41,7 @@ func (e *Edge) gateway(c *Call, r *route.CompiledRoute) error {
 	}
 	permit := func() error { return c.permitProxied(r, need) }
 	if need == route.PreflightRule {
-		if err := cmp.Or(c.takeDocument(), permit()); err != nil {
+		if err := cmp.Or(c.takePreflight(), permit()); err != nil {
 			return err
 		}
 	} else if err := e.auth.authenticate(c, cost, permit); err != nil {

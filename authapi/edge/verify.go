@@ -50,7 +50,7 @@ func (e *Edge) verify(c *Call) error {
 	}
 	c.need = n
 	if n.Rule == route.PreflightRule {
-		if err := c.takeDocument(); err != nil {
+		if err := c.takePreflight(); err != nil {
 			return err
 		}
 		return c.route.Handle(c)

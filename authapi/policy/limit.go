@@ -390,7 +390,8 @@ type policies struct {
 	anonymous, apiKey, user, documents, signIn, console *Limit
 	addresses                                           []addressLimits // by route.CompiledRoute.Slot
 	exemptNetworks                                      []netip.Prefix
-	unknown                                             *Limit // see policyUnknown
+	unknown                                             *Limit   // see policyUnknown
+	preflights                                          []*Limit // by route.CompiledRoute.Slot
 	// check counts the checks that bring their own limit. checks has the policies that a check can name, by both
 	// their present and their original names.
 	check  *Limit
@@ -416,7 +417,7 @@ type policies struct {
 // builtInNames are the names of the policies that are always there, by index.
 var builtInNames = []string{
 	policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn, policyConsole,
-	policyUnknown,
+	policyUnknown, policyPreflights,
 }
 
 // newPolicies compiles the limits. The error joins all problems that it has found.
@@ -470,6 +471,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		p.configured = append(p.configured, made)
 		p.names = append(p.names, from.Name)
 	}
+	p.preflights = p.newPreflightLimits(m.Routes())
 	if err := p.addDescriptors(cfg.Descriptors); err != nil {
 		problems = append(problems, err)
 	}

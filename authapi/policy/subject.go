@@ -232,6 +232,15 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 			out.Buckets = append(out.Buckets, b)
 		}
 	}
+	general := set.policies.preflights[0]
+	out.Buckets = append(out.Buckets, bucketOf(limits, general, "", subject, Tenant{}))
+	for _, r := range set.Routes() {
+		if p := set.policies.preflights[r.Slot()]; p != general {
+			b := bucketOf(limits, p, "the route's highest rate", subject, Tenant{})
+			b.Route = r.Name
+			out.Buckets = append(out.Buckets, b)
+		}
+	}
 	if set.exempts(addr) {
 		out.Note = "the address is in limits.exempt_networks, so it spends no limit by address at routes"
 	}

@@ -77,6 +77,7 @@ const (
 
 	// Level8 is the level of 0.8.0.
 	//   - A route can be sticky, and can take a key as HTTP Basic or after another scheme of Authorization.
+	//   - CORS preflights have their own counter.
 	Level8 = 8
 )
 

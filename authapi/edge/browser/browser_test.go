@@ -19,7 +19,7 @@ func TestCORS_Preflight(t *testing.T) {
 		apitest.WantHeaders(t, a)
 		for name, part := range map[string]string{
 			"Access-Control-Allow-Origin": apitest.PageOrigin, "Access-Control-Allow-Methods": "PATCH", "Access-Control-Allow-Headers": "X-API-Key",
-			"Access-Control-Max-Age": "600", "Access-Control-Allow-Credentials": "true", "Vary": "Origin", "RateLimit-Policy": `"documents"`,
+			"Access-Control-Max-Age": "600", "Access-Control-Allow-Credentials": "true", "Vary": "Origin", "RateLimit-Policy": `"documents.preflights"`,
 		} {
 			if got := a.Header.Get(name); !strings.Contains(got, part) {
 				t.Errorf("%s: %s = %q, want %q in it", path, name, got, part)

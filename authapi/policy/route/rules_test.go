@@ -351,7 +351,7 @@ func TestNeed_Preflight(t *testing.T) {
 	}
 	a := s.Do("GET", "/api/v1/auth/verify", "", "Origin", "https://app.example.com", "Access-Control-Request-Method", "POST", "X-Forwarded-Method", "OPTIONS", "X-Forwarded-Uri", "/cart")
 	s.API.Want(a, 200, "")
-	if a.Header.Get("X-Auth-Method") != "anonymous" || !strings.Contains(a.Header.Get("RateLimit-Policy"), `"documents"`) {
+	if a.Header.Get("X-Auth-Method") != "anonymous" || !strings.Contains(a.Header.Get("RateLimit-Policy"), `"documents.preflights"`) {
 		t.Errorf("headers %v", a.Header)
 	}
 	for _, r := range []request{

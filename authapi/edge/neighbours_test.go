@@ -1,0 +1,103 @@
+package edge_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/limiter"
+	"sluice/raftfsm/state"
+)
+
+func TestNewKey_DoesNotWaitForTheAnonymousLimit(t *testing.T) {
+	t.Parallel()
+	for _, anonymous := range []int64{0, 3} {
+		e := apitest.Start(t, func(c *authapi.Config) {
+			apitest.TrustLoopback(c)
+			c.Limit.Anonymous = apitest.Rule(anonymous)
+		})
+		e.PutOrganization("org_1", "")
+		const office, other = "192.0.2.1", "192.0.2.2"
+		arriving := make(chan state.APIKey, 1)
+		e.Cluster.PutAtCatchUp(arriving)
+		useNewKey := func(from string) apitest.Answer {
+			secret, record := apitest.NewKey("events:read")
+			arriving <- record
+			return e.Verify("X-API-Key", secret, "X-Forwarded-For", from)
+		}
+		for range anonymous {
+			e.Verify("X-Forwarded-For", office)
+			e.Verify("X-Forwarded-For", other)
+		}
+		for range 15 { // more than the bound on forged keys
+			e.Want(useNewKey(office), 200, "")
+		}
+
+		forged, _ := apitest.NewKey()
+		before := e.Cluster.CatchUps()
+		var last apitest.Answer
+		for range 30 {
+			last = e.Verify("X-API-Key", forged, "X-Forwarded-For", office)
+			e.Want(last, 429, "rate_limit_exceeded")
+		}
+		if got := e.Cluster.CatchUps() - before; got != 10 {
+			t.Errorf("30 forged keys caused %d catch-ups, want 10", got)
+		}
+		if got := last.Header.Get("Retry-After"); got != "1" {
+			t.Errorf("a key that was not looked for has Retry-After %q, want 1", got)
+		}
+		e.Want(useNewKey(other), 200, "")
+		e.Clock.Advance(time.Second)
+		e.Want(useNewKey(office), 200, "")
+	}
+}
+
+func TestPreflights_FollowTheHighestRateOfTheirRoute(t *testing.T) {
+	t.Parallel()
+	at := func(route string, p authapi.Policy) authapi.Policy {
+		p.Routes = []string{route}
+		return p
+	}
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		c.Limit.Documents, c.Limit.Anonymous, c.Limit.APIKey, c.Limit.User = apitest.Rule(2), apitest.Rule(1), apitest.Rule(1), apitest.Rule(1)
+		for _, name := range []string{"plain", "tiles", "spiky", "shadow"} {
+			c.Routes = append(c.Routes, authapi.Route{Name: name, PathPrefix: "/" + name, Rules: []authapi.RouteRule{{Methods: []string{"GET"}}}})
+		}
+		shadow := apitest.PolicyBy("shadow", apitest.Rule(50), "key")
+		shadow.Shadow = true
+		c.Limit.Policies = []authapi.Policy{
+			at("tiles", apitest.PolicyBy("tiles", apitest.Rule(5), "key")),
+			at("spiky", apitest.PolicyBy("spiky", limiter.Rule{Limit: 1, Window: 10, Algorithm: limiter.TokenBucket, Burst: 1}, "key")),
+			at("shadow", shadow),
+		}
+	})
+	passing := func(from, path string) (n int) {
+		for range 10 {
+			a := e.Verify("X-Forwarded-For", from, "X-Forwarded-Method", "OPTIONS", "X-Forwarded-Uri", path,
+				"Origin", "https://app.example", "Access-Control-Request-Method", "GET")
+			if a.Status == 200 {
+				n++
+			}
+		}
+		return n
+	}
+	for i, c := range []struct {
+		path string
+		want int
+	}{{"/plain", 2}, {"/tiles", 5}, {"/spiky", 7}, {"/shadow", 2}} {
+		from := fmt.Sprint("192.0.2.", i+1)
+		if got := passing(from, c.path); got != c.want {
+			t.Errorf("%d preflights passed at %s, want %d", got, c.path, c.want)
+		}
+		e.Want(e.Do("GET", "/openapi.json", "", "X-Forwarded-For", from), 200, "")
+	}
+
+	// Older nodes count preflights as documents. With two counters, an address would get both limits.
+	e.Cluster.SetLevel(state.Level7)
+	if got := passing("192.0.2.99", "/tiles"); got != 2 {
+		t.Errorf("%d preflights passed below level 8, want the 2 of documents", got)
+	}
+}

@@ -1,0 +1,83 @@
+package policy
+
+import (
+	"maps"
+	"slices"
+
+	"sluice/authapi/policy/route"
+	"sluice/limiter"
+)
+
+// A browser may send a CORS preflight before each request, and sends no credential with it. So preflights count by address, and must
+// not be refused before the requests themselves are.
+
+// policyPreflights counts them. The dot keeps it apart from the names of configured policies.
+const policyPreflights = policyDocuments + ".preflights"
+
+// newPreflightLimits returns the limits by [route.CompiledRoute.Slot]. Routes share a bucket, unless they allow more than the rest.
+func (p *policies) newPreflightLimits(routes []*route.CompiledRoute) []*Limit {
+	index := slices.Index(builtInNames, policyPreflights)
+	general := newLimit(policyPreflights, index, p.preflightRule(nil))
+	list := slices.Repeat([]*Limit{general}, len(routes)+1)
+	for _, r := range routes {
+		rule := p.preflightRule(r)
+		if moreGenerous(rule, general.Rule) {
+			own := newLimit(policyPreflights, index, rule)
+			own.Space += "/" + r.Place
+			list[r.Slot()] = own
+		}
+	}
+	return list
+}
+
+// preflightRule returns the greater of the limit for documents and the highest rate at a route (nil for none).
+func (p *policies) preflightRule(r *route.CompiledRoute) limiter.Rule {
+	highest := p.documents.Rule
+	consider := func(l *Limit) {
+		if !isRate(l.Rule) {
+			return
+		}
+		rule := l.Rule
+		if rule.Length() < 60 || rule.Algorithm == limiter.TokenBucket {
+			// A short window or a small burst would refuse parallel preflights that the limit for documents admits.
+			rule = perMinute(min(rule.Limit*60/rule.Length()+rule.Burst, MaxLimit))
+		}
+		if moreGenerous(rule, highest) {
+			highest = rule
+		}
+	}
+	consider(p.addresses[r.Slot()].anonymous)
+	consider(p.apiKey)
+	consider(p.user)
+	for _, plan := range slices.Sorted(maps.Keys(p.keyPlans)) { // in order, so that all nodes choose the same of two equal rates
+		consider(p.keyPlans[plan])
+	}
+	for _, c := range p.configured {
+		if !c.limitsRequestsAt(r) {
+			continue
+		}
+		consider(c)
+		for _, plan := range slices.Sorted(maps.Keys(c.byPlan)) {
+			consider(c.byPlan[plan])
+		}
+	}
+	return highest
+}
+
+// limitsRequestsAt reports whether a configured policy bounds the number of some caller's requests at a route (nil for none).
+func (p *Limit) limitsRequestsAt(r *route.CompiledRoute) bool {
+	switch {
+	case p.Shadow, windowless(p.Rule), p.prices != nil: // a price has other units
+		return false
+	case slices.Contains(p.by, ByCheck), slices.Contains(p.by, ByDescriptor):
+		return false
+	case r == nil:
+		return len(p.routes) == 0 && !slices.Contains(p.by, ByRoute)
+	}
+	return emptyOrHas(p.routes, r.Name)
+}
+
+// GatherPreflight adds the address's limit for preflights, and no other policy.
+func (d *Decision) GatherPreflight() {
+	d.addAddress(d.live.policies.preflights[d.Route.Slot()], 1)
+}
