@@ -290,7 +290,7 @@ func (s *Service) Reauthenticate(c *edge.Call, user *state.User, secret string) 
 // guess; it is audited and returned as a 401. For an unknown account user is nil and hash is empty, and the check takes as long
 // as any other that fails.
 func (s *Service) confirm(c *edge.Call, guarded string, user *state.User, hash, secret string) (password.Match, error) {
-	attempt := s.passwordAttempt(c.Client.Addr, guarded, user)
+	attempt := s.passwordAttempt(c.Settings, c.Client.Addr, guarded, user)
 	if err := c.Guard(attempt, user); err != nil {
 		return password.NoMatch, err
 	}

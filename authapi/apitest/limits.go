@@ -149,7 +149,7 @@ func UseQuotas(tb testing.TB, c *authapi.Config) *authtest.Quotas {
 
 // needsLog reports whether the settings have a quota, a balance or slots.
 func needsLog(c *authapi.LimitConfig) bool {
-	rules := []limiter.Rule{c.Anonymous, c.APIKey, c.User, c.SignIn}
+	rules := []limiter.Rule{c.Anonymous, c.APIKey, c.User, c.SignIn, c.Registration}
 	for _, r := range c.Plans {
 		rules = append(rules, r)
 	}

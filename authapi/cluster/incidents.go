@@ -77,7 +77,7 @@ const (
 // incidentID is equal for incidents that are counted together.
 type incidentID struct {
 	kind         IncidentKind
-	source       [16]byte // the address, or the /64 of it
+	source       [16]byte // the address, as limits count it
 	sourceLen    uint8
 	organization string
 	actor        string
@@ -294,10 +294,10 @@ func (in *Incidents) Flush(ctx context.Context, all bool) {
 
 // Note counts a refusal. actor is the id of the caller's user or key, "" for none. Only the first of a series of equal refusals
 // calls event, which returns the audit event with the given name; the others allocate nothing.
-func (in *Incidents) Note(kind IncidentKind, what web.Concern, from netip.Addr, actor string, now time.Time, event func(name string) state.AuditEvent) {
+func (in *Incidents) Note(kind IncidentKind, what web.Concern, from netip.Addr, ipv6Prefix int, actor string, now time.Time, event func(name string) state.AuditEvent) {
 	id := incidentID{kind: kind, organization: what.Organization, actor: actor, subject: what.ID, why: what.Why}
 	var buf [16]byte
-	id.sourceLen = uint8(copy(id.source[:], web.AddressKey(from, &buf)))
+	id.sourceLen = uint8(copy(id.source[:], web.AddressKey(from, ipv6Prefix, &buf)))
 	shard := &in.shards[maphash.Comparable(in.seed, id)%incidentShards]
 	shard.mu.Lock()
 	defer shard.mu.Unlock()

@@ -45,7 +45,7 @@ func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...strin
 	if t := c.Principal.Foreign; t != nil {
 		actor = t.Issuer + " " + t.Subject
 	}
-	c.edge.incidents.Note(kind, what, c.Client.Addr, actor, c.Now, func(name string) state.AuditEvent {
+	c.edge.incidents.Note(kind, what, c.Client.Addr, c.Settings.IPv6Prefix(), actor, c.Now, func(name string) state.AuditEvent {
 		e := c.Event(name, what.Organization, what.Kind, what.ID, detail...)
 		e.RequestID = string(c.id.bytes()) // the call may have been refused before its id became a string
 		return e

@@ -5,7 +5,6 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
-	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -19,7 +18,7 @@ func (c *Call) lookUpAgain(exhausted bool, service *policy.Payer, lookUp func() 
 			return nil, policy.ErrRefused
 		}
 	}
-	if err := c.edge.cluster.CatchUpFor(web.AddressKey(c.Client.Addr, new([16]byte))); err != nil {
+	if err := c.edge.cluster.CatchUpFor(c.Settings.AddressKey(c.Client.Addr, new([16]byte))); err != nil {
 		return nil, err
 	}
 	cred, err := lookUp()

@@ -181,6 +181,7 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 		g.row.stats = e.requests.Route(c.Name, "ANY", groupGateway)
 	}
 	e.requests.KeepGateways(names)
+	e.acceptor.SetIPv6Prefix(set.IPv6Prefix())
 	e.routing.Store(next)
 }
 

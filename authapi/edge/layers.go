@@ -38,7 +38,7 @@ func (c *Call) gatherNewSession(cost int64) {
 	if c.route.Layer == LayerSignIn {
 		c.decide().GatherSignIn(true, cost)
 	} else {
-		c.decide().GatherAddress(true, cost)
+		c.decide().GatherRegistration(cost)
 	}
 }
 

@@ -101,3 +101,67 @@ func TestPreflights_FollowTheHighestRateOfTheirRoute(t *testing.T) {
 		t.Errorf("%d preflights passed below level 8, want the 2 of documents", got)
 	}
 }
+
+func TestRegistration_HasItsOwnLimit(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		own                   limiter.Rule
+		registered, afterward int
+	}{{limiter.Rule{}, 2, 429}, {apitest.Rule(4), 4, 200}} {
+		e := apitest.StartAccounts(t, func(cfg *authapi.Config) { cfg.Limit.Anonymous, cfg.Limit.Registration = apitest.Rule(2), c.own })
+		registered := 0
+		for i := range 6 {
+			name := fmt.Sprint("pupil-", i)
+			account := map[string]any{"username": name, "email": name + "@example.com", "password": apitest.GoodPassword}
+			if e.Send("POST", "/api/v1/auth/register", "", account).Status == 201 {
+				registered++
+			}
+		}
+		if registered != c.registered {
+			t.Errorf("with the limit %+v, %d people registered, want %d", c.own, registered, c.registered)
+		}
+		if got := e.Verify().Status; got != c.afterward {
+			t.Errorf("with the limit %+v, an anonymous request then gets %d, want %d", c.own, got, c.afterward)
+		}
+	}
+}
+
+func TestIPv6Prefix_SaysWhoIsOneClient(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		prefix                      int
+		first, same, other, network string
+	}{
+		{0, "2001:db8:1:2::1", "2001:db8:1:2:ffff::1", "2001:db8:1:3::1", "2001:db8:1:2::/64"},
+		{32, "2001:db8:1::1", "2001:db8:ffff::1", "32.1.13.184", "2001:db8::/32"}, // the IPv4 address has the same four bytes
+		{57, "2001:db8:1:201::1", "2001:db8:1:27f::1", "2001:db8:1:280::1", "2001:db8:1:200::/57"},
+		{128, "2001:db8::1", "2001:db8::1", "2001:db8::2", "2001:db8::1/128"},
+	} {
+		e := apitest.StartAccounts(t, func(cfg *authapi.Config) {
+			cfg.Limit.IPv6Prefix, cfg.Limit.Anonymous = c.prefix, apitest.Rule(5)
+			cfg.Limit.Policies = []authapi.Policy{apitest.PolicyBy("address", apitest.Rule(100), "address")}
+		})
+		e.WantLeft(e.Verify("X-Forwarded-For", c.first), 200, "anonymous=4 address=99")
+		e.WantLeft(e.Verify("X-Forwarded-For", c.same), 200, "anonymous=3 address=98")
+		e.WantLeft(e.Verify("X-Forwarded-For", c.other), 200, "anonymous=4 address=99")
+
+		for _, text := range []string{c.same, c.network} {
+			subject, err := e.Server.Subject(text)
+			if err != nil || subject.ID != c.network {
+				t.Fatalf("%s is shown as %q (%v), want %s", text, subject.ID, err, c.network)
+			}
+			if left, _ := subject.Buckets[0].Left(e.Limits, e.Clock.Now().Unix()); left != 3 {
+				t.Errorf("%s has %d anonymous requests left, want 3", text, left)
+			}
+		}
+
+		guess := func(from string) apitest.Answer {
+			return e.Send("POST", "/api/v1/auth/login", "", map[string]any{"username": "nobody", "password": "wrong"}, "X-Forwarded-For", from)
+		}
+		for range 10 {
+			e.Want(guess(c.first), 401, "invalid_credentials")
+		}
+		e.Want(guess(c.same), 429, "rate_limit_exceeded")
+		e.Want(guess(c.other), 401, "invalid_credentials")
+	}
+}

@@ -72,7 +72,11 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	} else if errors.Is(err, policy.ErrRefused) && !q.DryRun {
 		c.edge.remember(other, limitUsedUp)
 	}
-	return other.decision.Standing(other.Now.Unix()), err
+	standing := other.decision.Standing(other.Now.Unix())
+	if q.notSought && errors.Is(err, policy.ErrRefused) {
+		standing.RetryAfter = max(standing.RetryAfter, 1) // the window may have ended since the look-up
+	}
+	return standing, err
 }
 
 // reject charges a failed check to the limits for failures. It returns the failure, or policy.ErrRefused if they are used up.

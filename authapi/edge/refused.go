@@ -66,6 +66,7 @@ func (c *Call) Guard(a *policy.Attempt, user *state.User) error {
 // RefusalNote returns a note that says who has made the call, when, and to which route.
 func (c *Call) RefusalNote() refusal.Note {
 	note := refusal.Note{ID: c.id.buffer, IDLen: c.id.length, At: c.Now.UnixMilli(), Address: c.Client.Addr, Principal: *c.Principal}
+	note.IPv6Prefix = c.Settings.IPv6Prefix()
 	note.Principal.Scopes = nil // they belong to the call
 	switch {
 	case c.target != nil:

@@ -26,7 +26,8 @@ const (
 	// LayerManaging is for calls about keys, tokens, sessions, accounts, organizations and usage. They work while every quota
 	// is used up; see [policy.Decision.GatherManaging]. Without a valid credential, only short policies count them too.
 	LayerManaging Layer = 6
-	// LayerRegistration counts a request as anonymous, even with a valid credential. For a seller's own key, it is LayerManaging.
+	// LayerRegistration counts a request by address, even with a valid credential. The address spends from the policy for
+	// registrations. For a seller's own key, it is LayerManaging.
 	LayerRegistration Layer = 9
 	// LayerService is the caller's own limit alone. It is for calls about somebody else's credential, which pays the policies.
 	// Sellers and introspectors spend none of their basic limit; see [policy.Decision.GatherService].

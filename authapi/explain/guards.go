@@ -50,7 +50,7 @@ func (s *Service) currentGuards(t *target) []policy.SubjectBucket {
 			return false
 		}
 		user, err := s.State.User(r.UserID)
-		return err == nil && user != nil && !s.Accounts.GuardedBy(r.Bucket, user, from)
+		return err == nil && user != nil && !s.Accounts.GuardedBy(s.Settings.Live(), r.Bucket, user, from)
 	}
 	return guardsIn(slices.DeleteFunc(slices.Clone(t.refusals), replaced), t.Kind)
 }

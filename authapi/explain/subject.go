@@ -145,7 +145,8 @@ func (s *Service) bySecret(by asker, digits string) (*target, error) {
 func (s *Service) byID(by asker, text string) (*target, error) {
 	kind, _, cut := strings.Cut(text, "_")
 	isID := cut && web.PlainID(text) && (kind == web.IDKey || kind == web.IDUser || kind == web.IDOrganization)
-	if _, err := netip.ParseAddr(strings.TrimSuffix(text, "/64")); err != nil && !isID {
+	address, _, _ := strings.Cut(text, "/")
+	if _, err := netip.ParseAddr(address); err != nil && !isID {
 		return nil, nil
 	}
 	subject, err := s.Subjects.Subject(text)

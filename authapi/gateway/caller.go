@@ -5,7 +5,6 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
-	"sluice/authapi/web"
 )
 
 // caller says who has sent a request: a key, otherwise a user, otherwise an address. It may outlive the call.
@@ -25,7 +24,7 @@ func callerOf(c *edge.Call) (who caller) {
 	case p.Method == credential.MethodJWT:
 		who.id = p.UserID
 	default:
-		web.AddressKey(c.Client.Addr, &who.address)
+		c.Settings.AddressKey(c.Client.Addr, &who.address)
 	}
 	return who
 }

@@ -209,10 +209,11 @@ func (s *Service) organizationSubject(id string) (policy.Subject, error) {
 }
 
 func (s *Service) addressSubject(text string) (policy.Subject, error) {
+	set := s.settings.Live()
 	addr, err := netip.ParseAddr(text)
 	if err != nil {
 		prefix, err := netip.ParsePrefix(text)
-		if err != nil || prefix.Bits() != 64 || !prefix.Addr().Is6() {
+		if err != nil || prefix.Bits() < set.IPv6Prefix() || !prefix.Addr().Is6() { // a wider network is many clients
 			return policy.Subject{}, ErrSubject
 		}
 		addr = prefix.Addr()
@@ -223,9 +224,9 @@ func (s *Service) addressSubject(text string) (policy.Subject, error) {
 	addr = s.acceptor.Untranslated(addr.Unmap())
 	out := policy.Subject{Kind: "address", ID: addr.String()}
 	if addr.Is6() {
-		out.ID = netip.PrefixFrom(addr, 64).Masked().String()
+		out.ID = web.ClientNetwork(addr, set.IPv6Prefix()).String()
 	}
-	return s.settings.Live().ExplainAddress(s.limits, out, addr)
+	return set.ExplainAddress(s.limits, out, addr)
 }
 
 // ResetLimits sets the subject's counters back to zero on every node, with one command and audit event per 64 buckets. It

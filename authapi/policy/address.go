@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 )
 
 // This file has what routes change about limits by address: their own anonymous limit, and the exempt networks.
@@ -36,6 +37,14 @@ func (d *Decision) addressLimits() addressLimits {
 		return sent
 	}
 	return counted
+}
+
+// IPv6Prefix returns the length of the IPv6 networks that count as one address.
+func (set *Set) IPv6Prefix() int { return set.policies.ipv6Prefix }
+
+// AddressKey is [web.AddressKey] with the prefix of these settings.
+func (set *Set) AddressKey(addr netip.Addr, buf *[16]byte) []byte {
+	return web.AddressKey(addr, set.policies.ipv6Prefix, buf)
 }
 
 // exempts reports whether an address is in LimitConfig.ExemptNetworks. An unknown address is not.

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -28,6 +29,10 @@ type LimitConfig struct {
 	KeyCeiling KeyCeiling
 	// ExemptNetworks spend no limit by address at configured routes.
 	ExemptNetworks []netip.Prefix
+	// Registration counts registrations by address. If it is zero, they spend Anonymous.
+	Registration limiter.Rule
+	// IPv6Prefix is the length of the IPv6 networks that count as one address: 32 to 128, or 0 for 64.
+	IPv6Prefix int
 	// DebugHeader adds X-RateLimit-Debug to every response with a decision: waited=1 if the decision waited for another node,
 	// otherwise waited=0. It is meant for measurements, because it shows clients how the cluster works.
 	DebugHeader bool
@@ -117,6 +122,14 @@ func FillLimits(c *LimitConfig) error {
 		if err := CheckRule(*r.rule); err != nil {
 			problems = append(problems, fmt.Errorf("limit %s: %w", r.name, err))
 		}
+	}
+	if c.Registration != (limiter.Rule{}) {
+		if err := CheckRule(c.Registration); err != nil {
+			problems = append(problems, fmt.Errorf("limit registration: %w", err))
+		}
+	}
+	if bits := cmp.Or(c.IPv6Prefix, web.DefaultIPv6Prefix); bits < web.MinIPv6Prefix || bits > web.MaxIPv6Prefix {
+		problems = append(problems, fmt.Errorf("IPv6 prefix %d is not between %d and %d", bits, web.MinIPv6Prefix, web.MaxIPv6Prefix))
 	}
 	for name, rule := range c.Plans {
 		if err := CheckRule(rule); err != nil {

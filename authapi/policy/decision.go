@@ -140,7 +140,7 @@ func (d *Decision) add(p *Limit, charge limiter.Charge) {
 
 // subjectParts returns what the request can be counted by.
 func (d *Decision) subjectParts() subjectParts {
-	s := subjectParts{address: web.AddressKey(d.From, &d.address), claimed: d.Claimed, buf: d.subject}
+	s := subjectParts{address: d.live.AddressKey(d.From, &d.address), claimed: d.Claimed, buf: d.subject}
 	if d.Route != nil {
 		s.route = d.Route.Name
 	}
@@ -273,6 +273,11 @@ func (d *Decision) GatherSignIn(open bool, cost int64) {
 	d.gatherAddress(d.live.policies.signIn, open, cost)
 }
 
+// GatherRegistration is GatherAddress with the policy for registrations.
+func (d *Decision) GatherRegistration(cost int64) {
+	d.gatherAddress(d.live.policies.registration, true, cost)
+}
+
 // GatherDocument adds the address's limit for documents, and no other policy.
 func (d *Decision) GatherDocument() {
 	d.addAddress(d.live.policies.documents, 1)
@@ -303,7 +308,7 @@ func (d *Decision) addAddress(p *Limit, cost int64) {
 	if d.exempt() {
 		d.waived = p // p is still added, because every answer has the headers of a limit
 	}
-	d.add(p, NewCharge(d.limits, p.Space, p.Rule, web.AddressKey(d.From, &d.address), Tenant{}, cost))
+	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.live.AddressKey(d.From, &d.address), Tenant{}, cost))
 }
 
 // Take spends from all buckets that were gathered, or from none. Errors: ErrRefused; ErrMoved if other settings have come into force;

@@ -3,7 +3,6 @@ package policy
 import (
 	"cmp"
 
-	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -50,6 +49,6 @@ func (d *Decision) addClient(p *Limit, service *Payer) {
 	if d.Claimed { // the organization becomes a part of the subject; see Request.Claimed
 		of = service.OrganizationTenant()
 	}
-	d.subject = append(append(d.subject[:0], of.ID...), web.AddressKey(d.From, &d.address)...)
+	d.subject = append(append(d.subject[:0], of.ID...), d.live.AddressKey(d.From, &d.address)...)
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, of, 1))
 }

@@ -91,15 +91,15 @@ type Attempt struct {
 }
 
 // PasswordAttempt returns a guess at the password that subject names.
-func PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
+func (set *Set) PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
 	a := &Attempt{limits: limits}
 	for i, g := range guardRules[:passwordGuards] {
-		of := web.AddressKey(from, new([16]byte))
+		of := set.AddressKey(from, new([16]byte))
 		if g.bySite {
 			if !from.Is6() {
 				continue
 			}
-			of = of[:sitePrefix/8]
+			of = web.AddressKey(from, sitePrefix, new([16]byte))
 		}
 		if g.byAccount {
 			// The length comes first, so that no two pairs of an address and an account share a bucket.

@@ -13,6 +13,7 @@ import (
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/calendar"
 	"sluice/raftfsm/state"
@@ -26,6 +27,8 @@ const (
 	policyUser      = "user"
 	policyDocuments = "documents"
 	policySignIn    = "sign_in"
+	// policyRegistration has a dot, because a configured policy may already be called "registration".
+	policyRegistration = policyAnonymous + ".registration"
 )
 
 // Dimension is what a policy tells requests apart by.
@@ -390,7 +393,9 @@ type policies struct {
 	anonymous, apiKey, user, documents, signIn, console *Limit
 	addresses                                           []addressLimits // by route.CompiledRoute.Slot
 	exemptNetworks                                      []netip.Prefix
-	unknown                                             *Limit   // see policyUnknown
+	unknown                                             *Limit // see policyUnknown
+	registration                                        *Limit // anonymous, unless LimitConfig.Registration is set
+	ipv6Prefix                                          int
 	preflights                                          []*Limit // by route.CompiledRoute.Slot
 	// check counts the checks that bring their own limit. checks has the policies that a check can name, by both
 	// their present and their original names.
@@ -417,7 +422,7 @@ type policies struct {
 // builtInNames are the names of the policies that are always there, by index.
 var builtInNames = []string{
 	policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn, policyConsole,
-	policyUnknown, policyPreflights,
+	policyUnknown, policyPreflights, policyRegistration,
 }
 
 // newPolicies compiles the limits. The error joins all problems that it has found.
@@ -448,6 +453,11 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 	}
 	p.addresses = newAddressLimits(p.anonymous, m.Routes())
 	p.exemptNetworks = cfg.ExemptNetworks
+	p.ipv6Prefix = cmp.Or(cfg.IPv6Prefix, web.DefaultIPv6Prefix)
+	p.registration = p.anonymous
+	if cfg.Registration != (limiter.Rule{}) {
+		p.registration = newLimit(policyRegistration, slices.Index(builtInNames, policyRegistration), cfg.Registration)
+	}
 	for name, rule := range cfg.Plans {
 		p.keyPlans[name] = newLimit(policyAPIKey, p.apiKey.index, rule)
 		p.userPlans[name] = newLimit(policyUser, p.user.index, rule)

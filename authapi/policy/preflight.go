@@ -34,7 +34,7 @@ func (p *policies) newPreflightLimits(routes []*route.CompiledRoute) []*Limit {
 func (p *policies) preflightRule(r *route.CompiledRoute) limiter.Rule {
 	highest := p.documents.Rule
 	consider := func(l *Limit) {
-		if !isRate(l.Rule) {
+		if !isRate(l.Rule) || l.Rule.Length() < 1 { // CheckPolicies also runs for rules that are not valid
 			return
 		}
 		rule := l.Rule

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net/netip"
 
-	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -26,7 +25,7 @@ func (set *Set) questionCharge(limits Limits, by Asker) limiter.Charge {
 		rule = anonymous
 	}
 	var buf [16]byte
-	return NewCharge(limits, policyQuestions, rule, web.AddressKey(by.Addr, &buf), Tenant{}, 1)
+	return NewCharge(limits, policyQuestions, rule, set.AddressKey(by.Addr, &buf), Tenant{}, 1)
 }
 
 // questionCounter returns the index of policyQuestions in the metrics; see counterNames.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
@@ -13,7 +12,7 @@ import (
 // Subject is an address, key, user or organization with all the buckets that count it, as operators see it.
 type Subject struct {
 	Kind string // "address", "api_key", "owner", "user" or "organization"; "bucket" is for callers that have only its name
-	ID   string // an address in its usual form, with /64 for IPv6
+	ID   string // an address in its usual form, or the network of an IPv6 address
 	// OrganizationID is the one that the subject belongs to, "" for none.
 	OrganizationID string
 	// Environment narrows an owner or an organization to its keys of one environment; "" for all its requests.
@@ -221,7 +220,7 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subj
 
 // ExplainAddress returns out with the buckets that count the requests of an address.
 func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Subject, error) {
-	subject := web.AddressKey(addr, new([16]byte))
+	subject := set.AddressKey(addr, new([16]byte))
 	for _, p := range []*Limit{set.policies.anonymous, set.policies.documents, set.policies.signIn} {
 		out.Buckets = append(out.Buckets, bucketOf(limits, p, "", subject, Tenant{}))
 	}
@@ -231,6 +230,9 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 			b.Route = r.Name
 			out.Buckets = append(out.Buckets, b)
 		}
+	}
+	if p := set.policies.registration; p != set.policies.anonymous {
+		out.Buckets = append(out.Buckets, bucketOf(limits, p, "", subject, Tenant{}))
 	}
 	general := set.policies.preflights[0]
 	out.Buckets = append(out.Buckets, bucketOf(limits, general, "", subject, Tenant{}))

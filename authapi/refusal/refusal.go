@@ -51,6 +51,7 @@ type Note struct {
 	Quota           limiter.QuotaID  // of Policy; zero if it is a rate
 	Cost            int64            // under Policy
 	Address         netip.Addr
+	IPv6Prefix      int // by which Address counts; 0 for the default
 	Principal       credential.Principal
 	Failed          *web.Concern // the credential that was not accepted; nil if it is not known
 	Method, Pattern string       // of an endpoint; or "route" and the name of a configured route
@@ -121,7 +122,7 @@ func (m *Memory) Add(n *Note) {
 	slot := bucketSlot(&n.Bucket)
 	if n.Policy == "" {
 		var buf [16]byte
-		slot = maphash.Bytes(m.seed, web.AddressKey(n.Address, &buf)) % clientSlots
+		slot = maphash.Bytes(m.seed, web.AddressKey(n.Address, cmp.Or(n.IPv6Prefix, web.DefaultIPv6Prefix), &buf)) % clientSlots
 	}
 	put(&m.rings[slot], clientNotes, n)
 	put(&m.rings[clientSlots+n.serial%recentParts], recentNotes, n)

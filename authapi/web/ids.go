@@ -75,13 +75,26 @@ const RequestIDMax = 64
 // Crockford is Crockford's base 32 alphabet in lower case.
 const Crockford = "0123456789abcdefghjkmnpqrstvwxyz"
 
-// AddressKey returns what stands for a client's address in limits and counts: an IPv4 address, or the /64 of an IPv6 address,
-// which is what one subscriber gets. The result lies in buf.
-func AddressKey(addr netip.Addr, buf *[16]byte) []byte {
+// Lengths of the IPv6 networks that count as one address. The default is the least that one subscriber gets.
+const (
+	DefaultIPv6Prefix = 64
+	MinIPv6Prefix     = 32
+	MaxIPv6Prefix     = 128
+)
+
+// ClientNetwork returns the addresses that count as one client with addr: an IPv4 address alone, or an IPv6 network of ipv6Prefix bits.
+func ClientNetwork(addr netip.Addr, ipv6Prefix int) netip.Prefix {
+	network, _ := addr.Prefix(min(ipv6Prefix, addr.BitLen())) // it fails only for a length out of range
+	return network
+}
+
+// AddressKey returns the bytes that stand for the [ClientNetwork] in limits and counts. The result lies in buf. That of an IPv6 network
+// has at least eight bytes, so it never equals that of an IPv4 address.
+func AddressKey(addr netip.Addr, ipv6Prefix int, buf *[16]byte) []byte {
 	if addr.Is4() {
 		a := addr.As4()
 		return append(buf[:0], a[:]...)
 	}
-	a := addr.As16()
-	return append(buf[:0], a[:8]...)
+	a := ClientNetwork(addr, ipv6Prefix).Addr().As16()
+	return append(buf[:0], a[:max(8, (ipv6Prefix+7)/8)]...)
 }

@@ -28,6 +28,7 @@ limits.api_key.window = "month"
 limits.user.window = "month"
 limits.documents.window = "month"
 limits.sign_in.window = "month"
+limits.registration.window = "month"
 limits.policies = [{ window = "month", prices = [{}] }]
 limits.descriptors = [{ entries = [{}] }]
 plans.x.window = "month"

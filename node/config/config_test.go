@@ -38,7 +38,7 @@ func exampleText(t *testing.T, all bool) string {
 	for line := range strings.Lines(string(data)) {
 		if rest, ok := strings.CutPrefix(line, "# "); ok {
 			first, _, _ := strings.Cut(rest, " ")
-			if strings.HasPrefix(rest, "[[") || strings.HasPrefix(rest, "[plans.") || strings.HasPrefix(rest, "[routes.") || strings.HasPrefix(rest, "[auth.issuers.") || strings.HasPrefix(rest, "[oauth.providers.") || rest[0] >= 'a' && rest[0] <= 'z' && strings.Contains(rest, " = ") && !strings.Contains(first, ".") {
+			if strings.HasPrefix(rest, "[[") || strings.HasPrefix(rest, "[plans.") || strings.HasPrefix(rest, "[limits.registration") || strings.HasPrefix(rest, "[routes.") || strings.HasPrefix(rest, "[auth.issuers.") || strings.HasPrefix(rest, "[oauth.providers.") || rest[0] >= 'a' && rest[0] <= 'z' && strings.Contains(rest, " = ") && !strings.Contains(first, ".") {
 				line = rest
 			}
 		}

@@ -66,7 +66,7 @@ func (c *Config) zeroNotes() (notes []string) {
 			continue
 		}
 		note := p.title + " has a limit of 0 and refuses all that it counts"
-		if p.key == "limits.anonymous" {
+		if p.key == "limits.anonymous" && !c.Limits.countsRegistrations() {
 			note += ", also registrations; sign-ins go on by limits.sign_in"
 		}
 		notes = append(notes, note)

@@ -24,6 +24,8 @@ rules = [{ methods = ["GET"], anonymous = true }]
 
 [limits]
 exempt_networks = ["192.0.2.0/24"]
+ipv6_prefix = 56
+registration.limit = 50
 
 [limits.api_key]
 limit = 500

@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/policy"
+	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/config/netname"
 	"sluice/node/logging"
@@ -36,6 +37,10 @@ type LimitsConfig struct {
 
 	// ExemptNetworks are addresses and CIDR prefixes that spend no limit by address at routes.
 	ExemptNetworks []string `toml:"exempt_networks" level:"6"`
+	// Registration is zero if registrations spend Anonymous.
+	Registration RuleConfig `toml:"registration" level:"8"`
+	// IPv6Prefix is the length of the IPv6 networks that count as one address. A program may leave it 0 for the default.
+	IPv6Prefix int `toml:"ipv6_prefix" level:"8"`
 
 	DrawWait      tomlfile.Duration `toml:"draw_wait"`      // how long a request waits for other nodes to return units of a quota
 	Allowance     float64           `toml:"allowance"`      // the largest part of a quota that one node draws ahead
@@ -75,12 +80,35 @@ func defaultLimits() LimitsConfig {
 		MaxBuckets:   defaultMaxBuckets,
 
 		ExemptNetworks: []string{},
+		IPv6Prefix:     web.DefaultIPv6Prefix,
 
 		DrawWait:      tomlfile.Duration(250 * time.Millisecond),
 		Allowance:     0.01,
 		MaxAllowances: defaultMaxAllowances,
 		MaxQuotas:     5_000_000,
 	}
+}
+
+// countsRegistrations reports whether registrations have their own limit.
+func (c LimitsConfig) countsRegistrations() bool { return c.Registration != RuleConfig{} }
+
+// fillRegistration gives the fields that limits.registration leaves out the defaults of limits.anonymous, if the section is there.
+func (c *Config) fillRegistration() {
+	const key = "limits.registration"
+	if !c.origins.HasPrefix(key) {
+		return
+	}
+	r, defaults := &c.Limits.Registration, defaultLimits().Anonymous
+	if c.origins.Omitted(key + ".limit") {
+		r.Limit = defaults.Limit
+	}
+	if c.origins.Omitted(key + ".window") {
+		r.Window = defaults.Window
+	}
+	if c.origins.Omitted(key + ".algorithm") {
+		r.Algorithm = defaults.Algorithm
+	}
+	c.fillRule(key, r)
 }
 
 const (
@@ -105,6 +133,9 @@ func (v *validator) limits() {
 	}
 	v.policies()
 	v.exemptNetworks()
+	if _, written := v.c.origins.Exactly("limits.ipv6_prefix"); written || l.IPv6Prefix != 0 {
+		v.count("limits.ipv6_prefix", int64(l.IPv6Prefix), web.MinIPv6Prefix, web.MaxIPv6Prefix)
+	}
 	v.words("limits.key_ceiling.exempt_environments", l.KeyCeiling.ExemptEnvironments, []string{"live", "test"})
 	v.organizations("limits.key_ceiling.exempt_organizations", l.KeyCeiling.ExemptOrganizations)
 	v.oneOf("limits.on_isolation", l.OnIsolation, "strict", "available")
@@ -192,6 +223,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 	limit := authapi.LimitConfig{Plans: make(map[string]limiter.Rule, len(c.Plans)), DebugHeader: c.Limits.DebugHeader}
 	limit.OriginalPlanNames = map[string]string{}
 	limit.KeyCeiling = authapi.KeyCeiling(c.Limits.KeyCeiling)
+	limit.IPv6Prefix = c.Limits.IPv6Prefix
 	var err error
 	if limit.ExemptNetworks, err = netname.Prefixes(c.Limits.ExemptNetworks); err != nil {
 		return limit, fmt.Errorf("limits.exempt_networks: %w", err)
@@ -209,6 +241,11 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 	} {
 		if *r.to, err = r.from.rule(); err != nil {
 			return limit, fmt.Errorf("%s: %w", r.key, err)
+		}
+	}
+	if c.Limits.countsRegistrations() {
+		if limit.Registration, err = c.Limits.Registration.rule(); err != nil {
+			return limit, fmt.Errorf("limits.registration: %w", err)
 		}
 	}
 	for name, plan := range c.Plans {

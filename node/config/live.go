@@ -26,11 +26,13 @@ type liveSection struct {
 // liveSections in the order in which they are shown.
 var liveSections = []liveSection{
 	{"limits.exempt_networks", func(c, d *Config) { c.Limits.ExemptNetworks = d.Limits.ExemptNetworks }},
+	{"limits.ipv6_prefix", func(c, d *Config) { c.Limits.IPv6Prefix = d.Limits.IPv6Prefix }},
 	{"limits.anonymous", func(c, d *Config) { c.Limits.Anonymous = d.Limits.Anonymous }},
 	{"limits.api_key", func(c, d *Config) { c.Limits.APIKey = d.Limits.APIKey }},
 	{"limits.user", func(c, d *Config) { c.Limits.User = d.Limits.User }},
 	{"limits.documents", func(c, d *Config) { c.Limits.Documents = d.Limits.Documents }},
 	{"limits.sign_in", func(c, d *Config) { c.Limits.SignIn = d.Limits.SignIn }},
+	{"limits.registration", func(c, d *Config) { c.Limits.Registration = d.Limits.Registration }},
 	{"limits.key_ceiling", func(c, d *Config) { c.Limits.KeyCeiling = d.Limits.KeyCeiling }},
 	{"plans", func(c, d *Config) { c.Plans = d.Plans }},
 	{"limits.policies", func(c, d *Config) { c.Limits.Policies = d.Limits.Policies }},
@@ -254,11 +256,15 @@ func (c *Config) liveValues() (list []tomlfile.Value) {
 	if len(c.Limits.ExemptNetworks) > 0 {
 		add("limits.exempt_networks", tomlfile.Text(c.Limits.ExemptNetworks))
 	}
+	add("limits.ipv6_prefix", tomlfile.Text(c.Limits.IPv6Prefix))
 	rule("limits.anonymous", c.Limits.Anonymous)
 	rule("limits.api_key", c.Limits.APIKey)
 	rule("limits.user", c.Limits.User)
 	rule("limits.documents", c.Limits.Documents)
 	rule("limits.sign_in", c.Limits.SignIn)
+	if c.Limits.countsRegistrations() {
+		rule("limits.registration", c.Limits.Registration)
+	}
 	list = append(list, tomlfile.NewListing("limits.key_ceiling.", c.Limits.KeyCeiling).Values()...)
 	for _, name := range slices.Sorted(maps.Keys(c.Plans)) {
 		rule("plans."+name, c.Plans[name])
@@ -409,6 +415,9 @@ func (c *Config) BucketNotes(next *Config) []string {
 		case ok:
 			notes = append(notes, "The counters of "+shown[key]+" restart at zero. In the current window, a client may get both the old limit and the new one.")
 		}
+	}
+	if c.Limits.IPv6Prefix != next.Limits.IPv6Prefix {
+		notes = append(notes, "The counters of IPv6 addresses may restart at zero. In the current window, such a client may get its limits twice.")
 	}
 	return notes
 }

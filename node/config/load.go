@@ -214,6 +214,7 @@ func (c *Config) fillEntries() {
 		c.fillRule("limits."+name, r)
 	}
 	c.fillSignIn()
+	c.fillRegistration()
 	for name, p := range c.OAuth.Providers {
 		if p.Kind == "" {
 			p.Kind = authapi.KindOIDC

@@ -67,6 +67,9 @@ func (c *Config) policies() []namedPolicy {
 	add("limits.user", l.User, true)
 	add("limits.documents", l.Documents, false)
 	add("limits.sign_in", l.SignIn, false)
+	if l.countsRegistrations() {
+		add("limits.registration", l.Registration, false)
+	}
 	for _, name := range slices.Sorted(maps.Keys(c.Plans)) {
 		add("plans."+name, c.Plans[name], true)
 	}

@@ -15,6 +15,8 @@ import (
 
 	"github.com/pires/go-proxyproto"
 	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/web"
 )
 
 // admission bounds the connections of an Acceptor. At the total bound it stops accepting. Beyond the bound for one address it closes
@@ -27,14 +29,18 @@ type admission struct {
 	open    atomic.Int64
 	refused atomic.Uint64 // connections closed because their address had too many
 
-	mu        sync.Mutex // guards what follows, and conn.counted and conn.closed
-	counts    map[netip.Addr]int
-	listeners []*admittedListener
-	stopped   bool
+	mu         sync.Mutex // guards what follows, and conn.counted and conn.closed
+	counts     map[netip.Addr]int
+	ipv6Prefix int
+	listeners  []*admittedListener
+	stopped    bool
 }
 
 func newAdmission(ac *Acceptor) *admission {
-	return &admission{acceptor: ac, perIP: ac.cfg.HTTP.MaxConnsPerIP, slots: make(chan struct{}, ac.cfg.HTTP.MaxConns), counts: map[netip.Addr]int{}}
+	return &admission{
+		acceptor: ac, perIP: ac.cfg.HTTP.MaxConnsPerIP, slots: make(chan struct{}, ac.cfg.HTTP.MaxConns),
+		counts: map[netip.Addr]int{}, ipv6Prefix: web.DefaultIPv6Prefix,
+	}
 }
 
 // ConnectionCount counts the connections to the public listener.
@@ -48,14 +54,11 @@ func (ac *Acceptor) Connections() ConnectionCount {
 	return ConnectionCount{Open: ac.admission.open.Load(), Refused: ac.admission.refused.Load()}
 }
 
-// source is what connections of an address are counted by: IPv6 by /64.
-func source(a netip.Addr) netip.Addr {
-	if a.Is6() {
-		if p, err := a.Prefix(64); err == nil {
-			return p.Addr()
-		}
-	}
-	return a
+// SetIPv6Prefix sets the length of the IPv6 networks whose connections count together. Open connections stay in their previous count.
+func (ac *Acceptor) SetIPv6Prefix(bits int) {
+	ac.admission.mu.Lock()
+	defer ac.admission.mu.Unlock()
+	ac.admission.ipv6Prefix = bits
 }
 
 var errTooManyConns = errors.New("too many connections of one address")
@@ -65,9 +68,9 @@ func (ad *admission) count(c *conn, addr netip.Addr) error {
 	if ad.acceptor.isTrusted(addr) {
 		return nil
 	}
-	a := source(ad.acceptor.Untranslated(addr))
 	ad.mu.Lock()
 	defer ad.mu.Unlock()
+	a := web.ClientNetwork(ad.acceptor.Untranslated(addr), ad.ipv6Prefix).Addr()
 	if ad.counts[a] >= ad.perIP {
 		ad.refused.Add(1)
 		return errTooManyConns

@@ -9,7 +9,7 @@ import (
 // wellKnownNAT64 is the prefix that translators use unless they have one of their own (RFC 6052, section 2.1).
 var wellKnownNAT64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// Untranslated returns the IPv4 address that a NAT64 translator embedded in a, otherwise a itself. IPv6 addresses count by /64,
+// Untranslated returns the IPv4 address that a NAT64 translator embedded in a, otherwise a itself. IPv6 addresses count by network,
 // so all clients of a translator would otherwise count as one. Trust must be decided before this call, or a sender in the
 // translator's prefix could pose as any proxy.
 func (ac *Acceptor) Untranslated(a netip.Addr) netip.Addr {
