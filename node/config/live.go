@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"sluice/authapi/policy"
+	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/config/routes"
 	"sluice/node/tomlfile"
@@ -178,6 +179,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 // forSettings returns a copy to which settings can be applied without changing c.
 func (c Config) forSettings() Config {
 	c.origins = c.origins.Clone()
+	c.Limits.IPv6Prefix = cmp.Or(c.Limits.IPv6Prefix, web.DefaultIPv6Prefix) // a document cannot say 0
 	c.Auth.Issuers = slices.Clone(c.Auth.Issuers)
 	c.Plans, c.OAuth.Providers = maps.Clone(c.Plans), maps.Clone(c.OAuth.Providers)
 	c.Limits.Policies, c.Routes = slices.Clone(c.Limits.Policies), slices.Clone(c.Routes)
