@@ -67,7 +67,7 @@ func (n *Node) build() {
 	n.rates = rates.New(rates.Config{
 		Self: n.data.NodeID, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Replica: n.replica, Membership: n.membership,
 		Settings: n.settings, Limits: n.limits, Ready: func() bool { return n.healthError() == nil },
-		Isolated: func() bool { _, all := n.unheard(); return all },
+		Isolated: func() bool { _, all := n.unheard(); return all }, RestoreDelay: n.cfg.RestoreDelay(),
 	})
 	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.runningAPI)
 	n.cluster = &apiCluster{

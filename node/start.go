@@ -506,6 +506,7 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 			n.wg.Go(func() { n.webhooks.Run(ctx) })
 			n.wg.Go(func() { quotas.Report(ctx, n.data.NodeID, l, n.replica) })
 			n.wg.Go(func() { n.rates.Watch(ctx) })
+			n.wg.Go(func() { n.rates.KeepRestoring(ctx) })
 			if l.Leaving() {
 				n.draining.Store(true)
 				n.unready.Store(true)

@@ -29,6 +29,7 @@ func (f *FSM) Limiter() state.LimiterState {
 		l.Leaves[i].List = slices.Clone(l.Leaves[i].List)
 	}
 	l.Losses, l.StandIns = slices.Clone(l.Losses), slices.Clone(l.StandIns)
+	l.Excesses = slices.Clone(l.Excesses)
 	for i := range l.Losses {
 		l.Losses[i].Marks = slices.Clone(l.Losses[i].Marks)
 	}

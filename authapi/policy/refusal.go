@@ -56,7 +56,7 @@ func tooLittleLeft(v *limiter.Verdict) bool {
 // Postponed returns the message for the client if a limit has refused a request although it may have enough units. It returns ""
 // for any other verdict. The request is refused and not queued, but it may pass if the client sends it again after a short wait.
 //
-// ReasonLost and ReasonOverflow are left out, because the limit then counts as used up: lost units do not return in this window,
+// ReasonLost and ReasonOverflow are left out, because the limit then counts as used up: lost units do not return soon,
 // and the shared counter is exhausted. [Trouble] has the messages for those two.
 func Postponed(v *limiter.Verdict) string {
 	if v.Outcome != limiter.Refused {
@@ -84,7 +84,7 @@ func Trouble(v *limiter.Verdict) string {
 	case v.Outcome != limiter.Refused:
 		return ""
 	case v.Reason == limiter.ReasonLost:
-		return "a node has failed, and its part of the limit is lost for this window"
+		return "a node has failed, and its part of the limit is lost"
 	case v.Reason == limiter.ReasonOverflow:
 		return "there is no room for a separate counter, so this client is counted together with others"
 	}

@@ -272,6 +272,8 @@ func TestChart_SafeValuesYieldToTheOperators(t *testing.T) {
 		{`env=[{"name":"SLUICE_AUTH__REGISTRATION","value":"open"}]`, "AUTH__REGISTRATION", "open"},
 		{`replicas=3`, "LEAVE_ON_STOP", "true"},
 		{`config="leave_on_stop = false"`, "LEAVE_ON_STOP", ""},
+		{`replicas=3`, "RESTORE_SHARES_AFTER", "1m"},
+		{`config="restore_shares_after = '0s'"`, "RESTORE_SHARES_AFTER", ""},
 		{`replicas=3`, "API_HOSTS", ""},
 		{`config="api_hosts = []\n` + route + `"`, "API_HOSTS", ""},
 		{`publicURL="https://Auth.example:8443",config="` + route + `"`, "API_HOSTS",

@@ -16,7 +16,8 @@ publicURL: ""
 trustedProxies: []
 
 # More of node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
-# Unless config or env says otherwise, the chart has the safe values of `sluice init`, such as auth.registration = "closed".
+# Unless config or env says otherwise, the chart has the values of `sluice init`, such as auth.registration = "closed"
+# and restore_shares_after = "1m".
 config: ""
 # More variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
 env: []

@@ -55,7 +55,7 @@ func (a *Server) addShortfalls(ctx context.Context, v survey, members []datadir.
 			v.report(wholeCluster, codeSharesSilent, f.Detail, f.Nodes...)
 		}
 	}
-	v.Warnings = append(v.Warnings, account.Uneven()...)
+	v.Warnings = append(v.Warnings, slices.Concat(account.Outlook(), account.Exceeded(), account.Uneven())...)
 }
 
 // outOfReach returns a note for each bucket whose reset does not reach a share.
@@ -79,7 +79,7 @@ func missingShare(f limiter.Shortfall, rule limiter.Rule, names map[string]strin
 	whole, node := cmp.Or(rule.Burst, rule.Limit), rates.Culprit(f)
 	d := explain.Doubt{Node: cmp.Or(names[node], node), Units: (whole + int64(f.Nodes) - 1) / int64(f.Nodes), Cause: f.Reason.String()}
 	if f.Reason == limiter.ReasonLost {
-		d.Detail = fmt.Sprintf("the share of %s is lost: up to %d of the %d units. They return with a later window, or if an operator restores them",
+		d.Detail = fmt.Sprintf("the share of %s is lost: up to %d of the %d units. They return with a later window, or when they are restored",
 			d.Node, d.Units, whole)
 	} else {
 		d.Detail = fmt.Sprintf("%s does not answer. It holds up to %d of the %d units. They return when it is started or can be reached again",

@@ -63,6 +63,8 @@ type Config struct {
 	RoutesDefault   string `toml:"routes_default"` // "deny" (default) or "allow"
 	// OnFailure is what the node does if it has no leader, or if counts are lost: "refuse" (default) or "serve".
 	OnFailure string `toml:"on_failure"`
+	// RestoreSharesAfter is how long shares of rates stay lost before the nodes restore them. 0 means never.
+	RestoreSharesAfter tomlfile.Duration `toml:"restore_shares_after"`
 	// APIHosts are the only hosts on which Sluice serves its own API. Empty means all hosts.
 	APIHosts []string `toml:"api_hosts"`
 	// InitialMembers are the peer addresses of the nodes that form the cluster, the same list on each of them. A node with

@@ -2,9 +2,17 @@ package config
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"time"
 
+	"sluice/authapi/policy"
 	"sluice/limiter"
+	"sluice/node/tomlfile"
 )
+
+// maxRestoreSharesAfter is the longest window of a rate.
+const maxRestoreSharesAfter = tomlfile.Duration(time.Duration(policy.MaxWindow) * time.Second)
 
 // impliedSetting is a setting whose value follows from on_failure = "serve".
 type impliedSetting struct {
@@ -72,4 +80,33 @@ func (c *Config) failureNotes() []string {
 		}
 	}
 	return nil
+}
+
+// RestoreDelay returns how long this node wants shares to stay lost, or 0 for as long as their windows last. A node that serves
+// in doubt already spends lost shares again, so a restore would add them a second time.
+func (c *Config) RestoreDelay() time.Duration {
+	if c.OnFailure == "serve" {
+		return 0
+	}
+	return c.RestoreSharesAfter.D()
+}
+
+// PowerCutNotes says what a power cut costs if lost shares do not return by themselves. It is not among the Notes, because
+// `settings apply` would repeat it whenever it names another rate than the node's own file.
+func (c *Config) PowerCutNotes() []string {
+	if c.OnFailure == "serve" || c.RestoreSharesAfter > 0 {
+		return nil
+	}
+	rates := c.Rates()
+	delete(rates, "limits.sign_in") // its lost counts begin again
+	longest := "limits.api_key"
+	for _, name := range slices.Sorted(maps.Keys(rates)) {
+		if rates[name].Length() > rates[longest].Length() {
+			longest = name
+		}
+	}
+	window := tomlfile.Duration(time.Duration(rates[longest].Length()) * time.Second)
+	return []string{fmt.Sprintf(`restore_shares_after is "0s": after a power cut, clients lack that node's share of each rate until its window ends. `+
+		`If all nodes lose power, %s refuses everybody for about %s. `+
+		`With restore_shares_after = "1m" at the top of each node's file, the shares return by themselves, and rates can be exceeded once`, longest, window)}
 }

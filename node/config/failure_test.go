@@ -1,8 +1,10 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestOnFailure(t *testing.T) {
@@ -59,5 +61,38 @@ func TestOnFailure(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestRestoreSharesAfter(t *testing.T) {
+	t.Parallel()
+	const hourly = "limits.api_key = { limit = 5000, window = '1h' }\n"
+	for text, tt := range map[string]struct {
+		delay         time.Duration
+		note, problem string
+	}{
+		"":                             {note: "limits.api_key refuses everybody for about 1m."},
+		hourly:                         {note: "limits.api_key refuses everybody for about 1h."},
+		"limits.user.window = '10m'":   {note: "limits.user refuses everybody for about 10m."},
+		"limits.api_key.window = '1d'": {note: "limits.anonymous refuses everybody for about 1m."}, // a quota loses no share
+		"restore_shares_after = '1m'":  {delay: time.Minute},
+		"restore_shares_after = '32d'": {problem: "restore_shares_after: want 0s to 31d"},
+		"on_failure = 'serve'":         {},
+
+		"on_failure = 'serve'\nrestore_shares_after = '1m'": {},
+	} {
+		cfg, err := Load(write(t, text), append(secretVariables(), "SLUICE_JOIN=127.0.0.1:1", "SLUICE_PEER__ADVERTISE=127.0.0.1:2"))
+		if err != nil || tt.problem != "" {
+			if tt.problem == "" || !strings.Contains(fmt.Sprint(err), tt.problem) {
+				t.Errorf("%q: the error is %v, want %q", text, err, tt.problem)
+			}
+			continue
+		}
+		if got := cfg.RestoreDelay(); got != tt.delay {
+			t.Errorf("%q: the delay is %v, want %v", text, got, tt.delay)
+		}
+		if got := strings.Join(cfg.PowerCutNotes(), ""); !strings.Contains(got, tt.note) || (got == "") != (tt.note == "") {
+			t.Errorf("%q: the note is %q, want %q", text, got, tt.note)
+		}
 	}
 }

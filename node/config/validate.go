@@ -27,6 +27,7 @@ func (c *Config) problems() []tomlfile.Problem {
 	v := validator{c: c}
 	v.general()
 	v.onFailure()
+	v.between("restore_shares_after", v.c.RestoreSharesAfter, 0, maxRestoreSharesAfter)
 	v.cors()
 	v.log()
 	v.accessLog()

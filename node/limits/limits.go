@@ -21,6 +21,8 @@ type Limits struct {
 	now     func() time.Time
 	fsm     *raftfsm.FSM // see SetFSM
 	seen    seenRules
+	// restoreIn is the number of seconds until lost shares are restored, or 0. See ExpectRestore.
+	restoreIn atomic.Int64
 }
 
 // New returns limits without a limiter. now is the node's uncorrected clock.
@@ -51,10 +53,34 @@ func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limi
 	lim, ok := l.decidable(charges)
 	if ok {
 		outcome := lim.Take(charges, verdicts)
-		l.seen.note(charges, verdicts)
+		l.decided(charges, verdicts)
 		return outcome
 	}
 	return l.undecidedAll(charges, verdicts)
+}
+
+// decided follows each decision of the limiter.
+func (l *Limits) decided(charges []limiter.Charge, verdicts []limiter.Verdict) {
+	l.seen.note(charges, verdicts)
+	for i := range charges {
+		l.shortenWait(&charges[i], &verdicts[i])
+	}
+}
+
+// ExpectRestore says in how many seconds lost shares will be restored. 0 means that they will not.
+func (l *Limits) ExpectRestore(seconds int64) { l.restoreIn.Store(seconds) }
+
+// shortenWait makes a client that lacks a lost share retry after the restore. The limiter would let it wait for the window's end.
+func (l *Limits) shortenWait(c *limiter.Charge, v *limiter.Verdict) {
+	if v.Reason != limiter.ReasonLost || !c.Quota.IsZero() {
+		return
+	}
+	if wait := l.restoreIn.Load(); wait > 0 && wait < v.RetryAfter {
+		sooner := v.RetryAfter - wait
+		v.RetryAfter = wait
+		v.ResetAt -= sooner
+		v.ResetAtMillis -= 1000 * sooner
+	}
 }
 
 // decidable returns the limiter, and reports whether it was already open when the charges' bucket ids were computed.
@@ -79,7 +105,7 @@ func (l *Limits) TryTake(charges []limiter.Charge, verdicts []limiter.Verdict) (
 	lim, ok := l.decidable(charges)
 	if ok {
 		outcome, wouldWait := lim.TryTake(charges, verdicts)
-		l.seen.note(charges, verdicts)
+		l.decided(charges, verdicts)
 		return outcome, wouldWait
 	}
 	return l.undecidedAll(charges, verdicts), false
@@ -91,7 +117,9 @@ func (l *Limits) Peek(charge limiter.Charge) limiter.Verdict {
 	if lim == nil || charge.Bucket == (limiter.BucketID{}) {
 		return l.undecided(charge)
 	}
-	return lim.Peek(charge)
+	v := lim.Peek(charge)
+	l.shortenWait(&charge, &v)
+	return v
 }
 
 // Spend charges a cost that has been incurred; see [limiter.Limiter.Spend].

@@ -9,6 +9,9 @@ import (
 // MaxMarks is the most marks in a loss. A limiter remembers twelve processes.
 const MaxMarks = 32
 
+// maxExcesses bounds LimiterState.Excesses.
+const maxExcesses = 16
+
 // Report replaces the loss of one node, in the log entry with this index. A mark that was reported before keeps its index, and
 // stays restored.
 func Report(l *state.LimiterState, loss state.Loss, index uint64) {
@@ -31,7 +34,7 @@ func Report(l *state.LimiterState, loss state.Loss, index uint64) {
 	}
 }
 
-// Seen returns the index of the log entry that last reported a loss, or 0.
+// Seen returns the highest Loss.Index, or 0.
 func Seen(l *state.LimiterState) (index uint64) {
 	for i := range l.Losses {
 		index = max(index, l.Losses[i].Index)
@@ -39,7 +42,7 @@ func Seen(l *state.LimiterState) (index uint64) {
 	return index
 }
 
-// Restore applies c, which has this index in the log. It reports false and changes nothing if a loss was reported after c.Seen.
+// Restore applies c, which has this index in the log. It reports false and changes nothing if a loss has changed after c.Seen.
 func Restore(l *state.LimiterState, c state.RestoreShares, index uint64) bool {
 	if Seen(l) > c.Seen {
 		return false
@@ -50,9 +53,28 @@ func Restore(l *state.LimiterState, c state.RestoreShares, index uint64) bool {
 		for j := range loss.Marks {
 			loss.Marks[j].Restored = true
 		}
+		if c.Excess != nil {
+			loss.Index = index // a second restore of the same losses would fill the token buckets again
+		}
 	}
 	if c.Refill {
 		l.Refill = index
 	}
+	if c.Excess != nil {
+		addExcess(l, *c.Excess)
+	}
 	return true
+}
+
+// addExcess appends e, and drops the excesses that have ended. If the list is full, its two oldest elements become one, so that
+// the sum stays a bound.
+func addExcess(l *state.LimiterState, e state.Excess) {
+	list := slices.DeleteFunc(slices.Clone(l.Excesses), func(o state.Excess) bool { return o.Until <= e.At })
+	if len(list) >= maxExcesses {
+		list[1].Until = max(list[0].Until, list[1].Until)
+		list[1].Percent += list[0].Percent
+		list[1].Bursts += list[0].Bursts
+		list = list[1:]
+	}
+	l.Excesses = append(list, e)
 }

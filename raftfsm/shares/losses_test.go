@@ -103,3 +103,42 @@ func TestHeirs_SpreadTheShares(t *testing.T) {
 		}
 	}
 }
+
+func TestRestore_HappensOnceForTheSameLosses(t *testing.T) {
+	t.Parallel()
+	var l state.LimiterState
+	Report(&l, state.Loss{Node: "a", Recorded: 1, Marks: []state.LossMark{{Millis: 1}}}, 5)
+	c := state.RestoreShares{Seen: Seen(&l), Refill: true, Excess: &state.Excess{At: 2, Until: 9, Percent: 34}}
+	if !Restore(&l, c, 6) {
+		t.Fatal("the first restore is refused, want it applied")
+	}
+	if Restore(&l, c, 7) {
+		t.Error("another node's restore of the same loss is applied, want it refused")
+	}
+	if want := []state.Excess{*c.Excess}; !reflect.DeepEqual(l.Excesses, want) {
+		t.Errorf("the excesses are %+v, want %+v", l.Excesses, want)
+	}
+}
+
+func TestRestore_KeepsTheSumOfOpenExcesses(t *testing.T) {
+	t.Parallel()
+	const restores = 3 * maxExcesses
+	var l state.LimiterState
+	for i := range int64(restores) {
+		Restore(&l, state.RestoreShares{Excess: &state.Excess{At: i, Until: 1000 - i, Percent: 34, Bursts: 1}}, 1)
+	}
+	var sum state.Excess
+	for _, e := range l.Excesses {
+		sum = state.Excess{Until: max(sum.Until, e.Until), Percent: sum.Percent + e.Percent, Bursts: sum.Bursts + e.Bursts}
+	}
+	if want := (state.Excess{Until: 1000, Percent: 34 * restores, Bursts: restores}); sum != want {
+		t.Errorf("the excesses add up to %+v, want %+v", sum, want)
+	}
+	if len(l.Excesses) != maxExcesses {
+		t.Errorf("the list has %d elements, want %d", len(l.Excesses), maxExcesses)
+	}
+	Restore(&l, state.RestoreShares{Excess: &state.Excess{At: 1000}}, 2)
+	if len(l.Excesses) != 1 {
+		t.Errorf("after all windows have ended, the list is %+v, want only the latest restore", l.Excesses)
+	}
+}

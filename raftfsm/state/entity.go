@@ -335,6 +335,8 @@ type LimiterState struct {
 	Refill uint64 `cbor:"5,keyasint,omitempty" level:"5"` // index of the last RestoreShares that filled the token buckets
 	// StandIns has at most one element for each node. It is kept until some minutes after the stand-in has ended.
 	StandIns []StandIn `cbor:"6,keyasint,omitempty" level:"5"`
+	// Excesses has the latest restore, after the earlier ones whose windows were still open at that time.
+	Excesses []Excess `cbor:"7,keyasint,omitempty" level:"8"`
 }
 
 // Reset is the present generation of one bucket of the limiter.

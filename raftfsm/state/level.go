@@ -78,6 +78,7 @@ const (
 	// Level8 is the level of 0.8.0.
 	//   - A route can be sticky, and can take a key as HTTP Basic or after another scheme of Authorization.
 	//   - CORS preflights have their own counter. The live settings may have limits.registration and limits.ipv6_prefix.
+	//   - The state keeps the excess that restores of lost shares allow, and refuses a second restore of the same losses.
 	Level8 = 8
 )
 

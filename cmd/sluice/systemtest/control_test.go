@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -102,7 +103,8 @@ func (c control) cutPower(nodes ...int) {
 	c.t.Helper()
 	c.end(syscall.SIGKILL, nodes...)
 	for _, node := range nodes {
-		dir, boot := filepath.Join(c.dir, fmt.Sprintf("node%d", node)), unique("another boot ")
+		dataDir := regexp.MustCompile(`(?m)^data_dir = ["'](.+)["']`).FindSubmatch(read(c.t, c.configFile(node)))[1]
+		dir, boot := filepath.Join(filepath.Dir(c.configFile(node)), string(dataDir)), unique("another boot ")
 		writeExample(c.t, filepath.Join(dir, "state", "RUNNING"), boot)
 		// The limiter rejects the mapped files unless they carry the boot ID that the seal names.
 		path := filepath.Join(dir, "limiter", "limits.seal")

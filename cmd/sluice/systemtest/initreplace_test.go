@@ -128,7 +128,7 @@ func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const sixtyPercent = hourlyLimit * 6 / 10
-	c := startInitCluster(t, 3, fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", hourlyLimit), "SLUICE_LIMITS__API_KEY__WINDOW=1h")
+	c := startInitCluster(t, 3, fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", hourlyLimit), "SLUICE_LIMITS__API_KEY__WINDOW=1h", sharesStayLost)
 	f := &initFleet{cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
 	steady, exact := f.newKey(1), f.newKey(1)
 	f.wantPass("at first", exact, 100)

@@ -17,6 +17,9 @@ import (
 // applicationAnswer begins each answer of the application behind a cluster of `sluice init`.
 const applicationAnswer = "the application got "
 
+// sharesStayLost is the variable for tests in which an operator restores lost shares.
+const sharesStayLost = "SLUICE_RESTORE_SHARES_AFTER=0s"
+
 // startApplication starts an upstream that answers 200 to everything, and returns its URL.
 func startApplication(t *testing.T) string {
 	t.Helper()

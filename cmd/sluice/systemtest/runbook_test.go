@@ -75,7 +75,7 @@ type runbook struct {
 
 func startRunbook(t *testing.T) *runbook {
 	t.Helper()
-	r := &runbook{control: control{startInitCluster(t, 3), t}, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool)}
+	r := &runbook{control: control{startInitCluster(t, 3, sharesStayLost), t}, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool)}
 	r.values = map[string]string{"NAME": "sluice", "TIME": "1h"}
 	r.machine = r.folder(1)
 	return r

@@ -5,7 +5,7 @@ node.toml, because TOML would not let config open the table auth again.
 {{- define "sluice.defaults" -}}
 {{- $env := include "sluice.variables" . | fromJson }}
 {{- $config := fromToml .Values.config }}
-{{- $safe := dict "auth.registration" "closed" "auth.max_session_age" "720h" "leave_on_stop" "true" "restrict_local_operators" "true" }}
+{{- $safe := dict "auth.registration" "closed" "auth.max_session_age" "720h" "leave_on_stop" "true" "restrict_local_operators" "true" "restore_shares_after" "1m" }}
 
 {{- /* Like init, leave all other hosts to the upstream, if there is one. */}}
 {{- $service := printf "sluice.%s" .Release.Namespace }}

@@ -28,12 +28,14 @@ type Account struct {
 	// Serves is true if the nodes spend missing shares once more (on_failure = "serve").
 	Serves bool
 
-	shares     state.LimiterState // as the log has it
-	unreported bool               // State has losses that the log lacks
-	rates      []rate
-	now        time.Time
-	limiter    *limiter.Limiter // nil if none runs
-	names      func() map[string]string
+	shares      state.LimiterState // as the log has it
+	unreported  bool               // State has losses that the log lacks
+	keepsExcess bool               // the cluster's level has state.Excess
+	delays      []time.Duration    // the RestoreDelay of each node that has reported
+	rates       []rate
+	now         time.Time
+	limiter     *limiter.Limiter // nil if none runs
+	names       func() map[string]string
 }
 
 // rate is a rule in use, with its name for people.

@@ -48,6 +48,8 @@ type Config struct {
 	Limits     *limits.Limits
 	Ready      func() bool // reports whether this node is ready
 	Isolated   func() bool // reports whether this node has peers, and hears the gossip of none
+
+	RestoreDelay time.Duration // see config.Config.RestoreDelay
 }
 
 // Service makes accounts and restores shares. It is safe for concurrent use.
@@ -59,7 +61,7 @@ type Service struct {
 	debits   chan struct{}          // has an element for each CallDebit under way
 }
 
-// New returns a Service. Call Register and Watch next.
+// New returns a Service. Call Register, Watch and KeepRestoring next.
 func New(c Config) *Service {
 	c.Log = c.Log.With("component", "limiter")
 	return &Service{c: c, debits: make(chan struct{}, maxDebits)}
@@ -70,6 +72,8 @@ type report struct {
 	Rules  []limiter.Rule `cbor:"1,keyasint"` // a sample of the rules that its requests have used
 	Losses []limiter.Loss `cbor:"2,keyasint"` // those that are not in the log yet
 	Serves bool           `cbor:"3,keyasint"` // it is ready, and has its shares or can borrow
+
+	RestoreDelay time.Duration `cbor:"4,keyasint,omitempty"` // as in Config
 }
 
 // Register adds the calls for reports and debits to the server for peers.
@@ -85,7 +89,7 @@ func (s *Service) serveReport(context.Context, string, struct{}) (report, error)
 }
 
 func (s *Service) ownReport() report {
-	r := report{Rules: s.c.Limits.RulesSeen()}
+	r := report{Rules: s.c.Limits.RulesSeen(), RestoreDelay: s.c.RestoreDelay}
 	if lim := s.c.Limits.Limiter(); lim != nil {
 		r.Losses = lim.Losses()
 	}
@@ -122,6 +126,7 @@ func (s *Service) account(reports ...report) *Account {
 	}
 	a.addAdopted()
 	for _, r := range reports {
+		a.delays = append(a.delays, r.RestoreDelay)
 		for _, rule := range r.Rules {
 			a.use(rule)
 		}
@@ -149,7 +154,7 @@ func (a *Account) addUnreported(loss limiter.Loss) {
 	}
 }
 
-// restored reports whether an operator has given back all that a loss is about. Its node can report it once more, because it lags
+// restored reports whether a restore has given back all that a loss is about. Its node can report it once more, because it lags
 // behind the log or has not filled its token buckets yet. Another restore would not help, and would allow another burst.
 func (a *Account) restored(loss *limiter.Loss) bool {
 	logged := a.State.LossOf(loss.Node)
@@ -161,7 +166,7 @@ func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now
 	a := &Account{
 		State: settings.LimiterState(shares, nil), Silent: func(_ string, unheard bool) bool { return unheard },
 		Restorable: level >= state.LevelOf(state.TypeRestoreShares), shares: shares, now: now, names: func() map[string]string { return nil },
-		Serves: cfg.OnFailure == "serve",
+		Serves: cfg.OnFailure == "serve", keepsExcess: level >= state.Level8,
 	}
 	for i := range a.State.Losses {
 		if loss := &a.State.Losses[i]; a.restored(loss) {

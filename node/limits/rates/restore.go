@@ -2,6 +2,7 @@ package rates
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -82,25 +83,80 @@ func (s *Service) Restore(ctx context.Context, by authapi.Operator, in adminapi.
 	if !in.Confirm || out.MaxPercent == 0 {
 		return out, nil
 	}
-	cmd := state.RestoreShares{Seen: shares.Seen(&a.shares), Refill: out.RefillsTokenBuckets, Audit: []state.AuditEvent{
-		membership.OperatorEvent("limit.restored", s.c.Self, a.now, "max_percent", strconv.Itoa(out.MaxPercent), "asked_by", s.c.Membership.AskedBy(by)),
-	}}
+	switch err := s.commit(ctx, a, &out, "operator", "asked_by", s.c.Membership.AskedBy(by)); {
+	case errors.Is(err, errOutdated):
+		return adminapi.LimitsRestored{}, web.NewAdminProblem(http.StatusConflict, state.CodeConflict,
+			"shares have just been lost or restored, so nothing was changed: repeat the command")
+	case err != nil:
+		return adminapi.LimitsRestored{}, err
+	}
+	out.Restored = true
+	return out, nil
+}
+
+// errOutdated refuses a restore whose preview no longer holds.
+var errOutdated = errors.New("the losses have changed")
+
+// commit gives back the losses of a, whose cost is in preview. actor and detail are for the audit event.
+func (s *Service) commit(ctx context.Context, a *Account, preview *adminapi.LimitsRestored, actor string, detail ...string) error {
+	excess := a.excess(preview)
+	detail = append(detail, "max_percent", strconv.Itoa(preview.MaxPercent), "refills_token_buckets", strconv.FormatBool(preview.RefillsTokenBuckets))
+	if excess.Until != 0 {
+		detail = append(detail, "until", second(excess.Until).Format(time.RFC3339))
+	}
+	event := membership.OperatorEvent("limit.restored", s.c.Self, a.now, detail...)
+	event.ActorType = actor
+	cmd := state.RestoreShares{Seen: shares.Seen(&a.shares), Refill: preview.RefillsTokenBuckets, Audit: []state.AuditEvent{event}}
+	if a.keepsExcess {
+		cmd.Excess = &excess
+	}
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	result, err := s.c.Replica.Propose(ctx, consensus.NewRequestID(), cmd)
 	switch {
 	case err != nil:
-		return adminapi.LimitsRestored{}, fmt.Errorf("restore shares: %w", err)
+		return fmt.Errorf("restore shares: %w", err)
 	case result.Refused == state.CodeConflict:
-		return adminapi.LimitsRestored{}, web.NewAdminProblem(http.StatusConflict, state.CodeConflict,
-			"a node has just reported lost shares, so nothing was changed: repeat the command")
+		return errOutdated
 	case result.Refused != "":
-		return adminapi.LimitsRestored{}, &state.Refusal{Code: result.Refused}
+		return &state.Refusal{Code: result.Refused}
 	}
 	s.c.Settings.TellLimiter() // so that the next request on this node gets the shares
-	s.c.Log.Warn("lost shares are restored: limits can be exceeded in the open windows", "max_percent", out.MaxPercent)
-	out.Restored = true
-	return out, nil
+	s.c.Log.Warn("lost shares are restored: limits can be exceeded in the open windows", "max_percent", preview.MaxPercent, "by", actor)
+	return nil
+}
+
+// excess returns what the state keeps of a preview.
+func (a *Account) excess(preview *adminapi.LimitsRestored) state.Excess {
+	e := state.Excess{At: a.now.UnixMilli(), Percent: int64(preview.MaxPercent)}
+	if preview.RefillsTokenBuckets {
+		e.Bursts = 1
+	}
+	for _, f := range a.Shortfalls() {
+		if f.Cause != adminapi.CauseSilent {
+			e.Until = max(e.Until, f.Until.UnixMilli()) // an unknown end is negative
+		}
+	}
+	return e
+}
+
+// Exceeded returns a warning while windows are open in which restored shares can be spent a second time.
+func (a *Account) Exceeded() (warnings []string) {
+	var sum state.Excess
+	for _, e := range a.shares.Excesses {
+		if e.Until > a.now.UnixMilli() {
+			sum = state.Excess{At: e.At, Until: max(sum.Until, e.Until), Percent: sum.Percent + e.Percent, Bursts: sum.Bursts + e.Bursts}
+		}
+	}
+	if sum.Until == 0 {
+		return nil
+	}
+	text := fmt.Sprintf("lost shares were last restored at %s: until %s, clients can exceed a rate by up to %d %%",
+		second(sum.At).Format(time.RFC3339), second(sum.Until).Format(time.RFC3339), sum.Percent)
+	if sum.Bursts > 0 {
+		text += fmt.Sprintf(", and a token bucket by %d %% of its burst", 100*sum.Bursts)
+	}
+	return []string{text}
 }
 
 // remove takes dead members out of the cluster, and waits briefly until their shares have heirs. Only an heir reports a loss.

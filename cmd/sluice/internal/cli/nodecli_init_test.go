@@ -39,6 +39,9 @@ func TestInit_WritesValidNodes(t *testing.T) {
 		if got != tt.want+"\n" || c.Auth.Registration != "closed" {
 			t.Errorf("%s: registration is %s, and got %swant %s", tt.flags, c.Auth.Registration, got, tt.want)
 		}
+		if got := c.RestoreSharesAfter.String(); got != "1m" {
+			t.Errorf("%s: restore_shares_after is %s, want 1m", tt.flags, got)
+		}
 		for name, mode := range map[string]fs.FileMode{".": 0o755, "node.toml": 0o644, "cluster.secret": 0o600, "key.secret": 0o600} {
 			if info, err := os.Stat(filepath.Join(dir, tt.folder, name)); err != nil || info.Mode().Perm() != mode {
 				t.Errorf("%s: got %v, %v; want the mode %v", name, info, err, mode)

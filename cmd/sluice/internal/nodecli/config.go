@@ -33,7 +33,7 @@ func (c *configCheckCommand) Run(env shell.Env) error {
 		return err
 	}
 	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
-	for _, note := range cfg.Notes() {
+	for _, note := range append(cfg.Notes(), cfg.PowerCutNotes()...) {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)
 	}
 	return nil

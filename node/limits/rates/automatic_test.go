@@ -1,0 +1,89 @@
+package rates
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/limiter"
+	"sluice/node/config"
+	"sluice/raftfsm/state"
+)
+
+func TestAccount_RestoreAt(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2030, 1, 20, 12, 30, 0, 0, time.UTC)
+	ago := func(seconds int64) int64 { return now.UnixMilli() - 1000*seconds }
+	cut := func(node string, seconds int64) state.Loss {
+		ms := ago(seconds)
+		return state.Loss{Node: node, Recorded: ms, Short: ms, Empty: ms, Marks: []state.LossMark{{Millis: ms, Index: 5}}}
+	}
+	crash := func(l state.Loss) state.Loss {
+		l.Short, l.Marks = ago(1), append(l.Marks, state.LossMark{Millis: ago(1), Index: 6})
+		return l
+	}
+	type losses = []state.Loss
+	const never = 0
+	for name, test := range map[string]struct {
+		losses losses
+		change func(*Account)
+		want   time.Duration // from now
+	}{
+		"no loss":                    {want: never},
+		"a power cut":                {losses: losses{cut("a", 10)}, want: 50 * time.Second},
+		"a long outage":              {losses: losses{cut("a", 600)}, want: -9 * time.Minute},
+		"crashes after a power cut":  {losses: losses{crash(cut("a", 10))}, want: 50 * time.Second},
+		"only a crash":               {losses: losses{crash(state.Loss{Node: "a"})}, want: never},
+		"another node fails later":   {losses: losses{cut("a", 40), cut("b", 1)}, want: 20 * time.Second},
+		"a loss whose windows ended": {losses: losses{cut("a", 86400), cut("b", 10)}, want: 50 * time.Second},
+		"a member is down":           {change: func(a *Account) { a.Silent = func(string, bool) bool { return true } }, want: never},
+		"just after a restore": {losses: losses{cut("a", 600)}, want: 55 * time.Second,
+			change: func(a *Account) { a.shares.Excesses = []state.Excess{{At: ago(5)}} }},
+		"the log lacks the loss": {want: never, change: func(a *Account) {
+			a.addUnreported(limiter.Loss{Node: "a", RecordedMillis: ago(600), Marks: []limiter.Mark{{Millis: ago(600)}}})
+		}},
+		"a node wants longer": {losses: losses{cut("a", 10)}, change: func(a *Account) { a.delays[1] = 70 * time.Second }, want: time.Minute},
+		"a node wants never":  {losses: losses{cut("a", 10)}, change: func(a *Account) { a.delays[1] = 0 }, want: never},
+		"below level 8":       {losses: losses{cut("a", 10)}, change: func(a *Account) { a.keepsExcess = false }, want: never},
+	} {
+		cfg, nodes := config.Default(), []string{"a", "b", "c"}
+		a := NewAccount(state.LimiterState{Losses: test.losses, Rosters: []state.Roster{{Index: 1, Nodes: nodes}}}, &cfg, state.Level8, now)
+		a.Members, a.delays = nodes, []time.Duration{time.Minute, time.Minute, time.Minute}
+		a.use(limiter.Rule{Limit: 5000, Window: 3600, Algorithm: limiter.SlidingWindow})
+		a.use(limiter.Rule{Limit: 9, Window: 10, Algorithm: limiter.SlidingWindow})
+		if test.change != nil {
+			test.change(a)
+		}
+		var want time.Time
+		if test.want != never {
+			want = now.Add(test.want)
+		}
+		if got := a.restoreAt(); !got.Equal(want) {
+			t.Errorf("%s: the restore is at %v, want %v", name, got.UTC(), want)
+		}
+		outlook := strings.Join(a.Outlook(), "\n")
+		if got, want := strings.Contains(outlook, "the nodes differ"), a.delays[1] != time.Minute; got != want {
+			t.Errorf("%s: the warnings are %q; want one about differing nodes: %t", name, outlook, want)
+		}
+	}
+}
+
+func TestAccount_ExceededAddsUpAndEnds(t *testing.T) {
+	t.Parallel()
+	noon := time.Date(2030, 1, 20, 12, 0, 0, 0, time.UTC)
+	at := func(minutes int64) int64 { return noon.UnixMilli() + 60_000*minutes }
+	shares := state.LimiterState{Excesses: []state.Excess{
+		{At: at(0), Until: at(60), Percent: 100, Bursts: 1}, {At: at(10), Until: at(70), Percent: 34},
+	}}
+	const start = "lost shares were last restored at 2030-01-20T12:10:00Z: until 2030-01-20T13:10:00Z, clients can exceed a rate by up to "
+	for minutes, want := range map[int64]string{
+		59: start + "134 %, and a token bucket by 100 % of its burst",
+		60: start + "34 %",
+		70: "",
+	} {
+		cfg := config.Default()
+		if got := strings.Join(NewAccount(shares, &cfg, state.Level8, time.UnixMilli(at(minutes))).Exceeded(), "\n"); got != want {
+			t.Errorf("after %d minutes, the warning is %q, want %q", minutes, got, want)
+		}
+	}
+}
