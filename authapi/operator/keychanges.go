@@ -27,6 +27,7 @@ const (
 var asOperator = state.Actor{Operator: true}
 
 // CreateKey creates a key in any organization, or in the default one if req names none. The result has the secret.
+// From level 8 on, the key's limit may be above the plan, as with [Service.SetKeyLimit].
 func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (Key, error) {
 	req.OrganizationID = cmp.Or(req.OrganizationID, state.DefaultOrgID)
 	now := s.clock()

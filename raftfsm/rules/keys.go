@@ -37,6 +37,9 @@ func createKey(b *batch.Batch, c state.CreateKey) state.Result {
 		return batch.Refuse(state.CodeKeyLimit)
 	}
 	decideFields(b, &key)
+	if c.Actor.Operator && b.Level() >= state.Level8 {
+		grantLimit(&key, key.RateLimit, key.RateWindow)
+	}
 	if c.Actor.KeyID != "" && b.Level() >= state.Level3 {
 		// The maker may have got an earlier end since the change was proposed.
 		maker, _ := boundKey(b, c.Actor.KeyID)

@@ -99,3 +99,20 @@ func TestTenant_EnablingAndRotatingUseTheReserveFromLevel7(t *testing.T) {
 	}
 	f.Refused(state.CodeStorageLimit, state.UpdateKey{KeyID: "key_backend", Actor: backend, Enabled: new(true), Metadata: &longMetadata})
 }
+
+func TestOperator_CreatesAKeyAboveItsPlanFromLevel8(t *testing.T) {
+	f := newTenants(t, state.Level7)
+	wantCapped := func(id string, by state.Actor, want bool) {
+		t.Helper()
+		key := fsmtest.NewKey(id, "org_a", f.Now)
+		key.RateLimit, key.RateWindow = 1000, 60
+		f.Must(state.CreateKey{Key: key, Actor: by})
+		if got := fsmtest.Get[*state.APIKey](t)(f.View.Key(id)).RateCapped; got != want {
+			t.Errorf("%s: RateCapped is %t, want %t", id, got, want)
+		}
+	}
+	wantCapped("key_level7", repairer, true)
+	f.Must(state.RaiseLevel{Level: state.Level8})
+	wantCapped("key_operator", repairer, false)
+	wantCapped("key_owner", fsmtest.Owner("a"), true)
+}

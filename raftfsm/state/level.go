@@ -79,6 +79,7 @@ const (
 	//   - A route can be sticky, and can take a key as HTTP Basic or after another scheme of Authorization.
 	//   - CORS preflights have their own counter. The live settings may have limits.registration and limits.ipv6_prefix.
 	//   - The state keeps the excess that restores of lost shares allow, and refuses a second restore of the same losses.
+	//   - The plan does not cap the limit of a key that an operator creates.
 	Level8 = 8
 )
 

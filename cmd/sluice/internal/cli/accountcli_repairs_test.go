@@ -29,6 +29,7 @@ func TestCommands_OperatorRepairs(t *testing.T) {
 		{operator, "key update second --clear owner,limit --output json", 0, `(?s)"rate_limit": null.*"owner": null`},
 		{operator, "key update second --scope nonsense", 2, "scopes"},
 		{operator, "key stats", 0, `COMPLETE\n1 +1 +0`},
+		{operator, "key create big --limit 999999999 --window 1s --output json", 0, `"above_plan": true`},
 		{operator, "audit --event api_key.updated", 0, "operator.*typo"},
 		{operator, "member add default ada --role admin", 0, "ada: admin"},
 		{operator, "member set-role default ada viewer", 0, "ada: viewer"},
