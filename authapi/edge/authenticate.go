@@ -242,6 +242,7 @@ func (c *Call) decide() *policy.Decision {
 		Route: c.target, Sent: c.need.Route, From: c.Client.Addr, Methods: c.need.Methods, Now: c.Now.UnixMilli(), Stated: c.stated, Hold: c.hold,
 		Claimed: c.claimedAddr, NoDraw: c.noDraw, Proxied: c.toUpstream, Denied: c.denial != nil,
 		Serves: c.onBehalf || c.route != nil && c.route.Auth == AuthRule, Tag: c.tag, Trust: c.trust,
+		Chosen: &c.need.Chosen, NoBasicLimit: c.need.NoBasicLimit,
 	}
 	if !r.Serves {
 		r.Methods.Sent = c.HTTP.Method()

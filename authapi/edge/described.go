@@ -69,9 +69,11 @@ func DescribedHeader(name string) bool {
 	return describedHeaders[name] || route.OverridesMethod([]byte(name))
 }
 
-// ReadsHeader is DescribedHeader together with the headers in which some route has credentials. Safe for concurrent use.
+// ReadsHeader is DescribedHeader together with the headers in which some route has credentials, and those that a policy counts by.
+// Safe for concurrent use.
 func (e *Edge) ReadsHeader(name string) bool {
-	return DescribedHeader(name) || e.routing.Load().credentialHeaders[name]
+	r := e.routing.Load()
+	return DescribedHeader(name) || r.credentialHeaders[name] || r.live.CountsByHeader(name)
 }
 
 // IdentityHeaderNames returns the names of the identity headers that a successful check sets.

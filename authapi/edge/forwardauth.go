@@ -51,6 +51,7 @@ type forwardedRequest struct {
 	Host, Path, Query []byte
 	Scheme            []byte // empty if the dialect has no place for it
 	names             *route.RequestNames
+	joined            bool // see route.Request.Joined
 }
 
 var (
@@ -60,7 +61,7 @@ var (
 
 // newForwardedRequest returns a description that did not come over HTTP. uri includes the query.
 func newForwardedRequest(method, scheme, host, uri string) forwardedRequest {
-	d := forwardedRequest{Given: true, method: []byte(method), Scheme: []byte(scheme), Host: []byte(host), names: route.SentNames}
+	d := forwardedRequest{Given: true, method: []byte(method), Scheme: []byte(scheme), Host: []byte(host), names: route.SentNames, joined: true}
 	d.Path, d.Query, _ = bytes.Cut([]byte(uri), []byte("?"))
 	return d
 }
@@ -92,6 +93,7 @@ func readForwarded(in dialect, check *fasthttp.Request) (d forwardedRequest) {
 		}
 	case dialectEnvoy:
 		d.Given = true
+		d.joined = true
 		d.method, d.Host = h.Method(), h.Host()
 		d.Path, _ = envoyRest(check.URI().PathOriginal())
 		if len(d.Path) == 0 {
@@ -124,7 +126,7 @@ func (d *forwardedRequest) Need(set *policy.Set, client *fasthttp.RequestHeader,
 	case len(d.Path) == 0:
 		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
 	}
-	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Open: open, Names: d.names}
+	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Joined: d.joined, Open: open, Names: d.names}
 	n := set.Match(&q)
 	if n.Bad == nil && n.Rule == nil {
 		n.Bad = errNoRoute()

@@ -119,7 +119,7 @@ func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) 
 	host = strings.ToLower(string(sent))
 	name, ownName := string(route.HostOnly([]byte(host))), string(route.HostOnly([]byte(ownHost)))
 	believed := d.Given || c.Client.Trusted || ownHost == "" || name == ownName || slices.Contains(e.cfg.HTTP.APIHosts, name) ||
-		slices.ContainsFunc(c.Settings.Routes(), func(r *route.CompiledRoute) bool { return r.Host() == name })
+		slices.ContainsFunc(c.Settings.Routes(), func(r *route.CompiledRoute) bool { return r.Host() != "" && route.HostCovers(r.Host(), []byte(name)) })
 	usualScheme := ownScheme
 	if !believed {
 		usualScheme = e.audienceScheme(name)

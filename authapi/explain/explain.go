@@ -258,7 +258,7 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	}
 	t := targets[0]
 	if by.operator() {
-		t.Buckets = append(t.Buckets, s.currentGuards(t)...)
+		t.Buckets = slices.Concat(t.Buckets, s.currentGuards(t), s.chosenBuckets(t))
 	}
 	if by.key {
 		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal.Refusal) bool { return r.UserID != "" })

@@ -23,7 +23,7 @@ type Found struct {
 }
 
 // Find returns what a text names in any organization, the subject that was refused last first. It takes the same texts as a
-// [Question]. A refused check is found as its bucket.
+// [Question]. A refused check is found as its bucket. So is a request that only policies by a caller's choice have refused.
 func (s *Service) Find(ctx context.Context, text string) ([]Found, error) {
 	q := Question{Subject: text}
 	if err := q.check(); err != nil {
@@ -38,6 +38,9 @@ func (s *Service) Find(ctx context.Context, text string) ([]Found, error) {
 		return refusingBuckets(checks), nil
 	}
 	if t := targets[0]; len(t.Buckets) == 0 && t.filter == (refusal.Filter{}) { // it is known only from its refusals
+		return refusingBuckets(t.refusals), nil
+	}
+	if t := targets[0]; t.requestID != "" && len(s.chosenBuckets(t)) == len(t.refusals) { // its sender's limits have room
 		return refusingBuckets(t.refusals), nil
 	}
 	found := make([]Found, len(targets))

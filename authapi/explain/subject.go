@@ -94,6 +94,10 @@ func (s *Service) targets(ctx context.Context, by asker, q Question) (found []*t
 			return nil, nil, err
 		}
 	}
+	if set := s.Settings.Live(); by.operator() && set.NamesValue(q.Subject) {
+		t, err := s.byValue(ctx, set, q.Subject)
+		return []*target{t}, nil, err
+	}
 	if found, err = s.named(ctx, by, q); err != nil {
 		return nil, nil, err
 	}

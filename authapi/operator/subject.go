@@ -27,9 +27,13 @@ var (
 )
 
 // Subject returns the subject that text names, with the buckets that count its requests. text is an id ("key_…", "usr_…",
-// "org_…"), an IP address, a user name, an e-mail address, an API key, "owner:ORGANIZATION:OWNER", "check:ORGANIZATION:KEY" or
-// "descriptor:DOMAIN:KEY=VALUE,…". Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those of the store.
+// "org_…"), an IP address, a user name, an e-mail address, an API key, "owner:ORGANIZATION:OWNER", "check:ORGANIZATION:KEY",
+// "descriptor:DOMAIN:KEY=VALUE,…", "host:HOST", "header:NAME=VALUE" or "path:NAME=VALUE".
+// Errors: ErrSubject, ErrNoSubject, state.ErrUnavailable and those of the store.
 func (s *Service) Subject(text string) (policy.Subject, error) {
+	if set := s.settings.Live(); set.NamesValue(text) {
+		return set.ExplainValue(s.limits, text)
+	}
 	if parts := strings.SplitN(text, ":", 3); len(parts) == 3 && (parts[0] == "check" || parts[0] == "descriptor") {
 		return s.callersSubject(parts[0], parts[1], parts[2])
 	} else if len(parts) == 3 && parts[0] == cluster.KindOwner {

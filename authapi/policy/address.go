@@ -65,5 +65,8 @@ func (d *Decision) selects(p *Limit) bool {
 	if slices.Contains(p.by, ByAddress) && d.exempt() {
 		return false
 	}
+	if p.byChoice && d.Denied { // the caller must neither spend nor see the limit of a value that may be another's
+		return false
+	}
 	return d.Methods.Among(p.methods)
 }

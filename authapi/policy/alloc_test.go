@@ -44,3 +44,19 @@ func wantNoAllocations(t *testing.T, basic limiter.Rule) {
 		}
 	}
 }
+
+func TestChosen_AllocatesNothing(t *testing.T) {
+	e := startTenants(t, func(c *authapi.Config) {
+		c.Routes[1].NoBasicLimit = true
+		c.Limit.Policies[0].Rule = apitest.Rule(1e9)
+		c.Limit.Policies = append(c.Limit.Policies, apitest.PolicyBy("keys", apitest.Rule(1e9), authapi.ByKey))
+	}, "host", "header:X-Tenant", "path:tenant")
+	const check = "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\nX-Tenant: acme\r\n" +
+		"X-Forwarded-Host: A.example\r\nX-Forwarded-Uri: %s\r\nX-Forwarded-Method: GET\r\n\r\n"
+	for _, path := range []string{"/t/Acme/x", "/t/%41cme/x"} {
+		hot, status := apitest.NewHot(t, e.Server.Handler(), fmt.Sprintf(check, e.PutKey(nil), path)), 0
+		if n := testing.AllocsPerRun(200, func() { status = hot.Run() }); n != 0 || status != 200 {
+			t.Errorf("%s: status %d with %v allocations, want 200 with none", path, status, n)
+		}
+	}
+}

@@ -16,8 +16,8 @@ func (set *Set) OwnerCalendars() iter.Seq2[string, calendar.Window] {
 	return func(yield func(string, calendar.Window) bool) {
 		for _, p := range set.policies.configured {
 			w, ok := p.Rule.Calendar()
-			// Limit.charge passes on the billing day only for a customer's quota. A bucket by address is never one; see Tenant.Account.
-			followsBillingDay := ok && slices.Contains(p.by, ByOwner) && !slices.Contains(p.by, ByAddress)
+			// Limit.charge passes on the billing day only for a customer's quota. A bucket that strangers choose is never one; see Tenant.Account.
+			followsBillingDay := ok && slices.Contains(p.by, ByOwner) && !p.strangersChoose()
 			if !followsBillingDay {
 				continue
 			}

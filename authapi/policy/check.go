@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -29,7 +30,7 @@ func (p *Policy) Mistakes(plans map[string]limiter.Rule) (wrong []web.FieldError
 		{Field: "plan_limits", Detail: p.planLimitsProblem(plans)},
 		{Field: "refund", Detail: p.refundProblem()},
 		{Field: "notify_at", Detail: p.noticesProblem()},
-		p.windowlessMistake(),
+		cmp.Or(p.chosenMistake(), p.windowlessMistake()),
 	} {
 		if field.Detail != "" {
 			wrong = append(wrong, field)
@@ -120,8 +121,9 @@ func (p *Policy) refundProblem() string {
 }
 
 func (p *Policy) noticesProblem() string {
-	// A bucket by address is never a customer's quota, even if it is also by key; see Tenant.Account.
-	customersQuota := p.countsByAccount() && !p.countsBy(ByAddress) && !windowless(p.Rule) && p.Rule.IsQuota(true)
+	// A bucket that strangers choose is never a customer's quota, even if it is also by key; see Tenant.Account.
+	strangersChoose := p.countsBy(ByAddress) || len(p.chosenDimensions()) > 0
+	customersQuota := p.countsByAccount() && !strangersChoose && !windowless(p.Rule) && p.Rule.IsQuota(true)
 	for i, percent := range p.NotifyAt {
 		switch {
 		case !customersQuota:
@@ -148,7 +150,7 @@ func checkPolicy(p Policy, taken []string) error {
 		return errors.New("it counts by nothing")
 	}
 	for _, d := range p.By {
-		if !slices.Contains(dimensions, d) {
+		if !slices.Contains(dimensions, d) && !d.Chosen() {
 			return fmt.Errorf("it counts by %q, which is not a property of a request", d)
 		}
 	}

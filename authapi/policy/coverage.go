@@ -91,6 +91,6 @@ func (p *Limit) sells() bool {
 	if p.IsBalance() {
 		return true
 	}
-	// All customers share a bucket that is only by route, and a client gets a new bucket by address with each new address.
-	return p.Rule.IsQuota(true) && !p.common() && !slices.Contains(p.by, ByAddress)
+	// All customers share a bucket that is only by route, and a client gets a new bucket with each new address or value.
+	return p.Rule.IsQuota(true) && !p.common() && !p.strangersChoose()
 }

@@ -37,6 +37,10 @@ type Request struct {
 	// balances.
 	Serves  bool
 	Methods route.Methods
+	// Chosen has the values that the caller chooses. It must not be nil if Route is set.
+	Chosen *route.Chosen
+	// NoBasicLimit is that of the request's [route.Requirement].
+	NoBasicLimit bool
 	// Now is the request's time, and Expires is when its key expires, or 0. Both are in Unix milliseconds.
 	Now, Expires int64
 	// BodyBytes is the most that the body of a proxied request can have.
@@ -51,7 +55,7 @@ type Request struct {
 	Trust Trust
 }
 
-// Decision holds the charges and verdicts of one request. The layer's policy comes first, then the enforced configured
+// Decision holds the charges and verdicts of one request. The layer's policy comes first, if it counts, then the enforced configured
 // policies, then the shadow policies that were charged. What an admitted request has taken belongs to its [Admission].
 type Decision struct {
 	Request
@@ -78,6 +82,8 @@ type Decision struct {
 	waived *Limit
 	// routeCost is the cost before a service has raised it. Only GatherPayer sets it.
 	routeCost int64
+	// ambiguous is nil unless denyAmbiguous has denied the request.
+	ambiguous *web.Problem
 
 	set        *policySet               // nil: the layer's policy is alone
 	made       packedLimit              // a limit that exists only for this request
@@ -107,6 +113,7 @@ func (d *Decision) Begin(limits Limits, set *Set, r *Request) {
 	d.sold = false
 	d.priced = false
 	d.waived = nil
+	d.ambiguous = nil
 	if d.admission != nil && !d.admission.kept {
 		d.admission.reset()
 	} else {
@@ -143,6 +150,8 @@ func (d *Decision) subjectParts() subjectParts {
 	s := subjectParts{address: d.live.AddressKey(d.From, &d.address), claimed: d.Claimed, buf: d.subject}
 	if d.Route != nil {
 		s.route = d.Route.Name
+		s.at = d.Route
+		s.chosen = d.Chosen
 	}
 	p := d.payer
 	if p == nil {
@@ -210,6 +219,11 @@ func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	if ceiling != nil {
 		d.addOwn(ceiling, p.key, cost)
 	}
+	d.addNarrower(p, cost)
+}
+
+// addNarrower appends the lower limits of the further keys in a chain of makers.
+func (d *Decision) addNarrower(p *Payer, cost int64) {
 	for i := range p.narrower {
 		child := d.key.child(d.live, p, i)
 		d.addOwn(child, p.narrower[i].KeyID, cost)
@@ -239,7 +253,9 @@ func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 // no quota, and one unit of each rate.
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.routeCost = cost
+	d.payer = p
 	set := p.group.routes[d.Route.Slot()]
+	d.denyAmbiguous(set)
 	if d.Stated > 0 || d.Hold != nil {
 		d.priced = slices.ContainsFunc(set.enforced, func(l *Limit) bool { return l.hasPrice() && d.selects(l) })
 		cost = max(cost, 1) // the service asks for a charge, even on a free route
@@ -251,8 +267,10 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	}
 	d.sold = true
 	d.cost = cost
-	d.GatherOwn(p, cost)
-	if d.Denied || d.free() {
+	if d.freeOfBasic(set) {
+		d.gatherKeys(p, cost)
+	} else {
+		d.GatherOwn(p, cost)
 		d.guardUnpaid(p)
 	}
 	d.gatherSet(set, cost)
@@ -299,8 +317,10 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 	d.Proxied = d.Proxied && open
 	d.sold = open && d.Route != nil
 	d.cost = cost
+	set := group.routes[d.Route.Slot()]
+	d.denyAmbiguous(set)
 	d.addAddress(p, max(cost, 1))
-	d.gatherSet(group.routes[d.Route.Slot()], cost)
+	d.gatherSet(set, cost)
 }
 
 // addAddress appends p, which is a layer's policy, and counts by the client's address.
@@ -312,7 +332,8 @@ func (d *Decision) addAddress(p *Limit, cost int64) {
 }
 
 // Take spends from all buckets that were gathered, or from none. Errors: ErrRefused; ErrMoved if other settings have come into force;
-// state.ErrUnavailable if the limiter cannot decide; ErrWouldWait; a *web.Problem from a balance or slots. Call End afterwards.
+// state.ErrUnavailable if the limiter cannot decide; ErrWouldWait; a *web.Problem from a balance or slots, or for an ambiguous
+// value. Call End afterwards.
 func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	outcome, err := d.take(settings)
 	if err != nil {
@@ -335,6 +356,9 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 		}
 		if d.Hold != nil {
 			d.awaitSettlement()
+		}
+		if d.ambiguous != nil {
+			return d.ambiguous
 		}
 		return nil
 	case limiter.Refused:

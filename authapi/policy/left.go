@@ -24,10 +24,11 @@ func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) 
 	return remaining, reset
 }
 
-// common reports whether a configured policy counts all organizations together, because it counts only by route.
+// common reports whether a configured policy counts all organizations together, because it counts only by route and by
+// values that the caller chooses.
 func (p *Limit) common() bool {
 	for _, d := range p.by {
-		if d != ByRoute {
+		if d != ByRoute && !d.Chosen() {
 			return false
 		}
 	}

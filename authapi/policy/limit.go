@@ -31,7 +31,8 @@ const (
 	policyRegistration = policyAnonymous + ".registration"
 )
 
-// Dimension is what a policy tells requests apart by.
+// Dimension is what a policy tells requests apart by. Besides the constants, it can be a value that the caller chooses: "host",
+// "header:NAME", or "path:NAME" for the segment {NAME} of a route.
 type Dimension string
 
 // The dimensions.
@@ -52,6 +53,7 @@ const (
 )
 
 // dimensions has the order in which a subject holds its parts. Buckets are named by their subjects, so it must not change.
+// The values that the caller chooses follow, sorted.
 var dimensions = []Dimension{ByOrganization, ByOwner, ByKey, ByUser, ByRoute, ByAddress, ByCheck, ByDescriptor}
 
 // PlanNone stands in Policy.Plans for organizations without a plan.
@@ -63,7 +65,7 @@ const MaxCharges = 8
 
 // Policy is a limit in addition to the layers' limits. It counts a request if all its selectors match and the request has every
 // dimension in By. A request without a credential has no key, user, organization or plan. A request that matches no configured
-// route has no route.
+// route has no route, and no value that the caller chooses. Requests to a route that lack such a value share one bucket.
 //
 // Rule may also have the algorithm limiter.Balance or limiter.Slots, and no window. A balance refuses a request that lacks its dimension.
 type Policy struct {
@@ -118,6 +120,7 @@ type Limit struct {
 	Space string
 	// Only configured policies have the fields below.
 	by            []Dimension // in the order of dimensions
+	byChoice      bool        // the caller chooses one of by
 	layers        []string
 	routes        []string
 	plans         []string
@@ -240,6 +243,11 @@ func newConfigured(from Policy, index int) *Limit {
 			p.Space += "/" + string(d)
 		}
 	}
+	for _, d := range from.chosenDimensions() {
+		p.by = append(p.by, d)
+		p.Space += "/" + string(d)
+		p.byChoice = true
+	}
 	if len(from.PlanLimits) > 0 {
 		p.byPlan = map[string]*Limit{}
 	}
@@ -292,10 +300,10 @@ func hasDimension(d Dimension, layer string, r *route.CompiledRoute) bool {
 		return layer == policyUser
 	case ByOrganization:
 		return layer != policyAnonymous
-	case ByRoute:
-		return r != nil
-	default:
+	case ByAddress:
 		return true
+	default: // the route, or a value that the caller chooses
+		return r != nil
 	}
 }
 
@@ -306,6 +314,8 @@ type subjectParts struct {
 	key, user, organization        string
 	self                           string // as in Payer
 	owner, route                   string
+	at                             *route.CompiledRoute // the route itself; only chosen needs it
+	chosen                         *route.Chosen
 	userTenant, organizationTenant limiter.Tenant   // as in Payer
 	billing                        calendar.Billing // of the owner
 	plan, organizationPlan         string           // as in terms, but as records name them
@@ -348,6 +358,9 @@ func (p *Limit) charge(limits Limits, s *subjectParts, cost int64) limiter.Charg
 		case ByRoute:
 			b = append(b, s.route...)
 			terms.Route = s.route
+		case ByCheck, ByDescriptor: // such a policy counts no requests
+		default:
+			b = s.chosen.Append(b, route.Choice(d), s.at)
 		}
 		if severalParts {
 			length := len(b) - partAt
@@ -376,6 +389,7 @@ func (p *Limit) charge(limits Limits, s *subjectParts, cost int64) limiter.Charg
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.
 type policySet struct {
 	enforced, shadow []*Limit
+	byChoice         []*Limit // those of enforced that count by a value that the caller chooses
 }
 
 // policyGroup holds the sets of one layer and plan.
@@ -412,6 +426,7 @@ type policies struct {
 	// and then the configured ones.
 	names      []string
 	configured []*Limit
+	chosen     []Dimension // the values that callers choose, of all configured policies
 
 	// failed counts requests with an invalid credential, or without a required one. It has only policies by address. open
 	// counts anonymous requests that may pass.
@@ -470,6 +485,12 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		for _, wrong := range from.Mistakes(cfg.Plans) {
 			problems = append(problems, fmt.Errorf("policy %s: %s: %s", from.Name, wrong.Field, wrong.Detail))
 		}
+		for _, d := range from.chosenDimensions() {
+			if err := from.CheckChosen(d, m.Routes()); err != nil {
+				problems = append(problems, fmt.Errorf("policy %s: by: %w", from.Name, err))
+			}
+			p.chosen = append(p.chosen, d)
+		}
 		made := newConfigured(from, len(p.names))
 		if slices.Contains(from.By, ByCheck) {
 			p.checks[made.Name] = made
@@ -500,7 +521,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		return g
 	}
 	all := func(*Limit) bool { return true }
-	byAddress := func(c *Limit) bool { return slices.Contains(c.by, ByAddress) }
+	byAddress := func(c *Limit) bool { return slices.Contains(c.by, ByAddress) && !c.byChoice }
 	// A balance by owner refuses a key without an owner, which would otherwise be served for free.
 	forOwnerless := func(c *Limit) bool { return c.IsBalance() || !slices.Contains(c.by, ByOwner) }
 	keysIn := func(environment, plan string) *policyGroup {
@@ -587,6 +608,9 @@ func newPolicyGroup(all []*Limit, routes []*route.CompiledRoute, count func(*Lim
 					continue
 				}
 				set.enforced = append(set.enforced, p)
+				if p.byChoice {
+					set.byChoice = append(set.byChoice, p)
+				}
 			}
 			slices.SortStableFunc(set.enforced, func(a, b *Limit) int { return chargeOrder(a.Rule) - chargeOrder(b.Rule) })
 		}

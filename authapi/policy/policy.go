@@ -19,6 +19,8 @@
 // A request without the right to pass counts only in policies by address. Otherwise a stranger could use up a limit that the
 // callers of a route share.
 //
+// A route can be free of the layer's policy (basic.go), and a policy can count by values that the caller chooses (chosen.go).
+//
 // Calls that manage keys, sessions and accounts spend from no quota (managing.go). Neither do requests for which the customer
 // gets nothing (spending.go). An owner's plan and overrides change a policy's limit, and never its bucket (terms.go).
 //

@@ -21,7 +21,7 @@ func (set *Set) SpendsBalance(name quota.BalanceName) bool {
 // CountsQuota reports whether a configured policy counts in this quota.
 func (set *Set) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool {
 	p, of := set.Configured(label.Policy.Name), label.Subject
-	if p == nil || set.LacksRoute(p.Name, of.Route) {
+	if p == nil || p.byChoice || set.LacksRoute(p.Name, of.Route) {
 		return false
 	}
 	subject := subjectParts{organization: of.Organization, owner: of.Owner, key: of.Key, user: of.User, route: of.Route}

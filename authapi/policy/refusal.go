@@ -179,6 +179,7 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 	plans := append([]string{""}, slices.Sorted(maps.Keys(limits.Plans))...)
 	for i, entry := range routes {
 		at := &route.CompiledRoute{Name: cmp.Or(entry.Name, entry.PathPrefix)}
+		replacements := replacementsAt(&entry, limits.Policies)
 		for j, rule := range entry.Rules {
 			if rule.Cost <= 1 {
 				continue
@@ -194,9 +195,12 @@ func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable)
 				if !emptyOrHas(rule.Environments, environment) {
 					return
 				}
-				if plan == "" {
+				replaces := func(p *Limit) bool { return p.counts(layer, environment, plan, at) && rule.Overlaps(p.methods) }
+				switch {
+				case slices.ContainsFunc(replacements, replaces):
+				case plan == "":
 					check(layer, "", layerLimit)
-				} else {
+				default:
 					check("", plan, limits.Plans[plan])
 				}
 				for _, p := range limits.Policies {

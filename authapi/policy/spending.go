@@ -34,9 +34,12 @@ func (d *Decision) isSold(i int) bool {
 	return ofCustomer && !d.charges[i].Quota.IsZero() && !d.policies[i].isSlots()
 }
 
-// guardUnpaid adds the limit for managing calls if all of the payer's own limits are quotas. Otherwise nothing would bound its denied
-// and free requests. The X-RateLimit headers show that limit only if it refuses.
+// guardUnpaid adds the limit for managing calls to a denied or free request, if all of the payer's own limits are quotas. Otherwise
+// nothing would bound such requests. The X-RateLimit headers show that limit only if it refuses.
 func (d *Decision) guardUnpaid(p *Payer) {
+	if !d.Denied && !d.free() {
+		return
+	}
 	hasRate := slices.ContainsFunc(d.charges[:d.n], func(c limiter.Charge) bool { return c.Quota.IsZero() })
 	if hasRate {
 		return

@@ -11,7 +11,7 @@ import (
 
 // Subject is an address, key, user or organization with all the buckets that count it, as operators see it.
 type Subject struct {
-	Kind string // "address", "api_key", "owner", "user" or "organization"; "bucket" is for callers that have only its name
+	Kind string // "address", "api_key", "owner", "user", "organization" or "value"; "bucket" is for callers that have only its name
 	ID   string // an address in its usual form, or the network of an IPv6 address
 	// OrganizationID is the one that the subject belongs to, "" for none.
 	OrganizationID string

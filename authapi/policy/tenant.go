@@ -52,6 +52,9 @@ func (p *Payer) tenant() Tenant {
 // a key never changes its organization, but a user can act for several.
 func (p *Limit) tenant(s *subjectParts) Tenant {
 	var t Tenant
+	if p.byChoice {
+		return t // or one key with made-up values could fill the room that its customer's other keys need
+	}
 	first := p.by[0] // they are in the order of dimensions
 	// The subject of a claimed address includes the organization; see Limit.charge.
 	claimedAddress := s.claimed && p.ofNoAccount() && !p.common()

@@ -29,12 +29,12 @@ func (p *Payer) Trust() Trust {
 	return TrustOrganization
 }
 
-// ofNoAccount reports whether p is a configured policy that counts only by route, address or both.
+// ofNoAccount reports whether p is a configured policy that counts by no key, owner, user or organization.
 func (p *Limit) ofNoAccount() bool {
 	if len(p.by) == 0 {
 		return false
 	}
-	return p.by[0] == ByRoute || p.by[0] == ByAddress // any dimension of an account would come before these
+	return p.by[0] == ByRoute || p.by[0] == ByAddress || p.by[0].Chosen() // any dimension of an account would come before these
 }
 
 // ofAllOwners reports whether the owners of an organization share the buckets of p.

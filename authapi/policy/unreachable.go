@@ -18,6 +18,8 @@ type Unreachable struct {
 	Plan   string // whose limit is the basic one, or ""
 	Route  int    // the index of the route of anonymous requests, or -1
 	Basic  limiter.Rule
+	// Replaces means that the policy would take the place of the basic limit at a route with NoBasicLimit.
+	Replaces bool
 }
 
 // UnreachablePolicies returns the policies by address, key or user that allow more than the basic limit does.
@@ -26,6 +28,7 @@ func UnreachablePolicies(limits LimitConfig, routes []route.Route) (list []Unrea
 		p := newConfigured(from, i)
 		switch {
 		case p.Shadow || windowless(p.Rule) || p.prices != nil: // a price has other units
+		case slices.ContainsFunc(routes, func(r route.Route) bool { return p.escapesBasicAt(&r, limits.Policies) }):
 		case slices.Contains(p.by, ByKey):
 			list = append(list, p.unreachableInPlans(policyAPIKey, limits.APIKey, limits.Plans)...)
 		case slices.Contains(p.by, ByUser):
@@ -35,6 +38,12 @@ func UnreachablePolicies(limits LimitConfig, routes []route.Route) (list []Unrea
 		}
 	}
 	return list
+}
+
+// escapesBasicAt reports whether p counts keys or users at a route that is free of the basic limit.
+func (p *Limit) escapesBasicAt(r *route.Route, policies []Policy) bool {
+	byCaller := slices.Contains(p.by, ByKey) || slices.Contains(p.by, ByUser)
+	return byCaller && emptyOrHas(p.routes, nameOf(r)) && len(replacementsAt(r, policies)) > 0
 }
 
 // hiddenBy reports whether basic admits less than p, both at once and within p's window. A limit of 0 is meant to refuse everything.
@@ -55,7 +64,7 @@ func (p *Limit) unreachableInPlans(layer string, basic limiter.Rule, plans map[s
 		isGeneral := limit == p
 		u := Unreachable{
 			Policy: p.index, Limit: limit.Rule.Limit, Layer: layer, Plan: plan, Route: -1,
-			Basic: cmp.Or(plans[plan], basic),
+			Basic: cmp.Or(plans[plan], basic), Replaces: p.replacesBasic(),
 		}
 		switch {
 		case !emptyOrHas(p.plans, name):

@@ -153,6 +153,8 @@ type Filter struct {
 	NameSHA256 [sha256.Size]byte `cbor:"8,keyasint,omitzero"`
 	// ForeignOrganization is the organization in another issuer's token. It never matches an organization of this cluster.
 	ForeignOrganization string `cbor:"9,keyasint,omitempty"`
+	// Bucket is the bucket that has refused. Nodes below level 8 ignore it.
+	Bucket limiter.BucketID `cbor:"10,keyasint,omitzero"`
 }
 
 // sender returns whose credential the request had, even if it was not accepted.
@@ -213,6 +215,7 @@ func (m *Memory) newest(f Filter) []Note {
 			case len(list) == MaxFound && n.At <= list[MaxFound-1].At:
 			case f.Request != "" && f.Request != string(n.ID[:n.IDLen]), f.Address != "" && !network.Contains(n.Address):
 			case f.Checked != "" && !slices.Contains(n.keys[:], checked):
+			case f.Bucket != limiter.BucketID{} && f.Bucket != n.Bucket:
 			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.owner()):
 			case !fits(f.ForeignOrganization, n.foreignOrganization()), hashed && !n.hasName(f.NameSHA256):
 			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):

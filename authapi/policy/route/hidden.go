@@ -5,17 +5,15 @@ import (
 	"strings"
 )
 
-// A route with a host wins over every route without one, however narrow. This file finds the routes that lose in this way.
+// A route with a host wins over every route without one, however narrow. An exact host wins over a wildcard in the same way.
+// This file finds the routes that lose.
 
 // MetadataPath is where a protected resource's metadata (RFC 9728) is. The documents of single paths are below it.
 const MetadataPath = "/.well-known/oauth-protected-resource"
 
-// Hiders returns the routes that get requests for r's path only because they have a host. It returns at most one for each host.
+// Hiders returns the routes that get requests for r's path only because of their host. It returns at most one for each host.
 // A route with r's own path or a narrower one replaces r on purpose, and does not count.
 func (m *Matcher) Hiders(r *CompiledRoute) (hiders []*CompiledRoute) {
-	if r.host != "" {
-		return nil
-	}
 	const anySegment = `/\` // no route's path has it
 	path := strings.Join(r.parts, anySegment)
 	samples := []string{path}
@@ -24,7 +22,8 @@ func (m *Matcher) Hiders(r *CompiledRoute) (hiders []*CompiledRoute) {
 	}
 	hidden := map[string]bool{} // by host
 	for _, other := range m.routes {
-		if other.host == "" || hidden[other.host] || !r.narrower(&other.pattern) || r.KeepsMetadataFrom(other) {
+		winsByHost := other.hostRank > r.hostRank && HostCovers(r.host, []byte(other.host))
+		if !winsByHost || hidden[other.host] || !r.narrower(&other.pattern) || r.KeepsMetadataFrom(other) {
 			continue
 		}
 		for _, sample := range samples {

@@ -18,7 +18,7 @@ import (
 
 // Matcher finds what a request to a configured route needs. It is immutable.
 type Matcher struct {
-	// routes are in the order of trying: those of a host before those of any, and narrower paths first.
+	// routes are in the order of trying: by hostRank, and then narrower paths first.
 	routes []*CompiledRoute
 	named  map[string]*CompiledRoute
 	// byHost: there is a route for one host alone.
@@ -29,14 +29,16 @@ type Matcher struct {
 
 // CompiledRoute is a Route, checked and prepared.
 type CompiledRoute struct {
-	Name  string
-	Index int    // in the list that NewMatcher got
-	host  string // lower case; "" for any
+	Name     string
+	Index    int    // in the list that NewMatcher got
+	host     string // lower case; "" for any
+	hostRank int    // see rankOfHost
 	pattern
 	Path  string // as configured, without a trailing slash
 	Place string // see [Place]
 	// AnonymousLimit is that of the Route.
 	AnonymousLimit *limiter.Rule
+	noBasicLimit   bool // as in Route
 	// caseSensitive: the application tells paths apart by their case.
 	caseSensitive bool
 	rules         []Rule
@@ -50,7 +52,7 @@ type CompiledRoute struct {
 	Tagger    *price.Tagger // nil: answers have no tag
 }
 
-// Host returns the only host that the route applies to, in lower case, or "" if it applies to all.
+// Host returns the route's host in lower case, or "" if it applies to all; see [HostCovers].
 func (r *CompiledRoute) Host() string { return r.host }
 
 // Scopes returns the scopes that any rule of the route needs, sorted.
@@ -146,6 +148,7 @@ func (m *Matcher) Routes() []*CompiledRoute { return m.routes }
 func prepareRoute(r Route) (*CompiledRoute, error) {
 	c := &CompiledRoute{
 		Name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
+		hostRank: rankOfHost(r.Host), noBasicLimit: r.NoBasicLimit,
 	}
 	if problem := prefixProblem(r.PathPrefix); problem != "" {
 		return nil, fmt.Errorf("path %q: %s", r.PathPrefix, problem)
@@ -308,15 +311,10 @@ func (m *Matcher) first(host, text, folded []byte, how int, until *CompiledRoute
 
 // before reports whether r is more specific than other.
 func (r *CompiledRoute) before(other *CompiledRoute) bool {
-	if (r.host == "") != (other.host == "") {
-		return r.host != ""
+	if r.hostRank != other.hostRank {
+		return r.hostRank > other.hostRank
 	}
 	return r.narrower(&other.pattern)
-}
-
-// serves reports whether the route is for a host.
-func (r *CompiledRoute) serves(host []byte) bool {
-	return r.host == "" || web.EqualFold(host, r.host) || string(host) == string(anyHost)
 }
 
 // Includes reports whether a request is below the route, if its path is read as it was sent. That is not enough to admit it.

@@ -12,10 +12,11 @@ import (
 // pattern is a route's path, prepared for matching.
 type pattern struct {
 	// parts are the decoded texts before, between and after the "{name}" segments: "/users/{id}" has "/users" and "".
-	parts  []string
-	folded []string // parts in one case
-	depth  int      // the number of segments
-	exact  bool
+	parts    []string
+	folded   []string // parts in one case
+	depth    int      // the number of segments
+	segments []string // for each segment, the name between its braces, or ""
+	exact    bool
 }
 
 var parameterSegment = regexp.MustCompile(`^\{[A-Za-z_][A-Za-z0-9_-]*\}$`)
@@ -31,7 +32,9 @@ func newPattern(r *Route) pattern {
 		p.depth++
 		if r.Template && parameterSegment.MatchString(segment) {
 			p.parts = append(p.parts, "")
+			p.segments = append(p.segments, strings.Trim(segment, "{}"))
 		} else {
+			p.segments = append(p.segments, "")
 			p.parts[len(p.parts)-1] += decodedPath("/" + segment)
 		}
 	}

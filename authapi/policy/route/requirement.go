@@ -18,6 +18,8 @@ type Request struct {
 	Told []byte
 	// Client holds the client's headers.
 	Client *fasthttp.RequestHeader
+	// Joined means that a proxy has joined the lines of each repeated header in Client, as Envoy does.
+	Joined bool
 	// Open means that a request that no route covers may pass.
 	Open bool
 	// HasBody is true if the request is known to have a body. A browser's preflight has none.
@@ -48,6 +50,10 @@ type Requirement struct {
 	Safe bool
 	// Methods are what policies select the request by.
 	Methods Methods
+	// Chosen has the values that policies count the request by.
+	Chosen Chosen
+	// NoBasicLimit is true if the routes of all readings have [Route.NoBasicLimit].
+	NoBasicLimit bool
 }
 
 // Cookies reports whether a session's cookie is a credential for the request. Every route that its path may lead to has to allow that.
@@ -104,6 +110,8 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		return n
 	}
 	n.Route, n.Counted, n.Methods = p.route, p.route, Methods{q.Method, methods}
+	n.Chosen = q.chosen(p.route)
+	n.NoBasicLimit = p.route != nil && p.route.noBasicLimit
 	switch string(q.Method) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		n.Safe = len(methods) == 0
@@ -122,6 +130,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		if n.Counted == nil || r.slot < n.Counted.slot {
 			n.Counted = r
 		}
+		n.NoBasicLimit = n.NoBasicLimit && r.noBasicLimit
 		another := q.ruleOf(r, methods)
 		if another == nil {
 			another = neverRule

@@ -19,12 +19,14 @@ import (
 // Route is one [[routes]] entry.
 type Route struct {
 	Name       string
-	Host       string // "" for any
+	Host       string // "" for any; "*.example.com" covers each name with one more label
 	PathPrefix string // matches the path itself and everything below it; see RoutePathProblem
 	Exact      bool   // PathPrefix matches nothing below itself
 	Template   bool   // a segment "{name}" in PathPrefix matches any one segment
 	// AnonymousLimit takes the place of the layer's limit for requests without a valid credential, unless it is nil.
 	AnonymousLimit *limiter.Rule
+	// NoBasicLimit frees a request with a credential of its layer's or plan's limit, if it spends a rate of its account instead.
+	NoBasicLimit bool
 	// CaseSensitive means that the application tells paths apart by case. Otherwise the route's rules apply to its path in any
 	// case.
 	CaseSensitive bool

@@ -1,0 +1,169 @@
+package policy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
+)
+
+// A policy can count by values that the caller chooses: the host, a header, or a segment of the path. Anybody can name another
+// caller's value, so only a request that its route's rule permits spends such a limit. Anybody can also make up new values, so
+// the limit is always a rate, and its buckets use the policy's part of the limiter's memory and never a customer's. A bucket's
+// name is a keyed hash, and nothing else of a value is kept.
+
+// Chosen reports whether d is "host", "header:NAME" or "path:NAME", or a misspelling that begins like one.
+func (d Dimension) Chosen() bool { return route.Choice(d).Known() }
+
+// Normal returns d in the form that all its spellings have in common.
+func (d Dimension) Normal() Dimension { return Dimension(route.Choice(d).Normal()) }
+
+// chosenDimensions returns those of the policy's dimensions that the caller chooses, in normal form and sorted.
+func (p *Policy) chosenDimensions() (list []Dimension) {
+	for _, d := range p.By {
+		if d.Chosen() {
+			list = append(list, d.Normal())
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// strangersChoose reports whether a caller can get a new bucket of p without a new credential.
+func (p *Limit) strangersChoose() bool { return p.byChoice || slices.Contains(p.by, ByAddress) }
+
+// chosenMistake returns the first mistake of a policy that counts by a caller's choice. Its Detail is "" if there is none.
+func (p *Policy) chosenMistake() web.FieldError {
+	chosen := p.chosenDimensions()
+	switch {
+	case len(chosen) == 0:
+	case windowless(p.Rule):
+		return web.FieldError{Field: "by", Detail: fmt.Sprintf("a caller chooses %s, so a balance or slots cannot count by it: "+
+			"count by owner, key or organization, or make the policy a rate", chosen[0])}
+	case p.Rule.IsQuota(false):
+		return web.FieldError{Field: "window", Detail: fmt.Sprintf("a caller chooses %s, so the policy must be a rate, and a week, month or year "+
+			`is a quota: use "day" or a duration, or count by owner, key, user or organization`, chosen[0])}
+	}
+	return web.FieldError{}
+}
+
+// CheckChosen returns why the policy cannot count by d, which the caller chooses. It returns nil if it can.
+func (p *Policy) CheckChosen(d Dimension, routes []*route.CompiledRoute) error {
+	if err := route.Choice(d).Check(); err != nil {
+		return err
+	}
+	if len(routes) == 0 {
+		return errors.New("counts nothing: only requests to a route have this value, and there are no [[routes]]")
+	}
+	having, lacking := p.RoutesBySegment(d, routes)
+	if len(having) == 0 && len(lacking) > 0 {
+		_, name := route.Choice(d).Cut()
+		return fmt.Errorf("no route of the policy has the segment {%s} in its path: write it there, as in \"/t/{%[1]s}\", or name another segment", name)
+	}
+	return nil
+}
+
+// RoutesBySegment returns the names of the policy's routes that have the segment d, and of those that lack it. Both are empty
+// unless d is "path:NAME".
+func (p *Policy) RoutesBySegment(d Dimension, routes []*route.CompiledRoute) (having, lacking []string) {
+	kind, name := route.Choice(d).Cut()
+	for _, r := range routes {
+		switch {
+		case kind != route.ChoicePath, !emptyOrHas(p.Routes, r.Name):
+		case r.HasSegment(name):
+			having = append(having, r.Name)
+		default:
+			lacking = append(lacking, r.Name)
+		}
+	}
+	return having, lacking
+}
+
+// denyAmbiguous makes the request Denied if it has several values for a dimension of an enforced policy. Like every denied
+// request, it still spends its caller's own rates. Take then returns the 400.
+func (d *Decision) denyAmbiguous(set *policySet) {
+	for _, p := range set.byChoice {
+		if !d.selects(p) {
+			continue
+		}
+		for _, by := range p.by {
+			d.ambiguous = cmp.Or(d.ambiguous, d.Chosen.Ambiguous(route.Choice(by)))
+		}
+	}
+	d.Denied = d.Denied || d.ambiguous != nil
+}
+
+// CountsByHeader reports whether a policy counts by the header with this name, in any spelling.
+func (set *Set) CountsByHeader(name string) bool {
+	return slices.ContainsFunc(set.policies.chosen, func(d Dimension) bool { return route.Choice(d).Reads(name) })
+}
+
+// CountsByChoice reports whether the policy with this name counts by a value that the caller chooses.
+func (set *Set) CountsByChoice(policy string) bool {
+	p := set.Configured(policy)
+	return p != nil && p.byChoice
+}
+
+// KindValue is the kind of a Subject that is a host, a header's value or a segment of the path.
+const KindValue = "value"
+
+// cutValue splits "host:VALUE", "header:NAME=VALUE" or "path:NAME=VALUE". ok is false for any other text.
+func cutValue(text string) (d Dimension, value string, ok bool) {
+	if host, found := strings.CutPrefix(text, route.ChoiceHost+":"); found {
+		return route.ChoiceHost, host, true
+	}
+	name, value, found := strings.Cut(text, "=")
+	d = Dimension(name)
+	return d.Normal(), value, found && d.Chosen()
+}
+
+// NamesValue reports whether a text is "host:VALUE", "header:NAME=VALUE" or "path:NAME=VALUE", and a policy counts by that.
+func (set *Set) NamesValue(text string) bool {
+	d, _, ok := cutValue(text)
+	return ok && slices.Contains(set.policies.chosen, d)
+}
+
+// ExplainValue returns the buckets of a text for which NamesValue is true. An empty value stands for the requests that have none.
+// Of the values, only a host is part of the subject's ID. The others may be secrets, and resets are audited.
+func (set *Set) ExplainValue(limits Limits, text string) (Subject, error) {
+	d, value, _ := cutValue(text)
+	out := Subject{Kind: KindValue, ID: string(d)}
+	if d == route.ChoiceHost {
+		out.ID = text
+	}
+	needsMore := func(other Dimension) bool { return other != d && other != ByRoute }
+	for _, p := range set.policies.configured {
+		switch {
+		case !slices.Contains(p.by, d):
+		case slices.ContainsFunc(p.by, needsMore):
+			out.Others = append(out.Others, p.Name)
+		default:
+			out.Buckets = append(out.Buckets, set.valueBuckets(limits, p, route.Choice(d), value)...)
+		}
+	}
+	return out.named()
+}
+
+// valueBuckets returns the buckets in which p counts a value. Its routes may give a segment different normal forms.
+func (set *Set) valueBuckets(limits Limits, p *Limit, what route.Choice, value string) (list []SubjectBucket) {
+	kind, name := what.Cut()
+	for _, r := range set.Routes() {
+		neverHasValue := kind == route.ChoicePath && value != "" && !r.HasSegment(name)
+		if neverHasValue || !emptyOrHas(p.routes, r.Name) {
+			continue
+		}
+		c := p.charge(limits, &subjectParts{route: r.Name, at: r, chosen: r.Choosing(what, value)}, 1)
+		b := SubjectBucket{Policy: p.Name, Rule: c.Rule, Bucket: c.Bucket, Hold: p.advance, Shadow: p.Shadow, Common: true}
+		if slices.Contains(p.by, ByRoute) {
+			b.Route = r.Name
+		}
+		if !slices.ContainsFunc(list, func(have SubjectBucket) bool { return have.Bucket == b.Bucket }) {
+			list = append(list, b)
+		}
+	}
+	return list
+}

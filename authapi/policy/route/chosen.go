@@ -1,0 +1,231 @@
+package route
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+	"golang.org/x/net/http/httpguts"
+
+	"sluice/authapi/web"
+)
+
+// This file reads the values that a caller chooses and a policy can count by. Spellings that an application may take for the same
+// value must give the same bytes, or each spelling would bring a new limit.
+
+// Choice names a value that a caller chooses: "host", "header:NAME" or "path:NAME".
+type Choice string
+
+// The kinds of a Choice.
+const (
+	ChoiceHost   = "host"
+	ChoiceHeader = "header"
+	ChoicePath   = "path"
+)
+
+// Cut returns the parts before and after the colon.
+func (c Choice) Cut() (kind, name string) {
+	kind, name, _ = strings.Cut(string(c), ":")
+	return kind, name
+}
+
+// Known reports whether c begins with one of the kinds. [Choice.Check] looks at the rest.
+func (c Choice) Known() bool {
+	kind, _ := c.Cut()
+	return kind == ChoiceHost || kind == ChoiceHeader || kind == ChoicePath
+}
+
+// Check returns what is wrong with a Choice of a known kind.
+func (c Choice) Check() error {
+	switch kind, name := c.Cut(); {
+	case kind == ChoiceHost && c != ChoiceHost:
+		return fmt.Errorf(`want "host" without a name, not %.80q: to select a host, give a route that host and list it in routes`, c)
+	case kind == ChoiceHeader && !httpguts.ValidHeaderFieldName(name):
+		return fmt.Errorf(`want a header's name after the colon, as in "header:X-Tenant", not %.80q`, c)
+	case kind == ChoiceHeader && strings.EqualFold(name, "host"):
+		return fmt.Errorf(`want "host" in place of %q, so that all spellings of a host count together`, c)
+	case kind == ChoicePath && !parameterSegment.MatchString("{"+name+"}"):
+		return fmt.Errorf(`want the name of a segment after the colon, as in "path:tenant" for the path "/t/{tenant}", not %.80q`, c)
+	}
+	return nil
+}
+
+// Normal returns c in the form that all spellings of a header's name have in common.
+func (c Choice) Normal() Choice {
+	kind, _ := c.Cut()
+	if kind != ChoiceHeader {
+		return c
+	}
+	b := []byte(c)
+	for i := len(ChoiceHeader + ":"); i < len(b); i++ {
+		b[i] = web.FoldName(b[i])
+	}
+	return Choice(b)
+}
+
+// Reads reports whether c names this header, in any spelling.
+func (c Choice) Reads(header string) bool {
+	kind, name := c.Cut()
+	return kind == ChoiceHeader && sameHeader([]byte(header), name)
+}
+
+// Chosen has the parts of a request that hold its caller's choices. Its bytes are the request's. The zero value has no values.
+type Chosen struct {
+	host, told, path []byte // as in Request
+	header           *fasthttp.RequestHeader
+	joined           bool // as in Request
+	// hostMatters means that host has selected the route, or goes to the upstream. Otherwise the application knows only told.
+	hostMatters bool
+}
+
+// chosen returns the choices of a request to the route r, which may be nil.
+func (q *Request) chosen(r *CompiledRoute) Chosen {
+	c := Chosen{host: q.Host, told: q.Told, path: q.Path, header: q.Client, joined: q.Joined}
+	if r != nil {
+		c.hostMatters = r.host != "" || r.Settings.PreserveHost
+	}
+	return c
+}
+
+// Choosing returns the choices of a request to r that has this value, and no other. A segment is given as it is in a URL.
+func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
+	c := &Chosen{}
+	switch kind, name := what.Cut(); {
+	case value == "":
+	case kind == ChoiceHost:
+		c.host = []byte(value)
+	case kind == ChoiceHeader:
+		c.header = new(fasthttp.RequestHeader)
+		c.header.Set(name, value)
+	default:
+		path := strings.Replace(r.Path, "{"+name+"}", value, 1)
+		c.path = []byte(strings.NewReplacer("{", "", "}", "").Replace(path))
+	}
+	return c
+}
+
+// Ambiguous returns a 400 if the request has more than one value for what, and otherwise nil. The application could read one
+// value while another is counted. The problem never quotes a value.
+func (c *Chosen) Ambiguous(what Choice) *web.Problem {
+	detail := ""
+	switch kind, name := what.Cut(); kind {
+	case ChoiceHost:
+		detail = c.hostProblem()
+	case ChoiceHeader:
+		if _, repeated := c.headerValue(name); repeated {
+			detail = "the header " + name + " occurs more than once, and a limit counts by it: send it once"
+		}
+	}
+	if detail == "" {
+		return nil
+	}
+	return web.NewProblem(http.StatusBadRequest, "malformed_request", detail)
+}
+
+// Append appends the request's value in normal form, or nothing if the request has none. r is the route that counts the request.
+// Append allocates nothing.
+func (c *Chosen) Append(b []byte, what Choice, r *CompiledRoute) []byte {
+	switch kind, name := what.Cut(); kind {
+	case ChoiceHost:
+		return appendFolded(b, HostOnly(c.askedHost()))
+	case ChoiceHeader:
+		value, _ := c.headerValue(name)
+		return append(b, value...)
+	default:
+		return r.appendSegment(b, c.path, name)
+	}
+}
+
+// askedHost returns the host that the client has asked for.
+func (c *Chosen) askedHost() []byte {
+	if len(c.told) > 0 {
+		return c.told
+	}
+	return c.host
+}
+
+func (c *Chosen) hostProblem() string {
+	asked := c.askedHost()
+	switch {
+	case len(asked) == 0:
+	case !oneHost(asked):
+		return "the request does not name exactly one host, and a limit counts by host"
+	case c.hostMatters && !bytes.EqualFold(HostOnly(asked), HostOnly(c.host)):
+		// Many balancers pass on a client's X-Forwarded-Host.
+		return "Host and the forwarded host differ, and a limit counts by host: a proxy must pass Host on unchanged"
+	}
+	return ""
+}
+
+// headerValue returns the value of a header in any spelling of its name, and reports whether there are several.
+func (c *Chosen) headerValue(name string) (value []byte, repeated bool) {
+	if c.header == nil {
+		return nil, false
+	}
+	lines := 0
+	eachHeader(c.header, func(key, text []byte) {
+		if sameHeader(key, name) {
+			value = text
+			lines++
+		}
+	})
+	// Envoy puts a bare comma between the lines that it joins. Clients usually write a space after a comma.
+	wasJoined := c.joined && bytes.Count(value, []byte(",")) > bytes.Count(value, []byte(", "))
+	return value, lines > 1 || wasJoined
+}
+
+// eachHeader calls visit for each header line. It reads the lines as they came, because fasthttp keeps only the last of some headers.
+func eachHeader(h *fasthttp.RequestHeader, visit func(name, value []byte)) {
+	raw := h.RawHeaders()
+	if len(raw) == 0 { // the request did not come over HTTP/1
+		for name, value := range h.All() {
+			visit(name, web.TrimSpace(value))
+		}
+	}
+	for line := range bytes.Lines(raw) {
+		name, value, found := bytes.Cut(line, []byte(":"))
+		if found {
+			visit(name, web.TrimSpace(bytes.TrimRight(value, "\r\n")))
+		}
+	}
+}
+
+// HasSegment reports whether the route's path has the segment {name}.
+func (r *CompiledRoute) HasSegment(name string) bool { return slices.Contains(r.segments, name) }
+
+// appendSegment appends the segment of path that is {name} in the route. Of the readings that lead to the route, it takes the last,
+// which has the fewest escapes and decorations. It folds the case, unless the application tells paths apart by it.
+func (r *CompiledRoute) appendSegment(b, path []byte, name string) []byte {
+	position := slices.Index(r.segments, name)
+	if position < 0 {
+		return b
+	}
+	if ordinaryPath(path) {
+		return r.appendSegmentAt(b, path, position)
+	}
+	readings := readers.Get().(*reader)
+	defer readers.Put(readings)
+	readings.depth = r.depth
+	start := len(b)
+	readings.each(path, func() {
+		if r.covers(readings.text, readings.folded, coverAll) {
+			b = r.appendSegmentAt(b[:start], readings.text, position)
+		}
+	})
+	return b
+}
+
+// appendSegmentAt appends a segment of a reading. The first has the position 0.
+func (r *CompiledRoute) appendSegmentAt(b, reading []byte, position int) []byte {
+	for range position {
+		reading = afterSegment(reading)
+	}
+	segment, _, _ := bytes.Cut(bytes.TrimPrefix(reading, []byte("/")), []byte("/"))
+	if r.caseSensitive {
+		return append(b, segment...)
+	}
+	return appendFolded(b, segment)
+}
