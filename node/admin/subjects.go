@@ -45,6 +45,7 @@ func (a *Server) subjectOf(ctx context.Context, q adminapi.LimitsQuery) (s autha
 	case errors.Is(err, authapi.ErrSubject):
 		err = invalidSubject("subject names no key, owner, user, organization, address, bucket or remembered refusal; " +
 			"try an id (key_…, usr_…, org_…), owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY or descriptor:DOMAIN:KEY=VALUE; " +
+			"host:HOST, header:NAME=VALUE and path:NAME=VALUE need a policy that counts by them; " +
 			"a customer of another issuer is found only after a limit has refused it")
 	case errors.Is(err, authapi.ErrNoSubject):
 		err = web.NewAdminProblem(http.StatusNotFound, "not_found", "there is no such key, user or organization, or no such owner in it")

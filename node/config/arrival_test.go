@@ -208,6 +208,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"oauth.github.client_secret_file":      {tokenFile, ".OAuth.GitHub.ClientSecret", token},
 		"oauth.providers.x.client_secret_file": {tokenFile, ".OAuth.Providers.x.ClientSecret", token},
 
+		"routes.0.basic_limit":               {"false", ".Routes.0.NoBasicLimit", true},
 		"routes.0.upstream_headers":          {write(t, "Name: value"), ".Routes.0.UpstreamHeaders.Name", "value"},
 		"limits.policies.0.cost_per_million": {"[3, 15]", ".Limits.Policies.0.Cost.PerMillion", "[3 15]"},
 

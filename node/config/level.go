@@ -21,6 +21,7 @@ const (
 	ownResourcesLevel     = state.Level5 // a scope of Sluice's own, without an entry in scopes.resources
 	impliedResourcesLevel = state.Level6 // a resource that only a rule names
 	negativePriceLevel    = state.Level6
+	byChoiceLevel         = state.Level8 // "host", "header:NAME" or "path:NAME" in by
 )
 
 // Level returns the cluster's level from which every member can read the document. Only the sections that the document sets count:
@@ -64,6 +65,9 @@ func (c *Config) limitValuesLevel() uint64 {
 	for _, p := range c.Limits.Policies {
 		if slices.Contains(p.By, string(authapi.ByOwner)) {
 			level = max(level, byOwnerLevel)
+		}
+		if p.byChoice() {
+			level = max(level, byChoiceLevel)
 		}
 		if p.windowless() {
 			level = max(level, windowlessLevel)

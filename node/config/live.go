@@ -395,7 +395,7 @@ func (c *Config) BucketNotes(next *Config) []string {
 		}
 		for i, p := range c.Limits.Policies {
 			delete(out, fmt.Sprintf("limits.policies[%d]", i))
-			by := slices.Clone(p.By)
+			by := p.normalBy()
 			slices.Sort(by)
 			key := "limits.policies." + cmp.Or(p.OriginalName, p.Name)
 			out[key], shown[key] = identity{p.windowName(), p.Algorithm, strings.Join(by, " ")}, "limits.policies."+p.Name

@@ -19,7 +19,7 @@ import (
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
 type PolicyConfig struct {
 	Name         string   `toml:"name" level:"1"`
-	By           []string `toml:"by" level:"1"`           // "address", "key", "user", "organization", "route"; "check" or "descriptor" alone
+	By           []string `toml:"by" level:"1"`           // "address", "key", "user", "organization", "route" and so on; see policyDimensions
 	Layers       []string `toml:"layers" level:"1"`       // "anonymous", "api_key", "user"; empty: all
 	Routes       []string `toml:"routes" level:"1"`       // names of [[routes]]; empty: all requests
 	Plans        []string `toml:"plans" level:"1"`        // names of [plans], or "none"; empty: all
@@ -90,7 +90,7 @@ func (c *Config) policies() []namedPolicy {
 		by := func(dimensions ...string) bool {
 			return slices.ContainsFunc(p.By, func(d string) bool { return slices.Contains(dimensions, d) })
 		}
-		account := by("key", "owner", "user", "organization") && !by("address")
+		account := by("key", "owner", "user", "organization") && !by("address") && !p.byChoice()
 		list = append(list, namedPolicy{key, fmt.Sprintf("%s (%s)", key, p.Name), p.RuleConfig, p.Shadow, account})
 	}
 	return list
@@ -120,6 +120,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.doorNotes()...)
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.unreachableNotes()...)
+	notes = append(notes, c.chosenNotes()...)
 	notes = append(notes, c.priceNotes()...)
 	notes = append(notes, c.timeoutNotes()...)
 	notes = append(notes, c.SecretFileNotes()...)
@@ -176,7 +177,7 @@ const maxPolicies = 64
 
 // What a policy may count by and which layers it may name, in the words of the configuration.
 var (
-	policyDimensions = []string{"address", "key", "owner", "user", "organization", "route", "check", "descriptor"}
+	policyDimensions = []string{"address", "key", "owner", "user", "organization", "route", "host", "header:NAME", "path:NAME", "check", "descriptor"}
 	policyLayers     = []string{"anonymous", "api_key", "user"}
 	// policyNames are reserved for built-in policies. Names that begin with guardPrefix are reserved for sign-ins.
 	policyNames = []string{"anonymous", "api_key", "user", "documents", "check", "descriptor", "gubernator"}
@@ -203,6 +204,7 @@ func (v *validator) policies() {
 	}
 	v.originalNames(limits)
 	list := routes.API(v.c.Routes)
+	v.chosen(limits.Policies, list)
 	for i, p := range limits.Policies {
 		for _, wrong := range p.Mistakes(limits.Plans) {
 			v.fail(fmt.Sprintf("limits.policies[%d].%s", i, wrong.Field), "%s", wrong.Detail)
@@ -244,7 +246,7 @@ func (v *validator) policy(i int) {
 	if len(p.By) == 0 {
 		v.fail(key+".by", "is missing: want one or more of %s", strings.Join(policyDimensions, ", "))
 	}
-	v.words(key+".by", p.By, policyDimensions)
+	v.dimensions(key+".by", &p)
 	v.words(key+".layers", p.Layers, policyLayers)
 	v.words(key+".plans", p.Plans, append(slices.Sorted(maps.Keys(v.c.Plans)), authapi.PlanNone))
 	v.words(key+".environments", p.Environments, []string{"live", "test"})

@@ -8,18 +8,30 @@ import (
 )
 
 // unreachableNotes names the policies that allow more than a basic limit. Their authors often expect them to raise it.
+// It also names the routes at which basic_limit = false changes nothing.
 func (c *Config) unreachableNotes() (notes []string) {
 	limits, err := c.apiLimits()
 	if err != nil {
 		return nil
 	}
-	for _, u := range policy.UnreachablePolicies(limits, routes.API(c.Routes)) {
+	list := routes.API(c.Routes)
+	for _, u := range policy.UnreachablePolicies(limits, list) {
 		basic, cure := c.basicLimitKey(u.Layer, u.Plan, u.Route), "raise that limit"
 		if u.Route >= 0 && basic == "limits.anonymous" {
 			cure = "set anonymous_limit in " + routes.Key(u.Route)
 		}
+		if u.Replaces {
+			cure += ", or set basic_limit = false in the routes that the policy is for"
+		}
 		notes = append(notes, fmt.Sprintf("limits.policies[%d] (%s) allows %d, which is never reached because %s (%d) refuses first: "+
 			"a policy only adds a limit, so %s", u.Policy, c.Limits.Policies[u.Policy].Name, u.Limit, basic, u.Basic.Limit, cure))
+	}
+	for i := range list {
+		if policy.KeepsBasicLimit(&list[i], limits.Policies) {
+			notes = append(notes, fmt.Sprintf("%s (%s) has basic_limit = false, but the basic limit still applies because no policy takes its place: "+
+				`add a rate such as by = ["key"], window = "1m", without shadow, refund or a cost from the answer (docs/protect/routes.md#a-higher-limit-for-one-route)`,
+				routes.Key(i), list[i].Name))
+		}
 	}
 	return notes
 }

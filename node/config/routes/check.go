@@ -182,7 +182,11 @@ func (v *Checker) route(i int) {
 				r.Path, own)
 		}
 	}
-	if r.Host != "" && !netname.IsHost(r.Host) {
+	switch domain, _ := route.CutWildcard(r.Host); {
+	case r.Host == "", netname.IsHost(domain):
+	case strings.Contains(domain, "*"), domain == "":
+		v.Fail(key+".host", `want * only as the whole first label, as in "*.example.com", not %s; for every host, leave the setting out`, logging.Quote(r.Host))
+	default:
 		v.Fail(key+".host", "want a host name in lower case without a port, not %s", logging.Quote(r.Host))
 	}
 	for j, other := range v.Routes[:i] {

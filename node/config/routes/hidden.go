@@ -11,7 +11,7 @@ import (
 
 // This file names what operators write in vain: routes that other routes hide, and fields that the live settings hide.
 
-// hiddenRouteNotes returns a note for each route that loses its requests to a broader route with a host.
+// hiddenRouteNotes returns a note for each route that loses its requests to a broader route with a more exact host.
 func hiddenRouteNotes(list []Entry) (notes []string) {
 	const mostHiders = 5
 	m, err := route.NewMatcher(API(list))
@@ -30,8 +30,12 @@ func hiddenRouteNotes(list []Entry) (notes []string) {
 		if len(hiders) > mostHiders {
 			names = append(names, fmt.Sprintf("on %d more hosts", len(hiders)-mostHiders))
 		}
-		notes = append(notes, fmt.Sprintf("%s (%s) is hidden %s, because a route with a host wins. Its rules do not protect %s there: "+
-			"if they should, give it that host too", Key(r.Index), r.Name, strings.Join(names, " and "), r.Path))
+		winner, cure := "a route with a host", "give it that host too"
+		if r.Host() != "" {
+			winner, cure = "an exact host", "add a copy of it with that host"
+		}
+		notes = append(notes, fmt.Sprintf("%s (%s) is hidden %s, because %s wins. Its rules do not protect %s there: if they should, %s",
+			Key(r.Index), r.Name, strings.Join(names, " and "), winner, r.Path, cure))
 	}
 	return notes
 }

@@ -44,3 +44,26 @@ func TestNotes_HiddenRoutes(t *testing.T) {
 		}
 	}
 }
+
+func TestNotes_WildcardHosts(t *testing.T) {
+	t.Parallel()
+	at := func(host, path string) routes.Entry {
+		return routes.Entry{Name: host + path, Host: host, Path: path, Upstream: "http://app"}
+	}
+	for _, test := range []struct {
+		list []routes.Entry
+		want string
+	}{
+		{[]routes.Entry{at("*.a", "/"), at("", "/mcp")}, "(/mcp) is hidden by the route *.a/ on *.a, because a route with a host wins"},
+		{[]routes.Entry{at("www.a", "/"), at("*.a", "/mcp")}, "(*.a/mcp) is hidden by the route www.a/ on www.a, because an exact host wins"},
+		{[]routes.Entry{at("www.b", "/"), at("*.a", "/mcp")}, ""},
+		{[]routes.Entry{at("*.a", "/"), at("www.a", "/mcp")}, ""},
+		{[]routes.Entry{at("*.a", "/console")}, "at /console on api.a, because Sluice answers them first: give Sluice its own host name, and remove api.a from"},
+		{[]routes.Entry{at("*.b", "/console")}, ""},
+	} {
+		notes := strings.Join(routes.Notes(test.list, []string{"localhost", "api.a"}), "\n")
+		if !strings.Contains(notes, test.want) || (notes == "") != (test.want == "") {
+			t.Errorf("got the notes %q, want %q", notes, test.want)
+		}
+	}
+}

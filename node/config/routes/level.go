@@ -12,6 +12,7 @@ const (
 	templateLevel        = state.Level6 // {name} in a path
 	underscoreLevel      = state.Level7 // "_" in a host
 	schemeLevel          = state.Level8 // "basic" and "scheme:NAME"
+	wildcardLevel        = state.Level8 // "*." in a host
 )
 
 // ValuesLevel returns the cluster's level from which every member accepts the hosts, the paths and the credentials of the routes.
@@ -23,6 +24,9 @@ func ValuesLevel(list []Entry) uint64 {
 		}
 		if strings.Contains(list[i].Host, "_") {
 			level = max(level, underscoreLevel)
+		}
+		if strings.Contains(list[i].Host, "*") {
+			level = max(level, wildcardLevel)
 		}
 		for _, place := range list[i].Credentials {
 			switch kind, _, _ := strings.Cut(place, ":"); kind {

@@ -72,12 +72,15 @@ func (r *Entry) blockedHosts(apiHosts []string) string {
 		return ""
 	case len(apiHosts) == 0 && always:
 		return "any host"
-	case onListedHosts && r.Host == "":
-		return strings.Join(apiHosts, ", ")
-	case onListedHosts && slices.Contains(apiHosts, r.Host):
-		return r.Host
+	case onListedHosts:
+		return strings.Join(r.hostsAmong(apiHosts), ", ")
 	}
 	return ""
+}
+
+// hostsAmong returns those of the hosts that the route covers.
+func (r *Entry) hostsAmong(hosts []string) []string {
+	return slices.DeleteFunc(slices.Clone(hosts), func(host string) bool { return !route.HostCovers(r.Host, []byte(host)) })
 }
 
 // ownPathCure says how the route's upstream can get paths that Sluice has too.
@@ -88,7 +91,7 @@ func (r *Entry) ownPathCure(apiHosts []string) string {
 	case r.Host == "":
 		return "set the route's host to the application's host name, and keep that name out of api_hosts"
 	}
-	return "give Sluice its own host name, and remove " + r.Host + " from api_hosts"
+	return "give Sluice its own host name, and remove " + strings.Join(r.hostsAmong(apiHosts), ", ") + " from api_hosts"
 }
 
 // hiddenPaths are those of the API that a route covers and that its upstream never gets.

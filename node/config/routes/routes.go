@@ -30,6 +30,8 @@ type Entry struct {
 
 	Rules          []Rule         `toml:"rules" level:"1"`
 	AnonymousLimit AnonymousLimit `toml:"anonymous_limit" level:"6"`
+	// BasicLimit is false if the route's policies take the place of the basic limit. nil means true.
+	BasicLimit *bool `toml:"basic_limit" level:"8"`
 	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
 	Credentials []string `toml:"credentials" level:"1"`
 	Cookies     bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too
@@ -177,6 +179,7 @@ func API(list []Entry) []authapi.Route {
 			WebSocket: r.WebSocket, WebSocketIdleTimeout: time.Duration(r.WebSocketIdle), MaxWebSockets: r.MaxWebSockets,
 			Errors: r.Errors, TagHeader: r.TagHeader, TagField: r.TagField, IncludeUsage: r.IncludeUsage,
 			Exact: r.Exact, Template: r.IsTemplate(), AnonymousLimit: r.AnonymousLimit.rule(),
+			NoBasicLimit: r.BasicLimit != nil && !*r.BasicLimit,
 		}
 		if r.Retries == 0 {
 			route.Retries = -1

@@ -30,7 +30,7 @@ type LimitsCommand struct {
 
 // limitsTarget is whom a command is about.
 type limitsTarget struct {
-	Subject string `arg:"" help:"Id or name of a key, owner, user or organization, a key's prefix, an e-mail or IP address, the id of a refused request, owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
+	Subject string `arg:"" help:"Id or name of a key, owner, user or organization, a key's prefix, an e-mail or IP address, the id of a refused request, owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, host:HOST, header:NAME=VALUE, path:NAME=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
 	Policy  string `placeholder:"NAME" help:"Only this policy."`
 	Route   string `placeholder:"NAME" help:"Only this route, for policies that count by route."`
 }

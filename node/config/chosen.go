@@ -1,0 +1,89 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+	"sluice/node/config/routes"
+	"sluice/node/logging"
+	"sluice/node/tomlfile"
+)
+
+// This file checks the policies that count by a value that the caller chooses: the host, a header, or a segment of the path.
+
+// byChoice reports whether the policy counts by such a value.
+func (p *PolicyConfig) byChoice() bool {
+	return slices.ContainsFunc(p.By, func(d string) bool { return policy.Dimension(d).Chosen() })
+}
+
+// normalBy returns the policy's dimensions, each in normal form.
+func (p *PolicyConfig) normalBy() []string {
+	by := make([]string, len(p.By))
+	for i, d := range p.By {
+		by[i] = string(policy.Dimension(d).Normal())
+	}
+	return by
+}
+
+// dimensions checks the words of a policy's by. [validator.chosen] checks the names in them.
+func (v *validator) dimensions(key string, p *PolicyConfig) {
+	by := p.normalBy()
+	for i, d := range by {
+		at := fmt.Sprintf("%s[%d]", key, i)
+		switch {
+		case !slices.Contains(policyDimensions, d) && !policy.Dimension(d).Chosen():
+			v.fail(at, "want one of %s, not %s%s", strings.Join(policyDimensions, ", "), logging.Quote(d), tomlfile.Suggest(d, policyDimensions))
+		case slices.Index(by, d) < i:
+			v.fail(at, "%s is in the list twice", logging.Clip(p.By[i], 80))
+		}
+	}
+}
+
+// chosen checks the names of headers and segments in the policies' by.
+func (v *validator) chosen(policies []policy.Policy, list []route.Route) {
+	m, err := route.NewMatcher(list)
+	if err != nil {
+		return // the invalid route is reported separately
+	}
+	for i, p := range policies {
+		for j, d := range p.By {
+			if !d.Chosen() {
+				continue
+			}
+			if err := p.CheckChosen(d, m.Routes()); err != nil {
+				v.fail(fmt.Sprintf("limits.policies[%d].by[%d]", i, j), "%v", err)
+			}
+		}
+	}
+}
+
+// chosenNotes says where all requests may lack a policy's value, and so share one counter.
+func (c *Config) chosenNotes() (notes []string) {
+	limits, err := c.apiLimits()
+	if err != nil {
+		return nil
+	}
+	m, err := route.NewMatcher(routes.API(c.Routes))
+	if err != nil {
+		return nil
+	}
+	for i, p := range limits.Policies {
+		for _, d := range p.By {
+			counts := fmt.Sprintf("limits.policies[%d] (%s) counts by %s", i, p.Name, d)
+			kind, name := route.Choice(d).Cut()
+			if kind == route.ChoiceHeader {
+				notes = append(notes, fmt.Sprintf("%s: under forward auth, Traefik and Envoy must forward that header, or all requests share one counter; "+
+					"add %s to Traefik's authRequestHeaders, to Envoy's allowed_headers, or to the list decisive in haproxy.lua", counts, name))
+			}
+			_, lacking := p.RoutesBySegment(d, m.Routes())
+			if len(lacking) > 0 {
+				notes = append(notes, fmt.Sprintf("%s, and all requests to routes without {%s} share one counter (%s): "+
+					"to leave them out, list the other routes in the policy's routes", counts, name, strings.Join(lacking[:min(len(lacking), 10)], ", ")))
+			}
+		}
+	}
+	return notes
+}

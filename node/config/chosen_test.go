@@ -1,0 +1,67 @@
+package config
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestSettings_LimitsThatARouteChooses(t *testing.T) {
+	t.Parallel()
+	at := func(path string) string { return strings.Replace(openRoute, "/in", path, 1) }
+	policy := func(by, rest string) string {
+		return "[[limits.policies]]\nname = \"p\"\nby = [" + by + "]\n" + rest + "\n"
+	}
+	const rate, free = "limit = 1000\nwindow = \"1m\"", "basic_limit = false\n"
+	const costly = "[[routes]]\npath = \"/in\"\ncredentials = [\"x-api-key\"]\nrules = [{ methods = [\"*\"], cost = 500 }]\n"
+	for _, test := range []struct{ text, problem, note string }{
+		{text: policy(`"host"`, rate) + openRoute},
+		{text: policy(`"host", "key"`, "limit = 5\nwindow = \"day\"") + openRoute},
+		{text: policy(`"path:id"`, rate) + at("/{id}")},
+		{text: policy(`"path:id"`, rate) + at("/t/{id}") + openRoute, note: "routes without {id} share one counter (in)"},
+		{text: policy(`"header:X-Tenant"`, rate) + openRoute, note: "Traefik and Envoy must forward that header"},
+		{text: policy(`"host"`, rate), problem: "by[0]: counts nothing"},
+		{text: policy(`"path:tenant"`, rate) + at("/{id}"), problem: "by[0]: no route of the policy has the segment {tenant}"},
+		{text: policy(`"path:id"`, rate+"\nroutes = [\"in\"]") + at("/{id}") + openRoute, problem: "has the segment {id}"},
+		{text: policy(`"path:{id}"`, rate) + at("/{id}"), problem: "by[0]: want the name of a segment"},
+		{text: policy(`"key", "header"`, rate) + openRoute, problem: "by[1]: want a header's name"},
+		{text: policy(`"header:X Tenant"`, rate) + openRoute, problem: "by[0]: want a header's name"},
+		{text: policy(`"header:Host"`, rate) + openRoute, problem: `by[0]: want "host" in place`},
+		{text: policy(`"host:a.example"`, rate) + openRoute, problem: `by[0]: want "host" without a name`},
+		{text: policy(`"header:a-b", "header:A_B"`, rate) + openRoute, problem: "by[1]: header:A_B is in the list twice"},
+		{text: policy(`"query:a"`, rate) + openRoute, problem: "by[0]: want one of"},
+		{text: policy(`"host", "key"`, "limit = 5\nwindow = \"week\"") + openRoute, problem: "window: a caller chooses host"},
+		{text: policy(`"host"`, "limit = 5\nwindow = \"year\"") + openRoute, problem: "window: a caller chooses host"},
+		{text: policy(`"host"`, `algorithm = "balance"`) + openRoute, problem: "by: a caller chooses host"},
+		{text: policy(`"host", "key"`, "algorithm = \"slots\"\nlimit = 5") + openRoute, problem: "by: a caller chooses host"},
+		{text: policy(`"host", "key"`, "limit = 5\nwindow = \"day\"\nnotify_at = [80]") + openRoute, problem: "notify_at: needs a quota"},
+
+		{text: openRoute + `host = "*.example.com"`},
+		{text: openRoute + `host = "*"`, problem: "host: want * only as the whole first label"},
+		{text: openRoute + `host = "a*.example.com"`, problem: "host: want * only"},
+		{text: openRoute + `host = "*.*.example.com"`, problem: "host: want * only"},
+		{text: openRoute + `host = "*.Example.com"`, problem: "host: want a host name in lower case"},
+
+		{text: openRoute + "basic_limit = true"},
+		{text: policy(`"key"`, rate) + openRoute + free},
+		{text: policy(`"key"`, rate) + costly + free},
+		{text: policy(`"route"`, rate) + costly + free, problem: "rules[0].cost: is 500"},
+		{text: openRoute + free, note: "routes[0] (in) has basic_limit = false, but the basic limit still applies"},
+		{text: policy(`"key"`, rate+"\nshadow = true") + openRoute + free, note: "the basic limit still applies"},
+		{text: policy(`"key"`, rate) + openRoute + "basic_limit = true", note: "or set basic_limit = false"},
+	} {
+		live, err := Default().WithSettings("s.toml", "auth.registration = \"closed\"\n"+test.text)
+		if test.problem != "" || err != nil {
+			if err == nil || test.problem == "" || !strings.Contains(err.Error(), test.problem) {
+				t.Errorf("%s\ngot the error %v, want %q", test.text, err, test.problem)
+			}
+			continue
+		}
+		if live.Level() != 8 {
+			t.Errorf("%s\nneeds level %d, want 8", test.text, live.Level())
+		}
+		notes := strings.Join(append(live.Config.chosenNotes(), live.Config.unreachableNotes()...), "\n")
+		if !strings.Contains(notes, test.note) || (notes == "") != (test.note == "") {
+			t.Errorf("%s\ngot the notes %q, want %q", test.text, notes, test.note)
+		}
+	}
+}
