@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -45,6 +46,7 @@ func unique(prefix string) string {
 // request describes one call; the zero value is an anonymous GET.
 type request struct {
 	method  string
+	host    string // "": that of the URL
 	path    string
 	body    any
 	raw     string // a body as it is, in place of body
@@ -119,6 +121,7 @@ func send(base string, r request) (response, error) {
 	for name, value := range r.header {
 		req.Header.Set(name, value)
 	}
+	req.Host = cmp.Or(r.host, req.Host)
 	res, err := plainClient.Do(req)
 	if err != nil {
 		return response{}, fmt.Errorf("send: %w", err)

@@ -30,6 +30,7 @@ func TestKeys_Nginx_Long(t *testing.T) {
 	t.Run("fields and calls", s.fieldsAndCalls)
 	t.Run("shared limit", s.sharedLimit)
 	t.Run("commands", s.commands)
+	t.Run("limits of routes", s.limitsOfRoutes)
 }
 
 type shop struct {
