@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math/rand/v2"
+	"testing"
 
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
@@ -35,4 +36,20 @@ func resetSchedule(seed uint64) *schedule {
 		g.add(Step{Op: opAdvance, a: 1})
 	}
 	return &g.p
+}
+
+// The end of a reset empties a token bucket when the node next looks at it. A removed node must still free the bucket (I5).
+func TestLedger_RemovedNodeFreesAResetBucket(t *testing.T) {
+	t.Parallel()
+	rl := rule.Rule{Limit: 6, Window: 1, Algorithm: rule.TokenBucket, Burst: 6}
+	s := New(1, SimOptions{Nodes: 2, Slots: 64, Delay: 1, Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, []byte{0}), rl}}})
+	s.Attempt(s.Nodes[0], s.One(0))
+	s.CommitReset(0)
+	s.Do(Step{Op: OpReplace, Node: 0})
+	s.CommitHandBack(0)
+	calmDown(s)
+	pourTokens(s, 0, rl)
+	if forget(s); s.Failure != "" {
+		t.Error(s.Failure)
+	}
 }

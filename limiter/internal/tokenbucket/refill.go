@@ -224,6 +224,7 @@ func underCurrentName(bs *Buckets, v *roster.View, b *table.Bucket, t rule.Insta
 		tk.Frac = 0
 		tk.Spilled = 0
 		noteSpent(tk)
+		clearIfFull(tk) // a node without a share has no refill to wait for, and can free the bucket
 	}
 	return true
 }
