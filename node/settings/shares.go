@@ -25,6 +25,7 @@ func (lv *Live) TellLimiter() {
 func (lv *Live) LimiterNow() limiter.State {
 	s := LimiterState(lv.fsm.Limiter(), lv.fsm.Resets())
 	s.Quotas = lv.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
+	s.RecordGrants = lv.fsm.Level() >= state.Level8
 	lv.Adopt()
 	return s
 }

@@ -81,6 +81,7 @@ const (
 	//   - The state keeps the excess that restores of lost shares allow, and refuses a second restore of the same losses.
 	//   - The plan does not cap the limit of a key that an operator creates.
 	//   - A route can have a wildcard host, and be free of the basic limit. A policy can count by host, header or segment.
+	//   - The limiter's records keep the units that nodes grant each other after a change of the roster.
 	Level8 = 8
 )
 

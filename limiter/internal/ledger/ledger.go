@@ -299,6 +299,7 @@ func (l *Ledger) SetState(s rule.State) {
 		l.TenantsKnown.Store(true)
 	}
 	v := roster.NewView(s, l.Peers, l.Self, l.Handoff)
+	l.Windows.ResumeGrants() // NewView has added the peers
 	v.Generations = roster.NewGenerations(s.Resets, l.View.Load().Generations)
 	if !l.Disabled.Keeps(rule.ObeyHorizon) && len(v.Rosters) > 0 {
 		// Without the safeguard, each node divides all windows by the newest roster that it knows. Shares from

@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -200,6 +201,12 @@ func (t *PeerTable) Find(id string) (uint16, bool) {
 		return 0, false
 	}
 	return v.(uint16), true
+}
+
+// FindHash is like Find for the node whose rule.NodeHash is hash.
+func (t *PeerTable) FindHash(hash uint64) (uint16, bool) {
+	i := slices.IndexFunc(*t.List.Load(), func(p *Peer) bool { return p.Hash == hash })
+	return uint16(max(i, 0)), i >= 0
 }
 
 // Add returns the index of the node id, and adds the node if it is new. It reports false if the table is full.

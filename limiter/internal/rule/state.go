@@ -84,6 +84,8 @@ type State struct {
 	StandIns []StandIn
 	// Quotas is true once the cluster's log keeps the quotas. Until then, the ledger decides the charges that name a quota.
 	Quotas bool
+	// RecordGrants is true from level 8 on. The records file then keeps grants, which earlier versions cannot read.
+	RecordGrants bool
 }
 
 // Transport carries packets to other nodes. Delivery is best effort: packets may be lost, repeated or reordered.

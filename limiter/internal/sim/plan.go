@@ -61,13 +61,20 @@ const (
 	opReport  // the running nodes report their losses
 	opRestore // an operator restores the lost shares
 	opRecover // all faults end, an operator restores the lost shares, and clients get their limits
+
+	// These operations need SimOptions.afterStep too (see steady_test.go).
+
+	opSteady // `a` milliseconds pass, in which a client sends evenly at `b` % of its limit
+	opLose   // Node is killed, and its counters are gone for good
+	opSettle // an operator restores the shares that the account lists, if there are any
+	opClaim  // the client takes all that it can get, which must be the rest of its limit
 )
 
 var opNames = [...]string{
 	"advance", "edge", "take", "horizon", "leader", "join", "remove", "replace", "reorder", "learn", "late", "limit", "crash",
 	"start", "clock", "pause", "resume", "cut", "split", "heal", "net", "replay", "news", "sweep", "refund", "reset",
 	"hand back", "forget", "stall", "die", "depart", "bequeath", "leave", "lose lists", "hoard", "drain", "govern", "census",
-	"write off", "adopt", "report", "restore", "recover",
+	"write off", "adopt", "report", "restore", "recover", "steady", "lose", "settle", "claim",
 }
 
 // In an opTake step, these values of Step.Node spread the requests over several nodes.

@@ -33,6 +33,8 @@ import (
 //     window.
 //   - I5: Memory is bounded, and expired buckets are freed.
 //   - I6: A client that stays within its limit is not refused (fair.go).
+//   - I7: A unit that no client has used is either back, or the account lists it as lost and a restore gives it back
+//     (steady_test.go).
 //
 // I2, I3 and I6 hold only without faults. One schedule in eight therefore ends by removing all faults and then checking these
 // three (end.go).
@@ -63,12 +65,15 @@ type SimOptions struct {
 	// afterStep and afterRequest, if not nil, let a test add operations and checks.
 	afterStep    func(s *Sim, st Step)
 	afterRequest func(s *Sim, n *SimNode, r *simRequest)
+	// beforePacket, if not nil, sees each packet that reaches a node's machine.
+	beforePacket func(s *Sim, p simPacket)
 
 	anyBoot       bool // true if nodes wrongly trust their records after a reboot
 	dozing        bool // true if a node's monotonic clock stands still while the node is paused
 	lateHighWater bool // true if the high-water mark on disk is the current time, instead of ahead of it
 	oneEpoch      bool // true if the disk keeps only the period since the last jump of the clock
 	Pledges       bool // true if calendar weeks, months and years use pledges
+	level7        bool // true if the cluster's level is below 8
 	unfenced      bool // true if the log wrongly accepts pledges from a node that already has an heir
 	crowded       bool // true if the token files have no free slots
 	noUptime      bool // true if the machines do not report their uptime
@@ -106,6 +111,7 @@ type SimNode struct {
 	Offset   int64           // how far the node's wall clock is ahead of the true time, in milliseconds
 	dozed    int64           // how far the node's monotonic clock is behind the true time, in milliseconds
 	since    int64           // the true time at which the current pause began
+	killedAt int64           // the true time at which the last process ended
 	past     []clock.Epoch   // the clock epochs (periods without a jump of the clock) that are on disk
 	words    []uint64        // the contents of the records file
 	tenants  []uint64        // the list of the records' tenants
@@ -177,6 +183,7 @@ type Sim struct {
 	counts  int    // how often Audit found a token bucket from which at least two nodes had admitted requests
 
 	restores []rule.State // the replicated state before each restore of lost shares
+	excused  int64        // the milliunits that may be missing although the account lists no loss (see steady_test.go)
 
 	Admitted, Refused, Undecided int // the number of requests with each outcome
 	RefusedLate                  int // the number of requests that were refused after they had waited
@@ -367,6 +374,7 @@ func (s *Sim) CommitRoster() {
 	}
 	r := rule.Roster{Index: uint64(len(s.Log) + 1), FromMillis: s.Horizon}
 	st.Quotas = st.Quotas || !s.opt.Pledges // Pledges exist only below level 5.
+	st.RecordGrants = st.Quotas && !s.opt.level7
 	for _, i := range s.Members {
 		r.Nodes = append(r.Nodes, fmt.Sprintf("n%d", i))
 	}
@@ -506,6 +514,7 @@ func (s *Sim) died(n *SimNode) bool {
 // Kill stops n as kill -9 would. The node loses its requests and buffered packets, but keeps its files.
 func (s *Sim) Kill(n *SimNode) {
 	n.Up, n.paused = false, false
+	n.killedAt = s.Now
 	n.Waiting, n.Done, n.buffer = nil, nil, nil
 }
 

@@ -20,7 +20,7 @@ import (
 // because the file is valid under only one boot ID (the kernel's ID for one boot), so no other machine accepts it.
 //
 // A slot holds two fixed windows of one bucket, one with an even number and one with an odd number. They are usually consecutive.
-// Sliding windows use a different slot format, which records_subwindows.go describes.
+// Sliding windows use a different slot format, which records_subwindows.go and records_grants.go describe.
 //
 //	header  word 0      clock.RecordMagic
 //	        word 1      version
@@ -155,15 +155,23 @@ func OpenRecords(words []uint64, boot string) (r *recordFile, restored []Record,
 		}
 		rl := rule.Rule{Window: w.Span.Window(), Algorithm: w.Alg}
 		validLane := w.Lane>>3 <= CountBorrowed && w.Lane&7 < countBytes
+		if w.Lane.IsGrant() {
+			validLane = s[5] <= uint64(rule.MaxWireUnit)
+		}
 		if uint32(s[0]) != slotCheck(shape, s[1], s[2]) || !rule.ValidRule(&rl) || !validLane {
 			return nil, nil, 0, false
 		}
 		r.inUse++
 		putWords(&w.ID, s[1], s[2])
 		had := len(restored)
-		if w.Sliding {
+		switch {
+		case w.Lane.IsGrant():
+			w.grant = r.grant(i)
+			w.N = w.grant.n
+			restored = append(restored, w)
+		case w.Sliding:
 			restored = r.appendDigits(restored, w)
-		} else {
+		default:
 			restored, ok = r.appendWindows(restored, w)
 			if !ok {
 				return nil, nil, 0, false
@@ -387,4 +395,6 @@ type Record struct {
 	// A sliding window's counts are split into bytes, and each byte goes to another record. Digits[i] is this record's byte of
 	// the count for subwindow N+i.
 	Digits [RingLen]byte
+	// grant takes the place of Digits if Lane.IsGrant is true.
+	grant grantRecord
 }

@@ -71,8 +71,9 @@ func (r *recordFile) digit(slot int32, n int64) byte {
 func (r *recordFile) WriteSubwindow(b *Bucket, win *Subwindow) {
 	var old [3]int64
 	for _, slot := range b.Slots {
-		ln := r.lane(slot)
-		old[ln>>3] += int64(r.digit(slot, win.N)) << (ln & 7 * 8)
+		if ln := r.lane(slot); !ln.IsGrant() {
+			old[ln>>3] += int64(r.digit(slot, win.N)) << (ln & 7 * 8)
+		}
 	}
 	lent := win.Given - win.Received
 	counts := [3]int64{

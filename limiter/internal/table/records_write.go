@@ -145,6 +145,9 @@ func (r *recordFile) CopyFrom(restored []Record) {
 		}
 		if w.Sliding {
 			b.Slots = nil // Start a new slot, so that the record is not spread over several. Record.Slot can name only one.
+			if w.Lane.IsGrant() {
+				w.Slot = r.putGrant(b, w.grant)
+			}
 			for k, digit := range w.Digits {
 				if digit != 0 {
 					w.Slot = r.putDigit(b, w.Lane, w.N+int64(k), digit)

@@ -390,6 +390,7 @@ func (tb *Table) DropExpired(b *Bucket) {
 		if tb.expired(b, w.N) {
 			if len(b.Slots) > 0 {
 				tb.Records.WriteSubwindow(b, &Subwindow{N: w.N}) // Counts of 0 erase a sliding window's record.
+				tb.Records.eraseGrants(b, w.N)
 			}
 			if w.Slot != NoSlot {
 				tb.Records.Erase(w.Slot, w.N)

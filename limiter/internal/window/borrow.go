@@ -398,6 +398,7 @@ func (ws *Windows) debit(
 	win.Given += amount
 	if ws.Disabled.Keeps(rule.DebitFirst) {
 		ws.Persist(b, win) // without the record, a restarted node would spend the units that it has given away
+		ws.PersistGrant(b, win, c)
 	}
 	sh.Stats.Given += uint64(amount)
 	sh.MarkDirty(b, b.Limit, win)
@@ -487,6 +488,7 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 	win.Inexact = win.Inexact || inexact
 	if win.Slot != table.NoSlot || b.Alg == rule.SlidingWindow {
 		ws.Persist(b, win)
+		ws.PersistGrant(b, win, total)
 	}
 	sh.Stats.Received += uint64(more)
 	sh.MarkDirty(b, b.Limit, win)

@@ -60,8 +60,8 @@ func inherits(tb *table.Table, v *roster.View, k int, b *table.Bucket, n int64) 
 	return ok
 }
 
-// loanEnded reports whether a removed node's unused loan in subwindow n of b counts as spent. It does not if the records of the
-// only heir show what became of it. In short windows a stand-in may have had the counters, so the records prove nothing.
+// loanEnded reports whether a removed node's unused loan or grant in subwindow n of b counts as spent. It does not if the records
+// of the only heir show what became of it. In short windows a stand-in may have had the counters, so the records prove nothing.
 func loanEnded(tb *table.Table, leave *roster.InheritedLeave, b *table.Bucket, n int64) bool {
 	if !leave.LoansEnded || !tb.Disabled.Keeps(rule.EndInheritedLoans) {
 		return false
@@ -106,7 +106,7 @@ func addInheritedUsage(tb *table.Table, s *usageBySubwindow, v *roster.View, b *
 }
 
 // addInheritedGrants adds the grants that removed nodes had received to free, which has an element for each window that contains
-// subwindow n. A later restore ends them: an heir may have spent them before it lost its counters.
+// subwindow n. A later restore ends them as it ends loans: an heir may have spent them before it lost its counters.
 func addInheritedGrants(
 	tb *table.Table, free *[rule.SlidingSubwindows]int64, v *roster.View, b *table.Bucket, n int64,
 ) {
@@ -114,9 +114,9 @@ func addInheritedGrants(
 		return
 	}
 	for k := range v.InheritedLeaves {
-		if leave := &v.InheritedLeaves[k]; !leave.LoansEnded && inherits(tb, v, k, b, n) {
+		if leave := &v.InheritedLeaves[k]; inherits(tb, v, k, b, n) {
 			eachInherited(leave, b, n, func(sub int64, e *roster.HandoffEntry) {
-				if e.Granted > 0 && n >= sub+int64(e.GrantedAfter) {
+				if e.Granted > 0 && n >= sub+int64(e.GrantedAfter) && !loanEnded(tb, leave, b, sub) {
 					for i := range sub - b.Grid().First(n) + 1 {
 						free[i] += e.Granted
 					}

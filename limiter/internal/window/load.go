@@ -17,7 +17,7 @@ func (ws *Windows) Load(tb *table.Table, c *table.Config) {
 	for _, sliding := range [...]bool{true, false} {
 		for _, r := range c.Restored {
 			if r.Sliding == sliding {
-				restoreRecord(ws.Table, r)
+				ws.restoreRecord(r)
 				ws.Trim(&ws.Shards[rule.ShardOf(&r.ID)], 0)
 			}
 		}
@@ -35,9 +35,40 @@ func (ws *Windows) Load(tb *table.Table, c *table.Config) {
 	}
 }
 
+// ResumeGrants reads the grants that earlier processes have recorded. Load cannot do that, because a record names its peer by a
+// hash. So the caller must first add the nodes of the rosters to ws.Peers. It must hold no shard's lock.
+func (ws *Windows) ResumeGrants() {
+	ws.recordedMu.Lock()
+	ids := ws.recordedGrants
+	ws.recordedGrants = nil
+	ws.recordedMu.Unlock()
+	for _, id := range ids {
+		complete := ws.resumeGrantsOf(&id)
+		if !complete { // the node's copy of the log may be behind
+			ws.recordedMu.Lock()
+			ws.recordedGrants = append(ws.recordedGrants, id)
+			ws.recordedMu.Unlock()
+		}
+	}
+}
+
+// resumeGrantsOf reads the recorded grants of one bucket, and reports whether none is left to read.
+func (ws *Windows) resumeGrantsOf(id *rule.BucketID) bool {
+	sh := &ws.Shards[rule.ShardOf(id)]
+	sh.Mu.Lock()
+	defer sh.Mu.Unlock()
+	if sh.Closed {
+		return true
+	}
+	defer ws.Trim(sh, 0)
+	b := sh.Get(id)
+	return b == nil || ws.RestoreGrants(b)
+}
+
 // restoreRecord rebuilds the counters of one record. It does not check Config.MaxBuckets, because the records were within that
 // limit when they were written.
-func restoreRecord(tb *table.Table, r table.Record) {
+func (ws *Windows) restoreRecord(r table.Record) {
+	tb := ws.Table
 	sh := &tb.Shards[rule.ShardOf(&r.ID)]
 	g := rule.Grid{Span: r.Span, Subwindows: 1}
 	if r.Sliding {
@@ -80,6 +111,13 @@ func restoreRecord(tb *table.Table, r table.Record) {
 			tb.LostThrough = max(tb.LostThrough, g.Begin(last))
 			return
 		}
+	}
+	if r.Lane.IsGrant() {
+		attached := tb.AttachGrant(b, &r)
+		if attached {
+			ws.recordedGrants = append(ws.recordedGrants, r.ID)
+		}
+		return
 	}
 	if r.Sliding {
 		RestoreDigits(tb, b, &r)

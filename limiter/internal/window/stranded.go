@@ -30,6 +30,8 @@ import (
 // that contain subwindow 20. But if the grant is made in subwindow 23, the receiver may spend it only from subwindow 23 on. The
 // giver has checked only that the units are free in the windows that have not ended. It may have spent the same units in the
 // windows that ended with subwindow 21 or 22.
+//
+// In windows of over a minute, both nodes keep the total of a grant in their records, so it survives their restarts.
 
 const (
 	// searchPause is the pause, in nanoseconds, after a search for a bucket's stranded units has found too few.
@@ -163,7 +165,7 @@ func (ws *Windows) passOnStranded(
 	for change := s.first + 1; change <= n; change++ {
 		before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
 		if before != after && before != nil {
-			ws.grant(sh, v, b, change, n, limit, t, out)
+			ws.grant(sh, v, b, change, n, limit, search, t, out)
 		}
 	}
 }
@@ -189,7 +191,7 @@ func (ws *Windows) returnRest(
 				_, _, amount = k.SumWindow(b.Grid(), j)
 			}
 			amount = min(amount, rest)
-			if amount <= 0 {
+			if amount <= 0 || ws.mayHaveEnded(k.Peer, t) {
 				continue
 			}
 			to := wire.TransferCounter{Peer: k.Peer, Inc: ws.Peers.At(k.Peer).Inc.Load(), Out: true}
@@ -203,6 +205,13 @@ func (ws *Windows) returnRest(
 			}
 		}
 	}
+}
+
+// mayHaveEnded reports whether the peer's heartbeats have stopped. A return to that peer could be lost, because the peer's next
+// process does not accept it. A node outside the newest roster gets no heartbeats, so it cannot tell.
+func (ws *Windows) mayHaveEnded(peer uint16, t rule.Instant) bool {
+	rosters := ws.View.Load().Rosters
+	return rosters[len(rosters)-1].Self >= 0 && ws.Peers.At(peer).Unheard(t.Mono)
 }
 
 // owed returns the milliunits that the peer has lent to this node in subwindow w, minus those that went back to the peer.
@@ -227,7 +236,8 @@ func owed(w *table.Subwindow, peer uint16) (sum int64) {
 // gained units in the order of the new roster, and pairs them off. For example, A loses 2 units and B loses 1 (A, A, B), while C
 // gains 1 and D gains 2 (C, D, D). Then A gives 1 each to C and D, and B gives 1 to D.
 func (ws *Windows) grant(
-	sh *table.Shard, v *roster.View, b *table.Bucket, change, n, limit int64, t rule.Instant, out *wire.Outbox,
+	sh *table.Shard, v *roster.View, b *table.Bucket, change, n, limit int64, search bool,
+	t rule.Instant, out *wire.Outbox,
 ) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
@@ -269,6 +279,9 @@ func (ws *Windows) grant(
 		amount := min(overlap-w.Transferred(key), spare) // earlier calls may have given a part
 		if amount <= 0 {
 			continue
+		}
+		if !search && v.Rosters[len(v.Rosters)-1].Position(peer) < 0 {
+			continue // the peer may be leaving, and have written its handoff; unless a request needs the units, they wait for its heir
 		}
 		sent := ws.transfer(sh, b, w, key, amount, t, out)
 		if !sent {
@@ -374,6 +387,14 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 			}
 		}
 		x.Peer, x.Inc = from, h.Inc // the packet names the receiver, but this node's counter names the sender
+		if x.Kind == wire.TransferGrant && b.RecordsGrants() {
+			x.Inc = 0 // the sender's total outlasts its restarts, so its next process must not be credited for it again
+		}
+		if x.Kind == wire.TransferGrant && !ws.Acted(b, x.N+int64(x.After)) {
+			// The node was down when the grant was made, so credit would ignore it. It is safe to use a grant only from now on.
+			since := min(b.Grid().At(t.Millis), b.Grid().Last(x.N)) - x.N
+			x.After = uint8(max(since, int64(x.After)))
+		}
 		ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)
 	}
 }

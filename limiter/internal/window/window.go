@@ -13,6 +13,7 @@
 package window
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"sluice/limiter/internal/roster"
@@ -32,6 +33,10 @@ type Windows struct {
 	NoHeadroom bool       // set only by tests, to turn off the cache of decisions (see headroom.go)
 
 	withheld atomic.Pointer[func(node string) bool]
+
+	// recordedGrants lists the buckets whose records hold grants that ResumeGrants has not read yet. recordedMu guards it.
+	recordedGrants []rule.BucketID
+	recordedMu     sync.Mutex
 }
 
 // Withhold makes the node transfer no units of a window that may be a quota's to the nodes for which from is true.
