@@ -49,7 +49,8 @@ func TestLedger_RemovedNodeFreesAResetBucket(t *testing.T) {
 	s.CommitHandBack(0)
 	calmDown(s)
 	pourTokens(s, 0, rl)
-	if forget(s); s.Failure != "" {
+	forget(s)
+	if s.Failure != "" {
 		t.Error(s.Failure)
 	}
 }

@@ -149,7 +149,8 @@ func claim(s *Sim) {
 		if send(s, max(missing()>>(1+2*refusals), 1), false) {
 			continue
 		}
-		if refusals++; refusals == 12 {
+		refusals++
+		if refusals == 12 {
 			s.fail("I7: %d units of %+v are missing, and the account lists no loss", missing(), rl)
 		}
 		pass(s, 1000) // A node pauses after a search in vain.
@@ -358,7 +359,8 @@ func TestLedger_ReturnWaitsForTheLender(t *testing.T) {
 	pass(s, 3000)
 	s.Start(lender, StartKeep)
 	pass(s, 3000)
-	if claim(s); s.Failure != "" {
+	claim(s)
+	if s.Failure != "" {
 		t.Error(s.Failure)
 	}
 }
@@ -382,7 +384,8 @@ func TestLedger_InheritedGrantsOutlastARestore(t *testing.T) {
 	s.Start(heir, StartKeep)
 	pass(s, 10_000)
 	s.RestoreShares()
-	if claim(s); s.Failure != "" {
+	claim(s)
+	if s.Failure != "" {
 		t.Error(s.Failure)
 	}
 }
@@ -402,7 +405,8 @@ func TestLedger_GrantWaitsForTheHeir(t *testing.T) {
 	CommitLeave(s, leaver, 0)
 	s.Kill(leaver)
 	pass(s, 3000)
-	if claim(s); s.Failure != "" {
+	claim(s)
+	if s.Failure != "" {
 		t.Error(s.Failure)
 	}
 }
@@ -419,7 +423,8 @@ func TestLedger_GrantReachesANodeThatWasDown(t *testing.T) {
 	pass(s, 300_000)
 	s.Start(s.Nodes[2], StartKeep)
 	pass(s, 3000)
-	if claim(s); s.Failure != "" {
+	claim(s)
+	if s.Failure != "" {
 		t.Error(s.Failure)
 	}
 }
