@@ -94,12 +94,17 @@ func (f *initFleet) add() (node int) {
 	return node
 }
 
+// withdraw takes a node out of service.
+func (f *initFleet) withdraw(node int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.serving = slices.DeleteFunc(f.serving, func(n int) bool { return n == node })
+}
+
 // retire takes a node out of service, and ends it with a signal.
 func (f *initFleet) retire(node int, signal syscall.Signal) {
 	f.t.Helper()
-	f.mu.Lock()
-	f.serving = slices.DeleteFunc(f.serving, func(n int) bool { return n == node })
-	f.mu.Unlock()
+	f.withdraw(node)
 	f.signalNodes(f.t, signal, node)
 	select {
 	case <-f.byHand[node].done:

@@ -1,0 +1,152 @@
+package systemtest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
+	"sluice/node/timeouts"
+)
+
+// The rate of TestInit_RestartsAfterAnOutage_Long.
+const (
+	outageLimit  = 300
+	outageWindow = 2 * time.Minute
+	// rosterTakesHold is how long a node must be away or back until a roster that says so governs a sixteenth of the window.
+	rosterTakesHold = 3*time.Second + timeouts.Lease + outageWindow/16
+)
+
+// pacedClient sends the requests of one key, and notes when they pass.
+type pacedClient struct {
+	fleet  *initFleet
+	key    string
+	passed [][2]time.Time // when each call began and ended
+}
+
+func (c *pacedClient) ask() bool {
+	begun := time.Now()
+	err := c.fleet.pass(c.key)
+	if err == nil {
+		c.passed = append(c.passed, [2]time.Time{begun, time.Now()})
+	}
+	return err == nil
+}
+
+// run sends so many requests in each window, until ctx ends.
+func (c *pacedClient) run(ctx context.Context, perWindow time.Duration) {
+	tick := time.NewTicker(outageWindow / perWindow)
+	defer tick.Stop()
+	for ; ctx.Err() == nil; <-tick.C {
+		c.ask()
+	}
+}
+
+// takeRest sends requests until 20 have failed. It returns the least and the most that the open window can then hold.
+func (c *pacedClient) takeRest() (least, most int) {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	begun := time.Now()
+	for failures := 0; failures < 20 && len(c.passed) < 3*outageLimit; {
+		passed := c.ask()
+		if !passed {
+			failures++
+			<-tick.C
+		}
+	}
+	for _, call := range c.passed {
+		if time.Since(call[0]) < outageWindow*15/16 {
+			least++
+		}
+		if begun.Sub(call[1]) < outageWindow {
+			most++
+		}
+	}
+	return least, most
+}
+
+// TestInit_RestartsAfterAnOutage_Long takes a node away until the others have divided its share, and then restarts all in turn.
+// A steady client loses nothing by that, and a greedy one gets no more than was announced.
+func TestInit_RestartsAfterAnOutage_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	// Each outage returns the percentage by which the limit may be exceeded. The clients go on meanwhile.
+	for name, outage := range map[string]func(f *initFleet) int{
+		"killed": func(f *initFleet) int {
+			f.retire(3, syscall.SIGKILL)
+			time.Sleep(rosterTakesHold)
+			f.startNode(f.t, 3)
+			f.enter(3)
+			return 0
+		},
+		"paused": func(f *initFleet) int {
+			f.withdraw(3)
+			if err := sluicetest.Pause(f.byHand[3].cmd.Process.Pid); err != nil {
+				f.t.Fatal(err)
+			}
+			time.Sleep(rosterTakesHold)
+			f.signalNodes(f.t, syscall.SIGCONT, 3)
+			f.enter(3)
+			return 0
+		},
+		"replaced": func(f *initFleet) int {
+			f.retire(3, syscall.SIGKILL)
+			time.Sleep(rosterTakesHold)
+			f.operate(f.t, 1, "cluster", "remove", "node3")
+			f.add()
+			var restored struct {
+				MaxPercent int `json:"max_percent"`
+			}
+			out := f.operate(f.t, 1, "limits", "restore", "--yes", "--output", "json")
+			if err := json.Unmarshal([]byte(out), &restored); err != nil || restored.MaxPercent != 34 {
+				f.t.Fatalf("the restore prints %q, want a max_percent of 34", out)
+			}
+			return restored.MaxPercent
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			restartAfter(t, outage)
+		})
+	}
+}
+
+func restartAfter(t *testing.T, outage func(f *initFleet) (percent int)) {
+	c := startInitCluster(t, 3, "SLUICE_LIMITS__DEAD_AFTER=2s",
+		fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", outageLimit), fmt.Sprint("SLUICE_LIMITS__API_KEY__WINDOW=", outageWindow))
+	f := &initFleet{cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
+	steady, greedy := &pacedClient{fleet: f, key: f.newKey(1)}, &pacedClient{fleet: f, key: f.newKey(1)}
+	ctx, stop := context.WithCancel(t.Context())
+	var load sync.WaitGroup
+	defer load.Wait()
+	defer stop()
+	load.Go(func() { steady.run(ctx, outageLimit) })
+	load.Go(func() { greedy.run(ctx, 2*outageLimit) })
+
+	percent := outage(f)
+	time.Sleep(rosterTakesHold)
+	for _, node := range slices.Clone(f.serving) {
+		f.retire(node, syscall.SIGTERM)
+		f.startNode(t, node)
+		f.enter(node)
+	}
+	stop()
+	load.Wait()
+
+	for name, client := range map[string]*pacedClient{"steady": steady, "greedy": greedy} {
+		least, most := client.takeRest()
+		t.Logf("the %s client got %d to %d of %d", name, least, most, outageLimit)
+		if want := outageLimit * 97 / 100; most < want {
+			t.Errorf("the %s client got %d requests through, want at least %d", name, most, want)
+		}
+		if want := outageLimit * (100 + percent) / 100; least > want {
+			t.Errorf("the %s client got %d requests through, want at most %d", name, least, want)
+		}
+	}
+}
