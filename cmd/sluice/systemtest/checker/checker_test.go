@@ -217,3 +217,28 @@ func TestUnproven(t *testing.T) {
 		}
 	}
 }
+
+func TestHistory_HiddenLoss(t *testing.T) {
+	begin := time.Unix(1_700_000_000, 0)
+	second := func(n time.Duration) time.Time { return begin.Add(n * time.Second) }
+	l := Limit{Name: "l", Window: time.Minute}
+	h := History{Faults: []Fault{{Harm: DataLost, From: second(0), Recovered: second(10)}, {Harm: Down, From: second(20)}}}
+	for i, r := range []Request{
+		{Span: Span{second(0), second(1)}, Status: 200, Allowed: true}, // has left the window
+		{Span: Span{second(0), second(1)}, Status: Unknown},
+		{Span: Span{second(50), second(51)}, Status: 200, Allowed: true},
+		{Span: Span{second(50), second(51)}, Status: 429},
+		{Span: Span{second(50), second(51)}, Status: Unsent},
+	} {
+		r.Limit, r.Cost = l.Name, 1<<i
+		h.Requests = append(h.Requests, r)
+	}
+	if got := h.MostSpent(&l, 0, second(70)); got != 2+4 {
+		t.Errorf("at most %d units are spent, want 6", got)
+	}
+	for since, want := range map[time.Duration]bool{5: true, 15: false} {
+		if got := h.MayHideLoss(Span{second(since), second(70)}); got != want {
+			t.Errorf("MayHideLoss since second %d is %t, want %t", since, got, want)
+		}
+	}
+}

@@ -247,6 +247,27 @@ func (h *History) checkLimits() (found []Violation) {
 	return found
 }
 
+// MayHideLoss reports whether a client that was active during s may lack units although the status is clean. A node that loses its
+// counts or leaves can take borrowed units with it, and a restore does not give those back.
+func (h *History) MayHideLoss(s Span) bool {
+	restored := slices.ContainsFunc(h.Restores, func(r Restore) bool { return s.overlaps(r.Call, r.Return) })
+	return restored || includes(h.faultsIn(s), DataLost, FullDisk, Leaving)
+}
+
+// MostSpent returns the most units that a bucket of a sliding window can have in the window that is open at t, and after t.
+func (h *History) MostSpent(l *Limit, bucket int, t time.Time) (units int64) {
+	begin := t.Add(-l.Window - rateMargin)
+	for _, r := range h.Requests {
+		if r.Limit != l.Name || r.Bucket != bucket || r.refused() || r.Status == Unsent {
+			continue
+		}
+		if r.Status == Unknown || !r.Return.Before(begin) { // a paused node may handle a request long after its client gave up
+			units += r.Cost
+		}
+	}
+	return units
+}
+
 // unprovenLimits requires each greedy limit to have a bucket that was refused, and had at most a tenth left. A token bucket gains
 // while requests are under way, so it may have a quarter left.
 func (h *History) unprovenLimits() (missing []string) {

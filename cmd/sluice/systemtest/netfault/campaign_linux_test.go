@@ -100,6 +100,7 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 		if found := c.check(); len(found) > 0 {
 			return found
 		}
+		c.wantNoHiddenLoss()
 		c.wantWholeLimit()
 	}
 	c.load.stop()

@@ -102,6 +102,7 @@ type load struct {
 	targets  []target
 	secrets  []secret // of keys that are rotated and revoked, the oldest first
 	balances []balance
+	steady   []steadyClient // under longLimit, the oldest first
 }
 
 // secret is one of the secrets that a key has had.
@@ -125,6 +126,7 @@ func newLoad(t *testing.T) *load {
 		limit.Configured = limit.door == namedCheck || limit.door == anonymous
 		l.history.Limits = append(l.history.Limits, limit.Limit)
 	}
+	l.history.Limits = append(l.history.Limits, longLimit.Limit)
 	return l
 }
 
@@ -187,6 +189,8 @@ func (l *load) start(seeds *rand.Rand) {
 	for range slots + 2 {
 		run(l.stream)
 	}
+	l.renewSteady(steadyClients)
+	run(l.sendSteadily)
 }
 
 // register is patient, because a busy machine hashes passwords slowly.
