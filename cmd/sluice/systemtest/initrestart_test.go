@@ -118,7 +118,7 @@ func TestInit_RestartsAfterAnOutage_Long(t *testing.T) {
 }
 
 func restartAfter(t *testing.T, outage func(f *initFleet) (percent int)) {
-	c := startInitCluster(t, 3, "SLUICE_LIMITS__DEAD_AFTER=2s",
+	c := startInitCluster(t, 3, "SLUICE_LIMITS__DEAD_AFTER=2s", sharesStayLost,
 		fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", outageLimit), fmt.Sprint("SLUICE_LIMITS__API_KEY__WINDOW=", outageWindow))
 	f := &initFleet{cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
 	steady, greedy := &pacedClient{fleet: f, key: f.newKey(1)}, &pacedClient{fleet: f, key: f.newKey(1)}
