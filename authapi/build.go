@@ -150,6 +150,6 @@ func (s *Server) buildHandlers() {
 		Balances: s.balances, Nodes: cfg.Nodes, Clock: cfg.Clock,
 	}
 	if cfg.Nodes == nil {
-		s.explain.Nodes = explain.Alone(s.edge.Refusals())
+		s.explain.Nodes = explain.Alone(s.edge.Refusals(), s.edge.RequestLog())
 	}
 }

@@ -15,12 +15,9 @@ import (
 // limitUsedUp stands for policy.ErrRefused, whose answer is written without a Problem.
 var limitUsedUp = web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", "")
 
-// remember records a request that gets a 401, 402, 403, 429 or 5xx, so that people can find out why.
+// remember records a request that gets an error from Sluice itself, so that people can find out why.
 func (e *Edge) remember(c *Call, p *web.Problem) {
 	status := p.Status
-	if (status < http.StatusUnauthorized || status > http.StatusForbidden) && status != http.StatusTooManyRequests && status < http.StatusInternalServerError {
-		return
-	}
 	note := c.RefusalNote()
 	note.Status, note.Code, note.Detail, note.Failed = status, p.Code, p.Detail, p.Concern()
 	if status == http.StatusTooManyRequests || status == http.StatusPaymentRequired {

@@ -1,7 +1,7 @@
 // Package explain answers why requests were refused, on which node, and when the next one passes.
 //
 // Start with [Service.ForOperator] and [Service.Routes]. A question is one text. subject.go and search.go find out what it names,
-// and [Nodes] collects that subject's counters and refusals from all members.
+// and [Nodes] collects that subject's counters and refusals from all members. For operators, request.go adds the records of a request.
 //
 // A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
 // what does not exist. The counters of an address or of another member are not shown, because they also count requests for other
@@ -23,6 +23,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/prepaid"
 	"sluice/authapi/refusal"
+	"sluice/authapi/requestlog"
 	"sluice/limiter/quota"
 )
 
@@ -45,6 +46,8 @@ type Answer struct {
 	Refusals     []refusal.Refusal `json:"refusals"`
 	MissingNodes []string          `json:"missing_nodes"` // names
 	Matches      []Match           `json:"matches"`       // all that the question names; the first is Subject
+	// Requests are the records of RequestID, the newest first. Only operators get them.
+	Requests []requestlog.Record `json:"requests,omitempty"`
 }
 
 // Match is one of the subjects that a text names.
@@ -155,15 +158,22 @@ type Nodes interface {
 	Refusals(ctx context.Context, f refusal.Filter) (found []refusal.Refusal, missing []string)
 }
 
-// Alone returns the Nodes of a server that is not part of a node. It has refusals, but cannot look into its limiter.
-func Alone(m *refusal.Memory) Nodes { return alone{m} }
+// Alone returns the Nodes of a server that is not part of a node. It has refusals and records, but cannot look into its limiter.
+func Alone(m *refusal.Memory, requests *requestlog.Log) Nodes { return alone{m, requests} }
 
-type alone struct{ memory *refusal.Memory }
+type alone struct {
+	memory   *refusal.Memory
+	requests *requestlog.Log
+}
 
 func (alone) Limits(context.Context, []policy.SubjectBucket) []Limit { return []Limit{} }
 
 func (a alone) Refusals(_ context.Context, f refusal.Filter) ([]refusal.Refusal, []string) {
 	return a.memory.Find(f), []string{}
+}
+
+func (a alone) Records(_ context.Context, f requestlog.Filter) ([]requestlog.Record, []string) {
+	return a.requests.Find(f, "", MaxRecords).Records, nil
 }
 
 // Service answers questions. All fields are required. It is safe for concurrent use.
@@ -200,6 +210,12 @@ func (a asker) filter() refusal.Filter {
 		return refusal.Filter{User: a.user}
 	}
 	return refusal.Filter{Organization: a.organization}
+}
+
+// refusals asks the nodes for the refusals that f selects. Only an operator also gets the callers' mistakes.
+func (s *Service) refusals(ctx context.Context, by asker, f refusal.Filter) (found []refusal.Refusal, missing []string) {
+	f.Mistakes = by.operator()
+	return s.Nodes.Refusals(ctx, f)
 }
 
 func (s *Service) handle(c *edge.Call) error {
@@ -252,7 +268,7 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	checks, silent := s.checks(ctx, by, q)
 	if len(targets) == 0 {
 		if len(checks) == 0 {
-			return Answer{}, notFound(by, "no key, user, owner, address, refused request or refused check was found by this name; nodes remember only their last refusals, so try the key or the address; a customer of another issuer is found only after a refusal", missing)
+			return Answer{}, notFound(by, "no key, user, owner, address, request or refused check was found by this name; nodes remember only their last requests, so try the key or the address; a customer of another issuer is found only after a refusal", missing)
 		}
 		targets = []*target{{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}, missing: silent}}
 	}
@@ -263,7 +279,7 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	if by.key {
 		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
 	}
-	out := Answer{RequestID: t.requestID, Limits: []Limit{}, Refusals: t.refusals, MissingNodes: t.missing}
+	out := Answer{RequestID: t.requestID, Limits: []Limit{}, Refusals: t.refusals, Requests: t.records, MissingNodes: t.missing}
 	for _, each := range targets {
 		out.Matches = append(out.Matches, each.match())
 	}
@@ -316,7 +332,7 @@ func (s *Service) checks(ctx context.Context, by asker, q Question) (found []ref
 	if by.onlyOwn || q.Subject == "" || q.Kind == kindRequest {
 		return nil, nil
 	}
-	return s.Nodes.Refusals(ctx, refusal.Filter{Organization: by.organization, Checked: q.Subject})
+	return s.refusals(ctx, by, refusal.Filter{Organization: by.organization, Checked: q.Subject})
 }
 
 // buckets returns the buckets that the asker may see, first those that have refused. The subject alone does not name the bucket of

@@ -93,7 +93,7 @@ func (s *Service) organizationsOf(by asker) ([]state.Organization, error) {
 func (s *Service) possibleOwners(ctx context.Context, by asker, organizations []state.Organization, id string) (list []candidate) {
 	f := by.filter()
 	f.Owner = id
-	refusals, _ := s.Nodes.Refusals(ctx, f)
+	refusals, _ := s.refusals(ctx, by, f)
 	for _, r := range refusals {
 		list = append(list, candidate{ownerIn: r.OrganizationID, id: id, refused: true})
 	}
@@ -158,7 +158,7 @@ func (s *Service) eachName(ctx context.Context, by asker, organizations []state.
 
 // eachKey visits the keys that were refused last, and then the oldest keys.
 func (s *Service) eachKey(ctx context.Context, by asker, visit func(*state.APIKey)) error {
-	refusals, _ := s.Nodes.Refusals(ctx, by.filter())
+	refusals, _ := s.refusals(ctx, by, by.filter())
 	for _, r := range refusals {
 		k, err := s.State.Key(r.KeyID)
 		if err != nil {
@@ -194,7 +194,7 @@ func (s *Service) textOf(ctx context.Context, by asker, hash [sha256.Size]byte) 
 	}
 	f := by.filter()
 	f.NameSHA256 = hash
-	refusals, _ := s.Nodes.Refusals(ctx, f)
+	refusals, _ := s.refusals(ctx, by, f)
 	for _, r := range refusals { // an older node ignores the filter
 		for _, name := range []string{r.RequestID, r.UserID, r.ForeignOrganization} {
 			try(name, candidate{})
@@ -230,10 +230,10 @@ func (s *Service) ownerTarget(owner policy.Subject, err error) (*target, error) 
 }
 
 // rank asks the nodes for each target's refusals, and sorts the targets by their last refusal, the newest first.
-func (s *Service) rank(ctx context.Context, targets []*target) {
+func (s *Service) rank(ctx context.Context, by asker, targets []*target) {
 	var wg sync.WaitGroup
 	for _, t := range targets {
-		wg.Go(func() { t.refusals, t.missing = s.Nodes.Refusals(ctx, t.filter) })
+		wg.Go(func() { t.refusals, t.missing = s.refusals(ctx, by, t.filter) })
 	}
 	wg.Wait()
 	slices.SortStableFunc(targets, func(a, b *target) int { return cmp.Compare(b.lastRefused(), a.lastRefused()) })

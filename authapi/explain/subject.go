@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/operator"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -40,9 +41,10 @@ type target struct {
 	filter        refusal.Filter
 	counters      bool // the asker may see its counters too
 
-	requestID string            // if it was found as the sender of this request
-	refusals  []refusal.Refusal // the newest first
-	missing   []string          // the nodes that did not send their refusals
+	requestID string              // if it was found as the sender of this request
+	records   []requestlog.Record // of that request
+	refusals  []refusal.Refusal   // the newest first
+	missing   []string            // the nodes that did not send their refusals
 }
 
 // lastRefused returns the time of the newest refusal in Unix milliseconds, or 0.
@@ -104,7 +106,7 @@ func (s *Service) targets(ctx context.Context, by asker, q Question) (found []*t
 	if len(found) == 0 {
 		return s.remembered(ctx, by, q)
 	}
-	s.rank(ctx, found)
+	s.rank(ctx, by, found)
 	return found, nil, nil
 }
 
@@ -212,46 +214,38 @@ func (s *Service) describe(t *target) error {
 	return nil
 }
 
-// remembered is like targets for what only the nodes' refusals name: a request, or a user or organization of another issuer.
+// remembered is like targets for what only the nodes' memories name: a request, or a user or organization of another issuer.
 func (s *Service) remembered(ctx context.Context, by asker, q Question) (found []*target, missing []string, err error) {
+	if q.Kind == "" || q.Kind == kindRequest {
+		found, missing, err = s.request(ctx, by, q.Subject)
+		if len(found) > 0 || err != nil {
+			return found, nil, err
+		}
+	}
 	var refusals []refusal.Refusal
+	var silent []string
 	finds := func(kind string, f refusal.Filter) bool {
 		if q.Kind == "" || q.Kind == kind {
-			refusals, missing = s.Nodes.Refusals(ctx, f)
+			refusals, silent = s.refusals(ctx, by, f)
 			refusals = slices.DeleteFunc(refusals, func(r refusal.Refusal) bool { // an older node ignores this part of the filter
 				return f.ForeignOrganization != "" && r.ForeignOrganization != f.ForeignOrganization
 			})
 		}
 		return len(refusals) > 0
 	}
-	request := by.filter()
-	request.Request = q.Subject
 	var t *target
 	switch {
-	case finds(kindRequest, request):
-		t, err = s.sender(by, &refusals[0])
-		t.requestID = q.Subject
 	case by.organization == "" && finds(cluster.KindUser, refusal.Filter{User: q.Subject}):
 		t = foreign(cluster.KindUser, q.Subject)
 	case by.organization == "" && finds(cluster.KindOrganization, refusal.Filter{ForeignOrganization: q.Subject}):
 		t = foreign(cluster.KindOrganization, q.Subject)
-	default:
+	case len(missing) > 0:
 		return nil, missing, nil
+	default:
+		return nil, silent, nil
 	}
-	t.refusals, t.missing = refusals, missing
-	return []*target{t}, nil, err
-}
-
-// sender returns who has sent a refused request, or the request itself if the asker may not see the sender.
-func (s *Service) sender(by asker, r *refusal.Refusal) (*target, error) {
-	if r.IsCheck() { // the sender's own limits have nothing to do with it
-		return &target{Subject: policy.Subject{Kind: kindRequest, ID: r.RequestID}}, nil
-	}
-	if r.UserID != "" && r.OrganizationID == "" {
-		return foreign(cluster.KindUser, r.UserID), nil
-	}
-	t, err := s.byID(by, cmp.Or(r.KeyID, r.UserID, r.Address))
-	return cmp.Or(t, &target{Subject: policy.Subject{Kind: kindRequest, ID: r.RequestID}}), err
+	t.refusals, t.missing = refusals, silent
+	return []*target{t}, nil, nil
 }
 
 // foreign returns a user or organization of another issuer. Only its refusals name its buckets, because its plan is in its tokens.

@@ -15,6 +15,7 @@ import (
 	"crypto/sha256"
 	"hash/maphash"
 	"math/rand/v2"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -155,6 +156,17 @@ type Filter struct {
 	ForeignOrganization string `cbor:"9,keyasint,omitempty"`
 	// Bucket is the bucket that has refused. Nodes below level 8 ignore it.
 	Bucket limiter.BucketID `cbor:"10,keyasint,omitzero"`
+	// Mistakes also selects the requests that were wrong in themselves, such as those with a 404, 405 or 413. Only operators see them.
+	Mistakes bool `cbor:"11,keyasint,omitempty"`
+}
+
+// isMistake reports whether the request was refused for its own form, and not for its credential, a limit or a fault.
+func (n *Note) isMistake() bool {
+	switch n.Status {
+	case http.StatusUnauthorized, http.StatusPaymentRequired, http.StatusForbidden, http.StatusTooManyRequests:
+		return false
+	}
+	return n.Status/100 == 4
 }
 
 // sender returns whose credential the request had, even if it was not accepted.
@@ -214,6 +226,7 @@ func (m *Memory) newest(f Filter) []Note {
 			switch {
 			case len(list) == MaxFound && n.At <= list[MaxFound-1].At:
 			case f.Request != "" && f.Request != string(n.ID[:n.IDLen]), f.Address != "" && !network.Contains(n.Address):
+			case !f.Mistakes && n.isMistake():
 			case f.Checked != "" && !slices.Contains(n.keys[:], checked):
 			case f.Bucket != limiter.BucketID{} && f.Bucket != n.Bucket:
 			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.owner()):

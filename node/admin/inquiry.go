@@ -22,7 +22,7 @@ const (
 	maxRefusalsReply = 128 << 10
 )
 
-// Inquiry asks all members about buckets and refusals. It implements [explain.Nodes], also for a node without an operators' listener.
+// Inquiry asks all members about buckets, refusals and requests. It implements [explain.Nodes], also for a node without an operators' listener.
 type Inquiry struct {
 	self       string
 	network    *peer.Network
@@ -37,9 +37,10 @@ func NewInquiry(network *peer.Network, members *membership.Membership, live *set
 	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, api: api}
 }
 
-// Register adds the calls for refusals and findings to the server for peers.
+// Register adds the calls for refusals, requests and findings to the server for peers.
 func (a *Inquiry) Register(s *peer.Server) {
 	peer.Handle(s, pathRefusals, peer.Members, peer.MaxSmallBody, a.serveRefusals)
+	peer.Handle(s, pathRequests, peer.Members, maxRequestsQuestion, a.serveRequests)
 	peer.Handle(s, pathFindings, peer.Members, peer.MaxSmallBody, a.serveFindings)
 }
 

@@ -36,6 +36,7 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.JSON(adminapi.RestoreLimits, a.restoreLimits),
 		adminhttp.JSON(adminapi.FreeLimits, a.freeLimits),
 		adminhttp.Get(adminapi.ListAuditEvents, a.auditLog),
+		adminhttp.Get(adminapi.ListRequests, a.listRequests),
 		adminhttp.Get(adminapi.ListWebhooks, a.listWebhooks),
 		adminhttp.JSON(adminapi.TestWebhooks, a.testWebhooks),
 		adminhttp.JSON(adminapi.SkipWebhookEvent, a.skipWebhookEvent),

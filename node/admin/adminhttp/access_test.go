@@ -72,6 +72,7 @@ var adminRoles = map[string]adminapi.Role{
 	"DELETE /console/session":                      adminapi.Open,
 	"POST /v1/console/links":                       adminapi.Read,
 	"GET /v1/figures":                              adminapi.Read,
+	"GET /v1/requests":                             adminapi.Read,
 	"POST /v1/why":                                 adminapi.Read,
 	"GET /v1/organizations/{organization}":         adminapi.Read,
 	"GET /v1/organizations/{organization}/members": adminapi.Read,

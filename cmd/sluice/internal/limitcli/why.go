@@ -46,6 +46,9 @@ func (c *WhyCommand) Run(ctx context.Context, env shell.Env) error {
 
 func writeWhy(w io.Writer, a explain.Answer) error {
 	writeMatches(w, a.Matches)
+	for i := range a.Requests {
+		writeRecord(w, &a.Requests[i])
+	}
 	writeSubject(w, adminapi.LimitsSubject{Kind: a.Subject.Kind, ID: a.Subject.ID, OrganizationID: a.Subject.OrganizationID, Note: a.Subject.Note})
 	writeBalances(w, &a, true)
 	for _, l := range a.Limits {
@@ -56,6 +59,9 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 		fmt.Fprintf(w, "! no answer from %s: counts and refusals may be missing\n", strings.Join(a.MissingNodes, ", "))
 	}
 	if len(a.Refusals) == 0 {
+		if len(a.Requests) > 0 {
+			return nil
+		}
 		_, err := fmt.Fprintln(w, "no node remembers a refusal")
 		return err
 	}

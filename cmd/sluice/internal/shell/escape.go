@@ -3,6 +3,8 @@ package shell
 import (
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 )
@@ -10,6 +12,16 @@ import (
 // Escaping returns a writer for text that users may have chosen, such as names and addresses. A character that a terminal
 // would act on becomes \uXXXX, which JSON reads as that character. Line ends and tabs stay.
 func Escaping(w io.Writer) io.Writer { return &escapingWriter{w: w} }
+
+// Word returns text as one word of a line, so that it can imitate neither the next word nor the next line. It quotes a text that
+// has a space, a quote or a character that does not print. An empty text becomes "-".
+func Word(text string) string {
+	quoted := strconv.Quote(text)
+	if strings.Contains(text, " ") || quoted[1:len(quoted)-1] != text {
+		return quoted
+	}
+	return OrDash(text)
+}
 
 type escapingWriter struct {
 	w    io.Writer

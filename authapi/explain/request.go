@@ -1,0 +1,56 @@
+package explain
+
+import (
+	"cmp"
+	"context"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
+	"sluice/authapi/requestlog"
+)
+
+// MaxRecords is the most records that an answer has. A call that verifies many credentials has a record for each.
+const MaxRecords = 20
+
+// Recorder is implemented by [Nodes] that keep records of requests. It is apart because programs have their own Nodes.
+type Recorder interface {
+	// Records returns the newest MaxRecords records that f selects, and names the nodes that did not send theirs, for people.
+	Records(ctx context.Context, f requestlog.Filter) (found []requestlog.Record, missing []string)
+}
+
+// request is like targets for a request's id. It finds the sender by the request's refusals, or else by its records.
+func (s *Service) request(ctx context.Context, by asker, id string) (found []*target, missing []string, err error) {
+	f := by.filter()
+	f.Request = id
+	refusals, silent := s.refusals(ctx, by, f)
+	missing = silent
+	var records []requestlog.Record
+	if nodes, ok := s.Nodes.(Recorder); ok && by.operator() {
+		records, missing = nodes.Records(ctx, requestlog.Filter{Request: id, Organization: by.organization})
+	}
+	var t *target
+	switch {
+	case len(refusals) > 0 && refusals[0].IsCheck(): // the sender's own limits have nothing to do with it
+	case len(refusals) > 0:
+		r := &refusals[0]
+		t, err = s.sender(by, r.OrganizationID, r.KeyID, r.UserID, r.Address)
+	case len(records) > 0:
+		r := &records[0]
+		t, err = s.sender(by, r.OrganizationID, r.KeyID, r.UserID, r.Client)
+	default:
+		return nil, missing, nil
+	}
+	if t == nil {
+		t = &target{Subject: policy.Subject{Kind: kindRequest, ID: id}}
+	}
+	t.requestID, t.records, t.refusals, t.missing = id, records, refusals, silent
+	return []*target{t}, nil, err
+}
+
+// sender returns who has sent a request, or nil if the asker may not see the sender.
+func (s *Service) sender(by asker, organization, key, user, address string) (*target, error) {
+	if user != "" && organization == "" {
+		return foreign(cluster.KindUser, user), nil
+	}
+	return s.byID(by, cmp.Or(key, user, address))
+}

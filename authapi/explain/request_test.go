@@ -1,0 +1,69 @@
+package explain_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/explain"
+)
+
+func TestWhy_ExplainsEveryRequestToOperatorsOnly(t *testing.T) {
+	t.Parallel()
+	upstream := apitest.RawUpstream(t, "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		c.Routes = []authapi.Route{{
+			Name: "events", PathPrefix: "/events", Upstream: upstream, MaxBodyBytes: 4,
+			Rules: []authapi.RouteRule{{Methods: []string{"GET", "PUT"}, Scopes: []string{"events:read"}, Cost: 1}},
+		}}
+	})
+	p, stranger := e.Register(), e.Register()
+	key := e.CreateKey(p.Token, p.Org, "events:read")
+	keyID, secret := key["id"].(string), key["key"].(string)
+	askAsCustomer := func(subject string) apitest.Answer {
+		return e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, object{"subject": subject})
+	}
+	for _, c := range []struct {
+		method, path, body string
+		status             int
+		detail             string // of Sluice's own error
+	}{
+		{"GET", "/api/v1/auth/me", "", http.StatusOK, ""},
+		{"GET", "/events", "", http.StatusInternalServerError, ""},
+		{"POST", "/events", "", http.StatusMethodNotAllowed, "does not accept the method"},
+		{"PUT", "/events", "too long", http.StatusRequestEntityTooLarge, "longer than this route allows"},
+		{"GET", "/nothing", "", http.StatusNotFound, " "},
+	} {
+		id := e.Do(c.method, c.path, c.body, "X-API-Key", secret).Header.Get("X-Request-Id")
+		a, err := e.Server.Why(t.Context(), explain.Question{Subject: id}, "")
+		if err != nil || a.Subject.ID != keyID || len(a.Requests) != 1 || a.Requests[0].Status != c.status {
+			t.Errorf("%+v: got %+v, %v; want the key and one record", c, a, err)
+		}
+		a, err = e.Server.Why(t.Context(), explain.Question{Subject: keyID}, "")
+		listed := hasRefusal(a, id, c.detail)
+		if err != nil || listed != (c.detail != "") {
+			t.Errorf("%+v: the key's refusals are %+v, %v; want only Sluice's own errors", c, a.Refusals, err)
+		}
+		if a, err := e.Server.Why(t.Context(), explain.Question{Subject: id}, stranger.Org); err == nil {
+			t.Errorf("%+v is found in another organization: %+v", c, a)
+		}
+		if byID, byKey := askAsCustomer(id), askAsCustomer(keyID); byID.Status != http.StatusNotFound || strings.Contains(byKey.Body, id) {
+			t.Errorf("%+v is shown to a customer: %s, %s", c, byID.Body, byKey.Body)
+		}
+	}
+	refused := e.Send("GET", apitest.KeysPath+keyID, secret, nil).Header.Get("X-Request-Id")
+	if a := askAsCustomer(refused); a.Status != http.StatusOK || strings.Contains(a.Body, `"requests"`) {
+		t.Errorf("a customer asks about a 403: got %d %s, want the refusal without a record", a.Status, a.Body)
+	}
+}
+
+func hasRefusal(a explain.Answer, id, detail string) bool {
+	for _, r := range a.Refusals {
+		if r.RequestID == id && strings.Contains(r.Detail, detail) {
+			return true
+		}
+	}
+	return false
+}
