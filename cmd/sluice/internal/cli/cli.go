@@ -27,6 +27,7 @@ import (
 	"sluice/cmd/sluice/internal/keycli"
 	"sluice/cmd/sluice/internal/limitcli"
 	"sluice/cmd/sluice/internal/nodecli"
+	"sluice/cmd/sluice/internal/requestcli"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
 )
@@ -71,7 +72,8 @@ type commandLine struct {
 
 	Settings limitcli.SettingsCommand `cmd:"" group:"limits" help:"Change limits, plans, policies and routes of a running cluster."`
 	Policy   limitcli.SettingsCommand `cmd:"" group:"limits" hidden:"" help:"Another name for 'sluice settings'."`
-	Why      limitcli.WhyCommand      `cmd:"" group:"limits" help:"Explain why a request was refused."`
+	Why      limitcli.WhyCommand      `cmd:"" group:"limits" help:"Explain what became of a request, or why a caller was refused."`
+	Requests requestcli.Command       `cmd:"" group:"limits" help:"Show the latest requests of all nodes."`
 	Limits   limitcli.LimitsCommand   `cmd:"" group:"limits" help:"Explain or reset the counters of rate limits."`
 	Block    limitcli.BlockCommand    `cmd:"" group:"limits" help:"Block addresses and networks."`
 

@@ -144,6 +144,17 @@ func (c keyClient) resolve(ctx context.Context, env shell.Env, arg string) (stri
 	return id, err
 }
 
+// KeyID returns the id of the key that an argument names, in any form that the key commands take.
+func KeyID(ctx context.Context, env shell.Env, client *adminclient.Client, arg string) (string, error) {
+	c := keyClient{client}
+	id, err := c.resolve(ctx, env, arg)
+	if err != nil || strings.HasPrefix(id, "key_") {
+		return id, err
+	}
+	key, err := c.get(ctx, id) // id is a hash
+	return key.ID, err
+}
+
 func answeredWith(err error, status int) bool {
 	p, ok := errors.AsType[*web.AdminProblem](err)
 	return ok && p.Status == status

@@ -173,16 +173,9 @@ func (c *keyUsageCommand) top(ctx context.Context, env shell.Env, client keyClie
 // locate returns the call for the report, and adds the key to the query.
 func (c *keyUsageCommand) locate(ctx context.Context, env shell.Env, client keyClient, query url.Values) (adminclient.Target, error) {
 	if c.Key != nil {
-		id, err := client.resolve(ctx, env, *c.Key)
+		id, err := KeyID(ctx, env, client.Client, *c.Key)
 		if err != nil {
 			return nil, err
-		}
-		if !strings.HasPrefix(id, "key_") { // a hash
-			key, err := client.get(ctx, id)
-			if err != nil {
-				return nil, err
-			}
-			id = key.ID
 		}
 		query.Set("key", id)
 	}
