@@ -1,7 +1,9 @@
 // The steps of the walk in which a seller's support and an operator look after a customer.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { get } from 'node:http';
 import { join } from 'node:path';
 import { until } from './cluster.js';
 
@@ -91,6 +93,7 @@ export function supportSteps(walk) {
       await support.front.getByText('Entries', { exact: true }).press('Enter');
       await support.row('Entries of credits', 'ticket-7', 'granted').waitFor();
       await support.inspect('owner');
+      assert.doesNotMatch(await support.front.innerText(), /Latest requests/);
       await support.page.close();
     },
 
@@ -119,6 +122,45 @@ export function supportSteps(walk) {
       await cluster.shell(await operator.copy('The same in a shell'));
       await operator.press('Cancel');
       await spend(1, 200);
+    },
+
+    async 'the operator finds the customer’s failed request in three clicks, and has it explained'() {
+      const { cluster, operator } = walk();
+      const path = '/api/v1/<marquee>gone</marquee>';
+      const { hostname, port } = new URL(cluster.users[1]);
+      // Unlike fetch, this sends the path as it is.
+      const [answer] = await once(get({ hostname, port, path, headers: { 'X-API-Key': key.key }, agent: false }), 'response');
+      assert.equal(answer.resume().statusCode, 404);
+      for (let i = 0; i < 10; i++) await spend(1, 200);
+
+      await operator.visit('Owners');
+      await operator.press(company);
+      await operator.row('Requests', '200').waitFor();
+      assert.equal(await operator.row('Requests', path).count(), 0, 'later requests should have pushed it out of the list');
+      await operator.press('Failed');
+      await operator.row('Requests', path, '404 not_found', 'node2', key.prefix).waitFor();
+      await operator.inspect('owner-requests');
+      await operator.press(`GET ${path}`);
+      await operator.row('Refusals', answer.headers['x-request-id']).waitFor();
+      await operator.see('Sluice answered 404: not_found');
+      await operator.inspect('why-failed-request');
+
+      await operator.press('Production');
+      await operator.row('Requests', '200').getByRole('link').press('Enter');
+      await operator.see('Admitted, and Sluice answered 200.');
+      await operator.see('1 unit of “credits”');
+      await operator.inspect('why-admitted-request');
+
+      await operator.visit('Requests');
+      await operator.see('These are the latest 50. The records reach back to');
+      await operator.fill({ Owner: customer });
+      await operator.press('Filter');
+      await operator.page.getByText('These are the latest').waitFor({ state: 'detached' });
+      await operator.inspect('requests');
+      await operator.fill({ Status: '429' });
+      await operator.press('Filter');
+      await operator.row('Requests', path).waitFor({ state: 'detached' });
+      await operator.row('Requests', 'by yearly').waitFor();
     },
   };
 }

@@ -353,6 +353,8 @@ const steps = {
     cluster.kill(1);
     await reader.row('Nodes', 'node1', 'down').waitFor();
     await lastUnitsOnDeadNode(reader, check);
+    await reader.visit('Requests');
+    await reader.see('No answer from node1. The requests there are missing.');
     await reader.page.close();
     await operator.see('No answer since');
     await operator.row('Nodes', 'node3').waitFor();

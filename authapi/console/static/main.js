@@ -15,6 +15,7 @@ import { loadFigures, nodes, otherNodes } from './pages/nodes.js';
 import { organization, organizations } from './pages/organizations.js';
 import { overview } from './pages/overview.js';
 import { owner, owners } from './pages/owners.js';
+import { requests } from './pages/requests.js';
 import { settings } from './pages/settings.js';
 import { arrive, redeemLink, signIn } from './pages/signin.js';
 import { organizationOverview } from './pages/usage.js';
@@ -25,6 +26,7 @@ import { why } from './pages/why.js';
 const menu = () => [
   { path: '', name: 'Overview', all: isOperator() ? overview : organizationOverview, hidden: !mayInspect() },
   { path: 'why', name: 'Why?', all: why },
+  { path: 'requests', name: 'Requests', all: requests, hidden: !isOperator() },
   { path: 'owners', name: 'Owners', all: owners, one: owner, hidden: !mayInspect() },
   { path: 'keys', name: 'Keys', all: keys, one: key, hidden: !mayInspect() },
   { path: 'organizations', name: 'Organizations', all: organizations, one: organization },

@@ -70,6 +70,36 @@ interface Figures {
   nodes: NodeFigures[];
 }
 
+interface RequestRecord {
+  time: string;
+  request_id?: string;
+  node: string;
+  client?: string;
+  method?: string;
+  host?: string;
+  path?: string;
+  route?: string;
+  status: number;
+  code?: string;
+  duration_ms?: number;
+  bytes?: number;
+  upstream?: string;
+  key_id?: string;
+  user_id?: string;
+  organization_id?: string;
+  owner?: string;
+  refused_by?: string[];
+  costs?: { policy: string; units?: number; basis: string }[];
+}
+
+interface Requests {
+  data: RequestRecord[];
+  more: boolean;
+  since: string | null;
+  missing_nodes: string[];
+  older_nodes: string[];
+}
+
 type User = Schemas['User'] & { disabled_at: string | null; deleted_at: string | null; organizations: { id: string; name: string; role: Role }[] };
 type OneTimePassword = { username: string; password: string; expires_at?: string; links?: string[] };
 type SettingsVersion = { version: number; applied_at: string | null; bytes: number; restores: number | null; address: string };
@@ -84,6 +114,7 @@ interface OtherCalls {
   'POST /v1/cluster/{action}': unknown;
   'GET /v1/figures': Figures;
   'POST /v1/why': Explanation;
+  'GET /v1/requests': Requests;
   'POST /v1/limits/reset': unknown;
   'GET /v1/usage': Usage;
   'GET /v1/usage/periods': Schemas['Periods'];

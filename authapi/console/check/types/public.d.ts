@@ -13,6 +13,6 @@ type Key = Schemas['APIKey'] & { revoked_at?: string | null };
 type Organization = Omit<Schemas['Organization'], 'role'> & { role?: string | null; deleted_at?: string | null };
 type Owner = Schemas['Owner'];
 type Role = Schemas['Member']['role'];
-type Explanation = Answer<Paths['/api/v1/organizations/{id}/why']['post']>;
+type Explanation = Answer<Paths['/api/v1/organizations/{id}/why']['post']> & { requests?: RequestRecord[] }; // for operators
 type Usage = Answer<Paths['/api/v1/organizations/{id}/usage']['get']>;
 type Top = Answer<Paths['/api/v1/organizations/{id}/usage/top']['get']>;

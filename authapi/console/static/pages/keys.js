@@ -10,6 +10,7 @@ import { go, useData } from '../state.js';
 import { button, card, code, component, copyable, empty, enabledTag, facts, field, fields, heading, html, link, loaded, note, row, small, stateField, tag, time } from '../view.js';
 import { mayManage, organizationID, to } from '../viewer.js';
 import { balances } from './balances.js';
+import { latestRequests } from './requests.js';
 import { usage } from './usage.js';
 
 /** @param {Key} k */
@@ -82,7 +83,7 @@ export const keyList = component((/** @type {{org: string, owner?: string, searc
   ],
 }));
 
-export const key = component((/** @type {Place} */ { id }) => {
+export const key = component((/** @type {Place} */ { id, query }) => {
   const state = useData(() => loadKey(id), id);
   const k = state.data;
   const seller = useData(async () => k && loadOrganization(k.organization_id), k?.organization_id).data?.seller;
@@ -114,6 +115,7 @@ export const key = component((/** @type {Place} */ { id }) => {
       })),
       balances({ org: k.organization_id, keyID: id, mayGrant: mayManage(k.organization_id) && (isOperator() || Boolean(seller)) }),
       usage({ org: k.organization_id, keyID: id }),
+      latestRequests({ key_id: id }, query.status),
     ]),
   ];
 });

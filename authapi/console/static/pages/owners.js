@@ -11,6 +11,7 @@ import { button, card, code, component, empty, enabledTag, facts, field, fields,
 import { mayManage, organizationID, to } from '../viewer.js';
 import { balances } from './balances.js';
 import { createKey, keyList } from './keys.js';
+import { latestRequests } from './requests.js';
 import { gapNotes, quotaTable, usage } from './usage.js';
 import { explain, missingNodes, refusalTable } from './why.js';
 
@@ -56,7 +57,7 @@ const list = component((/** @type {{org: string, query: Values}} */ { org, query
   }),
 ]);
 
-export const owner = component((/** @type {Place} */ { id }) => {
+export const owner = component((/** @type {Place} */ { id, query }) => {
   const org = organizationID();
   const state = useData(() => Promise.all([loadOwner(org, id), loadOrganization(org)]), [org, id], 5 * live);
   const why = useData(() => explain({ subject: id, kind: 'owner' }, org), [org, id], 5 * live);
@@ -82,6 +83,7 @@ export const owner = component((/** @type {Place} */ { id }) => {
       usage({ org, owner: id }),
       periods({ org, owner: id }),
       keyList({ org, owner: id }),
+      latestRequests({ org, owner: id }, query.status),
       card('Last refusals', loaded(why, (e) => [e.refusals.length ? refusalTable(e, 5) : small('No node remembers a refusal.'), missingNodes(e)])),
     ]),
   ];

@@ -11,10 +11,11 @@ import { bar, button, card, code, component, empty, failure, field, figures, hea
 import { account, mayOperate, organizationID, to } from '../viewer.js';
 import { balances } from './balances.js';
 import { byName } from './nodes.js';
+import { outcome, recordCard } from './requests.js';
 
 /** @typedef {Explanation['limits'][0]} Limit */
 
-/** @param {{subject?: string, key_sha256?: string, subject_sha256?: string, kind?: string}} body */
+/** @param {{subject?: string, key_sha256?: string, subject_sha256?: string, kind?: string}} body @returns {Promise<Explanation>} */
 export const explain = (body, org = organizationID()) => (isOperator()
   ? admin('POST /v1/why', { body: { ...body, organization_id: org || undefined } })
   : api('post', '/api/v1/organizations/{id}/why', { path: { id: organizationID() }, body })).send();
@@ -105,10 +106,11 @@ const answer = component((/** @type {{subject: string, kind?: string}} */ questi
     const wait = (/** @type {number} */ at) => `in ${duration(Math.max(1, Math.ceil((at - skew - Date.now()) / 1000)))}`;
     return [
       verdict(e, wait),
+      e.requests?.map(recordCard),
       otherMatches(first.current?.matches ?? [], question.subject),
       (e.balances.some((b) => b.id) || e.refusals.some((r) => r.code.includes('balance'))) && balancesOf(e.subject),
       e.limits.map((limit) => limitCard(limit, e, wait)),
-      card(e.request_id ? 'This request' : 'Last refusals', e.refusals.length ? refusalTable(e)
+      (!e.requests || e.refusals.length > 0) && card(e.request_id ? 'The refusal' : 'Last refusals', e.refusals.length ? refusalTable(e)
         : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
       missingNodes(e),
     ];
@@ -188,10 +190,12 @@ function verdict(e, wait) {
   const remark = e.subject.note;
   const [worst] = e.limits.filter((l) => !l.shadow && passesAt(l, e)).sort((a, b) => passesAt(b, e) - passesAt(a, e));
   const [last] = e.refusals;
+  const [record] = e.requests ?? [];
   const short = e.balances.filter((b) => b.refusing);
   const blamed = short.find((b) => b.policy === last?.policy);
   /** @returns {[string, Tone?]} */
   function headline() {
+    if (record && !last) return [`${outcome(record)}.`, record.status < 400 && !record.code && !record.refused_by ? 'good' : 'warn'];
     if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
     if (blamed) return [shortfall(blamed), 'warn'];
     if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];

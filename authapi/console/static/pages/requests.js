@@ -1,0 +1,85 @@
+// The latest requests of all nodes, for operators. The filters are in the address. A list stands still, so that a row can be clicked.
+
+import { admin, isOperator } from '../api.js';
+import { bytes, count, duration } from '../format.js';
+import { named, organizationField } from '../names.js';
+import { filters } from '../secret.js';
+import { reload, useData } from '../state.js';
+import { button, card, choice, code, component, empty, facts, field, heading, html, link, loaded, note, small, table, tag, time } from '../view.js';
+import { to } from '../viewer.js';
+
+/** @typedef {{org?: string, key_id?: string, owner?: string, route?: string, status?: string}} Filter */
+
+const statuses = { '': { label: 'All' }, failed: { label: 'Failed' } };
+
+/** The links that choose a status. None is marked if the address has another one. */
+const statusChoice = (status = '') => choice('status', statuses, new Map(Object.entries(statuses)).get(status) ?? {});
+
+export const requests = (/** @type {Place} */ { query: { org = '', key_id, owner, route, status } }) => [
+  heading('Requests', statusChoice(status), button('Refresh', reload)),
+  filters([
+    field({ label: 'Owner', name: 'owner', value: owner }),
+    field({ label: 'Key id', name: 'key_id', value: key_id }),
+    field({ label: 'Route', name: 'route', value: route }),
+    field({ label: 'Status', name: 'status', value: status, placeholder: '429, 5xx or failed' }),
+    organizationField({ name: 'org', value: org }),
+  ]),
+  card('', list({ filter: { org, key_id, owner, route, status }, limit: 50 })),
+];
+
+/** The card on the page of a key or an owner. @param {Filter} filter @param {string} [status] */
+export const latestRequests = (filter, status = '') => isOperator() && card('Latest requests',
+  list({ filter: { ...filter, status }, limit: 10 }),
+  statusChoice(status), link('More', to('requests', { ...filter, status }), 'button'));
+
+const list = component((/** @type {{filter: Filter, limit: number}} */ { filter, limit }) => {
+  const { org, ...rest } = filter;
+  const state = useData(() => admin('GET /v1/requests', { query: { organization_id: org, ...rest, limit } }).send(), filter);
+  return loaded(state, ({ data, more, since, missing_nodes, older_nodes }) => [
+    missing_nodes.length > 0 && note(`No answer from ${missing_nodes.join(', ')}. The requests there are missing.`, 'warn'),
+    older_nodes.length > 0 && note(`The release on ${older_nodes.join(', ')} keeps no records. The requests there are missing.`, 'warn'),
+    data.length ? table('Requests', data, [
+      ['Time', 4.6, (r) => [time(r.time), small(r.node)]],
+      ['Request', 7.4, (r) => [r.request_id ? link(target(r), to('why', { subject: r.request_id, kind: 'request' })) : target(r), small(r.route && `route ${r.route}`)], 'wide'],
+      ['Answer', 5, (r) => [statusTag(r), ' ', r.code, small(r.refused_by && `by ${r.refused_by.join(', ')}`)]],
+      ['Duration', 2.4, (r) => duration((r.duration_ms ?? 0) / 1000), 'number'],
+      ['From', 5, (r) => [!filter.key_id && caller(r), small(r.client)], 'wide'],
+    ]) : empty('No requests', 'No node remembers a request that matches.'),
+    since && small([more && `These are the latest ${data.length}. `, 'The records reach back to ', time(since), '.']),
+  ]);
+});
+
+/** A caller's text, which cannot turn the direction of the text around it. @param {string} text */
+const isolated = (text) => code(html`<bdi dir="ltr">${text}</bdi>`);
+
+/** @param {RequestRecord} r */
+const target = (r) => isolated([r.method, r.path].filter(Boolean).join(' ') || 'unreadable');
+
+/** @param {RequestRecord} r */
+const statusTag = ({ status, code }) => tag(String(status), status >= 500 ? 'bad' : status >= 400 || code ? 'warn' : 'good');
+
+/** A user without an organization belongs to another issuer. @param {RequestRecord} r */
+const caller = ({ key_id, user_id, organization_id }) => (key_id ? named(key_id) : user_id && (organization_id ? named(user_id) : isolated(user_id)));
+
+/** Says who has answered a request, and how. @param {RequestRecord} r */
+export function outcome({ status, code, refused_by, upstream }) {
+  if (refused_by) return `Refused by ${refused_by.map((policy) => `“${policy}”`).join(' and ')}`;
+  if (code === 'client_closed') return 'The client left before it got an answer';
+  if (code === 'answer_broken_off') return `Admitted, and the upstream answered ${status}, but its answer broke off`;
+  if (code) return `${upstream ? 'Admitted, but ' : ''}Sluice answered ${status}: ${code}`;
+  if (upstream) return `Admitted, and the upstream answered ${status}`;
+  return status < 400 ? `Admitted, and Sluice answered ${status}` : `Sluice answered ${status}`;
+}
+
+/** All that a node knows of one request. @param {RequestRecord} r */
+export const recordCard = (r) => card('The request', facts({
+  Request: target(r),
+  Answer: [statusTag(r), small(outcome(r))],
+  Ended: [time(r.time), small(`on ${r.node}, after ${duration((r.duration_ms ?? 0) / 1000)}`)],
+  From: [caller(r), small(r.client)],
+  Host: r.host && isolated(r.host),
+  Route: r.route,
+  Upstream: r.upstream,
+  'Size of the answer': r.bytes ? bytes(r.bytes) : '',
+  Cost: r.costs?.map((c) => html`<div>${count(c.units ?? 0, 'unit')} of “${c.policy}” (${c.basis})</div>`),
+}), r.request_id && code(r.request_id));
