@@ -37,11 +37,12 @@ func (s *Service) Find(ctx context.Context, text string) ([]Found, error) {
 		checks, _ := s.checks(ctx, asker{}, q)
 		return refusingBuckets(checks), nil
 	}
-	if t := targets[0]; len(t.Buckets) == 0 && t.filter == (refusal.Filter{}) { // it is known only from its refusals
-		return refusingBuckets(t.refusals), nil
-	}
-	if t := targets[0]; t.requestID != "" && len(s.chosenBuckets(t)) == len(t.refusals) { // its sender's limits have room
-		return refusingBuckets(t.refusals), nil
+	first := targets[0]
+	onlyInRefusals := len(first.Buckets) == 0 && first.filter == (refusal.Filter{})
+	refusedRequest := first.requestID != "" && len(first.refusals) > 0
+	senderHasRoom := refusedRequest && len(s.chosenBuckets(first)) == len(first.refusals)
+	if onlyInRefusals || senderHasRoom {
+		return refusingBuckets(first.refusals), nil
 	}
 	found := make([]Found, len(targets))
 	for i, t := range targets {

@@ -41,6 +41,9 @@ func TestWhy_ExplainsEveryRequestToOperatorsOnly(t *testing.T) {
 		if err != nil || a.Subject.ID != keyID || len(a.Requests) != 1 || a.Requests[0].Status != c.status {
 			t.Errorf("%+v: got %+v, %v; want the key and one record", c, a, err)
 		}
+		if found, err := e.Server.FindSubjects(t.Context(), id); err != nil || len(found) != 1 || found[0].Subject.ID != keyID {
+			t.Errorf("%+v: the commands about limits find %+v, %v; want the key", c, found, err)
+		}
 		a, err = e.Server.Why(t.Context(), explain.Question{Subject: keyID}, "")
 		listed := hasRefusal(a, id, c.detail)
 		if err != nil || listed != (c.detail != "") {
