@@ -118,7 +118,7 @@ func TestExplain_Reasons(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openCluster(t, 2, nil)
-		rl := Rule{Limit: 4, Window: 3600, Algorithm: FixedWindow}
+		rl := Rule{Limit: 6, Window: 3600, Algorithm: FixedWindow}
 		reason := func(i int, subject string) Reason {
 			t.Helper()
 			if e := explain(t, c.node(i), rl, subject); e.Refusal != nil {
@@ -126,7 +126,7 @@ func TestExplain_Reasons(t *testing.T) {
 			}
 			return 0
 		}
-		if take(c.node(0), rl, "dear", 5); reason(0, "dear") != ReasonCost {
+		if take(c.node(0), rl, "dear", 7); reason(0, "dear") != ReasonCost {
 			t.Errorf("cost above the limit: %s", reason(0, "dear"))
 		}
 		if got := reason(1, "dear"); got != 0 {
@@ -136,7 +136,7 @@ func TestExplain_Reasons(t *testing.T) {
 		c.mu.Lock()
 		c.loss = 100
 		c.mu.Unlock()
-		for range 3 {
+		for range 4 {
 			take(c.node(0), rl, "cut", 1)
 		}
 		if got := reason(0, "cut"); got != ReasonUnreachable {
@@ -229,8 +229,8 @@ func TestExplain_WhileWaiting(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openCluster(t, 2, func(_ int, cfg *Config) { cfg.GossipInterval = time.Hour })
-		rule := Rule{Limit: 2, Window: 3600, Algorithm: FixedWindow}
-		take(c.node(0), rule, "s", 1)
+		rule := Rule{Limit: 6, Window: 3600, Algorithm: FixedWindow}
+		take(c.node(0), rule, "s", 3)
 		c.mu.Lock()
 		c.loss = 100
 		c.mu.Unlock()

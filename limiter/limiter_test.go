@@ -64,7 +64,7 @@ func openCluster(t testing.TB, n int, change func(i int, c *Config)) *testCluste
 	for i := range n {
 		c.names = append(c.names, fmt.Sprintf("node-%d", i))
 	}
-	c.state = State{HorizonMillis: sim.TestStart + 3_600_000, Rosters: []Roster{{Index: 1, Nodes: c.names}}}
+	c.state = State{HorizonMillis: sim.TestStart + 3_600_000, Rosters: []Roster{{Index: 1, Nodes: c.names, Whole: true}}}
 	t.Cleanup(c.wg.Wait) // after every node is closed and sends no more
 	for i := range n {
 		c.open(t, i, change)

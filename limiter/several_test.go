@@ -109,10 +109,10 @@ func TestTryTake_NeitherWaitsNorAsks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := openCluster(t, 3, func(_ int, cfg *Config) { cfg.GossipInterval = time.Hour })
-		rule, l := Rule{Limit: 6, Window: 60, Algorithm: FixedWindow}, c.node(0)
+		rule, l := Rule{Limit: 9, Window: 60, Algorithm: FixedWindow}, c.node(0)
 		charges := []Charge{{Bucket: l.Bucket("p", rule, []byte("s")), Rule: rule, Cost: 1}}
 		verdicts := make([]Verdict, 1)
-		for range 2 {
+		for range 3 {
 			if o, wait := l.TryTake(charges, verdicts); o != Admitted || wait {
 				t.Fatalf("within the share: %v %v %+v", o, wait, verdicts)
 			}
@@ -126,10 +126,10 @@ func TestTryTake_NeitherWaitsNorAsks(t *testing.T) {
 		if got := c.sent.Load() - before; got != 0 {
 			t.Errorf("%d packets sent", got)
 		}
-		if v := l.Peek(charges[0]); v.Outcome != Admitted || v.Remaining != 4 {
+		if v := l.Peek(charges[0]); v.Outcome != Admitted || v.Remaining != 6 {
 			t.Errorf("Peek beyond the share: %+v, want it to count on the others", v)
 		}
-		if o, v := take(l, rule, "s", 4); o != Admitted {
+		if o, v := take(l, rule, "s", 6); o != Admitted {
 			t.Fatalf("Take beyond the share: %v %+v", o, v)
 		}
 		if o, wait := l.TryTake(charges, verdicts); o != Refused || wait || verdicts[0].RetryAfter < 1 {

@@ -80,7 +80,7 @@ func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
 	v := l.View.Load()
 	s := l.withUnreported(v, t)
 	if c.Rule.Algorithm == rule.TokenBucket {
-		return l.missingTokens(v, s, &c.Rule, t)
+		return l.missingTokens(v, s, c, t)
 	}
 	sh := &l.Shards[rule.ShardOf(&c.Bucket)]
 	sh.Mu.Lock()
@@ -132,7 +132,8 @@ func (l *Ledger) reportsLoss(v *roster.View, r *roster.Version, pos int, b *tabl
 
 // missingTokens is Missing for a token bucket. A share that is lost, or that has passed to other nodes, starts empty. So its
 // burst is missing until it has filled, but its refill is missing only while no node can use it.
-func (l *Ledger) missingTokens(v *roster.View, s *rule.State, rl *rule.Rule, t rule.Instant) Missing {
+func (l *Ledger) missingTokens(v *roster.View, s *rule.State, c *rule.Charge, t rule.Instant) Missing {
+	rl, low := &c.Rule, rule.LowHash(&rule.TicketOf(c).ID)
 	span, pause := rule.SpanOf(rl.Window), l.Tokens.PauseMillis()
 	m := Missing{LastsMillis: rule.FillMillis(rl) + 2*pause}
 	oldest := t.Millis - rule.FillMillis(rl) - pause // a share that was empty before this time is full again
@@ -140,28 +141,38 @@ func (l *Ledger) missingTokens(v *roster.View, s *rule.State, rl *rule.Rule, t r
 	for i := max(v.IndexAt(oldest), 0); i <= v.IndexAt(t.Millis); i++ {
 		r := &v.Rosters[i]
 		writeOff := l.writesOff(v, r, span, t)
-		size := int64(max(r.Size, 1))
+		size, reserved := int64(max(r.Size, 1)), r.Reserved(rl.Burst)*rule.Unit
 		// An empty share lacks only its burst. A stopped share lacks its refill too.
 		var empty, stopped int64
+		var lacking, running int64 // the milliunits of the burst in the empty or stopped shares, and in those that are not stopped
 		for slot, node := range r.IDs {
 			pos, since := r.Holder(slot), s.EmptySince(node, rl)
+			share := rule.Divide(rl.Burst*rule.Unit, reserved, r.Size, r.Rank(low, slot))
 			unreachable := writeOff && l.outOfReach(v, r, pos, span, t)
 			ownStillEmpty := pos == r.Self && t.Mono < l.Tokens.EmptyUntil
 			if since > t.Millis || unreachable || ownStillEmpty {
 				stopped++
-			} else if since != 0 && since > oldest {
+				lacking += share
+				continue
+			}
+			running += share
+			if since != 0 && since > oldest {
 				empty++
+				lacking += share
 			}
 		}
-		m.Units = max(m.Units, rule.CeilDiv(rl.Burst*(empty+stopped), size))
-		if rl.Burst*(size-stopped) < size {
+		if reserved == 0 { // The remainder's milliunits must not be rounded up to a token.
+			lacking = rule.CeilDiv(rl.Burst*rule.Unit*(empty+stopped), size)
+		}
+		m.Units = max(m.Units, rule.CeilUnits(lacking))
+		if running < rule.Unit {
 			stopped = size // the other shares never add up to a whole token, so their refill is useless
 		}
 		if i >= v.IndexAt(t.Millis-pause) { // only the rosters that are still in force divide the refill
 			refill = max(refill, rule.MulFloor(rl.Limit*rule.Unit, stopped, size))
 		}
 	}
-	if refill > 0 {
+	if refill > 0 && m.Units > 0 {
 		m.FillNanos = min(rule.MulFloor(m.Units*rule.Unit, span.Nanos(), refill), rule.MaxRefill) + 1
 	}
 	return m

@@ -8,6 +8,7 @@ package roster
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"sluice/limiter/internal/rule"
@@ -24,6 +25,7 @@ type Version struct {
 	Hashes []uint64 // the rule.NodeHash of each node in Peers
 	IDs    []string // the IDs of the first Size nodes
 	Self   int      // this node's position, or -1 if it holds no share
+	Whole  bool     // as in rule.Roster
 	// Holds lists the shares that each node holds after removed nodes have left theirs to heirs. It is indexed by the node's
 	// position in Peers. A share is named by the position of its first owner, and a node's own share comes first. For example, if
 	// node 2 has left its share to node 0, Holds is [[0 2] [1] []]. Holds is nil if no node of the roster has left.
@@ -101,21 +103,31 @@ func (r *Version) Rank(low uint64, pos int) int {
 	return rank
 }
 
-// Share returns how many units of the given limit belong to the node r.Peers[pos]. Each of the N nodes gets ⌊limit/N⌋, and the
-// remainder goes to the nodes with the lowest Rank, one unit each. For example, three nodes get 4, 3 and 3 of a limit of 10. The
-// parameter low identifies the bucket (see rule.LowHash). If r is nil or pos is not in [0, r.Size), the share is 0.
-//
-// A share never falls when the limit rises. So if nodes know different limits, their shares add up to at most the highest limit.
+// First returns the position of the node whose Rank is 0.
+func (r *Version) First(low uint64) (first int) {
+	lowest := uint64(math.MaxUint64)
+	for pos, h := range r.Hashes[:r.Size] {
+		if mixed := rule.Mix64(low ^ h); mixed < lowest {
+			first, lowest = pos, mixed
+		}
+	}
+	return first
+}
+
+// Reserved returns [rule.Reserved] of a limit or a burst under r.
+func (r *Version) Reserved(units int64) int64 { return rule.Reserved(units, r.Size, r.Whole) }
+
+// Share returns how many units of the given limit belong to the node r.Peers[pos] (see [rule.Divide]). The parameter low identifies
+// the bucket (see rule.LowHash). If r is nil or pos is not in [0, r.Size), the share is 0.
 func (r *Version) Share(low uint64, pos int, limit int64) int64 {
 	if r == nil || pos < 0 || pos >= r.Size {
 		return 0
 	}
-	n := int64(r.Size)
-	q, rest := limit/n, limit%n
-	if rest > 0 && int64(r.Rank(low, pos)) < rest {
-		q++
+	reserved := r.Reserved(limit)
+	if n := int64(r.Size); reserved == 0 && limit%n == 0 {
+		return limit / n // Rank would cost a hash for each node.
 	}
-	return q
+	return rule.Divide(limit, reserved, r.Size, r.Rank(low, pos))
 }
 
 // Position returns the index of peer in r.Peers. It returns -1 if the peer is not listed or r is nil.
@@ -134,7 +146,7 @@ func (r *Version) Position(peer uint16) int {
 func NewView(s rule.State, peers *PeerTable, self string, lists func(list [32]byte) *Handoff) *View {
 	v := &View{Horizon: s.HorizonMillis, State: s}
 	for _, r := range s.Rosters {
-		rv := Version{Index: r.Index, From: r.FromMillis, Self: -1}
+		rv := Version{Index: r.Index, From: r.FromMillis, Self: -1, Whole: r.Whole}
 		for _, id := range r.Nodes {
 			p, ok := peers.Add(id)
 			if !ok {

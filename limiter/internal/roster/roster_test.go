@@ -37,6 +37,36 @@ func TestRoster_Shares(t *testing.T) {
 	}
 }
 
+// A small limit lies on the first node. The shares still add up to the limit, and never fall as the limit rises.
+func TestRoster_WholeShares(t *testing.T) {
+	t.Parallel()
+	for n := 1; n <= 20; n++ {
+		s := rule.State{Rosters: []rule.Roster{{Index: 1, Whole: true}}}
+		for i := range n {
+			s.Rosters[0].Nodes = append(s.Rosters[0].Nodes, fmt.Sprint("node", i))
+		}
+		r := roster.NewView(s, roster.NewPeerTable(), "node0", nil).Governing(0)
+		low, before := uint64(n), make([]int64, n)
+		for limit := range int64(4*n + 2) {
+			var sum int64
+			for pos := range n {
+				got := r.Share(low, pos, limit)
+				if got < before[pos] {
+					t.Fatalf("%d nodes, limit %d: node %d holds %d, want at least the %d of a lower limit", n, limit, pos, got, before[pos])
+				}
+				before[pos] = got
+				sum += got
+			}
+			if sum != limit {
+				t.Fatalf("%d nodes: shares of %d add up to %d", n, limit, sum)
+			}
+			if got, want := before[r.First(low)], max(min(limit, 3), rule.CeilDiv(limit, int64(n))); got != want {
+				t.Fatalf("%d nodes, limit %d: the first node holds %d, want %d", n, limit, got, want)
+			}
+		}
+	}
+}
+
 func TestView_Governing(t *testing.T) {
 	t.Parallel()
 	v := roster.NewView(rule.State{Rosters: []rule.Roster{

@@ -158,14 +158,21 @@ type Shortfall struct {
 	// Reason is ReasonLost if the part stays unusable until UntilMillis, unless an operator restores it. It is ReasonSilent if
 	// Holder does not answer. What Holder has not spent is usable again as soon as Holder answers.
 	Reason Reason
-	// Nodes is the size of the roster, so the part is 1/Nodes of the limit, rounded up or down to whole units. For a token bucket, it
-	// is that part of the burst at most.
+	// Nodes is the size of the roster, so the part is 1/Nodes of the limit on average. For a token bucket, it is that part of the
+	// burst at most.
 	Nodes int
+	// Whole is the roster's field Whole.
+	Whole bool
 	// Percent is the part as a percentage, rounded down, but at least 1.
 	Percent int
 	// UntilMillis is when the shortfall ends by itself, in Unix milliseconds. It is 0 if that is not known yet, because a silent
 	// node is still in the newest roster.
 	UntilMillis int64
+}
+
+// Units returns the most units that the part can be in one bucket with the given limit or burst.
+func (f Shortfall) Units(limit int64) int64 {
+	return Divide(limit, Reserved(limit, f.Nodes, f.Whole), f.Nodes, 0)
 }
 
 // Shortfalls returns the parts of a limit that clients cannot use at the time ms, in Unix milliseconds. It has at most one element
@@ -176,9 +183,9 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 	s.eachGoverning(&rl, ms, func(r *Roster, first, untilMillis int64) {
 		for _, node := range r.Nodes {
 			f := Shortfall{
-				Node: node, Holder: FinalHeir(s.Leaves, node), Nodes: len(r.Nodes), Percent: max(100/len(r.Nodes), 1),
+				Node: node, Holder: FinalHeir(s.Leaves, node), Nodes: len(r.Nodes), Whole: r.Whole, Percent: max(100/len(r.Nodes), 1),
 			}
-			if lostUntil := s.lostUntil(node, &rl, first); lostUntil > ms {
+			if lostUntil := s.lostUntil(r, node, &rl, first); lostUntil > ms {
 				f.Reason = ReasonLost
 				f.UntilMillis = min(lostUntil, cmp.Or(untilMillis, lostUntil))
 			} else if s.outOfReach(f.Holder, &rl, silent) {
@@ -193,6 +200,7 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 				list = append(list, f)
 			case list[i].Reason == f.Reason: // the rosters come oldest first, so f ends later
 				list[i].Nodes = min(list[i].Nodes, f.Nodes)
+				list[i].Whole = list[i].Whole || f.Whole
 				list[i].Percent = max(list[i].Percent, f.Percent)
 				list[i].UntilMillis = f.UntilMillis
 			}
@@ -202,9 +210,9 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 	return list
 }
 
-// lostUntil returns when the share of a node is usable again, in Unix milliseconds. It returns 0 if the share is not lost in the
+// lostUntil returns when the share of a node of r is usable again, in Unix milliseconds. It returns 0 if the share is not lost in the
 // subwindow first or a later one.
-func (s *State) lostUntil(node string, rl *Rule, first int64) int64 {
+func (s *State) lostUntil(r *Roster, node string, rl *Rule, first int64) int64 {
 	g := GridOf(rl)
 	if rl.Algorithm != TokenBucket {
 		if last := s.LastLost(node, g, 0); last >= first {
@@ -216,7 +224,9 @@ func (s *State) lostUntil(node string, rl *Rule, first int64) int64 {
 	if since == 0 {
 		return 0
 	}
-	return since + FillMillis(rl)
+	slowest := *rl
+	slowest.Burst = SlowestBurst(rl.Burst, len(r.Nodes), r.Whole)
+	return since + FillMillis(&slowest)
 }
 
 // EmptySince returns when the node's share of the rule's token buckets was last assumed to be empty, in Unix milliseconds, or 0.

@@ -27,6 +27,9 @@ type Roster struct {
 	// was in force when the roster was committed. No node can have opened a window beyond that horizon under the old roster.
 	FromMillis int64
 	Nodes      []string
+	// Whole is true if a limit or a burst of up to 3 lies whole on one node, which the bucket's ID chooses. Set it only if all
+	// nodes know this field.
+	Whole bool
 }
 
 // Reset describes the latest reset of a bucket. A reset gives the bucket a new ID, under which it counts from zero. The time

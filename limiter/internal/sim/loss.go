@@ -83,7 +83,7 @@ func (s *Sim) RestoreShares() {
 func (s *Sim) announced(rl rule.Rule, n, limit int64) (excess int64) {
 	for i := range s.restores {
 		for _, f := range s.restores[i].Shortfalls(rl, rule.GridOf(&rl).Begin(n), func(string) bool { return false }) {
-			excess += rule.CeilDiv(limit, int64(f.Nodes))
+			excess += f.Units(limit)
 		}
 	}
 	return excess

@@ -57,6 +57,9 @@ type SimOptions struct {
 	Calm     bool                // true if the schedule has no fault that could make Remaining rise
 	Ending   bool                // true if the schedule ends by removing all faults and checking the cluster (end.go)
 
+	// Whole is the field Whole of the rosters that are committed.
+	Whole bool
+
 	// Unsafely, if not nil, modifies each ledger when its node starts. Tests use it to switch safeguards off.
 	Unsafely func(l *ledger.Ledger)
 	// started is like Unsafely, but belongs to the schedule.
@@ -372,7 +375,7 @@ func (s *Sim) CommitRoster() {
 	if len(s.Log) > 0 {
 		st = s.Log[len(s.Log)-1]
 	}
-	r := rule.Roster{Index: uint64(len(s.Log) + 1), FromMillis: s.Horizon}
+	r := rule.Roster{Index: uint64(len(s.Log) + 1), FromMillis: s.Horizon, Whole: s.opt.Whole}
 	st.Quotas = st.Quotas || !s.opt.Pledges // Pledges exist only below level 5.
 	st.RecordGrants = st.Quotas && !s.opt.level7
 	for _, i := range s.Members {

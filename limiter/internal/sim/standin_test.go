@@ -166,7 +166,7 @@ func restartSchedule(seed uint64, off rule.Safeguards, tracing bool) *restarts {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 12))}
 	opt := SimOptions{
 		Nodes: 2 + g.rng.IntN(3), Slots: g.pick(4, 64, 64), Delay: int64(g.pick(1, 1, 50)), Full: g.pick(0, 1),
-		loss: g.pick(0, 0, 20), repeat: g.pick(0, 30), Skew: int64(g.pick(0, 400, 10_000, 70_000)),
+		loss: g.pick(0, 0, 20), repeat: g.pick(0, 30), Skew: int64(g.pick(0, 400, 10_000, 70_000)), Whole: seed%2 == 0,
 	}
 	for i := range 1 + g.rng.IntN(2) {
 		rl := rule.Rule{

@@ -127,7 +127,7 @@ type Bucket struct {
 	Headroom Headroom
 	// Slots holds the numbers of a sliding window's slots in the records file.
 	Slots []int32
-	// rank caches the result of OwnRank for up to two rosters. The result for the roster r is in rank[r.Index&1].
+	// rank caches the results of OwnRank and FirstNode for up to two rosters. The result for the roster r is in rank[r.Index&1].
 	rank [2]rankMemo
 	// Peers holds the counters that each peer last reported for this bucket.
 	Peers []PeerState
@@ -147,6 +147,7 @@ type Bucket struct {
 type rankMemo struct {
 	roster uint64 // the roster's Index plus 1; 0 if nothing is cached
 	rank   int32
+	first  int32
 }
 
 // Find returns the counters of subwindow n, or nil if the bucket has no counters for it.
@@ -235,12 +236,39 @@ type Headroom struct {
 
 // OwnRank returns this node's place, from 0, when the nodes of the roster r are sorted by a hash of the node and b. If a limit
 // does not divide evenly, the first nodes in that order get the remainder. This node must be in r.
-func OwnRank(b *Bucket, r *roster.Version) int32 {
+func OwnRank(b *Bucket, r *roster.Version) int32 { return b.order(r).rank }
+
+// FirstNode returns the position in r of the first node in the order of [OwnRank].
+func FirstNode(b *Bucket, r *roster.Version) int { return int(b.order(r).first) }
+
+// order returns what b has cached about the order of r's nodes.
+func (b *Bucket) order(r *roster.Version) *rankMemo {
 	memo := &b.rank[r.Index&1]
 	if memo.roster != r.Index+1 {
-		*memo = rankMemo{roster: r.Index + 1, rank: int32(r.Rank(rule.LowHash(&b.ID), r.Self))}
+		low := rule.LowHash(&b.ID)
+		*memo = rankMemo{roster: r.Index + 1, first: int32(r.First(low))}
+		if r.Self >= 0 {
+			memo.rank = int32(r.Rank(low, r.Self))
+		}
 	}
-	return memo.rank
+	return memo
+}
+
+// ShareOf returns the share of an amount that r gives the node at position slot for b. The parameter reserved is as for
+// [rule.Divide]. An overflow bucket stands for many buckets with different orders, so it gets the smallest share.
+func ShareOf(b *Bucket, r *roster.Version, slot int, amount, reserved int64) int64 {
+	var rank int
+	switch n := int64(r.Size); {
+	case reserved == 0 && amount%n == 0:
+		return amount / n
+	case b.Overflow:
+		rank = r.Size - 1
+	case slot == r.Self:
+		rank = int(OwnRank(b, r))
+	default:
+		rank = r.Rank(rule.LowHash(&b.ID), slot)
+	}
+	return rule.Divide(amount, reserved, r.Size, rank)
 }
 
 // OtherID returns the second ID under which the sliding-window bucket b is counted. A reset moves a bucket to a temporary ID, and

@@ -17,6 +17,7 @@ import (
 //	        all further fields only with tokensHeld:
 //	        flags | number of peers <<5 (1) · if there are 7 or more peers: their number ·
 //	        Limit · without tokBurst: Burst · Content · Frac · At · Missing (see appendMissing) · Filled · Birth ·
+//	        if Content and Missing are 0: Spilled ·
 //	        without tokHighest: Highest · with tokensSpent but without tokSpentNow: At − SpentAt and SpentLimit ·
 //	        with tokGeneration: Generation · with tokCounted: Counted and At − CountFrom in milliseconds ·
 //	        with tokensBorrowFailed: FailedBorrows (1) and YieldTo − At ·
@@ -84,8 +85,8 @@ func (b *Bucket) TokenMemory() *Tokens {
 	return b.Spare
 }
 
-// tokensPackable is Packable for a token bucket. Packing drops Tokens.Spilled, PeerTokens.Replaced and expired asks. That can waste
-// tokens, but creates none.
+// tokensPackable is Packable for a token bucket. Packing drops PeerTokens.Replaced, PeerTokens.ClaimedAt, expired asks and
+// mostly Tokens.Spilled. That can waste tokens, but creates none.
 //
 // An unanswered ask prevents packing only for a lease's duration, because this node could not spend a later lease. If such a lease
 // arrives after packing, the node ignores it instead of returning it, so the donor loses those tokens.
@@ -165,6 +166,9 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	p = appendMissing(p, tk)
 	p = appendMilliunits(p, tk.Filled)
 	p = binary.AppendUvarint(p, uint64(tk.Birth))
+	if tk.spillsAll() {
+		p = binary.AppendUvarint(p, uint64(tk.Spilled))
+	}
 	if flags&tokHighest == 0 {
 		p = binary.AppendUvarint(p, uint64(tk.Highest))
 	}
@@ -308,6 +312,9 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 	tk.Missing = u.missing(tk)
 	tk.Filled = u.milliunits()
 	tk.Birth = int64(u.uvarint())
+	if tk.spillsAll() {
+		tk.Spilled = int64(u.uvarint())
+	}
 	tk.Highest = tk.Burst
 	if flags&tokHighest == 0 {
 		tk.Highest = int64(u.uvarint())

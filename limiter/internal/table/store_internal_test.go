@@ -25,7 +25,7 @@ func TestPacked_KnowsEveryField(t *testing.T) {
 		{Tokens{}, "Content Frac At Limit Burst Spent SpentAt SpentLimit Highest Due Missing Filled Spilled Birth Generation Counted CountFrom Loans"},
 		{TokenLoans{}, "In Out Peers InBorrowers FailedBorrows YieldTo"},
 		{Lease{}, "Amount End Inc Seq Peer"},
-		{PeerTokens{}, "Content Heard Inc Seq AskSeq AskMono AskSent AskWant AskSilent Replaced ServedInc ServedSeq BackoffUntil Counted CountFrom Denied Peer"},
+		{PeerTokens{}, "Content Heard Inc Seq AskSeq AskMono AskSent AskWant AskSilent Replaced ClaimedAt ServedInc ServedSeq BackoffUntil Counted CountFrom Denied Peer"},
 	} {
 		var fields []string
 		kind := reflect.TypeOf(c.of)

@@ -268,6 +268,9 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 				tk.Content = rng.Int64N(part)
 				tk.Missing = part + rng.Int64N(3) - tk.Content
 			}
+			if some(8) {
+				tk.Content, tk.Missing, tk.Spilled = 0, 0, rng.Int64N(tk.At)
+			}
 			if tk.Highest = tk.Burst; some(4) {
 				tk.Highest += rng.Int64N(1000)
 			}

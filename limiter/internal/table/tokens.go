@@ -46,7 +46,7 @@ type Tokens struct {
 	// refilled. A refund then returns only 2.
 	Filled int64
 	// Spilled is how long the portion was full before At, in nanoseconds, excluding time whose refill a peer has claimed. Packing
-	// drops it.
+	// drops it, unless the portion has no capacity.
 	Spilled int64
 	// Birth is a serial number that is unique among the token buckets of this process. It is never 0.
 	Birth int64
@@ -124,6 +124,9 @@ type PeerTokens struct {
 	// Replaced is the sequence number of an unanswered request for a lease that a newer request has replaced. If a lease still
 	// arrives for the old request, this node gives it back.
 	Replaced uint64
+	// ClaimedAt is Seq plus 1 as of this node's unanswered claim of the peer's refill, or 0 if there is none. A packet with at least
+	// this number had not arrived by then.
+	ClaimedAt uint64
 	// ServedInc is the number of the peer's process that sent the request in ServedSeq. It rises with each restart of the peer.
 	ServedInc uint64
 	// ServedSeq is the sequence number of the peer's newest request for a lease that this node has answered. A request with a
@@ -165,3 +168,6 @@ func (k *PeerTokens) AskPending(mono int64) bool {
 
 // Inexact reports whether counting for the auditor is suspended, as it is after a refund or a change of the rule.
 func (tk *Tokens) Inexact() bool { return tk.At < tk.CountFrom }
+
+// spillsAll reports whether the portion has no capacity, as when another node holds the whole burst.
+func (tk *Tokens) spillsAll() bool { return tk.Content == 0 && tk.Missing == 0 }

@@ -68,29 +68,28 @@ func EnsurePeer(tr *table.TokenLoans, peer uint16) *table.PeerTokens {
 	return &tr.Peers[i]
 }
 
-// portionOf returns a node's share of the given units, in milliunits. The node is at position pos of the roster r. The share is
-// rounded up, which is accurate enough for estimates about peers.
-func portionOf(r *roster.Version, pos int, units int64) int64 {
-	n, slots := int64(r.Size), int64(1)
-	if r.Holds != nil {
-		slots = int64(len(r.Holds[pos]))
-	}
-	return (units*rule.Unit + n - 1) / n * slots
-}
-
 // expected estimates the milliunits that the peer at roster position pos holds at the monotonic time mono. The estimate is the
 // content in the peer's last update, k, plus the refill since then. If the peer has sent no update for the bucket, k may be nil,
 // and the peer counts as full.
 func expected(b *table.Bucket, r *roster.Version, pos int, k *table.PeerTokens, rl *rule.Rule, mono int64) int64 {
+	rate := peerRate(r, pos, rl.Limit)
+	if keptWhole(r, rl.Burst) {
+		rate = rl.Limit * rule.Unit // The first node claims the other nodes' refill when it is asked.
+	}
+	return expectedAtRate(b, r, pos, k, rl, rate, mono)
+}
+
+// expectedAtRate is [expected] for a peer that gains the given milliunits in each window.
+func expectedAtRate(b *table.Bucket, r *roster.Version, pos int, k *table.PeerTokens, rl *rule.Rule, rate, mono int64) int64 {
 	if rl.Limit == 0 {
 		return 0
 	}
-	capacity := portionOf(r, pos, rl.Burst)
+	capacity := peerBurst(b, r, pos, rl.Burst)
 	if k == nil || k.Seq == 0 {
 		return capacity
 	}
 	tk := table.Tokens{Content: min(k.Content, capacity)}
-	accrue(&tk, mono-k.Heard, portionOf(r, pos, rl.Limit), b.Span.Nanos(), capacity)
+	accrue(&tk, mono-k.Heard, rate, b.Span.Nanos(), capacity)
 	return tk.Content
 }
 
@@ -102,7 +101,7 @@ func expectedAtMost(b *table.Bucket, r *roster.Version, pos int, k *table.PeerTo
 		mono += 2 * int64(rule.DefaultGossipInterval)
 	}
 	has := expected(b, r, pos, k, rl, mono)
-	return min(has+int64(rule.Bit(has > 0)), portionOf(r, pos, rl.Burst))
+	return min(has+int64(rule.Bit(has > 0)), peerBurst(b, r, pos, rl.Burst))
 }
 
 // HeldElsewhere estimates the milliunits that all peers together hold of b at the monotonic time mono, from their last updates.
@@ -145,7 +144,8 @@ func forgettable(b *table.Bucket, ps *roster.Phases) bool {
 			continue
 		}
 		rl := rule.Rule{Limit: tk.Limit, Burst: tk.Burst}
-		if expected(b, r, pos, k, &rl, tk.At) < portionOf(r, pos, tk.Burst) {
+		// Until the peer is full by its own refill, it may claim what this node has spilled. A dropped bucket would forget that.
+		if expectedAtRate(b, r, pos, k, &rl, peerRate(r, pos, tk.Limit), tk.At) < peerBurst(b, r, pos, tk.Burst) {
 			return false
 		}
 	}
@@ -267,10 +267,11 @@ func (bs *Buckets) tokensElsewhere(
 	need := cost + b.Ask.Waiting - b.Tokens.Content
 	var buf [maxAsks]lender
 	_, sum := bs.lenders(b, ps.Roster(), rl, t, buf[:0])
-	if sum < need {
+	unclaimed := bs.unclaimed(b, ps)
+	if sum+unclaimed < need {
 		return false
 	}
-	if need <= 0 || begun {
+	if need <= unclaimed || begun {
 		return true
 	}
 	return !yields(b.Tokens, rl, cost, need, sum, b.Span.Nanos(), t.Mono) || bs.WithinLimit(b, t)

@@ -42,6 +42,7 @@ type claim struct {
 	birth  int64 // the bucket's serial number
 	room   room  // the room that the next claim names
 	sent   int64 // when the previous claim was sent
+	paid   int64 // when the latest claim that a peer has answered was sent
 	due    int64 // when the next claim is due
 }
 
@@ -89,7 +90,10 @@ func (bs *Buckets) mayClaim(b *table.Bucket, ps *roster.Phases) bool {
 		return false
 	}
 	r := ps.Roster()
-	return r != nil && len(r.Peers) > 1 && ps.View.State.Quotas // Claims and quotas both begin with level 5.
+	if r == nil || len(r.Peers) < 2 {
+		return false
+	}
+	return r.Whole || ps.View.State.Quotas // Claims and quotas both begin with level 5.
 }
 
 // minorLack returns the most milliunits that a bucket may lack without causing claims.
@@ -110,8 +114,12 @@ func (l *claimList) claimInterval(b *table.Bucket, r *roster.Version) int64 {
 // phase begins, or when the rule changes. After a change of the rule, tk.Inexact is true.
 func freeRoom(tk *table.Tokens, ps *roster.Phases) room {
 	since := tk.At
-	if tk.Spent && !tk.Inexact() {
-		since = min(since, max(tk.SpentAt, ps.List[len(ps.List)-1].Mono))
+	if !tk.Inexact() {
+		grown := ps.List[len(ps.List)-1].Mono
+		if tk.Spent {
+			grown = max(grown, tk.SpentAt)
+		}
+		since = min(since, grown)
 	}
 	return room{until: tk.Filled + tk.Missing, since: since}
 }
@@ -144,7 +152,7 @@ func lackElsewhere(b *table.Bucket, r *roster.Version, mono int64) (sum int64) {
 // lackOf estimates the milliunits that the peer at roster position pos lacks to be full. It ignores errors of rounding.
 func lackOf(b *table.Bucket, r *roster.Version, pos int, mono int64) int64 {
 	rl := tokenName(b).Rule
-	lack := portionOf(r, pos, rl.Burst) - expected(b, r, pos, peerTokensOf(b.Tokens, r.Peers[pos]), &rl, mono)
+	lack := peerBurst(b, r, pos, rl.Burst) - expected(b, r, pos, peerTokensOf(b.Tokens, r.Peers[pos]), &rl, mono)
 	if lack <= int64(r.Size) {
 		return 0
 	}
@@ -205,15 +213,20 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 	e := wire.RefillEntry{TokenName: tokenName(b), Birth: tk.Birth, Until: c.room.until, Age: age, Content: tk.Content}
 	e.TokenName = bs.withTenant(e.TokenName, b)
 	// wait is the time until the first share is full.
-	wait := NanosUntil(tk.Missing, 0, max(minPortion(b, ps.At(tk.At), tk.Limit), 1), b.Span.Nanos())
+	wait := NanosUntil(tk.Missing, 0, max(ownRate(b, ps.At(tk.At), tk.Limit), 1), b.Span.Nanos())
 	for pos, peer := range r.Peers {
 		if pos == r.Self || r.Left(pos) {
 			continue
 		}
 		lack := lackOf(b, r, pos, tk.At)
-		wait = min(wait, NanosUntil(lack, 0, max(portionOf(r, pos, tk.Limit), 1), b.Span.Nanos()))
-		if lack == 0 && free > 0 && age > 0 && uint64(e.Until) <= uint64(wire.MaxRefillNumber) {
+		wait = min(wait, NanosUntil(lack, 0, max(peerRate(r, pos, tk.Limit), 1), b.Span.Nanos()))
+		// A silent peer would get a part of the claim, and that part would stay unfilled.
+		spills := lack == 0 && !bs.Peers.At(peer).Avoid(b.Span, tk.At)
+		if spills && free > 0 && age > 0 && uint64(e.Until) <= uint64(wire.MaxRefillNumber) {
 			to = append(to, addressedClaim{peer, e})
+			if k := peerTokensOf(tk, peer); k != nil {
+				k.ClaimedAt = k.Seq + 1
+			}
 		}
 	}
 	for i := first; i < len(to); i++ {
@@ -229,7 +242,14 @@ func (bs *Buckets) makeClaims(to []addressedClaim, c *claim, b *table.Bucket, ps
 // milliunits, because a peer that has lent tokens is no longer full, and forgets what it has spilled.
 func (bs *Buckets) claimBeforeAsking(b *table.Bucket, ps *roster.Phases, need int64, t rule.Instant, out *wire.Outbox) {
 	tk, l := b.Tokens, &bs.claims[rule.ShardOf(&b.ID)]
-	if !bs.mayClaim(b, ps) || tk.Missing+tk.Content+need <= minorLack(tk) {
+	if !bs.mayClaim(b, ps) {
+		return
+	}
+	if keptWhole(ps.Roster(), tk.Burst) {
+		bs.claimWhole(b, ps, t, out)
+		return
+	}
+	if tk.Missing+tk.Content+need <= minorLack(tk) {
 		return
 	}
 	listed := bs.listClaim(b, ps)

@@ -35,7 +35,7 @@ func (bs *Buckets) Explain(sh *table.Shard, v *roster.View, b *table.Bucket, t r
 	e.Room = rule.Milli(tk.Content)
 	e.Used = rule.Milli(max(own+borrowed-tk.Content, 0))
 	e.Lost = own == 0 && t.Mono < bs.EmptyUntil
-	held := tk.Content + HeldElsewhere(b, ps, &e.Rule, tk.At)
+	held := tk.Content + bs.unclaimed(b, ps) + HeldElsewhere(b, ps, &e.Rule, tk.At)
 	untilOneToken := NanosUntil(rule.Unit-held, tk.Frac, e.Rule.Limit*rule.Unit, b.Span.Nanos())
 	e.NextMillis = t.Millis + rule.CeilDiv(untilOneToken, 1e6)
 	if b.Ask.Queued > 0 {
@@ -68,7 +68,7 @@ func (bs *Buckets) explainLoans(b *table.Bucket, ps *roster.Phases, t rule.Insta
 			Silent: p.Avoid(b.Span, t.Mono), QuietMillis: max(k.BackoffUntil-t.Mono, 0) / 1e6,
 		}
 		if pos := r.Position(k.Peer); pos >= 0 {
-			view.Base = rule.Milli(portionOf(r, pos, e.Rule.Burst))
+			view.Base = rule.Milli(peerBurst(b, r, pos, e.Rule.Burst))
 			view.Used = view.Base - rule.Milli(expected(b, r, pos, k, &e.Rule, b.Tokens.At))
 			view.Net = view.Used
 		}

@@ -29,6 +29,10 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 	if ps := bs.Governing(v, t); ps != nil && b != nil && b.Is(&m.Rule) {
 		own := bs.refill(b, ps, &m.Rule, t.Mono)
 		current := underCurrentName(bs, v, b, t)
+		claimed := bs.unclaimed(b, ps)
+		if current && claimed > 0 {
+			bs.claimWhole(b, ps, t, out)
+		}
 		k := EnsurePeer(b.Tokens.EnsureLoans(), from)
 		overtaken := h.Inc == k.ServedInc && m.Ask < k.ServedSeq
 		if h.Inc < k.ServedInc || overtaken {
@@ -56,7 +60,7 @@ func (bs *Buckets) onLeaseAsk(t rule.Instant, from uint16, h wire.Header, m *wir
 		if answer.Lent > 0 {
 			answer.Flags = rule.Bit(b.Tokens.Inexact()) * wire.FlagInexact // This also clears FlagDenied.
 		}
-		answer.Content = b.Tokens.Content
+		answer.Content = b.Tokens.Content + claimed // so that the asker asks again
 	}
 	sh.Stats.AsksAnswered++
 	bs.Trim(sh, t.Mono)
@@ -145,6 +149,8 @@ func (bs *Buckets) onLeaseAnswer(t rule.Instant, from uint16, h wire.Header, m *
 	end := k.AskMono + rule.LeaseNanos // counted from the ask, so that no delay lets the lease outlast the donor's
 	k.AskSeq = 0
 	switch {
+	case m.Flags&wire.FlagDenied != 0 && m.Content > 0 && keptWhole(bs.Phases.Load().Roster(), tk.Burst):
+		// The peer is claiming the tokens, so the next ask must not wait.
 	case m.Flags&wire.FlagDenied != 0:
 		k.BackoffUntil = t.Mono + min(denyTokensNanos<<k.Denied, denyTokensMaxNanos)
 		k.Denied = min(k.Denied+1, table.MaxDenied)

@@ -105,6 +105,9 @@ func blameLostTokens(v *roster.View, b *table.Bucket, c *rule.Charge, held int64
 		if stillRefilling && v.HeldShare(loss.Node, t.Millis-fillMillis, t.Millis) {
 			beforeLoss := &v.Rosters[max(v.IndexAt(since-1), 0)] // or the oldest roster that is still known
 			share := c.Rule.Burst * rule.Unit / int64(max(beforeLoss.Size, 1))
+			if slot := slices.Index(beforeLoss.IDs, loss.Node); slot >= 0 {
+				share = table.ShareOf(b, beforeLoss, slot, c.Rule.Burst*rule.Unit, beforeLoss.Reserved(c.Rule.Burst)*rule.Unit)
+			}
 			// A lost share refills evenly, like a spent one. If since is in the future, the whole share is still missing.
 			untilFull := min(since+fillMillis-t.Millis, fillMillis)
 			held += rule.MulFloor(share, untilFull, max(fillMillis, 1))

@@ -73,10 +73,11 @@ func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, bur
 	const loan = rule.LeaseNanos + rule.GraceNanos
 	f, tag := ev.TokenFile, mapped.TokenTag(&b.ID)
 	fill := NanosUntil(burst*rule.Unit, 0, limit*rule.Unit, b.Span.Nanos())
+	ownFill := NanosUntil(slowestBurst(ps, burst)*rule.Unit, 0, limit*rule.Unit, b.Span.Nanos())
 	fileClock := tk.At + f.Ahead
 	// Without a record, the node has not touched b for twice its time to fill, or since the file was created.
 	p := proof{
-		at: max(tk.At-2*fill, f.Since-f.Ahead+loan), limit: limit, burst: burst, roster: len(ps.View.Rosters) - 1,
+		at: max(tk.At-2*ownFill, f.Since-f.Ahead+loan), limit: limit, burst: burst, roster: len(ps.View.Rosters) - 1,
 	}
 	set, r := f.Find(tag)
 	switch {
@@ -155,10 +156,10 @@ func (ev *Evidence) replay(b *table.Bucket, ps *roster.Phases, p proof) int64 {
 			hi++
 			to = begins(hi)
 		}
-		capacity := minPortion(b, &phase, p.burst)
+		capacity := ownBurst(b, &phase, p.burst)
 		quiet := from >= p.quietFrom && from < p.quietTo
 		if tk.Content < capacity || !quiet { // accrue also discards the tokens above the capacity
-			accrue(&tk, min(to, now)-max(from, p.at), minPortion(b, &phase, p.limit), b.Span.Nanos(), capacity)
+			accrue(&tk, min(to, now)-max(from, p.at), ownRate(b, &phase, p.limit), b.Span.Nanos(), capacity)
 		}
 		if to > now {
 			return min(tk.Content, capacity)
@@ -205,7 +206,9 @@ func (ev *Evidence) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	tk := b.Tokens
 	fileClock := tk.At + ev.TokenFile.Ahead
 	r, own := ev.TokenFile.Claim(mapped.TokenTag(id), ev.recordedTenant(b), fileClock)
-	fill := min(max(fillNanos(tk, b.Span.Nanos(), 1), tk.Due-tk.At), rule.MaxRefill)
+	ps := ev.timeline.Phases.Load()
+	ownFill := NanosUntil(slowestBurst(ps, max(tk.Burst, tk.Highest))*rule.Unit, 0, tk.Limit*rule.Unit, b.Span.Nanos())
+	fill := min(max(ownFill, tk.Due-tk.At), rule.MaxRefill)
 	if r.Within(2, fileClock) {
 		// The record must not expire sooner than it would have, because a bucket without one counts as refilled.
 		fill = max(fill, r.Fill.Load()-max(fileClock-r.At.Load(), 0))
@@ -215,7 +218,7 @@ func (ev *Evidence) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	mapped.Put(&r.Fill, fill)
 	mapped.Put(&r.Limit, tk.Limit)
 	mapped.Put(&r.Burst, tk.Burst)
-	mapped.Put(&r.Roster, int64(ev.timeline.Phases.Load().First))
+	mapped.Put(&r.Roster, int64(ps.First))
 	if own && !b.Overflow {
 		mapped.Put(&r.Content, max(tk.Content-Borrowed(tk), 0)) // Borrowed tokens must not outlast their lease.
 	}

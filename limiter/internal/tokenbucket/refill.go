@@ -68,72 +68,13 @@ func accrue(tk *table.Tokens, elapsed, rate, nanos, capacity int64) {
 	applyCap(tk, capacity)
 }
 
-// portion returns this node's share of a limit or a burst under the roster r. The parameter units is the whole limit or burst,
-// and the result is in milliunits. Shares need not be whole tokens. If the burst is smaller than the number of nodes, each node
-// holds a fraction of a token, and loans bring the fractions together.
-//
-// If heir is true, the result includes the shares that this node has inherited from removed nodes. An overflow bucket never
-// includes inherited shares.
-func portion(b *table.Bucket, r *roster.Version, units int64, heir bool) (share int64) {
-	if r.Self < 0 {
-		return 0
-	}
-	if r.Holds == nil || !heir || b.Overflow {
-		if r.Self >= r.Size {
-			return 0
-		}
-		return slotPortion(b, r, r.Self, units)
-	}
-	for _, slot := range r.Holds[r.Self] {
-		share += slotPortion(b, r, slot, units)
-	}
-	return share
-}
-
-// slotPortion divides the given units among the nodes of the roster r, and returns the milliunits of the node r.Peers[slot]. Each
-// bucket sorts the nodes in its own order, and the first ones get the remainder: 1,000 milliunits on three nodes give 334, 333
-// and 333. An overflow bucket stands for many buckets with different orders, so it gets nothing of the remainder.
-func slotPortion(b *table.Bucket, r *roster.Version, slot int, units int64) int64 {
-	n := int64(r.Size)
-	q, rest := units*rule.Unit/n, units*rule.Unit%n
-	if rest == 0 || b.Overflow {
-		return q
-	}
-	var rank int
-	if slot == r.Self {
-		rank = int(table.OwnRank(b, r))
-	} else {
-		rank = r.Rank(rule.LowHash(&b.ID), slot)
-	}
-	if int64(rank) < rest {
-		q++
-	}
-	return q
-}
-
-// minPortion returns this node's share of a limit or a burst, in milliunits. The parameter units is the whole limit or burst. If
-// p.Rosters holds several rosters, as it does after a roster change, the smallest share applies. If it is empty, the result is 0.
-func minPortion(b *table.Bucket, p *roster.Phase, units int64) int64 {
-	if len(p.Rosters) == 0 {
-		return 0
-	}
-	if p.Away && b.Span.Short() {
-		return 0 // A stand-in may still lend this share, so using it here too would double it.
-	}
-	share := portion(b, &p.Rosters[0], units, p.Inherits)
-	for i := 1; i < len(p.Rosters); i++ {
-		share = min(share, portion(b, &p.Rosters[i], units, p.Inherits))
-	}
-	return share
-}
-
 // ownCap returns this node's own capacity in milliunits: its share of the burst under the rosters of p, minus the tokens that it
 // has lent. Borrowed tokens are not included.
 func ownCap(b *table.Bucket, p *roster.Phase, limit, burst int64) int64 {
 	if limit == 0 {
 		return 0
 	}
-	return max(minPortion(b, p, burst)-lent(b.Tokens), 0)
+	return max(ownBurst(b, p, burst)-lent(b.Tokens), 0)
 }
 
 // refill adds the tokens that b has gained under the rule rl, up to the monotonic time mono. It creates b's token state if b is
@@ -183,7 +124,7 @@ func (bs *Buckets) changeRule(b *table.Bucket, ps *roster.Phases, limit, burst, 
 	if burst >= tk.Burst { // A bucket that is full only under the lower burst still counts as spent.
 		clearIfFull(tk)
 	}
-	if refilledByNow(tk, b.Span.Nanos()) {
+	if refilledByNow(tk, ps, b.Span.Nanos()) {
 		tk.Spent = false
 	}
 	lowestLimit := min(limit, tk.Limit)
@@ -276,12 +217,12 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 			to = nextEnd(tk.Loans, tk.At, to)
 		}
 		p := &ps.List[i]
-		own, rate := ownCap(b, p, limit, burst), minPortion(b, p, limit)
+		own, rate := ownCap(b, p, limit, burst), ownRate(b, p, limit)
 		if next != nil {
 			// The next change of rosters was noticed at next.Mono, but may have happened at any time before. So use the lower of
 			// the old and new capacities, and the lower of the two rates.
 			own = min(own, ownCap(b, next, limit, burst))
-			rate = min(rate, minPortion(b, next, limit))
+			rate = min(rate, ownRate(b, next, limit))
 		}
 		capacity := own + Borrowed(tk)
 		lacked := capacity - tk.Content
@@ -423,14 +364,14 @@ func (bs *Buckets) recallHighest(b *table.Bucket, ps *roster.Phases) {
 // refilledByNow reports whether enough time has passed since the last spending to fill even an empty bucket. It assumes the
 // highest burst since the bucket was last full, and the limit at the time of the spending. If the limit has been lowered since,
 // the real refill was slower, and the bucket may not be full yet. The parameter nanos is the length of the rule's window.
-func refilledByNow(tk *table.Tokens, nanos int64) bool {
+func refilledByNow(tk *table.Tokens, ps *roster.Phases, nanos int64) bool {
 	if tk.Due != 0 {
 		return tk.Spent && tk.At >= tk.Due
 	}
 	if !tk.Spent || hasLoans(tk) {
 		return false
 	}
-	return tk.At-tk.SpentAt >= NanosUntil(tk.Highest*rule.Unit, 0, tk.SpentLimit*rule.Unit, nanos)
+	return tk.At-tk.SpentAt >= NanosUntil(slowestBurst(ps, tk.Highest)*rule.Unit, 0, tk.SpentLimit*rule.Unit, nanos)
 }
 
 // chargeOverflow lowers the content of the new bucket b to the content of its overflow bucket, because b's earlier requests may
@@ -445,7 +386,7 @@ func (bs *Buckets) chargeOverflow(b *table.Bucket, ps *roster.Phases) {
 	}
 	b.Tokens.Spilled = 0 // The overflow bucket may have used the refill.
 	bs.advance(overflow, ps, max(b.Tokens.At, overflow.Tokens.At), overflow.Tokens.Limit, overflow.Tokens.Burst)
-	if tk := b.Tokens; overflow.Tokens.Spent && !refilledByNow(overflow.Tokens, b.Span.Nanos()) {
+	if tk := b.Tokens; overflow.Tokens.Spent && !refilledByNow(overflow.Tokens, ps, b.Span.Nanos()) {
 		tk.Spent = true
 		tk.SpentAt = overflow.Tokens.SpentAt
 		tk.SpentLimit = overflow.Tokens.SpentLimit

@@ -18,9 +18,13 @@ func (bs *Buckets) refillWait(b *table.Bucket, ps *roster.Phases, need, ideal in
 	if r == nil || b.Overflow || len(r.Peers) == 1 || ideal == 0 {
 		return ideal
 	}
-	wait := bs.waitWithSpill(b, ps, need, ideal)
 	// Each node rounds its tokens down, and the estimate of a peer's tokens can be a milliunit too high.
 	rounding := max(NanosUntil(2*int64(r.Size), 0, b.Tokens.Limit*rule.Unit, window)-retryWaitNanos, 0)
+	if keptWhole(r, b.Tokens.Burst) {
+		// The request itself makes the first node claim the refill. The peers keep back a margin for the drift of clocks.
+		return ideal + rounding + NanosUntil(need, 0, b.Tokens.Limit*rule.Unit, window)/roster.DriftDivisor
+	}
+	wait := bs.waitWithSpill(b, ps, need, ideal)
 	if wait <= window {
 		return min(wait+rounding, window)
 	}
@@ -57,24 +61,24 @@ func (bs *Buckets) waitWithSpill(b *table.Bucket, ps *roster.Phases, need, ideal
 // rate. The result is at least the parameter ideal.
 func waitWithoutSpill(b *table.Bucket, ps *roster.Phases, need, ideal int64) int64 {
 	tk, r, nanos := b.Tokens, ps.Roster(), b.Span.Nanos()
-	rl, ownRate := tokenName(b).Rule, minPortion(b, ps.At(tk.At), tk.Limit)
+	rl, rateHere := tokenName(b).Rule, ownRate(b, ps.At(tk.At), tk.Limit)
 	wait := ideal
 	longest := max(ideal, NanosUntil(tk.Burst*rule.Unit, 0, tk.Limit*rule.Unit, nanos))
 	// Each round extends the wait, assuming that the shares that are not full at its end do not become full.
 	for range r.Peers {
 		own := table.Tokens{Content: tk.Content, Frac: tk.Frac}
-		accrue(&own, wait, ownRate, nanos, tk.Content+tk.Missing)
+		accrue(&own, wait, rateHere, nanos, tk.Content+tk.Missing)
 		held := own.Content
 		var rate int64 // of the shares that are not full after the wait
 		if own.Missing > 0 {
-			rate = ownRate
+			rate = rateHere
 		}
 		for pos, peer := range r.Peers {
 			if pos != r.Self && !r.Left(pos) {
 				has := expected(b, r, pos, peerTokensOf(tk, peer), &rl, tk.At+wait)
 				held += has
-				if has < portionOf(r, pos, rl.Burst) {
-					rate += portionOf(r, pos, rl.Limit)
+				if has < peerBurst(b, r, pos, rl.Burst) {
+					rate += peerRate(r, pos, rl.Limit)
 				}
 			}
 		}

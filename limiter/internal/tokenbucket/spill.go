@@ -83,7 +83,7 @@ func (bs *Buckets) giveSpill(b *table.Bucket, ps *roster.Phases, e *wire.RefillE
 		// Before the claimant had room, the whole bucket may have been full. Refill of that time would exceed the burst.
 		period = min(period, e.Age-e.Age/roster.DriftDivisor)
 	}
-	rate := minPortion(b, p, min(tk.Limit, e.Rule.Limit))
+	rate := ownRate(b, p, min(tk.Limit, e.Rule.Limit))
 	x := min(e.Amount, rule.MulFloor(max(period, 0), rate, b.Span.Nanos()))
 	if x == 0 {
 		return 0
@@ -110,9 +110,16 @@ func (bs *Buckets) onSpill(t rule.Instant, from uint16, h wire.Header, e *wire.R
 		return
 	}
 	tk := b.Tokens
-	newer := EnsurePeer(tk.EnsureLoans(), from).Merge(e.Content, h.Inc, h.Seq, tk.At)
-	if !newer {
+	k := EnsurePeer(tk.EnsureLoans(), from)
+	newer := k.Merge(e.Content, h.Inc, h.Seq, tk.At)
+	// The peer's next ask may overtake its answer.
+	firstSinceClaim := k.ClaimedAt != 0 && h.Inc == k.Inc && h.Seq >= k.ClaimedAt
+	if !newer && !firstSinceClaim {
 		return // The answer may be a duplicate, which would add the refill twice.
+	}
+	k.ClaimedAt = 0
+	if c := bs.claims[rule.ShardOf(&b.ID)].find(&b.ID); c != nil {
+		c.paid = c.sent
 	}
 	if tk.Limit != e.Rule.Limit {
 		return

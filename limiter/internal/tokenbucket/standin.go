@@ -79,7 +79,7 @@ func (bs *Buckets) raiseToReceived(b *table.Bucket, ps *roster.Phases) {
 	if refilled := bs.refilledSinceReceipt(ps, tk.At); refilled > 0 {
 		var held table.Tokens
 		capacity := tk.Content + tk.Missing
-		accrue(&held, refilled, minPortion(b, ps.At(tk.At), tk.Limit), b.Span.Nanos(), capacity)
+		accrue(&held, refilled, ownRate(b, ps.At(tk.At), tk.Limit), b.Span.Nanos(), capacity)
 		tk.Content = max(tk.Content, held.Content)
 		applyCap(tk, capacity)
 	}

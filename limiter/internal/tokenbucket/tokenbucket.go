@@ -1,5 +1,5 @@
 // Package tokenbucket decides for token buckets, and lends their tokens between nodes. Start at [Buckets.Try], then read
-// refill.go, borrow.go and spill.go.
+// share.go, refill.go, borrow.go and spill.go.
 //
 // The guarantees:
 //   - The nodes' capacities add up to at most the burst, and their refill rates to at most the limit. So in any time t, the
@@ -146,7 +146,7 @@ func (bs *Buckets) Report(
 		return 0
 	}
 	own := bs.refill(b, ps, &c.Rule, t.Mono)
-	held := min(b.Tokens.Content+HeldElsewhere(b, ps, &c.Rule, b.Tokens.At), c.Rule.Burst*rule.Unit)
+	held := min(b.Tokens.Content+bs.unclaimed(b, ps)+HeldElsewhere(b, ps, &c.Rule, b.Tokens.At), c.Rule.Burst*rule.Unit)
 	verdict.Remaining = held / rule.Unit
 	after := func(units int64) int64 {
 		return NanosUntil(units*rule.Unit-held, b.Tokens.Frac, c.Rule.Limit*rule.Unit, b.Span.Nanos())
@@ -205,7 +205,7 @@ func (bs *Buckets) Idle(sh *table.Shard, b *table.Bucket) bool {
 	if hasLoans(tk) {
 		return false
 	}
-	if tk.Spent && !refilledByNow(tk, b.Span.Nanos()) {
+	if tk.Spent && !refilledByNow(tk, ps, b.Span.Nanos()) {
 		return false // A new bucket would count as untouched, and bring the spent tokens back.
 	}
 	if tk.Loans != nil && !forgettable(b, ps) {

@@ -244,7 +244,7 @@ func (ws *Windows) askAhead(
 	}
 }
 
-// evenShare returns the smallest share of limit that any node of r has, in milliunits.
+// evenShare returns an even share of limit under r, rounded down to whole units, in milliunits.
 func evenShare(r *roster.Version, limit int64) int64 {
 	return limit / int64(max(r.Size, 1)) * rule.Unit
 }

@@ -232,15 +232,5 @@ func ownShare(b *table.Bucket, r *roster.Version, limit int64) int64 {
 	if r == nil || r.Self < 0 || r.Self >= r.Size {
 		return 0
 	}
-	n := int64(r.Size)
-	q, rest := limit/n, limit%n
-	// A limit may not divide evenly. If three nodes share a limit of 10, one gets 4 and the others get 3. The bucket's ID decides
-	// which node gets 4. An overflow bucket stands for many IDs, so it must assume the smaller share.
-	if rest == 0 || b.Overflow {
-		return q * rule.Unit
-	}
-	if int64(table.OwnRank(b, r)) < rest {
-		q++
-	}
-	return q * rule.Unit
+	return table.ShareOf(b, r, r.Self, limit, r.Reserved(limit)) * rule.Unit
 }
