@@ -77,7 +77,7 @@ func (a *Server) outOfReach(buckets []authapi.SubjectBucket) (notes []string) {
 // missingShare describes a shortfall of a rule.
 func missingShare(f limiter.Shortfall, rule limiter.Rule, names map[string]string) explain.Doubt {
 	whole, node := cmp.Or(rule.Burst, rule.Limit), rates.Culprit(f)
-	d := explain.Doubt{Node: cmp.Or(names[node], node), Units: (whole + int64(f.Nodes) - 1) / int64(f.Nodes), Cause: f.Reason.String()}
+	d := explain.Doubt{Node: cmp.Or(names[node], node), Units: f.Units(whole), Cause: f.Reason.String()}
 	if f.Reason == limiter.ReasonLost {
 		d.Detail = fmt.Sprintf("the share of %s is lost: up to %d of the %d units. They return with a later window, or when they are restored",
 			d.Node, d.Units, whole)

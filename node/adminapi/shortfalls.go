@@ -54,6 +54,7 @@ type LimitsRestored struct {
 	// Excess lists the rates in use that have lost shares. After a restore, each can be exceeded by that part until the given time.
 	Excess []RatePart `json:"excess"`
 	// MaxPercent bounds the excess of all windows, including those that Excess does not list. It is 0 if no share is lost.
+	// All percentages are rounded up to whole units for each lost share. Under a small limit, one of these shares can be 3 units.
 	MaxPercent int `json:"max_percent"`
 	// RefillsTokenBuckets is true if the restore also fills all token buckets, so that each can admit one more burst.
 	RefillsTokenBuckets bool `json:"refills_token_buckets"`

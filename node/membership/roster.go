@@ -17,6 +17,7 @@ import (
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/node/timeouts"
+	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/shares"
 	"sluice/raftfsm/state"
@@ -94,6 +95,7 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 		beside.Wait()
 		ll.entrants = nil
 	}()
+	ll.awaitLevel(ctx)
 	raise := func() error { return ll.raiseHorizon(ctx, &beside) } // a horizon may outlast its round
 	interval := min(horizonInterval, ll.lease/6)
 	for {
@@ -113,6 +115,18 @@ func (ll *leaderLoop) serve(ctx context.Context) error {
 		case <-changed:
 		case <-ctx.Done():
 			return nil
+		}
+	}
+}
+
+// awaitLevel gives a new cluster a moment to get its level (see RaiseLevelAtFormation). The level decides how the first roster
+// divides small limits, and a second roster would pause their token buckets.
+func (ll *leaderLoop) awaitLevel(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
+	defer cancel()
+	for ll.fsm.Level() == state.Level1 && len(ll.fsm.Limiter().Rosters) == 0 {
+		if !wait.Pause(ctx, 5*time.Millisecond) {
+			return
 		}
 	}
 }
@@ -238,7 +252,10 @@ func (ll *leaderLoop) keepRoster(ctx context.Context, servers []datadir.Member) 
 	next = slices.DeleteFunc(next, func(id string) bool {
 		return slices.ContainsFunc(limits.Leaves, func(l state.LeaveInfo) bool { return l.Leaver == id })
 	})
-	if len(next) == 0 || slices.Equal(next, previous.Nodes) {
+	// All nodes must begin to divide small limits in the new way at the same time, so that takes a new roster too.
+	outdated := !previous.Whole && ll.fsm.Level() >= state.Level8
+	unchanged := slices.Equal(next, previous.Nodes) && !outdated
+	if len(next) == 0 || unchanged {
 		return nil
 	}
 	err := ll.propose(ctx, state.SetRoster{

@@ -34,7 +34,7 @@ func (lv *Live) LimiterNow() limiter.State {
 func LimiterState(l state.LimiterState, resets []state.Reset) limiter.State {
 	out := limiter.State{HorizonMillis: l.Horizon, Refill: l.Refill, Rosters: make([]limiter.Roster, len(l.Rosters))}
 	for i, r := range l.Rosters {
-		out.Rosters[i] = limiter.Roster{Index: r.Index, FromMillis: r.From, Nodes: r.Nodes}
+		out.Rosters[i] = limiter.Roster{Index: r.Index, FromMillis: r.From, Nodes: r.Nodes, Whole: r.Whole}
 	}
 	for _, f := range l.Leaves {
 		out.Leaves = append(out.Leaves, limiter.Leave{Index: f.Index, Leaver: f.Leaver, Heir: f.Heir, MarkMillis: f.Mark, List: [32]byte(f.List)})

@@ -42,3 +42,20 @@ func TestRosters_AreBounded(t *testing.T) {
 		t.Errorf("%d rosters are kept", n)
 	}
 }
+
+func TestRosters_KeepSmallLimitsWholeFromLevel8(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	var last uint64
+	for _, level := range []uint64{state.Level7, state.Level8} {
+		f.Must(state.RaiseLevel{Level: level})
+		last = f.Must(state.SetRoster{Nodes: []string{"node_a", "node_b"}, PreviousIndex: last}).Index
+	}
+	var got []bool
+	for _, r := range f.FSM.Limiter().Rosters {
+		got = append(got, r.Whole)
+	}
+	if want := []bool{false, true}; !slices.Equal(got, want) {
+		t.Errorf("Whole of the rosters of levels 7 and 8 is %v, want %v", got, want)
+	}
+}

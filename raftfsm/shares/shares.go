@@ -45,7 +45,7 @@ func rosterDelay(rosters []state.Roster) int64 {
 // because a node that leaves must be removed. Old rosters cannot be merged, because a long window may have begun under each.
 // With 27 nodes and rosters kept for two years, the record stays below 1 MiB.
 func AddRoster(limiter *state.LimiterState, nodes []string, index, level uint64) {
-	roster := state.Roster{Index: index, From: limiter.Horizon, Nodes: nodes}
+	roster := state.Roster{Index: index, From: limiter.Horizon, Nodes: nodes, Whole: level >= state.Level8}
 	n := len(limiter.Rosters)
 	switch {
 	case n == 0:

@@ -312,6 +312,8 @@ type Roster struct {
 	Index uint64   `cbor:"1,keyasint"` // of the log entry that committed it
 	From  int64    `cbor:"2,keyasint"` // Unix milliseconds: the greatest horizon before it in the log; 0 for the first
 	Nodes []string `cbor:"3,keyasint"` // node ids
+	// Whole is true if the roster was committed at Level8 or later. It then keeps a small limit whole on one node.
+	Whole bool `cbor:"4,keyasint,omitempty"`
 }
 
 // LeaveInfo is a committed Leave. Heir holds the leaver's shares; if Heir has left too, its own heir does.

@@ -82,6 +82,7 @@ const (
 	//   - The plan does not cap the limit of a key that an operator creates.
 	//   - A route can have a wildcard host, and be free of the basic limit. A policy can count by host, header or segment.
 	//   - The limiter's records keep the units that nodes grant each other after a change of the roster.
+	//   - A new roster keeps a small limit or burst whole on one node.
 	Level8 = 8
 )
 

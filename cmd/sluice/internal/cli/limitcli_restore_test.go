@@ -10,7 +10,7 @@ func TestLimitsRestore(t *testing.T) {
 	t.Parallel()
 	const excess = `"max_percent":67,"excess":[{"limits":["a","b"],"percent":34,"until":"2030-01-02T00:00:00Z"}]}`
 	const lines = "  a, b: up to 34 % above the limit, until 2030-01-02T00:00:00Z\n  any other rate: up to 67 % above the limit, in windows that are open now\n" +
-		"  each lost share is rounded up to a whole unit, so a limit of 1 can admit 2\n"
+		"  each lost share is rounded up to a whole unit, and one can be 3 units, so a limit of 3 can admit 6\n"
 	preview, confirmed := `POST /v1/limits/restore {"confirm":false}`, `POST /v1/limits/restore {"confirm":true}`
 	clitest.CheckExchanges(t, []clitest.Exchange{
 		{Args: []string{"limits", "restore"}, Call: preview, Answer: `{` + excess, Stdout: lines + "Nothing was changed."},

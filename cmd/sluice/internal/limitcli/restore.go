@@ -48,7 +48,7 @@ func writeRestored(w io.Writer, r *adminapi.LimitsRestored, confirmed bool) {
 	}
 	if r.MaxPercent > 0 {
 		fmt.Fprintf(w, "  any other rate: up to %d %% above the limit, in windows that are open now\n", r.MaxPercent)
-		fmt.Fprintln(w, "  each lost share is rounded up to a whole unit, so a limit of 1 can admit 2")
+		fmt.Fprintln(w, "  each lost share is rounded up to a whole unit, and one can be 3 units, so a limit of 3 can admit 6")
 	}
 	if r.RefillsTokenBuckets {
 		fmt.Fprintln(w, "  token buckets: up to one more burst, because they become full")
