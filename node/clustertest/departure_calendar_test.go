@@ -86,7 +86,7 @@ func TestCalendar_OutlivesTheMachines_Long(t *testing.T) {
 	useUp(before)
 }
 
-// A token bucket of one a day needs every node's part. Unused ones are full after a node was replaced, and a used one is not.
+// Unused token buckets of one a day are full after a node was replaced, and a used one is not.
 func TestTokenBucket_FullAfterAReplacement_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

@@ -195,7 +195,10 @@ func TestDeadNode_IsOutOfReachThenLost_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const client = "203.0.113.1"
-	c := nodetest.Start(t, 3, nodetest.WithConfig(daily))
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		daily(i, cfg)
+		cfg.Limits.Anonymous.Limit = 9 // the smallest limit that three nodes divide evenly
+	}))
 	leader, followers := c.Leader(), c.Followers()
 	m, dead := c.Members[leader], c.Members[followers[0]]
 	id := dead.Node.ID()
@@ -204,14 +207,14 @@ func TestDeadNode_IsOutOfReachThenLost_Long(t *testing.T) {
 	if advice := strings.Join(s.Advice, "\n"); !strings.Contains(advice, "start it again") || !strings.Contains(advice, "`sluice limits restore`") {
 		t.Errorf("advice: %s", advice)
 	}
-	if got := nodetest.Spend(t, c, client, 4, leader, followers[1]); got != 4 {
-		t.Fatalf("%d passed, want the 4 of two nodes", got)
+	if got := nodetest.Spend(t, c, client, 6, leader, followers[1]); got != 6 {
+		t.Fatalf("%d passed, want the 6 of two nodes", got)
 	}
 	a, e := ask(t, m, client), explained(t, m, client)
 	if a.status != http.StatusTooManyRequests || !strings.Contains(a.Detail, "may have units left") || a.RetryAfter != 1 {
 		t.Errorf("the refusal: %+v", a)
 	}
-	want := dead.Config.Name + " does not answer. It holds up to 2 of the 6 units"
+	want := dead.Config.Name + " does not answer. It holds up to 3 of the 9 units"
 	if e.Rate.Refusing != "nodes_silent" || !strings.HasPrefix(e.Rate.Detail, want) || e.Remaining != 0 || e.NextPass != nil {
 		t.Errorf("explained %+v, %+v", e, e.Rate)
 	}
@@ -244,8 +247,8 @@ func TestDeadNode_IsOutOfReachThenLost_Long(t *testing.T) {
 		t.Errorf("the status says that the dead node has handed its share over: %+v", s.Leaves)
 	}
 	clean(t, c.Members[followers[1]])
-	if got := nodetest.Spend(t, c, client, 3, leader, followers[1]); got != 2 {
-		t.Errorf("%d more passed after the restore, want 2", got)
+	if got := nodetest.Spend(t, c, client, 4, leader, followers[1]); got != 3 {
+		t.Errorf("%d more passed after the restore, want 3", got)
 	}
 }
 
