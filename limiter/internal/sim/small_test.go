@@ -72,49 +72,60 @@ func smallSchedule(seed uint64) *schedule {
 	return p
 }
 
-// changingBursts drains a token bucket whose burst changes between small and large ones. Some nodes go on with the previous burst.
+// changingBursts drains a token bucket whose burst changes between small and large ones. The bucket's first node goes on with the
+// previous burst, so the nodes disagree about whether it holds the whole.
 func changingBursts(seed uint64) *schedule {
 	g := &planner{rng: rand.New(rand.NewPCG(seed, 22)), p: schedule{Seed: seed}, total: 3}
-	window := int64(g.pick(1, 60))
-	rl := rule.Rule{Limit: int64(g.pick(1, 10)), Window: window, Algorithm: rule.TokenBucket, Burst: 3}
-	g.p.Opt = SimOptions{
-		Nodes: g.total, Delay: 1, Slots: 8, Full: g.pick(0, table.UnpackedPerShard),
-		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, fmt.Append(nil, seed)), rl}},
-	}
-	g.rates = rates{crash: g.pick(0, 50)}
-	// After each drain, the nodes that hold tokens of the previous burst spend those too.
+	rl := rule.Rule{Limit: int64(g.pick(1, 2)), Window: int64(g.pick(1, 60)), Algorithm: rule.TokenBucket, Burst: 3}
+	id := rule.NewBucketID(&[16]byte{1}, "policy", rl, fmt.Append(nil, seed))
+	g.p.Opt = SimOptions{Nodes: g.total, Delay: 1, Slots: 8, Full: g.pick(0, table.UnpackedPerShard), Buckets: []SimBucket{{id, rl}}}
 	g.p.Opt.afterStep = func(s *Sim, st Step) {
-		if st.Op == opDrain {
-			s.Buckets[0].Rule, s.earlier[0] = s.earlier[0], s.Buckets[0].Rule
-			s.Drain(0)
-			s.Buckets[0].Rule, s.earlier[0] = s.earlier[0], s.Buckets[0].Rule
+		if st.Op != opHorizon {
+			return
+		}
+		s.Advance(2)
+		for _, n := range s.Nodes {
+			roster := &n.Led.View.Load().Rosters[0]
+			first := roster.First(rule.LowHash(&id)) == roster.Self
+			for admitted := n.Up; admitted; {
+				r := s.NewRequest([]int{0}, func(int64) int64 { return 1 }, first)
+				r.W = nil
+				admitted = s.Attempt(n, r) == rule.Admitted
+			}
 		}
 	}
+	crashes, loans := g.pick(0, 50), g.pick(0, 0, 300)
 	for round := range 60 {
-		if round%20 == 0 {
-			g.add(Step{Op: opLimit, a: rl.Limit, b: int64(g.pick(1, 3, 6, 9))})
+		if round%30 == 0 {
+			g.add(Step{Op: opLimit, a: rl.Limit, b: int64(g.pick(9, 12))})
+		} else if round%30 == 20 {
+			g.add(Step{Op: opLimit, a: rl.Limit, b: int64(g.pick(1, 3))})
 		}
-		g.add(Step{Op: opAdvance, a: 1 + g.rng.Int64N(4*window*1000/rl.Limit)})
-		g.add(Step{Op: opHorizon, a: 4000})
-		g.add(Step{Op: opAdvance, a: 2})
-		for node := range g.total {
-			g.add(Step{Op: op(g.pick(int(opSweep), int(opGossip))), Node: node})
+		g.add(Step{Op: opAdvance, a: (2000 + g.rng.Int64N(4000)) * rl.Window / rl.Limit})
+		for _, background := range []op{opGossip, opSweep} {
+			for node := range g.total {
+				g.add(Step{Op: background, Node: node})
+			}
 		}
-		if g.chance(g.rates.crash) {
+		if g.chance(crashes) {
 			g.crash(g.rng.IntN(g.total))
 		}
-		g.add(Step{Op: opHoard, Node: g.rng.IntN(g.total), a: 1})
-		for range 4 {
-			g.add(Step{Op: opAdvance, a: 2})
+		if g.chance(loans) {
+			g.add(Step{Op: opHoard, Node: g.rng.IntN(g.total), a: 100})
 		}
-		g.add(Step{Op: opDrain})
+		g.add(Step{Op: opHorizon, a: 7000 * rl.Window})
 	}
 	return &g.p
 }
 
 func TestLedger_NeverOverWithSmallLimits(t *testing.T) {
 	t.Parallel()
-	if p, failure, _ := RunSchedules(*SimSchedules/4, smallSchedule, nil); p != nil {
+	wholeFromStart := func(o *SimOptions) { o.Whole = true }
+	p, failure, _ := RunSchedules(*SimSchedules/10, changingBursts, wholeFromStart)
+	if p == nil {
+		p, failure, _ = RunSchedules(*SimSchedules/5, smallSchedule, nil)
+	}
+	if p != nil {
 		p, failure = Shrink(p, failure, 3000)
 		t.Fatalf("schedule %d: %s", p.Seed, p.Report(failure))
 	}
