@@ -141,6 +141,7 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 		return nil, nil
 	}
 	hash := sha256.Sum256(raw)
+	c.fingerprint = fingerprintOf(&hash)
 	cred := a.credentials.Remembered(&c.key, &hash, c.Settings, c.Now)
 	if cred != nil && c.inKeyPlace() && !cred.IsKey() {
 		cred = nil
@@ -164,6 +165,7 @@ func (c *Call) refuse(err error) error {
 	case !refused:
 	case bad.Status == http.StatusTooManyRequests, // its issuer was not asked, so the token may be valid
 		credential.ExpiredToken(bad):
+		c.tokenExpired = credential.ExpiredToken(bad)
 		c.peekAddress()
 	default:
 		return c.reject(bad)

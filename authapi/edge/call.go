@@ -92,6 +92,8 @@ type attempt struct {
 	trust policy.Trust
 	// pages are the route's own CORS rules, if it has any.
 	pages *web.CORS
+	// fingerprint identifies the credential that was sent, even an invalid one. It is 0 if none was read.
+	fingerprint uint64
 	// failedKey is the key that was sent, if it is known but was not accepted.
 	failedKey *web.Concern
 	oauth     oauthClient // only if Route.OAuth is set
@@ -110,6 +112,7 @@ type attempt struct {
 
 	sharedScheme bool // Authorization has a scheme that the route lists, but holds the application's own token
 	repeatsKey   bool // Authorization has a copy of the key in X-API-Key
+	tokenExpired bool // the credential is a genuine token that has expired
 }
 
 // Handler answers a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's

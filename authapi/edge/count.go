@@ -49,6 +49,7 @@ func (c *Call) end(status int) {
 	case status >= http.StatusBadRequest:
 		row.Outcome = state.UsageFailed
 	}
+	c.countCaller(status, now)
 	c.decision.End(c.edge.cfg.Meter, &row, now)
 }
 

@@ -48,6 +48,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/browser"
+	"sluice/authapi/edge/callers"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/edge/identity"
 	"sluice/authapi/policy"
@@ -111,6 +112,8 @@ type Edge struct {
 
 	telltales   routeTree // see isTelltale
 	misdirected conn.Warning
+
+	callers *callers.Table
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -121,6 +124,7 @@ func New(cfg Config) (*Edge, error) {
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
 		requests: newTraffic(), refused: refusal.NewMemory(), records: requestlog.New(cfg.Clock()),
 	}
+	e.callers = new(callers.Table)
 	e.blocks, _ = cfg.State.(cluster.Blocks)
 	e.auth = authenticator{
 		credentials: cfg.Credentials, cluster: cfg.Cluster, requests: e.requests, serveStale: cfg.Auth.ServeStale,

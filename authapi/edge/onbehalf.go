@@ -19,6 +19,7 @@ type Check struct {
 	Settings   *policy.Set       // that the credential was looked up with
 	Credential *credential.Entry // nil if the look-up failed
 	Failure    error             // why it failed
+	Hash       [32]byte          // SHA-256 of the credential as sent
 	Client     netip.Addr        // zero if it is not known
 	Scopes     string            // separated by spaces; all are required
 	Need       route.Requirement // of the route and the method that the service names
@@ -48,6 +49,7 @@ func (q *Check) described(service *Call) *Call {
 	c.Settings, c.route, c.id = q.Settings, service.route, service.id
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.need, c.target, c.tag = q.Need, q.Need.Counted, q.Tag
+	c.fingerprint = fingerprintOf(&q.Hash)
 	c.onBehalf, c.claimedAddr = true, q.Client.IsValid() && !q.Trusted
 	return c
 }
@@ -82,7 +84,8 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 // reject charges a failed check to the limits for failures. It returns the failure, or policy.ErrRefused if they are used up.
 func (q *Check) reject(c *Call, service *credential.Entry) error {
 	bad, refused := errors.AsType[*web.Problem](q.Failure)
-	if !refused || bad.Status != http.StatusUnauthorized || service == nil || credential.ExpiredToken(bad) {
+	c.tokenExpired = refused && credential.ExpiredToken(bad)
+	if !refused || bad.Status != http.StatusUnauthorized || service == nil || c.tokenExpired {
 		return q.Failure
 	}
 	if q.notSought { // the credential may be new, so the client is told the short wait

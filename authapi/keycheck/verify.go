@@ -83,7 +83,6 @@ type RateLimit struct {
 type check struct {
 	sent
 	edge.Check
-	hash    [sha256.Size]byte
 	key     credential.Buffer // holds the Credential of a cached API key
 	verdict verdict           // set only in a batch
 }
@@ -92,7 +91,7 @@ type check struct {
 func (q *check) prepare(c *edge.Call, trusted bool) (wrong []web.FieldError) {
 	add := func(field, detail string) { wrong = append(wrong, web.FieldError{Field: field, Detail: detail}) }
 	q.Check = edge.Check{Settings: c.Settings, Client: q.ip, Scopes: q.scope, Tag: q.tag, DryRun: q.dryRun, Trusted: trusted}
-	q.hash = sha256.Sum256(q.raw)
+	q.Hash = sha256.Sum256(q.raw)
 	if q.raw == nil {
 		add("credential", "is required: an API key or an access token")
 	}
@@ -268,7 +267,7 @@ func (s *Service) decideAll(c *edge.Call, checks []check) {
 	cluster.BestFirst(waiting,
 		func(i, j int) bool {
 			a, b := &checks[i], &checks[j]
-			return a.hash == b.hash && max(a.Cost, a.Stated) == max(b.Cost, b.Stated) && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings &&
+			return a.Hash == b.Hash && max(a.Cost, a.Stated) == max(b.Cost, b.Stated) && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings &&
 				a.Need.Route == b.Need.Route && string(a.method) == string(b.method) && a.tag == b.tag && a.Hold == b.Hold && a.HoldFor == b.HoldFor
 		},
 		func(i, j int) bool {
@@ -299,7 +298,7 @@ func (s *Service) setVerdict(c *edge.Call, q *check, noDraw bool) (wouldWait boo
 }
 
 func (s *Service) remembered(c *edge.Call, q *check) bool {
-	q.Credential = s.Credentials.Remembered(&q.key, &q.hash, q.Settings, c.Now)
+	q.Credential = s.Credentials.Remembered(&q.key, &q.Hash, q.Settings, c.Now)
 	return q.Credential != nil
 }
 
@@ -310,13 +309,13 @@ func (s *Service) seesAll(c *edge.Call) bool {
 // lookUp sets the credential of a check, or its failure. It changes nothing in c.
 func (s *Service) lookUp(c *edge.Call, q *check) {
 	store := s.Credentials
-	lookUp := func() (*credential.Entry, error) { return store.Lookup(q.Settings, q.raw, q.hash, false, c.Now) }
+	lookUp := func() (*credential.Entry, error) { return store.Lookup(q.Settings, q.raw, q.Hash, false, c.Now) }
 	cred, err := lookUp()
 	if errors.Is(err, credential.ErrUnknown) {
 		cred, err = c.LookUpAgain(&q.Check, lookUp)
 	}
 	if errors.Is(err, issuer.ErrMustAsk) && (q.Trusted || c.Principal.Owner == "" && store.Issuers().HasSeller(c.Principal.OrganizationID)) {
-		cred, err = store.AskIssuer(q.Settings, q.raw, q.hash, c.Asker(q.Client), c.Now)
+		cred, err = store.AskIssuer(q.Settings, q.raw, q.Hash, c.Asker(q.Client), c.Now)
 	}
 	if q.Credential, q.Failure = cred, err; err == nil {
 		store.Remember(cred, c.Now)

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -83,4 +84,16 @@ func ReadTenant(limits Limits, from OrganizationState, organization string) (Ten
 		org = &state.Organization{ID: organization}
 	}
 	return Tenant{ID: organization, Customer: TenantOf(limits, org.Tenant())}, err
+}
+
+// Customer identifies whose credential it is, so that making more keys, tokens or organizations does not make more customers. A
+// seller's customers share its account. Their name is the owner, or for a key without one the key that pays.
+func (p *Payer) Customer() (account uint32, name string) {
+	switch {
+	case p.key == "":
+		return uint32(p.userTenant), ""
+	case p.seller:
+		return uint32(p.organizationTenant), cmp.Or(p.owner, p.key)
+	}
+	return uint32(p.organizationTenant), ""
 }

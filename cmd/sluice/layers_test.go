@@ -67,7 +67,7 @@ var layers = []area{
 			"gateway/chatusage",
 			"edge",
 			"edge/browser refusal",
-			"edge/conn credential usage/period",
+			"edge/callers edge/conn credential usage/period",
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",
 			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick web",
