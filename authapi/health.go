@@ -142,6 +142,8 @@ func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
 		check.Degraded = "a trusted proxy does not send the header that forwarded_header names, so its clients share one address; the log names it"
 	case s.acceptor.SawLoopback():
 		check.Degraded = "a trusted proxy names a loopback address as the client, so its clients may share one address; the log names it"
+	case len(s.acceptor.OuterProxies()) > 0:
+		check.Degraded = "an address that is not in trusted_proxies forwards for many clients, so they share its limits; the log names it"
 	default:
 		return HealthCheck{}, false
 	}

@@ -1,6 +1,11 @@
 package authapi
 
-import "sluice/limiter"
+import (
+	"net/netip"
+
+	"sluice/authapi/edge/callers"
+	"sluice/limiter"
+)
 
 // Queues returns the figures of the API's bounded queues.
 func (s *Server) Queues() []QueueCount {
@@ -32,6 +37,12 @@ func (s *Server) ProxyMistakes() []string { return s.edge.ProxyMistakes() }
 
 // MisdirectedCalls calls [edge.Edge.MisdirectedCalls].
 func (s *Server) MisdirectedCalls() bool { return s.edge.MisdirectedCalls() }
+
+// OuterProxies calls [conn.Acceptor.OuterProxies].
+func (s *Server) OuterProxies() []netip.Addr { return s.acceptor.OuterProxies() }
+
+// Callers calls [edge.Edge.Callers].
+func (s *Server) Callers() callers.Counts { return s.edge.Callers() }
 
 // RefusedRequests calls [refusal.Memory.Entries].
 func (s *Server) RefusedRequests(id string) []AuditEntry {

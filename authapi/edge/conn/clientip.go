@@ -50,26 +50,27 @@ func (ac *Acceptor) follow(cl *Client, lines [][]byte) {
 	for i := len(lines) - 1; i >= 0; i-- {
 		line := lines[i]
 		for end := len(line); end >= 0; {
-			var start int
-			if ac.cfg.HTTP.Forwarded {
-				start = lastElement(line[:end])
-			} else {
-				start = bytes.LastIndexByte(line[:end], ',') + 1
-			}
+			start := ac.lastEntry(line[:end])
 			entry := web.TrimSpace(line[start:end])
 			end = start - 1
 			if len(entry) == 0 {
 				continue
 			}
-			addr, ok := ac.forwardedAddr(entry)
+			addr, ok := ac.parseEntry(entry)
 			if !ok {
+				ac.countMalformed()
 				cl.Addr, cl.hop = cl.peer, nil
 				return
 			}
 			cl.Addr, cl.hop = ac.Untranslated(addr), entry
 			if !ac.isTrusted(addr) {
-				if addr.IsLoopback() {
+				switch {
+				case addr.IsLoopback():
 					ac.noteLoopback(cl, i > 0 || start > 0)
+				case start > 0:
+					ac.noteOuter(cl.Addr, line[:end])
+				case i > 0:
+					ac.noteOuter(cl.Addr, lines[i-1])
 				}
 				return
 			}
@@ -77,23 +78,33 @@ func (ac *Acceptor) follow(cl *Client, lines [][]byte) {
 	}
 }
 
-// forwardedAddr reads an entry of the list, and counts one that is not an address.
-func (ac *Acceptor) forwardedAddr(entry []byte) (netip.Addr, bool) {
+// lastEntry returns where the last entry of a list begins.
+func (ac *Acceptor) lastEntry(list []byte) int {
+	if ac.cfg.HTTP.Forwarded {
+		return lastElement(list)
+	}
+	return bytes.LastIndexByte(list, ',') + 1
+}
+
+// parseEntry reads the address in an entry of the list, which must not be empty.
+func (ac *Acceptor) parseEntry(entry []byte) (netip.Addr, bool) {
 	if !ac.cfg.HTTP.Forwarded {
-		addr, ok := parseForwarded(entry)
-		if !ok {
-			ac.malformed.forwardedFor.Add(1)
-		}
-		return addr, ok
+		return parseForwarded(entry)
 	}
 	h, ok := parseHop(entry)
 	if node := plainNode(h.node); ok && len(node) > 0 {
-		if addr, ok := parseForwarded(node); ok {
-			return addr, true
-		}
+		return parseForwarded(node)
 	}
-	ac.malformed.forwarded.Add(1)
 	return netip.Addr{}, false
+}
+
+// countMalformed counts an entry that is not an address.
+func (ac *Acceptor) countMalformed() {
+	if ac.cfg.HTTP.Forwarded {
+		ac.malformed.forwarded.Add(1)
+	} else {
+		ac.malformed.forwardedFor.Add(1)
+	}
 }
 
 func (ac *Acceptor) isTrusted(a netip.Addr) bool {

@@ -47,6 +47,7 @@ type Acceptor struct {
 	strangers   strangers
 	loopback    Warning // see noteLoopback
 	wrongHeader Warning
+	outer       outerProxies
 	http2       sync.Once // see noteHTTP2
 }
 
