@@ -69,7 +69,7 @@ func (n *Node) build() {
 		Settings: n.settings, Limits: n.limits, Ready: func() bool { return n.healthError() == nil },
 		Isolated: func() bool { _, all := n.unheard(); return all }, RestoreDelay: n.cfg.RestoreDelay(),
 	})
-	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.runningAPI)
+	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.runningAPI, n.outages)
 	n.cluster = &apiCluster{
 		replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go,
 		servesWithoutLeader: n.cfg.ServesWithoutLeader(),
@@ -233,7 +233,7 @@ func (n *Node) metricSources() *metrics.Sources {
 		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
 		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter, Webhooks: n.webhooks,
 		Doubt: n.doubt, AccessLog: n.accessLog, Contents: n.contents, ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
-		URL: listenerURL(n.httpAddress.String(), n.PeerAddress(), n.cfg.HTTP.TLSCert != ""),
+		URL: listenerURL(n.httpAddress.String(), n.PeerAddress(), n.cfg.HTTP.TLSCert != ""), Outages: n.outages,
 	}
 }
 

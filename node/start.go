@@ -76,7 +76,8 @@ type Node struct {
 	log     *slog.Logger
 	recent  logging.Recent // the last lines of log
 	files   openFiles
-	process []byte // random, of this process
+	process []byte      // random, of this process
+	starts  []time.Time // the last ones, including this one
 
 	// The components. They are set while Open runs and never change afterwards.
 	clocks     *clustertime.Peers
@@ -254,6 +255,7 @@ func (n *Node) openStores() error {
 		return n.data.ExplainDamage(err)
 	}
 	n.log = nodeLogger(n.log, n.data.NodeID, n.cfg.Name)
+	n.noteStart()
 	if err := n.data.ModeError(); err != nil {
 		n.log.Warn("the data directory keeps its mode", "component", "storage", "error", err)
 	}

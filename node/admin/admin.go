@@ -146,6 +146,7 @@ func New(c Config) *Server {
 	}
 	a.console = consoleConfig{
 		Cluster: c.Node.Cluster, Node: c.Node.Name, PublicURL: c.PublicURL, Access: c.Access, Settings: c.Settings, History: c.History, API: c.API,
+		Inquiry: c.Inquiry,
 	}
 	a.importing = wait.NewSlots(maxImports)
 	a.http = &http.Server{

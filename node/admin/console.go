@@ -33,6 +33,7 @@ type consoleConfig struct {
 	Settings      *settings.Live
 	History       *history.Recorder
 	API           *authapi.Server
+	Inquiry       *Inquiry
 }
 
 type consoleCalls struct{ consoleConfig }
@@ -118,5 +119,9 @@ func (c consoleCalls) why(r *http.Request, in adminapi.WhyRequest) (explain.Answ
 	if in.OrganizationID != "" && !web.PlainID(in.OrganizationID) {
 		return explain.Answer{}, web.Invalid("organization_id", "must be the id of an organization, or be left out")
 	}
-	return c.API.Why(r.Context(), in.Question, in.OrganizationID)
+	answer, err := c.API.Why(r.Context(), in.Question, in.OrganizationID)
+	if err == nil {
+		c.Inquiry.noteOuterProxy(r.Context(), &answer)
+	}
+	return answer, err
 }

@@ -10,6 +10,7 @@ import (
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/peer"
+	"sluice/node/problem"
 	"sluice/raftfsm/state"
 )
 
@@ -32,6 +33,10 @@ type findings struct {
 	ProxyMistakes []string `cbor:"3,keyasint,omitempty"`
 	// MisdirectedCalls is true if the member has recently passed one of Sluice's own calls to an application.
 	MisdirectedCalls bool `cbor:"4,keyasint,omitempty"`
+	// Outages has problems with the codes in problem.Outages, or with those of a later release.
+	Outages problem.List `cbor:"20,keyasint,omitempty"`
+	// OuterProxies has the untrusted addresses that have recently forwarded for many clients.
+	OuterProxies []string `cbor:"21,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -48,6 +53,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 		return findings{}, state.ErrUnavailable
 	}
 	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes(), MisdirectedCalls: api.MisdirectedCalls()}
+	found.Outages, found.OuterProxies = a.outages(), addressTexts(api.OuterProxies())
 	for _, u := range api.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
@@ -72,6 +78,8 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	v.Warnings = append(v.Warnings, v.hiddenSections()...)
 	v.Warnings = append(v.Warnings, v.proxyMistakes()...)    // a stranger can cause these
 	v.Warnings = append(v.Warnings, v.misdirectedCalls()...) // the application may really have such a path
+	v.Warnings = append(v.Warnings, v.outerProxies()...)     // a client can forge the sign
+	v.addOutages()
 }
 
 func (v survey) silentUpstreams() (causes []cause) {

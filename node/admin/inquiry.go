@@ -13,6 +13,7 @@ import (
 	"sluice/node/limits/rates"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/problem"
 	"sluice/node/settings"
 	"sluice/raftfsm/state"
 )
@@ -30,11 +31,14 @@ type Inquiry struct {
 	settings   *settings.Live
 	rates      *rates.Service
 	api        func() *authapi.Server
+	outages    func() problem.List
 }
 
-// NewInquiry returns an Inquiry. api returns nil while the node starts.
-func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, api func() *authapi.Server) *Inquiry {
-	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, api: api}
+// NewInquiry returns an Inquiry. api returns nil while the node starts, and until then outages is not called.
+func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, api func() *authapi.Server,
+	outages func() problem.List,
+) *Inquiry {
+	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, api: api, outages: outages}
 }
 
 // Register adds the calls for refusals, requests and findings to the server for peers.

@@ -47,6 +47,8 @@ type ClusterStatus struct {
 	// Warnings may need no action: brief losses, nodes whose stop would cost more than their part of a rate, and customers
 	// whom the settings leave out.
 	Warnings []string `json:"warnings"`
+	// Outages has a code for each of the first Warnings that names a likely outage. It is nil from releases up to 0.7.0.
+	Outages []string `json:"outages"`
 	// Shortfalls lists the lost and the unreachable parts of the rates in use. Each is among Problems or, if it is brief, among
 	// Warnings.
 	Shortfalls []Shortfall `json:"shortfalls"`

@@ -207,3 +207,12 @@ func (sv *Service) Stats() Stats {
 		Took:       time.Duration(s.took.Load()),
 	}
 }
+
+// Failure returns why the last scheduled backup failed, or nil. A backup that has failed is still due after a restart, so the node
+// then tries again as soon as it is ready.
+func (sv *Service) Failure() error {
+	if err := sv.schedule.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}

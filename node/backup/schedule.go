@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// minRetryPause and maxRetryPause bound the time to the next try after a failure, a tenth of the interval.
+	// The pause after a failure begins with minRetryPause, because an election is soon over. It doubles up to a tenth of the
+	// interval, or up to maxRetryPause.
 	minRetryPause = 10 * time.Second
 	maxRetryPause = 5 * time.Minute
 	// backupLook is how often the schedule checks the wall clock, which may jump while a timer runs.
@@ -39,8 +40,9 @@ type backupSchedule struct {
 	last     atomic.Int64              // Unix milliseconds: the newest in the directory, by its name; 0 for none
 	written  atomic.Pointer[time.Time] // when this process wrote the last one, with its monotonic reading; nil for never
 	failures atomic.Uint64
-	size     atomic.Int64 // bytes, of the last that this process wrote
-	took     atomic.Int64 // nanoseconds, the same
+	failure  atomic.Pointer[error] // of the last attempt; nil if it succeeded
+	size     atomic.Int64          // bytes, of the last that this process wrote
+	took     atomic.Int64          // nanoseconds, the same
 }
 
 // run writes a backup whenever one is due, until ctx ends.
@@ -54,7 +56,8 @@ func (s *backupSchedule) run(ctx context.Context) {
 	if err := s.lookAround(); err != nil {
 		log.Warn("directory of backups not read", "error", err)
 	}
-	for {
+	longestPause := min(max(time.Duration(s.config.Interval)/10, minRetryPause), maxRetryPause)
+	for pause := minRetryPause; ; {
 		wait := s.due()
 		if wait <= 0 {
 			err := s.write(ctx)
@@ -63,9 +66,13 @@ func (s *backupSchedule) run(ctx context.Context) {
 				return
 			case err != nil:
 				s.failures.Add(1)
+				s.failure.Store(&err)
 				log.Error("backup failed", "error", err)
-				wait = min(max(time.Duration(s.config.Interval)/10, minRetryPause), maxRetryPause)
+				wait = pause
+				pause = min(2*pause, longestPause)
 			default:
+				s.failure.Store(nil)
+				pause = minRetryPause
 				log.Info("backup written", "bytes", s.size.Load(), "took", time.Duration(s.took.Load()).Round(time.Millisecond).String())
 				if err := s.prune(); err != nil {
 					log.Error("old backups not removed", "error", err)

@@ -13,6 +13,7 @@
 //   - recovery.json exists while a recovery is under way.
 //   - diverged.json exists while a majority of the voters has other contents than this node.
 //   - signouts.json lists the operators' sessions that have ended before their time.
+//   - starts.json has the times of the last starts.
 //
 // The node's id is random and is created with the directory. It never comes from the configuration or a certificate: a node
 // that lost its disk and returned under its old id could vote twice in one term.

@@ -38,6 +38,7 @@ import (
 	"sluice/node/limits/rates"
 	"sluice/node/membership"
 	"sluice/node/peer"
+	"sluice/node/problem"
 	"sluice/node/secret"
 	"sluice/node/secret/rotation"
 	"sluice/node/settings"
@@ -73,10 +74,11 @@ type Sources struct {
 	API               *authapi.Server
 	Meter             *meter.Meter
 	Health            func() []authapi.HealthCheck
-	Doubt             func() limiter.Doubt
-	Draining          func() bool     // reports whether the node is going down
-	GRPC              *grpcapi.Server // nil if that listener is off
 	AccessLog         *accesslog.Writer
+	Doubt             func() limiter.Doubt
+	Outages           func() problem.List
+	Draining          func() bool          // reports whether the node is going down
+	GRPC              *grpcapi.Server      // nil if that listener is off
 	Tracing           *tracing.Tracing     // nil if nothing is traced
 	Certificates      *secret.Certificates // nil without TLS
 	GRPCCertificates  *secret.Certificates // nil without TLS

@@ -10,6 +10,7 @@ import (
 	"sluice/limiter"
 	"sluice/node/adminapi"
 	"sluice/node/consensus"
+	"sluice/node/problem"
 )
 
 var metrics = []metric{
@@ -96,6 +97,12 @@ var metrics = []metric{
 		}
 		for _, cause := range []string{adminapi.CauseLost, adminapi.CauseBrief, adminapi.CauseSilent} {
 			out.add("", fmt.Sprintf("cause=%q", cause), float64(most[cause])/100)
+		}
+	}},
+	{"sluice_outage", kindGauge, "Whether this node sees a likely outage that fails no check, by its code: routes_gone, callers_unauthorized, callers_without_route, callers_limited, callers_unserved, restarting or backup_failing.", func(s *scrape, out *samples) {
+		found := s.Outages()
+		for _, code := range problem.Outages {
+			out.add("", fmt.Sprintf("code=%q", code), flag(found.Has(code)))
 		}
 	}},
 	{"sluice_clock_skew_seconds", kindGauge, "How far this node's clock is provably ahead of the median of the cluster's clocks.", one(func(s *scrape) float64 {
@@ -261,7 +268,8 @@ var metrics = []metric{
 	{"sluice_limit_records_max", kindGauge, "Total slots in the limiter's records file.", ofLimiter(func(s *limiter.Stats) int { return s.Records })},
 	{"sluice_limit_mark_ahead_seconds", kindGauge, "How far the persisted mark is ahead of the clock; at 0 decisions stop.", func(s *scrape, out *samples) {
 		if s.limit != nil {
-			out.add("", "", float64(s.stats.MarkMillis-s.now.UnixMilli())/1000)
+			// The limiter reads the uncorrected clock. By the cluster's time, a clock that is behind would look like a failing disk.
+			out.add("", "", float64(s.stats.MarkMillis-s.Clocks.Own().UnixMilli())/1000)
 		}
 	}},
 	{"sluice_limit_mark_failing", kindGauge, "Whether the limiter's persisted mark cannot be written.", ofLimiter(func(s *limiter.Stats) int { return int(flag(s.MarkFailing)) })},

@@ -37,6 +37,20 @@ const (
 	Stopping      Code = "draining"
 )
 
+// The codes of outages. They fail no health check. They are also labels of a metric, by which the alerts select them.
+const (
+	RoutesGone    Code = "routes_gone" // the settings in force have no routes, but an earlier version had some
+	Unauthorized  Code = "callers_unauthorized"
+	NoRoute       Code = "callers_without_route"
+	Limited       Code = "callers_limited"
+	Unavailable   Code = "callers_unserved"
+	Restarting    Code = "restarting"
+	BackupFailing Code = "backup_failing"
+)
+
+// Outages lists the codes of outages.
+var Outages = []Code{RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Restarting, BackupFailing}
+
 // Problem is one thing that is wrong. Keys are on the wire between versions: never reuse a number.
 type Problem struct {
 	Code  Code     `cbor:"1,keyasint"`

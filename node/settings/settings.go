@@ -79,7 +79,8 @@ type Live struct {
 
 	tellMu sync.Mutex // serializes TellLimiter; locked before mu
 
-	warnings lastWarnings
+	warnings   lastWarnings
+	lastRoutes lastRoutes
 }
 
 // New returns a Live that starts with the newest stored settings that fit the configuration.

@@ -42,6 +42,7 @@ interface Cluster {
   causes: string[];
   advice: string[];
   warnings?: string[];
+  outages?: string[];
   lost_allowances?: { detail: string }[];
 }
 

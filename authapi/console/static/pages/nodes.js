@@ -45,6 +45,7 @@ export function health(c) {
   const problems = problemsOf(c).length;
   if (!hasMajority(c)) return ['No majority', 'see below what to do', 'bad'];
   if (problems) return ['Degraded', `${count(problems, 'problem')}, see below`, 'warn'];
+  if (c.outages?.length) return ['Needs attention', `${count(c.outages.length, 'likely outage')}, see below`, 'warn'];
   return ['Healthy', c.warnings?.length ? `${count(c.warnings.length, 'warning')}, see below` : 'nothing is wrong', 'good'];
 }
 

@@ -1,0 +1,69 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"sluice/authapi/edge/callers"
+	"sluice/node/logging"
+	"sluice/node/problem"
+)
+
+// This file finds the likely outages that no health check shows. The status and the alerts both read this one list.
+
+const (
+	// A node keeps restarting if it has started manyStarts times within startsWindow. An upgrade and its rollback need fewer. The
+	// window is long enough for Kubernetes, which waits up to five minutes between restarts.
+	manyStarts   = 5
+	startsWindow = 30 * time.Minute
+	// routesGoneFor is how long the loss of all routes is reported. The operator may have meant it.
+	routesGoneFor = 24 * time.Hour
+)
+
+// refusals lists the refusals that are an outage if most callers get them.
+var refusals = []struct {
+	outcome callers.Outcome
+	code    problem.Code
+	text    string
+}{
+	{callers.Unauthorized, problem.Unauthorized, "had a credential refused (401). Look for revoked, disabled or expired keys with `sluice audit`"},
+	{callers.NoRoute, problem.NoRoute, "asked for a path that no route covers (404, or 403 in a check). Look for a change in `sluice settings history`"},
+	{callers.Limited, problem.Limited, "were refused by a limit (429). `sluice why KEY` names the limit"},
+	{callers.Unavailable, problem.Unavailable, "got a 503 from Sluice itself. `sluice why KEY` gives the reason"},
+}
+
+// noteStart records this start in the data directory.
+func (n *Node) noteStart() {
+	var err error
+	if n.starts, err = n.data.NoteStart(n.opts.clock(), manyStarts); err != nil {
+		n.log.Warn("this start is not recorded", "component", "storage", "error", err)
+	}
+}
+
+// outages returns the outages that this node sees now. Call it only after the API was made.
+func (n *Node) outages() (list problem.List) {
+	now := n.opts.clock()
+	add := func(code problem.Code, format string, args ...any) {
+		list = append(list, problem.Problem{Code: code, Text: fmt.Sprintf(format, args...)})
+	}
+	if had, gone := n.settings.LastRoutes(); !gone.IsZero() && now.Sub(gone) < routesGoneFor {
+		add(problem.RoutesGone, "the settings in force have no routes. If that is a mistake, run `sluice settings rollback %d`", had)
+	}
+	counts := n.api.Callers()
+	for _, r := range refusals {
+		explained := r.code == problem.NoRoute && list.Has(problem.RoutesGone)
+		if counts.Outage(r.outcome) && !explained {
+			add(r.code, "in the last minute, %d of %d recent callers %s", counts.Had[r.outcome], counts.Recent, r.text)
+		}
+	}
+	old := func(start time.Time) bool { return now.Sub(start).Abs() > startsWindow }
+	if len(n.starts) == manyStarts && !slices.ContainsFunc(n.starts, old) {
+		add(problem.Restarting, "the node keeps restarting: it has started at least %d times in %.0f minutes. Read its log from before the last start",
+			manyStarts, startsWindow.Minutes())
+	}
+	if err := n.backups.Failure(); err != nil {
+		add(problem.BackupFailing, "the last scheduled backup failed: %s", logging.Clip(err.Error(), 300))
+	}
+	return list
+}
