@@ -1,12 +1,12 @@
 # Alert rules for a Sluice cluster, for Prometheus 2.x. docs/reference/metrics.md explains the metrics; the admin listener of each node
 # (admin.listen) serves them at /metrics. The severity "page" means act now, and "ticket" means today. action says what to do.
 #
-# runbook_url links to the procedure in docs/operate/runbook.md. Replace the example with the address at which you read docs/, here and in alerts_test.yml:
+# runbook_url links to the procedure in docs/operate/runbook.md. Replace the example with the address at which you read docs/, here and in the tests:
 #     sed -i 's|https://docs.example.com/sluice|https://YOURS|' deploy/prometheus/*.yml deploy/grafana/sluice.json
 #
 # Check after a change:
 #     promtool check rules deploy/prometheus/alerts.yml
-#     promtool test rules deploy/prometheus/alerts_test.yml
+#     promtool test rules deploy/prometheus/*_test.yml
 groups:
   - name: sluice
     rules:
@@ -123,12 +123,26 @@ groups:
           action: "Repair that machine's time service: check its servers, UDP port 123, and a virtual machine's host. sluice_clock_peer_offset_seconds compares the nodes."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-clock-is-off"
 
+      # The clock is beyond limits.max_clock_skew, and the node has stopped serving for that reason.
+      - alert: SluiceClockWrong
+        expr: sluice_check_failing{check="clock"} == 1
+        for: 15s
+        labels:
+          severity: page
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is wrong"
+          description: "The node is not ready until its clock is right."
+          action: "Repair that machine's time service. sluice_clock_skew_seconds says how far the clock is ahead."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-clock-is-off"
+
       # A node takes no traffic. sluice_check_failing says which check fails, /readyz?verbose on its admin listener why.
       - alert: SluiceNodeNotReady
         # An unready node whose checks all pass is stopping. It may finish slow answers for as long as the systemd unit waits.
+        # A wrong clock has its own alert.
         expr: >-
           sluice_ready == 0 unless
           (max without (check) (sluice_check_failing) == 0 and max_over_time(sluice_ready[11m]) == 1)
+          unless ignoring (check) sluice_check_failing{check="clock"} == 1
         for: 1m
         labels:
           severity: page
@@ -150,6 +164,17 @@ groups:
           description: "It is down, or its admin listener is out of reach."
           action: "If sluice cluster status shows the node as healthy, check the network and certificate between Prometheus and its admin.listen. Otherwise start it. Take a removed node out of the targets."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
+
+      # The node counts its own starts. The range bridges the times in which it is down.
+      - alert: SluiceNodeRestarting
+        expr: max_over_time(sluice_outage{code="restarting"}[6m]) == 1
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} keeps restarting"
+          description: "It has started at least five times in half an hour."
+          action: "Read the node's log from before its last start, and its exit code. Signal 9 usually means that memory ran out."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-keeps-restarting"
 
       # A disk that a node writes to is nearly full: the node gives up leading while another can. sluice_storage_level says which volume, 1
       # for low, 2 for critical. With all nodes like that new accounts, keys and sessions are refused.
@@ -342,6 +367,18 @@ groups:
           description: "Its requests that need more may be refused. Other customers are not affected."
           action: "sluice cluster status names the customer. Stop a flood and run sluice limits free, or raise limits.max_buckets and restart the nodes one at a time."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-customer-fills-the-memory"
+
+      # The node retries after 10 and 30 seconds, so one failure during an election does not fire this alert.
+      - alert: SluiceBackupFailing
+        expr: sluice_outage{code="backup_failing"} == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Backups of {{ $labels.instance }} fail"
+          description: "The last scheduled backup was not written."
+          action: "sluice cluster status shows the error. Check that the node can write to backup.dir; meanwhile run sluice backup."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#backups-fail"
 
       # The newest backup of a node that is to write one by itself is older than two intervals. What is done since then would be
       # lost with the machines.
@@ -553,6 +590,66 @@ groups:
           summary: "Writes through {{ $labels.instance }} fail"
           description: "{{ $value | humanize }} a second are refused or of unknown outcome."
           action: "Check that there is a leader, and that disks have space. If sluice_proposals_waiting is at sluice_proposals_max, the leader's disk is too slow for the writes."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
+
+      # If you have removed all routes on purpose, silence this alert. It ends after a day.
+      - alert: SluiceRoutesGone
+        expr: max by (job) (sluice_outage{code="routes_gone"}) == 1
+        labels:
+          severity: page
+        annotations:
+          summary: "The live settings have no routes any more"
+          description: "No request reaches an upstream, and no check applies the rules of a route."
+          action: "sluice cluster status names the last version that had routes. Go back to it with sluice settings rollback."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
+
+      # The next four alerts count callers and not requests, so no stranger and no single customer can fire them. A refusal counts for a
+      # minute, so "for" must be longer than that.
+      - alert: SluiceCallersUnauthorized
+        expr: max by (job) (sluice_outage{code="callers_unauthorized"}) == 1
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "The credentials of most callers are refused"
+          description: "At least five customers, and half of those that a node has recently admitted, get a 401."
+          action: "Look in sluice audit for keys that were revoked or disabled, and for a restore. If the callers have tokens of another issuer, check its settings."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
+
+      - alert: SluiceCallersWithoutRoute
+        expr: max by (job) (sluice_outage{code="callers_without_route"}) == 1
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "No route covers the requests of most callers"
+          description: "At least five customers, and half of those that a node has recently admitted, get a 404 from Sluice, or no_route in a check."
+          action: "Look in sluice settings history for a route that was removed or changed, and go back with sluice settings rollback."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
+
+      # For some APIs it is normal that most callers reach their limits. So this alert is silent if that was so for a tenth of the last day.
+      - alert: SluiceCallersLimited
+        expr: >
+          max by (job) (sluice_outage{code="callers_limited"}) == 1
+          unless max by (job) (avg_over_time(sluice_outage{code="callers_limited"}[1d] offset 1h)) > 0.1
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "Most callers are suddenly over a limit"
+          description: "At least five customers, and half of those that a node has recently admitted, get a 429."
+          action: "sluice why with one of their keys names the limit. If it was lowered by mistake, go back with sluice settings rollback."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
+
+      - alert: SluiceCallersUnserved
+        expr: sluice_outage{code="callers_unserved"} == 1
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "Most callers get 503s from {{ $labels.instance }}"
+          description: "At least five customers, and half of those that a node has recently admitted, get a 503 from Sluice itself."
+          action: "sluice why with one of their keys gives the reason. Read /readyz?verbose, and compare sluice_queue_length with sluice_queue_max."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
 
       # Sluice's own routes answer 500 or 503. (What a gateway's upstream answers is not counted here.) Health checks are left out:

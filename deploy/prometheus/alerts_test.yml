@@ -782,37 +782,36 @@ tests:
     interval: 4m
     input_series:
       - series: 'sluice_secrets_keys{job="sluice",instance="a"}'
-        values: '1x10 2x20 1x1200'
+        values: '1x10 2x20 1x30'
       - series: 'sluice_secrets_keys{job="sluice",instance="b"}'
-        values: '1x10 2x22 1x1200'
+        values: '1x10 2x22 1x30'
       - series: 'sluice_secrets_key_missing{job="sluice",instance="a"}'
-        values: '0x1200'
+        values: '0x30'
       - series: 'sluice_secrets_unopenable{job="sluice",instance="a"}'
-        values: '0x10 3x1 0x1200'
+        values: '0x10 3x1 0x30'
       - series: 'sluice_secrets_settled{job="sluice",instance="a"}'
-        values: '1x10 0x3 1x1200'
+        values: '1x10 0x3 1x30'
       - series: 'sluice_secrets_settled{job="sluice",instance="b"}'
-        values: '0x1200'
+        values: '0x30'
     alert_rule_test:
       - {eval_time: 1h, alertname: SluiceSecretsKeyMissing, exp_alerts: []}
       - {eval_time: 1h, alertname: SluiceSecretsUnopenable, exp_alerts: []}
       - {eval_time: 110m, alertname: SluiceSecretsUnsettled, exp_alerts: []}
-      - {eval_time: 79h, alertname: SluiceSecretsKeyLeft, exp_alerts: []}
   - name: keys for secrets at rest that are missing or left ring
     interval: 4m
     input_series:
       - series: 'sluice_secrets_keys{job="sluice",instance="a"}'
-        values: '2x1200'
+        values: '2x30'
       - series: 'sluice_secrets_keys{job="sluice",instance="b"}'
-        values: '1x1200'
+        values: '1x30'
       - series: 'sluice_secrets_key_missing{job="sluice",instance="b"}'
         values: '1x30'
       - series: 'sluice_secrets_unopenable{job="sluice",instance="a"}'
         values: '3x30'
       - series: 'sluice_secrets_settled{job="sluice",instance="a"}'
-        values: '0x1200'
+        values: '0x30'
       - series: 'sluice_secrets_settled{job="sluice",instance="b"}'
-        values: '0x1200'
+        values: '0x30'
     alert_rule_test:
       - eval_time: 10m
         alertname: SluiceSecretsKeyMissing
@@ -841,16 +840,6 @@ tests:
               summary: "Secrets at rest are still sealed under an old key"
               description: "There are 2 keys, and the leader has not found that one is enough."
               action: "If sluice_secrets_checked approaches sluice_secrets_records, wait. Otherwise run sluice secret status, and look for records that the leader cannot decrypt or writes that fail."
-              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
-      - {eval_time: 71h, alertname: SluiceSecretsKeyLeft, exp_alerts: []}
-      - eval_time: 73h
-        alertname: SluiceSecretsKeyLeft
-        exp_alerts:
-          - exp_labels: {instance: a, job: sluice, severity: ticket}
-            exp_annotations:
-              summary: "a still holds an old key for secrets at rest"
-              description: "It holds 2 keys."
-              action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
   - name: a certificate of the operators' listener rings as the others do
     interval: 1m
@@ -1140,3 +1129,82 @@ tests:
       - eval_time: 3m
         expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         exp_samples: [{labels: '{alertname="SluiceStateStale"}', value: 1}]
+  - name: an outage rings once for the cluster or for its node, and refusals of one moment do not
+    interval: 1m
+    input_series:
+      - series: 'sluice_outage{job="sluice",instance="a",code="callers_unauthorized"}'
+        values: '0 1 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="callers_without_route"}'
+        values: '0 1 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="callers_limited"}'
+        values: '0 1 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="callers_unserved"}'
+        values: '0 1 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="b",code="callers_unauthorized"}'
+        values: '0 1 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="backup_failing"}'
+        values: '0 0 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="routes_gone"}'
+        values: '0x3 1x3'
+      - series: 'sluice_outage{job="sluice",instance="b",code="routes_gone"}'
+        values: '0x3 1x3'
+    promql_expr_test:
+      - eval_time: 2m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 4m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="SluiceRoutesGone"}', value: 1}
+      - eval_time: 6m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="SluiceRoutesGone"}', value: 1}
+          - {labels: '{alertname="SluiceBackupFailing"}', value: 1}
+          - {labels: '{alertname="SluiceCallersUnauthorized"}', value: 1}
+          - {labels: '{alertname="SluiceCallersWithoutRoute"}', value: 1}
+          - {labels: '{alertname="SluiceCallersLimited"}', value: 1}
+          - {labels: '{alertname="SluiceCallersUnserved"}', value: 1}
+  - name: limits that most callers reach every day do not ring
+    interval: 1m
+    input_series:
+      - series: 'sluice_outage{job="sluice",instance="a",code="callers_limited"}'
+        values: '1x9 0x54 1x5'
+    promql_expr_test:
+      - eval_time: 70m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples: []
+  - name: a node that keeps restarting rings while it is down too
+    interval: 1m
+    input_series:
+      - series: 'sluice_outage{job="sluice",instance="a",code="restarting"}'
+        values: '0 1 stale'
+    promql_expr_test:
+      - eval_time: 0m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples: []
+      - eval_time: 5m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="SluiceNodeRestarting"}', value: 1}
+      - eval_time: 8m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples: []
+  - name: a wrong clock rings as that, and not as an unready node
+    interval: 1m
+    input_series:
+      - series: 'sluice_ready{job="sluice",instance="a"}'
+        values: '1 0x5'
+      - series: 'sluice_check_failing{job="sluice",instance="a",check="clock"}'
+        values: '0 1 1 0x2'
+      - series: 'sluice_check_failing{job="sluice",instance="a",check="limiter"}'
+        values: '0 1x5'
+    promql_expr_test:
+      - eval_time: 2m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="SluiceClockWrong"}', value: 1}
+      - eval_time: 4m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="SluiceNodeNotReady"}', value: 1}

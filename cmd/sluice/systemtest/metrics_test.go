@@ -23,7 +23,7 @@ func TestAlerts_Promtool_Long(t *testing.T) {
 	t.Parallel()
 	promtool := needProgram(t, "promtool")
 	for _, args := range [][]string{
-		{"check", "rules", filepath.Base(alerts)}, {"test", "rules", "alerts_test.yml"},
+		{"check", "rules", filepath.Base(alerts)}, {"test", "rules", "alerts_test.yml", "alerts_days_test.yml"},
 	} {
 		cmd := exec.Command(promtool, args...)
 		cmd.Dir = filepath.Dir(alerts)

@@ -249,6 +249,7 @@ func (r *runbook) explainRefusal() request {
 	}
 	r.values["SUBJECT"] = key.id
 	r.do("sluice limits explain SUBJECT", 0, "last refused")
+	r.do("sluice why SUBJECT", 0, "REFUSED AT")
 	return call
 }
 
