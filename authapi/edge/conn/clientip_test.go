@@ -2,10 +2,12 @@ package conn
 
 import (
 	"bytes"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/authapi/apiconfig"
 )
@@ -41,7 +43,7 @@ func FuzzForwardedList(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	ac := New(Config{HTTP: apiconfig.HTTP{TrustedProxies: loopback}})
+	ac := New(Config{Clock: time.Now, Logger: slog.New(slog.DiscardHandler), HTTP: apiconfig.HTTP{TrustedProxies: loopback}})
 	peer := netip.MustParseAddr("127.0.0.9")
 	trusted := netip.MustParsePrefix("127.0.0.0/8")
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -74,7 +76,7 @@ func FuzzForwarded(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	ac := New(Config{HTTP: apiconfig.HTTP{TrustedProxies: loopback, Forwarded: true}})
+	ac := New(Config{Clock: time.Now, Logger: slog.New(slog.DiscardHandler), HTTP: apiconfig.HTTP{TrustedProxies: loopback, Forwarded: true}})
 	peer := netip.MustParseAddr("127.0.0.9")
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if a := addressBehind(ac, peer, b); !a.IsValid() || a.Is4In6() || a.Zone() != "" {
