@@ -216,6 +216,7 @@ function verdict(e, wait) {
     <strong>${text}</strong>
     ${who(e.subject)}
     ${last && [` was ${e.request_id ? '' : 'last '}refused${isOperator() ? ` by ${last.node}` : ''} on `, time(last.at), '.']}
+    ${remark && text !== sentence(remark) && ` ${sentence(remark)}`}
   </div>`;
 }
 
