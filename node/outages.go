@@ -65,5 +65,8 @@ func (n *Node) outages() (list problem.List) {
 	if err := n.backups.Failure(); err != nil {
 		add(problem.BackupFailing, "the last scheduled backup failed: %s", logging.Clip(err.Error(), 300))
 	}
+	if trouble := n.accessLog.Trouble(); trouble != "" {
+		add(problem.LinesDropped, "%s", logging.Clip(trouble, 300))
+	}
 	return list
 }

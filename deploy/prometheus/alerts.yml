@@ -380,6 +380,17 @@ groups:
           action: "sluice cluster status shows the error. Check that the node can write to backup.dir; meanwhile run sluice backup."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#backups-fail"
 
+      - alert: SluiceAccessLogFailing
+        expr: sluice_outage{code="access_log_failing"} == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The access log of {{ $labels.instance }} loses lines"
+          description: "Its output is slow, or cannot be written. Requests are not affected."
+          action: "sluice cluster status shows the cause. Check that the node can write to access_log.path, and that the disk has space."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-access-log-loses-lines"
+
       # The newest backup of a node that is to write one by itself is older than two intervals. What is done since then would be
       # lost with the machines.
       - alert: SluiceBackupOld

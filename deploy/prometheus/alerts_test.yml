@@ -1144,6 +1144,8 @@ tests:
         values: '0 1 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="a",code="backup_failing"}'
         values: '0 0 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="access_log_failing"}'
+        values: '0 0 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="a",code="routes_gone"}'
         values: '0x3 1x3'
       - series: 'sluice_outage{job="sluice",instance="b",code="routes_gone"}'
@@ -1161,6 +1163,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="SluiceRoutesGone"}', value: 1}
           - {labels: '{alertname="SluiceBackupFailing"}', value: 1}
+          - {labels: '{alertname="SluiceAccessLogFailing"}', value: 1}
           - {labels: '{alertname="SluiceCallersUnauthorized"}', value: 1}
           - {labels: '{alertname="SluiceCallersWithoutRoute"}', value: 1}
           - {labels: '{alertname="SluiceCallersLimited"}', value: 1}

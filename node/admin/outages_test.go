@@ -54,6 +54,30 @@ func TestStatus_NamesAFailingBackup(t *testing.T) {
 	wantOutage(t, c.Members[0], "backup_failing", "not a directory")
 }
 
+func TestStatus_NamesAFailingAccessLog(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	broken := filepath.Join(dir, "access.log")
+	if err := os.Symlink(filepath.Join(dir, "missing", "access.log"), broken); err != nil {
+		t.Fatal(err)
+	}
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Admin(i, cfg)
+		cfg.AccessLog.Path = broken
+	})).Members[0]
+	wantOutage(t, m, "access_log_failing", "no such file or directory")
+
+	// A reload opens the file again, even if the configuration is wrong.
+	if err := os.Remove(broken); err != nil {
+		t.Fatal(err)
+	}
+	m.Node.Reload(func() (node.Config, error) { return node.Config{}, os.ErrInvalid })
+	nodetest.WaitFor(t, "the new file", func() error {
+		_, err := os.Stat(broken)
+		return err
+	})
+}
+
 func TestStatus_NamesANodeThatKeepsRestarting(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -46,10 +46,11 @@ const (
 	Unavailable   Code = "callers_unserved"
 	Restarting    Code = "restarting"
 	BackupFailing Code = "backup_failing"
+	LinesDropped  Code = "access_log_failing"
 )
 
 // Outages lists the codes of outages.
-var Outages = []Code{RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Restarting, BackupFailing}
+var Outages = []Code{RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Restarting, BackupFailing, LinesDropped}
 
 // Problem is one thing that is wrong. Keys are on the wire between versions: never reuse a number.
 type Problem struct {
