@@ -43,7 +43,7 @@ func (c *Call) record(status int, now time.Time) {
 	c.recordCaller()
 	c.recordRefusal()
 	if c.clientGone {
-		entry.Status, entry.Code, entry.Bytes = requestlog.StatusClientClosed, requestlog.CodeClientClosed, 0
+		entry.Status, entry.Code, entry.Bytes = requestlog.StatusClientClosed, requestlog.ClientClosed, 0
 	}
 	if c.openRecord != nil {
 		c.openRecord.take(c)
@@ -182,7 +182,7 @@ func (r *OpenRecord) addIfLast() {
 	}
 	r.entry.Ended, r.entry.Bytes = r.edge.clock(), r.bytes
 	if r.brokenOff {
-		r.entry.Code = requestlog.CodeBrokenOff
+		r.entry.Code = requestlog.BrokenOff
 	}
 	if r.admission != nil {
 		r.entry.Costs = r.admission.AppendCosts(r.entry.Costs)

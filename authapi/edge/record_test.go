@@ -104,7 +104,7 @@ func TestRecord_OfOtherAnswers(t *testing.T) {
 		t.Errorf("the record has %d bytes from %q, want %d from the upstream", r.Bytes, r.Upstream, len(long))
 	}
 	e.Raw("GET /api/v1/events/broken HTTP/1.1\r\nHost: a\r\n\r\n")
-	want(418, requestlog.CodeBrokenOff, "/api/v1/events/broken")
+	want(418, requestlog.BrokenOff, "/api/v1/events/broken")
 }
 
 func TestRecord_OfAWebSocketIsMadeAtItsEnd(t *testing.T) {

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// What Entry.Code says besides the codes of Sluice's errors.
+// What Entry.Code says besides the codes of Sluice's errors. No answer has these.
 const (
-	// CodeClientClosed means that the client left before it got an answer. The status is StatusClientClosed.
-	CodeClientClosed = "client_closed"
-	// CodeBrokenOff means that the upstream's answer ended early.
-	CodeBrokenOff = "answer_broken_off"
+	// ClientClosed means that the client left before it got an answer. The status is StatusClientClosed.
+	ClientClosed = "client_closed"
+	// BrokenOff means that the upstream's answer ended early.
+	BrokenOff = "answer_broken_off"
 )
 
 // StatusClientClosed is the status that access logs show for a request that was not answered because its client had left.

@@ -31,9 +31,9 @@ func outcome(r *requestlog.Record) string {
 	switch {
 	case len(r.RefusedBy) > 0:
 		return "refused by " + strings.Join(r.RefusedBy, " and ")
-	case r.Code == requestlog.CodeClientClosed:
+	case r.Code == requestlog.ClientClosed:
 		return "the client left before it got an answer"
-	case r.Code == requestlog.CodeBrokenOff:
+	case r.Code == requestlog.BrokenOff:
 		return fmt.Sprintf("admitted, and the upstream %s answered %d, but its answer broke off", r.Upstream, r.Status)
 	case r.Code != "" && r.Upstream != "":
 		return fmt.Sprintf("admitted for the upstream %s, but Sluice answered %d: %s", r.Upstream, r.Status, r.Code)
