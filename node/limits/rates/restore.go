@@ -156,7 +156,8 @@ func (a *Account) Exceeded() (warnings []string) {
 	if sum.Bursts > 0 {
 		text += fmt.Sprintf(", and a token bucket by %d %% of its burst", 100*sum.Bursts)
 	}
-	return []string{text}
+	// A small limit lies whole on one node, so a percentage of it would say too little.
+	return []string{text + ". Under a small limit, each restored share can be 3 units"}
 }
 
 // remove takes dead members out of the cluster, and waits briefly until their shares have heirs. Only an heir reports a loss.
