@@ -12,7 +12,7 @@ import (
 const (
 	// ClientClosed means that the client left before it got an answer. The status is StatusClientClosed.
 	ClientClosed = "client_closed"
-	// BrokenOff means that the upstream's answer ended early.
+	// BrokenOff means that the upstream's answer ended early, or that this node has cut it off.
 	BrokenOff = "answer_broken_off"
 )
 
@@ -70,6 +70,15 @@ func (e *Entry) Refuse(policy string) {
 	if !slices.Contains(e.RefusedBy, policy) {
 		e.RefusedBy = append(e.RefusedBy, policy)
 	}
+}
+
+// Spend adds units that a check has spent at its caller's word.
+func (e *Entry) Spend(policy string, units int64) {
+	i := slices.IndexFunc(e.Costs, func(c Cost) bool { return c.Policy == policy })
+	if i < 0 {
+		i, e.Costs = len(e.Costs), append(e.Costs, Cost{Policy: policy, Basis: BasisStated})
+	}
+	e.Costs[i].Units += units
 }
 
 // An encoded record begins with numbers at these offsets. Then come the texts, the names of RefusedBy after their count, and the costs.

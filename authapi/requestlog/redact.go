@@ -32,9 +32,9 @@ func plainMethod(method []byte) []byte {
 	return method
 }
 
-// plainHost returns nil for anything but a host and a port, such as a URL's "user:password@host".
+// plainHost returns nil for anything but a host and a port, such as a URL's "user:password@host", and for a name that holds a code.
 func plainHost(host []byte) []byte {
-	if len(host) > maxHost || !web.PlainHost(host) {
+	if len(host) > maxHost || !web.PlainHost(host) || holdsCode(host) {
 		return nil
 	}
 	return host

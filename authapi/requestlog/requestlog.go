@@ -8,7 +8,6 @@
 package requestlog
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -42,14 +41,13 @@ func New(now time.Time) *Log {
 	return l
 }
 
-// Add keeps the record of a request that has ended, and empties e for the next one. It does not allocate once e has been used.
+// Add keeps the record of a request that has ended. It does not allocate once e has been used.
 func (l *Log) Add(e *Entry) {
 	half := succeeded
 	if e.Status >= http.StatusBadRequest {
 		half = failed
 	}
 	number := l.halves[half].add(e.encode())
-	e.Reset()
 	if number%wakeEvery == 0 {
 		select {
 		case l.filling <- struct{}{}:
@@ -117,34 +115,51 @@ func (l *Log) position(cursor string) (after [2]uint64) {
 // were added after that Page.
 func (l *Log) Find(f Filter, cursor string, limit int) Page {
 	after, since := l.position(cursor), l.began
-	var found []stored
-	var incomplete bool
+	found := newest{limit: max(limit, 0)}
+	var buffer []byte
+	var s stored
+	var lost uint64
 	for half := range l.halves {
 		if !f.reads(half) {
 			after[half] = l.halves[half].last.Load()
 			continue
 		}
-		var r reading
-		l.halves[half].read(&r, after[half])
-		r.each(func(s *stored) {
-			if f.selects(s) {
-				found = append(found, *s)
+		result := l.halves[half].scan(after[half], &buffer, func(record []byte) {
+			s.decode(record)
+			if f.selects(&s) {
+				found.add(record)
 			}
 		})
-		after[half], since = r.last, max(since, r.forgottenAt)
-		incomplete = incomplete || r.lost > 0
+		after[half], since, lost = result.last, max(since, result.forgottenAt), lost+result.lost
 	}
-	slices.SortFunc(found, func(a, b stored) int { return cmp.Or(cmp.Compare(b.ended, a.ended), cmp.Compare(b.number, a.number)) })
-	if len(found) > limit {
-		found, incomplete = found[:max(limit, 0)], true
-	}
+	incomplete := lost > 0 || found.seen > len(found.records)
 	page := Page{
 		Cursor: fmt.Sprintf(cursorFormat, l.run, after[succeeded], after[failed]),
 		Since:  time.Unix(0, since).UnixMilli(),
 		Missed: incomplete && cursor != "",
 	}
-	for i := range found {
-		page.Records = append(page.Records, found[i].record())
+	for _, record := range slices.Backward(found.records) {
+		s.decode(record)
+		page.Records = append(page.Records, s.record())
 	}
 	return page
+}
+
+// newest keeps copies of the newest encoded records that it has seen, the oldest first.
+type newest struct {
+	limit, seen int
+	records     [][]byte
+}
+
+func (n *newest) add(record []byte) {
+	n.seen++
+	at, _ := slices.BinarySearchFunc(n.records, record, byEnd)
+	switch {
+	case len(n.records) < n.limit:
+		n.records = slices.Insert(n.records, at, slices.Clone(record))
+	case at > 0: // it takes the memory of the oldest
+		reused := append(n.records[0][:0], record...)
+		copy(n.records, n.records[1:at])
+		n.records[at-1] = reused
+	}
 }

@@ -105,7 +105,8 @@ func TestAdd_HidesWhatMayBeASecret(t *testing.T) {
 		"/blog/how-to-limit-requests-without-a-store":     "/blog/how-to-limit-requests-without-a-store",
 	} {
 		l := New(epoch)
-		l.Add(&Entry{Status: 200, Path: []byte(sent), Method: []byte(key), Host: []byte("ada:password@a.example")})
+		host := []string{"ada:password@a.example", key + ".example"}[len(sent)%2]
+		l.Add(&Entry{Status: 200, Path: []byte(sent), Method: []byte(key), Host: []byte(host)})
 		got := l.Find(Filter{}, "", 1).Records[0]
 		if got.Path != want {
 			t.Errorf("%.80s is recorded as %q, want %q", sent, got.Path, want)
@@ -158,6 +159,10 @@ func TestFind_FollowsWithACursor(t *testing.T) {
 	l.Add(numbered(4, 200))
 	next(1, "4", true)
 	next(10, "", false)
+	for n := 5; n <= 99; n++ {
+		l.Add(numbered(n, 200+n%2*200))
+	}
+	next(3, "99 98 97", true)
 }
 
 func TestLog_ForgetsTheOldestAndSaysSo(t *testing.T) {
@@ -224,13 +229,9 @@ func TestLog_AllocatesNothing(t *testing.T) {
 	l, filled := New(epoch), complete()
 	filled.Path = []byte("/reset/9f86d081884c7d659a2feaa0c55ad015/done")
 	tail := l.Tail("node1")
-	var e Entry
 	var lines []byte
 	allocations := testing.AllocsPerRun(200, func() {
-		buffer := e.encoded
-		e = *filled
-		e.encoded = buffer
-		l.Add(&e)
+		l.Add(filled)
 		lines, _ = tail.AppendLines(lines[:0], false)
 	})
 	if allocations != 0 {

@@ -1,6 +1,7 @@
 package requestlog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math/rand/v2"
 	"sync"
@@ -65,52 +66,49 @@ func (r *ring) add(record []byte) (number uint64) {
 	return c.last
 }
 
-// reading is a copy of the records in a range of numbers. Its memory is reused by the next read.
-type reading struct {
-	records     []byte
+// scanned describes the range of numbers that a scan has covered.
+type scanned struct {
 	last        uint64 // where the range ends
 	lost        uint64 // how many records of the range were replaced already
 	forgottenAt int64  // as in stripe, for all stripes
 }
 
-// read copies the records whose numbers are above after. A request waits at most for the copy of one chunk.
-func (r *ring) read(into *reading, after uint64) {
+// scan calls visit with each record whose number is above after, in no order. The record lies in buffer, and is valid only during the
+// call. A request waits at most for the copy of one chunk.
+func (r *ring) scan(after uint64, buffer *[]byte, visit func(record []byte)) scanned {
 	// A record with a number up to last got it under its stripe's lock. So it is complete once the reader has had that lock.
 	last := r.last.Load()
 	after = min(after, last)
-	*into = reading{records: into.records[:0], last: last, lost: last - after}
+	result := scanned{last: last, lost: last - after}
 	for i := range r.stripes {
 		for j := range chunks {
-			r.stripes[i].copyChunk(j, into, after)
+			forgottenAt := r.stripes[i].copyChunk(j, after, buffer)
+			result.forgottenAt = max(result.forgottenAt, forgottenAt)
+			for rest := *buffer; len(rest) > 0; {
+				var record []byte
+				record, rest = cutRecord(rest)
+				if number := numberOf(record); after < number && number <= last {
+					result.lost--
+					visit(record)
+				}
+			}
 		}
 	}
+	return result
 }
 
-func (s *stripe) copyChunk(i int, into *reading, after uint64) {
+// copyChunk fills buffer with the i-th chunk, or empties it if the chunk has no number above after.
+func (s *stripe) copyChunk(i int, after uint64, buffer *[]byte) (forgottenAt int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	into.forgottenAt = max(into.forgottenAt, s.forgottenAt)
-	c := &s.chunks[i]
-	if c.last <= after {
-		return
+	*buffer = (*buffer)[:0]
+	if c := &s.chunks[i]; c.last > after {
+		*buffer = append(*buffer, c.records...)
 	}
-	for rest := c.records; len(rest) > 0; {
-		var record []byte
-		record, rest = cutRecord(rest)
-		if number := numberOf(record); after < number && number <= into.last {
-			into.records = append(into.records, record...)
-			into.lost--
-		}
-	}
+	return s.forgottenAt
 }
 
-// each calls fn with every record, in no order. The texts of a record are valid until the next read.
-func (r *reading) each(fn func(s *stored)) {
-	var s stored
-	for rest := r.records; len(rest) > 0; {
-		var record []byte
-		record, rest = cutRecord(rest)
-		s.decode(record)
-		fn(&s)
-	}
+// byEnd orders encoded records by the time at which their requests ended.
+func byEnd(a, b []byte) int {
+	return cmp.Or(cmp.Compare(endOf(a), endOf(b)), cmp.Compare(numberOf(a), numberOf(b)))
 }
