@@ -120,6 +120,7 @@ func (s *Service) answerChecks(c *edge.Call, buf *checkBuffers, list []check, si
 	}
 	buf.settleBalances(s.limits, allowed)
 	s.rememberChecks(c, list, slots)
+	recordChecks(c.Entry(), slots, buf.reader.atomic && !allowed)
 	now := c.Now.Unix()
 	out := buf.out[:0]
 	if single {

@@ -170,7 +170,7 @@ func zeros[T any](s []T, n int) []T {
 // Errors: ErrGubernator and state.ErrUnavailable. After an error nothing is spent.
 func (s *Service) GetRateLimits(ctx context.Context, organization string, req *gubernatorpb.GetRateLimitsReq) (resp *gubernatorpb.GetRateLimitsResp, err error) {
 	began := s.clock()
-	defer func() { s.recordRateLimits(began, organization, resp, err) }()
+	defer func() { s.recordGubernatorCall(began, organization, req, resp, err) }()
 	var of policy.Tenant
 	if organization != "" {
 		if of, err = policy.ReadTenant(s.limits, s.state, organization); err != nil {
@@ -217,6 +217,9 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 		return nil, err
 	}
 	s.rememberRateLimits(c, list)
+	if c != nil {
+		recordRateLimits(c.Entry(), req, out)
+	}
 	if len(resets) > 0 {
 		s.resetRateLimits(ctx, cmp.Or(cluster.TenantOf(s.state, of.ID), noOrganization), resets)
 	}

@@ -9,10 +9,11 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/requestlog"
 	"sluice/authapi/web"
+	"sluice/limiter"
 )
 
-// This file makes the records of calls over gRPC. The package edge makes those of calls over HTTP. A record does not have the keys that
-// were checked, because they may be secrets of the caller's clients.
+// This file adds checks to the records of calls, and makes the records of calls over gRPC. A record does not have the keys that were
+// checked, because they may be secrets of the caller's clients.
 
 // The paths of the calls.
 var (
@@ -33,22 +34,46 @@ func (s *Service) recordDescriptors(began time.Time, statuses []DescriptorStatus
 			if st.Over() {
 				entry.Refuse(st.Policy)
 			} else if spent {
-				entry.Costs = append(entry.Costs, requestlog.Cost{Policy: st.Policy, Units: st.cost, Basis: requestlog.BasisStated})
+				entry.Spend(st.Policy, st.cost)
 			}
 		}
 	})
 }
 
-func (s *Service) recordRateLimits(began time.Time, organization string, resp *gubernatorpb.GetRateLimitsResp, err error) {
+func (s *Service) recordGubernatorCall(
+	began time.Time, organization string, req *gubernatorpb.GetRateLimitsReq, resp *gubernatorpb.GetRateLimitsResp, err error,
+) {
 	s.edge.RecordCall(getRateLimitsPath, began, func(entry *requestlog.Entry) {
 		recordOutcome(entry, err)
 		entry.OrganizationID = organization
-		for _, r := range resp.GetResponses() {
-			if r.GetStatus() == gubernatorpb.Status_OVER_LIMIT {
-				entry.Refuse(policy.NameGubernator)
-			}
-		}
+		recordRateLimits(entry, req, resp)
 	})
+}
+
+// recordRateLimits notes what Gubernator's requests have spent, and whether one was refused. resp may be nil.
+func recordRateLimits(entry *requestlog.Entry, req *gubernatorpb.GetRateLimitsReq, resp *gubernatorpb.GetRateLimitsResp) {
+	for i, r := range resp.GetResponses() {
+		asked := req.GetRequests()[i]
+		switch {
+		case r.GetStatus() == gubernatorpb.Status_OVER_LIMIT:
+			entry.Refuse(policy.NameGubernator)
+		case r.GetError() == "" && asked.GetHits() > 0 && !has(asked, gubernatorpb.Behavior_RESET_REMAINING):
+			entry.Spend(policy.NameGubernator, asked.GetHits())
+		}
+	}
+}
+
+// recordChecks notes what the checks of a call have spent, and which policies have refused. An atomic batch that is refused has spent
+// nothing.
+func recordChecks(entry *requestlog.Entry, slots []checkSlot, refusedAtomic bool) {
+	for i := range slots {
+		switch slot := &slots[i]; {
+		case slot.verdict.Outcome == limiter.Refused && !slot.after:
+			entry.Refuse(slot.policy.Name)
+		case slot.cost > 0 && !refusedAtomic:
+			entry.Spend(slot.policy.Name, slot.cost)
+		}
+	}
 }
 
 // recordOutcome sets the status and the code that a call over HTTP would get for err.

@@ -29,7 +29,6 @@ func (s *Service) rememberChecks(c *edge.Call, list []check, slots []checkSlot) 
 		if slot := &slots[i]; slot.verdict.Outcome == limiter.Refused && !slot.after {
 			m, n := s.edge.Refusals(), s.noteOf(c, slot.policy.Name, &slot.charge)
 			n.Detail = slot.detail()
-			c.Entry().Refuse(slot.policy.Name)
 			m.AddCheck(&n, refusedKeys{m.KeyOfBytes(list[i].key)})
 		}
 	}
@@ -40,9 +39,6 @@ func (s *Service) rememberRateLimits(c *edge.Call, list []rateLimit) {
 		if l := &list[i]; l.resp.GetStatus() == gubernatorpb.Status_OVER_LIMIT {
 			m, n := s.edge.Refusals(), s.noteOf(c, policy.NameGubernator, &l.charge)
 			m.AddCheck(&n, refusedKeys{m.KeyOf(l.req.GetUniqueKey())})
-			if c != nil {
-				c.Entry().Refuse(policy.NameGubernator)
-			}
 		}
 	}
 }
