@@ -109,12 +109,13 @@ func copyBody(to io.Writer, body io.Reader, length int64) (readErr, writeErr err
 // slowly, and remembers it, to tell it from the upstream's. The upstream may answer before it has all, so reading may go on
 // beside the answer, in the goroutine of upload; after stop nothing is read any more.
 type uploadReader struct {
-	ctx   *fasthttp.RequestCtx
-	src   io.Reader
-	grace time.Duration // for the first bytes
-	idle  time.Duration // for the upstream to take some
-	last  time.Duration // for the upstream to take the last bytes and answer
-	stall *time.Timer
+	ctx    *fasthttp.RequestCtx
+	src    io.Reader
+	length int64         // that the client has announced, or less than 1
+	grace  time.Duration // for the first bytes
+	idle   time.Duration // for the upstream to take some
+	last   time.Duration // for the upstream to take the last bytes and answer
+	stall  *time.Timer
 
 	mu     sync.Mutex // held while reading; guards what follows
 	left   int64
@@ -130,7 +131,7 @@ type uploadReader struct {
 
 func newUploadReader(c *edge.Call, r *proxy, src io.Reader, x *exchange) *uploadReader {
 	u := &uploadReader{
-		ctx: c.HTTP, src: src, left: r.Settings.MaxBodyBytes, grace: x.gateway.cfg.HTTP.ReadTimeout, idle: r.Settings.IdleTimeout,
+		ctx: c.HTTP, src: src, length: int64(c.HTTP.Request.Header.ContentLength()), left: r.Settings.MaxBodyBytes, grace: x.gateway.cfg.HTTP.ReadTimeout, idle: r.Settings.IdleTimeout,
 		last: r.Settings.IdleTimeout + r.pool.timeout,
 	}
 	u.stall = time.AfterFunc(u.idle, func() { x.cancel(errStalled) })
@@ -159,6 +160,9 @@ func (u *uploadReader) Read(p []byte) (int, error) {
 	u.read += int64(n)
 	if u.left -= int64(n); u.left < 0 {
 		err = errRouteBody
+	}
+	if err == io.EOF && u.read < u.length { // fasthttp does not tell a client that has left from the body's end
+		err = io.ErrUnexpectedEOF
 	}
 	switch {
 	case err == io.EOF:

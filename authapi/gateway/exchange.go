@@ -106,7 +106,9 @@ func (x *exchange) endWith(cause error) {
 			x.gateway.streams.remove(x.events)
 		}
 		x.leaveUpstream()
-		x.endRecord()
+		// The client of a subscription reconnects, so its end is in order.
+		cutOff := errors.Is(cause, errStreamEnded) && !x.events.subscription
+		x.endRecord(cutOff || x.wasCut() || x.brokenOff.Load())
 	})
 }
 
@@ -119,13 +121,13 @@ func (x *exchange) keepRecordOpen(c *edge.Call) {
 	}
 }
 
-func (x *exchange) endRecord() {
+func (x *exchange) endRecord(brokenOff bool) {
 	x.mu.Lock()
 	x.ended = true
 	record := x.record
 	x.mu.Unlock()
 	if record != nil {
-		record.End(x.delivered.Load(), x.brokenOff.Load())
+		record.End(x.delivered.Load(), brokenOff)
 	}
 }
 
