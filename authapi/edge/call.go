@@ -57,14 +57,14 @@ type Call struct {
 	scratch         []byte
 	decoded         []byte // holds the user name and the password of HTTP Basic; reused with the call
 	// traced holds the request's span and none of its bytes; nil if the request is not traced.
-	traced     context.Context
-	entry      *requestlog.Entry // reused with the call
-	openRecord *OpenRecord       // nil unless the answer goes on after the handler
-	checked    atomic.Bool       // a check that the call carries has got a record; checks may overlap
-	unreadable bool              // the request could not be parsed
-	described  bool              // entry has the method, host and path of the request that a check describes
-	settles    bool              // entry has the customer and the costs of a hold
-	clientGone bool
+	traced      context.Context
+	entry       *requestlog.Entry // reused with the call
+	openRecord  *OpenRecord       // nil unless the answer goes on after the handler
+	checkStatus atomic.Int32      // in the last record of a check that the call carries, or 0; checks may overlap
+	unreadable  bool              // the request could not be parsed
+	described   bool              // entry has the method, host and path of the request that a check describes
+	settles     bool              // entry has the customer and the costs of a hold
+	clientGone  bool
 	// stripe selects the counters that the call writes to. It stays the same when the call is reused.
 	stripe uint8
 }

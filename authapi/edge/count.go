@@ -105,7 +105,7 @@ func (c *Call) endCheck(service *Call, err error) {
 	}
 	c.end(status)
 	c.record(status, c.edge.clock())
-	service.checked.Store(true)
+	service.checkStatus.Store(int32(status))
 }
 
 // noteFailedKey makes the call count for the key that p turns away, if p names one.

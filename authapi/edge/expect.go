@@ -52,6 +52,7 @@ func (c *waitingCall) Close() error {
 	call.end(http.StatusBadRequest)
 	call.NoteClientGone()
 	call.record(http.StatusBadRequest, call.edge.clock())
+	conn.NoteRecorded(call.HTTP.Conn()) // fasthttp goes on to report the missing body as a request that it could not read
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/authapi/requestlog"
 	"sluice/authapi/usage/meter"
@@ -28,8 +29,13 @@ func (c *Call) hasRecord(status int) bool {
 	if c.route != nil && c.route.Layer == LayerNone {
 		return false // a health probe
 	}
-	// The checks of a service have their records, and stand for its call.
-	return !c.checked.Load() || status >= http.StatusBadRequest
+	if c.unreadable && conn.Recorded(c.HTTP.Conn()) {
+		return false // it is the body of a request that has its record; see waitingCall.Close
+	}
+	// The checks of a service have their records. They stand for its call, unless that has failed for another reason.
+	checked := int(c.checkStatus.Load())
+	failsOtherwise := status >= http.StatusBadRequest && status != checked
+	return checked == 0 || failsOtherwise
 }
 
 // record ends the record of a call that is answered with this status. Call it after end, when the charges are final.

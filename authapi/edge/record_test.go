@@ -4,10 +4,13 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
@@ -107,6 +110,52 @@ func TestRecord_OfOtherAnswers(t *testing.T) {
 	want(418, requestlog.BrokenOff, "/api/v1/events/broken")
 }
 
+func TestRecord_OfAClientThatLeavesDuringItsBody(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }, nil)
+	key, next := e.PutKey(nil, "events:write"), recorded(e)
+	for rest, want := range map[string]string{
+		"Expect: 100-continue\r\nContent-Length: 100\r\n\r\n":          requestlog.ClientClosed,
+		"Content-Length: 100000\r\n\r\n" + strings.Repeat("a", 30_000): "invalid_body",
+	} {
+		conn, err := e.Open()
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn.SetDeadline(time.Now().Add(apitest.Timeout))
+		fmt.Fprintf(conn, "POST /api/v1/events HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\n%s", key, rest)
+		conn.(*net.TCPConn).CloseWrite()
+		io.Copy(io.Discard, conn) // until the server has done all that it does for the request
+		conn.Close()
+		if r := next(1)[0]; r.Code != want || r.KeyID == "" {
+			t.Errorf("%.40q: the record is %+v, want %s and the key", rest, r, want)
+		}
+	}
+}
+
+func TestRecord_OfAStreamThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	}, nil)
+	var record state.APIKey
+	key, next := e.PutKey(func(k *state.APIKey) { record = *k }, "events:write"), recorded(e)
+	req, _ := http.NewRequestWithContext(t.Context(), "POST", "http://"+e.Addr+"/api/v1/events", nil)
+	req.Header.Set("X-API-Key", key)
+	res, err := e.Client.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	record.RevokedAt = 1
+	e.Cluster.PutKey(record)
+	if r := next(1)[0]; r.Status != 200 || r.Code != requestlog.BrokenOff {
+		t.Errorf("the record is %+v, want a 200 that broke off", r)
+	}
+}
+
 func TestRecord_OfAWebSocketIsMadeAtItsEnd(t *testing.T) {
 	t.Parallel()
 	e, _ := apitest.StartSocketGateway(t, nil)
@@ -119,6 +168,22 @@ func TestRecord_OfAWebSocketIsMadeAtItsEnd(t *testing.T) {
 	conn.CloseNow()
 	if r := next(1)[0]; r.Status != 101 || r.KeyID == "" || r.Path == "" {
 		t.Errorf("the record is %+v, want a 101 with its key and path", r)
+	}
+}
+
+func TestRefusals_OutlastAFloodOfMistakes(t *testing.T) {
+	t.Parallel()
+	e := apitest.Start(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(1e6) })
+	id := e.Do("GET", "/api/v1/auth/me", "").Header.Get("X-Request-Id")
+	flood := apitest.NewHot(t, e.Server.Handler(), "GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n")
+	for range 5000 {
+		flood.Run()
+	}
+	for range 5 { // from the address of the first request
+		e.Do("GET", "/nothing", "")
+	}
+	if got := e.Server.RefusedRequests(id); len(got) != 1 {
+		t.Errorf("the node remembers %+v of the 401, want its refusal", got)
 	}
 }
 
@@ -142,10 +207,11 @@ func TestRecord_OfChecks(t *testing.T) {
 		t.Errorf("the record of a dry run is %+v, want the service's own call", r)
 	}
 
-	e.Send("POST", "/api/v1/limits/check", service, apitest.Object{"key": "a", "limit": 1, "window_seconds": 60, "cost": 1})
-	e.Send("POST", "/api/v1/limits/check", service, apitest.Object{"key": "a", "limit": 1, "window_seconds": 60, "cost": 1})
-	if r := next(2); len(r[0].RefusedBy) != 1 || r[1].RefusedBy != nil {
-		t.Errorf("the records of the check API are %+v, want the second one refused", r)
+	e.Send("POST", "/api/v1/limits/check", service, apitest.Object{"key": "a", "limit": 9, "window_seconds": 60, "cost": 7})
+	e.Send("POST", "/api/v1/limits/check", service, apitest.Object{"key": "a", "limit": 9, "window_seconds": 60, "cost": 7})
+	if r := next(2); fmt.Sprint(r[1].RefusedBy, r[1].Costs, r[0].RefusedBy, r[0].Costs) !=
+		"[] [{check 7 stated} {api_key 1 fixed}] [check] [{api_key 1 fixed}]" {
+		t.Errorf("the records of the check API are %+v, want the first with its cost, and the second refused", r)
 	}
 
 	e.Server.LimitDescriptors("edge", []authapi.Descriptor{{Entries: []policy.DescriptorEntry{{Key: "k", Value: "v"}}}})

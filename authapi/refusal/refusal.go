@@ -125,6 +125,10 @@ func (m *Memory) Add(n *Note) {
 		var buf [16]byte
 		slot = maphash.Bytes(m.seed, web.AddressKey(n.Address, cmp.Or(n.IPv6Prefix, web.DefaultIPv6Prefix), &buf)) % clientSlots
 	}
+	if n.isMistake() { // it must push out no refusal of its client, and the request's record can do without the ring
+		put(&m.rings[(slot+1)%clientSlots], clientNotes, n)
+		return
+	}
 	put(&m.rings[slot], clientNotes, n)
 	put(&m.rings[clientSlots+n.serial%recentParts], recentNotes, n)
 }

@@ -23,9 +23,10 @@ const (
 
 // ending is what decides how a connection ends.
 type ending struct {
-	used   atomic.Bool  // the first byte of a request has come
-	active atomic.Bool  // a request is being read or answered
-	linger atomic.Int64 // how many bytes Close discards at most
+	recorded atomic.Bool  // see NoteRecorded
+	used     atomic.Bool  // the first byte of a request has come
+	active   atomic.Bool  // a request is being read or answered
+	linger   atomic.Int64 // how many bytes Close discards at most
 	// earlier is true if the last request began before Tracker.Mark.
 	earlier atomic.Bool
 	forget  atomic.Pointer[func()] // removes the connection from its Tracker
@@ -46,6 +47,19 @@ func endingOf(raw net.Conn) *ending {
 func Unused(raw net.Conn) bool {
 	e := endingOf(raw)
 	return e != nil && !e.used.Load()
+}
+
+// NoteRecorded says that the connection's last request has its record already.
+func NoteRecorded(raw net.Conn) {
+	if e := endingOf(raw); e != nil {
+		e.recorded.Store(true)
+	}
+}
+
+// Recorded reports whether NoteRecorded was called.
+func Recorded(raw net.Conn) bool {
+	e := endingOf(raw)
+	return e != nil && e.recorded.Load()
 }
 
 // Earlier reports whether the connection's request was already running at the last [Tracker.Mark].
