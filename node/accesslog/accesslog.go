@@ -26,6 +26,8 @@ const (
 	interval = 200 * time.Millisecond
 	// maxQueued bounds the lines that wait for the output, in bytes. That is about 20,000 lines.
 	maxQueued = 8 << 20
+	// lastRequests is how long Close waits for the requests that the node has cut off.
+	lastRequests = 500 * time.Millisecond
 	// lastWrite is how long Close waits for the output.
 	lastWrite = 2 * time.Second
 	// recently is how long Trouble reports lines that were dropped.
@@ -42,6 +44,8 @@ type Settings struct {
 type Config struct {
 	Records *requestlog.Log
 	Node    string // the name in each line
+	// Running returns how many requests have not ended. Only Close calls it.
+	Running func() int
 	Clock   func() time.Time
 	Log     *slog.Logger
 }
@@ -163,6 +167,9 @@ func (w *Writer) write() {
 			lines = lines[:0]
 		}
 		if reopen {
+			if len(out.rest) > 1 { // more than the end of the line
+				w.drop(1, "a line was written in part")
+			}
 			out.close()
 			out = output{path: path}
 		}
@@ -194,7 +201,7 @@ func (w *Writer) drop(lines uint64, reason string) {
 	w.dropped, w.droppedAt, w.reason = w.dropped+lines, now, reason
 	w.mu.Unlock()
 	if began {
-		w.cfg.Log.Warn("the access log drops lines", "reason", reason)
+		w.cfg.Log.Warn("the access log drops lines", "lines", lines, "reason", reason)
 	}
 }
 
@@ -227,9 +234,26 @@ func (w *Writer) Trouble() string {
 	return ""
 }
 
+// awaitRequests waits briefly for the records of the last requests. A request that still runs will end with the process.
+func (w *Writer) awaitRequests() {
+	w.mu.Lock()
+	off := w.settings.Path == ""
+	w.mu.Unlock()
+	if off {
+		return
+	}
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
+	for end := time.Now().Add(lastRequests); w.cfg.Running() > 0 && time.Now().Before(end); {
+		<-poll.C
+	}
+	w.drop(uint64(w.cfg.Running()), "requests are still running while the node stops")
+}
+
 // Close writes the lines that are left. It waits at most two seconds for the output. It is safe to call more than once.
 func (w *Writer) Close() {
 	w.closeOnce.Do(func() {
+		w.awaitRequests()
 		close(w.stop)
 		select {
 		case <-w.written:

@@ -20,14 +20,16 @@ type trial struct {
 	t       *testing.T
 	records *requestlog.Log
 	sent    int
+	running int
 }
 
 func start(t *testing.T, settings Settings) *trial {
 	t.Parallel()
-	records := requestlog.New(time.Now())
-	w := Start(Config{Records: records, Node: "node1", Clock: time.Now, Log: slog.New(slog.DiscardHandler)}, settings)
-	t.Cleanup(w.Close)
-	return &trial{Writer: w, t: t, records: records}
+	s := &trial{t: t, records: requestlog.New(time.Now())}
+	running := func() int { return s.running }
+	s.Writer = Start(Config{Records: s.records, Running: running, Node: "node1", Clock: time.Now, Log: slog.New(slog.DiscardHandler)}, settings)
+	t.Cleanup(s.Close)
+	return s
 }
 
 // request ends a request, and returns what only its line has.
@@ -82,6 +84,21 @@ func TestWriter_FollowsRotationAndNewSettings(t *testing.T) {
 	}
 	if s.Trouble() != "" {
 		t.Errorf("the trouble is %q, want none", s.Trouble())
+	}
+}
+
+func TestWriter_BeginsAfterABrokenLineAndCountsTheLastRequests(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "access.log")
+	os.WriteFile(path, []byte(`{"time":"2026`), 0o600)
+	s := start(t, Settings{Path: path})
+	s.request(200)
+	s.running = 3
+	s.Close()
+	if got := content(path); !strings.HasPrefix(got, `{"time":"2026`+"\n{") || strings.Count(got, "\n") != 2 {
+		t.Errorf("the file has %q, want the new line apart from the broken one", got)
+	}
+	if got := s.Dropped(); got != 3 {
+		t.Errorf("%d lines are dropped, want those of the 3 running requests", got)
 	}
 }
 

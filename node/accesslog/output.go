@@ -62,8 +62,27 @@ func (o *output) open() (err error) {
 		o.file = os.Stdout
 	default:
 		o.file, err = os.OpenFile(o.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+		if err == nil && endsInLine(o.file) {
+			o.rest = []byte{'\n'} // or the next line would be lost with the broken one
+		}
 	}
 	return err
+}
+
+// endsInLine reports whether a regular file ends with a part of a line, as after a full disk.
+func endsInLine(file *os.File) bool {
+	info, err := file.Stat()
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return false
+	}
+	reader, err := os.Open(file.Name())
+	if err != nil {
+		return false
+	}
+	defer reader.Close()
+	var last [1]byte
+	_, err = reader.ReadAt(last[:], info.Size()-1)
+	return err == nil && last[0] != '\n'
 }
 
 func (o *output) close() {
