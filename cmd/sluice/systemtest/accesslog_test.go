@@ -185,13 +185,14 @@ func TestAccessLog_Fail2banFindsTheRefused_Long(t *testing.T) {
 	for range 11 { // one more than the anonymous limit
 		send(url, request{path: verify, address: "192.0.2.4"})
 	}
+	must(t, url, request{path: "/api/v1/keys/verifyX", key: "wrong", address: "192.0.2.8"}, http.StatusUnauthorized)
 	must(t, url, request{path: "/api/v1/events", key: key, address: "192.0.2.5"}, http.StatusOK)
 	must(t, url, request{path: verify, key: key, address: "192.0.2.6", header: described("/api/v1/events/" + strings.ReplaceAll(forged, `\n`, ""))}, http.StatusOK)
 	must(t, url, request{method: "POST", path: "/api/v1/keys/verify", key: key, address: "192.0.2.7", body: map[string]any{"credential": "wrong"}}, http.StatusOK)
 	c.stop()
 
 	out, err := exec.CommandContext(t.Context(), fail2ban, "--out", "ip", log, filter).CombinedOutput()
-	if got, want := strings.Fields(string(out)), []string{"192.0.2.1", "2001:db8::2", "192.0.2.3", "192.0.2.4"}; err != nil || !slices.Equal(got, want) {
+	if got, want := strings.Fields(string(out)), []string{"192.0.2.1", "2001:db8::2", "192.0.2.3", "192.0.2.4", "192.0.2.8"}; err != nil || !slices.Equal(got, want) {
 		text, _ := os.ReadFile(log)
 		t.Errorf("fail2ban finds %v, want %v (%v) in\n%s", got, want, err, text)
 	}
