@@ -30,5 +30,5 @@ func (v survey) addOutages() {
 		warnings = append(warnings, where+", "+p.Text)
 		v.Outages = append(v.Outages, string(p.Code))
 	}
-	v.Warnings = slices.Concat(warnings, v.Warnings)
+	v.Warnings = slices.Insert(v.Warnings, 0, warnings...) // unlike Concat, it keeps an empty list from becoming null
 }

@@ -1,6 +1,7 @@
 package admin_test
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -26,6 +27,8 @@ func wantOutage(t *testing.T, m *nodetest.Member, code, text string) {
 			return err
 		case len(s.Causes) > 0:
 			return fmt.Errorf("the causes are %q, want none", s.Causes)
+		case s.Warnings == nil:
+			return errors.New("the warnings are null, want a list")
 		case !slices.Equal(s.Outages, strings.Fields(code)):
 			return fmt.Errorf("the outages are %q, want %q", s.Outages, code)
 		case code != "" && !strings.Contains(s.Warnings[0], text):
