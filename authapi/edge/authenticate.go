@@ -210,7 +210,9 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 	}
 	cred, err := lookUp()
 	if errors.Is(err, credential.ErrUnknown) && !stale {
-		cred, err = c.lookUpAgain(c.peekAddress(), nil, lookUp)
+		// A failure that the route ignores spends nothing from the address, so only the limit for unknown credentials bounds it.
+		exhausted := c.peekAddress()
+		cred, err = c.lookUpAgain(exhausted || c.ignores(err), nil, lookUp)
 		if errors.Is(err, policy.ErrRefused) {
 			return nil, err
 		}

@@ -124,6 +124,18 @@ func TestCredential_UnknownKeyCatchesUpOnce(t *testing.T) {
 	}
 }
 
+func TestCredential_IgnoredKeysCatchUpWithinABound(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	unknown, _ := apitest.NewKey()
+	for range 15 {
+		e.Want(e.Do("POST", "/api/v1/auth/login", "{", "X-API-Key", unknown, "Content-Type", "application/json"), 400, "invalid_json")
+	}
+	if got := e.Cluster.CatchUps(); got != 10 {
+		t.Errorf("%d catch-ups, want the 10 of the limit for unknown credentials", got)
+	}
+}
+
 func TestCredential_CatchUpFails(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)
