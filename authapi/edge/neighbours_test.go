@@ -162,6 +162,10 @@ func TestIPv6Prefix_SaysWhoIsOneClient(t *testing.T) {
 			e.Want(guess(c.first), 401, "invalid_credentials")
 		}
 		e.Want(guess(c.same), 429, "rate_limit_exceeded")
-		e.Want(guess(c.other), 401, "invalid_credentials")
+		if c.prefix > 64 { // the guards still count the /64
+			e.Want(guess(c.other), 429, "rate_limit_exceeded")
+		} else {
+			e.Want(guess(c.other), 401, "invalid_credentials")
+		}
 	}
 }

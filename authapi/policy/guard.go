@@ -94,7 +94,8 @@ type Attempt struct {
 func (set *Set) PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
 	a := &Attempt{limits: limits}
 	for i, g := range guardRules[:passwordGuards] {
-		of := set.AddressKey(from, new([16]byte))
+		// Whoever has one IPv6 address has a /64, so a longer prefix would multiply the guesses.
+		of := web.AddressKey(from, min(set.IPv6Prefix(), web.DefaultIPv6Prefix), new([16]byte))
 		if g.bySite {
 			if !from.Is6() {
 				continue
