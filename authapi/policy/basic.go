@@ -10,8 +10,17 @@ import (
 // freed only if it spends a rate that its caller cannot get around. The basic limit is then not among the request's charges, and
 // the headers do not show it.
 
-// nameOwn counts a key's own limit at such a route, if the basic limit has taken the bucket of that.
+// nameOwn counts a key's own limit, if the basic limit has taken the bucket of that.
 const nameOwn = policyAPIKey + ".own"
+
+// ownApart returns a key's own limit under nameOwn, or nil if limit stands for it. limit is the result of [keyLimits.of]. If a route is
+// free of the basic limit, a key can get more than that, so its own limit must count at all routes.
+func (l *keyLimits) ownApart(set *Set, p *Payer, limit *Limit) *Limit {
+	if !set.policies.freeRoutes || p.own.Window == 0 || limit.Rule == p.own {
+		return nil
+	}
+	return l.ceiling.set(nameOwn, limit.index, p.own) // such a key has no ceiling
+}
 
 // replacesBasic reports whether a configured policy can take the place of the basic limit. A quota cannot, because denied and free
 // requests do not spend it. Neither can a rate whose units an answer may give back, by its status or by a cost of 0.
@@ -36,12 +45,11 @@ func (d *Decision) freeOfBasic(set *policySet) bool {
 // gatherKeys is GatherOwn without the limit of the layer or the plan, which is also a key's ceiling.
 func (d *Decision) gatherKeys(p *Payer, cost int64) {
 	limit, _ := d.key.of(p, d.Now)
-	switch {
-	case p.own.Window == 0: // the credential has no limit of its own
-	case limit.Rule == p.own:
+	switch own := d.key.ownApart(d.live, p, limit); {
+	case own != nil:
+		d.addID(own, p.key, p.tenant(), max(cost, 1))
+	case p.own.Window != 0:
 		d.addOwn(limit, p.key, cost)
-	default: // the basic limit is lower than the key's own, and has the same bucket
-		d.addID(d.made.set(nameOwn, limit.index, p.own), p.key, p.tenant(), max(cost, 1))
 	}
 	d.addNarrower(p, cost)
 }

@@ -1,10 +1,13 @@
 package policy_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -116,13 +119,20 @@ func TestNoBasicLimit_KeepsOwnLimits(t *testing.T) {
 		{"", 500, 60, false, "api_key=499 tiles=999", "api_key=498"},
 		{"", 5, 60, true, "api_key=4 tiles=999", "api_key=3"},
 		{"", 500, 600, true, "api_key=499 tiles=999", "api_key=498 api_key.ceiling=99"},
-		{"", 500, 60, true, "api_key.own=499 tiles=999", "api_key=99"},
+		{"", 500, 60, true, "api_key.own=499 tiles=999", "api_key=99 api_key.own=498"},
 	} {
 		org := "org_" + string(rune('a'+i))
 		e.PutOrganization(org, test.plan)
+		var id string
 		key := e.PutKey(func(k *state.APIKey) {
 			k.OrganizationID, k.RateLimit, k.RateWindow, k.RateCapped = org, test.limit, test.window, test.capped
+			id = k.ID
 		})
+		s, err := e.Server.Subject(id)
+		listed := slices.ContainsFunc(s.Buckets, func(b policy.SubjectBucket) bool { return b.Policy == "api_key.own" })
+		if want := strings.Contains(test.tiles, "api_key.own"); err != nil || listed != want {
+			t.Errorf("%s: the key's buckets are %+v, %v, want api_key.own among them: %v", test.tiles, s.Buckets, err, want)
+		}
 		e.WantLeft(e.Do("GET", "/tiles", "", "X-API-Key", key), 200, test.tiles)
 		e.WantLeft(e.Do("GET", "/other", "", "X-API-Key", key), 200, test.elsewhere)
 	}

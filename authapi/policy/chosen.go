@@ -85,16 +85,28 @@ func (p *Policy) RoutesBySegment(d Dimension, routes []*route.CompiledRoute) (ha
 
 // denyAmbiguous makes the request Denied if it has several values for a dimension of an enforced policy. Like every denied
 // request, it still spends its caller's own rates. Take then returns the 400.
-func (d *Decision) denyAmbiguous(set *policySet) {
-	for _, p := range set.byChoice {
-		if !d.selects(p) {
-			continue
-		}
-		for _, by := range p.by {
-			d.ambiguous = cmp.Or(d.ambiguous, d.Chosen.Ambiguous(route.Choice(by)))
+func (d *Decision) denyAmbiguous(group *policyGroup) {
+	counting := group.routes[d.Route.Slot()].byChoice
+	for _, p := range counting {
+		d.noteAmbiguous(p, true)
+	}
+	// A second value can lead to another route, which then counts the request. The upstream is still that of the route as sent.
+	if d.Sent != nil && d.Sent != d.Route {
+		for _, p := range group.routes[d.Sent.Slot()].byChoice {
+			d.noteAmbiguous(p, slices.Contains(counting, p))
 		}
 	}
 	d.Denied = d.Denied || d.ambiguous != nil
+}
+
+// noteAmbiguous keeps the first problem with a value that p counts by. For counted, see [route.Chosen.Ambiguous].
+func (d *Decision) noteAmbiguous(p *Limit, counted bool) {
+	if !d.selects(p) {
+		return
+	}
+	for _, by := range p.by {
+		d.ambiguous = cmp.Or(d.ambiguous, d.Chosen.Ambiguous(route.Choice(by), counted))
+	}
 }
 
 // CountsByHeader reports whether a policy counts by the header with this name, in any spelling.

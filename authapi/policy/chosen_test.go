@@ -108,6 +108,30 @@ func TestChosen_SeveralValuesAreRefused(t *testing.T) {
 	e.WantEveryWay("under a shadow policy", e.EveryWay("GET", "/", "X-Tenant", "a", "X-Tenant", "b"), 200, "")
 }
 
+// Each of these requests would reach a tenant's application, and count for something else.
+func TestChosen_NoWayAround(t *testing.T) {
+	t.Parallel()
+	at := func(name string) func(*authapi.Config) {
+		return func(c *authapi.Config) {
+			www := c.Routes[0]
+			www.Name, www.Host = "www", "www.sites.example"
+			c.Routes = append(c.Routes, www)
+			c.Limit.Policies[0].Routes = []string{name}
+		}
+	}
+	e := startTenants(t, at("sites"), "host")
+	e.Want(e.Do("GET", "/", "", "Host", "a.sites.example", "X-Forwarded-Host", "www.sites.example"), 400, "malformed_request")
+	e.Want(e.Do("GET", "/", "", "Host", "internal", "X-Forwarded-Host", "www.sites.example"), 200, "")
+
+	for _, by := range []authapi.Dimension{"path:tenant", "header:X-Tenant"} {
+		e = startTenants(t, at("shop"), by)
+		e.Want(e.Described("GET", "/t/acme/%C3/orders", "X-Tenant", "acme"), 400, "malformed_request")
+	}
+	e = startTenants(t, nil, "header:X-Tenant")
+	wantTenantLeft(t, "a broken character under a policy of all routes", e.Described("GET", "/t/acme/%C3/orders", "X-Tenant", "acme"), 49)
+	e.Want(e.Do("GET", "/", "", "X-Tenant", "acme", "Connection", "keep-alive, x-tenant"), 400, "malformed_request")
+}
+
 func TestChosen_OnlyPermittedRequestsSpend(t *testing.T) {
 	t.Parallel()
 	for _, by := range [][]authapi.Dimension{{"host"}, {"host", authapi.ByAddress}} {

@@ -219,6 +219,9 @@ func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	if ceiling != nil {
 		d.addOwn(ceiling, p.key, cost)
 	}
+	if own := d.key.ownApart(d.live, p, limit); own != nil {
+		d.addID(own, p.key, p.tenant(), max(cost, 1))
+	}
 	d.addNarrower(p, cost)
 }
 
@@ -255,7 +258,7 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.routeCost = cost
 	d.payer = p
 	set := p.group.routes[d.Route.Slot()]
-	d.denyAmbiguous(set)
+	d.denyAmbiguous(p.group)
 	if d.Stated > 0 || d.Hold != nil {
 		d.priced = slices.ContainsFunc(set.enforced, func(l *Limit) bool { return l.hasPrice() && d.selects(l) })
 		cost = max(cost, 1) // the service asks for a charge, even on a free route
@@ -318,7 +321,7 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 	d.sold = open && d.Route != nil
 	d.cost = cost
 	set := group.routes[d.Route.Slot()]
-	d.denyAmbiguous(set)
+	d.denyAmbiguous(group)
 	d.addAddress(p, max(cost, 1))
 	d.gatherSet(set, cost)
 }

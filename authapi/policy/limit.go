@@ -410,6 +410,7 @@ type policies struct {
 	unknown                                             *Limit // see policyUnknown
 	registration                                        *Limit // anonymous, unless LimitConfig.Registration is set
 	ipv6Prefix                                          int
+	freeRoutes                                          bool     // a route has NoBasicLimit
 	preflights                                          []*Limit // by route.CompiledRoute.Slot
 	// check counts the checks that bring their own limit. checks has the policies that a check can name, by both
 	// their present and their original names.
@@ -503,6 +504,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		p.names = append(p.names, from.Name)
 	}
 	p.preflights = p.newPreflightLimits(m.Routes())
+	p.freeRoutes = slices.ContainsFunc(m.Routes(), func(r *route.CompiledRoute) bool { return r.NoBasicLimit })
 	if err := p.addDescriptors(cfg.Descriptors); err != nil {
 		problems = append(problems, err)
 	}

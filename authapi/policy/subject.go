@@ -154,6 +154,9 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 	if ceiling != nil {
 		out.Buckets = append(out.Buckets, bucketOf(limits, ceiling, planSource, []byte(payer.key), payer.tenant()))
 	}
+	if own := made.ownApart(set, &payer, p); own != nil {
+		out.Buckets = append(out.Buckets, bucketOf(limits, own, sourceOf(payer.key), []byte(payer.key), payer.tenant()))
+	}
 	for i, l := range payer.narrower {
 		child := made.child(set, &payer, i)
 		out.Buckets = append(out.Buckets, bucketOf(limits, child, sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))

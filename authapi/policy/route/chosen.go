@@ -47,6 +47,8 @@ func (c Choice) Check() error {
 		return fmt.Errorf(`want a header's name after the colon, as in "header:X-Tenant", not %.80q`, c)
 	case kind == ChoiceHeader && strings.EqualFold(name, "host"):
 		return fmt.Errorf(`want "host" in place of %q, so that all spellings of a host count together`, c)
+	case kind == ChoiceHeader && web.HasNamePrefix([]byte(name), "x-auth-"):
+		return fmt.Errorf(`want a header that clients send, not %.80q, which only Sluice sets: count by "key", "owner", "user" or "organization"`, c)
 	case kind == ChoicePath && !parameterSegment.MatchString("{"+name+"}"):
 		return fmt.Errorf(`want the name of a segment after the colon, as in "path:tenant" for the path "/t/{tenant}", not %.80q`, c)
 	}
@@ -79,12 +81,13 @@ type Chosen struct {
 	joined           bool // as in Request
 	// hostMatters means that host has selected the route, or goes to the upstream. Otherwise the application knows only told.
 	hostMatters bool
+	vague       bool // as in place
 }
 
-// chosen returns the choices of a request to the route r, which may be nil.
-func (q *Request) chosen(r *CompiledRoute) Chosen {
-	c := Chosen{host: q.Host, told: q.Told, path: q.Path, header: q.Client, joined: q.Joined}
-	if r != nil {
+// chosen returns the choices of a request whose path belongs to p.
+func (q *Request) chosen(p *place) Chosen {
+	c := Chosen{host: q.Host, told: q.Told, path: q.Path, header: q.Client, joined: q.Joined, vague: p.vague}
+	if r := p.route; r != nil {
 		c.hostMatters = r.host != "" || r.Settings.PreserveHost
 	}
 	return c
@@ -108,16 +111,19 @@ func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
 }
 
 // Ambiguous returns a 400 if the request has more than one value for what, and otherwise nil. The application could read one
-// value while another is counted. The problem never quotes a value.
-func (c *Chosen) Ambiguous(what Choice) *web.Problem {
+// value while another is counted. counted is false if the policy applies to the route of the request as it came, but not to the route
+// that counts it. The problem never quotes a value.
+func (c *Chosen) Ambiguous(what Choice, counted bool) *web.Problem {
 	detail := ""
-	switch kind, name := what.Cut(); kind {
-	case ChoiceHost:
+	kind, name := what.Cut()
+	needsRoute := kind == ChoicePath || !counted
+	switch {
+	case c.vague && needsRoute:
+		detail = "the path has a broken character before a slash, so it is unclear which limit counts it: encode the path as UTF-8"
+	case kind == ChoiceHost:
 		detail = c.hostProblem()
-	case ChoiceHeader:
-		if _, repeated := c.headerValue(name); repeated {
-			detail = "the header " + name + " occurs more than once, and a limit counts by it: send it once"
-		}
+	case kind == ChoiceHeader:
+		detail = c.headerProblem(name)
 	}
 	if detail == "" {
 		return nil
@@ -158,6 +164,29 @@ func (c *Chosen) hostProblem() string {
 		return "Host and the forwarded host differ, and a limit counts by host: a proxy must pass Host on unchanged"
 	}
 	return ""
+}
+
+func (c *Chosen) headerProblem(name string) string {
+	value, repeated := c.headerValue(name)
+	switch {
+	case repeated:
+		return "the header " + name + " occurs more than once, and a limit counts by it: send it once"
+	case len(value) > 0 && c.endsHere(name):
+		return "Connection names the header " + name + ", and a limit counts by it: remove it from Connection"
+	}
+	return ""
+}
+
+// endsHere reports whether Connection names a header. The application then does not get the header (RFC 9110, section 7.6.1).
+func (c *Chosen) endsHere(header string) (named bool) {
+	eachHeader(c.header, func(key, list []byte) {
+		for len(list) > 0 && sameHeader(key, "connection") {
+			var entry []byte
+			entry, list = web.NextEntry(list)
+			named = named || sameHeader(entry, header)
+		}
+	})
+	return named
 }
 
 // headerValue returns the value of a header in any spelling of its name, and reports whether there are several.

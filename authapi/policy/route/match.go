@@ -38,7 +38,7 @@ type CompiledRoute struct {
 	Place string // see [Place]
 	// AnonymousLimit is that of the Route.
 	AnonymousLimit *limiter.Rule
-	noBasicLimit   bool // as in Route
+	NoBasicLimit   bool // as in Route
 	// caseSensitive: the application tells paths apart by their case.
 	caseSensitive bool
 	rules         []Rule
@@ -148,7 +148,7 @@ func (m *Matcher) Routes() []*CompiledRoute { return m.routes }
 func prepareRoute(r Route) (*CompiledRoute, error) {
 	c := &CompiledRoute{
 		Name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
-		hostRank: rankOfHost(r.Host), noBasicLimit: r.NoBasicLimit,
+		hostRank: rankOfHost(r.Host), NoBasicLimit: r.NoBasicLimit,
 	}
 	if problem := prefixProblem(r.PathPrefix); problem != "" {
 		return nil, fmt.Errorf("path %q: %s", r.PathPrefix, problem)

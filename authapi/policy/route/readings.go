@@ -281,6 +281,8 @@ type place struct {
 	byHost bool
 	// own reports that a reading is a path of Sluice's own API.
 	own bool
+	// vague reports that the path may lead anywhere, so others has all routes of the host.
+	vague bool
 }
 
 // locate finds the routes of a question's path. host is in the form of HostOnly, or anyHost. ok is false if the path cannot be
@@ -310,6 +312,7 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 		p.add(m, host, r.text, r.folded)
 		p.own = p.own || q.Own != nil && q.Own.Owns(q.Host, r.text)
 	})
+	p.vague = vague
 	if vague {
 		for _, c := range m.routes {
 			if c != p.route && c.serves(host) && !slices.Contains(p.others, c) {

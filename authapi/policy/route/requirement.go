@@ -110,8 +110,8 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		return n
 	}
 	n.Route, n.Counted, n.Methods = p.route, p.route, Methods{q.Method, methods}
-	n.Chosen = q.chosen(p.route)
-	n.NoBasicLimit = p.route != nil && p.route.noBasicLimit
+	n.Chosen = q.chosen(&p)
+	n.NoBasicLimit = p.route != nil && p.route.NoBasicLimit
 	switch string(q.Method) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		n.Safe = len(methods) == 0
@@ -130,7 +130,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		if n.Counted == nil || r.slot < n.Counted.slot {
 			n.Counted = r
 		}
-		n.NoBasicLimit = n.NoBasicLimit && r.noBasicLimit
+		n.NoBasicLimit = n.NoBasicLimit && r.NoBasicLimit
 		another := q.ruleOf(r, methods)
 		if another == nil {
 			another = neverRule
