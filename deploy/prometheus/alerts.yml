@@ -614,7 +614,7 @@ groups:
           action: "sluice cluster status names the last version that had routes. Go back to it with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
-      # The next four alerts count callers and not requests, so no stranger and no single customer can fire them. A refusal counts for a
+      # The next four alerts count callers and not requests, so nobody can fire them without five accounts or owners. A refusal counts for a
       # minute, so "for" must be longer than that.
       - alert: SluiceCallersUnauthorized
         expr: max by (job) (sluice_outage{code="callers_unauthorized"}) == 1
