@@ -215,7 +215,7 @@ func flood(t *testing.T, values, maxBuckets int) {
 		}
 	}
 	stats := e.Limiter().(*limiter.Limiter).Stats()
-	if got := int(stats.Buckets); got < maxBuckets/8 || got > maxBuckets/2 {
+	if got := stats.Buckets; got < maxBuckets/8 || got > maxBuckets/2 {
 		t.Errorf("the limiter has %d buckets, want about a quarter of %d", got, maxBuckets)
 	}
 	e.WantLeft(e.Described("GET", "/t/known", "X-API-Key", known), 200, "api_key=98 other=48")
