@@ -90,6 +90,9 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 		c.logf("%s", c.load.summary())
 		c.logf("%s", probeSummary(c.load.snapshot()))
 	}()
+	if *campaignDuration >= 10*time.Minute { // it takes two of them
+		c.restartAfterOutage()
+	}
 	for time.Since(begun) < *campaignDuration || c.made < *campaignFaults {
 		c.suffer(faults.next())
 		c.heal()

@@ -16,6 +16,8 @@ const (
 	steadyClients = 3
 	// lostLoans is how many units of longLimit a client may lack, because loans were on their way to a process that ended.
 	lostLoans = 30
+	// rosterTakesHold is long enough for a change of the roster to divide a whole subwindow of longLimit.
+	rosterTakesHold = 45 * time.Second
 )
 
 type steadyClient struct {
@@ -61,15 +63,41 @@ func (l *load) takeRest(b loadBucket) int64 {
 	return l.snapshot().MostSpent(&longLimit.Limit, b.number, begun)
 }
 
-// wantNoHiddenLoss holds the clean status to its word: a client that has lived through the faults gets as much as a new one.
-func (c *campaign) wantNoHiddenLoss() {
+// restartAfterOutage keeps a node down until the others have divided its share, and later kills and starts all nodes in turn. Random
+// groups seldom do that without a fault that excuses a loss.
+func (c *campaign) restartAfterOutage() {
+	c.logf("fault: an outage, then all restart in turn")
+	c.end(c.members[0])
+	c.load.pause(rosterTakesHold)
+	c.restart(c.members[0])
+	c.load.pause(rosterTakesHold)
+	for _, m := range c.members {
+		c.end(m)
+		c.restart(m)
+		for _, v := range c.recover() {
+			c.t.Fatal(v)
+		}
+	}
+	judged := c.wantNoHiddenLoss()
+	if !judged {
+		c.t.Error("this run proves nothing: the restarts after an outage have excused a loss")
+	}
+}
+
+// wantNoHiddenLoss holds the clean status to its word: a client that has lived through the faults gets as much as a new one. It
+// reports false if a fault excuses a loss.
+func (c *campaign) wantNoHiddenLoss() (judged bool) {
 	oldest := c.load.steadyNow()[0]
 	if c.load.snapshot().MayHideLoss(checker.Span{Call: oldest.since, Return: time.Now()}) {
 		c.load.renewSteady(steadyClients)
-		return
+		return false
 	}
 	want := min(c.load.takeRest(c.load.newLongBucket()), longLimit.Units)
-	c.await("a steady client gets the rest of its limit, as the clean status says", func() error {
+	if want < longLimit.Units/2 {
+		c.t.Errorf("a new client of %q has got %d units, want at least half of %d", longLimit.Name, want, longLimit.Units)
+	}
+	// With more patience, a loss would leave the window.
+	eventually(c.t, longLimit.Window/16, "a steady client gets the rest of its limit, as the clean status says", func() error {
 		got := c.load.takeRest(oldest.loadBucket)
 		c.logf("the steady client of the last %v has %d units, and a new one %d", time.Since(oldest.since).Round(time.Second), got, want)
 		if got < want-lostLoans {
@@ -78,4 +106,5 @@ func (c *campaign) wantNoHiddenLoss() {
 		return nil
 	})
 	c.load.renewSteady(1)
+	return true
 }
