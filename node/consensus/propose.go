@@ -234,7 +234,7 @@ func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err
 		return state.Result{}, err
 	}
 	err = k.await(ctx, future)
-	k.noteTransfer(err)
+	k.noteTransfer(err, k.raft.CurrentTerm())
 	if err != nil {
 		return state.Result{}, Classify(err)
 	}

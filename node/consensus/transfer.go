@@ -18,6 +18,7 @@ import (
 type transfers struct {
 	mu     sync.Mutex
 	failed map[string]uint64 // by node, the last index at the end of its failed attempt
+	term   uint64            // in which since was set
 
 	since atomic.Int64 // Unix nanoseconds of Raft's first refusal for a transfer in progress; 0 for none
 }
@@ -44,13 +45,19 @@ func (h *transfers) mayRetry(id string, applied uint64) bool {
 }
 
 // note takes the error of an entry that was proposed, and returns for how long Raft has refused entries because of a transfer.
-func (h *transfers) note(err error, now time.Time) time.Duration {
+// The time begins again in each term: a leader may commit nothing between the transfers of two terms, although neither is stuck.
+func (h *transfers) note(err error, term uint64, now time.Time) time.Duration {
 	switch {
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		if h.since.CompareAndSwap(0, now.UnixNano()) {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		since := h.since.Load()
+		if since == 0 || term != h.term {
+			h.term = term
+			h.since.Store(now.UnixNano())
 			return 0
 		}
-		return time.Duration(now.UnixNano() - h.since.Load())
+		return time.Duration(now.UnixNano() - since)
 	case h.since.Load() != 0 && (err == nil || errors.Is(err, raft.ErrNotLeader)):
 		h.since.Store(0)
 	}
@@ -74,8 +81,8 @@ func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
 }
 
 // noteTransfer ends the node if a transfer has blocked entries for longer than it can take. Only a restart unblocks Raft.
-func (k *Raft) noteTransfer(err error) {
-	if refusing := k.transfers.note(err, time.Now()); refusing > k.maxTransfer {
+func (k *Raft) noteTransfer(err error, term uint64) {
+	if refusing := k.transfers.note(err, term, time.Now()); refusing > k.maxTransfer {
 		k.end(fmt.Errorf("%w: for %s", errTransferStuck, refusing.Round(time.Second)))
 	}
 }
