@@ -161,7 +161,7 @@ func claim(s *Sim) {
 func steadyStep(s *Sim, st Step) {
 	switch rl := s.Buckets[0].Rule; st.Op {
 	case opSteady:
-		gap := rl.Window * 1000 * 100 / (requestsPerWindow * st.b)
+		gap := rl.Window * 1000 * 100 / (requestsPerWindow * max(st.b, 1)) // Shrink may try a percentage of 0.
 		for end := s.Now + st.a; s.Now < end && s.Failure == ""; {
 			if s.Rng.Int64N(gap) < end-s.Now { // The last gap is shorter, so it has a request less often.
 				send(s, rl.Limit/requestsPerWindow, st.other == 1)
