@@ -17,6 +17,9 @@ import (
 //   - An unused loan lies in a subwindow from which its holder has made a grant. It then no longer goes back.
 //   - A node has lost its counters while it held an unused loan, or within a window after its share had grown. A restore gives it
 //     neither the loan nor its grants again, because that could exceed the announcement.
+//
+// I7 does not always hold. Of the first 20,000 schedules, these lose units that nothing excuses: 7553, 13958, 15691, 16151, 17677,
+// 18492 and 19474. To run one, use -first 7553 -schedules 10.
 
 const (
 	// requestsPerWindow is how many requests the steady client needs to use its limit.
