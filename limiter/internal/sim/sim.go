@@ -137,6 +137,8 @@ type SimNode struct {
 	Waiting  []*simRequest       // the requests that wait for a loan or a pledge
 	Done     []simRequest        // admitted requests that can still be refunded
 	said     map[int]simSaid     // the last Remaining that the node reported, by index in Sim.Buckets
+
+	undelivered int64 // the milliunits of grants from or to this node that came just after the end of the receiver's process
 }
 
 // simSaid is the last Remaining that a node reported for a bucket. The other fields describe that decision: n is its subwindow,

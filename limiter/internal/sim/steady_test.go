@@ -14,12 +14,9 @@ import (
 // The schedules in this file check I7: every unit that a client has not used is either back, or the account lists it as lost and a
 // restore gives it back. The account knows no loans, so these units are excused:
 //   - A return was on its way to a process that had just ended, or a grant to a node that had just written its handoff.
-//   - An unused loan lies in a subwindow from which its holder has made a grant. It then no longer goes back.
+//   - A grant was on its way to a process that had just ended, and one of the two nodes has left for good since.
 //   - A node has lost its counters while it held an unused loan, or within a window after its share had grown. A restore gives it
 //     neither the loan nor its grants again, because that could exceed the announcement.
-//
-// I7 does not always hold. Of the first 20,000 schedules, these lose units that nothing excuses: 7553, 13958, 15691, 16151, 17677,
-// 18492 and 19474. To run one, use -first 7553 -schedules 10.
 
 const (
 	// requestsPerWindow is how many requests the steady client needs to use its limit.
@@ -76,11 +73,13 @@ func excuseUndelivered(s *Sim, p simPacket) {
 		return
 	}
 	for _, x := range r.Transfers().Transfers {
-		tooLate := !to.Up || x.Inc != to.Inc
-		if x.Kind == wire.TransferGrant {
-			tooLate = to.Leaving
-		}
-		if tooLate {
+		switch grant := x.Kind == wire.TransferGrant; {
+		case grant && to.Leaving:
+			s.excused += x.Value
+		case grant && !to.Up:
+			s.Nodes[p.from].undelivered += x.Value
+			to.undelivered += x.Value
+		case !grant && (!to.Up || x.Inc != to.Inc):
 			s.excused += x.Value
 		}
 	}
@@ -104,22 +103,6 @@ func excuseHeld(s *Sim, n *SimNode) {
 			}
 		}
 	}
-}
-
-// hiddenLoans returns the milliunits of unused loans that lie in subwindows with a given grant.
-func hiddenLoans(s *Sim) (sum int64) {
-	id := &s.Buckets[0].ID
-	for _, n := range s.Nodes {
-		b := n.Led.Shards[rule.ShardOf(id)].Get(id)
-		for i := 0; b != nil && i < len(b.Subwindows); i++ {
-			var granted int64
-			for _, c := range b.Subwindows[i].Transfers {
-				granted += c.Value * int64(Btoi(c.Kind == wire.TransferGrant && c.Out))
-			}
-			sum += min(max(granted-b.Subwindows[i].Net(), 0), granted)
-		}
-	}
-	return sum
 }
 
 // settle restores the lost shares if the account lists any, as an operator would.
@@ -148,7 +131,7 @@ func claim(s *Sim) {
 		}
 		return left
 	}
-	for refusals := 0; missing()*rule.Unit > s.excused+hiddenLoans(s) && s.Failure == ""; {
+	for refusals := 0; missing()*rule.Unit > s.excused && s.Failure == ""; {
 		if send(s, max(missing()>>(1+2*refusals), 1), false) {
 			continue
 		}
@@ -175,6 +158,8 @@ func steadyStep(s *Sim, st Step) {
 		n := s.Nodes[st.Node%len(s.Nodes)]
 		excuseHeld(s, n)
 		s.Kill(n)
+	case opHandOff:
+		s.excused += s.Nodes[st.Node%len(s.Nodes)].undelivered
 	case opSettle:
 		settle(s)
 	case opClaim:
@@ -301,6 +286,16 @@ func TestLedger_NeverOverNorShort(t *testing.T) {
 	if p, failure, _ := RunSchedules(*SimSchedules/(10+40*Btoi(RaceEnabled)), steadySchedule, nil); p != nil {
 		p, failure = Shrink(p, failure, 300)
 		t.Fatalf("schedule %d: %s", p.Seed, p.Report(failure))
+	}
+}
+
+// In these schedules, units are missing unless a surplus is passed on, and an heir takes a return for a time when it was down.
+func TestLedger_StrandedUnitsReachTheHeir(t *testing.T) {
+	t.Parallel()
+	for _, seed := range []uint64{7553, 15691, 16151, 17677} {
+		if s := steadySchedule(seed).Run(false); s.Failure != "" || s.excused > 0 {
+			t.Errorf("schedule %d: %d milliunits are excused, want none. %s", seed, s.excused, s.Failure)
+		}
 	}
 }
 

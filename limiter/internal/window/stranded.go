@@ -232,20 +232,16 @@ func owed(w *table.Subwindow, peer uint16) (sum int64) {
 // subwindow under the new roster, and n is the current subwindow. The node gives only units that are still free in the windows of
 // the old roster.
 //
-// All nodes agree without a message on who gives to whom. Each node lists the lost units in the order of the old roster, and the
-// gained units in the order of the new roster, and pairs them off. For example, A loses 2 units and B loses 1 (A, A, B), while C
-// gains 1 and D gains 2 (C, D, D). Then A gives 1 each to C and D, and B gives 1 to D.
+// That is not always enough. The pairs change if a node leaves its shares to an heir, and an unused loan can leave a node with more
+// than it owes. Such a node cannot tell who lacks its surplus. So in a search it passes the surplus to the next node of the roster,
+// which keeps what it needs and passes on the rest.
 func (ws *Windows) grant(
 	sh *table.Shard, v *roster.View, b *table.Bucket, change, n, limit int64, search bool,
 	t rule.Instant, out *wire.Outbox,
 ) {
 	g, low := b.Grid(), rule.LowHash(&b.ID)
 	before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
-	// more returns how many more milliunits the node at position pos of r holds under r than under the other roster.
-	more := func(r, other *roster.Version, pos int) int64 {
-		return max(r.Holding(low, pos, limit)-other.Holding(low, other.Position(r.Peers[pos]), limit), 0) * rule.Unit
-	}
-	if before.Self < 0 || more(before, after, before.Self) == 0 {
+	if !search && excess(before, after, before.Self, low, limit) == 0 {
 		return
 	}
 	var s usageBySubwindow
@@ -259,39 +255,90 @@ func (ws *Windows) grant(
 	if spare <= 0 {
 		return
 	}
-	// This node's units are the range [from, to) of the list of lost units.
-	var from int64
-	for pos := range before.Self {
-		from += more(before, after, pos)
-	}
-	to := from + more(before, after, before.Self)
 	w := ws.Subwindow(b, change-1)
 	if w == nil {
 		return
 	}
-	for pos, peer := range after.Peers {
-		// The peer's units are the range [0, gain), because from and to are shifted past each peer's gain.
-		gain := more(after, before, pos)
-		overlap := min(to, gain) - max(from, 0)
-		from -= gain
-		to -= gain
+	var postponed int64
+	// give raises the total that the peer has got from w, as far as the spare units allow.
+	give := func(peer uint16, total int64) {
 		key := ws.grantKey(w, peer, n)
-		amount := min(overlap-w.Transferred(key), spare) // earlier calls may have given a part
+		amount := min(total-w.Transferred(key), spare)
 		if amount <= 0 {
-			continue
+			return
 		}
-		if !search && v.Rosters[len(v.Rosters)-1].Position(peer) < 0 {
-			continue // the peer may be leaving, and have written its handoff; unless a request needs the units, they wait for its heir
+		// A peer outside the newest roster may have written its handoff. Unless a request needs the units, they wait for its heir.
+		leaving := !search && v.Rosters[len(v.Rosters)-1].Position(peer) < 0
+		// A lost grant is sent again only in a search. By then, one of the two nodes may have left for good.
+		if leaving || ws.mayHaveEnded(peer, t) {
+			postponed += amount
+			return
 		}
 		sent := ws.transfer(sh, b, w, key, amount, t, out)
 		if !sent {
-			continue
+			postponed += amount
+			return
 		}
 		spare -= amount
 		if !ws.Disabled.Keeps(rule.DebitGrants) {
 			w.Given -= amount // without the debit, both nodes can spend the granted units
 		}
 	}
+	eachGainer(before, after, low, limit, give)
+	spare -= postponed
+	if peer, ok := ws.nextInRoster(v, b, after, n, limit, t); search && ok {
+		give(peer, limit*rule.Unit) // while a node is missing, nobody may need the surplus; the bound then ends its rounds
+	}
+}
+
+// excess returns how many more milliunits the node at position pos of r holds under r than under the other roster. It returns 0 if
+// pos is negative.
+func excess(r, other *roster.Version, pos int, low uint64, limit int64) int64 {
+	if pos < 0 {
+		return 0
+	}
+	return max(r.Holding(low, pos, limit)-other.Holding(low, other.Position(r.Peers[pos]), limit), 0) * rule.Unit
+}
+
+// eachGainer calls visit for each peer that gains some of the milliunits that this node loses in a roster change.
+//
+// All nodes agree without a message on who gives to whom. Each node lists the lost units in the order of the old roster, and the
+// gained units in the order of the new roster, and pairs them off. For example, A loses 2 units and B loses 1 (A, A, B), while C
+// gains 1 and D gains 2 (C, D, D). Then A gives 1 each to C and D, and B gives 1 to D.
+func eachGainer(before, after *roster.Version, low uint64, limit int64, visit func(peer uint16, amount int64)) {
+	// This node's units are the range [from, to) of the list of lost units.
+	var from int64
+	for pos := range before.Self {
+		from += excess(before, after, pos, low, limit)
+	}
+	to := from + excess(before, after, before.Self, low, limit)
+	for pos, peer := range after.Peers {
+		// The peer's units are the range [0, gain), because from and to are shifted past each peer's gain.
+		gain := excess(after, before, pos, low, limit)
+		if overlap := min(to, gain) - max(from, 0); overlap > 0 {
+			visit(peer, overlap)
+		}
+		from -= gain
+		to -= gain
+	}
+}
+
+// nextInRoster returns the first peer after this node in r that answers and can use its share of subwindow n. After the last
+// position, it goes on with the first.
+func (ws *Windows) nextInRoster(
+	v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant,
+) (peer uint16, ok bool) {
+	for i := range r.Peers {
+		pos := (r.Self + 1 + i) % len(r.Peers)
+		peer = r.Peers[pos]
+		if pos == r.Self || r.Left(pos) || ws.mayHaveEnded(peer, t) {
+			continue
+		}
+		if !peerShareOf(v, b, r, pos, peerState(b, peer), n, limit).lost {
+			return peer, true
+		}
+	}
+	return 0, false
 }
 
 // grantKey identifies the total that w has granted to a peer, for a further grant in subwindow n. The total outlasts the peer's
@@ -390,8 +437,9 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 		if x.Kind == wire.TransferGrant && b.RecordsGrants() {
 			x.Inc = 0 // the sender's total outlasts its restarts, so its next process must not be credited for it again
 		}
-		if x.Kind == wire.TransferGrant && !ws.Acted(b, x.N+int64(x.After)) {
-			// The node was down when the grant was made, so credit would ignore it. It is safe to use a grant only from now on.
+		if !ws.Acted(b, x.N+int64(x.After)) {
+			// The node was down in that subwindow, so credit would ignore the units. They are a grant, or the return of a loan
+			// whose lender has left its shares to this node. It is safe to use them only from now on.
 			since := min(b.Grid().At(t.Millis), b.Grid().Last(x.N)) - x.N
 			x.After = uint8(max(since, int64(x.After)))
 		}
