@@ -123,12 +123,15 @@ func TestChosen_NoWayAround(t *testing.T) {
 	e.Want(e.Do("GET", "/", "", "Host", "a.sites.example", "X-Forwarded-Host", "www.sites.example"), 400, "malformed_request")
 	e.Want(e.Do("GET", "/", "", "Host", "internal", "X-Forwarded-Host", "www.sites.example"), 200, "")
 
-	for _, by := range []authapi.Dimension{"path:tenant", "header:X-Tenant"} {
+	e = startTenants(t, at("shop"), "path:tenant")
+	e.Want(e.Described("GET", "/t/acme/%C3/orders"), 400, "malformed_request")
+	for _, by := range []authapi.Dimension{"address", "header:X-Tenant"} {
 		e = startTenants(t, at("shop"), by)
-		e.Want(e.Described("GET", "/t/acme/%C3/orders", "X-Tenant", "acme"), 400, "malformed_request")
+		for i, path := range []string{"/t/acme/%C3/orders", "/T/acme/%C3/orders"} {
+			wantTenantLeft(t, fmt.Sprintf("%s by %s", path, by), e.Described("GET", path, "X-Tenant", "acme"), 49-i)
+		}
 	}
 	e = startTenants(t, nil, "header:X-Tenant")
-	wantTenantLeft(t, "a broken character under a policy of all routes", e.Described("GET", "/t/acme/%C3/orders", "X-Tenant", "acme"), 49)
 	e.Want(e.Do("GET", "/", "", "X-Tenant", "acme", "Connection", "keep-alive, x-tenant"), 400, "malformed_request")
 }
 

@@ -281,8 +281,10 @@ type place struct {
 	byHost bool
 	// own reports that a reading is a path of Sluice's own API.
 	own bool
-	// vague reports that the path may lead anywhere, so others has all routes of the host.
+	// vague reports that the path may lead anywhere. rest then has the remaining routes of the host. Their rules apply, but their
+	// limits do not: a caller could otherwise have any request counted by the route that costs least.
 	vague bool
+	rest  []*CompiledRoute
 }
 
 // locate finds the routes of a question's path. host is in the form of HostOnly, or anyHost. ok is false if the path cannot be
@@ -316,7 +318,7 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 	if vague {
 		for _, c := range m.routes {
 			if c != p.route && c.serves(host) && !slices.Contains(p.others, c) {
-				p.others = append(p.others, c)
+				p.rest = append(p.rest, c)
 				p.byHost = p.byHost || c.host != ""
 			}
 		}

@@ -99,7 +99,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		return n
 	}
 	if p.route == nil && !q.Open {
-		if len(p.others) > 0 {
+		if len(p.others)+len(p.rest) > 0 {
 			n.Bad = AmbiguousPath(q.Names)
 		}
 		return n
@@ -122,14 +122,16 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 	if n.Rule == nil && len(q.Method) == 0 {
 		n.Bad = Unclear("no_route", q.Names.Method+" is missing, and what the request needs depends on it")
 	}
-	if len(p.others) == 0 || n.Rule == nil {
+	if len(p.others)+len(p.rest) == 0 || n.Rule == nil {
 		return n
 	}
-	var other *Rule
 	for _, r := range p.others {
 		if n.Counted == nil || r.slot < n.Counted.slot {
 			n.Counted = r
 		}
+	}
+	var other *Rule
+	for _, r := range append(p.others, p.rest...) {
 		n.NoBasicLimit = n.NoBasicLimit && r.NoBasicLimit
 		another := q.ruleOf(r, methods)
 		if another == nil {
@@ -158,6 +160,7 @@ func (m *Matcher) addTold(p *place, q *Request) bool {
 				p.others = append(p.others, r)
 			}
 		}
+		p.rest = append(p.rest, slices.DeleteFunc(there.rest, func(r *CompiledRoute) bool { return r.host == "" })...)
 	}
 	return true
 }
