@@ -46,7 +46,8 @@ const (
 //     third of the shares of its rate may be missing. A node without gossip cannot borrow, so it may answer 503 under a rate.
 //
 // Slow disks on all nodes excuse only quotas. One slow disk excuses them for slowDiskGrace. An unsteady disk may start its
-// election at any moment of that time, so with "refuse" it also excuses rates.
+// election at any moment of that time, so with "refuse" it also excuses rates. So does the loss of a node while all disks are
+// slow: a vote then takes longer than Raft's random delays, and the two other nodes can split it again and again.
 func (h *History) owed(p *Probe) duty {
 	// A later fault does not excuse a probe that was already late.
 	waited := Span{p.Call, p.Call.Add(min(p.Return.Sub(p.Call), answerWithin))}
@@ -54,8 +55,10 @@ func (h *History) owed(p *Probe) duty {
 	young := slices.DeleteFunc(slices.Clone(faults), func(f Fault) bool { return p.Call.Sub(f.From) >= slowDiskGrace })
 	slowLog := includes(faults, SlowDisks) || includes(young, SlowDisk, Unsteady)
 	slowDraw := p.Window == 0 && slowLog
-	mayElect := !h.Serve && includes(young, Unsteady)
-	if !h.steady(waited) || slowDraw || mayElect {
+	slowElection := includes(faults, SlowDisks) && includes(faults, Down, Paused, CutOff, FullDisk)
+	mayElect := includes(young, Unsteady) || slowElection
+	leaderless := mayElect && !h.Serve
+	if !h.steady(waited) || slowDraw || leaderless {
 		return nothing
 	}
 	faults = without(faults, SlowDisks)

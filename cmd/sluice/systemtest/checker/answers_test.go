@@ -67,6 +67,7 @@ func TestCheck_Answers(t *testing.T) {
 		{"a rate with a disk that stays unsteady", hit(Unsteady, "a"), rate(503, 26), true, true},
 		{"a quota with a disk that stays unsteady", hit(Unsteady, "a"), quota(503, 26), true, true},
 		{"a rate with all disks slow", hit(SlowDisks, ""), rate(503, 30), true, true},
+		{"a rate with all disks slow, and a node down", append(hit(SlowDisks, ""), hit(Down, "a")...), rate(503, 30), false, true},
 		{"a quota with all disks slow", hit(SlowDisks, ""), quota(503, 30), false, false},
 	} {
 		h := History{Grace: 5 * time.Second, RefillDelay: 10 * time.Second, Members: three, Faults: c.faults, Probes: c.probes}
