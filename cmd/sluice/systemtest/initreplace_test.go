@@ -124,6 +124,22 @@ func (f *initFleet) rebuild(node int, signal syscall.Signal) {
 	f.enter(node)
 }
 
+// aboutAnHour returns the length of a sliding window whose present subwindow has minutes left. A roster divides the windows that
+// begin in its time. If one began during a replacement, four nodes would divide it, and the heir would hold half.
+func aboutAnHour() time.Duration {
+	left := func(window time.Duration) time.Duration {
+		subwindow := window / 16
+		return subwindow - time.Duration(time.Now().UnixNano())%subwindow
+	}
+	best := time.Hour
+	for window := time.Hour; window > 55*time.Minute; window -= 2 * time.Second {
+		if left(window) > left(best) {
+			best = window
+		}
+	}
+	return best
+}
+
 // TestInit_ReplaceAndRebuild_Long replaces all machines in order, which loses no count. It then rebuilds two with empty disks. By
 // then, their files list only machines that are gone.
 //
@@ -133,7 +149,8 @@ func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const sixtyPercent = hourlyLimit * 6 / 10
-	c := startInitCluster(t, 3, fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", hourlyLimit), "SLUICE_LIMITS__API_KEY__WINDOW=1h", sharesStayLost)
+	c := startInitCluster(t, 3, fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", hourlyLimit),
+		fmt.Sprint("SLUICE_LIMITS__API_KEY__WINDOW=", aboutAnHour()), sharesStayLost)
 	f := &initFleet{cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
 	steady, exact := f.newKey(1), f.newKey(1)
 	f.wantPass("at first", exact, 100)
