@@ -268,10 +268,13 @@ func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
 	startAll(c, listener)
 	stopTogether(t, c, 0, 1, 2)
 	m := c.Members[3]
-	s := lacks(t, m, adminapi.CauseSilent, 100)
-	if want := "`sluice limits restore --remove-dead --yes`"; len(s.Advice) != 1 || !strings.Contains(s.Advice[0], want) {
-		t.Errorf("the advice is %q, want one line with %s", s.Advice, want)
-	}
+	nodetest.WaitFor(t, "one line of advice", func() error { // until gossip gives a node up, it gets a line of its own
+		const want = "`sluice limits restore --remove-dead --yes`"
+		if s := lacks(t, m, adminapi.CauseSilent, 100); len(s.Advice) != 1 || !strings.Contains(s.Advice[0], want) {
+			return fmt.Errorf("the advice is %q, want one line with %s", s.Advice, want)
+		}
+		return nil
+	})
 	if out := restore(t, m, true); out.Restored || !strings.Contains(strings.Join(out.Notes, "\n"), "--remove-dead") {
 		t.Errorf("a plain restore gave %+v, want no change and a note about --remove-dead", out)
 	}
