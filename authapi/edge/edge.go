@@ -109,6 +109,7 @@ type Edge struct {
 	yielding routeTree // the routes with Yields
 
 	proxyMistakes [len(proxyCures)]conn.Warning
+	costWarnings  costWarnings
 
 	telltales   routeTree // see isTelltale
 	misdirected conn.Warning

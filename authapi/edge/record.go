@@ -59,6 +59,7 @@ func (c *Call) record(status int, now time.Time) {
 	if !c.settles {
 		entry.Costs = c.Admission().AppendCosts(entry.Costs)
 	}
+	c.edge.warnOfCosts(entry)
 	c.edge.records.Add(entry)
 }
 
@@ -193,6 +194,7 @@ func (r *OpenRecord) addIfLast() {
 	if r.admission != nil {
 		r.entry.Costs = r.admission.AppendCosts(r.entry.Costs)
 	}
+	r.edge.warnOfCosts(&r.entry)
 	r.edge.records.Add(&r.entry)
 }
 

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"sync"
 	"time"
 
 	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/web"
 	"sluice/limiter"
 )
 
@@ -20,15 +22,17 @@ const maxDrain = 10 * time.Minute
 
 // billing follows an exchange whose Admission is kept, for as long as the upstream may work. It reads the answer for its
 // cost and its tag. A stream states its cost at its end. So the exchange goes on when the client hangs up; otherwise a
-// client that leaves before the last event would never pay.
+// client that leaves before the last event would never pay. With cancel_on_disconnect, the events are counted instead.
 type billing struct {
 	x         *exchange
 	admission *policy.Admission
 	src       *streamedBody // nil unless the answer's body is read through the billing
+	heldBack  bool          // the client gets the answer only once it is known to fit max_answer_bytes
 
 	mu           sync.Mutex   // guards what follows
 	answer       price.Answer // its Body is nil unless it is being read
 	drain        *time.Timer  // runs once the client has gone
+	cancels      bool         // the answer ends when the client goes
 	unwatchLease func() bool  // nil unless the request has slots
 }
 
@@ -64,7 +68,7 @@ func (x *exchange) clientGone() (awaited bool) {
 	if b := x.billing; b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		awaited = b.admission.Finders() != nil
+		awaited = !b.cancels && b.admission.Finders() != nil
 		if awaited && b.drain == nil {
 			b.drain = time.AfterFunc(maxDrain, func() { x.cancel(errClientGone) })
 		}
@@ -78,6 +82,7 @@ func (x *exchange) clientGone() (awaited bool) {
 // unanswered ends a request whose client gets err in place of an upstream's answer.
 func (x *exchange) unanswered(c *edge.Call, err error) {
 	e := c.EndingOf(err)
+	e.GatewayStatus = x.gatewayStatus(err)
 	switch {
 	case x.wasCut():
 		e.Kind = policy.Cut
@@ -90,25 +95,61 @@ func (x *exchange) unanswered(c *edge.Call, err error) {
 	x.gateway.noteUnpriced(c.Admission().Finish(e))
 }
 
+// gatewayStatus returns the status of err if it is a 502 or a 504, and otherwise 0. If the exchange was cancelled because the client
+// had left, it returns 0 too, so that no client can earn a refund by leaving.
+func (x *exchange) gatewayStatus(err error) int {
+	var p *web.Problem
+	switch {
+	case !errors.As(err, &p), errors.Is(x.cancelled(), errClientGone):
+		return 0
+	case p.Status == http.StatusBadGateway, p.Status == http.StatusGatewayTimeout:
+		return p.Status
+	}
+	return 0
+}
+
 // answered charges what the answer's header decides. If a cost or the tag is still to come, it puts the billing between
-// the answer and its body.
-func (x *exchange) answered(c *edge.Call, out *outgoing) {
+// the answer and its body. If the answer is held back, the charges wait for released.
+func (x *exchange) answered(c *edge.Call, out *outgoing, heldBack bool) {
 	a, b, tagger := &out.answer, x.billing, x.route.Tagger
+	e := policy.Ending{Kind: policy.Answering, Status: a.status}
+	if out.billed {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.answer = price.Answer{Status: a.status, Head: c.HTTP.IsHead(), Header: a.header.clone(), Chunked: a.chunked}
+		e.Answer = &b.answer
+	}
+	if !heldBack {
+		c.Admission().Charge(e)
+	}
 	if !out.billed {
-		c.Admission().Charge(policy.Ending{Kind: policy.Answering, Status: a.status})
 		return
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.answer = price.Answer{Status: a.status, Head: c.HTTP.IsHead(), Header: a.header.clone(), Chunked: a.chunked}
-	b.admission.Charge(policy.Ending{Kind: policy.Answering, Status: a.status, Answer: &b.answer})
 	finders := b.admission.Finders()
 	b.answer.Body = price.NewBody(b.answer.Header, finders, tagger)
-	if src, streamed := a.body.(*streamedBody); streamed && (finders != nil || tagger.Awaits(&b.answer)) {
-		b.src, a.body = src, b
+	src, streamed := a.body.(*streamedBody)
+	awaitsBody := heldBack || finders != nil || tagger.Awaits(&b.answer)
+	if !streamed || !awaitsBody {
+		x.gateway.noteUnpriced(b.admission.Charge(b.stopReading(true)))
 		return
 	}
-	x.gateway.noteUnpriced(b.admission.Charge(b.stopReading(true)))
+	b.src, a.body = src, b
+	b.heldBack = heldBack
+	b.cancels = x.route.Settings.CancelOnDisconnect && isEventStream(&a.header)
+	if b.cancels && b.drain != nil { // the client has left before the stream began
+		b.drain.Reset(0)
+	}
+}
+
+// released charges what the header of an answer decides that was held back. err is nil, or what the client gets in its place.
+func (x *exchange) released(c *edge.Call, out *outgoing, err error) {
+	e := policy.Ending{Kind: policy.Answering, Status: out.answer.status, GatewayStatus: x.gatewayStatus(err)}
+	if out.billed {
+		x.billing.mu.Lock()
+		defer x.billing.mu.Unlock()
+		e.Answer = &x.billing.answer
+	}
+	c.Admission().Charge(e)
 }
 
 // Read implements io.Reader.
@@ -117,9 +158,10 @@ func (b *billing) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	if b.answer.Body != nil {
 		b.answer.Body.Scan(p[:n])
+		b.answer.Complete = errors.Is(err, io.EOF)
 	}
 	b.mu.Unlock()
-	if err != nil {
+	if err != nil && !b.heldBack { // the client may still get an error in place of such an answer
 		b.finish(errors.Is(err, io.EOF))
 	}
 	return n, err
@@ -140,8 +182,8 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 	a := b.answer
 	b.answer.Body = nil
 	a.Body.Close()
-	a.Complete = complete
-	if complete && b.src != nil {
+	a.Complete = a.Complete || complete
+	if a.Complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}
 	return policy.Ending{Kind: policy.Answered, Status: a.Status, Answer: &a, Tag: b.x.route.Tagger.Tag(&a)}

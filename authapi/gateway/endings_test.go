@@ -11,17 +11,21 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/requestlog"
 	"sluice/limiter"
 )
 
 // These amounts all differ, so a wrong one shows where it came from.
 const (
 	routeCost   = 5
+	eventCost   = 7
 	openingCost = 10 // that a stream's first event states
 	statedCost  = 30
 	advance     = 200
 	defaultCost = 400
 	highCost    = 700
+
+	countedCost = openingCost + eventCost // of a stream with one event of output
 )
 
 // bill is what a request has spent. The priced policies read a cost from the answer.
@@ -81,6 +85,27 @@ var endings = map[string][]ending{
 		ending{"Sluice cuts the answer off, for example because you stop the node", duringAnswer((*till).stop), "admitted", served(openingCost)},
 		ending{"the slots' lease ends before the answer", beforeAnswer((*till).isolate), "failed", bill{}},
 		ending{"the slots' lease ends during the answer", duringAnswer((*till).isolate), "admitted", served(openingCost)},
+		ending{"A stream ends without its final cost, for any reason", perEvent(answers(200, events(opening+output), hangUp)), "admitted", served(countedCost)},
+		ending{"a counted stream has its final cost", perEvent(answers(200, events(opening+output+closing))), "admitted", served(statedCost)},
+		ending{"a counted stream ends with a fault", perEvent(answers(200, events(opening+output+failure("api_error")))), "admitted", served(countedCost)},
+		ending{"a counted stream ends with an error", perEvent(answers(200, events(opening+output+failure("other")))), "admitted", served(countedCost)},
+		ending{"a counted stream states no cost", perEvent(answers(200, events(output+output))), "admitted", served(2 * eventCost)},
+		ending{"a counted stream is long", perEvent(answers(200, events(opening+strings.Repeat(output, 99)))), "admitted", served(openingCost + defaultCost)},
+		ending{"a counted stream is cut off", perEvent((*till).cutAfterOutput), "admitted", served(countedCost)},
+		ending{"a counted stream loses its client", perEvent((*till).leaveDuringAnswer), "admitted", served(statedCost)},
+		ending{"a document breaks off although events are counted", perEvent(answers(200, inChunks(`{"a":`), hangUp)), "admitted", served(defaultCost)},
+		ending{"the client stops a stream", cancelling((*till).stopStream), "admitted", served(countedCost)},
+		ending{"the client stops before the stream", cancelling((*till).stopBeforeStream), "admitted", served(0)},
+		ending{"the client stops a document", cancelling(leavesBefore(inChunks(strings.Repeat(" ", 1<<18) + `{"n":30}`))), "admitted", served(statedCost)},
+		ending{"The gateway answers 502 or 504 itself, and `refund` lists that status", refunding("5xx", answers(502, hangUp)), "failed", bill{}},
+		ending{"a timeout is refunded", refunding("504", timesOut("POST")), "failed", bill{}},
+		ending{"an unreachable upstream is refunded", refunding("5xx", func(s *till) { s.wantStatus(s.send("POST", "/down"), 502) }), "failed", bill{}},
+		ending{"a long answer is refunded", refunding("5xx", bounded(answers(502, answerAs("application/json", usageOf40)))), "failed", bill{}},
+		ending{"a long answer in chunks is refunded", refunding("5xx", bounded(answers(502, inChunks(usageOf40)))), "failed", bill{}},
+		ending{"a buffered answer that breaks off is refunded", refunding("5xx", bounded(answers(502, inChunks("{"), hangUp))), "failed", bill{}},
+		ending{"a buffered answer fits", refunding("5xx", bounded(answers(200, inChunks(`{"n":30}`)))), "admitted", served(statedCost)},
+		ending{"a long answer is not refunded", bounded(answers(502, inChunks(usageOf40))), "failed", served(defaultCost)},
+		ending{"a stream that has begun is not refunded", refunding("5xx", answers(200, events(opening+output), hangUp)), "admitted", served(defaultCost)},
 		ending{"the node is killed before the answer", beforeAnswer((*till).kill), "admitted", bill{5, 5, 0, advance, 0, 0, 1}},
 		ending{"the node is killed during the answer", duringAnswer((*till).kill), "admitted", bill{5, 5, 5, advance, 0, 0, 1}},
 	),
@@ -168,7 +193,7 @@ func TestEndings_AreThoseOfTheManual(t *testing.T) {
 	table, _, _ = strings.Cut(table, "\n\n")
 	amounts := map[string]int64{
 		"that cost": statedCost, "nothing": 0, "the route's cost": routeCost, "the default cost": defaultCost,
-		"the cost stated so far": openingCost,
+		"the cost stated so far": openingCost, "the cost stated so far plus its events": countedCost,
 	}
 	for line := range strings.Lines(table) {
 		what, pays, _ := strings.Cut(strings.Trim(line, "| \n"), " | ")
@@ -180,6 +205,58 @@ func TestEndings_AreThoseOfTheManual(t *testing.T) {
 				t.Errorf("no ending %q agrees with %s", name, line)
 			}
 		}
+	}
+}
+
+func TestEndings_AreNotSilent(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		run    func(*till)
+		basis  string
+		units  int64
+		warned bool
+	}{
+		"a stated cost":        {answers(200, costing("30")), "stated", statedCost, false},
+		"an error":             {answers(400, status(400)), "fixed", routeCost, false},
+		"a refunded error":     {answers(500, status(500)), "waived", 0, false},
+		"a refunded 502":       {refunding("5xx", answers(502, hangUp)), "waived", 0, true},
+		"the provider's fault": {answers(200, events(opening+output+failure("api_error"))), "waived", openingCost, true},
+		"a broken stream":      {answers(200, events(opening+output)), "default", defaultCost, true},
+		"a counted stream":     {perEvent(answers(200, events(opening+output))), "events", countedCost, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newTill(t)
+			tt.run(s)
+			record := s.awaitRecords(1)[0]
+			if want := (requestlog.Cost{Policy: "priced_balance", Units: tt.units, Basis: tt.basis}); !slices.Contains(record.Costs, want) {
+				t.Errorf("the record has the costs %+v, want %+v among them", record.Costs, want)
+			}
+			line := fmt.Sprintf("owner=acme organization_id=org_1 request_id=%s route=llm policy=priced_balance units=%d basis=%s",
+				record.RequestID, tt.units, tt.basis)
+			if warned := s.log.count(line) > 0; warned != tt.warned {
+				t.Errorf("the log has %q: %v, want %v", line, warned, tt.warned)
+			}
+		})
+	}
+}
+
+func TestEndings_WarningsAreBounded(t *testing.T) {
+	t.Parallel()
+	const requests, warningsOfEach, most = 8, 3, 20
+	s := newTill(t)
+	for i := range requests {
+		answers(200, status(200))(s)
+		s.awaitRecords(i + 1)
+	}
+	if got := s.log.count("without a final cost"); got != most {
+		t.Errorf("the log has %d warnings, want %d", got, most)
+	}
+	s.Clock.Advance(time.Minute)
+	answers(200, status(200))(s)
+	s.awaitRecords(requests + 1)
+	if want := fmt.Sprintf("omitted_warnings=%d", requests*warningsOfEach-most); s.log.count(want) != 1 {
+		t.Errorf("a minute later %d warnings have %s, want one", s.log.count(want), want)
 	}
 }
 

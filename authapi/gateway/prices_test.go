@@ -30,7 +30,7 @@ var (
 // setPrices gives rows to the policies whose names have this prefix.
 func (s *till) setPrices(prefix string, rows []price.Row) {
 	live := s.live
-	live.Routes, live.Limit.Policies = tillRoutes(s.T, live.Routes[0].Upstream), tillPolicies()
+	live.Routes, live.Limit.Policies = tillRoutes(s.T, live.Routes[0].Upstream), tillPolicies("500")
 	live.Routes[0].TagField, live.Routes[0].TagHeader = "model", "X-Model"
 	for i := range live.Limit.Policies {
 		if p := &live.Limit.Policies[i]; strings.HasPrefix(p.Name, prefix) {

@@ -112,7 +112,8 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		kept = true
 	}
 	answered = true
-	x.answered(c, out)
+	fit := r.fitOf(c, a)
+	x.answered(c, out, fit != passOn)
 	if kept {
 		return nil
 	}
@@ -123,7 +124,10 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	if a.body != nil && isEventStream(&a.header) {
 		g.followEvents(c, x, costIsRead)
 	}
-	kept, err = g.copyResponse(c, x, a)
+	kept, err = g.copyResponse(c, x, a, fit)
+	if fit != passOn {
+		x.released(c, out, err)
+	}
 	return err
 }
 
@@ -166,14 +170,35 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 // if it is too long. With a higher limit, the answer is streamed and cut off.
 const maxBuffered = 64 << 10
 
+// fit says what a route's max_answer_bytes means for an answer. Unless it is passOn, the answer is held back.
+type fit uint8
+
+const (
+	passOn    fit = iota // the client gets the answer as it comes
+	tooLong              // by its Content-Length
+	readFirst            // the answer is buffered, to learn its length
+)
+
+// fitOf returns the fit of an answer, by its header.
+func (r *proxy) fitOf(c *edge.Call, a *answer) fit {
+	most := r.Settings.MaxAnswerBytes
+	switch {
+	case most <= 0, c.HTTP.IsHead():
+		return passOn
+	case a.length > most:
+		return tooLong
+	case a.length < 0 && most <= maxBuffered && !isEventStream(&a.header):
+		return readFirst
+	}
+	return passOn
+}
+
 // copyResponse passes the upstream's answer to the client. kept reports whether the exchange stays open for the body. If not,
 // the end of the exchange closes a connection whose answer is unread.
-func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer) (kept bool, err error) {
+func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (kept bool, err error) {
 	out := &c.HTTP.Response
 	length := a.length
-	most := x.route.Settings.MaxAnswerBytes
-	head := c.HTTP.IsHead()
-	if most > 0 && length > most && !head {
+	if fit == tooLong {
 		x.broke(errAnswerTooLarge)
 		return false, errLargeAnswer()
 	}
@@ -181,8 +206,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer) (kept bool,
 		c.CloseAfter() // the rest is not of interest, or goes on beside the answer
 	}
 	var body []byte
-	buffered := !head && length < 0 && most > 0 && most <= maxBuffered && !isEventStream(&a.header)
-	if buffered {
+	if fit == readFirst {
 		d := x.newDownload(nil, a.body)
 		late := time.AfterFunc(time.Until(x.deadline()), func() { x.cancel(os.ErrDeadlineExceeded) })
 		body, err = io.ReadAll(d)
@@ -199,9 +223,9 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer) (kept bool,
 	out.SetStatusCode(a.status)
 	copyAnswerHeader(c, x, a)
 	switch {
-	case buffered:
+	case fit == readFirst:
 		out.SetBodyRaw(body)
-	case head:
+	case c.HTTP.IsHead():
 		// A HEAD's answer says how long GET's body would be.
 		out.SkipBody = true
 		out.Header.SetContentLength(int(max(length, -1)))

@@ -6,13 +6,16 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,7 +39,9 @@ type till struct {
 	script       chan []http.HandlerFunc // the upstream's steps for each request
 	live         authapi.LiveConfig      // at the start
 	resumed      chan struct{}
-	resume       func() // ends pause
+	resume       func()      // ends pause
+	closed       atomic.Bool // the gateway has ended awaitClose
+	log          logText
 }
 
 var (
@@ -68,7 +73,8 @@ func newTill(t *testing.T, change ...func(*limiter.Config)) *till {
 		apitest.TrustLoopback(c)
 		apitest.UseLog(t, c, change...)
 		c.Usage.Meter, c.Limit.APIKey = openMeter(t, s.journal), apitest.Rule(1e9)
-		c.Routes, c.Limit.Policies = tillRoutes(t, up.URL), tillPolicies()
+		c.Routes, c.Limit.Policies = tillRoutes(t, up.URL), tillPolicies("500")
+		c.Logger = slog.New(slog.NewTextHandler(&s.log, nil))
 		s.live = c.Live()
 	})
 	t.Cleanup(s.resume)
@@ -93,13 +99,13 @@ func tillRoutes(t *testing.T, upstream string) []authapi.Route {
 	}
 }
 
-func tillPolicies() []authapi.Policy {
+func tillPolicies(refund string) []authapi.Policy {
 	list := []authapi.Policy{tillSlots}
 	for _, p := range []authapi.Policy{
 		apitest.PolicyBy("rate", tillRate, authapi.ByOrganization), apitest.PolicyBy("quota", tillQuota, authapi.ByOrganization),
 		apitest.Balance("balance", authapi.ByOrganization),
 	} {
-		p.Routes, p.Refund = []string{"llm", "slow", "down"}, []string{"5xx"}
+		p.Routes, p.Refund = []string{"llm", "slow", "down"}, []string{refund}
 		p.Methods = []string{"POST", "PUT", "HEAD", "DELETE", "PATCH", "REPORT"}
 		priced := p
 		priced.Name, priced.Hold = "priced_"+p.Name, advance
@@ -199,6 +205,15 @@ func (s *till) checkRecords(want bill) error {
 	return nil
 }
 
+// awaitRecords returns the customer's records, once there are so many.
+func (s *till) awaitRecords(want int) (records []requestlog.Record) {
+	apitest.Eventually(s.T, "the records of the requests", func() bool {
+		records = s.Server.RequestLog().Find(requestlog.Filter{Owner: "acme"}, "", 10).Records
+		return len(records) == want
+	})
+	return records
+}
+
 func (s *till) wantStatus(got, want int) {
 	s.T.Helper()
 	if got != want {
@@ -267,6 +282,14 @@ func events(text string) http.HandlerFunc {
 	}
 }
 
+// inChunks answers with JSON of unknown length.
+func inChunks(text string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		answerAs("application/json", text)(w, r)
+		w.(http.Flusher).Flush()
+	}
+}
+
 func answers(status int, steps ...http.HandlerFunc) func(*till) {
 	return func(s *till) {
 		s.upstream(steps...)
@@ -274,17 +297,66 @@ func answers(status int, steps ...http.HandlerFunc) func(*till) {
 	}
 }
 
-// sendWithHighAdvance gets an answer without a cost, after an advance above the default cost.
-func (s *till) sendWithHighAdvance() {
-	s.live.Limit.Policies = tillPolicies()
+// changePolicies changes the policies that read a cost from the answer.
+func (s *till) changePolicies(change func(*authapi.Policy)) {
+	s.live.Limit.Policies = slices.Clone(s.live.Limit.Policies)
 	for i, p := range s.live.Limit.Policies {
 		if p.Hold > 0 {
-			s.live.Limit.Policies[i].Hold = highCost
+			change(&s.live.Limit.Policies[i])
 		}
 	}
+	s.applyLive()
+}
+
+// changeRoute changes the route "llm".
+func (s *till) changeRoute(change func(*authapi.Route)) {
+	s.live.Routes = slices.Clone(s.live.Routes)
+	change(&s.live.Routes[0])
+	s.applyLive()
+}
+
+func (s *till) applyLive() {
 	if err := s.Server.SetLive(s.live); err != nil {
 		s.T.Fatal(err)
 	}
+}
+
+// perEvent is run with cost_per_event.
+func perEvent(run func(*till)) func(*till) {
+	return func(s *till) {
+		s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent = eventCost })
+		run(s)
+	}
+}
+
+// cancelling is run with cancel_on_disconnect.
+func cancelling(run func(*till)) func(*till) {
+	return perEvent(func(s *till) {
+		s.changeRoute(func(r *authapi.Route) { r.CancelOnDisconnect = true })
+		run(s)
+	})
+}
+
+// refunding is run with these statuses in the refund list of each policy.
+func refunding(status string, run func(*till)) func(*till) {
+	return func(s *till) {
+		s.live.Limit.Policies = tillPolicies(status)
+		s.applyLive()
+		run(s)
+	}
+}
+
+// bounded is run with a max_answer_bytes of 20.
+func bounded(run func(*till)) func(*till) {
+	return func(s *till) {
+		s.changeRoute(func(r *authapi.Route) { r.MaxAnswerBytes = 20 })
+		run(s)
+	}
+}
+
+// sendWithHighAdvance gets an answer without a cost, after an advance above the default cost.
+func (s *till) sendWithHighAdvance() {
+	s.changePolicies(func(p *authapi.Policy) { p.Hold = highCost })
 	answers(200, status(200))(s)
 }
 
@@ -315,6 +387,56 @@ func (s *till) leaveBeforeBody() {
 func (s *till) leaveDuringAnswer() {
 	s.beginStream(strings.Repeat(output, 5000) + closing).Close()
 	s.resume()
+}
+
+// stopStream leaves a stream after one event with output. The upstream would never end it.
+func (s *till) stopStream() {
+	s.beginOutput().Close()
+	s.wantClose()
+}
+
+func (s *till) stopBeforeStream() {
+	leavesBefore(events(""), s.awaitClose)(s)
+	s.wantClose()
+}
+
+func (s *till) cutAfterOutput() {
+	s.beginOutput()
+	s.stop()
+}
+
+// beginOutput returns the connection of an endless stream, after one event with output.
+func (s *till) beginOutput() net.Conn {
+	s.upstream(events(opening+output), s.awaitClose)
+	conn := s.begin("POST", "/llm", withBody)
+	if _, err := io.ReadFull(s.response(conn, "POST").Body, make([]byte, len(opening+output))); err != nil {
+		s.T.Fatal(err)
+	}
+	return conn
+}
+
+func (s *till) wantClose() {
+	apitest.Eventually(s.T, "the gateway closes the upstream's connection", s.closed.Load)
+}
+
+// leavesBefore makes the client leave while the upstream thinks. The upstream then takes these steps.
+func leavesBefore(steps ...http.HandlerFunc) func(*till) {
+	return func(s *till) {
+		s.upstream(append([]http.HandlerFunc{s.pause}, steps...)...)
+		conn := s.begin("POST", "/llm", withBody)
+		apitest.Eventually(s.T, "the upstream gets the request", func() bool { return len(s.script) == 0 })
+		conn.Close()
+		s.resume()
+	}
+}
+
+// awaitClose waits until the gateway closes the connection, or the test ends.
+func (s *till) awaitClose(_ http.ResponseWriter, r *http.Request) {
+	select {
+	case <-r.Context().Done():
+		s.closed.Store(true)
+	case <-s.T.Context().Done():
+	}
 }
 
 func beforeAnswer(event func(*till)) func(*till) {

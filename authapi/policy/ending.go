@@ -50,6 +50,8 @@ type Ending struct {
 	Answer *price.Answer // required with a Status, if a policy reads its cost from the answer
 	Tag    string        // that the answer has stated
 	Cost   int64         // that the settlement has stated
+	// GatewayStatus is 502 or 504 if the client gets that error of the gateway, and no part of an upstream's answer. Otherwise it is 0.
+	GatewayStatus int
 }
 
 // tariff is how one policy charges one request.
@@ -58,7 +60,7 @@ type tariff struct {
 	routeCost int64       // what it charges without a stated cost: usually the route's cost
 	least     int64       // a fixed price, which a settlement can raise but not lower; see quota.HoldPart.Least
 	prices    *price.List // nil unless the answer decides the cost
-	refund    statuses    // the upstream's statuses for which the request pays nothing
+	refund    statuses    // the statuses for which the request pays nothing
 
 	byTag   bool // the answer's tag chooses among the prices
 	stated  bool // a service has stated routeCost
@@ -78,11 +80,13 @@ const (
 	asStated               // by the upstream's answer, or by a service
 	byDefault              // the upstream should have stated it
 	waived                 // less than usual, because the upstream or this node has failed
+	byEvents               // a stream has no final cost, so its events were counted
 )
 
 // basisNames has the words of a request's record.
 var basisNames = [...]string{
 	fixed: requestlog.BasisFixed, asStated: requestlog.BasisStated, byDefault: requestlog.BasisDefault, waived: requestlog.BasisWaived,
+	byEvents: requestlog.BasisEvents,
 }
 
 // pays returns what the policy charges in all for a request with this ending. It changes nothing.
@@ -95,7 +99,7 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 		return 0, fixed
 	case e.Kind == Undone:
 		return 0, fixed
-	case t.refund.has(e.Status):
+	case t.refunds(e):
 		return 0, waived
 	case e.Kind == Cut && e.Status == 0: // no answer had begun, so the client gets a 503
 		return 0, waived
@@ -129,6 +133,11 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 	return t.routeCost, fixed
 }
 
+// refunds reports whether the policy's refund list has the status of the upstream, or that of the gateway's own error.
+func (t *tariff) refunds(e *Ending) bool {
+	return t.refund.has(e.Status) || t.refund.has(e.GatewayStatus)
+}
+
 // paysForAnswer is pays for a policy that reads its cost from the answer.
 func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	row := t.prices.For(e.Tag)
@@ -136,7 +145,7 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	case t.byTag && e.Kind == Answering:
 		// The body may still bring the tag. A charge now would bill a cheap model at the price for unknown ones.
 		return 0, notYet
-	case t.byTag && e.Kind == Cut && e.Tag == "":
+	case t.byTag && e.Kind == Cut && e.Tag == "" && !row.Finder.CountsEvents(e.Answer):
 		// The price for an unknown tag is usually the highest, and it is this node's fault that the tag is unknown.
 		return 0, waived
 	case row.Finder == nil: // a fixed price, or the route's cost, holds even if the answer breaks off
@@ -158,9 +167,10 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	switch {
 	case outcome == price.Stated:
 		return stated, asStated
-	case e.Kind == Cut:
-		// The customer must not pay the default cost for an answer that this node broke off. A client cannot cause a
-		// cut, so it cannot save money by one.
+	case outcome == price.Counted:
+		return row.Finder.AddEvents(e.Answer, stated, defaultCost), byEvents
+	case e.Kind == Cut, outcome == price.ProviderFault:
+		// The customer must not pay the default cost for an answer that this node or the provider broke off.
 		return stated, waived
 	case outcome == price.Unserved:
 		// An error, or an answer without a body, must not cost as much as an expensive answer.
@@ -175,17 +185,19 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 // countsUnits reports whether a usage report without a policy shows the route's cost for a request with this ending.
 // It does if the request spends its quotas, or would if it had any.
 func countsUnits(items []item, e *Ending) bool {
-	if e.Status == 0 { // no refund list applies without an answer, so one quota stands for all
+	if e.Status == 0 { // without an answer, quotas differ only in their refund lists
 		anyQuota := tariff{advance: 1, routeCost: 1, sold: true}
 		units, _ := anyQuota.pays(e)
-		return units > 0
+		if units == 0 {
+			return false
+		}
 	}
 	refunded := false
 	for i := range items {
 		it := &items[i]
 		switch {
 		case it.shadow: // a policy that is only tried out must not change an invoice
-		case it.refund.has(e.Status):
+		case it.refunds(e):
 			refunded = true
 		case it.sold: // one quota or balance that keeps its charge outweighs the refunds of the others
 			return true

@@ -75,13 +75,18 @@ func (p *Policy) awaitsAnswers() bool {
 		slices.ContainsFunc(p.Prices, func(r price.Row) bool { return len(r.Fields) > 0 || len(r.Tags) > 0 })
 }
 
-// checkUpstreams returns an error if the policy reads a cost from the answers of a route that has no upstream.
+// checkUpstreams returns an error if the policy reads a cost from the answers of a route that cannot state it.
 func (p *Policy) checkUpstreams(routes []route.Route) error {
 	table := price.NewTable(p.Cost, p.Prices)
 	for i := range routes {
-		name := nameOf(&routes[i])
-		if table != nil && p.hasRoute(name) && !hasUpstream(&routes[i]) && table.At(name).Untagged.Finder != nil {
+		r, name := &routes[i], nameOf(&routes[i])
+		switch {
+		case table == nil, !p.hasRoute(name):
+		case !hasUpstream(r) && table.At(name).Untagged.Finder != nil:
 			return fmt.Errorf("route %.80q has no upstream, so Sluice does not see the answers that state the cost", name)
+		case r.CancelOnDisconnect && table.At(name).LacksPerEvent():
+			return fmt.Errorf("route %.80q has cancel_on_disconnect, so its streams can end before they state their cost: "+
+				"set cost_per_event in this policy", name)
 		}
 	}
 	return nil
@@ -128,21 +133,29 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 // unpricedNotes returns warnings about answers that state no cost. routes are the policy's.
 func unpricedNotes(table *price.Table, routes []route.Route) (notes []string) {
 	lacksDefault := func(row *price.Price) bool { return row.Finder != nil && row.DefaultCost(0) == 0 }
-	paysAdvance := false
+	paysAdvance, lacksPerEvent := false, false
 	for _, r := range routes {
 		prices := table.At(nameOf(&r))
 		if lacksDefault(prices.Untagged) || slices.ContainsFunc(prices.Tagged, lacksDefault) {
 			paysAdvance = true
 		}
+		if hasUpstream(&r) && prices.LacksPerEvent() {
+			lacksPerEvent = true
+		}
 		isChat := strings.HasSuffix(r.PathPrefix, "/chat/completions")
 		if isChat && prices.AllFields.HasFields() && !r.IncludeUsage {
-			notes = append(notes, fmt.Sprintf("streams at the route %s pay the default cost unless the client asks for their usage: "+
+			notes = append(notes, fmt.Sprintf("streams at the route %s state no cost unless the client asks for their usage: "+
 				"set include_usage = true in the route", nameOf(&r)))
 		}
 	}
 	if paysAdvance {
 		notes = append(notes, "cost_default is not set, so an answer that states no cost pays its advance, which is only an estimate: "+
 			"set cost_default to the cost of the most expensive answer")
+	}
+	if lacksPerEvent {
+		notes = append(notes, "cost_per_event is not set, so a stream that breaks off pays the default cost; after the provider's own fault, "+
+			"which a customer may be able to provoke, it pays only what it has stated: if answers are streamed, set cost_per_event "+
+			"to the price of one token of output")
 	}
 	return notes
 }

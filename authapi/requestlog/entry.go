@@ -23,6 +23,7 @@ const StatusClientClosed = 499
 const (
 	BasisFixed   = "fixed"   // the route's cost, or a fixed price
 	BasisStated  = "stated"  // the upstream's answer or a service has stated it
+	BasisEvents  = "events"  // a stream had no final cost, so it paid for each event with output
 	BasisDefault = "default" // the answer should have stated it, and has not
 	BasisWaived  = "waived"  // the customer does not pay, or pays less, because of the seller's failure
 )

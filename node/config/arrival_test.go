@@ -91,9 +91,11 @@ var renamed = map[string]string{
 	".Routes.0.Path":                 ".API.Routes.0.PathPrefix",
 	".Routes.0.WebSocketIdle":        ".API.Routes.0.WebSocketIdleTimeout",
 
+	".Limits.Policies.0.CostPerEvent":            ".API.Limit.Policies.0.Cost.PerEvent",
 	".Limits.Policies.0.Prices.0.CostFields":     ".API.Limit.Policies.0.Prices.0.Fields",
 	".Limits.Policies.0.Prices.0.CostPerMillion": ".API.Limit.Policies.0.Prices.0.PerMillion",
 	".Limits.Policies.0.Prices.0.CostDefault":    ".API.Limit.Policies.0.Prices.0.Default",
+	".Limits.Policies.0.Prices.0.CostPerEvent":   ".API.Limit.Policies.0.Prices.0.PerEvent",
 }
 
 // translation is everything that a node copies out of its Config for other packages.

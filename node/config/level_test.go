@@ -63,6 +63,8 @@ cost_header = "X-Cost"
 		"": 1, "limits.api_key.limit = 5": 1, calendar: 4,
 		"limits.user.window = '48h'": 1, "limits.user.window = '2d'": 5, "limits.user.window = 'hour'": 5,
 		priced: 4, priced + "hold = 5": 5, priced + "hold = 0": 5,
+		priced + "cost_per_event = 1": 8, priced + "prices = [{ cost_per_event = 1 }]": 8,
+		"[[routes]]\npath = '/a'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['GET'] }]\ncancel_on_disconnect = true": 8,
 		"limits.user.time_zone = ''": 1, "plans.a = { limit = 1, window = '1m', original_name = '' }": 6,
 		"scopes.resources = []": 5, "scopes.resources = ['orders']\n" + rule: 5, "scopes.resources = ['limits']\n" + rule: 1, rule: 1,
 		"routes = [{ path = '/a', rules = [{ methods = ['GET'], scopes = ['orders:read'] }] }]": 6, "auth.registration = 'open'": 6,

@@ -310,7 +310,7 @@ func policyValues(p PolicyConfig) []tomlfile.Value {
 	l.IfSet("plan_limits", "refund", "notify_at")
 	priced := p.CostHeader != "" || len(p.CostFields) > 0 || p.CostDefault != 0
 	l.If(priced, "cost_header", "cost_fields", "cost_per_million", "cost_default")
-	l.IfSet("hold", "hold_per_kib", "low_at", "charge")
+	l.IfSet("cost_per_event", "hold", "hold_per_kib", "low_at", "charge")
 	return append(l.Values(), priceValues(p)...)
 }
 

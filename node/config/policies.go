@@ -27,7 +27,7 @@ type PolicyConfig struct {
 	Methods      []string `toml:"methods" level:"5"`      // in capitals; empty: all
 	RuleConfig
 	PlanLimits map[string]int64 `toml:"plan_limits" level:"5"` // in place of Limit, by the name of the plan
-	Refund     []string         `toml:"refund" level:"5"`      // statuses of the upstream, such as "5xx"
+	Refund     []string         `toml:"refund" level:"5"`      // statuses of the upstream or the gateway, such as "5xx"
 	NotifyAt   []int64          `toml:"notify_at" level:"5"`   // percentages of a quota
 	LowAt      int64            `toml:"low_at" level:"5"`      // the default of new balances; 0: none
 	Shadow     bool             `toml:"shadow" level:"1"`      // evaluated, counted and logged, never enforced
@@ -38,6 +38,7 @@ type PolicyConfig struct {
 	CostDefault int64    `toml:"cost_default" level:"4,nonempty"`
 	// CostPerMillion has a price for each of CostFields.
 	CostPerMillion []int64 `toml:"cost_per_million" level:"5"`
+	CostPerEvent   int64   `toml:"cost_per_event" level:"8"`  // in a stream without a final cost; 0: none
 	Hold           int64   `toml:"hold" level:"5"`            // the advance on such a cost; 0: the route's cost
 	HoldPerKiB     int64   `toml:"hold_per_kib" level:"5"`    // added to the advance for each KiB of the body
 	Charge         string  `toml:"charge" level:"4,nonempty"` // when Envoy sends a descriptor's hits: "before", "after", or "" if that is not known

@@ -16,6 +16,7 @@ type PriceConfig struct {
 	CostFields     []string `toml:"cost_fields" level:"6"`
 	CostPerMillion []int64  `toml:"cost_per_million" level:"6"`
 	CostDefault    int64    `toml:"cost_default" level:"6"`
+	CostPerEvent   int64    `toml:"cost_per_event" level:"8"`
 	Hold           int64    `toml:"hold" level:"6"`
 }
 
@@ -37,7 +38,8 @@ func copyPrices(rows []PriceConfig) (copied []PriceConfig) {
 func apiPrices(rows []PriceConfig) (list []price.Row) {
 	for _, r := range copyPrices(rows) {
 		list = append(list, price.Row{
-			Routes: r.Routes, Tags: r.Tags, Cost: r.Cost, Fields: r.CostFields, PerMillion: r.CostPerMillion, Default: r.CostDefault, Hold: r.Hold,
+			Routes: r.Routes, Tags: r.Tags, Cost: r.Cost, Fields: r.CostFields, PerMillion: r.CostPerMillion,
+			Default: r.CostDefault, PerEvent: r.CostPerEvent, Hold: r.Hold,
 		})
 	}
 	return list

@@ -24,6 +24,31 @@ by = ["owner"]
 	smallQuota   = pricedRoutes + "limit = 20\nwindow = 'month'\n"
 )
 
+func TestPrices_PerEvent(t *testing.T) {
+	t.Parallel()
+	cancelling := strings.Replace(llmCredits, `name = "llm"`, `name = "llm", cancel_on_disconnect = true`, 1)
+	for _, tt := range [][2]string{
+		{llmCredits + "cost_per_event = 15", ""},
+		{llmCredits + "cost_per_event = -1", "want a cost_per_event of 0 to"},
+		{llmCredits + "prices = [{ cost_per_event = -1 }]", "prices[0]: want a cost_per_event"},
+		{llmCredits + "prices = [{ cost = 1, cost_per_event = 1 }]", "cost is a fixed price"},
+		{anyCredits + "cost_per_event = 15", "needs cost_header or cost_fields"},
+		{cancelling, "set cost_per_event in this policy"},
+		{cancelling + "cost_per_event = 15\nprices = [{ tags = ['a'], cost_default = 5 }]", ""},
+		{cancelling + "prices = [{ tags = ['a'], cost = 1 }, { cost_per_event = 15 }]", ""},
+		{cancelling + "prices = [{ tags = ['a'] }, { cost_per_event = 15 }]", "set cost_per_event in this policy"},
+		{strings.Replace(anyCredits, `name = "asked"`, `name = "asked", cancel_on_disconnect = true`, 1), "means nothing without upstream"},
+	} {
+		text, problem := tt[0], tt[1]
+		switch _, err := Default().WithSettings("settings", text); {
+		case problem == "" && err != nil:
+			t.Errorf("%q: %v, want no error", text, err)
+		case problem != "" && (err == nil || !strings.Contains(err.Error(), problem)):
+			t.Errorf("%q: %v, want %s", text, err, problem)
+		}
+	}
+}
+
 func TestPrices_Check(t *testing.T) {
 	t.Parallel()
 	for _, tt := range [][2]string{
@@ -82,6 +107,7 @@ func TestPrices_Notes(t *testing.T) {
 		{"{ tags = ['a'], hold = 5 }", "has a hold without effect"},
 	} {
 		live := withPrices(t, tt[0])
+		live.Config.Limits.Policies[0].CostPerEvent = 1
 		if got := fmt.Sprint(live.Config.priceNotes()); !strings.Contains(got, tt[1]) {
 			t.Errorf("%s: got %s, want %s", tt[0], got, tt[1])
 		}
@@ -111,6 +137,7 @@ by = ["owner"]
 routes = ["chat"]
 cost_fields = ["a"]
 cost_default = 9
+cost_per_event = 2
 [[routes]]
 name = "chat"
 path = "/v1/chat/completions"
@@ -124,6 +151,9 @@ timeout = "10m"
 		{"cost_default = 9", "", "cost_default is not set"},
 		{"cost_default = 9", "prices = [{ cost_default = 9 }]", "[] []"},
 		{"cost_default = 9", "prices = [{ tags = ['a'] }, { cost = 9 }]", "cost_default is not set"},
+		{"cost_per_event = 2", "", "a customer may be able to provoke"},
+		{"cost_per_event = 2", "prices = [{ cost_per_event = 2 }]", "[] []"},
+		{"cost_per_event = 2", "prices = [{ tags = ['a'] }, { cost = 9 }]", "set cost_per_event"},
 		{"include_usage = true", "", "set include_usage = true"},
 		{"10m", "11m", "raise HAProxy's timeout server"},
 		{"", "http.drain_timeout = '15s'", "but http.drain_timeout is 15s"},

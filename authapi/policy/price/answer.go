@@ -16,6 +16,12 @@ type Answer struct {
 	Trailer  http.Header
 }
 
+// delivers reports whether the answer is a success that can have a body.
+func (a *Answer) delivers() bool {
+	bodiless := a.Head || a.Status == http.StatusNoContent || a.Status == http.StatusResetContent
+	return a.Status < http.StatusMultipleChoices && !bodiless
+}
+
 // Outcome says how far the cost that was found in an answer can be relied on.
 type Outcome uint8
 
@@ -26,6 +32,10 @@ const (
 	Unserved
 	// Unpriced means that the upstream may have done more work than it has stated.
 	Unpriced
+	// ProviderFault means that a stream has ended with an error for which the provider blames itself.
+	ProviderFault
+	// Counted means that a stream has no final cost, and that [Finder.AddEvents] prices the rest of its output.
+	Counted
 )
 
 // Early returns the cost if the answer's header decides it, so that the body need not be awaited.
@@ -54,23 +64,44 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 		greatestField = -1
 	}
 	stated := inHeader || greatestField >= 0
-	success := a.Status < http.StatusMultipleChoices
-	bodiless := a.Head || a.Status == http.StatusNoContent || a.Status == http.StatusResetContent
 	failedBeforeOutput := seen.failed() && !seen.served
 	brokenOff := !a.Complete || a.Body.unfinished() || seen.failed()
+	placeholder := a.Body.stream && header == 0 && greatestField <= 0 // in a stream, 0 is not a cost
+	final := stated && !brokenOff && !placeholder
 	switch {
-	case a.Body.stream && seen.ownFault && success:
-		// The customer must not pay for more than was stated. After other errors it does, because it could provoke them.
+	case final:
 		return cost, Stated
-	case bodiless || !success || failedBeforeOutput:
+	case m.CountsEvents(a): // the name of an error cannot tell who has caused it, so it plays no part
+		return cost, Counted
+	case a.delivers() && a.Body.sequence() && seen.ownFault:
+		// The customer must not pay for more than was stated. After other errors it does, because it could provoke them.
+		return cost, ProviderFault
+	case !a.delivers() || failedBeforeOutput:
 		if stated {
 			return cost, Stated
 		}
 		return cost, Unserved
-	case !stated || brokenOff: // otherwise a client that makes the answer end before its cost would get the output for free
-		return cost, Unpriced
-	case a.Body.stream && header == 0 && greatestField <= 0: // in a stream, 0 is a placeholder
-		return cost, Unpriced
 	}
-	return cost, Stated
+	return cost, Unpriced // otherwise a client that makes the answer end before its cost would get the output for free
+}
+
+// CountsEvents reports whether the answer pays for its events if it has no final cost. m may be nil.
+func (m *Finder) CountsEvents(a *Answer) bool {
+	return m != nil && m.perEvent > 0 && a.delivers() && a.Body.sequence()
+}
+
+// AddEvents returns the stated cost, plus the price of each event with output after the last one that raised that cost. It adds at
+// most bound. Call it for the outcome Counted.
+func (m *Finder) AddEvents(a *Answer, stated, bound int64) int64 {
+	var covered int64
+	for i, paths := range m.fields {
+		field := a.Body.greatest(paths)
+		hasPrice := len(m.prices) == 0 || m.prices[i] > 0
+		if hasPrice && field.value > 0 {
+			covered = max(covered, field.outputs)
+		}
+	}
+	events := a.Body.scanner.progress.outputs - covered
+	events = min(events, bound/m.perEvent+1) // or the product could overflow
+	return min(stated+min(events*m.perEvent, bound), maxCost)
 }

@@ -23,7 +23,7 @@ func read(kind, body string, tagger *Tagger, finders ...*Finder) *Answer {
 func stream(data ...string) string { return "data: " + strings.Join(data, "\n\ndata: ") + "\n\n" }
 
 func TestJudge(t *testing.T) {
-	const start, text, usage, failure = `{"type":"message_start","n":101}`, `{"text":"error"}`, `{"n":150}`, `{"error":{"code":529}}`
+	const start, text, usage, failure = `{"type":"message_start","n":101}`, `{"text":"error"}`, `{"n":150}`, `{"error":{"code":400}}`
 	const overloaded = `{"type":"error","error":{"type":"overloaded_error"}}`
 	m, _ := Compile(Source{Header: "X-Cost", Fields: []string{"n"}})
 	for name, tt := range map[string]struct {
@@ -57,13 +57,21 @@ func TestJudge(t *testing.T) {
 		"only input has a price":    {sse, "", stream(start, text, `{"type":"message_delta"}`), "", 101, Stated},
 		"half an event":             {sse, "", stream(usage) + `data: {"text":"a`, "", 150, Unpriced},
 		"half a document":           {plainJSON, "", `{"n":150,"text":"a`, "", 150, Unpriced},
-		"overloaded":                {sse, "", stream(start, text, overloaded), "", 101, Stated},
-		"overloaded at once":        {sse, "", stream(overloaded), "", 0, Stated},
-		"api_error":                 {sse, "", stream(start, text, `{"error":{"type":"api_error"},"type":"error"}`), "", 101, Stated},
-		"server_error in a chat":    {sse, "", stream(text, `{"error":{"type":"server_error","code":null}}`, "[DONE]"), "", 0, Stated},
-		"server_error as a code":    {lines, "", text + `{"error":{"code":"server_error"}}`, "", 0, Stated},
-		"server_error as an event":  {sse, "", stream(text, `{"type":"error","code":"server_error"}`), "", 0, Stated},
-		"a response's own fault":    {sse, "", stream(text, `{"type":"response.failed","response":{"error":{"code":"server_error"}}}`), "", 0, Stated},
+		"overloaded":                {sse, "", stream(start, text, overloaded), "", 101, ProviderFault},
+		"overloaded at once":        {sse, "", stream(overloaded), "", 0, ProviderFault},
+		"api_error":                 {sse, "", stream(start, text, `{"error":{"type":"api_error"},"type":"error"}`), "", 101, ProviderFault},
+		"server_error in a chat":    {sse, "", stream(text, `{"error":{"type":"server_error","code":null}}`, "[DONE]"), "", 0, ProviderFault},
+		"server_error as a code":    {lines, "", text + `{"error":{"code":"server_error"}}`, "", 0, ProviderFault},
+		"server_error as an event":  {sse, "", stream(text, `{"type":"error","code":"server_error"}`), "", 0, ProviderFault},
+		"a response's own fault":    {sse, "", stream(text, `{"type":"response.failed","response":{"error":{"code":"server_error"}}}`), "", 0, ProviderFault},
+		"OpenAI's overload":         {sse, "", stream(text, `{"error":{"type":"x","code":"server_is_overloaded"}}`), "", 0, ProviderFault},
+		"Gemini's 503":              {sse, "", stream(usage, `{"error":{"code":503,"message":"a"}}`), "", 150, ProviderFault},
+		"Gemini's array":            {plainJSON, "", "[" + usage + `,{"error":{"status":"UNAVAILABLE"}}]`, "", 150, ProviderFault},
+		"vLLM's 500":                {sse, "", stream(text, `{"error":{"type":"InternalServerError","code":500}}`, "[DONE]"), "", 0, ProviderFault},
+		"llama.cpp's messages":      {sse, "", stream(start, text) + "event: error\n" + stream(`{"type":"server_error"}`), "", 101, ProviderFault},
+		"a status as text":          {lines, "", text + `{"error":"a","status":"502"}`, "", 0, ProviderFault},
+		"a private code":            {sse, "", stream(text, `{"error":{"code":5001}}`), "", 0, Unpriced},
+		"a status in the output":    {sse, "", stream(text, `{"status":500}`), "", 0, Unpriced},
 		"output after a fault":      {sse, "", stream(start, overloaded, text), "", 101, Unpriced},
 		"an error after a fault":    {sse, "", stream(start, text, overloaded, failure), "", 101, Unpriced},
 		"a quoted fault":            {sse, "", stream(text, `{"error":{"message":"server_error","param":"api_error"}}`), "", 0, Unpriced},
@@ -76,6 +84,77 @@ func TestJudge(t *testing.T) {
 		if cost, outcome := m.Judge(a); cost != tt.cost || outcome != tt.outcome {
 			t.Errorf("%s: cost %d and outcome %d, want %d and %d", name, cost, outcome, tt.cost, tt.outcome)
 		}
+	}
+}
+
+// TestAddEvents has streams that break off. A token of input costs 1,000, one of output 10, and an event 1.
+func TestAddEvents(t *testing.T) {
+	chunk := func(choice string) string { return `{"model":"m","choices":[{"index":0,` + choice + `}],"usage":null}` }
+	named := func(name, rest string) string {
+		return "event: " + name + "\n" + stream(`{"type":"`+name+`"`+rest+"}")
+	}
+	word, role := chunk(`"delta":{"content":"a"}`), chunk(`"delta":{"role":"assistant","content":""}`)
+	gemini := func(usage string) string {
+		return `{"candidates":[{"content":{"parts":[{"text":"a"}]}}],"usage":{` + usage + `}}`
+	}
+	m, _ := Compile(Source{
+		Fields: []string{"usage.in|message.usage.in", "usage.out|message.usage.out", "usage.cached"}, PerMillion: []int64{1000e6, 10e6, -1e6}, PerEvent: 1,
+	})
+	const bound = 9
+	for name, tt := range map[string]struct {
+		kind, body string
+		want       int64
+	}{
+		"chat":                 {sse, stream(`{"choices":[],"id":"a"}`, role, word, word, chunk(`"delta":{},"finish_reason":"stop"`), "[DONE]"), 2},
+		"reasoning":            {sse, stream(chunk(`"delta":{"reasoning_content":"a"}`), chunk(`"delta":{"content":null,"reasoning":"a"}`)), 2},
+		"a tool call":          {sse, stream(chunk(`"delta":{"tool_calls":[{"function":{"arguments":"{"}}]}`)), 1},
+		"completions":          {sse, stream(chunk(`"text":"a"`), chunk(`"text":"","logprobs":{"tokens":["a"]}`), chunk(`"text":""`)), 2},
+		"the provider's fault": {sse, stream(word, `{"error":{"code":500,"type":"server_error"}}`), 1},
+		"another error":        {sse, stream(word, `{"error":{"code":400}}`), 1},
+		"an error first":       {sse, stream(`{"error":"a"}`), 0},
+		"keep-alives":          {sse, ": a\n\n" + stream("", "{}", `{"type":"keepalive"}`, word), 1},
+		"half an event":        {sse, stream(word) + "data: " + word[:len(word)-1], 1},
+		"placeholders":         {sse, stream(gemini(`"out":0`), `{"usage":{"out":0}}`, gemini(`"in":0,"out":0`)), 2},
+		"a running cost":       {sse, stream(gemini(`"in":1,"out":4`), gemini(`"in":1,"out":8`)), 1080},
+		"a repeated cost":      {sse, stream(gemini(`"in":1`), gemini(`"in":1`), gemini(`"in":1`)), 1002},
+		"a discount":           {sse, stream(gemini(`"in":1`), word, gemini(`"cached":100`)), 902},
+		"the usage has come":   {sse, stream(word, word, `{"choices":[],"usage":{"in":1,"out":2}}`), 1020},
+		"an array":             {plainJSON, "[" + gemini(`"in":1`) + "," + gemini(""), 1001},
+		"lines":                {lines, `{"response":"a"}` + "\n" + `{"token":7}` + "\n", 2},
+		"plain words":          {sse, stream("a", "b", "c"), 3},
+		"the bound":            {sse, stream(gemini(`"in":1`)) + strings.Repeat(stream(word), 20), 1000 + bound},
+		"messages": {sse, named("message_start", `,"message":{"usage":{"in":2,"out":1}}`) + named("content_block_start", "") + named("ping", "") +
+			named("content_block_delta", `,"delta":{"thinking":"a"}`) + named("content_block_stop", "") +
+			named("content_block_delta", `,"delta":{"partial_json":"{"}`) + named("error", `,"code":500`), 2012},
+		"responses": {sse, named("response.created", "") + named("response.output_item.added", "") +
+			named("response.reasoning_summary_text.delta", `,"delta":"a"`) + named("response.function_call_arguments.delta", `,"delta":"{"`) +
+			named("response.output_text.delta", `,"delta":"a"`) + named("response.output_text.done", `,"text":"a"`) + named("response.failed", ""), 3},
+	} {
+		a := read(tt.kind, tt.body, nil, m)
+		a.Complete = false
+		stated, outcome := m.Judge(a)
+		if cost := m.AddEvents(a, stated, bound); cost != tt.want || outcome != Counted {
+			t.Errorf("%s: cost %d and outcome %d, want %d and %d", name, cost, outcome, tt.want, Counted)
+		}
+	}
+}
+
+func TestJudge_CountsOnlyReadableStreams(t *testing.T) {
+	m, _ := Compile(Source{Header: "X-Cost", PerEvent: 1})
+	for _, h := range []http.Header{
+		{"Content-Type": {sse}, "Content-Encoding": {"br"}}, {"Content-Type": {"text/plain"}}, {"Content-Type": {plainJSON}, "Content-Length": {"9"}},
+	} {
+		a := &Answer{Status: 200, Header: h, Body: NewBody(h, []*Finder{m}, nil)}
+		a.Body.Scan([]byte(`[{"a":1}]`))
+		a.Body.Close()
+		if _, outcome := m.Judge(a); outcome != Unpriced {
+			t.Errorf("%v: outcome %d, want %d", h, outcome, Unpriced)
+		}
+	}
+	asked := http.Header{"Accept-Encoding": {"br"}}
+	NewTable(Source{Header: "X-Cost", PerEvent: 1}, nil).At("").AllFields.Prepare(asked)
+	if got := asked.Get("Accept-Encoding"); got != "identity" {
+		t.Errorf("the upstream is asked for the encoding %q, want identity", got)
 	}
 }
 

@@ -14,6 +14,8 @@ type Body struct {
 	scanner scanner
 	json    bool // by its Content-Type
 	stream  bool // its header was written before its content was known
+	lines   bool // it is JSON lines
+	unsized bool // it has no Content-Length
 	to      io.Writer
 	pipe    *io.PipeWriter // to the goroutine that decompresses; nil for none
 	done    chan struct{}  // closed when it has ended
@@ -22,19 +24,20 @@ type Body struct {
 // NewBody returns the Body for an answer with the header h. tagger may be nil. The caller must call Close.
 func NewBody(h http.Header, finders []*Finder, tagger *Tagger) *Body {
 	b := &Body{to: io.Discard}
-	b.scanner.found = map[string]float64{}
+	b.scanner.found = map[string]*number{}
 	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
 	b.json = strings.Contains(mediaType, "json")
 	b.scanner.events = strings.HasPrefix(mediaType, "text/event-stream")
-	lines := strings.Contains(mediaType, "ndjson") || strings.Contains(mediaType, "jsonl") || strings.Contains(mediaType, "json-seq")
-	openEnded := !b.json && h.Get("Content-Length") == ""
-	b.stream = b.scanner.events || lines || openEnded
+	b.lines = strings.Contains(mediaType, "ndjson") || strings.Contains(mediaType, "jsonl") || strings.Contains(mediaType, "json-seq")
+	b.unsized = h.Get("Content-Length") == ""
+	openEnded := !b.json && b.unsized
+	b.stream = b.scanner.events || b.lines || openEnded
 	if tagger != nil {
 		b.scanner.tagPaths = tagger.paths
 	}
 	for _, m := range finders {
 		for _, path := range slices.Concat(m.fields...) {
-			b.scanner.found[path] = -1
+			b.scanner.found[path] = &number{value: -1}
 		}
 	}
 	if len(b.scanner.found) == 0 && !b.structured() {
@@ -69,6 +72,28 @@ func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
 // structured reports whether the answer is declared as JSON or events. In any other, what looks like a field may be text that the
 // client has dictated.
 func (b *Body) structured() bool { return b.json || b.scanner.events }
+
+// sequence reports whether the answer is a stream whose messages the scanner can read: events, JSON lines, or a JSON array that
+// is sent as it grows, as Gemini's is.
+func (b *Body) sequence() bool {
+	readable := b.to != io.Discard
+	growingArray := b.json && b.unsized && b.scanner.array
+	messages := b.scanner.events || b.lines || growingArray
+	return readable && messages
+}
+
+// greatest returns the greatest of a field's alternatives. If several have that value, it returns the one that came first.
+func (b *Body) greatest(paths []string) number {
+	most := number{value: -1}
+	for _, path := range paths {
+		n := b.scanner.found[path]
+		earlier := n.value == most.value && n.outputs < most.outputs
+		if n.value > most.value || earlier {
+			most = *n
+		}
+	}
+	return most
+}
 
 // unfinished reports whether the content shows that the answer has broken off. HTTP cannot show that if the body ends
 // with its connection (RFC 9112, section 6.3), or if a relay ends it properly.

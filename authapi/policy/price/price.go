@@ -31,11 +31,14 @@ type Source struct {
 	// Fields are paths of JSON numbers, such as "usage.total_tokens", whose values are added. Arrays have no part in a path. If a
 	// field comes several times, as in a stream, its greatest value counts. "a|b" is one field with two paths.
 	Fields []string
-	// Default is the cost of a successful answer that states none, and the least cost of one that breaks off.
+	// Default is the cost of a successful answer that states none, and the least cost of one that breaks off. With PerEvent, it
+	// is the most that a stream's events add.
 	Default int64
 	// PerMillion has the price of a million for each of Fields. The sum is rounded up once. nil: the fields are the cost.
 	// A negative price is a discount for units that another field includes. The sum is at least 0.
 	PerMillion []int64
+	// PerEvent is the price of an event with output, in a stream that ends without its final cost. 0: such a stream pays Default.
+	PerEvent int64
 }
 
 // Finder is a compiled Source. It is immutable.
@@ -44,6 +47,7 @@ type Finder struct {
 	fields   [][]string
 	prices   []int64
 	fallback int64
+	perEvent int64
 }
 
 // Compile returns the Finder for s, or nil for the zero Source.
@@ -51,6 +55,8 @@ func Compile(s Source) (*Finder, error) {
 	switch {
 	case len(s.PerMillion) > 0 && len(s.PerMillion) != len(s.Fields):
 		return nil, fmt.Errorf("cost_per_million needs one price for each of cost_fields: want %d, not %d", len(s.Fields), len(s.PerMillion))
+	case s.Header == "" && len(s.Fields) == 0 && s.PerEvent != 0:
+		return nil, errors.New("cost_per_event stands in for a cost that a stream should have stated, so it needs cost_header or cost_fields")
 	case s.Header == "" && len(s.Fields) == 0 && s.Default == 0:
 		return nil, nil
 	case s.Header == "" && len(s.Fields) == 0:
@@ -61,8 +67,10 @@ func Compile(s Source) (*Finder, error) {
 		return nil, fmt.Errorf("want at most %d fields", maxFields)
 	case s.Default < 0 || s.Default > maxCost:
 		return nil, fmt.Errorf("want a default cost of 0 to %d", maxCost)
+	case s.PerEvent < 0 || s.PerEvent > maxCost:
+		return nil, fmt.Errorf("want a cost_per_event of 0 to %d, not %d", maxCost, s.PerEvent)
 	}
-	m := &Finder{header: http.CanonicalHeaderKey(s.Header), prices: slices.Clone(s.PerMillion), fallback: s.Default}
+	m := &Finder{header: http.CanonicalHeaderKey(s.Header), prices: slices.Clone(s.PerMillion), fallback: s.Default, perEvent: s.PerEvent}
 	for _, field := range s.Fields {
 		paths, err := compileField(field)
 		if err != nil {
@@ -88,9 +96,9 @@ func compileField(field string) ([]string, error) {
 // HasFields reports whether m reads the answer's body.
 func (m *Finder) HasFields() bool { return len(m.fields) > 0 }
 
-// Prepare changes a request's headers, so that the client cannot ask for an answer whose fields are unreadable or cut off.
+// Prepare changes a request's headers, so that the client cannot ask for an answer whose fields or events are unreadable or cut off.
 func (m *Finder) Prepare(h http.Header) {
-	if m.HasFields() {
+	if m.HasFields() || m.perEvent > 0 {
 		askForReadable(h)
 	}
 }
@@ -125,10 +133,7 @@ func (m *Finder) sum(b *Body) (cost int64, most float64) {
 	most = -1
 	var millionths big.Rat
 	for i, paths := range m.fields {
-		value := -1.0
-		for _, path := range paths {
-			value = max(value, b.scanner.found[path])
-		}
+		value := b.greatest(paths).value
 		most = max(most, value)
 		switch {
 		case value <= 0:

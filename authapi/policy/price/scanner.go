@@ -2,6 +2,7 @@ package price
 
 import (
 	"bytes"
+	"slices"
 )
 
 const (
@@ -13,21 +14,36 @@ const (
 	maxNumber = 64
 	// maxText bounds the bytes that are kept of a string, and maxLine those of an event's line.
 	maxText = 256
-	maxLine = 32
+	maxLine = 80
 
 	dataField    = "data:"
 	typePath     = string(separator) + "type"
 	errorPath    = string(separator) + "error"
 	codePath     = string(separator) + "code"
+	statusPath   = string(separator) + "status"
 	responsePath = string(separator) + "response"
+
+	// These are in the chunks of OpenAI's chat and completions.
+	choicesPath  = string(separator) + "choices"
+	deltaPath    = choicesPath + string(separator) + "delta"
+	rolePath     = deltaPath + string(separator) + "role"
+	textPath     = choicesPath + string(separator) + "text"
+	logprobsPath = choicesPath + string(separator) + "logprobs"
 )
+
+// number is what an answer has stated at one path.
+type number struct {
+	value   float64 // the greatest; -1 for none yet
+	outputs int64   // the messages with output, up to and including the first one with this value
+}
 
 // scanner finds numbers, a tag and errors in a sequence of JSON values, or in the data of server-sent events. It takes the text in
 // any pieces. encoding/json would hold each string in memory, and answers have images in theirs. The scanner does not validate,
 // and compares names as they are written.
 type scanner struct {
-	found    map[string]float64 // the greatest value by path; -1 for none yet
+	found    map[string]*number // by path
 	events   bool
+	array    bool // an outermost value is an array
 	tagPaths []string
 	tag      string // with its JSON escapes
 	progress progress
@@ -96,6 +112,9 @@ func (s *scanner) endLine() {
 		s.progress.current.setType(value)
 	case s.data && string(value) != "[DONE]":
 		s.progress.current.data = true
+		if len(value) > 0 && string(value) != "{}" { // servers keep a connection alive with these
+			s.progress.current.content = true
+		}
 	}
 	s.line = s.line[:0]
 	s.data = false
@@ -139,6 +158,9 @@ func (s *scanner) json(c byte) {
 			v.open[v.depth].object = c == '{'
 			v.open[v.depth].path = len(v.path)
 		}
+		if v.depth == 0 && c == '[' {
+			s.array = true
+		}
 		v.depth++
 		v.nextElement()
 	case ',':
@@ -149,6 +171,7 @@ func (s *scanner) json(c byte) {
 		v.name = false
 		if c == '}' && len(v.path) == 0 && !s.events { // without events, each outermost object is a message
 			s.progress.current.data = true
+			s.progress.current.content = true
 			s.progress.next()
 		}
 	}
@@ -185,28 +208,60 @@ func (v *valueState) nextElement() {
 // endNumber takes the number that has just ended.
 func (s *scanner) endNumber() {
 	v := &s.value
-	if most, wanted := s.found[string(v.path)]; wanted && v.depth <= maxDepth && len(v.number) <= maxNumber {
-		s.progress.current.cost = true
-		if n, ok := parseValue(string(v.number)); ok && n > most {
-			s.found[string(v.path)] = n
+	m := &s.progress.current
+	if field := s.found[string(v.path)]; field != nil && v.depth <= maxDepth && len(v.number) <= maxNumber {
+		m.cost = true
+		if n, ok := parseValue(string(v.number)); ok && n > field.value {
+			field.value = n
+			if !slices.Contains(m.raised, field) {
+				m.raised = append(m.raised, field)
+			}
 		}
+	}
+	if v.atErrorKind() {
+		m.setErrorKind(v.number)
 	}
 	v.number = v.number[:0]
 }
 
+// atErrorKind reports whether the current value says what has gone wrong, if its message is an error.
+func (v *valueState) atErrorKind() bool {
+	name := bytes.TrimPrefix(v.path, []byte(responsePath))
+	switch string(bytes.TrimPrefix(name, []byte(errorPath))) {
+	case typePath, codePath, statusPath:
+		return true
+	}
+	return false
+}
+
+// atChoiceOutput reports whether the current value is a part of what a model has produced for one of OpenAI's choices.
+func (v *valueState) atChoiceOutput() bool {
+	if bytes.HasPrefix(v.path, []byte(deltaPath)) { // servers have many names for reasoning
+		return string(v.path) != rolePath
+	}
+	return string(v.path) == textPath || bytes.HasPrefix(v.path, []byte(logprobsPath))
+}
+
 // endString takes the name or the text that has just ended.
 func (s *scanner) endString() {
-	v := &s.value
+	v, m := &s.value, &s.progress.current
 	inErrorObject := bytes.HasPrefix(v.path, []byte(errorPath+string(separator)))
 	errorText := string(v.path) == errorPath && len(v.text) > 0
 	if inErrorObject || errorText {
-		s.progress.current.errorMember = true
+		m.errorMember = true
 	}
 	switch string(v.path) {
 	case typePath:
-		s.progress.current.setType(v.text)
-	case errorPath + typePath, errorPath + codePath, codePath, responsePath + errorPath + codePath:
-		s.progress.current.setErrorKind(v.text)
+		m.setType(v.text)
+	case choicesPath:
+		m.choices = true
+	}
+	if v.atErrorKind() {
+		m.setErrorKind(v.text)
+	}
+	if len(v.text) > 0 {
+		m.text = true
+		m.choiceText = m.choiceText || v.atChoiceOutput()
 	}
 	for _, path := range s.tagPaths {
 		if s.tag == "" && string(v.path) == path && v.depth <= maxDepth {

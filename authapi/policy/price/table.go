@@ -14,10 +14,11 @@ type Row struct {
 	Tags   []string // a * at the end makes a prefix; empty for all requests, also those without a tag
 	// Cost is a fixed price, or nil. It takes the place of the route's cost, and of any cost that the answer states.
 	Cost *int64
-	// Fields, PerMillion and Default are as in [Source].
+	// Fields, PerMillion, Default and PerEvent are as in [Source].
 	Fields     []string
 	PerMillion []int64
 	Default    int64
+	PerEvent   int64
 	// Hold is the advance. In a row with Tags it has no effect, because the tag comes with the answer.
 	Hold int64
 }
@@ -58,8 +59,8 @@ func (r *Row) Compile(s Source) (*Price, error) {
 	case r.Cost == nil: // the price is not fixed
 	case *r.Cost < 0 || *r.Cost > maxCost:
 		return nil, fmt.Errorf("want a cost of 0 to %d, not %d", maxCost, *r.Cost)
-	case len(r.Fields) > 0 || len(r.PerMillion) > 0 || r.Default != 0:
-		return nil, errors.New("cost is a fixed price, so leave out cost_fields, cost_per_million and cost_default")
+	case len(r.Fields) > 0 || len(r.PerMillion) > 0 || r.Default != 0 || r.PerEvent != 0:
+		return nil, errors.New("cost is a fixed price, so leave out cost_fields, cost_per_million, cost_default and cost_per_event")
 	default:
 		return &Price{Row: *r}, nil
 	}
@@ -70,6 +71,7 @@ func (r *Row) Compile(s Source) (*Price, error) {
 		s.PerMillion = r.PerMillion
 	}
 	s.Default = cmp.Or(r.Default, s.Default)
+	s.PerEvent = cmp.Or(r.PerEvent, s.PerEvent)
 	finder, err := Compile(s)
 	return &Price{Row: *r, Finder: finder}, err
 }
@@ -101,6 +103,12 @@ func (l *List) For(tag string) *Price {
 		}
 	}
 	return l.Untagged
+}
+
+// LacksPerEvent reports whether some price reads the cost from the answer, and has no price for events.
+func (l *List) LacksPerEvent() bool {
+	lacks := func(p *Price) bool { return p.Finder != nil && p.Finder.perEvent == 0 }
+	return lacks(l.Untagged) || slices.ContainsFunc(l.Tagged, lacks)
 }
 
 // Table holds all prices of a policy. It is immutable.
@@ -148,6 +156,7 @@ func newList(prices []*Price, route string) *List {
 			continue
 		}
 		if p.Finder != nil {
+			l.AllFields.perEvent = max(l.AllFields.perEvent, p.Finder.perEvent) // for Prepare
 			for _, path := range slices.Concat(p.Finder.fields...) {
 				if !seen[path] {
 					seen[path] = true

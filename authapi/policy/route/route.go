@@ -77,6 +77,8 @@ type Route struct {
 	TagHeader, TagField string
 	// IncludeUsage makes the gateway ask for the usage of streams in OpenAI's chat format, if a policy reads their cost.
 	IncludeUsage bool
+	// CancelOnDisconnect closes the upstream's connection when the client leaves an event stream, even if a policy awaits its cost.
+	CancelOnDisconnect bool
 }
 
 // ErrorsOpenAI gives the problems of a gateway route the member "error", which OpenAI's clients read.

@@ -83,6 +83,7 @@ func (v *Checker) gateway(key string, r *Entry) {
 		}{
 			{"upstream_ca_file", r.UpstreamCAFile != ""}, {"strip_prefix", r.StripPrefix}, {"preserve_host", r.PreserveHost}, {"max_answer_bytes", r.MaxAnswerBytes > 0},
 			{"websocket", r.WebSocket}, {"cors.origins", len(r.CORS.Origins) > 0}, {"include_usage", r.IncludeUsage}, {"sticky", r.Sticky},
+			{"cancel_on_disconnect", r.CancelOnDisconnect},
 		} {
 			if said.set {
 				v.Fail(key+"."+said.name, "means nothing without upstream")

@@ -61,6 +61,8 @@ type Entry struct {
 	TagHeader       string `toml:"tag_header" level:"5"`
 	TagField        string `toml:"tag_field" level:"5"`
 	IncludeUsage    bool   `toml:"include_usage" level:"7"`
+
+	CancelOnDisconnect bool `toml:"cancel_on_disconnect" level:"8"`
 }
 
 // CORS lists the web pages that may call a gateway route. Without origins, the upstreams handle CORS themselves.
@@ -177,7 +179,7 @@ func API(list []Entry) []authapi.Route {
 			MaxBodyBytes: r.MaxBodyBytes, MaxAnswerBytes: r.MaxAnswerBytes, MaxRequests: r.MaxRequests, Retries: r.Retries,
 			MaxFails: r.MaxFails, EjectTime: time.Duration(r.EjectTime),
 			WebSocket: r.WebSocket, WebSocketIdleTimeout: time.Duration(r.WebSocketIdle), MaxWebSockets: r.MaxWebSockets,
-			Errors: r.Errors, TagHeader: r.TagHeader, TagField: r.TagField, IncludeUsage: r.IncludeUsage,
+			Errors: r.Errors, TagHeader: r.TagHeader, TagField: r.TagField, IncludeUsage: r.IncludeUsage, CancelOnDisconnect: r.CancelOnDisconnect,
 			Exact: r.Exact, Template: r.IsTemplate(), AnonymousLimit: r.AnonymousLimit.rule(),
 			NoBasicLimit: r.BasicLimit != nil && !*r.BasicLimit,
 		}
@@ -234,7 +236,7 @@ func Values(list []Entry) (values []tomlfile.Value) {
 		l.Always("path")
 		l.If(r.AnonymousLimit.IsSet(), "anonymous_limit.limit", "anonymous_limit.window")
 		l.IfSet("exact", "case_sensitive", "host", "upstream", "upstream_ca_file", "upstream_headers", "errors", "tag_header", "tag_field",
-			"include_usage", "credentials", "cookies", "preserve_host", "sticky", "upstreams")
+			"include_usage", "cancel_on_disconnect", "credentials", "cookies", "preserve_host", "sticky", "upstreams")
 		l.If(r.gateway(), "strip_prefix", "timeout", "max_body_bytes", "max_answer_bytes", "connect_timeout", "idle_timeout",
 			"max_requests", "retries", "max_fails", "eject_time")
 		l.If(r.WebSocket, "websocket", "websocket_idle_timeout", "max_websockets")
