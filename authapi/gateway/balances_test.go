@@ -34,7 +34,7 @@ func startPrepaid(t *testing.T, slots int64, upstream http.HandlerFunc, change f
 			}
 		})
 		fixed := apitest.Balance("calls", authapi.ByOrganization)
-		fixed.Routes, fixed.Refund = []string{"events"}, []string{"5xx"}
+		fixed.Routes, fixed.Refund = []string{"events"}, []string{"500"}
 		priced := fixed
 		priced.Name, priced.Hold, priced.HoldPerKiB, priced.Cost = "credits", 90, 10, authapi.CostSource{Fields: []string{"n"}}
 		c.Limit.Policies = []authapi.Policy{priced, fixed, apitest.Slots("parallel", slots, authapi.ByKey)}

@@ -63,7 +63,8 @@ func (x *exchange) wasCut() bool {
 	return errors.Is(cause, limiter.ErrLeaseEnded) || errors.Is(cause, errStopped)
 }
 
-// clientGone ends the exchange: at once if no cost is awaited, otherwise after maxDrain. It reports whether one is awaited.
+// clientGone ends the exchange: after maxDrain if the rest of the answer is needed for a cost, otherwise at once. It reports whether
+// the rest is needed.
 func (x *exchange) clientGone() (awaited bool) {
 	if b := x.billing; b != nil {
 		b.mu.Lock()
@@ -141,7 +142,7 @@ func (x *exchange) answered(c *edge.Call, out *outgoing, heldBack bool) {
 	}
 }
 
-// released charges what the header of an answer decides that was held back. err is nil, or what the client gets in its place.
+// released makes the charges that answered has left out. err is nil, or the error that the client gets in place of the answer.
 func (x *exchange) released(c *edge.Call, out *outgoing, err error) {
 	e := policy.Ending{Kind: policy.Answering, Status: out.answer.status, GatewayStatus: x.gatewayStatus(err)}
 	if out.billed {

@@ -63,7 +63,7 @@ func TestSpending(t *testing.T) {
 			day := apitest.Window(1000, 86400)
 			e := apitest.StartMetered(t, func(c *authapi.Config) {
 				requests := apitest.PolicyBy("requests", day, authapi.ByOrganization)
-				requests.Routes, requests.Refund = []string{"llm"}, []string{"5xx"}
+				requests.Routes, requests.Refund = []string{"llm"}, []string{"500"}
 				tokens := requests
 				tokens.Name, tokens.Hold = "tokens", 200
 				tokens.Cost = authapi.CostSource{Header: "X-Cost", Fields: []string{"n"}, PerMillion: []int64{3e6}, Default: 400}

@@ -83,7 +83,7 @@ type Policy struct {
 	Methods []string
 	// PlanLimits replace Rule.Limit for some plans. The buckets are the same, so a change of the plan keeps what was spent.
 	PlanLimits map[string]int64
-	// Refund lists the statuses of an upstream for which the units are given back, such as "429" or "5xx".
+	// Refund lists the statuses for which the units are given back, such as "429" or "5xx": an upstream's, and the gateway's 502 and 504.
 	Refund []string
 	// NotifyAt lists the percentages of a quota at which the event quota.reached is written.
 	NotifyAt []int64

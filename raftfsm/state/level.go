@@ -83,6 +83,7 @@ const (
 	//   - A route can have a wildcard host, and be free of the basic limit. A policy can count by host, header or segment.
 	//   - The limiter's records keep the units that nodes grant each other after a change of the roster.
 	//   - A new roster keeps a small limit or burst whole on one node.
+	//   - A policy can have a price for the events of a broken stream, and a route can cancel a stream that its client has left.
 	Level8 = 8
 )
 

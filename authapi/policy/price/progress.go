@@ -1,9 +1,6 @@
 package price
 
-import (
-	"bytes"
-	"strconv"
-)
+import "bytes"
 
 // progress follows the messages of an answer, to tell whether it has failed and how much it has delivered. A message is an
 // event, or an outermost JSON object.
@@ -61,9 +58,8 @@ func (m *message) setErrorKind(kind []byte) {
 		"overloaded", "overloaded_error", "server_is_overloaded", "service_unavailable_error", "unavailable_error", "UNAVAILABLE":
 		m.ownFault = true
 	}
-	if len(kind) == 3 && kind[0] == '5' {
-		_, err := strconv.Atoi(string(kind))
-		m.ownFault = m.ownFault || err == nil
+	if len(kind) == 3 && kind[0] == '5' && len(bytes.Trim(kind, "0123456789")) == 0 {
+		m.ownFault = true
 	}
 }
 
