@@ -129,7 +129,7 @@ func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 		"EffectiveLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
 
 		"RateLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
-		"UsageRow":  {"day", "hour", "organization", "owner", "key", "user", "environment", "route", "tag", "organization_id", "key_id", "user_id", "units"},
+		"UsageRow":  {"day", "hour", "organization", "owner", "key", "user", "environment", "route", "tag", "organization_id", "key_id", "user_id", "units", "unstated", "unstated_units"},
 	}
 	eachObject("", openAPIDocument(), func(path string, o object) {
 		if o["operationId"] == nil {

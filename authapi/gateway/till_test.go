@@ -202,6 +202,34 @@ func (s *till) checkRecords(want bill) error {
 	if got != want || requests != 1 {
 		return fmt.Errorf("%d requests have records with %+v, want one with %+v: %+v", requests, got, want, records)
 	}
+	return s.checkUnstated(records)
+}
+
+// checkUnstated compares the unstated requests and units of each usage report with the costs in the request's records.
+func (s *till) checkUnstated(records []requestlog.Record) error {
+	want := map[string][2]int64{}
+	for _, r := range records {
+		for _, c := range r.Costs {
+			if c.Basis != requestlog.BasisFixed && c.Basis != requestlog.BasisStated {
+				want["&policy="+c.Policy] = [2]int64{1, c.Units}
+				want[""] = [2]int64{1, s.units("quota")} // the route's cost
+			}
+		}
+	}
+	filters := []string{""}
+	for _, policy := range []string{"rate", "quota", "balance", "priced_rate", "priced_quota", "priced_balance", "slots"} {
+		filters = append(filters, "&policy="+policy)
+	}
+	for _, filter := range filters {
+		var got [2]int64
+		for _, row := range s.report(filter).Data {
+			got[0] += int64(row.Unstated)
+			got[1] += int64(row.UnstatedUnits)
+		}
+		if got != want[filter] {
+			return fmt.Errorf("with the filter %q, the unstated requests and units are %v, want %v", filter, got, want[filter])
+		}
+	}
 	return nil
 }
 

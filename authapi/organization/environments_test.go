@@ -221,9 +221,9 @@ func TestEnvironment_Usage(t *testing.T) {
 	e.Used("cus_2", liveID, "2026-03-02T10")
 	e.Used("", e.Ada.ID, "2026-03-02T10")
 	const past = "?until=2026-03-03&"
-	e.WantCSV(past+"by=environment", ",1,0,0,1", "live,4,0,0,4", "test,2,0,0,2")
-	e.WantCSV(past+"by=owner,environment&owner=cus_1", "cus_1,live,3,0,0,3", "cus_1,test,2,0,0,2")
-	e.WantCSV(past+"by=owner&environment=live", "cus_1,3,0,0,3", "cus_2,1,0,0,1")
+	e.WantCSV(past+"by=environment", ",1,0,0,1,0,0", "live,4,0,0,4,0,0", "test,2,0,0,2,0,0")
+	e.WantCSV(past+"by=owner,environment&owner=cus_1", "cus_1,live,3,0,0,3,0,0", "cus_1,test,2,0,0,2,0,0")
+	e.WantCSV(past+"by=owner&environment=live", "cus_1,3,0,0,3,0,0", "cus_2,1,0,0,1,0,0")
 	first := e.Report(past + "by=key,environment&limit=2")
 	if rest := e.Report(past + "by=key,environment&limit=2&cursor=" + *first.NextCursor).Data; len(rest) != 1 || rest[0].Key != testID || rest[0].Environment != "test" {
 		t.Errorf("the second page is %+v", rest)
@@ -239,7 +239,7 @@ func TestEnvironment_Usage(t *testing.T) {
 		t.Errorf("the busiest live keys are %v", top)
 	}
 	e.Ada.Token = apitest.SecretOf(e.test)
-	e.WantCSV(past+"by=owner,key,user", "cus_1,"+testID+",,2,0,0,2")
+	e.WantCSV(past+"by=owner,key,user", "cus_1,"+testID+",,2,0,0,2,0,0")
 	for _, query := range []string{"?key=" + liveID, "?environment=live", "/top?environment=live"} {
 		e.Want(e.Get(query), 404, "not_found")
 	}
@@ -247,7 +247,7 @@ func TestEnvironment_Usage(t *testing.T) {
 		t.Errorf("a test key sees the busiest: %s", top)
 	}
 	e.Cluster.SetLevel(4)
-	e.WantCSV(past+"by=key", testID+",2,0,0,2")
+	e.WantCSV(past+"by=key", testID+",2,0,0,2,0,0")
 	e.Want(e.Get("/top"), 409, "conflict")
 }
 

@@ -219,6 +219,7 @@ func (a *Admission) fill(row *meter.Request) {
 		it := &a.items[i]
 		if it.reported {
 			charge := meter.Charge{Policy: it.policy, Units: it.keptIfKilled(), Advance: it.advance, At: it.paidAt}
+			charge.Unstated = it.basis != notYet && it.basis != fixed && it.basis != asStated
 			a.buffer = append(a.buffer, charge)
 		}
 	}

@@ -41,10 +41,11 @@ func (r Row) appendCSV(line []byte) []byte {
 			line = append(append(line, CSVField(text)...), ',')
 		}
 	}
-	return fmt.Appendf(line, "%d,%d,%d,%d\n", r.Admitted, r.Refused, r.Failed, r.Units)
+	return fmt.Appendf(line, "%d,%d,%d,%d,%d,%d\n", r.Admitted, r.Refused, r.Failed, r.Units, r.Unstated, r.UnstatedUnits)
 }
 
-// csvHeader returns the first line. Each column has the name that the query has used for it.
+// csvHeader returns the first line. Each column has the name that the query has used for it. New columns go to the end, because
+// spreadsheets refer to columns by position.
 func (q *query) csvHeader() string {
 	var line strings.Builder
 	for i, name := range fieldNames {
@@ -55,5 +56,5 @@ func (q *query) csvHeader() string {
 			line.WriteString(name + ",")
 		}
 	}
-	return line.String() + "admitted,refused,failed,units\n"
+	return line.String() + "admitted,refused,failed,units,unstated,unstated_units\n"
 }

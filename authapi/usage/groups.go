@@ -19,6 +19,9 @@ type Group struct {
 	Name   []byte            `cbor:"1,keyasint"`
 	Counts state.UsageCounts `cbor:"2,keyasint"`
 	Units  uint64            `cbor:"-"`
+	// Unstated counts the requests whose answer stated no final cost. UnstatedUnits is their part of Units.
+	Unstated      uint64 `cbor:"-"`
+	UnstatedUnits uint64 `cbor:"-"`
 }
 
 // maxUnits is where units stop growing. JSON readers can hold it exactly.
@@ -27,6 +30,8 @@ const maxUnits = 1<<53 - 1
 func (g *Group) add(more Group) {
 	g.Counts.Add(more.Counts)
 	g.Units = min(g.Units+more.Units, maxUnits)
+	g.Unstated = min(g.Unstated+more.Unstated, maxUnits)
+	g.UnstatedUnits = min(g.UnstatedUnits+more.UnstatedUnits, maxUnits)
 }
 
 const maxGroupName = state.MaxLabeledUsageName + 5
@@ -129,7 +134,9 @@ func (s *sums) add(g Group) {
 		sum.add(g)
 		return
 	}
-	s.groups[string(name)] = &Group{Counts: g.Counts, Units: g.Units}
+	sum := new(Group)
+	sum.add(g)
+	s.groups[string(name)] = sum
 	if len(s.groups)/2 >= s.most {
 		s.trim()
 	}
@@ -151,7 +158,9 @@ func (s *sums) trim() []string {
 // list returns the groups in order. next is the name of the last one if others follow, otherwise "".
 func (s *sums) list() (groups []Group, next string) {
 	for _, name := range s.trim() {
-		groups = append(groups, Group{[]byte(name), s.groups[name].Counts, s.groups[name].Units})
+		g := *s.groups[name]
+		g.Name = []byte(name)
+		groups = append(groups, g)
 		if s.beyond != "" {
 			next = name
 		}
@@ -239,7 +248,7 @@ func (q *query) eachRow(table Table, day int64, visit func(name []byte, l *label
 			return
 		}
 		l = row.Labels()
-		otherPolicy := l.Measure == state.MeasureUnits && string(l.Policy) != q.policy // each policy counts the same request again
+		otherPolicy := l.Measure.ByPolicy() && string(l.Policy) != q.policy // each policy counts the same request again
 		if !matches(q.route, l.Route) || !matches(q.tag, l.Tag) || otherPolicy {
 			return
 		}
@@ -265,6 +274,8 @@ func (q *query) addCells(sums *sums, name []byte, day int64, l *labels, cells st
 		switch {
 		case l.Measure == state.MeasureUnits:
 			run.add(Group{Units: counts[0]})
+		case l.Measure == state.MeasureUnstated:
+			run.add(Group{Unstated: counts[0], UnstatedUnits: counts[1]})
 		case l.Measure == state.MeasureBoth && q.policy == "": // each admitted request is one unit, but no policy's
 			run.add(Group{Counts: counts, Units: counts[state.UsageAdmitted]})
 		default:

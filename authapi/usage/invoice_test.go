@@ -58,11 +58,46 @@ func TestUsage_UnitsByRouteAndTag(t *testing.T) {
 	for _, path := range []string{"/map", "/map", "/map", "/page", "/api/v1/auth/me"} {
 		u.Send("GET", path, key, nil)
 	}
-	u.WantCSV("?owner=acme&by=route,tag", ",,1,0,0,0", "map,,2,1,0,10", "map,large,1,0,0,5", "page,,1,0,0,1")
-	u.WantCSV("?owner=acme&by=environment,route&policy=maps", "live,,1,0,0,0", "live,map,3,1,0,15", "live,page,1,0,0,0")
-	u.WantCSV("?by=owner&route=map&tag=large", "acme,1,0,0,5")
-	if got := u.Get("?by=key_id&format=csv&tag=none").Body; got != "key_id,admitted,refused,failed,units\n" {
+	u.WantCSV("?owner=acme&by=route,tag", ",,1,0,0,0,0,0", "map,,2,1,0,10,0,0", "map,large,1,0,0,5,0,0", "page,,1,0,0,1,0,0")
+	u.WantCSV("?owner=acme&by=environment,route&policy=maps", "live,,1,0,0,0,0,0", "live,map,3,1,0,15,0,0", "live,page,1,0,0,0,0,0")
+	u.WantCSV("?by=owner&route=map&tag=large", "acme,1,0,0,5,0,0")
+	if got := u.Get("?by=key_id&format=csv&tag=none").Body; got != "key_id,admitted,refused,failed,units,unstated,unstated_units\n" {
 		t.Errorf("by key_id: %s", got)
+	}
+}
+
+func TestUsage_Unstated(t *testing.T) {
+	t.Parallel()
+	u := apitest.StartMetered(t, nil)
+	request := func(owner string, charges ...meter.Charge) *meter.Request {
+		return &meter.Request{Who: meter.Who{Organization: u.Ada.Org, Owner: owner, Subject: "key_a"}, Units: 1, Charges: charges}
+	}
+	noon := time.Date(2026, 1, 5, 12, 0, 0, 0, time.UTC)
+	fee := meter.Charge{Policy: "fees", Units: 2}
+	u.Meter.Record(request("acme", fee, meter.Charge{Policy: "tokens", Units: 30}), noon)
+	u.Meter.Record(request("acme", fee, meter.Charge{Policy: "tokens", Units: 400, Unstated: true}), noon)
+	u.Meter.Record(request("waived", meter.Charge{Policy: "fees", Unstated: true}, meter.Charge{Policy: "tokens", Unstated: true}), noon)
+
+	// This answer breaks off on the next day. What exceeds its advance is on that day's invoice, and so is its refund.
+	next := noon.Add(24 * time.Hour)
+	late := request("late", meter.Charge{Policy: "tokens", Units: 700, Unstated: true, Advance: 200, At: next.UnixMilli()})
+	draft := u.Meter.NewDraft(noon)
+	draft.Write(late)
+	draft.Commit(late, next)
+
+	for range 2 { // with hours, and with the sums of days
+		const query = "?since=2026-01-05&until=2026-01-07&by="
+		u.WantCSV(query+"owner", "acme,2,0,0,2,1,1", "late,1,0,0,1,1,1", "waived,1,0,0,1,1,1")
+		u.WantCSV(query+"owner&policy=tokens", "acme,2,0,0,430,1,400", "late,1,0,0,700,1,700", "waived,1,0,0,0,1,0")
+		u.WantCSV(query+"owner&policy=fees", "acme,2,0,0,4,0,0", "late,1,0,0,0,0,0", "waived,1,0,0,0,1,0")
+		u.WantCSV(query+"day&policy=tokens&owner=late", "2026-01-05,1,0,0,200,1,200", "2026-01-06,0,0,0,500,0,500")
+		rows := u.Report(query + "owner&policy=tokens&owner=acme").Data
+		if len(rows) != 1 || rows[0].Unstated != 1 || rows[0].UnstatedUnits != 400 {
+			t.Errorf("the JSON has the rows %+v, want one with 1 unstated request and 400 unstated units", rows)
+		}
+		if err := u.Server.Usage().Prune(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -150,7 +185,7 @@ func TestUsage_BoundedRowsKeepTheSums(t *testing.T) {
 	}
 	u.Ada = u.Register()
 	send(u.Ada.Org, "acme", "key_z", "small")
-	if u.WantCSV("?by=owner,key,tag", "acme,key_z,small,1,0,0,2"); len(read(u, "").Gaps) > 0 {
+	if u.WantCSV("?by=owner,key,tag", "acme,key_z,small,1,0,0,2,0,0"); len(read(u, "").Gaps) > 0 {
 		t.Error("another organization has a gap")
 	}
 }

@@ -26,6 +26,9 @@ type Row struct {
 	Refused      uint64 `json:"refused"`
 	Failed       uint64 `json:"failed"`
 	Units        uint64 `json:"units"`
+	// Unstated counts the requests whose answer stated no final cost. UnstatedUnits is their part of Units.
+	Unstated      uint64 `json:"unstated"`
+	UnstatedUnits uint64 `json:"unstated_units"`
 
 	by     Fields
 	recent bool // the row is one of the busiest, which have no units
@@ -58,7 +61,10 @@ func (f Fields) recentRows(groups []Group) []Row {
 
 // row returns a group without its time. It reads [Group.Name] from the end.
 func (f Fields) row(g Group) Row {
-	r := Row{by: f, Admitted: g.Counts[state.UsageAdmitted], Refused: g.Counts[state.UsageRefused], Failed: g.Counts[state.UsageFailed], Units: g.Units}
+	r := Row{
+		by: f, Admitted: g.Counts[state.UsageAdmitted], Refused: g.Counts[state.UsageRefused], Failed: g.Counts[state.UsageFailed],
+		Units: g.Units, Unstated: g.Unstated, UnstatedUnits: g.UnstatedUnits,
+	}
 	organization, rest, _ := bytes.Cut(g.Name[min(4, len(g.Name)):], []byte{0})
 	if f&byLabel != 0 {
 		var route, tag []byte
@@ -121,7 +127,7 @@ func (r Row) MarshalJSON() ([]byte, error) {
 	}
 	b = fmt.Appendf(b, `"admitted":%d,"refused":%d,"failed":%d`, r.Admitted, r.Refused, r.Failed)
 	if !r.recent {
-		b = fmt.Appendf(b, `,"units":%d`, r.Units)
+		b = fmt.Appendf(b, `,"units":%d,"unstated":%d,"unstated_units":%d`, r.Units, r.Unstated, r.UnstatedUnits)
 	}
 	return append(b, '}'), nil
 }

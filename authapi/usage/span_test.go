@@ -120,5 +120,5 @@ func TestUsage_SaysWhereItIsNotExact(t *testing.T) {
 			t.Errorf("%s: the gaps are %v, want %v", query, got, want)
 		}
 	}
-	u.WantCSV("?owner=acme&by=day&since=2025-12-01", "2026-01-01,1,0,0,1")
+	u.WantCSV("?owner=acme&by=day&since=2025-12-01", "2026-01-01,1,0,0,1,0,0")
 }

@@ -56,7 +56,7 @@ func TestUsage_EveryWayIn(t *testing.T) {
 	}
 	u.Want(u.Send("DELETE", apitest.KeysPath+id, u.Ada.Token, nil), 204, "")
 	u.Want(u.Send("GET", "/api/v1/auth/verify", key, nil), 401, "invalid_credential")
-	u.WantCSV("?by=key,user", id+",,5,1,3,5", ","+u.Ada.ID+",3,0,0,0")
+	u.WantCSV("?by=key,user", id+",,5,1,3,5,0,0", ","+u.Ada.ID+",3,0,0,0,0,0")
 	row := `[{"key":"` + id + `","key_id":"` + id + `","admitted":5,"refused":1,"failed":3}]`
 	if a := u.Get("/top?by=key&limit=1"); !strings.Contains(a.Body, `"complete":true,"busiest":`+row+`,"most_refused":`+row) {
 		t.Errorf("top: %s", a.Body)
@@ -87,7 +87,7 @@ func TestUsage_OfOwnersAndVerifications(t *testing.T) {
 		verify(object{})
 		u.Send("GET", "/api/v1/auth/verify", key, nil)
 	}
-	u.WantCSV("?by=owner&key="+made["id"].(string), "acme,1,1,4,60", "elsewhere,0,0,2,0", "off,0,0,2,0")
+	u.WantCSV("?by=owner&key="+made["id"].(string), "acme,1,1,4,60,0,0", "elsewhere,0,0,2,0,0,0", "off,0,0,2,0,0,0")
 }
 
 func TestUsage_OfOtherIssuers(t *testing.T) {
@@ -97,7 +97,7 @@ func TestUsage_OfOtherIssuers(t *testing.T) {
 	u.Want(u.VerifyBearer(i.Token(object{"sub": "grace"})), 200, "")
 	query := url.Values{"by": {"organization,user"}}
 	r, _, err := u.Server.Usage().Report(t.Context(), usage.Request{Query: query.Get, Has: query.Has})
-	if want := `[{"organization":"` + i.Name + `","organization_id":"` + i.Name + `","user":"grace","user_id":"grace","admitted":1,"refused":0,"failed":0,"units":1}]`; err != nil || !strings.Contains(apitest.Encode(r), want) {
+	if want := `[{"organization":"` + i.Name + `","organization_id":"` + i.Name + `","user":"grace","user_id":"grace","admitted":1,"refused":0,"failed":0,"units":1,"unstated":0,"unstated_units":0}]`; err != nil || !strings.Contains(apitest.Encode(r), want) {
 		t.Errorf("operators see %s, %v", apitest.Encode(r), err)
 	}
 	u.WantCSV("?by=user")
@@ -129,12 +129,12 @@ func TestUsage_GroupsAndFormats(t *testing.T) {
 	u.Used("acme2", "key_a", "2026-03-02T05") // the key has a new owner
 	u.Used(`=1,"x"`, "key_c", "2026-03-03T01")
 	const past = "?until=2026-03-04"
-	u.WantCSV(past, "2026-03-01,key_a,1,0,0,1", "2026-03-02,key_a,2,0,0,2", "2026-03-02,key_b,1,0,0,1", "2026-03-03,key_c,1,0,0,1")
-	u.WantCSV(past+"&by=owner", `"'=1,""x""",1,0,0,1`, "acme,3,0,0,3", "acme2,1,0,0,1")
-	u.WantCSV(past+"&by=day&owner=acme", "2026-03-01,1,0,0,1", "2026-03-02,2,0,0,2")
-	u.WantCSV("?by=hour&since=2026-03-02T00:30:00%2B01:00&until=2026-03-02T05:00:00Z", "2026-03-01T23:00:00Z,1,0,0,1", "2026-03-02T00:00:00Z,1,0,0,1")
+	u.WantCSV(past, "2026-03-01,key_a,1,0,0,1,0,0", "2026-03-02,key_a,2,0,0,2,0,0", "2026-03-02,key_b,1,0,0,1,0,0", "2026-03-03,key_c,1,0,0,1,0,0")
+	u.WantCSV(past+"&by=owner", `"'=1,""x""",1,0,0,1,0,0`, "acme,3,0,0,3,0,0", "acme2,1,0,0,1,0,0")
+	u.WantCSV(past+"&by=day&owner=acme", "2026-03-01,1,0,0,1,0,0", "2026-03-02,2,0,0,2,0,0")
+	u.WantCSV("?by=hour&since=2026-03-02T00:30:00%2B01:00&until=2026-03-02T05:00:00Z", "2026-03-01T23:00:00Z,1,0,0,1,0,0", "2026-03-02T00:00:00Z,1,0,0,1,0,0")
 	a := u.Get("?by=owner,key&since=2026-03-03&format=ndjson")
-	if want := `{"owner":null,"key":null,"key_id":null,"admitted":4,"refused":0,"failed":0,"units":0}` + "\n" + `{"owner":"=1,\"x\"","key":"key_c","key_id":"key_c","admitted":1,"refused":0,"failed":0,"units":1}` + "\n"; a.Body != want || a.Header.Get("X-Usage-Complete-Until") == "" {
+	if want := `{"owner":null,"key":null,"key_id":null,"admitted":4,"refused":0,"failed":0,"units":0,"unstated":0,"unstated_units":0}` + "\n" + `{"owner":"=1,\"x\"","key":"key_c","key_id":"key_c","admitted":1,"refused":0,"failed":0,"units":1,"unstated":0,"unstated_units":0}` + "\n"; a.Body != want || a.Header.Get("X-Usage-Complete-Until") == "" {
 		t.Errorf("NDJSON: %s%v", a.Body, a.Header)
 	}
 	for _, query := range []string{"by=week", "by=day,", "since=yesterday", "until=2026-03-01&since=2026-03-01", "owner=", "key=", "key=sk_live_x", "limit=0", "format=xml", "cursor=abc", "key_id=x", "by=tag_id", "tag=", "route=", "policy=", "policy=misspelled"} {
@@ -178,7 +178,7 @@ func TestUsage_Pages(t *testing.T) {
 
 func TestUsage_OldDays(t *testing.T) {
 	t.Parallel()
-	for maxBytes, want := range map[int64][]string{0: {"2026-02-02,1,0,0,1", "2026-02-24,2,0,0,2", "2026-02-25,1,0,0,1"}, 120: {"2026-02-25,1,0,0,1"}} {
+	for maxBytes, want := range map[int64][]string{0: {"2026-02-02,1,0,0,1,0,0", "2026-02-24,2,0,0,2,0,0", "2026-02-25,1,0,0,1,0,0"}, 120: {"2026-02-25,1,0,0,1,0,0"}} {
 		u := apitest.StartMetered(t, func(cfg *authapi.Config) { cfg.Usage.Retention, cfg.Usage.MaxBytes = 30*24*time.Hour, maxBytes })
 		for _, hour := range []string{"2026-02-01T23", "2026-02-02T00", "2026-02-24T01", "2026-02-24T23", "2026-02-25T03"} {
 			u.Used("", "key_a", hour)
@@ -191,7 +191,7 @@ func TestUsage_OldDays(t *testing.T) {
 		}
 		const query = "?since=2026-01-01&until=2026-03-01&by="
 		u.WantCSV(query+"day", want...)
-		u.WantCSV(query+"hour", "2026-02-25T03:00:00Z,1,0,0,1")
+		u.WantCSV(query+"hour", "2026-02-25T03:00:00Z,1,0,0,1,0,0")
 		if r := u.Report(query + "day"); r.Since[:10] != want[0][:10] || !slices.Equal(r.Gaps, []usage.Gap{{From: "2026-01-01T00:00:00Z", Until: r.Since, Reason: "dropped"}}) {
 			t.Errorf("since is %s after the gaps %v, want the first day that is kept", r.Since, r.Gaps)
 		}
@@ -219,7 +219,7 @@ func TestUsage_SaysWhatIsMissing(t *testing.T) {
 		t.Errorf("beside older members: %+v, complete until %s", r.Data, *r.CompleteUntil)
 	}
 	u.Cluster.SetLevel(4)
-	u.WantCSV("?until=2026-03-03", "2026-03-02,key_a,1,0,0,1")
+	u.WantCSV("?until=2026-03-03", "2026-03-02,key_a,1,0,0,1,0,0")
 }
 
 // Two organizations have an owner of the same name. Only the stranger's requests were refused.
@@ -263,4 +263,4 @@ func TestUsage_ShowsNoOtherOrganization(t *testing.T) {
 }
 
 // usageRefused finds the refused requests of each row, in JSON or CSV.
-var usageRefused = regexp.MustCompile(`"refused":(\d+)|,(\d+),\d+,\d+\n`)
+var usageRefused = regexp.MustCompile(`"refused":(\d+)|,(\d+)(?:,\d+){4}\n`)

@@ -84,6 +84,7 @@ const (
 	//   - The limiter's records keep the units that nodes grant each other after a change of the roster.
 	//   - A new roster keeps a small limit or burst whole on one node.
 	//   - A policy can have a price for the events of a broken stream, and a route can cancel a stream that its client has left.
+	//   - Usage has rows for the requests whose answer stated no final cost.
 	Level8 = 8
 )
 

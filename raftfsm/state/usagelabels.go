@@ -14,6 +14,8 @@ const (
 	UsageLabelsLevel = Level5
 	// OwnerDayLevel is the level from which rows have an [OwnerDay].
 	OwnerDayLevel = Level6
+	// UnstatedLevel is the level from which rows may have [MeasureUnstated]. Older versions would report their counts as requests.
+	UnstatedLevel = Level8
 	// MaxLabeledUsageName takes the place of MaxUsageName from that level on.
 	MaxLabeledUsageName = 2048
 	// UsageOther is the owner, subject, route or tag of a row that sums up what had no room. No real one has this value.
@@ -28,7 +30,13 @@ const (
 	MeasureBoth     UsageMeasure = 0 // requests, and one unit for each that was admitted
 	MeasureRequests UsageMeasure = 1 // only requests
 	MeasureUnits    UsageMeasure = 2 // only units, which are the first count
+	// MeasureUnstated repeats what other rows have of the requests whose answer stated no final cost. The first count is these
+	// requests, and the second their units.
+	MeasureUnstated UsageMeasure = 3
 )
+
+// ByPolicy reports whether each policy has separate rows of this measure, and so has the route's cost.
+func (m UsageMeasure) ByPolicy() bool { return m == MeasureUnits || m == MeasureUnstated }
 
 // OwnerDay says when, within a row's day of UTC, a day begins in the time zone of the row's owner. It is 1 plus the quarters of an
 // hour until then, or 0 if the owner has no time zone. The row has it because the rules read no time zones.

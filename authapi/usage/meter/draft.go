@@ -77,7 +77,7 @@ func (d *Draft) Commit(r *Request, now time.Time) {
 	for i, c := range r.Charges {
 		if c.Units > c.Advance {
 			excess := Request{Who: r.Who, TimeZone: r.TimeZone, Route: r.Route, Tag: r.Tag, onlyUnits: true}
-			excess.Charges = []Charge{{Policy: c.Policy, Units: c.Units - c.Advance}}
+			excess.Charges = []Charge{{Policy: c.Policy, Units: c.Units - c.Advance, Unstated: c.Unstated}}
 			m.writeOrLose(s, &excess, hash, time.UnixMilli(c.At))
 			r.Charges[i].Units = c.Advance
 		}

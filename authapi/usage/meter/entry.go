@@ -14,7 +14,7 @@ import (
 // An entry counts one row of usage in one hour. The slice runs from the entry to the end of its page.
 //
 //	 0  checksum of the bytes from 16 to the end of the name, seeded by the batch
-//	 4  admitted, refused, failed: 4 bytes each, in the machine's byte order; or 4 zeros and 8 bytes of units
+//	 4  admitted, refused, failed: 4 bytes each, in the machine's byte order; or 4 bytes of unstated requests and 8 bytes of units
 //	16  length of the name
 //	18  hour of the day
 //	19  the name of its row (state.UsageName)
@@ -69,15 +69,18 @@ func (e entry) subject() []byte {
 // began returns the beginning of the entry's hour, in Unix seconds.
 func (e entry) began() int64 { return int64(e.name().Day())*86400 + int64(e.hour())*3600 }
 
-// units returns the count of an entry with state.MeasureUnits.
+// units returns the units of an entry with state.MeasureUnits or state.MeasureUnstated.
 func (e entry) units() *atomic.Uint64 { return (*atomic.Uint64)(unsafe.Pointer(&e[8])) }
 
 // maxUnits is the highest count that a row can hold.
 const maxUnits = 1<<53 - 1
 
 func (e entry) counts() state.UsageCounts {
-	if e.name().Labels().Measure == state.MeasureUnits {
+	switch e.name().Labels().Measure {
+	case state.MeasureUnits:
 		return state.UsageCounts{min(e.units().Load(), maxUnits)}
+	case state.MeasureUnstated:
+		return state.UsageCounts{uint64(e.word(1).Load()), min(e.units().Load(), maxUnits)}
 	}
 	return state.UsageCounts{uint64(e.word(1).Load()), uint64(e.word(2).Load()), uint64(e.word(3).Load())}
 }

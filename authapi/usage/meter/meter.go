@@ -19,7 +19,8 @@
 //
 // The journal grows to [MaxJournal]. If it is full, or the disk is, requests go on and [Meter.SendGaps] reports the loss. A batch
 // has one entry for each credential, route, tag and hour, of 144 bytes without these texts and an owner. A cost above 1 takes
-// another entry, and so does each policy. The index takes 11 to 22 bytes per entry, and sending it 16.
+// another entry, and so does each policy. An answer without a final cost takes one more, and one for each policy that it concerns.
+// The index takes 11 to 22 bytes per entry, and sending it 16.
 package meter
 
 import (

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/maphash"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -35,8 +36,9 @@ type Request struct {
 
 // Charge is what a policy has charged for a request.
 type Charge struct {
-	Policy string
-	Units  int64
+	Policy   string
+	Units    int64
+	Unstated bool // the answer stated no final cost, so Units is an estimate or was waived
 	// Advance was charged at admission, and any further units at At, in Unix milliseconds. Only a Draft reads them.
 	Advance, At int64
 }
@@ -148,7 +150,8 @@ func (m *Meter) write(s *shard, t *tail, x *index, r *Request, hash uint32, now 
 	return whole
 }
 
-// addUnits counts the units that the request's own entry, with the labels l, does not imply. It reports whether they had room.
+// addUnits counts the units that the request's own entry, with the labels l, does not imply, and the unstated charges. It reports
+// whether they had room.
 func (w *writer) addUnits(r *Request, l labels) bool {
 	implied, whole := l.Measure == state.MeasureBoth, true
 	add := func(policy string, units int64) {
@@ -169,6 +172,38 @@ func (w *writer) addUnits(r *Request, l labels) bool {
 	for _, c := range r.Charges {
 		add(c.Policy, c.Units)
 	}
+	return w.addUnstated(r, l) && whole
+}
+
+// addUnstated counts a request with unstated charges once more: under each of their policies, and with the route's cost for
+// reports without a policy. It reports whether that had room.
+func (w *writer) addUnstated(r *Request, l labels) bool {
+	unstated := slices.ContainsFunc(r.Charges, func(c Charge) bool { return c.Unstated })
+	if !unstated || w.meter.level() < state.UnstatedLevel {
+		return true
+	}
+	whole := true
+	l.Measure = state.MeasureUnstated
+	add := func(policy string, units int64) {
+		l.Policy = label(policy, maxPolicy)
+		e := w.entry(&r.Who, &l)
+		if e.entry == nil {
+			whole = false
+			return
+		}
+		if !r.onlyUnits {
+			e.addRequest(state.UsageAdmitted) // whatever the outcome, because the units take the place of the other counts
+		}
+		e.addUnits(uint64(max(units, 0)))
+	}
+	if !r.onlyUnits {
+		add("", r.Units)
+	}
+	for _, c := range r.Charges {
+		if c.Unstated {
+			add(c.Policy, c.Units)
+		}
+	}
 	return whole
 }
 
@@ -176,7 +211,7 @@ func (w *writer) addUnits(r *Request, l labels) bool {
 func (w *writer) entry(who *Who, l *labels) guarded {
 	name := appendName(w.buffer, w.hour, who, l)
 	hash, hour, j := w.hash, uint8(w.hour/3600%24), w.meter.journal
-	if l.Tag != "" || l.Measure == state.MeasureUnits || who.Subject == state.UsageOther {
+	if l.Tag != "" || l.Measure.ByPolicy() || who.Subject == state.UsageOther {
 		hash = uint32(maphash.Bytes(w.meter.seed, name)) // a subject may have too many of these to search them one by one
 	}
 	for at := range w.index.find(hash) {

@@ -79,6 +79,31 @@ func TestRecord_UnitsOutliveAKill(t *testing.T) {
 	c.wantUses(m, map[Who]state.UsageCounts{r.Who: {10}})
 }
 
+func TestRecord_UnstatedOutlivesAKillFromLevel8(t *testing.T) {
+	for level, want := range map[uint64]map[string]state.UsageCounts{
+		state.Level7: {}, // older nodes would report such rows as requests
+		state.Level8: {"": {10, 50}, "tokens": {10, 1e13}, "waived": {10, 0}},
+	} {
+		m, r := atLevel(t, level), sold()
+		r.Outcome = state.UsageFailed
+		r.Charges[0].Unstated = true
+		r.Charges = append(r.Charges, Charge{Policy: "waived", Unstated: true}, Charge{Policy: "fixed", Units: 3})
+		if n := testing.AllocsPerRun(9, func() { m.Record(&r, noon) }); n != 0 {
+			t.Errorf("level %d: %v allocations, want none", level, n)
+		}
+		c, got := newCluster(t), map[string]state.UsageCounts{}
+		c.after(crash(t, m, "boot"))
+		c.EachUsage(state.UsageDay(uint16(noon.Unix()/86400)), func(name state.UsageName, cells state.UsageCells) {
+			if l := name.Labels(); l.Measure == state.MeasureUnstated {
+				got[string(l.Policy)] = cells.Total()
+			}
+		})
+		if !maps.Equal(got, want) {
+			t.Errorf("level %d: the unstated requests and units are %v, want %v", level, got, want)
+		}
+	}
+}
+
 func TestRecord_LongestNames(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("ö", 256)

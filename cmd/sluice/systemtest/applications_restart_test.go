@@ -94,7 +94,7 @@ func TestApplications_RestartOfASingleNode_Long(t *testing.T) {
 
 	eventually(t, 2*time.Minute, "the answer is billed", func() error {
 		usage := c.operate(t, 1, "key", "usage", "--owner", "cus_1", "--policy", "summaries", "--by", "owner", "--output", "json")
-		if !strings.Contains(usage, `"units": 6000`+"\n") {
+		if !strings.Contains(usage, `"units": 6000,`) {
 			return fmt.Errorf("the usage is %s, want 6000 units", usage)
 		}
 		return nil

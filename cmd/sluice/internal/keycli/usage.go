@@ -112,16 +112,13 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 			return printCSV(ctx, env, client, report, query)
 		}
 		return c.Print(env, all, func(w io.Writer) error {
-			if err := writeColumns(w, all.Data, append(c.columns(), "units")); err != nil || len(all.Quotas) == 0 {
+			columns := slices.Concat(c.columns(), []string{"units"}, columnsIfUsed(all.Data, "unstated", "unstated_units"))
+			if err := writeColumns(w, all.Data, columns); err != nil || len(all.Quotas) == 0 {
 				return err
 			}
 			fmt.Fprintln(w)
-			columns := []string{"policy", "route", "limit", "remaining", "reset_at"}
-			inDoubt := func(q map[string]json.RawMessage) bool { return q["in_doubt"] != nil && string(q["in_doubt"]) != "0" }
-			if slices.ContainsFunc(all.Quotas, inDoubt) {
-				columns = append(columns, "in_doubt")
-			}
-			return writeColumns(w, all.Quotas, columns)
+			columns = []string{"policy", "route", "limit", "remaining", "reset_at"}
+			return writeColumns(w, all.Quotas, append(columns, columnsIfUsed(all.Quotas, "in_doubt")...))
 		})
 	})
 }
@@ -189,6 +186,18 @@ func (c *keyUsageCommand) locate(ctx context.Context, env shell.Env, client keyC
 	query.Del("organization_id")
 	org, err := client.Organization(ctx, shell.TextOf(c.Organization))
 	return public.For(org), err
+}
+
+// columnsIfUsed returns the fields if any object has a figure other than 0 in one of them. An older node may not send them.
+func columnsIfUsed(objects []map[string]json.RawMessage, fields ...string) []string {
+	for _, o := range objects {
+		for _, field := range fields {
+			if o[field] != nil && string(o[field]) != "0" {
+				return fields
+			}
+		}
+	}
+	return nil
 }
 
 // writeColumns writes some fields of JSON objects as a table.
