@@ -1237,7 +1237,7 @@ type UsageFilter struct {
 	// Owner Only requests that keys made while they had this owner. `quotas` are then those of the owner.
 	Owner string `json:"owner,omitzero"`
 
-	// Policy Makes `units` what the policy with this name has charged. The other counts stay the same.
+	// Policy Makes `units`, `unstated` and `unstated_units` those of the policy with this name. The other counts stay the same.
 	Policy string `json:"policy,omitzero"`
 
 	// Route Only requests to the route with this name.
@@ -1308,6 +1308,12 @@ type UsageRow struct {
 
 	// Units The route's cost of the requests that spent quotas, or what `policy` has charged. Only the lists of the busiest lack this field.
 	Units int64 `json:"units,omitzero"`
+
+	// Unstated Requests whose answer stated no final cost: they paid for their events, paid the default cost, or had their cost waived. With `policy`, only that policy's charges count. Only the lists of the busiest lack this field.
+	Unstated int64 `json:"unstated,omitzero"`
+
+	// UnstatedUnits The part of `units` that the `unstated` requests paid. Send `policy` to get the amount to refund. Only the lists of the busiest lack this field.
+	UnstatedUnits int64 `json:"unstated_units,omitzero"`
 
 	// User A user's id; null for keys.
 	User string `json:"user,omitzero"`

@@ -1096,7 +1096,7 @@ export interface components {
             route?: string;
             /** @description Only requests with this tag. */
             tag?: string;
-            /** @description Makes `units` what the policy with this name has charged. The other counts stay the same. */
+            /** @description Makes `units`, `unstated` and `unstated_units` those of the policy with this name. The other counts stay the same. */
             policy?: string;
         };
         /** @description A time of which some usage may be missing. */
@@ -1166,6 +1166,16 @@ export interface components {
              * @description The route's cost of the requests that spent quotas, or what `policy` has charged. Only the lists of the busiest lack this field.
              */
             units?: number;
+            /**
+             * Format: int64
+             * @description Requests whose answer stated no final cost: they paid for their events, paid the default cost, or had their cost waived. With `policy`, only that policy's charges count. Only the lists of the busiest lack this field.
+             */
+            unstated?: number;
+            /**
+             * Format: int64
+             * @description The part of `units` that the `unstated` requests paid. Send `policy` to get the amount to refund. Only the lists of the busiest lack this field.
+             */
+            unstated_units?: number;
         };
     };
     responses: never;
