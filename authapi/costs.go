@@ -14,6 +14,9 @@ type CostSource = price.Source
 // UnpricedAnswers returns how often a successful answer did not state the cost that a policy expects, or broke off.
 func (s *Server) UnpricedAnswers() uint64 { return s.gateway.UnpricedAnswers() }
 
+// PricedRequests returns how often a policy has expected a cost from an answer. UnpricedAnswers counts a part of these.
+func (s *Server) PricedRequests() uint64 { return s.gateway.PricedRequests() }
+
 // LostSlots returns how many requests were cancelled because this node could not keep their slots.
 func (s *Server) LostSlots() uint64 { return s.gateway.LostSlots() }
 

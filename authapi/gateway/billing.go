@@ -43,6 +43,7 @@ func (x *exchange) follow(a *policy.Admission) {
 	defer b.mu.Unlock()
 	x.billing = b
 	x.gateway.billings.Store(b, nil)
+	x.gateway.priced.Add(a.Priced())
 	if lease := a.Lease(); lease != nil {
 		b.unwatchLease = context.AfterFunc(lease, func() {
 			x.gateway.lostSlots.Add(1)
@@ -232,6 +233,9 @@ func (g *Gateway) noteUnpriced(policies uint64) {
 
 // UnpricedAnswers returns how often a successful answer did not state the cost that a policy expects, or broke off.
 func (g *Gateway) UnpricedAnswers() uint64 { return g.unpriced.Load() }
+
+// PricedRequests returns how often a policy has expected a cost from an answer. UnpricedAnswers counts a part of these.
+func (g *Gateway) PricedRequests() uint64 { return g.priced.Load() }
 
 // LostSlots returns how many requests were cancelled because this node could not keep their slots.
 func (g *Gateway) LostSlots() uint64 { return g.lostSlots.Load() }

@@ -84,6 +84,7 @@ type Gateway struct {
 
 	billings  sync.Map // the set of *billing that are not yet finished
 	lostSlots atomic.Uint64
+	priced    atomic.Uint64
 	unpriced  atomic.Uint64
 }
 

@@ -111,6 +111,18 @@ func (a *Admission) Finders() (finders []*price.Finder) {
 	return finders
 }
 
+// Priced returns how many policies read their cost from the answer.
+func (a *Admission) Priced() (policies uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range a.items {
+		if a.items[i].prices != nil {
+			policies++
+		}
+	}
+	return policies
+}
+
 // AwaitsCost reports whether an enforced policy still awaits a cost from the answer.
 func (a *Admission) AwaitsCost() bool {
 	a.mu.Lock()
@@ -118,7 +130,7 @@ func (a *Admission) AwaitsCost() bool {
 	return slices.ContainsFunc(a.items, func(it item) bool { return it.open && it.prices != nil && !it.shadow })
 }
 
-// Finish makes the charges final, and frees the slots. It returns how many policies have charged their default cost.
+// Finish makes the charges final, and frees the slots. It returns how many policies have found no final cost in the answer.
 func (a *Admission) Finish(e Ending) (unpriced uint64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -133,8 +145,8 @@ func (a *Admission) Charge(e Ending) (unpriced uint64) {
 	return a.settle(&e, false)
 }
 
-// settle makes the charges final that e decides. It returns how many policies have charged their default cost. Slots stay
-// taken unless freeSlots is true. If the Admission is kept, the caller must hold a.mu.
+// settle makes the charges final that e decides. It returns how many policies have found no final cost in the answer. Slots
+// stay taken unless freeSlots is true. If the Admission is kept, the caller must hold a.mu.
 func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 	changed := false // since the draft was written
 	if !a.ended {
@@ -158,7 +170,8 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 		if basis == notYet {
 			continue
 		}
-		if basis == byDefault {
+		// A status in the refund list is an ordinary answer, such as a 429.
+		if it.prices != nil && basis.unstated() && !it.refund.has(e.Status) {
 			unpriced++
 		}
 		if a.row != nil {
@@ -219,7 +232,7 @@ func (a *Admission) fill(row *meter.Request) {
 		it := &a.items[i]
 		if it.reported {
 			charge := meter.Charge{Policy: it.policy, Units: it.keptIfKilled(), Advance: it.advance, At: it.paidAt}
-			charge.Unstated = it.basis != notYet && it.basis != fixed && it.basis != asStated
+			charge.Unstated = it.basis.unstated()
 			a.buffer = append(a.buffer, charge)
 		}
 	}

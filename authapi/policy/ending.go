@@ -74,6 +74,9 @@ type tariff struct {
 // basis says what an amount rests on.
 type basis uint8
 
+// unstated reports whether the amount was estimated or waived, because no answer has stated a final cost.
+func (b basis) unstated() bool { return b != notYet && b != fixed && b != asStated }
+
 const (
 	notYet    basis = iota // a later ending decides; all other amounts are final
 	fixed                  // the route's cost or a fixed price, or nothing for a request that was not served

@@ -770,6 +770,27 @@ groups:
           action: "Search the log for 'upstream failed'. Check the upstream's log and load, and the route's timeout."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
 
+      # Customers pay estimates, or nothing. Some share is normal if clients can stop streams, so the alert needs twice the share
+      # of the day before, or a half. A few broken answers at a quiet time do not count.
+      - alert: SluiceCostsUnstated
+        expr: >
+          sum by (job) (rate(sluice_limit_unpriced_answers_total[15m]))
+          / sum by (job) (rate(sluice_limit_priced_requests_total[15m])) > 0.05
+          and sum by (job) (increase(sluice_limit_unpriced_answers_total[15m])) >= 5
+          unless sum by (job) (rate(sluice_limit_unpriced_answers_total[15m]))
+          / sum by (job) (rate(sluice_limit_priced_requests_total[15m]))
+          < clamp_max(
+          2 * sum by (job) (rate(sluice_limit_unpriced_answers_total[1d] offset 1h))
+          / sum by (job) (rate(sluice_limit_priced_requests_total[1d] offset 1h)), 0.5)
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Many answers state no final cost"
+          description: "{{ $value | humanizePercentage }} of the requests that pay by their answer had an estimated or waived cost in the last 15 minutes."
+          action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
+
       # The public listener's certificate ends within two weeks.
       - alert: SluiceHTTPCertificateExpiring
         expr: >

@@ -1211,3 +1211,52 @@ tests:
         expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         exp_samples:
           - {labels: '{alertname="SluiceNodeNotReady"}', value: 1}
+  - name: unstated costs ring if their share rises, or is a half
+    interval: 1m
+    input_series:
+      - series: 'sluice_limit_unpriced_answers_total{job="rises",instance="a"}'
+        values: '0+1x90 110+20x30'
+      - series: 'sluice_limit_priced_requests_total{job="rises",instance="a"}'
+        values: '0+100x121'
+      - series: 'sluice_limit_unpriced_answers_total{job="new",instance="a"}'
+        values: '_x90 0+10x30'
+      - series: 'sluice_limit_priced_requests_total{job="new",instance="a"}'
+        values: '_x90 0+100x30'
+      - series: 'sluice_limit_unpriced_answers_total{job="always",instance="a"}'
+        values: '0+100x121'
+      - series: 'sluice_limit_priced_requests_total{job="always",instance="a"}'
+        values: '0+100x121'
+      - series: 'sluice_limit_unpriced_answers_total{job="steady",instance="a"}'
+        values: '0+20x121'
+      - series: 'sluice_limit_priced_requests_total{job="steady",instance="a"}'
+        values: '0+100x121'
+      - series: 'sluice_limit_unpriced_answers_total{job="low",instance="a"}'
+        values: '0x90 4+4x30'
+      - series: 'sluice_limit_priced_requests_total{job="low",instance="a"}'
+        values: '0+100x121'
+      - series: 'sluice_limit_unpriced_answers_total{job="quiet",instance="a"}'
+        values: '0x110 2x10'
+      - series: 'sluice_limit_priced_requests_total{job="quiet",instance="a"}'
+        values: '0x110 2x10'
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: SluiceCostsUnstated
+        exp_alerts:
+          - exp_labels: {job: rises, severity: ticket}
+            exp_annotations:
+              summary: "Many answers state no final cost"
+              description: "20% of the requests that pay by their answer had an estimated or waived cost in the last 15 minutes."
+              action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
+          - exp_labels: {job: new, severity: ticket}
+            exp_annotations:
+              summary: "Many answers state no final cost"
+              description: "10% of the requests that pay by their answer had an estimated or waived cost in the last 15 minutes."
+              action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
+          - exp_labels: {job: always, severity: ticket}
+            exp_annotations:
+              summary: "Many answers state no final cost"
+              description: "100% of the requests that pay by their answer had an estimated or waived cost in the last 15 minutes."
+              action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"

@@ -261,7 +261,10 @@ var metrics = []metric{
 	}},
 	{"sluice_limit_debts", kindGauge, "Debts from charges after the answer that this node knows, one for each bucket and node that owes.", ofLimiter(func(s *limiter.Stats) int { return s.Debts })},
 	{"sluice_limit_debts_evicted_total", kindCounter, "Unpaid debts that this node dropped for lack of room.", ofLimiter(func(s *limiter.Stats) uint64 { return s.DebtsEvicted })},
-	{"sluice_limit_unpriced_answers_total", kindCounter, "Successful answers of upstreams that broke off or did not state the cost that a policy expects.", func(s *scrape, out *samples) {
+	{"sluice_limit_priced_requests_total", kindCounter, "Requests to upstreams, counted once for each policy that reads its cost from the answer.", func(s *scrape, out *samples) {
+		out.add("", "", float64(s.API.PricedRequests()))
+	}},
+	{"sluice_limit_unpriced_answers_total", kindCounter, "Answers that never came, broke off or did not state a final cost, counted once for each policy that expects one.", func(s *scrape, out *samples) {
 		out.add("", "", float64(s.API.UnpricedAnswers()))
 	}},
 	{"sluice_limit_records_used", kindGauge, "Slots in use in the limiter's records file, which outlives the process.", ofLimiter(func(s *limiter.Stats) int { return s.RecordsUsed })},

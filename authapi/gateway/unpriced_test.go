@@ -1,0 +1,40 @@
+package gateway_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"sluice/authapi/apitest"
+)
+
+// The alert SluiceCostsUnstated divides one of these counters by the other.
+func TestUnpricedAnswers_AreAShareOfPricedRequests(t *testing.T) {
+	t.Parallel()
+	const policies = 3 // of a till, that read the cost from the answer
+	for name, c := range map[string]struct {
+		run      func(*till)
+		unpriced uint64
+	}{
+		"a stated cost":     {answers(200, costing("30")), 0},
+		"a refunded status": {answers(500, status(500)), 0},
+		"no cost":           {answers(200, status(200)), policies},
+		"a waived cost":     {duringAnswer((*till).stop), policies},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newTill(t)
+			c.run(s)
+			apitest.WaitFor(t, func() error {
+				if len(s.report("").Data) == 0 {
+					return errors.New("the request has not ended")
+				}
+				got := [2]uint64{s.Server.UnpricedAnswers(), s.Server.PricedRequests()}
+				if want := [2]uint64{c.unpriced, policies}; got != want {
+					return fmt.Errorf("the unpriced answers and the priced requests are %v, want %v", got, want)
+				}
+				return nil
+			})
+		})
+	}
+}
