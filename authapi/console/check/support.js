@@ -73,7 +73,7 @@ export function supportSteps(walk) {
       await support.press('Units');
       await support.page.locator('.legend', { hasText: 'Units20' }).waitFor();
       const [file] = await Promise.all([support.page.waitForEvent('download'), support.press('Export CSV')]);
-      assert.match(readFileSync(await file.path(), 'utf8'), new RegExp(`^hour,owner,key,.*units\\s+.*${key.id}.*,20\\s`));
+      assert.match(readFileSync(await file.path(), 'utf8'), new RegExp(`^hour,owner,key,.*,units,unstated,unstated_units\\s+.*${key.id}.*,20,0,0\\s`));
     },
 
     async 'support overrides a limit, changes the plan, grants units and disables the customer'() {

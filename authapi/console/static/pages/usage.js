@@ -81,10 +81,17 @@ export const usage = component((/** @type {{org: string, owner?: string, keyID?:
       ifEmpty: data ? 'Nothing was counted in this time.' : '',
       controls: [choice('measure', measures, measure), choice('span', spans, span), button('Export CSV', () => data && saving.run(() => save(data.times[0] * 1000)))],
     }),
+    data && unstatedNote(data.steps.flat()),
     data && gapNotes(data.gaps.filter((g) => g.reason !== 'rounded' || Date.parse(g.until) > data.times[0] * 1000)), // the report begins before the plot
     data && !owner && data.quotas.length > 0 && card('Quotas', quotaTable(data.quotas)),
   ];
 });
+
+/** @param {Usage['data']} rows */
+function unstatedNote(rows) {
+  const requests = rows.reduce((sum, row) => sum + (row.unstated ?? 0), 0);
+  return requests > 0 && note(`Requests whose answer stated no final cost: ${number(requests)}. Their costs were estimated or waived.`);
+}
 
 /** @param {Usage['gaps']} gaps */
 export const gapNotes = (gaps) => gaps.map((g) => note(`Counts from ${minute(g.from)} to ${minute(g.until)} may be missing (${g.reason.replaceAll('_', ' ')}).`, 'warn'));
