@@ -58,3 +58,57 @@ func TestManual_LostCredits_Long(t *testing.T) {
 		{page, whole, "true"},
 	})
 }
+
+// TestManual_RefundsAnOutage_Long charges two of three customers a default cost, and gives it back as balances.md says.
+func TestManual_RefundsAnOutage_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const page = "docs/sell/balances.md"
+	commands := commandsWithMocks(t, page, nil)
+	list, refund := commands[commandWith(t, commands, "> refunds.txt")], commands[commandWith(t, commands, "< refunds.txt")]
+
+	// The application never states a cost.
+	const settings = `cat >>settings.toml <<'END'
+[[routes]]
+name = "convert"
+path = "/convert"
+upstream = "http://127.0.0.1:9000"
+rules = [{ methods = ["POST"] }]
+
+[[limits.policies]]
+name = "conversions"
+algorithm = "balance"
+by = ["owner"]
+routes = ["convert"]
+cost_header = "X-Cost"
+cost_default = 70
+hold = 5
+END
+sluice settings apply settings.toml --yes
+`
+	const customers = `n=0
+for owner in cus_idle cus_1 'the second'; do
+	key=$(sluice key create "key $n" --owner "$owner")
+	sluice balance grant $(sluice balance create default conversions --owner "$owner" --output json | jq -r .id) 1000 --reference pay
+	for i in $(seq $n); do curl -sf -o /dev/null -X POST localhost:8080/convert -H "X-API-Key: $key"; done
+	n=$((n + 1))
+done
+for i in $(seq 300); do
+	sluice key usage --policy conversions --by route --route convert --output json | jq -e '.data[0].unstated == 3' && break
+	sleep 0.1
+done
+`
+	const table = "sluice key usage --policy conversions --by owner --route convert\n"
+	const granted = "sluice balance list --output json | jq -sc 'map([.owner, .remaining + .spent]) | sort'\n"
+	const refunded = `[["cus_1",1070],["cus_idle",1000],["the second",1140]]`
+	startReadersNode(t).follow(t, underRealHosts(t, []shownCommand{
+		{page, settings, ""},
+		{page, customers, ""},
+		{page, table, "OWNER ADMITTED REFUSED FAILED UNITS UNSTATED UNSTATED_UNITS cus_1 1 0 0 70 1 70 the second 2 0 0 140 2 140"},
+		list,
+		refund,
+		{page, granted, refunded},
+		refund,
+		{page, granted, refunded},
+	}))
+}
