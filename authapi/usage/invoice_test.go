@@ -162,6 +162,9 @@ func TestUsage_BoundedRowsKeepTheSums(t *testing.T) {
 	}
 	check := func(query string, requests uint64, gaps int) {
 		t.Helper()
+		if err := u.Server.Usage().Flush(t.Context()); err != nil { // a report waits only briefly for so many counts
+			t.Fatal(err)
+		}
 		r := read(u, query)
 		if len(r.Data) > 60 || units(r) != 2*requests || units(read(u, query+"&policy=removed")) != 7*requests || len(r.Gaps) != gaps ||
 			strings.Count(apitest.Encode(r.Data[0])+apitest.Encode(r.Data[1]), `"(other)"`) == 0 {
