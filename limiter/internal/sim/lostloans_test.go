@@ -89,3 +89,22 @@ func TestLedger_RestoreRepeatsNoGrant(t *testing.T) {
 		}
 	}
 }
+
+// A node that knows of lost shares only from the log refuses at once, and does not search for them.
+func TestLedger_NoSearchForLostShares(t *testing.T) {
+	t.Parallel()
+	s := ClockSim(3, rule.Rule{Limit: 300, Window: 3600, Algorithm: rule.FixedWindow})
+	pass(s, 10_000)
+	for _, n := range s.Nodes[:3] {
+		s.Kill(n)
+		s.Start(n, StartReboot)
+	}
+	pass(s, 10_000)
+	s.Kill(s.Nodes[0])
+	s.Do(Step{Op: OpJoin, Node: 3})
+	pass(s, 10_000)
+	began := s.Now
+	if got := s.await(s.Nodes[3], 1).Verdicts[0]; got.Outcome != rule.Refused || s.Now != began {
+		t.Errorf("the verdict is %+v after %d ms, want a refusal at once", got, s.Now-began)
+	}
+}

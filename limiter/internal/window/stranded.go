@@ -94,6 +94,9 @@ func (ws *Windows) worthSearch(
 	now := v.Governing(g.Begin(n))
 	if s.lost {
 		left -= now.Holding(rule.LowHash(&b.ID), now.Self, limit) * rule.Unit
+	} else if now.Self >= 0 {
+		inheritedLost, _ := v.Lost(now, now.Self, &b.ID, g, n, limit)
+		left -= inheritedLost * rule.Unit
 	}
 	reachable := false
 	holders(v, g, n, func(r *roster.Version, pos int) {
@@ -102,12 +105,16 @@ func (ws *Windows) worthSearch(
 		o := peerShareOf(v, b, r, pos, k, n, limit)
 		// A peer that is only in an earlier roster may have been shut down.
 		departed := r != now && t.Mono-ws.Peers.At(peer).HeardAt.Load() > roster.AliveNanos
-		switch {
-		case o.lost:
+		if o.lost {
 			left -= o.full
-		case !ws.askable(b, peer, k, n, t) || departed:
+			return
+		}
+		// Only the log tells of a loss if the peer is down, or has inherited the lost share.
+		lost, _ := v.Lost(r, pos, &b.ID, g, n, limit)
+		left -= lost * rule.Unit
+		if !ws.askable(b, peer, k, n, t) || departed {
 			left -= o.spare(g, k, n)
-		default:
+		} else {
 			reachable = true
 		}
 	})
@@ -267,10 +274,10 @@ func (ws *Windows) grant(
 		if amount <= 0 {
 			return
 		}
-		// A peer outside the newest roster may have written its handoff. Unless a request needs the units, they wait for its heir.
-		leaving := !search && v.Rosters[len(v.Rosters)-1].Position(peer) < 0
-		// A lost grant is sent again only in a search. By then, one of the two nodes may have left for good.
-		if leaving || ws.mayHaveEnded(peer, t) {
+		// Unless a request needs the units, they wait if they could be lost. A peer outside the newest roster may have written its
+		// handoff. A silent one would get them in a later search, but one of the two nodes may have left for good by then.
+		mayBeLost := v.Rosters[len(v.Rosters)-1].Position(peer) < 0 || ws.mayHaveEnded(peer, t)
+		if mayBeLost && !search {
 			postponed += amount
 			return
 		}
@@ -286,8 +293,11 @@ func (ws *Windows) grant(
 	}
 	eachGainer(before, after, low, limit, give)
 	spare -= postponed
-	if peer, ok := ws.nextInRoster(v, b, after, n, limit, t); search && ok {
-		give(peer, limit*rule.Unit) // while a node is missing, nobody may need the surplus; the bound then ends its rounds
+	if !search || spare <= 0 {
+		return
+	}
+	if peer, ok := ws.nextInRoster(v, b, after, n, limit, t); ok {
+		give(peer, limit*rule.Unit) // the bound ends the rounds of a surplus that nobody needs
 	}
 }
 
@@ -323,22 +333,26 @@ func eachGainer(before, after *roster.Version, low uint64, limit int64, visit fu
 	}
 }
 
-// nextInRoster returns the first peer after this node in r that answers and can use its share of subwindow n. After the last
-// position, it goes on with the first.
+// nextInRoster returns the peer after this node in r. After the last position comes the first. It reports false while any node of r
+// is down or has lost a share. That node may be the one that lacks a surplus, which would then go round and round.
 func (ws *Windows) nextInRoster(
 	v *roster.View, b *table.Bucket, r *roster.Version, n, limit int64, t rule.Instant,
-) (peer uint16, ok bool) {
+) (next uint16, ok bool) {
 	for i := range r.Peers {
 		pos := (r.Self + 1 + i) % len(r.Peers)
-		peer = r.Peers[pos]
-		if pos == r.Self || r.Left(pos) || ws.mayHaveEnded(peer, t) {
-			continue
+		if lost, _ := v.Lost(r, pos, &b.ID, b.Grid(), n, limit); lost > 0 {
+			return 0, false
 		}
-		if !peerShareOf(v, b, r, pos, peerState(b, peer), n, limit).lost {
-			return peer, true
+		peer := r.Peers[pos]
+		switch {
+		case pos == r.Self, r.Left(pos):
+		case ws.mayHaveEnded(peer, t), ws.Peers.At(peer).Avoid(b.Span, t.Mono), ReportsLoss(v, b, r, pos, n):
+			return 0, false
+		case !ok:
+			next, ok = peer, true
 		}
 	}
-	return 0, false
+	return next, ok
 }
 
 // grantKey identifies the total that w has granted to a peer, for a further grant in subwindow n. The total outlasts the peer's
@@ -433,6 +447,9 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 				continue
 			}
 		}
+		if x.Kind != wire.TransferGrant && ws.forgot(b, x.N) {
+			continue
+		}
 		x.Peer, x.Inc = from, h.Inc // the packet names the receiver, but this node's counter names the sender
 		if x.Kind == wire.TransferGrant && b.RecordsGrants() {
 			x.Inc = 0 // the sender's total outlasts its restarts, so its next process must not be credited for it again
@@ -445,4 +462,15 @@ func (ws *Windows) onTransfers(t rule.Instant, from uint16, h wire.Header, m *wi
 		}
 		ws.credit(sh, b, x, m.Inexact || m.Limit != b.Limit)
 	}
+}
+
+// forgot reports whether this node may have dropped a transfer counter of subwindow n, which it can have made in any of the later
+// subwindows of the same window. After a jump of the clock, a repeated packet would be credited twice.
+func (ws *Windows) forgot(b *table.Bucket, n int64) bool {
+	for later := n; later <= b.Grid().Last(n); later++ {
+		if ws.Gone(b, later) {
+			return true
+		}
+	}
+	return false
 }
