@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,7 +19,7 @@ import (
 
 const trialRequests = 100
 
-// cents is the price of one unit of each policy.
+// cents is the price of one unit of each policy. It is the same on both paid plans, so they can share the policies.
 var cents = map[string]int64{"forecasts": 5, "tokens": 1}
 
 // billing keeps the shop's customers in Sluice.
@@ -81,19 +83,22 @@ func (b *billing) event(_ http.ResponseWriter, r *http.Request) error {
 
 // invoices answers with a line of CSV for each customer, product and month.
 func (b *billing) invoices(w http.ResponseWriter, r *http.Request) error {
-	periods, err := b.sluice.GetPeriods(r.Context(), sluice.PeriodFilter{})
-	if err != nil {
-		return err
-	}
-	for _, gap := range periods.Gaps {
-		log.Printf("invoices may be too low from %v to %v: %s", gap.From, gap.Until, gap.Reason)
-	}
 	lines := [][]string{{"customer", "product", "from", "until", "units", "cents", "final"}}
-	for _, p := range periods.Data {
-		lines = append(lines, []string{
-			p.Owner, p.Policy, p.From.Format(time.DateOnly), p.Until.Format(time.DateOnly),
-			fmt.Sprint(p.Spent), fmt.Sprint(p.Spent * cents[p.Policy]), fmt.Sprint(p.Closed),
-		})
+	for _, policy := range slices.Sorted(maps.Keys(cents)) {
+		// Without a policy, the list would also have shadow policies and keys' own quotas.
+		periods, err := b.sluice.GetPeriods(r.Context(), sluice.PeriodFilter{Policy: policy})
+		if err != nil {
+			return err
+		}
+		for _, gap := range periods.Gaps {
+			log.Printf("invoices for %s may be too low from %v to %v: %s", policy, gap.From, gap.Until, gap.Reason)
+		}
+		for _, p := range periods.Data {
+			lines = append(lines, []string{
+				p.Owner, policy, p.From.Format(time.DateOnly), p.Until.Format(time.DateOnly),
+				fmt.Sprint(p.Spent), fmt.Sprint(p.Spent * cents[policy]), fmt.Sprint(p.Closed),
+			})
+		}
 	}
 	w.Header().Set("Content-Type", "text/csv")
 	return csv.NewWriter(w).WriteAll(lines)

@@ -181,6 +181,9 @@ type invoiced struct {
 func (s *weatherShop) invoices() map[product]invoiced {
 	all, end := map[product]invoiced{}, s.monthEnd.Format(time.DateOnly)
 	for _, line := range strings.Fields(string(must(s.t, s.back, request{path: "/invoices"}, http.StatusOK).body))[1:] {
+		if policy := strings.Split(line, ",")[1]; policy != "forecasts" && policy != "tokens" {
+			s.t.Fatalf("an invoice has the line %s, want only forecasts and tokens", line)
+		}
 		var p product
 		var from, until string
 		var units, cents int

@@ -34,6 +34,7 @@ func TestShop_BehindNginx_Long(t *testing.T) {
 	s.forecasts(trial, "rome", 3, http.StatusPaymentRequired)
 	s.grantException()
 	s.checkOneNotice()
+	s.useKeyWithQuota()
 	s.checkBooks()
 
 	s.endMonthUnderLoad()
@@ -211,6 +212,12 @@ func (s *weatherShop) grantException() {
 	until := time.Now().Add(24 * time.Hour).Format(time.RFC3339)
 	s.manage("PATCH", "/owners/mover", `{"overrides":[{"policy":"forecasts","limit":300,"expires_at":"`+until+`"}]}`, http.StatusOK)
 	s.forecasts(oldKey("mover"), "rome", 40, http.StatusOK)
+}
+
+// useKeyWithQuota starts a period that must be on no invoice.
+func (s *weatherShop) useKeyWithQuota() {
+	key := s.operate(s.t, 1, "key", "create", "capped", "--owner", "steady", "--limit", "50", "--window", "month")
+	s.forecasts(strings.TrimSpace(key), "rome", 3, http.StatusOK)
 }
 
 // checkOneNotice relies on the order of events: if a later customer's notice has come, no earlier one is on its way.
