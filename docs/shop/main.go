@@ -25,8 +25,7 @@ func main() {
 
 	// Sluice passes these paths on.
 	http.HandleFunc("GET /forecast", forecast)
-	http.HandleFunc("POST /v1/chat/completions", model(chat))
-	http.HandleFunc("POST /v1/messages", model(messages))
+	http.HandleFunc("POST /v1/chat/completions", chat)
 
 	// Sluice has no route to these paths, so they are private.
 	b := &billing{sluice: client, webhookSecret: read("webhook.secret")}

@@ -31,7 +31,7 @@ var modelProviders = []modelProvider{
 		`"prompt_tokens_details":{"cached_tokens":20000,"cache_write_tokens":4000}}`, cachedPrompt+4000*3.75),
 	chatProvider(`{"prompt_tokens":20,"completion_tokens":100,"total_tokens":8120}`, 20*3+8100*15), // thinking is only in the total
 	{
-		example: "openai-responses", path: "/v1/responses", unsold: "/v1/responses/resp_1/cancel", cheapModel: "gpt-5-mini",
+		example: oneBalance, path: "/v1/responses", unsold: "/v1/responses/resp_1/cancel", cheapModel: "gpt-5-mini",
 		usage: `{"input_tokens":25000,"input_tokens_details":{"cached_tokens":20000,"cache_write_tokens":4000},` +
 			`"output_tokens":1000,"output_tokens_details":{"reasoning_tokens":800},"total_tokens":26000}`,
 		plain: `{"object":"response","error":null,"model":"MODEL","output":[],"usage":USAGE}`,
@@ -43,7 +43,7 @@ var modelProviders = []modelProvider{
 		tokens: cachedPrompt + 4000*3.75,
 	},
 	{
-		example: "anthropic", path: "/v1/messages", unsold: "/v1/messages/batches", cheapModel: "claude-haiku-4-5",
+		example: oneBalance, path: "/v1/messages", unsold: "/v1/messages/batches", cheapModel: "claude-haiku-4-5",
 		usage: `"input_tokens":1000,"cache_read_input_tokens":20000,"cache_creation_input_tokens":150000,` +
 			`"cache_creation":{"ephemeral_5m_input_tokens":100000,"ephemeral_1h_input_tokens":50000}`,
 		plain: `{"type":"message","model":"MODEL","content":[],"usage":{USAGE,` + anthropicOutput + `}}`,
@@ -76,7 +76,7 @@ const (
 
 func chatProvider(usage string, cost int) modelProvider {
 	return modelProvider{
-		example: "openai-chat", path: "/v1/chat/completions", unsold: "/v1/chat/completions/chatcmpl-1", cheapModel: "gpt-5-mini-2025-08-07",
+		example: oneBalance, path: "/v1/chat/completions", unsold: "/v1/chat/completions/chatcmpl-1", cheapModel: "gpt-5-mini-2025-08-07",
 		usage: usage, tokens: cost,
 		plain: `{"model":"MODEL","choices":[{"message":{"content":"Hello"}}],"usage":USAGE}`,
 		events: []string{
@@ -105,7 +105,7 @@ func (s *weatherShop) resell(p modelProvider) {
 	upstream := httptest.NewServer(p)
 	defer upstream.Close()
 	s.applyPrices(p.example, upstream.URL)
-	customer := fmt.Sprint(p.example, p.tokens)
+	customer := unique("cus")
 	key, balance := s.prepay(customer)
 	header, want := map[string]string{cmp.Or(p.keyHeader, "X-Api-Key"): key}, map[string]int{}
 	must(s.t, s.front, request{path: p.path, header: header}, http.StatusMethodNotAllowed)
@@ -118,4 +118,18 @@ func (s *weatherShop) resell(p modelProvider) {
 		}
 		s.checkCredits(customer, balance, want)
 	}
+}
+
+// resellExtras makes the other calls of the example oneBalance. Only the embeddings cost something, whichever model they name.
+func (s *weatherShop) resellExtras() {
+	upstream := serve(s.t, modelProvider{plain: `{"model":"MODEL","usage":{"prompt_tokens":1000,"total_tokens":1000}}`})
+	s.applyPrices(oneBalance, upstream.URL)
+	key, balance := s.prepay("searcher")
+	header := map[string]string{"Accept": "application/json", "X-Model": "gpt-5-mini"}
+	must(s.t, s.front, request{path: "/v1/models", key: key, header: header}, http.StatusOK)
+	must(s.t, s.front, request{method: "DELETE", path: "/v1/models/tuned", key: key}, http.StatusNotFound)
+	for _, path := range []string{"/v1/messages/count_tokens", "/v1/embeddings"} {
+		must(s.t, s.front, request{method: "POST", path: path, key: key, header: header, raw: "{}"}, http.StatusOK)
+	}
+	s.checkCredits("searcher", balance, map[string]int{"gpt-5-mini": 130})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"path"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -15,21 +16,30 @@ import (
 	"sluice/limiter/longtest"
 )
 
+// oneBalance is the example that sells all of OpenAI's and Anthropic's formats.
+const oneBalance = "openai-anthropic"
+
 // TestPrices_Long sells by each example of docs/sell/prices.md.
 func TestPrices_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	shop := startPriceShop(t)
+	for _, p := range modelProviders {
+		t.Run(path.Base(p.path), func(t *testing.T) { shop(t).resell(p) })
+	}
+	t.Run("embeddings and free calls", func(t *testing.T) { shop(t).resellExtras() })
+	t.Run("the shop across a rolling restart", func(t *testing.T) { shop(t).sellAcrossRestart() })
+}
+
+// startPriceShop starts three nodes. The function that it returns gives a subtest the seller's view of them.
+func startPriceShop(t *testing.T) func(*testing.T) *weatherShop {
 	// The delay lets the clients leave a node that stops.
 	c := startInitCluster(t, 3, "SLUICE_HTTP__DRAIN_DELAY=500ms", "SLUICE_LIMITS__API_KEY__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=1000")
 	made := response{body: []byte(c.operate(t, 1, "key", "create", "backend", "--scope", "*", "--output", "json"))}
 	key, org := made.field(t, "key"), made.field(t, "organization_id")
-	shop := func(t *testing.T) *weatherShop {
+	return func(t *testing.T) *weatherShop {
 		return &weatherShop{control: control{c, t}, front: c.urls[0], key: key, org: org, log: filepath.Join(c.dir, "sales.txt")}
 	}
-	for _, p := range modelProviders {
-		t.Run(p.example, func(t *testing.T) { shop(t).resell(p) })
-	}
-	t.Run("the shop across a rolling restart", func(t *testing.T) { shop(t).sellAcrossRestart() })
 }
 
 // priceExample returns one of the page's examples, with another upstream.
@@ -44,10 +54,14 @@ func priceExample(t *testing.T, example, upstream string) string {
 	return ""
 }
 
-// applyPrices applies an example as live settings. Those cannot bring a file of headers, which TestResale_Long covers.
 func (s *weatherShop) applyPrices(example, upstream string) {
+	s.applySettings(priceExample(s.t, example, upstream))
+}
+
+// applySettings applies live settings. Those cannot bring a file of headers, which TestResale_Long covers.
+func (s *weatherShop) applySettings(text string) {
 	name := filepath.Join(s.dir, "settings.toml")
-	writeExample(s.t, name, strings.ReplaceAll(priceExample(s.t, example, upstream), "upstream_headers", "# upstream_headers"))
+	writeExample(s.t, name, strings.ReplaceAll(text, "upstream_headers", "# upstream_headers"))
 	s.run(1, "settings", "apply", name, "--yes")
 }
 
@@ -94,7 +108,7 @@ func (s *weatherShop) checkCredits(customer, balance string, want map[string]int
 	})
 }
 
-// sellAcrossRestart restarts each node while the real clients buy from docs/shop.
+// sellAcrossRestart restarts each node while OpenAI's client buys from docs/shop.
 func (s *weatherShop) sellAcrossRestart() {
 	script := installPrograms(s.t, "testdata/models")
 	goBuild(s.t, "docs/shop", "-o", filepath.Join(s.dir, "shop"))

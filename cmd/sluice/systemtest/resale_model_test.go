@@ -20,7 +20,7 @@ var modelPrices = map[string]struct{ input, output int }{
 	"gpt-5": {3, 15}, "gpt-5-mini": {1, 5}, "claude-sonnet-5": {3, 15}, "claude-haiku-4-5": {1, 5},
 }
 
-// meteredModel is a provider with OpenAI's chat format and Anthropic's. It adds up the costs that it states, and fails one stream in
+// meteredModel is a provider with OpenAI's chat format and Anthropic's. It adds up what its answers cost, and fails one stream in
 // twenty. The first message says how long an answer takes: see think.
 type meteredModel struct {
 	t        *testing.T
@@ -32,7 +32,7 @@ type meteredModel struct {
 	accounts map[string]modelAccount // by owner
 }
 
-type modelAccount struct{ stated, streams, failed int }
+type modelAccount struct{ worth, streams, failed int }
 
 type modelQuestion struct {
 	Model    string
@@ -46,7 +46,7 @@ type modelReply struct {
 	plain            string
 	opening, closing []string // the events of a stream, before and after the model thinks
 	failure          string   // the event that replaces closing
-	cost, failedCost int      // what the answer has stated at its end
+	cost, failedCost int      // failedCost is what the answer has stated, and one token for its event with output
 }
 
 func (q *modelQuestion) chatReply(input, output int) modelReply {
@@ -54,11 +54,12 @@ func (q *modelQuestion) chatReply(input, output int) modelReply {
 	usage := fmt.Sprintf(`"usage":{"prompt_tokens":%d,"completion_tokens":%d,"total_tokens":%d}`, input, output, input+output)
 	head := fmt.Sprintf(`{"id":"1","model":%q,"choices":`, q.Model)
 	reply := modelReply{
-		plain:   head + `[{"message":{"content":"Hello"}}],` + usage + "}",
-		opening: []string{head + `[{"index":0,"delta":{"role":"assistant","content":"Hello"}}]}`},
-		closing: []string{head + `[{"index":0,"delta":{},"finish_reason":"stop"}]}`},
-		failure: `{"error":{"message":"The model has failed","type":"server_error","param":null,"code":null}}`,
-		cost:    input*price.input + output*price.output,
+		plain:      head + `[{"message":{"content":"Hello"}}],` + usage + "}",
+		opening:    []string{head + `[{"index":0,"delta":{"role":"assistant","content":"Hello"}}]}`},
+		closing:    []string{head + `[{"index":0,"delta":{},"finish_reason":"stop"}]}`},
+		failure:    `{"error":{"message":"The model has failed","type":"server_error","param":null,"code":null}}`,
+		cost:       input*price.input + output*price.output,
+		failedCost: price.output,
 	}
 	if q.Options["include_usage"] {
 		reply.closing = append(reply.closing, head+"[],"+usage+"}")
@@ -84,7 +85,7 @@ func (q *modelQuestion) messagesReply(input, output int) modelReply {
 		},
 		failure:    `{"type":"error","error":{"type":"overloaded_error","message":"The model has failed"}}`,
 		cost:       input*price.input + output*price.output,
-		failedCost: input*price.input + price.output,
+		failedCost: input*price.input + 2*price.output,
 	}
 }
 
@@ -156,9 +157,9 @@ func (m *meteredModel) book(owner string, stream bool, reply *modelReply) (fails
 	}
 	if fails {
 		account.failed++
-		account.stated += reply.failedCost
+		account.worth += reply.failedCost
 	} else {
-		account.stated += reply.cost
+		account.worth += reply.cost
 	}
 	m.accounts[owner] = account
 	return fails

@@ -17,32 +17,32 @@ import (
 
 const dollar = 1_000_000
 
-// modelOffer is an example of docs/sell/prices.md, with its balance or with a monthly quota of one dollar in its place.
+// modelOffer is the example oneBalance of docs/sell/prices.md, with its balance or with a monthly quota of one dollar in its place.
 type modelOffer struct {
-	name, example, client string
-	quota                 bool
+	name, client string
+	quota        bool
 }
 
 var modelOffers = []modelOffer{
-	{"openai-prepaid", "openai-chat", "openai", false},
-	{"openai-monthly", "openai-chat", "openai", true},
-	{"anthropic-prepaid", "anthropic", "anthropic", false},
-	{"anthropic-monthly", "anthropic", "anthropic", true},
+	{"openai-prepaid", "openai", false},
+	{"openai-monthly", "openai", true},
+	{"anthropic-prepaid", "anthropic", false},
+	{"anthropic-monthly", "anthropic", true},
 }
 
 // settings returns the example with the offer's name in its names and its path, so that one cluster can have all offers.
 func (o modelOffer) settings(t *testing.T, upstream string) string {
-	headers := filepath.Join(t.TempDir(), "anthropic.headers")
-	writeExample(t, headers, readPage(t, "docs/sell/prices.md").blocks("text")[0].text)
-	name := `"` + o.name + `"`
-	edits := []string{
-		`"chat"`, name, `"messages"`, name, `"credits"`, name, `"parallel"`, `"` + o.name + `-slots"`,
-		`"/v1/`, `"/` + o.name + "/v1/", "/etc/sluice/anthropic.headers", headers,
+	dir := t.TempDir()
+	writeExample(t, filepath.Join(dir, "anthropic.headers"), readPage(t, "docs/sell/prices.md").blocks("text")[0].text)
+	writeExample(t, filepath.Join(dir, "model.headers"), "Authorization: Bearer YOUR-KEY")
+	edits := []string{`"credits"`, `"` + o.name + `"`, `"/v1/`, `"/` + o.name + "/v1/", "/etc/sluice", dir}
+	for _, name := range []string{"chat", "responses", "embeddings", "models", "messages", "count-tokens", "parallel"} {
+		edits = append(edits, `"`+name+`"`, `"`+o.name+"-"+name+`"`)
 	}
 	if o.quota {
 		edits = append(edits, `algorithm = "balance"`, fmt.Sprintf("window = 'month'\nlimit = %d", dollar))
 	}
-	return strings.NewReplacer(edits...).Replace(priceExample(t, o.example, upstream))
+	return strings.NewReplacer(edits...).Replace(priceExample(t, oneBalance, upstream))
 }
 
 // modelBuyer is a customer of one offer. resale.test.js reads the exported fields.
@@ -87,7 +87,7 @@ func TestResale_Long(t *testing.T) {
 		t.Errorf("the rolling restart has cut %d answers, want none", cut)
 	}
 	for _, b := range trials {
-		if spent := s.model.account(b.owner).stated; spent < dollar*95/100 {
+		if spent := s.model.account(b.owner).worth; spent < dollar*95/100 {
 			t.Errorf("%s was refused after %d units, want 95 cents first", b.owner, spent)
 		}
 	}
@@ -109,7 +109,7 @@ func TestResale_Long(t *testing.T) {
 		if account.failed == 0 {
 			t.Errorf("none of the %d streams of %s has failed, want some", account.streams, b.owner)
 		}
-		eventually(t, usagePatience, "the invoice of "+b.owner+" has the stated costs", func() error { return s.checkInvoice(b, account.stated) })
+		eventually(t, usagePatience, "the invoice of "+b.owner+" has the costs of its answers", func() error { return s.checkInvoice(b, account.worth) })
 	}
 }
 

@@ -1,10 +1,9 @@
-// Buys from docs/shop with OpenAI's and Anthropic's clients at every node, until a file appears.
+// Buys from docs/shop with OpenAI's client at every node, until a file appears.
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 
-import Anthropic from '@anthropic-ai/sdk';
 import OpenAI from 'openai';
 
 /** @type {{ nodes: string[], apiKey: string, stopFile: string }} */
@@ -25,13 +24,10 @@ const question = (round) => ({
 function orders(node) {
   const openai = new OpenAI({ baseURL: `${node}/v1`, apiKey });
   const { completions } = openai.chat;
-  const { messages } = new Anthropic({ baseURL: node, apiKey });
   const withUsage = { stream_options: { include_usage: true } };
   return [
     async (round) => assert.equal((await completions.create(question(round))).choices[0].message.content, advice),
     async (round) => assert.equal(await completions.stream({ ...question(round), ...withUsage }).finalContent(), advice),
-    async (round) => assert.equal((await messages.create(question(round))).content[0].text, advice),
-    async (round) => assert.equal(await messages.stream(question(round)).finalText(), advice),
     async () => assert.equal(await openai.get(`${node}/forecast?city=rome`), 'Sun tomorrow.\n'),
   ];
 }
@@ -47,7 +43,7 @@ async function repeat(order) {
       await order(served);
       served++;
     } catch (error) {
-      const unreachable = error instanceof OpenAI.APIConnectionError || error instanceof Anthropic.APIConnectionError;
+      const unreachable = error instanceof OpenAI.APIConnectionError;
       if (!unreachable && error.status !== 503) throw error;
     }
     await setTimeout(100);
