@@ -216,6 +216,9 @@ func (s *llamaTrial) checkUnanswered(c llamaCall) {
 	if bill.Units != 0 || bill.UnstatedUnits != 0 {
 		s.t.Errorf("the report has %+v, want no units", bill)
 	}
+	if bill.Unstated == 0 {
+		s.t.Errorf("the report has %+v, want unstated requests", bill)
+	}
 }
 
 // sumOfMetric adds up the samples of a metric in Prometheus's text format.
