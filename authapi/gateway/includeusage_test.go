@@ -106,6 +106,21 @@ func TestIncludeUsage_HidesOnlyTheUsage(t *testing.T) {
 	}
 }
 
+// Some servers take each of these for a request to stream. Without its usage, the input would be free.
+func TestIncludeUsage_DisguisedStream(t *testing.T) {
+	t.Parallel()
+	spaces := strings.Repeat(" ", 4093)
+	for _, member := range []string{
+		`"stream":1`, `"stream":"true"`, `"Stream":true`, `"stream":true,"Stream":false`,
+		`"stream":` + spaces + `true`, `"stream"` + spaces + `:true`, spaces + spaces + `"stream":true`, spaces + `"stream":true`,
+	} {
+		edited, err := io.ReadAll(chatusage.NewRequest(strings.NewReader(`{"n":1,` + member + `}`)))
+		if err != nil || !json.Valid(edited) || !bytes.Contains(edited, []byte(`"include_usage":true`)) {
+			t.Errorf("got %q and %v, want a request for the usage", bytes.Join(bytes.Fields(edited), []byte(" ")), err)
+		}
+	}
+}
+
 // FuzzIncludeUsage compares the edit of a request with encoding/json. It also reads each input as an answer.
 func FuzzIncludeUsage(f *testing.F) {
 	for _, seed := range []string{
@@ -136,9 +151,14 @@ func FuzzIncludeUsage(f *testing.F) {
 		if json.Unmarshal(body, &want) != nil || len(body) > 4096 { // longer members pass unread
 			return
 		}
+		for name := range want {
+			if name != "stream" && strings.EqualFold(name, "stream") { // a map forgets which came last
+				return
+			}
+		}
 		options, isObject := want["stream_options"].(map[string]any)
 		editable := isObject || want["stream_options"] == nil
-		adds := want["stream"] == true && editable && options["include_usage"] != true
+		adds := want["stream"] != nil && want["stream"] != false && editable && options["include_usage"] != true
 		if err := json.Unmarshal(edited, &got); err != nil || request.Added() != adds {
 			t.Fatalf("got %q, %v and added %v, want added %v", edited, err, request.Added(), adds)
 		}

@@ -3,7 +3,7 @@
 // A [Request] sets stream_options.include_usage. [Hide] removes the additional event from the answer, because its list of choices is
 // empty, and clients read choices[0]. Both work with constant memory, because bodies have pictures in them.
 //
-// Neither validates. If a client disguises its request, the stream states no usage, and pays the default cost.
+// Neither validates. A stream without usage pays nothing for its input, so a request counts as a stream if any server may take it for one.
 package chatusage
 
 import (
@@ -12,6 +12,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"strings"
 	"sync/atomic"
 )
 
@@ -140,10 +141,19 @@ func (r *Request) extendMember(c byte) {
 		return
 	}
 	r.member = append(r.member, c)
-	if len(r.member) > maxMember {
-		r.writeMember(r.member)
-		r.passing = true
+	if len(r.member) <= maxMember {
+		return
 	}
+	if rest := bytes.TrimLeft(r.member, " \t\r\n"); len(rest) < len(r.member) { // or white space could hide the member's name
+		r.out.Write(r.member[:len(r.member)-len(rest)])
+		r.member = append(r.member[:0], rest...)
+		return
+	}
+	if name, _ := splitMember(r.member); strings.EqualFold(name, "stream") {
+		r.stream = true // its value passes unread
+	}
+	r.writeMember(r.member)
+	r.passing = true
 }
 
 func (r *Request) endMember() {
@@ -153,15 +163,18 @@ func (r *Request) endMember() {
 		return
 	}
 	name, value := splitMember(member)
-	switch name {
-	case "stream_options":
+	enabled := string(value) != "false" && string(value) != "null" // some servers take 1 or "true"
+	switch {
+	case name == "stream_options":
 		if r.options != nil { // the client has sent two, and parsers take the last
 			r.writeMember(r.options)
 		}
 		r.options = bytes.Clone(member)
 		return
-	case "stream":
-		r.stream = string(value) == "true"
+	case name == "stream":
+		r.stream = enabled
+	case strings.EqualFold(name, "stream"): // some servers ignore case, and others this member
+		r.stream = r.stream || enabled
 	}
 	r.writeMember(member)
 }
