@@ -281,7 +281,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 		d.left -= int64(n)
 	}
 	d.over = err != nil
-	if errors.Is(err, io.EOF) {
+	if d.ctx != nil && errors.Is(err, io.EOF) { // a buffered answer is charged when it is released
 		d.x.billing.finish(true) // before the client sees the end and sends its next request
 	}
 	if d.ctx != nil && (err == nil || errors.Is(err, io.EOF)) { // the end has to be written as well

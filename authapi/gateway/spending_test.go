@@ -98,3 +98,26 @@ func TestSpending(t *testing.T) {
 		})
 	}
 }
+
+// An answer that the gateway buffers, to learn its length, is refunded like any other.
+func TestSpending_RefundsABufferedAnswer(t *testing.T) {
+	t.Parallel()
+	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusInternalServerError)
+		w.(http.Flusher).Flush()
+	}))
+	defer up.Close()
+	day := apitest.Window(1000, 86400)
+	e := apitest.StartMetered(t, func(c *authapi.Config) {
+		r := authapi.Route{Name: "small", PathPrefix: "/small", Upstream: up.URL, MaxAnswerBytes: 1024}
+		r.Rules = []authapi.RouteRule{{Methods: []string{"GET"}}}
+		requests := apitest.PolicyBy("requests", day, authapi.ByOrganization)
+		requests.Routes, requests.Refund = []string{"small"}, []string{"5xx"}
+		c.Routes, c.Limit.Policies = []authapi.Route{r}, []authapi.Policy{requests}
+	})
+	key := apitest.SecretOf(e.CreateKey(e.Ada.Token, e.Ada.Org, "events:read"))
+	a := e.Do("GET", "/small", "", "X-API-Key", key)
+	if spent := e.Spent("requests", day, e.Ada.Org); a.Status != http.StatusInternalServerError || spent != 0 {
+		t.Errorf("got %d and %d units spent, want 500 and none", a.Status, spent)
+	}
+}
