@@ -210,7 +210,9 @@ func (s *till) checkUnstated(records []requestlog.Record) error {
 	want := map[string][2]int64{}
 	for _, r := range records {
 		for _, c := range r.Costs {
-			if c.Basis != requestlog.BasisFixed && c.Basis != requestlog.BasisStated {
+			ordinaryRefund := c.Basis == requestlog.BasisWaived && r.Status >= 400 && r.Code == ""
+			final := c.Basis == requestlog.BasisFixed || c.Basis == requestlog.BasisStated
+			if strings.HasPrefix(c.Policy, "priced_") && !final && !ordinaryRefund {
 				want["&policy="+c.Policy] = [2]int64{1, c.Units}
 				want[""] = [2]int64{1, s.units("quota")} // the route's cost
 			}

@@ -44,6 +44,7 @@ type item struct {
 	open     bool  // no ending has decided the charge yet
 	paid     int64 // the final charge, once the item is no longer open
 	basis    basis // of paid; notYet if the item has charged nothing
+	unstated bool  // the answer should have stated a final cost, and has not
 	paidAt   int64 // in Unix milliseconds; set only for an openRow
 }
 
@@ -171,7 +172,8 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 			continue
 		}
 		// A status in the refund list is an ordinary answer, such as a 429.
-		if it.prices != nil && basis.unstated() && !it.refund.has(e.Status) {
+		it.unstated = it.prices != nil && basis.unstated() && !it.refund.has(e.Status)
+		if it.unstated {
 			unpriced++
 		}
 		if a.row != nil {
@@ -231,8 +233,7 @@ func (a *Admission) fill(row *meter.Request) {
 	for i := range a.items {
 		it := &a.items[i]
 		if it.reported {
-			charge := meter.Charge{Policy: it.policy, Units: it.keptIfKilled(), Advance: it.advance, At: it.paidAt}
-			charge.Unstated = it.basis.unstated()
+			charge := meter.Charge{Policy: it.policy, Units: it.keptIfKilled(), Unstated: it.unstated, Advance: it.advance, At: it.paidAt}
 			a.buffer = append(a.buffer, charge)
 		}
 	}
