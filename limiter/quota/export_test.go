@@ -1,4 +1,4 @@
 package quota
 
-// EndOfSafeguards is the bit after the last safeguard.
+// EndOfSafeguards is the number after the last safeguard.
 const EndOfSafeguards = endOfSafeguards

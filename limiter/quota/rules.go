@@ -419,7 +419,7 @@ func (s *Rules) catchUp(id ID, r *Record, at int64, dates Dates, limit int64) Ta
 			// The units may not have been served, so the invoice shows them apart.
 			r.Losses = appendBounded(r.Losses, Loss{a.Holder, a.Part, a.Out}, maxLost)
 			s.countInPeriod(id, r, a.Part, Period{InDoubt: a.Out})
-			if s.off.Lacks(LostIsSpent | LostInItsPart) {
+			if s.off.Lacks(LostIsSpent) || s.off.Lacks(LostInItsPart) {
 				t.Book(a.Part, -a.Out)
 			}
 			if s.off.Lacks(LostInItsPart) {

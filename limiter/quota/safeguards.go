@@ -1,13 +1,13 @@
 package quota
 
-// Safeguards is a bit set of precautions. Without any one of them, a quota can be exceeded, a charge lost or a client refused
-// wrongly. Only the simulator switches them off, to prove that each is needed and that its checks notice the lack.
+// Safeguards numbers the precautions, and 0 is none. Without any one of them, a quota can be exceeded, a charge lost or a client refused
+// wrongly. Only the simulator switches them off, one at a time, to prove that each is needed and that its checks notice the lack.
 type Safeguards uint64
 
 // The comment of each safeguard says what holds while the safeguard is on.
 const (
 	// IgnoreRepeats: the state machine ignores a Sync that is not newer than the node's last one.
-	IgnoreRepeats Safeguards = 1 << iota
+	IgnoreRepeats Safeguards = iota + 1
 	// NewFileLoses: a node that names another file loses its allowances.
 	NewFileLoses
 	// LostIsSpent: a lost allowance counts as spent.
@@ -140,8 +140,8 @@ const (
 	endOfSafeguards
 )
 
-// Lacks reports whether a safeguard is switched off. The receiver is the set of those that are.
-func (s Safeguards) Lacks(g Safeguards) bool { return s&g != 0 }
+// Lacks reports whether a safeguard is switched off. The receiver is the one that is.
+func (s Safeguards) Lacks(g Safeguards) bool { return s == g }
 
 // Keeps reports whether a safeguard is in force.
 func (s Safeguards) Keeps(g Safeguards) bool { return !s.Lacks(g) }

@@ -23,7 +23,7 @@ import (
 var (
 	schedules = flag.Uint64("schedules", defaultSchedules(), "number of schedules for the simulator")
 	onlySeed  = flag.Uint64("seed", 0, "run this one schedule of the simulator; with -v, print it")
-	without   = flag.Int("without", -1, "switch off the safeguard with this bit number in TestSimulator_Schedules")
+	without   = flag.Uint64("without", 0, "switch off the safeguard with this number in TestSimulator_Schedules")
 )
 
 // features add to every schedule before its nodes start. They use the fields of hooks.
@@ -107,10 +107,7 @@ func defaultSchedules() uint64 {
 
 func playSchedules(t *testing.T, shop func(*world), count uint64) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // a schedule leaves nothing but garbage
-	var off quota.Safeguards
-	if *without >= 0 {
-		off = 1 << *without
-	}
+	off := quota.Safeguards(*without)
 	var broken violation
 	seed := *onlySeed
 	if seed != 0 {
@@ -127,11 +124,11 @@ func playSchedules(t *testing.T, shop func(*world), count uint64) {
 func TestSimulator_NeedsEverySafeguard_Long(t *testing.T) {
 	longtest.Skip(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
-	for bit := 0; quota.Safeguards(1)<<bit < quota.EndOfSafeguards; bit++ {
-		shop := pick(quota.Safeguards(1)<<bit >= quota.ReferenceOnce, runShop, nil)
-		seed, broken := search(20_000, shop, 1<<bit)
-		if t.Logf("-without %d -seed %d: %s", bit, seed, broken); broken == "" {
-			t.Errorf("no schedule needs the safeguard with the bit number %d", bit)
+	for off := quota.Safeguards(1); off < quota.EndOfSafeguards; off++ {
+		shop := pick(off >= quota.ReferenceOnce, runShop, nil)
+		seed, broken := search(20_000, shop, off)
+		if t.Logf("-without %d -seed %d: %s", off, seed, broken); broken == "" {
+			t.Errorf("no schedule needs the safeguard with the number %d", off)
 		} else if broken = play(seed, shop, 0, nil); broken != "" {
 			t.Errorf("-seed %d fails with all safeguards too: %s", seed, broken)
 		}
