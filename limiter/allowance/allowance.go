@@ -82,6 +82,8 @@ type Node struct {
 	commit atomic.Int64               // the usual time from building a Sync to applying it, in nanoseconds
 
 	leaseEnd atomic.Int64 // monotonic
+	// followedUntil is the Book's time once the entries have followed their records. The Book itself is replaced before that.
+	followedUntil atomic.Int64
 
 	draining, recount atomic.Bool
 	accepting         atomic.Bool // the last Sync accepts offers
@@ -129,7 +131,7 @@ func NewNode(t rule.Instant, c Config) *Node {
 // loadFile makes an entry for each quota in the file, so that the node reports what earlier processes have spent.
 // The totals stay in the file until replaceAllowance knows that their allowance still exists.
 func (n *Node) loadFile(t rule.Instant) {
-	var refunds []fileRecord
+	var refunds, renewed []fileRecord
 	for _, page := range n.File.Pages {
 		for _, s := range page.fileRecords() {
 			id := s.quota()
@@ -138,6 +140,8 @@ func (n *Node) loadFile(t rule.Instant) {
 				n.tenants.free = append(n.tenants.free, s)
 			case s.words[wordAllowance] == refundMark:
 				refunds = append(refunds, s) // its entry may come later in the file
+			case s.words[wordAllowance] == renewalMark:
+				renewed = append(renewed, s)
 			default:
 				owner := n.tenants.join(t, 0, id)
 				n.shardOf(id).add(&entry{
@@ -148,6 +152,9 @@ func (n *Node) loadFile(t rule.Instant) {
 	}
 	for _, s := range refunds {
 		n.loadRefund(s)
+	}
+	for _, s := range renewed {
+		n.loadRenewal(s)
 	}
 }
 
@@ -221,6 +228,7 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (e *entry, outc
 	e.usedAt = t.Mono
 	e.evicted = false
 	n.noteTerms(t, sh, e, c)
+	n.renew(t, e) // after noteTerms, because the charge may bring a new billing day
 	return e, 0, 0
 }
 

@@ -18,10 +18,11 @@ type entry struct {
 	fileRecord fileRecord
 	index      int // in shard.all
 	terms
+	renewals
 
 	// The node's copy of the replicated state.
 	epoch       uint64          // Node.epoch when the record was read; 0 before that
-	record      quota.Record    // only follow changes it
+	record      quota.Record    // only follow and renew change it
 	caughtUp    bool            // the record was read after the process had applied its first Sync
 	mine        quota.Allowance // this node's allowance in the record; zero if there is none
 	used, load  int64           // of the record's window; used includes its holds, and other nodes' advances
@@ -80,7 +81,7 @@ func (e *entry) unreported() int64 {
 // dirty reports whether the node knows anything that the record lacks.
 func (e *entry) dirty() bool {
 	totalsChanged := e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.advanced != e.mine.Held
-	unitsWait := e.carry > 0 || len(e.refunds) > 0 || len(e.late) > 0
+	unitsWait := e.carry > 0 || len(e.refunds) > 0 || len(e.late) > 0 || e.renewal.Rise.Units > 0
 	return totalsChanged || unitsWait || e.termsChanged()
 }
 
@@ -101,10 +102,8 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 			e.label = nil // it was only to name the record, and its limit could cause a wrong notice
 		}
 	}
-	window := r.Tally(e.id, book, n.Off)
 	e.epoch = epoch
-	e.used = window.Used() + window.Held + n.heldElsewhere(e, r.Part)
-	e.load = window.Load()
+	n.countWindow(e)
 	e.setCycle(r.Cycle)
 	e.countAdvances()
 	if e.limit < 0 {
@@ -133,6 +132,7 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	}
 	n.followAllowance(e, r.AllowanceOf(holder))
 	e.countAdvances() // the allowance may have moved to the present part
+	n.followSuccessor(e)
 
 	// A new entry has seen no Short yet. One from before its allowance does not concern it.
 	predatesAllowance := firstRead && r.Short <= e.mine.ID
@@ -145,6 +145,13 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	return nil
 }
 
+// countWindow brings e.used and e.load up to date, after a change of the record.
+func (n *Node) countWindow(e *entry) {
+	window := e.record.Tally(e.id, n.book.Load(), n.Off)
+	e.used = window.Used() + window.Held + n.heldElsewhere(e, e.record.Part)
+	e.load = window.Load()
+}
+
 // recoverDropped queues what the previous process has spent and refunded, but not reported, of an allowance that a
 // reset has deleted. Otherwise the invoice of that period would lack these units.
 func (e *entry) recoverDropped() {
@@ -154,7 +161,13 @@ func (e *entry) recoverDropped() {
 	}
 	spent := max(e.fileRecord.get(wordSpent)-a.Spent, 0)
 	refunded := max(e.fileRecord.get(wordRefunded)-a.Refunded, 0)
-	e.addLate(a.Part, spent)
+	var renewed int64 // the part of spent that is from after a renewal
+	last := e.storedRenewal()
+	if slices.ContainsFunc(e.record.Dropped, func(next quota.Allowance) bool { return next.ID == last.Successor }) {
+		renewed = max(e.fileRecord.get(wordSpent)-last.Spent, 0)
+	}
+	e.addLate(a.Part, spent-renewed)
+	e.addLate(a.Part+1, renewed)
 	e.addLate(e.fileRecord.get(wordRefundPart), -refunded)
 }
 
@@ -183,7 +196,9 @@ func (n *Node) followAllowance(e *entry, a *quota.Allowance) {
 // the entry continues from them. The caller sets e.mine afterwards.
 func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 	// The old allowance can take no more reports. What no item has carried yet still belongs on its period's invoice.
-	e.addLate(e.mine.Part, e.spent-e.reported.spent)
+	beforeRenewal := max(e.renewal.Spent-e.reported.spent, 0)
+	e.addLate(e.renewal.Rise.Part, beforeRenewal)
+	e.addLate(e.mine.Part, e.spent-e.reported.spent-beforeRenewal)
 	e.addLate(e.fileRecord.get(wordRefundPart), e.reported.refunded-e.refunded)
 
 	e.ceiling = 0
@@ -292,6 +307,7 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 		covered := w.Spend(&e.mine, e.spent-e.mine.Spent)
 		unused := max(e.mine.Out-covered-e.held, 0)
 		w.Allow(e.mine.Part, -unused)
+		w.AllowSuccessor(e.successor.Part, -e.successor.Out)
 	}
 	if e.refunded > e.mine.Refunded {
 		w.Book(e.fileRecord.get(wordRefundPart), e.mine.Refunded-e.refunded)

@@ -47,6 +47,7 @@ func (n *Node) explainEntry(t rule.Instant, e *entry, v *quota.View) {
 	v.Refunded = e.fileRecord.get(wordRefunded)
 	v.RefundPart = e.fileRecord.get(wordRefundPart)
 	v.Carry = e.carry + n.unbooked(e, e.parts().At(t.Millis), n.leaderless())
+	v.Renewal = e.storedRenewal()
 	v.Held = e.held
 	if !quota.Windowless(e.id) {
 		v.Held, _ = e.advancesIn(n.presentPart(e, t.Millis))

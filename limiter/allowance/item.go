@@ -26,11 +26,16 @@ func (n *Node) targetSize(t rule.Instant, e *entry, w *quota.Tally, limit int64)
 	if quota.IsSlots(e.id) {
 		return e.room() // the node keeps the slots that it has, and draws none ahead
 	}
+	return n.sizeWithin(e, limit, limit-w.Used())
+}
+
+// sizeWithin returns the size of an allowance in a window that has so many units left.
+func (n *Node) sizeWithin(e *entry, limit, left int64) int64 {
 	// If the node is lost, its allowance counts as spent. So this bounds what the customer can lose.
 	mostAtRisk := int64(float64(limit) * n.Allowance)
 	// All nodes together draw ahead at most half of what is left. The other half stays free for waiting requests.
 	nodes := max(len(n.book.Load().Holders), 1)
-	shareOfRest := (limit - w.Used()) / int64(2*nodes)
+	shareOfRest := left / int64(2*nodes)
 	most := min(mostAtRisk, shareOfRest)
 	if most < e.cost || most < 0 {
 		return 0 // it would not cover one request
@@ -111,9 +116,9 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	it.Need = min(max(wanted-kept, 0)+cover, quota.MaxUnits)
 	halfEmpty := usable && 2*kept < size
 	canGetMore := e.low && free > kept // a refill that gets nothing would be repeated for ever
-	renews := size > 0 && free > 0 && n.renews(e)
+	follows := size > 0 && free > 0 && n.followsOthers(e)
 	replenishes := halfEmpty && (canGetMore || n.Off.Lacks(quota.RefillNeedsFree))
-	refill := replenishes || renews
+	refill := replenishes || follows
 	// With many quotas, a report also replaces what was spent. That saves most refills. It does not while requests wait:
 	// if demand has asked for nothing, a recall is under way, and spare units would be taken from those that it collects.
 	// Nor does it for a balance, which loses a lost node's units for good, and so draws only when half is spent.
@@ -128,9 +133,12 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 		it.Spare = int64(float64(limit) * n.Allowance)
 	}
 
+	it.Ahead = n.aheadSize(t, e, &w, limit)
+
 	// How soon the item is needed.
 	refillCanWait := many && !e.inBurst(t)
-	surplus := e.room() > kept
+	returnsSuccessor := e.successor.ID != 0 && it.Ahead == 0
+	surplus := e.room() > kept || returnsSuccessor
 	closes := it.Close && e.mine.ID != 0
 	switch {
 	case ask, refill && !refillCanWait:
@@ -145,7 +153,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 		due = eviction
 	case refill:
 		due = soon
-	case surplus, e.dirty(), closes, n.canAdopt(e):
+	case surplus, e.dirty(), closes, n.canAdopt(e), it.Ahead > 0 && n.lacksSuccessor(t, e):
 		due = routine
 	default:
 		due = never
@@ -277,6 +285,7 @@ func (e *entry) reportCounts(it *quota.Item) {
 	it.Allowance = e.mine.ID
 	it.Spent = e.spent
 	it.Refunded = e.refunded
+	it.Renewal = e.renewal
 	e.reported.spent = e.spent
 	e.reported.refunded = e.refunded
 	if e.refunded > e.mine.Refunded {

@@ -101,9 +101,9 @@ func (n *Node) takeOffer(t rule.Instant, id quota.ID) (ok bool) {
 	return true
 }
 
-// renews reports whether the node should draw for a new part because another node has. An offer cannot replace the allowance of
+// followsOthers reports whether the node should draw for a new part because another node has. An offer cannot replace the allowance of
 // the ended part, which may have unreported counts.
-func (n *Node) renews(e *entry) bool {
+func (n *Node) followsOthers(e *entry) bool {
 	partEnded := e.mine.ID != 0 && e.mine.Part < e.record.Part
 	drawnInNewPart := func(a quota.Allowance) bool { return a.Part == e.record.Part && a.Out > 0 }
 	return partEnded && e.held == 0 && n.accepting.Load() && slices.ContainsFunc(e.record.Allowances, drawnInNewPart)

@@ -74,13 +74,9 @@ func (n *Node) newRefund(e *entry, part int64) refund {
 
 // freeRefund frees the file record of a refund that no longer waits.
 func (n *Node) freeRefund(r refund) {
-	r.set(wordInUse, 0)
-	if !r.inFile {
-		return // a quota that counted in plain memory would lose its charges in a crash
+	if r.inFile { // a quota that counted in plain memory would lose its charges in a crash
+		n.tenants.release(r.fileRecord)
 	}
-	n.tenants.mu.Lock()
-	defer n.tenants.mu.Unlock()
-	n.tenants.free = append(n.tenants.free, r.fileRecord)
 }
 
 // moveRefunds adds the waiting refunds to the allowance's total, as far as the total can take them.

@@ -224,6 +224,7 @@ func (n *Node) patience() int64 {
 // If a request's first draw gets too little, it starts a recall, and the request is answered. After the node's
 // patience, Poll starts the last try. If that draw gets too little too, the request is refused.
 func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
+	n.renew(t, e)
 	e.waiters = slices.DeleteFunc(e.waiters, func(r *Request) bool {
 		// An item that was built before the request came shows the log of an earlier moment. It could refuse the request
 		// although a grant has come since, or admit it in a window that has ended.

@@ -201,7 +201,7 @@ func (n *Node) scan(t rule.Instant, sh *shard, count int) {
 		e.expireRunning(t)
 		unread := e.epoch != n.epoch.Load() // after a start, the file may have counts that no request has queued
 		switch {
-		case unread, n.canAdopt(e), e.dirty():
+		case unread, n.canAdopt(e), e.dirty(), n.lacksSuccessor(t, e):
 			sh.queueRoutine(t, e)
 		case !n.idle(t, e):
 		case e.mine.ID != 0: // an item must return the allowance before the entry can go
@@ -236,6 +236,7 @@ func (n *Node) Applied(t rule.Instant, changes []quota.Change) error {
 			}
 		}
 	}
+	n.followedUntil.Store(n.book.Load().Time)
 	n.confirm(t)
 	return n.takeOffers(t) // those of the previous process, after the first Sync
 }
@@ -275,6 +276,7 @@ func (n *Node) Reload(t rule.Instant) error {
 		}
 	}
 	n.epoch.Add(1)
+	n.followedUntil.Store(book.Time)
 	n.confirm(t)
 	return n.takeOffers(t)
 }

@@ -197,12 +197,22 @@ func (n *Node) takeFileRecord() (fileRecord, error) {
 	return s, nil
 }
 
-// leave frees an entry's file record, and no longer counts the entry for its tenant.
-func (ts *tenants) leave(e *entry) {
-	e.fileRecord.set(wordInUse, 0)
+// release frees a file record.
+func (ts *tenants) release(s fileRecord) {
+	s.set(wordInUse, 0)
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
-	ts.free = append(ts.free, e.fileRecord)
+	ts.free = append(ts.free, s)
+}
+
+// leave frees an entry's file records, and no longer counts the entry for its tenant.
+func (ts *tenants) leave(e *entry) {
+	ts.release(e.fileRecord)
+	if e.renewalRecord.words != nil {
+		ts.release(e.renewalRecord)
+	}
+	ts.mu.Lock()
+	defer ts.mu.Unlock()
 	ts.entries.Add(-1)
 	if quota.Windowless(e.id) {
 		ts.windowless.Add(-1)

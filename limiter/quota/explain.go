@@ -29,6 +29,8 @@ type View struct {
 	Refunds []Units `cbor:"13,keyasint,omitempty"`
 	// Held is what running requests hold.
 	Held int64 `cbor:"75,keyasint,omitempty"`
+	// Renewal is the node's last one. The Record may have it already.
+	Renewal Renewal `cbor:"110,keyasint,omitzero"`
 }
 
 // Total is a quota in the whole cluster. Used, Remaining, the Doubts and what is held add up to the limit, unless it is exceeded.
@@ -67,10 +69,11 @@ const (
 func Sum(views []View, cost int64) Total {
 	id, limit := views[0].Quota, views[0].Limit
 	newest := Newest(views)
-	book, r := &newest.Book, &newest.Record
+	book, r := &newest.Book, newest.Record.renewedBy(&newest.Book, views)
 	g := PartsOf(id, r.Cycle)
 	present := g.At(max(book.Time, views[0].At))
-	inWindow := func(part int64) bool { return part > max(present, r.Part)-g.Subwindows }
+	last := max(present, r.Part)
+	inWindow := func(part int64) bool { return part > last-g.Subwindows && part <= last }
 	total := Total{Holdings: map[string]Holding{}}
 
 	// The views change the window as if each node had reported and returned everything.
@@ -83,7 +86,7 @@ func Sum(views []View, cost int64) Total {
 			continue // the view is not that of a present holder, and a lost holder's allowance already counts as spent
 		}
 		a := new(Allowance)
-		if i := slices.IndexFunc(unanswered, func(a Allowance) bool { return a.Holder == h.ID }); i >= 0 {
+		if i := slices.IndexFunc(unanswered, func(a Allowance) bool { return a.Holder == h.ID && !a.isSuccessor() }); i >= 0 {
 			a = &unanswered[i]
 		}
 		if r.Reset && v.Record.Since != r.Since { // the node has not applied the reset yet, and will drop these
@@ -121,7 +124,7 @@ func Sum(views []View, cost int64) Total {
 
 	losses := slices.Clone(r.Losses)
 	for _, a := range unanswered {
-		losses = append(losses, Loss{a.Holder, a.Part, a.Out})
+		losses = append(losses, Loss{a.Holder, a.Part, book.inDoubt(&a)})
 	}
 	var lost int64 // w has these units as spent, but the Total shows them only as Doubts
 	for _, l := range losses {
@@ -154,6 +157,20 @@ func Sum(views []View, cost int64) Total {
 		}
 	}
 	return total
+}
+
+// renewedBy returns a copy of the record with the renewals of the views. Their nodes' other successors are returned.
+func (r *Record) renewedBy(book *Book, views []View) *Record {
+	c := *r
+	c.Spent = slices.Clone(r.Spent)
+	c.Allowances = slices.Clone(r.Allowances)
+	for _, v := range views {
+		if h := book.Holder(v.Node); h != nil && h.File == v.File {
+			c.Renew(h.ID, v.Renewal)
+			c.deleteSuccessor(h.ID)
+		}
+	}
+	return &c
 }
 
 // compare orders two Books of one log by age. A new holder raises Counter, a removal drops a holder, and a Sync raises its holder's

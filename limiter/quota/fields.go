@@ -101,6 +101,7 @@ func (c *coder) record(v *Record) {
 	if pointer(c, 76, &v.Balance) {
 		c.balance(v.Balance)
 	}
+	c.int(110, &v.SpentAhead, omitZero)
 }
 
 func (c *coder) sync(v *Sync) {
@@ -161,6 +162,10 @@ func (c *coder) item(v *Item) {
 	c.int(90, &v.Refused, omitZero)
 	c.int(91, &v.AdmittedUnder, omitZero)
 	c.int(100, &v.Held, omitZero)
+	c.int(110, &v.Ahead, omitZero)
+	if nonzero(c, 111, &v.Renewal) {
+		c.renewal(&v.Renewal)
+	}
 }
 
 func (c *coder) label(v *Label) {
@@ -238,6 +243,7 @@ func (c *coder) allowance(v *Allowance) {
 	}
 	c.uint(75, &v.Era, omitZero)
 	c.int(100, &v.Held, omitZero)
+	c.int(110, &v.From, omitZero)
 }
 
 func (c *coder) loss(v *Loss) {
@@ -336,6 +342,15 @@ func (c *coder) booking(v *Booking) {
 	c.int(3, &v.Units, omitZero)
 	c.uint(4, &v.Since, omitZero)
 	c.flag(100, &v.PeriodOnly)
+}
+
+func (c *coder) renewal(v *Renewal) {
+	defer c.end(c.begin())
+	c.uint(1, &v.Successor, omitZero)
+	c.int(2, &v.Spent, omitZero)
+	if nonzero(c, 3, &v.Rise) {
+		c.units(&v.Rise)
+	}
 }
 
 func (c *coder) quotaPolicy(v *rule.QuotaPolicy) {

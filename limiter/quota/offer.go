@@ -58,11 +58,13 @@ func (s *Rules) mayOffer(r *Record, it *Item) bool {
 }
 
 // offer gives it.Spare units to each holder that accepts offers and has no allowance. It gives out at most half of the free units.
-func (s *Rules) offer(r *Record, it *Item, free int64) {
+// If the item draws ahead, the offers get successors too.
+func (s *Rules) offer(r *Record, t *Tally, at int64, it *Item, free int64) {
 	left := free / 2
+	sharers := len(r.Allowances) - r.successors()
 	for i := range s.book.Holders {
 		h := &s.book.Holders[i]
-		if left < it.Spare || len(r.Allowances) >= maxSharers {
+		if left < it.Spare || sharers >= maxSharers {
 			return
 		}
 		accepts := s.book.Time < h.AcceptsUntil && h.Offered < h.AcceptsUpTo
@@ -70,7 +72,9 @@ func (s *Rules) offer(r *Record, it *Item, free int64) {
 			continue
 		}
 		r.Allowances = append(r.Allowances, Allowance{ID: s.book.next(), Holder: h.ID, Part: r.Part, Out: it.Spare})
+		s.drawAhead(r, t, h.ID, at, it)
 		left -= it.Spare
+		sharers++
 		h.Offered++
 		h.Allowances++
 		// listOffers writes each holder's list once for the whole Sync.

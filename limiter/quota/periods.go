@@ -39,24 +39,28 @@ func DecodeStatement(key, value []byte) (Statement, error) {
 }
 
 // Statements returns all periods of a quota, the oldest first. To the stored periods it adds what only the record has: the period
-// of its last item, and the allowances that were lost since that item.
+// of its last item, those that successors have begun, and the allowances that were lost since that item.
 func (r *Record) Statements(id ID, book *Book, stored []Statement) []Statement {
 	if !HasPeriods(id) {
 		return stored
 	}
-	add := func(part int64, p Period) {
+	of := func(part int64) *Statement {
 		i, found := slices.BinarySearchFunc(stored, part, func(s Statement, part int64) int { return cmp.Compare(s.Part, part) })
 		if !found {
 			stored = slices.Insert(stored, i, Statement{PeriodID: PeriodID{id, part}, Period: Period{Cycle: r.Cycle}})
 		}
-		stored[i].add(p)
+		return &stored[i]
 	}
 	if r.Period != (Period{}) || len(r.Allowances) > 0 { // as in closePeriod, so an invoice is the same before and after that
-		add(r.Part, Period{Limit: r.lastLimit(), Plan: r.Label.plan(), Cycle: r.Cycle, Served: r.Period.Served, InDoubt: r.Period.InDoubt})
+		of(r.Part).add(Period{Limit: r.lastLimit(), Plan: r.Label.plan(), Cycle: r.Cycle, Served: r.Period.Served, InDoubt: r.Period.InDoubt})
 	}
 	for _, a := range r.Allowances {
-		if book.IsLost(a.Holder) && a.Out > 0 {
-			add(a.Part, Period{InDoubt: a.Out})
+		mayHaveRenewed := a.isSuccessor() && a.From <= book.Time && book.inDoubt(&a) > 0
+		if mayHaveRenewed && of(a.Part).Limit == 0 { // as in keepTerms
+			of(a.Part).add(Period{Limit: r.lastLimit(), Plan: r.Label.plan()})
+		}
+		if book.IsLost(a.Holder) && book.inDoubt(&a) > 0 {
+			of(a.Part).add(Period{InDoubt: a.Out})
 		}
 	}
 	return stored
@@ -77,7 +81,7 @@ func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
 	awaitsLedgers := r.Adoption.Reserved != 0 && r.Adoption.Part == part
 	final = !awaitsLedgers
 	for _, holder := range h.Book.Holders {
-		a := r.AllowanceOf(holder.ID)
+		a, next := r.AllowanceOf(holder.ID), r.SuccessorOf(holder.ID)
 		silent := holder.Counted <= mark
 		switch {
 		case a == nil:
@@ -87,6 +91,9 @@ func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
 			}
 		case silent && a.Part == part:
 			inDoubt += a.Out
+			final = false
+		case silent && next != nil && next.Part == part:
+			inDoubt += next.Out
 			final = false
 		case a.Running != Units{} && a.Running.Part <= part: // a running request may still change the invoice
 			final = false

@@ -70,7 +70,7 @@ func (r *Record) holdsNothing(id ID, book *Book, part int64, off Safeguards) boo
 	if t.Owed != 0 && off.Keeps(PruneSparesDebts) {
 		return false
 	}
-	return sum(t.spent[:]) == 0 && !r.hasNoticeOrImport(&t)
+	return sum(t.spent[:])+t.next.spent == 0 && !r.hasNoticeOrImport(&t)
 }
 
 // Prune deletes the periods, and those of the records that still hold nothing. It returns how many records and periods it has

@@ -223,7 +223,7 @@ func (m *Merge) record(id ID, values [2][]byte) error {
 		t.add(other)
 	}
 	r.Losses = r.Losses[max(len(r.Losses)-maxLost, 0):]
-	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inWindow(l.Part) })
+	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.keeps(l) })
 	if from.At > r.At || r.Since == 0 {
 		r.At = from.At
 		r.Limit = from.Limit
@@ -297,7 +297,7 @@ func (m *Merge) period(id PeriodID, values [2][]byte) error {
 func (r *Record) dropLost(book *Book) {
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
 		lost := book.IsLost(a.Holder)
-		if lost && a.Out > 0 {
+		if lost && book.inDoubt(&a) > 0 {
 			r.Losses = append(r.Losses, Loss{a.Holder, a.Part, a.Out})
 		}
 		return lost
@@ -309,6 +309,7 @@ func (t *Tally) add(u *Tally) {
 	for age, units := range u.spent {
 		t.spent[age] = min(t.spent[age]+units, MaxUnits)
 	}
+	t.next.spent = min(t.next.spent+u.next.spent, MaxUnits)
 	t.Owed = min(t.Owed+u.Owed, MaxUnits)
 }
 
@@ -319,5 +320,6 @@ func (t *Tally) raiseTo(u *Tally) {
 	for age, units := range u.spent {
 		t.spent[age] = max(t.spent[age], units)
 	}
+	t.next.spent = max(t.next.spent, u.next.spent)
 	t.Owed = max(total-sum(t.spent[:]), 0)
 }

@@ -82,6 +82,10 @@ type Item struct {
 	AdmittedUnder int64 `cbor:"91,keyasint,omitempty"`
 	// Held is the part of Keep that running requests hold as advances. It requires AdvancesLevel.
 	Held int64 `cbor:"100,keyasint,omitempty"`
+	// Ahead is the size that the allowance's successor should have. Renewal is zero unless the node has renewed since its last item.
+	// Both require RenewalsLevel.
+	Ahead   int64   `cbor:"110,keyasint,omitempty"`
+	Renewal Renewal `cbor:"111,keyasint,omitzero"`
 }
 
 // Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of
@@ -108,7 +112,9 @@ func (it *Item) valid() bool {
 			return false
 		}
 	}
-	amounts := [...]int64{it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units, it.Refused, it.AdmittedUnder, it.Held}
+	amounts := [...]int64{
+		it.Spent, it.Refunded, it.Keep, it.Need, it.Spare, it.Running.Units, it.Refused, it.AdmittedUnder, it.Held, it.Ahead, it.Renewal.Spent,
+	}
 	return ValidLimit(it.Quota, it.Limit) && slices.Min(amounts[:]) >= 0 && slices.Max(amounts[:]) <= 2*MaxUnits
 }
 
@@ -301,6 +307,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	r, t := s.openQuota(at, it)
 	s.adopt(r, &t, it)
 	mayOffer := s.mayOffer(r, it) // now, because the item's own allowance would hide that this is the first draw
+	s.renew(r, &t, holder, it)
 	a := r.AllowanceOf(holder)
 	if a == nil {
 		r.Dropped = slices.DeleteFunc(r.Dropped, func(a Allowance) bool { return a.Holder == holder || s.book.IsLost(a.Holder) })
@@ -319,6 +326,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	a.Running = it.Running
 	a.Held = it.Held
 	s.shrink(&t, a, it.Keep)
+	r.shrinkSuccessor(&t, a, it.Ahead)
 
 	// The new costs first get the limit that admitted them. Otherwise a lowered limit would turn admitted work into a debt.
 	t.payUpTo(t.Owed-owedBefore, it.AdmittedUnder)
@@ -338,8 +346,9 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	if it.closes(a) {
 		r.deleteAllowance(holder)
 	}
+	s.drawAhead(r, &t, holder, at, it)
 	if mayOffer {
-		s.offer(r, it, freeAfterDraw)
+		s.offer(r, &t, at, it, freeAfterDraw)
 	}
 	s.saveQuota(r, &t, it)
 	s.spare = r
@@ -356,6 +365,9 @@ func (it *Item) closes(a *Allowance) bool { return it.Close && it.Keep == 0 && a
 func (s *Rules) replaceAllowance(r *Record, t *Tally, a *Allowance, it *Item) {
 	t.Allow(a.Part, -a.Out)
 	*a = Allowance{ID: s.book.next(), Holder: a.Holder, Part: t.Part}
+	if s.off.Keeps(ResetSplitsTotal) {
+		s.countInPeriod(it.Quota, r, it.Renewal.Rise.Part, Period{Served: it.Renewal.Rise.Units})
+	}
 	s.countInPeriod(it.Quota, r, it.Rise.Part, Period{Served: it.Rise.Units})
 	s.countInPeriod(it.Quota, r, it.RefundPart, Period{Served: -it.RefundRise})
 	if s.off.Lacks(ItemNamesAllowance) {
@@ -415,7 +427,10 @@ func (s *Rules) catchUp(id ID, r *Record, at int64, dates Dates, limit int64) Ta
 	var misplaced int64             // 0 unless the simulator has switched LostInItsPart off
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
 		lost := s.book.IsLost(a.Holder)
-		if lost && a.Out > 0 {
+		if lost && s.book.inDoubt(&a) > 0 {
+			if a.isSuccessor() {
+				s.keepTerms(id, r, a.Part)
+			}
 			// The units may not have been served, so the invoice shows them apart.
 			r.Losses = appendBounded(r.Losses, Loss{a.Holder, a.Part, a.Out}, maxLost)
 			s.countInPeriod(id, r, a.Part, Period{InDoubt: a.Out})
@@ -433,7 +448,7 @@ func (s *Rules) catchUp(id ID, r *Record, at int64, dates Dates, limit int64) Ta
 	}
 	t.Book(t.Part, misplaced)
 	r.Limit = limit
-	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.inWindow(l.Part) })
+	r.Losses = slices.DeleteFunc(r.Losses, func(l Loss) bool { return !t.keeps(l) })
 	return t
 }
 
@@ -499,7 +514,9 @@ func (s *Rules) countInPeriod(id ID, r *Record, part int64, p Period) {
 // closePeriod moves the record's period to its own key.
 func (s *Rules) closePeriod(id ID, r *Record) {
 	// Counts that are reported later must find the period's limit, plan and bounds, even if it is empty so far.
-	awaitsCounts := HasPeriods(id) && len(r.Allowances) > 0
+	awaitsDropped := len(r.Dropped) > 0 && s.level >= RenewalsLevel
+	mayReport := len(r.Allowances) > 0 || awaitsDropped
+	awaitsCounts := HasPeriods(id) && mayReport
 	if r.Period != (Period{}) || awaitsCounts {
 		r.Period.Limit = r.lastLimit()
 		r.Period.Plan = r.Label.plan()
@@ -546,11 +563,9 @@ func (s *Rules) Reset(id ID) {
 		s.countRecords(id, 1) // a reset record is stored, so that the quota adopts no counts of the ledger
 	}
 	s.countLosses(id, r)
-	for _, a := range r.Allowances {
-		s.book.countAllowance(a.Holder, a.Out, 0)
-		if HasPeriods(id) {
-			r.Dropped = append(r.Dropped, a) // or a node that crashes now could not bring its last counts to the invoice
-		}
+	s.book.uncountAllowances(r)
+	if HasPeriods(id) {
+		r.Dropped = append(r.Dropped, r.Allowances...) // or a node that crashes now could not bring its last counts to the invoice
 	}
 	s.store.Put(RecordKey(id), Encode(Record{
 		Since: s.book.next(), Reset: true, At: r.At, Part: r.Part, Limit: r.Limit, Period: r.Period,

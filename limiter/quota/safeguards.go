@@ -94,6 +94,27 @@ const (
 	// ShareSurvivesRestart: the bookings of earlier processes count against what a node may spend without the log.
 	ShareSurvivesRestart
 
+	// AheadOnlyFree: a successor gets only the free units of the next part.
+	AheadOnlyFree
+	// SuccessorInLoad: a successor is in the load of its part, even before the log knows that its node has renewed.
+	SuccessorInLoad
+	// LostSuccessorIsSpent: the successor of a holder that is lost during its part counts as spent.
+	LostSuccessorIsSpent
+	// RenewalSplitsTotal: what a node has spent before a renewal counts in the ended part.
+	RenewalSplitsTotal
+	// ResetSplitsTotal: it counts in the ended period even if a reset has deleted the allowance.
+	ResetSplitsTotal
+	// RenewByLogTime: a node renews when the part has ended by the log's time, and not by its own clock.
+	RenewByLogTime
+	// RenewBetweenItems: a node does not renew while its item is under way.
+	RenewBetweenItems
+	// RenewAfterHolds: a node does not renew while requests hold units of the ended part.
+	RenewAfterHolds
+	// LostNeverRenews: a node does not renew after it was removed.
+	LostNeverRenews
+	// RenewalInFile: a new process finds the renewals that its predecessor has not reported.
+	RenewalInFile
+
 	// SharesInDoubt: the old share of a node that has not reported its ledger is in the load.
 	SharesInDoubt
 	// DoubtToHorizon: that share is in the load in all parts up to Upgrade.Horizon.

@@ -54,6 +54,7 @@ type world struct {
 	leaderSkew      int64
 	noMajorityUntil int
 	calm            bool
+	renewed         bool // a node has reported a renewal
 	upgrading       bool // the ledgers have counted before, and not all records have their reports
 
 	// All that the log has written.
@@ -122,9 +123,15 @@ func newWorld(random *rand.Rand, isShop bool, off quota.Safeguards, logf func(st
 	return w
 }
 
-// highestLevel returns the level that the cluster has or reaches. Some schedules stay with the rules of the previous release.
+// highestLevel returns the level that the cluster has or reaches. Some schedules stay with the rules of an earlier release.
 func (w *world) highestLevel() uint64 {
-	return pick[uint64](w.delay%5 == 0, quota.TermsLevel, quota.AdvancesLevel)
+	switch w.delay % 10 {
+	case 0:
+		return quota.TermsLevel
+	case 5:
+		return quota.AdvancesLevel
+	}
+	return quota.RenewalsLevel
 }
 
 func (w *world) addSubject(tenant string) *subject {
@@ -226,12 +233,8 @@ func (w *world) harm(n *node, q *subject) {
 		if !w.one(3) {
 			w.start(n)
 		}
-	case x < 29 && w.lossy && n != w.nodes[0]: // the node may still run
-		w.propose(func(rules *quota.Rules) {
-			w.trace("%s is removed", n.name)
-			w.log.removed[n.name] = true
-			rules.Remove(n.name)
-		})
+	case x < 29 && w.lossy && n != w.nodes[0]:
+		w.propose(w.removal(n))
 	case x < 33:
 		n.leaving = true
 	case x < 41:
@@ -255,6 +258,15 @@ func (w *world) harm(n *node, q *subject) {
 		w.mono += int64(time.Hour)
 	default:
 		n.skew = w.skew(w.wild)
+	}
+}
+
+// removal returns the command that takes a node out of the cluster. The node may still run.
+func (w *world) removal(n *node) func(*quota.Rules) {
+	return func(rules *quota.Rules) {
+		w.trace("%s is removed", n.name)
+		w.log.removed[n.name] = true
+		rules.Remove(n.name)
 	}
 }
 

@@ -125,6 +125,7 @@ func (w *world) sync(n *node) {
 	if s != nil {
 		w.traceSync(n, s)
 		w.checkSizes(n, s)
+		w.countRenewals(s)
 		n.pending, n.apply = s, func(rules *quota.Rules) {
 			if !w.log.removed[n.name] {
 				succeed(rules.Sync(n.name, s))
@@ -151,6 +152,9 @@ func (w *world) traceSync(n *node, s *quota.Sync) {
 		w.trace("    %s: limit %d, part %d, allowance %d, spent %d, refunded %d to %d, keep %d, need %d, spare %d, close %t, rise %v, late %v",
 			fmt.Sprintf("%x", it.Quota[18:21]), it.Limit, it.Dates.Part, it.Allowance, it.Spent, it.Refunded, it.RefundPart, it.Keep, it.Need, it.Spare,
 			it.Close, it.Rise, it.Late)
+		if it.Ahead > 0 || it.Renewal.Successor != 0 {
+			w.trace("        ahead %d, renewal %+v", it.Ahead, it.Renewal)
+		}
 	}
 }
 
@@ -166,8 +170,7 @@ func (w *world) leave(n *node) {
 		w.trace("%s has drained", n.name)
 		if self := n.Book().Holder(n.name); self != nil && self.File == n.file.ID {
 			for _, q := range w.subjects {
-				kept := allowanceOf(w.log.record(w.log.last(), q), self.ID).Out
-				w.check(kept == 0, "stranded: %s has drained, but keeps %d of %s", n.name, kept, q.name)
+				w.check(!hasUnits(w.log.record(w.log.last(), q), self.ID), "stranded: %s has drained, but keeps units of %s", n.name, q.name)
 			}
 		}
 		n.process = nil
@@ -176,8 +179,8 @@ func (w *world) leave(n *node) {
 
 // allowanceOf returns a holder's allowance, or a zero one.
 func allowanceOf(r *quota.Record, holder uint64) quota.Allowance {
-	if i := slices.IndexFunc(r.Allowances, func(a quota.Allowance) bool { return a.Holder == holder }); i >= 0 {
-		return r.Allowances[i]
+	if a := r.AllowanceOf(holder); a != nil {
+		return *a
 	}
 	return quota.Allowance{}
 }

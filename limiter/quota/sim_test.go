@@ -93,7 +93,13 @@ func search(last uint64, shop func(*world), off quota.Safeguards) (seed uint64, 
 }
 
 func TestSimulator_Schedules(t *testing.T) {
-	t.Run("quotas", func(t *testing.T) { playSchedules(t, nil, *schedules) })
+	t.Run("quotas", func(t *testing.T) {
+		playSchedules(t, nil, *schedules)
+		t.Logf("%d schedules have %d renewals", renewals.schedules.Load(), renewals.items.Load())
+		if *onlySeed == 0 && uint64(renewals.schedules.Load()) < *schedules/10 {
+			t.Errorf("%d of %d schedules have a renewal, want at least a tenth", renewals.schedules.Load(), *schedules)
+		}
+	})
 	t.Run("balances", func(t *testing.T) { playSchedules(t, runShop, *schedules/4) }) // these are longer
 	t.Run("terms", func(t *testing.T) { playSchedules(t, runTerms, *schedules/8) })
 }

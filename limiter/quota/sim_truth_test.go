@@ -175,7 +175,8 @@ func (w *world) admitted(n *node, r *request, c *charge) {
 	w.check(w.fooled || e.part <= q.grid.At(w.now+maxSkew+pick[int64](w.wildLeader, horizonLead, 0)), "wrong window: part %d has not begun", e.part)
 	w.check(w.wild || e.part >= q.grid.At(r.arrivedAt-maxSkew), "wrong window: part %d has ended", e.part)
 	if n.visible == n.applied {
-		w.check(used(record)+e.units <= limit, "admitted in debt: %d of %d is used", used(record), limit)
+		before := pick(e.part > record.Part, record.Owed+record.SpentAhead, used(record)) // after a renewal, the record may be behind
+		w.check(before+e.units <= limit, "admitted in debt: %d of %d is used", before, limit)
 		known := q.admittedIn(e.era, e.part, e.index)
 		w.check(known <= limit || w.upgrading, "over a lowered limit: %d of %d", known, limit)
 	}
@@ -221,6 +222,7 @@ func (w *world) checkSizes(n *node, s *quota.Sync) {
 	for _, it := range s.Items {
 		most := int64(float64(it.Limit)*w.config.Allowance) + n.open(it.Quota, w.ticks+1)
 		w.check(it.Keep+it.Need+it.Spare <= most, "large doubt: %s asks for %d, and may have %d", n.name, it.Keep+it.Need+it.Spare, most)
+		w.check(it.Ahead <= int64(float64(it.Limit)*w.config.Allowance), "large doubt: %s draws %d of %d ahead", n.name, it.Ahead, it.Limit)
 	}
 }
 
@@ -232,11 +234,16 @@ func (w *world) checkGrants(s *quota.Sync) {
 	for _, it := range s.Items {
 		q := w.subject(it.Quota)
 		r, rises := w.log.record(w.log.last(), q), false
-		load := used(r)
+		load, old := used(r), w.log.record(w.log.last()-1, q)
 		for _, a := range r.Allowances {
 			load += pick(q.inWindow(a.Part, r.Part), a.Out, 0)
-			rises = rises || a.Out > allowanceOf(w.log.record(w.log.last()-1, q), a.Holder).Out
+			had := allowanceOf(old, a.Holder).Out
+			if next := old.SuccessorOf(a.Holder); next != nil && next.ID == it.Renewal.Successor {
+				had = next.Out
+			}
+			rises = rises || a.From == 0 && a.Out > had
 		}
+		w.checkSuccessors(q, &it)
 		w.check(!rises || it.Booking != nil || load <= it.Limit, "over: the log has given out %d of %d of %s", load, it.Limit, q.name)
 	}
 }
@@ -255,7 +262,9 @@ func (w *world) noteLosses() {
 func (w *world) putInDoubt(index int, holder uint64) {
 	for _, q := range w.subjects {
 		for _, a := range w.log.record(index, q).Allowances {
-			if a.Holder == holder {
+			// A node that is lost before a part begins costs nothing of that part.
+			lostEarlier := w.log.book(w.log.last()).IsLost(holder) && w.log.book(w.log.last()).Time < a.From
+			if a.Holder == holder && !lostEarlier {
 				q.events = append(q.events, &event{kind: doubt, units: a.Out, part: a.Part, era: q.era(index)})
 			}
 		}
@@ -291,7 +300,8 @@ func (w *world) stuck(q *subject, last int64) (units int64) {
 	book := w.log.book(w.log.last())
 	for _, a := range w.log.record(w.log.last(), q).Allowances {
 		runs := slices.ContainsFunc(w.up(), func(n *node) bool { return book.Holder(n.name).ID == a.Holder })
-		units += pick(!runs && q.inWindow(a.Part, last), a.Out, 0)
+		lostEarlier := slices.ContainsFunc(book.Lost, func(h quota.LostHolder) bool { return h.ID == a.Holder && h.At < a.From })
+		units += pick(!runs && !lostEarlier && q.inWindow(a.Part, last), a.Out, 0)
 	}
 	return units + q.reserved(w.log.record(w.log.last(), q), last)
 }

@@ -50,7 +50,7 @@ type Holder struct {
 	Number      uint64 `cbor:"5,keyasint"`
 	// Counted is the last Book.Recount that the node has answered.
 	Counted uint64 `cbor:"6,keyasint,omitempty"`
-	// Allowances counts the holder's allowances that are not empty. No decision depends on it.
+	// Allowances counts the holder's allowances that are not empty, without successors. No decision depends on it.
 	Allowances int64 `cbor:"20,keyasint,omitempty"`
 	// Lease is that of the last Sync. Lapsed is true if the leader has ended it. LastLapse is the Book's counter when that last
 	// happened: the holder's older allowances of slots have ended.
@@ -119,6 +119,15 @@ func (b *Book) countAllowance(holder uint64, before, after int64) {
 	}
 }
 
+// uncountAllowances keeps Holder.Allowances up to date when all allowances of a record are deleted.
+func (b *Book) uncountAllowances(r *Record) {
+	for _, a := range r.Allowances {
+		if !a.isSuccessor() {
+			b.countAllowance(a.Holder, a.Out, 0)
+		}
+	}
+}
+
 // lose marks a node's holder as lost. Each record counts the loss at its next change.
 func (b *Book) lose(node, cause string) {
 	if h := b.Holder(node); h != nil {
@@ -159,6 +168,8 @@ type Record struct {
 	// Dropped has the allowances of a calendar quota that a reset has deleted, each until its holder's next item. After a crash, a node
 	// compares their totals with its file, and so learns what the period lacks.
 	Dropped []Allowance `cbor:"60,keyasint,omitempty"`
+	// SpentAhead is what lost successors have left of the part after Part.
+	SpentAhead int64 `cbor:"110,keyasint,omitempty"`
 
 	// A reset keeps the fields below. Cycle is zero unless the quota's owner has a billing day or a time zone.
 	Cycle    calendar.Cycle `cbor:"55,keyasint,omitzero"`
@@ -190,6 +201,8 @@ type Allowance struct {
 	Era uint64 `cbor:"75,keyasint,omitempty"`
 	// Held is what the advances of a quota's running requests need of Out.
 	Held int64 `cbor:"100,keyasint,omitempty"`
+	// From is 0 unless this is the successor of the holder's allowance. Its part began then, as far as the last draw knew.
+	From int64 `cbor:"110,keyasint,omitempty"`
 }
 
 // Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent. If
@@ -228,17 +241,17 @@ type Tenant struct {
 	Records int64 `cbor:"1,keyasint"`
 }
 
-// AllowanceOf returns a holder's allowance, or nil.
+// AllowanceOf returns a holder's allowance, or nil. It returns no successor.
 func (r *Record) AllowanceOf(holder uint64) *Allowance {
 	for i := range r.Allowances {
-		if r.Allowances[i].Holder == holder {
-			return &r.Allowances[i]
+		if a := &r.Allowances[i]; a.Holder == holder && !a.isSuccessor() {
+			return a
 		}
 	}
 	return nil
 }
 
-// deleteAllowance deletes a holder's allowance. Results of AllowanceOf are invalid afterwards.
+// deleteAllowance deletes a holder's allowance, but not its successor. Results of AllowanceOf are invalid afterwards.
 func (r *Record) deleteAllowance(holder uint64) {
-	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder })
+	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool { return a.Holder == holder && !a.isSuccessor() })
 }

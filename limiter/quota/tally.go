@@ -8,10 +8,14 @@ type Tally struct {
 	parts int64 // the number of parts in a window
 	// spent and out are indexed by age: 0 is the present part. out is what the allowances of that part may still spend.
 	spent, out [rule.SlidingSubwindows]int64
-	Owed       int64
-	off        Safeguards
-	Held       int64 // by Holds; a node's view of a quota adds its own advances
+	// next has the same for the part after the present one. It is zero without successors.
+	next nextPart
+	Owed int64
+	off  Safeguards
+	Held int64 // by Holds; a node's view of a quota adds its own advances
 }
+
+type nextPart struct{ spent, out int64 }
 
 // Tally returns the record's window as of its last item. The allowances of lost holders count as spent.
 func (r *Record) Tally(id ID, book *Book, off Safeguards) Tally {
@@ -21,10 +25,18 @@ func (r *Record) Tally(id ID, book *Book, off Safeguards) Tally {
 	t := Tally{Part: r.Part, Held: r.held(), parts: GridOf(id).Subwindows, Owed: r.Owed, off: off}
 	copy(t.spent[:t.parts], r.Spent)
 	t.Allow(r.Adoption.Part, r.Adoption.Reserved)
-	for _, a := range r.Allowances {
-		if book.IsLost(a.Holder) {
+	t.next.spent = r.SpentAhead
+	for i := range r.Allowances {
+		a := &r.Allowances[i]
+		lost := book.IsLost(a.Holder)
+		switch {
+		case lost && a.isSuccessor():
+			t.loseSuccessor(a.Part, book.inDoubt(a))
+		case lost:
 			t.Book(a.Part, a.Out)
-		} else {
+		case a.isSuccessor():
+			t.AllowSuccessor(a.Part, a.Out)
+		default:
 			t.Allow(a.Part, a.Out)
 		}
 	}
@@ -40,10 +52,17 @@ func (r *Record) store(t *Tally) {
 	r.Part = t.Part
 	r.Owed = t.Owed
 	r.Spent = append(r.Spent[:0], t.spent[:n]...)
+	r.SpentAhead = t.next.spent
 }
 
 // inWindow reports whether a part belongs to the window.
 func (t *Tally) inWindow(part int64) bool { return part <= t.Part && part > t.Part-t.parts }
+
+// keeps reports whether a loss still counts, in the window or in the next part.
+func (t *Tally) keeps(l Loss) bool {
+	ahead := l.Part == t.Part+1 && t.next.spent > 0
+	return ahead || t.inWindow(l.Part)
+}
 
 // Book adds units, which are negative for a refund, to what was spent in a part. It ignores a part outside the window.
 func (t *Tally) Book(part, units int64) {
@@ -56,6 +75,27 @@ func (t *Tally) Book(part, units int64) {
 func (t *Tally) Allow(part, units int64) {
 	if t.inWindow(part) {
 		t.out[t.Part-part] += units
+	}
+}
+
+// AllowSuccessor is Allow for a successor, whose part may be the next one.
+func (t *Tally) AllowSuccessor(part, units int64) {
+	switch {
+	case part == t.Part+1:
+		t.next.out += units
+	case t.off.Keeps(SuccessorInLoad):
+		t.Allow(part, units)
+	}
+}
+
+// loseSuccessor is Book for a lost successor, whose part may be the next one.
+func (t *Tally) loseSuccessor(part, units int64) {
+	switch {
+	case t.off.Lacks(LostSuccessorIsSpent):
+	case part == t.Part+1:
+		t.next.spent = min(t.next.spent+units, MaxUnits)
+	default:
+		t.Book(part, units)
 	}
 }
 
@@ -104,7 +144,7 @@ func (t *Tally) Roll(part, limit int64) {
 		if t.off.Lacks(IdlePartsPay) {
 			break
 		}
-		if sum(t.spent[:t.parts]) == limit && sum(t.out[:t.parts]) == 0 {
+		if sum(t.spent[:t.parts]) == limit && sum(t.out[:t.parts]) == 0 && t.next == (nextPart{}) {
 			// Each further window pays exactly the limit, in the same parts. Skip them, because a debt can last for years.
 			windows := min((part-t.Part-1)/t.parts, t.Owed/limit)
 			t.Part += windows * t.parts
@@ -122,12 +162,16 @@ func (t *Tally) overLimit(limit int64) int64 { return max(min(t.Owed, t.Used()-l
 
 // shift advances by n parts without paying the debt.
 func (t *Tally) shift(n int64) {
+	next, nextUnits := t.Part+1, t.next
+	t.next = nextPart{}
 	t.Part += n
 	n = min(n, t.parts)
 	copy(t.spent[n:t.parts], t.spent[:])
 	copy(t.out[n:t.parts], t.out[:])
 	clear(t.spent[:n])
 	clear(t.out[:n])
+	t.Book(next, nextUnits.spent)
+	t.AllowSuccessor(next, nextUnits.out)
 }
 
 // NextPass returns the first part in which the limit has room for cost, if nothing more is spent. The cost must be from 1 to limit.

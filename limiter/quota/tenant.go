@@ -19,9 +19,7 @@ func (s *Rules) Abandon(id ID) {
 		return
 	}
 	s.book.next() // the counter tells which of two nodes' views is newer
-	for _, a := range r.Allowances {
-		s.book.countAllowance(a.Holder, a.Out, 0)
-	}
+	s.book.uncountAllowances(r)
 	s.store.Delete(RecordKey(id))
 	s.countRecords(id, -1)
 }

@@ -18,6 +18,7 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"TermsLevel", quota.TermsLevel, Level6},
 		{"LossesLevel", quota.LossesLevel, Level7},
 		{"AdvancesLevel", quota.AdvancesLevel, Level7},
+		{"RenewalsLevel", quota.RenewalsLevel, Level8},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("quota.%s is %d, want %d", tt.name, tt.got, tt.want)

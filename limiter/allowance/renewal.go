@@ -1,0 +1,154 @@
+package allowance
+
+import (
+	"math"
+	"time"
+
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+// This file lets a quota pass into the next part without the log. The node draws ahead with the items that it sends anyway, and reports
+// the renewal with the next one. So the end of a period causes no item.
+
+// drawAheadFor is how long before the end of a part a request makes the node draw ahead, in milliseconds. A customer who pauses for
+// longer may have to wait at any time of the day.
+const drawAheadFor = idleFor / int64(time.Millisecond)
+
+// A renewal has its own file record, with renewalMark in wordAllowance and the allowance's total in wordSpent.
+const (
+	renewalMark   = math.MaxUint64 - 1
+	wordSuccessor = wordCarry // the ID of the last successor that the node has renewed from
+)
+
+// renewals is the part of an entry that concerns the next part.
+type renewals struct {
+	successor quota.Allowance // of entry.mine; zero if there is none
+	// renewal is zero unless the log lacks it. The entry's copy of the record includes it.
+	renewal quota.Renewal
+	// renewalRecord is zero until the entry gets its first successor, and then stays as long as the entry.
+	renewalRecord fileRecord
+}
+
+// drawsAhead reports whether the log has the rules of quota.RenewalsLevel.
+func (n *Node) drawsAhead() bool { return n.Level != nil && n.Level() >= quota.RenewalsLevel }
+
+// usedAtMillis returns the time of the entry's last request, in Unix milliseconds.
+func (e *entry) usedAtMillis(t rule.Instant) int64 {
+	return t.Millis - (t.Mono-e.usedAt)/int64(time.Millisecond)
+}
+
+// aheadSize returns how many units the allowance's successor should have. w is the node's view of the window.
+func (n *Node) aheadSize(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
+	// A recall concerns only the present part. So a successor goes back only if that is its part, and the node could not renew.
+	overdue := e.successor.ID != 0 && e.successor.Part <= w.Part
+	if !n.drawsAhead() || overdue || n.draining.Load() || n.idle(t, e) {
+		return 0
+	}
+	free := e.record.FreeAhead(e.id, n.book.Load(), w, limit)
+	if free == 0 || e.usedAtMillis(t) < e.endOf(w.Part)-drawAheadFor {
+		return 0
+	}
+	return min(n.sizeWithin(e, limit, limit), free)
+}
+
+// endOf returns when a part ends. It seldom needs the calendar.
+func (e *entry) endOf(part int64) int64 {
+	if e.mine.ID != 0 && e.mine.Part == part {
+		return e.untilMillis
+	}
+	return e.parts().End(part)
+}
+
+// lacksSuccessor reports whether an item should only draw ahead. That is for a quota that is used up, whose requests cause no items.
+func (n *Node) lacksSuccessor(t rule.Instant, e *entry) bool {
+	if e.successor.ID != 0 || !n.current(e, t.Millis) || e.usedAtMillis(t) < e.untilMillis-drawAheadFor {
+		return false
+	}
+	w := n.view(e, e.limit, logTimeOnly)
+	return n.aheadSize(t, e, &w, e.limit) > 0
+}
+
+// renew moves the allowance to the next part, if that has begun and the allowance has a successor.
+func (n *Node) renew(t rule.Instant, e *entry) {
+	if e.successor.ID == 0 || e.renewalRecord.words == nil || e.epoch != n.epoch.Load() {
+		return
+	}
+	// Only the log's time counts. A node that has reached it has also seen each reset and each billing day from before that time.
+	now := n.followedUntil.Load()
+	if n.Off.Lacks(quota.RenewByLogTime) {
+		now = max(now, t.Millis)
+	}
+	if now < max(e.untilMillis, e.successor.From) {
+		return
+	}
+	switch {
+	case e.sent && n.Off.Keeps(quota.RenewBetweenItems): // the item may return the successor
+	case e.held > 0 && n.Off.Keeps(quota.RenewAfterHolds): // these units must still be spent in the ended part
+	case n.book.Load().IsLost(e.mine.Holder) && n.Off.Keeps(quota.LostNeverRenews): // other nodes may get the successor's units
+	case e.record.Owed > 0 || e.spent > e.mine.Spent+e.mine.Out: // only the log can tell which part pays the debt
+	default:
+		e.target = e.successor.Out
+		e.low = false
+		e.renewalRecord.set(wordSpent, e.spent)
+		e.renewalRecord.set(wordSuccessor, int64(e.successor.ID)) // last, so that a crash cannot leave the previous total under this ID
+		n.followRenewal(e)
+	}
+}
+
+// followSuccessor updates the entry from the successor in a new version of the record.
+func (n *Node) followSuccessor(e *entry) {
+	e.successor = quota.Allowance{}
+	e.renewal = quota.Renewal{}
+	next := e.record.SuccessorOf(e.mine.Holder)
+	if next == nil {
+		return
+	}
+	e.successor = *next
+	if e.renewalRecord.words == nil {
+		n.addRenewalRecord(e) // now, so that the file does not grow when the period begins
+	} else {
+		n.followRenewal(e)
+	}
+}
+
+// followRenewal applies the renewal in the file to the entry's copy of the record, if the log lacks it. The rest of the node then needs
+// to know nothing of successors.
+func (n *Node) followRenewal(e *entry) {
+	e.renewal = e.record.Renew(e.mine.Holder, e.storedRenewal())
+	if e.renewal.Successor == 0 {
+		return
+	}
+	e.successor = quota.Allowance{}
+	n.countWindow(e)
+	n.followAllowance(e, e.record.AllowanceOf(e.mine.Holder))
+	e.countAdvances()
+}
+
+// storedRenewal returns the last renewal in the file, without its Rise. It is zero if there is none.
+func (e *entry) storedRenewal() quota.Renewal {
+	if e.renewalRecord.words == nil {
+		return quota.Renewal{}
+	}
+	return quota.Renewal{Successor: e.renewalRecord.words[wordSuccessor], Spent: e.renewalRecord.get(wordSpent)}
+}
+
+// addRenewalRecord gives the entry a file record for its renewals. If the file cannot grow, the entry does not renew.
+func (n *Node) addRenewalRecord(e *entry) {
+	n.tenants.mu.Lock()
+	defer n.tenants.mu.Unlock()
+	if s, err := n.takeFileRecord(); err == nil {
+		s.assign(e.id, [RecordWords]uint64{wordAllowance: renewalMark})
+		e.renewalRecord = s
+	}
+}
+
+// loadRenewal gives a renewal from the file to its entry.
+func (n *Node) loadRenewal(s fileRecord) {
+	e := n.shardOf(s.quota()).byID[s.quota()]
+	if e == nil || n.Off.Lacks(quota.RenewalInFile) {
+		n.tenants.release(s)
+		return
+	}
+	e.renewalRecord = s
+}
