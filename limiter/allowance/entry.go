@@ -91,6 +91,7 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	book, r := n.book.Load(), &e.record
 	firstRead := e.epoch == 0
 	oldSince, oldShort := r.Since, r.Short
+	e.successor = nil // it points into the old version
 	if err := quota.DecodeInto(r, value); err != nil {
 		e.epoch = 0 // the copy may be half overwritten, so it must be read again
 		return err
@@ -307,7 +308,9 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 		covered := w.Spend(&e.mine, e.spent-e.mine.Spent)
 		unused := max(e.mine.Out-covered-e.held, 0)
 		w.Allow(e.mine.Part, -unused)
-		w.AllowSuccessor(e.successor.Part, -e.successor.Out)
+		if e.successor != nil {
+			w.AllowSuccessor(e.successor.Part, -e.successor.Out)
+		}
 	}
 	if e.refunded > e.mine.Refunded {
 		w.Book(e.fileRecord.get(wordRefundPart), e.mine.Refunded-e.refunded)

@@ -137,7 +137,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 
 	// How soon the item is needed.
 	refillCanWait := many && !e.inBurst(t)
-	returnsSuccessor := e.successor.ID != 0 && it.Ahead == 0
+	returnsSuccessor := e.successor != nil && it.Ahead == 0
 	surplus := e.room() > kept || returnsSuccessor
 	closes := it.Close && e.mine.ID != 0
 	switch {

@@ -23,7 +23,7 @@ const (
 
 // renewals is the part of an entry that concerns the next part.
 type renewals struct {
-	successor quota.Allowance // of entry.mine; zero if there is none
+	successor *quota.Allowance // of entry.mine, within entry.record; nil if there is none
 	// renewal is zero unless the log lacks it. The entry's copy of the record includes it.
 	renewal quota.Renewal
 	// renewalRecord is zero until the entry gets its first successor, and then stays as long as the entry.
@@ -41,7 +41,7 @@ func (e *entry) usedAtMillis(t rule.Instant) int64 {
 // aheadSize returns how many units the allowance's successor should have. w is the node's view of the window.
 func (n *Node) aheadSize(t rule.Instant, e *entry, w *quota.Tally, limit int64) int64 {
 	// A recall concerns only the present part. So a successor goes back only if that is its part, and the node could not renew.
-	overdue := e.successor.ID != 0 && e.successor.Part <= w.Part
+	overdue := e.successor != nil && e.successor.Part <= w.Part
 	if !n.drawsAhead() || overdue || n.draining.Load() || n.idle(t, e) {
 		return 0
 	}
@@ -62,7 +62,7 @@ func (e *entry) endOf(part int64) int64 {
 
 // lacksSuccessor reports whether an item should only draw ahead. That is for a quota that is used up, whose requests cause no items.
 func (n *Node) lacksSuccessor(t rule.Instant, e *entry) bool {
-	if e.successor.ID != 0 || !n.current(e, t.Millis) || e.usedAtMillis(t) < e.untilMillis-drawAheadFor {
+	if e.successor != nil || !n.current(e, t.Millis) || e.usedAtMillis(t) < e.untilMillis-drawAheadFor {
 		return false
 	}
 	w := n.view(e, e.limit, logTimeOnly)
@@ -71,7 +71,7 @@ func (n *Node) lacksSuccessor(t rule.Instant, e *entry) bool {
 
 // renew moves the allowance to the next part, if that has begun and the allowance has a successor.
 func (n *Node) renew(t rule.Instant, e *entry) {
-	if e.successor.ID == 0 || e.renewalRecord.words == nil || e.epoch != n.epoch.Load() {
+	if e.successor == nil || e.renewalRecord.words == nil || e.epoch != n.epoch.Load() {
 		return
 	}
 	// Only the log's time counts. A node that has reached it has also seen each reset and each billing day from before that time.
@@ -98,16 +98,13 @@ func (n *Node) renew(t rule.Instant, e *entry) {
 
 // followSuccessor updates the entry from the successor in a new version of the record.
 func (n *Node) followSuccessor(e *entry) {
-	e.successor = quota.Allowance{}
+	e.successor = e.record.SuccessorOf(e.mine.Holder)
 	e.renewal = quota.Renewal{}
-	next := e.record.SuccessorOf(e.mine.Holder)
-	if next == nil {
-		return
-	}
-	e.successor = *next
-	if e.renewalRecord.words == nil {
+	switch {
+	case e.successor == nil:
+	case e.renewalRecord.words == nil:
 		n.addRenewalRecord(e) // now, so that the file does not grow when the period begins
-	} else {
+	default:
 		n.followRenewal(e)
 	}
 }
@@ -119,7 +116,7 @@ func (n *Node) followRenewal(e *entry) {
 	if e.renewal.Successor == 0 {
 		return
 	}
-	e.successor = quota.Allowance{}
+	e.successor = nil
 	n.countWindow(e)
 	n.followAllowance(e, e.record.AllowanceOf(e.mine.Holder))
 	e.countAdvances()

@@ -209,3 +209,26 @@ func TestRenewal_NewBillingDayHolds(t *testing.T) {
 	x.take("a", 2)
 	x.wantInvoice("03-01 04-15 7/1000")
 }
+
+func TestRenewal_BillingDayThatComesTooLate(t *testing.T) {
+	x := newEve(t)
+	eve := x.now.Millis
+	x.passMidnight()
+	x.takeLocally("a", 7)
+	x.now.Millis = eve // the change was planned before midnight
+	x.moveAnchor(15)
+	x.passMidnight()
+	x.wantInvoice("03-01 04-15 5/1000, 04-15 05-15 7/1000")
+}
+
+func TestRenewal_EndsIfTheLogsTimeFalls(t *testing.T) {
+	x := newEve(t)
+	x.passMidnight()
+	x.takeLocally("a", 7)
+	x.goTo("03-31")
+	x.now.Millis += explainedDay - time.Hour.Milliseconds()/2
+	x.commit(func(*quota.Rules) {})
+	x.reportAll()
+	x.take("a", 2)
+	x.wantInvoice("03-01 04-01 14/1000")
+}

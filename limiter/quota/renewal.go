@@ -91,7 +91,11 @@ func (s *Rules) renew(r *Record, t *Tally, holder uint64, it *Item) {
 	}
 	if next.Part > t.Part {
 		if s.book.Time < next.From {
-			return // the log's time has fallen, so all that the node has spent counts in the present part
+			// The log's time has fallen, so all that the node has spent counts in the present part. The successor must go, or the
+			// node would stay in the future.
+			t.AllowSuccessor(next.Part, -next.Out)
+			r.deleteSuccessor(holder)
+			return
 		}
 		// A new billing day has reached the log after the part had ended. It is too late, as it is after a draw in the next part.
 		s.closePeriod(it.Quota, r)
@@ -136,7 +140,7 @@ func (s *Rules) drawAhead(r *Record, t *Tally, holder uint64, at int64, it *Item
 		if s.off.Keeps(AheadOnlyFree) {
 			more = min(more, r.FreeAhead(it.Quota, s.book, t, it.Limit))
 		}
-		next.From = max(it.Dates.End, 1)
+		next.From = max(it.Dates.End, 1) // 0 would make it a second allowance
 		next.Out += more
 		t.AllowSuccessor(next.Part, more)
 	}
