@@ -223,11 +223,16 @@ func TestRenewal_BillingDayThatComesTooLate(t *testing.T) {
 
 func TestRenewal_EndsIfTheLogsTimeFalls(t *testing.T) {
 	x := newEve(t)
-	x.passMidnight()
+	x.goTo("04-30")
+	x.now.Millis += explainedDay - time.Minute.Milliseconds() // so the item with the renewal draws ahead again
 	x.takeLocally("a", 7)
+	x.now.Mono += 2 * reportAfter
+	s := x.nodes["a"].Next(x.now)
 	x.goTo("03-31")
-	x.now.Millis += explainedDay - time.Hour.Milliseconds()/2
-	x.commit(func(*quota.Rules) {})
+	x.commit(func(rules *quota.Rules) { x.must(rules.Sync("a", s)) })
+	if h := x.history(); h.Record.SuccessorOf(h.Book.Holder("a").ID) != nil {
+		t.Errorf("the node keeps its successor, and would stay in April: %+v", h.Record.Allowances)
+	}
 	x.reportAll()
 	x.take("a", 2)
 	x.wantInvoice("03-01 04-01 14/1000")
