@@ -334,13 +334,16 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 
 	// An allowance grows only in the present part, and only if the item's dates are not in the log's future.
 	var freeAfterDraw int64
-	if a.Part == t.Part && at <= s.book.Time {
-		free := max(it.Limit-t.Load(), 0)
+	free := max(it.Limit-t.Load(), 0)
+	grows := a.Part == t.Part && at <= s.book.Time
+	if grows {
 		a.Out += min(it.Need+it.Spare, free)
 		freeAfterDraw = free - it.Need - it.Spare
-		if it.Need > free {
-			r.Short = s.book.next()
-		}
+	}
+	// A draw whose part has ended on its way starts the recall too. Otherwise its request would wait for units that nobody returns.
+	mayRecall := grows || s.level >= RenewalsLevel
+	if mayRecall && it.Need > free {
+		r.Short = s.book.next()
 	}
 	s.book.countAllowance(holder, outBefore, a.Out)
 	if it.closes(a) {
