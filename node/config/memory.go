@@ -11,7 +11,7 @@ const (
 const (
 	// baseMemory is what a busy node needs for its database, its log and its connections.
 	baseMemory  = 128 << 20
-	quotaBytes  = 1400
+	quotaBytes  = 2000
 	bucketBytes = 64
 )
 
