@@ -178,7 +178,7 @@ func (w *world) useUp(q *subject) {
 	w.check(v.RetryAfter == rule.CeilDiv(v.ResetAtMillis-w.now, 1000), "wrong Retry-After at %d: %+v", w.now, v)
 	// Units that a node still holds can delay the payment of a debt, so Retry-After is exact only without them.
 	r := w.log.record(w.log.last(), q)
-	if away == 0 && (r.Owed == 0 || !slices.ContainsFunc(r.Allowances, func(a quota.Allowance) bool { return a.Out > 0 })) {
+	if away+w.awayAhead(q) == 0 && (r.Owed == 0 || !slices.ContainsFunc(r.Allowances, func(a quota.Allowance) bool { return a.Out > 0 })) {
 		w.now = v.ResetAtMillis - 1
 		w.check(w.take(q, cost).Outcome == rule.Refused, "wrong Retry-After: %d of %s passes earlier", cost, q.name)
 		w.now++

@@ -24,6 +24,9 @@ func withMidnights(w *world) {
 			w.wait(left - 1000)
 		}
 		for _, n := range w.up() {
+			if reportsRenewal(n.pending) && w.one(4) { // the reset may overtake that Sync
+				w.reset(q)
+			}
 			if w.one(6) {
 				w.send(n, &request{charges: []*charge{w.newCharge(q, q.limit, 1, 1)}, holdFor: w.IntN(2) * w.IntN(6)})
 			}
@@ -36,6 +39,11 @@ func withMidnights(w *world) {
 			w.afterMidnight(n, q)
 		}
 	})
+}
+
+// reportsRenewal reports whether a Sync has units from before a renewal. s may be nil.
+func reportsRenewal(s *quota.Sync) bool {
+	return s != nil && slices.ContainsFunc(s.Items, func(it quota.Item) bool { return it.Renewal.Rise.Units > 0 })
 }
 
 // removeBeforeMidnight removes a node, which then gets a request in the next part before the record has changed. By chance, that is too rare.
@@ -110,8 +118,14 @@ func outIn(r *quota.Record, part int64) (units int64) {
 func (w *world) checkSuccessors(q *subject, it *quota.Item) {
 	r, old := w.log.record(w.log.last(), q), w.log.record(w.log.last()-1, q)
 	ahead := outIn(r, r.Part+1)
-	rises := ahead > outIn(old, r.Part+1)
+	rises := it.Booking == nil && ahead > outIn(old, r.Part+1)
 	w.check(!rises || ahead+r.SpentAhead <= it.Limit, "over: the log has given out %d of %d of the next part of %s", ahead, it.Limit, q.name)
+}
+
+// awayAhead returns the units of the next part whose nodes are down, or were lost too late to free them.
+func (w *world) awayAhead(q *subject) int64 {
+	r := w.log.record(w.log.last(), q)
+	return w.stuck(q, r.Part+1) + r.SpentAhead
 }
 
 // hasUnits reports whether a holder has any units of a record.

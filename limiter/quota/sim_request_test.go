@@ -181,6 +181,7 @@ func (w *world) settle(n *node, c *charge) {
 	}
 	if held {
 		c.advance.runs = false
+		c.advance.outlived = c.advance.heldIn < c.subject.grid.First(w.log.record(n.applied, c.subject).Part)
 		c.advance.units = min(c.cost, c.Charge.Cost)
 		ticket.Booked = n.AdmittedInDoubt() > inDoubt // otherwise an allowance has paid
 		w.committed(n, c, ticket)

@@ -42,6 +42,8 @@ type event struct {
 	// estimate is what a request has held in the part heldIn, if it spends only its cost. runs is true until that cost is known.
 	estimate, heldIn int64
 	runs             bool
+	// outlived means that the cost became known after the estimate's window had ended. Overages may have taken its units there.
+	outlived bool
 }
 
 // The kinds of events.
@@ -78,7 +80,7 @@ func (q *subject) least(era int, last int64) int64 {
 			if e.booked && e.kind == overage && e.part < q.grid.First(last) { // the log may have forgotten what its window has spent
 				return false
 			}
-			return e.era == era && e.part >= first && (e.part <= last || e.kind == refund) && e.kind != doubt && (e.kind != overage || !e.file.lost)
+			return !e.outlived && e.era == era && e.part >= first && (e.part <= last || e.kind == refund) && e.kind != doubt && (e.kind != overage || !e.file.lost)
 		})
 	}
 	first := q.grid.First(last)
