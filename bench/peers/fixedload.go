@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -34,6 +35,35 @@ func sendFixed(ctx context.Context, load bench.Load) (bench.PeerRound, error) {
 		Throughput: f.Throughput, P50Micros: f.Typical().P50Micros, P99Micros: f.Typical().P99Micros,
 		Admitted: f.Admitted, Failed: f.Failed + f.Refused,
 	}, nil
+}
+
+// sendRounds sends the warm-up and all rounds at the plan's rate. There is no pause, so work that the nodes put off falls into the next
+// round. begin is called when a round begins. If the round counts, the function that begin returns gets its admitted checks.
+func (p *plan) sendRounds(ctx context.Context, s *server, begin func() (end func(checks int64))) error {
+	load := p.fixedLoad(s.targets, float64(p.rate))
+	warmups := int((p.warmup + load.Duration - 1) / load.Duration)
+	load.Rounds = warmups + p.rounds
+	var end func(int64)
+	counted := 0
+	load.Progress = func(done bench.LoadProgress) {
+		if done.Begun {
+			end = begin()
+		}
+		if done.Step == nil {
+			return
+		}
+		s.failed += done.Step.Failed + done.Step.Refused
+		if done.Step.Round > warmups {
+			end(done.Step.Admitted)
+			counted++
+		}
+	}
+	fmt.Fprintf(p.stderr, "peers: sending %d checks a second for %v\n", p.rate, time.Duration(load.Rounds)*load.Duration)
+	_, err := load.Run(ctx)
+	if err == nil && counted == 0 {
+		return errors.New("the machine is too busy to send a check")
+	}
+	return err
 }
 
 // halfLoad has the rounds of a row at half of the slowest server's capacity. Under full load, latency shows only the queue.

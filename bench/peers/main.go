@@ -77,7 +77,7 @@ type plan struct {
 	// Of the rows "limits by owner": how many owners there are, and their limits as local.ParseLimits reads them.
 	owners      int
 	ownerLimits string
-	// Of the rows "other nodes": the checks a second.
+	// Of the rows "other nodes", "midnight" and "disk": the checks a second.
 	rate int
 }
 
@@ -107,7 +107,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.IntVar(&p.manyKeys, "many-keys", 300_000, "keys in use in the rows \"many keys\" of -table")
 	flags.IntVar(&p.owners, "owners", 50_000, "owners in the rows of -table that have owners; each has one key")
 	flags.StringVar(&p.ownerLimits, "owner-limits", ownerRate+"+"+ownerQuota, "limits of each owner in the rows \"limits by owner\", which the load must not reach")
-	flags.IntVar(&p.rate, "rate", 5000, "checks a second in the rows \"other nodes\" of -table")
+	flags.IntVar(&p.rate, "rate", 5000, "checks a second in the rows \"other nodes\", \"midnight\" and \"disk\" of -table")
 	flags.StringVar(&p.gubernatorProgram, "gubernator-program", "", "the program gubernator, which -table starts three times (default: its rows are left out)")
 	if err := flags.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {

@@ -2,14 +2,12 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"text/tabwriter"
 	"time"
 
-	"sluice/bench"
 	"sluice/bench/internal/apiclient"
 	"sluice/bench/internal/local"
 )
@@ -93,7 +91,15 @@ func (o *otherNodes) measure(ctx context.Context, p *plan, s *server) error {
 	if _, err := s.withLoop(ctx, p, verifyLoop(s), p.keys); err != nil {
 		return err
 	}
-	if err := o.sendRounds(ctx, p, s, bystander); err != nil {
+	err = p.sendRounds(ctx, s, func() func(int64) {
+		meter := startMeter(s.cluster, bystander)
+		return func(checks int64) {
+			used := meter()
+			used.Checks = checks
+			o.Rounds = append(o.Rounds, used)
+		}
+	})
+	if err != nil {
 		return err
 	}
 	if leader, err = s.cluster.Leader(ctx); err != nil {
@@ -101,34 +107,6 @@ func (o *otherNodes) measure(ctx context.Context, p *plan, s *server) error {
 	}
 	o.BystanderLeads = leader == bystander
 	return nil
-}
-
-// sendRounds sends the warm-up and all rounds without a pause, so that work which the nodes put off falls into the next round.
-func (o *otherNodes) sendRounds(ctx context.Context, p *plan, s *server, bystander int) error {
-	load := p.fixedLoad(s.targets, float64(p.rate))
-	warmups := int((p.warmup + load.Duration - 1) / load.Duration)
-	load.Rounds = warmups + p.rounds
-	var meter func() spent
-	load.Progress = func(done bench.LoadProgress) {
-		if done.Begun {
-			meter = startMeter(s.cluster, bystander)
-		}
-		if done.Step == nil {
-			return
-		}
-		s.failed += done.Step.Failed + done.Step.Refused
-		if done.Step.Round > warmups {
-			used := meter()
-			used.Checks = done.Step.Admitted
-			o.Rounds = append(o.Rounds, used)
-		}
-	}
-	fmt.Fprintf(p.stderr, "peers: sending %d checks a second for %v\n", p.rate, time.Duration(load.Rounds)*load.Duration)
-	_, err := load.Run(ctx)
-	if err == nil && len(o.Rounds) == 0 {
-		return errors.New("the machine is too busy to send a check")
-	}
-	return err
 }
 
 // sum returns the microseconds that a check costs all nodes together.

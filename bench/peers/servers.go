@@ -97,14 +97,16 @@ func (s *server) stop() {
 }
 
 // usage returns what the server's processes and their descendants have used, including the servers behind it.
-func (s *server) usage() local.Usage {
+func (s *server) usage() local.Usage { return local.UsageOf(s.pids()...) }
+
+func (s *server) pids() []int {
 	var pids []int
 	for ; s != nil; s = s.behind {
 		for _, p := range s.processes {
 			pids = append(pids, p.Pid())
 		}
 	}
-	return local.UsageOf(local.WithDescendants(pids...)...)
+	return local.WithDescendants(pids...)
 }
 
 // ownCPU is what this program has used.

@@ -39,6 +39,9 @@ type row struct {
 	HalfLoad *halfLoad `json:"half_load,omitempty"`
 	// OtherNodes takes the place of the reference and the subject in a row that compares the nodes of one cluster.
 	OtherNodes *otherNodes `json:"other_nodes,omitempty"`
+	// Midnight and Disk do so in the rows that watch one server under a fixed load.
+	Midnight *midnight `json:"midnight,omitempty"`
+	Disk     *disk     `json:"disk,omitempty"`
 
 	group              string // rows that follow each other with the same group differ only in their reference
 	atHalfLoad         bool
@@ -90,7 +93,7 @@ func (p *plan) rows() []row {
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
-	return append(rows, otherNodesRows()...)
+	return slices.Concat(rows, otherNodesRows(), p.midnightRows(), diskRows())
 }
 
 // groups returns the rows that -only selects. The rows of a group are measured together.
@@ -151,10 +154,17 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.Report
 
 // measureGroup fills in the rows of a group. If a server is not installed, they are left out.
 func (p *plan) measureGroup(ctx context.Context, rows []row, home string) error {
-	if rows[0].OtherNodes != nil {
-		return p.measureOtherNodes(ctx, &rows[0], home)
+	var err error
+	switch first := &rows[0]; {
+	case first.OtherNodes != nil:
+		err = p.measureOtherNodes(ctx, first, home)
+	case first.Midnight != nil:
+		err = p.measureMidnights(ctx, first, home)
+	case first.Disk != nil:
+		err = p.measureDisk(ctx, first, home)
+	default:
+		err = p.measureRows(ctx, rows, home)
 	}
-	err := p.measureRows(ctx, rows, home)
 	if missing, found := errors.AsType[*local.MissingError](err); found {
 		for i := range rows {
 			rows[i].LeftOut = missing.Error()
@@ -293,16 +303,21 @@ func p99Of(r *bench.PeerRound) float64        { return r.P99Micros }
 // printRows prints the ratios of all rows.
 func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) error {
 	fmt.Fprintf(w, "%s\n%s, %s, %d cores, commit %s\n", strings.Join(provenance.Command, " "), provenance.Go, provenance.CPU, provenance.CPUs, provenance.Commit)
-	var pairs, clusters []row
+	var pairs, clusters, midnights, disks []row
 	for _, r := range rows {
-		if r.OtherNodes == nil {
-			pairs = append(pairs, r)
-		} else {
+		switch {
+		case r.OtherNodes != nil:
 			clusters = append(clusters, r)
+		case r.Midnight != nil:
+			midnights = append(midnights, r)
+		case r.Disk != nil:
+			disks = append(disks, r)
+		default:
+			pairs = append(pairs, r)
 		}
 	}
 	fmt.Fprintf(w, "Medians of %d rounds of %v.\n", p.rounds, p.duration)
-	return errors.Join(printPairs(w, pairs), printOtherNodes(w, clusters))
+	return errors.Join(printPairs(w, pairs), printOtherNodes(w, clusters), printMidnights(w, midnights), printDisks(w, disks))
 }
 
 // printPairs prints a table of rows that have a reference and a subject.

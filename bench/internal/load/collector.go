@@ -15,10 +15,22 @@ type collector struct {
 	fresh  *countSet               // between two seconds
 	late   *hdrhistogram.Histogram // waits of requests that were never sent
 	series []Second
+	latest *hdrhistogram.Histogram // the latencies of the last second
 }
 
 func newCollector(g *generator) *collector {
 	return &collector{sum: newCountSet(len(g.endpoints), len(g.scenarios)), fresh: newCountSet(len(g.endpoints), len(g.scenarios))}
+}
+
+// shortestSecond is the least length of a Second, in seconds.
+const shortestSecond = 0.2
+
+// since returns the seconds from the last collection until at.
+func (c *collector) since(at float64) float64 {
+	if n := len(c.series); n > 0 {
+		return at - c.series[n-1].Seconds
+	}
+	return at
 }
 
 // collect takes what has been noted since the last time, up to at seconds after the start.
@@ -29,17 +41,14 @@ func (c *collector) collect(g *generator, at float64) *Second {
 	t := c.fresh.total()
 	c.sum.merge(c.fresh)
 	c.fresh.reset()
+	c.latest = t.latency
 	s := Second{Seconds: at, Admitted: t.admitted, Refused: t.refused, Failed: t.failed}
-	if n := len(c.series); n > 0 {
-		s.Length = at - c.series[n-1].Seconds
-	} else {
-		s.Length = at
-	}
+	s.Length = c.since(at)
 	if latency, _ := t.typical(); latency.TotalCount() > 0 {
 		s.P50Micros = micros(float64(latency.ValueAtQuantile(50)))
 		s.P99Micros = micros(float64(latency.ValueAtQuantile(99)))
 	}
-	if s.Length < 0.2 && len(c.series) > 0 {
+	if s.Length < shortestSecond && len(c.series) > 0 {
 		// The rest of a last second is too short for a rate: what it holds belongs to the second before.
 		last := &c.series[len(c.series)-1]
 		last.Seconds, last.Length = at, last.Length+s.Length

@@ -251,8 +251,11 @@ func (g *generator) run(ctx context.Context, rate float64, length time.Duration,
 	for {
 		select {
 		case <-tick.C:
-			if c != nil {
-				g.load.Progress(Progress{Second: c.collect(g, time.Since(start).Seconds())})
+			at := time.Since(start).Seconds()
+			// A tick soon after a late one would report the same Second again.
+			if c != nil && c.since(at) >= shortestSecond {
+				second := c.collect(g, at)
+				g.load.Progress(Progress{Second: second, Latencies: c.latest})
 			}
 			continue
 		case <-finished:

@@ -17,6 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/HdrHistogram/hdrhistogram-go"
+
 	"sluice/bench/internal/apiclient"
 	"sluice/bench/internal/option"
 	"sluice/bench/internal/report"
@@ -90,6 +92,8 @@ type Progress struct {
 	Begun  bool // the measured part of a step begins, after its warm-up
 	Second *Second
 	Step   *Step
+	// Latencies comes with Second, and has the nanoseconds of its admitted requests and timeouts. The receiver may keep it.
+	Latencies *hdrhistogram.Histogram
 }
 
 // Defaults and bounds of a Load.

@@ -81,13 +81,21 @@ func (c *Cluster) LimitOwners(ctx context.Context, limits []Limit) error {
 	for _, l := range limits {
 		settings.WriteString(l.policy())
 	}
-	if err := c.command(ctx, strings.NewReader(settings.String()), "settings", "apply", "--yes"); err != nil {
-		return fmt.Errorf("apply the limits: %w", err)
+	if err := c.ApplyLimits(ctx, settings.String()); err != nil {
+		return err
 	}
 	for _, l := range limits {
 		if l.Per == Balance {
 			return c.createBalances(ctx, l.Units)
 		}
+	}
+	return nil
+}
+
+// ApplyLimits applies live settings, which are given as TOML.
+func (c *Cluster) ApplyLimits(ctx context.Context, settings string) error {
+	if err := c.command(ctx, strings.NewReader(settings), "settings", "apply", "--yes"); err != nil {
+		return fmt.Errorf("apply the limits: %w", err)
 	}
 	return nil
 }

@@ -51,6 +51,20 @@ func UsageOf(pids ...int) (sum Usage) {
 	return sum
 }
 
+// WrittenBy returns the bytes that these processes have written to disks since they started. The kernel counts a page each time that
+// it becomes dirty, also in a mapped file. A process that does not exist counts as zero.
+func WrittenBy(pids ...int) (sum int64) {
+	for _, pid := range pids {
+		data, _ := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid)) // after an error there is nothing to scan
+		_, rest, _ := bytes.Cut(data, []byte("\nwrite_bytes:"))
+		var written int64
+		if _, err := fmt.Sscan(string(rest), &written); err == nil {
+			sum += written
+		}
+	}
+	return sum
+}
+
 // WithDescendants returns these processes and all their descendants.
 func WithDescendants(pids ...int) []int {
 	children := map[int][]int{}
