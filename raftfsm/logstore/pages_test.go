@@ -15,7 +15,7 @@ import (
 // Whichever page is damaged, Open does not panic. It refuses the file, or the page was free.
 func TestOpen_EachPageDamaged(t *testing.T) {
 	t.Parallel()
-	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db")}
+	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db"), Apart: always}
 	s, err := logstore.Open(config)
 	if err != nil {
 		t.Fatal(err)
@@ -24,6 +24,7 @@ func TestOpen_EachPageDamaged(t *testing.T) {
 	for i := range uint64(100) {
 		logs = append(logs, &raft.Log{Index: i + 1, Term: 1, Data: bytes.Repeat([]byte{7}, 200)})
 	}
+	logs[50].Data = bytes.Repeat([]byte{7}, os.Getpagesize())
 	if err := errors.Join(s.StoreLogs(logs), s.Close()); err != nil {
 		t.Fatal(err)
 	}

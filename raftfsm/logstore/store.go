@@ -74,6 +74,9 @@ type Config struct {
 	// Room is called before each append. If it returns an error, the append fails with ErrNoSpace, unless it replaces the log's
 	// end. Room may be nil.
 	Room func() error
+	// Apart reports whether an append may store large entries apart, which writes far less. Releases up to 0.7.0 cannot read such
+	// entries. If Apart is nil, no entry is stored apart.
+	Apart func() bool
 
 	reserve  func(*os.File, int64) error                      // reserveBlocks, except in tests
 	openFile func(string, int, os.FileMode) (*os.File, error) // os.OpenFile, except in tests
@@ -280,7 +283,8 @@ func (s *Store) verify() (err error) {
 			return fmt.Errorf("%w: a bucket is missing", ErrCorrupt)
 		}
 		var next uint64
-		err := tx.Bucket(bucketLog).ForEach(func(key, value []byte) error {
+		log := tx.Bucket(bucketLog)
+		err := log.ForEach(func(key, value []byte) error {
 			if len(key) != 8 {
 				return fmt.Errorf("%w: key of %d bytes", ErrCorrupt, len(key))
 			}
@@ -289,6 +293,9 @@ func (s *Store) verify() (err error) {
 				return fmt.Errorf("%w: entry %d after %d", ErrCorrupt, index, next-1)
 			}
 			next = index + 1
+			if value == nil {
+				value, _ = getEntry(log, key)
+			}
 			return decodeEntry(index, value, nil)
 		})
 		if err != nil {
@@ -406,8 +413,8 @@ func lastIndex(tx *bbolt.Tx) uint64 {
 func (s *Store) GetLog(index uint64, log *raft.Log) error {
 	size := 0
 	err := s.view(func(tx *bbolt.Tx) error {
-		value := tx.Bucket(bucketLog).Get(logKey(index))
-		if value == nil {
+		value, found := getEntry(tx.Bucket(bucketLog), logKey(index))
+		if !found {
 			return raft.ErrLogNotFound
 		}
 		size = len(value)
@@ -440,6 +447,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		return nil
 	}
 	size := 0
+	apart := s.config.Apart != nil && s.config.Apart()
 	err := s.write("append to raft log", func(tx *bbolt.Tx) error {
 		// After a truncation, the append uses the reserve if space is short. Raft remembers the removed entries until an append
 		// succeeds. After a refusal it would look for them in vain, and reject every append until it restarts.
@@ -460,9 +468,14 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 			if log.Index == 0 || log.Index != logs[0].Index+uint64(i) {
 				return fmt.Errorf("entry %d is out of order after %d", log.Index, logs[0].Index)
 			}
-			value := encodeEntry(log)
+			key, value := logKey(log.Index), encodeEntry(log)
 			size += len(value)
-			if err := bucket.Put(logKey(log.Index), value); err != nil {
+			if log.Index <= last {
+				if err := deleteEntry(bucket, key); err != nil {
+					return err
+				}
+			}
+			if err := putEntry(bucket, key, value, apart && int64(len(value)) > s.pageSize); err != nil {
 				return err
 			}
 		}

@@ -24,7 +24,7 @@ func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 func open(t testing.TB, path string) *logstore.Store {
 	t.Helper()
-	s, err := logstore.Open(logstore.Config{Path: path, Logger: quiet(), Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
+	s, err := logstore.Open(logstore.Config{Path: path, Logger: quiet(), Apart: always, Fatal: func(err error) { t.Errorf("fatal: %v", err) }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,13 +36,17 @@ func open(t testing.TB, path string) *logstore.Store {
 	return s
 }
 
-// entry is a log entry whose content follows from its index.
+// entry is a log entry whose content follows from its index. Some are large enough to be stored apart.
 func entry(index uint64) *raft.Log {
+	size := int(index*37%2000) + 1
+	if index%17 == 0 {
+		size += os.Getpagesize()
+	}
 	return &raft.Log{
 		Index:      index,
 		Term:       1 + index/100,
 		Type:       raft.LogType(index % 3),
-		Data:       bytes.Repeat([]byte{byte(index)}, int(index*37%2000)+1),
+		Data:       bytes.Repeat([]byte{byte(index)}, size),
 		Extensions: bytes.Repeat([]byte{byte(index), 7}, int(index%3)),
 		AppendedAt: time.Unix(1_700_000_000, int64(index)),
 	}

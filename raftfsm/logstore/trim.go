@@ -41,15 +41,17 @@ func (s *Store) DeleteRange(min, max uint64) error {
 
 // deleteRange removes entries, lowest first, until that were step bytes; more tells that some are left.
 func deleteRange(tx *bbolt.Tx, min, max uint64, step int) (more bool, err error) {
-	cursor := tx.Bucket(bucketLog).Cursor()
-	for key, value := cursor.Seek(logKey(min)); key != nil && binary.BigEndian.Uint64(key) <= max; key, value = cursor.Seek(logKey(min)) {
+	log := tx.Bucket(bucketLog)
+	cursor := log.Cursor()
+	for key, _ := cursor.Seek(logKey(min)); key != nil && binary.BigEndian.Uint64(key) <= max; key, _ = cursor.Seek(logKey(min)) {
 		if step <= 0 {
 			return true, nil
 		}
+		value, _ := getEntry(log, key)
 		step -= len(key) + len(value) + entryCost
 		// Emptied pages stay until the commit. A search from the range's beginning would walk through all of them each time.
 		min = binary.BigEndian.Uint64(key)
-		if err := cursor.Delete(); err != nil {
+		if err := deleteEntry(log, key); err != nil {
 			return false, err
 		}
 	}

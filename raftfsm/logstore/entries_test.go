@@ -1,0 +1,121 @@
+package logstore_test
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hashicorp/raft"
+	"go.etcd.io/bbolt"
+
+	"sluice/raftfsm/logstore"
+)
+
+func always() bool { return true }
+
+func TestStoreLogs_WritesALargeEntryOnce(t *testing.T) {
+	t.Parallel()
+	var written int64
+	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db"), Logger: quiet(), Apart: always}
+	s, err := logstore.Open(logstore.WithCommit(config, func(tx *bbolt.Tx) error {
+		db := tx.DB()
+		err := tx.Commit()
+		stats := db.Stats()
+		written = stats.TxStats.GetPageAlloc()
+		return err
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	const count = 10
+	size := 8 * os.Getpagesize()
+	for i := range uint64(count) {
+		if err := s.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: make([]byte, size)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if each := int(written / count); each < size || each > 2*size {
+		t.Errorf("an append of %d bytes wrote %d, want at most twice as many", size, each)
+	}
+}
+
+// Earlier releases find no entry in a nested bucket.
+func TestStoreLogs_StoresApartOnlyIfAllowed(t *testing.T) {
+	t.Parallel()
+	path := filepath.Join(t.TempDir(), "log.db")
+	allowed := false
+	s, err := logstore.Open(logstore.Config{Path: path, Logger: quiet(), Apart: func() bool { return allowed }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	large := make([]byte, 2*os.Getpagesize())
+	err = s.StoreLog(&raft.Log{Index: 1, Data: large})
+	allowed = true
+	if err := errors.Join(err, s.StoreLogs([]*raft.Log{{Index: 2, Data: large}, {Index: 3}}), s.Close()); err != nil {
+		t.Fatal(err)
+	}
+	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	db.View(func(tx *bbolt.Tx) error {
+		return tx.Bucket([]byte("log")).ForEach(func(key, value []byte) error {
+			if apart, want := value == nil, key[7] == 2; apart != want {
+				t.Errorf("entry %d is stored apart: %v, want %v", key[7], apart, want)
+			}
+			return nil
+		})
+	})
+}
+
+func TestStore_EntriesApart(t *testing.T) {
+	t.Parallel()
+	config := logstore.Config{Path: filepath.Join(t.TempDir(), "log.db"), Logger: quiet(), Apart: always}
+	s, err := logstore.Open(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	small := func(index uint64) *raft.Log { return &raft.Log{Index: index, Term: 1, Data: []byte{byte(index)}} }
+	large := func(index uint64) *raft.Log {
+		return &raft.Log{Index: index, Term: 2, Data: bytes.Repeat([]byte{byte(index)}, 2*os.Getpagesize())}
+	}
+	want := []*raft.Log{small(3), large(4), large(5)}
+	if err := errors.Join(
+		s.StoreLogs([]*raft.Log{large(1), small(2), large(3), small(4), large(5), large(6), small(7)}),
+		s.StoreLogs(want), // each replaces an entry
+		s.DeleteRange(1, 2), s.DeleteRange(6, 7), s.Close(),
+	); err != nil {
+		t.Fatal(err)
+	}
+
+	s = open(t, config.Path) // reading needs no permission
+	for _, entry := range want {
+		var got raft.Log
+		if err := s.GetLog(entry.Index, &got); err != nil || !same(&got, entry) {
+			t.Errorf("entry %d has %d bytes of term %d, %v; want %d of term %d", entry.Index, len(got.Data), got.Term, err, len(entry.Data), entry.Term)
+		}
+	}
+	for _, index := range []uint64{1, 2, 6, 7} {
+		if err := s.GetLog(index, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) {
+			t.Errorf("deleted entry %d: %v, want %v", index, err, raft.ErrLogNotFound)
+		}
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	file, err := os.ReadFile(config.Path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(config.Path, bytes.ReplaceAll(file, []byte{4, 4, 4, 4}, []byte{4, 4, 4, 5}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := logstore.Open(config); !errors.Is(err, logstore.ErrCorrupt) {
+		t.Errorf("with a damaged entry: %v, want %v", err, logstore.ErrCorrupt)
+	}
+}
