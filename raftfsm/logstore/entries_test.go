@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -112,10 +113,16 @@ func TestStore_EntriesApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(config.Path, bytes.ReplaceAll(file, []byte{4, 4, 4, 4}, []byte{4, 4, 4, 5}), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := logstore.Open(config); !errors.Is(err, logstore.ErrCorrupt) {
-		t.Errorf("with a damaged entry: %v, want %v", err, logstore.ErrCorrupt)
+	for name, damaged := range map[string][]byte{
+		"data": bytes.ReplaceAll(file, []byte{4, 4, 4, 4}, []byte{4, 4, 4, 5}),
+		// The number of a bucket's page follows its key.
+		"page number": regexp.MustCompile(`(?s)(\x00{7}\x04).\x00{7}`).ReplaceAll(file, append([]byte("${1}"), make([]byte, 8)...)),
+	} {
+		if err := os.WriteFile(config.Path, damaged, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := logstore.Open(config); !errors.Is(err, logstore.ErrCorrupt) {
+			t.Errorf("with an entry's %s damaged: %v, want %v", name, err, logstore.ErrCorrupt)
+		}
 	}
 }

@@ -85,8 +85,10 @@ func readElement(kind uint16, rest []byte) (key []byte, child uint64, ok bool) {
 	if value+word(3) > uint64(len(rest)) || isBucket && word(3) < bucketHeader {
 		return nil, 0, false
 	}
-	if isBucket {
-		child = binary.NativeEndian.Uint64(rest[value:])
+	if !isBucket {
+		return rest[word(1):value], 0, true
 	}
-	return rest[word(1):value], child, true
+	child = binary.NativeEndian.Uint64(rest[value:])
+	holdsItsPage := word(3) >= bucketHeader+pageHeader
+	return rest[word(1):value], child, child != 0 || holdsItsPage
 }
