@@ -75,7 +75,8 @@ type Raft struct {
 	pacer *idlePacer
 	time  *clustertime.Clock
 
-	snapshots *Snapshots
+	snapshots     *Snapshots
+	sinceSnapshot atomic.Int64 // bytes of entries: see countingFSM
 
 	may func(ctx context.Context, k *Raft, envelope []byte) error
 
@@ -137,7 +138,8 @@ func StoredState(logs raft.LogStore, snaps raft.SnapshotStore) (last, snapshot u
 
 // openConsensus opens the log and starts Raft on it. On an error everything it opened is closed again.
 func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
-	store, err := OpenLogStore(cfg.dir, cfg.log, cfg.fatal, cfg.disks.appendRoom)
+	apart := func() bool { return cfg.fsm.Level() >= state.Level8 }
+	store, err := openLogStore(cfg.dir, cfg.log, logstore.Config{Fatal: cfg.fatal, Room: cfg.disks.appendRoom, Apart: apart})
 	if err != nil {
 		return nil, err
 	}
@@ -252,7 +254,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			return nil, fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
-	fsm := recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, commits}
+	fsm := countingFSM{recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, commits}, &k.sinceSnapshot}
 	if k.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, k.times}, &orderedVotes{StableStore: watched}, snaps, trans); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
@@ -268,6 +270,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	k.raft.RegisterObserver(k.observer)
 	k.wg.Go(k.watch)
 	k.wg.Go(k.replaceLostSnapshots)
+	k.wg.Go(func() { k.keepLogShort(c.SnapshotInterval, c.TrailingLogs) })
 	if err := cfg.fsm.RemoveAside(); err != nil {
 		cfg.log.Warn("damaged state not removed", "error", err)
 	}
@@ -491,7 +494,13 @@ func (k *Raft) await(ctx context.Context, future raft.Future) error {
 
 // OpenLogStore opens the durable log. The first write that fails ends the process through fatal.
 func OpenLogStore(dir string, logger *slog.Logger, fatal func(error), room func() error) (*logstore.Store, error) {
-	store, err := logstore.Open(logstore.Config{Path: filepath.Join(dir, "log.db"), Logger: logger.With("component", "log-store"), Fatal: fatal, Room: room})
+	return openLogStore(dir, logger, logstore.Config{Fatal: fatal, Room: room})
+}
+
+// openLogStore completes config with the path and the logger, and opens that log.
+func openLogStore(dir string, logger *slog.Logger, config logstore.Config) (*logstore.Store, error) {
+	config.Path, config.Logger = filepath.Join(dir, "log.db"), logger.With("component", "log-store")
+	store, err := logstore.Open(config)
 	if err != nil {
 		return nil, fmt.Errorf("open log store: %w", err)
 	}

@@ -85,9 +85,9 @@ const (
 	//   - A new roster keeps a small limit or burst whole on one node.
 	//   - A policy can have a price for the events of a broken stream, and a route can cancel a stream that its client has left.
 	//   - Usage has rows for the requests whose answer stated no final cost.
-	//   - A node draws ahead for a quota's next period, and renews its allowance without the log.
 	//   - A node draws ahead for a quota's next period, and renews its allowance without the log. A draw that
 	//     arrives after its part has ended can start a recall. A period keeps its limit and plan if a reset has deleted its allowances.
+	//   - The file of the Raft log stores large entries apart.
 	Level8 = 8
 )
 

@@ -1,0 +1,88 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft takes snapshots and trims its log by the number of entries. A full report of quotas is a hundred times as large as most other
+// entries, so this file does the same by their bytes.
+
+const (
+	// leastLogBytes is how many bytes of entries may always come between two snapshots.
+	leastLogBytes = 64 << 20
+	// trailingEntryBytes raises that bound for an operator who has raised raft.trailing_logs. The default gives leastLogBytes.
+	trailingEntryBytes = 4 << 10
+)
+
+// countingFSM counts the bytes of the entries that were applied since the last snapshot. After a start, Raft hands those entries over again.
+type countingFSM struct {
+	recordingFSM
+	bytes *atomic.Int64
+}
+
+// ApplyBatch implements raft.BatchingFSM.
+func (f countingFSM) ApplyBatch(entries []*raft.Log) []any {
+	for _, entry := range entries {
+		f.bytes.Add(int64(len(entry.Data)))
+	}
+	return f.recordingFSM.ApplyBatch(entries)
+}
+
+// Snapshot implements raft.FSM.
+func (f countingFSM) Snapshot() (raft.FSMSnapshot, error) {
+	snapshot, err := f.recordingFSM.Snapshot()
+	if err == nil {
+		f.bytes.Store(0)
+	}
+	return snapshot, err
+}
+
+// keepLogShort calls trimLog about once in each interval, until Raft stops. The pauses vary, so that the nodes write at different times.
+func (k *Raft) keepLogShort(interval time.Duration, trailing uint64) {
+	bound := max(leastLogBytes, int64(min(trailing, 1<<40))*trailingEntryBytes)
+	for {
+		select {
+		case <-time.After(interval/2 + rand.N(interval)):
+		case <-k.stop:
+			return
+		}
+		if err := k.trimLog(bound); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
+			k.log.Warn("raft log not trimmed", "error", err)
+		}
+	}
+}
+
+// trimLog takes a snapshot if the entries since the previous one have more bytes than bound, and than that snapshot. So snapshots at
+// most double what is written. It then drops the entries before the previous snapshot. The rest of the log serves followers that lag,
+// and replaces the new snapshot if that turns out to be unreadable.
+func (k *Raft) trimLog(bound int64) error {
+	if k.sinceSnapshot.Load() <= bound {
+		return nil
+	}
+	list, err := k.snapshots.List()
+	if err != nil {
+		return fmt.Errorf("list snapshots: %w", err)
+	}
+	var previous raft.SnapshotMeta
+	if len(list) > 0 {
+		previous = *list[0]
+	}
+	if k.sinceSnapshot.Load() <= previous.Size {
+		return nil
+	}
+	if err := k.await(context.Background(), k.raft.Snapshot()); err != nil {
+		return fmt.Errorf("take a snapshot: %w", err)
+	}
+	first := min(previous.Index, k.SnapshotIndex())
+	if first == 0 {
+		return nil
+	}
+	return k.store.DeleteRange(0, first-1)
+}
