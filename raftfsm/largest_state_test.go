@@ -253,6 +253,11 @@ func (b builder) quotas() {
 			r.Allowances = append(r.Allowances, quota.Allowance{ID: 1 << 20, Holder: h.ID, Part: r.Part, Spent: 1 << 20, Out: 1000})
 			r.Notified = append(r.Notified, quota.Notified{Percent: 1, Part: r.Part, Limit: int64(1<<20 + h.ID)})
 		}
+		for _, h := range book.Holders[1:] {
+			if r.TakesSuccessor() {
+				r.Allowances = append(r.Allowances, quota.Allowance{ID: 1 << 20, Holder: h.ID, Part: r.Part + 1, Out: 1000, From: 2 * largestNow})
+			}
+		}
 		b.Put(key, quota.Encode(r))
 	}
 }

@@ -45,6 +45,9 @@ func (n *Node) aheadSize(t rule.Instant, e *entry, w *quota.Tally, limit int64) 
 	if !n.drawsAhead() || overdue || n.draining.Load() || n.idle(t, e) {
 		return 0
 	}
+	if e.successor == nil && !e.record.TakesSuccessor() {
+		return 0
+	}
 	free := e.record.FreeAhead(e.id, n.book.Load(), w, limit)
 	if free == 0 || e.usedAtMillis(t) < e.endOf(w.Part)-drawAheadFor {
 		return 0
@@ -71,11 +74,14 @@ func (n *Node) lacksSuccessor(t rule.Instant, e *entry) bool {
 
 // renew moves the allowance to the next part, if that has begun and the allowance has a successor.
 func (n *Node) renew(t rule.Instant, e *entry) {
-	if e.successor == nil || e.renewalRecord.words == nil || e.epoch != n.epoch.Load() {
+	if e.successor == nil || e.renewalRecord.words == nil {
 		return
 	}
 	// Only the log's time counts. A node that has reached it has also seen each reset and each billing day from before that time.
 	now := n.followedUntil.Load()
+	if e.epoch != n.epoch.Load() { // read after the time, or a snapshot could bring a later time for the old record
+		return
+	}
 	if n.Off.Lacks(quota.RenewByLogTime) {
 		now = max(now, t.Millis)
 	}

@@ -210,6 +210,39 @@ func TestRenewal_NewBillingDayHolds(t *testing.T) {
 	x.wantInvoice("03-01 04-15 7/1000")
 }
 
+func TestRenewal_NewBillingDayPutsSuccessorsOff(t *testing.T) {
+	x := newEve(t)
+	delete(x.nodes, "a")
+	x.moveAnchor(15)
+	x.passMidnight()
+	x.commit(func(rules *quota.Rules) { rules.Remove("a") })
+	x.wantInvoice("03-01 04-15 1/1000")
+}
+
+// The status and the log say how many quotas a lost node has taken with it.
+func TestRenewal_SuccessorOfAUsedUpQuotaIsCounted(t *testing.T) {
+	x := newSold(t)
+	x.level = quota.RenewalsLevel
+	x.take("a", 1000)
+	x.reportAll()
+	x.goToEve()
+	x.refusal("a")
+	x.reportAll()
+	wantCounted := func(when string, want int64) {
+		t.Helper()
+		if got := x.history().Book.Holder("a").Allowances; got != want {
+			t.Errorf("%s, the node has units of %d quotas, want %d", when, got, want)
+		}
+	}
+	wantCounted("before midnight", 1)
+	x.passMidnight()
+	x.takeLocally("a", 1)
+	x.reportAll()
+	wantCounted("after the renewal", 1)
+	x.commit(func(rules *quota.Rules) { rules.Reset(x.charge.Quota) })
+	wantCounted("after a reset", 0)
+}
+
 func TestRenewal_BillingDayThatComesTooLate(t *testing.T) {
 	x := newEve(t)
 	eve := x.now.Millis

@@ -70,6 +70,9 @@ func (s *Rules) setCycle(id ID, r *Record, c calendar.Cycle) {
 		r.store(&t)
 	}
 	r.Cycle = c
+	if r.Part == c.Number {
+		s.postponeSuccessors(r, c.Until*1000)
+	}
 	if s.store.Get(PeriodKey(id, c.Number)) != nil { // counts of the running period that are stored apart get the new bounds too
 		s.addToStoredPeriod(id, r, c.Number, Period{Cycle: c})
 	}

@@ -9,6 +9,9 @@ import "slices"
 // RenewalsLevel is the level that a cluster must have before a node draws ahead.
 const RenewalsLevel = 8
 
+// maxSuccessors bounds the successors of a record. In a very large cluster, a full Sync would otherwise not fit into one transaction.
+const maxSuccessors = 16
+
 // Renewal says that a node has moved its allowance to the next part, where it has the units of the successor. The totals go on.
 type Renewal struct {
 	// Successor is the successor's ID, and Spent was the allowance's total at that moment.
@@ -40,6 +43,9 @@ func (r *Record) successors() (n int) {
 	}
 	return n
 }
+
+// TakesSuccessor reports whether the record has room for another successor.
+func (r *Record) TakesSuccessor() bool { return r.successors() < maxSuccessors }
 
 // deleteSuccessor deletes the successor of a holder's allowance. Results of AllowanceOf are invalid afterwards.
 func (r *Record) deleteSuccessor(holder uint64) {
@@ -104,11 +110,9 @@ func (s *Rules) renew(r *Record, t *Tally, holder uint64, it *Item) {
 	}
 	s.keepTerms(it.Quota, r, next.Part)
 	a := r.AllowanceOf(holder)
-	outBefore := a.Out
 	if s.off.Keeps(RenewalSplitsTotal) {
 		s.countTotals(r, t, a, &Item{Quota: it.Quota, Spent: it.Renewal.Spent})
 	}
-	s.book.countAllowance(holder, outBefore, next.Out)
 	r.succeed(holder)
 }
 
@@ -131,7 +135,8 @@ func (r *Record) shrinkSuccessor(t *Tally, a *Allowance, keep int64) {
 func (s *Rules) drawAhead(r *Record, t *Tally, holder uint64, at int64, it *Item) {
 	a, next := r.AllowanceOf(holder), r.SuccessorOf(holder)
 	datesPresent := at <= s.book.Time && it.Dates.Part == t.Part && it.Cycle.Version >= r.Cycle.Version
-	if it.Ahead > 0 && datesPresent && a != nil && a.Part == t.Part {
+	fits := next != nil || r.TakesSuccessor()
+	if it.Ahead > 0 && fits && datesPresent && a != nil && a.Part == t.Part {
 		if next == nil {
 			r.Allowances = append(r.Allowances, Allowance{ID: s.book.next(), Holder: holder, Part: t.Part + 1})
 			next = &r.Allowances[len(r.Allowances)-1]
@@ -150,6 +155,16 @@ func (s *Rules) drawAhead(r *Record, t *Tally, holder uint64, at int64, it *Item
 	if a == nil || next.Out == 0 {
 		t.AllowSuccessor(next.Part, -next.Out)
 		r.deleteSuccessor(holder)
+	}
+}
+
+// postponeSuccessors lets the successors begin at a later time, unless their nodes may have renewed. Otherwise the loss of a node
+// would put units of a period in doubt that has not begun.
+func (s *Rules) postponeSuccessors(r *Record, until int64) {
+	for i := range r.Allowances {
+		if a := &r.Allowances[i]; a.isSuccessor() && s.book.Time < a.From {
+			a.From = max(a.From, until)
+		}
 	}
 }
 

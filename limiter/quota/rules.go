@@ -307,6 +307,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	r, t := s.openQuota(at, it)
 	s.adopt(r, &t, it)
 	mayOffer := s.mayOffer(r, it) // now, because the item's own allowance would hide that this is the first draw
+	outBefore := r.outOf(holder)
 	s.renew(r, &t, holder, it)
 	a := r.AllowanceOf(holder)
 	if a == nil {
@@ -314,7 +315,6 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
 		a = r.AllowanceOf(holder)
 	}
-	outBefore := a.Out
 	owedBefore := t.Owed
 
 	if a.ID != 0 && a.ID == it.Allowance {
@@ -345,11 +345,11 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	if mayRecall && it.Need > free {
 		r.Short = s.book.next()
 	}
-	s.book.countAllowance(holder, outBefore, a.Out)
 	if it.closes(a) {
 		r.deleteAllowance(holder)
 	}
 	s.drawAhead(r, &t, holder, at, it)
+	s.book.countAllowance(holder, outBefore, r.outOf(holder))
 	if mayOffer {
 		s.offer(r, &t, at, it, freeAfterDraw)
 	}

@@ -50,7 +50,7 @@ type Holder struct {
 	Number      uint64 `cbor:"5,keyasint"`
 	// Counted is the last Book.Recount that the node has answered.
 	Counted uint64 `cbor:"6,keyasint,omitempty"`
-	// Allowances counts the holder's allowances that are not empty, without successors. No decision depends on it.
+	// Allowances counts the records in which the holder's allowance or its successor is not empty. No decision depends on it.
 	Allowances int64 `cbor:"20,keyasint,omitempty"`
 	// Lease is that of the last Sync. Lapsed is true if the leader has ended it. LastLapse is the Book's counter when that last
 	// happened: the holder's older allowances of slots have ended.
@@ -123,7 +123,7 @@ func (b *Book) countAllowance(holder uint64, before, after int64) {
 func (b *Book) uncountAllowances(r *Record) {
 	for _, a := range r.Allowances {
 		if !a.isSuccessor() {
-			b.countAllowance(a.Holder, a.Out, 0)
+			b.countAllowance(a.Holder, r.outOf(a.Holder), 0)
 		}
 	}
 }
@@ -249,6 +249,16 @@ func (r *Record) AllowanceOf(holder uint64) *Allowance {
 		}
 	}
 	return nil
+}
+
+// outOf returns what is left of a holder's allowance and its successor together.
+func (r *Record) outOf(holder uint64) (units int64) {
+	for i := range r.Allowances {
+		if a := &r.Allowances[i]; a.Holder == holder {
+			units += a.Out
+		}
+	}
+	return units
 }
 
 // deleteAllowance deletes a holder's allowance, but not its successor. Results of AllowanceOf are invalid afterwards.
