@@ -138,7 +138,7 @@ func (p *plan) measureMidnights(ctx context.Context, r *row, home string) error 
 	q := *p
 	q.keys = p.owners
 	// Midnight is fixed before the first use of the keys, so the time for that use is a guess.
-	setUp := time.Second + time.Duration(q.keys)*300*time.Microsecond
+	setUp := time.Second + time.Duration(q.keys)*600*time.Microsecond
 	for len(m.Rounds) < p.rounds {
 		n, failed, err := m.measure(ctx, &q, home, setUp+p.warmup)
 		if late, found := errors.AsType[*lateError](err); found {
