@@ -124,7 +124,10 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 	// Nor does it for a balance, which loses a lost node's units for good, and so draws only when half is spent.
 	many := n.Len() >= n.Many
 	topUp := many && usable && e.spent > e.mine.Spent && len(e.waiters) == 0 && !quota.Windowless(e.id)
-	draws := wanted > 0 || refill || topUp
+	// The node renews only by the log's time. If the part has ended by its own clock, the item keeps nothing, and the log frees the
+	// successor. So the item draws in its place, or the customer's next request would wait.
+	losesSuccessor := e.successor != nil && !n.current(e, t.Millis) && len(e.waiters) == 0
+	draws := wanted > 0 || refill || topUp || losesSuccessor
 	if draws && !quota.IsSlots(e.id) {
 		keptForLater := max(kept-wanted, 0)
 		it.Spare = size - keptForLater

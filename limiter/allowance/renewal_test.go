@@ -46,6 +46,19 @@ func TestRenewal_NoRequestWaitsAfterMidnight(t *testing.T) {
 	}
 }
 
+func TestRenewal_ReportAtMidnightLeavesAnAllowance(t *testing.T) {
+	const customers = 60
+	c := newCrowd(t, 10_000, DefaultMaxAllowances)
+	c.level = quota.RenewalsLevel
+	c.pass(24*time.Hour - time.Minute)
+	c.round(customers, 0)
+	c.pass(time.Minute) // the first node builds its reports before the log's time has passed midnight
+	if cost := c.round(customers, 0); cost.Waits > 0 {
+		t.Errorf("%d of %d customers wait after midnight, want none", cost.Waits, customers)
+	}
+	c.wantAllReturned(customers, 1)
+}
+
 func TestRenewal_OffersHaveSuccessors(t *testing.T) {
 	c := newCrowd(t, 10_000, DefaultMaxAllowances)
 	c.level = quota.RenewalsLevel
