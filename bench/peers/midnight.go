@@ -196,6 +196,11 @@ func (m *midnight) cross(ctx context.Context, p *plan, s *server, midnight time.
 	load := p.fixedLoad(s.targets, float64(p.rate))
 	load.Duration = time.Hour // it is cancelled earlier
 	load.Progress = func(done bench.LoadProgress) {
+		if step := done.Step; step != nil {
+			for _, e := range step.Errors {
+				fmt.Fprintf(p.stderr, "peers: %d checks failed after about %.0f us, for example with %s\n", e.Count, step.FailedLatency.P50Micros, e.Example)
+			}
+		}
 		if ctx.Err() != nil {
 			return
 		}
