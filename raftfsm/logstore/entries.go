@@ -22,7 +22,8 @@ func putEntry(log *bbolt.Bucket, key, value []byte, apart bool) error {
 
 // getEntry returns the encoded entry under key. If the entry is damaged, it may be found and empty.
 func getEntry(log *bbolt.Bucket, key []byte) (value []byte, found bool) {
-	if value = log.Get(key); value != nil {
+	value = log.Get(key)
+	if value != nil {
 		return value, true
 	}
 	if own := log.Bucket(key); own != nil {
