@@ -226,6 +226,9 @@ func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 	if e.dropped() != nil {
 		return // the file keeps its totals until an item has reported them
 	}
+	if !fileNamesIt && e.renewalRecord.words != nil {
+		e.renewalRecord.set(wordSuccessor, 0) // a new balance counts its eras from 0 again, and must not find this renewal
+	}
 	e.fileRecord.set(wordSpent, e.spent)
 	e.fileRecord.set(wordRefunded, e.refunded)
 	e.fileRecord.set(wordAllowance, int64(a.ID)) // last, so that a crash cannot leave the old totals under the new ID

@@ -8,8 +8,8 @@ import (
 	"sluice/limiter/quota"
 )
 
-// This file lets a quota pass into the next part without the log. The node draws ahead with the items that it sends anyway, and reports
-// the renewal with the next one. So the end of a period causes no item.
+// This file lets a quota pass into the next part without the log, and a balance into its next refill. The node prepares that with the
+// items that it sends anyway, and reports the renewal with the next one. So the end of a period causes no item.
 
 // drawAheadFor is how long before the end of a part a request makes the node draw ahead, in milliseconds. A customer who pauses for
 // longer may have to wait at any time of the day.
@@ -72,9 +72,24 @@ func (n *Node) lacksSuccessor(t rule.Instant, e *entry) bool {
 	return n.aheadSize(t, e, &w, e.limit) > 0
 }
 
-// renew moves the allowance to the next part, if that has begun and the allowance has a successor.
+// renewsFrom returns the log's time from which the node may renew the allowance, or rule.Forever.
+func (e *entry) renewsFrom() int64 {
+	b := e.record.Balance
+	switch {
+	case e.successor != nil:
+		return max(e.untilMillis, e.successor.From)
+	case e.mine.NextEra != 0: // the log has brought the refill
+		return 0
+	case e.mine.Out > 0 && b != nil && b.Refill.Amount > 0 && !b.LacksNextRefill():
+		return b.RefilledUntil
+	}
+	return rule.Forever
+}
+
+// renew moves the allowance to the next part or refill, if that has begun and the record provides for it.
 func (n *Node) renew(t rule.Instant, e *entry) {
-	if e.successor == nil || e.renewalRecord.words == nil {
+	from := e.renewsFrom()
+	if from == rule.Forever || e.renewalRecord.words == nil {
 		return
 	}
 	// Only the log's time counts. A node that has reached it has also seen each reset and each billing day from before that time.
@@ -85,7 +100,7 @@ func (n *Node) renew(t rule.Instant, e *entry) {
 	if n.Off.Lacks(quota.RenewByLogTime) {
 		now = max(now, t.Millis)
 	}
-	if now < max(e.untilMillis, e.successor.From) {
+	if now < from {
 		return
 	}
 	switch {
@@ -93,24 +108,43 @@ func (n *Node) renew(t rule.Instant, e *entry) {
 	case e.held > 0 && n.Off.Keeps(quota.RenewAfterHolds): // these units must still be spent in the ended part
 	case n.book.Load().IsLost(e.mine.Holder) && n.Off.Keeps(quota.LostNeverRenews): // other nodes may get the successor's units
 	case e.record.Owed > 0 || e.spent > e.mine.Spent+e.mine.Out: // only the log can tell which part pays the debt
-	default:
+	case e.successor != nil:
 		e.target = e.successor.Out
 		e.low = false
-		e.renewalRecord.set(wordSpent, e.spent)
-		e.renewalRecord.set(wordSuccessor, int64(e.successor.ID)) // last, so that a crash cannot leave the previous total under this ID
-		n.followRenewal(e)
+		n.storeRenewal(e, e.successor.ID)
+	default:
+		n.followRefill(e, now)
+		if e.mine.NextEra != 0 {
+			n.storeRenewal(e, e.mine.NextEra)
+		}
 	}
 }
 
-// followSuccessor updates the entry from the successor in a new version of the record.
+// storeRenewal writes a renewal at the present total to the file, and applies it.
+func (n *Node) storeRenewal(e *entry, successor uint64) {
+	e.renewalRecord.set(wordSpent, e.spent)
+	e.renewalRecord.set(wordSuccessor, int64(successor)) // last, so that a crash cannot leave the previous total under this ID
+	n.followRenewal(e)
+}
+
+// followRefill brings a refill into the entry's copy of the record, if it is due at the log's time now and nodes may renew with it.
+func (n *Node) followRefill(e *entry, now int64) {
+	if _, added := e.record.RefillForRenewals(n.book.Load(), now); added {
+		n.countWindow(e)
+		n.followAllowance(e, e.record.AllowanceOf(e.mine.Holder))
+	}
+}
+
+// followSuccessor updates the entry from the successor or the next refill in a new version of the record.
 func (n *Node) followSuccessor(e *entry) {
 	e.successor = e.record.SuccessorOf(e.mine.Holder)
 	e.renewal = quota.Renewal{}
 	switch {
-	case e.successor == nil:
+	case e.renewsFrom() == rule.Forever:
 	case e.renewalRecord.words == nil:
 		n.addRenewalRecord(e) // now, so that the file does not grow when the period begins
 	default:
+		n.followRefill(e, n.book.Load().Time)
 		n.followRenewal(e)
 	}
 }

@@ -65,6 +65,8 @@ type Balance struct {
 	// ReservesByEra is true if holds and allowances reserve only what their ended grants do not cover. The first change at
 	// AdvancesLevel sets it, so that nodes and the log agree on what is free.
 	ReservesByEra bool `cbor:"100,keyasint,omitempty"`
+	// Next is the period that contains RefilledUntil, unless it is outdated or zero. See [Balance.LacksNextRefill].
+	Next RefillDates `cbor:"110,keyasint,omitzero"`
 }
 
 // NeverLow is the Balance.LowAt of a balance that causes no notices.
@@ -169,10 +171,23 @@ func (b *Balance) copyAt(now int64) *Balance {
 	return &later
 }
 
+// copyBalance returns a copy of a balance's record whose account and allowances can be changed.
+func (r *Record) copyBalance() *Record {
+	c := *r
+	c.Allowances = slices.Clone(r.Allowances)
+	c.Balance = new(*r.Balance)
+	c.Balance.Account = r.Balance.Account.Clone()
+	return &c
+}
+
 // BalanceStatement returns the figures of a balance at a time. views has the counts that nodes have not reported yet, and may be
 // empty. complete is false if a node that has units of the balance has no view. r.Balance must be set.
 func (r *Record) BalanceStatement(book *Book, now int64, views []View) (s balance.Statement, complete bool) {
-	account := r.Balance.AccountAt(max(now, book.Time))
+	now = max(now, book.Time)
+	r = r.copyBalance()
+	r.RefillForRenewals(book, now)
+	r.Balance = r.Balance.copyAt(now)
+	account := &r.Balance.Account
 	held := slices.Clone(r.Holds)
 	var inDoubt []balance.Claim
 	complete = true
@@ -181,15 +196,16 @@ func (r *Record) BalanceStatement(book *Book, now int64, views []View) (s balanc
 		i := slices.IndexFunc(views, func(v View) bool { return h != nil && v.Node == h.Node && v.File == h.File })
 		switch {
 		case book.IsLost(a.Holder): // as the balance's next change will book it
-			account.Lose(a.Out, a.Era)
+			account.Lose(a.Out, a.lastEra())
 		case i < 0:
 			if a.Out != 0 {
 				complete = false
 			}
 			if book.lapsed(a.Holder) {
-				inDoubt = append(inDoubt, balance.Claim{Units: a.Out, Era: a.Era})
+				inDoubt = append(inDoubt, balance.Claim{Units: a.Out, Era: a.lastEra()})
 			}
 		case views[i].Allowance == a.ID: // the totals of another allowance would be charged twice
+			r.renewBalance(&a, views[i].Renewal)
 			unreported := max(views[i].Spent+views[i].Carry-a.Spent, 0)
 			account.Spend(unreported, a.Era)
 			held = append(held, balance.Claim{Units: views[i].Held, Era: a.Era})

@@ -166,6 +166,9 @@ func (c *coder) item(v *Item) {
 	if nonzero(c, 111, &v.Renewal) {
 		c.renewal(&v.Renewal)
 	}
+	if pointer(c, 112, &v.NextRefill) {
+		c.refillDates(v.NextRefill)
+	}
 }
 
 func (c *coder) label(v *Label) {
@@ -244,6 +247,7 @@ func (c *coder) allowance(v *Allowance) {
 	c.uint(75, &v.Era, omitZero)
 	c.int(100, &v.Held, omitZero)
 	c.int(110, &v.From, omitZero)
+	c.uint(111, &v.NextEra, omitZero)
 }
 
 func (c *coder) loss(v *Loss) {
@@ -316,6 +320,9 @@ func (c *coder) balance(v *Balance) {
 	}
 	c.int(91, &v.Warned, omitZero)
 	c.flag(100, &v.ReservesByEra)
+	if nonzero(c, 110, &v.Next) {
+		c.refillDates(&v.Next)
+	}
 }
 
 func (c *coder) dates(v *Dates) {

@@ -29,7 +29,7 @@ func (r *Record) HasLostUnits(book *Book) bool {
 // loseAllowance books the rest of a lost allowance. The lost node may have spent these units. If they became free, the balance
 // could be overspent.
 func (s *Rules) loseAllowance(id ID, b *Balance, a Allowance) {
-	b.Account.Lose(a.Out, a.Era)
+	b.Account.Lose(a.Out, a.lastEra())
 	s.addEntry(id, Entry{Kind: EntryInDoubt, Amount: a.Out})
 	if s.level < LossesLevel {
 		return
@@ -71,6 +71,12 @@ func (b *Book) lostHolder(id uint64) *LostHolder {
 		return &b.Lost[i]
 	}
 	return nil
+}
+
+// lostBefore reports whether a holder is known to have been lost before a time.
+func (b *Book) lostBefore(holder uint64, at int64) bool {
+	h := b.lostHolder(holder)
+	return h != nil && h.At < at
 }
 
 // Unbooked returns the IDs of the lost holders whose losses some balances may not have booked yet.

@@ -52,6 +52,11 @@ func (b *Balance) RefillDue(at int64) bool {
 	return b != nil && b.Refill.Amount > 0 && at >= b.RefilledUntil
 }
 
+// hasPeriod reports whether d is the period of f that contains a time. d may be nil.
+func (f Refill) hasPeriod(d *RefillDates, at int64) bool {
+	return d != nil && d.Window == f.Window && d.Month == f.Month && d.From <= at && at < d.Until
+}
+
 // refillGrant returns a grant that expires at RefilledUntil.
 func (b *Balance) refillGrant(amount, now int64) balance.Grant {
 	g := balance.Grant{Amount: amount, CreatedAt: now, ExpiresAt: b.RefilledUntil}
@@ -62,13 +67,8 @@ func (b *Balance) refillGrant(amount, now int64) balance.Grant {
 
 // takeRefill adds the refill to the account if it is due, and d is its present period. d may be nil.
 func (b *Balance) takeRefill(now int64, d *RefillDates) (g balance.Grant, added bool) {
-	if !b.RefillDue(now) || d == nil {
-		return g, false
-	}
 	// The proposer may have known another refill, or its command may be late. Its dates would give the grant a wrong expiry.
-	sameCalendar := d.Window == b.Refill.Window && d.Month == b.Refill.Month
-	present := d.From <= now && now < d.Until
-	if !sameCalendar || !present {
+	if !b.RefillDue(now) || !b.Refill.hasPeriod(d, now) {
 		return g, false
 	}
 	b.RefilledUntil = d.Until // so this period gets no second refill

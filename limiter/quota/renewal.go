@@ -65,6 +65,9 @@ func (r *Record) FreeAhead(id ID, book *Book, t *Tally, limit int64) int64 {
 // with its Rise. If the record no longer has the successor, Renew changes nothing and returns zero.
 func (r *Record) Renew(holder uint64, c Renewal) Renewal {
 	a, next := r.AllowanceOf(holder), r.SuccessorOf(holder)
+	if r.Balance != nil {
+		return r.renewBalance(a, c)
+	}
 	if next == nil || next.ID != c.Successor {
 		return Renewal{}
 	}
@@ -178,10 +181,7 @@ func (s *Rules) keepTerms(id ID, r *Record, part int64) {
 // inDoubt returns the units that an allowance's holder may have spent without reporting them. A node renews only when the log's time has
 // reached the successor. So if the holder was lost before that, the customer loses nothing of the next part.
 func (b *Book) inDoubt(a *Allowance) int64 {
-	if !a.isSuccessor() {
-		return a.Out
-	}
-	if h := b.lostHolder(a.Holder); h != nil && h.At < a.From {
+	if a.isSuccessor() && b.lostBefore(a.Holder, a.From) {
 		return 0
 	}
 	return a.Out

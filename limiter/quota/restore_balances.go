@@ -22,7 +22,7 @@ func (m *Merge) windowless(id ID, r, from *Record) {
 	// The backup's allowances are dropped. That frees those of the nodes that have answered, but the others may have been spent.
 	for _, a := range from.Allowances {
 		if m.books[backup].IsLost(a.Holder) {
-			account.Lose(a.Out, a.Era)
+			account.Lose(a.Out, a.lastEra())
 		}
 	}
 	if m.related && r.Balance.hasGrantsOf(from.Balance) {
@@ -36,6 +36,7 @@ func (m *Merge) windowless(id ID, r, from *Record) {
 	from.Balance.Restored = &balance.Claim{Units: account.Granted, Era: account.Era}
 	for i := range r.Allowances {
 		r.Allowances[i].Era = account.Era // the eras of the replaced account mean nothing in this one
+		r.Allowances[i].NextEra = 0
 	}
 	r.Balance = from.Balance
 	r.Limit = account.Left()

@@ -86,6 +86,8 @@ type Item struct {
 	// Both require RenewalsLevel.
 	Ahead   int64   `cbor:"110,keyasint,omitempty"`
 	Renewal Renewal `cbor:"111,keyasint,omitzero"`
+	// NextRefill is for Balance.Next. It requires RenewalsLevel too.
+	NextRefill *RefillDates `cbor:"112,keyasint,omitempty"`
 }
 
 // Dates are the part that contains a time, and the bounds of that part. The proposer computes them, because the replicas' tables of

@@ -45,6 +45,7 @@ type shop struct {
 	refusedAt map[*process]int64 // the last 402 that the log has confirmed
 
 	slotRefusedAt int64 // by the monotonic clock
+	refilledUntil int64 // when granted last got the refills
 }
 
 // call is a client's call. It holds units of one or more records: on a node, or through the log if process is nil.

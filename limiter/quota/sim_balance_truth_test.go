@@ -70,8 +70,9 @@ func (s *shop) checkEntry() {
 	if s.logf != nil {
 		s.trace("    credits: %+v %+v %+v; slots: %+v", r.Balance.Account, r.Allowances, r.Holds, *s.record(s.log.last(), slots))
 	}
-	if until := r.Balance.RefilledUntil; until != 0 {
-		s.granted[fmt.Sprint("period ", s.refill.Dates(until-1).From)] = s.refill.Amount
+	if r.Balance.RefilledUntil != s.refilledUntil {
+		s.refilledUntil = r.Balance.RefilledUntil
+		s.noteRefills()
 	}
 	a, granted := &r.Balance.Account, int64(0)
 	for _, amount := range s.granted {
@@ -82,6 +83,18 @@ func (s *shop) checkEntry() {
 	s.check(a.Owed == 0 || s.overages, "a cost without a grant: %d is owed", a.Owed)
 	s.statement(nil)
 	s.checkLeases()
+}
+
+// noteRefills notes one refill for each period that the history names. One entry of the log can bring two.
+func (s *shop) noteRefills() {
+	for _, key := range s.log.keys(s.log.last()) {
+		if key[0] != quota.EntryPrefix {
+			continue
+		}
+		if e := decoded[quota.Entry](s.log, s.log.last(), []byte(key)); e.Kind == quota.EntryRefilled {
+			s.granted[fmt.Sprint("period ", s.refill.Dates(e.Grant.ExpiresAt-1).From)] = s.refill.Amount
+		}
+	}
 }
 
 // checkLeases checks that the log has not freed the slots of running calls.
@@ -118,7 +131,11 @@ func (s *shop) checkVerdict(n *node, c *call, p *charge, waited bool) {
 		s.slotRefusedAt = s.mono
 	}
 	if p.Charge.Quota == credits && p.Verdict.Outcome == rule.Admitted {
-		a := s.record(n.applied, credits).Balance.Account.Clone()
+		b := s.record(n.applied, credits).Balance
+		a := b.Account.Clone()
+		if at := s.log.book(n.applied).Time; b.RefillDue(at) && s.level >= quota.RenewalsLevel { // the node may have renewed
+			a.Add(balance.Grant{Amount: s.refill.Amount, ExpiresAt: s.refill.Dates(b.RefilledUntil).Until})
+		}
 		a.Expire(pick(waited, 0, s.clock(n).Millis))
 		s.check(a.Left() >= c.hold, "spent after the end: %d of %d", c.hold, a.Left())
 	}

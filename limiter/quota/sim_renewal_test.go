@@ -9,8 +9,8 @@ import (
 
 func init() { features = append(features, withMidnights, withCoverChecked) }
 
-// renewals counts the renewals that have reached the log, and the schedules that have any.
-var renewals struct{ items, schedules atomic.Int64 }
+// renewals counts the quotas' renewals that have reached the log, the schedules that have any, and the balances' renewals.
+var renewals struct{ items, schedules, refills atomic.Int64 }
 
 // withMidnights lets customers be active on all nodes shortly before a part ends, and brings more faults around that moment.
 func withMidnights(w *world) {
@@ -95,7 +95,12 @@ func withCoverChecked(w *world) {
 func (w *world) countRenewals(s *quota.Sync) {
 	for _, it := range s.Items {
 		w.check(w.level >= quota.RenewalsLevel || it.Ahead == 0, "an item draws ahead at level %d", w.level)
+		w.check(w.level >= quota.RenewalsLevel || it.NextRefill == nil, "an item has the next refill at level %d", w.level)
 		if it.Renewal.Successor == 0 {
+			continue
+		}
+		if quota.IsBalance(it.Quota) {
+			renewals.refills.Add(1)
 			continue
 		}
 		renewals.items.Add(1)

@@ -100,7 +100,13 @@ func TestSimulator_Schedules(t *testing.T) {
 			t.Errorf("%d of %d schedules have a renewal, want at least a tenth", renewals.schedules.Load(), *schedules)
 		}
 	})
-	t.Run("balances", func(t *testing.T) { playSchedules(t, runShop, *schedules/4) }) // these are longer
+	t.Run("balances", func(t *testing.T) {
+		playSchedules(t, runShop, *schedules/4) // these are longer
+		t.Logf("%d renewals", renewals.refills.Load())
+		if *onlySeed == 0 && *schedules >= 500 && renewals.refills.Load() == 0 {
+			t.Error("no node has renewed an allowance of a balance")
+		}
+	})
 	t.Run("terms", func(t *testing.T) { playSchedules(t, runTerms, *schedules/8) })
 }
 

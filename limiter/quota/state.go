@@ -203,6 +203,8 @@ type Allowance struct {
 	Held int64 `cbor:"100,keyasint,omitempty"`
 	// From is 0 unless this is the successor of the holder's allowance. Its part began then, as far as the last draw knew.
 	From int64 `cbor:"110,keyasint,omitempty"`
+	// NextEra is the era of a balance's new refill, if the holder may have renewed the allowance without saying so yet. Otherwise it is 0.
+	NextEra uint64 `cbor:"111,keyasint,omitempty"`
 }
 
 // Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent. If

@@ -77,9 +77,9 @@ func (r *Record) tallyByEra(without uint64, book *Book) Tally {
 		switch {
 		case a.Holder == without:
 		case book.beyondRecall(a.Holder):
-			gone = append(gone, balance.Claim{Units: a.Out, Era: a.Era})
+			gone = append(gone, balance.Claim{Units: a.Out, Era: a.lastEra()})
 		default:
-			out = append(out, balance.Claim{Units: a.Out, Era: a.Era})
+			out = append(out, balance.Claim{Units: a.Out, Era: a.lastEra()})
 		}
 	}
 	// All claims share the ended grants. Those that a recall ends come last, so the figures before them stay true after one.
@@ -114,6 +114,10 @@ func (s *Rules) openWindowless(id ID, refill *RefillDates) *Record {
 		}
 		r.Since = s.book.next()
 		s.countRecords(id, 1)
+	}
+	// This comes before the losses, because a lost node may have spent some of the refill.
+	if g, added := r.RefillForRenewals(s.book, s.book.Time); added {
+		s.addEntry(id, Entry{Kind: EntryRefilled, Amount: g.Amount, Grant: g})
 	}
 	r.Allowances = slices.DeleteFunc(r.Allowances, func(a Allowance) bool {
 		ended := s.book.Ended(id, &a)
@@ -179,11 +183,13 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 	a := r.AllowanceOf(holder)
 	outBefore := a.Out
 	if a.ID == it.Allowance { // the total of another allowance would be charged twice
+		r.renewBalance(a, it.Renewal)
 		rise := max(it.Spent-a.Spent, 0)
 		s.spend(r, rise, a.Era)
 		a.Spent += rise
 		a.Out = max(a.Out-rise, 0)
 	}
+	a.NextEra = 0 // no node renews while its item is under way
 	a.Out = min(a.Out, it.Keep)
 
 	// Kept units move to the present era only if the open grants cover them. Otherwise their cost could no longer go to the ended
@@ -201,6 +207,9 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 	}
 	if r.Balance != nil {
 		s.book.countAllowance(holder, outBefore, a.Out)
+		if r.Balance.Refill.hasPeriod(it.NextRefill, r.Balance.RefilledUntil) {
+			r.Balance.Next = *it.NextRefill
+		}
 		if it.Refused > 0 {
 			// A grant may have come since the refusal. Only a balance that is still too low causes a Low.
 			others := r.TallyWithout(holder, id, s.book)

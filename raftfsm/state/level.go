@@ -87,6 +87,7 @@ const (
 	//   - Usage has rows for the requests whose answer stated no final cost.
 	//   - A node draws ahead for a quota's next period, and renews its allowance without the log. A draw that
 	//     arrives after its part has ended can start a recall. A period keeps its limit and plan if a reset has deleted its allowances.
+	//   - A balance knows the dates of its next refill, and nodes keep their allowances across that refill.
 	//   - The file of the Raft log stores large entries apart.
 	Level8 = 8
 )

@@ -1,0 +1,149 @@
+package allowance
+
+import (
+	"testing"
+
+	"sluice/limiter/balance"
+	"sluice/limiter/calendar"
+	"sluice/limiter/internal/rule"
+	"sluice/limiter/quota"
+)
+
+var (
+	refilledName = quota.BalanceName{Organization: "org", Policy: "credits", By: quota.ByOrganization}
+	monthly      = quota.Refill{Amount: 1000, Window: int64(calendar.Month)}
+)
+
+// newRefilled returns a balance of 1,000 a month, a minute before April. The nodes a and b have about 10 units each, and a has not
+// reported 3 of the 4 that it has spent.
+func newRefilled(t *testing.T, level uint64) *explained {
+	x := newSold(t)
+	x.level = level
+	x.charge = rule.Charge{Quota: refilledName.ID(), Rule: refilledName.ID().Rule(0)}
+	x.changeBalance(&quota.BalanceChange{Create: true, Refill: &monthly, Dates: monthly.Dates(x.now.Millis)})
+	x.goToEve()
+	x.pay("a", 1)
+	x.pay("b", 1)
+	x.reportAll()
+	x.pay("a", 3)
+	return x
+}
+
+func (x *explained) changeBalance(c *quota.BalanceChange) (outcome quota.Outcome) {
+	c.Name = refilledName
+	x.commit(func(rules *quota.Rules) { outcome = rules.ChangeBalance(c, 100) })
+	return outcome
+}
+
+// pay spends units of a balance, and reports whether the request has waited for the log.
+func (x *explained) pay(name string, cost int64) (waited bool) {
+	x.t.Helper()
+	n := x.nodes[name]
+	before := n.Stats().Waits
+	n.Settle(x.now, x.take(name, cost), cost)
+	return n.Stats().Waits > before
+}
+
+// wantStatement compares the statement that the views of these nodes give.
+func (x *explained) wantStatement(spent, expired, inDoubt, remaining int64, names ...string) {
+	x.t.Helper()
+	var views []quota.View
+	for _, name := range names {
+		views = append(views, x.view(name))
+	}
+	h := x.history()
+	s, _ := h.Record.BalanceStatement(h.Book, x.now.Millis, views)
+	figures := func(s balance.Statement) [5]int64 { return [5]int64{s.Spent, s.Expired, s.InDoubt, s.Remaining, s.Owed} }
+	want := balance.Statement{Spent: spent, Expired: expired, InDoubt: inDoubt, Remaining: remaining}
+	if figures(s) != figures(want) {
+		x.t.Errorf("spent, expired, in doubt, remaining and owed are %v, want %v", figures(s), figures(want))
+	}
+}
+
+func TestRefill_NoRequestWaits(t *testing.T) {
+	for level, wantWait := range map[uint64]bool{quota.RenewalsLevel: false, quota.RenewalsLevel - 1: true} {
+		x := newRefilled(t, level)
+		x.passMidnight()
+		if waited := x.pay("a", 2); waited != wantWait {
+			t.Errorf("level %d: the first request of April waits: %t, want %t", level, waited, wantWait)
+		}
+		x.wantStatement(7, 995, 0, 998, "a", "b")
+
+		// Now the log has brought the refill before b has renewed.
+		x.changeBalance(&quota.BalanceChange{Dates: monthly.Dates(x.now.Millis)})
+		x.catchUp("b")
+		if waited := x.pay("b", 4); waited != wantWait {
+			t.Errorf("level %d: the first request at b waits: %t, want %t", level, waited, wantWait)
+		}
+		x.reportAll()
+		x.wantStatement(11, 995, 0, 994)
+	}
+}
+
+func TestRefill_EachMonthPaysItsOwnAfterAKill(t *testing.T) {
+	x := newRefilled(t, quota.RenewalsLevel)
+	x.passMidnight()
+	x.pay("a", 2)
+	x.goTo("05-02") // nothing changes the record in April
+	x.kill("a")
+	x.reportAll()
+	x.wantStatement(7, 995+998, 0, 1000)
+}
+
+func TestRefill_RenewedUnitsAreNotGivenOutAgain(t *testing.T) {
+	x := newRefilled(t, quota.RenewalsLevel)
+	x.passMidnight()
+	x.pay("a", 2)
+	x.changeBalance(&quota.BalanceChange{Dates: monthly.Dates(x.now.Millis)})
+	x.catchUp("c")
+	r := &Request{Charge: x.charge, Wake: make(chan struct{}, 1)}
+	r.Charge.Cost = 999
+	x.nodes["c"].Hold(x.now, r, true)
+	x.sync("c")
+	if r.Verdict.Outcome == rule.Admitted {
+		t.Error("999 of 1,000 units pass at c, although a has spent 2")
+	}
+}
+
+func TestRefill_ChangeBeforeMidnightHolds(t *testing.T) {
+	for _, amount := range []int64{0, 5} {
+		x := newRefilled(t, quota.RenewalsLevel)
+		lower := quota.Refill{Amount: amount, Window: monthly.Window}
+		x.changeBalance(&quota.BalanceChange{NewRefill: x.history().Record.Balance.PlanRefill(lower, "", x.now.Millis)})
+		x.passMidnight()
+		x.wantReason("a", amount+1, rule.ReasonBalance)
+	}
+}
+
+func TestRefill_LateCancellationLeavesNoDebt(t *testing.T) {
+	x := newRefilled(t, quota.RenewalsLevel)
+	cancel := &quota.BalanceChange{NewRefill: x.history().Record.Balance.PlanRefill(quota.Refill{}, "", x.now.Millis)}
+	x.passMidnight()
+	x.pay("a", 2)
+	if outcome := x.changeBalance(cancel); outcome != quota.Stale {
+		t.Errorf("a cancellation from before midnight gets %q, want %q", outcome, quota.Stale)
+	}
+	x.reportAll()
+	x.wantStatement(7, 995, 0, 998)
+}
+
+func TestRefill_LostNode(t *testing.T) {
+	for _, afterMidnight := range []bool{false, true} {
+		x := newRefilled(t, quota.RenewalsLevel)
+		if afterMidnight {
+			x.passMidnight()
+		}
+		h := x.history()
+		lost := h.Record.AllowanceOf(h.Book.Holder("a").ID).Out
+		x.commit(func(rules *quota.Rules) { rules.Remove("a") })
+		delete(x.nodes, "a")
+		x.passMidnight()
+		x.pay("b", 1)
+		x.reportAll()
+		if afterMidnight {
+			x.wantStatement(3, 998, lost, 999-lost)
+		} else {
+			x.wantStatement(3, 998-lost, lost, 999)
+		}
+	}
+}
