@@ -48,16 +48,16 @@ func (p manualPage) commands(t *testing.T) (commands []shownCommand) {
 	return commands
 }
 
-// fileHeading matches the first line of a block that is a whole file, or that the reader appends to a file.
-var fileHeading = regexp.MustCompile(`^# (Add to )?([\w/-]+\.toml)\n`)
+// fileHeading matches the first line of a block that is a whole file, that the reader appends to a file, or that has a file's
+// finished lines.
+var fileHeading = regexp.MustCompile(`^# (?:Add to |In )?([\w/-]+\.toml)\n`)
 
-// save returns a command that does what the block's heading tells the reader.
+// saveBlock is the script that does what such a line tells the reader.
+const saveBlock = repository + "/deploy/check/save-block"
+
+// save returns a command that gives the block to saveBlock.
 func (f fence) save() shownCommand {
-	heading, redirect := fileHeading.FindStringSubmatch(f.text), ">"
-	if heading[1] != "" {
-		redirect = ">>"
-	}
-	return shownCommand{place: f.place, command: "cat " + redirect + heading[2] + " <<'END'\n" + f.text + "END\n"}
+	return shownCommand{place: f.place, command: "save-block <<'END'\n" + f.text + "END\n"}
 }
 
 // agrees reports whether a run did what the page shows. The exit code is 0, unless a comment says "exits with N". If the page shows output,
@@ -130,7 +130,12 @@ func TestManual_Commands_Long(t *testing.T) {
 func runCommands(t *testing.T, c *cluster, commands []shownCommand) {
 	t.Helper()
 	home := t.TempDir()
+	saver, err := filepath.Abs(saveBlock)
+	if err != nil {
+		t.Fatal(err)
+	}
 	var script strings.Builder
+	script.WriteString(`save-block() { "$SAVE_BLOCK"; }` + "\n")
 	for _, s := range commands {
 		script.WriteString(c.localize(s.command) + `printf '\0%d\0' $?` + "\n")
 	}
@@ -138,7 +143,7 @@ func runCommands(t *testing.T, c *cluster, commands []shownCommand) {
 	defer cancel()
 	shell := exec.CommandContext(ctx, "bash", "-c", script.String())
 	shell.Dir, shell.WaitDelay = home, stopWithin
-	shell.Env = []string{"HOME=" + home, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
+	shell.Env = []string{"HOME=" + home, "SAVE_BLOCK=" + saver, "PATH=" + filepath.Dir(binary) + ":" + os.Getenv("PATH")}
 	// A command that was not pointed at the cluster must fail, and not find a developer's node.
 	shell.Env = append(shell.Env, "SLUICE_ADMIN__LISTEN=unix:"+filepath.Join(home, "none"))
 	out, err := runWithSystemctl(t, c, shell)

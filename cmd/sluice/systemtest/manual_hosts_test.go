@@ -46,7 +46,7 @@ func TestManual_HTTPS_Long(t *testing.T) {
 		[]shownCommand{
 			connectToLoopback,
 			{page, "KEY=$(sluice key create first --owner cus_1)\n", ""},
-			{page, `sed -i '/^\[http\]/a tls_cert = "tls.crt"\ntls_key = "tls.key"' /etc/sluice/node.toml` + "\n", ""},
+			fence{place: page, text: "# In /etc/sluice/node.toml\n[http]\ntls_cert = 'tls.crt'\ntls_key = 'tls.key'\n"}.save(),
 		},
 		giveOwnHost(t, "https://auth.example.com"),
 		[]shownCommand{

@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"fmt"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -38,7 +39,7 @@ func TestManual_Settings_Long(t *testing.T) {
 	}
 }
 
-// settingsFiles returns the page's blocks of toml. A block that adds to a file begins with what the page has written there before.
+// settingsFiles returns the page's blocks of toml. A block that names a file becomes that file, with what the page has written there before.
 // Every reader starts with the settings.toml of one-node.md.
 func (p manualPage) settingsFiles(t *testing.T) []fence {
 	t.Helper()
@@ -49,13 +50,46 @@ func (p manualPage) settingsFiles(t *testing.T) []fence {
 		if heading == nil {
 			continue
 		}
-		adds, name := heading[1] != "", heading[2]
-		if adds {
-			blocks[i].text = files[name] + f.text
+		text, err := saved(t, files[heading[1]], f.text)
+		if err != nil {
+			t.Fatalf("%s: %v", f.place, err)
 		}
-		files[name] = blocks[i].text
+		blocks[i].text, files[heading[1]] = text, text
 	}
 	return blocks
+}
+
+// saved returns what a file with this text holds after the reader has followed a block that names it.
+func saved(t *testing.T, text, block string) (string, error) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "file.toml")
+	writeExample(t, file, text)
+	cmd := exec.CommandContext(t.Context(), saveBlock)
+	cmd.Stdin = strings.NewReader(strings.Replace(block, fileHeading.FindStringSubmatch(block)[1], file, 1))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("%w: %s", err, out)
+	}
+	return string(read(t, file)), nil
+}
+
+func TestManual_FinishedLines_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	needProgram(t, "bash")
+	const file = "a = 1\n[t]\na = 2\n[[r]]\nname = 'x'\na = 3\n[[r]]\na = 4\nname = 'y'\n"
+	for lines, want := range map[string]string{
+		"a = 0":                    strings.Replace(file, "a = 1", "a = 0", 1),
+		"b = 0":                    "b = 0\n" + file,
+		"[t]\na = 0\nb = 0":        strings.Replace(file, "a = 2", "b = 0\na = 0", 1),
+		"[u]\na = 0":               file + "[u]\na = 0\n",
+		"[[r]]\nname = 'y'\na = 0": strings.Replace(file, "a = 4", "a = 0", 1),
+		"[[r]]\nname = 'z'\na = 0": "", // refused
+		"a = [\n  0,\n]":           "",
+	} {
+		if got, err := saved(t, file, "# In node.toml\n"+lines+"\n"); got != want {
+			t.Errorf("%q: got %q and %v, want %q", lines, got, err, want)
+		}
+	}
 }
 
 func checkExample(t *testing.T, example string) ([]byte, error) {
