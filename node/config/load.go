@@ -336,32 +336,17 @@ func DefaultsWith(environ []string) (Config, error) {
 	return cfg, nil
 }
 
-// SetListen changes http.listen in a configuration file and leaves every other line as it is. The file must set it.
+// SetListen changes http.listen in a configuration file and leaves every other line as it is.
 func SetListen(path, address string) error {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
-	_, data, problem := tomlfile.Parse(path, data)
-	if problem != nil {
-		return &ConfigError{Mistakes: []tomlfile.Problem{*problem}}
+	changed, err := tomlfile.Put(path, data, "http.listen", strconv.Quote(address))
+	if err != nil || bytes.Equal(changed, data) {
+		return err
 	}
-	p, ok := tomlfile.Locate(data)["http.listen"]
-	if !ok {
-		return &ConfigError{Mistakes: []tomlfile.Problem{{Source: path, Key: "http.listen", Message: "is missing"}}}
-	}
-	lines := bytes.SplitAfter(data, []byte("\n"))
-	old := lines[p.Line-1]
-	key, _, _ := bytes.Cut(old, []byte("="))
-	if name := strings.TrimSpace(string(key)); name != "listen" && name != "http.listen" {
-		return &ConfigError{Mistakes: []tomlfile.Problem{{Source: path, Line: p.Line, Column: p.Column, Key: "http.listen", Message: "is not on a separate line: change it by hand to " + address}}}
-	}
-	changed := fmt.Sprintf("%s= %q\n", key, address)
-	if changed == string(old) {
-		return nil
-	}
-	lines[p.Line-1] = []byte(changed)
-	if err := durable.WriteFile(path, ".partial", bytes.Join(lines, nil)); err != nil {
+	if err := durable.WriteFile(path, ".partial", changed); err != nil {
 		return fmt.Errorf("write configuration: %w", err)
 	}
 	return nil

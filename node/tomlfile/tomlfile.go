@@ -1,7 +1,7 @@
 // Package tomlfile writes a TOML document and environment variables into a struct, and remembers where each value came from.
 //
 // [Parse] reads the text, [Locate] finds the line of each key, and a [Setter] writes the values. [Origins] keeps the places, so
-// that later checks can point to them too.
+// that later checks can point to them too. [Put] changes one value of a text.
 //
 // An ordinary TOML decoder stops at the first problem. Here only a syntax error does: the Setter reports every unknown key and
 // every value of the wrong type as a [Problem] with its place. A syntax error quotes at most one character, because the line may
