@@ -312,7 +312,7 @@ func (n *Node) openStores() error {
 	}
 	n.limits.SetFSM(n.fsm)
 	n.settings = settings.New(settings.Config{
-		Node: n.cfg, Log: n.log, FSM: n.fsm, Limits: n.limits, API: n.publicAPI,
+		Node: n.cfg, Data: n.data, Log: n.log, FSM: n.fsm, Limits: n.limits, API: n.publicAPI,
 	})
 	return nil
 }

@@ -27,7 +27,7 @@ const (
 // findings is what one member reports. Keys are on the wire between versions: never reuse a number.
 type findings struct {
 	Upstreams []failingUpstream `cbor:"1,keyasint,omitempty"`
-	// Hidden has the sections of the member's configuration that differ from the live settings which replace them.
+	// Hidden has the sections of the member's configuration that were edited in vain, because live settings replace them.
 	Hidden []string `cbor:"2,keyasint,omitempty"`
 	// ProxyMistakes says why the member has recently refused forward-auth checks that had no usable path.
 	ProxyMistakes []string `cbor:"3,keyasint,omitempty"`

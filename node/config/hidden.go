@@ -2,25 +2,46 @@ package config
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"sluice/node/adminapi"
 	"sluice/node/config/routes"
+	"sluice/node/tomlfile"
 )
 
 // HiddenBy returns the sections that c sets in vain, because the live settings replace them with other values.
 func (c *Config) HiddenBy(live *LiveSettings) (hidden []string) {
 	changes := c.LiveChanges(&live.Config)
 	for _, section := range live.Sections {
-		_, set := c.origins.Exactly(section)
 		inside := func(change adminapi.SettingChange) bool { return inSections(change.Key, []string{section}) }
-		if set && slices.ContainsFunc(changes, inside) {
+		if c.Sets(section) && slices.ContainsFunc(changes, inside) {
 			hidden = append(hidden, section)
 		}
 	}
 	return hidden
+}
+
+// SectionDigest returns a text that changes if a live section of c is edited. It leaves out defaults, which a release may change. It
+// also leaves out routes with upstream_headers: those must be in the node's file, also if live settings hide them.
+func (c *Config) SectionDigest(section string) string {
+	var keyed []string
+	for i, r := range c.Routes {
+		if r.UpstreamHeaders != "" {
+			keyed = append(keyed, routes.Key(i))
+		}
+	}
+	digest, values := sha256.New(), tomlfile.Leaves(*c, section)
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if !c.origins.Omitted(key) && !inSections(key, keyed) {
+			fmt.Fprintf(digest, "%s = %s\n", key, values[key])
+		}
+	}
+	return hex.EncodeToString(digest.Sum(nil))
 }
 
 // LostFieldNotes returns a note for each route of c that loses fields, because the live route which replaces it leaves them out.

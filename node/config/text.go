@@ -40,6 +40,23 @@ func (c *Config) pathProblems() []tomlfile.Problem {
 	return list
 }
 
+// Files returns the files that a node reads beside its configuration, such as secrets and certificates.
+func (c *Config) Files() (files []string) {
+	written := []string{"data_dir", "backup.dir", "access_log.path", "admin.listen"}
+	c.eachPath(func(key string, path *string) {
+		if *path != "" && !slices.Contains(written, key) {
+			files = append(files, *path)
+		}
+	})
+	return files
+}
+
+// Sets reports whether the file or a variable gives key a value, which may be the default.
+func (c *Config) Sets(key string) bool {
+	_, set := c.origins.Exactly(key)
+	return set
+}
+
 // eachPath calls fn with every setting that is a path, which fn may change.
 func (c *Config) eachPath(fn func(key string, path *string)) {
 	for _, p := range []struct {

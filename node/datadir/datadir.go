@@ -14,6 +14,7 @@
 //   - diverged.json exists while a majority of the voters has other contents than this node.
 //   - signouts.json lists the operators' sessions that have ended before their time.
 //   - starts.json has the times of the last starts.
+//   - hidden.json tells whether a section of the configuration was edited after live settings had overridden it.
 //
 // The node's id is random and is created with the directory. It never comes from the configuration or a certificate: a node
 // that lost its disk and returned under its old id could vote twice in one term.

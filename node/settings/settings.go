@@ -42,6 +42,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/config"
 	"sluice/node/config/routes"
+	"sluice/node/datadir"
 	"sluice/node/limits"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
@@ -60,6 +61,7 @@ type runningSettings struct {
 // Config is what New needs. All fields are required.
 type Config struct {
 	Node   config.Config // the configuration that the node was started with
+	Data   *datadir.Dir
 	Log    *slog.Logger
 	FSM    *raftfsm.FSM
 	Limits *limits.Limits
@@ -69,13 +71,15 @@ type Config struct {
 // Live keeps the public API up to date with the settings in the log. It is safe for concurrent use.
 type Live struct {
 	log    *slog.Logger
+	data   *datadir.Dir
 	fsm    *raftfsm.FSM
 	limits *limits.Limits
 	api    func() *authapi.Server
 
-	mu   sync.Mutex    // guards base and writes to now
-	base config.Config // this node's own configuration; redirect targets are reloaded
-	now  atomic.Pointer[runningSettings]
+	mu     sync.Mutex     // guards base, hidden and writes to now
+	base   config.Config  // this node's own configuration; redirect targets are reloaded
+	hidden datadir.Hidden // as stored in data
+	now    atomic.Pointer[runningSettings]
 
 	tellMu sync.Mutex // serializes TellLimiter; locked before mu
 
@@ -86,11 +90,9 @@ type Live struct {
 // New returns a Live that starts with the newest stored settings that fit the configuration.
 func New(c Config) *Live {
 	lv := &Live{
-		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node,
+		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node, data: c.Data, hidden: c.Data.Hidden(),
 	}
-	next := chooseSettings(c.Node, c.FSM.Settings(), nil)
-	lv.now.Store(next)
-	lv.logSettings(next)
+	lv.putInForce(chooseSettings(c.Node, c.FSM.Settings(), nil), true)
 	return lv
 }
 
@@ -142,8 +144,10 @@ func (r *runningSettings) isOf(kept []state.Settings) bool {
 	return slices.ContainsFunc(kept, func(s state.Settings) bool { return s.Version == r.version && s.Text == r.text })
 }
 
-// logSettings reads base, so the caller holds mu unless it is New.
-func (lv *Live) logSettings(s *runningSettings) {
+// putInForce publishes and logs s. The caller holds mu unless it is New.
+func (lv *Live) putInForce(s *runningSettings, atStart bool) {
+	lv.now.Store(s)
+	lv.noteHidden(s, atStart)
 	log := lv.log.With("component", "settings")
 	if err := s.live.Config.CheckPlans(); err != nil {
 		log.Warn("a plan has no limit and refuses all its requests", "error", err)
@@ -154,16 +158,10 @@ func (lv *Live) logSettings(s *runningSettings) {
 	case s.version > 0:
 		log.Info("settings are in force", "version", s.version)
 	}
-	if hidden := lv.base.HiddenBy(&s.live); len(hidden) > 0 {
+	if hidden := editedInVain(lv.hidden, &lv.base, s); len(hidden) > 0 {
 		log.Warn("live settings override sections of this node's configuration: change them with `sluice settings apply`",
 			"sections", strings.Join(hidden, ", "))
 	}
-}
-
-// HiddenSections returns the sections of this node's configuration that the settings in force replace with other values.
-func (lv *Live) HiddenSections() []string {
-	base := lv.settingsBase()
-	return base.HiddenBy(&lv.now.Load().live)
 }
 
 // Adopt puts the newest stored settings into force in the public API. It is cheap if nothing has changed.
@@ -187,8 +185,7 @@ func (lv *Live) Adopt() {
 			next = &runningSettings{version: running.version, text: running.text, live: running.live, newest: next.newest, problem: err}
 		}
 	}
-	lv.now.Store(next)
-	lv.logSettings(next)
+	lv.putInForce(next, false)
 }
 
 // Health returns a check that fails unless the newest settings are in force on this node.

@@ -30,7 +30,6 @@ export async function walkFailingUpstream(cluster, operator) {
   await operator.visit('Overview');
   await operator.figure('Cluster', 'Degraded');
   await operator.see(`The upstream ${upstream} (route shop) keeps failing on node2`);
-  await operator.see('live settings override routes in the configuration of node1, node2, node3');
   for (const range of ['Day', '10 min']) {
     await operator.press(range);
     await operator.page.locator('[aria-current]', { hasText: range }).waitFor();

@@ -9,14 +9,14 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// TestInit_NamesAHiddenEdit_Long adds a quota to the output of `settings show`, which makes the routes live too. Then it edits the file.
+// TestInit_NamesAHiddenEdit_Long adds a route to the output of `settings show`, which hides the file's route. Then it edits the file.
 func TestInit_NamesAHiddenEdit_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := startInitCluster(t, 3)
 	live := filepath.Join(t.TempDir(), "live.toml")
-	const quota = "[[limits.policies]]\nname = 'monthly'\nby = ['owner']\nlimit = 10\nwindow = 'month'\n"
-	writeExample(t, live, c.operate(t, 1, "settings", "show")+quota)
+	const route = "[[routes]]\npath = '/more'\nrules = [{ methods = ['GET'] }]\n"
+	writeExample(t, live, c.operate(t, 1, "settings", "show")+route)
 	c.operate(t, 1, "settings", "apply", live, "--yes")
 	wantNamed := func(want bool) {
 		t.Helper()
@@ -29,6 +29,14 @@ func TestInit_NamesAHiddenEdit_Long(t *testing.T) {
 			t.Errorf("the log names a section: %v, want %v; error: %v", got, want, err)
 		}
 	}
+	restart := func() {
+		t.Helper()
+		c.end(t, 2)
+		c.startNode(t, 2)
+		c.waitReadyz(t, 2, 3*readyWithin)
+	}
+	wantNamed(false)
+	restart()
 	wantNamed(false)
 
 	file := filepath.Join(c.dir, "node2.toml")
@@ -37,8 +45,6 @@ func TestInit_NamesAHiddenEdit_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	writeExample(t, file, strings.Replace(string(text), `upstream = "http://127.0.0.1`, `upstream = "http://localhost`, 1))
-	c.end(t, 2)
-	c.startNode(t, 2)
-	c.waitReadyz(t, 2, 3*readyWithin)
+	restart()
 	wantNamed(true)
 }
