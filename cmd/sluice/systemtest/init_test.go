@@ -20,10 +20,6 @@ func TestInit_OneNode_Long(t *testing.T) {
 	c := newInitCluster(t)
 	folder := t.TempDir()
 	runInit(t, "--dir", folder, "--listen", loopbackAt(c.port), "--upstream", startApplication(t))
-	unstarted := t.TempDir()
-	if err := os.CopyFS(unstarted, os.DirFS(folder)); err != nil {
-		t.Fatal(err)
-	}
 	written, err := os.ReadFile(filepath.Join(folder, "node.toml"))
 	if err != nil {
 		t.Fatal(err)
@@ -61,18 +57,16 @@ func TestInit_OneNode_Long(t *testing.T) {
 	c.startNode(t, 1)
 	c.waitReadyz(t, 1, 3*readyWithin)
 
-	all := fmt.Sprintf("initial_members = [%q, %q, %q]", loopbackAt(c.initPeerPort(1)), loopbackAt(c.initPeerPort(2)), loopbackAt(c.initPeerPort(3)))
+	peers := []string{loopbackAt(c.initPeerPort(1)), loopbackAt(c.initPeerPort(2)), loopbackAt(c.initPeerPort(3))}
+	grow := exec.CommandContext(t.Context(), binary, "cluster", "grow", "--config", filepath.Join(folder, "node.toml"), "--dir", c.dir, "--nodes", strings.Join(peers, ","))
+	grow.Env = cleanEnvironment()
+	if out, err := grow.CombinedOutput(); err != nil {
+		t.Fatalf("sluice cluster grow: %v\n%s", err, out)
+	}
 	c.end(t, 1)
-	moveTo(folder, c.initPeerPort(1), alone, all)
 	c.startNode(t, 1)
-	c.waitReadyz(t, 1, 3*readyWithin)
-	for node := 2; node <= 3; node++ {
-		folder := filepath.Join(c.dir, fmt.Sprint("machine", node))
-		if err := os.CopyFS(folder, os.DirFS(unstarted)); err != nil {
-			t.Fatal(err)
-		}
-		moveTo(folder, c.initPeerPort(node), loopbackAt(c.port), loopbackAt(c.port+node-1), alone, fmt.Sprintf("name = 'node%d'\n%s", node, all))
-		c.startFolder(t, folder)
+	for _, peer := range peers[1:] {
+		c.startFolder(t, filepath.Join(c.dir, strings.ReplaceAll(peer, ":", "_")))
 	}
 	eventually(t, 6*readyWithin, "three nodes vote, and the last accepts an old key", func() error {
 		if out, _, _ := c.command(t, 1, "cluster", "status"); !strings.Contains(out, "3 of 3 voters answer") {

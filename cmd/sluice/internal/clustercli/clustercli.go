@@ -28,6 +28,7 @@ type Command struct {
 	Status           clusterStatusCommand      `cmd:"" help:"Show the nodes, the leader and any problems."`
 	Ready            clusterReadyCommand       `cmd:"" help:"Fail unless this node is fit for traffic. Use it as a container's health check."`
 	Figures          clusterFiguresCommand     `cmd:"" help:"Show the requests, refusals and latency of the last hour or week."`
+	Grow             nodecli.GrowCommand       `cmd:"" help:"Turn a single node into a cluster: change its file, and write a folder for each new node."`
 	Add              clusterAddCommand         `cmd:"" help:"Print what a new node's configuration needs to join."`
 	Remove           clusterRemoveCommand      `cmd:"" help:"Remove a node permanently. A running node first hands over its shares."`
 	Promote          clusterPromoteCommand     `cmd:"" help:"Make a non-voting node a voter."`

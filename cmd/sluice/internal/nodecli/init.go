@@ -27,6 +27,8 @@ type InitCommand struct {
 	PublicURL      string   `placeholder:"URL" help:"Where other machines reach Sluice's own API, as in https://auth.example.com. Do not use the application's host name."`
 	TrustedProxies []string `placeholder:"CIDR" help:"Addresses or networks of your load balancers."`
 	IfMissing      bool     `help:"If the configuration exists already, change nothing and succeed."`
+
+	listenName string // what errors call Listen, if not --listen
 }
 
 // Run writes all files or none, and prints the next commands.

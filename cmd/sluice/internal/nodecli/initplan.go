@@ -51,31 +51,47 @@ func (c *InitCommand) plan(inImage bool) ([]*newNode, error) {
 	if problem := netname.Problem(c.Listen, true); problem != "" {
 		return nil, shell.Usagef("--listen: %s", problem)
 	}
+	nodes, err := c.listed()
+	if err != nil {
+		return nil, err
+	}
+	return nodes, c.arrange(nodes, inImage)
+}
+
+// listed returns a node for each entry of --nodes, or the single node.
+func (c *InitCommand) listed() (nodes []*newNode, err error) {
 	entries := c.Nodes
 	if entries == nil {
 		entries = []string{localhost}
 	} else if len(entries) == 0 {
 		return nil, shell.Usagef("--nodes is empty: leave the flag out for a single node")
 	}
-	var nodes []*newNode
-	var members []string
-	machines := map[string][]*newNode{}
 	for i, entry := range entries {
 		n, err := c.nodeAt(strings.TrimSpace(entry))
 		if err != nil {
 			return nil, err
 		}
-		if err := n.fitBeside(machines[n.machine()]); err != nil {
-			return nil, err
-		}
 		if c.Nodes != nil {
 			n.Name = fmt.Sprint("node", i+1)
 		}
+		nodes = append(nodes, n)
+	}
+	return nodes, nil
+}
+
+// arrange fills in what depends on the other nodes.
+func (c *InitCommand) arrange(nodes []*newNode, inImage bool) error {
+	var members []string
+	machines := map[string][]*newNode{}
+	for _, n := range nodes {
+		if err := n.fitBeside(machines[n.machine()]); err != nil {
+			return err
+		}
 		machines[n.machine()] = append(machines[n.machine()], n)
-		nodes, members = append(nodes, n), append(members, n.Address)
+		members = append(members, n.Address)
 	}
 	if len(machines) > 1 && machines[localhost] != nil {
-		return nil, shell.Usagef("--nodes: other machines cannot reach %s: give its address in your network", machines[localhost][0].host)
+		return shell.Usagef("--nodes: other machines cannot reach %s: give its address in your network", machines[localhost][0].host)
 	}
 	for _, n := range nodes {
 		n.Members, n.APIHosts, n.DataDir = members, c.apiHosts(nodes), "data"
@@ -91,7 +107,7 @@ func (c *InitCommand) plan(inImage bool) ([]*newNode, error) {
 			n.DataDir = config.Default().DataDir
 		}
 	}
-	return nodes, nil
+	return nil
 }
 
 // nodeAt returns the node for an entry of --nodes, with its directory and its listeners.
@@ -143,7 +159,7 @@ func (n *newNode) fitBeside(earlier []*newNode) error {
 	}
 	taken = append(taken, n.Peer, n.Gossip, n.Admin)
 	if inUse(n.HTTP) {
-		return shell.Usagef("--listen: the port of %s is needed for peers or operators: choose another", n.HTTP)
+		return shell.Usagef("%s: the port of %s is needed for peers or operators: choose another", cmp.Or(n.listenName, "--listen"), n.HTTP)
 	}
 	if n.isUpstream() {
 		return shell.Usagef("--upstream: Sluice itself would listen at %s: choose another port with --listen", n.HTTP)

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 
 	"sluice/cmd/sluice/internal/shell"
 )
@@ -43,6 +45,57 @@ func (n *newFiles) write(path string, text []byte, mode fs.FileMode) error {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	return nil
+}
+
+// mkdirLike is mkdir. A new directory gets the owner and the mode of model.
+func (n *newFiles) mkdirLike(path, model string) error {
+	if present(path) {
+		return nil
+	}
+	if err := n.mkdir(path); err != nil {
+		return err
+	}
+	return copyAccess(path, model)
+}
+
+// writeLike is write with the owner and the mode of model. A file that has this text already is no error.
+func (n *newFiles) writeLike(path string, text []byte, model string) error {
+	if old, err := os.ReadFile(path); err != nil || !slices.Equal(old, text) {
+		if err := n.write(path, text, 0o600); err != nil {
+			return err
+		}
+	}
+	return copyAccess(path, model)
+}
+
+// copyBelow copies the file with the relative path name from one directory to another, with the directories on its way.
+func (n *newFiles) copyBelow(to, from, name string) error {
+	if dir, rest, nested := strings.Cut(name, string(filepath.Separator)); nested {
+		to, from = filepath.Join(to, dir), filepath.Join(from, dir)
+		if err := n.mkdirLike(to, from); err != nil {
+			return err
+		}
+		return n.copyBelow(to, from, rest)
+	}
+	text, err := os.ReadFile(filepath.Join(from, name))
+	if err != nil {
+		return err
+	}
+	return n.writeLike(filepath.Join(to, name), text, filepath.Join(from, name))
+}
+
+// copyAccess gives path the owner, the group and the mode of model.
+func copyAccess(path, model string) error {
+	info, err := os.Stat(model)
+	if err != nil {
+		return err
+	}
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok {
+		if err := os.Chown(path, int(owner.Uid), int(owner.Gid)); err != nil {
+			return err
+		}
+	}
+	return os.Chmod(path, info.Mode().Perm())
 }
 
 // giveTo makes the user and the group with this number own all that was created.

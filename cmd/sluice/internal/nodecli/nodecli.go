@@ -1,5 +1,5 @@
 // Package nodecli holds the commands that work on one node's files, without calling a cluster: node, config, cert, the hash
-// worker, and cluster recover.
+// worker, cluster grow and cluster recover.
 //
 // [Command] runs a node in this process, and turns signals into its reload and its orderly end.
 package nodecli
