@@ -6,6 +6,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -125,6 +126,17 @@ func TestManual_EveryExampleHasATest(t *testing.T) {
 		}
 		if !strings.Contains(repositoryFile(t, c.file), path.Base(c.page)) {
 			t.Errorf("%s does not read %s", c.file, c.page)
+		}
+	}
+}
+
+// TestManual_EditsNoFileWithSed keeps the guides readable: an operator edits a file by hand, and needs to see the result.
+func TestManual_EditsNoFileWithSed(t *testing.T) {
+	t.Parallel()
+	inPlace := regexp.MustCompile(`\bsed\b.* (-[a-zA-Z]*i|--in-place).*`)
+	for _, page := range readManual(t) {
+		for _, command := range inPlace.FindAllString(repositoryFile(t, page.name), -1) {
+			t.Errorf("%s has `%s`: show the finished lines in a block of toml that begins with `# In FILE`", page.name, command)
 		}
 	}
 }
