@@ -91,10 +91,10 @@ func writeCredential(w io.Writer, r *edge.CredentialReport) error {
 }
 
 type tokenRevokeCommand struct {
-	Token   string        `arg:"" optional:"" help:"An access token; '-' reads it from standard input. For a token of this cluster, its session ends."`
+	Token   string        `arg:"" optional:"" omitted:"tokens by --subject or --id" help:"An access token; '-' reads it from standard input. For a token of this cluster, its session ends."`
 	Issuer  string        `placeholder:"URL" help:"The issuer of --subject or --id, exactly as in auth.issuers."`
 	Subject string        `placeholder:"USER" help:"Refuse all tokens of this user, including future ones."`
-	ID      string        `placeholder:"JTI" help:"Refuse the token with this id."`
+	ID      string        `placeholder:"JTI" omitted:"all tokens of --subject" help:"Refuse the token with this id."`
 	For     time.Duration `placeholder:"DURATION" help:"How long --subject or --id is refused, as in 24h. Default: until it is undone."`
 	Undo    bool          `help:"Accept --subject or --id again."`
 	Note    string        `placeholder:"TEXT" help:"Reason, for the audit log."`

@@ -233,10 +233,10 @@ func fromSluice(h http.Header) bool {
 	return h.Get("X-Content-Type-Options") != "" && (h.Get("X-Request-Id") != "" || h.Get("X-RateLimit-Limit") != "")
 }
 
-// CheckName refuses a value for a path's wildcard that is empty or consists of dots, because such a path would lead elsewhere.
+// CheckName refuses a value for a path's wildcard that is blank or consists of dots, because such a path would lead elsewhere.
 // kind is what the value should name, as in "a user".
 func CheckName(name, kind string) error {
-	if strings.Trim(name, ".") == "" {
+	if strings.Trim(strings.TrimSpace(name), ".") == "" {
 		return shell.Usagef("%q is not %s", name, kind)
 	}
 	return nil

@@ -60,7 +60,7 @@ func TestAccountCommands_CallTheAdminAPI(t *testing.T) {
 		{Args: []string{"owner", "delete", "org_1", ".."}, Call: `POST /v1/organizations/org_1/owners/%2E%2E/delete {}`, Answer: `{}`, Stdout: "..: deleted"},
 		{Args: []string{"owner", "set", "org_1", "a", "--override", "month"}, Code: cli.ExitUsage, Stderr: "want POLICY=LIMIT"},
 		{Args: []string{"user", "show", ".."}, Code: cli.ExitUsage, Stderr: "is not a user"},
-		{Args: []string{"user", "show", ""}, Code: cli.ExitUsage, Stderr: "is not a user"},
+		{Args: []string{"user", "show", ""}, Code: cli.ExitUsage, Stderr: "<user> is empty"},
 		{Args: []string{"user", "list"}, Call: "GET /v1/users?limit=100 ",
 			Answer: `{"data":[` + user + `],"next_cursor":null}`, Stdout: "usr_1 ada <ada@example.com>, made"},
 		{Args: []string{"org", "list", "--limit", "300"}, Call: "GET /v1/organizations?limit=200 ",

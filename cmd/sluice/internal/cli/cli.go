@@ -189,6 +189,9 @@ func Run(ctx context.Context, args []string, env shell.Env) (code int) {
 		explainUsage(shell.Escaping(env.Stderr), parser.Model.Node, args, err)
 		return ExitUsage
 	}
+	if err := refuseEmpty(command); err != nil {
+		return report(shell.Escaping(env.Stderr), err)
+	}
 	return report(shell.Escaping(env.Stderr), command.Run())
 }
 

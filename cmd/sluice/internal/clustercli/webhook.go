@@ -46,7 +46,7 @@ func (c *webhookListCommand) Run(ctx context.Context, env shell.Env) error {
 }
 
 type webhookTestCommand struct {
-	Webhook string `arg:"" optional:"" help:"The name or URL of a configured webhook. Default: all."`
+	Webhook string `arg:"" optional:"" omitted:"all webhooks" help:"The name or URL of a configured webhook. Default: all."`
 	adminclient.Flags
 }
 

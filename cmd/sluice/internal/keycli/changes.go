@@ -139,7 +139,7 @@ func (c *keyRotateCommand) Run(ctx context.Context, env shell.Env) error {
 }
 
 type keyRevokeCommand struct {
-	Key          string `arg:"" optional:"" keys:"" help:"The key, as for 'key show'."`
+	Key          string `arg:"" optional:"" keys:"" omitted:"all keys of --organization" help:"The key, as for 'key show'."`
 	Organization string `placeholder:"ID|NAME" help:"Revoke all keys of this organization instead (operators)."`
 	Note         string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
 	keyFlags

@@ -31,31 +31,31 @@ type LimitsCommand struct {
 // limitsTarget is whom a command is about.
 type limitsTarget struct {
 	Subject string `arg:"" help:"Id or name of a key, owner, user or organization, a key's prefix, an e-mail or IP address, the id of a refused request, owner:ORGANIZATION:OWNER, check:ORGANIZATION:KEY, descriptor:DOMAIN:KEY=VALUE, host:HOST, header:NAME=VALUE, path:NAME=VALUE, or a bucket's name. If you give an API key itself, it is hashed locally and never sent. '-' reads the subject from standard input."`
-	Policy  string `placeholder:"NAME" help:"Only this policy."`
-	Route   string `placeholder:"NAME" help:"Only this route, for policies that count by route."`
 }
 
 // query says it to a node. A key's secret stays here.
-func (t *limitsTarget) query(env shell.Env) (adminapi.LimitsQuery, error) {
+func (t *limitsTarget) query(env shell.Env, policy, route string) (adminapi.LimitsQuery, error) {
 	subject, err := shell.Argument(env, t.Subject)
 	if err != nil {
 		return adminapi.LimitsQuery{}, err
 	}
 	if explain.IsSecret(subject) {
 		hash := sha256.Sum256([]byte(subject))
-		return adminapi.LimitsQuery{KeySHA256: hex.EncodeToString(hash[:]), Policy: t.Policy, Route: t.Route}, nil
+		return adminapi.LimitsQuery{KeySHA256: hex.EncodeToString(hash[:]), Policy: policy, Route: route}, nil
 	}
-	return adminapi.LimitsQuery{Subject: subject, Policy: t.Policy, Route: t.Route}, nil
+	return adminapi.LimitsQuery{Subject: subject, Policy: policy, Route: route}, nil
 }
 
 type limitsExplainCommand struct {
 	limitsTarget
+	Policy string `placeholder:"NAME" help:"Only this policy."`
+	Route  string `placeholder:"NAME" help:"Only this route, for policies that count by route."`
 	adminclient.Flags
 }
 
 // Run prints the explanation.
 func (c *limitsExplainCommand) Run(ctx context.Context, env shell.Env) error {
-	query, err := c.query(env)
+	query, err := c.query(env, c.Policy, c.Route)
 	if err != nil {
 		return err
 	}
@@ -65,12 +65,14 @@ func (c *limitsExplainCommand) Run(ctx context.Context, env shell.Env) error {
 
 type limitsResetCommand struct {
 	limitsTarget
+	Policy string `placeholder:"NAME" omitted:"all policies" help:"Only this policy."`
+	Route  string `placeholder:"NAME" omitted:"all routes" help:"Only this route, for policies that count by route."`
 	adminclient.Flags
 }
 
 // Run resets the limits and lists them.
 func (c *limitsResetCommand) Run(ctx context.Context, env shell.Env) error {
-	query, err := c.query(env)
+	query, err := c.query(env, c.Policy, c.Route)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ type WhyCommand struct {
 
 // Run prints the subject's limits and its last refusals.
 func (c *WhyCommand) Run(ctx context.Context, env shell.Env) error {
-	query, err := (&limitsTarget{Subject: c.Subject}).query(env)
+	query, err := (&limitsTarget{Subject: c.Subject}).query(env, "", "")
 	if err != nil {
 		return err
 	}
