@@ -498,7 +498,7 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 		return err
 	}
 	keep := c.Query("keep_children")
-	if keep != "" && keep != "true" && keep != "false" {
+	if c.HTTP.QueryArgs().Has("keep_children") && keep != "true" && keep != "false" {
 		return web.Invalid("keep_children", "must be true or false")
 	}
 	revoke := state.RevokeKey{KeyID: key.ID, Actor: Actor(c, OpManageKeys), At: c.Now.UnixMilli()}

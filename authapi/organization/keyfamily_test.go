@@ -62,8 +62,10 @@ func TestRevokedKey_CanLeaveTheKeysThatItMade(t *testing.T) {
 	path := "/api/v1/api-keys/" + f.Key["id"].(string) + "?keep_children="
 	e.Want(e.Send("DELETE", path+"true", f.Key["key"].(string), nil), 403, "forbidden")
 	e.Want(e.Send("DELETE", path+"true", f.Child["key"].(string), nil), 403, "forbidden")
-	if wrong := e.Fields(e.Send("DELETE", path+"yes", p.Token, nil)); !wrong["keep_children"] {
-		t.Errorf("errors in %v", wrong)
+	for _, value := range []string{"yes", ""} {
+		if wrong := e.Fields(e.Send("DELETE", path+value, p.Token, nil)); !wrong["keep_children"] {
+			t.Errorf("keep_children=%s has errors in %v, want one in keep_children", value, wrong)
+		}
 	}
 	e.WantKeys("after refusals", 200, f.Key, f.Child, f.Grandchild)
 	e.Want(e.Send("DELETE", path+"true", p.Token, nil), 204, "")

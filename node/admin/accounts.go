@@ -87,6 +87,11 @@ func tokenRoutes(api *authapi.Server) []adminhttp.Route {
 			return api.CheckCredential(in.Credential)
 		}),
 		adminhttp.JSON(adminapi.RevokeToken, func(r *http.Request, in operator.TokenRevocation) (operator.RevokedToken, error) {
+			if in.Subject != "" { // it selects all tokens of a user, and the other two select one
+				if err := adminhttp.RefuseEmpty(r, "token", "token_id"); err != nil {
+					return operator.RevokedToken{}, err
+				}
+			}
 			return api.RevokeToken(r.Context(), adminhttp.Operator(r), in)
 		}),
 		adminhttp.Get(adminapi.ListRevokedTokens, func(r *http.Request) (operator.Page[operator.RevokedToken], error) {

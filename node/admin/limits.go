@@ -270,6 +270,9 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	if err != nil {
 		return adminapi.LimitsReset{}, err
 	}
+	if err := adminhttp.RefuseEmpty(r, usableFilters(s.Buckets)...); err != nil {
+		return adminapi.LimitsReset{}, err
+	}
 	if s.Kind == subjectBucket {
 		// The reset needs the bucket's rule, which only a node with its counters knows.
 		if _, err := a.inquiry.askBuckets(r.Context(), &s); err != nil {
@@ -303,6 +306,18 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	out.Notes = append(a.outOfReach(s.Buckets), a.stillUsedUp(r.Context(), rest)...)
 	a.log.Info("limits reset", "component", "admin", "kind", s.Kind, "buckets", len(out.Reset))
 	return out, nil
+}
+
+// usableFilters returns the fields of a reset that can select among these buckets. An empty value of another field widens nothing:
+// an explanation shows "route": "" for a policy that does not count by route, and programs send that back.
+func usableFilters(buckets []authapi.SubjectBucket) (fields []string) {
+	if slices.ContainsFunc(buckets, func(b authapi.SubjectBucket) bool { return b.Policy != "" }) {
+		fields = append(fields, "policy")
+	}
+	if slices.ContainsFunc(buckets, func(b authapi.SubjectBucket) bool { return b.Route != "" }) {
+		fields = append(fields, "route")
+	}
+	return fields
 }
 
 // resetProblem explains the refusal for too many resets. It returns other errors unchanged.

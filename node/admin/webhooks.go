@@ -22,6 +22,9 @@ func (a *Server) listWebhooks(r *http.Request) (page operator.Page[adminapi.Webh
 }
 
 func (a *Server) testWebhooks(r *http.Request, in adminapi.WebhookTest) (page operator.Page[adminapi.WebhookTested], err error) {
+	if err := adminhttp.RefuseEmpty(r, "webhook"); err != nil {
+		return page, err
+	}
 	page.Data, err = a.webhooks.Test(r.Context(), in.Webhook)
 	return page, err
 }

@@ -75,7 +75,7 @@ func NewMux(access *Access, log *slog.Logger, routes []Route) http.Handler {
 			refuse(w, p)
 		})
 	}
-	return mux
+	return withoutEmptySegments(mux)
 }
 
 // problemOf maps an error to its answer. listed is false for an unexpected error, which the caller should log.

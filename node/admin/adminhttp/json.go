@@ -1,6 +1,7 @@
 package adminhttp
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -85,7 +86,8 @@ func JSON[In, Out any](call adminapi.Call[In, Out], fn func(r *http.Request, in 
 func JSONUpTo[In, Out any](call adminapi.Call[In, Out], maxBytes int64, fn func(r *http.Request, in In) (Out, error)) Route {
 	return Raw(call, func(w http.ResponseWriter, r *http.Request) error {
 		var in In
-		if err := decode(w, r, maxBytes, &in); err != nil {
+		var body bytes.Buffer
+		if err := decode(w, r, maxBytes, &in, &body); err != nil {
 			return err
 		}
 		// The listener's own time-outs are for reads.
@@ -93,7 +95,7 @@ func JSONUpTo[In, Out any](call adminapi.Call[In, Out], maxBytes int64, fn func(
 		if err := errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(ChangeTimeout+10*time.Second))); err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), ChangeTimeout)
+		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), bodyKey{}, body.Bytes()), ChangeTimeout)
 		defer cancel()
 		answer, err := fn(r.WithContext(ctx), in)
 		if err != nil {
@@ -103,11 +105,12 @@ func JSONUpTo[In, Out any](call adminapi.Call[In, Out], maxBytes int64, fn func(
 	})
 }
 
-func decode(w http.ResponseWriter, r *http.Request, maxBytes int64, in any) error {
+// decode reads the body into in, and copies its text to text.
+func decode(w http.ResponseWriter, r *http.Request, maxBytes int64, in any, text io.Writer) error {
 	if err := RequireType(r, "application/json"); err != nil {
 		return err
 	}
-	decoder := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBytes))
+	decoder := json.NewDecoder(io.TeeReader(http.MaxBytesReader(w, r.Body, maxBytes), text))
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(in)
 	var tooLarge *http.MaxBytesError
