@@ -148,26 +148,31 @@ func (i *inspector) sum() Contents {
 }
 
 // InspectSnapshot reads a whole snapshot, checks it as CheckSnapshot does, and returns what it holds. Errors: ErrSnapshot.
+// If the snapshot is intact but has records that this version cannot read, the result still has its Level.
 func InspectSnapshot(source io.Reader) (Contents, error) {
 	r, err := newSnapshotReader(source)
 	if err != nil {
 		return Contents{}, err
 	}
 	inspector := newInspector(r.header)
+	var unreadable error // reading goes on, because a newer version's records can precede the level that explains them
 	for {
 		key, value, err := r.next()
 		if errors.Is(err, errEnd) {
 			break
 		}
-		if err == nil {
-			err = checkRecord(key, value)
-		}
-		if err == nil {
-			err = inspector.add(key, value)
-		}
 		if err != nil {
 			return Contents{}, err
 		}
+		if unreadable == nil {
+			unreadable = checkRecord(key, value)
+		}
+		if err := inspector.add(key, value); unreadable == nil {
+			unreadable = err
+		}
+	}
+	if unreadable != nil {
+		return Contents{Level: inspector.contents.Level}, unreadable
 	}
 	header := SnapshotHeader{Index: inspector.at.Index, Term: inspector.at.Term}
 	if secrets := inspector.contents.Secrets; secrets != nil {

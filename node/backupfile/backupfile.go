@@ -32,6 +32,7 @@ import (
 	"filippo.io/age"
 
 	"sluice/raftfsm"
+	"sluice/raftfsm/state"
 )
 
 const (
@@ -44,7 +45,7 @@ const (
 var (
 	// ErrDamaged means that the file is truncated, modified, or not a backup.
 	ErrDamaged = errors.New("damaged backup")
-	// ErrVersion means that the backup was written by a version with another format.
+	// ErrVersion means that the backup was written by a version with another format, or at a higher level.
 	ErrVersion = errors.New("backup of an unknown format version")
 	// ErrKeyNeeded means that the backup is encrypted and no key was given.
 	ErrKeyNeeded = errors.New("the backup is encrypted: its key is needed")
@@ -274,6 +275,10 @@ func Inspect(r io.Reader, identities []age.Identity) (Header, raftfsm.Contents, 
 		return b.Header, raftfsm.Contents{}, err
 	}
 	contents, err := raftfsm.InspectSnapshot(b)
+	if contents.Level > state.Level {
+		return b.Header, raftfsm.Contents{}, fmt.Errorf("%w: it has level %d, and this program reads levels up to %d: use Sluice %q, which wrote it, or a later version",
+			ErrVersion, contents.Level, state.Level, b.Header.Version)
+	}
 	if err != nil {
 		return b.Header, raftfsm.Contents{}, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}

@@ -2,7 +2,10 @@ package backupfile_test
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -16,6 +19,7 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node/backupfile"
 	"sluice/raftfsm"
+	"sluice/raftfsm/state"
 )
 
 // snapshot is that of a state with one of everything.
@@ -222,4 +226,44 @@ func FuzzInspect(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// withUnknownRecord returns a backup of a level. A record of an unknown kind precedes the level's own.
+func withUnknownRecord(t *testing.T, level uint64) []byte {
+	t.Helper()
+	value, err := state.Marshal(state.ClusterLevel{Level: level})
+	if err != nil {
+		t.Fatal(err)
+	}
+	data := append([]byte("SLUICEFS\x00\x01"), make([]byte, 8+8+1)...)
+	for _, key := range []byte("!v") {
+		data = append(data, 1, 0, 1, key)
+		data = append(binary.BigEndian.AppendUint32(data, uint32(len(value))), value...)
+	}
+	data = binary.BigEndian.AppendUint64(append(data, 0), 2)
+	sum := sha256.Sum256(data)
+	var out bytes.Buffer
+	err = backupfile.Write(&out, header(t), nil, func(w io.Writer) error {
+		_, err := w.Write(append(data, sum[:]...))
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out.Bytes()
+}
+
+func TestInspect_NamesAHigherLevel(t *testing.T) {
+	t.Parallel()
+	newer := withUnknownRecord(t, state.Level+1)
+	_, _, err := backupfile.Inspect(bytes.NewReader(newer), nil)
+	want := fmt.Sprintf(`it has level %d, and this program reads levels up to %d: use Sluice "1.2.3"`, state.Level+1, state.Level)
+	if !errors.Is(err, backupfile.ErrVersion) || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want ErrVersion with %q", err, want)
+	}
+	for name, data := range map[string][]byte{"cut off": newer[:len(newer)-1], "of this level": withUnknownRecord(t, state.Level)} {
+		if _, _, err := backupfile.Inspect(bytes.NewReader(data), nil); !errors.Is(err, backupfile.ErrDamaged) {
+			t.Errorf("%s: got %v, want ErrDamaged", name, err)
+		}
+	}
 }
