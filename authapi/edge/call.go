@@ -8,6 +8,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
@@ -120,12 +121,13 @@ type attempt struct {
 type Handler func(c *Call) error
 
 // Context returns a context that bounds what a handler waits for. Its deadline counts from now.
+// No command that is proposed with it can raise the cluster's level.
 func (c *Call) Context() (context.Context, context.CancelFunc) {
 	parent := c.traced
 	if parent == nil {
 		parent = context.Background()
 	}
-	return context.WithTimeout(parent, c.edge.cfg.HandlerTimeout)
+	return context.WithTimeout(cluster.WithLevelGuard(parent, cluster.KeepLevel), c.edge.cfg.HandlerTimeout)
 }
 
 var callPool = sync.Pool{New: func() any {

@@ -21,6 +21,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"sync"
 	"time"
 
 	"golang.org/x/net/netutil"
@@ -133,6 +134,7 @@ type Server struct {
 	http      *http.Server
 	importing *wait.Slots // accounts, by operators
 	full      fullAccounts
+	raising   sync.Mutex // held while a call raises the level, so that concurrent commands audit one rise
 }
 
 // New returns a server that does not listen yet.

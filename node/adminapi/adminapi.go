@@ -21,6 +21,15 @@ import (
 // on the machine that fetches addresses for its users, such as pictures and web hooks, does not.
 const OperatorHeader = "Sluice-Operator"
 
+// The headers about a call that needs a higher level than the cluster has. Such a call raises the level, which cannot be undone.
+// Nodes of 0.7.0 and earlier ignore the first, and do not send the second.
+const (
+	// KeepLevelHeader with the value 1 in a request makes the call fail with 412 instead, so that a person can be asked.
+	KeepLevelHeader = "Sluice-Keep-Level"
+	// LevelRaisedHeader in an answer has the new level, if the call has raised it.
+	LevelRaisedHeader = "Sluice-Level-Raised"
+)
+
 // Role is a caller's level of access to the admin listener. Each role includes the lower ones.
 type Role int
 

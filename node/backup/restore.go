@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/backupfile"
+	"sluice/node/consensus"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/membership"
@@ -104,7 +105,7 @@ func (sv *Service) restore(ctx context.Context, file *os.File, level uint64, how
 	}
 	if level > sv.fsm.Level() {
 		// The backup may hold what members of an older version cannot read.
-		if err := sv.membership.RaiseLevel(ctx, k, level); err != nil {
+		if _, err := sv.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: level}); err != nil {
 			return err
 		}
 	}

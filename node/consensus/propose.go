@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/histogram"
 	"sluice/node/internal/span"
 	"sluice/node/peer"
@@ -65,6 +66,9 @@ func NewRequestID() (id [16]byte) {
 
 // propose implements authapi.Cluster.Propose.
 func (p *proposer) propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
+	if err := p.guardLevel(ctx, cmd); err != nil {
+		return state.Result{}, err
+	}
 	defer since(p.took, time.Now())
 	ctx, ended := span.Within(ctx, "propose "+strings.TrimPrefix(fmt.Sprintf("%T", cmd), "state."))
 	result, err := p.try(ctx, requestID, cmd)
@@ -78,6 +82,19 @@ func (p *proposer) propose(ctx context.Context, requestID [16]byte, cmd state.Co
 		p.unavailable.Add(1)
 	}
 	return result, err
+}
+
+// guardLevel calls the context's [cluster.LevelGuard] if the leader would raise the level for cmd.
+func (p *proposer) guardLevel(ctx context.Context, cmd state.Command) error {
+	need := state.LevelOf(cmd.CommandType())
+	if raise, ok := cmd.(state.RaiseLevel); ok {
+		need = max(need, raise.Level)
+	}
+	// A new cluster is at level 1 until it gets its members' level. It has no previous version to go back to.
+	if have := p.level(); have >= need || have == state.Level1 {
+		return nil
+	}
+	return cluster.GuardLevel(ctx, need)
 }
 
 func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -89,7 +90,7 @@ func (ms *Membership) maintain(k *consensus.Raft) func(context.Context) error {
 		now:    time.Now,
 		level:  ms.fsm.Level,
 		common: func(ctx context.Context) uint64 { return ms.commonLevel(ctx, k) },
-		raise:  func(ctx context.Context, level uint64) error { return ms.RaiseLevel(ctx, k, level) },
+		raise:  func(ctx context.Context, level uint64) error { return ms.raiseAfterDelay(ctx, k, level) },
 	}
 	return func(ctx context.Context) error {
 		err := errors.Join(ms.api().Maintain(ctx), watch.look(ctx))
@@ -100,6 +101,27 @@ func (ms *Membership) maintain(k *consensus.Raft) func(context.Context) error {
 		ms.levelDue.Store(due)
 		return err
 	}
+}
+
+// raiseAfterDelay raises the level, and records that the cluster has done so by itself.
+func (ms *Membership) raiseAfterDelay(ctx context.Context, k *consensus.Raft, level uint64) error {
+	from := ms.fsm.Level()
+	if from >= level { // an operator's call has raised it while the members were asked
+		return nil
+	}
+	if err := ms.RaiseLevel(ctx, k, level); err != nil {
+		return err
+	}
+	event := ms.LevelEvent(from)
+	event.ActorType = "system"
+	ms.Record(ctx, event)
+	return nil
+}
+
+// LevelEvent returns the audit event for a rise that has just happened. from is the previous level. more are names and values of details.
+func (ms *Membership) LevelEvent(from uint64, more ...string) state.AuditEvent {
+	levels := []string{"from", strconv.FormatUint(from, 10), "to", strconv.FormatUint(ms.fsm.Level(), 10)}
+	return OperatorEvent("cluster.level_raised", ms.self, ms.clock(), append(levels, more...)...)
 }
 
 // LevelRises returns when this node will raise the cluster's level if it still leads then, in Unix milliseconds. It returns 0 if

@@ -1,0 +1,48 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/web"
+	"sluice/node/admin/adminhttp"
+	"sluice/node/adminapi"
+	"sluice/node/consensus"
+	"sluice/raftfsm/state"
+)
+
+// withLevelGuard sends each rise of the level that a call causes through raiseLevel, whichever of its commands needs the rise.
+func (a *Server) withLevelGuard(next adminhttp.Handler) adminhttp.Handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		guard := func(_ context.Context, need uint64) error { return a.raiseLevel(w, r, need) }
+		return next(w, r.WithContext(cluster.WithLevelGuard(r.Context(), guard)))
+	}
+}
+
+// raiseLevel raises the cluster's level for a call, unless the caller wants to be asked first. The answer and the audit log
+// report the rise. The context of r has no guard.
+func (a *Server) raiseLevel(w http.ResponseWriter, r *http.Request, need uint64) error {
+	a.raising.Lock()
+	defer a.raising.Unlock()
+	ctx := context.WithoutCancel(r.Context()) // a rise must be audited even if its caller has gone
+	a.editor.CatchUp(ctx)                     // the level may have just risen on the leader
+	have := a.fsm.Level()
+	if have >= need {
+		return nil
+	}
+	if r.Header.Get(adminapi.KeepLevelHeader) == "1" {
+		return web.NewProblem(http.StatusPreconditionFailed, state.CodePreconditionFailed,
+			fmt.Sprintf("this change raises the cluster's level from %d to at least %d; after that, no node can go back to the previous version", have, need))
+	}
+	if _, err := a.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: need}); err != nil {
+		return err
+	}
+	w.Header().Set(adminapi.LevelRaisedHeader, strconv.FormatUint(a.fsm.Level(), 10))
+	by, event := adminhttp.Operator(r), a.membership.LevelEvent(have, "call", r.Pattern)
+	event.ActorID, event.IP, event.UserAgent = by.Name, by.Address, web.Printable(by.UserAgent)
+	a.membership.Record(ctx, event)
+	return nil
+}
