@@ -24,7 +24,7 @@ type UserCommand struct {
 	Create      userCreateCommand   `cmd:"" help:"Create an account. Its owner signs in with the printed one-time password, or through a provider."`
 	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
 	Show        userShowCommand     `cmd:"" help:"Show a user and their organizations."`
-	Delete      userDeleteCommand   `cmd:"" help:"Delete a user with the organizations that the user owns alone. Their data is erased within the hour."`
+	Delete      userDeleteCommand   `cmd:"" help:"Delete a user with the organizations that the user owns alone. Their data is erased within the hour. Requires --yes."`
 	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
 	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
 	SetPassword userPasswordCommand `cmd:"" help:"End a user's sessions and password. Print a one-time password, and a one-time link for each provider."`
@@ -182,9 +182,23 @@ func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.RevokeKeys {
 		timeout = revokeKeysTimeout
 	}
-	made, err := adminclient.Fetch(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.ResetPassword.For(c.User), in, timeout))
+	client, ctx, cancel, err := c.Begin(ctx, env, timeout)
 	if err != nil {
 		return err
+	}
+	defer cancel()
+	if c.RevokeKeys {
+		question := fmt.Sprintf("This permanently revokes the keys that %s made, and all keys made with them.\nGo on?", c.User)
+		if err := client.Confirm(ctx, question); err != nil {
+			return err
+		}
+	}
+	made, err := adminclient.Call(ctx, client, adminapi.ResetPassword.For(c.User), in)
+	if err != nil {
+		return err
+	}
+	if c.RevokeKeys && len(made.Unfinished) == 0 {
+		client.Tell("the keys that %s made are revoked, and so are all keys made with them", made.Username)
 	}
 	err = c.Print(env, made, func(w io.Writer) error {
 		if made.Password == "" {

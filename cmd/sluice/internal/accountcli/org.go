@@ -22,7 +22,7 @@ type OrgCommand struct {
 	Create       orgCreateCommand    `cmd:"" help:"Create an organization. A user becomes its owner; an operator's has no members yet."`
 	Rename       orgRenameCommand    `cmd:"" help:"Rename an organization."`
 	Transfer     orgTransferCommand  `cmd:"" help:"Make another member an owner, and yourself an admin. An operator makes any user the only owner."`
-	Delete       orgDeleteCommand    `cmd:"" help:"Delete an organization. Its keys stop working. If an operator deletes it, its data is erased within the hour."`
+	Delete       orgDeleteCommand    `cmd:"" help:"Delete an organization. Its keys stop working. If an operator deletes it, its data is erased within the hour. Requires --yes."`
 	SetPlan      orgPlanCommand      `cmd:"" help:"Set or remove an organization's plan."`
 	SetSeller    orgSellerCommand    `cmd:"" help:"Let an organization give plans, overrides and billing days to the owners of its keys."`
 	SetOverrides orgOverridesCommand `cmd:"" help:"Replace the limits of some policies for one organization."`
@@ -136,7 +136,6 @@ func (c *orgTransferCommand) Run(ctx context.Context, env shell.Env) error {
 
 type orgDeleteCommand struct {
 	orgArgument
-	Yes bool `short:"y" help:"Confirm the deletion."`
 	changeFlags
 }
 

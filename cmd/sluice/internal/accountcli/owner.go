@@ -234,6 +234,13 @@ func (c *ownerDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
 		to := at.Choose(publicDeleteOwner.For(at.org).For(*c.Owner), adminapi.DeleteOwner.For(at.org).For(*c.Owner))
-		return at.remove(ctx, to, c.Note, *c.Owner, ": deleted; its keys are revoked")
+		if err := at.Confirm(ctx, fmt.Sprintf("This revokes all keys of the owner %s in %s.\nDelete the owner?", *c.Owner, at.org)); err != nil {
+			return err
+		}
+		if err := at.remove(ctx, to, c.Note, *c.Owner, ": deleted; its keys are revoked"); err != nil {
+			return err
+		}
+		at.Tell("all keys of the owner %s in %s are revoked", *c.Owner, at.org)
+		return nil
 	})
 }

@@ -18,7 +18,6 @@ const deleteUserTimeout = 10 * time.Minute
 
 type userDeleteCommand struct {
 	userArgument
-	Yes  bool   `short:"y" help:"Confirm the deletion."`
 	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags
 }

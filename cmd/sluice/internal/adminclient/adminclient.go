@@ -32,6 +32,7 @@ type Flags struct {
 	Config    string        `group:"connection" placeholder:"FILE" help:"Read the address, the token and the listener's certificate from this node configuration."`
 	Output    string        `enum:"text,json" default:"text" help:"Output format: text or json."`
 	Timeout   time.Duration `group:"connection" placeholder:"DURATION" help:"Timeout for the whole command (100ms to 1h). The default depends on the command: 10s to 1h."`
+	Yes       bool          `short:"y" help:"Confirm a change in advance, so that the command does not ask."`
 }
 
 // Client returns a client of the listener that the flags name. The token, where one is needed, comes from the file, or from SLUICE_ADMIN__TOKEN.
@@ -64,7 +65,7 @@ func (f *Flags) Client(env shell.Env) (*Client, error) {
 	}
 	return &Client{
 		http: &http.Client{Transport: target.transport(), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
-		Base: target.base, Name: target.name, Token: token,
+		Base: target.base, Name: target.name, Token: token, env: env, yes: f.Yes,
 	}, nil
 }
 
@@ -83,8 +84,11 @@ func (f *Flags) Context(ctx context.Context, usual time.Duration) (context.Conte
 		return nil, nil, shell.Usagef("--timeout: want 100ms to 1h, not %v", f.Timeout)
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	ctx, cancel := context.WithTimeoutCause(ctx, f.Timeout, fmt.Errorf("no answer within %v", f.Timeout))
-	return ctx, func() { cancel(); stop() }, nil
+	// A deadline could not be moved while the user thinks about a question.
+	ctx, cancel := context.WithCancelCause(ctx)
+	late := fmt.Errorf("no answer within %v", f.Timeout)
+	timer := commandTimer{time.AfterFunc(f.Timeout, func() { cancel(late) }), f.Timeout}
+	return context.WithValue(ctx, commandTimerKey{}, timer), func() { timer.Stop(); cancel(nil); stop() }, nil
 }
 
 // Begin returns the results of both [Flags.Client] and [Flags.Context].

@@ -47,6 +47,7 @@ func (f *CallerFlags) As(ctx context.Context, env shell.Env, caller Caller, time
 	if err != nil {
 		return err
 	}
+	client.yes = f.Yes
 	switch {
 	case caller == UserOnly && !client.Public:
 		return shell.Usagef("operators cannot do this: run `sluice login` or set SLUICE_API_KEY, and leave out --config and --admin")

@@ -32,6 +32,8 @@ type Client struct {
 
 	http     *http.Client
 	signedIn bool // Token is that of the saved sign-in
+	env      shell.Env
+	yes      bool // --yes
 }
 
 // NewPublic returns a client of the public API, without a credential.
@@ -45,7 +47,7 @@ func NewPublic(env shell.Env, address string) (*Client, error) {
 	}
 	base := strings.TrimRight(u.String(), "/")
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &Client{http: &http.Client{CheckRedirect: stay}, Base: base, Name: base, Public: true}, nil
+	return &Client{http: &http.Client{CheckRedirect: stay}, Base: base, Name: base, Public: true, env: env}, nil
 }
 
 // Target is where a request goes. [adminapi.Call] and [adminapi.Endpoint] implement it.
@@ -138,6 +140,14 @@ func (c *Client) decode(answer io.Reader, out any) error {
 // Send sends a body of the media type kind, which is "" for no body. It returns the body of a successful answer, which the caller
 // closes. Its errors are those of [Client.Do].
 func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind string, body io.Reader) (io.ReadCloser, error) {
+	if c.Asks() && !c.Public {
+		return c.sendAndAsk(ctx, to, query, kind, body)
+	}
+	return c.send(ctx, to, query, kind, body, false)
+}
+
+// send makes one attempt. With keepLevel, the node refuses the call if it would raise the cluster's level.
+func (c *Client) send(ctx context.Context, to Target, query url.Values, kind string, body io.Reader, keepLevel bool) (io.ReadCloser, error) {
 	address := c.Base + to.Path()
 	if len(query) > 0 {
 		address += "?" + query.Encode()
@@ -153,6 +163,9 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 	}
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
+	}
+	if keepLevel {
+		req.Header.Set(adminapi.KeepLevelHeader, "1")
 	}
 	switch {
 	case c.Key != "":
@@ -184,6 +197,9 @@ func (c *Client) Send(ctx context.Context, to Target, query url.Values, kind str
 		defer resp.Body.Close()
 		return nil, shell.Usagef("call %s: this is the public listener: give --admin the node's admin.listen (%s by default), or use --config",
 			c.Name, config.Default().Admin.Listen)
+	}
+	if level := resp.Header.Get(adminapi.LevelRaisedHeader); level != "" { // even if the call has failed after that
+		c.Tell("this command has raised the cluster's level to %s, so no node can go back to the previous version", level)
 	}
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {

@@ -155,6 +155,9 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 		return c.revokeAll(ctx, env)
 	}
 	return (&namedKey{c.Key, c.keyFlags}).withKey(ctx, env, func(ctx context.Context, client keyClient, id string) (err error) {
+		if err := client.confirmDescendants(ctx, id); err != nil {
+			return err
+		}
 		var out any
 		var what string
 		var descendants int64
@@ -194,10 +197,14 @@ func (c *keyRevokeCommand) revokeAll(ctx context.Context, env shell.Env) error {
 		if err != nil {
 			return err
 		}
+		if err := client.confirmAll(ctx, org); err != nil {
+			return err
+		}
 		done, err := adminclient.Call(ctx, client.Client, adminapi.RevokeKeys.For(org), adminapi.NoteRequest{Note: c.Note})
 		if err != nil {
 			return err
 		}
+		client.Tell("all keys of the organization %s are revoked", org)
 		return c.Print(env, done, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s: %d keys revoked\n", done.OrganizationID, done.Revoked)
 			return err

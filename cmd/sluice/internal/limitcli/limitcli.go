@@ -24,7 +24,7 @@ import (
 type LimitsCommand struct {
 	Explain limitsExplainCommand `cmd:"" help:"Show a limit's counters on each node, the last refusal, and when the next request passes."`
 	Reset   limitsResetCommand   `cmd:"" help:"Set a limit's counters back to zero on every node."`
-	Restore limitsRestoreCommand `cmd:"" help:"Give lost shares of rates back, as after a power cut. Limits can then be exceeded in the open windows."`
+	Restore limitsRestoreCommand `cmd:"" help:"Give lost shares of rates back, as after a power cut. Limits can then be exceeded in the open windows. Without --yes, only show what would happen."`
 	Free    limitsFreeCommand    `cmd:"" help:"Remove all buckets and debts of a customer who fills the memory, on every node. The customer's rates start again."`
 }
 

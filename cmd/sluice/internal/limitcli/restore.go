@@ -13,7 +13,6 @@ import (
 )
 
 type limitsRestoreCommand struct {
-	Yes        bool `short:"y" help:"Give the shares back. Without this flag, only show what would happen."`
 	RemoveDead bool `help:"First remove the nodes that have no vote and do not answer, such as replaced machines. A removal is final."`
 	adminclient.Flags
 }

@@ -1,10 +1,8 @@
 package limitcli
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -120,55 +118,30 @@ func writePlan(w io.Writer, p *adminapi.SettingsPlan) {
 	}
 }
 
-// confirmation is how a command that changes something finds out whether it may.
-type confirmation struct {
-	Yes bool `short:"y" help:"Do not ask for confirmation."`
-}
-
-// errNotConfirmed: the operator said no.
-var errNotConfirmed = errors.New("nothing was changed")
-
-// check refuses early if nobody could be asked.
-func (c *confirmation) check(env shell.Env, stdinTaken bool) error {
-	if !c.Yes && (!env.Terminal || stdinTaken) {
+// needAnswer refuses early if nobody could be asked. The settings never change without a yes.
+func needAnswer(env shell.Env, flags *adminclient.Flags, stdinTaken bool) error {
+	canAsk := env.Terminal && !stdinTaken
+	if !flags.Yes && !canAsk {
 		return shell.Usagef("--yes is needed because standard input is not available as a terminal")
 	}
 	return nil
 }
 
-// ask asks on standard error, so that standard output has the result alone.
-func (c *confirmation) ask(env shell.Env, question string) error {
-	if c.Yes {
-		return nil
-	}
-	fmt.Fprintf(env.Stderr, "%s [y/N] ", question)
-	line, err := bufio.NewReader(io.LimitReader(env.Stdin, 4<<10)).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read the answer: %w", err)
-	}
-	switch strings.ToLower(strings.TrimSpace(line)) {
-	case "y", "yes":
-		return nil
-	}
-	return errNotConfirmed
-}
-
 type settingsApplyCommand struct {
 	settingsFile
-	confirmation
 	adminclient.Flags
 }
 
 // Run shows what will change, asks, and applies what was shown. If the settings have changed meanwhile, nothing happens.
 func (c *settingsApplyCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(env, c.File == "-"); err != nil {
+	if err := needAnswer(env, &c.Flags, c.File == "-"); err != nil {
 		return err
 	}
 	text, source, err := c.read(env)
 	if err != nil {
 		return err
 	}
-	return c.change(ctx, env, &c.Flags, adminapi.SettingsCheck{Text: &text, Source: source}, "Apply this",
+	return change(ctx, env, &c.Flags, adminapi.SettingsCheck{Text: &text, Source: source}, "Apply this",
 		func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error) {
 			return adminclient.Call(ctx, client, adminapi.PutSettings, adminapi.SettingsPut{Text: &text, Source: source, ExpectedVersion: &newest})
 		})
@@ -176,31 +149,30 @@ func (c *settingsApplyCommand) Run(ctx context.Context, env shell.Env) error {
 
 type settingsRollbackCommand struct {
 	Version uint64 `arg:"" help:"The version to restore. With 0, each node uses its own configuration."`
-	confirmation
 	adminclient.Flags
 }
 
 // Run works like apply, with the text of an earlier version.
 func (c *settingsRollbackCommand) Run(ctx context.Context, env shell.Env) error {
-	if err := c.check(env, false); err != nil {
+	if err := needAnswer(env, &c.Flags, false); err != nil {
 		return err
 	}
 	question := fmt.Sprintf("Bring version %d back", c.Version)
-	return c.change(ctx, env, &c.Flags, adminapi.SettingsCheck{Version: &c.Version}, question,
+	return change(ctx, env, &c.Flags, adminapi.SettingsCheck{Version: &c.Version}, question,
 		func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error) {
 			return adminclient.Call(ctx, client, adminapi.RollBackSettings, adminapi.SettingsRollback{Version: &c.Version, ExpectedVersion: &newest})
 		})
 }
 
 // change checks, shows, asks and does. The time that the operator takes for the answer does not count.
-func (c *confirmation) change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check adminapi.SettingsCheck, question string,
+func change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check adminapi.SettingsCheck, question string,
 	do func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error)) error {
-	client, looking, cancel, err := flags.Begin(ctx, env, adminclient.DefaultTimeout)
+	client, ctx, cancel, err := flags.Begin(ctx, env, adminclient.DefaultTimeout)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	plan, err := adminclient.Call(looking, client, adminapi.CheckSettings, check)
+	plan, err := adminclient.Call(ctx, client, adminapi.CheckSettings, check)
 	if err != nil {
 		return err
 	}
@@ -211,15 +183,10 @@ func (c *confirmation) change(ctx context.Context, env shell.Env, flags *admincl
 	writePlan(shown, &plan)
 	out := adminapi.SettingsApplied{SettingsPlan: plan}
 	if !plan.Same {
-		if err := c.ask(env, fmt.Sprintf("%s as version %d?", question, plan.Version+1)); err != nil {
+		if err := client.Confirm(ctx, fmt.Sprintf("%s as version %d?", question, plan.Version+1)); err != nil {
 			return err
 		}
-		doing, cancel, err := flags.Context(ctx, adminclient.DefaultTimeout)
-		if err != nil {
-			return err
-		}
-		defer cancel()
-		if out, err = do(doing, client, plan.Version); err != nil {
+		if out, err = do(ctx, client, plan.Version); err != nil {
 			return err
 		}
 	}
