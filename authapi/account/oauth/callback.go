@@ -155,15 +155,14 @@ func returnTo(c *edge.Call, st *signIn, pairs ...string) {
 }
 
 // noteFailure audits a failed sign-in or link. provider is "" and user is nil if unknown. Without a user, the event's subject
-// is the provider.
-func noteFailure(c *edge.Call, provider, reason string, user *state.User) {
+// is the provider. detail is pairs of name and value.
+func noteFailure(c *edge.Call, provider, reason string, user *state.User, detail ...string) {
 	what := web.Concern{Kind: cluster.KindProvider, ID: provider, Why: reason}
 	if user != nil {
 		what.Organization, what.Kind, what.ID = user.PersonalOrg, cluster.KindUser, user.ID
 	}
-	if provider == "" {
-		c.Note(cluster.OAuthFailed, what)
-		return
+	if provider != "" {
+		detail = append([]string{"provider", provider}, detail...)
 	}
-	c.Note(cluster.OAuthFailed, what, "provider", provider)
+	c.Note(cluster.OAuthFailed, what, detail...)
 }

@@ -5,7 +5,6 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
-	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -21,7 +20,7 @@ func (s *Service) accountOf(ctx context.Context, c *edge.Call, p *provider, who 
 	return s.userWith(c, p, who.subject) // also finds what another tab has claimed meanwhile
 }
 
-// claim links the identity to the unclaimed account with the person's address, if there is one.
+// claim links the identity to the unclaimed account with one of the person's addresses, if there is one.
 func (s *Service) claim(ctx context.Context, c *edge.Call, p *provider, who *person) error {
 	user, err := s.unclaimedFor(ctx, who)
 	if err != nil || user == nil {
@@ -43,14 +42,27 @@ func (s *Service) claim(ctx context.Context, c *edge.Call, p *provider, who *per
 	return err
 }
 
-// unclaimedFor returns the account that the person may claim, or nil.
+// unclaimedFor returns the first account that one of the person's addresses may claim, or nil.
 func (s *Service) unclaimedFor(ctx context.Context, who *person) (*state.User, error) {
-	address, err := who.address(ctx)
+	emails, err := who.addresses(ctx)
 	if err != nil {
 		return nil, err
 	}
-	email, ok := web.NormalEmail(address)
-	if !ok {
+	for _, a := range emails {
+		if user, err := s.unclaimedAt(a); err != nil || user != nil {
+			return user, err
+		}
+	}
+	return nil, nil
+}
+
+// mayClaim reports whether the address is good enough for an account that an operator has created.
+func (a address) mayClaim() bool { return a.assurance == vouched || a.assurance == trusted }
+
+// unclaimedAt returns the account that the address may claim, or nil.
+func (s *Service) unclaimedAt(a address) (*state.User, error) {
+	email, ok := a.normal()
+	if !ok || !a.mayClaim() {
 		return nil, nil
 	}
 	user, err := s.state.UserByEmail(email)
@@ -65,7 +77,7 @@ func (s *Service) unclaimedFor(ctx context.Context, who *person) (*state.User, e
 	case state.UnclaimedCreated:
 		return user, nil
 	case state.UnclaimedImported:
-		if who.verified { // TrustEmail is not enough: an import has the addresses and keys of people from anywhere
+		if a.assurance == vouched { // TrustEmail is not enough: an import has the addresses and keys of people from anywhere
 			return user, nil
 		}
 	}

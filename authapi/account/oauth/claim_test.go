@@ -1,7 +1,15 @@
 package oauth_test
 
 import (
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
 	"testing"
+
+	"github.com/golang-jwt/jwt/v5"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
@@ -14,14 +22,21 @@ const (
 	cyrasHash    = "$2a$04$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy"
 )
 
-// startCompany starts a server with closed registration. Its second provider, "trusted", has trust_email.
+// startCompany starts a server with closed registration. Of its further providers, "trusted" has trust_email and "company" does not.
 func startCompany(t *testing.T, passwords bool) *apitest.OAuth {
+	return startCompanyWithLog(t, passwords, io.Discard)
+}
+
+func startCompanyWithLog(t *testing.T, passwords bool, log io.Writer) *apitest.OAuth {
 	x := apitest.StartOAuth(t, func(c *authapi.Config) {
 		trusted := c.OAuth.Providers[0]
 		trusted.Name, trusted.Kind, trusted.TrustEmail = "trusted", authapi.KindOIDC, true
-		c.OAuth.Providers = append(c.OAuth.Providers, trusted)
+		company := trusted
+		company.Name, company.TrustEmail = "company", false
+		c.OAuth.Providers = append(c.OAuth.Providers, trusted, company)
 		c.Auth.RegistrationClosed = true
 		c.Auth.NoPasswords = !passwords
+		c.Logger = slog.New(slog.NewJSONHandler(log, nil))
 	}).Ready("google").Ready("trusted")
 	x.IDP.Set(idp.User{Subject: "1", Email: cyrasAddress})
 	return x
@@ -113,6 +128,104 @@ func TestClaim_OnlyAnUnusedAccount(t *testing.T) {
 				x.WantUser(token, "cyra")
 			}
 		})
+	}
+}
+
+// sendClaims makes the provider's ID tokens say only this about the address.
+func sendClaims(x *apitest.OAuth, about jwt.MapClaims) {
+	x.IDP.Fail(idp.Faults{Claims: func(claims jwt.MapClaims) {
+		delete(claims, "email_verified")
+		delete(claims, "hd")
+		maps.Copy(claims, about)
+	}})
+}
+
+// wantAddressTold waits for a failed sign-in in the audit log, and checks that it and the node's log name these addresses.
+func wantAddressTold(x *apitest.OAuth, log fmt.Stringer, want string) {
+	x.T.Helper()
+	apitest.Eventually(x.T, "the refusal is audited", func() bool { return len(x.OperatorEvents("oauth.failed")) > 0 })
+	detail := x.OperatorEvents("oauth.failed")[0].Detail
+	if !slices.Contains(detail, state.Pair{Name: "email", Value: want}) {
+		x.T.Errorf("the event has %v, want the email %q", detail, want)
+	}
+	if !strings.Contains(log.String(), want) {
+		x.T.Errorf("the log does not name %q:\n%s", want, log)
+	}
+}
+
+func TestClaim_OnlyIfTheProviderVouches(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, provider, email string
+		claims                jwt.MapClaims
+		refusedAs             string // "": the person gets the account
+	}{
+		{"Google Workspace", "google", cyrasAddress, jwt.MapClaims{"email_verified": true, "hd": "example.com"}, ""},
+		{"Gmail", "google", "cyra@gmail.com", jwt.MapClaims{"email_verified": true}, ""},
+		{"a private Google account", "google", cyrasAddress, jwt.MapClaims{"email_verified": true}, "verified_once"},
+		{"a domain that ends like Gmail", "google", "cyra@notgmail.com", jwt.MapClaims{"email_verified": true}, "verified_once"},
+		{"Google Workspace, not verified", "google", cyrasAddress, jwt.MapClaims{"email_verified": false, "hd": "example.com"}, "unverified"},
+		{"another provider needs no hd", "company", cyrasAddress, jwt.MapClaims{"email_verified": true}, ""},
+		{"Entra ID", "company", cyrasAddress, jwt.MapClaims{"xms_edov": true}, ""},
+		{"Entra ID, as a digit", "company", cyrasAddress, jwt.MapClaims{"xms_edov": "1"}, ""},
+		{"Entra ID denies", "company", cyrasAddress, jwt.MapClaims{"xms_edov": false}, "unverified"},
+		{"Entra ID denies, and is trusted", "trusted", cyrasAddress, jwt.MapClaims{"xms_edov": false}, "unverified"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			var log lockedLog
+			x := startCompanyWithLog(t, true, &log).Ready("company")
+			if c.refusedAs == "" { // imported accounts demand the most, and created ones the least
+				x.Import(object{"type": "user", "username": "cyra", "email": c.email})
+			} else if _, err := x.Server.CreateUser(t.Context(), authapi.Operator{}, "cyra", c.email); err != nil {
+				t.Fatal(err)
+			}
+			x.IDP.Set(idp.User{Subject: "1", Email: c.email, Unverified: true}) // userinfo vouches for nothing
+			sendClaims(x, c.claims)
+			if c.refusedAs == "" {
+				x.WantUser(tokenFrom(x, c.provider), "cyra")
+				return
+			}
+			a := x.SignIn(x.Browser(), c.provider, "")
+			x.Want(a, 403, "registration_closed")
+			if detail, _ := a.Object(t)["detail"].(string); !strings.HasSuffix(detail, "so ask an operator for a one-time link") {
+				t.Errorf("the advice is %q, want only a one-time link", detail)
+			}
+			wantAddressTold(x, &log, c.email+" ("+c.refusedAs+")")
+		})
+	}
+}
+
+func TestClaim_APrivateGoogleAccountRegistersButTakesNoAddress(t *testing.T) {
+	t.Parallel()
+	x := apitest.StartOAuth(t, nil).Ready("google")
+	createCyra(x)
+	sendClaims(x, jwt.MapClaims{"email_verified": true})
+	x.IDP.Set(idp.User{Subject: "1", Email: cyrasAddress})
+	a := x.SignIn(x.Browser(), "google", "?take_email=true")
+	x.Want(a, 409, "email_in_use")
+	if detail, _ := a.Object(t)["detail"].(string); strings.Contains(detail, "take_email") {
+		t.Errorf("the advice is %q, want none to use take_email", detail)
+	}
+	x.IDP.Set(idp.User{Subject: "1", Name: "dora", Email: "dora@example.com"})
+	x.WantUser(tokenFrom(x, "google"), "dora")
+}
+
+func TestClaim_AnyVerifiedAddressAtGitHub(t *testing.T) {
+	t.Parallel()
+	const work = "second-" + cyrasAddress // the provider lists it beside the primary address
+	var log lockedLog
+	x := apitest.StartOAuth(t, func(c *authapi.Config) {
+		c.Auth.RegistrationClosed, c.Logger = true, slog.New(slog.NewJSONHandler(&log, nil))
+	}, idp.GitHub())
+	x.IDP.Set(idp.User{Subject: "1", Email: cyrasAddress})
+	x.Want(x.SignIn(x.Browser(), "github", ""), 403, "registration_closed")
+	wantAddressTold(x, &log, cyrasAddress+" (verified), "+work+" (verified)")
+
+	x.Import(object{"type": "user", "username": "cyra", "email": work})
+	x.WantUser(tokenFrom(x, "github"), "cyra")
+	if user, _ := x.Server.FindUser("cyra"); user.Email != work {
+		t.Errorf("the account has the address %s, want it to keep %s", user.Email, work)
 	}
 }
 

@@ -15,19 +15,20 @@ import (
 const emailWait = 2 * time.Second
 
 // currentEmail returns the normal form of the person's verified address, or "". An address that is only trusted must not move the
-// account, so it counts only if the user has it already.
+// account, so it counts only if the user has it already. Of several addresses, the user's own is preferred to the primary one.
 func (s *Service) currentEmail(ctx context.Context, c *edge.Call, p *provider, who *person, user *state.User) string {
 	ctx, cancel := context.WithTimeout(ctx, emailWait)
 	defer cancel()
-	address, err := who.address(ctx)
+	a, err := who.address(ctx, user.Email)
 	if err != nil {
 		s.log.Warn("a provider did not give a user's address; the stored one stays", "provider", p.Name, "error", err, "request_id", c.RequestID)
 	}
-	email, ok := web.NormalEmail(address)
-	if ok && (who.verified || email == user.Email) {
-		return email
+	email, ok := a.normal()
+	moves := a.assurance == trusted && email != user.Email
+	if !ok || moves {
+		return ""
 	}
-	return ""
+	return email
 }
 
 // followEmail records the result of currentEmail after a complete sign-in. If that fails, the next sign-in tries again.

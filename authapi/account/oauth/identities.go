@@ -47,8 +47,9 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 		return account.SessionEnded()
 	}
 	// The address only helps people to tell their accounts apart, so the link succeeds without it.
-	email, err := who.address(ctx)
-	if err != nil || len(email) > 254 || strings.ContainsFunc(email, web.Unseen) {
+	a, err := who.address(ctx, user.Email)
+	email := a.email
+	if err != nil || a.assurance == unverified || len(email) > 254 || strings.ContainsFunc(email, web.Unseen) {
 		email = ""
 	}
 	if normal, ok := web.NormalEmail(email); ok {

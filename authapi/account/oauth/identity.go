@@ -1,13 +1,16 @@
 package oauth
 
 import (
+	"cmp"
 	"context"
 	"crypto/subtle"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
@@ -32,24 +35,57 @@ type idClaims struct {
 	PreferredUsername string `json:"preferred_username"`
 }
 
-// emailClaims are what an ID token or /userinfo says about the user's address. EmailVerified is nil if it does not say whether
-// the provider has verified it.
+// emailClaims are what an ID token or /userinfo says about the user's address. A pointer is nil if the claim is missing.
 type emailClaims struct {
 	Email         string    `json:"email"`
 	EmailVerified *flexBool `json:"email_verified"`
+	// DomainVerified is what Entra ID sends in place of email_verified.
+	DomainVerified *flexBool `json:"xms_edov"`
+	// HostedDomain is set if an organization manages the Google account.
+	HostedDomain any `json:"hd"`
 }
 
-func (e *emailClaims) verified() bool {
-	return e.Email != "" && e.EmailVerified != nil && bool(*e.EmailVerified)
+// addressesIn returns the address that the claims name, if any.
+func (p *provider) addressesIn(claims emailClaims) []address {
+	if claims.Email == "" {
+		return nil
+	}
+	return []address{{claims.Email, p.assuranceOf(claims)}}
 }
 
-// flexBool is a truth value that some providers send as a text.
+func (p *provider) assuranceOf(claims emailClaims) assurance {
+	verified := cmp.Or(claims.EmailVerified, claims.DomainVerified).isTrue()
+	google := p.Name == ProviderGoogle || p.Issuer == googleIssuer
+	switch {
+	case claims.DomainVerified != nil && !claims.DomainVerified.isTrue():
+		return unverified // whatever TrustEmail says
+	case verified && google && !claims.hostedByGoogle():
+		return verifiedOnce
+	case verified:
+		return vouched
+	case p.TrustEmail:
+		return trusted
+	}
+	return unverified
+}
+
+// hostedByGoogle reports whether Google is authoritative for the address. It checks other addresses only when they are added.
+func (e *emailClaims) hostedByGoogle() bool {
+	domain, _ := e.HostedDomain.(string)
+	email := strings.ToLower(e.Email)
+	return domain != "" || strings.HasSuffix(email, "@gmail.com") || strings.HasSuffix(email, "@googlemail.com")
+}
+
+// flexBool is a truth value that some providers send as a text or a digit.
 type flexBool bool
 
 func (b *flexBool) UnmarshalJSON(data []byte) error {
-	*b = string(data) == "true" || string(data) == `"true"`
+	text := strings.Trim(string(data), `"`)
+	*b = text == "true" || text == "1"
 	return nil
 }
+
+func (b *flexBool) isTrue() bool { return b != nil && bool(*b) }
 
 func errIssuer() *web.Problem {
 	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the answer comes from a different issuer")
@@ -92,9 +128,11 @@ func (p *provider) oidcPerson(ctx context.Context, e *endpoints, token *oauth2.T
 	case id.AccessTokenHash != "" && id.AccessTokenHash != accessTokenHash(keys.algorithm, token.AccessToken):
 		return nil, failedAt("id_token", errors.New("the access token is another one's"))
 	}
-	who := &person{subject: id.Subject, name: claims.PreferredUsername, email: claims.Email, verified: claims.verified(), trusted: p.TrustEmail}
-	if e.userInfo != "" && (claims.Email == "" || claims.EmailVerified == nil && !p.TrustEmail) {
-		who.more = func(ctx context.Context) (string, bool, error) {
+	who := &person{subject: id.Subject, name: claims.PreferredUsername, emails: p.addressesIn(claims.emailClaims)}
+	undecided := claims.EmailVerified == nil && claims.DomainVerified == nil && !p.TrustEmail
+	incomplete := claims.Email == "" || undecided
+	if e.userInfo != "" && incomplete {
+		who.more = func(ctx context.Context) ([]address, error) {
 			return p.userInfoEmail(ctx, e, token, id.Subject, claims.emailClaims)
 		}
 	}
@@ -103,7 +141,7 @@ func (p *provider) oidcPerson(ctx context.Context, e *endpoints, token *oauth2.T
 
 // userInfoEmail fetches what the ID token leaves out about the address (OpenID Connect Core 1.0, section 5.4). told holds the
 // token's claims.
-func (p *provider) userInfoEmail(ctx context.Context, e *endpoints, token *oauth2.Token, subject string, told emailClaims) (string, bool, error) {
+func (p *provider) userInfoEmail(ctx context.Context, e *endpoints, token *oauth2.Token, subject string, told emailClaims) ([]address, error) {
 	var info struct {
 		emailClaims
 		Subject string `json:"sub"`
@@ -111,10 +149,10 @@ func (p *provider) userInfoEmail(ctx context.Context, e *endpoints, token *oauth
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
 	if err := p.get(ctx, e.userInfo, token, &info); err != nil {
-		return "", false, failedAt("userinfo", err)
+		return nil, failedAt("userinfo", err)
 	}
 	if info.Subject != subject {
-		return "", false, failedAt("userinfo", errors.New("the answer is about another subject"))
+		return nil, failedAt("userinfo", errors.New("the answer is about another subject"))
 	}
 	if info.Email == "" {
 		info.Email = told.Email
@@ -122,7 +160,13 @@ func (p *provider) userInfoEmail(ctx context.Context, e *endpoints, token *oauth
 	if info.EmailVerified == nil && (told.Email == "" || told.Email == info.Email) {
 		info.EmailVerified = told.EmailVerified
 	}
-	return info.Email, info.verified(), nil
+	if told.DomainVerified != nil && !told.DomainVerified.isTrue() {
+		info.DomainVerified = told.DomainVerified
+	}
+	if info.HostedDomain == nil {
+		info.HostedDomain = told.HostedDomain
+	}
+	return p.addressesIn(info.emailClaims), nil
 }
 
 // githubPerson reads the token's user. The subject is the numeric id, because login names can pass to other people.
@@ -138,13 +182,13 @@ func (p *provider) githubPerson(ctx context.Context, e *endpoints, token *oauth2
 	if err != nil || id <= 0 {
 		return nil, failedAt("userinfo", errors.New("the user has no id"))
 	}
-	return &person{subject: strconv.FormatInt(id, 10), name: user.Login, more: func(ctx context.Context) (string, bool, error) {
-		return p.githubEmail(ctx, e, token)
+	return &person{subject: strconv.FormatInt(id, 10), name: user.Login, more: func(ctx context.Context) ([]address, error) {
+		return p.githubEmails(ctx, e, token)
 	}}, nil
 }
 
-// githubEmail finds the primary address, if GitHub has verified it.
-func (p *provider) githubEmail(ctx context.Context, e *endpoints, token *oauth2.Token) (string, bool, error) {
+// githubEmails returns the user's addresses, the primary one first.
+func (p *provider) githubEmails(ctx context.Context, e *endpoints, token *oauth2.Token) ([]address, error) {
 	var list []struct {
 		Email    string `json:"email"`
 		Primary  bool   `json:"primary"`
@@ -157,12 +201,19 @@ func (p *provider) githubEmail(ctx context.Context, e *endpoints, token *oauth2.
 		err = fmt.Errorf(`%w: a GitHub App needs the permission "Email addresses: read"`, err)
 	}
 	if err != nil {
-		return "", false, failedAt("emails", fmt.Errorf("read e-mails: %w", err))
+		return nil, failedAt("emails", fmt.Errorf("read e-mails: %w", err))
 	}
-	for _, a := range list {
-		if a.Primary {
-			return a.Email, a.Verified && a.Email != "", nil
+	var emails []address
+	for _, entry := range list {
+		a := address{entry.Email, unverified}
+		if entry.Verified {
+			a.assurance = vouched
+		}
+		if entry.Primary {
+			emails = slices.Insert(emails, 0, a)
+		} else {
+			emails = append(emails, a)
 		}
 	}
-	return "", false, nil
+	return emails, nil
 }

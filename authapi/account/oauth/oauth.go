@@ -20,6 +20,7 @@
 // is verified or trusted, and no account has that address.
 //
 // A matching address links an identity only to an account that an operator made or imported, and that has never been used (claim.go).
+// The provider must vouch for that address today (person.go).
 // Any other account needs its session or an operator's one-time link (onetimelink.go). Otherwise whoever registered an address first
 // would share the account with its real owner, and a provider could open other people's accounts. The owner can claim the
 // address, but only on request: most people in that situation own both accounts and want to link them. The other account is

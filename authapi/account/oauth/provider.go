@@ -246,32 +246,6 @@ func (p *provider) authorizationURL(e *endpoints, st *signIn, state string, hint
 	return p.config(e, st.Callback).AuthCodeURL(state, options...)
 }
 
-// person is whom a provider vouches for.
-type person struct {
-	subject  string
-	name     string // what the provider calls the user; "" if it does not say
-	email    string
-	verified bool // the provider has seen that the address is the user's
-	trusted  bool // the operator trusts the provider's addresses, verified or not
-	// more asks for what is not known yet of the address; nil if there is nothing to ask.
-	more func(context.Context) (email string, verified bool, err error)
-}
-
-// address returns the person's e-mail, "" if it is neither verified nor trusted.
-func (w *person) address(ctx context.Context) (string, error) {
-	if w.more != nil && !w.verified {
-		email, verified, err := w.more(ctx)
-		if err != nil {
-			return "", err
-		}
-		w.email, w.verified, w.more = email, verified, nil
-	}
-	if !w.verified && !w.trusted {
-		return "", nil
-	}
-	return w.email, nil
-}
-
 // providerError is what went wrong at a provider: what the client is told, what the audit log says, and what the node's
 // log may know beside it. None of them holds anything secret.
 type providerError struct {

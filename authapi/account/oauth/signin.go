@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
+	"slices"
 
 	"sluice/authapi/account"
 	"sluice/authapi/cluster"
@@ -14,14 +15,21 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func errEmailInUse() *web.Problem {
-	return web.NewProblem(http.StatusConflict, "email_in_use", "an account has this e-mail address already: sign in to it another way, and link this identity to it, or ask an operator for a one-time link; if the account is not yours, take_email=true claims the address")
+func errEmailInUse(a address) *web.Problem {
+	detail := "an account has this e-mail address already: sign in to it another way, and link this identity to it, or ask an operator for a one-time link"
+	if a.assurance == vouched {
+		detail += "; if the account is not yours, take_email=true claims the address"
+	}
+	return web.NewProblem(http.StatusConflict, "email_in_use", detail)
 }
 
-// errNoAccount is the same whether or not an account has the person's address.
-func errNoAccount() *web.Problem {
-	return web.NewProblem(http.StatusForbidden, "registration_closed",
-		"this identity has no account, and registration is closed; ask an operator for an account with your verified address, or for a one-time link to the account that you have")
+// errNoAccount is the same whether or not an account has one of the person's addresses.
+func errNoAccount(emails []address) *web.Problem {
+	advice := "ask an operator for an account with your verified address, or for a one-time link to the account that you have"
+	if !slices.ContainsFunc(emails, address.mayClaim) {
+		advice = "the provider does not vouch for your e-mail address, so ask an operator for a one-time link"
+	}
+	return web.NewProblem(http.StatusForbidden, "registration_closed", "this identity has no account, and registration is closed; "+advice)
 }
 
 func errEmailNotVerified() *web.Problem {
@@ -129,18 +137,18 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 // address, only its owner can link the two.
 func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
 	if s.accounts.MayRegister() != nil {
-		return nil, errNoAccount()
+		return nil, s.refuseAddress(c, p, who, errNoAccount(who.emails), nil)
 	}
 	if st.Organization != "" {
 		return nil, account.NotAMember() // a new account would not be a member
 	}
-	address, err := who.address(ctx)
+	primary, err := who.address(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	email, ok := web.NormalEmail(address)
+	email, ok := primary.normal()
 	if !ok {
-		return nil, errEmailNotVerified()
+		return nil, s.refuseAddress(c, p, who, errEmailNotVerified(), nil)
 	}
 	at := c.Now.UnixMilli()
 	user := state.User{ID: web.NewID(web.IDUser, c.Now), Email: email, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.Now)}
@@ -158,7 +166,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 		}
 		cmd.Audit = append(cmd.Audit, cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, cmd.Session.ID, "provider", p.Name)))
 	}
-	if st.TakeEmail && who.verified {
+	if st.TakeEmail && primary.assurance == vouched {
 		if err := s.takeEmail(c, p, &cmd, user); err != nil {
 			return nil, err
 		}
@@ -177,10 +185,20 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	}
 	if cluster.RefusedWith(err, state.CodeEmailTaken) {
 		owner, ownerErr := s.accounts.UserWithEmail(email)
-		noteFailure(c, p.Name, "email_in_use", owner)
-		return nil, errors.Join(&toldError{errEmailInUse()}, ownerErr)
+		return nil, errors.Join(s.refuseAddress(c, p, who, errEmailInUse(primary), owner), ownerErr)
 	}
 	return pair, err
+}
+
+// refuseAddress tells the operator which addresses a refused person came with. owner is the user who has the address, or nil.
+func (s *Service) refuseAddress(c *edge.Call, p *provider, who *person, problem *web.Problem, owner *state.User) error {
+	emails := who.shown()
+	s.log.Info("a sign-in got no account", "provider", p.Name, "reason", problem.Code, "email", emails, "request_id", c.RequestID)
+	if owner != nil {
+		emails = owner.Email // the owner reads this event, and must not learn a stranger's other addresses
+	}
+	noteFailure(c, p.Name, problem.Code, owner, "email", emails)
+	return &toldError{problem}
 }
 
 // randomEnding makes the end of a user name that sets it apart from others.

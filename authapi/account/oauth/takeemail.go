@@ -14,7 +14,7 @@ const (
 
 // takeEmail makes cmd give the address to the new user even if another account has it. Anyone can register with any address,
 // and that must not keep its owner out. If a provider has verified the address for the other account, it stays there. The
-// caller checks that the provider itself verified the address: TrustEmail is not enough.
+// caller checks that the provider vouches for the address: TrustEmail is not enough.
 func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User) error {
 	if s.state.Level() < state.Level3 {
 		return nil

@@ -343,6 +343,7 @@ func (s *Server) idTokenLocked(g grant, access string, faults Faults) string {
 	claims := jwt.MapClaims{
 		"iss": s.URL, "sub": g.user.Subject, "aud": ClientID, "exp": now.Add(time.Hour).Unix(), "iat": now.Unix(), "nonce": g.nonce,
 		"at_hash": base64.RawURLEncoding.EncodeToString(sum[:16]), "preferred_username": g.user.Name,
+		"hd": "example.com", // Google vouches only for the addresses of its own and of managed accounts
 	}
 	if !g.user.NoEmail {
 		claims["email"], claims["email_verified"] = g.user.Email, !g.user.Unverified
