@@ -36,7 +36,7 @@ import (
 // build makes the components that need the node's addresses. It starts nothing.
 func (n *Node) build() {
 	n.keyring = gossip.NewKeyring(gossip.KeyringConfig{
-		Derived: n.keys.Gossip[:], Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
+		Keys: n.keys, Log: n.log, Sealer: n.sealer, FSM: n.fsm, Gossip: n.gossip,
 	})
 	n.membership = membership.New(membership.Config{
 		Self: n.data.NodeID, Version: n.opts.version, Process: n.process, Node: n.cfg, Log: n.log, Clock: n.opts.clock,
@@ -50,6 +50,7 @@ func (n *Node) build() {
 	})
 	n.rotation = rotation.New(rotation.Config{
 		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
+		PreviousCluster: len(n.keys.Previous) > 0,
 	})
 	n.backups = backup.New(backup.Config{
 		Self: n.data.NodeID, Version: n.opts.version, Node: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
@@ -157,6 +158,7 @@ func (n *Node) openAdmin() error {
 		Webhooks: n.webhooks, Blocks: blocks,
 	})
 	sources.Admin = server
+	n.retireDerivedKeys = server.RetireDerivedGossipKeys
 	n.diagnosis.Start(debugSources(n, server))
 	if !listens {
 		return nil

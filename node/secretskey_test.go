@@ -9,6 +9,24 @@ import (
 	"sluice/node/nodetest"
 )
 
+// The stored keyring still holds the key from the old cluster secret, because an operator has installed a key and never used it.
+func TestClusterSecret_GossipDropsTheDerivedKey(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
+	m := c.Members[0]
+	installed := nodetest.Rekey(t, m, "install", node.KeyringInstall{})
+	c.Stop(0)
+	m.Config.Secrets.Cluster, m.Config.Secrets.PreviousCluster = node.Secret(node.NewSecret()), m.Config.Secrets.Cluster
+	c.Start(0)
+	nodetest.WaitFor(t, "gossip to use only the installed key "+installed.Key, func() error {
+		s, err := nodetest.Keyring(m)
+		if err != nil {
+			return err
+		}
+		return nodetest.CheckKeyring(s, 1, installed.Key)
+	})
+}
+
 // The cluster secret is replaced while all nodes are down; what they have stays.
 func TestClusterSecret_ReplacedWhileAllAreDown_Long(t *testing.T) {
 	longtest.Skip(t)

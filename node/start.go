@@ -114,6 +114,8 @@ type Node struct {
 	api        *authapi.Server
 	accessLog  *accesslog.Writer
 	admin      *admin.Server // nil if that listener is off
+	// retireDerivedKeys moves gossip off the keys from the cluster secrets. It needs no admin listener.
+	retireDerivedKeys func(context.Context)
 
 	// certificates is the public listener's, grpcCertificates that of the listener for gRPC, adminCertificates the operators'; nil for
 	// plain HTTP.
@@ -231,11 +233,8 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 
 // openStores reads the secrets, locks the data directory and opens the replicated state.
 func (n *Node) openStores() error {
-	material, err := secret.Read("secrets.cluster", n.cfg.Secrets.Cluster, n.cfg.Secrets.ClusterFile)
-	if err != nil {
-		return err
-	}
-	if n.keys, err = secret.DeriveClusterKeys(material); err != nil {
+	var err error
+	if n.keys, err = n.cfg.Secrets.ReadClusterKeys(); err != nil {
 		return err
 	}
 	keys, err := n.cfg.Secrets.ReadKeys()
@@ -431,7 +430,14 @@ func (n *Node) form(ctx context.Context) error {
 	if err := n.membership.FinishJoin(ctx, k, found); err != nil {
 		return err
 	}
-	return n.startLimiter(ctx, standing.Removed)
+	if err := n.startLimiter(ctx, standing.Removed); err != nil {
+		return err
+	}
+	if len(n.keys.Previous) > 0 {
+		n.log.Warn("a previous cluster secret is still accepted; remove it once all nodes have the new one", "component", "secrets")
+		n.wg.Go(func() { n.retireDerivedKeys(ctx) })
+	}
+	return nil
 }
 
 // knownPeers returns the ids of the other members as far as this node knows them, and the other addresses in its configuration.

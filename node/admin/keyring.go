@@ -22,6 +22,12 @@ import (
 	"sluice/raftfsm/state"
 )
 
+const (
+	eventKeyInstalled = "gossip_key.installed"
+	eventKeyUsed      = "gossip_key.used"
+	eventKeyRemoved   = "gossip_key.removed"
+)
+
 // keyringRoutes returns the calls about gossip keys.
 func (a *Server) keyringRoutes() []adminhttp.Route {
 	return []adminhttp.Route{
@@ -34,21 +40,28 @@ func (a *Server) keyringRoutes() []adminhttp.Route {
 			if err != nil {
 				return adminapi.KeyringChanged{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", err.Error())
 			}
-			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.installed", a.self, a.clock()), key.ID(), func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r.Context(), a.keyringEvent(r, eventKeyInstalled), key.ID(), func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return a.installGossipKey(ring, nodes, key)
 			})
 		}),
 		adminhttp.JSON(adminapi.UseGossipKey, func(r *http.Request, in adminapi.KeyringChange) (adminapi.KeyringChanged, error) {
-			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.used", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r.Context(), a.keyringEvent(r, eventKeyUsed), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return useGossipKey(ring, nodes, in.Key)
 			})
 		}),
 		adminhttp.JSON(adminapi.RemoveGossipKey, func(r *http.Request, in adminapi.KeyringChange) (adminapi.KeyringChanged, error) {
-			return a.changeKeyring(r, membership.OperatorEvent("gossip_key.removed", a.self, a.clock()), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
+			return a.changeKeyring(r.Context(), a.keyringEvent(r, eventKeyRemoved), in.Key, func(ring *state.GossipKeyring, nodes []memberKeyring) (bool, error) {
 				return removeGossipKey(ring, nodes, in.Key)
 			})
 		}),
 	}
+}
+
+// keyringEvent returns the audit event of an operator's change.
+func (a *Server) keyringEvent(r *http.Request, name string) state.AuditEvent {
+	event, by := membership.OperatorEvent(name, a.self, a.clock()), adminhttp.Operator(r)
+	event.ActorID, event.IP, event.UserAgent = by.Name, by.Address, logging.Clip(strings.ToValidUTF8(by.UserAgent, "?"), 200)
+	return event
 }
 
 // catchUpToKeyring makes earlier changes through any node visible on this one, if there is a leader.
@@ -107,8 +120,7 @@ func (a *Server) keyringStatus(nodes []memberKeyring) adminapi.KeyringStatus {
 // changeKeyring calls decide to edit the stored keyring and proposes the result. It returns once every running node uses the new
 // keyring, or after keyringTimeout. decide gets the keyrings that the members really use, which may lag behind the log. It
 // returns false if there is nothing to do.
-func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (adminapi.KeyringChanged, error) {
-	ctx := r.Context()
+func (a *Server) changeKeyring(ctx context.Context, event state.AuditEvent, id string, decide func(*state.GossipKeyring, []memberKeyring) (changed bool, err error)) (adminapi.KeyringChanged, error) {
 	out := adminapi.KeyringChanged{Key: id}
 	if id == "" {
 		return out, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "key is required: a fingerprint, as listed by GET /v1/cluster/keyring")
@@ -132,8 +144,7 @@ func (a *Server) changeKeyring(r *http.Request, event state.AuditEvent, id strin
 		return out, nil
 	}
 	ring.Version++
-	by := adminhttp.Operator(r)
-	event.SubjectType, event.SubjectID, event.ActorID, event.IP, event.UserAgent = "gossip_key", id, by.Name, by.Address, logging.Clip(strings.ToValidUTF8(by.UserAgent, "?"), 200)
+	event.SubjectType, event.SubjectID = "gossip_key", id
 	event.Detail = []state.Pair{{Name: "version", Value: strconv.FormatUint(ring.Version, 10)}, {Name: "asked", Value: a.self}}
 	result, err := a.replica.Propose(proposing, consensus.NewRequestID(), state.PutGossipKeyring{Keyring: ring, Audit: []state.AuditEvent{event}})
 	switch {

@@ -24,6 +24,8 @@ type SecretsNode struct {
 	Name  string   `json:"name"`
 	Alive bool     `json:"alive"`
 	Keys  []string `json:"keys"` // the configured key first; empty if the node did not answer
+	// PreviousCluster is true if the node also accepts a previous cluster secret.
+	PreviousCluster bool `json:"previous_cluster,omitempty"`
 }
 
 // SecretsProgress is the leader's progress in re-encrypting everything with the key in use.

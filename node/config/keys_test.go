@@ -54,6 +54,10 @@ func TestConfig_PreviousKeys(t *testing.T) {
 		{"secrets.previous_key = \"short\"\n", "secrets.previous_key: secrets.previous_key: weak secret"},
 		{"secrets.previous_key = \"" + one + "\"\nsecrets.previous_key_file = \"" + file + "\"\n", "is set together with"},
 		{"secrets.previous_key = \"" + shared + "\"\n", "holds the cluster's secret"},
+		{"secrets.previous_cluster = \"short\"\n", "secrets.previous_cluster: secrets.previous_cluster: weak secret"},
+		{"secrets.previous_cluster = \"" + one + "\"\nsecrets.previous_cluster_file = \"" + file + "\"\n", "is set together with"},
+		{"secrets.previous_cluster = \"" + one + "\"\nsecrets.previous_key = \"" + one + "\"\n", "holds a key for secrets at rest"},
+		{"secrets.previous_cluster = \"" + one + "\"\nadmin.token = \"" + one + "\"\n", "is the same secret as one of [secrets]"},
 		{"secrets.previous_key_file = \"" + file + ".not\"\n", "read secrets.previous_key_file"},
 		{"secrets.previous_key = \"" + strings.Repeat(one+"\\n", 9) + "\"\n", "may have 8"},
 	} {

@@ -304,6 +304,7 @@ func (c *Config) override(environ []string) []tomlfile.Problem {
 		{"secrets.cluster", "secrets.cluster_file", &c.Secrets.Cluster, &c.Secrets.ClusterFile},
 		{"secrets.key", "secrets.key_file", &c.Secrets.Key, &c.Secrets.KeyFile},
 		{"secrets.previous_key", "secrets.previous_key_file", &c.Secrets.PreviousKey, &c.Secrets.PreviousKeyFile},
+		{"secrets.previous_cluster", "secrets.previous_cluster_file", &c.Secrets.PreviousCluster, &c.Secrets.PreviousClusterFile},
 		{"admin.token", "admin.token_file", &c.Admin.Token, &c.Admin.TokenFile},
 		{"grpc.token", "grpc.token_file", &c.GRPC.Token, &c.GRPC.TokenFile},
 		{"admin.read_token", "admin.read_token_file", &c.Admin.ReadToken, &c.Admin.ReadTokenFile},

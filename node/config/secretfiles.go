@@ -21,7 +21,7 @@ func (c *Config) SecretFileNotes() []string {
 		"secrets.cluster_file": c.Secrets.ClusterFile, "secrets.key_file": c.Secrets.KeyFile, "secrets.previous_key_file": c.Secrets.PreviousKeyFile,
 		"admin.token_file": c.Admin.TokenFile, "admin.read_token_file": c.Admin.ReadTokenFile, "grpc.token_file": c.GRPC.TokenFile,
 		"http.tls_key": c.HTTP.TLSKey, "admin.tls_key": c.Admin.TLSKey, "grpc.tls_key": c.GRPC.TLSKey, "peer.tls_key": c.Peer.TLSKey,
-		"tracing.headers_file": c.Tracing.HeadersFile,
+		"tracing.headers_file": c.Tracing.HeadersFile, "secrets.previous_cluster_file": c.Secrets.PreviousClusterFile,
 	}
 	if key, err := backupfile.ReadKeyFile(c.Backup.KeyFile); err == nil && len(key.Identities) > 0 {
 		files["backup.key_file"] = c.Backup.KeyFile
@@ -35,6 +35,7 @@ func (c *Config) SecretFileNotes() []string {
 	values := map[string]secret.Secret{
 		"secrets.cluster": c.Secrets.Cluster, "secrets.key": c.Secrets.Key, "secrets.previous_key": c.Secrets.PreviousKey,
 		"admin.token": c.Admin.Token, "admin.read_token": c.Admin.ReadToken, "grpc.token": c.GRPC.Token,
+		"secrets.previous_cluster": c.Secrets.PreviousCluster,
 	}
 	for _, p := range c.OAuth.All() {
 		files[p.Key+".client_secret_file"], values[p.Key+".client_secret"] = p.ClientSecretFile, p.ClientSecret

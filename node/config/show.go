@@ -17,7 +17,7 @@ import (
 // values.
 func (c Config) Show(w io.Writer) error {
 	// go-toml writes a text type as its bytes, whatever its MarshalText says.
-	for _, hidden := range []*secret.Secret{&c.Secrets.Cluster, &c.Secrets.Key, &c.Secrets.PreviousKey, &c.Admin.Token, &c.Admin.ReadToken, &c.GRPC.Token} {
+	for _, hidden := range []*secret.Secret{&c.Secrets.Cluster, &c.Secrets.PreviousCluster, &c.Secrets.Key, &c.Secrets.PreviousKey, &c.Admin.Token, &c.Admin.ReadToken, &c.GRPC.Token} {
 		*hidden = secret.Secret(hidden.String())
 	}
 	c.OAuth.Providers = maps.Clone(c.OAuth.Providers) // the caller's keep their secrets

@@ -65,6 +65,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 	}{
 		{"data_dir", &c.DataDir},
 		{"secrets.cluster_file", &c.Secrets.ClusterFile}, {"secrets.key_file", &c.Secrets.KeyFile}, {"secrets.previous_key_file", &c.Secrets.PreviousKeyFile},
+		{"secrets.previous_cluster_file", &c.Secrets.PreviousClusterFile},
 		{"admin.token_file", &c.Admin.TokenFile}, {"admin.read_token_file", &c.Admin.ReadTokenFile},
 		{"admin.tls_cert", &c.Admin.TLSCert}, {"admin.tls_key", &c.Admin.TLSKey}, {"admin.client_ca", &c.Admin.ClientCA},
 		{"http.tls_cert", &c.HTTP.TLSCert}, {"http.tls_key", &c.HTTP.TLSKey},

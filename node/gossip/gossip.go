@@ -22,6 +22,9 @@
 // replicated state, encrypted like other secrets at rest. The log does not depend on gossip, so a node that missed a rotation
 // still gets the new keys. Distribution by gossip would fail in exactly that case.
 //
+// The first node that starts with a previous cluster secret moves the cluster to a random key. So gossip depends on neither
+// secret while the nodes have different ones, and the old secret is worthless afterwards.
+//
 // Installing, using and removing a key are separate steps, so that no command has to wait for the slowest node. The log cannot
 // tell which keys a process uses. So the members are asked with [CallKeyring] before a key is used or removed.
 package gossip

@@ -57,16 +57,16 @@ func (r *runningKeyring) material() [][]byte {
 
 // KeyringConfig is what NewKeyring needs. All fields are required.
 type KeyringConfig struct {
-	Derived []byte // the key derived from the cluster secret
-	Log     *slog.Logger
-	Sealer  *secret.Sealer
-	FSM     *raftfsm.FSM
-	Gossip  *Gossip
+	Keys   secret.ClusterKeys
+	Log    *slog.Logger
+	Sealer *secret.Sealer
+	FSM    *raftfsm.FSM
+	Gossip *Gossip
 }
 
 // Keyring keeps gossip's keys in step with the newest keyring in the log.
 type Keyring struct {
-	derived []byte
+	derived []Key // from the cluster secrets; the first is in use until a keyring is stored
 	log     *slog.Logger
 	sealer  *secret.Sealer
 	fsm     *raftfsm.FSM
@@ -80,9 +80,12 @@ type Keyring struct {
 
 // NewKeyring returns the keyring of a gossip that has not started.
 func NewKeyring(c KeyringConfig) *Keyring {
-	return &Keyring{
-		derived: c.Derived, log: c.Log, sealer: c.Sealer, fsm: c.FSM, gossip: c.Gossip,
+	kr := &Keyring{log: c.Log, sealer: c.Sealer, fsm: c.FSM, gossip: c.Gossip}
+	// The previous secret comes first, because the nodes that have not restarted yet hold only that one.
+	for _, k := range slices.Concat(c.Keys.Previous, []secret.ClusterKeys{c.Keys}) {
+		kr.derived = append(kr.derived, Key{id: gossipKeyID(k.Gossip[:]), key: k.Gossip[:]})
 	}
+	return kr
 }
 
 // gossipKeyFrom derives a key from a secret's material.
@@ -103,8 +106,7 @@ func gossipKeyID(key []byte) string {
 // openKeyring decrypts a stored keyring.
 func (kr *Keyring) openKeyring(stored state.GossipKeyring) (*runningKeyring, error) {
 	if stored.Version == 0 {
-		derived := Key{id: kr.DerivedID(), key: kr.derived}
-		return &runningKeyring{keys: []Key{derived}, primary: derived.id}, nil
+		return &runningKeyring{keys: kr.derived[:1], primary: kr.DerivedID()}, nil
 	}
 	r := &runningKeyring{version: stored.Version, primary: stored.Primary, newest: stored}
 	for _, k := range stored.Keys {
@@ -223,15 +225,20 @@ func (kr *Keyring) Stored() (state.GossipKeyring, error) {
 		return stored, nil
 	}
 	id := kr.DerivedID()
-	sealed, err := kr.sealer.Seal(state.GossipKeyPurpose(id), kr.derived)
+	sealed, err := kr.Seal(kr.derived[0])
 	if err != nil {
 		return stored, fmt.Errorf("seal key of gossip: %w", err)
 	}
 	return state.GossipKeyring{Keys: []state.GossipKey{{ID: id, Sealed: sealed}}, Primary: id}, nil
 }
 
-// DerivedID returns the fingerprint of the key that every node derives from the cluster secret.
-func (kr *Keyring) DerivedID() string { return gossipKeyID(kr.derived) }
+// DerivedID returns the fingerprint of the key that is in use until a keyring is stored.
+func (kr *Keyring) DerivedID() string { return kr.derived[0].id }
+
+// IsDerived reports whether the key with this fingerprint comes from the cluster secret or from a previous one.
+func (kr *Keyring) IsDerived(id string) bool {
+	return slices.ContainsFunc(kr.derived, func(k Key) bool { return k.id == id })
+}
 
 // Seal encrypts a key for the replicated state.
 func (kr *Keyring) Seal(k Key) ([]byte, error) {

@@ -44,9 +44,9 @@ type peerFiles struct {
 
 // newFileCredentials reads the files for the first time. derived supplies the certificate if peer.tls_cert is not set. Its
 // authority is trusted in that case and with peer.tls_accept_secret, so that nodes can switch over one at a time.
-func newFileCredentials(config Settings, derived *derivedCredentials, proof [32]byte, log *slog.Logger) (*fileCredentials, error) {
+func newFileCredentials(config Settings, derived *derivedCredentials, log *slog.Logger) (*fileCredentials, error) {
 	f := &fileCredentials{config: config, derived: derived, log: log, changed: func() {}}
-	f.peerTLS = peerTLS{self: derived.self, now: derived.now, certificate: f.own, ownDerived: config.TLSCert == "", trusts: f.roots, proof: proof}
+	f.peerTLS = peerTLS{self: derived.self, now: derived.now, certificate: f.own, ownDerived: config.TLSCert == "", trusts: f.roots, keys: derived.keys}
 	files, held, err := f.load()
 	if err != nil {
 		return nil, err

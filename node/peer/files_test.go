@@ -83,7 +83,7 @@ func tryFiles(clusterSecret, cluster string, config Settings, id string) (*fileC
 	if err != nil {
 		return nil, err
 	}
-	return newFileCredentials(config, derived, keys.Proof, discard())
+	return newFileCredentials(config, derived, discard())
 }
 
 // lines is a log that can be read while it is written.

@@ -105,6 +105,8 @@ type Sealing struct {
 	Unopenable int   `cbor:"7,keyasint"`
 	Done       bool  `cbor:"8,keyasint"`
 	CheckedAt  int64 `cbor:"9,keyasint"` // Unix milliseconds
+	// PreviousCluster is true if the node also accepts a previous cluster secret.
+	PreviousCluster bool `cbor:"93,keyasint,omitempty"`
 }
 
 // SpaceLevel is how full a volume is.

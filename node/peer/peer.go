@@ -7,7 +7,8 @@
 //
 // Connections use TLS 1.3 with certificates on both sides. A certificate names the cluster and the node's id, not a host, so a
 // node notices if an address now belongs to another node. By default every node derives the same certificate authority from the
-// cluster secret and signs its own certificate (tls.go).
+// cluster secret and signs its own certificate (tls.go). While the secret is being replaced, two nodes trust each other if they
+// share one secret, current or previous.
 //
 // Operators can use their own authority instead (files.go). Both ends then also prove that they hold the cluster secret, before
 // anything else is read. Certificates and the secret are kept in different places, so one leak is not enough. If an authority
@@ -82,7 +83,7 @@ func New(c Config) (*Network, error) {
 	}
 	w := &Network{log: c.Log, creds: derived, discovery: Discovery{resolver: c.Resolver}, book: newAddressBook(), calls: wait.NewSlots(maxServedCalls)}
 	if c.Settings.TLSCA != "" {
-		if w.files, err = newFileCredentials(c.Settings, derived, c.Keys.Proof, c.Log); err != nil {
+		if w.files, err = newFileCredentials(c.Settings, derived, c.Log); err != nil {
 			return nil, err
 		}
 		w.creds = w.files

@@ -141,7 +141,7 @@ func TestPeerTLS_ServerRefuses(t *testing.T) {
 			c.MaxVersion = tls.VersionTLS12
 		},
 		"the authority's own": func(c *tls.Config) {
-			c.Certificates = []tls.Certificate{{Certificate: [][]byte{server.ca.Raw}, PrivateKey: server.caKey}}
+			c.Certificates = []tls.Certificate{{Certificate: [][]byte{server.authorities[0].cert.Raw}, PrivateKey: server.authorities[0].key}}
 		},
 		"another protocol": func(c *tls.Config) {
 			present(credentials(t, "secret", "blue", time.Now))(c)
@@ -160,7 +160,7 @@ func TestPeerTLS_ServerRefuses(t *testing.T) {
 func TestPeerTLS_SameAuthorityEverywhere(t *testing.T) {
 	t.Parallel()
 	a, b := credentials(t, "secret", "blue", time.Now), credentials(t, "secret", "blue", time.Now)
-	if string(a.ca.Raw) != string(b.ca.Raw) {
+	if !a.authorities[0].cert.Equal(b.authorities[0].cert) {
 		t.Error("two holders of one secret made different authorities")
 	}
 }

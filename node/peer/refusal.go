@@ -25,7 +25,7 @@ var refusalKinds = []struct {
 }{
 	{"cluster", is(ErrOtherCluster), "one of the two has another cluster in its configuration, or the address is of another cluster's node"},
 	{"node", is(ErrOtherNode), "the address is another node's now: if the one that was meant is gone for good, `sluice cluster remove` it"},
-	{"secret", is(errOtherSecret), "give both the same secrets.cluster; if one has peer.tls_cert and the other none, see peer.tls_ca and peer.tls_accept_secret"},
+	{"secret", is(errOtherSecret), "give both the same secrets.cluster, or list the old one in secrets.previous_cluster while you replace it; if one has peer.tls_cert and the other none, see peer.tls_ca and peer.tls_accept_secret"},
 	{"authority", is(errOtherAuthority), "peer.tls_ca has to hold the authority of every node's certificate, on every node, also while one replaces another"},
 	{"expired", is(errCertificateEnded), "make that node a new certificate (`sluice cert new node`), or set its clock or this one's right"},
 	{"certificate", func(err error) bool {

@@ -46,19 +46,47 @@ const (
 
 // derivedCredentials are Credentials whose authority comes from the cluster secret. Every node computes the same authority and
 // signs its own certificate. The certificate's key exists only in memory.
+//
+// A node with previous secrets trusts their authorities too, and presents one certificate from each, all for the same key. The
+// authorities must not sign each other: such a certificate would be public, and would keep the old secret valid.
 type derivedCredentials struct {
 	peerTLS
-	ca    *x509.Certificate
-	caKey ed25519.PrivateKey
+	authorities []derivedAuthority // that of the current secret first
 
 	mu              sync.Mutex
 	cert            *tls.Certificate
 	madeAt, renewAt time.Time // by the wall clock alone
 }
 
-// newDerivedCredentials makes the authority and the first node certificate.
+// derivedAuthority is the certificate authority of one cluster secret.
+type derivedAuthority struct {
+	cert *x509.Certificate
+	key  ed25519.PrivateKey
+}
+
+// newDerivedCredentials makes the authorities and the first node certificate.
 func newDerivedCredentials(keys secret.ClusterKeys, self secret.PeerIdentity, now func() time.Time) (*derivedCredentials, error) {
-	caKey := ed25519.NewKeyFromSeed(keys.CASeed[:])
+	d := &derivedCredentials{}
+	roots := x509.NewCertPool()
+	for _, k := range keys.All() {
+		authority, err := deriveAuthority(k.CASeed)
+		if err != nil {
+			return nil, fmt.Errorf("make peer authority: %w", err)
+		}
+		d.authorities = append(d.authorities, authority)
+		roots.AddCert(authority.cert)
+	}
+	d.peerTLS = peerTLS{
+		self: self, now: now, keys: keys, certificate: d.certificate, ownDerived: true, trusts: func() peerRoots { return peerRoots{derived: roots} },
+	}
+	if _, err := d.certificate(); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+func deriveAuthority(seed [32]byte) (derivedAuthority, error) {
+	key := ed25519.NewKeyFromSeed(seed[:])
 	// Everything in the template is constant, and Ed25519 signatures are deterministic (RFC 8032), so that all nodes
 	// have the same certificate, byte for byte.
 	template := &x509.Certificate{
@@ -71,22 +99,12 @@ func newDerivedCredentials(keys secret.ClusterKeys, self secret.PeerIdentity, no
 		MaxPathLenZero:        true,
 		KeyUsage:              x509.KeyUsageCertSign,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, caKey.Public(), caKey)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make peer authority: %w", err)
+		return derivedAuthority{}, err
 	}
-	ca, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, fmt.Errorf("make peer authority: %w", err)
-	}
-	roots := x509.NewCertPool()
-	roots.AddCert(ca)
-	d := &derivedCredentials{ca: ca, caKey: caKey}
-	d.peerTLS = peerTLS{self: self, now: now, certificate: d.certificate, ownDerived: true, trusts: func() peerRoots { return peerRoots{derived: roots} }}
-	if _, err := d.certificate(); err != nil {
-		return nil, err
-	}
-	return d, nil
+	cert, err := x509.ParseCertificate(der)
+	return derivedAuthority{cert, key}, err
 }
 
 // certificate returns the current node certificate. It is renewed after a third of its life. It is also renewed if the clock is
@@ -116,11 +134,15 @@ func (d *derivedCredentials) certificate() (*tls.Certificate, error) {
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		URIs:                  []*url.URL{secret.IdentityURI(d.self)},
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, d.ca, public, d.caKey)
-	if err != nil {
-		return nil, fmt.Errorf("make peer certificate: %w", err)
+	cert := &tls.Certificate{PrivateKey: private}
+	for _, authority := range d.authorities {
+		der, err := x509.CreateCertificate(rand.Reader, template, authority.cert, public, authority.key)
+		if err != nil {
+			return nil, fmt.Errorf("make peer certificate: %w", err)
+		}
+		cert.Certificate = append(cert.Certificate, der)
 	}
-	d.cert = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}
+	d.cert = cert
 	d.madeAt, d.renewAt = now, now.Add(nodeCertLife/3)
 	return d.cert, nil
 }

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/tls"
@@ -8,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"sluice/node/secret"
@@ -21,14 +23,13 @@ type peerTLS struct {
 	certificate func() (*tls.Certificate, error)
 	trusts      func() peerRoots
 	ownDerived  bool // this node's certificate is derived from the cluster secret
-	// proof is the key with which Prove shows that this node holds the cluster secret.
-	proof [32]byte
+	keys        secret.ClusterKeys
 }
 
 // peerRoots are the trusted authorities, by origin. Either pool may be nil.
 type peerRoots struct {
 	files   *x509.CertPool // peer.tls_ca
-	derived *x509.CertPool // that of the cluster secret
+	derived *x509.CertPool // those of the cluster secret and the previous ones
 }
 
 // base are the settings that both ends share.
@@ -94,8 +95,8 @@ func (p *peerTLS) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage, wantNod
 	return nil
 }
 
-// chain verifies the first certificate, with the others as intermediates. derived is true if the authority is the one derived
-// from the cluster secret.
+// chain verifies the first certificate, with the others as intermediates. derived is true if the authority is derived from a
+// cluster secret. Such an authority may instead have signed one of the others, if that one has the same key.
 func (p *peerTLS) chain(certificates []*x509.Certificate, usage x509.ExtKeyUsage) (chain []*x509.Certificate, derived bool, err error) {
 	roots := p.trusts()
 	between := x509.NewCertPool()
@@ -103,17 +104,29 @@ func (p *peerTLS) chain(certificates []*x509.Certificate, usage x509.ExtKeyUsage
 		between.AddCert(c)
 	}
 	var problem error
-	for _, pool := range []*x509.CertPool{roots.files, roots.derived} {
+	verifies := func(leaf *x509.Certificate, pool, between *x509.CertPool) bool {
 		if pool == nil {
-			continue
+			return false
 		}
-		chains, err := certificates[0].Verify(x509.VerifyOptions{Roots: pool, Intermediates: between, CurrentTime: p.now(), KeyUsages: []x509.ExtKeyUsage{usage}})
+		chains, err := leaf.Verify(x509.VerifyOptions{Roots: pool, Intermediates: between, CurrentTime: p.now(), KeyUsages: []x509.ExtKeyUsage{usage}})
 		if err == nil {
-			return chains[0], pool == roots.derived, nil
+			chain = chains[0]
+			return true
 		}
 		var unknown x509.UnknownAuthorityError
 		if problem == nil || !errors.As(err, &unknown) {
 			problem = err // any other error says more than "unknown authority"
+		}
+		return false
+	}
+	if verifies(certificates[0], roots.files, between) {
+		return chain, false, nil
+	}
+	for _, leaf := range certificates[:min(len(certificates), 1+secret.MaxPrevious)] {
+		// The handshake proves only that the peer holds the key of the first certificate.
+		sameKey := bytes.Equal(leaf.RawSubjectPublicKeyInfo, certificates[0].RawSubjectPublicKeyInfo)
+		if sameKey && verifies(leaf, roots.derived, nil) {
+			return chain, true, nil
 		}
 	}
 	var unknown x509.UnknownAuthorityError
@@ -144,6 +157,9 @@ const proofLabel = "EXPORTER-sluice-cluster-secret"
 
 // Prove implements Credentials. Each end sends a MAC over keying material exported from this connection, under a key derived
 // from the cluster secret. If both certificates are derived, they already prove the secret, and nothing is sent.
+//
+// If the current secrets differ, both ends notice it, and exchange a MAC for each secret that they hold. One match is enough.
+// Releases up to 0.7.0 hang up instead.
 func (p *peerTLS) Prove(conn *tls.Conn, accepted bool) error {
 	cs := conn.ConnectionState()
 	usage, ours, theirs := x509.ExtKeyUsageServerAuth, "client", "server"
@@ -161,21 +177,45 @@ func (p *peerTLS) Prove(conn *tls.Conn, accepted bool) error {
 	if err != nil {
 		return fmt.Errorf("bind the proof to the connection: %w", err)
 	}
-	mac := func(role string) []byte {
-		m := hmac.New(sha256.New, p.proof[:])
-		io.WriteString(m, role)
-		m.Write(bound)
-		return m.Sum(nil)
+	var own, wanted [][]byte
+	for _, k := range p.keys.All() {
+		own = append(own, proofMAC(k.Proof, ours, bound))
+		wanted = append(wanted, proofMAC(k.Proof, theirs, bound))
 	}
-	if _, err := conn.Write(mac(ours)); err != nil {
+	got, err := exchange(conn, own[0])
+	if err != nil {
 		return err
 	}
-	got := make([]byte, sha256.Size)
-	if _, err := io.ReadFull(conn, got); err != nil {
-		return err
+	if hmac.Equal(got, wanted[0]) {
+		return nil
 	}
-	if !hmac.Equal(got, mac(theirs)) {
+	all := make([]byte, (1+secret.MaxPrevious)*sha256.Size) // the rest stays zero
+	copy(all, slices.Concat(own...))
+	if got, err = exchange(conn, all); err != nil {
 		return errOtherSecret
 	}
-	return nil
+	for mac := range slices.Chunk(got, sha256.Size) {
+		if slices.ContainsFunc(wanted, func(want []byte) bool { return hmac.Equal(mac, want) }) {
+			return nil
+		}
+	}
+	return errOtherSecret
+}
+
+// proofMAC returns what the end with this role sends to prove a secret. bound is the connection's keying material.
+func proofMAC(key [32]byte, role string, bound []byte) []byte {
+	m := hmac.New(sha256.New, key[:])
+	io.WriteString(m, role)
+	m.Write(bound)
+	return m.Sum(nil)
+}
+
+// exchange sends a message, and reads one of the same length.
+func exchange(conn *tls.Conn, message []byte) ([]byte, error) {
+	if _, err := conn.Write(message); err != nil {
+		return nil, err
+	}
+	got := make([]byte, len(message))
+	_, err := io.ReadFull(conn, got)
+	return got, err
 }

@@ -170,11 +170,27 @@ type ClusterKeys struct {
 	Proof  [32]byte // HMAC key that proves the secret if nodes use the operator's certificates
 	// Console is the HMAC key of the operators' sessions and links.
 	Console [32]byte
+	// Previous are the keys of the previous cluster secrets, while the secret is being replaced. Their Console is not used, so
+	// that the replacement ends the operators' sessions.
+	Previous []ClusterKeys
 }
 
+// MaxPrevious is how many previous values the cluster secret and the key for secrets at rest may each have.
+const MaxPrevious = 8
+
+// All returns the keys of the current secret, and then those of the previous ones.
+func (k ClusterKeys) All() []ClusterKeys { return append([]ClusterKeys{k}, k.Previous...) }
+
 // DeriveClusterKeys separates the uses of the one secret by HKDF-SHA-256 (RFC 5869) with a label per use.
-func DeriveClusterKeys(secret []byte) (ClusterKeys, error) {
+func DeriveClusterKeys(secret []byte, previous ...[]byte) (ClusterKeys, error) {
 	var keys ClusterKeys
+	for _, p := range previous {
+		derived, err := DeriveClusterKeys(p)
+		if err != nil {
+			return ClusterKeys{}, err
+		}
+		keys.Previous = append(keys.Previous, derived)
+	}
 	for label, out := range map[string][]byte{
 		"sluice/v1 peer certificate authority": keys.CASeed[:],
 		"sluice/v1 peer proof":                 keys.Proof[:],

@@ -2,6 +2,7 @@ package trust
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"sluice/node/secret"
@@ -18,16 +19,16 @@ type SecretsConfig struct {
 	// encrypted with Key.
 	PreviousKeyFile string        `toml:"previous_key_file"`
 	PreviousKey     secret.Secret `toml:"previous_key"`
+	// PreviousClusterFile or PreviousCluster holds further cluster secrets, one per line. Whoever holds one of them is a peer too.
+	PreviousClusterFile string        `toml:"previous_cluster_file"`
+	PreviousCluster     secret.Secret `toml:"previous_cluster"`
 }
 
 func (v *Checker) secrets() {
 	s := v.Secrets
 	read := func(key string, value secret.Secret, file string) []byte {
 		name := strings.TrimPrefix(key, "secrets.")
-		at := key
-		if file != "" {
-			at = key + "_file"
-		}
+		at := settingOf(key, file)
 		secret, err := secret.Read(name, value, file)
 		switch {
 		case err == nil:
@@ -42,20 +43,39 @@ func (v *Checker) secrets() {
 	}
 	cluster := read("secrets.cluster", s.Cluster, s.ClusterFile)
 	key := read("secrets.key", s.Key, s.KeyFile)
+	previousKeys := v.previous("secrets.previous_key", s.PreviousKey, s.PreviousKeyFile)
+	previousClusters := v.previous("secrets.previous_cluster", s.PreviousCluster, s.PreviousClusterFile)
+	neverSent := append([][]byte{cluster, key}, previousClusters...)
 	if g := v.GRPC; g.Token != "" || g.TokenFile != "" {
-		if token := read("grpc.token", g.Token, g.TokenFile); token != nil && (string(token) == string(cluster) || string(token) == string(key)) {
+		if holds(neverSent, read("grpc.token", g.Token, g.TokenFile)) {
 			v.Fail("grpc.token_file", "is the same secret as one of [secrets]: it is sent over the network, and those never are")
 		}
 	}
-	v.adminTokens(cluster, key)
-	v.previousKeys(cluster)
+	v.adminTokens(neverSent...)
+	const stolenDisk = "a stolen disk image would then be enough to join the cluster"
+	if holds(previousKeys, cluster) {
+		v.Fail(settingOf("secrets.previous_key", s.PreviousKeyFile), "holds the cluster's secret: %s", stolenDisk)
+	}
+	if slices.ContainsFunc(append(previousKeys, key), func(k []byte) bool { return holds(previousClusters, k) }) {
+		v.Fail(settingOf("secrets.previous_cluster", s.PreviousClusterFile), "holds a key for secrets at rest: %s", stolenDisk)
+	}
 	if cluster != nil && string(cluster) == string(key) {
-		v.Fail("secrets.key_file", "is the same secret as the cluster's: a stolen disk image would then be enough to join the cluster")
+		v.Fail("secrets.key_file", "is the same secret as the cluster's: %s", stolenDisk)
 	}
 }
 
-// maxPreviousKeys bounds the keys for secrets at rest besides the one that is to be used.
-const maxPreviousKeys = 8
+// holds reports whether a secret that could be read is in the list.
+func holds(list [][]byte, material []byte) bool {
+	return material != nil && slices.ContainsFunc(list, func(other []byte) bool { return bytes.Equal(other, material) })
+}
+
+// settingOf returns the setting that a secret comes from: key, or its variant for a file.
+func settingOf(key, file string) string {
+	if file != "" {
+		return key + "_file"
+	}
+	return key
+}
 
 // ReadKeys returns the configured keys for secrets at rest, secrets.key first.
 func (c SecretsConfig) ReadKeys() ([][]byte, error) {
@@ -63,47 +83,52 @@ func (c SecretsConfig) ReadKeys() ([][]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys := [][]byte{key}
-	previous, err := c.previousKeys()
-	return append(keys, previous...), err
+	previous, err := readPrevious("secrets.previous_key", c.PreviousKey, c.PreviousKeyFile)
+	return append([][]byte{key}, previous...), err
 }
 
-// previousKeys returns the keys of secrets.previous_key. The file may be empty after a finished rotation.
-func (c SecretsConfig) previousKeys() ([][]byte, error) {
-	if c.PreviousKey == "" && c.PreviousKeyFile == "" {
+// ReadClusterKeys returns the keys derived from the cluster secret and from the previous ones.
+func (c SecretsConfig) ReadClusterKeys() (secret.ClusterKeys, error) {
+	cluster, err := secret.Read("secrets.cluster", c.Cluster, c.ClusterFile)
+	if err != nil {
+		return secret.ClusterKeys{}, err
+	}
+	previous, err := readPrevious("secrets.previous_cluster", c.PreviousCluster, c.PreviousClusterFile)
+	if err != nil {
+		return secret.ClusterKeys{}, err
+	}
+	return secret.DeriveClusterKeys(cluster, previous...)
+}
+
+// readPrevious returns the previous values of a secret. The file may be empty after a finished rotation.
+func readPrevious(name string, value secret.Secret, file string) ([][]byte, error) {
+	if value == "" && file == "" {
 		return nil, nil
 	}
-	lines, err := secret.ReadLines("secrets.previous_key", c.PreviousKey, c.PreviousKeyFile, maxPreviousKeys)
+	lines, err := secret.ReadLines(name, value, file, secret.MaxPrevious)
 	if err != nil {
 		return nil, err
 	}
-	var keys [][]byte
+	var list [][]byte
 	for _, line := range lines {
-		key, err := secret.Material("secrets.previous_key", line)
+		material, err := secret.Material(name, line)
 		if err != nil {
 			return nil, err
 		}
-		keys = append(keys, key)
+		list = append(list, material)
 	}
-	return keys, nil
+	return list, nil
 }
 
-func (v *Checker) previousKeys(cluster []byte) {
-	s, at := v.Secrets, "secrets.previous_key"
-	if s.PreviousKeyFile != "" {
-		at += "_file"
+// previous checks and returns the previous values of a secret.
+func (v *Checker) previous(key string, value secret.Secret, file string) [][]byte {
+	if value != "" && file != "" {
+		v.Fail(settingOf(key, file), "is set together with %s", v.Also(key))
+		return nil
 	}
-	if s.PreviousKey != "" && s.PreviousKeyFile != "" {
-		v.Fail(at, "is set together with %s", v.Also("secrets.previous_key"))
-		return
-	}
-	previous, err := s.previousKeys()
+	list, err := readPrevious(key, value, file)
 	if err != nil {
-		v.Fail(at, "%v", err)
+		v.Fail(settingOf(key, file), "%v", err)
 	}
-	for _, p := range previous {
-		if cluster != nil && bytes.Equal(p, cluster) {
-			v.Fail(at, "holds the cluster's secret: a stolen disk image would then be enough to join the cluster")
-		}
-	}
+	return list
 }

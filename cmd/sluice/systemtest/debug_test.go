@@ -87,6 +87,7 @@ func TestDebug_AllNodesAndNoSecrets_Long(t *testing.T) {
 		"SLUICE_ADMIN__TOKEN=" + plant("operator's token"),
 		"SLUICE_ADMIN__READ_TOKEN=" + plant("reader's token"),
 		"SLUICE_SECRETS__PREVIOUS_KEY=" + plant("previous key"),
+		"SLUICE_SECRETS__PREVIOUS_CLUSTER=" + plant("previous cluster secret"),
 		"SLUICE_OAUTH__GOOGLE__CLIENT_ID=a", "SLUICE_OAUTH__GOOGLE__CLIENT_SECRET=" + plant("client secret"),
 		"SLUICE_OAUTH__GITHUB__CLIENT_ID=b", "SLUICE_OAUTH__GITHUB__CLIENT_SECRET_FILE=" + inFile(plant("client secret in a file")),
 		"SLUICE_TRACING__ENDPOINT=" + failing.URL, "SLUICE_TRACING__HEADERS_FILE=" + inFile("Authorization: "+plant("collector's token")),

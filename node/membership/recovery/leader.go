@@ -80,11 +80,7 @@ func findLeader(network *peer.Network, addresses []string, election time.Duratio
 
 // openNetwork returns a network that can call peers. It does not listen.
 func (s *recoveredStores) openNetwork(cfg *config.Config, o Options) (*peer.Network, error) {
-	material, err := secret.Read("secrets.cluster", cfg.Secrets.Cluster, cfg.Secrets.ClusterFile)
-	if err != nil {
-		return nil, err
-	}
-	keys, err := secret.DeriveClusterKeys(material)
+	keys, err := cfg.Secrets.ReadClusterKeys()
 	if err != nil {
 		return nil, err
 	}

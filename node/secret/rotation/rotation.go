@@ -45,6 +45,8 @@ type Config struct {
 	Membership *membership.Membership
 	API        func() *authapi.Server // the API's server, which exists before Raft starts
 	Context    context.Context        // ends with the node
+	// PreviousCluster is true if the node accepts a previous cluster secret. The status shows that beside the keys.
+	PreviousCluster bool
 }
 
 // Rotation keeps this node's keys for secrets at rest in step with the cluster. It is safe for concurrent use.
@@ -56,6 +58,8 @@ type Rotation struct {
 	api        func() *authapi.Server
 	ctx        context.Context
 
+	previousCluster bool
+
 	secretsAmiss atomic.Bool // the key for secrets at rest that is in use is not held here
 	secretsKeys  sync.Mutex  // held while the keys for secrets at rest are exchanged or rotated
 }
@@ -64,13 +68,14 @@ type Rotation struct {
 func New(c Config) *Rotation {
 	return &Rotation{
 		log: c.Log, sealer: c.Sealer, replica: c.Replica, membership: c.Membership, api: c.API, ctx: c.Context,
+		previousCluster: c.PreviousCluster,
 	}
 }
 
 // Sealing returns this node's keys for its hello. On the leader it includes the progress of re-encryption.
 func (ks *Rotation) Sealing() *peer.Sealing {
 	ring := ks.sealer.Ring()
-	out := &peer.Sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint()}
+	out := &peer.Sealing{Keys: ring.Fingerprints(), InUse: ring.InUse().Fingerprint(), PreviousCluster: ks.previousCluster}
 	if k := ks.replica.Running(); k == nil || !k.Leads() {
 		return out
 	}
@@ -154,6 +159,7 @@ func (ks *Rotation) StatusOf(members []datadir.Member, hellos []membership.Membe
 			if said == nil {
 				said = new(peer.Sealing)
 			}
+			node.PreviousCluster = said.PreviousCluster
 			for _, fingerprint := range said.Keys {
 				node.Keys = append(node.Keys, secret.KeyName(fingerprint))
 			}

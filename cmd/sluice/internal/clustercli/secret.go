@@ -1,6 +1,7 @@
 package clustercli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -90,6 +91,7 @@ func writeSecretsStatus(w io.Writer, s adminapi.SecretsStatus) error {
 	if s.Configured != s.Key {
 		fmt.Fprintf(w, "`sluice secret rotate` would seal under %s\n", s.Configured)
 	}
+	writePreviousCluster(w, &s)
 	for _, p := range s.Problems {
 		fmt.Fprintf(w, "! %s\n", p)
 	}
@@ -105,6 +107,22 @@ func writeSealing(w io.Writer, s *adminapi.SecretsStatus) {
 	several := slices.ContainsFunc(s.Nodes, func(n adminapi.SecretsNode) bool { return len(n.Keys) > 1 })
 	if p := s.Progress; several && p != nil && !p.Done {
 		fmt.Fprintln(w, sealingText(p))
+	}
+	writePreviousCluster(w, s)
+}
+
+// writePreviousCluster names the nodes at which an old cluster secret still works.
+func writePreviousCluster(w io.Writer, s *adminapi.SecretsStatus) {
+	var names []string
+	for _, n := range s.Nodes {
+		if n.PreviousCluster {
+			names = append(names, cmp.Or(n.Name, n.ID))
+		}
+	}
+	if len(names) > 0 {
+		slices.Sort(names)
+		fmt.Fprintf(w, "a previous cluster secret still works at %s: once all nodes have the new one, empty secrets.previous_cluster_file and restart them in turn\n",
+			strings.Join(names, ", "))
 	}
 }
 
