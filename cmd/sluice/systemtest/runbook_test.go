@@ -31,13 +31,20 @@ var notRunnable = map[string]string{
 }
 
 // runbookCommands are the lines of the blocks of commands in docs/operate/runbook.md, each once.
-func runbookCommands(t *testing.T) (lines []string) {
+func runbookCommands(t *testing.T) []string {
+	t.Helper()
+	lines, _ := runbookParts(t)
+	return lines
+}
+
+// runbookParts returns all commands of the runbook, and those of its checklist for replacing the secrets.
+func runbookParts(t *testing.T) (lines, checklist []string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "operate", "runbook.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	fenced, ours, commands := false, false, 0
+	fenced, ours, commands, section := false, false, 0, ""
 	for number, line := range strings.Split(string(text), "\n") {
 		line = strings.TrimSpace(line)
 		switch {
@@ -49,8 +56,13 @@ func runbookCommands(t *testing.T) (lines []string) {
 			if fenced && !ours {
 				t.Errorf("docs/operate/runbook.md:%d: a block of something else than commands (sh): %s", number+1, line)
 			}
+		case !fenced && strings.HasPrefix(line, "## "):
+			section = line
 		case ours && line != "":
 			commands++
+			if section == "## Somebody with the secrets leaves" {
+				checklist = append(checklist, line)
+			}
 			if !slices.Contains(lines, line) {
 				lines = append(lines, line)
 			}
@@ -59,7 +71,7 @@ func runbookCommands(t *testing.T) (lines []string) {
 	if fenced {
 		t.Error("the last block does not end")
 	}
-	return lines
+	return lines, checklist
 }
 
 // runbook runs the lines of the runbook on three nodes from `sluice init`, with what stands for something replaced.
@@ -75,7 +87,12 @@ type runbook struct {
 
 func startRunbook(t *testing.T) *runbook {
 	t.Helper()
-	r := &runbook{control: control{startInitCluster(t, 3, sharesStayLost), t}, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool)}
+	return runbookAt(t, startInitCluster(t, 3, sharesStayLost))
+}
+
+func runbookAt(t *testing.T, c *cluster) *runbook {
+	t.Helper()
+	r := &runbook{control: control{c, t}, work: t.TempDir(), page: runbookCommands(t), ran: make(map[string]bool)}
 	r.values = map[string]string{"NAME": "sluice", "TIME": "1h"}
 	r.machine = r.folder(1)
 	return r
@@ -113,6 +130,7 @@ func (r *runbook) fill(line string) string {
 	})
 	return strings.NewReplacer(
 		"/etc/sluice", r.machine, "/var/lib/sluice", r.machine+"/data", "127.0.0.1:7102", r.admin(), "http://127.0.0.1:8080", r.urls[0],
+		"chown sluice", fmt.Sprint("chown ", os.Getuid()),
 	).Replace(filled)
 }
 
@@ -254,6 +272,7 @@ func (r *runbook) explainRefusal() request {
 }
 
 // TestRunbook_Long runs every command of docs/operate/runbook.md: on a sound cluster, and on one to which happens what the page is about.
+// The checklist has its own test.
 func TestRunbook_Long(t *testing.T) {
 	longtest.Skip(t)
 	for _, program := range []string{"curl", "openssl"} {
@@ -269,7 +288,6 @@ func TestRunbook_Long(t *testing.T) {
 		{"leaked keys", r.leakedKeys},
 		{"leaked password", r.leakedPassword},
 		{"backups", r.backups},
-		{"secrets", r.secrets},
 		{"contents", r.contents},
 		{"nodes", r.nodes},
 	} {
@@ -283,7 +301,14 @@ func TestRunbook_Long(t *testing.T) {
 	}
 	r.majority()
 
-	for _, line := range r.page {
+	_, checklist := runbookParts(t)
+	r.wantRun(slices.DeleteFunc(slices.Clone(r.page), func(line string) bool { return slices.Contains(checklist, line) }))
+}
+
+// wantRun checks that each line has been run, unless no test can run it.
+func (r *runbook) wantRun(lines []string) {
+	t := r.t
+	for _, line := range lines {
 		program, _, _ := strings.Cut(line, " ")
 		if notRunnable[program] == "" {
 			if !r.ran[line] {
@@ -368,9 +393,6 @@ func (r *runbook) sound() {
 	r.do("du -xhD --max-depth=2 /var/lib/sluice", 0, "raft")
 	r.do("mkdir -m 700 successor && sluice cert new ca --cluster NAME --out successor", 0, "peer-ca.key")
 	r.move(filepath.Join(r.work, "successor"), filepath.Join(r.work, "authority"))
-	r.do("sluice secret new", 0, ".{40}")
-	r.do("(umask 077 && sluice backup key >backup.key.new)", 0, "^$")
-	r.do("grep -o 'age1.*' backup.key.new", 0, "^age1")
 
 	refused := r.explainRefusal()
 	r.do("sluice limits reset SUBJECT", 0, "reset: api_key")
@@ -443,38 +465,6 @@ func (r *runbook) backups() {
 	}
 	// The events of both backups, of which the second came after the restored one.
 	r.do("sluice audit --since TIME --result success --limit 100000", 0, "(?s)cluster.backed_up.*api_key.created.*cluster.backed_up")
-}
-
-// secrets replaces all of them.
-func (r *runbook) secrets() {
-	r.do("sluice cluster rotate-signing-key", 0, "signs from")
-	r.values["OLDKEY"] = r.first(`(?m)^(\w{16}) +yes`, r.do("sluice cluster keyring list", 0, ""))
-	r.values["NEWKEY"] = r.first(`^(\w{16}) is installed`, r.do("sluice cluster keyring install", 0, ""))
-	r.do("sluice cluster keyring use NEWKEY", 0, "is in use")
-	r.do("sluice cluster keyring remove OLDKEY", 0, "is removed")
-	r.do("sluice cluster keyring list", 0, `(?m)^`+r.values["NEWKEY"]+` +yes .*3 of 3 +3 of 3$`)
-
-	r.do("(umask 077 && sluice secret new >key.secret.new)", 0, "^$")
-	key := string(read(r.t, filepath.Join(r.work, "key.secret.new")))
-	for node := 1; node <= 3; node++ {
-		r.write("key.secret.new", key)
-		r.on(node).do("cp -p /etc/sluice/key.secret /etc/sluice/previous.secret", 0, "^$")
-		r.on(node).do("mv key.secret.new /etc/sluice/key.secret", 0, "^$")
-	}
-	r.addSetting("secrets", `previous_key_file = "previous.secret"`)
-	r.signal(syscall.SIGHUP, 1, 2, 3)
-	r.until("sluice secret status", 0, `(?s)(yes +\w{16} \w{16}\n.*){3}would seal under`)
-	r.do("sluice secret rotate", 0, "is needed until")
-	r.do("sluice secret status", 0, `(?s)(yes +\w{16} \w{16}\n.*){3}`)
-
-	r.do("(umask 077 && sluice secret new >cluster.secret.new)", 0, "^$")
-	secret := string(read(r.t, filepath.Join(r.work, "cluster.secret.new")))
-	r.end(syscall.SIGTERM, 1, 2, 3)
-	for node := 1; node <= 3; node++ {
-		r.write("cluster.secret.new", secret)
-		r.on(node).do("mv cluster.secret.new /etc/sluice/cluster.secret", 0, "^$")
-	}
-	r.start(1, 2, 3)
 }
 
 // addSetting adds a line to a section of every node's file.
