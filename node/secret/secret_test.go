@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 )
@@ -103,7 +104,7 @@ func TestDeriveClusterKeys_SameSecretSameKeys(t *testing.T) {
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}
-	if one != again {
+	if !reflect.DeepEqual(one, again) {
 		t.Error("the same secret gives different keys")
 	}
 	if one.CASeed == two.CASeed || one.Gossip == two.Gossip || one.CASeed == one.Gossip {

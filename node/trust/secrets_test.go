@@ -64,7 +64,7 @@ func TestSecrets_StandAlone(t *testing.T) {
 			return err
 		},
 		"previous keys": func(value secret.Secret, file string) error {
-			_, err := SecretsConfig{PreviousKey: value, PreviousKeyFile: file}.previousKeys()
+			_, err := readPrevious("secrets.previous_key", value, file)
 			return err
 		},
 	}
