@@ -130,7 +130,7 @@ func TestEvents_AsDocumented(t *testing.T) {
 	for folder, pattern := range map[string]string{
 		"authapi":    `"((?:access|api_key|balance|credential|identity|limit|member|invitation|oauth|organization|owner|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`,
 		"raftfsm":    `"((?:balance|quota)\.[a-z_]+)"`,
-		"node/admin": `"(block\.[a-z_]+)"`,
+		"node/admin": `"((?:block|gossip_key)\.[a-z_]+)"`,
 		"node":       `(?:perator|system)Event\("([a-z_]+\.[a-z_]+)"`, // a node's settings are spelt like events
 	} {
 		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(sources(t, folder), -1) {
