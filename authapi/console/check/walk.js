@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { patience, startBalancer, startCluster, until } from './cluster.js';
 import { walkSecondFactor } from './factor.js';
+import { walkFirstKey } from './firstkey.js';
 import { supportSteps } from './support.js';
 import { makeSite } from './site.js';
 import { walkFailingUpstream } from './upstream.js';
@@ -96,11 +97,13 @@ const steps = {
     await operator.figure('May fail', '1 voter');
     assert.doesNotMatch(operator.page.url(), /link=/);
     await operator.inspect('overview-empty');
-    for (const [page, text] of [['Keys', 'No keys yet'], ['Organizations', 'No organizations yet'], ['Owners', 'No owners yet'], ['Users', 'No users yet']]) {
+    for (const [page, text] of [['Keys', 'No keys yet'], ['Organizations', 'org_00000000000000000000000000'], ['Owners', 'No owners yet'], ['Users', 'No users yet']]) {
       await operator.visit(page);
       await operator.see(text);
     }
   },
+
+  'an operator makes the first key of a new node, and edits it': () => walkFirstKey(browser),
 
   async 'a user signs up'() {
     ada = await open(`${cluster.users[1]}/console/`);

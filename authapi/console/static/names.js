@@ -5,6 +5,9 @@ import { generation, href, useData } from './state.js';
 import { code, component, field, html, link, small } from './view.js';
 import { mayInspect, organizationID, to } from './viewer.js';
 
+/** The id of the operators' own organization. It is the same in every cluster. */
+export const defaultOrganization = 'org_00000000000000000000000000';
+
 /** @param {string} id @returns {Promise<Key>} */
 export const loadKey = (id) => (isOperator() ? admin('GET /v1/keys/{id}', { path: { id } }) : api('get', '/api/v1/api-keys/{id}', { path: { id } })).send();
 
@@ -103,11 +106,11 @@ const lookedUp = component((/** @type {{id: string}} */ { id }) => {
 export const named = (id, name) => (name ? linked(id, name) : kindOf(id) ? lookedUp({ id }) : code(id));
 
 /** The first page of all organizations, for operators. */
-export const useOrganizations = () => useData(() => admin('GET /v1/organizations', { query: { limit: 200 } }).send());
+export const loadOrganizations = () => admin('GET /v1/organizations', { query: { limit: 200 } }).send();
 
 /** Lets an operator choose an organization by its name. If there are too many for a menu, it takes the id. */
 export const organizationField = component((/** @type {{name: string, value: string, required?: boolean}} */ props) => {
-  const { data, error } = useOrganizations();
+  const { data, error } = useData(loadOrganizations);
   if (error || data?.next_cursor) return field({ ...props, key: 'id', label: 'Organization', placeholder: 'its id: org_…' });
   const all = [...(data?.data ?? [])].sort((a, b) => a.name.localeCompare(b.name));
   const names = all.map((o) => [o.id, all.some((other) => other !== o && other.name === o.name) ? `${o.name} (${o.id})` : o.name]);

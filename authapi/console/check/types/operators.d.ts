@@ -123,6 +123,7 @@ interface OtherCalls {
   'GET /v1/keys': Page<Key>;
   'POST /v1/keys': Schemas['NewAPIKey'];
   'GET /v1/keys/{id}': Key;
+  'POST /v1/keys/{id}': Key;
   'POST /v1/keys/{id}/rotate': Schemas['RotatedKey'];
   'POST /v1/keys/{id}/limit': Key;
   'POST /v1/keys/{id}/{action}': unknown;

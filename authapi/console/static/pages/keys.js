@@ -1,9 +1,10 @@
 // The list of keys, one key, and the changes to it.
 
+import { useState } from '../lib/hooks.js';
 import { admin, api, isOperator, publicURL, session } from '../api.js';
 import { change } from '../change.js';
 import { flag, fromLocal, minute, moment, pairs, period, rate, shell, toLocal, words } from '../format.js';
-import { loadKey, loadOrganization, named, organizationField, ownerLink, prefixOf } from '../names.js';
+import { defaultOrganization, loadKey, loadOrganization, named, organizationField, ownerLink, prefixOf } from '../names.js';
 import { filters } from '../secret.js';
 import { useSorted } from '../sorted.js';
 import { go, useData } from '../state.js';
@@ -90,7 +91,8 @@ export const key = component((/** @type {Place} */ { id, query }) => {
   return [
     heading(k?.name ?? 'Key', link('Why?', to('why', { subject: id }), 'button'), link('Audit', to('audit', { subject: id }), 'button'),
       k && !k.revoked_at && mayManage(k.organization_id) && [
-        isOperator() ? button('Set limit', () => setLimit(k)) : button('Edit', () => edit(k)),
+        button('Edit', () => edit(k)),
+        isOperator() && isCapped(k) && button('Set limit', () => setLimit(k)),
         button('Rotate', () => rotate(k)),
         (isOperator() || k.disabled_by !== 'operator') && button(switchedOn(k) ? 'Disable' : 'Enable', () => toggle(k)),
         button('Revoke', () => revoke(k), { look: 'bad' }),
@@ -127,33 +129,50 @@ const quoted = (k) => `“${k.name}”${k.owner ? ` of ${k.owner}` : ''}${k.pref
 const formOf = (k) => ({
   name: k.name, scopes: k.scopes.join(' '), owner: k.owner ?? '', expires_at: toLocal(k.expires_at),
   limit: String(k.rate_limit?.limit ?? ''), window: k.rate_limit?.window ?? String(k.rate_limit?.window_seconds ?? 60),
+  time_zone: k.rate_limit?.time_zone ?? '', anchor_day: String(k.rate_limit?.anchor_day ?? ''),
   allowed_networks: k.allowed_networks.join(' '), metadata: pairs(k.metadata).join('\n'),
 });
 
 /** @param {string} window seconds, or the name of a calendar window */
 const windowOf = (window) => (+window ? { window_seconds: +window } : { window: /** @type {Schemas['RateLimit']['window']} */ (window) });
 
-/** @param {Values} v @param {Key} [k] the key that the form changes */
-const bodyOf = (v, k) => ({
+/** @param {Values} v */
+const bodyOf = (v) => ({
   name: v.name, scopes: words(v.scopes), owner: v.owner || null, expires_at: fromLocal(v.expires_at) ?? null,
-  rate_limit: limitBody(v, k),
+  rate_limit: limitBody(v),
   allowed_networks: words(v.allowed_networks),
   metadata: Object.fromEntries(v.metadata.split('\n').filter(Boolean).map((line) => line.split('=')).map(([name, ...value]) => [name, value.join('=')])),
 });
 
-/** @param {Values} v */
-const limitFields = (v) => fields(
-  field({ label: 'Own limit', name: 'limit', value: v.limit, type: 'number', min: 1, placeholder: 'none' }),
-  field({
-    label: 'Per', name: 'window', value: v.window,
-    options: Object.fromEntries(['1', '60', '3600', 'day', 'week', 'month', v.window].map((window) => [window, period(windowOf(window))])),
-  }));
+/** @param {Values} v @returns {Schemas['RateLimit'] | null} */
+function limitBody(v) {
+  if (!v.limit) return null;
+  const calendar = !+v.window && { time_zone: v.time_zone || undefined, anchor_day: v.anchor_day ? +v.anchor_day : undefined };
+  return { limit: +v.limit, ...windowOf(v.window), ...calendar };
+}
 
-/** @param {string} window seconds, or the name of a calendar window */
-const windowFlag = (window) => flag('window', +window ? `${window}s` : window);
+/** The flags that set these fields of a key. @param {Partial<ReturnType<typeof bodyOf>>} body */
+const flagsOf = ({ scopes = [], owner, rate_limit: limit, expires_at, allowed_networks = [], metadata = {} }) => [
+  ...scopes.map((scope) => flag('scope', scope)), flag('owner', owner),
+  flag('limit', limit?.limit.toString()), flag('window', limit && (limit.window ?? `${limit.window_seconds}s`)),
+  flag('time-zone', limit?.time_zone), flag('anchor-day', limit?.anchor_day?.toString()),
+  flag('expires', expires_at), ...allowed_networks.map((network) => flag('network', network)), ...pairs(metadata).map((pair) => flag('metadata', pair)),
+];
 
-/** The form has no fields for a calendar window's time zone and first day, so they stay while the window does. @param {Values} v @param {Key} [k] */
-const limitBody = (v, k) => (v.limit ? { ...(k?.rate_limit?.window === v.window && k.rate_limit), limit: +v.limit, ...windowOf(v.window) } : null);
+const limitFields = component((/** @type {{v: Values}} */ { v }) => {
+  const [chosen, choose] = useState(v.window);
+  return [
+    fields(
+      field({ label: 'Own limit', name: 'limit', value: v.limit, type: 'number', min: 1, placeholder: 'none' }),
+      field({
+        label: 'Per', name: 'window', value: v.window, onInput: (/** @type {{currentTarget: HTMLSelectElement}} */ event) => choose(event.currentTarget.value),
+        options: Object.fromEntries(['1', '60', '3600', 'day', 'week', 'month', 'year', v.window].map((window) => [window, period(windowOf(window))])),
+      })),
+    html`<div hidden=${Boolean(+chosen)}>${fields(
+      field({ label: 'Time zone', name: 'time_zone', value: v.time_zone, placeholder: 'UTC', hint: 'Such as `Europe/Berlin`.' }),
+      field({ label: 'First day', name: 'anchor_day', value: v.anchor_day, type: 'number', placeholder: '1', hint: 'Of a month, or of a week (1 is Monday).' }))}</div>`,
+  ];
+});
 
 /** @param {Values} v @param {View} [extra] */
 function form(v, extra) {
@@ -164,12 +183,13 @@ function form(v, extra) {
       label: 'Scopes', name: 'scopes', placeholder: 'none',
       hint: `A key without scopes passes rules that name none, and manages nothing. Each is \`resource:action\`. Resources: ${session.get()?.scope_resources?.join(', ')}.`,
     }),
-    limitFields(v),
+    limitFields({ v }),
     html`<details><summary>Expiry, networks and metadata</summary><div class="stack">
       ${fields(input({ label: 'Expires', name: 'expires_at', type: 'datetime-local' }), extra)}
       ${input({ label: 'Allowed networks', name: 'allowed_networks', hint: 'Such as `192.0.2.0/24`. Leave it empty to allow all.' })}
       ${input({ label: 'Metadata', name: 'metadata', rows: 2, hint: 'One `name=value` on each line.' })}
     </div></details>`,
+    isOperator() && input({ label: 'Note', name: 'note', placeholder: 'your reason, for the audit log' }),
   ];
 }
 
@@ -184,47 +204,52 @@ const secretOnce = ({ key, previous_key_valid_until: until }) => [
 export const createKey = (org, owner = '') => change({
   title: 'New key', action: 'Create key',
   body: [
-    isOperator() && organizationField({ name: 'organization_id', value: org, required: true }),
+    isOperator() && organizationField({ name: 'organization_id', value: org || defaultOrganization, required: true }),
     form({ scopes: firstScope(), owner, window: '60' }, field({ label: 'Environment', name: 'environment', options: { live: 'live', test: 'test' } })),
   ],
   call(v) {
     const body = { ...bodyOf(v), organization_id: v.organization_id ?? org, environment: /** @type {Key['environment']} */ (v.environment) };
-    return isOperator() ? admin('POST /v1/keys', { body }) : api('post', '/api/v1/api-keys', { body });
+    return isOperator() ? admin('POST /v1/keys', { body: { ...body, note: v.note } }) : api('post', '/api/v1/api-keys', { body });
   },
-  command(v) {
-    const body = bodyOf(v);
-    return command('create', flag('organization', v.organization_id ?? org), ...body.scopes.map((scope) => flag('scope', scope)), flag('owner', v.owner),
-      flag('limit', v.limit), v.limit && windowFlag(v.window), flag('expires', body.expires_at),
-      v.environment === 'test' && flag('environment', 'test'), ...body.allowed_networks.map((network) => flag('network', network)),
-      ...pairs(body.metadata).map((pair) => flag('metadata', pair)), v.name.startsWith('-') && '--', v.name || 'NAME');
-  },
+  command: (v) => command('create', flag('organization', v.organization_id ?? org), ...flagsOf(bodyOf(v)),
+    v.environment === 'test' && flag('environment', 'test'), flag('note', v.note), v.name.startsWith('-') && '--', v.name || 'NAME'),
   done: (made) => [capWarning(made), secretOnce(made)],
 });
 
-/** Sends only the fields that were changed, because the form cannot hold every value exactly. @param {Key} k */
+/** Only the fields that were changed, because the form cannot hold every value exactly. @param {Key} k @param {Values} v @returns {Partial<ReturnType<typeof bodyOf>>} */
+function changesOf(k, v) {
+  const before = new Map(Object.entries(bodyOf(formOf(k))));
+  return Object.fromEntries(Object.entries(bodyOf(v)).filter(([name, value]) => JSON.stringify(value) !== JSON.stringify(before.get(name))));
+}
+
+/** The names that `--clear` has for the fields. @type {Values} */
+const clearable = { scopes: 'scope', owner: 'owner', metadata: 'metadata', allowed_networks: 'network', expires_at: 'expires', rate_limit: 'limit' };
+
+/** @param {Key} k */
 const edit = (k) => change({
-  title: `Edit ${quoted(k)}`, action: 'Save', effect: `Its limit is ${limitOf(k)}.`, body: form(formOf(k)),
+  title: `Edit ${quoted(k)}`, action: 'Save', body: form(formOf(k)),
+  effect: `Its limit is ${limitOf(k)}.${isOperator() ? ' A new limit applies even if it is above the plan.' : ''}`,
   call(v) {
-    const before = new Map(Object.entries(bodyOf(formOf(k), k)));
-    /** @type {Partial<ReturnType<typeof bodyOf>>} */
-    const body = Object.fromEntries(Object.entries(bodyOf(v, k)).filter(([name, value]) => JSON.stringify(value) !== JSON.stringify(before.get(name))));
-    return api('patch', '/api/v1/api-keys/{id}', { path: { id: k.id }, body });
+    const [path, body] = [{ id: k.id }, changesOf(k, v)];
+    return isOperator() ? admin('POST /v1/keys/{id}', { path, body: { ...body, note: v.note } }) : api('patch', '/api/v1/api-keys/{id}', { path, body });
+  },
+  command(v) {
+    const body = changesOf(k, v);
+    const kept = Object.keys(body.metadata ?? {});
+    if (kept.length && Object.keys(k.metadata).some((name) => !kept.includes(name))) return false; // no flag removes a single pair
+    const cleared = Object.entries(body).filter(([, value]) => !Object.keys(value ?? {}).length).map(([name]) => flag('clear', clearable[name]));
+    return command('update', k.id, flag('name', body.name), ...flagsOf(body), ...cleared, flag('note', v.note));
   },
   done: (saved) => (isCapped(saved) ? [html`<p>The key was saved.</p>`, capWarning(saved)] : 'The key was saved.'),
 });
 
-/** @param {Key} k */
+/** Sends the limit even if it is unchanged, which lifts its cap. @param {Key} k */
 const setLimit = (k) => change({
   title: `Set the limit of ${quoted(k)}`, action: 'Set limit',
   effect: `Its limit is ${limitOf(k)}. The limit that you set applies even if it is above the plan. Leave it empty to remove the key’s own limit.`,
-  body: limitFields(formOf(k)),
-  call: (v) => admin('POST /v1/keys/{id}/limit', { path: { id: k.id }, body: v.limit ? { rate_limit: limitBody(v, k) } : { none: true } }),
-  command(v) {
-    const limit = limitBody(v, k);
-    return limit
-      ? command('set-limit', k.id, flag('limit', v.limit), windowFlag(v.window), flag('time-zone', limit.time_zone), flag('anchor-day', limit.anchor_day?.toString()))
-      : command('set-limit', k.id, '--none');
-  },
+  body: limitFields({ v: formOf(k) }),
+  call: (v) => admin('POST /v1/keys/{id}/limit', { path: { id: k.id }, body: v.limit ? { rate_limit: limitBody(v) } : { none: true } }),
+  command: (v) => command('set-limit', k.id, ...flagsOf({ rate_limit: limitBody(v) }), !v.limit && '--none'),
   done: (saved) => `The limit is now ${limitOf(saved)}.`,
 });
 

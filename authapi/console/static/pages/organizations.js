@@ -21,9 +21,7 @@ export const organizations = component((/** @type {Place} */ { query: { search }
   return [
     heading('Organizations', !isOperator() && button('New organization', create, { look: 'primary' })),
     isOperator() && filters(field({ label: 'Search', placeholder: 'part of a name or id', name: 'search', value: search })),
-    card('', pages('Organizations', list, search
-      ? empty('No organization matches', 'Try a shorter part of the name.')
-      : empty('No organizations yet', 'Every user has one. Create a user on the page “Users”.'), [
+    card('', pages('Organizations', list, empty('No organization matches', 'Try a shorter part of the name.'), [
       ['Name', 8, (o) => [named(o.id, o.name), ' ', o.personal && tag('personal'), ' ', o.seller && tag('seller', 'good'), small(o.id)], 'wide'],
       !isOperator() && ['Your role', 2, (o) => o.role],
       ['Plan', 2, (o) => o.plan ?? 'none'],

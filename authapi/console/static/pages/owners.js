@@ -3,7 +3,7 @@
 import { admin, api, everything, isOperator, publicURL, session } from '../api.js';
 import { change } from '../change.js';
 import { count, flag, fromLocal, minute, number, pairs, shell } from '../format.js';
-import { firstOwners, loadOrganization, loadOwner, loadOwners, named, organizationField, ownerPage, useOrganizations } from '../names.js';
+import { defaultOrganization, firstOwners, loadOrganization, loadOrganizations, loadOwner, loadOwners, named, organizationField, ownerPage } from '../names.js';
 import { filters } from '../secret.js';
 import { useSorted } from '../sorted.js';
 import { live, useData } from '../state.js';
@@ -18,10 +18,13 @@ import { explain, missingNodes, refusalTable } from './why.js';
 export const owners = (/** @type {Place} */ { query }) => [heading('Owners'), organizationID() ? list({ org: organizationID(), query }) : ofFirstSeller({ query })];
 
 /** An operator who has chosen no organization sees the one that is most likely to have customers. */
-const ofFirstSeller = component((/** @type {{query: Values}} */ { query }) => loaded(useOrganizations(), ({ data: all }) => {
-  const first = all.find((o) => o.seller) ?? all.find((o) => !o.personal) ?? all[0];
-  return first ? list({ org: first.id, query }) : card('', noOwners());
-}));
+const ofFirstSeller = component((/** @type {{query: Values}} */ { query }) => loaded(useData(likelySeller), (org) => list({ org, query })));
+
+async function likelySeller() {
+  if ((await loadOwners(defaultOrganization)).data.length) return defaultOrganization;
+  const others = (await loadOrganizations()).data.filter((o) => o.id !== defaultOrganization);
+  return (others.find((o) => o.seller) ?? others.find((o) => !o.personal) ?? others[0])?.id ?? defaultOrganization;
+}
 
 const noOwners = () => empty('No owners yet', 'An owner is a customer of your API. Give a key your id of the customer as its owner, and the customer appears here.');
 
