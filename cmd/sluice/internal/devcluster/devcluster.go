@@ -17,7 +17,6 @@ import (
 	"strings"
 	"time"
 
-	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/tomlfile"
 )
@@ -107,12 +106,12 @@ func (c *Command) attend(ctx context.Context, cluster *devCluster, children *sup
 			return nil
 		case <-ready:
 			ready, isReady = nil, true
-			links := cluster.consoleGreeting(ctx, env) // first: a script may stop a node as soon as it reads the next line
+			link := cluster.consoleLink(ctx, env) // first: a script may stop a node as soon as it reads the next line
 			fmt.Fprintf(env.Stdout, "ready %s\n", strings.Join(cluster.urls(), " "))
-			fmt.Fprint(env.Stderr, links, greeting(cluster.urls(), cluster.admins()))
+			fmt.Fprint(env.Stderr, greeting(program(env), cluster.urls(), cluster.admins()[0], link))
 			say("everybody on this machine may do everything with these nodes: their operators' listeners take calls without a token")
 			if env.InImage() {
-				say("in this container, the nodes listen on every address. Publish the ports above, and put `docker exec CONTAINER` before each sluice command")
+				say("in this container, the nodes listen on every address. Publish the ports above, and run the commands on the host")
 			}
 		case e := <-children.ended:
 			left--
@@ -248,27 +247,6 @@ func notReady(ctx context.Context, client *http.Client, url string) string {
 	return strings.Join(strings.Fields(string(body)), " ")
 }
 
-func greeting(urls, admins []string) string {
-	last := urls[len(urls)-1]
-	return fmt.Sprintf(`
-Try it, each request on another node if you like:
-
-  curl -s %[1]s/api/v1/auth/register -H 'Content-Type: application/json' \
-    -d '{"username":"ada","email":"ada@example.com","password":"seven lamps by the tide"}'
-  TOKEN=... ORG=...   # "token" and "organization"."id" of the answer
-  curl -s %[2]s/api/v1/api-keys -H "Authorization: Bearer $TOKEN" -H 'Content-Type: application/json' \
-    -d '{"name":"first","organization_id":"'$ORG'","scopes":["triggers:read"]}'
-  KEY=...             # "key" of the answer
-  curl -si %[1]s/api/v1/triggers -H "X-API-Key: $KEY"
-
-Find out how much it takes:
-
-  sluice bench capacity --admin %[3]s
-
-Ctrl-C stops the cluster.
-`, urls[0], last, admins[0])
-}
-
 // listenable says why an address cannot be listened on, nil if it can.
 func listenable(address string, udp bool) error {
 	l, err := net.Listen("tcp", address)
@@ -289,21 +267,4 @@ func listenable(address string, udp bool) error {
 		return fmt.Errorf("close listener: %w", err)
 	}
 	return nil
-}
-
-// consoleGreeting says where the console of a development cluster is.
-func (c *devCluster) consoleGreeting(ctx context.Context, env shell.Env) string {
-	flags := adminclient.Flags{Config: c.nodes[0].config}
-	link, err := flags.NewConsoleLink(ctx, env, "", c.nodes[0].cfg.Admin.LocalRole == "operate")
-	if err != nil {
-		link.URL = "no link: " + err.Error()
-	}
-	return fmt.Sprintf(`
-Open the console:
-
-  as an operator  %s
-  as a user       %s/console/
-
-The first link works once. For another: sluice console --config %s
-`, link.URL, c.urls()[0], flags.Config)
 }
