@@ -76,7 +76,32 @@ func explainUsage(w io.Writer, root *kong.Node, args []string, err error) {
 }
 
 func unknownCommand(group *kong.Node, word string) string {
-	return fmt.Sprintf("`%s` has no command %.20q%s\n%s", group.FullPath(), word, tomlfile.Suggest(word, commandNames(group)), commandList(group))
+	return fmt.Sprintf("`%s` has no command %.20q%s\n%s", group.FullPath(), word, suggest(group, word), commandList(group))
+}
+
+// suggest names the commands further down that are called word, or else the group's command that is spelled most like it.
+func suggest(group *kong.Node, word string) string {
+	const most = 3
+	found := commandsNamed(group, group.FullPath(), word)
+	if len(found) == 0 {
+		return tomlfile.Suggest(word, commandNames(group))
+	}
+	return ": did you mean `" + strings.Join(found[:min(len(found), most)], "` or `") + "`?"
+}
+
+// commandsNamed returns the command lines of the commands below group that have this name. line is that of group.
+func commandsNamed(group *kong.Node, line, name string) (lines []string) {
+	for _, child := range group.Children {
+		// A benchmark is named for what it measures. Whoever types `sluice keys` or `sluice start` does not want one.
+		if child.Hidden || child.Name == "bench" {
+			continue
+		}
+		if child.Name == name {
+			lines = append(lines, line+" "+name)
+		}
+		lines = append(lines, commandsNamed(child, line+" "+child.Name, name)...)
+	}
+	return lines
 }
 
 func commandList(group *kong.Node) string {
