@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
+	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/authapi/web"
@@ -84,7 +85,7 @@ func (s *Service) organizationsOf(by asker) ([]state.Organization, error) {
 	case by.organization != "":
 		return []state.Organization{{ID: by.organization}}, nil
 	}
-	all, err := s.State.Organizations("", maxScanned)
+	all, err := organization.ReadPage(s.State, "", maxScanned)
 	slices.SortStableFunc(all, func(a, b state.Organization) int { return cmp.Compare(b.Owners+b.Keys, a.Owners+a.Keys) })
 	return all[:min(len(all), maxOrganizations)], err
 }

@@ -14,6 +14,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
+	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
@@ -207,7 +208,7 @@ func (s *Service) describe(t *target) error {
 		t.name = cmp.Or(user, new(state.User)).Username
 		return err
 	case cluster.KindOrganization:
-		org, err := s.State.Organization(t.ID)
+		org, err := organization.Read(s.State, t.ID)
 		t.name = cmp.Or(org, new(state.Organization)).Name
 		return err
 	}

@@ -79,9 +79,13 @@ func (s *Balances) Create(ctx context.Context, by Operator, in *prepaid.NewBalan
 	}
 	return inOrganization(ctx, s.sellers, in.OrganizationID, note, func(ctx context.Context, _ *state.Organization) (b prepaid.Balance, err error) {
 		name, err := s.prepaid.Name(in)
-		if err == nil {
-			b, _, err = s.prepaid.Create(ctx, s.caller(by, note), name, &in.Fields)
+		if err != nil {
+			return b, err
 		}
+		if err := s.sellers.service.storeIfDefault(ctx, by, in.OrganizationID); err != nil {
+			return b, err
+		}
+		b, _, err = s.prepaid.Create(ctx, s.caller(by, note), name, &in.Fields)
 		return b, err
 	})
 }

@@ -298,12 +298,15 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return PlanChange{}, operatorError(err)
 	}
-	org, err := s.state.Organization(organizationID)
+	org, err := organization.Read(s.state, organizationID)
 	if err != nil {
 		return PlanChange{}, err
 	}
 	if org == nil || org.DeletedAt != 0 {
 		return PlanChange{}, errNoSuchOrganization()
+	}
+	if err := s.storeIfDefault(ctx, by, org.ID); err != nil {
+		return PlanChange{}, operatorError(err)
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -182,7 +183,7 @@ func (d *dryImport) organizationOf(line *importedRow) (string, error) {
 		if d.ids[id] && ownID(id, web.IDOrganization) {
 			return id, nil
 		}
-		org, err := d.s.state.Organization(id)
+		org, err := organization.Read(d.s.state, id)
 		if err != nil || org == nil || org.DeletedAt != 0 {
 			return "", err
 		}

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/owner"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage/period"
@@ -108,7 +109,7 @@ func (m *ownerImport) organization(id string) (org *state.Organization, err erro
 	case m.coming[id] && ownID(id, web.IDOrganization):
 		m.orgs[id] = &state.Organization{ID: id}
 	default:
-		if org, err = m.owners.State.Organization(id); org != nil && org.DeletedAt == 0 {
+		if org, err = organization.Read(m.owners.State, id); org != nil && org.DeletedAt == 0 {
 			m.orgs[id] = org
 		}
 	}
@@ -159,6 +160,9 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, lin
 		return nil
 	}
 	if !m.dryRun {
+		if err := m.s.storeIfDefault(ctx, m.by, org.ID); err != nil {
+			return err
+		}
 		event := m.by.event(m.owners.Clock(), "organization.updated", org.ID, cluster.KindOrganization, org.ID,
 			"seller", strconv.FormatBool(org.Seller), "overrides", m.describe(org.Overrides))
 		cmd := state.SetOrgTerms{OrganizationID: org.ID, Seller: &org.Seller, Overrides: &org.Overrides, Audit: []state.AuditEvent{event}}
@@ -205,6 +209,9 @@ func (m *ownerImport) addOwner(ctx context.Context, org *state.Organization, lin
 	if m.seen[id] = wanted; m.dryRun {
 		m.report.Owners++
 		return nil
+	}
+	if err := m.s.storeIfDefault(ctx, m.by, org.ID); err != nil {
+		return err
 	}
 	row.Actor = asOperator
 	encoded, err := state.Marshal(row)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -137,6 +138,12 @@ func (r *importRun) send() {
 		if len(batch) == 0 {
 			return
 		}
+		if slices.ContainsFunc(batch, isKeyOfDefault) {
+			if err := r.s.storeIfDefault(r.ctx, r.by, state.DefaultOrgID); err != nil {
+				r.cancel(err)
+				return
+			}
+		}
 		cmd := state.ImportAccounts{Rows: make([]state.ImportRow, len(batch))}
 		for i := range batch {
 			cmd.Rows[i] = batch[i].row
@@ -164,6 +171,10 @@ func (r *importRun) send() {
 			}
 		}
 	})
+}
+
+func isKeyOfDefault(line importedRow) bool {
+	return line.row.Key != nil && line.row.Key.OrganizationID == state.DefaultOrgID
 }
 
 // settle notes what became of a row, or keeps it for another try. r.mu is held.

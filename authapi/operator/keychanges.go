@@ -44,10 +44,8 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	if err := checkNote(req.Note); err != nil {
 		return Key{}, err
 	}
-	if key.OrganizationID == state.DefaultOrgID {
-		if err := s.ensureDefaultOrg(ctx, by); err != nil {
-			return Key{}, operatorError(err)
-		}
+	if err := s.storeIfDefault(ctx, by, key.OrganizationID); err != nil {
+		return Key{}, operatorError(err)
 	}
 	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
@@ -60,9 +58,12 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	return s.changedKey(key.ID, secret)
 }
 
-// ensureDefaultOrg creates the default organization if it does not exist.
-func (s *Service) ensureDefaultOrg(ctx context.Context, by Operator) error {
-	const id = state.DefaultOrgID
+// storeIfDefault stores the organization if it is the default one, and so far only [organization.Read] finds it. Call it before
+// a change that an empty organization can take, but after checking the input: from then on, a restore needs --force.
+func (s *Service) storeIfDefault(ctx context.Context, by Operator, id string) error {
+	if id != state.DefaultOrgID {
+		return nil
+	}
 	if org, err := s.state.Organization(id); err != nil || org != nil {
 		return err
 	}

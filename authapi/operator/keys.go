@@ -80,7 +80,7 @@ func (s *Service) operatorKeys(keys []*state.APIKey) ([]Key, error) {
 func (s *Service) ListKeys(query func(name string) string) (Page[Key], error) {
 	of := query("organization_id")
 	if of != "" {
-		_, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(of) })
+		_, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.state, of) })
 		if errors.Is(err, ErrNoSubject) {
 			err = errNoSuchOrganization()
 		}
@@ -241,7 +241,7 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return done, operatorError(err)
 	}
-	org, err := s.state.Organization(organizationID)
+	org, err := organization.Read(s.state, organizationID)
 	if err != nil {
 		return done, err
 	}

@@ -109,12 +109,12 @@ func TestOperator_ListsAndEndsSessions(t *testing.T) {
 		all = append(all, e.Register())
 	}
 	users, organizations := collect(t, e.Server.ListUsers, nil), collect(t, e.Server.ListOrganizations, nil)
-	if len(users) != 5 || len(organizations) != 5 {
-		t.Fatalf("%d users, %d organizations", len(users), len(organizations))
+	if len(users) != 5 || len(organizations) != 6 {
+		t.Fatalf("%d users and %d organizations are listed, want 5, and theirs after default", len(users), len(organizations))
 	}
 	for i, p := range all {
-		if users[i].ID != p.ID || users[i].Organizations[0].ID != p.Org || organizations[i].ID != p.Org {
-			t.Errorf("%d: %+v, %+v, want %+v", i, users[i], organizations[i], p)
+		if users[i].ID != p.ID || users[i].Organizations[0].ID != p.Org || organizations[i+1].ID != p.Org {
+			t.Errorf("%d: %+v, %+v, want %+v", i, users[i], organizations[i+1], p)
 		}
 	}
 	p := all[0]
@@ -173,8 +173,8 @@ func TestOperator_KeysShowTheStateThatARequestMeets(t *testing.T) {
 		t.Errorf("the key of a deleted organization is not shown as revoked: %+v, %v", key, err)
 	}
 	users, organizations := collect(t, e.Server.ListUsers, nil), collect(t, e.Server.ListOrganizations, nil)
-	if len(users) != 2 || len(organizations) != 2 {
-		t.Errorf("%d users and %d organizations are listed, want 2 of each", len(users), len(organizations))
+	if len(users) != 2 || len(organizations) != 3 {
+		t.Errorf("%d users and %d organizations are listed, want 2, and theirs with default", len(users), len(organizations))
 	}
 	apitest.WantFields(t, e.Send("GET", "/api/v1/api-keys/"+suspended, stays.Token, nil).Object(t), object{"enabled": false})
 	if list := e.Send("GET", "/api/v1/api-keys?disabled_by=owner", stays.Token, nil); len(list.Object(t)["data"].([]any)) != 1 {

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -10,7 +11,6 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
 	"sluice/authapi/owner"
-	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -83,7 +83,7 @@ func (s *Service) ListUsers(query func(name string) string) (Page[User], error) 
 		func(u *state.User) []string { return unlessDeleted(u.DeletedAt, u.ID, u.Username, u.Email) }, s.operatorUser)
 }
 
-// ListOrganizations lists the organizations that are not deleted, the oldest first. query has search, limit and cursor.
+// ListOrganizations lists the organizations that are not deleted: the default one, then the oldest first. query has search, limit and cursor.
 // With largest=true, it lists those that take room instead, the largest account first.
 func (s *Service) ListOrganizations(query func(name string) string) (Page[Organization], error) {
 	switch query("largest") {
@@ -93,7 +93,10 @@ func (s *Service) ListOrganizations(query func(name string) string) (Page[Organi
 	default:
 		return Page[Organization]{}, web.Invalid("largest", "must be true, or left out")
 	}
-	return listForOperator(s, "organizations", "", query, s.state.Organizations, func(o *state.Organization) string { return o.ID },
+	read := func(after string, limit int) ([]state.Organization, error) {
+		return organization.ReadPage(s.state, after, limit)
+	}
+	return listForOperator(s, "organizations", "", query, read, func(o *state.Organization) string { return o.ID },
 		func(o *state.Organization) []string { return unlessDeleted(o.DeletedAt, o.ID, o.Name) }, s.showOrganization)
 }
 
@@ -106,14 +109,16 @@ func unlessDeleted(deletedAt int64, texts ...string) []string {
 }
 
 func (s *Service) showOrganization(o *state.Organization) (shown Organization, err error) {
-	shown = newOrganization(s.settings.Live().Names, o)
+	shown = s.newOrganization(o)
 	shown.Storage, err = s.storageOf(o)
 	return shown, err
 }
 
-func newOrganization(names policy.Names, o *state.Organization) Organization {
+func (s *Service) newOrganization(o *state.Organization) Organization {
+	names := s.settings.Live().Names
+	created := cmp.Or(o.CreatedAt, s.clock().UnixMilli()) // the default organization has no time until it is stored
 	plan := web.TextOrNull(names.PlanName(o.Plan))
-	shown := Organization{o.ID, o.Name, o.Personal, plan, web.FormatTime(o.CreatedAt), web.TimeOrNull(o.DeletedAt), o.Metadata, o.Seller, nil, nil}
+	shown := Organization{o.ID, o.Name, o.Personal, plan, web.FormatTime(created), web.TimeOrNull(o.DeletedAt), o.Metadata, o.Seller, nil, nil}
 	if o.Overrides != "" {
 		shown.Overrides = new(owner.ShowOverrides(names, o.Overrides, time.Time{}))
 	}

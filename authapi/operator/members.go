@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -24,7 +25,7 @@ func (s *Service) FindOrganization(id string) (Organization, error) {
 		if !web.PlainID(id) {
 			return nil, nil
 		}
-		return s.state.Organization(id)
+		return organization.Read(s.state, id)
 	})
 	switch {
 	case errors.Is(err, ErrNoSubject):

@@ -63,6 +63,9 @@ func (rs *Repairs) AddMember(ctx context.Context, by Operator, organizationID, n
 	if err != nil {
 		return Member{}, err
 	}
+	if err := r.storeIfDefault(ctx, by, organizationID); err != nil {
+		return Member{}, operatorError(err)
+	}
 	m := state.Membership{OrganizationID: organizationID, UserID: user.ID, Role: role, CreatedAt: r.now()}
 	err = r.propose(ctx, state.AddMember{
 		Membership: m, Actor: asOperator, Audit: r.audit("member.added", organizationID, cluster.KindUser, user.ID, "role", role),

@@ -78,7 +78,7 @@ func (rs *Repairs) CreateOrganization(ctx context.Context, by Operator, name, no
 func checkOrganizationName(given string) (string, error) {
 	name, wrong := web.CheckName(given)
 	if name == DefaultOrgName { // the commands would take it for the other one
-		wrong = "is that of the operators' own organization, which `sluice key create NAME` creates: choose another"
+		wrong = "is that of the operators' own organization: choose another"
 	}
 	if wrong != "" {
 		return "", web.Invalid("name", wrong)
@@ -96,6 +96,9 @@ func (rs *Repairs) RenameOrganization(ctx context.Context, by Operator, id, name
 		if name, err = checkOrganizationName(name); err != nil {
 			return org, err
 		}
+	}
+	if err := r.storeIfDefault(ctx, by, id); err != nil {
+		return org, operatorError(err)
 	}
 	org.Name = name
 	return org, r.propose(ctx, state.UpdateOrg{

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/owner"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -15,12 +16,13 @@ import (
 
 // Sellers carries out the operators' commands about sellers, overrides and owners. It is safe for concurrent use.
 type Sellers struct {
+	service *Service
 	owners  *owner.Service
 	timeout time.Duration // of one command
 }
 
 // NewSellers returns these commands for the cluster of s.
-func NewSellers(s *Service) *Sellers { return &Sellers{s.cfg.Owners, s.cfg.HandlerTimeout} }
+func NewSellers(s *Service) *Sellers { return &Sellers{s, s.cfg.Owners, s.cfg.HandlerTimeout} }
 
 // inOrganization runs a command about an organization that exists. note is for the audit log.
 func inOrganization[T any](ctx context.Context, s *Sellers, id, note string, run func(context.Context, *state.Organization) (T, error)) (result T, err error) {
@@ -31,11 +33,7 @@ func inOrganization[T any](ctx context.Context, s *Sellers, id, note string, run
 		return result, errNoSuchOrganization()
 	}
 	s.owners.Cluster.CatchUpToRead()
-	org, err := cluster.Found(s.owners.Cluster, func() (*state.Organization, error) { return s.owners.State.Organization(id) })
-	if err == nil && org == nil && id == state.DefaultOrgID {
-		return result, web.NewProblem(http.StatusNotFound, state.CodeNotFound,
-			"the default organization does not exist yet: create its first key with `sluice key create`, or name another organization")
-	}
+	org, err := cluster.Found(s.owners.Cluster, func() (*state.Organization, error) { return organization.Read(s.owners.State, id) })
 	if err != nil || org == nil || org.DeletedAt != 0 {
 		return result, operatorError(cmp.Or[error](err, errNoSuchOrganization()))
 	}
@@ -70,12 +68,15 @@ func (s *Sellers) setTerms(ctx context.Context, by Operator, note string, cmd st
 		if err := s.owners.Writable(ctx, asOperator); err != nil {
 			return Organization{}, err
 		}
+		if err := s.service.storeIfDefault(ctx, by, org.ID); err != nil {
+			return Organization{}, err
+		}
 		cmd.Audit = []state.AuditEvent{s.caller(by, note).Event("organization.updated", org.ID, cluster.KindOrganization, org.ID, detail...)}
 		if _, err := s.owners.Cluster.Propose(ctx, cmd); err != nil {
 			return Organization{}, err
 		}
 		org.Seller, org.Overrides = *cmp.Or(cmd.Seller, &org.Seller), *cmp.Or(cmd.Overrides, &org.Overrides)
-		return newOrganization(s.owners.Settings.Live().Names, org), nil
+		return s.service.newOrganization(org), nil
 	})
 }
 
@@ -102,6 +103,12 @@ func (s *Sellers) FindOwner(ctx context.Context, organizationID, id string) (own
 // UpdateOwner calls [owner.Service.Update].
 func (s *Sellers) UpdateOwner(ctx context.Context, by Operator, organizationID, id string, fields *owner.Fields, note string) (owner.Detail, error) {
 	return inOrganization(ctx, s, organizationID, note, func(ctx context.Context, org *state.Organization) (owner.Detail, error) {
+		if _, err := fields.Read(s.owners.Settings.Live(), org, id, s.owners.Clock()); err != nil {
+			return owner.Detail{}, err
+		}
+		if err := s.service.storeIfDefault(ctx, by, org.ID); err != nil {
+			return owner.Detail{}, err
+		}
 		return s.owners.Update(ctx, s.caller(by, note), org, id, fields)
 	})
 }
@@ -109,7 +116,11 @@ func (s *Sellers) UpdateOwner(ctx context.Context, by Operator, organizationID, 
 // DeleteOwner calls [owner.Service.Delete].
 func (s *Sellers) DeleteOwner(ctx context.Context, by Operator, organizationID, id, note string) error {
 	_, err := inOrganization(ctx, s, organizationID, note, func(ctx context.Context, org *state.Organization) (struct{}, error) {
-		return struct{}{}, s.owners.Delete(ctx, s.caller(by, note), org, id)
+		err := s.owners.Delete(ctx, s.caller(by, note), org, id)
+		if cluster.RefusedWith(err, state.CodeForbidden) { // to an operator, this means that no such organization is stored
+			err = web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the organization has no such owner")
+		}
+		return struct{}{}, err
 	})
 	return err
 }

@@ -169,7 +169,7 @@ func (s *Service) ownerSubject(organizationID, owner string) (policy.Subject, er
 
 // OwnerSubject is like [Service.Subject] for an owner, even if it has neither a record nor a key any more.
 func OwnerSubject(s *Service, organizationID, owner string) (policy.Subject, error) {
-	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(organizationID) })
+	org, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.state, organizationID) })
 	if err != nil {
 		return policy.Subject{}, err
 	}
@@ -201,7 +201,7 @@ func (s *Service) userSubject(id string) (policy.Subject, error) {
 }
 
 func (s *Service) organizationSubject(id string) (policy.Subject, error) {
-	org, err := foundHere(s, func() (*state.Organization, error) { return s.state.Organization(id) })
+	org, err := foundHere(s, func() (*state.Organization, error) { return organization.Read(s.state, id) })
 	if err != nil {
 		return policy.Subject{}, err
 	}

@@ -200,7 +200,7 @@ func (s *Service) find(organizationID, keyID string) (org *state.Organization, k
 		organizationID = key.OrganizationID
 	}
 	if organizationID != "" {
-		org, err = found(s, organizationID, s.cfg.State.Organization)
+		org, err = found(s, organizationID, func(id string) (*state.Organization, error) { return organization.Read(s.cfg.State, id) })
 	}
 	return org, key, err
 }

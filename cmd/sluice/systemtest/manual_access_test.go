@@ -83,7 +83,6 @@ func TestManual_Accounts_Long(t *testing.T) {
 		"CLIENT-ID":                 idp.ClientID,
 	})
 	prepare := append(giveOwnHost(t, public),
-		shownCommand{page, "sluice key create first\n", ""},
 		shownCommand{page, "echo " + idp.ClientSecret + " >company.secret\n", ""},
 	)
 	const begin = public + "/api/v1/auth/company"
@@ -97,6 +96,7 @@ func TestManual_Accounts_Long(t *testing.T) {
 	}
 	afterwards := []shownCommand{
 		{page, organizations, `…"status":401…`},
+		{page, "sluice key create first\n", ""},
 		{page, "sluice member add default carol --role admin\n", ""},
 		{page, "echo 'seven lamps by the tide' | sluice login " + public + " --username carol --organization default\n", ""},
 		{page, "sluice key list\n", "… first"},

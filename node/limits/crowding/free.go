@@ -12,6 +12,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
+	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -91,7 +92,7 @@ func (s *Service) resolve(subject string) (target, error) {
 	// look like such an id.
 	user, userErr := s.cfg.API().FindUser(subject)
 	view := s.cfg.FSM.View()
-	org, err := view.Organization(subject)
+	org, err := organization.Read(view, subject)
 	if err != nil {
 		return target{}, err
 	}

@@ -27,7 +27,7 @@ func isName(organization string) bool {
 // credential, or "" for an operator.
 func (c *Client) Organization(ctx context.Context, given string) (string, error) {
 	if given == operator.DefaultOrgName && !c.Public {
-		return c.defaultOrganization(ctx)
+		return operator.DefaultOrgID, nil // a user's organization may have the same name, and is never taken for it
 	}
 	if isName(given) {
 		return c.organizationNamed(ctx, given)
@@ -42,15 +42,6 @@ func (c *Client) Organization(ctx context.Context, given string) (string, error)
 	}
 	err := c.Do(ctx, publicMe, nil, nil, &me)
 	return me.Auth.OrganizationID, err
-}
-
-// defaultOrganization returns the id of the operators' organization, if that exists. A user's organization may have the same name,
-// and is never taken for it.
-func (c *Client) defaultOrganization(ctx context.Context) (string, error) {
-	if err := c.Do(ctx, adminapi.GetOrganization.For(operator.DefaultOrgID), nil, nil, nil); err != nil {
-		return "", fmt.Errorf("look up the default organization: %w; `sluice key create NAME` creates it, and a user's organization of that name needs its id", err)
-	}
-	return operator.DefaultOrgID, nil
 }
 
 func (c *Client) organizationNamed(ctx context.Context, name string) (id string, err error) {
