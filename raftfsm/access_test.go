@@ -21,7 +21,7 @@ type stateParts struct {
 // leftBehind has what a thief can use after the stolen secret is replaced, by its row in the manual. The thief in
 // TestLeak_Recovery_Long needs a move for each row.
 var leftBehind = map[string]stateParts{
-	"API keys":        {kinds: []record.Kind{record.APIKey, record.KeyHash, record.Idempotency}},
+	"API keys":        {kinds: []record.Kind{record.APIKey, record.KeyHash, record.Idempotency, record.Revocation}},
 	"Sessions":        {kinds: []record.Kind{record.Session}},
 	"Invitations":     {kinds: []record.Kind{record.Invitation}},
 	"Members":         {kinds: []record.Kind{record.Member}},

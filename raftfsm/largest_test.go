@@ -261,6 +261,7 @@ func largestOfKeys() []largest {
 	byMaker := state.Actor{KeyID: maker, Scopes: longestScopes}
 	key := largestKey(7000, maker)
 	key.Metadata, key.Owner, key.OwnScopes = longestMetadata, acme, ""
+	lastKeys := listOf(chains/2, func(i int) string { return idOf("key", chainKey(i, state.MaxKeyChain-1)) })
 	// The key is suspended, so enabling it rewrites all its makers.
 	suspend := func(b builder) {
 		b.must(state.RevokeKeyAndSuspend{KeyID: maker, Actor: byOperator, At: largestNow})
@@ -283,6 +284,12 @@ func largestOfKeys() []largest {
 		{command: state.RevokeKey{KeyID: last, Actor: byOperator}, kib: 700},
 		{command: state.RevokeKeyAlone{KeyID: last, Actor: byOperator}, kib: 700},
 		{command: state.RevokeKeyAndSuspend{KeyID: last, Actor: byOperator}, kib: 700},
+		{command: state.RevokeKeyAmongAll{KeyID: last}, kib: 700},
+		{command: state.ReinstateKeys{KeyIDs: lastKeys}, kib: 500, prepare: func(b builder) {
+			for _, id := range lastKeys {
+				b.must(state.RevokeKeyAmongAll{KeyID: id, At: largestNow})
+			}
+		}},
 		{command: state.RevokeKeyBySecret{Hash: fsmtest.Hash(last)}, kib: 700},
 		{command: state.DisableLeakedKey{Hash: fsmtest.Hash("earlier")}, kib: 700},
 		{command: state.RepeatSecret{KeyID: last, Actor: byOperator}, kib: 700},

@@ -35,6 +35,8 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.APIKey))
 	case EarlierSecret:
 		err = state.Unmarshal(value, new(SecretSeries))
+	case Revocation:
+		err = checkRevocation(key, value)
 	case KeyUsage:
 		err = state.Unmarshal(value, new(state.KeyUsage))
 	case Session:

@@ -43,6 +43,7 @@ const (
 	Recipient      Kind = '4' // 4<user> 0 <org>; the user was shown the secret of a key there. From level 7 on
 	OrgKey         Kind = 'K' // K<org> 0 <key>; keys that are not revoked
 	OwnerKey       Kind = 'O' // O<org> 0 <owner> 0 <key>; keys with an owner that are not revoked. From level 4 on
+	Revocation     Kind = '3' // 3k<org> 0 <key> -> Revocation; 3o<org> 0 <owner> 0 <key> while it can be undone. From level 8 on
 	Owner          Kind = 'z' // z<org> 0 <owner> -> Owner. From level 5 on
 	OwnerEnd       Kind = '0' // 0<time><org> 0 <owner>; when a deleted owner needs work. Without <owner>: all of a deleted organization
 	Metadata       Kind = 'M' // M<key or org>, M<org> 0 <owner> -> the text of a state.Metadata. From level 4 on

@@ -44,13 +44,13 @@ func secureAccount(b *batch.Batch, c state.SecureAccount) state.Result {
 			left, outcome = append(left, c.Keys[i:]...), state.OutcomeMore
 			break
 		}
-		key := liveKey(b, id)
+		key := unendedKey(b, id)
 		if key == nil || !madeBy(b, key, c.UserID) || !c.Operator && !hasRole(b, key.OrganizationID, c.UserID, c.Roles) {
 			left = append(left, id)
 			continue
 		}
 		c.Audit = withDescendants(b, c.Audit, key)
-		markRevoked(b, key, c.At, state.BindsLife)
+		markRevoked(b, key, c.At, state.BindsLife, state.CauseRecovery)
 		saveKey(b, key)
 		b.Touch(state.OnRecord(key.ID))
 		count++

@@ -161,6 +161,10 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return revokeKeyAndSuspend(b, c)
 	case state.RevokeKeyAlone:
 		return revokeKeyAlone(b, c)
+	case state.RevokeKeyAmongAll:
+		return revokeKeyAmongAll(b, c)
+	case state.ReinstateKeys:
+		return reinstateKeys(b, c)
 	case state.DenyToken:
 		return denyToken(b, c)
 	case state.SetBlock:

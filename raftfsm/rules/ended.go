@@ -94,6 +94,24 @@ func (e *eraser) earlierSecret(at []byte) {
 	key, _ := boundKey(e.b, batch.LoadOrZero[record.SecretSeries](e.b, at).KeyID)
 	if key == nil || e.due(key.RevokedAt) || e.deletedAt(key.OrganizationID) != 0 {
 		e.b.Delete(at)
+		if key != nil {
+			e.makeFinal(key.ID)
+		}
+	}
+}
+
+// makeFinal keeps a key from coming back without what is erased, even if the log's time falls. It drops the records of the
+// revocations that are due, among the key and its makers.
+func (e *eraser) makeFinal(id string) {
+	for range 1 + state.MaxKeyChain {
+		key := batch.Load[state.APIKey](e.b, record.APIKey.Key(id))
+		if key == nil {
+			return
+		}
+		if e.due(key.RevokedAt) {
+			dropRevocation(e.b, key)
+		}
+		id = key.CreatedBy
 	}
 }
 
@@ -106,6 +124,9 @@ func (e *eraser) key(at []byte) {
 		return
 	}
 	deletedAt, hasTexts := e.deletedAt(key.OrganizationID), key.Name != "" || key.HasMetadata || key.Networks != ""
+	if e.due(deletedAt) || e.due(key.RevokedAt) {
+		dropRevocation(b, key)
+	}
 	switch {
 	case e.due(deletedAt) && !usage.MayName(b, key.ID, deletedAt):
 		deleteKey(b, key)
@@ -114,6 +135,7 @@ func (e *eraser) key(at []byte) {
 		eraseTexts(b, key, true)
 	case hasTexts:
 		if bound, _ := boundKey(b, key.ID); bound != nil && e.due(bound.RevokedAt) {
+			e.makeFinal(key.CreatedBy)
 			if metadata := !mayPassOnMetadata(b, key); metadata || key.Name != "" {
 				eraseTexts(b, key, metadata)
 			}
@@ -121,15 +143,22 @@ func (e *eraser) key(at []byte) {
 	}
 }
 
-// mayPassOnMetadata reports whether a key that has not ended may show the metadata of this one.
+// mayPassOnMetadata reports whether a key that has not ended, or can be reinstated, may show the metadata of this one.
 func mayPassOnMetadata(b *batch.Batch, key *state.APIKey) bool {
-	if key.Owner == "" || !key.HasMetadata || key.Made == 0 && key.Binds&state.BindsSuspension == 0 {
+	if key.Owner == "" || !key.HasMetadata {
 		return false
 	}
-	ids := ownerKeys(b, &state.Owner{OrganizationID: key.OrganizationID, ID: key.Owner}, maxHeirs+1)
+	undoable := undoableKeys(b, key.OrganizationID, key.Owner, maxHeirs+1)
+	ids := slices.Clone(undoable)
+	if key.Made > 0 || key.Binds&state.BindsSuspension != 0 {
+		ids = append(ids, ownerKeys(b, &state.Owner{OrganizationID: key.OrganizationID, ID: key.Owner}, maxHeirs+1)...)
+	}
 	return len(ids) > maxHeirs || slices.ContainsFunc(ids, func(id string) bool {
 		heir, _ := boundKey(b, id)
-		return heir != nil && heir.RevokedAt == 0 && heir.MetadataID() == key.ID
+		if heir == nil || heir.MetadataID() != key.ID {
+			return false
+		}
+		return heir.RevokedAt == 0 || slices.Contains(undoable, id)
 	})
 }
 

@@ -119,10 +119,13 @@ func changeKeyFields(b *batch.Batch, key *state.APIKey, c *state.UpdateKey) stri
 	if before.Suspended() {
 		switch {
 		case c.Enabled != nil && *c.Enabled:
+			if b.Level() >= state.Level8 { // the revocation that has stopped these keys no longer counts them
+				addKeys(b, liveOrg(b, key.OrganizationID), key, -1-key.Made)
+			}
+			key.Restore()
 			if !countKeys(b, key, 1+key.Made) {
 				return state.CodeKeyLimit
 			}
-			key.Restore()
 			takeOverRevokedMakers(b, c.Actor, key.CreatedBy)
 			b.Touch(state.OnRecord(key.ID))
 		case key.Owner == "": // that would revoke it

@@ -15,6 +15,7 @@ func decideFields(b *batch.Batch, key *state.APIKey) {
 	key.Inherits, key.RestoredFrom, key.DescendantRotatedAt = 0, "", 0
 	key.RotatesItself = b.Level() >= state.KeyFamilyLevel && slices.Contains(key.Scopes, state.ScopeRotateSelf)
 	key.ChangedAt, key.GotSecrets, key.RevocableFrom, key.RotatedBy = 0, false, 0, ""
+	key.InterruptedAt, key.SuspensionID = 0, ""
 	if b.Level() >= state.RecoveryLevel {
 		if maker := batch.Load[state.User](b, record.User.Key(key.CreatedBy)); maker != nil {
 			key.RevocableFrom = maker.KeysRevokedAt + 1

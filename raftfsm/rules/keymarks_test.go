@@ -37,6 +37,7 @@ var storedKeyMarks = map[string]bool{
 	"PreviousHash": kept, "PreviousUntil": kept, "Binds": kept, "OwnScopes": kept, "OwnEnd": kept, "Made": kept, "RateCapped": kept,
 	"Owner": kept, "DisabledBy": kept, "Inherits": kept, "RestoredFrom": kept, "RotatesItself": kept, "DescendantRotatedAt": kept,
 	"ChangedAt": kept, "GotSecrets": kept, "RevocableFrom": kept, "RotatedBy": kept,
+	"InterruptedAt": kept, "SuspensionID": kept,
 }
 
 // updateKeyMarks has each field of state.UpdateKey that holds a value of the key.

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"slices"
 	"strconv"
@@ -66,46 +67,64 @@ func countKeys(b *batch.Batch, key *state.APIKey, n int64) bool {
 	if org.Keys+n > maxOrgKeys {
 		return false
 	}
-	addKeys(b, org, key.CreatedBy, n)
+	addKeys(b, org, key, n)
 	return true
 }
 
-// uncountKey counts a key out that is about to end, and all that go back to it, unless they live on.
-func uncountKey(b *batch.Batch, key *state.APIKey, alone bool) {
+// uncountKey counts a key out that is about to end, and all that go back to it, unless they live on. It returns the value of
+// state.Revocation.Unplaced.
+func uncountKey(b *batch.Batch, key *state.APIKey, alone bool) (unplaced int64) {
 	org := batch.Load[state.Organization](b, record.Org.Key(key.OrganizationID))
-	if org == nil || endedWithKey(b, key) || suspended(b, key) {
-		return
+	if org == nil {
+		return 0
+	}
+	if b.Level() < state.Level8 {
+		if endedWithKey(b, key) || suspended(b, key) {
+			return 0
+		}
 	}
 	n := int64(1)
 	if !alone {
 		n += key.Made
 		key.Made = 0
 	}
-	addKeys(b, org, key.CreatedBy, -n)
+	return addKeys(b, org, key, -n)
 }
 
-// addKeys adds n to the counts of an organization and of a chain of makers. With these counts, a revocation frees the places of
-// all descendants without reading them. Otherwise the finder of a leaked key could use up the quota permanently.
+// addKeys adds n to the counts of an organization and of a key's makers. With these counts, a revocation frees the places of
+// all descendants without reading them. Otherwise the finder of a leaked key could use up the quota permanently. It returns how far
+// the organization's count would have fallen below 0.
 //
-// A suspended key and its descendants have no places, so the counts above it do not change.
-func addKeys(b *batch.Batch, org *state.Organization, maker string, n int64) {
+// A key that a maker's revocation has stopped has no place, so the counts above that maker do not change. From level 8 on, the
+// revocation counts such keys, so that undoing it gives them their places back.
+func addKeys(b *batch.Batch, org *state.Organization, key *state.APIKey, n int64) (unplaced int64) {
+	maker, restoredFrom := key.CreatedBy, key.RestoredFrom
 	for range state.MaxKeyChain {
 		k := batch.Load[state.APIKey](b, record.APIKey.Key(maker))
 		if maker == "" || k == nil {
 			break
+		}
+		if b.Level() >= state.Level8 && k.Stops(restoredFrom) {
+			if r := revocationOf(b, k); r != nil {
+				r.Stopped = max(r.Stopped+n, 0)
+				saveRevocation(b, k, r)
+			}
+			return 0
 		}
 		had := k.Made > 0
 		if k.Made = max(k.Made+n, 0); k.Owner != "" && had != (k.Made > 0) {
 			b.Touch(state.OnRecord(k.ID)) // its limit begins or ceases to be shared
 		}
 		saveKey(b, k)
-		if suspended(b, k) {
-			return
+		if b.Level() < state.Level8 && suspended(b, k) {
+			return 0
 		}
-		maker = k.CreatedBy
+		maker, restoredFrom = k.CreatedBy, restoredFrom+" "+k.RestoredFrom
 	}
+	unplaced = max(-org.Keys-n, 0)
 	org.Keys = max(org.Keys+n, 0)
 	b.Store(record.Org.Key(org.ID), org)
+	return unplaced
 }
 
 // suspended reports whether a loaded key is disabled because one of its makers was revoked.
@@ -254,24 +273,36 @@ func rotateKey(b *batch.Batch, c state.RotateKey) state.Result {
 	return state.Result{}
 }
 
-func revokeKey(b *batch.Batch, c state.RevokeKey) state.Result { return endKey(b, c, state.BindsLife) }
+func revokeKey(b *batch.Batch, c state.RevokeKey) state.Result {
+	return endKey(b, c, state.BindsLife, state.CauseSingle)
+}
 
 func revokeKeyAndSuspend(b *batch.Batch, c state.RevokeKeyAndSuspend) state.Result {
-	return endKey(b, state.RevokeKey(c), state.BindsSuspension)
+	return endKey(b, state.RevokeKey(c), state.BindsSuspension, state.CauseSingle)
+}
+
+func revokeKeyAmongAll(b *batch.Batch, c state.RevokeKeyAmongAll) state.Result {
+	revoke := state.RevokeKey{KeyID: c.KeyID, Actor: state.Actor{Operator: true}, At: c.At, Audit: c.Audit}
+	return endKey(b, revoke, state.BindsSuspension, state.CauseAllKeys)
 }
 
 func revokeKeyAlone(b *batch.Batch, c state.RevokeKeyAlone) state.Result {
 	if c.Actor.KeyID != "" {
 		return batch.Refuse(state.CodeForbidden)
 	}
-	return endKey(b, state.RevokeKey(c), 0)
+	return endKey(b, state.RevokeKey(c), 0, state.CauseSingle)
 }
 
 // endKey revokes a key. binds is as in markRevoked.
-func endKey(b *batch.Batch, c state.RevokeKey, binds uint64) state.Result {
-	key := liveKey(b, c.KeyID)
+func endKey(b *batch.Batch, c state.RevokeKey, binds uint64, cause state.Cause) state.Result {
+	key := unendedKey(b, c.KeyID)
 	if key == nil {
 		return batch.Refuse(state.CodeNotFound)
+	}
+	if key.RevokedAt != 0 { // naming such a key counts only if it would otherwise come back with all the others
+		if cause != state.CauseSingle || revocationOf(b, key).Cause != state.CauseAllKeys {
+			return batch.Refuse(state.CodeNotFound)
+		}
 	}
 	if _, ok := mayAct(b, c.Actor, key.OrganizationID); !ok || !boundsOf(b, c.Actor).Sees(key) {
 		return batch.Refuse(state.CodeForbidden)
@@ -279,11 +310,14 @@ func endKey(b *batch.Batch, c state.RevokeKey, binds uint64) state.Result {
 	if binds == 0 && key.DisabledBy == state.ByOperator { // its descendants would work again
 		return batch.Refuse(state.CodeForbidden)
 	}
-	if !endedWithMaker(b, key) { // otherwise its descendants would work again
+	if binds == state.BindsLife && endingSuspension(b, key) != "" { // the keys that were restored below it go on working
+		binds = state.BindsSuspension
+	}
+	ended, events := endedWithMaker(b, key), withDescendants(b, c.Audit, key)
+	markRevoked(b, key, c.At, binds, cause)
+	if !ended { // otherwise its descendants would work again
 		takeOver(b, c.Actor, key)
 	}
-	events := withDescendants(b, c.Audit, key)
-	markRevoked(b, key, c.At, binds)
 	saveKey(b, key)
 	b.Touch(state.OnRecord(key.ID))
 	batch.Audit(b, events)
@@ -306,14 +340,39 @@ func withDescendants(b *batch.Batch, events []state.AuditEvent, key *state.APIKe
 
 // markRevoked ends a key, which the caller saves. The record and both hashes stay: that the key is dead is something to be found, not
 // something missing. binds says what becomes of the descendants: state.BindsLife, state.BindsSuspension, or 0 if they live on.
-func markRevoked(b *batch.Batch, key *state.APIKey, at int64, binds uint64) {
+//
+// The key comes from unendedKey. If it is revoked already, only the cause changes.
+func markRevoked(b *batch.Batch, key *state.APIKey, at int64, binds uint64, cause state.Cause) {
+	if key.RevokedAt != 0 {
+		changeCause(b, key, cause)
+		return
+	}
+	made, unplaced := key.Made, int64(0)
 	if b.Level() >= state.Level3 {
-		uncountKey(b, key, binds == 0)
+		unplaced = uncountKey(b, key, binds == 0)
 		key.Binds |= binds
+	}
+	if b.Level() >= state.Level8 {
+		saveRevocation(b, key, &state.Revocation{
+			KeyID: key.ID, Cause: cause, At: b.At.Time, Stopped: made - key.Made, Unplaced: unplaced,
+			RevocableFrom: key.RevocableFrom, Recoveries: recoveries(b, key),
+		})
+		// A key that has ended with its maker must not stop the keys again that were restored below it.
+		key.SuspensionID = cmp.Or(endingSuspension(b, key), key.SuspensionID)
 	}
 	key.RevokedAt = max(at, 1)
 	unindexOwner(b, key)
 	b.Delete(record.OrgKey.Pair(key.OrganizationID, key.ID))
+}
+
+// endingSuspension returns the id of the suspension with which a key without an owner has ended. It returns "" if there is none, and
+// below level 8.
+func endingSuspension(b *batch.Batch, key *state.APIKey) string {
+	if key.Owner != "" || b.Level() < state.Level8 {
+		return ""
+	}
+	makers := lineageOf(b, key)
+	return makers.SuspensionID(key)
 }
 
 // revokeKeyBySecret asks for no actor: whoever holds the secret may use the key, so may end it. A secret that opens
@@ -326,8 +385,8 @@ func revokeKeyBySecret(b *batch.Batch, c state.RevokeKeyBySecret) state.Result {
 	if id == nil {
 		return batch.Refuse(state.CodeNotFound)
 	}
-	key := liveKey(b, string(id))
-	if key == nil || key.ExpiresAt != 0 && key.ExpiresAt <= c.At {
+	key := unendedKey(b, string(id))
+	if key == nil || key.State(c.At) == state.KeyExpired {
 		return batch.Refuse(state.CodeNotFound)
 	}
 	present, previous := bytes.Equal(key.Hash, c.Hash), bytes.Equal(key.PreviousHash, c.Hash)
@@ -342,10 +401,10 @@ func revokeKeyBySecret(b *batch.Batch, c state.RevokeKeyBySecret) state.Result {
 	case c.Previous:
 		key.PreviousUntil = 0
 		endInvitationsOfKey(b, key)
-	case b.Level() >= state.KeyFamilyLevel: // anybody may have sent the secret, so the loss must be one that can be undone
-		markRevoked(b, key, c.At, state.BindsSuspension)
+	case b.Level() >= state.KeyFamilyLevel: // anybody may have sent the secret, so the customers' keys are only disabled
+		markRevoked(b, key, c.At, state.BindsSuspension, state.CauseSecret)
 	default:
-		markRevoked(b, key, c.At, state.BindsLife)
+		markRevoked(b, key, c.At, state.BindsLife, state.CauseSecret)
 	}
 	saveKey(b, key)
 	b.Touch(state.OnRecord(key.ID))

@@ -110,9 +110,12 @@ func disableLeakedKey(b *batch.Batch, c state.DisableLeakedKey) state.Result {
 	if series == nil || *series != *batch.LoadOrZero[record.SecretSeries](b, record.SeriesOfKey(series.KeyID)) {
 		return batch.Refuse(state.CodeNotFound)
 	}
-	key := batch.Load[state.APIKey](b, record.APIKey.Key(series.KeyID))
-	if key == nil || key.RevokedAt != 0 {
+	key := unendedKey(b, series.KeyID)
+	if key == nil {
 		return batch.Refuse(state.CodeNotFound)
+	}
+	if key.RevokedAt != 0 {
+		changeCause(b, key, state.CauseSecret)
 	}
 	if key.DisabledBy != state.ByOperator {
 		key.DisabledBy = state.ByLeak

@@ -206,8 +206,12 @@ func deleteOwner(b *batch.Batch, c state.DeleteOwner) state.Result {
 		return state.Result{}
 	}
 	old, code := managedOwner(b, c.Actor, c.OrganizationID, c.Owner, c.IfMatch)
-	if code != "" || !ownerExists(b, old) {
-		return batch.Refuse(cmp.Or(code, state.CodeNotFound))
+	if code != "" {
+		return batch.Refuse(code)
+	}
+	mayReturn := !old.Deleted() && len(undoableKeys(b, c.OrganizationID, c.Owner, 1)) > 0
+	if !mayReturn && !ownerExists(b, old) {
+		return batch.Refuse(state.CodeNotFound)
 	}
 	putMetadata(b, record.OwnerID(c.OrganizationID, c.Owner), "")
 	batch.Audit(b, c.Audit)
@@ -217,7 +221,8 @@ func deleteOwner(b *batch.Batch, c state.DeleteOwner) state.Result {
 // endOwner revokes as many of an owner's keys as one entry may, and keeps only what is still needed of the record.
 func endOwner(b *batch.Batch, old *state.Owner, keepUntil int64) (result state.Result) {
 	o := &state.Owner{OrganizationID: old.OrganizationID, ID: old.ID, Billing: old.Billing, KeepUntil: keepUntil}
-	for i, id := range ownerKeys(b, old, ownerStep+1) {
+	ids := ownerKeys(b, old, ownerStep+1)
+	for i, id := range append(ids, undoableKeys(b, old.OrganizationID, old.ID, ownerStep+1-len(ids))...) {
 		if i == ownerStep || b.Written() > ownerBytes {
 			o.Revoking, result.Outcome = true, state.OutcomeMore
 			break
@@ -227,9 +232,11 @@ func endOwner(b *batch.Batch, old *state.Owner, keepUntil int64) (result state.R
 			if key.DisabledBy != "" {
 				binds = state.BindsLife
 			}
-			markRevoked(b, key, b.At.Time, binds)
+			markRevoked(b, key, b.At.Time, binds, state.CauseOwner)
 			saveKey(b, key)
 			b.Touch(state.OnRecord(id))
+		} else if key := unendedKey(b, id); key != nil {
+			changeCause(b, key, state.CauseOwner)
 		}
 	}
 	if !o.Revoking && (o.Billing == "" || keepUntil < b.At.Time) {

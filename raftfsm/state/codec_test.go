@@ -55,6 +55,7 @@ var samples = []state.Command{
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{}, &state.SetSecondFactor{}, &state.UseCode{},
 	&state.PruneEnded{},
 	&state.RepeatSecret{},
+	&state.RevokeKeyAmongAll{}, &state.ReinstateKeys{},
 }
 
 // fill sets every field of v to something that is not zero and depends on nothing but the order of the fields.

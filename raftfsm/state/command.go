@@ -180,8 +180,8 @@ type RotateKey struct {
 	Idempotency   *Idempotency `cbor:"9,keyasint"`
 }
 
-// RevokeKey permanently revokes a key with both its secrets. From level 3 on it also revokes all keys that descend from it (see
-// Lineage). Refused with CodeNotFound or CodeForbidden.
+// RevokeKey revokes a key with both its secrets. From level 3 on it also revokes all keys that descend from it (see
+// Lineage). For a key with CauseAllKeys, it only changes that to CauseSingle. Refused with CodeNotFound or CodeForbidden.
 type RevokeKey struct {
 	KeyID string       `cbor:"1,keyasint"`
 	Actor Actor        `cbor:"2,keyasint"`

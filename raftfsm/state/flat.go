@@ -115,6 +115,10 @@ func (k *APIKey) read(r *flatReader, field uint64) {
 		k.RevocableFrom = r.int()
 	case 63:
 		k.RotatedBy = r.string()
+	case 80:
+		k.InterruptedAt = r.int()
+	case 81:
+		k.SuspensionID = r.string()
 	default:
 		r.failed = true
 	}

@@ -80,6 +80,7 @@ const (
 	//   - CORS preflights have their own counter. The live settings may have limits.registration and limits.ipv6_prefix.
 	//   - The state keeps the excess that restores of lost shares allow, and refuses a second restore of the same losses.
 	//   - The plan does not cap the limit of a key that an operator creates.
+	//   - The rules record why a key is revoked, and operators can undo a revocation. Whatever ends a key also applies to such a key.
 	//   - A route can have a wildcard host, and be free of the basic limit. A policy can count by host, header or segment.
 	//   - The limiter's records keep the units that nodes grant each other after a change of the roster.
 	//   - A new roster keeps a small limit or burst whole on one node.

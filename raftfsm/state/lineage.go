@@ -35,6 +35,7 @@ type Lineage struct {
 	UserID string
 
 	keysRevokedAt int64        // that of the user
+	interruptedAt int64        // the latest of the makers
 	suspensions   []suspension // the nearest last
 	terms         *terms       // nil unless the direct maker has an owner
 }
@@ -75,8 +76,8 @@ func findMaker(id string, user func(id string) *User) *User {
 	return user(id)
 }
 
-// Bind applies the restrictions to a key's scopes, expiry, revocation, switch and limit. The key may keep l, which must not change
-// afterwards.
+// Bind applies the restrictions to a key's scopes, expiry, revocation, grace period, switch and limit. The key may keep l, which must
+// not change afterwards.
 func (l *Lineage) Bind(k *APIKey) {
 	l.BindTerms(k)
 	k.RevokedAt = cmp.Or(k.RevokedAt, l.revocation(k))
@@ -88,11 +89,17 @@ func (l *Lineage) Bind(k *APIKey) {
 		}
 	}
 	k.DisabledBy = cmp.Or(k.DisabledBy, l.DisabledBy)
+	if k.RotatedAt <= l.interruptedAt && l.interruptedAt != 0 { // a replaced secret does not return with a maker
+		k.EndGrace()
+	}
 	k.ExpiresAt = Sooner(k.ExpiresAt, l.end(k))
 	if l.Bounded && !ScopeCovers(l.Scopes, k.Scopes) {
 		k.Scopes = ScopesWithin(k.Scopes, l.scopes(k))
 	}
 }
+
+// EndGrace ends the grace period of k's previous secret. PreviousUntil still shows that there was one.
+func (k *APIKey) EndGrace() { k.PreviousUntil = min(k.PreviousUntil, k.RotatedAt) }
 
 // revocation returns when the makers revoked k, or 0.
 func (l *Lineage) revocation(k *APIKey) int64 {
@@ -121,6 +128,7 @@ func (l Lineage) through(k *APIKey) Lineage {
 	l.Bind(&bound)
 	next := l
 	next.ExpiresAt, next.RevokedAt = l.end(k), l.revocation(k)
+	next.interruptedAt = max(l.interruptedAt, k.InterruptedAt)
 	if l.Bounded {
 		next.Scopes = l.scopes(k)
 	}
@@ -136,11 +144,12 @@ func (l Lineage) through(k *APIKey) Lineage {
 	next.terms, next.suspensions = bound.terms(), l.suspensionsOf(k)
 	switch suspended, locked := len(next.suspensions) > 0, k.DisabledBy == ByOperator; {
 	case k.Binds&BindsSuspension != 0:
-		next.suspensions = append(next.suspensions, suspension{k.ID, k.RevokedAt, locked})
+		next.suspensions = append(next.suspensions, suspension{k.suspensionID(), k.ID, k.RevokedAt, locked})
 	case k.RevokedAt != 0: // a revoked maker could never be enabled again
 	case suspended && k.Owner == "": // nor could this one, but an operator's decision must outlast it
 		if locked {
-			next.suspensions = append(next.suspensions, suspension{k.ID, bound.RevokedAt, true})
+			id := k.suspensionID() + next.suspensions[0].round()
+			next.suspensions = append(next.suspensions, suspension{id, k.ID, bound.RevokedAt, true})
 		}
 	case suspended, k.DisabledBy != "":
 		next.suspensions, next.DisabledBy = nil, k.ID

@@ -149,7 +149,8 @@ func (p *Pruner) keepUp(ctx context.Context, name *quota.BalanceName) error {
 	return err
 }
 
-// goneAt returns when a balance's organization was deleted or its key revoked, or 0. If a restore has dropped them, it returns 1.
+// goneAt returns when a balance's organization was deleted or its key revoked for good, or 0. If a restore has dropped them, it
+// returns 1.
 func (p *Pruner) goneAt(name *quota.BalanceName) (int64, error) {
 	org, err := p.View.Organization(name.Organization)
 	if org == nil {
@@ -162,7 +163,13 @@ func (p *Pruner) goneAt(name *quota.BalanceName) (int64, error) {
 	if key == nil {
 		return 1, err
 	}
-	return key.RevokedAt, err
+	if key.RevokedAt == 0 {
+		return 0, err
+	}
+	if cause, err := p.View.UndoableCause(key.ID); cause != 0 || err != nil {
+		return 0, err
+	}
+	return key.RevokedAt, nil
 }
 
 // considerEntry adds an entry of a history to c if its balance no longer has it.

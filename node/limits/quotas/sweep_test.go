@@ -52,6 +52,30 @@ func TestPruner_EndsHoldsAndDeletesTheBalancesOfRevokedKeys(t *testing.T) {
 	pass(2*time.Hour, "b", 0)
 }
 
+func TestPruner_KeepsTheBalanceOfAKeyThatCanBeReinstated(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: state.Level})
+	f.Register("a")
+	f.CreateKey("key_a", "a")
+	name := quota.BalanceName{Organization: "org_a", Policy: "trial", By: quota.ByKey, Subject: "key_a"}
+	f.ChangeBalance(quota.BalanceChange{Name: name, Create: true})
+	f.ChangeBalance(quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "trial", Amount: 100}})
+	f.Must(state.RevokeKey{KeyID: "key_a", Actor: fsmtest.Owner("a"), At: f.Now})
+	f.Now += 2 * (24 * time.Hour).Milliseconds()
+	p := quotas.Pruner{
+		View: f.View, Clock: func() time.Time { return time.UnixMilli(f.Now) }, Retention: 24 * time.Hour,
+		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) { return f.Must(c), nil },
+	}
+	for _, want := range []int64{100, 0} {
+		fsmtest.Get[[]byte](t)(p.BalancePage(t.Context(), quota.ListPrefix, nil))
+		if left := f.Quota(name.ID()).Limit; left != want {
+			t.Errorf("%d units are left, want %d", left, want)
+		}
+		f.Must(state.PruneEnded{Before: f.Now}) // the revocation is final from here on
+	}
+}
+
 func TestPruner_EndsTheLeaseOfASilentNode(t *testing.T) {
 	t.Parallel()
 	f := fsmtest.Fresh(t)
