@@ -150,11 +150,17 @@ func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 		if err != nil {
 			return err
 		}
-		if key == nil || key.RevokedAt != 0 {
+		if key == nil {
 			return nil
 		}
-		if err := s.mayRevoke(c, key); err != nil {
+		cause, err := cluster.UndoableCause(s.state, key)
+		if final := key.RevokedAt != 0 && cause == 0; final || err != nil {
 			return err
+		}
+		if key.RevokedAt == 0 { // a dead key gets a 200 whoever sends it, and is then kept from coming back
+			if err := s.mayRevoke(c, key); err != nil {
+				return err
+			}
 		}
 		previous := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1
 		event := c.Event(eventTokenRevoked, key.OrganizationID, cluster.KindKey, key.ID, "token_type", tokenKey)

@@ -114,20 +114,26 @@ func (s *Service) leakedKey(hash [32]byte) (key *state.APIKey, secret string, er
 
 // report acts on one leak. The current secret revokes its key, and the previous one ends only itself. An earlier secret disables
 // the key, because a thief may have rotated it. That holds for an expired key too, which could be extended.
+//
+// A revoked key that could be reinstated becomes final, even if leaked keys are kept: that stops no key that works.
 func (s *Service) report(ctx context.Context, c *edge.Call, l leak) error {
 	hash, now := sha256.Sum256([]byte(l.Token)), c.Now.UnixMilli()
 	key, secret, err := s.leakedKey(hash)
 	if err != nil || key == nil {
 		return err
 	}
-	expired := key.ExpiresAt != 0 && key.ExpiresAt <= now
-	if key.RevokedAt != 0 || expired && secret != secretEarlier || secret == secretPrevious && key.PreviousUntil <= now {
+	cause, err := cluster.UndoableCause(s.State, key)
+	if final := key.RevokedAt != 0 && cause == 0; final || err != nil {
+		return err
+	}
+	expired := key.ExpiresAt != 0 && key.ExpiresAt <= now && !cause.Undoable() // its maker's expiry may be extended
+	if expired && secret != secretEarlier || secret == secretPrevious && key.PreviousUntil <= now {
 		return nil
 	}
-	action := "revoked"
-	if s.Auth.KeepLeakedKeys {
+	action, keep := "revoked", s.Auth.KeepLeakedKeys && key.RevokedAt == 0
+	if keep {
 		action = "warned"
-	} else if secret == secretEarlier {
+	} else if secret == secretEarlier && !cause.Undoable() {
 		action = "disabled"
 	}
 	events := []state.AuditEvent{
@@ -135,7 +141,7 @@ func (s *Service) report(ctx context.Context, c *edge.Call, l leak) error {
 	}
 	var cmd state.Command
 	switch {
-	case s.Auth.KeepLeakedKeys:
+	case keep:
 		end := c.Now.Truncate(warnEvery).Add(warnEvery).UnixMilli()
 		once := sha256.Sum256(fmt.Appendf(nil, "leak %d %x", end, hash))
 		if warned, err := s.State.Once(once[:]); warned != nil || err != nil { // no limit stops repeated reports, so they must not write

@@ -22,12 +22,16 @@ type Key struct {
 	RevokedAt *string `json:"revoked_at"`
 	// AbovePlan is true if the key's own limit lets it send more than its plan allows.
 	AbovePlan bool `json:"above_plan"`
+	// Undoable is true in the result of RevokeKey if the key can be reinstated.
+	Undoable bool `json:"undoable,omitempty"`
 }
 
 // RevokedKeys is the result of RevokeKeys.
 type RevokedKeys struct {
 	OrganizationID string `json:"organization_id"`
 	Revoked        int    `json:"revoked"`
+	// UndoSince is the time with which [Repairs.ReinstateKeys] finds these keys; "" if none can be reinstated.
+	UndoSince string `json:"undo_since,omitempty"`
 }
 
 func errNoSuchKey() *web.Problem {
@@ -70,7 +74,7 @@ func (s *Service) operatorKeys(keys []*state.APIKey) ([]Key, error) {
 			return nil, err
 		}
 		body := organization.NewKeyBody(s.settings.Live(), k, a, &usage[i])
-		shown[i] = Key{*body, web.TimeOrNull(k.RevokedAt), above}
+		shown[i] = Key{KeyBody: *body, RevokedAt: web.TimeOrNull(k.RevokedAt), AbovePlan: above}
 	}
 	return shown, nil
 }
@@ -162,7 +166,7 @@ func (s *Service) FindKey(name string) (Key, error) {
 }
 
 // RevokeKey revokes a key and stops all keys that descend from it, as state.RevokeKeyAndSuspend says.
-// Below level 5, it revokes them all.
+// Below level 5, it revokes them all. A revoked key that would come back together with others then stays revoked.
 // note goes into the audit log and may be "".
 func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string) (Key, error) {
 	if err := checkNote(note); err != nil {
@@ -172,20 +176,29 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	if key.RevokedAt != 0 {
+	revocable, err := cluster.Revocable(s.state, key)
+	if err != nil {
+		return Key{}, err
+	}
+	if !revocable {
 		return Key{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
 	}
-	if err := s.revokeForOperator(ctx, by, key, note); err != nil {
+	if err := s.revokeForOperator(ctx, by, key, note, false); err != nil {
 		return Key{}, operatorError(err)
 	}
+	since, err := s.undoableSince(key)
+	if err != nil {
+		return Key{}, err
+	}
 	revoked, err := s.FindKey(key.ID)
+	revoked.Undoable = since != 0 && key.State(since) != state.KeyExpired
 	revoked.Descendants = key.Made // the revocation has reset the count
 	return revoked, err
 }
 
 // revokeForOperator revokes a key by its id, so that a thief cannot escape by rotating the key.
 // It is refused with state.CodeNotFound only if the key is revoked already.
-func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string) error {
+func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string, amongAll bool) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
@@ -194,6 +207,8 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 	}}
 	var cmd state.Command = revoke
 	switch level := s.state.Level(); {
+	case level >= state.Level8 && amongAll:
+		cmd = state.RevokeKeyAmongAll{KeyID: key.ID, At: revoke.At, Audit: revoke.Audit}
 	case level >= state.KeyFamilyLevel:
 		cmd = state.RevokeKeyAndSuspend(revoke)
 	case level < state.Level4:
@@ -248,6 +263,7 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 	if org == nil {
 		return done, errNoSuchOrganization()
 	}
+	var first int64 // by the log's time, which this node's clock may not match
 	for after := ""; ; {
 		keys, err := s.state.Keys(organizationID, after, organization.KeyPage)
 		if err != nil || len(keys) == 0 {
@@ -257,15 +273,22 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 		keys = slices.DeleteFunc(keys, func(k state.APIKey) bool { return k.RevokedAt != 0 }) // they ended with the key that made them
 		for len(keys) > 0 {
 			n := min(revokesAtOnce, len(keys))
-			failures := make([]error, n)
+			failures, times := make([]error, n), make([]int64, n)
 			var wg sync.WaitGroup
 			for i := range n {
-				wg.Go(func() { failures[i] = s.revokeForOperator(ctx, by, &keys[i], note) })
+				wg.Go(func() {
+					failures[i] = s.revokeForOperator(ctx, by, &keys[i], note, true)
+					if failures[i] == nil {
+						times[i], failures[i] = s.undoableSince(&keys[i])
+					}
+				})
 			}
 			wg.Wait()
-			for _, err := range failures {
+			for i, err := range failures {
 				if err == nil {
 					done.Revoked++
+					first = state.Sooner(first, times[i])
+					done.UndoSince = exactTimeOrEmpty(first)
 				} else if !cluster.RefusedWith(err, state.CodeNotFound) { // it ended meanwhile
 					return done, operatorError(err)
 				}

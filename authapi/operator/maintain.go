@@ -29,8 +29,9 @@ const (
 
 	// idempotencyLife is how long an answer is kept for repetitions (the contract: 24 h).
 	idempotencyLife = 24 * time.Hour
-	// endedKeep is how long a revoked key keeps its name and last address, so that a leak can be investigated.
-	endedKeep = 7 * 24 * time.Hour
+	// endedKeep is how long a revoked key keeps its name and last address, so that a leak can be investigated
+	// and a mistake undone.
+	endedKeep = state.UndoMillis * time.Millisecond
 	// requestLife is how long a change's request id is known: much longer than any proposal is retried.
 	requestLife = time.Hour
 	// sessionKeep is how long an ended session stays on record: longer than its last access token may live.

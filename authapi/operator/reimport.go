@@ -108,18 +108,22 @@ func (r *reimport) apply(ctx context.Context, lines []importedRow) error {
 // add counts a line, and plans its changes.
 func (r *reimport) add(line *importedRow) error {
 	old, err := r.find(line.row)
+	revocable := false
+	if err == nil && old.Key != nil && line.revokes() {
+		revocable, err = cluster.Revocable(r.s.state, old.Key)
+	}
 	var cmds []state.Command
 	switch gone := old.Organization == nil && (old.Key == nil || old.Key.RevokedAt != 0); {
 	case err != nil:
 		return err
+	case revocable:
+		cmds = r.revokeKey(old.Key)
 	case gone && line.revokes():
 		r.report.LeftOut++
 	case gone && line.row.Key != nil:
 		r.report.count(line, state.RowKeyTaken)
 	case gone:
 		r.report.fail(line.line, state.CodeConflict, "the user was changed or deleted during the import")
-	case line.revokes():
-		cmds = r.revokeKey(old.Key)
 	case old.Key != nil:
 		cmds = r.compareKey(line, old)
 	default:

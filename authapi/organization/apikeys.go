@@ -295,6 +295,19 @@ func (s *Service) managedKey(c *edge.Call) (*state.APIKey, error) {
 	return key, err
 }
 
+// revocableKey is managedKey for a revocation. It also returns a revoked key that would come back together with others.
+func (s *Service) revocableKey(c *edge.Call) (*state.APIKey, error) {
+	key, err := s.visibleKey(c, c.Param(0))
+	if err != nil {
+		return nil, err
+	}
+	revocable, err := cluster.Revocable(s.state, key)
+	if err == nil && !revocable {
+		return nil, web.NotFound()
+	}
+	return key, err
+}
+
 // visibleKey is managedKey for any id. It also returns a revoked key.
 func (s *Service) visibleKey(c *edge.Call, id string) (*state.APIKey, error) {
 	if !web.PlainID(id) {
@@ -493,7 +506,7 @@ func KeyUpdate(set *policy.Set, level uint64, now time.Time, key *state.APIKey, 
 // customers' keys are only disabled unless the caller asks otherwise. A user may ask to keep the descendants. A key may not, because a
 // thief would keep the keys made with it.
 func (s *Service) handleDeleteKey(c *edge.Call) error {
-	key, err := s.managedKey(c)
+	key, err := s.revocableKey(c)
 	if err != nil {
 		return err
 	}
@@ -522,6 +535,9 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 	defer cancel()
 	if _, err = s.cluster.Propose(ctx, cmd); err != nil {
 		return err
+	}
+	if key.RevokedAt != 0 { // the call has only kept the key from coming back, and a revoked key is gone for its caller
+		return web.NotFound()
 	}
 	return c.NoContent()
 }

@@ -207,7 +207,28 @@ func (h *leakHistory) followManual(leaked *heldKey, before time.Time) {
 	}
 }
 
+// mistake lets an operator revoke one key or all, and undo that after something else has happened.
+func (h *leakHistory) mistake(meanwhile func()) {
+	h.Clock.Advance(time.Second)
+	key := object{"id": pick(h, h.stolen[0].key, pick(h, h.keys...)).id}
+	if shown, _ := h.Server.FindKey(key["id"].(string)); shown.RevokedAt == nil && h.rand.IntN(3) == 0 {
+		revokeOne(h.API, key)
+		meanwhile()
+		reinstate(h.API, key)
+		return
+	}
+	revokeAll(h.API, h.org)
+	meanwhile()
+	h.undoAll()
+}
+
+// undoAll names a time before the whole history, so it also covers the revocations of the thief's keys.
+func (h *leakHistory) undoAll() {
+	reinstateAll(h.API, h.org, "2000-01-01T00:00:00Z")
+}
+
 // After the manual's recovery, the thief has nothing, and the owner has the account, the organization and its keys as they were.
+// That holds although an operator revokes keys by mistake, and undoes revocations.
 func TestLeak_Recovery_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -230,12 +251,23 @@ func TestLeak_Recovery_Long(t *testing.T) {
 			h.beginIntrusion(moves, passwordLeaks)
 			for range 30 {
 				pick(h, h.honestStep, h.thiefsStep, h.thiefsStep)()
+				if h.rand.IntN(10) == 0 {
+					h.mistake(h.thiefsStep)
+				}
 			}
-			reportLeak(h.API, object{"key": h.stolen[0].secret})
+			report := func() { reportLeak(h.API, object{"key": h.stolen[0].secret}) }
+			if seed%2 == 0 {
+				report()
+			} else {
+				h.mistake(report)
+			}
 			if passwordLeaks {
 				h.takeAccountBack()
 			}
 			h.followManual(leaked, before)
+			h.mistake(func() {})
+			h.undoAll()
+			reinstate(h.API, object{"id": leaked.id})
 			h.checkPeople()
 			h.check(leaked)
 		})
@@ -246,6 +278,12 @@ func (h *leakHistory) check(leaked *heldKey) {
 	for _, s := range h.stolen {
 		h.WantKeys("the thief's secret of "+s.key.id, 401, object{"key": s.secret})
 		reportLeak(h.API, object{"key": s.secret}) // the thief must not be able to stop a key again
+	}
+	for _, k := range h.keys { // after these reports, not even naming a key brings the thief back
+		reinstate(h.API, object{"id": k.id})
+	}
+	for _, s := range h.stolen {
+		h.WantKeys("the thief's secret of the reinstated "+s.key.id, 401, object{"key": s.secret})
 	}
 	revoked := !slices.Contains(h.list(""), leaked)
 	for _, k := range h.keys {

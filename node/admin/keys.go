@@ -51,5 +51,11 @@ func keyRoutes(api *authapi.Server) []adminhttp.Route {
 		adminhttp.JSON(adminapi.RevokeKeys, func(r *http.Request, in adminapi.NoteRequest) (operator.RevokedKeys, error) {
 			return api.RevokeKeys(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Note)
 		}),
+		adminhttp.JSON(adminapi.ReinstateKey, func(r *http.Request, in adminapi.NoteRequest) (operator.Key, error) {
+			return api.Repairs().ReinstateKey(r.Context(), adminhttp.Operator(r), r.PathValue("key"), in.Note)
+		}),
+		adminhttp.JSON(adminapi.ReinstateKeys, func(r *http.Request, in adminapi.ReinstateKeysRequest) (operator.ReinstatedKeys, error) {
+			return api.Repairs().ReinstateKeys(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Since, in.Note)
+		}),
 	}
 }

@@ -19,6 +19,9 @@ var (
 	RestoreKeys = post[RestoreKeysRequest, operator.RestoredKeys]("/v1/keys/{key}/restore", Operate)
 	SetKeyLimit = post[KeyLimitRequest, operator.Key]("/v1/keys/{key}/limit", Operate)
 	RevokeKeys  = post[NoteRequest, operator.RevokedKeys]("/v1/organizations/{organization}/revoke-keys", Operate)
+
+	ReinstateKey  = post[NoteRequest, operator.Key]("/v1/keys/{key}/reinstate", Operate)
+	ReinstateKeys = post[ReinstateKeysRequest, operator.ReinstatedKeys]("/v1/organizations/{organization}/reinstate-keys", Operate)
 )
 
 var keyListQuery = append([]string{"above_plan", "organization_id", "owner", "prefix", "enabled", "disabled_by", "changed_since", "metadata"}, pageQuery...)
@@ -32,6 +35,12 @@ type RotateKeyRequest struct {
 // RestoreKeysRequest is the body of [RestoreKeys].
 type RestoreKeysRequest struct {
 	Before string `json:"before"`
+}
+
+// ReinstateKeysRequest is the body of [ReinstateKeys].
+type ReinstateKeysRequest struct {
+	Since string `json:"since"`
+	NoteRequest
 }
 
 // KeyLimitRequest is the body of [SetKeyLimit]. It has either RateLimit or None.

@@ -406,7 +406,7 @@ func (r *runbook) sound() {
 	r.do("sluice cluster transfer-leader", 0, "leads")
 }
 
-// leakedKeys revokes one key, and then all.
+// leakedKeys revokes one key, and then all. Then it undoes the latter.
 func (r *runbook) leakedKeys() {
 	const tryKey = `curl -s -o /dev/null -w '%{http_code}\n' -H "X-API-Key: $(cat leaked)" http://127.0.0.1:8080/api/v1/auth/me`
 	key, other := r.newKey(), r.newKey()
@@ -424,6 +424,8 @@ func (r *runbook) leakedKeys() {
 	r.do(tryKey, 0, "^200\n$")
 	r.do("sluice key revoke --organization ORGID", 0, "3 keys revoked")
 	r.do(tryKey, 0, "^401\n$")
+	r.do("sluice key reinstate --organization ORGID --since TIME", 0, key.id+" stays revoked.*\n.*3 keys reinstated")
+	r.do(tryKey, 0, "^200\n$")
 }
 
 // leakedPassword ends a user's session, and resets the password.

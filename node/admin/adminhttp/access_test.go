@@ -113,6 +113,7 @@ var adminRoles = map[string]adminapi.Role{
 	"POST /v1/keys/{key}/enable":                        adminapi.Operate,
 	"POST /v1/keys/{key}/disable":                       adminapi.Operate,
 	"POST /v1/keys/{key}/restore":                       adminapi.Operate,
+	"POST /v1/keys/{key}/reinstate":                     adminapi.Operate,
 	"POST /v1/keys/{key}/rotate":                        adminapi.Operate,
 	"POST /v1/keys/{key}/revoke":                        adminapi.Operate,
 	"POST /v1/keys/{key}/limit":                         adminapi.Operate,
@@ -150,6 +151,8 @@ var adminRoles = map[string]adminapi.Role{
 	"GET /debug/pprof/profile":                          adminapi.Operate,
 	"GET /debug/pprof/symbol":                           adminapi.Operate,
 	"GET /debug/pprof/trace":                            adminapi.Operate,
+
+	"POST /v1/organizations/{organization}/reinstate-keys": adminapi.Operate,
 }
 
 func TestAdminRoutes_EachWithEachRole(t *testing.T) {

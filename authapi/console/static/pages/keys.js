@@ -284,7 +284,7 @@ function toggle(k) {
 /** @param {Key} k */
 const revoke = (k) => change({
   title: `Revoke ${quoted(k)}`, action: 'Revoke', danger: true,
-  effect: 'The key stops working on every node, and so do the keys that it made. You cannot undo this.'
+  effect: 'The key stops working on every node, and so do the keys that it made. Only an operator can undo this, within seven days.'
     + (k.owner ? '' : ' Keys that it made for owners are only disabled, so they can be enabled again.'),
   call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id: k.id, action: 'revoke' } }) : api('delete', '/api/v1/api-keys/{id}', { path: { id: k.id } })),
   command: () => command('revoke', k.id),

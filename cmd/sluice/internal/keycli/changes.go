@@ -161,6 +161,7 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 		var out any
 		var what string
 		var descendants int64
+		undoable := true // the public API does not say
 		if client.Public {
 			// The revocation's answer has no body. A key that cannot be read must still be revoked.
 			if key, err := client.get(ctx, id); err == nil {
@@ -173,10 +174,12 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 			key, err = callKey(ctx, client, adminapi.RevokeKey.For(id), adminapi.NoteRequest{Note: c.Note})
 			out, what = key, key.ID+" of "+key.OrganizationID
 			descendants = key.Descendants
+			id, undoable = key.ID, key.Undoable
 		}
 		if err != nil {
 			return err
 		}
+		defer tellUndo(env, undoable, id)
 		if descendants > 0 {
 			fmt.Fprintf(env.Stderr, "keys that descend from it, and stop working too: %d\n"+
 				"`sluice key restore %s --before TIME` enables those that have an owner\n", descendants, id)
@@ -205,6 +208,9 @@ func (c *keyRevokeCommand) revokeAll(ctx context.Context, env shell.Env) error {
 			return err
 		}
 		client.Tell("all keys of the organization %s are revoked", org)
+		if done.Revoked > 0 {
+			defer tellUndo(env, done.UndoSince != "", "--organization "+done.OrganizationID+" --since "+done.UndoSince)
+		}
 		return c.Print(env, done, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s: %d keys revoked\n", done.OrganizationID, done.Revoked)
 			return err

@@ -35,6 +35,8 @@ type Command struct {
 	Usage   keyUsageCommand   `cmd:"" help:"Show the requests of a key, an owner or an organization over time."`
 	Stats   keyStatsCommand   `cmd:"" help:"Count an organization's keys."`
 
+	Reinstate keyReinstateCommand `cmd:"" help:"Undo the revocation of an API key, or of all keys of an organization, within seven days (operators)."`
+
 	SetLimit keySetLimitCommand `cmd:"" help:"Give an API key its own limit, which may be above its plan (operators)."`
 	Delete   keyRevokeCommand   `cmd:"" hidden:"" help:"Another name for 'sluice key revoke'."`
 	Names    keyNamesCommand    `cmd:"" hidden:"" help:"Print names and ids for shell completion."`

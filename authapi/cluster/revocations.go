@@ -1,0 +1,42 @@
+package cluster
+
+import "sluice/raftfsm/state"
+
+// Revocations is an optional part of a State. Without it, no revocation can be undone.
+type Revocations interface {
+	// Revocation returns the record of a key's revocation, or nil.
+	Revocation(organizationID, keyID string) (*state.Revocation, error)
+	// Revocations lists these records by the key's id, after the id `after` ("" for the first page).
+	Revocations(organizationID, after string, limit int) ([]state.Revocation, error)
+	// UndoableCause returns why a key that has ended may still come back, or 0 if it cannot. That is the cause of the key's own
+	// revocation, or state.CauseMaker.
+	UndoableCause(keyID string) (state.Cause, error)
+}
+
+// RevocationsIn returns that part of s, or an empty one.
+func RevocationsIn(s State) Revocations {
+	if revocations, ok := s.(Revocations); ok {
+		return revocations
+	}
+	return noRevocations{}
+}
+
+type noRevocations struct{}
+
+func (noRevocations) Revocation(_, _ string) (*state.Revocation, error)          { return nil, nil }
+func (noRevocations) Revocations(_, _ string, _ int) ([]state.Revocation, error) { return nil, nil }
+func (noRevocations) UndoableCause(string) (state.Cause, error)                  { return 0, nil }
+
+// UndoableCause returns why a revoked key may still come back. It returns 0 if the key cannot, or is not revoked.
+func UndoableCause(s State, key *state.APIKey) (state.Cause, error) {
+	if key.RevokedAt == 0 {
+		return 0, nil
+	}
+	return RevocationsIn(s).UndoableCause(key.ID)
+}
+
+// Revocable reports whether revoking a key singly has an effect. It has one on a revoked key that would come back together with others.
+func Revocable(s State, key *state.APIKey) (bool, error) {
+	cause, err := UndoableCause(s, key)
+	return key.RevokedAt == 0 || cause == state.CauseAllKeys || cause == state.CauseMaker, err
+}
