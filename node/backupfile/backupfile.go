@@ -274,19 +274,39 @@ func Inspect(r io.Reader, identities []age.Identity) (Header, raftfsm.Contents, 
 	if err := b.openBody(tie, identities); err != nil {
 		return b.Header, raftfsm.Contents{}, err
 	}
-	contents, err := raftfsm.InspectSnapshot(b)
+	contents, err := b.inspect(io.Discard)
+	return b.Header, contents, err
+}
+
+// Decrypt writes the backup to w without encryption, and verifies it on the way. It writes the last checksum only if all is
+// right, so a damaged backup never becomes a valid one. Errors: ErrDamaged, and those of w.
+func (b *Reader) Decrypt(w io.Writer) (contents raftfsm.Contents, err error) {
+	err = Write(w, b.Header, nil, func(body io.Writer) (err error) {
+		contents, err = b.inspect(body)
+		// The buffer below body repeats an earlier error of w, which inspect has taken for damage.
+		if _, failed := body.Write(nil); failed != nil {
+			return failed
+		}
+		return err
+	})
+	return contents, err
+}
+
+// inspect verifies the rest of the backup, and copies its snapshot to w.
+func (b *Reader) inspect(w io.Writer) (raftfsm.Contents, error) {
+	contents, err := raftfsm.InspectSnapshot(io.TeeReader(b, w))
 	if contents.Level > state.Level {
-		return b.Header, raftfsm.Contents{}, fmt.Errorf("%w: it has level %d, and this program reads levels up to %d: use Sluice %q, which wrote it, or a later version",
+		return raftfsm.Contents{}, fmt.Errorf("%w: it has level %d, and this program reads levels up to %d: use Sluice %q, which wrote it, or a later version",
 			ErrVersion, contents.Level, state.Level, b.Header.Version)
 	}
 	if err != nil {
-		return b.Header, raftfsm.Contents{}, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return raftfsm.Contents{}, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	if err := b.Finish(); err != nil {
-		return b.Header, raftfsm.Contents{}, err
+		return raftfsm.Contents{}, err
 	}
 	if h := contents.Header; h.Index != b.Header.Index || h.Term != b.Header.Term || h.ClusterID != b.Header.ClusterID {
-		return b.Header, raftfsm.Contents{}, fmt.Errorf("%w: header and content disagree", ErrDamaged)
+		return raftfsm.Contents{}, fmt.Errorf("%w: header and content disagree", ErrDamaged)
 	}
-	return b.Header, contents, nil
+	return contents, nil
 }

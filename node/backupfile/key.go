@@ -1,6 +1,8 @@
 package backupfile
 
 import (
+	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -55,6 +57,29 @@ func ReadKeyFile(path string) (Key, error) {
 		return Key{}, fmt.Errorf("read backup key %s: %w", path, err)
 	}
 	return key, nil
+}
+
+// ReadLeadingKey reads the text of a key file that comes before a backup, and leaves r at the backup's first byte. The text
+// must fit into the buffer of r.
+func ReadLeadingKey(r *bufio.Reader) (Key, error) {
+	head, err := r.Peek(r.Size())
+	if err != nil && !errors.Is(err, io.EOF) {
+		return Key{}, fmt.Errorf("read backup key: %w", err)
+	}
+	length := bytes.Index(head, []byte(magic)) // the alphabet of age's keys has no I and no B
+	if length <= 0 {
+		return Key{}, errors.New("want the key file first, and then the backup")
+	}
+	text, err := textfile.Decode(head[:length])
+	if err != nil {
+		return Key{}, fmt.Errorf("read backup key: %w", err)
+	}
+	key, err := parseKey(string(text))
+	if err != nil {
+		return Key{}, fmt.Errorf("read backup key: %w", err)
+	}
+	_, err = r.Discard(length)
+	return key, err
 }
 
 func parseKey(text string) (Key, error) {

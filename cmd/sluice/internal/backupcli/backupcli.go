@@ -48,6 +48,9 @@ func (c *backupMakeCommand) Run(ctx context.Context, env shell.Env) (err error) 
 	if err != nil {
 		return err
 	}
+	if err := shell.CheckBinaryOutput(env, path); err != nil {
+		return err
+	}
 	query := url.Values{}
 	for _, file := range c.KeyFile {
 		key, err := backupfile.ReadKeyFile(file)
@@ -153,7 +156,7 @@ func describe(h backupfile.Header) string {
 
 type backupVerifyCommand struct {
 	File    string   `arg:"" help:"The backup; - for standard input."`
-	KeyFile []string `placeholder:"FILE" help:"Key for an encrypted backup. Without the key, only the checksum is verified."`
+	KeyFile []string `placeholder:"FILE" help:"Key for an encrypted backup; - if it comes before the backup on standard input. Without the key, only the checksum is verified."`
 	Output  string   `enum:"text,json" default:"text" help:"Output format: text or json."`
 }
 
@@ -166,20 +169,16 @@ type verified struct {
 
 // Run reads the backup to its end.
 func (c *backupVerifyCommand) Run(env shell.Env) error {
-	identities, err := identitiesOf(c.KeyFile)
+	in, err := openInput(env, c.File, c.KeyFile)
 	if err != nil {
 		return err
 	}
-	from, size, err := shell.OpenInput(env, c.File)
-	if err != nil {
-		return err
-	}
-	defer from.Close()
-	p := shell.NewProgress(env, "verify", size, shell.ByteCount)
-	header, contents, err := backupfile.Inspect(io.TeeReader(from, p), identities)
+	defer in.Close()
+	p := shell.NewProgress(env, "verify", in.size, shell.ByteCount)
+	header, contents, err := backupfile.Inspect(io.TeeReader(in, p), in.identities)
 	p.End()
 	if err != nil {
-		return fmt.Errorf("%s: %w", c.File, err)
+		return fmt.Errorf("%s: %w", in.name, err)
 	}
 	out := verified{Header: header}
 	if contents.Sections != nil {

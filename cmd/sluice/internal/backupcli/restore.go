@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"os"
 	"time"
-
-	"filippo.io/age"
 
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
@@ -19,16 +16,17 @@ import (
 
 // RestoreCommand is `sluice restore`.
 type RestoreCommand struct {
-	File           string   `arg:"" optional:"" help:"The backup."`
+	File           string   `arg:"" optional:"" help:"The backup; - for standard input."`
 	From           string   `placeholder:"FILE" help:"Alternative to the file argument."`
-	KeyFile        []string `placeholder:"FILE" help:"Key for an encrypted backup."`
+	KeyFile        []string `placeholder:"FILE" help:"Key for an encrypted backup; - if it comes before the backup on standard input."`
 	Force          bool     `help:"Replace the cluster's existing accounts; requires --yes-replace."`
 	YesReplace     string   `placeholder:"CLUSTERID" help:"The id of the cluster whose accounts are to be replaced, as sluice cluster status shows it."`
 	RevokeSessions bool     `help:"End all sessions in the backup, so that every user must sign in again."`
 	adminclient.Flags
 }
 
-// Run checks the backup whole, and only then sends it, decrypted, to a node.
+// Run sends the backup to a node. The node keeps it in its data directory, and changes nothing until it has checked all of it.
+// So the command needs no room for the backup, and can read a pipe.
 func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 	path, err := shell.OneFile(c.File, c.From, "from")
 	if err != nil {
@@ -37,39 +35,6 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.Force != (c.YesReplace != "") {
 		return shell.Usagef("--force and --yes-replace CLUSTERID go together")
 	}
-	if path == "-" {
-		return shell.Usagef("a backup is read twice, first to check it: name a file")
-	}
-	identities, err := identitiesOf(c.KeyFile)
-	if err != nil {
-		return err
-	}
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	client, ctx, cancel, err := c.Begin(ctx, env, backupTimeout)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	var size int64
-	if info, err := file.Stat(); err == nil {
-		size = info.Size()
-	}
-	p := shell.NewProgress(env, "check", size, shell.ByteCount)
-	header, contents, err := backupfile.Inspect(io.TeeReader(file, p), identities)
-	p.End()
-	if err == nil && contents.Sections == nil {
-		err = backupfile.ErrKeyNeeded
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w: nothing was changed", path, err)
-	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
 	query := url.Values{}
 	if c.YesReplace != "" {
 		query.Set("replace", c.YesReplace)
@@ -77,15 +42,14 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.RevokeSessions {
 		query.Set("revoke_sessions", "true")
 	}
-	p = shell.NewProgress(env, "restore", size, shell.ByteCount)
-	restored, err := sendBackup(ctx, client, query, io.TeeReader(file, p), identities)
-	p.End()
+	restored, sent, err := c.send(ctx, env, path, query)
 	if err != nil {
-		return fmt.Errorf("restore: %w", err)
+		return err
 	}
+	header := sent.header
 	return c.Print(env, restored, func(w io.Writer) error {
 		fmt.Fprintf(w, "%s now has what this backup holds: %s\n", restored.Cluster, describe(header))
-		fmt.Fprintln(w, quotasNote(backupfile.HasQuotas(contents), header.ClusterID == restored.Cluster))
+		fmt.Fprintln(w, quotasNote(sent.hasQuotas, header.ClusterID == restored.Cluster))
 		if header.ClusterID != restored.Cluster {
 			fmt.Fprintln(w, "! a backup has no counts or debts of rates, such as days by address or in the check API: in another cluster, they begin again")
 		} else {
@@ -107,26 +71,51 @@ func quotasNote(hasQuotas, own bool) string {
 	return "quotas include the backup's counts and debts: what its cluster served after the backup can be spent again"
 }
 
-// sendBackup decrypts on the way: a backup's secret key stays on this machine.
-func sendBackup(ctx context.Context, client *adminclient.Client, query url.Values, from io.Reader, identities []age.Identity) (restored adminapi.Restored, err error) {
-	b, err := backupfile.Open(from, identities)
+// sentBackup describes a backup that was read to its end. err says what is wrong with it.
+type sentBackup struct {
+	header    backupfile.Header
+	hasQuotas bool
+	err       error
+}
+
+// send uploads the backup at path. It decrypts on the way, so that the backup's secret key stays with this command.
+func (c *RestoreCommand) send(ctx context.Context, env shell.Env, path string, query url.Values) (restored adminapi.Restored, sent sentBackup, err error) {
+	in, err := openInput(env, path, c.KeyFile)
 	if err != nil {
-		return restored, err
+		return restored, sent, err
 	}
+	defer in.Close()
+	p := shell.NewProgress(env, "restore", in.size, shell.ByteCount)
+	defer p.End()
+	backup, err := backupfile.Open(io.TeeReader(in, p), in.identities)
+	if err != nil {
+		return restored, sent, fmt.Errorf("%s: %w: nothing was changed", in.name, err)
+	}
+	client, ctx, cancel, err := c.Begin(ctx, env, backupTimeout)
+	if err != nil {
+		return restored, sent, err
+	}
+	defer cancel()
 	reader, writer := io.Pipe()
-	written := make(chan error, 1)
+	context.AfterFunc(ctx, func() { reader.Close() }) // the upload must end even if the input hangs
+	done := make(chan sentBackup, 1)
 	go func() {
-		err := backupfile.Write(writer, b.Header, nil, func(w io.Writer) error {
-			_, err := io.Copy(w, b)
-			return errors.Join(err, b.Finish())
-		})
-		writer.CloseWithError(err)
-		written <- err
+		contents, err := backup.Decrypt(writer)
+		done <- sentBackup{backup.Header, backupfile.HasQuotas(contents), err}
+		writer.Close() // after an error the checksum is missing, so the node refuses the backup
 	}()
 	restored, err = adminclient.Upload(ctx, client, adminapi.Restore, query, "application/octet-stream", reader)
-	reader.CloseWithError(err)
-	if source := <-written; err == nil && source != nil {
-		err = source
+	if err == nil {
+		reader.Close()
+		sent = <-done
+		return restored, sent, sent.err
 	}
-	return restored, err
+	select {
+	case sent = <-done:
+	default: // the call has failed before the end of the input
+	}
+	if errors.Is(sent.err, backupfile.ErrDamaged) || errors.Is(sent.err, backupfile.ErrVersion) {
+		return restored, sent, fmt.Errorf("%s: %w: nothing was changed", in.name, sent.err)
+	}
+	return restored, sent, fmt.Errorf("restore: %w", err)
 }

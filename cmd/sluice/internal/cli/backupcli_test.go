@@ -8,12 +8,15 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
+	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/backupfile"
 )
 
@@ -136,26 +139,41 @@ func TestBackup_Usage(t *testing.T) {
 	}
 }
 
-func TestRestore_ChecksThenSends(t *testing.T) {
+// restoreCall is a restore whose body is a whole backup.
+type restoreCall struct {
+	query string
+	body  []byte
+}
+
+// restoreListener answers restores. Like a node, it does nothing if the checksum is wrong.
+func restoreListener(t *testing.T) (address string, calls <-chan restoreCall) {
+	t.Helper()
+	whole := make(chan restoreCall, 1)
+	return clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPost || r.URL.Path != "/v1/restore" || r.Header.Get("Content-Type") != "application/octet-stream" {
+			t.Errorf("called %s %s", r.Method, r.URL)
+		}
+		body, err := io.ReadAll(r.Body)
+		if err == nil {
+			_, err = backupfile.Check(bytes.NewReader(body))
+		}
+		if err != nil {
+			w.WriteHeader(http.StatusUnprocessableEntity)
+			return
+		}
+		whole <- restoreCall{r.URL.RawQuery, body}
+		io.WriteString(w, `{"cluster_id":"clu_new","contents":{"content_hash":"abc"}}`)
+	}), whole
+}
+
+func TestRestore_SendsOnlyWholeBackups(t *testing.T) {
 	t.Parallel()
 	key, other := keyFile(t), keyFile(t)
 	sealed := filepath.Join(t.TempDir(), "sealed")
 	if err := os.WriteFile(sealed, goldenBackup(t, nil, key), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	type call struct {
-		query string
-		body  []byte
-	}
-	calls := make(chan call, 1)
-	address := clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(r.Body)
-		if err != nil || r.Method != http.MethodPost || r.URL.Path != "/v1/restore" || r.Header.Get("Content-Type") != "application/octet-stream" {
-			t.Errorf("called %s %s: %v", r.Method, r.URL, err)
-		}
-		calls <- call{r.URL.RawQuery, body}
-		io.WriteString(w, `{"cluster_id":"clu_new","contents":{"content_hash":"abc"}}`)
-	})
+	address, calls := restoreListener(t)
 	stdout, stderr, code := clitest.Run(t, nil, "restore", sealed, "--admin", address, "--key-file", key, "--force", "--yes-replace", "clu_new", "--revoke-sessions")
 	if code != cli.ExitDone || !strings.Contains(stdout, "clu_new now has") || !strings.Contains(stdout, "content hash abc") {
 		t.Fatalf("code %d, %s%s", code, stdout, stderr)
@@ -189,7 +207,7 @@ func TestRestore_ChecksThenSends(t *testing.T) {
 		{[]string{sealed, "--key-file", other}, cli.ExitFailed, "another key"},
 		{[]string{sealed, "--key-file", key, "--force"}, cli.ExitUsage, "go together"},
 		{[]string{sealed, "--key-file", key, "--yes-replace", "x"}, cli.ExitUsage, "go together"},
-		{[]string{"-"}, cli.ExitUsage, "read twice"},
+		{[]string{sealed, "--key-file", "-"}, cli.ExitUsage, "on standard input too"},
 		{[]string{}, cli.ExitUsage, "name a file"},
 	} {
 		_, stderr, code := clitest.Run(t, nil, append([]string{"restore", "--admin", address}, test.args...)...)
@@ -198,8 +216,60 @@ func TestRestore_ChecksThenSends(t *testing.T) {
 		}
 		select {
 		case <-calls:
-			t.Errorf("%v: something was sent", test.args)
+			t.Errorf("%v: a whole backup was sent", test.args)
 		default:
+		}
+	}
+}
+
+func TestRestore_FromPipe(t *testing.T) {
+	t.Parallel()
+	key := keyFile(t)
+	keyText, err := os.ReadFile(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	plain, sealed := goldenBackup(t, nil), goldenBackup(t, nil, key)
+	wrongSum := bytes.Clone(sealed)
+	wrongSum[len(wrongSum)-1] ^= 1 // all that decrypts is right
+	address, calls := restoreListener(t)
+	for name, test := range map[string]struct {
+		stdin    []byte
+		terminal bool
+		keyFile  string
+		code     int
+		want     string // in standard error
+	}{
+		"plain":                  {stdin: plain},
+		"key in a file":          {stdin: sealed, keyFile: key},
+		"key first":              {stdin: slices.Concat(keyText, sealed), keyFile: "-"},
+		"key without a line end": {stdin: slices.Concat(bytes.TrimSpace(keyText), sealed), keyFile: "-"},
+		"key last":               {stdin: slices.Concat(sealed, keyText), keyFile: "-", code: cli.ExitUsage, want: "the key file first"},
+		"cut off":                {stdin: plain[:len(plain)-1], code: cli.ExitFailed, want: "standard input: damaged backup"},
+		"wrong checksum":         {stdin: wrongSum, keyFile: key, code: cli.ExitFailed, want: "does not match: nothing was changed"},
+		"empty":                  {code: cli.ExitUsage, want: "standard input is empty"},
+		"terminal":               {stdin: plain, terminal: true, code: cli.ExitUsage, want: "standard input is a terminal"},
+	} {
+		args := []string{"restore", "-", "--admin", address, "--force", "--yes-replace", "clu_new"}
+		if test.keyFile != "" {
+			args = append(args, "--key-file", test.keyFile)
+		}
+		var stderr bytes.Buffer
+		env := shell.Env{Stdin: iotest.HalfReader(bytes.NewReader(test.stdin)), Terminal: test.terminal, Stdout: io.Discard, Stderr: &stderr}
+		if code := cli.Run(t.Context(), args, env); code != test.code || !strings.Contains(stderr.String(), test.want) {
+			t.Errorf("%s: code %d and %q, want %d and %q", name, code, &stderr, test.code, test.want)
+		}
+		var got, want []byte
+		select {
+		case call := <-calls:
+			got = call.body
+		default:
+		}
+		if test.code == cli.ExitDone {
+			want = plain
+		}
+		if !bytes.Equal(got, want) {
+			t.Errorf("%s: the node got a whole body of %d bytes, want the %d of the decrypted backup", name, len(got), len(want))
 		}
 	}
 }

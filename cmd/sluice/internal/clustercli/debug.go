@@ -39,6 +39,9 @@ func (c *DebugCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
+	if err := shell.CheckBinaryOutput(env, path); err != nil {
+		return err
+	}
 	if c.CPU < 0 || c.CPU > diagnosis.MaxCPU {
 		return shell.Usagef("--cpu: want 0s to %v, not %v", diagnosis.MaxCPU, c.CPU)
 	}

@@ -102,6 +102,15 @@ func OneFile(argument, flag, name string) (string, error) {
 	return argument + flag, nil
 }
 
+// CheckBinaryOutput refuses the output file "-" if standard output is a terminal. A container's terminal changes line ends, so
+// a file that is redirected outside the container would be damaged without an error.
+func CheckBinaryOutput(env Env, path string) error {
+	if path == "-" && IsTerminal(env.Stdout) {
+		return Usagef("standard output is a terminal: redirect it to a file, and give a container no terminal (-T, or no -t)")
+	}
+	return nil
+}
+
 // Readable passes on the results of loading a configuration. A missing or unreadable file becomes wrong usage, because
 // the command line named it.
 func Readable[T any](cfg T, err error) (T, error) {
