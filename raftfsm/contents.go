@@ -29,6 +29,8 @@ type Contents struct {
 	Time int64
 	// Level is the cluster's level; see state.Level.
 	Level uint64
+	// SigningKeyAt is when the newest signing key was created, in Unix milliseconds.
+	SigningKeyAt int64
 }
 
 // Section describes one group of records. If two states differ, their sections show where.
@@ -99,6 +101,12 @@ func (i *inspector) add(key, value []byte) error {
 		}
 		i.contents.Level = l.Level
 		return nil
+	case record.SigningKey: // the newest comes last
+		var k state.SigningKey
+		if err := state.Unmarshal(value, &k); err != nil {
+			return fmt.Errorf("decode signing key: %w", err)
+		}
+		i.contents.SigningKeyAt = k.CreatedAt
 	case record.Secrets:
 		secrets := new(state.ClusterSecrets)
 		if err := state.Unmarshal(value, secrets); err != nil {

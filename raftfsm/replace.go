@@ -23,6 +23,8 @@ type Replacement struct {
 	// the backup's nodes had recorded. If RestoredAt is 0, or the cluster's level is too low, no gap is recorded.
 	// A cluster that restores its own backup keeps its usage, and has no gap.
 	UsageUntil, RestoredAt int64
+	// KeepSigningKeys leaves the cluster its own signing keys. [Moment.KeepsSigningKeys] decides that.
+	KeepSigningKeys bool
 }
 
 // reasonRestored is why a session ended that Replacement.EndSessionsAt ended.
@@ -40,6 +42,27 @@ func keptKinds(r record.Reader) (string, error) {
 		return kept, err
 	}
 	return kept + string(record.Webhook) + string(record.WebhookEvent), nil
+}
+
+// KeepsSigningKeys reports whether m's cluster must keep its signing keys, because a backup's may be retired ones. A new cluster takes
+// the backup's keys, so that their tokens stay valid. Between two clusters that are in use, the newer key wins: one of them may
+// have been restored from the other before.
+//
+// Below level 8 it reports false, so that the result does not depend on the version of the node that receives the backup.
+func (m *Moment) KeepsSigningKeys(backup Contents) (bool, error) {
+	switch {
+	case m.fsm.Level() < state.Level8:
+		return false, nil
+	case backup.Header.ClusterID == m.header.ClusterID:
+		return true, nil
+	case m.Empty():
+		return false, nil
+	}
+	own, err := record.All[state.SigningKey](stored{m.txn}, record.SigningKey)
+	if err != nil || len(own) == 0 {
+		return false, err
+	}
+	return own[len(own)-1].CreatedAt > backup.SigningKeyAt, nil
 }
 
 // joined are the kinds that are taken from both: what was used up once, here or there, stays used up. The audit log
@@ -84,6 +107,9 @@ func (m *Moment) WriteReplaced(w io.Writer, backup io.Reader, how Replacement) e
 	keep, err := keptKinds(stored{m.txn})
 	if err != nil {
 		return err
+	}
+	if how.KeepSigningKeys {
+		keep += string(record.SigningKey)
 	}
 	gapDue := how.RestoredAt != 0 && m.fsm.Level() >= state.UsageLabelsLevel
 	if has, err := m.hasUsageOf(r.header, how.TakenAt); err != nil {

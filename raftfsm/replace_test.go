@@ -236,3 +236,85 @@ func TestWriteReplaced_KeepsTheKeyring(t *testing.T) {
 		}
 	}
 }
+
+func TestLossBy(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: state.Level})
+	f.Must(fsmtest.InitCluster("cluster_a"))
+	ada := fsmtest.Owner("ada")
+	f.Register("ada")
+	for _, id := range []string{"key_same", "key_rotated", "key_revoked", "key_revoked_before"} {
+		f.CreateKey(id, "ada")
+	}
+	for _, name := range []string{"deleted", "deleted_before", "zapped"} {
+		f.CreateOrg("org_"+name, "ada")
+		f.Must(state.CreateKey{Key: fsmtest.NewKey("key_"+name, "org_"+name, f.Now), Actor: ada})
+	}
+	f.Must(state.RevokeKey{KeyID: "key_revoked_before", Actor: ada, At: f.Now})
+	f.Must(state.DeleteOrg{OrganizationID: "org_deleted_before", Actor: ada, At: f.Now})
+	backup, time := fsmtest.TakeSnapshot(t, f.FSM), contents(t, f).Time
+	wantLoss := func(want raftfsm.RestoreLoss) {
+		t.Helper()
+		if got, err := moment(t, f).LossBy(bytes.NewReader(backup), time); got != want || err != nil {
+			t.Errorf("the loss is %+v, %v; want %+v", got, err, want)
+		}
+	}
+	wantLoss(raftfsm.RestoreLoss{})
+
+	f.Now += 1000
+	for _, id := range []string{"key_a", "key_new", "key_new_revoked", "key_y"} {
+		f.CreateKey(id, "ada")
+	}
+	for _, name := range []string{"abe", "bob", "zoe"} {
+		f.Register(name)
+	}
+	f.Must(state.DeleteUser{UserID: "usr_bob", PasswordHash: "hash of bob", At: f.Now})
+	f.Must(state.RotateKey{KeyID: "key_rotated", Actor: ada, OldHash: fsmtest.Hash("secret key_rotated"), NewHash: fsmtest.Hash("two"), At: f.Now})
+	f.Must(state.RevokeKey{KeyID: "key_revoked", Actor: ada, At: f.Now})
+	f.Must(state.RevokeKey{KeyID: "key_new_revoked", Actor: ada, At: f.Now})
+	f.Must(state.DeleteOrg{OrganizationID: "org_deleted", Actor: ada, At: f.Now})
+	f.Must(state.DeleteOrg{OrganizationID: "org_zapped", Actor: state.Actor{Operator: true}, At: f.Now})
+	f.Must(state.PruneEnded{})
+	if key := fsmtest.Get[*state.APIKey](t)(f.View.Key("key_zapped")); key != nil {
+		t.Fatalf("the key is %+v, want it erased", key)
+	}
+	wantLoss(raftfsm.RestoreLoss{Keys: 3, Rotations: 1, Revocations: 3, Accounts: 2})
+}
+
+func TestWriteReplaced_BringsNoRetiredSigningKeyBack(t *testing.T) {
+	t.Parallel()
+	// cluster returns a state whose newest signing key is kid_<rotatedAt>.
+	cluster := func(id string, level uint64, rotatedAt int64, users ...string) *fsmtest.Fixture {
+		f := fsmtest.Fresh(t)
+		f.Must(state.RaiseLevel{Level: level})
+		f.Must(fsmtest.InitCluster(id))
+		key := state.SigningKey{ID: fmt.Sprint("kid_", rotatedAt), Algorithm: "HS256", CreatedAt: rotatedAt}
+		f.Must(state.PutSigningKey{Key: key, PreviousID: "kid_1", PreviousVerifiesTo: rotatedAt})
+		for _, name := range users {
+			f.Register(name)
+		}
+		return f
+	}
+	source := cluster("cluster_a", state.Level7, 5, "ada")
+	backup, held := fsmtest.TakeSnapshot(t, source.FSM), contents(t, source)
+	for name, test := range map[string]struct {
+		target *fsmtest.Fixture
+		want   string
+	}{
+		"the same cluster, after its clock was ahead": {cluster("cluster_a", state.Level8, 4), "kid_4"},
+		"the same cluster, among older nodes":         {cluster("cluster_a", state.Level7, 9, "ada"), "kid_5"},
+		"a new cluster":                               {cluster("cluster_b", state.Level8, 9), "kid_5"},
+		"a copy that has rotated":                     {cluster("cluster_b", state.Level8, 9, "ada"), "kid_9"},
+		"a copy from before a rotation":               {cluster("cluster_b", state.Level8, 3, "ada"), "kid_5"},
+	} {
+		f := test.target
+		keeps := fsmtest.Get[bool](t)(moment(t, f).KeepsSigningKeys(held))
+		if err := f.FSM.Restore(fsmtest.Reader(replaced(t, f, backup, raftfsm.Replacement{KeepSigningKeys: keeps}))); err != nil {
+			t.Fatal(err)
+		}
+		if keys := fsmtest.Get[[]state.SigningKey](t)(f.View.SigningKeys()); len(keys) != 2 || keys[1].ID != test.want {
+			t.Errorf("%s: the keys are %+v, want kid_1 and %s", name, keys, test.want)
+		}
+	}
+}

@@ -163,12 +163,14 @@ func restoreOptions(r *http.Request) (o backup.RestoreOptions, err error) {
 			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" occurs more than once")
 		case name == "replace":
 			o.Replace = values[0]
-		case name == "revoke_sessions" && (values[0] == "true" || values[0] == "false"):
-			o.RevokeSessions = values[0] == "true"
-		case name == "revoke_sessions":
+		case name != "revoke_sessions" && name != "dry_run":
+			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: the parameters are dry_run, replace and revoke_sessions")
+		case values[0] != "true" && values[0] != "false":
 			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+": want true or false")
+		case name == "dry_run":
+			o.DryRun = values[0] == "true"
 		default:
-			return o, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", name+" is unknown: the parameters are replace and revoke_sessions")
+			o.RevokeSessions = values[0] == "true"
 		}
 	}
 	return o, nil

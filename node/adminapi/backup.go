@@ -1,6 +1,7 @@
 package adminapi
 
 import (
+	"fmt"
 	"io"
 
 	"sluice/authapi/operator"
@@ -21,4 +22,34 @@ type Restored struct {
 	Cluster string             `json:"cluster_id"`
 	From    backupfile.Header  `json:"from"`
 	Holds   backupfile.Summary `json:"contents"` // of the backup
+	// Lost is nil if the cluster was empty.
+	Lost *RestoreLoss `json:"lost,omitempty"`
+	// SigningKeysKept is false if the cluster has taken the backup's signing keys, and after a dry run.
+	SigningKeysKept bool `json:"signing_keys_kept"`
+}
+
+// RestoreLoss counts what is newer than a backup.
+type RestoreLoss struct {
+	Keys        int `json:"keys"`
+	Rotations   int `json:"rotations"`
+	Revocations int `json:"revocations"`
+	Accounts    int `json:"accounts"`
+}
+
+// String returns the counts as part of a sentence.
+func (l RestoreLoss) String() string {
+	count := func(n int, noun string) string {
+		if n != 1 {
+			noun += "s"
+		}
+		return fmt.Sprint(n, " ", noun)
+	}
+	return fmt.Sprintf("%s, %s, %s and %s",
+		count(l.Keys, "key"), count(l.Rotations, "rotation"), count(l.Revocations, "revocation"), count(l.Accounts, "account"))
+}
+
+// Warning returns what an operator must know before the restore.
+func (l RestoreLoss) Warning() string {
+	return "a restore undoes every change since the backup, including " + l.String() + ". " +
+		"To keep newer keys, make a backup now: `sluice backup export` brings them back after the restore"
 }

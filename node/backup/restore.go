@@ -27,7 +27,8 @@ import (
 
 // A backup comes into a running cluster in this order, on the leader:
 //
-//  1. All of it is on this node's disk and was checked, and its secrets can be opened: until here nothing has changed.
+//  1. All of it is on this node's disk and was checked, its secrets can be opened, and what it lacks is counted: until here
+//     nothing has changed.
 //  2. The horizon is raised, so that limits go on deciding while nothing can be committed.
 //  3. The leader blocks proposals, so that no more reach Raft. A barrier waits until the earlier ones are applied.
 //  4. The backup is merged with what stays the cluster's own as of that moment (raftfsm.Moment.WriteReplaced).
@@ -49,6 +50,8 @@ type RestoreOptions struct {
 	Replace string
 	// RevokeSessions ends all sessions of the backup.
 	RevokeSessions bool
+	// DryRun checks the backup and counts what would be lost, but changes nothing. It needs no Replace.
+	DryRun bool
 }
 
 // receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
@@ -87,8 +90,8 @@ func restoreWithin(size int64) time.Duration {
 	return minRestoreTime + time.Duration(min(size/restoreRate, int64((membership.MaxRestoreTime-minRestoreTime)/time.Second)))*time.Second
 }
 
-// restore installs a checked backup in the cluster. level is the level of its state. This node must be the leader.
-func (sv *Service) restore(ctx context.Context, file *os.File, level uint64, how raftfsm.Replacement) error {
+// restore installs a checked backup in the cluster, and completes how. This node must be the leader.
+func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.Contents, how *raftfsm.Replacement) error {
 	info, err := file.Stat()
 	if err != nil {
 		return err
@@ -103,21 +106,26 @@ func (sv *Service) restore(ctx context.Context, file *os.File, level uint64, how
 	if _, err := k.ProposeHere(ctx, sv.clock(), state.Horizon{Until: sv.clock().Add(within).UnixMilli(), Leader: sv.self}); err != nil {
 		return fmt.Errorf("raise horizon: %w", err)
 	}
-	if level > sv.fsm.Level() {
+	if contents.Level > sv.fsm.Level() {
 		// The backup may hold what members of an older version cannot read.
-		if _, err := sv.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: level}); err != nil {
+		if _, err := sv.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: contents.Level}); err != nil {
 			return err
 		}
 	}
-	return k.ReplaceState(ctx, func() (*os.File, error) { return sv.mergeBackup(file, how) }, dropFile)
+	return k.ReplaceState(ctx, func() (*os.File, error) { return sv.mergeBackup(file, contents, how) }, dropFile)
 }
 
-// mergeBackup writes what the nodes are to restore, while proposals are blocked.
-func (sv *Service) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.File, err error) {
+// reopen reads a received backup from its beginning.
+func reopen(file *os.File) (*backupfile.Reader, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	from, err := backupfile.Open(file, nil)
+	return backupfile.Open(file, nil)
+}
+
+// mergeBackup writes what the nodes are to restore, while proposals are blocked.
+func (sv *Service) mergeBackup(file *os.File, contents raftfsm.Contents, how *raftfsm.Replacement) (_ *os.File, err error) {
+	from, err := reopen(file)
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +144,11 @@ func (sv *Service) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.Fi
 		}
 	}()
 	how.RestoredAt = sv.clock().UnixMilli()
-	if err := m.WriteReplaced(merged, from, how); err != nil {
+	how.KeepSigningKeys, err = m.KeepsSigningKeys(contents)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.WriteReplaced(merged, from, *how); err != nil {
 		return nil, err
 	}
 	// Check first: Raft ends the process if it cannot restore a snapshot that it has accepted.
@@ -150,8 +162,8 @@ func (sv *Service) mergeBackup(file *os.File, how raftfsm.Replacement) (_ *os.Fi
 	return merged, err
 }
 
-// mayReplace refuses to overwrite accounts unless the operator named this cluster.
-func (sv *Service) mayReplace(o RestoreOptions) error {
+// mayRestore refuses a restore whatever its backup holds.
+func (sv *Service) mayRestore(o RestoreOptions) error {
 	if err := sv.trusted(); err != nil {
 		return err
 	}
@@ -166,11 +178,29 @@ func (sv *Service) mayReplace(o RestoreOptions) error {
 		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
 	case o.Replace != "" && o.Replace != id:
 		return web.NewAdminProblem(http.StatusConflict, "conflict", fmt.Sprintf("this is cluster %s, not %s", id, logging.Clip(o.Replace, 64)))
-	case o.Replace == "" && !m.Empty():
-		return web.NewAdminProblem(http.StatusConflict, "conflict",
-			fmt.Sprintf("cluster %s has users or keys: they would be lost, with every change since the backup; confirm with --force --yes-replace %s", id, id))
 	}
 	return nil
+}
+
+// countLoss returns what the cluster has and a received backup lacks, or nil if the cluster is empty.
+func (sv *Service) countLoss(file *os.File, contents raftfsm.Contents) (*adminapi.RestoreLoss, error) {
+	m, err := sv.fsm.Moment()
+	if err != nil {
+		return nil, err
+	}
+	defer m.Close()
+	if m.Empty() {
+		return nil, nil
+	}
+	from, err := reopen(file)
+	if err != nil {
+		return nil, err
+	}
+	loss, err := m.LossBy(from, contents.Time)
+	if err != nil {
+		return nil, err
+	}
+	return new(adminapi.RestoreLoss(loss)), nil
 }
 
 // restoreTimeout bounds a restore once its backup has arrived. The admin listener waits one minute longer for the answer.
@@ -180,7 +210,7 @@ const restoreTimeout = 9 * time.Minute
 // that. received is called once all of body was read.
 func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*adminapi.Restored, error) {
 	// Before the transfer, and again after it.
-	if err := sv.mayReplace(options); err != nil {
+	if err := sv.mayRestore(options); err != nil {
 		return nil, err
 	}
 	if !sv.restoring.TryLock() {
@@ -210,8 +240,19 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	if err := sv.replica.UpToDate(ctx); err != nil {
 		return nil, err
 	}
-	if err := sv.mayReplace(options); err != nil {
+	if err := sv.mayRestore(options); err != nil {
 		return nil, err
+	}
+	restored := &adminapi.Restored{Cluster: sv.clusterID(), From: header, Holds: backupfile.Summarize(contents)}
+	restored.Lost, err = sv.countLoss(file, contents)
+	switch {
+	case err != nil:
+		return nil, err
+	case options.DryRun:
+		return restored, nil
+	case restored.Lost != nil && options.Replace == "":
+		return nil, web.NewAdminProblem(http.StatusConflict, "conflict",
+			fmt.Sprintf("cluster %s has users or keys, and %s. Confirm with --force --yes-replace %[1]s", restored.Cluster, restored.Lost.Warning()))
 	}
 	if sv.replica.LeaderID() != sv.self {
 		// The leader merges the backup, and the file is on this node.
@@ -227,16 +268,20 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 		how.EndSessionsAt = sv.clock().UnixMilli()
 	}
 	sv.log.Warn("restoring a backup", "component", "backup", "of", header.ClusterID, "index", header.Index, "made", header.CreatedAt)
-	if err := sv.restore(ctx, file, contents.Level, how); err != nil {
+	if err := sv.restore(ctx, file, contents, &how); err != nil {
 		sv.log.Error("backup not restored", "component", "backup", "error", err)
 		return nil, err
 	}
 	sv.log.Warn("backup restored", "component", "backup", "of", header.ClusterID, "index", header.Index)
 	event := membership.OperatorEvent("cluster.restored", sv.self, sv.clock(), "from", header.ClusterID, "index", strconv.FormatUint(header.Index, 10),
 		"made_at", header.CreatedAt.Format(time.RFC3339), "sessions_ended", strconv.FormatBool(options.RevokeSessions))
+	if restored.Lost != nil {
+		event.Detail = append(event.Detail, state.Pair{Name: "lost", Value: restored.Lost.String()})
+	}
 	event.ActorID, event.IP = by.Name, by.Address
 	sv.membership.Record(ctx, event)
-	return &adminapi.Restored{Cluster: sv.clusterID(), From: header, Holds: backupfile.Summarize(contents)}, nil
+	restored.SigningKeysKept = how.KeepSigningKeys
+	return restored, nil
 }
 
 // backupProblem says what is wrong with an uploaded backup.

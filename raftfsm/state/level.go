@@ -90,6 +90,7 @@ const (
 	//     arrives after its part has ended can start a recall. A period keeps its limit and plan if a reset has deleted its allowances.
 	//   - A balance knows the dates of its next refill, and nodes keep their allowances across that refill.
 	//   - The file of the Raft log stores large entries apart.
+	//   - A restore keeps the cluster's signing keys.
 	Level8 = 8
 )
 

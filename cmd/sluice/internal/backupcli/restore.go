@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"os"
+	"strings"
 	"time"
 
 	"sluice/cmd/sluice/internal/adminclient"
@@ -19,7 +21,7 @@ type RestoreCommand struct {
 	File           string   `arg:"" optional:"" help:"The backup; - for standard input."`
 	From           string   `placeholder:"FILE" help:"Alternative to the file argument."`
 	KeyFile        []string `placeholder:"FILE" help:"Key for an encrypted backup; - if it comes before the backup on standard input."`
-	Force          bool     `help:"Replace the cluster's existing accounts; requires --yes-replace."`
+	Force          bool     `help:"Replace the cluster's existing accounts; requires --yes-replace. On a terminal, it first says what would be lost, and asks."`
 	YesReplace     string   `placeholder:"CLUSTERID" help:"The id of the cluster whose accounts are to be replaced, as sluice cluster status shows it."`
 	RevokeSessions bool     `help:"End all sessions in the backup, so that every user must sign in again."`
 	adminclient.Flags
@@ -42,14 +44,26 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.RevokeSessions {
 		query.Set("revoke_sessions", "true")
 	}
+	if err := c.ask(ctx, env, path); err != nil {
+		return err
+	}
 	restored, sent, err := c.send(ctx, env, path, query)
 	if err != nil {
 		return err
 	}
 	header := sent.header
 	return c.Print(env, restored, func(w io.Writer) error {
+		if restored.Lost != nil {
+			fmt.Fprintf(w, "! lost: %s; `sluice backup export` brings keys back from a newer backup\n", restored.Lost)
+		}
 		fmt.Fprintf(w, "%s now has what this backup holds: %s\n", restored.Cluster, describe(header))
 		fmt.Fprintln(w, quotasNote(sent.hasQuotas, header.ClusterID == restored.Cluster))
+		switch {
+		case restored.SigningKeysKept:
+			fmt.Fprintln(w, "the cluster keeps its own signing keys")
+		case restored.Lost != nil:
+			fmt.Fprintln(w, "! the signing keys are the backup's: if you have retired one of them, run `sluice cluster rotate-signing-key`")
+		}
 		if header.ClusterID != restored.Cluster {
 			fmt.Fprintln(w, "! a backup has no counts or debts of rates, such as days by address or in the check API: in another cluster, they begin again")
 		} else {
@@ -58,6 +72,26 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 		return writeSummary(w, restored.Holds)
 	})
+}
+
+// ask tells a user at a terminal what a forced restore would lose, and asks whether to go on. Without --force, the node's refusal
+// says the same. The dry run reads the backup, so a pipe allows no question.
+func (c *RestoreCommand) ask(ctx context.Context, env shell.Env, path string) error {
+	client, err := c.Client(env)
+	if err != nil || !c.Force || !client.Asks() || path == "-" {
+		return nil // the restore itself reports the error
+	}
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil
+	}
+	preview, _, err := c.send(ctx, env, path, url.Values{"dry_run": {"true"}, "replace": {c.YesReplace}})
+	switch {
+	case err != nil && strings.Contains(err.Error(), "dry_run is unknown"): // a node before 0.8.0
+		return nil
+	case err != nil || preview.Lost == nil:
+		return err
+	}
+	return client.Confirm(ctx, "! "+preview.Lost.Warning()+"\nRestore the backup?")
 }
 
 // quotasNote says what a restore has done to quotas. own is true if the cluster has made the backup itself.

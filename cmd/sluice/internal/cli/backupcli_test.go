@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ import (
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/backupfile"
+	"sluice/node/nodetest"
 )
 
 // goldenBackup is a backup of a state with one user.
@@ -271,5 +273,41 @@ func TestRestore_FromPipe(t *testing.T) {
 		if !bytes.Equal(got, want) {
 			t.Errorf("%s: the node got a whole body of %d bytes, want the %d of the decrypted backup", name, len(got), len(want))
 		}
+	}
+}
+
+func TestRestore_SaysWhatItLoses(t *testing.T) {
+	t.Parallel()
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
+	operator := []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}
+	file := filepath.Join(t.TempDir(), "backup")
+	runCommandSteps(t, []commandStep{
+		{operator, "key create old", 0, "^sk_"},
+		{operator, "backup " + file, 0, "not encrypted"},
+		{operator, "key rotate old", 0, "^sk_"},
+		{operator, "key create first", 0, "^sk_"},
+		{operator, "key create second", 0, "^sk_"},
+		{operator, "cluster rotate-signing-key", 0, "signs from"},
+		{operator, "restore " + file, 1, "2 keys, 1 rotation, 0 revocations and 0 accounts.*sluice backup export.*--force --yes-replace clu_"},
+	})
+	secrets, err := m.Node.State().ClusterSecrets()
+	if err != nil {
+		t.Fatal(err)
+	}
+	restore := func(answer string, wantCode int, want string) {
+		t.Helper()
+		var out bytes.Buffer
+		env := shell.Env{Variables: operator, Stdin: strings.NewReader(answer), Terminal: answer != "", Stdout: &out, Stderr: &out}
+		code := cli.Run(t.Context(), []string{"restore", file, "--force", "--yes-replace", secrets.ClusterID}, env)
+		if code != wantCode || !regexp.MustCompile(want).Match(out.Bytes()) {
+			t.Errorf("with the answer %q: code %d, want %d and %s in\n%s", answer, code, wantCode, want, &out)
+		}
+	}
+	restore("n\n", cli.ExitFailed, `(?s)2 keys, 1 rotation.*\[y/N\].*nothing was changed`)
+	restore("y\n", cli.ExitDone, `(?s)\[y/N\].*lost: 2 keys, 1 rotation.*keeps its own signing keys`)
+	restore("", cli.ExitDone, "^! lost: 0 keys, 0 rotations")
+	runCommandSteps(t, []commandStep{{operator, "audit --event cluster.restored", 0, "2 keys, 1 rotation"}})
+	if keys, err := m.Node.State().SigningKeys(); len(keys) != 2 {
+		t.Errorf("the cluster has %d signing keys, %v; want the retired one and its successor", len(keys), err)
 	}
 }
