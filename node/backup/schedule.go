@@ -111,47 +111,48 @@ func (s *backupSchedule) age(now time.Time) time.Duration {
 	return age
 }
 
-// own returns the prefix of this node's backup files. Other nodes and clusters may share the directory.
-func (s *backupSchedule) own() string {
-	return backupPrefix + s.service.clusterID() + "-" + s.service.self + "-"
-}
+// prefix returns what the names of this cluster's backups begin with. Other nodes and clusters may share the directory.
+func (s *backupSchedule) prefix() string { return backupPrefix + s.service.clusterID() + "-" }
 
-// list is this node's backups, oldest first, and the times in their names.
-func (s *backupSchedule) list() (names []string, times []time.Time, err error) {
+// own returns the prefix of the backups that this node writes.
+func (s *backupSchedule) own() string { return s.prefix() + s.service.self + "-" }
+
+// list returns the cluster's backups in the directory, oldest first.
+func (s *backupSchedule) list() (backups []storedBackup, err error) {
 	entries, err := os.ReadDir(s.config.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, nil
+		return nil, nil
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	for _, entry := range entries { // by name, so by time
-		text, ok := strings.CutPrefix(entry.Name(), s.own())
+	for _, entry := range entries {
+		text, ok := strings.CutPrefix(entry.Name(), s.prefix())
 		if !ok {
 			continue
 		}
-		if text, ok = strings.CutSuffix(text, backupSuffix); !ok {
-			continue
-		}
-		at, err := time.Parse(backupTimeLayout, text)
+		node, rest, _ := strings.Cut(text, "-")
+		at, err := time.Parse(backupTimeLayout+backupSuffix, rest)
 		if err == nil && entry.Type().IsRegular() {
-			names, times = append(names, entry.Name()), append(times, at)
+			backups = append(backups, storedBackup{name: entry.Name(), node: node, at: at})
 		}
 	}
-	return names, times, nil
+	// Within one second the order of the names stays, in which a node's newer id comes last.
+	slices.SortStableFunc(backups, func(a, b storedBackup) int { return a.at.Compare(b.at) })
+	return backups, nil
 }
 
-// lookAround finds the newest backup, and removes what an earlier process left unfinished. A backup with a name from the future
-// was written while the clock was ahead, so it is ignored.
+// lookAround finds the newest backup with this node's id, and removes what an earlier process left unfinished. A backup with a
+// name from the future was written while the clock was ahead, so it is ignored.
 func (s *backupSchedule) lookAround() error {
-	_, times, err := s.list()
+	backups, err := s.list()
 	if err != nil {
 		return err
 	}
 	now := s.service.clock()
-	for _, at := range times {
-		if !at.After(now) {
-			s.last.Store(at.UnixMilli())
+	for _, b := range backups {
+		if b.node == s.service.self && !b.at.After(now) {
+			s.last.Store(b.at.UnixMilli())
 		}
 	}
 	left, err := filepath.Glob(filepath.Join(s.config.Dir, s.own()+"*"+backupTemporary))
@@ -201,20 +202,24 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	return nil
 }
 
-// prune removes this node's oldest backups until backup.keep remain. Files dated after the last backup were written while the
-// clock was ahead, and are removed first.
+// prune removes the backups that are no longer needed after a new one.
 func (s *backupSchedule) prune() error {
-	names, times, err := s.list()
+	backups, err := s.list()
 	if err != nil {
 		return err
 	}
-	last := time.UnixMilli(s.last.Load())
-	later := slices.IndexFunc(times, last.Before)
-	if later >= 0 {
-		names = slices.Concat(names[later:], names[:later])
+	r := retention{
+		keep: s.config.Keep, interval: time.Duration(s.config.Interval), last: time.UnixMilli(s.last.Load()),
+		own: append(slices.Clone(s.service.data.FormerIDs), s.service.self),
 	}
-	for _, name := range names[:max(len(names)-s.config.Keep, 0)] {
-		err = errors.Join(err, os.Remove(filepath.Join(s.config.Dir, name)))
+	for _, m := range s.service.membership.Members() {
+		r.members = append(r.members, m.ID)
+	}
+	for _, b := range slices.Concat(r.surplus(backups), r.abandoned(backups)) {
+		// Another node may have removed an abandoned backup first.
+		if failed := os.Remove(filepath.Join(s.config.Dir, b.name)); !errors.Is(failed, fs.ErrNotExist) {
+			err = errors.Join(err, failed)
+		}
 	}
 	return err
 }

@@ -176,3 +176,46 @@ func TestBackupSchedule_ClockWasAhead_Long(t *testing.T) {
 		c.Stop(0)
 	}
 }
+
+// With leave_on_stop, each restart gives a node a new id. The first three nodes share a directory.
+func TestBackupSchedule_KeepsAcrossIDs_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	shared := t.TempDir()
+	dirs := map[string]string{"node1": shared, "node2": shared, "node3": shared, "node4": t.TempDir(), "node5": t.TempDir()}
+	c := startLevelled(t, 5, func(cfg *node.Config) {
+		cfg.LeaveOnStop, cfg.Backup.Dir, cfg.Backup.Keep = true, dirs[cfg.Name], 2
+	})
+	ids := make([][]string, len(c.Members))
+	waitForBackups := func(i int) {
+		t.Helper()
+		m := c.Members[i]
+		if id := m.Node.ID(); !slices.Contains(ids[i], id) {
+			ids[i] = append(ids[i], id)
+		}
+		want := min(len(ids[i]), 2)
+		nodetest.WaitFor(t, "the backups of "+m.Config.Name, func() error {
+			own := slices.DeleteFunc(namesIn(t, m.Config.Backup.Dir), func(name string) bool {
+				return !slices.ContainsFunc(ids[i], func(id string) bool { return strings.Contains(name, id) })
+			})
+			if len(own) != want || !strings.Contains(own[want-1], m.Node.ID()) || !strings.HasSuffix(own[want-1], ".backup") {
+				return fmt.Errorf("there are %v, want %d with the last by %s", own, want, m.Node.ID())
+			}
+			return nil
+		})
+	}
+	for range 4 {
+		for i := range c.Members {
+			waitForBackups(i)
+			nodetest.WaitRoles(t, c.Members[(i+1)%5], 5, 0)
+			stopTogether(t, c, i)
+			startAll(c, i)
+		}
+	}
+	for i := range c.Members {
+		waitForBackups(i)
+		if len(ids[i]) < 3 {
+			t.Errorf("node %d had %d ids, want more than it keeps backups", i, len(ids[i]))
+		}
+	}
+}

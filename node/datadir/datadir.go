@@ -3,8 +3,8 @@
 // Start with [Open]. It locks the directory, so two processes never share one. Each of these files is replaced atomically and
 // synced:
 //
-//   - identity.json holds the node's id and the limiter's incarnation. The incarnation is kept here so that an emptied limiter
-//     directory is not mistaken for a first start.
+//   - identity.json holds the node's id, its former ids and the limiter's incarnation. The incarnation is kept here so that an
+//     emptied limiter directory is not mistaken for a first start.
 //   - formation.json holds the initial members, or the members known when the node joined.
 //   - member.json marks the node as a member. It is written once the log has entries, and lies outside the log. So an empty log
 //     beside it is a lost log, and the node refuses to start.
@@ -61,7 +61,12 @@ type identity struct {
 	NodeID      string `json:"node_id"`
 	CreatedAt   int64  `json:"created_at"` // Unix milliseconds
 	Incarnation uint64 `json:"incarnation"`
+	// FormerIDs are the ids that this directory had before it left and joined again, the newest last.
+	FormerIDs []string `json:"former_ids,omitempty"`
 }
+
+// maxFormerIDs bounds identity.FormerIDs.
+const maxFormerIDs = 200
 
 // Formation is the configuration with which this node has agreed to form a cluster. The node never agrees to a second one,
 // because a peer may already have acted on the first.
@@ -194,7 +199,11 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("make node id: %w", err)
 		}
-		d.identity = identity{Version: 1, NodeID: secret.NodeIDPrefix + strings.ToLower(id.String()), CreatedAt: now.UnixMilli()}
+		var former []string
+		if found {
+			former = append(d.FormerIDs[max(len(d.FormerIDs)+1-maxFormerIDs, 0):], d.NodeID)
+		}
+		d.identity = identity{Version: 1, NodeID: secret.NodeIDPrefix + strings.ToLower(id.String()), CreatedAt: now.UnixMilli(), FormerIDs: former}
 		if err := d.write(IdentityFile, &d.identity); err != nil {
 			return nil, err
 		}
