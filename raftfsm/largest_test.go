@@ -216,7 +216,9 @@ func largestOfOrganizations() []largest {
 		{command: state.CreateDefaultOrg{At: largestNow}},
 		{command: state.UpdateOrg{OrganizationID: seller, Actor: byBob, Name: &longestName, Metadata: &longestMetadata}},
 		{command: state.TransferOrg{OrganizationID: seller, ToUserID: member, Actor: byBob, Idempotency: largestAnswer(answerWithMetadata)}},
-		{command: state.DeleteOrg{OrganizationID: seller, Actor: byBob}, kib: 600},
+		{command: state.DeleteOrg{OrganizationID: seller, Actor: byBob}, kib: 600, prepare: func(b builder) {
+			b.must(state.SetOrgTerms{OrganizationID: seller, Seller: new(false)})
+		}},
 		{command: state.DeleteUser{UserID: ada, Operator: true, At: largestNow}, kib: 1200, prepare: func(b builder) {
 			_, personal := largestUser(5000)
 			for i := range 999 {

@@ -3,6 +3,7 @@ package account
 import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/organization"
 	"sluice/raftfsm/state"
 )
 
@@ -24,6 +25,9 @@ func (s *Service) handleDeleteMe(c *edge.Call) error {
 		return err
 	}
 	if err := s.Reauthenticate(c, user, req.Password); err != nil {
+		return err
+	}
+	if err := s.checkNoSellerEnds(user); err != nil {
 		return err
 	}
 	if err := s.endManyOrganizations(c, user); err != nil {
@@ -51,6 +55,40 @@ func (s *Service) handleDeleteMe(c *edge.Call) error {
 	return c.NoContent()
 }
 
+// endsWithAccount reports whether an organization is deleted with the account of this member.
+func (s *Service) endsWithAccount(m state.Membership) (bool, error) {
+	if m.Role != state.RoleOwner && s.state.Level() >= state.Level7 {
+		return false, nil
+	}
+	members, err := s.state.MembersOf(m.OrganizationID, "", 2)
+	return len(members) < 2, err
+}
+
+// checkNoSellerEnds refuses to delete an account that would take a seller with it.
+func (s *Service) checkNoSellerEnds(user *state.User) error {
+	memberships, err := s.state.MembershipsOf(user.ID)
+	if err != nil {
+		return err
+	}
+	for _, m := range memberships {
+		org, err := s.state.Organization(m.OrganizationID)
+		if err != nil {
+			return err
+		}
+		if org == nil || !org.Seller {
+			continue
+		}
+		ends, err := s.endsWithAccount(m)
+		if err != nil {
+			return err
+		}
+		if ends {
+			return organization.SellerNotDeleted(org.ID)
+		}
+	}
+	return nil
+}
+
 // accountEnds returns the audit events for deleting an account, in every organization concerned.
 func (s *Service) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEvent, error) {
 	memberships, err := s.state.MembershipsOf(user.ID)
@@ -62,13 +100,12 @@ func (s *Service) accountEnds(c *edge.Call, user *state.User) ([]state.AuditEven
 		c.Event("session.ended", user.PersonalOrg, cluster.KindUser, user.ID, "reason", EndAccountDeleted),
 	}
 	for _, m := range memberships {
-		others, err := s.state.MembersOf(m.OrganizationID, "", 2)
+		ends, err := s.endsWithAccount(m)
 		if err != nil {
 			return nil, err
 		}
 		e := c.Event("member.removed", m.OrganizationID, cluster.KindUser, user.ID, "role", m.Role, "reason", EndAccountDeleted)
-		mayEnd := m.Role == state.RoleOwner || s.state.Level() < state.Level7
-		if mayEnd && len(others) < 2 {
+		if ends {
 			e = c.Event("organization.deleted", m.OrganizationID, cluster.KindOrganization, m.OrganizationID, "reason", EndAccountDeleted)
 		}
 		events = append(events, e)

@@ -10,6 +10,7 @@ import (
 
 	"sluice/authapi/account"
 	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -32,8 +33,7 @@ func checkDeletable(org Organization) error {
 	case org.ID == DefaultOrgID:
 		return errConflict("the organization default belongs to the operators and cannot be deleted")
 	case org.Seller && org.DeletedAt == nil:
-		return errConflict(fmt.Sprintf("%s is a seller, and its customers would lose their keys: "+
-			"if you want that, run `sluice org set-seller %[1]s --off` first", org.ID))
+		return organization.SellerNotDeleted(org.ID)
 	}
 	return nil
 }

@@ -214,10 +214,20 @@ func (s *Service) handleUpdateOrganization(c *edge.Call) error {
 	return c.WriteJSON(http.StatusOK, s.body(a.org, a.role))
 }
 
+// SellerNotDeleted returns the refusal of a deletion that would end a seller. The state machine refuses that too, but cannot
+// name the organization.
+func SellerNotDeleted(id string) error {
+	return web.NewProblem(http.StatusConflict, state.CodeConflict, id+" is a seller, and its customers would lose their keys and credits: "+
+		"if you want that, an operator must first run `sluice org set-seller "+id+" --off`")
+}
+
 func (s *Service) handleDeleteOrganization(c *edge.Call) error {
 	a, err := s.Allow(c, OpDeleteOrganization, c.Param(0))
 	if err != nil {
 		return err
+	}
+	if a.org.Seller {
+		return SellerNotDeleted(a.org.ID)
 	}
 	ctx, cancel := c.Context()
 	defer cancel()

@@ -71,11 +71,10 @@ func (s *session) prepare(ctx context.Context) (err error) {
 	}
 	s.Organization = s.fixture.Organization
 	if s.fixture.AsOperator() {
-		path := "/v1/organizations/" + s.Organization
-		if err := s.fixture.Operate(ctx, path+"/seller", object{"seller": true}, nil); err != nil {
-			return fmt.Errorf("make the bench's organization a seller: %w", err)
+		if err := s.fixture.MakeSeller(ctx); err != nil {
+			return err
 		}
-		if err := s.fixture.Operate(ctx, path+"/plan", object{"plan": plan}, nil); err != nil {
+		if err := s.fixture.Operate(ctx, "/v1/organizations/"+s.Organization+"/plan", object{"plan": plan}, nil); err != nil {
 			return fmt.Errorf("set the plan, which needs the settings in docs/operate/bench.md: %w", err)
 		}
 	}

@@ -184,7 +184,8 @@ func deleteOrg(b *batch.Batch, c state.DeleteOrg) state.Result {
 
 // endOrg deletes an organization. With erase, its data does not wait for its usual time. It returns the code of a refusal, or "".
 func endOrg(b *batch.Batch, org *state.Organization, at int64, erase bool) string {
-	if erase && org.Seller {
+	keepsSellers := erase || b.Level() >= state.Level8
+	if org.Seller && keepsSellers {
 		return state.CodeConflict
 	}
 	// The record stays and marks the deletion. The memberships only grant rights, so they go.

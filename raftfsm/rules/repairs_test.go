@@ -60,6 +60,27 @@ func TestOperator_DeletesNoSeller(t *testing.T) {
 	f.Must(state.DeleteUser{UserID: "usr_a", Operator: true})
 }
 
+func TestOwner_DeletesNoSellerFromLevel8(t *testing.T) {
+	t.Parallel()
+	account := state.DeleteUser{UserID: "usr_a", PasswordHash: "hash of a", At: 1}
+	for _, test := range []struct {
+		seller  string
+		command state.Command
+	}{{"org_a", account}, {"org_2", account}, {"org_2", state.DeleteOrg{OrganizationID: "org_2", Actor: fsmtest.Owner("a"), At: 1}}} {
+		for _, level := range []uint64{state.Level7, state.Level8} {
+			t.Run(fmt.Sprintf("%T with the seller %s at level %d", test.command, test.seller, level), func(t *testing.T) {
+				f := newTenants(t, level)
+				f.Must(state.SetOrgTerms{OrganizationID: test.seller, Seller: new(true)})
+				if level == state.Level8 {
+					f.Refused(state.CodeConflict, test.command)
+					f.Must(state.SetOrgTerms{OrganizationID: test.seller, Seller: new(false)})
+				}
+				f.Must(test.command)
+			})
+		}
+	}
+}
+
 func TestDefaultOrg_CannotEnd(t *testing.T) {
 	f := newTenants(t, state.Level7)
 	const id = state.DefaultOrgID
@@ -101,6 +122,7 @@ func TestTenant_EnablingAndRotatingUseTheReserveFromLevel7(t *testing.T) {
 }
 
 func TestOperator_CreatesAKeyAboveItsPlanFromLevel8(t *testing.T) {
+	t.Parallel()
 	f := newTenants(t, state.Level7)
 	wantCapped := func(id string, by state.Actor, want bool) {
 		t.Helper()

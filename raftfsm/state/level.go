@@ -91,6 +91,7 @@ const (
 	//   - A balance knows the dates of its next refill, and nodes keep their allowances across that refill.
 	//   - The file of the Raft log stores large entries apart.
 	//   - A restore keeps the cluster's signing keys.
+	//   - A seller's owner cannot delete it either.
 	Level8 = 8
 )
 

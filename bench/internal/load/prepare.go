@@ -119,8 +119,8 @@ func (p *preparer) makeKeys(ctx context.Context, want needs) error {
 		}
 	}
 	if want.manager && f.AsOperator() { // the load creates more keys than an account has room for
-		if err := f.Operate(ctx, "/v1/organizations/"+f.Organization+"/seller", map[string]bool{"seller": true}, nil); err != nil {
-			return fmt.Errorf("make the bench's organization a seller: %w", err)
+		if err := f.MakeSeller(ctx); err != nil {
+			return err
 		}
 	}
 	if want.manager || !f.AsOperator() {
