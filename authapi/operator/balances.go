@@ -20,7 +20,20 @@ func NewBalances(s *Service, balances *prepaid.Service) *Balances {
 	return &Balances{NewSellers(s), balances}
 }
 
-// onBalance runs a command about a balance that exists. note is for the audit log.
+// readBalance reads a balance that exists. A balance outlives its organization, so that operators can still settle it.
+func readBalance[T any](ctx context.Context, s *Balances, id string, read func(context.Context, *quota.Balance) (T, error)) (result T, err error) {
+	s.prepaid.Cluster.CatchUpToRead()
+	b, err := s.prepaid.Find(id)
+	if err != nil {
+		return result, operatorError(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.sellers.timeout)
+	defer cancel()
+	result, err = read(ctx, b)
+	return result, operatorError(err)
+}
+
+// onBalance changes a balance whose organization exists. note is for the audit log.
 func onBalance[T any](ctx context.Context, s *Balances, id, note string, run func(context.Context, *quota.Balance) (T, error)) (result T, err error) {
 	b, err := s.prepaid.Find(id)
 	if err != nil {
@@ -33,7 +46,7 @@ func (s *Balances) caller(by Operator, note string) prepaid.Caller {
 	return prepaid.Caller{Actor: asOperator, Event: s.sellers.caller(by, note).Event}
 }
 
-// List lists balances by id. query has the parameters in prepaid.ListQuery.
+// List lists balances by id, also those of deleted organizations. query has the parameters in prepaid.ListQuery.
 func (s *Balances) List(ctx context.Context, query func(string) string) (Page[prepaid.Balance], error) {
 	org := query("organization_id")
 	list := func(context.Context, *state.Organization) (Page[prepaid.Balance], error) {
@@ -45,23 +58,29 @@ func (s *Balances) List(ctx context.Context, query func(string) string) (Page[pr
 		page, next, err := s.prepaid.List(org, query, after, limit)
 		return Page[prepaid.Balance]{Data: page, NextCursor: cursors.Cursor(next)}, err
 	}
-	if org != "" {
-		return inOrganization(ctx, s.sellers, org, "", list)
-	}
 	s.prepaid.Cluster.CatchUpToRead()
-	return list(ctx, nil)
+	if org == "" || s.hasAny(org) {
+		return list(ctx, nil)
+	}
+	return inOrganization(ctx, s.sellers, org, "", list)
+}
+
+// hasAny reports whether an organization has a balance.
+func (s *Balances) hasAny(org string) bool {
+	first, _, err := s.prepaid.List(org, func(string) string { return "" }, "", 1)
+	return err == nil && len(first) > 0
 }
 
 // Get returns a balance with the counts of all nodes.
 func (s *Balances) Get(ctx context.Context, id string) (prepaid.Balance, error) {
-	return onBalance(ctx, s, id, "", func(ctx context.Context, b *quota.Balance) (prepaid.Balance, error) {
+	return readBalance(ctx, s, id, func(ctx context.Context, b *quota.Balance) (prepaid.Balance, error) {
 		return s.prepaid.Get(ctx, b.Name)
 	})
 }
 
 // Entries returns a page of a balance's history.
 func (s *Balances) Entries(ctx context.Context, id string, query func(string) string) (Page[prepaid.Entry], error) {
-	return onBalance(ctx, s, id, "", func(ctx context.Context, b *quota.Balance) (Page[prepaid.Entry], error) {
+	return readBalance(ctx, s, id, func(ctx context.Context, b *quota.Balance) (Page[prepaid.Entry], error) {
 		cursors := web.NewCursors(state.Level, "operators' entries", id, nil, query)
 		limit, after, err := cursors.Read(query)
 		if err != nil {

@@ -23,7 +23,7 @@ import (
 type UserCommand struct {
 	Create      userCreateCommand   `cmd:"" help:"Create an account. Its owner signs in with the printed one-time password, or through a provider."`
 	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
-	Show        userShowCommand     `cmd:"" help:"Show a user and their organizations."`
+	Show        userShowCommand     `cmd:"" help:"Show a user, their organizations, and the credits and debts of those they own."`
 	Delete      userDeleteCommand   `cmd:"" help:"Delete a user with the organizations that the user owns alone. Their data is erased within the hour. Requires --yes."`
 	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
 	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
@@ -84,8 +84,20 @@ func (c *userShowCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	req := adminclient.NewRequest(adminapi.GetUser.For(c.User), nil, adminclient.DefaultTimeout)
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, writeUser)
+	client, ctx, cancel, err := c.Begin(ctx, env, adminclient.DefaultTimeout)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	user, err := adminclient.Call(ctx, client, adminapi.GetUser.For(c.User), nil)
+	if err != nil {
+		return err
+	}
+	return c.Print(env, user, func(w io.Writer) error {
+		err := writeUser(w, user)
+		findMoney(ctx, client, func(ctx context.Context, m *money) error { return m.addUser(ctx, user) }).write(w)
+		return err
+	})
 }
 
 func writeUser(w io.Writer, u operator.User) error {

@@ -63,6 +63,12 @@ func writeBalanceLine(w io.Writer, b *prepaid.Balance) error {
 		whose = fmt.Sprintf("%s %q in %s", b.By, *subject, whose)
 	}
 	line := fmt.Sprintf("%s: %s of %s, %d remaining", b.ID, b.Policy, whose, b.Remaining)
+	if b.Owed > 0 {
+		line += fmt.Sprintf(", %d owed", b.Owed)
+	}
+	if b.Held > 0 {
+		line += fmt.Sprintf(", %d held", b.Held)
+	}
 	if b.InDoubt > 0 {
 		line += fmt.Sprintf(", %d in doubt", b.InDoubt)
 	}

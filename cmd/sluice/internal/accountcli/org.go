@@ -139,9 +139,10 @@ type orgDeleteCommand struct {
 	changeFlags
 }
 
-// Run deletes the organization.
+// Run names the organization's money, and deletes it.
 func (c *orgDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
+		findMoney(ctx, at.Client, func(ctx context.Context, m *money) error { return m.addOrganization(ctx, at.org) }).warn(env)
 		if !c.Yes {
 			return shell.Usagef("deleting %s stops all its keys and cannot be undone: add --yes", at.org)
 		}

@@ -227,12 +227,15 @@ type ownerDeleteCommand struct {
 	callFlags
 }
 
-// Run deletes the owner.
+// Run names the owner's money, and deletes the owner.
 func (c *ownerDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.resolve(); err != nil {
 		return err
 	}
 	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
+		if !at.Public || env.Terminal { // the search would spend the limit that a script needs for its deletions
+			findMoney(ctx, at.Client, func(ctx context.Context, m *money) error { return m.addOwner(ctx, at.org, *c.Owner) }).warn(env)
+		}
 		to := at.Choose(publicDeleteOwner.For(at.org).For(*c.Owner), adminapi.DeleteOwner.For(at.org).For(*c.Owner))
 		if err := at.Confirm(ctx, fmt.Sprintf("This revokes all keys of the owner %s in %s.\nDelete the owner?", *c.Owner, at.org)); err != nil {
 			return err

@@ -19,6 +19,8 @@ var (
 	publicGetOwner           = adminapi.Endpoint{Pattern: "GET /api/v1/organizations/{id}/owners/{owner}"}
 	publicUpdateOwner        = adminapi.Endpoint{Pattern: "PATCH /api/v1/organizations/{id}/owners/{owner}"}
 	publicDeleteOwner        = adminapi.Endpoint{Pattern: "DELETE /api/v1/organizations/{id}/owners/{owner}"}
+	publicListKeys           = adminapi.Endpoint{Pattern: "GET /api/v1/api-keys"}
+	publicListBalances       = adminapi.Endpoint{Pattern: "GET /api/v1/balances"}
 	publicMyInvitations      = adminapi.Endpoint{Pattern: "GET /api/v1/auth/me/invitations"}
 	publicAcceptInvitation   = adminapi.Endpoint{Pattern: "POST /api/v1/auth/me/invitations/{id}/accept"}
 	publicDeclineInvitation  = adminapi.Endpoint{Pattern: "DELETE /api/v1/auth/me/invitations/{id}"}

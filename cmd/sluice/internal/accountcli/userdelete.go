@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"sluice/authapi/operator"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -22,17 +21,32 @@ type userDeleteCommand struct {
 	adminclient.Flags
 }
 
-// Run deletes the user.
+// Run names the money of the user's organizations, and deletes the user.
 func (c *userDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.check(); err != nil {
 		return err
 	}
+	client, ctx, cancel, err := c.Begin(ctx, env, deleteUserTimeout)
+	if err != nil {
+		return err
+	}
+	defer cancel()
+	findMoney(ctx, client, func(ctx context.Context, m *money) error {
+		user, err := adminclient.Call(ctx, client, adminapi.GetUser.For(c.User), nil)
+		if err != nil {
+			return err
+		}
+		return m.addUser(ctx, user)
+	}).warn(env)
 	if !c.Yes {
 		return shell.Usagef("deleting a user cannot be undone. It also deletes the organizations that the user owns alone, with all their keys: " +
 			"check them with `sluice user show`, then add --yes")
 	}
-	req := adminclient.NewRequest(adminapi.DeleteUser.For(c.User), adminapi.NoteRequest{Note: c.Note}, deleteUserTimeout)
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, user operator.User) error {
+	user, err := adminclient.Call(ctx, client, adminapi.DeleteUser.For(c.User), adminapi.NoteRequest{Note: c.Note})
+	if err != nil {
+		return err
+	}
+	return c.Print(env, user, func(w io.Writer) error {
 		keys := "go on working"
 		if user.DisabledAt != nil {
 			keys = "stay disabled, unless you run `sluice user enable " + user.ID + "`"

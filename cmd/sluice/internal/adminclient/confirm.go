@@ -25,6 +25,14 @@ type commandTimer struct {
 
 type commandTimerKey struct{}
 
+// TimeoutOf returns the --timeout of the command that ctx belongs to. Such a context has no deadline.
+func TimeoutOf(ctx context.Context) time.Duration {
+	if timer, ok := ctx.Value(commandTimerKey{}).(commandTimer); ok {
+		return timer.timeout
+	}
+	return DefaultTimeout
+}
+
 // Asks reports whether the command asks before a large change. It does only on a terminal, and only without --yes, so scripts never wait.
 func (c *Client) Asks() bool { return c.env.Terminal && !c.yes }
 

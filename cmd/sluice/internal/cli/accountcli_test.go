@@ -14,7 +14,7 @@ import (
 func TestAccountCommands_CallTheAdminAPI(t *testing.T) {
 	t.Parallel()
 	const user = `{"id":"usr_1","username":"ada","email":"ada@example.com","created_at":"2026-01-02T03:04:05Z","has_password":true,
-		"disabled_at":"2026-02-02T03:04:05Z","organizations":[{"id":"org_1","name":"Team","personal":false,"plan":"gold","role":"owner"}]}`
+		"disabled_at":"2026-02-02T03:04:05Z","organizations":[{"id":"org_1","name":"Team","personal":false,"plan":"gold","role":"admin"}]}`
 	// An account of an earlier version may have such an address.
 	const hostile = `{"id":"usr_1","email":"x\u009b1a\u202e@example.com"}`
 	const event = `{"id":"evt_1","event":"user.disabled","organization_id":"org_1","actor":{"type":"operator","id":null},
@@ -23,7 +23,7 @@ func TestAccountCommands_CallTheAdminAPI(t *testing.T) {
 		{Args: []string{"user", "show", "ada@example.com"}, Call: "GET /v1/users/ada@example.com ",
 			Answer: user, Stdout: "usr_1 ada <ada@example.com>, made 2026-01-02T03:04:05Z, with a password, disabled since 2026-02-02T03:04:05Z\n"},
 		{Args: []string{"user", "show", "ada"}, Call: "GET /v1/users/ada ",
-			Answer: user, Stdout: "org_1         owner  no        gold  Team\n"},
+			Answer: user, Stdout: "org_1         admin  no        gold  Team\n"},
 		{Args: []string{"user", "disable", "a/b?c", "--note", "left"}, Call: `POST /v1/users/a%2Fb%3Fc/disable {"note":"left"}`,
 			Answer: user, Stdout: "usr_1 ada: disabled\n"},
 		{Args: []string{"user", "enable", "ada"}, Call: `POST /v1/users/ada/enable {}`,
