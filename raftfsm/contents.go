@@ -53,7 +53,7 @@ var sections = []struct {
 	{"identities", record.Identity, "iIj", true},
 	{"organizations", record.Org, "oz0", true}, // with their owners
 	{"members", record.Member, "rR", true},
-	{"api_keys", record.APIKey, "khKOM643", true},
+	{"api_keys", record.APIKey, "khKOM643#", true}, // with all tombstones
 	{"sessions", record.Session, "sSxBC", true},
 	{"signing_keys", record.SigningKey, "g", true},
 	{"secrets", record.Secrets, "c", true},

@@ -255,6 +255,17 @@ func largestOfOrganizations() []largest {
 			return state.UpdateOwner{OrganizationID: seller, Owner: fmt.Sprint(i), Actor: byOperator}
 		})}, kib: 50},
 		{command: state.ImportOwners{Rows: []state.UpdateOwner{owner}}, kib: 1000, prepare: func(b builder) { b.Delete(record.Owner.Pair(seller, acme)) }},
+		{command: state.ImportBackup{Rows: []state.BackupRow{{Organization: &state.Organization{ID: seller}, Named: true}}}, kib: 250, prepare: func(b builder) {
+			b.Store(record.Org.Key(seller), state.Organization{ID: seller, DeletedAt: 1})
+		}},
+		{command: state.ImportBackup{Rows: listOf(150, func(i int) state.BackupRow {
+			key := state.APIKey{ID: idOf("key", 20_000+i), OrganizationID: seller, Hash: fsmtest.Hash(fmt.Sprint("returns ", i))}
+			key.CreatedBy = idOf("key", chainKey(i%chains, state.MaxKeyChain-2))
+			return state.BackupRow{Key: &key}
+		})}, kib: 250},
+		{command: state.RevokeDeletedKey{KeyID: idOf("key", 0)}, kib: 500, prepare: func(b builder) {
+			b.Store(record.TombstoneKey(record.APIKey.Key(idOf("key", 0))), record.Ending{RevokedAt: longAgo})
+		}},
 	}
 }
 

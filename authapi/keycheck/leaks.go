@@ -122,6 +122,9 @@ func (s *Service) report(ctx context.Context, c *edge.Call, l leak) error {
 	if err != nil || key == nil {
 		return err
 	}
+	if err := s.reportDeleted(ctx, c, l, key, secret); err != nil {
+		return err
+	}
 	cause, err := cluster.UndoableCause(s.State, key)
 	if final := key.RevokedAt != 0 && cause == 0; final || err != nil {
 		return err

@@ -171,8 +171,8 @@ func checkLargestIsFreed(t *testing.T, deletesAccount bool) {
 	if list := largest(); len(list) != 1 || *list[0].Storage != honests {
 		t.Errorf("%d organizations take room, first %+v; want only %+v", len(list), list[0].Storage, honests)
 	}
-	if left := e.Cluster.Size(record.Request, record.RequestAge) - before; left > 4<<10 {
-		t.Errorf("the account has left %d bytes in the store, want at most 4 KiB", left)
+	if left := e.Cluster.Size(record.Request, record.RequestAge) - before; left > 4<<10+9*400 {
+		t.Errorf("the account has left %d bytes in the store, want at most 4 KiB, and 400 bytes for the hash of each of its 9 keys", left)
 	}
 }
 

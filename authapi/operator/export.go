@@ -98,10 +98,7 @@ func WriteExport(w io.Writer, from Export) error {
 		if u.DeletedAt != 0 {
 			return nil
 		}
-		e := exportedUser{
-			Type: "user", ID: u.ID, Username: u.Username, Email: u.Email, HasPassword: u.PasswordHash != "",
-			CreatedAt: web.FormatTime(u.CreatedAt), DisabledAt: web.TimeOrNull(u.DisabledAt), PersonalOrg: u.PersonalOrg,
-		}
+		e := exportUser(u)
 		if with, ok := from.(metadataExport); ok {
 			if e.Metadata, err = with.Metadata(u.PersonalOrg); err != nil {
 				return err
@@ -116,37 +113,54 @@ func WriteExport(w io.Writer, from Export) error {
 		if o.DeletedAt != 0 {
 			return nil
 		}
-		e := exportedOrganization{Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, CreatedAt: web.FormatTime(o.CreatedAt), Metadata: o.Metadata}
-		e.Seller, e.Overrides = o.Seller, owner.ShowOverrides(policy.Names{}, o.Overrides, time.Time{})
 		if o.Owners > 0 {
 			withOwners[o.ID] = &state.Organization{Seller: o.Seller}
 		}
-		if o.Plan != "" {
-			e.Plan = &o.Plan
-		}
-		return out.Encode(e)
+		return out.Encode(exportOrganization(o))
 	}); err != nil {
 		return err
 	}
-	if err := from.Members(func(m *state.Membership) error {
-		return out.Encode(exportedMember{Type: "member", OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)})
-	}); err != nil {
+	if err := from.Members(func(m *state.Membership) error { return out.Encode(exportMember(m)) }); err != nil {
 		return err
 	}
 	if err := writeOwners(out, from, withOwners); err != nil {
 		return err
 	}
-	return from.Keys(func(k *state.APIKey) error {
-		e := exportedKey{
-			Type: "api_key", ID: k.ID, Name: k.Name, OrganizationID: k.OrganizationID, CreatedBy: k.CreatedBy, Prefix: k.Prefix, Scopes: append([]string{}, k.Scopes...),
-			Environment: k.Environment, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt), RevokedAt: web.TimeOrNull(k.RevokedAt),
-			RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: organization.NewKeyFieldsBody(k),
-		}
-		if k.RateLimit > 0 && k.RateWindow > 0 {
-			e.RateLimit, e.RateLimitByOperator = organization.RateLimitOf(k.RateLimit, k.RateWindow), !k.RateCapped
-		}
-		return out.Encode(e)
-	})
+	return from.Keys(func(k *state.APIKey) error { return out.Encode(exportKey(k)) })
+}
+
+func exportUser(u *state.User) exportedUser {
+	return exportedUser{
+		Type: "user", ID: u.ID, Username: u.Username, Email: u.Email, HasPassword: u.PasswordHash != "",
+		CreatedAt: web.FormatTime(u.CreatedAt), DisabledAt: web.TimeOrNull(u.DisabledAt), PersonalOrg: u.PersonalOrg,
+	}
+}
+
+func exportOrganization(o *state.Organization) exportedOrganization {
+	return exportedOrganization{
+		Type: "organization", ID: o.ID, Name: o.Name, Personal: o.Personal, Plan: web.TextOrNull(o.Plan), CreatedAt: web.FormatTime(o.CreatedAt),
+		Metadata: o.Metadata, Seller: o.Seller, Overrides: owner.ShowOverrides(policy.Names{}, o.Overrides, time.Time{}),
+	}
+}
+
+func exportMember(m *state.Membership) exportedMember {
+	return exportedMember{Type: "member", OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)}
+}
+
+func exportOwner(o *state.Owner, org *state.Organization) exportedOwner {
+	return exportedOwner{"owner", o.OrganizationID, owner.NewSummary(policy.Names{}, o, org, time.Time{})}
+}
+
+func exportKey(k *state.APIKey) exportedKey {
+	e := exportedKey{
+		Type: "api_key", ID: k.ID, Name: k.Name, OrganizationID: k.OrganizationID, CreatedBy: k.CreatedBy, Prefix: k.Prefix, Scopes: append([]string{}, k.Scopes...),
+		Environment: k.Environment, CreatedAt: web.FormatTime(k.CreatedAt), ExpiresAt: web.TimeOrNull(k.ExpiresAt), RevokedAt: web.TimeOrNull(k.RevokedAt),
+		RotatedAt: web.TimeOrNull(k.RotatedAt), KeyFieldsBody: organization.NewKeyFieldsBody(k),
+	}
+	if k.RateLimit > 0 && k.RateWindow > 0 {
+		e.RateLimit, e.RateLimitByOperator = organization.RateLimitOf(k.RateLimit, k.RateWindow), !k.RateCapped
+	}
+	return e
 }
 
 // writeOwners writes the owners of these organizations.
@@ -160,6 +174,6 @@ func writeOwners(out *json.Encoder, from Export, orgs map[string]*state.Organiza
 		if org == nil || o.Deleted() {
 			return nil
 		}
-		return out.Encode(exportedOwner{"owner", o.OrganizationID, owner.NewSummary(policy.Names{}, o, org, time.Time{})})
+		return out.Encode(exportOwner(o, org))
 	})
 }

@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	// maxImportLine bounds a line of an import, in bytes.
+	// maxImportLine bounds a line of an import, in bytes. maxBackupLine bounds that of a backup, which holds a whole record in base64.
 	maxImportLine = 32 << 10
+	maxBackupLine = 128 << 10
 	// importBatch is how many bytes of rows go into one command at most, importRows how many rows.
 	importBatch = 56 << 10
 	importRows  = 512
@@ -43,10 +44,12 @@ type ImportReport struct {
 	// Organizations counts those that became sellers or got overrides. Spent counts the quotas whose earlier use was set.
 	Organizations int `json:"organizations"`
 	Spent         int `json:"spent"`
+	// Returned counts the organizations and memberships that were added from a backup.
+	Returned int `json:"returned"`
 	// HeaderKeys is always 0: an imported key works in every header.
 	HeaderKeys int `json:"api_keys_without_prefix"`
 	Exist      int `json:"exist"` // whose records were there already, and equal them
-	// Updated counts the lines that took access away from an existing record, or gave a user a first password.
+	// Updated counts the lines that took access away from an existing record, gave a user a first password, or had a backup's newer key.
 	Updated int `json:"updated"`
 	Failed  int `json:"failed"` // lines that were refused
 	// LeftOut counts the skipped lines of an export: organizations, members and revoked keys. Unhashed counts its keys without
@@ -107,6 +110,8 @@ type importLine struct {
 	Role        json.RawMessage `json:"role"`
 
 	RateLimitByOperator bool `json:"rate_limit_by_operator"`
+
+	Record []byte `json:"record"` // in the lines of a backup
 }
 
 // importedRow is a line that can be proposed.
@@ -118,6 +123,8 @@ type importedRow struct {
 	fields []string
 	// selling is set in place of row for an owner, or for an organization that is a seller or has overrides.
 	selling *importLine
+	// backup is set in place of row for the line of a backup.
+	backup *state.BackupRow
 	// givesID marks a line that has its own id, or that of a personal organization.
 	givesID bool
 	// leftOut marks a valid line that is skipped. unhashed marks that the reason is a missing key hash.
@@ -189,7 +196,7 @@ func (r *ImportReport) fail(line int, code, detail string) {
 
 // readImport calls each for every line, in order, with its row or what is wrong with it.
 func (s *Service) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
-	lines := bufio.NewReaderSize(r, maxImportLine)
+	lines := bufio.NewReaderSize(r, maxBackupLine)
 	if firstLine == 1 {
 		head, _ := lines.Peek(importfile.HeadSize) // a read error shows again at the first line
 		if problem := importfile.Problem(head); problem != "" {
@@ -207,12 +214,12 @@ func (s *Service) readImport(r io.Reader, firstLine int, each func(line imported
 			return err
 		}
 		if text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte(textfile.Mark))); len(text) > 0 || long {
-			line, detail := importedRow{line: number}, fmt.Sprintf("is longer than %d KiB", maxImportLine>>10)
+			line, detail := importedRow{line: number}, lineTooLong
 			if !long {
 				line, detail = s.importRow(text)
 				line.line = number
 			}
-			if detail == "" && !line.leftOut {
+			if detail == "" && !line.leftOut && line.backup == nil {
 				encoded, wrong := state.Marshal(line.row)
 				if wrong != nil {
 					return fmt.Errorf("encode import: %w", wrong)
@@ -229,6 +236,8 @@ func (s *Service) readImport(r io.Reader, firstLine int, each func(line imported
 	}
 }
 
+var lineTooLong = fmt.Sprintf("is longer than %d KiB", maxImportLine>>10)
+
 var importedID = regexp.MustCompile(`^(usr|key|org)_[0-7][0-9a-hjkmnp-tv-z]{25}$`)
 
 // ownID reports whether an id is one that a cluster of this program made for its kind.
@@ -239,7 +248,12 @@ func ownID(id, kind string) bool {
 // importRow makes a row of a line; detail says what is wrong with it.
 func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 	var l importLine
-	if detail = importfile.DecodeLine(text, &l); detail != "" {
+	switch detail = importfile.DecodeLine(text, &l); {
+	case detail == "" && l.Record != nil:
+		return backupRow(text, l.Record)
+	case len(text) >= maxImportLine:
+		return row, lineTooLong
+	case detail != "":
 		return row, detail
 	}
 	fields, detail := readFields(l.Type, text)

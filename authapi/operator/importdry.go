@@ -50,6 +50,8 @@ func (m Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, rep
 		}
 		switch {
 		case !report.read(&line, wrong):
+		case line.backup != nil:
+			return errNoDryRun()
 		case line.revokes():
 			d.existing = append(d.existing, line)
 		case line.selling != nil:

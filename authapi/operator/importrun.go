@@ -27,6 +27,7 @@ type importRun struct {
 	held  []importedRow // keys that wait for them
 	// selling are sellers and owners. They wait for all users, and later keys wait for them: no key may work without its owner's terms.
 	selling []importedRow
+	backup  []importedRow // the lines of a backup
 
 	mu     sync.Mutex
 	report *ImportReport
@@ -63,6 +64,9 @@ func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 		run.wg.Wait()
 	}
 	if err == nil && run.ctx.Err() == nil {
+		err = m.importBackup(ctx, run.backup, report)
+	}
+	if err == nil && run.ctx.Err() == nil {
 		err = newOwnerImport(m, report).apply(ctx, run.selling)
 	}
 	if err != nil {
@@ -96,6 +100,8 @@ func (r *importRun) take(line importedRow, wrong string) error {
 	r.mu.Unlock()
 	switch {
 	case !row, line.revokes():
+	case line.backup != nil:
+		r.backup = append(r.backup, line)
 	case line.selling != nil:
 		r.selling = append(r.selling, line)
 	case line.row.Key == nil:

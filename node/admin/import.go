@@ -96,7 +96,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) error {
 	if errors.As(err, &tooLarge) {
 		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the lines of one call are more than %d MiB", most>>20))
 	}
-	if report.Users+report.Keys+report.Owners+report.Organizations+report.Spent > 0 && !dry {
+	if report.Users+report.Keys+report.Owners+report.Organizations+report.Returned+report.Spent > 0 && !dry {
 		event := membership.OperatorEvent("accounts.imported", a.self, a.clock(),
 			"users", strconv.Itoa(report.Users), "api_keys", strconv.Itoa(report.Keys), "owners", strconv.Itoa(report.Owners), "spent", strconv.Itoa(report.Spent))
 		event.ActorID, event.IP = adminhttp.Operator(r).Name, adminhttp.Operator(r).Address

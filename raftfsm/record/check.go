@@ -21,6 +21,8 @@ func Check(key, value []byte) error {
 		err = checkMeta(key, value)
 	case User:
 		err = state.Unmarshal(value, new(state.User))
+	case Tombstone:
+		err = state.Unmarshal(value, new(Ending))
 	case Identity:
 		err = state.Unmarshal(value, new(state.Identity))
 	case Org:

@@ -29,6 +29,7 @@ const (
 	UserName       Kind = 'n' // n<username> -> user
 	UserEmail      Kind = 'e' // e<email> -> user
 	PastName       Kind = 'f' // f<SHA-256 of a user name>; of accounts that have ended. From level 3 on
+	Tombstone      Kind = '#' // #k<key>, #t<hash of another record's key> -> Ending. From level 8 on
 	Identity       Kind = 'i' // i<provider> 0 <subject> -> Identity
 	UserIdentity   Kind = 'I' // I<user> 0 <provider> 0 <subject>
 	Org            Kind = 'o' // o<org> -> Organization

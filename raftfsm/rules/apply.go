@@ -215,6 +215,10 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return putGossipKeyring(b, c)
 	case state.ImportAccounts:
 		return importAccounts(b, c)
+	case state.ImportBackup:
+		return importBackup(b, c)
+	case state.RevokeDeletedKey:
+		return revokeDeletedKey(b, c)
 	case state.RaiseLevel:
 		return raiseLevel(b, c)
 	case state.ReplacePassword:

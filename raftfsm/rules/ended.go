@@ -37,6 +37,7 @@ func pruneEnded(b *batch.Batch, c state.PruneEnded) (result state.Result) {
 	e.walk(record.Org.Prefix(), func(at []byte) { storage.Count(b, string(at[1:]), 0) })
 	e.walk(record.Budgets, e.budget)
 	e.walk(record.Recipient.Prefix(), e.recipient)
+	e.walk(record.ExpiringTombstones, e.tombstone)
 	e.walk(record.QuotaKey([]byte{quota.RecordPrefix}), e.quota)
 	e.walk(record.EarlierSecret.Prefix(), e.earlierSecret)
 	e.walk(record.APIKey.Prefix(), e.key)
@@ -128,6 +129,8 @@ func (e *eraser) key(at []byte) {
 		dropRevocation(b, key)
 	}
 	switch {
+	case e.due(deletedAt) && e.remembers(deletedAt):
+		stripKey(b, key, hasTexts)
 	case e.due(deletedAt) && !usage.MayName(b, key.ID, deletedAt):
 		deleteKey(b, key)
 	case e.due(deletedAt) && (hasTexts || len(key.Scopes) > 0):
@@ -191,5 +194,6 @@ func deleteKey(b *batch.Batch, key *state.APIKey) {
 	}
 	b.Delete(record.OrgKey.Pair(key.OrganizationID, key.ID))
 	unindexOwner(b, key)
+	dropTombstone(b, record.APIKey.Key(key.ID))
 	usage.DeleteKeyUses(b, key.ID)
 }

@@ -100,6 +100,9 @@ func PutMembership(b *batch.Batch, m *state.Membership) {
 }
 
 func dropMembership(b *batch.Batch, org, user string) {
+	if m := membership(b, org, user); m != nil {
+		bury(b, record.Member.Pair(org, user), record.Ending{Role: m.Role})
+	}
 	b.Delete(record.Member.Pair(org, user))
 	b.Delete(record.UserMember.Pair(user, org))
 	b.Touch(state.OnAccount(user))
@@ -177,6 +180,9 @@ func deleteOrg(b *batch.Batch, c state.DeleteOrg) state.Result {
 	}
 	if code := endOrg(b, org, max(c.At, 1), erase); code != "" {
 		return batch.Refuse(code)
+	}
+	if !endsWithAccount(c.Audit) {
+		bury(b, record.Org.Key(org.ID), record.Ending{Alone: true})
 	}
 	batch.Audit(b, c.Audit)
 	return state.Result{}
@@ -274,6 +280,9 @@ func removeMember(b *batch.Batch, c state.RemoveMember) state.Result {
 		return batch.Refuse(state.CodeLastOwner)
 	}
 	dropMembership(b, org.ID, m.UserID)
+	if !endsWithAccount(c.Audit) {
+		bury(b, record.Member.Pair(org.ID, m.UserID), record.Ending{Alone: true})
+	}
 	batch.Audit(b, c.Audit)
 	return state.Result{}
 }

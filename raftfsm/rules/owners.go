@@ -213,6 +213,7 @@ func deleteOwner(b *batch.Batch, c state.DeleteOwner) state.Result {
 	if !mayReturn && !ownerExists(b, old) {
 		return batch.Refuse(state.CodeNotFound)
 	}
+	buryOwner(b, old, true)
 	putMetadata(b, record.OwnerID(c.OrganizationID, c.Owner), "")
 	batch.Audit(b, c.Audit)
 	return endOwner(b, old, max(c.KeepUntil, 1))
@@ -235,6 +236,7 @@ func endOwner(b *batch.Batch, old *state.Owner, keepUntil int64) (result state.R
 			markRevoked(b, key, b.At.Time, binds, state.CauseOwner)
 			saveKey(b, key)
 			b.Touch(state.OnRecord(id))
+			buryKey(b, key, true)
 		} else if key := unendedKey(b, id); key != nil {
 			changeCause(b, key, state.CauseOwner)
 		}
@@ -269,7 +271,7 @@ func pruneOwners(b *batch.Batch) (more bool) {
 			if endOwner(b, old, old.KeepUntil).Outcome == state.OutcomeMore {
 				return true
 			}
-		case id == "" && dropOwners(b, org):
+		case id == "" && liveOrg(b, org) == nil && dropOwners(b, org): // it may have returned from a backup
 			return true
 		default:
 			b.Delete(r.Key)
@@ -284,6 +286,7 @@ func dropOwners(b *batch.Batch, org string) bool {
 	records := b.Scan(prefix, prefix, ownerStep)
 	for _, r := range records {
 		if old := batch.Load[state.Owner](b, r.Key); old != nil && b.Written() <= ownerBytes {
+			buryOwner(b, old, false)
 			putMetadata(b, record.OwnerID(org, old.ID), "")
 			replaceOwner(b, old, nil)
 		}

@@ -27,6 +27,7 @@ func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
 	if len(identities) > record.MaxIdentities {
 		return batch.Refuse(state.CodeMembershipLimit)
 	}
+	buryUser(b, user)
 	for _, r := range identities {
 		// What follows the user's id is the key of the identity itself: provider 0 subject.
 		b.Delete(record.Identity.Key(string(r.Key[len(prefix):])))

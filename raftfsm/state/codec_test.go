@@ -38,6 +38,7 @@ var samples = []state.Command{
 
 	&state.RecordKeyUse{}, &state.RevokeKeyBySecret{},
 	&state.ImportAccounts{}, &state.ReplacePassword{},
+	&state.ImportBackup{}, &state.RevokeDeletedKey{},
 	&state.UseOnce{}, &state.RegisterIdentity{}, &state.SignInByIdentity{}, &state.LinkIdentity{}, &state.UnlinkIdentity{},
 	&state.StartSession{}, &state.ClaimAccount{}, &state.SetEmail{},
 	&state.PutSettings{},

@@ -70,6 +70,9 @@ const (
 
 	TypePruneEnded uint16 = 280
 
+	TypeImportBackup     uint16 = 330
+	TypeRevokeDeletedKey uint16 = 331
+
 	TypeUseOnce          uint16 = 34
 	TypeRegisterIdentity uint16 = 35
 	TypeSignInByIdentity uint16 = 36
@@ -176,6 +179,10 @@ var commands = table(
 	define[UpdateOwner](5, narrows), // essential if it only disables
 	define[DeleteOwner](5, narrows|essential),
 	define[ImportOwners](5, 0),
+
+	// What returns from a backup
+	define[ImportBackup](8, large),
+	define[RevokeDeletedKey](8, narrows|essential),
 
 	// API keys
 	define[CreateKey](1, large),

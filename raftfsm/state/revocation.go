@@ -8,20 +8,21 @@ type Cause uint8
 
 // The causes that a [Revocation] can have. Only the first two can be undone.
 const (
-	CauseSingle   Cause = 's' // an operator, a member or a key has named the key
-	CauseAllKeys  Cause = 'a' // an operator has revoked all keys of the organization
-	CauseSecret   Cause = 'l' // somebody has sent the key's secret, to report a leak or to revoke it
-	CauseRecovery Cause = 'r' // an account's recovery
-	CauseOwner    Cause = 'o' // the key's owner was deleted
+	CauseSingle       Cause = 's' // an operator, a member or a key has named the key
+	CauseAllKeys      Cause = 'a' // an operator has revoked all keys of the organization
+	CauseSecret       Cause = 'l' // somebody has sent the key's secret, to report a leak or to revoke it
+	CauseRecovery     Cause = 'r' // an account's recovery
+	CauseOwner        Cause = 'o' // the key's owner was deleted
+	CauseOrganization Cause = 'd' // the organization was deleted
+	CauseBackup       Cause = 'b' // the import of a newer backup has repeated a revocation, which may have been for a leak
 )
 
 // The causes that are never stored.
 const (
-	CauseMaker        Cause = 'm' // the key has ended with a key that it descends from
-	CauseOrganization Cause = 'd' // the organization was deleted
-	CauseExpiry       Cause = 'e'
-	CauseAge          Cause = 't' // the key was revoked more than UndoMillis ago, or below level 8
-	CauseNone         Cause = 'n' // the key is not revoked, or does not exist
+	CauseMaker  Cause = 'm' // the key has ended with a key that it descends from
+	CauseExpiry Cause = 'e'
+	CauseAge    Cause = 't' // the key was revoked more than UndoMillis ago, or below level 8
+	CauseNone   Cause = 'n' // the key is not revoked, or does not exist
 )
 
 // Undoable reports whether an operator can undo a revocation with this cause.

@@ -149,27 +149,42 @@ func (p *Pruner) keepUp(ctx context.Context, name *quota.BalanceName) error {
 	return err
 }
 
-// goneAt returns when a balance's organization was deleted or its key revoked for good, or 0. If a restore has dropped them, it
-// returns 1.
+// goneAt returns when a balance's organization was deleted or its key revoked for good, or 0.
 func (p *Pruner) goneAt(name *quota.BalanceName) (int64, error) {
 	org, err := p.View.Organization(name.Organization)
+	if err != nil {
+		return 0, err
+	}
 	if org == nil {
-		return 1, err
+		return p.lastUse(name)
 	}
 	if org.DeletedAt != 0 || name.By != quota.ByKey {
-		return org.DeletedAt, err
+		return org.DeletedAt, nil
 	}
 	key, err := p.View.Key(name.Subject)
+	if err != nil {
+		return 0, err
+	}
 	if key == nil {
-		return 1, err
+		return p.lastUse(name)
 	}
 	if key.RevokedAt == 0 {
-		return 0, err
+		return 0, nil
 	}
 	if cause, err := p.View.UndoableCause(key.ID); cause != 0 || err != nil {
 		return 0, err
 	}
 	return key.RevokedAt, nil
+}
+
+// lastUse stands in for the end of a key or an organization that has no record. A restore may have dropped it, and an import from a
+// newer backup may bring it back.
+func (p *Pruner) lastUse(name *quota.BalanceName) (int64, error) {
+	r, err := quota.Read[quota.Record](p.View, quota.RecordKey(name.ID()))
+	if err != nil || r.Balance == nil {
+		return 1, err
+	}
+	return max(r.At, r.Balance.CreatedAt, 1), nil
 }
 
 // considerEntry adds an entry of a history to c if its balance no longer has it.

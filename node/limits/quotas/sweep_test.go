@@ -1,13 +1,17 @@
 package quotas_test
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"io"
 	"testing"
 	"time"
 
 	"sluice/limiter/calendar"
 	"sluice/limiter/quota"
 	"sluice/node/limits/quotas"
+	"sluice/raftfsm"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
@@ -73,6 +77,37 @@ func TestPruner_KeepsTheBalanceOfAKeyThatCanBeReinstated(t *testing.T) {
 			t.Errorf("%d units are left, want %d", left, want)
 		}
 		f.Must(state.PruneEnded{Before: f.Now}) // the revocation is final from here on
+	}
+}
+
+// A restore may have dropped the organization, and an import from a newer backup may bring it back.
+func TestPruner_KeepsTheBalanceOfAMissingOrganization(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(fsmtest.InitCluster("one"))
+	f.Must(state.RaiseLevel{Level: state.Level})
+	older := fsmtest.TakeSnapshot(t, f.FSM)
+	f.Register("a")
+	name := quota.BalanceName{Organization: "org_a", Policy: "credits", By: quota.ByOwner, Subject: "acme"}
+	f.ChangeBalance(quota.BalanceChange{Name: name, Create: true})
+	f.ChangeBalance(quota.BalanceChange{Name: name, Grant: &quota.NewGrant{Reference: "paid", Amount: 100}})
+	var replaced bytes.Buffer
+	moment := fsmtest.Get[*raftfsm.Moment](t)(f.FSM.Moment())
+	err := moment.WriteReplaced(&replaced, bytes.NewReader(older), raftfsm.Replacement{})
+	moment.Close()
+	if err := cmp.Or(err, f.FSM.Restore(io.NopCloser(&replaced))); err != nil {
+		t.Fatal(err)
+	}
+	p := quotas.Pruner{
+		View: f.View, Clock: func() time.Time { return time.UnixMilli(f.Now) }, Retention: 24 * time.Hour,
+		Propose: func(_ context.Context, _ [16]byte, c state.Command) (state.Result, error) { return f.Must(c), nil },
+	}
+	for i, want := range []int64{100, 0} {
+		f.Now += (13 * time.Hour).Milliseconds()
+		fsmtest.Get[[]byte](t)(p.BalancePage(t.Context(), quota.ListPrefix, nil))
+		if left := f.Quota(name.ID()).Limit; left != want {
+			t.Errorf("after %d hours, %d units are left, want %d", 13*(i+1), left, want)
+		}
 	}
 }
 

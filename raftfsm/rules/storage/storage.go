@@ -49,7 +49,7 @@ func askerOf(command state.Command) asker {
 	var actor state.Actor
 	var restricts bool
 	switch c := command.(type) {
-	case state.ImportAccounts, state.ImportOwners:
+	case state.ImportAccounts, state.ImportOwners, state.ImportBackup:
 		return asker{imports: true}
 	case state.CreateOrg:
 		actor = *cmp.Or(c.Actor, &state.Actor{UserID: c.OwnerID})

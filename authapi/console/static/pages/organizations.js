@@ -129,7 +129,7 @@ const rename = ({ id, name }) => change({
 
 /** @param {Organization} o */
 const remove = ({ id, name }) => change({
-  title: `Delete “${name}”`, action: 'Delete', danger: true, confirm: name, effect: 'All its keys stop working. You cannot undo this.',
+  title: `Delete “${name}”`, action: 'Delete', danger: true, confirm: name, effect: 'All its keys stop working. Only an operator can undo this, from a backup.',
   call: () => api('delete', '/api/v1/organizations/{id}', { path: { id } }),
   done() {
     go(href('organizations'));

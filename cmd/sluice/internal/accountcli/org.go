@@ -144,7 +144,7 @@ func (c *orgDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		findMoney(ctx, at.Client, func(ctx context.Context, m *money) error { return m.addOrganization(ctx, at.org) }).warn(env)
 		if !c.Yes {
-			return shell.Usagef("deleting %s stops all its keys and cannot be undone: add --yes", at.org)
+			return shell.Usagef("deleting %s stops all its keys, and only a backup can undo that: add --yes", at.org)
 		}
 		return at.remove(ctx, at.Choose(publicDeleteOrg.For(at.org), adminapi.DeleteOrganization.For(at.org)), c.Note, at.org, ": deleted")
 	})

@@ -39,7 +39,7 @@ func (c *userDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 		return m.addUser(ctx, user)
 	}).warn(env)
 	if !c.Yes {
-		return shell.Usagef("deleting a user cannot be undone. It also deletes the organizations that the user owns alone, with all their keys: " +
+		return shell.Usagef("only a backup can undo the deletion of a user. It also deletes the organizations that the user owns alone, with all their keys: " +
 			"check them with `sluice user show`, then add --yes")
 	}
 	user, err := adminclient.Call(ctx, client, adminapi.DeleteUser.For(c.User), adminapi.NoteRequest{Note: c.Note})

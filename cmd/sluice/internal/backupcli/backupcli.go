@@ -30,6 +30,7 @@ const backupTimeout = time.Hour
 type Command struct {
 	Make   backupMakeCommand   `cmd:"" default:"withargs" help:"Write a backup of the cluster to FILE, or to standard output (-)."`
 	Verify backupVerifyCommand `cmd:"" help:"Verify a whole backup and describe its contents."`
+	Export backupExportCommand `cmd:"" help:"Print an organization, an owner or a user of a backup as lines for sluice import, to undo a deletion."`
 	Key    backupKeyCommand    `cmd:"" help:"Print a new backup key, to be stored in a separate file."`
 }
 

@@ -166,8 +166,11 @@ func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Du
 	if r.Owners+r.Organizations+r.Spent > 0 {
 		fmt.Fprintf(w, "%d owners, the terms of %d organizations and the counts of %d quotas %s\n", r.Owners, r.Organizations, r.Spent, added)
 	}
+	if r.Returned > 0 {
+		fmt.Fprintf(w, "%d organizations and memberships %s\n", r.Returned, added)
+	}
 	if r.Updated > 0 {
-		fmt.Fprintf(w, "%d existing records %s: their lines take access away, or give a first password\n", r.Updated, updated)
+		fmt.Fprintf(w, "%d existing records %s: their lines take access away, give a first password, or have a newer key of a backup\n", r.Updated, updated)
 	}
 	if r.LeftOut > 0 {
 		fmt.Fprintf(w, "%d lines of an export were left out: organizations, members and revoked keys are not imported\n", r.LeftOut)
@@ -198,6 +201,7 @@ func sendLines(ctx context.Context, client *adminclient.Client, lines *bufio.Rea
 		total.Owners += report.Owners
 		total.Organizations += report.Organizations
 		total.Spent += report.Spent
+		total.Returned += report.Returned
 		total.LeftOut += report.LeftOut
 		total.Unhashed += report.Unhashed
 		total.Names = append(total.Names, report.Names...)

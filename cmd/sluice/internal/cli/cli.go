@@ -94,7 +94,7 @@ type commandLine struct {
 	Debug   clustercli.DebugCommand   `cmd:"" group:"cluster" help:"Collect logs, metrics and profiles for a bug report."`
 	Bench   benchcli.Command          `cmd:"" group:"cluster" help:"Measure throughput, latency and accuracy."`
 
-	Backup  backupcli.Command        `cmd:"" group:"data" help:"Back up the cluster, or check a backup."`
+	Backup  backupcli.Command        `cmd:"" group:"data" help:"Back up the cluster, check a backup, or take a part out of one."`
 	Restore backupcli.RestoreCommand `cmd:"" group:"data" help:"Restore a backup into a cluster."`
 	Export  backupcli.ExportCommand  `cmd:"" group:"data" help:"Export accounts and keys as JSON lines, without secrets."`
 	Import  backupcli.ImportCommand  `cmd:"" group:"data" help:"Import users and keys, with their hashes, from JSON lines."`

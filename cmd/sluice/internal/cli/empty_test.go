@@ -22,7 +22,7 @@ import (
 
 // changeNothing are the commands that change no cluster's data. A group stands for all its commands.
 var changeNothing = []string{
-	"audit", "backup key", "backup make", "backup verify", "balance entries", "balance list", "balance show", "bench", "block list", "cert",
+	"audit", "backup export", "backup key", "backup make", "backup verify", "balance entries", "balance list", "balance show", "bench", "block list", "cert",
 	"cluster add", "cluster contents", "cluster figures", "cluster keyring list", "cluster ready", "cluster status", "completion", "config",
 	"console", "debug", "dev", "export", "hash-worker", "help", "init", "invitation list", "key list", "key names", "key periods", "key show",
 	"key stats", "key usage", "key verify", "limits explain", "member list", "node", "org list", "org show", "owner list", "owner show",
@@ -52,6 +52,7 @@ var changing = map[string]struct {
 	"block add":                  {[]string{"192.0.2.1"}, "--file"},
 	"block remove":               {[]string{"192.0.2.1"}, "--file"},
 	"cluster demote":             {[]string{"a"}, ""},
+	"cluster grow":               {nil, "--nodes --dir"},
 	"cluster keyring install":    {nil, "--key-file"},
 	"cluster keyring remove":     {[]string{"a"}, ""},
 	"cluster keyring use":        {[]string{"a"}, ""},
@@ -67,6 +68,7 @@ var changing = map[string]struct {
 	"key create":                 {[]string{"a"}, "--organization --scope --owner --metadata --network --window --time-zone"},
 	"key disable":                {[]string{"key_1"}, ""},
 	"key enable":                 {[]string{"key_1"}, ""},
+	"key reinstate":              {[]string{"key_1", "--organization org_1 --since 1h"}, ""},
 	"key restore":                {[]string{"key_1 --before 1h"}, ""},
 	"key revoke":                 {[]string{"key_1", "--organization org_1"}, "--organization"},
 	"key rotate":                 {[]string{"key_1"}, ""},
