@@ -148,6 +148,9 @@ func (n *Node) openAdmin() error {
 		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
 		API: n.publicAPI,
 	})
+	if path := n.cfg.SettingsFile; path != "" {
+		n.wg.Go(func() { editor.FollowFile(n.ctx, path) })
+	}
 	blocks := &admin.Blocks{View: n.fsm.View(), Cluster: cluster.New(n.cluster, log), Clock: n.opts.clock, ClockConfirmed: n.time.Confirmed}
 	server := admin.New(admin.Config{
 		Self: n.data.NodeID, Node: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,

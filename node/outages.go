@@ -68,5 +68,8 @@ func (n *Node) outages() (list problem.List) {
 	if trouble := n.accessLog.Trouble(); trouble != "" {
 		add(problem.LinesDropped, "%s", logging.Clip(trouble, 300))
 	}
+	if err := n.settings.FileFailure(); err != nil {
+		add(problem.NotApplied, "settings_file is not applied: %s", logging.Clip(err.Error(), 300))
+	}
 	return list
 }

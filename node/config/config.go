@@ -65,6 +65,8 @@ type Config struct {
 	OnFailure string `toml:"on_failure"`
 	// RestoreSharesAfter is how long shares of rates stay lost before the nodes restore them. 0 means never.
 	RestoreSharesAfter tomlfile.Duration `toml:"restore_shares_after"`
+	// SettingsFile holds live settings, which the leader applies whenever their text changes. "" means no file.
+	SettingsFile string `toml:"settings_file"`
 	// APIHosts are the only hosts on which Sluice serves its own API. Empty means all hosts.
 	APIHosts []string `toml:"api_hosts"`
 	// InitialMembers are the peer addresses of the nodes that form the cluster, the same list on each of them. A node with

@@ -63,7 +63,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 		key  string
 		path *string
 	}{
-		{"data_dir", &c.DataDir},
+		{"data_dir", &c.DataDir}, {"settings_file", &c.SettingsFile},
 		{"secrets.cluster_file", &c.Secrets.ClusterFile}, {"secrets.key_file", &c.Secrets.KeyFile}, {"secrets.previous_key_file", &c.Secrets.PreviousKeyFile},
 		{"secrets.previous_cluster_file", &c.Secrets.PreviousClusterFile},
 		{"admin.token_file", &c.Admin.TokenFile}, {"admin.read_token_file", &c.Admin.ReadTokenFile},

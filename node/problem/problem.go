@@ -47,10 +47,11 @@ const (
 	Restarting    Code = "restarting"
 	BackupFailing Code = "backup_failing"
 	LinesDropped  Code = "access_log_failing"
+	NotApplied    Code = "settings_file_failing"
 )
 
 // Outages lists the codes of outages.
-var Outages = []Code{RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Restarting, BackupFailing, LinesDropped}
+var Outages = []Code{RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Restarting, BackupFailing, LinesDropped, NotApplied}
 
 // Problem is one thing that is wrong. Keys are on the wire between versions: never reuse a number.
 type Problem struct {

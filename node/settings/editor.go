@@ -64,6 +64,16 @@ func (e *Editor) CatchUp(ctx context.Context) {
 // Propose makes text the cluster's settings, if expected is still the newest version. It returns once they are in force on this
 // node. For a rollback, restores is the version that comes back. Otherwise it is nil.
 func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (adminapi.SettingsApplied, error) {
+	next := state.Settings{Version: expected + 1, Text: text}
+	if restores != nil {
+		next.Rollback, next.Restores = true, *restores
+	}
+	return e.propose(ctx, by, source, next)
+}
+
+// propose checks and stores the version s. Without a FileDigest, s keeps that of the version before it.
+func (e *Editor) propose(ctx context.Context, by authapi.Operator, source string, s state.Settings) (adminapi.SettingsApplied, error) {
+	text, expected := s.Text, s.Version-1
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
@@ -78,8 +88,12 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 	if plan.Version != expected {
 		return out, errSettingsMoved(plan.Version, expected)
 	}
-	if plan.Same {
-		return out, nil
+	// A file's text is stored even if it is in force already, so that the cluster remembers the file.
+	if s.FileDigest == "" {
+		if plan.Same {
+			return out, nil
+		}
+		s.FileDigest = e.settings.Newest().FileDigest
 	}
 	unheard, err := e.askSettings(ctx, source, text)
 	if err != nil {
@@ -93,10 +107,7 @@ func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text 
 		return out, err
 	}
 	out.Notes = append(out.Notes, unheard...)
-	s := state.Settings{Version: expected + 1, Text: text, Templates: next.Templates()}
-	if restores != nil {
-		s.Rollback, s.Restores = true, *restores
-	}
+	s.Templates = next.Templates()
 	if err := e.api().PutSettings(ctx, by, s, changesText(plan.Changes)); err != nil {
 		var refusal *state.Refusal
 		if errors.As(err, &refusal) && refusal.Code == state.CodeConflict {

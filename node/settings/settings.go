@@ -1,7 +1,7 @@
 // Package settings puts the settings and the shares of the replicated log into force on this node.
 //
 // Start with [Live.Adopt], which hands new settings to the API, and [Editor.Propose], which changes them for the whole cluster.
-// [Live.Explain] reports this node's part of a bucket.
+// [Editor.FollowFile] applies settings_file. [Live.Explain] reports this node's part of a bucket.
 //
 // # Changing the settings
 //
@@ -85,6 +85,8 @@ type Live struct {
 
 	warnings   lastWarnings
 	lastRoutes lastRoutes
+
+	fileFailure atomic.Pointer[error] // see FileFailure
 }
 
 // New returns a Live that starts with the newest stored settings that fit the configuration.

@@ -16,6 +16,8 @@ type Settings struct {
 	Address  string `cbor:"6,keyasint"` // the operator's address, "" if it is unknown
 	// Templates means that a segment {name} in a route's path matches any segment. In earlier versions it matches only itself.
 	Templates bool `cbor:"7,keyasint,omitempty" level:"6"`
+	// FileDigest is the SHA-256, in hex, of the text that was last applied from the nodes' settings_file. Later versions keep it.
+	FileDigest string `cbor:"93,keyasint,omitempty" level:"8"`
 }
 
 // PutSettings makes a new version of the settings, by compare-and-set: Settings.Version is one more than the newest, or the

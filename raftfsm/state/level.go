@@ -82,6 +82,7 @@ const (
 	//   - The plan does not cap the limit of a key that an operator creates.
 	//   - The rules record why a key is revoked, and operators can undo a revocation. Whatever ends a key also applies to such a key.
 	//   - Deletions and removals leave tombstones, and erasure keeps the hashes of keys for 30 days. Records can return from a backup.
+	//   - The settings remember which text was last applied from the nodes' settings_file.
 	//   - A route can have a wildcard host, and be free of the basic limit. A policy can count by host, header or segment.
 	//   - The limiter's records keep the units that nodes grant each other after a change of the roster.
 	//   - A new roster keeps a small limit or burst whole on one node.

@@ -1,0 +1,104 @@
+package settings
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/textfile"
+	"sluice/raftfsm/state"
+)
+
+// This file applies settings_file. The replicated state remembers the text that was applied last. So a restart, a new leader or a
+// new node never undoes what an operator has applied since.
+
+const (
+	fileInterval = 250 * time.Millisecond
+	// fileRetry is the pause before a refused text is tried again. A try asks every member, and may read all owners.
+	fileRetry = 10 * time.Second
+)
+
+// fileFollower is the state of FollowFile.
+type fileFollower struct {
+	*Editor
+	path string
+
+	refused string // the digest of the text that failed last
+	refusal error
+	retryAt time.Time
+}
+
+// FollowFile applies the file whenever its text has changed and this node leads. It returns when ctx ends.
+func (e *Editor) FollowFile(ctx context.Context, path string) {
+	follower := fileFollower{Editor: e, path: path}
+	tick := time.NewTicker(fileInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		err := follower.look(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		if err != nil && fmt.Sprint(e.settings.FileFailure()) != err.Error() {
+			e.log.Error("settings_file not applied", "component", "settings", "error", err)
+		}
+		e.settings.fileFailure.Store(&err)
+	}
+}
+
+// FileFailure returns why this node, as the leader, has not applied settings_file. Otherwise it returns nil.
+func (lv *Live) FileFailure() error {
+	if err := lv.fileFailure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// look applies the file if that is due.
+func (f *fileFollower) look(ctx context.Context) error {
+	// The nodes' files do not change at the same moment. If all nodes applied theirs, they would undo each other's.
+	if f.replica.LeaderID() != f.self {
+		return nil
+	}
+	text, err := textfile.ReadFile(f.path)
+	if err != nil {
+		return err
+	}
+	digest, newest := fmt.Sprintf("%x", sha256.Sum256(text)), f.settings.Newest()
+	switch {
+	case len(bytes.TrimSpace(text)) == 0, digest == newest.FileDigest:
+		return nil
+	case f.settings.fsm.Level() < state.Level8:
+		// Raising the level would end the way back from an upgrade, and only an operator decides that.
+		return errors.New("it waits until the cluster has level 8")
+	case digest == f.refused && time.Now().Before(f.retryAt):
+		return f.refusal
+	}
+	if err := f.apply(ctx, state.Settings{Version: newest.Version + 1, Text: string(text), FileDigest: digest}); err != nil {
+		f.refused, f.refusal, f.retryAt = digest, err, time.Now().Add(fileRetry)
+		return err
+	}
+	return nil
+}
+
+// apply stores the version, and logs the notes that an operator would have seen in the preview.
+func (f *fileFollower) apply(ctx context.Context, next state.Settings) error {
+	const source = "settings_file"
+	if err := f.settings.RefuseEmpty(source, next.Text); err != nil {
+		return err
+	}
+	applied, err := f.propose(ctx, authapi.Operator{Name: source}, source, next)
+	if err != nil {
+		return err
+	}
+	f.log.Info("settings_file applied", "component", "settings", "settings_version", applied.Version, "notes", applied.Notes)
+	return nil
+}
