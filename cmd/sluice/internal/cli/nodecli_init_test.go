@@ -140,3 +140,15 @@ func TestInit_RefusalChangesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestInit_KeepsTheKeyOfItsEnvironment(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	saved, _, _ := clitest.Run(t, nil, "secret", "new")
+	if _, stderr, code := clitest.Run(t, []string{"SLUICE_SECRETS__KEY=" + saved}, "init", "--dir", dir); code != cli.ExitDone {
+		t.Fatalf("code %d\n%s", code, stderr)
+	}
+	if got, err := os.ReadFile(filepath.Join(dir, "key.secret")); string(got) != saved {
+		t.Errorf("key.secret has %q (%v), want %q", got, err, saved)
+	}
+}

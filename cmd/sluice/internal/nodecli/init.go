@@ -44,7 +44,7 @@ func (c *InitCommand) Run(env shell.Env) error {
 		return nil
 	}
 	var files newFiles
-	if err := writeNodes(&files, nodes); err != nil {
+	if err := writeNodes(&files, nodes, env); err != nil {
 		if env.InImage() && errors.Is(err, fs.ErrPermission) {
 			err = shell.Usagef("%v: mount a named volume, or give the host's directory to the user %d", err, os.Geteuid())
 		}
@@ -75,8 +75,10 @@ func allConfigured(nodes []*newNode) bool {
 }
 
 // writeNodes creates the files of all nodes, with new secrets that they share.
-func writeNodes(files *newFiles, nodes []*newNode) error {
-	clusterSecret, keySecret := secret.New(), secret.New()
+func writeNodes(files *newFiles, nodes []*newNode, env shell.Env) error {
+	// A node prefers the variable to the file. With another key in key.secret, its operator would save the wrong one.
+	keySecret := cmp.Or(strings.TrimSpace(env.Variable("SLUICE_SECRETS__KEY")), secret.New())
+	clusterSecret := secret.New()
 	for _, n := range nodes {
 		if err := n.write(files, clusterSecret, keySecret); err != nil {
 			return err
