@@ -17,6 +17,8 @@ FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /out/sluice /usr/local/bin/sluice
 COPY --from=build --chown=65532:65532 /out/data /var/lib/sluice
+# A new named volume takes its owner from this directory.
+COPY --from=build --chown=65532:65532 /out/data /var/backups/sluice
 USER 65532:65532
 VOLUME /var/lib/sluice
 # Temporary files go to the volume, so that the root can be read-only. The last variable gives commands the defaults for a container.

@@ -13,11 +13,14 @@ x-settings: &settings
   SLUICE_PEER__LISTEN: ":7100"
   SLUICE_GOSSIP__LISTEN: ":7101"
   SLUICE_DATA_DIR: /var/lib/sluice
+  SLUICE_BACKUP__DIR: /var/backups/sluice
 
 x-sluice: &sluice
   image: sluice
   read_only: true
   cap_drop: [ALL]
+  # Secrets such as SLUICE_SECRETS__KEY, one on each line. They take the place of those that `sluice init` has written.
+  env_file: [{ path: secrets.env, required: false }]
 
 x-node: &node
   <<: *sluice
@@ -46,7 +49,7 @@ services:
       SLUICE_NAME: node1
       SLUICE_PEER__ADVERTISE: 10.213.47.201:7100
     networks: { default: { ipv4_address: 10.213.47.201 } }
-    volumes: ["node1:/var/lib/sluice", "config:/etc/sluice:ro"]
+    volumes: ["node1:/var/lib/sluice", "config:/etc/sluice:ro", "backups:/var/backups/sluice"]
     ports: ["127.0.0.1:7102:7102"] # the operators' console
 
   node2:
@@ -56,7 +59,7 @@ services:
       SLUICE_NAME: node2
       SLUICE_PEER__ADVERTISE: 10.213.47.202:7100
     networks: { default: { ipv4_address: 10.213.47.202 } }
-    volumes: ["node2:/var/lib/sluice", "config:/etc/sluice:ro"]
+    volumes: ["node2:/var/lib/sluice", "config:/etc/sluice:ro", "backups:/var/backups/sluice"]
 
   node3:
     <<: *node
@@ -65,7 +68,7 @@ services:
       SLUICE_NAME: node3
       SLUICE_PEER__ADVERTISE: 10.213.47.203:7100
     networks: { default: { ipv4_address: 10.213.47.203 } }
-    volumes: ["node3:/var/lib/sluice", "config:/etc/sluice:ro"]
+    volumes: ["node3:/var/lib/sluice", "config:/etc/sluice:ro", "backups:/var/backups/sluice"]
 
   haproxy:
     image: haproxy:lts
@@ -88,6 +91,7 @@ networks:
 
 volumes:
   config:
+  backups:
   node1:
   node2:
   node3:

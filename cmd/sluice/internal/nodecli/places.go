@@ -12,7 +12,7 @@ import (
 // What the package and the image have fixed.
 const (
 	serviceDir  = "/etc/sluice"     // where the systemd unit reads the configuration and the secrets
-	imageVolume = "/var/lib/sluice" // the only directory that the image's user can write
+	imageVolume = "/var/lib/sluice" // the image's volume, which its user can write
 	imageUser   = 65532             // and its group
 	configName  = "node.toml"
 )
