@@ -3,6 +3,7 @@ package check_test
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -219,7 +220,7 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// TestChart_Manual runs the manual's command, without a Kubernetes cluster.
+// TestChart_Manual runs the manual's command with the changelog's flags, without a Kubernetes cluster.
 func TestChart_Manual(t *testing.T) {
 	page, err := os.ReadFile("../../docs/operate/install.md")
 	if err != nil {
@@ -229,16 +230,60 @@ func TestChart_Manual(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := regexp.MustCompile("(?s)`helm install (.*?)`.*`helm install (--take-ownership.*?)`").FindStringSubmatch(string(page) + string(changes))
+	m := regexp.MustCompile("(?s)```yaml\n(.*?)```.*\nhelm install (.*?)\n.*`helm install (--take-ownership.*?)`").FindStringSubmatch(string(page) + string(changes))
 	if m == nil {
 		t.Fatal("the page does not say how to install the chart, or the changelog how to take over")
 	}
-	values := bytes.Trim(regexp.MustCompile("`config: .*?`").Find(page), "`")
-	helm := exec.Command("helm", strings.Fields("template "+strings.Replace(m[1], "values.yaml", "-", 1)+" "+m[2])...)
-	helm.Dir, helm.Stdin = "../..", bytes.NewReader(values)
+	helm := exec.Command("helm", strings.Fields("template "+strings.Replace(m[2], "values.yaml", "-", 1)+" "+m[3])...)
+	helm.Dir, helm.Stdin = "../..", strings.NewReader(m[1])
 	out, err := helm.CombinedOutput()
-	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte(`api_hosts = ["localhost", "sluice.sluice"]`)) {
+	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte("SLUICE_API_HOSTS")) {
 		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+func TestChart_RefusesWhatIsGivenTwice(t *testing.T) {
+	const level = `{"name":"SLUICE_LOG__LEVEL","value":"warn"}`
+	for values, want := range map[string]string{
+		`config="trusted_proxies = []"`:                                    "use the value trustedProxies",
+		`config="[http]\nidle_timeout = '9s'"`:                             "the chart writes http already",
+		`config="admin.local_role = 'none'"`:                               "the chart writes admin already",
+		`config="a = 1\na = 2"`:                                            "config: toml: line 2",
+		`settings="a = 1\na = 2"`:                                          "settings: toml: line 2",
+		`env=[` + level + `,` + level + `]`:                                "SLUICE_LOG__LEVEL is given twice",
+		`env=[` + level + `],config="log.level = 'info'"`:                  "log.level is given twice",
+		`env=[{"name":"SLUICE_SECRETS__KEY"}]`:                             "by the chart and by the value env",
+		`env=[{"name":"SLUICE_PUBLIC_URL"}],publicURL="https://a.example"`: "by the value publicURL and by the value env",
+		`config="routes = []",settings="[[routes]]"`:                       "by the value config and by the value settings",
+		`config="backup.dir = '/b'",backup.existingClaim="b"`:              "backup.dir is given twice",
+
+		`config="[[admin.tokens]]\nname = 'a'\n[plans]\nadmin.limit = 1"`: "",
+		`env=[{"name":"SLUICE_ADMIN__LISTEN","value":""}]`:                "",
+		`env=[{"name":"SLUICE_PUBLIC_URL","value":"https://a.example"}]`:  "",
+	} {
+		_, err := exec.Command("helm", "template", "../helm", "--set-json", values).Output()
+		got := ""
+		if failure, ok := errors.AsType[*exec.ExitError](err); ok {
+			got = string(failure.Stderr)
+		}
+		if (err == nil) != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("with %s, the error is %q (%v), want %q", values, got, err, want)
+		}
+	}
+}
+
+func TestChart_SettingsChangeWithoutARestart(t *testing.T) {
+	checksum := func(values ...string) string {
+		return readManifests(t, values...).sets["sluice"].Annotations["checksum/pod"]
+	}
+	first, second := checksum("--set-literal", "settings=plans.a.limit = 1"), checksum("--set-literal", "settings=plans.a.limit = 2")
+	if first == "" || first != second {
+		t.Errorf("the pods' checksums are %q and %q, want equal ones", first, second)
+	}
+	for _, e := range readManifests(t).sets["sluice"].Spec.Template.Spec.Containers[0].Env {
+		if e.Name == "SLUICE_SETTINGS_FILE" {
+			t.Errorf("by default, %s is %q, want no such variable", e.Name, e.Value)
+		}
 	}
 }
 
@@ -256,7 +301,7 @@ func TestChart_Values(t *testing.T) {
 	if maps.Equal(set.Template.Annotations, readManifests(t).sets["sluice"].Spec.Template.Annotations) {
 		t.Error("a new configuration does not restart the pods")
 	}
-	for _, wrong := range []string{"replicas=2", "replica=3", "storage.class=fast", "env[0].nam=A", "grpc.from[0].app=envoy"} {
+	for _, wrong := range []string{"replicas=2", "replica=3", "storage.class=fast", "env[0].nam=A", "grpc.from[0].app=envoy", "ingress.enabled=true"} {
 		if exec.Command("helm", "template", "../helm", "--set", wrong).Run() == nil {
 			t.Errorf("%s is accepted", wrong)
 		}

@@ -1,13 +1,15 @@
 image:
   repository: sluice # in your registry
   tag: "" # default: the chart's version of Sluice
+  pullPolicy: "" # default: that of Kubernetes
   pullSecrets: []
 
-# The first three pods form the cluster, and others join it. If you lower the number, the surplus nodes leave it.
+# 1, or 3 to 27. The first three pods form the cluster, and others join it. If you lower the number, the surplus nodes leave it.
+# A cluster does not shrink below three.
 replicas: 3
 
-# An existing Secret. The chart makes none, so that no upgrade can replace it:
-#     kubectl -n sluice create secret generic sluice --from-literal=cluster="$(sluice secret new)" --from-literal=key="$(sluice secret new)"
+# An existing Secret with the entries cluster and key. The chart makes none, so that no upgrade can replace it.
+# While you replace a secret, keep the old one in the entry previous_cluster or previous_key.
 secret: sluice
 
 # The address at which clients reach the cluster, such as https://auth.example.com. OAuth discovery and sign-in providers need it.
@@ -21,9 +23,40 @@ trustedProxies: []
 config: ""
 # More variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
 env: []
-# For certificates, tokens and backups.
+# The live settings, as in settings.toml. The cluster applies them once whenever this text changes, so a later
+# `sluice settings apply` stays in force until then. An empty text applies nothing.
+settings: ""
+# For certificates and tokens.
 volumes: []
 volumeMounts: []
+
+backup:
+  # A PersistentVolumeClaim that all pods can mount (ReadWriteMany). Each node then writes a daily backup there.
+  existingClaim: ""
+
+service:
+  type: ClusterIP
+  port: 8080
+  annotations: {}
+  externalTrafficPolicy: "" # with NodePort or LoadBalancer, Local keeps the clients' addresses
+
+# Also set trustedProxies.
+ingress:
+  enabled: false
+  className: ""
+  annotations: {}
+  hosts: [] # such as { host: api.example.com, paths: [{ path: /, pathType: Prefix }] }; paths is optional
+  tls: [] # such as { secretName: api-tls, hosts: [api.example.com] }
+
+# For the Prometheus Operator, whose Prometheus must run in monitoringNamespace. The job's name is NAMESPACE/sluice.
+serviceMonitor:
+  enabled: false
+  labels: {}
+  interval: 15s
+  scrapeTimeout: ""
+  relabelings: []
+  metricRelabelings: []
+  tlsConfig: {} # if the admin listener has a certificate
 
 # The pods that may call the listeners for Envoy and for Gubernator's clients, as in the "from" of a NetworkPolicy:
 #     from: [{ podSelector: { matchLabels: { app: envoy } } }]
@@ -45,7 +78,28 @@ resources:
 onePerMachine: true
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+podLabels: {}
+podAnnotations: {}
+
+# If your platform assigns the ids, as OpenShift does, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch # otherwise each start opens all files to the group
+  seccompProfile: { type: RuntimeDefault }
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
 
 # The only namespace that reaches the admin listener.
 monitoringNamespace: monitoring
 clusterDomain: cluster.local
+
+# Only for a lost majority: see docs/operate/containers.md. Naming a pod stops all nodes, and previews a recovery from its volume.
+recover:
+  pod: ""
+  confirm: false # true performs the recovery

@@ -8,9 +8,9 @@ trusted_proxies = {{ toJson .Values.trustedProxies }}
 # By name, since addresses of pods change; looked up anew at each try. The first three pods form the cluster; any other one, and one that
 # lost its volume, joins it by the name of all pods.
 initial_members = [
-  "sluice-0.{{ $peers }}:7100",
-  "sluice-1.{{ $peers }}:7100",
-  "sluice-2.{{ $peers }}:7100",
+  {{- range until (min .Values.replicas 3 | int) }}
+  "sluice-{{ . }}.{{ $peers }}:7100",
+  {{- end }}
 ]
 join = ["{{ $peers }}:7100"]
 

@@ -11,7 +11,7 @@ node.toml, because TOML would not let config open the table auth again.
 {{- $service := printf "sluice.%s" .Release.Namespace }}
 {{- $public := (urlParse .Values.publicURL).hostname | lower }}
 {{- $hosts := list $public "localhost" "127.0.0.1" "sluice" $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) }}
-{{- range $config.routes }}
+{{- range concat ($config.routes | default list) ((fromToml .Values.settings).routes | default list) }}
 {{- if or .upstream .upstreams }}
 {{- $_ := set $safe "api_hosts" (compact $hosts | uniq | toJson) }}
 {{- end }}

@@ -1,4 +1,7 @@
 {{- /* The names are fixed, so that an upgrade finds its volumes. Use one namespace for each cluster. */}}
+{{- include "sluice.checkValues" . }}
+{{- $pod := include "sluice.nodePod" . }}
+{{- include "sluice.checkReplicas" . }}
 {{- $listeners := include "sluice.listeners" . | fromJsonArray }}
 {{- $tls := get (include "sluice.variables" . | fromJson) "SLUICE_HTTP__TLS_CERT" }}
 ---
@@ -14,14 +17,24 @@ data:
   # Name, addresses and secrets of each node come from its environment, below.
   node.toml: |
     {{- include "sluice.config" . | nindent 4 }}
+  # The nodes notice a change of this file, so it is not part of the checksum that restarts them.
+  settings.toml: {{ toJson .Values.settings }}
 ---
 apiVersion: v1
 kind: Service
-metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
+metadata:
+  name: sluice
+  namespace: {{ quote .Release.Namespace }}
+  labels: { app.kubernetes.io/name: sluice }
+  annotations: {{ toJson .Values.service.annotations }}
 spec:
+  type: {{ .Values.service.type }}
+  {{- with .Values.service.externalTrafficPolicy }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
   selector: { app.kubernetes.io/name: sluice }
   ports:
-    - { name: http, port: 8080, targetPort: http, appProtocol: {{ empty $tls | ternary "http" "https" }} }
+    - { name: http, port: {{ .Values.service.port }}, targetPort: http, appProtocol: {{ empty $tls | ternary "http" "https" }} }
 {{- with $listeners }}
 ---
 # Resolves to all ready nodes, so that Envoy and gRPC clients can spread their calls. These listeners trust their callers, so they are
@@ -41,7 +54,10 @@ spec:
 # Gives each pod a name of its own, ready or not: nodes have to find each other before they are.
 apiVersion: v1
 kind: Service
-metadata: { name: sluice-peers, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
+metadata:
+  name: sluice-peers
+  namespace: {{ quote .Release.Namespace }}
+  labels: { app.kubernetes.io/name: sluice, app.kubernetes.io/component: peers }
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -50,6 +66,7 @@ spec:
     - { name: peer, port: 7100, targetPort: peer }
     - { name: gossip, port: 7101, targetPort: gossip }
     - { name: gossip-udp, port: 7101, targetPort: gossip-udp, protocol: UDP }
+    - { name: admin, port: 7102, targetPort: admin } # for the ServiceMonitor, which must see unready nodes too
 ---
 # One node at a time: two of three are the majority.
 apiVersion: policy/v1
@@ -81,10 +98,14 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: { name: sluice, namespace: {{ quote .Release.Namespace }}, labels: { app.kubernetes.io/name: sluice } }
+metadata:
+  name: sluice
+  namespace: {{ quote .Release.Namespace }}
+  labels: { app.kubernetes.io/name: sluice }
+  annotations: { checksum/pod: {{ sha256sum $pod | quote }} }
 spec:
   serviceName: sluice-peers
-  replicas: {{ .Values.replicas }}
+  replicas: {{ empty .Values.recover.pod | ternary .Values.replicas 0 }}
   # All at once: the first one would never be ready without the others.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
@@ -92,112 +113,7 @@ spec:
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   selector: { matchLabels: { app.kubernetes.io/name: sluice } }
   template:
-    metadata:
-      labels: { app.kubernetes.io/name: sluice }
-      annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7102", checksum/config: {{ include "sluice.config" . | sha256sum | quote }} }
-    spec:
-      serviceAccountName: sluice
-      automountServiceAccountToken: false
-      enableServiceLinks: false # or SLUICE_PORT and the like, which are no settings, stop a node from starting
-      # A stop waits for running answers as long as their route's timeout. This allows ten minutes, and the handing over.
-      terminationGracePeriodSeconds: 660
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch # otherwise each start opens all files to the group
-        seccompProfile: { type: RuntimeDefault }
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
-      {{- if .Values.onePerMachine }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector: { matchLabels: { app.kubernetes.io/name: sluice } }
-      {{- end }}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: topology.kubernetes.io/zone
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector: { matchLabels: { app.kubernetes.io/name: sluice } }
-      containers:
-        - name: sluice
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          args: ["node", "--config", "/etc/sluice/node.toml"]
-          env:
-            - name: POD_NAME
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - name: POD_NAMESPACE
-              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
-            - name: POD_IP
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            - { name: SLUICE_NAME, value: $(POD_NAME) }
-            - { name: SLUICE_PEER__ADVERTISE, value: "$(POD_NAME).sluice-peers.$(POD_NAMESPACE).svc.{{ .Values.clusterDomain }}:7100" }
-            - { name: SLUICE_GOSSIP__ADVERTISE, value: $(POD_IP) } # of IPv4 or IPv6; the port is that of gossip.listen
-            - name: SLUICE_SECRETS__CLUSTER
-              valueFrom: { secretKeyRef: { name: {{ quote .Values.secret }}, key: cluster } }
-            - name: SLUICE_SECRETS__KEY
-              valueFrom: { secretKeyRef: { name: {{ quote .Values.secret }}, key: key } }
-            {{- range $name, $value := include "sluice.defaults" . | fromJson }}
-            - { name: {{ $name }}, value: {{ quote $value }} }
-            {{- end }}
-            {{- range $listeners }}
-            {{- if .variable }}
-            - { name: {{ .variable }}, value: ":{{ .port }}" }
-            {{- end }}
-            {{- end }}
-            {{- range .Values.env }}
-            {{- if or (kindIs "string" .value) (kindIs "invalid" .value) }}
-            - {{ toJson . }}
-            {{- else }}{{/* Kubernetes takes only text. */}}
-            - { name: {{ quote .name }}, value: {{ toJson .value | quote }} }
-            {{- end }}
-            {{- end }}
-          ports:
-            - { name: http, containerPort: 8080 }
-            - { name: peer, containerPort: 7100 }
-            - { name: gossip, containerPort: 7101 }
-            - { name: gossip-udp, containerPort: 7101, protocol: UDP }
-            - { name: admin, containerPort: 7102 }
-            {{- range $listeners }}
-            - { name: {{ .name }}, containerPort: {{ .port }} }
-            {{- end }}
-          # A node that waits for the others, or is catching up, is alive and not ready.
-          startupProbe:
-            httpGet: { path: /livez, {{ include "sluice.probe" . }} }
-            periodSeconds: 2
-            failureThreshold: 60
-          livenessProbe:
-            httpGet: { path: /livez, {{ include "sluice.probe" . }} }
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          readinessProbe:
-            # Plain /readyz fails on all pods during an election, and the Service would have no endpoint.
-            httpGet: { path: "/readyz?noleader", {{ include "sluice.probe" . }} }
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 1
-          resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
-          volumeMounts:
-            - { name: data, mountPath: /var/lib/sluice }
-            - { name: config, mountPath: /etc/sluice, readOnly: true }
-            {{- range .Values.volumeMounts }}
-            - {{ toJson . }}
-            {{- end }}
-      volumes:
-        - name: config
-          configMap: { name: sluice }
-        {{- range .Values.volumes }}
-        - {{ toJson . }}
-        {{- end }}
+    {{- $pod | nindent 4 }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
