@@ -33,7 +33,7 @@ const (
 	standInTimeout = 4 * time.Second
 	askTimeout     = 500 * time.Millisecond
 	// takeBackTimeout is how long a restarted node tries to get its shares back before it serves without them. The time
-	// starts again while the node catches up with a leader's log. It also bounds each call to the stand-in.
+	// starts once the node has caught up with a leader's log. It also bounds each call to the stand-in.
 	takeBackTimeout = 5 * time.Second
 	takeBackPause   = 20 * time.Millisecond
 	// emptyTimeout is how long the log may name this node as a stand-in although it does not have the shares.
@@ -205,9 +205,10 @@ func (d *Departure) fetchShares(ctx context.Context) (data []byte, err error) {
 		switch {
 		case d.replica.Leaderless() && d.replica.Resumed():
 			return nil, nil // this node must serve now
-		case d.replica.LeaderID() == "":
 		case !caughtUp:
+			// The node serves nothing yet, so waiting costs nothing. A leader can need many seconds to find it at a new address.
 			deadline = time.Now().Add(takeBackTimeout)
+		case d.replica.LeaderID() == "":
 		case limits.Horizon <= d.clock().UnixMilli():
 		case holder == "":
 			return nil, nil
