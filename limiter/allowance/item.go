@@ -261,9 +261,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 		n.countFirstDraw(t)
 	}
 	e.describe(&it, s.At)
-	if b := e.record.Balance; b.LacksNextRefill() && n.drawsAhead() {
-		it.NextRefill = b.Refill.Dates(b.RefilledUntil)
-	}
+	n.prepareRefill(e, &it)
 	n.reportTerms(e, &it)
 	e.reportCounts(&it)
 

@@ -53,7 +53,9 @@ func (x *explained) wantStatement(spent, expired, inDoubt, remaining int64, name
 	}
 	h := x.history()
 	s, _ := h.Record.BalanceStatement(h.Book, x.now.Millis, views)
-	figures := func(s balance.Statement) [5]int64 { return [5]int64{s.Spent, s.Expired, s.InDoubt, s.Remaining, s.Owed} }
+	figures := func(s balance.Statement) [5]int64 {
+		return [5]int64{s.Spent, s.Expired, s.InDoubt, s.Remaining, s.Owed}
+	}
 	want := balance.Statement{Spent: spent, Expired: expired, InDoubt: inDoubt, Remaining: remaining}
 	if figures(s) != figures(want) {
 		x.t.Errorf("spent, expired, in doubt, remaining and owed are %v, want %v", figures(s), figures(want))
@@ -145,5 +147,19 @@ func TestRefill_LostNode(t *testing.T) {
 		} else {
 			x.wantStatement(3, 998-lost, lost, 999)
 		}
+	}
+}
+
+func TestRefill_ARunningRequestOfMarchBlocksNothingOfApril(t *testing.T) {
+	x := newRefilled(t, quota.RenewalsLevel)
+	x.take("a", 600)
+	x.passMidnight()
+	r := &Request{Charge: x.charge, Wake: make(chan struct{}, 1)}
+	r.Charge.Cost = 500
+	if waits := x.nodes["b"].Hold(x.now, r, true); waits {
+		x.sync("b") // a stays silent
+	}
+	if r.Verdict.Outcome != rule.Admitted {
+		t.Errorf("500 of April's 1,000 units get %+v, want them admitted", r.Verdict)
 	}
 }

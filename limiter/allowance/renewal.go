@@ -72,15 +72,29 @@ func (n *Node) lacksSuccessor(t rule.Instant, e *entry) bool {
 	return n.aheadSize(t, e, &w, e.limit) > 0
 }
 
+// prepareRefill adds to the item of a balance what the log needs to let the allowance pass into the next refill.
+func (n *Node) prepareRefill(e *entry, it *quota.Item) {
+	b := e.record.Balance
+	if b == nil || b.Refill.Amount == 0 || !n.drawsAhead() {
+		return
+	}
+	it.Ahead = int64(float64(e.record.Limit) * n.Allowance)
+	if b.LacksNextRefill() {
+		it.NextRefill = b.Refill.Dates(b.RefilledUntil)
+	}
+}
+
 // renewsFrom returns the log's time from which the node may renew the allowance, or rule.Forever.
 func (e *entry) renewsFrom() int64 {
 	b := e.record.Balance
 	switch {
 	case e.successor != nil:
 		return max(e.untilMillis, e.successor.From)
+	case e.renewal.Successor != 0: // the file has room for one renewal, and the log lacks it
+		return rule.Forever
 	case e.mine.NextEra != 0: // the log has brought the refill
 		return 0
-	case e.mine.Out > 0 && b != nil && b.Refill.Amount > 0 && !b.LacksNextRefill():
+	case e.mine.Renewable && e.mine.Out > 0 && b.Refill.Amount > 0 && !b.LacksNextRefill():
 		return b.RefilledUntil
 	}
 	return rule.Forever
@@ -114,6 +128,7 @@ func (n *Node) renew(t rule.Instant, e *entry) {
 		n.storeRenewal(e, e.successor.ID)
 	default:
 		n.followRefill(e, now)
+		n.followRenewal(e) // an earlier process may have renewed
 		if e.mine.NextEra != 0 {
 			n.storeRenewal(e, e.mine.NextEra)
 		}
@@ -144,7 +159,7 @@ func (n *Node) followSuccessor(e *entry) {
 	case e.renewalRecord.words == nil:
 		n.addRenewalRecord(e) // now, so that the file does not grow when the period begins
 	default:
-		n.followRefill(e, n.book.Load().Time)
+		n.followRefill(e, n.followedUntil.Load())
 		n.followRenewal(e)
 	}
 }

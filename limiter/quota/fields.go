@@ -248,6 +248,7 @@ func (c *coder) allowance(v *Allowance) {
 	c.int(100, &v.Held, omitZero)
 	c.int(110, &v.From, omitZero)
 	c.uint(111, &v.NextEra, omitZero)
+	c.flag(112, &v.Renewable)
 }
 
 func (c *coder) loss(v *Loss) {

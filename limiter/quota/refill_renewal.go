@@ -26,7 +26,9 @@ func (r *Record) RefillForRenewals(book *Book, now int64) (g balance.Grant, adde
 		return g, false
 	}
 	due, era, before := b.RefilledUntil, b.Account.Era, b.Account.Left()
-	renewable := func(a Allowance) bool { return a.Out > 0 && a.Era == era && !book.lostBefore(a.Holder, due) }
+	renewable := func(a Allowance) bool {
+		return a.Renewable && a.Out > 0 && a.Era == era && !book.lostBefore(a.Holder, due)
+	}
 	if !slices.ContainsFunc(r.Allowances, renewable) {
 		return g, false
 	}

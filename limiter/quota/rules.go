@@ -83,7 +83,7 @@ type Item struct {
 	// Held is the part of Keep that running requests hold as advances. It requires AdvancesLevel.
 	Held int64 `cbor:"100,keyasint,omitempty"`
 	// Ahead is the size that the allowance's successor should have. Renewal is zero unless the node has renewed since its last item.
-	// Both require RenewalsLevel.
+	// Both require RenewalsLevel. For a balance, Ahead is the most that the allowance may take into the next refill.
 	Ahead   int64   `cbor:"110,keyasint,omitempty"`
 	Renewal Renewal `cbor:"111,keyasint,omitzero"`
 	// NextRefill is for Balance.Next. It requires RenewalsLevel too.

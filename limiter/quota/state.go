@@ -205,6 +205,8 @@ type Allowance struct {
 	From int64 `cbor:"110,keyasint,omitempty"`
 	// NextEra is the era of a balance's new refill, if the holder may have renewed the allowance without saying so yet. Otherwise it is 0.
 	NextEra uint64 `cbor:"111,keyasint,omitempty"`
+	// Renewable is true if the allowance of a balance is small enough to pass into the next refill.
+	Renewable bool `cbor:"112,keyasint,omitempty"`
 }
 
 // Loss is the rest of a lost holder's allowance. The holder may have spent it, so it is in doubt, and counts as spent. If

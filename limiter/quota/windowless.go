@@ -207,6 +207,8 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 	}
 	if r.Balance != nil {
 		s.book.countAllowance(holder, outBefore, a.Out)
+		// A large hold of a running request must stay with the grant that has admitted it, or it would block the next refill.
+		a.Renewable = it.Ahead > 0 && a.Out <= it.Ahead
 		if r.Balance.Refill.hasPeriod(it.NextRefill, r.Balance.RefilledUntil) {
 			r.Balance.Next = *it.NextRefill
 		}
