@@ -28,7 +28,7 @@ var ErrSelection = errors.New("in this backup")
 // accountKinds are the kinds of records that Extract holds in memory.
 const accountKinds = string(record.User) + string(record.UserName) + string(record.UserEmail) + string(record.Identity) +
 	string(record.UserIdentity) + string(record.Issuers) + string(record.Org) + string(record.Member) + string(record.Owner) +
-	string(record.APIKey) + string(record.Metadata)
+	string(record.APIKey) + string(record.Metadata) + string(record.Revocation)
 
 // Extract reads a whole snapshot of any level, and returns the rows with which state.ImportBackup brings the selection back:
 //
@@ -232,6 +232,19 @@ func (a accounts) rowsOfOwner(org, owner string) ([]state.BackupRow, error) {
 	return slices.DeleteFunc(rows, func(row state.BackupRow) bool { return row.Key != nil && row.Key.OrganizationID != found[0] }), nil
 }
 
+// causeOf returns why a key is revoked, or 0. bound is the key under its makers' restrictions.
+func (a accounts) causeOf(key, bound *state.APIKey) state.Cause {
+	switch r := entityOf[state.Revocation](a.get(record.RevocationKey(key.OrganizationID, key.ID))); {
+	case r != nil:
+		return r.Cause
+	case key.RevokedAt != 0:
+		return state.CauseAge
+	case bound.RevokedAt != 0:
+		return state.CauseMaker
+	}
+	return 0
+}
+
 // ownersAndKeys returns the rows of the wanted owners and keys. Each key follows the key that made it.
 func (a accounts) ownersAndKeys(wanted func(org, owner string) bool, named bool) (rows []state.BackupRow) {
 	revoking := map[string]bool{}
@@ -252,6 +265,7 @@ func (a accounts) ownersAndKeys(wanted func(org, owner string) bool, named bool)
 		}
 		bound, makers := *key, state.LineageOf(key.CreatedBy, a.user, a.key)
 		makers.Bind(&bound)
+		cause := a.causeOf(key, &bound)
 		// What has ended the key may not be among the rows.
 		key.RevokedAt = bound.RevokedAt
 		if revoking[record.OwnerID(key.OrganizationID, key.Owner)] {
@@ -260,7 +274,7 @@ func (a accounts) ownersAndKeys(wanted func(org, owner string) bool, named bool)
 		if bound.HasMetadata {
 			key.Metadata = a.metadata(bound.MetadataID())
 		}
-		generations[len(makers.Makers)] = append(generations[len(makers.Makers)], state.BackupRow{Key: key, Named: named})
+		generations[len(makers.Makers)] = append(generations[len(makers.Makers)], state.BackupRow{Key: key, Named: named, Cause: cause})
 	}
 	return append(rows, slices.Concat(generations[:]...)...)
 }

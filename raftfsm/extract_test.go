@@ -176,7 +176,7 @@ func TestImportBackup_UndoesOnlyTheOrganizationsDeletion(t *testing.T) {
 			u.imports(rows, odd)
 			u.pass(1) // the erasure must not go on
 			u.wantSecrets(map[string]string{
-				"secret key_same": state.KeyEnabled, "secret key_a_child": state.KeyEnabled, "new key_rotated": state.KeyEnabled,
+				"secret key_same": state.KeyEnabled, "secret key_a_child": state.KeyEnabled, "new key_rotated": state.KeyDisabled,
 				"secret key_disabled": state.KeyDisabled, "secret key_heir": state.KeyDisabled, "secret key_unpaid": state.KeyDisabled,
 				"secret key_revoked": state.KeyRevoked, "secret key_leaked": state.KeyRevoked, "secret key_left": state.KeyRevoked,
 				"secret key_newer": state.KeyRevoked, "secret key_narrowed": narrowed,
@@ -238,6 +238,7 @@ func TestImportBackup_Owner(t *testing.T) {
 	rows, same := u.extract(raftfsm.Selection{Owner: "acme"}), u.key("key_same")
 	u.Must(state.RevokeKey{KeyID: "key_revoked", Actor: byOperator, At: u.Now})
 	u.deleteOwner("acme")
+	deletedAt := u.key("key_same").RevokedAt
 	u.deleteOwner("bolt")
 	u.pass(8)
 	u.Must(state.RevokeDeletedKey{KeyID: "key_leaked"})
@@ -247,6 +248,7 @@ func TestImportBackup_Owner(t *testing.T) {
 	u.wantSecrets(map[string]string{
 		"secret key_same": state.KeyEnabled, "secret key_revoked": state.KeyRevoked, "secret key_leaked": state.KeyRevoked, "secret key_other": state.KeyRevoked,
 	})
+	same.InterruptedAt = deletedAt
 	acme := fsmtest.Get[*state.Owner](t)(u.View.Owner("org_t", "acme"))
 	if got := u.key("key_same"); !reflect.DeepEqual(got, same) || acme == nil || acme.Name != "Acme" || acme.Metadata != someMetadata {
 		t.Errorf("the owner has returned as %+v, and its key as\n%+v, want\n%+v", acme, got, same)
@@ -383,6 +385,40 @@ func TestImportBackup_CarriesNewerKeysOverARestore(t *testing.T) {
 	if role := u.role("org_t", "usr_cem"); role != state.RoleAdmin {
 		t.Errorf("the newer member has the role %q, want admin", role)
 	}
+}
+
+func TestImportBackup_RepeatsNoRevocationThatWasUndone(t *testing.T) {
+	t.Parallel()
+	u := newUndoing(t, state.Level8)
+	u.addKey("key_maker", "usr_ada", "")
+	u.addKey("key_child", "key_maker", "")
+	u.Must(state.RevokeKeyAmongAll{KeyID: "key_maker", At: u.Now})
+	rows := u.extract(teamOnly)
+	u.Must(state.ReinstateKeys{KeyIDs: []string{"key_maker"}})
+	u.imports(rows, nil)
+	u.wantSecrets(map[string]string{"secret key_maker": state.KeyEnabled, "secret key_child": state.KeyEnabled})
+}
+
+func TestImportBackup_CarriesLeaksOverARestore(t *testing.T) {
+	t.Parallel()
+	u := newUndoing(t, state.Level8)
+	u.addKey("key_leaked", "usr_ada", "")
+	u.addKey("key_maker", "usr_ada", "")
+	u.addKey("key_child", "key_maker", "")
+	for _, id := range []string{"key_leaked", "key_maker"} {
+		u.Must(state.RevokeKeyAmongAll{KeyID: id, At: u.Now})
+	}
+	older := fsmtest.TakeSnapshot(t, u.FSM)
+	for _, id := range []string{"key_leaked", "key_child"} {
+		u.Must(state.RevokeKeyBySecret{Hash: fsmtest.Hash("secret " + id), At: u.Now})
+	}
+	rows := u.extract(teamOnly)
+	if err := u.FSM.Restore(fsmtest.Reader(older)); err != nil {
+		t.Fatal(err)
+	}
+	u.imports(rows, map[string]byte{"key_leaked": state.RowUpdated, "key_child": state.RowUpdated})
+	u.Must(state.ReinstateKeys{KeyIDs: []string{"key_leaked", "key_maker", "key_child"}})
+	u.wantSecrets(map[string]string{"secret key_maker": state.KeyEnabled, "secret key_leaked": state.KeyRevoked, "secret key_child": state.KeyRevoked})
 }
 
 // Below level 8, erasure has left the keys that usage names with their hashes, but without their scopes and networks.

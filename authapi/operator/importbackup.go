@@ -168,7 +168,7 @@ func backupError(row *state.BackupRow, code byte) ImportError {
 	case state.RowKeyTaken:
 		detail = "its secret was replaced after the backup, or belongs to another key"
 	case state.RowNewerSecret:
-		problem, detail = "differs", "has returned with its newer secret; the backup's secret was replaced, and stays so"
+		problem, detail = "differs", "has returned disabled, because it was rotated after the backup; enable it if you know who has its newer secret"
 	case state.RowRestricted:
 		problem, detail = "differs", "has returned disabled, because its owner, scopes or networks were changed after the backup; check them, and enable it"
 		if row.User != nil {

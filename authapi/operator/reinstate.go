@@ -44,7 +44,7 @@ var staysRevoked = map[state.Cause]LeftKey{
 	state.CauseRecovery:     {Reason: ReasonRecovery, Detail: "the user who created or rotated it has recovered the account"},
 	state.CauseOwner:        {Reason: "owner_deleted", Detail: "its owner was deleted"},
 	state.CauseOrganization: {Reason: "organization_deleted", Detail: "its organization was deleted"},
-	state.CauseBackup:       {Reason: "revoked_in_backup", Detail: "its revocation was imported from a backup, without its reason"},
+	state.CauseBackup:       {Reason: "revoked_in_backup", Detail: "its revocation was final in a backup that was imported"},
 	state.CauseMaker:        {Reason: "maker_revoked", Detail: "it has ended with the key or the account that created it"},
 	state.CauseExpiry:       {Reason: "expired", Detail: "it has expired"},
 	state.CauseAge:          {Reason: "too_old", Detail: "it was revoked more than seven days ago, or before the cluster had level 8"},

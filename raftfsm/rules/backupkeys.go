@@ -19,7 +19,7 @@ func validBackupKey(k *state.APIKey) bool {
 	return batch.ValidID(k.ID) && batch.ValidID(k.OrganizationID) && hashes && short && validScopes(k.Scopes) && validKeyFields(k)
 }
 
-func importBackupKey(b *batch.Batch, copied state.APIKey, named bool) byte {
+func importBackupKey(b *batch.Batch, copied state.APIKey, cause state.Cause, named bool) byte {
 	if !validBackupKey(&copied) {
 		return state.RowInvalid
 	}
@@ -32,8 +32,19 @@ func importBackupKey(b *batch.Batch, copied state.APIKey, named bool) byte {
 		return addBackupKey(b, &copied)
 	case key.OrganizationID != copied.OrganizationID:
 		return state.RowConflict
+	}
+	stolen := cause == state.CauseSecret || cause == state.CauseRecovery
+	if !stolen && copied.RevokedAt <= lastUndone(b, key) {
+		copied.RevokedAt = 0 // the backup is from before the key was reinstated
+	}
+	replaced := copied.RotatedAt > key.RotatedAt
+	final := copied.RevokedAt != 0 && !cause.Undoable() && cause != state.CauseMaker
+	switch {
 	case key.RevokedAt == 0:
-		return updateFromBackup(b, key, &copied)
+		return updateFromBackup(b, key, &copied, cause, final)
+	case unendedKey(b, key.ID) != nil && cmp.Or(final, replaced): // a restore has made a revocation undoable again
+		changeCause(b, key, state.CauseBackup)
+		return state.RowUpdated
 	case copied.RevokedAt != 0:
 		keepTermsForHeirs(b, key, &copied)
 		return state.RowExists
@@ -45,14 +56,32 @@ func importBackupKey(b *batch.Batch, copied state.APIKey, named bool) byte {
 	if ending.Alone && !ownerIsNamed {
 		return state.RowDeletedAlone
 	}
+	// Keys of other owners may have ended with this one. They have no tombstones, so nothing has kept their terms or their leaks.
+	if ending.Alone && key.Binds&state.BindsLife != 0 {
+		if r := revocationOf(b, key); r == nil || r.Stopped > 0 {
+			return state.RowRevoked
+		}
+	}
 	return undeleteKey(b, key, &copied, ending)
+}
+
+// lastUndone returns the time of the last revocation that was undone, among a key and its makers.
+func lastUndone(b *batch.Batch, key *state.APIKey) (at int64) {
+	for range 1 + state.MaxKeyChain {
+		at = max(at, key.InterruptedAt)
+		key = batch.Load[state.APIKey](b, record.APIKey.Key(key.CreatedBy))
+		if key == nil {
+			break
+		}
+	}
+	return at
 }
 
 // undeleteKey takes only the erased fields from the backup. So the key has the secret and the switch that it had at its deletion.
 func undeleteKey(b *batch.Batch, key, copied *state.APIKey, ending *record.Ending) byte {
 	code := state.RowDone
-	if !bytes.Equal(key.Hash, copied.Hash) {
-		code = state.RowNewerSecret
+	if !bytes.Equal(key.Hash, copied.Hash) { // whoever has deleted the key may also have rotated it
+		key.DisabledBy, code = cmp.Or(key.DisabledBy, state.ByOrganization), state.RowNewerSecret
 	}
 	key.Metadata = state.Metadata(b.Get(record.Metadata.Key(key.ID)))
 	if key.Name == "" {
@@ -66,6 +95,12 @@ func undeleteKey(b *batch.Batch, key, copied *state.APIKey, ending *record.Endin
 	}
 	if !admitOwner(b, key) {
 		return state.RowConflict
+	}
+	if ending.Alone { // a backup of the organization may have this revocation
+		key.InterruptedAt = key.RevokedAt
+	}
+	if key.SuspensionID != "" { // it may be a maker's
+		renewSuspensionID(b, key)
 	}
 	key.RevokedAt = 0
 	key.Binds &^= state.BindsLife
@@ -118,15 +153,26 @@ func addBackupKey(b *batch.Batch, copied *state.APIKey) byte {
 	return state.RowDone
 }
 
-// updateFromBackup applies to a live key what a whole restore of an older backup has undone.
-func updateFromBackup(b *batch.Batch, key, copied *state.APIKey) byte {
+// updateFromBackup applies to a live key what a whole restore of an older backup has undone. final is true if the
+// copy's revocation could not have been undone, even with its maker's.
+func updateFromBackup(b *batch.Batch, key, copied *state.APIKey, cause state.Cause, final bool) byte {
 	newer := copied.LastChange() > key.LastChange()
+	graceEnded := bytes.Equal(key.Hash, copied.Hash) && copied.PreviousUntil < key.PreviousUntil
+	if !cause.Undoable() {
+		cause = state.CauseBackup
+	}
 	switch {
-	case copied.RevokedAt != 0 && endedWithMaker(b, key):
+	case copied.RevokedAt != 0 && !final && endedWithMaker(b, key):
 		return state.RowExists
 	case copied.RevokedAt != 0:
 		binds := cmp.Or(copied.Binds&(state.BindsLife|state.BindsSuspension), bindsIfDisabled(key))
-		markRevoked(b, key, copied.RevokedAt, binds, state.CauseBackup)
+		markRevoked(b, key, copied.RevokedAt, binds, cause)
+		key.SuspensionID = cmp.Or(copied.SuspensionID, key.SuspensionID) // the descendants' rows name it
+		saveKey(b, key)
+		b.Touch(state.OnRecord(key.ID))
+		return state.RowUpdated
+	case !newer && graceEnded:
+		key.PreviousUntil = copied.PreviousUntil
 		saveKey(b, key)
 		b.Touch(state.OnRecord(key.ID))
 		return state.RowUpdated

@@ -117,12 +117,9 @@ func reinstate(b *batch.Batch, id string, onlyAllKeys bool) byte {
 		return byte(cause)
 	}
 	dropRevocation(b, key)
-	if stops := state.BindsLife | state.BindsSuspension; key.Binds&stops != 0 {
-		key.Binds &^= stops
-		key.InterruptedAt = min(key.RevokedAt, b.At.Time)
-	}
-	// The keys that were restored from this revocation must not escape the next one.
-	key.SuspensionID = key.ID + "@" + strconv.FormatUint(b.At.Index, 10)
+	key.Binds &^= state.BindsLife | state.BindsSuspension
+	key.InterruptedAt = min(key.RevokedAt, b.At.Time)
+	renewSuspensionID(b, key)
 	key.RevokedAt, key.RevocableFrom = 0, r.RevocableFrom
 	key.EndGrace()
 	key.Made += r.Stopped
@@ -138,6 +135,11 @@ func reinstate(b *batch.Batch, id string, onlyAllKeys bool) byte {
 	b.Put(record.OrgKey.Pair(key.OrganizationID, key.ID), nil)
 	b.Touch(state.OnRecord(key.ID))
 	return state.RowDone
+}
+
+// renewSuspensionID keeps the keys that were restored from a key's last revocation from escaping its next one.
+func renewSuspensionID(b *batch.Batch, key *state.APIKey) {
+	key.SuspensionID = key.ID + "@" + strconv.FormatUint(b.At.Index, 10)
 }
 
 // obstacle returns the cause that keeps a key from being reinstated, or 0. r is the record of its revocation, or nil.

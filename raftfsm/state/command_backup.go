@@ -27,13 +27,15 @@ type BackupRow struct {
 	// Named is true if the operator has asked for this very user, organization or owner, or for this key's owner. Other rows do not
 	// undo a deletion of their own.
 	Named bool `cbor:"7,keyasint,omitempty"`
+	// Cause is why the Key was revoked, or 0 if it was not.
+	Cause Cause `cbor:"8,keyasint,omitempty"`
 }
 
 // What became of a BackupRow, beside the results of an ImportRow. Never change or reuse one.
 const (
 	RowRevoked      byte = 9  // something other than a deletion has ended the key
 	RowDeletedAlone byte = 10 // a separate deletion or removal has ended the record, and the row is not Named
-	RowNewerSecret  byte = 11 // the key has returned, with a secret that is newer than the row's
+	RowNewerSecret  byte = 11 // the key has returned disabled, with a secret that is newer than the row's
 	RowRestricted   byte = 12 // the key has returned disabled, or the user without a password, second factor, identity or address
 	RowUpdated      byte = 13 // a live key has taken the row's revocation or newer values
 )

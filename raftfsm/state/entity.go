@@ -176,7 +176,7 @@ type APIKey struct {
 	// RotatedBy is the id of the user who last rotated the key, with a session or through keys; "" for none. A new key takes it from
 	// the key that makes it, because that user can know its secret too.
 	RotatedBy string `cbor:"63,keyasint,omitempty" level:"6"`
-	// InterruptedAt is the time of the last revocation that stopped the key's descendants and was undone. The rules decide it, and the
+	// InterruptedAt is the time of the key's last revocation that was undone. The rules decide it, and the
 	// next field.
 	InterruptedAt int64 `cbor:"80,keyasint,omitempty" level:"8"`
 	// SuspensionID stands for this key in the RestoredFrom of its descendants; "" if its id does.

@@ -14,7 +14,7 @@ const (
 	CauseRecovery     Cause = 'r' // an account's recovery
 	CauseOwner        Cause = 'o' // the key's owner was deleted
 	CauseOrganization Cause = 'd' // the organization was deleted
-	CauseBackup       Cause = 'b' // the import of a newer backup has repeated a revocation, which may have been for a leak
+	CauseBackup       Cause = 'b' // the import of a newer backup has repeated a final revocation
 )
 
 // The causes that are never stored.
