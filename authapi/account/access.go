@@ -163,7 +163,12 @@ func (s *Service) standingAccess(userID string, roles []string, maxRead int) (St
 			if roles != nil && slices.Contains(others, k.OrganizationID) {
 				k.Name = ""
 			}
-			if k.RevokedAt == 0 {
+			// A key that has ended only with its maker comes back if that revocation is undone.
+			cause, err := cluster.UndoableCause(s.state, &k)
+			if err != nil {
+				return false, err
+			}
+			if k.RevokedAt == 0 || cause == state.CauseMaker {
 				a.APIKeys = append(a.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, web.FormatTime(k.CreatedAt)})
 			}
 		}

@@ -142,6 +142,22 @@ func (s *Service) mayEnd(c *edge.Call, session *state.Session) error {
 	return err
 }
 
+// revokeDeletedKey keeps a key that only a deletion has revoked from returning out of a backup. It leaves other revoked keys alone.
+func (s *Service) revokeDeletedKey(c *edge.Call, key *state.APIKey, hash [32]byte) error {
+	mayReturn, err := cluster.RevocationsIn(s.state).RevokedByDeletion(key)
+	if !mayReturn || subtle.ConstantTimeCompare(hash[:], key.Hash) != 1 {
+		return err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	event := c.Event(eventTokenRevoked, key.OrganizationID, cluster.KindKey, key.ID, "token_type", tokenKey)
+	_, err = s.cluster.Propose(ctx, state.RevokeDeletedKey{KeyID: key.ID, Audit: []state.AuditEvent{event}})
+	if cluster.RefusedWith(err, state.CodeNotFound) {
+		return nil
+	}
+	return err
+}
+
 // revokeKey ends an API key by the hash of its secret, or the secret alone if a rotation has replaced it.
 func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 	// A concurrent rotation may turn the current secret into the previous one, so retry once.
@@ -154,8 +170,11 @@ func (s *Service) revokeKey(c *edge.Call, hash [32]byte) error {
 			return nil
 		}
 		cause, err := cluster.UndoableCause(s.state, key)
-		if final := key.RevokedAt != 0 && cause == 0; final || err != nil {
+		if err != nil {
 			return err
+		}
+		if key.RevokedAt != 0 && cause == 0 {
+			return s.revokeDeletedKey(c, key, hash)
 		}
 		if key.RevokedAt == 0 { // a dead key gets a 200 whoever sends it, and is then kept from coming back
 			if err := s.mayRevoke(c, key); err != nil {

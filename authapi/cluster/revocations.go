@@ -11,6 +11,8 @@ type Revocations interface {
 	// UndoableCause returns why a key that has ended may still come back, or 0 if it cannot. That is the cause of the key's own
 	// revocation, or state.CauseMaker.
 	UndoableCause(keyID string) (state.Cause, error)
+	// RevokedByDeletion reports whether nothing but a deletion has revoked a key, so that it could return from a backup.
+	RevokedByDeletion(key *state.APIKey) (bool, error)
 }
 
 // RevocationsIn returns that part of s, or an empty one.
@@ -26,6 +28,7 @@ type noRevocations struct{}
 func (noRevocations) Revocation(_, _ string) (*state.Revocation, error)          { return nil, nil }
 func (noRevocations) Revocations(_, _ string, _ int) ([]state.Revocation, error) { return nil, nil }
 func (noRevocations) UndoableCause(string) (state.Cause, error)                  { return 0, nil }
+func (noRevocations) RevokedByDeletion(*state.APIKey) (bool, error)              { return false, nil }
 
 // UndoableCause returns why a revoked key may still come back. It returns 0 if the key cannot, or is not revoked.
 func UndoableCause(s State, key *state.APIKey) (state.Cause, error) {
