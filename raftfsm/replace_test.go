@@ -276,6 +276,10 @@ func TestLossBy(t *testing.T) {
 	f.Must(state.DeleteOrg{OrganizationID: "org_deleted", Actor: ada, At: f.Now})
 	f.Must(state.DeleteOrg{OrganizationID: "org_zapped", Actor: state.Actor{Operator: true}, At: f.Now})
 	f.Must(state.PruneEnded{})
+	wantLoss(raftfsm.RestoreLoss{Keys: 3, Rotations: 1, Revocations: 3, Accounts: 2})
+
+	f.Now += state.TombstoneMillis + 1
+	f.Must(state.PruneEnded{Before: f.Now})
 	if key := fsmtest.Get[*state.APIKey](t)(f.View.Key("key_zapped")); key != nil {
 		t.Fatalf("the key is %+v, want it erased", key)
 	}

@@ -122,7 +122,6 @@ func TestTenant_EnablingAndRotatingUseTheReserveFromLevel7(t *testing.T) {
 }
 
 func TestOperator_CreatesAKeyAboveItsPlanFromLevel8(t *testing.T) {
-	t.Parallel()
 	f := newTenants(t, state.Level7)
 	wantCapped := func(id string, by state.Actor, want bool) {
 		t.Helper()

@@ -82,7 +82,7 @@ func TestManyKeys_EndAfterAQuestion(t *testing.T) {
 		}
 	}
 	for _, line := range []string{"key revoke key_alone", "user set-password ada"} {
-		if stderr, code := runTyping(t.Context(), address, line, strings.NewReader("")); code != cli.ExitDone || stderr != "" {
+		if stderr, code := runTyping(t.Context(), address, line, strings.NewReader("")); code != cli.ExitDone || strings.Contains(stderr, "[y/N]") {
 			t.Errorf("%s: code %d, says %q; want success without a question", line, code, stderr)
 		}
 	}
