@@ -157,7 +157,8 @@ func backupError(row *state.BackupRow, code byte) ImportError {
 	default:
 		name, alone = row.Key.ID, "ended with its owner; to undo that deletion too, export the owner with --owner"
 	}
-	problem, detail := state.CodeConflict, ""
+	var detail string
+	problem := state.CodeConflict
 	switch code {
 	case state.RowDone, state.RowExists, state.RowUpdated:
 		return ImportError{}
