@@ -56,3 +56,19 @@ func TestSettingsFile_IsAppliedOnceForEachChange(t *testing.T) {
 	deliver(byHand)
 	wantVersion(3)
 }
+
+func TestSettingsFile_WaitsUntilTheNodesAgree(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	path := func(i int) string { return filepath.Join(dir, fmt.Sprint(i)) }
+	nodetest.WriteFiles(t, map[string][]byte{path(0): []byte("limits.user.limit = 5\n"), path(1): []byte("limits.user.limit = 6\n")})
+	c := nodetest.Start(t, 2, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Admin(i, cfg)
+		cfg.SettingsFile = path(i)
+	}))
+	leader := c.Members[c.Leader()]
+	wantOutage(t, leader, "settings_file_failing", "has another text")
+	if got := leader.Node.SettingsVersion(); got != 0 {
+		t.Errorf("version %d is in force, want 0: each new leader would apply its own file", got)
+	}
+}

@@ -21,6 +21,8 @@ const (
 type settingsRequest struct {
 	Source string `cbor:"1,keyasint"` // the document's name in problems
 	Text   string `cbor:"2,keyasint"`
+	// FromFile means that the text is the caller's settings_file. The node's own file must then have the same text.
+	FromFile bool `cbor:"3,keyasint,omitempty"`
 }
 
 // settingsReply lists the conflicts with the node's configuration, one per line.
@@ -30,7 +32,13 @@ type settingsReply struct {
 
 // serveSettings tells a peer whether settings fit this node's configuration.
 func (lv *Live) serveSettings(_ context.Context, _ string, req settingsRequest) (settingsReply, error) {
-	_, err := lv.settingsBase().WithSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
+	base := lv.settingsBase()
+	if req.FromFile {
+		if err := sameFile(base.SettingsFile, req.Text); err != nil {
+			return settingsReply{Problems: []string{logging.Clip(err.Error(), 500)}}, nil
+		}
+	}
+	_, err := base.WithSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
 	var wrong *config.ConfigError
 	if !errors.As(err, &wrong) {
 		return settingsReply{}, err

@@ -89,13 +89,14 @@ func (e *Editor) propose(ctx context.Context, by authapi.Operator, source string
 		return out, errSettingsMoved(plan.Version, expected)
 	}
 	// A file's text is stored even if it is in force already, so that the cluster remembers the file.
-	if s.FileDigest == "" {
+	fromFile := s.FileDigest != ""
+	if !fromFile {
 		if plan.Same {
 			return out, nil
 		}
 		s.FileDigest = e.settings.Newest().FileDigest
 	}
-	unheard, err := e.askSettings(ctx, source, text)
+	unheard, err := e.askSettings(ctx, settingsRequest{Source: source, Text: text, FromFile: fromFile})
 	if err != nil {
 		return out, err
 	}
@@ -137,7 +138,7 @@ func (e *Editor) raiseLevel(ctx context.Context, level uint64, accepted bool) er
 
 // askSettings asks every other member to check settings before they are proposed. A member that does not answer only causes a
 // note, because settings must be changeable while a node is down.
-func (e *Editor) askSettings(ctx context.Context, source, text string) (notes []string, err error) {
+func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	members, names := e.membership.Members(), e.membership.NodeNames()
@@ -146,7 +147,7 @@ func (e *Editor) askSettings(ctx context.Context, source, text string) (notes []
 	for i, m := range members {
 		if m.ID != e.self {
 			wg.Go(func() {
-				replies[i], errs[i] = callCheck(ctx, e.network.Client(), m.ID, settingsRequest{Source: source, Text: text})
+				replies[i], errs[i] = callCheck(ctx, e.network.Client(), m.ID, req)
 			})
 		}
 	}
@@ -160,7 +161,7 @@ func (e *Editor) askSettings(ctx context.Context, source, text string) (notes []
 			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings conflict with its configuration, it keeps its current settings and is not ready", who, peer.RootCause(errs[i])))
 		case len(replies[i].Problems) > 0:
 			detail := who + " cannot take these settings: " + strings.Join(replies[i].Problems, "; ")
-			if next, err := e.settings.settingsBase().WithSettings(source, text); err == nil && next.Level() > max(e.settings.fsm.Level(), 1) {
+			if next, err := e.settings.settingsBase().WithSettings(req.Source, req.Text); err == nil && next.Level() > max(e.settings.fsm.Level(), 1) {
 				detail += fmt.Sprintf("; they require level %d, so upgrade every member first", next.Level())
 			}
 			return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", detail)

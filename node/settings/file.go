@@ -14,7 +14,8 @@ import (
 )
 
 // This file applies settings_file. The replicated state remembers the text that was applied last. So a restart, a new leader or a
-// new node never undoes what an operator has applied since.
+// new node never undoes what an operator has applied since. The nodes' files do not change at the same moment, so the leader waits
+// until all members that answer have its text. Otherwise, the next leader could bring the previous text back.
 
 const (
 	fileInterval = 250 * time.Millisecond
@@ -64,7 +65,6 @@ func (lv *Live) FileFailure() error {
 
 // look applies the file if that is due.
 func (f *fileFollower) look(ctx context.Context) error {
-	// The nodes' files do not change at the same moment. If all nodes applied theirs, they would undo each other's.
 	if f.replica.LeaderID() != f.self {
 		return nil
 	}
@@ -85,6 +85,21 @@ func (f *fileFollower) look(ctx context.Context) error {
 	if err := f.apply(ctx, state.Settings{Version: newest.Version + 1, Text: string(text), FileDigest: digest}); err != nil {
 		f.refused, f.refusal, f.retryAt = digest, err, time.Now().Add(fileRetry)
 		return err
+	}
+	return nil
+}
+
+// sameFile returns an error unless this node's settings_file has this text. A node without that setting has no objection.
+func sameFile(path, text string) error {
+	if path == "" {
+		return nil
+	}
+	own, err := textfile.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	if string(own) != text {
+		return errors.New("its settings_file has another text; the leader waits until all nodes have the same one")
 	}
 	return nil
 }
