@@ -244,6 +244,8 @@ func TestChart_Manual(t *testing.T) {
 
 func TestChart_RefusesWhatIsGivenTwice(t *testing.T) {
 	const level = `{"name":"SLUICE_LOG__LEVEL","value":"warn"}`
+	const model = `"[[routes]]\nupstream_headers = '/model.headers'"`
+	const issuer = `"[[auth.issuers]]\nintrospection.client_secret_file = '/secret'"`
 	for values, want := range map[string]string{
 		`config="trusted_proxies = []"`:                                    "use the value trustedProxies",
 		`config="[http]\nidle_timeout = '9s'"`:                             "the chart writes http already",
@@ -258,6 +260,8 @@ func TestChart_RefusesWhatIsGivenTwice(t *testing.T) {
 		`config="backup.dir = '/b'",backup.existingClaim="b"`:              "backup.dir is given twice",
 
 		`config="[[admin.tokens]]\nname = 'a'\n[plans]\nadmin.limit = 1"`: "",
+		`config=` + model + `,settings=` + model:                          "",
+		`config=` + issuer + `,settings=` + issuer:                        "",
 		`env=[{"name":"SLUICE_ADMIN__LISTEN","value":""}]`:                "",
 		`env=[{"name":"SLUICE_PUBLIC_URL","value":"https://a.example"}]`:  "",
 	} {

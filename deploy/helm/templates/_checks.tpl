@@ -46,7 +46,8 @@
 {{- $name := print $.prefix $key }}
 {{- if kindIs "map" $value }}
 {{- include "sluice.giveTable" (dict "given" $.given "table" $value "prefix" (print $name ".") "place" $.place) }}
-{{- else }}
+{{- /* Live settings cannot choose a file. An entry that names one must stand in node.toml too. */}}
+{{- else if not (and (eq $.place "the value settings") (regexMatch `"(upstream_headers|[a-z_]+_file)":` (toJson $value))) }}
 {{- include "sluice.give" (dict "given" $.given "variable" (print "SLUICE_" (replace "." "__" $name | upper)) "name" $name "place" $.place) }}
 {{- end }}
 {{- end }}
