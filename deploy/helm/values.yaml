@@ -25,6 +25,7 @@ config: ""
 env: []
 # The live settings, as in settings.toml. The cluster applies them once whenever this text changes, so a later
 # `sluice settings apply` stays in force until then. An empty text applies nothing.
+# The first route with an upstream restarts the pods. Sluice's own API then answers only at publicURL and at the Service's names.
 settings: ""
 # For certificates and tokens.
 volumes: []
