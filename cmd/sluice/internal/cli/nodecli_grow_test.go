@@ -195,6 +195,9 @@ func TestGrow_KeepsOwnersAndModes(t *testing.T) {
 	if want := "also needs " + outside.dir + "/reader"; !strings.Contains(out, want) || strings.Count(out, "also needs") != 1 {
 		t.Errorf("want the output to say %q, and to name no other file:\n%s", want, out)
 	}
+	if want := "Two nodes survive no failure"; !strings.Contains(out, want) {
+		t.Errorf("want the output to say %q:\n%s", want, out)
+	}
 	after := n.files()
 	for _, name := range []string{".", "cluster.secret", "key.secret", "tokens", "tokens/ada"} {
 		if got := after[filepath.Join("nodes/b", name)]; got != before[name] {

@@ -185,6 +185,9 @@ func (g *growth) printSteps(w io.Writer, changed bool) {
 			"`sluice settings show` prints the routes in force: every node must reach their upstreams.\n", strings.Join(local, ", "))
 	}
 
+	if len(g.nodes) == 2 {
+		fmt.Fprintln(w, "Two nodes survive no failure: if either stops, the API is down. Add a third, as in docs/operate/nodes.md#adding-a-node.")
+	}
 	fmt.Fprintln(w, "\nRestart this node. Your API is down until it is back.")
 	if g.home == serviceDir {
 		fmt.Fprintln(w, "    systemctl restart sluice")
