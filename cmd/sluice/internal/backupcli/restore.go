@@ -105,6 +105,9 @@ func quotasNote(hasQuotas, own bool) string {
 	return "quotas include the backup's counts and debts: what its cluster served after the backup can be spent again"
 }
 
+// startPatience is how long a restore waits for a new cluster to become ready.
+const startPatience = 15 * time.Second
+
 // sentBackup describes a backup that was read to its end. err says what is wrong with it.
 type sentBackup struct {
 	header    backupfile.Header
@@ -130,6 +133,9 @@ func (c *RestoreCommand) send(ctx context.Context, env shell.Env, path string, q
 		return restored, sent, err
 	}
 	defer cancel()
+	if !c.Force {
+		client.AwaitStart(ctx, env, min(c.Timeout/2, startPatience)) // this may be a new cluster's first command
+	}
 	reader, writer := io.Pipe()
 	context.AfterFunc(ctx, func() { reader.Close() }) // the upload must end even if the input hangs
 	done := make(chan sentBackup, 1)

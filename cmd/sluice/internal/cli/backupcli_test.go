@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
 	"time"
@@ -147,11 +148,18 @@ type restoreCall struct {
 	body  []byte
 }
 
-// restoreListener answers restores. Like a node, it does nothing if the checksum is wrong.
+// restoreListener answers restores. Like a node, it does nothing if the checksum is wrong. It is unready when first asked.
 func restoreListener(t *testing.T) (address string, calls <-chan restoreCall) {
 	t.Helper()
 	whole := make(chan restoreCall, 1)
+	var asked atomic.Int64
 	return clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/readyz" {
+			if asked.Add(1) == 1 {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			}
+			return
+		}
 		if r.Method != http.MethodPost || r.URL.Path != "/v1/restore" || r.Header.Get("Content-Type") != "application/octet-stream" {
 			t.Errorf("called %s %s", r.Method, r.URL)
 		}
@@ -166,6 +174,19 @@ func restoreListener(t *testing.T) (address string, calls <-chan restoreCall) {
 		whole <- restoreCall{r.URL.RawQuery, body}
 		io.WriteString(w, `{"cluster_id":"clu_new","contents":{"content_hash":"abc"}}`)
 	}), whole
+}
+
+func TestRestore_WaitsForANewNode(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "backup")
+	if err := os.WriteFile(file, goldenBackup(t, nil), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	address, _ := restoreListener(t)
+	_, stderr, code := clitest.Run(t, nil, "restore", file, "--admin", address)
+	if want := "waiting for the node"; code != cli.ExitDone || !strings.Contains(stderr, want) {
+		t.Errorf("got code %d and %q, want 0 and %q", code, stderr, want)
+	}
 }
 
 func TestRestore_SendsOnlyWholeBackups(t *testing.T) {
