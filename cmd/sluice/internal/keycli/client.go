@@ -139,7 +139,8 @@ func (c keyClient) resolve(ctx context.Context, env shell.Env, arg string) (stri
 		return nil
 	})
 	if err == nil && (id == "" || more) {
-		err = fmt.Errorf("no single key with this name was found at %s: give the id", c.Name)
+		err = fmt.Errorf("no single key with this name was found at %s: give the id; "+
+			"if the key is revoked, `sluice audit --event api_key.revoked` has it", c.Name)
 	}
 	return id, err
 }
