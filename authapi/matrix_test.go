@@ -34,10 +34,10 @@ func permissions() (operations, scopes []documentedRight) {
 
 var roles = []string{state.RoleOwner, state.RoleAdmin, state.RoleMember, state.RoleViewer}
 
-// docs/identify/accounts.md says what the code's tables say, row by row.
+// docs/reference/permissions.md says what the code's tables say, row by row.
 func TestPermissionsDocument_IsTheTable(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../docs/identify/accounts.md")
+	text, err := os.ReadFile("../docs/reference/permissions.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,9 +65,7 @@ func TestPermissionsDocument_IsTheTable(t *testing.T) {
 		row(p, "")
 	}
 	var got []string
-	_, section, _ := strings.Cut(string(text), "\n## Permissions\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, line := range strings.Split(section, "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		if strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| ---") && !strings.Contains(line, "| owner |") {
 			got = append(got, line)
 		}

@@ -44,7 +44,7 @@ const (
 
 // Permission says who may do an operation: users by their role in the organization, and its keys by a scope.
 type Permission struct {
-	Name  string // in docs/identify/accounts.md#permissions, which a test compares with this table
+	Name  string // in docs/reference/permissions.md, which a test compares with this table
 	Roles []string
 	Scope string // empty if keys may not do it
 }

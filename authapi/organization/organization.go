@@ -1,6 +1,6 @@
 // Package organization manages organizations with their members, API keys and audit log.
 //
-// Start with [Service.Routes] and matrix.go, the one table of who may do what. docs/identify/accounts.md#permissions shows that table to users.
+// Start with [Service.Routes] and matrix.go, the one table of who may do what. docs/reference/permissions.md shows that table to users.
 //
 // # Permissions
 //

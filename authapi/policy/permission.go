@@ -110,7 +110,7 @@ var roleScopes = [...]RoleGrant{
 
 // RoleGrant is a class of scopes and the roles that have them.
 type RoleGrant struct {
-	Name  string // in docs/identify/accounts.md#permissions
+	Name  string // in docs/reference/permissions.md
 	Roles []string
 }
 
