@@ -126,11 +126,17 @@ func (s *Service) report(ctx context.Context, c *edge.Call, l leak) error {
 		return err
 	}
 	cause, err := cluster.UndoableCause(s.State, key)
-	if final := key.RevokedAt != 0 && cause == 0; final || err != nil {
+	if err != nil {
 		return err
 	}
+	if key.RevokedAt != 0 && cause == 0 { // the revocation is final already
+		return nil
+	}
 	expired := key.ExpiresAt != 0 && key.ExpiresAt <= now && !cause.Undoable() // its maker's expiry may be extended
-	if expired && secret != secretEarlier || secret == secretPrevious && key.PreviousUntil <= now {
+	if expired && secret != secretEarlier {
+		return nil
+	}
+	if secret == secretPrevious && key.PreviousUntil <= now {
 		return nil
 	}
 	action, keep := "revoked", s.Auth.KeepLeakedKeys && key.RevokedAt == 0
