@@ -67,8 +67,9 @@ const (
 	// packetQueue bounds the packets that wait for the limiter. A later packet makes up for a dropped one.
 	packetQueue = 4096
 	// gossipEvery is how often memberlist passes on news of members. Counters have their own pace.
-	gossipEvery  = 250 * time.Millisecond
-	leaveTimeout = 4 * gossipEvery // memberlist repeats the news four times
+	gossipEvery = 250 * time.Millisecond
+	// leaveTimeout has room for late rounds. memberlist sends the news four times, which takes four rounds if one peer is left.
+	leaveTimeout = 8 * gossipEvery
 )
 
 // Gossip is this node's memberlist. It tracks liveness, measures clock offsets and carries the limiter's packets.
