@@ -60,7 +60,8 @@ type Writer struct {
 	closeOnce sync.Once
 
 	mu        sync.Mutex // guards what follows; never held during a call of the output
-	settings  Settings
+	settings  Settings   // the newest, which collect may not have taken yet
+	path      string     // of the settings that collect has taken
 	reopen    bool
 	queue     []byte
 	dropped   uint64
@@ -72,7 +73,7 @@ type Writer struct {
 // Start begins to write the requests that end from now on. The caller must call Close.
 func Start(cfg Config, settings Settings) *Writer {
 	w := &Writer{
-		cfg: cfg, settings: settings, reopen: true,
+		cfg: cfg, settings: settings, path: settings.Path, reopen: true,
 		changed: make(chan struct{}, 1), queued: make(chan struct{}, 1), stop: make(chan struct{}), written: make(chan struct{}),
 	}
 	wake(w.queued) // so that a file that cannot be opened is reported before the first request
@@ -91,7 +92,7 @@ func wake(c chan<- struct{}) {
 // Reopen puts settings into force, and opens the file again, which may have been rotated. It does not wait for the output.
 func (w *Writer) Reopen(settings Settings) {
 	w.mu.Lock()
-	w.settings, w.reopen = settings, true
+	w.settings = settings
 	w.mu.Unlock()
 	wake(w.changed)
 }
@@ -126,6 +127,7 @@ func (w *Writer) collect(tail *requestlog.Tail, settings Settings) {
 		if changed {
 			w.mu.Lock()
 			settings = w.settings
+			w.path, w.reopen = settings.Path, true // only now, or the new file would lack the records that were just skipped
 			w.mu.Unlock()
 			wake(w.queued)
 		}
@@ -159,7 +161,7 @@ func (w *Writer) write() {
 	for range w.queued {
 		w.mu.Lock()
 		lines, w.queue = w.queue, lines[:0]
-		path, reopen := w.settings.Path, w.reopen
+		path, reopen := w.path, w.reopen
 		w.reopen = false
 		w.mu.Unlock()
 		if reopen && path == "" {

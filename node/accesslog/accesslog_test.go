@@ -183,3 +183,18 @@ func TestOutput_FinishesALineThatWasCut(t *testing.T) {
 		t.Errorf("the output has %d more bytes, want the %d of the first line, and the next line", len(got), len(long)-1)
 	}
 }
+
+// While the log is off, the collector skips records. So a file that appeared before the collector knew of it would lack lines.
+func TestWriter_OpensNoFileBeforeItCollects(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "access.log")
+	s := start(t, Settings{})
+	s.mu.Lock()
+	s.settings = Settings{Path: path} // as Reopen does, but the collector has not woken yet
+	s.reopen = true
+	s.mu.Unlock()
+	wake(s.queued)
+	s.Close()
+	if exists(path)() {
+		t.Error("the file exists, want none until the collector has the new settings")
+	}
+}
