@@ -6,8 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -17,19 +15,15 @@ import (
 )
 
 // TestForwardAuth_TwoHosts_Long has clients name one host in the first line and another one in Host, behind nginx with the lines of
-// docs/protect/proxies.md. The rules of the host that nginx goes by count.
+// the manual. The rules of the host that nginx goes by count.
 func TestForwardAuth_TwoHosts_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	program := needProgram(t, "nginx")
-	page, err := os.ReadFile(filepath.Join("..", "..", "..", "docs", "protect", "proxies.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	line := regexp.MustCompile(`proxy_set_header X-Original-URL \$[^;]+;`).FindString(string(page))
-	snippet := regexp.MustCompile("(?s)server-snippet: \\|\n(.*?)```").FindStringSubmatch(string(page))
+	line := regexp.MustCompile(`proxy_set_header X-Original-URL \$[^;]+;`).FindString(repositoryFile(t, "docs/reference/forward-auth.md"))
+	snippet := regexp.MustCompile("(?s)server-snippet: \\|\n(.*?)```").FindStringSubmatch(repositoryFile(t, "docs/protect/proxies.md"))
 	if line == "" || snippet == nil {
-		t.Fatal("the page has no such lines")
+		t.Fatalf("got the line %q and the snippet %q, want both from the manual", line, snippet)
 	}
 	p := startProtected(t)
 	for _, site := range []struct{ name, line, server string }{
