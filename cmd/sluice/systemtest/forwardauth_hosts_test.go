@@ -15,7 +15,7 @@ import (
 )
 
 // TestForwardAuth_TwoHosts_Long has clients name one host in the first line and another one in Host, behind nginx with the lines of
-// the manual. The rules of the host that nginx goes by count.
+// the manual. The check must apply the rules of the host that nginx serves.
 func TestForwardAuth_TwoHosts_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
