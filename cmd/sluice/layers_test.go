@@ -128,6 +128,32 @@ var aliasFiles = map[string]int{
 	"node/node.go":       131,
 }
 
+// importable are the packages that other modules can import. Each adds to what a release may have to keep, so a new package lies
+// below a folder named internal.
+const importable = `
+	authapi authapi/account authapi/account/hashworker authapi/account/oauth authapi/account/password authapi/apiconfig authapi/apitest
+	authapi/apitest/authtest authapi/apitest/authtest/idp authapi/apitest/authtest/issuertest authapi/apitest/contract
+	authapi/cluster authapi/console
+	authapi/credential authapi/duration authapi/edge authapi/edge/browser authapi/edge/callers authapi/edge/conn
+	authapi/edge/idempotency authapi/edge/identity authapi/explain authapi/gateway authapi/gateway/chatusage authapi/grpcapi
+	authapi/gubernatorpb authapi/histogram authapi/issuer authapi/keycheck authapi/openapi authapi/operator authapi/operator/importfile
+	authapi/organization authapi/owner authapi/policy authapi/policy/price authapi/policy/route authapi/prepaid authapi/ratelimit
+	authapi/refusal authapi/requestlog authapi/textfile authapi/tick authapi/usage authapi/usage/meter authapi/usage/period authapi/web
+	authapi/why
+	bench bench/balances bench/floor bench/scale
+	cmd/sluice/sluicetest cmd/sluice/systemtest cmd/sluice/systemtest/checker cmd/sluice/systemtest/netfault
+	docs/docstest
+	limiter limiter/allowance limiter/balance limiter/calendar limiter/checksum limiter/longtest limiter/quota
+	node node/accesslog node/admin node/admin/adminhttp node/admin/consolesession node/admin/diagnosis node/adminapi node/backup
+	node/backupfile node/clustertest node/clustertime node/config node/config/netname node/config/routes node/consensus node/contents
+	node/datadir node/durable node/gossip node/issuers node/leaktest node/limits node/limits/crowding node/limits/departure
+	node/limits/quotas node/limits/rates node/logging node/membership node/membership/recovery node/metrics node/metrics/history
+	node/nodetest node/peer node/privilege node/problem node/secret node/secret/rotation node/settings node/settings/impact
+	node/timeouts node/tomlfile node/tracing node/tracing/tracingtest node/trust node/wait node/webhook
+	raftfsm raftfsm/batch raftfsm/fsmtest raftfsm/logstore raftfsm/record raftfsm/recordtest raftfsm/rules raftfsm/rules/storage
+	raftfsm/rules/usage raftfsm/shares raftfsm/state
+`
+
 // area is a folder of the module with the packages below it.
 type area struct {
 	folder string
@@ -200,6 +226,23 @@ func TestLayers_ImportsPointDown(t *testing.T) {
 					t.Errorf("%s imports %s, but %s may use only %q: %s", file.name, imported, from.folder, from.uses, cure)
 				}
 			}
+		}
+	}
+}
+
+func TestPackages_NoNewOneIsImportable(t *testing.T) {
+	t.Parallel()
+	packages, listed := modulePackages(t), strings.Fields(importable)
+	for dir, files := range packages {
+		internal := slices.Contains(strings.Split(dir, "/"), "internal")
+		hasLibrary := slices.ContainsFunc(files, func(file goFile) bool { return !file.test && file.syntax.Name.Name != "main" })
+		if hasLibrary && !internal && !slices.Contains(listed, dir) {
+			t.Errorf("other modules can import %s: move it below a folder named internal", dir)
+		}
+	}
+	for _, dir := range listed {
+		if packages[dir] == nil {
+			t.Errorf("%s does not exist: remove it from importable in cmd/sluice/layers_test.go", dir)
 		}
 	}
 }
