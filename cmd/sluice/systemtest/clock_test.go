@@ -46,7 +46,8 @@ type movableClock struct {
 	ahead         time.Duration
 }
 
-// buildMovableClock builds the program with that clock, which at first shows the real time.
+// buildMovableClock builds the program with that clock, which at first shows the real time. Call it before t.Parallel, so that
+// no other test's cluster runs beside the compiler.
 func buildMovableClock(t *testing.T) *movableClock {
 	t.Helper()
 	const source, call = "cmd/sluice/internal/nodecli/nodecli.go", "node.Open(ctx, cfg, "

@@ -20,8 +20,9 @@ import (
 // TestShop_BehindNginx_Long follows docs/shop/README.md, and then takes more customers through a month.
 func TestShop_BehindNginx_Long(t *testing.T) {
 	longtest.Skip(t)
+	clock := buildMovableClock(t)
 	t.Parallel()
-	s := openWeatherShop(t)
+	s := openWeatherShop(t, clock)
 	s.importCustomers()
 	s.changePlans()
 	s.suspendAndDelete()
@@ -63,7 +64,7 @@ const importedForecasts = 150
 
 func oldKey(customer string) string { return "0b7e52c9a41f8d36e5c07a92d4b1f683-" + customer }
 
-func openWeatherShop(t *testing.T) *weatherShop {
+func openWeatherShop(t *testing.T, clock *movableClock) *weatherShop {
 	nginx := needProgram(t, "nginx")
 	for _, program := range []string{"bash", "curl", "jq"} {
 		needProgram(t, program)
@@ -72,7 +73,7 @@ func openWeatherShop(t *testing.T) *weatherShop {
 	if err != nil {
 		t.Fatal(err)
 	}
-	address, clock := loopbackAt(port), buildMovableClock(t)
+	address := loopbackAt(port)
 	c := clock.newCluster(t, `SLUICE_TRUSTED_PROXIES=["127.0.0.1/32"]`)
 	goBuild(t, "docs/shop", "-o", filepath.Join(c.dir, "shop"))
 	secret := filepath.Join(t.TempDir(), "webhook.secret")

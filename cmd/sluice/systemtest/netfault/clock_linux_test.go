@@ -61,9 +61,9 @@ func testClockShift(sec int64, nsec int32) (int64, int32) {
 }
 `
 
-// buildShifted begins to build the program with that clock, and returns a function that waits for it. The overlay is made from the
+// buildShifted builds the program with that clock, and returns its path. The overlay is made from the
 // toolchain's own time.go, so nearly every package is compiled again.
-func buildShifted(t *testing.T) (wait func() string) {
+func buildShifted(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	out, err := exec.Command("go", "env", "GOROOT").Output()
@@ -92,17 +92,11 @@ func buildShifted(t *testing.T) (wait func() string) {
 	write(t, filepath.Join(dir, "clock.go"), []byte(clockSource))
 	write(t, filepath.Join(dir, "overlay.json"), list)
 	program := filepath.Join(dir, "sluice")
-	built := make(chan error, 1)
-	go func() {
-		_, err := sluicetest.Compile(t.Context(), "", "all", "build", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, "sluice/cmd/sluice")
-		built <- err
-	}()
-	return func() string {
-		if err := <-built; err != nil {
-			t.Fatalf("build with a movable clock: %v", err)
-		}
-		return program
+	_, err = sluicetest.Compile(t.Context(), "", "all", "build", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, "sluice/cmd/sluice")
+	if err != nil {
+		t.Fatalf("build with a movable clock: %v", err)
 	}
+	return program
 }
 
 // clocks remembers the steps of the nodes' clocks.
@@ -148,9 +142,7 @@ func (k *clocks) move(t *testing.T, c *cluster, node int, offset time.Duration) 
 func TestMovedClock_Long(t *testing.T) {
 	longtest.Skip(t)
 	needCluster(t)
-	program := buildShifted(t)
-	t.Parallel() // no other test is parallel, so this one goes on alone after them; meanwhile the program is built
-	c := startCluster(t, program(), "strict", true)
+	c := startCluster(t, buildShifted(t), "strict", true)
 	a := register(t, 1)
 	const (
 		allowed = 800 * time.Millisecond  // max_clock_skew is 1 s
