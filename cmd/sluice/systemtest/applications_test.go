@@ -13,7 +13,7 @@ import (
 )
 
 // The tests named TestApplications_… put real programs behind nodes from `sluice init`, and change only the settings that the manual
-// names first. `.ci/run applications` installs the programs and runs these tests. A whole run of .ci/run leaves them out.
+// names first. `.ci/run applications` installs the programs and runs these tests.
 
 // publicHost is the name under which clients call the application. Each client resolves it to loopback by itself.
 const publicHost = "api.example.com"

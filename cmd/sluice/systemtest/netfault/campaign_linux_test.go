@@ -127,7 +127,7 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 	if c.faults[lateElections] > 0 && c.held == 0 {
 		t.Error("this run proves nothing: the relay has held no connection")
 	}
-	if *campaignKinds == "" { // a few kinds cannot put every promise to the test
+	if *campaignKinds == "" && *campaignFaults >= len(deck()) { // a few kinds cannot put every promise to the test
 		for _, missing := range c.load.snapshot().Unproven() {
 			t.Errorf("this run proves nothing: %s", missing)
 		}
