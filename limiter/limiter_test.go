@@ -11,6 +11,7 @@ import (
 
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
+	"sluice/limiter/longtest"
 )
 
 // testNet joins limiters in one process: packets are handed over by goroutines, after a little while.
@@ -490,18 +491,7 @@ func TestStats_WaitsAndTransfers(t *testing.T) {
 
 func waitFor(t testing.TB, what string, f func() error) {
 	t.Helper()
-	deadline := time.Now().Add(5 * time.Second)
-	for {
-		err := f()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
-		timer := time.NewTimer(time.Millisecond)
-		<-timer.C
-	}
+	longtest.WaitFor(t, 5*time.Second, what, f)
 }
 
 // Under an attack that goes on, refusals wait for nothing.

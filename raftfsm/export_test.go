@@ -8,6 +8,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
@@ -105,11 +106,7 @@ func (f *FSM) IndexSlots() (n int) {
 // AwaitIndex waits for the index to be complete.
 func (f *FSM) AwaitIndex(t testing.TB) {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); !f.current.Load().keys.complete(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("the hashes of keys are not indexed")
-		}
-	}
+	longtest.WaitUntil(t, 10*time.Second, "the hashes of keys are indexed", func() bool { return f.current.Load().keys.complete() })
 }
 
 // UnclassedKinds are the kinds of records that no rule of a restore into a running cluster is about, or that no section of

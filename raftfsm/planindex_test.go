@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/state"
 )
@@ -53,9 +54,10 @@ func TestPlannedOrganizations(t *testing.T) { // not in parallel: it counts allo
 	look := func() float64 {
 		return testing.AllocsPerRun(1, func() { fsmtest.Get[[]state.Organization](t)(f.View.PlannedOrganizations("usr_ada")) })
 	}
-	for end := time.Now().Add(10 * time.Second); look() > 2*many; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%v allocations for %d organizations", look(), many)
+	longtest.WaitFor(t, 10*time.Second, "the index is used", func() error {
+		if allocations := look(); allocations > 2*many {
+			return fmt.Errorf("%v allocations for %d organizations", allocations, many)
 		}
-	}
+		return nil
+	})
 }

@@ -3,6 +3,8 @@ package apitest
 import (
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // Timeout bounds the wait for something that must happen. It is long, so that a stall of the machine fails no test.
@@ -15,30 +17,11 @@ const ServerTimeout = 2 * Timeout
 // Eventually waits until ok returns true. After [Timeout] it fails the test with the text what.
 func Eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(Timeout)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s", what)
-		}
-		time.Sleep(5 * time.Millisecond)
-	}
+	longtest.WaitUntil(t, Timeout, what, ok)
 }
 
 // WaitFor waits until check returns nil. After [Timeout] it fails the test with the last error.
 func WaitFor(t *testing.T, check func() error) {
 	t.Helper()
-	deadline := time.After(Timeout)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		select {
-		case <-deadline:
-			t.Fatal(err)
-		case <-tick.C:
-		}
-	}
+	longtest.WaitFor(t, Timeout, "the check passes", check)
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi/requestlog"
+	"sluice/limiter/longtest"
 )
 
 type trial struct {
@@ -42,13 +43,7 @@ func (s *trial) request(status int) string {
 
 func (s *trial) await(what string, ok func() bool) {
 	s.t.Helper()
-	poll := time.NewTicker(5 * time.Millisecond)
-	defer poll.Stop()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); <-poll.C {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("timed out waiting for %s", what)
-		}
-	}
+	longtest.WaitUntil(s.t, 30*time.Second, what, ok)
 }
 
 func content(path string) string {

@@ -77,16 +77,8 @@ func TestAnnounceCommit_FollowerNeedsNoTimeout(t *testing.T) {
 		t.Cleanup(func() { k.raft.Shutdown().Error() })
 		return k
 	}
-	waitFor := func(what string, done func() bool) {
-		t.Helper()
-		for deadline := time.Now().Add(30 * time.Second); !done(); time.Sleep(time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("waited in vain for %s", what)
-			}
-		}
-	}
 	follower, leader := start("follower", time.Hour), start("leader", time.Second)
-	waitFor("a pipeline", func() bool {
+	waitUntil(t, "the leader has a pipeline", func() bool {
 		_, ok := leader.pipelines.Load(raft.ServerID("follower"))
 		return ok
 	})
@@ -96,6 +88,6 @@ func TestAnnounceCommit_FollowerNeedsNoTimeout(t *testing.T) {
 			t.Fatal(err)
 		}
 		leader.announceCommit("follower")
-		waitFor("the commit at the follower", func() bool { return follower.CommitIndex() == entry.Index() })
+		waitUntil(t, "the follower has the commit", func() bool { return follower.CommitIndex() == entry.Index() })
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"sluice/limiter/longtest"
 	"sluice/node/clustertime"
 	"sluice/node/datadir"
 	"sluice/node/tomlfile"
@@ -312,11 +313,7 @@ func waitForEntry(t *testing.T, want raft.Log, nodes ...*relayedNode) {
 
 func waitUntil(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	for began := time.Now(); !holds(); time.Sleep(time.Millisecond) {
-		if time.Since(began) > patience {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
+	longtest.WaitUntil(t, patience, what, holds)
 }
 
 // hold blocks its callers until it is released, or the test ends.

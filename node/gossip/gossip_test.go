@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"sluice/limiter/longtest"
 	"sluice/node/clustertime"
 	"sluice/node/peer"
 	"sluice/node/secret"
@@ -244,11 +245,7 @@ func sealed(t *testing.T, g *Gossip, msg []byte) []byte {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited for %s", what)
-		}
-	}
+	longtest.WaitUntil(t, 20*time.Second, what, ok)
 }
 
 // A genuine packet is taken once: sent again, or changed in any byte, it is dropped and counted, whoever sends it.

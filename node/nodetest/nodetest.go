@@ -27,6 +27,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/raftfsm/state"
 )
@@ -412,22 +413,10 @@ func Register(name string) state.RegisterUser {
 	}
 }
 
-// WaitFor tries check until it returns nil, and fails the test with its last error after Timeout. The pauses grow with the wait,
-// because many checks cost more processor time than the nodes that they wait for.
+// WaitFor tries check until it returns nil, and fails the test with its last error after Timeout.
 func WaitFor(t testing.TB, what string, check func() error) {
 	t.Helper()
-	began := time.Now()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		waited := time.Since(began)
-		if waited > Timeout {
-			t.Fatalf("waited %s for %s: %v", Timeout, what, err)
-		}
-		time.Sleep(min(max(waited/10, 5*time.Millisecond), 200*time.Millisecond))
-	}
+	longtest.WaitFor(t, Timeout, what, check)
 }
 
 // WriteFiles writes each text to its path.

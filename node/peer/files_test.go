@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/node/secret"
 )
 
@@ -109,21 +111,14 @@ func (l *lines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, n
 // wait is for a line of the other side, which may come a moment later.
 func (l *lines) wait(t *testing.T, parts ...string) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; {
-		missing := ""
+	longtest.WaitFor(t, 20*time.Second, "the log is complete", func() error {
 		for _, part := range parts {
 			if !strings.Contains(l.String(), part) {
-				missing = part
+				return fmt.Errorf("no %q in the log:\n%s", part, l)
 			}
 		}
-		if missing == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("no %q in the log:\n%s", missing, l)
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
+		return nil
+	})
 }
 
 // Whatever keeps two nodes apart, both logs say who was refused, from where, why, and what to do, and no secret.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
 )
 
@@ -66,29 +67,27 @@ func TestForwarder_WaitingCommandsGoTogether(t *testing.T) {
 	}
 	for i := range maxForwardCalls {
 		ask(i)
-		await(t, func() bool { mu.Lock(); defer mu.Unlock(); return len(sizes) == i+1 })
+		longtest.WaitUntil(t, 30*time.Second, "the call arrives", func() bool {
+			mu.Lock()
+			defer mu.Unlock()
+			return len(sizes) == i+1
+		})
 	}
 	for i := maxForwardCalls; i < commands; i++ {
 		ask(i)
 	}
-	await(t, func() bool { return waiting() == commands-maxForwardCalls })
+	longtest.WaitUntil(t, 30*time.Second, "the other commands wait", func() bool { return waiting() == commands-maxForwardCalls })
 	close(hold)
 	wg.Wait()
 	slices.Sort(sizes)
 	if want := []int{1, 1, 1, 1, 10, maxForwardBatch}; !slices.Equal(sizes, want) {
 		t.Errorf("calls of %v commands, want %v", sizes, want)
 	}
-	await(t, func() bool { f.mu.Lock(); defer f.mu.Unlock(); return len(f.queues) == 0 })
-}
-
-// await waits for something that is about to be so.
-func await(t *testing.T, so func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !so(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("not so within 30 s")
-		}
-	}
+	longtest.WaitUntil(t, 30*time.Second, "the queues are empty", func() bool {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return len(f.queues) == 0
+	})
 }
 
 // TestForwarder_OutcomesStayApart: a command that was never sent did not happen; one whose call broke may have.

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/limiter/longtest"
 	"sluice/raftfsm/state"
 )
 
@@ -22,11 +23,7 @@ func TestPasswords_WaiterLeavesWithItsContext(t *testing.T) {
 		_, err := h.Hash(ctx, goodPassword)
 		left <- err
 	}()
-	for end := time.Now().Add(10 * time.Second); h.Count().Waiting != 1; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the request does not wait")
-		}
-	}
+	longtest.WaitUntil(t, 10*time.Second, "the request waits", func() bool { return h.Count().Waiting == 1 })
 	if _, err := h.Hash(t.Context(), goodPassword); !errors.Is(err, state.ErrOverloaded) {
 		t.Errorf("beyond the queue: %v, want ErrOverloaded", err)
 	}

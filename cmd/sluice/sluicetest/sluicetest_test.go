@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 // asVictim has this program, started again, begin a run, start processes, and end in the way that is the value.
@@ -90,11 +92,8 @@ func TestBegin_LeavesNoProcess(t *testing.T) {
 				run.Process.Signal(syscall.SIGTERM)
 			}
 			run.Process.Wait()
-			for deadline := time.Now().Add(10 * time.Second); runs(parent) || runs(child); time.Sleep(10 * time.Millisecond) {
-				if time.Now().After(deadline) {
-					t.Fatalf("of the processes %d and %d one goes on after the run has ended", parent, child)
-				}
-			}
+			what := fmt.Sprintf("the processes %d and %d end with the run", parent, child)
+			longtest.WaitUntil(t, 10*time.Second, what, func() bool { return !runs(parent) && !runs(child) })
 		})
 	}
 }

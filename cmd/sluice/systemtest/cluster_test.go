@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // binary is the program under test, built once.
@@ -375,21 +375,7 @@ func sharedCluster(t *testing.T) *cluster {
 // eventually waits until check finds nothing wrong.
 func eventually(t *testing.T, within time.Duration, what string, check func() error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), within)
-	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("waited %v until %s; at last: %v", within, what, err)
-		case <-tick.C:
-		}
-	}
+	longtest.WaitFor(t, within, what, check)
 }
 
 // roomInMinute waits for the next minute where less than need is left of this one, for tests that count what fits into

@@ -1,7 +1,6 @@
 package netfault
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
 )
 
 // The cluster's settings. They are short, so that a fault of seconds goes through all that a long one would: credentials
@@ -370,21 +370,8 @@ func mend(t *testing.T) {
 func eventually(t *testing.T, within time.Duration, what string, check func() error) time.Duration {
 	t.Helper()
 	begun := time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), within)
-	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return time.Since(begun)
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("waited %v until %s; at last: %v", within, what, err)
-		case <-tick.C:
-		}
-	}
+	longtest.WaitFor(t, within, what, check)
+	return time.Since(begun)
 }
 
 // response is an answer, or what there is of it.
