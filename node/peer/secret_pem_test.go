@@ -1,4 +1,4 @@
-package secret_test
+package peer_test
 
 import (
 	"strconv"

@@ -1,4 +1,4 @@
-package admin_test
+package node_test
 
 import (
 	"fmt"

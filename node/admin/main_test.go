@@ -1,9 +1,0 @@
-package admin_test
-
-import (
-	"testing"
-
-	"sluice/node/nodetest"
-)
-
-func TestMain(m *testing.M) { nodetest.Main(m) }
