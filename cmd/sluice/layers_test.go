@@ -94,7 +94,7 @@ var layers = []area{
 			"fsmtest",
 			". recordtest",
 			"rules",
-			"rules/storage rules/usage",
+			"rules/internal/notice rules/storage rules/usage",
 			"batch",
 			"record shares",
 			"logstore state state/flatgen",

@@ -6,6 +6,7 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/internal/notice"
 	"sluice/raftfsm/rules/storage"
 	"sluice/raftfsm/rules/usage"
 	"sluice/raftfsm/state"
@@ -111,7 +112,7 @@ func balanceEvents(b *batch.Batch, rules *quota.Rules) (events []state.AuditEven
 			detail = append(detail, state.Pair{Name: field, Value: name.Subject})
 		}
 		events = append(events, state.AuditEvent{
-			ID: eventID(b, len(events), id[:]), OrganizationID: name.Organization, Event: event, ActorType: "system",
+			ID: notice.EventID(b, len(events), id[:]), OrganizationID: name.Organization, Event: event, ActorType: "system",
 			SubjectType: "balance", SubjectID: quota.FormatBalanceID(id), Result: "success", At: b.At.Time, Detail: detail,
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
+	"sluice/raftfsm/rules/internal/notice"
 	"sluice/raftfsm/state"
 )
 
@@ -29,7 +30,7 @@ func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
 	}
 	rules.Advance(b.At.Time, horizon)
 	change(rules)
-	batch.Audit(b, noticeEvents(b, rules.Notices()))
+	batch.Audit(b, notice.Events(b, rules.Notices()))
 	batch.Audit(b, balanceEvents(b, rules))
 	if err := rules.Close(); err != nil {
 		b.Fail(fmt.Errorf("decode state: quotas: %w", err))

@@ -1,7 +1,6 @@
 package rules
 
 import (
-	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/rules/storage"
@@ -13,7 +12,7 @@ import (
 // moveToNewOwner makes an organization count for the owner who has just changed something in it, unless it counts for an owner already.
 // It reports false if the command must be refused, because that owner has no room and would fill the other account's.
 func moveToNewOwner(b *batch.Batch, command state.Command) bool {
-	actor, id := changeOf(b, command)
+	actor, id := storage.ChangeOf(b, command)
 	if actor.UserID == "" || b.Level() < state.Level7 {
 		return true
 	}
@@ -35,50 +34,6 @@ func isNewOwner(b *batch.Batch, org *state.Organization, user string) bool {
 	}
 	owner := []string{state.RoleOwner}
 	return hasRole(b, org.ID, user, owner) && !hasRole(b, org.ID, org.Tenant(), owner)
-}
-
-// changeOf returns who changes which organization, or zero values. It leaves out deletion and transfer, with which an owner gets rid
-// of an unwanted organization.
-func changeOf(b *batch.Batch, command state.Command) (actor state.Actor, org string) {
-	var key string
-	switch c := command.(type) {
-	case state.UpdateOrg:
-		return c.Actor, c.OrganizationID
-	case state.AddMember:
-		return c.Actor, c.Membership.OrganizationID
-	case state.UpdateMember:
-		return c.Actor, c.OrganizationID
-	case state.RemoveMember:
-		return c.Actor, c.OrganizationID
-	case state.Invite:
-		return c.Invitation.By, c.Invitation.OrganizationID
-	case state.EndInvitation:
-		return c.Actor, c.OrganizationID
-	case state.UpdateOwner:
-		return c.Actor, c.OrganizationID
-	case state.DeleteOwner:
-		return c.Actor, c.OrganizationID
-	case state.ChangeBalance:
-		if change, err := quota.Decode[quota.BalanceChange](c.Change); err == nil {
-			return c.Actor, change.Name.Organization
-		}
-	case state.CreateKey:
-		return c.Actor, c.Key.OrganizationID
-	case state.UpdateKey:
-		actor, key = c.Actor, c.KeyID
-	case state.RotateKey:
-		actor, key = c.Actor, c.KeyID
-	case state.RevokeKey:
-		actor, key = c.Actor, c.KeyID
-	case state.RevokeKeyAlone:
-		actor, key = c.Actor, c.KeyID
-	case state.RevokeKeyAndSuspend:
-		actor, key = c.Actor, c.KeyID
-	}
-	if key == "" {
-		return state.Actor{}, ""
-	}
-	return actor, orgOfKey(b, key)
 }
 
 func orgOfKey(b *batch.Batch, id string) string {

@@ -11,7 +11,7 @@ import (
 	"sluice/raftfsm/fsmtest"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/recordtest"
-	"sluice/raftfsm/rules"
+	"sluice/raftfsm/rules/storage"
 	"sluice/raftfsm/state"
 )
 
@@ -124,7 +124,7 @@ func TestTenant_CannotTakeAllMembershipsOfAUser(t *testing.T) {
 	f.Must(add)
 }
 
-// If changeOf lacked a command, a new owner could use that command to fill the previous owner's room.
+// If ChangeOf lacked a command, a new owner could use that command to fill the previous owner's room.
 func TestChangeOf_KnowsEveryCommandWithAnActor(t *testing.T) {
 	t.Parallel()
 	leftOut := map[uint16]string{
@@ -155,14 +155,14 @@ func TestChangeOf_KnowsEveryCommandWithAnActor(t *testing.T) {
 		}
 		var actor state.Actor
 		var org string
-		store.Edit(func(b *batch.Batch) { actor, org = rules.ChangeOf(b, command) })
+		store.Edit(func(b *batch.Batch) { actor, org = storage.ChangeOf(b, command) })
 		switch reason := leftOut[number]; {
 		case reason != "" && org != "":
-			t.Errorf("changeOf returns an organization for %T, want none: %s", command, reason)
+			t.Errorf("ChangeOf returns an organization for %T, want none: %s", command, reason)
 		case reason == "" && hasActor && org != id:
-			t.Errorf("changeOf returns the organization %q for %T, want %q: add the command there, or a reason to leftOut", org, command, id)
+			t.Errorf("ChangeOf returns the organization %q for %T, want %q: add the command there, or a reason to leftOut", org, command, id)
 		case org != "" && actor.UserID != id:
-			t.Errorf("changeOf returns the user %q for %T, want %q", actor.UserID, command, id)
+			t.Errorf("ChangeOf returns the user %q for %T, want %q", actor.UserID, command, id)
 		}
 	}
 }

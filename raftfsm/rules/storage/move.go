@@ -32,3 +32,47 @@ func WorksWhenFull(command state.Command) bool {
 	by := askerOf(command)
 	return !by.refusable || by.restricts || restores(command)
 }
+
+// ChangeOf returns who changes which organization, or zero values. It leaves out deletion and transfer, with which an owner gets rid
+// of an unwanted organization.
+func ChangeOf(b *batch.Batch, command state.Command) (actor state.Actor, org string) {
+	var key string
+	switch c := command.(type) {
+	case state.UpdateOrg:
+		return c.Actor, c.OrganizationID
+	case state.AddMember:
+		return c.Actor, c.Membership.OrganizationID
+	case state.UpdateMember:
+		return c.Actor, c.OrganizationID
+	case state.RemoveMember:
+		return c.Actor, c.OrganizationID
+	case state.Invite:
+		return c.Invitation.By, c.Invitation.OrganizationID
+	case state.EndInvitation:
+		return c.Actor, c.OrganizationID
+	case state.UpdateOwner:
+		return c.Actor, c.OrganizationID
+	case state.DeleteOwner:
+		return c.Actor, c.OrganizationID
+	case state.ChangeBalance:
+		if change, err := quota.Decode[quota.BalanceChange](c.Change); err == nil {
+			return c.Actor, change.Name.Organization
+		}
+	case state.CreateKey:
+		return c.Actor, c.Key.OrganizationID
+	case state.UpdateKey:
+		actor, key = c.Actor, c.KeyID
+	case state.RotateKey:
+		actor, key = c.Actor, c.KeyID
+	case state.RevokeKey:
+		actor, key = c.Actor, c.KeyID
+	case state.RevokeKeyAlone:
+		actor, key = c.Actor, c.KeyID
+	case state.RevokeKeyAndSuspend:
+		actor, key = c.Actor, c.KeyID
+	}
+	if key == "" {
+		return state.Actor{}, ""
+	}
+	return actor, batch.LoadOrZero[state.APIKey](b, record.APIKey.Key(key)).OrganizationID
+}

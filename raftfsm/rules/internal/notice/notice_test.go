@@ -1,4 +1,4 @@
-package rules
+package notice
 
 import (
 	"slices"
@@ -20,7 +20,7 @@ func TestNoticeEvents_NameIssuerAndCustomerApart(t *testing.T) {
 		{User: ada}:                     "foreign_user ada",
 		{Organization: acme, User: ada}: "foreign_user ada",
 	} {
-		e := noticeEvents(new(batch.Batch), []quota.Notice{{Label: quota.Label{Subject: subject}}})[0]
+		e := Events(new(batch.Batch), []quota.Notice{{Label: quota.Label{Subject: subject}}})[0]
 		if e.OrganizationID != "" || !slices.Contains(e.Detail, state.Pair{Name: "issuer", Value: issuer}) || e.SubjectType+" "+e.SubjectID != want {
 			t.Errorf("%q: got %+v, want %s of the issuer", subject, e, want)
 		}

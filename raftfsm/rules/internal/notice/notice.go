@@ -1,4 +1,5 @@
-package rules
+// Package notice makes the audit events that the state machine itself writes about quotas. Start with [Events].
+package notice
 
 import (
 	"cmp"
@@ -17,9 +18,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// eventID returns the id of the n-th event that the state machine itself makes in this entry of the log. It is the same on all
+// EventID returns the id of the n-th event that the state machine itself makes in this entry of the log. It is the same on all
 // nodes, and sorts in the order of the log. The hash of about keeps it apart from the ids of other clusters.
-func eventID(b *batch.Batch, n int, about []byte) string {
+func EventID(b *batch.Batch, n int, about []byte) string {
 	var id ulid.ULID
 	sum := sha256.Sum256(about)
 	binary.BigEndian.PutUint64(id[:], uint64(b.At.Time)<<16)
@@ -29,12 +30,12 @@ func eventID(b *batch.Batch, n int, about []byte) string {
 	return "evt_" + strings.ToLower(id.String())
 }
 
-// noticeEvents returns an audit event for each notice.
-func noticeEvents(b *batch.Batch, notices []quota.Notice) (events []state.AuditEvent) {
+// Events returns an audit event for each notice.
+func Events(b *batch.Batch, notices []quota.Notice) (events []state.AuditEvent) {
 	for i, n := range notices {
 		of, foreign := quota.Shown(n.Subject)
 		event := state.AuditEvent{
-			ID: eventID(b, i, n.Quota[:]), OrganizationID: of.Organization, Event: "quota.reached", ActorType: "system",
+			ID: EventID(b, i, n.Quota[:]), OrganizationID: of.Organization, Event: "quota.reached", ActorType: "system",
 			SubjectType: "organization", SubjectID: cmp.Or(of.Owner, of.Key, of.User, of.Organization), Result: "success", At: b.At.Time,
 			Detail: noticeDetail(&n, of.Owner),
 		}

@@ -1,4 +1,0 @@
-package rules
-
-// ChangeOf is changeOf, for the tests that need a store.
-var ChangeOf = changeOf
