@@ -1,17 +1,19 @@
-package operator
+package operator_test
 
 import (
 	"strings"
 	"testing"
 
-	"sluice/authapi/operator/importfile"
+	"sluice/authapi/apitest"
 )
 
 // What is wrong with one line is told in the words of whoever wrote it.
 func TestDecodeLine(t *testing.T) {
 	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	const decoded = "type: is missing" // the first check after decoding
 	for _, test := range []struct{ line, want string }{
-		{`{"type":"user","username":"Müller"}`, ""}, {"\ufeff" + `{"type":"user"}`, ""}, {` {"type": null} `, ""},
+		{`{"username":"Müller"}`, decoded}, {"\ufeff{}", decoded}, {` {"type": null} `, decoded},
 		{`{"type":"user"},`, "a comma after the object"},
 		{`{"type":"user"}{"type":"user"}`, "two objects"},
 		{`{"type":"user"} # ours`, "something after the object"},
@@ -27,11 +29,15 @@ func TestDecodeLine(t *testing.T) {
 		{`user`, "want a JSON object, as in {"}, {`5`, "want a JSON object"}, {`["user"]`, "want a JSON object"}, {`"user"`, "want a JSON object"},
 		{`{"created_at":1577934245}`, `created_at: want a time as in "2020-01-02T03:04:05Z"`},
 		{`{"username":7}`, "username: must be a string"}, {`{"scopes":"*"}`, "scopes: must be an array"}, {`{"rate_limit":{"limit":"1"}}`, "rate_limit.limit: must be a whole number in range: take the quotes out"},
-		{`{"rate_limit":{"limit":1000.0,"window_seconds":6e1}}`, ""}, {`{"rate_limit":{"limit":1000.5}}`, "rate_limit.limit: must be a whole number"},
+		{`{"rate_limit":{"limit":1000.0,"window_seconds":6e1}}`, decoded}, {`{"rate_limit":{"limit":1000.5}}`, "rate_limit.limit: must be a whole number"},
 		{"{\"username\":\"M\xfcller\"}", "not UTF-8"}, {"{\"username\":\"a\x00\"}", "NUL"},
 	} {
-		got := importfile.DecodeLine([]byte(test.line), new(importLine))
-		if (got == "") != (test.want == "") || !strings.Contains(got, test.want) {
+		report, err := e.Server.Import(t.Context(), strings.NewReader(test.line), 2, true) // line 1 would be checked as a whole file
+		if err != nil || len(report.Errors) != 1 {
+			t.Fatalf("%s: got %+v, %v; want one refusal", test.line, report, err)
+		}
+		got := report.Errors[0].Detail
+		if !strings.Contains(got, test.want) {
 			t.Errorf("%s: %q, want %q", test.line, got, test.want)
 		}
 		for _, word := range []string{"cannot unmarshal", "Go ", "invalid character", "EOF", "literal"} {

@@ -1,31 +1,39 @@
-package operator
+package operator_test
 
 import (
 	"fmt"
+	"net/url"
 	"slices"
 	"testing"
+
+	"sluice/authapi/apitest"
+	"sluice/raftfsm/state"
 )
 
 func TestSearch_GoesOnAfterAnEmptyPage(t *testing.T) {
 	t.Parallel()
-	all := make([]string, maxSearched+500)
+	e := apitest.StartAccounts(t, nil)
+	all := make([]string, 10_500) // one call reads 10,000 records
 	for i := range all {
 		all[i] = fmt.Sprintf("Name-%05d", i)
-	}
-	read := func(after string, limit int) ([]string, error) {
-		from, _ := slices.BinarySearch(all, after+"\x00")
-		return all[from:min(from+limit, len(all))], nil
+		e.Cluster.PutOrganization(state.Organization{ID: fmt.Sprintf("org_1%05d", i), Name: all[i]})
 	}
 	var got []string
-	after := ""
-	for _, want := range []int{0, 5, 5} {
-		found, next, err := search(" nAME-1040", after, 5, read, func(s *string) string { return *s }, func(s *string) []string { return []string{*s} })
-		if err != nil || len(found) != want {
-			t.Fatalf("after %q: %q, %v; want %d", after, found, err, want)
+	query := url.Values{"search": {" nAME-1040"}, "limit": {"5"}}
+	for i, want := range []int{0, 5, 5} {
+		page, err := e.Server.ListOrganizations(query.Get)
+		isLast := i == 2
+		if err != nil || len(page.Data) != want || (page.NextCursor == nil) != isLast {
+			t.Fatalf("page %d: %+v, %v; want %d organizations, and a cursor unless it is the last", i, page, err, want)
 		}
-		got, after = append(got, found...), next
+		for _, org := range page.Data {
+			got = append(got, org.Name)
+		}
+		if page.NextCursor != nil {
+			query.Set("cursor", *page.NextCursor)
+		}
 	}
-	if after != "" || !slices.Equal(got, all[10400:10410]) {
-		t.Errorf("found %q, next %q", got, after)
+	if !slices.Equal(got, all[10400:10410]) {
+		t.Errorf("found %q", got)
 	}
 }

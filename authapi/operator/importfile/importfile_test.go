@@ -38,3 +38,11 @@ func TestParseTime(t *testing.T) {
 		}
 	}
 }
+
+func TestDecodeLine_SkipsAByteOrderMark(t *testing.T) {
+	t.Parallel()
+	var line struct{ Type string }
+	if wrong := DecodeLine([]byte("\ufeff"+`{"type":"user"}`), &line); wrong != "" || line.Type != "user" {
+		t.Errorf("got %+v, %q; want a user", line, wrong)
+	}
+}
