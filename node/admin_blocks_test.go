@@ -43,7 +43,7 @@ func TestBlocks(t *testing.T) {
 		t.Fatalf("got %+v, %v", added, err)
 	}
 	everywhere(403)
-	for _, path := range []string{"/v1/blocks", adminapi.ListAuditEvents.Path() + "?event=block.added"} {
+	for _, path := range []string{"/v1/blocks", adminapi.ListAuditEvents.Endpoint.Path() + "?event=block.added"} {
 		var list json.RawMessage
 		nodetest.AdminCall(t, m, path, nil, &list)
 		if text := string(list); !strings.Contains(text, "scraper") || !strings.Contains(text, added.Network) {

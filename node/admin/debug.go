@@ -17,7 +17,7 @@ import (
 
 // debugArchive serves `sluice debug`.
 func (a *Server) debugArchive(w http.ResponseWriter, r *http.Request) error {
-	if err := adminhttp.CheckQuery(r, adminapi.Debug.Query); err != nil {
+	if err := adminhttp.CheckQuery(r, adminapi.Debug.Endpoint.Query); err != nil {
 		return err
 	}
 	cpu, err := time.ParseDuration(cmp.Or(r.URL.Query().Get("cpu"), diagnosis.DefaultCPU.String()))

@@ -35,7 +35,7 @@ func TestRoutes_AnotherMethodIsNotFound(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, w := httptest.NewRequest(http.MethodGet, "http://localhost"+adminapi.RemoveMember.Path(), nil), httptest.NewRecorder()
+	r, w := httptest.NewRequest(http.MethodGet, "http://localhost"+adminapi.RemoveMember.Endpoint.Path(), nil), httptest.NewRecorder()
 	r.RemoteAddr = "127.0.0.1:5"
 	r.Header.Set(adminapi.OperatorHeader, "1")
 	adminhttp.NewMux(access, log, (&Server{}).routes()).ServeHTTP(w, r)

@@ -33,7 +33,7 @@ func usageRequest(r *http.Request) usage.Request {
 
 // writeUsage answers with a report, or streams an export if the caller asks for one.
 func writeUsage(w http.ResponseWriter, r *http.Request, service *usage.Service, log *slog.Logger) error {
-	if err := adminhttp.CheckQuery(r, adminapi.GetUsage.Query); err != nil {
+	if err := adminhttp.CheckQuery(r, adminapi.GetUsage.Endpoint.Query); err != nil {
 		return err
 	}
 	report, export, err := service.Report(r.Context(), usageRequest(r))

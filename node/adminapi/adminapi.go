@@ -76,23 +76,28 @@ func (e Endpoint) For(value string) Endpoint {
 	return e
 }
 
-func (e Endpoint) endpoint() Endpoint { return e }
-
 // Call is an endpoint with the types of its request and its answer. Both travel as JSON, with two exceptions: url.Values is
 // the query of a GET, and io.Reader is a body in another format.
-type Call[Request, Answer any] struct{ Endpoint }
+//
+// Endpoint is not embedded, because every package would compile the promoted methods again for each call that it names.
+type Call[Request, Answer any] struct{ Endpoint Endpoint }
 
 // For is [Endpoint.For] for a call.
 func (c Call[Request, Answer]) For(value string) Call[Request, Answer] {
 	return Call[Request, Answer]{c.Endpoint.For(value)}
 }
 
+type declaration struct {
+	endpoint Endpoint
+	call     any // the Call, whose types the OpenAPI document describes
+}
+
 // declared holds every call. It is complete once the package is initialized.
-var declared []interface{ endpoint() Endpoint }
+var declared []declaration
 
 func declare[Request, Answer any](pattern string, role Role, query ...string) Call[Request, Answer] {
 	call := Call[Request, Answer]{Endpoint{Pattern: pattern, Role: role, Query: query}}
-	declared = append(declared, call)
+	declared = append(declared, declaration{call.Endpoint, call})
 	return call
 }
 
@@ -108,8 +113,8 @@ func post[Request, Answer any](path string, role Role) Call[Request, Answer] {
 // Endpoints returns the endpoints of all calls.
 func Endpoints() []Endpoint {
 	list := make([]Endpoint, len(declared))
-	for i, call := range declared {
-		list[i] = call.endpoint()
+	for i, d := range declared {
+		list[i] = d.endpoint
 	}
 	return list
 }

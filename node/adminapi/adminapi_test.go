@@ -8,13 +8,13 @@ import (
 func TestCall_ForEscapesTheValue(t *testing.T) {
 	t.Parallel()
 	call := DisableUser.For("a/b?{c}")
-	if got, want := call.Method()+" "+call.Path(), "POST /v1/users/a%2Fb%3F%7Bc%7D/disable"; got != want {
+	if got, want := call.Endpoint.Method()+" "+call.Endpoint.Path(), "POST /v1/users/a%2Fb%3F%7Bc%7D/disable"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got := DisableUser.Path(); got != "/v1/users/{user}/disable" {
+	if got := DisableUser.Endpoint.Path(); got != "/v1/users/{user}/disable" {
 		t.Errorf("the declaration became %q", got)
 	}
-	if method, path := Unknown.Method(), Unknown.Path(); method != "" || path != "/v1/" {
+	if method, path := Unknown.Endpoint.Method(), Unknown.Endpoint.Path(); method != "" || path != "/v1/" {
 		t.Errorf("an endpoint for every method has the method %q and the path %q", method, path)
 	}
 }
@@ -36,7 +36,7 @@ func TestUnits_AsJSON(t *testing.T) {
 // A value must not become a wildcard for the next call of For, or lead to another path.
 func TestFor_FillsWildcardsInOrder(t *testing.T) {
 	t.Parallel()
-	if got, want := DeleteOwner.For("{a/b}").For("..").Path(), "/v1/organizations/%7Ba%2Fb%7D/owners/%2E%2E/delete"; got != want {
+	if got, want := DeleteOwner.For("{a/b}").For("..").Endpoint.Path(), "/v1/organizations/%7Ba%2Fb%7D/owners/%2E%2E/delete"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -15,7 +15,6 @@ import (
 var wildcard = regexp.MustCompile(`\{(\w+)\}`)
 
 type typedCall interface {
-	endpoint() Endpoint
 	types() (request, answer reflect.Type)
 }
 
@@ -32,8 +31,8 @@ func TestCalls_AsDocumented(t *testing.T) {
 		texts: docstest.ReadJSON(t, "reference/fields.json"), named: doc.At("components", "schemas"),
 	}
 	doc.At("info")["version"] = s.public.At("info")["version"]
-	for _, call := range declared {
-		e := call.endpoint()
+	for _, d := range declared {
+		e := d.endpoint
 		if e.Role == Open && strings.HasPrefix(e.Path(), "/v1/") {
 			t.Errorf("%s requires no role", e.Pattern)
 		}
@@ -43,7 +42,7 @@ func TestCalls_AsDocumented(t *testing.T) {
 		if doc.At("paths", e.Path()) == nil {
 			doc.At("paths")[e.Path()] = object{}
 		}
-		doc.At("paths", e.Path())[strings.ToLower(e.Method())] = s.operation(call.(typedCall), calls.At(e.Pattern))
+		doc.At("paths", e.Path())[strings.ToLower(e.Method())] = s.operation(e, d.call.(typedCall), calls.At(e.Pattern))
 		delete(calls, e.Pattern)
 	}
 	if len(calls) > 0 {
@@ -53,8 +52,7 @@ func TestCalls_AsDocumented(t *testing.T) {
 	docstest.CheckAPI(t, "../../docs/reference/admin-api", doc)
 }
 
-func (s *schemas) operation(call typedCall, text object) object {
-	e := call.endpoint()
+func (s *schemas) operation(e Endpoint, call typedCall, text object) object {
 	if text.Text("summary") == "" || text.Text("description") == "" {
 		s.t.Errorf("give %s a summary and a description in reference/calls.json", e.Pattern)
 	}

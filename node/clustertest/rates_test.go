@@ -260,7 +260,7 @@ func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
 	nodetest.WriteFiles(t, map[string][]byte{tokenFile: []byte(token)})
 	c := startLevelled(t, 3, func(cfg *node.Config) {
 		daily(0, cfg)
-		cfg.Admin.Tokens = []privilege.Entry{{Name: "restorer", File: tokenFile, Calls: []string{adminapi.RestoreLimits.Pattern}}}
+		cfg.Admin.Tokens = []privilege.Entry{{Name: "restorer", File: tokenFile, Calls: []string{adminapi.RestoreLimits.Endpoint.Pattern}}}
 	})
 	startAll(c, c.Add(), c.Add(), c.Add())
 	listener := c.Add()
@@ -279,7 +279,7 @@ func TestReplacedNodes_AreRemovedAndRestored_Long(t *testing.T) {
 		t.Errorf("a plain restore gave %+v, want no change and a note about --remove-dead", out)
 	}
 	status, _, body := nodetest.Send(t, http.MethodPost, nodetest.AdminURL(m)+"/limits/restore", token, adminapi.LimitsRestore{Confirm: true, RemoveDead: true})
-	if status != http.StatusForbidden || !strings.Contains(string(body), adminapi.RemoveMember.Pattern) {
+	if status != http.StatusForbidden || !strings.Contains(string(body), adminapi.RemoveMember.Endpoint.Pattern) {
 		t.Errorf("a token that may only restore got %d %s, want a 403 that names the removal", status, body)
 	}
 	for _, confirm := range []bool{false, true} {

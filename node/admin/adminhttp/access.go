@@ -173,8 +173,8 @@ func (a *Access) caller(r *http.Request) (adminapi.Role, *web.AdminProblem, refu
 // permits reports whether a list of calls allows the call with this pattern. Whoever may change the settings may preview a change:
 // the change needs the version that the preview returns, and its own answer shows the same differences.
 func permits(calls []string, pattern string) bool {
-	return slices.Contains(calls, pattern) || pattern == adminapi.CheckSettings.Pattern &&
-		(slices.Contains(calls, adminapi.PutSettings.Pattern) || slices.Contains(calls, adminapi.RollBackSettings.Pattern))
+	return slices.Contains(calls, pattern) || pattern == adminapi.CheckSettings.Endpoint.Pattern &&
+		(slices.Contains(calls, adminapi.PutSettings.Endpoint.Pattern) || slices.Contains(calls, adminapi.RollBackSettings.Endpoint.Pattern))
 }
 
 // isLocal reports whether the caller is on this machine and speaks for itself.

@@ -23,8 +23,13 @@ const maxBody = 64 << 10
 
 // Get returns the route of a call that changes nothing. It refuses query parameters that the call does not declare.
 func Get[Out any](call adminapi.Call[url.Values, Out], fn func(r *http.Request) (Out, error)) Route {
-	return Raw(call, func(w http.ResponseWriter, r *http.Request) error {
-		if err := CheckQuery(r, call.Query); err != nil {
+	return get(call.Endpoint, func(r *http.Request) (any, error) { return fn(r) })
+}
+
+// get is the body of [Get]. It has no type parameters, so that it is compiled once and not for each call.
+func get(e adminapi.Endpoint, fn func(r *http.Request) (any, error)) Route {
+	return Route{Endpoint: e, Handler: func(w http.ResponseWriter, r *http.Request) error {
+		if err := CheckQuery(r, e.Query); err != nil {
 			return err
 		}
 		answer, err := fn(r)
@@ -32,7 +37,7 @@ func Get[Out any](call adminapi.Call[url.Values, Out], fn func(r *http.Request) 
 			return err
 		}
 		return Answer(w, answer)
-	})
+	}}
 }
 
 // ParseQuery returns the request's query, or a problem if a part of it cannot be read.
@@ -84,10 +89,16 @@ func JSON[In, Out any](call adminapi.Call[In, Out], fn func(r *http.Request, in 
 
 // JSONUpTo is [JSON] for a body of up to maxBytes, which is a multiple of 1 KiB.
 func JSONUpTo[In, Out any](call adminapi.Call[In, Out], maxBytes int64, fn func(r *http.Request, in In) (Out, error)) Route {
-	return Raw(call, func(w http.ResponseWriter, r *http.Request) error {
-		var in In
+	newInput := func() any { return new(In) }
+	return post(call.Endpoint, maxBytes, newInput, func(r *http.Request, in any) (any, error) { return fn(r, *in.(*In)) })
+}
+
+// post is the body of [JSONUpTo], as get is of [Get]. fn receives the pointer that newInput has returned.
+func post(e adminapi.Endpoint, maxBytes int64, newInput func() any, fn func(r *http.Request, in any) (any, error)) Route {
+	return Route{Endpoint: e, Handler: func(w http.ResponseWriter, r *http.Request) error {
+		in := newInput()
 		var body bytes.Buffer
-		if err := decode(w, r, maxBytes, &in, &body); err != nil {
+		if err := decode(w, r, maxBytes, in, &body); err != nil {
 			return err
 		}
 		// The listener's own time-outs are for reads.
@@ -102,7 +113,7 @@ func JSONUpTo[In, Out any](call adminapi.Call[In, Out], maxBytes int64, fn func(
 			return err
 		}
 		return Answer(w, answer)
-	})
+	}}
 }
 
 // decode reads the body into in, and copies its text to text.

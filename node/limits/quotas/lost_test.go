@@ -83,7 +83,8 @@ func TestBalances_ARemovalNamesTheLoss_Long(t *testing.T) {
 	lostID := s.Members[lost].Node.ID()
 	s.Stop(lost)
 	var removed adminapi.RemovedNode
-	if err := nodetest.AdminPost(asked, adminapi.RemoveMember.Path(), adminapi.RemoveNode{Node: lostID, Force: true}, &removed); err != nil {
+	in := adminapi.RemoveNode{Node: lostID, Force: true}
+	if err := nodetest.AdminPost(asked, adminapi.RemoveMember.Endpoint.Path(), in, &removed); err != nil {
 		t.Fatal(err)
 	}
 	var b prepaid.Balance

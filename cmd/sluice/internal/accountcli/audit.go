@@ -54,7 +54,7 @@ func (c *AuditCommand) Run(ctx context.Context, env shell.Env) error {
 		if err := at.ResolveQuery(ctx, query); err != nil {
 			return err
 		}
-		return showList(ctx, at, at.Choose(publicAudit, adminapi.ListAuditEvents), query, c.Limit, writeEvent)
+		return showList(ctx, at, at.Choose(publicAudit, adminapi.ListAuditEvents.Endpoint), query, c.Limit, writeEvent)
 	})
 }
 

@@ -71,7 +71,7 @@ func (c *invitationListCommand) Run(ctx context.Context, env shell.Env) error {
 		})
 	}
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
-		list := at.Choose(publicListInvitations.For(at.org), adminapi.ListInvitations.For(at.org))
+		list := at.Choose(publicListInvitations.For(at.org), adminapi.ListInvitations.Endpoint.For(at.org))
 		return showList(ctx, at, list, url.Values{}, c.Limit, writeInvitation)
 	})
 }
@@ -120,7 +120,7 @@ func (c *invitationWithdrawCommand) Run(ctx context.Context, env shell.Env) erro
 		if err != nil {
 			return err
 		}
-		to := at.Choose(publicWithdrawInvitation.For(at.org).For(user), adminapi.WithdrawInvitation.For(at.org).For(user))
+		to := at.Choose(publicWithdrawInvitation.For(at.org).For(user), adminapi.WithdrawInvitation.Endpoint.For(at.org).For(user))
 		return at.remove(ctx, to, c.Note, user, ": invitation withdrawn")
 	})
 }

@@ -90,7 +90,8 @@ type memberListCommand struct {
 // Run prints the members.
 func (c *memberListCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
-		return showList(ctx, at, at.Choose(publicListMembers.For(at.org), adminapi.ListMembers.For(at.org)), url.Values{}, c.Limit, writeMember)
+		list := at.Choose(publicListMembers.For(at.org), adminapi.ListMembers.Endpoint.For(at.org))
+		return showList(ctx, at, list, url.Values{}, c.Limit, writeMember)
 	})
 }
 
@@ -103,7 +104,7 @@ type memberAddCommand struct {
 // Run adds or invites the user.
 func (c *memberAddCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
-		to := at.Choose(publicAddMember.For(at.org), adminapi.AddOrgMember.For(at.org))
+		to := at.Choose(publicAddMember.For(at.org), adminapi.AddOrgMember.Endpoint.For(at.org))
 		return change(ctx, at, to, map[string]string{at.userField(c.User): c.User, "role": c.Role}, c.Note, writeMember)
 	})
 }
@@ -121,7 +122,7 @@ func (c *memberRoleCommand) Run(ctx context.Context, env shell.Env) error {
 		if err != nil {
 			return err
 		}
-		to := at.Choose(publicUpdateMember.For(at.org).For(user), adminapi.UpdateOrgMember.For(at.org).For(user))
+		to := at.Choose(publicUpdateMember.For(at.org).For(user), adminapi.UpdateOrgMember.Endpoint.For(at.org).For(user))
 		return change(ctx, at, to, map[string]string{"role": c.Role}, c.Note, writeMember)
 	})
 }
@@ -138,7 +139,7 @@ func (c *memberRemoveCommand) Run(ctx context.Context, env shell.Env) error {
 		if err != nil {
 			return err
 		}
-		to := at.Choose(publicRemoveMember.For(at.org).For(user), adminapi.RemoveOrgMember.For(at.org).For(user))
+		to := at.Choose(publicRemoveMember.For(at.org).For(user), adminapi.RemoveOrgMember.Endpoint.For(at.org).For(user))
 		return at.remove(ctx, to, c.Note, user, ": removed")
 	})
 }

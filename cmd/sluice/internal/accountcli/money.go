@@ -39,7 +39,7 @@ func findMoney(ctx context.Context, client *adminclient.Client, search func(cont
 
 // add adds the balances that a query selects.
 func (m *money) add(ctx context.Context, query url.Values) error {
-	list := m.client.Choose(publicListBalances, adminapi.ListBalances)
+	list := m.client.Choose(publicListBalances, adminapi.ListBalances.Endpoint)
 	more, err := adminclient.EachListed(ctx, m.client, list, query, moneyBalances, func(b *prepaid.Balance) error {
 		if max(b.Remaining, b.Owed, b.Held, b.InDoubt) > 0 {
 			m.balances = append(m.balances, *b)
@@ -72,7 +72,7 @@ func (m *money) addOwner(ctx context.Context, org, owner string) error {
 	if err := m.add(ctx, url.Values{"organization_id": {org}, "owner": {owner}}); err != nil {
 		return err
 	}
-	list, query := m.client.Choose(publicListKeys, adminapi.ListKeys), url.Values{"organization_id": {org}, "owner": {owner}}
+	list, query := m.client.Choose(publicListKeys, adminapi.ListKeys.Endpoint), url.Values{"organization_id": {org}, "owner": {owner}}
 	more, err := adminclient.EachListed(ctx, m.client, list, query, moneyKeys, func(key *struct{ ID string }) error {
 		return m.add(ctx, url.Values{"organization_id": {org}, "key_id": {key.ID}})
 	})

@@ -87,7 +87,7 @@ type orgShowCommand struct {
 // Run prints the organization.
 func (c *orgShowCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.OperatorFirst, c.Organization, func(ctx context.Context, at call) error {
-		return show(ctx, at, at.Choose(publicGetOrg.For(at.org), adminapi.GetOrganization.For(at.org)), nil, writeOrg)
+		return show(ctx, at, at.Choose(publicGetOrg.For(at.org), adminapi.GetOrganization.Endpoint.For(at.org)), nil, writeOrg)
 	})
 }
 
@@ -99,7 +99,8 @@ type orgCreateCommand struct {
 // Run creates the organization.
 func (c *orgCreateCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.with(ctx, env, adminclient.UserFirst, func(ctx context.Context, at call) error {
-		return change(ctx, at, at.Choose(publicCreateOrg, adminapi.CreateOrganization), map[string]string{"name": c.Name}, c.Note, writeOrg)
+		to := at.Choose(publicCreateOrg, adminapi.CreateOrganization.Endpoint)
+		return change(ctx, at, to, map[string]string{"name": c.Name}, c.Note, writeOrg)
 	})
 }
 
@@ -112,7 +113,7 @@ type orgRenameCommand struct {
 // Run renames the organization.
 func (c *orgRenameCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
-		to := at.Choose(publicUpdateOrg.For(at.org), adminapi.RenameOrganization.For(at.org))
+		to := at.Choose(publicUpdateOrg.For(at.org), adminapi.RenameOrganization.Endpoint.For(at.org))
 		return change(ctx, at, to, map[string]string{"name": c.Name}, c.Note, writeOrg)
 	})
 }
@@ -129,7 +130,7 @@ func (c *orgTransferCommand) Run(ctx context.Context, env shell.Env) error {
 		if err != nil {
 			return err
 		}
-		to := at.Choose(publicTransferOrg.For(at.org), adminapi.TransferOrganization.For(at.org))
+		to := at.Choose(publicTransferOrg.For(at.org), adminapi.TransferOrganization.Endpoint.For(at.org))
 		return change(ctx, at, to, map[string]string{at.userField(user): user}, c.Note, writeOrg)
 	})
 }
@@ -146,7 +147,8 @@ func (c *orgDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 		if !c.Yes {
 			return shell.Usagef("deleting %s stops all its keys, and only a backup can undo that: add --yes", at.org)
 		}
-		return at.remove(ctx, at.Choose(publicDeleteOrg.For(at.org), adminapi.DeleteOrganization.For(at.org)), c.Note, at.org, ": deleted")
+		to := at.Choose(publicDeleteOrg.For(at.org), adminapi.DeleteOrganization.Endpoint.For(at.org))
+		return at.remove(ctx, to, c.Note, at.org, ": deleted")
 	})
 }
 

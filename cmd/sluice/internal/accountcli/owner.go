@@ -90,7 +90,8 @@ func (c *ownerListCommand) Run(ctx context.Context, env shell.Env) error {
 		query.Set("enabled", "false")
 	}
 	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
-		return showList(ctx, at, at.Choose(publicListOwners.For(at.org), adminapi.ListOwners.For(at.org)), query, c.Limit, writeOwnerLine)
+		list := at.Choose(publicListOwners.For(at.org), adminapi.ListOwners.Endpoint.For(at.org))
+		return showList(ctx, at, list, query, c.Limit, writeOwnerLine)
 	})
 }
 
@@ -145,7 +146,7 @@ func (c *ownerShowCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	return c.amongOwners(ctx, env, c.Organization, func(ctx context.Context, at call) error {
-		to := at.Choose(publicGetOwner.For(at.org).For(*c.Owner), adminapi.GetOwner.For(at.org).For(*c.Owner))
+		to := at.Choose(publicGetOwner.For(at.org).For(*c.Owner), adminapi.GetOwner.Endpoint.For(at.org).For(*c.Owner))
 		return show(ctx, at, to, nil, writeOwner)
 	})
 }
@@ -216,7 +217,7 @@ func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
 		if err := at.CheckNote(c.Note); err != nil {
 			return err
 		}
-		to := at.Choose(publicUpdateOwner.For(at.org).For(*c.Owner), adminapi.UpdateOwner.For(at.org).For(*c.Owner))
+		to := at.Choose(publicUpdateOwner.For(at.org).For(*c.Owner), adminapi.UpdateOwner.Endpoint.For(at.org).For(*c.Owner))
 		return show(ctx, at, to, in, writeOwner)
 	})
 }
@@ -236,7 +237,7 @@ func (c *ownerDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 		if !at.Public || env.Terminal { // the search would spend the limit that a script needs for its deletions
 			findMoney(ctx, at.Client, func(ctx context.Context, m *money) error { return m.addOwner(ctx, at.org, *c.Owner) }).warn(env)
 		}
-		to := at.Choose(publicDeleteOwner.For(at.org).For(*c.Owner), adminapi.DeleteOwner.For(at.org).For(*c.Owner))
+		to := at.Choose(publicDeleteOwner.For(at.org).For(*c.Owner), adminapi.DeleteOwner.Endpoint.For(at.org).For(*c.Owner))
 		if err := at.Confirm(ctx, fmt.Sprintf("This revokes all keys of the owner %s in %s.\nDelete the owner?", *c.Owner, at.org)); err != nil {
 			return err
 		}

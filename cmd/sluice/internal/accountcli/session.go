@@ -76,6 +76,7 @@ func (c *sessionEndCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	return c.with(ctx, env, adminclient.OperatorFirst, func(ctx context.Context, at call) error {
-		return at.remove(ctx, at.Choose(publicEndSession.For(c.Session), adminapi.EndSession.For(c.Session)), c.Note, c.Session, " has ended")
+		to := at.Choose(publicEndSession.For(c.Session), adminapi.EndSession.Endpoint.For(c.Session))
+		return at.remove(ctx, to, c.Note, c.Session, " has ended")
 	})
 }

@@ -78,7 +78,7 @@ func (f *CallerFlags) connect(ctx context.Context, env shell.Env, caller Caller)
 
 // listens reports whether the admin listener accepts connections.
 func (c *Client) listens(ctx context.Context) bool {
-	failed, ok := errors.AsType[*net.OpError](c.Do(ctx, adminapi.GetSession, nil, nil, nil))
+	failed, ok := errors.AsType[*net.OpError](c.Do(ctx, adminapi.GetSession.Endpoint, nil, nil, nil))
 	return !ok || failed.Op != "dial"
 }
 

@@ -50,7 +50,7 @@ func NewPublic(env shell.Env, address string) (*Client, error) {
 	return &Client{http: &http.Client{CheckRedirect: stay}, Base: base, Name: base, Public: true, env: env}, nil
 }
 
-// Target is where a request goes. [adminapi.Call] and [adminapi.Endpoint] implement it.
+// Target is where a request goes. [adminapi.Endpoint] implements it.
 type Target interface {
 	Method() string
 	Path() string
@@ -75,16 +75,16 @@ func (c *Client) CheckNote(note string) error {
 // Call sends a declared call and returns its answer. Its errors are those of [Client.Do].
 func Call[In, Out any](ctx context.Context, c *Client, call adminapi.Call[In, Out], in In) (out Out, err error) {
 	if query, ok := any(in).(url.Values); ok {
-		err = c.Do(ctx, call, query, nil, &out)
+		err = c.Do(ctx, call.Endpoint, query, nil, &out)
 	} else {
-		err = c.Do(ctx, call, nil, in, &out)
+		err = c.Do(ctx, call.Endpoint, nil, in, &out)
 	}
 	return out, err
 }
 
 // Upload sends a declared call whose body has the media type kind, and returns its answer.
 func Upload[Out any](ctx context.Context, c *Client, call adminapi.Call[io.Reader, Out], query url.Values, kind string, body io.Reader) (out Out, err error) {
-	answer, err := c.Send(ctx, call, query, kind, body)
+	answer, err := c.Send(ctx, call.Endpoint, query, kind, body)
 	if err != nil {
 		return out, err
 	}
@@ -95,7 +95,7 @@ func Upload[Out any](ctx context.Context, c *Client, call adminapi.Call[io.Reade
 
 // Download sends a declared call whose answer is not JSON. The caller closes the answer.
 func (c *Client) Download(ctx context.Context, call adminapi.Call[url.Values, io.Reader], query url.Values) (io.ReadCloser, error) {
-	return c.Send(ctx, call, query, "", http.NoBody)
+	return c.Send(ctx, call.Endpoint, query, "", http.NoBody)
 }
 
 // Do sends in as JSON and decodes the answer into out. A nil in sends no body, and a nil out discards the answer.

@@ -33,7 +33,7 @@ func PrintList[T any](ctx context.Context, f *ListFlags, env shell.Env, list adm
 		return err
 	}
 	defer cancel()
-	return ShowList(ctx, &f.Flags, env, client, list, query, f.Limit, line)
+	return ShowList(ctx, &f.Flags, env, client, list.Endpoint, query, f.Limit, line)
 }
 
 // ShowList is [PrintList] with a given client.

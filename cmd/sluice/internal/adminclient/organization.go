@@ -15,7 +15,7 @@ var publicOrganizations = adminapi.Endpoint{Pattern: "GET /api/v1/organizations"
 
 // Organizations returns the call that lists the organizations that the caller may see.
 func (c *Client) Organizations() Target {
-	return c.Choose(publicOrganizations, adminapi.ListOrganizations)
+	return c.Choose(publicOrganizations, adminapi.ListOrganizations.Endpoint)
 }
 
 // isName reports whether a text must be looked up. Users choose names, so a text that looks like an id is never taken for one.

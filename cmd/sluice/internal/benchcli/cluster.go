@@ -80,7 +80,7 @@ func (f *benchClusterFlags) cluster(ctx context.Context, env shell.Env) (c bench
 func listNodes(ctx context.Context, o bench.Operator) ([]history.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, adminclient.DefaultTimeout)
 	defer cancel()
-	text, err := o.Get(ctx, adminapi.GetFigures.Path()+"?series=cpu_cores")
+	text, err := o.Get(ctx, adminapi.GetFigures.Endpoint.Path()+"?series=cpu_cores")
 	if err != nil {
 		return nil, err
 	}

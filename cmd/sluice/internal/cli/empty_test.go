@@ -185,7 +185,7 @@ func newChangeCounter(t *testing.T) *changeCounter {
 		t.Fatal(err)
 	}
 	r.address = clitest.Listener(t, func(w http.ResponseWriter, req *http.Request) {
-		if req.Method != http.MethodGet && req.URL.Path != adminapi.CheckSettings.Path() {
+		if req.Method != http.MethodGet && req.URL.Path != adminapi.CheckSettings.Endpoint.Path() {
 			r.changes.Add(1)
 		}
 		fmt.Fprint(w, `{"id":"usr_1"}`)

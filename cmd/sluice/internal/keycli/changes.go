@@ -54,7 +54,7 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 			return err
 		}
 		var key shownKey
-		if err := client.change(ctx, client.Choose(publicCreateKey, adminapi.CreateKey), body, c.Note, &key); err != nil {
+		if err := client.change(ctx, client.Choose(publicCreateKey, adminapi.CreateKey.Endpoint), body, c.Note, &key); err != nil {
 			return err
 		}
 		if key.RateLimit != nil && c.Output != "json" {
@@ -130,7 +130,7 @@ func (c *keyRotateCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
 		var key shownKey
 		body := map[string]any{"grace_period_seconds": int64(c.Grace / time.Second)}
-		to := client.Choose(publicRotateKey.For(id), adminapi.RotateKey.For(id))
+		to := client.Choose(publicRotateKey.For(id), adminapi.RotateKey.Endpoint.For(id))
 		if err := client.change(ctx, to, body, c.Note, &key); err != nil {
 			return err
 		}

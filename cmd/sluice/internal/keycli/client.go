@@ -47,19 +47,19 @@ func (c keyClient) searchParameter() string {
 
 // each calls fn with up to limit keys, and reports whether the list goes on.
 func (c keyClient) each(ctx context.Context, query url.Values, limit int, fn func(*shownKey) error) (more bool, err error) {
-	return adminclient.EachListed(ctx, c.Client, c.Choose(publicListKeys, adminapi.ListKeys), query, limit, fn)
+	return adminclient.EachListed(ctx, c.Client, c.Choose(publicListKeys, adminapi.ListKeys.Endpoint), query, limit, fn)
 }
 
 // get returns the key with this id. Operators may pass its SHA-256 instead.
 func (c keyClient) get(ctx context.Context, id string) (*shownKey, error) {
 	key := new(shownKey)
-	return key, c.Do(ctx, c.Choose(publicGetKey.For(id), adminapi.GetKey.For(id)), nil, nil, key)
+	return key, c.Do(ctx, c.Choose(publicGetKey.For(id), adminapi.GetKey.Endpoint.For(id)), nil, nil, key)
 }
 
 // callKey is [adminclient.Call] for an operators' call that answers with a key.
 func callKey[In any](ctx context.Context, c keyClient, call adminapi.Call[In, operator.Key], in In) (*shownKey, error) {
 	key := new(shownKey)
-	return key, c.Do(ctx, call, nil, in, key)
+	return key, c.Do(ctx, call.Endpoint, nil, in, key)
 }
 
 // change sends a body with an optional note for the audit log. A nil out discards the answer.
@@ -123,7 +123,8 @@ func (c keyClient) resolve(ctx context.Context, env shell.Env, arg string) (stri
 		if secret {
 			return hashed, nil
 		}
-		if err := c.Do(ctx, adminapi.GetKey.For(hashed), nil, nil, nil); !answeredWith(err, http.StatusNotFound) { // an imported key can have any form
+		// An imported key can have any form.
+		if err := c.Do(ctx, adminapi.GetKey.Endpoint.For(hashed), nil, nil, nil); !answeredWith(err, http.StatusNotFound) {
 			return hashed, err
 		}
 	}

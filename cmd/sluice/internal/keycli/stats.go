@@ -26,7 +26,7 @@ func (c *keyStatsCommand) Run(ctx context.Context, env shell.Env) error {
 		if err != nil {
 			return err
 		}
-		to := client.Choose(publicKeyStats.For(org), adminapi.CountKeys.For(org))
+		to := client.Choose(publicKeyStats.For(org), adminapi.CountKeys.Endpoint.For(org))
 		return adminclient.Show(ctx, &c.Flags, env, client, to, nil, func(w io.Writer, stats map[string]json.RawMessage) error {
 			return writeColumns(w, []map[string]json.RawMessage{stats}, []string{"keys", "live", "test", "expired", "never_used", "used_last_day", "complete"})
 		})

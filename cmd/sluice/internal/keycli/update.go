@@ -78,7 +78,8 @@ func (c *keyUpdateCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
 		key := new(shownKey)
-		if err := client.change(ctx, client.Choose(publicUpdateKey.For(id), adminapi.UpdateKey.For(id)), body, c.Note, key); err != nil {
+		to := client.Choose(publicUpdateKey.For(id), adminapi.UpdateKey.Endpoint.For(id))
+		if err := client.change(ctx, to, body, c.Note, key); err != nil {
 			return err
 		}
 		return c.Print(env, key, key.write)

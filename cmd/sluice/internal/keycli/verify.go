@@ -35,7 +35,7 @@ func (c *keyVerifyCommand) Run(ctx context.Context, env shell.Env) error {
 			return shell.Usagef("verifying needs a key with the scope tokens:introspect in SLUICE_API_KEY, or --config or --admin")
 		}
 		var a keycheck.Answer
-		if err := client.Do(ctx, client.Choose(publicVerifyKey, adminapi.VerifyKey), nil, req, &a); err != nil {
+		if err := client.Do(ctx, client.Choose(publicVerifyKey, adminapi.VerifyKey.Endpoint), nil, req, &a); err != nil {
 			return err
 		}
 		if err := c.Print(env, a, func(w io.Writer) error { return writeVerdict(w, &a) }); err != nil || a.Valid {

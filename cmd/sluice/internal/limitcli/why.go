@@ -40,7 +40,8 @@ func (c *WhyCommand) Run(ctx context.Context, env shell.Env) error {
 		if client.Public {
 			return adminclient.Show(ctx, &c.Flags, env, client, publicWhy.For(org), question, writeWhy)
 		}
-		return adminclient.Show(ctx, &c.Flags, env, client, adminapi.Why, adminapi.WhyRequest{Question: question, OrganizationID: org}, writeWhy)
+		in := adminapi.WhyRequest{Question: question, OrganizationID: org}
+		return adminclient.Show(ctx, &c.Flags, env, client, adminapi.Why.Endpoint, in, writeWhy)
 	})
 }
 
