@@ -9,6 +9,7 @@ import (
 
 	"sluice/limiter/longtest"
 	"sluice/node"
+	"sluice/node/adminapi"
 	"sluice/node/nodetest"
 )
 
@@ -89,7 +90,10 @@ func TestClusterStatus_AfterAFullStop_Long(t *testing.T) {
 	c.Start(0)
 	s := wantCause(t, first, 6, "1 of 3 voters answer: no majority")
 	silent := regexp.MustCompile("no answer from [a-z0-9, ]*" + first.Config.Name)
-	if text := fmt.Sprintf("%q %q", s.Causes, s.Problems); silent.MatchString(text) || !strings.Contains(text, "out of reach") {
+	outOfReach := slices.ContainsFunc(s.Shortfalls, func(f adminapi.Shortfall) bool {
+		return f.Cause == adminapi.CauseSilent && slices.Contains(s.Problems, f.Detail)
+	})
+	if text := fmt.Sprintf("%q %q", s.Causes, s.Problems); silent.MatchString(text) || !outOfReach {
 		t.Errorf("got %s; want shares out of reach, and no word that %s does not answer", text, first.Config.Name)
 	}
 }

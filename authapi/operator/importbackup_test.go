@@ -77,7 +77,10 @@ func TestImportBackup_RefusesLines(t *testing.T) {
 
 	// The largest metadata makes a backup's line longer than any other may be.
 	large := backupLines(t, state.BackupRow{Owner: &state.Owner{OrganizationID: "org_1", ID: "acme", Metadata: state.Metadata(strings.Repeat("x", 27<<10))}})
-	wantRefusal(e, large, "does not exist")
+	report, err := e.Server.Import(t.Context(), strings.NewReader(large), 1, false)
+	if err != nil || len(report.Errors) != 1 || report.Errors[0].Code != state.CodeNotFound {
+		t.Errorf("the import says %+v, %v; want only that the organization is not found", report, err)
+	}
 	other, _ := json.Marshal(object{"type": "user", "email": "a@example.com", "username": strings.Repeat("x", len(large))})
 	wantRefusal(e, string(other), "is longer than 32 KiB")
 }
