@@ -68,7 +68,7 @@ func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
 	c.restart(2, 1, 3)
 	eventually(t, 3*readyWithin, "the status names node2, and the level has not risen", func() error {
 		stdout, stderr, err := c.command(t, 1, "cluster", "status")
-		levelKept := strings.Contains(stdout, fmt.Sprintf("from %d to %d", state.Level-1, state.Level))
+		levelKept := showsPreviousLevel(t, stdout, "upgrade: the level rises")
 		if err == nil || !levelKept || !regexp.MustCompile(namesNode2).MatchString(stdout) {
 			return fmt.Errorf("%v: %s%s", err, stdout, stderr)
 		}

@@ -38,6 +38,12 @@ func previousCommit(t *testing.T) string {
 	return strings.TrimSpace(string(read(t, filepath.Join(releases, "previous"))))
 }
 
+// previousRelease is the name of that release's files.
+func previousRelease(t *testing.T) string {
+	t.Helper()
+	return previousCommit(t)[:7]
+}
+
 // previousBinary is the program of the release before this one, built from the repository's history.
 func previousBinary(t *testing.T) string {
 	t.Helper()
@@ -93,6 +99,20 @@ func filesOf(t *testing.T, commit string, paths ...string) string {
 	return dir
 }
 
+// readGzip returns the uncompressed content of a file.
+func readGzip(t *testing.T, path string) []byte {
+	t.Helper()
+	unzipped, err := gzip.NewReader(bytes.NewReader(read(t, path)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	content, err := io.ReadAll(unzipped)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return content
+}
+
 // unpack writes a tar archive's files and directories into dir.
 func unpack(t *testing.T, r io.Reader, dir string) {
 	t.Helper()
@@ -126,55 +146,61 @@ func unpack(t *testing.T, r io.Reader, dir string) {
 
 func TestUpgrade_DataOfThePreviousRelease(t *testing.T) {
 	t.Parallel()
-	openArchive(t, filepath.Join(releases, previousCommit(t)[:7]+".tar.gz"))
+	openArchive(t, previousRelease(t))
 }
 
 // TestUpgrade_DataOfReleases_Long opens what each release left behind.
 func TestUpgrade_DataOfReleases_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	for _, release := range allReleases(t) {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			openArchive(t, release)
+		})
+	}
+}
+
+// allReleases returns the names of the releases that have an archive.
+func allReleases(t *testing.T) (names []string) {
+	t.Helper()
 	archives, err := filepath.Glob(filepath.Join(releases, "*.tar.gz"))
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("no archives: %v", err)
 	}
 	for _, path := range archives {
-		t.Run(strings.TrimSuffix(filepath.Base(path), ".tar.gz"), func(t *testing.T) {
-			t.Parallel()
-			openArchive(t, path)
-		})
+		names = append(names, strings.TrimSuffix(filepath.Base(path), ".tar.gz"))
 	}
+	return names
+}
+
+// releaseData describes a release's archive.
+type releaseData struct {
+	Level   uint64
+	Live    string `json:"live_key"`
+	Revoked string `json:"revoked_key"`
+	Child   string `json:"child_key"` // made by the revoked one; "": none
+
+	Others []string    `json:"other_keys"`
+	Sold   *soldData   `json:"sold"`   // nil below level 5
+	Level6 *level6Data `json:"level6"` // nil below level 6
+	Level7 *level7Data `json:"level7"` // nil below level 7
+	Level8 *level8Data `json:"level8"` // nil below level 8
+}
+
+func readRelease(t *testing.T, name string) (data releaseData) {
+	t.Helper()
+	if err := json.Unmarshal(read(t, filepath.Join(releases, name+".json")), &data); err != nil {
+		t.Fatal(err)
+	}
+	return data
 }
 
 // openArchive starts a node on a release's data, raises its level, and restores its backup.
-func openArchive(t *testing.T, path string) {
-	file, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	unzipped, err := gzip.NewReader(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+func openArchive(t *testing.T, release string) {
 	c := &cluster{dir: t.TempDir(), cmd: new(exec.Cmd)}
-	unpack(t, unzipped, c.dir)
-	var keys struct {
-		Live    string `json:"live_key"`
-		Revoked string `json:"revoked_key"`
-		Child   string `json:"child_key"` // made by the revoked one; "": none
-
-		Others []string    `json:"other_keys"`
-		Sold   *soldData   `json:"sold"`   // nil below level 5
-		Level6 *level6Data `json:"level6"` // nil below level 6
-		Level7 *level7Data `json:"level7"` // nil below level 7
-	}
-	text, err := os.ReadFile(strings.TrimSuffix(path, ".tar.gz") + ".json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := json.Unmarshal(text, &keys); err != nil {
-		t.Fatal(err)
-	}
+	unpack(t, bytes.NewReader(readGzip(t, filepath.Join(releases, release+".tar.gz"))), c.dir)
+	keys := readRelease(t, release)
 	c.startElsewhere(t)
 	c.waitReadyz(t, 1, readyWithin)
 	login := request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: map[string]any{"username": "ada", "password": "seven lamps by the tide"}}
@@ -202,10 +228,16 @@ func openArchive(t *testing.T, path string) {
 		if keys.Level7 != nil {
 			keys.Level7.check(t, c)
 		}
+		if keys.Level8 != nil {
+			keys.Level8.check(t, c)
+		}
 	}
 	othersWork()
 	if keys.Level6 != nil {
 		keys.Level6.checkOnce(t, c)
+	}
+	if keys.Level8 != nil {
+		keys.Level8.undo(t, c)
 	}
 	register(t, c.urls[0])
 
@@ -218,8 +250,8 @@ func openArchive(t *testing.T, path string) {
 		}
 		keys.Sold.check(t, c.urls[0], token, 38)
 	}
-	if after := c.status(t, 1).Level; before >= state.Level || after != state.Level {
-		t.Errorf("the level went from %d to %d, want it to rise to %d", before, after, state.Level)
+	if after := c.status(t, 1).Level; before != keys.Level || after != state.Level {
+		t.Errorf("the level went from %d to %d, want from %d to %d", before, after, keys.Level, state.Level)
 	}
 	othersWork()
 	if len(keys.Others) == 0 {
@@ -232,6 +264,9 @@ func openArchive(t *testing.T, path string) {
 	c.waitReadyz(t, 1, readyWithin)
 	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
 	othersWork()
+	if keys.Level8 != nil {
+		keys.Level8.undo(t, c)
+	}
 }
 
 // soldData names what a release has sold to the owner cus_42.
@@ -407,11 +442,22 @@ func (c *cluster) startElsewhere(t *testing.T) {
 	c.startNode(t, 1)
 }
 
-// TestUpgrade_ExampleConfiguration_Long checks the previous release's example, which spells out every setting with its default.
+// TestUpgrade_ExampleConfiguration_Long checks two files of 0.7.0 and of each later release: the example, and the reference that spells
+// out every setting with its default.
 func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	dir := sourcesOf(t, previousCommit(t))
+	for _, release := range allReleases(t) {
+		if readRelease(t, release).Level >= state.Level7 {
+			t.Run(release+" example", func(t *testing.T) { checkConfigOf(t, release, "cluster.example.toml") })
+			t.Run(release+" reference", func(t *testing.T) { checkConfigOf(t, release, "node/config/reference.toml") })
+		}
+	}
+}
+
+func checkConfigOf(t *testing.T, commit, path string) {
+	file := filepath.Join(filesOf(t, commit, path), path)
+	dir := filepath.Dir(file)
 	for _, name := range []string{"cluster.secret", "key.secret"} {
 		secret, err := exec.CommandContext(t.Context(), binary, "secret", "new").Output()
 		if err == nil {
@@ -421,7 +467,7 @@ func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	check := exec.CommandContext(t.Context(), binary, "config", "check", "--config", filepath.Join(dir, "cluster.example.toml"))
+	check := exec.CommandContext(t.Context(), binary, "config", "check", "--config", file)
 	check.Env = append(cleanEnvironment(), "SLUICE_SECRETS__CLUSTER_FILE=cluster.secret", "SLUICE_SECRETS__KEY_FILE=key.secret",
 		`SLUICE_INITIAL_MEMBERS=["127.0.0.1:7100"]`, "SLUICE_PEER__ADVERTISE=127.0.0.1:7100", "SLUICE_GOSSIP__ADVERTISE=127.0.0.1:7101")
 	check.Dir = dir
@@ -431,7 +477,8 @@ func TestUpgrade_ExampleConfiguration_Long(t *testing.T) {
 }
 
 // TestUpgrade_Rolling_Long replaces the program of three nodes under load, one after another, from the version before to this one, and
-// two of them back in between. Rates, quotas, balances and usage go on where they were.
+// two of them back in between. Rates, quotas, balances and usage go on where they were. If this version has a new level, the cluster
+// rises to it in the end.
 func TestUpgrade_Rolling_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -505,8 +552,10 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	acme.revokeGrant()
 	s.wantSameContents("two are new")
 	check("two are new")
-	if err := raiseLevel(t, embedded); err == nil || !strings.Contains(err.Error(), fmt.Sprint("level ", state.Level)) {
-		t.Errorf("a level that one node cannot read: %v; want a refusal that names the level", err)
+	if readRelease(t, previousRelease(t)).Level < state.Level {
+		if err := raiseLevel(t, embedded); err == nil || !strings.Contains(err.Error(), fmt.Sprint("level ", state.Level)) {
+			t.Errorf("a level that one node cannot read: %v; want a refusal that names the level", err)
+		}
 	}
 	roll(3, binary)
 	check("all are new")
@@ -550,16 +599,27 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	}
 }
 
-// wantLevelKept checks that the cluster still has the previous release's level, and what the status says about that.
-func (c *cluster) wantLevelKept(t *testing.T, text string) {
+// wantLevelKept waits for a clean status that shows the previous release's level.
+func (c *cluster) wantLevelKept(t *testing.T, notice string) {
 	t.Helper()
-	eventually(t, readyWithin, "a clean status that names the upgrade", func() error {
+	eventually(t, readyWithin, "a clean status with the previous level", func() error {
 		stdout, _, err := c.command(t, 1, "cluster", "status")
-		if err != nil || !strings.Contains(stdout, fmt.Sprintf("from %d to %d", state.Level-1, state.Level)) || !strings.Contains(stdout, text) {
+		if err != nil || !showsPreviousLevel(t, stdout, notice) {
 			return errors.Join(err, errors.New(stdout))
 		}
 		return nil
 	})
+}
+
+// showsPreviousLevel reports whether a status announces the rise from the previous release's level, and contains notice.
+// If this version has no new level, the status must announce nothing.
+func showsPreviousLevel(t *testing.T, status, notice string) bool {
+	t.Helper()
+	previous := readRelease(t, previousRelease(t)).Level
+	if previous == state.Level {
+		return !strings.Contains(status, "upgrade:")
+	}
+	return strings.Contains(status, fmt.Sprintf("from %d to %d", previous, state.Level)) && strings.Contains(status, notice)
 }
 
 // offer sends requests until each quota has reached so many percent of its limit, or until ctx ends. It pauses between two requests.

@@ -1,0 +1,93 @@
+package systemtest
+
+import (
+	"encoding/base64"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/raftfsm/state"
+)
+
+// level8Data names the records that are new in level 8.
+type level8Data struct {
+	At      time.Time // when the archive was made
+	ChatKey string    `json:"chat_key"` // its limit is above its plan
+
+	ReinstatedKey string `json:"reinstated_key"`
+	UndoableKey   string `json:"undoable_key"` // revoked with all keys of the organization wonka
+	LeakedKey     string `json:"leaked_key"`
+
+	ReturnedKey string `json:"returned_key"` // its organization was deleted, and has returned from earlier.backup
+	DeletedKey  string `json:"deleted_key"`  // of the deleted organization umbrella
+	EndedKey    string `json:"ended_key"`    // of umbrella too, and revoked between earlier.backup and the deletion
+}
+
+// younger reports whether the archive's records are safely within a retention time.
+func (d *level8Data) younger(retentionMillis int64) bool {
+	return time.Since(d.At) < time.Duration(retentionMillis)*time.Millisecond-time.Hour
+}
+
+func (c *cluster) wantKeys(t *testing.T, status int, keys ...string) {
+	t.Helper()
+	for _, key := range keys {
+		must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: key, address: newAddress()}, status)
+	}
+}
+
+// check tries the keys, the route files and the long list of blocks, and reads the usage without a stated cost.
+func (d *level8Data) check(t *testing.T, c *cluster) {
+	t.Helper()
+	c.wantKeys(t, http.StatusOK, d.ReinstatedKey, d.ReturnedKey)
+	c.wantKeys(t, http.StatusUnauthorized, d.LeakedKey, d.EndedKey)
+	wantLimit := func(r request, want string) {
+		t.Helper()
+		r.path, r.address = "/api/v1/auth/verify", newAddress()
+		if got := must(t, c.urls[0], r, http.StatusOK).header.Get("X-RateLimit-Limit"); got != want {
+			t.Errorf("%v: limit %q, want %s", r.header, got, want)
+		}
+	}
+	wantLimit(request{key: d.ChatKey}, "900")
+	for _, credential := range []string{"Token " + d.ChatKey, "Basic " + base64.StdEncoding.EncodeToString([]byte("git:"+d.ChatKey))} {
+		wantLimit(request{header: map[string]string{
+			"Authorization": credential, "X-Forwarded-Method": "GET", "X-Forwarded-Host": "eu.files.example", "X-Forwarded-Uri": "/files/a",
+		}}, "88")
+	}
+	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: d.ChatKey, address: "2001:db8:131e::1"}, http.StatusForbidden)
+	if time.Since(d.At) < 365*24*time.Hour { // usage is kept for 400 days
+		day := d.At.Format(time.DateOnly)
+		got := c.operate(t, 1, "key", "usage", "--route", "chat", "--policy", "tokens", "--since", day, "--csv")
+		if want := day + ",2,0,0,140,2,140"; !strings.Contains(got, want) {
+			t.Errorf("the usage lacks %q:\n%s", want, got)
+		}
+	}
+}
+
+// undo undoes a revocation and a deletion, while the archive is young enough for that.
+func (d *level8Data) undo(t *testing.T, c *cluster) {
+	t.Helper()
+	c.wantKeys(t, http.StatusUnauthorized, d.UndoableKey, d.DeletedKey)
+	if d.younger(state.UndoMillis) {
+		c.operate(t, 1, "key", "reinstate", "--organization", "wonka", "--since", d.At.Add(-time.Hour).Format(time.RFC3339))
+		c.wantKeys(t, http.StatusOK, d.UndoableKey)
+	}
+	if _, _, err := c.command(t, 1, "key", "reinstate", d.LeakedKey); err == nil {
+		t.Error("a leaked key was reinstated")
+	}
+	if !d.younger(state.TombstoneMillis) {
+		return
+	}
+	lines, stderr, err := offline(t, "backup", "export", filepath.Join(c.dir, "earlier.backup"), "--organization", "umbrella")
+	if err != nil {
+		t.Fatalf("export from the earlier backup: %v\n%s", err, stderr)
+	}
+	file := filepath.Join(t.TempDir(), "umbrella.ndjson")
+	writeExample(t, file, lines)
+	if stdout, _, err := c.command(t, 1, "import", file); err == nil {
+		t.Errorf("the import has taken the line of a revoked key:\n%s", stdout)
+	}
+	c.wantKeys(t, http.StatusOK, d.DeletedKey)
+	c.wantKeys(t, http.StatusUnauthorized, d.EndedKey)
+}
