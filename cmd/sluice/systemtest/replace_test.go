@@ -123,35 +123,3 @@ func TestReplace_ThreeNodes_Long(t *testing.T) {
 		}
 	}
 }
-
-// TestRestart_AllInTurn_Long spends 20 of 100, then kills each node and starts it again: never more than 100 pass, and
-// at least 60 of the 80 left.
-func TestRestart_AllInTurn_Long(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
-	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__ANONYMOUS__WINDOW=" + longWindow(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=100"}})
-	r := request{path: "/api/v1/auth/verify", address: newAddress()}
-	for i := range 20 {
-		if !passes(t, c.urls[i%3], r) {
-			t.Fatalf("request %d of the first twenty is refused", i+1)
-		}
-	}
-	for node := 1; node <= 3; node++ {
-		c.kill(t, node)
-		c.startNode(t, node)
-		c.waitReadyz(t, node, 2*readyWithin)
-	}
-	admitted, refused := 0, 0
-	for i := 0; refused < 12; i++ {
-		if passes(t, c.urls[i%3], r) {
-			admitted++
-			refused = 0
-		} else {
-			refused++
-		}
-	}
-	t.Logf("20 before the restarts, %d after them", admitted)
-	if admitted > 80 || admitted < 60 {
-		t.Errorf("%d more passed, want 60 to 80", admitted)
-	}
-}

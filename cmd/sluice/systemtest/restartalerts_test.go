@@ -14,27 +14,20 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// TestRestart_FiresNoAlert_Long restarts nodes in turn, while a real Prometheus watches and clients send 11 requests a second.
+// TestRestart_FiresNoAlert_Long restarts nodes with leave_on_stop in turn, while a real Prometheus watches. Clients send only 11
+// requests a second, so that a few failures weigh much. TestRestart_RollingRefusesNobody_Long watches nodes without that setting.
 func TestRestart_FiresNoAlert_Long(t *testing.T) {
 	longtest.Skip(t)
 	program := needProgram(t, "prometheus")
 	t.Parallel()
 	// Nodes stay members of a cluster of three, so only the last case lets them leave and join again.
-	for _, c := range []struct {
-		nodes, restarts int
-		leave           bool
-	}{{3, 3, false}, {3, 3, true}, {4, 2, true}} {
-		t.Run(fmt.Sprintf("%d nodes, leave_on_stop=%t", c.nodes, c.leave), func(t *testing.T) {
+	for _, c := range []struct{ nodes, restarts int }{{3, 3}, {4, 2}} {
+		t.Run(fmt.Sprintf("%d nodes", c.nodes), func(t *testing.T) {
 			t.Parallel()
-			s := startSeller(t, c.nodes, fmt.Sprint("SLUICE_LEAVE_ON_STOP=", c.leave))
+			s := startSeller(t, c.nodes, "SLUICE_LEAVE_ON_STOP=true")
 			key := s.newKey(1, "", ampleQuota)
 			s.waitCleanStatus()
-			var targets []string
-			for node := 1; node <= c.nodes; node++ {
-				targets = append(targets, metricsAddress(t, s.cluster, node))
-			}
-			p := startPrometheus(t, program, targets)
-			begun := time.Now()
+			wantNoAlert := s.watchAlerts(program)
 			var down atomic.Int64
 			end := s.sendLightLoad(key, &down)
 			defer end()
@@ -49,12 +42,28 @@ func TestRestart_FiresNoAlert_Long(t *testing.T) {
 			}
 			<-time.After(3 * time.Second) // Prometheus must see the last node again
 			end()
-			p.wantNoAlert(t, begun)
-			// The alert tolerates a few such packets, but a longer restart would send more.
-			if n, err := p.query(`max_over_time(sluice_gossip_packets_replayed_total[1h]) > 0`); n != 0 || err != nil {
-				t.Errorf("%d nodes have counted replayed packets, want none (%v)", n, err)
-			}
+			wantNoAlert()
 		})
+	}
+}
+
+// watchAlerts starts a Prometheus that scrapes all nodes. The returned function fails the test if anything since then causes an alert.
+func (c control) watchAlerts(program string) (wantNoAlert func()) {
+	t := c.t
+	t.Helper()
+	var targets []string
+	for node := 1; node <= len(c.urls); node++ {
+		targets = append(targets, metricsAddress(t, c.cluster, node))
+	}
+	p := startPrometheus(t, program, targets)
+	begun := time.Now()
+	return func() {
+		t.Helper()
+		p.wantNoAlert(t, begun)
+		// The alert tolerates a few such packets, but a longer restart would send more.
+		if n, err := p.query(`max_over_time(sluice_gossip_packets_replayed_total[1h]) > 0`); n != 0 || err != nil {
+			t.Errorf("%d nodes have counted replayed packets, want none (%v)", n, err)
+		}
 	}
 }
 

@@ -58,13 +58,18 @@ func (c control) waitCleanStatus() {
 }
 
 // TestRestart_RollingRefusesNobody_Long restarts three nodes as docs/operate/nodes.md says. They are down for 4, 8 and 12 seconds.
+// No steady client is refused, and a real Prometheus fires no alert. Then each node is killed in turn.
 func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 	longtest.Skip(t)
+	program := needProgram(t, "prometheus")
 	t.Parallel()
-	s := startSeller(t, 3)
+	s := startSeller(t, 3, "SLUICE_LIMITS__ANONYMOUS__WINDOW="+longWindow(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=100")
 	key := s.newKey(1, "", ampleQuota)
 	s.waitCleanStatus()
+	wantNoAlert := s.watchAlerts(program)
 	var down atomic.Int64
+	endLightLoad := s.sendLightLoad(key, &down)
+	defer endLightLoad()
 	ask := func(check object) bool {
 		node := 1 + rand.IntN(3)
 		if node == int(down.Load()) {
@@ -112,8 +117,9 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 		s.waitCleanStatus()
 		t.Logf("node%d: stopped in %v, clean status %v after its start", node, stopped, time.Since(starting))
 	}
-	<-time.After(3 * time.Second)
+	<-time.After(3 * time.Second) // Prometheus must see the last node again
 	end()
+	endLightLoad()
 	sent := 0
 	for _, c := range clients {
 		if sent += c.sent; c.refused > 0 || c.sent < 5 {
@@ -121,4 +127,35 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 		}
 	}
 	t.Logf("%d checks", sent)
+	wantNoAlert()
+	s.killInTurn()
+}
+
+// killInTurn spends 20 of an anonymous limit of 100, then kills each node and starts it again. At least 60 of the other 80 must pass.
+func (c control) killInTurn() {
+	t := c.t
+	r := request{path: "/api/v1/auth/verify", address: newAddress()}
+	for i := range 20 {
+		if !passes(t, c.urls[i%3], r) {
+			t.Fatalf("request %d of the first twenty is refused", i+1)
+		}
+	}
+	for node := 1; node <= 3; node++ {
+		c.end(syscall.SIGKILL, node)
+		c.startNode(t, node)
+		c.waitReadyz(t, node, 2*readyWithin)
+	}
+	admitted, refused := 0, 0
+	for i := 0; refused < 12; i++ {
+		if passes(t, c.urls[i%3], r) {
+			admitted++
+			refused = 0
+		} else {
+			refused++
+		}
+	}
+	t.Logf("20 before the kills, %d after them", admitted)
+	if admitted > 80 || admitted < 60 {
+		t.Errorf("%d more passed after the kills, want 60 to 80", admitted)
+	}
 }
