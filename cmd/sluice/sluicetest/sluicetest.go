@@ -25,19 +25,15 @@ func Build(path string) error {
 	return nil
 }
 
-// Compile runs a go command in dir while other tests run their clusters, and returns its standard output. It runs at the lowest
-// priority, because nodes hash passwords at a low one. The packages that match pattern are compiled without inlining, which
-// takes little more than half the time.
-func Compile(ctx context.Context, dir, pattern, command string, args ...string) ([]byte, error) {
-	args = append([]string{"-n", "19", "go", command, "-gcflags=" + pattern + "=-l -dwarf=false"}, args...)
-	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, "nice", args...)
-	cmd.Dir, cmd.Stderr = dir, &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("go %s: %w\n%s", command, err, stderr.String())
+// Compile runs go build in dir while other tests run their clusters. It runs at the lowest priority, because nodes hash passwords at
+// a low one.
+func Compile(ctx context.Context, dir string, args ...string) error {
+	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", "19", "go", "build", "-ldflags=-w"}, args...)...)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("go build: %w\n%s", err, out)
 	}
-	return out, nil
+	return nil
 }
 
 // Begin parses the flags, and makes sure that every process which is started from here on ends with this one.

@@ -44,29 +44,21 @@ func previousRelease(t *testing.T) string {
 	return previousCommit(t)[:7]
 }
 
-// previousBinary is the program of the release before this one, built from the repository's history.
-func previousBinary(t *testing.T) string {
-	t.Helper()
-	commit := previousCommit(t)
-	dir := sourcesOf(t, commit)
-	path := filepath.Join(dir, "sluice-before")
-	compileRelease(t, dir, "build", "-buildvcs=false", "-o", path, "./cmd/sluice")
-	return path
-}
-
-// compiling lets one test compile a release at a time, so that the next test finds the packages in Go's cache.
+// compiling lets one test compile the release at a time, so that the next test finds the packages in Go's cache.
 var compiling sync.Mutex
 
-// compileRelease runs a go command in the sources of a release, and returns its output.
-func compileRelease(t *testing.T, dir, command string, args ...string) []byte {
+// previousBinary is the program of the release before this one, built from the repository's history. It gets the same compiler flags
+// as the program under test. With -trimpath, Go then compiles only the packages that a change since the release affects.
+func previousBinary(t *testing.T) string {
 	t.Helper()
+	dir := sourcesOf(t, previousCommit(t))
+	path := filepath.Join(dir, "sluice-before")
 	compiling.Lock()
 	defer compiling.Unlock()
-	out, err := sluicetest.Compile(t.Context(), dir, "sluice/...", command, args...)
-	if err != nil {
+	if err := sluicetest.Compile(t.Context(), dir, "-buildvcs=false", "-o", path, "./cmd/sluice"); err != nil {
 		t.Fatal(err)
 	}
-	return out
+	return path
 }
 
 // sourcesOf returns a directory with the sources of the main module at a commit.

@@ -92,7 +92,9 @@ func buildShifted(t *testing.T) string {
 	write(t, filepath.Join(dir, "clock.go"), []byte(clockSource))
 	write(t, filepath.Join(dir, "overlay.json"), list)
 	program := filepath.Join(dir, "sluice")
-	_, err = sluicetest.Compile(t.Context(), "", "all", "build", "-overlay", filepath.Join(dir, "overlay.json"), "-o", program, "sluice/cmd/sluice")
+	// The overlay makes Go compile nearly everything again. Without inlining, that takes little more than half the time.
+	err = sluicetest.Compile(t.Context(), "", "-gcflags=all=-l -dwarf=false", "-overlay", filepath.Join(dir, "overlay.json"),
+		"-o", program, "sluice/cmd/sluice")
 	if err != nil {
 		t.Fatalf("build with a movable clock: %v", err)
 	}
