@@ -15,6 +15,7 @@ import (
 // TestBenchAccuracy_FindsNothing_Long runs the measurement as a user would, on nodes that say whether they waited.
 func TestBenchAccuracy_FindsNothing_Long(t *testing.T) {
 	longtest.Skip(t)
+	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__DEBUG_HEADER=true"}})
 	report := benchAccuracy(t, c, "--window", "4", "--patterns", "edge,hopping")
 	for _, r := range report.Results {
@@ -27,6 +28,7 @@ func TestBenchAccuracy_FindsNothing_Long(t *testing.T) {
 // TestBenchAccuracy_TokenBucket_Long is the same of token buckets, which have no windows to be used up in.
 func TestBenchAccuracy_TokenBucket_Long(t *testing.T) {
 	longtest.Skip(t)
+	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__DEBUG_HEADER=true", "SLUICE_LIMITS__API_KEY__ALGORITHM=token_bucket"}})
 	report := benchAccuracy(t, c, "--algorithm", "token_bucket", "--window", "4", "--patterns", "hopping,sustained", "--duration", "3s")
 	for _, r := range report.Results {

@@ -100,6 +100,7 @@ func TestManual_NoticesAWrongExample(t *testing.T) {
 // page gets a new node from `sluice init`, or three if it is about a cluster.
 func TestManual_Commands_Long(t *testing.T) {
 	longtest.Skip(t)
+	t.Parallel()
 	for _, program := range []string{"bash", "curl", "jq"} {
 		needProgram(t, program)
 	}

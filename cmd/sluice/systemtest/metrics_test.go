@@ -84,6 +84,7 @@ func TestMetrics_Live(t *testing.T) {
 // TestMetrics_Promtool_Long has Prometheus' own tool look at the form of what a running node serves.
 func TestMetrics_Promtool_Long(t *testing.T) {
 	longtest.Skip(t)
+	t.Parallel()
 	cmd := exec.Command(needProgram(t, "promtool"), "check", "metrics")
 	cmd.Stdin = bytes.NewReader(scrape(t, sharedCluster(t), 1))
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -19,12 +19,12 @@ import (
 // had admitted still counts.
 func TestLimit_SurvivesKill_Long(t *testing.T) {
 	longtest.Skip(t)
+	t.Parallel()
 	c := startCluster(t, options{})
 	a := register(t, c.urls[0])
 	key := a.newKey(t, c.urls[0], 0, "triggers:read")
 	r := request{path: "/api/v1/triggers", key: key.secret, address: a.address}
-	roomInMinute(t, 2*windowRoom)
-	window := time.Now().Truncate(time.Minute)
+	begun := time.Now()
 	count := &tally{statuses: make(map[int]int)}
 	for i := range 60 {
 		count.add(send(c.urls[i%2*2], r)) // node1 and node3
@@ -49,8 +49,9 @@ func TestLimit_SurvivesKill_Long(t *testing.T) {
 	}
 	got := count.admitted()
 	t.Logf("%d before, %d in all: %v", before, got, count.statuses)
-	if now := time.Now().Truncate(time.Minute); now != window {
-		t.Fatalf("the machine is too slow for this test: it took longer than %v", 2*windowRoom)
+	const counted = time.Minute * 15 / 16 // the shortest time for which the sliding window counts a request
+	if time.Since(begun) > counted {
+		t.Fatalf("the machine is too slow for this test: it took longer than %v", counted)
 	}
 	if count.problem != nil {
 		t.Error(count.problem)
