@@ -25,10 +25,9 @@ func Build(path string) error {
 	return nil
 }
 
-// Compile runs go build in dir while other tests run their clusters. It runs at the lowest priority, because nodes hash passwords at
-// a low one.
+// Compile runs go build in dir. It takes all processors, so no cluster should run meanwhile.
 func Compile(ctx context.Context, dir string, args ...string) error {
-	cmd := exec.CommandContext(ctx, "nice", append([]string{"-n", "19", "go", "build", "-ldflags=-w"}, args...)...)
+	cmd := exec.CommandContext(ctx, "go", append([]string{"build", "-ldflags=-w"}, args...)...)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go build: %w\n%s", err, out)

@@ -3,11 +3,12 @@ package systemtest
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"sluice/cmd/sluice/sluicetest"
 )
 
 // clockSource gives a node a clock that is ahead by the duration in a file.
@@ -67,10 +68,8 @@ func buildMovableClock(t *testing.T) *movableClock {
 // goBuild runs `go build` in a directory of the repository.
 func goBuild(t *testing.T, dir string, args ...string) {
 	t.Helper()
-	build := exec.CommandContext(t.Context(), "go", append([]string{"build"}, args...)...)
-	build.Dir = filepath.Join(repository, dir)
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("go build %v: %v\n%s", args, err, out)
+	if err := sluicetest.Compile(t.Context(), filepath.Join(repository, dir), args...); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -52,8 +52,8 @@ const namesNode2 = `(?s)3 of 3 voters answer[^!]*! nod_\w+ \(node2\): contents: 
 // A difference from before the upgrade is found without a command, and before the level rises.
 func TestUpgrade_FindsDifferentContents_Long(t *testing.T) {
 	longtest.Skip(t)
-	t.Parallel()
 	before := previousBinary(t)
+	t.Parallel()
 	c := control{startCluster(t, options{binary: before}), t}
 	a := register(t, c.urls[1])
 	key := a.newKey(t, c.urls[1], 0, "triggers:read")

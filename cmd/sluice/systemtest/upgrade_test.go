@@ -44,17 +44,13 @@ func previousRelease(t *testing.T) string {
 	return previousCommit(t)[:7]
 }
 
-// compiling lets one test compile the release at a time, so that the next test finds the packages in Go's cache.
-var compiling sync.Mutex
-
 // previousBinary is the program of the release before this one, built from the repository's history. It gets the same compiler flags
 // as the program under test. With -trimpath, Go then compiles only the packages that a change since the release affects.
+// Call it before t.Parallel, so that no other test's cluster runs beside the compiler.
 func previousBinary(t *testing.T) string {
 	t.Helper()
 	dir := sourcesOf(t, previousCommit(t))
 	path := filepath.Join(dir, "sluice-before")
-	compiling.Lock()
-	defer compiling.Unlock()
 	if err := sluicetest.Compile(t.Context(), dir, "-buildvcs=false", "-o", path, "./cmd/sluice"); err != nil {
 		t.Fatal(err)
 	}
@@ -473,8 +469,8 @@ func checkConfigOf(t *testing.T, commit, path string) {
 // rises to it in the end.
 func TestUpgrade_Rolling_Long(t *testing.T) {
 	longtest.Skip(t)
-	t.Parallel()
 	before := previousBinary(t)
+	t.Parallel()
 	dir := t.TempDir()
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(upstream.Close)
