@@ -7,6 +7,7 @@ import (
 	"sluice/authapi/console"
 	"sluice/authapi/edge"
 	"sluice/authapi/explain"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/refusal"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -34,7 +35,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 	if reason := c.Console().Absent(); reason != "" {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, reason)
 	}
-	path, h := string(c.HTTP.Path()), &c.HTTP.Request.Header
+	path := string(c.HTTP.Path())
 	if path == console.SessionPath {
 		csrf, page := c.Console().CSRF(), string(c.HTTP.Host())+console.Path
 		return c.WriteJSON(http.StatusOK, consoleStart{
@@ -44,7 +45,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 			NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,
 		})
 	}
-	file, ok := console.Get(path, string(h.Peek("Accept-Encoding")), string(h.Peek("If-None-Match")))
+	file, ok := console.Get(path, string(c.Header.Get(header.AcceptEncoding)), string(c.Header.Get(header.IfNoneMatch)))
 	if !ok {
 		return web.NotFound()
 	}

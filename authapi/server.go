@@ -175,7 +175,8 @@ func (s *Server) awaitHijacked(ctx context.Context) error {
 // LongestRunningTimeout returns the longest timeout of the gateway routes that have requests in flight, or 0.
 func (s *Server) LongestRunningTimeout() time.Duration { return s.gateway.LongestRunningTimeout() }
 
-// Handler returns the handler that Serve runs, for tests and for callers that bring their own server.
+// Handler returns the handler that Serve runs, for tests and for callers that bring their own server. It reads the headers as
+// the client sent them, so it ignores changes that a caller makes to the headers of a parsed request.
 func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
 
 // RequestLog returns the records of this node's latest requests.

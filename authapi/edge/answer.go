@@ -8,6 +8,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -53,7 +54,7 @@ func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
 	h.Set("ETag", etag)
 	h.SetCanonical(web.HeaderCacheControl, []byte(maxAge))
 	h.SetCanonical(web.HeaderAllowOrigin, []byte("*"))
-	if web.TagMatches(c.HTTP.Request.Header.PeekAll("If-None-Match"), etag) {
+	if web.TagMatches(c.Header.Values(header.IfNoneMatch), etag) {
 		c.HTTP.SetStatusCode(http.StatusNotModified)
 		return
 	}

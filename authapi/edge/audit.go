@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -35,7 +36,7 @@ func (c *Call) Event(name, organizationID, subjectType, subjectID string, detail
 
 // UserAgent returns the request's User-Agent in the form in which it is stored.
 func (c *Call) UserAgent() string {
-	b := c.HTTP.UserAgent()
+	b := c.Header.Get(header.UserAgent)
 	return web.Printable(string(b[:min(len(b), web.MaxUserAgent)]))
 }
 

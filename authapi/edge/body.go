@@ -46,11 +46,11 @@ func (c *Call) DecodeOptional(v any) error {
 }
 
 // CheckBodyHeaders returns a problem if the headers declare anything but uncompressed JSON.
-func (c *Call) CheckBodyHeaders() error { return checkJSONHeaders(&c.HTTP.Request.Header) }
+func (c *Call) CheckBodyHeaders() error { return checkJSONHeaders(c.Header) }
 
 // DecodeForm reads the body as application/x-www-form-urlencoded, by the rules of [web.ParseForm].
 func (c *Call) DecodeForm() (map[string]string, error) {
-	if err := checkFormHeaders(&c.HTTP.Request.Header); err != nil {
+	if err := checkFormHeaders(c.Header); err != nil {
 		return nil, err
 	}
 	b, err := c.Body()

@@ -6,14 +6,14 @@ import (
 
 	"sluice/authapi/console"
 	"sluice/authapi/edge/browser"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
 // Browser returns c as it concerns cookies and CSRF.
 func (c *Call) Browser() browser.Request {
-	return browser.Request{Rules: c.edge.browsers, HTTP: c.HTTP, Now: c.Now, FromConsole: c.fromConsole, ByCookie: c.byCookie}
+	return browser.Request{Rules: c.edge.browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now, FromConsole: c.fromConsole, ByCookie: c.byCookie}
 }
 
 // preflight reports whether the request is a CORS preflight that Sluice answers: one for its own routes, or for a gateway route
@@ -28,9 +28,10 @@ func (e *Edge) preflight(c *Call, end *endpoint, configured *route.CompiledRoute
 	case end == nil || end.Any != nil:
 		return false
 	}
-	h := &c.HTTP.Request.Header
-	return string(h.Method()) == http.MethodOptions && (e.browsers.CORS(c.pages) != nil || publicDocument(end)) &&
-		len(h.PeekBytes(web.HeaderOrigin)) > 0 && len(h.PeekBytes(web.HeaderRequestMethod)) > 0
+	if !c.HTTP.IsOptions() || !c.Header.Preflight() {
+		return false
+	}
+	return e.browsers.CORS(c.pages) != nil || publicDocument(end)
 }
 
 // publicDocument reports whether every web page may read an endpoint. end may be nil.
@@ -63,7 +64,7 @@ func (e *Edge) answerPreflight(c *Call, end *endpoint) error {
 		h.Set("Access-Control-Allow-Headers", "*, Authorization") // the wildcard does not cover Authorization
 	}
 	if cors := e.browsers.CORS(c.pages); cors != nil {
-		cors.WritePreflight(c.HTTP)
+		cors.WritePreflight(&c.HTTP.Response.Header, c.Header.Get(header.Origin), c.Header.Values(header.AccessControlRequestHeaders))
 	}
 	return nil
 }
@@ -75,7 +76,7 @@ func (e *Edge) writeForBrowsers(c *Call) {
 	}
 	document := c.route != nil && c.route.Layer == LayerDocuments // public documents are for every page
 	if (!c.proxied || c.pages != nil) && !document {
-		e.browsers.WriteCORS(c.HTTP, c.pages, c.origin)
+		e.browsers.WriteCORS(&c.HTTP.Response.Header, c.pages, c.Header.Get(header.Origin))
 	}
 }
 

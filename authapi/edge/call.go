@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
@@ -22,10 +23,11 @@ import (
 type Call struct {
 	// Handlers read these fields and do not change them.
 	HTTP      *fasthttp.RequestCtx
-	Settings  *policy.Set // from the beginning of the request to its end
-	Now       time.Time   // read once per request
-	RequestID string      // "" in checks, documents, gateway routes and Lean routes
-	ClientIP  string      // canonical text of the client's address; "" if RequestID is ""
+	Header    *header.Request // the request's headers; HTTP.Request.Header is only for the method, the target, Host and the length
+	Settings  *policy.Set     // from the beginning of the request to its end
+	Now       time.Time       // read once per request
+	RequestID string          // "" in checks, documents, gateway routes and Lean routes
+	ClientIP  string          // canonical text of the client's address; "" if RequestID is ""
 	Client    conn.Client
 	// attempt has the fields Principal and Credential.
 	attempt
@@ -34,6 +36,7 @@ type Call struct {
 	routing *routing
 	params  [maxParams]string // values of the pattern's {…}, in order
 
+	headers  *header.Request // what Header points to, unless the call borrows those of another; reused with the call
 	id       requestID
 	key      credential.Buffer // holds Principal and Credential of a cached API key
 	asked    *Description      // set only in a check that did not come over HTTP
@@ -48,8 +51,6 @@ type Call struct {
 	// proxied: the answer is an upstream's.
 	proxied bool
 	tag     string // of the request in usage
-	// origin is a copy of the Origin header, for use while the body is being streamed. nil: read the header.
-	origin []byte
 	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.
 	asking, waiting bool
 	raw             [maxParams][]byte
@@ -131,16 +132,27 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 }
 
 var callPool = sync.Pool{New: func() any {
-	return &Call{scratch: make([]byte, 0, 256), decision: new(policy.Decision), entry: new(requestlog.Entry), stripe: uint8(callsMade.Add(1))}
+	return &Call{
+		headers: new(header.Request), scratch: make([]byte, 0, 256), decision: new(policy.Decision), entry: new(requestlog.Entry),
+		stripe: uint8(callsMade.Add(1)),
+	}
 }}
 
 var callsMade atomic.Uint32
 
-// acquireCall begins the call of a request. It reads the server's clock, never ctx.Time, which in ExpectHandler and
+// beginCall begins the call of a request, and reads its headers.
+func (e *Edge) beginCall(ctx *fasthttp.RequestCtx) *Call {
+	c := e.acquireCall()
+	c.HTTP, c.Header = ctx, c.headers
+	c.Header.Read(&ctx.Request.Header)
+	return c
+}
+
+// acquireCall returns a call without a request. It reads the server's clock, never ctx.Time, which in ExpectHandler and
 // ErrorHandler may be the time of the previous request.
-func (e *Edge) acquireCall(ctx *fasthttp.RequestCtx) *Call {
+func (e *Edge) acquireCall() *Call {
 	c := callPool.Get().(*Call)
-	c.edge, c.HTTP, c.Now = e, ctx, e.clock()
+	c.edge, c.Now = e, e.clock()
 	c.use(e.routing.Load())
 	c.Principal = credential.Anonymous
 	return c
@@ -157,7 +169,7 @@ func (c *Call) release() {
 	scratch, decision := c.scratch[:0], c.decision
 	decision.Reset()
 	c.entry.Reset()
-	*c = Call{scratch: scratch, decoded: c.decoded[:0], decision: decision, entry: c.entry, stripe: c.stripe}
+	*c = Call{headers: c.headers, scratch: scratch, decoded: c.decoded[:0], decision: decision, entry: c.entry, stripe: c.stripe}
 	callPool.Put(c)
 }
 

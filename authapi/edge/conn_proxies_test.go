@@ -18,17 +18,20 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/internal/testhook"
 )
 
 // clientAddress returns the client of a request from peer with these lines of a header.
-func clientAddress(srv *authapi.Server, header string, peer netip.Addr, lines ...[]byte) netip.Addr {
+func clientAddress(srv *authapi.Server, name string, peer netip.Addr, lines ...[]byte) netip.Addr {
 	var ctx fasthttp.RequestCtx
 	ctx.Init(&fasthttp.Request{}, net.TCPAddrFromAddrPort(netip.AddrPortFrom(peer, 1)), nil)
 	for _, line := range lines {
-		ctx.Request.Header.AddBytesV(header, line)
+		ctx.Request.Header.AddBytesV(name, line)
 	}
-	return testhook.Inspect(srv).Acceptor.Client(&ctx).Addr
+	var h header.Request
+	h.Read(&ctx.Request.Header)
+	return testhook.Inspect(srv).Acceptor.Client(&ctx, &h).Addr
 }
 
 func malformedCount(t *testing.T, srv *authapi.Server, source string) uint64 {

@@ -4,9 +4,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/valyala/fasthttp"
-
 	"sluice/authapi/console"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
@@ -76,8 +75,8 @@ func (c Console) Absent() string {
 func (c Console) Calls() bool { return c.fromConsole }
 
 // claimsConsole reports whether a request says that the console made it.
-func claimsConsole(h *fasthttp.RequestHeader) bool {
-	return string(h.Peek(console.ModeHeader)) == console.Mode
+func claimsConsole(h *header.Request) bool {
+	return string(h.Get(header.XSessionMode)) == console.Mode
 }
 
 // vet returns a problem unless the console's own page can have made the request. cors.origins do not count.
@@ -85,8 +84,8 @@ func (c Console) vet() *web.Problem {
 	if why := c.Absent(); why != "" {
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", why)
 	}
-	h := &c.HTTP.Request.Header
-	if console.Foreign(string(h.Peek("Sec-Fetch-Site")), string(h.PeekBytes(web.HeaderOrigin)), string(h.Host())) {
+	site, origin := c.Header.Get(header.SecFetchSite), c.Header.Get(header.Origin)
+	if console.Foreign(string(site), string(origin), string(c.HTTP.Request.Header.Host())) {
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", "only the console's own pages may use its sessions: Origin and Host differ")
 	}
 	return nil

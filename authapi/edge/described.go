@@ -11,6 +11,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge/identity"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -66,7 +67,7 @@ var describedHeaders = map[string]bool{
 
 // DescribedHeader reports whether the check reads a header at every route, whose name is in lower case.
 func DescribedHeader(name string) bool {
-	return describedHeaders[name] || route.OverridesMethod([]byte(name))
+	return describedHeaders[name] || header.OverridesMethod([]byte(name))
 }
 
 // ReadsHeader is DescribedHeader together with the headers in which some route has credentials, and those that a policy counts by.
@@ -129,13 +130,11 @@ func (e *Edge) CheckDescribed(d *Description) Answer {
 // handleDescribed is handle for a described request. Its results are for the fields of Answer with their names.
 func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places *route.Places, scheme bool) {
 	err := e.AwaitStart()
-	c := e.acquireCall(ctx)
+	c := e.beginCall(ctx)
 	defer c.finish()
 	c.id.generate()
-	if id := d.RequestID; id != "" && len(id) <= web.RequestIDMax && web.IsToken([]byte(id)) {
-		c.id.length = copy(c.id.buffer[:], id)
-	}
-	c.Client = e.acceptor.Client(ctx)
+	c.id.takeFromProxy([]byte(d.RequestID))
+	c.Client = e.acceptor.Client(ctx, c.Header)
 	c.asked = d
 	if err == nil {
 		err = e.verifyDescribed(c)
@@ -147,7 +146,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places
 	if err != nil {
 		c.fail(err)
 	}
-	return c.places, slices.ContainsFunc(ctx.Request.Header.PeekAll(headerAuthorization), c.WithholdsAuthorization)
+	return c.places, slices.ContainsFunc(c.Header.Values(header.Authorization), c.WithholdsAuthorization)
 }
 
 func (e *Edge) verifyDescribed(c *Call) error {

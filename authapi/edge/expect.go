@@ -21,8 +21,10 @@ func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 		return ctx.Response.StatusCode()
 	}
 	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
-		var params [maxParams][]byte
-		if end, n := e.target(e.Live(), ctx, nil, &params); end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
+		c := e.beginCall(ctx)
+		end, n := e.target(c, nil, &c.raw)
+		c.release()
+		if end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
 			return e.admit(ctx)
 		} else if end != nil {
 			if r := end.Pick(ctx.Method()); r != nil && r.Layer == LayerReports {
@@ -68,7 +70,7 @@ func (e *Edge) admit(ctx *fasthttp.RequestCtx) (status int) {
 
 // ask stores the call in ctx if the request passes. Otherwise it writes the answer.
 func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
-	c := e.acquireCall(ctx)
+	c := e.beginCall(ctx)
 	defer c.finish()
 	c.asking = true
 	switch err := e.serve(c); {

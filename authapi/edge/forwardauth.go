@@ -5,6 +5,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -67,22 +68,21 @@ func newForwardedRequest(method, scheme, host, uri string) forwardedRequest {
 }
 
 // readForwarded returns the description in a trusted proxy's check.
-func readForwarded(in dialect, check *fasthttp.Request) (d forwardedRequest) {
+func readForwarded(in dialect, check *fasthttp.Request, h *header.Request) (d forwardedRequest) {
 	d.names = route.SentNames
-	h := &check.Header
 	switch in {
 	case dialectForwarded:
 		d.names = forwardedNames
-		d.method = d.one(h, d.names.Method)
-		d.Path = d.one(h, d.names.Path)
+		d.method = d.one(h, header.XForwardedMethod)
+		d.Path = d.one(h, header.XForwardedURI)
 		d.Given = d.Given || len(d.method) > 0 || len(d.Path) > 0
 		if d.Given {
-			d.Host = d.one(h, d.names.Host)
+			d.Host = d.one(h, header.XForwardedHost)
 		}
 	case dialectNginx:
 		d.names = nginxNames
-		d.method = d.one(h, d.names.Method)
-		d.Path = d.one(h, originalURL)
+		d.method = d.one(h, header.XOriginalMethod)
+		d.Path = d.one(h, header.XOriginalURL)
 		d.Given = d.Given || len(d.method) > 0 || len(d.Path) > 0
 		if i := bytes.Index(d.Path, []byte("://")); i > 0 && d.Path[0] != '/' {
 			d.Scheme, d.Host = d.Path[:i], d.Path[i+3:]
@@ -94,7 +94,7 @@ func readForwarded(in dialect, check *fasthttp.Request) (d forwardedRequest) {
 	case dialectEnvoy:
 		d.Given = true
 		d.joined = true
-		d.method, d.Host = h.Method(), h.Host()
+		d.method, d.Host = check.Header.Method(), check.Header.Host()
 		d.Path, _ = envoyRest(check.URI().PathOriginal())
 		if len(d.Path) == 0 {
 			d.Path = rootPath
@@ -107,19 +107,19 @@ func readForwarded(in dialect, check *fasthttp.Request) (d forwardedRequest) {
 }
 
 // one returns the only line of a header. With several lines, the proxy's cannot be told from the client's.
-func (d *forwardedRequest) one(h *fasthttp.RequestHeader, name string) []byte {
-	switch lines := h.PeekAll(name); len(lines) {
+func (d *forwardedRequest) one(h *header.Request, kind header.Kind) []byte {
+	switch lines := h.Values(kind); len(lines) {
 	case 0:
 		return nil
 	case 1:
 		return lines[0]
 	}
-	d.twice, d.Given = name, true
+	d.twice, d.Given = kind.String(), true
 	return nil
 }
 
 // Need finds what the described request needs. open is the setting that lets requests without a route pass.
-func (d *forwardedRequest) Need(set *policy.Set, client *fasthttp.RequestHeader, open bool) route.Requirement {
+func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open bool) route.Requirement {
 	switch {
 	case d.twice != "":
 		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}

@@ -14,7 +14,7 @@ func (e *Edge) Claims(key []byte) bool {
 		return true
 	}
 	for _, name := range e.credentials.Issuers().Headers() {
-		if len(key) == len(name.Text) && web.HasNamePrefix(key, name.Text) {
+		if web.SameName(key, name.Text) {
 			return true
 		}
 	}

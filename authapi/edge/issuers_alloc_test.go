@@ -43,18 +43,15 @@ func BenchmarkForeignToken(b *testing.B) {
 	i := issuertest.Start(b, issuertest.Okta)
 	own := hotRequests(b, func(c *authapi.Config) { apitest.TrustIssuer(c, i) })["jwt"]
 	token := i.Token(nil)
-	seen, fresh := hotBearer(b, own, token), hotBearer(b, own, token)
+	seen := hotBearer(b, own, token)
 	dot := strings.LastIndexByte(token, '.')
 	signature, _ := base64.RawURLEncoding.DecodeString(token[dot+1:])
 	parser := jwt.NewParser(jwt.WithTimeFunc(i.Now))
-	var headers [32]string
+	var fresh [32]*apitest.Hot
 	cases := map[string]func(n int) bool{
-		"own":  func(int) bool { return own.Run() == 200 },
-		"seen": func(int) bool { return seen.Run() == 200 },
-		"new": func(n int) bool {
-			fresh.Ctx.Request.Header.Set("Authorization", headers[n])
-			return fresh.Run() == 200
-		},
+		"own":       func(int) bool { return own.Run() == 200 },
+		"seen":      func(int) bool { return seen.Run() == 200 },
+		"new":       func(n int) bool { return fresh[n].Run() == 200 },
 		"signature": func(int) bool { return jwt.SigningMethodRS256.Verify(token[:dot], signature, &i.Key.PublicKey) == nil },
 		"library": func(int) bool {
 			_, err := parser.Parse(token, func(*jwt.Token) (any, error) { return &i.Key.PublicKey, nil })
@@ -63,11 +60,11 @@ func BenchmarkForeignToken(b *testing.B) {
 	}
 	took := map[string][]float64{}
 	for b.Loop() {
-		for n := range headers {
-			headers[n] = "Bearer " + i.Token(nil)
+		for n := range fresh {
+			fresh[n] = hotBearer(b, own, i.Token(nil))
 		}
 		for name, run := range cases {
-			for n := range headers {
+			for n := range fresh {
 				began := time.Now()
 				if !run(n) {
 					b.Fatal(name, "failed")

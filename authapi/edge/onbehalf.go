@@ -45,7 +45,8 @@ func (e *Edge) Detached() *Call {
 
 // described returns the call of the request that q describes. The caller must release it.
 func (q *Check) described(service *Call) *Call {
-	c := service.edge.acquireCall(service.HTTP)
+	c := service.edge.acquireCall()
+	c.HTTP, c.Header = service.HTTP, service.Header
 	c.Settings, c.route, c.id = q.Settings, service.route, service.id
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.need, c.target, c.tag = q.Need, q.Need.Counted, q.Tag

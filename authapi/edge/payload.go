@@ -10,6 +10,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -78,31 +79,31 @@ func readUpTo(r io.Reader, b []byte, most int) ([]byte, error) {
 }
 
 // checkJSONHeaders returns a problem if the headers declare anything but uncompressed JSON.
-func checkJSONHeaders(h *fasthttp.RequestHeader) error {
-	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
+func checkJSONHeaders(h *header.Request) error {
+	if len(h.Values(header.ContentType)) > 1 {
 		return web.DuplicateHeader("Content-Type")
 	}
 	// A missing Content-Type is not a CSRF risk: a request that a cookie authorises needs a header that forms cannot set
 	// (CheckCSRF).
-	if t := h.ContentType(); len(t) > 0 && !bytes.Equal(t, web.TypeJSON) && !isJSON(t) {
+	if t := h.Get(header.ContentType); len(t) > 0 && !bytes.Equal(t, web.TypeJSON) && !isJSON(t) {
 		return wrongContentType("application/json", t)
 	}
 	return checkEncoding(h)
 }
 
 // checkFormHeaders returns a problem if the headers declare anything but an uncompressed form.
-func checkFormHeaders(h *fasthttp.RequestHeader) error {
-	if web.RawCount(h.RawHeaders(), "content-type") > 1 {
+func checkFormHeaders(h *header.Request) error {
+	if len(h.Values(header.ContentType)) > 1 {
 		return web.DuplicateHeader("Content-Type")
 	}
-	if !isForm(h.ContentType()) {
-		return wrongContentType("application/x-www-form-urlencoded", h.ContentType())
+	if !isForm(h.Get(header.ContentType)) {
+		return wrongContentType("application/x-www-form-urlencoded", h.Get(header.ContentType))
 	}
 	return checkEncoding(h)
 }
 
-func checkEncoding(h *fasthttp.RequestHeader) error {
-	if enc := h.Peek("Content-Encoding"); len(enc) > 0 && !bytes.EqualFold(enc, []byte("identity")) {
+func checkEncoding(h *header.Request) error {
+	if enc := h.Get(header.ContentEncoding); len(enc) > 0 && !bytes.EqualFold(enc, []byte("identity")) {
 		return web.NewProblem(http.StatusUnsupportedMediaType, "unsupported_media_type", "the body must not be compressed")
 	}
 	return nil

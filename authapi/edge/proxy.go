@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"errors"
@@ -12,6 +11,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/usage/meter"
@@ -89,15 +89,12 @@ func (c *Call) permitProxied(r *route.CompiledRoute, need *route.Rule) error {
 // enterRoute makes the call count for a route with upstreams, and gives its answer the route's CORS headers.
 func (c *Call) enterRoute(r *route.CompiledRoute) {
 	c.route, c.target, c.places, c.pages = c.routing.gateways[r].row, c.need.Counted, r.Places, r.CORS
-	if r.CORS != nil {
-		c.origin = bytes.Clone(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) // trailers may arrive while the answer is written
-	}
 }
 
 // gatewayRoute returns the gateway route of a request and its rule, or nil. It sets c.need.
 func (e *Edge) gatewayRoute(c *Call) (*route.CompiledRoute, *route.Rule) {
 	var params [maxParams][]byte
-	end, n := e.target(c.Settings, c.HTTP, e.acceptor.ForwardedHost(c.HTTP, &c.Client), &params)
+	end, n := e.target(c, c.forwardedHost(), &params)
 	if end != nil || n.Bad != nil || n.Route == nil || n.Route.Upstreams == nil {
 		return nil, nil
 	}
@@ -109,7 +106,7 @@ func (e *Edge) gatewayRoute(c *Call) (*route.CompiledRoute, *route.Rule) {
 func (e *Edge) Introduce(c *Call, h web.HeaderSetter) {
 	c.setIdentity(h)
 	h.SetCanonical(web.HeaderRequestID, c.id.bytes())
-	e.acceptor.SetForwarded(h, c.HTTP, &c.Client)
+	e.acceptor.SetForwarded(h, c.HTTP, c.Header, &c.Client)
 }
 
 // Pass remembers why a request was admitted, for a connection that outlives the request. It is not safe for concurrent use.
@@ -168,6 +165,8 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	var ctx fasthttp.RequestCtx
 	p.handshake.CopyTo(&ctx.Request.Header)
 	c := &Call{edge: e, routing: routes, Settings: set, HTTP: &ctx, Now: now, Client: p.from, attempt: attempt{Principal: credential.Anonymous}}
+	c.Header = new(header.Request)
+	c.Header.Read(&ctx.Request.Header)
 	matched, rule := e.gatewayRoute(c)
 	if matched == nil || rule == nil {
 		return false

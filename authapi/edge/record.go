@@ -200,7 +200,7 @@ func (r *OpenRecord) addIfLast() {
 
 // RecordCall makes the record of a call that did not come over HTTP, and that asks about limits alone. fill sets the outcome.
 func (e *Edge) RecordCall(path []byte, began time.Time, fill func(entry *requestlog.Entry)) {
-	c := e.acquireCall(nil)
+	c := e.acquireCall()
 	defer c.release()
 	c.id.generate()
 	c.entry.Began, c.entry.Ended, c.entry.ID, c.entry.Path = began, c.Now, c.id.bytes(), path

@@ -3,8 +3,6 @@ package edge
 import (
 	"math/rand/v2"
 
-	"github.com/valyala/fasthttp"
-
 	"sluice/authapi/web"
 )
 
@@ -30,8 +28,8 @@ func (id *requestID) generate() {
 }
 
 // takeFromProxy takes a trusted proxy's X-Request-Id if it is valid, so that one id follows a request through all logs.
-func (id *requestID) takeFromProxy(h *fasthttp.RequestHeader) {
-	if sent := h.PeekBytes(web.HeaderRequestID); len(sent) > 0 && len(sent) <= web.RequestIDMax && web.IsToken(sent) {
+func (id *requestID) takeFromProxy(sent []byte) {
+	if len(sent) > 0 && len(sent) <= web.RequestIDMax && web.IsToken(sent) {
 		id.length = copy(id.buffer[:], sent)
 	}
 }

@@ -7,8 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/valyala/fasthttp"
-
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -103,7 +102,7 @@ func keepsMetadata(set *policy.Set, winner *route.CompiledRoute, host, path []by
 // routeOfGet returns the configured route that covers a GET of this host and path, or nil.
 func (c *Call) routeOfGet(host, path string) *route.CompiledRoute {
 	return c.Settings.Match(&route.Request{
-		Method: []byte(http.MethodGet), Host: []byte(host), Path: []byte(path), Client: new(fasthttp.RequestHeader), Names: route.SentNames,
+		Method: []byte(http.MethodGet), Host: []byte(host), Path: []byte(path), Client: new(header.Request), Names: route.SentNames,
 	}).Route
 }
 
@@ -113,7 +112,7 @@ func (c *Call) routeOfGet(host, path string) *route.CompiledRoute {
 func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) {
 	sent := d.Host
 	if !d.Given {
-		sent = e.acceptor.ForwardedHost(c.HTTP, &c.Client)
+		sent = c.forwardedHost()
 	}
 	ownScheme, ownHost, _ := strings.Cut(strings.TrimSuffix(strings.ToLower(e.cfg.HTTP.PublicURL), "/"), "://")
 	host = strings.ToLower(string(sent))
@@ -130,7 +129,7 @@ func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) 
 		return ownScheme, ownHost
 	}
 	if scheme = strings.ToLower(string(d.Scheme)); scheme != "http" && scheme != "https" {
-		scheme = cmp.Or(string(e.acceptor.ForwardedScheme(c.HTTP, &c.Client)), usualScheme, "http")
+		scheme = cmp.Or(string(e.acceptor.ForwardedScheme(c.HTTP, c.Header, &c.Client)), usualScheme, "http")
 	}
 	if scheme == "https" {
 		return scheme, strings.TrimSuffix(host, ":443")

@@ -6,37 +6,33 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
-)
-
-const (
-	headerXAPIKey       = "X-Api-Key"
-	headerAuthorization = "Authorization"
 )
 
 // sentCredential returns the request's credential, or nil. Generated clients send it in every place that the API names, so
 // equal copies count as one. Two different credentials or a repeated header get a 400. An unknown scheme gets a 401. Headers
 // and schemes that the route leaves to the application are ignored.
 func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
-	h := &c.HTTP.Request.Header
+	h := c.Header
 	c.inKeyHeader = false
 	var found []byte
-	if lines := h.PeekAll(headerXAPIKey); len(lines) > 0 && c.places.APIKey() {
+	if lines := h.Values(header.XAPIKey); len(lines) > 0 && c.places.APIKey() {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("X-API-Key")
 		}
-		found, c.inKeyHeader = web.TrimSpace(lines[0]), true
+		found, c.inKeyHeader = lines[0], true
 	}
-	if lines := h.PeekAll(headerAuthorization); len(lines) > 0 && c.places.Authorization() && !c.places.ListsScheme(lines[0]) {
+	if lines := h.Values(header.Authorization); len(lines) > 0 && c.places.Authorization() && !c.places.ListsScheme(lines[0]) {
 		if len(lines) > 1 {
 			return nil, web.DuplicateHeader("Authorization")
 		}
 		if len(found) == 0 {
 			found, c.inKeyHeader = nil, false // programs send an empty X-API-Key if they have no key
 		}
-		token, ok := web.Bearer(web.TrimSpace(lines[0]))
+		token, ok := web.Bearer(lines[0])
 		if !ok && c.route != nil && c.route.OAuth {
-			token, ok = c.oauth.Basic(a.credentials, web.TrimSpace(lines[0]))
+			token, ok = c.oauth.Basic(a.credentials, lines[0])
 		}
 		switch {
 		case found != nil && !bytes.Equal(found, token):
@@ -85,9 +81,9 @@ func (a *authenticator) namedCredential(c *Call, found []byte) ([]byte, *web.Pro
 	if c.route.verify != 0 {
 		query = c.describedQuery
 	}
-	c.repeatsKey = c.places.Repeats(&c.HTTP.Request.Header, found, &c.decoded)
-	c.sharedScheme = a.isApplications(c.places.Shared(&c.HTTP.Request.Header), found)
-	switch sent, bad := c.places.Find(&c.HTTP.Request.Header, query, c.sharedScheme, &c.decoded); {
+	c.repeatsKey = c.places.Repeats(c.Header, found, &c.decoded)
+	c.sharedScheme = a.isApplications(c.places.Shared(c.Header), found)
+	switch sent, bad := c.places.Find(c.Header, query, c.sharedScheme, &c.decoded); {
 	case bad != nil:
 		return nil, bad
 	case sent.NotBase64:

@@ -13,6 +13,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge/conn"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -32,7 +33,7 @@ func (e *Edge) NewServer() *fasthttp.Server {
 // more than maxBytes is refused with the detail tooLarge.
 func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fasthttp.Server {
 	run := func(ctx *fasthttp.RequestCtx, handle Handler) {
-		c := e.acquireCall(ctx)
+		c := e.beginCall(ctx)
 		defer c.finish()
 		c.id.generate()
 		c.Client = e.acceptor.Direct(ctx)
@@ -114,7 +115,7 @@ func (e *Edge) handle(ctx *fasthttp.RequestCtx) {
 		}
 		return
 	}
-	c = e.acquireCall(ctx)
+	c = e.beginCall(ctx)
 	defer c.finish()
 	if err := e.serve(c); err != nil {
 		c.fail(err)
@@ -170,12 +171,11 @@ func (c *Call) Pattern() string {
 // serve runs one request. If the settings change before the request is admitted, it starts again.
 func (e *Edge) serve(c *Call) error {
 	c.id.generate() // first, so that even a panic has one
-	c.Client = e.acceptor.Client(c.HTTP)
-	if !c.Client.Trusted {
-		e.acceptor.NoteUntrusted(c.HTTP, c.Now)
-	}
+	c.Client = e.acceptor.Client(c.HTTP, c.Header)
 	if c.Client.Trusted {
-		c.id.takeFromProxy(&c.HTTP.Request.Header)
+		c.id.takeFromProxy(c.Header.Get(header.XRequestID))
+	} else {
+		e.acceptor.NoteUntrusted(c.HTTP, c.Header, c.Now)
 	}
 	e.beginSpan(c)
 	if err := e.holdUntilStart(c); err != nil {
@@ -200,7 +200,7 @@ func (e *Edge) dispatch(c *Call) error {
 	var bad *web.Problem
 	var end *endpoint
 	var configured *route.CompiledRoute
-	misread := web.Misreadable(&c.HTTP.Request)
+	misread := c.Header.Misreadable(&c.HTTP.Request)
 	switch rest, envoy := envoyRest(path); {
 	case misread != "":
 		c.closeAfter = true
@@ -209,7 +209,7 @@ func (e *Edge) dispatch(c *Call) error {
 		// What follows is a description, which is checked as such.
 		end = e.routes.Find(path[:len(path)-len(rest)], &c.raw)
 	default:
-		end, c.need = e.target(c.Settings, c.HTTP, e.acceptor.ForwardedHost(c.HTTP, &c.Client), &c.raw)
+		end, c.need = e.target(c, c.forwardedHost(), &c.raw)
 		configured, bad = c.need.Route, c.need.Bad
 	}
 	if end != nil {
@@ -232,7 +232,7 @@ func (e *Edge) dispatch(c *Call) error {
 		}
 		return e.answerPreflight(c, end)
 	case configured != nil && configured.Upstreams != nil:
-		if len(c.HTTP.Request.Header.Peek(web.HeaderOwnCall)) > 0 {
+		if c.Header.Has(header.XSluiceCall) {
 			return c.reject(hiddenCall())
 		}
 		return e.gateway(c, configured)
@@ -258,7 +258,7 @@ func (e *Edge) dispatch(c *Call) error {
 		return c.route.Handle(c)
 	case c.route.verify != 0:
 		return e.verify(c)
-	case !c.route.Lean && claimsConsole(&c.HTTP.Request.Header):
+	case !c.route.Lean && claimsConsole(c.Header):
 		if bad := c.Console().vet(); bad != nil {
 			return c.reject(bad)
 		}
@@ -289,7 +289,7 @@ func (e *Edge) dispatch(c *Call) error {
 // handleBroken answers what could not be read as a request; the connection closes after it. It shows the anonymous
 // policy of the peer and spends nothing: the headers that would say more may not have been read.
 func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
-	c := e.acquireCall(ctx)
+	c := e.beginCall(ctx)
 	defer c.finish()
 	c.closeAfter = true // as fasthttp does
 	c.unreadable = true

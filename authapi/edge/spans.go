@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/valyala/fasthttp"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -25,10 +25,14 @@ import (
 var traceContext propagation.TraceContext
 
 // requestCarrier reads them from a request.
-type requestCarrier struct{ h *fasthttp.RequestHeader }
+type requestCarrier struct{ h *header.Request }
 
 func (r requestCarrier) Get(key string) string {
-	return TraceHeader(key, web.Strings(r.h.PeekAll(key)))
+	kind := header.Traceparent
+	if key == "tracestate" {
+		kind = header.Tracestate
+	}
+	return TraceHeader(key, web.Strings(r.h.Values(kind)))
 }
 
 func (r requestCarrier) Set(string, string) {}
@@ -57,7 +61,7 @@ func TraceHeader(key string, lines []string) string {
 
 // startSpan begins the request's span. It continues the trace of a trusted proxy. Any other client's trace is
 // only linked, because the client could otherwise decide what is recorded.
-func startSpan(tracer trace.Tracer, h *fasthttp.RequestHeader, trusted bool) context.Context {
+func startSpan(tracer trace.Tracer, h *header.Request, trusted bool) context.Context {
 	ctx := context.Background()
 	options := []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindServer)}
 	theirs := trace.SpanContextFromContext(traceContext.Extract(ctx, requestCarrier{h}))

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"sluice/authapi/web"
+	"sluice/authapi/internal/header"
 	"sluice/raftfsm/state"
 )
 
@@ -69,12 +69,12 @@ func (e *Edge) isProbe(c *Call) bool {
 	return e.ping(path) != nil && (string(path) != "/" || string(c.HTTP.Method()) == http.MethodOptions)
 }
 
-// retryOffer returns the value of web.HeaderRetryOffer, if a trusted proxy has sent it.
+// retryOffer returns the value of X-Forwarded-Retry, if a trusted proxy has sent it.
 func (c *Call) retryOffer() []byte {
 	if !c.Client.Trusted {
 		return nil
 	}
-	return c.HTTP.Request.Header.PeekBytes(web.HeaderRetryOffer)
+	return c.Header.Get(header.XForwardedRetry)
 }
 
 // defersToFresh reports whether the proxy should first ask other nodes, because this one may not know of recent revocations. A proxy

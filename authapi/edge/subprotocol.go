@@ -4,10 +4,9 @@ import (
 	"bytes"
 	"strings"
 
-	"github.com/valyala/fasthttp"
-
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -27,8 +26,8 @@ const (
 )
 
 // subprotocolCredential finds the credential among the subprotocols that a page offers, nil if there is none.
-func subprotocolCredential(h *fasthttp.RequestHeader) (found []byte, bad *web.Problem) {
-	for _, line := range h.PeekAll(SubprotocolHeader) {
+func subprotocolCredential(h *header.Request) (found []byte, bad *web.Problem) {
+	for _, line := range h.Values(header.SecWebSocketProtocol) {
 		for len(line) > 0 {
 			var entry []byte
 			entry, line = web.NextEntry(line)
@@ -49,8 +48,8 @@ func subprotocolCredential(h *fasthttp.RequestHeader) (found []byte, bad *web.Pr
 }
 
 // OffersSubprotocol reports whether a page offers a subprotocol.
-func OffersSubprotocol(h *fasthttp.RequestHeader, protocol string) bool {
-	for _, line := range h.PeekAll(SubprotocolHeader) {
+func OffersSubprotocol(h *header.Request, protocol string) bool {
+	for _, line := range h.Values(header.SecWebSocketProtocol) {
 		for len(line) > 0 {
 			var entry []byte
 			if entry, line = web.NextEntry(line); string(entry) == protocol {

@@ -8,7 +8,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/console"
-	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -19,7 +18,8 @@ const healthPath = "/api/v1/health"
 
 // target finds what a request is for: an endpoint of the API, a configured route, or neither. told is the host that an upstream
 // gets in X-Forwarded-Host.
-func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, params *[maxParams][]byte) (end *endpoint, n route.Requirement) {
+func (e *Edge) target(c *Call, told []byte, params *[maxParams][]byte) (end *endpoint, n route.Requirement) {
+	set, ctx := c.Settings, c.HTTP
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := web.PlainEscapes(path)
@@ -44,7 +44,7 @@ func (e *Edge) target(set *policy.Set, ctx *fasthttp.RequestCtx, told []byte, pa
 	}
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = set.Match(&route.Request{
-		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: &ctx.Request.Header, Own: e, Names: route.SentNames,
+		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: c.Header, Own: e, Names: route.SentNames,
 		HasBody: length > 0 || length == -1,
 	})
 	if r := n.Route; r != nil && r.Upstreams != nil {

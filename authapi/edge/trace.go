@@ -12,7 +12,7 @@ import (
 // beginSpan begins the request's span if tracing is on.
 func (e *Edge) beginSpan(c *Call) {
 	if e.cfg.Tracer != nil {
-		c.traced = startSpan(e.cfg.Tracer, &c.HTTP.Request.Header, c.Client.Trusted)
+		c.traced = startSpan(e.cfg.Tracer, c.Header, c.Client.Trusted)
 	}
 }
 

@@ -4,8 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/valyala/fasthttp"
-
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
@@ -31,33 +30,31 @@ var proxyCures = [...]string{
 		"straight to a node, or use X-Forwarded-Uri and X-Forwarded-Method at " + verifyPath,
 }
 
-// originalURL is the header in which nginx's dialect names a path.
-const originalURL = "X-Original-Url"
-
 // hasValue reports whether some line of a header is not empty.
-func hasValue(h *fasthttp.RequestHeader, name string) bool {
-	return slices.ContainsFunc(h.PeekAll(name), func(line []byte) bool { return len(line) > 0 })
+func hasValue(h *header.Request, kind header.Kind) bool {
+	return slices.ContainsFunc(h.Values(kind), func(line []byte) bool { return len(line) > 0 })
 }
 
 // namesItself reports whether X-Original-URL is exactly the target of the check. Azure's Application Gateway and IIS add this header to
 // every request.
-func namesItself(h *fasthttp.RequestHeader) bool {
-	lines := h.PeekAll(originalURL)
-	return len(lines) == 1 && bytes.Equal(lines[0], h.RequestURI())
+func namesItself(c *Call) bool {
+	lines := c.Header.Values(header.XOriginalURL)
+	return len(lines) == 1 && bytes.Equal(lines[0], c.HTTP.Request.Header.RequestURI())
 }
 
 // namesPath reports whether a check names the path of another request. No dialect reads X-Original-URI, but nginx's manual suggests it.
 //
 // The client of a misconfigured proxy can ask for the check's own URL, so that the proxy's header names the check. Therefore only the form
 // that balancers write is ignored, and only if no header names a method: a client cannot remove what its proxy adds.
-func namesPath(h *fasthttp.RequestHeader) bool {
+func namesPath(c *Call) bool {
+	h := c.Header
 	switch {
-	case hasValue(h, forwardedNames.Path), hasValue(h, "X-Original-Uri"):
+	case hasValue(h, header.XForwardedURI), hasValue(h, header.XOriginalURI):
 		return true
-	case !hasValue(h, originalURL):
+	case !hasValue(h, header.XOriginalURL):
 		return false
-	case namesItself(h):
-		return hasValue(h, forwardedNames.Method) || hasValue(h, nginxNames.Method)
+	case namesItself(c):
+		return hasValue(h, header.XForwardedMethod) || hasValue(h, header.XOriginalMethod)
 	}
 	return true
 }
@@ -72,19 +69,18 @@ func (e *Edge) lacksPath(c *Call, d *forwardedRequest) bool {
 	if d.twice != "" || c.route.verify == dialectDescribed || !e.needsRoute(c) {
 		return false
 	}
-	h := &c.HTTP.Request.Header
 	if len(d.Path) > 0 {
 		// A balancer before the node may have replaced the proxy's header. One route's rules would then apply to all paths.
-		return c.route.verify == dialectNginx && namesItself(h)
+		return c.route.verify == dialectNginx && namesItself(c)
 	}
 	// Programs call the plain endpoint without a description, to check only a credential.
-	return c.route.verify != dialectForwarded || d.Given || namesPath(h)
+	return c.route.verify != dialectForwarded || d.Given || namesPath(c)
 }
 
 // mayHidePath reports whether a check has no description, but an X-Original-URL that namesPath ignores. A proxy may have written
 // that header, so the check must not admit a request without a credential.
 func (e *Edge) mayHidePath(c *Call, d *forwardedRequest) bool {
-	return !d.Given && e.needsRoute(c) && namesItself(&c.HTTP.Request.Header)
+	return !d.Given && e.needsRoute(c) && namesItself(c)
 }
 
 // refusePathless returns the refusal of a check that lacks a path, and tells the operators.

@@ -26,7 +26,7 @@ func (c *Call) describe() forwardedRequest {
 	case c.route.verify == dialectDescribed:
 		return newForwardedRequest(a.Method, a.Scheme, a.Host, a.Path)
 	case c.Client.Trusted:
-		return readForwarded(c.route.verify, &c.HTTP.Request)
+		return readForwarded(c.route.verify, &c.HTTP.Request, c.Header)
 	}
 	return forwardedRequest{}
 }
@@ -42,7 +42,7 @@ func (e *Edge) verify(c *Call) error {
 	case e.lacksPath(c, &d):
 		n.Bad = e.refusePathless(c)
 	case d.Given:
-		n = d.Need(c.Settings, &c.HTTP.Request.Header, e.cfg.HTTP.RoutesDefaultAllow)
+		n = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow)
 		c.target = n.Counted
 		if n.Route != nil {
 			c.places, c.describedQuery = n.Route.Places, d.Query

@@ -6,16 +6,21 @@ import (
 	"html"
 	"net/http"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
 // WantsHTML reports whether a person has opened a route with [Route.Visited] in a browser.
 func (c *Call) WantsHTML() bool {
-	return c.route != nil && c.route.Visited && bytes.HasPrefix(c.HTTP.Request.Header.Peek("Accept"), []byte("text/html"))
+	return c.route != nil && c.route.Visited && bytes.HasPrefix(c.Header.Get(header.Accept), []byte("text/html"))
 }
 
 // ClientHost returns the host that the client has asked for, which may have a port.
-func (c *Call) ClientHost() string { return string(c.edge.acceptor.ForwardedHost(c.HTTP, &c.Client)) }
+func (c *Call) ClientHost() string { return string(c.forwardedHost()) }
+
+func (c *Call) forwardedHost() []byte {
+	return c.edge.acceptor.ForwardedHost(c.HTTP, c.Header, &c.Client)
+}
 
 const htmlHead = `<!doctype html>
 <html lang="en">

@@ -8,8 +8,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/valyala/fasthttp"
-
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -23,9 +22,10 @@ var (
 
 // answer is an upstream's answer. Its buffers are reused after the handler returns. Only body lives longer.
 type answer struct {
-	status int
-	http11 bool // its version is HTTP/1.1 or later
-	header fields
+	status  int
+	http11  bool // its version is HTTP/1.1 or later
+	header  fields
+	options header.Options // of Connection
 	// length is that of the body, or -1 if it is unknown. After a HEAD request, it is the length that a GET would get.
 	length  int64
 	hasBody bool
@@ -36,10 +36,15 @@ type answer struct {
 	arrived []byte
 }
 
+// emptied returns an empty answer that uses the buffers of a.
+func (a *answer) emptied() answer {
+	return answer{header: a.header.emptied(), options: a.options, arrived: a.arrived[:0], length: -1}
+}
+
 // readHeader reads the status line and the headers, and works out how the body is framed (RFC 9112). It allocates nothing.
 // FuzzAnswer compares it with net/http. head means that the request was a HEAD.
 func (a *answer) readHeader(r *bufio.Reader, head bool) error {
-	*a = answer{header: a.header.emptied(), arrived: a.arrived[:0], length: -1}
+	*a = a.emptied()
 	line, err := readLine(r)
 	if err != nil {
 		return err
@@ -77,6 +82,7 @@ func (a *answer) frame(head bool) error {
 		}
 	}
 	options := a.header.get("Connection")
+	a.options.Read(options)
 	a.last = listed(options, []byte("close")) || !a.http11 && !listed(options, []byte("keep-alive")) ||
 		a.status == http.StatusSwitchingProtocols
 	switch {
@@ -116,11 +122,10 @@ func (f *fields) read(r *bufio.Reader) error {
 		if bare := bytes.TrimRight(name, " \t"); !web.EqualFold(bare, "content-length") && !web.EqualFold(bare, "transfer-encoding") {
 			name = bare
 		}
-		if !found || !plainName(name) {
+		if !found || !header.Canonicalize(name) {
 			return errHeaderLine
 		}
-		var canonical [64]byte
-		f.add(fasthttp.AppendNormalizedHeaderKeyBytes(canonical[:0], name), web.TrimSpace(value))
+		f.add(name, web.TrimSpace(value))
 	}
 }
 

@@ -98,7 +98,7 @@ func FuzzAnswer(f *testing.F) {
 		}
 		words := func(values []string) string { return strings.Join(strings.Fields(strings.Join(values, " , ")), " ") }
 		for name, values := range a.header.clone() {
-			if !hopHeader([]byte(name), nil) && words(values) != words(want.Header[name]) {
+			if !hopHeader([]byte(name)) && words(values) != words(want.Header[name]) {
 				t.Errorf("%q: %s is %q, want %q", text, name, values, want.Header[name])
 			}
 		}

@@ -18,15 +18,18 @@ func isEventStream(h *fields) bool {
 // URLs for the client.
 func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 	h := &c.HTTP.Response.Header
-	named := a.header.get("Connection")
+	encoded := false
 	for name, value := range a.header.all() {
 		switch {
-		case hopHeader(name, named), x.route.hides(name, value):
-		case string(name) == "Content-Encoding": // fasthttp keeps only one line
-			h.SetContentEncodingBytes(a.header.get("Content-Encoding"))
+		case hopHeader(name), a.options.Has(name), x.route.hides(name, value):
+		case string(name) == "Content-Encoding":
+			encoded = true
 		default:
 			h.AddBytesKV(name, x.readdress(name, value))
 		}
+	}
+	if encoded { // fasthttp keeps only one line
+		h.SetContentEncodingBytes(a.header.get("Content-Encoding"))
 	}
 	if a.http11 {
 		h.Add("Via", viaHTTP11)
@@ -95,14 +98,6 @@ func plainValue(b []byte) bool {
 	return true
 }
 
-// connectionList joins the lines of a Connection header, which name the headers that belong to this hop only.
-func connectionList(lines [][]byte) []byte {
-	if len(lines) == 1 {
-		return lines[0]
-	}
-	return bytes.Join(lines, []byte{','})
-}
-
 // listed reports whether a list with commas has the entry name, in any case of ASCII letters.
 func listed(list, name []byte) bool {
 	for len(list) > 0 {
@@ -115,15 +110,14 @@ func listed(list, name []byte) bool {
 }
 
 // hopHeader reports whether a header is of one connection only (RFC 9110, section 7.6.1) or frames the message. Trailer is
-// among them: trailers are not passed on, which a recipient of theirs may do (section 6.5.1). named is the value of
-// Connection.
-func hopHeader(key, named []byte) bool {
+// among them: trailers are not passed on, which a recipient of theirs may do (section 6.5.1). Connection may name more.
+func hopHeader(key []byte) bool {
 	switch string(key) {
 	case "Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade", "Proxy-Authenticate",
 		"Proxy-Authorization", "Proxy-Authentication-Info", "Content-Length", "Host", "Expect", "Http2-Settings":
 		return true
 	}
-	return listed(named, key)
+	return false
 }
 
 // limitHeader reports whether a response header is one that this node sets for every response, or would contradict one.

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
@@ -16,14 +17,15 @@ import (
 // outgoing is the part of a request that is the same for all upstreams, with the buffers that sending it needs. It is valid
 // only until the handler returns.
 type outgoing struct {
-	method []byte
-	host   []byte // empty: the upstream's own
-	path   []byte // as sent, without the upstream's own
-	query  []byte
-	kept   []byte // holds query if credentials were removed from it
-	cookie []byte // the application's cookies
-	own    fields // the headers that this node sets
-	lines  []byte // all header lines, except Host, the framing and those in changing
+	method  []byte
+	host    []byte // empty: the upstream's own
+	path    []byte // as sent, without the upstream's own
+	query   []byte
+	kept    []byte         // holds query if credentials were removed from it
+	cookie  []byte         // the application's cookies
+	options header.Options // of the client's Connection
+	own     fields         // the headers that this node sets
+	lines   []byte         // all header lines, except Host, the framing and those in changing
 	// changing holds the headers that billing and tracing rewrite. It is nil if the request is neither billed nor traced.
 	changing http.Header
 	length   int64  // of the body: -1 if it comes in chunks
@@ -45,7 +47,7 @@ func (out *outgoing) release() {
 	*out = outgoing{
 		own: out.own.emptied(), kept: out.kept[:0], lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
 		cookie: out.cookie[:0], answered: out.answered,
-		answer: answer{header: out.answer.header.emptied(), arrived: out.answer.arrived[:0]},
+		options: out.options, answer: out.answer.emptied(),
 	}
 	outgoings.Put(out)
 }
@@ -81,14 +83,14 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	if err := r.addUpstreamHeaders(out); err != nil {
 		return err
 	}
-	named := connectionList(in.Header.PeekAll("Connection"))
-	// Unlike All, AllInOrder yields the lines as they were sent, and does not parse cookies.
-	// The edge has refused folded lines and invalid names: see web.Misreadable.
-	for key, value := range in.Header.AllInOrder() {
-		if hopHeader(key, named) || r.withholds(c, key, value) || out.own.index(key) >= 0 {
+	out.options.Read(c.Header.Values(header.Connection)...)
+	// The edge has refused folded lines and invalid names: see header.Request.Misreadable.
+	for _, line := range c.Header.Lines() {
+		key, value := line.Name, line.Value
+		if hopHeader(key) || out.options.Has(key) || r.withholds(c, &line) {
 			continue
 		}
-		if !plainName(key) || !plainValue(value) {
+		if !plainValue(value) {
 			return errMalformed("a header has a control character")
 		}
 		switch string(key) {
@@ -115,7 +117,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 			g.log.Warn("request not sent", "route", r.Name, "error", "the header "+string(name)+" has a control character", c.LogIDs())
 			return errBadGateway()
 		}
-		if !hopHeader(name, nil) {
+		if !hopHeader(name) {
 			out.lines = appendLine(out.lines, name, value)
 		}
 	}
@@ -150,12 +152,13 @@ func (r *proxy) addUpstreamHeaders(out *outgoing) error {
 }
 
 // withholds reports whether a client's header, in any spelling, holds a credential for Sluice or may be set only by this node.
-func (r *proxy) withholds(c *edge.Call, key, value []byte) bool {
-	if web.EqualFold(key, "authorization") && c.WithholdsAuthorization(value) {
+func (r *proxy) withholds(c *edge.Call, line *header.Line) bool {
+	key := line.Name
+	if line.Kind == header.Authorization && c.WithholdsAuthorization(line.Value) {
 		return true
 	}
 	for name := range r.headers.all() {
-		if len(key) == len(name) && web.HasNamePrefix(key, string(name)) {
+		if web.SameName(key, string(name)) {
 			return true
 		}
 	}

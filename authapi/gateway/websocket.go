@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -43,17 +44,17 @@ func asksForWebSocket(c *edge.Call, r *proxy) bool {
 	if r.Settings.MaxWebSockets == 0 || !h.IsGet() || !h.IsHTTP11() || h.ContentLength() > 0 || h.ContentLength() == -1 {
 		return false
 	}
-	upgrade := h.PeekAll("Upgrade")
-	if len(upgrade) != 1 || !web.EqualFold(web.TrimSpace(upgrade[0]), "websocket") || len(h.PeekAll("Sec-Websocket-Key")) != 1 {
+	upgrade := c.Header.Values(header.Upgrade)
+	if len(upgrade) != 1 || !web.EqualFold(upgrade[0], "websocket") || len(c.Header.Values(header.SecWebSocketKey)) != 1 {
 		return false
 	}
-	return listed(connectionList(h.PeekAll("Connection")), []byte("upgrade"))
+	return slices.ContainsFunc(c.Header.Values(header.Connection), func(line []byte) bool { return listed(line, []byte("upgrade")) })
 }
 
 // noteDroppedUpgrade tells the operators once that a route passes a request on without its Upgrade header. Clients report only a
 // status that they did not expect, or fall back to polling.
 func (r *proxy) noteDroppedUpgrade(c *edge.Call) {
-	upgrade := c.HTTP.Request.Header.PeekBytes(headerUpgrade)
+	upgrade := c.Header.Get(header.Upgrade)
 	if len(upgrade) == 0 {
 		return
 	}
@@ -68,8 +69,6 @@ func (r *proxy) noteDroppedUpgrade(c *edge.Call) {
 		r.gateway.log.Warn("a request goes to the upstream without its Upgrade header", "route", r.Name, "cure", cure, c.LogIDs())
 	}
 }
-
-var headerUpgrade = []byte("Upgrade")
 
 // newTunnel registers a tunnel. The error is a 503 if the route has too many or the server is shutting down.
 func (g *Gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
@@ -121,7 +120,7 @@ func (t *tunnel) attach(peer io.ReadWriteCloser) bool {
 // switchProtocols makes a tunnel of an upstream's 101, and the answer to the client's handshake.
 func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answer) error {
 	peer, ok := a.body.(io.ReadWriteCloser)
-	key := string(c.HTTP.Request.Header.Peek("Sec-Websocket-Key"))
+	key := string(c.Header.Get(header.SecWebSocketKey))
 	if t == nil || !ok || !web.EqualFold(a.header.get("Upgrade"), "websocket") || !listed(a.header.get("Connection"), []byte("upgrade")) ||
 		string(a.header.get("Sec-Websocket-Accept")) != webSocketAccept(key) {
 		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
@@ -139,7 +138,7 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answe
 	h.Set("Upgrade", "websocket")
 	if chosen := edge.WithoutCredential(string(h.Peek(edge.SubprotocolHeader))); chosen != "" {
 		h.Set(edge.SubprotocolHeader, chosen)
-	} else if h.Del(edge.SubprotocolHeader); edge.OffersSubprotocol(&c.HTTP.Request.Header, edge.OwnSubprotocol) {
+	} else if h.Del(edge.SubprotocolHeader); edge.OffersSubprotocol(c.Header, edge.OwnSubprotocol) {
 		h.Set(edge.SubprotocolHeader, edge.OwnSubprotocol)
 	}
 	takeOver(c, x, t.end, t.run)

@@ -15,6 +15,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/internal/queue"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -34,7 +35,7 @@ func wantsNDJSON(c *edge.Call) (bool, error) {
 	case "ndjson":
 		return true, nil
 	case "", "json":
-		return format == "" && acceptsNDJSON(string(c.HTTP.Request.Header.Peek("Accept"))), nil
+		return format == "" && acceptsNDJSON(string(c.Header.Get(header.Accept))), nil
 	}
 	return false, web.Invalid("format", `must be "json" or "ndjson"`)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -18,7 +19,7 @@ const maxETags = 16
 // IfMatch returns the entity tags of the header If-Match with their quotes, or "*" alone. It returns nil if there is no such header.
 // A weak tag keeps its "W/", so it equals no tag of Sluice (RFC 9110, section 13.1.1).
 func IfMatch(c *edge.Call) (tags []string, err error) {
-	for _, line := range c.HTTP.Request.Header.PeekAll("If-Match") {
+	for _, line := range c.Header.Values(header.IfMatch) {
 		for tag := range strings.SplitSeq(string(line), ",") {
 			tags = append(tags, strings.TrimSpace(tag))
 		}

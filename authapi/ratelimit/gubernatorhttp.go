@@ -6,6 +6,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
@@ -20,11 +21,11 @@ func (s *Service) NewGubernatorServer() *fasthttp.Server {
 }
 
 func (s *Service) gubernatorCall(c *edge.Call) error {
-	if misread := web.Misreadable(&c.HTTP.Request); misread != "" {
+	if misread := c.Header.Misreadable(&c.HTTP.Request); misread != "" {
 		c.CloseAfter()
 		return web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	}
-	if len(c.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)) > 0 {
+	if c.Header.Has(header.Origin) {
 		// Refuse browsers: a web page can post to loopback and to private networks.
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this listener is not for web pages")
 	}

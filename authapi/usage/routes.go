@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -28,7 +29,7 @@ func (s *Service) allowed(c *edge.Call) (Request, error) {
 
 func requestOf(c *edge.Call, organization string) Request {
 	return Request{
-		Organization: organization, Query: c.Query, Has: c.HTTP.QueryArgs().Has, Accept: string(c.HTTP.Request.Header.Peek("Accept")),
+		Organization: organization, Query: c.Query, Has: c.HTTP.QueryArgs().Has, Accept: string(c.Header.Get(header.Accept)),
 		TestOnly: c.Principal.IsTest(),
 	}
 }

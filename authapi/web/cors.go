@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -60,16 +61,15 @@ func (x *CORS) Allows(origin []byte) bool {
 }
 
 var (
-	// HeaderOrigin and the following are the header names of CORS in canonical form. Do not change their bytes.
-	HeaderOrigin           = []byte("Origin")
-	headerVary             = []byte("Vary")
+	// HeaderAllowOrigin and the following are the header names of CORS in canonical form. Do not change their bytes.
 	HeaderAllowOrigin      = []byte("Access-Control-Allow-Origin")
+	headerOrigin           = []byte("Origin")
+	headerVary             = []byte("Vary")
 	headerAllowCredentials = []byte("Access-Control-Allow-Credentials")
 	headerAllowMethods     = []byte("Access-Control-Allow-Methods")
 	headerAllowHeaders     = []byte("Access-Control-Allow-Headers")
 	headerExposeHeaders    = []byte("Access-Control-Expose-Headers")
 	headerMaxAge           = []byte("Access-Control-Max-Age")
-	HeaderRequestMethod    = []byte("Access-Control-Request-Method")
 	headerRequestHeaders   = []byte("Access-Control-Request-Headers")
 	valueTrue              = []byte("true")
 )
@@ -78,10 +78,16 @@ var (
 // Tracing libraries add headers to every request of a page, and the origin is what guards the API: a header that Sluice does not know
 // means nothing to it. Invalid header names are left out.
 func (x *CORS) allowedHeaders(asked [][]byte) []byte {
-	allowed := x.headers[:len(x.headers):len(x.headers)]
+	allowed := slices.Clip(x.headers)
+	listed := map[string]bool{}
+	for name := range strings.SplitSeq(strings.ToLower(string(allowed)), ", ") {
+		listed[name] = true
+	}
 	for _, line := range asked {
 		for name := range bytes.SplitSeq(line, []byte{','}) {
-			if name = TrimSpace(name); isHeaderName(name) && !lists(allowed, name) {
+			name = TrimSpace(name)
+			if lower := strings.ToLower(string(name)); isHeaderName(name) && !listed[lower] {
+				listed[lower] = true
 				allowed = append(append(allowed, ", "...), name...)
 			}
 		}
@@ -96,16 +102,6 @@ func isHeaderName(b []byte) bool {
 		}
 	}
 	return len(b) > 0
-}
-
-// lists reports whether a list of names, divided by commas, has name in any case.
-func lists(list, name []byte) bool {
-	for have := range bytes.SplitSeq(list, []byte{','}) {
-		if bytes.EqualFold(TrimSpace(have), name) {
-			return true
-		}
-	}
-	return false
 }
 
 // NewApplicationCORS returns the rules for an application behind the gateway, never nil. methods replaces the API's methods
@@ -124,19 +120,19 @@ func NewApplicationCORS(cfg CORSConfig, credentials bool, methods string, header
 	return x
 }
 
-// WritePreflight sets the headers that answer a preflight, if its origin is allowed.
-func (x *CORS) WritePreflight(ctx *fasthttp.RequestCtx) {
-	if x.Allows(ctx.Request.Header.PeekBytes(HeaderOrigin)) {
-		h := &ctx.Response.Header
+// WritePreflight sets the headers that answer a preflight, if its origin is allowed. asked are the lines of
+// Access-Control-Request-Headers.
+func (x *CORS) WritePreflight(h *fasthttp.ResponseHeader, origin []byte, asked [][]byte) {
+	if x.Allows(origin) {
 		h.SetCanonical(headerAllowMethods, x.methods)
-		h.SetCanonical(headerAllowHeaders, x.allowedHeaders(ctx.Request.Header.PeekAll("Access-Control-Request-Headers")))
+		h.SetCanonical(headerAllowHeaders, x.allowedHeaders(asked))
 		h.SetCanonical(headerMaxAge, x.maxAge)
 	}
 }
 
 // WriteAnswer sets the headers that let a page of origin read an answer. credentials allows cookies even if the rules do not.
 func (x *CORS) WriteAnswer(h *fasthttp.ResponseHeader, origin []byte, credentials bool) {
-	h.AddBytesKV(headerVary, HeaderOrigin)
+	h.AddBytesKV(headerVary, headerOrigin)
 	if len(origin) == 0 || !x.Allows(origin) {
 		return
 	}

@@ -27,3 +27,6 @@ func HasNamePrefix(key []byte, prefix string) bool {
 	}
 	return true
 }
+
+// SameName reports whether key is a spelling of name.
+func SameName(key []byte, name string) bool { return len(key) == len(name) && HasNamePrefix(key, name) }

@@ -39,12 +39,8 @@ const (
 	ChallengeInvalid = `Bearer realm="sluice", error="invalid_token"`
 )
 
-// HeaderRetryOffer is the request header by which nginx offers to ask another node if this one cannot decide (deploy/nginx.conf). Like
-// all X-Forwarded-* headers, it does not reach upstreams.
-var HeaderRetryOffer = []byte("X-Forwarded-Retry")
-
-// RetryIfStale is the value of HeaderRetryOffer from a proxy that retries after a 503 by itself. The offer then applies only to a
-// node that would serve from an old state.
+// RetryIfStale is a value of X-Forwarded-Retry, by which nginx offers to ask another node if this one cannot decide (deploy/nginx.conf).
+// It comes from a proxy that retries after a 503 by itself. The offer then applies only to a node that would serve from an old state.
 const RetryIfStale = "stale"
 
 // A node takes the offer by answering with this header and value. The gateway drops them from an upstream's answer.

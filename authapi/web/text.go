@@ -32,6 +32,16 @@ func IsToken(b []byte) bool {
 	return true
 }
 
+// PlainHost reports whether b has only the characters of a host name or address and a port. b may be empty, as in HTTP/1.0.
+func PlainHost(b []byte) bool {
+	for _, ch := range b {
+		if !IsBase62(ch) && ch != '-' && ch != '.' && ch != '_' && ch != '~' && ch != ':' && ch != '[' && ch != ']' {
+			return false
+		}
+	}
+	return true
+}
+
 // IsBase62 reports whether c is an ASCII letter or digit.
 func IsBase62(c byte) bool {
 	return c >= '0' && c <= '9' || c >= 'A' && c <= 'Z' || c >= 'a' && c <= 'z'

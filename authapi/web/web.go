@@ -5,9 +5,8 @@
 //
 // An error that the table does not list becomes a 500 without details, so an answer never shows the inside of a node.
 //
-// The parsers refuse what two programs could read in different ways: a JSON name that occurs twice, a request with two
-// lengths ([Misreadable]), a path with dot segments ([CanonicalPath]). Otherwise a proxy or an upstream could act on a
-// request other than the one that was checked.
+// The parsers refuse what two programs could read in different ways: a JSON name that occurs twice, a path with dot segments
+// ([CanonicalPath]). Otherwise a proxy or an upstream could act on a request other than the one that was checked.
 package web
 
 // SetDefault sets *field to value if it is zero.

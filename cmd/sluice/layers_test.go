@@ -70,6 +70,7 @@ var layers = []area{
 			"edge/callers edge/conn credential usage/period",
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",
+			"internal/header",
 			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick web",
 		},
 	},

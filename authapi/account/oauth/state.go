@@ -153,7 +153,7 @@ func (s *Service) keepSignIn(c *edge.Call, p *provider, st *signIn, state string
 	}
 	var old []pending
 	prefix := s.browsers.OAuthCookiePrefix()
-	for key, value := range c.HTTP.Request.Header.Cookies() {
+	for key, value := range c.Header.Cookies() {
 		name := string(key)
 		if !strings.HasPrefix(name, prefix) || len(name) != len(prefix)+stateName || !web.IsToken(key) {
 			continue
@@ -199,7 +199,7 @@ func (s *Service) begun(c *edge.Call, p *provider, state string) (st *signIn, re
 	if len(state) != base64.RawURLEncoding.EncodedLen(sha256.Size) || !web.IsToken([]byte(state)) {
 		return nil, stateMalformed, nil
 	}
-	value := c.HTTP.Request.Header.Cookie(s.oauthCookie(state))
+	value := c.Header.Cookie(s.oauthCookie(state))
 	if len(value) == 0 {
 		return nil, stateForeign, nil
 	}

@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/console"
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -38,9 +39,10 @@ func New(credentials *credential.Store, auth apiconfig.Auth, http apiconfig.HTTP
 
 // Request is one request under the Rules. It is valid until the request's handler returns.
 type Request struct {
-	Rules *Rules
-	HTTP  *fasthttp.RequestCtx
-	Now   time.Time
+	Rules  *Rules
+	HTTP   *fasthttp.RequestCtx
+	Header *header.Request
+	Now    time.Time
 	// FromConsole says that the console makes the request, so that its cookies count.
 	FromConsole bool
 	// ByCookie says that the credential came in a cookie, which the browser sends by itself.
@@ -63,16 +65,11 @@ func (b *Rules) CORS(own *web.CORS) *web.CORS {
 }
 
 // WriteCORS lets an allowed origin read the answer. That includes errors, so that the page can show the reason. own is as for
-// [Rules.CORS]. If origin is nil, the request's header is read.
-func (b *Rules) WriteCORS(ctx *fasthttp.RequestCtx, own *web.CORS, origin []byte) {
-	x := b.CORS(own)
-	if x == nil {
-		return
+// [Rules.CORS].
+func (b *Rules) WriteCORS(h *fasthttp.ResponseHeader, own *web.CORS, origin []byte) {
+	if x := b.CORS(own); x != nil {
+		x.WriteAnswer(h, origin, own == nil && b.providers.Load())
 	}
-	if origin == nil {
-		origin = ctx.Request.Header.PeekBytes(web.HeaderOrigin)
-	}
-	x.WriteAnswer(&ctx.Response.Header, origin, own == nil && b.providers.Load())
 }
 
 // Headers that keep a browser from doing more with an answer than reading it. The API serves nothing that should be

@@ -7,6 +7,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -19,9 +20,7 @@ import (
 // key. So every node can compute it, and it ends with the session. Comparing a header with a cookie would be weaker: an
 // attacker who can plant a cookie would pass.
 const (
-	headerSessionMode = "X-Session-Mode"
-	headerCSRF        = "X-CSRF-Token"
-	modeCookie        = "cookie"
+	modeCookie = "cookie"
 
 	cookieAccess = "sluice"
 
@@ -58,7 +57,7 @@ func (r Request) names() *cookieNames {
 // AccessCookie returns the access token in the request's cookie, nil for none.
 func (r Request) AccessCookie() []byte {
 	if n := r.names(); n != nil {
-		if token := r.HTTP.Request.Header.Cookie(n.access); len(token) > 0 {
+		if token := r.Header.Cookie(n.access); len(token) > 0 {
 			return token
 		}
 	}
@@ -77,18 +76,18 @@ func (r Request) CheckCSRF(sessionID string) error {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
 		return nil
 	}
-	if origin := h.PeekBytes(web.HeaderOrigin); len(origin) > 0 && !r.FromConsole && !r.Rules.ownOrigin(origin, h.Host()) {
+	if origin := r.Header.Get(header.Origin); len(origin) > 0 && !r.FromConsole && !r.Rules.ownOrigin(origin, h.Host()) {
 		return errCSRF()
 	}
-	return r.Rules.checkCSRFToken(h, sessionID)
+	return r.Rules.checkCSRFToken(r.Header, sessionID)
 }
 
-func (b *Rules) checkCSRFToken(h *fasthttp.RequestHeader, sessionID string) error {
+func (b *Rules) checkCSRFToken(h *header.Request, sessionID string) error {
 	keys, err := b.credentials.Secrets()
 	if err != nil {
 		return err
 	}
-	if !keys.IsCSRFToken(h.Peek(headerCSRF), sessionID) {
+	if !keys.IsCSRFToken(h.Get(header.XCSRFToken), sessionID) {
 		return errCSRF()
 	}
 	return nil
@@ -110,7 +109,7 @@ func (b *Rules) ownOrigin(origin, host []byte) bool {
 
 // WantsCookies reports whether the request asks for cookies instead of tokens.
 func (r Request) WantsCookies() (bool, error) {
-	mode := r.HTTP.Request.Header.Peek(headerSessionMode)
+	mode := r.Header.Get(header.XSessionMode)
 	switch {
 	case len(mode) == 0:
 		return false, nil
@@ -127,7 +126,7 @@ func (r Request) WantsCookies() (bool, error) {
 // RefreshCookie returns the refresh token in the request's cookie, "" for none.
 func (r Request) RefreshCookie() string {
 	if n := r.names(); n != nil {
-		return string(r.HTTP.Request.Header.Cookie(n.refresh))
+		return string(r.Header.Cookie(n.refresh))
 	}
 	return ""
 }
@@ -135,12 +134,12 @@ func (r Request) RefreshCookie() string {
 // HasCSRFCookie reports whether the request has a session's CSRF cookie, which outlives the cookie with the access token.
 func (r Request) HasCSRFCookie() bool {
 	n := r.names()
-	return n != nil && len(r.HTTP.Request.Header.Cookie(n.csrf)) > 0
+	return n != nil && len(r.Header.Cookie(n.csrf)) > 0
 }
 
 // ConsoleCSRFCookie returns the CSRF token in the console's cookie, "" for none.
 func (r Request) ConsoleCSRFCookie() string {
-	return string(r.HTTP.Request.Header.Cookie(r.Rules.console.csrf))
+	return string(r.Header.Cookie(r.Rules.console.csrf))
 }
 
 // DropCookies tells the browser to forget the session that a cookie authorised.
@@ -160,7 +159,7 @@ func (r Request) setCookie(name, value, path string, expires int64, httpOnly boo
 	k.SetPath(path)
 	k.SetHTTPOnly(httpOnly)
 	// The console works without a public_url, so its page says whether it came over HTTPS.
-	k.SetSecure(r.names().secure || r.FromConsole && bytes.HasPrefix(r.HTTP.Request.Header.PeekBytes(web.HeaderOrigin), []byte("https://")))
+	k.SetSecure(r.names().secure || r.FromConsole && bytes.HasPrefix(r.Header.Get(header.Origin), []byte("https://")))
 	k.SetSameSite(fasthttp.CookieSameSiteStrictMode)
 	if left := time.UnixMilli(expires).Sub(r.Now); expires > 0 && left >= time.Second {
 		k.SetMaxAge(int(left / time.Second))

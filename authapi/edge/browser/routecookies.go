@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi/console"
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
@@ -20,9 +21,9 @@ func (r Request) GuardRoute(need *route.Requirement, sessionID string, host []by
 	if sessionID == "" {
 		return credential.Invalid("the cookie does not hold a session; send other credentials in a header")
 	}
-	h := &r.HTTP.Request.Header
-	origin := h.PeekBytes(web.HeaderOrigin)
-	if len(origin) > 0 || len(h.Peek("Sec-Websocket-Key")) > 0 || web.EqualFold(h.Peek("Upgrade"), "websocket") {
+	h := r.Header
+	origin := h.Get(header.Origin)
+	if len(origin) > 0 || h.Has(header.SecWebSocketKey) || web.EqualFold(h.Get(header.Upgrade), "websocket") {
 		own := need.Route
 		listed := own.CORS != nil && own.Settings.CORS.Credentials && own.CORS.Allows(origin)
 		if !listed && !r.Rules.ownOrigin(origin, host) {
@@ -38,7 +39,7 @@ func (r Request) GuardRoute(need *route.Requirement, sessionID string, host []by
 // GuardBasic refuses a request with HTTP Basic that comes from a page of another origin. A browser remembers the password, and adds it
 // to the requests of any page. host is as for GuardRoute.
 func (r Request) GuardBasic(to *route.CompiledRoute, host []byte) error {
-	origin := r.HTTP.Request.Header.PeekBytes(web.HeaderOrigin)
+	origin := r.Header.Get(header.Origin)
 	lists := func(cors *web.CORS) bool { return cors != nil && cors.Allows(origin) }
 	if len(origin) == 0 || originHasHost(origin, host) || lists(to.CORS) || lists(r.Rules.cors) {
 		return nil
@@ -57,12 +58,12 @@ func originHasHost(origin, host []byte) bool {
 
 // WithoutCookies returns the value of a Cookie header without the cookies of sessions and sign-ins, "" if it has no others.
 // The other cookies stay as they are, even if they are not well-formed.
-func (b *Rules) WithoutCookies(header string) string {
-	if !strings.Contains(header, cookieAccess) { // which is part of all their names
-		return header
+func (b *Rules) WithoutCookies(line string) string {
+	if !strings.Contains(line, cookieAccess) { // which is part of all their names
+		return line
 	}
 	var kept []string
-	for pair := range strings.SplitSeq(header, ";") {
+	for pair := range strings.SplitSeq(line, ";") {
 		name, _, _ := strings.Cut(pair, "=")
 		if !b.ownCookie(strings.TrimSpace(name)) {
 			kept = append(kept, pair)

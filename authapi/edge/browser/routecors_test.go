@@ -84,3 +84,19 @@ func TestRouteCORS(t *testing.T) {
 		t.Errorf("plain: %d, %v", a.Status, a.Header)
 	}
 }
+
+func TestCORS_TrailerIsNoOrigin(t *testing.T) {
+	t.Parallel()
+	e := apitest.Start(t, func(c *authapi.Config) { c.CORS.Origins = []string{"https://app.example"} })
+	const head = "POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n"
+	const origin, body = "Origin: https://app.example\r\n", "\r\n2\r\n{}\r\n0\r\n"
+	for request, want := range map[string]string{head + origin + body: "https://app.example", head + body + origin: ""} {
+		a, err := e.Raw(request + "\r\n")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := a.Header.Get("Access-Control-Allow-Origin"); got != want {
+			t.Errorf("%q: the allowed origin is %q, want %q", request, got, want)
+		}
+	}
+}

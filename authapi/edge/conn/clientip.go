@@ -7,6 +7,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -21,20 +22,20 @@ type Client struct {
 // Client returns the client of a request. That is the peer, unless the peer is a trusted proxy. Then it is the right-most
 // untrusted entry of X-Forwarded-For, or of Forwarded if that is configured. All lines of the header form one list. If every
 // entry is trusted, the left-most is the client. If an entry on the way is not an address, the peer is the client.
-func (ac *Acceptor) Client(ctx *fasthttp.RequestCtx) Client {
+func (ac *Acceptor) Client(ctx *fasthttp.RequestCtx, h *header.Request) Client {
 	cl := ac.Direct(ctx)
 	if !ac.isTrusted(remoteOf(ctx)) {
 		return cl
 	}
 	cl.Trusted = true
-	read, other := "X-Forwarded-For", "Forwarded"
+	read, other := header.XForwardedFor, header.Forwarded
 	if ac.cfg.HTTP.Forwarded {
 		read, other = other, read
 	}
-	if lines := ctx.Request.Header.PeekAll(read); len(lines) > 0 {
+	if lines := h.Values(read); len(lines) > 0 {
 		ac.follow(&cl, lines)
 	} else {
-		ac.noteWrongHeader(&ctx.Request.Header, cl.peer, other, "X-Real-Ip")
+		ac.noteWrongHeader(h, cl.peer, other, header.XRealIP)
 	}
 	return cl
 }

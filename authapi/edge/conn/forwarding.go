@@ -3,14 +3,14 @@ package conn
 import (
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
 // SetForwarded sets X-Forwarded-For, -Proto and -Host for an upstream. Incoming values are kept only from a trusted proxy.
-func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, cl *Client) {
-	in := &ctx.Request.Header
+func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, in *header.Request, cl *Client) {
 	list := make([]byte, 0, 64) // enough for most lists
-	proto := ac.ForwardedScheme(ctx, cl)
+	proto := ac.ForwardedScheme(ctx, in, cl)
 	if proto == nil {
 		proto = schemeHTTP
 	}
@@ -21,8 +21,8 @@ func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, c
 			list = append(cl.Addr.AppendTo(list), ", "...)
 		}
 	case cl.Trusted:
-		for _, line := range in.PeekAll("X-Forwarded-For") {
-			if line = web.TrimSpace(line); len(line) > 0 {
+		for _, line := range in.Values(header.XForwardedFor) {
+			if len(line) > 0 {
 				list = append(append(list, line...), ", "...)
 			}
 		}
@@ -30,17 +30,17 @@ func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, c
 	list = cl.peer.AppendTo(list)
 	h.SetCanonical(headerForwardedFor, list)
 	h.SetCanonical(headerForwardedProto, proto)
-	h.SetCanonical(headerForwardedHost, ac.ForwardedHost(ctx, cl))
+	h.SetCanonical(headerForwardedHost, ac.ForwardedHost(ctx, in, cl))
 }
 
 // ForwardedScheme returns the scheme that a trusted proxy names, otherwise https for a connection with TLS, otherwise nil.
-func (ac *Acceptor) ForwardedScheme(ctx *fasthttp.RequestCtx, cl *Client) (scheme []byte) {
+func (ac *Acceptor) ForwardedScheme(ctx *fasthttp.RequestCtx, in *header.Request, cl *Client) (scheme []byte) {
 	switch {
 	case cl.Trusted && ac.cfg.HTTP.Forwarded:
 		hop, _ := parseHop(cl.hop)
 		scheme = clientScheme(hop.proto)
 	case cl.Trusted:
-		scheme = clientScheme(ctx.Request.Header.PeekAll("X-Forwarded-Proto")...)
+		scheme = clientScheme(in.Values(header.XForwardedProto)...)
 	}
 	if scheme == nil && ctx.IsTLS() {
 		return schemeHTTPS
@@ -49,19 +49,18 @@ func (ac *Acceptor) ForwardedScheme(ctx *fasthttp.RequestCtx, cl *Client) (schem
 }
 
 // ForwardedHost returns the host that the client asked for: the one that a trusted proxy names, otherwise Host.
-func (ac *Acceptor) ForwardedHost(ctx *fasthttp.RequestCtx, cl *Client) []byte {
-	h := &ctx.Request.Header
+func (ac *Acceptor) ForwardedHost(ctx *fasthttp.RequestCtx, in *header.Request, cl *Client) []byte {
 	switch {
 	case cl.Trusted && ac.cfg.HTTP.Forwarded:
 		if hop, _ := parseHop(cl.hop); len(hop.host) > 0 {
 			return hop.host
 		}
 	case cl.Trusted:
-		if lines := h.PeekAll("X-Forwarded-Host"); len(lines) == 1 {
+		if lines := in.Values(header.XForwardedHost); len(lines) == 1 {
 			return lines[0]
 		}
 	}
-	return h.Host()
+	return ctx.Request.Header.Host()
 }
 
 var schemeHTTP, schemeHTTPS = []byte("http"), []byte("https")

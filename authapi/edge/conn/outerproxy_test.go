@@ -13,6 +13,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/apiconfig"
+	"sluice/authapi/internal/header"
 )
 
 func TestClient_WarnsOfAnOuterProxy(t *testing.T) {
@@ -40,13 +41,15 @@ func TestClient_WarnsOfAnOuterProxy(t *testing.T) {
 			HTTP: apiconfig.HTTP{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.5/32")}, Forwarded: tt.header == "Forwarded"},
 		})
 		var ctx fasthttp.RequestCtx
+		var h header.Request
 		for i := range tt.requests {
 			var req fasthttp.Request
 			for line := range strings.SplitSeq(strings.ReplaceAll(tt.lines, "#", fmt.Sprint(i+1)), "|") {
 				req.Header.Add(tt.header, line)
 			}
 			ctx.Init(&req, &net.TCPAddr{IP: net.ParseIP("10.0.0.5")}, nil)
-			ac.Client(&ctx)
+			h.Read(&req.Header)
+			ac.Client(&ctx, &h)
 		}
 		if got := fmt.Sprint(ac.OuterProxies()); got != tt.want {
 			t.Errorf("%d times %q: the outer proxies are %s, want %s", tt.requests, tt.lines, got, tt.want)
@@ -54,7 +57,7 @@ func TestClient_WarnsOfAnOuterProxy(t *testing.T) {
 		if got, want := strings.Count(log.String(), "setting=trusted_proxies"), len(ac.OuterProxies()); got != want {
 			t.Errorf("%d times %q: the log has %d warnings, want %d", tt.requests, tt.lines, got, want)
 		}
-		if got := testing.AllocsPerRun(10, func() { ac.Client(&ctx) }); got != 0 {
+		if got := testing.AllocsPerRun(10, func() { ac.Client(&ctx, &h) }); got != 0 {
 			t.Errorf("%q: %v allocations, want none", tt.lines, got)
 		}
 		if now = now.Add(11 * time.Minute); ac.OuterProxies() != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -72,36 +73,24 @@ func (ac *Acceptor) UntrustedDescriptions() []UntrustedCount {
 }
 
 // NoteUntrusted counts the first forwarding header, if any, in a request from an untrusted peer.
-func (ac *Acceptor) NoteUntrusted(ctx *fasthttp.RequestCtx, now time.Time) {
-	for raw := ctx.Request.Header.RawHeaders(); len(raw) > 0; {
-		if source, ok := sourceOf(raw); ok {
-			name, _, _ := bytes.Cut(raw, []byte{':'})
-			ac.stranger(source, peerAddr(ctx.RemoteAddr()), name, "trusted_proxies", now)
+func (ac *Acceptor) NoteUntrusted(ctx *fasthttp.RequestCtx, h *header.Request, now time.Time) {
+	for _, line := range h.Lines() {
+		if source, ok := sourceOf(&line); ok {
+			ac.stranger(source, peerAddr(ctx.RemoteAddr()), line.Name, "trusted_proxies", now)
 			return
 		}
-		end := bytes.IndexByte(raw, '\n')
-		if end < 0 {
-			return
-		}
-		raw = raw[end+1:]
 	}
 }
 
-// sourceOf reports what kind of description the header line at the beginning of raw is.
-func sourceOf(raw []byte) (source int, ok bool) {
-	switch raw[0] | 0x20 {
-	case 'x':
-		switch {
-		case web.HasNamePrefix(raw, "x-forwarded-"):
-			return sourceForwardedFor, true
-		case web.HasNamePrefix(raw, "x-original-"):
-			return sourceOriginal, true
-		}
-	case 'f':
-		const name = "forwarded:"
-		return sourceForwarded, len(raw) >= len(name) && web.EqualFold(raw[:len(name)], name)
+// sourceOf reports what kind of description a header line is.
+func sourceOf(line *header.Line) (source int, ok bool) {
+	switch {
+	case web.HasNamePrefix(line.Name, "x-forwarded-"):
+		return sourceForwardedFor, true
+	case web.HasNamePrefix(line.Name, "x-original-"):
+		return sourceOriginal, true
 	}
-	return 0, false
+	return sourceForwarded, line.Kind == header.Forwarded
 }
 
 // The beginnings of PROXY headers.
@@ -125,13 +114,13 @@ func (ac *Acceptor) noteProxyHeader(from net.Addr) {
 }
 
 // stranger counts a description that is ignored, and logs it if none was logged for a while.
-func (ac *Acceptor) stranger(source int, from netip.Addr, header []byte, setting string, now time.Time) {
+func (ac *Acceptor) stranger(source int, from netip.Addr, name []byte, setting string, now time.Time) {
 	ac.strangers.counts[source].Add(1)
 	if !ac.strangers.Note(now) {
 		return
 	}
 	ac.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
-		"address", from.String(), "header", string(header), "setting", setting)
+		"address", from.String(), "header", string(name), "setting", setting)
 }
 
 // SawUntrusted reports whether an address that is not a trusted proxy has described a client in the last ten minutes.
@@ -153,11 +142,11 @@ func (ac *Acceptor) SawLoopback() bool { return ac.loopback.Recent(ac.clock()) }
 
 // noteWrongHeader is called if a trusted proxy names no client in the configured header. It warns if the request has one of
 // the ignored headers instead. A request with none of them is the proxy's own, such as a health check.
-func (ac *Acceptor) noteWrongHeader(h *fasthttp.RequestHeader, proxy netip.Addr, ignored ...string) {
-	for _, name := range ignored {
-		if len(h.Peek(name)) > 0 && ac.wrongHeader.Note(ac.clock()) {
+func (ac *Acceptor) noteWrongHeader(h *header.Request, proxy netip.Addr, ignored ...header.Kind) {
+	for _, kind := range ignored {
+		if h.Has(kind) && ac.wrongHeader.Note(ac.clock()) {
 			ac.log.Warn("a trusted proxy names its clients only in a header that is ignored, so they all share its address",
-				"address", proxy.String(), "header", name, "setting", "forwarded_header")
+				"address", proxy.String(), "header", kind.String(), "setting", "forwarded_header")
 		}
 	}
 }

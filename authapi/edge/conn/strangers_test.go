@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/apiconfig"
+	"sluice/authapi/internal/header"
 )
 
 // A hop inside a proxy that stands for all its clients is logged once, and shown for ten minutes.
@@ -39,8 +40,10 @@ func TestClient_WarnsOfLoopback(t *testing.T) {
 		req.Header.Set("X-Forwarded-For", tt.list)
 		var ctx fasthttp.RequestCtx
 		ctx.Init(&req, &net.TCPAddr{IP: net.ParseIP(tt.peer)}, nil)
-		g.Client(&ctx)
-		g.Client(&ctx)
+		var h header.Request
+		h.Read(&req.Header)
+		g.Client(&ctx, &h)
+		g.Client(&ctx, &h)
 		if lines := strings.Count(log.String(), "address="+tt.peer); g.SawLoopback() != tt.warns || lines != map[bool]int{true: 1}[tt.warns] {
 			t.Errorf("%q from %s: shown %v, log %q; want one warning: %v", tt.list, tt.peer, g.SawLoopback(), log.String(), tt.warns)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -30,7 +31,7 @@ var errAbandoned = web.NewProblem(http.StatusConflict, "conflict",
 // a 409. While some node may not know claims, the key is ignored. So is a new key of an account that has used up its
 // budget for claims: a refusal would stop its traffic, and lose costs that have already arisen.
 func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func() error) error {
-	if len(c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)) == 0 || s.state.Level() < state.LevelOf(state.TypeClaimRequest) {
+	if len(c.Header.Values(header.IdempotencyKey)) == 0 || s.state.Level() < state.LevelOf(state.TypeClaimRequest) {
 		return handle()
 	}
 	once, err := s.begin(c, func() ([]byte, error) { return body, nil })

@@ -30,6 +30,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -47,9 +48,6 @@ type Store struct {
 func New(view cluster.State, sealer credential.Sealer, credentials *credential.Store) *Store {
 	return &Store{state: view, sealer: sealer, credentials: credentials, inFlight: inFlight{scopes: map[[32]byte]struct{}{}}}
 }
-
-// headerIdempotencyKey makes a POST safe to repeat (draft-ietf-httpapi-idempotency-key-header).
-const headerIdempotencyKey = "Idempotency-Key"
 
 // idempotencyKeyMax bounds a key, in characters.
 const idempotencyKeyMax = 255
@@ -100,7 +98,7 @@ func (s *Store) Begin(c *edge.Call) (Once, error) { return s.begin(c, c.Body) }
 
 func (s *Store) begin(c *edge.Call, readBody func() ([]byte, error)) (Once, error) {
 	o := Once{store: s, call: c}
-	lines := c.HTTP.Request.Header.PeekAll(headerIdempotencyKey)
+	lines := c.Header.Values(header.IdempotencyKey)
 	if len(lines) == 0 {
 		return o, nil
 	}

@@ -126,7 +126,7 @@ func NewNames(h Headers) (Names, error) {
 // Has reports whether a request header is one of n, in any spelling.
 func (n *Names) Has(key []byte) bool {
 	for _, name := range n.All {
-		if len(key) == len(name) && web.HasNamePrefix(key, name) {
+		if web.SameName(key, name) {
 			return true
 		}
 	}

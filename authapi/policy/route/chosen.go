@@ -10,6 +10,7 @@ import (
 	"github.com/valyala/fasthttp"
 	"golang.org/x/net/http/httpguts"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -69,15 +70,15 @@ func (c Choice) Normal() Choice {
 }
 
 // Reads reports whether c names this header, in any spelling.
-func (c Choice) Reads(header string) bool {
+func (c Choice) Reads(key string) bool {
 	kind, name := c.Cut()
-	return kind == ChoiceHeader && sameHeader([]byte(header), name)
+	return kind == ChoiceHeader && web.SameName([]byte(key), name)
 }
 
 // Chosen has the parts of a request that hold its caller's choices. Its bytes are the request's. The zero value has no values.
 type Chosen struct {
 	host, told, path []byte // as in Request
-	header           *fasthttp.RequestHeader
+	header           *header.Request
 	joined           bool // as in Request
 	// hostMatters means that host has selected the route, or goes to the upstream. Otherwise the application knows only told.
 	hostMatters bool
@@ -101,8 +102,10 @@ func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
 	case kind == ChoiceHost:
 		c.host = []byte(value)
 	case kind == ChoiceHeader:
-		c.header = new(fasthttp.RequestHeader)
-		c.header.Set(name, value)
+		var sent fasthttp.RequestHeader
+		sent.Set(name, value)
+		c.header = new(header.Request)
+		c.header.Read(&sent)
 	default:
 		path := strings.Replace(r.Path, "{"+name+"}", value, 1)
 		c.path = []byte(strings.NewReplacer("{", "", "}", "").Replace(path))
@@ -178,15 +181,17 @@ func (c *Chosen) headerProblem(name string) string {
 }
 
 // endsHere reports whether Connection names a header. The application then does not get the header (RFC 9110, section 7.6.1).
-func (c *Chosen) endsHere(header string) (named bool) {
-	eachHeader(c.header, func(key, list []byte) {
-		for len(list) > 0 && sameHeader(key, "connection") {
+func (c *Chosen) endsHere(name string) bool {
+	for _, list := range c.header.Values(header.Connection) {
+		for len(list) > 0 {
 			var entry []byte
 			entry, list = web.NextEntry(list)
-			named = named || sameHeader(entry, header)
+			if web.SameName(entry, name) {
+				return true
+			}
 		}
-	})
-	return named
+	}
+	return false
 }
 
 // headerValue returns the value of a header in any spelling of its name, and reports whether there are several.
@@ -195,31 +200,15 @@ func (c *Chosen) headerValue(name string) (value []byte, repeated bool) {
 		return nil, false
 	}
 	lines := 0
-	eachHeader(c.header, func(key, text []byte) {
-		if sameHeader(key, name) {
-			value = text
+	for _, line := range c.header.Lines() {
+		if web.SameName(line.Name, name) {
+			value = line.Value
 			lines++
 		}
-	})
+	}
 	// Envoy puts a bare comma between the lines that it joins. Clients usually write a space after a comma.
 	wasJoined := c.joined && bytes.Count(value, []byte(",")) > bytes.Count(value, []byte(", "))
 	return value, lines > 1 || wasJoined
-}
-
-// eachHeader calls visit for each header line. It reads the lines as they came, because fasthttp keeps only the last of some headers.
-func eachHeader(h *fasthttp.RequestHeader, visit func(name, value []byte)) {
-	raw := h.RawHeaders()
-	if len(raw) == 0 { // the request did not come over HTTP/1
-		for name, value := range h.All() {
-			visit(name, web.TrimSpace(value))
-		}
-	}
-	for line := range bytes.Lines(raw) {
-		name, value, found := bytes.Cut(line, []byte(":"))
-		if found {
-			visit(name, web.TrimSpace(bytes.TrimRight(value, "\r\n")))
-		}
-	}
 }
 
 // HasSegment reports whether the route's path has the segment {name}.

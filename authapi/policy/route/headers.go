@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -26,7 +27,7 @@ func checkSecretHeader(name string) error {
 	is := func(taken string) bool {
 		return web.HasNamePrefix([]byte(name), taken) && (len(name) == len(taken) || strings.HasSuffix(taken, "-"))
 	}
-	if slices.ContainsFunc(takenHeaders, is) || OverridesMethod([]byte(name)) {
+	if slices.ContainsFunc(takenHeaders, is) || header.OverridesMethod([]byte(name)) {
 		return fmt.Errorf("the header %.80s means something else already", name)
 	}
 	return nil
@@ -43,9 +44,4 @@ func CheckUpstreamHeaders(headers map[string]string) error {
 		}
 	}
 	return nil
-}
-
-// sameHeader reports whether key is name in any spelling.
-func sameHeader(key []byte, name string) bool {
-	return len(key) == len(name) && web.HasNamePrefix(key, name)
 }

@@ -3,8 +3,7 @@ package route_test
 import (
 	"testing"
 
-	"github.com/valyala/fasthttp"
-
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 )
 
@@ -25,7 +24,7 @@ func TestHost_MostExactWins(t *testing.T) {
 		"example.com": "any", "a.b.example.com": "any", "acmeexample.com": "any", "acme.example.com.evil.example": "any",
 		".example.com": "refused", "*.example.com": "refused", "a,b.example.com": "refused", "": "refused",
 	} {
-		q := &route.Request{Method: []byte("GET"), Host: []byte(host), Path: []byte("/a/b/c"), Client: new(fasthttp.RequestHeader), Names: route.SentNames}
+		q := &route.Request{Method: []byte("GET"), Host: []byte(host), Path: []byte("/a/b/c"), Client: new(header.Request), Names: route.SentNames}
 		got := "refused"
 		if n := m.Match(q); n.Route != nil {
 			got = n.Route.Name

@@ -5,10 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/valyala/fasthttp"
-
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 )
 
@@ -27,7 +26,7 @@ func TestPattern_NarrowestWins(t *testing.T) {
 		"/users/7/x": "/users/{id}", "/users/me": "/users/me", "/users/me/orders": "/users/me", "/users/7/orders/1": "/users/{id}/orders",
 		"/users/7/log": "/users/{id}", "/x/y/log": "/{a}/{b}/log", "/x/log": "/", "/old/7": "/", "/old/{id}": "/old/{id}",
 	} {
-		q := &route.Request{Method: []byte("GET"), Path: []byte(path), Client: new(fasthttp.RequestHeader), Names: route.SentNames}
+		q := &route.Request{Method: []byte("GET"), Path: []byte(path), Client: new(header.Request), Names: route.SentNames}
 		if n := m.Match(q); n.Route == nil || n.Route.Name != want {
 			t.Errorf("%s: got %+v, want %s", path, n.Route, want)
 		}

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/valyala/fasthttp"
 	"golang.org/x/net/http/httpguts"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -89,11 +89,11 @@ func (p *Places) ListsScheme(value []byte) bool {
 }
 
 // Shared returns what follows a scheme from "scheme:NAME", if the application may use that scheme too. Otherwise it returns nil.
-func (p *Places) Shared(h *fasthttp.RequestHeader) []byte {
+func (p *Places) Shared(h *header.Request) []byte {
 	if p.Authorization() || len(p.schemes) == 0 || slices.Contains(p.headers, "authorization") {
 		return nil
 	}
-	lines := h.PeekAll(fasthttp.HeaderAuthorization)
+	lines := h.Values(header.Authorization)
 	if len(lines) != 1 {
 		return nil
 	}
@@ -106,11 +106,11 @@ func (p *Places) Shared(h *fasthttp.RequestHeader) []byte {
 
 // Repeats reports whether the route lists schemes, and Authorization has a copy of key: alone, after any scheme, or in HTTP Basic.
 // The application must not get such a header. Repeats overwrites buffer.
-func (p *Places) Repeats(h *fasthttp.RequestHeader, key []byte, buffer *[]byte) bool {
+func (p *Places) Repeats(h *header.Request, key []byte, buffer *[]byte) bool {
 	if len(p.schemes) == 0 || len(key) == 0 {
 		return false
 	}
-	for _, line := range h.PeekAll(fasthttp.HeaderAuthorization) {
+	for _, line := range h.Values(header.Authorization) {
 		if scheme, encoded, _ := bytes.Cut(line, []byte(" ")); web.EqualFold(scheme, schemeBasic) {
 			// After an error, the buffer has what came before it.
 			*buffer, _ = base64.RawStdEncoding.AppendDecode((*buffer)[:0], bytes.Trim(encoded, "= "))
@@ -158,13 +158,13 @@ func (p *Places) Parameters() []string {
 
 // Names reports whether a request header, in any spelling, is one of Headers.
 func (p *Places) Names(key []byte) bool {
-	return slices.ContainsFunc(p.Headers(), func(name string) bool { return sameHeader(key, name) })
+	return slices.ContainsFunc(p.Headers(), func(name string) bool { return web.SameName(key, name) })
 }
 
 // Leaves reports whether a request header is X-API-Key or Authorization, and belongs to the application. That does not hold for an
 // Authorization with a listed scheme: see [Places.ListsScheme].
 func (p *Places) Leaves(key []byte) bool {
-	return (!p.APIKey() && sameHeader(key, "x-api-key") || !p.Authorization() && sameHeader(key, "authorization")) && !p.Names(key)
+	return (!p.APIKey() && web.SameName(key, "x-api-key") || !p.Authorization() && web.SameName(key, "authorization")) && !p.Names(key)
 }
 
 // Sent is the result of [Places.Find].
@@ -204,12 +204,12 @@ func (s *Sent) addBasic(encoded []byte, buffer *[]byte) {
 
 // Find returns the credential after a listed scheme, in Headers and in Parameters. Equal copies count as one. HTTP Basic is decoded
 // into buffer. Find allocates only to grow buffer, and for escapes in the query. shared means that Authorization is the application's.
-func (p *Places) Find(h *fasthttp.RequestHeader, query []byte, shared bool, buffer *[]byte) (sent Sent, bad *web.Problem) {
-	authorization := h.PeekAll(fasthttp.HeaderAuthorization)
+func (p *Places) Find(h *header.Request, query []byte, shared bool, buffer *[]byte) (sent Sent, bad *web.Problem) {
+	authorization := h.Values(header.Authorization)
 	listed := !shared && slices.ContainsFunc(authorization, p.ListsScheme)
 	if listed {
 		if len(authorization) > 1 {
-			return Sent{}, web.DuplicateHeader(fasthttp.HeaderAuthorization)
+			return Sent{}, web.DuplicateHeader(header.Authorization.String())
 		}
 		if scheme, rest := p.cutScheme(authorization[0]); scheme == schemeBasic {
 			sent.addBasic(rest, buffer)
@@ -222,10 +222,9 @@ func (p *Places) Find(h *fasthttp.RequestHeader, query []byte, shared bool, buff
 		if listed && name == "authorization" {
 			continue
 		}
-		switch lines := h.PeekAll(name); len(lines) {
+		switch value, lines := h.Find(name); lines {
 		case 0:
 		case 1:
-			value := web.TrimSpace(lines[0])
 			if token, ok := web.Bearer(value); ok {
 				value, sent.Bearer = token, true
 			}

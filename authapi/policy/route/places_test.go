@@ -8,6 +8,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
 )
 
@@ -18,7 +19,7 @@ func FuzzPlaces(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string) {
 		kept := places.AppendQuery(nil, []byte(query))
 		want, _ := url.ParseQuery(query)
-		if sent, bad := places.Find(new(fasthttp.RequestHeader), []byte(query), false, new([]byte)); want.Has("key") && bad == nil && !sent.Present {
+		if sent, bad := places.Find(new(header.Request), []byte(query), false, new([]byte)); want.Has("key") && bad == nil && !sent.Present {
 			t.Errorf("%q: no credential was found", query)
 		}
 		want.Del("key")
@@ -34,8 +35,10 @@ func FuzzPlaces_Basic(f *testing.F) {
 	f.Add("key", "")
 	places, _ := route.NewPlaces([]string{"basic"})
 	f.Fuzz(func(t *testing.T, user, password string) {
-		var h fasthttp.RequestHeader
-		h.Set("Authorization", "Basic "+user)
+		var sent fasthttp.RequestHeader
+		var h header.Request
+		sent.Set("Authorization", "Basic "+user)
+		h.Read(&sent)
 		if _, bad := places.Find(&h, nil, false, new([]byte)); bad != nil {
 			t.Errorf("Basic %q: %v, want no problem", user, bad)
 		}
@@ -44,7 +47,8 @@ func FuzzPlaces_Basic(f *testing.F) {
 		if want == "" {
 			want = user
 		}
-		h.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+password)))
+		sent.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(user+":"+password)))
+		h.Read(&sent)
 		if sent, _ := places.Find(&h, nil, false, new([]byte)); string(sent.Value) != want {
 			t.Errorf("%q and %q give %q, want %q", user, password, sent.Value, want)
 		}

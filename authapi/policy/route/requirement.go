@@ -8,6 +8,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -17,7 +18,7 @@ type Request struct {
 	// Told is the forwarded host that the application gets besides Host, or a list of hosts; nil for none.
 	Told []byte
 	// Client holds the client's headers.
-	Client *fasthttp.RequestHeader
+	Client *header.Request
 	// Joined means that a proxy has joined the lines of each repeated header in Client, as Envoy does.
 	Joined bool
 	// Open means that a request that no route covers may pass.
@@ -188,24 +189,8 @@ func (q *Request) methods() (overrides []string, bad string) {
 			}
 		}
 	}
-	raw := q.Client.RawHeaders()
-	if len(raw) == 0 { // the request did not come over HTTP/1
-		for name, value := range q.Client.All() {
-			if OverridesMethod(name) {
-				add(value)
-			}
-		}
-	}
-	for len(raw) > 0 {
-		line := raw
-		if i := bytes.IndexByte(raw, '\n'); i >= 0 {
-			line, raw = raw[:i], raw[i+1:]
-		} else {
-			raw = nil
-		}
-		if i := bytes.IndexByte(line, ':'); i > 0 && OverridesMethod(line[:i]) {
-			add(web.TrimSpace(bytes.TrimSuffix(line[i+1:], []byte("\r"))))
-		}
+	for _, value := range q.Client.Values(header.MethodOverride) {
+		add(value)
 	}
 	if string(q.Method) == http.MethodPost {
 		queryMethods(q.Query, add)
@@ -225,7 +210,8 @@ func queryMethods(query []byte, found func(method []byte)) {
 		key, value, _ := bytes.Cut(pair, []byte{'='})
 		var room [128]byte
 		key = fasthttp.AppendUnquotedArg(room[:0], key)
-		if trimmed := bytes.TrimLeft(key, " "); !sameName(key, "-method") && !sameName(trimmed, "-method") && !OverridesMethod(trimmed) {
+		trimmed := bytes.TrimLeft(key, " ")
+		if !web.SameName(key, "-method") && !web.SameName(trimmed, "-method") && !header.OverridesMethod(trimmed) {
 			continue
 		}
 		// An application may use such a name for something else, so only the name of a method counts.
@@ -237,38 +223,6 @@ func queryMethods(query []byte, found func(method []byte)) {
 
 var usualMethods = []string{
 	http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete, http.MethodOptions, http.MethodTrace,
-}
-
-// OverridesMethod reports whether frameworks take a header's value for the request's method.
-func OverridesMethod(name []byte) bool {
-	switch len(name) {
-	case len("x-http-method"):
-		return sameName(name, "x-http-method")
-	case len("x-method-override"):
-		return sameName(name, "x-method-override")
-	case len("x-http-method-override"):
-		return sameName(name, "x-http-method-override")
-	}
-	return false
-}
-
-// sameName compares a header's name with one in lower case, as CGI does: all that is neither letter nor digit is a hyphen.
-func sameName(name []byte, lower string) bool {
-	if len(name) != len(lower) {
-		return false
-	}
-	for i, ch := range name {
-		switch {
-		case !web.IsBase62(ch):
-			ch = '-'
-		case ch >= 'A' && ch <= 'Z':
-			ch |= 0x20
-		}
-		if ch != lower[i] {
-			return false
-		}
-	}
-	return true
 }
 
 // PlainMethod reports whether b is a method that no application takes for another one: capitals, with digits, hyphens and
@@ -305,8 +259,7 @@ func (q *Request) ruleOf(r *CompiledRoute, overrides []string) *Rule {
 
 // preflight reports whether the request is a browser's question whether a page may send another one.
 func (q *Request) preflight() bool {
-	return string(q.Method) == http.MethodOptions && !q.HasBody &&
-		len(q.Client.PeekBytes(web.HeaderOrigin)) > 0 && len(q.Client.PeekBytes(web.HeaderRequestMethod)) > 0
+	return string(q.Method) == http.MethodOptions && !q.HasBody && q.Client.Preflight()
 }
 
 // names reports whether a rule of the route names a method.
