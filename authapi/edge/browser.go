@@ -13,7 +13,9 @@ import (
 
 // Browser returns c as it concerns cookies and CSRF.
 func (c *Call) Browser() browser.Request {
-	return browser.Request{Rules: c.edge.browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now, FromConsole: c.fromConsole, ByCookie: c.byCookie}
+	return browser.Request{
+		Rules: c.edge.browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now, FromConsole: c.fromConsole, ByCookie: c.byCookie,
+	}
 }
 
 // preflight reports whether the request is a CORS preflight that Sluice answers: one for its own routes, or for a gateway route

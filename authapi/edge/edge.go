@@ -33,6 +33,9 @@
 //
 // # fasthttp
 //
+// Headers are read once, into [Call.Header]. A response gets its headers by SetCanonical, which searches the earlier ones. The methods
+// that do not search check each name again, and take longer.
+//
 // Bodies arrive as streams. So the gateway can pass gigabytes, and other routes refuse more than 64 KiB without reading it.
 // Deadlines are contexts ([Call.Context]), because fasthttp's TimeoutHandler leaves the handler running.
 package edge

@@ -44,8 +44,8 @@ func (e *Edge) target(c *Call, told []byte, params *[maxParams][]byte) (end *end
 	}
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = set.Match(&route.Request{
-		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: c.Header, Own: e, Names: route.SentNames,
-		HasBody: length > 0 || length == -1,
+		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: c.Header, Own: e,
+		Names: route.SentNames, HasBody: length > 0 || length == -1,
 	})
 	if r := n.Route; r != nil && r.Upstreams != nil {
 		tooBroad := e.belowOwnPrefix(uri.Host(), plain) && route.OwnPrefix(r.Path) == ""

@@ -31,7 +31,8 @@ func randomLines(rng *rand.Rand) string {
 			name = pick(rng, "A", "X-Other", "Cookie", "Connection", "X-Http-Method", "X-Method-Override", "X-Http-Method-Override",
 				"X-A-Name-That-Is-Longer-Than-All-Known-Names")
 		}
-		name = pick(rng, name, name, strings.ToLower(name), strings.ToUpper(name), strings.ReplaceAll(name, "-", pick(rng, "_", ".")), name+"s")
+		respelled := strings.ReplaceAll(name, "-", pick(rng, "_", "."))
+		name = pick(rng, name, name, strings.ToLower(name), strings.ToUpper(name), respelled, name+"s")
 		value, end := "", "\r\n"
 		for range rng.IntN(8) {
 			value += pick(rng, "a", "b", "1", "x-other", "ORIGIN", "a=", "b=", ",", ";", ":", " ", "\t", `"`, `\`, "é")
