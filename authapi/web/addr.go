@@ -30,15 +30,23 @@ func ParseAddr(text []byte) (netip.Addr, bool) {
 // parseIPv4 writes the four numbers of a dotted address to the start of to. It refuses leading zeros, which some programs read as
 // octal.
 func parseIPv4(to, text []byte) bool {
-	for i := range 4 {
-		field, rest, more := bytes.Cut(text, []byte("."))
-		n, err := strconv.ParseUint(string(field), 10, 8)
-		if err != nil || len(field) > 1 && field[0] == '0' || more != (i < 3) {
+	field, n, digits := 0, 0, 0
+	for _, c := range text {
+		leadingZero := digits > 0 && n == 0
+		switch {
+		case c >= '0' && c <= '9' && !leadingZero:
+			n, digits = 10*n+int(c-'0'), digits+1
+			to[field] = byte(n)
+		case c == '.' && digits > 0 && field < 3:
+			field, n, digits = field+1, 0, 0
+		default:
 			return false
 		}
-		to[i], text = byte(n), rest
+		if n > 255 {
+			return false
+		}
 	}
-	return true
+	return field == 3 && digits > 0
 }
 
 // parseGroups writes hexadecimal groups that are separated by colons to the start of to, and returns the number of bytes. If text

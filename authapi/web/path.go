@@ -15,6 +15,7 @@ func CanonicalPath(p []byte) bool {
 	}
 	for i := 0; i < len(p); i++ {
 		switch ch := p[i]; {
+		case IsBase62(ch):
 		case ch <= ' ' || ch >= 0x7f || ch == '\\' || ch == ';' || ch == '#':
 			return false
 		case ch == '/':

@@ -43,9 +43,7 @@ func PlainHost(b []byte) bool {
 }
 
 // IsBase62 reports whether c is an ASCII letter or digit.
-func IsBase62(c byte) bool {
-	return c >= '0' && c <= '9' || c >= 'A' && c <= 'Z' || c >= 'a' && c <= 'z'
-}
+func IsBase62(c byte) bool { return folded[c] != '-' }
 
 // EqualFold reports whether b equals lower, ignoring ASCII case. lower must be in lower case.
 func EqualFold(b []byte, lower string) bool {

@@ -68,7 +68,7 @@ func (c *Clock) begin() {
 func (c *Clock) Now() time.Time {
 	read := c.clock()
 	b := c.base.Load()
-	off := read.Round(0).Sub(b.right) - read.Sub(b.read)
+	off := time.Duration(read.UnixNano()-b.right.UnixNano()) - read.Sub(b.read) // Sub is slow without monotonic readings
 	if off.Abs() <= c.most {
 		return read
 	}

@@ -133,32 +133,26 @@ func (n *Names) Has(key []byte) bool {
 	return false
 }
 
-// ownNames are the request headers that only this node or a proxy in front may set, besides those of the configuration and
-// those that begin with an ownPrefix.
-var ownNames = map[string]bool{
-	"authorization": true, "x-api-key": true, "x-request-id": true, "forwarded": true, "x-real-ip": true,
-	"x-rewrite-url": true, "x-original-url": true, "x-original-method": true,
-	"remote-user": true, "remote-groups": true, "remote-name": true, "remote-email": true, "remote-method": true, "remote-key": true, "remote-scopes": true,
-	"remote-issuer": true, "remote-owner": true, "remote-metadata": true, "remote-environment": true, "remote-plan": true,
-}
-
-var ownPrefixes = []string{"x-auth-", "x-forwarded-"}
-
-// Reserved reports whether a request header is, in any spelling, a credential of ours or claims what only this node may say.
+// Reserved reports whether a request header is, in any spelling, a credential of ours or claims what only this node or a proxy in front
+// may say. The configuration names more such headers.
 func Reserved(key []byte) bool {
-	for _, prefix := range ownPrefixes {
-		if web.HasNamePrefix(key, prefix) {
-			return true
-		}
+	if web.HasNamePrefix(key, "x-auth-") || web.HasNamePrefix(key, "x-forwarded-") {
+		return true
 	}
-	var buf [32]byte // longer than all names
-	if len(key) > len(buf) {
+	var folded [32]byte // longer than all names
+	if len(key) > len(folded) {
 		return false
 	}
 	for i, c := range key {
-		buf[i] = web.FoldName(c)
+		folded[i] = web.FoldName(c)
 	}
-	return ownNames[string(buf[:len(key)])]
+	switch string(folded[:len(key)]) {
+	case "authorization", "x-api-key", "x-request-id", "forwarded", "x-real-ip", "x-rewrite-url", "x-original-url", "x-original-method",
+		"remote-user", "remote-groups", "remote-name", "remote-email", "remote-method", "remote-key", "remote-scopes",
+		"remote-issuer", "remote-owner", "remote-metadata", "remote-environment", "remote-plan":
+		return true
+	}
+	return false
 }
 
 // SetByProxies reports whether a reserved header is one that a proxy writes for its application. A proxy passes on other headers
