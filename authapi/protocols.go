@@ -22,7 +22,9 @@ func (s *Server) ReadsHeader(name string) bool { return s.edge.ReadsHeader(name)
 func (s *Server) Withheld(a *Answer, name string) bool { return s.edge.Withheld(a, name) }
 
 // WithoutCookies calls [browser.Rules.WithoutCookies].
-func (s *Server) WithoutCookies(header string) string { return s.browsers.WithoutCookies(header) }
+func (s *Server) WithoutCookies(header string) string {
+	return string(s.browsers.WithoutCookies([]byte(header)))
+}
 
 // LimitDescriptors calls [ratelimit.Service.LimitDescriptors].
 func (s *Server) LimitDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {

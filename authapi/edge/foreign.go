@@ -3,7 +3,6 @@ package edge
 import (
 	"net/http"
 	"net/netip"
-	"slices"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
@@ -42,31 +41,4 @@ func (c *Call) permitForeign() error {
 		return web.MissingScope(c.route.Scope)
 	}
 	return nil
-}
-
-// setIssuer sets the issuer's header and the headers for claims. All are always set, so that they replace a client's copies.
-func (c *Call) setIssuer(h web.HeaderSetter) {
-	t, names, b := c.Principal.Foreign, &c.edge.identity, c.scratch[:0]
-	if names.Issuer != nil {
-		if t != nil {
-			b = append(b, t.Issuer...)
-		}
-		h.SetCanonical(names.Issuer, b)
-	}
-	for _, name := range c.edge.credentials.Issuers().Headers() {
-		// Of the identity headers, a claim may fill only those for the user's name and address, the environment and the plan.
-		shared := t != nil && (name.Text == string(names.Username) || name.Text == string(names.Email) || name.Text == string(names.Environment) ||
-			name.Text == string(names.Plan))
-		if shared && t.Seller != "" && t.Header(name.Text) == "" { // another issuer's setting must not erase the owner's plan
-			continue
-		}
-		if !shared && slices.Contains(names.All, name.Text) {
-			continue
-		}
-		if b = b[:0]; t != nil {
-			b = append(b, t.Header(name.Text)...)
-		}
-		h.SetCanonical(name.Bytes, b)
-	}
-	c.scratch = b[:0]
 }

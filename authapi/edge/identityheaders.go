@@ -2,9 +2,11 @@ package edge
 
 import (
 	"cmp"
+	"slices"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/identity"
+	"sluice/authapi/issuer"
 	"sluice/authapi/web"
 )
 
@@ -31,59 +33,64 @@ var headerRealIP = []byte(RealIPHeader)
 // copy of a header that the check did not send.
 func (c *Call) setIdentity(h web.HeaderSetter) {
 	p, names := c.Principal, &c.edge.identity
-	user, organization := p.UserID, p.OrganizationID
+	user, organization, issuedBy := p.UserID, p.OrganizationID, ""
 	if p.Foreign != nil {
-		user, organization = p.Foreign.Subject, cmp.Or(organization, p.Foreign.Organization)
+		user, organization, issuedBy = p.Foreign.Subject, cmp.Or(organization, p.Foreign.Organization), p.Foreign.Issuer
 	}
-	b := c.Client.Addr.AppendTo(c.scratch[:0])
-	h.SetCanonical(headerRealIP, b)
-	b = append(b[:0], p.Method...)
-	h.SetCanonical(names.Method, b)
-	b = append(b[:0], user...)
-	h.SetCanonical(names.User, b)
-	b = append(b[:0], organization...)
-	h.SetCanonical(names.Organization, b)
-	b = append(b[:0], p.KeyID...)
-	h.SetCanonical(names.Key, b)
-	b = b[:0]
-	if c.Credential != nil {
-		b = append(b, c.Credential.Scopes...)
-	}
-	h.SetCanonical(names.Scopes, b)
-	if names.Owner != nil {
-		b = append(b[:0], p.Owner...)
-		h.SetCanonical(names.Owner, b)
-	}
-	if names.Metadata != nil {
-		b = append(b[:0], c.Credential.ForwardedMetadata()...)
-		h.SetCanonical(names.Metadata, b)
-	}
-	if names.Environment != nil {
-		b = append(b[:0], p.Environment...)
-		h.SetCanonical(names.Environment, b)
-	}
-	if names.Plan != nil {
-		if b = b[:0]; c.Credential != nil {
-			b = append(b, c.Credential.Payer.PlanName()...)
-		}
-		h.SetCanonical(names.Plan, b)
-	}
-	if names.Username != nil || names.Email != nil {
-		var u credential.UserNames
-		if c.Credential != nil && c.Credential.Names != nil {
-			u = *c.Credential.Names
-		}
-		if names.Username != nil {
-			b = append(b[:0], u.Username...)
-			h.SetCanonical(names.Username, b)
-		}
-		if names.Email != nil {
-			b = append(b[:0], u.Email...)
-			h.SetCanonical(names.Email, b)
+	var scopes, plan string
+	var person credential.UserNames
+	if cred := c.Credential; cred != nil {
+		scopes, plan = cred.Scopes, cred.Payer.PlanName()
+		if cred.Names != nil {
+			person = *cred.Names
 		}
 	}
-	c.scratch = b[:0]
-	c.setIssuer(h)
+	c.scratch = c.Client.Addr.AppendTo(c.scratch[:0])
+	h.SetCanonical(headerRealIP, c.scratch)
+	c.setHeader(h, names.Method, string(p.Method))
+	c.setHeader(h, names.User, user)
+	c.setHeader(h, names.Organization, organization)
+	c.setHeader(h, names.Key, p.KeyID)
+	c.setHeader(h, names.Scopes, scopes)
+	c.setHeader(h, names.Owner, p.Owner)
+	c.setHeader(h, names.Metadata, c.Credential.ForwardedMetadata())
+	// Of the identity headers, a claim may fill only these four.
+	claims := c.edge.credentials.Issuers().Headers()
+	c.setHeader(h, names.Environment, c.claimOr(claims, names.Environment, p.Environment))
+	c.setHeader(h, names.Plan, c.claimOr(claims, names.Plan, plan))
+	c.setHeader(h, names.Username, c.claimOr(claims, names.Username, person.Username))
+	c.setHeader(h, names.Email, c.claimOr(claims, names.Email, person.Email))
+	c.setHeader(h, names.Issuer, issuedBy)
+	for _, name := range claims {
+		if !slices.Contains(names.All, name.Text) {
+			c.setHeader(h, name.Bytes, c.claimOr(claims, name.Bytes, ""))
+		}
+	}
+	c.scratch = c.scratch[:0]
+}
+
+// setHeader sets a header, unless its name is nil.
+func (c *Call) setHeader(h web.HeaderSetter, name []byte, value string) {
+	if name != nil {
+		c.scratch = append(c.scratch[:0], value...)
+		h.SetCanonical(name, c.scratch)
+	}
+}
+
+// claimOr returns a foreign token's value for a header, if the header is one of claims. Otherwise it returns own.
+func (c *Call) claimOr(claims []issuer.HeaderName, name []byte, own string) string {
+	t := c.Principal.Foreign
+	if t == nil {
+		return own
+	}
+	i := slices.IndexFunc(claims, func(claim issuer.HeaderName) bool { return claim.Text == string(name) })
+	switch {
+	case i < 0:
+		return own
+	case t.Seller != "": // another issuer's setting must not erase the owner's plan
+		return cmp.Or(t.Header(claims[i].Text), own)
+	}
+	return t.Header(claims[i].Text)
 }
 
 // Disguised reports whether name is another spelling of a reserved request header, such as X.Auth.User for X-Auth-User.

@@ -106,7 +106,7 @@ func (e *Edge) gatewayRoute(c *Call) (*route.CompiledRoute, *route.Rule) {
 func (e *Edge) Introduce(c *Call, h web.HeaderSetter) {
 	c.setIdentity(h)
 	h.SetCanonical(web.HeaderRequestID, c.id.bytes())
-	e.acceptor.SetForwarded(h, c.HTTP, c.Header, &c.Client)
+	e.acceptor.SetForwarded(h, c.HTTP, c.Header, &c.Client, c.scratch[:0])
 }
 
 // Pass remembers why a request was admitted, for a connection that outlives the request. It is not safe for concurrent use.

@@ -63,6 +63,8 @@ func (a *answer) readHeader(r *bufio.Reader, head bool) error {
 	return a.frame(head)
 }
 
+var optionKeepAlive, optionClose = []byte("Keep-Alive"), []byte("Close")
+
 // frame sets the fields that say where the body ends.
 func (a *answer) frame(head bool) error {
 	var length []byte
@@ -81,10 +83,9 @@ func (a *answer) frame(head bool) error {
 			a.chunked = a.http11
 		}
 	}
-	options := a.header.get("Connection")
-	a.options.Read(options)
-	a.last = listed(options, []byte("close")) || !a.http11 && !listed(options, []byte("keep-alive")) ||
-		a.status == http.StatusSwitchingProtocols
+	a.options.Read(a.header.get("Connection"))
+	persistent := a.http11 || a.options.Has(optionKeepAlive)
+	a.last = !persistent || a.options.Has(optionClose) || a.status == http.StatusSwitchingProtocols
 	switch {
 	case head:
 	case a.status < http.StatusOK, a.status == http.StatusNoContent, a.status == http.StatusNotModified:
@@ -133,10 +134,10 @@ func (f *fields) read(r *bufio.Reader) error {
 func readLine(r *bufio.Reader) ([]byte, error) {
 	line, err := r.ReadSlice('\n')
 	switch {
+	case err == nil:
+		return bytes.TrimSuffix(line[:len(line)-1], []byte{'\r'}), nil
 	case errors.Is(err, io.EOF):
 		return nil, io.ErrUnexpectedEOF
-	case err != nil:
-		return nil, err
 	}
-	return bytes.TrimSuffix(line[:len(line)-1], []byte{'\r'}), nil
+	return nil, err
 }

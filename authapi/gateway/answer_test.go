@@ -3,7 +3,6 @@ package gateway
 import (
 	"bufio"
 	"net/http"
-	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -52,18 +51,6 @@ func TestAnswer_ReadHeader(t *testing.T) {
 		if err := a.readHeader(bufio.NewReader(strings.NewReader(text)), false); (err == nil) != valid {
 			t.Errorf("%q: error %v, want valid %v", text, err, valid)
 		}
-	}
-}
-
-// A claim of another issuer may replace an identity header. The upstream must get only the later value.
-func TestFields_SetReplaces(t *testing.T) {
-	t.Parallel()
-	var f fields
-	for _, pair := range [][2]string{{"X-A", ""}, {"X-B", "b"}, {"X-A", "a"}} {
-		f.SetCanonical([]byte(pair[0]), []byte(pair[1]))
-	}
-	if got, want := f.clone(), (http.Header{"X-A": {"a"}, "X-B": {"b"}}); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"bytes"
 	"iter"
 	"net/http"
 )
@@ -25,34 +24,15 @@ func (f *fields) add(name, value []byte) {
 	f.spans = append(f.spans, span{at, at + len(name), len(f.text)})
 }
 
-// SetCanonical implements web.HeaderSetter.
-func (f *fields) SetCanonical(name, value []byte) {
-	i := f.index(name)
-	f.add(name, value)
-	if last := len(f.spans) - 1; i >= 0 {
-		f.spans[i], f.spans = f.spans[last], f.spans[:last]
-	}
-}
-
-// index returns the position of the first header with this name, or -1.
-func (f *fields) index(name []byte) int {
-	for i, s := range f.spans {
-		if bytes.Equal(f.text[s.name:s.value], name) {
-			return i
-		}
-	}
-	return -1
-}
-
-// get returns the values of all headers with this name, joined by commas.
+// get returns the values of all headers with this name, joined by commas. It returns nil only if there is no such header.
 func (f *fields) get(name string) (list []byte) {
-	for key, value := range f.all() {
+	for _, s := range f.spans {
 		switch {
-		case string(key) != name:
+		case string(f.text[s.name:s.value]) != name:
 		case list == nil:
-			list = value
+			list = f.text[s.value:s.end:s.end]
 		default:
-			list = append(append(list, ','), value...)
+			list = append(append(list, ','), f.text[s.value:s.end]...)
 		}
 	}
 	return list

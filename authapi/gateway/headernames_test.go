@@ -2,11 +2,13 @@ package gateway_test
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest/issuertest"
 )
 
 // spellings are all ways to write a name that CGI makes one variable of: each character that a name may have in the place of the hyphens,
@@ -46,6 +48,30 @@ func TestGateway_OtherSpellings(t *testing.T) {
 		}
 		if len(h.Values("X.Kept")) != 1 {
 			t.Errorf("a header that means nothing here did not arrive: %v", h)
+		}
+	}
+}
+
+// A claim of another issuer and upstream_headers may replace this node's headers. The upstream must get only the replacement.
+func TestGateway_ReplacedHeadersComeOnce(t *testing.T) {
+	t.Parallel()
+	seen := make(chan http.Header, 1)
+	i := issuertest.Start(t, issuertest.Okta)
+	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Clone() },
+		func(c *authapi.Config, r *authapi.Route) {
+			apitest.TrustIssuer(c, i)
+			c.Issuers[0].Headers = map[string]string{"X-Auth-Environment": "stage", "X-Stage": "stage"}
+			r.PathPrefix, r.Rules = "/x", []authapi.RouteRule{{Methods: []string{"*"}}}
+			r.UpstreamHeaders = map[string]string{"X-Auth-Organization": "ours", "X-Auth-User": "", "X-Unset": ""}
+		})
+	token := i.Token(issuertest.M{"stage": "blue"})
+	e.Want(e.Do("GET", "/x", "", "Authorization", "Bearer "+token, "X-Stage", "forged", "X-Unset", "forged"), 200, "")
+	got := <-seen
+	for name, want := range map[string][]string{
+		"X-Auth-Environment": {"blue"}, "X-Stage": {"blue"}, "X-Auth-Organization": {"ours"}, "X-Auth-User": {""}, "X-Unset": nil,
+	} {
+		if !slices.Equal(got[name], want) {
+			t.Errorf("%s is %q, want %q", name, got[name], want)
 		}
 	}
 }

@@ -18,6 +18,9 @@ func isEventStream(h *fields) bool {
 // URLs for the client.
 func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 	h := &c.HTTP.Response.Header
+	if !h.DisableNormalizing() { // the names are in canonical form
+		defer h.EnableNormalizing()
+	}
 	encoded := false
 	for name, value := range a.header.all() {
 		switch {
@@ -91,12 +94,20 @@ func plainWord(b []byte) bool {
 // plainValue reports whether b has no control character other than a tab.
 func plainValue(b []byte) bool {
 	for _, ch := range b {
-		if ch < ' ' && ch != '\t' || ch == 0x7f {
+		if isControl[ch] {
 			return false
 		}
 	}
 	return true
 }
+
+var isControl = func() (table [256]bool) {
+	for ch := range ' ' {
+		table[ch] = ch != '\t'
+	}
+	table[0x7f] = true
+	return table
+}()
 
 // listed reports whether a list with commas has the entry name, in any case of ASCII letters.
 func listed(list, name []byte) bool {

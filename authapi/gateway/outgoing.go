@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"net/http"
 	"slices"
 	"strconv"
@@ -24,7 +25,6 @@ type outgoing struct {
 	kept    []byte         // holds query if credentials were removed from it
 	cookie  []byte         // the application's cookies
 	options header.Options // of the client's Connection
-	own     fields         // the headers that this node sets
 	lines   []byte         // all header lines, except Host, the framing and those in changing
 	// changing holds the headers that billing and tracing rewrite. It is nil if the request is neither billed nor traced.
 	changing http.Header
@@ -32,6 +32,8 @@ type outgoing struct {
 	body     []byte // a short body; a long one is in the exchange
 	upgrade  bool   // it is a WebSocket handshake
 	billed   bool   // the answer's body has to pass through billing
+
+	own ownHeaders
 
 	message []byte // what the current attempt writes
 
@@ -45,7 +47,7 @@ var outgoings = sync.Pool{New: func() any { return &outgoing{answered: make(chan
 // release keeps the buffers for another request.
 func (out *outgoing) release() {
 	*out = outgoing{
-		own: out.own.emptied(), kept: out.kept[:0], lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
+		kept: out.kept[:0], lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
 		cookie: out.cookie[:0], answered: out.answered,
 		options: out.options, answer: out.answer.emptied(),
 	}
@@ -54,7 +56,7 @@ func (out *outgoing) release() {
 
 // scheme returns the scheme that upstreams are told the client uses.
 func (out *outgoing) scheme() string {
-	if string(out.own.get("X-Forwarded-Proto")) == "https" {
+	if out.own.https {
 		return "https"
 	}
 	return "http"
@@ -79,9 +81,9 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	if out.billed || c.Traced() != nil {
 		out.changing = http.Header{}
 	}
-	g.edge.Introduce(c, &out.own)
-	if err := r.addUpstreamHeaders(out); err != nil {
-		return err
+	showsHeaders := web.EqualFold(out.method, "trace") || web.EqualFold(out.method, "track")
+	if showsHeaders && len(r.headers.spans) > 0 { // the response would show upstream_headers to the client
+		return web.MethodNotAllowed(r.Allow())
 	}
 	out.options.Read(c.Header.Values(header.Connection)...)
 	// The edge has refused folded lines and invalid names: see header.Request.Misreadable.
@@ -99,7 +101,7 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 				continue
 			}
 		case "Cookie": // the request itself keeps them, because an open WebSocket is checked again
-			out.addCookies(g.browsers.WithoutCookies(string(value)))
+			out.addCookies(g.browsers.WithoutCookies(value))
 			continue
 		case "Accept-Encoding", "Range", "Traceparent", "Tracestate":
 			if out.changing != nil {
@@ -112,43 +114,63 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	if len(out.cookie) > 0 {
 		out.lines = appendLine(out.lines, "Cookie", out.cookie)
 	}
-	for name, value := range out.own.all() {
-		if !plainValue(value) {
-			g.log.Warn("request not sent", "route", r.Name, "error", "the header "+string(name)+" has a control character", c.LogIDs())
-			return errBadGateway()
+	out.own = ownHeaders{lines: out.lines, route: &r.headers}
+	g.edge.Introduce(c, &out.own)
+	for name, value := range r.headers.all() {
+		// Providers refuse some empty headers. An empty value only blanks one of this node's, and withholds drops the client's.
+		if len(value) > 0 && !hopHeader(name) {
+			out.own.add(name, value)
 		}
-		if !hopHeader(name) {
-			out.lines = appendLine(out.lines, name, value)
-		}
+	}
+	if out.own.invalid != "" {
+		g.log.Warn("request not sent", "route", r.Name, "error", "the header "+out.own.invalid+" has a control character", c.LogIDs())
+		return errBadGateway()
 	}
 	via := viaHTTP11
 	if !in.Header.IsHTTP11() {
 		via = viaHTTP10
 	}
-	out.lines = appendLine(out.lines, "Via", via)
+	out.lines = appendLine(out.own.lines, "Via", via)
 	return nil
 }
 
 // addCookies joins the lines of Cookie. A proxy that speaks HTTP/2 may pass on several, but HTTP/1.1 allows only one.
-func (out *outgoing) addCookies(line string) {
-	if len(out.cookie) > 0 && line != "" {
+func (out *outgoing) addCookies(line []byte) {
+	if len(out.cookie) > 0 && len(line) > 0 {
 		out.cookie = append(out.cookie, "; "...)
 	}
 	out.cookie = append(out.cookie, line...)
 }
 
-// addUpstreamHeaders sets the route's upstream_headers. It refuses the methods whose answer would show them to the client.
-func (r *proxy) addUpstreamHeaders(out *outgoing) error {
-	if len(r.headers.spans) > 0 && (web.EqualFold(out.method, "trace") || web.EqualFold(out.method, "track")) {
-		return web.MethodNotAllowed(r.Allow())
-	}
-	for name, value := range r.headers.all() {
-		// Providers refuse some empty headers. An empty value only blanks one of this node's, and withholds drops the client's.
-		if len(value) > 0 || out.own.index(name) >= 0 {
-			out.own.SetCanonical(name, value)
+// ownHeaders appends the headers that this node sets to the lines of a request.
+type ownHeaders struct {
+	lines   []byte
+	route   *fields // upstream_headers, which take the place of this node's
+	https   bool    // X-Forwarded-Proto says so
+	invalid string  // the name of a header whose value has a control character, or ""
+}
+
+// SetCanonical implements web.HeaderSetter.
+func (o *ownHeaders) SetCanonical(name, value []byte) {
+	for configured, replacement := range o.route.all() {
+		if bytes.Equal(configured, name) {
+			if len(replacement) > 0 {
+				return
+			}
+			value = nil
 		}
 	}
-	return nil
+	o.add(name, value)
+}
+
+func (o *ownHeaders) add(name, value []byte) {
+	if !plainValue(value) {
+		o.invalid = string(name)
+	}
+	if string(name) == "X-Forwarded-Proto" {
+		o.https = string(value) == "https"
+	}
+	o.lines = appendLine(o.lines, name, value)
 }
 
 // withholds reports whether a client's header, in any spelling, holds a credential for Sluice or may be set only by this node.

@@ -30,7 +30,8 @@ var (
 // HeaderPair is an HTTP header that travels over another protocol, such as gRPC.
 type HeaderPair struct{ Name, Value string }
 
-// HeaderSetter is what request and response headers have in common here.
+// HeaderSetter takes the headers that this node sets, of a response or of a request to an upstream. Callers set each name only once,
+// so that it need not search.
 type HeaderSetter interface{ SetCanonical(key, value []byte) }
 
 // Challenges of a 401 and 403 (RFC 6750, section 3).

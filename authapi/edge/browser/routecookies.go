@@ -56,20 +56,20 @@ func originHasHost(origin, host []byte) bool {
 	return ok && bytes.EqualFold(name, bytes.TrimSuffix(host, []byte(":80")))
 }
 
-// WithoutCookies returns the value of a Cookie header without the cookies of sessions and sign-ins, "" if it has no others.
+// WithoutCookies returns the value of a Cookie header without the cookies of sessions and sign-ins. It is empty if there are no others.
 // The other cookies stay as they are, even if they are not well-formed.
-func (b *Rules) WithoutCookies(line string) string {
-	if !strings.Contains(line, cookieAccess) { // which is part of all their names
+func (b *Rules) WithoutCookies(line []byte) []byte {
+	if !bytes.Contains(line, []byte(cookieAccess)) { // which is part of all their names
 		return line
 	}
 	var kept []string
-	for pair := range strings.SplitSeq(line, ";") {
+	for pair := range strings.SplitSeq(string(line), ";") {
 		name, _, _ := strings.Cut(pair, "=")
 		if !b.ownCookie(strings.TrimSpace(name)) {
 			kept = append(kept, pair)
 		}
 	}
-	return strings.Trim(strings.Join(kept, ";"), "; \t")
+	return []byte(strings.Trim(strings.Join(kept, ";"), "; \t"))
 }
 
 func (b *Rules) ownCookie(name string) bool {

@@ -8,8 +8,8 @@ import (
 )
 
 // SetForwarded sets X-Forwarded-For, -Proto and -Host for an upstream. Incoming values are kept only from a trusted proxy.
-func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, in *header.Request, cl *Client) {
-	list := make([]byte, 0, 64) // enough for most lists
+// list is an empty buffer.
+func (ac *Acceptor) SetForwarded(h web.HeaderSetter, ctx *fasthttp.RequestCtx, in *header.Request, cl *Client, list []byte) {
 	proto := ac.ForwardedScheme(ctx, in, cl)
 	if proto == nil {
 		proto = schemeHTTP
