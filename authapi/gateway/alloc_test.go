@@ -14,7 +14,7 @@ import (
 )
 
 // TestGateway_Allocations counts the allocations of the whole process for a short request with a key. The client and the upstream
-// allocate nothing for a GET.
+// allocate nothing.
 func TestGateway_Allocations(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -24,11 +24,16 @@ func TestGateway_Allocations(t *testing.T) {
 	go up.Serve(ln)
 	t.Cleanup(func() { ln.Close() })
 	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+		apitest.TrustLoopback(c)
 		r.Sticky = true
 		c.Limit.APIKey, c.Limits = apitest.Rule(1e12), apitest.UseLog(t, c)
 	}, "http://"+ln.Addr().String(), "http://"+ln.Addr().String()+"/second")
-	header := " /x?a=1 HTTP/1.1\r\nHost: a\r\nAccept: */*\r\nConnection: keep-alive\r\nX-API-Key: " + e.PutKey(nil, "*") + "\r\n"
-	for _, request := range []string{"GET" + header + "\r\n", "POST" + header + "Content-Length: 4\r\n\r\nbody"} {
+	header := " /x?a=1 HTTP/1.1\r\nHost: a\r\nAccept: */*\r\nConnection: keep-alive\r\n" +
+		"cookie: theme=dark; language=en; consent=2026-01-01\r\n" +
+		"user-agent: a client whose name is longer than a small buffer\r\n" +
+		"x-forwarded-for: 192.0.2.1\r\nX-API-Key: " + e.PutKey(nil, "*") + "\r\n"
+	// After each request with a body, fasthttp allocates a reader to discard what may be left of it.
+	for request, want := range map[string]float64{"GET" + header + "\r\n": 0, "POST" + header + "Content-Length: 4\r\n\r\nbody": 1} {
 		conn, _ := dial(e, "")
 		sent, answer := []byte(request), make([]byte, 4096)
 		got := testing.AllocsPerRun(200, func() {
@@ -40,9 +45,8 @@ func TestGateway_Allocations(t *testing.T) {
 				t.Fatalf("%q, %v", answer[:n], err)
 			}
 		})
-		const most = 3 // the exchange, X-Forwarded-For, and fasthttp's for a body
-		if got > most {
-			t.Errorf("%.4s: %v allocations a request, want at most %d", request, got, most)
+		if got > want {
+			t.Errorf("%.4s: %v allocations a request, want %v", request, got, want)
 		}
 	}
 }

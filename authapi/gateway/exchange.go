@@ -79,9 +79,12 @@ type exchange struct {
 	record   *edge.OpenRecord // nil unless it waits for the end
 }
 
+var exchanges = sync.Pool{New: func() any { return new(exchange) }}
+
 // newExchange begins an exchange. The caller must call end.
 func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
-	x := &exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
+	x := exchanges.Get().(*exchange)
+	*x = exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
 	if a := c.Admission(); a.Kept() {
 		x.follow(a)
 	}
@@ -159,6 +162,15 @@ func (x *exchange) cancelled() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.cause
+}
+
+// wasQuick reports whether a short request has got a short response at once, on an idle connection. No timer, goroutine or stream knows
+// such an exchange, so it can be reused after its end.
+func (x *exchange) wasQuick(out *outgoing) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	short := x.body == nil && out.answer.body == nil && !out.upgrade
+	return short && x.billing == nil && x.watching == nil && x.ctx == nil && x.cause == nil
 }
 
 // context returns a context that cancel ends. Most exchanges never need one.

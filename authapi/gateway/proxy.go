@@ -68,9 +68,14 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		if !answered {
 			x.unanswered(c, err)
 		}
-		if kept {
+		switch {
+		case kept:
 			x.keepRecordOpen(c)
-		} else {
+		case answered && x.wasQuick(out):
+			x.end()
+			*x = exchange{}
+			exchanges.Put(x)
+		default:
 			x.end()
 		}
 	}()
