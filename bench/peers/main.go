@@ -79,6 +79,9 @@ type plan struct {
 	ownerLimits string
 	// Of the rows "other nodes", "midnight" and "disk": the checks a second.
 	rate int
+	// Of the row "instructions": the file with the stored counts, and whether to replace them.
+	baseline string
+	store    bool
 }
 
 func parse(args []string, stderr io.Writer) (*plan, error) {
@@ -109,6 +112,8 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.StringVar(&p.ownerLimits, "owner-limits", ownerRate+"+"+ownerQuota, "limits of each owner in the rows \"limits by owner\", which the load must not reach")
 	flags.IntVar(&p.rate, "rate", 5000, "checks a second in the rows \"other nodes\", \"midnight\" and \"disk\" of -table")
 	flags.StringVar(&p.gubernatorProgram, "gubernator-program", "", "the program gubernator, which -table starts three times (default: its rows are left out)")
+	flags.StringVar(&p.baseline, "baseline", "", "file with counts that the row \"instructions\" of -table may exceed by 5 % at most")
+	flags.BoolVar(&p.store, "store", false, "write the counts into the file of -baseline, and do not compare them")
 	if err := flags.Parse(args); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
 			return nil, err
@@ -128,6 +133,13 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	}
 	if !p.whole && (set["only"] || set["addresses"] || set["many-keys"] || set["owners"] || set["owner-limits"] || set["rate"] || set["gubernator-program"]) {
 		return wrong("-only, -addresses, -many-keys, -owners, -owner-limits, -rate and -gubernator-program are for -table")
+	}
+	countsInstructions := p.whole && strings.Contains(instructionsRow, p.only)
+	if p.baseline != "" && !countsInstructions {
+		return wrong("-baseline is for the row %q of -table", instructionsRow)
+	}
+	if p.store && p.baseline == "" {
+		return wrong("-store needs -baseline")
 	}
 	if p.manyKeys < 1 || p.manyKeys > bench.MaxKeys {
 		return wrong("-many-keys: want 1 to %d, not %d", bench.MaxKeys, p.manyKeys)

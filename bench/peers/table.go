@@ -42,6 +42,8 @@ type row struct {
 	// Midnight and Disk do so in the rows that watch one server under a fixed load.
 	Midnight *midnight `json:"midnight,omitempty"`
 	Disk     *disk     `json:"disk,omitempty"`
+	// Instructions does so in the row that counts them.
+	Instructions instructions `json:"instructions,omitempty"`
 
 	group              string // rows that follow each other with the same group differ only in their reference
 	atHalfLoad         bool
@@ -93,7 +95,7 @@ func (p *plan) rows() []row {
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
-	return slices.Concat(rows, otherNodesRows(), p.midnightRows(), diskRows())
+	return slices.Concat(rows, otherNodesRows(), p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
 }
 
 // groups returns the rows that -only selects. The rows of a group are measured together.
@@ -141,7 +143,7 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.Report
 		return &usageError{"-only: no row has " + strconv.Quote(p.only) + " in its name"}
 	}
 	provenance := bench.NewProvenance(p.command, "", commitOf(ctx))
-	return errors.Join(err, p.printRows(stdout, provenance, done), output.Write(func(w io.Writer) error {
+	return errors.Join(err, p.printRows(stdout, provenance, done), p.applyBaseline(done), output.Write(func(w io.Writer) error {
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
 		return e.Encode(struct {
@@ -162,6 +164,8 @@ func (p *plan) measureGroup(ctx context.Context, rows []row, home string) error 
 		err = p.measureMidnights(ctx, first, home)
 	case first.Disk != nil:
 		err = p.measureDisk(ctx, first, home)
+	case first.Instructions != nil:
+		err = p.countInstructions(ctx, first, home)
 	default:
 		err = p.measureRows(ctx, rows, home)
 	}
@@ -304,6 +308,7 @@ func p99Of(r *bench.PeerRound) float64        { return r.P99Micros }
 func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) error {
 	fmt.Fprintf(w, "%s\n%s, %s, %d cores, commit %s\n", strings.Join(provenance.Command, " "), provenance.Go, provenance.CPU, provenance.CPUs, provenance.Commit)
 	var pairs, clusters, midnights, disks []row
+	var counts row
 	for _, r := range rows {
 		switch {
 		case r.OtherNodes != nil:
@@ -312,12 +317,17 @@ func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) e
 			midnights = append(midnights, r)
 		case r.Disk != nil:
 			disks = append(disks, r)
+		case r.Instructions != nil:
+			counts = r
 		default:
 			pairs = append(pairs, r)
 		}
 	}
-	fmt.Fprintf(w, "Medians of %d rounds of %v.\n", p.rounds, p.duration)
-	return errors.Join(printPairs(w, pairs), printOtherNodes(w, clusters), printMidnights(w, midnights), printDisks(w, disks))
+	if len(pairs)+len(clusters)+len(midnights)+len(disks) > 0 {
+		fmt.Fprintf(w, "Medians of %d rounds of %v.\n", p.rounds, p.duration)
+	}
+	return errors.Join(printPairs(w, pairs), printOtherNodes(w, clusters), printMidnights(w, midnights), printDisks(w, disks),
+		printInstructions(w, &counts))
 }
 
 // printPairs prints a table of rows that have a reference and a subject.

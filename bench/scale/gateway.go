@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"path/filepath"
 	"time"
-
-	"github.com/valyala/fasthttp"
 
 	"sluice/bench/internal/local"
 	"sluice/bench/internal/option"
@@ -65,7 +62,7 @@ func (g *Gateway) Run(ctx context.Context) (*GatewayReport, error) {
 		return nil, err
 	}
 	r := &GatewayReport{Header: g.header(ctx, "gateway"), Keys: g.Keys, Connections: g.Connections, Seconds: g.Duration.Seconds()}
-	upstream, stopUpstream, err := startUpstream()
+	upstream, stopUpstream, err := local.StartUpstream(upstreamBody)
 	if err != nil {
 		return nil, err
 	}
@@ -131,27 +128,6 @@ func (g *Gateway) measureRounds(ctx context.Context, r *GatewayReport) error {
 		r.Paths[i].Ratio = ratio(r.Paths[last].Rounds, r.Paths[i].Rounds, rateOf)
 	}
 	return nil
-}
-
-// startUpstream serves a short JSON answer in this process.
-func startUpstream() (address string, stop func(), err error) {
-	listener, err := net.Listen("tcp", local.Address(0))
-	if err != nil {
-		return "", nil, fmt.Errorf("start the upstream: %w", err)
-	}
-	server := &fasthttp.Server{Handler: func(c *fasthttp.RequestCtx) {
-		c.SetContentType("application/json")
-		c.SetBodyString(upstreamBody)
-	}}
-	served := make(chan struct{})
-	go func() {
-		defer close(served)
-		_ = server.Serve(listener) // the loads report an upstream that does not answer
-	}()
-	return listener.Addr().String(), func() {
-		listener.Close() // connections end when their clients do
-		<-served
-	}, nil
 }
 
 func (r *GatewayReport) table() report.Table {
