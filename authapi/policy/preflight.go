@@ -30,7 +30,7 @@ func (p *policies) newPreflightLimits(routes []*route.CompiledRoute) []*Limit {
 	return list
 }
 
-// preflightRule returns the greater of the limit for documents and the highest rate at a route (nil for none).
+// preflightRule returns the greater of the limit for documents and the highest rate of one caller at a route (nil for none).
 func (p *policies) preflightRule(r *route.CompiledRoute) limiter.Rule {
 	highest := p.documents.Rule
 	consider := func(l *Limit) {
@@ -53,7 +53,7 @@ func (p *policies) preflightRule(r *route.CompiledRoute) limiter.Rule {
 		consider(p.keyPlans[plan])
 	}
 	for _, c := range p.configured {
-		if !c.limitsRequestsAt(r) {
+		if !c.limitsEachCallerAt(r) {
 			continue
 		}
 		consider(c)
@@ -64,12 +64,17 @@ func (p *policies) preflightRule(r *route.CompiledRoute) limiter.Rule {
 	return highest
 }
 
-// limitsRequestsAt reports whether a configured policy bounds the number of some caller's requests at a route (nil for none).
-func (p *Limit) limitsRequestsAt(r *route.CompiledRoute) bool {
+// namesCaller reports whether d tells callers apart. An organization does not: a seller's holds the keys of all its customers.
+func (d Dimension) namesCaller() bool {
+	return d == ByAddress || d == ByKey || d == ByUser || d == ByOwner
+}
+
+// limitsEachCallerAt reports whether a configured policy bounds the number of each caller's requests at a route (nil for none).
+func (p *Limit) limitsEachCallerAt(r *route.CompiledRoute) bool {
 	switch {
 	case p.Shadow, windowless(p.Rule), p.prices != nil: // a price has other units
 		return false
-	case slices.Contains(p.by, ByCheck), slices.Contains(p.by, ByDescriptor):
+	case !slices.ContainsFunc(p.by, Dimension.namesCaller): // a total says nothing about what one browser may send
 		return false
 	case r == nil:
 		return len(p.routes) == 0 && !slices.Contains(p.by, ByRoute)

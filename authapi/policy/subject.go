@@ -241,7 +241,7 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 	out.Buckets = append(out.Buckets, bucketOf(limits, general, "", subject, Tenant{}))
 	for _, r := range set.Routes() {
 		if p := set.policies.preflights[r.Slot()]; p != general {
-			b := bucketOf(limits, p, "the route's highest rate", subject, Tenant{})
+			b := bucketOf(limits, p, "the route's highest rate for one caller", subject, Tenant{})
 			b.Route = r.Name
 			out.Buckets = append(out.Buckets, b)
 		}
