@@ -55,6 +55,7 @@ func (n *Node) build() {
 	n.backups = backup.New(backup.Config{
 		Self: n.data.NodeID, Version: n.opts.version, Node: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
 		Replica: n.replica, Membership: n.membership, API: n.publicAPI, Limiter: n.limits.Limiter, ClusterID: n.clusterID, Ready: n.ready,
+		Room: n.disks.OptionalRoom,
 	})
 	n.sessions = consolesession.New(consolesession.Config{
 		Key: n.keys.Console, Clock: n.opts.clock, Log: n.log.With("component", "admin"), Data: n.data, Client: n.network.Client(), Members: n.membership.Members,

@@ -1,7 +1,8 @@
 // Package accesslog writes the records of a node's requests as lines of JSON, to a file or to standard output.
 //
 // Requests do not know of it. One goroutine reads their records from memory and queues the lines, and another one writes the queue. If
-// the output is slow or fails, the queue fills, and the node drops lines and counts them.
+// the output is slow or fails, the queue fills, and the node drops lines and counts them. It also drops the lines for which
+// [Config.Room] finds no space, because strangers decide how fast the file grows.
 package accesslog
 
 import (
@@ -46,8 +47,10 @@ type Config struct {
 	Node    string // the name in each line
 	// Running returns how many requests have not ended. Only Close calls it.
 	Running func() int
-	Clock   func() time.Time
-	Log     *slog.Logger
+	// Room returns an error if size more bytes in the file at path would take disk space that the node needs.
+	Room  func(path string, size int64) error
+	Clock func() time.Time
+	Log   *slog.Logger
 }
 
 // Writer writes the access log of one node. It is safe for concurrent use.
@@ -173,7 +176,7 @@ func (w *Writer) write() {
 				w.drop(1, "a line was written in part")
 			}
 			out.close()
-			out = output{path: path}
+			out = output{path: path, room: w.cfg.Room}
 		}
 		lost, err := out.write(lines)
 		w.noteResult(err)

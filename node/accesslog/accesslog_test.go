@@ -24,11 +24,15 @@ type trial struct {
 	running int
 }
 
+func ampleRoom(string, int64) error { return nil }
+
 func start(t *testing.T, settings Settings) *trial {
 	t.Parallel()
 	s := &trial{t: t, records: requestlog.New(time.Now())}
 	running := func() int { return s.running }
-	s.Writer = Start(Config{Records: s.records, Running: running, Node: "node1", Clock: time.Now, Log: slog.New(slog.DiscardHandler)}, settings)
+	s.Writer = Start(Config{
+		Records: s.records, Running: running, Room: ampleRoom, Node: "node1", Clock: time.Now, Log: slog.New(slog.DiscardHandler),
+	}, settings)
 	t.Cleanup(s.Close)
 	return s
 }

@@ -10,9 +10,10 @@ const pipeAtomic = 4096
 
 // output is the file or the standard output. It writes only whole lines, even if the disk fills in the middle of one.
 type output struct {
-	path string   // "": none
-	file *os.File // nil until it has been opened
-	rest []byte   // of a line that was written in part
+	path string                              // "": none
+	room func(path string, size int64) error // see Config.Room
+	file *os.File                            // nil until it has been opened
+	rest []byte                              // of a line that was written in part
 }
 
 // write opens the file if necessary, and appends lines. After an error, lost has the lines that it has not begun to write.
@@ -22,6 +23,11 @@ func (o *output) write(lines []byte) (lost []byte, err error) {
 	}
 	if err := o.open(); err != nil {
 		return lines, err
+	}
+	if len(lines) > 0 && isRegular(o.file) { // standard output may be a file too
+		if err := o.room(o.file.Name(), int64(len(lines))); err != nil {
+			return lines, err
+		}
 	}
 	if len(o.rest) > 0 {
 		n, err := o.file.Write(o.rest)
@@ -67,6 +73,11 @@ func (o *output) open() (err error) {
 		}
 	}
 	return err
+}
+
+func isRegular(file *os.File) bool {
+	info, err := file.Stat()
+	return err == nil && info.Mode().IsRegular()
 }
 
 // endsInLine reports whether a regular file ends with a part of a line, as after a full disk.

@@ -60,6 +60,8 @@ type Config struct {
 	Limiter    func() *limiter.Limiter // returns nil before the limiter has started
 	ClusterID  func() string           // returns "" before the node belongs to a cluster
 	Ready      <-chan struct{}         // closed once the node has been ready
+	// Room returns an error if size more bytes in the file at path would take disk space that the node needs.
+	Room func(path string, size int64) error
 }
 
 // Service takes and restores backups. It is safe for concurrent use.
@@ -90,7 +92,7 @@ func New(c Config) *Service {
 		membership: c.Membership, api: c.API, limiter: c.Limiter, clusterID: c.ClusterID, ready: c.Ready,
 	}
 	sv.backingUp = wait.NewSlots(maxBackups)
-	sv.schedule = &backupSchedule{service: sv, config: c.Node.Backup, began: c.Clock()}
+	sv.schedule = &backupSchedule{service: sv, config: c.Node.Backup, room: c.Room, began: c.Clock()}
 	return sv
 }
 

@@ -35,6 +35,7 @@ const (
 type backupSchedule struct {
 	service *Service
 	config  config.BackupConfig
+	room    func(path string, size int64) error // see Config.Room
 
 	began    time.Time                 // when the schedule was created
 	last     atomic.Int64              // Unix milliseconds: the newest in the directory, by its name; 0 for none
@@ -187,7 +188,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	out := &boundedWriter{file: file, ctx: ctx}
+	out := &boundedWriter{file: file, ctx: ctx, room: s.room}
 	err = durable.Replace(path, file, func() error {
 		_, err := s.service.WriteBackup(ctx, &backupfile.Paced{File: out}, recipients)
 		return err
@@ -224,16 +225,20 @@ func (s *backupSchedule) prune() error {
 	return err
 }
 
-// boundedWriter stops with its context.
+// boundedWriter stops with its context, and before it takes disk space that the node needs.
 type boundedWriter struct {
 	file  *os.File
 	ctx   context.Context
+	room  func(path string, size int64) error
 	bytes int64
 }
 
 func (b *boundedWriter) Write(data []byte) (int, error) {
 	if err := b.ctx.Err(); err != nil {
 		return 0, context.Cause(b.ctx)
+	}
+	if err := b.room(b.file.Name(), int64(len(data))); err != nil {
+		return 0, err
 	}
 	n, err := b.file.Write(data)
 	b.bytes += int64(n)

@@ -37,6 +37,7 @@
 // [Disks] checks free space on a timer and before each write. A statfs costs a microsecond, and an append hundreds. Each
 // threshold is the lesser of a size and a percentage, so that one default suits small and large volumes.
 //
+//   - Less than twice the low threshold: optional output on the same volume stops; see [Disks.OptionalRoom].
 //   - Low space: the leader transfers leadership to a node with space. If there is no such node, it stays and accepts only
 //     essential commands, such as revocations. Without a leader, reads would fail too.
 //   - Critical space: appends are refused before they touch the disk, and applying waits. Term and vote have reserved space.
