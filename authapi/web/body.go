@@ -53,7 +53,7 @@ func DecodeJSON(b []byte, v any) error {
 	b = PlainNumbers(b, odd)
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()
-	if err := checkNames(d, reflect.TypeOf(v), ""); err != nil {
+	if err := checkNames(d, reflect.TypeOf(v), make(fieldPath, 0, maxDepth)); err != nil {
 		return err
 	}
 	err := json.Unmarshal(b, v)
@@ -110,9 +110,14 @@ func jsonTypeName(t reflect.Type) string {
 	}
 }
 
+// fieldPath has the names that lead to a value. Only an error joins them, or a long name would be copied for each member below it.
+type fieldPath []string
+
+func (p fieldPath) String() string { return strings.Join(p, ".") }
+
 // checkNames walks one value and refuses names that occur twice in an object or that t, a struct type, does not have in
 // exactly that spelling: encoding/json alone takes the last of two, and any case.
-func checkNames(d *json.Decoder, t reflect.Type, at string) error {
+func checkNames(d *json.Decoder, t reflect.Type, at fieldPath) error {
 	tok, err := d.Token()
 	if err != nil {
 		return InvalidJSON("the body is not valid JSON")
@@ -122,7 +127,7 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 	}
 	if n, ok := tok.(json.Number); ok && t == reflect.TypeFor[amount]() {
 		if _, err := n.Int64(); err != nil {
-			return InvalidAmount(at)
+			return InvalidAmount(at.String())
 		}
 	}
 	switch tok {
@@ -134,19 +139,16 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 				return InvalidJSON("the body is not valid JSON")
 			}
 			name, _ := tok.(string)
-			field := name
-			if at != "" {
-				field = at + "." + name
-			}
+			field := append(at, name)
 			if seen[name] {
-				return InvalidJSONField(field, "is given twice")
+				return InvalidJSONField(field.String(), "is given twice")
 			}
 			seen[name] = true
 			var next reflect.Type
 			switch {
 			case t != nil && t.Kind() == reflect.Struct:
 				if next = fieldType(t, name); next == nil {
-					return InvalidJSONField(field, "is not known")
+					return InvalidJSONField(field.String(), "is not known")
 				}
 			case t != nil && t.Kind() == reflect.Map:
 				next = t.Elem()
@@ -163,7 +165,7 @@ func checkNames(d *json.Decoder, t reflect.Type, at string) error {
 		}
 		for i := 0; d.More(); i++ {
 			if err := checkNames(d, next, at); err != nil {
-				return withIndex(err, at, i)
+				return withIndex(err, at.String(), i)
 			}
 		}
 		_, err = d.Token()
