@@ -45,3 +45,13 @@ func rankOfHost(host string) int {
 func (r *CompiledRoute) serves(host []byte) bool {
 	return r.host == "" || HostCovers(r.host, host) || string(host) == string(anyHost)
 }
+
+// firstOfHost returns the first route that names a host, exactly or by a wildcard. It returns nil if there is no such route.
+func (m *Matcher) firstOfHost(host []byte) *CompiledRoute {
+	for _, r := range m.routes {
+		if r.host != "" && r.serves(host) {
+			return r
+		}
+	}
+	return nil
+}

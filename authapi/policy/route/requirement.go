@@ -151,11 +151,19 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 
 // addTold adds the routes of the forwarded hosts, because the application may route by those. It reports whether every entry is a host.
 func (m *Matcher) addTold(p *place, q *Request) bool {
+	// Hosts with the same first route have the same routes. Reading the path once for each entry would take quadratic time.
+	var seen []*CompiledRoute
 	for name := range bytes.SplitSeq(q.Told, []byte{','}) {
 		if name = web.TrimSpace(name); !oneHost(name) {
 			return false
 		}
-		there, _ := m.locate(q, HostOnly(name))
+		host := HostOnly(name)
+		first := m.firstOfHost(host)
+		if first == nil || slices.Contains(seen, first) {
+			continue
+		}
+		seen = append(seen, first)
+		there, _ := m.locate(q, host)
 		for _, r := range append(there.others, there.route) {
 			if r != nil && r != p.route && r.host != "" && !slices.Contains(p.others, r) {
 				p.others = append(p.others, r)
@@ -171,6 +179,9 @@ func AmbiguousPath(names *RequestNames) *web.Problem {
 	return Unclear("invalid_path", names.Path+" can be read as that of another resource, whose rules may differ")
 }
 
+// maxOverrides bounds the different methods that a request may name, because each is compared with the others and with the rules.
+const maxOverrides = 16
+
 // methods returns the method overrides in the request's headers and query. bad says what is wrong with a method, "" for
 // nothing.
 func (q *Request) methods() (overrides []string, bad string) {
@@ -184,7 +195,10 @@ func (q *Request) methods() (overrides []string, bad string) {
 			case text == "":
 			case !PlainMethod([]byte(text)):
 				bad = "a header that overrides the method does not name a valid method"
-			case !slices.Contains(overrides, text):
+			case slices.Contains(overrides, text):
+			case len(overrides) == maxOverrides:
+				bad = "the headers that override the method name too many methods"
+			default:
 				overrides = append(overrides, text)
 			}
 		}
