@@ -166,16 +166,10 @@ func (r *reader) read(how, differ int) bool {
 	segments := 0
 	for len(rest) > 0 && (whole || !cut) {
 		rest = rest[1:] // what ended the segment before
-		end := bytes.IndexByte(rest, '/')
-		if how&readSplit != 0 {
-			end = bytes.IndexAny(rest, "/\\\x01")
-		}
-		if end < 0 {
-			end = len(rest)
-		}
+		end := segmentLength(rest, how&readSplit != 0)
 		segment := rest[:end]
 		rest = rest[end:]
-		if how&readCut != 0 {
+		if how&readCut != 0 && end > 0 {
 			if i := bytes.IndexAny(segment, "?#"); i >= 0 {
 				segment, rest = segment[:i], nil
 			}
@@ -208,6 +202,18 @@ func (r *reader) read(how, differ int) bool {
 	r.text = out
 	r.folded = appendFolded(r.folded[:0], out)
 	return true
+}
+
+// segmentLength returns the length of the segment with which b begins. If split is set, an escaped slash or a backslash ends it too.
+func segmentLength(b []byte, split bool) int {
+	for i, ch := range b {
+		likeSlash := ch == escapedSlash || ch == '\\'
+		splits := split && likeSlash
+		if ch == '/' || splits {
+			return i
+		}
+	}
+	return len(b)
 }
 
 // misleadingUTF8 looks for bytes that lenient decoders read as something else. bad: a character in more bytes than it needs,

@@ -221,6 +221,9 @@ func queryMethods(query []byte, found func(method []byte)) {
 		} else {
 			query = nil
 		}
+		if len(pair) < len("_method=") {
+			continue
+		}
 		key, value, _ := bytes.Cut(pair, []byte{'='})
 		var room [128]byte
 		key = fasthttp.AppendUnquotedArg(room[:0], key)
