@@ -35,7 +35,17 @@ func (h *hider) Read(p []byte) (int, error) {
 		}
 		h.readLine()
 	}
+	// Events that have arrived together pass together, or each would cost a write to the client.
+	for h.err == nil && h.out.Len() < len(p) && h.hasLine() {
+		h.readLine()
+	}
 	return h.out.Read(p)
+}
+
+// hasLine reports whether a whole line can be read without waiting.
+func (h *hider) hasLine() bool {
+	arrived, _ := h.src.Peek(h.src.Buffered()) // cannot fail
+	return bytes.IndexByte(arrived, '\n') >= 0
 }
 
 // readLine takes the next line, or a piece of a long one.
