@@ -3,6 +3,7 @@ package authapi
 import (
 	"cmp"
 	"context"
+	"net/netip"
 	"time"
 
 	"sluice/authapi/account"
@@ -66,6 +67,7 @@ func (s *Server) buildEdge() (err error) {
 	cfg, listener := &s.cfg, s.cfg.listener()
 	s.acceptor = conn.New(conn.Config{
 		Clock: cfg.Clock, Logger: cfg.Logger, HTTP: listener,
+		Refused: func(addr netip.Addr) { s.edge.NoteTooManyConnections(addr) },
 	})
 	s.shadows = policy.NewShadows(cfg.Limits, cfg.Logger)
 	s.cluster = cluster.New(cfg.Cluster, cfg.Logger)

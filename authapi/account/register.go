@@ -53,7 +53,8 @@ func (s *Service) SetRegistrationClosed(closed bool) { s.registrationClosed.Stor
 // MayRegister returns a 403 if people cannot create their own accounts.
 func (s *Service) MayRegister() error {
 	if s.registrationClosed.Load() {
-		return web.NewProblem(http.StatusForbidden, "registration_closed", "registration is closed; ask the operators of this service for an account")
+		return web.NewProblem(http.StatusForbidden, "registration_closed", "registration is closed; ask the operators of this service for an account").
+			CausedBy(web.NewSetting("auth.registration", "closed"))
 	}
 	return nil
 }

@@ -42,7 +42,8 @@ func (r *loginRequest) name() (string, []web.FieldError) {
 // MayUsePasswords returns a 403 if users sign in only through providers.
 func (s *Service) MayUsePasswords() error {
 	if s.cfg.Auth.NoPasswords {
-		return web.NewProblem(http.StatusForbidden, "passwords_disabled", "passwords are turned off here (auth.passwords); users sign in through a provider")
+		return web.NewProblem(http.StatusForbidden, "passwords_disabled", "passwords are turned off here (auth.passwords); users sign in through a provider").
+			CausedBy(web.NewSetting("auth.passwords", false))
 	}
 	return nil
 }

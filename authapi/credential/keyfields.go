@@ -99,7 +99,8 @@ func (e *Entry) CheckUse(client netip.Addr) *web.Problem {
 func (e *Entry) CheckHolder() *web.Problem {
 	if e.MustEnrol {
 		return web.NewProblem(http.StatusForbidden, "second_factor_required",
-			"this service requires a second factor; set one up in the console, or with POST /api/v1/auth/me/totp")
+			"this service requires a second factor; set one up in the console, or with POST /api/v1/auth/me/totp").
+			CausedBy(web.NewSetting("auth.require_second_factor", true))
 	}
 	if !e.ownerDisabled {
 		return nil

@@ -22,6 +22,8 @@ type authenticator struct {
 	serveStale  bool
 }
 
+var refusesStale = web.NewSetting("auth.on_stale", "refuse")
+
 // authenticate finds out who calls and whose limit the request spends from, and spends. cost is what the route takes.
 // permit returns why the caller may not make the request. Such a request spends no quota, and gets that error if its limits admit it.
 //
@@ -154,6 +156,7 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	if !a.serveStale && !a.cluster.Fresh() {
 		c.gatherCaller(cred, 1)
 		c.decision.Peek()
+		c.Blame(refusesStale)
 		return nil, state.ErrUnavailable
 	}
 	return cred, nil
@@ -226,6 +229,7 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 		return nil, bad
 	case stale:
 		c.peekAddress()
+		c.Blame(refusesStale)
 		return nil, state.ErrUnavailable
 	case errors.Is(err, credential.ErrUnknown):
 		return nil, credential.StillUnknown(err)

@@ -20,8 +20,16 @@ func (c *Call) ReadBody(room []byte) ([]byte, error) {
 	b, err := readPayload(&c.HTTP.Request, room)
 	if err != nil && !errors.Is(err, errBodyTooLarge) {
 		c.closeAfter = true // the start of the next request is unknown
+		if errors.Is(err, errRequestTimeout) {
+			return nil, c.edge.requestTimeout()
+		}
 	}
 	return b, err
+}
+
+// requestTimeout returns the 408 of a request that has not arrived in time.
+func (e *Edge) requestTimeout() *web.Problem {
+	return errRequestTimeout.CausedBy(web.NewSetting("http.read_timeout", e.cfg.HTTP.ReadTimeout))
 }
 
 // Decode reads the body into v, a pointer to a struct, by the rules of [web.DecodeJSON].

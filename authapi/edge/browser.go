@@ -64,6 +64,8 @@ func (e *Edge) answerPreflight(c *Call, end *endpoint) error {
 		h := &c.HTTP.Response.Header
 		h.Set("Access-Control-Allow-Origin", "*")
 		h.Set("Access-Control-Allow-Headers", "*, Authorization") // the wildcard does not cover Authorization
+	} else {
+		c.blameOrigins()
 	}
 	if cors := e.browsers.CORS(c.pages); cors != nil {
 		cors.WritePreflight(&c.HTTP.Response.Header, c.Header.Get(header.Origin), c.Header.Values(header.AccessControlRequestHeaders))

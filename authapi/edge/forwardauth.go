@@ -129,12 +129,19 @@ func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open bo
 	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Joined: d.joined, Open: open, Names: d.names}
 	n := set.Match(&q)
 	if n.Bad == nil && n.Rule == nil {
-		n.Bad = errNoRoute()
+		n.Bad = errNoRoute(n.Route)
 	}
 	return n
 }
 
-func errNoRoute() *web.Problem { return route.Unclear("no_route", "no route covers this request") }
+// errNoRoute returns the refusal of a request that no rule covers. r is its route, or nil.
+func errNoRoute(r *route.CompiledRoute) *web.Problem {
+	p := route.Unclear("no_route", "no route covers this request")
+	if r == nil {
+		return p.CausedBy(web.NewSetting("routes_default", "deny"))
+	}
+	return p.CausedBy(r.MethodsSetting())
+}
 
 // rootPath is the path of a description that names none.
 var rootPath = []byte("/")

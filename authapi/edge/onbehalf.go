@@ -137,7 +137,7 @@ func (q *Check) permit(c *Call) error {
 			return err
 		}
 	} else if q.Need.Route != nil {
-		return route.Unclear("no_route", "no rule of the route covers this method")
+		return route.Unclear("no_route", "no rule of the route covers this method").CausedBy(q.Need.Route.MethodsSetting())
 	}
 	for scope := range strings.FieldsSeq(q.Scopes) {
 		if !c.has(scope) {

@@ -53,7 +53,7 @@ func (c *Call) permitRule(r *route.Rule) error {
 // meets is permitRule for the rule of one reading of the path.
 func (c *Call) meets(r *route.Rule) error {
 	if r.Never {
-		return route.Unclear("no_route", "no rule allows this method")
+		return route.Unclear("no_route", "no rule allows this method").CausedBy(r.Setting)
 	}
 	if c.Principal.Method == credential.MethodAnonymous {
 		if r.Anonymous {
@@ -63,18 +63,19 @@ func (c *Call) meets(r *route.Rule) error {
 	}
 	if payer := &c.Credential.Payer; !r.AdmitsPlan(payer.Plan()) {
 		return web.NewProblem(http.StatusForbidden, "forbidden",
-			"the credential's plan ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does")
+			"the credential's plan ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does").
+			CausedBy(r.Setting)
 	}
 	switch {
 	case r.AdmitsEnvironment(cmp.Or(c.Principal.Environment, credential.EnvLive)):
 	case c.Principal.IsTest():
-		return web.NewProblem(http.StatusForbidden, "forbidden", "a test key cannot make this request; use a live key")
+		return web.NewProblem(http.StatusForbidden, "forbidden", "a test key cannot make this request; use a live key").CausedBy(r.Setting)
 	default:
-		return web.NewProblem(http.StatusForbidden, "forbidden", "only a test key can make this request")
+		return web.NewProblem(http.StatusForbidden, "forbidden", "only a test key can make this request").CausedBy(r.Setting)
 	}
 	for _, scope := range r.Scopes {
 		if !c.has(scope) {
-			return web.MissingScope(r.Text)
+			return web.MissingScope(r.Text).CausedBy(r.Setting)
 		}
 	}
 	return nil

@@ -26,8 +26,9 @@ type Proxy interface {
 }
 
 // RouteBodyTooLarge returns the 413 for a body that is longer than its gateway route allows.
-func RouteBodyTooLarge() *web.Problem {
-	return web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route allows")
+func RouteBodyTooLarge(r *route.CompiledRoute) *web.Problem {
+	return web.NewProblem(http.StatusRequestEntityTooLarge, "body_too_large", "the body is longer than this route allows").
+		CausedBy(r.Setting("max_body_bytes", r.Settings.MaxBodyBytes))
 }
 
 // gateway serves a request to a route with upstreams: it charges the caller, checks the route's rule and calls the proxy.
@@ -68,7 +69,7 @@ func (c *Call) longestBody() int64 {
 // permitProxied returns why a request to a gateway route must not go to an upstream. need is nil if no rule covers it.
 func (c *Call) permitProxied(r *route.CompiledRoute, need *route.Rule) error {
 	if need == nil || string(c.HTTP.Method()) == http.MethodConnect {
-		return web.MethodNotAllowed(r.Allow())
+		return web.MethodNotAllowed(r.Allow()).CausedBy(r.MethodsSetting())
 	}
 	if err := c.guardRoute(c.HTTP.Request.Header.Host()); err != nil {
 		return err
@@ -76,12 +77,12 @@ func (c *Call) permitProxied(r *route.CompiledRoute, need *route.Rule) error {
 	if err := c.permitRule(need); err != nil {
 		lacksCredential := c.Principal.Method == credential.MethodAnonymous && !need.Anonymous
 		if lacksCredential && c.edge.servesElsewhere(c.HTTP.URI()) {
-			return noCredentialOnThisHost()
+			return noCredentialOnThisHost().CausedBy(web.NewSetting("api_hosts", c.edge.cfg.HTTP.APIHosts))
 		}
 		return err
 	}
 	if int64(c.HTTP.Request.Header.ContentLength()) > r.Settings.MaxBodyBytes {
-		return RouteBodyTooLarge()
+		return RouteBodyTooLarge(r)
 	}
 	return nil
 }

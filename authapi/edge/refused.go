@@ -18,8 +18,9 @@ var limitUsedUp = web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceede
 // remember records a request that gets an error from Sluice itself, so that people can find out why.
 func (e *Edge) remember(c *Call, p *web.Problem) {
 	status := p.Status
+	c.blameRefusal(p)
 	note := c.RefusalNote()
-	note.Status, note.Code, note.Detail, note.Failed = status, p.Code, p.Detail, p.Concern()
+	note.Status, note.Code, note.Detail, note.Failed, note.Setting = status, p.Code, p.Detail, p.Concern(), c.entry.Setting
 	if status == http.StatusTooManyRequests || status == http.StatusPaymentRequired {
 		note.Detail = cmp.Or(note.Detail, c.decision.Trouble())
 		for i := range c.decision.Len() {

@@ -233,7 +233,7 @@ func (e *Edge) dispatch(c *Call) error {
 		return e.answerPreflight(c, end)
 	case configured != nil && configured.Upstreams != nil:
 		if c.Header.Has(header.XSluiceCall) {
-			return c.reject(hiddenCall())
+			return c.reject(hiddenCall().CausedBy(web.NewSetting("api_hosts", e.cfg.HTTP.APIHosts)))
 		}
 		return e.gateway(c, configured)
 	case c.route == nil:
@@ -307,11 +307,12 @@ func (e *Edge) brokenProblem(err error) *web.Problem {
 	switch {
 	case errors.As(err, &small):
 		return web.NewProblem(http.StatusRequestHeaderFieldsTooLarge, "headers_too_large",
-			fmt.Sprintf("the request's first line and headers are longer than %d bytes", e.cfg.HTTP.MaxHeader))
+			fmt.Sprintf("the request's first line and headers are longer than %d bytes", e.cfg.HTTP.MaxHeader)).
+			CausedBy(web.NewSetting("http.max_header_bytes", e.cfg.HTTP.MaxHeader))
 	case errors.Is(err, fasthttp.ErrBodyTooLarge):
 		return errBodyTooLarge
 	case errors.As(err, &netErr) && netErr.Timeout():
-		return errRequestTimeout
+		return e.requestTimeout()
 	}
 	return web.NewProblem(http.StatusBadRequest, "malformed_request", "the request is not well-formed HTTP/1.1")
 }

@@ -86,9 +86,10 @@ func (e *Edge) mayHidePath(c *Call, d *forwardedRequest) bool {
 // refusePathless returns the refusal of a check that lacks a path, and tells the operators.
 func (e *Edge) refusePathless(c *Call) *web.Problem {
 	mistake := mistakeNoForwardedURI
+	var cause web.Setting
 	switch {
 	case !c.Client.Trusted:
-		mistake = mistakeUntrusted
+		mistake, cause = mistakeUntrusted, web.NewSetting("trusted_proxies", e.cfg.HTTP.TrustedProxies)
 	case c.route.verify == dialectNginx:
 		mistake = mistakeNoOriginalURL
 	}
@@ -96,7 +97,7 @@ func (e *Edge) refusePathless(c *Call) *web.Problem {
 		e.log.Warn("forward-auth checks are refused, because no route can be matched",
 			"address", c.HTTP.RemoteIP().String(), "route", c.Pattern(), "problem", proxyCures[mistake])
 	}
-	return route.Unclear("no_route", proxyCures[mistake])
+	return route.Unclear("no_route", proxyCures[mistake]).CausedBy(cause)
 }
 
 // ProxyMistakes returns why checks had no usable path in the last ten minutes. Each text includes its cure.

@@ -212,10 +212,17 @@ func (a asker) filter() refusal.Filter {
 	return refusal.Filter{Organization: a.organization}
 }
 
-// refusals asks the nodes for the refusals that f selects. Only an operator also gets the callers' mistakes.
+// refusals asks the nodes for the refusals that f selects. Only an operator also gets the callers' mistakes, and the settings
+// that have caused a refusal.
 func (s *Service) refusals(ctx context.Context, by asker, f refusal.Filter) (found []refusal.Refusal, missing []string) {
 	f.Mistakes = by.operator()
-	return s.Nodes.Refusals(ctx, f)
+	found, missing = s.Nodes.Refusals(ctx, f)
+	for i, r := range found {
+		if by.operator() && r.Setting != "" {
+			found[i].Detail = cmp.Or(r.Detail, r.Code) + "; " + r.Setting
+		}
+	}
+	return found, missing
 }
 
 func (s *Service) handle(c *edge.Call) error {

@@ -79,6 +79,7 @@ func errFull(detail string) *web.Problem {
 
 // noteFull tells the operators which bound has refused a request.
 func (r *proxy) noteFull(c *edge.Call, setting string, bound int) {
+	c.Blame(r.Setting(setting, bound))
 	if r.refusing.Note(c.Now) {
 		r.gateway.log.Warn("requests are refused, because a bound of the route is full", "route", r.Name, setting, bound, c.LogIDs())
 	}

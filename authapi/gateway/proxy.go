@@ -32,8 +32,9 @@ func errCut() *web.Problem {
 	return p
 }
 
-func errLargeAnswer() *web.Problem {
-	return web.NewProblem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route allows")
+func (r *proxy) errLargeAnswer() *web.Problem {
+	return web.NewProblem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route allows").
+		CausedBy(r.Setting("max_answer_bytes", r.Settings.MaxAnswerBytes))
 }
 
 func errInvalidBody() *web.Problem {
@@ -156,7 +157,7 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 			// What came from the client broke, not the upstream; the connection to the client is of no more use.
 			c.CloseAfter()
 			if errors.Is(bad, errRouteBody) {
-				return edge.RouteBodyTooLarge()
+				return edge.RouteBodyTooLarge(x.route.CompiledRoute)
 			}
 			return errInvalidBody()
 		}
@@ -166,9 +167,21 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 	}
 	g.log.Warn("upstream failed", "route", x.route.Name, "error", err, c.LogIDs())
 	if x.outcomeOf(err) == outcomeTimeout {
-		return errGatewayTimeout()
+		return errGatewayTimeout().CausedBy(x.expiredTimeout(err))
 	}
 	return errBadGateway()
+}
+
+// expiredTimeout returns the timeout that has ended an exchange with err.
+func (x *exchange) expiredTimeout(err error) web.Setting {
+	r := x.route
+	switch {
+	case errors.Is(err, errStalled):
+		return r.Setting("idle_timeout", r.Settings.IdleTimeout)
+	case !x.sent:
+		return r.Setting("connect_timeout", r.Settings.ConnectTimeout)
+	}
+	return r.Setting("timeout", r.Settings.Timeout)
 }
 
 // maxBuffered is the highest max_answer_bytes for which an answer of unknown length is buffered, so that the client gets an error
@@ -205,7 +218,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 	length := a.length
 	if fit == tooLong {
 		x.broke(errAnswerTooLarge)
-		return false, errLargeAnswer()
+		return false, x.route.errLargeAnswer()
 	}
 	if x.body != nil && !x.body.finished() {
 		c.CloseAfter() // the rest is not of interest, or goes on beside the answer
@@ -219,7 +232,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 		d.stall.Stop()
 		switch {
 		case errors.Is(err, errAnswerTooLarge):
-			return false, errLargeAnswer()
+			return false, x.route.errLargeAnswer()
 		case err != nil:
 			return false, g.upstreamError(c, x, err)
 		}

@@ -63,6 +63,8 @@ func (r *proxy) noteDroppedUpgrade(c *edge.Call) {
 		said, cure = &r.saidWebSocket, "set websocket = true in the route"
 		if r.Settings.WebSocket {
 			said, cure = &r.saidHandshake, "the handshake is incomplete: a balancer must use HTTP/1.1, and forward Upgrade and Connection"
+		} else {
+			c.Blame(r.Setting("websocket", false))
 		}
 	}
 	if said.CompareAndSwap(false, true) {

@@ -47,6 +47,7 @@ type Note struct {
 	At              int64 // Unix milliseconds
 	Status          int
 	Code, Detail    string
+	Setting         web.Setting      // that has caused the refusal
 	Policy          string           // that refused; "" if no limit did
 	Bucket          limiter.BucketID // of Policy
 	Quota           limiter.QuotaID  // of Policy; zero if it is a rate
@@ -266,6 +267,7 @@ type Refusal struct {
 	Cost   int64            `json:"-" cbor:"cost,omitempty"` // under Policy; older releases omit it
 
 	ForeignOrganization string `json:"-" cbor:"foreign_organization,omitempty"` // as in Filter
+	Setting             string `json:"-" cbor:"setting,omitempty"`              // as in Note; only for operators
 }
 
 // Find returns the newest refusals that f selects, the newest first.
@@ -275,7 +277,7 @@ func (m *Memory) Find(f Filter) []Refusal {
 		r := Refusal{
 			At: web.FormatTime(n.At), RequestID: string(n.ID[:n.IDLen]), Status: n.Status, Code: n.Code, Detail: strings.ToValidUTF8(n.Detail, "?"),
 			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota, Cost: n.Cost,
-			ForeignOrganization: n.foreignOrganization(),
+			ForeignOrganization: n.foreignOrganization(), Setting: string(n.Setting),
 		}
 		r.OrganizationID, r.KeyID, r.UserID = n.sender()
 		if n.Address.IsValid() {

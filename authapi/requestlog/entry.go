@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"sluice/authapi/web"
 )
 
 // What Entry.Code says besides the codes of Sluice's errors. No answer has these.
@@ -49,6 +51,7 @@ type Entry struct {
 	KeyID, UserID, OrganizationID, Owner string
 	RefusedBy                            []string
 	Costs                                []Cost
+	Setting                              web.Setting // that has refused or cut the request
 
 	encoded []byte
 }
@@ -82,8 +85,8 @@ func (e *Entry) Spend(policy string, units int64) {
 	e.Costs[i].Units += units
 }
 
-// An encoded record begins with numbers at these offsets. Then come the texts, the names of RefusedBy after their count, and the costs.
-// A text follows its length. The form never leaves the process.
+// An encoded record begins with numbers at these offsets. Then come the setting, the texts, the names of RefusedBy after their count, and
+// the costs. A text follows its length. The form never leaves the process.
 const (
 	lengthAt   = 0 // of the whole record
 	numberAt   = 4
@@ -91,7 +94,8 @@ const (
 	durationAt = 20
 	bytesAt    = 28
 	statusAt   = 36
-	textsAt    = 38
+	settingAt  = 38
+	textsAt    = 40 // if the setting is empty
 )
 
 // The texts of a record, in their order.
@@ -121,6 +125,9 @@ func (e *Entry) encode() []byte {
 	binary.LittleEndian.PutUint64(b[durationAt:], uint64(max(e.Ended.Sub(e.Began), 0)))
 	binary.LittleEndian.PutUint64(b[bytesAt:], uint64(e.Bytes))
 	binary.LittleEndian.PutUint16(b[statusAt:], uint16(e.Status))
+	if e.Setting != "" { // other requests do not pay for it
+		b = appendText(b[:settingAt], string(e.Setting))
+	}
 
 	var address [16]byte
 	var path [maxPath + len(cut)]byte
@@ -172,6 +179,7 @@ type stored struct {
 	duration  time.Duration
 	bytes     int64
 	status    int
+	setting   []byte
 	texts     [texts][]byte
 	refusedBy []byte // texts
 	costs     []byte // see cutCost
@@ -182,7 +190,8 @@ func (s *stored) decode(record []byte) {
 	s.duration = time.Duration(binary.LittleEndian.Uint64(record[durationAt:]))
 	s.bytes = int64(binary.LittleEndian.Uint64(record[bytesAt:]))
 	s.status = int(binary.LittleEndian.Uint16(record[statusAt:]))
-	rest := record[textsAt:]
+	var rest []byte
+	s.setting, rest = cutText(record[settingAt:])
 	for i := range s.texts {
 		s.texts[i], rest = cutText(rest)
 	}

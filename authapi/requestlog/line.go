@@ -33,6 +33,7 @@ func (e *lineEncoder) append(b []byte, s *stored) []byte {
 	b = appendField(b, `,"route":`, s.texts[textRoute])
 	b = strconv.AppendInt(append(b, `,"status":`...), int64(s.status), 10)
 	b = appendField(b, `,"code":`, s.texts[textCode])
+	b = appendField(b, `,"setting":`, s.setting)
 	b = appendMillis(append(b, `,"duration_ms":`...), s.duration)
 	if s.bytes != 0 {
 		b = strconv.AppendInt(append(b, `,"bytes":`...), s.bytes, 10)

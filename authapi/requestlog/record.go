@@ -21,7 +21,8 @@ type Record struct {
 	Path           string   `json:"path,omitempty"`
 	Route          string   `json:"route,omitempty"` // the name of a configured route
 	Status         int      `json:"status"`
-	Code           string   `json:"code,omitempty"` // of Sluice's own error; an upstream's error has none
+	Code           string   `json:"code,omitempty"`    // of Sluice's own error; an upstream's error has none
+	Setting        string   `json:"setting,omitempty"` // that has refused or cut the request, with its value
 	DurationMS     float64  `json:"duration_ms"`
 	Bytes          int64    `json:"bytes,omitempty"`
 	Upstream       string   `json:"upstream,omitempty"`
@@ -42,7 +43,7 @@ func (s *stored) record() Record {
 		Time: time.Unix(0, s.ended).UTC().Format(timeFormat), Nanos: s.ended, RequestID: text(textID),
 		Method: text(textMethod), Host: text(textHost), Path: text(textPath), Route: text(textRoute),
 		Status: s.status, Code: text(textCode), DurationMS: float64(s.duration.Microseconds()) / 1000,
-		Bytes: s.bytes, Upstream: text(textUpstream),
+		Bytes: s.bytes, Upstream: text(textUpstream), Setting: strings.ToValidUTF8(string(s.setting), ""),
 		KeyID: text(textKey), UserID: text(textUser), OrganizationID: text(textOrganization), Owner: text(textOwner),
 	}
 	if client := s.client(); client.IsValid() {

@@ -11,7 +11,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Problem is an error that a client gets as application/problem+json (RFC 9457). Everything in it is public. Handlers
+// Problem is an error that a client gets as application/problem+json (RFC 9457). Its exported fields are public. Handlers
 // return one for what the client did; any other error becomes one through [ProblemOf].
 type Problem struct {
 	Type       string       `json:"type"`
@@ -42,6 +42,8 @@ type Problem struct {
 	Allow string `json:"-"`
 	// concern is for the audit log; nil if there is nothing to say.
 	concern *Concern
+	// setting is for operators; see CausedBy.
+	setting Setting
 }
 
 // FieldError is one mistake in a request's body or query.

@@ -133,7 +133,8 @@ func TestEvents_AsDocumented(t *testing.T) {
 		"node/admin": `"((?:block|gossip_key)\.[a-z_]+)"`,
 		"node":       `(?:perator|system)Event\("([a-z_]+\.[a-z_]+)"`, // a node's settings are spelt like events
 	} {
-		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(sources(t, folder), -1) {
+		code := strings.ReplaceAll(sources(t, folder), `NewSetting("`, "") // that names the cause of a refusal
+		for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(code, -1) {
 			lines = append(lines, "- `"+m[1]+"`"+notes[m[1]])
 			names = append(names, m[1]+"\n")
 		}

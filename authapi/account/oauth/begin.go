@@ -32,7 +32,7 @@ type target struct {
 func (s *Service) checkTarget(c *edge.Call, p *provider, t *target, user *state.User) error {
 	if t.RedirectURI != "" && !s.mayReturnTo(t.RedirectURI) {
 		noteFailure(c, p.Name, "invalid_redirect_uri", user)
-		return web.InvalidRedirectURI()
+		return s.errRedirectURI()
 	}
 	switch t.ResponseMode {
 	case "":

@@ -55,7 +55,7 @@ func (s *Service) handleCallback(c *edge.Call) error {
 	s.setOAuthCookie(c, s.oauthCookie(text), "")
 	if st.Return != "" && !s.mayReturnTo(st.Return) {
 		st.Return = "" // taken off the list meanwhile: no token goes there any more
-		s.giveUp(c, p, st, web.InvalidRedirectURI())
+		s.giveUp(c, p, st, s.errRedirectURI())
 		return nil
 	}
 	who, err := answered(ctx, p, e, st, code, failure, issuer)
@@ -108,6 +108,7 @@ func (s *Service) giveUp(c *edge.Call, p *provider, st *signIn, err error) {
 	if pr.Status == http.StatusServiceUnavailable {
 		c.Refund()
 	}
+	c.Blame(pr.Setting())
 	if st.Return == "" {
 		c.WriteProblem(pr)
 		return

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"reflect"
@@ -303,4 +304,9 @@ func NewRedirects(uris []string) (Redirects, error) {
 func (s *Service) mayReturnTo(uri string) bool {
 	_, ok := (*s.redirects.Load())[uri]
 	return ok
+}
+
+// errRedirectURI returns the refusal of a URI that mayReturnTo does not allow.
+func (s *Service) errRedirectURI() *web.Problem {
+	return web.InvalidRedirectURI().CausedBy(web.NewSetting("oauth.redirect_uris", slices.Sorted(maps.Keys(*s.redirects.Load()))))
 }

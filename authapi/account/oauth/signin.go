@@ -29,7 +29,8 @@ func errNoAccount(emails []address) *web.Problem {
 	if !slices.ContainsFunc(emails, address.mayClaim) {
 		advice = "the provider does not vouch for your e-mail address, so ask an operator for a one-time link"
 	}
-	return web.NewProblem(http.StatusForbidden, "registration_closed", "this identity has no account, and registration is closed; "+advice)
+	return web.NewProblem(http.StatusForbidden, "registration_closed", "this identity has no account, and registration is closed; "+advice).
+		CausedBy(web.NewSetting("auth.registration", "closed"))
 }
 
 func errEmailNotVerified() *web.Problem {

@@ -64,6 +64,15 @@ func (b *Rules) CORS(own *web.CORS) *web.CORS {
 	return b.cors
 }
 
+// Hides reports whether a browser hides the response from a page of origin that has called host. own is as for [Rules.CORS].
+func (b *Rules) Hides(own *web.CORS, origin, host []byte) bool {
+	if len(origin) == 0 || originHasHost(origin, host) || string(origin) == b.origin {
+		return false
+	}
+	x := b.CORS(own)
+	return x == nil || !x.Allows(origin)
+}
+
 // WriteCORS lets an allowed origin read the answer. That includes errors, so that the page can show the reason. own is as for
 // [Rules.CORS].
 func (b *Rules) WriteCORS(h *fasthttp.ResponseHeader, own *web.CORS, origin []byte) {

@@ -118,7 +118,8 @@ func (r Request) WantsCookies() (bool, error) {
 	case string(mode) != modeCookie:
 		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", `X-Session-Mode must be "cookie" or left out`)
 	case r.Rules.cookies == nil:
-		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", "cookie sessions are turned off here")
+		return false, web.NewProblem(http.StatusBadRequest, "invalid_request", "cookie sessions are turned off here").
+			CausedBy(web.NewSetting("auth.cookie_sessions", false))
 	}
 	return true, nil
 }

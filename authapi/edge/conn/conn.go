@@ -33,6 +33,9 @@ type Config struct {
 	Logger *slog.Logger
 
 	HTTP apiconfig.HTTP
+
+	// Refused is told the client of each connection that is closed because its address has too many. It may be nil.
+	Refused func(netip.Addr)
 }
 
 // Acceptor admits connections and finds out which client is behind each request. It is safe for concurrent use.

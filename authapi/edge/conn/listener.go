@@ -68,11 +68,15 @@ func (ad *admission) count(c *conn, addr netip.Addr) error {
 	if ad.acceptor.isTrusted(addr) {
 		return nil
 	}
+	addr = ad.acceptor.Untranslated(addr)
 	ad.mu.Lock()
 	defer ad.mu.Unlock()
-	a := web.ClientNetwork(ad.acceptor.Untranslated(addr), ad.ipv6Prefix).Addr()
+	a := web.ClientNetwork(addr, ad.ipv6Prefix).Addr()
 	if ad.counts[a] >= ad.perIP {
 		ad.refused.Add(1)
+		if refused := ad.acceptor.cfg.Refused; refused != nil {
+			refused(addr)
+		}
 		return errTooManyConns
 	}
 	if !c.closed {

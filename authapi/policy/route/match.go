@@ -44,7 +44,8 @@ type CompiledRoute struct {
 	rules         []Rule
 	slot          int // from 1, in the order of trying
 	// Places says where requests have their credential.
-	Places *Places
+	Places      *Places
+	credentials web.Setting
 	// Only gateway routes have the fields below.
 	Upstreams []Upstream    // nil: the route serves only the forward-auth check
 	Settings  Route         // with all defaults filled in; Retries is 0 for never
@@ -88,6 +89,8 @@ type Rule struct {
 	environments []string
 	// Other is a rule that the request must also meet, because of another reading of its path; nil for none.
 	Other *Rule
+	// Setting is the rule as it was configured, for the requests that it refuses.
+	Setting web.Setting
 }
 
 // CheckEnvironments returns an error if a rule's or a policy's list has anything but "live" and "test".
@@ -159,6 +162,7 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 	if c.Places, err = NewPlaces(r.Credentials); err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
+	c.credentials = c.credentialsSetting(r.Credentials)
 	for _, n := range []int64{
 		int64(r.ConnectTimeout), int64(r.Timeout), int64(r.IdleTimeout), r.MaxBodyBytes, r.MaxAnswerBytes, int64(r.MaxRequests),
 		int64(r.MaxFails), int64(r.EjectTime), int64(r.WebSocketIdleTimeout), int64(r.MaxWebSockets),
@@ -171,8 +175,9 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 	if len(rules) == 0 {
 		rules = []RouteRule{{Methods: []string{"*"}}}
 	}
-	for _, rr := range rules {
+	for i, rr := range rules {
 		p := Rule{Scopes: rr.Scopes, Text: strings.Join(rr.Scopes, " "), Anonymous: rr.Anonymous, Cost: max(rr.Cost, 1), cookies: r.Cookies}
+		p.Setting = c.ruleSetting(i, &rr)
 		if rr.Cost < 0 || rr.Cost > MaxCost {
 			return nil, fmt.Errorf("cost %d is not between 1 and %d", rr.Cost, MaxCost)
 		}

@@ -69,9 +69,6 @@ var PreflightRule = &Rule{Anonymous: true, Cost: 1}
 // openRule is for requests that no route covers, if those may pass.
 var openRule = &Rule{Anonymous: true, Cost: 1}
 
-// neverRule is met by nothing.
-var neverRule = &Rule{Never: true, Cost: 1}
-
 // Unclear returns the 403 for a request whose rules cannot be determined.
 func Unclear(code, detail string) *web.Problem {
 	return web.NewProblem(http.StatusForbidden, code, detail)
@@ -136,7 +133,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		n.NoBasicLimit = n.NoBasicLimit && r.NoBasicLimit
 		another := q.ruleOf(r, methods)
 		if another == nil {
-			another = neverRule
+			another = &Rule{Never: true, Cost: 1, Setting: r.MethodsSetting()}
 		}
 		other = other.and(another)
 	}
@@ -305,7 +302,7 @@ func (r *Rule) and(another *Rule) *Rule {
 		return another
 	}
 	both := &Rule{Anonymous: r.Anonymous && another.Anonymous, Never: r.Never || another.Never, Cost: max(r.Cost, another.Cost)}
-	both.cookies = r.cookies && another.cookies
+	both.cookies, both.Setting = r.cookies && another.cookies, r.Setting.And(another.Setting)
 	both.plans, both.environments = common(r.plans, another.plans), common(r.environments, another.environments)
 	both.Scopes = slices.Clone(r.Scopes)
 	for _, scope := range another.Scopes {

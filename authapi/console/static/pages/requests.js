@@ -75,6 +75,7 @@ export function outcome({ status, code, refused_by, upstream }) {
 export const recordCard = (r) => card('The request', facts({
   Request: target(r),
   Answer: [statusTag(r), small(outcome(r))],
+  Setting: r.setting && code(r.setting),
   Ended: [time(r.time), small(`on ${r.node}, after ${duration((r.duration_ms ?? 0) / 1000)}`)],
   From: [caller(r), small(r.client)],
   Host: r.host && isolated(r.host),

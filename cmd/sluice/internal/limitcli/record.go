@@ -20,6 +20,9 @@ func writeRecord(w io.Writer, r *requestlog.Record) {
 		}
 	}
 	fmt.Fprintf(w, "\n  ended at %s on %s after %.1f ms, with the status %d and %d bytes\n", r.Time, r.Node, r.DurationMS, r.Status, r.Bytes)
+	if r.Setting != "" {
+		fmt.Fprintf(w, "  because of %s\n", r.Setting)
+	}
 	for _, cost := range r.Costs {
 		fmt.Fprintf(w, "  cost under %s: %d (%s)\n", cost.Policy, cost.Units, cost.Basis)
 	}
