@@ -1,0 +1,92 @@
+package systemtest
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"sluice/limiter/longtest"
+)
+
+// startCacheable starts an application that responds with the id of the caller's key, and returns its address. Each parameter
+// "say" of the query becomes a line of Cache-Control.
+func startCacheable(t *testing.T) string {
+	t.Helper()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header()["Cache-Control"] = r.URL.Query()["say"]
+		io.WriteString(w, r.Header.Get("X-Auth-Key"))
+	}))
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+// directives returns the parts of the lines of Cache-Control.
+func directives(lines []string) []string {
+	return strings.FieldsFunc(strings.Join(lines, ","), func(r rune) bool { return r == ',' || r == ' ' })
+}
+
+// TestForwardAuth_Caching_Long wants "private" in each response to a customer, unless the application has decided itself.
+func TestForwardAuth_Caching_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	p := startProtectedNode(t)
+	p.app.address = startCacheable(t)
+	p.cluster.urls = slices.Repeat(p.cluster.urls, 3) // the files name three nodes
+	undecided := [][]string{nil, {"max-age=60"}, {"no-cache", "max-age=60"}, {"private=Set-Cookie"}, {"x-public"}}
+	decided := [][]string{{"public"}, {"max-age=60, PUBLIC"}, {"max-age=60", "s-maxage=5"}, {"private,max-age=60"}, {"no-store"}}
+	const site = "nginx site" // its file cannot read the response
+	for name, start := range map[string]func(*testing.T, *protected, bool) string{
+		"nginx.conf": startAuthNginx, "HAProxy": startAuthHAProxy, "Caddy": startAuthCaddy,
+		site: func(t *testing.T, p *protected, _ bool) string { return startSite(t, p, manualSite(t)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := &front{protected: p, url: start(t, p, false), client: "127.0.7.2"}
+			for i, said := range slices.Concat(undecided, decided) {
+				path := "/open?" + url.Values{"say": said}.Encode()
+				for _, r := range []request{{}, {key: p.reader.secret}, {token: p.owner.token}} {
+					r.method, r.path = "GET", path
+					want, identified := directives(said), r.key+r.token != ""
+					marks := i < len(undecided) || name == site
+					if identified && marks {
+						want = append(want, "private")
+					}
+					res, _, _ := f.get(t, f.client, r)
+					if got := directives(res.header.Values("Cache-Control")); res.status != http.StatusOK || !slices.Equal(got, want) {
+						t.Errorf("%s, with a credential %t: got %d with %q, want %q", path, identified, res.status, got, want)
+					}
+				}
+			}
+		})
+	}
+}
+
+// TestForwardAuth_NginxCache_Long turns on nginx's own cache for a whole server, with the line that the checklist gives.
+func TestForwardAuth_NginxCache_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const advice = "proxy_no_cache $sluice_private;"
+	if !strings.Contains(repositoryFile(t, "docs/start/one-node.md"), advice) {
+		t.Fatalf("the checklist lacks %q", advice)
+	}
+	p := startProtectedNode(t)
+	p.app.address = startCacheable(t)
+	for name, text := range nginxFiles(t, "proxy_cache pages; proxy_cache_key $request_uri; "+advice+"\n") {
+		t.Run(name, func(t *testing.T) {
+			text = strings.Replace(text, "http {", "http { proxy_cache_path /tmp/sluice-nginx/pages keys_zone=pages:1m;", 1)
+			c := startCounted(t, p, "nginx.conf", text, false)
+			for _, key := range []apiKey{p.reader, p.writer} {
+				if res, _, _ := c.once(t, "/app?say=max-age%3D60", key.secret); string(res.body) != key.id {
+					t.Errorf("%s got %v", key.id, res)
+				}
+			}
+			c.once(t, "/open?say=max-age%3D60", "")
+			if res, _, _ := c.once(t, "/open?say=max-age%3D60", p.revoked.secret); res.status != http.StatusUnauthorized {
+				t.Errorf("a revoked key at a cached page: got %v", res)
+			}
+		})
+	}
+}
