@@ -176,6 +176,15 @@ func (c *Call) refuse(err error) error {
 	return err
 }
 
+// rejectUnread charges the address for a request that is refused before its credential is read. It returns p even if the address has
+// used up its limit: p says nothing about a credential, and a 429 would hide the mistake from a caller with a valid one.
+func (c *Call) rejectUnread(p *web.Problem) error {
+	if err := c.reject(p); !errors.Is(err, policy.ErrRefused) {
+		return err
+	}
+	return p
+}
+
 // reject charges the address for a bad request or credential. It returns p, or the 429 or 503 of the address's limit.
 func (c *Call) reject(p *web.Problem) error {
 	c.noteFailedKey(p)

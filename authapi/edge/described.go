@@ -155,7 +155,7 @@ func (e *Edge) verifyDescribed(c *Call) error {
 		return e.refuseBlocked(c)
 	}
 	if !web.PlainHost([]byte(c.asked.Host)) {
-		return c.reject(web.NewProblem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))
+		return c.rejectUnread(web.NewProblem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))
 	}
 	return e.verify(c)
 }

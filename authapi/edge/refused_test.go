@@ -64,3 +64,13 @@ func TestRefusedRequests_ById(t *testing.T) {
 		t.Errorf("by a user name: %+v, %v", named, err)
 	}
 }
+
+func TestRefusedRequests_AMistakeIsNotHiddenByTheAddressLimit(t *testing.T) {
+	t.Parallel()
+	e := apitest.Start(t, func(cfg *authapi.Config) { cfg.Limit.Anonymous = apitest.Rule(1) })
+	key := e.PutKey(nil)
+	for range 3 {
+		e.Want(e.Do("GET", "/a//b", "", "X-API-Key", key), 400, "invalid_path")
+	}
+	e.Want(e.Do("GET", "/api/v1/auth/me", "", "X-API-Key", "wrong"), 429, "rate_limit_exceeded")
+}

@@ -225,7 +225,7 @@ func (e *Edge) dispatch(c *Call) error {
 	case e.blocked(c.Client.Addr, c.Now) && (bad != nil || c.route == nil || c.route.Layer != LayerNone):
 		return e.refuseBlocked(c)
 	case bad != nil:
-		return c.reject(bad)
+		return c.rejectUnread(bad)
 	case e.preflight(c, end, configured):
 		if end == nil {
 			c.target = c.need.Counted
@@ -233,7 +233,7 @@ func (e *Edge) dispatch(c *Call) error {
 		return e.answerPreflight(c, end)
 	case configured != nil && configured.Upstreams != nil:
 		if c.Header.Has(header.XSluiceCall) {
-			return c.reject(hiddenCall().CausedBy(web.NewSetting("api_hosts", e.cfg.HTTP.APIHosts)))
+			return c.rejectUnread(hiddenCall().CausedBy(web.NewSetting("api_hosts", e.cfg.HTTP.APIHosts)))
 		}
 		return e.gateway(c, configured)
 	case c.route == nil:
@@ -260,7 +260,7 @@ func (e *Edge) dispatch(c *Call) error {
 		return e.verify(c)
 	case !c.route.Lean && claimsConsole(c.Header):
 		if bad := c.Console().vet(); bad != nil {
-			return c.reject(bad)
+			return c.rejectUnread(bad)
 		}
 		c.fromConsole = true
 	}

@@ -344,7 +344,7 @@ func TestNeed_Preflight(t *testing.T) {
 	)
 	for _, target := range []string{"/cart", "/cart/7", "/posts", "/Cart/../x"} {
 		if strings.Contains(target, "..") {
-			s.want(t, request{method: "OPTIONS", target: target, headers: asks}, "429 rate_limit_exceeded")
+			s.want(t, request{method: "OPTIONS", target: target, headers: asks}, "400 invalid_path", "429 rate_limit_exceeded")
 			continue
 		}
 		s.want(t, request{method: "OPTIONS", target: target, headers: asks}, "200")
