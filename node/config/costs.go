@@ -59,8 +59,11 @@ func (v *validator) costs() {
 	}
 }
 
-// zeroNotes names the limits that refuse everything.
+// zeroNotes names each 0 that may be meant as "no bound": those that stand for a default, and the limits that refuse everything.
 func (c *Config) zeroNotes() (notes []string) {
+	for _, v := range c.origins.ReplacedZeros(*c) {
+		notes = append(notes, fmt.Sprintf("%s is 0, which means its default: %s", v.Key, v.Text))
+	}
 	for _, p := range c.policies() {
 		if p.rule.Limit != 0 || p.shadow {
 			continue

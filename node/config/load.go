@@ -18,6 +18,7 @@ import (
 	"sluice/node/durable"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
+	"sluice/raftfsm/state"
 )
 
 // maxConfigBytes bounds a configuration file; the largest sensible one is a hundred times smaller.
@@ -170,8 +171,12 @@ func (c *Config) resolve(path string) error {
 	return nil
 }
 
-// fillEntries gives the entries of lists their defaults.
+// fillEntries gives the entries of lists their defaults, and replaces each 0 that means a default. If another package replaced such a 0,
+// the configuration would show a value that is not in force.
 func (c *Config) fillEntries() {
+	c.CORS.MaxAge = cmp.Or(c.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
+	c.Usage.MaxRowsPerDay = cmp.Or(c.Usage.MaxRowsPerDay, defaultUsage.MaxRowsPerDay)
+	c.Auth.MaxAccountBytes = cmp.Or(c.Auth.MaxAccountBytes, state.DefaultMaxTenantBytes)
 	c.fillIssuers()
 	for i, e := range c.Webhooks {
 		c.Webhooks[i].Organizations = append([]string{}, e.Organizations...)

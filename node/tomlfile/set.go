@@ -218,10 +218,12 @@ func (s *Setter) setDuration(v reflect.Value, key, text string) {
 	if _, err := time.ParseDuration(text); err != nil && !d.IsPeriod() {
 		s.extended = true
 	}
+	s.origins.noteNumber(key, int64(d))
 	v.SetInt(int64(d))
 }
 
 func (s *Setter) setInteger(v reflect.Value, key string, n int64) {
+	s.origins.noteNumber(key, n)
 	if v.Kind() == reflect.Uint64 {
 		if n < 0 {
 			s.Fail(key, "want a number of at least 0, not %d", n)

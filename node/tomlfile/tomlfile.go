@@ -14,6 +14,7 @@ package tomlfile
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -79,11 +80,12 @@ type Origins struct {
 	file   string
 	places map[string]Place
 	given  map[string]bool // the keys inside tables, which have no place if one variable sets the whole table
+	zero   map[string]bool // the keys of numbers and durations that were set to 0
 }
 
 // NewOrigins returns empty origins. Problems of keys that nothing sets are attributed to file.
 func NewOrigins(file string) *Origins {
-	return &Origins{file: file, places: make(map[string]Place), given: make(map[string]bool)}
+	return &Origins{file: file, places: make(map[string]Place), given: make(map[string]bool), zero: make(map[string]bool)}
 }
 
 // Clone returns a copy that can be changed. The copy of nil is empty.
@@ -91,7 +93,7 @@ func (o *Origins) Clone() *Origins {
 	if o == nil {
 		return NewOrigins("")
 	}
-	return &Origins{file: o.file, places: maps.Clone(o.places), given: maps.Clone(o.given)}
+	return &Origins{file: o.file, places: maps.Clone(o.places), given: maps.Clone(o.given), zero: maps.Clone(o.zero)}
 }
 
 // Add notes the places of a document's keys. source names the document.
@@ -182,6 +184,27 @@ func (o *Origins) Forget(key string) {
 	}
 	maps.DeleteFunc(o.places, func(known string, _ Place) bool { return within(known) })
 	maps.DeleteFunc(o.given, func(known string, _ bool) bool { return within(known) })
+	maps.DeleteFunc(o.zero, func(known string, _ bool) bool { return within(known) })
+}
+
+// ReplacedZeros returns the numbers and durations that were set to 0, and that now have another value in the struct root.
+func (o *Origins) ReplacedZeros(root any) (replaced []Value) {
+	if o == nil || len(o.zero) == 0 {
+		return nil
+	}
+	for key, v := range leaves("", reflect.ValueOf(root)) {
+		if o.zero[key] && !reflect.Indirect(v).IsZero() {
+			replaced = append(replaced, Value{key, valueText(v)})
+		}
+	}
+	return replaced
+}
+
+// noteNumber remembers whether key was set to 0.
+func (o *Origins) noteNumber(key string, n int64) {
+	if n == 0 {
+		o.zero[key] = true
+	}
 }
 
 // Join returns the dotted key of an entry in the table prefix, which is "" for the top level.

@@ -17,19 +17,28 @@ type Writer struct {
 
 // Leaves returns the value of each setting in a section of the struct root as TOML, by keys such as "routes[0].rules[1].cost".
 func Leaves(root any, section string) map[string]string {
-	leaves := map[string]string{}
-	var walk func(key string, v reflect.Value)
-	walk = func(key string, v reflect.Value) {
+	texts := map[string]string{}
+	for key, v := range leaves(section, fieldAt(root, section)) {
+		texts[key] = valueText(v)
+	}
+	return texts
+}
+
+// leaves returns the settings in v, which has this key, in the order of their fields.
+func leaves(key string, v reflect.Value) iter.Seq2[string, reflect.Value] {
+	return func(yield func(string, reflect.Value) bool) {
 		if isLeaf(v) {
-			leaves[key] = valueText(v)
+			yield(key, v)
 			return
 		}
 		for key, part := range parts(key, v) {
-			walk(key, part)
+			for key, leaf := range leaves(key, part) {
+				if !yield(key, leaf) {
+					return
+				}
+			}
 		}
 	}
-	walk(section, fieldAt(root, section))
-	return leaves
 }
 
 func fieldAt(root any, key string) reflect.Value {
