@@ -28,7 +28,7 @@ func TestApplications_Git_Long(t *testing.T) {
 		backend.ServeHTTP(w, r)
 	})).URL
 	c := startInFrontOf(t, upstream, "")
-	c.applySettings(t, strings.Replace(firstSettings(t, upstream), "credentials = [", "credentials = ['basic', ", 1)+"max_body_bytes = 20_000_000\n")
+	c.applySettings(t, strings.Replace(firstSettings(t, upstream), "credentials = [", "credentials = ['basic', ", 1))
 	remote := fmt.Sprintf("http://ada:%s@%s:%d/shop.git", c.createKey(t, "first"), publicHost, c.port)
 
 	config := filepath.Join(dir, "gitconfig")
