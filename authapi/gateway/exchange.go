@@ -36,8 +36,9 @@ const lastWrite = time.Second
 // maxEvictions bounds the streams that end for one request. A freed place is rarely taken by another request first.
 const maxEvictions = 3
 
-// maxStale is how often one attempt may go on to another connection because a reused one turned out to be closed.
-const maxStale = 3
+// maxSends is how often upstreams may receive one request. If the request kills its worker, each further time kills another one
+// (RFC 9110, section 9.2.2).
+const maxSends = 2
 
 // exchange is one request's way to an upstream and back. It may go on after the handler, as long as the answer's body or a tunnel
 // does, so it holds nothing that dies with the call.
@@ -52,6 +53,7 @@ type exchange struct {
 	prefix  string             // what strip_prefix has removed, if the route's path is a template
 	up      *upstream          // of the present attempt; nil between attempts
 	sent    bool               // the upstream of the present attempt may have received the request
+	sends   uint8              // how often upstreams may have received it
 	reached bool               // the upstream of any attempt may have handled it
 	reused  bool               // the present attempt's last connection came from the pool
 
@@ -229,12 +231,10 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 		x.up = nil
 		p.leave(u)
 		last = err
-		if attempt >= p.retries || !x.repeatable(out, what, stale) {
+		if attempt >= p.retries || !x.retriable(out, what) {
 			return err
 		}
-		if !stale {
-			tried |= 1 << index
-		}
+		tried |= 1 << index
 	}
 }
 
@@ -256,19 +256,17 @@ func (x *exchange) choose(c *edge.Call, now time.Time, tried uint64) (u *upstrea
 
 // try is one attempt. stale means that it has failed on a reused connection, before the answer's first byte. A server
 // may close an idle connection at any time (RFC 9112, section 9.5). So that counts neither against the upstream's
-// health nor as a request that it has handled.
+// health nor as a request that it has handled, and the request gets a new connection without using up a retry.
 func (x *exchange) try(out *outgoing, u *upstream) (stale bool, err error) {
 	endSpan := x.traceAttempt(out, u)
 	out.encode(u)
-	var r result
-	for resent := 0; ; resent++ {
-		x.sent = false
-		r = x.roundTrip(out, u)
-		stale = r.silent && x.reused && x.cancelled() == nil && x.outcomeOf(r.err) == outcomeFailed
-		x.reached = x.reached || x.sent && !stale
-		if !stale || resent == maxStale || x.sent && !x.idempotent(out) {
-			break
-		}
+	r := x.roundTrip(out, u, x.sends == 0)
+	stale = r.silent && x.reused && x.cancelled() == nil && x.outcomeOf(r.err) == outcomeFailed
+	if stale && x.repeatable(out) {
+		r, stale = x.roundTrip(out, u, false), false
+	}
+	if x.sent && !stale {
+		x.reached = true
 	}
 	if r.err != nil {
 		if cause := x.cancelled(); cause != nil {
@@ -279,14 +277,24 @@ func (x *exchange) try(out *outgoing, u *upstream) (stale bool, err error) {
 	return stale, r.err
 }
 
+// repeatable reports whether the request may be sent again after a failure.
+func (x *exchange) repeatable(out *outgoing) bool {
+	if !x.sent {
+		return true
+	}
+	return x.sends < maxSends && x.idempotent(out)
+}
+
 // idempotent reports whether a request can be sent twice. A long body is streamed, so it is there only once.
 func (x *exchange) idempotent(out *outgoing) bool {
 	return x.body == nil && out.methodIn(http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodDelete)
 }
 
-// roundTrip sends out.message and the body on one connection, and waits for the answer's header.
-func (x *exchange) roundTrip(out *outgoing, u *upstream) result {
-	c, err := x.connect(out, u)
+// roundTrip sends out.message and the body on one connection, and waits for the answer's header. reuse allows an idle
+// connection.
+func (x *exchange) roundTrip(out *outgoing, u *upstream, reuse bool) result {
+	x.sent = false
+	c, err := x.connect(out, u, reuse)
 	if err != nil {
 		return result{err: err}
 	}
@@ -308,17 +316,24 @@ func (x *exchange) roundTrip(out *outgoing, u *upstream) result {
 			c.completed()
 		}
 	}
+	if x.sent {
+		x.sends++
+	}
 	return <-out.answered
 }
 
 // connect begins the request on an idle connection or on a new one.
-func (x *exchange) connect(out *outgoing, u *upstream) (*upstreamConn, error) {
+func (x *exchange) connect(out *outgoing, u *upstream, reuse bool) (*upstreamConn, error) {
 	x.reused = false
 	if cause := x.cancelled(); cause != nil {
 		return nil, cause
 	}
 	now := x.gateway.clock()
-	for c := u.conns.take(); c != nil; c = u.conns.take() {
+	for reuse {
+		c := u.conns.take()
+		if c == nil {
+			break
+		}
 		mayBeClosing := now.Sub(c.idleSince).Abs() >= safeIdle && !x.idempotent(out)
 		if mayBeClosing || now.Sub(c.opened).Abs() >= maxConnAge {
 			c.close()
@@ -372,19 +387,18 @@ func (x *exchange) outcomeOf(err error) outcome {
 	return outcomeFailed
 }
 
-// repeatable reports whether the request may be retried: nothing was sent, or it is idempotent. A body is sent again
-// only after a stale connection. A sent request that timed out is not retried, because that would double the load on a
-// slow upstream.
-func (x *exchange) repeatable(out *outgoing, what outcome, stale bool) bool {
+// retriable reports whether another upstream may get the request. A sent request that timed out is not retried, because that
+// would double the load on slow upstreams. A body or a WebSocket handshake is sent again only after a stale connection.
+func (x *exchange) retriable(out *outgoing, what outcome) bool {
 	switch {
 	case what == outcomeAbandoned:
 		return false
 	case !x.sent:
 		return true
-	case what == outcomeTimeout || out.length != 0 && !stale || out.upgrade:
+	case what == outcomeTimeout, out.length != 0, out.upgrade:
 		return false
 	}
-	return x.idempotent(out)
+	return x.repeatable(out)
 }
 
 // traceAttempt starts the span of an attempt and adds it to the request's headers. The returned function ends the span.

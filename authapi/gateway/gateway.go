@@ -8,7 +8,7 @@
 // The upstream gets what the edge has checked: the path is not re-encoded, and the framing is made again. Headers that claim an
 // identity are removed from the client's request, so upstreams can trust them. Control characters in headers are refused in
 // both directions, because a recipient might end a line at them. Bodies are streamed, and timeouts bound idleness, not size. A
-// request is retried only if nothing was sent or repeating it is harmless.
+// request that an upstream may have received is sent once more at most, and only if its method makes that harmless.
 //
 // # Connections
 //

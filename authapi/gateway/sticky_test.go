@@ -19,8 +19,9 @@ func named(t *testing.T, name string, down *atomic.Bool) string {
 		if down.Load() {
 			return false
 		}
-		fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(name), name)
-		return true
+		// A reused connection that fails would use up the request's only repetition.
+		fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", len(name), name)
+		return false
 	}).url
 }
 

@@ -208,8 +208,11 @@ func TestUpstreams_LeftOutOnesAreTheLastResort(t *testing.T) {
 	a := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
 		return !broken.Load() && good(n, conn, r, req)
 	})
-	b := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
-		return broken.Load() && good(n, conn, r, req)
+	b := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, _ *http.Request) bool {
+		if broken.Load() { // a reused connection that fails would use up the request's only repetition
+			io.WriteString(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
+		}
+		return false
 	})
 	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.EjectTime = 1, time.Hour }, a.url, b.url)
 	e.Want(e.Do("GET", "/x", ""), 200, "")
@@ -259,7 +262,7 @@ func TestUpstreams_NothingHappensTwice(t *testing.T) {
 		headers      []string
 		requests     int64 // that upstreams see in all
 	}{
-		{"GET", "", nil, 3}, {"HEAD", "", nil, 3}, {"OPTIONS", "", nil, 3}, {"PUT", "", nil, 3}, {"DELETE", "", nil, 3},
+		{"GET", "", nil, 2}, {"HEAD", "", nil, 2}, {"OPTIONS", "", nil, 2}, {"PUT", "", nil, 2}, {"DELETE", "", nil, 2},
 		{"PUT", "body", nil, 1}, {"GET", "body", nil, 1}, {"POST", "", nil, 1}, {"POST", "body", nil, 1}, {"PATCH", "", nil, 1},
 		{"POST", "", []string{"Idempotency-Key", `"k"`}, 1}, {"POST", "body", []string{"X-Idempotency-Key", "k"}, 1},
 		{"BREW", "", nil, 1},
@@ -300,34 +303,50 @@ func TestUpstreams_KeptConnections(t *testing.T) {
 	}
 }
 
-// TestUpstreams_KeptConnectionsAreBounded: a GET does not go through all that were kept, one after the other.
-func TestUpstreams_KeptConnectionsAreBounded(t *testing.T) {
+// TestUpstreams_RepeatOnceAtMost sends a request that kills its worker, with each combination of what decides about repeating it.
+func TestUpstreams_RepeatOnceAtMost(t *testing.T) {
 	t.Parallel()
-	const kept = 20
-	var wait sync.WaitGroup
-	wait.Add(kept)
-	var perConn sync.Map
-	var again atomic.Int64
-	s := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
-		if _, second := perConn.LoadOrStore(conn, true); second {
-			again.Add(1)
-			return false
-		}
-		if n <= kept {
-			wait.Done()
-			wait.Wait() // all at once, so that each has a connection of its own
-		}
-		return good(n, conn, r, req)
-	})
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Retries = -1 }, s.url)
-	var clients sync.WaitGroup
-	for range kept {
-		clients.Go(func() { e.Want(e.Do("GET", "/x", ""), 200, "") })
-	}
-	clients.Wait()
-	e.Want(e.Do("GET", "/x", ""), 502, "bad_gateway")
-	if n := again.Load(); n < 2 || n > 5 {
-		t.Errorf("it was sent on %d kept connections of %d", n, kept)
+	for combination := range 2 * 2 * 2 * 3 {
+		idle, upstreams, retries := []int{0, 4}[combination%2], []int{1, 3}[combination/2%2], []int{-1, 5}[combination/4%2]
+		method, body, _ := strings.Cut([]string{"GET", "PUT body", "POST"}[combination/8], " ")
+		t.Run(fmt.Sprintf("%s, %d idle connections to each of %d upstreams, %d retries", method, idle, upstreams, retries), func(t *testing.T) {
+			t.Parallel()
+			var all sync.WaitGroup
+			all.Add(idle * upstreams)
+			var used sync.Map
+			received := make(chan bool, 100) // whether the connection was a reused one
+			s := newScript(t, func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
+				_, reused := used.LoadOrStore(conn, true)
+				if req.URL.RawQuery == "kill" {
+					received <- reused
+					return bad(n, conn, r, req)
+				}
+				all.Done()
+				all.Wait() // so that each request has a connection of its own
+				return good(n, conn, r, req)
+			})
+			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Retries = retries },
+				[]string{s.url + "/a", s.url + "/b", s.url + "/c"}[:upstreams]...)
+			var clients sync.WaitGroup
+			for range idle * upstreams {
+				clients.Go(func() { e.Want(e.Do("GET", "/x", ""), 200, "") })
+			}
+			clients.Wait()
+
+			e.Want(e.Do(method, "/x?kill", body), 502, "bad_gateway")
+			afterReused := <-received && method != "POST"
+			elsewhere := method == "GET" && upstreams > 1 && retries > 0
+			want := 0
+			if afterReused || elsewhere {
+				want = 1
+			}
+			if got := len(received); got != want {
+				t.Errorf("the request was repeated %d times, want %d", got, want)
+			}
+			if len(received) > 0 && <-received {
+				t.Error("the request was repeated on a reused connection")
+			}
+		})
 	}
 }
 

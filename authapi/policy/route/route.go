@@ -56,7 +56,7 @@ type Route struct {
 	MaxAnswerBytes                       int64 // of an answer's body; 0: any
 	// MaxRequests is how many requests, WebSockets among them, may be at one upstream at once.
 	MaxRequests int
-	// Retries is how often a request may be sent again, if that is safe; negative for never.
+	// Retries is how many other upstreams a request may try, if that is safe; negative for none.
 	Retries int
 	// MaxFails failures in a row eject an upstream for EjectTime. The time grows if the upstream fails again right away.
 	MaxFails  int
