@@ -316,7 +316,7 @@ func (x *exchange) broke(err error) {
 		return
 	}
 	x.brokenOff.Store(true)
-	x.route.pool.note(x.up, outcomeBroken, false, x.gateway.clock())
+	x.up.counts[outcomeBroken].Add(1)
 	x.gateway.log.Warn("answer broken off", "route", x.route.Name, "upstream", x.up.URL, "error", err)
 }
 

@@ -218,7 +218,7 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 		if what != outcomeAbandoned && !stale {
 			u.streak.note(out.answer.status, err, now)
 		}
-		if p.note(u, what, stale, now) {
+		if p.note(c, u, what, stale, x.sent, now) {
 			x.gateway.log.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
 		}
 		if err == nil {
@@ -247,7 +247,7 @@ func (x *exchange) choose(c *edge.Call, now time.Time, tried uint64) (u *upstrea
 		order = p.rank(callerOf(c), buf[:0])
 	}
 	for evictions := 0; ; evictions++ {
-		u, index, full = p.pick(now, tried, order)
+		u, index, full = p.pick(c, now, tried, order)
 		if full == 0 || evictions == maxEvictions || !x.gateway.streams.makeRoom(c, p, full) {
 			return u, index, full
 		}

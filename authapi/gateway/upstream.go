@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/edge"
 	"sluice/authapi/histogram"
 	"sluice/authapi/policy/route"
 )
@@ -38,6 +39,9 @@ const (
 // After maxFails failures in a row, an upstream is ejected for eject. Then a single request tries it. Each failed trial doubles
 // the time, up to eight times eject. The last upstream in use is never ejected, because its own error says more than ours. If a
 // request has no other choice, it goes to an ejected upstream.
+//
+// If all those failures were timeouts of one caller, they may say more about its requests than about the upstream. Then only that
+// caller skips the upstream, until another caller's request fails there too, or gets a response.
 type upstreams struct {
 	all         []*upstream
 	maxFails    int
@@ -75,9 +79,18 @@ type health struct {
 	ejections int       // in a row, without an answer since
 	until     time.Time // end of the ejection; only an answer clears it; zero while in use
 	trying    bool      // a trial request is in flight
+	slow      *caller   // nil unless all failures in the row were timeouts of this caller
 }
 
 func (h *health) inUse() bool { return h.until.IsZero() }
+
+// serves reports whether the upstream is in use for the caller of c.
+func (h *health) serves(c *edge.Call) bool {
+	if h.inUse() {
+		return true
+	}
+	return h.slow != nil && *h.slow != callerOf(c)
+}
 
 // newUpstreams prepares the clients of one route.
 func newUpstreams(matched *route.CompiledRoute) *upstreams {
@@ -107,7 +120,7 @@ func (p *upstreams) rank(who caller, order []uint8) []uint8 {
 // pick chooses the upstream for the next attempt and counts the request as in flight until leave. tried is a bit set of the
 // upstreams at which the request has failed. order is from rank, or nil to take the upstreams in turn. If none is left, u is nil,
 // and full is a bit set of the upstreams that were skipped for having too many requests.
-func (p *upstreams) pick(now time.Time, tried uint64, order []uint8) (u *upstream, index int, full uint64) {
+func (p *upstreams) pick(c *edge.Call, now time.Time, tried uint64, order []uint8) (u *upstream, index int, full uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	best := -1
@@ -121,12 +134,12 @@ func (p *upstreams) pick(now time.Time, tried uint64, order []uint8) (u *upstrea
 		case tried&(1<<i) != 0:
 			continue
 		case h.inFlight >= p.maxRequests:
-			if order != nil && h.inUse() { // another upstream does not know the caller's session
+			if order != nil && h.serves(c) { // another upstream does not know the caller's session
 				return nil, 0, 1 << i
 			}
 			full |= 1 << i
 			continue
-		case h.inUse():
+		case h.serves(c):
 		case h.trying || now.Before(h.until):
 			if best < 0 || h.until.Before(p.all[best].health.until) {
 				best = i
@@ -163,9 +176,9 @@ func (p *upstreams) leave(u *upstream) {
 	u.health.inFlight--
 }
 
-// note counts an attempt's outcome and updates the upstream's health. stale means that the attempt failed on a reused
-// connection, which says nothing about the upstream's health.
-func (p *upstreams) note(u *upstream, o outcome, stale bool, now time.Time) (ejected bool) {
+// note counts the outcome of an attempt of c, and updates the upstream's health. stale means that the attempt failed on a reused
+// connection, which says nothing about the upstream's health. sent means that the upstream may have received the request.
+func (p *upstreams) note(c *edge.Call, u *upstream, o outcome, stale, sent bool, now time.Time) (ejected bool) {
 	u.counts[o].Add(1)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -175,12 +188,24 @@ func (p *upstreams) note(u *upstream, o outcome, stale bool, now time.Time) (eje
 	case o == outcomeAnswered:
 		h.fails, h.ejections, h.until = 0, 0, time.Time{}
 		return false
-	case o == outcomeAbandoned, o == outcomeBroken, stale:
+	case o == outcomeAbandoned, stale:
 		return false
-	case !h.inUse() && now.Before(h.until):
+	case !h.serves(c) && now.Before(h.until):
 		return false // a request from before its ejection, or without a choice
 	}
-	if h.fails++; h.inUse() && (h.fails < p.maxFails || !p.othersInUse(u)) {
+	stays := h.serves(c) && !p.othersServe(c, u)
+	if stays && !h.inUse() {
+		return false // the ejection for another caller must not grow into one for all
+	}
+	who := callerOf(c)
+	switch slow := o == outcomeTimeout && sent; {
+	case slow && h.fails == 0:
+		h.slow = new(who)
+	case !slow, h.slow != nil && *h.slow != who:
+		h.slow = nil
+	}
+	h.fails++
+	if stays || h.fails < p.maxFails {
 		return false
 	}
 	h.until = now.Add(p.eject << min(h.ejections, longestEjection))
@@ -189,13 +214,8 @@ func (p *upstreams) note(u *upstream, o outcome, stale bool, now time.Time) (eje
 	return true
 }
 
-func (p *upstreams) othersInUse(u *upstream) bool {
-	for _, other := range p.all {
-		if other != u && other.health.inUse() {
-			return true
-		}
-	}
-	return false
+func (p *upstreams) othersServe(c *edge.Call, u *upstream) bool {
+	return slices.ContainsFunc(p.all, func(other *upstream) bool { return other != u && other.health.serves(c) })
 }
 
 // same reports whether two pools have the same upstreams and settings.
