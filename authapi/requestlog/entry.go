@@ -12,9 +12,9 @@ import (
 
 // What Entry.Code says besides the codes of Sluice's errors. No answer has these.
 const (
-	// ClientClosed means that the client left before it got an answer. The status is StatusClientClosed.
+	// ClientClosed means that the client left before the response's end. If the response had not begun, the status is StatusClientClosed.
 	ClientClosed = "client_closed"
-	// BrokenOff means that the upstream's answer ended early, or that this node has cut it off.
+	// BrokenOff means that the upstream's answer ended early, or that this node has cut it off. Such a request counts as failed.
 	BrokenOff = "answer_broken_off"
 )
 

@@ -18,7 +18,7 @@ import (
 // The halves of a Log.
 const (
 	succeeded = iota
-	failed    // with a status of 400 or more
+	failed    // with a status of 400 or more, or broken off
 )
 
 // wakeEvery is after how many records of one half a Tail should read. A half holds about twenty times as many.
@@ -44,7 +44,7 @@ func New(now time.Time) *Log {
 // Add keeps the record of a request that has ended. It does not allocate once e has been used.
 func (l *Log) Add(e *Entry) {
 	half := succeeded
-	if e.Status >= http.StatusBadRequest {
+	if e.Status >= http.StatusBadRequest || e.Code == BrokenOff {
 		half = failed
 	}
 	number := l.halves[half].add(e.encode())
@@ -66,10 +66,13 @@ type Filter struct {
 	Route        string `cbor:"6,keyasint,omitempty"`
 	StatusFrom   int    `cbor:"7,keyasint,omitempty"` // the lowest status
 	StatusTo     int    `cbor:"8,keyasint,omitempty"` // the highest status
+	// OrBrokenOff lets a record with the code BrokenOff pass StatusFrom. Release 0.8.0 ignores it.
+	OrBrokenOff bool `cbor:"9,keyasint,omitempty"`
 }
 
 func (f *Filter) selects(s *stored) bool {
-	if s.status < f.StatusFrom {
+	anyStatus := f.OrBrokenOff && string(s.texts[textCode]) == BrokenOff
+	if s.status < f.StatusFrom && !anyStatus {
 		return false
 	}
 	if f.StatusTo != 0 && s.status > f.StatusTo {
@@ -82,10 +85,7 @@ func (f *Filter) selects(s *stored) bool {
 
 // reads reports whether f can select a record of this half.
 func (f *Filter) reads(half int) bool {
-	if half == failed {
-		return f.StatusTo == 0 || f.StatusTo >= http.StatusBadRequest
-	}
-	return f.StatusFrom < http.StatusBadRequest
+	return half == failed || f.StatusFrom < http.StatusBadRequest
 }
 
 // Page is what Find returns. Keys are on the wire between versions: never reuse a number.

@@ -120,24 +120,30 @@ func TestAdd_HidesWhatMayBeASecret(t *testing.T) {
 
 func TestFind_Filters(t *testing.T) {
 	l := New(epoch)
+	tail := l.Tail("")
 	for n, change := range []func(*Entry){
 		func(e *Entry) { e.KeyID, e.Owner, e.OrganizationID = "key_1", "acme", "org_1" },
 		func(e *Entry) { e.KeyID, e.Status = "key_1", 429 },
 		func(e *Entry) { e.UserID, e.Route = "usr_1", "shop" },
 		func(e *Entry) { e.Route, e.Status = "shop", 502 },
+		func(e *Entry) { e.Code = BrokenOff },
+		func(e *Entry) { e.Code = ClientClosed },
 	} {
 		e := numbered(n, 200)
 		change(e)
 		l.Add(e)
 	}
 	for f, want := range map[Filter]string{
-		{}: "3 2 1 0", {Request: "2"}: "2", {Key: "key_1"}: "1 0", {Owner: "acme"}: "0", {Organization: "org_1"}: "0", {User: "usr_1"}: "2",
-		{Route: "shop"}: "3 2", {StatusFrom: 429, StatusTo: 429}: "1", {StatusFrom: 400}: "3 1", {StatusTo: 299}: "2 0",
-		{Key: "key_1", Route: "shop"}: "",
+		{}: "5 4 3 2 1 0", {Request: "2"}: "2", {Key: "key_1"}: "1 0", {Owner: "acme"}: "0", {Organization: "org_1"}: "0", {User: "usr_1"}: "2",
+		{Route: "shop"}: "3 2", {StatusFrom: 429, StatusTo: 429}: "1", {StatusFrom: 400}: "3 1", {StatusTo: 299}: "5 4 2 0",
+		{Key: "key_1", Route: "shop"}: "", {StatusFrom: 400, OrBrokenOff: true}: "4 3 1",
 	} {
 		if got := idsOf(l.Find(f, "", 10).Records); got != want {
 			t.Errorf("%+v finds %q, want %q", f, got, want)
 		}
+	}
+	if lines, _ := tail.AppendLines(nil, true); strings.Count(string(lines), "\n") != 3 || !strings.Contains(string(lines), BrokenOff) {
+		t.Errorf("the log of failed requests has %s, want the errors and the response that broke off", lines)
 	}
 }
 

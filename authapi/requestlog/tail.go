@@ -30,8 +30,8 @@ func (t *Tail) Skip() {
 // Filling receives a value when so many records have come that it is time to read them.
 func (t *Tail) Filling() <-chan struct{} { return t.log.filling }
 
-// AppendLines appends the records that were added since the last call, the oldest first. With onlyFailed, it skips those with a status
-// below 400. lost is the number of records that were replaced before it could read them.
+// AppendLines appends the records that were added since the last call, the oldest first. With onlyFailed, it skips those that have
+// not failed. lost is the number of records that were replaced before it could read them.
 func (t *Tail) AppendLines(b []byte, onlyFailed bool) (lines []byte, lost uint64) {
 	t.records, t.order = t.records[:0], t.order[:0]
 	for half := range t.after {

@@ -19,7 +19,7 @@ import (
 // Stdout is the path that stands for standard output.
 const Stdout = "-"
 
-// OnlyFailed is the value of Settings.Only that leaves out requests with a status below 400.
+// OnlyFailed is the value of Settings.Only that keeps only requests with a status of 400 or more, and cut transfers.
 const OnlyFailed = "failed"
 
 const (

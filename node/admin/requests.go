@@ -181,6 +181,7 @@ func parseRequestsQuestion(query url.Values) (q requestsQuestion, err error) {
 		}
 	}
 	if query.Has("status") {
+		q.Filter.OrBrokenOff = strings.EqualFold(query.Get("status"), "failed")
 		q.Filter.StatusFrom, q.Filter.StatusTo, err = parseStatuses(query.Get("status"))
 		if err != nil {
 			return q, err

@@ -33,7 +33,7 @@ type Command struct {
 	Key    *string `placeholder:"KEY" help:"Only this key: its id or name, or the key itself, which is hashed locally and never sent. '-' reads it from standard input."`
 	Owner  *string `placeholder:"OWNER" help:"Only the keys of this owner."`
 	Route  *string `placeholder:"NAME" help:"Only this route."`
-	Status *string `placeholder:"STATUS" help:"Only a status such as 429, a class such as 5xx, or 'failed' for 400 and above."`
+	Status *string `placeholder:"STATUS" help:"Only a status such as 429, a class such as 5xx, or 'failed' for 400 and above and for responses that were cut off."`
 	Limit  int     `default:"50" help:"How many of the latest requests to print (1 to 1000)."`
 	adminclient.Flags
 }
