@@ -113,7 +113,7 @@ func (e *Edge) Introduce(c *Call, h web.HeaderSetter) {
 // Pass remembers why a request was admitted, for a connection that outlives the request. It is not safe for concurrent use.
 type Pass struct {
 	// What the request said, to be judged again when the result may have changed.
-	handshake fasthttp.RequestHeader
+	handshake *fasthttp.RequestHeader
 	from      conn.Client
 	owner     string // as the upstream was told
 	// How long the result holds.
@@ -127,10 +127,15 @@ type Pass struct {
 	routing *routing           // nil unless the pass keeps the settings that have admitted it
 }
 
-// NewPass returns the pass of an admitted request.
+// NewPass returns the pass of an admitted WebSocket.
 func (c *Call) NewPass() *Pass {
-	p := &Pass{from: c.Client.Detached(), owner: c.Principal.Owner, live: c.Settings.Seq()}
-	c.HTTP.Request.Header.CopyTo(&p.handshake)
+	p := c.newPass()
+	p.Detach()
+	return p
+}
+
+func (c *Call) newPass() *Pass {
+	p := &Pass{handshake: &c.HTTP.Request.Header, from: c.Client.Detached(), owner: c.Principal.Owner, live: c.Settings.Seq()}
 	if c.Credential != nil {
 		p.known, p.epoch, p.validTo = true, c.Credential.Epoch, c.Credential.ValidTo
 		p.foreign = c.Principal.Foreign
@@ -138,18 +143,28 @@ func (c *Call) NewPass() *Pass {
 	return p
 }
 
-// NewEventPass is NewPass for an event stream. Its token may expire, because a client cannot renew the token of an open stream. Only a
-// GET follows new settings. Any other request cannot simply be sent again, so it ends only if its caller loses access.
-func (c *Call) NewEventPass() *Pass {
-	p := c.NewPass()
+// NewTransferPass returns the pass of an upload or a response. Its token may expire, because a client cannot renew the token of a
+// running request. It keeps the present settings, because the request cannot simply be sent again.
+//
+// Most transfers end before their pass is used. So the pass refers to the request's header, until Detach is called.
+func (c *Call) NewTransferPass() *Pass {
+	p := c.newPass()
 	if c.Credential != nil && !c.Credential.IsKey() {
 		p.token = credential.BearerOf(c.Credential)
 	}
-	if !c.HTTP.IsGet() {
-		p.routing = c.routing
-	}
+	p.routing = c.routing
 	return p
 }
+
+// Detach gives p its own copy of the request's header.
+func (p *Pass) Detach() {
+	own := new(fasthttp.RequestHeader)
+	p.handshake.CopyTo(own)
+	p.handshake = own
+}
+
+// FollowSettings makes new settings apply to p.
+func (p *Pass) FollowSettings() { p.routing = nil }
 
 // StillAdmits reports whether the request of p would still be admitted. It spends nothing, and looks only at what may have
 // changed. If this node cannot tell, the result is true. leads reports whether the route that now covers the path leads to the

@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
+	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
 	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
@@ -153,10 +154,16 @@ type OpenRecord struct {
 	// The handler's end sets these.
 	entry     requestlog.Entry
 	admission *policy.Admission // nil unless it is kept, and may still charge
+	note      refusal.Note      // in case the transfer is cut
 
-	// End sets these.
-	bytes     int64
-	brokenOff bool
+	transfer Transfer // End sets it
+}
+
+// Transfer says what has become of a response that went on after its handler.
+type Transfer struct {
+	Bytes      int64
+	Cut        *web.Problem // why this node or the upstream has cut it off, or nil
+	ClientLeft bool         // before the end
 }
 
 // KeepRecordOpen makes the record wait for the end of the answer. The caller must call End once.
@@ -168,7 +175,7 @@ func (c *Call) KeepRecordOpen() *OpenRecord {
 
 // take keeps what the call knows, because the call is reused.
 func (r *OpenRecord) take(c *Call) {
-	r.entry = c.entry.Clone()
+	r.entry, r.note = c.entry.Clone(), c.RefusalNote()
 	if a := c.Admission(); a.Kept() {
 		r.admission = a
 	} else {
@@ -177,9 +184,9 @@ func (r *OpenRecord) take(c *Call) {
 	r.addIfLast()
 }
 
-// End says that the answer has ended after so many bytes, and that its charges are final. It may be called from any goroutine.
-func (r *OpenRecord) End(bytes int64, brokenOff bool) {
-	r.bytes, r.brokenOff = bytes, brokenOff
+// End says that the answer has ended, and that its charges are final. It may be called from any goroutine.
+func (r *OpenRecord) End(t Transfer) {
+	r.transfer = t
 	r.addIfLast()
 }
 
@@ -187,15 +194,26 @@ func (r *OpenRecord) addIfLast() {
 	if r.running.Add(-1) > 0 {
 		return
 	}
-	r.entry.Ended, r.entry.Bytes = r.edge.clock(), r.bytes
-	if r.brokenOff {
-		r.entry.Code = requestlog.BrokenOff
+	r.entry.Ended, r.entry.Bytes = r.edge.clock(), r.transfer.Bytes
+	switch {
+	case r.transfer.Cut != nil:
+		r.noteCut(r.transfer.Cut)
+	case r.transfer.ClientLeft && r.entry.Status < http.StatusBadRequest: // with a code, an upstream's error would look like Sluice's
+		r.entry.Code = requestlog.ClientClosed
 	}
 	if r.admission != nil {
 		r.entry.Costs = r.admission.AppendCosts(r.entry.Costs)
 	}
 	r.edge.warnOfCosts(&r.entry)
 	r.edge.records.Add(&r.entry)
+}
+
+// noteCut puts the cause of a cut into the record, and remembers it like a refusal.
+func (r *OpenRecord) noteCut(p *web.Problem) {
+	entry, note := &r.entry, &r.note
+	entry.Code, entry.Setting = requestlog.BrokenOff, entry.Setting.And(p.Setting())
+	note.At, note.Status, note.Code, note.Detail, note.Setting = entry.Ended.UnixMilli(), entry.Status, entry.Code, p.Detail, p.Setting()
+	r.edge.refused.Add(note)
 }
 
 // RecordCall makes the record of a call that did not come over HTTP, and that asks about limits alone. fill sets the outcome.

@@ -88,8 +88,8 @@ func (x *exchange) unanswered(c *edge.Call, err error) {
 	switch {
 	case x.wasCut():
 		e.Kind = policy.Cut
-	case e.Kind == policy.Undone, !x.reached, x.body != nil && x.body.failure() != nil:
-	case c.HTTP.IsHead(), x.body != nil && !x.body.finished():
+	case e.Kind == policy.Undone, !x.reached, x.body.failure() != nil:
+	case c.HTTP.IsHead(), x.body.unfinished():
 		e.Kind = policy.Unserved
 	default:
 		e.Kind = policy.Unanswered
@@ -211,8 +211,8 @@ func (b *billing) finish(complete bool) {
 
 // readForCost reads the rest of an answer that the client did not take, if its cost is still awaited.
 func (d *downloadReader) readForCost() {
-	if d.x.billing != nil && !d.over && d.x.clientGone() {
-		d.ctx, d.err = nil, nil
+	if d.x.billing != nil && d.ended == nil && d.x.clientGone() {
+		d.ctx = nil
 		_, _ = io.Copy(io.Discard, d) // Read has logged the error
 	}
 }

@@ -20,19 +20,6 @@ import (
 	"sluice/authapi/policy/route"
 )
 
-// Why an exchange was ended from outside.
-var (
-	errClientGone = errors.New("the client closed its connection")
-	errStalled    = errors.New("the upstream stood still for longer than the route's idle_timeout")
-	errStopped    = errors.New("the node is stopping")
-	errEnded      = errors.New("the exchange is over")
-	// errStreamEnded is the cause of stream.end.
-	errStreamEnded = errors.New("this node has ended the event stream")
-)
-
-// lastWrite is how long the client of an ended event stream has to take what is still being written.
-const lastWrite = time.Second
-
 // maxEvictions bounds the streams that end for one request. A freed place is rarely taken by another request first.
 const maxEvictions = 3
 
@@ -56,29 +43,33 @@ type exchange struct {
 	sends   uint8              // how often upstreams may have received it
 	reached bool               // the upstream of any attempt may have handled it
 	reused  bool               // the present attempt's last connection came from the pool
+	stale   bool               // the last attempt has failed on a reused connection, before the response's first byte
 
-	events *stream // nil unless the answer is an event stream
-	// pass is made before a long body is sent, in case the answer is an event stream. Later, trailers may change the request's header.
-	pass *edge.Pass
+	known      bool    // the caller has a credential
+	costIsRead bool    // an enforced policy reads its cost from the response, which must then run to its end
+	events     *stream // nil unless the answer is an event stream
 
 	traced context.Context // as edge.Call.Traced
 
-	once sync.Once
-	left atomic.Bool // the exchange does not count against max_requests of up any more
+	once      sync.Once
+	place     atomic.Pointer[upstream] // against whose max_requests the exchange counts, or nil
+	delivered atomic.Int64             // bytes of a response that goes on after the handler
 
-	// For the request's record, if the answer goes on after the handler.
-	delivered atomic.Int64 // bytes
-	brokenOff atomic.Bool
+	mu     sync.Mutex      // guards what follows
+	cause  error           // why the exchange was cancelled; nil until then
+	peer   *upstreamConn   // the last connection that it has used
+	due    time.Time       // zero until the first call of deadline
+	ctx    context.Context // nil until the first call of context
+	stop   context.CancelFunc
+	ended  bool
+	record *edge.OpenRecord // nil unless it waits for the end
 
-	mu       sync.Mutex      // guards what follows
-	cause    error           // why the exchange was cancelled; nil until then
-	peer     *upstreamConn   // the last connection that it has used
-	watching *time.Timer     // runs checkClient; nil if the client is not watched
-	due      time.Time       // zero until the first call of deadline
-	ctx      context.Context // nil until the first call of context
-	stop     context.CancelFunc
-	ended    bool
-	record   *edge.OpenRecord // nil unless it waits for the end
+	// For watch.go.
+	watching      *time.Timer // runs check; nil if the exchange is not watched
+	pass          *edge.Pass  // nil unless check follows the caller's access
+	downloadBegan time.Time   // zero until the response's body is being written
+	gone          bool        // the client has hung up
+	wasSlow       bool        // slowUploads may have the exchange
 }
 
 var exchanges = sync.Pool{New: func() any { return new(exchange) }}
@@ -86,36 +77,45 @@ var exchanges = sync.Pool{New: func() any { return new(exchange) }}
 // newExchange begins an exchange. The caller must call end.
 func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
 	x := exchanges.Get().(*exchange)
-	*x = exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced()}
+	*x = exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced(), known: c.Credential != nil}
 	if a := c.Admission(); a.Kept() {
 		x.follow(a)
 	}
 	return x
 }
 
-// end releases everything. It may be called more than once, from anywhere.
-func (x *exchange) end() { x.endWith(errEnded) }
+// end is endWith for the cause that cancel was given, if any.
+func (x *exchange) end() { x.endWith(x.cancelled()) }
 
-func (x *exchange) endWith(cause error) {
+// endWith releases everything. failure is why the client has not got the whole response, or nil. Only the first call counts. Other
+// goroutines than the exchange's own call cancel, unless it is a tunnel.
+func (x *exchange) endWith(failure error) {
 	x.once.Do(func() {
-		x.unwatch()
-		x.cancel(cause)
-		if errors.Is(cause, errStreamEnded) { // a client that does not read must not hold up a stop
-			_ = x.conn.SetWriteDeadline(time.Now().Add(lastWrite))
-		}
+		x.mu.Lock()
+		x.ended = true
+		x.unwatchLocked()
+		record, wasSlow := x.record, x.wasSlow
+		x.mu.Unlock()
+		x.cancel(errEnded)
 		x.billing.finish(false)
 		if x.body != nil {
 			x.body.stop()
+		}
+		if wasSlow {
+			x.route.pool.slowUploads.Delete(x)
 		}
 		if x.events != nil {
 			x.gateway.streams.remove(x.events)
 		}
 		x.leaveUpstream()
-		// The client of a subscription reconnects, so its end is in order.
-		cutOff := errors.Is(cause, errStreamEnded) && !x.events.subscription
-		x.endRecord(cutOff || x.wasCut() || x.brokenOff.Load())
+		if record != nil {
+			x.endRecord(record, failure)
+		}
 	})
 }
+
+// subscribes reports whether the response is an event stream that its client can open again.
+func (x *exchange) subscribes() bool { return x.events != nil && x.events.subscription }
 
 // keepRecordOpen makes the request's record wait for the end of the exchange. Another goroutine may have ended it already.
 func (x *exchange) keepRecordOpen(c *edge.Call) {
@@ -126,28 +126,34 @@ func (x *exchange) keepRecordOpen(c *edge.Call) {
 	}
 }
 
-func (x *exchange) endRecord(brokenOff bool) {
-	x.mu.Lock()
-	x.ended = true
-	record := x.record
-	x.mu.Unlock()
-	if record != nil {
-		record.End(x.delivered.Load(), brokenOff)
+func (x *exchange) endRecord(record *edge.OpenRecord, failure error) {
+	transfer := edge.Transfer{Bytes: x.delivered.Load()}
+	switch {
+	case failure == nil, errors.Is(failure, errEnded), errors.Is(failure, errSubscriptionEnded):
+	case errors.Is(failure, errClientGone):
+		transfer.ClientLeft = !x.subscribes() // a subscription has no other end
+	default:
+		transfer.Cut = x.problemOf(failure)
 	}
+	record.End(transfer)
 }
 
-// leaveUpstream frees the exchange's place at the upstream that has answered. Later calls do nothing.
+// leaveUpstream frees the exchange's place at an upstream, if it has one.
 func (x *exchange) leaveUpstream() {
-	if x.up != nil && x.left.CompareAndSwap(false, true) {
-		x.route.pool.leave(x.up)
+	if u := x.place.Swap(nil); u != nil {
+		x.route.pool.leave(u)
 	}
 }
 
-// cancel interrupts whatever waits for the upstream. Only the first cause counts. It may be called from any goroutine.
+// cancel interrupts whatever waits for the upstream, or for a client that does not read. Only the first cause counts. It may be called
+// from any goroutine.
 func (x *exchange) cancel(cause error) {
 	x.mu.Lock()
 	if x.cause == nil {
 		x.cause = cause
+		if !x.ended && !x.downloadBegan.IsZero() {
+			_ = x.conn.SetWriteDeadline(time.Now().Add(lastWrite)) // fails only if the connection is closed
+		}
 	}
 	peer, stop := x.peer, x.stop
 	x.mu.Unlock()
@@ -212,13 +218,14 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 			p.retried.Add(1)
 		}
 		x.up, c.Entry().Upstream = u, u.URL
-		stale, err := x.try(out, u)
+		x.place.Store(u)
+		err := x.try(out, u)
 		now := x.gateway.clock()
 		what := x.outcomeOf(err)
-		if what != outcomeAbandoned && !stale {
+		if what != outcomeAbandoned && !x.stale {
 			u.streak.note(out.answer.status, err, now)
 		}
-		if p.note(c, u, what, stale, x.sent, now) {
+		if p.note(c, u, what, x.stale, x.sent, now) {
 			x.gateway.log.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
 		}
 		if err == nil {
@@ -229,7 +236,7 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 			return nil
 		}
 		x.up = nil
-		p.leave(u)
+		x.leaveUpstream()
 		last = err
 		if attempt >= p.retries || !x.retriable(out, what) {
 			return err
@@ -248,24 +255,26 @@ func (x *exchange) choose(c *edge.Call, now time.Time, tried uint64) (u *upstrea
 	}
 	for evictions := 0; ; evictions++ {
 		u, index, full = p.pick(c, now, tried, order)
-		if full == 0 || evictions == maxEvictions || !x.gateway.streams.makeRoom(c, p, full) {
+		if full == 0 || evictions == maxEvictions {
+			return u, index, full
+		}
+		if !x.route.evictSlowUpload(full) && !x.gateway.streams.makeRoom(c, p, full) {
 			return u, index, full
 		}
 	}
 }
 
-// try is one attempt. stale means that it has failed on a reused connection, before the answer's first byte. A server
-// may close an idle connection at any time (RFC 9112, section 9.5). So that counts neither against the upstream's
-// health nor as a request that it has handled, and the request gets a new connection without using up a retry.
-func (x *exchange) try(out *outgoing, u *upstream) (stale bool, err error) {
+// try is one attempt. A server may close an idle connection at any time (RFC 9112, section 9.5). So a stale connection counts neither
+// against the upstream's health nor as a request that it has handled, and the request gets a new one without using up a retry.
+func (x *exchange) try(out *outgoing, u *upstream) error {
 	endSpan := x.traceAttempt(out, u)
 	out.encode(u)
 	r := x.roundTrip(out, u, x.sends == 0)
-	stale = r.silent && x.reused && x.cancelled() == nil && x.outcomeOf(r.err) == outcomeFailed
-	if stale && x.repeatable(out) {
-		r, stale = x.roundTrip(out, u, false), false
+	x.stale = r.silent && x.reused && x.cancelled() == nil && x.outcomeOf(r.err) == outcomeFailed
+	if x.stale && x.repeatable(out) {
+		r, x.stale = x.roundTrip(out, u, false), false
 	}
-	if x.sent && !stale {
+	if x.sent && !x.stale {
 		x.reached = true
 	}
 	if r.err != nil {
@@ -274,7 +283,7 @@ func (x *exchange) try(out *outgoing, u *upstream) (stale bool, err error) {
 		}
 	}
 	endSpan(out.answer.status, r.err)
-	return stale, r.err
+	return r.err
 }
 
 // repeatable reports whether the request may be sent again after a failure.
@@ -378,10 +387,12 @@ func (x *exchange) outcomeOf(err error) outcome {
 		return outcomeAnswered
 	}
 	var netErr net.Error
-	switch {
-	case errors.Is(err, errClientGone), errors.Is(err, errEnded), x.wasCut(), x.body != nil && x.body.failure() != nil:
+	switch cut, isCutoff := errors.AsType[*cutoff](err); {
+	case errors.Is(err, errClientGone), errors.Is(err, errEnded), errors.Is(err, errSubscriptionEnded), x.wasCut(), x.body.failure() != nil:
 		return outcomeAbandoned
-	case errors.Is(err, errStalled), errors.As(err, &netErr) && netErr.Timeout():
+	case isCutoff:
+		return cut.outcome
+	case errors.As(err, &netErr) && netErr.Timeout():
 		return outcomeTimeout
 	}
 	return outcomeFailed

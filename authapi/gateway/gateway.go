@@ -28,6 +28,11 @@
 // client can provoke timeouts too, so one caller's timeouts eject an upstream only for that caller, and the last upstream in use is
 // never ejected.
 //
+// # Transfers
+//
+// The route's idle_timeout bounds each pause of either side (upload.go, download.go). An upload or a response that takes long ends if
+// its caller loses access (watch.go). What is cut off must not look complete to its receiver, and its record says why (cutoffs.go).
+//
 // # Streams
 //
 // A WebSocket needs a complete handshake from both sides. Otherwise any 101 would let a client use the upstream's connection

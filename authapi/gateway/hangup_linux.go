@@ -6,8 +6,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const hangupNoticed = true
-
 // hungUp reports whether either end has closed the connection. It polls instead of reading, so the unread bytes of a pipelined
 // request do not hide the close. Package net has no way to ask for that.
 func hungUp(tcp *net.TCPConn) bool {

@@ -4,7 +4,5 @@ package gateway
 
 import "net"
 
-// Elsewhere a client that went away is noticed by the first write to it.
-const hangupNoticed = false
-
+// hungUp cannot tell on this system. A client that went away is noticed by the first write to it.
 func hungUp(*net.TCPConn) bool { return false }

@@ -9,7 +9,7 @@ import (
 )
 
 // This file shares max_requests and max_websockets among callers. Nothing is reserved, so one caller may use a whole bound while no
-// other needs it. Once the bound is full, whoever has filled it makes room.
+// other needs it. Once the bound is full, slow uploads make room, and then the streams of whoever has filled it.
 
 // fairShares is how many holders fit into a bound without losing a stream.
 const fairShares = 10
@@ -63,6 +63,24 @@ func oldestOfLargest(list []*stream, who caller) (oldest *stream) {
 		}
 	}
 	return oldest
+}
+
+// evictSlowUpload ends a slow upload at one of the full upstreams, whoever holds it. It reports whether it has found one.
+func (r *proxy) evictSlowUpload(full uint64) bool {
+	p := r.pool
+	for key := range p.slowUploads.Range {
+		x := key.(*exchange)
+		at := slices.Index(p.all, x.place.Load())
+		if at < 0 || full&(1<<at) == 0 {
+			continue
+		}
+		p.slowUploads.Delete(x) // if the upload has caught up, a later check may add it again
+		if x.body.slow() && x.cutUpload(r.errSlowUploadEvicted()) {
+			x.leaveUpstream()
+			return true
+		}
+	}
+	return false
 }
 
 // The refusals of a request that finds a bound full.

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"time"
 
 	"sluice/authapi/edge"
@@ -14,32 +13,6 @@ import (
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
-
-// errBadGateway and errGatewayTimeout answer for an upstream that cannot be reached or does not answer.
-func errBadGateway() *web.Problem {
-	return web.NewProblem(http.StatusBadGateway, "bad_gateway", "the upstream could not be reached or aborted the exchange")
-}
-
-func errGatewayTimeout() *web.Problem {
-	return web.NewProblem(http.StatusGatewayTimeout, "gateway_timeout", "the upstream did not answer in time")
-}
-
-// errCut is not state.ErrUnavailable, after which a balancer may repeat the request: the upstream has got this one.
-func errCut() *web.Problem {
-	p := web.NewProblem(http.StatusServiceUnavailable, "cluster_unavailable",
-		"this node has cancelled the request, because it is stopping or could not keep the request's slot")
-	p.RetryAfter = web.RetryUnavailable
-	return p
-}
-
-func (r *proxy) errLargeAnswer() *web.Problem {
-	return web.NewProblem(http.StatusBadGateway, "answer_too_large", "the upstream's answer is longer than this route allows").
-		CausedBy(r.Setting("max_answer_bytes", r.Settings.MaxAnswerBytes))
-}
-
-func errInvalidBody() *web.Problem {
-	return web.NewProblem(http.StatusBadRequest, "invalid_body", "the body ended early, came too slowly or is not framed correctly")
-}
 
 // proxy passes the request to an upstream and its answer back. Bodies are streamed both ways.
 func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
@@ -53,13 +26,12 @@ func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 // pass does the work of proxy, with the buffers of out.
 func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	finders := c.Admission().Finders()
-	costIsRead := finders != nil && c.Admission().AwaitsCost()
 	out.billed = finders != nil || r.Tagger != nil
 	if err := g.prepare(out, c, r); err != nil {
 		return err
 	}
 	x := g.newExchange(c, r)
-	x.scheme = out.scheme()
+	x.scheme, x.costIsRead = out.scheme(), finders != nil && c.Admission().AwaitsCost()
 	if r.Settings.StripPrefix && r.Settings.Template {
 		path := c.HTTP.URI().PathOriginal()
 		x.prefix = string(path[:len(path)-len(r.Below(path))])
@@ -82,9 +54,6 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	}()
 	if err := x.takeBody(c, out); err != nil {
 		return err
-	}
-	if x.body != nil && !costIsRead {
-		x.pass = c.NewEventPass()
 	}
 	var t *tunnel
 	if out.length == 0 && asksForWebSocket(c, r) {
@@ -127,8 +96,12 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		t.unneeded()
 	}
 	x.hideUsage(a)
-	if a.body != nil && isEventStream(&a.header) {
-		g.followEvents(c, x, costIsRead)
+	switch {
+	case a.body == nil:
+	case isEventStream(&a.header):
+		g.followEvents(c, x)
+	case !x.costIsRead:
+		x.followAccess(c)
 	}
 	kept, err = g.copyResponse(c, x, a, fit)
 	if fit != passOn {
@@ -139,50 +112,40 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 
 // upstreamError finds out whose fault a failed exchange was.
 func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
-	var p *web.Problem
-	if errors.As(err, &p) || errors.Is(err, state.ErrOverloaded) {
+	var own *web.Problem
+	if errors.As(err, &own) || errors.Is(err, state.ErrOverloaded) {
 		return err
 	}
-	if x.wasCut() {
-		c.CloseAfter() // the body may be half read
-		return errCut()
+	if x.body.unfinished() {
+		c.CloseAfter()
 	}
-	if errors.Is(err, errClientGone) {
+	switch cut := x.body.failure(); {
+	case x.wasCut():
+		c.CloseAfter()
+		return errCut()
+	case errors.Is(err, errClientGone):
 		c.CloseAfter()
 		c.NoteClientGone()
 		return errBadGateway() // the client will not read it
+	case cut != nil:
+		return cut.problem
 	}
-	if x.body != nil {
-		if bad := x.body.failure(); bad != nil {
-			// What came from the client broke, not the upstream; the connection to the client is of no more use.
-			c.CloseAfter()
-			if errors.Is(bad, errRouteBody) {
-				return edge.RouteBodyTooLarge(x.route.CompiledRoute)
-			}
-			return errInvalidBody()
+	p := x.problemOf(err)
+	if what := x.outcomeOf(err); what == outcomeFailed || what == outcomeTimeout {
+		fields := []any{"route", x.route.Name, "error", err, c.LogIDs()}
+		if p.Setting() != "" {
+			fields = append(fields, "setting", p.Setting())
 		}
-		if !x.body.finished() {
-			c.CloseAfter()
+		if x.stale {
+			fields = append(fields, "cure", cureOfStale)
 		}
+		g.log.Warn("upstream failed", fields...)
 	}
-	g.log.Warn("upstream failed", "route", x.route.Name, "error", err, c.LogIDs())
-	if x.outcomeOf(err) == outcomeTimeout {
-		return errGatewayTimeout().CausedBy(x.expiredTimeout(err))
-	}
-	return errBadGateway()
+	return p
 }
 
-// expiredTimeout returns the timeout that has ended an exchange with err.
-func (x *exchange) expiredTimeout(err error) web.Setting {
-	r := x.route
-	switch {
-	case errors.Is(err, errStalled):
-		return r.Setting("idle_timeout", r.Settings.IdleTimeout)
-	case !x.sent:
-		return r.Setting("connect_timeout", r.Settings.ConnectTimeout)
-	}
-	return r.Setting("timeout", r.Settings.Timeout)
-}
+const cureOfStale = "if the upstream has not crashed, it has closed a connection that it seemed to keep: make it keep idle connections " +
+	"for two seconds, or send the header Connection: close"
 
 // maxBuffered is the highest max_answer_bytes for which an answer of unknown length is buffered, so that the client gets an error
 // if it is too long. With a higher limit, the answer is streamed and cut off.
@@ -217,25 +180,21 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 	out := &c.HTTP.Response
 	length := a.length
 	if fit == tooLong {
-		x.broke(errAnswerTooLarge)
-		return false, x.route.errLargeAnswer()
+		return false, g.upstreamError(c, x, x.broke(x.route.errLargeResponse()))
 	}
-	if x.body != nil && !x.body.finished() {
+	if x.body.unfinished() {
 		c.CloseAfter() // the rest is not of interest, or goes on beside the answer
 	}
 	var body []byte
 	if fit == readFirst {
 		d := x.newDownload(nil, a.body)
-		late := time.AfterFunc(time.Until(x.deadline()), func() { x.cancel(os.ErrDeadlineExceeded) })
+		late := time.AfterFunc(time.Until(x.deadline()), func() { x.cancel(x.route.errNoResponse()) })
 		body, err = io.ReadAll(d)
 		late.Stop()
-		d.stall.Stop()
-		switch {
-		case errors.Is(err, errAnswerTooLarge):
-			return false, x.route.errLargeAnswer()
-		case err != nil:
+		if err != nil {
 			return false, g.upstreamError(c, x, err)
 		}
+		_ = c.HTTP.SetWriteDeadline(time.Now().Add(d.pause().longest)) // if the connection is closed, the write fails too
 	}
 	c.SetProxied()
 	out.SetStatusCode(a.status)
@@ -269,13 +228,14 @@ func untilClose(c *edge.Call, x *exchange, body io.ReadCloser) {
 	d := x.newDownload(c.HTTP, body)
 	unsent := func() {
 		if x.cancelled() == nil { // the header could not be written, so nothing else reads d
-			d.Close()
+			_ = d.CloseWithError(errClientGone)
 		}
 		x.end()
 	}
 	takeOver(c, x, unsent, func(raw net.Conn) {
-		defer d.Close()
-		if _, err := io.Copy(raw, d); err != nil {
+		var err error
+		defer func() { _ = d.CloseWithError(err) }()
+		if _, err = io.Copy(raw, d); err != nil {
 			conn.Reset(x.conn) // or the client would take what it has for the whole
 		}
 	})

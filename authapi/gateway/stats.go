@@ -13,7 +13,7 @@ type UpstreamCount struct {
 	Up         bool  // not ejected
 	InFlight   int64 // requests now, WebSockets among them
 	// Attempts by outcome. Answered: an answer with any status. Failed: no connection or no valid HTTP answer. TimedOut: no
-	// answer in time. Abandoned: the client left, its body broke off, or this node ended its WebSocket during the handshake.
+	// answer in time. Abandoned: the client left, its body broke off, or this node ended the request for another reason.
 	Answered, Failed, TimedOut, Abandoned uint64
 	Broken                                uint64 // answers that were cut off, stalled or were too long
 	Ejections                             uint64

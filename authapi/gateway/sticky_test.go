@@ -106,7 +106,7 @@ func TestSticky_SlowRequestsMoveOnlyTheirCaller(t *testing.T) {
 			return true
 		}).url
 	}
-	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Sticky, r.Timeout = true, time.Second }, serve("a"), serve("b"))
+	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.Sticky, r.Timeout = true, 2*time.Second }, serve("a"), serve("b"))
 	var keys []string // whose upstream is a
 	for len(keys) < 3 {
 		if key := e.PutKey(nil); e.Send("GET", "/x", key, nil).Body == "a" {

@@ -37,23 +37,21 @@ func newStream(c *edge.Call, x *exchange) *stream {
 }
 
 // end ends the stream although both sides would go on. It may block, because closing TLS writes to the peer.
-func (s *stream) end() {
+func (s *stream) end(cause error) {
+	s.x.cancel(cause)
 	if s.tunnel != nil {
 		s.tunnel.end()
-	} else {
-		s.x.endWith(errStreamEnded)
 	}
 }
 
 // followEvents registers an answer that is an event stream.
-func (g *Gateway) followEvents(c *edge.Call, x *exchange, costIsRead bool) {
+func (g *Gateway) followEvents(c *edge.Call, x *exchange) {
 	s := newStream(c, x)
-	if !costIsRead {
-		s.subscription = c.HTTP.IsGet()
-		s.admitted = x.pass
-		if s.admitted == nil {
-			s.admitted = c.NewEventPass()
-		}
+	if !x.costIsRead {
+		s.subscription, s.admitted = c.HTTP.IsGet(), x.handOverPass(c)
+	}
+	if s.subscription {
+		s.admitted.FollowSettings()
 	}
 	x.events = s
 	g.streams.mu.Lock()
@@ -75,8 +73,11 @@ type streams struct {
 	mu       sync.Mutex // guards what follows, and all holdings; lock order: mu -> upstreams.mu
 	all      map[*stream]struct{}
 	checking bool // check runs
-	halted   bool // check must return
 	checker  sync.WaitGroup
+
+	// halted means that the state must not be read any more. A writer holds both mu and halting, so a reader needs either.
+	halting sync.RWMutex
+	halted  bool
 }
 
 func (ss *streams) addLocked(s *stream) {
@@ -103,7 +104,7 @@ func (ss *streams) addWebSocket(s *stream) error {
 		if victim == nil {
 			return errTooManyWebSockets
 		}
-		ss.evictLocked(victim)
+		ss.evictLocked(victim, r.errStreamEvicted("max_websockets", r.Settings.MaxWebSockets))
 	}
 	r.webSockets.Add(1)
 	r.socketHoldings.add(s)
@@ -156,7 +157,7 @@ func (ss *streams) makeRoom(c *edge.Call, p *upstreams, full uint64) bool {
 			continue
 		}
 		if victim := u.holdings.victim(who, share, p.maxRequests); victim != nil {
-			ss.evictLocked(victim)
+			ss.evictLocked(victim, victim.x.route.errStreamEvicted("max_requests", p.maxRequests))
 			return true
 		}
 	}
@@ -164,14 +165,14 @@ func (ss *streams) makeRoom(c *edge.Call, p *upstreams, full uint64) bool {
 }
 
 // evictLocked frees a stream's places at once. Its connections close a moment later, so that its client cannot delay the other caller.
-func (ss *streams) evictLocked(s *stream) {
+func (ss *streams) evictLocked(s *stream, why *cutoff) {
 	ss.removeLocked(s)
 	if s.up.Load() != nil {
 		s.x.leaveUpstream()
 	}
 	go func() {
 		s.x.route.noteEviction(s)
-		s.end()
+		s.end(why)
 	}()
 }
 
@@ -191,13 +192,27 @@ func (ss *streams) check() {
 		}
 		now, epoch := ss.clock(), ss.state.Epoch()
 		for _, s := range list {
-			brokenTunnel := s.tunnel != nil && s.tunnel.broken()
-			if brokenTunnel || ss.stops(s) || !ss.admits(s, now, epoch) {
-				go s.end()
+			if cause := ss.causeToEnd(s, now, epoch); cause != nil {
+				go s.end(cause)
 			}
 		}
 		clear(list)
 	}
+}
+
+// causeToEnd returns why the stream must not go on, or nil.
+func (ss *streams) causeToEnd(s *stream, now time.Time, epoch uint64) error {
+	switch {
+	case s.tunnel != nil && s.x.wasCut():
+		return s.x.cancelled()
+	case s.tunnel != nil && s.tunnel.idle():
+		return s.x.route.errWebSocketIdle()
+	case !ss.stops(s) && ss.admits(s, now, epoch):
+		return nil
+	case s.subscription:
+		return errSubscriptionEnded
+	}
+	return errAccessLost
 }
 
 // stops reports whether the node's stop ends the stream now. A node that keeps serving accepts new subscriptions until it closes.
@@ -228,21 +243,32 @@ func (ss *streams) admits(s *stream, now time.Time, epoch uint64) bool {
 	})
 }
 
+// admitsTransfer is admits for an upload or a response that is not registered here. p keeps the settings that have admitted it.
+func (ss *streams) admitsTransfer(p *edge.Pass) bool {
+	ss.halting.RLock()
+	defer ss.halting.RUnlock()
+	return ss.halted || ss.edge.StillAdmits(p, ss.clock(), ss.state.Epoch(), func(*route.CompiledRoute, []byte) (same, final bool) {
+		return true, true
+	})
+}
+
 // endStopped ends the subscriptions that stops selects. It does not wait for them.
 func (ss *streams) endStopped() {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	for s := range ss.all {
 		if ss.stops(s) {
-			go s.end()
+			go s.end(errSubscriptionEnded)
 		}
 	}
 }
 
 // halt ends the checks for good, and waits for their goroutine.
 func (ss *streams) halt() {
+	ss.halting.Lock()
 	ss.mu.Lock()
 	ss.halted = true
 	ss.mu.Unlock()
+	ss.halting.Unlock()
 	ss.checker.Wait()
 }

@@ -51,6 +51,10 @@ func newFeed(t *testing.T, change func(*authapi.Config, *authapi.Route)) *feed {
 	f := &feed{opened: make(chan chan string, 1)}
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
+		send := events
+		if r.URL.RawQuery == "lines" { // the same bytes, but no event stream
+			send = inChunks
+		}
 		next := make(chan string, 1)
 		f.opened <- next
 		for {
@@ -59,7 +63,7 @@ func newFeed(t *testing.T, change func(*authapi.Config, *authapi.Route)) *feed {
 				if !more {
 					return
 				}
-				events("data: "+event+"\n\n")(w, r)
+				send("data: "+event+"\n\n")(w, r)
 			case <-r.Context().Done():
 				return
 			case <-t.Context().Done():

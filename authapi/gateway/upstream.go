@@ -26,7 +26,7 @@ const (
 	outcomeFailed outcome = 1
 	// outcomeTimeout: it did not answer in time.
 	outcomeTimeout outcome = 2
-	// outcomeAbandoned: the client went away or broke off, or this node ended its WebSocket during the handshake.
+	// outcomeAbandoned: the client went away or broke off, or this node has ended the request for a reason other than the upstream.
 	outcomeAbandoned outcome = 3
 	// outcomeBroken: it had answered, and the body broke off, stood still or was too long.
 	outcomeBroken outcome = 4
@@ -52,7 +52,8 @@ type upstreams struct {
 	timeout     time.Duration
 	authorities *x509.CertPool // nil: the system's
 
-	retried atomic.Uint64
+	retried     atomic.Uint64
+	slowUploads sync.Map // the set of *exchange whose upload was slow when it was last checked
 
 	mu   sync.Mutex // guards next, and health in all
 	next int

@@ -191,12 +191,10 @@ func (t *tunnel) pass(to io.Writer, from io.Reader, passed *atomic.Int64) {
 	}
 }
 
-// broken reports whether the tunnel has lost its slots, or whether no byte came for too long. A handshake that is under way has the
-// timeouts of any request.
-func (t *tunnel) broken() bool {
+// idle reports whether no byte came for too long. A handshake that is under way has the timeouts of any request.
+func (t *tunnel) idle() bool {
 	last := t.last.Load()
-	silent := last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.Settings.WebSocketIdleTimeout
-	return silent || t.x.wasCut()
+	return last > 0 && time.Since(t.begun)-time.Duration(last) > t.x.route.Settings.WebSocketIdleTimeout
 }
 
 // leadsAs reports whether next would send a request for path to up in the same way as r. A nil up matches any upstream.

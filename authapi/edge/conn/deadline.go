@@ -2,6 +2,7 @@ package conn
 
 import (
 	"errors"
+	"net"
 	"os"
 	"sync"
 	"time"
@@ -15,13 +16,14 @@ type deadline struct {
 	mu sync.Mutex
 	// want is what was asked for, set what the connection has: never later than want. Zero is none.
 	want, set time.Time
+	every     time.Duration // see RetryWrites; 0 for never
 }
 
 // change notes a new deadline, and calls apply only if it is earlier than the real one.
 func (d *deadline) change(to time.Time, apply func(time.Time) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.want = to
+	d.want, d.every = to, 0
 	if !later(d.set, to) {
 		return nil
 	}
@@ -46,9 +48,37 @@ func (d *deadline) extended(err error, apply func(time.Time) error) bool {
 	if !d.want.IsZero() && !d.want.After(time.Now()) {
 		return false
 	}
-	if apply(d.want) != nil {
+	to := d.want
+	if d.every > 0 {
+		to = d.nextTryLocked(to)
+	}
+	if apply(to) != nil {
 		return false
 	}
-	d.set = d.want
+	d.set = to
 	return true
+}
+
+// nextTryLocked returns the time of the next retry, or latest if that is earlier.
+func (d *deadline) nextTryLocked(latest time.Time) time.Time {
+	if next := time.Now().Add(d.every); later(latest, next) {
+		return next
+	}
+	return latest
+}
+
+// RetryWrites makes a blocked write try again at this interval, until the connection's write deadline changes. Linux wakes a writer
+// only once a third of its buffer is free, which can be more than a megabyte. Without retries, a slow reader would seem to pause.
+func RetryWrites(raw net.Conn, every time.Duration) {
+	own := acceptedOf(raw)
+	if own == nil {
+		return
+	}
+	d := &own.writing
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.every = every
+	if to := d.nextTryLocked(d.set); later(d.set, to) && own.Conn.SetWriteDeadline(to) == nil {
+		d.set = to
+	}
 }

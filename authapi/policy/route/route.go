@@ -50,7 +50,7 @@ type Route struct {
 	// PreserveHost sends upstreams the client's Host in place of their own.
 	PreserveHost bool
 	// ConnectTimeout bounds connecting, including the TLS handshake. Timeout runs from the end of the request to the answer's
-	// header. IdleTimeout bounds each silence of the upstream during a body (0: Timeout). The total time has no bound.
+	// header. IdleTimeout bounds each pause of either side during a body (0: Timeout). The total time has no bound.
 	ConnectTimeout, Timeout, IdleTimeout time.Duration
 	MaxBodyBytes                         int64 // of a request's body
 	MaxAnswerBytes                       int64 // of an answer's body; 0: any

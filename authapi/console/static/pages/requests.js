@@ -64,6 +64,7 @@ const caller = ({ key_id, user_id, organization_id }) => (key_id ? named(key_id)
 /** Says who has answered a request, and how. @param {RequestRecord} r */
 export function outcome({ status, code, refused_by, upstream }) {
   if (refused_by) return `Refused by ${refused_by.map((policy) => `“${policy}”`).join(' and ')}`;
+  if (code === 'client_closed' && status !== 499) return `Admitted, and the upstream answered ${status}, but the client left before the end`;
   if (code === 'client_closed') return 'The client left before it got an answer';
   if (code === 'answer_broken_off') return `Admitted, and the upstream answered ${status}, but its answer broke off`;
   if (code) return `${upstream ? 'Admitted, but ' : ''}Sluice answered ${status}: ${code}`;

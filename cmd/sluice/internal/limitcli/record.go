@@ -34,6 +34,8 @@ func outcome(r *requestlog.Record) string {
 	switch {
 	case len(r.RefusedBy) > 0:
 		return "refused by " + strings.Join(r.RefusedBy, " and ")
+	case r.Code == requestlog.ClientClosed && r.Status != requestlog.StatusClientClosed:
+		return fmt.Sprintf("admitted, and the upstream %s answered %d, but the client left before the end", r.Upstream, r.Status)
 	case r.Code == requestlog.ClientClosed:
 		return "the client left before it got an answer"
 	case r.Code == requestlog.BrokenOff:

@@ -1,0 +1,152 @@
+package gateway
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/edge/conn"
+)
+
+// lastWrite is how long the client of a cancelled exchange has to take what is still being written.
+const lastWrite = time.Second
+
+// downloadReader is the upstream's body on its way to the client. Whenever there is something to write, the client gets its whole
+// pause again to take it.
+type downloadReader struct {
+	x     *exchange
+	src   io.ReadCloser
+	left  int64 // of max_answer_bytes; negative for no bound
+	stall *time.Timer
+	// ctx gets its write deadline moved. It is nil if the bytes do not go straight to the client.
+	ctx     *fasthttp.RequestCtx
+	patient bool // the route's idle_timeout applies to the client
+	begun   bool // Read has been called
+
+	err   error // that Read returns from now on
+	ended error // why nothing more comes from the upstream: io.EOF at the body's proper end
+}
+
+func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *downloadReader {
+	// A client that stops reading could stall the upstream until it gives up, and the cost at the response's end would be lost.
+	awaitsCost := x.billing != nil && x.billing.admission.AwaitsCost()
+	d := &downloadReader{x: x, src: src, left: -1, ctx: ctx, patient: x.known && !awaitsCost}
+	if x.route.Settings.MaxAnswerBytes > 0 {
+		d.left = x.route.Settings.MaxAnswerBytes
+	}
+	d.stall = time.AfterFunc(x.route.Settings.IdleTimeout, func() { x.cancel(x.route.errUpstreamPaused()) })
+	d.stall.Stop()
+	return d
+}
+
+// pause returns how long the client may take nothing.
+func (d *downloadReader) pause() pauseBound {
+	b := pauseBound{d.x.gateway.cfg.HTTP.WriteTimeout, keyWriteTimeout}
+	if d.patient {
+		return d.x.route.orIdleTimeout(b)
+	}
+	return b
+}
+
+// Read implements io.Reader.
+func (d *downloadReader) Read(p []byte) (int, error) {
+	if d.err != nil {
+		return 0, d.err
+	}
+	if d.ctx != nil && !d.begun {
+		d.begun = true
+		d.x.beginDownload()
+	}
+	n, err := d.readUpstream(p)
+	d.ended, d.err = err, err
+	if d.ctx == nil {
+		return n, err
+	}
+	if errors.Is(err, io.EOF) {
+		d.x.billing.finish(true) // before the client sees the end and sends its next request
+	}
+	// The client of a subscription reconnects, and a balancer would count a broken response against this node. Any other response
+	// must not look complete.
+	if err != nil && d.x.subscribes() && d.x.outcomeOf(err) == outcomeAbandoned && !d.x.wasCut() {
+		d.err = io.EOF
+	}
+	d.x.delivered.Add(int64(n))
+	d.awaitClient()
+	return n, d.err
+}
+
+// readUpstream returns io.EOF only at the body's proper end. Other errors are the exchange's cause.
+func (d *downloadReader) readUpstream(p []byte) (int, error) {
+	x := d.x
+	d.stall.Reset(x.route.Settings.IdleTimeout)
+	n, err := d.src.Read(p)
+	d.stall.Stop()
+	if d.left >= 0 {
+		if int64(n) > d.left {
+			return 0, x.broke(x.route.errLargeResponse())
+		}
+		d.left -= int64(n)
+	}
+	if err == nil || errors.Is(err, io.EOF) {
+		return n, err
+	}
+	if cause := x.cancelled(); cause != nil {
+		return n, x.broke(cause)
+	}
+	return n, x.broke(fmt.Errorf("%w: %s", errBrokenResponse, err.Error()))
+}
+
+// awaitClient sets the deadline for writing what Read returns.
+func (d *downloadReader) awaitClient() {
+	x, pause := d.x, d.pause().longest
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.cause != nil {
+		pause = lastWrite
+	}
+	_ = d.ctx.SetWriteDeadline(time.Now().Add(pause)) // if the connection is closed, the write fails too
+	if d.patient {
+		conn.RetryWrites(x.conn, min(pause/8, time.Second))
+	}
+}
+
+// broke counts and logs a response that has ended with err, if that is the upstream's fault. It returns err.
+func (x *exchange) broke(err error) error {
+	if x.outcomeOf(err) != outcomeAbandoned {
+		x.up.counts[outcomeBroken].Add(1)
+		x.gateway.log.Warn("answer broken off", "route", x.route.Name, "upstream", x.up.URL, "error", err)
+	}
+	return err
+}
+
+// CloseWithError ends the exchange, and closes the upstream's connection unless its body was read to the end. writeErr says why the
+// client has not got everything. It implements fasthttp.ReadCloserWithError.
+func (d *downloadReader) CloseWithError(writeErr error) error {
+	failure := d.failure(writeErr)
+	d.readForCost()
+	d.x.endWith(failure)
+	if err := d.src.Close(); err != nil {
+		return fmt.Errorf("close response: %w", err)
+	}
+	return nil
+}
+
+// failure returns why the client has not got the whole body, or nil.
+func (d *downloadReader) failure(writeErr error) error {
+	complete, cause := errors.Is(d.ended, io.EOF), d.x.cancelled()
+	switch {
+	case complete && writeErr == nil:
+		return nil
+	case !complete && d.ended != nil:
+		return d.ended
+	case cause != nil:
+		return cause
+	case errors.Is(writeErr, os.ErrDeadlineExceeded):
+		return d.x.route.errClientPaused(d.pause())
+	}
+	return errClientGone
+}

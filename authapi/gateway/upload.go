@@ -1,0 +1,301 @@
+package gateway
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+	"net/http/httputil"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/edge"
+)
+
+// minUploadRate is the average rate below which an upload is slow, in bytes per second. A slow upload ends at once if its caller has no
+// credential, and otherwise only if another request needs its place.
+const minUploadRate = 1 << 10
+
+// shortBody is the length up to which a request's body is sent in one write with its header.
+const shortBody = 8 << 10
+
+// uploadBuffer is the size of the pieces in which a longer body is passed on, in bytes.
+const uploadBuffer = 32 << 10
+
+// takeBody puts a short body into out, and prepares the upload of any other.
+func (x *exchange) takeBody(c *edge.Call, out *outgoing) error {
+	in := &c.HTTP.Request
+	switch stream, length := in.BodyStream(), in.Header.ContentLength(); {
+	case stream == nil:
+		if body := in.Body(); len(body) > 0 {
+			out.length = int64(len(body))
+			x.beginUpload(c, bytes.NewReader(body), 0)
+		}
+	case length < 0 || length > shortBody:
+		out.length = int64(max(length, -1))
+		x.beginUpload(c, stream, 0)
+	case length > 0:
+		out.body, out.length = slices.Grow(out.body, length)[:length], int64(length)
+		if _, err := io.ReadFull(stream, out.body); err != nil {
+			c.CloseAfter()
+			return errBrokenUpload.problem
+		}
+	}
+	return nil
+}
+
+// upload writes a request's header and x.body. It runs beside the handler, because the upstream may answer before it has read
+// everything. It ends when the exchange does, at the latest.
+func (x *exchange) upload(c *upstreamConn, header []byte, length int64) {
+	defer x.gateway.recovered("upload")
+	x.body.connected()
+	body := io.Reader(x.body)
+	if x.chat != nil {
+		body = x.chat
+	}
+	var readErr error
+	_, writeErr := c.conn.Write(header)
+	if writeErr == nil {
+		readErr, writeErr = copyBody(c.conn, body, length)
+	}
+	if readErr != nil {
+		if cut := x.body.failure(); cut != nil {
+			x.cancel(cut)
+		}
+		c.abort(x) // so that the upstream does not take a part of the body for the whole
+		return
+	}
+	// After a failed write, an answer that the upstream sent before it closed may still be read.
+	c.expectAnswer(x.deadline())
+	if writeErr == nil {
+		c.completed()
+	}
+}
+
+// cutUpload cancels the exchange if its upload is running and may be interrupted. It reports whether it has done so.
+func (x *exchange) cutUpload(why *cutoff) bool {
+	if !x.body.interrupt(why) {
+		return false
+	}
+	x.cancel(why)
+	return true
+}
+
+// copyBody writes each piece of a body as soon as it is read. If length is negative, it writes chunks.
+func copyBody(to io.Writer, body io.Reader, length int64) (readErr, writeErr error) {
+	buffered := bufio.NewWriter(to) // it remembers a failed write, and Flush returns the error
+	framed := io.Writer(buffered)
+	if length < 0 {
+		framed = httputil.NewChunkedWriter(buffered)
+	}
+	piece := make([]byte, uploadBuffer)
+	for sent := int64(0); ; {
+		n, err := body.Read(piece)
+		ended := errors.Is(err, io.EOF)
+		sent += int64(n)
+		switch {
+		case err != nil && !ended:
+			return err, nil
+		case length >= 0 && (sent > length || ended && sent < length):
+			return io.ErrUnexpectedEOF, nil
+		}
+		_, _ = framed.Write(piece[:n])
+		if ended && length < 0 {
+			_, _ = buffered.WriteString("0\r\n\r\n") // the last chunk, without trailers
+		}
+		if err := buffered.Flush(); err != nil || ended {
+			return nil, err
+		}
+	}
+}
+
+// uploadReader is the client's body on its way to the upstream. It remembers why it has ended, to tell the client's faults from the
+// upstream's. The upstream may respond before it has everything, so reading may go on beside the response, in the goroutine of upload.
+// Only the time that the client takes counts against it, not that of a slow upstream.
+type uploadReader struct {
+	x      *exchange
+	ctx    *fasthttp.RequestCtx
+	src    io.Reader
+	length int64 // that the client has announced, or less than 1
+	began  time.Time
+	pause  pauseBound
+	stall  *time.Timer // runs while the upstream has to take what was read
+
+	reading sync.Mutex // held during Read; lock order: reading -> mu, and exchange.mu -> mu
+
+	mu      sync.Mutex // guards what follows, and orders it with the read deadline and stall
+	read    int64
+	waited  time.Duration // for the client, without the running read
+	waiting time.Time     // when the running read began; zero between reads
+	err     error         // nil while the upload runs; then io.EOF, errEnded or a *cutoff
+	untimed bool          // stall runs no more: the response has begun, or the exchange has ended
+}
+
+// beginUpload sets x.body. waited is how long the client has taken already.
+func (x *exchange) beginUpload(c *edge.Call, src io.Reader, waited time.Duration) {
+	r := x.route
+	x.body = &uploadReader{
+		x: x, ctx: c.HTTP, src: src, length: int64(c.HTTP.Request.Header.ContentLength()), began: time.Now().Add(-waited), waited: waited,
+		pause: r.orIdleTimeout(pauseBound{x.gateway.cfg.HTTP.ReadTimeout, keyReadTimeout}),
+		stall: time.AfterFunc(r.Settings.IdleTimeout, func() { x.cancel(r.errUpstreamPaused()) }),
+	}
+	x.body.stall.Stop()
+	x.followAccess(c)
+	x.watch()
+}
+
+// Read implements io.Reader.
+func (u *uploadReader) Read(p []byte) (int, error) {
+	u.reading.Lock()
+	defer u.reading.Unlock()
+	wait, err := u.beginRead()
+	if err != nil {
+		return 0, err
+	}
+	n, err := u.src.Read(p)
+	return u.endRead(n, err, wait)
+}
+
+// beginRead sets the deadline of a read, and returns how long the client has.
+func (u *uploadReader) beginRead() (time.Duration, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.err != nil {
+		return 0, u.err
+	}
+	u.stall.Stop()
+	wait := u.pause.longest
+	if !u.x.known {
+		wait = min(wait, u.leadLocked())
+	}
+	u.waiting = time.Now()
+	_ = u.ctx.SetReadDeadline(u.waiting.Add(wait)) // if the connection is closed, the read fails too
+	return wait, nil
+}
+
+// endRead returns the result of Read, for a read that had this long.
+func (u *uploadReader) endRead(n int, err error, wait time.Duration) (int, error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	r, took := u.x.route, time.Since(u.waiting)
+	u.read, u.waited, u.waiting = u.read+int64(n), u.waited+took, time.Time{}
+	switch {
+	case u.err != nil: // it was interrupted, so the upstream must not get what may be the last bytes
+	case u.read > r.Settings.MaxBodyBytes:
+		u.err = r.errLargeUpload()
+	case err == nil:
+		u.expectLocked(r.Settings.IdleTimeout)
+		return n, nil
+	case err == io.EOF && u.read >= u.length: // fasthttp does not tell a client that has left from the body's end
+		u.err = err
+		u.expectLocked(r.Settings.IdleTimeout + r.Settings.Timeout)
+		return n, err
+	case took < wait: // within a chunk's framing, fasthttp's errors do not show a timeout
+		u.err = errBrokenUpload
+	case wait < u.pause.longest:
+		u.err = u.x.gateway.errSlowStranger()
+	default:
+		u.err = r.errClientPaused(u.pause)
+	}
+	return 0, u.err
+}
+
+// leadLocked returns how long the client can still wait before its upload is slow. It begins with http.read_timeout.
+func (u *uploadReader) leadLocked() time.Duration {
+	lead := u.x.gateway.cfg.HTTP.ReadTimeout + time.Duration(u.read/minUploadRate)*time.Second - u.waited
+	if !u.waiting.IsZero() {
+		lead -= time.Since(u.waiting)
+	}
+	return lead
+}
+
+// slow reports whether the upload is running below minUploadRate. u may be nil.
+func (u *uploadReader) slow() bool {
+	if u == nil {
+		return false
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.err == nil && u.leadLocked() < 0
+}
+
+// long reports whether the upload has been running for longTransfer. u may be nil.
+func (u *uploadReader) long() bool {
+	return u != nil && time.Since(u.began) >= longTransfer && u.result() == nil
+}
+
+// connected gives the upstream time to take the request's header.
+func (u *uploadReader) connected() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.expectLocked(u.x.route.Settings.IdleTimeout)
+}
+
+// expectLocked gives the upstream time to take what was read.
+func (u *uploadReader) expectLocked(d time.Duration) {
+	if !u.untimed {
+		u.stall.Reset(d)
+	}
+}
+
+// answered stops the stall timer. An upstream that has answered need not read the rest of the body.
+func (u *uploadReader) answered() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.untimed = true
+	u.stall.Stop()
+}
+
+// interrupt makes Read fail, and reports whether it has done so. It leaves an upload alone that has ended, or that goes on beside a
+// response whose cost is read.
+func (u *uploadReader) interrupt(why *cutoff) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.untimed && u.x.costIsRead {
+		return false
+	}
+	return u.failLocked(why)
+}
+
+func (u *uploadReader) failLocked(err error) bool {
+	if u.err != nil {
+		return false
+	}
+	u.err = err
+	if !u.waiting.IsZero() {
+		_ = u.ctx.SetReadDeadline(time.Unix(1, 0)) // wakes the read; if it cannot be set, the connection is closed already
+	}
+	return true
+}
+
+// stop ends reading, and waits for a running read. The connection cannot be used for another request unless the body had ended.
+func (u *uploadReader) stop() {
+	u.answered()
+	u.mu.Lock()
+	u.failLocked(errEnded)
+	u.mu.Unlock()
+	u.reading.Lock()
+	defer u.reading.Unlock()
+}
+
+// result returns nil while the upload is running, and then why it has ended.
+func (u *uploadReader) result() error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.err
+}
+
+// unfinished reports whether a part of the body has not been read. u may be nil.
+func (u *uploadReader) unfinished() bool { return u != nil && !errors.Is(u.result(), io.EOF) }
+
+// failure returns why this node has ended the upload, or nil. u may be nil.
+func (u *uploadReader) failure() *cutoff {
+	if u == nil {
+		return nil
+	}
+	cut, _ := errors.AsType[*cutoff](u.result())
+	return cut
+}
