@@ -97,5 +97,7 @@ func headerReceived(h *fasthttp.RequestHeader) fasthttp.RequestConfig {
 	if h.ContentLength() > 0 && isForwardAuth(h.RequestURI()) {
 		return fasthttp.RequestConfig{ReadTimeout: conn.UnaskedBody}
 	}
-	return fasthttp.RequestConfig{}
+	// fasthttp reads up to 8 KiB of a body before it calls the handler, but no more than this. Only the handler knows how long the
+	// client may take, and whose request has stalled.
+	return fasthttp.RequestConfig{MaxRequestBodySize: 1}
 }

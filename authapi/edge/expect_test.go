@@ -130,7 +130,7 @@ func TestBroken_TimeIsTheClocks(t *testing.T) {
 		"nonsense\r\n\r\n":                   400,
 		"GET /livez HTTP/1.1\r\nHost: a\r\n": 408,
 		"GET /livez HTTP/1.1\r\nHost: a\r\nX-Long: " + strings.Repeat("a", 20<<10) + "\r\n\r\n": 431,
-		"POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Length: 70000\r\n\r\n" + "a":    408,
+		"POST /api/v1/auth/login HTTP/1.1\r\nHost: a\r\nContent-Length: 70000\r\n\r\n":          408,
 	} {
 		for _, kept := range []bool{false, true} {
 			w := dialWire(e)

@@ -145,8 +145,10 @@ func (c *Call) finish() {
 	if c.closeAfter {
 		c.HTTP.SetConnectionClose()
 	}
+	lastBody := n > 0 && c.HTTP.Request.Header.ConnectionClose()
+	mayLeaveBody := c.closeAfter || lastBody || n > conn.LingerBody || n == -1
 	// After a timeout the node does not wait for the client again.
-	if (c.closeAfter || n > conn.LingerBody || n == -1) && c.HTTP.Response.StatusCode() != http.StatusRequestTimeout {
+	if mayLeaveBody && c.HTTP.Response.StatusCode() != http.StatusRequestTimeout {
 		accepted := int64(web.MaxBody)
 		if r := c.need.Route; r != nil && r.Upstreams != nil {
 			accepted = r.Settings.MaxBodyBytes

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http/httputil"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -39,10 +40,23 @@ func (x *exchange) takeBody(c *edge.Call, out *outgoing) error {
 		x.beginUpload(c, stream, 0)
 	case length > 0:
 		out.body, out.length = slices.Grow(out.body, length)[:length], int64(length)
-		if _, err := io.ReadFull(stream, out.body); err != nil {
-			c.CloseAfter()
-			return errBrokenUpload.problem
-		}
+		return x.takeShortBody(c, out, stream)
+	}
+	return nil
+}
+
+// takeShortBody fills out.body. If the client takes long, the body becomes an upload, so that the same rules hold for all sizes.
+func (x *exchange) takeShortBody(c *edge.Call, out *outgoing, stream io.Reader) error {
+	wait := min(longTransfer, x.gateway.cfg.HTTP.ReadTimeout)
+	_ = c.HTTP.SetReadDeadline(time.Now().Add(wait)) // if the connection is closed, the read fails too
+	n, err := io.ReadFull(stream, out.body)
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		x.beginUpload(c, io.MultiReader(bytes.NewReader(bytes.Clone(out.body[:n])), stream), wait)
+		out.body = out.body[:0]
+	case err != nil:
+		c.CloseAfter()
+		return errBrokenUpload.problem
 	}
 	return nil
 }

@@ -21,7 +21,10 @@ func TestSlowClients_Long(t *testing.T) {
 		// bound is for the p99 of the good client. A request that had to wait for a slow connection would take up to readTimeout.
 		bound = readTimeout / 8
 	)
-	c := startCluster(t, options{variables: []string{"SLUICE_HTTP__READ_TIMEOUT=" + readTimeout.String(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=10000000", "SLUICE_TRUSTED_PROXIES="}})
+	c := startCluster(t, options{variables: []string{
+		"SLUICE_HTTP__READ_TIMEOUT=" + readTimeout.String(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=10000000", "SLUICE_TRUSTED_PROXIES=",
+		"SLUICE_LIMITS__SIGN_IN__LIMIT=10000000", // or a 429 would end most slow sign-ins at once
+	}})
 	ask := func() time.Duration {
 		at := time.Now()
 		res, err := send(c.urls[0], request{path: "/api/v1/auth/verify"})
