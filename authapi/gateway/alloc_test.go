@@ -20,7 +20,10 @@ func TestGateway_Allocations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	up := &fasthttp.Server{Handler: func(ctx *fasthttp.RequestCtx) { ctx.SetBodyString("the answer") }}
+	up := &fasthttp.Server{Handler: func(ctx *fasthttp.RequestCtx) {
+		ctx.Response.Header.Set("Cache-Control", "max-age=60")
+		ctx.SetBodyString("the answer")
+	}}
 	go up.Serve(ln)
 	t.Cleanup(func() { ln.Close() })
 	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {

@@ -22,17 +22,25 @@ func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 		defer h.EnableNormalizing()
 	}
 	encoded := false
+	var directives []byte
 	for name, value := range a.header.all() {
 		switch {
 		case hopHeader(name), a.options.Has(name), x.route.hides(name, value):
 		case string(name) == "Content-Encoding":
 			encoded = true
+		case string(name) == "Cache-Control" && x.known:
+			if directives == nil {
+				directives = a.header.get("Cache-Control")
+			}
 		default:
 			h.AddBytesKV(name, x.readdress(name, value))
 		}
 	}
 	if encoded { // fasthttp keeps only one line
 		h.SetContentEncodingBytes(a.header.get("Content-Encoding"))
+	}
+	if x.known {
+		addPrivate(h, directives)
 	}
 	if a.http11 {
 		h.Add("Via", viaHTTP11)
