@@ -2,10 +2,12 @@ package gateway_test
 
 import (
 	"bufio"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"strconv"
 	"strings"
@@ -342,14 +344,26 @@ func TestExchange_HTTP10CutShort(t *testing.T) {
 		io.WriteString(conn, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
 		return false
 	})
-	e := newRoute(t, nil, s.url)
-	_, r := dial(e, "GET /x HTTP/1.0\r\nHost: a\r\n\r\n")
-	resp, err := http.ReadResponse(r, nil)
-	if err == nil {
-		_, err = io.ReadAll(resp.Body)
-	}
-	if err == nil {
-		t.Error("half an answer looks like a whole one")
+	certified := httptest.NewTLSServer(nil) // only its certificate is used
+	certified.Close()
+	for _, secure := range []bool{false, true} {
+		e := newRoute(t, func(c *authapi.Config, _ *authapi.Route) {
+			if secure {
+				c.TLS = &tls.Config{Certificates: certified.TLS.Certificates}
+			}
+		}, s.url)
+		conn, _ := dial(e, "")
+		if secure {
+			conn = tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
+		}
+		io.WriteString(conn, "GET /x HTTP/1.0\r\nHost: a\r\n\r\n")
+		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err == nil {
+			_, err = io.ReadAll(resp.Body)
+		}
+		if err == nil {
+			t.Errorf("with TLS %v, half a response looks like a whole one", secure)
+		}
 	}
 }
 

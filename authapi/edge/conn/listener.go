@@ -283,7 +283,7 @@ func (c *conn) Close() error {
 	return err
 }
 
-// Reset makes a connection end with a TCP reset.
+// Reset ends a connection with a TCP reset. It closes below TLS, whose close_notify would announce a proper end.
 func Reset(raw net.Conn) {
 	own := acceptedOf(raw)
 	if own == nil {
@@ -293,6 +293,7 @@ func Reset(raw net.Conn) {
 	if tcp, ok := own.Conn.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0) // fails only if the connection is closed already
 	}
+	_ = own.Conn.Close()
 }
 
 // acceptedOf is what the listener made of a connection, below TLS; nil for one of another listener.
