@@ -18,7 +18,8 @@ func TestCaching_PrivateUnlessTheApplicationDecides(t *testing.T) {
 	}{
 		{"public", true}, {"s-maxage=60", true}, {"private", true}, {"no-store", true},
 		{"max-age=60", false}, {"no-cache", false}, {"must-revalidate", false}, {"immutable", false}, {"publicly", false},
-		{"x-no-store", false}, {`private="Set-Cookie"`, false}, {`no-cache="a, public, b"`, false}, {"x=" + strings.Repeat("a", 200), false},
+		{"x-no-store", false}, {`private="Set-Cookie"`, false}, {`no-cache="a, public, b"`, false},
+		{"x=" + strings.Repeat("a", 200), false},
 	}
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["Cache-Control"] = r.Header["Respond-With"]

@@ -40,7 +40,8 @@ var (
 	}
 	errBrokenUpload   = &cutoff{errInvalidBody("the body ended early or is not framed correctly"), outcomeAbandoned}
 	errBrokenResponse = &cutoff{
-		web.NewProblem(http.StatusBadGateway, "bad_gateway", "the upstream's response ended early or is not framed correctly"), outcomeBroken,
+		web.NewProblem(http.StatusBadGateway, "bad_gateway", "the upstream's response ended early or is not framed correctly"),
+		outcomeBroken,
 	}
 )
 
@@ -128,7 +129,8 @@ func (x *exchange) problemOf(err error) *web.Problem {
 	case x.sent:
 		return r.errNoResponse().problem
 	}
-	return errGatewayTimeout("the upstream did not accept a connection in time").CausedBy(r.Setting("connect_timeout", r.Settings.ConnectTimeout))
+	p := errGatewayTimeout("the upstream did not accept a connection in time")
+	return p.CausedBy(r.Setting("connect_timeout", r.Settings.ConnectTimeout))
 }
 
 // The keys of the listener's timeouts.

@@ -82,7 +82,9 @@ func TestCutoffs_NameTheirSetting(t *testing.T) {
 		{`routes.x.idle_timeout = "3s"`, "PUT /x/upload", stalled, false, func(c *config, r *route) {
 			c.ReadTimeout, r.IdleTimeout = longer, 3*time.Second
 		}},
-		{`http.read_timeout = "2s"`, "PUT /x/upload", stalled, false, func(c *config, r *route) { c.ReadTimeout, r.IdleTimeout = longer, time.Second }},
+		{`http.read_timeout = "2s"`, "PUT /x/upload", stalled, false, func(c *config, r *route) {
+			c.ReadTimeout, r.IdleTimeout = longer, time.Second
+		}},
 		{`routes.x.idle_timeout = "3s"`, "GET /x/endless", "\r\n", false, func(c *config, r *route) {
 			c.WriteTimeout, r.IdleTimeout = longer, 3*time.Second
 		}},
@@ -90,7 +92,9 @@ func TestCutoffs_NameTheirSetting(t *testing.T) {
 			c.WriteTimeout, r.IdleTimeout = 3*time.Second, longer
 		}},
 		{`routes.x.max_answer_bytes = 70000`, "GET /x/endless", "\r\n", false, func(_ *config, r *route) { r.MaxAnswerBytes = 70_000 }},
-		{`routes.x.websocket_idle_timeout = "500ms"`, "GET /x/socket", upgrade, false, func(_ *config, r *route) { r.WebSocketIdleTimeout = short }},
+		{`routes.x.websocket_idle_timeout = "500ms"`, "GET /x/socket", upgrade, false, func(_ *config, r *route) {
+			r.WebSocketIdleTimeout = short
+		}},
 		{`routes.x.max_websockets = 1`, "GET /x/socket", upgrade, true, func(_ *config, r *route) { r.MaxWebSockets = 1 }},
 		{`routes.x.max_requests = 1`, "GET /x/events", "\r\n", true, func(_ *config, r *route) { r.MaxRequests = 1 }},
 	} {

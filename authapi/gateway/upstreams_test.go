@@ -309,7 +309,8 @@ func TestUpstreams_RepeatOnceAtMost(t *testing.T) {
 	for combination := range 2 * 2 * 2 * 3 {
 		idle, upstreams, retries := []int{0, 4}[combination%2], []int{1, 3}[combination/2%2], []int{-1, 5}[combination/4%2]
 		method, body, _ := strings.Cut([]string{"GET", "PUT body", "POST"}[combination/8], " ")
-		t.Run(fmt.Sprintf("%s, %d idle connections to each of %d upstreams, %d retries", method, idle, upstreams, retries), func(t *testing.T) {
+		name := fmt.Sprintf("%s, %d idle connections to each of %d upstreams, %d retries", method, idle, upstreams, retries)
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var all sync.WaitGroup
 			all.Add(idle * upstreams)

@@ -134,9 +134,9 @@ func TestFind_Filters(t *testing.T) {
 		l.Add(e)
 	}
 	for f, want := range map[Filter]string{
-		{}: "5 4 3 2 1 0", {Request: "2"}: "2", {Key: "key_1"}: "1 0", {Owner: "acme"}: "0", {Organization: "org_1"}: "0", {User: "usr_1"}: "2",
+		{}: "5 4 3 2 1 0", {Request: "2"}: "2", {Key: "key_1"}: "1 0", {Owner: "acme"}: "0", {Organization: "org_1"}: "0",
 		{Route: "shop"}: "3 2", {StatusFrom: 429, StatusTo: 429}: "1", {StatusFrom: 400}: "3 1", {StatusTo: 299}: "5 4 2 0",
-		{Key: "key_1", Route: "shop"}: "", {StatusFrom: 400, OrBrokenOff: true}: "4 3 1",
+		{User: "usr_1"}: "2", {Key: "key_1", Route: "shop"}: "", {StatusFrom: 400, OrBrokenOff: true}: "4 3 1",
 	} {
 		if got := idsOf(l.Find(f, "", 10).Records); got != want {
 			t.Errorf("%+v finds %q, want %q", f, got, want)

@@ -124,7 +124,8 @@ func startTransferGame(t *testing.T, count int) *transferGame {
 	log := filepath.Join(t.TempDir(), "access.log")
 	g := &transferGame{node: startCluster(t, options{nodes: 1, variables: append([]string{
 		"SLUICE_ROUTES=[" + route("plain") + ", " + route("paid") + "]",
-		`SLUICE_LIMITS__POLICIES=[{ name = "tokens", by = ["key"], routes = ["paid"], limit = 1000000, window = "1m", cost_fields = ["n"] }]`,
+		`SLUICE_LIMITS__POLICIES=[{ name = "tokens", by = ["key"], routes = ["paid"], limit = 1000000, window = "1m", ` +
+			`cost_fields = ["n"] }]`,
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=100000000", "SLUICE_ACCESS_LOG__PATH=" + log,
 		"SLUICE_HTTP__READ_TIMEOUT=" + transferHTTPTimeout.String(), "SLUICE_HTTP__WRITE_TIMEOUT=" + transferHTTPTimeout.String(),
 	}, wide...)})}
