@@ -195,6 +195,7 @@ func (u *uploadReader) endRead(n int, err error, wait time.Duration) (int, error
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r, took := u.x.route, time.Since(u.waiting)
+	atEnd := err == io.EOF //nolint:errorlint // an error that wraps io.EOF means broken framing
 	u.read, u.waited, u.waiting = u.read+int64(n), u.waited+took, time.Time{}
 	switch {
 	case u.err != nil: // it was interrupted, so the upstream must not get what may be the last bytes
@@ -203,7 +204,7 @@ func (u *uploadReader) endRead(n int, err error, wait time.Duration) (int, error
 	case err == nil:
 		u.expectLocked(r.Settings.IdleTimeout)
 		return n, nil
-	case err == io.EOF && u.read >= u.length: // fasthttp does not tell a client that has left from the body's end
+	case atEnd && u.read >= u.length: // fasthttp does not tell a client that has left from the body's end
 		u.err = err
 		u.expectLocked(r.Settings.IdleTimeout + r.Settings.Timeout)
 		return n, err
