@@ -45,6 +45,9 @@ func readPayload(req *fasthttp.Request, room []byte) ([]byte, error) {
 	if len(b) > web.MaxBody {
 		return nil, errBodyTooLarge
 	}
+	if len(b)-len(room) < req.Header.ContentLength() { // fasthttp does not tell a client that has left from the body's end
+		return nil, brokenBody(io.ErrUnexpectedEOF)
+	}
 	return b, nil
 }
 
