@@ -26,8 +26,8 @@ func (r *Request) Misreadable(req *fasthttp.Request) string {
 	if !web.PlainHost(host) {
 		return "the host is not a name or an address"
 	}
-	// If the target has a host, fasthttp has put that in the header's place.
-	if target[0] != '/' && !bytes.EqualFold(req.URI().Host(), r.Get(Host)) {
+	// If the target has a host, fasthttp has put that in the header's place. For a request without any line, r has got it from there.
+	if target[0] != '/' && (len(h.RawHeaders()) == 0 || !bytes.EqualFold(req.URI().Host(), r.Get(Host))) {
 		return "the host in the request's target differs from its Host header"
 	}
 	for _, ch := range target {
