@@ -94,8 +94,8 @@ func (r *proxy) errClientPaused(b pauseBound) *cutoff {
 	return &cutoff{errInvalidBody("the client paused for too long during a body").CausedBy(setting), outcomeAbandoned}
 }
 
-func (g *Gateway) errSlowStranger() *cutoff {
-	p := errInvalidBody("the body came at less than 1 KiB a second, which needs a credential")
+func (g *Gateway) errSlowUpload() *cutoff {
+	p := errInvalidBody("the body came at less than 1 KiB a second, which needs a credential and a place at an upstream")
 	return &cutoff{p.CausedBy(web.NewSetting(keyReadTimeout, g.cfg.HTTP.ReadTimeout)), outcomeAbandoned}
 }
 

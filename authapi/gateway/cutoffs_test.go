@@ -209,3 +209,16 @@ func TestUpstreams_LogNamesTheCureForClosedConnections(t *testing.T) {
 		t.Errorf("the log names the cure %d times, want once", got)
 	}
 }
+
+// With include_usage, the gateway reads a body's leading blanks before it chooses an upstream.
+func TestUploads_WithoutAPlaceKeepTheLowestRate(t *testing.T) {
+	t.Parallel()
+	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+		c.ReadTimeout, r.IdleTimeout, r.IncludeUsage = 2*time.Second, time.Hour, true
+		tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), authapi.ByOrganization)
+		tokens.Routes, tokens.Cost = []string{r.Name}, authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: 1}
+		c.Limit.Policies = []authapi.Policy{tokens}
+	}, newScript(t, stubborn).url)
+	dial(e, "POST /x/upload HTTP/1.1\r\nHost: a\r\nX-API-Key: "+e.PutKey(nil)+"\r\nContent-Length: 100000\r\n\r\n ")
+	wantCutBy(e, "/x/upload", `http.read_timeout = "2s"`)
+}

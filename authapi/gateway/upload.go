@@ -182,7 +182,8 @@ func (u *uploadReader) beginRead() (time.Duration, error) {
 	}
 	u.stall.Stop()
 	wait := u.pause.longest
-	if !u.x.known {
+	// Before an upload has a place at an upstream, max_requests can neither count nor end it.
+	if !u.x.known || u.x.place.Load() == nil {
 		wait = min(wait, u.leadLocked())
 	}
 	u.waiting = time.Now()
@@ -211,7 +212,7 @@ func (u *uploadReader) endRead(n int, err error, wait time.Duration) (int, error
 	case took < wait: // within a chunk's framing, fasthttp's errors do not show a timeout
 		u.err = errBrokenUpload
 	case wait < u.pause.longest:
-		u.err = u.x.gateway.errSlowStranger()
+		u.err = u.x.gateway.errSlowUpload()
 	default:
 		u.err = r.errClientPaused(u.pause)
 	}
