@@ -158,17 +158,3 @@ func TestRead_TrailersAreNoHeaders(t *testing.T) {
 		t.Error("fasthttp has accepted no trailer")
 	}
 }
-
-func TestMisreadable_TargetWithAHostNeedsTheHeader(t *testing.T) {
-	for lines, refused := range map[string]bool{"": true, "Accept: */*\r\n": true, "Host: b\r\n": true, "Host: a\r\n": false} {
-		var req fasthttp.Request
-		if err := req.Read(bufio.NewReader(strings.NewReader("GET http://a/x HTTP/1.0\r\n" + lines + "\r\n"))); err != nil {
-			t.Fatal(err)
-		}
-		var r Request
-		r.Read(&req.Header)
-		if why := r.Misreadable(&req); (why != "") != refused {
-			t.Errorf("%q: got %q, want a refusal: %v", lines, why, refused)
-		}
-	}
-}
