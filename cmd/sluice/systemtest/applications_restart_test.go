@@ -106,7 +106,8 @@ func TestApplications_StopOfAllNodes_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := startInitCluster(t, 3, "SLUICE_HTTP__DRAIN_DELAY=2s") // the default, in which the nodes hear of each other's stop
-	c.applySettings(t, firstSettings(t, serve(t, http.HandlerFunc(slowApplication)).URL)+"timeout = '10s'\nidle_timeout = '10s'\n")
+	settings := firstSettings(t, serve(t, http.HandlerFunc(slowApplication)).URL)
+	c.applySettings(t, strings.Replace(settings, `idle_timeout = "1m"`, "timeout = '10s'\nidle_timeout = '10s'", 1))
 	key := c.createKey(t, "listener")
 	everywhere(t, c, request{path: "/orders", key: key}, http.StatusOK)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
