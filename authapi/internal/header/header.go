@@ -87,10 +87,17 @@ func isBlank(c byte) bool { return c == ' ' || c == '\t' }
 
 // add appends a line whose bytes lie in r.text.
 func (r *Request) add(name, value []byte) {
-	if !Canonicalize(name) {
-		r.irregular = true
+	// Most names that begin with a capital are known and in canonical form. To compare them is quicker than to rewrite them.
+	kind := Other
+	if len(name) > 0 && name[0] <= 'Z' {
+		kind = KindOf(name)
 	}
-	kind := KindOf(name)
+	if kind == Other || kind == MethodOverride {
+		if !Canonicalize(name) {
+			r.irregular = true
+		}
+		kind = KindOf(name)
+	}
 	value = slices.Clip(web.TrimSpace(value))
 	r.lines = append(r.lines, Line{name, value, kind})
 	if kind != Other {
