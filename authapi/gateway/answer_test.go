@@ -2,10 +2,13 @@ package gateway
 
 import (
 	"bufio"
+	"bytes"
 	"net/http"
 	"regexp"
 	"strings"
 	"testing"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // answerHeaders says for each header of an answer whether the gateway accepts it.
@@ -90,4 +93,19 @@ func FuzzAnswer(f *testing.F) {
 			}
 		}
 	})
+}
+
+// Every byte is tried at every place, beside neighbours from which a subtraction could borrow.
+func TestPlainValue_AgreesWithHTTP(t *testing.T) {
+	for _, neighbour := range []byte{'\t', ' ', '~', 0x80, 0xff} {
+		for at := range 19 {
+			for c := range 256 {
+				value := bytes.Repeat([]byte{neighbour}, 19)
+				value[at] = byte(c)
+				if got := plainValue(value); got != httpguts.ValidHeaderFieldValue(string(value)) {
+					t.Fatalf("plainValue(%q) = %v", value, got)
+				}
+			}
+		}
+	}
 }

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"encoding/binary"
 
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
@@ -101,12 +102,22 @@ func plainWord(b []byte) bool {
 
 // plainValue reports whether b has no control character other than a tab.
 func plainValue(b []byte) bool {
+	for len(b) >= 8 && !hasControl(binary.LittleEndian.Uint64(b)) {
+		b = b[8:]
+	}
 	for _, ch := range b {
 		if isControl[ch] {
 			return false
 		}
 	}
 	return true
+}
+
+// hasControl reports whether any of eight bytes is below a space or is 0x7f. Subtracting n from a byte below n sets its high bit.
+func hasControl(word uint64) bool {
+	const each = 0x0101010101010101
+	belowSpace, isDelete := word-each*' ', (word^(each*0x7f))-each
+	return (belowSpace|isDelete)&^word&(each*0x80) != 0
 }
 
 var isControl = func() (table [256]bool) {
