@@ -17,6 +17,9 @@ const (
 	ownerQuota = "100000/month"
 )
 
+// freeTier is a quota so small that a node's allowance is one unit. Almost every request then causes an item in the Raft log.
+const freeTier = "100/day"
+
 // ownerScript is like checkScript, but counts the request under each limit of the key's owner. A balance is a counter that never
 // expires. As in Sluice, a refused request spends nothing. It is counted and taken back, so that an admitted one needs fewer calls.
 // The script names the counters itself, which only a single Redis allows. Redis Cluster would need a second round trip.

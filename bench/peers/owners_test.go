@@ -1,8 +1,11 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"io"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"sluice/bench/internal/local"
@@ -32,6 +35,33 @@ func TestOwners_HaveTheSameLimits(t *testing.T) {
 					}
 				}
 			})
+		}
+	}
+}
+
+// The load of a single owner uses up a free tier, whatever -owner-limits says.
+func TestTable_FreeTier(t *testing.T) {
+	if _, err := local.Find("redis-server", "redis-server"); err != nil {
+		t.Skip(err)
+	}
+	file := filepath.Join(t.TempDir(), "table.json")
+	runErr := run(t.Context(), []string{
+		"-table", "-sluice", built, "-only", "100 a day, to Redis", "-owners", "1", "-owner-limits", "1000000/day",
+		"-rounds", "1", "-duration", "1s", "-warmup", "0s", "-concurrency", "3", "-output", file,
+	}, io.Discard, io.Discard)
+	data, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err, runErr)
+	}
+	var report struct{ Rows []row }
+	if err := json.Unmarshal(data, &report); err != nil || len(report.Rows) != 2 {
+		t.Fatalf("%v, %v: %s", runErr, err, data)
+	}
+	for _, r := range report.Rows {
+		for _, admitted := range []int64{r.Reference.Rounds[0].Admitted, r.Subject.Rounds[0].Admitted} {
+			if admitted == 0 || admitted > 2*100 { // a day may end during the round
+				t.Errorf("%s: %d checks were admitted", r.Name, admitted)
+			}
 		}
 	}
 }

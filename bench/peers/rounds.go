@@ -24,6 +24,9 @@ func (p *plan) measureRows(ctx context.Context, rows []row, home string) error {
 	if first.keys > 0 {
 		q.keys = first.keys
 	}
+	if first.ownerLimits != "" {
+		q.ownerLimits = first.ownerLimits
+	}
 	// Server i is the reference of row i. The subject comes last.
 	last := len(rows)
 	servers := make([]*server, last+1)

@@ -47,6 +47,7 @@ type row struct {
 
 	group              string // rows that follow each other with the same group differ only in their reference
 	atHalfLoad         bool
+	ownerLimits        string // "" for those of -owner-limits
 	scenario           string // "" if the servers bring their own load
 	limit, window      int64
 	addresses, keys    int
@@ -71,6 +72,13 @@ func (p *plan) rows() []row {
 			reference: reference, subject: clusterWithOwners(3, p.ownerLimits),
 		}
 	}
+	freeTierTo := func(name string, least float64, reference starter) row {
+		const group = "limits by owner, 100 a day,"
+		return row{
+			Name: group + " to " + name, Least: least, group: group, ownerLimits: freeTier, limit: manyLimit, window: 60, keys: p.owners,
+			reference: reference, subject: clusterWithOwners(3, freeTier),
+		}
+	}
 	rows := []row{
 		{Name: "verify, JWT", Least: 0.75, P99: 1.3, scenario: "verify-jwt", reference: startFloor, subject: one},
 		{Name: "verify, key", Least: 0.75, P99: 1.3, scenario: "verify-key", reference: startFloor, subject: one},
@@ -91,6 +99,9 @@ func (p *plan) rows() []row {
 		{Name: "limits by owner, 1 node to Redis", Least: 1.3, keys: p.owners, reference: redisWithOwners, subject: clusterWithOwners(1, p.ownerLimits)},
 		threeNodesTo("Redis", 1.3, redisWithOwners),
 		threeNodesTo("Redis with the same promises", 2, redisWithSamePromises),
+		freeTierTo("Redis", 0, redisWithOwners),
+		freeTierTo("Redis with the same promises", 1, redisWithSamePromises),
+		freeTierTo("no quota", 0, clusterWithOwners(3, local.NoLimits)),
 		{Name: "quota to no quota, 3 nodes", keys: p.owners, reference: clusterWithOwners(3, local.NoLimits), subject: clusterWithOwners(3, ownerQuota)},
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
@@ -336,11 +347,11 @@ func printPairs(w io.Writer, rows []row) error {
 		return nil
 	}
 	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(out, "\nrow\treference/s\tsubject/s\tratio (least-greatest)\twanted\tp99 ratio\twanted\tby CPU time\tserver CPU us\treference CPU us\tratio\tfailed\t")
+	fmt.Fprintln(out, "\nrow\treference/s\tsubject/s\tratio (least-greatest)\twanted\tp99 ms\tp99 ratio\twanted\tby CPU time\tserver CPU us\treference CPU us\tratio\tfailed\t")
 	for i := range rows {
 		r := &rows[i]
 		if r.LeftOut != "" {
-			fmt.Fprintf(out, "%s\tleft out: %s\t\t\t\t\t\t\t\t\t\t\t\n", r.Name, r.LeftOut)
+			fmt.Fprintf(out, "%s\tleft out: %s\t\t\t\t\t\t\t\t\t\t\t\t\n", r.Name, r.LeftOut)
 			continue
 		}
 		ratios := bench.Ratios(&r.Subject, &r.Reference, throughputOf)
@@ -352,6 +363,7 @@ func printPairs(w io.Writer, rows []row) error {
 		server := func(m *bench.PeerRound) float64 { return m.ServerMicros }
 		fmt.Fprintf(out, "%s\t%.0f\t%.0f\t", r.Name, medianOf(r.Reference.Rounds, throughputOf), medianOf(r.Subject.Rounds, throughputOf))
 		fmt.Fprintf(out, "%.2f (%.2f-%.2f)\t%s\t", median(ratios), slices.Min(ratios), slices.Max(ratios), bound(">=", r.Least))
+		fmt.Fprintf(out, "%.1f\t", medianOf(r.Subject.Rounds, p99Of)/1000)
 		fmt.Fprintf(out, "%.2f\t%s\t", median(bench.Ratios(&r.Subject, &r.Reference, p99Of)), bound("<=", r.P99))
 		fmt.Fprintf(out, "%.2f\t", median(bench.Ratios(&r.Reference, &r.Subject, cost)))
 		fmt.Fprintf(out, "%.1f\t%.1f\t", medianOf(r.Subject.Rounds, server), medianOf(r.Reference.Rounds, server))
