@@ -123,6 +123,8 @@ func startReaders(t *testing.T, maxHeader int) []reader {
 	}
 	body("JSON", "/api/v1/auth/login", `{"username":`+anyJSON+`}`, jsonGrowths, http.StatusBadRequest)
 	body("JSON of a chat", "/chat", `{<members>"stream":true,"stream_options":`+anyJSON+`}`, jsonGrowths, http.StatusOK)
+	body("options of a chat", "/chat", `<space>{<members>"stream":true}`,
+		slices.Concat(repeated("<members>", `"Stream_Options":{"#":0},`, `"stream":1,`), repeated("<space>", " ")), http.StatusOK)
 	body("checks of keys", "/api/v1/keys/verify-many", `{"checks":[<items>{"credential":"a<text>"}<space>]}`,
 		slices.Concat(repeated("<items>", `{"credential":"#"},`), repeated("<text>", "a", `\n`), repeated("<space>", " ")), http.StatusOK)
 	body("checks of limits", "/api/v1/limits/check", `{"key":"a<text>","limit":1000000<digits>,"window_seconds":1<space>}`,

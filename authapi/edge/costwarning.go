@@ -47,9 +47,14 @@ func (e *Edge) warnOfCosts(entry *requestlog.Entry) {
 			continue
 		}
 		if omitted, ok := e.costWarnings.allow(entry.Ended); ok {
-			e.log.Warn("request ended without a final cost", "owner", entry.Owner, "organization_id", entry.OrganizationID,
-				"request_id", string(entry.ID), "route", entry.Route, "policy", cost.Policy, "units", cost.Units, "basis", cost.Basis,
-				"omitted_warnings", omitted)
+			fields := []any{
+				"owner", entry.Owner, "organization_id", entry.OrganizationID, "request_id", string(entry.ID), "route", entry.Route,
+				"policy", cost.Policy, "units", cost.Units, "basis", cost.Basis, "omitted_warnings", omitted,
+			}
+			if cause := cost.Cause(); cause != "" {
+				fields = append(fields, "cause", cause)
+			}
+			e.log.Warn("request ended without a final cost", fields...)
 		}
 	}
 }

@@ -185,6 +185,7 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 	b.answer.Body = nil
 	a.Body.Close()
 	a.Complete = a.Complete || complete
+	a.UnreadableRequest = b.x.unreadableRequest()
 	if a.Complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}

@@ -86,6 +86,7 @@ var endings = map[string][]ending{
 		ending{"the slots' lease ends before the answer", beforeAnswer((*till).isolate), "failed", bill{}},
 		ending{"the slots' lease ends during the answer", duringAnswer((*till).isolate), "admitted", served(openingCost)},
 		ending{"A stream ends without it, for any reason, and you have set `cost_per_event`", perEvent(answers(200, events(opening+output), hangUp)), "admitted", served(countedCost)},
+		ending{"A stream ends well without it, and `include_usage` could not read the request", perEvent((*till).sendUnreadable), "admitted", served(defaultCost)},
 		ending{"a counted stream has its final cost", perEvent(answers(200, events(opening+output+closing))), "admitted", served(statedCost)},
 		ending{"a counted stream ends with a fault", perEvent(answers(200, events(opening+output+failure("api_error")))), "admitted", served(countedCost)},
 		ending{"a counted stream ends with an error", perEvent(answers(200, events(opening+output+failure("other")))), "admitted", served(countedCost)},

@@ -47,6 +47,7 @@ type exchange struct {
 
 	known      bool    // the caller has a credential
 	costIsRead bool    // an enforced policy reads its cost from the response, which must then run to its end
+	obscured   bool    // chat is set, and a header may give the body another meaning than chat has found
 	events     *stream // nil unless the answer is an event stream
 
 	traced context.Context // as edge.Call.Traced

@@ -3,23 +3,30 @@ package gateway
 import (
 	"bytes"
 	"io"
+	"slices"
 
+	"sluice/authapi/edge"
 	"sluice/authapi/gateway/chatusage"
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
 // This file applies a route's include_usage.
 
 // askForUsage makes a request for a stream ask for its usage. Call it after takeBody, if the request is billed.
-func (x *exchange) askForUsage(out *outgoing) {
+func (x *exchange) askForUsage(c *edge.Call, out *outgoing) {
+	obscures := func(line header.Line) bool { return chatusage.Obscures(line.Name, line.Value) }
+	x.obscured = out.length != 0 && slices.ContainsFunc(c.Header.Lines(), obscures)
 	switch {
 	case x.body == nil:
 		x.chat = chatusage.NewRequest(bytes.NewReader(out.body))
 		edited, _ := io.ReadAll(x.chat) // reading from memory cannot fail
+		if x.chat.Edited() {
+			out.body, out.length = edited, int64(len(edited))
+		}
 		if !x.chat.Added() {
 			return
 		}
-		out.body, out.length = edited, int64(len(edited))
 	case out.length < 0:
 		x.chat = chatusage.NewRequest(x.body)
 	default:
@@ -28,6 +35,14 @@ func (x *exchange) askForUsage(out *outgoing) {
 		x.body.stall.Stop() // the first read has started it, but no upstream is connected yet
 	}
 	out.changing.Set("Accept-Encoding", "identity") // an event cannot be removed from a compressed stream
+}
+
+// unreadableRequest reports whether the upstream may have got a request to stream that does not ask for the usage.
+func (x *exchange) unreadableRequest() bool {
+	if x.chat == nil {
+		return false
+	}
+	return x.obscured || !x.chat.Understood()
 }
 
 // hideUsage removes the event with the usage from an answer whose client has not asked for it. Billing still sees the event.

@@ -1,11 +1,11 @@
 package gateway_test
 
 import (
-	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
-	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -13,6 +13,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/gateway/chatusage"
+	"sluice/authapi/requestlog"
 )
 
 const (
@@ -54,6 +55,8 @@ func TestIncludeUsage(t *testing.T) {
 	for name, tt := range map[string]struct{ body, want string }{
 		"not asked":     {`{"stream":true}`, chatText + chatDone},
 		"declined":      {`{"stream_options":{"include_usage":false},"stream":true}`, chatText + chatDone},
+		"no object":     {`{"stream":true,"stream_options":false}`, chatText + chatDone},
+		"respelled":     {`{"stream":true,"stream_options":{"include_usage":true},"Stream_options":null}`, chatText + chatDone},
 		"asked":         {`{"stream":true,"stream_options":{"include_usage":true}}`, chatText + chatUsage + chatDone},
 		"a picture":     {`{"picture":"` + picture + `","stream":true}`, chatText + chatDone},
 		"no stream":     {`{"stream":false}`, `{"stream":false}`},
@@ -106,72 +109,47 @@ func TestIncludeUsage_HidesOnlyTheUsage(t *testing.T) {
 	}
 }
 
-// Some servers take each of these for a request to stream. Without its usage, the input would be free.
-func TestIncludeUsage_DisguisedStream(t *testing.T) {
+// The upstream of this test streams without usage, whatever it gets.
+func TestIncludeUsage_UnreadableRequest(t *testing.T) {
 	t.Parallel()
-	spaces := strings.Repeat(" ", 4093)
-	for _, member := range []string{
-		`"stream":1`, `"stream":"true"`, `"Stream":true`, `"stream":true,"Stream":false`,
-		`"stream":` + spaces + `true`, `"stream"` + spaces + `:true`, spaces + spaces + `"stream":true`, spaces + `"stream":true`,
-	} {
-		edited, err := io.ReadAll(chatusage.NewRequest(strings.NewReader(`{"n":1,` + member + `}`)))
-		if err != nil || !json.Valid(edited) || !bytes.Contains(edited, []byte(`"include_usage":true`)) {
-			t.Errorf("got %q and %v, want a request for the usage", bytes.Join(bytes.Fields(edited), []byte(" ")), err)
-		}
+	const plain, stream = "Content-Type: application/json\r\n", `{"stream":true}`
+	sized := func(header, body string) string {
+		return fmt.Sprintf("%sContent-Length: %d\r\n\r\n%s", header, len(body), body)
 	}
-}
-
-// FuzzIncludeUsage compares the edit of a request with encoding/json. It also reads each input as an answer.
-func FuzzIncludeUsage(f *testing.F) {
-	for _, seed := range []string{
-		``, `{}`, `[{"stream":true}]`, `{"stream":true`, `{"stream":true,}`, chatText + chatUsage,
-		" {\n\"stream\" : true }\n",
-		`{"str\u0065am":true,"stream_options":null}`,
-		`{"stream_options":{"include_obfuscation":false},"a":[1,{"b":"},\"\\"}],"stream":true}`,
-		`{"stream":true,"stream_options":{"include_usage":true},"stream_options":{}}`,
-		`{"stream":true,"stream_options":{"<<<<<<<<<<<<":1}}`,
-		`{"stream":true,"stream_options":5}`,
-		`{"stream":true,"stream":false,"stream_options":{},"tools":{"stream":true}}`,
+	counted := requestlog.Cost{Policy: "priced_balance", Units: eventCost, Basis: "events"}
+	unreadable := requestlog.Cost{Policy: "priced_balance", Units: defaultCost, Basis: "unreadable_request"}
+	whole, long := events(chatText+chatDone), strings.Repeat("x", 100_000)
+	for name, tt := range map[string]struct {
+		request  string
+		upstream http.HandlerFunc
+		want     requestlog.Cost
+	}{
+		"readable":          {sized(plain, stream), whole, counted},
+		"readable and long": {sized(plain, `{"a":"`+long+`","stream":true}`), whole, counted},
+		"no body":           {sized("Content-Type: text/plain\r\n", ""), whole, counted},
+		"UTF-16":            {sized(plain, "{\x00}\x00"), whole, unreadable},
+		"long options":      {sized(plain, `{"stream_options":"`+long+`","stream":true}`), whole, unreadable},
+		"in chunks":         {plain + "Transfer-Encoding: chunked\r\n\r\n8\r\nstream=1\r\n0\r\n\r\n", whole, unreadable},
+		"compressed":        {sized(plain+"content-encoding: br\r\n", stream), whole, unreadable},
+		"a form":            {sized("Content-Type: application/x-www-form-urlencoded\r\n", `{"a":"&stream=1&"}`), whole, unreadable},
+		"a broken stream":   {sized(plain, "stream=1"), events(chatText + failure("api_error")), counted},
+		"a stated cost": {
+			sized(plain, "stream=1"), events(chatText + closing), requestlog.Cost{Policy: "priced_balance", Units: statedCost, Basis: "stated"},
+		},
 	} {
-		f.Add([]byte(seed))
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newTill(t)
+			s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent = eventCost })
+			s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
+			s.upstream(tt.upstream)
+			io.Copy(io.Discard, s.response(s.begin("POST", "/llm", tt.request), "POST").Body)
+			if got := s.awaitRecords(1)[0].Costs; !slices.Contains(got, tt.want) {
+				t.Errorf("the record has the costs %+v, want %+v among them", got, tt.want)
+			}
+			if named := s.log.count("was not plain JSON") > 0; named != (tt.want == unreadable) {
+				t.Errorf("the log names the body as the cause: %v, want %v", named, !named)
+			}
+		})
 	}
-	f.Fuzz(func(t *testing.T, body []byte) {
-		shown, _ := io.ReadAll(chatusage.Hide(io.NopCloser(bytes.NewReader(body))))
-		if !bytes.Contains(body, []byte("_tokens")) && !bytes.Equal(shown, body) {
-			t.Fatalf("the answer is %q, want it unchanged", shown)
-		}
-
-		request := chatusage.NewRequest(iotest.OneByteReader(bytes.NewReader(body)))
-		length := len(body) + int(request.FixGrowth())
-		edited, err := io.ReadAll(request)
-		if err != nil || len(edited) != length {
-			t.Fatalf("got %d bytes and %v, want %d", len(edited), err, length)
-		}
-		var got, want map[string]any
-		if json.Unmarshal(body, &want) != nil || len(body) > 4096 { // longer members pass unread
-			return
-		}
-		for name := range want {
-			if name != "stream" && strings.EqualFold(name, "stream") { // a map forgets which came last
-				return
-			}
-		}
-		options, isObject := want["stream_options"].(map[string]any)
-		editable := isObject || want["stream_options"] == nil
-		adds := want["stream"] != nil && want["stream"] != false && editable && options["include_usage"] != true
-		if err := json.Unmarshal(edited, &got); err != nil || request.Added() != adds {
-			t.Fatalf("got %q, %v and added %v, want added %v", edited, err, request.Added(), adds)
-		}
-		if adds {
-			sent, _ := got["stream_options"].(map[string]any)
-			lostOption := len(options) == 1 && options["include_obfuscation"] == false && sent["include_obfuscation"] != false
-			if sent["include_usage"] != true || lostOption {
-				t.Fatalf("got the options %v, want %v and include_usage", sent, options)
-			}
-			want["stream_options"] = sent
-		}
-		if !reflect.DeepEqual(got, want) {
-			t.Fatalf("got %v, want %v", got, want)
-		}
-	})
 }

@@ -74,7 +74,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	}
 	r.Tagger.Prepare(out.changing)
 	if r.Settings.IncludeUsage && finders != nil {
-		x.askForUsage(out)
+		x.askForUsage(c, out)
 	}
 	if err := x.send(c, out); err != nil {
 		return g.upstreamError(c, x, err)

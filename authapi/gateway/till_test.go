@@ -390,6 +390,13 @@ func (s *till) sendWithHighAdvance() {
 	answers(200, status(200))(s)
 }
 
+// sendUnreadable gets a whole stream without a cost, for a body that include_usage cannot read.
+func (s *till) sendUnreadable() {
+	s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
+	s.upstream(events(output))
+	io.Copy(io.Discard, s.response(s.begin("POST", "/llm", "Content-Encoding: br\r\n"+withBody), "POST").Body)
+}
+
 func timesOut(method string) func(*till) {
 	return func(s *till) {
 		s.upstream(s.pause)

@@ -84,12 +84,13 @@ const (
 	byDefault              // the upstream should have stated it
 	waived                 // less than usual, because the upstream or this node has failed
 	byEvents               // a stream has no final cost, so its events were counted
+	unasked                // byDefault, because the gateway could not make the request ask for its usage
 )
 
 // basisNames has the words of a request's record.
 var basisNames = [...]string{
 	fixed: requestlog.BasisFixed, asStated: requestlog.BasisStated, byDefault: requestlog.BasisDefault, waived: requestlog.BasisWaived,
-	byEvents: requestlog.BasisEvents,
+	byEvents: requestlog.BasisEvents, unasked: requestlog.BasisUnreadableRequest,
 }
 
 // pays returns what the policy charges in all for a request with this ending. It changes nothing.
@@ -172,6 +173,8 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		return stated, asStated
 	case outcome == price.Counted:
 		return row.Finder.AddEvents(e.Answer, stated, defaultCost), byEvents
+	case outcome == price.Unasked:
+		return max(stated, defaultCost), unasked
 	case e.Kind == Cut, outcome == price.ProviderFault:
 		// The customer must not pay the default cost for an answer that this node or the provider broke off.
 		return stated, waived

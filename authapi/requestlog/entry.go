@@ -28,6 +28,8 @@ const (
 	BasisEvents  = "events"  // a stream had no final cost, so it paid for each event with output
 	BasisDefault = "default" // the answer should have stated it, and has not
 	BasisWaived  = "waived"  // the customer does not pay, or pays less, because of the seller's failure
+	// BasisUnreadableRequest is BasisDefault for a stream whose request the gateway could not make ask for the usage.
+	BasisUnreadableRequest = "unreadable_request"
 )
 
 // Cost is what one policy has charged for a request.
@@ -35,6 +37,14 @@ type Cost struct {
 	Policy string `json:"policy"`
 	Units  int64  `json:"units"`
 	Basis  string `json:"basis"`
+}
+
+// Cause returns a sentence that explains the basis, or "" if the basis needs none.
+func (c Cost) Cause() string {
+	if c.Basis == BasisUnreadableRequest {
+		return "the request's body was not plain JSON in UTF-8, so include_usage could not ask for the usage, and the default cost applies"
+	}
+	return ""
 }
 
 // Entry is the record of a request while it is being made. It is reused, so that a request allocates nothing.

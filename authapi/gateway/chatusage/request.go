@@ -3,7 +3,9 @@
 // A [Request] sets stream_options.include_usage. [Hide] removes the additional event from the answer, because its list of choices is
 // empty, and clients read choices[0]. Both work with constant memory, because bodies have pictures in them.
 //
-// Neither validates. A stream without usage pays nothing for its input, so a request counts as a stream if any server may take it for one.
+// A stream without usage pays nothing for its input, and servers differ in how they read repeated names, other spellings and values of
+// the wrong type. So a request counts as a stream if any server may take it for one, and it then keeps only the stream_options that
+// this package writes. If that is not certain, [Request.Understood] says so.
 package chatusage
 
 import (
@@ -12,8 +14,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"strings"
 	"sync/atomic"
+	"unicode"
 )
 
 const (
@@ -21,30 +25,56 @@ const (
 	onlyUsage   = optionsName + `{"include_usage":true}`
 	// maxGrowth is how many bytes longer a body can get.
 	maxGrowth = len("," + onlyUsage)
-	// maxMember bounds the bytes of a member that are held back. A longer member passes unread.
-	maxMember = 4 << 10
+	// maxHeld bounds the bytes that are held back, both of a member and of all stream_options. What is longer passes unread.
+	maxHeld = 4 << 10
+
+	byteOrderMark = "\xef\xbb\xbf"
+	whiteSpace    = " \t\r\n"
+	// bareBytes are those that JSON has outside of strings. Any other may begin a comment, or a string in other quotes.
+	bareBytes = whiteSpace + `{}[]:,"+-.0123456789Ee` + "true" + "false" + "null"
 )
 
-// Request reads the body of a request. If that is a JSON object with "stream": true, Request makes it ask for the usage. The member
-// stream_options moves to the end, because "stream" may come after it. All other members stay as they are.
+// The names that matter, as fold returns them.
+const (
+	foldedStream  = "stream"
+	foldedOptions = "streamoptions"
+	foldedUsage   = "includeusage"
+)
+
+// place is where a Request is in its body.
+type place uint8
+
+const (
+	beforeObject place = iota
+	beforeName         // after the opening brace
+	inObject
+	afterObject
+	elsewhere // the body is not a JSON object, or has more after it
+)
+
+// Request reads the body of a request. If that is a JSON object that may ask for a stream, Request makes it ask for the usage. The
+// members stream_options move to the end, because "stream" may come after them. All other members stay as they are.
 type Request struct {
 	src    *bufio.Reader
 	err    error        // that ended src
 	out    bytes.Buffer // edited, but not yet read
 	padded bool         // see FixGrowth
 	growth int          // bytes written to out, less those read from src
-	added  atomic.Bool
 
-	// The position in the body.
-	depth            int
+	edited, added, understood atomic.Bool
+
+	place            place
+	depth            int // within the current member
+	colons           int // of the current member itself; two show that a comma is missing
 	inString, escape bool
-	over             bool // the object has ended, or the body is something else
+	doubtful         bool // a server may find a member that Request has not found or removed
 
 	member  []byte // of the outermost object: the part of the current member that is held back
 	passing bool   // the current member is too long, and its beginning has been written
 	begun   bool   // a member has been written, so the next needs a comma
 	stream  bool
-	options []byte // the client's member stream_options, with its name
+	options []byte // the client's members stream_options, with their names and the commas between them
+	last    int    // where the last of them begins
 }
 
 // NewRequest returns a Request that reads from body.
@@ -53,20 +83,25 @@ func NewRequest(body io.Reader) *Request { return &Request{src: bufio.NewReader(
 // FixGrowth returns by how many bytes the body will grow, so that its Content-Length can be sent first. Spaces after the object fill
 // what the edit does not need. Call it before Read. It waits for the body's first bytes.
 func (r *Request) FixGrowth() int64 {
-	for r.depth == 0 && !r.over && r.err == nil && r.out.Len() < maxMember {
+	for r.place < inObject && r.err == nil && r.out.Len() < maxHeld {
 		r.fill(1)
 	}
-	if r.depth == 0 {
-		r.over = true
+	r.padded = r.place <= inObject && r.err == nil // an object may still follow any amount of white space
+	if !r.padded {
 		return 0
 	}
-	r.padded = true
 	return int64(maxGrowth)
 }
 
-// Added reports whether the request asks for usage that the client has not asked for. It is final once the object's end has been read,
-// and may be called from any goroutine.
+// Edited reports whether the body may ask for a stream, so that its stream_options have been replaced. Like Added and Understood, it
+// is false until the object's end has been read, and may be called from any goroutine.
+func (r *Request) Edited() bool { return r.edited.Load() }
+
+// Added reports whether the request asks for usage that the client has not asked for.
 func (r *Request) Added() bool { return r.added.Load() }
+
+// Understood reports whether a server that reads the body as JSON in UTF-8 finds either no request to stream, or one for the usage.
+func (r *Request) Understood() bool { return r.understood.Load() }
 
 // Read implements io.Reader.
 func (r *Request) Read(p []byte) (int, error) {
@@ -82,41 +117,69 @@ func (r *Request) Read(p []byte) (int, error) {
 // fill waits for more of the body, and edits at most this many bytes.
 func (r *Request) fill(most int) {
 	_, r.err = r.src.Peek(1)
-	n, before := min(most, r.src.Buffered()), r.out.Len()
+	n, before, ended := min(most, r.src.Buffered()), r.out.Len(), errors.Is(r.err, io.EOF)
 	for range n {
 		c, _ := r.src.ReadByte() // it is buffered
 		r.take(c)
 	}
+	switch {
+	case ended && r.place == beforeObject: // the body is blank
+		r.understood.Store(true)
+	case ended && r.place == inObject: // what is held back must not get lost
+		r.endMember()
+		r.writeOptions()
+	}
 	r.growth += r.out.Len() - before - n
-	if r.padded && errors.Is(r.err, io.EOF) {
+	if r.padded && ended {
 		r.out.Write(bytes.Repeat([]byte(" "), maxGrowth-r.growth))
 	}
 }
 
 // take handles the body's next byte.
 func (r *Request) take(c byte) {
-	betweenMembers := r.depth == 1 && !r.inString
+	if r.place == beforeName && c == '"' {
+		r.place = inObject
+	}
+	betweenMembers := r.depth == 0 && !r.inString
 	switch {
-	case r.over:
+	case r.place != inObject:
 		r.out.WriteByte(c)
-	case r.depth == 0:
-		r.out.WriteByte(c)
-		if c == '{' {
-			r.depth = 1
-		} else if c > ' ' {
-			r.over = true
-		}
+		r.followOutside(c)
 	case betweenMembers && c == ',':
 		r.endMember()
 	case betweenMembers && (c == '}' || c == ']'):
 		r.endMember()
+		if r.stream {
+			r.replaceOptions()
+		}
 		r.writeOptions()
 		r.out.WriteByte(c)
-		r.over = true
+		r.endObject()
 	default:
 		r.follow(c)
 		r.extendMember(c)
 	}
+}
+
+// followOutside keeps track of what comes before the object's first name, and after its end. A brace alone does not show that the body
+// is an object in UTF-8: UTF-16 can begin with it too.
+func (r *Request) followOutside(c byte) {
+	switch {
+	case r.place == elsewhere, isIn(whiteSpace, c):
+	case r.place == beforeObject && isIn(byteOrderMark, c):
+	case r.place == beforeObject && c == '{':
+		r.place = beforeName
+	case r.place == beforeName && c == '}':
+		r.endObject()
+	default:
+		r.place = elsewhere
+		r.understood.Store(false)
+	}
+}
+
+func (r *Request) endObject() {
+	r.place = afterObject
+	r.understood.Store(!r.doubtful)
 }
 
 // follow keeps track of the strings and brackets within a member.
@@ -132,8 +195,14 @@ func (r *Request) follow(c byte) {
 		r.depth++
 	case c == '}', c == ']':
 		r.depth--
+	case c == ':' && r.depth == 0:
+		r.colons++
+	case !isIn(bareBytes, c):
+		r.doubtful = true
 	}
 }
+
+func isIn(set string, c byte) bool { return strings.IndexByte(set, c) >= 0 }
 
 func (r *Request) extendMember(c byte) {
 	if r.passing {
@@ -141,16 +210,18 @@ func (r *Request) extendMember(c byte) {
 		return
 	}
 	r.member = append(r.member, c)
-	if len(r.member) <= maxMember {
+	if len(r.member) <= maxHeld {
 		return
 	}
-	if rest := bytes.TrimLeft(r.member, " \t\r\n"); len(rest) < len(r.member) { // or white space could hide the member's name
+	if rest := bytes.TrimLeft(r.member, whiteSpace); len(rest) < len(r.member) { // or white space could hide the member's name
 		r.out.Write(r.member[:len(r.member)-len(rest)])
 		r.member = append(r.member[:0], rest...)
 		return
 	}
-	if name, _ := splitMember(r.member); strings.EqualFold(name, "stream") {
-		r.stream = true // its value passes unread
+	name, _, ok := splitMember(r.member)
+	r.stream = r.stream || name == foldedStream // its value passes unread
+	if !ok || name == foldedOptions {
+		r.giveUpOptions()
 	}
 	r.writeMember(r.member)
 	r.passing = true
@@ -158,25 +229,40 @@ func (r *Request) extendMember(c byte) {
 
 func (r *Request) endMember() {
 	member, passed := r.member, r.passing
-	r.member, r.passing = r.member[:0], false
+	r.doubtful = r.doubtful || r.colons != 1
+	r.member, r.passing, r.colons = r.member[:0], false, 0
 	if passed {
 		return
 	}
-	name, value := splitMember(member)
-	enabled := string(value) != "false" && string(value) != "null" // some servers take 1 or "true"
-	switch {
-	case name == "stream_options":
-		if r.options != nil { // the client has sent two, and parsers take the last
-			r.writeMember(r.options)
-		}
-		r.options = bytes.Clone(member)
+	switch name, value, ok := splitMember(member); {
+	case !ok:
+		r.doubtful = true
+	case name == foldedStream:
+		off := string(value) == "false" || string(value) == "null" // some servers take 1 or "true"
+		r.stream = r.stream || !off
+	case name == foldedOptions:
+		r.holdOptions(member)
 		return
-	case name == "stream":
-		r.stream = enabled
-	case strings.EqualFold(name, "stream"): // some servers ignore case, and others this member
-		r.stream = r.stream || enabled
 	}
 	r.writeMember(member)
+}
+
+func (r *Request) holdOptions(member []byte) {
+	if len(r.options)+len(member) > maxHeld && len(r.options) > 0 {
+		r.giveUpOptions()
+	}
+	if len(r.options) > 0 {
+		r.options = append(r.options, ',')
+	}
+	r.last = len(r.options)
+	r.options = append(r.options, member...)
+}
+
+// giveUpOptions lets the client's stream_options pass in their order, because they are too long to hold back. A stream still gets a
+// last one that asks for the usage, and most servers take the last.
+func (r *Request) giveUpOptions() {
+	r.writeOptions()
+	r.doubtful = true
 }
 
 func (r *Request) writeMember(member []byte) {
@@ -187,44 +273,59 @@ func (r *Request) writeMember(member []byte) {
 	r.out.Write(member)
 }
 
-// writeOptions writes the object's last member, if there is one to write.
+// writeOptions writes the members that holdOptions has taken.
 func (r *Request) writeOptions() {
-	if r.stream {
-		if edited := withUsage(r.options); edited != nil {
-			r.options = edited
-			r.added.Store(true)
-		}
-	}
-	if r.options != nil {
+	if len(r.options) > 0 {
 		r.writeMember(r.options)
 	}
+	r.options, r.last = r.options[:0], 0
 }
 
-// splitMember returns the name and the value of a member. The name is "" if it cannot be read, or has a colon in it.
-func splitMember(member []byte) (name string, value []byte) {
-	quoted, value, _ := bytes.Cut(member, []byte(":"))
-	if json.Unmarshal(quoted, &name) != nil {
-		return "", nil
-	}
-	return name, bytes.TrimSpace(value)
-}
-
-// withUsage returns the member stream_options with include_usage set. member is the client's, or nil. The result is nil if the client
-// has asked for the usage itself, or has a value that the upstream will refuse.
-func withUsage(member []byte) []byte {
-	_, value := splitMember(member)
-	if member == nil || string(value) == "null" {
-		return []byte(onlyUsage)
-	}
+// replaceOptions puts one member that asks for the usage in place of all stream_options. It keeps the other options of the last one.
+func (r *Request) replaceOptions() {
+	_, value, _ := splitMember(r.options[r.last:])
 	var options map[string]json.RawMessage
-	if json.Unmarshal(value, &options) != nil || string(options["include_usage"]) == "true" {
-		return nil
+	if json.Unmarshal(value, &options) != nil || options == nil {
+		options = map[string]json.RawMessage{}
 	}
+	r.added.Store(string(options["include_usage"]) != "true")
+	r.edited.Store(true)
+
+	maps.DeleteFunc(options, func(name string, _ json.RawMessage) bool { return fold(name) == foldedUsage })
 	options["include_usage"] = json.RawMessage("true")
 	value, err := json.Marshal(options)
-	edited := append([]byte(optionsName), value...)
-	if err != nil || len(edited) > len(member)+maxGrowth { // encoding escapes some characters, which no real option has
-		return []byte(onlyUsage)
+	member := append([]byte(optionsName), value...)
+	if err != nil || len(member) > len(r.options)+maxGrowth { // encoding escapes some characters, which no real option has
+		member = []byte(onlyUsage)
 	}
-	return edited
+	r.options = member
+}
+
+// splitMember returns the folded name and the value of a member. ok is false if the member does not begin with a whole name.
+func splitMember(member []byte) (name string, value []byte, ok bool) {
+	member = bytes.TrimLeft(member, whiteSpace)
+	end := 1
+	for end < len(member) && member[end] != '"' {
+		if member[end] == '\\' {
+			end++
+		}
+		end++
+	}
+	if end >= len(member) || json.Unmarshal(member[:end+1], &name) != nil {
+		return "", nil, false
+	}
+	value, _ = bytes.CutPrefix(bytes.TrimLeft(member[end+1:], whiteSpace), []byte(":"))
+	return fold(name), bytes.Trim(value, whiteSpace), true
+}
+
+// fold returns what all spellings of a name have in common. Parsers ignore case, also that of letters such as the long s. Some ignore
+// dashes, underscores or broken characters, and those in C end a name at a NUL.
+func fold(name string) string {
+	name, _, _ = strings.Cut(name, "\x00")
+	return strings.Map(func(c rune) rune {
+		if c == '_' || c == '-' || c == unicode.ReplacementChar {
+			return -1
+		}
+		return unicode.ToLower(unicode.ToUpper(c))
+	}, name)
 }

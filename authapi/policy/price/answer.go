@@ -14,6 +14,9 @@ type Answer struct {
 	Body     *Body // closed
 	Complete bool  // the body was read to its end
 	Trailer  http.Header
+
+	// UnreadableRequest means that the gateway should have made the request ask for its usage, and could not read its body.
+	UnreadableRequest bool
 }
 
 // delivers reports whether the answer is a success that can have a body.
@@ -36,6 +39,8 @@ const (
 	ProviderFault
 	// Counted means that a stream has no final cost, and that [Finder.AddEvents] prices the rest of its output.
 	Counted
+	// Unasked means that a stream has ended well without a cost, after an [Answer.UnreadableRequest].
+	Unasked
 )
 
 // Early returns the cost if the answer's header decides it, so that the body need not be awaited.
@@ -71,6 +76,8 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 	switch {
 	case final:
 		return cost, Stated
+	case a.UnreadableRequest && a.delivers() && a.Body.sequence() && !brokenOff:
+		return cost, Unasked // if its events were counted, a client could get the input for free by the way it writes its request
 	case m.CountsEvents(a): // the name of an error cannot tell who has caused it, so it plays no part
 		return cost, Counted
 	case a.delivers() && a.Body.sequence() && seen.ownFault:

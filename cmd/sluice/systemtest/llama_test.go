@@ -71,6 +71,7 @@ func TestLlamaServer_Long(t *testing.T) {
 		{"whole answers", 4096, (*llamaTrial).wholeAnswers},
 		{"embeddings and free calls", 4096, (*llamaTrial).extras},
 		{"four choices", 4096, (*llamaTrial).fourChoices},
+		{"disguised streams", 4096, (*llamaTrial).disguisedStreams},
 		{"the server is killed", endless, (*llamaTrial).killServer},
 		{"the context overflows", 2048, (*llamaTrial).overflowContext},
 		{"the upstream does not answer", 4096, (*llamaTrial).closeWithoutAnswer},
@@ -261,6 +262,46 @@ func (s *llamaTrial) fourChoices() {
 	for _, c := range s.play("together", calls...) {
 		if paid := s.checkWhole(c, 4*c.Tokens); paid != s.worth(c.Tokens) {
 			s.t.Errorf("%s paid %d for four choices, want %d as for one", c.Owner, paid, s.worth(c.Tokens))
+		}
+	}
+}
+
+// disguisedStreams sends bodies with which a customer may try to get a stream without its usage. The server takes some for requests
+// without a stream.
+func (s *llamaTrial) disguisedStreams() {
+	const tokens, stream = 20, `"stream":true`
+	ask := func(members string) string {
+		return fmt.Sprintf(`{%s,"messages":[{"role":"user","content":%q}],"max_tokens":%d}`, members, llamaPrompt, tokens)
+	}
+	options := func(value string) string { return ask(stream + `,"stream_options":` + value) }
+	long, calls := strings.Repeat(" ", 100_000), map[string]llamaCall{}
+	for name, r := range map[string]request{
+		"options of false":     {raw: options(`false`)},
+		"options of null":      {raw: options(`null`)},
+		"options as a string":  {raw: options(`"a"`)},
+		"options as an array":  {raw: options(`[]`)},
+		"options twice":        {raw: options(`{"include_usage":true},"stream_options":false`)},
+		"options with escapes": {raw: options(`{"include_usage":true},"stream_\u006fptions":{}`)},
+		"options in capitals":  {raw: ask(stream + `,"STREAM_OPTIONS":{"include_usage":true}`)},
+		"long options":         {raw: options(`"` + long + `"`)},
+		"usage declined":       {raw: options(`{"include_usage":false}`)},
+		"usage twice":          {raw: options(`{"include_usage":true,"include_usage":false}`)},
+		"stream as a number":   {raw: ask(`"stream":1`)},
+		"stream as a string":   {raw: ask(`"stream":"true"`)},
+		"stream twice":         {raw: ask(`"stream":false,` + stream)},
+		"stream with escapes":  {raw: ask(`"str\u0065am":true`)},
+		"a byte-order mark":    {raw: "\ufeff" + ask(stream)},
+		"leading blanks":       {raw: long + ask(stream)},
+		"text after a NUL":     {raw: ask(stream) + "\x00a"},
+		"another Content-Type": {raw: ask(stream), header: map[string]string{"Content-Type": "text/plain"}},
+	} {
+		calls[name] = s.newCall("chat", true, tokens)
+		r.method, r.path, r.key = "POST", "/v1/chat/completions", calls[name].Key
+		must(s.t, s.front, r, http.StatusOK)
+	}
+	for name, c := range calls {
+		if bill := s.bill(c, 1); bill.Units != s.worth(tokens) || bill.Unstated != 0 {
+			s.t.Errorf("%s: the report has %+v, want %d stated units", name, bill, s.worth(tokens))
 		}
 	}
 }

@@ -25,6 +25,9 @@ func writeRecord(w io.Writer, r *requestlog.Record) {
 	}
 	for _, cost := range r.Costs {
 		fmt.Fprintf(w, "  cost under %s: %d (%s)\n", cost.Policy, cost.Units, cost.Basis)
+		if cause := cost.Cause(); cause != "" {
+			fmt.Fprintf(w, "    %s\n", cause)
+		}
 	}
 	fmt.Fprintln(w)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"sluice/authapi/explain"
+	"sluice/authapi/requestlog"
 )
 
 func TestWhy_PromisesNoPassBesideANote(t *testing.T) {
@@ -13,5 +14,13 @@ func TestWhy_PromisesNoPassBesideANote(t *testing.T) {
 	var out strings.Builder
 	if err := writeWhy(&out, a); err != nil || !strings.Contains(out.String(), a.Subject.Note) || strings.Contains(out.String(), "passes") {
 		t.Errorf("got %q, %v", out.String(), err)
+	}
+}
+
+func TestWhy_NamesTheCauseOfADefaultCost(t *testing.T) {
+	var out strings.Builder
+	writeRecord(&out, &requestlog.Record{Costs: []requestlog.Cost{{Policy: "credits", Units: 9, Basis: requestlog.BasisUnreadableRequest}}})
+	if want := "9 (unreadable_request)\n    the request's body was not plain JSON"; !strings.Contains(out.String(), want) {
+		t.Errorf("got %q, want %q in it", out.String(), want)
 	}
 }
