@@ -27,10 +27,10 @@ type billing struct {
 	x         *exchange
 	admission *policy.Admission
 	src       *streamedBody // nil unless the answer's body is read through the billing
-	heldBack  bool          // the client gets the answer only once it is known to fit max_answer_bytes
 
 	mu           sync.Mutex   // guards what follows
 	answer       price.Answer // its Body is nil unless it is being read
+	sized        bool         // the answer has a Content-Length
 	drain        *time.Timer  // runs once the client has gone
 	cancels      bool         // the answer ends when the client goes
 	unwatchLease func() bool  // nil unless the request has slots
@@ -136,7 +136,7 @@ func (x *exchange) answered(c *edge.Call, out *outgoing, heldBack bool) {
 		return
 	}
 	b.src, a.body = src, b
-	b.heldBack = heldBack
+	b.sized = a.length >= 0
 	b.cancels = x.route.Settings.CancelOnDisconnect && isEventStream(&a.header)
 	if b.cancels && b.drain != nil { // the client has left before the stream began
 		b.drain.Reset(0)
@@ -154,17 +154,15 @@ func (x *exchange) released(c *edge.Call, out *outgoing, err error) {
 	c.Admission().Charge(e)
 }
 
-// Read implements io.Reader.
+// Read implements io.Reader. It leaves finish to the download, which knows what the client has got.
 func (b *billing) Read(p []byte) (int, error) {
 	n, err := b.src.Read(p)
+	closed := b.src.endedByClose(err) && b.x.cancelled() == nil
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	if b.answer.Body != nil {
 		b.answer.Body.Scan(p[:n])
-		b.answer.Complete = errors.Is(err, io.EOF)
-	}
-	b.mu.Unlock()
-	if err != nil && !b.heldBack { // the client may still get an error in place of such an answer
-		b.finish(errors.Is(err, io.EOF))
+		b.answer.Complete, b.answer.Closed = errors.Is(err, io.EOF), closed
 	}
 	return n, err
 }
@@ -185,11 +183,24 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 	b.answer.Body = nil
 	a.Body.Close()
 	a.Complete = a.Complete || complete
-	a.UnreadableRequest = b.x.unreadableRequest()
+	a.Delivered, a.UnreadableRequest = b.delivered(), b.x.unreadableRequest()
 	if a.Complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}
 	return policy.Ending{Kind: policy.Answered, Status: a.Status, Answer: &a, Tag: b.x.route.Tagger.Tag(&a)}
+}
+
+// writeBuffer is the size of the listener's buffer for responses. TestEndings_PayOnlyForBytesThatArrive fails if the two differ.
+const writeBuffer = 4 << 10
+
+// delivered returns how many bytes the client gets of a body that breaks off. fasthttp sends a body with a Content-Length in whole
+// buffers, and drops the last one after an error. The caller holds b.mu.
+func (b *billing) delivered() int64 {
+	n := b.x.delivered.Load()
+	if b.sized {
+		n -= n % writeBuffer
+	}
+	return n
 }
 
 // finish ends the Admission. complete means that the answer was read to its end. b may be nil. Later calls do nothing.

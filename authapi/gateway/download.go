@@ -66,6 +66,7 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	if d.ctx == nil {
 		return n, err
 	}
+	d.x.delivered.Add(int64(n))
 	if errors.Is(err, io.EOF) {
 		d.x.billing.finish(true) // before the client sees the end and sends its next request
 	}
@@ -74,7 +75,6 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	if err != nil && d.x.subscribes() && d.x.outcomeOf(err) == outcomeAbandoned && !d.x.wasCut() {
 		d.err = io.EOF
 	}
-	d.x.delivered.Add(int64(n))
 	d.awaitClient()
 	return n, d.err
 }

@@ -3,6 +3,7 @@ package gateway_test
 import (
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -86,7 +87,10 @@ var endings = map[string][]ending{
 		ending{"the slots' lease ends before the answer", beforeAnswer((*till).isolate), "failed", bill{}},
 		ending{"the slots' lease ends during the answer", duringAnswer((*till).isolate), "admitted", served(openingCost)},
 		ending{"A stream ends without it, for any reason, and you have set `cost_per_event`", perEvent(answers(200, events(opening+output), hangUp)), "admitted", served(countedCost)},
-		ending{"A stream ends well without it, and `include_usage` could not read the request", perEvent((*till).sendUnreadable), "admitted", served(defaultCost)},
+		ending{
+			"A stream ends well without it, and `include_usage` could not read the request",
+			perEvent((*till).sendUnreadable), "admitted", served(defaultCost),
+		},
 		ending{"a counted stream has its final cost", perEvent(answers(200, events(opening+output+closing))), "admitted", served(statedCost)},
 		ending{"a counted stream ends with a fault", perEvent(answers(200, events(opening+output+failure("api_error")))), "admitted", served(countedCost)},
 		ending{"a counted stream ends with an error", perEvent(answers(200, events(opening+output+failure("other")))), "admitted", served(countedCost)},
@@ -94,7 +98,30 @@ var endings = map[string][]ending{
 		ending{"a counted stream is long", perEvent(answers(200, events(opening+strings.Repeat(output, 99)))), "admitted", served(openingCost + defaultCost)},
 		ending{"a counted stream is cut off", perEvent((*till).cutAfterOutput), "admitted", served(countedCost)},
 		ending{"a counted stream loses its client", perEvent((*till).leaveDuringAnswer), "admitted", served(statedCost)},
-		ending{"a document breaks off although events are counted", perEvent(answers(200, inChunks(`{"a":`), hangUp)), "admitted", served(defaultCost)},
+		ending{
+			"The upstream closes its connection within a plain response, and the client got no byte of the body",
+			answers(200, closes("X-Cost: 10\r\nContent-Length: 9", "")), "admitted", served(openingCost),
+		},
+		ending{"it closes before the first chunk", answers(200, inChunks(""), hangUp), "admitted", served(0)},
+		ending{"it closes before a document without a length", answers(200, closes("Connection: close", "")), "admitted", served(0)},
+		ending{
+			"it closes within a buffered document",
+			perEvent(bounded(answers(502, inChunks(`{"n":10,"a":`), hangUp))), "failed", served(openingCost),
+		},
+		ending{
+			"The client got a part of that body, and you have set `cost_per_event`",
+			perEvent(answers(200, inChunks(`{"a":"bcd`), hangUp)), "admitted", served(2 * eventCost),
+		},
+		ending{"the part states more", perEvent(answers(200, inChunks(`{"n":700,`), hangUp)), "admitted", served(highCost)},
+		ending{"the part is long", perEvent(answers(200, inChunks(`{"a":"`+strings.Repeat("b", 999)), hangUp)), "admitted", served(defaultCost)},
+		ending{"the part has no price", answers(200, inChunks(`{"a":`), hangUp), "admitted", served(defaultCost)},
+		ending{
+			"a whole document without a length states no cost",
+			perEvent(answers(200, closes("Connection: close", `{}`))), "admitted", served(defaultCost),
+		},
+		ending{"an empty document states no cost", perEvent(answers(200, inChunks(""))), "admitted", served(defaultCost)},
+		ending{"a document times out", perEvent((*till).awaitPausedDocument), "admitted", served(defaultCost)},
+		ending{"a document is too long", perEvent(bounded(answers(502, inChunks(usageOf40)))), "failed", served(defaultCost)},
 		ending{"the client stops a stream", cancelling((*till).stopStream), "admitted", served(countedCost)},
 		ending{"the client stops before the stream", cancelling((*till).stopBeforeStream), "admitted", served(0)},
 		ending{"the client stops a document", cancelling(leavesBefore(inChunks(strings.Repeat(" ", 1<<18) + `{"n":30}`))), "admitted", served(statedCost)},
@@ -195,6 +222,7 @@ func TestEndings_AreThoseOfTheManual(t *testing.T) {
 	amounts := map[string]int64{
 		"that cost": statedCost, "nothing": 0, "the route's cost": routeCost, "the default cost": defaultCost,
 		"the cost stated so far": openingCost, "the cost stated so far plus its events": countedCost,
+		"that price for each four bytes": 2 * eventCost,
 	}
 	for line := range strings.Lines(table) {
 		what, pays, _ := strings.Cut(strings.Trim(line, "| \n"), " | ")
@@ -223,6 +251,7 @@ func TestEndings_AreNotSilent(t *testing.T) {
 		"a refunded 502":       {refunding("5xx", answers(502, hangUp)), "waived", 0, true},
 		"the provider's fault": {answers(200, events(opening+output+failure("api_error"))), "waived", openingCost, true},
 		"a broken stream":      {answers(200, events(opening+output)), "default", defaultCost, true},
+		"a broken document":    {perEvent(answers(200, inChunks(`{"a":`), hangUp)), "bytes", eventCost, true},
 		"a counted stream":     {perEvent(answers(200, events(opening+output))), "events", countedCost, true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -239,6 +268,28 @@ func TestEndings_AreNotSilent(t *testing.T) {
 				t.Errorf("the log has %q: %v, want %v", line, warned, tt.warned)
 			}
 		})
+	}
+}
+
+func TestEndings_PayOnlyForBytesThatArrive(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{9, 5000, 70_000} {
+		part := `{"a":"` + strings.Repeat("b", size-len(`{"a":"`))
+		for framing, steps := range map[string][]http.HandlerFunc{
+			"length": {closes("Content-Length: 99999", part)}, "chunks": {inChunks(part), hangUp}, "none": {closes("Connection: close", part)},
+		} {
+			t.Run(fmt.Sprint(framing, "/", size), func(t *testing.T) {
+				t.Parallel()
+				s := newTill(t)
+				s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent, p.Cost.Default = 1, 50_000 })
+				s.upstream(steps...)
+				got, _ := io.Copy(io.Discard, s.response(s.begin("POST", "/llm", withBody), "POST").Body)
+				costs := s.awaitRecords(1)[0].Costs
+				if !slices.ContainsFunc(costs, func(c requestlog.Cost) bool { return c.Policy == "priced_rate" && c.Units == got/4 }) {
+					t.Errorf("the client got %d bytes, and has the costs %+v, want %d", got, costs, got/4)
+				}
+			})
+		}
 	}
 }
 

@@ -320,6 +320,20 @@ func inChunks(text string) http.HandlerFunc {
 	}
 }
 
+// closes begins a 200 with JSON, and closes the connection.
+func closes(header, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		conn, _, _ := w.(http.Hijacker).Hijack()
+		defer conn.Close()
+		fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n%s\r\n\r\n%s", header, body)
+	}
+}
+
+func (s *till) awaitPausedDocument() {
+	s.changeRoute(func(r *authapi.Route) { r.IdleTimeout = 300 * time.Millisecond })
+	answers(200, inChunks(""), s.pause)(s)
+}
+
 func answers(status int, steps ...http.HandlerFunc) func(*till) {
 	return func(s *till) {
 		s.upstream(steps...)

@@ -10,6 +10,7 @@ import (
 	"net/http/httputil"
 	"os"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -313,6 +314,14 @@ func (b *streamedBody) read(p []byte) (n int, err error) {
 		err = io.ErrUnexpectedEOF
 	}
 	return n, err
+}
+
+// endedByClose reports whether an error of Read means that the upstream has closed its connection.
+func (b *streamedBody) endedByClose(err error) bool {
+	if errors.Is(err, io.EOF) {
+		return b.chunks == nil && b.left < 0
+	}
+	return errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // Close implements io.Closer. It closes the connection, unless the body was read to its end.

@@ -84,13 +84,14 @@ const (
 	byDefault              // the upstream should have stated it
 	waived                 // less than usual, because the upstream or this node has failed
 	byEvents               // a stream has no final cost, so its events were counted
+	byBytes                // a plain answer has broken off, so its bytes were counted
 	unasked                // byDefault, because the gateway could not make the request ask for its usage
 )
 
 // basisNames has the words of a request's record.
 var basisNames = [...]string{
 	fixed: requestlog.BasisFixed, asStated: requestlog.BasisStated, byDefault: requestlog.BasisDefault, waived: requestlog.BasisWaived,
-	byEvents: requestlog.BasisEvents, unasked: requestlog.BasisUnreadableRequest,
+	byEvents: requestlog.BasisEvents, byBytes: requestlog.BasisBytes, unasked: requestlog.BasisUnreadableRequest,
 }
 
 // pays returns what the policy charges in all for a request with this ending. It changes nothing.
@@ -173,6 +174,8 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		return stated, asStated
 	case outcome == price.Counted:
 		return row.Finder.AddEvents(e.Answer, stated, defaultCost), byEvents
+	case outcome == price.Measured:
+		return max(stated, row.Finder.ByBytes(e.Answer, defaultCost)), byBytes
 	case outcome == price.Unasked:
 		return max(stated, defaultCost), unasked
 	case e.Kind == Cut, outcome == price.ProviderFault:

@@ -26,6 +26,7 @@ const (
 	BasisFixed   = "fixed"   // the route's cost, or a fixed price
 	BasisStated  = "stated"  // the upstream's answer or a service has stated it
 	BasisEvents  = "events"  // a stream had no final cost, so it paid for each event with output
+	BasisBytes   = "bytes"   // the upstream closed its connection within a plain answer, so it paid for the bytes that the client got
 	BasisDefault = "default" // the answer should have stated it, and has not
 	BasisWaived  = "waived"  // the customer does not pay, or pays less, because of the seller's failure
 	// BasisUnreadableRequest is BasisDefault for a stream whose request the gateway could not make ask for the usage.

@@ -14,6 +14,9 @@ type Answer struct {
 	Body     *Body // closed
 	Complete bool  // the body was read to its end
 	Trailer  http.Header
+	// Closed means that the upstream has ended the body by closing its connection. The body is also Complete if it has no other framing.
+	Closed    bool
+	Delivered int64 // bytes of the body that went to the client
 
 	// UnreadableRequest means that the gateway should have made the request ask for its usage, and could not read its body.
 	UnreadableRequest bool
@@ -23,6 +26,13 @@ type Answer struct {
 func (a *Answer) delivers() bool {
 	bodiless := a.Head || a.Status == http.StatusNoContent || a.Status == http.StatusResetContent
 	return a.Status < http.StatusMultipleChoices && !bodiless
+}
+
+// dropped reports whether the upstream has closed its connection within a plain answer.
+func (a *Answer) dropped() bool {
+	noDocument := a.Body.json && !a.Body.begun
+	early := !a.Complete || a.Body.unfinished() || noDocument
+	return a.Closed && early && a.Body.plain()
 }
 
 // Outcome says how far the cost that was found in an answer can be relied on.
@@ -35,12 +45,15 @@ const (
 	Unserved
 	// Unpriced means that the upstream may have done more work than it has stated.
 	Unpriced
-	// ProviderFault means that a stream has ended with an error for which the provider blames itself.
+	// ProviderFault means that a stream has ended with an error for which the provider blames itself, or that the upstream has closed
+	// its connection within a plain answer of which the client got nothing.
 	ProviderFault
 	// Counted means that a stream has no final cost, and that [Finder.AddEvents] prices the rest of its output.
 	Counted
 	// Unasked means that a stream has ended well without a cost, after an [Answer.UnreadableRequest].
 	Unasked
+	// Measured means that the upstream has closed its connection within a plain answer. [Finder.ByBytes] prices what the client got.
+	Measured
 )
 
 // Early returns the cost if the answer's header decides it, so that the body need not be awaited.
@@ -88,6 +101,10 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 			return cost, Stated
 		}
 		return cost, Unserved
+	case a.dropped() && a.Delivered == 0:
+		return cost, ProviderFault
+	case a.dropped() && m.perEvent > 0:
+		return cost, Measured
 	}
 	return cost, Unpriced // otherwise a client that makes the answer end before its cost would get the output for free
 }
@@ -108,7 +125,19 @@ func (m *Finder) AddEvents(a *Answer, stated, bound int64) int64 {
 			covered = max(covered, field.outputs)
 		}
 	}
-	events := a.Body.scanner.progress.outputs - covered
+	return min(stated+m.priceOf(a.Body.scanner.progress.outputs-covered, bound), maxCost)
+}
+
+// bytesPerEvent is how many bytes of a plain answer cost as much as an event. A token of text has about four.
+const bytesPerEvent = 4
+
+// ByBytes returns the price of the bytes that the client got, up to bound. Call it for the outcome Measured.
+func (m *Finder) ByBytes(a *Answer, bound int64) int64 {
+	return m.priceOf(a.Delivered/bytesPerEvent, bound)
+}
+
+// priceOf returns the price of so many events, up to bound.
+func (m *Finder) priceOf(events, bound int64) int64 {
 	events = min(events, bound/m.perEvent+1) // or the product could overflow
-	return min(stated+min(events*m.perEvent, bound), maxCost)
+	return min(events*m.perEvent, bound)
 }

@@ -16,6 +16,7 @@ type Body struct {
 	stream  bool // its header was written before its content was known
 	lines   bool // it is JSON lines
 	unsized bool // it has no Content-Length
+	begun   bool // it has a byte
 	to      io.Writer
 	pipe    *io.PipeWriter // to the goroutine that decompresses; nil for none
 	done    chan struct{}  // closed when it has ended
@@ -76,10 +77,13 @@ func (b *Body) structured() bool { return b.json || b.scanner.events }
 // sequence reports whether the answer is a stream whose messages the scanner can read: events, JSON lines, or a JSON array that
 // is sent as it grows, as Gemini's is.
 func (b *Body) sequence() bool {
-	readable := b.to != io.Discard
+	return b.to != io.Discard && !b.plain()
+}
+
+// plain reports whether the answer is one document, and not a stream of messages.
+func (b *Body) plain() bool {
 	growingArray := b.json && b.unsized && b.scanner.array
-	messages := b.scanner.events || b.lines || growingArray
-	return readable && messages
+	return !b.scanner.events && !b.lines && !growingArray
 }
 
 // greatest returns the greatest of a field's alternatives. If several have that value, it returns the one that came first.
@@ -105,6 +109,7 @@ func (b *Body) unfinished() bool {
 // Scan takes the next bytes of the body, as the upstream sent them.
 func (b *Body) Scan(p []byte) {
 	if len(p) > 0 {
+		b.begun = true
 		_, _ = b.to.Write(p) // fails only after damage
 	}
 }
