@@ -351,7 +351,10 @@ func (s *llamaTrial) closeWithoutAnswer() {
 	}
 }
 
+// abortStreams cancels in all formats, also in those that then lose their input.
 func (s *llamaTrial) abortStreams() {
+	const timeout = `timeout = "10m"` // of each route that streams
+	s.applySettings(strings.ReplaceAll(priceExample(s.t, oneBalance, s.url), timeout, timeout+"\ncancel_on_disconnect = true"))
 	results := s.play("abort", append(s.newCalls(true, endless), s.newCall("chat", true, endless), s.newCall("chat", false, 5))...)
 	leavers, next := results[:4], results[4]
 	took := time.Duration(next.Milliseconds) * time.Millisecond
@@ -368,5 +371,8 @@ func (s *llamaTrial) abortStreams() {
 	s.t.Logf("the server wrote at most %d tokens for each stream", steps)
 	for _, c := range leavers {
 		s.checkBroken(c, steps)
+		if paid := s.bill(c, 1).Units; c.Format == "messages" && paid < s.worth(c.Words) {
+			s.t.Errorf("%s paid %d for %d words and its input, want at least %d", c.Owner, paid, c.Words, s.worth(c.Words))
+		}
 	}
 }

@@ -54,6 +54,20 @@ func TestModelSettings_Live(t *testing.T) {
 	}
 }
 
+func TestNotes_CancellingAChatLosesItsInput(t *testing.T) {
+	t.Parallel()
+	const usage, cancel = "include_usage = true\n", "cancel_on_disconnect = true\n"
+	for more, want := range map[string]bool{usage: false, cancel: false, usage + cancel: true} {
+		cfg, err := load(write(t, minimal+modelRoute+"upstream = 'https://model.example'\n"+more))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if notes := routes.Notes(cfg.Routes, nil); strings.Contains(fmt.Sprint(notes), "pays nothing for the input") != want {
+			t.Errorf("%q has the notes %q, want a warning: %v", more, notes, want)
+		}
+	}
+}
+
 func TestUpstreamHeaders_BadFile(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{"": "has no header", "sk-hidden": "line 1", "Host: hidden": "means something else"} {
