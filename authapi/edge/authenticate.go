@@ -255,6 +255,7 @@ func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.Meant() }
 
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {
+	c.need.Chosen.Own = (*ownHeaders)(c)
 	r := policy.Request{
 		Route: c.target, Sent: c.need.Route, From: c.Client.Addr, Methods: c.need.Methods, Now: c.Now.UnixMilli(), Stated: c.stated, Hold: c.hold,
 		Claimed: c.claimedAddr, NoDraw: c.noDraw, Proxied: c.toUpstream, Denied: c.denial != nil,

@@ -57,7 +57,8 @@ type Call struct {
 	sent            []byte // the body, once it has been read
 	unread          error  // why it could not be read
 	scratch         []byte
-	decoded         []byte // holds the user name and the password of HTTP Basic; reused with the call
+	picker          headerPicker // a local variable would escape to the heap
+	decoded         []byte       // holds the user name and the password of HTTP Basic; reused with the call
 	// traced holds the request's span and none of its bytes; nil if the request is not traced.
 	traced      context.Context
 	entry       *requestlog.Entry // reused with the call

@@ -50,7 +50,7 @@ func TestChosen_AllocatesNothing(t *testing.T) {
 		c.Routes[1].NoBasicLimit = true
 		c.Limit.Policies[0].Rule = apitest.Rule(1e9)
 		c.Limit.Policies = append(c.Limit.Policies, apitest.PolicyBy("keys", apitest.Rule(1e9), authapi.ByKey))
-	}, "host", "header:X-Tenant", "path:tenant")
+	}, "host", "header:X-Tenant", "header:X-Real-IP", "path:tenant")
 	const check = "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: %s\r\nX-Tenant: acme\r\n" +
 		"X-Forwarded-Host: A.example\r\nX-Forwarded-Uri: %s\r\nX-Forwarded-Method: GET\r\n\r\n"
 	for _, path := range []string{"/t/Acme/x", "/t/%41cme/x"} {

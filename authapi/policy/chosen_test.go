@@ -135,6 +135,30 @@ func TestChosen_NoWayAround(t *testing.T) {
 	e.Want(e.Do("GET", "/", "", "X-Tenant", "acme", "Connection", "keep-alive, x-tenant"), 400, "malformed_request")
 }
 
+func TestChosen_OwnHeadersCountSluicesValue(t *testing.T) {
+	t.Parallel()
+	e := startTenants(t, func(c *authapi.Config) { c.Routes = c.Routes[:2] }, "header:X-Real-IP")
+	from := func(address string, more ...string) apitest.Answer {
+		return e.Do("GET", "/", "", append(more, "X-Forwarded-For", address)...)
+	}
+	wantTenantLeft(t, "no copy", from("192.0.2.1"), 49)
+	wantTenantLeft(t, "two copies", from("192.0.2.1", "X-Real-IP", "a", "X_Real_IP", "b"), 48)
+	wantTenantLeft(t, "a check", e.Described("GET", "/", "X-Forwarded-For", "192.0.2.1", "X-Real-IP", "c"), 47)
+	wantTenantLeft(t, "another address", from("192.0.2.2", "X-Real-IP", "192.0.2.1"), 49)
+
+	// Any organization can name an address in a check of its own key.
+	check := object{"credential": e.PutKey(nil), "route": "app", "method": "GET", "ip": "192.0.2.1"}
+	e.Want(e.Send("POST", "/api/v1/keys/verify", e.PutKey(nil, "tokens:introspect"), check), 200, "")
+	wantTenantLeft(t, "after a service's claim", from("192.0.2.1"), 46)
+
+	e = startTenants(t, func(c *authapi.Config) { c.Routes, c.Identity.Owner = c.Routes[:2], "X-Customer" }, "header:x_customer")
+	keyOf := func(owner string) string { return e.PutKey(func(k *state.APIKey) { k.Owner = owner }) }
+	e.WantEveryWay("a forged owner", e.EveryWay("GET", "/", "X-API-Key", keyOf("acme"), "X-Customer", "beta"), 200, "")
+	wantTenantLeft(t, "the same owner", e.Do("GET", "/", "", "X-API-Key", keyOf("acme")), 44)
+	wantTenantLeft(t, "the forged owner", e.Do("GET", "/", "", "X-API-Key", keyOf("beta")), 49)
+	wantTenantLeft(t, "no owner", e.Do("GET", "/", "", "X-Customer", "acme"), 49)
+}
+
 func TestChosen_OnlyPermittedRequestsSpend(t *testing.T) {
 	t.Parallel()
 	for _, by := range [][]authapi.Dimension{{"host"}, {"host", authapi.ByAddress}} {

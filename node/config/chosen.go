@@ -2,9 +2,11 @@ package config
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
+	"sluice/authapi/edge"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
@@ -60,7 +62,32 @@ func (v *validator) chosen(policies []policy.Policy, list []route.Route) {
 	}
 }
 
-// chosenNotes says where all requests may lack a policy's value, and so share one counter.
+// plainDimension reports whether Sluice sets the header that a choice names. If so, it returns the dimension that counts the same
+// callers, or "" if there is none.
+func (c *Config) plainDimension(choice route.Choice) (plain policy.Dimension, own bool) {
+	h := c.IdentityHeaders.names()
+	headers := map[string]policy.Dimension{}
+	for _, e := range c.Auth.Issuers {
+		for _, claims := range []map[string]string{e.Headers, e.Claims.Headers} {
+			for name := range claims {
+				headers[name] = ""
+			}
+		}
+	}
+	maps.Copy(headers, map[string]policy.Dimension{
+		edge.RealIPHeader: policy.ByAddress, h.Key: policy.ByKey, h.Owner: policy.ByOwner, h.Organization: policy.ByOrganization,
+		h.User: policy.ByUser, h.Username: policy.ByUser, h.Email: policy.ByUser,
+		h.Method: "", h.Scopes: "", h.Issuer: "", h.Metadata: "", h.Environment: "", h.Plan: "",
+	})
+	for name, plain := range headers {
+		if choice.Reads(name) {
+			return plain, true
+		}
+	}
+	return "", false
+}
+
+// chosenNotes says where all requests may lack a policy's value, and so share one counter, and where the value is not the caller's.
 func (c *Config) chosenNotes() (notes []string) {
 	limits, err := c.apiLimits()
 	if err != nil {
@@ -74,7 +101,14 @@ func (c *Config) chosenNotes() (notes []string) {
 		for _, d := range p.By {
 			counts := fmt.Sprintf("limits.policies[%d] (%s) counts by %s", i, p.Name, d)
 			kind, name := route.Choice(d).Cut()
-			if kind == route.ChoiceHeader {
+			switch plain, own := c.plainDimension(route.Choice(d)); {
+			case plain != "":
+				notes = append(notes, fmt.Sprintf("%s: Sluice sets that header, and counts its own value: "+
+					"the plain way is to count by %q", counts, plain))
+			case own:
+				notes = append(notes, counts+": Sluice sets that header, and counts its own value, "+
+					"so all callers with the same value share one counter")
+			case kind == route.ChoiceHeader:
 				notes = append(notes, fmt.Sprintf("%s: under forward auth, Traefik and Envoy must forward that header, or all requests share one counter; "+
 					"add %s to Traefik's authRequestHeaders, to Envoy's allowed_headers, or to the list decisive in haproxy.lua", counts, name))
 			}

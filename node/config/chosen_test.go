@@ -19,6 +19,7 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		{text: policy(`"path:id"`, rate) + at("/{id}")},
 		{text: policy(`"path:id"`, rate) + at("/t/{id}") + openRoute, note: "routes without {id} share one counter (in)"},
 		{text: policy(`"header:X-Tenant"`, rate) + openRoute, note: "Traefik and Envoy must forward that header"},
+		{text: policy(`"header:x_real_ip"`, rate) + openRoute, note: `the plain way is to count by "address"`},
 		{text: policy(`"host"`, rate), problem: "by[0]: counts nothing"},
 		{text: policy(`"path:tenant"`, rate) + at("/{id}"), problem: "by[0]: no route of the policy has the segment {tenant}"},
 		{text: policy(`"path:id"`, rate+"\nroutes = [\"in\"]") + at("/{id}") + openRoute, problem: "has the segment {id}"},
@@ -63,6 +64,25 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		notes := strings.Join(append(live.Config.chosenNotes(), live.Config.unreachableNotes()...), "\n")
 		if !strings.Contains(notes, test.note) || (notes == "") != (test.note == "") {
 			t.Errorf("%s\ngot the notes %q, want %q", test.text, notes, test.note)
+		}
+	}
+}
+
+func TestNotes_NameThePlainWayForAnIdentityHeader(t *testing.T) {
+	t.Parallel()
+	base := Default()
+	base.IdentityHeaders = IdentityHeadersConfig{Preset: "remote", Owner: "X-Customer"}
+	for name, want := range map[string]string{
+		"x-customer": `count by "owner"`, "Remote-Groups": `count by "organization"`, "Remote-Plan": "counts its own value, so all callers",
+		"Remote-Owner": "must forward that header",
+	} {
+		policy := "[[limits.policies]]\nname = 'p'\nby = ['header:" + name + "']\nlimit = 9\nwindow = '1m'\n"
+		live, err := base.WithSettings("s.toml", policy+openRoute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if notes := live.Config.chosenNotes(); len(notes) != 1 || !strings.Contains(notes[0], want) {
+			t.Errorf("%s has the notes %q, want one with %q", name, notes, want)
 		}
 	}
 }

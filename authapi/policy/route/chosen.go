@@ -75,8 +75,19 @@ func (c Choice) Reads(key string) bool {
 	return kind == ChoiceHeader && web.SameName([]byte(key), name)
 }
 
+// OwnHeaders are the headers with which Sluice tells an application who and where the caller is. A client's copy never reaches the
+// application, so it must not be counted.
+type OwnHeaders interface {
+	// Has reports whether a name is one of them, in any spelling.
+	Has(name string) bool
+	// Append appends the value that Sluice gives such a header.
+	Append(b []byte, name string) []byte
+}
+
 // Chosen has the parts of a request that hold its caller's choices. Its bytes are the request's. The zero value has no values.
 type Chosen struct {
+	Own OwnHeaders // nil for none
+
 	host, told, path []byte // as in Request
 	header           *header.Request
 	joined           bool // as in Request
@@ -125,7 +136,7 @@ func (c *Chosen) Ambiguous(what Choice, counted bool) *web.Problem {
 		detail = "the path has a broken character before a slash, so it is unclear which limit counts it: encode the path as UTF-8"
 	case kind == ChoiceHost:
 		detail = c.hostProblem()
-	case kind == ChoiceHeader:
+	case kind == ChoiceHeader && !c.isOwn(name):
 		detail = c.headerProblem(name)
 	}
 	if detail == "" {
@@ -141,12 +152,17 @@ func (c *Chosen) Append(b []byte, what Choice, r *CompiledRoute) []byte {
 	case ChoiceHost:
 		return appendFolded(b, HostOnly(c.askedHost()))
 	case ChoiceHeader:
+		if c.isOwn(name) {
+			return c.Own.Append(b, name)
+		}
 		value, _ := c.headerValue(name)
 		return append(b, value...)
 	default:
 		return r.appendSegment(b, c.path, name)
 	}
 }
+
+func (c *Chosen) isOwn(name string) bool { return c.Own != nil && c.Own.Has(name) }
 
 // askedHost returns the host that the client has asked for.
 func (c *Chosen) askedHost() []byte {

@@ -1,0 +1,42 @@
+package edge
+
+import (
+	"slices"
+
+	"sluice/authapi/issuer"
+	"sluice/authapi/web"
+)
+
+// ownHeaders is a Call as [route.OwnHeaders]. A policy thus counts the value that the application gets.
+type ownHeaders Call
+
+// Has implements [route.OwnHeaders].
+func (o *ownHeaders) Has(name string) bool {
+	isClaim := func(claim issuer.HeaderName) bool { return web.SameName(claim.Bytes, name) }
+	return web.SameName(headerRealIP, name) || o.edge.identity.Has([]byte(name)) ||
+		slices.ContainsFunc(o.edge.credentials.Issuers().Headers(), isClaim)
+}
+
+// Append implements [route.OwnHeaders].
+func (o *ownHeaders) Append(b []byte, name string) []byte {
+	c := (*Call)(o)
+	if c.claimedAddr && web.SameName(headerRealIP, name) { // see policy.Request.Claimed
+		b = append(append(b, c.Principal.OrganizationID...), 0)
+	}
+	c.picker = headerPicker{name: name, to: b}
+	c.setIdentity(&c.picker)
+	return c.picker.to
+}
+
+// headerPicker appends the value of one header, in any spelling, and ignores the others.
+type headerPicker struct {
+	name string
+	to   []byte
+}
+
+// SetCanonical implements web.HeaderSetter.
+func (p *headerPicker) SetCanonical(name, value []byte) {
+	if web.SameName(name, p.name) {
+		p.to = append(p.to, value...)
+	}
+}
