@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -90,5 +91,21 @@ func (k *movableClock) set(t *testing.T, to time.Time) {
 	writeExample(t, k.file+".new", k.ahead.String())
 	if err := os.Rename(k.file+".new", k.file); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// move moves the clock of running nodes forward by more than three minutes. A node accepts the jump only after it has seen that of its
+// peers. key must be allowed to read the organization's usage.
+func (k *movableClock) move(c control, org, key string, to time.Time) {
+	k.set(c.t, to)
+	for i, url := range c.urls {
+		eventually(c.t, usagePatience, "the node has the new time", func() error {
+			res, err := send(url, request{path: "/api/v1/organizations/" + org + "/usage/top", key: key}) // since the previous minute
+			if err != nil || res.status != http.StatusOK || res.field(c.t, "since") < to.Add(-3*time.Minute).Format(time.RFC3339) {
+				return fmt.Errorf("got %v, %v", res, err)
+			}
+			return nil
+		})
+		c.waitReadyz(c.t, i+1, usagePatience)
 	}
 }

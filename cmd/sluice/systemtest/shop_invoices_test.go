@@ -114,20 +114,7 @@ func (l *shopLoad) between(f func()) {
 	f()
 }
 
-// moveClock moves the clock forward by more than three minutes. A node accepts the jump only after it has seen that of its peers.
-func (s *weatherShop) moveClock(to time.Time) {
-	s.clock.set(s.t, to)
-	for i, url := range s.urls {
-		eventually(s.t, usagePatience, "the node has the new time", func() error {
-			res, err := send(url, request{path: "/api/v1/organizations/" + s.org + "/usage/top", key: s.key}) // since the previous minute
-			if err != nil || res.status != http.StatusOK || res.field(s.t, "since") < to.Add(-3*time.Minute).Format(time.RFC3339) {
-				return fmt.Errorf("got %v, %v", res, err)
-			}
-			return nil
-		})
-		s.waitReadyz(s.t, i+1, usagePatience)
-	}
-}
+func (s *weatherShop) moveClock(to time.Time) { s.clock.move(s.control, s.org, s.key, to) }
 
 // endMonthUnderLoad takes the customers into their next month. Only "nightly" sends requests at midnight.
 func (s *weatherShop) endMonthUnderLoad() {
