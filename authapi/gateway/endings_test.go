@@ -112,6 +112,10 @@ var endings = map[string][]ending{
 			"The client got a part of that body, and you have set `cost_per_event`",
 			perEvent(answers(200, inChunks(`{"a":"bcd`), hangUp)), "admitted", served(2 * eventCost),
 		},
+		ending{
+			"the part was buffered",
+			perEvent(bounded(answers(200, closes("Connection: close", `{"a":"bcd`)))), "admitted", served(2 * eventCost),
+		},
 		ending{"the part states more", perEvent(answers(200, inChunks(`{"n":700,`), hangUp)), "admitted", served(highCost)},
 		ending{"the part is long", perEvent(answers(200, inChunks(`{"a":"`+strings.Repeat("b", 999)), hangUp)), "admitted", served(defaultCost)},
 		ending{"the part has no price", answers(200, inChunks(`{"a":`), hangUp), "admitted", served(defaultCost)},

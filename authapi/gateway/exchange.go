@@ -54,7 +54,7 @@ type exchange struct {
 
 	once      sync.Once
 	place     atomic.Pointer[upstream] // against whose max_requests the exchange counts, or nil
-	delivered atomic.Int64             // bytes of a response that goes on after the handler
+	delivered atomic.Int64             // bytes of a response that is buffered or goes on after the handler
 
 	mu     sync.Mutex      // guards what follows
 	cause  error           // why the exchange was cancelled; nil until then

@@ -194,6 +194,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 		if err != nil {
 			return false, g.upstreamError(c, x, err)
 		}
+		x.delivered.Store(int64(len(body)))
 		_ = c.HTTP.SetWriteDeadline(time.Now().Add(d.pause().longest)) // if the connection is closed, the write fails too
 	}
 	c.SetProxied()
