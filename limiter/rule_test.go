@@ -31,6 +31,35 @@ func TestLimiter_LimitChanges(t *testing.T) {
 	})
 }
 
+// A customer sends one request under a plan of 10 a day, and then gets a plan of 1,000.
+func TestLimiter_HigherLimitIsThereAtOnce(t *testing.T) {
+	t.Parallel()
+	for _, nodes := range []int{1, 3} {
+		for _, alg := range []Algorithm{TokenBucket, FixedWindow, SlidingWindow} {
+			for _, restart := range []bool{false, true} {
+				synctest.Test(t, func(t *testing.T) {
+					dirs := inDirs(t, nodes)
+					c := openCluster(t, nodes, dirs)
+					free, pro := Rule{Limit: 10, Window: 86_400, Algorithm: alg}, Rule{Limit: 1000, Window: 86_400, Algorithm: alg}
+					if alg == TokenBucket {
+						free.Burst, pro.Burst = free.Limit, pro.Limit
+					}
+					take(c.node(0), free, "s", 1)
+					if restart {
+						c.kill(t, 0)
+						c.open(t, 0, dirs)
+					}
+					_, v := take(c.node(0), pro, "s", 1)
+					more := drain(t, c, pro, "s")
+					if v.Outcome != Admitted || v.Remaining != 998 || more != 998 {
+						t.Errorf("%d nodes, algorithm %d, restart %v: got %+v and %d more, want 998", nodes, alg, restart, v, more)
+					}
+				})
+			}
+		}
+	}
+}
+
 // A flood of addresses leaves room for keys, takes no more memory than allowed, and lets nobody over the limit.
 func TestLimiter_Flood(t *testing.T) {
 	t.Parallel()

@@ -266,3 +266,14 @@ func TestWhy_ShowsTheKeysLimitThatRefusedAnOwner(t *testing.T) {
 		t.Errorf("the limits are %+v, want api_key first", a.Limits)
 	}
 }
+
+func TestPlans_UpgradeUnderATokenBucket(t *testing.T) {
+	t.Parallel()
+	const daily = `, window = "1d", algorithm = "token_bucket" }`
+	s := newSeller(t)
+	s.apply("limit = 1000 }", "limit = 10"+daily, "limit = 2000 }", "limit = 1000"+daily,
+		"limit = 20,", "limit = 2000,", "limit = 999,", "limit = 2000,", "cost = 7", "cost = 1")
+	s.call("small", "/data", 200)
+	s.post("/organizations/ORG/owners/small", map[string]any{"plan": "pro"})
+	s.call("small", "/data", slices.Repeat([]int{200}, 999)...)
+}

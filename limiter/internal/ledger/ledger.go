@@ -182,6 +182,7 @@ func (l *Ledger) decide(
 		if outcome != rule.Admitted {
 			// Only now, or the verdict would miss the tokens that are on their way back.
 			l.Tokens.ReturnUnused(&charges[i], t, out)
+			l.Tokens.AnnounceRule(&charges[i], t, out)
 		}
 	}
 	// Cache how many units each bucket has left, so that the next requests only need to subtract from that number. Skip this if

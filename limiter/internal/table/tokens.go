@@ -9,8 +9,8 @@ import (
 // add up to at most the burst, and their refill rates add up to at most the rule's rate. So in any period t, the cluster admits
 // at most burst + rate · t.
 //
-// When the rule changes, the bucket refills at the lower of the old and the new rate. A higher burst adds tokens at once only to
-// a full bucket. So the bound above still holds, with the highest limit and burst that were in force.
+// When the rule changes, the bucket refills at the lower of the old and the new rate. What was spent stays spent under another
+// burst. So the bound above still holds, with the highest limit and burst that were in force.
 //
 // The burst is divided in thousandths of a token: with a burst of 1, three nodes hold a third of a token each. If only whole
 // tokens were divided, one node would get that token and the whole rate. Each node's rate would then depend on the burst. So two
@@ -30,11 +30,13 @@ type Tokens struct {
 	// Spent becomes true when tokens are spent or lent. It becomes false once the bucket is known to be full again, like a new
 	// one.
 	Spent bool
-	// SpentAt is the latest time at which tokens were spent or lent, in monotonic nanoseconds. It is valid if Spent is true.
+	// SpentAt is the latest time at which tokens were spent or lent, or Highest fell, in monotonic nanoseconds. It is valid if
+	// Spent is true.
 	SpentAt int64
 	// SpentLimit is the limit that was in force at SpentAt.
 	SpentLimit int64
-	// Highest is the largest burst that was in force since the bucket was last full.
+	// Highest is the burst up to which the bucket is spent: raising Burst adds only the tokens above it. It exceeds Burst if more
+	// was spent than a lowered burst holds (see tokenbucket/change.go).
 	Highest int64
 	// Due is set only in an overflow bucket, which counts many clients together. Their rules can refill at different speeds. Due
 	// is the monotonic time by which all these clients would have a full bucket again, had each been counted alone.
@@ -73,6 +75,8 @@ type TokenLoans struct {
 	Peers []PeerTokens
 	// InBorrowers is true while the bucket is in Shard.Borrowers, the list of buckets that may have borrowed tokens to give back.
 	InBorrowers bool
+	// Outdated is true if the rule has changed, and the peers have not been told yet. Packing drops it.
+	Outdated bool
 	// FailedBorrows counts how many times in a row this node failed to borrow enough for a request (see tokenbucket/contest.go).
 	FailedBorrows uint8
 	// YieldTo is the end of a pause in borrowing, in monotonic nanoseconds. A node pauses after it has failed to borrow enough

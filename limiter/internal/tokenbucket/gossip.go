@@ -97,7 +97,8 @@ func (bs *Buckets) Merge(t rule.Instant, from uint16, g wire.Header, mono int64,
 		bs.refill(b, ps, &e.Rule, t.Mono)
 	}
 	k := EnsurePeer(b.Tokens.EnsureLoans(), from)
-	newer := k.Merge(e.Content, g.Inc, g.Seq, max(t.Mono, b.Tokens.At))
+	content := convertReport(b, ps.Roster(), from, e.Content, e.Rule.Burst, b.Tokens.Burst)
+	newer := k.Merge(content, g.Inc, g.Seq, max(t.Mono, b.Tokens.At))
 	if newer {
 		bs.mergeCount(b, k, &e.Rule, e.Counted, e.Age, mono)
 		bs.watch(b, ps, max(t.Mono, b.Tokens.At))

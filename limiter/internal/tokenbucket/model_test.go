@@ -4,6 +4,7 @@ import (
 	"math/big"
 	"testing"
 
+	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/internal/table"
@@ -12,13 +13,15 @@ import (
 
 // tokenModel is a token bucket of one node in exact arithmetic. It counts in fractions of a milliunit: a milliunit has as many
 // fractions as the window has nanoseconds.
+//
+// Under one rule it is exact. A bucket does not know when its rule has changed, so the model then only bounds the content: it is
+// the burst less what was spent and has not been refilled, which lies between least and most.
 type tokenModel struct {
-	content      *big.Int // in fractions of a milliunit; nil for an unused bucket
+	content      *big.Int // in fractions of a milliunit, like least and most
+	least, most  *big.Int
 	at           int64
-	limit, burst int64
-	touched      int64 // when something was last taken, or tried to be, by what limit; and the greatest burst since it was full
-	touchedLimit int64
-	highest      int64
+	limit, burst int64 // 0 for an unused bucket
+	spentLimit   int64 // the limit at the last spending
 	nanos        int64
 }
 
@@ -26,79 +29,98 @@ func (m *tokenModel) parts(units int64) *big.Int {
 	return new(big.Int).Mul(big.NewInt(units*rule.Unit), big.NewInt(m.nanos))
 }
 
-// live brings it up to now by rule. Where the rule changed, the lower of both counts for the time since; a bucket of which
-// nothing is missing is full by the new one at once.
-func (m *tokenModel) live(now int64, rl rule.Rule) {
-	if m.content != nil {
-		m.accrue(now, min(m.limit, rl.Limit), min(m.burst, rl.Burst))
-		if rl.Burst >= m.burst {
-			m.settle()
-		}
-		if changed := m.limit != rl.Limit || m.burst != rl.Burst; changed && m.overdue() {
-			m.content = nil
-		}
+func sum(a, b *big.Int) *big.Int { return new(big.Int).Add(a, b) }
+
+// less returns a − b, or 0 if b is greater.
+func less(a, b *big.Int) *big.Int { return greater(new(big.Int).Sub(a, b), new(big.Int)) }
+
+func greater(a, b *big.Int) *big.Int {
+	if a.Cmp(b) > 0 {
+		return a
 	}
-	m.at, m.limit, m.burst = now, rl.Limit, rl.Burst
-	if m.content != nil {
-		m.highest = max(m.highest, rl.Burst)
-		m.settle()
-	}
+	return b
 }
 
-func (m *tokenModel) accrue(now, limit, burst int64) {
-	gained := new(big.Int).Mul(big.NewInt(now-m.at), big.NewInt(limit*rule.Unit))
-	m.content.Add(m.content, gained)
-	if most := m.parts(burst); m.content.Cmp(most) > 0 {
-		m.content = most
-	}
+func smaller(a, b *big.Int) *big.Int { return new(big.Int).Sub(sum(a, b), greater(a, b)) }
+
+// refill returns what the bucket gains from m.at to now under the given limit.
+func (m *tokenModel) refill(now, limit int64) *big.Int {
+	return new(big.Int).Mul(big.NewInt(now-m.at), big.NewInt(limit*rule.Unit))
+}
+
+func (m *tokenModel) accrue(now int64) {
+	gained := smaller(m.refill(now, m.limit), less(m.parts(m.burst), m.content))
+	m.content = sum(m.content, gained)
+	m.most = less(m.most, gained)
+	m.least = less(m.least, m.refill(now, max(m.limit, m.spentLimit)))
 	m.at = now
 }
 
-func (m *tokenModel) settle() {
-	if m.content != nil && m.burst == m.highest && m.content.Cmp(m.parts(m.burst)) == 0 {
-		m.content = nil
-	}
+// reset makes m an unused bucket.
+func (m *tokenModel) reset() {
+	*m = tokenModel{nanos: m.nanos, content: new(big.Int), least: new(big.Int), most: new(big.Int)}
 }
 
-// overdue: so long nothing was taken that the greatest burst would be back.
-func (m *tokenModel) overdue() bool {
-	gone := new(big.Int).Mul(big.NewInt(m.at-m.touched), big.NewInt(m.touchedLimit*rule.Unit))
-	return gone.Cmp(m.parts(m.highest)) >= 0
+// live brings m up to the time "at" under rl. If the rule has changed, it checks the content of l's bucket, and adopts it.
+func (m *tokenModel) live(t *testing.T, l *ledger.Ledger, id rule.BucketID, at rule.Instant, rl rule.Rule) {
+	t.Helper()
+	now, full := at.Mono, m.parts(rl.Burst)
+	if m.limit == rl.Limit && m.burst == rl.Burst {
+		m.accrue(now)
+		return
+	}
+	content := full
+	l.Explain(at, id, rl)
+	if b := l.Shards[rule.ShardOf(&id)].Get(&id); b != nil && b.Tokens != nil {
+		content = big.NewInt(b.Tokens.Content)
+		content.Add(content.Mul(content, big.NewInt(m.nanos)), big.NewInt(b.Tokens.Frac))
+	}
+	slowest := m.refill(now, min(m.limit, rl.Limit))
+	m.least = less(m.least, m.refill(now, max(m.limit, m.spentLimit)))
+	m.most = sum(m.most, big.NewInt(m.nanos)) // A change may drop a fraction of a milliunit.
+	// At worst the bucket was empty, and has refilled since. What was refilled under a lowered burst stays.
+	lo := greater(less(full, m.most), smaller(slowest, m.parts(min(m.burst, rl.Burst))))
+	kept := sum(m.content, slowest)
+	if rl.Burst < m.burst {
+		kept = sum(sum(less(m.content, m.parts(m.burst-rl.Burst)), slowest), m.parts(1)) // A lowering rounds to whole tokens.
+	}
+	hi := smaller(greater(less(full, m.least), kept), full)
+	if content.Cmp(lo) < 0 || content.Cmp(hi) > 0 {
+		t.Fatalf("%+v after %+v: the bucket holds %v fractions, want %v to %v", rl, m, content, lo, hi)
+	}
+	m.content, m.at, m.limit, m.burst = content, now, rl.Limit, rl.Burst
 }
 
-func (m *tokenModel) held() *big.Int {
-	if m.content == nil {
-		return m.parts(m.burst)
-	}
-	return new(big.Int).Set(m.content)
-}
+func (m *tokenModel) held() *big.Int { return new(big.Int).Set(m.content) }
 
 func (m *tokenModel) take(units int64) bool {
-	held := m.held()
-	if held.Cmp(m.parts(units)) < 0 {
+	cost := m.parts(units)
+	if m.content.Cmp(cost) < 0 {
 		return false
 	}
-	if m.content == nil {
-		m.highest = m.burst
-	}
-	m.content, m.touched, m.touchedLimit = held.Sub(held, m.parts(units)), m.at, m.limit
+	m.content, m.least, m.most, m.spentLimit = less(m.content, cost), sum(m.least, cost), sum(m.most, cost), m.limit
 	return true
 }
 
 func (m *tokenModel) giveBack(units int64) {
-	m.content.Add(m.content, m.parts(units))
-	m.settle()
+	cost := m.parts(units)
+	m.content, m.least, m.most = sum(m.content, cost), less(m.least, cost), less(m.most, cost)
 }
 
-// forget is what a sweep may do.
-func (m *tokenModel) forget(now int64) {
-	if m.content == nil {
+// swept follows a sweep of l, which may free the bucket once all that was spent has been refilled.
+func (m *tokenModel) swept(t *testing.T, l *ledger.Ledger, id rule.BucketID, now int64) {
+	t.Helper()
+	if b := l.Shards[rule.ShardOf(&id)].Get(&id); b != nil {
+		if b.Tokens != nil {
+			m.accrue(b.Tokens.At) // The sweep may have refilled it under the old rule.
+		}
 		return
 	}
-	m.accrue(now, m.limit, m.burst)
-	if m.settle(); m.content != nil && m.overdue() {
-		m.content = nil
+	m.accrue(now)
+	if m.least.Sign() > 0 {
+		t.Fatalf("%+v was freed before it had refilled", m)
 	}
+	m.reset()
 }
 
 // after is how many nanoseconds it takes until units are there.
@@ -133,6 +155,7 @@ func checkTokenModel(t *testing.T, data []byte) {
 		rules[i] = tokenRule(s)
 		ids[i] = rule.NewBucketID(&[16]byte{1}, "p", rules[i], []byte{byte(i)})
 		models[i] = &tokenModel{nanos: rules[i].Window * 1e9}
+		models[i].reset()
 	}
 	l := sim.NewTestLedger("a", 1)
 	l.SetState(rule.State{HorizonMillis: 1 << 50, Rosters: []rule.Roster{{Index: 1, Nodes: []string{"a"}}}})
@@ -153,8 +176,8 @@ func checkTokenModel(t *testing.T, data []byte) {
 			for i := range l.Shards {
 				l.SweepShard(&l.Shards[i], 64)
 			}
-			for _, m := range models {
-				m.forget(now)
+			for i, m := range models {
+				m.swept(t, l, ids[i], now)
 			}
 		default:
 			now += s.Below(50_000_000)
@@ -167,7 +190,7 @@ func checkTokenModel(t *testing.T, data []byte) {
 		for i, b := range on {
 			wants[i] = rule.Refused
 			if rules[b].Limit > 0 {
-				models[b].live(now, rules[b])
+				models[b].live(t, l, ids[b], at, rules[b])
 				if models[b].take(charges[i].Cost) {
 					wants[i] = rule.Admitted
 				}

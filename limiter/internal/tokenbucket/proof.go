@@ -55,10 +55,10 @@ func monoAt(ps *roster.Phases, ms int64) int64 {
 	return min(max(ms-ps.Wall, -rule.Forever/1e6), rule.Forever/1e6) * 1e6
 }
 
-// raiseToProven raises b's content to the highest amount that is provably unspent. One piece of evidence is b's record in the
-// token file. The other is the spend summaries, which tell when any node last spent from b. The caller must have just refilled b
-// (see [Buckets.advance]).
-func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burst int64) {
+// raiseToProven raises b's content to the highest amount that is provably unspent. One piece of evidence is r, b's record in the
+// token file, or nil if this node has not spent from b. The other is the spend summaries, which tell when any node last spent from b.
+// The caller must have just refilled b (see [Buckets.advance]).
+func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, burst int64, r *mapped.TokenRecord) {
 	tk := b.Tokens
 	if !ev.recordsTokens(b) || tk.Missing == 0 || b.Overflow || limit == 0 || ps.Newest == nil || hasLoans(tk) {
 		return
@@ -79,10 +79,12 @@ func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, bur
 	p := proof{
 		at: max(tk.At-2*ownFill, f.Since-f.Ahead+loan), limit: limit, burst: burst, roster: len(ps.View.Rosters) - 1,
 	}
-	set, r := f.Find(tag)
+	set, _ := f.Find(tag)
+	var recorded stock
 	switch {
-	case r != nil && r.Within(2, fileClock):
-		p.content = r.Content.Load()
+	case r != nil:
+		recorded = ev.recordedStock(b, ps, r, burst)
+		p.content = recorded.content
 		p.at = r.At.Load() - f.Ahead + loan
 		p.roster = indexOfRoster(ps.View, uint64(r.Roster.Load())-1)
 		p.limit = min(limit, r.Limit.Load())
@@ -115,6 +117,9 @@ func (ev *Evidence) raiseToProven(b *table.Bucket, ps *roster.Phases, limit, bur
 	}
 	if capacity := tk.Content + tk.Missing; content > tk.Content {
 		tk.Content = content
+		if r != nil && r.Burst.Load() > burst { // The replay has used refill that may have lowered Highest.
+			tk.Highest = max(tk.Highest, recorded.highest)
+		}
 		tk.Frac = 0
 		applyCap(tk, capacity)
 	}
@@ -209,8 +214,10 @@ func (ev *Evidence) recordTokens(b *table.Bucket, id *rule.BucketID) {
 	ps := ev.timeline.Phases.Load()
 	ownFill := NanosUntil(slowestBurst(ps, max(tk.Burst, tk.Highest))*rule.Unit, 0, tk.Limit*rule.Unit, b.Span.Nanos())
 	fill := min(max(ownFill, tk.Due-tk.At), rule.MaxRefill)
-	if r.Within(2, fileClock) {
-		// The record must not expire sooner than it would have, because a bucket without one counts as refilled.
+	shared := !own || b.Overflow
+	if shared && r.Within(2, fileClock) {
+		// Other spending may be recorded here, and a bucket without a record counts as refilled. So the record must not expire
+		// sooner than it would have. A bucket's own state covers all its spending, and its time to fill must tell Highest.
 		fill = max(fill, r.Fill.Load()-max(fileClock-r.At.Load(), 0))
 	}
 	mapped.Put(&r.Content, 0) // If the process dies before the last store, the record shows an empty bucket.

@@ -86,7 +86,13 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 		tk.Birth = bs.births.Add(1)
 		tk.Limit = rl.Limit
 		tk.Burst = rl.Burst
-		tk.Highest = rl.Burst
+		r := bs.Evidence.ownRecord(b, mono)
+		raised := r != nil && r.Burst.Load() < rl.Burst && r.Limit.Load() > 0
+		if raised { // The record proves tokens only under its own rule, so start with that.
+			tk.Limit = min(rl.Limit, r.Limit.Load())
+			tk.Burst = r.Burst.Load()
+		}
+		tk.Highest = tk.Burst
 		// The bucket may have existed before, and been dropped from memory once it was full again. The new state assumes that
 		// nothing is spent, which is true only from that drop on. So start no earlier than the shard's last drop (ForgotMono).
 		mono = max(mono, bs.Shards[rule.ShardOf(&b.ID)].ForgotMono)
@@ -107,41 +113,16 @@ func (bs *Buckets) refill(b *table.Bucket, ps *roster.Phases, rl *rule.Rule, mon
 	}
 	// If the rule has changed since the last refill, the node does not know when. So it refills the whole period with the lower
 	// of the two limits and the lower of the two bursts, which never credits too much.
+	changed := limit != tk.Limit || burst != tk.Burst
+	if burst < tk.Burst && !b.Overflow {
+		lowerBurst(b, ps, limit, burst)
+	}
 	bs.advance(b, ps, now, min(limit, tk.Limit), min(burst, tk.Burst))
-	if limit != tk.Limit || burst != tk.Burst {
+	if changed {
 		bs.changeRule(b, ps, limit, burst, now)
 	}
 	clearIfFull(tk)
 	return ownCap(b, ps.At(now), limit, burst)
-}
-
-// changeRule gives b a new limit and burst. The caller must have refilled b up to the monotonic time now.
-//
-// An unspent bucket is computed again under the new rule, so a higher burst can add tokens at once. In a spent bucket,
-// the new capacity starts empty. Otherwise a client could get fresh tokens each time the burst falls and rises.
-func (bs *Buckets) changeRule(b *table.Bucket, ps *roster.Phases, limit, burst, now int64) {
-	tk := b.Tokens
-	if burst >= tk.Burst { // A bucket that is full only under the lower burst still counts as spent.
-		clearIfFull(tk)
-	}
-	if refilledByNow(tk, ps, b.Span.Nanos()) {
-		tk.Spent = false
-	}
-	lowestLimit := min(limit, tk.Limit)
-	tk.Limit = limit
-	tk.Burst = burst
-	tk.Highest = max(tk.Highest, burst)
-	markInexact(tk, lowestLimit, b.Span.Nanos())
-	forgetCounts(tk)
-	if !tk.Spent && !hasLoans(tk) {
-		tk.Highest = burst
-		tk.Filled += tk.Missing // An answer to an earlier claim must find no room.
-		bs.fillUntouched(b, ps, now)
-	} else if b.Overflow {
-		bs.lowerToUntouched(b, ps)
-	}
-	tk.Spilled = 0
-	applyCap(tk, ownCap(b, ps.At(now), limit, burst)+Borrowed(tk))
 }
 
 // underCurrentName reports whether the client's requests count under b's ID at the time t. After a reset they count under a
@@ -193,11 +174,20 @@ func noteSpent(tk *table.Tokens) {
 	tk.SpentLimit = max(tk.Limit, 1)
 }
 
-// advance refills b from its last refill up to the monotonic time now, with the given limit and burst. It proceeds in steps,
-// because the capacity or the rate changes whenever a lease ends or the rosters in force change.
+// advance refills b from its last refill up to the monotonic time now, with the given limit and burst. It also adds the tokens that
+// new evidence proves to be unspent.
 func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst int64) {
+	from := b.Tokens.At
+	bs.accruePhases(b, ps, now, limit, burst)
+	if bs.Evidence.provesMore(ps, from, now) {
+		bs.Evidence.raiseToProven(b, ps, limit, burst, bs.Evidence.ownRecord(b, now))
+	}
+}
+
+// accruePhases is advance without the evidence. It proceeds in steps, because the capacity or the rate changes whenever a lease
+// ends or the rosters in force change.
+func (bs *Buckets) accruePhases(b *table.Bucket, ps *roster.Phases, now, limit, burst int64) {
 	tk := b.Tokens
-	from := tk.At
 	if tk.At < ps.List[0].Mono {
 		// The node no longer remembers which rosters were in force at the last refill. It may have had no share at that time, so
 		// the bucket restarts empty.
@@ -249,9 +239,6 @@ func (bs *Buckets) advance(b *table.Bucket, ps *roster.Phases, now, limit, burst
 		}
 	}
 	applyCap(tk, ownCap(b, &ps.List[i], limit, burst)+Borrowed(tk))
-	if bs.Evidence.provesMore(ps, from, now) {
-		bs.Evidence.raiseToProven(b, ps, limit, burst)
-	}
 }
 
 // nextEnd returns the first monotonic time between "at" and "to" at which a lease ends. If no lease ends in that period, the
@@ -294,6 +281,16 @@ func dropEnded(list []table.Lease, now int64) []table.Lease {
 // refilled since. The token file or the other nodes' reports may prove that b holds more (see raiseToProven).
 func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64) {
 	tk := b.Tokens
+	bs.fillFromPhases(b, ps, mono)
+	r := bs.Evidence.ownRecord(b, tk.At)
+	bs.Evidence.raiseToProven(b, ps, tk.Limit, tk.Burst, r)
+	bs.raiseToReceived(b, ps)
+	bs.recallHighest(b, ps, r)
+}
+
+// fillFromPhases is fillUntouched without any evidence but this process's phases.
+func (bs *Buckets) fillFromPhases(b *table.Bucket, ps *roster.Phases, mono int64) {
+	tk := b.Tokens
 	first := &ps.List[0]
 	tk.Content = 0
 	tk.Frac = 0
@@ -304,12 +301,7 @@ func (bs *Buckets) fillUntouched(b *table.Bucket, ps *roster.Phases, mono int64)
 		tk.Content = own
 	}
 	tk.Missing = own - tk.Content
-	bs.advance(b, ps, max(mono, first.Mono), tk.Limit, tk.Burst)
-	if !bs.Evidence.provesMore(ps, first.Mono, tk.At) { // If provesMore is true, bs.advance has already called raiseToProven.
-		bs.Evidence.raiseToProven(b, ps, tk.Limit, tk.Burst)
-	}
-	bs.raiseToReceived(b, ps)
-	bs.recallHighest(b, ps)
+	bs.accruePhases(b, ps, max(mono, first.Mono), tk.Limit, tk.Burst)
 }
 
 // lowerToUntouched lowers the content of the overflow bucket b to that of an untouched bucket with b's rule. Call it when a bucket
@@ -340,9 +332,9 @@ func refilledFor(ps *roster.Phases, mono int64) int64 {
 // recallHighest raises Tokens.Highest of the untouched bucket b if its burst may have been higher before this process got its
 // share. Otherwise b would count as unspent once it is full, and raising the burst again would credit the same refill twice.
 //
-// An earlier process's record tells the burst by its time to fill. A short bucket also assumes a burst as high as its limit. That
+// An earlier process's record r, which may be nil, tells the burst. A short bucket also assumes a burst as high as its limit. That
 // keeps it in memory for a window after its last use, which would cost too much with longer windows.
-func (bs *Buckets) recallHighest(b *table.Bucket, ps *roster.Phases) {
+func (bs *Buckets) recallHighest(b *table.Bucket, ps *roster.Phases, r *mapped.TokenRecord) {
 	tk, f := b.Tokens, bs.Evidence.TokenFile
 	if b.Overflow {
 		return
@@ -350,14 +342,10 @@ func (bs *Buckets) recallHighest(b *table.Bucket, ps *roster.Phases) {
 	if b.Span.Short() && refilledFor(ps, tk.At) < b.Span.Nanos() {
 		tk.Highest = max(tk.Highest, tk.Limit)
 	}
-	if !bs.Evidence.recordsTokens(b) || !f.Continued {
-		return
-	}
-	_, r := f.Find(mapped.TokenTag(&b.ID))
-	ofEarlierProcess := r != nil && r.At.Load()-f.Ahead <= ps.List[0].Mono
-	if ofEarlierProcess && r.Within(1, tk.At+f.Ahead) {
-		burst := rule.MulFloor(r.Fill.Load(), r.Limit.Load(), b.Span.Nanos())
-		tk.Highest = max(tk.Highest, min(burst, rule.MaxLimit))
+	// This process may have rewritten the record without spending, before the earlier spending was refilled.
+	coversEarlierProcess := r != nil && f.Continued && r.At.Load()-f.Ahead <= ps.List[0].Mono+r.Fill.Load()
+	if coversEarlierProcess {
+		tk.Highest = max(tk.Highest, bs.Evidence.recordedStock(b, ps, r, tk.Burst).highest)
 	}
 }
 

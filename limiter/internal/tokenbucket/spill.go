@@ -71,7 +71,8 @@ func (bs *Buckets) onClaim(t rule.Instant, e *wire.RefillEntry) bool {
 	}
 	e.Amount = bs.giveSpill(b, ps, e)
 	e.Age = 0
-	e.Content = b.Tokens.Content
+	p := ps.At(b.Tokens.At) // The claimant reads the content under its own burst.
+	e.Content = max(b.Tokens.Content+ownBurst(b, p, e.Rule.Burst)-ownBurst(b, p, b.Tokens.Burst), 0)
 	return true
 }
 
@@ -91,10 +92,11 @@ func (bs *Buckets) giveSpill(b *table.Bucket, ps *roster.Phases, e *wire.RefillE
 	if bs.Disabled.Keeps(rule.SpillOnce) { // Otherwise a second claim would get the same refill.
 		tk.Spilled = period - NanosUntil(x, 0, rate, b.Span.Nanos())
 	}
-	// Under a higher burst, the share might not have been full, and would have needed this refill. So the bucket counts as spent
-	// under a higher burst. If the burst is then raised, the new capacity starts empty.
 	noteSpent(tk)
-	tk.Highest = max(tk.Highest, tk.Burst+1, tk.Limit)
+	// A share that has started empty might not have been full under a higher burst, and would have needed this refill.
+	if higher := max(tk.Burst+1, tk.Limit); tk.Highest < higher && bs.unproven(b, ps, 1, higher) > 0 {
+		tk.Highest = higher
+	}
 	bs.Evidence.recordTokens(b, &b.ID)
 	return x
 }

@@ -1,5 +1,5 @@
 // Package tokenbucket decides for token buckets, and lends their tokens between nodes. Start at [Buckets.Try], then read
-// share.go, refill.go, borrow.go and spill.go.
+// share.go, refill.go, borrow.go, spill.go and change.go.
 //
 // The guarantees:
 //   - The nodes' capacities add up to at most the burst, and their refill rates to at most the limit. So in any time t, the
@@ -61,6 +61,7 @@ func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 	if roomAfterPause && tk.Missing+cost > minorLack(tk) && bs.mayClaim(b, ps) {
 		bs.listClaim(b, ps) // Afterwards, the bucket no longer shows how long its present room has been free.
 	}
+	repay(b, ps, tk.Limit)
 	count(tk, c.Cost, b.Span.Nanos())
 	spend(tk, cost)
 	tk.Missing += cost
@@ -74,7 +75,7 @@ func (bs *Buckets) Try(sh *table.Shard, v *roster.View, b *table.Bucket, c *rule
 }
 
 // Commit makes the spending of Try final: it marks b for the next gossip update and writes b's record. It also ends leases that
-// are no longer needed, and borrows in advance if b is running low.
+// are no longer needed, and borrows in advance if b is running low. It tells the peers of a changed rule.
 func (bs *Buckets) Commit(
 	sh *table.Shard, v *roster.View, b *table.Bucket, c *rule.Charge, t rule.Instant, out *wire.Outbox,
 ) {
@@ -87,6 +88,7 @@ func (bs *Buckets) Commit(
 	}
 	bs.Evidence.recordTokens(b, &rule.TicketOf(c).ID)
 	bs.borrowAhead(sh, v, b, c, t, out)
+	bs.announceRule(sh, b, t, out)
 }
 
 // Undo puts back the tokens that Try spent for c. The shard must have stayed locked since Try.
