@@ -22,9 +22,12 @@ const wakePeers = 32
 // smallLoans is how many small loans make up the limit of a fixed window (see expectedDemand).
 const smallLoans = 1000
 
-// minExtra is the least that a node asks for in advance in a long fixed window, in milliunits. Without it, each of the first
-// requests under a small limit would wait for a loan.
+// minExtra is the least demand that a node expects in a long fixed window, in milliunits. Without it, each of the first
+// requests would wait for a loan.
 const minExtra = 16 * rule.Unit
+
+// unusedDivisor divides the limit of a window of over a minute to give the most that a node borrows in advance (see advance).
+const unusedDivisor = 32
 
 // MayBorrow reports whether a request should wait for a loan. It should if, according to gossip, the peers can lend what this
 // node lacks. The parameter cost is in milliunits.
@@ -96,7 +99,7 @@ func (ws *Windows) Borrow(
 			break
 		}
 		m.Want = min(need, spare)
-		m.Extra = expectedDemand(b, r, n)
+		m.Extra = advance(b, r, n)
 		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 		need -= m.Want
 	}
@@ -154,10 +157,26 @@ func (ws *Windows) expireAsks(sh *table.Shard, b *table.Bucket, n int64, t rule.
 	return sum
 }
 
-// expectedDemand estimates how many more milliunits this node will need in subwindow n. The node asks for that much in addition
-// to what it lacks. The estimate follows the node's own spending, because a borrower's power loss wastes the unused rest of a loan.
-// In a long fixed window each loan doubles what the node has spent, so few loans are needed. In a short one a loss ends soon, so
-// the node takes all that the peer offers, unless it has no share in r and borrows for every client. In a window with
+// advance returns the milliunits that this node asks a peer for in subwindow n, in addition to what it lacks. A fault can lose the
+// unused rest of a loan, and no restore gives it back. So in a window of over a minute, the advance and the node's unused loans
+// together stay within a small part of the limit.
+func advance(b *table.Bucket, r *roster.Version, n int64) int64 {
+	demand := expectedDemand(b, r, n)
+	if b.Span.Short() {
+		return demand
+	}
+	room := b.Limit / unusedDivisor * rule.Unit
+	for i := range b.Subwindows {
+		if w := &b.Subwindows[i]; w.N >= b.Grid().First(n) {
+			room -= max(-w.Net(), 0)
+		}
+	}
+	return min(demand, rule.FloorToUnit(max(room, 0)))
+}
+
+// expectedDemand estimates how many more milliunits this node will need in subwindow n. The estimate follows the node's own
+// spending. In a long fixed window the node expects to spend as much again, so few loans are needed. In a short one a loss ends
+// soon, so the node takes all that the peer offers, unless it has no share in r and borrows for every client. In a window with
 // pledges all loans are small.
 func expectedDemand(b *table.Bucket, r *roster.Version, n int64) int64 {
 	small := b.Limit / smallLoans * rule.Unit
@@ -227,7 +246,8 @@ func (ws *Windows) askAhead(
 	if share < table.AheadShare*rule.Unit || b.Load(n) < share/2 {
 		return
 	}
-	want := min(rule.FloorToUnit(share/table.AheadDivisor), expectedDemand(b, r, n))
+	ahead := advance(b, r, n)
+	want := min(rule.FloorToUnit(share/table.AheadDivisor), ahead)
 	s := ws.evaluate(sh, v, b, n, limit, t)
 	if s.undecided || want == 0 || s.available >= want {
 		return
@@ -239,7 +259,7 @@ func (ws *Windows) askAhead(
 	b.Ask.BackoffUntil = t.Mono + table.AheadNanos
 	ws.passOnStranded(sh, v, b, n, limit, false, t, out)
 	if pos, spare := ws.chooseDonor(v, b, r, n, limit, t); spare >= 2*want {
-		m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit, Want: want, Extra: expectedDemand(b, r, n) - want}
+		m := wire.AskMessage{BucketName: ws.wireName(b, n), Limit: limit, Want: want, Extra: ahead - want}
 		ws.SendAsk(sh, v, b, r.Peers[pos], &m, t, out)
 	}
 }
