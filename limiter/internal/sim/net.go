@@ -78,9 +78,6 @@ func (s *Sim) deliver() {
 // hand passes p to its receiver, and sends the replies. If the receiver is down, the packet is lost. If the receiver is paused,
 // the packet waits until it resumes.
 func (s *Sim) hand(p simPacket) {
-	if s.opt.beforePacket != nil {
-		s.opt.beforePacket(s, p)
-	}
 	if p.to >= len(s.Nodes) || !s.Nodes[p.to].Up {
 		return
 	}

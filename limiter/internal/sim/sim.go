@@ -33,8 +33,8 @@ import (
 //     window.
 //   - I5: Memory is bounded, and expired buckets are freed.
 //   - I6: A client that stays within its limit is not refused (fair.go).
-//   - I7: A unit that no client has used is either back, or the account lists it as lost and a restore gives it back
-//     (steady_test.go).
+//   - I7: A unit that no client has used is either back, or the account lists it as lost and a restore gives it back.
+//     Only a bounded part of the loans and grants can be missing otherwise (steady_test.go).
 //
 // I2, I3 and I6 hold only without faults. One schedule in eight therefore ends by removing all faults and then checking these
 // three (end.go).
@@ -68,8 +68,6 @@ type SimOptions struct {
 	// afterStep and afterRequest, if not nil, let a test add operations and checks.
 	afterStep    func(s *Sim, st Step)
 	afterRequest func(s *Sim, n *SimNode, r *simRequest)
-	// beforePacket, if not nil, sees each packet that reaches a node's machine.
-	beforePacket func(s *Sim, p simPacket)
 
 	anyBoot       bool // true if nodes wrongly trust their records after a reboot
 	dozing        bool // true if a node's monotonic clock stands still while the node is paused
@@ -114,7 +112,6 @@ type SimNode struct {
 	Offset   int64           // how far the node's wall clock is ahead of the true time, in milliseconds
 	dozed    int64           // how far the node's monotonic clock is behind the true time, in milliseconds
 	since    int64           // the true time at which the current pause began
-	killedAt int64           // the true time at which the last process ended
 	past     []clock.Epoch   // the clock epochs (periods without a jump of the clock) that are on disk
 	words    []uint64        // the contents of the records file
 	tenants  []uint64        // the list of the records' tenants
@@ -137,8 +134,6 @@ type SimNode struct {
 	Waiting  []*simRequest       // the requests that wait for a loan or a pledge
 	Done     []simRequest        // admitted requests that can still be refunded
 	said     map[int]simSaid     // the last Remaining that the node reported, by index in Sim.Buckets
-
-	undelivered int64 // the milliunits of grants from or to this node that came just after the end of the receiver's process
 }
 
 // simSaid is the last Remaining that a node reported for a bucket. The other fields describe that decision: n is its subwindow,
@@ -150,6 +145,17 @@ type simTally struct {
 	Used  int64 // the units that all nodes have admitted, less refunds
 	void  int64 // the units that nodes may have reported as used, although they were refunded or never answered
 	limit int64 // the highest limit that was in force in the subwindow
+}
+
+// simEnd is the end of a node's process.
+type simEnd struct {
+	node    string
+	at      int64 // the true time
+	peers   int64 // the number of other nodes that had not left
+	rosters int   // the number of rosters in the log
+	lost    bool  // true if the node has lost its counters
+	left    bool  // true if the node has written its handoff
+	busy    bool  // true if a request came before the peers could notice the end
 }
 
 // Sim is a simulated cluster with its clock, network and replicated log. It is not safe for concurrent use.
@@ -188,7 +194,7 @@ type Sim struct {
 	counts  int    // how often Audit found a token bucket from which at least two nodes had admitted requests
 
 	restores []rule.State // the replicated state before each restore of lost shares
-	excused  int64        // the milliunits that may be missing although the account lists no loss (see steady_test.go)
+	ends     []simEnd     // the ends of processes in a steady client's schedule (see steady_test.go)
 
 	Admitted, Refused, Undecided int // the number of requests with each outcome
 	RefusedLate                  int // the number of requests that were refused after they had waited
@@ -519,7 +525,6 @@ func (s *Sim) died(n *SimNode) bool {
 // Kill stops n as kill -9 would. The node loses its requests and buffered packets, but keeps its files.
 func (s *Sim) Kill(n *SimNode) {
 	n.Up, n.paused = false, false
-	n.killedAt = s.Now
 	n.Waiting, n.Done, n.buffer = nil, nil, nil
 }
 

@@ -8,21 +8,19 @@ import (
 
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/table"
-	"sluice/limiter/internal/wire"
 )
 
 // The schedules in this file check I7: every unit that a client has not used is either back, or the account lists it as lost and a
-// restore gives it back. The account knows no loans, so these units are excused:
-//   - A return was on its way to a process that had just ended, or a grant to a node that had just written its handoff.
-//   - A grant was on its way to a process that had just ended, and one of the two nodes has left for good since.
-//   - A node has lost its counters while it held an unused loan, or within a window after its share had grown. A restore gives it
-//     neither the loan nor its grants again, because that could exceed the announcement.
+// restore gives it back. The account knows no loans and no grants. So mostUnlisted bounds what can be missing of those, by the table in
+// docs/operate/failures.md#borrowed-units. It reads only the schedule and the log, and never a node's counters.
 
 const (
 	// requestsPerWindow is how many requests the steady client needs to use its limit.
 	requestsPerWindow = 30
 	// noticeMillis is how long the peers may take to notice that a process has ended.
 	noticeMillis = 1600
+	// advancesPerLimit says which part of the limit a node may borrow in advance from each peer.
+	advancesPerLimit = 32
 )
 
 // running returns the members that take requests.
@@ -60,49 +58,70 @@ func send(s *Sim, cost int64, sticky bool) bool {
 	if len(nodes) == 0 {
 		return false
 	}
+	for i := range s.ends {
+		if s.Now-s.ends[i].at <= noticeMillis {
+			s.ends[i].busy = true
+		}
+	}
 	n := nodes[s.Rng.IntN(len(nodes))*Btoi(!sticky)]
 	admitted := s.await(n, cost).Verdicts[0].Outcome == rule.Admitted
 	Tick(s, 2)
 	return admitted
 }
 
-// excuseUndelivered excuses the transfers in a packet that comes just too late for its receiver.
-func excuseUndelivered(s *Sim, p simPacket) {
-	r, to := wire.Reader{B: p.data}, s.Nodes[p.to]
-	if r.Header().Kind != wire.TypeTransfers || s.Now-to.killedAt > noticeMillis {
-		return
+// noteEnd records that the process of n ends now.
+func noteEnd(s *Sim, n *SimNode, lost bool) {
+	e := simEnd{node: n.ID, at: s.Now, rosters: len(s.Log[len(s.Log)-1].Rosters), lost: lost, left: n.left}
+	for _, peer := range s.Nodes {
+		e.peers += int64(Btoi(peer != n && !peer.left))
 	}
-	for _, x := range r.Transfers().Transfers {
-		switch grant := x.Kind == wire.TransferGrant; {
-		case grant && to.Leaving:
-			s.excused += x.Value
-		case grant && !to.Up:
-			s.Nodes[p.from].undelivered += x.Value
-			to.undelivered += x.Value
-		case !grant && (!to.Up || x.Inc != to.Inc):
-			s.excused += x.Value
-		}
-	}
+	s.ends = append(s.ends, e)
 }
 
-// excuseHeld excuses the loans that n has not used up, and the grants that it can have in the open window.
-func excuseHeld(s *Sim, n *SimNode) {
-	id, rl := &s.Buckets[0].ID, s.Buckets[0].Rule
-	if b := n.Led.Shards[rule.ShardOf(id)].Get(id); b != nil {
-		for _, w := range b.Subwindows {
-			s.excused += max(-w.Net(), 0)
+// mostUnlisted returns the most units that the open window may lack although the account lists no loss.
+func mostUnlisted(s *Sim) (units int64) {
+	rl := s.Buckets[0].Rule
+	g := rule.GridOf(&rl)
+	for _, e := range s.ends {
+		if g.At(e.at+noticeMillis) < g.First(g.At(s.Now)) {
+			continue
+		}
+		// A search asks every peer for the request's cost, so each peer may have lent that much in vain.
+		loans := e.peers * (rl.Limit/advancesPerLimit + rl.Limit/requestsPerWindow)
+		if e.busy {
+			units += loans // the peers may have returned their unused loans to the process that had ended
+		}
+		if e.lost || e.left { // any other process keeps what it has borrowed, because none ends here during a request
+			units += loans + movedShare(s, e)
 		}
 	}
-	v, g := n.Led.View.Load(), rule.GridOf(&rl)
-	for change := g.First(g.At(s.Now)) + 1; g.Subwindows > 1 && change <= g.At(s.Horizon)+1; change++ {
-		before, after := v.Governing(g.Begin(change-1)), v.Governing(g.Begin(change))
-		for pos, node := range after.IDs {
-			if rule.FinalHeir(v.State.Leaves, node) == n.ID {
-				had := before.Share(rule.LowHash(id), slices.Index(before.IDs, node), rl.Limit)
-				s.excused += max(after.Share(rule.LowHash(id), pos, rl.Limit)-had, 0) * rule.Unit
+	return units
+}
+
+// movedShare adds up by how many units the roster changes in the open window had raised the share of the node that has ended.
+// If the node has left, the amounts by which its share had fallen count too: it may have left with a grant undelivered.
+func movedShare(s *Sim, e simEnd) (units int64) {
+	b := s.Buckets[0]
+	g, rosters := rule.GridOf(&b.Rule), s.Log[len(s.Log)-1].Rosters[:e.rosters]
+	// shareIn returns the node's share of the window that begins with subwindow n, as an even part of the limit.
+	shareIn := func(n int64) (share int64) {
+		for _, r := range rosters {
+			if r.FromMillis <= g.Begin(n) {
+				share = rule.CeilDiv(b.Rule.Limit, int64(len(r.Nodes))) * int64(Btoi(slices.Contains(r.Nodes, e.node)))
 			}
 		}
+		return share
 	}
+	for n := g.First(g.At(s.Now)) + 1; n <= g.At(s.Now); n++ {
+		growth := shareIn(n) - shareIn(n-1)
+		switch {
+		case growth > 0:
+			units += growth + 1 // for the rounding of uneven shares
+		case growth < 0 && e.left && g.Begin(n) <= e.at:
+			units += 1 - growth
+		}
+	}
+	return units
 }
 
 // settle restores the lost shares if the account lists any, as an operator would.
@@ -114,7 +133,7 @@ func settle(s *Sim) {
 	}
 }
 
-// claim takes all that the cluster admits, and checks that the open window then holds the whole limit (I7).
+// claim takes all that the cluster admits, and checks that the open window then holds the whole limit, less mostUnlisted (I7).
 func claim(s *Sim) {
 	st, rl := &s.Log[len(s.Log)-1], s.Buckets[0].Rule
 	down := func(id string) bool {
@@ -131,13 +150,13 @@ func claim(s *Sim) {
 		}
 		return left
 	}
-	for refusals := 0; missing()*rule.Unit > s.excused && s.Failure == ""; {
+	for refusals := 0; missing() > mostUnlisted(s) && s.Failure == ""; {
 		if send(s, max(missing()>>(1+2*refusals), 1), false) {
 			continue
 		}
 		refusals++
 		if refusals == 12 {
-			s.fail("I7: %d units of %+v are missing, and the account lists no loss", missing(), rl)
+			s.fail("I7: %d units of %+v are missing without a listed loss, want at most %d", missing(), rl, mostUnlisted(s))
 		}
 		pass(s, 1000) // A node pauses after a search in vain.
 	}
@@ -154,12 +173,12 @@ func steadyStep(s *Sim, st Step) {
 			}
 			pass(s, max(min(gap, end-s.Now), 1))
 		}
+	case opCrash:
+		noteEnd(s, s.Nodes[st.Node%len(s.Nodes)], false)
 	case opLose:
 		n := s.Nodes[st.Node%len(s.Nodes)]
-		excuseHeld(s, n)
+		noteEnd(s, n, true)
 		s.Kill(n)
-	case opHandOff:
-		s.excused += s.Nodes[st.Node%len(s.Nodes)].undelivered
 	case opSettle:
 		settle(s)
 	case opClaim:
@@ -181,7 +200,7 @@ func newStory(seed uint64, nodes int, rl rule.Rule) *story {
 	g := &story{planner: planner{rng: rand.New(rand.NewPCG(seed, 23)), p: schedule{Seed: seed}, total: nodes}, percent: 60}
 	g.members = g.rng.Perm(nodes)
 	g.p.Opt = SimOptions{
-		Nodes: nodes, Delay: 1, Slots: 256, Full: g.pick(0, table.UnpackedPerShard), afterStep: steadyStep, beforePacket: excuseUndelivered,
+		Nodes: nodes, Delay: 1, Slots: 256, Full: g.pick(0, table.UnpackedPerShard), afterStep: steadyStep,
 		Buckets: []SimBucket{{rule.NewBucketID(&[16]byte{1}, "policy", rl, []byte{byte(seed)}), rl}},
 	}
 	return g
@@ -289,12 +308,85 @@ func TestLedger_NeverOverNorShort(t *testing.T) {
 	}
 }
 
+// wholeLimit makes the client of p claim its whole limit, whatever faults there were.
+func wholeLimit(p *schedule) *schedule {
+	p.Opt.afterStep = func(s *Sim, st Step) {
+		s.ends = nil
+		steadyStep(s, st)
+	}
+	return p
+}
+
+// In these schedules, a node loses its counters soon after its share has grown. Its grants are missing, within their bound.
+func TestLedger_LostGrantsAreBounded(t *testing.T) {
+	t.Parallel()
+	for _, seed := range []uint64{400, 417} {
+		if failure := steadySchedule(seed).Run(false).Failure; failure != "" {
+			t.Errorf("schedule %d: %s", seed, failure)
+		}
+		if failure := wholeLimit(steadySchedule(seed)).Run(false).Failure; Kind(failure) != "I7" {
+			t.Errorf("schedule %d tests no bound: without the bound, its failure is %q, want I7", seed, failure)
+		}
+	}
+}
+
+// A node without a share borrows for a burst of requests, and loses power. However long the burst was, little is missing.
+func TestLedger_LostLoansAreBounded(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(20) {
+		rl := rule.Rule{Limit: 600, Window: 3600, Algorithm: windowAlgorithms[seed%2]}
+		s := ClockSim(1, rl)
+		s.Do(Step{Op: OpJoin, Node: 1, Seed: seed})
+		pass(s, 100)
+		for range 1 + s.Rng.IntN(300) {
+			s.await(s.Nodes[1], 1)
+		}
+		s.Kill(s.Nodes[1])
+		s.Start(s.Nodes[1], StartReboot)
+		settle(s)
+		for range rl.Limit {
+			s.await(s.Nodes[0], 1)
+		}
+		if want := rl.Limit - rl.Limit/advancesPerLimit - 1; int64(s.Admitted) < want || s.Failure != "" {
+			t.Errorf("seed %d: %d units of %+v are admitted, want at least %d. %s", seed, s.Admitted, rl, want, s.Failure)
+		}
+	}
+}
+
+// If a subwindow begins while four nodes run, the heir of one of them holds half of the windows that begin then. That ends after
+// one window.
+func TestLedger_HeirHoldsHalfForOneWindow(t *testing.T) {
+	t.Parallel()
+	rl := rule.Rule{Limit: 300, Window: 3600, Algorithm: rule.SlidingWindow}
+	for sinceMillis, want := range map[int64]int{300_000: 150, 3_600_000: 200} {
+		s := ClockSim(3, rl)
+		s.Do(Step{Op: OpJoin, Node: 3})
+		pass(s, 300_000)
+		leaver, heir := s.Nodes[0], s.Nodes[3]
+		s.Do(Step{Op: OpRemove, Node: leaver.Index})
+		pass(s, 6000)
+		Depart(s, leaver)
+		HandOff(s, leaver, heir, false)
+		CommitLeave(s, leaver, 0)
+		s.Kill(leaver)
+		pass(s, sinceMillis)
+		s.Kill(heir)
+		pass(s, 3000)
+		for range rl.Limit {
+			send(s, 1, false)
+		}
+		if s.Admitted != want || s.Failure != "" {
+			t.Errorf("%d ms after the replacement, %d units are admitted without the heir, want %d. %s", sinceMillis, s.Admitted, want, s.Failure)
+		}
+	}
+}
+
 // In these schedules, units are missing unless a surplus is passed on, and an heir takes a return for a time when it was down.
 func TestLedger_StrandedUnitsReachTheHeir(t *testing.T) {
 	t.Parallel()
 	for _, seed := range []uint64{7553, 15691, 16151, 17677} {
-		if s := steadySchedule(seed).Run(false); s.Failure != "" || s.excused > 0 {
-			t.Errorf("schedule %d: %d milliunits are excused, want none. %s", seed, s.excused, s.Failure)
+		if failure := wholeLimit(steadySchedule(seed)).Run(false).Failure; failure != "" {
+			t.Errorf("schedule %d: %s", seed, failure)
 		}
 	}
 }
@@ -307,7 +399,7 @@ func outageSchedule(seed uint64) *schedule {
 	g.sticky, g.percent = true, 200 // the client must borrow, so the nodes make their grants
 	g.steady(2)
 	g.restartAll()
-	return g.end()
+	return wholeLimit(g.end())
 }
 
 // Grants outlast the restarts of both their nodes, also if the records move to a file of another size. Below level 8, the records
@@ -321,9 +413,8 @@ func TestLedger_GrantsOutlastRestarts(t *testing.T) {
 				p.Steps[i].a = how
 			}
 		}
-		if s := p.Run(false); s.Failure != "" || s.excused > 0 || recordedGrants(s) == 0 {
-			t.Errorf("start mode %d: %d grants are recorded and %d milliunits excused, want some and none. %s",
-				how, recordedGrants(s), s.excused, s.Failure)
+		if s := p.Run(false); s.Failure != "" || recordedGrants(s) == 0 {
+			t.Errorf("start mode %d: %d grants are recorded, want some. %s", how, recordedGrants(s), s.Failure)
 		}
 	}
 	p := outageSchedule(1)
