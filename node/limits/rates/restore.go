@@ -157,7 +157,8 @@ func (a *Account) Exceeded() (warnings []string) {
 		text += fmt.Sprintf(", and a token bucket by %d %% of its burst", 100*sum.Bursts)
 	}
 	// A small limit lies whole on one node, so a percentage of it would say too little.
-	return []string{text + ". Under a small limit, each restored share can be 3 units"}
+	text += ". Under a small limit, each restored share can be 3 units"
+	return []string{text + ". A client that was active can lack units that had moved to a lost node: `sluice limits reset` returns them"}
 }
 
 // remove takes dead members out of the cluster, and waits briefly until their shares have heirs. Only an heir reports a loss.
