@@ -124,33 +124,18 @@ func (f *initFleet) rebuild(node int, signal syscall.Signal) {
 	f.enter(node)
 }
 
-// aboutAnHour returns the length of a sliding window whose present subwindow has minutes left. A roster divides the windows that
-// begin in its time. If one began during a replacement, four nodes would divide it, and the heir would hold half.
-func aboutAnHour() time.Duration {
-	left := func(window time.Duration) time.Duration {
-		subwindow := window / 16
-		return subwindow - time.Duration(time.Now().UnixNano())%subwindow
-	}
-	best := time.Hour
-	for window := time.Hour; window > 55*time.Minute; window -= 2 * time.Second {
-		if left(window) > left(best) {
-			best = window
-		}
-	}
-	return best
-}
-
 // TestInit_ReplaceAndRebuild_Long replaces all machines in order, which loses no count. It then rebuilds two with empty disks. By
 // then, their files list only machines that are gone.
 //
-// One of three nodes cannot leave, so its empty disk costs a third of the open window, whether the node was stopped or killed.
-// Clients that keep to 60 % of their limits do not notice, and one command gives that third back.
+// One of three nodes cannot leave, so its empty disk costs its share of the open window, whether the node was stopped or killed.
+// That is a third, or half if a subwindow began while four nodes ran. Clients that keep to half of their limits do not notice, and
+// one command gives the share back.
 func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	const sixtyPercent = hourlyLimit * 6 / 10
+	const half = hourlyLimit / 2
 	c := startInitCluster(t, 3, fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", hourlyLimit),
-		fmt.Sprint("SLUICE_LIMITS__API_KEY__WINDOW=", aboutAnHour()), sharesStayLost)
+		"SLUICE_LIMITS__API_KEY__WINDOW=1h", sharesStayLost)
 	f := &initFleet{cluster: c, t: t, folders: map[int]string{}, serving: []int{1, 2, 3}}
 	steady, exact := f.newKey(1), f.newKey(1)
 	f.wantPass("at first", exact, 100)
@@ -160,7 +145,7 @@ func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
 	defer load.Wait()
 	defer close(stop)
 	load.Go(func() {
-		for range sixtyPercent {
+		for range half {
 			if err := f.pass(steady); err != nil {
 				t.Errorf("the steady client at %s: %v; want 200", time.Now().UTC().Format(time.StampMilli), err)
 			}
@@ -183,7 +168,7 @@ func TestInit_ReplaceAndRebuild_Long(t *testing.T) {
 
 	for node, signal := range map[int]syscall.Signal{4: syscall.SIGTERM, 5: syscall.SIGKILL} {
 		f.rebuild(node, signal)
-		f.wantPass(fmt.Sprintf("after node%d was %v and rebuilt", node, signal), f.newKey(6), sixtyPercent)
+		f.wantPass(fmt.Sprintf("after node%d was %v and rebuilt", node, signal), f.newKey(6), half)
 		f.waitStatus(t, 6, "`sluice limits restore --remove-dead --yes`")
 		if out := f.operate(t, 6, "limits", "restore", "--remove-dead", "--yes"); !strings.Contains(out, "The lost shares are restored") {
 			t.Errorf("the restore prints %q, want restored shares", out)
