@@ -218,11 +218,11 @@ func TestUnproven(t *testing.T) {
 	}
 }
 
-func TestHistory_HiddenLoss(t *testing.T) {
+func TestHistory_MostSpent(t *testing.T) {
 	begin := time.Unix(1_700_000_000, 0)
 	second := func(n time.Duration) time.Time { return begin.Add(n * time.Second) }
 	l := Limit{Name: "l", Window: time.Minute}
-	h := History{Faults: []Fault{{Harm: DataLost, From: second(0), Recovered: second(10)}, {Harm: Down, From: second(20)}}}
+	var h History
 	for i, r := range []Request{
 		{Span: Span{second(0), second(1)}, Status: 200, Allowed: true}, // has left the window
 		{Span: Span{second(0), second(1)}, Status: Unknown},
@@ -236,9 +236,35 @@ func TestHistory_HiddenLoss(t *testing.T) {
 	if got := h.MostSpent(&l, 0, second(70)); got != 2+4 {
 		t.Errorf("at most %d units are spent, want 6", got)
 	}
-	for since, want := range map[time.Duration]bool{5: true, 15: false} {
-		if got := h.MayHideLoss(Span{second(since), second(70)}); got != want {
-			t.Errorf("MayHideLoss since second %d is %t, want %t", since, got, want)
+}
+
+func TestHistory_MostUnlisted(t *testing.T) {
+	second := func(n time.Duration) time.Time { return time.Unix(1_700_000_000, 0).Add(n * time.Second) }
+	fault := func(harm Harm, from time.Duration) Fault {
+		return Fault{Harm: harm, Node: "a", From: second(from), Recovered: second(from + 10)}
+	}
+	const loans, third = 2 * 2 * (9 + 1), 101 // of 300 units on three nodes
+	client := Span{second(400), second(500)}
+	for name, c := range map[string]struct {
+		faults         []Fault
+		fixed, sliding int64
+	}{
+		"crashes":                    {[]Fault{fault(Down, 410), fault(Down, 450)}, 0, 0},
+		"a loss before the client":   {[]Fault{fault(DataLost, 380)}, 0, 0},
+		"a loss":                     {[]Fault{fault(DataLost, 450)}, loans, loans},
+		"two losses":                 {[]Fault{fault(DataLost, 420), fault(DataLost, 450)}, 2 * loans, 2 * loans},
+		"a loss after an outage":     {[]Fault{fault(Down, 300), fault(DataLost, 450)}, loans, loans + third},
+		"a loss after an old outage": {[]Fault{fault(Down, 200), fault(DataLost, 450)}, loans, loans},
+		"a loss after a slow disk":   {[]Fault{fault(SlowDisk, 300), fault(DataLost, 450)}, loans, loans},
+		"a loss before an outage":    {[]Fault{fault(DataLost, 450), fault(Down, 451)}, loans, loans},
+		"a full disk":                {[]Fault{fault(FullDisk, 450), fault(Paused, 451)}, loans, loans + 2*third},
+		"a departure":                {[]Fault{fault(Leaving, 450)}, loans, loans + 2*third},
+	} {
+		h := History{Members: []Member{{Name: "a"}, {Name: "b"}, {Name: "c"}}, Faults: c.faults}
+		for algorithm, want := range map[string]int64{Fixed: c.fixed, Sliding: c.sliding} {
+			if got := h.MostUnlisted(&Limit{Algorithm: algorithm, Units: 300, Window: 4 * time.Minute}, client); got != want {
+				t.Errorf("%s, %s: the bound is %d units, want %d", name, algorithm, got, want)
+			}
 		}
 	}
 }

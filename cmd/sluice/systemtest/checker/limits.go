@@ -19,6 +19,8 @@ const Month time.Duration = -1
 
 const (
 	subwindows = 16
+	// advancesPerLimit says which part of a limit a node may borrow in advance from each peer.
+	advancesPerLimit = 32
 	// rateMargin covers the whole milliseconds in which nodes read the clock.
 	rateMargin = 2 * time.Millisecond
 	// quotaMargin is twice limits.max_clock_skew. The leader's clock decides when the window of a quota ends.
@@ -247,14 +249,45 @@ func (h *History) checkLimits() (found []Violation) {
 	return found
 }
 
-// MayHideLoss reports whether a client that was active during s may lack units although the status is clean. A node that loses its
-// counts or leaves can take borrowed units with it, and a restore does not give those back.
-func (h *History) MayHideLoss(s Span) bool {
-	restored := slices.ContainsFunc(h.Restores, func(r Restore) bool { return s.overlaps(r.Call, r.Return) })
-	return restored || includes(h.faultsIn(s), DataLost, FullDisk, Leaving)
+// MostUnlisted returns the most units of a window of over a minute that a client lacks at the end of s, because nodes have lost
+// their counts or have left. The status does not list those units, and a restore does not give them back. The client was active
+// during s, and its requests cost 1. docs/operate/failures.md#borrowed-units states the bound.
+func (h *History) MostUnlisted(l *Limit, s Span) (units int64) {
+	members, _ := h.count(s, nil)
+	for _, f := range h.faultsIn(s) {
+		if !slices.Contains([]Harm{DataLost, FullDisk, Leaving}, f.Harm) {
+			continue
+		}
+		units += 2 * (members - 1) * (l.Units/advancesPerLimit + 1) // borrowed from each peer, and lent to it
+		if l.Algorithm == Sliding {
+			units += h.movedShare(l, &f, s.Return)
+		}
+	}
+	return units
 }
 
-// MostSpent returns the most units that a bucket of a sliding window can have in the window that is open at t, and after t.
+// movedShare returns the most by which the share of f's node can have grown before f took its counts, in the sliding window that
+// is open at t. For a node that leaves, it includes by how much the share can have shrunk.
+//
+// The history does not show the rosters. But a node enters or leaves the roster only if it joins, leaves or falls silent. Of at least
+// three members, each such node moves at most a third of the limit to one node, and at most a third away from it.
+func (h *History) movedShare(l *Limit, f *Fault, t time.Time) (units int64) {
+	before := Span{t.Add(-l.Window - h.RefillDelay), f.From}
+	if f.Harm != DataLost { // the counts can go at any time until the recovery
+		before.Return = cmp.Or(f.Recovered, t)
+	}
+	for _, earlier := range h.faultsIn(before) {
+		if slices.Contains([]Harm{Down, Paused, CutOff, FullDisk, Joining, Leaving}, earlier.Harm) {
+			units += l.Units/3 + 1
+		}
+	}
+	if f.Harm == Leaving {
+		return 2 * units
+	}
+	return units
+}
+
+// MostSpent returns the most units that a bucket can have in the window that is open at t, and after t.
 func (h *History) MostSpent(l *Limit, bucket int, t time.Time) (units int64) {
 	begin := t.Add(-l.Window - rateMargin)
 	for _, r := range h.Requests {

@@ -103,8 +103,8 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 		if found := c.check(); len(found) > 0 {
 			return found
 		}
-		c.wantNoHiddenLoss()
 		c.wantWholeLimit()
+		c.wantNoHiddenLoss()
 	}
 	c.load.stop()
 	c.await("all slots have come back", c.load.useAllSlots)

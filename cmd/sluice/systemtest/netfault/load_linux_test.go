@@ -102,7 +102,7 @@ type load struct {
 	targets  []target
 	secrets  []secret // of keys that are rotated and revoked, the oldest first
 	balances []balance
-	steady   []steadyClient // under longLimit, the oldest first
+	steady   []steadyClient // under longLimits, the oldest first
 }
 
 // secret is one of the secrets that a key has had.
@@ -126,7 +126,9 @@ func newLoad(t *testing.T) *load {
 		limit.Configured = limit.door == namedCheck || limit.door == anonymous
 		l.history.Limits = append(l.history.Limits, limit.Limit)
 	}
-	l.history.Limits = append(l.history.Limits, longLimit.Limit)
+	for _, limit := range longLimits {
+		l.history.Limits = append(l.history.Limits, limit.Limit)
+	}
 	return l
 }
 

@@ -8,15 +8,22 @@ import (
 	"sluice/cmd/sluice/systemtest/checker"
 )
 
-// longLimit has a window that outlasts several groups of faults. Its clients keep to 60 % of it.
-var longLimit = loadLimit{checker.Limit{Name: "steady-long", Algorithm: checker.Sliding, Units: 300, Window: 4 * time.Minute}, openCheck, 0.75}
+// longLimits have windows that outlast several groups of faults. After some changes of the roster, a lost node can take most of a
+// sliding window with it. A fixed window has only one roster, so its bound stays small.
+var longLimits = []loadLimit{
+	{Limit: checker.Limit{Name: "steady-long", Algorithm: checker.Sliding, Units: 300, Window: longWindow}, door: openCheck},
+	{Limit: checker.Limit{Name: "steady-day", Algorithm: checker.Fixed, Units: 300, Window: day}, door: openCheck},
+}
 
 const (
-	// steadyClients run at once under longLimit. One ends after each group of faults, so each lives through that many groups.
+	longWindow = 4 * time.Minute
+	// steadyGap is the time between a steady client's requests. It keeps to 60 % of the sliding window.
+	steadyGap = longWindow / 180
+	// steadyClients run at once under longLimits. One ends after each group of faults, so each lives through that many groups.
 	steadyClients = 3
-	// lostLoans is how many units of longLimit a client may lack, because loans were on their way to a process that ended.
+	// lostLoans is how many units of each long limit a client may lack, because loans were on their way to a process that ended.
 	lostLoans = 30
-	// rosterTakesHold is long enough for a change of the roster to divide a whole subwindow of longLimit.
+	// rosterTakesHold is long enough for a change of the roster to divide a whole subwindow of longWindow.
 	rosterTakesHold = 45 * time.Second
 )
 
@@ -25,7 +32,7 @@ type steadyClient struct {
 	since time.Time
 }
 
-// newLongBucket returns a bucket of longLimit that nobody has used.
+// newLongBucket returns a bucket that nobody has used under any of longLimits.
 func (l *load) newLongBucket() loadBucket {
 	return loadBucket{number: int(names.Add(1)), key: l.caller}
 }
@@ -48,23 +55,25 @@ func (l *load) steadyNow() []steadyClient {
 
 // sendSteadily sends the requests of the steady clients to random nodes.
 func (l *load) sendSteadily(rng *rand.Rand) {
-	for l.pause(time.Duration(float64(time.Second) / longLimit.perSecond)) {
+	for l.pause(steadyGap) {
 		for _, client := range l.steadyNow() {
 			to := l.target(rng.Int())
-			l.all.Go(func() { l.ask(&longLimit, client.loadBucket, 1, to) })
+			for i := range longLimits {
+				l.all.Go(func() { l.ask(&longLimits[i], client.loadBucket, 1, to) })
+			}
 		}
 	}
 }
 
-// takeRest spends all that a bucket of longLimit has left, and returns the most that its window can then hold.
-func (l *load) takeRest(b loadBucket) int64 {
+// takeRest spends all that a bucket has left, and returns the most that its window can then hold.
+func (l *load) takeRest(limit *loadLimit, b loadBucket) int64 {
 	begun := time.Now()
-	l.exhaust(&longLimit, b)
-	return l.snapshot().MostSpent(&longLimit.Limit, b.number, begun)
+	l.exhaust(limit, b)
+	return l.snapshot().MostSpent(&limit.Limit, b.number, begun)
 }
 
 // restartAfterOutage keeps a node down until the others have divided its share, and later kills and starts all nodes in turn. Random
-// groups seldom do that without a fault that excuses a loss.
+// groups seldom do that without a fault that allows a larger loss.
 func (c *campaign) restartAfterOutage() {
 	c.logf("fault: an outage, then all restart in turn")
 	c.end(c.members[0])
@@ -78,33 +87,35 @@ func (c *campaign) restartAfterOutage() {
 			c.t.Fatal(v)
 		}
 	}
-	judged := c.wantNoHiddenLoss()
-	if !judged {
-		c.t.Error("this run proves nothing: the restarts after an outage have excused a loss")
+	if unlisted := c.wantNoHiddenLoss(); unlisted > 0 {
+		c.t.Errorf("this run proves nothing: the restarts after an outage allow a loss of %d units", unlisted)
 	}
 }
 
-// wantNoHiddenLoss holds the clean status to its word: a client that has lived through the faults gets as much as a new one. It
-// reports false if a fault excuses a loss.
-func (c *campaign) wantNoHiddenLoss() (judged bool) {
+// wantNoHiddenLoss holds the clean status to its word: a client that has lived through the faults gets as much as a new one, less
+// the bounded units that nodes took with them. It returns the sum of those bounds.
+func (c *campaign) wantNoHiddenLoss() (unlisted int64) {
 	oldest := c.load.steadyNow()[0]
-	if c.load.snapshot().MayHideLoss(checker.Span{Call: oldest.since, Return: time.Now()}) {
-		c.load.renewSteady(steadyClients)
-		return false
-	}
-	want := min(c.load.takeRest(c.load.newLongBucket()), longLimit.Units)
-	if want < longLimit.Units/2 {
-		c.t.Errorf("a new client of %q has got %d units, want at least half of %d", longLimit.Name, want, longLimit.Units)
-	}
-	// With more patience, a loss would leave the window.
-	eventually(c.t, longLimit.Window/16, "a steady client gets the rest of its limit, as the clean status says", func() error {
-		got := c.load.takeRest(oldest.loadBucket)
-		c.logf("the steady client of the last %v has %d units, and a new one %d", time.Since(oldest.since).Round(time.Second), got, want)
-		if got < want-lostLoans {
-			return fmt.Errorf("bucket %d of %q has got %d units, want at least %d", oldest.number, longLimit.Name, got, want-lostLoans)
+	for i := range longLimits {
+		limit := &longLimits[i]
+		fresh := min(c.load.takeRest(limit, c.load.newLongBucket()), limit.Units)
+		if fresh < limit.Units/2 {
+			c.t.Errorf("a new client of %q has got %d units, want at least half of %d", limit.Name, fresh, limit.Units)
 		}
-		return nil
-	})
+		bound := c.load.snapshot().MostUnlisted(&limit.Limit, checker.Span{Call: oldest.since, Return: time.Now()})
+		unlisted += bound
+		want := fresh - lostLoans - bound
+		// With more patience, a loss would leave the sliding window.
+		eventually(c.t, longWindow/16, "a steady client gets the rest of its limit, as the clean status says", func() error {
+			got := c.load.takeRest(limit, oldest.loadBucket)
+			c.logf("%s: the client of the last %v has %d units, and a new one %d; lost nodes may have taken %d",
+				limit.Name, time.Since(oldest.since).Round(time.Second), got, fresh, bound)
+			if got < want {
+				return fmt.Errorf("bucket %d of %q has got %d units, want at least %d", oldest.number, limit.Name, got, want)
+			}
+			return nil
+		})
+	}
 	c.load.renewSteady(1)
-	return true
+	return unlisted
 }
