@@ -41,6 +41,16 @@ func (e *entry) needsAllowance(a admission) bool {
 	return (a.since == e.record.Since || predatesRecord) && a.part >= e.parts().First(e.record.Part)
 }
 
+// outlived reports whether an advance's window has ended without a reset.
+func (e *entry) outlived(a admission) bool {
+	return a.since == e.record.Since && a.part < e.parts().First(e.record.Part)
+}
+
+// booksOutlived reports whether the log takes a quota.Booking with Outlived.
+func (n *Node) booksOutlived() bool {
+	return n.Level != nil && n.Level() >= quota.PeriodEndLevel && n.Off.Keeps(quota.OutlivedCounts)
+}
+
 // uncovered returns how many units the allowance lacks for the advances that were admitted without the log.
 func (e *entry) uncovered() int64 {
 	var isolated int64
@@ -128,8 +138,10 @@ func (n *Node) spendAdvance(t rule.Instant, e *entry, c *rule.Charge, units int6
 	case a.isolated:
 		n.inDoubt.Add(uint64(units))
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, Since: a.since}, false)
+	case e.outlived(a) && n.booksOutlived():
+		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, Since: a.since, Outlived: true}, false)
 	case quota.HasPeriods(e.id):
-		// The window is over, and only its invoice lacks the cost. Unlike addLate, a booking survives the process.
+		// The window is gone, and only its invoice lacks the cost. Unlike addLate, a booking survives the process.
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, PeriodOnly: true}, false)
 	}
 }

@@ -102,7 +102,8 @@ func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Book
 	sh := n.shardOf(e.id)
 	for _, open := range sh.bookings[e.id] {
 		// The log counts each ID once, so units that were added to a sent booking could be lost.
-		if !open.sent && open.Part == b.Part && open.Since == b.Since && open.PeriodOnly == b.PeriodOnly {
+		sameKind := open.PeriodOnly == b.PeriodOnly && open.Outlived == b.Outlived
+		if !open.sent && open.Part == b.Part && open.Since == b.Since && sameKind {
 			open.Units = min(open.Units+b.Units, quota.MaxUnits)
 			n.Journal.write(open)
 			return

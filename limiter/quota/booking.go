@@ -29,6 +29,8 @@ type Booking struct {
 	Since uint64 `cbor:"4,keyasint,omitempty"`
 	// PeriodOnly means that an allowance held the units until their window ended or was reset. It requires AdvancesLevel.
 	PeriodOnly bool `cbor:"100,keyasint,omitempty"`
+	// Outlived takes the place of PeriodOnly if the window has ended. The units may then be owed. It requires PeriodEndLevel.
+	Outlived bool `cbor:"120,keyasint,omitempty"`
 }
 
 // Precedes reports whether the booking is from before r's window or last reset, or refunds units of a record that was deleted.
@@ -42,7 +44,7 @@ func (b *Booking) Precedes(r *Record) bool {
 	}
 	// In r, such a refund would free units that r has never counted.
 	refundsOtherRecord := b.Units < 0 && b.Since != 0
-	return r.Reset || refundsOtherRecord
+	return r.Reset || refundsOtherRecord || b.Outlived
 }
 
 // noteBooks updates BooksFrom after a Sync.
@@ -101,18 +103,26 @@ func (s *Rules) bookingItem(h *Holder, at int64, it *Item) (done bool) {
 		}
 	}
 	s.countInPeriod(id, r, part, period)
-	if !b.Precedes(r) {
-		t.bookLate(part, b.Units, it.Limit, servedEarlier)
+	switch {
+	case b.Precedes(r):
+	case b.Outlived:
+		s.bookOutlived(r, &t, b.Units)
+	case b.Units < 0 && part < t.Part && HasPeriods(id):
+		s.bookInEnded(r, &t, part, b.Units)
+	default:
+		// The booking's own limit decides what is owed, because the window may have ended under a lower one.
+		owed := t.bookLate(part, b.Units, it.Limit, servedEarlier)
+		fits := min(max(b.Units-owed, 0), max(r.Ended.Units, 0))
+		s.countInEnded(r, &t, part, fits+owed)
 	}
 	t.pay(it.Limit)
 	s.saveQuota(r, &t, it)
 	return true
 }
 
-// bookLate counts units that no allowance has covered in their part. What exceeds the limit is owed. If the part has left the window,
-// earlier is what the part is known to have served.
-func (t *Tally) bookLate(part, units, limit, earlier int64) {
-	var owed int64
+// bookLate counts units that no allowance has covered in their part. It returns what exceeds the limit, which is owed. If the part has
+// left the window, earlier is what the part is known to have served.
+func (t *Tally) bookLate(part, units, limit, earlier int64) (owed int64) {
 	switch {
 	case units > 0 && t.inWindow(part):
 		owed = min(max(t.Load()+units-limit, 0), units)
@@ -124,4 +134,5 @@ func (t *Tally) bookLate(part, units, limit, earlier int64) {
 	}
 	t.Book(part, units-owed)
 	t.Owed = min(t.Owed+owed, MaxUnits)
+	return owed
 }

@@ -102,6 +102,9 @@ func (c *coder) record(v *Record) {
 		c.balance(v.Balance)
 	}
 	c.int(110, &v.SpentAhead, omitZero)
+	if nonzero(c, 120, &v.Ended) {
+		c.units(&v.Ended)
+	}
 }
 
 func (c *coder) sync(v *Sync) {
@@ -350,6 +353,7 @@ func (c *coder) booking(v *Booking) {
 	c.int(3, &v.Units, omitZero)
 	c.uint(4, &v.Since, omitZero)
 	c.flag(100, &v.PeriodOnly)
+	c.flag(120, &v.Outlived)
 }
 
 func (c *coder) renewal(v *Renewal) {

@@ -310,6 +310,7 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	s.adopt(r, &t, it)
 	mayOffer := s.mayOffer(r, it) // now, because the item's own allowance would hide that this is the first draw
 	outBefore := r.outOf(holder)
+	passedBefore, endedOutBefore := r.passedDebt(), r.outIn(t.Part-1)
 	s.renew(r, &t, holder, it)
 	a := r.AllowanceOf(holder)
 	if a == nil {
@@ -332,6 +333,9 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 
 	// The new costs first get the limit that admitted them. Otherwise a lowered limit would turn admitted work into a debt.
 	t.payUpTo(t.Owed-owedBefore, it.AdmittedUnder)
+	// What the previous window gets back pays its debt. Otherwise the present one would pay for advances and refunded costs.
+	s.countInEnded(r, &t, t.Part-1, r.outIn(t.Part-1)-endedOutBefore)
+	t.changeDebt(r.passedDebt() - passedBefore)
 	t.pay(it.Limit)
 
 	// An allowance grows only in the present part, and only if the item's dates are not in the log's future.
@@ -417,6 +421,8 @@ func (s *Rules) countTotals(r *Record, t *Tally, a *Allowance, it *Item) {
 	a.Refunded += refunded
 	t.Book(refundPart, -refunded)
 
+	s.countInEnded(r, t, a.Part, covered)
+	s.countInEnded(r, t, refundPart, -refunded)
 	s.countInPeriod(it.Quota, r, a.Part, Period{Served: covered})
 	s.countInPeriod(it.Quota, r, t.Part, Period{Served: spent - covered}) // a debt is billed now, and not when it is paid
 	s.countInPeriod(it.Quota, r, refundPart, Period{Served: -refunded})
@@ -479,7 +485,7 @@ func (s *Rules) moveToPresent(id ID, r *Record, t *Tally, dates Dates, limit int
 		t.Roll(part, r.Limit)
 	}
 	// The parts since the last item pay the debt at the new limit. At an old and lower one, it would last too long and refuse requests.
-	t.Roll(part, limit)
+	s.roll(r, t, part, limit)
 	r.At = now
 	r.Part = t.Part
 }

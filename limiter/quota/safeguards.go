@@ -126,6 +126,12 @@ const (
 	// ResetEndsOldCounts: a record adopts no report after a reset.
 	ResetEndsOldCounts
 
+	// EndedWindowPays: what a window gets back after its end pays the debt that it has passed on. It is the first safeguard whose
+	// schedules play one event at the end of a window.
+	EndedWindowPays
+	// OutlivedCounts: the cost of an advance counts against the limit even after the advance's window has ended.
+	OutlivedCounts
+
 	// ReferenceOnce: a balance takes each reference once. It is the first safeguard of balances, holds and slots.
 	ReferenceOnce
 	// RefillOnce: a period brings one refill.

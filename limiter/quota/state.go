@@ -170,6 +170,9 @@ type Record struct {
 	Dropped []Allowance `cbor:"60,keyasint,omitempty"`
 	// SpentAhead is what lost successors have left of the part after Part.
 	SpentAhead int64 `cbor:"110,keyasint,omitempty"`
+	// Ended is what the fixed window before Part has left of its limit. Its allowances count as spent until they return. The units
+	// are negative if the window has passed a debt on.
+	Ended Units `cbor:"120,keyasint,omitzero"`
 
 	// A reset keeps the fields below. Cycle is zero unless the quota's owner has a billing day or a time zone.
 	Cycle    calendar.Cycle `cbor:"55,keyasint,omitzero"`

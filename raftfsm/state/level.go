@@ -97,6 +97,7 @@ const (
 	Level8 = 8
 
 	// Level9 is the level of 0.9.0.
+	//   - A quota's ended window pays its debt with the units that it gets back, and takes the costs of requests that outlive it.
 	Level9 = 9
 )
 
