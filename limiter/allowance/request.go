@@ -89,7 +89,10 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	// But after a draw, only the log's time counts. Otherwise a node whose clock is ahead could not use what it has drawn.
 	nowMillis := t.Millis
 	logDecides := drawn && n.Off.Keeps(quota.LogDecides)
-	if logDecides || n.Off.Lacks(quota.EndsByOwnClock) {
+	if logDecides {
+		nowMillis = n.timeAfterDraw(t)
+	}
+	if n.Off.Lacks(quota.EndsByOwnClock) {
 		nowMillis = logTimeOnly
 	}
 	// During a recall, a released slot goes back to the log. Otherwise busy nodes could pass it among themselves while another waits.
@@ -116,6 +119,15 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	return true
 }
 
+// timeAfterDraw returns nowMillis for a request that the log has answered. That is logTimeOnly, unless the log's time is behind.
+// A request of January would then be billed in December, or refused for it. So the request draws again until the log has caught up.
+func (n *Node) timeAfterDraw(t rule.Instant) int64 {
+	if n.book.Load().Behind && n.Off.Keeps(quota.OwnClockIfBehind) {
+		return t.Millis
+	}
+	return logTimeOnly
+}
+
 // refuseQuota refuses a request that the allowance does not cover, and reports whether the node can do so now. If the
 // node always asked the log first, a flood of requests for a used-up quota would cause a flood of writes.
 func (n *Node) refuseQuota(t rule.Instant, e *entry, r *Request, limit int64) (decided bool) {
@@ -134,7 +146,10 @@ func (n *Node) refuseQuota(t rule.Instant, e *entry, r *Request, limit int64) (d
 	// The log's time moves only with commands. Without the node's clock, a used-up quota would stay refused after its
 	// window has ended.
 	nowMillis := t.Millis
-	if r.answered || n.Off.Lacks(quota.RefusalByOwnClock) {
+	if r.answered {
+		nowMillis = n.timeAfterDraw(t)
+	}
+	if n.Off.Lacks(quota.RefusalByOwnClock) {
 		nowMillis = logTimeOnly
 	}
 	w := n.view(e, limit, nowMillis)
@@ -295,7 +310,7 @@ func (n *Node) decideAfterWait(t rule.Instant, sh *shard, e *entry, r *Request) 
 		return
 	}
 	limit := e.record.LimitFor(e.id, r.Charge.Rule.Limit)
-	w := n.view(e, limit, logTimeOnly)
+	w := n.view(e, limit, n.timeAfterDraw(t))
 	logWorks := r.answered && !n.overdue(t, int64(n.DrawWait)+2*n.commit.Load())
 	othersKeepUnits := w.Load()+r.Charge.Cost > limit && !n.awaitsReports(e)
 	if logWorks && othersKeepUnits {

@@ -79,9 +79,9 @@ func (s *Rules) bookingItem(h *Holder, at int64, it *Item) (done bool) {
 	if at > now { // the log's time has fallen, and the dates are in the future
 		return false
 	}
-	// Right after an outage, the horizon and the item's dates may still be those from before it. The booking would then be
+	// Right after an outage, the log's time and the item's dates may still be those from before it. The booking would then be
 	// billed in a part before its own.
-	datesLag := s.capped || now >= it.Dates.End
+	datesLag := s.capped || s.book.Behind || now >= it.Dates.End
 	if b.Part > it.Dates.Part && datesLag && s.off.Keeps(BookingAwaitsTime) {
 		return false
 	}

@@ -53,6 +53,7 @@ func (c *coder) book(v *Book) {
 	for i := range elements(c, 75, &v.Removed) {
 		c.holder(&v.Removed[i])
 	}
+	c.flag(120, &v.Behind)
 }
 
 func (c *coder) record(v *Record) {

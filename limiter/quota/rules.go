@@ -212,7 +212,11 @@ func (s *Rules) Advance(stamp, horizon int64) {
 	if stamp > s.book.Time || farBehind || s.off.Lacks(TimeNeverFalls) {
 		s.book.Time = stamp
 	}
+	s.book.Behind = s.capped && s.level >= PeriodEndLevel
 }
+
+// NoteUnstamped follows Advance if the leader gave the entry no time, so that the stamp was that of an earlier entry.
+func (s *Rules) NoteUnstamped() { s.book.Behind = s.level >= PeriodEndLevel }
 
 // Sync applies a Sync of a node that is a member. If it returns ErrInvalid, it has changed nothing.
 func (s *Rules) Sync(node string, c *Sync) error {

@@ -91,6 +91,8 @@ const (
 	BookingInItsPart
 	// BookingAwaitsTime: a booking waits until the log's time and its item's dates have caught up after an outage.
 	BookingAwaitsTime
+	// OwnClockIfBehind: while the log's time is behind, the node's clock ends a part even for the requests that waited for a draw.
+	OwnClockIfBehind
 	// ShareSurvivesRestart: the bookings of earlier processes count against what a node may spend without the log.
 	ShareSurvivesRestart
 

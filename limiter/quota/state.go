@@ -38,6 +38,9 @@ type Book struct {
 	Reported uint64 `cbor:"17,keyasint,omitempty"`
 	// Removed lists the holders that were removed during a lease. They may still run, so they keep their slots until they lapse.
 	Removed []Holder `cbor:"75,keyasint,omitempty"`
+	// Behind is true if Time may be from before an outage: the horizon has capped it, or the leader has not checked its clock yet.
+	// It requires PeriodEndLevel.
+	Behind bool `cbor:"120,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.

@@ -147,8 +147,8 @@ func TestClusterTime_Stamp(t *testing.T) {
 	alone := func(is bool) func() bool { return func() bool { return is } }
 	c := newTiming(8 * time.Hour)
 	before := c.right().UnixMilli()
-	if got := c.time.Stamp(alone(false), before); got != before {
-		t.Errorf("no peer was heard yet: the log's time moves by %d ms", got-before)
+	if got := c.time.Stamp(alone(false), before); got != 0 {
+		t.Errorf("no peer was heard yet: the entry has the time %d, want none", got)
 	}
 	if got := c.time.Stamp(alone(true), before); got < before+8*3600_000 {
 		t.Errorf("a node alone goes by its clock: the log's time moves by %d ms", got-before)

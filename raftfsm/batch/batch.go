@@ -45,10 +45,12 @@ type Batch struct {
 	doneTouched []state.Dependency
 
 	// The current entry.
-	At      record.Applied    // its index and term, and the log's time
-	cmd     map[string][]byte // a nil value deletes the key
-	effects Effects
-	touched []state.Dependency
+	At record.Applied // its index and term, and the log's time
+	// Unstamped is true if the leader gave the entry no time, so that At has the time of the entry before it.
+	Unstamped bool
+	cmd       map[string][]byte // a nil value deletes the key
+	effects   Effects
+	touched   []state.Dependency
 
 	panicked error // see Panicked
 }

@@ -22,6 +22,7 @@ type Rule func(*Batch, state.Command) state.Result
 func (b *Batch) Run(e state.Envelope, rule Rule) state.Result {
 	before, requests := b.At.Time, *b.requests
 	b.At.Time, b.panicked = logTime(b, e.ProposedAt), nil
+	b.Unstamped = e.ProposedAt <= 0
 	remember := remembers(e)
 	if remember {
 		if first, ok := b.requests.first(b, e.RequestID); ok {

@@ -29,6 +29,9 @@ func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
 		horizon = batch.LoadOrZero[state.LimiterState](b, record.AtLimiter).Horizon
 	}
 	rules.Advance(b.At.Time, horizon)
+	if b.Unstamped {
+		rules.NoteUnstamped()
+	}
 	change(rules)
 	batch.Audit(b, notice.Events(b, rules.Notices()))
 	batch.Audit(b, balanceEvents(b, rules))

@@ -12,7 +12,7 @@ type Envelope struct {
 	// It is 16 random bytes, made by the node that took the client's request.
 	RequestID [16]byte
 	// ProposedAt is when the command was proposed, in Unix milliseconds. From level 3 on it becomes the log's time. Below level
-	// 3, the log's time is the greatest ProposedAt so far.
+	// 3, the log's time is the greatest ProposedAt so far. At every level, 0 leaves the log's time as it is.
 	ProposedAt int64
 	Command    Command
 }
