@@ -54,9 +54,13 @@ func (s *Service) Command(ctx context.Context, c *Change) (cmd state.UpdateOwner
 	billing := calendar.Billing(old.Billing)
 	day := *cmp.Or(c.anchorDay, new(billing.AnchorDay()))
 	zone := *cmp.Or(c.timeZone, new(billing.TimeZone()))
-	billing, err = period.Reschedule(ctx, s.Limits, s.Settings.Live(), s.Clock(), cmd.OrganizationID, cmd.Owner, billing, day, zone)
+	live := s.Settings.Live()
+	billing, deadline, err := period.Reschedule(ctx, s.Limits, live, s.Clock(), cmd.OrganizationID, cmd.Owner, billing, day, zone)
 	cmd.Billing = new(string(billing))
 	cmd.OldBilling = old.Billing // the command is refused if another change has moved the periods meanwhile
+	if s.State.Level() >= state.Level9 {
+		cmd.BillingDeadline = deadline // or if one of them has ended
+	}
 	return cmd, old, err
 }
 
@@ -85,7 +89,7 @@ func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization
 		if err == nil {
 			return s.Get(ctx, org, id)
 		}
-		// After a conflict, this node has the billing day that came first. The next round starts from that day.
+		// After a conflict, another billing day came first, or a period has ended. The next round computes the dates again.
 		if !cluster.RefusedWith(err, state.CodeConflict) || ctx.Err() != nil {
 			return Detail{}, err
 		}

@@ -75,6 +75,10 @@ func (c Cycle) Change(w Window, now, usedUntil int64) Cycle {
 	return next
 }
 
+// Deadline returns the time before which next, a result of c.Change, must take effect. Afterwards another period is running, and next
+// would move the bounds of one that has ended.
+func (c Cycle) Deadline(next Cycle) int64 { return min(c.Begin(next.Number+1), next.Until) }
+
 // sameDate takes the time at which a date begins in w's zone, and returns when that date begins in the zone of other.
 func (w Window) sameDate(midnight int64, other Window) int64 {
 	return other.zone().midnight(w.zone().dayAt(midnight + daySeconds/2))

@@ -59,6 +59,12 @@ func (s *Rules) Reschedule(indexKey []byte, billing string) {
 	}
 }
 
+// TooLate reports whether the log's time has reached the calendar.Cycle.Deadline of a new billing day, in Unix seconds. The caller must
+// refuse the change then, so that its proposer computes the dates again.
+func (s *Rules) TooLate(deadline int64) bool {
+	return s.book.Time/1000 >= deadline && s.off.Keeps(BillingDayInTime)
+}
+
 // setCycle changes the record's cycle if c is newer. Periods that ended before the change keep their bounds.
 func (s *Rules) setCycle(id ID, r *Record, c calendar.Cycle) {
 	if c.Version <= r.Cycle.Version || !HasPeriods(id) {

@@ -133,6 +133,8 @@ const (
 	EndedWindowPays
 	// OutlivedCounts: the cost of an advance counts against the limit even after the advance's window has ended.
 	OutlivedCounts
+	// BillingDayInTime: a new billing day is refused if the period has ended for which its dates were computed.
+	BillingDayInTime
 
 	// ReferenceOnce: a balance takes each reference once. It is the first safeguard of balances, holds and slots.
 	ReferenceOnce

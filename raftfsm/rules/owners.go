@@ -82,6 +82,9 @@ func updateOwner(b *batch.Batch, c state.UpdateOwner) state.Result {
 	if code != "" {
 		return batch.Refuse(code)
 	}
+	if c.BillingDeadline != 0 && openQuotas(b).TooLate(c.BillingDeadline) {
+		return batch.Refuse(state.CodeConflict)
+	}
 	id := record.OwnerID(c.OrganizationID, c.Owner)
 	old.Metadata = state.Metadata(b.Get(record.Metadata.Key(id)))
 	o := *old

@@ -19,9 +19,8 @@ func (s quotaStore) Get(key []byte) []byte { return s.Batch.Get(record.QuotaKey(
 func (s quotaStore) Put(key, value []byte) { s.Batch.Put(record.QuotaKey(key), value) }
 func (s quotaStore) Delete(key []byte)     { s.Batch.Delete(record.QuotaKey(key)) }
 
-// withQuotas opens the rules of quotas, advances their time to that of the log entry, and calls change. It writes the notices
-// that the change has caused to the audit log.
-func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
+// openQuotas opens the rules of quotas, and advances their time to that of the log entry. It writes nothing.
+func openQuotas(b *batch.Batch) *quota.Rules {
 	rules := quota.Open(quotaStore{b}, 0)
 	rules.SetLevel(b.Level())
 	horizon := record.TimeOf(b.Get(record.AtHorizon))
@@ -32,6 +31,12 @@ func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
 	if b.Unstamped {
 		rules.NoteUnstamped()
 	}
+	return rules
+}
+
+// withQuotas opens the rules of quotas, and calls change. It writes the notices that the change has caused to the audit log.
+func withQuotas(b *batch.Batch, change func(*quota.Rules)) {
+	rules := openQuotas(b)
 	change(rules)
 	batch.Audit(b, notice.Events(b, rules.Notices()))
 	batch.Audit(b, balanceEvents(b, rules))

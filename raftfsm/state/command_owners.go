@@ -2,7 +2,7 @@ package state
 
 // UpdateOwner changes the fields that are set, and makes the record if there is none. If nothing changes, it records no event.
 // Refused with CodeForbidden, CodeNotASeller, CodePreconditionFailed, CodeMetadataLimit, CodeOwnerLimit, or CodeConflict (a deletion
-// is under way, or OldBilling is out of date).
+// is under way, OldBilling is out of date, or BillingDeadline has passed).
 type UpdateOwner struct {
 	OrganizationID string         `cbor:"1,keyasint"`
 	Owner          string         `cbor:"2,keyasint"`
@@ -17,6 +17,8 @@ type UpdateOwner struct {
 	Overrides      *Overrides     `cbor:"11,keyasint,omitempty"`
 	Billing        *string        `cbor:"12,keyasint,omitempty"`
 	OldBilling     string         `cbor:"13,keyasint,omitempty"` // that Billing was derived from
+	// BillingDeadline is the first end of a period that was running when Billing was derived, in Unix seconds. 0 means none.
+	BillingDeadline int64 `cbor:"14,keyasint,omitempty" level:"9"`
 }
 
 // onlyDisables reports whether c disables the owner and sets nothing else.

@@ -99,6 +99,7 @@ const (
 	// Level9 is the level of 0.9.0.
 	//   - A quota's ended window pays its debt with the units that it gets back, and takes the costs of requests that outlive it.
 	//   - The quotas note when the log's time is behind. Bookings and draws for a later period then wait.
+	//   - A new billing day is refused if a period has ended since its dates were computed.
 	Level9 = 9
 )
 

@@ -1,6 +1,7 @@
 package period
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -24,16 +25,17 @@ type schedule struct {
 }
 
 // Reschedule returns an owner's Billing after a change to this anchor day and time zone. It returns old if both stay the same.
-// It changes nothing: the caller stores the result, on the condition that the owner still has old.
+// It changes nothing: the caller stores the result, on the condition that the owner still has old, and that the deadline has not passed.
+// The deadline is the earliest calendar.Cycle.Deadline, or 0 if there is none.
 func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Set, now time.Time, organization, owner string,
 	old calendar.Billing, anchorDay int64, timeZone string,
-) (calendar.Billing, error) {
+) (next calendar.Billing, deadline int64, err error) {
 	if old.AnchorDay() == anchorDay && old.TimeZone() == timeZone {
-		return old, nil
+		return old, 0, nil
 	}
 	next, bad := calendar.NewBilling(anchorDay, timeZone)
 	if bad != nil {
-		return "", web.InvalidFields([]web.FieldError{{Field: bad.Field, Detail: bad.Problem}})
+		return "", 0, web.InvalidFields([]web.FieldError{{Field: bad.Field, Detail: bad.Problem}})
 	}
 	var list []schedule
 	find := func(name string, w calendar.Window) *schedule {
@@ -50,22 +52,26 @@ func Reschedule(ctx context.Context, limits policy.Limits, set *policy.Set, now 
 	r := newReader(limits)
 	indexed, err := r.index(quota.IndexOf(organization, owner), nil, maxRescheduled+1)
 	if err != nil {
-		return "", err
+		return "", 0, err
 	}
 	if len(indexed) > maxRescheduled {
-		return "", web.InvalidFields([]web.FieldError{{Field: "anchor_day", Detail: "and time_zone cannot change while the owner has more than 500 quotas"}})
+		const detail = "and time_zone cannot change while the owner has more than 500 quotas"
+		return "", 0, web.InvalidFields([]web.FieldError{{Field: "anchor_day", Detail: detail}})
 	}
 	for _, q := range indexed { // these include policies that were removed, and may come back
 		h, err := r.history(ctx, q.Quota)
 		if err != nil {
-			return "", err
+			return "", 0, err
 		}
 		find(q.Policy.Name, calendar.Window(q.Quota.Rule(0).Window)).add(h, r.mark, now)
 	}
 	for _, s := range list {
-		next = next.With(s.policy, s.window, s.cycle.Change(next.Window(s.window), now.Unix(), s.usedUntil))
+		cycle := s.cycle.Change(next.Window(s.window), now.Unix(), s.usedUntil)
+		next = next.With(s.policy, s.window, cycle)
+		end := s.cycle.Deadline(cycle)
+		deadline = min(cmp.Or(deadline, end), end)
 	}
-	return next, nil
+	return next, deadline, nil
 }
 
 // add notes in which periods a quota was used. Units that are in doubt count as spent, and so do debts that the running period pays.
