@@ -229,6 +229,9 @@ func (n *Node) obtain(t rule.Instant, sh *shard, c *rule.Charge) (e *entry, outc
 	e.evicted = false
 	n.noteTerms(t, sh, e, c)
 	n.renew(t, e) // after noteTerms, because the charge may bring a new billing day
+	if rule.TicketOf(c).Charged == 0 {
+		n.hearRequest(t, sh, e, c.Rule.Limit)
+	}
 	return e, 0, 0
 }
 

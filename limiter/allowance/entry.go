@@ -19,6 +19,7 @@ type entry struct {
 	index      int // in shard.all
 	terms
 	renewals
+	heardLimit
 
 	// The node's copy of the replicated state.
 	epoch       uint64          // Node.epoch when the record was read; 0 before that
@@ -90,7 +91,7 @@ func (e *entry) dirty() bool {
 func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) error {
 	book, r := n.book.Load(), &e.record
 	firstRead := e.epoch == 0
-	oldSince, oldShort := r.Since, r.Short
+	oldSince, oldShort, oldLimit := r.Since, r.Short, r.Limit
 	e.successor = nil // it points into the old version
 	if err := quota.DecodeInto(r, value); err != nil {
 		e.epoch = 0 // the copy may be half overwritten, so it must be read again
@@ -106,6 +107,7 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	e.epoch = epoch
 	n.countWindow(e)
 	e.setCycle(r.Cycle)
+	e.hearRecord(firstRead, oldLimit)
 	e.countAdvances()
 	if e.limit < 0 {
 		e.limit = r.Limit

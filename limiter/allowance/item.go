@@ -31,12 +31,10 @@ func (n *Node) targetSize(t rule.Instant, e *entry, w *quota.Tally, limit int64)
 
 // sizeWithin returns the size of an allowance in a window that has so many units left.
 func (n *Node) sizeWithin(e *entry, limit, left int64) int64 {
-	// If the node is lost, its allowance counts as spent. So this bounds what the customer can lose.
-	mostAtRisk := int64(float64(limit) * n.Allowance)
 	// All nodes together draw ahead at most half of what is left. The other half stays free for waiting requests.
 	nodes := max(len(n.book.Load().Holders), 1)
 	shareOfRest := left / int64(2*nodes)
-	most := min(mostAtRisk, shareOfRest)
+	most := min(n.mostAtRisk(e, limit), shareOfRest)
 	if most < e.cost || most < 0 {
 		return 0 // it would not cover one request
 	}
@@ -154,7 +152,7 @@ func (n *Node) plan(t rule.Instant, e *entry) (it quota.Item, due priority, size
 		due = urgent
 	case closes && e.evicted:
 		due = eviction
-	case refill:
+	case refill, n.mustShrink(t, e):
 		due = soon
 	case surplus, e.dirty(), closes, n.canAdopt(e), it.Ahead > 0 && n.lacksSuccessor(t, e):
 		due = routine

@@ -135,6 +135,8 @@ const (
 	OutlivedCounts
 	// BillingDayInTime: a new billing day is refused if the period has ended for which its dates were computed.
 	BillingDayInTime
+	// ShrinkWithLimit: a node that hears of a lower limit returns what is too much for it, also of its successor.
+	ShrinkWithLimit
 
 	// ReferenceOnce: a balance takes each reference once. It is the first safeguard of balances, holds and slots.
 	ReferenceOnce
