@@ -141,7 +141,7 @@ func (n *Node) spendAdvance(t rule.Instant, e *entry, c *rule.Charge, units int6
 	case e.outlived(a) && n.booksOutlived():
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, Since: a.since, Outlived: true}, false)
 	case quota.HasPeriods(e.id):
-		// The window is gone, and only its invoice lacks the cost. Unlike addLate, a booking survives the process.
+		// The window is gone, and only its invoice lacks the cost. A booking survives the process.
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, PeriodOnly: true}, false)
 	}
 }

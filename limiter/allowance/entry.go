@@ -42,7 +42,7 @@ type entry struct {
 	// refunds wait to be added to the total refunded; see moveRefunds.
 	refunds []refund
 	// late waits to be sent as Item.Late. It arises only if the record was reset or deleted. A new process finds only the part
-	// of it that is in the totals of a dropped allowance.
+	// of it that is in the totals of a dropped allowance. From quota.PeriodEndLevel on, bookings take its place.
 	late []quota.Units
 
 	// The last item.
@@ -124,13 +124,13 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	if wasReset && e.caughtUp && n.Off.Keeps(quota.ChargeNotAcrossReset) {
 		carry := e.carry
 		e.setCarry(0)
-		e.addLate(e.parts().At(book.Time), carry)
+		n.addLate(e, e.parts().At(book.Time), carry)
 	}
 	if quota.IsBalance(e.id) && r.Balance == nil {
 		e.setCarry(0) // the balance does not exist, so no allowance will ever take the carry
 	}
 	if !e.caughtUp {
-		e.recoverDropped()
+		n.recoverDropped(e)
 		e.caughtUp = true
 	}
 	n.followAllowance(e, r.AllowanceOf(holder))
@@ -157,7 +157,7 @@ func (n *Node) countWindow(e *entry) {
 
 // recoverDropped queues what the previous process has spent and refunded, but not reported, of an allowance that a
 // reset has deleted. Otherwise the invoice of that period would lack these units.
-func (e *entry) recoverDropped() {
+func (n *Node) recoverDropped(e *entry) {
 	a := e.dropped()
 	if a == nil {
 		return
@@ -167,11 +167,12 @@ func (e *entry) recoverDropped() {
 	var renewed int64 // the part of spent that is from after a renewal
 	last := e.storedRenewal()
 	if slices.ContainsFunc(e.record.Dropped, func(next quota.Allowance) bool { return next.ID == last.Successor }) {
-		renewed = max(e.fileRecord.get(wordSpent)-last.Spent, 0)
+		renewed = min(max(e.fileRecord.get(wordSpent)-last.Spent, 0), spent)
 	}
-	e.addLate(a.Part, spent-renewed)
-	e.addLate(a.Part+1, renewed)
-	e.addLate(e.fileRecord.get(wordRefundPart), -refunded)
+	n.rewindFile(e, a.ID, a.Spent, a.Refunded)
+	n.addLate(e, a.Part, spent-renewed)
+	n.addLate(e, a.Part+1, renewed)
+	n.addLate(e, e.fileRecord.get(wordRefundPart), -refunded)
 }
 
 // followAllowance updates the entry from the node's allowance in the record. a is nil if there is none.
@@ -199,10 +200,11 @@ func (n *Node) followAllowance(e *entry, a *quota.Allowance) {
 // the entry continues from them. The caller sets e.mine afterwards.
 func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 	// The old allowance can take no more reports. What no item has carried yet still belongs on its period's invoice.
+	n.rewindFile(e, e.mine.ID, e.reported.spent, e.reported.refunded)
 	beforeRenewal := max(e.renewal.Spent-e.reported.spent, 0)
-	e.addLate(e.renewal.Rise.Part, beforeRenewal)
-	e.addLate(e.mine.Part, e.spent-e.reported.spent-beforeRenewal)
-	e.addLate(e.fileRecord.get(wordRefundPart), e.reported.refunded-e.refunded)
+	n.addLate(e, e.renewal.Rise.Part, beforeRenewal)
+	n.addLate(e, e.mine.Part, e.spent-e.reported.spent-beforeRenewal)
+	n.addLate(e, e.fileRecord.get(wordRefundPart), e.reported.refunded-e.refunded)
 
 	e.ceiling = 0
 	e.untilMillis = 0
@@ -225,7 +227,7 @@ func (n *Node) replaceAllowance(e *entry, a quota.Allowance) {
 		e.spent = max(e.spent, e.fileRecord.get(wordSpent))
 		e.refunded = max(e.refunded, e.fileRecord.get(wordRefunded))
 	}
-	if e.dropped() != nil {
+	if a.ID == 0 && e.dropped() != nil {
 		return // the file keeps its totals until an item has reported them
 	}
 	if !fileNamesIt && e.renewalRecord.words != nil {
@@ -285,9 +287,28 @@ func (e *entry) setCarry(units int64) {
 
 // addLate queues units that count in what a calendar period has served, but not against the limit. They are negative
 // for a refund. Other quotas have no periods, so their units are dropped.
-func (e *entry) addLate(part, units int64) {
-	if units != 0 && quota.HasPeriods(e.id) {
+func (n *Node) addLate(e *entry, part, units int64) {
+	switch {
+	case units == 0 || !quota.HasPeriods(e.id):
+	case n.booksLate():
+		b := quota.Booking{Part: part, Units: units, PeriodOnly: true}
+		if ok := n.extendBooking(e, b); !ok {
+			n.beginBooking(e, b, e.limit, nil)
+		}
+	default:
 		e.late = addUnits(e.late, part, units)
+	}
+}
+
+// booksLate reports whether addLate makes bookings, which survive the process.
+func (n *Node) booksLate() bool { return n.Level != nil && n.Level() >= quota.PeriodEndLevel }
+
+// rewindFile lowers the file's totals of an allowance that is gone, if the rest is about to be booked. Call it first, so that a new
+// process cannot book the same units again.
+func (n *Node) rewindFile(e *entry, allowance uint64, spent, refunded int64) {
+	if allowance != 0 && e.fileRecord.words[wordAllowance] == allowance && n.booksLate() {
+		e.fileRecord.set(wordSpent, spent)
+		e.fileRecord.set(wordRefunded, refunded)
 	}
 }
 

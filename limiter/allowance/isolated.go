@@ -99,26 +99,38 @@ func (n *Node) unbooked(e *entry, last int64, withSent bool) (units int64) {
 
 // addBooking adds b to the quota's booking for the same part, or begins a new one. admits is true if c has just been admitted.
 func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Booking, admits bool) {
-	sh := n.shardOf(e.id)
-	for _, open := range sh.bookings[e.id] {
+	if ok := n.extendBooking(e, b); ok {
+		return
+	}
+	// A settlement has the terms of its admission, which may be out of date.
+	var label *quota.Label
+	switch ticket := rule.TicketOf(c); {
+	case admits, ticket.Charged == 0:
+		label = n.newLabel(t, c)
+	case ticket.Held: // its admission has made no booking
+		label = n.undatedLabel(c)
+	}
+	n.beginBooking(e, b, c.Rule.Limit, label)
+}
+
+// extendBooking adds b to a booking of the same kind and part, and reports whether the quota has one.
+func (n *Node) extendBooking(e *entry, b quota.Booking) (ok bool) {
+	for _, open := range n.shardOf(e.id).bookings[e.id] {
 		// The log counts each ID once, so units that were added to a sent booking could be lost.
 		sameKind := open.PeriodOnly == b.PeriodOnly && open.Outlived == b.Outlived
 		if !open.sent && open.Part == b.Part && open.Since == b.Since && sameKind {
 			open.Units = min(open.Units+b.Units, quota.MaxUnits)
 			n.Journal.write(open)
-			return
+			return true
 		}
 	}
-	// The booking has all that a new record needs, because the customer may never come again.
-	it := quota.Item{Quota: e.id, Bucket: e.bucket, Limit: c.Rule.Limit, Cycle: e.cycle, Booking: new(b)}
-	// A settlement has the terms of its admission, which may be out of date.
-	switch ticket := rule.TicketOf(c); {
-	case admits, ticket.Charged == 0:
-		it.Label = n.newLabel(t, c)
-	case ticket.Held: // its admission has made no booking
-		it.Label = n.undatedLabel(c)
-	}
-	sh.addBooking(n.Journal.add(n.Incarnation, &it))
+	return false
+}
+
+// beginBooking adds a booking to the journal. It has all that a new record needs, because the customer may never come again.
+func (n *Node) beginBooking(e *entry, b quota.Booking, limit int64, label *quota.Label) {
+	it := quota.Item{Quota: e.id, Bucket: e.bucket, Limit: limit, Cycle: e.cycle, Label: label, Booking: new(b)}
+	n.shardOf(e.id).addBooking(n.Journal.add(n.Incarnation, &it))
 	n.Wake()
 }
 

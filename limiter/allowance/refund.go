@@ -88,7 +88,7 @@ func (n *Node) moveRefunds(e *entry) {
 		case renewed && n.Off.Keeps(quota.RefundNotAcrossReset):
 			// A reset or a deletion has removed the advance from the record. The refund would erase what later requests
 			// have spent, so it counts only in its period.
-			e.addLate(u.Part, -u.Units)
+			n.addLate(e, u.Part, -u.Units)
 		case e.takesRefunds(u.Part):
 			r.set(wordMoved, e.refunded+u.Units) // first, so that a crash cannot refund it twice
 			e.addRefund(u)

@@ -388,7 +388,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 		e.setCarry(e.carry + cost)
 	case ticket.Since != e.record.Since || e.mine.ID == 0:
 		// The allowance that admitted the request is gone, as after a reset. The request must not use up the new limit.
-		e.addLate(admittedPart(ticket), cost)
+		n.addLate(e, admittedPart(ticket), cost)
 	default:
 		n.spend(e, cost)
 		if e.belowHalf() {
@@ -482,7 +482,7 @@ func (n *Node) settleDifference(t rule.Instant, e *entry, c *rule.Charge, more i
 	case renewed && (lateCost || lateRefund):
 		// What began before a reset must not count after it. A cost would use up the new limit, and a refund would
 		// erase what later requests have spent.
-		e.addLate(admittedPart(ticket), more)
+		n.addLate(e, admittedPart(ticket), more)
 	case more > 0 && n.isolated(t) && n.mayBook():
 		// A booking names its part. Otherwise the period in which the outage ends would be billed for the cost.
 		part := n.presentPart(e, t.Millis)

@@ -317,8 +317,10 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	passedBefore, endedOutBefore := r.passedDebt(), r.outIn(t.Part-1)
 	s.renew(r, &t, holder, it)
 	a := r.AllowanceOf(holder)
+	if a == nil || s.level >= PeriodEndLevel {
+		s.updateDropped(r, holder, it)
+	}
 	if a == nil {
-		r.Dropped = slices.DeleteFunc(r.Dropped, func(a Allowance) bool { return a.Holder == holder || s.book.IsLost(a.Holder) })
 		r.Allowances = append(r.Allowances, Allowance{Holder: holder})
 		a = r.AllowanceOf(holder)
 	}
@@ -365,6 +367,18 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	}
 	s.saveQuota(r, &t, it)
 	s.spare = r
+}
+
+// updateDropped deletes a holder's dropped allowances, and those of lost holders. But if the item still names one, its node has not
+// seen the reset, and may spend more. The allowance then stays with the item's totals, in case the node crashes.
+func (s *Rules) updateDropped(r *Record, holder uint64, it *Item) {
+	i := slices.IndexFunc(r.Dropped, func(a Allowance) bool { return a.ID == it.Allowance })
+	if i >= 0 && !it.Close && s.level >= PeriodEndLevel {
+		r.Dropped[i].Spent = it.Spent
+		r.Dropped[i].Refunded = it.Refunded
+		return
+	}
+	r.Dropped = slices.DeleteFunc(r.Dropped, func(a Allowance) bool { return a.Holder == holder || s.book.IsLost(a.Holder) })
 }
 
 // closes reports whether the item deletes a, which it has already resized.

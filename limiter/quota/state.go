@@ -168,8 +168,8 @@ type Record struct {
 	Adoption Adoption `cbor:"15,keyasint,omitempty"`
 	// NoticesDue asks the nodes for another item, because the last command had no room for the record's notices.
 	NoticesDue bool `cbor:"59,keyasint,omitempty"`
-	// Dropped has the allowances of a calendar quota that a reset has deleted, each until its holder's next item. After a crash, a node
-	// compares their totals with its file, and so learns what the period lacks.
+	// Dropped has the allowances of a calendar quota that a reset has deleted, each until its holder has seen that. After a crash, a
+	// node compares their totals with its file, and so learns what the period lacks.
 	Dropped []Allowance `cbor:"60,keyasint,omitempty"`
 	// SpentAhead is what lost successors have left of the part after Part.
 	SpentAhead int64 `cbor:"110,keyasint,omitempty"`
