@@ -260,7 +260,7 @@ func (n *Node) current(e *entry, nowMillis int64) bool {
 }
 
 // takesCharges reports whether a charge after the answer can go to the allowance. A part that has ended must not pay for the charge.
-// So the allowance of such a part qualifies only if it is used up, and no item under way can refill it.
+// So if the part has ended by the node's clock, the allowance qualifies only if it is used up, and no item under way can refill it.
 func (n *Node) takesCharges(e *entry, nowMillis int64) bool {
 	if e.closing && n.Off.Keeps(quota.CarryWhileClosing) {
 		return false // the charge would be lost with the allowance
@@ -268,7 +268,8 @@ func (n *Node) takesCharges(e *entry, nowMillis int64) bool {
 	if e.sent || e.spent < e.mine.Spent+e.mine.Out {
 		return n.current(e, nowMillis)
 	}
-	return e.mine.ID != 0 // it covers nothing, so the whole charge will be owed
+	// It covers nothing, so the whole charge will be owed. But after a reset, the log bills the total in the allowance's part.
+	return n.current(e, logTimeOnly)
 }
 
 // spend raises the allowance's total, even above the ceiling. The log counts the excess as owed.
