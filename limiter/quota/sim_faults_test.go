@@ -50,10 +50,12 @@ type world struct {
 	inventor          bool   // another tenant goes beyond its bounds
 	level             uint64 // of the cluster
 	horizonStuckUntil int    // the tick until which the leader does not raise the horizon
+	uncheckedUntil    int    // the tick until which the leader does not trust its clock, and leaves the log's time as it is
 
 	leaderSkew      int64
 	noMajorityUntil int
 	calm            bool
+	hadOldRules     bool // the log has an entry below quota.PeriodEndLevel
 	renewed         bool // a node has reported a renewal
 	upgrading       bool // the ledgers have counted before, and not all records have their reports
 
@@ -130,8 +132,10 @@ func (w *world) highestLevel() uint64 {
 		return quota.TermsLevel
 	case 5:
 		return quota.AdvancesLevel
+	case 7:
+		return quota.RenewalsLevel
 	}
-	return quota.RenewalsLevel
+	return quota.PeriodEndLevel
 }
 
 func (w *world) addSubject(tenant string) *subject {

@@ -11,6 +11,7 @@ type history struct {
 	versions   map[string][]version
 	changed    [][]string // the keys that each entry has changed
 	horizon    int64
+	stamp      int64 // of the last entry
 	removed    map[string]bool
 	restoredAt int // the entry that has restored a backup, or 0
 }
@@ -136,7 +137,13 @@ func (w *world) commit(apply func(*quota.Rules)) {
 	h.changed = append(h.changed, nil)
 	rules := quota.Open(h, w.off)
 	rules.SetLevel(w.level)
-	rules.Advance(stamp, h.horizon)
+	w.hadOldRules = w.hadOldRules || w.level < quota.PeriodEndLevel
+	unchecked := !w.calm && w.ticks < w.uncheckedUntil && h.stamp != 0
+	h.stamp = pick(unchecked, h.stamp, stamp)
+	rules.Advance(h.stamp, h.horizon)
+	if unchecked {
+		rules.NoteUnstamped()
+	}
 	apply(rules)
 	w.notices, w.lows = append(w.notices, rules.Notices()...), append(w.lows, rules.Lows()...)
 	succeed(rules.Close())

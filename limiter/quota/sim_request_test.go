@@ -181,7 +181,9 @@ func (w *world) settle(n *node, c *charge) {
 	}
 	if held {
 		c.advance.runs = false
-		c.advance.outlived = c.advance.heldIn < c.subject.grid.First(w.log.record(n.applied, c.subject).Part)
+		present := max(w.log.record(n.applied, c.subject).Part, c.subject.grid.At(n.Book().Time)) // the node may have renewed
+		c.advance.outlived = c.advance.heldIn < c.subject.grid.First(present)
+		c.advance.dropped = c.advance.outlived && w.level < quota.PeriodEndLevel
 		c.advance.units = min(c.cost, c.Charge.Cost)
 		ticket.Booked = n.AdmittedInDoubt() > inDoubt // otherwise an allowance has paid
 		w.committed(n, c, ticket)

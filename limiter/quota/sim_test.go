@@ -108,6 +108,14 @@ func TestSimulator_Schedules(t *testing.T) {
 		}
 	})
 	t.Run("terms", func(t *testing.T) { playSchedules(t, runTerms, *schedules/8) })
+	t.Run("ends", func(t *testing.T) { playSchedules(t, runEnd, max(*schedules/8, 50)) })
+}
+
+// In this schedule, other requests' costs take the units of an advance, whose own cost comes after the window's end.
+func TestSimulator_AdvanceOutlivesItsWindow(t *testing.T) {
+	if broken := play(7508, nil, 0, nil); broken != "" {
+		t.Error(broken)
+	}
 }
 
 func defaultSchedules() uint64 {
@@ -137,7 +145,7 @@ func TestSimulator_NeedsEverySafeguard_Long(t *testing.T) {
 	longtest.Skip(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	for off := quota.Safeguards(1); off < quota.EndOfSafeguards; off++ {
-		shop := pick(off >= quota.ReferenceOnce, runShop, nil)
+		shop := pick(off >= quota.ReferenceOnce, runShop, pick(off >= quota.EndedWindowPays, runEnd, nil))
 		seed, broken := search(20_000, shop, off)
 		if t.Logf("-without %d -seed %d: %s", off, seed, broken); broken == "" {
 			t.Errorf("no schedule needs the safeguard with the number %d", off)

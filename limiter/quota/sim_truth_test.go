@@ -2,6 +2,7 @@ package quota_test
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"sluice/limiter/allowance"
@@ -28,6 +29,7 @@ type event struct {
 	units, part int64 // units is negative for a refund
 	era         int
 	limit       int64 // of an advance
+	earlier     int64 // by how many parts an overage's request was admitted before it
 	index       int   // an advance was admitted by the state after this entry, or an earlier one
 	committed   bool  // the request has spent the advance that it held
 	file        *file
@@ -42,8 +44,9 @@ type event struct {
 	// estimate is what a request has held in the part heldIn, if it spends only its cost. runs is true until that cost is known.
 	estimate, heldIn int64
 	runs             bool
-	// outlived means that the cost became known after the estimate's window had ended. Overages may have taken its units there.
-	outlived bool
+	// outlived means that the cost became known after the estimate's window had ended. It may be owed then, like an overage.
+	// dropped means that this happened below quota.PeriodEndLevel, where such a cost does not count against the limit.
+	outlived, dropped bool
 }
 
 // The kinds of events.
@@ -80,7 +83,12 @@ func (q *subject) least(era int, last int64) int64 {
 			if e.booked && e.kind == overage && e.part < q.grid.First(last) { // the log may have forgotten what its window has spent
 				return false
 			}
-			return !e.outlived && e.era == era && e.part >= first && (e.part <= last || e.kind == refund) && e.kind != doubt && (e.kind != overage || !e.file.lost)
+			if e.kind == doubt || e.dropped {
+				return false
+			}
+			uncovered := e.kind == overage || e.outlived // no allowance is in doubt for these units if their file is lost
+			inWindows := e.part >= first && (e.part <= last || e.kind == refund)
+			return e.era == era && inWindows && !(uncovered && e.file.lost)
 		})
 	}
 	first := q.grid.First(last)
@@ -102,7 +110,8 @@ func (q *subject) most(era int, last int64, reported bool) int64 {
 		if e.kind == overage {
 			return e.era >= era || e.blind || e.process.killed || q.deleted
 		}
-		if e.estimate > 0 && q.grid.Subwindows > 1 { // it may have moved to a later part with its allowance
+		moves := e.estimate > 0 && q.grid.Subwindows > 1 // to a later part, with its allowance
+		if moves || e.outlived {
 			return e.era >= era
 		}
 		return e.era >= era && e.part >= q.grid.First(last) && (e.kind != refund || reported && e.arrives())
@@ -206,12 +215,14 @@ func (w *world) settled(n *node, c *charge, ticket rule.Ticket, more int64) {
 	e := &event{kind: overage, units: more, part: q.grid.At(n.Book().Time), era: q.era(n.applied), file: n.file, process: n.process}
 	e.blind = !n.Stats().Ready || w.log.record(n.applied, q).Since == 0
 	switch a := c.advance; {
-	case more < 0 && ticket.Isolated: // the advance may have been booked in another part
-		e.kind, e.part, e.era, e.index, e.forfeit = refund, ticket.Charged-1, a.era, int(rule.Forever), true
+	case more < 0 && ticket.Isolated:
+		e.kind, e.part, e.era, e.index = refund, ticket.Charged-1, a.era, int(rule.Forever)
+		e.forfeit = a.period == 0 // the node's clock may be ahead, so that the advance was booked in another part
 	case more < 0:
 		e.kind, e.part, e.era, e.index, e.volatile = refund, a.part, a.era, a.index, w.log.record(n.visible, q).Since != ticket.Since
 	case a != nil:
 		e.era, e.blind = a.era, e.blind || a.blind
+		e.earlier = max(e.part-a.part, 0)
 	}
 	q.events = append(q.events, e)
 }
@@ -308,8 +319,7 @@ func (w *world) stuck(q *subject, last int64) (units int64) {
 	return units + q.reserved(w.log.record(w.log.last(), q), last)
 }
 
-// checkPeriods checks what the calendar periods have served. A reset does not change that, but the counts of a deleted allowance
-// end with their process.
+// checkPeriods checks what the calendar periods have served. A reset does not change that.
 func (w *world) checkPeriods(q *subject) {
 	r := w.log.record(w.log.last(), q)
 	served, total := map[int64]int64{r.Part: r.Period.Served}, r.Period.Served
@@ -317,8 +327,13 @@ func (w *world) checkPeriods(q *subject) {
 		units := decoded[quota.Period](w.log, w.log.last(), quota.PeriodKey(q.id, part)).Served
 		served[part], total = served[part]+units, total+units
 	}
+	// Below quota.PeriodEndLevel, the counts of a deleted allowance end with their process. From then on, they do so only if the record
+	// was deleted after a reset, and the node was down until then.
+	wasReset := len(q.resets) > 0
+	forgets := pick(w.hadOldRules, wasReset || q.deleted, wasReset && q.deleted)
 	reported := func(e *event) bool {
-		return !e.file.lost && (e.booked || !e.process.killed || len(q.resets) == 0 && !q.deleted)
+		forgotten := forgets && e.process != nil && e.process.killed && !e.booked
+		return !e.file.lost && !forgotten
 	}
 	least := q.sum(func(e *event) bool { return e.kind == refund || e.kind != doubt && reported(e) })
 	most := q.sum(func(e *event) bool { return e.kind != doubt && (e.kind != refund || e.arrives() && reported(e)) })
@@ -329,5 +344,16 @@ func (w *world) checkPeriods(q *subject) {
 			return e.part == part && (e.kind == refund || e.kind == advance && reported(e)) || e.period != 0 && e.period == part && reported(e)
 		})
 		w.check(served[part] >= least, "wrong periods: %s has served at least %d in period %d, not %v", q.name, least, part, served)
+	}
+	// An overage may reach the log in a later period, but nothing counts in a period before its request.
+	var upTo int64
+	for _, part := range slices.Sorted(maps.Keys(served)) {
+		upTo += served[part]
+		if served[part] > 0 {
+			most := q.sum(func(e *event) bool {
+				return e.kind != doubt && e.kind != refund && cmp.Or(e.period, e.part-e.earlier) <= part
+			})
+			w.check(upTo <= most, "wrong periods: %s has served at most %d up to period %d, not %v", q.name, most, part, served)
+		}
 	}
 }
