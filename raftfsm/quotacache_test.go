@@ -1,6 +1,7 @@
 package raftfsm_test
 
 import (
+	"bytes"
 	"math/rand/v2"
 	"testing"
 
@@ -50,6 +51,35 @@ func TestQuotaCache_NeverChangesTheState(t *testing.T) {
 			want = got
 		} else if got != want {
 			t.Errorf("a cache of %d bytes changes the state", tt.bytes)
+		}
+	}
+}
+
+// The rules on a plain map have neither batches nor caches.
+func TestApply_StoresTheSameQuotasAsAMap(t *testing.T) {
+	t.Parallel()
+	const owners = 200
+	for seed := range uint64(3) {
+		f, random := fsmtest.Fresh(t), rand.New(rand.NewPCG(seed, 2))
+		c := newFreeTier(f, owners)
+		for round := range 30 {
+			c.serve(100, func() int { return random.IntN(owners) })
+			f.Index++ // for an entry that is refused, because its Sync names no file
+			refused := state.SyncQuotas{Node: "node_0", Sync: quota.Encode(&quota.Sync{Items: make([]quota.Item, 3)})}
+			c.entries = append(c.entries, fsmtest.LogOf(t, f.Index, state.Envelope{ProposedAt: f.Now, Command: refused}))
+			if round%10 != 9 {
+				continue
+			}
+			applyAll(t, f.FSM, c.entries, func() int { return 1 + random.IntN(4) })
+			c.entries = nil
+			for key, want := range c.values {
+				if got := fsmtest.Get[[]byte](t)(f.View.Quota([]byte(key))); !bytes.Equal(got, want) {
+					t.Fatalf("seed %d, round %d: key %x has %x, want %x", seed, round, key, got, want)
+				}
+			}
+			if err := f.FSM.Restore(fsmtest.Reader(fsmtest.TakeSnapshot(t, f.FSM))); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
 }

@@ -279,7 +279,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	}
 	s.Items = append(s.Items, it)
 	n.entries = append(n.entries, e)
-	n.bytes += len(quota.Encode(&it))
+	n.bytes += len(quota.Encode(&s.Items[len(s.Items)-1])) // &it would move each item to the heap
 }
 
 // reportCounts puts the allowance's totals into an item, and moves the oldest late units there.

@@ -71,7 +71,7 @@ func DecodeInto[T any](v *T, value []byte) error {
 func decodeListed(value []byte, v any) bool {
 	c := coder{data: value}
 	listed := c.value(v)
-	return listed && !c.failed && len(c.data) == 0
+	return listed && !c.failed && c.at == len(c.data)
 }
 
 // The first bytes of CBOR's items (RFC 8949, section 3). The low five bits hold a small number, or the size of a larger one.
@@ -94,7 +94,8 @@ const always, omitZero presence = true, false
 // coder either writes or reads the fields that it is shown. If it writes, it does not change them.
 type coder struct {
 	writing bool
-	data    []byte // written so far, or still to be read
+	data    []byte // written so far, or all that there is to read
+	at      int    // how much of data was read; cutting data instead would cost a write barrier for each field
 	fields  uint64 // of the current struct: written so far, or still to be read
 	failed  bool
 }
@@ -102,49 +103,61 @@ type coder struct {
 // fail marks the bytes as unreadable. It drops the rest of them, so that further reads need no check.
 func (c *coder) fail() {
 	c.failed = true
-	c.data = nil
+	c.at = len(c.data)
 }
 
-// appendHead appends the number or the length with which an item begins, in its shortest form.
-func appendHead(b []byte, major byte, n uint64) []byte {
+// writeHead writes the number or the length with which an item begins, in its shortest form.
+func (c *coder) writeHead(major byte, n uint64) {
 	switch {
 	case n < 24:
-		return append(b, major|byte(n))
+		c.data = append(c.data, major|byte(n))
 	case n <= math.MaxUint8:
-		return append(b, major|24, byte(n))
+		c.data = append(c.data, major|24, byte(n))
 	case n <= math.MaxUint16:
-		return binary.BigEndian.AppendUint16(append(b, major|25), uint16(n))
+		c.data = append(c.data, major|25, byte(n>>8), byte(n))
 	case n <= math.MaxUint32:
-		return binary.BigEndian.AppendUint32(append(b, major|26), uint32(n))
+		c.data = binary.BigEndian.AppendUint32(append(c.data, major|26), uint32(n))
+	default:
+		c.data = binary.BigEndian.AppendUint64(append(c.data, major|27), n)
 	}
-	return binary.BigEndian.AppendUint64(append(b, major|27), n)
 }
 
 // readHead reads the number or the length with which an item begins.
 func (c *coder) readHead(major byte) (n uint64) {
-	if len(c.data) == 0 || c.data[0]-major > 27 { // also true for any other major type, because bytes wrap around
+	rest := c.data[c.at:]
+	if len(rest) == 0 {
 		c.fail()
 		return 0
 	}
-	low := c.data[0] - major
-	c.data = c.data[1:]
-	if low < 24 {
+	switch low := rest[0] - major; { // above 27 for any other major type, because bytes wrap around
+	case low < 24:
+		c.at++
 		return uint64(low)
+	case low == 24 && len(rest) > 1:
+		c.at += 2
+		return uint64(rest[1])
+	case low == 25 && len(rest) > 2:
+		c.at += 3
+		return uint64(binary.BigEndian.Uint16(rest[1:]))
+	case low == 26 && len(rest) > 4:
+		c.at += 5
+		return uint64(binary.BigEndian.Uint32(rest[1:]))
+	case low == 27 && len(rest) > 8:
+		c.at += 9
+		return binary.BigEndian.Uint64(rest[1:])
 	}
-	for _, b := range c.take(1 << (low - 24)) {
-		n = n<<8 | uint64(b)
-	}
-	return n
+	c.fail()
+	return 0
 }
 
 // take reads n bytes. It fails, and returns nil, if fewer are left.
 func (c *coder) take(n uint64) []byte {
-	if n > uint64(len(c.data)) {
+	if n > uint64(len(c.data)-c.at) {
 		c.fail()
 		return nil
 	}
-	taken := c.data[:n]
-	c.data = c.data[n:]
+	taken := c.data[c.at:][:n]
+	c.at += len(taken)
 	return taken
 }
 
@@ -153,7 +166,7 @@ func (c *coder) begin() (head int, outer uint64) {
 	head = len(c.data)
 	outer = c.fields
 	if c.writing {
-		c.data = append(c.data, cborMap) // end replaces this byte when the number of fields is known
+		c.data = append(c.data, cborMap) // end completes this byte when the number of fields is known
 		c.fields = 0
 	} else {
 		c.fields = c.readHead(cborMap)
@@ -163,9 +176,13 @@ func (c *coder) begin() (head int, outer uint64) {
 
 // end finishes a struct, and returns to the one around it. A reader fails if a field is left, which is unknown or out of order.
 func (c *coder) end(head int, outer uint64) {
-	if c.writing {
-		c.data = slices.Replace(c.data, head, head+1, appendHead(make([]byte, 0, 9), cborMap, c.fields)...)
-	} else if c.fields != 0 {
+	switch {
+	case c.writing && c.fields < 24:
+		c.data[head] |= byte(c.fields)
+	case c.writing: // the fields' numbers are bytes, so their count is one too
+		c.data[head] |= 24
+		c.data = slices.Insert(c.data, head+1, byte(c.fields))
+	case c.fields != 0:
 		c.fail()
 	}
 	c.fields = outer
@@ -173,19 +190,33 @@ func (c *coder) end(head int, outer uint64) {
 
 // field writes or reads a field's number, and reports whether the value must follow. A reader ignores written.
 func (c *coder) field(number byte, written presence) bool {
+	if !c.writing {
+		return c.readField(number)
+	}
+	if written {
+		c.writeField(number)
+	}
+	return bool(written)
+}
+
+func (c *coder) writeField(number byte) {
+	if number >= 24 {
+		c.data = append(c.data, cborUint|24)
+	}
+	c.data = append(c.data, number)
+	c.fields++
+}
+
+// readField reads a field's number if that field comes next, and reports whether it does.
+func (c *coder) readField(number byte) bool {
+	rest := c.data[c.at:]
 	switch {
-	case c.writing:
-		if written {
-			c.data = appendHead(c.data, cborUint, uint64(number))
-			c.fields++
-		}
-		return bool(written)
-	case c.fields == 0 || len(c.data) < 2:
+	case c.fields == 0 || len(rest) < 2:
 		return false
-	case number < 24 && c.data[0] == number:
-		c.data = c.data[1:]
-	case c.data[0] == 24 && c.data[1] == number:
-		c.data = c.data[2:]
+	case number < 24 && rest[0] == number:
+		c.at++
+	case rest[0] == 24 && rest[1] == number:
+		c.at += 2
 	default:
 		return false
 	}
@@ -209,23 +240,41 @@ func nonzero[T comparable](c *coder, number byte, v *T) bool {
 	return follows(c, number, v, presence(c.writing && *v != *new(T)))
 }
 
+// Most fields are numbers, and most of those are missing. So uint and int save the calls that follows would cost.
+
 func (c *coder) uint(number byte, v *uint64, p presence) {
-	if follows(c, number, v, p || *v != 0) {
+	switch {
+	case c.writing:
+		if p || *v != 0 {
+			c.writeField(number)
+			c.unsigned(v)
+		}
+	case c.readField(number):
 		c.unsigned(v)
+	default:
+		*v = 0
 	}
 }
 
 func (c *coder) unsigned(v *uint64) {
 	if c.writing {
-		c.data = appendHead(c.data, cborUint, *v)
+		c.writeHead(cborUint, *v)
 	} else {
 		*v = c.readHead(cborUint)
 	}
 }
 
 func (c *coder) int(number byte, v *int64, p presence) {
-	if follows(c, number, v, p || *v != 0) {
+	switch {
+	case c.writing:
+		if p || *v != 0 {
+			c.writeField(number)
+			c.signed(v)
+		}
+	case c.readField(number):
 		c.signed(v)
+	default:
+		*v = 0
 	}
 }
 
@@ -233,10 +282,10 @@ func (c *coder) signed(v *int64) {
 	// A reader fails if the sign comes out wrong, because the number then does not fit into an int64.
 	switch {
 	case c.writing && *v < 0:
-		c.data = appendHead(c.data, cborNegative, uint64(^*v))
+		c.writeHead(cborNegative, uint64(^*v))
 	case c.writing:
-		c.data = appendHead(c.data, cborUint, uint64(*v))
-	case len(c.data) > 0 && c.data[0]&^cborLowBits == cborNegative:
+		c.writeHead(cborUint, uint64(*v))
+	case c.at < len(c.data) && c.data[c.at]&^cborLowBits == cborNegative:
 		*v = ^int64(c.readHead(cborNegative))
 		if *v >= 0 {
 			c.fail()
@@ -273,7 +322,8 @@ func (c *coder) text(number byte, v *string, p presence) {
 		return
 	}
 	if c.writing {
-		c.data = append(appendHead(c.data, cborText, uint64(len(*v))), *v...)
+		c.writeHead(cborText, uint64(len(*v)))
+		c.data = append(c.data, *v...)
 		return
 	}
 	text := c.take(c.readHead(cborText))
@@ -292,7 +342,8 @@ func (c *coder) id(number byte, v []byte) {
 		return
 	}
 	if c.writing {
-		c.data = append(appendHead(c.data, cborBytes, uint64(len(v))), v...)
+		c.writeHead(cborBytes, uint64(len(v)))
+		c.data = append(c.data, v...)
 		return
 	}
 	size := c.readHead(cborBytes)
@@ -309,11 +360,11 @@ func elements[T any](c *coder, number byte, v *[]T) int {
 	switch {
 	case !present:
 	case c.writing:
-		c.data = appendHead(c.data, cborArray, uint64(len(*v)))
+		c.writeHead(cborArray, uint64(len(*v)))
 	default:
 		n := c.readHead(cborArray)
 		switch {
-		case n > uint64(min(len(c.data), MaxItems)): // a damaged length must not cause a large allocation
+		case n > uint64(min(len(c.data)-c.at, MaxItems)): // a damaged length must not cause a large allocation
 			c.fail()
 		case *v == nil || n > uint64(cap(*v)):
 			*v = make([]T, n)

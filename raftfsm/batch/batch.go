@@ -161,6 +161,7 @@ func (b *Batch) remember(key, value []byte) {
 			clear(b.missing)
 		}
 		b.missing[string(key)] = true
+	case record.IsQuotaRecord(key): // a Sync reads hundreds of these, and rewrites each at once
 	case len(b.seen) < maxSeen:
 		b.seen[string(key)] = value
 	}
@@ -168,6 +169,13 @@ func (b *Batch) remember(key, value []byte) {
 
 // Has reports whether the key exists.
 func (b *Batch) Has(key []byte) bool { return b.Get(key) != nil }
+
+// Expect makes room for so many changes of the current entry. Growing step by step would cost more than the changes.
+func (b *Batch) Expect(changes int) {
+	if len(b.cmd) == 0 {
+		b.cmd = make(map[string][]byte, changes)
+	}
+}
 
 // Put takes ownership of value.
 func (b *Batch) Put(key, value []byte) {
@@ -276,6 +284,10 @@ func (b *Batch) Written() (size int) {
 
 // Keep finishes the current entry: its changes become part of Changes.
 func (b *Batch) Keep() {
+	if len(b.done) == 0 { // most batches have one entry, whose changes need no copy
+		b.size = b.Written()
+		b.done, b.cmd = b.cmd, b.done
+	}
 	for key, value := range b.cmd {
 		if old, ok := b.done[key]; ok {
 			b.size -= entrySize(key, old)

@@ -10,6 +10,11 @@ import (
 // QuotaKey returns the store's key for a key of package quota.
 func QuotaKey(key []byte) []byte { return Quota.Key(string(key)) }
 
+// IsQuotaRecord reports whether key is the store's key of a quota.Record.
+func IsQuotaRecord(key []byte) bool {
+	return len(key) > 1 && KindOf(key) == Quota && key[1] == quota.RecordPrefix
+}
+
 // Quota returns the value of a key of package quota, or nil.
 func (v *View) Quota(key []byte) (value []byte, err error) {
 	err = v.read(func(r Reading) error {

@@ -15,6 +15,7 @@ func syncQuotas(b *batch.Batch, c state.SyncQuotas) state.Result {
 	if wasRemoved(b, c.Node) {
 		return batch.Refuse(state.CodeConflict)
 	}
+	b.Expect(len(sync.Items) + 1) // the records and the Book
 	if withQuotas(b, func(rules *quota.Rules) { err = rules.Sync(c.Node, sync) }); err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
