@@ -1,6 +1,7 @@
 package allowance
 
 import (
+	"slices"
 	"time"
 
 	"sluice/limiter/internal/rule"
@@ -15,6 +16,10 @@ const (
 	routinePerSecond = 500
 	// Routine items begin a Sync only if the budget would nearly fill it, because each Sync costs every node a write to its disk.
 	leastBudget = quota.MaxItems * 3 / 4
+	// Each queue gets leastItems of a Sync before any gets more, so that none starves.
+	leastItems = 8
+	// A Sync with a draw takes one more refill, and one more routine item, for each itemEvery that a commit usually takes.
+	itemEvery = time.Millisecond
 	// scanEvery is how often each entry is checked for idleness.
 	scanEvery = int64(30 * time.Second)
 )
@@ -92,7 +97,10 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	n.bytes = 0
 	n.fillBookings(t, s)
 	for p := range priorities {
-		n.fillItems(t, s, p)
+		n.fillItems(t, s, p, leastItems)
+	}
+	for p := range priorities {
+		n.fillItems(t, s, p, n.furtherItems(s, p))
 	}
 	n.refilling = n.refilling && n.tenants.waiting(soon)
 	flushGoesOn := n.flushing && n.tenants.waiting(routine)
@@ -107,11 +115,26 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 	}
 }
 
-// fillItems adds items for the entries in the queue p, until the queue is empty or s should get no more of them.
-func (n *Node) fillItems(t rule.Instant, s *quota.Sync, p priority) {
+// furtherItems returns how many items of a priority s may have beyond leastItems.
+//
+// A waiting request pays for each item ahead of it in the log, because one goroutine on its node applies them all. If refills filled
+// every Sync, that goroutine would never rest, and a follower would fall further and further behind. Slow commits allow more items,
+// so that a cluster over regions still refills in time.
+func (n *Node) furtherItems(s *quota.Sync, p priority) int {
+	flush := p == routine && n.flushing // a backup, an invoice or a stop waits for these
+	canWait := p >= soon && !flush
+	if canWait && slices.ContainsFunc(s.Items, func(it quota.Item) bool { return it.Need > 0 }) {
+		return int(n.CommitTime() / itemEvery)
+	}
+	return quota.MaxItems
+}
+
+// fillItems adds up to most items for the entries in the queue p, until the queue is empty or s should get no more of them.
+func (n *Node) fillItems(t rule.Instant, s *quota.Sync, p priority, most int) {
+	end := len(s.Items) + most
 	// An entry may turn out to need no item, but its record may have to be read. So the number of entries is bounded too.
 	for range 4 * quota.MaxItems {
-		if quota.Full(s.Items, n.bytes) || !n.wantsItem(s, p) {
+		if len(s.Items) >= end || quota.Full(s.Items, n.bytes) || !n.wantsItem(s, p) {
 			return
 		}
 		e := n.tenants.pop(p)
