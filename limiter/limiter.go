@@ -331,7 +331,7 @@ func (l *Limiter) SetState(s State) {
 		l.ledger.ExpectPeers(l.instant().Mono)
 		l.wakeGossip()
 	}
-	if l.ledger.History.Load().BehindHorizon(s.HorizonMillis) {
+	if l.ledger.History.Load().BehindHorizon(s.HorizonMillis) || l.ledger.AwaitsRestore() {
 		l.wakeHighWater()
 	}
 	l.pruneHandoffs(s.Leaves, min(l.instant().Millis, s.HorizonMillis))

@@ -8,6 +8,8 @@ type (
 	Loss = rule.Loss
 	// Mark stands for an ended process of a node, in a Loss.
 	Mark = rule.Mark
+	// Jump says which counters a node has dropped before its clock jumped back, in a Loss.
+	Jump = rule.Jump
 	// Shortfall is a part of a limit that clients cannot use now.
 	Shortfall = rule.Shortfall
 	// Holding is the part of a limit that one node holds.

@@ -32,6 +32,7 @@ func (f *FSM) Limiter() state.LimiterState {
 	l.Excesses = slices.Clone(l.Excesses)
 	for i := range l.Losses {
 		l.Losses[i].Marks = slices.Clone(l.Losses[i].Marks)
+		l.Losses[i].Jumps = slices.Clone(l.Losses[i].Jumps)
 	}
 	return l
 }

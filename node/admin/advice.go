@@ -326,10 +326,12 @@ func (v survey) restorable() bool { return v.Level >= state.LevelOf(state.TypeRe
 func (v survey) lostShares() []cause {
 	const mostNames = 3
 	var parts, names []string
+	var jump string
 	for _, f := range v.Shortfalls {
 		if f.Cause != adminapi.CauseLost {
 			continue
 		}
+		jump = cmp.Or(jump, f.JumpText())
 		parts = append(parts, f.LossText())
 		for _, id := range f.Nodes {
 			names = append(names, cmp.Or(v.names[id], id))
@@ -345,7 +347,7 @@ func (v survey) lostShares() []cause {
 		who += fmt.Sprintf(" and %d more", len(names)-mostNames)
 	}
 	c := cause{
-		text:     fmt.Sprintf("%s: the cluster does not know what %s spent", strings.Join(parts, "; "), who),
+		text:     fmt.Sprintf("%s: the cluster does not know what %s spent%s", strings.Join(parts, "; "), who, jump),
 		advice:   advice("give the lost shares back with `sluice limits restore --yes`; without --yes, it only says by how much limits can then be exceeded"),
 		explains: func(s symptom) bool { return s.Is(codeSharesLost) },
 	}

@@ -39,6 +39,16 @@ type Shortfall struct {
 	Cause  string   `json:"cause"`
 	Nodes  []string `json:"nodes"`  // ids of the nodes whose shares are lost or out of reach
 	Detail string   `json:"detail"` // for people
+	// Jumped is true if a jump of a clock has cost some of the shares. Clients find that in Detail.
+	Jumped bool `json:"-"`
+}
+
+// JumpText returns the end of a sentence that names a clock as the cause of the loss, or "".
+func (f *Shortfall) JumpText() string {
+	if f.Jumped {
+		return " before a clock jumped"
+	}
+	return ""
 }
 
 // LimitsRestore is the body of [RestoreLimits].

@@ -26,6 +26,7 @@ func (lv *Live) LimiterNow() limiter.State {
 	s := LimiterState(lv.fsm.Limiter(), lv.fsm.Resets())
 	s.Quotas = lv.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
 	s.RecordGrants = lv.fsm.Level() >= state.Level8
+	s.ReportJumps = lv.fsm.Level() >= state.Level9
 	lv.Adopt()
 	return s
 }
@@ -44,9 +45,13 @@ func LimiterState(l state.LimiterState, resets []state.Reset) limiter.State {
 		for i, m := range loss.Marks {
 			marks[i] = limiter.Mark(m)
 		}
+		var jumps []limiter.Jump
+		for _, j := range loss.Jumps {
+			jumps = append(jumps, limiter.Jump(j))
+		}
 		out.Losses = append(out.Losses, limiter.Loss{
 			Node: loss.Node, RecordedMillis: loss.Recorded, ShortMillis: loss.Short, MinuteMillis: loss.Minute,
-			EmptyMillis: loss.Empty, Marks: marks,
+			EmptyMillis: loss.Empty, Marks: marks, Jumps: jumps,
 		})
 	}
 	for _, in := range l.StandIns {

@@ -47,7 +47,9 @@ func horizon(b *batch.Batch, c state.Horizon) state.Result {
 }
 
 func reportLosses(b *batch.Batch, c state.ReportLosses) state.Result {
-	invalid := func(l state.Loss) bool { return !batch.ValidID(l.Node) || len(l.Marks) > shares.MaxMarks }
+	invalid := func(l state.Loss) bool {
+		return !batch.ValidID(l.Node) || len(l.Marks) > shares.MaxMarks || len(l.Jumps) > shares.MaxJumps
+	}
 	if len(c.Losses) > maxLeaves+1 || slices.ContainsFunc(c.Losses, invalid) {
 		return batch.Refuse(state.CodeInvalid)
 	}

@@ -9,11 +9,14 @@ import (
 // MaxMarks is the most marks in a loss. A limiter remembers twelve processes.
 const MaxMarks = 32
 
+// MaxJumps is the most jumps in a loss.
+const MaxJumps = 24
+
 // maxExcesses bounds LimiterState.Excesses.
 const maxExcesses = 16
 
 // Report replaces the loss of one node, in the log entry with this index. A mark that was reported before keeps its index, and
-// stays restored.
+// stays restored. A jump keeps its time in the same way.
 func Report(l *state.LimiterState, loss state.Loss, index uint64) {
 	var old state.Loss
 	at := slices.IndexFunc(l.Losses, func(o state.Loss) bool { return o.Node == loss.Node })
@@ -25,6 +28,16 @@ func Report(l *state.LimiterState, loss state.Loss, index uint64) {
 		loss.Marks[i] = state.LossMark{Millis: m.Millis, Index: index}
 		if j := slices.IndexFunc(old.Marks, func(o state.LossMark) bool { return o.Millis == m.Millis }); j >= 0 {
 			loss.Marks[i] = old.Marks[j]
+		}
+	}
+	loss.Jumps = slices.Clone(loss.Jumps)
+	for i, jump := range loss.Jumps {
+		loss.Jumps[i].Restored = false
+		same := func(o state.LossJump) bool {
+			return o.FromMillis == jump.FromMillis && o.ToMillis == jump.ToMillis && o.UntilMillis == jump.UntilMillis
+		}
+		if j := slices.IndexFunc(old.Jumps, same); j >= 0 {
+			loss.Jumps[i] = old.Jumps[j]
 		}
 	}
 	if at >= 0 {
@@ -52,6 +65,9 @@ func Restore(l *state.LimiterState, c state.RestoreShares, index uint64) bool {
 		loss.Recorded, loss.Short, loss.Minute, loss.Empty = 0, 0, 0, 0
 		for j := range loss.Marks {
 			loss.Marks[j].Restored = true
+		}
+		for j := range loss.Jumps {
+			loss.Jumps[j].Restored = true
 		}
 		if c.Excess != nil {
 			loss.Index = index // a second restore of the same losses would fill the token buckets again

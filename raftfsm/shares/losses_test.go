@@ -30,6 +30,19 @@ func TestReport_KeepsWhatIsKnownOfAMark(t *testing.T) {
 	}
 }
 
+func TestReport_KeepsWhatIsKnownOfAJump(t *testing.T) {
+	t.Parallel()
+	var l state.LimiterState
+	Report(&l, state.Loss{Node: "a", Jumps: []state.LossJump{{ToMillis: 5, UntilMillis: 90, AtMillis: 6}}}, 1)
+	Restore(&l, state.RestoreShares{Seen: 1}, 2)
+	jumps := []state.LossJump{{ToMillis: 5, UntilMillis: 90, AtMillis: 8}, {ToMillis: 5, UntilMillis: 95, AtMillis: 8, Restored: true}}
+	Report(&l, state.Loss{Node: "a", Jumps: jumps}, 3)
+	want := []state.LossJump{{ToMillis: 5, UntilMillis: 90, AtMillis: 6, Restored: true}, {ToMillis: 5, UntilMillis: 95, AtMillis: 8}}
+	if got := l.Losses[0].Jumps; !slices.Equal(got, want) {
+		t.Errorf("the jumps are %+v, want %+v", got, want)
+	}
+}
+
 func TestRestore_NeedsToKnowAllLosses(t *testing.T) {
 	t.Parallel()
 	var l state.LimiterState

@@ -9,6 +9,19 @@ type Loss struct {
 	Marks    []LossMark `cbor:"5,keyasint"`
 	Minute   int64      `cbor:"7,keyasint,omitempty"`
 	Index    uint64     `cbor:"6,keyasint"` // of the log entry that last reported it, or restored it with an Excess; 0 in a report
+
+	Jumps []LossJump `cbor:"8,keyasint,omitempty" level:"9"`
+}
+
+// LossJump says which counters a node has dropped before its clock jumped back. The fields are those of the limiter's Jump. The first
+// three identify it. A report cannot change the others of a jump that the log has, and cannot restore one.
+type LossJump struct {
+	FromMillis      int64 `cbor:"1,keyasint"`
+	ToMillis        int64 `cbor:"2,keyasint"`
+	UntilMillis     int64 `cbor:"3,keyasint"`
+	MinWindowMillis int64 `cbor:"4,keyasint,omitempty"`
+	AtMillis        int64 `cbor:"5,keyasint"`
+	Restored        bool  `cbor:"6,keyasint,omitempty"`
 }
 
 // LossMark is the high-water mark of an ended process. A report sets only Millis.

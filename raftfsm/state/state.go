@@ -19,7 +19,7 @@
 //   - Scopes: [ScopeAllows], [ScopeCovers], [ScopesWithin].
 //   - Requests: [AuditEvent], [AuditFilter], [Pair], [Idempotency].
 //   - The cluster: [ClusterSecrets], [SigningKey], [NodeInfo], [Settings], [GossipKeyring], [GossipKey], [ClusterLevel].
-//   - The limiter: [LimiterState], [Roster], [LeaveInfo], [Loss], [LossMark], [StandIn], [Reset].
+//   - The limiter: [LimiterState], [Roster], [LeaveInfo], [Loss], [LossMark], [LossJump], [StandIn], [Reset].
 //
 // # Commands
 //

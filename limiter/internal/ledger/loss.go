@@ -12,11 +12,14 @@ import (
 func (l *Ledger) Losses(t rule.Instant) (unreported []rule.Loss) {
 	v := l.View.Load()
 	report := func(loss rule.Loss) {
-		if len(loss.Marks) > 0 && !v.State.LossOf(loss.Node).Reports(&loss) {
+		logged := v.State.LossOf(loss.Node)
+		hadJumps := logged != nil && len(logged.Jumps) > 0
+		matters := len(loss.Marks) > 0 || len(loss.Jumps) > 0 || hadJumps
+		if matters && !logged.Reports(&loss) {
 			unreported = append(unreported, loss)
 		}
 	}
-	own := rule.Loss{Node: l.Self, EmptyMillis: l.Tokens.Evidence.EmptySince(v, t)}
+	own := rule.Loss{Node: l.Self, EmptyMillis: l.Tokens.Evidence.EmptySince(v, t), Jumps: l.Jumps(v, t.Millis)}
 	epochs, absence := l.History.Load().Epochs, l.Absence.Load()
 	for i := range epochs {
 		epoch := &epochs[i]

@@ -38,7 +38,7 @@ func (l *Ledger) Doubtful(charges []rule.Charge, verdicts []rule.Verdict) bool {
 		why := verdicts[i].Reason
 		// A token bucket's content on other nodes is an estimate, so it can seem used up although a share is missing.
 		estimated := why == rule.ReasonUsedUp && charges[i].Rule.Algorithm == rule.TokenBucket
-		mayLackShares := why.Passing() || why == rule.ReasonLost || estimated
+		mayLackShares := why.Passing() || why == rule.ReasonLost || why == rule.ReasonGone || estimated
 		if !l.MayDoubt(&charges[i]) || !mayLackShares {
 			return false
 		}
@@ -105,7 +105,7 @@ func (l *Ledger) Missing(t rule.Instant, c *rule.Charge) Missing {
 		var units int64
 		for slot, node := range r.IDs {
 			pos := r.Holder(slot)
-			missing := s.LastLost(node, g, v.Generation(id)) >= first
+			missing := max(s.LastLost(node, g, v.Generation(id)), s.LastDropped(node, g, first, n)) >= first
 			if !missing && writeOff {
 				missing = l.outOfReach(v, r, pos, g.Span, t)
 			}

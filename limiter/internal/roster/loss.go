@@ -48,6 +48,15 @@ func (v *View) applyLosses(peers *PeerTable, self string) {
 				v.InheritedTo = max(v.InheritedTo, m.Millis+1) // the excess that an operator has allowed is not audited
 			}
 		}
+		for _, j := range loss.Jumps {
+			if j.Restored {
+				v.RestoredMarks++
+				v.InheritedTo = max(v.InheritedTo, j.ToMillis+1)
+			} else {
+				v.recordedLost = max(v.recordedLost, j.ToMillis)
+				v.shortLost = max(v.shortLost, j.ToMillis)
+			}
+		}
 	}
 	for _, leave := range v.State.Leaves {
 		if leave.List == ([32]byte{}) {
@@ -80,7 +89,8 @@ func (v *View) Lost(r *Version, pos int, id *rule.BucketID, g rule.Grid, n, limi
 		slots = r.Holds[pos]
 	}
 	for _, slot := range slots {
-		if last := v.State.LastLost(r.IDs[slot], g, v.Generation(id)); last >= g.First(n) {
+		last := max(v.State.LastLost(r.IDs[slot], g, v.Generation(id)), v.State.LastDropped(r.IDs[slot], g, g.First(n), n))
+		if last >= g.First(n) {
 			units += r.Share(rule.LowHash(id), slot, limit)
 			wait = max(wait, last+1-g.First(n))
 		}

@@ -57,9 +57,9 @@ type View struct {
 	State rule.State
 	// OwnLoss is what State says about this node's missing counters, or nil.
 	OwnLoss *rule.Loss
-	// RestoredMarks is the number of marks in State whose shares an operator has restored.
+	// RestoredMarks is the number of marks and jumps in State whose shares an operator has restored.
 	RestoredMarks int
-	// recordedLost and shortLost are the latest Loss.RecordedMillis and Loss.ShortMillis in State.
+	// recordedLost and shortLost are the latest Loss.RecordedMillis and Loss.ShortMillis in State, or a later Jump.ToMillis.
 	recordedLost, shortLost int64
 }
 

@@ -31,6 +31,9 @@ type Loss struct {
 	EmptyMillis int64
 	// Marks has the high-water mark of each of the node's earlier processes. A node that has left has one mark, that of its Leave.
 	Marks []Mark
+	// Jumps says which counters the node has dropped while its clock was ahead. The restored ones come first. They stay listed,
+	// because the node still lacks their transfer counters.
+	Jumps []Jump
 }
 
 // Mark stands for an ended process of a node, in a [Loss].
@@ -62,7 +65,8 @@ func (l *Loss) hasMark(ms int64) bool {
 func (l *Loss) Reports(report *Loss) bool {
 	return l != nil && l.RecordedMillis == report.RecordedMillis && l.ShortMillis == report.ShortMillis &&
 		l.MinuteMillis == report.MinuteMillis && l.EmptyMillis == report.EmptyMillis &&
-		slices.EqualFunc(l.Marks, report.Marks, func(a, b Mark) bool { return a.Millis == b.Millis })
+		slices.EqualFunc(l.Marks, report.Marks, func(a, b Mark) bool { return a.Millis == b.Millis }) &&
+		slices.EqualFunc(l.Jumps, report.Jumps, Jump.Same)
 }
 
 // LossOf returns the Loss of a node, or nil if none was reported.
@@ -158,6 +162,8 @@ type Shortfall struct {
 	// Reason is ReasonLost if the part stays unusable until UntilMillis, unless an operator restores it. It is ReasonSilent if
 	// Holder does not answer. What Holder has not spent is usable again as soon as Holder answers.
 	Reason Reason
+	// Jumped is true if the part is lost because a clock has jumped.
+	Jumped bool
 	// Nodes is the size of the roster, so the part is 1/Nodes of the limit on average. For a token bucket, it is that part of the
 	// burst at most.
 	Nodes int
@@ -185,8 +191,10 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 			f := Shortfall{
 				Node: node, Holder: FinalHeir(s.Leaves, node), Nodes: len(r.Nodes), Whole: r.Whole, Percent: max(100/len(r.Nodes), 1),
 			}
-			if lostUntil := s.lostUntil(r, node, &rl, first); lostUntil > ms {
+			droppedUntil := s.droppedUntil(node, &rl, first, ms)
+			if lostUntil := max(s.lostUntil(r, node, &rl, first), droppedUntil); lostUntil > ms {
 				f.Reason = ReasonLost
+				f.Jumped = droppedUntil > ms
 				f.UntilMillis = min(lostUntil, cmp.Or(untilMillis, lostUntil))
 			} else if s.outOfReach(f.Holder, &rl, silent) {
 				f.Reason = ReasonSilent
@@ -201,6 +209,7 @@ func (s *State) Shortfalls(rl Rule, ms int64, silent func(node string) bool) (li
 			case list[i].Reason == f.Reason: // the rosters come oldest first, so f ends later
 				list[i].Nodes = min(list[i].Nodes, f.Nodes)
 				list[i].Whole = list[i].Whole || f.Whole
+				list[i].Jumped = list[i].Jumped || f.Jumped
 				list[i].Percent = max(list[i].Percent, f.Percent)
 				list[i].UntilMillis = f.UntilMillis
 			}

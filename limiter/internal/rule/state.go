@@ -89,6 +89,8 @@ type State struct {
 	Quotas bool
 	// RecordGrants is true from level 8 on. The records file then keeps grants, which earlier versions cannot read.
 	RecordGrants bool
+	// ReportJumps is true from level 9 on. The log then takes Loss.Jumps.
+	ReportJumps bool
 }
 
 // Transport carries packets to other nodes. Delivery is best effort: packets may be lost, repeated or reordered.

@@ -57,6 +57,11 @@ func (s *Sim) ReportLosses() {
 						loss.Marks[i] = old.Marks[j]
 					}
 				}
+				for i, jump := range loss.Jumps {
+					if j := slices.IndexFunc(old.Jumps, jump.Same); j >= 0 {
+						loss.Jumps[i] = old.Jumps[j]
+					}
+				}
 				*old = loss
 			})
 		}
@@ -73,6 +78,10 @@ func (s *Sim) RestoreShares() {
 			for _, m := range loss.Marks {
 				m.Restored = true
 				st.Losses[i].Marks = append(st.Losses[i].Marks, m)
+			}
+			for _, j := range loss.Jumps {
+				j.Restored = true
+				st.Losses[i].Jumps = append(st.Losses[i].Jumps, j)
 			}
 		}
 	})

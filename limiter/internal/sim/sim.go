@@ -386,6 +386,7 @@ func (s *Sim) CommitRoster() {
 	r := rule.Roster{Index: uint64(len(s.Log) + 1), FromMillis: s.Horizon, Whole: s.opt.Whole}
 	st.Quotas = st.Quotas || !s.opt.Pledges // Pledges exist only below level 5.
 	st.RecordGrants = st.Quotas && !s.opt.level7
+	st.ReportJumps = st.RecordGrants
 	for _, i := range s.Members {
 		r.Nodes = append(r.Nodes, fmt.Sprintf("n%d", i))
 	}
@@ -402,7 +403,8 @@ func (s *Sim) learn(n *SimNode, count int) {
 	}
 	n.Applied = to
 	n.Led.SetState(s.Log[to-1])
-	if !n.stalled && n.Led.History.Load().BehindHorizon(s.Log[to-1].HorizonMillis) {
+	outdated := n.Led.History.Load().BehindHorizon(s.Log[to-1].HorizonMillis) || n.Led.AwaitsRestore()
+	if !n.stalled && outdated {
 		s.raise(n)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
+	"sluice/limiter/internal/wire"
 )
 
 // HighWaterLead is how far ahead of the wall clock NextHistory sets the high-water mark.
@@ -55,6 +56,14 @@ func (tb *Table) NextHistory(t rule.Instant) *clock.History {
 	current.To = max(current.To, to)
 	current.MinWindow = min(current.MinWindow, minWindow)
 
+	// After a restore, the dropped counters count as 0. The history on disk says so, because a new process reads its records before
+	// it knows the replicated state.
+	for i := range past {
+		if epoch := &past[i]; tb.View.Load().OwnLoss.RestoredJump(tb.jumpOf(epoch)) {
+			epoch.Ended = min(epoch.Ended, max(t.Millis, epoch.From))
+		}
+	}
+
 	// An epoch that the clock has left by a forward jump ages only by the time that really passes. So its counters
 	// still exist if the clock jumps back. Only the latest of these open epochs may keep that memory.
 	var open []*clock.Epoch
@@ -99,6 +108,50 @@ func (tb *Table) GoneBy(g rule.Grid, n int64) *clock.Epoch {
 		}
 	}
 	return nil
+}
+
+// jumpOf returns which counters of an epoch may have been dropped. It agrees with GoneBy.
+func (tb *Table) jumpOf(epoch *clock.Epoch) rule.Jump {
+	return rule.Jump{
+		FromMillis: epoch.From - tb.SkewMillis, ToMillis: epoch.To, UntilMillis: epoch.Ended - tb.SlackMillis,
+		MinWindowMillis: epoch.MinWindow,
+	}
+}
+
+// Jumps returns the field Jumps of this node's rule.Loss at the time ms, in Unix milliseconds.
+func (tb *Table) Jumps(v *roster.View, ms int64) (list []rule.Jump) {
+	if !v.State.ReportJumps {
+		return nil
+	}
+	if v.OwnLoss != nil {
+		list = slices.DeleteFunc(slices.Clone(v.OwnLoss.Jumps), func(j rule.Jump) bool { return !j.Restored })
+		list = list[max(len(list)+clock.MaxEpochs-rule.MaxJumps, 0):]
+	}
+	epochs := tb.History.Load().Epochs
+	for i := range epochs {
+		j := tb.jumpOf(&epochs[i])
+		j.AtMillis = ms
+		// No longer window was dropped. So a jump that lies further ahead costs nothing yet.
+		longest := j.UntilMillis - j.FromMillis
+		affectsPresent := longest > j.MinWindowMillis && ms >= j.FromMillis-longest && ms < j.UntilMillis
+		if affectsPresent && !slices.ContainsFunc(list, j.Same) {
+			list = append(list, j)
+		}
+	}
+	return list
+}
+
+// AwaitsRestore reports whether the replicated state has restored counters that the clock's history still has as dropped.
+// NextHistory ends that.
+func (tb *Table) AwaitsRestore() bool {
+	loss := tb.View.Load().OwnLoss
+	return slices.ContainsFunc(tb.History.Load().Epochs, func(epoch clock.Epoch) bool { return loss.RestoredJump(tb.jumpOf(&epoch)) })
+}
+
+// LacksTotal reports whether a jump of the clock may have cost this node the transfer counter key of subwindow n of b. A restore lets
+// the node act in such a subwindow again, but the peer's total may include units that were credited before.
+func (tb *Table) LacksTotal(b *Bucket, n int64, key wire.TransferCounter) bool {
+	return tb.View.Load().OwnLoss.Dropped(b.Grid(), n, b.Grid().Last(n)) && b.Find(n).counter(key) == nil
 }
 
 // Acted reports whether this node may have spent or lent in subwindow n of b, judging by the times that its clock has shown.

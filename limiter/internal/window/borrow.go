@@ -227,10 +227,15 @@ func (ws *Windows) SendAsk(
 	m.Counters = wire.Counters{}
 	ws.ownCounters(&m.Counters, sh, v, b, m.N, m.Limit, t)
 	sh.Stats.Asks++
+	want := m.Want
+	if ws.LacksTotal(b, m.N, key) {
+		m.Want = 0 // the first answer only tells the total so far, so a loan in it would be lost
+	}
 	out.Add(peer, func(buf []byte) []byte {
 		header := wire.Header{Kind: wire.TypeAsk, Sender: ws.SelfHash, Inc: ws.Inc, Seq: k.AskSeq, Clock: t.Millis}
 		return wire.AppendAsk(buf, header, m)
 	})
+	m.Want = want
 }
 
 // askAhead asks for a loan shortly before a large share is used up, so that no request has to wait.
@@ -363,6 +368,9 @@ func (ws *Windows) lend(
 		return
 	}
 	key := wire.TransferCounter{Peer: from, Inc: h.Inc, Out: true}
+	if m.KnownInc == ws.Inc {
+		ws.resumeTotal(b, m.N, key, m.Known) // the borrower would credit nothing up to the total that it knows
+	}
 	answer.Total = b.Find(m.N).Transferred(key)
 	confirmed := int64(0)
 	if m.KnownInc == ws.Inc { // otherwise m.Known counts the loans of an earlier process
@@ -445,6 +453,9 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	k := EnsurePeer(b, from)
 	x := wire.Transfer{N: m.N, TransferCounter: wire.TransferCounter{Peer: from, Inc: h.Inc, Value: m.Total}}
 	inexact := m.Counters.Inexact != 0 || m.Counters.Limit != b.Limit
+	if k.AskSeq == m.AskSeq && t.Mono-k.AskSent < table.AskAgainNanos { // an older packet may have a lower total
+		ws.resumeTotal(b, x.N, x.TransferCounter, x.Value)
+	}
 	got := ws.credit(sh, b, x, inexact)
 	ws.mergePeer(b, from, h, &m.Counters, t)
 	ws.CountTrip(b, m.N, m.AskSeq)
@@ -478,6 +489,17 @@ func (ws *Windows) onAnswer(t rule.Instant, from uint16, h wire.Header, m *wire.
 	}
 }
 
+// resumeTotal sets the transfer counter key of subwindow n to the peer's total, if a jump of the clock has cost this node that counter.
+// It moves no units.
+func (ws *Windows) resumeTotal(b *table.Bucket, n int64, key wire.TransferCounter, total int64) {
+	if !ws.LacksTotal(b, n, key) {
+		return
+	}
+	if win := ws.Subwindow(b, n); win != nil {
+		win.AddTransfer(key, total)
+	}
+}
+
 // credit books the units that a peer has transferred to this node, and returns the milliunits gained. x holds the peer's running
 // total, and only the increase over the known total is booked. So a repeated or late packet gains nothing.
 //
@@ -491,7 +513,7 @@ func (ws *Windows) credit(sh *table.Shard, b *table.Bucket, x wire.Transfer, ine
 	// A repeated packet adds nothing only while this node remembers the transfer. After it has dropped a subwindow's counters,
 	// Table.Gone rejects such packets. But Gone knows only the subwindows in which this node may have acted. So a transfer for
 	// any other subwindow is ignored here, or it could be credited twice.
-	if more <= 0 || !ws.Acted(b, x.N+int64(x.After)) {
+	if more <= 0 || !ws.Acted(b, x.N+int64(x.After)) || ws.LacksTotal(b, x.N, x.TransferCounter) {
 		return 0
 	}
 	win := ws.Subwindow(b, x.N)

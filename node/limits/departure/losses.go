@@ -69,6 +69,9 @@ func (d *Departure) reportLosses(ctx context.Context, losses []limiter.Loss) err
 		for _, m := range l.Marks {
 			loss.Marks = append(loss.Marks, state.LossMark(m))
 		}
+		for _, j := range l.Jumps {
+			loss.Jumps = append(loss.Jumps, state.LossJump(j))
+		}
 		cmd.Losses = append(cmd.Losses, loss)
 	}
 	if len(losses) == 0 {

@@ -126,12 +126,15 @@ func (a *Account) Shortfalls() []adminapi.Shortfall {
 				continue
 			}
 			f := adminapi.Shortfall{RatePart: a.part(r, shares), Cause: adminapi.CauseLost}
+			f.Jumped = slices.ContainsFunc(shares, func(share limiter.Shortfall) bool { return share.Jumped })
+			// A clock that was ahead for long has spoiled many short windows in a row.
+			lasts := f.Jumped && f.Until.Sub(a.now) > recordedSeconds*time.Second
 			switch {
 			case reason == limiter.ReasonSilent:
 				f.Cause = adminapi.CauseSilent
 			case a.Serves:
 				f.Cause = adminapi.CauseDoubt
-			case r.rule.Length() < recordedSeconds:
+			case r.rule.Length() < recordedSeconds && !lasts:
 				f.Cause = adminapi.CauseBrief
 			}
 			for _, share := range shares {
@@ -160,7 +163,7 @@ func Culprit(f limiter.Shortfall) string {
 func merge(list []adminapi.Shortfall, f adminapi.Shortfall) []adminapi.Shortfall {
 	i := slices.IndexFunc(list, func(o adminapi.Shortfall) bool {
 		return o.Cause == f.Cause && o.Algorithm == f.Algorithm && o.WindowSeconds == f.WindowSeconds && o.Percent == f.Percent &&
-			o.Until.Equal(f.Until) && slices.Equal(o.Nodes, f.Nodes)
+			o.Until.Equal(f.Until) && slices.Equal(o.Nodes, f.Nodes) && o.Jumped == f.Jumped
 	})
 	if i < 0 {
 		return append(list, f)
@@ -176,7 +179,7 @@ func (a *Account) describe(f *adminapi.Shortfall) string {
 		again = ". Clients can spend that part once more"
 	}
 	if f.Cause != adminapi.CauseSilent {
-		return fmt.Sprintf("%s: the cluster does not know what %s spent%s", f.LossText(), nodes, again)
+		return fmt.Sprintf("%s: the cluster does not know what %s spent%s%s", f.LossText(), nodes, f.JumpText(), again)
 	}
 	var reasons []string
 	if silent := slices.DeleteFunc(slices.Clone(f.Nodes), a.Returning); len(silent) > 0 {

@@ -10,6 +10,7 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/tomlfile"
 	"sluice/node/wait"
+	"sluice/raftfsm/state"
 )
 
 // This file restores lost shares after restore_shares_after.
@@ -19,6 +20,9 @@ import (
 
 // restoreSlack is how long after its time a restore has reached all nodes.
 const restoreSlack = 2 * watchEvery
+
+// maxAhead is how far in the future the time of a loss or a restore can lie. A later one comes from a clock that was ahead.
+const maxAhead = 10 * time.Minute
 
 // KeepRestoring restores the shares that have been lost for Config.RestoreDelay. It removes no member, so the share of a member
 // that is down stays out of reach. It returns when ctx ends, or at once if the delay is 0.
@@ -100,19 +104,33 @@ func (a *Account) restoreAt() time.Time {
 		return time.Time{}
 	}
 	since := slices.Min(times)
-	if n := len(a.shares.Excesses); n > 0 {
-		since = max(since, a.shares.Excesses[n-1].At)
+	if a.fromTheFuture(since) {
+		since = a.now.Add(-a.delay()).UnixMilli() // its real time is unknown, and a time that follows the clock would never come
+	}
+	for _, e := range a.shares.Excesses {
+		if !a.fromTheFuture(e.At) {
+			since = max(since, e.At)
+		}
 	}
 	return time.UnixMilli(since).Add(a.delay())
 }
 
+func (a *Account) fromTheFuture(ms int64) bool { return ms > a.now.Add(maxAhead).UnixMilli() }
+
 // lostAt returns when a node's share of long windows was last lost, in Unix milliseconds, or 0. That is the end of the process
-// which took the counters with it. A crash keeps these counters, so it does not move the time. Losses that the log lacks are left
-// out, because a restore would not give them back.
+// which took the counters with it, or the report of a clock's jump. A crash keeps these counters, so it does not move the time.
+// Losses that the log lacks are left out, because a restore would not give them back.
 func (a *Account) lostAt(node string) (ms int64) {
 	for _, l := range a.lossesOf(node) {
 		if slices.ContainsFunc(l.Marks, func(m limiter.Mark) bool { return m.Index != 0 }) {
 			ms = max(ms, l.RecordedMillis, l.MinuteMillis, l.EmptyMillis)
+		}
+		if i := slices.IndexFunc(a.shares.Losses, func(o state.Loss) bool { return o.Node == l.Node }); i >= 0 {
+			for _, j := range a.shares.Losses[i].Jumps {
+				if !j.Restored {
+					ms = max(ms, j.AtMillis)
+				}
+			}
 		}
 	}
 	return ms

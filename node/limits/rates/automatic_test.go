@@ -22,6 +22,7 @@ func TestAccount_RestoreAt(t *testing.T) {
 		l.Short, l.Marks = ago(1), append(l.Marks, state.LossMark{Millis: ago(1), Index: 6})
 		return l
 	}
+	jump := state.LossJump{FromMillis: ago(900), ToMillis: ago(100), UntilMillis: ago(-2 * 86400), AtMillis: ago(10)}
 	type losses = []state.Loss
 	const never = 0
 	for name, test := range map[string]struct {
@@ -39,6 +40,12 @@ func TestAccount_RestoreAt(t *testing.T) {
 		"a member is down":           {change: func(a *Account) { a.Silent = func(string, bool) bool { return true } }, want: never},
 		"just after a restore": {losses: losses{cut("a", 600)}, want: 55 * time.Second,
 			change: func(a *Account) { a.shares.Excesses = []state.Excess{{At: ago(5)}} }},
+		"a jump of the clock":        {losses: losses{{Node: "a", Jumps: []state.LossJump{jump}}}, want: 50 * time.Second},
+		"a power cut two days ahead": {losses: losses{cut("a", -2*86400), cut("b", 10)}, want: 50 * time.Second},
+		"only such a power cut": {losses: losses{cut("a", -2*86400)}, want: 55 * time.Second,
+			change: func(a *Account) { a.shares.Excesses = []state.Excess{{At: ago(5)}} }},
+		"a restore two days ahead": {losses: losses{cut("a", 10)}, want: 50 * time.Second,
+			change: func(a *Account) { a.shares.Excesses = []state.Excess{{At: ago(-2 * 86400)}} }},
 		"the log lacks the loss": {want: never, change: func(a *Account) {
 			a.addUnreported(limiter.Loss{Node: "a", RecordedMillis: ago(600), Marks: []limiter.Mark{{Millis: ago(600)}}})
 		}},

@@ -158,7 +158,9 @@ func (a *Account) addUnreported(loss limiter.Loss) {
 // behind the log or has not filled its token buckets yet. Another restore would not help, and would allow another burst.
 func (a *Account) restored(loss *limiter.Loss) bool {
 	logged := a.State.LossOf(loss.Node)
-	return len(loss.Marks) > 0 && !slices.ContainsFunc(loss.Marks, func(m limiter.Mark) bool { return !logged.Waives(m.Millis, 0) })
+	lostMark := slices.ContainsFunc(loss.Marks, func(m limiter.Mark) bool { return !logged.Waives(m.Millis, 0) })
+	lostJump := slices.ContainsFunc(loss.Jumps, func(j limiter.Jump) bool { return !logged.RestoredJump(j) })
+	return len(loss.Marks)+len(loss.Jumps) > 0 && !lostMark && !lostJump
 }
 
 // NewAccount returns the account of the configured rates. Set Members next.
@@ -169,8 +171,8 @@ func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now
 		Serves: cfg.OnFailure == "serve", keepsExcess: level >= state.Level8,
 	}
 	for i := range a.State.Losses {
-		if loss := &a.State.Losses[i]; a.restored(loss) {
-			*loss = limiter.Loss{Node: loss.Node, Marks: loss.Marks}
+		if loss := &a.State.Losses[i]; a.restored(&limiter.Loss{Node: loss.Node, Marks: loss.Marks}) {
+			*loss = limiter.Loss{Node: loss.Node, Marks: loss.Marks, Jumps: loss.Jumps}
 		}
 	}
 	// Once the log keeps the quotas, those have no shares.

@@ -228,7 +228,8 @@ func (a *Account) mostLost() (most int) {
 		lost := 0
 		for _, node := range r.Nodes {
 			if slices.ContainsFunc(a.lossesOf(node), func(l *limiter.Loss) bool {
-				return matters(max(recordedThrough(l), l.EmptyMillis), longestMillis) ||
+				jumped := slices.ContainsFunc(l.Jumps, func(j limiter.Jump) bool { return !j.Restored && matters(j.ToMillis, longestMillis) })
+				return jumped || matters(max(recordedThrough(l), l.EmptyMillis), longestMillis) ||
 					matters(max(l.ShortMillis, l.MinuteMillis), recordedSeconds*1000*17/16)
 			}) {
 				lost++
