@@ -71,5 +71,12 @@ func (n *Node) outages() (list problem.List) {
 	if err := n.settings.FileFailure(); err != nil {
 		add(problem.NotApplied, "settings_file is not applied: %s", logging.Clip(err.Error(), 300))
 	}
+	if q := n.settings.Quotas(); q != nil {
+		// The leader's clock ends a period, and two clocks can be off in opposite directions.
+		if end := time.UnixMilli(q.Book().PeriodEnded); end.Sub(now) > 2*n.cfg.Limits.MaxClockSkew.D() {
+			add(problem.EarlyPeriod, "a clock that was ahead has begun the next period of some quotas early. It really begins at %s",
+				end.UTC().Format(time.RFC3339))
+		}
+	}
 	return list
 }

@@ -380,6 +380,18 @@ groups:
           action: "sluice cluster status shows the error. Check that the node can write to backup.dir; meanwhile run sluice backup."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#backups-fail"
 
+      # This alert ends when the period really begins. Silence it once you have checked the clocks.
+      - alert: SluicePeriodBegunEarly
+        expr: max by (job) (sluice_outage{code="period_begun_early"}) == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A clock has begun the next period of some quotas early"
+          description: "What their customers spend now counts in that period, and is billed there."
+          action: "Check the time service of all nodes. sluice cluster status says when the period really begins."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-period-has-begun-early"
+
       - alert: SluiceAccessLogFailing
         expr: sluice_outage{code="access_log_failing"} == 1
         for: 1m

@@ -1146,6 +1146,8 @@ tests:
         values: '0 0 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="a",code="access_log_failing"}'
         values: '0 0 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="period_begun_early"}'
+        values: '0 0 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="a",code="routes_gone"}'
         values: '0x3 1x3'
       - series: 'sluice_outage{job="sluice",instance="b",code="routes_gone"}'
@@ -1164,6 +1166,7 @@ tests:
           - {labels: '{alertname="SluiceRoutesGone"}', value: 1}
           - {labels: '{alertname="SluiceBackupFailing"}', value: 1}
           - {labels: '{alertname="SluiceAccessLogFailing"}', value: 1}
+          - {labels: '{alertname="SluicePeriodBegunEarly"}', value: 1}
           - {labels: '{alertname="SluiceCallersUnauthorized"}', value: 1}
           - {labels: '{alertname="SluiceCallersWithoutRoute"}', value: 1}
           - {labels: '{alertname="SluiceCallersLimited"}', value: 1}

@@ -54,6 +54,7 @@ func (c *coder) book(v *Book) {
 		c.holder(&v.Removed[i])
 	}
 	c.flag(120, &v.Behind)
+	c.int(130, &v.PeriodEnded, omitZero)
 }
 
 func (c *coder) record(v *Record) {

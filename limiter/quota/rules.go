@@ -213,6 +213,9 @@ func (s *Rules) Advance(stamp, horizon int64) {
 		s.book.Time = stamp
 	}
 	s.book.Behind = s.capped && s.level >= PeriodEndLevel
+	if s.book.PeriodEnded > s.book.Time+longestPeriod {
+		s.book.PeriodEnded = 0 // it does not end the present period of any quota
+	}
 }
 
 // NoteUnstamped follows Advance if the leader gave the entry no time, so that the stamp was that of an earlier entry.
@@ -491,7 +494,9 @@ func (s *Rules) moveToPresent(id ID, r *Record, t *Tally, dates Dates, limit int
 	case now >= dates.End: // the period has ended while the command was on its way
 		part++
 	}
-	if now < r.At && part < r.Part {
+	fallen := now < r.At && part < r.Part
+	s.notePeriodEnd(id, r, dates, fallen)
+	if fallen && !s.staysAhead(id, r, part) {
 		// The log's time has fallen. The record must follow, or its window would not end until that future date.
 		r.moveBack(r.Part - part)
 		t.Part = part

@@ -41,6 +41,9 @@ type Book struct {
 	// Behind is true if Time may be from before an outage: the horizon has capped it, or the leader has not checked its clock yet.
 	// It requires PeriodEndLevel.
 	Behind bool `cbor:"120,keyasint,omitempty"`
+	// PeriodEnded is the latest end of a calendar period that a record has left, or 0. If that time lies ahead, a clock has ended the
+	// period early. It needs EarlyPeriodsLevel.
+	PeriodEnded int64 `cbor:"130,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.

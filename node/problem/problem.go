@@ -48,10 +48,13 @@ const (
 	BackupFailing Code = "backup_failing"
 	LinesDropped  Code = "access_log_failing"
 	NotApplied    Code = "settings_file_failing"
+	EarlyPeriod   Code = "period_begun_early" // a clock that was ahead has begun the next period of some quotas
 )
 
 // Outages lists the codes of outages.
-var Outages = []Code{RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Restarting, BackupFailing, LinesDropped, NotApplied}
+var Outages = []Code{
+	RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Restarting, BackupFailing, LinesDropped, NotApplied, EarlyPeriod,
+}
 
 // Problem is one thing that is wrong. Keys are on the wire between versions: never reuse a number.
 type Problem struct {

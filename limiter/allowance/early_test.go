@@ -1,0 +1,45 @@
+package allowance
+
+import (
+	"testing"
+
+	"sluice/limiter/quota"
+)
+
+func TestPeriods_BegunEarlyByAClock(t *testing.T) {
+	for name, tt := range map[string]struct {
+		level          uint64
+		ahead, invoice string
+		atOnce, later  string // the day of Book.PeriodEnded, before and after the next request
+	}{
+		"the next period":   {quota.EarlyPeriodsLevel, "04-02", "03-01 04-01 300/1000, 04-01 05-01 15/1000", "04-01", "04-01"},
+		"the same period":   {quota.EarlyPeriodsLevel, "03-31", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
+		"a much later one":  {quota.EarlyPeriodsLevel, "09-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "04-01"},
+		"the earlier level": {quota.EarlyPeriodsLevel - 1, "04-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newSold(t)
+			x.level = tt.level
+			wantEnded := func(want string) {
+				t.Helper()
+				if got := dayOf(x.history().Book.PeriodEnded); got != want {
+					t.Errorf("a period has ended on %s, want %s", got, want)
+				}
+			}
+			x.goTo("03-29")
+			x.take("a", 300)
+			x.goTo(tt.ahead)
+			x.take("a", 1)
+			x.reportAll()
+			x.goTo("03-29")
+			wantEnded(tt.atOnce)
+			x.take("a", 3)
+			x.take("b", 7)
+			x.reportAll()
+			wantEnded(tt.later)
+			x.goTo("04-03")
+			x.take("a", 4)
+			x.wantInvoice(tt.invoice)
+		})
+	}
+}
