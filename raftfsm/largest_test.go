@@ -403,7 +403,9 @@ func largestOfTheCluster() []largest {
 		{command: state.Horizon{Until: 3 * largestNow}},
 		{command: state.SetRoster{Nodes: nodes, PreviousIndex: 189}, kib: 1200},
 		{command: state.Leave{Leaver: nodes[1], Heir: nodes[0], List: fsmtest.Hash("list")}, kib: 1200},
-		{command: state.ReportLosses{Losses: listOf(128, func(i int) state.Loss { return state.Loss{Node: nodes[i], Marks: make([]state.LossMark, 32)} })}, kib: 800},
+		{command: state.ReportLosses{Losses: listOf(128, func(i int) state.Loss {
+			return state.Loss{Node: nodes[i], Marks: make([]state.LossMark, 32), Jumps: make([]state.LossJump, 24)}
+		})}, kib: 800},
 		{command: state.RestoreShares{Refill: true, Excess: &state.Excess{}}, kib: 1200},
 		{command: state.SetStandIn{StandIn: state.StandIn{Node: nodes[0], Incarnation: 1, Holder: nodes[1]}}, kib: 800},
 	}

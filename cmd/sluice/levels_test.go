@@ -13,7 +13,7 @@ import (
 var mayBeNumbers = []string{
 	// The limiter may not import package state. TestLevels_OfTheLimiterAgree in that package checks these values.
 	"limiter/quota.BookingsLevel", "limiter/quota.OffersLevel", "limiter/quota.TermsLevel",
-	"limiter/quota.AdvancesLevel", "limiter/quota.LossesLevel", "limiter/quota.RenewalsLevel",
+	"limiter/quota.AdvancesLevel", "limiter/quota.LossesLevel", "limiter/quota.RenewalsLevel", "limiter/quota.PeriodEndLevel",
 	"raftfsm/state.TypeRaiseLevel", // the number of a command
 }
 

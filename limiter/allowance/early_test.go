@@ -12,10 +12,10 @@ func TestPeriods_BegunEarlyByAClock(t *testing.T) {
 		ahead, invoice string
 		atOnce, later  string // the day of Book.PeriodEnded, before and after the next request
 	}{
-		"the next period":   {quota.EarlyPeriodsLevel, "04-02", "03-01 04-01 300/1000, 04-01 05-01 15/1000", "04-01", "04-01"},
-		"the same period":   {quota.EarlyPeriodsLevel, "03-31", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
-		"a much later one":  {quota.EarlyPeriodsLevel, "09-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "04-01"},
-		"the earlier level": {quota.EarlyPeriodsLevel - 1, "04-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
+		"the next period":   {quota.PeriodEndLevel, "04-02", "03-01 04-01 300/1000, 04-01 05-01 15/1000", "04-01", "04-01"},
+		"the same period":   {quota.PeriodEndLevel, "03-31", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
+		"a much later one":  {quota.PeriodEndLevel, "09-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "04-01"},
+		"the earlier level": {quota.PeriodEndLevel - 1, "04-02", "03-01 04-01 311/1000, 04-01 05-01 4/1000", "01-01", "01-01"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			x := newSold(t)
@@ -41,5 +41,25 @@ func TestPeriods_BegunEarlyByAClock(t *testing.T) {
 			x.take("a", 4)
 			x.wantInvoice(tt.invoice)
 		})
+	}
+}
+
+// A clock that was months ahead has ended a period that is not the present one. The status must not warn of it for months.
+func TestPeriods_DistantEndIsForgotten(t *testing.T) {
+	x := newSold(t)
+	x.level = quota.PeriodEndLevel
+	for _, day := range []string{"03-29", "09-29", "10-02"} {
+		x.goTo(day)
+		x.take("a", 1)
+		x.reportAll()
+	}
+	if got := dayOf(x.history().Book.PeriodEnded); got != "10-01" {
+		t.Fatalf("a period has ended on %s, want 10-01", got)
+	}
+	x.goTo("03-29")
+	x.take("a", 1)
+	x.reportAll()
+	if got := dayOf(x.history().Book.PeriodEnded); got != "04-01" {
+		t.Errorf("the status warns until %s, want the end of the present period", got)
 	}
 }

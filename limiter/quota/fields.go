@@ -55,6 +55,7 @@ func (c *coder) book(v *Book) {
 	}
 	c.flag(120, &v.Behind)
 	c.int(130, &v.PeriodEnded, omitZero)
+	c.int(131, &v.PeriodLength, omitZero)
 }
 
 func (c *coder) record(v *Record) {

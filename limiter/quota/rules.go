@@ -213,9 +213,7 @@ func (s *Rules) Advance(stamp, horizon int64) {
 		s.book.Time = stamp
 	}
 	s.book.Behind = s.capped && s.level >= PeriodEndLevel
-	if s.book.PeriodEnded > s.book.Time+longestPeriod {
-		s.book.PeriodEnded = 0 // it does not end the present period of any quota
-	}
+	s.forgetDistantEnd()
 }
 
 // NoteUnstamped follows Advance if the leader gave the entry no time, so that the stamp was that of an earlier entry.

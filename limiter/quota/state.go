@@ -42,8 +42,10 @@ type Book struct {
 	// It requires PeriodEndLevel.
 	Behind bool `cbor:"120,keyasint,omitempty"`
 	// PeriodEnded is the latest end of a calendar period that a record has left, or 0. If that time lies ahead, a clock has ended the
-	// period early. It needs EarlyPeriodsLevel.
+	// period early. It needs PeriodEndLevel.
 	PeriodEnded int64 `cbor:"130,keyasint,omitempty"`
+	// PeriodLength is about how long that period was, in milliseconds.
+	PeriodLength int64 `cbor:"131,keyasint,omitempty"`
 }
 
 // Holder is a node together with the file in which it counts. A node with a new file is a new holder.

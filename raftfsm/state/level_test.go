@@ -19,6 +19,7 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"LossesLevel", quota.LossesLevel, Level7},
 		{"AdvancesLevel", quota.AdvancesLevel, Level7},
 		{"RenewalsLevel", quota.RenewalsLevel, Level8},
+		{"PeriodEndLevel", quota.PeriodEndLevel, Level9},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("quota.%s is %d, want %d", tt.name, tt.got, tt.want)
