@@ -91,7 +91,8 @@ func TestNext_DrawsDoNotSlowAFlush(t *testing.T) {
 	book.Recount = book.Counter + 1
 	n.book.Store(&book)
 	s := n.Next(c.now)
-	if got := kindsOf(s); got.draws != 1 || len(s.Items) != quota.MaxItems {
-		t.Errorf("got %+v, want a full Sync with the draw", got)
+	want := itemKinds{1, quota.MaxItems - 1 - leastItems, leastItems}
+	if got := kindsOf(s); got != want {
+		t.Errorf("got %+v, want a full Sync with the draw: %+v", got, want)
 	}
 }

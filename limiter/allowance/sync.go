@@ -121,8 +121,7 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 // every Sync, that goroutine would never rest, and a follower would fall further and further behind. Slow commits allow more items,
 // so that a cluster over regions still refills in time.
 func (n *Node) furtherItems(s *quota.Sync, p priority) int {
-	flush := p == routine && n.flushing // a backup, an invoice or a stop waits for these
-	canWait := p >= soon && !flush
+	canWait := p >= soon && !n.flushing // a backup, an invoice or a stop waits until a flush has emptied both queues
 	if canWait && slices.ContainsFunc(s.Items, func(it quota.Item) bool { return it.Need > 0 }) {
 		return int(n.CommitTime() / itemEvery)
 	}
