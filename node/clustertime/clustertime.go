@@ -130,7 +130,7 @@ func (c *Clock) Confirmed() bool {
 }
 
 // Stamp returns the time for a new log entry, in Unix milliseconds. last is the log's current time. While no peer was heard and
-// the clock has not settled, Stamp returns 0, unless alone reports that this node is the only member. An entry without a time
+// the clock has not settled, Stamp returns 0, unless alone reports that this node is the only voter. An entry without a time
 // leaves the log's time as it is, and tells the quotas that it may be behind.
 func (c *Clock) Stamp(alone func() bool, last int64) int64 {
 	if b := c.base.Load(); last > 0 && b.peers == 0 && !b.settled() && !alone() {

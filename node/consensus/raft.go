@@ -519,7 +519,9 @@ func (idAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 func (k *Raft) stamped(envelope []byte) []byte {
 	return state.Stamp(envelope, k.time.Stamp(func() bool {
 		servers := k.raft.GetConfiguration()
-		return servers.Error() == nil && len(servers.Configuration().Servers) == 1
+		_, self := k.raft.LeaderWithID()
+		otherVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter && s.ID != self }
+		return servers.Error() == nil && !slices.ContainsFunc(servers.Configuration().Servers, otherVoter)
 	}, k.fsm.Time()))
 }
 
