@@ -5,9 +5,11 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
+	"sluice/authapi/tick"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/period"
 	"sluice/authapi/web"
@@ -92,6 +94,10 @@ func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization
 		// After a conflict, another billing day came first, or a period has ended. The next round computes the dates again.
 		if !cluster.RefusedWith(err, state.CodeConflict) || ctx.Err() != nil {
 			return Detail{}, err
+		}
+		select { // this node's clock may reach the period's end later than the log
+		case <-tick.Next(50 * time.Millisecond):
+		case <-ctx.Done():
 		}
 	}
 }
