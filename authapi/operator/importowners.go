@@ -187,6 +187,7 @@ func (m *ownerImport) addOwner(ctx context.Context, org *state.Organization, lin
 	if err != nil {
 		return err
 	}
+	row.BillingDeadline = 0 // an import cannot repeat a row, and a period's end must not make it invalid
 	id := [2]string{org.ID, l.Owner}
 	exists := record.Version != 0 && !record.Deleted() || m.seen[id] != nil
 	if record = cmp.Or(m.seen[id], record); !exists {
