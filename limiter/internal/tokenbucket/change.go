@@ -177,6 +177,9 @@ func (ev *Evidence) recordedStock(b *table.Bucket, ps *roster.Phases, r *mapped.
 
 // AnnounceRule is announceRule for a charge that was not admitted. The caller holds the lock of the bucket's shard.
 func (bs *Buckets) AnnounceRule(c *rule.Charge, t rule.Instant, out *wire.Outbox) {
+	if c.Rule.Algorithm != rule.TokenBucket {
+		return
+	}
 	sh, b := bs.BucketOf(c)
 	if b != nil && b.Tokens != nil && tokenName(b).Rule == c.Rule {
 		bs.announceRule(sh, b, t, out)
