@@ -261,6 +261,9 @@ func TestHistory_MostUnlisted(t *testing.T) {
 		"a departure":                {[]Fault{fault(Leaving, 450)}, loans, loans + 2*third},
 	} {
 		h := History{Members: []Member{{Name: "a"}, {Name: "b"}, {Name: "c"}}, Faults: c.faults}
+		if got := h.MostLostInCrashes(&Limit{Units: 300}, client); name == "crashes" && got != loans {
+			t.Errorf("two crashes may cost %d units, want %d", got, loans)
+		}
 		for algorithm, want := range map[string]int64{Fixed: c.fixed, Sliding: c.sliding} {
 			if got := h.MostUnlisted(&Limit{Algorithm: algorithm, Units: 300, Window: 4 * time.Minute}, client); got != want {
 				t.Errorf("%s, %s: the bound is %d units, want %d", name, algorithm, got, want)

@@ -266,6 +266,17 @@ func (h *History) MostUnlisted(l *Limit, s Span) (units int64) {
 	return units
 }
 
+// MostLostInCrashes is like MostUnlisted, for the loans that were on their way back to processes that ended during s.
+func (h *History) MostLostInCrashes(l *Limit, s Span) (units int64) {
+	members, _ := h.count(s, nil)
+	for _, f := range h.faultsIn(s) {
+		if f.Harm == Down {
+			units += (members - 1) * (l.Units/advancesPerLimit + 1)
+		}
+	}
+	return units
+}
+
 // movedShare returns the most by which the share of f's node can have grown before f took its counts, in the sliding window that
 // is open at t. For a node that leaves, it includes by how much the share can have shrunk.
 //

@@ -102,9 +102,13 @@ func (c *campaign) wantNoHiddenLoss() (unlisted int64) {
 		if fresh < limit.Units/2 {
 			c.t.Errorf("a new client of %q has got %d units, want at least half of %d", limit.Name, fresh, limit.Units)
 		}
-		bound := c.load.snapshot().MostUnlisted(&limit.Limit, checker.Span{Call: oldest.since, Return: time.Now()})
+		history, life := c.load.snapshot(), checker.Span{Call: oldest.since, Return: time.Now()}
+		bound := history.MostUnlisted(&limit.Limit, life)
 		unlisted += bound
 		want := fresh - lostLoans - bound
+		if limit.Algorithm == checker.Fixed { // no loss leaves this window, so those of all crashes add up
+			want = min(want, fresh-history.MostLostInCrashes(&limit.Limit, life)-bound)
+		}
 		// With more patience, a loss would leave the sliding window.
 		eventually(c.t, longWindow/16, "a steady client gets the rest of its limit, as the clean status says", func() error {
 			got := c.load.takeRest(limit, oldest.loadBucket)
