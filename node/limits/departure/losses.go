@@ -16,6 +16,9 @@ import (
 const (
 	// lossPause is the shortest time between two checks for losses.
 	lossPause = 20 * time.Millisecond
+	// lossRecheck is the longest time between two checks. A jump of the clock can cost shares while the state does not change: once
+	// the clock is back, the horizon is far ahead, and no entry raises it.
+	lossRecheck = 5 * time.Second
 	// longestRate is how long a roster can matter to a rate: a sliding window of 31 days, and the token bucket that fills as slowly.
 	longestRate = 2 * 31 * 24 * time.Hour
 )
@@ -44,6 +47,7 @@ func (d *Departure) KeepLosses(ctx context.Context, lim *limiter.Limiter, tellLi
 		}
 		select {
 		case <-changed:
+		case <-time.After(lossRecheck):
 		case <-ctx.Done():
 		}
 	}
