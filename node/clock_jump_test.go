@@ -64,13 +64,13 @@ func TestClock_JumpCostsSharesThatReturn_Long(t *testing.T) {
 				c.Stop(i)
 				c.Start(i)
 			}
-			nodetest.WaitFor(t, "the status to name the cause", func() error {
+			nodetest.WaitFor(t, "the status to name the cause and its end", func() error {
 				s, err := nodetest.ClusterStatus(m)
 				namesClock := func(cause string) bool {
 					return strings.Contains(cause, "limits.anonymous") && strings.Contains(cause, "before a clock jumped")
 				}
-				if err != nil || !slices.ContainsFunc(s.Causes, namesClock) {
-					return errors.Join(err, fmt.Errorf("the causes are %q", s.Causes))
+				if err != nil || !slices.ContainsFunc(s.Causes, namesClock) || !strings.Contains(fmt.Sprint(s.Warnings), "return by themselves") {
+					return errors.Join(err, fmt.Errorf("the causes are %q, and the warnings %q", s.Causes, s.Warnings))
 				}
 				return nil
 			})
