@@ -335,6 +335,9 @@ func (s *Rules) item(holder uint64, at int64, it *Item) {
 	s.countInPeriod(it.Quota, r, it.Late.Part, Period{Served: it.Late.Units})
 	a.Running = it.Running
 	a.Held = it.Held
+	if it.Allowance != 0 && it.Allowance != a.ID && s.level >= PeriodEndLevel {
+		a.Held = 0 // the advances are from before a reset
+	}
 	s.shrink(&t, a, it.Keep)
 	r.shrinkSuccessor(&t, a, it.Ahead)
 

@@ -100,7 +100,7 @@ const (
 	//   - A quota's ended window pays its debt with the units that it gets back, and takes the costs of requests that outlive it.
 	//   - The quotas note when the log's time is behind. Bookings and draws for a later period then wait.
 	//   - A new billing day is refused if a period has ended since its dates were computed.
-	//   - An allowance that a reset has deleted keeps its totals until its node has seen the reset.
+	//   - An allowance that a reset has deleted keeps its totals until its node has seen the reset. The next one has no old advances.
 	//   - A loss lists the counters that a jump of the clock has cost. A quota stays in a next period that a clock has begun early.
 	Level9 = 9
 )
