@@ -90,7 +90,7 @@ var layers = []area{
 	{
 		folder:   "raftfsm",
 		uses:     "limiter/calendar limiter/quota",
-		testsUse: "limiter limiter/longtest", // they make the IDs of quotas
+		testsUse: "limiter limiter/allowance limiter/longtest", // they make the IDs of quotas, and the log of real nodes
 		rows: []string{
 			"fsmtest",
 			". recordtest",
