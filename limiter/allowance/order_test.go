@@ -65,34 +65,18 @@ func TestNext_DrawsGoFirstAndNothingStarves(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		waiting int
-		commit  time.Duration
 		want    itemKinds
 	}{
-		{"no request waits", 0, 0, itemKinds{0, leastItems + rest, leastItems}},
-		{"one waits", 1, 0, itemKinds{1, leastItems, leastItems}},
-		{"commits are slow", 20, 50 * itemEvery, itemKinds{20, leastItems + 50, leastItems + 50}},
-		{"more wait than fit", 2 * quota.MaxItems, 50 * itemEvery, itemKinds{rest, leastItems, leastItems}},
+		{"no request waits", 0, itemKinds{0, leastItems + rest, leastItems}},
+		{"some wait", 20, itemKinds{20, leastItems + rest - 20, leastItems}},
+		{"more wait than fit", 2 * quota.MaxItems, itemKinds{rest, leastItems, leastItems}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c, n := newBacklog(t)
-			n.commit.Store(int64(tt.commit))
 			c.hold(2*backlog, tt.waiting)
 			if got := kindsOf(n.Next(c.now)); got != tt.want {
 				t.Errorf("got %+v, want %+v", got, tt.want)
 			}
 		})
-	}
-}
-
-func TestNext_DrawsDoNotSlowAFlush(t *testing.T) {
-	c, n := newBacklog(t)
-	c.hold(2*backlog, 1)
-	book := *n.Book()
-	book.Recount = book.Counter + 1
-	n.book.Store(&book)
-	s := n.Next(c.now)
-	want := itemKinds{1, quota.MaxItems - 1 - leastItems, leastItems}
-	if got := kindsOf(s); got != want {
-		t.Errorf("got %+v, want a full Sync with the draw: %+v", got, want)
 	}
 }

@@ -1,7 +1,6 @@
 package allowance
 
 import (
-	"slices"
 	"time"
 
 	"sluice/limiter/internal/rule"
@@ -18,8 +17,6 @@ const (
 	leastBudget = quota.MaxItems * 3 / 4
 	// Each queue gets leastItems of a Sync before any gets more, so that none starves.
 	leastItems = 8
-	// A Sync with a draw takes one more refill, and one more routine item, for each itemEvery that a commit usually takes.
-	itemEvery = time.Millisecond
 	// scanEvery is how often each entry is checked for idleness.
 	scanEvery = int64(30 * time.Second)
 )
@@ -100,7 +97,7 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 		n.fillItems(t, s, p, leastItems)
 	}
 	for p := range priorities {
-		n.fillItems(t, s, p, n.furtherItems(s, p))
+		n.fillItems(t, s, p, quota.MaxItems)
 	}
 	n.refilling = n.refilling && n.tenants.waiting(soon)
 	flushGoesOn := n.flushing && n.tenants.waiting(routine)
@@ -113,19 +110,6 @@ func (n *Node) fill(t rule.Instant, s *quota.Sync) {
 		n.flushing = false
 		s.Counted = n.counting
 	}
-}
-
-// furtherItems returns how many items of a priority s may have beyond leastItems.
-//
-// A waiting request pays for each item ahead of it in the log, because one goroutine on its node applies them all. If refills filled
-// every Sync, that goroutine would never rest, and a follower would fall further and further behind. Slow commits allow more items,
-// so that a cluster over regions still refills in time.
-func (n *Node) furtherItems(s *quota.Sync, p priority) int {
-	canWait := p >= soon && !n.flushing // a backup, an invoice or a stop waits until a flush has emptied both queues
-	if canWait && slices.ContainsFunc(s.Items, func(it quota.Item) bool { return it.Need > 0 }) {
-		return int(n.CommitTime() / itemEvery)
-	}
-	return quota.MaxItems
 }
 
 // fillItems adds up to most items for the entries in the queue p, until the queue is empty or s should get no more of them.
