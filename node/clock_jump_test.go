@@ -115,7 +115,19 @@ func TestClock_JumpBeginsAPeriodEarly_Long(t *testing.T) {
 	})).Members[0]
 	waitPasses(t, m, "192.0.2.1")
 	setClock(t, m, clocks[0], eve+2*day)
-	waitPasses(t, m, "192.0.2.1")
+	// The cluster's time follows a jump a moment later than the limiter's own clock.
+	nodetest.WaitFor(t, "a request to count in the next month", func() error {
+		resp, err := nodetest.Operator.Do(nodetest.VerifyRequest(t, m, "192.0.2.1"))
+		if err != nil {
+			return err
+		}
+		resp.Body.Close()
+		reset, want := resp.Header.Get("X-RateLimit-Reset"), fmt.Sprint(end.AddDate(0, 1, 0).Unix())
+		if resp.StatusCode != http.StatusOK || reset != want {
+			return fmt.Errorf("it gets a %d with the reset %s, want 200 and %s", resp.StatusCode, reset, want)
+		}
+		return nil
+	})
 	setClock(t, m, clocks[0], eve)
 	wantOutage(t, m, "period_begun_early", "It really begins at "+end.Format(time.RFC3339))
 	waitPasses(t, m, "192.0.2.1")
