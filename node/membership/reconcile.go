@@ -91,7 +91,13 @@ func (ms *Membership) checkHealth(ctx context.Context, k *consensus.Raft, server
 		}
 	}
 	applied := ms.fsm.AppliedIndex()
-	for i, h := range ms.AskMembers(ctx, asked) {
+	hellos := ms.AskMembers(ctx, asked)
+	// A voter that has returned during those calls may already have reported that it is ready, so it keeps its vote.
+	for i := range health {
+		_, lost := k.SilentSince(health[i].ID)
+		health[i].due = health[i].due && lost
+	}
+	for i, h := range hellos {
 		m := memberHealth{Member: asked[i], standby: ms.recordOf(asked[i].ID).Standby}
 		// A node starts its limiter only after it has joined. If it has lost its vote since, each second without it is a risk.
 		m.stable = !h.Reply.Starting() || ms.stable(m.ID) == nil
