@@ -89,6 +89,11 @@ func (s *Sim) checkVerdict(n *SimNode, r *simRequest, i int, overall rule.Outcom
 				most += s.At(SimKey{r.windows[i].SimName, k - wire.SentSubwindows}).Used
 			}
 		}
+		// A request that has waited is decided in its own window. Once the next window has ended too, peers stop reporting that one.
+		g := rule.GridOf(&c.Rule)
+		if c.Rule.Algorithm == rule.FixedWindow && g.At(s.Clock(n)+2*s.opt.Skew) > now.n+1 {
+			most += s.At(r.windows[i]).Used
+		}
 		if now.remaining > most {
 			s.fail("I4: Remaining of bucket %d at %s in window %d rose from %d to %d, at most %d slid out",
 				b, n.ID, now.n, old.remaining, now.remaining, most-old.remaining)

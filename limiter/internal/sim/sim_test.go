@@ -165,3 +165,11 @@ func (s *Sim) storm(requests int) {
 		s.Gossip()
 	}
 }
+
+// In this schedule, a request waits until the window after its own has ended. Its Remaining may then be too high, but no limit is exceeded.
+func TestLedger_RemainingOfALateDecision(t *testing.T) {
+	t.Parallel()
+	if failure := RandomSchedule(8865).Run(false).Failure; failure != "" {
+		t.Error(failure)
+	}
+}
