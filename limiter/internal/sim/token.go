@@ -235,7 +235,8 @@ func pourTokens(s *Sim, b int, rl rule.Rule) {
 	}
 	checked := false
 	for i := 0; s.Now-begin < 400 && s.Failure == ""; {
-		for range 1 + rl.Burst/50 + rl.Limit/(rl.Window*200) {
+		// A tiny burst may refill at a huge rate. It still admits no more than itself within a millisecond.
+		for range 1 + rl.Burst/50 + min(rl.Limit/(rl.Window*200), max(rl.Burst, 1000)) {
 			had := s.Admitted
 			s.Attempt(members(pick(i)), s.One(b))
 			i++
