@@ -217,8 +217,19 @@ func pourInto(s *Sim, b int, rl rule.Rule) {
 // forget advances the time until long after all windows have ended. It checks that each node has then freed all buckets and all
 // records (I5).
 func forget(s *Sim) {
-	Tick(s, 30)
-	s.Advance(3*longest(s) + 10_000)
+	// A real node gossips and sweeps all the time. The first sweep after a hand-back empties a token bucket, which must then refill.
+	for range 3 {
+		for _, n := range s.Nodes {
+			if n.Up {
+				s.SendUpdates(n)
+				Tick(s, 30)
+				for range 3 {
+					s.sweep(n)
+				}
+			}
+		}
+		s.Advance(longest(s)*slowdown(s) + 10_000)
+	}
 	for _, n := range s.Nodes {
 		if !n.Up {
 			continue
@@ -237,4 +248,15 @@ func forget(s *Sim) {
 			s.fail("I5: long after all windows ended %s holds %d buckets, %d cells, %d records", n.ID, live, overflows, used)
 		}
 	}
+}
+
+// slowdown returns how many times longer than its whole bucket the slowest share of a token bucket may need to fill.
+func slowdown(s *Sim) (times int64) {
+	times = 1
+	for _, b := range s.Buckets {
+		if burst := b.Rule.Burst; burst > 0 {
+			times = max(times, rule.CeilDiv(rule.SlowestBurst(burst, len(s.Nodes), true), burst))
+		}
+	}
+	return times
 }
