@@ -32,7 +32,7 @@ type steadyClient struct {
 	since time.Time
 }
 
-// newLongBucket returns a bucket that nobody has used under any of longLimits.
+// newLongBucket returns a bucket that is unused under all of longLimits.
 func (l *load) newLongBucket() loadBucket {
 	return loadBucket{number: int(names.Add(1)), key: l.caller}
 }
