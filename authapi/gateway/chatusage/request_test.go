@@ -96,7 +96,7 @@ func checkEdit(t *testing.T, body []byte) {
 	request, edited := edit(t, body)
 	before, after := bytes.TrimPrefix(body, []byte(byteOrderMark)), bytes.TrimPrefix(edited, []byte(byteOrderMark))
 	if !request.Edited() && len(edited) != len(body) {
-		t.Fatalf("%q is no stream, and became %q", body, edited)
+		t.Fatalf("%q does not ask for a stream, and became %q", body, edited)
 	}
 	if !json.Valid(before) || membersOf(before) == nil {
 		return
@@ -122,7 +122,7 @@ func checkEdit(t *testing.T, body []byte) {
 	json.Unmarshal(after, &got)
 	json.Unmarshal(before, &want)
 	if !request.Edited() && !reflect.DeepEqual(got, want) {
-		t.Fatalf("%q is no stream, and became %q", body, edited)
+		t.Fatalf("%q does not ask for a stream, and became %q", body, edited)
 	}
 }
 
