@@ -203,6 +203,7 @@ func startRelayed(t *testing.T) []*relayedNode {
 			disks: NewDisks(StorageSettings{}, ReadDiskSpace, dir, dir, dir, log), fenced: new(atomic.Bool), cut: func(string) {},
 			time: clustertime.New(time.Now, clustertime.NewPeers(time.Now), time.Second),
 			wrap: func(inner LogStore) LogStore { return delayedLog{inner, &n.beforeWrite} },
+			room: func(string, int64) error { return nil },
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -242,6 +243,9 @@ func (n *relayedNode) pass(call raft.RPC) {
 	case *raft.RequestVoteRequest:
 		resp := new(raft.RequestVoteResponse)
 		answer, err = resp, n.relay.RequestVote("", n.address, args, resp)
+	case *raft.InstallSnapshotRequest:
+		resp := new(raft.InstallSnapshotResponse)
+		answer, err = resp, n.relay.InstallSnapshot("", n.address, args, resp, call.Reader)
 	}
 	if delay := n.afterCall.Load(); delay != nil {
 		(*delay)(call.Command)

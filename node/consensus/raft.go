@@ -254,7 +254,8 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			return nil, fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
-	fsm := countingFSM{recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, commits}, &k.sinceSnapshot}
+	counted := countingFSM{recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, commits}, &k.sinceSnapshot}
+	fsm := orderedFSM{counted, newSnapshotOrder()}
 	if k.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, k.times}, &orderedVotes{StableStore: watched}, snaps, trans); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
