@@ -138,7 +138,8 @@ func TestStop_WholeCluster_Long(t *testing.T) {
 			}
 			t.Logf("all stopped within %v", time.Since(began))
 			startAll(c, all...)
-			for _, i := range all { // with leave_on_stop, the first two leave
+			last := c.Members[3].Node.ID() // returns last
+			for _, i := range all {        // with leave_on_stop, the first two leave
 				stopTogether(t, c, i)
 			}
 			if left := strings.Count(c.Log(), "left the cluster"); left != map[bool]int{true: 2}[leave] {
@@ -162,6 +163,14 @@ func TestStop_WholeCluster_Long(t *testing.T) {
 				})
 			}
 			startAll(c, 4)
+			// Only a node that returns after its demotion is sure to vote once it is ready: see Membership.AwaitsVote.
+			nodetest.WaitFor(t, "the silent voter's demotion", func() error {
+				s, err := nodetest.ClusterStatus(c.Members[4])
+				if err != nil || roleOf(s, last) != "nonvoter" {
+					return fmt.Errorf("its role is %q; error: %s", roleOf(s, last), fmt.Sprint(err))
+				}
+				return nil
+			})
 			startAll(c, 3)
 			if s, err := nodetest.ClusterStatus(c.Members[c.Leader()]); err != nil || s.Voters != 5 {
 				t.Errorf("once all nodes are ready, %d vote, want 5; error: %v", s.Voters, err)

@@ -21,6 +21,9 @@ const (
 
 // AwaitsVote reports whether this node has started or returned, knows a leader, and may still lack a vote that it is due. An
 // operator who waits for /readyz must be able to count on that vote.
+//
+// A node that returns while the leader is demoting it can be ready before it loses the vote. That is harmless: the remaining voters
+// are a majority and at least membership.min_voters. The leader's next round returns the vote, and so does any other node's stop.
 func (ms *Membership) AwaitsVote() bool {
 	unsure := ms.awaitsVote.Load() || !ms.inTouch()
 	if !unsure || !ms.KnowsLeader() || ms.voteIsFixed() {
