@@ -97,7 +97,7 @@ func (n *Node) unavailable() bool {
 }
 
 // catchingUp reports whether a node that accepts an old state still waits for its first confirmation. Its stored state may be days
-// old, so it uses that state only if it finds no leader.
+// old, so it uses that state only while it reaches no leader.
 func (n *Node) catchingUp() bool {
 	return n.cluster.servesWithoutLeader && !n.replica.Freshness().Confirmed() && !n.replica.Resumed()
 }

@@ -419,6 +419,9 @@ func (n *Node) form(ctx context.Context) error {
 		return err
 	}
 	n.wg.Go(func() { n.replica.WatchLeaderless(k, n.cfg.Raft, standing.Leader) })
+	n.wg.Go(func() {
+		n.replica.WatchResumed(k, n.cfg.Raft, standing.Leader || standing.Electing, n.membership.ReachesLeader)
+	})
 	if err := n.startGossip(ctx, found.ClusterID, found.Joining); err != nil {
 		return err
 	}

@@ -110,6 +110,7 @@ type Replica struct {
 	diverged  atomic.Bool
 
 	leaderless leaderless
+	resumption resumption
 }
 
 // New returns a replica whose Raft does not run yet.

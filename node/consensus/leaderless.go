@@ -24,17 +24,11 @@ func (rp *Replica) LeaderlessSince() int64 { return rp.leaderless.since.Load() }
 // leaderless is what WatchLeaderless finds.
 type leaderless struct {
 	since atomic.Int64
-	ever  atomic.Bool
 	began wait.Broadcast
 }
 
 // Confirmed reports whether a leader has confirmed the state since the node started. Wait-free.
 func (f *Freshness) Confirmed() bool { return f.asOf.Load() != nil }
-
-// Resumed reports whether the node may serve from its stored state, although no leader has confirmed it: the node has waited for a
-// leader in vain, and has all that it had applied before its start. It needs StartConfig.Resume. Once true, it stays true, so that the
-// node keeps serving while it catches up. Wait-free.
-func (rp *Replica) Resumed() bool { return rp.leaderless.ever.Load() && rp.Running().resumable }
 
 // UntilLeaderless returns a context that also ends when Leaderless is true. Its cause is then the given error.
 func (rp *Replica) UntilLeaderless(ctx context.Context, cause error) (context.Context, context.CancelFunc) {
@@ -72,7 +66,6 @@ func (rp *Replica) WatchLeaderless(k *Raft, settings RaftSettings, leaderNamed b
 		case <-changed:
 		case <-overdue:
 			rp.leaderless.since.Store(rp.time.Now().UnixMilli())
-			rp.leaderless.ever.Store(true)
 			rp.leaderless.began.Signal()
 		case <-rp.ctx.Done():
 			return

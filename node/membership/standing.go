@@ -77,6 +77,8 @@ func (ms *Membership) listsSelf(h peer.Hello) bool {
 type Standing struct {
 	// Leader is true if a node names a leader, or if this node is the only voter.
 	Leader bool
+	// Electing is true if Leader is false, but a majority that has had a leader can elect the next one without this node.
+	Electing bool
 	// Removed wraps ErrRemoved if the cluster has removed this node. Otherwise it is nil.
 	Removed error
 	// established is true if a node answers that has had a leader since its start.
@@ -89,7 +91,8 @@ func (ms *Membership) standing(ctx context.Context, k *consensus.Raft) Standing 
 	s := Standing{Leader: !slices.ContainsFunc(members, func(m datadir.Member) bool { return m.Voter && m.ID != ms.self })}
 	mark, _ := ms.data.Membership() // nil until a node that joins has caught up
 	applied, last := ms.fsm.AppliedIndex(), k.LastIndex()
-	for _, a := range ms.probe(ctx, peer.Probe{Enough: ms.listsSelf}) {
+	answers := ms.probe(ctx, peer.Probe{Enough: ms.listsSelf})
+	for _, a := range answers {
 		if ms.listsSelf(a.Hello) {
 			return Standing{Leader: true}
 		}
@@ -108,7 +111,34 @@ func (ms *Membership) standing(ctx context.Context, k *consensus.Raft) Standing 
 			s.Removed = ms.removed()
 		}
 	}
+	s.Electing = !s.Leader && canElect(ms.clusterID(), members, answers)
 	return s
+}
+
+// canElect reports whether a majority of the voters has responded, has had a leader since its start, and can store a vote.
+func canElect(clusterID string, members []datadir.Member, answers []peer.Answer) bool {
+	var voters, able int
+	for _, m := range members {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if slices.ContainsFunc(answers, func(a peer.Answer) bool {
+			return a.NodeID == m.ID && a.Formed == clusterID && a.Confirmed() && a.TakesEntries()
+		}) {
+			able++
+		}
+	}
+	return able > voters/2
+}
+
+// ReachesLeader asks the other nodes, and reports whether one of them leads this cluster or follows its leader. A node whose disk
+// takes no entries does not count, because a blocked Raft keeps naming a leader that is long gone.
+func (ms *Membership) ReachesLeader(ctx context.Context) bool {
+	led := func(h peer.Hello) bool {
+		return h.NodeID != ms.self && h.Formed == ms.clusterID() && h.LeaderID != "" && h.TakesEntries()
+	}
+	return slices.ContainsFunc(ms.probe(ctx, peer.Probe{Enough: led}), func(a peer.Answer) bool { return led(a.Hello) })
 }
 
 func (ms *Membership) removed() error {
