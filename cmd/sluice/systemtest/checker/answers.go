@@ -16,6 +16,8 @@ const (
 	answerWithin = 2 * time.Second
 	// slowDiskGrace is how long a slow disk may fail requests under a quota.
 	slowDiskGrace = 15 * time.Second
+	// fenceDelay is how long a leader whose disk stalls keeps sending heartbeats: storage.append_timeout, and two checks of the disk.
+	fenceDelay = 2500 * time.Millisecond
 	// enoughProbes is how many probes it takes to prove a promise.
 	enoughProbes = 10
 )
@@ -47,7 +49,8 @@ const (
 //
 // Slow disks on all nodes excuse only quotas. One slow disk excuses them for slowDiskGrace. An unsteady disk may start its
 // election at any moment of that time, so with "refuse" it also excuses rates. So does the loss of a node while all disks are
-// slow: a vote then takes longer than Raft's random delays, and the two other nodes can split it again and again.
+// slow: a vote then takes longer than Raft's random delays, and the two other nodes can split it again and again. The election
+// after a leader's stall begins fenceDelay later than after its death, so "refuse" may answer 503 for that much longer.
 func (h *History) owed(p *Probe) duty {
 	// A later fault does not excuse a probe that was already late.
 	waited := Span{p.Call, p.Call.Add(min(p.Return.Sub(p.Call), answerWithin))}
@@ -56,7 +59,10 @@ func (h *History) owed(p *Probe) duty {
 	slowLog := includes(faults, SlowDisks) || includes(young, SlowDisk, Unsteady)
 	slowDraw := p.Window == 0 && slowLog
 	slowElection := includes(faults, SlowDisks) && includes(faults, Down, Paused, CutOff, FullDisk)
-	mayElect := includes(young, Unsteady) || slowElection
+	lateElection := p.Status == http.StatusServiceUnavailable && slices.ContainsFunc(h.LeaderStalls, func(stall time.Time) bool {
+		return waited.overlaps(stall, stall.Add(fenceDelay+h.Grace))
+	})
+	mayElect := includes(young, Unsteady) || slowElection || lateElection
 	leaderless := mayElect && !h.Serve
 	if !h.steady(waited) || slowDraw || leaderless {
 		return nothing

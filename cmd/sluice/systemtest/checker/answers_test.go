@@ -76,3 +76,26 @@ func TestCheck_Answers(t *testing.T) {
 		wantViolation(t, c.name+", serve", h, Unanswered, c.serve)
 	}
 }
+
+func TestCheck_AnswersAfterALeadersStall(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		status    int
+		call      float64
+		serve     bool
+		violation bool
+	}{
+		{"before the stall", 503, 9, false, true},
+		{"during the election", 503, 17.4, false, false},
+		{"after the election", 503, 17.6, false, true},
+		{"no response", Unknown, 16, false, true},
+		{"refused", 429, 16, false, true},
+		{"with serve", 503, 16, true, true},
+	} {
+		h := History{
+			Serve: c.serve, Grace: 5 * time.Second, Members: three, Faults: []Fault{fault(SlowDisk, "a", 10, 40)},
+			LeaderStalls: []time.Time{at(10)}, Probes: probes(2, 10*time.Second, c.status, c.call),
+		}
+		wantViolation(t, c.name, h, Unanswered, c.violation)
+	}
+}

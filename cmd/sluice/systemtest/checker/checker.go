@@ -28,6 +28,8 @@ type History struct {
 	Members []Member
 	Faults  []Fault
 	Probes  []Probe
+	// LeaderStalls are the times from which a leader's writes took longer than storage.append_timeout. Each is a SlowDisk too.
+	LeaderStalls []time.Time
 
 	Limits   []Limit
 	Requests []Request
@@ -52,6 +54,7 @@ func (h *History) Clone() *History {
 	c.Members = slices.Clone(h.Members)
 	c.Faults = slices.Clone(h.Faults)
 	c.Probes = slices.Clone(h.Probes)
+	c.LeaderStalls = slices.Clone(h.LeaderStalls)
 	c.Limits = slices.Clone(h.Limits)
 	c.Requests = slices.Clone(h.Requests)
 	c.Restores = slices.Clone(h.Restores)

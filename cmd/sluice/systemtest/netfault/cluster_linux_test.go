@@ -289,14 +289,19 @@ func (c *cluster) audited(t *testing.T, allowed bool) {
 	}
 }
 
+// leads reports whether a node says that it is the leader.
+func leads(node int) bool {
+	res, err := send(node, request{path: "/api/v1/health", address: newAddress()})
+	return err == nil && strings.Contains(strings.ReplaceAll(string(res.body), " ", ""), `"leader":true`)
+}
+
 // leader asks the nodes who leads, and waits until exactly one says so.
 func (c *cluster) leader(t *testing.T) (leader int) {
 	t.Helper()
 	eventually(t, 10*time.Second, "one node leads", func() error {
 		leader = 0
 		for node := 1; node <= nodes; node++ {
-			res, err := send(node, request{path: "/api/v1/health", address: newAddress()})
-			if err == nil && strings.Contains(strings.ReplaceAll(string(res.body), " ", ""), `"leader":true`) {
+			if leads(node) {
 				if leader != 0 {
 					return fmt.Errorf("node%d and node%d say so", leader, node)
 				}

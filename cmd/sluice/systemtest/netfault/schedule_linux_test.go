@@ -11,6 +11,7 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/cmd/sluice/systemtest/checker"
+	"sluice/node/timeouts"
 )
 
 // faultKind is one way in which the campaign harms a cluster.
@@ -198,8 +199,13 @@ func (c *campaign) cutPower(m *member) {
 }
 
 func slowDisk(c *campaign, m *member, f plannedFault) {
+	delay := []time.Duration{300, 500, 800, 1200, 3000}[f.choice%5] * time.Millisecond
+	stalls := 2*delay > timeouts.Write // a write syncs twice
+	if stalls && leads(m.machine) {
+		c.load.record(func(h *checker.History) { h.LeaderStalls = append(h.LeaderStalls, time.Now()) })
+	}
 	c.load.noteFault(m.name, checker.SlowDisk)
-	c.slowDown(m, []time.Duration{300, 500, 800, 1200, 3000}[f.choice%5]*time.Millisecond, 1)
+	c.slowDown(m, delay, 1)
 }
 
 // slowDown makes syncs on a node's machine take this long: one in so many, at random.
