@@ -24,7 +24,8 @@ func (r *resumption) note(reached bool) (changed bool) {
 		r.contrary = 0
 		return false
 	}
-	if r.contrary++; r.contrary < resumeSearches {
+	r.contrary++
+	if r.contrary < resumeSearches {
 		return false
 	}
 	r.contrary = 0
