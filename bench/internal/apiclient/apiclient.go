@@ -2,6 +2,7 @@
 // pass through this package. Start with [New] and [Client.Do].
 //
 // A call that a rate limit refuses waits and is sent again with the same idempotency key. Errors contain no credentials.
+// Like the measured requests, calls go straight to the target: an HTTP proxy from the environment would see keys and passwords.
 package apiclient
 
 import (
@@ -51,7 +52,7 @@ type Client struct {
 func New(base string, trust Trust, timeout time.Duration, tell func(doing string)) *Client {
 	return &Client{base: base, tell: tell, turn: make(chan struct{}, 1), client: &http.Client{
 		Timeout: max(timeout, 15*time.Second), Transport: &http.Transport{
-			MaxIdleConnsPerHost: IdleConnections, Proxy: http.ProxyFromEnvironment, TLSClientConfig: TLSConfig(trust, ""),
+			MaxIdleConnsPerHost: IdleConnections, TLSClientConfig: TLSConfig(trust, ""),
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}

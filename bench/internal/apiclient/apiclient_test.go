@@ -3,10 +3,13 @@ package apiclient
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"sluice/bench/internal/report"
 )
 
 // TestClient_WaitsForLimits has a cluster with default limits that lets one request in a second through. All callers are refused at
@@ -46,5 +49,24 @@ func TestClient_WaitsForLimits(t *testing.T) {
 	h := http.Header{"Ratelimit-Policy": {`"anonymous";q=10;w=60`}, "X-Ratelimit-Limit": {"10"}, "X-Ratelimit-Window": {"60"}}
 	if got := limitText(h); got != "limits.anonymous lets 10 requests a minute through" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestCalls_UseNoProxy(t *testing.T) {
+	proxy := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("the proxy got %s", r.URL) }))
+	defer proxy.Close()
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(`{"node_id":"a"}`)) }))
+	defer node.Close()
+	t.Setenv("HTTP_PROXY", proxy.URL)
+	t.Setenv("NO_PROXY", "other.example")
+	target := strings.Replace(node.URL, "127.0.0.1", "LOCALHOST", 1) // Go exempts only the usual spelling from proxies
+
+	client := New(target, Trust{}, time.Minute, func(string) {})
+	defer client.Close()
+	if err := client.Do(t.Context(), http.MethodGet, "/", "a key", nil, nil); err != nil {
+		t.Error(err)
+	}
+	if c := DescribeCluster(t.Context(), []string{target}, Trust{}, time.Minute, report.Cluster{}, func(*http.Request) {}); c.Seen != 1 {
+		t.Errorf("saw %d nodes, want 1", c.Seen)
 	}
 }

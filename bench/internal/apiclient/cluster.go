@@ -32,7 +32,7 @@ func DescribeCluster(ctx context.Context, targets []string, trust Trust, timeout
 	client := &http.Client{
 		Timeout: timeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		// A load balancer gives each connection another node.
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: TLSConfig(trust, ""), DisableKeepAlives: true},
+		Transport: &http.Transport{TLSClientConfig: TLSConfig(trust, ""), DisableKeepAlives: true},
 	}
 	asked := targets
 	if len(targets) == 1 {
