@@ -22,7 +22,7 @@ type material struct {
 	keys, managers   []string
 
 	registered  atomic.Int64
-	newAccounts *harvest // tokens
+	newAccounts *harvest // names and tokens
 	newKeys     *harvest // ids
 }
 
@@ -155,12 +155,12 @@ func (l *Load) demand(keys int, own fixture.Limit) func(seconds float64) float64
 func (p *preparer) close(ctx context.Context) []string {
 	p.load.Progress(Progress{Doing: "cleaning up"})
 	close(p.newAccounts.list)
-	for token := range p.newAccounts.list {
-		p.fixture.AdoptAccount(token)
+	for account := range p.newAccounts.list {
+		p.fixture.AdoptAccount(account[0], account[1])
 	}
 	close(p.newKeys.list)
-	for id := range p.newKeys.list {
-		p.fixture.AdoptKey(id)
+	for key := range p.newKeys.list {
+		p.fixture.AdoptKey(key[0])
 	}
 	notes := p.fixture.Close(ctx)
 	if n := p.newAccounts.dropped.Load(); n > 0 {

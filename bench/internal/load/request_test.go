@@ -59,7 +59,7 @@ func TestHarvest_KeepsWhatIsMarked(t *testing.T) {
 	for _, body := range []string{`{"id":"key_1","key":"sk"}`, `{"id":"key_2"`, `{"name":"x"}`, `{"id":"unfinished`} {
 		h.keep([]byte(body), `"id":"`)
 	}
-	if a, b := <-h.list, <-h.list; a != "key_1" || b != "key_2" || len(h.list) > 0 || h.dropped.Load() != 2 {
+	if a, b := <-h.list, <-h.list; a[0] != "key_1" || b[0] != "key_2" || len(h.list) > 0 || h.dropped.Load() != 2 {
 		t.Errorf("kept %s, %s and %d more; dropped %d", a, b, len(h.list), h.dropped.Load())
 	}
 }

@@ -259,7 +259,7 @@ func register(l *Load, m *material, random *rand.Rand) operation {
 			body = append(append(body, m.password...), `"}`...)
 			return w.withBody(b, host, body)
 		},
-		keep: func(body []byte) { m.newAccounts.keep(body, `"token":"`) },
+		keep: func(body []byte) { m.newAccounts.keep(body, `"username":"`, `"token":"`) },
 	}
 }
 
@@ -286,25 +286,29 @@ func byStatus(a wire.Answer) outcome {
 
 // harvest is what the measured requests have made, for cleaning up. It is safe for concurrent use.
 type harvest struct {
-	list    chan string
+	list    chan []string
 	dropped atomic.Int64
 }
 
 // harvestSize is how much of what a run makes can be taken away one by one.
 const harvestSize = 50_000
 
-func newHarvest() *harvest { return &harvest{list: make(chan string, harvestSize)} }
+func newHarvest() *harvest { return &harvest{list: make(chan []string, harvestSize)} }
 
-// keep notes the text behind mark.
-func (h *harvest) keep(body []byte, mark string) {
-	_, rest, found := bytes.Cut(body, []byte(mark))
-	text, _, ended := bytes.Cut(rest, []byte(`"`))
-	if !found || !ended {
-		h.dropped.Add(1)
-		return
+// keep notes the text behind each mark.
+func (h *harvest) keep(body []byte, marks ...string) {
+	texts := make([]string, len(marks))
+	for i, mark := range marks {
+		_, rest, found := bytes.Cut(body, []byte(mark))
+		text, _, ended := bytes.Cut(rest, []byte(`"`))
+		if !found || !ended {
+			h.dropped.Add(1)
+			return
+		}
+		texts[i] = string(text)
 	}
 	select {
-	case h.list <- string(text):
+	case h.list <- texts:
 	default:
 		h.dropped.Add(1)
 	}
