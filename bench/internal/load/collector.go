@@ -81,7 +81,7 @@ func (c *collector) step(g *generator, rate float64, round int, run passed) *Ste
 	}
 	latency, service := total.typical()
 	s := &Step{
-		Rate: rate, Round: round, Seconds: run.seconds, Unsent: run.unsent, Figures: figuresOf(total, run.seconds),
+		Rate: rate, Round: round, Seconds: run.span(), Unsent: run.unsent, Figures: figuresOf(total, run.span()),
 		Late: quantilesOf(c.sum.late), Percentiles: curve(latency, service), Series: c.series,
 		Limit: g.toldLimit.Load(), Window: g.toldWait.Load(), CalmMicros: g.calm, Client: run.client,
 	}
@@ -91,10 +91,10 @@ func (c *collector) step(g *generator, rate float64, round int, run passed) *Ste
 	s.slower = s.CalmMicros == 0 || micros(service.Mean()) > SlowerBy*s.CalmMicros
 	s.HeldBack = s.heldBack()
 	for i, t := range c.sum.nodes {
-		s.Nodes = append(s.Nodes, Split{Name: g.endpoints[i].Base, Figures: figuresOf(t, run.seconds)})
+		s.Nodes = append(s.Nodes, Split{Name: g.endpoints[i].Base, Figures: figuresOf(t, run.span())})
 	}
 	for i, t := range c.sum.operations {
-		s.Scenarios = append(s.Scenarios, Split{Name: g.scenarios[i].Name, Figures: figuresOf(t, run.seconds)})
+		s.Scenarios = append(s.Scenarios, Split{Name: g.scenarios[i].Name, Figures: figuresOf(t, run.span())})
 	}
 	if s.Limit > 0 && s.Window > 0 && g.load.subjects(g.material) > 0 {
 		perSecond := float64(g.load.subjects(g.material)) * float64(s.Limit) / float64(s.Window)

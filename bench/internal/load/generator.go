@@ -223,6 +223,9 @@ type passed struct {
 	client  ClientSide
 }
 
+// span returns the seconds over which responses count: until the last one, or until the end of sending if that is later.
+func (p passed) span() float64 { return max(p.seconds, p.sending) }
+
 // run sends for so long. c is nil for a warm-up: what lanes hold after it is thrown away.
 func (g *generator) run(ctx context.Context, rate float64, length time.Duration, c *collector) (passed, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -273,8 +276,8 @@ func (g *generator) run(ctx context.Context, rate float64, length time.Duration,
 		}
 		return took, context.Cause(ctx)
 	}
-	c.collect(g, took.seconds)
 	if rate > 0 && ctx.Err() == nil {
+		took.sending = length.Seconds() // the last request is due one interval before the end
 		// Requests that were due and never sent count with the time that they have waited: left out, they would make an
 		// overloaded target look fast.
 		shift := r.pacer.shift
@@ -282,6 +285,7 @@ func (g *generator) run(ctx context.Context, rate float64, length time.Duration,
 		took.unsent = max(due-r.finished.Load(), 0)
 		c.overdue(r.plan, due-took.unsent, due, int64(took.seconds*float64(time.Second))-shift)
 	}
+	c.collect(g, took.span())
 	return took, context.Cause(ctx)
 }
 

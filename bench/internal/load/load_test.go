@@ -318,3 +318,21 @@ func TestTrust(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestLoad_ReportsNoMoreThanItsRate(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(&freezing{})
+	defer server.Close()
+	report, err := Load{
+		Targets: []string{server.URL}, Scenario: "verify-key", APIKeys: []string{"sk_test_x"}, Rates: []float64{2, 10},
+		Duration: time.Second, Warmup: -1,
+	}.Run(t.Context())
+	if err != nil || len(report.Steps) != 2 {
+		t.Fatalf("got %+v, %v; want two steps", report, err)
+	}
+	for _, s := range report.Steps {
+		if s.Throughput <= 0 || s.Throughput > s.Rate || s.Sent > s.Rate {
+			t.Errorf("at a rate of %v, it reports %v requests and %v responses a second", s.Rate, s.Sent, s.Throughput)
+		}
+	}
+}
