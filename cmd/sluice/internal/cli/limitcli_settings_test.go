@@ -57,7 +57,7 @@ func policyAdmin(t *testing.T) (address string, changed chan string) {
 		return adminapi.Settings{SettingsVersion: version, Text: "# new\n", Running: 3, Problem: "it does not go"}
 	})
 	answer("GET /v1/settings/versions/2", func(*http.Request) any {
-		return adminapi.Settings{SettingsVersion: adminapi.SettingsVersion{Version: 2, AppliedAt: &at}, Text: "# old\n", Running: 4}
+		return adminapi.Settings{SettingsVersion: adminapi.SettingsVersion{Version: 2, AppliedAt: &at}, Text: "# old\r\n", Running: 4}
 	})
 	answer("GET /v1/settings/versions", func(*http.Request) any {
 		return adminapi.SettingsVersions{Data: []adminapi.SettingsVersion{version, {Version: 3, AppliedAt: &at, Bytes: 7}}}

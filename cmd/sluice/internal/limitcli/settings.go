@@ -42,7 +42,8 @@ func (c *settingsShowCommand) Run(ctx context.Context, env shell.Env) error {
 		if s.Problem != "" {
 			fmt.Fprintf(env.Stderr, "! the node uses version %d: %s\n", s.Running, s.Problem)
 		}
-		_, err := io.WriteString(w, cmp.Or(s.InForce, s.Text))
+		// w would escape the carriage returns of a file from Windows, and the output could not be applied again.
+		_, err := io.WriteString(w, strings.ReplaceAll(cmp.Or(s.InForce, s.Text), "\r\n", "\n"))
 		return err
 	})
 }
