@@ -116,6 +116,9 @@ func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.Print(env, total, func(w io.Writer) error { return writeImport(w, total, c.DryRun, p.Elapsed()) }); err != nil {
 		return err
 	}
+	if total.Lines == 0 {
+		fmt.Fprintln(env.Stderr, "! the input is empty, so nothing was imported: check the command that wrote it")
+	}
 	if total.Failed > 0 {
 		return fmt.Errorf("%d of %d lines were not taken", total.Failed, total.Lines)
 	}

@@ -71,6 +71,26 @@ func TestImport_DryRunIsOneCall(t *testing.T) {
 	}
 }
 
+func TestImport_WarnsOfEmptyInput(t *testing.T) {
+	t.Parallel()
+	address := clitest.Listener(t, func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		json.NewEncoder(w).Encode(operator.ImportReport{Lines: len(strings.Fields(string(body)))})
+	})
+	for text, warns := range map[string]bool{"": true, "\n \n": true, "line\n": false} {
+		path := filepath.Join(t.TempDir(), "in")
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, flag := range []string{"--output=json", "--dry-run"} {
+			_, stderr, code := clitest.Run(t, nil, "import", path, flag, "--admin", address)
+			if code != cli.ExitDone || strings.Contains(stderr, "! the input is empty") != warns {
+				t.Errorf("%q with %s: got code %d and %q, want success, and a warning: %t", text, flag, code, stderr, warns)
+			}
+		}
+	}
+}
+
 func TestExport_WritesAFile(t *testing.T) {
 	t.Parallel()
 	cut := false
