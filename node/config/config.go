@@ -190,8 +190,8 @@ func (v *validator) general() {
 	}
 	v.oneOf("routes_default", v.c.RoutesDefault, "deny", "allow")
 	for i, host := range v.c.APIHosts {
-		if !netname.IsHost(host) {
-			v.fail(fmt.Sprintf("api_hosts[%d]", i), "want a host name in lower case without a port, not %s", logging.Quote(host))
+		if netname.HTTPHost(host) == "" {
+			v.fail(fmt.Sprintf("api_hosts[%d]", i), "want a host name in lower case without a port, or an IP address, not %s", logging.Quote(host))
 		}
 	}
 	v.oneOf("forwarded_header", v.c.ForwardedHeader, "x-forwarded-for", "forwarded")
@@ -269,7 +269,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		NAT64:              nat64,
 		Forwarded:          c.ForwardedHeader == "forwarded",
 		RoutesDefaultAllow: c.RoutesDefault == "allow",
-		APIHosts:           slices.Clone(c.APIHosts),
+		APIHosts:           netname.HTTPHosts(c.APIHosts),
 
 		Identity: c.IdentityHeaders.names(),
 		CORS:     c.CORS.api(),

@@ -21,6 +21,18 @@ func TestLoadConfig_HostsWithUnderscores(t *testing.T) {
 	}
 }
 
+func TestAPI_HostsAreSpelledAsInRequests(t *testing.T) {
+	t.Parallel()
+	cfg, err := Load(write(t, minimal), append(secretVariables(), `SLUICE_API_HOSTS=["a.example", "fd00:0::1", "[fd00::2]"]`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	api, err := cfg.API(&cfg)
+	if got, want := strings.Join(api.APIHosts, " "), "a.example [fd00::1] [fd00::2]"; err != nil || got != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
 func TestNotes_PublicURLWithPath(t *testing.T) {
 	t.Parallel()
 	for url, want := range map[string]bool{"https://a.example/auth": true, "https://a.example/": false} {

@@ -15,6 +15,7 @@ import (
 	"net/netip"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,6 +29,31 @@ var (
 
 // IsHost reports whether text is a host name in lower case. It may have underscores, as the names of Swarm and Compose do.
 func IsHost(text string) bool { return hostName.MatchString(text) }
+
+// HTTPHost returns a host as clients write it in the header Host: a name in lower case, or an IPv6 address in its shortest form and
+// in brackets, which text may leave out. It returns "" if text is neither.
+func HTTPHost(text string) string {
+	if IsHost(text) {
+		return text
+	}
+	if strings.HasPrefix(text, "[") && strings.HasSuffix(text, "]") {
+		text = text[1 : len(text)-1]
+	}
+	address, err := netip.ParseAddr(text)
+	if err != nil || !address.Is6() || address.Zone() != "" {
+		return ""
+	}
+	return "[" + address.String() + "]"
+}
+
+// HTTPHosts returns the [HTTPHost] of each text.
+func HTTPHosts(texts []string) []string {
+	hosts := slices.Clone(texts)
+	for i, text := range hosts {
+		hosts[i] = HTTPHost(text)
+	}
+	return hosts
+}
 
 // OriginProblem says what is wrong with a web page's origin, "" if nothing is. Browsers spell one in one way only, and it is
 // compared whole.

@@ -67,6 +67,18 @@ func usesForwardAuth(list []Entry) bool {
 // keyCallPaths are Sluice's on every host that serves the API. They are newer than [route.OwnPrefixes], so nothing below them is.
 var keyCallPaths = []string{"/api/v1/keys/verify", "/api/v1/keys/verify-many", "/api/v1/keys/leaks"}
 
+// APIHostPaths returns the paths at or below which routes lose requests on a host, once that host is in api_hosts.
+func APIHostPaths() (paths []string) {
+	for _, pattern := range slices.Concat(route.OwnPrefixes, keyCallPaths, route.YieldingPaths) {
+		path, _, _ := strings.Cut(pattern, "/{")
+		if !slices.Contains(everywherePaths, path) {
+			paths = append(paths, path)
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
 // blockedHosts names the hosts on which Sluice itself answers at the path of a gateway route. It returns "" if there are none.
 func (r *Entry) blockedHosts(apiHosts []string) string {
 	always := route.OwnPrefix(r.Path) != "" || slices.Contains(keyCallPaths, r.Path)

@@ -15,6 +15,7 @@ import (
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/config/netname"
 	"sluice/node/metrics/history"
 )
 
@@ -118,7 +119,7 @@ func onThisMachine(address string) bool {
 func apiHost(nodes []history.Node, targets []string) string {
 	var hosts []string
 	for _, n := range nodes {
-		hosts = append(hosts, n.APIHosts...)
+		hosts = append(hosts, netname.HTTPHosts(n.APIHosts)...)
 	}
 	for _, target := range targets {
 		if u, err := url.Parse(target); err == nil && len(hosts) > 0 && !slices.Contains(hosts, strings.ToLower(u.Hostname())) {

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -124,6 +126,40 @@ func TestGrow_ChangesOnlyTheAddresses(t *testing.T) {
 		if twice := n.files(); !maps.Equal(once, twice) {
 			t.Errorf("%s: the second run has left\n%q, want\n%q", name, twice, once)
 		}
+	}
+}
+
+func TestGrow_NamesThePathsThatTheApplicationLoses(t *testing.T) {
+	t.Parallel()
+	n := newSingleNode(t, replacing(`"127.0.0.1"]`, `"127.0.0.1", "fd00:0::2"]`))
+	out := n.grow(cli.ExitDone, "--nodes=a.example,fd00::2,fd00::3")
+	if want := "Added a.example, [fd00::3] to api_hosts"; !strings.Contains(out, want) {
+		t.Errorf("the output lacks %q:\n%s", want, out)
+	}
+	if want := `"fd00:0::2", "a.example", "[fd00::3]"]`; !strings.Contains(n.read("nodes/fd00__3/node.toml"), want) {
+		t.Errorf("the new node's api_hosts lacks %s", want)
+	}
+
+	documents, err := filepath.Glob("../../../../authapi/openapi/*.json")
+	if err != nil || len(documents) == 0 {
+		t.Fatalf("found no OpenAPI documents: %v", err)
+	}
+	named := append(strings.Fields(out), "/livez", "/readyz") // the application never had these two
+	for _, document := range documents {
+		text, err := os.ReadFile(document)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, path := range regexp.MustCompile(`(?m)^ +"(/[^"]*)": \{`).FindAllStringSubmatch(string(text), -1) {
+			if !slices.ContainsFunc(named, func(word string) bool { return strings.HasPrefix(path[1]+"/", word+"/") }) {
+				t.Errorf("the output does not name %s:\n%s", path[1], out)
+			}
+		}
+	}
+
+	onAllHosts := newSingleNode(t, replacing("api_hosts =", "# api_hosts ="))
+	if out := onAllHosts.grow(cli.ExitDone, "--nodes=a.example,fd00::2,fd00::3"); strings.Contains(out, "api_hosts") {
+		t.Errorf("without api_hosts, the application loses nothing, but the output is:\n%s", out)
 	}
 }
 

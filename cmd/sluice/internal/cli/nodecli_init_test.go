@@ -22,6 +22,8 @@ func TestInit_WritesValidNodes(t *testing.T) {
 		{"--upstream http://app:8080 --nodes 10.0.0.1,b.example --public-url https://auth.example", "b.example",
 			":8080 b.example:7100 b.example:7101 127.0.0.1:7102 sluice [auth.example localhost 127.0.0.1 10.0.0.1 b.example]", "systemctl"},
 		{"--nodes fd00::1,fd00::2", "fd00__2", ":8080 [fd00::2]:7100 [fd00::2]:7101 127.0.0.1:7102 sluice []", "systemctl"},
+		{"--upstream http://app:8080 --nodes fd00::1,fd00::2", "fd00__2",
+			":8080 [fd00::2]:7100 [fd00::2]:7101 127.0.0.1:7102 sluice [localhost 127.0.0.1 [fd00::1] [fd00::2]]", "systemctl"},
 		{"--nodes 127.0.0.1,127.0.0.2", "127.0.0.2", "127.0.0.2:8080 127.0.0.2:7100 127.0.0.2:7101 127.0.0.2:7102 data []", "sluice node"},
 		{"--nodes localhost:7200,localhost:7300,localhost:7400", "localhost_7400",
 			"127.0.0.1:8082 127.0.0.1:7400 127.0.0.1:7401 127.0.0.1:7402 data []", "--admin 127.0.0.1:7202"},

@@ -13,6 +13,7 @@ import (
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
 	"sluice/node/config/netname"
+	"sluice/node/config/routes"
 	"sluice/node/durable"
 )
 
@@ -169,6 +170,14 @@ func (g *growth) printSteps(w io.Writer, changed bool) {
 		fmt.Fprintf(w, "Changed %s. %s has its previous text.\n", g.path, g.path+copySuffix)
 	} else {
 		fmt.Fprintf(w, "%s lists these nodes already.\n", g.path)
+	}
+	if hosts := g.newAPIHosts(); len(hosts) > 0 {
+		fmt.Fprintf(w, "Added %s to api_hosts, because proxies call the nodes there. On these hosts, your application loses Sluice's paths:\n",
+			strings.Join(hosts, ", "))
+		for paths := range slices.Chunk(routes.APIHostPaths(), 4) {
+			fmt.Fprintf(w, "    %s\n", strings.Join(paths, " "))
+		}
+		fmt.Fprintln(w, "If it has such paths, or paths below them, give its clients a host name that is not in api_hosts.")
 	}
 	joiners := g.nodes[1:]
 	for _, n := range joiners {

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/accesslog"
@@ -118,6 +117,18 @@ func (n *newNode) ownListener(address string) string {
 	return netname.SameHost(n.Peer, address)
 }
 
+// newAPIHosts returns the nodes' hosts that api_hosts lacks. Proxies call Sluice's API there.
+func (g *growth) newAPIHosts() []string {
+	if len(g.cfg.APIHosts) == 0 { // an empty list stands for all hosts
+		return nil
+	}
+	hosts := netname.HTTPHosts(g.cfg.APIHosts)
+	for _, n := range g.nodes {
+		hosts = withHost(hosts, n.host)
+	}
+	return hosts[len(g.cfg.APIHosts):]
+}
+
 // memberSettings returns what changes in the file of every node, the first included.
 func (g *growth) memberSettings(n *newNode) (changes []setting) {
 	put := func(key, text string) { changes = append(changes, setting{key, tomlString(text)}) }
@@ -127,13 +138,8 @@ func (g *growth) memberSettings(n *newNode) (changes []setting) {
 	if g.cfg.InitialCount != 0 {
 		changes = append(changes, setting{"initial_count", strconv.Itoa(len(n.Members))})
 	}
-	if hosts := slices.Clone(g.cfg.APIHosts); len(hosts) > 0 { // an empty list stands for all hosts
-		for _, other := range g.nodes {
-			if host := strings.ToLower(other.host); netname.IsHost(host) && !slices.Contains(hosts, host) {
-				put(fmt.Sprintf("api_hosts[%d]", len(hosts)), host)
-				hosts = append(hosts, host)
-			}
-		}
+	for i, host := range g.newAPIHosts() {
+		put(fmt.Sprintf("api_hosts[%d]", len(g.cfg.APIHosts)+i), host)
 	}
 	put("peer.listen", n.Peer)
 	put("gossip.listen", n.Gossip)

@@ -198,9 +198,7 @@ func (c *InitCommand) apiHosts(nodes []*newNode) (hosts []string) {
 		return nil
 	}
 	add := func(host string) {
-		if host = strings.ToLower(host); netname.IsHost(host) && !slices.Contains(hosts, host) {
-			hosts = append(hosts, host)
-		}
+		hosts = withHost(hosts, host)
 	}
 	if u, err := url.Parse(c.PublicURL); err == nil {
 		add(u.Hostname())
@@ -214,6 +212,15 @@ func (c *InitCommand) apiHosts(nodes []*newNode) (hosts []string) {
 		add(n.host)
 	}
 	return hosts
+}
+
+// withHost appends a host to a list for api_hosts, unless it is there already or cannot be listed.
+func withHost(hosts []string, host string) []string {
+	host = netname.HTTPHost(strings.ToLower(host))
+	if host == "" || slices.Contains(hosts, host) {
+		return hosts
+	}
+	return append(hosts, host)
 }
 
 // splitPort splits a valid address.
