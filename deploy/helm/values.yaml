@@ -5,7 +5,7 @@ image:
   pullSecrets: []
 
 # 1, or 3 to 27. The first three pods form the cluster, and others join it. If you lower the number, the surplus nodes leave it.
-# A cluster does not shrink below three.
+# A cluster does not shrink below three. Upgrades keep a number from `kubectl scale` until this value changes.
 replicas: 3
 
 # An existing Secret with the entries cluster and key. The chart makes none, so that no upgrade can replace it.
@@ -15,6 +15,7 @@ secret: sluice
 # The address at which clients reach the cluster, such as https://auth.example.com. OAuth discovery and sign-in providers need it.
 publicURL: ""
 # The pods of the proxies in front, not the whole cluster: whoever is named here may say who a client is.
+# Pods change their addresses, so run an ingress controller on machines of its own, and name the pod ranges of those machines.
 trustedProxies: []
 
 # More of node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
@@ -75,7 +76,7 @@ resources:
   requests: { cpu: 500m, memory: 512Mi }
   limits: { memory: 2560Mi } # a restore of a million users takes 2 GiB for some minutes
 
-# false lets several nodes share a machine, for a trial.
+# Each replica needs its own machine. false lets several nodes share one, for a trial.
 onePerMachine: true
 nodeSelector: {}
 tolerations: []

@@ -59,19 +59,3 @@
 {{- end }}
 {{- $_ := set .given .variable .place }}
 {{- end }}
-
-{{- /*
-sluice.checkReplicas fails if lowering replicas would strand a node. It reads the running StatefulSet, so `helm template` skips it.
-A node leaves only if three voters remain. During an update, Kubernetes stops one more pod, which can then take the last place.
-*/}}
-{{- define "sluice.checkReplicas" -}}
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace "sluice" }}
-{{- if and (not .Values.recover.pod) (lt (int .Values.replicas) (dig "spec" "replicas" 0 $running | int)) }}
-{{- if eq (int .Values.replicas) 1 }}
-{{- fail "replicas: a cluster does not shrink below three nodes; restore a backup into a new cluster of one" }}
-{{- end }}
-{{- if ne (dig "metadata" "annotations" "checksum/pod" "" $running) (include "sluice.nodePod" . | sha256sum) }}
-{{- fail "replicas: this upgrade also restarts the pods, so a surplus node could not leave; lower replicas in a separate upgrade" }}
-{{- end }}
-{{- end }}
-{{- end }}

@@ -8,7 +8,7 @@ trusted_proxies = {{ toJson .Values.trustedProxies }}
 # By name, since addresses of pods change; looked up anew at each try. The first three pods form the cluster; any other one, and one that
 # lost its volume, joins it by the name of all pods.
 initial_members = [
-  {{- range until (min .Values.replicas 3 | int) }}
+  {{- range until (min (include "sluice.replicas" .) 3 | int) }}
   "sluice-{{ . }}.{{ $peers }}:7100",
   {{- end }}
 ]

@@ -102,10 +102,10 @@ metadata:
   name: sluice
   namespace: {{ quote .Release.Namespace }}
   labels: { app.kubernetes.io/name: sluice }
-  annotations: { checksum/pod: {{ sha256sum $pod | quote }} }
+  annotations: { checksum/pod: {{ sha256sum $pod | quote }}, values/replicas: {{ quote .Values.replicas }} }
 spec:
   serviceName: sluice-peers
-  replicas: {{ empty .Values.recover.pod | ternary .Values.replicas 0 }}
+  replicas: {{ empty .Values.recover.pod | ternary (include "sluice.replicas" .) 0 }}
   # All at once: the first one would never be ready without the others.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
