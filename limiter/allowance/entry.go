@@ -93,16 +93,12 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	firstRead := e.epoch == 0
 	oldSince, oldShort, oldLimit := r.Since, r.Short, r.Limit
 	e.successor = nil // it points into the old version
-	if err := quota.DecodeInto(r, value); err != nil {
+	if err := r.DecodeUnnamed(value); err != nil {
 		e.epoch = 0 // the copy may be half overwritten, so it must be read again
 		return err
 	}
-	if r.Label != nil { // no decision needs the names, and each would be another object for the garbage collector
-		r.Label.Policy.Name = ""
-		r.Label.Subject = rule.Subject{}
-		if e.label != nil && e.label.At == 0 {
-			e.label = nil // it was only to name the record, and its limit could cause a wrong notice
-		}
+	if r.Label != nil && e.label != nil && e.label.At == 0 {
+		e.label = nil // it was only to name the record, and its limit could cause a wrong notice
 	}
 	e.epoch = epoch
 	n.countWindow(e)

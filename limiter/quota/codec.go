@@ -11,10 +11,12 @@ import (
 	"unicode/utf8"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"sluice/limiter/internal/rule"
 )
 
-// The cbor tags and the library define the bytes of all values. The types that each item touches also have a list in fields.go, from
-// which a coder makes the same bytes without reflection. `go generate ./raftfsm/state` writes these lists from the tags.
+// The cbor tags and the library define the bytes of all values. The types that each item touches are also listed in fields.go, which
+// writes and reads the same bytes without reflection. `go generate ./raftfsm/state` writes that file from the tags.
 
 var encoder, decoder = codec()
 
@@ -27,16 +29,16 @@ func codec() (cbor.EncMode, cbor.DecMode) {
 	return enc, dec
 }
 
-var writers = sync.Pool{New: func() any { return &coder{writing: true} }}
+var writers = sync.Pool{New: func() any { return new(writer) }}
 
 // Encode returns the bytes of one of this package's values or commands. Equal values give equal bytes. A pointer is encoded faster
 // than a value, and must not be nil.
 func Encode(v any) []byte {
-	c := writers.Get().(*coder)
-	defer writers.Put(c)
-	c.data = c.data[:0]
-	if ok := c.value(v); ok {
-		return bytes.Clone(c.data)
+	buffer := writers.Get().(*writer)
+	defer writers.Put(buffer)
+	if w, ok := (*buffer)[:0].value(v); ok {
+		*buffer = w
+		return bytes.Clone(w)
 	}
 	b, err := encoder.Marshal(v)
 	if err != nil {
@@ -52,26 +54,32 @@ func Decode[T any](value []byte) (*T, error) {
 }
 
 // DecodeInto is like Decode, but overwrites v. It reuses the memory of v's lists and pointers, so nothing else may refer to that.
-func DecodeInto[T any](v *T, value []byte) error {
-	if value == nil {
+func DecodeInto[T any](v *T, value []byte) error { return decode(reader{data: value}, v) }
+
+// DecodeUnnamed is like DecodeInto, but leaves out the label's subject and the name of its policy. No decision needs these names,
+// and each would be another object for the garbage collector.
+func (r *Record) DecodeUnnamed(value []byte) error {
+	err := decode(reader{data: value, unnamed: true}, r)
+	if r.Label != nil { // the library leaves out nothing
+		r.Label.Policy.Name = ""
+		r.Label.Subject = rule.Subject{}
+	}
+	return err
+}
+
+func decode[T any](r reader, v *T) error {
+	if r.data == nil {
 		*v = *new(T)
 		return nil
 	}
-	if ok := decodeListed(value, v); ok {
+	if ok := r.all(v); ok {
 		return nil
 	}
-	*v = *new(T) // the library leaves the fields alone that value lacks
-	if err := decoder.Unmarshal(value, v); err != nil {
+	*v = *new(T) // the library leaves the fields alone that the data lacks
+	if err := decoder.Unmarshal(r.data, v); err != nil {
 		return fmt.Errorf("decode %T: %w", v, err)
 	}
 	return nil
-}
-
-// decodeListed overwrites the value that v points to. If it returns false, the library must decide what the bytes mean.
-func decodeListed(value []byte, v any) bool {
-	c := coder{data: value}
-	listed := c.value(v)
-	return listed && !c.failed && c.at == len(c.data)
 }
 
 // The first bytes of CBOR's items (RFC 8949, section 3). The low five bits hold a small number, or the size of a larger one.
@@ -86,300 +94,204 @@ const (
 	cborLowBits  = 31
 )
 
-// presence says whether a field with the zero value is written.
-type presence bool
+// writer is the bytes that were written so far. Like append, each method returns the longer slice.
+type writer []byte
 
-const always, omitZero presence = true, false
+// head writes the number or the length with which an item begins, in its shortest form.
+func (w writer) head(major byte, n uint64) writer {
+	switch {
+	case n < 24:
+		return append(w, major|byte(n))
+	case n <= math.MaxUint8:
+		return append(w, major|24, byte(n))
+	case n <= math.MaxUint16:
+		return append(w, major|25, byte(n>>8), byte(n))
+	case n <= math.MaxUint32:
+		return binary.BigEndian.AppendUint32(append(w, major|26), uint32(n))
+	}
+	return binary.BigEndian.AppendUint64(append(w, major|27), n)
+}
 
-// coder either writes or reads the fields that it is shown. If it writes, it does not change them.
-type coder struct {
-	writing bool
-	data    []byte // written so far, or all that there is to read
-	at      int    // how much of data was read; cutting data instead would cost a write barrier for each field
-	fields  uint64 // of the current struct: written so far, or still to be read
+// begin starts a struct. Pass start to end.
+func (w writer) begin() (_ writer, start int) { return append(w, cborMap), len(w) }
+
+// end completes the head of a struct, now that the number of its fields is known.
+func (w writer) end(start int, fields byte) writer {
+	if fields < 24 {
+		w[start] |= fields
+		return w
+	}
+	w[start] |= 24
+	return slices.Insert(w, start+1, fields)
+}
+
+func (w writer) field(number byte) writer {
+	if number < 24 {
+		return append(w, number)
+	}
+	return append(w, cborUint|24, number)
+}
+
+func (w writer) uint(n uint64) writer { return w.head(cborUint, n) }
+
+func (w writer) int(n int64) writer {
+	if n < 0 {
+		return w.head(cborNegative, uint64(^n))
+	}
+	return w.head(cborUint, uint64(n))
+}
+
+// flag writes true. A bool that is false is left out.
+func (w writer) flag() writer { return append(w, cborTrue) }
+
+func (w writer) text(s string) writer { return append(w.head(cborText, uint64(len(s))), s...) }
+func (w writer) id(b []byte) writer   { return append(w.head(cborBytes, uint64(len(b))), b...) }
+func (w writer) list(n int) writer    { return w.head(cborArray, uint64(n)) }
+
+// reader reads the bytes that a writer makes. It may fail on other valid CBOR.
+type reader struct {
+	data    []byte
+	at      int  // how much of data was read; cutting data instead would cost a write barrier for each field
+	unnamed bool // see Record.DecodeUnnamed
 	failed  bool
 }
 
+// all overwrites the value that v points to. If it returns false, the library must decide what the bytes mean.
+func (r *reader) all(v any) bool {
+	listed := r.value(v)
+	return listed && !r.failed && r.at == len(r.data)
+}
+
 // fail marks the bytes as unreadable. It drops the rest of them, so that further reads need no check.
-func (c *coder) fail() {
-	c.failed = true
-	c.at = len(c.data)
+func (r *reader) fail() {
+	r.failed = true
+	r.at = len(r.data)
 }
 
-// writeHead writes the number or the length with which an item begins, in its shortest form.
-func (c *coder) writeHead(major byte, n uint64) {
-	switch {
-	case n < 24:
-		c.data = append(c.data, major|byte(n))
-	case n <= math.MaxUint8:
-		c.data = append(c.data, major|24, byte(n))
-	case n <= math.MaxUint16:
-		c.data = append(c.data, major|25, byte(n>>8), byte(n))
-	case n <= math.MaxUint32:
-		c.data = binary.BigEndian.AppendUint32(append(c.data, major|26), uint32(n))
-	default:
-		c.data = binary.BigEndian.AppendUint64(append(c.data, major|27), n)
-	}
-}
-
-// readHead reads the number or the length with which an item begins.
-func (c *coder) readHead(major byte) (n uint64) {
-	rest := c.data[c.at:]
+// head reads the number or the length with which an item begins.
+func (r *reader) head(major byte) (n uint64) {
+	rest := r.data[r.at:]
 	if len(rest) == 0 {
-		c.fail()
+		r.fail()
 		return 0
 	}
 	switch low := rest[0] - major; { // above 27 for any other major type, because bytes wrap around
 	case low < 24:
-		c.at++
+		r.at++
 		return uint64(low)
 	case low == 24 && len(rest) > 1:
-		c.at += 2
+		r.at += 2
 		return uint64(rest[1])
 	case low == 25 && len(rest) > 2:
-		c.at += 3
+		r.at += 3
 		return uint64(binary.BigEndian.Uint16(rest[1:]))
 	case low == 26 && len(rest) > 4:
-		c.at += 5
+		r.at += 5
 		return uint64(binary.BigEndian.Uint32(rest[1:]))
 	case low == 27 && len(rest) > 8:
-		c.at += 9
+		r.at += 9
 		return binary.BigEndian.Uint64(rest[1:])
 	}
-	c.fail()
+	r.fail()
 	return 0
 }
 
 // take reads n bytes. It fails, and returns nil, if fewer are left.
-func (c *coder) take(n uint64) []byte {
-	if n > uint64(len(c.data)-c.at) {
-		c.fail()
+func (r *reader) take(n uint64) []byte {
+	if n > uint64(len(r.data)-r.at) {
+		r.fail()
 		return nil
 	}
-	taken := c.data[c.at:][:n]
-	c.at += len(taken)
+	taken := r.data[r.at:][:n]
+	r.at += len(taken)
 	return taken
 }
 
-// begin starts a struct. Pass its results to end.
-func (c *coder) begin() (head int, outer uint64) {
-	head = len(c.data)
-	outer = c.fields
-	if c.writing {
-		c.data = append(c.data, cborMap) // end completes this byte when the number of fields is known
-		c.fields = 0
-	} else {
-		c.fields = c.readHead(cborMap)
+// field reads a field's number. If that is not above the previous one, it returns 0, which no field has.
+func (r *reader) field(previous byte) byte {
+	if r.at+1 >= len(r.data) { // a value must follow
+		return 0
 	}
-	return head, outer
+	number := r.data[r.at]
+	r.at++
+	if number == cborUint|24 {
+		number = r.data[r.at]
+		r.at++
+	} else if number > 24 {
+		return 0
+	}
+	if number <= previous {
+		return 0
+	}
+	return number
 }
 
-// end finishes a struct, and returns to the one around it. A reader fails if a field is left, which is unknown or out of order.
-func (c *coder) end(head int, outer uint64) {
-	switch {
-	case c.writing && c.fields < 24:
-		c.data[head] |= byte(c.fields)
-	case c.writing: // the fields' numbers are bytes, so their count is one too
-		c.data[head] |= 24
-		c.data = slices.Insert(c.data, head+1, byte(c.fields))
-	case c.fields != 0:
-		c.fail()
+func (r *reader) uint() uint64 { return r.head(cborUint) }
+
+func (r *reader) int() int64 {
+	major, sign := byte(cborUint), int64(0)
+	if r.at < len(r.data) && r.data[r.at]&^cborLowBits == cborNegative {
+		major, sign = cborNegative, -1
 	}
-	c.fields = outer
+	n := r.head(major)
+	if n > math.MaxInt64 {
+		r.fail()
+	}
+	return int64(n) ^ sign
 }
 
-// field writes or reads a field's number, and reports whether the value must follow. A reader ignores written.
-func (c *coder) field(number byte, written presence) bool {
-	if !c.writing {
-		return c.readField(number)
+func (r *reader) flag() bool {
+	if !bytes.Equal(r.take(1), []byte{cborTrue}) {
+		r.fail()
 	}
-	if written {
-		c.writeField(number)
-	}
-	return bool(written)
-}
-
-func (c *coder) writeField(number byte) {
-	if number >= 24 {
-		c.data = append(c.data, cborUint|24)
-	}
-	c.data = append(c.data, number)
-	c.fields++
-}
-
-// readField reads a field's number if that field comes next, and reports whether it does.
-func (c *coder) readField(number byte) bool {
-	rest := c.data[c.at:]
-	switch {
-	case c.fields == 0 || len(rest) < 2:
-		return false
-	case number < 24 && rest[0] == number:
-		c.at++
-	case rest[0] == 24 && rest[1] == number:
-		c.at += 2
-	default:
-		return false
-	}
-	c.fields--
 	return true
 }
 
-// follows is like field, but a reader also sets *v to zero if the field is missing.
-func follows[T any](c *coder, number byte, v *T, written presence) bool {
-	if c.field(number, written) {
-		return true
-	}
-	if !c.writing {
-		*v = *new(T)
-	}
-	return false
-}
-
-// nonzero begins a struct that is written unless it is zero. It reports whether the value must follow.
-func nonzero[T comparable](c *coder, number byte, v *T) bool {
-	return follows(c, number, v, presence(c.writing && *v != *new(T)))
-}
-
-// Most fields are numbers, and most of those are missing. So uint and int save the calls that follows would cost.
-
-func (c *coder) uint(number byte, v *uint64, p presence) {
-	switch {
-	case c.writing:
-		if p || *v != 0 {
-			c.writeField(number)
-			c.unsigned(v)
-		}
-	case c.readField(number):
-		c.unsigned(v)
-	default:
-		*v = 0
-	}
-}
-
-func (c *coder) unsigned(v *uint64) {
-	if c.writing {
-		c.writeHead(cborUint, *v)
-	} else {
-		*v = c.readHead(cborUint)
-	}
-}
-
-func (c *coder) int(number byte, v *int64, p presence) {
-	switch {
-	case c.writing:
-		if p || *v != 0 {
-			c.writeField(number)
-			c.signed(v)
-		}
-	case c.readField(number):
-		c.signed(v)
-	default:
-		*v = 0
-	}
-}
-
-func (c *coder) signed(v *int64) {
-	// A reader fails if the sign comes out wrong, because the number then does not fit into an int64.
-	switch {
-	case c.writing && *v < 0:
-		c.writeHead(cborNegative, uint64(^*v))
-	case c.writing:
-		c.writeHead(cborUint, uint64(*v))
-	case c.at < len(c.data) && c.data[c.at]&^cborLowBits == cborNegative:
-		*v = ^int64(c.readHead(cborNegative))
-		if *v >= 0 {
-			c.fail()
-		}
-	default:
-		*v = int64(c.readHead(cborUint))
-		if *v < 0 {
-			c.fail()
-		}
-	}
-}
-
-// flag is a bool that is written only if it is true.
-func (c *coder) flag(number byte, v *bool) {
-	present := follows(c, number, v, presence(*v))
-	if !present {
-		return
-	}
-	if c.writing {
-		c.data = append(c.data, cborTrue)
-		return
-	}
-	value := c.take(1)
-	if bytes.Equal(value, []byte{cborTrue}) {
-		*v = true
-	} else {
-		c.fail()
-	}
-}
-
-func (c *coder) text(number byte, v *string, p presence) {
-	present := follows(c, number, v, p || *v != "")
-	if !present {
-		return
-	}
-	if c.writing {
-		c.writeHead(cborText, uint64(len(*v)))
-		c.data = append(c.data, *v...)
-		return
-	}
-	text := c.take(c.readHead(cborText))
+// text reads a text. If that equals old, it needs no allocation.
+func (r *reader) text(old string) string {
+	text := r.take(r.head(cborText))
 	if !utf8.Valid(text) {
-		c.fail()
-	} else if *v != string(text) { // an unchanged text needs no allocation
-		*v = string(text)
+		r.fail()
 	}
+	if string(text) == old {
+		return old
+	}
+	return string(text)
 }
 
-// id is an array of bytes that is always written.
-func (c *coder) id(number byte, v []byte) {
-	present := c.field(number, always)
-	if !present {
-		clear(v)
-		return
+// name is like text, but skips the text for Record.DecodeUnnamed.
+func (r *reader) name(old string) string {
+	if r.unnamed {
+		r.take(r.head(cborText))
+		return ""
 	}
-	if c.writing {
-		c.writeHead(cborBytes, uint64(len(v)))
-		c.data = append(c.data, v...)
-		return
-	}
-	size := c.readHead(cborBytes)
-	if size == uint64(len(v)) {
-		copy(v, c.take(size))
-	} else {
-		c.fail()
-	}
+	return r.text(old)
 }
 
-// elements begins a list that is written unless it is empty. It returns how many elements must follow.
-func elements[T any](c *coder, number byte, v *[]T) int {
-	present := follows(c, number, v, len(*v) > 0)
+func (r *reader) id(v []byte) {
+	if r.head(cborBytes) != uint64(len(v)) {
+		r.fail()
+	}
+	copy(v, r.take(uint64(len(v))))
+}
+
+// elements begins a list, and returns room for its elements. It reuses the memory of old.
+func elements[T any](r *reader, old []T) []T {
+	n := r.head(cborArray)
 	switch {
-	case !present:
-	case c.writing:
-		c.writeHead(cborArray, uint64(len(*v)))
-	default:
-		n := c.readHead(cborArray)
-		switch {
-		case n > uint64(min(len(c.data)-c.at, MaxItems)): // a damaged length must not cause a large allocation
-			c.fail()
-		case *v == nil || n > uint64(cap(*v)):
-			*v = make([]T, n)
-		default:
-			*v = (*v)[:n]
-		}
+	case n > uint64(min(len(r.data)-r.at, MaxItems)): // a damaged length must not cause a large allocation
+		r.fail()
+		return nil
+	case old == nil || n > uint64(cap(old)):
+		return make([]T, n)
 	}
-	return len(*v)
+	return old[:n]
 }
 
-// pointer begins a field that is written unless it is nil. It reports whether the value must follow.
-func pointer[T any](c *coder, number byte, v **T) bool {
-	present := follows(c, number, v, *v != nil)
-	if present && *v == nil {
-		*v = new(T)
+// reuse returns old, or a new T if old is nil.
+func reuse[T any](old *T) *T {
+	if old == nil {
+		return new(T)
 	}
-	return present
+	return old
 }

@@ -6,9 +6,11 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"sluice/limiter/internal/rule"
 )
 
-// listedValues returns a zero value of each type that coder.value knows.
+// listedValues returns a zero value of each type that fields.go lists.
 func listedValues() []any {
 	return []any{new(Book), new(Record), new(Sync), new(Item), new(Label), new(Period), new(Tenant)}
 }
@@ -50,14 +52,15 @@ func randomize(v reflect.Value, random *rand.Rand, share float64) {
 	}
 }
 
-// checkDecoding fails if a coder accepts bytes that the library refuses or reads differently. It reports whether the coder accepted them.
+// checkDecoding fails if a reader accepts bytes that the library refuses or reads differently. It reports whether they were accepted.
 func checkDecoding(t *testing.T, like any, data []byte) bool {
 	t.Helper()
 	kind := reflect.TypeOf(like).Elem()
 	got, want := reflect.New(kind).Interface(), reflect.New(kind).Interface()
 	seed := uint64(len(data))
 	randomize(reflect.ValueOf(got).Elem(), rand.New(rand.NewPCG(seed, 3)), float64(seed%3)/2) // nothing of this may remain
-	if !decodeListed(data, got) {
+	r := reader{data: data}
+	if !r.all(got) {
 		return false
 	}
 	if err := decoder.Unmarshal(data, want); err != nil || !reflect.DeepEqual(got, want) {
@@ -115,5 +118,44 @@ func TestDecodeInto_ReusesTheRecord(t *testing.T) {
 	}
 	if err := DecodeInto(r, nil); err != nil || !reflect.DeepEqual(r, new(Record)) {
 		t.Errorf("a deleted record is decoded as %+v, %v", r, err)
+	}
+}
+
+func TestDecodeUnnamed_LeavesOutOnlyTheNames(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(1, 2))
+	got := new(Record) // each round overwrites the previous one
+	for round := range 500 {
+		r := new(Record)
+		randomize(reflect.ValueOf(r).Elem(), random, float64(round%5)/4)
+		value := Encode(r)
+		if round%2 == 0 && value[0] < cborMap|24 { // a map of indefinite length, which only the library reads
+			value = append(value, 0xff)
+			value[0] = cborMap | cborLowBits
+		}
+		want := new(Record)
+		if err := decoder.Unmarshal(value, want); err != nil {
+			t.Fatal(err)
+		}
+		if want.Label != nil {
+			want.Label.Policy.Name = ""
+			want.Label.Subject = rule.Subject{}
+		}
+		if err := got.DecodeUnnamed(value); err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("%x is decoded as %+v, %v; want %+v", value, got, err, want)
+		}
+	}
+}
+
+func TestDecodeUnnamed_AllocatesNoName(t *testing.T) {
+	r := &Record{Since: 1, Label: &Label{Policy: rule.QuotaPolicy{Name: "free"}, Subject: rule.Subject{Owner: "acme"}, Plan: "pro"}}
+	value := Encode(r)
+	allocations := testing.AllocsPerRun(10, func() {
+		if err := r.DecodeUnnamed(value); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if allocations > 0 {
+		t.Errorf("got %v allocations", allocations)
 	}
 }

@@ -3,446 +3,1876 @@
 package quota
 
 import (
+	"time"
+
 	"sluice/limiter/balance"
 	"sluice/limiter/calendar"
 	"sluice/limiter/internal/rule"
 )
 
-// value writes or reads what v points to. It returns false if that type has no list.
-func (c *coder) value(v any) bool {
+// value writes what v points to. It returns false if that type is not listed.
+func (w writer) value(v any) (writer, bool) {
 	switch v := v.(type) {
 	case *Book:
-		c.book(v)
+		return w.book(v), true
 	case *Record:
-		c.record(v)
+		return w.record(v), true
 	case *Sync:
-		c.sync(v)
+		return w.sync(v), true
 	case *Item:
-		c.item(v)
+		return w.item(v), true
 	case *Label:
-		c.label(v)
+		return w.label(v), true
 	case *Period:
-		c.period(v)
+		return w.period(v), true
 	case *Tenant:
-		c.tenant(v)
+		return w.tenant(v), true
+	}
+	return w, false
+}
+
+// value overwrites what v points to. It returns false if that type is not listed.
+func (r *reader) value(v any) bool {
+	switch v := v.(type) {
+	case *Book:
+		r.book(v)
+	case *Record:
+		r.record(v)
+	case *Sync:
+		r.sync(v)
+	case *Item:
+		r.item(v)
+	case *Label:
+		r.label(v)
+	case *Period:
+		r.period(v)
+	case *Tenant:
+		r.tenant(v)
 	default:
 		return false
 	}
 	return true
 }
 
-func (c *coder) book(v *Book) {
-	defer c.end(c.begin())
-	c.uint(1, &v.ID, omitZero)
-	c.uint(2, &v.Counter, omitZero)
-	c.int(3, &v.Time, omitZero)
-	for i := range elements(c, 4, &v.Holders) {
-		c.holder(&v.Holders[i])
+func (w writer) book(v *Book) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.ID != 0 {
+		w = w.field(1).uint(v.ID)
+		fields++
 	}
-	for i := range elements(c, 5, &v.Lost) {
-		c.lostHolder(&v.Lost[i])
+	if v.Counter != 0 {
+		w = w.field(2).uint(v.Counter)
+		fields++
 	}
-	c.uint(6, &v.Recount, omitZero)
-	c.int(7, &v.RecountAt, omitZero)
-	for i := range elements(c, 12, &v.Origins) {
-		c.unsigned(&v.Origins[i])
+	if v.Time != 0 {
+		w = w.field(3).int(v.Time)
+		fields++
 	}
-	c.int(15, &v.UpgradeUntil, omitZero)
-	c.int(16, &v.ReportsDue, omitZero)
-	c.uint(17, &v.Reported, omitZero)
-	for i := range elements(c, 75, &v.Removed) {
-		c.holder(&v.Removed[i])
+	if len(v.Holders) > 0 {
+		w = w.field(4).list(len(v.Holders))
+		for i := range v.Holders {
+			w = w.holder(&v.Holders[i])
+		}
+		fields++
 	}
-	c.flag(120, &v.Behind)
-	c.int(130, &v.PeriodEnded, omitZero)
-	c.int(131, &v.PeriodLength, omitZero)
+	if len(v.Lost) > 0 {
+		w = w.field(5).list(len(v.Lost))
+		for i := range v.Lost {
+			w = w.lostHolder(&v.Lost[i])
+		}
+		fields++
+	}
+	if v.Recount != 0 {
+		w = w.field(6).uint(v.Recount)
+		fields++
+	}
+	if v.RecountAt != 0 {
+		w = w.field(7).int(v.RecountAt)
+		fields++
+	}
+	if len(v.Origins) > 0 {
+		w = w.field(12).list(len(v.Origins))
+		for i := range v.Origins {
+			w = w.uint(v.Origins[i])
+		}
+		fields++
+	}
+	if v.UpgradeUntil != 0 {
+		w = w.field(15).int(v.UpgradeUntil)
+		fields++
+	}
+	if v.ReportsDue != 0 {
+		w = w.field(16).int(v.ReportsDue)
+		fields++
+	}
+	if v.Reported != 0 {
+		w = w.field(17).uint(v.Reported)
+		fields++
+	}
+	if len(v.Removed) > 0 {
+		w = w.field(75).list(len(v.Removed))
+		for i := range v.Removed {
+			w = w.holder(&v.Removed[i])
+		}
+		fields++
+	}
+	if v.Behind {
+		w = w.field(120).flag()
+		fields++
+	}
+	if v.PeriodEnded != 0 {
+		w = w.field(130).int(v.PeriodEnded)
+		fields++
+	}
+	if v.PeriodLength != 0 {
+		w = w.field(131).int(v.PeriodLength)
+		fields++
+	}
+	return w.end(start, fields)
 }
 
-func (c *coder) record(v *Record) {
-	defer c.end(c.begin())
-	c.uint(1, &v.Since, omitZero)
-	c.flag(2, &v.Reset)
-	c.uint(3, &v.Short, omitZero)
-	c.int(4, &v.At, omitZero)
-	c.int(5, &v.Part, omitZero)
-	c.int(6, &v.Limit, omitZero)
-	for i := range elements(c, 7, &v.Spent) {
-		c.signed(&v.Spent[i])
-	}
-	c.int(8, &v.Owed, omitZero)
-	for i := range elements(c, 9, &v.Allowances) {
-		c.allowance(&v.Allowances[i])
-	}
-	for i := range elements(c, 10, &v.Losses) {
-		c.loss(&v.Losses[i])
-	}
-	if follows(c, 11, &v.Period, always) {
-		c.period(&v.Period)
-	}
-	if nonzero(c, 15, &v.Adoption) {
-		c.adoption(&v.Adoption)
-	}
-	if nonzero(c, 55, &v.Cycle) {
-		c.cycle(&v.Cycle)
-	}
-	if pointer(c, 56, &v.Label) {
-		c.label(v.Label)
-	}
-	for i := range elements(c, 57, &v.Notified) {
-		c.notified(&v.Notified[i])
-	}
-	if nonzero(c, 58, &v.Imported) {
-		c.units(&v.Imported)
-	}
-	c.flag(59, &v.NoticesDue)
-	for i := range elements(c, 60, &v.Dropped) {
-		c.allowance(&v.Dropped[i])
-	}
-	for i := range elements(c, 75, &v.Holds) {
-		c.claim(&v.Holds[i])
-	}
-	if pointer(c, 76, &v.Balance) {
-		c.balance(v.Balance)
-	}
-	c.int(110, &v.SpentAhead, omitZero)
-	if nonzero(c, 120, &v.Ended) {
-		c.units(&v.Ended)
-	}
-}
-
-func (c *coder) sync(v *Sync) {
-	defer c.end(c.begin())
-	c.uint(1, &v.Incarnation, always)
-	c.uint(2, &v.Number, always)
-	c.uint(3, &v.File, always)
-	c.int(4, &v.At, omitZero)
-	for i := range elements(c, 5, &v.Items) {
-		c.item(&v.Items[i])
-	}
-	c.flag(6, &v.Recount)
-	c.uint(7, &v.Counted, omitZero)
-	c.int(75, (*int64)(&v.Lease), omitZero)
-	c.flag(80, &v.Books)
-	c.uint(81, &v.Accepts, omitZero)
-	c.uint(82, &v.Taken, omitZero)
-}
-
-func (c *coder) item(v *Item) {
-	defer c.end(c.begin())
-	c.id(1, v.Quota[:])
-	c.id(2, v.Bucket[:])
-	c.int(3, &v.Limit, omitZero)
-	if follows(c, 4, &v.Dates, always) {
-		c.dates(&v.Dates)
-	}
-	c.uint(5, &v.Allowance, omitZero)
-	c.int(6, &v.Spent, omitZero)
-	c.int(7, &v.Refunded, omitZero)
-	c.int(8, &v.RefundPart, omitZero)
-	c.int(9, &v.Keep, omitZero)
-	c.int(10, &v.Need, omitZero)
-	c.int(11, &v.Spare, omitZero)
-	c.flag(12, &v.Close)
-	if nonzero(c, 13, &v.Rise) {
-		c.units(&v.Rise)
-	}
-	if nonzero(c, 14, &v.Late) {
-		c.units(&v.Late)
-	}
-	c.int(15, &v.RefundRise, omitZero)
-	if nonzero(c, 55, &v.Cycle) {
-		c.cycle(&v.Cycle)
-	}
-	if pointer(c, 56, &v.Label) {
-		c.label(v.Label)
-	}
-	if nonzero(c, 57, &v.Running) {
-		c.units(&v.Running)
-	}
-	if pointer(c, 75, &v.Refill) {
-		c.refillDates(v.Refill)
-	}
-	if pointer(c, 80, &v.Booking) {
-		c.booking(v.Booking)
-	}
-	c.int(90, &v.Refused, omitZero)
-	c.int(91, &v.AdmittedUnder, omitZero)
-	c.int(100, &v.Held, omitZero)
-	c.int(110, &v.Ahead, omitZero)
-	if nonzero(c, 111, &v.Renewal) {
-		c.renewal(&v.Renewal)
-	}
-	if pointer(c, 112, &v.NextRefill) {
-		c.refillDates(v.NextRefill)
+func (r *reader) book(v *Book) {
+	old := *v
+	*v = Book{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.ID = r.uint()
+		case 2:
+			v.Counter = r.uint()
+		case 3:
+			v.Time = r.int()
+		case 4:
+			v.Holders = elements(r, old.Holders)
+			for i := range v.Holders {
+				r.holder(&v.Holders[i])
+			}
+		case 5:
+			v.Lost = elements(r, old.Lost)
+			for i := range v.Lost {
+				r.lostHolder(&v.Lost[i])
+			}
+		case 6:
+			v.Recount = r.uint()
+		case 7:
+			v.RecountAt = r.int()
+		case 12:
+			v.Origins = elements(r, old.Origins)
+			for i := range v.Origins {
+				v.Origins[i] = r.uint()
+			}
+		case 15:
+			v.UpgradeUntil = r.int()
+		case 16:
+			v.ReportsDue = r.int()
+		case 17:
+			v.Reported = r.uint()
+		case 75:
+			v.Removed = elements(r, old.Removed)
+			for i := range v.Removed {
+				r.holder(&v.Removed[i])
+			}
+		case 120:
+			v.Behind = r.flag()
+		case 130:
+			v.PeriodEnded = r.int()
+		case 131:
+			v.PeriodLength = r.int()
+		default:
+			r.fail()
+			return
+		}
 	}
 }
 
-func (c *coder) label(v *Label) {
-	defer c.end(c.begin())
-	if follows(c, 1, &v.Policy, always) {
-		c.quotaPolicy(&v.Policy)
+func (w writer) record(v *Record) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Since != 0 {
+		w = w.field(1).uint(v.Since)
+		fields++
 	}
-	if follows(c, 2, &v.Subject, always) {
-		c.subject(&v.Subject)
+	if v.Reset {
+		w = w.field(2).flag()
+		fields++
 	}
-	c.int(3, &v.Limit, omitZero)
-	c.int(4, &v.At, omitZero)
-	c.text(90, &v.Plan, omitZero)
-}
-
-func (c *coder) period(v *Period) {
-	defer c.end(c.begin())
-	c.int(1, &v.Limit, omitZero)
-	c.int(2, &v.Served, omitZero)
-	c.int(3, &v.InDoubt, omitZero)
-	if nonzero(c, 55, &v.Cycle) {
-		c.cycle(&v.Cycle)
+	if v.Short != 0 {
+		w = w.field(3).uint(v.Short)
+		fields++
 	}
-	c.text(90, &v.Plan, omitZero)
-}
-
-func (c *coder) tenant(v *Tenant) {
-	defer c.end(c.begin())
-	c.int(1, &v.Records, always)
-}
-
-func (c *coder) holder(v *Holder) {
-	defer c.end(c.begin())
-	c.uint(1, &v.ID, always)
-	c.text(2, &v.Node, always)
-	c.uint(3, &v.File, always)
-	c.uint(4, &v.Incarnation, always)
-	c.uint(5, &v.Number, always)
-	c.uint(6, &v.Counted, omitZero)
-	c.int(20, &v.Allowances, omitZero)
-	c.int(75, (*int64)(&v.Lease), omitZero)
-	c.flag(76, &v.Lapsed)
-	c.uint(77, &v.LastLapse, omitZero)
-	if nonzero(c, 80, &v.Booked) {
-		c.bookingID(&v.Booked)
+	if v.At != 0 {
+		w = w.field(4).int(v.At)
+		fields++
 	}
-	c.int(81, &v.BooksFrom, omitZero)
-	c.uint(82, &v.Offered, omitZero)
-	c.uint(83, &v.AcceptsUpTo, omitZero)
-	c.int(84, &v.AcceptsUntil, omitZero)
-}
-
-func (c *coder) lostHolder(v *LostHolder) {
-	defer c.end(c.begin())
-	c.uint(1, &v.ID, always)
-	c.text(2, &v.Node, always)
-	c.text(3, &v.Cause, always)
-	c.int(4, &v.At, always)
-	c.int(5, &v.Allowances, omitZero)
-	c.int(6, &v.Balances, omitZero)
-	c.int(7, &v.Prepaid, omitZero)
-	c.int(8, &v.BookedAt, omitZero)
-}
-
-func (c *coder) allowance(v *Allowance) {
-	defer c.end(c.begin())
-	c.uint(1, &v.ID, always)
-	c.uint(2, &v.Holder, always)
-	c.int(3, &v.Part, always)
-	c.int(4, &v.Spent, omitZero)
-	c.int(5, &v.Refunded, omitZero)
-	c.int(6, &v.Out, omitZero)
-	if nonzero(c, 55, &v.Running) {
-		c.units(&v.Running)
+	if v.Part != 0 {
+		w = w.field(5).int(v.Part)
+		fields++
 	}
-	c.uint(75, &v.Era, omitZero)
-	c.int(100, &v.Held, omitZero)
-	c.int(110, &v.From, omitZero)
-	c.uint(111, &v.NextEra, omitZero)
-	c.flag(112, &v.Renewable)
-}
-
-func (c *coder) loss(v *Loss) {
-	defer c.end(c.begin())
-	c.uint(1, &v.Holder, always)
-	c.int(2, &v.Part, always)
-	c.int(3, &v.Units, always)
-}
-
-func (c *coder) adoption(v *Adoption) {
-	defer c.end(c.begin())
-	c.uint(1, &v.Taken, omitZero)
-	c.int(2, &v.Part, omitZero)
-	c.int(3, &v.Reserved, omitZero)
-	c.flag(4, &v.Debt)
-	c.flag(5, &v.Done)
-	c.int(6, &v.Limit, omitZero)
-}
-
-func (c *coder) cycle(v *calendar.Cycle) {
-	defer c.end(c.begin())
-	c.int(1, (*int64)(&v.Window), omitZero)
-	c.int(2, &v.Version, omitZero)
-	c.int(3, &v.Number, omitZero)
-	c.int(4, &v.From, omitZero)
-	c.int(5, &v.Until, omitZero)
-	c.int(6, &v.Due, omitZero)
-}
-
-func (c *coder) notified(v *Notified) {
-	defer c.end(c.begin())
-	c.int(1, &v.Percent, always)
-	c.int(2, &v.Part, always)
-	c.int(90, &v.Limit, omitZero)
-}
-
-func (c *coder) units(v *Units) {
-	defer c.end(c.begin())
-	c.int(1, &v.Part, omitZero)
-	c.int(2, &v.Units, omitZero)
-}
-
-func (c *coder) claim(v *balance.Claim) {
-	defer c.end(c.begin())
-	c.int(1, &v.Units, omitZero)
-	c.uint(2, &v.Era, omitZero)
-}
-
-func (c *coder) balance(v *Balance) {
-	defer c.end(c.begin())
-	if follows(c, 1, &v.Name, always) {
-		c.balanceName(&v.Name)
+	if v.Limit != 0 {
+		w = w.field(6).int(v.Limit)
+		fields++
 	}
-	c.int(2, &v.CreatedAt, omitZero)
-	c.uint(3, &v.First, omitZero)
-	if follows(c, 4, &v.Account, always) {
-		c.account(&v.Account)
+	if len(v.Spent) > 0 {
+		w = w.field(7).list(len(v.Spent))
+		for i := range v.Spent {
+			w = w.int(v.Spent[i])
+		}
+		fields++
 	}
-	if nonzero(c, 5, &v.Refill) {
-		c.refill(&v.Refill)
+	if v.Owed != 0 {
+		w = w.field(8).int(v.Owed)
+		fields++
 	}
-	c.int(6, &v.RefilledUntil, omitZero)
-	c.int(7, &v.LowAt, omitZero)
-	c.flag(8, &v.Above)
-	if pointer(c, 9, &v.Restored) {
-		c.claim(v.Restored)
+	if len(v.Allowances) > 0 {
+		w = w.field(9).list(len(v.Allowances))
+		for i := range v.Allowances {
+			w = w.allowance(&v.Allowances[i])
+		}
+		fields++
 	}
-	if nonzero(c, 90, &v.Last) {
-		c.lastRefill(&v.Last)
+	if len(v.Losses) > 0 {
+		w = w.field(10).list(len(v.Losses))
+		for i := range v.Losses {
+			w = w.loss(&v.Losses[i])
+		}
+		fields++
 	}
-	c.int(91, &v.Warned, omitZero)
-	c.flag(100, &v.ReservesByEra)
-	if nonzero(c, 110, &v.Next) {
-		c.refillDates(&v.Next)
+	w = w.field(11).period(&v.Period)
+	fields++
+	if v.Adoption != (Adoption{}) {
+		w = w.field(15).adoption(&v.Adoption)
+		fields++
 	}
+	if v.Cycle != (calendar.Cycle{}) {
+		w = w.field(55).cycle(&v.Cycle)
+		fields++
+	}
+	if v.Label != nil {
+		w = w.field(56).label(v.Label)
+		fields++
+	}
+	if len(v.Notified) > 0 {
+		w = w.field(57).list(len(v.Notified))
+		for i := range v.Notified {
+			w = w.notified(&v.Notified[i])
+		}
+		fields++
+	}
+	if v.Imported != (Units{}) {
+		w = w.field(58).units(&v.Imported)
+		fields++
+	}
+	if v.NoticesDue {
+		w = w.field(59).flag()
+		fields++
+	}
+	if len(v.Dropped) > 0 {
+		w = w.field(60).list(len(v.Dropped))
+		for i := range v.Dropped {
+			w = w.allowance(&v.Dropped[i])
+		}
+		fields++
+	}
+	if len(v.Holds) > 0 {
+		w = w.field(75).list(len(v.Holds))
+		for i := range v.Holds {
+			w = w.claim(&v.Holds[i])
+		}
+		fields++
+	}
+	if v.Balance != nil {
+		w = w.field(76).balance(v.Balance)
+		fields++
+	}
+	if v.SpentAhead != 0 {
+		w = w.field(110).int(v.SpentAhead)
+		fields++
+	}
+	if v.Ended != (Units{}) {
+		w = w.field(120).units(&v.Ended)
+		fields++
+	}
+	return w.end(start, fields)
 }
 
-func (c *coder) dates(v *Dates) {
-	defer c.end(c.begin())
-	c.int(1, &v.Part, always)
-	c.int(2, &v.End, always)
-	c.int(3, &v.Begin, omitZero)
-}
-
-func (c *coder) refillDates(v *RefillDates) {
-	defer c.end(c.begin())
-	c.int(1, &v.Window, always)
-	c.int(2, &v.From, always)
-	c.int(3, &v.Until, always)
-	c.int(90, &v.Month, omitZero)
-}
-
-func (c *coder) booking(v *Booking) {
-	defer c.end(c.begin())
-	if follows(c, 1, &v.ID, always) {
-		c.bookingID(&v.ID)
-	}
-	c.int(2, &v.Part, omitZero)
-	c.int(3, &v.Units, omitZero)
-	c.uint(4, &v.Since, omitZero)
-	c.flag(100, &v.PeriodOnly)
-	c.flag(120, &v.Outlived)
-}
-
-func (c *coder) renewal(v *Renewal) {
-	defer c.end(c.begin())
-	c.uint(1, &v.Successor, omitZero)
-	c.int(2, &v.Spent, omitZero)
-	if nonzero(c, 3, &v.Rise) {
-		c.units(&v.Rise)
-	}
-}
-
-func (c *coder) quotaPolicy(v *rule.QuotaPolicy) {
-	defer c.end(c.begin())
-	c.text(1, &v.Name, omitZero)
-	for i := range elements(c, 2, &v.NotifyAt) {
-		c.signed(&v.NotifyAt[i])
+func (r *reader) record(v *Record) {
+	old := *v
+	*v = Record{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Since = r.uint()
+		case 2:
+			v.Reset = r.flag()
+		case 3:
+			v.Short = r.uint()
+		case 4:
+			v.At = r.int()
+		case 5:
+			v.Part = r.int()
+		case 6:
+			v.Limit = r.int()
+		case 7:
+			v.Spent = elements(r, old.Spent)
+			for i := range v.Spent {
+				v.Spent[i] = r.int()
+			}
+		case 8:
+			v.Owed = r.int()
+		case 9:
+			v.Allowances = elements(r, old.Allowances)
+			for i := range v.Allowances {
+				r.allowance(&v.Allowances[i])
+			}
+		case 10:
+			v.Losses = elements(r, old.Losses)
+			for i := range v.Losses {
+				r.loss(&v.Losses[i])
+			}
+		case 11:
+			v.Period = old.Period
+			r.period(&v.Period)
+		case 15:
+			v.Adoption = old.Adoption
+			r.adoption(&v.Adoption)
+		case 55:
+			v.Cycle = old.Cycle
+			r.cycle(&v.Cycle)
+		case 56:
+			v.Label = reuse(old.Label)
+			r.label(v.Label)
+		case 57:
+			v.Notified = elements(r, old.Notified)
+			for i := range v.Notified {
+				r.notified(&v.Notified[i])
+			}
+		case 58:
+			v.Imported = old.Imported
+			r.units(&v.Imported)
+		case 59:
+			v.NoticesDue = r.flag()
+		case 60:
+			v.Dropped = elements(r, old.Dropped)
+			for i := range v.Dropped {
+				r.allowance(&v.Dropped[i])
+			}
+		case 75:
+			v.Holds = elements(r, old.Holds)
+			for i := range v.Holds {
+				r.claim(&v.Holds[i])
+			}
+		case 76:
+			v.Balance = reuse(old.Balance)
+			r.balance(v.Balance)
+		case 110:
+			v.SpentAhead = r.int()
+		case 120:
+			v.Ended = old.Ended
+			r.units(&v.Ended)
+		default:
+			r.fail()
+			return
+		}
 	}
 }
 
-func (c *coder) subject(v *rule.Subject) {
-	defer c.end(c.begin())
-	c.text(1, &v.Organization, omitZero)
-	c.text(2, &v.Owner, omitZero)
-	c.text(3, &v.Key, omitZero)
-	c.text(4, &v.User, omitZero)
-	c.text(5, &v.Route, omitZero)
-}
-
-func (c *coder) bookingID(v *BookingID) {
-	defer c.end(c.begin())
-	c.uint(1, &v.Incarnation, always)
-	c.uint(2, &v.Number, always)
-}
-
-func (c *coder) balanceName(v *BalanceName) {
-	defer c.end(c.begin())
-	c.text(1, &v.Organization, always)
-	c.text(2, &v.Policy, always)
-	c.text(3, &v.By, always)
-	c.text(4, &v.Subject, omitZero)
-}
-
-func (c *coder) account(v *balance.Account) {
-	defer c.end(c.begin())
-	for i := range elements(c, 1, &v.Grants) {
-		c.grant(&v.Grants[i])
+func (w writer) sync(v *Sync) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).uint(v.Incarnation)
+	fields++
+	w = w.field(2).uint(v.Number)
+	fields++
+	w = w.field(3).uint(v.File)
+	fields++
+	if v.At != 0 {
+		w = w.field(4).int(v.At)
+		fields++
 	}
-	c.uint(2, &v.Era, omitZero)
-	c.int(3, &v.Granted, omitZero)
-	c.int(4, &v.Owed, omitZero)
-	c.int(5, &v.Spent, omitZero)
-	c.int(6, &v.InDoubt, omitZero)
-	c.int(7, &v.Expired, omitZero)
-	c.int(8, &v.Withdrawn, omitZero)
-	c.flag(90, &v.InOrder)
-}
-
-func (c *coder) refill(v *Refill) {
-	defer c.end(c.begin())
-	c.int(1, &v.Amount, omitZero)
-	c.int(2, &v.Window, omitZero)
-	c.int(90, &v.Month, omitZero)
-	c.flag(91, &v.OfOwner)
-}
-
-func (c *coder) lastRefill(v *LastRefill) {
-	defer c.end(c.begin())
-	if follows(c, 1, &v.Refill, always) {
-		c.refill(&v.Refill)
+	if len(v.Items) > 0 {
+		w = w.field(5).list(len(v.Items))
+		for i := range v.Items {
+			w = w.item(&v.Items[i])
+		}
+		fields++
 	}
-	c.id(2, v.Grant[:])
-	c.int(3, &v.Due, omitZero)
+	if v.Recount {
+		w = w.field(6).flag()
+		fields++
+	}
+	if v.Counted != 0 {
+		w = w.field(7).uint(v.Counted)
+		fields++
+	}
+	if v.Lease != 0 {
+		w = w.field(75).int(int64(v.Lease))
+		fields++
+	}
+	if v.Books {
+		w = w.field(80).flag()
+		fields++
+	}
+	if v.Accepts != 0 {
+		w = w.field(81).uint(v.Accepts)
+		fields++
+	}
+	if v.Taken != 0 {
+		w = w.field(82).uint(v.Taken)
+		fields++
+	}
+	return w.end(start, fields)
 }
 
-func (c *coder) grant(v *balance.Grant) {
-	defer c.end(c.begin())
-	c.id(1, v.ID[:])
-	c.text(2, &v.Reference, omitZero)
-	c.int(3, &v.Amount, omitZero)
-	c.int(4, &v.Left, omitZero)
-	c.int(5, &v.CreatedAt, omitZero)
-	c.int(6, &v.ExpiresAt, omitZero)
-	c.uint(7, &v.Ended, omitZero)
-	c.flag(8, &v.Revoked)
-	c.uint(90, &v.Added, omitZero)
-	if !c.writing || v.Pool != (balance.GrantID{}) {
-		c.id(91, v.Pool[:])
+func (r *reader) sync(v *Sync) {
+	old := *v
+	*v = Sync{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Incarnation = r.uint()
+		case 2:
+			v.Number = r.uint()
+		case 3:
+			v.File = r.uint()
+		case 4:
+			v.At = r.int()
+		case 5:
+			v.Items = elements(r, old.Items)
+			for i := range v.Items {
+				r.item(&v.Items[i])
+			}
+		case 6:
+			v.Recount = r.flag()
+		case 7:
+			v.Counted = r.uint()
+		case 75:
+			v.Lease = time.Duration(r.int())
+		case 80:
+			v.Books = r.flag()
+		case 81:
+			v.Accepts = r.uint()
+		case 82:
+			v.Taken = r.uint()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) item(v *Item) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).id(v.Quota[:])
+	fields++
+	w = w.field(2).id(v.Bucket[:])
+	fields++
+	if v.Limit != 0 {
+		w = w.field(3).int(v.Limit)
+		fields++
+	}
+	w = w.field(4).dates(&v.Dates)
+	fields++
+	if v.Allowance != 0 {
+		w = w.field(5).uint(v.Allowance)
+		fields++
+	}
+	if v.Spent != 0 {
+		w = w.field(6).int(v.Spent)
+		fields++
+	}
+	if v.Refunded != 0 {
+		w = w.field(7).int(v.Refunded)
+		fields++
+	}
+	if v.RefundPart != 0 {
+		w = w.field(8).int(v.RefundPart)
+		fields++
+	}
+	if v.Keep != 0 {
+		w = w.field(9).int(v.Keep)
+		fields++
+	}
+	if v.Need != 0 {
+		w = w.field(10).int(v.Need)
+		fields++
+	}
+	if v.Spare != 0 {
+		w = w.field(11).int(v.Spare)
+		fields++
+	}
+	if v.Close {
+		w = w.field(12).flag()
+		fields++
+	}
+	if v.Rise != (Units{}) {
+		w = w.field(13).units(&v.Rise)
+		fields++
+	}
+	if v.Late != (Units{}) {
+		w = w.field(14).units(&v.Late)
+		fields++
+	}
+	if v.RefundRise != 0 {
+		w = w.field(15).int(v.RefundRise)
+		fields++
+	}
+	if v.Cycle != (calendar.Cycle{}) {
+		w = w.field(55).cycle(&v.Cycle)
+		fields++
+	}
+	if v.Label != nil {
+		w = w.field(56).label(v.Label)
+		fields++
+	}
+	if v.Running != (Units{}) {
+		w = w.field(57).units(&v.Running)
+		fields++
+	}
+	if v.Refill != nil {
+		w = w.field(75).refillDates(v.Refill)
+		fields++
+	}
+	if v.Booking != nil {
+		w = w.field(80).booking(v.Booking)
+		fields++
+	}
+	if v.Refused != 0 {
+		w = w.field(90).int(v.Refused)
+		fields++
+	}
+	if v.AdmittedUnder != 0 {
+		w = w.field(91).int(v.AdmittedUnder)
+		fields++
+	}
+	if v.Held != 0 {
+		w = w.field(100).int(v.Held)
+		fields++
+	}
+	if v.Ahead != 0 {
+		w = w.field(110).int(v.Ahead)
+		fields++
+	}
+	if v.Renewal != (Renewal{}) {
+		w = w.field(111).renewal(&v.Renewal)
+		fields++
+	}
+	if v.NextRefill != nil {
+		w = w.field(112).refillDates(v.NextRefill)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) item(v *Item) {
+	old := *v
+	*v = Item{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			r.id(v.Quota[:])
+		case 2:
+			r.id(v.Bucket[:])
+		case 3:
+			v.Limit = r.int()
+		case 4:
+			v.Dates = old.Dates
+			r.dates(&v.Dates)
+		case 5:
+			v.Allowance = r.uint()
+		case 6:
+			v.Spent = r.int()
+		case 7:
+			v.Refunded = r.int()
+		case 8:
+			v.RefundPart = r.int()
+		case 9:
+			v.Keep = r.int()
+		case 10:
+			v.Need = r.int()
+		case 11:
+			v.Spare = r.int()
+		case 12:
+			v.Close = r.flag()
+		case 13:
+			v.Rise = old.Rise
+			r.units(&v.Rise)
+		case 14:
+			v.Late = old.Late
+			r.units(&v.Late)
+		case 15:
+			v.RefundRise = r.int()
+		case 55:
+			v.Cycle = old.Cycle
+			r.cycle(&v.Cycle)
+		case 56:
+			v.Label = reuse(old.Label)
+			r.label(v.Label)
+		case 57:
+			v.Running = old.Running
+			r.units(&v.Running)
+		case 75:
+			v.Refill = reuse(old.Refill)
+			r.refillDates(v.Refill)
+		case 80:
+			v.Booking = reuse(old.Booking)
+			r.booking(v.Booking)
+		case 90:
+			v.Refused = r.int()
+		case 91:
+			v.AdmittedUnder = r.int()
+		case 100:
+			v.Held = r.int()
+		case 110:
+			v.Ahead = r.int()
+		case 111:
+			v.Renewal = old.Renewal
+			r.renewal(&v.Renewal)
+		case 112:
+			v.NextRefill = reuse(old.NextRefill)
+			r.refillDates(v.NextRefill)
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) label(v *Label) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).quotaPolicy(&v.Policy)
+	fields++
+	w = w.field(2).subject(&v.Subject)
+	fields++
+	if v.Limit != 0 {
+		w = w.field(3).int(v.Limit)
+		fields++
+	}
+	if v.At != 0 {
+		w = w.field(4).int(v.At)
+		fields++
+	}
+	if v.Plan != "" {
+		w = w.field(90).text(v.Plan)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) label(v *Label) {
+	old := *v
+	*v = Label{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Policy = old.Policy
+			r.quotaPolicy(&v.Policy)
+		case 2:
+			v.Subject = old.Subject
+			r.subject(&v.Subject)
+		case 3:
+			v.Limit = r.int()
+		case 4:
+			v.At = r.int()
+		case 90:
+			v.Plan = r.text(old.Plan)
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) period(v *Period) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Limit != 0 {
+		w = w.field(1).int(v.Limit)
+		fields++
+	}
+	if v.Served != 0 {
+		w = w.field(2).int(v.Served)
+		fields++
+	}
+	if v.InDoubt != 0 {
+		w = w.field(3).int(v.InDoubt)
+		fields++
+	}
+	if v.Cycle != (calendar.Cycle{}) {
+		w = w.field(55).cycle(&v.Cycle)
+		fields++
+	}
+	if v.Plan != "" {
+		w = w.field(90).text(v.Plan)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) period(v *Period) {
+	old := *v
+	*v = Period{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Limit = r.int()
+		case 2:
+			v.Served = r.int()
+		case 3:
+			v.InDoubt = r.int()
+		case 55:
+			v.Cycle = old.Cycle
+			r.cycle(&v.Cycle)
+		case 90:
+			v.Plan = r.text(old.Plan)
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) tenant(v *Tenant) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).int(v.Records)
+	fields++
+	return w.end(start, fields)
+}
+
+func (r *reader) tenant(v *Tenant) {
+	*v = Tenant{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Records = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) holder(v *Holder) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).uint(v.ID)
+	fields++
+	w = w.field(2).text(v.Node)
+	fields++
+	w = w.field(3).uint(v.File)
+	fields++
+	w = w.field(4).uint(v.Incarnation)
+	fields++
+	w = w.field(5).uint(v.Number)
+	fields++
+	if v.Counted != 0 {
+		w = w.field(6).uint(v.Counted)
+		fields++
+	}
+	if v.Allowances != 0 {
+		w = w.field(20).int(v.Allowances)
+		fields++
+	}
+	if v.Lease != 0 {
+		w = w.field(75).int(int64(v.Lease))
+		fields++
+	}
+	if v.Lapsed {
+		w = w.field(76).flag()
+		fields++
+	}
+	if v.LastLapse != 0 {
+		w = w.field(77).uint(v.LastLapse)
+		fields++
+	}
+	if v.Booked != (BookingID{}) {
+		w = w.field(80).bookingID(&v.Booked)
+		fields++
+	}
+	if v.BooksFrom != 0 {
+		w = w.field(81).int(v.BooksFrom)
+		fields++
+	}
+	if v.Offered != 0 {
+		w = w.field(82).uint(v.Offered)
+		fields++
+	}
+	if v.AcceptsUpTo != 0 {
+		w = w.field(83).uint(v.AcceptsUpTo)
+		fields++
+	}
+	if v.AcceptsUntil != 0 {
+		w = w.field(84).int(v.AcceptsUntil)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) holder(v *Holder) {
+	old := *v
+	*v = Holder{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.ID = r.uint()
+		case 2:
+			v.Node = r.text(old.Node)
+		case 3:
+			v.File = r.uint()
+		case 4:
+			v.Incarnation = r.uint()
+		case 5:
+			v.Number = r.uint()
+		case 6:
+			v.Counted = r.uint()
+		case 20:
+			v.Allowances = r.int()
+		case 75:
+			v.Lease = time.Duration(r.int())
+		case 76:
+			v.Lapsed = r.flag()
+		case 77:
+			v.LastLapse = r.uint()
+		case 80:
+			v.Booked = old.Booked
+			r.bookingID(&v.Booked)
+		case 81:
+			v.BooksFrom = r.int()
+		case 82:
+			v.Offered = r.uint()
+		case 83:
+			v.AcceptsUpTo = r.uint()
+		case 84:
+			v.AcceptsUntil = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) lostHolder(v *LostHolder) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).uint(v.ID)
+	fields++
+	w = w.field(2).text(v.Node)
+	fields++
+	w = w.field(3).text(v.Cause)
+	fields++
+	w = w.field(4).int(v.At)
+	fields++
+	if v.Allowances != 0 {
+		w = w.field(5).int(v.Allowances)
+		fields++
+	}
+	if v.Balances != 0 {
+		w = w.field(6).int(v.Balances)
+		fields++
+	}
+	if v.Prepaid != 0 {
+		w = w.field(7).int(v.Prepaid)
+		fields++
+	}
+	if v.BookedAt != 0 {
+		w = w.field(8).int(v.BookedAt)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) lostHolder(v *LostHolder) {
+	old := *v
+	*v = LostHolder{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.ID = r.uint()
+		case 2:
+			v.Node = r.text(old.Node)
+		case 3:
+			v.Cause = r.text(old.Cause)
+		case 4:
+			v.At = r.int()
+		case 5:
+			v.Allowances = r.int()
+		case 6:
+			v.Balances = r.int()
+		case 7:
+			v.Prepaid = r.int()
+		case 8:
+			v.BookedAt = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) allowance(v *Allowance) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).uint(v.ID)
+	fields++
+	w = w.field(2).uint(v.Holder)
+	fields++
+	w = w.field(3).int(v.Part)
+	fields++
+	if v.Spent != 0 {
+		w = w.field(4).int(v.Spent)
+		fields++
+	}
+	if v.Refunded != 0 {
+		w = w.field(5).int(v.Refunded)
+		fields++
+	}
+	if v.Out != 0 {
+		w = w.field(6).int(v.Out)
+		fields++
+	}
+	if v.Running != (Units{}) {
+		w = w.field(55).units(&v.Running)
+		fields++
+	}
+	if v.Era != 0 {
+		w = w.field(75).uint(v.Era)
+		fields++
+	}
+	if v.Held != 0 {
+		w = w.field(100).int(v.Held)
+		fields++
+	}
+	if v.From != 0 {
+		w = w.field(110).int(v.From)
+		fields++
+	}
+	if v.NextEra != 0 {
+		w = w.field(111).uint(v.NextEra)
+		fields++
+	}
+	if v.Renewable {
+		w = w.field(112).flag()
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) allowance(v *Allowance) {
+	old := *v
+	*v = Allowance{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.ID = r.uint()
+		case 2:
+			v.Holder = r.uint()
+		case 3:
+			v.Part = r.int()
+		case 4:
+			v.Spent = r.int()
+		case 5:
+			v.Refunded = r.int()
+		case 6:
+			v.Out = r.int()
+		case 55:
+			v.Running = old.Running
+			r.units(&v.Running)
+		case 75:
+			v.Era = r.uint()
+		case 100:
+			v.Held = r.int()
+		case 110:
+			v.From = r.int()
+		case 111:
+			v.NextEra = r.uint()
+		case 112:
+			v.Renewable = r.flag()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) loss(v *Loss) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).uint(v.Holder)
+	fields++
+	w = w.field(2).int(v.Part)
+	fields++
+	w = w.field(3).int(v.Units)
+	fields++
+	return w.end(start, fields)
+}
+
+func (r *reader) loss(v *Loss) {
+	*v = Loss{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Holder = r.uint()
+		case 2:
+			v.Part = r.int()
+		case 3:
+			v.Units = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) adoption(v *Adoption) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Taken != 0 {
+		w = w.field(1).uint(v.Taken)
+		fields++
+	}
+	if v.Part != 0 {
+		w = w.field(2).int(v.Part)
+		fields++
+	}
+	if v.Reserved != 0 {
+		w = w.field(3).int(v.Reserved)
+		fields++
+	}
+	if v.Debt {
+		w = w.field(4).flag()
+		fields++
+	}
+	if v.Done {
+		w = w.field(5).flag()
+		fields++
+	}
+	if v.Limit != 0 {
+		w = w.field(6).int(v.Limit)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) adoption(v *Adoption) {
+	*v = Adoption{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Taken = r.uint()
+		case 2:
+			v.Part = r.int()
+		case 3:
+			v.Reserved = r.int()
+		case 4:
+			v.Debt = r.flag()
+		case 5:
+			v.Done = r.flag()
+		case 6:
+			v.Limit = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) cycle(v *calendar.Cycle) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Window != 0 {
+		w = w.field(1).int(int64(v.Window))
+		fields++
+	}
+	if v.Version != 0 {
+		w = w.field(2).int(v.Version)
+		fields++
+	}
+	if v.Number != 0 {
+		w = w.field(3).int(v.Number)
+		fields++
+	}
+	if v.From != 0 {
+		w = w.field(4).int(v.From)
+		fields++
+	}
+	if v.Until != 0 {
+		w = w.field(5).int(v.Until)
+		fields++
+	}
+	if v.Due != 0 {
+		w = w.field(6).int(v.Due)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) cycle(v *calendar.Cycle) {
+	*v = calendar.Cycle{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Window = calendar.Window(r.int())
+		case 2:
+			v.Version = r.int()
+		case 3:
+			v.Number = r.int()
+		case 4:
+			v.From = r.int()
+		case 5:
+			v.Until = r.int()
+		case 6:
+			v.Due = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) notified(v *Notified) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).int(v.Percent)
+	fields++
+	w = w.field(2).int(v.Part)
+	fields++
+	if v.Limit != 0 {
+		w = w.field(90).int(v.Limit)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) notified(v *Notified) {
+	*v = Notified{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Percent = r.int()
+		case 2:
+			v.Part = r.int()
+		case 90:
+			v.Limit = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) units(v *Units) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Part != 0 {
+		w = w.field(1).int(v.Part)
+		fields++
+	}
+	if v.Units != 0 {
+		w = w.field(2).int(v.Units)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) units(v *Units) {
+	*v = Units{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Part = r.int()
+		case 2:
+			v.Units = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) claim(v *balance.Claim) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Units != 0 {
+		w = w.field(1).int(v.Units)
+		fields++
+	}
+	if v.Era != 0 {
+		w = w.field(2).uint(v.Era)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) claim(v *balance.Claim) {
+	*v = balance.Claim{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Units = r.int()
+		case 2:
+			v.Era = r.uint()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) balance(v *Balance) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).balanceName(&v.Name)
+	fields++
+	if v.CreatedAt != 0 {
+		w = w.field(2).int(v.CreatedAt)
+		fields++
+	}
+	if v.First != 0 {
+		w = w.field(3).uint(v.First)
+		fields++
+	}
+	w = w.field(4).account(&v.Account)
+	fields++
+	if v.Refill != (Refill{}) {
+		w = w.field(5).refill(&v.Refill)
+		fields++
+	}
+	if v.RefilledUntil != 0 {
+		w = w.field(6).int(v.RefilledUntil)
+		fields++
+	}
+	if v.LowAt != 0 {
+		w = w.field(7).int(v.LowAt)
+		fields++
+	}
+	if v.Above {
+		w = w.field(8).flag()
+		fields++
+	}
+	if v.Restored != nil {
+		w = w.field(9).claim(v.Restored)
+		fields++
+	}
+	if v.Last != (LastRefill{}) {
+		w = w.field(90).lastRefill(&v.Last)
+		fields++
+	}
+	if v.Warned != 0 {
+		w = w.field(91).int(v.Warned)
+		fields++
+	}
+	if v.ReservesByEra {
+		w = w.field(100).flag()
+		fields++
+	}
+	if v.Next != (RefillDates{}) {
+		w = w.field(110).refillDates(&v.Next)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) balance(v *Balance) {
+	old := *v
+	*v = Balance{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Name = old.Name
+			r.balanceName(&v.Name)
+		case 2:
+			v.CreatedAt = r.int()
+		case 3:
+			v.First = r.uint()
+		case 4:
+			v.Account = old.Account
+			r.account(&v.Account)
+		case 5:
+			v.Refill = old.Refill
+			r.refill(&v.Refill)
+		case 6:
+			v.RefilledUntil = r.int()
+		case 7:
+			v.LowAt = r.int()
+		case 8:
+			v.Above = r.flag()
+		case 9:
+			v.Restored = reuse(old.Restored)
+			r.claim(v.Restored)
+		case 90:
+			v.Last = old.Last
+			r.lastRefill(&v.Last)
+		case 91:
+			v.Warned = r.int()
+		case 100:
+			v.ReservesByEra = r.flag()
+		case 110:
+			v.Next = old.Next
+			r.refillDates(&v.Next)
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) dates(v *Dates) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).int(v.Part)
+	fields++
+	w = w.field(2).int(v.End)
+	fields++
+	if v.Begin != 0 {
+		w = w.field(3).int(v.Begin)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) dates(v *Dates) {
+	*v = Dates{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Part = r.int()
+		case 2:
+			v.End = r.int()
+		case 3:
+			v.Begin = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) refillDates(v *RefillDates) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).int(v.Window)
+	fields++
+	w = w.field(2).int(v.From)
+	fields++
+	w = w.field(3).int(v.Until)
+	fields++
+	if v.Month != 0 {
+		w = w.field(90).int(v.Month)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) refillDates(v *RefillDates) {
+	*v = RefillDates{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Window = r.int()
+		case 2:
+			v.From = r.int()
+		case 3:
+			v.Until = r.int()
+		case 90:
+			v.Month = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) booking(v *Booking) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).bookingID(&v.ID)
+	fields++
+	if v.Part != 0 {
+		w = w.field(2).int(v.Part)
+		fields++
+	}
+	if v.Units != 0 {
+		w = w.field(3).int(v.Units)
+		fields++
+	}
+	if v.Since != 0 {
+		w = w.field(4).uint(v.Since)
+		fields++
+	}
+	if v.PeriodOnly {
+		w = w.field(100).flag()
+		fields++
+	}
+	if v.Outlived {
+		w = w.field(120).flag()
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) booking(v *Booking) {
+	old := *v
+	*v = Booking{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.ID = old.ID
+			r.bookingID(&v.ID)
+		case 2:
+			v.Part = r.int()
+		case 3:
+			v.Units = r.int()
+		case 4:
+			v.Since = r.uint()
+		case 100:
+			v.PeriodOnly = r.flag()
+		case 120:
+			v.Outlived = r.flag()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) renewal(v *Renewal) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Successor != 0 {
+		w = w.field(1).uint(v.Successor)
+		fields++
+	}
+	if v.Spent != 0 {
+		w = w.field(2).int(v.Spent)
+		fields++
+	}
+	if v.Rise != (Units{}) {
+		w = w.field(3).units(&v.Rise)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) renewal(v *Renewal) {
+	old := *v
+	*v = Renewal{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Successor = r.uint()
+		case 2:
+			v.Spent = r.int()
+		case 3:
+			v.Rise = old.Rise
+			r.units(&v.Rise)
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) quotaPolicy(v *rule.QuotaPolicy) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Name != "" {
+		w = w.field(1).text(v.Name)
+		fields++
+	}
+	if len(v.NotifyAt) > 0 {
+		w = w.field(2).list(len(v.NotifyAt))
+		for i := range v.NotifyAt {
+			w = w.int(v.NotifyAt[i])
+		}
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) quotaPolicy(v *rule.QuotaPolicy) {
+	old := *v
+	*v = rule.QuotaPolicy{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Name = r.name(old.Name)
+		case 2:
+			v.NotifyAt = elements(r, old.NotifyAt)
+			for i := range v.NotifyAt {
+				v.NotifyAt[i] = r.int()
+			}
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) subject(v *rule.Subject) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Organization != "" {
+		w = w.field(1).text(v.Organization)
+		fields++
+	}
+	if v.Owner != "" {
+		w = w.field(2).text(v.Owner)
+		fields++
+	}
+	if v.Key != "" {
+		w = w.field(3).text(v.Key)
+		fields++
+	}
+	if v.User != "" {
+		w = w.field(4).text(v.User)
+		fields++
+	}
+	if v.Route != "" {
+		w = w.field(5).text(v.Route)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) subject(v *rule.Subject) {
+	old := *v
+	*v = rule.Subject{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Organization = r.name(old.Organization)
+		case 2:
+			v.Owner = r.name(old.Owner)
+		case 3:
+			v.Key = r.name(old.Key)
+		case 4:
+			v.User = r.name(old.User)
+		case 5:
+			v.Route = r.name(old.Route)
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) bookingID(v *BookingID) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).uint(v.Incarnation)
+	fields++
+	w = w.field(2).uint(v.Number)
+	fields++
+	return w.end(start, fields)
+}
+
+func (r *reader) bookingID(v *BookingID) {
+	*v = BookingID{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Incarnation = r.uint()
+		case 2:
+			v.Number = r.uint()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) balanceName(v *BalanceName) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).text(v.Organization)
+	fields++
+	w = w.field(2).text(v.Policy)
+	fields++
+	w = w.field(3).text(v.By)
+	fields++
+	if v.Subject != "" {
+		w = w.field(4).text(v.Subject)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) balanceName(v *BalanceName) {
+	old := *v
+	*v = BalanceName{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Organization = r.text(old.Organization)
+		case 2:
+			v.Policy = r.text(old.Policy)
+		case 3:
+			v.By = r.text(old.By)
+		case 4:
+			v.Subject = r.text(old.Subject)
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) account(v *balance.Account) writer {
+	w, start := w.begin()
+	var fields byte
+	if len(v.Grants) > 0 {
+		w = w.field(1).list(len(v.Grants))
+		for i := range v.Grants {
+			w = w.grant(&v.Grants[i])
+		}
+		fields++
+	}
+	if v.Era != 0 {
+		w = w.field(2).uint(v.Era)
+		fields++
+	}
+	if v.Granted != 0 {
+		w = w.field(3).int(v.Granted)
+		fields++
+	}
+	if v.Owed != 0 {
+		w = w.field(4).int(v.Owed)
+		fields++
+	}
+	if v.Spent != 0 {
+		w = w.field(5).int(v.Spent)
+		fields++
+	}
+	if v.InDoubt != 0 {
+		w = w.field(6).int(v.InDoubt)
+		fields++
+	}
+	if v.Expired != 0 {
+		w = w.field(7).int(v.Expired)
+		fields++
+	}
+	if v.Withdrawn != 0 {
+		w = w.field(8).int(v.Withdrawn)
+		fields++
+	}
+	if v.InOrder {
+		w = w.field(90).flag()
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) account(v *balance.Account) {
+	old := *v
+	*v = balance.Account{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Grants = elements(r, old.Grants)
+			for i := range v.Grants {
+				r.grant(&v.Grants[i])
+			}
+		case 2:
+			v.Era = r.uint()
+		case 3:
+			v.Granted = r.int()
+		case 4:
+			v.Owed = r.int()
+		case 5:
+			v.Spent = r.int()
+		case 6:
+			v.InDoubt = r.int()
+		case 7:
+			v.Expired = r.int()
+		case 8:
+			v.Withdrawn = r.int()
+		case 90:
+			v.InOrder = r.flag()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) refill(v *Refill) writer {
+	w, start := w.begin()
+	var fields byte
+	if v.Amount != 0 {
+		w = w.field(1).int(v.Amount)
+		fields++
+	}
+	if v.Window != 0 {
+		w = w.field(2).int(v.Window)
+		fields++
+	}
+	if v.Month != 0 {
+		w = w.field(90).int(v.Month)
+		fields++
+	}
+	if v.OfOwner {
+		w = w.field(91).flag()
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) refill(v *Refill) {
+	*v = Refill{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Amount = r.int()
+		case 2:
+			v.Window = r.int()
+		case 90:
+			v.Month = r.int()
+		case 91:
+			v.OfOwner = r.flag()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) lastRefill(v *LastRefill) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).refill(&v.Refill)
+	fields++
+	w = w.field(2).id(v.Grant[:])
+	fields++
+	if v.Due != 0 {
+		w = w.field(3).int(v.Due)
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) lastRefill(v *LastRefill) {
+	old := *v
+	*v = LastRefill{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			v.Refill = old.Refill
+			r.refill(&v.Refill)
+		case 2:
+			r.id(v.Grant[:])
+		case 3:
+			v.Due = r.int()
+		default:
+			r.fail()
+			return
+		}
+	}
+}
+
+func (w writer) grant(v *balance.Grant) writer {
+	w, start := w.begin()
+	var fields byte
+	w = w.field(1).id(v.ID[:])
+	fields++
+	if v.Reference != "" {
+		w = w.field(2).text(v.Reference)
+		fields++
+	}
+	if v.Amount != 0 {
+		w = w.field(3).int(v.Amount)
+		fields++
+	}
+	if v.Left != 0 {
+		w = w.field(4).int(v.Left)
+		fields++
+	}
+	if v.CreatedAt != 0 {
+		w = w.field(5).int(v.CreatedAt)
+		fields++
+	}
+	if v.ExpiresAt != 0 {
+		w = w.field(6).int(v.ExpiresAt)
+		fields++
+	}
+	if v.Ended != 0 {
+		w = w.field(7).uint(v.Ended)
+		fields++
+	}
+	if v.Revoked {
+		w = w.field(8).flag()
+		fields++
+	}
+	if v.Added != 0 {
+		w = w.field(90).uint(v.Added)
+		fields++
+	}
+	if v.Pool != (balance.GrantID{}) {
+		w = w.field(91).id(v.Pool[:])
+		fields++
+	}
+	return w.end(start, fields)
+}
+
+func (r *reader) grant(v *balance.Grant) {
+	old := *v
+	*v = balance.Grant{}
+	var number byte
+	for range r.head(cborMap) {
+		switch number = r.field(number); number {
+		case 1:
+			r.id(v.ID[:])
+		case 2:
+			v.Reference = r.text(old.Reference)
+		case 3:
+			v.Amount = r.int()
+		case 4:
+			v.Left = r.int()
+		case 5:
+			v.CreatedAt = r.int()
+		case 6:
+			v.ExpiresAt = r.int()
+		case 7:
+			v.Ended = r.uint()
+		case 8:
+			v.Revoked = r.flag()
+		case 90:
+			v.Added = r.uint()
+		case 91:
+			r.id(v.Pool[:])
+		default:
+			r.fail()
+			return
+		}
 	}
 }
