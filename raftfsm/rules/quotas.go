@@ -1,22 +1,29 @@
 package rules
 
 import (
+	"sync"
+
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
 	"sluice/raftfsm/state"
 )
 
+// decodedSyncs keeps the memory of a Sync for the next one, to spare the garbage collector. Decoding overwrites all of it.
+var decodedSyncs = sync.Pool{New: func() any { return new(quota.Sync) }}
+
 func syncQuotas(b *batch.Batch, c state.SyncQuotas) state.Result {
-	sync, err := quota.Decode[quota.Sync](c.Sync)
+	s := decodedSyncs.Get().(*quota.Sync)
+	defer decodedSyncs.Put(s)
+	err := quota.DecodeInto(s, c.Sync)
 	if err != nil || !batch.ValidID(c.Node) {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	if wasRemoved(b, c.Node) {
 		return batch.Refuse(state.CodeConflict)
 	}
-	b.Expect(len(sync.Items) + 1) // the records and the Book
-	if withQuotas(b, func(rules *quota.Rules) { err = rules.Sync(c.Node, sync) }); err != nil {
+	b.Expect(len(s.Items) + 1) // the records and the Book
+	if withQuotas(b, func(rules *quota.Rules) { err = rules.Sync(c.Node, s) }); err != nil {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	return state.Result{}
