@@ -97,12 +97,17 @@ func TestAdd_HidesWhatMayBeASecret(t *testing.T) {
 		"/cart;jsessionid=9F86D081884C7D659A2FEAA0C55AD015":              "/***",
 		"/confirm/q3-Vx_8kLm2-Nw9_Rt5-Yp7_Zc4-Bd6_Fh1-Js0_Ka":            "/confirm/***",
 		"/t/eyJhbGciOiJFUzI1NiIsImtpZCI6ImEiLCJ0eXAiOiJKV1QifQ.e30.c2ln": "/t/***",
+		"/reset/rc_mfrggzdfmztwq2lknnwg23tpob":                           "/reset/***",
+		"/abcde-fg234-hijkl-567mn":                                       "/***",
+		"/a/code%3Dabcdef-g234hi-jkl567-mnopqr%":                         "/a/***",
 		"http://ada:password@a.example/orders":                           "",
 		strings.Repeat("/a", 200):                                        strings.Repeat("/a", 128) + "...",
 		"/a/" + strings.Repeat(".", 9000):                                "/a...",
 
 		"/api/v1/api-keys/key_01jnf3v8y6c9q2m4x7k5t0w1zb": "/api/v1/api-keys/key_01jnf3v8y6c9q2m4x7k5t0w1zb",
 		"/orders/123e4567-e89b-12d3-a456-426614174000/":   "/orders/123e4567-e89b-12d3-a456-426614174000/",
+		"/wiki/List_of_Presidents_of_the_United_States":   "/wiki/List_of_Presidents_of_the_United_States",
+		"/shop.Orders/ListOrdersOfCustomerByDate":         "/shop.Orders/ListOrdersOfCustomerByDate",
 		"/blog/how-to-limit-requests-without-a-store":     "/blog/how-to-limit-requests-without-a-store",
 	} {
 		l := New(epoch)
