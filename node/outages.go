@@ -21,16 +21,18 @@ const (
 	routesGoneFor = 24 * time.Hour
 )
 
-// refusals lists the refusals that are an outage if most callers get them.
+// refusals names the outage in which most callers no longer pass, by their most frequent refusal.
 var refusals = []struct {
 	outcome callers.Outcome
 	code    problem.Code
 	text    string
 }{
-	{callers.Unauthorized, problem.Unauthorized, "had a credential refused (401). Look for revoked, disabled or expired keys with `sluice audit`"},
+	{callers.Unauthorized, problem.Unauthorized,
+		"had a credential refused (401). Look for ended keys with `sluice audit`, and for changed `credentials` in a route"},
 	{callers.NoRoute, problem.NoRoute, "asked for a path that no route covers (404, or 403 in a check). Look for a change in `sluice settings history`"},
 	{callers.Limited, problem.Limited, "were refused by a limit (429). `sluice why KEY` names the limit"},
 	{callers.Unavailable, problem.Unavailable, "got a 503 from Sluice itself. `sluice why KEY` gives the reason"},
+	{callers.Refused, problem.Refused, "were refused, for example by a rule's scopes, plans or methods. `sluice why KEY` gives the reason"},
 }
 
 // noteStart records this start in the data directory.
@@ -54,7 +56,8 @@ func (n *Node) outages() (list problem.List) {
 	for _, r := range refusals {
 		explained := r.code == problem.NoRoute && list.Has(problem.RoutesGone)
 		if counts.Outage(r.outcome) && !explained {
-			add(r.code, "in the last minute, %d of %d recent callers %s", counts.Had[r.outcome], counts.Recent, r.text)
+			add(r.code, "%d of %d recent callers no longer pass. In the last minute, %d %s",
+				counts.Refused(), counts.Recent, counts.Had[r.outcome], r.text)
 		}
 	}
 	old := func(start time.Time) bool { return now.Sub(start).Abs() > startsWindow }

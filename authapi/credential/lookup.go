@@ -113,7 +113,7 @@ func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Ent
 
 // keyEntry is LookupKey for a key that has been read.
 func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (*Entry, error) {
-	k, org := &auth.Key, auth.Organization
+	k := &auth.Key
 	validTo, keyState := Never, auth.Resolve(nowMillis)
 	switch {
 	case keyState == state.KeyRevoked:
@@ -135,11 +135,16 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	if keyState == state.KeyDisabled && k.DisabledBy != state.ByOwner { // Entry.CheckUse refuses a disabled owner, with a 403
 		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)
 	}
-	fields, err := s.fieldsOf(k)
+	return s.entryOf(set, auth, hash, validTo)
+}
+
+// entryOf makes the entry of a key, whatever its state.
+func (s *Store) entryOf(set *policy.Set, auth *state.KeyAuth, hash [32]byte, validTo int64) (*Entry, error) {
+	fields, err := s.fieldsOf(&auth.Key)
 	if err != nil {
 		return nil, err
 	}
-	tenant := policy.TenantOf(s.limits, org.Tenant())
+	tenant := policy.TenantOf(s.limits, auth.Organization.Tenant())
 	return packKey(auth, &hash, validTo, tenant, fields).unpack(new(Buffer), set), nil
 }
 

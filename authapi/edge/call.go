@@ -105,6 +105,7 @@ type attempt struct {
 	describedQuery []byte
 
 	open        bool // target lets requests without a credential pass
+	unrouted    bool // neither a configured route nor one of the API covers the path
 	toUpstream  bool // the gateway passes the request on, if it is admitted
 	usedKey     bool // the credential is a key, and its limits have admitted the request
 	unfunded    bool // a balance has refused the request, whatever the status of the answer

@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
@@ -8,68 +9,192 @@ import (
 	"net/http"
 	"time"
 
+	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/edge/callers"
+	"sluice/authapi/internal/header"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/raftfsm/state"
 )
+
+// This file tells the table of callers who has sent a request, and how the request has ended.
 
 // fingerprintOf returns the number by which the table of callers knows the credential with this hash.
 func fingerprintOf(hash *[sha256.Size]byte) uint64 { return binary.LittleEndian.Uint64(hash[:]) }
 
-// countCaller notes how a call with a credential has ended.
+// countCaller notes how a call has ended.
 func (c *Call) countCaller(status int, now time.Time) {
-	outcome, counts := c.outcome(status)
-	if !counts {
+	if status >= http.StatusBadRequest && !c.proxied {
+		c.countRefusal(status, now)
+	} else if c.Credential != nil && c.edge.callers.Note(c.fingerprint, callers.Admitted, now) {
+		c.edge.callers.Add(callerOf(c.Credential, c.fingerprint), callers.Admitted, now)
+	}
+}
+
+func callerOf(cred *credential.Entry, fingerprint uint64) callers.Caller {
+	caller := callers.Caller{Credential: fingerprint}
+	if t := cred.Principal.Foreign; t != nil && t.Seller == "" {
+		caller.Name = cmp.Or(t.Organization, t.Subject)
+	} else {
+		caller.Account, caller.Name = cred.Payer.Customer()
+	}
+	return caller
+}
+
+// countRefusal is countCaller for an error from Sluice itself. A made-up credential costs at most one more hash, and one search in
+// memory. A genuine key is read from the state once, and then the table has it.
+func (c *Call) countRefusal(status int, now time.Time) {
+	if !c.isRefusal(status) {
 		return
 	}
-	caller := callers.Caller{Credential: c.fingerprint}
-	if t := c.Principal.Foreign; t != nil && t.Seller == "" {
-		caller.Name = cmp.Or(t.Organization, t.Subject)
-	} else if c.Credential != nil {
-		caller.Account, caller.Name = c.Credential.Payer.Customer()
+	e, fingerprint, cause := c.edge, c.fingerprint, c.cause(status)
+	if fingerprint != 0 && !e.callers.Note(fingerprint, cause, now) {
+		return
 	}
-	c.edge.callers.Note(caller, outcome, now)
+	afterStart := now.Sub(e.began) < callers.Lately // later, the table has seen every admission that counts
+	// If a key cannot be read, its caller is only missing from the counts.
+	var key *state.APIKey
+	if c.Credential == nil && c.failedKey == nil {
+		raw := c.likelyCredential()
+		if len(raw) == 0 {
+			return
+		}
+		hash := sha256.Sum256(raw)
+		fingerprint = fingerprintOf(&hash)
+		if fingerprint == c.fingerprint || !e.callers.Note(fingerprint, cause, now) {
+			return
+		}
+		if afterStart {
+			key, _ = e.state.KeyByHash(hash)
+		}
+	} else if id := c.keyID(); id != "" && afterStart {
+		key, _ = e.state.Key(id)
+	}
+	cred := c.Credential
+	if cred == nil && key != nil {
+		cred = e.credentials.Holder(c.Settings, key)
+	}
+	if cred != nil && cred.Payer.OrganizationTenant().Customer != 0 { // until the limiter has started, all customers have the number 0
+		caller := callerOf(cred, fingerprint)
+		caller.Admitted = e.usedBeforeStart(key)
+		e.callers.Add(caller, cause, now)
+	}
 }
 
-// outcome returns the cause of a call's status. A used-up limit hides other refusals behind a 429, so the status alone would name
-// the wrong one. counts is false if the call says nothing about an outage.
-func (c *Call) outcome(status int) (outcome callers.Outcome, counts bool) {
+// keyID returns the id of the call's API key, even if the key was not accepted, or "".
+func (c *Call) keyID() string {
+	if k := c.failedKey; k != nil && k.Kind == cluster.KindKey {
+		return k.ID
+	}
+	return c.Principal.KeyID
+}
+
+// isRefusal reports whether an error means that Sluice has not let the caller pass.
+func (c *Call) isRefusal(status int) bool {
 	switch {
-	case c.fingerprint == 0:
-		return 0, false
-	case c.proxied, status < http.StatusBadRequest:
-		return callers.Admitted, c.Credential != nil
 	case status == http.StatusServiceUnavailable:
-		return callers.Unavailable, true
-	case c.Credential == nil:
-		return callers.Unauthorized, c.refusesCredential(status)
-	case c.lacksRoute():
-		return callers.NoRoute, true
+		return c.fingerprint != 0 // a node that reads no credentials is unready, and the status says that
+	case status >= http.StatusInternalServerError: // an upstream or a handler has failed after the admission
+		return false
+	case status == http.StatusMisdirectedRequest, c.tokenExpired: // healthy clients try another node, or renew their tokens
+		return false
+	case c.clientGone, c.waiting, c.unreadable:
+		return false
 	}
-	return callers.Limited, status == http.StatusTooManyRequests
+	ignored := c.Credential == nil && c.route != nil && c.route.Auth == AuthNone
+	return !ignored
 }
 
-// refusesCredential reports whether a call without an accepted credential has failed for that reason.
-func (c *Call) refusesCredential(status int) bool {
+// cause names a refusal. A used-up limit hides other refusals behind a 429, so the status alone would name the wrong one.
+func (c *Call) cause(status int) callers.Outcome {
+	limited := status == http.StatusTooManyRequests
 	switch {
-	case c.tokenExpired: // healthy clients renew their tokens after such a 401
-		return false
-	case c.route != nil && c.route.Auth == AuthNone: // the credential was ignored
-		return false
+	case status == http.StatusServiceUnavailable:
+		return callers.Unavailable
+	case c.lacksRoute():
+		return callers.NoRoute
+	case c.Credential != nil:
+		if limited && c.denial == nil {
+			return callers.Limited
+		}
+	case limited, status == http.StatusUnauthorized:
+		return callers.Unauthorized
 	}
-	return status == http.StatusUnauthorized || status == http.StatusTooManyRequests
+	return callers.Refused
 }
 
 // lacksRoute reports whether no route covers the call, or the request that it describes.
 func (c *Call) lacksRoute() bool {
 	p, denied := errors.AsType[*web.Problem](c.denial)
-	if !denied {
-		return false
-	}
-	if c.route == nil {
-		return p.Status == http.StatusNotFound
-	}
-	return p.Code == "no_route"
+	describesNone := denied && p.Code == "no_route"
+	return c.unrouted || describesNone
 }
 
-// Callers counts the customers whom this node has recently admitted, and those of them who are refused now.
+var basicOnly, _ = route.NewPlaces([]string{"basic"}) // the list is valid
+
+// likelyCredential returns what is most likely the caller's credential, or nil. The settings that named its place may be gone, so it
+// looks at all headers and parameters. The result only selects an entry of the table, and never admits a request.
+func (c *Call) likelyCredential() []byte {
+	if c.onBehalf { // the headers are those of the service
+		return nil
+	}
+	own := func(value []byte) bool {
+		return len(value) >= credential.ImportedKeyMin && c.edge.credentials.MeantForSluice(value)
+	}
+	basic, _ := basicOnly.Find(c.Header, nil, false, &c.decoded) // a repeated header has no value
+	if own(basic.Value) {
+		return basic.Value
+	}
+	other := basic.Value // an imported key, or a token of another issuer
+	for _, line := range c.Header.Lines() {
+		value := line.Value[bytes.LastIndexByte(line.Value, ' ')+1:] // without a scheme
+		if own(value) {
+			return value
+		}
+		plausible := line.Kind == header.XAPIKey || line.Kind == header.Authorization || looksLikeToken(value)
+		if plausible && len(other) == 0 {
+			other = value
+		}
+	}
+	query := c.describedQuery
+	if !c.described {
+		query = c.HTTP.URI().QueryString()
+	}
+	for len(query) > 0 {
+		var pair []byte
+		pair, query, _ = bytes.Cut(query, []byte("&"))
+		if _, value, _ := bytes.Cut(pair, []byte("=")); own(value) {
+			return value
+		}
+	}
+	if len(other) == 0 && c.need.Route != nil {
+		return c.Browser().AccessCookie()
+	}
+	return other
+}
+
+// usedBeforeStart returns the last use of a key, but no later time than this node's start. It returns zero if there is none, or if key
+// is nil. A request that lacks a permission is a use too. So a key that is younger than the start has to be admitted here to count.
+func (e *Edge) usedBeforeStart(key *state.APIKey) time.Time {
+	began := e.began.UnixMilli()
+	if key == nil || key.CreatedAt >= began {
+		return time.Time{}
+	}
+	var last int64
+	for _, unsent := range e.cfg.Meter.Unsent([]string{key.ID}) { // a node that was killed has not sent its last uses
+		for rows := (state.UsageReader{Rest: unsent.Rows}); rows.Next(); {
+			last = max(last, rows.Cells.Tally().LastAt)
+		}
+	}
+	if uses, err := e.state.KeyUsage(key.ID); err == nil {
+		last = max(last, uses[0].LastAt)
+	}
+	if last == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(min(last, began))
+}
+
+// Callers counts the customers who were admitted lately, and those of them whom this node refuses now.
 func (e *Edge) Callers() callers.Counts { return e.callers.Count(e.clock()) }

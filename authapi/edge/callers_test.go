@@ -1,13 +1,19 @@
 package edge_test
 
 import (
+	"encoding/base64"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/edge/callers"
+	"sluice/limiter"
 	"sluice/raftfsm/state"
 )
 
@@ -36,8 +42,16 @@ func TestCallers_AreCountedByTheCauseOfTheirRefusal(t *testing.T) {
 		}, 429, callers.NoRoute},
 		"a limit": {func(e *apitest.API, key string, _ state.APIKey) int {
 			get(e, path, key)
+			get(e, path, key)
 			return get(e, path, key)
 		}, 429, callers.Limited},
+		"a method, beyond the limit": {func(e *apitest.API, key string, _ state.APIKey) int {
+			e.Do("DELETE", path, "", "X-API-Key", key)
+			return e.Do("DELETE", path, "", "X-API-Key", key).Status
+		}, 429, callers.Refused},
+		"a path that is refused before the key is read": {func(e *apitest.API, key string, _ state.APIKey) int {
+			return get(e, path+"/%2e%2e/x", key)
+		}, 400, callers.Refused},
 		"a revoked key": {func(e *apitest.API, key string, record state.APIKey) int {
 			revoke(e, record)
 			return get(e, path, key)
@@ -49,21 +63,25 @@ func TestCallers_AreCountedByTheCauseOfTheirRefusal(t *testing.T) {
 		}, 429, callers.Unauthorized},
 		"a revoked key in a JSON check": {func(e *apitest.API, key string, record state.APIKey) int {
 			revoke(e, record)
+			get(e, path, key) // the service is the same customer, and its admitted call weighs as much as the check
 			return e.Send("POST", "/api/v1/keys/verify", e.PutKey(nil, "tokens:introspect"), apitest.Object{"credential": key}).Status
 		}, 200, callers.Unauthorized},
 	} {
+		clock := authtest.NewClock(time.Now())
 		e := apitest.StartGateway(t, http.NotFound, func(c *authapi.Config, _ *authapi.Route) {
+			c.Clock = clock.Now // the limits keep a clock that stands still
 			c.Limit.Anonymous, c.Limit.APIKey = apitest.Rule(1), apitest.Rule(2)
 			apitest.TrustLoopback(c)
 		})
 		var record state.APIKey
 		key := e.PutKey(func(k *state.APIKey) { record = *k }, "*")
 		get(e, path, key)
+		clock.Advance(2 * time.Minute)
 		if status := tt.fail(e, key, record); status != tt.status {
 			t.Errorf("%s: the status is %d, want %d", name, status, tt.status)
 		}
 		want := callers.Counts{Recent: 1}
-		want.Had[callers.Admitted], want.Had[tt.want] = 1, 1
+		want.Had[tt.want] = 1
 		if got := e.Server.Callers(); got != want {
 			t.Errorf("%s: the callers are %+v, want %+v", name, got, want)
 		}
@@ -82,6 +100,219 @@ func TestCallers_OwnersCountOnlyInASeller(t *testing.T) {
 		}
 		if got := e.Server.Callers().Recent; got != want {
 			t.Errorf("seller: %t: six keys of three owners are %d callers, want %d", seller, got, want)
+		}
+	}
+}
+
+// shop is a gateway with twelve customers, which can be restarted.
+type shop struct {
+	*apitest.API
+	cfg     authapi.Config // of the first server
+	keys    []string
+	records []state.APIKey
+	place   string // where the customers send their keys
+	reads   *keyReads
+}
+
+// keyReads counts the reads of keys and their uses that an admitted request does not need.
+type keyReads struct {
+	*authtest.Cluster
+	n atomic.Int64
+}
+
+func (r *keyReads) Key(id string) (*state.APIKey, error) {
+	r.n.Add(1)
+	return r.Cluster.Key(id)
+}
+
+func (r *keyReads) KeyUsage(ids ...string) ([]state.KeyUsage, error) {
+	r.n.Add(1)
+	return r.Cluster.KeyUsage(ids...)
+}
+
+func startShop(t *testing.T, place string) *shop {
+	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	t.Cleanup(upstream.Close)
+	s := &shop{place: place}
+	s.API = apitest.Start(t, func(c *authapi.Config) {
+		c.Limit.APIKey, c.Limit.Anonymous = apitest.Rule(1e6), apitest.Rule(20)
+		c.Limit.Plans = map[string]limiter.Rule{"gold": apitest.Rule(1e6)}
+		c.Routes = []authapi.Route{{
+			Name: "orders", PathPrefix: "/orders", Upstream: upstream.URL, Timeout: apitest.ServerTimeout,
+			Credentials: []string{place}, Rules: []authapi.RouteRule{{Methods: []string{"GET"}}},
+		}}
+		s.cfg = *c
+	})
+	s.addCustomers("old")
+	return s
+}
+
+// addCustomers replaces the customers with twelve new ones.
+func (s *shop) addCustomers(name string) {
+	s.keys, s.records = nil, nil
+	for i := range 12 {
+		organization := fmt.Sprint("org_", name, i)
+		s.PutOrganization(organization, "")
+		s.keys = append(s.keys, s.PutKey(func(k *state.APIKey) {
+			k.OrganizationID, k.CreatedAt = organization, s.Clock.Now().UnixMilli()
+			s.records = append(s.records, *k)
+		}, "events:read"))
+	}
+}
+
+// restart starts another server on the same state and journal.
+func (s *shop) restart(routes []authapi.Route) {
+	s.reads = &keyReads{Cluster: s.Cluster}
+	next := apitest.Start(s.T, func(c *authapi.Config) {
+		*c = s.cfg
+		c.State, c.Routes = s.reads, routes
+	})
+	next.Cluster, next.Clock = s.Cluster, s.Clock
+	s.API = next
+}
+
+func (s *shop) change(edit func(*authapi.Route, *authapi.RouteRule)) {
+	live := s.cfg.Live()
+	r, rule := live.Routes[0], live.Routes[0].Rules[0]
+	edit(&r, &rule)
+	r.Rules = []authapi.RouteRule{rule}
+	live.Routes = []authapi.Route{r}
+	if err := s.Server.SetLive(live); err != nil {
+		s.T.Fatal(err)
+	}
+}
+
+// round sends one request of each customer.
+func (s *shop) round(path string) {
+	for _, key := range s.keys {
+		switch s.place {
+		case "x-api-key":
+			s.Do("GET", path, "", "X-API-Key", key)
+		case "authorization":
+			s.Do("GET", path, "", "Authorization", "Bearer "+key)
+		case "basic":
+			s.Do("GET", path, "", "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("ada:"+key)))
+		case "header:token":
+			s.Do("GET", path, "", "X-API-Key", "the application's own", "Token", key)
+		case "query:key":
+			s.Do("GET", path+"?page=1&key="+key, "")
+		}
+	}
+}
+
+// trade lets each customer send a request every 15 seconds.
+func (s *shop) trade(d time.Duration) {
+	for range d / (15 * time.Second) {
+		s.round("/orders")
+		s.Clock.Advance(15 * time.Second)
+	}
+}
+
+// want requires that all twelve customers count for this outcome, and that only a refusal is an outage.
+func (s *shop) want(o callers.Outcome) {
+	s.T.Helper()
+	want := callers.Counts{Recent: 12}
+	want.Had[o] = 12
+	got := s.Server.Callers()
+	if got != want {
+		s.T.Fatalf("the callers are %+v, want %+v", got, want)
+	}
+	for refusal := callers.Unauthorized; refusal <= callers.Refused; refusal++ {
+		if got.Outage(refusal) != (refusal == o) {
+			s.T.Errorf("%+v are an outage by the refusal %d: %t", got, refusal, got.Outage(refusal))
+		}
+	}
+}
+
+func TestCallers_WhoNoLongerPassAreAnOutage(t *testing.T) {
+	t.Parallel()
+	rule := func(edit func(*authapi.RouteRule)) func(*shop) {
+		return func(s *shop) { s.change(func(_ *authapi.Route, r *authapi.RouteRule) { edit(r) }) }
+	}
+	elsewhere := func(s *shop) {
+		s.change(func(r *authapi.Route, _ *authapi.RouteRule) { r.Credentials = []string{"header:apikey"} })
+	}
+	usual, everywhere := []string{"x-api-key"}, []string{"x-api-key", "authorization", "basic", "header:token", "query:key"}
+	for name, tt := range map[string]struct {
+		places []string
+		fault  func(*shop)
+		want   callers.Outcome
+	}{
+		"a scope":                  {usual, rule(func(r *authapi.RouteRule) { r.Scopes = []string{"events:write"} }), callers.Refused},
+		"a plan":                   {usual, rule(func(r *authapi.RouteRule) { r.Plans = []string{"gold"} }), callers.Refused},
+		"a method":                 {usual, rule(func(r *authapi.RouteRule) { r.Methods = []string{"POST"} }), callers.Refused},
+		"changed credentials":      {everywhere, elsewhere, callers.Unauthorized},
+		"routes lost at a restart": {everywhere, func(s *shop) { s.restart(nil) }, callers.NoRoute},
+		"revoked keys and a restart": {usual, func(s *shop) {
+			if err := s.Server.Usage().Flush(s.T.Context()); err != nil { // the uses move from the journal to the state
+				s.T.Fatal(err)
+			}
+			for _, record := range s.records {
+				record.RevokedAt = 1
+				s.Cluster.PutKey(record)
+			}
+			s.restart(s.cfg.Routes)
+		}, callers.Unauthorized},
+	} {
+		for _, place := range tt.places {
+			t.Run(name+", "+place, func(t *testing.T) {
+				s := startShop(t, place)
+				s.trade(90 * time.Second)
+				s.want(callers.Admitted)
+				tt.fault(s)
+				s.trade(time.Minute)
+				s.round("/favicon.ico") // it must not change the cause
+				s.want(tt.want)
+			})
+		}
+	}
+}
+
+func TestCallers_StrayRequestsAreNoOutage(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, "x-api-key")
+	for range 20 { // all within one second
+		s.round("/orders")
+	}
+	for range 5 {
+		s.round("/favicon.ico")
+		s.Clock.Advance(time.Second)
+	}
+	s.want(callers.Admitted)
+}
+
+func TestCallers_AfterAStartOnlyKeysInUseCount(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		play  func(s *shop)
+		reads int64 // for each key, however many requests it sends
+	}{
+		"keys that were never used": {func(s *shop) { s.Clock.Advance(time.Minute); s.restart(nil) }, 2},
+		"former customers":          {func(s *shop) { s.round("/orders"); s.Clock.Advance(61 * time.Minute); s.restart(nil) }, 2},
+		"new accounts that another node refuses too": {func(s *shop) {
+			other := s.API
+			s.restart(nil)
+			s.addCustomers("new")
+			for _, key := range s.keys {
+				other.Do("GET", "/nowhere", "", "X-API-Key", key)
+			}
+		}, 1},
+		"strangers": {func(s *shop) {
+			s.restart(nil)
+			s.place = "header:token"
+			for i := range s.keys {
+				s.keys[i], _ = apitest.NewKey()
+			}
+		}, 0},
+	} {
+		s := startShop(t, "x-api-key")
+		tt.play(s)
+		s.trade(time.Minute)
+		if got := s.Server.Callers(); got != (callers.Counts{}) {
+			t.Errorf("%s: the callers are %+v, want none", name, got)
+		}
+		if got := s.reads.n.Load(); got > 12*tt.reads {
+			t.Errorf("%s: twelve keys have cost %d reads, want at most %d", name, got, 12*tt.reads)
 		}
 	}
 }

@@ -118,6 +118,7 @@ type Edge struct {
 	misdirected conn.Warning
 
 	callers *callers.Table
+	began   time.Time // callers has seen no earlier request
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -128,7 +129,7 @@ func New(cfg Config) (*Edge, error) {
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
 		requests: newTraffic(), refused: refusal.NewMemory(), records: requestlog.New(cfg.Clock()),
 	}
-	e.callers = new(callers.Table)
+	e.callers, e.began = new(callers.Table), cfg.Clock()
 	e.blocks, _ = cfg.State.(cluster.Blocks)
 	e.auth = authenticator{
 		credentials: cfg.Credentials, cluster: cfg.Cluster, requests: e.requests, serveStale: cfg.Auth.ServeStale,

@@ -239,6 +239,7 @@ func (e *Edge) dispatch(c *Call) error {
 		}
 		return e.gateway(c, configured)
 	case c.route == nil:
+		c.unrouted = end == nil
 		return e.auth.authenticate(c, 1, func() error {
 			if end == nil {
 				return web.NotFound()

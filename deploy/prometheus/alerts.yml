@@ -626,8 +626,8 @@ groups:
           action: "sluice cluster status names the last version that had routes. Go back to it with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
-      # The next four alerts count callers and not requests, so nobody can fire them without five accounts or owners. A refusal counts for a
-      # minute, so "for" must be longer than that.
+      # The next five alerts count callers and not requests, so nobody can fire them without five accounts or owners. The most frequent
+      # refusal selects the alert. A refusal counts for up to 80 seconds, so "for" must be longer than that.
       - alert: SluiceCallersUnauthorized
         expr: max by (job) (sluice_outage{code="callers_unauthorized"}) == 1
         for: 2m
@@ -635,8 +635,8 @@ groups:
           severity: page
         annotations:
           summary: "The credentials of most callers are refused"
-          description: "At least five customers, and half of those that a node has recently admitted, get a 401."
-          action: "Look in sluice audit for keys that were revoked or disabled, and for a restore. If the callers have tokens of another issuer, check its settings."
+          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is a 401."
+          action: "Look in sluice audit for keys that were revoked or disabled, and for a restore. Look in sluice settings history for a route whose credentials have changed. If the callers have tokens of another issuer, check its settings."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
       - alert: SluiceCallersWithoutRoute
@@ -646,7 +646,7 @@ groups:
           severity: page
         annotations:
           summary: "No route covers the requests of most callers"
-          description: "At least five customers, and half of those that a node has recently admitted, get a 404 from Sluice, or no_route in a check."
+          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is a 404 from Sluice, or no_route in a check."
           action: "Look in sluice settings history for a route that was removed or changed, and go back with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
@@ -660,7 +660,7 @@ groups:
           severity: page
         annotations:
           summary: "Most callers are suddenly over a limit"
-          description: "At least five customers, and half of those that a node has recently admitted, get a 429."
+          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is a 429."
           action: "sluice why with one of their keys names the limit. If it was lowered by mistake, go back with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
@@ -671,9 +671,20 @@ groups:
           severity: page
         annotations:
           summary: "Most callers get 503s from {{ $labels.instance }}"
-          description: "At least five customers, and half of those that a node has recently admitted, get a 503 from Sluice itself."
+          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is a 503 from Sluice itself."
           action: "sluice why with one of their keys gives the reason. Read /readyz?verbose, and compare sluice_queue_length with sluice_queue_max."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
+
+      - alert: SluiceCallersRefused
+        expr: max by (job) (sluice_outage{code="callers_refused"}) == 1
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "Most callers are refused"
+          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is one without its own alert, such as a 402, 403 or 405."
+          action: "sluice why with one of their keys gives the reason. If a rule's scopes, plans or methods were changed by mistake, go back with sluice settings rollback."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
       # Sluice's own routes answer 500 or 503. (What a gateway's upstream answers is not counted here.) Health checks are left out:
       # SluiceNodeNotReady covers their 503s, and their 200s would hide the clients' errors.

@@ -1140,6 +1140,10 @@ tests:
         values: '0 1 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="a",code="callers_unserved"}'
         values: '0 1 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="callers_refused"}'
+        values: '0 1 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="b",code="callers_refused"}'
+        values: '0 1 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="b",code="callers_unauthorized"}'
         values: '0 1 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="a",code="backup_failing"}'
@@ -1171,6 +1175,7 @@ tests:
           - {labels: '{alertname="SluiceCallersWithoutRoute"}', value: 1}
           - {labels: '{alertname="SluiceCallersLimited"}', value: 1}
           - {labels: '{alertname="SluiceCallersUnserved"}', value: 1}
+          - {labels: '{alertname="SluiceCallersRefused"}', value: 1}
   - name: limits that most callers reach every day do not ring
     interval: 1m
     input_series:

@@ -44,6 +44,7 @@ const (
 	NoRoute       Code = "callers_without_route"
 	Limited       Code = "callers_limited"
 	Unavailable   Code = "callers_unserved"
+	Refused       Code = "callers_refused" // for any other reason
 	Restarting    Code = "restarting"
 	BackupFailing Code = "backup_failing"
 	LinesDropped  Code = "access_log_failing"
@@ -53,7 +54,7 @@ const (
 
 // Outages lists the codes of outages.
 var Outages = []Code{
-	RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Restarting, BackupFailing, LinesDropped, NotApplied, EarlyPeriod,
+	RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Refused, Restarting, BackupFailing, LinesDropped, NotApplied, EarlyPeriod,
 }
 
 // Problem is one thing that is wrong. Keys are on the wire between versions: never reuse a number.

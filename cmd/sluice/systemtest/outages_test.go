@@ -149,6 +149,7 @@ func TestOutages_Long(t *testing.T) {
 	for _, tt := range []struct{ name, settings, alert, code string }{
 		{"no routes", "routes = []\n", "SluiceRoutesGone", "routes_gone"},
 		{"a wrong route", route + "path = '/other'\n", "SluiceCallersWithoutRoute", "callers_without_route"},
+		{"a wrong method", strings.Replace(route, "'*'", "'POST'", 1) + "path = '/'\n", "SluiceCallersRefused", "callers_refused"},
 		{"a limit that is too low", "[limits.api_key]\nlimit = 5\n", "SluiceCallersLimited", "callers_limited"},
 		{"503s on a gateway route", route + "path = '/'\nmax_requests = 1\n", "SluiceCallersUnserved", "callers_unserved"},
 	} {
