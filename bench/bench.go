@@ -1,18 +1,18 @@
 // Package bench measures a running cluster from outside. It sends load through the public HTTP API. It calls an admin listener
-// to create its keys, and to read the nodes' processor time. Start with the Run method of [Accuracy] or [Load].
+// to create its keys, and to read the nodes' CPU time. Start with the Run method of [Accuracy] or [Load].
 //
 // The names here are aliases. The packages below bench/internal document their fields and methods.
 //
 // # Accuracy of limits
 //
 // [Accuracy] checks that limits are never exceeded and can be used in full. It sends each [Pattern] of [Patterns], records
-// every answer and reports its [Progress]. It returns a [Report] with a [Result] and its [Latency] for each pattern and limit.
+// every response and reports its [Progress]. It returns a [Report] with a [Result] and its [Latency] for each pattern and limit.
 //
-// [Check] judges the answers without any network. It takes a [Rule], [Bounds] and a [Sample] with the [Outcome] of each
+// [Check] judges the responses without any network. It takes a [Rule], [Bounds] and a [Sample] with the [Outcome] of each
 // request. It returns a [Judgement] of each [Window].
 //
-// A reported over-admission did happen: only answers that arrived count, each at the latest moment at which the node can
-// have decided. The check cannot see lost answers, or what other clients spend from the same limit.
+// A reported over-admission did happen: only responses that arrived count, each at the latest moment at which the node can
+// have decided. The check cannot see lost responses, or what other clients spend from the same limit.
 //
 // # Throughput and latency
 //

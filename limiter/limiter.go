@@ -174,7 +174,7 @@ func (l *Limiter) Bucket(policy string, rl Rule, subject []byte) BucketID {
 // modifies the elements of charges, so that Refund can undo them.
 //
 // Take waits only if the peers have reported enough spare units for the request to pass. It normally waits for at most 18 ms, or
-// for nine round trips on a slow network. In three cases it can wait up to half a second: a live peer's answer is overdue,
+// for nine round trips on a slow network. In three cases it can wait up to half a second: a live peer's reply is overdue,
 // borrowed tokens keep arriving, or this node has no share in the window.
 //
 // For a quota, Take waits if this node's allowance is too small: for one commit of the log, and at most for 1.5 s.
@@ -182,7 +182,7 @@ func (l *Limiter) Take(charges []Charge, verdicts []Verdict) Outcome {
 	if l.quotas.lockLedger(charges) {
 		outcome := l.takeRates(charges, verdicts)
 		l.quotas.upgrade.deciding.RUnlock()
-		// If the log has taken over meanwhile, the request may have waited in vain for a loan or a pledge.
+		// If the log has taken over meanwhile, the request may have waited for a loan or a pledge that never came.
 		if outcome == Admitted || !l.quotas.active.Load() {
 			return outcome
 		}
@@ -260,7 +260,7 @@ var probe = table.Waiter{Probe: true}
 
 // TryTake is like Take, but never waits. The result wouldWait is true if the request needs a loan, and the peers have reported
 // enough spare units. In that case TryTake has neither charged anything nor asked for a loan, and the verdicts are meaningless.
-// The same holds if a quota needs a draw. The caller can then call Take to decide the request.
+// The same applies if a quota needs a draw. The caller can then call Take to decide the request.
 func (l *Limiter) TryTake(charges []Charge, verdicts []Verdict) (outcome Outcome, wouldWait bool) {
 	if l.quotas.lockLedger(charges) {
 		defer l.quotas.upgrade.deciding.RUnlock()
@@ -304,7 +304,7 @@ func (l *Limiter) Peek(charge Charge) Verdict {
 	return v
 }
 
-// Refund gives back the units that Take charged. Call it if an admitted request is answered with 503 after all. Pass the same
+// Refund returns the units that Take charged. Call it if an admitted request gets a 503 after all. Pass the same
 // slice as to Take, or a copy made after Take has returned. A second Refund of the same elements does nothing.
 func (l *Limiter) Refund(charges []Charge) {
 	for i := range charges {

@@ -74,7 +74,7 @@ func (s *session) busy(ctx context.Context) error {
 		return err
 	}
 	if len(ratios) == 0 {
-		return errors.New("the rounds are too short to measure processor time")
+		return errors.New("the rounds are too short to measure CPU time")
 	}
 	s.result.atMost("% of requests that waited", 100*sum(waits)/float64(max(requests[0], 1)), 1)
 	s.result.atMost("processor time ÷ that of a rate", stats.SpreadOf(ratios).Median, 1.2)

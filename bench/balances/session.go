@@ -103,7 +103,7 @@ func (s *session) newCustomer(ctx context.Context) error {
 	var made struct{ ID string }
 	body := object{"policy": creditsPolicy, "organization_id": s.Organization, "key_id": id}
 	if err := s.api.Do(ctx, http.MethodPost, "/api/v1/balances", s.manager, body, &made); err != nil {
-		return fmt.Errorf("make a balance, which needs a seller and the settings in docs/operate/bench.md: %w", err)
+		return fmt.Errorf("create a balance, which needs a seller and the settings in docs/operate/bench.md: %w", err)
 	}
 	s.customer, s.balance = secret, "/api/v1/balances/"+made.ID
 	return nil
@@ -149,7 +149,7 @@ func (s *session) statement(ctx context.Context) (st statement, err error) {
 		if err := s.api.Do(ctx, http.MethodGet, s.balance, s.manager, nil, &st); err != nil || st.Complete {
 			return err
 		}
-		return errors.New("a node is silent")
+		return errors.New("a node is unresponsive")
 	})
 	return st, err
 }

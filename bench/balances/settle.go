@@ -74,7 +74,7 @@ func (s *session) changeLeader(ctx context.Context) error {
 }
 
 func (s *session) leader(ctx context.Context) (target string, err error) {
-	err = s.await(ctx, "a node leads", func() error {
+	err = s.await(ctx, "a node is the leader", func() error {
 		for _, target = range s.Targets {
 			var health struct{ Leader bool }
 			if json.Unmarshal(s.send(ctx, http.MethodGet, target+"/api/v1/health", s.manager, nil).body, &health) == nil && health.Leader {

@@ -1,4 +1,4 @@
-// Package floor is the baseline server for measurements. It answers every request at once with the headers of an admitted
+// Package floor is the baseline server for measurements. It immediately responds to every request with the headers of an admitted
 // request, and does nothing else. It shows what the HTTP library alone costs. Start with [Server].
 package floor
 

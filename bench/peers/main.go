@@ -89,17 +89,17 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags := flag.NewFlagSet("peers", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	flags.StringVar(&p.scenario, "scenario", "verify-key", "verify-key, limits-check, or create-key, which is compared with bare Raft")
-	flags.StringVar(&p.distribution, "distribution", bench.Uniform, "of keys over requests: uniform or zipf")
-	names := flags.String("peers", "", "which, joined by commas, of "+strings.Join(peerNames(), ", ")+" (default: all that can be started)")
-	flags.IntVar(&p.rounds, "rounds", 5, "rounds, each of all peers")
+	flags.StringVar(&p.distribution, "distribution", bench.Uniform, "distribution of keys over requests: uniform or zipf")
+	names := flags.String("peers", "", "comma-separated peers to measure: "+strings.Join(peerNames(), ", ")+" (default: all that can be started)")
+	flags.IntVar(&p.rounds, "rounds", 5, "number of rounds; each round measures all peers")
 	flags.IntVar(&p.concurrency, "concurrency", 32, "requests in flight; 128 for create-key, unless given")
 	flags.IntVar(&p.keys, "keys", 100, "keys that requests are spread over")
 	flags.IntVar(&p.nodes, "nodes", 1, "nodes of the Sluice cluster (1 to 9); 3 for create-key, unless given")
 	flags.Int64Var(&p.limit, "limit", bench.MaxLimit, "limit of each key")
 	flags.Int64Var(&p.window, "window", 1, "window of the limits in seconds; 1 or 60, which all peers have")
-	flags.DurationVar(&p.duration, "duration", 3*time.Second, "of a round of one peer")
+	flags.DurationVar(&p.duration, "duration", 3*time.Second, "duration of one peer's load in a round")
 	flags.DurationVar(&p.warmup, "warmup", time.Second, "before each, not counted")
-	flags.StringVar(&p.sluice, "sluice", "", "the program sluice (default: built from these sources)")
+	flags.StringVar(&p.sluice, "sluice", "", "the sluice binary (default: built from these sources)")
 	flags.StringVar(&p.gubernator, "gubernator", "", "URL of a gubernator's HTTP API, for limits-check")
 	flags.BoolVar(&p.asJSON, "json", false, "print the report as JSON")
 	flags.StringVar(&p.output, "output", "", "file to write the report into as JSON as well")
@@ -111,7 +111,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.IntVar(&p.owners, "owners", 50_000, "owners in the rows of -table that have owners; each has one key")
 	flags.StringVar(&p.ownerLimits, "owner-limits", ownerRate+"+"+ownerQuota, "limits of each owner in the rows \"limits by owner\", which the load must not reach")
 	flags.IntVar(&p.rate, "rate", 5000, "checks a second in the rows \"other nodes\", \"midnight\" and \"disk\" of -table")
-	flags.StringVar(&p.gubernatorProgram, "gubernator-program", "", "the program gubernator, which -table starts three times (default: its rows are left out)")
+	flags.StringVar(&p.gubernatorProgram, "gubernator-program", "", "the gubernator binary, which -table starts three times (default: its rows are left out)")
 	flags.StringVar(&p.baseline, "baseline", "", "file with counts that the row \"instructions\" of -table may exceed by 5 % at most")
 	flags.BoolVar(&p.store, "store", false, "write the counts into the file of -baseline, and do not compare them")
 	if err := flags.Parse(args); err != nil {
@@ -128,7 +128,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.Visit(func(f *flag.Flag) { set[f.Name] = true })
 	for _, name := range []string{"scenario", "peers", "nodes", "limit", "window", "gubernator", "json", "html"} {
 		if p.whole && set[name] {
-			return wrong("-table: its rows say what -%s would", name)
+			return wrong("-table: cannot be used with -%s", name)
 		}
 	}
 	if !p.whole && (set["only"] || set["addresses"] || set["many-keys"] || set["owners"] || set["owner-limits"] || set["rate"] || set["gubernator-program"]) {
@@ -191,7 +191,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	case slices.Contains(p.peers, gubernatorName) && p.gubernator == "":
 		return wrong("-gubernator: its URL is needed")
 	case p.gubernator != "" && p.scenario != "limits-check":
-		return wrong("-gubernator: it answers limits-check alone")
+		return wrong("-gubernator: it supports only limits-check")
 	}
 	return p, nil
 }

@@ -165,7 +165,7 @@ func TestParse_Mistakes(t *testing.T) {
 	for want, args := range map[string][]string{
 		"there is no \"memcached\"": {"-peers", "floor,memcached"}, "-scenario: want": {"-scenario", "login"}, "redis has no create-key": {"-scenario", "create-key", "-peers", "raft,redis"}, "-rounds: want": {"-rounds", "0"},
 		"-nodes: want": {"-nodes", "10"}, "-window: want": {"-window", "5"}, "unexpected argument": {"x"}, "its URL is needed": {"-peers", "gubernator"},
-		"limits-check alone": {"-gubernator", "http://x"}, "not defined": {"-loud"},
+		"only limits-check": {"-gubernator", "http://x"}, "not defined": {"-loud"},
 	} {
 		err := run(t.Context(), args, &bytes.Buffer{}, &bytes.Buffer{})
 		var usage *usageError

@@ -115,12 +115,12 @@ func raftLoad(ctx context.Context, targets []string, p *plan) (round bench.PeerR
 			err = json.NewDecoder(resp.Body).Decode(&round)
 			resp.Body.Close()
 			if err != nil || !led {
-				return round, fmt.Errorf("it answered %s: %w", resp.Status, err)
+				return round, fmt.Errorf("it returned %s: %w", resp.Status, err)
 			}
 			break
 		}
 		if !led {
-			return round, errors.New("no process leads")
+			return round, errors.New("no process is the leader")
 		}
 	}
 	return round, nil

@@ -27,7 +27,7 @@ func redisFront(ctx context.Context, args []string, stdout io.Writer) error {
 	address := flags.String("redis", "", "")
 	limit := flags.Int("limit", 1, "")
 	window := flags.Int("window", 1, "seconds")
-	keys := flags.Int("keys", 0, "store so many keys, and admit only those")
+	keys := flags.Int("keys", 0, "store this number of keys, and admit only those")
 	ownerLimits := flags.String("owner-limits", "", "count by the owners of the stored keys, under these limits")
 	perKey := flags.Bool("per-key", false, "with -owner-limits, also count each key's own rate and its usage")
 	if err := flags.Parse(args); err != nil {

@@ -312,7 +312,7 @@ func startGubernator(ctx context.Context, p *plan, _ string) (*server, error) {
 		return nil, &local.MissingError{Reason: "no -gubernator URL was given"}
 	}
 	if p.scenario != "limits-check" {
-		return nil, &local.MissingError{Reason: "it answers limits-check alone"}
+		return nil, &local.MissingError{Reason: "it supports only limits-check"}
 	}
 	base := strings.TrimRight(p.gubernator, "/")
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/v1/HealthCheck", nil)
@@ -326,7 +326,7 @@ func startGubernator(ctx context.Context, p *plan, _ string) (*server, error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("its health check answers %s", resp.Status)
+		return nil, fmt.Errorf("its health check returns %s", resp.Status)
 	}
 	return &server{targets: []string{base}, keys: madeUp(p.keys), check: &bench.CheckRequest{
 		Path: "/v1/GetRateLimits", Head: `{"requests":[{"name":"peers","uniqueKey":"`,

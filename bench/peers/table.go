@@ -226,7 +226,7 @@ func makeKeys(ctx context.Context, base string, p *plan) ([]string, error) {
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusCreated {
-			return fmt.Errorf("%s answers %s", path, resp.Status)
+			return fmt.Errorf("%s returns %s", path, resp.Status)
 		}
 		return json.NewDecoder(resp.Body).Decode(answer)
 	}

@@ -45,7 +45,7 @@ func TestTable_RefusesAtItsLimit(t *testing.T) {
 func TestTable_Mistakes(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{
-		"its rows say what -nodes": {"-table", "-nodes", "3"}, "are for -table": {"-only", "x"}, "-addresses: want": {"-table", "-addresses", "0"},
+		"cannot be used with -nodes": {"-table", "-nodes", "3"}, "are for -table": {"-only", "x"}, "-addresses: want": {"-table", "-addresses", "0"},
 		"-rate: want": {"-table", "-rate", "0"}, "-baseline is for": {"-table", "-only", "disk", "-baseline", "x"},
 		"-store needs": {"-table", "-store"},
 	} {

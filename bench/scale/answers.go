@@ -16,7 +16,7 @@ func (r *KeysReport) answer() string {
 		return report.NothingMeasured
 	}
 	row := slices.MaxFunc(r.Rows, func(a, b KeysRow) int { return cmp.Or(a.Size-b.Size, a.Nodes-b.Nodes) })
-	return fmt.Sprintf("With %s %s in use (%s), a check took %s µs of processor time, %.2f times as much as with %d.",
+	return fmt.Sprintf("With %s %s in use (%s), a check took %s µs of CPU time, %.2f times as much as with %d.",
 		count(row.Size), r.Credential, row.name(), report.Digits(spread(row.Rounds, cpuOf).Median), row.Ratio.Median, referenceSize)
 }
 
@@ -26,7 +26,7 @@ func (r *LimitsReport) answer() string {
 	}
 	row := r.Rows[len(r.Rows)-1]
 	_, steady := row.parts()
-	text := fmt.Sprintf("With the limit %q for each of %s owners, a check took %s µs of processor time",
+	text := fmt.Sprintf("With the limit %q for each of %s owners, a check took %s µs of CPU time",
 		row.Limit, count(row.Size), report.Digits(spread(steady, cpuOf).Median))
 	if first := r.Rows[0].Limit; first != row.Limit {
 		text += fmt.Sprintf(", %.2f times as much as with %q", row.SteadyRatio.Median, first)
@@ -41,7 +41,7 @@ func (r *GatewayReport) answer() string {
 	}
 	own, other := r.Paths[n-1], r.Paths[n-2]
 	if other.Name == "direct" {
-		other.Name = "the upstream answered directly"
+		other.Name = "the upstream handled directly"
 	}
 	return fmt.Sprintf("The gateway forwarded %s requests a second, %.2f times as many as %s.",
 		report.Rate(spread(own.Rounds, rateOf).Median), other.Ratio.Median, other.Name)
@@ -51,7 +51,7 @@ func (r *QuotasReport) answer() string {
 	if len(r.Busy) == 0 {
 		return report.NothingMeasured
 	}
-	return fmt.Sprintf("With a monthly quota, a busy key's check took %.2f times as much processor time as with a rate alone.", r.Ratio.Median)
+	return fmt.Sprintf("With a monthly quota, a busy key's check took %.2f times as much CPU time as with a rate alone.", r.Ratio.Median)
 }
 
 func (r *StartReport) answer() string {

@@ -132,11 +132,11 @@ func (g *Gateway) measureRounds(ctx context.Context, r *GatewayReport) error {
 
 func (r *GatewayReport) table() report.Table {
 	table := report.Table{
-		Title: "Ways to the upstream",
+		Title: "Paths to the upstream",
 		Head:  []string{"through", "requests/s", "p99 ms", "CPU µs", "sluice ÷ this"},
 		Caption: fmt.Sprintf("Figures are medians of rounds of %v s with %d connections and %s keys. "+
-			"The ratio is that of requests a second, with the least and the greatest of the rounds. "+
-			"CPU is the proxy's processor time for one request. Sluice checks the key and its limit, and nginx checks nothing.",
+			"The ratio is that of requests a second, with the minimum and maximum of the rounds. "+
+			"The CPU column is the proxy's CPU time for one request. Sluice checks the key and its limit, and nginx checks nothing.",
 			r.Seconds, r.Connections, count(r.Keys)),
 	}
 	for _, path := range r.Paths {
@@ -168,5 +168,5 @@ func (r *GatewayReport) WriteHTML(w io.Writer) error {
 			addPoint(&p99, path.Name, false, float64(i+1), s.P99/1e3)
 		}
 	}
-	return r.writeHTML(w, "Sluice: the gateway beside nginx", r.answer(), []report.Table{r.table()}, rate, p99)
+	return r.writeHTML(w, "Sluice: the gateway compared with nginx", r.answer(), []report.Table{r.table()}, rate, p99)
 }

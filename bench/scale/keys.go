@@ -128,7 +128,7 @@ func (k *Keys) measureRows(ctx context.Context, r *KeysReport, growing, referenc
 			continue
 		}
 		rows[i].Revocations = k.Revocations
-		k.tell("making %s %s to revoke", count(perRound*k.Rounds), what)
+		k.tell("creating %s %s to revoke", count(perRound*k.Rounds), what)
 		var err error
 		if victims[i], err = growing.makeVictims(ctx, what, perRound*k.Rounds); err != nil {
 			return err

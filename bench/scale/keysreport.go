@@ -88,8 +88,8 @@ func (r *KeysReport) tables() []report.Table {
 			"nodes", r.Credential, "distribution", "revoked", "CPU µs", "mean", "reference", "÷ reference", "÷ none revoked", "requests/s", "p99 ms",
 			"private MiB", "peak", "resident peak",
 		},
-		Caption: fmt.Sprintf("Figures are medians of rounds of %v s with %d connections; ratios also show the least and the greatest. "+
-			"CPU is the processor time of all nodes for one request, and its mean includes rare bursts of background work. "+
+		Caption: fmt.Sprintf("Figures are medians of rounds of %v s with %d connections; ratios also show the minimum and maximum. "+
+			"The CPU column is the CPU time of all nodes for one request, and its mean includes rare bursts of background work. "+
 			"The reference is a cluster with %d %s in use. Memory is that of the node that uses most.", r.Seconds, r.Connections, referenceSize, r.Credential),
 	}
 	for i := range r.Rows {
@@ -127,8 +127,8 @@ func (r *KeysReport) WriteHTML(w io.Writer) error {
 		title, unit string
 		of          func(*KeysRow) float64
 	}{
-		{"Processor time of a check", "µs, all nodes", func(row *KeysRow) float64 { return spread(row.Rounds, cpuOf).Median }},
-		{"Processor time, divided by the reference", "ratio", func(row *KeysRow) float64 { return row.Ratio.Median }},
+		{"CPU time of a check", "µs, all nodes", func(row *KeysRow) float64 { return spread(row.Rounds, cpuOf).Median }},
+		{"CPU time, divided by the reference", "ratio", func(row *KeysRow) float64 { return row.Ratio.Median }},
 		{"99th percentile of latency", "ms", func(row *KeysRow) float64 { return spread(row.Rounds, p99Of).Median / 1e3 }},
 		{"Private memory of a node", "MiB", func(row *KeysRow) float64 { return float64(row.private() >> 20) }},
 	} {

@@ -78,8 +78,8 @@ func (r *LimitsReport) tables() []report.Table {
 	steady := report.Table{
 		Title: fmt.Sprintf("Steady load: the last %s s", report.Seconds(r.SteadySeconds)),
 		Head:  slices.Concat(names, costs, []string{fmt.Sprintf("worst %d s ÷ median", dipSeconds)}),
-		Caption: fmt.Sprintf("Figures are medians of the rounds, with %d connections; ratios also show the least and the greatest. "+
-			"CPU is the processor time of all nodes for one check, whether it is admitted or refused.", r.Connections),
+		Caption: fmt.Sprintf("Figures are medians of the rounds, with %d connections; ratios also show the minimum and maximum. "+
+			"The CPU column is the CPU time of all nodes for one check, whether it is admitted or refused.", r.Connections),
 	}
 	first := report.Table{
 		Title:   fmt.Sprintf("The first %s s", report.Seconds(r.FirstSeconds)),

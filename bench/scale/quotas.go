@@ -130,13 +130,13 @@ func (r *QuotasReport) table() report.Table {
 	}
 	first := "first use of " + count(r.Keys) + " keys"
 	return report.Table{
-		Title: "A monthly quota beside a rate alone, on " + report.Plural(r.Nodes, "node"),
+		Title: "A monthly quota compared with a rate alone, on " + report.Plural(r.Nodes, "node"),
 		Head:  []string{"load", "requests/s", "p99 ms", "CPU µs", "failed"},
 		Rows: [][]string{
 			row("one busy key, rate", r.Reference...), row("one busy key, rate and quota", r.Busy...),
 			row(first+", rate", r.FirstReference), row(first+", rate and quota", r.FirstUse),
 		},
-		Caption: fmt.Sprintf("With the quota, the busy key takes %s times the processor time, and %.3f %% of its requests wait for a draw. "+
+		Caption: fmt.Sprintf("With the quota, the busy key takes %s times the CPU time, and %.3f %% of its requests wait for the Raft log. "+
 			"Its figures are medians of the rounds. There are %d connections. After the first uses, a node has %s MiB of private memory.",
 			stats.FormatSpread(r.Ratio), 100*r.Waited, r.Connections, mebibytes(r.Memory.Private)),
 	}
@@ -150,10 +150,10 @@ func (r *QuotasReport) WriteJSON(w io.Writer) error { return report.WriteJSON(w,
 
 // WriteHTML writes the report as one page with a plot.
 func (r *QuotasReport) WriteHTML(w io.Writer) error {
-	cpu := report.Chart{Title: "Processor time of the busy key by round", XLabel: "round", YLabel: "µs a request"}
+	cpu := report.Chart{Title: "CPU time of the busy key by round", XLabel: "round", YLabel: "µs a request"}
 	for i := range r.Busy {
 		addPoint(&cpu, "rate and quota", false, float64(i+1), r.Busy[i].CPU)
 		addPoint(&cpu, "rate", true, float64(i+1), r.Reference[i].CPU)
 	}
-	return r.writeHTML(w, "Sluice: a quota beside a rate", r.answer(), []report.Table{r.table()}, cpu)
+	return r.writeHTML(w, "Sluice: a quota in addition to a rate", r.answer(), []report.Table{r.table()}, cpu)
 }

@@ -1,13 +1,13 @@
 // Package scale measures Sluice on clusters that it starts on this machine. It needs Linux.
 //
-//   - [Keys] measures what a check costs as the number of keys in use grows, alone and beside revocations.
+//   - [Keys] measures what a check costs as the number of keys in use grows, with and without revocations.
 //   - [Limits] measures what a check costs if many owners have a rate, a quota or a balance.
-//   - [Gateway] measures the gateway beside nginx.
+//   - [Gateway] measures the gateway, compared with nginx.
 //   - [Quotas] measures what a quota adds to a rate, for a busy key and at the first use of many keys.
 //   - [Start] measures the start of a cluster that holds many keys.
 //
 // A machine's speed drifts. So a measurement alternates with its reference, and reports the median of the rounds' ratios. The
-// client shares the machine with the servers, so processor time says more than throughput. docs/operate/bench.md explains the method.
+// client shares the machine with the servers, so CPU time is more reliable than throughput. bench/README.md explains the method.
 package scale
 
 import (

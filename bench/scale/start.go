@@ -121,7 +121,7 @@ func (r *StartReport) table() report.Table {
 	table := report.Table{
 		Title: "Starts of " + report.Plural(r.Nodes, "node"),
 		Head:  []string{"keys", "import s", "start s", "private MiB", "resident MiB", "disk MiB"},
-		Caption: "A start lasts until every node is ready. Its time is the median of the rounds, with the least and the greatest. " +
+		Caption: "A start lasts until every node is ready. Its time is the median of the rounds, with the minimum and maximum. " +
 			"Memory is that of an idle node after a start. Disk is a node's whole data directory.",
 	}
 	for _, row := range r.Rows {

@@ -118,7 +118,7 @@ func (s *subject) makeVictims(ctx context.Context, what string, n int) ([]victim
 		var key struct{ ID string }
 		body := map[string]any{"name": "to be revoked", "organization_id": owner.Organization.ID, "scopes": []string{"events:read"}}
 		if err := s.api.Do(ctx, http.MethodPost, "/api/v1/api-keys", owner.Token, body, &key); err != nil {
-			return fmt.Errorf("make a key: %w", err)
+			return fmt.Errorf("create a key: %w", err)
 		}
 		victims[i] = victim{http.MethodDelete, "/api/v1/api-keys/" + key.ID, owner.Token}
 		return nil

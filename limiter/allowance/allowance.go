@@ -1,4 +1,4 @@
-// Package allowance decides requests on one node, from the allowances that the node draws through the cluster's log.
+// Package allowance decides requests on one node, from the allowances that the node reserves through the cluster's log.
 //
 // Start with [NewNode] and [Node.Hold]. Package quota has the replicated side, and its DESIGN.md explains both. This package reads no
 // clock and starts no goroutine, so the simulator in package quota can drive it.

@@ -29,7 +29,7 @@ type Request struct {
 	Total int64
 	// Waited is how long the request has already waited for other limits. It counts towards MaxWait.
 	Waited time.Duration
-	// Wake gets a signal when Poll has news. It needs a capacity of 1.
+	// Wake gets a signal when the result of Poll may have changed. It needs a capacity of 1.
 	Wake    chan struct{}
 	Verdict rule.Verdict
 
@@ -119,7 +119,7 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	return true
 }
 
-// timeAfterDraw returns nowMillis for a request that the log has answered. That is logTimeOnly, unless the log's time is behind.
+// timeAfterDraw returns nowMillis for a request whose draw has been applied. That is logTimeOnly, unless the log's time is behind.
 // A request of January would then be billed in December, or refused for it. So the request draws again until the log has caught up.
 func (n *Node) timeAfterDraw(t rule.Instant) int64 {
 	if n.book.Load().Behind && n.Off.Keeps(quota.OwnClockIfBehind) {
@@ -136,7 +136,7 @@ func (n *Node) refuseQuota(t rule.Instant, e *entry, r *Request, limit int64) (d
 	if mayBeOld && n.Available && n.leaderless() {
 		mayBeOld = false // a node that serves without a leader will get no better record
 	}
-	aheadOfLog := e.record.At > n.book.Load().Time // the log's time has fallen, and an item must move the record back
+	aheadOfLog := e.record.At > n.book.Load().Time // the log's time has moved backwards, and an item must move the record back
 	alwaysAsks := !r.answered && n.Off.Lacks(quota.LocalRefusal)
 	couldFit := r.Total <= limit
 	if couldFit && (mayBeOld || aheadOfLog || alwaysAsks) {
@@ -160,7 +160,7 @@ func (n *Node) refuseQuota(t rule.Instant, e *entry, r *Request, limit int64) (d
 		return true
 	}
 
-	// The units exist. But if a recall has just failed to get them, a silent node or a hold has them, and a recall for
+	// The units exist. But if a recall has just failed to get them, an unresponsive node or a hold has them, and a recall for
 	// each request would flood the log.
 	recallFailed := t.Mono < e.refusedUntil
 	mayRepeat := r.answered || n.Off.Keeps(quota.RepeatRefusal)
@@ -171,7 +171,7 @@ func (n *Node) refuseQuota(t rule.Instant, e *entry, r *Request, limit int64) (d
 	return false
 }
 
-// hold admits a request in a part, and sets its cost aside. remaining is what is left of the limit before the entry's
+// hold admits a request in a part, and reserves its cost. remaining is what is left of the limit before the entry's
 // holds are subtracted, and endMillis is when the whole limit is free again.
 func (e *entry) hold(r *Request, part, remaining, endMillis int64) {
 	e.held += r.Charge.Cost
@@ -236,7 +236,7 @@ func (n *Node) patience() int64 {
 
 // serve decides the waiting requests that can be decided. applied means that the entry's item has just been applied.
 //
-// If a request's first draw gets too little, it starts a recall, and the request is answered. After the node's
+// If a request's first draw gets too little, it starts a recall, and r.answered is set. After the node's
 // patience, Poll starts the last try. If that draw gets too little too, the request is refused.
 func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
 	n.renew(t, e)
@@ -274,7 +274,7 @@ func (n *Node) serve(t rule.Instant, e *entry, applied bool) {
 
 // Poll reports whether a request still waits. If so, call it again after a signal on r.Wake, and at the monotonic time next.
 //
-// A request is refused only if the log works and other nodes keep the units. If the log does not answer, or if a
+// A request is refused only if the log works and other nodes keep the units. If the log does not respond, or if a
 // report of a ledger is still on its way, the request is Undecided.
 func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 	sh := n.shardOf(r.Charge.Quota)
@@ -303,7 +303,7 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 	return true, deadline
 }
 
-// decideAfterWait gives a verdict to a request that has waited in vain.
+// decideAfterWait gives a verdict to a request whose wait has ended without a decision.
 func (n *Node) decideAfterWait(t rule.Instant, sh *shard, e *entry, r *Request) {
 	if ok := n.refresh(t, sh, e); !ok {
 		n.refuse(t, r, rule.Undecided, rule.ReasonClosed, 0)
@@ -404,7 +404,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 
 // afterSpending queues the item that an entry needs after a commit.
 func (n *Node) afterSpending(t rule.Instant, sh *shard, e *entry) {
-	// Most requests end here. Nobody needs a refill or returned units, so planning an item would be wasted work.
+	// Most requests end here. No node needs a refill or returned units, so planning an item would be wasted work.
 	if !e.low && len(e.waiters) == 0 && t.Mono >= e.tightUntil {
 		sh.queueRoutine(t, e)
 		return
@@ -467,12 +467,12 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 // negative for a refund, and is never 0.
 func (n *Node) settleDifference(t rule.Instant, e *entry, c *rule.Charge, more int64) {
 	ticket := rule.TicketOf(c)
-	// renewed means that the record was reset, or deleted and made again, while the request ran. A request that passed
+	// renewed means that the record was reset, or deleted and created again, while the request ran. A request that passed
 	// without the log can be older than its record, so only a reset counts for such a request.
 	otherRecord := ticket.Charged != 0 && ticket.Since != e.record.Since
 	predatesRecord := ticket.Isolated && !e.record.Reset
 	renewed := otherRecord && !predatesRecord
-	// A record that was deleted and made again takes a higher cost, but has nothing to refund.
+	// A record that was deleted and created again takes a higher cost, but has nothing to refund.
 	lateCost := more > 0 && e.record.Reset && n.Off.Keeps(quota.ChargeNotAcrossReset)
 	lateRefund := more < 0 && n.Off.Keeps(quota.RefundNotAcrossReset)
 
@@ -503,7 +503,7 @@ func (n *Node) settleDifference(t rule.Instant, e *entry, c *rule.Charge, more i
 	}
 }
 
-// Prepare makes room for a charge's quota on this node, and spends nothing. If the result is Admitted, Settle can record a cost.
+// Prepare allocates an entry for a charge's quota on this node, and spends nothing. If the result is Admitted, Settle can record a cost.
 func (n *Node) Prepare(t rule.Instant, c *rule.Charge) (rule.Outcome, rule.Reason) {
 	sh := n.shardOf(c.Quota)
 	sh.mu.Lock()
@@ -532,7 +532,7 @@ func (n *Node) Peek(t rule.Instant, c *rule.Charge) rule.Verdict {
 	e.noteBilling(c)
 	neverAdopted := e.record.Since == 0 && book.Upgrading()
 	if neverAdopted || e.record.Outdated(book) {
-		// The record lacks what the ledgers have counted. Preview adds that in place, so it gets a copy.
+		// The record is missing what the ledgers have counted. Preview adds that in place, so it gets a copy.
 		e = new(*e)
 		r := &e.record
 		r.Spent = slices.Clone(r.Spent)

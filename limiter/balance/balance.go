@@ -1,4 +1,4 @@
-// Package balance is the bookkeeping of one prepaid balance: its grants, and the costs that are booked on them.
+// Package balance is the bookkeeping of one prepaid balance: its grants, and the costs that are charged to them.
 //
 // Start with [Account.Add] and [Account.Spend]. Every method keeps the sum in [Statement] true. The package knows nothing of nodes:
 // package quota stores an Account in each balance's record. Times are Unix milliseconds. Fields are on disk under their numbers.

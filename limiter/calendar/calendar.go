@@ -1,4 +1,4 @@
-// Package calendar says when the days, weeks, months and years of a time zone begin and end.
+// Package calendar computes when the days, weeks, months and years of a time zone begin and end.
 //
 // Start with [New] and [Window.At]. The time zones are compiled in, so the host's have no effect. The package reads no clock, and
 // allocates only at the first use of a zone.

@@ -1,6 +1,6 @@
-// Package checksum notices damage to counts in a mapped file, although the process can be killed between any two stores.
+// Package checksum detects damage to counts in a mapped file, although the process can be killed between any two stores.
 //
-// A count and its checksum cannot change in one store. So a [Word] holds two checksums: while a count changes, one fits the old
+// A count and its checksum cannot change in one store. So a [Word] holds two checksums: while a count changes, one matches the old
 // value and one the new. At all other times the two are equal.
 package checksum
 

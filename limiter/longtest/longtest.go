@@ -1,5 +1,5 @@
 // Package longtest supports tests that take real time: [Skip] keeps the long ones out of a plain `go test ./...`, and [WaitFor] polls
-// for a condition. It lies in the lowest folder, so that every test may import it.
+// for a condition. It is in the lowest layer, so that every test may import it.
 package longtest
 
 import (

@@ -1,11 +1,11 @@
 // Package quota keeps limits with long windows, balances and slots in the cluster's log, so that they survive the loss of a node.
 //
-// A quota is one replicated [Record]. A node draws a small allowance from the record, spends the allowance locally, and counts in
-// a mapped file. If units run short, all nodes return what they do not use, and the log decides each request. If a node is
-// lost, the quota loses at most that node's allowance.
+// A quota is one replicated [Record]. A node draws (reserves) a small allowance from the record, spends the allowance locally,
+// and counts in a mapped file. If units run short, all nodes return what they do not use, and the log decides each request.
+// If a node is lost, the quota loses at most that node's allowance.
 //
 // This package is the replicated side, and [Rules] are its state machine. Package allowance decides requests, and changes the state only
-// with [Sync]. Neither reads a clock, draws a random number or depends on the order of a map.
+// with [Sync]. Neither reads a clock, generates a random number or depends on the order of a map.
 // DESIGN.md explains the protocol and has a glossary.
 package quota
 

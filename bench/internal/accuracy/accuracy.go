@@ -1,8 +1,8 @@
 // Package accuracy checks that a cluster never exceeds a limit, and that a client can use all of the limit. [Accuracy.Run]
-// sends each [Pattern] and records every answer. [Check] judges the answers without any network.
+// sends each [Pattern] and records every response. [Check] judges the responses without any network.
 //
-// A reported over-admission did happen: only answers that arrived count, each at the latest moment at which the node can have
-// decided. The check cannot see lost answers, or what other clients spend from the same limit.
+// A reported over-admission did happen: only responses that arrived count, each at the latest moment at which the node can have
+// decided. The check cannot see lost responses, or what other clients spend from the same limit.
 package accuracy
 
 import (
@@ -105,7 +105,7 @@ func (a Accuracy) withDefaults() (Accuracy, error) {
 		wrong("algorithm: want one, not fixed windows and token buckets")
 	}
 	if a.Key != "" && (a.Token != "" || a.Organization != "") {
-		wrong("key: with it no token and no organization are needed")
+		wrong("key: cannot be used with a token or an organization")
 	}
 	if a.Organization != "" && a.Token == "" {
 		wrong("organization: needs a token")
@@ -284,7 +284,7 @@ func (a *Accuracy) measure(ctx context.Context, crew *crew, subject subject, pat
 		return nil, err
 	}
 	if result.Admitted+result.Refused == 0 {
-		return nil, fmt.Errorf("nothing was decided: %s", cmp.Or(problem, "no answer"))
+		return nil, fmt.Errorf("nothing was decided: %s", cmp.Or(problem, "no response"))
 	}
 	return result, subject.done(ctx)
 }
@@ -380,11 +380,11 @@ func (c *crew) applies(rule Rule) error {
 			return fmt.Errorf("the cluster applies %d in %d s, not %d in %d s: a policy or a plan has a tighter limit than the key; "+
 				"lower --limit, or pass --admin if it is a plan", got.limit, got.window, rule.Limit, rule.Window)
 		case rule.Burst > 0 && got.burst == 0:
-			return errors.New("the cluster names no burst, as one with token buckets does: limits.api_key.algorithm is fixed_window or sliding_window")
+			return errors.New("the cluster reports no burst, so it does not use token buckets: limits.api_key.algorithm is fixed_window or sliding_window")
 		case rule.Burst == 0 && got.burst > 0:
-			return fmt.Errorf("the cluster names a burst of %d, as only one with token buckets does: limits.api_key.algorithm is token_bucket", got.burst)
+			return fmt.Errorf("the cluster reports a burst of %d, so it uses token buckets: limits.api_key.algorithm is token_bucket", got.burst)
 		case got.burst != rule.Burst:
-			return fmt.Errorf("the cluster names a burst of %d, not %d, which a key's own limit has", got.burst, rule.Burst)
+			return fmt.Errorf("the cluster reports a burst of %d, not %d, which a key's own limit has", got.burst, rule.Burst)
 		}
 	}
 	return nil

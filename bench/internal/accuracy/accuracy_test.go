@@ -318,7 +318,7 @@ func TestAccuracy_Options(t *testing.T) {
 		"duration":      {func(a *accuracy.Accuracy) { a.Duration = time.Hour }, "duration: want 1s to 10m0s"},
 		"after":         {func(a *accuracy.Accuracy) { a.After = time.Millisecond }, "after: want 100ms to 1m0s"},
 		"skew":          {func(a *accuracy.Accuracy) { a.ClockSkew = time.Hour }, "clock skew: want at most 1m"},
-		"key and token": {func(a *accuracy.Accuracy) { a.Key, a.Token = "k", "t" }, "key: with it no token"},
+		"key and token": {func(a *accuracy.Accuracy) { a.Key, a.Token = "k", "t" }, "key: cannot be used with a token"},
 		"organization":  {func(a *accuracy.Accuracy) { a.Organization = "org_1" }, "organization: needs a token"},
 	} {
 		a := quick([]string{"http://127.0.0.1:1"})

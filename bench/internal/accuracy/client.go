@@ -112,7 +112,7 @@ func (c *call) ask(t *target) (s Sample, said told, problem string) {
 	case status == fasthttp.StatusServiceUnavailable:
 		s.Outcome = Undecided
 	default:
-		problem = fmt.Sprintf("%s answered %d", t.base, status)
+		problem = fmt.Sprintf("%s returned %d", t.base, status)
 	}
 	return s, said, problem
 }

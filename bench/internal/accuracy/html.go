@@ -11,7 +11,7 @@ import (
 func (r *Report) WriteHTML(w io.Writer) error {
 	p := &report.Page{Title: "Sluice bench accuracy", Answer: r.answer(), Remarks: r.remarks(), Bars: &report.Bars{
 		Title:   "The most that a client got with each pattern",
-		Caption: "In per cent of what its limit allows. No bar may cross the dashed line.",
+		Caption: "As a percentage of what its limit allows. No bar may cross the dashed line.",
 	}}
 	p.AddProvenance(&r.Provenance, len(r.Targets))
 	p.AddFact("targets", "%s", strings.Join(r.Targets, " "))

@@ -189,7 +189,7 @@ func (r *Report) remarks() (lines []string) {
 			lines = append(lines, fmt.Sprintf("OVER-ADMITTED: %s: %s admissions counted in a window that cannot have been the present one", name, report.Count(int64(s.Misnamed))))
 		}
 		if s.Unfair > 0 {
-			lines = append(lines, fmt.Sprintf("UNFAIR: %s: %s of a client that kept its limit", name, report.Plural(s.Unfair, "refusal")))
+			lines = append(lines, fmt.Sprintf("UNFAIR: %s: %s of a client that stayed within its limit", name, report.Plural(s.Unfair, "refusal")))
 		}
 		if s.Hint != "" {
 			lines = append(lines, name+": "+s.Hint)

@@ -25,7 +25,7 @@ type subject interface {
 // subject finds out, or makes, what the options ask for.
 func (a *Accuracy) subject(ctx context.Context, f *fixture.Fixture, crew *crew) (subject, error) {
 	if a.Key != "" {
-		a.Progress(Progress{Doing: "looking at the key's limit"})
+		a.Progress(Progress{Doing: "reading the key's limit"})
 		return a.given(crew)
 	}
 	a.Progress(Progress{Doing: "preparing an account"})
@@ -74,7 +74,7 @@ func (a *Accuracy) given(crew *crew) (*given, error) {
 	defer c.release()
 	s, said, problem := c.ask(crew.targets[0])
 	if s.Outcome != Admitted && s.Outcome != Refused {
-		return nil, fmt.Errorf("look at the key's limit: %s", cmp.Or(problem, "the node cannot decide"))
+		return nil, fmt.Errorf("read the key's limit: %s", cmp.Or(problem, "the node cannot decide"))
 	}
 	if said.limit < 1 || said.limit > option.MaxLimit || said.window < 1 || said.window > option.MaxWindow {
 		return nil, fmt.Errorf("the key's limit is %d in %d s: want 1 to %d in at most %d s", said.limit, said.window, option.MaxLimit, option.MaxWindow)
@@ -101,7 +101,7 @@ func (g *given) key(ctx context.Context, _ int64) (string, Rule, error) {
 		whole = g.used.Add(time.Duration(float64(g.rule.Burst) / float64(g.rule.Limit) * float64(g.rule.Window) * 1.01 * float64(time.Second)))
 	}
 	if wait := time.Until(whole); wait > 0 {
-		g.progress(Progress{Doing: fmt.Sprintf("waiting %v until the key's limit is whole", wait.Round(time.Second))})
+		g.progress(Progress{Doing: fmt.Sprintf("waiting %v until the key's whole limit is available", wait.Round(time.Second))})
 		if err := apiclient.Pause(ctx, wait); err != nil {
 			return "", Rule{}, err
 		}

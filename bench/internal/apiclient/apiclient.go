@@ -1,8 +1,8 @@
 // Package apiclient calls the public JSON API to prepare a measurement and to clean up after it. The measured requests do not
 // pass through this package. Start with [New] and [Client.Do].
 //
-// A call that a rate limit refuses waits and is sent again with the same idempotency key. Errors contain no credentials.
-// Like the measured requests, calls go straight to the target: an HTTP proxy from the environment would see keys and passwords.
+// A request that a rate limit refuses waits and is sent again with the same idempotency key. Errors contain no credentials.
+// Like the measured requests, these go straight to the target: an HTTP proxy from the environment would see keys and passwords.
 package apiclient
 
 import (
@@ -120,7 +120,7 @@ func (c *Client) Do(ctx context.Context, method, path, token string, body, out a
 			return nil
 		}
 		if err := json.Unmarshal(answer, out); err != nil {
-			return fmt.Errorf("decode the answer to %s %s: %w", method, path, err)
+			return fmt.Errorf("decode the response to %s %s: %w", method, path, err)
 		}
 		return nil
 	}
@@ -183,7 +183,7 @@ func (c *Client) send(ctx context.Context, method, path, token, once string, bod
 	}
 	defer resp.Body.Close()
 	if answer, err = io.ReadAll(io.LimitReader(resp.Body, maxBody)); err != nil {
-		return 0, nil, nil, fmt.Errorf("read the answer to %s %s: %w", method, path, err)
+		return 0, nil, nil, fmt.Errorf("read the response to %s %s: %w", method, path, err)
 	}
 	return resp.StatusCode, resp.Header, answer, nil
 }

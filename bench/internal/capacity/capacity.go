@@ -1,7 +1,7 @@
 // Package capacity estimates the rate that a cluster can handle, and how many nodes a higher rate needs. [Of] derives both from
 // the report of a search for the highest rate. It sends no request.
 //
-// If the measurement does not support an answer, the result says so instead of guessing.
+// If the measurement does not support an estimate, the result says so instead of guessing.
 package capacity
 
 import (
@@ -101,7 +101,7 @@ const (
 )
 
 // errNoSearch is for a report that says nothing of a highest rate.
-var errNoSearch = errors.New("the load was no search for the highest rate")
+var errNoSearch = errors.New("the load was not a search for the highest rate")
 
 // Of derives the capacity from a report. need is a rate to size the cluster for, or 0.
 func Of(r *load.Report, need float64) (*Capacity, error) {
@@ -173,7 +173,7 @@ func (c *Capacity) judge(r *load.Report, best []*load.Step) {
 		}
 	}
 	if float64(refused) > load.DecisiveShare*float64(requests) {
-		c.Unknown = fmt.Sprintf("%s of %s answers were refusals of an exhausted limit: raise it", report.Count(refused), report.Count(requests))
+		c.Unknown = fmt.Sprintf("%s of %s responses were refusals by an exhausted limit: raise it", report.Count(refused), report.Count(requests))
 		return
 	}
 	c.ClientText = fmt.Sprintf("%s of %s connections in use, late by %s at most in 99 of 100 requests", report.Count(int64(client.InUse)), report.Count(int64(client.Connections)), report.Millis(client.LateMicros))
@@ -214,11 +214,11 @@ func (c *Capacity) judge(r *load.Report, best []*load.Step) {
 	default:
 		c.LimitText = "not known: the nodes' CPU time is not known without --admin"
 		if slower > load.SlowerBy {
-			c.LimitText = fmt.Sprintf("the target: answers took %s times as long as when it was idle; the nodes' CPU time is not known without --admin", report.Digits(slower))
+			c.LimitText = fmt.Sprintf("the target: responses took %s times as long as when it was idle; the nodes' CPU time is not known without --admin", report.Digits(slower))
 		}
 	}
 	if nodes.differ {
-		c.Notes = append(c.Notes, "the nodes have different numbers of cores, and each gets as many requests: the smallest decides; a further node counts as one of them on average")
+		c.Notes = append(c.Notes, "the nodes have different numbers of cores, and each gets as many requests: the smallest node sets the limit; the estimate assumes that a new node has the average size")
 	}
 	if shared {
 		c.Notes = append(c.Notes, "the bench and the nodes share a machine; to size a cluster, run the bench on a separate one")
@@ -303,7 +303,7 @@ func (c *Capacity) Err() error {
 	case c.Limit == LimitProgram:
 		return errors.New("this program was the limit, not the cluster")
 	case c.Need != nil && c.Need.Nodes == 0:
-		return fmt.Errorf("no number of nodes is known that takes %s/s", report.Rate(c.Need.Rate))
+		return fmt.Errorf("no number of nodes is known to handle %s/s", report.Rate(c.Need.Rate))
 	}
 	return nil
 }
@@ -366,7 +366,7 @@ func (c *Capacity) lines() (lines [][2]string) {
 		case n.Unclear:
 			put(name, "not known: the interval is too wide to tell how many nodes that needs; more and longer searches narrow it (--rounds, --duration)")
 		case c.Growth != nil:
-			put(name, "by this estimate, no number of nodes takes that: each further one adds less than the one before")
+			put(name, "by this estimate, no number of nodes handles that: each further node adds less than the one before")
 		default:
 			put(name, "not known how many nodes that needs")
 		}
@@ -423,7 +423,7 @@ func (c *Capacity) WriteText(w io.Writer) error {
 func (c *Capacity) notes() []string {
 	notes := slices.Clone(c.Notes)
 	if c.Size == 0 && c.Nodes > 0 {
-		notes = append(notes, fmt.Sprintf("%s answered: if the cluster has more, --cluster-size or --admin says so", report.Plural(c.Nodes, "node")))
+		notes = append(notes, fmt.Sprintf("%s responded: if the cluster has more, --cluster-size or --admin says so", report.Plural(c.Nodes, "node")))
 	}
 	return append(notes, c.Load.Notes...)
 }

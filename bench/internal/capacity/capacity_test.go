@@ -42,12 +42,12 @@ func TestOf(t *testing.T) {
 	}{
 		{name: "three nodes", need: 33_000, want: []string{"3 nodes, limits-check, p99 at most 10 ms, 3 rounds, 95 % intervals", "in all", "30,000/s (", "a node", "10,000/s (",
 			"the nodes: 85 % of their 3 cores were busy, 85 µs for each request", "not the bottleneck: 40 of 64 connections", "assumed: each further node makes a request", "4 nodes", "33,000/s",
-			"3 nodes answered up to 30,000 checks a second, 99 % within 10 ms; a cautious estimate for 33,000 a second is 5 nodes.\n"}, not: []string{"measured"}},
+			"3 nodes handled up to 30,000 checks a second, 99 % within 10 ms; a cautious estimate for 33,000 a second is 5 nodes.\n"}, not: []string{"measured"}},
 		{name: "one node", need: 1000, change: func(r *load.Report) {
 			r.Targets, r.Provenance.Cluster = r.Targets[:1], report.Cluster{Nodes: 1, Seen: 1}
 		}, want: []string{"1 node, ", "2 nodes", "3 nodes", "1 node; 3, so that one may fail"}},
 		{name: "a load balancer", change: func(r *load.Report) { r.Targets, r.Provenance.Cluster = r.Targets[:1], report.Cluster{Seen: 3} },
-			want: []string{"3 nodes, ", "3 nodes answered: if the cluster has more"}},
+			want: []string{"3 nodes, ", "3 nodes responded: if the cluster has more"}},
 		{name: "a load balancer before something else", need: 10, change: func(r *load.Report) { r.Targets, r.Provenance.Cluster = r.Targets[:1], report.Cluster{} },
 			want: []string{"an unknown number of nodes", "--cluster-size", "10/s", "not known how many"}, not: []string{"a node  "}, fails: true},
 		{name: "one of three nodes", change: func(r *load.Report) {
@@ -58,7 +58,7 @@ func TestOf(t *testing.T) {
 			for i := range r.Steps {
 				r.Steps[i].Usage = []load.NodeUsage{{Name: "a", Busy: 0.95, Cores: 1}, {Name: "b", Busy: 0.95, Cores: 4}, {Name: "c", Busy: 0.95, Cores: 4}}
 			}
-		}, want: []string{"limit", "a: 95 % of its cores were busy, and of all 9 32 %", "the smallest decides"}},
+		}, want: []string{"limit", "a: 95 % of its cores were busy, and of all 9 32 %", "the smallest node sets the limit"}},
 		{name: "neither side busy", change: func(r *load.Report) {
 			for i := range r.Steps {
 				r.Steps[i].Usage = []load.NodeUsage{{Name: "a", Busy: 0.2, Cores: 1}, {Name: "b", Busy: 0.2, Cores: 1}, {Name: "c", Busy: 0.2, Cores: 1}}
@@ -71,8 +71,8 @@ func TestOf(t *testing.T) {
 		}, want: []string{"the nodes' CPU time is not known without --admin"}},
 		{name: "the program was the limit", need: 50_000, change: func(r *load.Report) { r.Max.Searches[1].Client = "no core was left" },
 			want: []string{"at least 30,000/s: this program was the limit", "no core was left", "not known how many"}, not: []string{"4 nodes", "a node"}, fails: true},
-		{name: "no number is enough", need: 1e6, want: []string{"1,000,000/s", "no number of nodes takes that"}, fails: true},
-		{name: "refusals", change: func(r *load.Report) { r.Steps[0].Refused = 20_000 }, want: []string{"not known: 20,000 of 90,000 answers were refusals"}, not: []string{"4 nodes"}, fails: true},
+		{name: "no number is enough", need: 1e6, want: []string{"1,000,000/s", "no number of nodes handles that"}, fails: true},
+		{name: "refusals", change: func(r *load.Report) { r.Steps[0].Refused = 20_000 }, want: []string{"not known: 20,000 of 90,000 responses were refusals"}, not: []string{"4 nodes"}, fails: true},
 		{name: "nothing held", change: func(r *load.Report) {
 			r.Max.Searches = []load.Search{{FailedRate: 1, Why: "p99 20 ms", Best: -1}}
 		}, want: []string{"not known: no rate kept its p99 under 10 ms; at 1/s: p99 20 ms"}, fails: true},

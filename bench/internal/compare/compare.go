@@ -82,7 +82,7 @@ func ReadMeasured(data []byte) (*Measured, error) {
 	}
 	m.Figures = slices.DeleteFunc(m.Figures, func(s Figure) bool { return len(s.Values) == 0 })
 	if len(m.Figures) == 0 {
-		return nil, errors.New("the report holds no figures: nothing was answered")
+		return nil, errors.New("the report contains no figures: no request got a response")
 	}
 	return m, nil
 }
@@ -252,7 +252,7 @@ func CompareMeasured(first, second *Measured, t Tolerance) (*Comparison, error) 
 		}
 	}
 	if first.Seconds || second.Seconds {
-		c.Notes = append(c.Notes, "measured in fewer than three rounds: seconds stand for rounds, and are more alike than these; --rounds 5 is better")
+		c.Notes = append(c.Notes, "measured in fewer than three rounds: each second counts as a round, which understates the variation; --rounds 5 is better")
 	}
 	return c, err
 }
@@ -274,7 +274,7 @@ func Compare(first, second []Figure, t Tolerance) (*Comparison, error) {
 		}
 		b := second[i]
 		if len(a.Values) < 2 || len(b.Values) < 2 {
-			c.Notes = append(c.Notes, a.Name+" was measured once: there is no telling a change from chance")
+			c.Notes = append(c.Notes, a.Name+" was measured once: a change cannot be distinguished from chance")
 			continue
 		}
 		r := Ratio{Name: a.Name, FirstSamples: len(a.Values), SecondSamples: len(b.Values)}
@@ -313,7 +313,7 @@ func Compare(first, second []Figure, t Tolerance) (*Comparison, error) {
 		return c, errors.New("the reports have no figure in common that was measured twice: " + strings.Join(c.Notes, "; "))
 	}
 	if c.Unclear {
-		c.Notes = append(c.Notes, "unclear: the rounds scatter too much to tell; measure more of them (--rounds), or longer ones")
+		c.Notes = append(c.Notes, "unclear: the rounds differ too much to tell; measure more of them (--rounds), or longer ones")
 	}
 	return c, nil
 }

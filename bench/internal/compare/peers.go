@@ -96,7 +96,7 @@ func (r *PeersReport) samples() []Figure {
 // table has a row for each peer.
 func (r *PeersReport) table() report.Table {
 	t := report.Table{
-		Title: "Peers", Caption: "Medians of the rounds with the least and the greatest; ratios by round. Latencies in milliseconds.",
+		Title: "Peers", Caption: "Medians of the rounds with the minimum and maximum; ratios by round. Latencies in milliseconds.",
 		Head: []string{"", "answers/s", "÷ " + r.Reference, "p50", "p99", "p99 ÷ " + r.Reference, r.Subject + " ÷ this", "its p99 ÷ this", "refused", "failed"},
 	}
 	reference, subject := r.find(r.Reference), r.find(r.Subject)
@@ -139,7 +139,7 @@ func (r *PeersReport) answer() string {
 	if len(parts) == 0 {
 		return report.NothingMeasured
 	}
-	return "The answers a second were " + strings.Join(parts, ", ") + "."
+	return "The responses a second were " + strings.Join(parts, ", ") + "."
 }
 
 // WriteJSON writes the report for programs.
@@ -178,7 +178,7 @@ func (r *PeersReport) WriteHTML(w io.Writer) error {
 	p := &report.Page{Title: "Sluice among its peers: " + r.Scenario, Answer: r.answer(), Remarks: r.Notes, Tables: []report.Table{r.table()}}
 	p.AddProvenance(&r.Provenance, 0)
 	p.AddFact("load", "closed loop of %d, %d keys, rounds of %.0f s in turn", r.Concurrency, r.Keys, r.Seconds)
-	throughput := report.Chart{Title: "Throughput by round", XLabel: "round", YLabel: "answers a second"}
+	throughput := report.Chart{Title: "Throughput by round", XLabel: "round", YLabel: "responses a second"}
 	tail := report.Chart{Title: "p99 by round", XLabel: "round", YLabel: "milliseconds", Y: report.Logarithmic}
 	for i := range r.Peers {
 		peer := &r.Peers[i]

@@ -10,14 +10,14 @@ import (
 	"sluice/bench/internal/stats"
 )
 
-// Answered returns a sentence without its end: "3 nodes answered 1,000 checks a second, 99 % within 2 ms". nodes may be 0.
+// Answered returns a sentence without its end: "3 nodes handled 1,000 checks a second, 99 % within 2 ms". nodes may be 0.
 func Answered(nodes int, scenario, rate string, p99Micros float64) string {
 	who := "The target"
 	if nodes > 0 {
 		who = report.Plural(nodes, "node")
 	}
 	s, _ := findScenario(scenario)
-	return fmt.Sprintf("%s answered %s %s a second, 99 %% within %s", who, rate, cmp.Or(s.unit, "requests"), report.Millis(p99Micros))
+	return fmt.Sprintf("%s handled %s %s a second, 99 %% within %s", who, rate, cmp.Or(s.unit, "requests"), report.Millis(p99Micros))
 }
 
 // answer returns the result in one sentence.
@@ -29,7 +29,7 @@ func (r *Report) answer() string {
 	case len(r.Steps) == 0:
 		return report.NothingMeasured
 	case m != nil && m.Rate == 0:
-		return fmt.Sprintf("At no rate did 99 %% of the answers come within %s (%s).", report.Millis(m.BoundMicros), cmp.Or(m.Client, m.Why))
+		return fmt.Sprintf("At no rate did 99 %% of the responses arrive within %s (%s).", report.Millis(m.BoundMicros), cmp.Or(m.Client, m.Why))
 	case m != nil && (m.Client != "" || m.FailedRate == 0):
 		return Answered(nodes, r.Scenario, report.Rate(m.Rate), m.BoundMicros) + ", and the bench could not send more."
 	case m != nil:
@@ -44,7 +44,7 @@ func (r *Report) answer() string {
 	}
 	text := Answered(nodes, r.Scenario, report.Rate(stats.SpreadOf(rates).Median), stats.SpreadOf(p99s).Median)
 	if b := r.Beside; b != nil {
-		text += fmt.Sprintf(" (%s beside %s)", report.Millis(b.BesideP99), b.Scenario)
+		text += fmt.Sprintf(" (%s alongside %s)", report.Millis(b.BesideP99), b.Scenario)
 	}
 	if refused > DecisiveShare*requests {
 		text += fmt.Sprintf(", and refused %.0f %% of them", 100*refused/requests)

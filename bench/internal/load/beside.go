@@ -70,7 +70,7 @@ func (c *companion) start(ctx context.Context) (stop func() Figures) {
 		took <- run
 	}()
 	return func() Figures {
-		cancel(errors.New("the load that it went beside has ended"))
+		cancel(errors.New("the main load has ended"))
 		run := <-took
 		return figuresOf(sent.sum.total(), run.seconds)
 	}
@@ -106,7 +106,7 @@ func (r *Report) besideReport(l *Load) {
 }
 
 func (b *BesideReport) text() string {
-	line := fmt.Sprintf("p99 %s beside %d connections of %s, %s alone: %s times as much by round",
+	line := fmt.Sprintf("p99 %s alongside %d connections of %s, %s alone: %s times as much by round",
 		report.Millis(b.BesideP99), b.Concurrency, b.Scenario, report.Millis(b.AloneP99), stats.FormatSpread(b.Ratio))
 	switch {
 	case b.Exceeded:
@@ -126,9 +126,9 @@ func (b *Beside) check(l *Load, wrong func(string, ...any)) {
 	}
 	option.CheckRange(wrong, "beside: concurrency", b.Concurrency, 1, option.MaxConcurrency)
 	if l.MaxP99 > 0 || len(l.Rates) > 1 {
-		wrong("beside: goes with one rate, or a closed loop")
+		wrong("beside: needs one rate, or a closed loop")
 	}
 	if slices.Contains([]string{"register", "create-key"}, b.Scenario) {
-		wrong("beside: %s leaves more behind than can be taken away", b.Scenario)
+		wrong("beside: %s creates more data than the bench can remove", b.Scenario)
 	}
 }

@@ -54,7 +54,7 @@ func TestLoad_BesideAnother(t *testing.T) {
 		t.Errorf("beside: %+v", b)
 	}
 	var text strings.Builder
-	if err := report.WriteText(&text); err != nil || !strings.Contains(text.String(), "beside: limits-check") || !strings.Contains(text.String(), "beside 3 connections of limits-check") {
+	if err := report.WriteText(&text); err != nil || !strings.Contains(text.String(), "beside: limits-check") || !strings.Contains(text.String(), "alongside 3 connections of limits-check") {
 		t.Errorf("text: %v\n%s", err, text.String())
 	}
 }
@@ -63,7 +63,7 @@ func TestLoad_BesideMistakes(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Load){
 		"there is no \"nothing\"": func(l *Load) { l.Beside.Scenario = "nothing" },
-		"leaves more behind":      func(l *Load) { l.Beside.Scenario = "register" },
+		"creates more data":       func(l *Load) { l.Beside.Scenario = "register" },
 		"concurrency":             func(l *Load) { l.Beside.Concurrency = option.MaxConcurrency + 1 },
 		"one rate":                func(l *Load) { l.Rates = []float64{1, 2} },
 	} {

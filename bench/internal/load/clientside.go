@@ -108,7 +108,7 @@ func (s *Step) heldBack() string {
 	behind := s.Rate > 0 && float64(s.Unsent) > DecisiveShare*float64(s.Requests+s.Unsent)
 	switch {
 	case s.crowded():
-		return fmt.Sprintf("all %s connections were busy, and answers took no longer than before: raise --concurrency", report.Count(int64(s.Client.Connections)))
+		return fmt.Sprintf("all %s connections were busy, and responses took no longer than before: raise --concurrency", report.Count(int64(s.Client.Connections)))
 	case behind && s.exhausted():
 		return fmt.Sprintf("this program had no core left to send more: it used %.1f of %d", s.Client.Cores, runtime.GOMAXPROCS(0))
 	case behind && s.Client.Waited*2 < s.Unsent:

@@ -91,7 +91,7 @@ func fails(s *Step, boundMicros float64) string {
 	due := float64(s.Requests + s.Unsent)
 	switch {
 	case s.Requests == 0:
-		return "nothing was answered"
+		return "no request got a response"
 	case float64(s.Failed) > maxFailedShare*float64(s.Requests):
 		return fmt.Sprintf("%s of %s requests failed", report.Count(s.Failed), report.Count(s.Requests))
 	case float64(s.Unsent) > (1-minKeptShare)*due:
@@ -190,7 +190,7 @@ func (l *Load) findMax(ctx context.Context, g *generator, out *Report) error {
 		}
 	}
 	if closed > searchGrowth*m.Rate && m.Rate > 0 {
-		out.Notes = append(out.Notes, fmt.Sprintf("%s/s is far below the closed loop: answers came, but not within the bound", report.Rate(m.Rate)))
+		out.Notes = append(out.Notes, fmt.Sprintf("%s/s is far below the closed loop: responses arrived, but not within the latency goal", report.Rate(m.Rate)))
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (l *Load) searchOnce(ctx context.Context, g *generator, out *Report, s *sea
 		why, client := fails(step, float64(l.MaxP99.Microseconds())), ""
 		if step.Sent < leastSent*rate && why == "" {
 			why = fmt.Sprintf("this program sent %s/s", report.Rate(step.Sent))
-			client = fmt.Sprintf("it sent %s/s and not %s/s, and stood still for %.1f of %.1f s", report.Rate(step.Sent), report.Rate(rate), step.Client.StoodStillMillis/1e3, step.Seconds)
+			client = fmt.Sprintf("it sent %s/s and not %s/s, and was stalled for %.1f of %.1f s", report.Rate(step.Sent), report.Rate(rate), step.Client.StoodStillMillis/1e3, step.Seconds)
 		}
 		if why != "" {
 			switch {
@@ -231,11 +231,11 @@ func (l *Load) searchOnce(ctx context.Context, g *generator, out *Report, s *sea
 				l.Progress(Progress{Doing: fmt.Sprintf("all connections were busy: %s from here on", report.Count(int64(len(g.workers))))})
 				continue
 			case step.crowded():
-				client = fmt.Sprintf("all %s connections were busy, answers took no longer than before, and it %s", report.Count(int64(step.Client.Connections)), g.most())
+				client = fmt.Sprintf("all %s connections were busy, responses took no longer than before, and it %s", report.Count(int64(step.Client.Connections)), g.most())
 			case step.HeldBack != "" && !(step.exhausted() && SharesMachine(l.Targets)):
 				client = step.HeldBack
 			case step.Client.StoodStillMillis/1e3 > (1-leastSent)*step.Seconds:
-				client = fmt.Sprintf("it stood still for %.1f of %.1f s", step.Client.StoodStillMillis/1e3, step.Seconds)
+				client = fmt.Sprintf("it was stalled for %.1f of %.1f s", step.Client.StoodStillMillis/1e3, step.Seconds)
 			}
 			if client != "" && spoiled < maxSpoiled {
 				spoiled++

@@ -109,7 +109,7 @@ func TestLoad_TellsBusyConnections(t *testing.T) {
 	if err := report.WriteText(&text); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(text.String(), "all 2 connections were busy, and answers took no longer than before: raise --concurrency") || strings.Contains(text.String(), "OVERLOADED") {
+	if !strings.Contains(text.String(), "all 2 connections were busy, and responses took no longer than before: raise --concurrency") || strings.Contains(text.String(), "OVERLOADED") {
 		t.Errorf("got\n%s", text.String())
 	}
 	for _, want := range []string{"1 key, this machine's address, uniform", "1 target, size of the cluster not known"} {
@@ -149,7 +149,7 @@ func TestLoad_FailingFastIsNotFast(t *testing.T) {
 func TestStep_TellsPausesOfThisProgram(t *testing.T) {
 	t.Parallel()
 	s := Step{Rate: 500, Seconds: 10, Figures: Figures{Requests: 5000}, Late: Quantiles{P99Micros: 3_900_000}, Client: ClientSide{StoodStillMillis: 4000}}
-	if got := strings.Join(s.remarks("step 1"), "\n"); got != "step 1: this program stood still for 4 s, so the target is faster than these figures" {
+	if got := strings.Join(s.remarks("step 1"), "\n"); got != "step 1: this program was stalled for 4 s, so the target is faster than these figures" {
 		t.Errorf("got %q", got)
 	}
 }

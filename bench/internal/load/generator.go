@@ -186,7 +186,7 @@ func (g *generator) gone(r *Report) string {
 
 // step measures one rate, or a closed loop for 0, after its warm-up. On an error the step holds what was measured.
 func (g *generator) step(ctx context.Context, rate float64, round int) (*Step, error) {
-	what := "as fast as answers come"
+	what := "as fast as responses arrive"
 	if rate > 0 {
 		what = report.Rate(rate) + " requests/s"
 	}

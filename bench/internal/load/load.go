@@ -1,6 +1,6 @@
 // Package load measures throughput and latency. [Load.Run] creates the accounts and keys that a [Scenario] needs, sends the
-// requests, and removes what it created. It returns a [Report]. It can also search for the highest rate that keeps a latency
-// bound.
+// requests, and removes what it created. It returns a [Report]. It can also search for the highest rate that meets a latency
+// goal.
 //
 // At a fixed rate, latency counts from the time at which a request was due. Otherwise an overloaded target would look fast,
 // because it is sent fewer requests. The report says when the bottleneck was this program and not the target.

@@ -254,7 +254,7 @@ func TestFails_SaysWhy(t *testing.T) {
 	}
 	for want, change := range map[string]func(*Step){
 		"requests failed": func(s *Step) { s.Failed = 11 }, "never sent": func(s *Step) { s.Unsent = 102 },
-		"p99 5.1 ms": func(s *Step) { s.Latency.P99Micros = 5100 }, "nothing": func(s *Step) { s.Requests = 0 },
+		"p99 5.1 ms": func(s *Step) { s.Latency.P99Micros = 5100 }, "no request got a response": func(s *Step) { s.Requests = 0 },
 	} {
 		s := held
 		change(&s)

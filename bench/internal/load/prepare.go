@@ -164,7 +164,7 @@ func (p *preparer) close(ctx context.Context) []string {
 	}
 	notes := p.fixture.Close(ctx)
 	if n := p.newAccounts.dropped.Load(); n > 0 {
-		notes = append(notes, fmt.Sprintf("left behind: %d accounts that register made, named %s1 and on", n, p.prefix))
+		notes = append(notes, fmt.Sprintf("left behind: %d accounts that register created, named %s1 and so on", n, p.prefix))
 	}
 	// Keys in the organization of a new account have ended with it.
 	if n := p.newKeys.dropped.Load(); n > 0 && (p.load.Token != "" || len(p.load.APIKeys) > 0) {

@@ -354,7 +354,7 @@ func (r *Report) Remarks() []string {
 			lines = append(lines, s.remarks(name)...)
 		}
 		if mostlyRefused(s.Admitted, s.Refused) {
-			lines = append(lines, fmt.Sprintf("%s measured refusals: %s of %s answers are of an exhausted limit",
+			lines = append(lines, fmt.Sprintf("%s measured refusals: %s of %s responses came from an exhausted limit",
 				name, report.Count(s.Refused), report.Count(s.Requests)))
 		}
 	}
@@ -364,7 +364,7 @@ func (r *Report) Remarks() []string {
 // remarks say whose limits the figures show.
 func (s *Step) remarks(name string) (lines []string) {
 	if s.stoodStill() {
-		lines = append(lines, fmt.Sprintf("%s: this program stood still for %s s, so the target is faster than these figures", name, report.Digits(s.Client.StoodStillMillis/1e3)))
+		lines = append(lines, fmt.Sprintf("%s: this program was stalled for %s s, so the target is faster than these figures", name, report.Digits(s.Client.StoodStillMillis/1e3)))
 	}
 	switch {
 	case s.HeldBack != "":

@@ -208,7 +208,7 @@ func judgeGateway(a wire.Answer) outcome {
 	return o
 }
 
-var errForeignAnswer = errors.New("the answer is not Sluice's: use a target whose host is in api_hosts, or pass --admin")
+var errForeignAnswer = errors.New("the response is not from Sluice: use a target whose host is in api_hosts, or pass --admin")
 
 // limitsCheck asks about as many keys of the caller's own as there are API keys, chosen apart from these.
 func limitsCheck(l *Load, m *material, random *rand.Rand) operation {

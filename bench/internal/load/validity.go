@@ -81,7 +81,7 @@ func (s *Step) missingLoad() string {
 	due, pause := s.Requests+s.Unsent, s.Client.StoodStillMillis
 	switch {
 	case s.stoodStill() && pause > max(minPauseMillis, maxPauseShare*s.Seconds*1e3):
-		return fmt.Sprintf("the bench stood still for %s of %s s; run it on an idle machine", report.Seconds(pause/1e3), report.Seconds(s.Seconds))
+		return fmt.Sprintf("the bench was stalled for %s of %s s; run it on an idle machine", report.Seconds(pause/1e3), report.Seconds(s.Seconds))
 	case float64(s.Unsent) > max(maxUnsentShare*float64(due), s.Rate): // a hiccup at the end leaves less than a second's requests
 		return fmt.Sprintf("%s of %s requests were never sent; %s", report.Count(s.Unsent), report.Count(due),
 			cmp.Or(s.HeldBack, "the cluster cannot keep up with this --rate"))

@@ -10,7 +10,7 @@ import (
 
 func TestReport_BeginsWithItsAnswer(t *testing.T) {
 	t.Parallel()
-	const answered, invalid = "3 nodes answered 1,000 checks a second, 99 % within 2 ms", "The run is not valid: "
+	const answered, invalid = "3 nodes handled 1,000 checks a second, 99 % within 2 ms", "The run is not valid: "
 	refuse := func(s *Step) { s.Admitted, s.Refused, s.Limit, s.Window = 500, 500, 100, 60 }
 	for want, change := range map[string]func(*Load, *Report, *Step){
 		answered + ".": func(_ *Load, _ *Report, s *Step) { s.Failed, s.Unsent = 10, 200 },

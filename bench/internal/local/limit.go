@@ -113,7 +113,7 @@ func (c *Cluster) createBalances(ctx context.Context, units int64) error {
 	}}
 	r, err := loop.Once(ctx, 0, c.Imported)
 	if err == nil && r.Failed > 0 {
-		err = fmt.Errorf("create balances: %d calls failed, for example with %s", r.Failed, r.Failure)
+		err = fmt.Errorf("create balances: %d requests failed, for example with %s", r.Failed, r.Failure)
 	}
 	return err
 }

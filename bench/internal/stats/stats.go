@@ -1,4 +1,4 @@
-// Package stats tells a real difference from chance, given a few rounds of a measurement. All confidence intervals are two-
+// Package stats distinguishes a real difference from chance, given a few rounds of a measurement. All confidence intervals are two-
 // sided at 95 % and use Student's t-distribution.
 package stats
 

@@ -1,7 +1,7 @@
 // Package wire is a minimal HTTP/1.1 client for generating load. [Conn.Exchange] writes a prepared request and parses only the
-// status, two rate-limit headers and the body of the answer.
+// status, two rate-limit headers and the body of the response.
 //
-// A general client needs more processor time, which a server on the same machine would lack. A request is never sent twice.
+// A general client would take more CPU time from a server on the same machine. A request is never sent twice.
 package wire
 
 import (
@@ -187,7 +187,7 @@ func (c *Conn) read() (a Answer, keep bool, err error) {
 		return a, false, err
 	}
 	if len(line) < 12 || !bytes.HasPrefix(line, []byte("HTTP/1.")) {
-		return a, false, malformed("the answer begins with %.20q", line)
+		return a, false, malformed("the response begins with %.20q", line)
 	}
 	keep = line[7] == '1'
 	if a.Status = int(decimal(line[9:12])); a.Status < 200 {

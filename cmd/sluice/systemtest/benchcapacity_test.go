@@ -86,10 +86,10 @@ func TestBenchRun_TellsItsOwnPause_Long(t *testing.T) {
 	if err := run.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	if err := run.Wait(); err == nil || !strings.Contains(stderr.String(), "the run is not valid: the bench stood still for") {
+	if err := run.Wait(); err == nil || !strings.Contains(stderr.String(), "the run is not valid: the bench was stalled for") {
 		t.Fatalf("%v\n%s", err, stderr.String())
 	}
-	if !regexp.MustCompile(`this program stood still for [2-4][0-9.]* s, so the target is faster than these figures`).MatchString(stdout.String()) ||
+	if !regexp.MustCompile(`this program was stalled for [2-4][0-9.]* s, so the target is faster than these figures`).MatchString(stdout.String()) ||
 		strings.Contains(stdout.String(), "OVERLOADED") {
 		t.Errorf("got\n%s", stdout.String())
 	}

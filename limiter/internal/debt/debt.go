@@ -1,9 +1,9 @@
-// Package debt collects charges that come after the answer, such as the tokens that a language model has produced. Such a
-// charge cannot be refused. What the bucket cannot pay at once is a debt. Start at [Collector.Spend] and
+// Package debt collects charges that come after the response, such as the tokens that a language model has produced. Such a
+// charge cannot be refused. What the bucket cannot pay immediately is a debt. Start at [Collector.Spend] and
 // [Collector.RefusedForDebt].
 //
 // The guarantees:
-//   - Debts only refuse requests and never grant units, so the ledger's limits hold whatever happens to a debt.
+//   - Debts only refuse requests and never grant units, so the ledger's limits are enforced whatever happens to a debt.
 //   - Once Spend has returned, the debt survives a crash of the process.
 //   - If the node that owes a debt is down or removed, the debt still counts, and still shrinks as time passes.
 //   - One tenant's debts neither end nor delay the debts of a tenant that has fewer.

@@ -1,11 +1,11 @@
-// Package doubt lets the nodes that answer spend the shares of a rate that are lost or out of reach. Start at [Spender.Take].
+// Package doubt lets the reachable nodes spend the shares of a rate that are lost or unreachable. Start at [Spender.Take].
 //
-// It counts beside the ledger, and only for requests that the ledger could not admit. The ledger says how many units a bucket
-// lacks. The nodes that hear each other divide those units into equal parts, and each node counts its part in a mapped file
+// It counts outside the ledger, and only for requests that the ledger could not admit. The ledger reports how many units a bucket
+// is missing. The nodes that reach each other divide those units into equal parts, and each node counts its part in a mapped file
 // ([Counts]). If a node's part is used up, it asks the others to pay from theirs. No units move, so there is nothing to reconcile.
 //
 // The guarantees:
-//   - In any window, the nodes on one side of a partition together admit at most the shares that this side lacks.
+//   - In any window, the nodes on one side of a partition together admit at most the shares that this side is missing.
 //   - A count ends only with its window. So neither a peer that comes and goes, nor a restart, renews a part.
 //   - A request is charged to all its buckets or to none. If a call to a peer fails, its units may stay spent.
 package doubt

@@ -5,7 +5,7 @@
 //   - A request is charged to all of its buckets or to none. A request that waits has spent nothing.
 //   - The ledger is deterministic. The time and packets come in as arguments, and packets leave as values. It never waits and
 //     starts no goroutine, so the simulator can run it.
-//   - Shards are locked in rising order. Nothing is sent while a shard is locked.
+//   - Shards are locked in ascending order. Nothing is sent while a shard is locked.
 package ledger
 
 import (
@@ -23,13 +23,13 @@ import (
 )
 
 // Ledger is the deterministic core of the limiter. Its methods take the current time as an argument, and hand the packets to send
-// back to the caller. The same calls in the same order give the same results. The ledger locks shards in rising order, and never
+// back to the caller. The same calls in the same order give the same results. The ledger locks shards in ascending order, and never
 // waits.
 type Ledger struct {
 	*table.Table
 	Windows window.Windows
 	Tokens  tokenbucket.Buckets
-	// ServeInDoubt is true if all rates may spend their missing shares beside the ledger (see missing.go). Set it before the first Take.
+	// ServeInDoubt is true if all rates may spend their missing shares outside the ledger (see missing.go). Set it before the first Take.
 	ServeInDoubt bool
 
 	known     atomic.Pointer[knownLosses]
@@ -60,8 +60,8 @@ func (l *Ledger) HighWaterMillis() int64 { return l.History.Load().HighWater }
 
 // Take applies either all of the charges or none, and fills verdicts. It adds the packets to send to out.
 //
-// The parameter w holds the request's waiting state, or is nil if the request may not wait. If this node lacks units and the
-// peers have reported enough to spare, Take asks for a loan. It then queues w at the first bucket that lacks units, and returns
+// The parameter w holds the request's waiting state, or is nil if the request may not wait. If this node needs more units and the
+// peers have reported enough to spare, Take asks for a loan. It then queues w at the first bucket that needs units, and returns
 // pending = true. The caller must call Take again when w is woken, or after the duration w.Pause(). To give up, the caller calls
 // CancelWait, and then calls Take a last time with a nil w.
 //
@@ -264,7 +264,7 @@ func (l *Ledger) Peek(t rule.Instant, charge rule.Charge) rule.Verdict {
 	return verdict
 }
 
-// Refund gives back the units that Take charged, to the window in which they were charged.
+// Refund returns the units that Take charged, to the window in which they were charged.
 func (l *Ledger) Refund(charges []rule.Charge) {
 	for i := range charges {
 		c := &charges[i]
@@ -323,7 +323,7 @@ func (l *Ledger) SetState(s rule.State) {
 	}
 }
 
-// noteStandIns records which peers have a stand-in that sends packets in their name.
+// noteStandIns records which peers have a stand-in that sends packets on their behalf.
 func (l *Ledger) noteStandIns(s *rule.State) {
 	for _, in := range s.StandIns {
 		p, ok := l.Peers.Find(in.Node)

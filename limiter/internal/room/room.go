@@ -1,14 +1,14 @@
 // Package room divides the table of buckets between tenants. Start at [Account.Admits].
 //
-// Any tenant may use free room, but a tenant's part of the table must stay below eight times the square of the free part. So a
+// Any tenant may use free space, but a tenant's part of the table must stay below eight times the square of the free part. So a
 // tenant that is alone gets half of the table. While a tenth is free, the tenants with more than 8 % get no new buckets, and all
 // others do. The tenant that holds most is refused first, and its part shrinks as its buckets expire. Each further flood stops
-// sooner than the one before, and leaves room for smaller tenants.
+// sooner than the one before, and leaves space for smaller tenants.
 //
 // A quarter of the table is kept for the buckets without a tenant, and does not count as free. Beyond that quarter, those buckets
-// together have the same bound as one tenant.
+// together have the same maximum as one tenant.
 //
-// No bucket is evicted, and a request that finds no room is refused. So no count is forgotten, and a wrong or unknown tenant
+// No bucket is evicted, and a request that finds no space is refused. So no count is forgotten, and a wrong or unknown tenant
 // cannot let a window's limit be exceeded.
 package room
 

@@ -1,6 +1,6 @@
 // Package roster turns the replicated state into a [View]: which nodes divide a limit in which windows, which buckets were
 // reset, and which nodes inherited the shares of nodes that left. [PeerTable] numbers the other nodes and tracks whether they
-// answer.
+// respond.
 //
 // The guarantee: the shares of one roster ([Version.Share]) add up to exactly the limit, and all nodes compute the same shares
 // without a message. A View is immutable, so it is read without a lock.

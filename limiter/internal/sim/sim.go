@@ -1,7 +1,7 @@
 // Package sim is the limiter's simulator, and the fixtures that the tests of several packages share. Only tests import it.
 //
 // It runs real ledgers through a schedule of requests and faults, on a simulated clock, network and disk. It checks the limit
-// at every admission. A schedule is made from a seed, so every failure can be repeated, and a failing schedule is shrunk to its
+// at every admission. A schedule is generated from a seed, so every failure can be repeated, and a failing schedule is shrunk to its
 // essential steps.
 package sim
 

@@ -1,8 +1,8 @@
-// Package standin moves a node's shares of short windows to another node for the time of a restart, and back again.
+// Package standin moves a node's shares of short windows to another node for the duration of a restart, and back again.
 //
-// The node that stops calls [Export]. The other node, its stand-in, calls [Open], and runs the resulting [Share] beside its own
+// The node that stops calls [Export]. The other node, its stand-in, calls [Open], and runs the resulting [Share] alongside its own
 // ledger. A Share is the stopped node's ledger under the same name and incarnation. It gets no requests, and only lends. So no
-// roster changes, and the peers go on as before. The restarted node calls [Resume], and then [TakeBack] with the Share's export.
+// roster changes, and the peers continue as before. The restarted node calls [Resume], and then [TakeBack] with the Share's export.
 //
 // The guarantees:
 //   - The shares are in one place at a time. A ledger stops before it is exported, and the caller opens each export at most once.

@@ -2,8 +2,8 @@
 // holds the data of all algorithms, but makes no decision. Start at [Table], [Table.Obtain] and [Bucket].
 //
 // The guarantees:
-//   - Memory is bounded, and counters that still matter are never evicted. A tenant that has filled its room gets no new buckets
-//     (see package room). The new buckets of a policy that has filled its room share an overflow bucket, which is stricter.
+//   - Memory is bounded, and counters that still matter are never evicted. A tenant that has filled its part of the table gets no
+//     new buckets (see package room). If a policy has filled its part, its new buckets share an overflow bucket, which is stricter.
 //   - Packing a bucket keeps all that it has spent and lent, so it cannot let a limit be exceeded.
 //   - The process may die between any two stores to the records file. The records then show at least what the node has spent
 //     and given.

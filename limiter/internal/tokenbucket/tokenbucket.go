@@ -6,7 +6,7 @@
 //     cluster admits at most burst + rate · t. While the roster changes, this requires clocks within the skew bound.
 //   - Tokens are lent as a lease, which ends earlier for the borrower than for the donor. A lost, repeated or late packet
 //     therefore never creates a token.
-//   - The refill that a full share spills goes to at most one peer, and only into room that was free when it was spilled.
+//   - The refill that a full share spills goes to at most one peer, and only into capacity that was free when it was spilled.
 //   - After a restart or a change of the roster, a node holds only the tokens that it can prove are unspent.
 //
 // Package ledger calls this package. If a function takes a bucket, a shard or a charge, the caller holds the shard's lock. The

@@ -3,7 +3,7 @@
 //
 // The guarantees:
 //   - No fixed window, and no 16 consecutive subwindows of a sliding one, admit more than the limit in the whole cluster.
-//   - A donor debits itself before it answers. A lost, repeated or late packet therefore never creates a unit.
+//   - A donor debits itself before it replies. A lost, repeated or late packet therefore never creates a unit.
 //   - On a connected cluster, a client that stays within its limit is not refused.
 //
 // Package ledger calls this package. If a function takes a bucket, a shard or a charge, the caller holds the shard's lock. The

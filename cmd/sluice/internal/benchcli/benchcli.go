@@ -1,6 +1,6 @@
 // Package benchcli holds the commands of `sluice bench`. They turn flags into the measurements of package bench, and write the reports.
 //
-// A flag that would have no effect is wrong usage. A report's files are checked before the measurement begins.
+// A flag that would have no effect is a usage error. A report's files are checked before the measurement begins.
 package benchcli
 
 import (
@@ -30,17 +30,17 @@ type Command struct {
 	Compare  benchCompareCommand  `cmd:"" group:"Measure your cluster:" help:"Compare two reports, and fail if the second is worse."`
 
 	Keys    benchKeysCommand    `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Start clusters on this machine, and measure what a check costs as the number of keys in use grows."`
-	Gateway benchGatewayCommand `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Start a node on this machine, and measure its gateway beside nginx."`
+	Gateway benchGatewayCommand `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Start a node on this machine, and compare its gateway with nginx."`
 	Quotas  benchQuotasCommand  `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Start clusters on this machine, and measure what a quota adds to a rate."`
 	Start   benchStartCommand   `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Measure how long a node with many keys takes to start, and its memory and disk."`
-	Floor   benchFloorCommand   `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Serve empty answers, as a baseline for measurements."`
+	Floor   benchFloorCommand   `cmd:"" group:"Measure Sluice itself, on this machine:" help:"Serve empty responses, as a baseline for measurements."`
 }
 
 type benchAccuracyCommand struct {
 	benchClusterFlags
 	Limit        []int64       `placeholder:"3,10,100,1000" help:"Limits to try (1 to 1000000), each with separate keys."`
 	Window       *int64        `type:"seconds" placeholder:"${benchWindow}" help:"Window of the limits, in seconds or as a duration (1 to 3600)."`
-	Algorithm    string        `enum:"sliding_window,fixed_window,token_bucket" default:"sliding_window" help:"The cluster's limits.api_key.algorithm: sliding_window, fixed_window or token_bucket. With --admin alone, the bench finds it out."`
+	Algorithm    string        `enum:"sliding_window,fixed_window,token_bucket" default:"sliding_window" help:"The cluster's limits.api_key.algorithm: sliding_window, fixed_window or token_bucket. With --admin alone, the bench detects it."`
 	Patterns     []string      `placeholder:"NAME" help:"Patterns to run: ${benchPatterns} (default: all)."`
 	Requests     int           `placeholder:"N" help:"Requests in a burst (1 to 200000; default: 1500 or 1.5 times the limit, whichever is more)."`
 	Concurrency  int           `default:"${benchConcurrency}" help:"Requests in flight (1 to 4096)."`

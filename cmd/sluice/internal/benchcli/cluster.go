@@ -71,7 +71,7 @@ func (f *benchClusterFlags) cluster(ctx context.Context, env shell.Env) (c bench
 		return c, fmt.Errorf("find the nodes: %w", err)
 	default:
 		if c.targets, err = targetsOf(nodes, onThisMachine(f.Admin[0])); err != nil {
-			return c, fmt.Errorf("%w: name the nodes to measure with --target", err)
+			return c, fmt.Errorf("%w: specify the nodes to measure with --target", err)
 		}
 	}
 	c.apiHost = apiHost(nodes, c.targets)
@@ -95,7 +95,7 @@ func targetsOf(nodes []history.Node, local bool) (targets []string, err error) {
 	for _, n := range nodes {
 		switch {
 		case !n.Answered:
-			return nil, fmt.Errorf("the node %s does not answer (%s)", n.Name, n.Error)
+			return nil, fmt.Errorf("the node %s does not respond (%s)", n.Name, n.Error)
 		case n.URL == "":
 			return nil, fmt.Errorf("the release of the node %s does not report its address", n.Name)
 		case slices.Contains(targets, n.URL), onThisMachine(n.URL) && !local:

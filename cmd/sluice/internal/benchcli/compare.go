@@ -13,7 +13,7 @@ import (
 
 type benchCompareCommand struct {
 	Results         []string `arg:"" placeholder:"FILE" help:"Two JSON reports from bench run or bench/peers, the older one first. With --baseline, only one report."`
-	Baseline        string   `placeholder:"FILE" help:"A stored report to compare with, in place of the first."`
+	Baseline        string   `placeholder:"FILE" help:"A stored report to compare with, instead of the first."`
 	ThroughputBound float64  `default:"${benchThroughputBound}" help:"The lowest ratio of rates that passes (above 0, up to 1)."`
 	LatencyBound    float64  `default:"${benchLatencyBound}" help:"The highest ratio of latencies that passes (1 or above)."`
 	JSON            bool     `name:"json" help:"Print the comparison as JSON."`

@@ -92,7 +92,7 @@ type benchLoadFlags struct {
 	Timeout      time.Duration `default:"${benchTimeout}" help:"Timeout for one request (10ms to 1m)."`
 	Deadline     time.Duration `default:"4h" help:"Timeout for the whole measurement (1s to 24h)."`
 	Key          []string      `placeholder:"KEY" env:"BENCH_API_KEY" help:"API keys to use instead of new ones."`
-	Token        string        `placeholder:"JWT" env:"BENCH_TOKEN" help:"An access token to use, and to make keys with, instead of new accounts."`
+	Token        string        `placeholder:"JWT" env:"BENCH_TOKEN" help:"An access token to use, and to create keys with, instead of new accounts."`
 	Organization string        `placeholder:"ID" help:"Organization to create the keys in (default: the token's)."`
 	Seed         uint64        `placeholder:"N" help:"Random seed (default: chosen automatically)."`
 	ClusterSize  int           `placeholder:"N" help:"Number of nodes in the cluster (default: as reported by --admin)."`
@@ -136,7 +136,7 @@ func (f *benchLoadFlags) load(env shell.Env) (l bench.Load, err error) {
 		{f.Path != "" && !f.uses(mix, "gateway"), "--path: is for the scenario gateway"},
 		{f.Limit != nil && !checks && !newKeys, "--limit: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
 		{f.Window != nil && !checks && !newKeys, "--window: is for new keys of verify-key and gateway, and for limits-check; existing keys have their own limits"},
-		{f.Keys != nil && len(f.Key) > 0 && !checks, "--keys: is how many are made, and --key gives some that exist"},
+		{f.Keys != nil && len(f.Key) > 0 && !checks, "--keys: sets how many keys to create, but --key specifies existing keys"},
 	} {
 		if idle.is {
 			return l, shell.Usagef("%s", idle.text)

@@ -14,10 +14,10 @@ import (
 
 type benchRunCommand struct {
 	benchLoadFlags
-	Rate      []float64     `placeholder:"N" help:"Requests a second, sent without waiting for answers; each rate is one step (default: as fast as answers arrive)."`
+	Rate      []float64     `placeholder:"N" help:"Requests a second, sent without waiting for responses; each rate is one step (default: as fast as responses arrive)."`
 	FindMax   bool          `help:"Look for the highest rate whose p99 stays under --p99, starting at --rate if given."`
-	P99       time.Duration `name:"p99" placeholder:"DURATION" help:"Fail if the p99 is above this. With --find-max, the bound for the search (default there: 10ms)."`
-	Beside    string        `placeholder:"SCENARIO=N" help:"Measure each step alone and then beside a closed loop of N connections of another scenario."`
+	P99       time.Duration `name:"p99" placeholder:"DURATION" help:"Fail if the p99 is above this. With --find-max, the goal of the search (default: 10ms)."`
+	Beside    string        `placeholder:"SCENARIO=N" help:"Measure each step alone and then alongside a closed loop of N connections of another scenario."`
 	BesideP99 time.Duration `name:"beside-p99" placeholder:"DURATION" help:"Fail if the p99 with --beside is above this and above twice the p99 alone."`
 	Duration  time.Duration `default:"${benchStep}" help:"Duration of each step (1s to 1h)."`
 	Warmup    time.Duration `default:"${benchWarmup}" help:"Unmeasured warm-up before each step (0s to 10m)."`
@@ -68,7 +68,7 @@ func (c *benchRunCommand) Run(ctx context.Context, env shell.Env) error {
 		err = errors.Join(err, c.write(env.Stdout, files, report))
 	}
 	if b := report.Beside; b != nil && b.Exceeded {
-		err = errors.Join(err, fmt.Errorf("%s takes more from %s than allowed", b.Scenario, report.Scenario))
+		err = errors.Join(err, fmt.Errorf("%s slows down %s more than allowed", b.Scenario, report.Scenario))
 	}
 	if c.P99 > 0 && !c.FindMax {
 		switch verdict, text := report.Within(c.P99); verdict {

@@ -20,7 +20,7 @@ import (
 // benchScaleFlags are those of the commands that start their own clusters.
 type benchScaleFlags struct {
 	Organizations int    `default:"1" help:"Number of organizations that the keys are divided among. Each has one user."`
-	Sluice        string `placeholder:"FILE" help:"The sluice program to measure, such as an older release (default: this one)."`
+	Sluice        string `placeholder:"FILE" help:"The sluice binary to measure, such as an older release (default: this one)."`
 	benchReportFlags
 }
 

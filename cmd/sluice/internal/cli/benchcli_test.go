@@ -117,7 +117,7 @@ func TestBench_AsksForTargetsThatItCannotFind(t *testing.T) {
 	t.Parallel()
 	const first = `{"name":"a","answered":true,"url":"http://127.0.0.1:1"}`
 	for second, want := range map[string]string{
-		`{"name":"b","error":"timeout"}`: "the node b does not answer (timeout)",
+		`{"name":"b","error":"timeout"}`: "the node b does not respond (timeout)",
 		`{"name":"b","answered":true}`:   "the release of the node b does not report its address",
 		first:                            "which only its own machine can reach",
 	} {
@@ -126,7 +126,7 @@ func TestBench_AsksForTargetsThatItCannotFind(t *testing.T) {
 		}))
 		_, stderr, code := clitest.Run(t, nil, "bench", "run", "--admin", admin.URL)
 		admin.Close()
-		if code != cli.ExitFailed || !strings.Contains(stderr, want+": name the nodes to measure with --target") {
+		if code != cli.ExitFailed || !strings.Contains(stderr, want+": specify the nodes to measure with --target") {
 			t.Errorf("code %d: %s; want %q", code, stderr, want)
 		}
 	}
