@@ -69,7 +69,7 @@ func TestCheck_IsNeverExceeded_Long(t *testing.T) {
 	}
 }
 
-// TestManual_PythonExamples_Long runs the programs of docs/protect/from-code.md with the keys and the route that the page creates.
+// TestManual_PythonExamples_Long runs the program of docs/protect/from-code.md with the keys and the route that the page creates.
 func TestManual_PythonExamples_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -77,7 +77,7 @@ func TestManual_PythonExamples_Long(t *testing.T) {
 		needProgram(t, program)
 	}
 	page := readPage(t, "docs/protect/from-code.md")
-	verify, check := page.blocks("python")[0], page.blocks("python")[1]
+	verify := page.blocks("python")[0]
 	commands := page.commands(t)
 	expect := func(program fence, variable, output string) {
 		commands = append(commands, shownCommand{program.place, variable + " python3 <<'END'\n" + program.text + "END\n", output})
@@ -85,9 +85,5 @@ func TestManual_PythonExamples_Long(t *testing.T) {
 	expect(verify, "", "admitted: hooli")
 	expect(verify, "CALLER_KEY=$SERVICE_KEY", "refused: insufficient_scope")
 	expect(verify, "CALLER_KEY=guessed", "refused: invalid_credential")
-	for range 5 {
-		expect(check, "", "allowed")
-	}
-	expect(check, "", "try again in … s")
 	startReadersNode(t).follow(t, commands)
 }

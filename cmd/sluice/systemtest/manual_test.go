@@ -24,7 +24,7 @@ type claim struct {
 var claims = []claim{
 	{"README.md", "", ".ci/run", 1},
 	{"README.md", "sh", "deploy/check/installed", 1},
-	{"docs/protect/from-code.md", "python", "cmd/sluice/systemtest/check_test.go", 2},
+	{"docs/protect/from-code.md", "python", "cmd/sluice/systemtest/check_test.go", 1},
 	{"docs/protect/from-code.md", "go", "deploy/clients/go/manual_test.go", 0},
 	{"docs/protect/from-code.md", "sh", "deploy/clients/go/manual_test.go", 1},
 	{"docs/protect/from-code.md", "js", "deploy/clients/typescript/test/package.test.ts", 0},

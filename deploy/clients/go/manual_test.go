@@ -47,5 +47,5 @@ func TestManual_ExampleRuns(t *testing.T) {
 	cmd := exec.Command(must(filepath.Abs("../run-example")), dev.dir+"/../sluice", "sh", "-ec", blocks("sh")+`go run . "$0"`)
 	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "GOPROXY=off"), os.Stderr
 	out, err := cmd.Output()
-	equal(t, "output", list{string(out), err}, list{"pro\n2 of 5\ncus_2\n401\nstarted\nstarted\n429\n400\n", nil})
+	equal(t, "output", list{string(out), err}, list{"pro\ncus_2\n401\nstarted\nstarted\n429\n400\n", nil})
 }

@@ -45,5 +45,5 @@ test("the packed package installs, has its types, and runs the examples of docs/
     });`);
   await run(join(root, "node_modules/.bin/tsc"), "--module", "nodenext", "--lib", "es2023", "--strict", "--skipLibCheck", "example.mts");
   const lines = (await run(join(root, "../run-example"), join(dev.dir, "../sluice"), "node", "example.mjs")).split("\n");
-  assert.equal(lines.join(), "pro,2 of 5,cus_2,cus_2,started,started,429,ok,ok,ok,ok,ok,429,401,400,503,unknown");
+  assert.equal(lines.join(), "pro,cus_2,cus_2,started,started,429,ok,ok,ok,ok,ok,429,401,400,503,unknown");
 });
