@@ -10,7 +10,7 @@ const operation = (id) => operations.find((o) => o.operationId === id);
 const body = (id) => operation(id).requestBody.content["application/json"].schema;
 const mapValues = (object, f) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, f(value, name)]));
 
-// The clients read only JSON, so they have no use for `format`.
+// The clients read only JSON, so they do not need `format`.
 function filter(id) {
   const query = operation(id).parameters.filter((p) => p.in === "query" && p.name !== "format");
   return { type: "object", properties: Object.fromEntries(query.map((p) => [p.name, { ...p.schema, description: p.description }])) };

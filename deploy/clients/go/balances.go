@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// CreateBalance makes a prepaid balance, or returns the one that exists. Changing balances needs the scope balances:manage.
+// CreateBalance creates a prepaid balance, or returns the existing one. Changing balances needs the scope balances:manage.
 func (c *Client) CreateBalance(ctx context.Context, balance BalanceRequest) (Balance, error) {
 	return call[Balance](ctx, c, request{method: http.MethodPost, path: "/balances", body: balance})
 }
@@ -24,7 +24,7 @@ func (c *Client) UpdateBalance(ctx context.Context, id string, update BalanceUpd
 	return callBalance[Balance](ctx, c, id, request{method: http.MethodPatch, body: update})
 }
 
-// ClearBalance ends all grants of a balance.
+// ClearBalance revokes all grants of a balance.
 func (c *Client) ClearBalance(ctx context.Context, id string) (Balance, error) {
 	return callBalance[Balance](ctx, c, id, request{method: http.MethodPost, path: "/clear", idempotencyKey: rand.Text()})
 }
@@ -47,12 +47,12 @@ func (c *Client) ListBalanceEntries(ctx context.Context, id string) iter.Seq2[Ba
 	return entries[BalanceEntry](ctx, c, "/balances/"+id+"/entries", nil)
 }
 
-// CreateGrant adds an amount to a balance. It is safe to repeat, because a balance takes each reference once.
+// CreateGrant adds an amount to a balance. It is safe to repeat, because each reference counts only once.
 func (c *Client) CreateGrant(ctx context.Context, balanceID string, grant GrantRequest) (Grant, error) {
 	return callBalance[Grant](ctx, c, balanceID, request{method: http.MethodPost, path: "/grants", body: grant})
 }
 
-// RevokeGrant ends what is left of a grant.
+// RevokeGrant revokes what is left of a grant.
 func (c *Client) RevokeGrant(ctx context.Context, balanceID, grantID string) error {
 	if err := checkID(grantID, "grt_"); err != nil {
 		return err
@@ -60,8 +60,8 @@ func (c *Client) RevokeGrant(ctx context.Context, balanceID, grantID string) err
 	return c.deleteBelow(ctx, balanceID, "/grants/"+grantID)
 }
 
-// CreateHold sets units of a balance aside. It needs the scope balances:spend. If units are short, the problem is insufficient_balance
-// or balance_held. The client does not repeat the call after a lost answer.
+// CreateHold reserves units of a balance. It needs the scope balances:spend. If too few units are available, the problem is
+// insufficient_balance or balance_held. The client does not retry after a lost response.
 func (c *Client) CreateHold(ctx context.Context, balanceID string, hold HoldRequest) (Hold, error) {
 	return callBalance[Hold](ctx, c, balanceID, request{method: http.MethodPost, path: "/holds", body: hold, idempotencyKey: hold.IdempotencyKey, atMostOnce: true})
 }
@@ -71,7 +71,7 @@ func (c *Client) SettleHold(ctx context.Context, id string, settlement HoldSettl
 	return c.changeHold(ctx, id, "/settle", settlement)
 }
 
-// RenewHold makes an open hold last longer.
+// RenewHold extends an open hold.
 func (c *Client) RenewHold(ctx context.Context, id string, renewal HoldRenewal) (Hold, error) {
 	return c.changeHold(ctx, id, "/renew", renewal)
 }
@@ -100,7 +100,7 @@ func (c *Client) deleteBelow(ctx context.Context, balanceID, rest string) error 
 	return err
 }
 
-// checkID keeps other text out of a URL, where it could name another path.
+// checkID keeps other strings out of a URL, where they could select another path.
 func checkID(id, prefix string) error {
 	if rest, ok := strings.CutPrefix(id, prefix); !ok || strings.Trim(rest, "0123456789abcdefghijklmnopqrstuvwxyz") != "" {
 		return fmt.Errorf("sluice: want an id that begins with %s", prefix)

@@ -16,7 +16,7 @@ import (
 // maxAnswerBytes is above the size of a full page of keys with all their metadata.
 const maxAnswerBytes = 64 << 20
 
-// secretTimeout is the least time for an answer with a new secret. The node may wait for an election, and a client that gave up
+// secretTimeout is the minimum timeout for a response with a new secret. The node may wait for an election, and a client that gave up
 // meanwhile would never learn the secret.
 const secretTimeout = 10 * time.Second
 
@@ -25,11 +25,11 @@ type request struct {
 	body           any
 	idempotencyKey string
 	ifMatch        string
-	etag           *string // receives the ETag of a successful answer, unless it is nil
+	etag           *string // receives the ETag of a successful response, unless it is nil
 	atMostOnce     bool    // repeat it only after a failure that certainly had no effect
 }
 
-// call sends a request and decodes its answer. With an error the answer is zero, so that it reads as a refusal.
+// call sends a request and decodes its response. On an error the result is the zero value, so that it reads as a refusal.
 func call[Answer any](ctx context.Context, c *Client, r request) (Answer, error) {
 	var answer, zero Answer
 	data, err := c.send(ctx, r)
@@ -42,8 +42,8 @@ func call[Answer any](ctx context.Context, c *Client, r request) (Answer, error)
 	return answer, nil
 }
 
-// send tries the nodes in turn, and returns the body of a successful answer. A conditional change counts as atMostOnce, because its
-// repetition would take its own effect for another writer's.
+// send tries the nodes in turn, and returns the body of a successful response. A conditional change counts as atMostOnce, because a
+// retry would mistake the first attempt's effect for another writer's.
 func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 		if errors.Is(ctx.Err(), context.Canceled) {
 			return nil, ctx.Err()
 		}
-		// The caller's deadline counts as the node's failure. Otherwise short deadlines would never leave a silent node.
+		// The caller's deadline counts as the node's failure. Otherwise short deadlines would never cause a failover from an unresponsive node.
 		c.current.CompareAndSwap(at, (at+1)%n)
 		failures = fmt.Errorf("%w; %s: %w", failures, c.nodes[at], err)
 		if ctx.Err() != nil || (r.atMostOnce || r.ifMatch != "") && !hadNoEffect(err) {

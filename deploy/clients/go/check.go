@@ -15,8 +15,8 @@ const maxCheckKeyBytes = 256
 
 var errKeyInBatch = errors.New("sluice: set IdempotencyKey for the whole batch, not for one of its checks")
 
-// Verify says who holds an API key or access token, and spends from its limit. It needs the scope tokens:introspect.
-// With Hold, pass the verdict's HoldID to [Client.SettleHold]. Without an IdempotencyKey, the hold of a lost answer
+// Verify identifies the holder of an API key or access token, and spends from its limit. It needs the scope tokens:introspect.
+// With Hold, pass the verdict's HoldID to [Client.SettleHold]. Without an IdempotencyKey, a hold whose response is lost
 // lasts until it expires.
 func (c *Client) Verify(ctx context.Context, check KeyCheck) (KeyVerdict, error) {
 	return call[KeyVerdict](ctx, c, request{method: http.MethodPost, path: "/keys/verify", body: check, idempotencyKey: check.IdempotencyKey})
@@ -37,7 +37,7 @@ func (c *Client) Check(ctx context.Context, check LimitCheck) (LimitAnswer, erro
 	})
 }
 
-// CheckMany is [Client.Check] for up to 100 limits. The answers have the same order.
+// CheckMany is [Client.Check] for up to 100 limits. The results have the same order.
 func (c *Client) CheckMany(ctx context.Context, checks LimitChecks) (LimitAnswers, error) {
 	if slices.ContainsFunc(checks.Checks, func(l LimitCheck) bool { return l.IdempotencyKey != "" }) {
 		return LimitAnswers{}, errKeyInBatch

@@ -29,13 +29,13 @@ func (c Change[T]) IsZero() bool { return !c.given }
 // MarshalJSON returns the value, or null for a removal.
 func (c Change[T]) MarshalJSON() ([]byte, error) { return json.Marshal(c.value) }
 
-// Only an id goes into a URL: other text could name another path, or be the key's secret.
+// Only an id goes into a URL: another string could select another path, or be the key's secret.
 var (
 	keyID    = regexp.MustCompile(`^key_[0-9a-z]+$`)
 	errKeyID = errors.New("sluice: id must be the id of a key, which begins with key_")
 )
 
-// CreateKey makes an API key. Only this answer has its secret. Managing keys needs the scope api-keys:manage.
+// CreateKey creates an API key. Only this response contains its secret. Managing keys needs the scope api-keys:manage.
 func (c *Client) CreateKey(ctx context.Context, key KeyCreation) (NewAPIKey, error) {
 	return call[NewAPIKey](ctx, c, request{method: http.MethodPost, path: "/api-keys", body: key, idempotencyKey: cmp.Or(key.IdempotencyKey, rand.Text())})
 }
@@ -56,7 +56,7 @@ func (c *Client) UpdateKey(ctx context.Context, id string, update KeyUpdate) (AP
 	return c.taggedKey(ctx, request{method: http.MethodPatch, path: "/api-keys/" + id, body: update, ifMatch: update.IfMatch})
 }
 
-// RotateKey gives a key a new secret. Without a grace period the previous secret ends at once.
+// RotateKey gives a key a new secret. Without a grace period the previous secret expires immediately.
 func (c *Client) RotateKey(ctx context.Context, id string, rotation KeyRotation) (RotatedKey, error) {
 	if !keyID.MatchString(id) {
 		return RotatedKey{}, errKeyID
@@ -65,8 +65,8 @@ func (c *Client) RotateKey(ctx context.Context, id string, rotation KeyRotation)
 	return call[RotatedKey](ctx, c, request{method: http.MethodPost, path: "/api-keys/" + id + "/rotate", body: rotation, idempotencyKey: once})
 }
 
-// RevokeKey ends a key and stops the keys that it made. If the key is gone already, the problem is not_found. That can also be the
-// result of an attempt whose answer was lost.
+// RevokeKey revokes a key and disables the keys that it created. If the key no longer exists, the problem is not_found.
+// That can also be the result of an attempt whose response was lost.
 func (c *Client) RevokeKey(ctx context.Context, id string) error {
 	if !keyID.MatchString(id) {
 		return errKeyID

@@ -69,7 +69,7 @@ func RemoteIP(r *http.Request) netip.Addr {
 }
 
 // Authenticate returns middleware that admits requests with a valid credential in X-API-Key or Authorization: Bearer, within the
-// credential's limit. It answers other requests with a problem (RFC 9457): 400, 401, 402, 403, 429 or 503.
+// credential's limit. Other requests get a problem (RFC 9457): 400, 401, 402, 403, 429 or 503.
 func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 	if o.ClientIP == nil {
 		o.ClientIP = RemoteIP
@@ -113,7 +113,7 @@ func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 	}
 }
 
-// Limit returns middleware that admits a request if its check is allowed. It answers other requests with 429 or 503. A request that costs
+// Limit returns middleware that admits a request if its check is allowed. Other requests get 429 or 503. A request that costs
 // more than the limit gets a 429 without Retry-After. An invalid check is the application's mistake, and gets a 500.
 func (c *Client) Limit(check func(*http.Request) LimitCheck, o LimitOptions) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
@@ -174,11 +174,11 @@ func readCredential(w http.ResponseWriter, r *http.Request) (string, bool) {
 }
 
 // passUndecided reports whether a request without a verdict may pass, and otherwise refuses it. A refusal of the service's own
-// key never opens the door, because clients can use up that key's limit.
+// key never lets a request pass, because clients can use up that key's limit.
 func passUndecided(w http.ResponseWriter, r *http.Request, err error, failOpen bool, onError func(*http.Request, error)) bool {
 	pass := failOpen && errors.Is(err, ErrUnavailable) && r.Context().Err() == nil // a client may have chosen the deadline
 	switch {
-	case errors.Is(err, context.Canceled): // the client has hung up
+	case errors.Is(err, context.Canceled): // the client has disconnected
 	case onError != nil:
 		onError(r, err)
 	default:
@@ -216,7 +216,7 @@ func showBalance(h http.Header, balances []BalanceLeft) {
 	}
 }
 
-// refusal is the problem that the middleware answers with.
+// refusal is the problem that the middleware responds with.
 type refusal struct {
 	Title    string   `json:"title"`
 	Status   int      `json:"status"`
@@ -231,7 +231,7 @@ func refuse(w http.ResponseWriter, code, detail string) {
 	writeRefusal(w, refusal{Code: code, Detail: detail})
 }
 
-// writeRefusal answers with p, and with the status that belongs to its code.
+// writeRefusal responds with p, and with the status that belongs to its code.
 func writeRefusal(w http.ResponseWriter, p refusal) {
 	h, status := w.Header(), http.StatusUnauthorized
 	switch p.Code {
@@ -266,6 +266,6 @@ func writeRefusal(w http.ResponseWriter, p refusal) {
 	h.Set("Content-Type", "application/problem+json")
 	w.WriteHeader(status)
 	p.Title, p.Status = http.StatusText(status), status
-	// An error says only that the client has gone.
+	// An error says only that the client has disconnected.
 	_ = json.NewEncoder(w).Encode(p)
 }

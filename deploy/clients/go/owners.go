@@ -13,7 +13,7 @@ func (c *Client) GetOwner(ctx context.Context, owner string) (Owner, error) {
 	return c.taggedOwner(ctx, owner, request{method: http.MethodGet})
 }
 
-// UpdateOwner changes the fields that are set in update. It creates the owner if there is none.
+// UpdateOwner changes the fields that are set in update. It creates the owner if it does not exist.
 func (c *Client) UpdateOwner(ctx context.Context, owner string, update OwnerUpdate) (Owner, error) {
 	return c.taggedOwner(ctx, owner, request{method: http.MethodPatch, body: update, ifMatch: update.IfMatch})
 }

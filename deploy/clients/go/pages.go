@@ -9,7 +9,7 @@ import (
 	"net/url"
 )
 
-// queryOf makes a query from a filter's JSON, so that a newly generated field needs no code here.
+// queryOf builds a query from a filter's JSON, so that a newly generated field needs no code here.
 func queryOf(filter any) (url.Values, error) {
 	var fields map[string]any
 	data, err := json.Marshal(filter)

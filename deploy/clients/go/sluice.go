@@ -4,14 +4,14 @@
 // Start with [New]. [Client.Authenticate] and [Client.Limit] are middleware for net/http. [VerifyWebhook] checks the events that
 // the cluster sends.
 //
-// A refused credential or check is an answer, not an error: read Valid or Allowed. If Sluice refuses the call itself, the error
+// A refused credential or check is a result, not an error: read Valid or Allowed. If Sluice refuses the call itself, the error
 // is a [*Problem]. If no node can decide, the error is [ErrUnavailable].
 //
-// A client stays with one node until that node fails, and then repeats the call at the next one. If an answer is lost, a
-// verification or check can therefore spend twice. A charge after the answer is not repeated then, and a key is never created
-// or rotated twice. Nothing is cached, so a revocation holds as soon as the node knows it.
+// A client stays with one node until that node fails, and then retries the call at the next one. If a response is lost, a
+// verification or check can therefore spend twice. A charge after the response is not retried then, and a key is never created
+// or rotated twice. Nothing is cached, so a revocation applies as soon as the node learns of it.
 //
-// The types of requests and answers are generated. A field with its zero value is left out of a request, and null in an answer
+// The types of requests and responses are generated. A field with its zero value is left out of a request, and null in a response
 // becomes the zero value.
 package sluice
 
@@ -29,8 +29,8 @@ import (
 // DefaultTimeout is the default of [Config.Timeout].
 const DefaultTimeout = 2 * time.Second
 
-// ErrUnavailable means that every attempt ended with a network error, a time-out or a status of 500 or above.
-// The call may have had its effect.
+// ErrUnavailable means that every attempt ended with a network error, a timeout or a status of 500 or above.
+// The call may have taken effect.
 var ErrUnavailable = errors.New("sluice: no node can decide")
 
 // Config configures a [Client].
@@ -39,14 +39,14 @@ type Config struct {
 	Nodes []string
 	// Key is the service's own API key. Each call spends one unit of its limit, except a verification that is refused.
 	Key string
-	// Timeout bounds one attempt. A call makes at most one attempt per node, or two if there is only one URL.
+	// Timeout limits one attempt. A call makes at most one attempt per node, or two if there is only one URL.
 	// An attempt to create or rotate a key gets at least ten seconds.
 	Timeout time.Duration
 	// Transport is optional. Set it for a private certificate authority or for tracing.
 	Transport http.RoundTripper
 }
 
-// Client calls a cluster. It is safe for concurrent use, and keeps connections open: make one and share it.
+// Client calls a cluster. It is safe for concurrent use, and keeps connections open: create one and share it.
 type Client struct {
 	nodes   []string
 	key     string
@@ -57,7 +57,7 @@ type Client struct {
 	organization atomic.Pointer[string] // of the key; nil until it is needed
 }
 
-// New returns a client, or says what is wrong with cfg. It does not connect.
+// New returns a client, or an error if cfg is invalid. It does not connect.
 func New(cfg Config) (*Client, error) {
 	c := &Client{key: strings.TrimSpace(cfg.Key), timeout: cmp.Or(cfg.Timeout, DefaultTimeout)}
 	switch {
@@ -87,7 +87,7 @@ func New(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Error describes the problem for people. Programs decide by Code, which is empty if the answer came from a proxy.
+// Error describes the problem for people. Programs should check Code, which is empty if the response came from a proxy.
 func (p *Problem) Error() string {
 	text := fmt.Sprintf("sluice: %d %s: %s", p.Status, cmp.Or(p.Code, p.Title), p.Detail)
 	for _, e := range p.Errors {

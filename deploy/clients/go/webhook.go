@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// webhookTolerance is how far a message's time may be from the receiver's. It bounds how long a recorded message can be replayed.
+// webhookTolerance is how far a message's time may be from the receiver's. It limits how long a recorded message can be replayed.
 const webhookTolerance = 5 * time.Minute
 
 // ErrInvalidWebhook means that a message is not signed with the secret, or was not sent within five minutes of now.
@@ -22,7 +22,7 @@ var ErrInvalidWebhook = errors.New("sluice: the webhook is not valid")
 
 // WebhookEvent is a message that the cluster has sent to a webhook.
 type WebhookEvent struct {
-	// ID is the same for each delivery of the message. Use it to ignore repetitions.
+	// ID is the same for each delivery of the message. Use it to ignore duplicates.
 	ID string `json:"-"`
 	// Type is the name of the event, such as quota.reached.
 	Type string `json:"type"`

@@ -5,13 +5,13 @@ import type * as api from "./types.gen.js";
 const maxCheckKeyBytes = 256;
 
 /**
- * The client of a cluster. Make one and share it.
+ * The client of a cluster. Create one and share it.
  *
- * A refused credential or check is an answer: read `valid` or `allowed`. A call rejects with `SluiceError` if Sluice refuses the
- * call itself, and with `UnavailableError` if no node can decide.
+ * A refused credential or check is a result, not an error: read `valid` or `allowed`. A call rejects with `SluiceError` if Sluice
+ * refuses the call itself, and with `UnavailableError` if no node can decide.
  *
- * A failed call is repeated at the next node. If an answer is lost, a verification or check can therefore spend twice. A charge
- * after the answer is not repeated then, and a key is never created or rotated twice. Nothing is cached.
+ * A failed call is retried at the next node. If a response is lost, a verification or check can therefore spend twice. A charge
+ * after the response is not retried then, and a key is never created or rotated twice. Nothing is cached.
  */
 export class Sluice {
   readonly #transport: Transport;
@@ -21,7 +21,7 @@ export class Sluice {
     this.#transport = new Transport(options);
   }
 
-  /** Says who holds an API key or access token, and spends from its limit. Needs the scope `tokens:introspect`. */
+  /** Identifies the holder of an API key or access token, and spends from its limit. Needs the scope `tokens:introspect`. */
   async verify(check: api.KeyCheck, options?: IdempotentOptions): Promise<api.KeyVerdict> {
     return this.#transport.send("POST", "/keys/verify", { ...options, body: check });
   }
@@ -36,13 +36,13 @@ export class Sluice {
     return this.#transport.send("POST", "/limits/check", { ...options, body: fitKey(check), atMostOnce: chargesAfter(check) });
   }
 
-  /** `check` for up to 100 limits. The answers have the same order. */
+  /** `check` for up to 100 limits. The results have the same order. */
   async checkMany(batch: api.LimitChecks, options?: IdempotentOptions): Promise<api.LimitAnswers> {
     const body = { ...batch, checks: batch.checks.map(fitKey) };
     return this.#transport.send("POST", "/limits/check-many", { ...options, body, atMostOnce: batch.checks.some(chargesAfter) });
   }
 
-  /** Makes an API key. Only this answer has its secret. Managing keys needs the scope `api-keys:manage`. */
+  /** Creates an API key. Only this response contains its secret. Managing keys needs the scope `api-keys:manage`. */
   async createKey(key: api.KeyCreation, options?: IdempotentOptions): Promise<api.NewAPIKey> {
     return this.#transport.send("POST", "/api-keys", { ...once(options), body: key });
   }
@@ -57,14 +57,14 @@ export class Sluice {
     return this.#transport.send("PATCH", keyPath(id), { ...options, body: update });
   }
 
-  /** Gives a key a new secret. Without a grace period the previous secret ends at once. */
+  /** Gives a key a new secret. Without a grace period the previous secret expires immediately. */
   async rotateKey(id: string, rotation: api.KeyRotation = {}, options?: IdempotentOptions): Promise<api.RotatedKey> {
     return this.#transport.send("POST", `${keyPath(id)}/rotate`, { ...once(options), body: rotation });
   }
 
   /**
-   * Ends a key and stops the keys that it made. If the key is gone already, the error's code is `not_found`. That can also be the
-   * result of an attempt whose answer was lost.
+   * Revokes a key and disables the keys that it created. If the key no longer exists, the error's code is `not_found`.
+   * That can also be the result of an attempt whose response was lost.
    */
   async revokeKey(id: string, options?: CallOptions): Promise<void> {
     return this.#transport.send("DELETE", keyPath(id), { ...options });
@@ -80,7 +80,7 @@ export class Sluice {
     return this.#transport.send("GET", await this.#organizationPath(ownerPath(owner), options), { ...options });
   }
 
-  /** Changes the fields that are given, and creates the owner if there is none. `null` removes a value. */
+  /** Changes the fields that are given, and creates the owner if it does not exist. `null` removes a value. */
   async updateOwner(owner: string, update: api.OwnerUpdate, options?: UpdateOptions): Promise<Tagged<api.Owner>> {
     return this.#transport.send("PATCH", await this.#organizationPath(ownerPath(owner), options), { ...options, body: update });
   }
@@ -96,7 +96,7 @@ export class Sluice {
     for await (const page of this.#pages<api.OwnerPage>(path, filter, options)) yield* page.data;
   }
 
-  /** Makes a prepaid balance, or returns the one that exists. Changing balances needs the scope `balances:manage`. */
+  /** Creates a prepaid balance, or returns the existing one. Changing balances needs the scope `balances:manage`. */
   async createBalance(balance: api.BalanceRequest, options?: CallOptions): Promise<api.Balance> {
     return this.#transport.send("POST", "/balances", { ...options, body: balance });
   }
@@ -111,7 +111,7 @@ export class Sluice {
     return this.#transport.send("PATCH", balancePath(id), { ...options, body: update });
   }
 
-  /** Ends all grants of a balance. */
+  /** Revokes all grants of a balance. */
   async clearBalance(id: string, options?: IdempotentOptions): Promise<api.Balance> {
     return this.#transport.send("POST", `${balancePath(id)}/clear`, once(options));
   }
@@ -131,17 +131,17 @@ export class Sluice {
     for await (const page of this.#pages<api.BalanceEntryPage>(`${balancePath(id)}/entries`, {}, options)) yield* page.data;
   }
 
-  /** Adds an amount to a balance. It is safe to repeat, because a balance takes each reference once. */
+  /** Adds an amount to a balance. It is safe to repeat, because each reference counts only once. */
   async createGrant(balanceId: string, grant: api.GrantRequest, options?: CallOptions): Promise<api.Grant> {
     return this.#transport.send("POST", `${balancePath(balanceId)}/grants`, { ...options, body: grant });
   }
 
-  /** Ends what is left of a grant. */
+  /** Revokes what is left of a grant. */
   async revokeGrant(balanceId: string, grantId: string, options?: CallOptions): Promise<void> {
     return this.#transport.send("DELETE", `${balancePath(balanceId)}/grants/${checkId(grantId, "grant", "grt_")}`, { ...options });
   }
 
-  /** Sets units aside, or rejects with the code `insufficient_balance` or `balance_held`. Needs the scope `balances:spend`. */
+  /** Reserves units, or rejects with the code `insufficient_balance` or `balance_held`. Needs the scope `balances:spend`. */
   async createHold(balanceId: string, hold: api.HoldRequest, options?: IdempotentOptions): Promise<api.Hold> {
     return this.#transport.send("POST", `${balancePath(balanceId)}/holds`, { ...options, body: hold, atMostOnce: true });
   }
@@ -151,7 +151,7 @@ export class Sluice {
     return this.#transport.send("POST", `${holdPath(id)}/settle`, { ...options, body: settlement });
   }
 
-  /** Makes an open hold last longer. */
+  /** Extends an open hold. */
   async renewHold(id: string, renewal: api.HoldRenewal = {}, options?: CallOptions): Promise<api.Hold> {
     return this.#transport.send("POST", `${holdPath(id)}/renew`, { ...options, body: renewal });
   }
@@ -213,7 +213,7 @@ const once = (options?: IdempotentOptions) => ({ ...options, idempotencyKey: opt
 
 const chargesAfter = (check: api.LimitCheck) => check.charge === "after";
 
-/** Keys often come from requests, so any text has to work. */
+/** Keys often come from requests, so any string has to work. */
 function fitKey(check: api.LimitCheck): api.LimitCheck {
   if (typeof check.key !== "string") throw new TypeError("sluice: the key of a check must be a string");
   const bytes = Buffer.from(check.key); // replaces lone surrogates
@@ -221,7 +221,7 @@ function fitKey(check: api.LimitCheck): api.LimitCheck {
   return { ...check, key };
 }
 
-/** Only an id goes into a URL: other text could name another path, or be the key's secret. */
+/** Only an id goes into a URL: another string could select another path, or be the key's secret. */
 function checkId(id: string, kind: string, prefix: string): string {
   if (new RegExp(`^${prefix}[0-9a-z]+$`).test(id)) return id;
   throw new TypeError(`sluice: id must be the id of a ${kind}, which begins with ${prefix}`);

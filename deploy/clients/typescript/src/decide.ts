@@ -1,4 +1,4 @@
-// What the middleware does, apart from any framework.
+// The middleware's logic, independent of any framework.
 
 import { type IncomingHttpHeaders, STATUS_CODES } from "node:http";
 import { isIP } from "node:net";
@@ -12,7 +12,7 @@ export interface FailureOptions {
    * stays undefined. No other error lets a request pass.
    */
   failOpen?: boolean;
-  /** Is told why a request got no verdict. The default is `console.error`. */
+  /** Receives the reason why a request got no verdict. The default is `console.error`. */
   onError?: (error: unknown) => void;
 }
 
@@ -40,7 +40,7 @@ export interface Decision {
 // and a request must not be able to make the cluster look unavailable.
 const maxCredentialLength = 10_000;
 
-/** The highest limit and the highest cost that Sluice takes. */
+/** The highest limit and the highest cost that Sluice accepts. */
 export const maxUnits = 1e12;
 
 // The longest Retry-After, in seconds, that the clients of model APIs should sleep through.
@@ -76,7 +76,7 @@ function refuseAs({ code, detail, rate_limit, reason, exceeded, violated_policie
   return refuse(code, detail, rate_limit, Object.fromEntries(members.filter(([, value]) => value?.length)));
 }
 
-/** A refusal of the service's own key never opens the door, because clients can use up that key's limit. */
+/** A refusal of the service's own key never lets a request pass, because clients can use up that key's limit. */
 export function withoutVerdict(error: unknown, { failOpen, onError = (e) => console.error(String(e)) }: FailureOptions): Decision {
   onError(error);
   // A retry would send the same check.
@@ -84,12 +84,12 @@ export function withoutVerdict(error: unknown, { failOpen, onError = (e) => cons
   return failOpen === true && error instanceof UnavailableError ? {} : refuse("cluster_unavailable", "the request cannot be checked now");
 }
 
-/** Metadata, headers and environment variables hold numbers as texts. Other values stay as they are. */
+/** Metadata, headers and environment variables contain numbers as strings. Other values stay as they are. */
 export function asNumber<T>(value: T): T | number {
   return typeof value === "string" && /^\s*(\d+|Infinity)\s*$/.test(value) ? Number(value) : value;
 }
 
-/** Behind a proxy, ip is the text of a header, and may have brackets, a zone or a port. */
+/** Behind a proxy, ip is the value of a header, and may have brackets, a zone or a port. */
 function addressOf(ip: string): string | undefined {
   const bare = /^\[(.*)\](?::\d+)?$/.exec(ip) ?? /^([^:]*):\d+$/.exec(ip);
   const [address] = (bare?.[1] ?? ip).split("%");

@@ -3,7 +3,7 @@ import type { Problem } from "./types.gen.js";
 /** Sluice has refused the call itself: the service's key, its scopes or its limit, or the input. */
 export class SluiceError extends Error {
   override readonly name = "SluiceError";
-  /** Stable: decide by this. It is empty if the answer came from a proxy. */
+  /** A stable code for programs to check. It is empty if the response came from a proxy. */
   readonly code: string;
   // The status stays in here. Express and Fastify would send an error's own status to the service's client.
   readonly problem: Problem;
@@ -20,7 +20,7 @@ export class SluiceError extends Error {
   }
 }
 
-/** Every attempt ended with a network error, a time-out or a status of 500 or above. The call may have had its effect. */
+/** Every attempt ended with a network error, a timeout or a status of 500 or above. The call may have taken effect. */
 export class UnavailableError extends AggregateError {
   override readonly name = "UnavailableError";
 

@@ -3,7 +3,7 @@ import { asNumber, type FailureOptions, maxUnits, withoutVerdict } from "./decid
 import type { LimitCheck } from "./types.gen.js";
 
 export interface StoreOptions extends FailureOptions {
-  /** Stands before every key; `rl:` by default. Limiters with the same prefix and window share their counts. */
+  /** The prefix of every key; `rl:` by default. Limiters with the same prefix and window share their counts. */
   prefix?: string;
   /** `sliding_window` by default. */
   algorithm?: LimitCheck["algorithm"];
@@ -24,16 +24,16 @@ interface Hits {
 
 const maxWindowSeconds = 31 * 24 * 3600;
 
-/** The answer if Sluice does not count: the limit is as good as infinite, or the store fails open. */
+/** The result if Sluice does not count: the limit is effectively infinite, or the store fails open. */
 function uncounted(totalHits: number, check: { window_seconds: number }): Hits {
   return { totalHits, resetTime: new Date(Date.now() + check.window_seconds * 1000) };
 }
 
 /**
- * A store for express-rate-limit. Sluice decides, and the store reports a count that makes the limiter agree. So the limit holds
- * over all processes and nodes, and refused requests do not count.
+ * A store for express-rate-limit. Sluice decides, and the store reports a count that makes the limiter agree. So the limit applies
+ * across all processes and nodes, and refused requests do not count.
  *
- * Sluice needs the limit before it counts, and gives no hits back. So a function as `limit`, `skipFailedRequests`,
+ * Sluice needs the limit before it counts, and does not refund hits. So a function as `limit`, `skipFailedRequests`,
  * `skipSuccessfulRequests` and `resetKey` are errors. Prefer `failOpen` to `passOnStoreError`, which also admits everything once
  * the service's own key has used up its limit.
  */
@@ -64,7 +64,7 @@ export class SluiceStore {
     } catch (error) {
       const { refusal } = withoutVerdict(error, this.#options);
       if (!refusal) return uncounted(1, check);
-      // Express answers with the status and headers of an error.
+      // Express responds with the status and headers of an error.
       const headers = refusal.status === 503 ? { "Retry-After": "1" } : {};
       throw Object.assign(new Error(String(refusal.detail)), { status: refusal.status, headers });
     }

@@ -6,7 +6,7 @@ export interface SluiceOptions {
   /** The service's own API key. Each call spends one unit of its limit. */
   key: string;
   /**
-   * Bounds one attempt; 2000 by default. A call makes at most one attempt per node, or two if there is only one URL.
+   * The timeout of one attempt; 2000 by default. A call makes at most one attempt per node, or two if there is only one URL.
    * An attempt to create or rotate a key gets at least ten seconds.
    */
   timeoutMs?: number;
@@ -15,17 +15,17 @@ export interface SluiceOptions {
 }
 
 export interface CallOptions {
-  /** Ends the call, which then rejects with the signal's reason. */
+  /** Aborts the call, which then rejects with the signal's reason. */
   signal?: AbortSignal;
 }
 
 export interface IdempotentOptions extends CallOptions {
-  /** For 24 hours, a call with the same key and body gets the first answer again, and has no effect. It should be hard to guess. */
+  /** For 24 hours, a call with the same key and body gets the first response again, and has no effect. It should be hard to guess. */
   idempotencyKey?: string;
 }
 
 export interface UpdateOptions extends CallOptions {
-  /** The `etag` of an earlier answer. If the record has changed since, the error's code is `precondition_failed`. */
+  /** The `etag` of an earlier response. If the record has changed since, the error's code is `precondition_failed`. */
   ifMatch?: string;
 }
 
@@ -38,7 +38,7 @@ interface Call extends IdempotentOptions, UpdateOptions {
   atMostOnce?: boolean;
 }
 
-// The least time for an answer with a new secret. The node may wait for an election, and a client that gave up meanwhile would
+// The minimum timeout for a response with a new secret. The node may wait for an election, and a client that gave up meanwhile would
 // never learn the secret.
 const secretTimeoutMs = 10_000;
 
@@ -85,13 +85,13 @@ export class Transport {
       } catch (error) {
         // If an earlier attempt is still in flight, the call is not refused: its result is unknown.
         if (error instanceof SluiceError && error.problem.status < 500 && error.code !== "idempotency_key_in_use") throw error;
-        // The caller's time-out counts as the node's failure. Otherwise short time-outs would never leave a silent node.
+        // The caller's timeout counts as the node's failure. Otherwise short timeouts would never cause a failover.
         const cancelled = signal?.aborted && signal.reason?.name !== "TimeoutError";
         if (!cancelled && this.#current === at) this.#current = (at + 1) % count;
         signal?.throwIfAborted();
         const cause = (error instanceof Error && error.cause) || error; // fetch itself says only "fetch failed"
         failures.push(new Error(`${this.#nodes[at]}: ${cause instanceof AggregateError ? cause.errors : cause}`, { cause }));
-        // The repetition of a conditional change would take its own effect for another writer's.
+        // A retry of a conditional change would mistake the first attempt's effect for another writer's.
         if ((atMostOnce || ifMatch) && !hadNoEffect(cause)) break;
       }
     }

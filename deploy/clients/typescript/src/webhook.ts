@@ -2,12 +2,12 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
 import type { AuditEvent } from "./types.gen.js";
 
-// How far a message's time may be from the receiver's. It bounds how long a recorded message can be replayed.
+// How far a message's time may be from the receiver's. It limits how long a recorded message can be replayed.
 const toleranceMs = 5 * 60_000;
 
 /** A message that the cluster has sent to a webhook. */
 export interface WebhookEvent {
-  /** The same for each delivery of the message. Use it to ignore repetitions. */
+  /** The same for each delivery of the message. Use it to ignore duplicates. */
   id: string;
   /** The name of the event, such as `quota.reached`. */
   type: string;
@@ -19,7 +19,7 @@ export interface WebhookEvent {
 /** A message is not signed with the secret, or was not sent within five minutes of now. */
 export class WebhookError extends Error {
   override readonly name = "WebhookError";
-  /** Express and Fastify answer with this status. */
+  /** Express and Fastify respond with this status. */
   readonly status = 400;
 }
 
