@@ -28,7 +28,7 @@ type Restored struct {
 	SigningKeysKept bool `json:"signing_keys_kept"`
 }
 
-// RestoreLoss counts what is newer than a backup.
+// RestoreLoss counts four kinds of changes that are newer than a backup. A restore undoes the other kinds too.
 type RestoreLoss struct {
 	Keys        int `json:"keys"`
 	Rotations   int `json:"rotations"`
@@ -48,8 +48,7 @@ func (l RestoreLoss) String() string {
 		count(l.Keys, "key"), count(l.Rotations, "rotation"), count(l.Revocations, "revocation"), count(l.Accounts, "account"))
 }
 
-// Warning returns what an operator must know before the restore.
-func (l RestoreLoss) Warning() string {
-	return "a restore undoes every change since the backup, including " + l.String() + ". " +
-		"To keep newer keys, make a backup now: `sluice backup export` brings them back after the restore"
-}
+// RestoreWarning is what an operator must know before a restore. It has no numbers, because [RestoreLoss] misses most kinds of changes.
+const RestoreWarning = "a restore undoes every change since the backup: " +
+	"revoked and disabled keys, suspended customers, removed members and old passwords work again, and newer keys and accounts are gone. " +
+	"To keep newer keys, make a backup now: `sluice backup export` brings them back after the restore"

@@ -252,7 +252,8 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 		return restored, nil
 	case restored.Lost != nil && options.Replace == "":
 		return nil, web.NewAdminProblem(http.StatusConflict, "conflict",
-			fmt.Sprintf("cluster %s has users or keys, and %s. Confirm with --force --yes-replace %[1]s", restored.Cluster, restored.Lost.Warning()))
+			fmt.Sprintf("cluster %s has users or keys, and %s. Confirm with --force --yes-replace %[1]s",
+				restored.Cluster, adminapi.RestoreWarning))
 	}
 	if sv.replica.LeaderID() != sv.self {
 		// The leader merges the backup, and the file is on this node.

@@ -54,7 +54,7 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 	header := sent.header
 	return c.Print(env, restored, func(w io.Writer) error {
 		if restored.Lost != nil {
-			fmt.Fprintf(w, "! lost: %s; `sluice backup export` brings keys back from a newer backup\n", restored.Lost)
+			fmt.Fprintln(w, "! every change since the backup is lost; `sluice backup export` brings keys back from a newer backup")
 		}
 		fmt.Fprintf(w, "%s now has what this backup holds: %s\n", restored.Cluster, describe(header))
 		fmt.Fprintln(w, quotasNote(sent.hasQuotas, header.ClusterID == restored.Cluster))
@@ -91,7 +91,7 @@ func (c *RestoreCommand) ask(ctx context.Context, env shell.Env, path string) er
 	case err != nil || preview.Lost == nil:
 		return err
 	}
-	return client.Confirm(ctx, "! "+preview.Lost.Warning()+"\nRestore the backup?")
+	return client.Confirm(ctx, "! "+adminapi.RestoreWarning+"\nRestore the backup?")
 }
 
 // quotasNote says what a restore has done to quotas. own is true if the cluster has made the backup itself.

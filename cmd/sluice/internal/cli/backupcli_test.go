@@ -309,7 +309,7 @@ func TestRestore_SaysWhatItLoses(t *testing.T) {
 		{operator, "key create first", 0, "^sk_"},
 		{operator, "key create second", 0, "^sk_"},
 		{operator, "cluster rotate-signing-key", 0, "signs from"},
-		{operator, "restore " + file, 1, "2 keys, 1 rotation, 0 revocations and 0 accounts.*sluice backup export.*--force --yes-replace clu_"},
+		{operator, "restore " + file, 1, `undoes every change\D*sluice backup export\D*--force --yes-replace clu_`},
 	})
 	secrets, err := m.Node.State().ClusterSecrets()
 	if err != nil {
@@ -324,9 +324,9 @@ func TestRestore_SaysWhatItLoses(t *testing.T) {
 			t.Errorf("with the answer %q: code %d, want %d and %s in\n%s", answer, code, wantCode, want, &out)
 		}
 	}
-	restore("n\n", cli.ExitFailed, `(?s)2 keys, 1 rotation.*\[y/N\].*nothing was changed`)
-	restore("y\n", cli.ExitDone, `(?s)\[y/N\].*lost: 2 keys, 1 rotation.*keeps its own signing keys`)
-	restore("", cli.ExitDone, "^! lost: 0 keys, 0 rotations")
+	restore("n\n", cli.ExitFailed, `(?s)undoes every change\D*\[y/N\].*nothing was changed`)
+	restore("y\n", cli.ExitDone, `(?s)\[y/N\].*since the backup is lost.*keeps its own signing keys`)
+	restore("", cli.ExitDone, "^! every change since the backup is lost")
 	runCommandSteps(t, []commandStep{{operator, "audit --event cluster.restored", 0, "2 keys, 1 rotation"}})
 	if keys, err := m.Node.State().SigningKeys(); len(keys) != 2 {
 		t.Errorf("the cluster has %d signing keys, %v; want the retired one and its successor", len(keys), err)
