@@ -232,17 +232,17 @@ func (a accounts) rowsOfOwner(org, owner string) ([]state.BackupRow, error) {
 	return slices.DeleteFunc(rows, func(row state.BackupRow) bool { return row.Key != nil && row.Key.OrganizationID != found[0] }), nil
 }
 
-// causeOf returns why a key is revoked, or 0. bound is the key under its makers' restrictions.
-func (a accounts) causeOf(key, bound *state.APIKey) state.Cause {
+// causeOf returns why a key is revoked, or 0, and the run that has revoked it. bound is the key under its makers' restrictions.
+func (a accounts) causeOf(key, bound *state.APIKey) (cause state.Cause, run int64) {
 	switch r := entityOf[state.Revocation](a.get(record.RevocationKey(key.OrganizationID, key.ID))); {
 	case r != nil:
-		return r.Cause
+		return r.Cause, r.Run
 	case key.RevokedAt != 0:
-		return state.CauseAge
+		return state.CauseAge, 0
 	case bound.RevokedAt != 0:
-		return state.CauseMaker
+		return state.CauseMaker, 0
 	}
-	return 0
+	return 0, 0
 }
 
 // ownersAndKeys returns the rows of the wanted owners and keys. Each key follows the key that made it.
@@ -265,7 +265,7 @@ func (a accounts) ownersAndKeys(wanted func(org, owner string) bool, named bool)
 		}
 		bound, makers := *key, state.LineageOf(key.CreatedBy, a.user, a.key)
 		makers.Bind(&bound)
-		cause := a.causeOf(key, &bound)
+		cause, run := a.causeOf(key, &bound)
 		// What has ended the key may not be among the rows.
 		key.RevokedAt = bound.RevokedAt
 		if revoking[record.OwnerID(key.OrganizationID, key.Owner)] {
@@ -274,7 +274,8 @@ func (a accounts) ownersAndKeys(wanted func(org, owner string) bool, named bool)
 		if bound.HasMetadata {
 			key.Metadata = a.metadata(bound.MetadataID())
 		}
-		generations[len(makers.Makers)] = append(generations[len(makers.Makers)], state.BackupRow{Key: key, Named: named, Cause: cause})
+		depth := len(makers.Makers)
+		generations[depth] = append(generations[depth], state.BackupRow{Key: key, Named: named, Cause: cause, Run: run})
 	}
 	return append(rows, slices.Concat(generations[:]...)...)
 }

@@ -421,6 +421,94 @@ func TestImportBackup_CarriesLeaksOverARestore(t *testing.T) {
 	u.wantSecrets(map[string]string{"secret key_maker": state.KeyEnabled, "secret key_leaked": state.KeyRevoked, "secret key_child": state.KeyRevoked})
 }
 
+// The newer backup knows which revocation each key is under. Undoing the one that the restore has brought back must not revive them.
+func TestImportBackup_CarriesRunsOverARestore(t *testing.T) {
+	t.Parallel()
+	u := newUndoing(t, state.Level9)
+	revokeAll := func(ids ...string) int64 {
+		run := u.Must(state.StartRevocationRun{OrganizationID: "org_t"}).Run
+		for _, id := range ids {
+			u.Must(state.RevokeKeyAmongAll{KeyID: id, At: u.Now, Run: run})
+		}
+		return run
+	}
+	ids := []string{"key_same", "key_named", "key_again", "key_later"}
+	for _, id := range ids {
+		u.addKey(id, "usr_ada", "")
+	}
+	first := revokeAll("key_same", "key_named", "key_again")
+	older := fsmtest.TakeSnapshot(t, u.FSM)
+	u.Must(state.RevokeKey{KeyID: "key_named", Actor: byOperator, At: u.Now})
+	u.Must(state.ReinstateKeys{KeyIDs: []string{"key_again"}})
+	second := revokeAll("key_again", "key_later")
+	rows := u.extract(teamOnly)
+	if err := u.FSM.Restore(fsmtest.Reader(older)); err != nil {
+		t.Fatal(err)
+	}
+	u.imports(rows, map[string]byte{"key_named": state.RowUpdated, "key_again": state.RowUpdated, "key_later": state.RowUpdated})
+	u.imports(rows, nil)
+
+	want := []state.RevocationRun{{Start: first}, {Start: second}}
+	if got, err := u.View.RevocationRuns("org_t"); !reflect.DeepEqual(got, want) || err != nil {
+		t.Errorf("the runs are %+v, %v; want %+v", got, err, want)
+	}
+	u.Must(state.ReinstateKeys{KeyIDs: ids, OnlyAllKeys: true, Run: first})
+	u.wantSecrets(map[string]string{
+		"secret key_same": state.KeyEnabled, "secret key_named": state.KeyRevoked,
+		"secret key_again": state.KeyRevoked, "secret key_later": state.KeyRevoked,
+	})
+	u.Must(state.ReinstateKeys{KeyIDs: ids, OnlyAllKeys: true, Run: second})
+	u.wantSecrets(map[string]string{
+		"secret key_named": state.KeyRevoked, "secret key_again": state.KeyEnabled, "secret key_later": state.KeyEnabled,
+	})
+}
+
+// A node of 0.8.0 knows no runs, and must have the same records.
+func TestImportBackup_StoresNoRunBelowLevel9(t *testing.T) {
+	t.Parallel()
+	u := newUndoing(t, state.Level8)
+	u.addKey("key_revoked", "usr_ada", "")
+	u.addKey("key_live", "usr_ada", "")
+	u.Must(state.RevokeKeyAmongAll{KeyID: "key_revoked", At: u.Now, Run: 1})
+	var rows []state.BackupRow
+	for _, id := range []string{"key_revoked", "key_live"} {
+		key := u.key(id)
+		key.RevokedAt = u.Now + 1
+		rows = append(rows, state.BackupRow{Key: key, Cause: state.CauseAllKeys, Run: 1})
+	}
+	u.imports(rows, map[string]byte{"key_live": state.RowUpdated})
+	for _, r := range fsmtest.Get[[]state.Revocation](t)(u.View.Revocations("org_t", "", 9)) {
+		if r.Run != 0 {
+			t.Errorf("%s has the run %d, want none", r.KeyID, r.Run)
+		}
+	}
+	if runs, err := u.View.RevocationRuns("org_t"); runs != nil || err != nil {
+		t.Errorf("the runs are %+v, %v; want none", runs, err)
+	}
+}
+
+func TestRevocationRuns_AreBoundedAndExpire(t *testing.T) {
+	t.Parallel()
+	u := newUndoing(t, state.Level9)
+	runs := func() []state.RevocationRun {
+		return fsmtest.Get[[]state.RevocationRun](t)(u.View.RevocationRuns("org_t"))
+	}
+	u.Refused(state.CodeNotFound, state.StartRevocationRun{OrganizationID: "org_none"})
+	standing := u.Must(state.StartRevocationRun{OrganizationID: "org_t"}).Run
+	for range 300 {
+		u.Must(state.UndoRevocationRun{OrganizationID: "org_t", Run: u.Must(state.StartRevocationRun{OrganizationID: "org_t"}).Run})
+	}
+	u.pass(8)
+	u.Must(state.UndoRevocationRun{OrganizationID: "org_t", Run: standing})
+	if got := runs(); len(got) != 256 || got[0] != (state.RevocationRun{Start: standing}) {
+		t.Errorf("the runs are %+v, want 256 that begin with the one at %d, which is too old to be undone", got, standing)
+	}
+	u.pass(23)
+	if got := runs(); got != nil {
+		t.Errorf("%d runs are left after 31 days, want none", len(got))
+	}
+}
+
 // Below level 8, erasure has left the keys that usage names with their hashes, but without their scopes and networks.
 func TestImportBackup_RevivesNoKeyThatItHasNoRowFor(t *testing.T) {
 	t.Parallel()

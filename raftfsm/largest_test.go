@@ -269,6 +269,15 @@ func largestOfOrganizations() []largest {
 	}
 }
 
+// startRuns fills the seller's list of revocations of all keys.
+func startRuns(b builder) {
+	runs := make([]state.RevocationRun, 256)
+	for i := range runs {
+		runs[i] = state.RevocationRun{Start: largestNow + int64(i), Undone: i > 0}
+	}
+	b.Store(record.RunsKey(seller), record.Ending{At: largestNow, Runs: runs})
+}
+
 func largestOfKeys() []largest {
 	last, maker := idOf("key", chainKey(0, state.MaxKeyChain-1)), idOf("key", chainKey(0, state.MaxKeyChain-2))
 	byMaker := state.Actor{KeyID: maker, Scopes: longestScopes}
@@ -297,7 +306,9 @@ func largestOfKeys() []largest {
 		{command: state.RevokeKey{KeyID: last, Actor: byOperator}, kib: 700},
 		{command: state.RevokeKeyAlone{KeyID: last, Actor: byOperator}, kib: 700},
 		{command: state.RevokeKeyAndSuspend{KeyID: last, Actor: byOperator}, kib: 700},
-		{command: state.RevokeKeyAmongAll{KeyID: last}, kib: 700},
+		{command: state.RevokeKeyAmongAll{KeyID: last, Run: largestNow}, kib: 700},
+		{command: state.StartRevocationRun{OrganizationID: seller}, kib: 3, prepare: startRuns},
+		{command: state.UndoRevocationRun{OrganizationID: seller, Run: largestNow}, kib: 3, prepare: startRuns},
 		{command: state.ReinstateKeys{KeyIDs: lastKeys}, kib: 500, prepare: func(b builder) {
 			for _, id := range lastKeys {
 				b.must(state.RevokeKeyAmongAll{KeyID: id, At: largestNow})

@@ -13,6 +13,9 @@ func RevocationKey(org, id string) []byte { return Revocation.Pair("k"+org, id) 
 // UndoableKey returns the key that lists an API key among those of its owner that can be reinstated.
 func UndoableKey(org, owner, id string) []byte { return Revocation.Pair("o"+org, owner+"\x00"+id) }
 
+// RunsKey returns the key of the [Ending] that lists an organization's runs. It is a tombstone, so it expires after the last change.
+func RunsKey(org string) []byte { return TombstoneKey(Revocation.Pair("r"+org, "")) }
+
 // checkRevocation decodes a record of the kind Revocation.
 func checkRevocation(key, value []byte) error {
 	switch string(key[1:min(len(key), 2)]) {
@@ -46,6 +49,15 @@ func (v *View) Revocations(organizationID, after string, limit int) (list []stat
 		})
 	})
 	return list, err
+}
+
+// RevocationRuns lists the recorded revocations of all keys of an organization, oldest first.
+func (v *View) RevocationRuns(organizationID string) ([]state.RevocationRun, error) {
+	ending, err := one[Ending](v, RunsKey(organizationID))
+	if ending == nil {
+		return nil, err
+	}
+	return ending.Runs, err
 }
 
 // UndoableCause returns why a key that has ended may still come back, or 0 if it cannot. That is the cause of the key's own

@@ -21,6 +21,8 @@ type Ending struct {
 	Role      string `cbor:"5,keyasint,omitempty"` // of a member
 	Disabled  bool   `cbor:"6,keyasint,omitempty"` // of an owner
 	TOTPStep  int64  `cbor:"7,keyasint,omitempty"` // of a user
+
+	Runs []state.RevocationRun `cbor:"8,keyasint,omitempty" level:"9"` // at RunsKey, oldest first
 }
 
 // ExpiringTombstones is the prefix of the tombstones that have an Ending.At. Callers must not change it.

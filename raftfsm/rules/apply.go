@@ -163,6 +163,10 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return revokeKeyAlone(b, c)
 	case state.RevokeKeyAmongAll:
 		return revokeKeyAmongAll(b, c)
+	case state.StartRevocationRun:
+		return startRevocationRun(b, c)
+	case state.UndoRevocationRun:
+		return undoRevocationRun(b, c)
 	case state.ReinstateKeys:
 		return reinstateKeys(b, c)
 	case state.DenyToken:

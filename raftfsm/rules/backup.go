@@ -48,7 +48,7 @@ func importBackupRow(b *batch.Batch, row *state.BackupRow) byte {
 	case row.Owner != nil:
 		return importBackupOwner(b, *row.Owner, row.Named)
 	case row.Key != nil:
-		return importBackupKey(b, *row.Key, row.Cause, row.Named)
+		return importBackupKey(b, row)
 	}
 	return state.RowInvalid
 }

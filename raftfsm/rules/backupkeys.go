@@ -19,7 +19,8 @@ func validBackupKey(k *state.APIKey) bool {
 	return batch.ValidID(k.ID) && batch.ValidID(k.OrganizationID) && hashes && short && validScopes(k.Scopes) && validKeyFields(k)
 }
 
-func importBackupKey(b *batch.Batch, copied state.APIKey, cause state.Cause, named bool) byte {
+func importBackupKey(b *batch.Batch, row *state.BackupRow) byte {
+	copied, cause := *row.Key, row.Cause
 	if !validBackupKey(&copied) {
 		return state.RowInvalid
 	}
@@ -41,18 +42,29 @@ func importBackupKey(b *batch.Batch, copied state.APIKey, cause state.Cause, nam
 	final := copied.RevokedAt != 0 && !cause.Undoable() && cause != state.CauseMaker
 	switch {
 	case key.RevokedAt == 0:
-		return updateFromBackup(b, key, &copied, cause, final)
+		code := updateFromBackup(b, key, &copied, cause, final)
+		if key.RevokedAt != 0 {
+			takeRun(b, key, row)
+		}
+		return code
 	case unendedKey(b, key.ID) != nil && cmp.Or(final, replaced): // a restore has made a revocation undoable again
 		changeCause(b, key, state.CauseBackup)
+		return state.RowUpdated
+	case hasNewerRevocation(b, key, &copied, cause):
+		key.RevokedAt = copied.RevokedAt
+		saveKey(b, key)
+		changeCause(b, key, cause)
+		takeRun(b, key, row)
+		b.Touch(state.OnRecord(key.ID))
 		return state.RowUpdated
 	case copied.RevokedAt != 0:
 		keepTermsForHeirs(b, key, &copied)
 		return state.RowExists
-	case !ending.Revoked(key):
+	case !ending.Revoked(key), revokedSinceDeletion(b, key):
 		keepTermsForHeirs(b, key, &copied)
 		return state.RowRevoked
 	}
-	ownerIsNamed := named && slices.Contains([]string{copied.Owner, erasedOwner}, key.Owner)
+	ownerIsNamed := row.Named && slices.Contains([]string{copied.Owner, erasedOwner}, key.Owner)
 	if ending.Alone && !ownerIsNamed {
 		return state.RowDeletedAlone
 	}
@@ -63,6 +75,27 @@ func importBackupKey(b *batch.Batch, copied state.APIKey, cause state.Cause, nam
 		}
 	}
 	return undeleteKey(b, key, &copied, ending)
+}
+
+// hasNewerRevocation reports whether both revocations can be undone, and the copy's is the later one. Undoing the stored one must then
+// not bring the key back. Naming a key after its run leaves the time as it is. The result is false below level 9.
+func hasNewerRevocation(b *batch.Batch, key, copied *state.APIKey, cause state.Cause) bool {
+	if b.Level() < state.Level9 || !cause.Undoable() || unendedKey(b, key.ID) == nil {
+		return false
+	}
+	named := copied.RevokedAt == key.RevokedAt && cause == state.CauseSingle && revocationOf(b, key).Cause == state.CauseAllKeys
+	return named || copied.RevokedAt > key.RevokedAt
+}
+
+// takeRun gives a key the run of the row whose revocation it has taken.
+func takeRun(b *batch.Batch, key *state.APIKey, row *state.BackupRow) {
+	if b.Level() < state.Level9 || row.Cause != state.CauseAllKeys {
+		return
+	}
+	noteRun(b, key, row.Run)
+	if row.Run != 0 {
+		addRun(b, key.OrganizationID, row.Run)
+	}
 }
 
 // lastUndone returns the time of the last revocation that was undone, among a key and its makers.

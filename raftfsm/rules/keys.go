@@ -283,7 +283,11 @@ func revokeKeyAndSuspend(b *batch.Batch, c state.RevokeKeyAndSuspend) state.Resu
 
 func revokeKeyAmongAll(b *batch.Batch, c state.RevokeKeyAmongAll) state.Result {
 	revoke := state.RevokeKey{KeyID: c.KeyID, Actor: state.Actor{Operator: true}, At: c.At, Audit: c.Audit}
-	return endKey(b, revoke, state.BindsSuspension, state.CauseAllKeys)
+	result := endKey(b, revoke, state.BindsSuspension, state.CauseAllKeys)
+	if result.Refused == "" && c.Run != 0 {
+		noteRun(b, unendedKey(b, c.KeyID), c.Run)
+	}
+	return result
 }
 
 func revokeKeyAlone(b *batch.Batch, c state.RevokeKeyAlone) state.Result {

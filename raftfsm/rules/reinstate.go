@@ -96,7 +96,7 @@ func reinstateKeys(b *batch.Batch, c state.ReinstateKeys) state.Result {
 		if b.Written() > reinstatedBytes {
 			break
 		}
-		row := reinstate(b, id, c.OnlyAllKeys)
+		row := reinstate(b, id, &c)
 		rows = append(rows, row)
 		if row == state.RowDone {
 			done = append(done, id)
@@ -107,13 +107,13 @@ func reinstateKeys(b *batch.Batch, c state.ReinstateKeys) state.Result {
 }
 
 // reinstate undoes one revocation. It returns state.RowDone, or the cause that forbids it.
-func reinstate(b *batch.Batch, id string, onlyAllKeys bool) byte {
+func reinstate(b *batch.Batch, id string, c *state.ReinstateKeys) byte {
 	key := batch.Load[state.APIKey](b, record.APIKey.Key(id))
 	if key == nil {
 		return byte(state.CauseNone)
 	}
 	r := revocationOf(b, key)
-	if cause := obstacle(b, key, r, onlyAllKeys); cause != 0 {
+	if cause := obstacle(b, key, r, c); cause != 0 {
 		return byte(cause)
 	}
 	dropRevocation(b, key)
@@ -143,7 +143,7 @@ func renewSuspensionID(b *batch.Batch, key *state.APIKey) {
 }
 
 // obstacle returns the cause that keeps a key from being reinstated, or 0. r is the record of its revocation, or nil.
-func obstacle(b *batch.Batch, key *state.APIKey, r *state.Revocation, onlyAllKeys bool) state.Cause {
+func obstacle(b *batch.Batch, key *state.APIKey, r *state.Revocation, c *state.ReinstateKeys) state.Cause {
 	makers, alive := lineageOf(b, key), *key
 	alive.RevokedAt = 0
 	makers.Bind(&alive)
@@ -159,7 +159,7 @@ func obstacle(b *batch.Batch, key *state.APIKey, r *state.Revocation, onlyAllKey
 		return state.CauseMaker
 	case r == nil:
 		return state.CauseAge
-	case !r.Cause.Undoable(), onlyAllKeys && r.Cause != state.CauseAllKeys:
+	case !r.Cause.Undoable(), c.OnlyAllKeys && r.Cause != state.CauseAllKeys, c.OnlyAllKeys && r.Run != c.Run:
 		return r.Cause
 	case b.At.Time-r.At > state.UndoMillis:
 		return state.CauseAge
@@ -167,7 +167,7 @@ func obstacle(b *batch.Batch, key *state.APIKey, r *state.Revocation, onlyAllKey
 		return state.CauseRecovery
 	case alive.ExpiresAt != 0 && alive.ExpiresAt <= b.At.Time:
 		return state.CauseExpiry
-	case alive.RevokedAt != 0 && !onlyAllKeys:
+	case alive.RevokedAt != 0 && !c.OnlyAllKeys:
 		return state.CauseMaker
 	}
 	return 0

@@ -142,9 +142,11 @@ func revokeDeletedKey(b *batch.Batch, c state.RevokeDeletedKey) state.Result {
 		return batch.Refuse(state.CodeNotFound)
 	}
 	dropTombstone(b, at)
-	key.Binds |= state.BindsSuspension // as for a live key: the thief may have made others with it
-	saveKey(b, key)
-	b.Touch(state.OnRecord(key.ID))
+	if !c.KeepChildren || b.Level() < state.Level9 {
+		key.Binds |= state.BindsSuspension // as for a live key: the thief may have made others with it
+		saveKey(b, key)
+		b.Touch(state.OnRecord(key.ID))
+	}
 	batch.Audit(b, c.Audit)
 	return state.Result{}
 }

@@ -56,7 +56,7 @@ var samples = []state.Command{
 	&state.SecureAccount{}, &state.EndExchanged{}, &state.RecordIssuers{}, &state.SetSecondFactor{}, &state.UseCode{},
 	&state.PruneEnded{},
 	&state.RepeatSecret{},
-	&state.RevokeKeyAmongAll{}, &state.ReinstateKeys{},
+	&state.RevokeKeyAmongAll{}, &state.ReinstateKeys{}, &state.StartRevocationRun{}, &state.UndoRevocationRun{},
 }
 
 // fill sets every field of v to something that is not zero and depends on nothing but the order of the fields.

@@ -29,6 +29,8 @@ type BackupRow struct {
 	Named bool `cbor:"7,keyasint,omitempty"`
 	// Cause is why the Key was revoked, or 0 if it was not.
 	Cause Cause `cbor:"8,keyasint,omitempty"`
+	// Run is the Key's Revocation.Run.
+	Run int64 `cbor:"9,keyasint,omitempty" level:"9"`
 }
 
 // What became of a BackupRow, beside the results of an ImportRow. Never change or reuse one.
@@ -45,11 +47,13 @@ func (ImportBackup) CommandType() uint16 { return TypeImportBackup }
 
 func (ImportBackup) narrowed(r Result) bool { return strings.IndexByte(r.Rows, RowUpdated) >= 0 }
 
-// RevokeDeletedKey applies the report of a leak to a key that a deletion has revoked, so that ImportBackup cannot bring the key back.
+// RevokeDeletedKey revokes a key that only a deletion has revoked, so that ImportBackup cannot bring the key back. That is final.
 // Refused with CodeNotFound if the key could not return anyway.
 type RevokeDeletedKey struct {
 	KeyID string       `cbor:"1,keyasint"`
 	Audit []AuditEvent `cbor:"2,keyasint"`
+	// KeepChildren spares the descendants that have outlived the deletion. Otherwise they stop as with RevokeKeyAndSuspend.
+	KeepChildren bool `cbor:"3,keyasint,omitempty" level:"9"`
 }
 
 // CommandType implements Command.

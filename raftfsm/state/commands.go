@@ -59,8 +59,10 @@ const (
 	TypeDisableLeakedKey    uint16 = 200
 	TypeRepeatSecret        uint16 = 203
 
-	TypeRevokeKeyAmongAll uint16 = 320
-	TypeReinstateKeys     uint16 = 321
+	TypeRevokeKeyAmongAll  uint16 = 320
+	TypeReinstateKeys      uint16 = 321
+	TypeStartRevocationRun uint16 = 322
+	TypeUndoRevocationRun  uint16 = 323
 
 	TypeClaimRequest uint16 = 201
 	TypeEndClaim     uint16 = 202
@@ -192,6 +194,8 @@ var commands = table(
 	define[RevokeKey](1, narrows|essential),
 	define[RevokeKeyAlone](3, narrows|essential),
 	define[RevokeKeyAndSuspend](5, narrows|essential),
+	define[StartRevocationRun](9, essential),
+	define[UndoRevocationRun](9, essential),
 	define[RevokeKeyAmongAll](8, narrows|essential),
 	define[ReinstateKeys](8, narrows|essential), // it waits for the other nodes too, so that none goes on refusing the keys
 	define[RevokeKeyBySecret](1, narrows|essential),

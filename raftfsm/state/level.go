@@ -102,6 +102,8 @@ const (
 	//   - A new billing day is refused if a period has ended since its dates were computed.
 	//   - An allowance that a reset has deleted keeps its totals until its node has seen the reset. The next one has no old advances.
 	//   - A loss lists the counters that a jump of the clock has cost. A quota stays in a next period that a clock has begun early.
+	//   - The state records each run that revokes all keys of an organization, and each key names its run. A run also holds for the keys
+	//     that a deletion has ended. A backup's newer revocation replaces an older one. A deleted key can be revoked without its descendants.
 	Level9 = 9
 )
 

@@ -74,6 +74,8 @@ type Result struct {
 	// Rows has one byte, RowDone or another, for each row of ImportAccounts. If empty, it is not encoded, so older versions can
 	// read the result.
 	Rows string `cbor:"7,keyasint,omitempty"`
+	// Run is the start of a new [RevocationRun].
+	Run int64 `cbor:"8,keyasint,omitempty" level:"9"`
 }
 
 // Refusal is a Result.Refused as an error.

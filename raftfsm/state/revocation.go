@@ -42,13 +42,45 @@ type Revocation struct {
 	RevocableFrom int64 `cbor:"6,keyasint,omitempty"`
 	// Recoveries is the sum of User.KeysRevokedAt of the users who can know the key's secret. A later recovery changes that sum.
 	Recoveries int64 `cbor:"7,keyasint,omitempty"`
+	// Run is the start of the [RevocationRun] that has revoked the key. It counts only with CauseAllKeys, and is 0 below level 9.
+	Run int64 `cbor:"8,keyasint,omitempty" level:"9"`
 }
+
+// RevocationRun is one revocation of all keys of an organization. The state keeps it for TombstoneMillis at least, unless the
+// organization has hundreds.
+//
+// A run cannot visit the keys that a deletion has ended. So [ImportBackup] leaves a key revoked if a run has started since its
+// deletion, until that run is undone.
+type RevocationRun struct {
+	Start  int64 `cbor:"1,keyasint"` // the log's time; no other run of the organization has the same
+	Undone bool  `cbor:"2,keyasint,omitempty"`
+}
+
+// StartRevocationRun records a [RevocationRun], and returns its start in Result.Run. The proposer then sends [RevokeKeyAmongAll] for
+// each key. Refused with CodeNotFound if the organization has no record.
+type StartRevocationRun struct {
+	OrganizationID string `cbor:"1,keyasint"`
+}
+
+// CommandType implements Command.
+func (StartRevocationRun) CommandType() uint16 { return TypeStartRevocationRun }
+
+// UndoRevocationRun marks a [RevocationRun] as undone. The proposer has sent [ReinstateKeys] for its keys. Result.Count is 0 if the run
+// is unknown, is undone already, or started more than UndoMillis ago.
+type UndoRevocationRun struct {
+	OrganizationID string `cbor:"1,keyasint"`
+	Run            int64  `cbor:"2,keyasint"`
+}
+
+// CommandType implements Command.
+func (UndoRevocationRun) CommandType() uint16 { return TypeUndoRevocationRun }
 
 // RevokeKeyAmongAll is RevokeKeyAndSuspend for an operator who revokes all keys of an organization. It records CauseAllKeys.
 type RevokeKeyAmongAll struct {
 	KeyID string       `cbor:"1,keyasint"`
 	At    int64        `cbor:"2,keyasint"`
 	Audit []AuditEvent `cbor:"3,keyasint"`
+	Run   int64        `cbor:"4,keyasint,omitempty" level:"9"` // from StartRevocationRun
 }
 
 // CommandType implements Command.
@@ -65,6 +97,8 @@ type ReinstateKeys struct {
 	// works once its makers do, so the order of the keys does not matter.
 	OnlyAllKeys bool         `cbor:"2,keyasint"`
 	Audit       []AuditEvent `cbor:"3,keyasint"`
+	// Run counts with OnlyAllKeys. A key with another Revocation.Run stays revoked, and its row is CauseAllKeys.
+	Run int64 `cbor:"4,keyasint,omitempty" level:"9"`
 }
 
 // CommandType implements Command.
