@@ -145,7 +145,8 @@ func (s *Service) mayEnd(c *edge.Call, session *state.Session) error {
 // revokeDeletedKey keeps a key that only a deletion has revoked from returning out of a backup. It leaves other revoked keys alone.
 func (s *Service) revokeDeletedKey(c *edge.Call, key *state.APIKey, hash [32]byte) error {
 	mayReturn, err := cluster.RevocationsIn(s.state).RevokedByDeletion(key)
-	if !mayReturn || subtle.ConstantTimeCompare(hash[:], key.Hash) != 1 {
+	harmless := subtle.ConstantTimeCompare(hash[:], key.Hash) != 1 && key.PreviousUntil <= c.Now.UnixMilli()
+	if !mayReturn || harmless {
 		return err
 	}
 	ctx, cancel := c.Context()

@@ -8,6 +8,8 @@ type Revocations interface {
 	Revocation(organizationID, keyID string) (*state.Revocation, error)
 	// Revocations lists these records by the key's id, after the id `after` ("" for the first page).
 	Revocations(organizationID, after string, limit int) ([]state.Revocation, error)
+	// RevocationRuns lists the recorded revocations of all keys of an organization, oldest first.
+	RevocationRuns(organizationID string) ([]state.RevocationRun, error)
 	// UndoableCause returns why a key that has ended may still come back, or 0 if it cannot. That is the cause of the key's own
 	// revocation, or state.CauseMaker.
 	UndoableCause(keyID string) (state.Cause, error)
@@ -27,6 +29,7 @@ type noRevocations struct{}
 
 func (noRevocations) Revocation(_, _ string) (*state.Revocation, error)          { return nil, nil }
 func (noRevocations) Revocations(_, _ string, _ int) ([]state.Revocation, error) { return nil, nil }
+func (noRevocations) RevocationRuns(string) ([]state.RevocationRun, error)       { return nil, nil }
 func (noRevocations) UndoableCause(string) (state.Cause, error)                  { return 0, nil }
 func (noRevocations) RevokedByDeletion(*state.APIKey) (bool, error)              { return false, nil }
 
@@ -38,8 +41,15 @@ func UndoableCause(s State, key *state.APIKey) (state.Cause, error) {
 	return RevocationsIn(s).UndoableCause(key.ID)
 }
 
-// Revocable reports whether revoking a key singly has an effect. It has one on a revoked key that would come back together with others.
-func Revocable(s State, key *state.APIKey) (bool, error) {
+// Revocable reports whether revoking a key singly has an effect. It has one on a revoked key that would come back together with others,
+// or from a backup. In the latter case deleted is true, and only state.RevokeDeletedKey revokes the key.
+func Revocable(s State, key *state.APIKey) (revocable, deleted bool, err error) {
+	if key.RevokedAt == 0 {
+		return true, false, nil
+	}
+	if deleted, err = RevocationsIn(s).RevokedByDeletion(key); deleted || err != nil {
+		return deleted, deleted, err
+	}
 	cause, err := UndoableCause(s, key)
-	return key.RevokedAt == 0 || cause == state.CauseAllKeys || cause == state.CauseMaker, err
+	return cause == state.CauseAllKeys || cause == state.CauseMaker, false, err
 }

@@ -37,7 +37,11 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 			if i > 0 && size > importBatch {
 				break
 			}
-			cmd.Rows = append(cmd.Rows, *lines[i].backup)
+			row := *lines[i].backup
+			if m.s.state.Level() < state.Level9 { // older members do not know the field
+				row.Run = 0
+			}
+			cmd.Rows = append(cmd.Rows, row)
 		}
 		result, err := m.s.cluster.Propose(ctx, cmd)
 		if err != nil {

@@ -30,7 +30,7 @@ type Key struct {
 type RevokedKeys struct {
 	OrganizationID string `json:"organization_id"`
 	Revoked        int    `json:"revoked"`
-	// UndoSince is the time with which [Repairs.ReinstateKeys] finds these keys; "" if none can be reinstated.
+	// UndoSince is the start of the run, with which [Repairs.ReinstateKeys] finds these keys; "" if none can be reinstated.
 	UndoSince string `json:"undo_since,omitempty"`
 }
 
@@ -166,7 +166,7 @@ func (s *Service) FindKey(name string) (Key, error) {
 }
 
 // RevokeKey revokes a key and stops all keys that descend from it, as state.RevokeKeyAndSuspend says.
-// Below level 5, it revokes them all. A revoked key that would come back together with others then stays revoked.
+// Below level 5, it revokes them all. A revoked key that would come back together with others, or from a backup, then stays revoked.
 // note goes into the audit log and may be "".
 func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string) (Key, error) {
 	if err := checkNote(note); err != nil {
@@ -176,14 +176,14 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	revocable, err := cluster.Revocable(s.state, key)
+	revocable, deleted, err := cluster.Revocable(s.state, key)
 	if err != nil {
 		return Key{}, err
 	}
 	if !revocable {
 		return Key{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
 	}
-	if err := s.revokeForOperator(ctx, by, key, note, false); err != nil {
+	if err := s.revokeForOperator(ctx, by, key, note, revocationKind{deleted: deleted}); err != nil {
 		return Key{}, operatorError(err)
 	}
 	since, err := s.undoableSince(key)
@@ -196,9 +196,16 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	return revoked, err
 }
 
+// revocationKind selects the command of revokeForOperator. The zero value revokes a key singly.
+type revocationKind struct {
+	deleted  bool  // a deletion has revoked the key
+	amongAll bool  // all keys of the organization are revoked
+	run      int64 // with amongAll, the result of startRun
+}
+
 // revokeForOperator revokes a key by its id, so that a thief cannot escape by rotating the key.
 // It is refused with state.CodeNotFound only if the key is revoked already.
-func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string, amongAll bool) error {
+func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state.APIKey, note string, kind revocationKind) error {
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	now := s.clock()
@@ -207,8 +214,10 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 	}}
 	var cmd state.Command = revoke
 	switch level := s.state.Level(); {
-	case level >= state.Level8 && amongAll:
-		cmd = state.RevokeKeyAmongAll{KeyID: key.ID, At: revoke.At, Audit: revoke.Audit}
+	case kind.deleted:
+		cmd = state.RevokeDeletedKey{KeyID: key.ID, Audit: revoke.Audit}
+	case level >= state.Level8 && kind.amongAll:
+		cmd = state.RevokeKeyAmongAll{KeyID: key.ID, At: revoke.At, Audit: revoke.Audit, Run: kind.run}
 	case level >= state.KeyFamilyLevel:
 		cmd = state.RevokeKeyAndSuspend(revoke)
 	case level < state.Level4:
@@ -225,11 +234,7 @@ func (s *Service) revokeForOperator(ctx context.Context, by Operator, key *state
 // If a rotation comes first, revokeByHash retries once.
 func (s *Service) revokeByHash(ctx context.Context, key *state.APIKey, revoke state.RevokeKey) error {
 	for range 2 {
-		at := revoke.At
-		if key.ExpiresAt != 0 {
-			at = min(at, key.ExpiresAt-1) // the secret of a key that has expired ends nothing
-		}
-		_, refusal := s.cluster.Propose(ctx, state.RevokeKeyBySecret{Hash: key.Hash, At: at, Audit: revoke.Audit})
+		_, refusal := s.cluster.Propose(ctx, withoutActor(key, revoke))
 		if !cluster.RefusedWith(refusal, state.CodeNotFound) && !cluster.RefusedWith(refusal, state.CodeConflict) {
 			return refusal
 		}
@@ -242,6 +247,15 @@ func (s *Service) revokeByHash(ctx context.Context, key *state.APIKey, revoke st
 		}
 	}
 	return web.NewProblem(http.StatusConflict, "conflict", "the API key "+key.ID+" was rotated meanwhile and is not revoked; try again")
+}
+
+// withoutActor returns the command that revokes a key by its present hash.
+func withoutActor(key *state.APIKey, revoke state.RevokeKey) state.RevokeKeyBySecret {
+	at := revoke.At
+	if key.ExpiresAt != 0 {
+		at = min(at, key.ExpiresAt-1) // the secret of a key that has expired ends nothing
+	}
+	return state.RevokeKeyBySecret{Hash: key.Hash, At: at, Audit: revoke.Audit}
 }
 
 // revokesAtOnce is how many keys are revoked at the same time.
@@ -263,6 +277,10 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 	if org == nil {
 		return done, errNoSuchOrganization()
 	}
+	run, err := s.startRun(ctx, organizationID)
+	if err != nil {
+		return done, operatorError(err)
+	}
 	var first int64 // by the log's time, which this node's clock may not match
 	for after := ""; ; {
 		keys, err := s.state.Keys(organizationID, after, organization.KeyPage)
@@ -277,7 +295,7 @@ func (s *Service) RevokeKeys(ctx context.Context, by Operator, organizationID, n
 			var wg sync.WaitGroup
 			for i := range n {
 				wg.Go(func() {
-					failures[i] = s.revokeForOperator(ctx, by, &keys[i], note, true)
+					failures[i] = s.revokeForOperator(ctx, by, &keys[i], note, revocationKind{amongAll: true, run: run})
 					if failures[i] == nil {
 						times[i], failures[i] = s.undoableSince(&keys[i])
 					}

@@ -108,16 +108,20 @@ func (r *reimport) apply(ctx context.Context, lines []importedRow) error {
 // add counts a line, and plans its changes.
 func (r *reimport) add(line *importedRow) error {
 	old, err := r.find(line.row)
-	revocable := false
+	var revocable, deleted bool
 	if err == nil && old.Key != nil && line.revokes() {
-		revocable, err = cluster.Revocable(r.s.state, old.Key)
+		revocable, deleted, err = cluster.Revocable(r.s.state, old.Key)
 	}
 	var cmds []state.Command
 	switch gone := old.Organization == nil && (old.Key == nil || old.Key.RevokedAt != 0); {
 	case err != nil:
 		return err
 	case revocable:
-		cmds = r.revokeKey(old.Key)
+		cmd, err := r.revokeKey(old.Key, deleted)
+		if err != nil {
+			return err
+		}
+		cmds = []state.Command{cmd}
 	case gone && line.revokes():
 		r.report.LeftOut++
 	case gone && line.row.Key != nil:
@@ -161,17 +165,27 @@ func (r *reimport) send(ctx context.Context) error {
 	return cmp.Or(failures...)
 }
 
-func (r *reimport) revokeKey(key *state.APIKey) []state.Command {
+// revokeKey counts the line of a revoked key, and returns its command. deleted is as in cluster.Revocable.
+func (r *reimport) revokeKey(key *state.APIKey, deleted bool) (state.Command, error) {
+	org, err := r.s.state.Organization(key.OrganizationID)
+	if err != nil {
+		return nil, err
+	}
 	r.report.Updated++
 	key.RevokedAt = r.s.clock().UnixMilli()
 	cmd := state.RevokeKey{
 		KeyID: key.ID, Actor: asOperator, At: key.RevokedAt,
 		Audit: r.events("api_key.revoked", key.OrganizationID, cluster.KindKey, key.ID, "name", key.Name),
 	}
-	if r.s.state.Level() < state.KeyFamilyLevel {
-		return []state.Command{cmd}
+	switch {
+	case deleted:
+		return state.RevokeDeletedKey{KeyID: key.ID, Audit: cmd.Audit}, nil
+	case org != nil && org.DeletedAt != 0: // an operator cannot be the actor there
+		return withoutActor(key, cmd), nil
+	case r.s.state.Level() < state.KeyFamilyLevel:
+		return cmd, nil
 	}
-	return []state.Command{state.RevokeKeyAndSuspend(cmd)}
+	return state.RevokeKeyAndSuspend(cmd), nil
 }
 
 // compareKey counts a key's line, and returns its commands. It applies them to the record in stored.

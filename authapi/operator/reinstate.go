@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"sluice/authapi/cluster"
-	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -40,6 +39,7 @@ const (
 // staysRevoked explains each cause for which state.ReinstateKeys leaves a key.
 var staysRevoked = map[state.Cause]LeftKey{
 	state.CauseSingle:       {Reason: "revoked_singly", Detail: "it was revoked singly"},
+	state.CauseAllKeys:      {Reason: "other_run", Detail: "another revocation of all keys has revoked it"},
 	state.CauseSecret:       {Reason: ReasonLeaked, Detail: "its secret was reported as leaked, or was sent to /oauth2/revoke"},
 	state.CauseRecovery:     {Reason: ReasonRecovery, Detail: "the user who created or rotated it has recovered the account"},
 	state.CauseOwner:        {Reason: "owner_deleted", Detail: "its owner was deleted"},
@@ -73,20 +73,28 @@ func (rs *Repairs) ReinstateKey(ctx context.Context, by Operator, name, note str
 	if err != nil {
 		return Key{}, operatorError(err)
 	}
-	if err := r.needUndoLevel(ctx); err != nil {
-		return Key{}, err
+	if r.state.Level() < state.Level8 { // no revocation has a record yet, so raising the level would not help
+		if key.RevokedAt == 0 {
+			return Key{}, errStaysRevoked(state.CauseNone)
+		}
+		return Key{}, errStaysRevoked(state.CauseAge)
 	}
-	rows, err := r.reinstate(ctx, key.OrganizationID, []string{key.ID}, false)
+	rows, err := r.reinstate(ctx, key.OrganizationID, state.ReinstateKeys{KeyIDs: []string{key.ID}})
 	if err != nil {
 		return Key{}, err
 	}
 	if rows[0] != state.RowDone {
-		return Key{}, errConflict("the API key cannot be reinstated: " + staysRevoked[state.Cause(rows[0])].Detail)
+		return Key{}, errStaysRevoked(state.Cause(rows[0]))
 	}
 	return r.FindKey(key.ID)
 }
 
-// ReinstateKeys undoes what [Service.RevokeKeys] has done since a time (RFC 3339), and lists the other keys that were revoked since
+func errStaysRevoked(cause state.Cause) error {
+	return errConflict("the API key cannot be reinstated: " + staysRevoked[cause].Detail)
+}
+
+// ReinstateKeys undoes one run of [Service.RevokeKeys]: the one that started exactly at since (RFC 3339), or the only one since then.
+// If there are several, it changes nothing, and returns a 409 that lists them. The result lists the other keys that were revoked since
 // then. After an error, some keys may remain; call it again.
 func (rs *Repairs) ReinstateKeys(ctx context.Context, by Operator, organizationID, since, note string) (ReinstatedKeys, error) {
 	r := repair{rs.s, by, note}
@@ -105,18 +113,16 @@ func (rs *Repairs) ReinstateKeys(ctx context.Context, by Operator, organizationI
 	if org.DeletedAt != nil {
 		return done, errConflict("the organization was deleted, so its keys cannot be reinstated")
 	}
-	if err := r.needUndoLevel(ctx); err != nil {
-		return done, err
-	}
-	ids, left, err := r.revokedSince(organizationID, from)
+	run, left, err := r.chooseRun(organizationID, from)
 	if err != nil {
 		return done, err
 	}
-	rows, err := r.reinstateAll(ctx, organizationID, ids)
+	rows, err := r.undoRun(ctx, organizationID, run)
 	if err != nil {
 		return done, err
 	}
-	for i, id := range ids {
+	for i, id := range run.keys {
+		delete(left, id)
 		key, err := r.state.Key(id) // only now, because a key may come before its maker
 		switch {
 		case err != nil:
@@ -137,56 +143,34 @@ func (rs *Repairs) ReinstateKeys(ctx context.Context, by Operator, organizationI
 	return done, nil
 }
 
-func (r repair) needUndoLevel(ctx context.Context) error {
-	ctx, cancel := r.operatorContext(ctx)
-	defer cancel()
-	return operatorError(r.cluster.NeedLevel(ctx, asOperator, r.state.Level(), state.Level8))
-}
-
-// revokedSince returns the keys that were revoked together with all others since a time, and the causes of the other revocations.
-func (r repair) revokedSince(organizationID string, since int64) (amongAll []string, others map[string]state.Cause, err error) {
-	others = map[string]state.Cause{}
-	for after := ""; ; {
-		page, err := cluster.RevocationsIn(r.state).Revocations(organizationID, after, organization.KeyPage)
-		if err != nil || len(page) == 0 {
-			return amongAll, others, err
-		}
-		after = page[len(page)-1].KeyID
-		for _, revocation := range page {
-			switch {
-			case revocation.At < since:
-			case revocation.Cause == state.CauseAllKeys:
-				amongAll = append(amongAll, revocation.KeyID)
-			default:
-				others[revocation.KeyID] = revocation.Cause
-			}
-		}
-	}
-}
-
-// reinstateAll is reinstate for any number of keys that were revoked together.
-func (r repair) reinstateAll(ctx context.Context, organizationID string, ids []string) (rows []byte, err error) {
-	for round := range slices.Chunk(ids, commandsAtOnce*reinstatesAtOnce) {
+// undoRun reinstates the keys of a run, and returns their rows.
+func (r repair) undoRun(ctx context.Context, organizationID string, run revocationRun) (rows []byte, err error) {
+	for round := range slices.Chunk(run.keys, commandsAtOnce*reinstatesAtOnce) {
 		parts := slices.Collect(slices.Chunk(round, reinstatesAtOnce))
 		indexes, results, failures := make([]int, len(parts)), make([][]byte, len(parts)), make([]error, len(parts))
 		for i := range indexes {
 			indexes[i] = i
 		}
-		cluster.Concurrently(indexes, func(i int) { results[i], failures[i] = r.reinstate(ctx, organizationID, parts[i], true) })
+		cluster.Concurrently(indexes, func(i int) {
+			results[i], failures[i] = r.reinstate(ctx, organizationID, state.ReinstateKeys{KeyIDs: parts[i], OnlyAllKeys: true, Run: run.stored()})
+		})
 		if err := cmp.Or(failures...); err != nil {
 			return nil, err
 		}
 		rows = append(rows, slices.Concat(results...)...)
 	}
-	return rows, nil
+	if run.recorded && !run.undone {
+		err = r.propose(ctx, state.UndoRevocationRun{OrganizationID: organizationID, Run: run.start})
+	}
+	return rows, err
 }
 
-// reinstate proposes state.ReinstateKeys until it has taken all the keys, and returns their rows.
-func (r repair) reinstate(ctx context.Context, organizationID string, ids []string, onlyAllKeys bool) (rows []byte, err error) {
+// reinstate proposes cmd with audit events until it has taken all the keys, and returns their rows.
+func (r repair) reinstate(ctx context.Context, organizationID string, cmd state.ReinstateKeys) (rows []byte, err error) {
 	ctx, cancel := r.operatorContext(ctx)
 	defer cancel()
-	for len(rows) < len(ids) {
-		cmd := state.ReinstateKeys{KeyIDs: ids[len(rows):], OnlyAllKeys: onlyAllKeys}
+	for ids := cmd.KeyIDs; len(rows) < len(ids); {
+		cmd.KeyIDs, cmd.Audit = ids[len(rows):], nil
 		for _, id := range cmd.KeyIDs {
 			cmd.Audit = append(cmd.Audit, r.audit("api_key.reinstated", organizationID, cluster.KindKey, id)...)
 		}
@@ -210,13 +194,13 @@ func explainLeft(causes map[string]state.Cause) []LeftKey {
 	return keys[:min(len(keys), maxLeftKeys)]
 }
 
-// undoableSince returns the log's time at which a key was revoked, or 0 if that cannot be undone.
+// undoableSince returns the log's time at which a key was revoked or its run started, or 0 if that cannot be undone.
 func (s *Service) undoableSince(key *state.APIKey) (int64, error) {
 	revocation, err := cluster.RevocationsIn(s.state).Revocation(key.OrganizationID, key.ID)
 	if revocation == nil || !revocation.Cause.Undoable() {
 		return 0, err
 	}
-	return revocation.At, nil
+	return cmp.Or(revocation.Run, revocation.At), nil
 }
 
 // exactTimeOrEmpty formats Unix milliseconds without rounding. It returns "" for 0.

@@ -295,17 +295,17 @@ func (s *Service) managedKey(c *edge.Call) (*state.APIKey, error) {
 	return key, err
 }
 
-// revocableKey is managedKey for a revocation. It also returns a revoked key that would come back together with others.
-func (s *Service) revocableKey(c *edge.Call) (*state.APIKey, error) {
-	key, err := s.visibleKey(c, c.Param(0))
+// revocableKey is managedKey for a revocation. It also returns a revoked key that could come back, as cluster.Revocable says.
+func (s *Service) revocableKey(c *edge.Call) (key *state.APIKey, deleted bool, err error) {
+	key, err = s.visibleKey(c, c.Param(0))
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
-	revocable, err := cluster.Revocable(s.state, key)
+	revocable, deleted, err := cluster.Revocable(s.state, key)
 	if err == nil && !revocable {
-		return nil, web.NotFound()
+		return nil, false, web.NotFound()
 	}
-	return key, err
+	return key, deleted, err
 }
 
 // visibleKey is managedKey for any id. It also returns a revoked key.
@@ -506,7 +506,7 @@ func KeyUpdate(set *policy.Set, level uint64, now time.Time, key *state.APIKey, 
 // customers' keys are only disabled unless the caller asks otherwise. A user may ask to keep the descendants. A key may not, because a
 // thief would keep the keys made with it.
 func (s *Service) handleDeleteKey(c *edge.Call) error {
-	key, err := s.revocableKey(c)
+	key, deleted, err := s.revocableKey(c)
 	if err != nil {
 		return err
 	}
@@ -524,8 +524,10 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 	switch {
 	case keep == "true" && c.Principal.Method != credential.MethodJWT:
 		return errBeyond("only a signed-in user can keep the keys that a revoked key made")
-	case keep == "true" && s.state.Level() < state.Level3:
+	case keep == "true" && s.state.Level() < state.Level3, keep == "true" && deleted && s.state.Level() < state.Level9:
 		return conflict("the cluster is being upgraded; try again when all nodes run this version")
+	case deleted:
+		cmd = state.RevokeDeletedKey{KeyID: key.ID, Audit: revoke.Audit, KeepChildren: keep == "true"}
 	case keep == "true":
 		cmd = state.RevokeKeyAlone(revoke)
 	case keep == "" && key.Owner == "" && s.state.Level() >= state.KeyFamilyLevel:

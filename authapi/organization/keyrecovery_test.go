@@ -222,9 +222,9 @@ func (h *leakHistory) mistake(meanwhile func()) {
 	h.undoAll()
 }
 
-// undoAll names a time before the whole history, so it also covers the revocations of the thief's keys.
+// undoAll undoes each revocation of all keys in the whole history, so it also covers the revocations of the thief's keys.
 func (h *leakHistory) undoAll() {
-	reinstateAll(h.API, h.org, "2000-01-01T00:00:00Z")
+	reinstateEachRun(h.API, h.org)
 }
 
 // After the manual's recovery, the thief has nothing, and the owner has the account, the organization and its keys as they were.

@@ -74,6 +74,18 @@ func reinstateAll(e *apitest.API, org, since string) operator.ReinstatedKeys {
 	return done
 }
 
+// reinstateEachRun undoes every revocation of all keys that the organization has had.
+func reinstateEachRun(e *apitest.API, org string) {
+	e.T.Helper()
+	runs, err := e.Cluster.RevocationRuns(org)
+	if err != nil {
+		e.T.Fatal(err)
+	}
+	for _, run := range runs {
+		reinstateAll(e, org, time.UnixMilli(run.Start).Format(time.RFC3339Nano))
+	}
+}
+
 func propose(e *apitest.API, cmd state.Command) state.Result {
 	e.T.Helper()
 	result, err := e.Cluster.Propose(e.T.Context(), [16]byte{}, cmd)
@@ -413,10 +425,13 @@ func TestReinstate_NotWhatWasRevokedBelowLevel8(t *testing.T) {
 	if revokeOne(e, key).Undoable || revokeAll(e, p.Org) != "" {
 		t.Error("a revocation at level 7 is called undoable")
 	}
-	if level := e.Cluster.Level(); level != state.Level7 {
-		t.Errorf("the revocations have raised the level to %d", level)
-	}
 	wantFinal(e, key, "level 8")
+	if done := reinstateAll(e, p.Org, longAgo); done.Reinstated != 0 {
+		t.Errorf("%d keys are reinstated, want none", done.Reinstated)
+	}
+	if level := e.Cluster.Level(); level != state.Level7 {
+		t.Errorf("the calls have raised the level to %d", level)
+	}
 }
 
 // However keys are revoked and reinstated, the organization counts those that work. In the end, each key has its descendants again.
@@ -449,7 +464,7 @@ func TestReinstate_KeepsTheCounts(t *testing.T) {
 			case n == 3:
 				revokeAll(e, p.Org)
 			case n == 4:
-				reinstateAll(e, p.Org, "2000-01-01T00:00:00Z")
+				reinstateEachRun(e, p.Org)
 			default:
 				reinstate(e, key)
 			}
