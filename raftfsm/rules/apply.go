@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"bytes"
 	"fmt"
 
 	"sluice/raftfsm/batch"
@@ -19,6 +20,22 @@ func Apply(b *batch.Batch, at *record.Applied, e state.Envelope) (state.Result, 
 	result := b.Run(e, withinBounds)
 	*at = b.At
 	return result, b.Err()
+}
+
+// Try is [Apply] for a batch that will not be committed. It also reports whether the command itself changes a record.
+func Try(b *batch.Batch, at *record.Applied, e state.Envelope) (result state.Result, changes bool, err error) {
+	b.At = *at
+	result = b.Run(e, func(b *batch.Batch, command state.Command) state.Result {
+		result := withinBounds(b, command)
+		for key, value := range b.Edits() {
+			old := b.Before([]byte(key))
+			same := (old == nil) == (value == nil) && bytes.Equal(old, value)
+			changes = changes || !same
+		}
+		return result
+	})
+	*at = b.At
+	return result, changes && result.Refused == "" && result.Replay == nil, b.Err()
 }
 
 // withinBounds applies a command, unless a tenant has no room for what it stores.
