@@ -35,10 +35,17 @@ func KeepLevel(context.Context, uint64) error {
 		"the cluster is being upgraded; try again ten minutes after all nodes run this version")
 }
 
+// AskBeforeRise returns the 412 for an operator who wants to be asked before the level rises. The operator then repeats the whole call.
+func AskBeforeRise(have, need uint64) error {
+	return web.NewProblem(http.StatusPreconditionFailed, state.CodePreconditionFailed,
+		fmt.Sprintf("this change raises the cluster's level from %d to at least %d; "+
+			"after that, no node can go back to the previous version", have, need))
+}
+
 // NeedLevel returns nil if a cluster of level have can use a feature of level need. Otherwise it returns a 409.
 //
-// For an operator, NeedLevel first tries to raise the level, which the context's [LevelGuard] may refuse. Call it before the first
-// change of a call, because the caller repeats the whole call after such a refusal.
+// For an operator, NeedLevel raises the level at once, unless the context's [LevelGuard] refuses. A call that may still be refused
+// must use [AtLevel] instead.
 func (c *Client) NeedLevel(ctx context.Context, by state.Actor, have, need uint64) error {
 	if have >= need {
 		return nil

@@ -24,6 +24,9 @@ var ErrNoLeader = fmt.Errorf("%w: this node has no leader", state.ErrUnavailable
 // Propose makes a change happen once. A change whose outcome is unknown is tried again under its request id until it is
 // known or ctx ends. A refusal is a *state.Refusal; the other errors are Cluster.Propose's.
 func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
+	if p := preparationOf(ctx); p.level > 0 || len(p.commands) > 0 {
+		return c.proposePrepared(ctx, p, cmd)
+	}
 	var id [16]byte
 	rand.Read(id[:])
 	res, err := c.cluster.Propose(ctx, id, cmd)
@@ -45,10 +48,14 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	if err != nil {
 		return res, err
 	}
+	return res, refusalOf(res)
+}
+
+func refusalOf(res state.Result) error {
 	if res.Refused != "" {
-		return res, &state.Refusal{Code: res.Refused}
+		return &state.Refusal{Code: res.Refused}
 	}
-	return res, nil
+	return nil
 }
 
 func unknown(err error) bool {

@@ -101,7 +101,7 @@ func (s *Balances) Create(ctx context.Context, by Operator, in *prepaid.NewBalan
 		if err != nil {
 			return b, err
 		}
-		if err := s.sellers.service.storeIfDefault(ctx, by, in.OrganizationID); err != nil {
+		if ctx, err = s.sellers.service.withOrganization(ctx, by, in.OrganizationID); err != nil {
 			return b, err
 		}
 		b, _, err = s.prepaid.Create(ctx, s.caller(by, note), name, &in.Fields)

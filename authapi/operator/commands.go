@@ -222,12 +222,6 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	if user.DisabledAt != 0 {
 		return OneTimePassword{}, web.NewProblem(http.StatusConflict, "conflict", "the user is disabled; enable the user first")
 	}
-	needsLinks := cleanup.Identities || cleanup == account.Cleanup{}
-	if s.cfg.Auth.NoPasswords && needsLinks {
-		if err := s.needClaims(ctx); err != nil {
-			return OneTimePassword{}, operatorError(err)
-		}
-	}
 	secret, hash, err := s.newOneTime(ctx)
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
@@ -237,6 +231,12 @@ func (s *Service) ResetPassword(ctx context.Context, by Operator, name string, c
 	links, err := s.cfg.OneTimeLinks(user.ID, password.OneTimeHash(hash, until))
 	if err != nil {
 		return OneTimePassword{}, operatorError(err)
+	}
+	needsLinks := cleanup.Identities || cleanup == account.Cleanup{}
+	if s.cfg.Auth.NoPasswords && needsLinks { // after all checks, but before the commands are chosen: they depend on the level
+		if err := s.needClaims(ctx); err != nil {
+			return OneTimePassword{}, operatorError(err)
+		}
 	}
 	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 		return by.event(now, name, organizationID, subjectType, subjectID, detail...)
@@ -305,7 +305,7 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	if org == nil || org.DeletedAt != 0 {
 		return PlanChange{}, errNoSuchOrganization()
 	}
-	if err := s.storeIfDefault(ctx, by, org.ID); err != nil {
+	if ctx, err = s.withOrganization(ctx, by, org.ID); err != nil {
 		return PlanChange{}, operatorError(err)
 	}
 	ctx, cancel := s.operatorContext(ctx)

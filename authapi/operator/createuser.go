@@ -35,7 +35,8 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 	user := state.User{ID: web.NewID(web.IDUser, now), Username: username, Email: email, CreatedAt: at, PersonalOrg: org}
 	made := CreatedUser{UserID: user.ID, Username: username, Email: email, OrganizationID: org}
 	if s.cfg.Auth.NoPasswords {
-		if err := s.needClaims(ctx); err != nil {
+		var err error
+		if ctx, err = cluster.AtLevel(ctx, asOperator, s.state.Level(), state.Level7); err != nil {
 			return CreatedUser{}, operatorError(err)
 		}
 	} else {
@@ -47,7 +48,7 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 		user.PasswordHash = password.OneTimeHash(hash, until)
 		made.Password, made.ExpiresAt = secret, web.FormatTime(until)
 	}
-	if s.state.Level() >= state.Level7 {
+	if s.cfg.Auth.NoPasswords || s.state.Level() >= state.Level7 {
 		user.Unclaimed = state.UnclaimedCreated
 	}
 	ctx, cancel := s.operatorContext(ctx)

@@ -23,9 +23,6 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 	if err := m.s.cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
-	if err := m.s.cluster.NeedLevel(ctx, asOperator, m.s.state.Level(), state.Level8); err != nil {
-		return err
-	}
 	lines, err := m.prepareUsers(lines, report)
 	if err != nil {
 		return err
@@ -43,7 +40,11 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 			}
 			cmd.Rows = append(cmd.Rows, row)
 		}
-		result, err := m.s.cluster.Propose(ctx, cmd)
+		atLevel, err := cluster.AtLevel(ctx, asOperator, m.s.state.Level(), state.Level8)
+		if err != nil {
+			return err
+		}
+		result, err := m.s.cluster.Propose(atLevel, cmd)
 		if err != nil {
 			return err
 		}

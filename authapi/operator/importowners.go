@@ -117,7 +117,8 @@ func (m *ownerImport) organization(id string) (org *state.Organization, err erro
 }
 
 func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
-	if err := m.owners.Writable(ctx, state.Actor{Operator: !m.dryRun}); err != nil { // a dry run must not raise the level
+	// The commands raise the level if they must. A dry run has none, so it says that the level is too low.
+	if _, err := m.owners.Writable(ctx, state.Actor{Operator: !m.dryRun}); err != nil {
 		return err
 	}
 	l := line.selling
@@ -140,6 +141,15 @@ func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
 	return nil
 }
 
+// prepared returns the context for a command. ofDefault is true if the command changes the default organization.
+func (m *ownerImport) prepared(ctx context.Context, ofDefault bool) (context.Context, error) {
+	ctx, err := m.owners.Writable(ctx, asOperator)
+	if err != nil || !ofDefault {
+		return ctx, err
+	}
+	return m.s.withOrganization(ctx, m.by, state.DefaultOrgID)
+}
+
 // addTerms makes an organization a seller, and gives it overrides unless it has some.
 func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, line *importedRow) error {
 	l := line.selling
@@ -160,7 +170,8 @@ func (m *ownerImport) addTerms(ctx context.Context, org *state.Organization, lin
 		return nil
 	}
 	if !m.dryRun {
-		if err := m.s.storeIfDefault(ctx, m.by, org.ID); err != nil {
+		ctx, err := m.prepared(ctx, org.ID == state.DefaultOrgID)
+		if err != nil {
 			return err
 		}
 		event := m.by.event(m.owners.Clock(), "organization.updated", org.ID, cluster.KindOrganization, org.ID,
@@ -210,9 +221,6 @@ func (m *ownerImport) addOwner(ctx context.Context, org *state.Organization, lin
 	if m.seen[id] = wanted; m.dryRun {
 		m.report.Owners++
 		return nil
-	}
-	if err := m.s.storeIfDefault(ctx, m.by, org.ID); err != nil {
-		return err
 	}
 	row.Actor = asOperator
 	encoded, err := state.Marshal(row)
@@ -298,7 +306,12 @@ func (m *ownerImport) charges(l *importLine, record *state.Owner) (charges []lim
 func (m *ownerImport) send(ctx context.Context) error {
 	rows, lines, codes := m.rows, m.lines, ""
 	m.rows, m.lines, m.size = nil, nil, 0
+	ofDefault := slices.ContainsFunc(rows, func(row state.UpdateOwner) bool { return row.OrganizationID == state.DefaultOrgID })
 	for len(codes) < len(rows) {
+		ctx, err := m.prepared(ctx, ofDefault)
+		if err != nil {
+			return err
+		}
 		result, err := m.owners.Cluster.Propose(ctx, state.ImportOwners{Rows: rows[len(codes):]})
 		if err != nil {
 			return err

@@ -144,12 +144,6 @@ func (r *importRun) send() {
 		if len(batch) == 0 {
 			return
 		}
-		if slices.ContainsFunc(batch, isKeyOfDefault) {
-			if err := r.s.storeIfDefault(r.ctx, r.by, state.DefaultOrgID); err != nil {
-				r.cancel(err)
-				return
-			}
-		}
 		cmd := state.ImportAccounts{Rows: make([]state.ImportRow, len(batch))}
 		for i := range batch {
 			cmd.Rows[i] = batch[i].row
@@ -157,7 +151,14 @@ func (r *importRun) send() {
 		// The report must include everything that was added, even if the caller has gone.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), importTimeout)
 		defer cancel()
-		result, err := r.s.cluster.Propose(ctx, cmd)
+		prepared := ctx
+		if slices.ContainsFunc(batch, isKeyOfDefault) {
+			if prepared, err = r.s.withOrganization(ctx, r.by, state.DefaultOrgID); err != nil {
+				r.cancel(err)
+				return
+			}
+		}
+		result, err := r.s.cluster.Propose(prepared, cmd)
 		if err == nil && len(result.Rows) != len(batch) {
 			err = fmt.Errorf("import: %d answers to %d rows", len(result.Rows), len(batch))
 		}

@@ -44,12 +44,13 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	if err := checkNote(req.Note); err != nil {
 		return Key{}, err
 	}
-	if err := s.storeIfDefault(ctx, by, key.OrganizationID); err != nil {
+	ctx, err := s.withOrganization(ctx, by, key.OrganizationID)
+	if err != nil {
 		return Key{}, operatorError(err)
 	}
 	secret, hash, prefix := s.credentials.NewKey(key.Environment)
 	key.Hash, key.Prefix = hash[:], prefix
-	err := s.proposeForKey(ctx, req.Note, errNoSuchOrganization(), state.CreateKey{Key: key, Actor: asOperator, Audit: []state.AuditEvent{
+	err = s.proposeForKey(ctx, req.Note, errNoSuchOrganization(), state.CreateKey{Key: key, Actor: asOperator, Audit: []state.AuditEvent{
 		by.event(now, "api_key.created", key.OrganizationID, cluster.KindKey, key.ID, noted(req.Note, organization.CreatedDetail(&key)...)...),
 	}})
 	if err != nil {
@@ -58,25 +59,20 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	return s.changedKey(key.ID, secret)
 }
 
-// storeIfDefault stores the organization if it is the default one, and so far only [organization.Read] finds it. Call it before
-// a change that an empty organization can take, but after checking the input: from then on, a restore needs --force.
-func (s *Service) storeIfDefault(ctx context.Context, by Operator, id string) error {
+// withOrganization returns the context for a change that an empty organization can take. The first such change stores the default
+// organization, which until then only [organization.Read] finds. From then on, a restore needs --force.
+func (s *Service) withOrganization(ctx context.Context, by Operator, id string) (context.Context, error) {
 	if id != state.DefaultOrgID {
-		return nil
+		return ctx, nil
 	}
 	if org, err := s.state.Organization(id); err != nil || org != nil {
-		return err
-	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	if err := s.cluster.NeedLevel(ctx, asOperator, s.state.Level(), state.LevelOf(state.TypeCreateDefaultOrg)); err != nil {
-		return err
+		return ctx, err
 	}
 	now := s.clock()
-	_, err := s.cluster.Propose(ctx, state.CreateDefaultOrg{At: now.UnixMilli(), Audit: []state.AuditEvent{
+	ctx = cluster.After(ctx, state.CreateDefaultOrg{At: now.UnixMilli(), Audit: []state.AuditEvent{
 		by.event(now, "organization.created", id, cluster.KindOrganization, id, "name", state.DefaultOrgName),
 	}})
-	return err
+	return cluster.AtLevel(ctx, asOperator, s.state.Level(), state.LevelOf(state.TypeCreateDefaultOrg))
 }
 
 // SetKeyEnabled switches a key and its descendants off or on. The organization cannot enable a key that an operator has disabled.
@@ -129,7 +125,7 @@ func (s *Service) proposeForKey(ctx context.Context, note string, gone error, cm
 	if err := checkNote(note); err != nil {
 		return err
 	}
-	if err := organization.NeedLevel(s.state.Level()); err != nil {
+	if err := organization.NeedLevel(cluster.LevelFor(ctx, s.state.Level())); err != nil {
 		return err
 	}
 	ctx, cancel := s.operatorContext(ctx)

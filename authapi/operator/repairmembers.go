@@ -63,7 +63,7 @@ func (rs *Repairs) AddMember(ctx context.Context, by Operator, organizationID, n
 	if err != nil {
 		return Member{}, err
 	}
-	if err := r.storeIfDefault(ctx, by, organizationID); err != nil {
+	if ctx, err = r.withOrganization(ctx, by, organizationID); err != nil {
 		return Member{}, operatorError(err)
 	}
 	m := state.Membership{OrganizationID: organizationID, UserID: user.ID, Role: role, CreatedAt: r.now()}

@@ -39,10 +39,10 @@ func (r repair) propose(ctx context.Context, cmd state.Command) error {
 	}
 	ctx, cancel := r.operatorContext(ctx)
 	defer cancel()
-	if err := r.cluster.NeedLevel(ctx, asOperator, r.state.Level(), state.Level7); err != nil {
-		return operatorError(err)
+	ctx, err := cluster.AtLevel(ctx, asOperator, r.state.Level(), state.Level7)
+	if err == nil {
+		_, err = r.cluster.Propose(ctx, cmd)
 	}
-	_, err := r.cluster.Propose(ctx, cmd)
 	return operatorError(err)
 }
 
@@ -97,7 +97,7 @@ func (rs *Repairs) RenameOrganization(ctx context.Context, by Operator, id, name
 			return org, err
 		}
 	}
-	if err := r.storeIfDefault(ctx, by, id); err != nil {
+	if ctx, err = r.withOrganization(ctx, by, id); err != nil {
 		return org, operatorError(err)
 	}
 	org.Name = name

@@ -65,10 +65,11 @@ func (s *Sellers) SetOverrides(ctx context.Context, by Operator, id string, list
 
 func (s *Sellers) setTerms(ctx context.Context, by Operator, note string, cmd state.SetOrgTerms, detail ...string) (Organization, error) {
 	return inOrganization(ctx, s, cmd.OrganizationID, note, func(ctx context.Context, org *state.Organization) (Organization, error) {
-		if err := s.owners.Writable(ctx, asOperator); err != nil {
+		ctx, err := s.owners.Writable(ctx, asOperator)
+		if err != nil {
 			return Organization{}, err
 		}
-		if err := s.service.storeIfDefault(ctx, by, org.ID); err != nil {
+		if ctx, err = s.service.withOrganization(ctx, by, org.ID); err != nil {
 			return Organization{}, err
 		}
 		cmd.Audit = []state.AuditEvent{s.caller(by, note).Event("organization.updated", org.ID, cluster.KindOrganization, org.ID, detail...)}
@@ -103,10 +104,8 @@ func (s *Sellers) FindOwner(ctx context.Context, organizationID, id string) (own
 // UpdateOwner calls [owner.Service.Update].
 func (s *Sellers) UpdateOwner(ctx context.Context, by Operator, organizationID, id string, fields *owner.Fields, note string) (owner.Detail, error) {
 	return inOrganization(ctx, s, organizationID, note, func(ctx context.Context, org *state.Organization) (owner.Detail, error) {
-		if _, err := fields.Read(s.owners.Settings.Live(), org, id, s.owners.Clock()); err != nil {
-			return owner.Detail{}, err
-		}
-		if err := s.service.storeIfDefault(ctx, by, org.ID); err != nil {
+		ctx, err := s.service.withOrganization(ctx, by, org.ID)
+		if err != nil {
 			return owner.Detail{}, err
 		}
 		return s.owners.Update(ctx, s.caller(by, note), org, id, fields)

@@ -29,14 +29,13 @@ func (c Caller) audit(name, org, id string, detail ...string) []state.AuditEvent
 	return []state.AuditEvent{c.Event(name, org, cluster.KindOwner, id, append([]string{"owner", id}, detail...)...)}
 }
 
-// Writable returns a 409 while some node may not know owners' records and sellers.
-// For an operator, it raises the cluster's level if it can.
-func (s *Service) Writable(ctx context.Context, by state.Actor) error {
-	if err := s.Cluster.NeedLevel(ctx, by, s.State.Level(), state.OwnerLevel); err != nil {
-		return err
+// Writable returns the context for a change of owners or sellers: see [cluster.AtLevel].
+func (s *Service) Writable(ctx context.Context, by state.Actor) (context.Context, error) {
+	ctx, err := cluster.AtLevel(ctx, by, s.State.Level(), state.OwnerLevel)
+	if err == nil {
+		_, err = s.records()
 	}
-	_, err := s.records()
-	return err
+	return ctx, err
 }
 
 // Command returns the command for a change, without its caller, and the owner's present record, which may be empty.
@@ -68,7 +67,8 @@ func (s *Service) Command(ctx context.Context, c *Change) (cmd state.UpdateOwner
 
 // Update changes an owner, and makes its record if there is none. ctx must have a deadline.
 func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization, id string, fields *Fields) (Detail, error) {
-	if err := s.Writable(ctx, by.Actor); err != nil {
+	ctx, err := s.Writable(ctx, by.Actor)
+	if err != nil {
 		return Detail{}, err
 	}
 	change, err := fields.Read(s.Settings.Live(), org, id, s.Clock())
@@ -107,7 +107,8 @@ const deleteSteps = 40
 
 // Delete ends an owner's keys, and erases all but the billing day.
 func (s *Service) Delete(ctx context.Context, by Caller, org *state.Organization, id string) error {
-	if err := s.Writable(ctx, by.Actor); err != nil {
+	ctx, err := s.Writable(ctx, by.Actor)
+	if err != nil {
 		return err
 	}
 	if organization.CheckOwner(id) != "" {

@@ -52,7 +52,8 @@ func problemOf(err error) error {
 
 // propose applies a change to b. The change carries the present period of the refill, because the state machine reads no time zones.
 func (s *Service) propose(ctx context.Context, actor state.Actor, b *quota.Balance, c quota.BalanceChange, audit ...state.AuditEvent) (quota.Outcome, error) {
-	if err := s.Cluster.NeedLevel(ctx, actor, s.State.Level(), max(state.LevelOf(state.TypeChangeBalance), c.Level())); err != nil {
+	ctx, err := cluster.AtLevel(ctx, actor, s.State.Level(), max(state.LevelOf(state.TypeChangeBalance), c.Level()))
+	if err != nil {
 		return "", err
 	}
 	c.Name = b.Name

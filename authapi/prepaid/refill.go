@@ -28,7 +28,7 @@ func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.B
 		} else if b == nil {
 			return false, web.NotFound()
 		}
-		planned, refill := s.plan(b, billing, c)
+		planned, refill := s.plan(ctx, b, billing, c)
 		newLowAt := c.LowAt != nil && *c.LowAt != b.LowAt
 		if c.Create || refill != b.Refill || newLowAt {
 			outcome, err = s.propose(ctx, actor, b, planned, audit)
@@ -42,12 +42,14 @@ func (s *Service) configure(ctx context.Context, actor state.Actor, name quota.B
 }
 
 // plan returns c as the cluster's level takes it, and the refill that b has afterwards.
-func (s *Service) plan(b *quota.Balance, billing calendar.Billing, c quota.BalanceChange) (quota.BalanceChange, quota.Refill) {
+func (s *Service) plan(ctx context.Context, b *quota.Balance, billing calendar.Billing,
+	c quota.BalanceChange,
+) (quota.BalanceChange, quota.Refill) {
 	if c.Refill == nil {
 		return c, b.Refill
 	}
 	f := *c.Refill
-	if s.State.Level() < quota.TermsLevel && f.Month == 0 { // older nodes know only a refill with a fixed calendar
+	if cluster.LevelFor(ctx, s.State.Level()) < quota.TermsLevel && f.Month == 0 { // older nodes know only a refill with a fixed calendar
 		f.OfOwner = false
 		c.Refill = &f
 		return c, f

@@ -157,6 +157,7 @@ func (a *Server) restore(w http.ResponseWriter, r *http.Request) error {
 }
 
 func restoreOptions(r *http.Request) (o backup.RestoreOptions, err error) {
+	o.KeepLevel = keepsLevel(r)
 	for name, values := range r.URL.Query() {
 		switch {
 		case len(values) != 1:

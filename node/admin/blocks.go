@@ -202,7 +202,8 @@ func (s *Blocks) propose(r *http.Request, networks []netip.Prefix, all state.Set
 func (s *Blocks) step(ctx context.Context, cmd state.Command, level uint64) (state.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, blockTimeout)
 	defer cancel()
-	if err := s.Cluster.NeedLevel(ctx, state.Actor{Operator: true}, s.View.Level(), level); err != nil {
+	ctx, err := cluster.AtLevel(ctx, state.Actor{Operator: true}, s.View.Level(), level)
+	if err != nil {
 		return state.Result{}, err
 	}
 	return s.Cluster.Propose(ctx, cmd)

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"strconv"
 
@@ -18,9 +17,20 @@ import (
 func (a *Server) withLevelGuard(next adminhttp.Handler) adminhttp.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		guard := func(_ context.Context, need uint64) error { return a.raiseLevel(w, r, need) }
-		return next(w, r.WithContext(cluster.WithLevelGuard(r.Context(), guard)))
+		return next(w, r.WithContext(cluster.WithLevelGuard(cluster.WithTrial(r.Context(), a.try), guard)))
 	}
 }
+
+// try implements [cluster.Trial]. It catches up first, because its result may become the call's response.
+func (a *Server) try(ctx context.Context, commands ...state.Command) (state.Result, bool, error) {
+	if a.replica.UpToDate(ctx) != nil {
+		return state.Result{}, false, state.ErrUnavailable
+	}
+	return a.fsm.Try(a.clock().UnixMilli(), commands...)
+}
+
+// keepsLevel reports whether the caller wants to be asked before the level rises.
+func keepsLevel(r *http.Request) bool { return r.Header.Get(adminapi.KeepLevelHeader) == "1" }
 
 // raiseLevel raises the cluster's level for a call, unless the caller wants to be asked first. The answer and the audit log
 // report the rise. The context of r has no guard.
@@ -33,9 +43,8 @@ func (a *Server) raiseLevel(w http.ResponseWriter, r *http.Request, need uint64)
 	if have >= need {
 		return nil
 	}
-	if r.Header.Get(adminapi.KeepLevelHeader) == "1" {
-		return web.NewProblem(http.StatusPreconditionFailed, state.CodePreconditionFailed,
-			fmt.Sprintf("this change raises the cluster's level from %d to at least %d; after that, no node can go back to the previous version", have, need))
+	if keepsLevel(r) {
+		return cluster.AskBeforeRise(have, need)
 	}
 	if _, err := a.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: need}); err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/backupfile"
@@ -52,6 +53,8 @@ type RestoreOptions struct {
 	RevokeSessions bool
 	// DryRun checks the backup and counts what would be lost, but changes nothing. It needs no Replace.
 	DryRun bool
+	// KeepLevel refuses a backup that would raise the cluster's level.
+	KeepLevel bool
 }
 
 // receiveBackup keeps an uploaded backup's snapshot on the disk, checked whole.
@@ -103,14 +106,14 @@ func (sv *Service) restore(ctx context.Context, file *os.File, contents raftfsm.
 	if k == nil || !k.Leads() {
 		return peer.ErrNotLeader
 	}
-	if _, err := k.ProposeHere(ctx, sv.clock(), state.Horizon{Until: sv.clock().Add(within).UnixMilli(), Leader: sv.self}); err != nil {
-		return fmt.Errorf("raise horizon: %w", err)
-	}
 	if contents.Level > sv.fsm.Level() {
 		// The backup may hold what members of an older version cannot read.
 		if _, err := sv.replica.Propose(ctx, consensus.NewRequestID(), state.RaiseLevel{Level: contents.Level}); err != nil {
 			return err
 		}
+	}
+	if _, err := k.ProposeHere(ctx, sv.clock(), state.Horizon{Until: sv.clock().Add(within).UnixMilli(), Leader: sv.self}); err != nil {
+		return fmt.Errorf("raise horizon: %w", err)
 	}
 	return k.ReplaceState(ctx, func() (*os.File, error) { return sv.mergeBackup(file, contents, how) }, dropFile)
 }
@@ -254,6 +257,11 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 		return nil, web.NewAdminProblem(http.StatusConflict, "conflict",
 			fmt.Sprintf("cluster %s has users or keys, and %s. Confirm with --force --yes-replace %[1]s",
 				restored.Cluster, adminapi.RestoreWarning))
+	}
+	// The guard of the level would ask only after the leadership has moved. A new cluster is at level 1, and has no way back to keep.
+	have := sv.fsm.Level()
+	if options.KeepLevel && have > state.Level1 && have < contents.Level {
+		return nil, cluster.AskBeforeRise(have, contents.Level)
 	}
 	if sv.replica.LeaderID() != sv.self {
 		// The leader merges the backup, and the file is on this node.

@@ -66,8 +66,8 @@ func NewRequestID() (id [16]byte) {
 
 // propose implements authapi.Cluster.Propose.
 func (p *proposer) propose(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
-	if err := p.guardLevel(ctx, cmd); err != nil {
-		return state.Result{}, err
+	if result, proceed, err := p.guardLevel(ctx, cmd); !proceed {
+		return result, err
 	}
 	defer since(p.took, time.Now())
 	ctx, ended := span.Within(ctx, "propose "+strings.TrimPrefix(fmt.Sprintf("%T", cmd), "state."))
@@ -84,17 +84,25 @@ func (p *proposer) propose(ctx context.Context, requestID [16]byte, cmd state.Co
 	return result, err
 }
 
-// guardLevel calls the context's [cluster.LevelGuard] if the leader would raise the level for cmd.
-func (p *proposer) guardLevel(ctx context.Context, cmd state.Command) error {
+// guardLevel calls the context's [cluster.LevelGuard] if the leader would raise the level for cmd. A command that would change
+// nothing is not worth the rise: it does not proceed, and has the result of its [cluster.Trial].
+func (p *proposer) guardLevel(ctx context.Context, cmd state.Command) (_ state.Result, proceed bool, err error) {
 	need := state.LevelOf(cmd.CommandType())
-	if raise, ok := cmd.(state.RaiseLevel); ok {
+	raise, raises := cmd.(state.RaiseLevel)
+	if raises {
 		need = max(need, raise.Level)
 	}
 	// A new cluster is at level 1 until it gets its members' level. It has no previous version to go back to.
 	if have := p.level(); have >= need || have == state.Level1 {
-		return nil
+		return state.Result{}, true, nil
 	}
-	return cluster.GuardLevel(ctx, need)
+	if !raises {
+		if result, changes, err := cluster.Try(ctx, state.RaiseLevel{Level: state.Level}, cmd); err != nil || !changes {
+			return result, false, err
+		}
+	}
+	err = cluster.GuardLevel(ctx, need)
+	return state.Result{}, err == nil, err
 }
 
 func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Command) (state.Result, error) {
