@@ -60,6 +60,7 @@
 package node
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"time"
@@ -345,7 +346,7 @@ type (
 // Recover turns a stopped node into a one-node cluster, after its cluster has permanently lost the majority. See
 // [recovery.Recover].
 func Recover(cfg Config, o RecoverOptions) (report Recovery, err error) {
-	return recovery.Recover(cfg, o)
+	return recovery.Recover(context.Background(), cfg, o)
 }
 
 // Types of package [adminapi], about the key that encrypts stored secrets.

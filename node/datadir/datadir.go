@@ -161,11 +161,8 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 			lock.Close()
 		}
 	}()
-	if err := lockWithin(lock, lockTimeout); err != nil {
-		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, fmt.Errorf("%w: %s", ErrDataDirInUse, path)
-		}
-		return nil, fmt.Errorf("lock data directory: %w", err)
+	if err := lockDir(lock, path); err != nil {
+		return nil, err
 	}
 	d := &Dir{path: path, lock: lock, modeErr: modeErr}
 	var left leftMark
@@ -249,6 +246,17 @@ func (d *Dir) NextIncarnation() (uint64, error) {
 
 // lockTimeout is how long Open waits for the lock. A killed process holds it until the kernel has finished cleaning up.
 const lockTimeout = 2 * time.Second
+
+// lockDir locks the lock file of the data directory at path.
+func lockDir(lock *os.File, path string) error {
+	switch err := lockWithin(lock, lockTimeout); {
+	case errors.Is(err, syscall.EWOULDBLOCK):
+		return fmt.Errorf("%w: %s", ErrDataDirInUse, path)
+	case err != nil:
+		return fmt.Errorf("lock data directory: %w", err)
+	}
+	return nil
+}
 
 func lockWithin(f *os.File, timeout time.Duration) error {
 	for deadline := time.Now().Add(timeout); ; time.Sleep(10 * time.Millisecond) {

@@ -14,6 +14,7 @@ import (
 // RemoveLeftovers removes unfinished files after a crash or a full disk. Call it before checking free space, because these
 // files may be what fills the disk. The leftovers of a restore also hold all users' names and hashes unencrypted.
 func (d *Dir) RemoveLeftovers() error {
+	_ = os.RemoveAll(filepath.Join(d.path, rehearsalDir)) // it may be root's, and must not keep the node from starting
 	err := raftfsm.RemoveUnfinished(filepath.Join(d.path, StateDir))
 	for _, left := range []struct{ dir, prefix, suffix string }{
 		{"", RestoreDir, RestoreDir},

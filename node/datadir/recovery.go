@@ -43,7 +43,7 @@ func (d *Dir) CopyAside(now time.Time) (path string, err error) {
 	}
 	for _, name := range []string{RaftDir, memberFile, formationFile} {
 		if err := copyTree(filepath.Join(d.path, name), filepath.Join(partial, name)); err != nil {
-			return "", err
+			return "", errors.Join(err, os.RemoveAll(partial))
 		}
 	}
 	if err := os.Rename(partial, path); err != nil {

@@ -23,8 +23,8 @@ const (
 )
 
 // refuseWithLeader returns an error if a node at any known address has a leader. The node's own address is among them, because
-// the data directory may be a copy. begun is true if an earlier recovery of this directory was interrupted.
-func (s *recoveredStores) refuseWithLeader(cfg *config.Config, r *Recovery, o Options, begun bool) error {
+// the data directory may be a copy.
+func (s *recoveredStores) refuseWithLeader(ctx context.Context, cfg *config.Config, r *Recovery, o Options) error {
 	network, err := s.openNetwork(cfg, o)
 	if err != nil {
 		return fmt.Errorf("cannot ask the other nodes for a leader: %w", err)
@@ -38,15 +38,15 @@ func (s *recoveredStores) refuseWithLeader(cfg *config.Config, r *Recovery, o Op
 	for _, m := range r.Members {
 		members = append(members, datadir.Member(m))
 	}
-	found := findLeader(network, membership.KnownAddresses(cfg, r.Cluster, members, infos, o.Now()), cfg.Raft.ElectionTime())
+	found := findLeader(ctx, network, membership.KnownAddresses(cfg, s.clusterID, members, infos, o.Now()), cfg.Raft.ElectionTime())
 	if found == nil {
-		return nil
+		return context.Cause(ctx) // a search that was stopped proves nothing
 	}
 	advice := "Start this node instead, and run `sluice cluster status` at that one"
-	if begun { // the node does not start in the middle of a recovery
+	if s.begun { // the node does not start in the middle of a recovery
 		advice = `This node's recovery has begun, so it cannot return as it was: see "A node is replaced" in docs/operate/runbook.md`
-	} else if found.Formed != r.Cluster {
-		advice = fmt.Sprintf("This node belongs to %s. If you want to keep this node's data instead, stop that cluster first", r.Cluster)
+	} else if found.Formed != s.clusterID {
+		advice = fmt.Sprintf("This node belongs to %s. If you want to keep this node's data instead, stop that cluster first", s.clusterID)
 	}
 	return fmt.Errorf("the cluster %s has a leader, %s, according to the node at %s. A recovery would make a second cluster beside it, so nothing was changed. %s",
 		found.Formed, found.LeaderID, found.Address, advice)
@@ -54,12 +54,12 @@ func (s *recoveredStores) refuseWithLeader(cfg *config.Config, r *Recovery, o Op
 
 // findLeader returns the answer of a node that has a leader, or nil. If nodes answer but no leader does, it waits for an
 // election: they may be electing one, or may not have noticed yet that their leader is gone.
-func findLeader(network *peer.Network, addresses []string, election time.Duration) *peer.Answer {
+func findLeader(ctx context.Context, network *peer.Network, addresses []string, election time.Duration) *peer.Answer {
 	leads := func(h peer.Hello) bool { return h.LeaderID == h.NodeID }
 	// A split vote makes a second election necessary.
 	for deadline := time.Now().Add(2 * election); ; time.Sleep(electionPoll) {
 		last := time.Now().After(deadline)
-		answers := network.Probe(context.Background(), peer.Probe{Entries: addresses, Timeout: answerTimeout, Enough: leads})
+		answers := network.Probe(ctx, peer.Probe{Entries: addresses, Timeout: answerTimeout, Enough: leads})
 		answers = slices.DeleteFunc(answers, func(a peer.Answer) bool { return a.Formed == "" })
 		for _, a := range answers {
 			follows := last && a.LeaderID != ""

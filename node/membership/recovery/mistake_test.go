@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -19,14 +18,15 @@ import (
 // wantRefusal checks that both the preview and the recovery are refused because of a leader, and change nothing.
 func wantRefusal(t *testing.T, what string, cfg node.Config) {
 	t.Helper()
+	before := nodetest.Files(t, cfg.DataDir, nil)
 	for _, apply := range []bool{false, true} {
 		_, err := node.Recover(cfg, node.RecoverOptions{Apply: apply, Logger: slog.New(slog.DiscardHandler)})
 		if err == nil || !strings.Contains(err.Error(), "has a leader") {
 			t.Fatalf("%s, with Apply %t: got %v, want a refusal that names a leader", what, apply, err)
 		}
 	}
-	if copies, _ := filepath.Glob(filepath.Join(cfg.DataDir, "before-recovery-*")); len(copies) > 0 {
-		t.Errorf("%s: the refused recovery has made %v", what, copies)
+	if changed := nodetest.Changed(before, nodetest.Files(t, cfg.DataDir, nil)); len(changed) > 0 {
+		t.Errorf("%s: the refused recovery has changed %q", what, changed)
 	}
 }
 

@@ -5,7 +5,8 @@
 // Exactly one node continues: several would need identical logs, and the others can join again cheaply. Recovery is an explicit
 // command, so that the operator can see the plan first and no forgotten file can trigger it at a start.
 //
-// Each step can be repeated after a crash:
+// The plan and all refusals come from a temporary copy, so they leave the directory as it was. Each of the steps that follow can be
+// repeated after a crash:
 //
 //  1. Copy the log, the snapshots and the membership files aside.
 //  2. Write the plan to recovery.json. No node starts while that file exists, and a repeated command continues the same plan.
@@ -23,6 +24,7 @@
 package recovery
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -100,12 +102,17 @@ type recoveredStores struct {
 	conf  *raft.Config
 	trans raft.Transport
 	fatal error
+
+	// survey sets these.
+	clusterID string // in member.json; an interrupted recovery may have written the new one
+	plan      datadir.RecoveryPlan
+	begun     bool // an earlier recovery of this directory was interrupted
 }
 
 // Recover turns a stopped node into a cluster of one. It returns datadir.ErrDataDirInUse if the node runs. It refuses, even
 // without o.Apply, while it can reach a leader. Other errors are datadir.ErrLeft, consensus.ErrLogLost and those of the disk. If
-// it fails before it writes recovery.json, the node still belongs to the old cluster.
-func Recover(cfg config.Config, o Options) (report Recovery, err error) {
+// it fails before it writes recovery.json, the node still belongs to the old cluster. ctx can stop it only before its first change.
+func Recover(ctx context.Context, cfg config.Config, o Options) (report Recovery, err error) {
 	if o.Now == nil {
 		o.Now = time.Now
 	}
@@ -122,11 +129,43 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.IdentityFile)); err != nil {
 		return report, fmt.Errorf("%s is not a node's data directory: %w", cfg.DataDir, err)
 	}
-	s, err := openRecovered(cfg, now, o.Logger)
-	if err != nil {
+	err = datadir.Rehearse(ctx, cfg.DataDir, func(scratch string) error {
+		copied := cfg
+		copied.DataDir = scratch
+		return withStores(copied, now, o.Logger, func(s *recoveredStores) (err error) {
+			if report, err = s.survey(cfg, o, now); err != nil {
+				return err
+			}
+			return s.refuseWithLeader(ctx, &cfg, &report, o)
+		})
+	})
+	if err != nil && ctx.Err() != nil {
+		return report, fmt.Errorf("stopped, and nothing was changed: %w", err)
+	}
+	if err != nil || !o.Apply {
 		return report, err
 	}
+	err = withStores(cfg, now, o.Logger, func(s *recoveredStores) (err error) {
+		if report, err = s.survey(cfg, o, now); err != nil {
+			return err
+		}
+		return s.apply(&report, now)
+	})
+	return report, err
+}
+
+// withStores calls work with the open stores of cfg.DataDir.
+func withStores(cfg config.Config, now time.Time, log *slog.Logger, work func(*recoveredStores) error) (err error) {
+	s, err := openRecovered(cfg, now, log)
+	if err != nil {
+		return err
+	}
 	defer func() { err = errors.Join(err, s.close()) }()
+	return work(s)
+}
+
+// survey makes the plan, or reads that of an interrupted recovery. It returns what the recovery would do.
+func (s *recoveredStores) survey(cfg config.Config, o Options, now time.Time) (report Recovery, err error) {
 	mark, err := s.data.Membership()
 	if err != nil {
 		return report, err
@@ -134,11 +173,11 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	if mark == nil {
 		return report, errors.New("this node is no member of a cluster yet: there is nothing to recover")
 	}
-	var plan datadir.RecoveryPlan
-	begun, err := s.data.ReadRecovery(&plan)
-	if err != nil {
+	plan := &s.plan
+	if s.begun, err = s.data.ReadRecovery(plan); err != nil {
 		return report, err
 	}
+	s.clusterID = mark.ClusterID
 	report = Recovery{Node: s.data.NodeID, Cluster: mark.ClusterID, AppliedIndex: s.fsm.AppliedIndex()}
 	report.Quotas = s.fsm.Level() >= state.LevelOf(state.TypeSyncQuotas)
 	if err := s.describe(&report); err != nil {
@@ -147,11 +186,8 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	if report.Diverged, err = s.data.Diverged(); err != nil {
 		return report, err
 	}
-	if err := s.refuseWithLeader(&cfg, &report, o, begun); err != nil {
-		return report, err
-	}
-	if !begun {
-		plan = datadir.RecoveryPlan{
+	if !s.begun {
+		*plan = datadir.RecoveryPlan{
 			Version: 1, Previous: mark.ClusterID, ClusterID: peer.RecoveredClusterID(mark.ClusterID), Lost: report.Lost, At: now.UnixMilli(),
 			// A dead node acted in no window that began after its death, however far ahead its horizon was.
 			Until: o.DeadSince.Add(2 * cfg.Limits.MaxClockSkew.D()).UnixMilli(),
@@ -160,39 +196,47 @@ func Recover(cfg config.Config, o Options) (report Recovery, err error) {
 	report.Lost, report.SharesFrom = plan.Lost, time.UnixMilli(max(plan.Until, s.fsm.Limiter().Horizon)).UTC()
 	report.NoSharesFrom = time.UnixMilli(s.fsm.Limiter().Horizon).UTC()
 	report.LostShares = s.lostShares(cfg, &report, now)
-	if begun {
+	if s.begun {
 		report.Cluster, report.Becomes, report.Backup = plan.Previous, plan.ClusterID, plan.Backup
 	}
-	if !o.Apply {
-		return report, nil
-	}
-	if !begun {
+	return report, nil
+}
+
+// apply takes the steps of the package comment.
+func (s *recoveredStores) apply(report *Recovery, now time.Time) (err error) {
+	plan := s.plan
+	if !s.begun {
 		if plan.Committed, plan.Since, err = s.committed(); err != nil {
-			return report, err
+			return err
 		}
 		if plan.Backup, err = s.data.CopyAside(now); err != nil {
-			return report, fmt.Errorf("copy aside, nothing was changed: %w", err)
+			return fmt.Errorf("copy aside, nothing was changed: %w", err)
 		}
 		if err := s.data.BeginRecovery(&plan); err != nil {
-			return report, err
+			return err
 		}
 	}
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("%w; the recovery has begun, so repeat the command; what was there before is in %s", err, plan.Backup)
+		}
+	}()
 	report.Becomes, report.Backup = plan.ClusterID, plan.Backup
-	if err := s.rewrite(plan, now, &report); err != nil {
-		return report, fmt.Errorf("%w; what was there before is in %s", err, plan.Backup)
+	if err := s.rewrite(plan, now, report); err != nil {
+		return err
 	}
-	own := []datadir.Member{{ID: s.data.NodeID, Address: ownAddress(report), Voter: true}}
+	own := []datadir.Member{{ID: s.data.NodeID, Address: ownAddress(*report), Voter: true}}
 	if err := s.data.SetFormation(&datadir.Formation{Version: 1, ClusterID: plan.ClusterID, Members: own}); err != nil {
-		return report, err
+		return err
 	}
 	if err := s.data.SetMembership(plan.ClusterID, now, true); err != nil {
-		return report, err
+		return err
 	}
 	if err := s.data.EndRecovery(); err != nil {
-		return report, err
+		return err
 	}
 	report.Done = true
-	return report, nil
+	return nil
 }
 
 // lostShares returns the parts of the rates that are lost once the recovery has added its rosters.

@@ -1,11 +1,15 @@
 package nodecli
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
@@ -21,7 +25,7 @@ type RecoverCommand struct {
 }
 
 // Run works on the node's directory, not by way of a running node: there is no majority that could decide anything.
-func (c *RecoverCommand) Run(env shell.Env) error {
+func (c *RecoverCommand) Run(ctx context.Context, env shell.Env) error {
 	cfg, err := loadConfig(c.Config, env)
 	if err != nil {
 		return err
@@ -32,7 +36,10 @@ func (c *RecoverCommand) Run(env shell.Env) error {
 			return err
 		}
 	}
-	recovery, err := recovery.Recover(cfg, o)
+	// A signal must not leave the temporary copy behind. After the first change, the recovery goes on to its end.
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	recovery, err := recovery.Recover(ctx, cfg, o)
 	if err != nil {
 		return fmt.Errorf("recover: %w", err)
 	}
