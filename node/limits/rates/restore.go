@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"sluice/authapi"
@@ -84,6 +85,8 @@ func (s *Service) Restore(ctx context.Context, by authapi.Operator, in adminapi.
 		return out, nil
 	}
 	switch err := s.commit(ctx, a, &out, "operator", "asked_by", s.c.Membership.AskedBy(by)); {
+	case err != nil && len(dead) > 0:
+		return adminapi.LimitsRestored{}, errHalfDone(dead, err)
 	case errors.Is(err, errOutdated):
 		return adminapi.LimitsRestored{}, web.NewAdminProblem(http.StatusConflict, state.CodeConflict,
 			"shares have just been lost or restored, so nothing was changed: repeat the command")
@@ -92,6 +95,12 @@ func (s *Service) Restore(ctx context.Context, by authapi.Operator, in adminapi.
 	}
 	out.Restored = true
 	return out, nil
+}
+
+// errHalfDone is the error of a restore that has failed after it has removed nodes.
+func errHalfDone(removed []string, cause error) error {
+	return web.NewAdminProblem(http.StatusConflict, state.CodeConflict,
+		fmt.Sprintf("these dead nodes are removed: %s. Then the restore failed (%v): repeat the command", strings.Join(removed, ", "), cause))
 }
 
 // errOutdated refuses a restore whose preview no longer holds.
@@ -165,8 +174,11 @@ func (a *Account) Exceeded() (warnings []string) {
 func (s *Service) remove(ctx context.Context, by authapi.Operator, dead []string) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout+heirsTimeout)
 	defer cancel()
-	for _, id := range dead {
-		if err := s.c.Membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: id, By: s.c.Membership.AskedBy(by)}); err != nil {
+	for i, id := range dead {
+		switch err := s.c.Membership.AskRemoval(ctx, membership.RemoveRequest{NodeID: id, By: s.c.Membership.AskedBy(by)}); {
+		case err != nil && i > 0:
+			return errHalfDone(dead[:i], fmt.Errorf("remove %s: %w", id, err))
+		case err != nil:
 			return fmt.Errorf("remove %s: %w", id, err)
 		}
 	}

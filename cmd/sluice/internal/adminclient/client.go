@@ -9,8 +9,10 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strings"
+	"sync/atomic"
 
 	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/shell"
@@ -152,7 +154,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if len(query) > 0 {
 		address += "?" + query.Encode()
 	}
-	req, err := http.NewRequestWithContext(ctx, to.Method(), address, body)
+	var sent atomic.Bool
+	trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
+	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), to.Method(), address, body)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", c.Name, err)
 	}
@@ -190,6 +194,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		}
 		if problem := certificateProblem(err); problem != "" && !c.Public {
 			return nil, fmt.Errorf("call %s: %s", c.Name, problem)
+		}
+		if sent.Load() && mayChange(to, query) {
+			err = fmt.Errorf("%w; the request was sent, so it may still take effect", err)
 		}
 		return nil, c.adviseLogin(fmt.Errorf("call %s: %w", c.Name, err))
 	}
@@ -241,6 +248,14 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, c.adviseLogin(problem)
 	}
 	return nil, problem
+}
+
+// mayChange reports whether a request can change something.
+func mayChange(to Target, query url.Values) bool {
+	if endpoint, ok := to.(adminapi.Endpoint); ok && endpoint.Role != adminapi.Operate {
+		return false
+	}
+	return to.Method() != http.MethodGet && query.Get("dry_run") != "true"
 }
 
 // fromSluice reports whether an answer has the marks of Sluice's public API. An application behind a proxy usually lacks one,
