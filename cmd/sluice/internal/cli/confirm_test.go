@@ -125,6 +125,10 @@ func TestQuestion_EndsAtAnInterrupt(t *testing.T) {
 
 // upgradedNode returns a node that supports the newest level, in a cluster that is still at this one.
 func upgradedNode(t *testing.T, level uint64, options ...nodetest.Option) *nodetest.Member {
+	return upgradedCluster(t, level, options...).Members[0]
+}
+
+func upgradedCluster(t *testing.T, level uint64, options ...nodetest.Option) *nodetest.Cluster {
 	supported := level
 	ofLevel := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(supported)} })
 	c := nodetest.Start(t, 1, append([]nodetest.Option{nodetest.WithConfig(nodetest.Generous), ofLevel}, options...)...)
@@ -134,7 +138,7 @@ func upgradedNode(t *testing.T, level uint64, options ...nodetest.Option) *nodet
 	supported = state.Level
 	c.Start(0)
 	c.WaitReady()
-	return m
+	return c
 }
 
 func checkLevel(m *nodetest.Member, want uint64) error {
