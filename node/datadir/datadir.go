@@ -16,6 +16,8 @@
 //   - starts.json has the times of the last starts.
 //   - hidden.json tells whether a section of the configuration was edited after live settings had overridden it.
 //
+// If root opens another user's directory, that user gets all files that root writes there.
+//
 // The node's id is random and is created with the directory. It never comes from the configuration or a certificate: a node
 // that lost its disk and returned under its old id could vote twice in one term.
 package datadir
@@ -101,6 +103,7 @@ type Dir struct {
 	path    string
 	lock    *os.File
 	modeErr error
+	release func() error // ends keepOwner; nil if that was not called
 	identity
 }
 
@@ -156,15 +159,18 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}
+	d := &Dir{path: path, lock: lock, modeErr: modeErr}
 	defer func() {
 		if err != nil {
-			lock.Close()
+			d.Close()
 		}
 	}()
 	if err := lockDir(lock, path); err != nil {
 		return nil, err
 	}
-	d := &Dir{path: path, lock: lock, modeErr: modeErr}
+	if modeErr == nil { // otherwise root is restricted here, and could not open what it gives away
+		d.release = keepOwner(path)
+	}
 	var left leftMark
 	gone, err := d.read(leftFile, &left)
 	if err != nil {
@@ -361,7 +367,13 @@ func ReplaceFile(path string, text []byte) error {
 }
 
 // Close gives the lock back. The lock file stays: removing it would let two processes lock two different files.
-func (d *Dir) Close() error { return d.lock.Close() }
+func (d *Dir) Close() error {
+	var err error
+	if d.release != nil {
+		err = d.release()
+	}
+	return errors.Join(err, d.lock.Close())
+}
 
 // NodeID returns the node id of a data directory. It creates the directory and the id if needed, so that a certificate can be
 // issued before the first start. It does not disturb a running node.

@@ -529,7 +529,6 @@ func (r *runbook) majority() {
 	r.do("openssl x509 -in CERT -noout -enddate -subject -issuer", 0, "notAfter=")
 	r.do(recovery, 0, `(?s)its log ends with entry.*limits.anonymous.* is lost until.*sluice limits restore.*Nothing was changed`)
 	r.do("sluice cluster recover --yes --config /etc/sluice/node.toml", 0, "It is the cluster clu_\\w+_r1_")
-	r.do("chown -R -H --reference=/var/lib/sluice /var/lib/sluice", 0, "^$")
 	r.startNode(r.t, 1)
 	r.restoreShares()
 	r.restart(1)
