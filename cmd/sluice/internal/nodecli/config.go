@@ -32,8 +32,16 @@ func (c *configCheckCommand) Run(env shell.Env) error {
 	if err := cfg.CheckCosts(); err != nil {
 		return err
 	}
+	unsure, err := checkAsNodeUser(path, &cfg, unitDirs)
+	if err != nil {
+		return err
+	}
+	notes := append(cfg.Notes(), cfg.PowerCutNotes()...)
+	if unsure != "" {
+		notes = append(notes, unsure)
+	}
 	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
-	for _, note := range append(cfg.Notes(), cfg.PowerCutNotes()...) {
+	for _, note := range notes {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)
 	}
 	return nil

@@ -37,7 +37,7 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 	defer signal.Stop(hangups)
 	ctx, again, release := shell.UntilSignal(ctx)
 	defer release()
-	// On a machine, root would start the service's node by mistake, and leave files that the service cannot read.
+	// On a machine, root would start the service's node by mistake, outside its unit.
 	if c.Config == "" && !env.InImage() {
 		return shell.Usagef("name the node's file with --config")
 	}
