@@ -26,7 +26,6 @@ import (
 	"sluice/node/metrics"
 	"sluice/node/metrics/history"
 	"sluice/node/peer"
-	"sluice/node/secret"
 	"sluice/node/secret/rotation"
 	"sluice/node/settings"
 	"sluice/node/webhook"
@@ -133,11 +132,10 @@ func (n *Node) openAdmin() error {
 	}
 	var secure *tls.Config
 	if c.TLSCert != "" {
-		if n.adminCertificates, err = secret.OpenCertificates("admin", c.TLSCert, c.TLSKey, c.ClientCA, n.log.With("component", "tls", "listener", "admin")); err != nil {
+		if n.adminCertificates, err = n.openCertificates("admin", c.TLSCert, c.TLSKey, c.ClientCA, n.log.With("component", "tls", "listener", "admin")); err != nil {
 			return err
 		}
 		secure = n.adminCertificates.AdminTLS()
-		n.wg.Go(func() { secret.Watch(n.ctx, n.adminCertificates.Reload) })
 	}
 	if listens && n.opts.admin == nil {
 		if n.opts.admin, err = adminhttp.Listen(c); err != nil {

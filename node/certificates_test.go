@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -187,6 +188,10 @@ func TestTLS_ServesAndReloads_Long(t *testing.T) {
 		return func() error {
 			if got := nodetest.ReadMetrics(t, nodetest.AdminText(t, n, "/metrics")).Samples["sluice_http_certificate_failing{}"]; got != want {
 				return fmt.Errorf("sluice_http_certificate_failing is %v, want %v", got, want)
+			}
+			text := nodetest.AdminText(t, n, "/readyz")
+			if strings.Contains(text, "[!] configuration: http.tls_cert cannot be reloaded") != (want == 1) {
+				return fmt.Errorf("the metric is %v, but the health checks say:\n%s", want, text)
 			}
 			return nil
 		}

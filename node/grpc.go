@@ -9,7 +9,6 @@ import (
 
 	"sluice/authapi/grpcapi"
 	"sluice/limiter"
-	"sluice/node/secret"
 	"sluice/raftfsm/state"
 )
 
@@ -43,11 +42,10 @@ func (n *Node) listenGRPC() error {
 	}
 	c.API, c.Logger, c.Tracer = n.api, n.log.With("component", "grpc"), n.tracer()
 	if g.TLSCert != "" {
-		if n.grpcCertificates, err = secret.OpenCertificates("grpc", g.TLSCert, g.TLSKey, g.ClientCA, n.log.With("component", "grpc")); err != nil {
+		if n.grpcCertificates, err = n.openCertificates("grpc", g.TLSCert, g.TLSKey, g.ClientCA, n.log.With("component", "grpc")); err != nil {
 			return err
 		}
 		c.TLS = n.grpcCertificates.GRPCTLS()
-		n.wg.Go(func() { secret.Watch(n.ctx, n.grpcCertificates.Reload) })
 	}
 	if n.grpcListener, err = net.Listen("tcp", g.Listen); err != nil {
 		return fmt.Errorf("listen for grpc: %w", err)

@@ -3,6 +3,8 @@ package node
 import (
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,6 +22,8 @@ type reloads struct {
 	running Config     // as given, with what was taken over since
 	taken   time.Time  // when a configuration was last taken over
 	problem error      // why the last one was not; nil if it was
+	// certificates has the listeners' certificates by their sections. Peers ask for the node's health while these are opened.
+	certificates map[string]*secret.Certificates
 }
 
 func (r *reloads) now() (taken time.Time, problem error) {
@@ -99,12 +103,48 @@ func (n *Node) takeOver(next Config) error {
 	return n.settings.ReloadUpstreamHeaders() // ReloadOAuth has checked these files, with all settings in force
 }
 
+// openCertificates loads the certificate of the listener with this section, and reloads it whenever its files change.
+func (n *Node) openCertificates(section, certFile, keyFile, clientCA string, log *slog.Logger) (*secret.Certificates, error) {
+	c, err := secret.OpenCertificates(section, certFile, keyFile, clientCA, log)
+	if err != nil {
+		return nil, err
+	}
+	n.wg.Go(func() { secret.Watch(n.ctx, c.Reload) })
+	r := &n.reloads
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.certificates == nil {
+		r.certificates = map[string]*secret.Certificates{}
+	}
+	r.certificates[section] = c
+	return c, nil
+}
+
+// failingCertificates returns the settings whose certificates could not be reloaded.
+func (n *Node) failingCertificates() (settings []string) {
+	if n.network.CertificateFailing() {
+		settings = append(settings, "peer.tls_cert")
+	}
+	n.reloads.mu.Lock()
+	defer n.reloads.mu.Unlock()
+	for section, c := range n.reloads.certificates {
+		if c.Failing() {
+			settings = append(settings, section+".tls_cert")
+		}
+	}
+	slices.Sort(settings)
+	return settings
+}
+
 // checkConfiguration reports whether the node would start again with the files that it has.
 func (n *Node) checkConfiguration() authapi.HealthCheck {
 	c := authapi.HealthCheck{Name: "configuration"}
 	_, problem := n.reloads.now()
+	failing := n.failingCertificates()
 	var wrong *ConfigError
 	switch { // strangers read it too: no paths, no values
+	case len(failing) > 0:
+		c.Degraded = strings.Join(failing, ", ") + " cannot be reloaded, so the node would not start again: `sluice config check` says why"
 	case errors.As(problem, &wrong):
 		c.Degraded = "the node does not start again with its present files: `sluice config check` says why"
 	case problem != nil:

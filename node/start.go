@@ -344,11 +344,10 @@ func (n *Node) listen() error {
 		return err
 	}
 	if h := n.cfg.HTTP; h.TLSCert != "" {
-		if n.certificates, err = secret.OpenCertificates("http", h.TLSCert, h.TLSKey, "", n.log.With("component", "tls")); err != nil {
+		if n.certificates, err = n.openCertificates("http", h.TLSCert, h.TLSKey, "", n.log.With("component", "tls")); err != nil {
 			return err
 		}
 		apiConfig.TLS = n.certificates.PublicTLS()
-		n.wg.Go(func() { secret.Watch(n.ctx, n.certificates.Reload) })
 	}
 	n.startHashing(&apiConfig)
 	if n.api, err = authapi.New(apiConfig); err != nil {

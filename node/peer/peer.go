@@ -161,6 +161,9 @@ func (w *Network) ReloadCertificate() error {
 	return w.files.reload(true)
 }
 
+// CertificateFailing reports whether the certificate files hold something that could not be used.
+func (w *Network) CertificateFailing() bool { return w.files != nil && w.files.failing.Load() }
+
 // Stats are the figures of a Network.
 type Stats struct {
 	Calls                              wait.Count
@@ -173,7 +176,7 @@ type Stats struct {
 func (w *Network) Stats() Stats {
 	s := Stats{
 		Calls: w.calls.Count("peer_calls"), RefusedAccepts: w.listener.refused.read(), RefusedDials: w.dialer.refused.read(),
-		CertificateFailing: w.files != nil && w.files.failing.Load(),
+		CertificateFailing: w.CertificateFailing(),
 	}
 	s.CertificateExpiry, s.AuthorityExpiry = w.files.expiry()
 	return s
