@@ -60,7 +60,7 @@ func rotate(t *testing.T, c *cluster, logs string) {
 	t.Helper()
 	dir := t.TempDir()
 	rule := strings.NewReplacer("/var/log/sluice", logs, "su sluice sluice", "").Replace(readDeploy(t, "systemd/sluice.logrotate"))
-	reload := fmt.Sprintf("#!/bin/sh\n[ \"$*\" = 'try-reload-or-restart sluice' ] && kill -HUP $(cat %s/node?.pid)\n", c.dir)
+	reload := fmt.Sprintf("#!/bin/sh\n[ \"$*\" != 'reload sluice' ] || kill -HUP $(cat %s/node?.pid)\n", c.dir)
 	os.WriteFile(filepath.Join(dir, "rule"), []byte(rule), 0o600)
 	os.WriteFile(filepath.Join(dir, "systemctl"), []byte(reload), 0o700)
 	cmd := exec.CommandContext(t.Context(), needProgram(t, "logrotate"), "--force", "--state", filepath.Join(dir, "state"), filepath.Join(dir, "rule"))
