@@ -34,6 +34,7 @@ var claims = []claim{
 	{"docs/protect/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
 	{"docs/protect/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 3},
 	{"docs/protect/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
+	{"docs/operate/configure.md", "sh", "deploy/check/systemd", 1},
 	{"docs/operate/install.md", "sh", "deploy/check/containers", 7},
 	{"docs/operate/install.md", "yaml", "deploy/check/containers", 1},
 	{"docs/operate/containers.md", "sh", "deploy/check/containers", 10},
