@@ -30,6 +30,8 @@ func Rehearse(ctx context.Context, path string, work func(scratch string) error)
 			return err
 		}
 	}
+	release := keepOwner(path) // a killed process leaves the copy behind, and the node must be able to remove it
+	defer func() { err = errors.Join(err, release()) }()
 	scratch := filepath.Join(path, rehearsalDir)
 	if err := os.RemoveAll(scratch); err != nil {
 		return err
