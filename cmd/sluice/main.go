@@ -1,7 +1,7 @@
 // Command sluice runs and administers Sluice nodes. `sluice dev` runs a whole cluster on this machine, `sluice node` one
 // node of a real one. Package cli has the commands.
 //
-// Exit codes: 0 done, 1 failed, 2 wrong usage or configuration. `sluice node` ends with 78 instead of 2: see [cli.ExitConfig].
+// Exit codes: 0 done, 1 failed, 2 wrong usage or configuration. `sluice node` exits with 78 instead of 2: see [cli.ExitConfig].
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package sluicetest supports the TestMain of tests that run the program as processes. [Begin] makes sure that no process outlives
+// Package sluicetest supports the TestMain of tests that run the binary as processes. [Begin] makes sure that no process outlives
 // the run.
 package sluicetest
 

@@ -1,4 +1,4 @@
-// Package accountcli holds the commands about accounts: user, org, member, invitation, owner, session, token and audit.
+// Package accountcli contains the commands about accounts: user, org, member, invitation, owner, session, token and audit.
 //
 // The commands check only the form of their arguments. The node that they call decides and audits each change.
 package accountcli
@@ -25,9 +25,9 @@ type UserCommand struct {
 	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
 	Show        userShowCommand     `cmd:"" help:"Show a user, their organizations, and the credits and debts of those they own."`
 	Delete      userDeleteCommand   `cmd:"" help:"Delete a user with the organizations that the user owns alone. Their data is erased within the hour. Requires --yes."`
-	Disable     userDisableCommand  `cmd:"" help:"End a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
+	Disable     userDisableCommand  `cmd:"" help:"Revoke a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
 	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
-	SetPassword userPasswordCommand `cmd:"" help:"End a user's sessions and password. Print a one-time password, and a one-time link for each provider."`
+	SetPassword userPasswordCommand `cmd:"" help:"Revoke a user's sessions and password. Print a one-time password, and a one-time link for each provider."`
 	SetEmail    userEmailCommand    `cmd:"" help:"Correct a user's e-mail address."`
 	ResetCode   userResetCommand    `cmd:"" help:"Print a code with which a user can set a new password. The old password works until then."`
 }
@@ -180,7 +180,7 @@ type userPasswordCommand struct {
 	userArgument
 	RemoveFactor     bool `help:"Also remove the second factor, for a user who has lost the device and the recovery codes."`
 	UnlinkIdentities bool `help:"Unlink all identities at providers, such as Google, in the same step."`
-	RevokeKeys       bool `help:"Also revoke, permanently, the API keys that the user made and all keys made with them."`
+	RevokeKeys       bool `help:"Also revoke, permanently, the API keys that the user created and all keys created with them."`
 	adminclient.Flags
 }
 
@@ -200,7 +200,7 @@ func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	defer cancel()
 	if c.RevokeKeys {
-		question := fmt.Sprintf("This permanently revokes the keys that %s made, and all keys made with them.\nGo on?", c.User)
+		question := fmt.Sprintf("This permanently revokes the keys that %s created, and all keys created with them.\nContinue?", c.User)
 		if err := client.Confirm(ctx, question); err != nil {
 			return err
 		}
@@ -210,7 +210,7 @@ func (c *userPasswordCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	if c.RevokeKeys && len(made.Unfinished) == 0 {
-		client.Tell("the keys that %s made are revoked, and so are all keys made with them", made.Username)
+		client.Tell("the keys that %s created are revoked, and so are all keys created with them", made.Username)
 	}
 	err = c.Print(env, made, func(w io.Writer) error {
 		if made.Password == "" {
@@ -274,7 +274,7 @@ func writeStanding(w io.Writer, a account.StandingAccess) error {
 		writeIdentities(w, a.Identities)
 	}
 	if len(a.APIKeys) > 0 {
-		fmt.Fprintln(w, "these API keys still work; --revoke-keys revokes those that the user made, and you must rotate the others:")
+		fmt.Fprintln(w, "these API keys still work; --revoke-keys revokes those that the user created, and you must rotate the others:")
 		for _, k := range a.APIKeys {
 			fmt.Fprintf(w, "  %s %s in %s, made %s: %s\n", k.ID, k.Prefix, k.OrganizationID, k.CreatedAt, k.Name)
 		}

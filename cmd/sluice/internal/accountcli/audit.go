@@ -20,8 +20,8 @@ type AuditCommand struct {
 	Organization string `placeholder:"ID|NAME" help:"Only this organization's events (default: that of your credential; for operators all events)."`
 	Event        string `placeholder:"NAME" help:"One event, or a group of them like 'user.*'."`
 	Actor        string `placeholder:"ID" help:"Id of a user or a key."`
-	Subject      string `placeholder:"ID" help:"Id of what was changed or asked for."`
-	Request      string `placeholder:"ID" help:"Request id, as shown in the answer. Also finds each client's last refused requests, including rate-limited ones."`
+	Subject      string `placeholder:"ID" help:"Id of the object that was changed or requested."`
+	Request      string `placeholder:"ID" help:"Request id, as shown in the response. Also finds each client's last refused requests, including rate-limited ones."`
 	Result       string `placeholder:"RESULT" help:"success, failure or denied."`
 	Since        string `placeholder:"TIME" help:"Start time, inclusive: RFC 3339, a date in UTC, or an age such as 10m or 3d."`
 	Until        string `placeholder:"TIME" help:"End time, exclusive, in the same form as --since."`

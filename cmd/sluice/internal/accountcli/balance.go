@@ -24,8 +24,8 @@ type BalanceCommand struct {
 	Show    balanceShowCommand    `cmd:"" help:"Show a balance with the counts of all nodes, and its open grants."`
 	Entries balanceEntriesCommand `cmd:"" help:"List the history of a balance's grants, newest first."`
 	Grant   balanceGrantCommand   `cmd:"" help:"Add an amount to a balance, once for each reference."`
-	Revoke  balanceRevokeCommand  `cmd:"" help:"End what is left of a grant."`
-	Clear   balanceClearCommand   `cmd:"" help:"End all grants of a balance."`
+	Revoke  balanceRevokeCommand  `cmd:"" help:"Withdraw what is left of a grant."`
+	Clear   balanceClearCommand   `cmd:"" help:"Withdraw all grants of a balance."`
 }
 
 // subjectFlags say whose balance is meant.
@@ -90,7 +90,7 @@ func writeBalance(w io.Writer, b prepaid.Balance) error {
 		fmt.Fprintln(w, grantLine(g))
 	}
 	if !b.Complete {
-		fmt.Fprintln(w, "! A node did not answer, so its latest counts are missing.")
+		fmt.Fprintln(w, "! A node did not respond, so its latest counts are missing.")
 	}
 	return err
 }
@@ -200,9 +200,9 @@ func writeBalanceEntry(w io.Writer, e *prepaid.Entry) error {
 type balanceGrantCommand struct {
 	balanceArgument
 	Amount    int64   `arg:"" help:"Units to add."`
-	Withdraw  bool    `help:"Take the units away instead, as for a refund or a chargeback."`
-	Reference string  `required:"" placeholder:"TEXT" help:"Name of the grant, such as the id of a payment. The same reference again adds nothing."`
-	Expires   *string `placeholder:"TIME" help:"When the rest expires: RFC 3339, a date, or a duration such as 90d (default: never)."`
+	Withdraw  bool    `help:"Deduct the units instead, as for a refund or a chargeback."`
+	Reference string  `required:"" placeholder:"TEXT" help:"Name of the grant, such as the id of a payment. Repeating a reference adds nothing."`
+	Expires   *string `placeholder:"TIME" help:"When the unused units expire: RFC 3339, a date, or a duration such as 90d (default: never)."`
 	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags
 }

@@ -19,7 +19,7 @@ import (
 type OrgCommand struct {
 	List         orgListCommand      `cmd:"" help:"List organizations, the oldest first."`
 	Show         orgShowCommand      `cmd:"" help:"Show an organization. Operators also see how much it stores."`
-	Create       orgCreateCommand    `cmd:"" help:"Create an organization. A user becomes its owner; an operator's has no members yet."`
+	Create       orgCreateCommand    `cmd:"" help:"Create an organization. A user becomes its owner; if an operator creates it, it has no members yet."`
 	Rename       orgRenameCommand    `cmd:"" help:"Rename an organization."`
 	Transfer     orgTransferCommand  `cmd:"" help:"Make another member an owner, and yourself an admin. An operator makes any user the only owner."`
 	Delete       orgDeleteCommand    `cmd:"" help:"Delete an organization. Its keys stop working. If an operator deletes it, its data is erased within the hour. Requires --yes."`
@@ -35,7 +35,7 @@ type orgArgument struct {
 
 type orgListCommand struct {
 	Search  *string `placeholder:"TEXT" help:"Only organizations with this text in their id or name (operators)."`
-	Largest bool    `help:"List those of the account that stores most first, including deleted ones that still take room (operators)."`
+	Largest bool    `help:"Sort by their account's storage, largest first. Include deleted organizations that still use space (operators)."`
 	limitFlag
 	callFlags
 }
@@ -197,7 +197,7 @@ func (c *orgSellerCommand) Run(ctx context.Context, env shell.Env) error {
 type orgOverridesCommand struct {
 	orgArgument
 	Overrides []string `arg:"" optional:"" help:"POLICY=LIMIT for each override. They replace all earlier ones."`
-	Until     *string  `placeholder:"TIME" help:"When the overrides end: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
+	Until     *string  `placeholder:"TIME" help:"When the overrides expire: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
 	None      bool     `help:"Remove all overrides."`
 	Note      string   `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags

@@ -29,7 +29,7 @@ type OwnerCommand struct {
 
 // ownersOrganization is the organization whose owners a command is about.
 type ownersOrganization struct {
-	Organization *string `arg:"" optional:"" help:"Id or name of the organization. If it is left out, the one in which 'sluice key create' creates keys."`
+	Organization *string `arg:"" optional:"" help:"Id or name of the organization. The default is the one in which 'sluice key create' creates keys."`
 }
 
 // amongOwners is callFlags.in for an organization that may be left out. It then chooses the caller and the organization as the
@@ -51,7 +51,7 @@ func (f *callFlags) amongOwners(ctx context.Context, env shell.Env, given *strin
 // ownerArguments are the owner that a command is about.
 type ownerArguments struct {
 	ownersOrganization
-	Owner *string `arg:"" optional:"" help:"Id of the owner, as its keys have it (required)."`
+	Owner *string `arg:"" optional:"" help:"Id of the owner, as set on its keys (required)."`
 }
 
 // resolve takes a single argument for the owner, and checks the owner's id.
@@ -154,14 +154,14 @@ func (c *ownerShowCommand) Run(ctx context.Context, env shell.Env) error {
 type ownerSetCommand struct {
 	ownerArguments
 	Name      *string           `placeholder:"TEXT" help:"Display name."`
-	Plan      *string           `placeholder:"NAME" help:"Plan that applies in place of the organization's."`
+	Plan      *string           `placeholder:"NAME" help:"Plan that applies instead of the organization's."`
 	Enable    bool              `xor:"switch" help:"Accept the owner's keys again."`
-	Disable   bool              `xor:"switch" help:"Refuse the owner's present and later keys."`
+	Disable   bool              `xor:"switch" help:"Refuse the owner's current and future keys."`
 	AnchorDay *int64            `placeholder:"DAY" help:"Day on which the owner's month begins (1 to 31)."`
 	TimeZone  *string           `placeholder:"ZONE" help:"Time zone in which the owner's days begin, such as Europe/Berlin."`
-	Metadata  map[string]string `placeholder:"NAME=VALUE" mapsep:"none" help:"Set one pair of the metadata. Repeat it for more."`
+	Metadata  map[string]string `placeholder:"NAME=VALUE" mapsep:"none" help:"Set one metadata entry. Repeat it for more."`
 	Override  []string          `placeholder:"POLICY=LIMIT" help:"Replace a policy's limit. Repeat it for more; together they replace all earlier overrides."`
-	Until     *string           `placeholder:"TIME" help:"When the overrides end: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
+	Until     *string           `placeholder:"TIME" help:"When the overrides expire: RFC 3339, a date in UTC, or a duration such as 30d (default: never)."`
 	Clear     []string          `placeholder:"FIELD" help:"Remove name, plan, anchor-day, time-zone, metadata or overrides."`
 	Note      string            `placeholder:"TEXT" help:"Reason, for the audit log."`
 	callFlags

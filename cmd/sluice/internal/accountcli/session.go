@@ -14,8 +14,8 @@ import (
 
 // SessionCommand is `sluice session`.
 type SessionCommand struct {
-	List sessionListCommand `cmd:"" help:"List the live sessions of a user."`
-	End  sessionEndCommand  `cmd:"" help:"End one session."`
+	List sessionListCommand `cmd:"" help:"List the active sessions of a user."`
+	End  sessionEndCommand  `cmd:"" help:"Revoke one session."`
 }
 
 type sessionListCommand struct {

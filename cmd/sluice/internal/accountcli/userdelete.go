@@ -47,13 +47,13 @@ func (c *userDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	return c.Print(env, user, func(w io.Writer) error {
-		keys := "go on working"
+		keys := "keep working"
 		if user.DisabledAt != nil {
 			keys = "stay disabled, unless you run `sluice user enable " + user.ID + "`"
 		}
-		_, err := fmt.Fprintf(w, "%s: deleted\nif the user made keys in other organizations, they %s\n", user.ID, keys)
+		_, err := fmt.Fprintf(w, "%s: deleted\nif the user created keys in other organizations, they %s\n", user.ID, keys)
 		if len(user.Remaining) > 0 {
-			fmt.Fprintf(env.Stderr, "this account made organizations that other users own; they keep their data until `sluice org delete`:\n  %s\n",
+			fmt.Fprintf(env.Stderr, "this account created organizations that other users own; they keep their data until `sluice org delete`:\n  %s\n",
 				strings.Join(user.Remaining, "\n  "))
 		}
 		return err

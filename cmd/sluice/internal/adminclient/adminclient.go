@@ -1,6 +1,6 @@
-// Package adminclient sends the commands' calls to a node: to its admin listener, or to the public API.
+// Package adminclient sends the commands' requests to a node: to its admin listener, or to the public API.
 //
-// A command embeds [Flags], which say whom to call. Most commands then pass a call of package adminapi to [NewRequest] and
+// A command embeds [Flags], which select the node. Most commands then pass an endpoint of package adminapi to [NewRequest] and
 // [PrintAnswer]. The others get a [Client] from [Flags.Begin]. A command that users can run too embeds [CallerFlags].
 //
 // A client follows no redirect. A client of the admin listener also uses no proxy, so only that listener sees the token.
@@ -38,7 +38,7 @@ type Flags struct {
 // Client returns a client of the listener that the flags name. The token, where one is needed, comes from the file, or from SLUICE_ADMIN__TOKEN.
 func (f *Flags) Client(env shell.Env) (*Client, error) {
 	if f.Admin != "" && f.Config != "" {
-		return nil, shell.Usagef("--admin and --config both say whom to call")
+		return nil, shell.Usagef("--admin and --config both select the node: use only one of them")
 	}
 	var cfg config.Config
 	var err error
@@ -86,7 +86,7 @@ func (f *Flags) Context(ctx context.Context, usual time.Duration) (context.Conte
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	// A deadline could not be moved while the user thinks about a question.
 	ctx, cancel := context.WithCancelCause(ctx)
-	late := fmt.Errorf("no answer within %v", f.Timeout)
+	late := fmt.Errorf("no response within %v", f.Timeout)
 	timer := commandTimer{time.AfterFunc(f.Timeout, func() { cancel(late) }), f.Timeout}
 	return context.WithValue(ctx, commandTimerKey{}, timer), func() { timer.Stop(); cancel(nil); stop() }, nil
 }

@@ -109,7 +109,7 @@ func (c *Client) Do(ctx context.Context, to Target, query url.Values, in, out an
 	kind := ""
 	if in != nil {
 		if body, err = json.Marshal(in); err != nil {
-			return fmt.Errorf("encode the call: %w", err)
+			return fmt.Errorf("encode the request: %w", err)
 		}
 		kind = "application/json"
 	}
@@ -128,13 +128,13 @@ func (c *Client) Do(ctx context.Context, to Target, query url.Values, in, out an
 func (c *Client) decode(answer io.Reader, out any) error {
 	text, err := io.ReadAll(io.LimitReader(answer, MaxAnswer+1))
 	if err == nil && len(text) > MaxAnswer {
-		err = errors.New("the answer is too large")
+		err = errors.New("the response is too large")
 	}
 	if err != nil {
 		return fmt.Errorf("call %s: %w", c.Name, err)
 	}
 	if err := json.Unmarshal(text, out); err != nil {
-		return fmt.Errorf("call %s: not an answer of a node: %w", c.Name, err)
+		return fmt.Errorf("call %s: the response is not from a Sluice node: %w", c.Name, err)
 	}
 	return nil
 }
@@ -211,7 +211,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {
 			_ = resp.Body.Close()
-			return nil, fmt.Errorf("call %s: another application has answered %s %s, so Sluice has done nothing: "+
+			return nil, fmt.Errorf("call %s: another application has responded to %s %s, so Sluice has done nothing: "+
 				"check the URL, and that its host is in the setting api_hosts", c.Name, req.Method, req.URL.Path)
 		}
 		return resp.Body, nil
@@ -232,7 +232,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		if c.Public {
 			expected = "Sluice's API"
 		}
-		return nil, fmt.Errorf("call %s: answered %s: not %s?", c.Name, resp.Status, expected)
+		return nil, fmt.Errorf("call %s: returned %s: not %s?", c.Name, resp.Status, expected)
 	}
 	if len(problem.Errors) > 0 {
 		wrong := new(config.ConfigError)

@@ -76,7 +76,7 @@ func (c *Client) sendAndAsk(ctx context.Context, to Target, query url.Values, ki
 		return answer, err
 	}
 	if again == nil { // a stream cannot be sent twice
-		return nil, fmt.Errorf("%s: to go on, repeat the command with --yes", refusal.Detail)
+		return nil, fmt.Errorf("%s: to continue, repeat the command with --yes", refusal.Detail)
 	}
 	if err := c.Confirm(ctx, "sluice: "+refusal.Detail+"\nRaise the level?"); errors.Is(err, errNotConfirmed) {
 		return nil, errors.New("stopped, and the level stays as it is") // an import may have added earlier lines

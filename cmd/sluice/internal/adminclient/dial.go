@@ -87,7 +87,7 @@ func (f *Flags) target(env shell.Env, cfg config.Config) (*adminTarget, error) {
 func (f *Flags) tls(server, pin string) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: server}
 	if (f.AdminCert == "") != (f.AdminKey == "") {
-		return nil, shell.Usagef("--admin-cert and --admin-key go together")
+		return nil, shell.Usagef("--admin-cert and --admin-key must be used together")
 	}
 	if f.AdminCert != "" {
 		pair, err := loadKeyPair(f.AdminCert, f.AdminKey)
@@ -133,7 +133,7 @@ func certificateProblem(err error) string {
 	var alert tls.AlertError
 	switch {
 	case errors.As(err, &authority):
-		return "its certificate is of no authority that this machine trusts: name the authority's file with --admin-ca"
+		return "its certificate is not from an authority that this machine trusts: specify the authority's file with --admin-ca"
 	case errors.As(err, &host):
 		names := host.Certificate.DNSNames
 		for _, ip := range host.Certificate.IPAddresses {
@@ -141,11 +141,11 @@ func certificateProblem(err error) string {
 		}
 		return fmt.Sprintf("its certificate is for %s, not %s: call it by a name that it has", strings.Join(names, ", "), host.Host)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return fmt.Sprintf("its certificate is good from %s to %s", invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("its certificate is valid from %s to %s", invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339))
 	case errors.Is(err, http.ErrSchemeMismatch), errors.As(err, &plain):
-		return "the listener speaks no TLS: leave https:// out"
+		return "the listener does not use TLS: leave https:// out"
 	case errors.As(err, &alert) && strings.Contains(alert.Error(), "certificate"):
-		return "the listener wants another certificate of its callers: name it with --admin-cert and --admin-key"
+		return "the listener requires a client certificate that it trusts: specify one with --admin-cert and --admin-key"
 	}
 	return ""
 }

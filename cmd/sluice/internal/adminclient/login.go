@@ -152,7 +152,7 @@ func Logout(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	if err := l.end(ctx, client); err != nil {
-		return fmt.Errorf("the saved sign-in is removed, but its session has not ended: %w", err)
+		return fmt.Errorf("the saved sign-in is removed, but its session was not revoked: %w", err)
 	}
 	return nil
 }

@@ -53,7 +53,7 @@ func (c *Client) Ready(ctx context.Context) error {
 		reasons, _ := io.ReadAll(io.LimitReader(resp.Body, 4096)) // the status has decided already
 		return fmt.Errorf("%w:\n%s", errNotReady, bytes.TrimSpace(reasons))
 	}
-	return fmt.Errorf("call %s: answered %s", c.Name, resp.Status)
+	return fmt.Errorf("call %s: returned %s", c.Name, resp.Status)
 }
 
 // dialError explains why there is no connection to an admin listener.

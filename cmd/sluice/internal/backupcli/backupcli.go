@@ -1,4 +1,4 @@
-// Package backupcli holds the commands that move a cluster's contents: backup, restore, export and import.
+// Package backupcli contains the commands that move a cluster's contents: backup, restore, export and import.
 //
 // A file gets its final name only when it is complete, and an existing file is not replaced. A backup's secret key never leaves
 // this machine.
@@ -190,7 +190,7 @@ func (c *backupVerifyCommand) Run(env shell.Env) error {
 	return flags.Print(env, out, func(w io.Writer) error {
 		fmt.Fprintf(w, "%s\n", describe(header))
 		if out.Contents == nil {
-			_, err := fmt.Fprintln(w, "the checksum is right; what it holds cannot be looked at without --key-file")
+			_, err := fmt.Fprintln(w, "the checksum is right; the contents cannot be inspected without --key-file")
 			return err
 		}
 		return writeSummary(w, *out.Contents)
@@ -205,7 +205,7 @@ func identitiesOf(files []string) (identities []age.Identity, err error) {
 			return nil, shell.Usagef("--key-file: %v", err)
 		}
 		if len(key.Identities) == 0 {
-			return nil, shell.Usagef("--key-file: %s holds public keys alone, which cannot decrypt", file)
+			return nil, shell.Usagef("--key-file: %s contains only public keys, which cannot decrypt", file)
 		}
 		identities = append(identities, key.Identities...)
 	}

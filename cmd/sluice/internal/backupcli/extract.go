@@ -13,7 +13,7 @@ import (
 // The flags are pointers, so that an empty value differs from a missing flag.
 type backupExportCommand struct {
 	File         string   `arg:"" help:"The backup; - for standard input."`
-	Organization *string  `placeholder:"ORG" help:"Print this organization, by id or name, with its members, owners and keys. Beside --owner: the owner's organization."`
+	Organization *string  `placeholder:"ORG" help:"Print this organization, by id or name, with its members, owners and keys. With --owner, it selects the owner's organization."`
 	Owner        *string  `placeholder:"ID" help:"Print this owner with its keys."`
 	User         *string  `placeholder:"USER" help:"Print this user, by id, name or address, with the memberships and the organizations that the user owns alone."`
 	KeyFile      []string `placeholder:"FILE" help:"Key for an encrypted backup."`
@@ -26,7 +26,7 @@ func (c *backupExportCommand) Run(env shell.Env) error {
 		return err
 	}
 	if shell.IsTerminal(env.Stdout) {
-		return shell.Usagef("the lines hold hashes of passwords and keys, so they are not printed on a terminal: add `| sluice import -`")
+		return shell.Usagef("the lines contain hashes of passwords and keys, so they are not printed on a terminal: add `| sluice import -`")
 	}
 	identities, err := identitiesOf(c.KeyFile)
 	if err != nil {
@@ -69,7 +69,7 @@ func (c *backupExportCommand) selection() (what backupfile.Selection, err error)
 	case what.User == "" && !others:
 		return what, shell.Usagef("name what to print with --organization, --owner or --user")
 	case what.User != "" && others:
-		return what, shell.Usagef("--user goes with neither --organization nor --owner")
+		return what, shell.Usagef("--user cannot be combined with --organization or --owner")
 	}
 	return what, nil
 }

@@ -54,7 +54,7 @@ func openInput(env shell.Env, path string, keyFiles []string) (*input, error) {
 			return nil, shell.Usagef("--key-file -: %v", err)
 		}
 		if len(key.Identities) == 0 {
-			return nil, shell.Usagef("--key-file -: standard input holds public keys alone, which cannot decrypt")
+			return nil, shell.Usagef("--key-file -: standard input contains only public keys, which cannot decrypt")
 		}
 		in.identities = append(in.identities, key.Identities...)
 	}

@@ -21,9 +21,9 @@ type RestoreCommand struct {
 	File           string   `arg:"" optional:"" help:"The backup; - for standard input."`
 	From           string   `placeholder:"FILE" help:"Alternative to the file argument."`
 	KeyFile        []string `placeholder:"FILE" help:"Key for an encrypted backup; - if it comes before the backup on standard input."`
-	Force          bool     `help:"Replace the cluster's existing accounts; requires --yes-replace. On a terminal, it first says what would be lost, and asks."`
+	Force          bool     `help:"Replace the cluster's existing accounts; requires --yes-replace. On a terminal, the command first shows what would be lost, and asks."`
 	YesReplace     string   `placeholder:"CLUSTERID" help:"The id of the cluster whose accounts are to be replaced, as sluice cluster status shows it."`
-	RevokeSessions bool     `help:"End all sessions in the backup, so that every user must sign in again."`
+	RevokeSessions bool     `help:"Revoke all sessions in the backup, so that every user must sign in again."`
 	adminclient.Flags
 }
 
@@ -35,7 +35,7 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	if c.Force != (c.YesReplace != "") {
-		return shell.Usagef("--force and --yes-replace CLUSTERID go together")
+		return shell.Usagef("--force and --yes-replace CLUSTERID must be used together")
 	}
 	query := url.Values{}
 	if c.YesReplace != "" {

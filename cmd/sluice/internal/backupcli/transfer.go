@@ -107,7 +107,7 @@ func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
 	if c.DryRun { // in one call, because the node remembers nothing of an earlier one
 		total, err = adminclient.Upload(ctx, client, adminapi.Import, url.Values{"dry_run": {"true"}}, "application/x-ndjson", hashed)
 	} else if total, err = sendLines(ctx, client, bufio.NewReaderSize(hashed, lines.Size())); err != nil {
-		err = fmt.Errorf("after %d lines: %w: the same file can be imported again, and goes on where this ended", total.Lines, err)
+		err = fmt.Errorf("after %d lines: %w: the same file can be imported again, and the import continues where it stopped", total.Lines, err)
 	}
 	p.End()
 	if err != nil {
@@ -120,7 +120,7 @@ func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
 		fmt.Fprintln(env.Stderr, "! the input is empty, so nothing was imported: check the command that wrote it")
 	}
 	if total.Failed > 0 {
-		return fmt.Errorf("%d of %d lines were not taken", total.Failed, total.Lines)
+		return fmt.Errorf("%d of %d lines were not imported", total.Failed, total.Lines)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Du
 		fmt.Fprintf(w, "%d organizations and memberships %s\n", r.Returned, added)
 	}
 	if r.Updated > 0 {
-		fmt.Fprintf(w, "%d existing records %s: their lines take access away, give a first password, or have a newer key of a backup\n", r.Updated, updated)
+		fmt.Fprintf(w, "%d existing records %s: their lines remove access, set a first password, or contain a newer key from a backup\n", r.Updated, updated)
 	}
 	if r.LeftOut > 0 {
 		fmt.Fprintf(w, "%d lines of an export were left out: organizations, members and revoked keys are not imported\n", r.LeftOut)

@@ -39,7 +39,7 @@ func TestAccountCommands_CallTheAdminAPI(t *testing.T) {
 		{Args: []string{"user", "set-password", "ada"}, Call: `POST /v1/users/ada/password {}`,
 			Answer: `{"username":"ada","stays":{"identities":[{"provider":"google","subject":"7","email":null,"created_at":"then"}],
 			"api_keys":[{"id":"key_1","name":"ci","prefix":"sk_live_ab","organization_id":"org_1","created_at":"then"}],"more":true}}`,
-			Stdout: "unlinks them:\n  google 7 <>, linked then\nthese API keys still work; --revoke-keys revokes those that the user made, and you must rotate the others:\n  key_1 sk_live_ab in org_1, made then: ci\nthere may be more keys\n"},
+			Stdout: "unlinks them:\n  google 7 <>, linked then\nthese API keys still work; --revoke-keys revokes those that the user created, and you must rotate the others:\n  key_1 sk_live_ab in org_1, made then: ci\nthere may be more keys\n"},
 		{Args: []string{"user", "set-password", "ada", "--revoke-keys"}, Call: `POST /v1/users/ada/password {"revoke_api_keys":true}`,
 			Answer: `{"password":"aaaaa-bbbbb","unfinished":["keys work"]}`, Code: cli.ExitFailed, Stdout: "aaaaa-bbbbb\n", Stderr: "but keys work: repeat"},
 		{Args: []string{"user", "show", "x"}, Call: "GET /v1/users/x ",

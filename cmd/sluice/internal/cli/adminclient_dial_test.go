@@ -87,12 +87,12 @@ func TestAdminClient_TLS(t *testing.T) {
 	}{
 		{[]string{"--admin", "https://" + address, "--admin-ca", ca}, cli.ExitDone, ""},
 		{[]string{"--admin", address, "--admin-ca", ca}, cli.ExitDone, ""},
-		{[]string{"--admin", "https://" + address}, cli.ExitFailed, "of no authority that this machine trusts: name the authority's file with --admin-ca"},
+		{[]string{"--admin", "https://" + address}, cli.ExitFailed, "not from an authority that this machine trusts: specify the authority's file with --admin-ca"},
 		{[]string{"--admin", address}, cli.ExitFailed, "the listener speaks TLS: write https:// before its address"},
 		{[]string{"--admin", "https://localhost" + address[strings.LastIndex(address, ":"):], "--admin-ca", ca}, cli.ExitFailed, "its certificate is for example.com, "},
-		{[]string{"--admin", "https://" + plain, "--admin-ca", ca}, cli.ExitFailed, "the listener speaks no TLS: leave https:// out"},
+		{[]string{"--admin", "https://" + plain, "--admin-ca", ca}, cli.ExitFailed, "the listener does not use TLS: leave https:// out"},
 		{[]string{"--admin", "https://" + address, "--admin-ca", none}, cli.ExitUsage, "holds no certificate"},
-		{[]string{"--admin", "https://" + address, "--admin-cert", ca}, cli.ExitUsage, "go together"},
+		{[]string{"--admin", "https://" + address, "--admin-cert", ca}, cli.ExitUsage, "must be used together"},
 		{[]string{"--admin", "https://" + address, "--admin-cert", ca, "--admin-key", key}, cli.ExitUsage, "--admin-cert"},
 		{[]string{"--admin", "https://" + address, "--admin-ca", ca + ".not"}, cli.ExitUsage, "--admin-ca"},
 	} {

@@ -19,7 +19,7 @@ func TestClient_NoticesAnApplicationsAnswer(t *testing.T) {
 		w.Header().Del("X-Content-Type-Options")
 	})
 	stdout, stderr, code := clitest.Run(t, []string{"SLUICE_API_KEY=sk_mine"}, "owner", "delete", "org_1", "cus_1", "--url", "http://"+address)
-	if code != cli.ExitFailed || stdout != "" || !strings.Contains(stderr, "another application has answered") {
+	if code != cli.ExitFailed || stdout != "" || !strings.Contains(stderr, "another application has responded") {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
 }

@@ -51,7 +51,7 @@ func TestAdminClient_Errors(t *testing.T) {
 		{[]string{"--admin", address}, []string{"SLUICE_ADMIN__TOKEN=" + token}, cli.ExitDone, ""},
 		{[]string{"--config", on}, nil, cli.ExitDone, ""},
 		{[]string{"--config", off}, nil, cli.ExitUsage, "admin.listen is empty"},
-		{[]string{"--config", on, "--admin", address}, nil, cli.ExitUsage, "both say whom to call"},
+		{[]string{"--config", on, "--admin", address}, nil, cli.ExitUsage, "both select the node"},
 		{[]string{"--config", on + ".not"}, nil, cli.ExitUsage, "no such file"},
 		{nil, []string{"SLUICE_ADMIN=http://" + address + "/", "SLUICE_ADMIN__TOKEN=" + token}, cli.ExitDone, ""},
 		{[]string{"--admin", "http://" + address}, []string{"SLUICE_ADMIN=nonsense", "SLUICE_ADMIN__TOKEN=" + token}, cli.ExitDone, ""},
@@ -61,7 +61,7 @@ func TestAdminClient_Errors(t *testing.T) {
 		{[]string{"--admin", address, "--timeout", "1ms"}, nil, cli.ExitUsage, "--timeout: want 100ms to 1h"},
 		{[]string{"--admin", "127.0.0.1:1"}, nil, cli.ExitFailed, "the node at http://127.0.0.1:1 is not running"},
 		{[]string{"--admin", "unix:" + on + ".not"}, nil, cli.ExitFailed, "its log says why: see `journalctl -u sluice`"},
-		{[]string{"--admin", other}, nil, cli.ExitFailed, "not an answer of a node"},
+		{[]string{"--admin", other}, nil, cli.ExitFailed, "the response is not from a Sluice node"},
 		{[]string{"--admin", moved}, nil, cli.ExitFailed, "not an admin listener?"},
 	} {
 		_, stderr, code := clitest.Run(t, test.variables, append([]string{"cluster", "status"}, test.args...)...)

@@ -132,9 +132,9 @@ func TestBackup_Usage(t *testing.T) {
 		want string
 	}{
 		{[]string{"backup"}, "name a file"},
-		{[]string{"backup", "a", "--out", "b"}, "both name one"},
+		{[]string{"backup", "a", "--out", "b"}, "not both"},
 		{[]string{"backup", "a", "--key-file", public + "x"}, "--key-file"},
-		{[]string{"backup", "verify", "a", "--key-file", public}, "public keys alone"},
+		{[]string{"backup", "verify", "a", "--key-file", public}, "only public keys"},
 	} {
 		if stdout, stderr, code := clitest.Run(t, nil, test.args...); code != cli.ExitUsage || !strings.Contains(stderr, test.want) {
 			t.Errorf("%v: code %d, %s%s", test.args, code, stdout, stderr)
@@ -228,8 +228,8 @@ func TestRestore_SendsOnlyWholeBackups(t *testing.T) {
 		{[]string{broken}, cli.ExitFailed, "damaged backup"},
 		{[]string{sealed}, cli.ExitFailed, "its key is needed"},
 		{[]string{sealed, "--key-file", other}, cli.ExitFailed, "another key"},
-		{[]string{sealed, "--key-file", key, "--force"}, cli.ExitUsage, "go together"},
-		{[]string{sealed, "--key-file", key, "--yes-replace", "x"}, cli.ExitUsage, "go together"},
+		{[]string{sealed, "--key-file", key, "--force"}, cli.ExitUsage, "must be used together"},
+		{[]string{sealed, "--key-file", key, "--yes-replace", "x"}, cli.ExitUsage, "must be used together"},
 		{[]string{sealed, "--key-file", "-"}, cli.ExitUsage, "on standard input too"},
 		{[]string{}, cli.ExitUsage, "name a file"},
 	} {

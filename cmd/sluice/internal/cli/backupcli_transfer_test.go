@@ -42,7 +42,7 @@ func TestImport_SendsInPieces(t *testing.T) {
 	}
 	stdout, stderr, code := clitest.Run(t, nil, "import", path, "--admin", address)
 	want := fmt.Sprintf("line %d: email_taken: d\nline %d: email_taken: d\n%d lines: %d users and 0 keys added, 0 exist, 2 not taken;", operator.ImportPiece, operator.ImportPiece+2, operator.ImportPiece+2, operator.ImportPiece)
-	if code != cli.ExitFailed || !strings.HasPrefix(stdout, want) || !strings.Contains(stderr, fmt.Sprintf("2 of %d lines were not taken", operator.ImportPiece+2)) {
+	if code != cli.ExitFailed || !strings.HasPrefix(stdout, want) || !strings.Contains(stderr, fmt.Sprintf("2 of %d lines were not imported", operator.ImportPiece+2)) {
 		t.Errorf("code %d, %s%s", code, stdout, stderr)
 	}
 	if got := strings.Join(firsts, " "); got != fmt.Sprintf("1 %d", operator.ImportPiece+1) {

@@ -1,7 +1,7 @@
-// Package cli is the command line of the program: the tree of commands, shell completion, and the exit codes.
+// Package cli is the command line of the binary: the tree of commands, shell completion, and the exit codes.
 //
-// [Main] runs the program, and [Run] runs one command line without touching the process. Each group of commands is a package beside
-// this one, whose structs declare the flags and the help. A command returns its error, and only this package prints the error and
+// [Main] runs the program, and [Run] runs one command line without touching the process. Each group of commands is a sibling
+// package, whose structs declare the flags and the help. A command returns its error, and only this package prints the error and
 // chooses the exit code.
 package cli
 
@@ -63,8 +63,8 @@ type commandLine struct {
 	Dev     devcluster.Command        `cmd:"" group:"start" help:"Run a cluster on this machine, one process per node."`
 	Init    nodecli.InitCommand       `cmd:"" group:"start" help:"Write the configuration and secrets of a node or a cluster."`
 	Login   keycli.LoginCommand       `cmd:"" group:"start" help:"Sign in as a user, and save the sign-in."`
-	Logout  keycli.LogoutCommand      `cmd:"" group:"start" help:"End the saved sign-in."`
-	Console clustercli.ConsoleCommand `cmd:"" group:"start" help:"Print a sign-in link for the operators' console."`
+	Logout  keycli.LogoutCommand      `cmd:"" group:"start" help:"Sign out, and remove the saved sign-in."`
+	Console clustercli.ConsoleCommand `cmd:"" group:"start" help:"Print a sign-in link for the admin console."`
 
 	Key     keycli.Command            `cmd:"" group:"customers" help:"Manage API keys, as a user or as an operator."`
 	Owner   accountcli.OwnerCommand   `cmd:"" group:"customers" help:"Manage customers: plans, billing days and overrides."`
@@ -72,7 +72,7 @@ type commandLine struct {
 
 	Settings limitcli.SettingsCommand `cmd:"" group:"limits" help:"Change limits, plans, policies and routes of a running cluster."`
 	Policy   limitcli.SettingsCommand `cmd:"" group:"limits" hidden:"" help:"Another name for 'sluice settings'."`
-	Why      limitcli.WhyCommand      `cmd:"" group:"limits" help:"Explain what became of a request, or why a caller was refused."`
+	Why      limitcli.WhyCommand      `cmd:"" group:"limits" help:"Explain what happened to a request, or why a caller was refused."`
 	Requests requestcli.Command       `cmd:"" group:"limits" help:"Show the latest requests of all nodes."`
 	Limits   limitcli.LimitsCommand   `cmd:"" group:"limits" help:"Explain or reset the counters of rate limits."`
 	Block    limitcli.BlockCommand    `cmd:"" group:"limits" help:"Block addresses and networks."`
@@ -81,7 +81,7 @@ type commandLine struct {
 	Org        accountcli.OrgCommand        `cmd:"" group:"accounts" help:"Manage organizations."`
 	Member     accountcli.MemberCommand     `cmd:"" group:"accounts" help:"Manage an organization's members."`
 	Invitation accountcli.InvitationCommand `cmd:"" group:"accounts" help:"List, accept and withdraw invitations."`
-	Session    accountcli.SessionCommand    `cmd:"" group:"accounts" help:"List and end sessions."`
+	Session    accountcli.SessionCommand    `cmd:"" group:"accounts" help:"List and revoke sessions."`
 	Token      accountcli.TokenCommand      `cmd:"" group:"accounts" help:"Check and revoke access tokens."`
 	Audit      accountcli.AuditCommand      `cmd:"" group:"accounts" help:"Print the audit log."`
 
@@ -90,11 +90,11 @@ type commandLine struct {
 	Cluster clustercli.Command        `cmd:"" group:"cluster" help:"Manage a running cluster."`
 	Cert    nodecli.CertCommand       `cmd:"" group:"cluster" help:"Create certificates for the traffic between nodes."`
 	Secret  clustercli.SecretCommand  `cmd:"" group:"cluster" help:"Create secrets, and rotate the key that encrypts them."`
-	Webhook clustercli.WebhookCommand `cmd:"" group:"cluster" help:"List and test the receivers of events."`
+	Webhook clustercli.WebhookCommand `cmd:"" group:"cluster" help:"List and test webhooks."`
 	Debug   clustercli.DebugCommand   `cmd:"" group:"cluster" help:"Collect logs, metrics and profiles for a bug report."`
 	Bench   benchcli.Command          `cmd:"" group:"cluster" help:"Measure throughput, latency and accuracy."`
 
-	Backup  backupcli.Command        `cmd:"" group:"data" help:"Back up the cluster, check a backup, or take a part out of one."`
+	Backup  backupcli.Command        `cmd:"" group:"data" help:"Back up the cluster, check a backup, or extract a part of one."`
 	Restore backupcli.RestoreCommand `cmd:"" group:"data" help:"Restore a backup into a cluster."`
 	Export  backupcli.ExportCommand  `cmd:"" group:"data" help:"Export accounts and keys as JSON lines, without secrets."`
 	Import  backupcli.ImportCommand  `cmd:"" group:"data" help:"Import users and keys, with their hashes, from JSON lines."`

@@ -56,7 +56,7 @@ func TestSecret_StatusAndRotate(t *testing.T) {
 		return stdout + stderr
 	}
 	if text := say(cli.ExitDone, "secret", "status"); !strings.Contains(text, "under key aaaa") || !strings.Contains(text, "nod_a  one   yes    bbbb aaaa\n") ||
-		!strings.Contains(text, "nod_b  -     no     -\n") || !strings.Contains(text, "would seal under bbbb") || !strings.Contains(text, "no leader tells") {
+		!strings.Contains(text, "nod_b  -     no     -\n") || !strings.Contains(text, "would seal under bbbb") || !strings.Contains(text, "no leader reports") {
 		t.Errorf("before:\n%s", text)
 	}
 	if text := say(cli.ExitFailed, "secret", "rotate"); !strings.Contains(text, "nod_b does not answer") {

@@ -98,7 +98,7 @@ func TestClusterAdd_IsAConfiguration(t *testing.T) {
 	}
 	cfg, err := config.LoadUnchecked(path, nil)
 	if err != nil || code != cli.ExitDone || cfg.Membership.Voter || cfg.Cluster != "c" || len(cfg.Join) != 1 ||
-		!strings.Contains(stdout, "in place of cluster and initial_members") ||
+		!strings.Contains(stdout, "instead of cluster and initial_members") ||
 		cfg.Peer.TLSCert == "" || cfg.Peer.TLSKey == "" || cfg.Peer.TLSCA == "" || !strings.Contains(stdout, "sluice cert new node") {
 		t.Errorf("code %d, %s, %v\n%s", code, stderr, err, stdout)
 	}

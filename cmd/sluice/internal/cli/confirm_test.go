@@ -54,7 +54,7 @@ func TestManyKeys_EndAfterAQuestion(t *testing.T) {
 		{"key revoke --organization org_1", "all keys of the organization org_1. It has 5.", "all keys of the organization org_1 are revoked"},
 		{"key revoke key_1", "key_1 (signup), and stop working too: 3", "stop working too: 3"},
 		{"owner delete org_1 acme", "This revokes all keys of the owner acme", "all keys of the owner acme in org_1 are revoked"},
-		{"user set-password ada --revoke-keys", "revokes the keys that ada made", "the keys that ada made are revoked"},
+		{"user set-password ada --revoke-keys", "revokes the keys that ada created", "the keys that ada created are revoked"},
 	} {
 		for _, test := range []struct {
 			name, flag string
@@ -103,7 +103,7 @@ func TestQuestion_OutlastsTheTimeout(t *testing.T) {
 	})
 	stderr, code := runTyping(t.Context(), address, "owner delete org_1 acme --timeout "+timeout.String(), slow)
 	// On a busy machine, the call after the answer may time out by itself.
-	if code != cli.ExitDone && !strings.Contains(stderr, "no answer within") {
+	if code != cli.ExitDone && !strings.Contains(stderr, "no response within") {
 		t.Errorf("code %d, %q; want the late answer to count", code, stderr)
 	}
 }

@@ -19,6 +19,6 @@ func TestLimitsRestore(t *testing.T) {
 		{Args: []string{"limits", "restore", "--yes"}, Call: confirmed, Answer: `{"notes":["start it"]}`,
 			Stdout: "No share is lost, so nothing was changed.\n! start it\n"},
 		{Args: []string{"limits", "restore", "--remove-dead"}, Call: `POST /v1/limits/restore {"confirm":false,"remove_dead":true}`,
-			Answer: `{"removed":["node1","node2"],` + excess, Stdout: "With --yes, these dead nodes are removed for good: node1, node2.\nShares are lost."},
+			Answer: `{"removed":["node1","node2"],` + excess, Stdout: "With --yes, these dead nodes are removed permanently: node1, node2.\nShares are lost."},
 	})
 }

@@ -67,7 +67,7 @@ nod_c  -     ?      ?      ?      ?         ?       ?
 one asked two 3 ms ago; 2 requests wait for 2
 ! one gets no answers from nod_c
 ! two cannot decide requests now: beyond_horizon
-! two counts other buckets together with this one: its room for counters is used up
+! two counts other buckets together with this one: its memory for counters is full
 two lent 1 to one
 ! nod_c does not answer: connection refused
 

@@ -37,7 +37,7 @@ func TestCert(t *testing.T) {
 		}
 		return stdout
 	}
-	want(cli.ExitDone, "whoever has it can make nodes", "cert", "new", "ca", "--cluster", "blue", "--out", ca)
+	want(cli.ExitDone, "whoever has it can issue node certificates", "cert", "new", "ca", "--cluster", "blue", "--out", ca)
 	id := strings.TrimSpace(want(cli.ExitDone, "nod_", "cert", "id", "--config", config))
 	if again := strings.TrimSpace(want(cli.ExitDone, "", "cert", "id", "--config", config)); again != id || !regexp.MustCompile(`^nod_[0-9a-z]{26}$`).MatchString(id) {
 		t.Errorf("ids %q and %q", id, again)
@@ -64,7 +64,7 @@ func TestCert(t *testing.T) {
 	if err := os.Remove(filepath.Join(out, "peer.key")); err != nil {
 		t.Fatal(err)
 	}
-	want(cli.ExitUsage, "peer.crt is there already", "cert", "new", "node", "--ca", ca, "--cluster", "blue", "--node-id", id, "--out", out)
+	want(cli.ExitUsage, "peer.crt already exists", "cert", "new", "node", "--ca", ca, "--cluster", "blue", "--node-id", id, "--out", out)
 	if _, err := os.Stat(filepath.Join(out, "peer.key")); err == nil {
 		t.Error("a key was left beside another's certificate")
 	}
@@ -85,7 +85,7 @@ func TestCert(t *testing.T) {
 	}{
 		{"give --config, or", []string{"--ca", ca}},
 		{"give --config, or", []string{"--ca", ca, "--cluster", "blue"}},
-		{"says what --cluster", []string{"--ca", ca, "--cluster", "blue", "--config", config}},
+		{"cannot be combined with --cluster", []string{"--ca", ca, "--cluster", "blue", "--config", config}},
 		{"--ca-cert: open", []string{"--ca", other, "--cluster", "blue", "--node-id", id}},
 		{"node id: want nod_", []string{"--ca", ca, "--cluster", "blue", "--node-id", "node1"}},
 		{"cluster: want", []string{"--ca", ca, "--cluster", "b/ue", "--node-id", id}},

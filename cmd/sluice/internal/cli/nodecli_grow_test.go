@@ -265,7 +265,7 @@ func TestGrow_RefusalChangesNothing(t *testing.T) {
 		{flags: "--nodes=192.0.2.77,b", want: "list this node first"},
 		{flags: "--nodes=a:8080,b", want: "http.listen: the port"},
 		{flags: "--nodes=a:7101,b", want: "collides with"},
-		{flags: "--nodes=a,b,c", file: "nodes/c/key.secret", want: "key.secret is there already"},
+		{flags: "--nodes=a,b,c", file: "nodes/c/key.secret", want: "key.secret already exists"},
 		{flags: "--nodes=a,b", file: "node.toml.before-growing", want: "move it away"},
 		{flags: "--nodes=a,b", old: alone, new: `initial_members = ["a:7100", "c:7100"]`, want: "lists other nodes already"},
 		{flags: "--nodes=a,b", old: alone, new: `join = ["c:7100"]`, want: "lists other nodes already"},

@@ -117,7 +117,7 @@ func TestInit_RefusalChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for flag, want := range map[string]string{
-		"--nodes=a,b,c":                    "key.secret is there already",
+		"--nodes=a,b,c":                    "key.secret already exists",
 		"--nodes=a,a":                      "shares a port",
 		"--nodes=a:7100,a:7101":            "shares a port",
 		"--nodes=a:65535":                  "choose a lower port",

@@ -42,7 +42,7 @@ func TestCluster_Recover(t *testing.T) {
 		t.Errorf("a time that is none: %s", stderr)
 	}
 	if stdout, _ := run(cli.ExitDone); !strings.Contains(stdout, "node "+id) || !strings.Contains(stdout, "repeat the command with --yes") ||
-		!strings.Contains(stdout, "quotas go on from this node's log") {
+		!strings.Contains(stdout, "quotas continue from this node's log") {
 		t.Errorf("what would be done: %s", stdout)
 	}
 	stdout, _ := run(cli.ExitDone, "--yes", "--output", "json")

@@ -37,7 +37,7 @@ var previews = map[string][]harmless{
 	"accountcli.orgDeleteCommand.Run":    {{"org delete ORG", cli.ExitUsage, "add --yes"}},
 	"accountcli.ownerDeleteCommand.Run":  {{"owner delete ORG acme", cli.ExitFailed, "Delete the owner?"}},
 	"accountcli.userDeleteCommand.Run":   {{"user delete bob", cli.ExitUsage, "add --yes"}},
-	"accountcli.userPasswordCommand.Run": {{"user set-password ada --revoke-keys", cli.ExitFailed, "Go on?"}},
+	"accountcli.userPasswordCommand.Run": {{"user set-password ada --revoke-keys", cli.ExitFailed, "Continue?"}},
 	"adminclient.Client.sendAndAsk": {
 		{"org rename ORG Shop", cli.ExitFailed, "Raise the level?"},
 		{"member add default bob", cli.ExitFailed, "Raise the level?"},

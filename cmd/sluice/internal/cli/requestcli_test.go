@@ -97,7 +97,7 @@ func TestRequests_FollowOutlivesARestart(t *testing.T) {
 	if got := strings.Join(requestIDs(t, stdout), ""); got != "abcd" || code != cli.ExitFailed {
 		t.Errorf("got %q and the code %d, want abcd and a failure", got, code)
 	}
-	for _, want := range []string{"no answer from down", "release on old", "trying again", "answers again", "restarted may have been missed", "the end after y"} {
+	for _, want := range []string{"no response from down", "release on old", "trying again", "responds again", "restarted may have been missed", "the end after y"} {
 		if strings.Count(stderr, want) != 1 {
 			t.Errorf("got %q, want %q once", stderr, want)
 		}

@@ -1,4 +1,4 @@
-// Package clitest runs the program's commands inside a test's process, against listeners that the test provides.
+// Package clitest runs Sluice's commands inside a test's process, against listeners that the test provides.
 package clitest
 
 import (

@@ -1,4 +1,4 @@
-// Package clustercli holds the commands that show and change a running cluster: cluster, secret, debug and console.
+// Package clustercli contains the commands that show and change a running cluster: cluster, secret, debug and console.
 //
 // A command that shows a status fails if the status has a problem, so that a script need not read the text.
 package clustercli
@@ -26,9 +26,9 @@ import (
 // Command is `sluice cluster`.
 type Command struct {
 	Status           clusterStatusCommand      `cmd:"" help:"Show the nodes, the leader and any problems."`
-	Ready            clusterReadyCommand       `cmd:"" help:"Fail unless this node is fit for traffic. Use it as a container's health check."`
+	Ready            clusterReadyCommand       `cmd:"" help:"Fail unless this node is ready for traffic. Use it as a container's health check."`
 	Figures          clusterFiguresCommand     `cmd:"" help:"Show the requests, refusals and latency of the last hour or week."`
-	Grow             nodecli.GrowCommand       `cmd:"" help:"Turn a single node into a cluster: change its file, and write a folder for each new node."`
+	Grow             nodecli.GrowCommand       `cmd:"" help:"Turn a single node into a cluster: change its file, and write a directory for each new node."`
 	Add              clusterAddCommand         `cmd:"" help:"Print what a new node's configuration needs to join."`
 	Remove           clusterRemoveCommand      `cmd:"" help:"Remove a node permanently. A running node first hands over its shares."`
 	Promote          clusterPromoteCommand     `cmd:"" help:"Make a non-voting node a voter."`
@@ -235,15 +235,15 @@ func (c *clusterAddCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 	}
 	if len(advice.Join) == 0 {
-		return errors.New("no node answers that a new one could ask")
+		return errors.New("no node responds, so a new node has none to join through")
 	}
 	return c.Print(env, advice, func(w io.Writer) error {
 		then := "It votes once it has caught up."
 		if c.NonVoter {
 			then = "It serves once it has caught up, without a vote."
 		}
-		fmt.Fprintf(w, "# In the new node's configuration, in place of cluster and initial_members, with the same two secrets as\n")
-		fmt.Fprintf(w, "# everywhere and an empty data_dir; then start it. %s\n", then)
+		fmt.Fprintf(w, "# In the new node's configuration, instead of cluster and initial_members, with the same two secrets as\n")
+		fmt.Fprintf(w, "# the other nodes and an empty data_dir; then start it. %s\n", then)
 		quoted := make([]string, len(advice.Join))
 		for i, address := range advice.Join {
 			quoted[i] = strconv.Quote(address)
@@ -317,7 +317,7 @@ type clusterRotateCommand struct {
 func (c *clusterRotateCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.RotateSigningKey, struct{}{}, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, key operator.RotatedKey) error {
-		_, err := fmt.Fprintf(w, "%s (%s) signs from %s; tokens of the key before it verify until they end\n", key.ID, key.Algorithm, key.SignsFrom)
+		_, err := fmt.Fprintf(w, "%s (%s) signs from %s; tokens signed with the previous key stay valid until they expire\n", key.ID, key.Algorithm, key.SignsFrom)
 		return err
 	})
 }

@@ -19,7 +19,7 @@ import (
 type DebugCommand struct {
 	File string        `arg:"" optional:"" help:"The ZIP archive to write (default: sluice-debug-TIME.zip); - for standard output. An existing file is not replaced."`
 	Out  string        `placeholder:"FILE" help:"Alternative to the file argument."`
-	CPU  time.Duration `name:"cpu" default:"5s" help:"How long the nodes profile their processors (up to 10s); 0s for no such profile."`
+	CPU  time.Duration `name:"cpu" default:"5s" help:"Duration of the nodes' CPU profiles (up to 10s); 0s for no CPU profile."`
 	adminclient.Flags
 }
 

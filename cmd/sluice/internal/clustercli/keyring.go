@@ -43,7 +43,7 @@ func (c *keyringListCommand) Run(ctx context.Context, env shell.Env) error {
 // keyringNotes is an error if something is to be said of the nodes; it is printed already.
 func keyringNotes(s *adminapi.KeyringStatus) error {
 	if n := len(s.Notes); n > 0 {
-		return fmt.Errorf("%d of %d nodes do not use this keyring, or do not answer", n, len(s.Nodes))
+		return fmt.Errorf("%d of %d nodes do not use this keyring, or do not respond", n, len(s.Nodes))
 	}
 	return nil
 }
@@ -123,7 +123,7 @@ type keyArgument struct {
 
 func (k *keyArgument) check() error {
 	if strings.HasPrefix(k.Key, "slsec_") {
-		return shell.Usagef("this looks like a key itself, which everybody on the machine can read here: name it by its fingerprint, and use another key")
+		return shell.Usagef("this looks like a key itself, and every user of this machine can read a command line: specify the key by its fingerprint, and use another key")
 	}
 	return nil
 }

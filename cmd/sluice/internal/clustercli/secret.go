@@ -79,7 +79,7 @@ func writeSecretsStatus(w io.Writer, s adminapi.SecretsStatus) error {
 	}
 	switch p := s.Progress; {
 	case p == nil:
-		fmt.Fprintln(w, "no leader tells how far it is with sealing under it")
+		fmt.Fprintln(w, "no leader reports the progress of re-encryption with this key")
 	case p.Done:
 		fmt.Fprintf(w, "all %d records are sealed under it\n", p.Records)
 	default:
@@ -127,7 +127,7 @@ func writePreviousCluster(w io.Writer, s *adminapi.SecretsStatus) {
 }
 
 type secretRotateCommand struct {
-	Force bool `help:"Continue even if some nodes do not answer. They cannot restart without the key."`
+	Force bool `help:"Continue even if some nodes do not respond. They cannot restart without the key."`
 	adminclient.Flags
 }
 

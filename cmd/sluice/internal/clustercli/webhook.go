@@ -16,8 +16,8 @@ import (
 
 // WebhookCommand is `sluice webhook`.
 type WebhookCommand struct {
-	List webhookListCommand `cmd:"" help:"List the webhooks, and how far their delivery has come."`
-	Test webhookTestCommand `cmd:"" help:"Send a signed test message from the node that answers."`
+	List webhookListCommand `cmd:"" help:"List the webhooks, and their delivery progress."`
+	Test webhookTestCommand `cmd:"" help:"Send a signed test message from the node that handles this command."`
 	Skip webhookSkipCommand `cmd:"" help:"Skip an event that the receiver refuses, so that the later ones are delivered."`
 }
 

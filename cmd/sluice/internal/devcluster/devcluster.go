@@ -1,7 +1,7 @@
 // Package devcluster runs `sluice dev`: a cluster on this machine, with one process for each node, and an echo upstream.
 //
-// [Command] writes or reopens the cluster's directory, and supervises the nodes. The nodes end with this process, however it ends.
-// A node that ends is not restarted.
+// [Command] writes or reopens the cluster's directory, and supervises the nodes. The nodes stop whenever this process exits.
+// A node that exits is not restarted.
 package devcluster
 
 import (
@@ -30,7 +30,7 @@ const (
 // Command is `sluice dev`. It keeps nil for what was not given, because a directory that is started again knows its own values.
 type Command struct {
 	Nodes *int   `placeholder:"3" help:"Number of nodes (1 to 9). An existing DIR keeps its number."`
-	Port  *int   `placeholder:"8080" help:"Node i serves clients on 127.0.0.1 (in the image: on every address) at this port plus i-1. Add 10 for peers, 20 for gossip, 30 for operators and 40 for the echo upstream. An existing DIR remembers its ports."`
+	Port  *int   `placeholder:"8080" help:"Node i serves clients on 127.0.0.1 (in the image: on every address) at this port plus i-1. Add 10 for peers, 20 for gossip, 30 for the admin listener and 40 for the echo upstream. An existing DIR remembers its ports."`
 	Dir   string `placeholder:"DIR" help:"Directory for configuration, data, logs and pid files (default: a temporary one, removed on exit)."`
 }
 
@@ -101,7 +101,7 @@ func (c *Command) attend(ctx context.Context, cluster *devCluster, children *sup
 	for {
 		select {
 		case <-abandoned:
-			return errors.New("all nodes have ended")
+			return errors.New("all nodes have exited")
 		case <-ctx.Done():
 			return nil
 		case <-ready:
@@ -109,16 +109,16 @@ func (c *Command) attend(ctx context.Context, cluster *devCluster, children *sup
 			link := cluster.consoleLink(ctx, env) // first: a script may stop a node as soon as it reads the next line
 			fmt.Fprintf(env.Stdout, "ready %s\n", strings.Join(cluster.urls(), " "))
 			fmt.Fprint(env.Stderr, greeting(program(env), cluster.urls(), cluster.admins()[0], link))
-			say("everybody on this machine may do everything with these nodes: their operators' listeners take calls without a token")
+			say("every user of this machine has full control of these nodes: their admin listeners accept requests without a token")
 			if env.InImage() {
 				say("in this container, the nodes listen on every address. Publish the ports above, and run the commands on the host")
 			}
 		case e := <-children.ended:
 			left--
 			if !isReady && ctx.Err() == nil {
-				return fmt.Errorf("%s ended before the cluster was ready: %v\n%s", e.name, e.state, e.lastLines())
+				return fmt.Errorf("%s exited before the cluster was ready: %v\n%s", e.name, e.state, e.lastLines())
 			}
-			say("%s (pid %d) ended: %v. It is not restarted; the others go on. To start it again: sluice node --config %s\n%s",
+			say("%s (pid %d) ended: %v. It is not restarted; the others keep running. To start it again: sluice node --config %s\n%s",
 				e.name, e.pid, e.state, e.config, e.lastLines())
 			if left == 0 {
 				abandoned = cluster.abandoned(waiting)
@@ -178,7 +178,7 @@ func (c *Command) check(env shell.Env) error {
 	for _, key := range plainOnly {
 		name := tomlfile.EnvironmentName(key)
 		if slices.ContainsFunc(env.Variables, func(v string) bool { return strings.HasPrefix(v, name+"=") }) {
-			return shell.Usagef("%s is set, and the development cluster is asked over plain HTTP: unset it", name)
+			return shell.Usagef("%s is set, and the development cluster uses plain HTTP: unset it", name)
 		}
 	}
 	return nil
@@ -188,7 +188,7 @@ func (c *Command) directory() (dir string, temporary bool, err error) {
 	if c.Dir == "" {
 		dir, err = os.MkdirTemp("", "sluice-dev-")
 		if err != nil {
-			return "", false, fmt.Errorf("make a directory: %w", err)
+			return "", false, fmt.Errorf("create a directory: %w", err)
 		}
 		return dir, true, nil
 	}
@@ -197,7 +197,7 @@ func (c *Command) directory() (dir string, temporary bool, err error) {
 		return "", false, fmt.Errorf("find %s: %w", c.Dir, err)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", false, fmt.Errorf("make the directory: %w", err)
+		return "", false, fmt.Errorf("create the directory: %w", err)
 	}
 	return dir, false, nil
 }
@@ -237,7 +237,7 @@ func notReady(ctx context.Context, client *http.Client, url string) string {
 	}
 	response, err := client.Do(request)
 	if err != nil {
-		return "does not answer"
+		return "does not respond"
 	}
 	defer response.Body.Close()
 	if response.StatusCode == http.StatusOK {

@@ -53,7 +53,7 @@ func TestDevDirectory_IsTheSameTheNextTime(t *testing.T) {
 			t.Errorf("node%d's file after a refusal: %v, %v", i+1, cfg.HTTP.Listen, err)
 		}
 	}
-	if _, err := openDevCluster(dir, 3, 0, nil); err == nil || !strings.Contains(err.Error(), "was made with --nodes 2") {
+	if _, err := openDevCluster(dir, 3, 0, nil); err == nil || !strings.Contains(err.Error(), "was created with --nodes 2") {
 		t.Errorf("another number of nodes: %v", err)
 	}
 	// What a crash in the middle of the making leaves is no cluster to go on with.

@@ -135,7 +135,7 @@ func (c *devCluster) create(nodes, port int) error {
 		return shell.Usagef("--port: want at most %d, because the cluster uses further ports up to %d above it", 65535-echoFrom, echoFrom)
 	}
 	if left, err := filepath.Glob(filepath.Join(c.dir, "node[0-9]*")); err != nil || len(left) > 0 {
-		return shell.Usagef("%s has no node1.toml and yet %s: remove what is left there, or choose another --dir", c.dir, strings.Join(left, ", "))
+		return shell.Usagef("%s has no node1.toml, but contains %s: remove what is left there, or choose another --dir", c.dir, strings.Join(left, ", "))
 	}
 	entries, err := os.ReadDir(c.dir)
 	if err != nil {
@@ -143,7 +143,7 @@ func (c *devCluster) create(nodes, port int) error {
 	}
 	for _, e := range entries {
 		if e.Name() != "lost+found" { // secrets of the same names would be replaced
-			return shell.Usagef("%s is neither empty nor a cluster's, because it holds %s: choose another --dir", c.dir, e.Name())
+			return shell.Usagef("%s is neither empty nor a cluster's directory, because it contains %s: choose another --dir", c.dir, e.Name())
 		}
 	}
 	address := func(port int) string { return net.JoinHostPort(localhost, strconv.Itoa(port)) }
@@ -190,7 +190,7 @@ func replaceFile(path, text string) error {
 	return nil
 }
 
-const nodeTemplate = `# Node {i} of {n} of a cluster made by "sluice dev". "sluice node --config" with this file starts it by itself. Changes
+const nodeTemplate = `# Node {i} of {n} of a cluster created by "sluice dev". "sluice node --config" with this file starts only this node. Changes
 # are kept; docs/reference/settings.md explains every setting.
 name = "node{i}"
 cluster = "dev"
@@ -225,7 +225,7 @@ format = "text"
 [limits.key_ceiling]
 exempt_environments = ["test"]
 
-# The upstream is a small server inside "sluice dev" that answers with what it got.
+# The upstream is a small server inside "sluice dev" that responds with the request that it received.
 [[routes]]
 name = "triggers"
 path = "/api/v1/triggers"
@@ -257,14 +257,14 @@ func (c *devCluster) reopen(nodes int) error {
 		made++
 	}
 	if nodes != 0 && nodes != made {
-		return shell.Usagef("%s was made with --nodes %d, not %d", c.dir, made, nodes)
+		return shell.Usagef("%s was created with --nodes %d, not %d", c.dir, made, nodes)
 	}
 	for i := range made {
 		c.nodes = append(c.nodes, devNode{config: nodeFile(c.dir, i+1)})
 	}
 	data, err := os.ReadFile(filepath.Join(c.dir, "dev.toml"))
 	if err != nil {
-		return fmt.Errorf("read what the directory was made with: %w", err)
+		return fmt.Errorf("read the options that the directory was created with: %w", err)
 	}
 	var dev devFile
 	if err := toml.Unmarshal(data, &dev); err != nil {
@@ -371,7 +371,7 @@ func (c *devCluster) checkAddresses() error {
 func free(address string, udp bool, what string) error {
 	err := listenable(address, udp)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%s is in use by another process, and %s would be there: stop that one, or choose another --port", address, what)
+		return fmt.Errorf("%s is in use by another process, and %s needs it: stop that process, or choose another --port", address, what)
 	}
 	if err != nil {
 		return fmt.Errorf("%s for %s: %w", address, what, err)

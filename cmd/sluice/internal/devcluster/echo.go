@@ -41,7 +41,7 @@ func startEcho(address string) (*http.Server, error) {
 func echo(w http.ResponseWriter, r *http.Request) {
 	n, err := io.Copy(io.Discard, r.Body)
 	if err != nil {
-		http.Error(w, "the body broke off", http.StatusBadRequest)
+		http.Error(w, "the body was cut off", http.StatusBadRequest)
 		return
 	}
 	headers := make(map[string]string, len(r.Header))

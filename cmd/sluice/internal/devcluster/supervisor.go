@@ -46,7 +46,7 @@ func startSupervisor(cluster *devCluster, env shell.Env) (*supervisor, error) {
 		release: make(chan struct{}),
 	}
 	if sv.held[0], sv.held[1], err = os.Pipe(); err != nil {
-		return nil, fmt.Errorf("make a pipe for the nodes: %w", err)
+		return nil, fmt.Errorf("create a pipe for the nodes: %w", err)
 	}
 	started := make(chan error, 1)
 	go func() {

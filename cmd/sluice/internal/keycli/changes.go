@@ -16,10 +16,10 @@ import (
 
 type keyCreateCommand struct {
 	Name         string            `arg:"" help:"Name of the key."`
-	Scope        []string          `placeholder:"SCOPE" help:"What the key may do; repeat for several. Without any, it passes rules that name no scope, and manages nothing."`
+	Scope        []string          `placeholder:"SCOPE" help:"What the key may do; repeat for several. A key without scopes passes only rules that require none, and manages nothing."`
 	Organization string            `placeholder:"ID|NAME" help:"The key's organization (default: that of your credential; for operators the organization 'default')."`
 	Owner        *string           `placeholder:"TEXT" help:"Your id of the customer who gets the key."`
-	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A pair of metadata; repeat for several."`
+	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A metadata entry; repeat for several."`
 	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
 	Environment  *string           `enum:"live,test" help:"live or test (default: that of the calling key, otherwise live)."`
 	Expires      *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`

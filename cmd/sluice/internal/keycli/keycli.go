@@ -1,4 +1,4 @@
-// Package keycli holds the commands about API keys, and login and logout.
+// Package keycli contains the commands about API keys, and login and logout.
 //
 // The key commands call the public API as a user, or the admin listener as an operator. A key's secret never goes into a URL, and a
 // saved token goes only to the cluster that issued it.
@@ -87,8 +87,8 @@ type keyListCommand struct {
 	Search       *string `placeholder:"TEXT" help:"Only keys with this text in their name; for operators also in their id, owner or displayed prefix."`
 	Organization *string `placeholder:"ID|NAME" help:"Only this organization's keys."`
 	Owner        *string `placeholder:"TEXT" help:"Only this owner's keys."`
-	Prefix       *string `placeholder:"TEXT" help:"Only keys that begin like this."`
-	Metadata     *string `placeholder:"NAME=VALUE" help:"Only keys with this pair."`
+	Prefix       *string `placeholder:"TEXT" help:"Only keys with this prefix."`
+	Metadata     *string `placeholder:"NAME=VALUE" help:"Only keys with this metadata entry."`
 	ChangedSince *string `placeholder:"TIME" help:"Only keys that were changed, or whose secret was shown, since then: RFC 3339, a date in UTC, or an age such as 12h."`
 	Enabled      bool    `xor:"enabled" help:"Only enabled keys."`
 	Disabled     bool    `xor:"enabled" help:"Only disabled keys."`
@@ -146,7 +146,7 @@ func (c *keyListCommand) Run(ctx context.Context, env shell.Env) error {
 			}
 		}
 		if more {
-			fmt.Fprintln(env.Stderr, "sluice: the list goes on: raise --limit")
+			fmt.Fprintln(env.Stderr, "sluice: there are more keys: raise --limit")
 		}
 		return err
 	})

@@ -19,7 +19,7 @@ import (
 // LoginCommand is `sluice login`.
 type LoginCommand struct {
 	URL          string `arg:"" help:"The cluster's public URL."`
-	Username     string `required:"" placeholder:"NAME" help:"User name or e-mail address. The password is read from the terminal or standard input. After a one-time password, so is a new one."`
+	Username     string `required:"" placeholder:"NAME" help:"User name or e-mail address. The password is read from the terminal or standard input. After a one-time password, a new password is read in the same way."`
 	Organization string `placeholder:"ID|NAME" help:"The organization that commands act in (default: the personal one)."`
 	Code         string `placeholder:"CODE" help:"A code of the second factor, or a recovery code. At a terminal, the command asks for it."`
 }

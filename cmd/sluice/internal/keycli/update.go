@@ -15,7 +15,7 @@ type keyUpdateCommand struct {
 	Name     *string           `placeholder:"TEXT" help:"New name."`
 	Scope    []string          `placeholder:"SCOPE" help:"Replace the scopes; repeat for several."`
 	Owner    *string           `placeholder:"TEXT" help:"Your id of the customer who has the key."`
-	Metadata map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"Set one pair of the metadata; repeat for several."`
+	Metadata map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"Set one metadata entry; repeat for several."`
 	Network  []string          `sep:"none" placeholder:"CIDR" help:"Replace the allowed addresses and networks; repeat for several."`
 	Expires  *string           `placeholder:"TIME" help:"When the key expires: RFC 3339, a date in UTC, or a lifetime such as 30d."`
 	keyLimitFlags

@@ -29,7 +29,7 @@ type keyUsageCommand struct {
 	By           []string `placeholder:"FIELD" help:"One row for each day (default), hour, organization, key, owner, user, environment, route or tag; several with commas."`
 	Since        *string  `placeholder:"TIME" help:"A date in the report's time zone, a time as in RFC 3339, or how long ago, as in 7d."`
 	Until        *string  `placeholder:"TIME" help:"The end, which is not included; written like --since."`
-	Top          bool     `help:"Show the busiest and the most refused of this minute and the previous one instead."`
+	Top          bool     `help:"Instead, show the callers with the most requests and refusals in this minute and the previous one."`
 	CSV          bool     `name:"csv" help:"Print the rows as CSV."`
 	keyFlags
 }
@@ -50,11 +50,11 @@ type usageAnswer struct {
 func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 	switch {
 	case c.Top && cmp.Or(c.Key, c.Owner, c.Since, c.Until) != nil:
-		return shell.Usagef("--top takes no key, --owner, --since or --until")
+		return shell.Usagef("--top cannot be combined with a key, --owner, --since or --until")
 	case c.Top && cmp.Or(c.Route, c.Tag, c.Policy) != nil:
-		return shell.Usagef("--top takes no --route, --tag or --policy")
+		return shell.Usagef("--top cannot be combined with --route, --tag or --policy")
 	case c.CSV && (c.Top || c.Output == "json"):
-		return shell.Usagef("--csv takes no --top or --output")
+		return shell.Usagef("--csv cannot be combined with --top or --output")
 	case c.By == nil && c.Top:
 		c.By = []string{"organization", "owner", "key", "user"}
 	case c.By == nil:
@@ -138,7 +138,7 @@ func printCSV(ctx context.Context, env shell.Env, client keyClient, report admin
 	return err
 }
 
-const silentNode = "sluice: a node did not answer: its latest requests may be missing"
+const silentNode = "sluice: a node did not respond: its latest requests may be missing"
 
 func (c *keyUsageCommand) columns() []string {
 	return slices.Concat(c.By, []string{"admitted", "refused", "failed"})

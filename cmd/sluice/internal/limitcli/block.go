@@ -19,7 +19,7 @@ import (
 type BlockCommand struct {
 	Add    blockAddCommand    `cmd:"" help:"Refuse all requests from addresses or networks, on all nodes."`
 	List   blockListCommand   `cmd:"" help:"List the blocked networks."`
-	Remove blockRemoveCommand `cmd:"" help:"End blocks."`
+	Remove blockRemoveCommand `cmd:"" help:"Unblock addresses or networks."`
 }
 
 func texts(networks []netip.Prefix) []string {

@@ -13,7 +13,7 @@ import (
 )
 
 type limitsFreeCommand struct {
-	Customer string `arg:"" help:"Id of an organization or a user (org_…, usr_…), a user name or e-mail address, or tenant:… from the cluster's status. An organization stands for the user who made it."`
+	Customer string `arg:"" help:"Id of an organization or a user (org_…, usr_…), a user name or e-mail address, or tenant:… from the cluster's status. An organization stands for the user who created it."`
 	adminclient.Flags
 }
 
@@ -28,7 +28,7 @@ func (c *limitsFreeCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	if slices.ContainsFunc(out.Nodes, func(n adminapi.NodeFreed) bool { return n.Error != "" }) {
-		return errors.New("not all nodes have answered: run the command again when they do")
+		return errors.New("not all nodes have responded: run the command again when they do")
 	}
 	return nil
 }

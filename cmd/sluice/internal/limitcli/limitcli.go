@@ -1,4 +1,4 @@
-// Package limitcli holds the commands about rate limits and the settings that define them: limits, settings, block and why.
+// Package limitcli contains the commands about rate limits and the settings that define them: limits, settings, block and why.
 //
 // A change of the settings is shown before it is applied. It is refused if the settings have changed in the meantime.
 package limitcli
@@ -24,7 +24,7 @@ import (
 type LimitsCommand struct {
 	Explain limitsExplainCommand `cmd:"" help:"Show a limit's counters on each node, the last refusal, and when the next request passes."`
 	Reset   limitsResetCommand   `cmd:"" help:"Set a limit's counters back to zero on every node."`
-	Restore limitsRestoreCommand `cmd:"" help:"Give lost shares of rates back, as after a power cut. Limits can then be exceeded in the open windows. Without --yes, only show what would happen."`
+	Restore limitsRestoreCommand `cmd:"" help:"Restore lost shares of rates, for example after a power loss. Limits can then be exceeded in the open windows. Without --yes, only show what would happen."`
 	Free    limitsFreeCommand    `cmd:"" help:"Remove all buckets and debts of a customer who fills the memory, on every node. The customer's rates start again."`
 }
 
@@ -206,7 +206,7 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 		case p.Quota != nil && p.Quota.Refusing == explain.NoLeader:
 			fmt.Fprintln(w, noLeaderText)
 		case p.Quota != nil && p.Quota.Refusing == explain.NoRoom:
-			fmt.Fprintln(w, "units are left, but a node had no room to count this quota")
+			fmt.Fprintln(w, "units are left, but a node had no capacity to count this quota")
 		case p.Hold > 0:
 			fmt.Fprintf(w, "with a hold of %d, %s\n", p.Hold, nextText(p.NextPass, now))
 		default:
@@ -300,7 +300,7 @@ func writeNodeNotes(w io.Writer, n *adminapi.NodeExplained, label func(id string
 		fmt.Fprintf(w, "! %s holds no share in this window: what it did before its last start is not known\n", name)
 	}
 	if n.Overflow {
-		fmt.Fprintf(w, "! %s counts other buckets together with this one: its room for counters is used up\n", name)
+		fmt.Fprintf(w, "! %s counts other buckets together with this one: its memory for counters is full\n", name)
 	}
 	for _, t := range n.Transfers {
 		if t.Direction == "to" {

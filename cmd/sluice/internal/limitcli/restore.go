@@ -13,7 +13,7 @@ import (
 )
 
 type limitsRestoreCommand struct {
-	RemoveDead bool `help:"First remove the nodes that have no vote and do not answer, such as replaced machines. A removal is final."`
+	RemoveDead bool `help:"First remove the nodes that have no vote and do not respond, such as replaced machines. A removal is final."`
 	adminclient.Flags
 }
 
@@ -30,7 +30,7 @@ func writeRestored(w io.Writer, r *adminapi.LimitsRestored, confirmed bool) {
 	if len(r.Removed) > 0 && confirmed {
 		fmt.Fprintf(w, "These dead nodes are removed: %s.\n", strings.Join(r.Removed, ", "))
 	} else if len(r.Removed) > 0 {
-		fmt.Fprintf(w, "With --yes, these dead nodes are removed for good: %s.\n", strings.Join(r.Removed, ", "))
+		fmt.Fprintf(w, "With --yes, these dead nodes are removed permanently: %s.\n", strings.Join(r.Removed, ", "))
 	}
 	switch {
 	case r.MaxPercent == 0 && len(r.Removed) > 0:

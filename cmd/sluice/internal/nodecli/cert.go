@@ -46,7 +46,7 @@ func lifetime(days int) (time.Duration, error) {
 }
 
 type certNewCACommand struct {
-	Cluster string `required:"" placeholder:"NAME" help:"The cluster's name, for people to tell authorities apart."`
+	Cluster string `required:"" placeholder:"NAME" help:"The cluster's name, so that people can tell authorities apart."`
 	Out     string `default:"." placeholder:"DIR" help:"Directory for the two files."`
 	Days    int    `default:"3650" help:"Days until the certificate expires (1 to 18250)."`
 }
@@ -65,7 +65,7 @@ func (c *certNewCACommand) Run(env shell.Env) error {
 	if err := writePair(cert, key, pair); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(env.Stdout, "%s: for every node, as peer.tls_ca; good until %s\n%s: whoever has it can make nodes; keep it off the nodes\n",
+	_, err = fmt.Fprintf(env.Stdout, "%s: for every node, as peer.tls_ca; valid until %s\n%s: whoever has it can issue node certificates; keep it off the nodes\n",
 		cert, pair.NotAfter.UTC().Format(time.RFC3339), key)
 	return err
 }
@@ -75,8 +75,8 @@ type certNewNodeCommand struct {
 	CACert  string `placeholder:"FILE" help:"The authority's certificate, if its file has a different name."`
 	CAKey   string `placeholder:"FILE" help:"The authority's key, if its file has a different name."`
 	Config  string `placeholder:"FILE" help:"The node's configuration, for the cluster's name and the directory with the node's id. Use it on the node's machine."`
-	Cluster string `placeholder:"NAME" help:"The cluster's name, in place of --config."`
-	NodeID  string `placeholder:"ID" help:"The node's id, as 'sluice cert id' prints it, in place of --config."`
+	Cluster string `placeholder:"NAME" help:"The cluster's name, instead of --config."`
+	NodeID  string `placeholder:"ID" help:"The node's id, as 'sluice cert id' prints it, instead of --config."`
 	Out     string `default:"." placeholder:"DIR" help:"Directory for the two files."`
 	Days    int    `default:"365" help:"Days until the certificate expires (1 to 18250). It never outlives the authority."`
 }
@@ -90,7 +90,7 @@ func (c *certNewNodeCommand) Run(env shell.Env) error {
 	named := c.Cluster != "" || c.NodeID != ""
 	switch {
 	case c.Config != "" && named:
-		return shell.Usagef("--config says what --cluster and --node-id do")
+		return shell.Usagef("--config cannot be combined with --cluster or --node-id")
 	case c.Config == "" && (c.Cluster == "" || c.NodeID == ""):
 		return shell.Usagef("give --config, or --cluster and --node-id")
 	}
@@ -121,7 +121,7 @@ func (c *certNewNodeCommand) Run(env shell.Env) error {
 	if err := writePair(cert, key, pair); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(env.Stdout, "%s: peer.tls_cert of %s in %s; good until %s\n%s: its peer.tls_key\n",
+	_, err = fmt.Fprintf(env.Stdout, "%s: peer.tls_cert of %s in %s; valid until %s\n%s: its peer.tls_key\n",
 		cert, id.NodeID, id.Cluster, pair.NotAfter.UTC().Format(time.RFC3339), key)
 	return err
 }

@@ -20,8 +20,8 @@ import (
 // GrowCommand is `sluice cluster grow`.
 type GrowCommand struct {
 	Nodes  []string `required:"" placeholder:"HOST[:PORT]" help:"This node, and then the new ones. A node uses PORT (default: 7100) and the next two."`
-	Dir    *string  `placeholder:"DIR" help:"Where to write the new nodes' folders (default: nodes)."`
-	Config *string  `placeholder:"FILE" help:"This node's configuration (default: /etc/sluice/node.toml; in the image, then the file on its volume)."`
+	Dir    *string  `placeholder:"DIR" help:"Where to write the new nodes' directories (default: nodes)."`
+	Config *string  `placeholder:"FILE" help:"This node's configuration (default: /etc/sluice/node.toml; in the image, the file on its volume is tried next)."`
 }
 
 // copySuffix ends the name of the copy of the first node's file.
@@ -139,7 +139,7 @@ func (g *growth) changeFirst(files *newFiles) (bool, error) {
 		return false, err
 	}
 	if old, err := os.ReadFile(g.path + copySuffix); err == nil && !slices.Equal(old, g.text) {
-		return false, shell.Usagef("%s is there already, and is not replaced: move it away", g.path+copySuffix)
+		return false, shell.Usagef("%s already exists, and is not replaced: move it away", g.path+copySuffix)
 	}
 	if err := files.writeLike(g.path+copySuffix, g.text, g.path); err != nil {
 		return false, err
@@ -184,7 +184,7 @@ func (g *growth) printSteps(w io.Writer, changed bool) {
 		fmt.Fprintf(w, "%s has the files of %s, with the cluster's secrets.\n", n.dir, n.Name)
 	}
 	for _, file := range slices.Sorted(maps.Keys(g.elsewhere)) {
-		fmt.Fprintf(w, "Each new machine also needs %s, which is not in its folder.\n", file)
+		fmt.Fprintf(w, "Each new machine also needs %s, which is not in its directory.\n", file)
 	}
 	if off := g.singleUses(); len(off) > 0 && !joiners[0].service {
 		fmt.Fprintf(w, "Nodes share a machine, so the new ones do without %s.\n", strings.Join(off, ", "))
@@ -202,7 +202,7 @@ func (g *growth) printSteps(w io.Writer, changed bool) {
 		fmt.Fprintln(w, "    systemctl restart sluice")
 	}
 	if joiners[0].service {
-		fmt.Fprintln(w, "Copy each folder to its machine, keeping the files' owners, as `rsync -a` does. In that folder, start the node as root:")
+		fmt.Fprintln(w, "Copy each directory to its machine, keeping the files' owners, as `rsync -a` does. In that directory, start the node as root:")
 		fmt.Fprintf(w, "    cp -an . %s/\n    systemctl enable --now sluice\n", serviceDir)
 		return
 	}

@@ -86,7 +86,7 @@ func (g *growth) refusal() error {
 	case single || grown:
 		return nil
 	case present(g.path + copySuffix):
-		return shell.Usagef("%s lists other nodes already. If none of them has joined, put %s back and delete their folders. Otherwise see %s",
+		return shell.Usagef("%s lists other nodes already. If none of them has joined, put %s back and delete their directories. Otherwise see %s",
 			g.path, g.path+copySuffix, byHand)
 	}
 	return shell.Usagef("%s lists other nodes already: see %s", g.path, byHand)

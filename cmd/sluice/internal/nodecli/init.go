@@ -23,7 +23,7 @@ type InitCommand struct {
 	Upstream       string   `placeholder:"URL" help:"The application to protect. Every request to it then needs a key or a token."`
 	Listen         string   `default:":8080" placeholder:"ADDR" help:"Where clients reach a node (default: :8080)."`
 	Dir            string   `placeholder:"DIR" help:"Where to write (default: /etc/sluice if it exists; otherwise, and with --nodes, the current directory or the image's volume)."`
-	Nodes          []string `placeholder:"HOST[:PORT]" help:"Write a folder for each of these nodes of a cluster. A node uses PORT (default: 7100) and the next two."`
+	Nodes          []string `placeholder:"HOST[:PORT]" help:"Write a directory for each of these nodes of a cluster. A node uses PORT (default: 7100) and the next two."`
 	PublicURL      string   `placeholder:"URL" help:"Where other machines reach Sluice's own API, as in https://auth.example.com. Do not use the application's host name."`
 	TrustedProxies []string `placeholder:"CIDR" help:"Addresses or networks of your load balancers."`
 	IfMissing      bool     `help:"If the configuration exists already, change nothing and succeed."`

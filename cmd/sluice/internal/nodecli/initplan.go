@@ -159,7 +159,7 @@ func (n *newNode) fitBeside(earlier []*newNode) error {
 	}
 	taken = append(taken, n.Peer, n.Gossip, n.Admin)
 	if inUse(n.HTTP) {
-		return shell.Usagef("%s: the port of %s is needed for peers or operators: choose another", cmp.Or(n.listenName, "--listen"), n.HTTP)
+		return shell.Usagef("%s: the port of %s is needed for peers or the admin listener: choose another", cmp.Or(n.listenName, "--listen"), n.HTTP)
 	}
 	if n.isUpstream() {
 		return shell.Usagef("--upstream: Sluice itself would listen at %s: choose another port with --listen", n.HTTP)

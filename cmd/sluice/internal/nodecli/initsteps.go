@@ -37,7 +37,7 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 	case c.Nodes == nil:
 		fmt.Fprintln(w, "Start the node:\n    systemctl enable --now sluice")
 	default:
-		fmt.Fprintln(w, "Copy each folder to its machine. In that folder, start the node as root:")
+		fmt.Fprintln(w, "Copy each directory to its machine. In that directory, start the node as root:")
 		fmt.Fprintf(w, "    cp -n --preserve=mode node.toml *.secret %s/\n    systemctl enable --now sluice\n", serviceDir)
 	}
 
@@ -71,7 +71,7 @@ func (n *newNode) printRoute(w io.Writer) {
 		fmt.Fprintln(w, "Your application gets the upstream's name as Host. If its links need the client's host, add preserve_host = true to the route.")
 	}
 	fmt.Fprintln(w, "WebSockets are allowed. Opening one counts as a request, and its messages are not counted.")
-	fmt.Fprintf(w, "On the hosts in api_hosts (%s), Sluice itself answers paths such as /openapi.json and /api/v1/auth/login.\n",
+	fmt.Fprintf(w, "On the hosts in api_hosts (%s), Sluice itself serves paths such as /openapi.json and /api/v1/auth/login.\n",
 		strings.Join(n.APIHosts, ", "))
 	fmt.Fprint(w, "Give your application any other host name, where it gets these paths too.\n\n")
 }
@@ -87,7 +87,7 @@ func (n *newNode) printContainerStart(w io.Writer) {
 	}
 	flags := fmt.Sprintf("--name sluice --restart unless-stopped --stop-timeout %d -v sluice:%s", stopSeconds, imageVolume)
 	if n.service {
-		flags += " -v FOLDER:" + serviceDir + ":ro"
+		flags += " -v DIRECTORY:" + serviceDir + ":ro"
 	}
 	if n.publishesAdmin() {
 		_, public := splitPort(n.HTTP)
@@ -96,7 +96,7 @@ func (n *newNode) printContainerStart(w io.Writer) {
 		fmt.Fprintln(w, "Start the node with the volume that you gave to this command:")
 	} else {
 		flags += " --network host"
-		fmt.Fprintln(w, "Copy each folder to its machine, keeping the files' owner. Start the node there:")
+		fmt.Fprintln(w, "Copy each directory to its machine, keeping the files' owner. Start the node there:")
 	}
 	fmt.Fprintf(w, "    docker run -d %s IMAGE\n", flags)
 }

@@ -112,9 +112,9 @@ func (n *newFiles) giveTo(id int) error {
 func (n *newFiles) undo(cause error, flag string) error {
 	switch failed, ok := errors.AsType[*fs.PathError](cause); {
 	case ok && errors.Is(cause, fs.ErrExist):
-		cause = shell.Usagef("%s is there already, and is not replaced: take another %s", failed.Path, flag)
+		cause = shell.Usagef("%s already exists, and is not replaced: choose another %s", failed.Path, flag)
 	case errors.Is(cause, fs.ErrPermission):
-		cause = shell.Usagef("%v: run the command as root, or take another %s", cause, flag)
+		cause = shell.Usagef("%v: run the command as root, or choose another %s", cause, flag)
 	case ok && failed.Op == "open":
 		cause = shell.Usagef("%v", cause)
 	}

@@ -1,7 +1,7 @@
-// Package nodecli holds the commands that work on one node's files, without calling a cluster: node, config, cert, the hash
+// Package nodecli contains the commands that work on one node's files, without calling a cluster: node, config, cert, the hash
 // worker, cluster grow and cluster recover.
 //
-// [Command] runs a node in this process, and turns signals into its reload and its orderly end.
+// [Command] runs a node in this process, and turns signals into a reload or a graceful shutdown.
 package nodecli
 
 import (
@@ -25,7 +25,7 @@ import (
 // Command is `sluice node`.
 type Command struct {
 	Config     string `placeholder:"FILE" help:"The node's configuration. Required, except in the image. A restart needs no other flag."`
-	WithParent bool   `hidden:"" help:"Exit at once when standard input ends. The process that started the node holds it open."`
+	WithParent bool   `hidden:"" help:"Exit immediately when standard input is closed. The process that started the node holds it open."`
 }
 
 // Run serves until SIGTERM or SIGINT, then drains. A second signal a second or more later ends the process at once.
@@ -97,7 +97,7 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 		case <-orphaned:
 			return errors.New("the process that started this node has ended")
 		case <-again:
-			return errors.New("stopped at the second signal, without an orderly end")
+			return errors.New("stopped at the second signal, without a graceful shutdown")
 		case <-hangups:
 			c.reload(n, level, log, env)
 		}

@@ -56,13 +56,13 @@ func writeRecovery(w io.Writer, r recovery.Recovery) error {
 	fmt.Fprintf(w, "node %s of the cluster %s\n", r.Node, r.Cluster)
 	fmt.Fprintf(w, "its log ends with entry %d of term %d; of several nodes that are left, recover the one with the highest term, and of those the one with the last entry\n", r.LastIndex, r.LastTerm)
 	if r.Diverged {
-		fmt.Fprintln(w, "! this node's data differed from that of the majority, so it may lack a revocation or a grant: recover any other node instead, if one is left")
+		fmt.Fprintln(w, "! this node's data differed from that of the majority, so it may be missing a revocation or a grant: recover any other node instead, if one is left")
 	}
 	fmt.Fprintf(w, "the cluster had %d members:\n", len(r.Members))
 	for _, m := range r.Members {
 		fate := "lost: it can return only as a new node, after its directory is moved aside"
 		if m.ID == r.Node {
-			fate = "goes on, alone at first"
+			fate = "continues, alone at first"
 		}
 		role := "voter"
 		if !m.Voter {
@@ -71,7 +71,7 @@ func writeRecovery(w io.Writer, r recovery.Recovery) error {
 		fmt.Fprintf(w, "  %s  %s  %s  %s\n", m.ID, role, m.Address, fate)
 	}
 	if r.Quotas {
-		fmt.Fprintln(w, "quotas go on from this node's log. The lost nodes' allowances count as spent: by default at most 1 % of a quota for each node")
+		fmt.Fprintln(w, "quotas continue from this node's log. The lost nodes' allowances count as spent: by default at most 1 % of a quota for each node")
 		fmt.Fprintln(w, "what follows about windows concerns only rates, such as limits of up to an hour, and days by address")
 	}
 	fmt.Fprintf(w, "the lost nodes may have spent in windows that began before %s, so their shares of those windows are lost\n", r.SharesFrom.Format(time.RFC3339))
@@ -90,7 +90,7 @@ func writeRecovery(w io.Writer, r recovery.Recovery) error {
 	}
 	lines := []string{
 		"What the others acknowledged and this node never got is gone, revocations among it. Nothing was changed.",
-		"No leader answers at any address that this node knows. Make sure that no other node of this cluster runs or will be started with its data, then repeat the command with --yes.",
+		"No leader responds at any address that this node knows. Make sure that no other node of this cluster runs or will be started with its data, then repeat the command with --yes.",
 	}
 	if r.Done {
 		lines = []string{

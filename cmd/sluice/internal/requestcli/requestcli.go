@@ -1,6 +1,6 @@
-// Package requestcli holds `sluice requests`, which prints the records of the nodes' latest requests.
+// Package requestcli implements `sluice requests`, which prints the latest entries of the nodes' request logs.
 //
-// Standard output has only records, one on each line and the oldest first. What the list lacks is said on standard error.
+// Standard output contains only entries, one on each line and the oldest first. Gaps in the list are reported on standard error.
 package requestcli
 
 import (
@@ -29,7 +29,7 @@ const pollInterval = 250 * time.Millisecond
 
 // Command is `sluice requests`.
 type Command struct {
-	Follow bool    `short:"f" help:"Keep printing new requests until Ctrl-C. --timeout then applies to each call."`
+	Follow bool    `short:"f" help:"Keep printing new requests until Ctrl-C. --timeout then applies to each poll."`
 	Key    *string `placeholder:"KEY" help:"Only this key: its id or name, or the key itself, which is hashed locally and never sent. '-' reads it from standard input."`
 	Owner  *string `placeholder:"OWNER" help:"Only the keys of this owner."`
 	Route  *string `placeholder:"NAME" help:"Only this route."`
@@ -51,7 +51,7 @@ func (c *Command) Run(ctx context.Context, env shell.Env) error {
 	}
 	list, err := adminclient.Call(first, client, adminapi.ListRequests, query)
 	if p, ok := errors.AsType[*web.AdminProblem](err); ok && p.Status == http.StatusNotFound {
-		return fmt.Errorf("the node at %s runs a release that keeps no records of requests: upgrade it, or ask another node", client.Name)
+		return fmt.Errorf("the node at %s runs a release that has no request log: upgrade it, or ask another node", client.Name)
 	}
 	if err != nil {
 		return err
@@ -105,12 +105,12 @@ func (c *Command) follow(ctx context.Context, client *adminclient.Client, query 
 			return err
 		case err != nil:
 			if !lost {
-				out.say("no answer from %s; trying again", client.Name)
+				out.say("no response from %s; trying again", client.Name)
 			}
 			lost = true
 			continue
 		case lost:
-			out.say("%s answers again", client.Name)
+			out.say("%s responds again", client.Name)
 		}
 		lost = false
 		query.Set("after", list.Cursor)
@@ -158,10 +158,10 @@ func (p *printer) print(list *adminapi.Requests) error {
 		}
 	}
 	if names := without(list.MissingNodes, p.missing); names != "" {
-		p.say("no answer from %s: the requests there are missing", names)
+		p.say("no response from %s: the requests there are missing", names)
 	}
 	if names := without(list.OlderNodes, p.older); names != "" {
-		p.say("the release on %s keeps no records: the requests there are missing", names)
+		p.say("the release on %s has no request log: the requests there are missing", names)
 	}
 	p.missing, p.older = list.MissingNodes, list.OlderNodes
 	return nil

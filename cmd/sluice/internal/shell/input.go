@@ -56,7 +56,7 @@ func Argument(env Env, text string) (string, error) {
 		text = string(decoded)
 	}
 	if text = strings.TrimSpace(text); text == "" {
-		return "", Usagef("an argument is empty, or the first line of standard input")
+		return "", Usagef("an argument or the first line of standard input is empty")
 	}
 	return text, nil
 }
@@ -95,7 +95,7 @@ func OpenInput(env Env, path string) (io.ReadCloser, int64, error) {
 func OneFile(argument, flag, name string) (string, error) {
 	switch {
 	case argument != "" && flag != "":
-		return "", Usagef("a file and --%s both name one", name)
+		return "", Usagef("give the file either as an argument or with --%s, not both", name)
 	case argument == "" && flag == "":
 		return "", Usagef("name a file")
 	}

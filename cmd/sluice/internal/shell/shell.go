@@ -1,4 +1,4 @@
-// Package shell is what the commands share in dealing with the shell that started them: arguments, standard input, signals,
+// Package shell contains the helpers with which commands use the shell that started them: arguments, standard input, signals,
 // tables, progress bars and usage errors.
 //
 // A command gets an [Env] and uses no stream of the process directly, so that tests can run it in their own process. Text that

@@ -1,7 +1,7 @@
 // Package checker judges what clients saw of a cluster during faults. It never asks a node.
 //
 // Fill a [History], and call [History.Check]. A request is only known to have been decided between its call and its return, and a
-// request without an answer may or may not have had an effect. Each check resolves such doubts in favour of the cluster, so a
+// request without a response may or may not have had an effect. Each check resolves such doubts in favour of the cluster, so a
 // correct cluster never fails. [History.Unproven] lists the promises that a history did not test.
 //
 // The clients and the nodes must share one clock.
