@@ -92,7 +92,7 @@ func (v *validator) auth() {
 	v.between("auth.token_ttl", a.TokenTTL, tomlfile.Duration(time.Second), tomlfile.Duration(authapi.MaxTokenTTL))
 	v.between("auth.refresh_ttl", a.RefreshTTL, tomlfile.Duration(time.Second), 3650*day)
 	if a.RefreshTTL <= a.TokenTTL {
-		v.fail("auth.refresh_ttl", "%s is not longer than %s, which is %s: a refresh token would end before the token that it renews",
+		v.fail("auth.refresh_ttl", "%s is not longer than %s, which is %s: a refresh token would expire before the token that it renews",
 			a.RefreshTTL, v.also("auth.token_ttl"), a.TokenTTL)
 	}
 	if a.RefreshReuseGrace < 0 || a.RefreshReuseGrace >= a.RefreshTTL {

@@ -104,7 +104,7 @@ func (c *Config) chosenNotes() (notes []string) {
 			switch plain, own := c.plainDimension(route.Choice(d)); {
 			case plain != "":
 				notes = append(notes, fmt.Sprintf("%s: Sluice sets that header, and counts its own value: "+
-					"the plain way is to count by %q", counts, plain))
+					"it is simpler to count by %q", counts, plain))
 			case own:
 				notes = append(notes, counts+": Sluice sets that header, and counts its own value, "+
 					"so all callers with the same value share one counter")

@@ -19,7 +19,7 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		{text: policy(`"path:id"`, rate) + at("/{id}")},
 		{text: policy(`"path:id"`, rate) + at("/t/{id}") + openRoute, note: "routes without {id} share one counter (in)"},
 		{text: policy(`"header:X-Tenant"`, rate) + openRoute, note: "Traefik and Envoy must forward that header"},
-		{text: policy(`"header:x_real_ip"`, rate) + openRoute, note: `the plain way is to count by "address"`},
+		{text: policy(`"header:x_real_ip"`, rate) + openRoute, note: `it is simpler to count by "address"`},
 		{text: policy(`"host"`, rate), problem: "by[0]: counts nothing"},
 		{text: policy(`"path:tenant"`, rate) + at("/{id}"), problem: "by[0]: no route of the policy has the segment {tenant}"},
 		{text: policy(`"path:id"`, rate+"\nroutes = [\"in\"]") + at("/{id}") + openRoute, problem: "has the segment {id}"},

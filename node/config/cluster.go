@@ -37,7 +37,7 @@ func (v *validator) raft() {
 		v.fail("raft.snapshot_threshold", "want 16 to %d entries, not %d", 1<<30, r.SnapshotThreshold)
 	}
 	if r.TrailingLogs/2 < r.SnapshotThreshold {
-		v.fail("raft.trailing_logs", "%d is less than twice %s, which is %d: an unreadable snapshot could then not be made up for by the one before",
+		v.fail("raft.trailing_logs", "%d is less than twice %s, which is %d: the previous snapshot could then not replace an unreadable one",
 			r.TrailingLogs, v.also("raft.snapshot_threshold"), r.SnapshotThreshold)
 	}
 }
@@ -67,10 +67,10 @@ func (v *validator) peerFiles() {
 	switch {
 	case c.TLSCA == "" && (c.TLSCert != "" || c.TLSKey != ""):
 		first := set[slices.IndexFunc(set, func(s struct{ key, value string }) bool { return s.value != "" })]
-		v.fail("peer.tls_ca", "is missing: %s is set, and the other nodes' certificates have to be of some authority", v.also(first.key))
+		v.fail("peer.tls_ca", "is missing: %s is set, and the other nodes' certificates must be signed by an authority", v.also(first.key))
 		return
 	case c.TLSAcceptSecret && c.TLSCert == "":
-		v.fail("peer.tls_accept_secret", "is of nodes with a certificate, and peer.tls_cert is missing: without one the cluster secret's are accepted anyway")
+		v.fail("peer.tls_accept_secret", "applies only to nodes with a certificate, and peer.tls_cert is missing: without it, certificates derived from the cluster secret are accepted anyway")
 		return
 	case c.TLSCA == "":
 		return

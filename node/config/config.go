@@ -179,7 +179,7 @@ func (v *validator) general() {
 		case err != nil:
 			v.fail(key, "want an address or a prefix, as in 10.0.0.0/8, not %s", logging.Quote(text))
 		case prefix.Bits() == 0:
-			v.fail(key, "%s trusts everybody, so that each client could choose its own address: name the load balancers", text)
+			v.fail(key, "%s trusts every sender, so that each client could choose its own address: list the load balancers", text)
 		}
 	}
 	for i, text := range v.c.NAT64Prefixes {
@@ -203,8 +203,8 @@ func (c *Config) publicURLNotes() []string {
 	if err != nil || strings.Trim(u.Path, "/") == "" {
 		return nil
 	}
-	return []string{fmt.Sprintf("public_url has the path %s, but Sluice serves its calls at the root, so callbacks and discovery may fail: "+
-		"remove the path, unless a proxy takes it off each request", logging.Quote(u.Path))}
+	return []string{fmt.Sprintf("public_url has the path %s, but Sluice serves its endpoints at the root, so callbacks and discovery may fail: "+
+		"remove the path, unless a proxy strips it from each request", logging.Quote(u.Path))}
 }
 
 // maxInitialMembers is as many voters as consensus carries well.
@@ -223,7 +223,7 @@ func (v *validator) members() {
 	if count != 0 {
 		v.count("initial_count", int64(count), 1, maxInitialMembers)
 		if len(initial) == 0 {
-			v.fail("initial_count", "says how many nodes initial_members name, and those are missing")
+			v.fail("initial_count", "counts the nodes in initial_members, which is missing")
 		}
 	}
 	for _, list := range []struct {
@@ -235,7 +235,7 @@ func (v *validator) members() {
 			if problem := netname.EntryProblem(member); problem != "" {
 				v.fail(key, "%s", problem)
 			} else if _, srv := netname.SRVName(member); srv && list.key == "initial_members" && count == 0 {
-				v.fail("initial_count", "is missing: how many nodes %s names is not known before they all run", logging.Quote(member))
+				v.fail("initial_count", "is missing: the number of nodes behind %s is unknown until they all run", logging.Quote(member))
 			} else if first := slices.Index(list.members, member); first < i {
 				v.fail(key, "%s is in the list twice", member)
 			}

@@ -70,7 +70,7 @@ func (c *Config) zeroNotes() (notes []string) {
 		}
 		note := p.title + " has a limit of 0 and refuses all that it counts"
 		if p.key == "limits.anonymous" && !c.Limits.countsRegistrations() {
-			note += ", also registrations; sign-ins go on by limits.sign_in"
+			note += ", also registrations; sign-ins still use limits.sign_in"
 		}
 		notes = append(notes, note)
 	}

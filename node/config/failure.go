@@ -106,7 +106,7 @@ func (c *Config) PowerCutNotes() []string {
 		}
 	}
 	window := tomlfile.Duration(time.Duration(rates[longest].Length()) * time.Second)
-	return []string{fmt.Sprintf(`restore_shares_after is "0s": after a power cut, clients lack that node's share of each rate until its window ends. `+
-		`If all nodes lose power, %s refuses everybody for about %s. `+
-		`With restore_shares_after = "1m" at the top of each node's file, the shares return by themselves, and rates can be exceeded once`, longest, window)}
+	return []string{fmt.Sprintf(`restore_shares_after is "0s": after a power loss, clients cannot use that node's share of each rate until its window ends. `+
+		`If all nodes lose power, %s refuses all requests for about %s. `+
+		`With restore_shares_after = "1m" at the top of each node's file, the shares are restored automatically, and rates can be exceeded once`, longest, window)}
 }

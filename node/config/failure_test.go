@@ -71,10 +71,10 @@ func TestRestoreSharesAfter(t *testing.T) {
 		delay         time.Duration
 		note, problem string
 	}{
-		"":                             {note: "limits.api_key refuses everybody for about 1m."},
-		hourly:                         {note: "limits.api_key refuses everybody for about 1h."},
-		"limits.user.window = '10m'":   {note: "limits.user refuses everybody for about 10m."},
-		"limits.api_key.window = '1d'": {note: "limits.anonymous refuses everybody for about 1m."}, // a quota loses no share
+		"":                             {note: "limits.api_key refuses all requests for about 1m."},
+		hourly:                         {note: "limits.api_key refuses all requests for about 1h."},
+		"limits.user.window = '10m'":   {note: "limits.user refuses all requests for about 10m."},
+		"limits.api_key.window = '1d'": {note: "limits.anonymous refuses all requests for about 1m."}, // a quota loses no share
 		"restore_shares_after = '1m'":  {delay: time.Minute},
 		"restore_shares_after = '32d'": {problem: "restore_shares_after: want 0s to 31d"},
 		"on_failure = 'serve'":         {},

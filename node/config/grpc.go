@@ -40,7 +40,7 @@ func (c Config) openNotes() []string {
 		return err == nil && !netname.Loopback(host)
 	}
 	if g := c.GRPC; open(g.Listen) && g.Token == "" && g.TokenFile == "" && g.ClientCA == "" {
-		notes = append(notes, fmt.Sprintf("grpc.listen is %s, and whoever reaches it is believed: set grpc.token_file or grpc.client_ca, or keep it in a private network", g.Listen))
+		notes = append(notes, fmt.Sprintf("grpc.listen is %s, and whoever reaches it is trusted: set grpc.token_file or grpc.client_ca, or keep it in a private network", g.Listen))
 	}
 	if address := c.Gubernator.Listen; open(address) {
 		notes = append(notes, fmt.Sprintf("gubernator.listen is %s, and whoever reaches it may spend from any of its limits: keep it in a private network", address))
@@ -66,7 +66,7 @@ func (v *validator) descriptors() {
 			v.fail(key+".domain", "want 1 to %d bytes", authapi.MaxEntryText)
 		}
 		if n := len(d.Entries); n < 1 || n > authapi.MaxEntries {
-			v.fail(key+".entries", "want 1 to %d of them, not %d", authapi.MaxEntries, n)
+			v.fail(key+".entries", "want 1 to %d entries, not %d", authapi.MaxEntries, n)
 		}
 		for j, e := range d.Entries {
 			if n := len(e.Key); n < 1 || n > authapi.MaxEntryText {

@@ -43,7 +43,7 @@ var defaultHTTP = HTTPConfig{
 func (v *validator) http() {
 	h := v.c.HTTP
 	if h.ProxyProtocol && len(v.c.TrustedProxies) == 0 {
-		v.fail("http.proxy_protocol", "is of trusted proxies alone, and %s is empty", v.also("trusted_proxies"))
+		v.fail("http.proxy_protocol", "applies only to trusted proxies, and %s is empty", v.also("trusted_proxies"))
 	}
 	v.between("http.read_timeout", h.ReadTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))
 	v.between("http.write_timeout", h.WriteTimeout, tomlfile.Duration(100*time.Millisecond), tomlfile.Duration(time.Hour))

@@ -308,7 +308,7 @@ func (r RuleConfig) rule() (limiter.Rule, error) {
 	case "slots":
 		rule.Algorithm = limiter.Slots
 	default:
-		return rule, fmt.Errorf("algorithm %q is none of fixed_window, sliding_window, token_bucket", r.Algorithm)
+		return rule, fmt.Errorf("algorithm %q is not one of fixed_window, sliding_window, token_bucket", r.Algorithm)
 	}
 	return rule, nil
 }

@@ -123,7 +123,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	if at := bytes.Index(plain, []byte("\ufffd")); at >= 0 && !kept {
 		// It comes as JSON, whose readers put this character in the place of what is not UTF-8.
 		line := 1 + bytes.Count(plain[:at], []byte("\n"))
-		return live, []tomlfile.Problem{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD stands in the place of a character that was lost: send the text as UTF-8"}}
+		return live, []tomlfile.Problem{{Source: source, Line: line, Column: at - tomlfile.LineStart(plain, line) + 1, Message: "U+FFFD replaces a character that was lost: send the text as UTF-8"}}
 	}
 	var sections []string
 	next := c.forSettings()

@@ -29,7 +29,7 @@ const MaxServers = 27
 func (v *validator) membership() {
 	m := v.c.Membership
 	if !m.Voter && len(v.c.Join) == 0 {
-		v.fail("membership.voter", "is of nodes that join, and join is empty: initial members vote")
+		v.fail("membership.voter", "applies only to nodes that join, and join is empty: initial members vote")
 	}
 	v.count("membership.min_voters", int64(m.MinVoters), 1, MaxVoters)
 	v.between("membership.stabilization_time", m.StabilizationTime, 0, tomlfile.Duration(time.Hour))

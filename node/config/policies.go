@@ -105,7 +105,7 @@ func (c Config) Notes() []string {
 			c.Auth.MaxStaleness, failover))
 	}
 	if on := c.OAuth.Enabled(); len(on) > 0 && c.PublicURL == "" {
-		notes = append(notes, fmt.Sprintf("%s is configured and public_url is not: callbacks will be of http and the name that each client used",
+		notes = append(notes, fmt.Sprintf("%s is configured and public_url is not: callback URLs will use http and the host name that each client used",
 			on[0].Key))
 	}
 	if c.LeaveOnStop && c.Peer.TLSCert != "" {
@@ -291,7 +291,7 @@ func (v *validator) words(key string, list, known []string) {
 		at := fmt.Sprintf("%s[%d]", key, i)
 		switch {
 		case len(known) == 0:
-			v.fail(at, "%s is not there, and nothing else that could stand here", logging.Quote(word))
+			v.fail(at, "%s does not exist, and nothing is configured that could be listed here", logging.Quote(word))
 		case !slices.Contains(known, word):
 			v.fail(at, "want one of %s, not %s%s", strings.Join(known[:min(len(known), 10)], ", "), logging.Quote(word), tomlfile.Suggest(word, known))
 		case slices.Index(list, word) < i:

@@ -44,7 +44,7 @@ func (c *Config) doorNotes() (notes []string) {
 	}
 	passes, readable, writable := c.openToStrangers()
 	if passes && len(c.Auth.Issuers) > 0 {
-		notes = append(notes, `auth.registration is "open" beside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+
+		notes = append(notes, `auth.registration is "open" alongside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+
 			"close the registration, or name a scope outside scopes.resources in each rule (docs/start/one-node.md#open-to-the-public)")
 	}
 	var may []string
@@ -59,8 +59,8 @@ func (c *Config) doorNotes() (notes []string) {
 			`set auth.registration = "closed", or name plans in the rules (docs/start/one-node.md#open-to-the-public)`, strings.Join(may, ", and ")))
 	}
 	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
-		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers make a key with any limit: "+
-			"use exempt_organizations if strangers can reach the cluster (docs/start/one-node.md#open-to-the-public)")
+		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers create a key with any limit: "+
+			"use exempt_organizations if outsiders can reach the cluster (docs/start/one-node.md#open-to-the-public)")
 	}
 	return notes
 }

@@ -22,9 +22,9 @@ func pathProblem(path string) string {
 	case strings.ContainsRune(secret.Quotes, first):
 		return "it begins with a quote, which would be a part of the name: take the quotes out"
 	case first == '~':
-		return "~ stands for a home directory in a shell alone: write the whole path"
+		return "~ stands for a home directory only in a shell: write the whole path"
 	case first == '$', strings.Contains(path, "${"), strings.Contains(path, "/$"):
-		return "variables are replaced in a shell alone: write the whole path"
+		return "variables are replaced only in a shell: write the whole path"
 	}
 	return ""
 }

@@ -59,7 +59,7 @@ func (c TracingConfig) checkEndpoint() error {
 	case u.Scheme != "http" && u.Scheme != "https" || u.Host == "":
 		return errors.New("want the URL of a collector, as in \"http://127.0.0.1:4318\"")
 	case u.User != nil:
-		return errors.New("holds a user name; what the collector is to know of this node belongs into tracing.headers_file")
+		return errors.New("must not contain credentials; put them in tracing.headers_file")
 	case u.RawQuery != "" || u.Fragment != "":
 		return errors.New("has a query or a fragment")
 	}

@@ -21,7 +21,7 @@ func TestConfig_TracingMistakes(t *testing.T) {
 		change     func(*TracingConfig)
 	}{
 		{"no URL", "tracing.endpoint: want the URL", func(c *TracingConfig) { c.Endpoint = "collector:4318" }},
-		{"a password in it", "tracing.endpoint: holds a user name", func(c *TracingConfig) { c.Endpoint = "https://me:hunter2@collector" }},
+		{"a password in it", "tracing.endpoint: must not contain credentials", func(c *TracingConfig) { c.Endpoint = "https://me:hunter2@collector" }},
 		{"broken with a password", "tracing.endpoint: is not a URL", func(c *TracingConfig) { c.Endpoint = "https://me:hunter2@[collector" }},
 		{"a query", "tracing.endpoint: has a query", func(c *TracingConfig) { c.Endpoint = "https://collector?key=hunter2" }},
 		{"no header", "tracing.headers_file: line 2 of ", func(c *TracingConfig) { c.HeadersFile = file("A: b\nhunter2\n") }},

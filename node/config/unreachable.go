@@ -29,7 +29,7 @@ func (c *Config) unreachableNotes() (notes []string) {
 	for i := range list {
 		if policy.KeepsBasicLimit(&list[i], limits.Policies) {
 			notes = append(notes, fmt.Sprintf("%s (%s) has basic_limit = false, but the basic limit still applies because no policy takes its place: "+
-				`add a rate such as by = ["key"], window = "1m", without shadow, refund or a cost from the answer (docs/protect/routes.md#a-higher-limit-for-one-route)`,
+				`add a rate such as by = ["key"], window = "1m", without shadow, refund or a cost from the response (docs/protect/routes.md#a-higher-limit-for-one-route)`,
 				routes.Key(i), list[i].Name))
 		}
 	}

@@ -190,7 +190,7 @@ func URLProblem(text string, secure bool) string {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.Opaque != "":
 		return fmt.Sprintf("want an http or https URL, not %s", logging.Quote(text))
 	case u.User != nil:
-		return "must not hold a user name or password"
+		return "must not contain a user name or password"
 	case u.Fragment != "" || u.RawQuery != "" && !secure:
 		return fmt.Sprintf("must have no query and no fragment: %s", logging.Quote(text))
 	case secure && u.Scheme == "http" && !Loopback(u.Hostname()):

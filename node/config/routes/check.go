@@ -179,7 +179,7 @@ func (v *Checker) route(i int) {
 		v.Fail(key+".path", "%s, not %s", problem, logging.Quote(r.Path))
 	case r.gateway():
 		if own := route.OwnPrefix(r.Path); own != "" && ownHost(v.APIHosts, r.Host, r.Path) {
-			v.Fail(key+".path", "%s belongs to the API itself (%s): the route would never be reached; with api_hosts the API is there on some hosts alone",
+			v.Fail(key+".path", "%s belongs to the API itself (%s): the route would never be reached; with api_hosts the API is served only on the listed hosts",
 				r.Path, own)
 		}
 	}

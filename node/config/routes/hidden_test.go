@@ -58,7 +58,7 @@ func TestNotes_WildcardHosts(t *testing.T) {
 		{[]routes.Entry{at("www.a", "/"), at("*.a", "/mcp")}, "(*.a/mcp) is hidden by the route www.a/ on www.a, because an exact host wins"},
 		{[]routes.Entry{at("www.b", "/"), at("*.a", "/mcp")}, ""},
 		{[]routes.Entry{at("*.a", "/"), at("www.a", "/mcp")}, ""},
-		{[]routes.Entry{at("*.a", "/console")}, "at /console on api.a, because Sluice answers them first: give Sluice its own host name, and remove api.a from"},
+		{[]routes.Entry{at("*.a", "/console")}, "at /console on api.a, because Sluice handles them first: give Sluice its own host name, and remove api.a from"},
 		{[]routes.Entry{at("*.b", "/console")}, ""},
 	} {
 		notes := strings.Join(routes.Notes(test.list, []string{"localhost", "api.a"}), "\n")

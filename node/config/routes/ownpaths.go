@@ -42,16 +42,16 @@ func Notes(list []Entry, apiHosts []string) []string {
 				"input last, so a customer who leaves early pays nothing for the input: remove cancel_on_disconnect", i, r.Path))
 		}
 		if hidden := r.hiddenPaths(apiHosts); len(hidden) > 0 {
-			notes = append(notes, fmt.Sprintf("routes[%d].path is %s, and Sluice itself answers below %s: if the upstream has such paths, %s",
+			notes = append(notes, fmt.Sprintf("routes[%d].path is %s, and Sluice itself serves paths below %s: if the upstream has such paths, %s",
 				i, r.Path, strings.Join(hidden, ", "), r.ownPathCure(apiHosts)))
 		}
 		if hosts := r.blockedHosts(apiHosts); hosts != "" {
-			notes = append(notes, fmt.Sprintf("routes[%d] (%s) never gets Sluice's own calls at %s on %s, because Sluice answers them first: %s",
+			notes = append(notes, fmt.Sprintf("routes[%d] (%s) never gets requests for Sluice's own endpoints at %s on %s, because Sluice handles them first: %s",
 				i, r.Name, r.Path, hosts, r.ownPathCure(apiHosts)))
 		}
 		for j, other := range list[:i] {
 			if other.Host == r.Host && other.Path != r.Path && strings.EqualFold(other.Path, r.Path) && !other.CaseSensitive && !r.CaseSensitive {
-				notes = append(notes, fmt.Sprintf("routes[%d].path and routes[%d].path differ in case alone, so requests have to meet the rules of both: "+
+				notes = append(notes, fmt.Sprintf("routes[%d].path and routes[%d].path differ only in case, so requests have to meet the rules of both: "+
 					"if the application tells them apart, set case_sensitive in both", j, i))
 			}
 		}
@@ -142,7 +142,7 @@ func hiddenCallNotes(list []Entry, apiHosts []string) (notes []string) {
 			}
 		}
 		if len(hidden) > 0 {
-			notes = append(notes, fmt.Sprintf("routes[%d] (%s%s) hides Sluice's calls at %s: the upstream gets them, "+
+			notes = append(notes, fmt.Sprintf("routes[%d] (%s%s) hides Sluice's endpoints at %s: the upstream gets their requests, "+
 				"unless you name the hosts of Sluice's API in api_hosts", i, r.Host, r.Path, strings.Join(hidden, ", ")))
 		}
 	}

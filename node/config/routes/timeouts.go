@@ -19,11 +19,11 @@ func TimeoutNotes(list []Entry, drain *tomlfile.Duration) (notes []string) {
 		}
 		longest := max(r.Timeout, r.IdleTimeout)
 		if drain != nil && *drain < longest && longest != defaultTimeout {
-			notes = append(notes, fmt.Sprintf("%s waits %s for an answer, but http.drain_timeout is %s, so a restart cuts slower answers: "+
+			notes = append(notes, fmt.Sprintf("%s waits %s for a response, but http.drain_timeout is %s, so a restart cuts off slower responses: "+
 				"remove http.drain_timeout, and a stop waits as long as the route allows", Key(i), longest, *drain))
 		}
 		if longest.D() > ShippedTimeout {
-			notes = append(notes, fmt.Sprintf("%s waits %s for an answer, but the shipped files allow for %s: raise HAProxy's timeout server "+
+			notes = append(notes, fmt.Sprintf("%s waits %s for a response, but the shipped files allow for %s: raise HAProxy's timeout server "+
 				"or nginx's proxy_read_timeout, and TimeoutStopSec or the container's grace period", Key(i), longest, tomlfile.Duration(ShippedTimeout)))
 		}
 	}
