@@ -26,10 +26,10 @@ var diskMetrics = []metric{
 		add(`,mark="low"`, float64(v.Low))
 		add(`,mark="critical"`, float64(v.Critical))
 	})},
-	{"sluice_storage_level", kindGauge, "0: enough space. 1: low; the node does not lead if another can. 2: critical; the node accepts no log entries.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
+	{"sluice_storage_level", kindGauge, "0: enough space. 1: low; the node is not the leader if another can be. 2: critical; the node accepts no log entries.", ofVolumes(func(v consensus.VolumeStats, add func(string, float64)) {
 		add("", float64(v.Level))
 	})},
-	{"sluice_storage_failed", kindGauge, "Whether the log or the state could not be written. The node then does not lead until it is restarted.", one(func(s *scrape) float64 {
+	{"sluice_storage_failed", kindGauge, "Whether the log or the state could not be written. The node then cannot be the leader until it is restarted.", one(func(s *scrape) float64 {
 		return flag(s.disks.Failed)
 	})},
 	{"sluice_storage_append_seconds", kindHistogram, "How long writes of the Raft log took.", func(s *scrape, out *samples) {

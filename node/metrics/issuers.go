@@ -7,7 +7,7 @@ import (
 )
 
 var issuerMetrics = []metric{
-	{"sluice_issuer_keys", kindGauge, "Signature keys that this node has of another issuer.",
+	{"sluice_issuer_keys", kindGauge, "Another issuer's signature keys that this node has.",
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.Keys) })},
 	{"sluice_issuer_last_fetch_timestamp_seconds", kindGauge, "When the issuer's keys were last fetched successfully, in Unix time; 0 for never.",
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.FetchedAt) })},
@@ -17,7 +17,7 @@ var issuerMetrics = []metric{
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.FetchFailures) })},
 	{"sluice_issuer_introspections_total", kindCounter, "Requests to the issuer about opaque tokens.",
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.Introspections) })},
-	{"sluice_issuer_introspection_failures_total", kindCounter, "Requests about opaque tokens that got no usable answer.",
+	{"sluice_issuer_introspection_failures_total", kindCounter, "Requests about opaque tokens that got no usable response.",
 		ofIssuers(func(c *authapi.IssuerCount) float64 { return float64(c.IntrospectionFailures) })},
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 var membershipMetrics = []metric{
-	{"sluice_cluster_other_clusters", kindGauge, "Other clusters that serve beside this one because of a recovery. Anything but 0 means that their data diverges.", one(func(s *scrape) float64 {
+	{"sluice_cluster_other_clusters", kindGauge, "Other clusters that serve alongside this one because of a recovery. Anything but 0 means that their data diverges.", one(func(s *scrape) float64 {
 		return float64(len(s.Membership.OtherClusters()))
 	})},
 	{"sluice_cluster_dead_nodes_removed_total", kindCounter, "Members that this node removed as the leader because they were dead for longer than membership.dead_server_cleanup.", one(func(s *scrape) float64 {
@@ -65,7 +65,7 @@ var backupMetrics = []metric{
 
 // adminMetrics are about the operators' listener, which is there whenever they are read.
 var adminMetrics = []metric{
-	{"sluice_admin_refused_total", kindCounter, "Refused calls to the admin listener, by reason.", func(s *scrape, out *samples) {
+	{"sluice_admin_refused_total", kindCounter, "Refused requests to the admin listener, by reason.", func(s *scrape, out *samples) {
 		for name, count := range s.Admin.Access().RefusedCalls {
 			out.add("", fmt.Sprintf("reason=%q", name), float64(count))
 		}

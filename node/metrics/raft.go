@@ -41,7 +41,7 @@ var storageMetrics = []metric{
 			out.add("", fmt.Sprintf("peer=%q", m.ID), votes)
 		}
 	}},
-	{"sluice_raft_peer_silent_seconds", kindGauge, "On the leader: seconds for which a member has not answered heartbeats; 0 if it answers.", func(s *scrape, out *samples) {
+	{"sluice_raft_peer_silent_seconds", kindGauge, "On the leader: seconds for which a member has not responded to heartbeats; 0 if it responds.", func(s *scrape, out *samples) {
 		if s.raft == nil || !s.raft.Leads() {
 			return
 		}
@@ -64,7 +64,7 @@ var storageMetrics = []metric{
 	{"sluice_raft_apply_duration_seconds", kindHistogram, "How long the state took to apply entries, by batch.", ofTimes(func(t consensus.RaftDurations) histogram.Reading { return t.Applies })},
 	{"sluice_raft_snapshot_duration_seconds", kindHistogram, "How long it took to write a snapshot.", ofTimes(func(t consensus.RaftDurations) histogram.Reading { return t.Snapshots })},
 	{"sluice_raft_restore_duration_seconds", kindHistogram, "How long it took to replace the state with a snapshot.", ofTimes(func(t consensus.RaftDurations) histogram.Reading { return t.Restores })},
-	{"sluice_raft_snapshot_index", kindGauge, "Index of the last entry that the newest snapshot holds; 0 for none.", ofRaft(func(k *consensus.Raft) float64 {
+	{"sluice_raft_snapshot_index", kindGauge, "Index of the last entry that the newest snapshot contains; 0 for none.", ofRaft(func(k *consensus.Raft) float64 {
 		return float64(k.SnapshotIndex())
 	})},
 	{"sluice_raft_log_bytes", kindGauge, "Size of the file of this node's log.", ofRaft(func(k *consensus.Raft) float64 {

@@ -25,12 +25,12 @@ func (o *samples) histogram(labels string, r histogram.Reading) {
 }
 
 var requestMetrics = []metric{
-	{"sluice_http_requests_total", kindCounter, "Requests to the public listener by route, its method and the answer's status.", func(s *scrape, out *samples) {
+	{"sluice_http_requests_total", kindCounter, "Requests to the public listener by route, method and response status.", func(s *scrape, out *samples) {
 		for _, r := range s.API.Requests() {
 			out.add("", fmt.Sprintf("route=%q,method=%q,status=%q", r.Route, r.Method, r.Status), float64(r.Count))
 		}
 	}},
-	{"sluice_http_request_duration_seconds", kindHistogram, "How long requests took by group of routes, from the end of their header to the beginning of the answer.", func(s *scrape, out *samples) {
+	{"sluice_http_request_duration_seconds", kindHistogram, "How long requests took by group of routes, from the end of their header to the beginning of the response.", func(s *scrape, out *samples) {
 		for _, d := range s.API.RequestDurations() {
 			out.histogram(fmt.Sprintf("group=%q", d.Group), d.Reading)
 		}
@@ -43,7 +43,7 @@ var requestMetrics = []metric{
 			out.histogram(fmt.Sprintf("method=%q", d.Method), d.Reading)
 		}
 	}},
-	{"sluice_gateway_upstream_duration_seconds", kindHistogram, "How long upstreams took to begin their answers.", func(s *scrape, out *samples) {
+	{"sluice_gateway_upstream_duration_seconds", kindHistogram, "How long upstreams took to begin their responses.", func(s *scrape, out *samples) {
 		for _, d := range s.API.UpstreamDurations() {
 			out.histogram(fmt.Sprintf("route=%q,upstream=%q", d.Route, d.URL), d.Reading)
 		}
@@ -53,9 +53,9 @@ var requestMetrics = []metric{
 	{"sluice_credential_cache_misses_total", kindCounter, "Well-formed credentials looked up in the replicated state, including invalid ones.", one(func(s *scrape) float64 { return float64(s.cache.Misses) })},
 	{"sluice_credential_cache_entries", kindGauge, "Credentials in the cache.", one(func(s *scrape) float64 { return float64(s.cache.Entries) })},
 	{"sluice_credential_cache_entries_max", kindGauge, "Estimated capacity of the credential cache.", one(func(s *scrape) float64 { return float64(s.cache.Room) })},
-	{"sluice_credential_cache_bytes", kindGauge, "Memory of the credentials in the cache. auth.credential_cache_bytes bounds it.", one(func(s *scrape) float64 { return float64(s.cache.Bytes) })},
+	{"sluice_credential_cache_bytes", kindGauge, "Memory of the credentials in the cache. auth.credential_cache_bytes is the maximum.", one(func(s *scrape) float64 { return float64(s.cache.Bytes) })},
 
-	{"sluice_password_workers", kindGauge, "Maximum number of passwords hashed at once (auth.argon2.workers).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Workers) })},
+	{"sluice_password_workers", kindGauge, "Maximum number of passwords hashed at the same time (auth.argon2.workers).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Workers) })},
 	{"sluice_password_hashes_running", kindGauge, "Passwords being hashed now.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Running) })},
 	{"sluice_password_queue_length", kindGauge, "Requests that wait for their password to be hashed.", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Waiting) })},
 	{"sluice_password_queue_max", kindGauge, "Maximum number of requests that may wait for a password hash (auth.argon2.queue).", ofPasswords(func(p *authapi.PasswordCount) float64 { return float64(p.Room) })},

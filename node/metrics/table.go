@@ -82,13 +82,13 @@ var metrics = []metric{
 	{"sluice_roster_index", kindGauge, "Log index of the newest roster; 0 for none.", one(func(s *scrape) float64 { return float64(s.roster().Index) })},
 	{"sluice_roster_nodes", kindGauge, "Nodes that hold shares in the newest roster.", one(func(s *scrape) float64 { return float64(len(s.roster().Nodes)) })},
 	{"sluice_roster_member", kindGauge, "Whether this node is in the newest roster.", one(func(s *scrape) float64 { return flag(s.inRoster()) })},
-	{"sluice_roster_idle_ratio", kindGauge, "Largest part of a configured rate that is lost, or belongs to silent nodes outside the newest roster. At 1, that rate refuses every request.", one(func(s *scrape) (most float64) {
+	{"sluice_roster_idle_ratio", kindGauge, "Largest part of a configured rate that is lost, or belongs to unresponsive nodes outside the newest roster. At 1, that rate refuses every request.", one(func(s *scrape) (most float64) {
 		for _, idle := range s.account.IdleShares() {
 			most = max(most, float64(idle.Percent)/100)
 		}
 		return most
 	})},
-	{"sluice_limit_shortfall_ratio", kindGauge, "Largest part of a rate in use that clients cannot use, by cause: lost, brief (lost in a window shorter than a minute) or silent.", func(s *scrape, out *samples) {
+	{"sluice_limit_shortfall_ratio", kindGauge, "Largest part of a rate in use that clients cannot use, by cause: lost, brief (lost in a window shorter than a minute) or silent (on an unresponsive node).", func(s *scrape, out *samples) {
 		most := map[string]int{}
 		for _, f := range s.account.Shortfalls() {
 			if !s.account.Serves {
@@ -145,7 +145,7 @@ var metrics = []metric{
 		}
 	}},
 
-	{"sluice_http_untrusted_descriptions_total", kindCounter, "Requests with headers that describe their client, from a sender that is not in trusted_proxies. The headers were ignored.", func(s *scrape, out *samples) {
+	{"sluice_http_untrusted_descriptions_total", kindCounter, "Requests with forwarded headers from a sender that is not in trusted_proxies. The headers were ignored.", func(s *scrape, out *samples) {
 		for _, u := range s.API.UntrustedDescriptions() {
 			out.add("", fmt.Sprintf("source=%q", u.Source), float64(u.Count))
 		}
@@ -157,7 +157,7 @@ var metrics = []metric{
 		add(`,outcome="timeout"`, float64(u.TimedOut))
 		add(`,outcome="abandoned"`, float64(u.Abandoned))
 	})},
-	{"sluice_gateway_answers_broken_total", kindCounter, "Answers from an upstream that were cut off, stalled or were too long.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
+	{"sluice_gateway_answers_broken_total", kindCounter, "Responses from an upstream that were cut off, stalled or were too long.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
 		add("", float64(u.Broken))
 	})},
 	{"sluice_gateway_upstream_up", kindGauge, "Whether an upstream is in use; 0 while it is ejected after failures.", ofUpstreams(func(u *authapi.UpstreamCount, add func(labels string, value float64)) {
@@ -233,12 +233,12 @@ var metrics = []metric{
 	{"sluice_limit_wait_timeouts_total", kindCounter, "Requests whose wait for another node timed out.", ofLimiter(func(s *limiter.Stats) uint64 { return s.WaitTimeouts })},
 
 	{"sluice_limit_asks_sent_total", kindCounter, "Requests for shares (asks) sent to other nodes.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Asks })},
-	{"sluice_limit_asks_unanswered_total", kindCounter, "Requests for shares that had no answer after 5 ms.", ofLimiter(func(s *limiter.Stats) uint64 { return s.AsksUnanswered })},
-	{"sluice_limit_asks_answered_total", kindCounter, "Requests for shares that this node answered, whether or not it gave any.", ofLimiter(func(s *limiter.Stats) uint64 { return s.AsksAnswered })},
-	{"sluice_limit_answers_received_total", kindCounter, "Answers to this node's requests for shares, including late ones.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Answers })},
+	{"sluice_limit_asks_unanswered_total", kindCounter, "Requests for shares that had no reply after 5 ms.", ofLimiter(func(s *limiter.Stats) uint64 { return s.AsksUnanswered })},
+	{"sluice_limit_asks_answered_total", kindCounter, "Requests for shares that this node replied to, whether or not it gave any units.", ofLimiter(func(s *limiter.Stats) uint64 { return s.AsksAnswered })},
+	{"sluice_limit_answers_received_total", kindCounter, "Replies to this node's requests for shares, including late ones.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Answers })},
 	{"sluice_limit_given_units_total", kindCounter, "Units given to other nodes.", ofLimiter(func(s *limiter.Stats) uint64 { return s.UnitsGiven })},
 	{"sluice_limit_received_units_total", kindCounter, "Units received from other nodes.", ofLimiter(func(s *limiter.Stats) uint64 { return s.UnitsReceived })},
-	{"sluice_limit_sent_packets_total", kindCounter, "Packets for other nodes: counters (news), asks and answers (transfer).", byKind(func(s *limiter.Stats) (news, transfers uint64) {
+	{"sluice_limit_sent_packets_total", kindCounter, "Packets for other nodes: counters (news), requests for shares and their replies (transfer).", byKind(func(s *limiter.Stats) (news, transfers uint64) {
 		return s.GossipPackets, s.TransferPackets
 	})},
 	{"sluice_limit_sent_bytes_total", kindCounter, "Bytes in the limiter's packets for other nodes, before encryption.", byKind(func(s *limiter.Stats) (news, transfers uint64) {
@@ -251,20 +251,20 @@ var metrics = []metric{
 
 	{"sluice_limit_buckets", kindGauge, "Live buckets in memory.", ofLimiter(func(s *limiter.Stats) int { return s.Buckets })},
 	{"sluice_limit_buckets_max", kindGauge, "Maximum number of buckets (limits.max_buckets); one customer may use half, and one policy by address a quarter.", one(func(s *scrape) float64 { return float64(s.Config.Limits.MaxBuckets) })},
-	{"sluice_limit_overflow_cells", kindGauge, "Overflow cells, which several buckets share because there was no room for each.", ofLimiter(func(s *limiter.Stats) int { return s.OverflowCells })},
+	{"sluice_limit_overflow_cells", kindGauge, "Overflow cells, which several buckets share because there was no capacity for separate buckets.", ofLimiter(func(s *limiter.Stats) int { return s.OverflowCells })},
 	{"sluice_limit_overflow_decisions_total", kindCounter, "Decisions made in an overflow cell: stricter, never more generous.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowDecisions })},
-	{"sluice_limit_overflow_full_total", kindCounter, "Decisions that found no room for a bucket: the customer had filled its part, or the overflow cells were used up.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowFull })},
-	{"sluice_limit_crowding_customers", kindGauge, "Customers who have no more room for buckets, debts or quotas on this node. sluice cluster status names them.", func(s *scrape, out *samples) {
+	{"sluice_limit_overflow_full_total", kindCounter, "Decisions that found no capacity for a bucket: the customer had filled its part, or the overflow cells were used up.", ofLimiter(func(s *limiter.Stats) uint64 { return s.OverflowFull })},
+	{"sluice_limit_crowding_customers", kindGauge, "Customers who have no more capacity for buckets, debts or quotas on this node. sluice cluster status lists them.", func(s *scrape, out *samples) {
 		if s.limit != nil {
 			out.add("", "", float64(len(s.limit.Crowding())))
 		}
 	}},
-	{"sluice_limit_debts", kindGauge, "Debts from charges after the answer that this node knows, one for each bucket and node that owes.", ofLimiter(func(s *limiter.Stats) int { return s.Debts })},
-	{"sluice_limit_debts_evicted_total", kindCounter, "Unpaid debts that this node dropped for lack of room.", ofLimiter(func(s *limiter.Stats) uint64 { return s.DebtsEvicted })},
-	{"sluice_limit_priced_requests_total", kindCounter, "Requests to upstreams, counted once for each policy that reads its cost from the answer.", func(s *scrape, out *samples) {
+	{"sluice_limit_debts", kindGauge, "Debts from charges after the response that this node knows, one for each bucket and node that owes.", ofLimiter(func(s *limiter.Stats) int { return s.Debts })},
+	{"sluice_limit_debts_evicted_total", kindCounter, "Unpaid debts that this node dropped for lack of capacity.", ofLimiter(func(s *limiter.Stats) uint64 { return s.DebtsEvicted })},
+	{"sluice_limit_priced_requests_total", kindCounter, "Requests to upstreams, counted once for each policy that reads its cost from the response.", func(s *scrape, out *samples) {
 		out.add("", "", float64(s.API.PricedRequests()))
 	}},
-	{"sluice_limit_unpriced_answers_total", kindCounter, "Answers that never came, broke off or did not state a final cost, counted once for each policy that expects one.", func(s *scrape, out *samples) {
+	{"sluice_limit_unpriced_answers_total", kindCounter, "Responses that never arrived, were cut off or did not state a final cost, counted once for each policy that expects one.", func(s *scrape, out *samples) {
 		out.add("", "", float64(s.API.UnpricedAnswers()))
 	}},
 	{"sluice_limit_records_used", kindGauge, "Slots in use in the limiter's records file, which outlives the process.", ofLimiter(func(s *limiter.Stats) int { return s.RecordsUsed })},
@@ -293,7 +293,7 @@ var metrics = []metric{
 		}
 	}},
 	{"sluice_limit_audited_windows_total", kindCounter, "Windows of buckets that the auditor summed up after their end.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Windows })},
-	{"sluice_limit_unaudited_windows_total", kindCounter, "Windows that the auditor skipped because of a restart, a refund, a changed limit or a leave, or because it saw them too late.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Skipped })},
+	{"sluice_limit_unaudited_windows_total", kindCounter, "Windows that the auditor skipped because of a restart, a refund, a changed limit or a node that left, or because it saw them too late.", ofLimiter(func(s *limiter.Stats) uint64 { return s.Audit.Skipped })},
 }
 
 // ofUpstreams reads what is counted by upstream.
