@@ -58,13 +58,13 @@ func (r *apiReference) pages() map[string]string {
 	r.commonErrors = CommonRows(r.errors, 1)
 	r.tables, r.errors, r.examples = nil, nil, map[string]string{}
 	for _, name := range r.linked {
-		for _, kind := range []string{"request", "answer"} {
+		for _, kind := range []string{"request", "response"} {
 			rows := r.fieldRows(r.doc.At("components", "schemas", name), kind)
 			r.tables = append(r.tables, fieldTable{Link(name, objectsPage, name), kind, rows})
 		}
 	}
 	pages, calls := map[string]string{}, r.callsByTag()
-	contents := "## Calls\n\n"
+	contents := "## Endpoints\n\n"
 	for _, tag := range r.doc.List("tags") {
 		name, title := AsObject(tag).Text("name"), AsObject(tag).Text("description")
 		file := name + ".md"
@@ -76,13 +76,13 @@ func (r *apiReference) pages() map[string]string {
 		r.t.Errorf("the document does not list the tag %q", tag)
 	}
 	pages[objectsPage] = r.objects()
-	pages[indexPage] = contents + "\nThe calls refer to these [objects](" + objectsPage + ").\n\n## Common errors\n\n" +
+	pages[indexPage] = contents + "\nThe endpoints refer to these [objects](" + objectsPage + ").\n\n## Common errors\n\n" +
 		Table(strings.Join(r.commonErrors, ""), "status", "meaning", "body")
 	return pages
 }
 
 func pageHead(title string) string {
-	return "# " + title + "\n\nThis page is generated. The [overview](" + indexPage + ") says what all calls have in common.\n\n"
+	return "# " + title + "\n\nThis page is generated. The [overview](" + indexPage + ") explains what all endpoints have in common.\n\n"
 }
 
 func (r *apiReference) callsByTag() map[string][]apiCall {
@@ -163,7 +163,7 @@ func (r *apiReference) answers(link string, answers Object) (text string, common
 		description := answer.Text("description")
 		failed := status >= "400" // includes "default"
 		if success == "" && !failed {
-			success = r.body("answer", link, answer)
+			success = r.body("response", link, answer)
 		}
 		label := strings.Replace(status, "default", "others", 1)
 		if failed && answers.At(status)["$ref"] != nil && len(answers.At(status)) == 1 {

@@ -12,11 +12,11 @@ import (
 // fieldTable is a table of fields that the reference already has, and to which later bodies can refer.
 type fieldTable struct {
 	link string
-	kind string // "request" or "answer"; only requests mark their required fields
+	kind string // "request" or "response"; only requests mark their required fields
 	rows []string
 }
 
-// body shows the fields and the example of a request or an answer. The link leads to its call.
+// body shows the fields and the example of a request or a response. The link leads to its call.
 func (r *apiReference) body(kind, link string, body Object) string {
 	types := body.At("content").Names()
 	if len(types) == 0 {
@@ -39,7 +39,7 @@ func (r *apiReference) body(kind, link string, body Object) string {
 		text = "Body: " + r.typeOf(media.At("schema")) + ".\n\n"
 	}
 	text += Table(own, kind+" field", "type", "description")
-	if fields := strings.Join(rows, ""); kind == "answer" && fields != "" {
+	if fields := strings.Join(rows, ""); kind == "response" && fields != "" {
 		if first := r.examples[fields]; first != "" && base.rows != nil {
 			if strings.HasSuffix(base.link, first) {
 				return text

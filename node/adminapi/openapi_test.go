@@ -61,7 +61,7 @@ func (s *schemas) operation(e Endpoint, call typedCall, text object) object {
 	answers["200"] = object{"description": docstest.PlainSuccess, "content": s.content(e, text, "answer", answer)}
 	who, security := "anyone who reaches the listener", []any{}
 	if e.Role != Open {
-		who = "an operator with the role `" + e.Role.String() + "`, or a token that lists this call"
+		who = "an operator with the role `" + e.Role.String() + "`, or a token that lists this endpoint"
 		security = []any{object{"bearer": []any{}}, object{"local": []any{}}}
 	}
 	op := object{
