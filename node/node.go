@@ -6,7 +6,7 @@
 // The comment of each package explains its design.
 //
 // Guarantees. Two processes never share a data directory. A cluster is formed once, by all initial members together, never by a
-// count or a time-out. A node that lost its log but not its identity refuses to start. Every connection between nodes is mutually
+// count or a timeout. A node that lost its log but not its identity refuses to start. Every connection between nodes is mutually
 // authenticated under the cluster secret before any of its data is trusted.
 //
 // A node that cannot trust its disk exits with code 3 and relies on a supervisor to restart it. [NeedsOperator] identifies the
@@ -16,7 +16,7 @@
 //
 // # What is defined here
 //
-//   - Life: [Open], [Node.Run], [Node.Drain], [Node.Close], [Node.Done], [Node.Err], [NeedsOperator], [ErrOtherKey], [ErrSuperseded],
+//   - Lifecycle: [Open], [Node.Run], [Node.Drain], [Node.Close], [Node.Done], [Node.Err], [NeedsOperator], [ErrOtherKey], [ErrSuperseded],
 //     [ErrRejoin].
 //   - Options: [Option] and the functions whose names begin with With; [NewLogger].
 //   - Health: [Node.Ready], [Node.Health].
@@ -27,34 +27,34 @@
 //
 // # Packages
 //
-// Everything else lies in the packages below this one. Each imports only those that follow it in this list. The rest of this file
+// Everything else is in the packages below this one. Each imports only those that follow it in this list. The rest of this file
 // gives programs the names that they need from there.
 //
-//   - [sluice/node/metrics]: the figures for Prometheus.
-//   - [sluice/node/admin]: the operators' listener, and the handlers of its calls.
-//   - [sluice/node/admin/adminhttp]: who may call that listener, and how requests and answers are encoded.
+//   - [sluice/node/metrics]: the metrics for Prometheus.
+//   - [sluice/node/admin]: the admin listener, and the handlers of its endpoints.
+//   - [sluice/node/admin/adminhttp]: who may call that listener, and how requests and responses are encoded.
 //   - [backup]: taking, scheduling and restoring backups.
 //   - [settings]: putting the settings of the replicated log into force.
 //   - [rotation]: replacing the key that encrypts stored secrets.
 //   - [recovery]: a new cluster from one node, after the majority was lost.
-//   - [departure]: leaving for good, and handing the shares to an heir.
+//   - [departure]: leaving permanently, and handing the shares to an heir.
 //   - [membership]: forming, joining, voting, removal, and the leader's work.
 //   - [config]: the configuration and its checks.
 //   - [consensus]: Raft, writes, freshness, and disks that fill up or stall.
 //   - [sluice/node/gossip]: memberlist with its keys, and the limiter's packets.
-//   - [sluice/node/limits]: the public API's way to the limiter.
+//   - [sluice/node/limits]: the public API's access to the limiter.
 //   - [peer]: how nodes find, trust and call each other.
 //   - [sluice/node/clustertime]: the cluster's time, even if this node's clock is wrong.
 //   - [issuers]: the settings of other issuers of tokens.
 //   - [privilege]: operators' tokens.
-//   - [adminapi]: the declaration of each call of the operators' listener.
+//   - [adminapi]: the declaration of each admin endpoint.
 //   - [sluice/node/config/netname]: addresses, networks and URLs as operators write them.
 //   - [tomlfile]: reading TOML and the environment, with the place of each problem.
-//   - [datadir]: what a node's directory remembers about it.
+//   - [datadir]: the node's id, cluster and membership, as stored in its data directory.
 //   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
 //   - [sluice/node/logging]: the log lines of libraries, without floods.
 //   - [sluice/node/problem]: the codes of what is wrong with a node.
-//   - [sluice/node/wait]: waiting for a free place or for a signal.
+//   - [sluice/node/wait]: waiting for a free slot or for a signal.
 //   - [sluice/node/backupfile]: the format of a backup file.
 //   - [sluice/node/tracing]: sending traces.
 package node

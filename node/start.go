@@ -51,8 +51,8 @@ import (
 //
 //  1. Secrets and data directory: nothing else may touch the disk before the lock is held.
 //  2. Replicated state from the disk.
-//  3. Listeners: gossip, peers, gRPC, admin, public. All addresses are known from here on, and whoever asks gets an answer: the
-//     public API says 503 until the node is ready, peers get this node's hello, which the formation needs.
+//  3. Listeners: gossip, peers, gRPC, admin, public. All addresses are known from here on, and every caller gets a response: the
+//     public API returns 503 until the node is ready. Peers get this node's hello, which the formation needs.
 //  4. The cluster is formed, joined or found again, however long that takes.
 //  5. Raft and the freshness probes. The node asks whether it is still a member. Then gossip, which uses Raft's members, and the
 //     leader's work.
@@ -60,24 +60,24 @@ import (
 //
 // Order of the stop (Drain, then Close):
 //
-//  1. The node turns unready, so that load balancers look elsewhere; drain_delay lets them notice. If no other node
+//  1. The node becomes unready, so that load balancers avoid it. drain_delay gives them time to notice. If no other node
 //     can serve, it first stays ready until the running requests have ended (drain.go).
-//  2. The listeners for clients close and requests in flight are finished; all of the node still works for them.
+//  2. The listeners for clients close and requests in flight are finished. The rest of the node keeps running for them.
 //  3. The vote is given up and leadership is handed over, before Raft stops, so that writes elsewhere do not wait for an election.
-//  4. Gossip says goodbye. Without leave_on_stop, the node stays in the Raft configuration: it is expected back.
-//  5. The probes stop and the peers' connections are cut: Raft must not wait for a peer that does not answer. Then Raft
+//  4. The node leaves gossip. Without leave_on_stop, the node stays in the Raft configuration: it is expected back.
+//  5. The probes stop and the peers' connections are cut: Raft must not wait for a peer that does not respond. Then Raft
 //     and the loops around it.
-//  6. Gossip before the limiter that takes its packets, the state, and last the lock of the data directory.
+//  6. Gossip before the limiter that receives its packets, the state, and last the lock of the data directory.
 
 // Node is one running node. All methods are safe for concurrent use.
 type Node struct {
 	cfg     Config
 	opts    options
 	log     *slog.Logger
-	recent  logging.Recent // the last lines of log
+	recent  logging.Recent // the last lines of the log
 	files   openFiles
-	process []byte      // random, of this process
-	starts  []time.Time // the last ones, including this one
+	process []byte      // a random id of this process
+	starts  []time.Time // the most recent starts, including this one
 
 	// The components. They are set while Open runs and never change afterwards.
 	clocks     *clustertime.Peers
@@ -117,8 +117,8 @@ type Node struct {
 	// retireDerivedKeys moves gossip off the keys from the cluster secrets. It needs no admin listener.
 	retireDerivedKeys func(context.Context)
 
-	// certificates is the public listener's, grpcCertificates that of the listener for gRPC, adminCertificates the operators'; nil for
-	// plain HTTP.
+	// certificates belongs to the public listener, grpcCertificates to the gRPC listener, and adminCertificates to the admin listener.
+	// Each is nil for plain HTTP.
 	certificates, grpcCertificates, adminCertificates *secret.Certificates
 	// grpc serves on grpcListener. Each of these fields is nil if its listener is off.
 	grpc                             *grpcapi.Server
@@ -154,7 +154,7 @@ var errClosed = errors.New("node closed")
 // Open starts a node and returns once it listens. The node forms, joins or finds its cluster in the background, which may have to
 // wait for other nodes: see Ready. Run and Done report later failures.
 //
-// ctx bounds Open itself only. On an error everything is released.
+// ctx applies only to Open itself. On an error everything is released.
 func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) {
 	o := options{version: "dev", level: state.Level, clock: time.Now, space: consensus.ReadDiskSpace, resolver: net.DefaultResolver}
 	for _, opt := range opts {
@@ -357,7 +357,7 @@ func (n *Node) listen() error {
 		Records: n.api.RequestLog(), Running: n.api.EarlierRequests, Node: cmp.Or(n.cfg.Name, n.data.NodeID),
 		Room: n.disks.OptionalRoom, Clock: n.opts.clock, Log: n.log.With("component", "access_log"),
 	}, n.cfg.AccessLog)
-	if err := n.listenGRPC(); err != nil { // before the admin listener, whose metrics tell of it
+	if err := n.listenGRPC(); err != nil { // before the admin listener, whose metrics include it
 		return err
 	}
 	if n.opts.http == nil {
@@ -380,7 +380,7 @@ func (n *Node) listen() error {
 	return nil
 }
 
-// form brings this node into its cluster and starts what rests on it. It owns every loop it starts: they end with ctx.
+// form brings this node into its cluster and starts the components that depend on it. It owns every loop it starts: they end with ctx.
 func (n *Node) form(ctx context.Context) error {
 	found, err := n.membership.Find(ctx)
 	if err != nil {
@@ -453,7 +453,7 @@ func (n *Node) knownPeers() []string {
 	return peers
 }
 
-// followState hands on what the replicated state says about shares, addresses, settings and the keyring of gossip.
+// followState passes on what the replicated state says about shares, addresses, settings and the keyring of gossip.
 func (n *Node) followState(ctx context.Context) {
 	wake := make(chan struct{}, 1)
 	cancel := n.fsm.Subscribe(func() {
@@ -505,7 +505,7 @@ func (n *Node) startLimiter(ctx context.Context, removed error) error {
 			l.SetState(n.settings.LimiterNow())
 			n.gossip.SetReceiver(l.Receive)
 			n.limits.Set(l)
-			// The state may have moved between the reading and the publishing: from here on followState sees to it.
+			// The state may have changed between reading and publishing it. From here on, followState handles changes.
 			n.settings.TellLimiter()
 			n.wg.Go(func() { n.departure.KeepShares(ctx, l) })
 			n.wg.Go(func() { n.departure.KeepLosses(ctx, l, n.settings.TellLimiter) })
@@ -564,7 +564,7 @@ func (n *Node) watchReady() {
 	}
 }
 
-// fail ends the node with an error, which Run returns; the first one counts.
+// fail ends the node with an error, which Run returns. Only the first error is kept.
 func (n *Node) fail(err error) { n.cancel(err) }
 
 // Ready returns a channel that is closed when the node is ready for the first time. Health reports the current state.
@@ -581,7 +581,7 @@ func (n *Node) Err() error {
 	return nil
 }
 
-// ID is the node's id.
+// ID returns the node's id.
 func (n *Node) ID() string { return n.data.NodeID }
 
 // HTTPAddr returns the address of the public listener.
@@ -595,10 +595,10 @@ func (n *Node) AdminAddr() net.Addr {
 	return n.opts.admin.Addr()
 }
 
-// PeerAddress is the advertised host:port of the peer listener.
+// PeerAddress returns the advertised host:port of the peer listener.
 func (n *Node) PeerAddress() string { return n.network.Self().Peer }
 
-// GossipAddress is the advertised host:port of the gossip listener.
+// GossipAddress returns the advertised host:port of the gossip listener.
 func (n *Node) GossipAddress() string { return n.gossip.Address() }
 
 // LeaderID returns the id of the leader that this node knows, or "".
@@ -610,10 +610,10 @@ func (n *Node) SettingsVersion() uint64 { return n.settings.Version() }
 // Cluster returns the interface through which the public API uses the node.
 func (n *Node) Cluster() authapi.Cluster { return n.cluster }
 
-// State is this node's view of the replicated state.
+// State returns this node's view of the replicated state.
 func (n *Node) State() *raftfsm.View { return n.fsm.View() }
 
-// AppliedIndex is the index of the last entry that this node has applied.
+// AppliedIndex returns the index of the last entry that this node has applied.
 func (n *Node) AppliedIndex() uint64 { return n.fsm.AppliedIndex() }
 
 // Rosters returns the replicated state of the shares, as applied on this node.
@@ -625,7 +625,7 @@ func (n *Node) Resets() []state.Reset { return slices.Clone(n.fsm.Resets()) }
 // strict reports whether a node cut off from the log opens no new window.
 func (n *Node) strict() bool { return n.cfg.Limits.OnIsolation != "available" }
 
-// clusterID is the id of the cluster that this node belongs to, "" before it does.
+// clusterID returns the id of this node's cluster, or "" if the node is not a member yet.
 func (n *Node) clusterID() string {
 	if id := n.formedID.Load(); id != nil {
 		return *id

@@ -1,8 +1,8 @@
-// Package accesslog writes the records of a node's requests as lines of JSON, to a file or to standard output.
+// Package accesslog writes a node's request log entries as lines of JSON, to a file or to standard output.
 //
-// Requests do not know of it. One goroutine reads their records from memory and queues the lines, and another one writes the queue. If
+// Requests never call this package. One goroutine reads their entries from memory and queues the lines. Another writes the queue. If
 // the output is slow or fails, the queue fills, and the node drops lines and counts them. It also drops the lines for which
-// [Config.Room] finds no space, because strangers decide how fast the file grows.
+// [Config.Room] finds no space, because anonymous clients decide how fast the file grows.
 package accesslog
 
 import (

@@ -1,13 +1,13 @@
-// Package admin serves the operators' listener: probes, metrics, profiles, and the calls about the cluster, its settings, its
+// Package admin serves the admin listener: probes, metrics, profiles, and the endpoints for the cluster, its settings, its
 // limits, its backups, its accounts and the console.
 //
-// Start with [New] and with the table in routes.go, which gives each call of package adminapi its handler. Package adminhttp checks
-// the caller's role first. A call that changes something is refused at once if no majority of the voters answers.
+// Start with [New] and with the table in routes.go, which gives each endpoint of package adminapi its handler. Package adminhttp checks
+// the caller's role first. A request for a change is refused immediately if no majority of the voters responds.
 //
 // # Questions about the whole cluster
 //
-// The cluster's status, the keyring and the explanation of a limit are never cached. The answering node asks every member and
-// reports which ones did not answer. This reveals a member whose gossip or log has stalled.
+// The cluster's status, the keyring and the explanation of a limit are never cached. The node that gets the request asks every member and
+// reports which ones did not respond. This reveals a member whose gossip or log has stalled.
 //
 // An explanation finds its buckets through [authapi.Server.Subject], with the same functions as a request. It therefore cannot
 // describe a different bucket from the one that counts the request.

@@ -1,12 +1,12 @@
-// Package adminapi declares the calls of the operators' listener: the method and path of each call, the role that it requires,
-// and the types of its request and its answer.
+// Package adminapi declares the endpoints of the admin API: the method and path of each endpoint, the role that it requires,
+// and the types of its request and its response.
 //
 // Each [Call] is declared here and nowhere else. The listener serves it, the configuration lets tokens name it, the commands
 // send it, and docs/reference/admin-api/README.md describes it. The compiler checks that its handler uses the declared types.
-// To add a call, declare it in the file of its subject and give it a route in the package that serves that subject.
+// To add an endpoint, declare it in the file of its subject and give it a route in the package that serves that subject.
 //
-// A call requires the role [Operate] if it changes something or reveals secrets: a backup holds all hashes, an export all
-// addresses, and a profile the memory. Answers may gain fields in later releases.
+// An endpoint requires the role [Operate] if it changes something or reveals secrets: a backup contains all hashes, an export all
+// addresses, and a profile the memory. Responses may gain fields in later releases.
 //
 // The package sends and serves nothing.
 package adminapi

@@ -15,7 +15,7 @@
 // So the leader stops proposing and merges the backup with its own state. Followers cannot do the merge, because their state may
 // be older. The node that received the file becomes the leader, which is cheaper than forwarding the file.
 //
-// Quotas are merged too (quota.Merge). So that a backup has what was spent, it first asks all nodes to report their counts.
+// Quotas are merged too (quota.Merge). A backup must include what was spent, so the node first asks all nodes to report their counts.
 // It collects their usage too.
 //
 // Nothing is committed during the merge, and clients' writes are retried until their deadlines. The leader first moves the

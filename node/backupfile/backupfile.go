@@ -1,8 +1,8 @@
 // Package backupfile is the format of Sluice's backups: one consistent snapshot of the replicated state, with a header that says
 // what it is and a checksum over all of it, encrypted or not.
 //
-// [Write] makes one; [Open] reads it, and [Inspect] checks it whole and says what it holds. Nothing in a backup may be
-// used before the last byte was read and [Reader.Finish] found everything right.
+// [Write] creates one, [Open] reads it, and [Inspect] checks all of it and reports what it contains. Nothing in a backup may be
+// used before the last byte was read and [Reader.Finish] found no error.
 //
 // The layout, version 1, integers big endian:
 //
@@ -10,9 +10,9 @@
 //	body: SHA-256 of everything before (32) · snapshot, as raftfsm defines it
 //	SHA-256 of everything before (32)
 //
-// If the header says "age", the body is encrypted as an age file (age-encryption.org/v1). The header stays readable, so that a
-// file can be told from another without the key; the hash in the body ties it to what follows. age encrypts in chunks, so neither
-// side holds more than one, and a body that was cut or changed is noticed. The last checksum needs no key: whoever keeps backups
+// If the header says "age", the body is encrypted as an age file (age-encryption.org/v1). The header stays readable, so that
+// files can be told apart without the key. The hash in the body ties it to what follows. age encrypts in chunks, so neither
+// side holds more than one, and a body that was truncated or changed is detected. The last checksum needs no key: whoever keeps backups
 // can check them without being able to read them.
 package backupfile
 

@@ -11,7 +11,7 @@
 // and they differ by less than a minute, each counts as off by half. If they differ by more, the log's time decides.
 //
 // Maintenance removes records by age only if [Clock.Confirmed] allows it. A node without peers waits five minutes for that
-// after its clock was set. For everything else it follows the clock at once, or other services would refuse its tokens after a
+// after its clock was set. For everything else it follows the clock immediately, or other services would refuse its tokens after a
 // correction.
 package clustertime
 

@@ -3,13 +3,13 @@
 // Start with [Config] and [Load]. Load begins with [Default], applies the file and then the environment, and validates the
 // result. [Config.API] translates it for package authapi. reference.toml documents every setting.
 //
-// Validation reports all problems at once, each with its line or its environment variable. No message quotes a secret. Validation
+// Validation reports all problems together, each with its line or its environment variable. No message quotes a secret. Validation
 // also reads the files that the configuration names and builds the API's limits and routes, so that `sluice config check` finds
 // these problems before a restart does. [Config.Notes] lists what is valid but risky.
 //
 // # Sections
 //
-// Each section has one file, such as auth.go. The file holds the section's struct, its defaults, its checks, and its translation
+// Each section has one file, such as auth.go. The file contains the section's struct, its defaults, its checks, and its translation
 // for the package that uses it. A default that the other package knows too is a constant of that package. The sections of the
 // peer network, gossip and consensus need no translation, because those packages declare them (cluster.go). Routes are in
 // package routes, and the sections with secrets in package trust.

@@ -10,19 +10,19 @@
 // machine remembers the request id, so the command takes effect once.
 //
 // After a success the node waits until it has applied the entry itself, so that its next read sees the write. The leader
-// sends it the commit index at once. A node's own proposals and forwarded ones are bounded separately, so that neither kind can
+// sends it the commit index immediately. A node's own proposals and forwarded ones are limited separately, so that neither kind can
 // crowd out the other.
 //
 // # Heartbeats
 //
-// Only Raft's main loop changes the role and the term. That loop waits for the disk, so the transport answers heartbeats
+// Only Raft's main loop changes the role and the term. That loop waits for the disk, so the transport replies to heartbeats
 // itself, and passes copies on. mainloop.go says why that is safe.
 //
 // # Freshness
 //
 // [Freshness] proves how old the local state can be. The periodic proof needs no disk: it is the leader's commit index, once a
 // majority of the voters has accepted a heartbeat that was sent after the question. Raft's VerifyLeader cannot replace that. It
-// counts non-voters and answers to earlier messages, and it waits behind the leader's writes.
+// counts non-voters and replies to earlier messages, and it waits behind the leader's writes.
 //
 // [Freshness.CatchUp] commits an entry through [Barriers] instead. On healthy disks that is sooner than the next heartbeat, and
 // it also settles the entries that were proposed before.
@@ -45,7 +45,7 @@
 //   - Slow writes, in a row or among fast ones: the node asks the voters about their writes. If a majority is much faster, the
 //     node is ejected: it transfers leadership, is fenced and refuses requests. It still votes and stores entries. If the
 //     others are slow too, it stays in service, even if a write stalls.
-//   - A stalled write: the node is fenced until the disk answers. Ending the process would not help, because a thread that
+//   - A stalled write: the node is fenced until the disk responds. Ending the process would not help, because a thread that
 //     waits for a disk cannot be killed and keeps the sockets open. Real writes are timed, because a probe file says little
 //     about the log.
 //   - A failed write: the process ends. A second sync may succeed although the kernel has dropped the pages, so only a restart

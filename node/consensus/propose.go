@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// ProposeTimeout bounds a proposal whose context has no deadline.
+	// ProposeTimeout is the timeout of a proposal whose context has no deadline.
 	ProposeTimeout = 10 * time.Second
-	// maxProposals bounds the pending proposals. This node's own and forwarded ones are counted separately.
+	// maxProposals is the maximum number of pending proposals. This node's own and forwarded ones are counted separately.
 	maxProposals = 512
 	// startTimeout is how long a proposal waits for Raft to run.
 	startTimeout = 2 * time.Second
@@ -31,8 +31,8 @@ const (
 	MaxRetryPause = 200 * time.Millisecond
 )
 
-// proposer is the one bridge from commands to Raft: it applies them here on the leader and forwards them elsewhere. It
-// waits on contexts, which Raft does not. Safe for concurrent use.
+// proposer is the only path from commands to Raft. It applies them if this node is the leader, and otherwise forwards them.
+// Unlike Raft, it stops waiting when a context ends. It is safe for concurrent use.
 type proposer struct {
 	self      string
 	consensus func() *Raft // returns nil before Raft runs
@@ -45,8 +45,8 @@ type proposer struct {
 	// command.
 	fenceReason func() string
 	admit       func(state.Command) error
-	level       func() uint64 // the cluster's
-	// own are the proposals of this node's clients that wait, foreign those that were forwarded to it.
+	level       func() uint64 // returns the cluster's level
+	// own counts the pending proposals of this node's clients. foreign counts those that were forwarded to this node.
 	own, foreign *wait.Slots
 }
 
@@ -85,7 +85,7 @@ func (p *proposer) propose(ctx context.Context, requestID [16]byte, cmd state.Co
 }
 
 // guardLevel calls the context's [cluster.LevelGuard] if the leader would raise the level for cmd. A command that would change
-// nothing is not worth the rise: it does not proceed, and has the result of its [cluster.Trial].
+// nothing does not justify raising the level. It is not proposed, and gets the result of its [cluster.Trial].
 func (p *proposer) guardLevel(ctx context.Context, cmd state.Command) (_ state.Result, proceed bool, err error) {
 	need := state.LevelOf(cmd.CommandType())
 	raise, raises := cmd.(state.RaiseLevel)
@@ -183,7 +183,7 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 	}
 }
 
-// ended is the error of a proposal that was given up.
+// ended returns the error of an abandoned proposal.
 func (p *proposer) ended(unknown bool, cause error) error {
 	if unknown {
 		return fmt.Errorf("%w: %w", state.ErrUnknown, cause)
@@ -208,7 +208,7 @@ func (p *proposer) attempt(ctx context.Context, k *Raft, cmd state.Command, enve
 	return p.forwarder.Forward(ctx, leader, envelope, k.under)
 }
 
-// serve applies a command that a peer forwarded. The bytes are decoded first: what does not decode would stop every
+// serve applies a command that a peer forwarded. The bytes are decoded first, because an invalid command would stop every
 // node that finds it in its log.
 func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, error) {
 	decoded, err := state.Decode(envelope)
@@ -287,7 +287,7 @@ func Classify(err error) error {
 	}
 }
 
-// ProposeHere proposes a command only if this node leads, and never forwards it. The errors are those of [Raft.Commit] and
+// ProposeHere proposes a command only if this node is the leader, and never forwards it. The errors are those of [Raft.Commit] and
 // StartConfig.May.
 func (k *Raft) ProposeHere(ctx context.Context, now time.Time, cmd state.Command) (state.Result, error) {
 	envelope, err := state.Encode(state.Envelope{RequestID: NewRequestID(), ProposedAt: now.UnixMilli(), Command: cmd})

@@ -8,16 +8,16 @@
 //
 // # A node that has diverged
 //
-// If a majority of the voters has another hash at two checkpoints in a row, the node has diverged. It refuses requests, makes no
+// If a majority of the voters has a different hash at two checkpoints in a row, the node has diverged. It refuses requests, takes no
 // backup and sends no snapshot, also after a restart. It returns to service if it agrees with a majority again.
 //
-// It keeps its vote, and may win an election. It then transfers leadership at once. If it could not be elected, no node could
-// be while it has the longest log.
+// It keeps its vote, and may win an election. It then transfers leadership immediately. If it could not be elected,
+// the cluster would have no leader for as long as this node has the longest log.
 //
 // # A false alarm causes no outage
 //
 // A node stops only if at least two voters, which are a majority, agree with each other. Those keep serving. Without such a
-// majority, the nodes only report that they differ. So they do if the majority runs another version.
+// majority, the nodes only report that they differ. The same applies if the majority runs a different version.
 package contents
 
 import (

@@ -1,20 +1,20 @@
-// Package datadir keeps what a node's directory remembers about it: its id, its cluster, and whether it has left.
+// Package datadir stores a node's own facts in its data directory: its id, its cluster, and whether it has left.
 //
 // Start with [Open]. It locks the directory, so two processes never share one. Each of these files is replaced atomically and
 // synced:
 //
-//   - identity.json holds the node's id, its former ids and the limiter's incarnation. The incarnation is kept here so that an
+//   - identity.json contains the node's id, its former ids and the limiter's incarnation. The incarnation is kept here so that an
 //     emptied limiter directory is not mistaken for a first start.
-//   - formation.json holds the initial members, or the members known when the node joined.
-//   - member.json marks the node as a member. It is written once the log has entries, and lies outside the log. So an empty log
-//     beside it is a lost log, and the node refuses to start.
+//   - formation.json contains the initial members, or the members known when the node joined.
+//   - member.json marks the node as a member. It is written once the log has entries, and is stored outside the log. If it exists
+//     and the log is empty, the log was lost, and the node refuses to start.
 //   - left.json marks a node that has left. Open refuses such a directory, unless it has rejoin.json.
 //   - rejoin.json marks a node that leaves only because it stops. Once it has left, Open starts over with a new id.
 //   - recovery.json exists while a recovery is under way.
-//   - diverged.json exists while a majority of the voters has other contents than this node.
-//   - signouts.json lists the operators' sessions that have ended before their time.
+//   - diverged.json exists while a majority of the voters has contents that differ from this node's.
+//   - signouts.json lists the operators' sessions that have ended before they expired.
 //   - starts.json has the times of the last starts.
-//   - hidden.json tells whether a section of the configuration was edited after live settings had overridden it.
+//   - hidden.json records whether a section of the configuration was edited after live settings had overridden it.
 //
 // If root opens another user's directory, that user gets all files that root writes there.
 //

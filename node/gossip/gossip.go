@@ -3,15 +3,15 @@
 // [Listen] binds the port before the cluster is known, because the address is part of the hello. [Keyring.Start] begins to
 // gossip. [Gossip.Send] sends a packet of at most 1,200 bytes, without a guarantee of delivery.
 //
-// Gossip tells which nodes are alive and grants nothing: Raft decides who is a member, and the roster decides who holds a
+// Gossip reports which nodes are alive and grants nothing: Raft decides who is a member, and the roster decides who holds a
 // share. Packets are encrypted and labelled with the cluster's id. They are not signed, so a holder of the key can forge any
 // sender.
 //
 // # Transport
 //
-// The package replaces memberlist's transport (transport.go), which lets a stranger reserve 20 MiB for each of any number of
-// streams. The replacement also checks the cipher's version byte. memberlist does not authenticate that byte, and a changed one
-// would crash the process.
+// The package replaces memberlist's transport (transport.go), which lets an unauthenticated client reserve 20 MiB for each of any
+// number of streams. The replacement also checks the cipher's version byte. memberlist does not authenticate that byte, and a
+// changed one would crash the process.
 //
 // Recent duplicates are dropped and counted (replays.go). Correctness does not depend on that: the limiter's counters are
 // cumulative and memberlist's messages have incarnations, so an old packet changes nothing.

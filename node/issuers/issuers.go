@@ -1,9 +1,9 @@
-// Package issuers holds one [[auth.issuers]] entry as operators write it, and translates it for package [issuer].
+// Package issuers defines one [[auth.issuers]] entry as operators write it, and translates it for package [issuer].
 //
 // Start with [Entry]. [Entry.Fill] adds the defaults, [Entry.Load] reads the files that the entry names, and
 // [Entry.Values] lists the settings for comparing two versions.
 //
-// An Entry never holds a secret, only the path of its file. So an entry can be shown, and can be part of the live
+// An Entry never contains a secret, only the path of its file. So an entry can be shown, and can be part of the live
 // settings, which are stored in the log and in backups.
 //
 // [issuer.Check] and [Entry.CheckHeaders] have the rules for the values. Package config has the rules that

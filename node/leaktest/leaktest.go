@@ -1,5 +1,5 @@
 // Package leaktest runs a package's tests, and fails if they leave a goroutine behind. It imports nothing of the node, so tests
-// inside a low package can use it without having the packages above it compiled again.
+// inside a low package can use it without recompiling the packages above it.
 package leaktest
 
 import (

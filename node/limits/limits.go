@@ -59,7 +59,7 @@ func (l *Limits) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limi
 	return l.undecidedAll(charges, verdicts)
 }
 
-// decided follows each decision of the limiter.
+// decided runs after each decision of the limiter.
 func (l *Limits) decided(charges []limiter.Charge, verdicts []limiter.Verdict) {
 	l.seen.note(charges, verdicts)
 	for i := range charges {
@@ -67,10 +67,10 @@ func (l *Limits) decided(charges []limiter.Charge, verdicts []limiter.Verdict) {
 	}
 }
 
-// ExpectRestore says in how many seconds lost shares will be restored. 0 means that they will not.
+// ExpectRestore sets the number of seconds until lost shares are restored. 0 means that no restore is planned.
 func (l *Limits) ExpectRestore(seconds int64) { l.restoreIn.Store(seconds) }
 
-// shortenWait makes a client that lacks a lost share retry after the restore. The limiter would let it wait for the window's end.
+// shortenWait makes a client retry after the restore if it needs a lost share. The limiter would make it wait for the window's end.
 func (l *Limits) shortenWait(c *limiter.Charge, v *limiter.Verdict) {
 	if v.Reason != limiter.ReasonLost || !c.Quota.IsZero() {
 		return
@@ -130,7 +130,7 @@ func (l *Limits) Spend(charge limiter.Charge) limiter.Verdict {
 	return l.undecided(charge)
 }
 
-// Prepare makes room for Spend; see [limiter.Limiter.Prepare].
+// Prepare reserves space for Spend; see [limiter.Limiter.Prepare].
 func (l *Limits) Prepare(charge limiter.Charge) limiter.Verdict {
 	if lim, ok := l.decidable([]limiter.Charge{charge}); ok {
 		return lim.Prepare(charge)
@@ -158,7 +158,7 @@ var (
 	_ policy.Settler  = (*Limits)(nil)
 )
 
-// QuotaRules implements policy.QuotaFinder. If the state cannot be read, it returns what it has found until then.
+// QuotaRules implements policy.QuotaFinder. If the state cannot be read, it returns what it has found so far.
 func (l *Limits) QuotaRules(like limiter.QuotaID) (rules []limiter.Rule) {
 	const most = 32 // the callers of the check API choose their windows
 	_ = l.fsm.View().EachQuota(quota.SubjectKey(like), nil, func(key, value []byte) (bool, error) {
@@ -180,7 +180,7 @@ func (l *Limits) Refund(charges []limiter.Charge) {
 	}
 }
 
-// undecided is the verdict of a node that does not know the cluster's state yet: headers have to be there all the same.
+// undecided is the verdict of a node that does not know the cluster's state yet. The response still needs its headers.
 func (l *Limits) undecided(c limiter.Charge) limiter.Verdict {
 	v := limiter.Verdict{Outcome: limiter.Undecided, Limit: c.Rule.Limit, RetryAfter: 1}
 	if c.Rule.Window > 0 {

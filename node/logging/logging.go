@@ -3,7 +3,7 @@
 // [NewHCLog] is for Raft, and [NewLineLogger] for memberlist and net/http. Both lower a line by one level, because a library's
 // errors, such as an unreachable peer, are routine for a cluster. Repetitions within a minute go to the debug level.
 //
-// A stranger's packets can cause any number of lines, so [Throttle] limits how often a message appears. [Clip] and [Quote]
+// An outsider's packets can cause any number of lines, so [Throttle] limits how often a message appears. [Clip] and [Quote]
 // limit the length of untrusted text. [Recent] keeps the last lines for `sluice debug`.
 package logging
 

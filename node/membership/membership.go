@@ -6,22 +6,22 @@
 // # Forming
 //
 // All initial members form the cluster together, and wait for each other as long as it takes (formation.go). Bootstrapping by
-// one chosen node, after a time-out, or as soon as enough nodes answer could each make two clusters. The cluster's id is a hash
+// one chosen node, after a timeout, or as soon as enough nodes respond could each create two clusters. The cluster's id is a hash
 // of its name and its first configuration. A member with an emptied directory is a new node. It joins the cluster that
-// it finds at the addresses of initial_members or join. So does a node that initial_members does not hold.
+// it finds at the addresses of initial_members or join. So does a node that initial_members does not list.
 //
 // # Joining
 //
 // A new node enters as a non-voter, because Raft would otherwise count it for the quorum with an empty log. The node catches
 // up, marks its directory as a member's, and asks for a vote. The leader agrees if the node is at most [MaxLag] entries behind
-// and has answered for membership.stabilization_time without a break. Every step can be repeated after a crash. The node
+// and has responded for membership.stabilization_time without a break. Every step can be repeated after a crash. The node
 // becomes ready only after these steps, so an operator who replaces nodes one by one can wait for /readyz.
 //
 // # Votes
 //
-// Votes follow the healthy nodes (votes.go). A voter that stops or is silent is demoted if membership.min_voters remain. The log
-// marks it as a standby, and so a node that joins when seven vote already. The leader promotes only standbys by itself, so an
-// operator's demotion lasts. The mark needs level 6. Below that level, only a node that leaves gives up its vote.
+// Votes follow the healthy nodes (votes.go). A voter that stops or is unresponsive is demoted if membership.min_voters remain. The log
+// marks it as a standby, as it does a node that joins when there are already seven voters. Only standbys are promoted automatically,
+// so an operator's demotion lasts. The mark needs level 6. Below that level, only a node that leaves gives up its vote.
 //
 // A standby that returns gets its vote as soon as it has caught up, and is not ready before (returning.go). Only a node that is
 // still joining has to be stable first.
@@ -30,7 +30,7 @@
 //
 // # Removal
 //
-// The leader refuses a removal after which no majority of the remaining voters would answer, unless it is forced. Raft would
+// The leader refuses a removal after which no majority of the remaining voters would respond, unless it is forced. Raft would
 // commit such a change, and the cluster could not undo it. The last voter is never removed. A node that was removed while it
 // was down gets no message. So a node asks for the configuration at every address that it knows: before it serves, and every
 // three seconds while it has no leader (standing.go).
@@ -45,13 +45,13 @@
 // The roster lists the nodes that hold shares of the limits. The horizon is the time up to which the roster is fixed. The
 // leader updates both about once a second, and whenever gossip sees a node come or go (roster.go).
 //
-// A node leaves the roster only if both gossip and Raft have lost it, and returns when both hear it. Either alone is often
+// A node leaves the roster only if both gossip and Raft have lost it, and returns when both have contact with it. Either alone is often
 // wrong: UDP is filtered, a busy machine misses pings, or Raft's connections break. A leader whose clock is off by more than
 // limits.max_clock_skew raises no horizon and transfers leadership.
 //
 // A node enters the roster only once its limiter runs. Until then, it could neither spend nor lend its shares.
 //
-// [Membership.TransferLeadership] chooses a successor that has just answered. Raft's own choice may be a silent node or one with a full
+// [Membership.TransferLeadership] chooses a successor that has just responded. Raft's own choice may be unresponsive or have a full
 // disk, and Raft accepts no entry while it waits for the successor.
 package membership
 

@@ -3,7 +3,7 @@
 // Start with [Sources.Write] and table.go. The other packages keep their own counters and know nothing about this one. It is
 // separate from package admin, which serves the text, because it reads from nearly every package, admin included.
 //
-// Values are read during a scrape. Related counters are read together, so that the numbers of one answer are consistent.
+// Values are read during a scrape. Related counters are read together, so that the numbers of one response are consistent.
 // Prometheus' client library would keep a second copy of each, so it is used only for the metrics of the process (process.go).
 // Two nodes in one process share only those.
 //

@@ -1,7 +1,7 @@
 // Package nodetest runs clusters of real nodes in one process, for tests: real listeners on loopback, real data directories, real
 // consensus and gossip.
 //
-// Begin with [Start]; [Cluster.Stop], [Cluster.Start] and [WaitFor] do the rest. [Clock] simulates a wrong clock, and [DNS] a
+// Start with [Start]; [Cluster.Stop], [Cluster.Start] and [WaitFor] do the rest. [Clock] simulates a wrong clock, and [DNS] a
 // name server. The nodes are closed when the test ends. If the test failed, their log is printed.
 //
 // A package that starts clusters calls [Main] from its TestMain. The other functions call the public API and the admin API, read

@@ -10,7 +10,7 @@
 // cluster secret and signs its own certificate (tls.go). While the secret is being replaced, two nodes trust each other if they
 // share one secret, current or previous.
 //
-// Operators can use their own authority instead (files.go). Both ends then also prove that they hold the cluster secret, before
+// Operators can use their own authority instead (files.go). Both ends then also prove that they have the cluster secret, before
 // anything else is read. Certificates and the secret are kept in different places, so one leak is not enough. If an authority
 // is removed, its connections are closed, because a Raft connection can live for months.
 //
@@ -20,7 +20,7 @@
 //
 // # Connections
 //
-// One port carries Raft and the HTTP/2 calls, told apart by ALPN. The listener bounds the number and duration of handshakes,
+// One port carries Raft and the HTTP/2 calls, told apart by ALPN. The listener limits the number and duration of handshakes,
 // which Raft's own transport does not. Both sides log a refusal. Only the refusing side knows the reason, because TLS sends
 // just an alert.
 //

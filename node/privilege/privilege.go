@@ -1,12 +1,12 @@
-// Package privilege says what operators may do: their tokens, and the roles and calls that a token may name.
+// Package privilege defines what operators may do: their tokens, and the roles and endpoints that a token may name.
 //
-// A [Source] is a setting that holds tokens, and an [Entry] is the table of one named token. Reading them gives [Token] values,
-// which hold only digests. No error quotes a token.
+// A [Source] is a setting that contains tokens, and an [Entry] is the table of one named token. Reading them gives [Token] values,
+// which contain only digests. No error quotes a token.
 //
-// Each [adminapi.Role] includes the lower ones. A named token may have single [Calls] beside its role, so that an application can reset
-// passwords and nothing else.
+// Each [adminapi.Role] includes the lower ones. A named token may have single [Calls] in addition to its role, so that an application can
+// reset passwords and nothing else.
 //
-// Package config reads the settings, and package adminhttp judges the requests.
+// Package config reads the settings, and package adminhttp authorizes the requests.
 package privilege
 
 import (

@@ -1,4 +1,4 @@
-// Package timeouts derives the time bounds that depend on the speed of the log's disks.
+// Package timeouts derives the timeouts that depend on the speed of the log's disks.
 //
 // They begin with the time that a request may wait for a draw. While writes are faster than [SlowWrite], every request is
 // decided in time. If only a minority is slower, those nodes are ejected. If all nodes are slower, draws fail first. Freshness

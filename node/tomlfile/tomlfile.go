@@ -5,7 +5,7 @@
 //
 // An ordinary TOML decoder stops at the first problem. Here only a syntax error does: the Setter reports every unknown key and
 // every value of the wrong type as a [Problem] with its place. A syntax error quotes at most one character, because the line may
-// hold a secret.
+// contain a secret.
 //
 // The package is separate from package config because it knows no setting. It works by reflection on the struct's toml tags.
 // Package config defines which settings exist and what they mean.

@@ -6,8 +6,8 @@
 // SDK's batch processor does not report how many it drops. A failed batch is dropped too: traces are only samples.
 //
 // Package span starts a span only below a recorded one, so heartbeats, probes and the leader's work create no traces. Calls to
-// peers carry the trace even if it is not recorded, so one sampling decision holds for all nodes. Only peers and trusted proxies
-// may supply a parent. Otherwise strangers could fill the queue and write into other traces.
+// peers carry the trace even if it is not recorded, so one sampling decision applies to all nodes. Only peers and trusted proxies
+// may supply a parent. Otherwise anonymous clients could fill the queue and write into other traces.
 //
 // Spans must not contain ids of keys or users, because a trace goes to a system with other readers and longer retention. The
 // request id links a trace to the audit log.

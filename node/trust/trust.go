@@ -1,4 +1,4 @@
-// Package trust holds the sections of the configuration that say whom a node trusts, and by which secret: its peers, operators,
+// Package trust defines the sections of the configuration that say whom a node trusts, and by which secret: its peers, operators,
 // callers over gRPC and sign-in providers.
 //
 // Each section has one file with its struct, its defaults, its checks and the reading of its secrets. Package config makes the

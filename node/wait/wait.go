@@ -1,6 +1,6 @@
-// Package wait holds the ways in which a node's work waits: for a free slot, for a signal, or for some time.
+// Package wait implements the ways in which a node's work waits: for a free slot, for a signal, or for some time.
 //
-// [Slots] bounds concurrent work and rejects the rest, so that a flood cannot fill the memory. Its [Count] feeds the metrics,
+// [Slots] limits concurrent work and rejects the rest, so that a flood cannot fill the memory. Its [Count] feeds the metrics,
 // and docs/operate/sizing.md lists the queues. [Broadcast] wakes all goroutines that wait for a change. [Pause] is a sleep that
 // ends with its context.
 package wait

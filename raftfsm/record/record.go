@@ -1,6 +1,6 @@
-// Package record says where each record of the replicated state lies in an ordered store, and how it is found.
+// Package record defines where each record of the replicated state is in an ordered store, and how it is found.
 //
-// Start with [Kind], which lists the layout of all keys, and [View], which answers the questions of the API.
+// Start with [Kind], which lists the layout of all keys, and [View], which serves the API's reads.
 // Both work on any store that implements [Reader]: a node uses Badger, and tests use package recordtest.
 // All reads are here, the cached ones too, so tests in memory run the same code as a node.
 //
@@ -17,7 +17,7 @@
 //
 // # The cache
 //
-// Many keys and tokens share an organization, a maker or a user. A View caches these facts for as long as the epoch stays the same
+// Many keys and tokens share an organization, a parent key or a user. A View caches these facts for as long as the epoch stays the same
 // (facts.go). It reads the epoch before the records. In the other order, it could cache an old fact under a new epoch.
 // The facts are not copied into the index of hashes: they would then have to be kept equal in two places.
 package record

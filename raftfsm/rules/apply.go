@@ -13,7 +13,7 @@ import (
 
 // Apply applies one command as the current entry. Call [batch.Batch.Keep] before the next one.
 //
-// at holds the entry's index and term, and the log's time before the entry. Apply sets the time to the entry's.
+// at contains the entry's index and term, and the log's time before the entry. Apply sets the time to the entry's.
 // A refusal is a Result. An error means that the store failed or that the command is unknown: nothing of the batch may be committed.
 func Apply(b *batch.Batch, at *record.Applied, e state.Envelope) (state.Result, error) {
 	b.At = *at
@@ -38,7 +38,7 @@ func Try(b *batch.Batch, at *record.Applied, e state.Envelope) (result state.Res
 	return result, changes && result.Refused == "" && result.Replay == nil, b.Err()
 }
 
-// withinBounds applies a command, unless a tenant has no room for what it stores.
+// withinBounds applies a command, unless a tenant has no space left for what the command stores.
 func withinBounds(b *batch.Batch, command state.Command) state.Result {
 	result := dispatch(b, command)
 	if result.Refused != "" || result.Replay != nil {

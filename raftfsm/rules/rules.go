@@ -1,8 +1,8 @@
-// Package rules says what each command changes in the replicated state.
+// Package rules defines what each command changes in the replicated state.
 //
-// Start with [Apply], which leads to one function for each command. The contract of a command stands beside its type in package
+// Start with [Apply], which leads to one function for each command. The contract of a command is the comment of its type in package
 // state. The rules read through [record.Reader] and collect their changes in a [batch.Batch], which the caller commits.
-// [PutUser] and its siblings write one entity with its index entries, for the rules and for whoever fills a store directly.
+// [PutUser] and its siblings write one entity with its index entries, for the rules and for code that fills a store directly.
 //
 // # Guarantees
 //
@@ -19,9 +19,9 @@
 //
 // Old entries are applied again after a restart, and different versions run side by side during an upgrade. So a rule or a bound
 // must never change for an entry that may already exist. Add a command, or make the new behaviour depend on the cluster's level
-// ([state.Level]). Otherwise replicas would differ. This holds for the mend of a panic too.
+// ([state.Level]). Otherwise replicas would differ. This applies to the fix for a panic too.
 //
-// A rule that changes what a credential can do, or what requests tell about it, must touch each [state.Dependency] that it changes.
+// A rule that changes what a credential can do, or what requests report about it, must touch each [state.Dependency] that it changes.
 // Otherwise caches would keep the old rights for as long as the node runs.
 //
 // Most tests of the rules are in package raftfsm (rules*_test.go), where they also pass through restarts and snapshots.

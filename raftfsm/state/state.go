@@ -8,7 +8,7 @@
 // # Conventions
 //
 // Times are Unix milliseconds, chosen by the proposer; 0 means unset. Ids are "<type>_<ULID in lower case>". Hashes are
-// SHA-256. A field named Sealed… is encrypted with the cluster's secrets key; no field holds a secret in the clear. The
+// SHA-256. A field named Sealed… is encrypted with the cluster's secrets key; no field contains a secret in plain text. The
 // integers in the tags are CBOR map keys. They are on disk, so a number is never reused and never changes its meaning.
 //
 // # Entities

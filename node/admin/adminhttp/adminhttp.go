@@ -1,21 +1,21 @@
-// Package adminhttp does what all calls of the operators' listener have in common: it opens the listener, decides who may call,
-// decodes requests, and writes answers and errors.
+// Package adminhttp does what all admin endpoints have in common: it opens the listener, decides who may call,
+// decodes requests, and writes responses and errors.
 //
-// Start with [Get] and [JSON], which give a call of package adminapi its handler, and [NewMux], which serves such routes. The mux
-// checks the call's role before any handler runs, so no handler can forget to. [Operator] names the caller for the audit log.
+// Start with [Get] and [JSON], which give an endpoint of package adminapi its handler, and [NewMux], which serves such routes. The mux
+// checks the endpoint's role before any handler runs, so no handler can forget to. [Operator] identifies the caller for the audit log.
 //
 // # Access
 //
 // [Access] decides which role a caller has. Probes and metrics are open, because Prometheus and load balancers must reach them.
 // The API is protected, because it shows clients' addresses and changes the cluster. There are only two roles, read and operate:
-// a caller that can restore a backup can do anything. A named token can also be limited to single calls.
+// a caller that can restore a backup can do anything. A named token can also be limited to single endpoints.
 //
 // By default, local callers need no token, so that commands on the node work without a token file. A browser or a proxy on the
-// same machine must not get that privilege. Therefore a local call must show no sign of either, and a change requires a content
+// same machine must not get that privilege. Therefore a local request must show no sign of either, and a change requires a content
 // type that an HTML form cannot send. The console signs in with a token or a link, and then has a cookie (sessions.go).
 //
-// Refused calls are counted and logged, at most one line per second. They are not audited: with an entry in the replicated log
-// for each, a stranger could fill every node's disk.
+// Refused requests are counted and logged, at most one line per second. They are not audited: with an entry in the replicated log
+// for each, an unauthenticated client could fill every node's disk.
 package adminhttp
 
 import (

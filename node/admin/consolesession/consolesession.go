@@ -3,11 +3,11 @@
 // Start with [Store.Begin] and [Store.Session]. Nothing here uses the replicated log, because operators need the console most when
 // the cluster has no majority.
 //
-// A session is a signed text, which every node can check. It carries no rights: it names the token that opened it, and the
-// listener looks that token up at each call. So removing a token ends its sessions. A sign-out is told to all nodes, which
-// keep it on disk. Each node asks the others about a session in use every 15 seconds, in case it was away.
+// A session is a signed string, which every node can check. It carries no rights: it names the token that opened it, and the
+// listener looks that token up for each request. So removing a token ends its sessions. A sign-out is sent to all nodes, which
+// keep it on disk. Each node asks the others about a session in use every 15 seconds, in case it missed a sign-out.
 //
-// A link exists only in the memory of the node that made it, which gives it out once. Links are signed too, so that a made-up one
+// A link exists only in the memory of the node that created it, and can be used once. Links are signed too, so that a forged one
 // causes no calls between nodes.
 package consolesession
 

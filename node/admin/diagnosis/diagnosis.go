@@ -1,11 +1,11 @@
 // Package diagnosis collects what all nodes know about themselves into one archive, for `sluice debug`.
 //
 // Start with [Collector.Start] and [Collector.WriteArchive]. It is needed when things are broken, so it uses neither the leader
-// nor the disk. A node makes all its files at once and sends those that are finished in time: if a deadlock blocks its metrics,
+// nor the disk. A node creates all its files concurrently and sends those that are finished in time. If a deadlock blocks its metrics,
 // the stacks that show the deadlock still arrive.
 //
-// The archive is meant to be passed on. Its sources leave secrets out, and profiles hold stacks and counts, not memory. In
-// addition, each node masks in its texts whatever looks like a credential, before they leave it.
+// The archive is meant to be passed on. Its sources leave secrets out, and profiles contain stacks and counts, not memory. In
+// addition, each node masks anything that looks like a credential before it sends its text files.
 package diagnosis
 
 import (

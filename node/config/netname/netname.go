@@ -1,4 +1,4 @@
-// Package netname reads the names of places in a network as operators write them.
+// Package netname parses network addresses as operators write them.
 //
 // These are a host and a port ([Problem]), a peer or an SRV record ([EntryProblem]), a Unix socket ([SocketPath]), a network
 // ([ParsePrefix]), a URL ([URLProblem]) and a web page's origin ([OriginProblem]).
@@ -6,7 +6,7 @@
 // A function that ends with Problem returns a sentence for the operator, or "" if the name is valid. The caller adds the setting
 // and its line.
 //
-// Nothing here asks the network, so a configuration can be checked on any machine.
+// Nothing here uses the network, so a configuration can be checked on any machine.
 package netname
 
 import (

@@ -1,4 +1,4 @@
-// Package routes holds the [[routes]] entries as operators write them, checks them, and translates them for package authapi.
+// Package routes defines the [[routes]] entries as operators write them, checks them, and translates them for package authapi.
 //
 // Start with [Entry]. [Entry.Fill] adds the defaults, [Checker.Check] finds the mistakes, and [Load] translates the entries.
 // [Values] lists the settings for comparing two versions, and [Notes] lists what is valid but may surprise.

@@ -1,7 +1,7 @@
-// Package crowding names the customers who fill the limiter's memory, and frees what they hold.
+// Package crowding identifies the customers who fill the limiter's memory, and frees what they hold.
 //
 // Start with [Service.Survey] and [Service.Free]. The limiter knows a customer only by a keyed hash (policy.TenantOf). A node may
-// never have seen a request of that customer, because it was restarted or has only heard from its peers. So names.go finds the
+// never have seen a request of that customer, because it was restarted or knows the customer only from its peers. So names.go finds the
 // name in the replicated state. The state still has the ids of deleted accounts.
 //
 // Deleting an account or an organization frees nothing. All organizations of a user count together, so a user could otherwise

@@ -1,4 +1,4 @@
-// Package departure lets a node leave the cluster permanently and hand its shares of the limits to an heir.
+// Package departure lets a node leave the cluster permanently and hand its shares of the limits to another node, its heir.
 //
 // [Departure.RemoveNode] is the operator's request, [Departure.AwaitLeave] is the side of the node that leaves, and [Heir]
 // receives the list of what that node has spent. The package is separate from membership because it needs the limiter and stops
@@ -14,7 +14,7 @@
 //  6. It writes left.json, so that the directory never starts again. It leaves gossip, and the process ends.
 //
 // After a crash before step 3, the node restarts as a normal member. After step 3, a restart serves no client and continues to
-// leave. There is no way back, because the entry of step 4 may be committed although its answer was lost.
+// leave. There is no way back, because the entry of step 4 may be committed although its reply was lost.
 //
 // The list travels from file to file in parts of 1 MiB, so neither end holds its bytes in memory. Several nodes may have stored
 // it, and only the log entry makes one of them the heir. If no heir is found within 30 seconds, the node leaves anyway. Its

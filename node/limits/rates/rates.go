@@ -1,4 +1,4 @@
-// Package rates tells operators which shares of the rates in use are lost or out of reach, and gives lost shares back.
+// Package rates tells operators which shares of the rates in use are lost or unreachable, and restores lost shares.
 //
 // Start with [Service.Account] and [Service.Restore]. The limiter's State says which shares of one rule are missing. An [Account]
 // applies that to all rates in use. The status, the metrics, the health checks, the log and the explanation of a limit all read an

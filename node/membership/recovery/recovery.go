@@ -1,4 +1,4 @@
-// Package recovery makes a new cluster from one stopped node after the majority was lost permanently.
+// Package recovery creates a new cluster from one stopped node after the majority was lost permanently.
 //
 // Start with [Recover]. The package is separate from membership because it works on the data directory of a stopped node.
 // It calls peers only to make sure that none has a leader (leader.go).
@@ -17,7 +17,7 @@
 // The new id keeps the old cluster out: calls, gossip and Raft's connections all carry it. The id includes the number of
 // recoveries, so an old node that finds no leader of its own knows that it is superseded, and ends.
 //
-// The lost nodes may have committed a roster without this node, and shared out its part of the limits. So this node has no
+// The lost nodes may have committed a roster without this node, and redistributed its part of the limits. So this node has no
 // share from its last known horizon to their death, plus twice the clocks' skew. Only applied entries or the newest
 // snapshot count as known. The cluster may have replaced the rest of the log, so rosters and departures in it are ignored. Its
 // other entries are applied.

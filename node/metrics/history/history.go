@@ -1,4 +1,4 @@
-// Package history keeps a short history of a node's own figures, so that the console needs no Prometheus.
+// Package history keeps a short history of a node's own metrics, so that the console needs no Prometheus.
 //
 // Start with [Recorder.Run] and [Recorder.Cluster]. Every ten seconds the node takes a [Reading] of counters that it keeps anyway, so
 // requests pay nothing. Two rings of fixed size hold the last hour and the last week. They are in memory: a node's history ends

@@ -4,11 +4,11 @@
 // from secret, which encrypts, because it needs the log and the other members.
 //
 // A node holds several keys. The replicated state selects the key in use: the one that decrypts its check text. The order in
-// the configuration only decides which key a rotation would take. Rotate first asks every member whether it holds that key. So
+// the configuration only decides which key a rotation would take. Rotate first asks every member whether it has that key. So
 // nodes can reload and restart in any order, and no node encrypts what another cannot decrypt.
 //
 // If each node encrypted with its own first key, a rotation would need two rolling restarts in the right order. A data key in
-// the state, wrapped by the nodes' key, would not help: the wrapping key needs rotation too, and opens every old backup.
+// the state, wrapped by the nodes' key, would not help: the wrapping key needs rotation too, and decrypts every old backup.
 //
 // Reload refuses to drop a previous key until the leader has found that everything is re-encrypted. That result is not
 // replicated, so a new leader checks again.

@@ -1,7 +1,7 @@
-// Package impact tells which customers lose something by a change of the settings, and who is served uncounted.
+// Package impact reports which customers lose something if the settings change, and whose requests would not be counted.
 //
 // Start with [Change.Notes]. Records name plans, policies and routes, and no index leads back from those names. So the records
-// are read, for a bounded time (count.go). The callers of routes follow from the settings alone (routes.go).
+// are read, for a limited time (count.go). The callers of routes follow from the settings alone (routes.go).
 package impact
 
 import (

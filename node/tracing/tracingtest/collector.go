@@ -1,4 +1,4 @@
-// Package tracingtest has a collector of spans for tests: it takes OTLP over HTTP, as protobuf, and keeps what it gets.
+// Package tracingtest has a collector of spans for tests: it accepts OTLP over HTTP, as protobuf, and keeps what it gets.
 package tracingtest
 
 import (

@@ -1,7 +1,7 @@
-// Package storage counts what each tenant has in the replicated state, and refuses the changes for which it has no room.
+// Package storage counts what each tenant has in the replicated state, and refuses the changes that exceed its space.
 //
-// Start with [Settle]. It looks at the records that an entry has changed, so no other rule has to count, and pruning frees room
-// by itself. docs/reference/bounds.md lists all bounds. The numbers in this package are part of the rules.
+// Start with [Settle]. It looks at the records that an entry has changed, so no other rule has to count, and pruning frees space
+// automatically. docs/reference/bounds.md lists all bounds. The numbers in this package are part of the rules.
 package storage
 
 import (

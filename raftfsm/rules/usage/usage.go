@@ -1,4 +1,4 @@
-// Package usage holds the rules that add, bound and prune usage, and that record its gaps.
+// Package usage contains the rules that add, cap and prune usage, and that record its gaps.
 //
 // Start with [Add] and [Note]. Package rules calls them for each entry of the log. They read no clock and no time zone.
 package usage

@@ -1,4 +1,4 @@
-// Package notice makes the audit events that the state machine itself writes about quotas. Start with [Events].
+// Package notice creates the audit events that the state machine itself writes about quotas. Start with [Events].
 package notice
 
 import (
