@@ -75,7 +75,7 @@ func TestAdvice_AfterAnOrderlyStop_Long(t *testing.T) {
 		t.Fatal("the node has stopped without a stand-in")
 	}
 	for _, m := range c.Members[1:] {
-		advised(t, m, 0, c.Members[0].Config.Name, "start it again; if it or its data is gone")
+		advised(t, m, 0, c.Members[0].Config.Name, "start it again; if it or its data is permanently lost")
 	}
 	c.Start(0)
 	cured(t, c)
@@ -88,13 +88,13 @@ func TestAdvice_FullDisk_Long(t *testing.T) {
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Admin), nodetest.WithOptions(free.Options))
 	leader, followers := c.Members[c.Leader()], c.Followers()
 	free[followers[0]].Store(1 << 20)
-	advised(t, leader, 0, c.Members[followers[0]].Config.Name, "make room")
+	advised(t, leader, 0, c.Members[followers[0]].Config.Name, "free space")
 	err := nodetest.AdminPost(leader, "/v1/cluster/remove", node.RemoveNode{Node: c.Members[followers[1]].Node.ID()}, new(node.RemovedNode))
 	if !nodetest.Refused(err, "conflict", "would lose its majority") {
 		t.Fatalf("removing the other follower: got %v, want a refusal", err)
 	}
 	free[followers[1]].Store(1 << 20)
-	advised(t, leader, 0, c.Members[followers[1]].Config.Name, "make room")
+	advised(t, leader, 0, c.Members[followers[1]].Config.Name, "free space")
 	if err := nodetest.AdminPost(leader, "/v1/cluster/rotate-signing-key", struct{}{}, new(struct{})); !nodetest.Refused(err, "cluster_unavailable", "the disks of 2 of 3 voters") {
 		t.Errorf("a change while two disks are full: got %v, want a refusal that names the disks", err)
 	}
@@ -204,7 +204,7 @@ func TestAdvice_CutPeerLinks_Long(t *testing.T) {
 
 	leader, followers := c.Leader(), c.Followers()
 	cut(followers[0], followers[1], leader)
-	advised(t, c.Members[leader], 0, "gossip still hears it", c.Members[followers[0]].Node.PeerAddress())
+	advised(t, c.Members[leader], 0, "gossip still reaches it", c.Members[followers[0]].Node.PeerAddress())
 	link(followers[0], followers[1], host)
 	link(followers[0], leader, host)
 	cured(t, c)

@@ -290,7 +290,7 @@ func (n *Node) openLimiter(secrets *state.ClusterSecrets) (*limiter.Limiter, err
 	c.OtherQuotas = n.fsm.View().OtherQuotas
 	l, err := limiter.Open(c)
 	if errors.Is(err, limiter.ErrDamaged) {
-		return nil, fmt.Errorf("%w: move %s aside and start the node again; it then loses its counts of limits, as after a power cut", err, dir)
+		return nil, fmt.Errorf("%w: move %s aside and start the node again; it then loses its counts of limits, as after a power loss", err, dir)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open limiter: %w", err)

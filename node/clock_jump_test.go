@@ -69,7 +69,7 @@ func TestClock_JumpCostsSharesThatReturn_Long(t *testing.T) {
 				namesClock := func(cause string) bool {
 					return strings.Contains(cause, "limits.anonymous") && strings.Contains(cause, "before a clock jumped")
 				}
-				if err != nil || !slices.ContainsFunc(s.Causes, namesClock) || !strings.Contains(fmt.Sprint(s.Warnings), "return by themselves") {
+				if err != nil || !slices.ContainsFunc(s.Causes, namesClock) || !strings.Contains(fmt.Sprint(s.Warnings), "return automatically") {
 					return errors.Join(err, fmt.Errorf("the causes are %q, and the warnings %q", s.Causes, s.Warnings))
 				}
 				return nil

@@ -174,7 +174,7 @@ func checkHorizon(horizonMillis, nowMillis int64, strict bool) authapi.HealthChe
 		c.Err = errors.New("the horizon has passed")
 	case horizonMillis <= nowMillis:
 		past := time.Duration(nowMillis-horizonMillis) * time.Millisecond
-		c.Degraded = fmt.Sprintf("passed %s ago: this node goes on with its base shares, and limits may be exceeded by them", past)
+		c.Degraded = fmt.Sprintf("passed %s ago: this node continues with its base shares, and limits may be exceeded by them", past)
 	}
 	return c
 }
@@ -225,10 +225,10 @@ func limiterTrouble(s *limiter.Stats, maxBuckets int, strict bool) string {
 		trouble = append(trouble, fmt.Sprintf("%d units were admitted beyond limits", s.Audit.Overadmitted))
 	}
 	if s.OverflowCells > 0 {
-		trouble = append(trouble, fmt.Sprintf("no room for some buckets (%d live, limits.max_buckets is %d): they share %d cells", s.Buckets, maxBuckets, s.OverflowCells))
+		trouble = append(trouble, fmt.Sprintf("no capacity for some buckets (%d live, limits.max_buckets is %d): they share %d cells", s.Buckets, maxBuckets, s.OverflowCells))
 	}
 	if s.Records > 0 && int64(s.RecordsUsed)*100 >= int64(s.Records)*nearlyFull {
-		trouble = append(trouble, fmt.Sprintf("%d of %d records are in use: what finds none is lost at a restart", s.RecordsUsed, s.Records))
+		trouble = append(trouble, fmt.Sprintf("%d of %d records are in use: counts without a record are lost at a restart", s.RecordsUsed, s.Records))
 	}
 	return strings.Join(trouble, "; ")
 }

@@ -146,7 +146,7 @@ func (n *Node) checkConfiguration() authapi.HealthCheck {
 	case len(failing) > 0:
 		c.Degraded = strings.Join(failing, ", ") + " cannot be reloaded, so the node would not start again: `sluice config check` says why"
 	case errors.As(problem, &wrong):
-		c.Degraded = "the node does not start again with its present files: `sluice config check` says why"
+		c.Degraded = "the node would not start again with its current files: `sluice config check` says why"
 	case problem != nil:
 		c.Degraded = "the last reload failed: the node's log says why"
 	}

@@ -50,7 +50,7 @@ func TestReload_AllOrNothing(t *testing.T) {
 	if err := reload(node.Config{}, fmt.Errorf("load: %w", wrong)); !errors.Is(err, error(wrong)) {
 		t.Errorf("reload of a wrong configuration: %v", err)
 	}
-	state(0, "does not start again with its present files")
+	state(0, "would not start again with its current files")
 
 	next.Secrets.Key, next.HTTP.IdleTimeout, next.Limits.User.Limit = m.Config.Secrets.Key, m.Config.HTTP.IdleTimeout+1, 7
 	if err := reload(next, nil); err != nil || status(first) != 401 || status(second) != 200 {

@@ -124,7 +124,7 @@ func (w *Writer) collect(tail *requestlog.Tail, settings Settings) {
 		} else {
 			var lost uint64
 			lines, lost = tail.AppendLines(lines[:0], settings.Only == OnlyFailed)
-			w.drop(lost, "the node has too little processor time")
+			w.drop(lost, "the node has too little CPU time")
 			w.enqueue(lines)
 		}
 		if changed {

@@ -74,7 +74,7 @@ func organizationRoutes(api *authapi.Server) []adminhttp.Route {
 		}),
 		adminhttp.JSON(adminapi.SetPlan, func(r *http.Request, in adminapi.PlanRequest) (operator.PlanChange, error) {
 			if in.Plan == nil {
-				return operator.PlanChange{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" takes the plan away`)
+				return operator.PlanChange{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", `plan is required; "" removes the plan`)
 			}
 			return api.SetPlan(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), *in.Plan)
 		}),

@@ -83,7 +83,7 @@ func (v survey) whySilent(n *adminapi.NodeStatus) (why, do string) {
 			return "another node has the address", do
 		}
 	case seen.heard:
-		return "gossip still arrives", fmt.Sprintf("gossip still hears it, so it runs; let all nodes reach its peer address, %s, by TCP", n.PeerAddress)
+		return "gossip still arrives", fmt.Sprintf("gossip still reaches it, so it runs; let all nodes reach its peer address, %s, by TCP", n.PeerAddress)
 	}
 	return "", ""
 }
@@ -157,7 +157,7 @@ func (v survey) sharesText(nodes []*adminapi.NodeStatus) string {
 	if most == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; up to %d %% of %s is out of reach", most, strings.Join(limits, ", "))
+	return fmt.Sprintf("; up to %d %% of %s is unreachable", most, strings.Join(limits, ", "))
 }
 
 // removeAndRestore is the advice for machines that were replaced without handing over their counts.
@@ -175,12 +175,12 @@ func (v survey) adviseDown(down []*adminapi.NodeStatus) []string {
 		quotas = ". What they hold of quotas is in doubt until they return"
 	}
 	if v.replaced(down...) {
-		return advice("start the nodes that do not answer; if they are gone for good, %s%s", removeAndRestore, quotas)
+		return advice("start the nodes that do not answer; if they are permanently lost, %s%s", removeAndRestore, quotas)
 	}
 	if n := down[0]; len(down) == 1 {
-		return advice("%s: start it again; if it or its data is gone for good, first run `sluice cluster remove %s`, then let a new node join%s%s", title(n), n.ID, v.returned(n), v.restored(n))
+		return advice("%s: start it again; if it or its data is permanently lost, first run `sluice cluster remove %s`, then let a new node join%s%s", title(n), n.ID, v.returned(n), v.restored(n))
 	}
-	text := "start the nodes that do not answer; if one or its data is gone for good, first run `sluice cluster remove NODE`, then let a new node join if you need one" + quotas
+	text := "start the nodes that do not answer; if one or its data is permanently lost, first run `sluice cluster remove NODE`, then let a new node join if you need one" + quotas
 	if slices.ContainsFunc(down, func(n *adminapi.NodeStatus) bool { return v.restored(n) != "" }) {
 		text += ". Their shares of rates return with them; after their removal they are lost, until you run `sluice limits restore`"
 	}
@@ -233,7 +233,7 @@ func (v survey) differingContents() (causes []cause) {
 }
 
 func (v survey) failingDisks() []cause {
-	causes := v.failing(problem.Storage, "check its disk, and make room if it is full (docs/operate/runbook.md); the node resumes automatically",
+	causes := v.failing(problem.Storage, "check its disk, and free space if it is full (docs/operate/runbook.md); the node resumes automatically",
 		func(n *adminapi.NodeStatus, s symptom) bool {
 			hello := v.seen[n.ID].Reply
 			switch {

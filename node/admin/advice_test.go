@@ -76,7 +76,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"four", 4, func(survey) {}, 1, []string{"no more failures than 3 would"}},
 		{"five", 5, func(survey) {}, 2, nil},
 		{"one of three is down", 3, func(v survey) { v.silence("c", dead, false) }, 0,
-			[]string{"c: start it again; if it or its data is gone for good, first run `sluice cluster remove c`, then let a new node join"}},
+			[]string{"c: start it again; if it or its data is permanently lost, first run `sluice cluster remove c`, then let a new node join"}},
 		{"down with a share of the month", 3, func(v survey) {
 			v.silence("c", dead, false)
 			v.node("c").InRoster = false
@@ -98,7 +98,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"two of three are down", 3, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); leaderless(v, "a") }, 0,
 			[]string{"until 2 of 3 do; if they are permanently lost, `sluice cluster recover`"}},
 		{"the asked node is cut off but for gossip", 3, func(v survey) { v.silence("b", dead, true); v.silence("c", dead, true); leaderless(v, "a") }, 0,
-			[]string{"b: gossip still hears it", "c: gossip still hears it"}},
+			[]string{"b: gossip still reaches it", "c: gossip still reaches it"}},
 		{"only the peer port is cut", 3, func(v survey) { v.silence("c", context.DeadlineExceeded, true) }, 0, []string{"reach its peer address, c:7100"}},
 		{"another node answers", 3, func(v survey) { v.silence("c", peer.ErrOtherNode, true) }, 0, []string{"start it at another address, or run `sluice cluster remove c`"}},
 		{"another cluster answers", 3, func(v survey) { v.silence("c", peer.ErrOtherCluster, false) }, 0, []string{"c: the connection to c:7100 is not trusted"}},

@@ -64,7 +64,7 @@ func TestClusterStatus_OneLineForEachCause(t *testing.T) {
 			v.report(wholeCluster, codeNotFormed, "not formed yet")
 			v.report(wholeCluster, codeNoMember, "x is in the roster but is not a member")
 		}, []string{"not formed yet"}},
-		{"a dead node", 3, func(v survey) { kill(v, "c") }, []string{"c (-): does not answer: refused; up to 34 % of limits.user is out of reach"}},
+		{"a dead node", 3, func(v survey) { kill(v, "c") }, []string{"c (-): does not answer: refused; up to 34 % of limits.user is unreachable"}},
 		{"two dead nodes", 5, func(v survey) { kill(v, "c", "d") }, []string{"2 nodes do not answer: c, d"}},
 		{"a lost majority", 5, func(v survey) { kill(v, "c", "d", "e"); stall(v, "a", "b") }, []string{"2 of 5 voters answer: no majority; no answer from c, d, e"}},
 		{"a lost majority, and a wrong clock", 3, func(v survey) { v.say("a", clockOff); kill(v, "b", "c"); stall(v, "a") }, []string{"no majority", "a (-): clock: "}},
@@ -76,7 +76,7 @@ func TestClusterStatus_OneLineForEachCause(t *testing.T) {
 			shortfall(v, adminapi.CauseLost, "plans.free", "y")
 			full(v, "b")
 			kill(v, "c")
-		}, []string{"c (-): does not answer", "b (-): storage", "plans.free is lost until the open windows end: the cluster does not know what x, y spent", "webhook w", "a (-): configuration: ", "no room"}},
+		}, []string{"c (-): does not answer", "b (-): storage", "plans.free is lost until the open windows end: the cluster does not know what x, y spent", "webhook w", "a (-): configuration: ", "no capacity"}},
 		{"a dead node, and a node that is stale", 5, func(v survey) { kill(v, "c"); v.say("b", stale); v.say("b", horizonPassed) }, []string{"c (-): does not", "b (-): fresh"}},
 		{"a dead node, and cut gossip", 5, func(v survey) { kill(v, "c"); v.problems["b"] = problem.List{unheard("c", "d")} }, []string{"c (-): does not", "b (-): exchanges no gossip with d"}},
 		{"a node's data differs, and another is dead", 5, func(v survey) {
@@ -111,7 +111,7 @@ func TestClusterStatus_OneLineForEachCause(t *testing.T) {
 			v.report(wholeCluster, codeSharesStandIn, "a stand-in still has the shares of c", "c")
 		}, []string{"c (-): limiter: a stand-in"}},
 		{"a full disk stops the limiter", 3, func(v survey) { full(v, "c"); v.say("c", markFailing) }, []string{"c (-): storage"}},
-		{"a full disk does not fill a table", 3, func(v survey) { full(v, "c"); v.say("c", tableFull) }, []string{"c (-): storage", "no room"}},
+		{"a full disk does not fill a table", 3, func(v survey) { full(v, "c"); v.say("c", tableFull) }, []string{"c (-): storage", "no capacity"}},
 		{"a clock has jumped", 3, func(v survey) { v.say("c", clockOff, clockJumped, horizonPassed) }, []string{"c (-): clock"}},
 		{"a clock was ahead", 3, func(v survey) { v.say("c", clockOff, clockWasAhead) }, []string{"c (-): clock"}},
 		{"a node leaves", 3, func(v survey) { v.say("c", leaving, stopping); v.say("b", unheard("c")) }, []string{"c (-): draining"}},

@@ -34,7 +34,7 @@ func (v survey) crowdingCustomers() (causes []cause) {
 		if c.Quotas > c.Buckets+c.Debts {
 			do = advice("if the requests of %s are a flood, stop it; otherwise raise limits.max_allowances", c.Customer.ID)
 		}
-		text := fmt.Sprintf("the customer %s has filled its room on %d of %d nodes, with %s: its requests that need more may be refused",
+		text := fmt.Sprintf("the customer %s has used up its capacity on %d of %d nodes, with %s: its requests that need more may be refused",
 			c.Customer, len(c.Nodes), len(v.Nodes), held)
 		causes = append(causes, cause{text: text, advice: do})
 	}

@@ -152,8 +152,8 @@ func (v survey) misdirectedCalls() []string {
 	if nodes == nil {
 		return nil
 	}
-	return []string{distinctNames(nodes) + " passed one of Sluice's own calls to an application in the last ten minutes. " +
-		"If the call is meant for Sluice, send it to a host name that is in api_hosts. The log names the call and its host"}
+	return []string{distinctNames(nodes) + " passed a request for one of Sluice's own endpoints to an application in the last ten minutes. " +
+		"If the request is meant for Sluice, send it to a host name that is in api_hosts. The log shows the endpoint and its host"}
 }
 
 func distinctNames(names []string) string {

@@ -94,7 +94,7 @@ func (a *Server) importLines(w http.ResponseWriter, r *http.Request) error {
 	}
 	var tooLarge *http.MaxBytesError
 	if errors.As(err, &tooLarge) {
-		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the lines of one call are more than %d MiB", most>>20))
+		err = web.NewAdminProblem(http.StatusRequestEntityTooLarge, "body_too_large", fmt.Sprintf("the lines of one request are more than %d MiB", most>>20))
 	}
 	if report.Users+report.Keys+report.Owners+report.Organizations+report.Returned+report.Spent > 0 && !dry {
 		event := membership.OperatorEvent("accounts.imported", a.self, a.clock(),

@@ -151,7 +151,7 @@ func (a *Server) changeKeyring(ctx context.Context, event state.AuditEvent, id s
 	case err != nil:
 		return out, err
 	case result.Refused == state.CodeConflict:
-		return out, keyringConflict("another call changed the keyring in the meantime: list it again")
+		return out, keyringConflict("another request changed the keyring in the meantime: list it again")
 	case result.Refused != "":
 		return out, &state.Refusal{Code: result.Refused}
 	}

@@ -36,17 +36,17 @@ func calendarText(r limiter.Rule) string {
 var refusalTexts = map[limiter.Reason]string{
 	limiter.ReasonUsedUp:   "the limit had less left than the request costs",
 	limiter.ReasonWait:     "other nodes may have units left, but did not hand them over in time",
-	limiter.ReasonSilent:   "units may be left, but on nodes that did not answer",
+	limiter.ReasonSilent:   "units may be left, but on nodes that did not respond",
 	limiter.ReasonCost:     "the request costs more than the limit",
 	limiter.ReasonLost:     "the rest of the limit is lost for this window, because a node has lost its counts",
-	limiter.ReasonOverflow: "there is no room for more counters, so the bucket is counted together with others",
+	limiter.ReasonOverflow: "there is no capacity for more counters, so the bucket is counted together with others",
 	limiter.ReasonQueue:    "too many requests wait for shares of this bucket already",
-	limiter.ReasonDebt:     "charges after the answer have to be worked off first",
+	limiter.ReasonDebt:     "charges after the response have to be paid off first",
 	limiter.ReasonMark:     "the node's clock is beyond the time that is safely on its disk",
 	limiter.ReasonRoster:   "the node does not know yet who holds shares",
 	limiter.ReasonHorizon:  "the node does not receive the cluster's log, and may not open a new window",
 	limiter.ReasonGone:     "the window is long over: the node's clock stepped back",
-	limiter.ReasonRoom:     "the account or policy has too many rates in use, so there is no room for this one",
+	limiter.ReasonRoom:     "the account or policy has too many rates in use, so there is no capacity for this one",
 	limiter.ReasonOpenNext: "the node's clock was ahead: it acted in the next window already",
 	limiter.ReasonClosed:   "the node is being shut down",
 	limiter.ReasonPledge:   "the node has used what it pledged of a calendar window, and waits for the cluster's log",
@@ -128,7 +128,7 @@ func (a *Inquiry) askBuckets(ctx context.Context, s *authapi.Subject) ([]explain
 	if learnRules(s.Buckets, answers) {
 		return a.askExplain(ctx, s), nil
 	}
-	return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "no node that answers has counters of this bucket")
+	return nil, web.NewAdminProblem(http.StatusNotFound, "not_found", "no node that responds has counters of this bucket")
 }
 
 func (a *Inquiry) askExplain(ctx context.Context, s *authapi.Subject) []explainAnswer {

@@ -22,13 +22,13 @@ var quotaRefusalTexts = map[limiter.Reason]string{
 	limiter.ReasonSilent:  "other nodes held the last units, and did not return them in time",
 	limiter.ReasonRunning: "running requests held the last units",
 	limiter.ReasonQueue:   "the organization or policy began to use too many new quotas within a short time",
-	limiter.ReasonRoom:    "there was no room for another quota of this organization or policy",
-	limiter.ReasonDraw:    "the node needed more units, and the cluster's log did not answer in time",
+	limiter.ReasonRoom:    "there was no capacity for another quota of this organization or policy",
+	limiter.ReasonDraw:    "the node needed more units, and the cluster's log did not respond in time",
 }
 
 // lossTexts completes a sentence that begins with a node's name, for each cause of a loss.
 var lossTexts = map[string]string{
-	quota.CauseFile:     "lost its counts, as in a power cut",
+	quota.CauseFile:     "lost its counts, as after a power loss",
 	quota.CauseRemoved:  "was removed before it had reported its counts",
 	quota.CauseRestored: "had not reported its counts for the backup that was restored",
 }

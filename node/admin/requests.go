@@ -78,7 +78,7 @@ func parseRequestsCursor(text string) (c requestsCursor, err error) {
 		err = cbor.Unmarshal(data, &c)
 	}
 	if err != nil || len(c) == 0 {
-		return c, invalidParameter("after must be the cursor of an earlier answer")
+		return c, invalidParameter("after must be the cursor of an earlier response")
 	}
 	return c, nil
 }

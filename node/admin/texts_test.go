@@ -28,7 +28,7 @@ var (
 	standIn          = own(problem.StandIn, "limiter: a stand-in has this node's shares")
 	clockJumped      = own(problem.ClockMoved, "limiter: the clock has moved on or jumped, and its mark is being written")
 	clockWasAhead    = own(problem.ClockMoved, "limiter: this node's clock was ahead, and limits were counted there: it decides again at 2026-01-02T03:04:05Z")
-	tableFull        = own("limiter", "limiter: no room for some buckets (1000 live, limits.max_buckets is 1000): they share 3 cells")
+	tableFull        = own("limiter", "limiter: no capacity for some buckets (1000 live, limits.max_buckets is 1000): they share 3 cells")
 	clockOff         = own(problem.Clock, "clock: clock is 3s off the cluster's")
 	settingsConflict = own(problem.Settings, "settings: version 1 runs, because version 2 conflicts with this node's configuration: unknown key")
 	wrongFile        = own(problem.Configuration, "configuration: the last reload failed: the node's log says why")

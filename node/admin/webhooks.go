@@ -52,7 +52,7 @@ func (a *Server) addWebhooks(ctx context.Context, s *adminapi.ClusterStatus) (er
 			continue
 		}
 		if at, _ := web.ParseTime(*w.DroppedAt); a.clock().Sub(time.UnixMilli(at)) < dropShown {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("webhook %s has missed %d events, because its queue had no room, last at %s: the audit log has them", webhookTitle(&w), w.Dropped, *w.DroppedAt))
+			s.Warnings = append(s.Warnings, fmt.Sprintf("webhook %s has missed %d events, because its queue was full, last at %s: the audit log has them", webhookTitle(&w), w.Dropped, *w.DroppedAt))
 		}
 	}
 	return err

@@ -133,7 +133,7 @@ func TestJoin_UnlistedNodeNeverForms(t *testing.T) {
 	m.Config.InitialMembers, m.Config.Peer.Advertise = []string{net.JoinHostPort("this-machine.test", port)}, m.Config.Peer.Listen
 	n := c.Start(0)
 	nodetest.WaitFor(t, "the node to say why it waits", func() error {
-		const want = "initial_members does not hold this node"
+		const want = "initial_members does not list this node"
 		if err := n.Health()[0].Err; err == nil || !strings.Contains(err.Error(), want) || dns.Asked("this-machine.test") < 6 {
 			return fmt.Errorf("the check says %q, want %q after several attempts", fmt.Sprint(err), want)
 		}

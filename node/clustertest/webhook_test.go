@@ -119,7 +119,7 @@ func TestDelivery(t *testing.T) {
 	}
 
 	// Receivers that fail do not delay another one.
-	status := waitStatus(t, m, "a 3", "b 3 the receiver answered 307, and redirects are not followed", "c 0")
+	status := waitStatus(t, m, "a 3", "b 3 the receiver returned 307, and redirects are not followed", "c 0")
 	got.want(ids...)
 	if text := fmt.Sprint(status.Problems, status.Advice); !strings.Contains(text, "307") || !strings.Contains(text, "webhook test b") || strings.Contains(text, "hush") {
 		t.Errorf("the status says %s", text)
@@ -156,7 +156,7 @@ func TestDelivery(t *testing.T) {
 
 	// A queue survives a new URL, and stays while any node has its webhook.
 	reload(c.Members[c.Leader()])
-	waitStatus(t, m, "a 3 the leader's configuration lacks it", "b 0", "c 0")
+	waitStatus(t, m, "a 3 the leader's configuration does not have it", "b 0", "c 0")
 	got.want(ids[1:]...)
 	for _, other := range c.Members {
 		reload(other)

@@ -74,7 +74,7 @@ func TestLoadConfig_GRPCProblems(t *testing.T) {
 		{"each other's", "grpc.listen = \"127.0.0.1:7103\"\ngubernator.listen = \":7103\"\n", "gubernator.listen: :7103 collides with grpc.listen"},
 		{"a certificate without a key", "grpc.tls_cert = \"a.pem\"\n", "grpc.tls_key: is missing"},
 		{"a certificate that is not there", "grpc.tls_cert = \"a.pem\"\ngrpc.tls_key = \"a.key\"\n", "grpc.tls_cert: open "},
-		{"clients' certificates without TLS", "grpc.client_ca = \"a.pem\"\n", "grpc.client_ca: is of TLS"},
+		{"clients' certificates without TLS", "grpc.client_ca = \"a.pem\"\n", "grpc.client_ca: requires TLS"},
 		{"a token that is not there", "grpc.token_file = \"a.token\"\n", "grpc.token_file: read grpc.token_file"},
 		{"a weak token", "grpc.token = \"hello\"\n", "grpc.token"},
 		{"no streams", "grpc.max_streams = 0\n", "grpc.max_streams: want 1 to"},

@@ -110,7 +110,7 @@ func (c *commitFile) replay(fsm *raftfsm.FSM, logs raft.LogStore, snaps raft.Sna
 	// If index and term match, so do all earlier entries.
 	var entry raft.Log
 	if err := logs.GetLog(last.index, &entry); err != nil || entry.Term != last.term {
-		return fmt.Errorf("the log lacks the committed entry %d of term %d", last.index, last.term)
+		return fmt.Errorf("the log is missing the committed entry %d of term %d", last.index, last.term)
 	}
 	return applyRange(fsm, logs, applied+1, last.index)
 }

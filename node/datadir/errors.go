@@ -9,7 +9,7 @@ var ErrDataDirInUse = errors.New("data directory is in use by another process")
 var ErrNotDataDir = errors.New("data_dir is not a node's directory")
 
 // ErrLeft means that the directory's node has left the cluster permanently. Move the directory aside and join as a new node.
-var ErrLeft = errors.New("this node has left the cluster for good")
+var ErrLeft = errors.New("this node has left the cluster permanently")
 
 // ErrRecovering means that a recovery of the data directory was interrupted.
 var ErrRecovering = errors.New("a recovery of this data directory has begun and not ended: repeat `sluice cluster recover`")

@@ -276,7 +276,7 @@ func (g *Gossip) refused(what, line string) {
 	}
 	reason := "it is sealed with a key that this node does not have: another cluster secret, or a keyring that has moved on without one of the two"
 	if strings.Contains(why, "label") {
-		reason = "it is of another cluster, or not of Sluice at all"
+		reason = "it comes from another cluster, or not from Sluice at all"
 	}
 	g.log.Warn("gossip "+what+" refused", "address", from, "reason", reason, "error", logging.Clip(strings.ToValidUTF8(why, "?"), 200),
 		"hint", "if a node of this cluster is at that address, compare its cluster, its secrets.cluster and `sluice cluster keyring list`; if none is, close the gossip port to it")

@@ -242,7 +242,7 @@ func (s *gossipStream) Close() error {
 func (t *gossipTransport) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 	address := net.ParseIP(ip)
 	if address == nil {
-		return nil, 0, fmt.Errorf("advertised address %q is none", ip)
+		return nil, 0, fmt.Errorf("advertised address %q is not valid", ip)
 	}
 	if v4 := address.To4(); v4 != nil {
 		address = v4

@@ -199,7 +199,7 @@ func (f *former) round(ctx context.Context) (done bool, err error) {
 // membersOf returns the initial members. If some are unknown or the list is misconfigured, it sets the status and returns nil.
 func (f *former) membersOf(answers []formationAnswer, missing []string) []datadir.Member {
 	if f.count == 0 && len(missing) > 0 {
-		f.setStatus("answers of %s", strings.Join(missing, ", "))
+		f.setStatus("replies from %s", strings.Join(missing, ", "))
 		return nil
 	}
 	byID := make(map[string]peer.Endpoint, len(answers))
@@ -214,7 +214,7 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 			if f.count > 0 || other.Entry == a.Entry {
 				continue // a node may have several addresses
 			}
-			f.setStatus("initial_members to be mended: %s and %s are the same node", other, a.Endpoint)
+			f.setStatus("initial_members to be corrected: %s and %s are the same node", other, a.Endpoint)
 			return nil
 		}
 		byID[a.reply.NodeID] = a.Endpoint
@@ -237,15 +237,15 @@ func (f *former) membersOf(answers []formationAnswer, missing []string) []datadi
 	own, listed := byID[f.self]
 	switch {
 	case f.count > 0 && len(members) > f.count:
-		f.setStatus("initial_members to be mended: they lead to %d nodes, and initial_count is %d", len(members), f.count)
+		f.setStatus("initial_members to be corrected: they lead to %d nodes, and initial_count is %d", len(members), f.count)
 	case f.count > 0 && len(members) < f.count:
 		more := ""
 		if len(missing) > 0 {
-			more = ": no answer of " + strings.Join(missing, ", ")
+			more = ": no reply from " + strings.Join(missing, ", ")
 		}
 		f.setStatus("%d of %d initial members%s", f.count-len(members), f.count, more)
 	case !listed:
-		f.setStatus("initial_members to be mended: none of them is this node")
+		f.setStatus("initial_members to be corrected: none of them is this node")
 	case f.count == 0 && len(f.initial) == 1 && own.Entry != f.address && own.Entry != own.Address && !loopbackAddress(own.Address):
 		// A name shared by all members, looked up before the others exist, would make each member a separate cluster.
 		f.setStatus("initial_count to be set, or peer.advertise to %s, if that is the name of this node alone", own.Entry)

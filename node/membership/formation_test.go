@@ -187,7 +187,7 @@ func TestFormation_ByOneName(t *testing.T) {
 		want      string
 	}{
 		{addresses{"a"}, "2 of 3 initial members"},
-		{addresses{"a", "b", "gone"}, "1 of 3 initial members: no answer of"},
+		{addresses{"a", "b", "gone"}, "1 of 3 initial members: no reply from"},
 		{addresses{"b", "c"}, "1 of 3 initial members"},
 	} {
 		n.names["all"] = test.addresses

@@ -108,7 +108,7 @@ func (ms *Membership) Waiting() string {
 	w := cmp.Or(ms.joiner.waiting(), ms.former.waiting())
 	// If the address is mistyped, no cluster forms, and the node waits for ever.
 	if len(ms.cfg.Join) == 0 && !ms.forms() {
-		return fmt.Sprintf("%s; initial_members does not hold this node, %s, so it can only join", cmp.Or(w, "a running cluster"), ms.network.Self().Peer)
+		return fmt.Sprintf("%s; initial_members does not list this node, %s, so it can only join", cmp.Or(w, "a running cluster"), ms.network.Self().Peer)
 	}
 	return w
 }

@@ -63,7 +63,7 @@ func (ms *Membership) RaiseLevel(ctx context.Context, k *consensus.Raft, level u
 		}
 	}
 	if len(behind) > 0 {
-		return &peer.RefusedError{Reason: fmt.Sprintf("%v: this requires level %d; the level rises from %d once every member runs a version that supports it: %s",
+		return &peer.RefusedError{Reason: fmt.Sprintf("%v: this requires level %d; the level is raised from %d once every member runs a version that supports it: %s",
 			errLevel, level, ms.fsm.Level(), strings.Join(behind, "; "))}
 	}
 	envelope, err := state.Encode(state.Envelope{

@@ -205,7 +205,7 @@ func (ms *Membership) checkSuperseded(ctx context.Context, k *consensus.Raft, s 
 	if newer == nil || !failed(s) || !failed(ms.standing(ctx, k)) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s runs at %s, and this node finds no leader of %s. Keep %s: it may hold writes that the recovered cluster lacks. "+
+	return fmt.Errorf("%w: %s runs at %s, and this node finds no leader of %s. Keep %s: it may contain writes that the recovered cluster does not have. "+
 		"If the recovery was a mistake, stop the recovered cluster and start this node again. "+
 		"Otherwise move the directory aside, and let this node join as a new node (\"Two clusters serve\" in docs/operate/runbook.md)",
 		ErrSuperseded, newer.ClusterID, newer.Address, ms.clusterID(), ms.data.Path())

@@ -164,7 +164,7 @@ func (ms *Membership) mayPromote(ctx context.Context, k *consensus.Raft, servers
 	}
 	var early *peer.NotYetError
 	if err := ms.stable(target.ID); errors.As(err, &early) {
-		return &peer.RefusedError{Reason: early.Reason + "; --force lets it vote at once"}
+		return &peer.RefusedError{Reason: early.Reason + "; --force lets it vote immediately"}
 	}
 	return nil
 }

@@ -17,9 +17,9 @@ var (
 	// ErrOtherNode means that a different node than the expected one answers at the address.
 	ErrOtherNode = errors.New("another node answers at the address")
 	// errOtherAuthority: no trusted authority has signed the peer's certificate.
-	errOtherAuthority = errors.New("the peer's certificate is of an authority that this node does not trust")
+	errOtherAuthority = errors.New("the peer's certificate is from an authority that this node does not trust")
 	// errCertificateEnded: the peer's certificate has expired or is not valid yet.
-	errCertificateEnded = errors.New("the peer's certificate is not good at this time")
+	errCertificateEnded = errors.New("the peer's certificate is not valid at this time")
 	// errNoPeerCertificate: the peer presents no certificate.
 	errNoPeerCertificate = errors.New("the peer shows no certificate")
 	// errCrowded: the peer has reached MaxConnsPerPeer.

@@ -112,7 +112,7 @@ func (f *fileCredentials) load() (*peerFiles, [3][sha256.Size]byte, error) {
 			f.log.Warn("the peer certificate is not good now", "file", f.config.TLSCert, "error", err)
 			files.caEnds = cert.Leaf.NotAfter
 		case errors.Is(err, errOtherAuthority):
-			return nil, held, fmt.Errorf("peer.tls_cert: %s is of no authority in %s: the other nodes would refuse it", f.config.TLSCert, f.config.TLSCA)
+			return nil, held, fmt.Errorf("peer.tls_cert: %s was not issued by an authority in %s: the other nodes would refuse it", f.config.TLSCert, f.config.TLSCA)
 		case err != nil:
 			return nil, held, fmt.Errorf("peer.tls_cert: %s: %w", f.config.TLSCert, err)
 		default:

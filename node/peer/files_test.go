@@ -366,7 +366,7 @@ func TestPeerFiles_Refused(t *testing.T) {
 			c := a.issue(dir, secret.PeerIdentity{NodeID: id, Cluster: "blue"}, time.Now())
 			bundleInto(t, c.TLSCA, other)
 			return c
-		}, "is of no authority in"},
+		}, "was not issued by an authority in"},
 	} {
 		_, err := tryFiles("secret", "blue", tt.config(t.TempDir()), id)
 		if err == nil || !strings.Contains(err.Error(), tt.want) {

@@ -24,13 +24,13 @@ var refusalKinds = []struct {
 	hint   string
 }{
 	{"cluster", is(ErrOtherCluster), "one of the two has another cluster in its configuration, or the address is of another cluster's node"},
-	{"node", is(ErrOtherNode), "the address is another node's now: if the one that was meant is gone for good, `sluice cluster remove` it"},
+	{"node", is(ErrOtherNode), "the address is another node's now: if the one that was meant is permanently lost, `sluice cluster remove` it"},
 	{"secret", is(errOtherSecret), "give both the same secrets.cluster, or list the old one in secrets.previous_cluster while you replace it; if one has peer.tls_cert and the other none, see peer.tls_ca and peer.tls_accept_secret"},
-	{"authority", is(errOtherAuthority), "peer.tls_ca has to hold the authority of every node's certificate, on every node, also while one replaces another"},
-	{"expired", is(errCertificateEnded), "make that node a new certificate (`sluice cert new node`), or set its clock or this one's right"},
+	{"authority", is(errOtherAuthority), "peer.tls_ca has to contain the authority of every node's certificate, on every node, also while one replaces another"},
+	{"expired", is(errCertificateEnded), "create a new certificate for that node (`sluice cert new node`), or correct its clock or this node's"},
 	{"certificate", func(err error) bool {
 		return errors.Is(err, errNoPeerCertificate) || errors.Is(err, secret.ErrNoNodeIdentity) || isCertificateError(err)
-	}, "a node shows a certificate of its own that names its cluster and its id (`sluice cert new node`); others have no business here"},
+	}, "a node shows a certificate of its own that names its cluster and its id (`sluice cert new node`); other certificates are refused"},
 	{"crowded", is(errCrowded), "the node opens connections and does not close them: look at its log"},
 	{"refused", isRefusedByPeer, "the other node's log says why, at this time and with this node's address"},
 	{"protocol", isNoTLS, "whatever is at the other end does not speak Sluice's protocol between nodes: a scanner, a health check or a wrong port"},

@@ -89,7 +89,7 @@ func TestParseKeyPair_Causes(t *testing.T) {
 		{"a chain", cert + ca, key, ""},
 		{"both in one file", cert + key + ca, cert + key + ca, ""},
 		{"the authority first", ca + cert, key, "put it first"},
-		{"another key", cert, string(authority.Key), "the key is of another certificate"},
+		{"another key", cert, string(authority.Key), "the key belongs to another certificate"},
 		{"an encrypted key", cert, kind("ENCRYPTED PRIVATE KEY"), "line 1: it is encrypted: `openssl pkey"},
 		{"a key that is encrypted the old way", cert, strings.Replace(kind("RSA PRIVATE KEY"), "-----\n", "-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\n", 1), "it is encrypted"},
 		{"a key of SSH", cert, kind("OPENSSH PRIVATE KEY"), "ssh-keygen"},

@@ -137,7 +137,7 @@ func (p *peerTLS) chain(certificates []*x509.Certificate, usage x509.ExtKeyUsage
 	case errors.As(problem, &unknown):
 		return nil, false, errOtherAuthority
 	case errors.As(problem, &invalid) && invalid.Reason == x509.Expired:
-		return nil, false, fmt.Errorf("%w: good from %s to %s, and it is %s here", errCertificateEnded,
+		return nil, false, fmt.Errorf("%w: valid from %s to %s, and it is %s here", errCertificateEnded,
 			invalid.Cert.NotBefore.UTC().Format(time.RFC3339), invalid.Cert.NotAfter.UTC().Format(time.RFC3339), p.now().UTC().Format(time.RFC3339))
 	}
 	return nil, false, fmt.Errorf("peer certificate: %w", problem)

@@ -36,7 +36,7 @@ func ClientSecretIn(data []byte) (secret, problem string) {
 func ClientSecretProblem(text string) string {
 	odd := func(r rune) bool { return r < ' ' || r >= 0x7f } // RFC 6749, appendix A.2
 	if strings.TrimSpace(text) != text || strings.ContainsFunc(text, odd) || strings.Contains(text, "client_secret") || Labelled.MatchString(text) {
-		return "there is something beside the secret, such as a space at its end: copy the secret alone"
+		return "there is something other than the secret, such as a space at its end: copy the secret alone"
 	}
 	if Quoted(text) {
 		return "there are quotes around the secret: take them out"

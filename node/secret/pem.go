@@ -136,9 +136,9 @@ func ParseKeyPair(certificate, key []byte) (tls.Certificate, error) {
 	}
 	if !belongs(chain[0]) {
 		if slices.ContainsFunc(chain, belongs) {
-			return tls.Certificate{}, errors.New("certificate: the one of the key stands below another: put it first, and its authorities below it")
+			return tls.Certificate{}, errors.New("certificate: the one that matches the key comes after another: put it first, and its authorities below it")
 		}
-		return tls.Certificate{}, errors.New("the key is of another certificate")
+		return tls.Certificate{}, errors.New("the key belongs to another certificate")
 	}
 	pair := tls.Certificate{PrivateKey: private, Leaf: chain[0]}
 	for _, c := range chain {
@@ -192,7 +192,7 @@ func ParseAuthorities(text []byte) (*x509.CertPool, error) {
 	}
 	for _, b := range blocks {
 		if !strings.HasSuffix(b.Type, "CERTIFICATE") {
-			return nil, fmt.Errorf("line %d: it holds a %q beside certificates: a bundle of authorities is for every node to read", b.line, b.Type)
+			return nil, fmt.Errorf("line %d: it contains a %q in addition to certificates: a bundle of authorities is for every node to read", b.line, b.Type)
 		}
 	}
 	list, err := ParseCertificates(text)

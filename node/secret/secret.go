@@ -129,7 +129,7 @@ func ReadLines(name string, value Secret, file string, most int) ([]string, erro
 			continue
 		}
 		if strings.HasPrefix(line, "#") && strings.Contains(text, secretPrefix) {
-			return nil, fmt.Errorf("%s: there is a comment beside the secrets: take it out", name)
+			return nil, fmt.Errorf("%s: there is a comment next to the secrets: take it out", name)
 		}
 		if _, err := Material(name, line); err != nil {
 			return nil, err

@@ -52,7 +52,7 @@ func (v *Checker) grpc() {
 	v.Certificate("grpc", g.TLSCert, g.TLSKey)
 	if g.ClientCA != "" {
 		if g.TLSCert == "" {
-			v.Fail("grpc.client_ca", "is of TLS, and %s is missing", v.Also("grpc.tls_cert"))
+			v.Fail("grpc.client_ca", "requires TLS, and %s is missing", v.Also("grpc.tls_cert"))
 		}
 		if _, err := secret.LoadPool(g.ClientCA); err != nil {
 			v.Fail("grpc.client_ca", "%v", err)

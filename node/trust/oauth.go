@@ -149,7 +149,7 @@ func (c *OAuthConfig) Notes() (notes []string) {
 		var why string
 		switch host := strings.ToLower(issuer.Hostname()); {
 		case host == "appleid.apple.com" || host == "account.apple.com":
-			why = "Apple sends its answer as a form (response_mode=form_post) if it is asked for an e-mail address"
+			why = "Apple sends its response as a form (response_mode=form_post) if it is asked for an e-mail address"
 		case host == "linkedin.com" || strings.HasSuffix(host, ".linkedin.com"):
 			why = "LinkedIn refuses PKCE, and its ID tokens have no nonce"
 		default:

@@ -50,7 +50,7 @@ func (s *Service) send(ctx context.Context, to *Entry, event *state.AuditEvent) 
 	}
 	resp, err := s.client.Do(req)
 	if failed, ok := errors.AsType[*url.Error](err); ok && failed.Timeout() {
-		return errors.New("the receiver did not answer in time")
+		return errors.New("the receiver did not respond in time")
 	} else if ok {
 		text := failed.Err.Error()
 		return errors.New(web.Printable(text[:min(len(text), maxError)]))
@@ -65,7 +65,7 @@ func (s *Service) send(ctx context.Context, to *Entry, event *state.AuditEvent) 
 	case 2:
 		return nil
 	case 3:
-		return fmt.Errorf("the receiver answered %d, and redirects are not followed", resp.StatusCode)
+		return fmt.Errorf("the receiver returned %d, and redirects are not followed", resp.StatusCode)
 	}
 	return &refusal{status: resp.StatusCode, wait: retryAfter(resp.Header.Get("Retry-After"), s.cfg.Clock())}
 }
@@ -78,9 +78,9 @@ type refusal struct {
 
 func (r *refusal) Error() string {
 	if r.wait > 0 {
-		return fmt.Sprintf("the receiver answered %d with Retry-After, so delivery pauses for %v", r.status, r.wait)
+		return fmt.Sprintf("the receiver returned %d with Retry-After, so delivery pauses for %v", r.status, r.wait)
 	}
-	return fmt.Sprintf("the receiver answered %d", r.status)
+	return fmt.Sprintf("the receiver returned %d", r.status)
 }
 
 // retryAfter returns the pause that a Retry-After header asks for, up to longestRetryAfter. It returns 0 for an invalid value.

@@ -78,7 +78,7 @@ func (s *Service) List(ctx context.Context) ([]adminapi.Webhook, error) {
 		case unanswered != nil:
 			shown.Problem = "no leader answers"
 		case !configured:
-			shown.Problem = "the leader's configuration lacks it"
+			shown.Problem = "the leader's configuration does not have it"
 		case r.Failure != "":
 			shown.Problem = r.Failure
 		case s.age(first) > lateAfter:

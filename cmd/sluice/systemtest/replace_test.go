@@ -86,7 +86,7 @@ func TestReplace_ThreeNodes_Long(t *testing.T) {
 			return nil
 		})
 	}
-	if _, stderr, err := c.command(t, 1, "node"); err == nil || !strings.Contains(stderr, "has left the cluster for good") {
+	if _, stderr, err := c.command(t, 1, "node"); err == nil || !strings.Contains(stderr, "has left the cluster permanently") {
 		t.Errorf("a node that left starts again: %v\n%s", err, stderr)
 	}
 	eventually(t, readyWithin, "the status finds nothing wrong", func() error {

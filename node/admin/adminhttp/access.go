@@ -98,7 +98,7 @@ func (a *Access) tokenOf(presented string) (found privilege.Token) {
 func (a *Access) check(r *http.Request, need adminapi.Role) *web.AdminProblem {
 	if a.wrongOrigin(r, need) {
 		a.count(r, refusedOrigin)
-		return web.NewAdminProblem(http.StatusForbidden, "csrf_failed", "only the console's own pages may make this call: Origin must name this listener")
+		return web.NewAdminProblem(http.StatusForbidden, "csrf_failed", "only the console's own pages may send this request: Origin must name this listener")
 	}
 	if need == adminapi.Open {
 		return nil
@@ -106,7 +106,7 @@ func (a *Access) check(r *http.Request, need adminapi.Role) *web.AdminProblem {
 	role, p, why := a.caller(r)
 	if p == nil && role < need {
 		why, p = refusedRole, web.NewAdminProblem(http.StatusForbidden, "forbidden",
-			fmt.Sprintf("this call needs the role %s, and this caller has %s; or add %q to the calls of its token", need, role, r.Pattern))
+			fmt.Sprintf("this endpoint needs the role %s, and this caller has %s; or add %q to the calls of its token", need, role, r.Pattern))
 	}
 	if p != nil {
 		a.count(r, why)
@@ -151,7 +151,7 @@ func (a *Access) caller(r *http.Request) (adminapi.Role, *web.AdminProblem, refu
 	local := a.isLocal(r)
 	if local && a.local != adminapi.Open {
 		if r.Header.Get(adminapi.OperatorHeader) != "1" && !onSocket(r) {
-			return adminapi.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a call without a token needs the header "+adminapi.OperatorHeader+": 1"), refusedWithout
+			return adminapi.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a request without a token needs the header "+adminapi.OperatorHeader+": 1"), refusedWithout
 		}
 		if a.restricted && !onSocket(r) {
 			if p := checkLocalUser(r); p != nil {
@@ -160,9 +160,9 @@ func (a *Access) caller(r *http.Request) (adminapi.Role, *web.AdminProblem, refu
 		}
 		return a.local, nil, 0
 	}
-	whence := "calls from other machines"
+	whence := "requests from other machines"
 	if local {
-		whence = "all calls"
+		whence = "all requests"
 	}
 	if len(*a.tokens.Load()) == 0 {
 		return adminapi.Open, web.NewAdminProblem(http.StatusForbidden, "forbidden", whence+" need a token, and none is configured (admin.token_file, admin.read_token_file)"), refusedWithout

@@ -98,7 +98,7 @@ func problemOf(err error) (p *web.AdminProblem, listed bool) {
 		}
 		return web.NewAdminProblem(public.Status, public.Code, detail), true
 	case errors.Is(err, state.ErrOverloaded):
-		return web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", "too many such calls are under way; try again"), true
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", "too many such requests are in progress; try again"), true
 	case errors.As(err, &refused):
 		return web.NewAdminProblem(http.StatusConflict, "conflict", refused.Reason), true
 	case errors.As(err, &refusal) && refusal.Code != state.CodeInvalid:
@@ -106,7 +106,7 @@ func problemOf(err error) (p *web.AdminProblem, listed bool) {
 	case errors.Is(err, peer.ErrNotLeader), errors.Is(err, state.ErrUnavailable), errors.Is(err, peer.ErrNotSent), errors.Is(err, peer.ErrNoAddress):
 		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "nothing was changed: "+peer.RootCause(err).Error()), true
 	case errors.Is(err, state.ErrUnknown), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the call: "+peer.RootCause(err).Error()), true
+		return web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request: "+peer.RootCause(err).Error()), true
 	}
 	return web.NewAdminProblem(http.StatusInternalServerError, "internal_error", "the node's log says more"), false
 }

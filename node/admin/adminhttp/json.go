@@ -132,7 +132,7 @@ func decode(w http.ResponseWriter, r *http.Request, maxBytes int64, in any, text
 		return web.NewAdminProblem(http.StatusBadRequest, "invalid_json", strings.TrimPrefix(err.Error(), "json: "))
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return web.NewAdminProblem(http.StatusBadRequest, "invalid_json", "the body holds more than one JSON object")
+		return web.NewAdminProblem(http.StatusBadRequest, "invalid_json", "the body contains more than one JSON object")
 	}
 	return nil
 }

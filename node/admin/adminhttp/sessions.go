@@ -97,13 +97,13 @@ func (a *Access) admit(r *http.Request, token, link string) (g consolesession.Gr
 	g, ok := a.sessions.Redeem(r.Context(), link)
 	switch {
 	case !ok:
-		return g, "this link has been used or has expired: `sluice console` makes a new one"
+		return g, "this link has been used or has expired: `sluice console` creates a new one"
 	case a.rights(r, g).Role != adminapi.Open:
 		return g, ""
 	case g.Token == "":
-		return g, "this link was made without a token, so it works only on the node's machine or through a tunnel to it: sign in with a token"
+		return g, "this link was created without a token, so it works only on the node's machine or through a tunnel to it: sign in with a token"
 	}
-	return g, "the token that made this link has neither the role read nor operate on this node"
+	return g, "the token that created this link has neither the role read nor operate on this node"
 }
 
 // wrongOrigin reports whether a page other than the console may have made the call. SameSite does not tell ports or subdomains
@@ -151,7 +151,7 @@ func (a *Access) SignOut(w http.ResponseWriter, r *http.Request) {
 // NewLink returns the code of a link that signs a browser in once, with the caller's role.
 func (a *Access) NewLink(r *http.Request) (code string, expires time.Time, err error) {
 	if a.usesSession(r) { // otherwise a session could renew itself for ever
-		return "", expires, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a session of the console cannot make links: run `sluice console`")
+		return "", expires, web.NewAdminProblem(http.StatusForbidden, "forbidden", "a session of the console cannot create links: run `sluice console`")
 	}
 	if code, expires, err = a.sessions.NewLink(a.grant(r, a.sentToken(r))); err != nil {
 		return "", expires, web.NewAdminProblem(http.StatusServiceUnavailable, "overloaded", err.Error())

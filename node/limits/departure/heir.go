@@ -96,7 +96,7 @@ func (d *Departure) serveBequest(_ context.Context, caller string, part bequestP
 		return bequestReply{}, state.ErrUnavailable
 	}
 	if d.draining() {
-		return bequestReply{}, &peer.RefusedError{Reason: "this node goes down itself"}
+		return bequestReply{}, &peer.RefusedError{Reason: "this node is stopping too"}
 	}
 	return d.heir.take(caller, part)
 }

@@ -41,7 +41,7 @@ const (
 )
 
 // errStopping is the answer of a node that cannot be a stand-in.
-var errStopping = &peer.RefusedError{Reason: "this node goes down itself"}
+var errStopping = &peer.RefusedError{Reason: "this node is stopping too"}
 
 // FindStandIn gives this node's shares of short windows to another member, together with those that it holds as a stand-in. Call it
 // when the node has stopped serving. If it fails, the node's shares stay unused while it is down.

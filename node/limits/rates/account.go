@@ -188,7 +188,7 @@ func (a *Account) describe(f *adminapi.Shortfall) string {
 	if back := slices.DeleteFunc(slices.Clone(f.Nodes), func(id string) bool { return !a.Returning(id) }); len(back) > 0 {
 		reasons = append(reasons, StandInText+" "+a.named(back...))
 	}
-	text := fmt.Sprintf("%d %% of %s is out of reach while %s", f.Percent, limits, strings.Join(reasons, ", and "))
+	text := fmt.Sprintf("%d %% of %s is unreachable while %s", f.Percent, limits, strings.Join(reasons, ", and "))
 	if !f.Until.IsZero() {
 		text += ", at most until " + f.Until.Format(time.RFC3339)
 	}
@@ -267,7 +267,7 @@ func (a *Account) Uneven() (warnings []string) {
 		}
 	}
 	for _, f := range list {
-		warnings = append(warnings, fmt.Sprintf("%s holds %d %% of %s until %s. While it is stopped, clients lack that part",
+		warnings = append(warnings, fmt.Sprintf("%s holds %d %% of %s until %s. While it is stopped, clients cannot use that part",
 			a.named(f.Nodes...), f.Percent, strings.Join(f.Limits, ", "), f.Until.Format(time.RFC3339)))
 	}
 	return warnings

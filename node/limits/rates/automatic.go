@@ -139,7 +139,7 @@ func (a *Account) lostAt(node string) (ms int64) {
 // Outlook returns warnings that say when lost shares will be restored, and whether the nodes disagree about that.
 func (a *Account) Outlook() (warnings []string) {
 	if at := a.restoreAt(); !at.IsZero() {
-		warnings = append(warnings, "the lost shares return by themselves at "+second(at.UnixMilli()).Format(time.RFC3339)+" (restore_shares_after)")
+		warnings = append(warnings, "the lost shares return automatically at "+second(at.UnixMilli()).Format(time.RFC3339)+" (restore_shares_after)")
 	}
 	if a.keepsExcess && slices.ContainsFunc(a.delays, func(d time.Duration) bool { return d != a.delays[0] }) {
 		warnings = append(warnings, `the nodes differ in restore_shares_after or on_failure, so the cluster acts as with restore_shares_after = "`+

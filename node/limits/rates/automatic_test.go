@@ -84,7 +84,7 @@ func TestAccount_ExceededAddsUpAndEnds(t *testing.T) {
 	}}
 	const start = "lost shares were last restored at 2030-01-20T12:10:00Z: until 2030-01-20T13:10:00Z, clients can exceed a rate by up to "
 	const small = ". Under a small limit, each restored share can be 3 units" +
-		". A client that was active can lack units that had moved to a lost node: `sluice limits reset` returns them"
+		". A client that was active can be missing units that had moved to a lost node: `sluice limits reset` returns them"
 	for minutes, want := range map[int64]string{
 		59: start + "134 %, and a token bucket by 100 % of its burst" + small,
 		60: start + "34 %" + small,

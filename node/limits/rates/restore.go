@@ -167,7 +167,7 @@ func (a *Account) Exceeded() (warnings []string) {
 	}
 	// A small limit lies whole on one node, so a percentage of it would say too little.
 	text += ". Under a small limit, each restored share can be 3 units"
-	return []string{text + ". A client that was active can lack units that had moved to a lost node: `sluice limits reset` returns them"}
+	return []string{text + ". A client that was active can be missing units that had moved to a lost node: `sluice limits reset` returns them"}
 }
 
 // remove takes dead members out of the cluster, and waits briefly until their shares have heirs. Only an heir reports a loss.

@@ -48,7 +48,7 @@ func (s *recoveredStores) refuseWithLeader(ctx context.Context, cfg *config.Conf
 	} else if found.Formed != s.clusterID {
 		advice = fmt.Sprintf("This node belongs to %s. If you want to keep this node's data instead, stop that cluster first", s.clusterID)
 	}
-	return fmt.Errorf("the cluster %s has a leader, %s, according to the node at %s. A recovery would make a second cluster beside it, so nothing was changed. %s",
+	return fmt.Errorf("the cluster %s has a leader, %s, according to the node at %s. A recovery would create a second cluster, so nothing was changed. %s",
 		found.Formed, found.LeaderID, found.Address, advice)
 }
 

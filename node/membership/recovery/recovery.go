@@ -124,7 +124,7 @@ func Recover(ctx context.Context, cfg config.Config, o Options) (report Recovery
 		o.DeadSince = now
 	}
 	if o.DeadSince.After(now) {
-		return report, errors.New("the lost nodes cannot have been dead since a time that is to come")
+		return report, errors.New("the lost nodes cannot have been dead since a time in the future")
 	}
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.IdentityFile)); err != nil {
 		return report, fmt.Errorf("%s is not a node's data directory: %w", cfg.DataDir, err)
@@ -171,7 +171,7 @@ func (s *recoveredStores) survey(cfg config.Config, o Options, now time.Time) (r
 		return report, err
 	}
 	if mark == nil {
-		return report, errors.New("this node is no member of a cluster yet: there is nothing to recover")
+		return report, errors.New("this node is not a member of a cluster yet: there is nothing to recover")
 	}
 	plan := &s.plan
 	if s.begun, err = s.data.ReadRecovery(plan); err != nil {

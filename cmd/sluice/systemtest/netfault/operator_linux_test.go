@@ -145,7 +145,7 @@ var remedies = []struct {
 	advice *regexp.Regexp
 	do     func(c *campaign, s status, match []string)
 }{
-	{regexp.MustCompile("start it again; if it or its data is gone for good, first run `sluice cluster remove (\\S+)`, then let a new node join"), (*campaign).startOrReplace},
+	{regexp.MustCompile("start it again; if it or its data is permanently lost, first run `sluice cluster remove (\\S+)`, then let a new node join"), (*campaign).startOrReplace},
 	{regexp.MustCompile("^start the nodes that do not answer"), (*campaign).startOrReplaceAll},
 	{regexp.MustCompile("^start voters that do not answer"), func(c *campaign, _ status, _ []string) { c.startStopped() }},
 	{regexp.MustCompile("let a third node join|add or promote one more"), func(c *campaign, _ status, _ []string) { c.joinIfEven() }},
@@ -153,7 +153,7 @@ var remedies = []struct {
 	{regexp.MustCompile("another node has its address.* or run `sluice cluster remove (\\S+)`"), (*campaign).removePredecessor},
 	{regexp.MustCompile("Two clusters serve"), func(c *campaign, _ status, _ []string) { c.stopRecovered() }},
 	// The campaign has already repaired the network and the disks.
-	{advice: regexp.MustCompile("let (them|all nodes) reach|make room if it is full|its disk is too slow")},
+	{advice: regexp.MustCompile("let (them|all nodes) reach|free space if it is full|its disk is too slow")},
 	// A paused node may time out at the upstream, which still runs. The next request of the load shows that.
 	{advice: regexp.MustCompile("^start your application")},
 	// The advice is to wait.
