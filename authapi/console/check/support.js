@@ -142,17 +142,17 @@ export function supportSteps(walk) {
       await operator.inspect('owner-requests');
       await operator.press(`GET ${path}`);
       await operator.row('Refusals', answer.headers['x-request-id']).waitFor();
-      await operator.see('Sluice answered 404: not_found');
+      await operator.see('Sluice returned 404: not_found');
       await operator.inspect('why-failed-request');
 
       await operator.press('Production');
       await operator.row('Requests', '200').getByRole('link').press('Enter');
-      await operator.see('Admitted, and Sluice answered 200.');
+      await operator.see('Admitted, and Sluice returned 200.');
       await operator.see('1 unit of “credits”');
       await operator.inspect('why-admitted-request');
 
       await operator.visit('Requests');
-      await operator.see('These are the latest 50. The records reach back to');
+      await operator.see('These are the latest 50. The records go back to');
       await operator.fill({ Owner: customer });
       await operator.press('Filter');
       await operator.page.getByText('These are the latest').waitFor({ state: 'detached' });

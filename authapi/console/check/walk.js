@@ -67,9 +67,9 @@ async function lastUnitsOnDeadNode(visitor, check) {
   await until('the rest of the quota', () => check(1, 989));
   await until('a refused check', async () => (await check(1, 1)) === false);
   await visitor.ask('cart:9');
-  await visitor.see(/Refused because there is no answer from node1\. Up to 1[01] of the 1,000 units/);
+  await visitor.see(/Refused because there is no response from node1\. Up to 1[01] of the 1,000 units/);
   await visitor.figure('Next request passes', 'unknown');
-  await visitor.row('Allowances of check', 'node1', 'no answer').waitFor();
+  await visitor.row('Allowances of check', 'node1', 'no response').waitFor();
   await visitor.see('in doubt: node1 does not answer');
   await visitor.inspect('why-quota');
 }
@@ -357,9 +357,9 @@ const steps = {
     await reader.row('Nodes', 'node1', 'down').waitFor();
     await lastUnitsOnDeadNode(reader, check);
     await reader.visit('Requests');
-    await reader.see('No answer from node1. The requests there are missing.');
+    await reader.see('No response from node1. The requests there are missing.');
     await reader.page.close();
-    await operator.see('No answer since');
+    await operator.see('No response since');
     await operator.row('Nodes', 'node3').waitFor();
     await operator.inspect('overview-lost');
     await operator.press('node2');
@@ -396,7 +396,7 @@ const steps = {
     cluster = await startCluster(1);
     site = await makeSite(cluster);
     grace = await open(`${site.users}/console/?state=planted&code=planted`);
-    await grace.see('not begun in this tab');
+    await grace.see('not started in this tab');
     await grace.page.goto(`${site.users}/#/keys`);
     await grace.press('Continue with GitHub');
     await grace.press('Deny');

@@ -54,14 +54,14 @@ async function exchange(method, url, body) {
   // An error without a code is a load balancer's.
   if (!answer || (answer.status >= 500 && !problem?.code)) throw lost(reads);
   lostAt.set(0);
-  if (!answer.ok) throw new Failure({ detail: `the answer has the status ${answer.status}`, ...problem, status: answer.status });
+  if (!answer.ok) throw new Failure({ detail: `the response has the status ${answer.status}`, ...problem, status: answer.status });
   return answer;
 }
 
 /** @param {boolean} reads */
 function lost(reads) {
   lostAt.set(lostAt.get() || Date.now());
-  return new Failure({ detail: 'the node does not answer' }, reads ? 'Check that it is running.' : 'Check whether the change was made before you try again.');
+  return new Failure({ detail: 'the node does not respond' }, reads ? 'Check that it is running.' : 'Check whether the change was made before you try again.');
 }
 
 /** @type {Promise<unknown> | null} */

@@ -55,7 +55,7 @@ const lostNotice = component((/** @type {{since: number}} */ { since }) => {
   useData(() => admin('GET /console/session').send(), '', live);
   const others = otherNodes.use();
   return html`<div role="alert">${note([
-    html`<strong>No answer since ${clock(since)}.</strong> The page shows what it knew then, and keeps trying.`,
+    html`<strong>No response since ${clock(since)}.</strong> The page shows what it knew then, and keeps trying.`,
     others.length > 0 && row('Other nodes:', others.map((node) => link(node.name, node.console_url + location.hash))),
   ], 'warn')}</div>`;
 });

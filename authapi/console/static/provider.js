@@ -33,7 +33,7 @@ export async function comeBack() {
   const begun = JSON.parse(sessionStorage.getItem(pending) ?? '{}');
   sessionStorage.removeItem(pending);
   history.replaceState(null, '', location.pathname);
-  if (begun.state !== state) throw new Failure({ detail: 'this sign-in was not begun in this tab' }, 'Sign in again.');
+  if (begun.state !== state) throw new Failure({ detail: 'this sign-in was not started in this tab' }, 'Sign in again.');
   if (begun.hash) location.replace(begun.hash);
   if (!code) throw new Failure({ detail: error_description }, 'Try again, or sign in another way.');
   const body = { code, code_verifier: begun.verifier };

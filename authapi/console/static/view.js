@@ -118,7 +118,7 @@ export function pages(name, list, ifEmpty, columns) {
   /** @param {string} text @param {(() => void) | undefined} act */
   const turn = (text, act) => act && button(text, () => (act(), focusTitle()));
   return loaded(list, (rows) => [
-    rows.length ? table(name, rows, columns) : list.next ? empty('Nothing so far', 'The search goes on with the next page.') : ifEmpty,
+    rows.length ? table(name, rows, columns) : list.next ? empty('Nothing so far', 'The search continues on the next page.') : ifEmpty,
     (list.previous || list.next) && row(turn('Previous page', list.previous), turn('Next page', list.next)),
   ]);
 }

@@ -29,7 +29,7 @@ const balance = component((/** @type {{id: string, policy: string, mayGrant: boo
   }, [id, state.data?.granted, state.data?.grants.length]);
   return card(`Balance “${policy}”`, loaded(state, (b) => [
     statement(b),
-    !b.complete && note('A node does not answer, so more may have been spent.', 'warn'),
+    !b.complete && note('A node does not respond, so more may have been spent.', 'warn'),
     b.grants.length > 0 && table(`Grants of ${policy}`, b.grants, [
       ['Grant', 4, (g) => g.reference || 'refill'],
       ['Amount', 2, (g) => number(g.amount), 'number'],
@@ -78,7 +78,7 @@ const create = (org, owner) => change({
 
 /** @param {string} id @param {string} policy */
 const grant = (id, policy) => change({
-  title: `Grant units of “${policy}”`, action: 'Grant', effect: 'The units can be spent at once.',
+  title: `Grant units of “${policy}”`, action: 'Grant', effect: 'The units can be spent immediately.',
   body: [
     fields(
       field({ label: 'Amount', name: 'amount', type: 'number', min: 1, max: Number.MAX_SAFE_INTEGER, required: true }),

@@ -73,7 +73,7 @@ export const keyList = component((/** @type {{org: string, owner?: string, searc
   },
   ifEmpty: search || enabled
     ? empty('No key matches', 'Clear a filter. If you have the whole key, paste it on the page “Why?”.')
-    : empty('No keys yet', `A key lets a program call your API. ${mayManage() ? 'Choose “New key” to make the first one.' : 'An organization’s admins can make one.'}`),
+    : empty('No keys yet', `A key lets a program call your API. ${mayManage() ? 'Choose “New key” to create the first one.' : 'An organization’s admins can create one.'}`),
   columns: [
     ['Key', 4, (k) => [named(k.id, k.name), small(prefixOf(k))]],
     !owner && ['Owner', 4, (k) => k.owner && ownerLink({ org: k.organization_id, owner: k.owner, withID: true })],
@@ -111,7 +111,7 @@ export const key = component((/** @type {Place} */ { id, query }) => {
         'Last used': time(k.last_used_at),
         'Last address': k.last_used_ip,
         Rotated: k.rotated_at && time(k.rotated_at),
-        'Previous secret ends': k.previous_key_valid_until && time(k.previous_key_valid_until),
+        'Previous secret expires': k.previous_key_valid_until && time(k.previous_key_valid_until),
         'Disabled by': k.disabled_by && named(k.disabled_by),
         Metadata: pairs(k.metadata).join(', '),
       })),
@@ -181,7 +181,7 @@ function form(v, extra) {
     fields(input({ label: 'Name', name: 'name', required: true }), input({ label: 'Owner', name: 'owner', placeholder: 'your customer’s id, if any' })),
     input({
       label: 'Scopes', name: 'scopes', placeholder: 'none',
-      hint: `A key without scopes passes rules that name none, and manages nothing. Each is \`resource:action\`. Resources: ${session.get()?.scope_resources?.join(', ')}.`,
+      hint: `A key without scopes passes rules that require no scope, and cannot manage anything. Each is \`resource:action\`. Resources: ${session.get()?.scope_resources?.join(', ')}.`,
     }),
     limitFields({ v }),
     html`<details><summary>Expiry, networks and metadata</summary><div class="stack">
@@ -256,7 +256,7 @@ const setLimit = (k) => change({
 /** @param {Key} k */
 const rotate = (k) => change({
   title: `Rotate ${quoted(k)}`, action: 'Rotate', effect: 'The key gets a new secret. Its id, scopes and limit stay.',
-  body: field({ label: 'The previous secret ends', name: 'grace', value: '1', options: { 0: 'at once', 1: 'in an hour', 24: 'in a day', 168: 'in a week' } }),
+  body: field({ label: 'The previous secret expires', name: 'grace', value: '1', options: { 0: 'immediately', 1: 'in an hour', 24: 'in a day', 168: 'in a week' } }),
   call({ grace }) {
     const input = { path: { id: k.id }, body: { grace_period_seconds: +grace * 3600 } };
     return isOperator() ? admin('POST /v1/keys/{id}/rotate', input) : api('post', '/api/v1/api-keys/{id}/rotate', input);
@@ -274,7 +274,7 @@ function toggle(k) {
   const [action, label] = enabled ? ['disable', 'Disable'] : ['enable', 'Enable'];
   change({
     title: `${label} ${quoted(k)}`, action: label,
-    effect: enabled ? 'Every node refuses the key, and the keys that it made, until you enable it again.' : 'The key works again on every node.',
+    effect: enabled ? 'Every node refuses the key, and the keys that it created, until you enable it again.' : 'The key works again on every node.',
     call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id, action } }) : api('patch', '/api/v1/api-keys/{id}', { path: { id }, body: { enabled: !enabled } })),
     command: () => command(action, id),
     done: () => `The key is ${action}d.`,
@@ -284,8 +284,8 @@ function toggle(k) {
 /** @param {Key} k */
 const revoke = (k) => change({
   title: `Revoke ${quoted(k)}`, action: 'Revoke', danger: true,
-  effect: 'The key stops working on every node, and so do the keys that it made. Only an operator can undo this, within seven days.'
-    + (k.owner ? '' : ' Keys that it made for owners are only disabled, so they can be enabled again.'),
+  effect: 'The key stops working on every node, and so do the keys that it created. Only an operator can undo this, within seven days.'
+    + (k.owner ? '' : ' Keys that it created for owners are only disabled, so they can be enabled again.'),
   call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id: k.id, action: 'revoke' } }) : api('delete', '/api/v1/api-keys/{id}', { path: { id: k.id } })),
   command: () => command('revoke', k.id),
   done() {

@@ -57,7 +57,7 @@ export function troubles(c, figures = []) {
   const problems = problemsOf(c);
   const advice = [
     ...c.advice.map(sentence),
-    ...figures.flatMap((node) => (node.certificates ?? []).filter(isDue).map((due) => `${node.name}: renew its certificate (${due.listener}), which ends on ${day(due.expires_at)}.`)),
+    ...figures.flatMap((node) => (node.certificates ?? []).filter(isDue).map((due) => `${node.name}: renew its certificate (${due.listener}), which expires on ${day(due.expires_at)}.`)),
   ];
   const list = (/** @type {string[]} */ lines) => html`<ul>${lines.map((line) => html`<li>${prose(line)}</li>`)}</ul>`;
   return [
@@ -77,8 +77,8 @@ export const nodeColumns = [
 
 const actions = {
   promote: { label: 'Promote', effect: 'The node gets a vote, and counts for the majority.', done: 'votes now' },
-  demote: { label: 'Demote', effect: 'The node loses its vote. It goes on serving requests.', done: 'no longer votes' },
-  remove: { label: 'Remove', effect: 'A running node hands over its shares and leaves for good. A dead node’s shares of open windows are lost. It can return only as a new node, after its data directory is moved aside.', done: 'was removed' },
+  demote: { label: 'Demote', effect: 'The node loses its vote. It continues to serve requests.', done: 'no longer votes' },
+  remove: { label: 'Remove', effect: 'A running node hands over its shares and leaves permanently. A dead node’s shares of open windows are lost. It can return only as a new node, after its data directory is moved aside.', done: 'was removed' },
 };
 
 /** @param {ClusterNode} node @param {keyof typeof actions} action */
@@ -109,7 +109,7 @@ export const nodes = component(() => {
       ['Free disk', 3.5, ofFigures(({ disks }) => disks.toSorted((a, b) => a.free_bytes - b.free_bytes).slice(0, 1).map((disk) => [
         disk.level === 'enough' ? bytes(disk.free_bytes) : tag(`${disk.level}: ${bytes(disk.free_bytes)}`, 'bad'), small(`of ${bytes(disk.size_bytes)}`),
       ]))],
-      ['Certificates end', 4.5, ofFigures(({ certificates }) => certificates.length
+      ['Certificates expire', 4.5, ofFigures(({ certificates }) => certificates.length
         ? certificates.map((c) => small([`${c.listener}: `, time(c.expires_at, day), isDue(c) && tag(c.failing ? 'cannot reload' : 'renew', 'bad')]))
         : small('none supplied'))],
       ['Newest backup', 4, ofFigures(({ backup }) => (backup ? [time(backup.newest_at), backup.failures > 0 && tag(`${backup.failures} failed`, 'warn')] : small('no schedule')))],

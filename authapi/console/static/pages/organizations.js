@@ -110,7 +110,7 @@ function memberControls(o, { user_id, username, role }) {
       done: () => 'The role was changed.',
     }), { of: username }),
     (may || self) && button(action, () => change({
-      title: self ? `Leave “${o.name}”` : `Remove ${username}`, action, danger: true, effect: `The keys that ${username} made stay valid.`,
+      title: self ? `Leave “${o.name}”` : `Remove ${username}`, action, danger: true, effect: `The keys that ${username} created stay valid.`,
       call: () => api('delete', '/api/v1/organizations/{id}/members/{user_id}', { path }),
       done() {
         if (self) go(href('organizations'));

@@ -65,7 +65,7 @@ export const overview = component((/** @type {Place} */ { query }) => {
   const cluster = useCluster();
   const { data, error } = useData(useMemo(() => follow(range), [range]), range.label, live);
   const c = cluster.data;
-  const [state, detail, tone] = lostAt.use() ? /** @type {const} */ (['Unknown', 'no answer', 'warn']) : health(c);
+  const [state, detail, tone] = lostAt.use() ? /** @type {const} */ (['Unknown', 'no response', 'warn']) : health(c);
   /** @param {Values} names */
   const lines = (names) => Object.entries(names).map(([id, name], i) => ({ name, color: colors[i], values: data?.series[id] ?? [], counts: data?.counts?.[id] ?? [] }));
   const axes = { times: data?.times ?? [], tick: range.tick, when: moment, format: short, least: 1, unit: 'per second' };
@@ -76,7 +76,7 @@ export const overview = component((/** @type {Place} */ { query }) => {
       ['Cluster', state, detail, tone],
       ['Nodes', c && `${c.nodes.filter((n) => n.alive).length} of ${c.nodes.length}`, 'answer'],
       ['Leader', leader, `term ${c?.term ?? '–'}`],
-      ['May fail', c && count(c.may_fail, 'voter'), c && c.voters_working <= c.voters / 2 ? 'writes have stopped' : 'and writes go on'],
+      ['May fail', c && count(c.may_fail, 'voter'), c && c.voters_working <= c.voters / 2 ? 'writes have stopped' : 'and writes continue'],
       ['Units beyond limits', data && number(data.units_beyond_limits), 'since the nodes started', data?.units_beyond_limits ? 'bad' : undefined],
     ])),
     !data && failure(error),

@@ -108,7 +108,7 @@ const overrides = (o, mayChange) => (o.overrides.length ? table('Overrides', o.o
   ['Limit', 3, (v) => number(v.limit), 'number'],
   ['Expires', 4, (v) => time(v.expires_at, minute)],
   mayChange && ['', 2, (v) => row(button('Remove', () => removeOverride(o, v.policy), { of: v.policy })), 'wide'],
-]) : small('None. An override is an exception: it replaces one limit for this owner, for a while or for good.'));
+]) : small('None. An override is an exception: it replaces one limit for this owner, temporarily or permanently.'));
 
 const periods = component((/** @type {{org: string, owner: string}} */ { org, owner }) => {
   const state = useData(async () => {
@@ -157,7 +157,7 @@ const rename = (o) => change({
 
 /** @param {Owner} o */
 const setPlan = (o) => change({
-  title: `Set the plan of ${quoted(o)}`, action: 'Set plan', effect: 'The plan applies at once. The keys stay the same, and what was spent stays spent.',
+  title: `Set the plan of ${quoted(o)}`, action: 'Set plan', effect: 'The plan applies immediately. The keys stay the same, and what was spent stays spent.',
   body: planField({ org: organizationID(), value: o.plan ?? '', unset: 'as the organization', hinted: true }),
   call: ({ plan }) => update(o, { plan: plan || null }),
   command: ({ plan }) => command(o, flag('plan', plan) || '--clear=plan'),

@@ -36,16 +36,16 @@ const list = component((/** @type {{filter: Filter, limit: number}} */ { filter,
   const { org, ...rest } = filter;
   const state = useData(() => admin('GET /v1/requests', { query: { organization_id: org, ...rest, limit } }).send(), filter);
   return loaded(state, ({ data, more, since, missing_nodes, older_nodes }) => [
-    missing_nodes.length > 0 && note(`No answer from ${missing_nodes.join(', ')}. The requests there are missing.`, 'warn'),
+    missing_nodes.length > 0 && note(`No response from ${missing_nodes.join(', ')}. The requests there are missing.`, 'warn'),
     older_nodes.length > 0 && note(`The release on ${older_nodes.join(', ')} keeps no records. The requests there are missing.`, 'warn'),
     data.length ? table('Requests', data, [
       ['Time', 4.6, (r) => [time(r.time), small(r.node)]],
       ['Request', 7.4, (r) => [r.request_id ? link(target(r), to('why', { subject: r.request_id, kind: 'request' })) : target(r), small(r.route && `route ${r.route}`)], 'wide'],
-      ['Answer', 5, (r) => [statusTag(r), ' ', r.code, small(r.refused_by && `by ${r.refused_by.join(', ')}`)]],
+      ['Response', 5, (r) => [statusTag(r), ' ', r.code, small(r.refused_by && `by ${r.refused_by.join(', ')}`)]],
       ['Duration', 2.4, (r) => duration((r.duration_ms ?? 0) / 1000), 'number'],
       ['From', 5, (r) => [!filter.key_id && caller(r), small(r.client)], 'wide'],
     ]) : empty('No requests', 'No node remembers a request that matches.'),
-    since && small([more && `These are the latest ${data.length}. `, 'The records reach back to ', time(since), '.']),
+    since && small([more && `These are the latest ${data.length}. `, 'The records go back to ', time(since), '.']),
   ]);
 });
 
@@ -64,24 +64,24 @@ const caller = ({ key_id, user_id, organization_id }) => (key_id ? named(key_id)
 /** Says who has answered a request, and how. @param {RequestRecord} r */
 export function outcome({ status, code, refused_by, upstream }) {
   if (refused_by) return `Refused by ${refused_by.map((policy) => `“${policy}”`).join(' and ')}`;
-  if (code === 'client_closed' && status !== 499) return `Admitted, and the upstream answered ${status}, but the client left before the end`;
-  if (code === 'client_closed') return 'The client left before it got an answer';
-  if (code === 'answer_broken_off') return `Admitted, and the upstream answered ${status}, but its answer broke off`;
-  if (code) return `${upstream ? 'Admitted, but ' : ''}Sluice answered ${status}: ${code}`;
-  if (upstream) return `Admitted, and the upstream answered ${status}`;
-  return status < 400 ? `Admitted, and Sluice answered ${status}` : `Sluice answered ${status}`;
+  if (code === 'client_closed' && status !== 499) return `Admitted, and the upstream returned ${status}, but the client left before the end`;
+  if (code === 'client_closed') return 'The client left before it got a response';
+  if (code === 'answer_broken_off') return `Admitted, and the upstream returned ${status}, but its response was cut off`;
+  if (code) return `${upstream ? 'Admitted, but ' : ''}Sluice returned ${status}: ${code}`;
+  if (upstream) return `Admitted, and the upstream returned ${status}`;
+  return status < 400 ? `Admitted, and Sluice returned ${status}` : `Sluice returned ${status}`;
 }
 
 /** All that a node knows of one request. @param {RequestRecord} r */
 export const recordCard = (r) => card('The request', facts({
   Request: target(r),
-  Answer: [statusTag(r), small(outcome(r))],
+  Response: [statusTag(r), small(outcome(r))],
   Setting: r.setting && code(r.setting),
   Ended: [time(r.time), small(`on ${r.node}, after ${duration((r.duration_ms ?? 0) / 1000)}`)],
   From: [caller(r), small(r.client)],
   Host: r.host && isolated(r.host),
   Route: r.route,
   Upstream: r.upstream,
-  'Size of the answer': r.bytes ? bytes(r.bytes) : '',
+  'Size of the response': r.bytes ? bytes(r.bytes) : '',
   Cost: r.costs?.map((c) => html`<div>${count(c.units ?? 0, 'unit')} of “${c.policy}” (${c.basis})</div>`),
 }), r.request_id && code(r.request_id));

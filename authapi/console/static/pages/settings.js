@@ -52,7 +52,7 @@ export const settings = component(() => {
     async function apply() {
       const plan = await check({ text });
       change({
-        title: 'Apply the settings', action: 'Apply', effect: 'They take effect on all nodes at once.', body: [overtaken(plan.version), difference(plan)],
+        title: 'Apply the settings', action: 'Apply', effect: 'They take effect on all nodes immediately.', body: [overtaken(plan.version), difference(plan)],
         call: () => admin('PUT /v1/settings', { body: { text, expected_version: plan.version } }),
         command: () => 'sluice settings apply live.toml',
         done(applied) {

@@ -75,7 +75,7 @@ export const usage = component((/** @type {{org: string, owner?: string, keyID?:
     failure(data ? saving.error : error),
     plot({
       title: 'Usage', bars: true, least: 4, tick: span.tick, when: span.when, times: data?.times ?? [],
-      unit: data?.complete_until === null ? 'incomplete: a node does not answer' : span.unit + (data && span.by === 'day' ? ` (${data.time_zone})` : ''),
+      unit: data?.complete_until === null ? 'incomplete: a node does not respond' : span.unit + (data && span.by === 'day' ? ` (${data.time_zone})` : ''),
       format: total,
       lines: measure.lines.map(([column, name, color]) => ({ name, color, values: data?.steps.map((rows) => rows.reduce((sum, row) => sum + (row[column] ?? 0), 0)) ?? [] })),
       ifEmpty: data ? 'Nothing was counted in this time.' : '',
@@ -90,7 +90,7 @@ export const usage = component((/** @type {{org: string, owner?: string, keyID?:
 /** @param {Usage['data']} rows */
 function unstatedNote(rows) {
   const requests = rows.reduce((sum, row) => sum + (row.unstated ?? 0), 0);
-  return requests > 0 && note(`Requests whose answer stated no final cost: ${number(requests)}. Their costs were estimated or waived.`);
+  return requests > 0 && note(`Requests whose response stated no final cost: ${number(requests)}. Their costs were estimated or waived.`);
 }
 
 /** @param {Usage['gaps']} gaps */
@@ -118,7 +118,7 @@ export const busiest = component((/** @type {{org: string}} */ { org }) => {
     ['Admitted', 4, (r) => number(r.admitted), 'number'],
     ['Refused', 4, (r) => number(r.refused), 'number'],
     ['', 3, (r) => r.refused + r.failed > 0 && link('Why?', to('why', { subject: r.id })), 'number'],
-  ]) : empty('No key is in use', 'Make one on the page “Keys”, and send a request with it.'))));
+  ]) : empty('No key is in use', 'Create one on the page “Keys”, and send a request with it.'))));
 });
 
 export const organizationOverview = component(() => {

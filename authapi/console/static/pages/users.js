@@ -74,7 +74,7 @@ function toggle({ id, username, disabled_at }) {
   const action = label.toLowerCase();
   change({
     title: `${label} ${username}`, action: label, danger: !disabled_at,
-    effect: disabled_at ? 'The user can sign in again, and the user’s keys work again.' : 'All sessions end. The user, and the keys that the user made, are refused.',
+    effect: disabled_at ? 'The user can sign in again, and the user’s keys work again.' : 'All sessions end. The user, and the keys that the user created, are refused.',
     body: field({ label: 'Reason, for the audit log', name: 'note' }),
     call: (body) => admin('POST /v1/users/{id}/{action}', { path: { id, action }, body }),
     command: (v) => shell('sluice', 'user', action, id, flag('note', v.note)),

@@ -75,7 +75,7 @@ export const why = component((/** @type {Place} */ { query }) => {
     failure(error)
       || (doubtful && html`<div role="alert">${note(row('No key, owner or refused request matches. It was not sent, because it could be a secret.', button('Look it up as a name or id', () => show(doubtful))))}</div>`)
       || (subject ? answer({ key: `${organizationID()} ${kind} ${subject}`, subject, kind })
-        : card('', empty('Paste what you have', 'A name, an id, a key’s prefix, the `X-Request-Id` of an answer, or the key of a refused check. A whole API key is hashed in this page and never sent.'))),
+        : card('', empty('Paste what you have', 'A name, an id, a key’s prefix, the `X-Request-Id` of a response, or the key of a refused check. A whole API key is hashed in this page and never sent.'))),
   ];
 });
 
@@ -146,12 +146,12 @@ const otherMatches = (matches, text) => matches.length > 1 && card(`“${text}�
 export const refusalTable = (e, most) => table('Refusals', e.refusals.slice(0, most), [
   ['Time', 4, (r) => [time(r.at), isOperator() && small(r.node)]],
   ['From', 5, (r) => sender(r, e), 'wide'],
-  ['Answer', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 || r.status === 402 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route.replace(/^ANY /, '')}</span>`], 'wide'],
+  ['Response', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 || r.status === 402 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route.replace(/^ANY /, '')}</span>`], 'wide'],
   ['Request', 5, (r) => r.request_id && link(code(r.request_id), to('why', { subject: r.request_id, kind: 'request' })), 'wide'],
 ]);
 
 /** @param {Explanation} e */
-export const missingNodes = (e) => e.missing_nodes.length > 0 && note(`No answer from ${isOperator() ? e.missing_nodes.join(', ') : 'a part of the service'}. What happened there is missing.`, 'warn');
+export const missingNodes = (e) => e.missing_nodes.length > 0 && note(`No response from ${isOperator() ? e.missing_nodes.join(', ') : 'a part of the service'}. What happened there is missing.`, 'warn');
 
 /** @param {Explanation['refusals'][0]} r */
 const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”${r.detail ? `: ${r.detail}` : ''}` : r.detail || r.code);
@@ -169,14 +169,14 @@ function sender({ key_id, user_id, address }, e) {
 function silence({ policy, limit, quota }) {
   const silent = quota?.doubts.filter((d) => d.cause === 'nodes_silent') ?? [];
   const units = silent.reduce((sum, d) => sum + d.units, 0);
-  return `Refused because there is no answer from ${silent.map((d) => d.node || 'some nodes').join(', ')}. Up to ${number(units)} of the ${number(limit)} units of “${policy}” are left there.`;
+  return `Refused because there is no response from ${silent.map((d) => d.node || 'some nodes').join(', ')}. Up to ${number(units)} of the ${number(limit)} units of “${policy}” are left there.`;
 }
 
 /** Says why a limit has too little left, after its name. @param {Limit} l */
 function exhaustion({ debt, hold, cost, remaining, quota }) {
-  if (debt) return `has a debt of ${count(debt, 'unit')} from charges after the answer`;
+  if (debt) return `has a debt of ${count(debt, 'unit')} from charges after the response`;
   if (remaining && cost > remaining) return `has ${count(remaining, 'unit')} left, but a request needs ${hold ? 'an advance of ' : ''}${number(cost)}`;
-  return quota?.in_doubt ? `is used up, but for ${count(quota.in_doubt, 'unit')} in doubt` : 'is used up';
+  return quota?.in_doubt ? `is used up, except for ${count(quota.in_doubt, 'unit')} in doubt` : 'is used up';
 }
 
 /** Says why a balance refuses. @param {Explanation['balances'][0]} b */
@@ -209,7 +209,7 @@ function verdict(e, wait) {
     if (worst.quota?.refusing === 'no_leader') return [`The limit “${worst.policy}” has units left, but may refuse requests until the cluster has a leader.`, 'warn'];
     if (worst.quota?.refusing === 'no_room') return [`The limit “${worst.policy}” has units left, but ${worst.reason}.`, 'warn'];
     if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” ${exhaustion(worst)}. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
-    return [worst.limit ? `The limit “${worst.policy}” lets nothing pass now. The nodes cannot tell for how long.` : `The limit “${worst.policy}” is 0. Waiting does not help.`, 'bad'];
+    return [worst.limit ? `The limit “${worst.policy}” refuses all requests now. The nodes cannot tell for how long.` : `The limit “${worst.policy}” is 0. Waiting does not help.`, 'bad'];
   }
   const [text, tone] = headline();
   return html`<div class="note verdict ${tone ?? ''}">
@@ -245,8 +245,8 @@ function limitCard(l, e, wait) {
     isOperator() ? [
       l.quota ? allowances(l, l.quota) : shares(l),
       l.rate?.missing.map((d) => note(`${d.detail}.`, 'warn')),
-      small(l.reason ? `Last refusal: ${l.reason}.` : l.quota ? 'Each node draws small allowances from what is left.' : 'A node that has used its share borrows from the others.'),
-    ] : [bar(l.used, l.remaining, l.used + l.remaining), l.quota && l.quota.in_doubt > 0 && note(`${count(l.quota.in_doubt, 'unit')} in doubt after a fault of the service.`, 'warn')],
+      small(l.reason ? `Last refusal: ${l.reason}.` : l.quota ? 'Each node reserves small allowances from what is left.' : 'A node that has used its share borrows from the others.'),
+    ] : [bar(l.used, l.remaining, l.used + l.remaining), l.quota && l.quota.in_doubt > 0 && note(`${count(l.quota.in_doubt, 'unit')} in doubt after a failure of the service.`, 'warn')],
   ], keyID ? named(keyID) : small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow && tag('not enforced'),
   mayOperate() && !e.refusals.some((r) => isCheck(r) && r.policy === l.policy) && button('Reset', reset, { of: l.policy }));
 }
@@ -255,7 +255,7 @@ function limitCard(l, e, wait) {
 const allowances = (l, quota) => [
   table(`Allowances of ${l.policy}`, l.nodes.toSorted(byName), [
     ['Node', 2, (n) => n.name],
-    ['Its allowance', 10, (n) => (n.answered ? count(n.room, 'unit') : tag('no answer', 'bad'))],
+    ['Its allowance', 10, (n) => (n.answered ? count(n.room, 'unit') : tag('no response', 'bad'))],
   ]),
   quota.doubts.map((d) => note(`${count(d.units, 'unit')} in doubt: ${d.detail}.`, 'warn')),
 ];
@@ -265,7 +265,7 @@ function shares(l) {
   const widest = Math.max(1, ...l.nodes.map((n) => Math.max(n.share, n.used + n.room)));
   return table(`Shares of ${l.policy}`, l.nodes.toSorted(byName), [
     ['Node', 2, (n) => n.name],
-    ['Its share', 4, (n) => (n.answered ? bar(n.used, n.room, widest) : tag('no answer', 'bad'))],
+    ['Its share', 4, (n) => (n.answered ? bar(n.used, n.room, widest) : tag('no response', 'bad'))],
     ['Used', 2, (n) => n.answered && html`${number(n.used)} <i class="dot used" />`, 'number'],
     ['Remaining', 3, (n) => n.answered && html`${number(n.room)} <i class="dot left" />`, 'number'],
   ]);
