@@ -10,7 +10,7 @@ import (
 // ConfigCommand is `sluice config`.
 type ConfigCommand struct {
 	Check configCheckCommand `cmd:"" help:"Report every mistake with its line."`
-	Show  configShowCommand  `cmd:"" help:"Print a node's own configuration with all defaults, secrets masked. Live settings may override it."`
+	Show  configShowCommand  `cmd:"" help:"Print a node's own configuration with defaults. Secrets are masked. Live settings may override it."`
 }
 
 type configCheckCommand struct {

@@ -18,12 +18,12 @@ import (
 	"sluice/node/datadir"
 )
 
-// This file judges a configuration's files as the node would read them. Root can read more than the service can.
+// This file checks a configuration's files as the node would read them. Root can read more than the service can.
 
-// unitDirs are the places of systemd's units. A file in an earlier one hides the file with the same name in a later one.
+// unitDirs are the directories of systemd's units. A file in an earlier one hides the file with the same name in a later one.
 var unitDirs = []string{"/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"}
 
-// hiddenBy has the directories that a unit's settings hide from its service.
+// hiddenBy lists the directories that a unit's settings hide from its service.
 var hiddenBy = map[string][]string{"ProtectHome": {"/home/", "/root/", "/run/user/"}, "PrivateTmp": {"/tmp/", "/var/tmp/"}}
 
 // unit holds the values of a systemd unit's settings, in the order of their lines.
@@ -116,7 +116,7 @@ func findNodeUser(owner datadir.Owner, u unit) nodeUser {
 func checkAsNodeUser(configPath string, cfg *config.Config, unitDirs []string) (note string, err error) {
 	owner, known := datadir.OwnerOf(cfg.DataDir)
 	if !known {
-		return fmt.Sprintf("the files were read as you: %s does not tell yet which user runs the node", cfg.DataDir), nil
+		return fmt.Sprintf("the files were read as your user: %s does not show yet which user runs the node", cfg.DataDir), nil
 	}
 	configPath, err = filepath.Abs(configPath)
 	if err != nil {
@@ -127,13 +127,13 @@ func checkAsNodeUser(configPath string, cfg *config.Config, unitDirs []string) (
 	case slices.Contains(service["ExecStart"], configPath):
 		files = append(files, configPath)
 	case slices.Contains(service["StateDirectory"], strings.TrimPrefix(cfg.DataDir, "/var/lib/")):
-		// This is a draft of the service's file. It gets its place and its mode later, and so do the files that lie with it elsewhere.
+		// This is a draft of the service's file. It gets its path and its mode later, and so do the files that are next to it.
 		files = slices.DeleteFunc(files, func(path string) bool {
 			_, withDraft := below(filepath.Dir(configPath), path)
 			_, installed := below(serviceDir, path)
 			return withDraft && !installed
 		})
-	default: // another node than the service's
+	default: // a different node from the service's
 		service, files = nil, append(files, configPath)
 	}
 	who := findNodeUser(owner, service)
@@ -153,7 +153,7 @@ func checkAsNodeUser(configPath string, cfg *config.Config, unitDirs []string) (
 	if who.uid == os.Geteuid() {
 		judge()
 	} else if !readAs(who, judge) {
-		return fmt.Sprintf("the files were read as you, but the node runs as %s: on Linux, repeat the check as root", who.name), nil
+		return fmt.Sprintf("the files were read as your user, but the node runs as %s: on Linux, repeat the check as root", who.name), nil
 	}
 	if len(mistakes) > 0 {
 		return "", shell.Usagef("%s\nGive the node a copy, for example with `install -o %s -m 600 FILE %s/`.",
@@ -162,7 +162,7 @@ func checkAsNodeUser(configPath string, cfg *config.Config, unitDirs []string) (
 	return "", nil
 }
 
-// denied reports whether this thread lacks the permission to read a file. Loading the configuration finds all other mistakes.
+// denied reports whether this thread does not have permission to read a file. Loading the configuration finds all other mistakes.
 func denied(path string) bool {
 	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err == nil {
