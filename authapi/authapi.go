@@ -5,7 +5,7 @@
 // and change of the cluster is behind four interfaces ([State], [Cluster], [Limits], [Sealer]); package
 // authtest has fakes of all four.
 //
-// Every answer is well-formed and carries a request id, whatever went wrong. All answers except those of /livez and /readyz
+// Every response is well-formed and carries a request id, whatever went wrong. All responses except those of /livez and /readyz
 // also carry the limit headers. Errors reveal no internals. A cached credential is checked without a disk, a global lock or an
 // allocation. Nothing of a request is kept after its handler has returned.
 //
@@ -16,15 +16,15 @@
 // This package only puts the API together (build.go). The packages below it do the work, and their package comments explain the
 // design. Each of them imports only packages that come later in this list.
 //
-//   - [operator]: what operators and the leader do with accounts
+//   - [operator]: admin commands for accounts, and the leader's maintenance
 //   - [oauth]: signing in through Google, GitHub or an OpenID Connect provider
-//   - [account]: users, sessions and passwords, and what others may ask about a token
+//   - [account]: users, sessions and passwords, and token introspection and revocation
 //   - [organization]: organizations with their members, API keys and audit log
 //   - [ratelimit]: the check API, Envoy's descriptors and Gubernator's API
-//   - [gateway]: passing requests and WebSockets on to upstreams
+//   - [gateway]: proxying requests and WebSockets to upstreams
 //   - [idempotency]: repeating a request without repeating its effect
-//   - [edge]: who asks, what it costs, and whether the request may continue
-//   - [credential]: how tokens and keys are made, checked and cached
+//   - [edge]: who the caller is, what a request costs, and whether it may continue
+//   - [credential]: how tokens and keys are created, verified and cached
 //   - [issuer]: checking the tokens of other issuers
 //   - [cluster]: the replicated state as handlers use it
 //   - [policy]: the routes and limits in force
@@ -32,12 +32,12 @@
 //   - [sluice/authapi/apiconfig]: the settings that do not change live, in sections that the packages take whole
 //   - [identity]: the names of the headers that tell applications who the caller is
 //   - [password]: hashing passwords and refusing weak ones
-//   - [queue]: sharing bounded places among customers
+//   - [queue]: sharing limited capacity fairly among customers
 //   - [web]: problems, strict JSON, forms, ids, times and paths
 //
 // # Contents
 //
-// [Config], [LiveConfig] and [Server] are defined here. All other names lead to the package that defines them.
+// [Config], [LiveConfig] and [Server] are defined here. All other names refer to the package that defines them.
 //
 // Server also has the methods of [operator.Service]:
 //
@@ -46,7 +46,7 @@
 //   - API keys: FindKey, ListKeys, RevokeKey, RevokeKeys
 //   - tokens: RevokeToken, ListRevokedTokens
 //   - limits: PutSettings, Subject, SubjectByKey, ResetLimits, ResetLimitsBy
-//   - upkeep: Maintain, RotateSigningKey, RotateSecretsKey, UseSecretsKey, CheckSecrets, OpensSecrets, Resealing
+//   - maintenance: Maintain, RotateSigningKey, RotateSecretsKey, UseSecretsKey, CheckSecrets, OpensSecrets, Resealing
 package authapi
 
 import (

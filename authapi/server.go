@@ -35,7 +35,7 @@ import (
 	"sluice/authapi/usage"
 )
 
-// Server answers the public HTTP API of one node. All methods are safe for concurrent use.
+// Server serves the public HTTP API of one node. All methods are safe for concurrent use.
 type Server struct {
 	*operations
 	cfg Config
@@ -64,25 +64,25 @@ type Server struct {
 	draining         atomic.Bool        // /readyz fails
 	shutDown         atomic.Bool        // Shutdown has been called
 	liveMu           sync.Mutex         // held while settings change
-	stop             context.CancelFunc // ends the workers
+	stop             context.CancelFunc // stops the workers
 	workers          sync.WaitGroup
 }
 
-// operations gives Server the operators' methods without an exported field.
+// operations gives Server the admin methods without an exported field.
 type operations = operator.Service
 
-// Sellers returns the operators' commands about sellers and their owners.
+// Sellers returns the admin commands for sellers and their owners.
 func (s *Server) Sellers() *operator.Sellers { return operator.NewSellers(s.operations) }
 
-// Repairs returns the operators' commands that do what members can do, and that delete accounts.
+// Repairs returns the admin commands that do what members can do, and that delete accounts.
 func (s *Server) Repairs() *operator.Repairs { return operator.NewRepairs(s.operations) }
 
-// Importer returns what imports accounts in the name of an operator.
+// Importer returns the service that imports accounts on behalf of an operator.
 func (s *Server) Importer(by operator.Operator) operator.Importer {
 	return operator.NewImporter(s.operations, by)
 }
 
-// Balances returns the operators' commands about prepaid balances.
+// Balances returns the admin commands for prepaid balances.
 func (s *Server) Balances() *operator.Balances { return operator.NewBalances(s.operations, s.balances) }
 
 // New returns a Server and starts its background workers, which Shutdown stops. The error names what is missing or invalid in
@@ -103,8 +103,8 @@ func New(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-// Serve answers requests from ln until Shutdown, and then returns nil. If Shutdown was called before, Serve returns nil at
-// once.
+// Serve handles requests from ln until Shutdown, and then returns nil. If Shutdown was called before, Serve returns nil
+// immediately.
 func (s *Server) Serve(ln net.Listener) error {
 	ln = s.acceptor.Listen(ln)
 	if s.cfg.TLS != nil {
@@ -116,10 +116,10 @@ func (s *Server) Serve(ln net.Listener) error {
 	return nil
 }
 
-// BeginStop notes which requests are running, for EarlierRequests and KeepServing. It changes no answer.
+// BeginStop notes which requests are running, for EarlierRequests and KeepServing. It changes no response.
 func (s *Server) BeginStop() { s.edge.MarkRequests() }
 
-// EarlierRequests returns how many requests still run that were running at BeginStop or, once it is called, at Shutdown.
+// EarlierRequests returns how many of the requests that were running at BeginStop (or at Shutdown, once it is called) still run.
 func (s *Server) EarlierRequests() int { return s.edge.EarlierRequests() }
 
 // KeepServing undoes SetDraining, for a node that is stopping and that no other can replace. It ends the WebSockets and subscriptions
@@ -129,8 +129,8 @@ func (s *Server) KeepServing() {
 	s.draining.Store(false)
 }
 
-// Shutdown closes the listener and the idle connections. It ends WebSockets, and the event streams that answer a GET and whose cost is
-// not read from the answer. It waits for the other requests until ctx ends, and stops the workers. It is safe to call more than once.
+// Shutdown closes the listener and the idle connections. It ends WebSockets, and the event streams of GET requests whose cost is
+// not read from the response. It waits for the other requests until ctx ends, and stops the workers. It is safe to call more than once.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.shutDown.Store(true)
 	err := s.acceptor.Stop()
@@ -141,7 +141,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		err = s.awaitHijacked(ctx)
 	}
 	if err != nil {
-		s.edge.Stop() // fasthttp goes on serving the connections that it has not closed in time
+		s.edge.Stop() // fasthttp continues to serve the connections that it has not closed in time
 	}
 	s.gateway.CutRequests()
 	s.stop()
@@ -158,7 +158,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// awaitHijacked waits for the connections that fasthttp has given up. Streamed answers to HTTP/1.0 clients run on them, and nginx is
+// awaitHijacked waits for the connections that were hijacked from fasthttp. They carry streamed responses to HTTP/1.0 clients, and nginx is
 // such a client by default.
 func (s *Server) awaitHijacked(ctx context.Context) error {
 	const poll = 10 * time.Millisecond
@@ -179,10 +179,10 @@ func (s *Server) LongestRunningTimeout() time.Duration { return s.gateway.Longes
 // the client sent them, so it ignores changes that a caller makes to the headers of a parsed request.
 func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
 
-// RequestLog returns the records of this node's latest requests.
+// RequestLog returns this node's log of recent requests.
 func (s *Server) RequestLog() *requestlog.Log { return s.edge.RequestLog() }
 
-// Usage returns what keeps and reports use over time.
+// Usage returns the service that stores and reports usage over time.
 func (s *Server) Usage() *usage.Service { return s.usage }
 
 // flushLoop calls flush at every interval. When ctx ends, it flushes all that is left.

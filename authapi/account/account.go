@@ -1,13 +1,13 @@
-// Package account manages users with their sessions and passwords, and answers what others may ask about a token.
+// Package account manages users with their sessions and passwords, and serves token introspection, revocation and the JWKS.
 //
 // Start with [Service.Routes], then signin.go and sessions.go. introspect.go, revoke.go and jwks.go serve other programs. A
 // change goes into the replicated log in one command with its audit events. The state machine decides what is unique, live and
-// permitted. The checks here only give earlier and more precise answers.
+// permitted. The checks here only give earlier and more precise errors.
 //
 // # Signing in
 //
-// An unknown, disabled or deleted account, an account without a password and a wrong password all get the same answer after the
-// same work. Guesses are limited by name and client address together, and by address alone, so a stranger elsewhere cannot lock
+// An unknown, disabled or deleted account, an account without a password and a wrong password all get the same response after the
+// same work. Guesses are limited by name and client address together, and by address alone, so an attacker elsewhere cannot lock
 // a user out. An attempt is charged before the hash is computed, so parallel guesses count too. If running attempts fill a
 // limit, the next one waits for them. Slow guessing from many addresses remains possible, which is why package password refuses
 // common passwords.
@@ -20,9 +20,9 @@
 //
 // # Sessions
 //
-// Each refresh token is spent once. If it comes again within the grace period, the client gets the newest pair: browser tabs
-// that share a stored token may each be several rotations behind. If it comes later, the session ends, because one of its two
-// holders has stolen it. A token that this cluster did not make ends nothing. Otherwise a session's id would be enough to end
+// Each refresh token can be used once. If it is reused within the grace period, the client gets the newest pair: browser tabs
+// that share a stored token may each be several rotations behind. If it is reused later, the session is revoked, because one of its two
+// holders has stolen it. A token that this cluster did not issue revokes nothing. Otherwise a session's id would be enough to revoke
 // it.
 //
 // Changes that outlast a session need [Service.Reauthenticate]: setting a first password, linking or unlinking an identity, and

@@ -1,13 +1,13 @@
 // Package apitest runs the public API for the tests of authapi and the packages below it.
 //
 // Begin with [Start] or [StartAccounts]. Each returns an [API]: a whole server on a loopback port, with the fakes of package
-// authtest behind it. [API.Do] and [API.Send] send requests, and [API.Want] checks their answers. A Start function takes a function
+// authtest behind it. [API.Do] and [API.Send] send requests, and [API.Want] checks their responses. A Start function takes a function
 // that edits the configuration, or nil. Helpers end the test if they fail, so call them from the test's goroutine.
 //
 // Each package that uses apitest calls [Main] from its TestMain. Its tests must be external (package x_test), because apitest imports
 // the whole API. A helper belongs here only if the tests of several packages need it.
 //
-// With the build tag contract, every request that [API.Do] sends and every answer must fit the OpenAPI document.
+// With the build tag contract, every request that [API.Do] sends and every response must match the OpenAPI document.
 //
 // Importing the package lowers the minimum cost of password hashes in the whole program. Only tests may import it.
 package apitest

@@ -6,7 +6,7 @@
 // once. [Found] catches up with the leader before it reports that something is missing. Otherwise a record that was just
 // created on one node could be a 404 on the next.
 //
-// [Incidents] sums up refusals before they reach the audit log. Without it, each wrong credential would be a write to
+// [Incidents] aggregates refusals before they reach the audit log. Without it, each invalid credential would be a write to
 // every node's disk.
 package cluster
 

@@ -21,7 +21,7 @@ const (
 // ErrNoLeader is a state.ErrUnavailable from a node that has stopped waiting for a leader.
 var ErrNoLeader = fmt.Errorf("%w: this node has no leader", state.ErrUnavailable)
 
-// Propose makes a change happen once. A change whose outcome is unknown is tried again under its request id until it is
+// Propose applies a change at most once. If the outcome is unknown, it retries with the same request id until the outcome is
 // known or ctx ends. A refusal is a *state.Refusal; the other errors are Cluster.Propose's.
 func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, error) {
 	if p := preparationOf(ctx); p.level > 0 || len(p.commands) > 0 {
@@ -41,7 +41,7 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 			return res, state.ErrUnknown
 		}
 		if errors.Is(err, state.ErrUnavailable) {
-			// This attempt did not happen, but the one before may have.
+			// This attempt had no effect, but the previous one may have been applied.
 			err = state.ErrUnknown
 		}
 	}
@@ -62,17 +62,17 @@ func unknown(err error) bool {
 	return errors.Is(err, state.ErrUnknown) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 }
 
-// RefusedWith reports whether err is a refusal with code.
+// RefusedWith reports whether err is a refusal with this code.
 func RefusedWith(err error, code string) bool {
 	var r *state.Refusal
 	return errors.As(err, &r) && r.Code == code
 }
 
-// readBound is how long a read waits to see what other nodes acknowledged before it answers with what this node has.
+// readBound is how long a read waits for changes that other nodes have acknowledged. After that, it uses this node's local state.
 const readBound = 500 * time.Millisecond
 
 // CatchUpToRead tries for half a second to catch up, so that a client sees its own writes on any node. Failure is not an error:
-// without a leader, the node still answers reads from what it has.
+// without a leader, the node still serves reads from its local state.
 func (c *Client) CatchUpToRead() {
 	ctx, cancel := context.WithTimeout(context.Background(), readBound)
 	defer cancel()
@@ -95,23 +95,23 @@ func Found[T any](c *Client, read func() (*T, error)) (*T, error) {
 }
 
 const (
-	// catchUpTimeout bounds how long a request with an unknown credential waits for this node to catch up.
+	// catchUpTimeout is how long a request with an unknown credential waits for this node to catch up.
 	catchUpTimeout = time.Second
 	// catchUpToWriteTimeout is longer than a failover, so that a change survives the loss of the leader.
-	// The cluster may give up sooner: a node ends each probe of its freshness after three seconds.
+	// The cluster may give up sooner: a node cancels each freshness probe after three seconds.
 	catchUpToWriteTimeout = 5 * time.Second
-	// maxCatchUps bounds how many requests wait at once. They share one probe, but each takes memory.
+	// maxCatchUps is the maximum number of waiting requests. They share one probe, but each takes memory.
 	maxCatchUps = 2048
 	// maxClientCatchUps is how many of those may come from one address.
 	maxClientCatchUps = maxCatchUps / 4
 )
 
-// CatchUp brings this node's state up to what was acknowledged before the call. It gives up after a second, so that a proxy
+// CatchUp waits until this node has applied all changes that were acknowledged before the call. It gives up after a second, so that a proxy
 // can still ask another node.
 func (c *Client) CatchUp() error { return c.catchUp(catchUpTimeout) }
 
-// CatchUpFor is CatchUp for a request that anybody can send. client stands for its address. One address may fill only a part of the
-// queue, so that its flood does not turn the others away.
+// CatchUpFor is CatchUp for a request that any client can send. client identifies its address. One address may fill only a part of the
+// queue, so that a flood from it does not lock out other clients.
 func (c *Client) CatchUpFor(client []byte) error {
 	key := string(client)
 	defer c.countWaiting(key, -1)
@@ -135,7 +135,7 @@ func (c *Client) countWaiting(client string, change int) int {
 	return n
 }
 
-// CatchUpToWrite is CatchUp for a request that goes on to make a change. It waits through an election, as the change would.
+// CatchUpToWrite is CatchUp for a request that will then make a change. It waits through an election, as the change would.
 func (c *Client) CatchUpToWrite() error { return c.catchUp(catchUpToWriteTimeout) }
 
 func (c *Client) catchUp(timeout time.Duration) error {
@@ -154,10 +154,10 @@ func (c *Client) catchUp(timeout time.Duration) error {
 	return err
 }
 
-// maxWaiting bounds how many charges of one request wait at once.
+// maxWaiting is the maximum number of one request's charges that wait at the same time.
 const maxWaiting = 100
 
-// Concurrently calls do for each index, up to 100 calls at once, and waits for all of them.
+// Concurrently calls do for each index, up to 100 calls at a time, and waits for all of them.
 func Concurrently(indexes []int, do func(int)) {
 	if len(indexes) == 1 {
 		do(indexes[0])

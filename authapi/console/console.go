@@ -1,9 +1,9 @@
-// Package console holds the files of the web console.
+// Package console contains the files of the web console.
 //
-// Start with [Get]. It returns an answer as a value, so that the public listener (fasthttp) and the operators' listener
+// Start with [Get]. It returns a response as a value, so that the public listener (fasthttp) and the admin listener
 // (net/http) serve the same bytes with the same headers. The files are embedded as they are written: there is no build step.
 //
-// A file is compressed when it is first asked for. Browsers revalidate every file by its ETag, because file names do not change
+// A file is compressed when it is first requested. Browsers revalidate every file by its ETag, because file names do not change
 // between releases.
 package console
 

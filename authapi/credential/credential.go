@@ -1,24 +1,24 @@
-// Package credential makes, checks and caches tokens and API keys.
+// Package credential creates, verifies and caches tokens and API keys.
 //
-// Start with [New], [Store.Remembered] and [Store.Lookup]. [Store.Identify] alone says what a credential is. [Tokens] issues
-// and verifies access tokens. [Secrets] makes refresh tokens and CSRF tokens. [Store.NewKey] makes an API key.
+// Start with [New], [Store.Remembered] and [Store.Lookup]. Only [Store.Identify] determines a credential's type. [Tokens] issues
+// and verifies access tokens. [Secrets] creates refresh tokens and CSRF tokens. [Store.NewKey] creates an API key.
 //
 // A cache hit allocates nothing, and locks only one shard of a cache. Keys and tokens have a cache each, so that tokens, which are
-// large and easy to make, cannot push keys out.
+// large and easy to create, cannot evict keys.
 //
-// A cached credential holds until one of its dependencies changes ([state.Dependency], remember.go). The state notes what has
-// changed before it raises its epoch, and each request reads the epoch. So a revocation takes effect as soon as this node has
-// applied it, and other credentials stay cached. A look-up reads the epoch before the records. So if a change overtakes it, its
+// A cached credential is valid until one of its dependencies changes ([state.Dependency], remember.go). The state notes what has
+// changed before it increments its epoch, and each request reads the epoch. So a revocation takes effect as soon as this node has
+// applied it, and other credentials stay cached. A lookup reads the epoch before the records. So if a change happens meanwhile, its
 // result is already out of date when it enters the cache, and is never used.
 //
 // A token's whole header selects the signing key, and the key decides the algorithm. So a token cannot choose how it is
 // verified.
 //
-// The cache holds only valid credentials. A cache of failures would have to be emptied for every new key, because a key must
-// work on all nodes at once. The address's limit already bounds what failures cost.
+// The cache holds only valid credentials. A cache of failures would have to be cleared for every new key, because a key must
+// work on all nodes immediately. The limit per address already caps the cost of failures.
 //
-// A change of the settings does not raise the epoch. A cached key holds nothing of the settings: each request applies its own to
-// it. A token's entry carries the number of its set of policies, and is looked up again under another.
+// A change of the settings does not increment the epoch. A cached key contains no settings: each request applies the current ones to
+// it. A token's entry carries the number of its policy set, and is looked up again if another set is in force.
 //
 // The formats are described in keyformat.go, token.go and refreshtoken.go. The state holds only hashes of API keys and refresh
 // tokens.
@@ -42,14 +42,14 @@ type Config struct {
 	Limits policy.Limits
 	Sealer Sealer
 
-	IssuerDir string       // where the keys of other issuers are kept; "": nowhere
+	IssuerDir string       // where the keys of other issuers are stored; "": they are not stored
 	Logger    *slog.Logger // nil: discards
 
 	Auth apiconfig.Auth
 	HTTP apiconfig.HTTP
 }
 
-// Store finds out who owns a key or a token, and remembers the answer. It is safe for concurrent use.
+// Store finds out who owns a key or a token, and caches the result. It is safe for concurrent use.
 type Store struct {
 	cfg    Config
 	state  cluster.State
@@ -63,7 +63,7 @@ type Store struct {
 	changes      Changes
 	keys         *cache[packedKey]
 	tokenEntries *cache[*Entry]
-	// importedPrefixes is how imported keys of other forms begin.
+	// importedPrefixes has the prefixes of imported keys in other formats.
 	importedPrefixes [][]byte
 }
 
@@ -90,7 +90,7 @@ func New(cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// Sealer encrypts secrets at rest: signing keys, and stored answers that hold keys or tokens.
+// Sealer encrypts secrets at rest: signing keys, and stored responses that contain keys or tokens.
 type Sealer interface {
 	// Seal encrypts plaintext and binds it to purpose.
 	Seal(purpose string, plaintext []byte) ([]byte, error)
@@ -105,7 +105,7 @@ type Sealer interface {
 	Keys() int
 }
 
-// Method is how a request authenticated. Its text is what X-Auth-Method and /auth/me show.
+// Method is how a request authenticated. Its value is what X-Auth-Method and /auth/me show.
 type Method string
 
 // The methods of authentication.
@@ -115,28 +115,28 @@ const (
 	MethodJWT       Method = "jwt"
 )
 
-// Principal is who a request comes from. It must not be changed. It and its Scopes are valid only during the request, but its
+// Principal identifies the caller of a request. It must not be changed. It and its Scopes are valid only during the request, but its
 // strings may be kept.
 type Principal struct {
 	Method         Method
 	UserID         string   // JWT: the user; key: ""
 	SessionID      string   // JWT
 	KeyID          string   // key
-	Owner          string   // key: whose it is within the organization; "" for none
+	Owner          string   // key: its owner within the organization; "" for none
 	Environment    string   // key: EnvLive or EnvTest
 	OrganizationID string   // key: its organization; JWT: the one chosen at sign-in, or the personal one
 	Scopes         []string // key: granted; JWT: nil (the role decides)
 	ExpiresAt      int64    // Unix milliseconds; 0: never
 	TokenID        string   // jti of a user's or a key's token
 	// Foreign is set for a token of another issuer. Then all ids above are empty, so that no handler can take it for an account.
-	// Only if the token names a seller's owner, it has OrganizationID, Owner and Environment like a key.
+	// If the token names a seller's owner, it does have OrganizationID, Owner and Environment like a key.
 	Foreign *issuer.Token
 }
 
-// IsTest reports whether the credential is a test key, or a token that was made from one.
+// IsTest reports whether the credential is a test key, or a token that was issued for one.
 func (p *Principal) IsTest() bool { return p.Environment == EnvTest }
 
-// Sees reports whether a key with this owner and environment exists for p, if it is in p's organization.
+// Sees reports whether a key with this owner and environment is visible to p, assuming that the key is in p's organization.
 func (p *Principal) Sees(owner, environment string) bool {
 	return state.KeyBounds{Owner: p.Owner, TestOnly: p.IsTest()}.Sees(&state.APIKey{Owner: owner, Environment: environment})
 }
@@ -144,7 +144,7 @@ func (p *Principal) Sees(owner, environment string) bool {
 // Anonymous is the principal of every request without a credential.
 var Anonymous = &Principal{Method: MethodAnonymous}
 
-// Tokens returns what issues and verifies access tokens.
+// Tokens returns the service that issues and verifies access tokens.
 func (s *Store) Tokens() *Tokens { return s.tokens }
 
 // Secrets returns the keys that are derived from the cluster's secret. The error is state.ErrUnavailable until the cluster has one.

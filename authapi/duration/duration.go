@@ -1,4 +1,4 @@
-// Package duration reads lengths of time, so that files, flags and JSON have one syntax for them.
+// Package duration parses durations, so that files, flags and JSON have one syntax for them.
 package duration
 
 import (

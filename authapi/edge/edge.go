@@ -1,10 +1,10 @@
-// Package edge is what every request goes through: who asks, what it costs, and whether it may continue.
+// Package edge handles every request first. It determines who the caller is, what the request costs, and whether it may continue.
 //
 // Start with dispatch in serve.go. Other packages give their endpoints to [Edge.Mount] as [Route] values, and their
 // handlers get a [Call]. The gateway is a [Proxy]. The forward-auth check is in verify.go, and the package browser has
 // CORS and cookies.
 //
-// Every answer carries a request id, even after a panic, and every request leaves a record (record.go).
+// Every response carries a request id, even after a panic, and every request gets a request log entry (record.go).
 // The check of a cached credential allocates nothing. Calls are
 // reused, so a handler must keep neither the Call nor bytes of the request.
 //
@@ -14,21 +14,21 @@
 //  2. Credential. It decides whose limit counts, so it comes before the limit and has to be cheap: the cache, then the index
 //     of keys in memory, then a signature and one look-up.
 //  3. Limit, before anything expensive. If it came after the permission, refused requests would be free and unlimited.
-//  4. Permission, then body. A refused caller learns nothing from a body that was never parsed. Only a body that may hold the
-//     credential is read earlier. The permission is judged before step 3 and answered after it, so that a 403 takes no quota.
+//  4. Permission, then body. A refused caller learns nothing from a body that was never parsed. Only a body that may contain the
+//     credential is read earlier. The permission is checked before step 3 and enforced after it, so that a 403 takes no quota.
 //  5. Slots, then balances. They are taken together with the limits of step 3, and only if the request has the permission.
 //
-// Bad requests and wrong credentials spend from the client's address. A wrong credential gets a 401 and does not pass as
+// Bad requests and invalid credentials spend from the client address's limit. An invalid credential gets a 401 and is not treated as
 // anonymous, because the caller thinks that it is authenticated. Only [AuthNone] routes ignore it: a page sends its expired
 // token with the refresh too, and would take a 401 for the end of the session. A valid credential does not spend from the
 // anonymous limit, so one broken script cannot lock out an office behind a NAT.
 //
-// If this node cannot decide, it answers 503 and refunds the cost. If the settings change before a request is admitted, the
-// request gets its cost back and starts again.
+// If this node cannot decide, it returns 503 and refunds the cost. If the settings change before a request is admitted, the
+// request is refunded and starts again.
 //
 // # The forward-auth check
 //
-// forwardauth.go reads the proxy's description. The check's query can only tighten the rules, because Caddy
+// forwardauth.go reads the forwarded headers. The check's query can only tighten the rules, because Caddy
 // may merge the client's query into it. Checks over gRPC run the same code (described.go).
 //
 // # fasthttp
@@ -36,7 +36,7 @@
 // Headers are read once, into [Call.Header]. A response gets its headers by SetCanonical, which searches the earlier ones. The methods
 // that do not search check each name again, and take longer.
 //
-// Bodies arrive as streams. So the gateway can pass gigabytes, and other routes refuse more than 64 KiB without reading it.
+// Bodies arrive as streams. So the gateway can forward gigabytes, and other routes refuse more than 64 KiB without reading it.
 // Deadlines are contexts ([Call.Context]), because fasthttp's TimeoutHandler leaves the handler running.
 package edge
 
@@ -77,7 +77,7 @@ type Config struct {
 	Meter       *meter.Meter
 	Tracer      trace.Tracer    // nil: requests are not traced
 	Started     <-chan struct{} // closed when the node begins to serve; nil: no waiting
-	Unavailable func() bool     // while it is true, only health probes are answered; nil: never
+	Unavailable func() bool     // while it is true, only health probes are served; nil: never
 	Console     ConsoleConfig
 
 	HandlerTimeout time.Duration // the deadline of Call.Context
@@ -86,7 +86,7 @@ type Config struct {
 	HTTP apiconfig.HTTP
 }
 
-// Edge takes every request from its first line to a handler or a proxy. It is safe for concurrent use.
+// Edge passes every request to a handler or a proxy. It is safe for concurrent use.
 type Edge struct {
 	cfg         Config
 	state       cluster.State
@@ -118,7 +118,7 @@ type Edge struct {
 	misdirected conn.Warning
 
 	callers *callers.Table
-	began   time.Time // callers has seen no earlier request
+	began   time.Time // the table of callers has no requests from before this time
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -157,7 +157,7 @@ func (e *Edge) Mount(routes []Route) {
 	}
 }
 
-// routing is a set of settings together with the proxies of its routes. It is immutable.
+// routing is one version of the settings together with the proxies of its routes. It is immutable.
 type routing struct {
 	live     *policy.Set
 	gateways map[*route.CompiledRoute]gatewayRow
@@ -171,8 +171,8 @@ type gatewayRow struct {
 	proxy Proxy
 }
 
-// Use puts a set into force, together with a proxy for each of its routes that has upstreams. Call it before the first request
-// and at each change; calls must not overlap. Requests that are admitted already finish with the previous set.
+// Use puts a set of settings into force, together with a proxy for each of its routes that has upstreams. Call it before the first request
+// and at each change; calls must not overlap. Requests that are already admitted finish with the previous set.
 func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 	next := &routing{live: set, gateways: make(map[*route.CompiledRoute]gatewayRow, len(proxies))}
 	for r, proxy := range proxies {

@@ -25,7 +25,7 @@ func (e *Edge) NewServer() *fasthttp.Server {
 	server.Handler, server.ErrorHandler = e.handle, e.ifUsed(e.handleBroken)
 	server.ExpectHandler, server.HeaderReceived = e.inTime(e.expect), headerReceived
 	server.MaxRequestBodySize, server.StreamRequestBody = web.MaxBody, true
-	server.Concurrency = 2 * e.cfg.HTTP.MaxConns // never reached: the acceptor is the bound
+	server.Concurrency = 2 * e.cfg.HTTP.MaxConns // never reached: the acceptor enforces the limit
 	return server
 }
 
@@ -58,8 +58,8 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 	return server
 }
 
-// ifUsed returns an ErrorHandler that closes a connection silently if no request has begun on it. A client that has connected
-// ahead would read a 408 as the answer to its first request. It retries after a closed connection, but not after an answer.
+// ifUsed returns an ErrorHandler that closes a connection without a response if no request has begun on it. A client that connected
+// in advance would read a 408 as the response to its first request. It retries after a closed connection, but not after a response.
 func (e *Edge) ifUsed(answer func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx, error) {
 	return func(ctx *fasthttp.RequestCtx, err error) {
 		if conn.Unused(ctx.Conn()) {
@@ -71,7 +71,7 @@ func (e *Edge) ifUsed(answer func(*fasthttp.RequestCtx, error)) func(*fasthttp.R
 	}
 }
 
-// inTime returns an ExpectHandler after which there is time to write 100 Continue.
+// inTime returns an ExpectHandler that renews the write deadline for 100 Continue.
 func (e *Edge) inTime(expect func(*fasthttp.RequestCtx) int) func(*fasthttp.RequestCtx) int {
 	return func(ctx *fasthttp.RequestCtx) int {
 		defer e.renewWriteDeadline(ctx)
@@ -79,8 +79,8 @@ func (e *Edge) inTime(expect func(*fasthttp.RequestCtx) int) func(*fasthttp.Requ
 	}
 }
 
-// renewWriteDeadline precedes 100 Continue and the answer to an unreadable request. fasthttp 1.81 writes these under the deadline of
-// the previous answer, which may have passed while the connection was idle. With fasthttp 1.84 this is no longer needed.
+// renewWriteDeadline runs before 100 Continue and the response to an unreadable request. fasthttp 1.81 writes these under the deadline of
+// the previous response, which may have passed while the connection was idle. With fasthttp 1.84 this is no longer needed.
 func (e *Edge) renewWriteDeadline(ctx *fasthttp.RequestCtx) {
 	_ = ctx.Conn().SetWriteDeadline(time.Now().Add(e.cfg.HTTP.WriteTimeout)) // fails only if the connection is closed
 }
@@ -124,7 +124,7 @@ func (e *Edge) handle(ctx *fasthttp.RequestCtx) {
 
 var errPanic = errors.New("handler panicked")
 
-// finish ends a call: it turns a panic into a 500, sets what every response carries and lets the call be used again.
+// finish ends a call: it turns a panic into a 500, sets what every response carries and releases the call for reuse.
 func (c *Call) finish() {
 	if r := recover(); r != nil {
 		c.edge.log.Error("handler panicked", "panic", fmt.Sprint(r), "route", c.Pattern(), "stack", string(debug.Stack()), c.LogIDs())
@@ -162,7 +162,7 @@ func (c *Call) finish() {
 	c.release()
 }
 
-// Pattern returns the route's method and pattern for the log. The path is never logged, because it may hold anything.
+// Pattern returns the route's method and pattern for the log. The path is never logged, because it may contain anything.
 func (c *Call) Pattern() string {
 	if c.route == nil {
 		return ""
@@ -208,7 +208,7 @@ func (e *Edge) dispatch(c *Call) error {
 		c.closeAfter = true
 		bad = web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	case envoy:
-		// What follows is a description, which is checked as such.
+		// The rest of the path is that of the original request, and is checked there.
 		end = e.routes.Find(path[:len(path)-len(rest)], &c.raw)
 	default:
 		end, c.need = e.target(c, c.forwardedHost(), &c.raw)
@@ -217,7 +217,7 @@ func (e *Edge) dispatch(c *Call) error {
 	if end != nil {
 		c.route = end.Pick(c.HTTP.Method())
 	}
-	hostless := misread == "" && len(c.HTTP.Request.Header.Host()) == 0 // a balancer's probe; routes for one host do not apply
+	hostless := misread == "" && len(c.HTTP.Request.Header.Host()) == 0 // a load balancer's probe; routes for one host do not apply
 	if (bad == nil || hostless) && c.route == nil && string(c.HTTP.Method()) == http.MethodOptions {
 		if c.route = e.ping(path); c.route != nil && bad != nil {
 			bad, configured = nil, nil
@@ -289,8 +289,8 @@ func (e *Edge) dispatch(c *Call) error {
 	return c.route.Handle(c)
 }
 
-// handleBroken answers what could not be read as a request; the connection closes after it. It shows the anonymous
-// policy of the peer and spends nothing: the headers that would say more may not have been read.
+// handleBroken responds to a request that could not be parsed, and the connection is then closed. The response shows the peer's
+// anonymous limit. Nothing is spent, because the headers that identify the caller may not have been read.
 func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	c := e.beginCall(ctx)
 	defer c.finish()
@@ -303,7 +303,7 @@ func (e *Edge) handleBroken(ctx *fasthttp.RequestCtx, err error) {
 	c.fail(e.brokenProblem(err))
 }
 
-// brokenProblem says what is wrong with what could not be read as a request.
+// brokenProblem returns the problem for a request that could not be parsed.
 func (e *Edge) brokenProblem(err error) *web.Problem {
 	var small *fasthttp.ErrSmallBuffer
 	var netErr net.Error
@@ -320,13 +320,13 @@ func (e *Edge) brokenProblem(err error) *web.Problem {
 	return web.NewProblem(http.StatusBadRequest, "malformed_request", "the request is not well-formed HTTP/1.1")
 }
 
-// httpLogger gives fasthttp's own messages, which are about connections, to the log.
+// httpLogger writes fasthttp's own messages, which are about connections, to the log.
 type httpLogger struct{ log *slog.Logger }
 
 func (l httpLogger) Printf(format string, args ...any) {
 	for i, arg := range args {
 		if err, ok := arg.(error); ok {
-			// Even with SecureErrorLogMessage, fasthttp quotes a malformed line of a request. That line may hold a credential.
+			// Even with SecureErrorLogMessage, fasthttp quotes a malformed line of a request. That line may contain a credential.
 			args[i], _, _ = strings.Cut(err.Error(), `"`)
 		}
 	}

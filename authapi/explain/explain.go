@@ -1,7 +1,7 @@
-// Package explain answers why requests were refused, on which node, and when the next one passes.
+// Package explain reports why requests were refused, on which node, and when the next one passes.
 //
-// Start with [Service.ForOperator] and [Service.Routes]. A question is one text. subject.go and search.go find out what it names,
-// and [Nodes] collects that subject's counters and refusals from all members. For operators, request.go adds the records of a request.
+// Start with [Service.ForOperator] and [Service.Routes]. A query is one string. subject.go and search.go find out what it names,
+// and [Nodes] collects that subject's counters and refusals from all members. For operators, request.go adds request log entries.
 //
 // A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
 // what does not exist. The counters of an address or of another member are not shown, because they also count requests for other

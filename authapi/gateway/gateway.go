@@ -1,37 +1,37 @@
-// Package gateway passes requests and WebSockets on to upstreams.
+// Package gateway proxies requests and WebSockets to upstreams.
 //
-// Start with [Gateway.Configure], then proxy.go for a request's way, outgoing.go for its headers and exchange.go for attempts. A
+// Start with [Gateway.Configure], then proxy.go for the request flow, outgoing.go for its headers and exchange.go for attempts. A
 // request arrives here after the edge has admitted it. docs/protect/gateway.md describes what users see.
 //
 // # Requests
 //
-// The upstream gets what the edge has checked: the path is not re-encoded, and the framing is made again. Headers that claim an
+// The upstream gets what the edge has checked: the path is not re-encoded, and the framing is regenerated. Headers that claim an
 // identity are removed from the client's request, so upstreams can trust them. Control characters in headers are refused in
-// both directions, because a recipient might end a line at them. Bodies are streamed, and timeouts bound idleness, not size. A
-// request that an upstream may have received is sent once more at most, and only if its method makes that harmless.
+// both directions, because a recipient might end a line at them. Bodies are streamed, and timeouts limit idle time, not size. A
+// request that an upstream may have received is retried at most once, and only if its method makes that harmless.
 //
 // # Connections
 //
 // The gateway keeps its own connections to upstreams. The handler writes the request, and one goroutine for each connection
-// reads the answer. A short request takes one write, and so does a short answer. Neither starts a goroutine or a timer. A long
+// reads the response. A short request takes one write, and so does a short response. Neither starts a goroutine or a timer. A long
 // body is sent by another goroutine, so an upstream that refuses an upload does not look broken.
 //
-// net/http's Transport needs more hand-overs between goroutines and about 100 allocations for each request. fasthttp's client
-// cannot read an answer while it sends the body, and does not notice that an idle connection was closed. The gateway also
-// reads an answer's header itself: net/http's parser allocates for each line, and fasthttp's refuses answers that net/http
+// net/http's Transport needs more handoffs between goroutines and about 100 allocations for each request. fasthttp's client
+// cannot read a response while it sends the body, and does not notice that an idle connection was closed. The gateway also
+// reads a response's header itself: net/http's parser allocates for each line, and fasthttp's refuses responses that net/http
 // accepts, such as those whose lines end with a bare LF.
 //
 // # Health
 //
 // There are no probes, because a probe tests only its own path and every node would send its own. An upstream that fails
 // several times in a row is ejected for a while. No status counts as a failure, because a client can provoke a 500 at will. A
-// client can provoke timeouts too, so one caller's timeouts eject an upstream only for that caller, and the last upstream in use is
+// client can provoke timeouts too, so one caller's timeouts eject an upstream only for that caller. The last upstream in use is
 // never ejected.
 //
 // # Transfers
 //
-// The route's idle_timeout bounds each pause of either side (upload.go, download.go). An upload or a response that takes long ends if
-// its caller loses access (watch.go). What is cut off must not look complete to its receiver, and its record says why (cutoffs.go).
+// The route's idle_timeout limits each pause of either side (upload.go, download.go). A long upload or response is aborted if its
+// caller loses access (watch.go). An aborted transfer must not look complete to its receiver. The request log has the cause (cutoffs.go).
 //
 // # Streams
 //
@@ -40,7 +40,7 @@
 //
 // WebSockets and event streams may never end, so their requests are checked again when credentials or settings change
 // (streams.go). Without that, a revoked key would work as long as its connection lasts. Ending all streams instead would let one
-// revocation disconnect every client. An answer whose cost is read from it is left alone, because it pays at its end.
+// revocation disconnect every client. A response that states its cost is not interrupted, because it is charged at its end.
 package gateway
 
 import (
@@ -107,7 +107,7 @@ func New(cfg Config) *Gateway {
 
 // State is the part of the replicated state that the gateway reads.
 type State interface {
-	// Epoch returns a number that changes whenever a credential may have ended.
+	// Epoch returns a number that changes whenever a credential may have become invalid.
 	Epoch() uint64
 }
 
@@ -129,7 +129,7 @@ type history struct {
 	saidWebSocket, saidHandshake, saidUpgrade atomic.Bool // see noteDroppedUpgrade
 }
 
-// Serve passes an admitted request on to an upstream.
+// Serve forwards an admitted request to an upstream.
 func (r *proxy) Serve(c *edge.Call) error { return r.gateway.proxy(c, r) }
 
 // Configure returns a proxy for each route of set that has upstreams. A route whose upstreams have not changed keeps their
@@ -165,11 +165,11 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 	}
 }
 
-// maxIdleDrain bounds what a route's idle_timeout adds to a stop. Routes with endless streams have hours there, and a service manager
+// maxIdleDrain is the most that a route's idle_timeout adds to a shutdown. Routes with endless streams have hours there, and a service manager
 // would kill the node first.
 const maxIdleDrain = 10 * time.Minute
 
-// answerTime returns how long a stop waits for the route's answers.
+// answerTime returns how long a shutdown waits for the route's responses.
 func (r *proxy) answerTime() time.Duration {
 	return max(r.pool.timeout, min(r.Settings.IdleTimeout, maxIdleDrain))
 }
@@ -188,7 +188,7 @@ func (g *Gateway) LongestRunningTimeout() (longest time.Duration) {
 }
 
 // EndEarlierSubscriptions ends the WebSockets and the event streams of GET requests that [conn.Earlier] selects, unless their cost is
-// read from the answer. That includes those whose answer has not begun yet. It does not wait.
+// read from the response. That includes those whose response has not begun yet. It does not wait.
 func (g *Gateway) EndEarlierSubscriptions() {
 	g.streams.stopping.Store(true)
 	g.streams.endStopped()

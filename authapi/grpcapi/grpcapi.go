@@ -9,6 +9,6 @@
 // Authorized callers are trusted about the requests that they describe and the descriptors that they send. So restrict the
 // listener to proxies and services, by a token, client certificates or the network.
 //
-// A stream of the health service never ends by itself, so [Server.Shutdown] ends it. Otherwise one stream would delay the
+// A stream of the health service never ends on its own, so [Server.Shutdown] ends it. Otherwise one stream would delay the
 // shutdown until its deadline.
 package grpcapi

@@ -1,7 +1,7 @@
 // Package histogram counts durations in buckets with fixed bounds, as Prometheus' histograms do.
 //
 // Start with [New]. [Histogram.Observe] takes no lock and allocates nothing. Its counters are spread over stripes, so that
-// different processors rarely write to one cache line. [Histogram.Read] adds the stripes up.
+// different CPUs rarely write to one cache line. [Histogram.Read] adds the stripes up.
 //
 // Prometheus' own histograms are not used, because all requests would share their cache lines.
 package histogram

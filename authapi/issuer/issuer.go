@@ -7,7 +7,7 @@
 // A token chooses only among the configured issuers and among their keys. It cannot bring a key or a URL, and the type
 // of the key limits the algorithm. No algorithm with a shared secret is accepted.
 //
-// Each issuer has its own connections, goroutine and bounds, so a slow issuer delays only its own new tokens. Keys are
+// Each issuer has its own connections, goroutine and limits, so a slow issuer delays only its own new tokens. Keys are
 // kept on disk, and stay valid until the issuer publishes a set without them. The JWKS clients of libraries do neither,
 // so go-jose only decodes keys here, and golang-jwt checks signatures. object.go reads the claims, because
 // encoding/json accepts repeated names and would add a large part of the signature's cost.

@@ -1,14 +1,14 @@
-// Package keycheck answers callers who hold somebody else's credential: services that verify it, and scanners that found it.
+// Package keycheck serves callers that have another party's credential: services that verify it, and scanners that found it.
 //
 // A verification uses the cache and the limits of the forward-auth check ([edge.Call.OnBehalf]). A credential that the caller may
-// not know about gets the same answer as an unknown one, and its holder spends nothing.
+// not know about gets the same response as an unknown one, and its holder spends nothing.
 //
-// The service pays only for calls that find a valid credential. Otherwise a stranger, or a customer over its limit, could use up
-// the service's limit and so shut out all other customers. A wrong credential spends from the address that the service names,
+// The service pays only for calls that find a valid credential. Otherwise an anonymous client, or a customer over its limit, could use up
+// the service's limit and so shut out all other customers. An invalid credential spends from the address that the service names,
 // never from the service's own address.
 //
-// A report of a leak needs no credential, because the secret itself is the proof. Its answer never says whether a key exists.
-// A scanner may not send a refused report again, so the keys in it are handled before any error is answered.
+// A report of a leak needs no credential, because the secret itself is the proof. Its response never reveals whether a key exists.
+// A scanner may not send a refused report again, so the keys in it are handled before any error is returned.
 package keycheck
 
 import (

@@ -1,16 +1,16 @@
-// Package openapi holds the OpenAPI document of the public API. A test in package authapi compares it with the route table.
+// Package openapi contains the OpenAPI document of the public API. A test in package authapi compares it with the route table.
 //
-// The document is joined from the JSON files in this folder, one for each part of the API. base.json has the metadata and the common
+// The document is joined from the JSON files in this directory, one for each part of the API. base.json has the metadata and the common
 // components. The parts are OpenAPI with these short forms:
 //
-//	"security": "anyCredential"                          a name from shared.security, in place of the list
-//	"parameters": ["organizationID", {"name": …}]        names from shared.parameters, among the call's own parameters
-//	"responses": {"200": {…}, "errors": [401, 429]}      statuses from shared.errors, after the call's own responses
+//	"security": "anyCredential"                          a name from shared.security, instead of the list
+//	"parameters": ["organizationID", {"name": …}]        names from shared.parameters, among the endpoint's own parameters
+//	"responses": {"200": {…}, "errors": [401, 429]}      statuses from shared.errors, after the endpoint's own responses
 //
 // Any part may define such names in its member "shared". shared.json has those that several parts use. Every response also gets
 // X-Request-Id and the six limit headers, so it lists only its other headers.
 //
-// The parts are not valid OpenAPI by themselves. Call [Document], or run `go run ./authapi/openapi/print`.
+// The parts are not valid OpenAPI on their own. Call [Document], or run `go run ./authapi/openapi/print`.
 package openapi
 
 import (

@@ -1,7 +1,7 @@
-// Package operator has what operators and the leader do with accounts, outside the public API.
+// Package operator implements the admin commands for accounts and the leader's maintenance, outside the public API.
 //
 // Start with commands.go for single changes, [Service.Import] for accounts from other systems, and [Service.Maintain] for the
-// leader's upkeep. authapi.Server embeds [Service], so each exported method of Service is part of that package's API too.
+// leader's maintenance. authapi.Server embeds [Service], so each exported method of Service is part of that package's API too.
 //
 // Nothing here checks permissions: the admin listener does that before it calls. Commands that take an [Operator] name it in
 // the audit log. An error of type *web.Problem can be shown to the operator; other errors are for the log, unless a method
@@ -11,15 +11,15 @@
 //
 // The signing key is rotated on schedule, by command, or because the configured algorithm has changed. A new key is published
 // [KeyLead] before it signs. Otherwise programs that cache the key set would refuse the first new tokens. The previous key then
-// verifies for one token lifetime and one minute more. At most four keys verify at once. Beyond that, a scheduled rotation
+// verifies for one token lifetime and one minute more. At most four keys verify at a time. Beyond that, a scheduled rotation
 // waits and a command is refused.
 //
 // # Re-encryption
 //
 // After [Service.RotateSecretsKey], the leader re-encrypts the refresh key, the signing keys, the gossip keys and the stored
-// answers of idempotent requests, a part in each round. Its position is not replicated: a new leader starts again and skips
+// responses of idempotent requests, a part in each round. Its position is not replicated: a new leader starts again and skips
 // what is done. The work is complete after two passes in a row find nothing. One pass is not enough, because a node that has
-// not yet seen the new key may still encrypt an answer under the previous one.
+// not yet seen the new key may still encrypt a response under the previous one.
 package operator
 
 import (

@@ -4,9 +4,9 @@
 //
 // # Permissions
 //
-// [Service.Allow] answers 404 for another customer's organization, so ids cannot be probed. It does so before scopes, page
-// bounds or the body's fields are checked. That is why routes with an id name no scope: the edge would check it first and
-// answer 403.
+// [Service.Allow] returns 404 for another customer's organization, so ids cannot be probed. It does so before scopes, page
+// limits or the body's fields are checked. That is why routes with an id name no scope: the edge would check it first and
+// return 403.
 //
 // Commands carry an [Actor], and the state machine checks the permission again. Otherwise a member who was just removed could
 // still make a change through a node that lags behind.
@@ -17,18 +17,18 @@
 // reveals the secret, nor change a key with more scopes. It may revoke such a key. [state.KeyBounds] adds the rules for
 // owners, networks and test keys.
 //
-// A key that another key made ends with its maker and loses the scopes that its maker loses, because a thief's first step is to
-// make another key. So the revocation time, expiry and scopes of a key that is read may come from its makers. Keys also stop
+// A key that another key created is revoked with its parent and loses the scopes that its parent loses, because a thief's first step is to
+// create another key. So the revocation time, expiry and scopes of a key that is read may come from its ancestors. Keys also stop
 // working while the user they descend from is disabled. Who rotated a key does not matter; otherwise revoking the key of a
 // nightly rotation job would revoke all keys.
 //
-// Keys with an owner are only suspended when their maker is revoked, because anybody can cause that with a leak report. keyrestore.go
-// enables them again. A key that a key with an owner made follows its maker's limit and metadata ([state.APIKey.Inherit]). keyeffect.go
+// Keys with an owner are only suspended when their parent is revoked, because anyone can cause that with a leak report. keyrestore.go
+// enables them again. If its parent has an owner, a key inherits the parent's limit and metadata ([state.APIKey.Inherit]). keyeffect.go
 // refuses changes that all this would leave without effect.
 //
 // # Audit log
 //
-// An export holds one page in memory, whatever the size of the log. If its credential is revoked, the export breaks off with an
+// An export holds one page in memory, whatever the size of the log. If its credential is revoked, the export is aborted with an
 // error, because a stream that ended normally would look complete.
 package organization
 

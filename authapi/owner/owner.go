@@ -1,8 +1,8 @@
 // Package owner manages an organization's customers: their plans, billing days, overrides and suspensions.
 //
-// Start with [Service.Routes]. The operators' calls and imports use the same methods of [Service], which check no permissions.
+// Start with [Service.Routes]. The admin endpoints and imports use the same methods of [Service], which check no permissions.
 //
-// A change carries only the fields that were sent, and the state machine applies them to the present record. So two changes of
+// A change carries only the fields that were sent, and the state machine applies them to the current record. So two changes of
 // different fields both take effect. The state machine also decides If-Match, and checks the caller and the seller again.
 //
 // Requests do not come here for an owner's terms: package credential caches those with each key.

@@ -15,23 +15,23 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// mostCharges is MaxCharges with room for a key's ceiling, for a narrower limit of each further key in its chain of makers, and for
+// mostCharges is MaxCharges plus capacity for a key's ceiling, for a narrower limit of each further key among its ancestors, and for
 // the limit of guardUnpaid.
 const mostCharges = MaxCharges + state.MaxKeyChain + 1
 
-// Request is what a Decision has to know of a request, apart from who pays.
+// Request is what a Decision needs to know about a request, apart from who pays.
 type Request struct {
 	Route *route.CompiledRoute // nil if no configured route covers the request
-	Sent  *route.CompiledRoute // of the path as it came; Route may be that of another reading
+	Sent  *route.CompiledRoute // matches the path as sent; Route may match another interpretation of it
 	From  netip.Addr
-	// Claimed means that the address is only the word of the payer's organization. A policy by address then has a separate
-	// bucket for it, or anybody could use up the limit of any address.
+	// Claimed means that the payer's organization has supplied the address, which is not verified. A policy by address then has a separate
+	// bucket for it. Otherwise any caller could use up the limit of any address.
 	Claimed bool
 	// NoDraw makes Take return ErrWouldWait if the request has a quota and would have to wait.
 	NoDraw bool
-	// Proxied means that the gateway will see the answer. Only then does a policy take its advance.
+	// Proxied means that the gateway will see the response. Only then does a policy take its advance.
 	Proxied bool
-	// Denied means that the request lacks a permission, so that it spends no quota and no limit that others share.
+	// Denied means that the request is missing a permission, so that it spends no quota and no limit that others share.
 	Denied bool
 	// Serves means that the request is for an application, and not for Sluice's own API. Only then does it take slots and spend
 	// balances.
@@ -43,7 +43,7 @@ type Request struct {
 	NoBasicLimit bool
 	// Now is the request's time, and Expires is when its key expires, or 0. Both are in Unix milliseconds.
 	Now, Expires int64
-	// BodyBytes is the most that the body of a proxied request can have.
+	// BodyBytes is the maximum size of a proxied request's body.
 	BodyBytes int64
 	// Stated is the cost that a service states, or 0. The policies with a price charge it. If there are none, all do.
 	Stated int64
@@ -51,7 +51,7 @@ type Request struct {
 	Tag string
 	// Hold is nil unless a service will state the cost later. A request that is Denied has none.
 	Hold *Hold
-	// Trust says which buckets take Stated and Hold.
+	// Trust determines which buckets take Stated and Hold.
 	Trust Trust
 }
 
@@ -62,7 +62,7 @@ type Decision struct {
 
 	limits Limits
 	live   *Set   // the settings that were in force when the request began
-	payer  *Payer // nil without a good credential
+	payer  *Payer // nil without a valid credential
 
 	// The three arrays have one entry for each policy: first the windows, then slots, balances and shadow policies.
 	policies  [mostCharges]*Limit
@@ -74,7 +74,7 @@ type Decision struct {
 	rates     subset     // the buffer of takeRates
 	admission *Admission // reused, unless it is kept
 
-	cost    int64 // of the route, or what a service states in its place
+	cost    int64 // of the route, or what a service states instead
 	sold    bool  // the request is for something that quotas pay for
 	priced  bool  // a service states the cost, and a policy with a price selects the request
 	guardAt int   // the position of the limit of guardUnpaid, or 0
@@ -87,12 +87,12 @@ type Decision struct {
 
 	set        *policySet               // nil: the layer's policy is alone
 	made       packedLimit              // a limit that exists only for this request
-	key        keyLimits                // room for the limits of the payer's key
+	key        keyLimits                // storage for the limits of the payer's key
 	overridden [mostCharges]packedLimit // by the position in policies
 	// Buffers for a bucket's subject. Local variables would escape to the heap.
 	subject []byte
 	address [16]byte
-	text    []byte // room for the value of a header
+	text    []byte // buffer for the value of a header
 }
 
 // Reset empties the decision, so that it keeps neither settings nor a credential alive.
@@ -130,10 +130,10 @@ func (d *Decision) At(i int) (name string, charge *limiter.Charge, outcome limit
 }
 
 // add appends an enforced policy, and replaces the charge's cost with the policy's advance. Compile ensures that there
-// is room. Windows must be added before slots and balances.
+// is capacity. Windows must be added before slots and balances.
 func (d *Decision) add(p *Limit, charge limiter.Charge) {
 	if !windowless(p.Rule) {
-		// The upstream's answer can still change the charge, so its period must not be closed for invoices before then.
+		// The upstream's response can still change the charge, so its period must not be closed for invoices before then.
 		charge.Provisional = d.Proxied && !charge.Quota.IsZero()
 		charge.Estimate = d.readsAnswer(p)
 		d.windows++
@@ -177,7 +177,7 @@ func (d *Decision) addID(p *Limit, id string, of Tenant, cost int64) {
 }
 
 // applied returns a configured policy with the limit that it has for this request, or nil if it does not count the request.
-// An overridden limit is made in the room of the next free position, so the caller must add it there or drop it.
+// An overridden limit is stored at the next free position, so the caller must add it there or drop it.
 func (d *Decision) applied(p *Limit) *Limit {
 	switch {
 	case !d.selects(p), d.skips(p), d.costsNothing(p), d.skipsDistrusted(p):
@@ -203,14 +203,14 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 		c := p.charge(d.limits, &s, max(cost, 1))
 		quotaOrBalance := !c.Quota.IsZero() && !p.isSlots() // a charge for slots has a Quota too
 		if quotaOrBalance && d.free() {
-			continue // a free request must neither spend credits nor be refused for lack of them
+			continue // a free request must neither spend credits nor be refused because there are none
 		}
 		d.add(p, c)
 	}
 	d.subject = s.buf[:0] // the buffer may have grown
 }
 
-// GatherOwn adds the limit of a credential's layer, plan or key with its ceiling and its makers' limits, and no
+// GatherOwn adds the limit of a credential's layer, plan or key with its ceiling and its ancestors' limits, and no
 // configured policy.
 func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.payer = p
@@ -225,7 +225,7 @@ func (d *Decision) GatherOwn(p *Payer, cost int64) {
 	d.addNarrower(p, cost)
 }
 
-// addNarrower appends the lower limits of the further keys in a chain of makers.
+// addNarrower appends the lower limits of the further keys among a key's ancestors.
 func (d *Decision) addNarrower(p *Payer, cost int64) {
 	for i := range p.narrower {
 		child := d.key.child(d.live, p, i)
@@ -252,7 +252,7 @@ func (d *Decision) addOwn(limit *Limit, id string, cost int64) {
 	}
 }
 
-// GatherPayer adds every limit that selects a request with a good credential. cost is the route's. A cost of 0 spends
+// GatherPayer adds every limit that selects a request with a valid credential. cost is the route's. A cost of 0 spends
 // no quota, and one unit of each rate.
 func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.routeCost = cost
@@ -279,12 +279,12 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 	d.gatherSet(set, cost)
 }
 
-// GatherAddress adds what a request without a good credential spends from. open means that the request may pass without one.
+// GatherAddress adds the limits for a request without a valid credential. open means that the request may pass anonymously.
 // Otherwise only policies by address count it, so that it cannot use up a limit that others share.
 func (d *Decision) GatherAddress(open bool, cost int64) {
 	p := d.addressLimits().anonymous
 	if !open && Never(p.Rule, cost) {
-		cost = 1 // or the client would always get a 429 in place of its 401
+		cost = 1 // otherwise the client would always get a 429 instead of its 401
 	}
 	d.gatherAddress(p, open, cost)
 }
@@ -316,7 +316,7 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 		group = d.live.policies.open
 	}
 	// A request that may not pass reaches no upstream, so it must pay no advance. It is not sold either: a quota that
-	// counts wrong credentials must keep its charge although the request fails.
+	// counts invalid credentials must keep its charge although the request fails.
 	d.Proxied = d.Proxied && open
 	d.sold = open && d.Route != nil
 	d.cost = cost
@@ -329,7 +329,7 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 // addAddress appends p, which is a layer's policy, and counts by the client's address.
 func (d *Decision) addAddress(p *Limit, cost int64) {
 	if d.exempt() {
-		d.waived = p // p is still added, because every answer has the headers of a limit
+		d.waived = p // p is still added, because every response has the headers of a limit
 	}
 	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.live.AddressKey(d.From, &d.address), Tenant{}, cost))
 }
@@ -424,7 +424,7 @@ func (d *Decision) tighter(i, j int) bool {
 	return Tighter(d.policies[i], &d.verdicts[i], d.policies[j], &d.verdicts[j])
 }
 
-// Tighter reports whether the headers should show pa rather than pb. A refusal comes first, and of two refusals the one with
+// Tighter reports whether the headers should show pa rather than pb. A refusal wins, and of two refusals the one with
 // the longer wait. Otherwise the smaller remaining fraction of the limit wins. The longer window breaks a tie.
 func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool {
 	longer := pa.Rule.Length() > pb.Rule.Length()
@@ -474,10 +474,10 @@ func (d *Decision) RetryAfter() int64 {
 }
 
 // ErrRefused means that a limit has refused the request. It is not a Problem, so that package edge can write the 429 without allocating:
-// under attack this is the most frequent answer.
+// under attack this is the most frequent response.
 var ErrRefused = errors.New("refused by a limit")
 
-// WriteHeaders sets the limit headers: the X-RateLimit trio and window of the tightest policy, and the two fields of
+// WriteHeaders sets the limit headers: the four X-RateLimit headers of the tightest policy, and the two fields of
 // draft-ietf-httpapi-ratelimit-headers, which list all that are enforced. Slots are only in RateLimit-Policy, and balances have
 // their own header. now is in Unix seconds. debugHeader is [LimitConfig.DebugHeader].
 func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHeader bool) {
@@ -529,7 +529,7 @@ func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHead
 }
 
 // AppendState appends the policy's item of RateLimit. Versions 8 to 11 of the draft call the available units r and the seconds
-// that they are for t; version 12 calls them a and w, and its clients ignore an item without a. Both ignore parameters that
+// for which they apply t; version 12 calls them a and w, and its clients ignore an item without a. Both ignore parameters that
 // they do not know.
 func (p *Limit) AppendState(b []byte, available, window int64) []byte {
 	b = strconv.AppendInt(append(b, p.head...), available, 10)
@@ -544,7 +544,7 @@ func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
 }
 
 // Shown returns a verdict's values for the headers: the units left, the reset in Unix seconds, and the seconds to wait. The
-// reset of a refusal is when the request passes. Otherwise it is when the whole limit is there again.
+// reset of a refusal is when the request would pass. Otherwise it is when the whole limit is available again.
 func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
 	remaining = min(max(v.Remaining, 0), p.capacity())
 	reset = Reset(p.Rule, v, now)

@@ -18,24 +18,24 @@ import (
 type EndKind uint8
 
 const (
-	// Passed means that Sluice has done its own part: it has answered a check or a call, or has handed the request on.
+	// Passed means that Sluice has done its own part: it has handled a check or an API request, or has forwarded the request.
 	Passed EndKind = iota
-	// Undone means that the request must count nowhere, for example because this node answers 503.
+	// Undone means that the request must not be counted, for example because this node returns 503.
 	Undone
-	// Failed means that Sluice answers with another error, and that no upstream has handled the request.
+	// Failed means that Sluice responds with another error, and that no upstream has handled the request.
 	Failed
 	// WrongPassword is Failed for a sign-in. The guard counts such failures.
 	WrongPassword
-	// Unserved means that an upstream has not answered a request that cannot have caused expensive work: a HEAD, or a
-	// request whose body the upstream did not take.
+	// Unserved means that an upstream has not responded to a request that cannot have caused expensive work: a HEAD, or a
+	// request whose body the upstream did not read.
 	Unserved
 	// Unanswered means that an upstream got the whole request, and has not answered.
 	Unanswered
-	// Answering means that the header of an upstream's answer has come, and that the body is still being read.
+	// Answering means that the header of an upstream's response has arrived, and that the body is still being read.
 	Answering
-	// Answered means that an upstream's answer has ended, complete or broken off.
+	// Answered means that an upstream's response has completed or was interrupted.
 	Answered
-	// Cut means that this node has cancelled the request, because it stops or has lost the request's slots.
+	// Cut means that this node has cancelled the request, because it is stopping or has lost the request's slots.
 	Cut
 	// Killed means that the process has died. No code runs then, so it describes what the usage report shows.
 	Killed
@@ -43,14 +43,14 @@ const (
 	Settled
 )
 
-// Ending says what has become of an admitted request.
+// Ending describes how an admitted request has ended.
 type Ending struct {
 	Kind   EndKind
-	Status int           // of the upstream's answer; 0 without one
-	Answer *price.Answer // required with a Status, if a policy reads its cost from the answer
-	Tag    string        // that the answer has stated
-	Cost   int64         // that the settlement has stated
-	// GatewayStatus is 502 or 504 if the client gets that error of the gateway, and no part of an upstream's answer. Otherwise it is 0.
+	Status int           // of the upstream's response; 0 without one
+	Answer *price.Answer // required with a Status, if a policy reads its cost from the response
+	Tag    string        // stated by the response
+	Cost   int64         // stated by the settlement
+	// GatewayStatus is 502 or 504 if the client gets that gateway error and no part of an upstream's response. Otherwise it is 0.
 	GatewayStatus int
 }
 
@@ -59,10 +59,10 @@ type tariff struct {
 	advance   int64       // what the policy takes at admission
 	routeCost int64       // what it charges without a stated cost: usually the route's cost
 	least     int64       // a fixed price, which a settlement can raise but not lower; see quota.HoldPart.Least
-	prices    *price.List // nil unless the answer decides the cost
+	prices    *price.List // nil unless the response decides the cost
 	refund    statuses    // the statuses for which the request pays nothing
 
-	byTag   bool // the answer's tag chooses among the prices
+	byTag   bool // the response's tag chooses among the prices
 	stated  bool // a service has stated routeCost
 	held    bool // the settlement of a hold states the cost
 	sold    bool // a customer's quota or balance
@@ -71,32 +71,32 @@ type tariff struct {
 	signIn  bool // the policy for sign-ins
 }
 
-// basis says what an amount rests on.
+// basis describes how an amount was determined.
 type basis uint8
 
-// unstated reports whether the amount was estimated or waived, because no answer has stated a final cost.
+// unstated reports whether the amount was estimated or waived, because no response has stated a final cost.
 func (b basis) unstated() bool { return b != notYet && b != fixed && b != asStated }
 
 const (
 	notYet    basis = iota // a later ending decides; all other amounts are final
 	fixed                  // the route's cost or a fixed price, or nothing for a request that was not served
-	asStated               // by the upstream's answer, or by a service
+	asStated               // by the upstream's response, or by a service
 	byDefault              // the upstream should have stated it
 	waived                 // less than usual, because the upstream or this node has failed
 	byEvents               // a stream has no final cost, so its events were counted
-	byBytes                // a plain answer has broken off, so its bytes were counted
+	byBytes                // a non-streaming response was interrupted, so its bytes were counted
 	unasked                // byDefault, because the gateway could not make the request ask for its usage
 )
 
-// basisNames has the words of a request's record.
+// basisNames has the names that the request log shows.
 var basisNames = [...]string{
 	fixed: requestlog.BasisFixed, asStated: requestlog.BasisStated, byDefault: requestlog.BasisDefault, waived: requestlog.BasisWaived,
 	byEvents: requestlog.BasisEvents, byBytes: requestlog.BasisBytes, unasked: requestlog.BasisUnreadableRequest,
 }
 
-// pays returns what the policy charges in all for a request with this ending. It changes nothing.
+// pays returns what the policy charges in total for a request with this ending. It changes nothing.
 func (t *tariff) pays(e *Ending) (int64, basis) {
-	awaitsEnd := t.prices != nil || t.held || t.slots // of the answer, or of the hold
+	awaitsEnd := t.prices != nil || t.held || t.slots // of the response, or of the hold
 	switch {
 	case e.Kind == Passed && awaitsEnd:
 		return 0, notYet
@@ -106,12 +106,12 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 		return 0, fixed
 	case t.refunds(e):
 		return 0, waived
-	case e.Kind == Cut && e.Status == 0: // no answer had begun, so the client gets a 503
+	case e.Kind == Cut && e.Status == 0: // no response had begun, so the client gets a 503
 		return 0, waived
 	}
 	switch e.Kind {
 	case Failed, WrongPassword:
-		if t.sold { // the customer has got nothing
+		if t.sold { // the customer has received nothing
 			return 0, fixed
 		}
 		// If wrong passwords spent sign-ins, a script with an old password would lock out everyone at its address.
@@ -143,7 +143,7 @@ func (t *tariff) refunds(e *Ending) bool {
 	return t.refund.has(e.Status) || t.refund.has(e.GatewayStatus)
 }
 
-// paysForAnswer is pays for a policy that reads its cost from the answer.
+// paysForAnswer is pays for a policy that reads its cost from the response.
 func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	row := t.prices.For(e.Tag)
 	switch {
@@ -153,7 +153,7 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	case t.byTag && e.Kind == Cut && e.Tag == "" && !row.Finder.CountsEvents(e.Answer):
 		// The price for an unknown tag is usually the highest, and it is this node's fault that the tag is unknown.
 		return 0, waived
-	case row.Finder == nil: // a fixed price, or the route's cost, holds even if the answer breaks off
+	case row.Finder == nil: // a fixed price, or the route's cost, applies even if the response is interrupted
 		return row.CostOr(t.routeCost), fixed
 	}
 
@@ -179,14 +179,14 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	case outcome == price.Unasked:
 		return max(stated, defaultCost), unasked
 	case e.Kind == Cut, outcome == price.ProviderFault:
-		// The customer must not pay the default cost for an answer that this node or the provider broke off.
+		// The customer must not pay the default cost for a response that this node or the provider interrupted.
 		return stated, waived
 	case outcome == price.Unserved:
-		// An error, or an answer without a body, must not cost as much as an expensive answer.
+		// An error, or a response without a body, must not cost as much as an expensive response.
 		return max(stated, t.routeCost), fixed
 	default:
 		// The upstream may have done more than it has stated. If only the stated cost counted, a client could ask for
-		// an answer without token counts, and get it for nothing.
+		// a response without token counts, and get it for free.
 		return max(stated, defaultCost), byDefault
 	}
 }
@@ -194,7 +194,7 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 // countsUnits reports whether a usage report without a policy shows the route's cost for a request with this ending.
 // It does if the request spends its quotas, or would if it had any.
 func countsUnits(items []item, e *Ending) bool {
-	if e.Status == 0 { // without an answer, quotas differ only in their refund lists
+	if e.Status == 0 { // without a response, quotas differ only in their refund lists
 		anyQuota := tariff{advance: 1, routeCost: 1, sold: true}
 		units, _ := anyQuota.pays(e)
 		if units == 0 {
@@ -205,7 +205,7 @@ func countsUnits(items []item, e *Ending) bool {
 	for i := range items {
 		it := &items[i]
 		switch {
-		case it.shadow: // a policy that is only tried out must not change an invoice
+		case it.shadow: // a shadow policy must not change an invoice
 		case it.refunds(e):
 			refunded = true
 		case it.sold: // one quota or balance that keeps its charge outweighs the refunds of the others
@@ -218,7 +218,7 @@ func countsUnits(items []item, e *Ending) bool {
 // statuses lists HTTP statuses such as 429, and classes by their first digit.
 type statuses []int
 
-// parseStatuses reads texts such as "429" and "5xx". It leaves out those that name no error.
+// parseStatuses parses strings such as "429" and "5xx". It skips those that are not error statuses.
 func parseStatuses(texts []string) (list statuses) {
 	for _, text := range texts {
 		if text == "4xx" || text == "5xx" {

@@ -16,12 +16,12 @@
 // A bucket's identity has the policy's original name, window, algorithm and dimensions, but not its limit. So a lowered limit still sees
 // what was spent. A plan has one limit; further windows are policies that name the plan.
 //
-// A request without the right to pass counts only in policies by address. Otherwise a stranger could use up a limit that the
+// A request without the right to pass counts only in policies by address. Otherwise an anonymous client could use up a limit that the
 // callers of a route share.
 //
 // A route can be free of the layer's policy (basic.go), and a policy can count by values that the caller chooses (chosen.go).
 //
-// Calls that manage keys, sessions and accounts spend from no quota (managing.go). Neither do requests for which the customer
+// Requests that manage keys, sessions and accounts spend from no quota (managing.go). Neither do requests for which the customer
 // gets nothing (spending.go). An owner's plan and overrides change a policy's limit, and never its bucket (terms.go).
 //
 // Shadow policies are charged after the enforced ones have admitted the request. Each is charged alone, to show what it would

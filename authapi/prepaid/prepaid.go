@@ -1,6 +1,6 @@
-// Package prepaid serves the calls about balances, their grants and holds.
+// Package prepaid serves the endpoints for balances, their grants and holds.
 //
-// Start with [Service.Routes]. The operators' calls use the same methods of [Service], which check no permissions. The state machine
+// Start with [Service.Routes]. The admin endpoints use the same methods of [Service], which check no permissions. The state machine
 // decides every change, and checks the caller of a change to a balance again.
 //
 // Requests that spend a balance do not come here: package policy charges them.

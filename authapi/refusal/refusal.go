@@ -1,10 +1,10 @@
 // Package refusal remembers the last requests that a node has refused.
 //
 // Start with [Memory.Add] and [Memory.Find]. The audit log has only some refusals, because an attacker decides how many there
-// are. This memory is bounded, and ends with the process.
+// are. This memory is bounded, and is lost when the process exits.
 //
 // A refusal is kept in two places. The slot of its bucket or address holds that client's last four, so one client's flood does
-// not push out the refusals of the others. A ring holds the node's last two thousand or so, so that every request of a short
+// not evict the refusals of the others. A ring holds the node's last two thousand or so, so that every request of a short
 // burst is found. Each slot and each part of the ring has its own lock. A slot is allocated once, at its first use.
 //
 // Checks, whose callers choose the keys, have separate slots (checks.go).

@@ -1,7 +1,7 @@
 // Package requestlog keeps a record of each request that a node has decided.
 //
-// Start with [Log.Add] and [Log.Find]. The records lie in memory of a fixed size, and the newest replace the oldest. Failed requests
-// have their own half, so they reach further back. The access log reads the same memory through a [Tail]. So a request does the same
+// Start with [Log.Add] and [Log.Find]. The records are stored in memory of a fixed size, and the newest replace the oldest. Failed requests
+// have their own half, so they are kept longer. The access log reads the same memory through a [Tail]. So a request does the same
 // work whether the access log is on or off, and never waits for it.
 //
 // A record has no secret, query or body. Its callers leave out headers and bodies, and [Log.Add] cleans the rest (redact.go).

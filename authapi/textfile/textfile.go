@@ -3,7 +3,7 @@
 // Start with [ReadFile] or [Decode]. Text must be UTF-8. A leading byte-order mark is dropped; otherwise it would become an
 // invisible part of a secret or a name. Errors never quote the text. [Lookalike] explains characters that come from copying.
 //
-// The package stands apart so that all readers of such text follow the same rules. It imports only the standard library.
+// The package is separate so that all readers of such text follow the same rules. It imports only the standard library.
 package textfile
 
 import (

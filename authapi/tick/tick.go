@@ -1,6 +1,6 @@
 // Package tick lets periodic work share its wake-ups.
 //
-// Waking a sleeping Go process takes more processor time than most periodic work does. Loops therefore wait for [Next] instead
+// Waking a sleeping Go process takes more CPU time than most periodic work does. Loops therefore wait for [Next] instead
 // of keeping a ticker each. A wait never lasts longer than the given duration, even if the system clock is set meanwhile.
 package tick
 

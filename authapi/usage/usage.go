@@ -3,7 +3,7 @@
 // Start with [Service.Report] and [Service.Top]. Package meter counts on each node, uploader.go moves the counts into the
 // replicated state, and reports read that state. So usage outlives any one node, and it is part of backups.
 //
-// # How new a report is
+// # Freshness of reports
 //
 // Before a report, every node is asked to send what it has counted. A node with many unsent counts declines, because a batch costs
 // less per key the larger it is. The report says up to when it is complete. [meter.Schedule] decides when such a batch is sent.
@@ -11,7 +11,7 @@
 // # Days and hours
 //
 // Rows are stored by the days of UTC. Each of their cells has the instant at which its hour begins, and belongs to the report whose
-// range holds that instant. So reports that meet add up. Old hours are summed up separately before and after the local midnight.
+// range contains that instant. So adjacent reports add up. Old hours are summed up separately before and after the local midnight.
 // If an owner has a time zone, its midnight counts too, and reports about that owner follow it (span.go).
 //
 // # The last use of a key
@@ -22,7 +22,7 @@
 // # Whose rows a caller sees
 //
 // A row's name begins with its day and organization, and a query of one organization reads only names with that beginning.
-// Filters and cursors can only take rows away. A test key always has the filter for test keys. Rows do not store the environment:
+// Filters and cursors can only remove rows. A test key always has the filter for test keys. Rows do not store the environment:
 // it is read from the key.
 //
 // # Memory

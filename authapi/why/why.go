@@ -1,4 +1,4 @@
-// Package why keeps programs compiling that name the types in the signatures of authapi.Server.Why and authapi.Config.Nodes.
+// Package why exists so that programs still compile if they name the types in authapi.Server.Why and authapi.Config.Nodes.
 //
 // Deprecated: Use package sluice/authapi/explain, which defines these types.
 package why

@@ -6,7 +6,7 @@
 // # Unfinished sign-ins
 //
 // An unfinished sign-in is kept in an encrypted cookie, so any node can finish it and beginning one writes nothing. With a
-// replicated record instead, any stranger could fill the state. In the state parameter, the PKCE verifier would reach browser
+// replicated record instead, any anonymous client could fill the state. In the state parameter, the PKCE verifier would reach browser
 // histories and the provider's logs.
 //
 // The callback records the state as used before it asks the provider. So if two nodes get the same callback, only one
@@ -19,17 +19,17 @@
 // An identity is a provider, an issuer and a subject. A new identity gets an account without a password if its e-mail address
 // is verified or trusted, and no account has that address.
 //
-// A matching address links an identity only to an account that an operator made or imported, and that has never been used (claim.go).
+// A matching address links an identity only to an account that an operator created or imported, and that has never been used (claim.go).
 // The provider must vouch for that address today (person.go).
 // Any other account needs its session or an operator's one-time link (onetimelink.go). Otherwise whoever registered an address first
-// would share the account with its real owner, and a provider could open other people's accounts. The owner can claim the
+// would share the account with its real owner, and a provider could get into other people's accounts. The owner can claim the
 // address, but only on request: most people in that situation own both accounts and want to link them. The other account is
 // kept, because its address may be a typing mistake.
 //
 // # Providers
 //
-// A provider's answer is trusted only if it is signed or comes from the provider's own endpoint. Redirects are not followed,
-// and the size and time of answers are bounded. A provider's error text is not passed on to clients.
+// A provider's response is trusted only if it is signed or comes from the provider's own endpoint. Redirects are not followed,
+// and the size and time of responses are limited. A provider's error text is not passed on to clients.
 package oauth
 
 import (

@@ -2,18 +2,18 @@
 //
 // Start with [New], [Hasher.Hash] and [Hasher.Check]. [Problem] says why a new password is refused.
 //
-// New hashes are argon2id with at least 19 MiB and two passes, stored as PHC strings. Only a fixed number run at once, and only
-// a fixed number of requests wait. Without these bounds, a flood of sign-ins would use up the node's memory. A [HashWorker]
+// New hashes are argon2id with at least 19 MiB and two passes, stored as PHC strings. Only a fixed number run at a time, and only
+// a fixed number of requests wait. Without these limits, a flood of sign-ins would use up the node's memory. A [HashWorker]
 // also keeps them from slowing other requests. Each hash is checked with its own costs, so new settings apply when a password
 // next changes.
 //
 // A failed check does as much work as the most expensive stored hashes take, which [Hasher.Survey] finds. Otherwise the time of
-// an answer would show whether an account exists.
+// a response would show whether an account exists.
 //
 // Passwords are hashed in their normal form ([Normalize]). Older and imported hashes are of the password as it was sent, so a
 // check tries both forms if they differ. That doubles the work of a failure for every account alike.
 //
-// [Hasher.ImportedHash] converts the hashes of other systems and bounds their cost. Callers replace them after a successful
+// [Hasher.ImportedHash] converts the hashes of other systems and caps their cost. Callers replace them after a successful
 // sign-in ([Hasher.Outdated]). Wrapping them in argon2id instead would cost one hash per imported account and keep the foreign
 // algorithm in use.
 package password

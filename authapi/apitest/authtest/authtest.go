@@ -2,7 +2,7 @@
 //
 // Start with [NewCluster]. A [Cluster] is one node that is its own leader. It runs the real rules and reads over a store in memory
 // (package recordtest), so it accepts, refuses and returns what a node would. Only Raft is missing: hooks such as
-// [Cluster.SetOnPropose] and [Cluster.SetUnavailable] play its failures. Unlike a leader, it also accepts commands above its level.
+// [Cluster.SetOnPropose] and [Cluster.SetUnavailable] simulate its failures. Unlike a leader, it also accepts commands above its level.
 //
 // [Limits], [Sealer] and [Clock] keep the contracts of authapi's other interfaces in the simplest way.
 // [SlowAttack] and [ReadSmuggling] supply badly behaved clients, and package idp is an identity provider.

@@ -1,6 +1,6 @@
 //go:build contract
 
-// Package contract checks requests and answers against the OpenAPI document. Package apitest uses it with the build tag contract.
+// Package contract checks requests and responses against the OpenAPI document. Package apitest uses it with the build tag contract.
 //
 // The validator makes every package that names its types slow to compile. So this package exports none of them. It also imports no
 // part of Sluice, so that Go compiles it once for the tests of all packages.

@@ -1,4 +1,4 @@
-// Package browser holds what only web pages need: CORS, security headers, session cookies and their protection against CSRF.
+// Package browser implements what only web pages need: CORS, security headers, session cookies and their protection against CSRF.
 //
 // [Rules] are the same for all requests, and a [Request] applies them to one. The package edge decides which requests they apply to.
 package browser

@@ -1,14 +1,14 @@
-// Package callers counts how many of the customers whom a node has recently admitted no longer pass.
+// Package callers counts how many recently admitted customers a node now refuses.
 //
 // Start with [Table.Note] and [Table.Count]. A count of requests cannot tell an outage from one client's retry loop, but a count of
-// callers can. There is one rule: a caller no longer passes if it was admitted lately, and most of its requests in the last minute were
+// callers can. There is one rule: a caller no longer passes if it was admitted recently, and most of its requests in the last minute were
 // refused. The cause of the refusals only names the outage.
 //
 // The table remembers credentials by their hash, so it recognizes one that is no longer valid. All credentials of one customer count as
-// one caller. A customer who was not admitted lately does not count at all.
+// one caller. A customer who was not admitted recently does not count at all.
 //
-// The table has a fixed size. An admitted credential keeps its place while it is in use, so a customer with many keys cannot evict the
-// others. If there are more credentials than places, the counts are those of a sample.
+// The table has a fixed size. An admitted credential keeps its entry while it is in use, so a customer with many keys cannot evict the
+// others. If there are more credentials than entries, the counts are those of a sample.
 package callers
 
 import (

@@ -2,11 +2,11 @@
 //
 // Start with [New], [Acceptor.Listen] and [Acceptor.Client].
 //
-// The number of connections is bounded, in all and for each address. Only trusted proxies may name a client, by
+// The number of connections is limited, in total and for each address. Only trusted proxies may name a client, by
 // X-Forwarded-For, Forwarded or the PROXY protocol. Their lists are read from the right, because a client can write
 // anything to the left.
 //
-// A connection that is closed with unread bytes sends a TCP reset, which can destroy the answer before the client has read
+// A connection that is closed with unread bytes sends a TCP reset, which can destroy the response before the client has read
 // it. [Linger] prevents that.
 //
 // Only one of X-Forwarded-For and Forwarded is ever read: a proxy that writes one passes the other on as the client sent it.

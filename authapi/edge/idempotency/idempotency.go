@@ -3,18 +3,18 @@
 // A handler calls [Store.Begin] and defers [Once.End]. It puts the result of [Once.Record] into its command, and
 // replies with [Once.Answer]. If the effect is not a command, the handler calls [Store.Do] instead.
 //
-// The answer is stored by the same command as the change, so every node can replay it, and there is never a change
-// without its answer. A key counts only for the caller that sent it.
+// The response is stored by the same command as the change, so every node can replay it, and there is never a change
+// without its response. A key counts only for the caller that sent it.
 //
-// Stored answers are encrypted, because they hold new API keys and tokens. Otherwise a backup would reveal secrets of
+// Stored responses are encrypted, because they contain new API keys and tokens. Otherwise a backup would reveal secrets of
 // which the cluster is meant to keep only hashes.
 //
 // One of the two encryption keys is derived from the Idempotency-Key, so clients should send random ones.
 //
 // Only successful requests are recorded. Of two concurrent requests on one node, the second gets a 409. On two nodes, both get
-// the same answer.
+// the same response.
 //
-// The package stands apart because both accounts and organizations use it, while the edge does not need it.
+// The package is separate because both accounts and organizations use it, while the edge does not need it.
 package idempotency
 
 import (

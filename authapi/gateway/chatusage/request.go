@@ -1,11 +1,11 @@
 // Package chatusage makes streams in OpenAI's chat format state their usage, which they do only on request.
 //
-// A [Request] sets stream_options.include_usage. [Hide] removes the additional event from the answer, because its list of choices is
-// empty, and clients read choices[0]. Both work with constant memory, because bodies have pictures in them.
+// A [Request] sets stream_options.include_usage. [Hide] removes the additional event from the response, because its list of choices is
+// empty, and clients read choices[0]. Both work with constant memory, because bodies can contain images.
 //
 // A stream without usage pays nothing for its input, and servers differ in how they read repeated names, other spellings and values of
 // the wrong type. So a request counts as a stream if any server may take it for one, and it then keeps only the stream_options that
-// this package writes. If that is not certain, [Request.Understood] says so.
+// this package writes. If that is not certain, [Request.Understood] returns false.
 package chatusage
 
 import (

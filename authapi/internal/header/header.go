@@ -1,7 +1,7 @@
 // Package header reads the headers of a request in one pass, and sorts them by meaning.
 //
 // Start with [Request.Read] and [Request.Get]. All other code uses that result, and does not ask fasthttp for a header: fasthttp
-// searches for each name again, keeps only one line of some headers, and returns a trailer in place of a missing header.
+// searches for each name again, keeps only one line of some headers, and returns a trailer instead of a missing header.
 //
 // The work grows no faster than the headers do, and a reused Request allocates nothing.
 package header

@@ -1,4 +1,4 @@
-// Package importfile reads the JSON lines of an import. If the text is malformed, it names the mistake and the cure.
+// Package importfile reads the JSON lines of an import. If the text is malformed, it reports the mistake and the fix.
 package importfile
 
 import (

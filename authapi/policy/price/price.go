@@ -1,7 +1,7 @@
-// Package price reads what a request has cost from the upstream's answer.
+// Package price reads what a request has cost from the upstream's response.
 //
-// [Compile] prepares a [Source]. A [Body] watches an answer go by, with constant memory and without holding it back. [Finder.Judge]
-// returns the result, and [Tagger.Tag] the answer's tag. A [Table] chooses a price by route and tag. Nothing here charges a limit.
+// [Compile] prepares a [Source]. A [Body] scans a response as it is forwarded, with constant memory and without delaying it. [Finder.Judge]
+// returns the result, and [Tagger.Tag] the response's tag. A [Table] chooses a price by route and tag. Nothing here charges a limit.
 package price
 
 import (

@@ -3,7 +3,7 @@
 // Start with [NewMatcher], which checks the [[routes]] entries, and [Matcher.Match]. A Matcher is immutable. It knows no
 // credentials and no limits: package policy adds those.
 //
-// Applications read the same path in different ways. So a request has to meet the rules of every route that some reading
+// Applications read the same path in different ways. So a request has to meet the rules of every route that some interpretation
 // of its path leads to (readings.go). Otherwise an unusual spelling would get past a rule.
 package route
 

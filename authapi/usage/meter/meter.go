@@ -5,21 +5,21 @@
 //
 // # Nothing is lost, and nothing counts twice
 //
-// A request is counted in a mapped file, the journal, before its answer is sent. The kernel keeps that memory if the process is
-// killed. [Meter.Sync] bounds what a power cut can take.
+// A request is counted in a mapped file, the journal, before its response is sent. The kernel keeps that memory if the process is
+// killed. [Meter.Sync] limits how much is lost in a power loss.
 //
 // Send closes the open batch and proposes its rows in sorted order. It frees the batch's pages only after that. A process that
 // finds pages in the journal sends them under the run and batch that they name. The state knows how far each run has come
-// (state.AddUsage), so it does not matter what was sent before. Each process counts under a new run: after a power cut it could
+// (state.AddUsage), so it does not matter what was sent before. Each process counts under a new run: after a power loss it could
 // not know which batch numbers were used.
 //
 // Counts that do not match their checksums are never sent. [Meter.SendGaps] reports their loss.
 //
 // # Bounds
 //
-// The journal grows to [MaxJournal]. If it is full, or the disk is, requests go on and [Meter.SendGaps] reports the loss. A batch
-// has one entry for each credential, route, tag and hour, of 144 bytes without these texts and an owner. A cost above 1 takes
-// another entry, and so does each policy. An answer without a final cost takes one more, and one for each policy that it concerns.
+// The journal grows to [MaxJournal]. If it is full, or the disk is, requests continue and [Meter.SendGaps] reports the loss. A batch
+// has one entry for each credential, route, tag and hour, of 144 bytes without these strings and an owner. A cost above 1 takes
+// another entry, and so does each policy. A response without a final cost takes one more, and one for each policy that it concerns.
 // The index takes 11 to 22 bytes per entry, and sending it 16.
 package meter
 
