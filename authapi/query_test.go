@@ -36,7 +36,7 @@ func TestQuery_UnknownParameters(t *testing.T) {
 		}
 		for _, name := range r.Query {
 			if name != "redirect_uri" { // which has a code of its own
-				refused(r.Method, path+"?"+name+"=1&"+name+"=1", credential, name, "is there twice")
+				refused(r.Method, path+"?"+name+"=1&"+name+"=1", credential, name, "is given twice")
 			}
 		}
 	}

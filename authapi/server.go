@@ -158,7 +158,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// awaitHijacked waits for the connections that were hijacked from fasthttp. They carry streamed responses to HTTP/1.0 clients, and nginx is
+// awaitHijacked waits for the connections hijacked from fasthttp. They carry streamed responses to HTTP/1.0 clients, and nginx is
 // such a client by default.
 func (s *Server) awaitHijacked(ctx context.Context) error {
 	const poll = 10 * time.Millisecond

@@ -83,7 +83,7 @@ func (s *Service) revokeAccess(c *edge.Call, token string) error {
 	cl, err := s.credentials.Tokens().Verify([]byte(token), c.Now)
 	switch {
 	case err == nil && cl.Key != nil:
-		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "this token ends with its API key; rotate or revoke the key")
+		return web.NewProblem(http.StatusBadRequest, "unsupported_token_type", "this token can be revoked only through its API key; rotate or revoke the key")
 	case err == nil, errors.Is(err, credential.ErrTokenExpired) && cl.SessionID != "":
 		return s.revokeSession(c, cl.SessionID, cl.UserID, tokenAccess)
 	case errors.Is(err, credential.ErrTokenInvalid) && credential.ForeignType(token):

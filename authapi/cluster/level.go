@@ -56,7 +56,7 @@ func (c *Client) NeedLevel(ctx context.Context, by state.Actor, have, need uint6
 	_, err := c.Propose(ctx, state.RaiseLevel{Level: need})
 	if errors.Is(err, state.ErrUnavailable) {
 		return web.NewProblem(http.StatusConflict, state.CodeConflict,
-			fmt.Sprintf("this requires level %d; try again when every member runs this version and answers (`sluice cluster status`)", need))
+			fmt.Sprintf("this requires level %d; try again when every member runs this version and is reachable (`sluice cluster status`)", need))
 	}
 	return err
 }

@@ -106,7 +106,7 @@ const (
 	maxClientCatchUps = maxCatchUps / 4
 )
 
-// CatchUp waits until this node has applied all changes that were acknowledged before the call. It gives up after a second, so that a proxy
+// CatchUp waits until this node has applied all changes acknowledged before the call. It gives up after a second, so that a proxy
 // can still ask another node.
 func (c *Client) CatchUp() error { return c.catchUp(catchUpTimeout) }
 

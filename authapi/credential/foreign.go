@@ -115,7 +115,7 @@ func foreignProblem(err error) error {
 		return invalidToken()
 	case errors.Is(err, issuer.ErrUnavailable):
 		// Not a 503: proxies would try each node in turn and eject them all, so one issuer's outage would stop all traffic.
-		p := web.NewProblem(http.StatusUnauthorized, "issuer_unavailable", "the token cannot be checked now, because its issuer gives no usable answer")
+		p := web.NewProblem(http.StatusUnauthorized, "issuer_unavailable", "the token cannot be checked now, because its issuer gives no usable response")
 		p.Challenge, p.RetryAfter = described(p.Detail).Challenge, web.RetryUnavailable
 		return p
 	}

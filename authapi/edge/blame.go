@@ -42,7 +42,7 @@ func (c *Call) blameOrigins() {
 	if public || !c.edge.browsers.Hides(c.pages, origin, host) {
 		return
 	}
-	const effect = " (lacks the request's Origin, so its page sees only a CORS error)"
+	const effect = " (does not list the request's Origin, so its page sees only a CORS error)"
 	if r := c.need.Route; c.pages != nil {
 		c.Blame(r.Setting("cors.origins", r.Settings.CORS.Origins) + effect)
 		return

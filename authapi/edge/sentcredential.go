@@ -38,7 +38,7 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 		case found != nil && !bytes.Equal(found, token):
 			return nil, web.TwoCredentials()
 		case !ok:
-			return nil, credential.Invalid(`Authorization has to hold "Bearer" and a token`).Because(cluster.WhyMalformed)
+			return nil, credential.Invalid(`Authorization must contain "Bearer" and a token`).Because(cluster.WhyMalformed)
 		}
 		found, c.inKeyHeader = token, c.inKeyHeader && !looksLikeToken(token)
 	}
@@ -64,7 +64,7 @@ func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
 	}
 	switch {
 	case c.inKeyHeader && len(found) == 0:
-		return nil, credential.Invalid("X-API-Key does not hold an API key").Because(cluster.WhyMalformed)
+		return nil, credential.Invalid("X-API-Key does not contain an API key").Because(cluster.WhyMalformed)
 	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, c.sentCookie()):
 		c.inKeyHeader = false
 	case found == nil:
@@ -87,7 +87,7 @@ func (a *authenticator) namedCredential(c *Call, found []byte) ([]byte, *web.Pro
 	case bad != nil:
 		return nil, bad
 	case sent.NotBase64:
-		return nil, credential.Invalid("HTTP Basic has to hold a user name, a colon and the key, in Base64").Because(cluster.WhyMalformed)
+		return nil, credential.Invalid("HTTP Basic must contain a user name, a colon and the key, in Base64").Because(cluster.WhyMalformed)
 	case sent.NoPassword && a.mereName(c, sent.Value):
 		return found, nil
 	case len(found) > 0 && sent.Value != nil && !bytes.Equal(found, sent.Value):

@@ -208,7 +208,7 @@ func (e *Edge) dispatch(c *Call) error {
 		c.closeAfter = true
 		bad = web.NewProblem(http.StatusBadRequest, "malformed_request", misread)
 	case envoy:
-		// The rest of the path is that of the original request, and is checked there.
+		// The rest of the path belongs to the original request, and is checked with it.
 		end = e.routes.Find(path[:len(path)-len(rest)], &c.raw)
 	default:
 		end, c.need = e.target(c, c.forwardedHost(), &c.raw)

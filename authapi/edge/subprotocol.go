@@ -37,7 +37,7 @@ func subprotocolCredential(h *header.Request) (found []byte, bad *web.Problem) {
 			entry = entry[len(protocolCredential):]
 			switch {
 			case len(entry) == 0:
-				return nil, credential.Invalid("the subprotocol " + protocolCredential + " holds no credential").Because(cluster.WhyMalformed)
+				return nil, credential.Invalid("the subprotocol " + protocolCredential + " contains no credential").Because(cluster.WhyMalformed)
 			case found != nil && !bytes.Equal(found, entry):
 				return nil, web.TwoCredentials()
 			}

@@ -177,6 +177,6 @@ func (e *Edge) servesElsewhere(uri *fasthttp.URI) bool {
 // noCredentialOnThisHost returns a gateway route's 401 for a request that may be meant for Sluice, such as a login.
 func noCredentialOnThisHost() *web.Problem {
 	p := web.NoCredential()
-	p.Detail += ". If the call is meant for Sluice and not for the application, use a host name that is in the setting api_hosts"
+	p.Detail += ". If the request is meant for Sluice and not for the application, use a host name that is in the setting api_hosts"
 	return p
 }

@@ -90,7 +90,7 @@ func (s *scene) hold(headers string) {
 const (
 	handshake = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
 	otherPage = "https://other.example"
-	hidden    = " (lacks the request's Origin, so its page sees only a CORS error)"
+	hidden    = " (does not list the request's Origin, so its page sees only a CORS error)"
 )
 
 type (

@@ -263,7 +263,7 @@ func notFound(by asker, detail string, missing []string) error {
 		detail = "in this organization, " + detail
 	}
 	if len(missing) > 0 {
-		detail += " (no answer from " + strings.Join(missing, ", ") + ")"
+		detail += " (no reply from " + strings.Join(missing, ", ") + ")"
 	}
 	return web.NewProblem(http.StatusNotFound, state.CodeNotFound, detail)
 }

@@ -14,10 +14,10 @@ import (
 
 // The errors do not quote the answer, because they are logged.
 var (
-	errStatusLine = errors.New("the answer does not begin with an HTTP status line")
-	errHeaderLine = errors.New("a header of the answer is not well-formed")
-	errLength     = errors.New("the answer has an invalid Content-Length, or several different ones")
-	errCoding     = errors.New("the answer has a Transfer-Encoding other than chunked")
+	errStatusLine = errors.New("the response does not begin with an HTTP status line")
+	errHeaderLine = errors.New("a header of the response is not well-formed")
+	errLength     = errors.New("the response has an invalid Content-Length, or several different ones")
+	errCoding     = errors.New("the response has a Transfer-Encoding other than chunked")
 )
 
 // answer is an upstream's answer. Its buffers are reused after the handler returns. Only body lives longer.

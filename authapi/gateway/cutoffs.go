@@ -95,19 +95,19 @@ func (r *proxy) errClientPaused(b pauseBound) *cutoff {
 }
 
 func (g *Gateway) errSlowUpload() *cutoff {
-	p := errInvalidBody("the body came at less than 1 KiB a second, which needs a credential and a place at an upstream")
+	p := errInvalidBody("the body arrived at less than 1 KiB a second, which needs a credential and free capacity at an upstream")
 	return &cutoff{p.CausedBy(web.NewSetting(keyReadTimeout, g.cfg.HTTP.ReadTimeout)), outcomeAbandoned}
 }
 
 // errSlowUploadEvicted is no 503, which would give the slow client its units back.
 func (r *proxy) errSlowUploadEvicted() *cutoff {
-	p := errInvalidBody("the body came at less than 1 KiB a second, and another request needed its place")
+	p := errInvalidBody("the body arrived at less than 1 KiB a second, and another request needed its upstream connection")
 	return &cutoff{p.CausedBy(r.Setting("max_requests", r.Settings.MaxRequests)), outcomeAbandoned}
 }
 
 // errStreamEvicted is for a stream that makes room in the route's bound with this key.
 func (r *proxy) errStreamEvicted(key string, bound int) *cutoff {
-	p := web.NewProblem(http.StatusBadGateway, "bad_gateway", "another caller needed the place of this stream")
+	p := web.NewProblem(http.StatusBadGateway, "bad_gateway", "this stream was ended to free capacity for another caller")
 	return &cutoff{p.CausedBy(r.Setting(key, bound)), outcomeAbandoned}
 }
 

@@ -165,7 +165,7 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 	}
 }
 
-// maxIdleDrain is the most that a route's idle_timeout adds to a shutdown. Routes with endless streams have hours there, and a service manager
+// maxIdleDrain caps what a route's idle_timeout adds to a shutdown. Routes with endless streams have hours there, and a service manager
 // would kill the node first.
 const maxIdleDrain = 10 * time.Minute
 

@@ -58,7 +58,7 @@ func (s *streak) report(n *UpstreamCount, now time.Time) {
 		return
 	}
 	n.Silent = s.unanswered >= failingAfter
-	n.Failure = "it answers with " + strconv.Itoa(s.status)
+	n.Failure = "it returns " + strconv.Itoa(s.status)
 	if s.err != nil {
 		n.Failure = web.Printable(s.err.Error())
 	}

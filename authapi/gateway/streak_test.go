@@ -17,7 +17,7 @@ func TestStreak(t *testing.T) {
 		{[]int{none, none, none, none, none}, failingFor, UpstreamCount{Failure: "refused?", Silent: true}},
 		{[]int{none, none, none, none, none}, failingFor + 1, UpstreamCount{}},
 		{[]int{none, none, none, none, none, 404, none}, 0, UpstreamCount{}},
-		{[]int{none, none, none, none, none, 503}, 0, UpstreamCount{Failure: "it answers with 503"}},
+		{[]int{none, none, none, none, none, 503}, 0, UpstreamCount{Failure: "it returns 503"}},
 		{[]int{500, 500, 500, 500, none}, 0, UpstreamCount{Failure: "refused?"}},
 	} {
 		var s streak

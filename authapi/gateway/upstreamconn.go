@@ -29,7 +29,7 @@ const (
 	connTick = hangupEvery / 2
 )
 
-var errAnswerHeader = errors.New("the answer's header is longer than 16 KiB")
+var errAnswerHeader = errors.New("the response's header is longer than 16 KiB")
 
 // upstreamConn is one HTTP/1.1 connection to an upstream.
 //

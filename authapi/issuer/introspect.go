@@ -209,7 +209,7 @@ func (in *introspector) post(ctx context.Context, token string) (object, error) 
 	}
 	claims, ok := readObject(nil, string(body))
 	if !ok || len(body) > MaxToken || claims.get("active") == "" {
-		return nil, errors.New("the answer is not a JSON object of up to 32 KiB with the member active")
+		return nil, errors.New("the response is not a JSON object of up to 32 KiB with the member active")
 	}
 	return claims, nil
 }

@@ -38,7 +38,7 @@ var (
 	// ErrMustRenew is ErrMustAsk for an opaque token that was valid when the issuer was last asked.
 	ErrMustRenew = fmt.Errorf("%w again", ErrMustAsk)
 	// ErrUnavailable means that the issuer gave no usable answer in time. A retry is safe.
-	ErrUnavailable = errors.New("the token's issuer does not answer")
+	ErrUnavailable = errors.New("the token's issuer does not respond")
 	// ErrDeclined is ErrUnavailable for a new opaque token whose issuer is up, but has answered with an error such as a 400.
 	ErrDeclined = fmt.Errorf("%w about this token", ErrUnavailable)
 )

@@ -290,7 +290,7 @@ func TestIntrospection(t *testing.T) {
 	}
 	for why, change := range map[string]m{
 		"not active": {"active": "true"}, "audience is": {"aud": "web", "client_id": "other"}, "no audience": {"aud": nil}, "expired": {"exp": 1},
-		"issuer is": {"iss": other.Name}, "not an access token": {"token_use": "refresh_token"}, "does not answer": {"active": nil},
+		"issuer is": {"iss": other.Name}, "not an access token": {"token_use": "refresh_token"}, "does not respond": {"active": nil},
 	} {
 		f.refused(i.Opaque(change), why)
 	}
@@ -303,9 +303,9 @@ func TestIntrospection(t *testing.T) {
 
 	i.Down.Store(true)
 	f.valid(lasting)
-	f.refused(endless, "does not answer")
+	f.refused(endless, "does not respond")
 	f.at = f.at.Add(2 * time.Hour)
-	f.refused(lasting, "does not answer")
+	f.refused(lasting, "does not respond")
 }
 
 func TestIntrospection_ProlongsOnlyInAnOutage(t *testing.T) {

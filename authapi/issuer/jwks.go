@@ -155,7 +155,7 @@ func readKey(raw []byte) (k *key, flaw string) {
 		k.algorithms = []string{"EdDSA"}
 	}
 	if k.algorithms = slices.DeleteFunc(k.algorithms, func(name string) bool { return in.Alg != "" && methods[name] != methods[in.Alg] }); len(k.algorithms) == 0 {
-		return k, "it fits no supported algorithm"
+		return k, "it matches no supported algorithm"
 	}
 	return k, ""
 }

@@ -117,7 +117,7 @@ func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
 	}
 	refusal := refuse("the token's key %.100q is not among the signature keys of its issuer", s.keyID)
 	if s.keyID == "" {
-		refusal = refuse("the token names no key (kid), and its signature fits no key of its issuer")
+		refusal = refuse("the token names no key (kid), and its signature matches no key of its issuer")
 	}
 	if flaw := (*ks.skipped.Load())[s.keyID]; flaw != "" {
 		refusal = refuse("the issuer lists the key %.100q, but it cannot be used: %s", s.keyID, flaw)
@@ -301,7 +301,7 @@ func (ks *keySet) send(req *http.Request) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read %s: %w", req.URL, err)
 	case len(body) > maxAnswer:
-		return nil, fmt.Errorf("%s: the answer is longer than %d bytes", req.URL, maxAnswer)
+		return nil, fmt.Errorf("%s: the response is longer than %d bytes", req.URL, maxAnswer)
 	}
 	return bytes.TrimPrefix(body, []byte("\ufeff")), nil
 }

@@ -127,7 +127,7 @@ func (t *Token) readNames(claims object) error {
 	case user.absent():
 		return refuse("the token has no %s claim, which names the user (claims.user), and does not name a machine (claims.machine)", names.User)
 	case !ok || !PlainName(subject) || user == "true" || user == "false":
-		return refuse("the token's %s claim must be a text of 1 to %d bytes without control characters or space around it", userClaim, MaxName)
+		return refuse("the token's %s claim must be a string of 1 to %d bytes without control characters or space around it", userClaim, MaxName)
 	case organization != "" && !PlainName(organization):
 		return refuse("the token's %s claim must have at most %d bytes, without control characters or space around it", names.Organization, MaxName)
 	// Applications that ignore the issuer's header would take such a token for one of this cluster's accounts.

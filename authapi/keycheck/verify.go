@@ -375,7 +375,7 @@ func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	case errors.Is(err, policy.ErrRefused) && q.Credential == nil:
 		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Trouble, "too many requests had an invalid credential")
 	case errors.Is(err, policy.ErrRefused):
-		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Trouble, "the limit has no room for this cost")
+		v.code, v.detail = "rate_limit_exceeded", cmp.Or(standing.Trouble, "the limit has too few units left for this cost")
 	case errors.Is(err, policy.ErrMoved):
 		q.Settings = s.Settings.Live()
 		if field, detail := q.findRule(); field != "" {

@@ -102,7 +102,7 @@ func (s *Service) checkRevocation(r *TokenRevocation) error {
 	plain := fmt.Sprintf("must have 1 to %d bytes, without control characters or space around it", issuer.MaxName)
 	switch {
 	case r.Token != "" && *r != (TokenRevocation{Token: r.Token, Note: r.Note}):
-		return web.Invalid("token", "goes only with note; for anything else, give issuer with subject or token_id")
+		return web.Invalid("token", "can be combined only with note; for anything else, give issuer with subject or token_id")
 	case r.Token != "":
 	case (r.Subject == "") == (r.TokenID == ""):
 		return web.Invalid("subject", "give exactly one of token, subject and token_id")

@@ -160,7 +160,7 @@ func backupError(row *state.BackupRow, code byte) ImportError {
 	case row.Owner != nil:
 		name, alone = "the owner "+web.Printable(row.Owner.ID), "was deleted separately; to undo that too, export it with --owner"
 	default:
-		name, alone = row.Key.ID, "ended with its owner; to undo that deletion too, export the owner with --owner"
+		name, alone = row.Key.ID, "was revoked with its owner; to undo that deletion too, export the owner with --owner"
 	}
 	var detail string
 	problem := state.CodeConflict
@@ -174,19 +174,19 @@ func backupError(row *state.BackupRow, code byte) ImportError {
 	case state.RowKeyTaken:
 		detail = "its secret was replaced after the backup, or belongs to another key"
 	case state.RowNewerSecret:
-		problem, detail = "differs", "has returned disabled, because it was rotated after the backup; enable it if you know who has its newer secret"
+		problem, detail = "differs", "was restored as disabled, because it was rotated after the backup; enable it if you know who has its newer secret"
 	case state.RowRestricted:
-		problem, detail = "differs", "has returned disabled, because its owner, scopes or networks were changed after the backup; check them, and enable it"
+		problem, detail = "differs", "was restored as disabled, because its owner, scopes or networks were changed after the backup; check them, and enable it"
 		if row.User != nil {
-			detail = "has returned without a password, second factor, identity or address that was changed after the backup, " +
+			detail = "was restored without a password, second factor, identity or address that was changed after the backup, " +
 				"or that another user has now; see `sluice user show`, and run `sluice user set-password` if needed"
 		}
 	case state.RowNoOwner:
-		problem, detail = state.CodeNotFound, "its organization, its user or the key that made it does not exist; import that first"
+		problem, detail = state.CodeNotFound, "its organization, its user or the key that created it does not exist; import that first"
 	case state.RowUsernameTaken:
 		problem, detail = state.CodeUsernameTaken, "another user has this name"
 	case state.RowConflict:
-		detail = "its id is taken, there is no room, or its owner is still being deleted"
+		detail = "its id is taken, there is no capacity, or its owner is still being deleted"
 	default:
 		problem, detail = "invalid_line", "the record cannot be stored"
 	}

@@ -102,7 +102,7 @@ func TestQuotedValues_GetAdvice(t *testing.T) {
 		{"POST", "/api/v1/limits/check", object{"key": "a", "limit": "50", "window_seconds": 60}, true},
 		{"POST", "/api/v1/limits/check", object{"atomic": "true", "checks": []object{}}, true},
 	} {
-		if a := e.Send(c.method, c.path, apitest.SecretOf(key), c.body); a.Status/100 != 4 || strings.Contains(a.Body, "take the quotes out") != c.advice {
+		if a := e.Send(c.method, c.path, apitest.SecretOf(key), c.body); a.Status/100 != 4 || strings.Contains(a.Body, "remove the quotes") != c.advice {
 			t.Errorf("%s %v: %d %s", c.path, c.body, a.Status, a.Body)
 		}
 	}

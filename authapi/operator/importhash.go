@@ -20,7 +20,7 @@ func (l *importLine) keyHash() (hash []byte, wrong string) {
 		case l.SHA256 != "":
 			return nil, "key: give either key or sha256"
 		case *l.Key == "" || strings.ContainsFunc(*l.Key, func(r rune) bool { return r <= ' ' || r > '~' }):
-			return nil, "key: must be the key's text, in printable ASCII without spaces"
+			return nil, "key: must be the key itself, in printable ASCII without spaces"
 		}
 		sum := sha256.Sum256([]byte(*l.Key))
 		return sum[:], ""
@@ -35,7 +35,7 @@ func (l *importLine) keyHash() (hash []byte, wrong string) {
 			return hash, ""
 		}
 	}
-	return nil, "sha256: must be the SHA-256 of the key's text, 64 hexadecimal digits or base64; or give the text as key"
+	return nil, "sha256: must be the SHA-256 of the key, 64 hexadecimal digits or base64; or put the key itself in the field key"
 }
 
 // HashImportKey returns a line of an import with sha256 in place of key, so that the key does not leave the operator's machine. An

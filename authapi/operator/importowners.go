@@ -135,7 +135,7 @@ func (m *ownerImport) add(ctx context.Context, line *importedRow) error {
 		return m.addTerms(ctx, org, line)
 	case l.Type == "owner":
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound,
-			"there is no such organization; an import makes only personal ones, so use `sluice org create` and put the new id into the file")
+			"there is no such organization; an import creates only personal ones, so use `sluice org create` and put the new id into the file")
 	}
 	m.report.LeftOut++
 	return nil

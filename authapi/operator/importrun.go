@@ -160,7 +160,7 @@ func (r *importRun) send() {
 		}
 		result, err := r.s.cluster.Propose(prepared, cmd)
 		if err == nil && len(result.Rows) != len(batch) {
-			err = fmt.Errorf("import: %d answers to %d rows", len(result.Rows), len(batch))
+			err = fmt.Errorf("import: %d results for %d rows", len(result.Rows), len(batch))
 		}
 		if err != nil {
 			r.cancel(err)

@@ -38,14 +38,14 @@ const (
 
 // staysRevoked explains each cause for which state.ReinstateKeys leaves a key.
 var staysRevoked = map[state.Cause]LeftKey{
-	state.CauseSingle:       {Reason: "revoked_singly", Detail: "it was revoked singly"},
+	state.CauseSingle:       {Reason: "revoked_singly", Detail: "it was revoked individually"},
 	state.CauseAllKeys:      {Reason: "other_run", Detail: "another revocation of all keys has revoked it"},
 	state.CauseSecret:       {Reason: ReasonLeaked, Detail: "its secret was reported as leaked, or was sent to /oauth2/revoke"},
 	state.CauseRecovery:     {Reason: ReasonRecovery, Detail: "the user who created or rotated it has recovered the account"},
 	state.CauseOwner:        {Reason: "owner_deleted", Detail: "its owner was deleted"},
 	state.CauseOrganization: {Reason: "organization_deleted", Detail: "its organization was deleted"},
 	state.CauseBackup:       {Reason: "revoked_in_backup", Detail: "its revocation was final in a backup that was imported"},
-	state.CauseMaker:        {Reason: "maker_revoked", Detail: "it has ended with the key or the account that created it"},
+	state.CauseMaker:        {Reason: "maker_revoked", Detail: "it was revoked with the key or the account that created it"},
 	state.CauseExpiry:       {Reason: "expired", Detail: "it has expired"},
 	state.CauseAge:          {Reason: "too_old", Detail: "it was revoked more than seven days ago, or before the cluster had level 8"},
 	state.CauseNone:         {Reason: "not_revoked", Detail: "it is not revoked"},

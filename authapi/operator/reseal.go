@@ -264,7 +264,7 @@ func (s *Service) resealNext(ctx context.Context) (more bool, err error) {
 func (s *Service) resealAnswers(ctx context.Context) (more bool, err error) {
 	page, err := s.state.Answers(s.resealing.pass.afterAnswer, resealPage)
 	if err != nil {
-		return false, fmt.Errorf("read answers: %w", err)
+		return false, fmt.Errorf("read stored responses: %w", err)
 	}
 	b := resealBatch{s: s}
 	for i := range page {

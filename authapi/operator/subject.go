@@ -88,7 +88,7 @@ func (s *Service) callersSubject(kind, owner, key string) (policy.Subject, error
 		out.Buckets = set.DescriptorBuckets(limits, owner, entries)
 	}
 	if len(out.Buckets) == 0 {
-		out.Note = "a limit that the caller brings along is found only if it is a quota in use, or while it is in debt"
+		out.Note = "an inline limit is found only if it is a quota in use, or while it is in debt"
 	} else if out.Buckets[0].Bucket == [16]byte{} {
 		return out, state.ErrUnavailable // the limiter has not started
 	}

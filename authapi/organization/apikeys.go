@@ -523,7 +523,7 @@ func (s *Service) handleDeleteKey(c *edge.Call) error {
 	var cmd state.Command = revoke
 	switch {
 	case keep == "true" && c.Principal.Method != credential.MethodJWT:
-		return errBeyond("only a signed-in user can keep the keys that a revoked key made")
+		return errBeyond("only a signed-in user can keep the keys that a revoked key created")
 	case keep == "true" && s.state.Level() < state.Level3, keep == "true" && deleted && s.state.Level() < state.Level9:
 		return conflict("the cluster is being upgraded; try again when all nodes run this version")
 	case deleted:

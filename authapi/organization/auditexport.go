@@ -86,7 +86,7 @@ type auditExport struct {
 }
 
 // errExportEnded breaks the stream off, so that what the client has does not look whole.
-var errExportEnded = errors.New("the credential of an export does not hold any more")
+var errExportEnded = errors.New("the credential of an export is no longer valid")
 
 // Read implements io.Reader.
 func (x *auditExport) Read(p []byte) (int, error) {

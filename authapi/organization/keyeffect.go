@@ -87,7 +87,7 @@ func refuseInherited(c *edge.Call, req *KeyFields, key *state.APIKey) error {
 	if field == "" {
 		return nil
 	}
-	return errBeyond(fmt.Sprintf("the calling key has %s, so it cannot make a key without; leave the field out to pass the value on", field))
+	return errBeyond(fmt.Sprintf("the calling key has %s, so it cannot create a key without it; omit the field to inherit the value", field))
 }
 
 // CheckEnable returns a 409 if enabling the key would not make it work, because one of its makers is disabled.
@@ -104,7 +104,7 @@ func CheckUpdate(key *state.APIKey, cmd *state.UpdateKey) error {
 		return CheckEnable(key)
 	}
 	if key.Suspended() && cmd.Owner != nil && *cmd.Owner == "" {
-		return conflict("without an owner the key would be revoked, as its maker is; enable the key first")
+		return conflict("without an owner the key would be revoked, as its parent key is; enable the key first")
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func (s *Service) checkEffect(c *edge.Call, key *state.APIKey, cmd *state.Update
 		after.Change(cmd.Scopes, cmd.ExpiresAt, false, nil)
 		makers.Bind(&after)
 		if cmd.ExpiresAt != nil && after.ExpiresAt != *cmd.ExpiresAt || cmd.Scopes != nil && !state.ScopeCovers(after.Scopes, *cmd.Scopes) {
-			return errBeyond("the key would outlive the key that made it, or have scopes that its maker has lost; only a signed-in user can allow that")
+			return errBeyond("the key would outlive its parent key, or have scopes that its parent has lost; only a signed-in user can allow that")
 		}
 	}
 	if !cmd.SetRateLimit || cmd.RateLimit == 0 {

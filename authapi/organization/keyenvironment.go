@@ -10,7 +10,7 @@ import (
 // checkEnvironment refuses a new key with which the caller would spend another's credits, or avoid spending its own.
 func (s *Service) checkEnvironment(c *edge.Call, key *state.APIKey) error {
 	if c.Principal.Owner != "" && key.Env() != c.Principal.Environment {
-		return errBeyond("a key with an owner can make only keys of its own environment")
+		return errBeyond("a key with an owner can create only keys of its own environment")
 	}
 	return s.mayChooseOwner(c, key.Owner)
 }
@@ -23,7 +23,7 @@ func (s *Service) mayChooseOwner(c *edge.Call, owner string) error {
 	}
 	pays, err := s.pays(c, owner)
 	if pays {
-		return errBeyond("this owner has a plan or a live balance, so a test key cannot make, rotate or assign its keys; use a live key")
+		return errBeyond("this owner has a plan or a live balance, so a test key cannot create, rotate or assign its keys; use a live key")
 	}
 	return err
 }

@@ -327,7 +327,7 @@ func readNetworks(raw json.RawMessage) (networks state.Networks, wrong string) {
 		prefix, err := netip.ParsePrefix(text)
 		switch {
 		case err != nil:
-			return "", fmt.Sprintf("must hold addresses or networks, like 203.0.113.0/24; entry %d is neither", i+1)
+			return "", fmt.Sprintf("must contain addresses or networks, like 203.0.113.0/24; entry %d is neither", i+1)
 		case prefix != prefix.Masked():
 			return "", fmt.Sprintf("has %s: write %s for the network or %s for the address", prefix, prefix.Masked(), prefix.Addr())
 		case prefix.Addr().Is4In6(): // clients' addresses are compared as IPv4

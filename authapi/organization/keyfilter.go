@@ -64,7 +64,7 @@ func ReadKeyFilter(set *policy.Set, query func(name string) string) (f KeyFilter
 	add(f.disabledBy != "" && !web.PlainID(f.disabledBy), "disabled_by", `must be "organization", "operator", "owner", "user", "leak" or the id of a key`)
 	f.owner, f.prefix, f.metadata = query("owner"), query("prefix"), metadataFilter(query("metadata"))
 	add(f.owner != "" && CheckOwner(f.owner) != "", "owner", CheckOwner(f.owner))
-	add(len(f.prefix) > MaxPrefix, "prefix", "must be only the beginning of a key, at most 32 characters: a whole key must not stand in a URL")
+	add(len(f.prefix) > MaxPrefix, "prefix", "must be only the beginning of a key, at most 32 characters: a whole key must not appear in a URL")
 	add(f.metadata.check() != "", "metadata", f.metadata.check())
 	if text := query("changed_since"); text != "" {
 		var ok bool

@@ -130,7 +130,7 @@ func (s *Service) callersFilter(c *edge.Call, org string) (KeyFilter, error) {
 	}
 	whole, err := s.state.KeyByHash(sha256.Sum256([]byte(f.prefix))) // an imported key may be short
 	if whole != nil && whole.OrganizationID == org {
-		return f, web.Invalid("prefix", "must be only the beginning of a key: a whole key must not stand in a URL")
+		return f, web.Invalid("prefix", "must be only the beginning of a key: a whole key must not appear in a URL")
 	}
 	return f, err
 }

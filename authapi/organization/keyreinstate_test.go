@@ -113,7 +113,7 @@ func TestReinstate_BringsBackAKeyAndThoseBelowIt(t *testing.T) {
 		e.Want(e.Send("DELETE", apitest.PathOf(f.Key)+query, p.Token, nil), 204, "")
 		e.WantKeys("revoked", 401, f.Key)
 		if query != "?keep_children=true" {
-			wantFinal(e, f.Child, "ended with the key")
+			wantFinal(e, f.Child, "revoked with the key")
 		}
 
 		mustReinstate(e, f.Key)

@@ -101,7 +101,7 @@ func (f *KeyFilter) OnlyRestorable(maker *state.APIKey, beforeLeak string, now t
 	case !ok || before <= 0:
 		return web.Invalid("before", "must be a time before the key leaked, like 2030-01-02T15:04:05Z; keys that were shown or changed since then stay disabled")
 	case maker.RevokedAt == 0:
-		return conflict("this key is not revoked; if it is disabled, enable it, and the keys that it made work again")
+		return conflict("this key is not revoked; if it is disabled, enable it, and the keys that it created work again")
 	case maker.Binds&state.BindsSuspension == 0:
 		return conflict("the revocation of this key disabled no keys; give the id that the disabled keys show as disabled_by")
 	case before > now.Add(clockSlack).UnixMilli():

@@ -135,7 +135,7 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 		return expired
 	}
 	if cluster.RefusedWith(err, state.CodeConflict) && rotatesItself(c) {
-		return errBeyond("this secret has been replaced; only the present secret can rotate the key")
+		return errBeyond("this secret has been replaced; only the current secret can rotate the key")
 	}
 	if err != nil {
 		return err

@@ -184,7 +184,7 @@ func mayGive(c *edge.Call, a Access, roles ...string) error {
 		case role == state.RoleAdmin && c.Principal.Method == credential.MethodAPIKey && !state.ScopeAllows(c.Principal.Scopes, "*"):
 			return web.MissingScope("*")
 		case role == state.RoleAdmin && c.Credential.Networks() != nil:
-			return errBeyond("a key with allowed_networks cannot manage admins, who can make keys for every network")
+			return errBeyond("a key with allowed_networks cannot manage admins, who can create keys for every network")
 		}
 	}
 	return nil

@@ -60,7 +60,7 @@ func (p *Limit) Prepare(limits Limits, c limiter.Charge) error {
 		if v.Reason == limiter.ReasonDebt {
 			why = "too many of your limits are in debt, so this one cannot go into debt"
 		}
-		return limitExceeded(p.Name, why+"; nothing was charged, so send the call again", v.RetryAfter)
+		return limitExceeded(p.Name, why+"; nothing was charged, so send the request again", v.RetryAfter)
 	default:
 		return state.ErrUnavailable
 	}
@@ -105,7 +105,7 @@ func (p *Policy) CheckCharge(routes []route.Route) error {
 	case p.HoldPerKiB < 0 || p.HoldPerKiB > MaxCost:
 		return fmt.Errorf("want a hold_per_kib of 0 to %d, not %d", MaxCost, p.HoldPerKiB)
 	case p.HoldPerKiB > 0 && !p.awaitsAnswers():
-		return errors.New("hold_per_kib is an advance on the cost that an answer states, so it needs cost_header or cost_fields")
+		return errors.New("hold_per_kib is an advance on the cost that a response states, so it needs cost_header or cost_fields")
 	case p.Rule.Limit > 0 && p.Hold > 0 && Never(p.Rule, p.Hold):
 		return fmt.Errorf("hold is %d and the policy admits at most %d at once, so no request could pass", p.Hold, capacityOf(p.Rule))
 	}

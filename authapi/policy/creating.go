@@ -41,7 +41,7 @@ func (p *Payer) SpendCreating(limits Limits, now time.Time) error {
 	case limiter.Undecided:
 		return state.ErrUnavailable
 	}
-	why := cmp.Or(troubleOf(verdicts), fmt.Sprintf("all keys of this %s together may create %d things a minute", whose, rule.Limit))
+	why := cmp.Or(troubleOf(verdicts), fmt.Sprintf("all keys of this %s together may create %d objects a minute", whose, rule.Limit))
 	return limitExceeded(nameCreating, why+"; retry_after says when to retry", verdicts[0].RetryAfter)
 }
 

@@ -65,8 +65,8 @@ func (p *Policy) checkPrice(row *price.Row) error {
 }
 
 var (
-	errNeedsRoutes  = errors.New("a cost from the answer needs routes: name those whose answers state it")
-	errNeedlessHold = errors.New("hold is an advance on the cost that an answer states, so it needs cost_header or cost_fields")
+	errNeedsRoutes  = errors.New("a cost from the response needs routes: name those whose responses state it")
+	errNeedlessHold = errors.New("hold is an advance on the cost that a response states, so it needs cost_header or cost_fields")
 )
 
 // awaitsAnswers reports whether an answer can decide what a request costs.
@@ -83,7 +83,7 @@ func (p *Policy) checkUpstreams(routes []route.Route) error {
 		switch {
 		case table == nil, !p.hasRoute(name):
 		case !hasUpstream(r) && table.At(name).Untagged.Finder != nil:
-			return fmt.Errorf("route %.80q has no upstream, so Sluice does not see the answers that state the cost", name)
+			return fmt.Errorf("route %.80q has no upstream, so Sluice does not see the responses that state the cost", name)
 		case r.CancelOnDisconnect && table.At(name).LacksPerEvent():
 			return fmt.Errorf("route %.80q has cancel_on_disconnect, so its streams can end before they state their cost: "+
 				"set cost_per_event in this policy", name)
@@ -123,7 +123,7 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 		ignored := func(rule route.RouteRule) bool { return rule.Cost > 1 && rule.Cost < pays && rule.Overlaps(p.Methods) }
 		i := slices.IndexFunc(r.Rules, ignored)
 		if i >= 0 {
-			notes = append(notes, fmt.Sprintf("the route %[1]s has a cost of %[2]d, but pays %[3]d if its answer states no cost: "+
+			notes = append(notes, fmt.Sprintf("the route %[1]s has a cost of %[2]d, but pays %[3]d if its response states no cost: "+
 				"for a fixed price, add { routes = [%[1]q], cost = %[2]d } to prices", nameOf(&r), r.Rules[i].Cost, pays))
 		}
 	}
@@ -149,12 +149,12 @@ func unpricedNotes(table *price.Table, routes []route.Route) (notes []string) {
 		}
 	}
 	if paysAdvance {
-		notes = append(notes, "cost_default is not set, so an answer that states no cost pays its advance, which is only an estimate: "+
-			"set cost_default to the cost of the most expensive answer")
+		notes = append(notes, "cost_default is not set, so a response that states no cost pays its advance, which is only an estimate: "+
+			"set cost_default to the cost of the most expensive response")
 	}
 	if lacksPerEvent {
-		notes = append(notes, "cost_per_event is not set, so a stream that breaks off pays the default cost; after the provider's own fault, "+
-			"which a customer may be able to provoke, it pays only what it has stated: if answers are streamed, set cost_per_event "+
+		notes = append(notes, "cost_per_event is not set, so a stream that is interrupted pays the default cost; after a provider error, "+
+			"which a customer may be able to provoke, it pays only what it has stated: if responses are streamed, set cost_per_event "+
 			"to the price of one token of output")
 	}
 	return notes

@@ -64,13 +64,13 @@ func Postponed(v *limiter.Verdict) string {
 	}
 	switch v.Reason {
 	case limiter.ReasonSilent:
-		return "the limit may have units left, but other nodes hold them and have not answered"
+		return "the limit may have units left, but other nodes hold them and have not responded"
 	case limiter.ReasonRunning:
-		return "the rest of the limit is set aside for running requests"
+		return "the rest of the limit is reserved for running requests"
 	case limiter.ReasonWait:
 		return "the limit may have units left, but other nodes hold them and did not hand them over in time"
 	case limiter.ReasonRoom:
-		return "the account or policy has too many quotas or rates in use, so there is no room for this one"
+		return "the account or policy has too many quotas or rates in use, so there is no capacity for this one"
 	case limiter.ReasonQueue:
 		return "too many requests are waiting for units of their limits"
 	}
@@ -86,7 +86,7 @@ func Trouble(v *limiter.Verdict) string {
 	case v.Reason == limiter.ReasonLost:
 		return "a node has failed, and its part of the limit is lost"
 	case v.Reason == limiter.ReasonOverflow:
-		return "there is no room for a separate counter, so this client is counted together with others"
+		return "there is no capacity for a separate counter, so this client is counted together with others"
 	}
 	return Postponed(v)
 }
@@ -154,7 +154,7 @@ func (d *Decision) AppendRefusal(b []byte) []byte {
 	case i < 0 && d.RetryAfter() == 0:
 		return append(append(b, d.refusalReason()...), ", and the key expires before the request could pass, so waiting does not help"...)
 	case i < 0:
-		return append(append(b, d.refusalReason()...), "; retry_after says when to come back"...)
+		return append(append(b, d.refusalReason()...), "; retry_after says when to retry"...)
 	}
 	p := d.policies[i]
 	b = strconv.AppendInt(append(b, "the request costs "...), d.charges[i].Cost, 10)

@@ -21,7 +21,7 @@ func Shortfall(v *limiter.Verdict) string {
 	case v.Reason == limiter.ReasonBalance:
 		return "the balance is too low or does not exist"
 	case v.Reason == limiter.ReasonHeld:
-		return "the rest of the balance is set aside for running requests, or by a node that has not answered"
+		return "the rest of the balance is reserved for running requests, or by a node that has not responded"
 	case v.Reason == limiter.ReasonInFlight:
 		return "too many requests are running at the same time"
 	}

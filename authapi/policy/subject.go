@@ -144,7 +144,7 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 		if keyID == k.ID {
 			return "the key's own limit"
 		}
-		return "the limit of its maker " + keyID
+		return "the limit of its parent key " + keyID
 	}
 	source := sourceOf(payer.key)
 	if p != &made.own.Limit { // the key has no own limit, or the plan's has taken its place

@@ -133,7 +133,7 @@ func TestJSON_SaysWhatIsWrong(t *testing.T) {
 		{`{"a":1.}`, `line 1, column 8: expected a digit`},
 		{`{"a":-}`, `line 1, column 7: expected a digit`},
 		{`{"a":1e}`, `line 1, column 8: expected a digit`},
-		{"{\"password\":\"sec\nret\"}", `line 1, column 17: expected an escape such as \n in place of a control character`},
+		{"{\"password\":\"sec\nret\"}", `line 1, column 17: expected an escape such as \n instead of a control character`},
 		{`{"path":"C:\secret"}`, `line 1, column 12: expected an escape: \" \\ \/ \b \f \n \r \t or \u`},
 		{`{"a":"\u12x4"}`, `line 1, column 7: expected four hexadecimal digits after \u`},
 		{`{"a":"\ud83d"}`, `line 1, column 7: expected both halves of a surrogate pair`},

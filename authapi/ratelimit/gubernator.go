@@ -114,7 +114,7 @@ func marshalProto(m proto.Message) ([]byte, error) {
 func writeProto(c *edge.Call, status int, m proto.Message) error {
 	out, err := marshalProto(m)
 	if err != nil {
-		return fmt.Errorf("encode answer: %w", err)
+		return fmt.Errorf("encode response: %w", err)
 	}
 	c.WriteBody(status, out)
 	return nil
@@ -438,7 +438,7 @@ func gubernatorRule(r *gubernatorpb.RateLimitReq) (rule limiter.Rule, detail str
 	case r.GetName() == "":
 		return rule, "field 'namespace' cannot be empty" // Gubernator's words, which its clients know
 	case r.GetHits() < 0 || r.GetHits() > policy.MaxCost:
-		return rule, "field 'hits' must be 0 to 1000000000000: nothing can be given back"
+		return rule, "field 'hits' must be 0 to 1000000000000: refunds are not supported"
 	case r.GetLimit() < 0:
 		return rule, "field 'limit' must not be negative"
 	case r.GetBurst() < 0:

@@ -1,6 +1,6 @@
 // Package requestlog keeps a record of each request that a node has decided.
 //
-// Start with [Log.Add] and [Log.Find]. The records are stored in memory of a fixed size, and the newest replace the oldest. Failed requests
+// Start with [Log.Add] and [Log.Find]. The records are in a fixed-size buffer, and the newest replace the oldest. Failed requests
 // have their own half, so they are kept longer. The access log reads the same memory through a [Tail]. So a request does the same
 // work whether the access log is on or off, and never waits for it.
 //

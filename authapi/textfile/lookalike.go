@@ -20,7 +20,7 @@ func Lookalike(r rune) string {
 	case unicode.IsSpace(r):
 		return "a space of another width: write a plain one"
 	case unicode.Is(unicode.Cf, r):
-		return "a character that is not shown: take it out"
+		return "an invisible character: remove it"
 	}
 	return ""
 }

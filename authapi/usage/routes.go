@@ -45,7 +45,7 @@ func (s *Service) handleReport(c *edge.Call) error {
 // handleOwnReport shows a key, or a token of another issuer, the usage of its owner.
 func (s *Service) handleOwnReport(c *edge.Call) (err error) {
 	if c.Principal.KeyID == "" && c.Principal.Owner == "" {
-		return web.NewProblem(http.StatusForbidden, "forbidden", "this call needs an API key; users call /api/v1/organizations/{id}/usage")
+		return web.NewProblem(http.StatusForbidden, "forbidden", "this endpoint needs an API key; users call /api/v1/organizations/{id}/usage")
 	}
 	r := requestOf(c, c.Principal.OrganizationID)
 	if c.Principal.Foreign != nil {

@@ -86,7 +86,7 @@ func QuotesHint(text []byte, want reflect.Kind) string {
 	_, notWhole := strconv.ParseInt(string(inner), 10, 64)
 	boolean := string(inner) == "true" || string(inner) == "false"
 	if quoted && closed && (want == reflect.Bool && boolean || want >= reflect.Int && want <= reflect.Uint64 && notWhole == nil) {
-		return ": take the quotes out"
+		return ": remove the quotes"
 	}
 	return ""
 }

@@ -155,7 +155,7 @@ func (t *jsonText) text() (expected string) {
 			t.at++
 			return ""
 		case c < ' ':
-			return `an escape such as \n in place of a control character`
+			return `an escape such as \n instead of a control character`
 		case c == '\\':
 			if expected := t.escape(); expected != "" {
 				return expected

@@ -138,7 +138,7 @@ var conditions = []struct {
 }{
 	{state.ErrUnavailable, http.StatusServiceUnavailable, "cluster_unavailable", "this node cannot decide now; nothing was changed"},
 	{state.ErrUnknown, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
-	{state.ErrOverloaded, http.StatusServiceUnavailable, "overloaded", "too many requests of this kind at once; nothing was changed"},
+	{state.ErrOverloaded, http.StatusServiceUnavailable, "overloaded", "too many requests of this kind at a time; nothing was changed"},
 	{context.DeadlineExceeded, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
 	{context.Canceled, http.StatusServiceUnavailable, "cluster_unavailable", "the outcome is unknown; check the current state before you retry the request"},
 }

@@ -29,7 +29,7 @@ func CheckQuery(args *fasthttp.Args, allowed []string) error {
 		case known && seen[name] == 2 && name == "redirect_uri":
 			return InvalidRedirectURI()
 		case known && seen[name] == 2:
-			wrong = append(wrong, FieldError{Field: name, Detail: "is there twice"})
+			wrong = append(wrong, FieldError{Field: name, Detail: "is given twice"})
 		case known && seen[name] == 1 && len(value) == 0 && slices.Contains(idFilters, name):
 			wrong = append(wrong, FieldError{Field: name, Detail: "is empty: leave the parameter out to select all"})
 		}

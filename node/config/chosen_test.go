@@ -27,7 +27,7 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		{text: policy(`"key", "header"`, rate) + openRoute, problem: "by[1]: want a header's name"},
 		{text: policy(`"header:X Tenant"`, rate) + openRoute, problem: "by[0]: want a header's name"},
 		{text: policy(`"header:X-Auth-Owner"`, rate) + openRoute, problem: "by[0]: want a header that clients send"},
-		{text: policy(`"header:Host"`, rate) + openRoute, problem: `by[0]: want "host" in place`},
+		{text: policy(`"header:Host"`, rate) + openRoute, problem: `by[0]: want "host" instead`},
 		{text: policy(`"host:a.example"`, rate) + openRoute, problem: `by[0]: want "host" without a name`},
 		{text: policy(`"header:a-b", "header:A_B"`, rate) + openRoute, problem: "by[1]: header:A_B is in the list twice"},
 		{text: policy(`"query:a"`, rate) + openRoute, problem: "by[0]: want one of"},

@@ -35,7 +35,7 @@ func TestLoadConfig_Texts(t *testing.T) {
 		{"name = \"node1”", "U+201D is a typographic quote (”): use straight quotes"},
 		{"name = ‘node1’", "U+2018 is a typographic quote"},
 		{"[http]\n\u00a0\u00a0listen = \":8080\"", ":2:1: U+00A0 is a no-break space"},
-		{"name\u200b = \"a\"", "U+200B is a character that is not shown"},
+		{"name\u200b = \"a\"", "U+200B is an invisible character"},
 		{"name = \"a", "the text has no quote at its end"},
 		{"name = 'a\n", "the text has no quote at its end"},
 		{`data_dir = "C:\sluice"`, "a backslash"},

@@ -23,7 +23,7 @@ const (
 )
 
 // ErrGone means that the worker could not be started or did not answer. The caller can compute the hash itself.
-var ErrGone = errors.New("the process that hashes passwords has gone")
+var ErrGone = errors.New("the process that hashes passwords has exited")
 
 // Process is the worker process. It is started at first use, and again if it has ended. It is safe for concurrent use.
 type Process struct {
@@ -77,7 +77,7 @@ func (p *Process) Scrypt(password, salt []byte, n, r uint32, parallelism, length
 func (p *Process) key(j *job) ([]byte, error) {
 	answer, err := p.do(j)
 	if err == nil && len(answer) != int(j.length) {
-		err = fmt.Errorf("%w: it answered %d bytes", ErrGone, len(answer))
+		err = fmt.Errorf("%w: it returned %d bytes", ErrGone, len(answer))
 	}
 	return answer, err
 }
@@ -122,7 +122,7 @@ func (p *Process) do(j *job) ([]byte, error) {
 		// The worker hangs or is starved. Kill it, so that other jobs do not wait as long.
 		r.leave(id)
 		_ = r.cmd.Process.Kill() // fails only if the worker has ended
-		return nil, fmt.Errorf("%w: no answer within %v", ErrGone, jobTimeout)
+		return nil, fmt.Errorf("%w: no reply within %v", ErrGone, jobTimeout)
 	}
 }
 

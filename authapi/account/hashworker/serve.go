@@ -154,7 +154,7 @@ func Serve(r io.Reader, w io.Writer) error {
 		err = failed
 		mu.Unlock()
 		if err != nil {
-			return fmt.Errorf("write an answer: %w", err)
+			return fmt.Errorf("write a reply: %w", err)
 		}
 		go func() {
 			answer := j.do()

@@ -170,7 +170,7 @@ func CheckRedirectURI(uri string, secure bool) error {
 	case err != nil || u.Scheme == "" || u.Opaque == "" && u.Host == "" && !strings.Contains(u.Scheme, "."):
 		return errors.New("want an absolute URI")
 	case strings.Contains(uri, "#"):
-		return errors.New("want a URI without a fragment, which is where the answer goes")
+		return errors.New("want a URI without a fragment, because the response is put there")
 	case len(uri) > longest:
 		return fmt.Errorf("want at most %d bytes", longest)
 	case u.User != nil:
@@ -234,7 +234,7 @@ func (s *Service) newOAuthClients(cfg Settings) (*clients, error) {
 		p = p.complete()
 		err := p.check()
 		if x.providers[p.Name] != nil {
-			err = errors.New("is there twice")
+			err = errors.New("is configured twice")
 		}
 		if err != nil {
 			problems = append(problems, fmt.Errorf("provider %q: %w", p.Name, err))

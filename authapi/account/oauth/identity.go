@@ -88,7 +88,7 @@ func (b *flexBool) UnmarshalJSON(data []byte) error {
 func (b *flexBool) isTrue() bool { return b != nil && bool(*b) }
 
 func errIssuer() *web.Problem {
-	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the answer comes from a different issuer")
+	return web.NewProblem(http.StatusBadRequest, "issuer_mismatch", "the response comes from a different issuer")
 }
 
 // ownIssuer reports whether an issuer is the provider. Google's tokens may leave the scheme out.
@@ -114,11 +114,11 @@ func (p *provider) oidcPerson(ctx context.Context, e *endpoints, token *oauth2.T
 	var claims idClaims
 	switch err := id.Claims(&claims); {
 	case err != nil:
-		return nil, failedAt("id_token", errors.New("the claims have another shape"))
+		return nil, failedAt("id_token", errors.New("the claims have an unexpected format"))
 	case !p.ownIssuer(id.Issuer):
 		return nil, &providerError{errIssuer(), "issuer_mismatch", nil}
 	case subtle.ConstantTimeCompare([]byte(id.Nonce), []byte(nonce)) != 1:
-		return nil, &providerError{errState("the provider's answer belongs to another sign-in"), "nonce_mismatch", nil}
+		return nil, &providerError{errState("the provider's response belongs to another sign-in"), "nonce_mismatch", nil}
 	case claims.AuthorizedParty != "" && claims.AuthorizedParty != p.ClientID, len(id.Audience) > 1 && claims.AuthorizedParty == "":
 		return nil, failedAt("id_token", errors.New("the token is for another party"))
 	case id.Subject == "" || len(id.Subject) > maxSubject:
@@ -126,7 +126,7 @@ func (p *provider) oidcPerson(ctx context.Context, e *endpoints, token *oauth2.T
 	case id.IssuedAt.After(p.clock().Add(maxClaimAhead)):
 		return nil, failedAt("id_token", errors.New("the token is from the future"))
 	case id.AccessTokenHash != "" && id.AccessTokenHash != accessTokenHash(keys.algorithm, token.AccessToken):
-		return nil, failedAt("id_token", errors.New("the access token is another one's"))
+		return nil, failedAt("id_token", errors.New("the access token does not match the ID token"))
 	}
 	who := &person{subject: id.Subject, name: claims.PreferredUsername, emails: p.addressesIn(claims.emailClaims)}
 	undecided := claims.EmailVerified == nil && claims.DomainVerified == nil && !p.TrustEmail
@@ -152,7 +152,7 @@ func (p *provider) userInfoEmail(ctx context.Context, e *endpoints, token *oauth
 		return nil, failedAt("userinfo", err)
 	}
 	if info.Subject != subject {
-		return nil, failedAt("userinfo", errors.New("the answer is about another subject"))
+		return nil, failedAt("userinfo", errors.New("the response is about another subject"))
 	}
 	if info.Email == "" {
 		info.Email = told.Email

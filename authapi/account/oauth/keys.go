@@ -92,7 +92,7 @@ func (c *signatureCheck) VerifySignature(ctx context.Context, token string) (cla
 			return claims, nil
 		}
 		if errors.Is(err, issuer.ErrMustAsk) {
-			err = errors.New("the signature fits no key of the provider")
+			err = errors.New("the signature matches no key of the provider")
 		}
 		if unfetched != nil {
 			err = unfetched

@@ -211,7 +211,7 @@ func (p *provider) discoverOnce(ctx context.Context) error {
 func checkEndpoint(endpoint, issuerURL string) error {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" || u.User != nil || u.Fragment != "" {
-		return errors.New("is no URL of an endpoint")
+		return errors.New("is not a valid endpoint URL")
 	}
 	own, err := url.Parse(issuerURL)
 	if u.Scheme != "https" && (u.Scheme != "http" || err != nil || own.Scheme != "http" || !isLoopback(u.Hostname())) {
@@ -267,9 +267,9 @@ func (e *providerError) Unwrap() []error { return []error{e.problem, e.cause} }
 func failedAt(reason string, cause error) *providerError {
 	var netErr net.Error
 	if errors.Is(cause, context.DeadlineExceeded) || errors.As(cause, &netErr) && netErr.Timeout() {
-		return &providerError{web.NewProblem(http.StatusGatewayTimeout, "provider_timeout", "the provider did not answer in time"), reason, cause}
+		return &providerError{web.NewProblem(http.StatusGatewayTimeout, "provider_timeout", "the provider did not respond in time"), reason, cause}
 	}
-	return &providerError{web.NewProblem(http.StatusBadGateway, "provider_error", "the provider failed, or its answer cannot be trusted"), reason, cause}
+	return &providerError{web.NewProblem(http.StatusBadGateway, "provider_error", "the provider failed, or its response cannot be trusted"), reason, cause}
 }
 
 // identify spends the code and finds out whose it is.
@@ -347,10 +347,10 @@ func (p *provider) get(ctx context.Context, address string, token *oauth2.Token,
 	}
 	body, err := io.ReadAll(res.Body)
 	if err != nil {
-		return fmt.Errorf("read answer: %w", err)
+		return fmt.Errorf("read response: %w", err)
 	}
 	if err := json.Unmarshal(body, v); err != nil {
-		return errors.New("the answer is not the expected JSON")
+		return errors.New("the response is not the expected JSON")
 	}
 	return nil
 }
@@ -376,7 +376,7 @@ type boundedBody struct {
 	left int
 }
 
-var errLongAnswer = errors.New("the provider's answer is too long")
+var errLongAnswer = errors.New("the provider's response is too long")
 
 func (b *boundedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)

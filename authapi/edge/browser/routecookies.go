@@ -19,7 +19,7 @@ import (
 // a handshake. And an upstream's CORS headers may let any page read the answer.
 func (r Request) GuardRoute(need *route.Requirement, sessionID string, host []byte) error {
 	if sessionID == "" {
-		return credential.Invalid("the cookie does not hold a session; send other credentials in a header")
+		return credential.Invalid("the cookie does not contain a session; send other credentials in a header")
 	}
 	h := r.Header
 	origin := h.Get(header.Origin)

@@ -22,7 +22,7 @@ const (
 )
 
 var errAbandoned = web.NewProblem(http.StatusConflict, "conflict",
-	"the first request with this Idempotency-Key was interrupted, and may have had its effect; to repeat it all the same, use another key")
+	"the first request with this Idempotency-Key was interrupted, and may have had its effect; to repeat it anyway, use another key")
 
 // Do calls handle at most once for the request's Idempotency-Key, for an effect that is not a command. body is the request's. handle
 // must either write an answer in JSON, or return an error and have no effect.

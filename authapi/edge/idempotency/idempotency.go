@@ -200,7 +200,7 @@ func (o *Once) FirstAnswer(stored *state.Idempotency) ([]byte, error) {
 		body, err = o.open(body)
 	}
 	if err != nil {
-		return nil, errors.Join(errors.New("open the answer of a repeated request"), err)
+		return nil, errors.Join(errors.New("open the response of a repeated request"), err)
 	}
 	return body, nil
 }
@@ -212,7 +212,7 @@ const answerSealed = 1
 func (o *Once) seal(body []byte) ([]byte, error) {
 	aead, err := chacha20poly1305.NewX(o.answerKey)
 	if err != nil {
-		return nil, fmt.Errorf("seal answer: %w", err)
+		return nil, fmt.Errorf("seal response: %w", err)
 	}
 	sealed := make([]byte, 1+aead.NonceSize(), 1+aead.NonceSize()+len(body)+aead.Overhead())
 	sealed[0] = answerSealed
@@ -227,7 +227,7 @@ func (o *Once) open(sealed []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(sealed) < 1+aead.NonceSize() {
-		return nil, errors.New("the answer is cut off")
+		return nil, errors.New("the response is truncated")
 	}
 	nonce, text := sealed[1:1+aead.NonceSize()], sealed[1+aead.NonceSize():]
 	return aead.Open(nil, nonce, text, nil)

@@ -115,7 +115,7 @@ func NewNames(h Headers) (Names, error) {
 		}
 		name := textproto.CanonicalMIMEHeaderKey(field.name)
 		if slices.Contains(n.All, name) {
-			problems = append(problems, fmt.Errorf("identity header %q: is there twice", field.name))
+			problems = append(problems, fmt.Errorf("identity header %q: is configured twice", field.name))
 		}
 		*field.to = []byte(name)
 		n.All = append(n.All, name)

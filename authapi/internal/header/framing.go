@@ -20,7 +20,7 @@ func (r *Request) Misreadable(req *fasthttp.Request) string {
 	}
 	// Others take a line that begins with a space for the end of the one before, and a bare LF for the end of a line or for a part of it.
 	if r.irregular {
-		return "a header line is folded, does not end with CR and LF, or has no proper name"
+		return "a header line is folded, does not end with CR and LF, or has no valid name"
 	}
 	host, target := h.Host(), h.RequestURI()
 	if !web.PlainHost(host) {

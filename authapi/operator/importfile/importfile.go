@@ -43,7 +43,7 @@ func Problem(head []byte) string {
 	case plain[0] == '{':
 		var object json.RawMessage
 		if json.NewDecoder(bytes.NewReader(plain)).Decode(&object) == nil && bytes.IndexByte(object, '\n') >= 0 {
-			return "an object goes over several lines, and " + wanted + ": `jq -c . FILE` converts the file"
+			return "an object spans several lines, and " + wanted + ": `jq -c . FILE` converts the file"
 		}
 	case bytes.ContainsAny(first, ",;\t"):
 		return "it is CSV, and " + wanted
@@ -132,11 +132,11 @@ func syntaxProblem(text []byte, at int) string {
 	case (r == '}' || r == ']') && bytes.HasSuffix(before, []byte(",")):
 		return "there is a comma after the last field: remove it"
 	case r < ' ':
-		return fmt.Sprintf("there is a control character (U+%04X) in a text", r)
+		return fmt.Sprintf("there is a control character (U+%04X) in a string", r)
 	case bytes.HasSuffix(before, []byte(`\`)):
-		return `a backslash in a text needs another one before it`
+		return `a backslash in a string needs another one before it`
 	case bytes.HasSuffix(before, []byte(":")):
-		return "want a text in double quotes, a number, true, false or null after a colon"
+		return "want a string in double quotes, a number, true, false or null after a colon"
 	case bytes.HasSuffix(before, []byte(",")), bytes.HasSuffix(before, []byte("{")):
 		return "the name of a field needs double quotes"
 	}

@@ -1,6 +1,6 @@
 // Package price reads what a request has cost from the upstream's response.
 //
-// [Compile] prepares a [Source]. A [Body] scans a response as it is forwarded, with constant memory and without delaying it. [Finder.Judge]
+// [Compile] prepares a [Source]. A [Body] scans a response in transit, with constant memory and without delaying it. [Finder.Judge]
 // returns the result, and [Tagger.Tag] the response's tag. A [Table] chooses a price by route and tag. Nothing here charges a limit.
 package price
 
@@ -57,7 +57,7 @@ func Compile(s Source) (*Finder, error) {
 	case len(s.PerMillion) > 0 && len(s.PerMillion) != len(s.Fields):
 		return nil, fmt.Errorf("cost_per_million needs one price for each of cost_fields: want %d, not %d", len(s.Fields), len(s.PerMillion))
 	case s.Header == "" && len(s.Fields) == 0 && s.PerEvent != 0:
-		return nil, errors.New("cost_per_event stands in for a cost that a stream should have stated, so it needs cost_header or cost_fields")
+		return nil, errors.New("cost_per_event replaces a cost that a stream should have stated, so it needs cost_header or cost_fields")
 	case s.Header == "" && len(s.Fields) == 0 && s.Default == 0:
 		return nil, nil
 	case s.Header == "" && len(s.Fields) == 0:

@@ -47,7 +47,7 @@ func (c Choice) Check() error {
 	case kind == ChoiceHeader && !httpguts.ValidHeaderFieldName(name):
 		return fmt.Errorf(`want a header's name after the colon, as in "header:X-Tenant", not %.80q`, c)
 	case kind == ChoiceHeader && strings.EqualFold(name, "host"):
-		return fmt.Errorf(`want "host" in place of %q, so that all spellings of a host count together`, c)
+		return fmt.Errorf(`want "host" instead of %q, so that all spellings of a host count together`, c)
 	case kind == ChoiceHeader && web.HasNamePrefix([]byte(name), "x-auth-"):
 		return fmt.Errorf(`want a header that clients send, not %.80q, which only Sluice sets: count by "key", "owner", "user" or "organization"`, c)
 	case kind == ChoicePath && !parameterSegment.MatchString("{"+name+"}"):

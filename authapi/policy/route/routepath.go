@@ -39,13 +39,13 @@ func prefixProblem(path string) string {
 	for i, r := range path {
 		switch end := i+utf8.RuneLen(r) == len(path); {
 		case r == utf8.RuneError:
-			return fmt.Sprintf("%s: U+FFFD stands in the place of a character that was lost", example)
+			return fmt.Sprintf("%s: U+FFFD replaces a character that was lost", example)
 		case unicode.IsLetter(r) && r >= utf8.RuneSelf, unicode.IsNumber(r) && r >= utf8.RuneSelf, unicode.IsMark(r):
 			return fmt.Sprintf("%s: write %q as %s", example, r, url.PathEscape(path[i:i+utf8.RuneLen(r)]))
 		case unicode.IsSpace(r) && end:
 			return fmt.Sprintf("%s: there is a space (U+%04X) at its end", example, r)
 		case r <= ' ' || r >= 0x7f:
-			return fmt.Sprintf("%s: U+%04X is in it; take it out, or write it as %s", example, r, url.PathEscape(path[i:i+utf8.RuneLen(r)]))
+			return fmt.Sprintf("%s: U+%04X is in it; remove it, or write it as %s", example, r, url.PathEscape(path[i:i+utf8.RuneLen(r)]))
 		case strings.ContainsRune("?#", r):
 			return fmt.Sprintf("%s: a route's path ends before a %q", example, r)
 		case strings.ContainsRune(`*;\`, r):

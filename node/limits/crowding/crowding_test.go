@@ -118,7 +118,7 @@ func TestFlood_OnlyItsCustomerSuffers_Long(t *testing.T) {
 	if i := slices.IndexFunc(refused, func(a checked) bool { return a.Detail == "" || a.RetryAfter < 1 }); i >= 0 {
 		t.Errorf("a first check is refused without a reason: %+v", refused[i])
 	}
-	if !slices.ContainsFunc(refused, func(a checked) bool { return strings.Contains(a.Detail, "room") }) {
+	if !slices.ContainsFunc(refused, func(a checked) bool { return strings.Contains(a.Detail, "capacity") }) {
 		t.Errorf("none of %d refusals says that there is no room", len(refused))
 	}
 

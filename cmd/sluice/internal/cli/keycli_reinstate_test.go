@@ -86,7 +86,7 @@ func TestKeyReinstate_UndoesAMistake_Long(t *testing.T) {
 		t.Errorf("the command took %s, want at most %s", took, most)
 	}
 	for _, want := range []string{
-		byOperator.ID + " stays revoked: it was revoked singly", bySeller.ID + " stays revoked: it was revoked singly",
+		byOperator.ID + " stays revoked: it was revoked individually", bySeller.ID + " stays revoked: it was revoked individually",
 		leaked.ID + " stays revoked: its secret was reported", fmt.Sprintf("%d keys reinstated, 3 stay revoked", len(others)+1),
 	} {
 		if !strings.Contains(out, want) {
