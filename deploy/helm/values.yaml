@@ -8,25 +8,25 @@ image:
 # A cluster does not shrink below three. Upgrades keep a number from `kubectl scale` until this value changes.
 replicas: 3
 
-# An existing Secret with the entries cluster and key. The chart makes none, so that no upgrade can replace it.
+# An existing Secret with the entries cluster and key. The chart does not create it, so that no upgrade can replace it.
 # While you replace a secret, keep the old one in the entry previous_cluster or previous_key.
 secret: sluice
 
 # The address at which clients reach the cluster, such as https://auth.example.com. OAuth discovery and sign-in providers need it.
 publicURL: ""
-# The pods of the proxies in front, not the whole cluster: whoever is named here may say who a client is.
-# Pods change their addresses, so run an ingress controller on machines of its own, and name the pod ranges of those machines.
+# The addresses of your proxies' pods, not of the whole cluster: Sluice trusts the client address that these peers forward.
+# Pods change their addresses, so run an ingress controller on dedicated machines, and list the pod ranges of those machines.
 trustedProxies: []
 
-# More of node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
+# Additional settings for node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
 # Unless config or env says otherwise, the chart has the values of `sluice init`, such as auth.registration = "closed"
 # and restore_shares_after = "1m".
 config: ""
-# More variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
+# Additional environment variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
 env: []
 # The live settings, as in settings.toml. The cluster applies them once whenever this text changes, so a later
 # `sluice settings apply` stays in force until then. An empty text applies nothing.
-# The first route with an upstream restarts the pods. Sluice's own API then answers only at publicURL and at the Service's names.
+# The first route with an upstream restarts the pods. Sluice's own API is then served only at publicURL and at the Service's names.
 settings: ""
 # For certificates and tokens.
 volumes: []
@@ -62,7 +62,7 @@ serviceMonitor:
 
 # The pods that may call the listeners for Envoy and for Gubernator's clients, as in the "from" of a NetworkPolicy:
 #     from: [{ podSelector: { matchLabels: { app: envoy } } }]
-# Naming any turns the listener on, at port 7103 or 7104 of the Service sluice-internal, unless config or env names another port.
+# Listing a pod enables the listener, at port 7103 or 7104 of the Service sluice-internal, unless config or env sets another port.
 # These listeners trust their callers.
 grpc: { from: [] }
 gubernator: { from: [] }

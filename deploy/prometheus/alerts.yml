@@ -18,8 +18,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "Units were admitted beyond a limit"
-          description: "{{ $value | humanize }} units beyond limits in ten minutes, by the node that found most."
+          summary: "Units were admitted over a limit"
+          description: "{{ $value | humanize }} units were over limits in ten minutes, according to the node that found the most."
           action: "On every node, search the log for 'more was admitted than a limit allows'. If limits.on_isolation is available, end the partition (sluice_horizon_ahead_seconds below 0). Otherwise look for unknown members, keep the logs and report it."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
 
@@ -29,8 +29,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} has other data than its peers"
-          description: "It may lack a revocation or a grant. If a majority agrees against it, it refuses requests."
+          summary: "{{ $labels.instance }} has different data from its peers"
+          description: "It may be missing a revocation or a grant. If a majority has different data, it refuses requests."
           action: "Run sluice cluster status. Remove the node, move its data directory aside, and let it join again."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-nodes-data-differs"
 
@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not compared its data for half an hour"
           description: "If its data differed from that of its peers, nothing would show it."
-          action: "Comparing needs a leader, and a majority of voters whose version compares. Finish the upgrade, or search the log for 'contents not hashed'."
+          action: "Comparing needs a leader, and a majority of voters whose version supports it. Finish the upgrade, or search the log for 'contents not hashed'."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-nodes-data-differs"
 
       # Clients were refused though the cluster had more than a tenth of their limit left: shares do not get to where the
@@ -55,7 +55,7 @@ groups:
           severity: ticket
         annotations:
           summary: "Clients are refused while part of their limit is left"
-          description: "On average {{ $value | humanizePercentage }} of the limit was left when somebody was refused."
+          description: "On average {{ $value | humanizePercentage }} of the limit was left when a client was refused."
           action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
 
@@ -67,8 +67,8 @@ groups:
           severity: page
         annotations:
           summary: "Shares of rates are lost"
-          description: "Up to {{ $value | humanizePercentage }} of a rate is lost until its window ends. Clients are refused although they keep their limit."
-          action: "sluice cluster status names the limits and the end. sluice limits restore gives the shares back, and says by how much limits can then be exceeded."
+          description: "Up to {{ $value | humanizePercentage }} of a rate is lost until its window ends. Clients are refused although they are within their limit."
+          action: "sluice cluster status shows the limits and when their shares return. sluice limits restore returns the shares now, and shows by how much limits can then be exceeded."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
 
       # The minimum leaves out a single node that is cut off, for which all other nodes are silent.
@@ -78,9 +78,9 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "Half or more of a rate is out of reach"
-          description: "Nodes that do not answer hold {{ $value | humanizePercentage }} of a rate."
-          action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are gone for good, remove them and run sluice limits restore."
+          summary: "Half or more of a rate is on unreachable nodes"
+          description: "Unresponsive nodes hold {{ $value | humanizePercentage }} of a rate."
+          action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are permanently lost, remove them and run sluice limits restore."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
 
       # Requests wait for another node's share, and long. A request that waits in vain is refused. "for" is much longer than the range, so
@@ -92,8 +92,8 @@ groups:
           severity: ticket
         annotations:
           summary: "Requests wait long for shares of other nodes"
-          description: "One in a hundred of those that wait takes {{ $value | humanizeDuration }} or more."
-          action: "Look for a busy processor or a slow network. Small limits on many nodes wait more: sluice_limit_decisions_waited_total names the policy, and sluice_limit_wait_timeouts_total counts the refusals."
+          description: "One in a hundred waiting requests waits {{ $value | humanizeDuration }} or more."
+          action: "Look for a busy CPU or a slow network. Small limits on many nodes wait more: sluice_limit_decisions_waited_total names the policy, and sluice_limit_wait_timeouts_total counts the refusals."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # The node does not hear the log of the cluster any more: it opens no new window ("strict": clients get 503), or goes on by
@@ -106,7 +106,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.instance }} is cut off from the cluster's log"
-          description: "The horizon is {{ $value | humanizeDuration }} ahead of its clock."
+          description: "Its lease from the leader (the horizon) ends {{ $value | humanizeDuration }} ahead of its clock."
           action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
@@ -148,8 +148,8 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: "Load balancers leave it out, unless it serves in doubt; /readyz?verbose says why."
-          action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes by itself. To see whether it is being stopped, search the log for 'draining'."
+          description: "Load balancers skip it, unless it serves in doubt. /readyz?verbose shows why it is not ready."
+          action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes automatically. To see whether it is being stopped, search the log for 'draining'."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # A node is down, or its admin listener is out of reach. Its shares are out of reach too, until limits.dead_after has
@@ -161,7 +161,7 @@ groups:
           severity: page
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          description: "It is down, or its admin listener is out of reach."
+          description: "It is down, or its admin listener is unreachable."
           action: "If sluice cluster status shows the node as healthy, check the network and certificate between Prometheus and its admin.listen. Otherwise start it. Take a removed node out of the targets."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
 
@@ -185,7 +185,7 @@ groups:
           severity: ticket
         annotations:
           summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} is nearly full"
-          description: "The node does not lead where another can; at the critical threshold it takes no entries at all."
+          description: "The node gives up the leadership if another node can take it. At the critical threshold, it stops storing writes."
           action: "Free space or enlarge the volume, rather than lowering the thresholds. No restart is needed."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
@@ -199,7 +199,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} fills up"
+          summary: "The {{ $labels.volume }} volume of {{ $labels.instance }} is filling up"
           description: "In a day {{ $value | humanize1024 }}B would be left."
           action: "Find what grows (sluice_state_database_bytes, sluice_raft_log_bytes, other files), and enlarge the volume in time."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
@@ -216,7 +216,7 @@ groups:
           severity: page
         annotations:
           summary: "The disk of {{ $labels.instance }} stops its writes"
-          description: "It is full, does not answer or has failed; the node is fenced, and does not lead."
+          description: "The disk is full, unresponsive or broken. The node stores no writes, and cannot be the leader."
           action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
@@ -227,21 +227,21 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The disk of {{ $labels.instance }} stands still again and again"
+          summary: "The disk of {{ $labels.instance }} stalls repeatedly"
           description: "{{ $value | humanize }} times in an hour."
           action: "Search the log for 'this node is fenced'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
-      # A queue is full and work is turned away. docs/operate/sizing.md says what that means for each.
+      # A queue is full and work is turned away. docs/reference/bounds.md says what that means for each.
       - alert: SluiceQueueFull
         expr: rate(sluice_queue_rejected_total{queue!="shadow_decisions"}[5m]) > 0
         for: 5m
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} turns work away: {{ $labels.queue }}"
+          summary: "{{ $labels.instance }} has a full queue: {{ $labels.queue }}"
           description: "{{ $value | humanize }} a second."
-          action: "Compare sluice_queue_length with sluice_queue_max. docs/operate/sizing.md says what each queue holds, and what to check."
+          action: "Compare sluice_queue_length with sluice_queue_max. docs/reference/bounds.md describes each queue."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
 
       # The node decides, but not as it should; the label says what. /readyz?verbose has it on a line with [!]. docs/reference/metrics.md
@@ -253,7 +253,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.instance }} is degraded: {{ $labels.check }}"
-          description: "It goes on; /readyz?verbose says what is wrong."
+          description: "It continues to serve. /readyz?verbose shows what is wrong."
           action: "Read the lines with [!] in /readyz?verbose."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
@@ -269,9 +269,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} refuses packets of other nodes"
-          description: "{{ $value | humanize }} packets a second are not understood or not from whom they say."
-          action: "Search the log for 'gossip' to find the sender, and compare with sluice_gossip_packets_received_total. Close the port to strangers, compare the nodes' versions and secrets, and look for an old node that still runs. If packets are replayed or you find no cause, replace the gossip key, then the cluster secret."
+          summary: "{{ $labels.instance }} refuses packets from other nodes"
+          description: "{{ $value | humanize }} packets a second are invalid, or have the wrong sender."
+          action: "Search the log for 'gossip' to find the sender, and compare with sluice_gossip_packets_received_total. Close the port to all but your nodes, compare the nodes' versions and secrets, and look for an old node that still runs. If packets are replayed or you find no cause, replace the gossip key, then the cluster secret."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
 
       # A certificate ends within two weeks: clients, callers over gRPC, operators or the other nodes will refuse this node then.
@@ -287,8 +287,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "A certificate of {{ $labels.instance }} ends soon: {{ $labels.certificate }}"
-          description: "It is good for {{ $value | humanizeDuration }}."
+          summary: "A certificate of {{ $labels.instance }} expires soon: {{ $labels.certificate }}"
+          description: "It is valid for {{ $value | humanizeDuration }}."
           action: "Renew the certificate that the label names, and replace its files. If your certificates last only weeks, lower the number in this rule."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
@@ -302,7 +302,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.instance }} cannot use a certificate that it was given"
-          description: "The one before is in use."
+          description: "The previous certificate is still in use."
           action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
@@ -313,7 +313,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} refuses connections of other nodes: {{ $labels.reason }}"
+          summary: "{{ $labels.instance }} refuses connections from other nodes: {{ $labels.reason }}"
           description: "{{ $value | humanize }} a second."
           action: "Search the log for 'peer connection refused'. On the other node (sluice_peer_dials_refused_total), search the log for 'peer not reached'. Follow the hint there. If the address is not a node's, close the peer port to it."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
@@ -325,8 +325,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} cannot write its mark"
-          description: "Decisions stop when the clock reaches it."
+          summary: "{{ $labels.instance }} cannot write limiter/limits.mark"
+          description: "The node stops making limit decisions when its clock reaches the time in that file."
           action: "Search the log for 'mark cannot be raised': the disk is full, read-only or stalled. sluice_limit_mark_ahead_seconds is the time left. The node resumes once it can write."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
@@ -338,7 +338,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The records file of {{ $labels.instance }} is nearly full"
+          summary: "The counters file of {{ $labels.instance }} is nearly full"
           description: "{{ $value | humanizePercentage }} of its slots are in use."
           action: "If the disk is full, free some space. Otherwise raise limits.max_buckets, and restart the nodes one at a time."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-limit-refuses-wrongly"
@@ -351,8 +351,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} has no room for more counters"
-          description: "{{ $value | humanize }} decisions a second are made in shared cells: stricter than they should be."
+          summary: "{{ $labels.instance }} has no capacity for more counters"
+          description: "{{ $value | humanize }} decisions a second use shared counters, so clients may be refused early."
           action: "Find the busiest policy in sluice_limit_decisions_total; compare sluice_limit_buckets with sluice_limit_buckets_max, of which one policy may fill a quarter. Block a flood of addresses, or raise limits.max_buckets and restart the nodes one at a time."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-limit-refuses-wrongly"
 
@@ -363,7 +363,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "A customer has filled its room on {{ $labels.instance }}"
+          summary: "A customer has reached its maximum of buckets on {{ $labels.instance }}"
           description: "Its requests that need more may be refused. Other customers are not affected."
           action: "sluice cluster status names the customer. Stop a flood and run sluice limits free, or raise limits.max_buckets and restart the nodes one at a time."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-customer-fills-the-memory"
@@ -427,7 +427,7 @@ groups:
           description: >-
             Limits may be exceeded since {{ $value | humanizeTimestamp }}. Units admitted in doubt since the node started:
             {{ range printf "sluice_doubt_admitted_units_total{job=%q,instance=%q}" $labels.job $labels.instance | query }}{{ .Value | humanize }}{{ end }}.
-          action: "Run sluice cluster status, and bring back the nodes that do not answer. After a power cut, the doubt ends with the affected windows."
+          action: "Run sluice cluster status, and bring back the nodes that do not respond. After a power loss, the doubt ends with the affected windows."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # No node leads: nothing can be written anywhere, and within limits.lease no new window opens.
@@ -439,8 +439,8 @@ groups:
           severity: page
         annotations:
           summary: "The cluster has no leader"
-          description: "No node of {{ $labels.job }} leads: nothing can be written."
-          action: "Run sluice cluster status, and start the voters that do not answer. If a majority answers, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are gone for good."
+          description: "No node of {{ $labels.job }} is the leader, so nothing can be written."
+          action: "Run sluice cluster status, and start the voters that do not respond. If a majority responds, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are permanently lost."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-majority-is-lost"
 
       # A recovery was made although the other nodes still had a majority. Each cluster takes writes that the other never gets.
@@ -462,9 +462,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The leader changes again and again"
+          summary: "The leader changes repeatedly"
           description: "{{ $value | humanize }} changes in 15 minutes."
-          action: "Look for a slow disk, a busy processor or packet loss among the voters. Each election raises sluice_raft_term."
+          action: "Look for a slow disk, a busy CPU or packet loss among the voters. Each election raises sluice_raft_term."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # The leader gets no answer from a member. The cluster goes on, with one less to lose.
@@ -475,9 +475,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Member {{ $labels.peer }} does not answer the leader"
-          description: "It has been silent for {{ $value | humanizeDuration }}."
-          action: "Start the node. If it runs, check the network from the leader to its peer.listen. If it is gone for good, replace it."
+          summary: "Member {{ $labels.peer }} does not respond to the leader"
+          description: "It has been unresponsive for {{ $value | humanizeDuration }}."
+          action: "Start the node. If it runs, check the network from the leader to its peer.listen. If it is permanently lost, replace it."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
 
       # One more voter lost, and nothing can be written.
@@ -490,8 +490,8 @@ groups:
           severity: page
         annotations:
           summary: "The cluster cannot lose another voter"
-          description: "{{ $value }} voters answer."
-          action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members."
+          description: "{{ $value }} voters respond."
+          action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the unresponsive members."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
 
       # Gossip sees fewer nodes than the cluster has: one is down, or its gossip port (UDP and TCP) is out of reach.
@@ -502,9 +502,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} misses members of the cluster"
+          summary: "{{ $labels.instance }} cannot see some members of the cluster"
           description: "It sees {{ $value }} by gossip, itself included."
-          action: "Start the missing node, or open its gossip port for UDP and TCP. If it is gone for good, remove it."
+          action: "Start the missing node, or open its gossip port for UDP and TCP. If it is permanently lost, remove it."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
 
       # A node is far behind what the cluster has committed: what is new there (a revoked key) it may not know yet.
@@ -517,7 +517,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lags behind"
           description: "It is {{ $value | humanize }} entries behind."
-          action: "If the lag falls, wait. Otherwise check its disk, its processor and its connection to the leader. It may not know recent revocations yet."
+          action: "If the lag falls, wait. Otherwise check its disk, its CPU and its connection to the leader. It may not know recent revocations yet."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # A node could not confirm for a while that its state is up to date. After auth.max_staleness it refuses credentials (or serves on, with
@@ -529,8 +529,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "The state of {{ $labels.instance }} may be old"
-          description: "Its age is {{ $value | humanizeDuration }}; -1s: it was never confirmed."
+          summary: "The state of {{ $labels.instance }} may be stale"
+          description: "Its age is {{ $value | humanizeDuration }}. An age of -1s means that it was never confirmed."
           action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
@@ -542,7 +542,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} goes by old settings"
+          summary: "{{ $labels.instance }} uses old settings"
           description: "The newest version is {{ $value }}."
           action: "Search the log for 'the newest settings do not go with this node'. Correct its configuration and restart it, or apply compatible settings, or roll them back."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
@@ -556,8 +556,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} has not taken over its configuration"
-          description: "It goes on with the one before, and may not start again."
+          summary: "{{ $labels.instance }} could not reload its configuration"
+          description: "It continues with the previous configuration, and may not start again."
           action: "Run sluice config check, or search the log for 'configuration not reloaded'. Correct the mistake and reload. Do not restart the node until then."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
@@ -598,7 +598,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.instance }} takes no snapshots"
-          description: "{{ $value | humanize }} entries came since the last one."
+          description: "{{ $value | humanize }} entries were written since the last one."
           action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical threshold."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
 
@@ -635,7 +635,7 @@ groups:
           severity: page
         annotations:
           summary: "The credentials of most callers are refused"
-          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is a 401."
+          description: "At least five customers, and half of those that were admitted recently, are now refused. The most frequent refusal is a 401."
           action: "Look in sluice audit for keys that were revoked or disabled, and for a restore. Look in sluice settings history for a route whose credentials have changed. If the callers have tokens of another issuer, check its settings."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
@@ -646,7 +646,7 @@ groups:
           severity: page
         annotations:
           summary: "No route covers the requests of most callers"
-          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is a 404 from Sluice, or no_route in a check."
+          description: "At least five customers, and half of those that were admitted recently, are now refused. The most frequent refusal is a 404 from Sluice, or no_route in a check."
           action: "Look in sluice settings history for a route that was removed or changed, and go back with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
@@ -660,7 +660,7 @@ groups:
           severity: page
         annotations:
           summary: "Most callers are suddenly over a limit"
-          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is a 429."
+          description: "At least five customers, and half of those that were admitted recently, are now refused. The most frequent refusal is a 429."
           action: "sluice why with one of their keys names the limit. If it was lowered by mistake, go back with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
@@ -671,7 +671,7 @@ groups:
           severity: page
         annotations:
           summary: "Most callers get 503s from {{ $labels.instance }}"
-          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is a 503 from Sluice itself."
+          description: "At least five customers, and half of those that were admitted recently, are now refused. The most frequent refusal is a 503 from Sluice itself."
           action: "sluice why with one of their keys gives the reason. Read /readyz?verbose, and compare sluice_queue_length with sluice_queue_max."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
 
@@ -682,7 +682,7 @@ groups:
           severity: page
         annotations:
           summary: "Most callers are refused"
-          description: "At least five customers, and half of those that were admitted lately, no longer pass. The most frequent refusal is one without its own alert, such as a 402, 403 or 405."
+          description: "At least five customers, and half of those that were admitted recently, are now refused. The most frequent refusal is one without its own alert, such as a 402, 403 or 405."
           action: "sluice why with one of their keys gives the reason. If a rule's scopes, plans or methods were changed by mistake, go back with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
@@ -696,7 +696,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} answers with errors"
+          summary: "{{ $labels.instance }} returns errors"
           description: "{{ $value | humanizePercentage }} of the requests get 500 or 503."
           action: "Find the route in sluice_http_requests_total, search the log for 'request failed', and read /readyz?verbose."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
@@ -711,7 +711,7 @@ groups:
         annotations:
           summary: "Checks at {{ $labels.instance }} are slow"
           description: "One in a hundred takes {{ $value | humanizeDuration }} or more."
-          action: "Check the processor. If sluice_password_hashes_running stays at sluice_password_workers, lower auth.argon2.workers or add nodes. sluice_limit_decisions_waited_total shows waits for shares."
+          action: "Check the CPU. If sluice_password_hashes_running stays at sluice_password_workers, lower auth.argon2.workers or add nodes. sluice_limit_decisions_waited_total shows waits for shares."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
 
       # The queue for hashing passwords is full: people who sign in get 503.
@@ -724,7 +724,7 @@ groups:
         annotations:
           summary: "Sign-ins at {{ $labels.instance }} are refused"
           description: "{{ $value | humanize }} a second find the queue full."
-          action: "Compare sluice_password_queue_length with sluice_password_queue_max. Block an attack. For a rush, raise auth.argon2.workers or add nodes."
+          action: "Compare sluice_password_queue_length with sluice_password_queue_max. Block an attack. For a peak of real users, raise auth.argon2.workers or add nodes."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#too-many-sign-ins"
 
       # Connections are closed since their address has too many (http.max_connections_per_address).
@@ -736,7 +736,7 @@ groups:
           severity: ticket
         annotations:
           summary: "{{ $labels.instance }} refuses connections"
-          description: "{{ $value | humanize }} a second are closed, since their address has too many."
+          description: "{{ $value | humanize }} a second are closed, because their address has too many."
           action: "Put load balancers into trusted_proxies. Block a flood before it reaches the node."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-load-balancer-gets-errors"
 
@@ -748,7 +748,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Descriptors pass that no rule counts"
+          summary: "Descriptors match no rule, and are not limited"
           description: "{{ $value | humanize }} a second, by their {{ $labels.reason }}."
           action: "Compare Envoy's domain and descriptors with limits.descriptors. Give those that should not count a rule with unlimited = true."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
@@ -761,7 +761,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} leaves out {{ $labels.upstream }}"
+          summary: "{{ $labels.instance }} has ejected {{ $labels.upstream }}"
           description: "An upstream of route {{ $labels.route }} failed and is tried again from time to time."
           action: "Search the log for 'upstream ejected' (sluice_gateway_ejections_total). Check the upstream and the network to it."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
@@ -809,8 +809,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Many answers state no final cost"
-          description: "{{ $value | humanizePercentage }} of the requests that pay by their answer had an estimated or waived cost in the last 15 minutes."
+          summary: "Many responses state no final cost"
+          description: "{{ $value | humanizePercentage }} of the requests that are charged after the response had an estimated or waived cost in the last 15 minutes."
           action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
 
@@ -822,8 +822,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends soon"
-          description: "The public listener's ends in {{ $value | humanizeDuration }}."
+          summary: "The certificate of {{ $labels.instance }} expires soon"
+          description: "The public listener's certificate expires in {{ $value | humanizeDuration }}."
           action: "Renew it, and replace the files of http.tls_cert and http.tls_key."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
@@ -835,8 +835,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The certificate for gRPC of {{ $labels.instance }} ends soon"
-          description: "It ends in {{ $value | humanizeDuration }}."
+          summary: "The gRPC certificate of {{ $labels.instance }} expires soon"
+          description: "It expires in {{ $value | humanizeDuration }}."
           action: "Renew it, and replace the files of grpc.tls_cert and grpc.tls_key."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
 
@@ -876,7 +876,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} loses spans"
           description: "{{ $value | humanize }} a second ({{ $labels.reason }})."
-          action: "If sluice_trace_send_failures_total rises, search the log for 'spans could not be sent to the collector'. If sluice_trace_queue_length is high, raise tracing.sample_one_in or tracing.queue."
+          action: "If sluice_trace_send_failures_total increases, search the log for 'spans could not be sent to the collector'. If sluice_trace_queue_length is high, raise tracing.sample_one_in or tracing.queue."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
 
       # The cluster seals under a key that this node does not hold: it does not start again.
@@ -886,8 +886,8 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.instance }} does not hold the key for secrets at rest"
-          description: "The cluster seals under a key that is in none of its files: it goes on, and does not start again."
+          summary: "{{ $labels.instance }} does not have the key for secrets at rest"
+          description: "The cluster encrypts with a key that is in none of this node's files. The node continues to serve, but cannot start again."
           action: "Run sluice secret status, or search the log for 'secrets are sealed under a key that this node does not hold'. Copy that key from another node into secrets.previous_key_file, and reload. Do not restart the node until then."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
 
@@ -898,9 +898,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Secrets at rest cannot be opened"
-          description: "{{ $value }} records are sealed under a key that the leader does not hold."
-          action: "Put the removed key back into secrets.previous_key_file on every node, and reload. If it is lost, answers stored for retries expire within 24 hours, but a node that cannot decrypt signing or gossip keys does not start."
+          summary: "Secrets at rest cannot be decrypted"
+          description: "{{ $value }} records are encrypted with a key that the leader does not have."
+          action: "Put the removed key back into secrets.previous_key_file on every node, and reload. If it is lost, responses stored for retries expire within 24 hours, but a node that cannot decrypt signing or gossip keys does not start."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
 
       # There are several keys for secrets at rest, and the leader does not come to the point where one is enough. It takes a minute or two, and
@@ -911,7 +911,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "Secrets at rest are still sealed under an old key"
+          summary: "Secrets at rest are still encrypted with an old key"
           description: "There are {{ $value }} keys, and the leader has not found that one is enough."
           action: "If sluice_secrets_checked approaches sluice_secrets_records, wait. Otherwise run sluice secret status, and look for records that the leader cannot decrypt or writes that fail."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
@@ -923,8 +923,8 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} still holds an old key for secrets at rest"
-          description: "It holds {{ $value }} keys."
+          summary: "{{ $labels.instance }} still has an old key for secrets at rest"
+          description: "It has {{ $value }} keys."
           action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
 
@@ -934,9 +934,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "A node has lost its allowances of quotas"
+          summary: "A node has lost the quota units that it had reserved"
           description: "They count as spent until the quotas' windows end: by default at most 1 % of each quota."
-          action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Give back the prepaid units that the status names."
+          action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Return the prepaid units that the status names."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#allowances-are-lost"
 
       # Requests go on, so nothing else shows that invoices will be too low.

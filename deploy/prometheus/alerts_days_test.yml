@@ -19,7 +19,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "a still holds an old key for secrets at rest"
-              description: "It holds 2 keys."
+              summary: "a still has an old key for secrets at rest"
+              description: "It has 2 keys."
               action: "Finish the rotation (sluice_secrets_key_rotated): sluice secret status says whether to rotate or to remove the old key. Keep that key for older backups."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"

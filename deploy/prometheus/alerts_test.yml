@@ -191,8 +191,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: sluice, severity: page}
             exp_annotations:
-              summary: "Units were admitted beyond a limit"
-              description: "2 units beyond limits in ten minutes, by the node that found most."
+              summary: "Units were admitted over a limit"
+              description: "2 units were over limits in ten minutes, according to the node that found the most."
               action: "On every node, search the log for 'more was admitted than a limit allows'. If limits.on_isolation is available, end the partition (sluice_horizon_ahead_seconds below 0). Otherwise look for unknown members, keep the logs and report it."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
       - eval_time: 30m
@@ -201,7 +201,7 @@ tests:
           - exp_labels: {job: sluice, severity: ticket}
             exp_annotations:
               summary: "Clients are refused while part of their limit is left"
-              description: "On average 25% of the limit was left when somebody was refused."
+              description: "On average 25% of the limit was left when a client was refused."
               action: "Look for a node that is down, lost packets (sluice_limit_asks_unanswered_total against sluice_limit_asks_sent_total), or a wrong clock."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
       - eval_time: 30m
@@ -210,8 +210,8 @@ tests:
           - exp_labels: {job: sluice, severity: ticket}
             exp_annotations:
               summary: "Requests wait long for shares of other nodes"
-              description: "One in a hundred of those that wait takes 15ms or more."
-              action: "Look for a busy processor or a slow network. Small limits on many nodes wait more: sluice_limit_decisions_waited_total names the policy, and sluice_limit_wait_timeouts_total counts the refusals."
+              description: "One in a hundred waiting requests waits 15ms or more."
+              action: "Look for a busy CPU or a slow network. Small limits on many nodes wait more: sluice_limit_decisions_waited_total names the policy, and sluice_limit_wait_timeouts_total counts the refusals."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceHorizonPassed
@@ -219,7 +219,7 @@ tests:
           - exp_labels: {instance: a, job: sluice, severity: page}
             exp_annotations:
               summary: "a is cut off from the cluster's log"
-              description: "The horizon is -2s ahead of its clock."
+              description: "Its lease from the leader (the horizon) ends -2s ahead of its clock."
               action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
@@ -237,8 +237,8 @@ tests:
           - exp_labels: {instance: a, job: sluice, severity: page}
             exp_annotations:
               summary: "a is not ready"
-              description: "Load balancers leave it out, unless it serves in doubt; /readyz?verbose says why."
-              action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes by itself. To see whether it is being stopped, search the log for 'draining'."
+              description: "Load balancers skip it, unless it serves in doubt. /readyz?verbose shows why it is not ready."
+              action: "Read the lines with [-] in /readyz?verbose (sluice_check_failing). A node that has just started resumes automatically. To see whether it is being stopped, search the log for 'draining'."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceNodeDown
@@ -246,7 +246,7 @@ tests:
           - exp_labels: {instance: b, job: sluice, severity: page}
             exp_annotations:
               summary: "b cannot be scraped"
-              description: "It is down, or its admin listener is out of reach."
+              description: "It is down, or its admin listener is unreachable."
               action: "If sluice cluster status shows the node as healthy, check the network and certificate between Prometheus and its admin.listen. Otherwise start it. Take a removed node out of the targets."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
       - eval_time: 30m
@@ -255,7 +255,7 @@ tests:
           - exp_labels: {check: gossip, instance: a, job: sluice, severity: ticket}
             exp_annotations:
               summary: "a is degraded: gossip"
-              description: "It goes on; /readyz?verbose says what is wrong."
+              description: "It continues to serve. /readyz?verbose shows what is wrong."
               action: "Read the lines with [!] in /readyz?verbose."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
@@ -263,17 +263,17 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "a refuses packets of other nodes"
-              description: "1 packets a second are not understood or not from whom they say."
-              action: "Search the log for 'gossip' to find the sender, and compare with sluice_gossip_packets_received_total. Close the port to strangers, compare the nodes' versions and secrets, and look for an old node that still runs. If packets are replayed or you find no cause, replace the gossip key, then the cluster secret."
+              summary: "a refuses packets from other nodes"
+              description: "1 packets a second are invalid, or have the wrong sender."
+              action: "Search the log for 'gossip' to find the sender, and compare with sluice_gossip_packets_received_total. Close the port to all but your nodes, compare the nodes' versions and secrets, and look for an old node that still runs. If packets are replayed or you find no cause, replace the gossip key, then the cluster secret."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
       - eval_time: 30m
         alertname: SluiceMarkFailing
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: page}
             exp_annotations:
-              summary: "a cannot write its mark"
-              description: "Decisions stop when the clock reaches it."
+              summary: "a cannot write limiter/limits.mark"
+              description: "The node stops making limit decisions when its clock reaches the time in that file."
               action: "Search the log for 'mark cannot be raised': the disk is full, read-only or stalled. sluice_limit_mark_ahead_seconds is the time left. The node resumes once it can write."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
@@ -281,7 +281,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "The records file of a is nearly full"
+              summary: "The counters file of a is nearly full"
               description: "97.66% of its slots are in use."
               action: "If the disk is full, free some space. Otherwise raise limits.max_buckets, and restart the nodes one at a time."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-limit-refuses-wrongly"
@@ -290,8 +290,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "a has no room for more counters"
-              description: "1 decisions a second are made in shared cells: stricter than they should be."
+              summary: "a has no capacity for more counters"
+              description: "1 decisions a second use shared counters, so clients may be refused early."
               action: "Find the busiest policy in sluice_limit_decisions_total; compare sluice_limit_buckets with sluice_limit_buckets_max, of which one policy may fill a quarter. Block a flood of addresses, or raise limits.max_buckets and restart the nodes one at a time."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-limit-refuses-wrongly"
       - eval_time: 30m
@@ -299,7 +299,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "A customer has filled its room on a"
+              summary: "A customer has reached its maximum of buckets on a"
               description: "Its requests that need more may be refused. Other customers are not affected."
               action: "sluice cluster status names the customer. Stop a flood and run sluice limits free, or raise limits.max_buckets and restart the nodes one at a time."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-customer-fills-the-memory"
@@ -318,7 +318,7 @@ tests:
           - exp_labels: {instance: a, job: sluice, volume: raft, severity: ticket}
             exp_annotations:
               summary: "The raft volume of a is nearly full"
-              description: "The node does not lead where another can; at the critical threshold it takes no entries at all."
+              description: "The node gives up the leadership if another node can take it. At the critical threshold, it stops storing writes."
               action: "Free space or enlarge the volume, rather than lowering the thresholds. No restart is needed."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 31m
@@ -326,7 +326,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, job: sluice, volume: state, severity: ticket}
             exp_annotations:
-              summary: "The state volume of b fills up"
+              summary: "The state volume of b is filling up"
               description: "In a day 55.31MiB would be left."
               action: "Find what grows (sluice_state_database_bytes, sluice_raft_log_bytes, other files), and enlarge the volume in time."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
@@ -336,13 +336,13 @@ tests:
           - exp_labels: {instance: a, job: sluice, severity: page}
             exp_annotations:
               summary: "The disk of a stops its writes"
-              description: "It is full, does not answer or has failed; the node is fenced, and does not lead."
+              description: "The disk is full, unresponsive or broken. The node stores no writes, and cannot be the leader."
               action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
           - exp_labels: {instance: c, job: sluice, severity: page}
             exp_annotations:
               summary: "The disk of c stops its writes"
-              description: "It is full, does not answer or has failed; the node is fenced, and does not lead."
+              description: "The disk is full, unresponsive or broken. The node stores no writes, and cannot be the leader."
               action: "Restart no other node. If the disk is full, free space. If sluice_storage_pending_seconds grows, read the kernel's log. If sluice_storage_failed is 1, restart this node, or replace it if the disk is broken."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
@@ -350,7 +350,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "The disk of a stands still again and again"
+              summary: "The disk of a stalls repeatedly"
               description: "30 times in an hour."
               action: "Search the log for 'this node is fenced'. Move other work off the disk. If it is healthy but slow (sluice_storage_append_seconds), raise storage.append_timeout."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
@@ -359,9 +359,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, queue: argon2, severity: ticket}
             exp_annotations:
-              summary: "a turns work away: argon2"
+              summary: "a has a full queue: argon2"
               description: "1 a second."
-              action: "Compare sluice_queue_length with sluice_queue_max. docs/operate/sizing.md says what each queue holds, and what to check."
+              action: "Compare sluice_queue_length with sluice_queue_max. docs/reference/bounds.md describes each queue."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
   - name: a cluster that is well rings nothing else either
     interval: 1m
@@ -541,26 +541,26 @@ tests:
           - exp_labels: {job: sluice, severity: page}
             exp_annotations:
               summary: "The cluster has no leader"
-              description: "No node of sluice leads: nothing can be written."
-              action: "Run sluice cluster status, and start the voters that do not answer. If a majority answers, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are gone for good."
+              description: "No node of sluice is the leader, so nothing can be written."
+              action: "Run sluice cluster status, and start the voters that do not respond. If a majority responds, search the log for 'no leader', and check peer ports, disks and clocks. Recover only if most voters are permanently lost."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-majority-is-lost"
       - eval_time: 30m
         alertname: SluiceLeaderUnstable
         exp_alerts:
           - exp_labels: {job: sluice, severity: ticket}
             exp_annotations:
-              summary: "The leader changes again and again"
+              summary: "The leader changes repeatedly"
               description: "30 changes in 15 minutes."
-              action: "Look for a slow disk, a busy processor or packet loss among the voters. Each election raises sluice_raft_term."
+              action: "Look for a slow disk, a busy CPU or packet loss among the voters. Each election raises sluice_raft_term."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceMemberSilent
         exp_alerts:
           - exp_labels: {job: sluice, peer: b, severity: ticket}
             exp_annotations:
-              summary: "Member b does not answer the leader"
-              description: "It has been silent for 30m 0s."
-              action: "Start the node. If it runs, check the network from the leader to its peer.listen. If it is gone for good, replace it."
+              summary: "Member b does not respond to the leader"
+              description: "It has been unresponsive for 30m 0s."
+              action: "Start the node. If it runs, check the network from the leader to its peer.listen. If it is permanently lost, replace it."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceQuorumAtRisk
@@ -568,17 +568,17 @@ tests:
           - exp_labels: {job: sluice, severity: page}
             exp_annotations:
               summary: "The cluster cannot lose another voter"
-              description: "2 voters answer."
-              action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the silent members."
+              description: "2 voters respond."
+              action: "Do not stop, restart or upgrade any node. Make a backup, and start or replace the unresponsive members."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-dies"
       - eval_time: 30m
         alertname: SluiceMembersMissing
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "a misses members of the cluster"
+              summary: "a cannot see some members of the cluster"
               description: "It sees 2 by gossip, itself included."
-              action: "Start the missing node, or open its gossip port for UDP and TCP. If it is gone for good, remove it."
+              action: "Start the missing node, or open its gossip port for UDP and TCP. If it is permanently lost, remove it."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#gossip-is-cut"
       - eval_time: 30m
         alertname: SluiceReplicationLags
@@ -587,15 +587,15 @@ tests:
             exp_annotations:
               summary: "b lags behind"
               description: "It is 20k entries behind."
-              action: "If the lag falls, wait. Otherwise check its disk, its processor and its connection to the leader. It may not know recent revocations yet."
+              action: "If the lag falls, wait. Otherwise check its disk, its CPU and its connection to the leader. It may not know recent revocations yet."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluiceStateStale
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: page}
             exp_annotations:
-              summary: "The state of a may be old"
-              description: "Its age is 9s; -1s: it was never confirmed."
+              summary: "The state of a may be stale"
+              description: "Its age is 9s. An age of -1s means that it was never confirmed."
               action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
@@ -603,7 +603,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "a goes by old settings"
+              summary: "a uses old settings"
               description: "The newest version is 4."
               action: "Search the log for 'the newest settings do not go with this node'. Correct its configuration and restart it, or apply compatible settings, or roll them back."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
@@ -612,8 +612,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "a has not taken over its configuration"
-              description: "It goes on with the one before, and may not start again."
+              summary: "a could not reload its configuration"
+              description: "It continues with the previous configuration, and may not start again."
               action: "Run sluice config check, or search the log for 'configuration not reloaded'. Correct the mistake and reload. Do not restart the node until then."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
@@ -631,7 +631,7 @@ tests:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
               summary: "a takes no snapshots"
-              description: "300k entries came since the last one."
+              description: "300k entries were written since the last one."
               action: "Search the log for 'snapshot'. A node takes no snapshot that would bring its disk below the critical threshold."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-disk-is-full"
       - eval_time: 30m
@@ -648,7 +648,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: page}
             exp_annotations:
-              summary: "a answers with errors"
+              summary: "a returns errors"
               description: "10% of the requests get 500 or 503."
               action: "Find the route in sluice_http_requests_total, search the log for 'request failed', and read /readyz?verbose."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#requests-fail"
@@ -659,7 +659,7 @@ tests:
             exp_annotations:
               summary: "Checks at a are slow"
               description: "One in a hundred takes 95ms or more."
-              action: "Check the processor. If sluice_password_hashes_running stays at sluice_password_workers, lower auth.argon2.workers or add nodes. sluice_limit_decisions_waited_total shows waits for shares."
+              action: "Check the CPU. If sluice_password_hashes_running stays at sluice_password_workers, lower auth.argon2.workers or add nodes. sluice_limit_decisions_waited_total shows waits for shares."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-node-is-slow"
       - eval_time: 30m
         alertname: SluicePasswordsRejected
@@ -668,7 +668,7 @@ tests:
             exp_annotations:
               summary: "Sign-ins at a are refused"
               description: "1 a second find the queue full."
-              action: "Compare sluice_password_queue_length with sluice_password_queue_max. Block an attack. For a rush, raise auth.argon2.workers or add nodes."
+              action: "Compare sluice_password_queue_length with sluice_password_queue_max. Block an attack. For a peak of real users, raise auth.argon2.workers or add nodes."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#too-many-sign-ins"
       - eval_time: 30m
         alertname: SluiceConnectionsRefused
@@ -676,7 +676,7 @@ tests:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
               summary: "a refuses connections"
-              description: "2 a second are closed, since their address has too many."
+              description: "2 a second are closed, because their address has too many."
               action: "Put load balancers into trusted_proxies. Block a flood before it reaches the node."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-load-balancer-gets-errors"
       - eval_time: 30m
@@ -684,7 +684,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: sluice, reason: domain, severity: ticket}
             exp_annotations:
-              summary: "Descriptors pass that no rule counts"
+              summary: "Descriptors match no rule, and are not limited"
               description: "1 a second, by their domain."
               action: "Compare Envoy's domain and descriptors with limits.descriptors. Give those that should not count a rule with unlimited = true."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
@@ -693,7 +693,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, route: orders, severity: ticket, upstream: "http://u"}
             exp_annotations:
-              summary: "a leaves out http://u"
+              summary: "a has ejected http://u"
               description: "An upstream of route orders failed and is tried again from time to time."
               action: "Search the log for 'upstream ejected' (sluice_gateway_ejections_total). Check the upstream and the network to it."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#an-upstream-fails"
@@ -720,8 +720,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "The certificate of a ends soon"
-              description: "The public listener's ends in 1d 0h 0m 0s."
+              summary: "The certificate of a expires soon"
+              description: "The public listener's certificate expires in 1d 0h 0m 0s."
               action: "Renew it, and replace the files of http.tls_cert and http.tls_key."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
@@ -729,8 +729,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "The certificate for gRPC of a ends soon"
-              description: "It ends in 1d 0h 0m 0s."
+              summary: "The gRPC certificate of a expires soon"
+              description: "It expires in 1d 0h 0m 0s."
               action: "Renew it, and replace the files of grpc.tls_cert and grpc.tls_key."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
@@ -758,7 +758,7 @@ tests:
             exp_annotations:
               summary: "a loses spans"
               description: "1 a second (full)."
-              action: "If sluice_trace_send_failures_total rises, search the log for 'spans could not be sent to the collector'. If sluice_trace_queue_length is high, raise tracing.sample_one_in or tracing.queue."
+              action: "If sluice_trace_send_failures_total increases, search the log for 'spans could not be sent to the collector'. If sluice_trace_queue_length is high, raise tracing.sample_one_in or tracing.queue."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#first-checks"
   - name: versions that differ for hours ring
     interval: 4m
@@ -818,8 +818,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: b, job: sluice, severity: page}
             exp_annotations:
-              summary: "b does not hold the key for secrets at rest"
-              description: "The cluster seals under a key that is in none of its files: it goes on, and does not start again."
+              summary: "b does not have the key for secrets at rest"
+              description: "The cluster encrypts with a key that is in none of this node's files. The node continues to serve, but cannot start again."
               action: "Run sluice secret status, or search the log for 'secrets are sealed under a key that this node does not hold'. Copy that key from another node into secrets.previous_key_file, and reload. Do not restart the node until then."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
       - eval_time: 30m
@@ -827,9 +827,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: sluice, severity: ticket}
             exp_annotations:
-              summary: "Secrets at rest cannot be opened"
-              description: "3 records are sealed under a key that the leader does not hold."
-              action: "Put the removed key back into secrets.previous_key_file on every node, and reload. If it is lost, answers stored for retries expire within 24 hours, but a node that cannot decrypt signing or gossip keys does not start."
+              summary: "Secrets at rest cannot be decrypted"
+              description: "3 records are encrypted with a key that the leader does not have."
+              action: "Put the removed key back into secrets.previous_key_file on every node, and reload. If it is lost, responses stored for retries expire within 24 hours, but a node that cannot decrypt signing or gossip keys does not start."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
       - {eval_time: 50m, alertname: SluiceSecretsUnsettled, exp_alerts: []}
       - eval_time: 70m
@@ -837,7 +837,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: sluice, severity: ticket}
             exp_annotations:
-              summary: "Secrets at rest are still sealed under an old key"
+              summary: "Secrets at rest are still encrypted with an old key"
               description: "There are 2 keys, and the leader has not found that one is enough."
               action: "If sluice_secrets_checked approaches sluice_secrets_records, wait. Otherwise run sluice secret status, and look for records that the leader cannot decrypt or writes that fail."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-key-for-secrets-at-rest"
@@ -856,8 +856,8 @@ tests:
         exp_alerts:
           - exp_labels: {certificate: admin, instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "A certificate of a ends soon: admin"
-              description: "It is good for 23h 30m 0s."
+              summary: "A certificate of a expires soon: admin"
+              description: "It is valid for 23h 30m 0s."
               action: "Renew the certificate that the label names, and replace its files. If your certificates last only weeks, lower the number in this rule."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
       - eval_time: 30m
@@ -866,7 +866,7 @@ tests:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
               summary: "a cannot use a certificate that it was given"
-              description: "The one before is in use."
+              description: "The previous certificate is still in use."
               action: "Search the log for 'certificate not reloaded': the pair may not match, or a file is incomplete or unreadable. Replace the files, then search the log for 'certificate reloaded'. Do not restart."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
   - name: usage that piles up or is lost rings, and an old loss does not
@@ -937,8 +937,8 @@ tests:
           - exp_labels: {job: sluice, severity: page}
             exp_annotations:
               summary: "Shares of rates are lost"
-              description: "Up to 100% of a rate is lost until its window ends. Clients are refused although they keep their limit."
-              action: "sluice cluster status names the limits and the end. sluice limits restore gives the shares back, and says by how much limits can then be exceeded."
+              description: "Up to 100% of a rate is lost until its window ends. Clients are refused although they are within their limit."
+              action: "sluice cluster status shows the limits and when their shares return. sluice limits restore returns the shares now, and shows by how much limits can then be exceeded."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
       - {eval_time: 25m, alertname: SluiceSharesLost, exp_alerts: []}
   - name: shares ring if they are out of reach for all nodes
@@ -955,9 +955,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: sluice, severity: page}
             exp_annotations:
-              summary: "Half or more of a rate is out of reach"
-              description: "Nodes that do not answer hold 100% of a rate."
-              action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are gone for good, remove them and run sluice limits restore."
+              summary: "Half or more of a rate is on unreachable nodes"
+              description: "Unresponsive nodes hold 100% of a rate."
+              action: "sluice cluster status names the nodes. Start them, or repair their gossip. If they are permanently lost, remove them and run sluice limits restore."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
   - name: lost allowances ring for an hour
     interval: 1m
@@ -974,9 +974,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: sluice, severity: ticket}
             exp_annotations:
-              summary: "A node has lost its allowances of quotas"
+              summary: "A node has lost the quota units that it had reserved"
               description: "They count as spent until the quotas' windows end: by default at most 1 % of each quota."
-              action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Give back the prepaid units that the status names."
+              action: "sluice cluster status names the node and the cause. If you did not remove the node, find out why its machine went down. Return the prepaid units that the status names."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#allowances-are-lost"
       - eval_time: 75m
         alertname: SluiceAllowancesLost
@@ -1029,8 +1029,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: page}
             exp_annotations:
-              summary: "a has other data than its peers"
-              description: "It may lack a revocation or a grant. If a majority agrees against it, it refuses requests."
+              summary: "a has different data from its peers"
+              description: "It may be missing a revocation or a grant. If a majority has different data, it refuses requests."
               action: "Run sluice cluster status. Remove the node, move its data directory aside, and let it join again."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-nodes-data-differs"
       - {eval_time: 30m, alertname: SluiceContentsNotCompared, exp_alerts: []}
@@ -1041,7 +1041,7 @@ tests:
             exp_annotations:
               summary: "b has not compared its data for half an hour"
               description: "If its data differed from that of its peers, nothing would show it."
-              action: "Comparing needs a leader, and a majority of voters whose version compares. Finish the upgrade, or search the log for 'contents not hashed'."
+              action: "Comparing needs a leader, and a majority of voters whose version supports it. Finish the upgrade, or search the log for 'contents not hashed'."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-nodes-data-differs"
 
   - name: a node serves in doubt for ten minutes
@@ -1060,7 +1060,7 @@ tests:
             exp_annotations:
               summary: "a serves in doubt"
               description: "Limits may be exceeded since 1970-01-01 00:05:00 +0000 UTC. Units admitted in doubt since the node started: 42."
-              action: "Run sluice cluster status, and bring back the nodes that do not answer. After a power cut, the doubt ends with the affected windows."
+              action: "Run sluice cluster status, and bring back the nodes that do not respond. After a power loss, the doubt ends with the affected windows."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - {eval_time: 20m, alertname: SluiceServesInDoubt, exp_alerts: []}
 
@@ -1252,19 +1252,19 @@ tests:
         exp_alerts:
           - exp_labels: {job: rises, severity: ticket}
             exp_annotations:
-              summary: "Many answers state no final cost"
-              description: "20% of the requests that pay by their answer had an estimated or waived cost in the last 15 minutes."
+              summary: "Many responses state no final cost"
+              description: "20% of the requests that are charged after the response had an estimated or waived cost in the last 15 minutes."
               action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
           - exp_labels: {job: new, severity: ticket}
             exp_annotations:
-              summary: "Many answers state no final cost"
-              description: "10% of the requests that pay by their answer had an estimated or waived cost in the last 15 minutes."
+              summary: "Many responses state no final cost"
+              description: "10% of the requests that are charged after the response had an estimated or waived cost in the last 15 minutes."
               action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
           - exp_labels: {job: always, severity: ticket}
             exp_annotations:
-              summary: "Many answers state no final cost"
-              description: "100% of the requests that pay by their answer had an estimated or waived cost in the last 15 minutes."
+              summary: "Many responses state no final cost"
+              description: "100% of the requests that are charged after the response had an estimated or waived cost in the last 15 minutes."
               action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
