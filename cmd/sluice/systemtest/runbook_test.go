@@ -449,7 +449,7 @@ func (r *runbook) backups() {
 	r.do("sluice backup before-restore.backup", 0, "not encrypted")
 
 	restore := "sluice restore nightly.backup"
-	r.do(restore, 1, "has users.* 1 key, .*--yes-replace clu_")
+	r.do(restore, 1, "has users.*undoes every change since the backup.*--yes-replace clu_")
 	fresh := *r
 	fresh.cluster = newInitCluster(r.t)
 	fresh.machine = fresh.initFolders(r.t, 1)[0]
