@@ -68,7 +68,7 @@ func (u unit) hides(path string) string {
 	holds := func(dir string) bool { return strings.HasPrefix(path, dir) || strings.HasPrefix(target, dir) }
 	for _, mount := range slices.Concat(u["BindPaths"], u["BindReadOnlyPaths"]) {
 		source, _, _ := strings.Cut(strings.TrimPrefix(mount, "-"), ":")
-		if holds(source) {
+		if path == source || target == source || holds(strings.TrimSuffix(source, "/")+"/") {
 			return ""
 		}
 	}
