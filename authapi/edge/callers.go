@@ -42,8 +42,8 @@ func callerOf(cred *credential.Entry, fingerprint uint64) callers.Caller {
 	return caller
 }
 
-// countRefusal is countCaller for an error from Sluice itself. A made-up credential costs at most one more hash, and one search in
-// memory. A genuine key is read from the state once, and then the table has it.
+// countRefusal is countCaller for an error from Sluice itself. A forged credential costs at most one more hash. In the hour after a
+// start, it also costs one lookup of that hash. A genuine key is read from the state until the table has it.
 func (c *Call) countRefusal(status int, now time.Time) {
 	if !c.isRefusal(status) {
 		return
