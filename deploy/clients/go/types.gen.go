@@ -17,19 +17,19 @@ type APIKey struct {
 	// CreatedAt When the key was created.
 	CreatedAt time.Time `json:"created_at"`
 
-	// CreatedBy The id of the user or key that made the key, or `operator`.
+	// CreatedBy The id of the user or key that created the key, or `operator`.
 	CreatedBy string `json:"created_by"`
 
 	// Descendants How many keys stop working if this one is revoked, because they descend from it.
 	Descendants int64 `json:"descendants"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
-	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
+	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these.
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 
-	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
+	// Enabled While it is false, the key, its tokens and the keys that it created get a 401.
 	Enabled bool `json:"enabled"`
 
 	// Environment One of live, test. Whether it is a live key or a test key.
@@ -41,16 +41,16 @@ type APIKey struct {
 	// ID The id of the API key.
 	ID string `json:"id"`
 
-	// LastUsedAt Right within a minute, while all nodes answer.
+	// LastUsedAt Accurate to within a minute, as long as all nodes respond.
 	LastUsedAt time.Time `json:"last_used_at"`
 
-	// LastUsedIP The client's address then.
+	// LastUsedIP The client's address at the last use.
 	LastUsedIP string `json:"last_used_ip"`
 
-	// Metadata Your own pairs of texts, with names of up to 40 characters.
+	// Metadata Your own key-value pairs of strings, with names of up to 40 characters.
 	Metadata map[string]string `json:"metadata"`
 
-	// Name The key's name for people, of up to 100 characters.
+	// Name The key's display name, of up to 100 characters.
 	Name string `json:"name"`
 
 	// OrganizationID The id of the organization.
@@ -77,7 +77,7 @@ type APIKey struct {
 	// State `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`.
 	State string `json:"state"`
 
-	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
+	// UsageCount How often it was used. While a node does not respond, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`
 }
 
@@ -134,7 +134,7 @@ type Balance struct {
 	// Complete False if the latest counts of a node may be missing.
 	Complete bool `json:"complete"`
 
-	// CreatedAt When the balance was made.
+	// CreatedAt When the balance was created.
 	CreatedAt time.Time `json:"created_at"`
 
 	// Expired What was left of grants when they expired.
@@ -146,13 +146,13 @@ type Balance struct {
 	// Grants The open grants, in the order in which they are spent.
 	Grants []Grant `json:"grants"`
 
-	// Held What open holds and running requests have set aside.
+	// Held The units that open holds and running requests have reserved.
 	Held int64 `json:"held"`
 
 	// ID Begins with `bal_`.
 	ID string `json:"id"`
 
-	// InDoubt What a silent or lost node may have spent. It cannot be spent.
+	// InDoubt The units that an unresponsive or lost node may have spent. They cannot be spent.
 	InDoubt int64 `json:"in_doubt"`
 
 	// Key The `key` of `limits/check`, if the policy is by `check`.
@@ -191,7 +191,7 @@ type Balance struct {
 
 // BalanceEntry defines model for BalanceEntry.
 type BalanceEntry struct {
-	// Amount The whole grant. For `expired` and `withdrawn` it is the grant's rest or what a negative grant took, and for `in_doubt` what a lost node had.
+	// Amount The amount of the whole grant. For `expired` and `withdrawn`, it is what was left of the grant, or what a negative grant removed. For `in_doubt`, it is what a lost node had.
 	Amount int64 `json:"amount"`
 
 	// CreatedAt When the entry was written.
@@ -218,7 +218,7 @@ type BalanceEntryPage struct {
 
 // BalanceFilter defines model for BalanceFilter.
 type BalanceFilter struct {
-	// Cursor `next_cursor` of the page before.
+	// Cursor The `next_cursor` of the previous page.
 	Cursor string `json:"cursor,omitzero"`
 
 	// Key Only the balances of this key of `limits/check`.
@@ -227,10 +227,10 @@ type BalanceFilter struct {
 	// KeyID Only the balances of this API key.
 	KeyID string `json:"key_id,omitzero"`
 
-	// Limit The most entries on one page.
+	// Limit The maximum number of entries on a page.
 	Limit int64 `json:"limit,omitzero"`
 
-	// OrganizationID The organization; that of the credential if left out.
+	// OrganizationID The organization. The default is the credential's organization.
 	OrganizationID string `json:"organization_id,omitzero"`
 
 	// Owner Only the balances of this owner.
@@ -272,7 +272,7 @@ type BalanceRequest struct {
 	// LowAt The event `balance.low` is written when the balance falls to this amount; null for never. If left out, it is the policy's `low_at`.
 	LowAt *int64 `json:"low_at,omitzero"`
 
-	// OrganizationID The organization; that of the credential if left out.
+	// OrganizationID The organization. The default is the credential's organization.
 	OrganizationID string `json:"organization_id,omitzero"`
 
 	// Owner The customer, if the policy is by `owner`.
@@ -281,7 +281,7 @@ type BalanceRequest struct {
 	// Policy The name of the policy that spends the balance.
 	Policy string `json:"policy"`
 
-	// Refill What is granted for each period, beginning with the present one.
+	// Refill What is granted for each period, beginning with the current one.
 	Refill RefillRequest `json:"refill,omitzero"`
 }
 
@@ -290,7 +290,7 @@ type BalanceUpdate struct {
 	// LowAt The event `balance.low` is written when the balance falls to this amount; null for never.
 	LowAt Change[int64] `json:"low_at,omitzero"`
 
-	// Refill A higher amount applies at once, and a lower one from the next period; null ends the refills.
+	// Refill A higher amount applies immediately, and a lower one from the next period. null ends the refills.
 	Refill Change[RefillRequest] `json:"refill,omitzero"`
 }
 
@@ -305,7 +305,7 @@ type EffectiveLimit struct {
 	// Plan The plan's name, if source is `plan`.
 	Plan string `json:"plan"`
 
-	// SharedWith The id of the maker whose requests spend from the same limit.
+	// SharedWith The id of the parent key whose requests spend from the same limit.
 	SharedWith string `json:"shared_with"`
 
 	// Source Whose limit it is: `key` (its own), `maker` (that of a key that it descends from), `plan`, or `default` in an organization without a plan.
@@ -314,7 +314,7 @@ type EffectiveLimit struct {
 	// TimeZone The IANA time zone of window, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
 
-	// Window A fixed window by the calendar, in place of window_seconds: day, week, month or year.
+	// Window A calendar window, instead of window_seconds: day, week, month or year.
 	Window string `json:"window,omitzero"`
 
 	// WindowSeconds The length of the window in seconds.
@@ -329,7 +329,7 @@ type Grant struct {
 	// CreatedAt When they were granted.
 	CreatedAt time.Time `json:"created_at"`
 
-	// ExpiresAt When the rest expires; null for never.
+	// ExpiresAt When the remaining units expire; null for never.
 	ExpiresAt time.Time `json:"expires_at"`
 
 	// ID Begins with `grt_`.
@@ -344,13 +344,13 @@ type Grant struct {
 
 // GrantRequest defines model for GrantRequest.
 type GrantRequest struct {
-	// Amount The units to add; not 0. A negative amount withdraws units, and what the balance lacks is `owed`.
+	// Amount The units to add; not 0. A negative amount withdraws units, and any amount that the balance does not cover becomes `owed`.
 	Amount int64 `json:"amount"`
 
-	// ExpiresAt When the rest expires; never if left out.
+	// ExpiresAt When the remaining units expire. The default is never.
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
 
-	// Reference Your name for the grant, such as the id of the payment. A balance takes each reference once. The customer can read it.
+	// Reference Your name for the grant, such as the id of the payment. A balance accepts each reference once. The customer can read it.
 	Reference string `json:"reference"`
 }
 
@@ -380,7 +380,7 @@ type HoldRequest struct {
 	// IdempotencyKey makes the call safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
 	IdempotencyKey string `json:"-"`
 
-	// Amount The units to set aside.
+	// Amount The units to reserve.
 	Amount int64 `json:"amount"`
 
 	// OnExpiry One of release, charge. What happens to the amount if the hold expires; `release` if left out.
@@ -401,7 +401,7 @@ type KeyCheck struct {
 	// IdempotencyKey makes a check with a hold safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
 	IdempotencyKey string `json:"-"`
 
-	// Cost The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. If the request has balances or policies that read a cost from the answer, only those charge it.
+	// Cost The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. If the request has balances or policies that read a cost from the response, only those charge it.
 	Cost int64 `json:"cost,omitzero"`
 
 	// Credential An API key or an access token.
@@ -410,7 +410,7 @@ type KeyCheck struct {
 	// DryRun Spend nothing.
 	DryRun bool `json:"dry_run,omitzero"`
 
-	// Hold Units to set aside in place of `cost`, of the customer's balances and of the policies that read a cost from the answer. If there are none, the quotas take the hold. Other limits charge the route's cost, and the request takes its slots. Settle the `hold_id` of the answer with the true cost. The caller must not be a key with an `owner`.
+	// Hold Units to reserve instead of `cost`. They come from the customer's balances, and from the policies that read a cost from the response. If there are none, the quotas take the hold. Other limits charge the route's cost, and the request takes its slots. Settle the `hold_id` of the response with the true cost. The caller must not be a key with an `owner`.
 	Hold int64 `json:"hold,omitzero"`
 
 	// IP The client's address. Required for keys with `allowed_networks`.
@@ -449,19 +449,19 @@ type KeyCreation struct {
 	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
 	AllowedNetworks []string `json:"allowed_networks,omitzero"`
 
-	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
+	// Enabled While it is false, the key, its tokens and the keys that it created get a 401.
 	Enabled *bool `json:"enabled,omitzero"`
 
-	// Environment One of live, test. Default: the calling key's environment, or `live` for a user. A test key can make only test keys.
+	// Environment One of live, test. Default: the calling key's environment, or `live` for a user. A test key can create only test keys.
 	Environment string `json:"environment,omitzero"`
 
 	// ExpiresAt When the key stops working; null for never.
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
 
-	// Metadata Your own pairs of texts, with names of up to 40 characters. Replaced as a whole.
+	// Metadata Your own key-value pairs of strings, with names of up to 40 characters. They are replaced as a whole.
 	Metadata map[string]string `json:"metadata,omitzero"`
 
-	// Name The key's name for people, of up to 100 characters.
+	// Name The key's display name, of up to 100 characters.
 	Name string `json:"name"`
 
 	// OrganizationID The id of the organization. A user must send it. For a key, the default is the key's organization.
@@ -473,7 +473,7 @@ type KeyCreation struct {
 	// RateLimit The key's own limit; null if it has none.
 	RateLimit *RateLimit `json:"rate_limit,omitzero"`
 
-	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. A key without scopes passes rules that name none, and manages nothing.
+	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. A key without scopes passes rules that require no scope, and cannot manage anything.
 	Scopes []string `json:"scopes,omitzero"`
 }
 
@@ -482,10 +482,10 @@ type KeyFilter struct {
 	// ChangedSince Only keys that were created, rotated, shown again or changed at this time or later. After a leak, a thief may know their secrets.
 	ChangedSince time.Time `json:"changed_since,omitzero"`
 
-	// CreatedBy The id of the user or the key that made it.
+	// CreatedBy The id of the user or the key that created it.
 	CreatedBy string `json:"created_by,omitzero"`
 
-	// Cursor `next_cursor` of the page before.
+	// Cursor The `next_cursor` of the previous page.
 	Cursor string `json:"cursor,omitzero"`
 
 	// DisabledBy Only keys with this `disabled_by`.
@@ -500,13 +500,13 @@ type KeyFilter struct {
 	// Expired Only those whose `expires_at` has passed, or only the others.
 	Expired *bool `json:"expired,omitzero"`
 
-	// Limit The most entries on one page.
+	// Limit The maximum number of entries on a page.
 	Limit int64 `json:"limit,omitzero"`
 
 	// Metadata One pair, as `name:value`.
 	Metadata string `json:"metadata,omitzero"`
 
-	// Name Part of the name, in either case.
+	// Name Part of the name, case-insensitive.
 	Name string `json:"name,omitzero"`
 
 	// OrganizationID The id of the organization. The default is the credential's organization.
@@ -518,10 +518,10 @@ type KeyFilter struct {
 	// Prefix The beginning of the key, at most 32 characters. A whole key is refused.
 	Prefix string `json:"prefix,omitzero"`
 
-	// Scope Keys that may do this, by whichever of their scopes.
+	// Scope Only keys that have this permission through any of their scopes.
 	Scope string `json:"scope,omitzero"`
 
-	// Search Only keys with this text in their id, name, prefix, owner or a value of their metadata, in any case.
+	// Search Only keys with this string in their id, name, prefix, owner or a value of their metadata. The search is case-insensitive.
 	Search string `json:"search,omitzero"`
 }
 
@@ -530,13 +530,13 @@ type KeyRotation struct {
 	// IdempotencyKey makes the call safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
 	IdempotencyKey string `json:"-"`
 
-	// GracePeriodSeconds 0 unless given.
+	// GracePeriodSeconds The default is 0.
 	GracePeriodSeconds int64 `json:"grace_period_seconds,omitzero"`
 }
 
 // KeyStanding defines model for KeyStanding.
 type KeyStanding struct {
-	// Limit Of the tightest policy.
+	// Limit The limit of the tightest policy.
 	Limit int64 `json:"limit"`
 
 	// Remaining The units that are left.
@@ -545,7 +545,7 @@ type KeyStanding struct {
 	// ResetAt When the whole limit is available again. In a refusal, when the next request passes.
 	ResetAt time.Time `json:"reset_at"`
 
-	// RetryAfter Seconds; 0 unless the limit refuses and a wait helps.
+	// RetryAfter Seconds; 0 unless the limit refuses the request and waiting helps.
 	RetryAfter int64 `json:"retry_after"`
 }
 
@@ -557,25 +557,25 @@ type KeyUpdate struct {
 	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
 	AllowedNetworks Change[[]string] `json:"allowed_networks,omitzero"`
 
-	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
+	// Enabled While it is false, the key, its tokens and the keys that it created get a 401.
 	Enabled *bool `json:"enabled,omitzero"`
 
-	// ExpiresAt Left out, it stays. null removes it.
+	// ExpiresAt If you leave it out, it is unchanged. null removes it.
 	ExpiresAt Change[time.Time] `json:"expires_at,omitzero"`
 
-	// Metadata Your own pairs of texts, with names of up to 40 characters. Replaced as a whole.
+	// Metadata Your own key-value pairs of strings, with names of up to 40 characters. They are replaced as a whole.
 	Metadata Change[map[string]string] `json:"metadata,omitzero"`
 
 	// MetadataPatch Sets these pairs of the metadata and keeps the others. null removes a pair. It cannot be sent together with `metadata`.
 	MetadataPatch map[string]*string `json:"metadata_patch,omitzero"`
 
-	// Name The key's name for people, of up to 100 characters.
+	// Name The key's display name, of up to 100 characters.
 	Name string `json:"name,omitzero"`
 
 	// Owner Your id of the customer who holds the key.
 	Owner Change[string] `json:"owner,omitzero"`
 
-	// RateLimit Left out, it stays. null removes it.
+	// RateLimit If you leave it out, it is unchanged. null removes it.
 	RateLimit Change[RateLimit] `json:"rate_limit,omitzero"`
 
 	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
@@ -590,10 +590,10 @@ type KeyVerdict struct {
 	// Code `valid`, or the code that the refusal would have. A balance refuses with `insufficient_balance` or `balance_held`, and slots with `too_many_in_flight`.
 	Code string `json:"code"`
 
-	// Detail The reason, for people.
+	// Detail A human-readable reason.
 	Detail string `json:"detail"`
 
-	// Environment One of live, test. Set for an API key and for a token made from one.
+	// Environment One of live, test. Set for an API key, and for a token that was issued for an API key.
 	Environment string `json:"environment"`
 
 	// Exceeded The kind of limit that refused the request: `quota`, `rate`, `slots` or `balance`. It is null if no limit refused it.
@@ -623,7 +623,7 @@ type KeyVerdict struct {
 	// Owner Your id of the customer who holds the key; null if there is none.
 	Owner string `json:"owner"`
 
-	// Plan The plan of the credential's owner, or else of its organization.
+	// Plan The plan of the credential's owner, or otherwise of its organization.
 	Plan string `json:"plan"`
 
 	// RateLimit The tightest limit; null if no limit was checked.
@@ -647,16 +647,16 @@ type KeyVerdict struct {
 
 // KeyVerdicts defines model for KeyVerdicts.
 type KeyVerdicts struct {
-	// Checks The answers, in the order of the request.
+	// Checks The results, in the order of the request.
 	Checks []KeyVerdict `json:"checks"`
 }
 
 // LimitAnswer defines model for LimitAnswer.
 type LimitAnswer struct {
-	// Allowed In an atomic batch: whether it would pass by itself.
+	// Allowed In an atomic batch: whether it would pass on its own.
 	Allowed bool `json:"allowed"`
 
-	// Detail For people: why the check is refused, if the cause is not what the key has spent. Otherwise it is empty.
+	// Detail A human-readable explanation of why the check is refused, if the cause is not what the key has spent. Otherwise it is empty.
 	Detail string `json:"detail"`
 
 	// Limit How many units the limit admits in a window.
@@ -665,7 +665,7 @@ type LimitAnswer struct {
 	// Remaining Units left in the cluster as far as the node knows.
 	Remaining int64 `json:"remaining"`
 
-	// ResetAt In a refusal, when the request passes; otherwise when the whole limit is there again. For a balance, it is always the present time.
+	// ResetAt In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
 	ResetAt time.Time `json:"reset_at"`
 
 	// RetryAfter Seconds until a check of this cost may pass; 0 if it is allowed, or if the limit is 0.
@@ -677,7 +677,7 @@ type LimitAnswers struct {
 	// Allowed Whether all checks are allowed; in an atomic batch, whether it was spent.
 	Allowed bool `json:"allowed"`
 
-	// Checks The answers, in the order of the request.
+	// Checks The results, in the order of the request.
 	Checks []LimitAnswer `json:"checks"`
 }
 
@@ -692,7 +692,7 @@ type LimitCheck struct {
 	// AnchorDay The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first.
 	AnchorDay int64 `json:"anchor_day,omitzero"`
 
-	// Burst Units that a token bucket holds when it is full; the limit unless given. Means nothing to the other algorithms, and must be left out there.
+	// Burst The capacity of a token bucket. The default is the limit. It must be left out with the other algorithms.
 	Burst int64 `json:"burst,omitzero"`
 
 	// Charge `after` for a cost that has been incurred: it is always spent and may exceed the limit. The cost is spent even if `allowed` is false. An atomic batch cannot contain such a charge. The default is `before`.
@@ -701,19 +701,19 @@ type LimitCheck struct {
 	// Cost The units to spend. The default is 1. Unless `charge` is `after`, the cost must not exceed a window's limit or a token bucket's burst. A cost of 0 spends nothing and tells whether one unit would pass.
 	Cost *int64 `json:"cost,omitzero"`
 
-	// Key Whatever is limited, in the caller's own words; 1 to 256 bytes of UTF-8. Every organization's keys are its own.
+	// Key Your name for what is limited, in 1 to 256 bytes of UTF-8. Each organization has separate keys.
 	Key string `json:"key"`
 
-	// Limit Units in the window; 0 lets nothing pass.
+	// Limit Units in the window. 0 refuses everything.
 	Limit int64 `json:"limit,omitzero"`
 
-	// Policy The name of an entry of limits.policies with `by = ["check"]`, in place of limit, window_seconds and algorithm.
+	// Policy The name of an entry of limits.policies with `by = ["check"]`, instead of limit, window_seconds and algorithm.
 	Policy string `json:"policy,omitzero"`
 
 	// TimeZone The IANA time zone of window, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
 
-	// Window In place of window_seconds: a length such as 10s, 1m, 1h or 7d, or a fixed window by the calendar: day, week, month or year.
+	// Window Instead of window_seconds: a length such as 10s, 1m, 1h or 7d, or a calendar window: day, week, month or year.
 	Window string `json:"window,omitzero"`
 
 	// WindowSeconds The length of the window in seconds.
@@ -725,14 +725,14 @@ type LimitChecks struct {
 	// IdempotencyKey makes a batch with a charge after the answer safe to repeat: for 24 hours, the same key and body get the first answer. It should be hard to guess.
 	IdempotencyKey string `json:"-"`
 
-	// Atomic true: all of them may pass, or nothing is spent. false, or not given: each is decided by itself.
+	// Atomic If true, either all checks pass or nothing is spent. If false or left out, each check is decided separately.
 	Atomic bool `json:"atomic,omitzero"`
 
 	// Checks Up to 100 checks.
 	Checks []LimitCheck `json:"checks"`
 }
 
-// NewAPIKey An API key with its secret, which only the answer that makes the key shows.
+// NewAPIKey An API key with its secret. The secret is shown only in the response that creates the key.
 type NewAPIKey struct {
 	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
 	AllowedNetworks []string `json:"allowed_networks"`
@@ -740,19 +740,19 @@ type NewAPIKey struct {
 	// CreatedAt When the key was created.
 	CreatedAt time.Time `json:"created_at"`
 
-	// CreatedBy The id of the user or key that made the key, or `operator`.
+	// CreatedBy The id of the user or key that created the key, or `operator`.
 	CreatedBy string `json:"created_by"`
 
 	// Descendants How many keys stop working if this one is revoked, because they descend from it.
 	Descendants int64 `json:"descendants"`
 
-	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked.
+	// DisabledBy `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked.
 	DisabledBy string `json:"disabled_by"`
 
-	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these.
+	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these.
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 
-	// Enabled While it is false, the key, its tokens and the keys that it made get a 401.
+	// Enabled While it is false, the key, its tokens and the keys that it created get a 401.
 	Enabled bool `json:"enabled"`
 
 	// Environment One of live, test. Whether it is a live key or a test key.
@@ -767,16 +767,16 @@ type NewAPIKey struct {
 	// Key The secret.
 	Key string `json:"key"`
 
-	// LastUsedAt Right within a minute, while all nodes answer.
+	// LastUsedAt Accurate to within a minute, as long as all nodes respond.
 	LastUsedAt time.Time `json:"last_used_at"`
 
-	// LastUsedIP The client's address then.
+	// LastUsedIP The client's address at the last use.
 	LastUsedIP string `json:"last_used_ip"`
 
-	// Metadata Your own pairs of texts, with names of up to 40 characters.
+	// Metadata Your own key-value pairs of strings, with names of up to 40 characters.
 	Metadata map[string]string `json:"metadata"`
 
-	// Name The key's name for people, of up to 100 characters.
+	// Name The key's display name, of up to 100 characters.
 	Name string `json:"name"`
 
 	// OrganizationID The id of the organization.
@@ -803,16 +803,16 @@ type NewAPIKey struct {
 	// State `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`.
 	State string `json:"state"`
 
-	// UsageCount How often it was used. While a node does not answer, that node's latest uses are missing.
+	// UsageCount How often it was used. While a node does not respond, that node's latest uses are missing.
 	UsageCount int64 `json:"usage_count"`
 }
 
 // Override defines model for Override.
 type Override struct {
-	// ExpiresAt When the override ends; null for never.
+	// ExpiresAt When the override expires; null for never.
 	ExpiresAt time.Time `json:"expires_at"`
 
-	// Limit The limit in place of the policy's.
+	// Limit The limit that replaces the policy's limit.
 	Limit int64 `json:"limit"`
 
 	// Policy The name of a policy by owner or key, or `api_key` for the basic limit.
@@ -821,10 +821,10 @@ type Override struct {
 
 // OverrideRequest defines model for OverrideRequest.
 type OverrideRequest struct {
-	// ExpiresAt When the override ends; null for never.
+	// ExpiresAt When the override expires; null for never.
 	ExpiresAt time.Time `json:"expires_at,omitzero"`
 
-	// Limit The limit in place of the policy's.
+	// Limit The limit that replaces the policy's limit.
 	Limit int64 `json:"limit"`
 
 	// Policy The name of a policy by owner or key, or `api_key` for the basic limit.
@@ -842,10 +842,10 @@ type Owner struct {
 	// Enabled If false, the owner's keys are refused with 403 `owner_disabled`.
 	Enabled bool `json:"enabled"`
 
-	// Metadata Your own pairs of texts, with names of up to 40 characters.
+	// Metadata Your own key-value pairs of strings, with names of up to 40 characters.
 	Metadata map[string]string `json:"metadata"`
 
-	// Name The customer's name for people.
+	// Name The customer's display name.
 	Name string `json:"name"`
 
 	// Overrides The overrides that have not expired.
@@ -854,7 +854,7 @@ type Owner struct {
 	// Owner Your id for the customer, as its keys have it.
 	Owner string `json:"owner"`
 
-	// Plan The plan that applies in place of the organization's.
+	// Plan The plan that applies instead of the organization's.
 	Plan string `json:"plan"`
 
 	// Quotas What is left of the limits that the owner's keys share.
@@ -866,19 +866,19 @@ type Owner struct {
 
 // OwnerFilter defines model for OwnerFilter.
 type OwnerFilter struct {
-	// Cursor `next_cursor` of the page before.
+	// Cursor The `next_cursor` of the previous page.
 	Cursor string `json:"cursor,omitzero"`
 
 	// Enabled Only enabled or only disabled owners.
 	Enabled *bool `json:"enabled,omitzero"`
 
-	// Limit The most entries on one page.
+	// Limit The maximum number of entries on a page.
 	Limit int64 `json:"limit,omitzero"`
 
 	// Plan Only owners with this plan; `none` for those without one.
 	Plan string `json:"plan,omitzero"`
 
-	// Search Only owners with this text in their id or name, in any case.
+	// Search Only owners with this string in their id or name. The search is case-insensitive.
 	Search string `json:"search,omitzero"`
 }
 
@@ -899,10 +899,10 @@ type OwnerSummary struct {
 	// Enabled If false, the owner's keys are refused with 403 `owner_disabled`.
 	Enabled bool `json:"enabled"`
 
-	// Metadata Your own pairs of texts, with names of up to 40 characters.
+	// Metadata Your own key-value pairs of strings, with names of up to 40 characters.
 	Metadata map[string]string `json:"metadata"`
 
-	// Name The customer's name for people.
+	// Name The customer's display name.
 	Name string `json:"name"`
 
 	// Overrides The overrides that have not expired.
@@ -911,7 +911,7 @@ type OwnerSummary struct {
 	// Owner Your id for the customer, as its keys have it.
 	Owner string `json:"owner"`
 
-	// Plan The plan that applies in place of the organization's.
+	// Plan The plan that applies instead of the organization's.
 	Plan string `json:"plan"`
 
 	// TimeZone The IANA time zone in which the owner's days begin; null for that of each policy.
@@ -929,19 +929,19 @@ type OwnerUpdate struct {
 	// Enabled If false, the owner's keys are refused with 403 `owner_disabled`.
 	Enabled *bool `json:"enabled,omitzero"`
 
-	// Metadata Your own pairs of texts, with names of up to 40 characters. Replaced as a whole.
+	// Metadata Your own key-value pairs of strings, with names of up to 40 characters. They are replaced as a whole.
 	Metadata Change[map[string]string] `json:"metadata,omitzero"`
 
-	// MetadataPatch Sets single pairs of the metadata, and removes those whose value is null. Not together with `metadata`.
+	// MetadataPatch Sets single pairs of the metadata, and removes those whose value is null. It cannot be sent together with `metadata`.
 	MetadataPatch map[string]*string `json:"metadata_patch,omitzero"`
 
-	// Name The customer's name for people.
+	// Name The customer's display name.
 	Name Change[string] `json:"name,omitzero"`
 
 	// Overrides Replaces all overrides.
 	Overrides Change[[]OverrideRequest] `json:"overrides,omitzero"`
 
-	// Plan The plan that applies in place of the organization's.
+	// Plan The plan that applies instead of the organization's.
 	Plan Change[string] `json:"plan,omitzero"`
 
 	// TimeZone The IANA time zone in which the owner's days begin; null for that of each policy.
@@ -1028,7 +1028,7 @@ type Periods struct {
 	// Data The periods. A page can be short even if more pages follow.
 	Data []Period `json:"data"`
 
-	// Gaps The times since the page's earliest period began of which units may be missing.
+	// Gaps The time ranges in which units may be missing, since the start of the page's earliest period.
 	Gaps []UsageGap `json:"gaps"`
 
 	// NextCursor The cursor of the next page, or null after the last page.
@@ -1060,13 +1060,13 @@ type Problem struct {
 		Field string `json:"field"`
 	} `json:"errors,omitzero"`
 
-	// Exceeded `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request.
+	// Exceeded `quota` if a quota, such as that of a month, has too few units left. `rate` if only a short limit refuses the request.
 	Exceeded string `json:"exceeded,omitzero"`
 
 	// InDoubt The units of the balance that a failed node may have spent.
 	InDoubt int64 `json:"in_doubt,omitzero"`
 
-	// Needed The units that the request needs of the balance.
+	// Needed The units that the request needs from the balance.
 	Needed int64 `json:"needed,omitzero"`
 
 	// Policy The policy whose balance or slots refused the request.
@@ -1108,7 +1108,7 @@ type Quota struct {
 	// Policy The name of the policy.
 	Policy string `json:"policy"`
 
-	// Remaining What can still be spent. For a quota, all nodes are asked and the figure is exact. For a rate, it is the answering node's estimate.
+	// Remaining What can still be spent. For a quota, all nodes are asked and the figure is exact. For a rate, it is the responding node's estimate.
 	Remaining int64 `json:"remaining"`
 
 	// ResetAt When the whole limit is available again.
@@ -1118,7 +1118,7 @@ type Quota struct {
 	Route string `json:"route"`
 }
 
-// RateLimit The key's own limit, with either window_seconds or window. Requests also have to pass the limit of the organization's plan, or the default for keys, unless an operator has raised the key.
+// RateLimit The key's own limit, with either window_seconds or window. Requests also have to pass the limit of the organization's plan, or the default for keys, unless an operator has raised the key's ceiling.
 type RateLimit struct {
 	// AnchorDay The day on which a month (1 to 31) or a week (1 for Monday to 7) begins. The default is the first.
 	AnchorDay int64 `json:"anchor_day,omitzero"`
@@ -1129,7 +1129,7 @@ type RateLimit struct {
 	// TimeZone The IANA time zone of window, such as Europe/Berlin. The default is UTC.
 	TimeZone string `json:"time_zone,omitzero"`
 
-	// Window In place of window_seconds: a length such as 10s, 1m, 1h or 7d, or a fixed window by the calendar: day, week, month or year.
+	// Window Instead of window_seconds: a length such as 10s, 1m, 1h or 7d, or a calendar window: day, week, month or year.
 	Window string `json:"window,omitzero"`
 
 	// WindowSeconds The length of the window in seconds.
@@ -1141,7 +1141,7 @@ type Refill struct {
 	// Amount The units for each period. They expire with it.
 	Amount int64 `json:"amount"`
 
-	// AnchorDay The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill follows the owner's.
+	// AnchorDay The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill uses the owner's billing day and time zone.
 	AnchorDay int64 `json:"anchor_day"`
 
 	// TimeZone The IANA time zone in which days begin, if not UTC.
@@ -1156,7 +1156,7 @@ type RefillRequest struct {
 	// Amount The units for each period. They expire with it.
 	Amount int64 `json:"amount"`
 
-	// AnchorDay The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill follows the owner's.
+	// AnchorDay The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill uses the owner's billing day and time zone.
 	AnchorDay int64 `json:"anchor_day,omitzero"`
 
 	// TimeZone The IANA time zone in which days begin, if not UTC.
@@ -1171,10 +1171,10 @@ type RotatedKey struct {
 	// ID The id of the API key.
 	ID string `json:"id"`
 
-	// Key The new secret. Only this answer shows it.
+	// Key The new secret. Only this response shows it.
 	Key string `json:"key"`
 
-	// Name The key's name for people, of up to 100 characters.
+	// Name The key's display name, of up to 100 characters.
 	Name string `json:"name"`
 
 	// Prefix The first characters of the secret, by which people recognize it.
@@ -1189,7 +1189,7 @@ type RotatedKey struct {
 
 // Usage defines model for Usage.
 type Usage struct {
-	// CompleteUntil All requests that were answered before this time are counted, except in `gaps`. Null if a node did not answer.
+	// CompleteUntil All requests that got their response before this time are counted, except in `gaps`. Null if a node did not respond.
 	CompleteUntil time.Time `json:"complete_until"`
 
 	// Data The entries of this page.
@@ -1219,7 +1219,7 @@ type UsageFilter struct {
 	// By One or more of `day`, `hour`, `organization_id`, `owner`, `key_id`, `user_id`, `environment`, `route` and `tag`, separated by commas. `_id` may be left out. Default: `day,key`.
 	By string `json:"by,omitzero"`
 
-	// Cursor `next_cursor` of the page before.
+	// Cursor The `next_cursor` of the previous page.
 	Cursor string `json:"cursor,omitzero"`
 
 	// Environment One of live, test. Only requests of keys in this environment. A test key sees only those of test keys.
@@ -1228,10 +1228,10 @@ type UsageFilter struct {
 	// Key Only the key with this id. `quotas` are then those of the key.
 	Key string `json:"key,omitzero"`
 
-	// KeyID Another name of `key`.
+	// KeyID Another name for `key`.
 	KeyID string `json:"key_id,omitzero"`
 
-	// Limit Rows of a page.
+	// Limit The maximum number of rows in a page.
 	Limit int64 `json:"limit,omitzero"`
 
 	// Owner Only requests that keys made while they had this owner. `quotas` are then those of the owner.
@@ -1249,11 +1249,11 @@ type UsageFilter struct {
 	// Tag Only requests with this tag.
 	Tag string `json:"tag,omitzero"`
 
-	// Until A date or an RFC 3339 time, rounded down like `since`. It is not included. Default: the end of the present hour.
+	// Until A date or an RFC 3339 time, rounded down like `since`. It is not included. Default: the end of the current hour.
 	Until string `json:"until,omitzero"`
 }
 
-// UsageGap A time of which some usage may be missing.
+// UsageGap A time range in which some usage may be missing.
 type UsageGap struct {
 	// From When the gap begins.
 	From time.Time `json:"from"`
@@ -1265,18 +1265,18 @@ type UsageGap struct {
 	Until time.Time `json:"until"`
 }
 
-// UsageRow The counts, and the fields that `by` names. A field is `(other)` in a row that sums up what exceeded the bound on rows.
+// UsageRow The counts, and the fields that `by` names. A field is `(other)` in a row that sums up what exceeded the maximum number of rows.
 type UsageRow struct {
-	// Admitted Passed, whatever an upstream answered.
+	// Admitted Requests that were admitted, whatever the upstream returned.
 	Admitted int64 `json:"admitted"`
 
-	// Day As in 2030-01-02.
+	// Day A date, such as 2030-01-02.
 	Day string `json:"day,omitzero"`
 
 	// Environment One of live, test. The keys' environment; null for users' tokens.
 	Environment string `json:"environment,omitzero"`
 
-	// Failed Answered with any other error by Sluice.
+	// Failed Requests for which Sluice returned any other error.
 	Failed int64 `json:"failed"`
 
 	// Hour When the row's hour begins.
@@ -1306,13 +1306,13 @@ type UsageRow struct {
 	// Tag The tag, such as a model's name; null for requests without one.
 	Tag string `json:"tag,omitzero"`
 
-	// Units The route's cost of the requests that spent quotas, or what `policy` has charged. Only the lists of the busiest lack this field.
+	// Units The route's cost of the requests that spent quotas, or what `policy` has charged. The field is missing only in the lists of the busiest callers.
 	Units int64 `json:"units,omitzero"`
 
-	// Unstated Requests whose answer stated no final cost: they paid for their events, paid the default cost, or had their cost waived. With `policy`, only that policy's charges count. Only the lists of the busiest lack this field.
+	// Unstated Requests whose response stated no final cost: they paid for their events, paid the default cost, or had their cost waived. With `policy`, only that policy's charges count. The field is missing only in the lists of the busiest callers.
 	Unstated int64 `json:"unstated,omitzero"`
 
-	// UnstatedUnits The part of `units` that the `unstated` requests paid. Send `policy` to get the amount to refund. Only the lists of the busiest lack this field.
+	// UnstatedUnits The part of `units` that the `unstated` requests paid. Send `policy` to get the amount to refund. The field is missing only in the lists of the busiest callers.
 	UnstatedUnits int64 `json:"unstated_units,omitzero"`
 
 	// User A user's id; null for keys.

@@ -12,7 +12,7 @@ export interface components {
             id: string;
             /** @description The first characters of the secret, by which people recognize it. */
             prefix: string;
-            /** @description The key's name for people, of up to 100 characters. */
+            /** @description The key's display name, of up to 100 characters. */
             name: string;
             /** @description The id of the organization. */
             organization_id: string;
@@ -25,7 +25,7 @@ export interface components {
             environment: "live" | "test";
             /** @description The key's own limit; null if it has none. */
             rate_limit: components["schemas"]["RateLimit"] | null;
-            /** @description The id of the user or key that made the key, or `operator`. */
+            /** @description The id of the user or key that created the key, or `operator`. */
             created_by: string;
             /**
              * Format: date-time
@@ -39,14 +39,14 @@ export interface components {
             expires_at: string | null;
             /**
              * Format: date-time
-             * @description Right within a minute, while all nodes answer.
+             * @description Accurate to within a minute, as long as all nodes respond.
              */
             last_used_at: string | null;
-            /** @description The client's address then. */
+            /** @description The client's address at the last use. */
             last_used_ip: string | null;
             /** @description How many keys stop working if this one is revoked, because they descend from it. */
             descendants: number;
-            /** @description How often it was used. While a node does not answer, that node's latest uses are missing. */
+            /** @description How often it was used. While a node does not respond, that node's latest uses are missing. */
             usage_count: number;
             /**
              * Format: date-time
@@ -60,19 +60,19 @@ export interface components {
             previous_key_valid_until: string | null;
             /** @description Your id of the customer who holds the key. */
             owner: string | null;
-            /** @description Your own pairs of texts, with names of up to 40 characters. */
+            /** @description Your own key-value pairs of strings, with names of up to 40 characters. */
             metadata: {
                 [key: string]: string;
             };
-            /** @description While it is false, the key, its tokens and the keys that it made get a 401. */
+            /** @description While it is false, the key, its tokens and the keys that it created get a 401. */
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked. */
             disabled_by: string | null;
             /** @description `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`. */
             state: string;
-            /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
+            /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
         };
         APIKeyList: {
@@ -137,7 +137,7 @@ export interface components {
             low_at: number | null;
             /**
              * Format: date-time
-             * @description When the balance was made.
+             * @description When the balance was created.
              */
             created_at: string;
             /**
@@ -157,12 +157,12 @@ export interface components {
             spent: number;
             /**
              * Format: int64
-             * @description What open holds and running requests have set aside.
+             * @description The units that open holds and running requests have reserved.
              */
             held: number;
             /**
              * Format: int64
-             * @description What a silent or lost node may have spent. It cannot be spent.
+             * @description The units that an unresponsive or lost node may have spent. They cannot be spent.
              */
             in_doubt: number;
             /**
@@ -190,7 +190,7 @@ export interface components {
             kind: string;
             /**
              * Format: int64
-             * @description The whole grant. For `expired` and `withdrawn` it is the grant's rest or what a negative grant took, and for `in_doubt` what a lost node had.
+             * @description The amount of the whole grant. For `expired` and `withdrawn`, it is what was left of the grant, or what a negative grant removed. For `in_doubt`, it is what a lost node had.
              */
             amount: number;
             /** @description The grant; null for `in_doubt`. */
@@ -210,7 +210,7 @@ export interface components {
             next_cursor: string | null;
         };
         BalanceFilter: {
-            /** @description The organization; that of the credential if left out. */
+            /** @description The organization. The default is the credential's organization. */
             organization_id?: string;
             /** @description Only the balances of this policy. */
             policy?: string;
@@ -221,11 +221,11 @@ export interface components {
             /** @description Only the balances of this key of `limits/check`. */
             key?: string;
             /**
-             * @description The most entries on one page.
+             * @description The maximum number of entries on a page.
              * @default 50
              */
             limit?: number;
-            /** @description `next_cursor` of the page before. */
+            /** @description The `next_cursor` of the previous page. */
             cursor?: string;
         };
         /** @description A balance that a request spends. */
@@ -249,7 +249,7 @@ export interface components {
         BalanceRequest: {
             /** @description The name of the policy that spends the balance. */
             policy: string;
-            /** @description The organization; that of the credential if left out. */
+            /** @description The organization. The default is the credential's organization. */
             organization_id?: string;
             /** @description The customer, if the policy is by `owner`. */
             owner?: string;
@@ -257,7 +257,7 @@ export interface components {
             key_id?: string;
             /** @description The `key` of `limits/check`, if the policy is by `check`. */
             key?: string;
-            /** @description What is granted for each period, beginning with the present one. */
+            /** @description What is granted for each period, beginning with the current one. */
             refill?: components["schemas"]["RefillRequest"];
             /**
              * Format: int64
@@ -266,7 +266,7 @@ export interface components {
             low_at?: number | null;
         };
         BalanceUpdate: {
-            /** @description A higher amount applies at once, and a lower one from the next period; null ends the refills. */
+            /** @description A higher amount applies immediately, and a lower one from the next period. null ends the refills. */
             refill?: components["schemas"]["RefillRequest"] | null;
             /**
              * Format: int64
@@ -278,7 +278,7 @@ export interface components {
         EffectiveLimit: {
             /** @description How many units the limit admits in a window. */
             limit: number;
-            /** @description A fixed window by the calendar, in place of window_seconds: day, week, month or year. */
+            /** @description A calendar window, instead of window_seconds: day, week, month or year. */
             window?: string;
             /** @description The IANA time zone of window, such as Europe/Berlin. The default is UTC. */
             time_zone?: string;
@@ -290,7 +290,7 @@ export interface components {
             source: string;
             /** @description The plan's name, if source is `plan`. */
             plan: string | null;
-            /** @description The id of the maker whose requests spend from the same limit. */
+            /** @description The id of the parent key whose requests spend from the same limit. */
             shared_with: string | null;
         };
         Grant: {
@@ -315,21 +315,21 @@ export interface components {
             created_at: string;
             /**
              * Format: date-time
-             * @description When the rest expires; null for never.
+             * @description When the remaining units expire; null for never.
              */
             expires_at: string | null;
         };
         GrantRequest: {
             /**
              * Format: int64
-             * @description The units to add; not 0. A negative amount withdraws units, and what the balance lacks is `owed`.
+             * @description The units to add; not 0. A negative amount withdraws units, and any amount that the balance does not cover becomes `owed`.
              */
             amount: number;
-            /** @description Your name for the grant, such as the id of the payment. A balance takes each reference once. The customer can read it. */
+            /** @description Your name for the grant, such as the id of the payment. A balance accepts each reference once. The customer can read it. */
             reference: string;
             /**
              * Format: date-time
-             * @description When the rest expires; never if left out.
+             * @description When the remaining units expire. The default is never.
              */
             expires_at?: string | null;
         };
@@ -356,7 +356,7 @@ export interface components {
         HoldRequest: {
             /**
              * Format: int64
-             * @description The units to set aside.
+             * @description The units to reserve.
              */
             amount: number;
             /** @description The seconds from now until the hold expires; 300 if left out. */
@@ -379,7 +379,7 @@ export interface components {
             credential: string;
             /** @description Required scopes, separated by spaces. */
             scope?: string;
-            /** @description The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. If the request has balances or policies that read a cost from the answer, only those charge it. */
+            /** @description The units to spend. The default is 1, or the cost of `route`. It can only raise a route's cost. If the request has balances or policies that read a cost from the response, only those charge it. */
             cost?: number;
             /** @description Spend nothing. */
             dry_run?: boolean;
@@ -393,7 +393,7 @@ export interface components {
             tag?: string;
             /**
              * Format: int64
-             * @description Units to set aside in place of `cost`, of the customer's balances and of the policies that read a cost from the answer. If there are none, the quotas take the hold. Other limits charge the route's cost, and the request takes its slots. Settle the `hold_id` of the answer with the true cost. The caller must not be a key with an `owner`.
+             * @description Units to reserve instead of `cost`. They come from the customer's balances, and from the policies that read a cost from the response. If there are none, the quotas take the hold. Other limits charge the route's cost, and the request takes its slots. Settle the `hold_id` of the response with the true cost. The caller must not be a key with an `owner`.
              */
             hold?: number;
             /**
@@ -407,14 +407,14 @@ export interface components {
             checks: components["schemas"]["KeyCheck"][];
         };
         KeyCreation: {
-            /** @description The key's name for people, of up to 100 characters. */
+            /** @description The key's display name, of up to 100 characters. */
             name: string;
             /** @description The id of the organization. A user must send it. For a key, the default is the key's organization. */
             organization_id?: string;
-            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. A key without scopes passes rules that name none, and manages nothing. */
+            /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. A key without scopes passes rules that require no scope, and cannot manage anything. */
             scopes?: string[];
             /**
-             * @description Default: the calling key's environment, or `live` for a user. A test key can make only test keys.
+             * @description Default: the calling key's environment, or `live` for a user. A test key can create only test keys.
              * @enum {string}
              */
             environment?: "live" | "test";
@@ -427,11 +427,11 @@ export interface components {
             rate_limit?: components["schemas"]["RateLimit"] | null;
             /** @description Your id of the customer who holds the key. */
             owner?: string | null;
-            /** @description Your own pairs of texts, with names of up to 40 characters. Replaced as a whole. */
+            /** @description Your own key-value pairs of strings, with names of up to 40 characters. They are replaced as a whole. */
             metadata?: {
                 [key: string]: string;
             } | null;
-            /** @description While it is false, the key, its tokens and the keys that it made get a 401. */
+            /** @description While it is false, the key, its tokens and the keys that it created get a 401. */
             enabled?: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks?: string[] | null;
@@ -444,11 +444,11 @@ export interface components {
              * @enum {string}
              */
             environment?: "live" | "test";
-            /** @description Part of the name, in either case. */
+            /** @description Part of the name, case-insensitive. */
             name?: string;
-            /** @description The id of the user or the key that made it. */
+            /** @description The id of the user or the key that created it. */
             created_by?: string;
-            /** @description Keys that may do this, by whichever of their scopes. */
+            /** @description Only keys that have this permission through any of their scopes. */
             scope?: string;
             /** @description Only those whose `expires_at` has passed, or only the others. */
             expired?: boolean;
@@ -468,21 +468,21 @@ export interface components {
             /** @description One pair, as `name:value`. */
             metadata?: string;
             /**
-             * @description The most entries on one page.
+             * @description The maximum number of entries on a page.
              * @default 50
              */
             limit?: number;
-            /** @description `next_cursor` of the page before. */
+            /** @description The `next_cursor` of the previous page. */
             cursor?: string;
-            /** @description Only keys with this text in their id, name, prefix, owner or a value of their metadata, in any case. */
+            /** @description Only keys with this string in their id, name, prefix, owner or a value of their metadata. The search is case-insensitive. */
             search?: string;
         };
         KeyRotation: {
-            /** @description 0 unless given. */
+            /** @description The default is 0. */
             grace_period_seconds?: number;
         };
         KeyStanding: {
-            /** @description Of the tightest policy. */
+            /** @description The limit of the tightest policy. */
             limit: number;
             /** @description The units that are left. */
             remaining: number;
@@ -491,24 +491,24 @@ export interface components {
              * @description When the whole limit is available again. In a refusal, when the next request passes.
              */
             reset_at: string;
-            /** @description Seconds; 0 unless the limit refuses and a wait helps. */
+            /** @description Seconds; 0 unless the limit refuses the request and waiting helps. */
             retry_after: number;
         };
         KeyUpdate: {
-            /** @description The key's name for people, of up to 100 characters. */
+            /** @description The key's display name, of up to 100 characters. */
             name?: string;
             /** @description What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`. */
             scopes?: string[];
             /**
              * Format: date-time
-             * @description Left out, it stays. null removes it.
+             * @description If you leave it out, it is unchanged. null removes it.
              */
             expires_at?: string | null;
-            /** @description Left out, it stays. null removes it. */
+            /** @description If you leave it out, it is unchanged. null removes it. */
             rate_limit?: components["schemas"]["RateLimit"] | null;
             /** @description Your id of the customer who holds the key. */
             owner?: string | null;
-            /** @description Your own pairs of texts, with names of up to 40 characters. Replaced as a whole. */
+            /** @description Your own key-value pairs of strings, with names of up to 40 characters. They are replaced as a whole. */
             metadata?: {
                 [key: string]: string;
             } | null;
@@ -516,7 +516,7 @@ export interface components {
             metadata_patch?: {
                 [key: string]: string | null;
             };
-            /** @description While it is false, the key, its tokens and the keys that it made get a 401. */
+            /** @description While it is false, the key, its tokens and the keys that it created get a 401. */
             enabled?: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks?: string[] | null;
@@ -526,7 +526,7 @@ export interface components {
             valid: boolean;
             /** @description `valid`, or the code that the refusal would have. A balance refuses with `insufficient_balance` or `balance_held`, and slots with `too_many_in_flight`. */
             code: string;
-            /** @description The reason, for people. */
+            /** @description A human-readable reason. */
             detail: string | null;
             /** @description Why a genuine credential has the code `invalid_credential`: `disabled`, `expired`, `revoked`, `replaced` or `session_ended`. Otherwise null. */
             reason: string | null;
@@ -543,7 +543,7 @@ export interface components {
             /** @description Your id of the customer who holds the key; null if there is none. */
             owner: string | null;
             /**
-             * @description Set for an API key and for a token made from one.
+             * @description Set for an API key, and for a token that was issued for an API key.
              * @enum {string|null}
              */
             environment: "live" | "test" | null;
@@ -560,7 +560,7 @@ export interface components {
             expires_at: string | null;
             /** @description The tightest limit; null if no limit was checked. */
             rate_limit: components["schemas"]["KeyStanding"] | null;
-            /** @description The plan of the credential's owner, or else of its organization. */
+            /** @description The plan of the credential's owner, or otherwise of its organization. */
             plan: string | null;
             /** @description The names of the policies that refuse the request. */
             violated_policies: string[];
@@ -572,11 +572,11 @@ export interface components {
             hold_id: string | null;
         };
         KeyVerdicts: {
-            /** @description The answers, in the order of the request. */
+            /** @description The results, in the order of the request. */
             checks: components["schemas"]["KeyVerdict"][];
         };
         LimitAnswer: {
-            /** @description In an atomic batch: whether it would pass by itself. */
+            /** @description In an atomic batch: whether it would pass on its own. */
             allowed: boolean;
             /** @description How many units the limit admits in a window. */
             limit: number;
@@ -584,26 +584,26 @@ export interface components {
             remaining: number;
             /**
              * Format: date-time
-             * @description In a refusal, when the request passes; otherwise when the whole limit is there again. For a balance, it is always the present time.
+             * @description In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
              */
             reset_at: string;
             /** @description Seconds until a check of this cost may pass; 0 if it is allowed, or if the limit is 0. */
             retry_after: number;
-            /** @description For people: why the check is refused, if the cause is not what the key has spent. Otherwise it is empty. */
+            /** @description A human-readable explanation of why the check is refused, if the cause is not what the key has spent. Otherwise it is empty. */
             detail: string;
         };
         LimitAnswers: {
             /** @description Whether all checks are allowed; in an atomic batch, whether it was spent. */
             allowed: boolean;
-            /** @description The answers, in the order of the request. */
+            /** @description The results, in the order of the request. */
             checks: components["schemas"]["LimitAnswer"][];
         };
         LimitCheck: {
-            /** @description Whatever is limited, in the caller's own words; 1 to 256 bytes of UTF-8. Every organization's keys are its own. */
+            /** @description Your name for what is limited, in 1 to 256 bytes of UTF-8. Each organization has separate keys. */
             key: string;
-            /** @description Units in the window; 0 lets nothing pass. */
+            /** @description Units in the window. 0 refuses everything. */
             limit?: number | null;
-            /** @description In place of window_seconds: a length such as 10s, 1m, 1h or 7d, or a fixed window by the calendar: day, week, month or year. */
+            /** @description Instead of window_seconds: a length such as 10s, 1m, 1h or 7d, or a calendar window: day, week, month or year. */
             window?: string | null;
             /** @description The IANA time zone of window, such as Europe/Berlin. The default is UTC. */
             time_zone?: string | null;
@@ -616,9 +616,9 @@ export interface components {
              * @enum {string|null}
              */
             algorithm?: "sliding_window" | "fixed_window" | "token_bucket" | null;
-            /** @description Units that a token bucket holds when it is full; the limit unless given. Means nothing to the other algorithms, and must be left out there. */
+            /** @description The capacity of a token bucket. The default is the limit. It must be left out with the other algorithms. */
             burst?: number | null;
-            /** @description The name of an entry of limits.policies with `by = ["check"]`, in place of limit, window_seconds and algorithm. */
+            /** @description The name of an entry of limits.policies with `by = ["check"]`, instead of limit, window_seconds and algorithm. */
             policy?: string | null;
             /** @description The units to spend. The default is 1. Unless `charge` is `after`, the cost must not exceed a window's limit or a token bucket's burst. A cost of 0 spends nothing and tells whether one unit would pass. */
             cost?: number | null;
@@ -628,10 +628,10 @@ export interface components {
         LimitChecks: {
             /** @description Up to 100 checks. */
             checks: components["schemas"]["LimitCheck"][];
-            /** @description true: all of them may pass, or nothing is spent. false, or not given: each is decided by itself. */
+            /** @description If true, either all checks pass or nothing is spent. If false or left out, each check is decided separately. */
             atomic?: boolean | null;
         };
-        /** @description An API key with its secret, which only the answer that makes the key shows. */
+        /** @description An API key with its secret. The secret is shown only in the response that creates the key. */
         NewAPIKey: {
             /** @description The id of the API key. */
             id: string;
@@ -639,7 +639,7 @@ export interface components {
             key: string;
             /** @description The first characters of the secret, by which people recognize it. */
             prefix: string;
-            /** @description The key's name for people, of up to 100 characters. */
+            /** @description The key's display name, of up to 100 characters. */
             name: string;
             /** @description The id of the organization. */
             organization_id: string;
@@ -652,7 +652,7 @@ export interface components {
             environment: "live" | "test";
             /** @description The key's own limit; null if it has none. */
             rate_limit: components["schemas"]["RateLimit"] | null;
-            /** @description The id of the user or key that made the key, or `operator`. */
+            /** @description The id of the user or key that created the key, or `operator`. */
             created_by: string;
             /**
              * Format: date-time
@@ -666,14 +666,14 @@ export interface components {
             expires_at: string | null;
             /**
              * Format: date-time
-             * @description Right within a minute, while all nodes answer.
+             * @description Accurate to within a minute, as long as all nodes respond.
              */
             last_used_at: string | null;
-            /** @description The client's address then. */
+            /** @description The client's address at the last use. */
             last_used_ip: string | null;
             /** @description How many keys stop working if this one is revoked, because they descend from it. */
             descendants: number;
-            /** @description How often it was used. While a node does not answer, that node's latest uses are missing. */
+            /** @description How often it was used. While a node does not respond, that node's latest uses are missing. */
             usage_count: number;
             /**
              * Format: date-time
@@ -687,19 +687,19 @@ export interface components {
             previous_key_valid_until: string | null;
             /** @description Your id of the customer who holds the key. */
             owner: string | null;
-            /** @description Your own pairs of texts, with names of up to 40 characters. */
+            /** @description Your own key-value pairs of strings, with names of up to 40 characters. */
             metadata: {
                 [key: string]: string;
             };
-            /** @description While it is false, the key, its tokens and the keys that it made get a 401. */
+            /** @description While it is false, the key, its tokens and the keys that it created get a 401. */
             enabled: boolean;
             /** @description Addresses or CIDR networks from which the key works. Empty: all. */
             allowed_networks: string[];
-            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who made the key is. It is `leak` if an earlier secret of the key was reported as leaked. */
+            /** @description `organization`, `operator`, or the id of the disabled or revoked key that this one descends from. It is `owner` while the key's owner is disabled, and `user` while the user who created the key is disabled. It is `leak` if an earlier secret of the key was reported as leaked. */
             disabled_by: string | null;
             /** @description `enabled` if the key works. Otherwise the first that applies of `revoked`, `expired` and `disabled`. */
             state: string;
-            /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply besides these. */
+            /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
         };
         Override: {
@@ -707,12 +707,12 @@ export interface components {
             policy: string;
             /**
              * Format: int64
-             * @description The limit in place of the policy's.
+             * @description The limit that replaces the policy's limit.
              */
             limit: number;
             /**
              * Format: date-time
-             * @description When the override ends; null for never.
+             * @description When the override expires; null for never.
              */
             expires_at: string | null;
         };
@@ -721,21 +721,21 @@ export interface components {
             policy: string;
             /**
              * Format: int64
-             * @description The limit in place of the policy's.
+             * @description The limit that replaces the policy's limit.
              */
             limit: number;
             /**
              * Format: date-time
-             * @description When the override ends; null for never.
+             * @description When the override expires; null for never.
              */
             expires_at?: string | null;
         };
         Owner: {
             /** @description Your id for the customer, as its keys have it. */
             owner: string;
-            /** @description The customer's name for people. */
+            /** @description The customer's display name. */
             name: string | null;
-            /** @description The plan that applies in place of the organization's. */
+            /** @description The plan that applies instead of the organization's. */
             plan: string | null;
             /** @description If false, the owner's keys are refused with 403 `owner_disabled`. */
             enabled: boolean;
@@ -743,7 +743,7 @@ export interface components {
             anchor_day: number | null;
             /** @description The IANA time zone in which the owner's days begin; null for that of each policy. */
             time_zone: string | null;
-            /** @description Your own pairs of texts, with names of up to 40 characters. */
+            /** @description Your own key-value pairs of strings, with names of up to 40 characters. */
             metadata: {
                 [key: string]: string;
             };
@@ -754,17 +754,17 @@ export interface components {
         };
         OwnerFilter: {
             /**
-             * @description The most entries on one page.
+             * @description The maximum number of entries on a page.
              * @default 50
              */
             limit?: number;
-            /** @description `next_cursor` of the page before. */
+            /** @description The `next_cursor` of the previous page. */
             cursor?: string;
             /** @description Only owners with this plan; `none` for those without one. */
             plan?: string;
             /** @description Only enabled or only disabled owners. */
             enabled?: boolean;
-            /** @description Only owners with this text in their id or name, in any case. */
+            /** @description Only owners with this string in their id or name. The search is case-insensitive. */
             search?: string;
         };
         OwnerPage: {
@@ -776,9 +776,9 @@ export interface components {
         OwnerSummary: {
             /** @description Your id for the customer, as its keys have it. */
             owner: string;
-            /** @description The customer's name for people. */
+            /** @description The customer's display name. */
             name: string | null;
-            /** @description The plan that applies in place of the organization's. */
+            /** @description The plan that applies instead of the organization's. */
             plan: string | null;
             /** @description If false, the owner's keys are refused with 403 `owner_disabled`. */
             enabled: boolean;
@@ -786,7 +786,7 @@ export interface components {
             anchor_day: number | null;
             /** @description The IANA time zone in which the owner's days begin; null for that of each policy. */
             time_zone: string | null;
-            /** @description Your own pairs of texts, with names of up to 40 characters. */
+            /** @description Your own key-value pairs of strings, with names of up to 40 characters. */
             metadata: {
                 [key: string]: string;
             };
@@ -794,9 +794,9 @@ export interface components {
             overrides: components["schemas"]["Override"][];
         };
         OwnerUpdate: {
-            /** @description The customer's name for people. */
+            /** @description The customer's display name. */
             name?: string | null;
-            /** @description The plan that applies in place of the organization's. */
+            /** @description The plan that applies instead of the organization's. */
             plan?: string | null;
             /** @description If false, the owner's keys are refused with 403 `owner_disabled`. */
             enabled?: boolean;
@@ -804,13 +804,13 @@ export interface components {
             anchor_day?: number | null;
             /** @description The IANA time zone in which the owner's days begin; null for that of each policy. */
             time_zone?: string | null;
-            /** @description Your own pairs of texts, with names of up to 40 characters. Replaced as a whole. */
+            /** @description Your own key-value pairs of strings, with names of up to 40 characters. They are replaced as a whole. */
             metadata?: {
                 [key: string]: string;
             } | null;
             /** @description Replaces all overrides. */
             overrides?: components["schemas"]["OverrideRequest"][] | null;
-            /** @description Sets single pairs of the metadata, and removes those whose value is null. Not together with `metadata`. */
+            /** @description Sets single pairs of the metadata, and removes those whose value is null. It cannot be sent together with `metadata`. */
             metadata_patch?: {
                 [key: string]: string | null;
             };
@@ -890,7 +890,7 @@ export interface components {
             data: components["schemas"]["Period"][];
             /** @description The cursor of the next page, or null after the last page. */
             next_cursor: string | null;
-            /** @description The times since the page's earliest period began of which units may be missing. */
+            /** @description The time ranges in which units may be missing, since the start of the page's earliest period. */
             gaps: components["schemas"]["UsageGap"][];
         };
         /**
@@ -935,13 +935,13 @@ export interface components {
             error?: string;
             /** @description `detail` in ASCII, at the /oauth2 endpoints only. */
             error_description?: string;
-            /** @description `quota` if a quota, such as that of a month, has too little left. `rate` if only a short limit refuses the request. */
+            /** @description `quota` if a quota, such as that of a month, has too few units left. `rate` if only a short limit refuses the request. */
             exceeded?: string;
             /** @description The policy whose balance or slots refused the request. */
             policy?: string;
             /**
              * Format: int64
-             * @description The units that the request needs of the balance.
+             * @description The units that the request needs from the balance.
              */
             needed?: number;
             /**
@@ -967,7 +967,7 @@ export interface components {
             limit: number;
             /**
              * Format: int64
-             * @description What can still be spent. For a quota, all nodes are asked and the figure is exact. For a rate, it is the answering node's estimate.
+             * @description What can still be spent. For a quota, all nodes are asked and the figure is exact. For a rate, it is the responding node's estimate.
              */
             remaining: number;
             /**
@@ -981,11 +981,11 @@ export interface components {
              */
             reset_at: string;
         };
-        /** @description The key's own limit, with either window_seconds or window. Requests also have to pass the limit of the organization's plan, or the default for keys, unless an operator has raised the key. */
+        /** @description The key's own limit, with either window_seconds or window. Requests also have to pass the limit of the organization's plan, or the default for keys, unless an operator has raised the key's ceiling. */
         RateLimit: {
             /** @description How many units the limit admits in a window. */
             limit: number;
-            /** @description In place of window_seconds: a length such as 10s, 1m, 1h or 7d, or a fixed window by the calendar: day, week, month or year. */
+            /** @description Instead of window_seconds: a length such as 10s, 1m, 1h or 7d, or a calendar window: day, week, month or year. */
             window?: string;
             /** @description The IANA time zone of window, such as Europe/Berlin. The default is UTC. */
             time_zone?: string;
@@ -1002,7 +1002,7 @@ export interface components {
             amount: number;
             /** @description The calendar period: `day`, `week`, `month` or `year`. */
             window: string;
-            /** @description The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill follows the owner's. */
+            /** @description The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill uses the owner's billing day and time zone. */
             anchor_day: number | null;
             /** @description The IANA time zone in which days begin, if not UTC. */
             time_zone: string | null;
@@ -1015,7 +1015,7 @@ export interface components {
             amount: number;
             /** @description The calendar period: `day`, `week`, `month` or `year`. */
             window: string;
-            /** @description The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill follows the owner's. */
+            /** @description The day on which a period begins, if not the first. Without this and `time_zone`, an owner's refill uses the owner's billing day and time zone. */
             anchor_day?: number;
             /** @description The IANA time zone in which days begin, if not UTC. */
             time_zone?: string;
@@ -1023,11 +1023,11 @@ export interface components {
         RotatedKey: {
             /** @description The id of the API key. */
             id: string;
-            /** @description The new secret. Only this answer shows it. */
+            /** @description The new secret. Only this response shows it. */
             key: string;
             /** @description The first characters of the secret, by which people recognize it. */
             prefix: string;
-            /** @description The key's name for people, of up to 100 characters. */
+            /** @description The key's display name, of up to 100 characters. */
             name: string;
             /**
              * Format: date-time
@@ -1057,7 +1057,7 @@ export interface components {
             until: string;
             /**
              * Format: date-time
-             * @description All requests that were answered before this time are counted, except in `gaps`. Null if a node did not answer.
+             * @description All requests that got their response before this time are counted, except in `gaps`. Null if a node did not respond.
              */
             complete_until: string | null;
             /** @description What is left of each quota now. */
@@ -1070,7 +1070,7 @@ export interface components {
         UsageFilter: {
             /** @description A date or an RFC 3339 time. It is rounded down to the hour, or to the day if its hours are no longer kept, and `gaps` says so. A report about one owner can also begin and end with the owner's periods. Default: 30 days before `until`, or 24 hours with `by=hour`. */
             since?: string;
-            /** @description A date or an RFC 3339 time, rounded down like `since`. It is not included. Default: the end of the present hour. */
+            /** @description A date or an RFC 3339 time, rounded down like `since`. It is not included. Default: the end of the current hour. */
             until?: string;
             /** @description One or more of `day`, `hour`, `organization_id`, `owner`, `key_id`, `user_id`, `environment`, `route` and `tag`, separated by commas. `_id` may be left out. Default: `day,key`. */
             by?: string;
@@ -1084,13 +1084,13 @@ export interface components {
              */
             environment?: "live" | "test";
             /**
-             * @description Rows of a page.
+             * @description The maximum number of rows in a page.
              * @default 10000
              */
             limit?: number;
-            /** @description `next_cursor` of the page before. */
+            /** @description The `next_cursor` of the previous page. */
             cursor?: string;
-            /** @description Another name of `key`. */
+            /** @description Another name for `key`. */
             key_id?: string;
             /** @description Only requests to the route with this name. */
             route?: string;
@@ -1099,7 +1099,7 @@ export interface components {
             /** @description Makes `units`, `unstated` and `unstated_units` those of the policy with this name. The other counts stay the same. */
             policy?: string;
         };
-        /** @description A time of which some usage may be missing. */
+        /** @description A time range in which some usage may be missing. */
         UsageGap: {
             /**
              * Format: date-time
@@ -1114,9 +1114,9 @@ export interface components {
             /** @description One of `node_unreachable`, `node_lost`, `power_loss`, `recovery`, `restore`, `counts_lost`, `upgrade`, `dropped`, `rounded` and `too_many_rows`. Later versions may add reasons. */
             reason: string;
         };
-        /** @description The counts, and the fields that `by` names. A field is `(other)` in a row that sums up what exceeded the bound on rows. */
+        /** @description The counts, and the fields that `by` names. A field is `(other)` in a row that sums up what exceeded the maximum number of rows. */
         UsageRow: {
-            /** @description As in 2030-01-02. */
+            /** @description A date, such as 2030-01-02. */
             day?: string;
             /**
              * Format: date-time
@@ -1138,7 +1138,7 @@ export interface components {
             environment?: "live" | "test" | null;
             /**
              * Format: int64
-             * @description Passed, whatever an upstream answered.
+             * @description Requests that were admitted, whatever the upstream returned.
              */
             admitted: number;
             /**
@@ -1148,7 +1148,7 @@ export interface components {
             refused: number;
             /**
              * Format: int64
-             * @description Answered with any other error by Sluice.
+             * @description Requests for which Sluice returned any other error.
              */
             failed: number;
             /** @description The same as `organization`. */
@@ -1163,17 +1163,17 @@ export interface components {
             tag?: string | null;
             /**
              * Format: int64
-             * @description The route's cost of the requests that spent quotas, or what `policy` has charged. Only the lists of the busiest lack this field.
+             * @description The route's cost of the requests that spent quotas, or what `policy` has charged. The field is missing only in the lists of the busiest callers.
              */
             units?: number;
             /**
              * Format: int64
-             * @description Requests whose answer stated no final cost: they paid for their events, paid the default cost, or had their cost waived. With `policy`, only that policy's charges count. Only the lists of the busiest lack this field.
+             * @description Requests whose response stated no final cost: they paid for their events, paid the default cost, or had their cost waived. With `policy`, only that policy's charges count. The field is missing only in the lists of the busiest callers.
              */
             unstated?: number;
             /**
              * Format: int64
-             * @description The part of `units` that the `unstated` requests paid. Send `policy` to get the amount to refund. Only the lists of the busiest lack this field.
+             * @description The part of `units` that the `unstated` requests paid. Send `policy` to get the amount to refund. The field is missing only in the lists of the busiest callers.
              */
             unstated_units?: number;
         };
