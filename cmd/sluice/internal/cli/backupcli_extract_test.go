@@ -171,7 +171,7 @@ func TestBackupExport_OldBackupAndMistakes(t *testing.T) {
 		{[]string{old, "--user", "ada"}, cli.ExitDone, "older than 30 days"},
 		{[]string{old}, cli.ExitUsage, "name what to print"},
 		{[]string{old, "--organization", "ada", "--owner", ""}, cli.ExitUsage, "--owner"},
-		{[]string{old, "--user", "ada", "--owner", "acme"}, cli.ExitUsage, "neither"},
+		{[]string{old, "--user", "ada", "--owner", "acme"}, cli.ExitUsage, "--user cannot be combined"},
 		{[]string{old, "--user", "eve"}, cli.ExitFailed, `no user has the id, name or address "eve"`},
 		{[]string{encrypted, "--user", "ada"}, cli.ExitFailed, "its key is needed"},
 		{[]string{damaged, "--user", "ada"}, cli.ExitFailed, "damaged backup"},
