@@ -162,7 +162,7 @@ func TestFlood_OnlyItsCustomerSuffers_Long(t *testing.T) {
 	}
 	nodetest.WaitFor(t, "the warning", func() error {
 		if !slices.ContainsFunc(strings.Split(c.Log(), "\n"), func(line string) bool {
-			return strings.Contains(line, "has used up its capacity") && strings.Contains(line, eve.ID)
+			return strings.Contains(line, "has filled its room") && strings.Contains(line, eve.ID)
 		}) {
 			return fmt.Errorf("no line names %s", eve.ID)
 		}
