@@ -6,7 +6,7 @@ package state
 // A cluster has a level too, as part of its state. The leader lets no command above that level into the log, and raises the
 // level only after every member has confirmed that it knows the new one. So an older version never finds an entry at which it
 // would have to stop. A database or snapshot of a higher level than Level is refused.
-const Level uint64 = Level9
+const Level uint64 = Level10
 
 // The levels, and what each changed. Other code names a level by one of these constants. The table of commands has the level of
 // each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] is an alias that a release has exported.
@@ -105,6 +105,9 @@ const (
 	//   - The state records each run that revokes all keys of an organization, and each key names its run. A run also holds for the keys
 	//     that a deletion has ended. A backup's newer revocation replaces an older one. A deleted key can be revoked without its descendants.
 	Level9 = 9
+
+	// Level10 is the level of 0.10.0.
+	Level10 = 10
 )
 
 // RaiseLevel raises the cluster's level; a lower or equal one changes nothing. Refused with CodeInvalid if it is above Level: a
