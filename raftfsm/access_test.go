@@ -40,7 +40,7 @@ var grantsNothing = map[string]stateParts{
 		record.IdempotencyAge, record.RequestAge, record.OnceEnd, record.Recipient,
 	}},
 	"it only refuses": {
-		kinds:      []record.Kind{record.PastName, record.Tombstone, record.EarlierSecret, record.Denial, record.Block, record.BlockNote},
+		kinds:      []record.Kind{record.PastName, record.NameClaims, record.Tombstone, record.EarlierSecret, record.Denial, record.Block, record.BlockNote},
 		userFields: []string{"DisabledAt", "DeletedAt", "EmailVerified", "TOTPStep", "WrongCodes", "PasswordVersion", "KeysRevokedAt"},
 	},
 	"of no use without a credential":   {kinds: []record.Kind{record.Org, record.Owner, record.Metadata, record.Quota, record.Reset}},

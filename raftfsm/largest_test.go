@@ -170,6 +170,9 @@ func largestOfAccounts() []largest {
 			user := state.User{ID: idOf("usr", 7000+i), Username: fmt.Sprint(i), Email: fmt.Sprint(i), PersonalOrg: idOf("org", 7000+i)}
 			return state.ImportRow{User: &user, Organization: &state.Organization{ID: user.PersonalOrg, Personal: true}}
 		})}, kib: 100},
+		{command: state.ClaimNames{Changes: listOf(512, func(i int) state.NameClaim {
+			return state.NameClaim{Username: fmt.Sprintf("%032d", i), Address: state.HashDigest("")}
+		})}, kib: 40},
 
 		{command: state.StartSession{ByPassword: &signIn, FactorAt: 1, Replaced: sellersEvents(1, 60<<10)}, kib: 500},
 		{command: signIn, kib: 500},

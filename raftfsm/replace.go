@@ -66,8 +66,9 @@ func (m *Moment) KeepsSigningKeys(backup Contents) (bool, error) {
 }
 
 // joined are the kinds that are taken from both: what was used up once, here or there, stays used up. The audit log
-// keeps its events too, because they show what the restore has undone.
-const joined = "fwWaAb"
+// keeps its events too, because they show what the restore has undone. The claims to usernames stay, because their keys may still
+// be imported.
+const joined = "fwWaAb?"
 
 // merged are the kinds whose records are computed from both sides: the quotas, by quota.Merge.
 const merged = string(record.Quota)

@@ -96,6 +96,7 @@ func TestWriteReplaced_KeepsTheClustersOwn(t *testing.T) {
 	target.Must(state.ResetBucket{Buckets: []state.ResetTarget{{Bucket: bytes.Repeat([]byte{7}, 16)}}, At: target.Now})
 	target.Must(state.PutNode{Node: state.NodeInfo{ID: "node_x", JoinedAt: target.Now}})
 	target.Must(state.UseOnce{Once: state.Once{Kind: "k", Hash: fsmtest.Hash("used here"), ExpiresAt: once}})
+	target.Must(state.ClaimNames{Changes: []state.NameClaim{{Username: "ada", Address: "another"}}})
 	own, limits, resets, index := fsmtest.Get[*state.ClusterSecrets](t)(target.View.ClusterSecrets()), target.FSM.Limiter(), slices.Clone(target.FSM.Resets()), target.FSM.AppliedIndex()
 
 	merged := replaced(t, target, backup, raftfsm.Replacement{})
@@ -134,6 +135,9 @@ func TestWriteReplaced_KeepsTheClustersOwn(t *testing.T) {
 		if r := target.Do(state.UseOnce{Once: state.Once{Kind: "k", Hash: fsmtest.Hash(what), ExpiresAt: once}}); r.Refused != state.CodeAlreadyUsed {
 			t.Errorf("%s: %+v", what, r)
 		}
+	}
+	if claims := fsmtest.Get[state.NameClaims](t)(target.View.NameClaims("ada")); len(claims.Addresses) != 1 {
+		t.Errorf("the claims to a username are %v after the restore", claims)
 	}
 	// The log goes on.
 	target.Register("bob")

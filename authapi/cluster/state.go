@@ -126,6 +126,11 @@ type Recipients interface {
 	SecretsShownIn(userID string) ([]string, error)
 }
 
+// NameClaims is an optional part of a State. Without it, an import knows only the usernames that its own lines contest.
+type NameClaims interface {
+	NameClaims(username string) (state.NameClaims, error)
+}
+
 // Blocks is an optional part of a State. Without it, no address is blocked.
 type Blocks interface {
 	// Blocked reports whether an address is blocked at a time in Unix milliseconds. Every request calls it.

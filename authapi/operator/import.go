@@ -129,10 +129,13 @@ type importedRow struct {
 	givesID bool
 	// leftOut marks a valid line that is skipped. unhashed marks that the reason is a missing key hash.
 	leftOut, unhashed bool
-	// given is the name that the line has for its user, or for its key's owner. made: the user got another one. tries counts those.
+	// given is the address or id by which a key's line names its owner.
 	given string
+	// made marks a user who has got a generated name. tries counts those names.
 	made  bool
 	tries int
+	// claim is set if the line is invalid and has a username.
+	claim *state.NameClaim
 }
 
 // Import reads users, owners and keys from NDJSON. Each line is either applied whole or reported with its number, counted from
@@ -205,9 +208,11 @@ func (s *Service) readImport(r io.Reader, firstLine int, each func(line imported
 	}
 	for number := firstLine; ; number++ {
 		text, err := lines.ReadSlice('\n')
-		long := false
+		long := errors.Is(err, bufio.ErrBufferFull)
+		if long {
+			text = bytes.Clone(text)
+		}
 		for errors.Is(err, bufio.ErrBufferFull) {
-			long = true
 			_, err = lines.ReadSlice('\n')
 		}
 		if err != nil && !errors.Is(err, io.EOF) {
@@ -219,7 +224,9 @@ func (s *Service) readImport(r io.Reader, firstLine int, each func(line imported
 				line, detail = s.importRow(text)
 				line.line = number
 			}
-			if detail == "" && !line.leftOut && line.backup == nil {
+			if detail != "" {
+				line.claim = claimOfInvalid(text)
+			} else if !line.leftOut && line.backup == nil {
 				encoded, wrong := state.Marshal(line.row)
 				if wrong != nil {
 					return fmt.Errorf("encode import: %w", wrong)
@@ -368,7 +375,7 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	owner := ""
 	switch {
 	case l.Owner == "" && l.OrganizationID == "":
-		return row, "needs owner (a user name or address, for its personal organization) or organization_id"
+		return row, "needs owner (a user name, address or id, for its personal organization) or organization_id"
 	case strings.Contains(l.Owner, "@"):
 		if _, ok = web.NormalEmail(l.Owner); !ok {
 			return row, "owner: is not an e-mail address"
@@ -377,6 +384,9 @@ func (s *Service) importKeyRow(l *importLine, created int64) (row importedRow, d
 	case l.Owner != "":
 		if owner, ok = web.NormalUsername(l.Owner); !ok {
 			return row, "owner: is not a user name; an e-mail address is also accepted"
+		}
+		if ownID(owner, web.IDUser) { // it is also a valid username, which counts if no user has this id
+			row.given = owner
 		}
 	case len(l.OrganizationID) > 64 || strings.IndexByte(l.OrganizationID, 0) >= 0:
 		return row, "organization_id: is not an organization's id"
@@ -417,7 +427,7 @@ var rowErrors = map[byte]ImportError{
 	state.RowKeyTaken:      {Code: "conflict", Detail: "this key belongs to another organization, or was revoked or replaced"},
 	state.RowConflict:      {Code: "conflict", Detail: "the id is taken"},
 	rowEmailChanged:        {Code: "differs", Detail: "email: this user has another address now; put that address in the line"},
-	rowSharedOwner:         {Code: "conflict", Detail: "several users have the name of this key's owner: give the owner's e-mail address"},
+	rowContestedOwner:      {Code: "conflict", Detail: "owner: an import has refused or renamed a user with this name, and another account has it; give the owner's e-mail address or id"},
 	state.RowInvalid:       {Code: "invalid_line", Detail: "the record cannot be stored"},
 }
 

@@ -18,7 +18,7 @@ const ImportPiece = 20_000
 type dryImport struct {
 	s      *Service
 	report *ImportReport
-	shared map[string]bool // as importRun has it
+	claims *nameClaims
 
 	owners *ownerImport
 	again  *reimport
@@ -27,7 +27,7 @@ type dryImport struct {
 
 	// What would be added.
 	coming   map[string]string   // names and addresses of users, each with the other
-	personal map[string]string   // the personal organization of each of those names
+	personal map[string]string   // the personal organization of each of those names, and of the ids that lines give
 	hashes   map[[32]byte]string // the organization of each key
 	ids      map[string]bool     // only those that the lines give: a generated id cannot be taken
 }
@@ -35,9 +35,10 @@ type dryImport struct {
 // tryImport is Import with dryRun. It holds the rows of one piece at a time.
 func (m Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
 	d := dryImport{
-		s: m.s, report: report, again: m.newReimport(report, true), shared: map[string]bool{},
+		s: m.s, report: report, again: m.newReimport(report, true),
 		coming: map[string]string{}, personal: map[string]string{}, hashes: map[[32]byte]string{}, ids: map[string]bool{},
 	}
+	d.claims = m.s.newNameClaims(d.holder)
 	d.owners = newOwnerImport(m, report)
 	d.owners.dryRun, d.owners.coming = true, d.ids
 	piece := 0
@@ -48,6 +49,7 @@ func (m Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, rep
 				return err
 			}
 		}
+		d.claims.note(line.claim)
 		switch {
 		case !report.read(&line, wrong):
 		case line.backup != nil:
@@ -81,7 +83,7 @@ func (d *dryImport) flush(ctx context.Context) error {
 			}
 		}
 		for i := range users {
-			noteShared(d.shared, &users[i], codes[i])
+			d.claims.noteResult(&users[i], codes[i])
 			switch code, again, err := d.s.settleUser(&users[i], codes[i], d.coming); {
 			case err != nil:
 				return err
@@ -91,6 +93,9 @@ func (d *dryImport) flush(ctx context.Context) error {
 				d.count(&users[i], code)
 			}
 		}
+	}
+	if err := d.claims.update(); err != nil {
+		return err
 	}
 	if err := d.owners.apply(ctx, d.selling); err != nil {
 		return err
@@ -145,6 +150,7 @@ func (d *dryImport) addUser(line *importedRow) (byte, error) {
 			return state.RowConflict, err
 		}
 		d.ids[user.ID], d.ids[user.PersonalOrg] = true, true
+		d.personal[user.ID] = user.PersonalOrg
 	}
 	d.coming[user.Username], d.coming[user.Email], d.personal[user.Username] = user.Email, user.Username, user.PersonalOrg
 	return state.RowDone, d.again.plan(line.row)
@@ -153,10 +159,16 @@ func (d *dryImport) addUser(line *importedRow) (byte, error) {
 // addKey returns what the state machine would say, and notes a key that would be added.
 func (d *dryImport) addKey(line *importedRow) (byte, error) {
 	key, hash := line.row.Key, [32]byte(line.row.Key.Hash)
-	if key.OrganizationID == "" && d.shared[line.row.Owner] {
-		return rowSharedOwner, nil
-	}
 	org, err := d.organizationOf(line)
+	if err == nil && org == "" && namesOwner(*line) {
+		if refusal, err := d.claims.refusal(line.row.Owner); err != nil || refusal != 0 {
+			return refusal, err
+		}
+		var holder *state.User
+		if holder, err = d.holder(line.row.Owner); holder != nil {
+			org = holder.PersonalOrg
+		}
+	}
 	if err != nil || org == "" {
 		return state.RowNoOwner, err
 	}
@@ -179,7 +191,15 @@ func (d *dryImport) addKey(line *importedRow) (byte, error) {
 	return state.RowDone, d.again.plan(line.row)
 }
 
-// organizationOf returns the organization that would get a key, or "" if there is none.
+// holder returns the account that has a name or would have it, or nil.
+func (d *dryImport) holder(username string) (*state.User, error) {
+	if email := d.coming[username]; email != "" {
+		return &state.User{Username: username, Email: email, PersonalOrg: d.personal[username]}, nil
+	}
+	return d.s.state.UserByName(username)
+}
+
+// organizationOf returns the organization that a key's line names by an id or an address, or "" if there is none.
 func (d *dryImport) organizationOf(line *importedRow) (string, error) {
 	if id := line.row.Key.OrganizationID; id != "" {
 		if d.ids[id] && ownID(id, web.IDOrganization) {
@@ -200,5 +220,5 @@ func (d *dryImport) organizationOf(line *importedRow) (string, error) {
 	if email, ok := web.NormalEmail(line.given); ok {
 		return d.personal[d.coming[email]], nil
 	}
-	return d.personal[line.row.Owner], nil
+	return d.personal[line.given], nil
 }

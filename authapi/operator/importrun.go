@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -37,8 +38,8 @@ type importRun struct {
 	again []importedRow
 	// existing are the lines for reimport.
 	existing []importedRow
-	// shared are names that several users have. They cannot identify a key's owner.
-	shared map[string]bool
+	// claims change only until the last user is settled. Keys read them afterwards.
+	claims *nameClaims
 }
 
 // importTimeout is how long a command of an import waits for the cluster.
@@ -46,7 +47,7 @@ const importTimeout = time.Minute
 
 // applyImport is Import without dryRun.
 func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
-	run := &importRun{Importer: m, slots: make(chan struct{}, importsAtOnce), report: report, shared: map[string]bool{}}
+	run := &importRun{Importer: m, slots: make(chan struct{}, importsAtOnce), report: report, claims: m.s.newNameClaims(m.s.state.UserByName)}
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
 	defer run.cancel(nil)
 	err := m.s.readImport(r, firstLine, run.take)
@@ -54,6 +55,8 @@ func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 		run.send()
 	}
 	run.wg.Wait()
+	// No user is renamed before the claim is stored, so a call that fails in between leaves no key to a namesake.
+	run.storeClaims()
 	for len(run.again) > 0 && run.ctx.Err() == nil {
 		again := run.again
 		run.again = nil
@@ -64,7 +67,8 @@ func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 		run.wg.Wait()
 	}
 	if err == nil && run.ctx.Err() == nil {
-		err = m.importBackup(ctx, run.backup, report)
+		err = cmp.Or(m.importBackup(ctx, run.backup, report), run.claims.noteBackup(run.backup))
+		run.storeClaims()
 	}
 	if err == nil && run.ctx.Err() == nil {
 		err = newOwnerImport(m, report).apply(ctx, run.selling)
@@ -73,6 +77,11 @@ func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 		return err
 	}
 	run.held, run.early = append(run.early, run.held...), nil
+	if run.ctx.Err() == nil && slices.ContainsFunc(run.held, namesOwner) { // another node may have imported the users
+		if err := m.s.cluster.CatchUpToWrite(); err != nil {
+			return err
+		}
+	}
 	for i := range run.held {
 		run.add(run.held[i])
 	}
@@ -90,10 +99,24 @@ func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, r
 	return m.newReimport(report, false).apply(ctx, run.existing)
 }
 
+// storeClaims stores what the lines so far have claimed, unless the run has failed.
+func (r *importRun) storeClaims() {
+	if r.ctx.Err() != nil {
+		return
+	}
+	if err := r.claims.store(r.ctx); err != nil {
+		r.cancel(err)
+	}
+}
+
+// namesOwner reports whether a key's line may name its owner by a username. Any user's line may still contest that name.
+func namesOwner(line importedRow) bool { return line.row.Owner != "" }
+
 // take accepts a line. It blocks if the cluster is behind, and returns an error once the run has failed.
 func (r *importRun) take(line importedRow, wrong string) error {
 	r.mu.Lock()
 	row := r.report.read(&line, wrong)
+	r.claims.note(line.claim)
 	if row && line.revokes() {
 		r.existing = append(r.existing, line)
 	}
@@ -109,7 +132,7 @@ func (r *importRun) take(line importedRow, wrong string) error {
 			r.held, r.next, r.size, r.users = append(r.next, r.held...), nil, 0, true
 		}
 		r.add(line)
-	case r.users, r.selling != nil:
+	case r.users, r.selling != nil, namesOwner(line):
 		r.held = append(r.held, line)
 	default:
 		r.add(line)
@@ -190,7 +213,7 @@ func (r *importRun) settle(line *importedRow, code byte) error {
 		r.early = append(r.early, *line)
 		return nil
 	}
-	noteShared(r.shared, line, code)
+	r.claims.noteResult(line, code)
 	code, again, err := r.s.settleUser(line, code, nil)
 	switch {
 	case err != nil:
@@ -205,7 +228,7 @@ func (r *importRun) settle(line *importedRow, code byte) error {
 	return nil
 }
 
-// owned returns the rows that can be proposed: keys whose owner is named by address get the owner's name.
+// owned returns the rows that can be proposed: keys whose owner is named by address or id get the owner's name.
 func (r *importRun) owned(batch []importedRow) ([]importedRow, error) {
 	rows := make([]importedRow, 0, len(batch))
 	for i := range batch {
@@ -214,22 +237,23 @@ func (r *importRun) owned(batch []importedRow) ([]importedRow, error) {
 			rows = append(rows, *line)
 			continue
 		}
-		var owner *state.User
-		var err error
-		if line.given != "" {
-			if owner, err = r.s.ownerOf(line); err != nil {
-				return nil, err
-			}
+		owner, err := r.s.ownerOf(line)
+		var refusal byte
+		if err == nil && owner == nil && namesOwner(*line) {
+			refusal, err = r.claims.refusal(line.row.Owner)
+		}
+		if err != nil {
+			return nil, err
 		}
 		r.mu.Lock()
 		switch {
 		case owner != nil:
 			line.row.Owner = owner.Username
 			rows = append(rows, *line)
-		case line.given != "":
+		case !namesOwner(*line):
 			r.early = append(r.early, *line)
-		case r.shared[line.row.Owner]:
-			r.report.count(line, rowSharedOwner)
+		case refusal != 0:
+			r.report.count(line, refusal)
 		default:
 			rows = append(rows, *line)
 		}

@@ -52,7 +52,6 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 			user.Email = old.Email
 		}
 	}
-	line.given = l.Username
 	if user.Username, ok = web.NormalUsername(l.Username); !ok {
 		user.Username, line.made = line.nameOf(user.Email), true
 	}
@@ -121,27 +120,20 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 	return code, true, nil
 }
 
-// rowSharedOwner is the result for a key whose owner's name is shared by several users in the file. The state machine never
-// returns it.
-const rowSharedOwner = 0xff
-
 // rowEmailChanged is the result for a user whose address has changed here. The line's address may be another person's by now.
 const rowEmailChanged = 0xfe
 
-// noteShared notes the name of a line if another user has it.
-func noteShared(shared map[string]bool, line *importedRow, code byte) {
-	if code != state.RowUsernameTaken || line.row.User == nil {
-		return
-	}
-	if name, ok := web.NormalUsername(line.given); ok {
-		shared[name] = true
-	}
-}
-
-// ownerOf finds the account that a key's line names by its user name or address, nil if there is none.
+// ownerOf finds the account that a key's line names by its address or id, nil if there is none.
 func (s *Service) ownerOf(line *importedRow) (*state.User, error) {
-	if line.given != "" {
+	switch {
+	case line.given == "":
+		return nil, nil
+	case !ownID(line.given, web.IDUser):
 		return s.accounts.UserWithEmail(line.given)
 	}
-	return s.state.UserByName(line.row.Owner)
+	user, err := s.state.User(line.given)
+	if user == nil || user.DeletedAt != 0 {
+		return nil, err
+	}
+	return user, nil
 }

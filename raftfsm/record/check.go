@@ -21,6 +21,8 @@ func Check(key, value []byte) error {
 		err = checkMeta(key, value)
 	case User:
 		err = state.Unmarshal(value, new(state.User))
+	case NameClaims:
+		err = state.Unmarshal(value, new(state.NameClaims))
 	case Tombstone:
 		err = state.Unmarshal(value, new(Ending))
 	case Identity:

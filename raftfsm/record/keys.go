@@ -29,6 +29,7 @@ const (
 	UserName       Kind = 'n' // n<username> -> user
 	UserEmail      Kind = 'e' // e<email> -> user
 	PastName       Kind = 'f' // f<SHA-256 of a user name>; of accounts that have ended. From level 3 on
+	NameClaims     Kind = '?' // ?<SHA-256 of a user name> -> NameClaims. From level 10 on
 	Tombstone      Kind = '#' // #k<key>, #t<hash of another record's key> -> Ending. From level 8 on
 	Identity       Kind = 'i' // i<provider> 0 <subject> -> Identity
 	UserIdentity   Kind = 'I' // I<user> 0 <provider> 0 <subject>
@@ -116,6 +117,12 @@ func (k Kind) Key(id string) []byte {
 func PastNameKey(username string) []byte {
 	hash := sha256.Sum256([]byte(username))
 	return PastName.Key(string(hash[:]))
+}
+
+// NameClaimsKey returns the key of the claims to a user name. Like [PastNameKey], it holds only a hash.
+func NameClaimsKey(username string) []byte {
+	hash := sha256.Sum256([]byte(username))
+	return NameClaims.Key(string(hash[:]))
 }
 
 // Pair returns the key <kind><a> 0 <b>. a must not hold a 0 byte.

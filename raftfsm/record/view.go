@@ -116,6 +116,15 @@ func (v *View) WasUsername(username string) (was bool, err error) {
 	return was, err
 }
 
+// NameClaims returns the claims to the exact, lower-case user name.
+func (v *View) NameClaims(username string) (state.NameClaims, error) {
+	claims, err := one[state.NameClaims](v, NameClaimsKey(username))
+	if claims == nil {
+		return state.NameClaims{}, err
+	}
+	return *claims, err
+}
+
 // UserByName finds a user by the exact, lower-case user name.
 func (v *View) UserByName(username string) (*state.User, error) {
 	return v.userBy(UserName.Key(username))

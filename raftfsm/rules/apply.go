@@ -236,6 +236,8 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return putGossipKeyring(b, c)
 	case state.ImportAccounts:
 		return importAccounts(b, c)
+	case state.ClaimNames:
+		return claimNames(b, c)
 	case state.ImportBackup:
 		return importBackup(b, c)
 	case state.RevokeDeletedKey:

@@ -2,6 +2,7 @@ package rules
 
 import (
 	"bytes"
+	"slices"
 
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
@@ -105,6 +106,22 @@ func importKey(b *batch.Batch, row *state.ImportRow) byte {
 	key.RateCapped = key.RateCapped && !row.Uncapped
 	PutKey(b, &key)
 	return state.RowDone
+}
+
+func claimNames(b *batch.Batch, c state.ClaimNames) state.Result {
+	invalid := func(change state.NameClaim) bool { return !validName(change.Username) || len(change.Address) > maxName }
+	if len(c.Changes) == 0 || len(c.Changes) > maxImportRows || slices.ContainsFunc(c.Changes, invalid) {
+		return batch.Refuse(state.CodeInvalid)
+	}
+	for _, change := range c.Changes {
+		key := record.NameClaimsKey(change.Username)
+		if claims := batch.LoadOrZero[state.NameClaims](b, key).After(change); len(claims.Addresses) > 0 {
+			b.Store(key, claims)
+		} else {
+			b.Delete(key)
+		}
+	}
+	return state.Result{}
 }
 
 func replacePassword(b *batch.Batch, c state.ReplacePassword) state.Result {

@@ -47,7 +47,7 @@ var samples = []state.Command{
 	&state.PutGossipKeyring{},
 	&state.ChangeBalance{}, &state.ChangeHold{}, &state.SweepBalances{},
 	&state.RotateSecretsKey{}, &state.Reseal{},
-	&state.SetKeyLimit{},
+	&state.SetKeyLimit{}, &state.ClaimNames{},
 	&state.RecoverCluster{},
 	&state.SetBlock{}, &state.SetBlocks{}, &state.PutWebhook{}, &state.RemoveWebhook{}, &state.AckWebhook{},
 	&state.DenyToken{},

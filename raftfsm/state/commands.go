@@ -75,6 +75,8 @@ const (
 	TypeImportBackup     uint16 = 330
 	TypeRevokeDeletedKey uint16 = 331
 
+	TypeClaimNames uint16 = 387
+
 	TypeUseOnce          uint16 = 34
 	TypeRegisterIdentity uint16 = 35
 	TypeSignInByIdentity uint16 = 36
@@ -143,6 +145,7 @@ var commands = table(
 	define[SetUserDisabled](1, narrows|essential),
 	define[DeleteUser](1, narrows|essential),
 	define[ImportAccounts](1, 0),
+	define[ClaimNames](10, 0),
 
 	// Sessions and tokens
 	define[StartSession](1, 0),

@@ -107,6 +107,7 @@ const (
 	Level9 = 9
 
 	// Level10 is the level of 0.10.0.
+	//   - The state keeps the usernames of the lines that an import has refused or renamed.
 	Level10 = 10
 )
 
