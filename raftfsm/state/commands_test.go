@@ -22,6 +22,7 @@ func TestLevelOf(t *testing.T) {
 		6: {166, 176, 194, 203, 230, 231, 280},
 		7: {310, 311},
 		8: {320, 321, 330, 331},
+		9: {322, 323},
 	}
 	for _, number := range append(state.CommandTypes(), 65535) {
 		want := state.Level
