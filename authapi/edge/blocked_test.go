@@ -2,7 +2,9 @@ package edge_test
 
 import (
 	"bytes"
+	"net/http"
 	"net/netip"
+	"sync/atomic"
 	"testing"
 
 	"sluice/authapi"
@@ -57,4 +59,24 @@ func TestBlocked_OnEveryWayIn(t *testing.T) {
 	socket := e.MustSocket(key)
 	setBlock(t, e, "6.6.6.6/32", false) // the X-Forwarded-For of MustSocket
 	apitest.WantEnd(t, socket, "its address is blocked")
+}
+
+// OPTIONS / is a health probe only if no gateway route covers it. So it must not get the exceptions of a probe on its way to an application.
+func TestGateway_OptionsOnTheRootIsNoHealthProbe(t *testing.T) {
+	t.Parallel()
+	var unavailable atomic.Bool
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+		apitest.TrustLoopback(c)
+		c.Unavailable = unavailable.Load
+		r.PathPrefix, r.Rules = "/", []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+	})
+	options := func(from string) int { return e.Send("OPTIONS", "/", "", nil, apitest.ForwardedFor, from).Status }
+	setBlock(t, e, "192.0.2.0/24", false)
+	if blocked, other := options("192.0.2.7"), options("198.51.100.1"); blocked != 403 || other != 200 {
+		t.Errorf("a blocked address got %d and another %d, want 403 and 200", blocked, other)
+	}
+	unavailable.Store(true)
+	if got := options("198.51.100.1"); got != 503 {
+		t.Errorf("an unavailable node responded with %d, want 503", got)
+	}
 }

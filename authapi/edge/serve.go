@@ -218,7 +218,8 @@ func (e *Edge) dispatch(c *Call) error {
 		c.route = end.Pick(c.HTTP.Method())
 	}
 	hostless := misread == "" && len(c.HTTP.Request.Header.Host()) == 0 // a load balancer's probe; routes for one host do not apply
-	if (bad == nil || hostless) && c.route == nil && string(c.HTTP.Method()) == http.MethodOptions {
+	toGateway := bad == nil && configured != nil && configured.Upstreams != nil
+	if (bad == nil || hostless) && !toGateway && c.route == nil && string(c.HTTP.Method()) == http.MethodOptions {
 		if c.route = e.ping(path); c.route != nil && bad != nil {
 			bad, configured = nil, nil
 		}

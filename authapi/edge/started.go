@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"net/http"
 	"time"
 
 	"sluice/authapi/internal/header"
@@ -66,7 +65,12 @@ func (e *Edge) holdUntilStart(c *Call) error {
 
 func (e *Edge) isProbe(c *Call) bool {
 	path := c.HTTP.Request.URI().PathOriginal()
-	return e.ping(path) != nil && (string(path) != "/" || string(c.HTTP.Method()) == http.MethodOptions)
+	if string(path) != "/" {
+		return e.ping(path) != nil
+	}
+	_, n := e.target(c, c.forwardedHost(), new([maxParams][]byte))
+	toGateway := n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil
+	return c.HTTP.IsOptions() && !toGateway
 }
 
 // retryOffer returns the value of X-Forwarded-Retry, if a trusted proxy has sent it.
