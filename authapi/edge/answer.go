@@ -86,7 +86,7 @@ func (c *Call) fail(err error) {
 	}
 	traceProblem(c.traced, p)
 	if c.speaksOAuth() {
-		c.oauth.AddToProblem(p)
+		c.sent.client.AddToProblem(p)
 	}
 	c.edge.nameResourceMetadata(c, p)
 	c.offerBasic(p)

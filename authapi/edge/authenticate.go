@@ -33,6 +33,11 @@ var refusesStale = web.NewSetting("auth.on_stale", "refuse")
 //
 // If the route needs no credential, an invalid one is ignored: clients send what they have stored with every request.
 func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) error {
+	var bad *web.Problem
+	c.sent, bad = a.readCredential(c)
+	if bad != nil {
+		return a.admitWithout(c, bad, cost, permit)
+	}
 	cred, err := a.findCredential(c)
 	if cred == nil && c.route != nil && c.route.EndsSession {
 		if session := a.sentSession(c); session != "" {
@@ -51,19 +56,22 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 			}
 		}
 	}
-	if err != nil {
-		if !c.ignores(err) {
-			return c.refuse(err)
-		}
-		cred, c.byCookie = nil, false
-	}
-	if cred == nil {
-		c.denial = permit()
-		return a.admitAnonymous(c, cost)
+	if err != nil || cred == nil {
+		return a.admitWithout(c, err, cost, permit)
 	}
 	c.Credential, c.Principal = cred, cred.Principal
+	// The permission is checked before the limits, so that a 403 takes no quota. It is enforced after them, or refusals would be free.
 	c.denial = permit()
 	return cmp.Or(a.admit(c, cost), c.denial)
+}
+
+// admitWithout is authenticate for a request without a valid credential. failure says why its credential has failed, and is nil if it has none.
+func (a *authenticator) admitWithout(c *Call, failure error, cost int64, permit func() error) error {
+	if failure != nil && !c.ignores(failure) {
+		return c.refuse(failure)
+	}
+	c.denial = permit()
+	return a.admitAnonymous(c, cost)
 }
 
 // admitAnonymous spends cost from the limits of a request without a credential.
@@ -103,7 +111,7 @@ func (c *Call) needsChallenge() bool {
 // admit spends cost from the limits of the request's credential.
 func (a *authenticator) admit(c *Call, cost int64) error {
 	cred := c.Credential
-	if c.Console().reads() && c.byCookie && c.Principal.SessionID != "" {
+	if c.Console().reads() && c.sent.byCookie() && c.Principal.SessionID != "" {
 		c.decide().GatherConsole(c.Principal.UserID)
 		return c.take()
 	}
@@ -122,30 +130,27 @@ func (c *Call) enrols(cred *credential.Entry) bool {
 
 // ignores reports whether a request goes on as anonymous after its credential has failed with err.
 func (c *Call) ignores(err error) bool {
-	if c.byCookie && c.open { // a page cannot remove the cookie of a session that has ended
+	if c.sent.byCookie() && c.open { // a page cannot remove the cookie of a session that has ended
 		var bad *web.Problem
 		return errors.As(err, &bad)
 	}
 	if c.route == nil {
 		return c.speaksOAuth() // the 405 or 404 is what helps, however the client authenticates
 	}
-	return c.route.Auth == AuthNone && !c.oauth.Meant()
+	return c.route.Auth == AuthNone && !c.sent.client.Meant()
 }
 
 // findCredential returns the request's credential, nil if there is none. The error is a *web.Problem if the credential is
 // invalid. Other errors say why this node cannot decide.
 func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
-	raw, bad := a.sentCredential(c)
-	switch {
-	case bad != nil:
-		return nil, bad
-	case raw == nil:
+	raw := c.sent.text
+	if raw == nil {
 		return nil, nil
 	}
 	hash := sha256.Sum256(raw)
 	c.fingerprint = fingerprintOf(&hash)
 	cred := a.credentials.Remembered(&c.key, &hash, c.Settings, c.Now)
-	if cred != nil && c.inKeyPlace() && !cred.IsKey() {
+	if cred != nil && c.sent.keyOnly() && !cred.IsKey() {
 		cred = nil
 	}
 	if cred == nil {
@@ -218,7 +223,7 @@ func (c *Call) takeDocument() error {
 func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential.Entry, error) {
 	stale := !a.serveStale && !a.cluster.Fresh()
 	lookUp := func() (*credential.Entry, error) {
-		return a.credentials.Lookup(c.Settings, raw, hash, c.inKeyPlace(), c.Now)
+		return a.credentials.Lookup(c.Settings, raw, hash, c.sent.keyOnly(), c.Now)
 	}
 	cred, err := lookUp()
 	if errors.Is(err, credential.ErrUnknown) && !stale {
@@ -249,9 +254,6 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 	a.credentials.Remember(cred, c.Now)
 	return cred, nil
 }
-
-// inKeyPlace reports whether the credential came where only a key belongs: in X-API-Key, or as the secret of a key's id.
-func (c *Call) inKeyPlace() bool { return c.inKeyHeader || c.oauth.Meant() }
 
 // decide begins the request's decision about limits, and drops an earlier one.
 func (c *Call) decide() *policy.Decision {

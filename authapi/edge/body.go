@@ -9,10 +9,10 @@ import (
 // Body reads the request's body, up to web.MaxBody bytes. Later calls return the same result. The bytes are valid until the
 // handler returns.
 func (c *Call) Body() ([]byte, error) {
-	if c.sent == nil && c.unread == nil {
-		c.sent, c.unread = c.ReadBody(nil)
+	if c.body == nil && c.unread == nil {
+		c.body, c.unread = c.ReadBody(nil)
 	}
-	return c.sent, c.unread
+	return c.body, c.unread
 }
 
 // ReadBody reads the body and can be called only once. A streamed body is appended to room.

@@ -14,7 +14,7 @@ import (
 // Browser returns c as it concerns cookies and CSRF.
 func (c *Call) Browser() browser.Request {
 	return browser.Request{
-		Rules: c.edge.browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now, FromConsole: c.fromConsole, ByCookie: c.byCookie,
+		Rules: c.edge.browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now, FromConsole: c.fromConsole, ByCookie: c.sent.byCookie(),
 	}
 }
 
@@ -96,9 +96,10 @@ func (c *Call) sentCookie() []byte {
 // guardRoute refuses a request if a page of another site may have made the browser add the credential.
 func (c *Call) guardRoute(host []byte) error {
 	switch {
-	case c.byCookie:
+	case c.Credential == nil: // the route has ignored the cookie of an ended session
+	case c.sent.byCookie():
 		return c.Browser().GuardRoute(&c.need, c.Principal.SessionID, host)
-	case c.byBasic:
+	case c.sent.origin == fromBasic:
 		return c.Browser().GuardBasic(c.need.Route, host)
 	}
 	return nil

@@ -42,9 +42,7 @@ type Call struct {
 	asked    *Description      // set only in a check that did not come over HTTP
 	decision *policy.Decision  // reused with the call; if it is empty, there are no limit headers
 	// page: the answer is one of the console's files.
-	page bool
-	// inKeyHeader: the credential came in X-API-Key or in a place that the route names, and is meant as a key.
-	inKeyHeader bool
+	page        bool
 	claimedAddr bool // see policy.Request.Claimed
 	noDraw      bool // see policy.Request.NoDraw
 	onBehalf    bool // the request is one that a service describes; route is that of the service's call
@@ -54,7 +52,7 @@ type Call struct {
 	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.
 	asking, waiting bool
 	raw             [maxParams][]byte
-	sent            []byte // the body, once it has been read
+	body            []byte // the body, once it has been read
 	unread          error  // why it could not be read
 	scratch         []byte
 	picker          headerPicker // a local variable would escape to the heap
@@ -99,7 +97,7 @@ type attempt struct {
 	fingerprint uint64
 	// failedKey is the key that was sent, if it is known but was not accepted.
 	failedKey *web.Concern
-	oauth     oauthClient // only if Route.OAuth is set
+	sent      sentCredential
 	// places says where the route has credentials. describedQuery is the query of the request that a check describes.
 	places         *route.Places
 	describedQuery []byte
@@ -109,13 +107,9 @@ type attempt struct {
 	toUpstream  bool // the gateway passes the request on, if it is admitted
 	usedKey     bool // the credential is a key, and its limits have admitted the request
 	unfunded    bool // a balance has refused the request, whatever the status of the answer
-	byCookie    bool // the credential came in a cookie, which the browser sends by itself
-	byBasic     bool // the credential came as HTTP Basic, which the browser sends by itself
 	fromConsole bool // the console calls the API, so its cookies count
 	closeAfter  bool // the connection ends with this response
 
-	sharedScheme bool // Authorization has a scheme that the route lists, but holds the application's own token
-	repeatsKey   bool // Authorization has a copy of the key in X-API-Key
 	tokenExpired bool // the credential is a genuine token that has expired
 }
 

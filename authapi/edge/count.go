@@ -55,7 +55,7 @@ func (c *Call) end(status int) {
 
 // describeUsage puts the call's sender, route and tag into row. The organization is empty if no customer is billed.
 func (c *Call) describeUsage(row *meter.Request) {
-	if c.fromConsole && c.byCookie { // an open console would be among the busiest
+	if c.fromConsole && c.sent.byCookie() { // an open console would be among the busiest
 		return
 	}
 	row.Who, row.TimeZone, row.Tag = whoIs(c.Principal), c.timeZone(), c.tag

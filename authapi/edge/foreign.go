@@ -25,7 +25,9 @@ func (c *Call) Asker(client netip.Addr) policy.Asker {
 
 // ignoresForeign reports whether a token of another issuer does not count as a credential of this request. The session cookie holds
 // only this cluster's tokens, and signing in and registering are limited by address.
-func (c *Call) ignoresForeign() bool { return c.byCookie || c.route != nil && c.route.Auth == AuthNone }
+func (c *Call) ignoresForeign() bool {
+	return c.sent.byCookie() || c.route != nil && c.route.Auth == AuthNone
+}
 
 func errForeignHere() *web.Problem {
 	return credential.Invalid("only a token of this server is valid here")

@@ -91,10 +91,6 @@ func (c *Call) gatherAddress(open bool, cost int64) {
 // renewedSession returns the session that the refresh token of the request belongs to, "" if this cluster did not make the
 // token. Mistakes are the handler's to find.
 func (a *authenticator) renewedSession(c *Call) string {
-	keys, err := a.credentials.Secrets()
-	if err != nil {
-		return ""
-	}
 	var req RefreshRequest
 	if c.DecodeOptional(&req) != nil {
 		return ""
@@ -102,11 +98,7 @@ func (a *authenticator) renewedSession(c *Call) string {
 	if req.RefreshToken == "" {
 		req.RefreshToken = c.Browser().RefreshCookie()
 	}
-	token, ok := keys.Parse(req.RefreshToken)
-	if !ok {
-		return ""
-	}
-	return token.SessionID()
+	return a.sessionOf(req.RefreshToken)
 }
 
 // revokedID returns the session or the key whose genuine token a request to /oauth2/revoke names. Otherwise it returns "".

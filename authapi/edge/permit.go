@@ -14,7 +14,7 @@ import (
 
 // permit checks what one of Sluice's own routes needs of the credential.
 func (c *Call) permit() error {
-	if c.byCookie {
+	if c.sent.byCookie() {
 		if err := c.Browser().CheckCSRF(c.Principal.SessionID); err != nil {
 			return err
 		}

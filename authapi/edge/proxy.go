@@ -192,12 +192,14 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		return false
 	}
 	c.route, c.target, c.places = routes.gateways[matched].row, matched, matched.Places
-	secret, refused := e.auth.sentCredential(c)
+	var refused *web.Problem
+	c.sent, refused = e.auth.readCredential(c)
 	if refused != nil {
 		return false
 	}
-	if c.byCookie && !p.known { // the handshake passed as anonymous, and stays so
-		secret, c.byCookie = nil, false
+	secret := c.sent.text
+	if c.sent.byCookie() && !p.known { // the handshake passed as anonymous, and stays so
+		secret = nil
 	}
 	var validTo int64
 	if secret != nil {
@@ -246,7 +248,7 @@ func (e *Edge) lookUpAgain(c *Call, p *Pass, secret []byte) (*credential.Entry, 
 	if cred := e.credentials.Remembered(&c.key, &hash, c.Settings, c.Now); cred != nil {
 		return cred, nil
 	}
-	cred, err := e.credentials.Lookup(c.Settings, secret, hash, c.inKeyPlace(), c.Now)
+	cred, err := e.credentials.Lookup(c.Settings, secret, hash, c.sent.keyOnly(), c.Now)
 	if errors.Is(err, issuer.ErrMustAsk) {
 		return e.credentials.Renew(c.Settings, p.foreign, secret, hash, c.Now)
 	}

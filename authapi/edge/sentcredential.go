@@ -10,99 +10,168 @@ import (
 	"sluice/authapi/web"
 )
 
-// sentCredential returns the request's credential, or nil. Generated clients send it in every place that the API names, so
-// equal copies count as one. Two different credentials or a repeated header get a 400. An unknown scheme gets a 401. Headers
-// and schemes that the route leaves to the application are ignored.
-func (a *authenticator) sentCredential(c *Call) ([]byte, *web.Problem) {
-	h := c.Header
-	c.inKeyHeader = false
-	var found []byte
-	if lines := h.Values(header.XAPIKey); len(lines) > 0 && c.places.APIKey() {
-		if len(lines) > 1 {
-			return nil, web.DuplicateHeader("X-API-Key")
-		}
-		found, c.inKeyHeader = lines[0], true
-	}
-	if lines := h.Values(header.Authorization); len(lines) > 0 && c.places.Authorization() && !c.places.ListsScheme(lines[0]) {
-		if len(lines) > 1 {
-			return nil, web.DuplicateHeader("Authorization")
-		}
-		if len(found) == 0 {
-			found, c.inKeyHeader = nil, false // programs send an empty X-API-Key if they have no key
-		}
-		token, ok := web.Bearer(lines[0])
-		if !ok && c.route != nil && c.route.OAuth {
-			token, ok = c.oauth.Basic(a.credentials, lines[0])
-		}
-		switch {
-		case found != nil && !bytes.Equal(found, token):
-			return nil, web.TwoCredentials()
-		case !ok:
-			return nil, credential.Invalid(`Authorization must contain "Bearer" and a token`).Because(cluster.WhyMalformed)
-		}
-		found, c.inKeyHeader = token, c.inKeyHeader && !looksLikeToken(token)
-	}
-	var other []byte
-	var bad *web.Problem
-	if c.places != nil {
-		found, bad = a.namedCredential(c, found)
-	}
-	switch {
-	case bad != nil:
-	case c.target != nil || c.route != nil && c.route.verify != 0:
-		other, bad = subprotocolCredential(h)
-	case c.route != nil && c.route.OAuth:
-		other, bad = a.formCredential(c, found == nil)
-	}
-	switch {
-	case bad != nil:
-		return nil, bad
-	case found != nil && other != nil && !bytes.Equal(found, other):
-		return nil, web.TwoCredentials()
-	case other != nil:
-		found, c.inKeyHeader = other, c.inKeyHeader && !looksLikeToken(other)
-	}
-	switch {
-	case c.inKeyHeader && len(found) == 0:
-		return nil, credential.Invalid("X-API-Key does not contain an API key").Because(cluster.WhyMalformed)
-	case c.inKeyHeader && looksLikeToken(found) && bytes.Equal(found, c.sentCookie()):
-		c.inKeyHeader = false
-	case found == nil:
-		found = c.sentCookie()
-		c.byCookie = found != nil
-	}
-	return found, nil
+// This file reads a request's credential. Start with [authenticator.readCredential]. Nothing here judges the credential.
+
+// origin is where a request has its credential.
+type origin uint8
+
+const (
+	fromNowhere origin = iota
+	fromClient         // a header, parameter, subprotocol or form, which only the client's own code can fill
+	fromBasic          // HTTP Basic at a configured route, which a browser sends by itself
+	fromCookie         // a session's cookie, which a browser sends by itself
+)
+
+// authorizationUse says whose the header Authorization is, at a route that lists schemes.
+type authorizationUse uint8
+
+const (
+	authorizationByScheme      authorizationUse = iota // it is Sluice's if the route lists its scheme
+	authorizationOfApplication                         // it has a listed scheme, but holds the application's own token
+	authorizationRepeatsKey                            // it has a copy of the key in X-API-Key, whatever its scheme
+)
+
+// sentCredential is what a request has presented, and where. Only the functions of this file make one.
+type sentCredential struct {
+	text   []byte // nil if there is none, also for a sign-out with only a refresh cookie
+	origin origin
+	// asKey means that the text is meant as an API key. So it is not accepted as a token, and never sent to another issuer.
+	asKey         bool
+	authorization authorizationUse
+	client        oauthClient // only if Route.OAuth is set
 }
 
-// namedCredential adds the schemes, headers and parameters that the route names to what was found in the usual headers. A value
-// that is neither a JWT nor comes after Bearer is meant as a key, so it is never sent to another issuer.
-func (a *authenticator) namedCredential(c *Call, found []byte) ([]byte, *web.Problem) {
+// keyOnly reports whether the credential came where only a key belongs: in X-API-Key, or as the secret of a key's id.
+func (s *sentCredential) keyOnly() bool { return s.asKey || s.client.Meant() }
+
+// byCookie reports whether the credential came in a cookie.
+func (s *sentCredential) byCookie() bool { return s.origin == fromCookie }
+
+// readCredential returns the request's credential. Generated clients send it in every place that the API names, so
+// equal copies count as one. Two different credentials or a repeated header get a 400. An unknown scheme gets a 401. Headers
+// and schemes that the route leaves to the application are ignored. After a problem, sent has what was read until then.
+func (a *authenticator) readCredential(c *Call) (sent sentCredential, bad *web.Problem) {
+	bad = a.readUsualHeaders(c, &sent)
+	if bad == nil && c.places != nil {
+		bad = a.readNamedPlaces(c, &sent)
+	}
+	if bad == nil {
+		bad = a.readSubprotocolOrForm(c, &sent)
+	}
+	if bad != nil {
+		return sent, bad
+	}
+	// The cookie comes last. A browser adds it to every request, so it must not conflict with a credential that the page has chosen.
+	switch {
+	case sent.asKey && len(sent.text) == 0:
+		return sent, credential.Invalid("X-API-Key does not contain an API key").Because(cluster.WhyMalformed)
+	case sent.text == nil:
+		sent.text = c.sentCookie()
+		if sent.text != nil || a.signsOutByCookie(c) {
+			sent.origin = fromCookie
+		}
+		return sent, nil
+	case sent.asKey && looksLikeToken(sent.text) && bytes.Equal(sent.text, c.sentCookie()):
+		sent.asKey = false
+	}
+	if sent.origin == fromNowhere {
+		sent.origin = fromClient
+	}
+	return sent, nil
+}
+
+// readUsualHeaders reads X-API-Key and Authorization.
+func (a *authenticator) readUsualHeaders(c *Call, s *sentCredential) *web.Problem {
+	if lines := c.Header.Values(header.XAPIKey); len(lines) > 0 && c.places.APIKey() {
+		if len(lines) > 1 {
+			return web.DuplicateHeader("X-API-Key")
+		}
+		s.text, s.asKey = lines[0], true
+	}
+	lines := c.Header.Values(header.Authorization)
+	if len(lines) == 0 || !c.places.Authorization() || c.places.ListsScheme(lines[0]) {
+		return nil
+	}
+	if len(lines) > 1 {
+		return web.DuplicateHeader("Authorization")
+	}
+	if len(s.text) == 0 {
+		s.text, s.asKey = nil, false // programs send an empty X-API-Key if they have no key
+	}
+	token, ok := web.Bearer(lines[0])
+	if !ok && c.route != nil && c.route.OAuth {
+		token, ok = s.client.Basic(a.credentials, lines[0])
+	}
+	switch {
+	case s.text != nil && !bytes.Equal(s.text, token):
+		return web.TwoCredentials()
+	case !ok:
+		return credential.Invalid(`Authorization must contain "Bearer" and a token`).Because(cluster.WhyMalformed)
+	}
+	s.addCopy(token)
+	return nil
+}
+
+// addCopy takes text from a place that may hold a token. If s has a text already, the two must be equal.
+func (s *sentCredential) addCopy(text []byte) {
+	s.text, s.asKey = text, s.asKey && !looksLikeToken(text)
+}
+
+// readNamedPlaces adds the schemes, headers and parameters that the route names. A value that is neither a JWT nor comes after
+// Bearer is meant as a key.
+func (a *authenticator) readNamedPlaces(c *Call, s *sentCredential) *web.Problem {
 	query := c.HTTP.URI().QueryString()
 	if c.route.verify != 0 {
 		query = c.describedQuery
 	}
-	c.repeatsKey = c.places.Repeats(c.Header, found, &c.decoded)
-	c.sharedScheme = a.isApplications(c.places.Shared(c.Header), found)
-	switch sent, bad := c.places.Find(c.Header, query, c.sharedScheme, &c.decoded); {
-	case bad != nil:
-		return nil, bad
-	case sent.NotBase64:
-		return nil, credential.Invalid("HTTP Basic must contain a user name, a colon and the key, in Base64").Because(cluster.WhyMalformed)
-	case sent.NoPassword && a.mereName(c, sent.Value):
-		return found, nil
-	case len(found) > 0 && sent.Value != nil && !bytes.Equal(found, sent.Value):
-		return nil, web.TwoCredentials()
-	case len(found) > 0 && sent.Value != nil:
-		c.inKeyHeader = c.inKeyHeader && !looksLikeToken(found)
-		return found, nil
-	case len(found) > 0 || !sent.Present:
-		return found, nil
-	case sent.Value == nil:
-		return nil, credential.Invalid("the header or parameter for the API key is empty").Because(cluster.WhyMalformed)
-	default:
-		c.inKeyHeader, c.byBasic = !sent.Bearer && !looksLikeToken(sent.Value), sent.Basic
-		return sent.Value, nil
+	shared := a.isApplications(c.places.Shared(c.Header), s.text)
+	switch {
+	case c.places.Repeats(c.Header, s.text, &c.decoded):
+		s.authorization = authorizationRepeatsKey
+	case shared:
+		s.authorization = authorizationOfApplication
 	}
+	switch named, bad := c.places.Find(c.Header, query, shared, &c.decoded); {
+	case bad != nil:
+		return bad
+	case named.NotBase64:
+		return credential.Invalid("HTTP Basic must contain a user name, a colon and the key, in Base64").Because(cluster.WhyMalformed)
+	case named.NoPassword && a.mereName(c, named.Value):
+	case len(s.text) > 0 && named.Value != nil:
+		if !bytes.Equal(s.text, named.Value) {
+			return web.TwoCredentials()
+		}
+		s.addCopy(named.Value)
+	case len(s.text) > 0 || !named.Present:
+	case named.Value == nil:
+		return credential.Invalid("the header or parameter for the API key is empty").Because(cluster.WhyMalformed)
+	default:
+		s.text, s.asKey = named.Value, !named.Bearer && !looksLikeToken(named.Value)
+		if named.Basic {
+			s.origin = fromBasic
+		}
+	}
+	return nil
+}
+
+// readSubprotocolOrForm adds a WebSocket's subprotocol if the request is for an application, and the form at an endpoint of OAuth.
+func (a *authenticator) readSubprotocolOrForm(c *Call, s *sentCredential) (bad *web.Problem) {
+	var text []byte
+	switch {
+	case c.route == nil:
+	case c.route.Auth == AuthRule:
+		text, bad = subprotocolCredential(c.Header)
+	case c.route.OAuth:
+		text, bad = a.formCredential(c, &s.client, s.text == nil)
+	}
+	if bad != nil || text == nil {
+		return bad
+	}
+	if s.text != nil && !bytes.Equal(s.text, text) {
+		return web.TwoCredentials()
+	}
+	s.addCopy(text)
+	return nil
 }
 
 // isApplications reports whether the value after a listed scheme is the application's own token. It is if the request has a key in
@@ -113,10 +182,10 @@ func (a *authenticator) isApplications(value, key []byte) bool {
 
 // WithholdsAuthorization reports whether a line of Authorization has a credential for Sluice, at a route that lists schemes.
 func (c *Call) WithholdsAuthorization(line []byte) bool {
-	if c.repeatsKey {
-		return true
+	if c.sent.authorization == authorizationByScheme {
+		return c.places.ListsScheme(line)
 	}
-	return !c.sharedScheme && c.places.ListsScheme(line)
+	return c.sent.authorization == authorizationRepeatsKey
 }
 
 // mereName reports whether a user name without a password is no attempt at a key. If a URL has a user name, git sends that name alone

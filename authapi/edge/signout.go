@@ -14,26 +14,33 @@ import (
 // sentSession returns the session that the request's access or refresh token belongs to, even if the token has expired. It
 // returns "" if this cluster did not make the token.
 func (a *authenticator) sentSession(c *Call) string {
-	raw, bad := a.sentCredential(c)
-	if bad != nil || c.inKeyPlace() {
+	if c.sent.keyOnly() {
 		return ""
 	}
-	if claims, err := a.credentials.Tokens().Verify(raw, c.Now); err == nil || errors.Is(err, credential.ErrTokenExpired) {
+	if claims, err := a.credentials.Tokens().Verify(c.sent.text, c.Now); err == nil || errors.Is(err, credential.ErrTokenExpired) {
 		return claims.SessionID
 	}
+	if c.sent.byCookie() {
+		return a.sessionOf(c.Browser().RefreshCookie())
+	}
+	return a.sessionOf(string(c.sent.text))
+}
+
+// signsOutByCookie reports whether the request ends a session, and has a genuine refresh cookie.
+func (a *authenticator) signsOutByCookie(c *Call) bool {
+	return c.route != nil && c.route.EndsSession && a.sessionOf(c.Browser().RefreshCookie()) != ""
+}
+
+// sessionOf returns the session of a refresh token, or "" if this cluster did not make the token.
+func (a *authenticator) sessionOf(refreshToken string) string {
 	keys, err := a.credentials.Secrets()
 	if err != nil {
 		return ""
 	}
-	text, byCookie := string(raw), raw == nil || c.byCookie
-	if byCookie {
-		text = c.Browser().RefreshCookie()
-	}
-	token, ok := keys.Parse(text)
+	token, ok := keys.Parse(refreshToken)
 	if !ok {
 		return ""
 	}
-	c.byCookie = byCookie
 	return token.SessionID()
 }
 
@@ -44,7 +51,7 @@ func (a *authenticator) admitSignOut(c *Call, sessionID string) error {
 	if err := c.take(); err != nil {
 		return err
 	}
-	if c.byCookie {
+	if c.sent.byCookie() {
 		if err := c.Browser().CheckCSRF(sessionID); err != nil {
 			return err
 		}
