@@ -72,8 +72,8 @@ func (c *Call) noteRefusal(p *web.Problem) {
 func (c *Call) noteDenied(p *web.Problem, what web.Concern) {
 	what.Organization = c.Principal.OrganizationID
 	endpoint := c.Pattern()
-	if c.target != nil {
-		endpoint = "route " + c.target.Name // without the method, which may be any text
+	if c.to.target != nil {
+		endpoint = "route " + c.to.target.Name // without the method, which may be any text
 	}
 	if what.ID == "" {
 		what.Kind, what.ID = cluster.KindEndpoint, endpoint

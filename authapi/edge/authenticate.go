@@ -39,7 +39,7 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 		return a.admitWithout(c, bad, cost, permit)
 	}
 	cred, err := a.findCredential(c)
-	if cred == nil && c.route != nil && c.route.EndsSession {
+	if cred == nil && c.to.route != nil && c.to.route.EndsSession {
 		if session := a.sentSession(c); session != "" {
 			return a.admitSignOut(c, session)
 		}
@@ -47,11 +47,11 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 	if cred != nil && cred.Principal.Foreign != nil && c.ignoresForeign() {
 		err = errForeignHere()
 	}
-	if cred != nil && !c.enrols(cred) {
+	if cred != nil && !c.to.route.enrols(cred) {
 		if outside := cred.CheckUse(c.Client.Addr); outside != nil {
 			if err = outside; !c.ignores(err) {
 				c.peekAddress() // nothing is spent, and the key's limits stay hidden
-				c.noteFailedKey(outside)
+				c.verdict.noteFailedKey(outside)
 				return err
 			}
 		}
@@ -61,8 +61,8 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 	}
 	c.Credential, c.Principal = cred, cred.Principal
 	// The permission is checked before the limits, so that a 403 takes no quota. It is enforced after them, or refusals would be free.
-	c.denial = permit()
-	return cmp.Or(a.admit(c, cost), c.denial)
+	c.verdict.denial = permit()
+	return cmp.Or(a.admit(c, cost), c.verdict.denial)
 }
 
 // admitWithout is authenticate for a request without a valid credential. failure says why its credential has failed, and is nil if it has none.
@@ -70,7 +70,7 @@ func (a *authenticator) admitWithout(c *Call, failure error, cost int64, permit 
 	if failure != nil && !c.ignores(failure) {
 		return c.refuse(failure)
 	}
-	c.denial = permit()
+	c.verdict.denial = permit()
 	return a.admitAnonymous(c, cost)
 }
 
@@ -79,17 +79,17 @@ func (a *authenticator) admitWithout(c *Call, failure error, cost int64, permit 
 // A client of HTTP Basic sends its key only after a 401, and git asks for one at every fetch. So at a route with Basic, the 401 spends
 // nothing, and it takes the place of every 429.
 func (a *authenticator) admitAnonymous(c *Call, cost int64) error {
-	a.gatherAnonymous(c, c.target == nil || c.open, cost)
-	if c.places.Basic() && c.needsChallenge() {
+	a.gatherAnonymous(c, c.to.target == nil || c.to.open, cost)
+	if c.to.places.Basic() && c.needsChallenge() {
 		c.decision.Peek()
-		return c.denial
+		return c.verdict.denial
 	}
 	switch err := c.take(); {
 	case !errors.Is(err, policy.ErrRefused):
-		return cmp.Or(err, c.denial)
+		return cmp.Or(err, c.verdict.denial)
 	case c.needsChallenge():
-		return c.denial
-	case c.places.Basic():
+		return c.verdict.denial
+	case c.to.places.Basic():
 		p := web.NoCredential()
 		p.Detail = "the limit for requests without a credential is used up; send a credential, or wait"
 		return p
@@ -101,17 +101,17 @@ func (a *authenticator) admitAnonymous(c *Call, cost int64) error {
 // needsChallenge reports whether a request without a credential gets its 401 even if its address has used up its limit. An
 // application's clients sign in only after a 401. A page whose session cookie has expired refreshes only after one.
 func (c *Call) needsChallenge() bool {
-	p, denied := errors.AsType[*web.Problem](c.denial)
+	p, denied := errors.AsType[*web.Problem](c.verdict.denial)
 	if !denied || p.Status != http.StatusUnauthorized {
 		return false
 	}
-	return c.route.Auth == AuthRule || c.Browser().HasCSRFCookie()
+	return c.to.route.Auth == AuthRule || c.Browser().HasCSRFCookie()
 }
 
 // admit spends cost from the limits of the request's credential.
 func (a *authenticator) admit(c *Call, cost int64) error {
 	cred := c.Credential
-	if c.Console().reads() && c.sent.byCookie() && c.Principal.SessionID != "" {
+	if c.to.consoleReads() && c.sent.byCookie() && c.Principal.SessionID != "" {
 		c.decide().GatherConsole(c.Principal.UserID)
 		return c.take()
 	}
@@ -119,25 +119,25 @@ func (a *authenticator) admit(c *Call, cost int64) error {
 	if err := c.take(); err != nil {
 		return err
 	}
-	c.usedKey = cred.Principal.Method == credential.MethodAPIKey
+	c.verdict.usedKey = cred.Principal.Method == credential.MethodAPIKey
 	return nil
 }
 
-// enrols reports whether a user who lacks a required second factor makes one of the calls that are allowed without it.
-func (c *Call) enrols(cred *credential.Entry) bool {
-	return cred.MustEnrol && c.route != nil && c.route.BeforeEnrolment
+// enrols reports whether a user who lacks a required second factor makes one of the calls that are allowed without it. r may be nil.
+func (r *Route) enrols(cred *credential.Entry) bool {
+	return cred.MustEnrol && r != nil && r.BeforeEnrolment
 }
 
 // ignores reports whether a request goes on as anonymous after its credential has failed with err.
 func (c *Call) ignores(err error) bool {
-	if c.sent.byCookie() && c.open { // a page cannot remove the cookie of a session that has ended
+	if c.sent.byCookie() && c.to.open { // a page cannot remove the cookie of a session that has ended
 		var bad *web.Problem
 		return errors.As(err, &bad)
 	}
-	if c.route == nil {
+	if c.to.route == nil {
 		return c.speaksOAuth() // the 405 or 404 is what helps, however the client authenticates
 	}
-	return c.route.Auth == AuthNone && !c.sent.client.Meant()
+	return c.to.route.Auth == AuthNone && !c.sent.client.Meant()
 }
 
 // findCredential returns the request's credential, nil if there is none. The error is a *web.Problem if the credential is
@@ -148,16 +148,16 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 		return nil, nil
 	}
 	hash := sha256.Sum256(raw)
-	c.fingerprint = fingerprintOf(&hash)
-	cred := a.credentials.Remembered(&c.key, &hash, c.Settings, c.Now)
+	c.verdict.fingerprint = fingerprintOf(&hash)
+	cred := a.credentials.Remembered(&c.buf.key, &hash, c.Settings, c.Now)
 	if cred != nil && c.sent.keyOnly() && !cred.IsKey() {
 		cred = nil
 	}
 	if cred == nil {
-		a.requests.Miss(c.stripe)
+		a.requests.Miss(c.buf.stripe)
 		return a.resolve(c, raw, hash)
 	}
-	a.requests.Hit(c.stripe)
+	a.requests.Hit(c.buf.stripe)
 	if !a.serveStale && !a.cluster.Fresh() {
 		c.gatherCaller(cred, 1)
 		c.decision.Peek()
@@ -173,7 +173,7 @@ func (c *Call) refuse(err error) error {
 	case !refused:
 	case bad.Status == http.StatusTooManyRequests, // its issuer was not asked, so the token may be valid
 		credential.ExpiredToken(bad):
-		c.tokenExpired = credential.ExpiredToken(bad)
+		c.verdict.tokenExpired = credential.ExpiredToken(bad)
 		c.peekAddress()
 	default:
 		return c.reject(bad)
@@ -192,7 +192,7 @@ func (c *Call) rejectUnread(p *web.Problem) error {
 
 // reject charges the address for a bad request or credential. It returns p, or the 429 or 503 of the address's limit.
 func (c *Call) reject(p *web.Problem) error {
-	c.noteFailedKey(p)
+	c.verdict.noteFailedKey(p)
 	c.gatherAddress(false, 1)
 	if err := c.take(); err != nil && (!errors.Is(err, policy.ErrRefused) || !pausedKey(p)) {
 		return err
@@ -205,18 +205,6 @@ func (c *Call) reject(p *web.Problem) error {
 func pausedKey(p *web.Problem) bool {
 	k := p.Concern()
 	return k != nil && k.Kind == cluster.KindKey && (k.Why == cluster.WhyDisabled || k.Why == cluster.WhyExpired)
-}
-
-// peekAddress puts the address's policies into the limit headers without spending. It reports whether one of them is used up.
-func (c *Call) peekAddress() (refused bool) {
-	c.gatherAddress(false, 1)
-	return c.decision.Peek()
-}
-
-// takeDocument spends from the address's limit for documents, and from no other policy.
-func (c *Call) takeDocument() error {
-	c.decide().GatherDocument()
-	return c.take()
 }
 
 // resolve looks a credential up in the state, and then at its issuer.
@@ -254,28 +242,3 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 	a.credentials.Remember(cred, c.Now)
 	return cred, nil
 }
-
-// decide begins the request's decision about limits, and drops an earlier one.
-func (c *Call) decide() *policy.Decision {
-	c.need.Chosen.Own = (*ownHeaders)(c)
-	r := policy.Request{
-		Route: c.target, Sent: c.need.Route, From: c.Client.Addr, Methods: c.need.Methods, Now: c.Now.UnixMilli(), Stated: c.stated, Hold: c.hold,
-		Claimed: c.claimedAddr, NoDraw: c.noDraw, Proxied: c.toUpstream, Denied: c.denial != nil,
-		Serves: c.onBehalf || c.route != nil && c.route.Auth == AuthRule, Tag: c.tag, Trust: c.trust,
-		Chosen: &c.need.Chosen, NoBasicLimit: c.need.NoBasicLimit,
-	}
-	if !r.Serves {
-		r.Methods.Sent = c.HTTP.Method()
-	}
-	if c.toUpstream {
-		r.BodyBytes = c.longestBody()
-	}
-	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
-		r.Expires = p.ExpiresAt
-	}
-	c.decision.Begin(c.edge.limits, c.Settings, &r)
-	return c.decision
-}
-
-// take spends what the decision has gathered.
-func (c *Call) take() error { return c.decision.Take(c.edge, c.edge.shadows) }

@@ -13,19 +13,19 @@ import (
 // [web.Problem.CausedBy]. If it returns no problem, it calls [Call.Blame]. Limits are named by their policies instead.
 
 // Blame names a setting as a cause in the request's record. If the call fails later, its refusal has the setting too.
-func (c *Call) Blame(s web.Setting) { c.entry.Setting = c.entry.Setting.And(s) }
+func (c *Call) Blame(s web.Setting) { c.record.entry.Setting = c.record.entry.Setting.And(s) }
 
 // blameRefusal names the settings behind p, and those that the code which made p cannot know of.
 func (c *Call) blameRefusal(p *web.Problem) {
 	c.Blame(p.Setting())
-	if c.onBehalf {
+	if c.to.kind == kindOnBehalf {
 		return // the headers are those of the service, and not of its customer
 	}
 	// Sluice cannot tell whether a place that it does not read has a key. So it always says where it has looked.
-	foundNone := p.Status == http.StatusUnauthorized && c.fingerprint == 0
-	if r := c.need.Route; r != nil && c.target != nil && foundNone {
+	foundNone := p.Status == http.StatusUnauthorized && c.verdict.fingerprint == 0
+	if r := c.to.need.Route; r != nil && c.to.target != nil && foundNone {
 		c.Blame(r.CredentialsSetting())
-		if !c.need.Cookies() && c.Browser().AccessCookie() != nil {
+		if !c.to.need.Cookies() && c.Browser().AccessCookie() != nil {
 			c.Blame(r.Setting("cookies", false))
 		}
 	}
@@ -34,16 +34,15 @@ func (c *Call) blameRefusal(p *web.Problem) {
 
 // blameOrigins names the list of origins if a browser will hide Sluice's response from the page that sent the request.
 func (c *Call) blameOrigins() {
-	origin, host := c.Header.Get(header.Origin), c.entry.Host
-	if !c.described {
+	origin, host := c.Header.Get(header.Origin), c.described.Host
+	if !c.described.Given {
 		host = c.HTTP.Request.Header.Host()
 	}
-	public := c.route != nil && c.route.Layer == LayerDocuments
-	if public || !c.edge.browsers.Hides(c.pages, origin, host) {
+	if c.to.inLayer(LayerDocuments) || !c.edge.browsers.Hides(c.to.pages, origin, host) {
 		return
 	}
 	const effect = " (does not list the request's Origin, so its page sees only a CORS error)"
-	if r := c.need.Route; c.pages != nil {
+	if r := c.to.need.Route; c.to.pages != nil {
 		c.Blame(r.Setting("cors.origins", r.Settings.CORS.Origins) + effect)
 		return
 	}

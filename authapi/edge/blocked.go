@@ -23,10 +23,7 @@ func errBlocked() *web.Problem {
 }
 
 // refuseBlocked answers a blocked client before its credential is read. It shows the anonymous limit, and spends nothing.
-func (e *Edge) refuseBlocked(c *Call) error {
-	if r := c.need.Route; r != nil && r.Upstreams != nil {
-		c.enterRoute(r)
-	}
+func (c *Call) refuseBlocked() error {
 	c.decide().GatherUnreadable()
 	c.decision.Peek()
 	return errBlocked()

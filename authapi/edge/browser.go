@@ -14,26 +14,23 @@ import (
 // Browser returns c as it concerns cookies and CSRF.
 func (c *Call) Browser() browser.Request {
 	return browser.Request{
-		Rules: c.edge.browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now, FromConsole: c.fromConsole, ByCookie: c.sent.byCookie(),
+		Rules: c.edge.browsers, HTTP: c.HTTP, Header: c.Header, Now: c.Now,
+		FromConsole: c.to.kind == KindConsole, ByCookie: c.sent.byCookie(),
 	}
 }
 
-// preflight reports whether the request is a CORS preflight that Sluice answers: one for its own routes, or for a gateway route
+// answersPreflight reports whether the request is a CORS preflight that Sluice answers: one for its own endpoint, or for a gateway route
 // with CORS settings. On other routes the upstream answers. The forward-auth check treats OPTIONS like any other method.
-func (e *Edge) preflight(c *Call, end *endpoint, configured *route.CompiledRoute) bool {
+func (e *Edge) answersPreflight(a arrival, end *endpoint, gateway *route.CompiledRoute) bool {
 	switch {
-	case end == nil && configured != nil && configured.Upstreams != nil:
-		c.pages = configured.CORS
-		if c.pages == nil {
-			return false
-		}
+	case !a.http.IsOptions() || !a.header.Preflight():
+		return false
+	case gateway != nil:
+		return gateway.CORS != nil
 	case end == nil || end.Any != nil:
 		return false
 	}
-	if !c.HTTP.IsOptions() || !c.Header.Preflight() {
-		return false
-	}
-	return e.browsers.CORS(c.pages) != nil || publicDocument(end)
+	return e.browsers.CORS(nil) != nil || publicDocument(end)
 }
 
 // publicDocument reports whether every web page may read an endpoint. end may be nil.
@@ -55,19 +52,19 @@ func (c *Call) takePreflight() error {
 }
 
 // answerPreflight answers without a credential, because browsers send none. An origin that is not listed may read only public documents.
-func (e *Edge) answerPreflight(c *Call, end *endpoint) error {
+func (e *Edge) answerPreflight(c *Call) error {
 	if err := c.takePreflight(); err != nil {
 		return err
 	}
 	c.HTTP.SetStatusCode(http.StatusNoContent)
-	if publicDocument(end) {
+	if publicDocument(c.to.end) {
 		h := &c.HTTP.Response.Header
 		h.Set("Access-Control-Allow-Origin", "*")
 		h.Set("Access-Control-Allow-Headers", "*, Authorization") // the wildcard does not cover Authorization
 	} else {
 		c.blameOrigins()
 	}
-	if cors := e.browsers.CORS(c.pages); cors != nil {
+	if cors := e.browsers.CORS(c.to.pages); cors != nil {
 		cors.WritePreflight(&c.HTTP.Response.Header, c.Header.Get(header.Origin), c.Header.Values(header.AccessControlRequestHeaders))
 	}
 	return nil
@@ -75,19 +72,20 @@ func (e *Edge) answerPreflight(c *Call, end *endpoint) error {
 
 // writeForBrowsers sets the security and CORS headers. An upstream's answer gets only the CORS headers of its route.
 func (e *Edge) writeForBrowsers(c *Call) {
-	if !c.proxied {
-		e.browsers.WriteSecurity(&c.HTTP.Response.Header, c.page)
+	own := !c.response.proxied()
+	if own {
+		e.browsers.WriteSecurity(&c.HTTP.Response.Header, c.response.source == sourceConsole)
 	}
-	document := c.route != nil && c.route.Layer == LayerDocuments // public documents are for every page
-	if (!c.proxied || c.pages != nil) && !document {
-		e.browsers.WriteCORS(&c.HTTP.Response.Header, c.pages, c.Header.Get(header.Origin))
+	hasRules := own || c.to.pages != nil
+	if hasRules && !c.to.inLayer(LayerDocuments) { // public documents are for every page
+		e.browsers.WriteCORS(&c.HTTP.Response.Header, c.to.pages, c.Header.Get(header.Origin))
 	}
 }
 
 // sentCookie returns the access token in the request's cookie. It returns nil if there is none or the route accepts no cookie:
 // signing in must work even if the browser sends an old one.
 func (c *Call) sentCookie() []byte {
-	if c.route == nil || c.route.Auth == AuthNone || c.route.Auth == AuthRule && !c.need.Cookies() {
+	if c.to.route == nil || c.to.route.Auth == AuthNone || c.to.route.Auth == AuthRule && !c.to.need.Cookies() {
 		return nil
 	}
 	return c.Browser().AccessCookie()
@@ -98,9 +96,9 @@ func (c *Call) guardRoute(host []byte) error {
 	switch {
 	case c.Credential == nil: // the route has ignored the cookie of an ended session
 	case c.sent.byCookie():
-		return c.Browser().GuardRoute(&c.need, c.Principal.SessionID, host)
+		return c.Browser().GuardRoute(&c.to.need, c.Principal.SessionID, host)
 	case c.sent.origin == fromBasic:
-		return c.Browser().GuardBasic(c.need.Route, host)
+		return c.Browser().GuardBasic(c.to.need.Route, host)
 	}
 	return nil
 }

@@ -13,9 +13,7 @@ import (
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/internal/header"
 	"sluice/authapi/policy"
-	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
-	"sluice/authapi/web"
 )
 
 // Call is one request on its way through a handler. It lives as long as the handler: nothing in it, and no bytes of
@@ -32,42 +30,18 @@ type Call struct {
 	// attempt has the fields Principal and Credential.
 	attempt
 
-	edge    *Edge
-	routing *routing
-	params  [maxParams]string // values of the pattern's {…}, in order
-
-	headers  *header.Request // what Header points to, unless the call borrows those of another; reused with the call
+	edge     *Edge
+	routing  *routing
 	id       requestID
-	key      credential.Buffer // holds Principal and Credential of a cached API key
-	asked    *Description      // set only in a check that did not come over HTTP
-	decision *policy.Decision  // reused with the call; if it is empty, there are no limit headers
-	// page: the answer is one of the console's files.
-	page        bool
-	claimedAddr bool // see policy.Request.Claimed
-	noDraw      bool // see policy.Request.NoDraw
-	onBehalf    bool // the request is one that a service describes; route is that of the service's call
-	// proxied: the answer is an upstream's.
-	proxied bool
-	tag     string // of the request in usage
-	// asking: the client of a gateway route waits for 100 Continue. waiting: the request is admitted and waits for its body.
-	asking, waiting bool
-	raw             [maxParams][]byte
-	body            []byte // the body, once it has been read
-	unread          error  // why it could not be read
-	scratch         []byte
-	picker          headerPicker // a local variable would escape to the heap
-	decoded         []byte       // holds the user name and the password of HTTP Basic; reused with the call
+	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers
 	// traced holds the request's span and none of its bytes; nil if the request is not traced.
-	traced      context.Context
-	entry       *requestlog.Entry // reused with the call
-	openRecord  *OpenRecord       // nil unless the answer goes on after the handler
-	checkStatus atomic.Int32      // in the last record of a check that the call carries, or 0; checks may overlap
-	unreadable  bool              // the request could not be parsed
-	described   bool              // entry has the method, host and path of the request that a check describes
-	settles     bool              // entry has the customer and the costs of a hold
-	clientGone  bool
-	// stripe selects the counters that the call writes to. It stays the same when the call is reused.
-	stripe uint8
+	traced context.Context
+
+	described describedRequest
+	body      requestBody
+	response  response
+	record    record
+	buf       buffers
 }
 
 // attempt is what a call finds out under one version of the settings. If the settings change before the request is admitted,
@@ -76,41 +50,20 @@ type attempt struct {
 	Principal  *credential.Principal
 	Credential *credential.Entry // nil for anonymous
 
-	route *Route
-	// target is the configured route of the request, or of the request that a check describes; nil for none.
-	target *route.CompiledRoute
-	// need is what a request to a gateway route, or the one that a check describes, has to meet.
-	need route.Requirement
-	// denial is why the caller may not make the request, or nil.
-	denial error
-	// guarded is nil unless Guard has refused the request.
-	guarded *guardRefusal
-	// hold is nil unless a service asks for one.
-	hold *policy.Hold
-	// stated is the cost that a service states, or 0.
-	stated int64
-	// trust says which limits take stated and hold.
-	trust policy.Trust
-	// pages are the route's own CORS rules, if it has any.
-	pages *web.CORS
-	// fingerprint identifies the credential that was sent, even an invalid one. It is 0 if none was read.
-	fingerprint uint64
-	// failedKey is the key that was sent, if it is known but was not accepted.
-	failedKey *web.Concern
-	sent      sentCredential
-	// places says where the route has credentials. describedQuery is the query of the request that a check describes.
-	places         *route.Places
-	describedQuery []byte
+	to      destination
+	sent    sentCredential
+	terms   terms
+	verdict verdict
+}
 
-	open        bool // target lets requests without a credential pass
-	unrouted    bool // neither a configured route nor one of the API covers the path
-	toUpstream  bool // the gateway passes the request on, if it is admitted
-	usedKey     bool // the credential is a key, and its limits have admitted the request
-	unfunded    bool // a balance has refused the request, whatever the status of the answer
-	fromConsole bool // the console calls the API, so its cookies count
-	closeAfter  bool // the connection ends with this response
-
-	tokenExpired bool // the credential is a genuine token that has expired
+// buffers is the memory that a call reuses, so that a request allocates nothing.
+type buffers struct {
+	headers *header.Request   // what Call.Header points to, unless the call borrows those of another
+	key     credential.Buffer // holds Principal and Credential of a cached API key
+	scratch []byte
+	decoded []byte       // holds the user name and the password of HTTP Basic
+	picker  headerPicker // a local variable would escape to the heap
+	stripe  uint8        // selects the counters that the call writes to
 }
 
 // Handler answers a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's
@@ -129,8 +82,8 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 
 var callPool = sync.Pool{New: func() any {
 	return &Call{
-		headers: new(header.Request), scratch: make([]byte, 0, 256), decision: new(policy.Decision), entry: new(requestlog.Entry),
-		stripe: uint8(callsMade.Add(1)),
+		decision: new(policy.Decision), record: record{entry: new(requestlog.Entry)},
+		buf: buffers{headers: new(header.Request), scratch: make([]byte, 0, 256), stripe: uint8(callsMade.Add(1))},
 	}
 }}
 
@@ -139,7 +92,7 @@ var callsMade atomic.Uint32
 // beginCall begins the call of a request, and reads its headers.
 func (e *Edge) beginCall(ctx *fasthttp.RequestCtx) *Call {
 	c := e.acquireCall()
-	c.HTTP, c.Header = ctx, c.headers
+	c.HTTP, c.Header = ctx, c.buf.headers
 	c.Header.Read(&ctx.Request.Header)
 	return c
 }
@@ -162,24 +115,35 @@ func (c *Call) again() {
 }
 
 func (c *Call) release() {
-	scratch, decision := c.scratch[:0], c.decision
+	decision, entry := c.decision, c.record.entry
+	headers, scratch, decoded, stripe := c.buf.headers, c.buf.scratch[:0], c.buf.decoded[:0], c.buf.stripe
 	decision.Reset()
-	c.entry.Reset()
-	*c = Call{headers: c.headers, scratch: scratch, decoded: c.decoded[:0], decision: decision, entry: c.entry, stripe: c.stripe}
+	entry.Reset()
+	*c = Call{}
+	c.decision, c.record.entry = decision, entry
+	c.buf.headers, c.buf.scratch, c.buf.decoded, c.buf.stripe = headers, scratch, decoded, stripe
 	callPool.Put(c)
 }
 
+// Pattern returns the route's method and pattern for the log. The path is never logged, because it may contain anything.
+func (c *Call) Pattern() string {
+	if c.to.route == nil {
+		return ""
+	}
+	return c.to.route.Method + " " + c.to.route.Pattern
+}
+
 // Param returns the value of the pattern's i-th named segment.
-func (c *Call) Param(i int) string { return c.params[i] }
+func (c *Call) Param(i int) string { return string(c.to.params[i]) }
 
 // use makes the call follow these settings.
 func (c *Call) use(r *routing) { c.routing, c.Settings = r, r.live }
 
 // CloseAfter ends the connection after this answer.
-func (c *Call) CloseAfter() { c.closeAfter = true }
+func (c *Call) CloseAfter() { c.response.closeAfter = true }
 
 // SetProxied marks the answer as an upstream's, so that it gets none of the API's headers for browsers.
-func (c *Call) SetProxied() { c.proxied = true }
+func (c *Call) SetProxied() { c.response.source = sourceUpstream }
 
 // Traced returns a context with the request's span, or nil if the request is not traced. The context may outlive the call.
 func (c *Call) Traced() context.Context { return c.traced }

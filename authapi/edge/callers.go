@@ -5,16 +5,13 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"net/http"
 	"time"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/callers"
 	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
-	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -25,10 +22,10 @@ func fingerprintOf(hash *[sha256.Size]byte) uint64 { return binary.LittleEndian.
 
 // countCaller notes how a call has ended.
 func (c *Call) countCaller(status int, now time.Time) {
-	if status >= http.StatusBadRequest && !c.proxied {
+	if status >= http.StatusBadRequest && !c.response.proxied() {
 		c.countRefusal(status, now)
-	} else if c.Credential != nil && c.edge.callers.Note(c.fingerprint, callers.Admitted, now) {
-		c.edge.callers.Add(callerOf(c.Credential, c.fingerprint), callers.Admitted, now)
+	} else if c.Credential != nil && c.edge.callers.Note(c.verdict.fingerprint, callers.Admitted, now) {
+		c.edge.callers.Add(callerOf(c.Credential, c.verdict.fingerprint), callers.Admitted, now)
 	}
 }
 
@@ -48,27 +45,27 @@ func (c *Call) countRefusal(status int, now time.Time) {
 	if !c.isRefusal(status) {
 		return
 	}
-	e, fingerprint, cause := c.edge, c.fingerprint, c.cause(status)
+	e, fingerprint, cause := c.edge, c.verdict.fingerprint, c.cause(status)
 	if fingerprint != 0 && !e.callers.Note(fingerprint, cause, now) {
 		return
 	}
 	afterStart := now.Sub(e.began) < callers.Lately // later, the table has seen every admission that counts
 	// If a key cannot be read, its caller is only missing from the counts.
 	var key *state.APIKey
-	if c.Credential == nil && c.failedKey == nil {
+	if c.Credential == nil && c.verdict.failedKey == nil {
 		raw := c.likelyCredential()
 		if len(raw) == 0 {
 			return
 		}
 		hash := sha256.Sum256(raw)
 		fingerprint = fingerprintOf(&hash)
-		if fingerprint == c.fingerprint || !e.callers.Note(fingerprint, cause, now) {
+		if fingerprint == c.verdict.fingerprint || !e.callers.Note(fingerprint, cause, now) {
 			return
 		}
 		if afterStart {
 			key, _ = e.state.KeyByHash(hash)
 		}
-	} else if id := c.keyID(); id != "" && afterStart {
+	} else if id := cmp.Or(c.verdict.failedKeyID(), c.Principal.KeyID); id != "" && afterStart {
 		key, _ = e.state.Key(id)
 	}
 	cred := c.Credential
@@ -82,27 +79,19 @@ func (c *Call) countRefusal(status int, now time.Time) {
 	}
 }
 
-// keyID returns the id of the call's API key, even if the key was not accepted, or "".
-func (c *Call) keyID() string {
-	if k := c.failedKey; k != nil && k.Kind == cluster.KindKey {
-		return k.ID
-	}
-	return c.Principal.KeyID
-}
-
 // isRefusal reports whether an error means that Sluice has not let the caller pass.
 func (c *Call) isRefusal(status int) bool {
 	switch {
 	case status == http.StatusServiceUnavailable:
-		return c.fingerprint != 0 // a node that reads no credentials is unready, and the status says that
+		return c.verdict.fingerprint != 0 // a node that reads no credentials is unready, and the status says that
 	case status >= http.StatusInternalServerError: // an upstream or a handler has failed after the admission
 		return false
-	case status == http.StatusMisdirectedRequest, c.tokenExpired: // healthy clients try another node, or renew their tokens
+	case status == http.StatusMisdirectedRequest, c.verdict.tokenExpired: // healthy clients try another node, or renew their tokens
 		return false
-	case c.clientGone, c.waiting, c.unreadable:
+	case c.record.clientGone, c.body.state == bodyAwaited, c.record.unreadable:
 		return false
 	}
-	ignored := c.Credential == nil && c.route != nil && c.route.Auth == AuthNone
+	ignored := c.Credential == nil && c.to.needsNoCredential()
 	return !ignored
 }
 
@@ -112,10 +101,10 @@ func (c *Call) cause(status int) callers.Outcome {
 	switch {
 	case status == http.StatusServiceUnavailable:
 		return callers.Unavailable
-	case c.lacksRoute():
+	case c.to.kind == KindUnrouted, c.verdict.deniedRoute():
 		return callers.NoRoute
 	case c.Credential != nil:
-		if limited && c.denial == nil {
+		if limited && c.verdict.denial == nil {
 			return callers.Limited
 		}
 	case limited, status == http.StatusUnauthorized:
@@ -124,25 +113,18 @@ func (c *Call) cause(status int) callers.Outcome {
 	return callers.Refused
 }
 
-// lacksRoute reports whether no route covers the call, or the request that it describes.
-func (c *Call) lacksRoute() bool {
-	p, denied := errors.AsType[*web.Problem](c.denial)
-	describesNone := denied && p.Code == "no_route"
-	return c.unrouted || describesNone
-}
-
 var basicOnly, _ = route.NewPlaces([]string{"basic"}) // the list is valid
 
 // likelyCredential returns what is most likely the caller's credential, or nil. The settings that named its place may be gone, so it
 // looks at all headers and parameters. The result only selects an entry of the table, and never admits a request.
 func (c *Call) likelyCredential() []byte {
-	if c.onBehalf { // the headers are those of the service
+	if c.to.kind == kindOnBehalf { // the headers are those of the service
 		return nil
 	}
 	own := func(value []byte) bool {
 		return len(value) >= credential.ImportedKeyMin && c.edge.credentials.MeantForSluice(value)
 	}
-	basic, _ := basicOnly.Find(c.Header, nil, false, &c.decoded) // a repeated header has no value
+	basic, _ := basicOnly.Find(c.Header, nil, false, &c.buf.decoded) // a repeated header has no value
 	if own(basic.Value) {
 		return basic.Value
 	}
@@ -157,9 +139,9 @@ func (c *Call) likelyCredential() []byte {
 			other = value
 		}
 	}
-	query := c.describedQuery
-	if !c.described {
-		query = c.HTTP.URI().QueryString()
+	query := c.described.queryOr(&c.HTTP.Request)
+	if c.described.Given && c.to.need.Route == nil {
+		query = nil
 	}
 	for len(query) > 0 {
 		var pair []byte
@@ -168,7 +150,7 @@ func (c *Call) likelyCredential() []byte {
 			return value
 		}
 	}
-	if len(other) == 0 && c.need.Route != nil {
+	if len(other) == 0 && c.to.need.Route != nil {
 		return c.Browser().AccessCookie()
 	}
 	return other

@@ -54,8 +54,10 @@ type Console struct{ *Call }
 func (c *Call) Console() Console { return Console{c} }
 
 // Absent returns the reason why the console is not served on the request's host, or "" if it is.
-func (c Console) Absent() string {
-	cfg, host := &c.edge.cfg.Console, c.HTTP.Request.URI().Host()
+func (c Console) Absent() string { return c.edge.consoleAbsent(c.arrival()) }
+
+func (e *Edge) consoleAbsent(a arrival) string {
+	cfg, host := &e.cfg.Console, a.http.Request.URI().Host()
 	switch {
 	case cfg.Off:
 		return "the console is turned off on this listener (console.public)"
@@ -63,43 +65,37 @@ func (c Console) Absent() string {
 		return ""
 	case cfg.Host != "":
 		return "the console is served only on the host " + cfg.Host + " (console.host)"
-	case cfg.Rival(c.Settings.Routes(), host, c.edge.listedHost(host)) != nil:
+	case cfg.Rival(a.routing.live.Routes(), host, e.listedHost(host)) != nil:
 		return "this host has gateway routes, whose scripts could act as a signed-in user: give the console a host name of its own with console.host"
-	case !c.edge.apiHost(host):
+	case !e.apiHost(host):
 		return "the console is served only on the hosts of the API (api_hosts)"
 	}
 	return ""
 }
 
 // Calls reports whether the console makes the call, so that sessions are kept in its cookies.
-func (c Console) Calls() bool { return c.fromConsole }
+func (c Console) Calls() bool { return c.to.kind == KindConsole }
 
 // claimsConsole reports whether a request says that the console made it.
 func claimsConsole(h *header.Request) bool {
 	return string(h.Get(header.XSessionMode)) == console.Mode
 }
 
-// vet returns a problem unless the console's own page can have made the request. cors.origins do not count.
-func (c Console) vet() *web.Problem {
-	if why := c.Absent(); why != "" {
+// vetConsole returns a problem unless the console's own page can have made the request. cors.origins do not count.
+func (e *Edge) vetConsole(a arrival) *web.Problem {
+	if why := e.consoleAbsent(a); why != "" {
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", why)
 	}
-	site, origin := c.Header.Get(header.SecFetchSite), c.Header.Get(header.Origin)
-	if console.Foreign(string(site), string(origin), string(c.HTTP.Request.Header.Host())) {
+	site, origin := a.header.Get(header.SecFetchSite), a.header.Get(header.Origin)
+	if console.Foreign(string(site), string(origin), string(a.http.Request.Header.Host())) {
 		return web.NewProblem(http.StatusBadRequest, "invalid_request", "only the console's own pages may use its sessions: Origin and Host differ")
 	}
 	return nil
 }
 
-// reads reports whether the request spends from the limit for the console's reads. No check and no configured route does,
-// so that limit admits nothing that an application sells.
-func (c Console) reads() bool {
-	return c.fromConsole && c.route.Auth != AuthNone && (c.route.Method == http.MethodGet || c.route.ConsoleRead)
-}
-
 // CSRF returns the CSRF token in the console's cookie, "" if the browser has no session or another page asks.
 func (c Console) CSRF() string {
-	if c.vet() != nil {
+	if c.edge.vetConsole(c.arrival()) != nil {
 		return ""
 	}
 	return c.Call.Browser().ConsoleCSRFCookie()
@@ -107,7 +103,7 @@ func (c Console) CSRF() string {
 
 // WriteFile answers with a file of the console, which brings its own security headers.
 func (c Console) WriteFile(a console.Answer) {
-	c.page = true
+	c.response.source = sourceConsole
 	c.HTTP.SetStatusCode(a.Status)
 	for name, value := range a.Header {
 		c.HTTP.Response.Header.Set(name, value)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 
-	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/usage/meter"
@@ -23,7 +22,7 @@ func (c *Call) EndingOf(err error) policy.Ending {
 }
 
 func (c *Call) endingOf(p *web.Problem) policy.Ending {
-	signIn := c.route != nil && c.route.Layer == LayerSignIn
+	signIn := c.to.inLayer(LayerSignIn)
 	switch {
 	case p.Status == http.StatusServiceUnavailable:
 		return policy.Ending{Kind: policy.Undone}
@@ -42,9 +41,9 @@ func (c *Call) end(status int) {
 	row, now := meter.Request{Outcome: state.UsageAdmitted}, c.Now
 	c.describeUsage(&row)
 	switch {
-	case c.proxied: // the status is the upstream's, which may have taken long
+	case c.response.proxied(): // the status is the upstream's, which may have taken long
 		now = c.edge.clock()
-	case status == http.StatusTooManyRequests, status == http.StatusPaymentRequired, c.unfunded:
+	case c.verdict.limited(status):
 		row.Outcome = state.UsageRefused
 	case status >= http.StatusBadRequest:
 		row.Outcome = state.UsageFailed
@@ -55,20 +54,20 @@ func (c *Call) end(status int) {
 
 // describeUsage puts the call's sender, route and tag into row. The organization is empty if no customer is billed.
 func (c *Call) describeUsage(row *meter.Request) {
-	if c.fromConsole && c.sent.byCookie() { // an open console would be among the busiest
+	if c.to.kind == KindConsole && c.sent.byCookie() { // an open console would be among the busiest
 		return
 	}
-	row.Who, row.TimeZone, row.Tag = whoIs(c.Principal), c.timeZone(), c.tag
-	if k := c.failedKey; k != nil {
+	row.Who, row.TimeZone, row.Tag = whoIs(c.Principal), c.timeZone(), c.terms.tag
+	if k := c.verdict.failedKey; k != nil {
 		row.Who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
 	} else if c.Credential != nil && c.Principal.Foreign == nil {
 		row.Tenant = uint32(c.Credential.Payer.OrganizationTenant().Customer)
 	}
-	if c.usedKey && row.Subject == c.Principal.KeyID {
+	if c.verdict.usedKey && row.Subject == c.Principal.KeyID {
 		row.Use = meter.Use{At: c.Now, From: c.Client.Addr}
 	}
-	if c.target != nil {
-		row.Route = c.target.Name
+	if c.to.target != nil {
+		row.Route = c.to.target.Name
 	}
 }
 
@@ -97,20 +96,13 @@ func (c *Call) endCheck(service *Call, err error) {
 	case errors.Is(err, policy.ErrMoved), errors.Is(err, policy.ErrWouldWait):
 		return // the check is repeated
 	case errors.Is(err, policy.ErrRefused):
-		status, c.entry.Code = http.StatusTooManyRequests, limitUsedUp.Code
+		status, c.record.entry.Code = http.StatusTooManyRequests, limitUsedUp.Code
 	default:
 		p, _ := web.ProblemOf(err)
-		c.noteFailedKey(p)
-		status, c.entry.Code = p.Status, p.Code
+		c.verdict.noteFailedKey(p)
+		status, c.record.entry.Code = p.Status, p.Code
 	}
 	c.end(status)
-	c.record(status, c.edge.clock())
-	service.checkStatus.Store(int32(status))
-}
-
-// noteFailedKey makes the call count for the key that p turns away, if p names one.
-func (c *Call) noteFailedKey(p *web.Problem) {
-	if k := p.Concern(); k != nil && (k.Kind == cluster.KindKey || k.Why == cluster.WhyOwnerDisabled) {
-		c.failedKey = k
-	}
+	c.endRecord(status, c.edge.clock())
+	service.record.checkStatus.Store(int32(status))
 }

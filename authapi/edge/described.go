@@ -135,7 +135,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places
 	c.id.generate()
 	c.id.takeFromProxy([]byte(d.RequestID))
 	c.Client = e.acceptor.Client(ctx, c.Header)
-	c.asked = d
+	c.described.asked = d
 	if err == nil {
 		err = e.verifyDescribed(c)
 	}
@@ -146,15 +146,15 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places
 	if err != nil {
 		c.fail(err)
 	}
-	return c.places, slices.ContainsFunc(c.Header.Values(header.Authorization), c.WithholdsAuthorization)
+	return c.to.places, slices.ContainsFunc(c.Header.Values(header.Authorization), c.WithholdsAuthorization)
 }
 
 func (e *Edge) verifyDescribed(c *Call) error {
-	c.route = describedRoute
+	c.to.kind, c.to.route = KindCheck, describedRoute
 	if e.blocked(c.Client.Addr, c.Now) {
-		return e.refuseBlocked(c)
+		return c.refuseBlocked()
 	}
-	if !web.PlainHost([]byte(c.asked.Host)) {
+	if !web.PlainHost([]byte(c.described.asked.Host)) {
 		return c.rejectUnread(web.NewProblem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))
 	}
 	return e.verify(c)

@@ -1,6 +1,6 @@
 // Package edge handles every request first. It determines who the caller is, what the request costs, and whether it may continue.
 //
-// Start with dispatch in serve.go. Other packages give their endpoints to [Edge.Mount] as [Route] values, and their
+// Start with serve.go, which lists the stages of a request. Other packages give their endpoints to [Edge.Mount] as [Route] values, and their
 // handlers get a [Call]. The gateway is a [Proxy]. The forward-auth check is in verify.go, and the package browser has
 // CORS and cookies.
 //

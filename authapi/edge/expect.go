@@ -22,12 +22,12 @@ func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 	}
 	if _, envoy := envoyRest(ctx.Request.URI().PathOriginal()); !envoy {
 		c := e.beginCall(ctx)
-		end, n := e.target(c, nil, &c.raw)
+		to := e.match(c.arrival(), nil)
 		c.release()
-		if end == nil && n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil {
+		if to.gatewayRoute() != nil {
 			return e.admit(ctx)
-		} else if end != nil {
-			if r := end.Pick(ctx.Method()); r != nil && r.Layer == LayerReports {
+		} else if to.end != nil {
+			if r := to.end.Pick(ctx.Method()); r != nil && r.Layer == LayerReports {
 				return http.StatusContinue
 			}
 		}
@@ -53,7 +53,7 @@ func (c *waitingCall) Close() error {
 	call.Admission().Finish(policy.Ending{Kind: policy.Failed})
 	call.end(http.StatusBadRequest)
 	call.NoteClientGone()
-	call.record(http.StatusBadRequest, call.edge.clock())
+	call.endRecord(http.StatusBadRequest, call.edge.clock())
 	conn.NoteRecorded(call.HTTP.Conn()) // fasthttp goes on to report the missing body as a request that it could not read
 	return nil
 }
@@ -72,10 +72,10 @@ func (e *Edge) admit(ctx *fasthttp.RequestCtx) (status int) {
 func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
 	c := e.beginCall(ctx)
 	defer c.finish()
-	c.asking = true
+	c.body.state = bodyAnnounced
 	switch err := e.serve(c); {
 	case errors.Is(err, errAdmitted):
-		c.waiting = true
+		c.body.state = bodyAwaited
 		ctx.SetUserValue(admittedKey{}, (*waitingCall)(c))
 	case err != nil:
 		c.fail(err)
@@ -87,7 +87,7 @@ func admitted(ctx *fasthttp.RequestCtx) *Call {
 	c, _ := ctx.UserValue(admittedKey{}).(*waitingCall)
 	if c != nil {
 		ctx.RemoveUserValue(admittedKey{}) // does not call Close
-		c.asking, c.waiting = false, false
+		c.body.resume()
 	}
 	return (*Call)(c)
 }

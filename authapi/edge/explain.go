@@ -85,10 +85,10 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	} else if cred.Role != "" {
 		report.Scopes = set.ScopesOfRole(cred.Role)
 	}
-	c := &Call{edge: e, Settings: set, attempt: attempt{Principal: p, Credential: cred}}
+	who := caller{set, p, cred}
 	for _, matched := range set.Routes() {
 		matched.EachRule(func(methods []string, rule *route.Rule) {
-			err := c.meets(rule)
+			err := who.meets(rule)
 			r := RuleReport{Route: matched.Name, Methods: slices.Clone(methods), Allowed: err == nil}
 			if errors.As(err, &bad) {
 				r.Reason = bad.Detail

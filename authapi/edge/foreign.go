@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"net/http"
 	"net/netip"
 
 	"sluice/authapi/credential"
@@ -26,21 +25,9 @@ func (c *Call) Asker(client netip.Addr) policy.Asker {
 // ignoresForeign reports whether a token of another issuer does not count as a credential of this request. The session cookie holds
 // only this cluster's tokens, and signing in and registering are limited by address.
 func (c *Call) ignoresForeign() bool {
-	return c.sent.byCookie() || c.route != nil && c.route.Auth == AuthNone
+	return c.sent.byCookie() || c.to.needsNoCredential()
 }
 
 func errForeignHere() *web.Problem {
 	return credential.Invalid("only a token of this server is valid here")
-}
-
-// permitForeign is permit for a token of another issuer.
-func (c *Call) permitForeign() error {
-	switch {
-	case c.route.Customers && c.Principal.Owner != "":
-	case !c.route.Foreign:
-		return web.NewProblem(http.StatusForbidden, "forbidden", "a token of another issuer has no account here; use an API key or a token of this server")
-	case !c.has(c.route.Scope):
-		return web.MissingScope(c.route.Scope)
-	}
-	return nil
 }

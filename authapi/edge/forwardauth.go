@@ -55,6 +55,41 @@ type forwardedRequest struct {
 	joined            bool // see route.Request.Joined
 }
 
+// describedRequest is the request that a check describes. It is empty in other calls.
+type describedRequest struct {
+	forwardedRequest
+	asked *Description // set only in a check that did not come over HTTP
+}
+
+// read reads the description of a check in its dialect. Only a trusted proxy can give one.
+func (d *describedRequest) read(in dialect, check *fasthttp.Request, h *header.Request, trusted bool) {
+	switch {
+	case in == dialectDescribed:
+		d.forwardedRequest = newForwardedRequest(d.asked.Method, d.asked.Scheme, d.asked.Host, d.asked.Path)
+	case trusted:
+		d.forwardedRequest = readForwarded(in, check, h)
+	}
+}
+
+// queryOr returns the query of the described request. Without a description, it returns that of own.
+func (d *describedRequest) queryOr(own *fasthttp.Request) []byte {
+	if d.Given {
+		return d.Query
+	}
+	return own.URI().QueryString()
+}
+
+// lineOr returns the method, host and path of the described request. Without a description, it returns those of own.
+func (d *describedRequest) lineOr(own *fasthttp.Request) (method, host, path []byte) {
+	switch {
+	case d.Given:
+		return d.method, d.Host, d.Path
+	case d.asked != nil: // the check was refused before it was read
+		return []byte(d.asked.Method), []byte(d.asked.Host), []byte(d.asked.Path)
+	}
+	return own.Header.Method(), own.Header.Host(), own.URI().PathOriginal()
+}
+
 var (
 	forwardedNames = &route.RequestNames{Method: "X-Forwarded-Method", Host: "X-Forwarded-Host", Path: "X-Forwarded-Uri"}
 	nginxNames     = &route.RequestNames{Method: "X-Original-Method", Host: "X-Original-URL", Path: "X-Original-URL"}

@@ -45,8 +45,8 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 			person = *cred.Names
 		}
 	}
-	c.scratch = c.Client.Addr.AppendTo(c.scratch[:0])
-	h.SetCanonical(headerRealIP, c.scratch)
+	c.buf.scratch = c.Client.Addr.AppendTo(c.buf.scratch[:0])
+	h.SetCanonical(headerRealIP, c.buf.scratch)
 	c.setHeader(h, names.Method, string(p.Method))
 	c.setHeader(h, names.User, user)
 	c.setHeader(h, names.Organization, organization)
@@ -66,14 +66,14 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 			c.setHeader(h, name.Bytes, c.claimOr(claims, name.Bytes, ""))
 		}
 	}
-	c.scratch = c.scratch[:0]
+	c.buf.scratch = c.buf.scratch[:0]
 }
 
 // setHeader sets a header, unless its name is nil.
 func (c *Call) setHeader(h web.HeaderSetter, name []byte, value string) {
 	if name != nil {
-		c.scratch = append(c.scratch[:0], value...)
-		h.SetCanonical(name, c.scratch)
+		c.buf.scratch = append(c.buf.scratch[:0], value...)
+		h.SetCanonical(name, c.buf.scratch)
 	}
 }
 

@@ -9,13 +9,13 @@ import (
 
 // gatherCaller names what a request with a valid credential spends from.
 func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
-	if c.beginsSession() && !cred.Payer.IsSellersOwnKey() { // otherwise each new key or account would bring a new limit
+	if c.to.beginsSession() && !cred.Payer.IsSellersOwnKey() { // otherwise each new key or account would bring a new limit
 		c.gatherNewSession(cost)
 		return
 	}
 	layer := LayerAll
-	if c.route != nil && !c.onBehalf {
-		layer = c.route.Layer
+	if c.to.route != nil && c.to.kind != kindOnBehalf {
+		layer = c.to.route.Layer
 	}
 	switch d := c.decide(); layer {
 	case LayerManaging, LayerRegistration, LayerSignIn, LayerRenewal:
@@ -27,15 +27,10 @@ func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
 	}
 }
 
-// beginsSession reports whether the request is a registration, or a step of a sign-in.
-func (c *Call) beginsSession() bool {
-	return c.route != nil && (c.route.Layer == LayerRegistration || c.route.Layer == LayerSignIn)
-}
-
 // gatherNewSession names the address's limits for such a request. Sign-ins have their own policy, because an office, a school or a
 // mobile carrier is one address.
 func (c *Call) gatherNewSession(cost int64) {
-	if c.route.Layer == LayerSignIn {
+	if c.to.route.Layer == LayerSignIn {
 		c.decide().GatherSignIn(true, cost)
 	} else {
 		c.decide().GatherRegistration(cost)
@@ -54,16 +49,16 @@ func (c *Call) SpendWaived() error {
 
 // gatherAnonymous names what a request without a good credential spends from.
 func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
-	if c.beginsSession() {
+	if c.to.beginsSession() {
 		c.gatherNewSession(cost)
 		return
 	}
-	if c.Console().reads() { // its cookie has expired, and it needs the 401 to renew it
+	if c.to.consoleReads() { // its cookie has expired, and it needs the 401 to renew it
 		c.decide().GatherDocument()
 		return
 	}
-	if c.route != nil {
-		switch c.route.Layer {
+	if c.to.route != nil {
+		switch c.to.route.Layer {
 		case LayerManaging:
 			if id := a.revokedID(c); id != "" {
 				c.decide().GatherRenewal("revoke " + id) // a thief's refreshes must not use this bucket up
@@ -81,7 +76,7 @@ func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 
 // gatherAddress names the anonymous limit and the policies that count the request with it.
 func (c *Call) gatherAddress(open bool, cost int64) {
-	if c.route != nil && c.route.Layer == LayerManaging {
+	if c.to.inLayer(LayerManaging) {
 		c.decide().GatherManagingAddress()
 	} else {
 		c.decide().GatherAddress(open, cost)
@@ -103,7 +98,7 @@ func (a *authenticator) renewedSession(c *Call) string {
 
 // revokedID returns the session or the key whose genuine token a request to /oauth2/revoke names. Otherwise it returns "".
 func (a *authenticator) revokedID(c *Call) string {
-	if !c.route.OAuth || c.route.Auth != AuthNone {
+	if !c.to.route.OAuth || c.to.route.Auth != AuthNone {
 		return ""
 	}
 	form, err := c.DecodeForm()

@@ -120,8 +120,8 @@ func oauthError(p *web.Problem) string {
 
 // speaksOAuth reports whether the request is for an endpoint of OAuth, even with a wrong method or a mistyped last segment.
 func (c *Call) speaksOAuth() bool {
-	if c.route != nil {
-		return c.route.OAuth
+	if c.to.route != nil {
+		return c.to.route.OAuth
 	}
 	return bytes.HasPrefix(c.HTTP.Request.URI().PathOriginal(), []byte("/oauth2/"))
 }

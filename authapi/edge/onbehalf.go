@@ -47,11 +47,11 @@ func (e *Edge) Detached() *Call {
 func (q *Check) described(service *Call) *Call {
 	c := service.edge.acquireCall()
 	c.HTTP, c.Header = service.HTTP, service.Header
-	c.Settings, c.route, c.id = q.Settings, service.route, service.id
+	c.Settings, c.to.route, c.id = q.Settings, service.to.route, service.id
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
-	c.need, c.target, c.tag = q.Need, q.Need.Counted, q.Tag
-	c.fingerprint = fingerprintOf(&q.Hash)
-	c.onBehalf, c.claimedAddr = true, q.Client.IsValid() && !q.Trusted
+	c.to.kind, c.to.need, c.to.target = kindOnBehalf, q.Need, q.Need.Counted
+	c.verdict.fingerprint = fingerprintOf(&q.Hash)
+	c.terms = terms{tag: q.Tag, claimedAddr: q.Client.IsValid() && !q.Trusted}
 	return c
 }
 
@@ -85,8 +85,8 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 // reject charges a failed check to the limits for failures. It returns the failure, or policy.ErrRefused if they are used up.
 func (q *Check) reject(c *Call, service *credential.Entry) error {
 	bad, refused := errors.AsType[*web.Problem](q.Failure)
-	c.tokenExpired = refused && credential.ExpiredToken(bad)
-	if !refused || bad.Status != http.StatusUnauthorized || service == nil || c.tokenExpired {
+	c.verdict.tokenExpired = refused && credential.ExpiredToken(bad)
+	if !refused || bad.Status != http.StatusUnauthorized || service == nil || c.verdict.tokenExpired {
 		return q.Failure
 	}
 	if q.notSought { // the credential may be new, so the client is told the short wait
@@ -94,7 +94,7 @@ func (q *Check) reject(c *Call, service *credential.Entry) error {
 		c.decision.Peek()
 		return policy.ErrRefused
 	}
-	c.noteFailedKey(bad)
+	c.verdict.noteFailedKey(bad)
 	q.gatherFailure(c, service)
 	// If the limiter cannot decide, the credential is still invalid. A 503 would let it through a service that fails open.
 	if err := c.take(); errors.Is(err, policy.ErrRefused) && !pausedKey(bad) || errors.Is(err, policy.ErrMoved) {
@@ -116,22 +116,22 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 	if outside := cred.CheckUse(c.edge.acceptor.Untranslated(q.Client)); outside != nil {
 		return outside
 	}
-	c.Credential, c.Principal, c.noDraw, c.stated = cred, cred.Principal, q.NoDraw, q.Stated
+	c.Credential, c.Principal, c.terms.noDraw, c.terms.stated = cred, cred.Principal, q.NoDraw, q.Stated
 	if !q.Trusted {
-		c.trust = service.Payer.Trust()
+		c.terms.trust = service.Payer.Trust()
 	}
-	if c.denial = q.permit(c); c.denial == nil && q.Hold > 0 {
-		c.hold = q.hold(c, service)
+	if c.verdict.denial = q.permit(c.caller()); c.verdict.denial == nil && q.Hold > 0 {
+		c.terms.hold = q.hold(c, service)
 	}
 	if q.DryRun {
 		c.decide().GatherPayer(&cred.Payer, q.Cost)
-		return cmp.Or(c.decision.DryRun(), c.denial)
+		return cmp.Or(c.decision.DryRun(), c.verdict.denial)
 	}
-	return cmp.Or(c.edge.auth.admit(c, q.Cost), c.denial)
+	return cmp.Or(c.edge.auth.admit(c, q.Cost), c.verdict.denial)
 }
 
-// permit returns why the credential of c may not make the request.
-func (q *Check) permit(c *Call) error {
+// permit returns why the caller may not make the request.
+func (q *Check) permit(c caller) error {
 	if rule := q.Need.Rule; rule != nil {
 		if err := c.meets(rule); err != nil {
 			return err

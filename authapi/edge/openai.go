@@ -15,9 +15,9 @@ import (
 
 // speaksOpenAI reports whether the request is for a gateway route whose problems have OpenAI's member "error".
 func (c *Call) speaksOpenAI() bool {
-	if c.route != nil {
-		r := c.need.Route
-		return r != nil && r.Settings.Errors == route.ErrorsOpenAI && c.route == c.routing.gateways[r].row
+	if c.to.route != nil {
+		r := c.to.need.Route
+		return r != nil && r.Settings.Errors == route.ErrorsOpenAI && c.to.route == c.routing.gateways[r].row
 	}
 	// The request was refused before its route was chosen.
 	host, path := c.HTTP.URI().Host(), c.HTTP.URI().PathOriginal()

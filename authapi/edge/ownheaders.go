@@ -20,12 +20,12 @@ func (o *ownHeaders) Has(name string) bool {
 // Append implements [route.OwnHeaders].
 func (o *ownHeaders) Append(b []byte, name string) []byte {
 	c := (*Call)(o)
-	if c.claimedAddr && web.SameName(headerRealIP, name) { // see policy.Request.Claimed
+	if c.terms.claimedAddr && web.SameName(headerRealIP, name) { // see policy.Request.Claimed
 		b = append(append(b, c.Principal.OrganizationID...), 0)
 	}
-	c.picker = headerPicker{name: name, to: b}
-	c.setIdentity(&c.picker)
-	return c.picker.to
+	c.buf.picker = headerPicker{name: name, to: b}
+	c.setIdentity(&c.buf.picker)
+	return c.buf.picker.to
 }
 
 // headerPicker appends the value of one header, in any spelling, and ignores the others.

@@ -19,27 +19,53 @@ func (c *Call) permit() error {
 			return err
 		}
 	}
-	method := c.Principal.Method
+	return c.caller().permitOwn(c.to.route)
+}
+
+// caller is who makes a request, as far as permissions depend on it.
+type caller struct {
+	settings   *policy.Set
+	principal  *credential.Principal
+	credential *credential.Entry // nil for anonymous
+}
+
+func (c *Call) caller() caller { return caller{c.Settings, c.Principal, c.Credential} }
+
+// permitOwn returns why the caller may not use one of Sluice's own routes.
+func (c caller) permitOwn(r *Route) error {
+	method := c.principal.Method
 	switch {
-	case c.route.Auth == AuthNone:
+	case r.Auth == AuthNone:
 		return nil
 	case method == credential.MethodAnonymous:
 		return web.NoCredential()
-	case c.Principal.Foreign != nil:
-		return c.permitForeign()
-	case c.route.Auth == AuthJWT && method != credential.MethodJWT:
+	case c.principal.Foreign != nil:
+		return c.permitForeign(r)
+	case r.Auth == AuthJWT && method != credential.MethodJWT:
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this needs a signed-in user; an API key cannot do it")
-	case c.route.Auth == AuthKey && method != credential.MethodAPIKey:
+	case r.Auth == AuthKey && method != credential.MethodAPIKey:
 		return web.NewProblem(http.StatusForbidden, "forbidden", "this needs an API key")
-	case method == credential.MethodAPIKey && c.route.Scope != "" && !state.ScopeAllows(c.Principal.Scopes, c.route.Scope):
-		return web.MissingScope(c.route.Scope)
+	case method == credential.MethodAPIKey && r.Scope != "" && !state.ScopeAllows(c.principal.Scopes, r.Scope):
+		return web.MissingScope(r.Scope)
+	}
+	return nil
+}
+
+// permitForeign is permitOwn for a token of another issuer.
+func (c caller) permitForeign(r *Route) error {
+	switch {
+	case r.Customers && c.principal.Owner != "":
+	case !r.Foreign:
+		return web.NewProblem(http.StatusForbidden, "forbidden", "a token of another issuer has no account here; use an API key or a token of this server")
+	case !c.has(r.Scope):
+		return web.MissingScope(r.Scope)
 	}
 	return nil
 }
 
 // permitRule checks what a configured route's rule needs. A key needs all of the rule's scopes, a user the role that
 // gives them.
-func (c *Call) permitRule(r *route.Rule) error {
+func (c caller) permitRule(r *route.Rule) error {
 	if err := c.meets(r); err != nil || r.Other == nil {
 		return err
 	}
@@ -51,24 +77,24 @@ func (c *Call) permitRule(r *route.Rule) error {
 }
 
 // meets is permitRule for the rule of one reading of the path.
-func (c *Call) meets(r *route.Rule) error {
+func (c caller) meets(r *route.Rule) error {
 	if r.Never {
 		return route.Unclear("no_route", "no rule allows this method").CausedBy(r.Setting)
 	}
-	if c.Principal.Method == credential.MethodAnonymous {
+	if c.principal.Method == credential.MethodAnonymous {
 		if r.Anonymous {
 			return nil
 		}
 		return web.NoCredential()
 	}
-	if payer := &c.Credential.Payer; !r.AdmitsPlan(payer.Plan()) {
+	if payer := &c.credential.Payer; !r.AdmitsPlan(payer.Plan()) {
 		return web.NewProblem(http.StatusForbidden, "forbidden",
 			"the credential's plan ("+payer.Plan()+") does not include this request; ask the provider of this API for one that does").
 			CausedBy(r.Setting)
 	}
 	switch {
-	case r.AdmitsEnvironment(cmp.Or(c.Principal.Environment, credential.EnvLive)):
-	case c.Principal.IsTest():
+	case r.AdmitsEnvironment(cmp.Or(c.principal.Environment, credential.EnvLive)):
+	case c.principal.IsTest():
 		return web.NewProblem(http.StatusForbidden, "forbidden", "a test key cannot make this request; use a live key").CausedBy(r.Setting)
 	default:
 		return web.NewProblem(http.StatusForbidden, "forbidden", "only a test key can make this request").CausedBy(r.Setting)
@@ -83,18 +109,18 @@ func (c *Call) meets(r *route.Rule) error {
 
 // has reports whether the credential gives a scope: a key by its scopes, a user by the role in the organization that the
 // token speaks for.
-func (c *Call) has(scope string) bool {
-	if t := c.Principal.Foreign; t != nil {
-		return c.Settings.ForeignAllows(t.Scopes, scope)
+func (c caller) has(scope string) bool {
+	if t := c.principal.Foreign; t != nil {
+		return c.settings.ForeignAllows(t.Scopes, scope)
 	}
-	if c.Settings.ForeignScope(scope) { // anybody who registers has "*"
+	if c.settings.ForeignScope(scope) { // anybody who registers has "*"
 		return false
 	}
-	switch c.Principal.Method {
+	switch c.principal.Method {
 	case credential.MethodAPIKey:
-		return state.ScopeAllows(c.Principal.Scopes, scope)
+		return state.ScopeAllows(c.principal.Scopes, scope)
 	case credential.MethodJWT:
-		return c.Credential != nil && policy.RoleAllows(c.Credential.Role, scope)
+		return c.credential != nil && policy.RoleAllows(c.credential.Role, scope)
 	}
 	return false
 }

@@ -37,13 +37,13 @@ func (r *Route) checkQuery(uri *fasthttp.URI) error {
 
 // cursors names the list that c asks for: the endpoint, whose list it is, and the filters.
 func (c *Call) cursors() web.Cursors {
-	of := c.params[0]
+	of := c.Param(0)
 	if of == "" {
 		if of = c.Query("organization_id"); of == "" {
 			of = c.Principal.OrganizationID
 		}
 	}
-	return web.NewCursors(c.edge.state.Level(), c.route.Pattern, of, c.route.Query, c.Query)
+	return web.NewCursors(c.edge.state.Level(), c.to.route.Pattern, of, c.to.route.Query, c.Query)
 }
 
 // PageArgs reads ?limit= and ?cursor=. The cursor is what WritePage was given as next, "" for the first page.

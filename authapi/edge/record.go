@@ -1,12 +1,15 @@
 package edge
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
 
-	"sluice/authapi/cluster"
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
@@ -19,115 +22,99 @@ import (
 
 // This file makes the record of a request, at its end. The Call collects in its entry what only a handler or the gateway knows.
 
-// RequestLog returns the records of the latest requests.
-func (e *Edge) RequestLog() *requestlog.Log { return e.records }
+// record is the record of a request, while the request runs.
+type record struct {
+	entry       *requestlog.Entry // reused with the call
+	open        *OpenRecord       // nil unless the response goes on after the handler
+	checkStatus atomic.Int32      // in the last record of a check that the call carries, or 0; checks may overlap
+	unreadable  bool              // the request could not be parsed
+	settles     bool              // entry has the customer and the costs of a hold
+	clientGone  bool
+}
 
-// Entry returns the request's record, for a handler that knows of an upstream, a refusal or a cost that the call does not see.
-func (c *Call) Entry() *requestlog.Entry { return c.entry }
-
-// hasRecord reports whether a call that is answered with this status gets a record of its own.
-func (c *Call) hasRecord(status int) bool {
-	if c.route != nil && c.route.Layer == LayerNone {
-		return false // a health probe
-	}
-	if c.unreadable && conn.Recorded(c.HTTP.Conn()) {
+// wanted reports whether a request on this connection that gets this status has a record of its own.
+func (r *record) wanted(ctx *fasthttp.RequestCtx, status int) bool {
+	if r.unreadable && conn.Recorded(ctx.Conn()) {
 		return false // it is the body of a request that has its record; see waitingCall.Close
 	}
 	// The checks of a service have their records. They stand for its call, unless that has failed for another reason.
-	checked := int(c.checkStatus.Load())
+	checked := int(r.checkStatus.Load())
 	failsOtherwise := status >= http.StatusBadRequest && status != checked
 	return checked == 0 || failsOtherwise
 }
 
-// record ends the record of a call that is answered with this status. Call it after end, when the charges are final.
-func (c *Call) record(status int, now time.Time) {
-	if !c.hasRecord(status) {
+// noteCaller notes whose credential the request had, even if the key was not accepted.
+func (r *record) noteCaller(p *credential.Principal, v *verdict) {
+	if r.settles {
 		return
 	}
-	entry := c.entry
+	entry := r.entry
+	entry.KeyID, entry.UserID, entry.OrganizationID, entry.Owner = cmp.Or(v.failedKeyID(), p.KeyID), p.UserID, p.OrganizationID, p.Owner
+	if p.Foreign != nil {
+		entry.UserID = p.Foreign.Subject
+	}
+	if k := v.failedKey; k != nil {
+		entry.OrganizationID, entry.Owner = k.Organization, k.Owner
+	}
+}
+
+// noteRefusal notes the limits and guards that have refused the request.
+func (r *record) noteRefusal(d *policy.Decision, v *verdict) {
+	if !v.limited(r.entry.Status) {
+		return // after another error, the decision only says what the headers show
+	}
+	for i := range d.Len() {
+		if name, _, outcome := d.At(i); outcome == limiter.Refused {
+			r.entry.Refuse(name)
+		}
+	}
+	if v.guarded != nil {
+		for _, b := range v.guarded.buckets {
+			r.entry.Refuse(b.Policy)
+		}
+	}
+}
+
+// RequestLog returns the records of the latest requests.
+func (e *Edge) RequestLog() *requestlog.Log { return e.records }
+
+// Entry returns the request's record, for a handler that knows of an upstream, a refusal or a cost that the call does not see.
+func (c *Call) Entry() *requestlog.Entry { return c.record.entry }
+
+// endRecord ends the record of a call that is answered with this status. Call it after end, when the charges are final.
+func (c *Call) endRecord(status int, now time.Time) {
+	if c.to.isProbe() || !c.record.wanted(c.HTTP, status) {
+		return
+	}
+	entry := c.record.entry
 	entry.Began, entry.ID, entry.Client, entry.Status = c.Now, c.id.bytes(), c.Client.Addr, status
-	c.recordRequest()
-	c.recordCaller()
-	c.recordRefusal()
-	if c.clientGone {
+	if !c.record.unreadable {
+		entry.Method, entry.Host, entry.Path = c.described.lineOr(&c.HTTP.Request)
+	}
+	if c.to.target != nil {
+		entry.Route = c.to.target.Name
+	}
+	c.record.noteCaller(c.Principal, &c.verdict)
+	c.record.noteRefusal(c.decision, &c.verdict)
+	if c.record.clientGone {
 		entry.Status, entry.Code, entry.Bytes = requestlog.StatusClientClosed, requestlog.ClientClosed, 0
 	}
-	if c.openRecord != nil {
-		c.openRecord.take(c)
+	if c.record.open != nil {
+		c.record.open.take(c)
 		return
 	}
 	entry.Ended = now
-	if !c.settles {
+	if !c.record.settles {
 		entry.Costs = c.Admission().AppendCosts(entry.Costs)
 	}
 	c.edge.warnOfCosts(entry)
 	c.edge.records.Add(entry)
 }
 
-// recordAnswer is record for a call whose answer is written next.
-func (c *Call) recordAnswer(now time.Time) {
-	answer := &c.HTTP.Response
-	if !answer.IsBodyStream() && !c.HTTP.IsHead() && c.asked == nil {
-		c.entry.Bytes = int64(len(answer.Body()))
-	}
-	c.record(answer.StatusCode(), now)
-}
-
-// recordRequest notes what was asked for. For a check, that is the request which the proxy describes.
-func (c *Call) recordRequest() {
-	entry, request := c.entry, &c.HTTP.Request
-	switch {
-	case c.unreadable, c.described:
-	case c.asked != nil:
-		entry.Method, entry.Host, entry.Path = []byte(c.asked.Method), []byte(c.asked.Host), []byte(c.asked.Path)
-	default:
-		entry.Method, entry.Host, entry.Path = request.Header.Method(), request.Header.Host(), request.URI().PathOriginal()
-	}
-	if c.target != nil {
-		entry.Route = c.target.Name
-	}
-}
-
-// recordCaller notes whose credential the request had, even if the key was not accepted.
-func (c *Call) recordCaller() {
-	entry, p := c.entry, c.Principal
-	if c.settles {
-		return
-	}
-	entry.KeyID, entry.UserID, entry.OrganizationID, entry.Owner = p.KeyID, p.UserID, p.OrganizationID, p.Owner
-	if p.Foreign != nil {
-		entry.UserID = p.Foreign.Subject
-	}
-	if k := c.failedKey; k != nil {
-		entry.OrganizationID, entry.Owner = k.Organization, k.Owner
-		if k.Kind == cluster.KindKey {
-			entry.KeyID = k.ID
-		}
-	}
-}
-
-// recordRefusal notes the limits and guards that have refused the request.
-func (c *Call) recordRefusal() {
-	limited := c.entry.Status == http.StatusTooManyRequests || c.entry.Status == http.StatusPaymentRequired || c.unfunded
-	if !limited {
-		return // after another error, a verdict only says what the headers show
-	}
-	for i := range c.decision.Len() {
-		if name, _, outcome := c.decision.At(i); outcome == limiter.Refused {
-			c.entry.Refuse(name)
-		}
-	}
-	if c.guarded != nil {
-		for _, b := range c.guarded.buckets {
-			c.entry.Refuse(b.Policy)
-		}
-	}
-}
-
 // RecordSettlement makes the call's record that of the customer whose hold it has settled, so that the cost is found with the customer.
 func (c *Call) RecordSettlement(held *meter.Held, cost int64) {
-	c.settles = true
-	entry := c.entry
+	c.record.settles = true
+	entry := c.record.entry
 	entry.OrganizationID, entry.Owner, entry.Route = held.Organization, held.Owner, held.Route
 	if strings.HasPrefix(held.Subject, web.IDKey+"_") {
 		entry.KeyID = held.Subject
@@ -144,7 +131,7 @@ func (c *Call) RecordSettlement(held *meter.Held, cost int64) {
 }
 
 // NoteClientGone says that the client has left, so that it will not read the answer.
-func (c *Call) NoteClientGone() { c.clientGone = true }
+func (c *Call) NoteClientGone() { c.record.clientGone = true }
 
 // OpenRecord is the record of a request whose answer goes on after its handler. The record is added when both have ended.
 type OpenRecord struct {
@@ -168,14 +155,14 @@ type Transfer struct {
 
 // KeepRecordOpen makes the record wait for the end of the answer. The caller must call End once.
 func (c *Call) KeepRecordOpen() *OpenRecord {
-	c.openRecord = &OpenRecord{edge: c.edge}
-	c.openRecord.running.Store(2)
-	return c.openRecord
+	c.record.open = &OpenRecord{edge: c.edge}
+	c.record.open.running.Store(2)
+	return c.record.open
 }
 
 // take keeps what the call knows, because the call is reused.
 func (r *OpenRecord) take(c *Call) {
-	r.entry, r.note = c.entry.Clone(), c.RefusalNote()
+	r.entry, r.note = c.record.entry.Clone(), c.RefusalNote()
 	if a := c.Admission(); a.Kept() {
 		r.admission = a
 	} else {
@@ -221,7 +208,7 @@ func (e *Edge) RecordCall(path []byte, began time.Time, fill func(entry *request
 	c := e.acquireCall()
 	defer c.release()
 	c.id.generate()
-	c.entry.Began, c.entry.Ended, c.entry.ID, c.entry.Path = began, c.Now, c.id.bytes(), path
-	fill(c.entry)
-	e.records.Add(c.entry)
+	c.record.entry.Began, c.record.entry.Ended, c.record.entry.ID, c.record.entry.Path = began, c.Now, c.id.bytes(), path
+	fill(c.record.entry)
+	e.records.Add(c.record.entry)
 }

@@ -20,7 +20,7 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 	status := p.Status
 	c.blameRefusal(p)
 	note := c.RefusalNote()
-	note.Status, note.Code, note.Detail, note.Failed, note.Setting = status, p.Code, p.Detail, p.Concern(), c.entry.Setting
+	note.Status, note.Code, note.Detail, note.Failed, note.Setting = status, p.Code, p.Detail, p.Concern(), c.record.entry.Setting
 	if status == http.StatusTooManyRequests || status == http.StatusPaymentRequired {
 		note.Detail = cmp.Or(note.Detail, c.decision.Trouble())
 		for i := range c.decision.Len() {
@@ -30,7 +30,7 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 			}
 		}
 	}
-	if g := c.guarded; g != nil {
+	if g := c.verdict.guarded; g != nil {
 		if g.user != nil && c.Principal.Method == credential.MethodAnonymous { // another caller must not learn who has the name
 			note.Principal.UserID, note.Principal.OrganizationID = g.user.ID, g.user.PersonalOrg
 		}
@@ -56,7 +56,7 @@ func (c *Call) Guard(a *policy.Attempt, user *state.User) error {
 	defer cancel()
 	err := c.Settings.Guard(ctx, a)
 	if err != nil {
-		c.guarded = &guardRefusal{a.Refused, user}
+		c.verdict.guarded = &guardRefusal{a.Refused, user}
 	}
 	return err
 }
@@ -67,10 +67,10 @@ func (c *Call) RefusalNote() refusal.Note {
 	note.IPv6Prefix = c.Settings.IPv6Prefix()
 	note.Principal.Scopes = nil // they belong to the call
 	switch {
-	case c.target != nil:
-		note.Method, note.Pattern = "route", c.target.Name
-	case c.route != nil:
-		note.Method, note.Pattern = c.route.Method, c.route.Pattern
+	case c.to.target != nil:
+		note.Method, note.Pattern = "route", c.to.target.Name
+	case c.to.route != nil:
+		note.Method, note.Pattern = c.to.route.Method, c.to.route.Pattern
 	}
 	return note
 }

@@ -26,7 +26,7 @@ func (c *Call) OpenReport() *Report {
 	if r.body == nil {
 		r.body = bytes.NewReader(c.HTTP.Request.Body())
 	}
-	c.closeAfter = true // until the body has been read to its end
+	c.response.closeAfter = true // until the body has been read to its end
 	r.refused = r.take()
 	return r
 }
@@ -68,7 +68,7 @@ func (r *Report) Read(p []byte) (int, error) {
 	r.read += n
 	switch {
 	case errors.Is(err, io.EOF):
-		r.call.closeAfter = false
+		r.call.response.closeAfter = false
 	case err != nil:
 		err = brokenBody(err)
 	}

@@ -44,11 +44,11 @@ func (e *Edge) CredentialCache() CacheCount {
 // count counts a call that has its answer. A check that came over another protocol is counted there.
 func (e *Edge) count(c *Call, now time.Time) {
 	stats := e.requests.Unrouted
-	if c.route != nil {
-		stats = c.route.stats
+	if c.to.route != nil {
+		stats = c.to.route.stats
 	}
 	if stats != nil {
-		e.requests.Add(stats, c.stripe, c.HTTP.Response.StatusCode(), now.Sub(c.Now))
+		e.requests.Add(stats, c.buf.stripe, c.HTTP.Response.StatusCode(), now.Sub(c.Now))
 	}
 }
 

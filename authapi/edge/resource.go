@@ -67,13 +67,13 @@ func handleResource(c *Call) error {
 // issuer could pass.
 func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 	challenged := p.Status == http.StatusUnauthorized || p.Challenge != ""
-	if !challenged || c.route == nil || c.route.Auth != AuthRule && !c.route.Foreign ||
+	if !challenged || c.to.route == nil || c.to.route.Auth != AuthRule && !c.to.route.Foreign ||
 		len(e.credentials.Issuers().URLs()) == 0 {
 		return
 	}
 	d := forwardedRequest{Path: c.HTTP.Request.URI().PathOriginal()}
-	if c.route.verify != 0 {
-		d = c.describe()
+	if c.to.route.verify != 0 {
+		d = c.described.forwardedRequest
 	}
 	scheme, host := e.calledOrigin(c, &d)
 	if host == "" {

@@ -52,7 +52,7 @@ func (s *sentCredential) byCookie() bool { return s.origin == fromCookie }
 // and schemes that the route leaves to the application are ignored. After a problem, sent has what was read until then.
 func (a *authenticator) readCredential(c *Call) (sent sentCredential, bad *web.Problem) {
 	bad = a.readUsualHeaders(c, &sent)
-	if bad == nil && c.places != nil {
+	if bad == nil && c.to.places != nil {
 		bad = a.readNamedPlaces(c, &sent)
 	}
 	if bad == nil {
@@ -82,14 +82,14 @@ func (a *authenticator) readCredential(c *Call) (sent sentCredential, bad *web.P
 
 // readUsualHeaders reads X-API-Key and Authorization.
 func (a *authenticator) readUsualHeaders(c *Call, s *sentCredential) *web.Problem {
-	if lines := c.Header.Values(header.XAPIKey); len(lines) > 0 && c.places.APIKey() {
+	if lines := c.Header.Values(header.XAPIKey); len(lines) > 0 && c.to.places.APIKey() {
 		if len(lines) > 1 {
 			return web.DuplicateHeader("X-API-Key")
 		}
 		s.text, s.asKey = lines[0], true
 	}
 	lines := c.Header.Values(header.Authorization)
-	if len(lines) == 0 || !c.places.Authorization() || c.places.ListsScheme(lines[0]) {
+	if len(lines) == 0 || !c.to.places.Authorization() || c.to.places.ListsScheme(lines[0]) {
 		return nil
 	}
 	if len(lines) > 1 {
@@ -99,7 +99,7 @@ func (a *authenticator) readUsualHeaders(c *Call, s *sentCredential) *web.Proble
 		s.text, s.asKey = nil, false // programs send an empty X-API-Key if they have no key
 	}
 	token, ok := web.Bearer(lines[0])
-	if !ok && c.route != nil && c.route.OAuth {
+	if !ok && c.to.route != nil && c.to.route.OAuth {
 		token, ok = s.client.Basic(a.credentials, lines[0])
 	}
 	switch {
@@ -120,18 +120,15 @@ func (s *sentCredential) addCopy(text []byte) {
 // readNamedPlaces adds the schemes, headers and parameters that the route names. A value that is neither a JWT nor comes after
 // Bearer is meant as a key.
 func (a *authenticator) readNamedPlaces(c *Call, s *sentCredential) *web.Problem {
-	query := c.HTTP.URI().QueryString()
-	if c.route.verify != 0 {
-		query = c.describedQuery
-	}
-	shared := a.isApplications(c.places.Shared(c.Header), s.text)
+	query := c.described.queryOr(&c.HTTP.Request)
+	shared := a.isApplications(c.to.places.Shared(c.Header), s.text)
 	switch {
-	case c.places.Repeats(c.Header, s.text, &c.decoded):
+	case c.to.places.Repeats(c.Header, s.text, &c.buf.decoded):
 		s.authorization = authorizationRepeatsKey
 	case shared:
 		s.authorization = authorizationOfApplication
 	}
-	switch named, bad := c.places.Find(c.Header, query, shared, &c.decoded); {
+	switch named, bad := c.to.places.Find(c.Header, query, shared, &c.buf.decoded); {
 	case bad != nil:
 		return bad
 	case named.NotBase64:
@@ -158,10 +155,10 @@ func (a *authenticator) readNamedPlaces(c *Call, s *sentCredential) *web.Problem
 func (a *authenticator) readSubprotocolOrForm(c *Call, s *sentCredential) (bad *web.Problem) {
 	var text []byte
 	switch {
-	case c.route == nil:
-	case c.route.Auth == AuthRule:
+	case c.to.route == nil:
+	case c.to.route.Auth == AuthRule:
 		text, bad = subprotocolCredential(c.Header)
-	case c.route.OAuth:
+	case c.to.route.OAuth:
 		text, bad = a.formCredential(c, &s.client, s.text == nil)
 	}
 	if bad != nil || text == nil {
@@ -183,7 +180,7 @@ func (a *authenticator) isApplications(value, key []byte) bool {
 // WithholdsAuthorization reports whether a line of Authorization has a credential for Sluice, at a route that lists schemes.
 func (c *Call) WithholdsAuthorization(line []byte) bool {
 	if c.sent.authorization == authorizationByScheme {
-		return c.places.ListsScheme(line)
+		return c.to.places.ListsScheme(line)
 	}
 	return c.sent.authorization == authorizationRepeatsKey
 }
@@ -195,7 +192,7 @@ func (a *authenticator) mereName(c *Call, name []byte) bool {
 		return false
 	}
 	hash := sha256.Sum256(name)
-	return a.credentials.Remembered(&c.key, &hash, c.Settings, c.Now) == nil && !a.credentials.MeantAsKey(name)
+	return a.credentials.Remembered(&c.buf.key, &hash, c.Settings, c.Now) == nil && !a.credentials.MeantAsKey(name)
 }
 
 // looksLikeToken reports whether a credential has the form of a JWT. One that is in X-API-Key and in another place, too, is a

@@ -28,7 +28,7 @@ func (a *authenticator) sentSession(c *Call) string {
 
 // signsOutByCookie reports whether the request ends a session, and has a genuine refresh cookie.
 func (a *authenticator) signsOutByCookie(c *Call) bool {
-	return c.route != nil && c.route.EndsSession && a.sessionOf(c.Browser().RefreshCookie()) != ""
+	return c.to.route != nil && c.to.route.EndsSession && a.sessionOf(c.Browser().RefreshCookie()) != ""
 }
 
 // sessionOf returns the session of a refresh token, or "" if this cluster did not make the token.

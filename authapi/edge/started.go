@@ -57,7 +57,7 @@ func (e *Edge) holdUntilStart(c *Call) error {
 		return nil
 	}
 	err := e.AwaitStart()
-	c.closeAfter = c.closeAfter || e.conns.Stopped()
+	c.response.closeAfter = c.response.closeAfter || e.conns.Stopped()
 	c.Now = e.clock()
 	c.use(e.routing.Load())
 	return err
@@ -68,9 +68,8 @@ func (e *Edge) isProbe(c *Call) bool {
 	if string(path) != "/" {
 		return e.ping(path) != nil
 	}
-	_, n := e.target(c, c.forwardedHost(), new([maxParams][]byte))
-	toGateway := n.Bad == nil && n.Route != nil && n.Route.Upstreams != nil
-	return c.HTTP.IsOptions() && !toGateway
+	to := e.match(c.arrival(), c.forwardedHost())
+	return c.HTTP.IsOptions() && to.gatewayRoute() == nil
 }
 
 // retryOffer returns the value of X-Forwarded-Retry, if a trusted proxy has sent it.

@@ -18,8 +18,8 @@ const healthPath = "/api/v1/health"
 
 // target finds what a request is for: an endpoint of the API, a configured route, or neither. told is the host that an upstream
 // gets in X-Forwarded-Host.
-func (e *Edge) target(c *Call, told []byte, params *[maxParams][]byte) (end *endpoint, n route.Requirement) {
-	set, ctx := c.Settings, c.HTTP
+func (e *Edge) target(a arrival, told []byte, params *[maxParams][]byte) (end *endpoint, n route.Requirement) {
+	set, ctx := a.routing.live, a.http
 	uri := ctx.Request.URI()
 	path := uri.PathOriginal()
 	plain := web.PlainEscapes(path)
@@ -44,7 +44,7 @@ func (e *Edge) target(c *Call, told []byte, params *[maxParams][]byte) (end *end
 	}
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = set.Match(&route.Request{
-		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: c.Header, Own: e,
+		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: a.header, Own: e,
 		Names: route.SentNames, HasBody: length > 0 || length == -1,
 	})
 	if r := n.Route; r != nil && r.Upstreams != nil {
@@ -67,6 +67,12 @@ func (e *Edge) target(c *Call, told []byte, params *[maxParams][]byte) (end *end
 		end = e.endpoint(&e.yielding, uri.Host(), plain, params)
 	}
 	return end, n
+}
+
+// match returns a destination that has only the results of target.
+func (e *Edge) match(a arrival, told []byte) (to destination) {
+	to.end, to.need = e.target(a, told, &to.params)
+	return to
 }
 
 // belowOwnPrefix reports whether a path is Sluice's on this host, even if it has no endpoint.

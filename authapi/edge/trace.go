@@ -27,11 +27,11 @@ func (c *Call) endSpan() {
 		return
 	}
 	route, method := "none", MethodName(c.HTTP.Method())
-	if c.route != nil {
-		route = c.route.Pattern
+	if c.to.route != nil {
+		route = c.to.route.Pattern
 	}
-	if c.target != nil && c.route != nil && c.route.verify == 0 {
-		route = c.target.Name
+	if c.to.target != nil && c.to.route != nil && c.to.route.verify == 0 {
+		route = c.to.target.Name
 	}
 	status := c.HTTP.Response.StatusCode()
 	span.SetName(method + " " + route)
@@ -39,8 +39,8 @@ func (c *Call) endSpan() {
 		attribute.String("http.request.method", method), attribute.String("http.route", route), attribute.Int("http.response.status_code", status),
 		attribute.String("sluice.auth.method", string(c.Principal.Method)), attribute.String("sluice.request_id", string(c.id.bytes())),
 	)
-	if c.target != nil {
-		span.SetAttributes(attribute.String("sluice.route", c.target.Name))
+	if c.to.target != nil {
+		span.SetAttributes(attribute.String("sluice.route", c.to.target.Name))
 	}
 	if d := c.decision; d.Charged() {
 		traceDecision(span, d)

@@ -66,15 +66,15 @@ func (e *Edge) needsRoute(c *Call) bool {
 
 // lacksPath reports whether a check has to match a route, and d has no path for that.
 func (e *Edge) lacksPath(c *Call, d *forwardedRequest) bool {
-	if d.twice != "" || c.route.verify == dialectDescribed || !e.needsRoute(c) {
+	if d.twice != "" || c.to.route.verify == dialectDescribed || !e.needsRoute(c) {
 		return false
 	}
 	if len(d.Path) > 0 {
 		// A balancer before the node may have replaced the proxy's header. One route's rules would then apply to all paths.
-		return c.route.verify == dialectNginx && namesItself(c)
+		return c.to.route.verify == dialectNginx && namesItself(c)
 	}
 	// Programs call the plain endpoint without a description, to check only a credential.
-	return c.route.verify != dialectForwarded || d.Given || namesPath(c)
+	return c.to.route.verify != dialectForwarded || d.Given || namesPath(c)
 }
 
 // mayHidePath reports whether a check has no description, but an X-Original-URL that namesPath ignores. A proxy may have written
@@ -90,7 +90,7 @@ func (e *Edge) refusePathless(c *Call) *web.Problem {
 	switch {
 	case !c.Client.Trusted:
 		mistake, cause = mistakeUntrusted, web.NewSetting("trusted_proxies", e.cfg.HTTP.TrustedProxies)
-	case c.route.verify == dialectNginx:
+	case c.to.route.verify == dialectNginx:
 		mistake = mistakeNoOriginalURL
 	}
 	if e.proxyMistakes[mistake].Note(c.Now) {

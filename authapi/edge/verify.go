@@ -20,88 +20,92 @@ func VerifyRoutes() []Route {
 	}
 }
 
-// describe reads the description in the route's dialect. Only trusted proxies can give one.
-func (c *Call) describe() forwardedRequest {
-	switch a := c.asked; {
-	case c.route.verify == dialectDescribed:
-		return newForwardedRequest(a.Method, a.Scheme, a.Host, a.Path)
-	case c.Client.Trusted:
-		return readForwarded(c.route.verify, &c.HTTP.Request, c.Header)
-	}
-	return forwardedRequest{}
-}
-
 // verify runs a forward-auth check.
 func (e *Edge) verify(c *Call) error {
-	d := c.describe()
-	if d.Given {
-		c.entry.Method, c.entry.Host, c.entry.Path, c.described = d.method, d.Host, d.Path, true
-	}
-	var n route.Requirement
+	c.described.read(c.to.route.verify, &c.HTTP.Request, c.Header, c.Client.Trusted)
+	d := &c.described.forwardedRequest
+	var n route.Requirement // without a description, the check is of the credential and the query alone
 	switch {
-	case e.lacksPath(c, &d):
+	case e.lacksPath(c, d):
 		n.Bad = e.refusePathless(c)
 	case d.Given:
 		n = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow)
-		c.target = n.Counted
-		if n.Route != nil {
-			c.places, c.describedQuery = n.Route.Places, d.Query
-		}
 	}
-	c.need = n
-	if n.Rule == route.PreflightRule {
+	c.to.enterDescribed(n)
+	if n.Rule == route.PreflightRule { // browsers send it without a credential, and the application answers it
 		if err := c.takePreflight(); err != nil {
 			return err
 		}
-		return c.route.Handle(c)
+		return c.to.route.Handle(c)
 	}
-	cost := int64(1)
-	if n.Rule != nil {
-		cost, c.open = n.Rule.Cost, n.Rule.Anonymous
+	var query checkQuery
+	if c.to.route.verify != dialectEnvoy { // Envoy sends the client's query
+		query.args = c.HTTP.QueryArgs()
 	}
-	// The operator can tighten the rules in the check's query. Envoy sends the client's query, so that one is ignored.
-	var args *fasthttp.Args
-	if c.route.verify != dialectEnvoy {
-		args = c.HTTP.QueryArgs()
-		if asked, err := fasthttp.ParseUint(args.Peek("cost")); err == nil && int64(asked) > cost {
-			cost = min(int64(asked), policy.MaxCost)
-			c.stated = cost // it raises fixed prices too
-		}
+	cost := c.to.cost()
+	if asked := query.cost(); asked > cost {
+		cost = min(asked, policy.MaxCost)
+		c.terms.stated = cost // it raises fixed prices too
 	}
-	refuseAnonymous := args != nil && (string(args.Peek("anonymous")) == "deny" || args.Has("scope"))
-	refuseAnonymous = refuseAnonymous || e.mayHidePath(c, &d)
-	c.open = c.open && !refuseAnonymous
-	if err := e.auth.authenticate(c, cost, func() error { return c.permitDescribed(d.Host, args, refuseAnonymous) }); err != nil {
+	refuseAnonymous := query.refusesAnonymous() || e.mayHidePath(c, d)
+	c.to.open = c.to.open && !refuseAnonymous
+	if err := e.auth.authenticate(c, cost, func() error { return c.permitDescribed(query, refuseAnonymous) }); err != nil {
 		return err
 	}
-	return c.route.Handle(c)
+	return c.to.route.Handle(c)
 }
 
-// permitDescribed returns why the request that a check describes may not pass. args is the check's query, or nil.
-func (c *Call) permitDescribed(host []byte, args *fasthttp.Args, refuseAnonymous bool) error {
-	n := &c.need
+// checkQuery is the query of a check, in which an operator can tighten the rules. The zero value tightens nothing.
+type checkQuery struct{ args *fasthttp.Args }
+
+// cost returns the cost that the query states, or 0.
+func (q checkQuery) cost() int64 {
+	if q.args == nil {
+		return 0
+	}
+	asked, err := fasthttp.ParseUint(q.args.Peek("cost"))
+	if err != nil {
+		return 0
+	}
+	return int64(asked)
+}
+
+// refusesAnonymous reports whether the query requires a credential.
+func (q checkQuery) refusesAnonymous() bool {
+	return q.args != nil && (string(q.args.Peek("anonymous")) == "deny" || q.args.Has("scope"))
+}
+
+// permit returns a problem if the caller lacks a scope that the query names.
+func (q checkQuery) permit(who caller) error {
+	if q.args == nil || !q.args.Has("scope") {
+		return nil
+	}
+	for key, scope := range q.args.All() {
+		if string(key) == "scope" && (len(scope) == 0 || !who.has(string(scope))) {
+			return problemScope(scope)
+		}
+	}
+	return nil
+}
+
+// permitDescribed returns why the request that a check describes may not pass.
+func (c *Call) permitDescribed(query checkQuery, refuseAnonymous bool) error {
+	n := &c.to.need
 	if n.Bad != nil {
 		return n.Bad
 	}
-	if err := c.guardRoute(host); err != nil {
+	if err := c.guardRoute(c.described.Host); err != nil {
 		return err
 	}
 	if refuseAnonymous && c.Principal.Method == credential.MethodAnonymous {
 		return web.NoCredential()
 	}
 	if n.Rule != nil {
-		if err := c.permitRule(n.Rule); err != nil {
+		if err := c.caller().permitRule(n.Rule); err != nil {
 			return err
 		}
 	}
-	if args != nil && args.Has("scope") {
-		for key, scope := range args.All() {
-			if string(key) == "scope" && (len(scope) == 0 || !c.has(string(scope))) {
-				return problemScope(scope)
-			}
-		}
-	}
-	return nil
+	return query.permit(c.caller())
 }
 
 // problemScope is web.MissingScope for a scope from a query. It names the scope only if that is safe in a header.
@@ -110,14 +114,6 @@ func problemScope(scope []byte) *web.Problem {
 		return web.MissingScope(s)
 	}
 	return web.MissingScope("*")
-}
-
-// writeErrorCode repeats the code of a check's refusal in a header: nginx's auth_request drops the body.
-func (c *Call) writeErrorCode(code string) {
-	if c.route != nil && c.route.verify != 0 {
-		c.scratch = append(c.scratch[:0], code...)
-		c.HTTP.Response.Header.SetCanonical(web.HeaderErrorCode, c.scratch)
-	}
 }
 
 // handleVerify answers a successful check with 200 and no body. Envoy accepts only 200, and nginx drops the connection after a

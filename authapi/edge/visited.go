@@ -6,13 +6,15 @@ import (
 	"html"
 	"net/http"
 
+	"github.com/valyala/fasthttp"
+
 	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
 // WantsHTML reports whether a person has opened a route with [Route.Visited] in a browser.
 func (c *Call) WantsHTML() bool {
-	return c.route != nil && c.route.Visited && bytes.HasPrefix(c.Header.Get(header.Accept), []byte("text/html"))
+	return c.to.route != nil && c.to.route.Visited && bytes.HasPrefix(c.Header.Get(header.Accept), []byte("text/html"))
 }
 
 // ClientHost returns the host that the client has asked for, which may have a port.
@@ -33,21 +35,27 @@ const htmlHead = `<!doctype html>
 
 // WriteHTML answers with a page for a person. The title and the paragraphs are plain text.
 func (c *Call) WriteHTML(status int, title string, paragraphs ...string) {
+	writeHTML(&c.HTTP.Response, status, title, paragraphs...)
+}
+
+func writeHTML(r *fasthttp.Response, status int, title string, paragraphs ...string) {
 	body := fmt.Sprintf(htmlHead, html.EscapeString(title))
 	for _, text := range paragraphs {
 		body += "<p>" + html.EscapeString(text) + "</p>\n"
 	}
-	c.WriteText(status, body+"</main>\n")
-	c.HTTP.Response.Header.SetContentType("text/html; charset=utf-8")
+	r.SetStatusCode(status)
+	r.Header.SetContentType("text/html; charset=utf-8")
+	r.Header.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
+	r.SetBodyString(body + "</main>\n")
 }
 
-func (c *Call) writeProblemHTML(p *web.Problem) {
+func (w problemWriter) writeHTML(p *web.Problem) {
 	reason := "Reason: " + p.Detail
 	for _, wrong := range p.Errors {
 		reason += "; " + wrong.Field + " " + wrong.Detail
 	}
-	help := fmt.Sprintf("If you ask the operators of this service for help, give them the code %s and the request id %s.", p.Code, c.id.bytes())
-	c.WriteHTML(p.Status, "The sign-in did not finish", reason+".", nextStep(p), help)
+	help := fmt.Sprintf("If you ask the operators of this service for help, give them the code %s and the request id %s.", p.Code, w.id)
+	writeHTML(w.response, p.Status, "The sign-in did not finish", reason+".", nextStep(p), help)
 }
 
 // nextStep tells a person what to do after a problem.

@@ -1,0 +1,61 @@
+package edge
+
+import (
+	"sluice/authapi/credential"
+	"sluice/authapi/policy"
+)
+
+// This file asks the limits. layers.go says which of them a request spends from.
+
+// terms are what a service or a check's query says about the cost of a request. The zero value says nothing.
+type terms struct {
+	tag         string       // of the request in usage
+	stated      int64        // the cost, or 0
+	hold        *policy.Hold // nil unless the service asks for one
+	trust       policy.Trust // says which limits take stated and hold
+	claimedAddr bool         // see policy.Request.Claimed
+	noDraw      bool         // see policy.Request.NoDraw
+}
+
+// addTo puts the terms into r.
+func (t *terms) addTo(r *policy.Request) {
+	r.Tag, r.Stated, r.Hold, r.Trust, r.Claimed, r.NoDraw = t.tag, t.stated, t.hold, t.trust, t.claimedAddr, t.noDraw
+}
+
+// decide begins the request's decision about limits, and drops an earlier one.
+func (c *Call) decide() *policy.Decision {
+	need := &c.to.need
+	need.Chosen.Own = (*ownHeaders)(c)
+	r := policy.Request{
+		Route: c.to.target, Sent: need.Route, Methods: need.Methods, Chosen: &need.Chosen, NoBasicLimit: need.NoBasicLimit,
+		From: c.Client.Addr, Now: c.Now.UnixMilli(),
+		Proxied: c.to.kind == KindGateway, Serves: c.to.forApplication(), Denied: c.verdict.denial != nil,
+	}
+	c.terms.addTo(&r)
+	if !r.Serves {
+		r.Methods.Sent = c.HTTP.Method()
+	}
+	if r.Proxied {
+		r.BodyBytes = longestBody(&c.HTTP.Request.Header, need.Route)
+	}
+	if p := c.Principal; p.Method == credential.MethodAPIKey && p.TokenID == "" { // a client can renew a token
+		r.Expires = p.ExpiresAt
+	}
+	c.decision.Begin(c.edge.limits, c.Settings, &r)
+	return c.decision
+}
+
+// take spends what the decision has gathered.
+func (c *Call) take() error { return c.decision.Take(c.edge, c.edge.shadows) }
+
+// takeDocument spends from the address's limit for documents, and from no other policy.
+func (c *Call) takeDocument() error {
+	c.decide().GatherDocument()
+	return c.take()
+}
+
+// peekAddress puts the address's policies into the limit headers without spending. It reports whether one of them is used up.
+func (c *Call) peekAddress() (refused bool) {
+	c.gatherAddress(false, 1)
+	return c.decision.Peek()
+}

@@ -1,0 +1,51 @@
+package edge
+
+import (
+	"errors"
+	"net/http"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/web"
+)
+
+// verdict is what the checks of a request have found. The record, the usage and the table of callers read it at the request's end.
+type verdict struct {
+	// fingerprint identifies the credential that was sent, even an invalid one. It is 0 if none was read.
+	fingerprint uint64
+	// denial is why the caller may not make the request, or nil.
+	denial error
+	// guarded is nil unless Guard has refused the request.
+	guarded *guardRefusal
+	// failedKey is the key that was sent, if it is known but was not accepted.
+	failedKey *web.Concern
+
+	usedKey      bool // the credential is a key, and its limits have admitted the request
+	tokenExpired bool // the credential is a genuine token that has expired
+	unfunded     bool // a balance has refused the request, whatever the status of the response
+}
+
+// noteFailedKey makes the request count for the key that p turns away, if p names one.
+func (v *verdict) noteFailedKey(p *web.Problem) {
+	if k := p.Concern(); k != nil && (k.Kind == cluster.KindKey || k.Why == cluster.WhyOwnerDisabled) {
+		v.failedKey = k
+	}
+}
+
+// failedKeyID returns the id of the key that was not accepted, or "".
+func (v *verdict) failedKeyID() string {
+	if k := v.failedKey; k != nil && k.Kind == cluster.KindKey {
+		return k.ID
+	}
+	return ""
+}
+
+// limited reports whether a limit or a balance has refused a request that gets this status.
+func (v *verdict) limited(status int) bool {
+	return status == http.StatusTooManyRequests || status == http.StatusPaymentRequired || v.unfunded
+}
+
+// deniedRoute reports whether no route covers the request that a check describes.
+func (v *verdict) deniedRoute() bool {
+	p, denied := errors.AsType[*web.Problem](v.denial)
+	return denied && p.Code == "no_route"
+}
