@@ -3,7 +3,6 @@ package systemtest
 import (
 	"encoding/base64"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -25,9 +24,9 @@ type level8Data struct {
 	EndedKey    string `json:"ended_key"`    // of umbrella too, and revoked between earlier.backup and the deletion
 }
 
-// younger reports whether the archive's records are safely within a retention time.
-func (d *level8Data) younger(retentionMillis int64) bool {
-	return time.Since(d.At) < time.Duration(retentionMillis)*time.Millisecond-time.Hour
+// younger reports whether the records of an archive that was made at a time are safely within a retention time.
+func younger(at time.Time, retentionMillis int64) bool {
+	return time.Since(at) < time.Duration(retentionMillis)*time.Millisecond-time.Hour
 }
 
 func (c *cluster) wantKeys(t *testing.T, status int, keys ...string) {
@@ -69,23 +68,17 @@ func (d *level8Data) check(t *testing.T, c *cluster) {
 func (d *level8Data) undo(t *testing.T, c *cluster) {
 	t.Helper()
 	c.wantKeys(t, http.StatusUnauthorized, d.UndoableKey, d.DeletedKey)
-	if d.younger(state.UndoMillis) {
+	if younger(d.At, state.UndoMillis) {
 		c.operate(t, 1, "key", "reinstate", "--organization", "wonka", "--since", d.At.Add(-time.Hour).Format(time.RFC3339))
 		c.wantKeys(t, http.StatusOK, d.UndoableKey)
 	}
 	if _, _, err := c.command(t, 1, "key", "reinstate", d.LeakedKey); err == nil {
 		t.Error("a leaked key was reinstated")
 	}
-	if !d.younger(state.TombstoneMillis) {
+	if !younger(d.At, state.TombstoneMillis) {
 		return
 	}
-	lines, stderr, err := offline(t, "backup", "export", filepath.Join(c.dir, "earlier.backup"), "--organization", "umbrella")
-	if err != nil {
-		t.Fatalf("export from the earlier backup: %v\n%s", err, stderr)
-	}
-	file := filepath.Join(t.TempDir(), "umbrella.ndjson")
-	writeExample(t, file, lines)
-	if stdout, _, err := c.command(t, 1, "import", file); err == nil {
+	if stdout, _, err := c.command(t, 1, "import", c.earlierLines(t, "--organization", "umbrella")); err == nil {
 		t.Errorf("the import has taken the line of a revoked key:\n%s", stdout)
 	}
 	c.wantKeys(t, http.StatusOK, d.DeletedKey)

@@ -174,6 +174,7 @@ type releaseData struct {
 	Level6 *level6Data `json:"level6"` // nil below level 6
 	Level7 *level7Data `json:"level7"` // nil below level 7
 	Level8 *level8Data `json:"level8"` // nil below level 8
+	Level9 *level9Data `json:"level9"` // nil below level 9
 }
 
 func readRelease(t *testing.T, name string) (data releaseData) {
@@ -219,14 +220,24 @@ func openArchive(t *testing.T, release string) {
 		if keys.Level8 != nil {
 			keys.Level8.check(t, c)
 		}
+		if keys.Level9 != nil {
+			keys.Level9.check(t, c)
+		}
+	}
+	undo := func() {
+		t.Helper()
+		if keys.Level8 != nil {
+			keys.Level8.undo(t, c)
+		}
+		if keys.Level9 != nil {
+			keys.Level9.undo(t, c)
+		}
 	}
 	othersWork()
 	if keys.Level6 != nil {
 		keys.Level6.checkOnce(t, c)
 	}
-	if keys.Level8 != nil {
-		keys.Level8.undo(t, c)
-	}
+	undo()
 	register(t, c.urls[0])
 
 	before := c.status(t, 1).Level
@@ -252,9 +263,7 @@ func openArchive(t *testing.T, release string) {
 	c.waitReadyz(t, 1, readyWithin)
 	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusOK)
 	othersWork()
-	if keys.Level8 != nil {
-		keys.Level8.undo(t, c)
-	}
+	undo()
 }
 
 // soldData names what a release has sold to the owner cus_42.
