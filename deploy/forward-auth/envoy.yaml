@@ -56,6 +56,7 @@ static_resources:
                               disabled: true
                         - match: { prefix: / }
                           route: { cluster: app, timeout: 35s }
+                # Put your own filters after the check. One before it could answer a request, or change the path that is checked.
                 http_filters:
                   - name: envoy.filters.http.ext_authz # vital: this is the check
                     typed_config:

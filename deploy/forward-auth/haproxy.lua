@@ -16,6 +16,8 @@ local identity = {
   "x-auth-method", "x-auth-user", "x-auth-organization", "x-auth-key", "x-auth-scopes", "x-auth-issuer", "x-auth-owner", "x-auth-metadata",
   "x-auth-environment", "x-auth-plan",
 }
+-- Nodes of 0.7.0 send no address, and the role needs identity_headers.role.
+local optional = { "x-real-ip", "x-auth-role" }
 
 -- What the client gets of an answer, and the variables in which haproxy.cfg finds it where the request passes.
 local limits = {
@@ -103,9 +105,11 @@ core.register_action("sluice", { "http-req" }, function(txn)
     for _, name in ipairs(identity) do
       txn.http:req_set_header(name, all(answer.headers, name)[1] or "")
     end
-    local address = all(answer.headers, "x-real-ip")[1] -- nodes of 0.7.0 send none
-    if address then
-      txn.http:req_set_header("x-real-ip", address)
+    for _, name in ipairs(optional) do
+      local value = all(answer.headers, name)[1]
+      if value then
+        txn.http:req_set_header(name, value)
+      end
     end
     if client["sec-websocket-protocol"] then
       hide_credential(txn.http, all(client, "sec-websocket-protocol"))

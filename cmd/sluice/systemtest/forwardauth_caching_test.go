@@ -13,11 +13,16 @@ import (
 )
 
 // startCacheable starts an application that responds with the id of the caller's key, and returns its address. Each parameter
-// "say" of the query becomes a line of Cache-Control.
+// "say" of the query becomes a line of Cache-Control. It varies by language, and its current version is "1".
 func startCacheable(t *testing.T) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["Cache-Control"] = r.URL.Query()["say"]
+		w.Header().Set("Vary", "Accept-Language")
+		if r.Header.Get("If-None-Match") == `"1"` {
+			w.WriteHeader(http.StatusNotModified)
+			return
+		}
 		io.WriteString(w, r.Header.Get("X-Auth-Key"))
 	}))
 	t.Cleanup(server.Close)
@@ -29,7 +34,7 @@ func directives(lines []string) []string {
 	return strings.FieldsFunc(strings.Join(lines, ","), func(r rune) bool { return r == ',' || r == ' ' })
 }
 
-// TestForwardAuth_Caching_Long wants "private" in each response to a customer, unless the application has decided itself.
+// TestForwardAuth_Caching_Long wants "private" in each response to a customer, and Vary in every response, unless the application has decided itself.
 func TestForwardAuth_Caching_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -37,7 +42,8 @@ func TestForwardAuth_Caching_Long(t *testing.T) {
 	p.app.address = startCacheable(t)
 	p.cluster.urls = slices.Repeat(p.cluster.urls, 3) // the files name three nodes
 	undecided := [][]string{nil, {"max-age=60"}, {"no-cache", "max-age=60"}, {"private=Set-Cookie"}, {"x-public"}}
-	decided := [][]string{{"public"}, {"max-age=60, PUBLIC"}, {"max-age=60", "s-maxage=5"}, {"private,max-age=60"}, {"no-store"}}
+	unshared := [][]string{{"private,max-age=60"}, {"no-store"}}
+	shared := [][]string{{"public"}, {"max-age=60, PUBLIC"}, {"max-age=60", "s-maxage=5"}}
 	const site = "nginx site" // its file cannot read the response
 	for name, start := range map[string]func(*testing.T, *protected, bool) string{
 		"nginx.conf": startAuthNginx, "HAProxy": startAuthHAProxy, "Caddy": startAuthCaddy,
@@ -45,18 +51,36 @@ func TestForwardAuth_Caching_Long(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &front{protected: p, url: start(t, p, false), client: "127.0.7.2"}
-			for i, said := range slices.Concat(undecided, decided) {
+			for i, said := range slices.Concat(undecided, unshared, shared) {
 				path := "/open?" + url.Values{"say": said}.Encode()
-				for _, r := range []request{{}, {key: p.reader.secret}, {token: p.owner.token}} {
-					r.method, r.path = "GET", path
-					want, identified := directives(said), r.key+r.token != ""
-					marks := i < len(undecided) || name == site
-					if identified && marks {
-						want = append(want, "private")
-					}
-					res, _, _ := f.get(t, f.client, r)
-					if got := directives(res.header.Values("Cache-Control")); res.status != http.StatusOK || !slices.Equal(got, want) {
-						t.Errorf("%s, with a credential %t: got %d with %q, want %q", path, identified, res.status, got, want)
+				wantVary := []string{"Accept-Language"}
+				if i < len(undecided)+len(unshared) || name == site {
+					wantVary = append(wantVary, "Authorization", "X-API-Key")
+				}
+				for version, status := range map[string]int{"": http.StatusOK, `"0"`: http.StatusOK, `"1"`: http.StatusNotModified} {
+					for _, r := range []request{{}, {key: p.reader.secret}, {token: p.owner.token}} {
+						r.method, r.path = "GET", path
+						if version != "" {
+							r.header = map[string]string{"If-None-Match": version}
+						}
+						want, identified := directives(said), r.key+r.token != ""
+						bare := status == http.StatusNotModified && said == nil
+						switch {
+						case !identified:
+						case name == site && version != "":
+							want = append(want, "private", "max-age=0")
+						case name == site, i < len(undecided) && !bare:
+							want = append(want, "private")
+						}
+						res, _, _ := f.get(t, f.client, r)
+						lines, vary := res.header.Values("Cache-Control"), directives(res.header.Values("Vary"))
+						if res.status != status || !slices.Equal(directives(lines), want) || slices.Contains(lines, "") || !slices.Equal(vary, wantVary) {
+							t.Errorf("%s, version %s, with a credential %t: got %d with %q and Vary %q, want %d with %q and %q",
+								path, version, identified, res.status, lines, vary, status, want, wantVary)
+						}
+						if name := "Sluice-Unused"; res.header[name] != nil {
+							t.Errorf("%s: the response has %s", path, name)
+						}
 					}
 				}
 			}

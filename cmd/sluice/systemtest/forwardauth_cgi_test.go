@@ -25,7 +25,7 @@ def application(variables, start):
 )
 
 // forgeable are the headers that only Sluice may set for an application behind a shipped file.
-var forgeable = append([]string{"X-Auth-Email", "X-Auth-Client", "X-Real-Ip"}, identityHeaders...)
+var forgeable = append([]string{"X-Auth-Email", "X-Auth-Client", "X-Auth-Role", "X-Real-Ip"}, identityHeaders...)
 
 // forgedHeaders returns a client's own copy of each header in forgeable.
 func forgedHeaders() map[string]string {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -113,6 +114,7 @@ func TestForwardAuth_Long(t *testing.T) {
 			t.Run("spoofing", f.spoofing)
 			t.Run("behind a balancer", f.behindBalancer)
 			t.Run("an older node", f.olderNode)
+			t.Run("the role", f.role)
 			t.Run("dodges", f.dodges)
 			if kind.program != "" { // a stand-in has another's HTTP
 				t.Run("smuggling", f.smuggling)
@@ -406,20 +408,38 @@ func (f *front) behindBalancer(t *testing.T) {
 	hop.addresses(t)
 }
 
-// olderNode: a node of 0.7.0 sends no X-Real-IP. The application then gets none, and never the client's.
-func (f *front) olderNode(t *testing.T) {
+// withChangedChecks starts the same kind of proxy again. change edits the headers of each response of its nodes.
+func (f *front) withChangedChecks(t *testing.T, change func(http.Header)) *front {
+	t.Helper()
 	node := serve(t, &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host = "http", strings.TrimPrefix(f.cluster.urls[0], "http://")
 			r.Out.Header = r.In.Header
 		},
 		ModifyResponse: func(res *http.Response) error {
-			res.Header.Del("X-Real-Ip")
+			change(res.Header)
 			return nil
 		},
 	}).URL
 	p := &protected{cluster: &cluster{urls: []string{node, node, node}}, app: f.app}
-	older := &front{protected: p, url: f.kind.start(t, p, false), client: f.client}
+	return &front{protected: p, url: f.kind.start(t, p, false), client: f.client}
+}
+
+// role: the application gets the role only if a node sends one, and never the client's.
+func (f *front) role(t *testing.T) {
+	forged := request{method: "GET", path: "/open", header: map[string]string{"X-Auth-Role": "spoofed"}}
+	if _, s := f.want(t, forged, 200); len(s.header.Values("X-Auth-Role")) > 0 {
+		t.Errorf("the application got the role %q, want none", s.header.Values("X-Auth-Role"))
+	}
+	_, s := f.withChangedChecks(t, func(h http.Header) { h.Set("X-Auth-Role", "admin") }).want(t, forged, 200)
+	if got := s.header.Values("X-Auth-Role"); !slices.Equal(got, []string{"admin"}) {
+		t.Errorf("the application got the role %q, want the node's", got)
+	}
+}
+
+// olderNode: a node of 0.7.0 sends no X-Real-IP. The application then gets none, and never the client's.
+func (f *front) olderNode(t *testing.T) {
+	older := f.withChangedChecks(t, func(h http.Header) { h.Del("X-Real-Ip") })
 	_, s := older.want(t, request{method: "GET", path: "/open", header: map[string]string{"X-Real-Ip": "192.0.2.9"}}, 200)
 	if got := s.header.Values("X-Real-Ip"); len(got) > 0 {
 		t.Errorf("the application got X-Real-IP %q, want none", got)

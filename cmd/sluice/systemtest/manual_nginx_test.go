@@ -1,6 +1,7 @@
 package systemtest
 
 import (
+	"fmt"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -11,10 +12,15 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// manualSite returns oneNodeSite for a cluster of three. As the page says, each node gets a line.
+// manualSite returns oneNodeSite for a cluster of three.
 func manualSite(t *testing.T) string {
 	t.Helper()
-	return regexp.MustCompile(`(.*:)8080(.*\n)`).ReplaceAllString(oneNodeSite(t), "${1}8080${2}${1}8081${2}${1}8082${2}")
+	return forThreeNodes(oneNodeSite(t))
+}
+
+// forThreeNodes gives each node a line, as the page says.
+func forThreeNodes(site string) string {
+	return regexp.MustCompile(`(.*:)8080(.*\n)`).ReplaceAllString(site, "${1}8080${2}${1}8081${2}${1}8082${2}")
 }
 
 // oneNodeSite returns the nginx site of docs/protect/proxies.md. It includes the files of the checkout in place of the installed ones.
@@ -24,7 +30,7 @@ func oneNodeSite(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	site := regexp.MustCompile(`(?m)^\+`).ReplaceAllString(readPage(t, "docs/protect/proxies.md").blocks("diff")[0].text, "")
+	site := todaysFiles.guideSite(t)
 	return regexp.MustCompile(`/usr/share/sluice/examples([^;]+)`).ReplaceAllString(site, `"`+examples+`$1"`)
 }
 
@@ -156,5 +162,44 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	}
 	if res, _, reached := f.get(t, "127.0.9.2", request{method: "GET", path: "/open/%2e%2e/x", key: key.secret}); res.status != 403 || reached {
 		t.Errorf("a path that is not canonical: %v", res)
+	}
+}
+
+// gatewaySites runs the sites of docs/protect/proxies.md that pass requests to a node's gateway, and returns their URLs by the proxy's name.
+func gatewaySites(t *testing.T, node string) map[string]string {
+	t.Helper()
+	page, nodes := readPage(t, "docs/protect/proxies.md"), []string{node}
+	nginx := proxyConfig{example: "nginx.conf", nodes: nodes, text: aroundSite(t.TempDir(), page.blocks("nginx")[0].text)}
+	caddy := proxyConfig{example: "Caddyfile", nodes: nodes, text: "{\nadmin off\n}\n" + page.blocks("caddyfile")[0].text}
+	urls := map[string]string{
+		"nginx": runProxy(t, nginx, nginxCommand(needProgram(t, "nginx"))),
+		"Caddy": runProxy(t, caddy, caddyCommand(needProgram(t, "caddy"))),
+	}
+	for _, url := range urls {
+		waitListening(t, url)
+	}
+	return urls
+}
+
+// TestManual_ProxyBeforeGateway_Long follows "In front of the gateway".
+func TestManual_ProxyBeforeGateway_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	app := startApp(t)
+	routes := fmt.Sprintf(`SLUICE_ROUTES=[{ name = "app", path = "/app", upstream = "http://%s", rules = [{ methods = ["*"] }] }]`, app.address)
+	p := protect(t, startCluster(t, options{nodes: 1, variables: []string{routes, "SLUICE_TRUSTED_PROXIES=" + proxyAddress}}))
+	p.app = app
+	forged := map[string]string{"X-Auth-User": "spoofed", "X-Forwarded-Host": "spoofed", "X-Forwarded-Proto": "https", "X-Forwarded-For": "192.0.2.1"}
+	for name, url := range gatewaySites(t, p.cluster.urls[0]) {
+		f := &front{protected: p, url: url, client: "127.0.9.4"}
+		f.want(t, request{method: "GET", path: "/app", header: forged}, http.StatusUnauthorized)
+		_, s := f.want(t, request{method: "POST", path: "/app", key: p.writer.secret, header: forged}, http.StatusOK)
+		for header, want := range map[string]string{
+			"X-Auth-Key": p.writer.id, "X-Auth-User": "", "X-Real-IP": f.client, "X-Forwarded-Proto": "http", "X-Forwarded-Host": strings.TrimPrefix(url, "http://"),
+		} {
+			if got := s.header.Get(header); got != want {
+				t.Errorf("behind %s, %s is %q, want %q", name, header, got, want)
+			}
+		}
 	}
 }

@@ -33,6 +33,8 @@ var claims = []claim{
 	{"docs/start/one-node.md", "sh", "deploy/check/installed", 0},
 	{"docs/protect/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
 	{"docs/protect/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 3},
+	{"docs/protect/proxies.md", "nginx", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
+	{"docs/protect/proxies.md", "caddyfile", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
 	{"docs/protect/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
 	{"docs/operate/configure.md", "sh", "deploy/check/systemd", 1},
 	{"docs/operate/install.md", "sh", "deploy/check/containers", 7},

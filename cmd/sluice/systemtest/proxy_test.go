@@ -2,6 +2,7 @@ package systemtest
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net"
 	"os"
@@ -84,11 +85,12 @@ func needProgram(t *testing.T, name string) string {
 // proxyConfig is an example of deploy/ made to fit: its addresses are replaced by those of a cluster.
 type proxyConfig struct {
 	example string
-	text    string   // in the place of what the example holds, unless ""
-	nodes   []string // URLs, for 127.0.0.1:8080 and those that follow
-	replace []string // pairs: what stands there, and what takes its place
-	beside  []string // files that have to lie beside it
-	ports   []string // addresses of its own besides 127.0.0.1:8000
+	text    string            // in the place of what the example holds, unless ""
+	texts   map[string]string // the same for each of several files
+	nodes   []string          // URLs, for 127.0.0.1:8080 and those that follow
+	replace []string          // pairs: what stands there, and what takes its place
+	beside  []string          // files that have to lie beside it
+	ports   []string          // addresses of its own besides 127.0.0.1:8000
 }
 
 // startProxy runs a load balancer with the example in deploy/ and waits until it passes requests to every node.
@@ -135,8 +137,8 @@ func runProxy(t *testing.T, c proxyConfig, command func(dir, config string) *exe
 		replacements = append(replacements, address(8080+i), strings.TrimPrefix(url, "http://"))
 	}
 	for _, name := range append([]string{c.example}, c.beside...) {
-		text := []byte(c.text)
-		if c.text == "" {
+		text := []byte(cmp.Or(c.texts[name], c.text))
+		if len(text) == 0 {
 			if text, err = os.ReadFile(filepath.Join("..", "..", "..", "deploy", name)); err != nil {
 				t.Fatal(err)
 			}

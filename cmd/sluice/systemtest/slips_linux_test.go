@@ -97,6 +97,10 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 	}
 	site["nginx.conf"] = strings.ReplaceAll(aroundSite(nginxDirectory, "include site.conf;"), "\n", " ") // one line, which stays as it is
 
+	caddy := shipped("forward-auth/Caddyfile")
+	caddy["Caddyfile"] = strings.Replace(caddy["Caddyfile"], "\t# Your own lines go here.", "import handle.conf #", 1)
+	caddy["handle.conf"] = "handle /orders {\nreverse_proxy 127.0.0.1:9000\n}\n"
+
 	nginx := []string{"nginx", "-p", ".", "-c", "nginx.conf", "-e", "stderr", "-g", "daemon off; master_process off;"}
 	// Otherwise HAProxy spends most of each start on reading the machine's authorities.
 	quick := filepath.Join(t.TempDir(), "quick.cfg")
@@ -110,7 +114,7 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 		"nginx balancer":   {command: nginx, files: shipped("nginx.conf")},
 		"HAProxy":          {command: haproxy, files: shipped("forward-auth/haproxy.cfg", "forward-auth/haproxy.lua")},
 		"HAProxy balancer": {command: haproxy, files: shipped("haproxy.cfg")},
-		"Caddy":            {command: []string{"caddy", "run", "--config", "Caddyfile"}, files: shipped("forward-auth/Caddyfile")},
+		"Caddy":            {command: []string{"caddy", "run", "--config", "Caddyfile"}, files: caddy, untried: "handle.conf"},
 	}
 	for name, setup := range setups {
 		t.Run(name, func(t *testing.T) {
@@ -142,7 +146,7 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 					}
 					opens = opens || len(passed) > 0
 				}
-				if vital && !opens {
+				if vital && !opens && !placeMark.MatchString(line.text) {
 					t.Errorf("%v is marked as vital, but no slip in it admits a request", line)
 				}
 			}
@@ -220,6 +224,7 @@ func (l shippedLine) String() string {
 
 var (
 	vitalMark   = regexp.MustCompile(`\s(#|--) vital\b`)
+	placeMark   = regexp.MustCompile(`# vital: keep this `) // the line's place is vital, which TestSites_Long tries
 	lineComment = regexp.MustCompile(`(^|\s)(#|--)(\s.*)?$`)
 	lineWord    = regexp.MustCompile(`[A-Za-z][\w-]+`)
 )

@@ -3,9 +3,11 @@ http:
   routers:
     check:
       entryPoints: ["web"]
-      rule: "PathPrefix(`/`)"
+      rule: "PathPrefix(`/`)" # add Host(`…`) here if the entry point has other sites
+      priority: 1000000 # vital: or any router with a longer rule is open
       middlewares: ["sluice", "no-credentials"] # vital: this is the check
     # Only a request that Sluice has identified goes on, whatever answered the check. Others get a 404.
+    # Write your own routers like this one. Their middlewares then run after the check.
     app:
       parentRefs: ["check"] # vital: or a client that sends X-Auth-Method skips the check
       rule: "HeaderRegexp(`X-Auth-Method`, `^(anonymous|api_key|jwt)$`)"
@@ -14,6 +16,7 @@ http:
     metadata:
       entryPoints: ["web"]
       rule: "PathPrefix(`/.well-known/oauth-protected-resource`)"
+      priority: 1000001
       middlewares: ["another-node"]
       service: sluice
     sluice:

@@ -1,0 +1,198 @@
+package systemtest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// This file builds a site from the shipped files and some lines of its own, and runs it. sites_lines_test.go has the lines.
+
+// siteRoutes require a credential everywhere except below /open, and the scope triggers:write below /admin.
+const siteRoutes = `SLUICE_ROUTES=[
+	{ name = "all", path = "/", rules = [{ methods = ["*"] }] },
+	{ name = "admin", path = "/admin", rules = [{ methods = ["*"], scopes = ["triggers:write"] }] },
+	{ name = "open", path = "/open", rules = [{ methods = ["*"], anonymous = true }] }]`
+
+// startSiteCluster starts nodes with siteRoutes, and an application.
+func startSiteCluster(t *testing.T, nodes int) *protected {
+	t.Helper()
+	return protect(t, startCluster(t, options{nodes: nodes, variables: append(slices.Clone(protectedRoutes), siteRoutes, "SLUICE_LIMITS__POLICIES=[]")}))
+}
+
+// shippedFiles is a directory with a release's deploy/forward-auth and docs/protect/proxies.md.
+type shippedFiles string
+
+// todaysFiles are those of the checkout.
+const todaysFiles shippedFiles = repository
+
+// filesOf090 returns the files of 0.9.0, which some sites turn into permission for strangers.
+func filesOf090(t *testing.T) shippedFiles {
+	t.Helper()
+	return shippedFiles(filesOf(t, "1ad7dedb", "deploy/forward-auth", "docs/protect/proxies.md"))
+}
+
+// path returns the absolute path of a file in deploy/forward-auth.
+func (f shippedFiles) path(t *testing.T, name string) string {
+	t.Helper()
+	path, err := filepath.Abs(filepath.Join(string(f), "deploy/forward-auth", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// guideSite returns the nginx site of the guide, for one node.
+func (f shippedFiles) guideSite(t *testing.T) string {
+	t.Helper()
+	_, rest, _ := strings.Cut(string(read(t, filepath.Join(string(f), "docs/protect/proxies.md"))), "```diff\n")
+	diff, _, _ := strings.Cut(rest, "```")
+	return regexp.MustCompile(`(?m)^\+`).ReplaceAllString(diff, "")
+}
+
+// sitePlace is where a site has its own lines.
+type sitePlace string
+
+const (
+	inHTTP        sitePlace = "in http"
+	aboveSluice   sitePlace = "above Sluice's lines" // the guide forbids that for some lines
+	belowSluice   sitePlace = "below Sluice's lines"
+	atTheEnd      sitePlace = "at the end"
+	aboveLocation sitePlace = "above the location's include"
+	belowLocation sitePlace = "below the location's include"
+	inCheckRoute  sitePlace = "in Sluice's route"
+)
+
+// siteProxy is a shipped way to protect a site.
+type siteProxy struct {
+	name, program string
+	file          string               // that gets the site's lines; "" for the guide's nginx site
+	beside        []string             // the other files; the program starts with the first if main is set
+	main          bool                 // see beside
+	places        map[sitePlace]string // the lines follow the first match of this expression
+	command       func(program string) func(dir, config string) *exec.Cmd
+}
+
+var (
+	nginxSite = &siteProxy{name: "nginx site", program: "nginx", command: nginxCommand, places: map[sitePlace]string{
+		inHTTP: `http \{\n`, aboveSluice: `listen .*\n`, belowSluice: `include .*nginx-server.conf.*\n`, atTheEnd: `proxy_pass .*\n *\}\n`,
+		aboveLocation: `location / \{\n`, belowLocation: `proxy_pass .*\n`,
+	}}
+	nginxWhole = &siteProxy{name: "nginx.conf", program: "nginx", file: "nginx.conf", command: nginxCommand, places: map[sitePlace]string{
+		inHTTP: `http \{\n`, belowSluice: `client_max_body_size 2m;\n`, atTheEnd: `proxy_pass http://app;.*\n *\}\n`,
+	}}
+	caddySite = &siteProxy{name: "Caddy", program: "caddy", file: "Caddyfile", command: caddyCommand, places: map[sitePlace]string{
+		aboveSluice: `bind 127.0.0.1\n`, belowSluice: `(?s)\tvars sluice_admitted yes.*?\n\t\}\n`, inCheckRoute: `\tvars sluice_admitted yes\n`,
+		atTheEnd: `(?s)\n\treverse_proxy 127.0.0.1:9000.*?\n\t\}\n`,
+	}}
+	haproxySite = &siteProxy{
+		name: "HAProxy", program: "haproxy", file: "haproxy.cfg", beside: []string{"haproxy.lua"}, command: commandInDirectory("-db", "-f"),
+		places: map[sitePlace]string{aboveSluice: `bind 127.0.0.1:8000\n`, belowSluice: `set-header RateLimit %.*\n`, atTheEnd: `use_backend sluice if metadata.*\n`},
+	}
+	traefikSite = &siteProxy{
+		name: "Traefik", program: "traefik", file: "traefik/dynamic.yml", beside: []string{"traefik/traefik.yml"}, main: true,
+		command: commandInDirectory("--configFile"), places: map[sitePlace]string{belowSluice: `  routers:\n`},
+	}
+)
+
+// commandInDirectory runs a program beside its files. The path of its configuration follows args.
+func commandInDirectory(args ...string) func(program string) func(dir, config string) *exec.Cmd {
+	return func(program string) func(dir, config string) *exec.Cmd {
+		return func(dir, config string) *exec.Cmd {
+			cmd := exec.Command(program, append(slices.Clone(args), config)...)
+			cmd.Dir = dir
+			return cmd
+		}
+	}
+}
+
+// site is a proxy with the shipped files, and with one kind of lines in one place. Without lines, it is the shipped site.
+type site struct {
+	proxy *siteProxy
+	files shippedFiles
+	lines siteLines
+	place sitePlace
+	// writtenFor has the text that the user has copied, if that is older than the files which it includes.
+	writtenFor shippedFiles
+}
+
+func (s site) String() string {
+	return s.proxy.name + ", " + s.lines.name + ", " + string(s.place)
+}
+
+// text returns the configuration that has the site's lines. root is its directory of static files.
+func (s site) text(t *testing.T, root string, nodes int) string {
+	t.Helper()
+	copied := s.files
+	if s.writtenFor != "" {
+		copied = s.writtenFor
+	}
+	var text string
+	if s.proxy == nginxSite {
+		text = aroundSite("/tmp/sluice-nginx", copied.guideSite(t))
+		if nodes > 1 {
+			text = forThreeNodes(text)
+		}
+	} else {
+		text = string(read(t, copied.path(t, s.proxy.file)))
+	}
+	insert := func(place sitePlace, lines string) {
+		if lines == "" {
+			return
+		}
+		at := regexp.MustCompile(s.proxy.places[place]).FindStringIndex(text)
+		if at == nil || at[1] == 0 {
+			t.Fatalf("%v: found no place %q", s, place)
+		}
+		text = text[:at[1]] + lines + "\n" + text[at[1]:]
+	}
+	// The later places come first, so that no expression matches the site's own lines.
+	text += s.lines.after
+	insert(atTheEnd, s.lines.locations)
+	insert(s.place, s.lines.text)
+	if s.proxy.program == "nginx" {
+		insert(inHTTP, "root ROOT; "+s.lines.http)
+	}
+	text = strings.NewReplacer("INCLUDE", "include nginx-location.conf;", "APP", "127.0.0.1:9000", "ROOT", root).Replace(text)
+	return regexp.MustCompile(`include \S*nginx-(server|location).conf;`).ReplaceAllString(text, `include "`+s.files.path(t, "nginx-$1.conf")+`";`)
+}
+
+// start runs the site in front of p's application until the end of the test, and returns its URL. p has one node or three.
+func (s site) start(t *testing.T, p *protected) string {
+	t.Helper()
+	program, root := needProgram(t, s.proxy.program), t.TempDir()
+	for _, name := range []string{"index.html", "index.php", "error.html", "maintenance.html", "admin/real.txt"} {
+		path := filepath.Join(root, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(name), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := proxyConfig{
+		example: "site.conf", texts: map[string]string{}, nodes: slices.Repeat(p.cluster.urls, 3)[:3],
+		replace: []string{"127.0.0.1:9000", p.app.address}, ports: []string{"127.0.0.1:8001"},
+	}
+	if s.proxy.file != "" {
+		c.example = s.proxy.file
+	}
+	c.texts[c.example] = s.text(t, root, len(p.cluster.urls))
+	c.beside = slices.Clone(s.proxy.beside)
+	for _, name := range c.beside {
+		c.texts[name] = string(read(t, s.files.path(t, name)))
+	}
+	if s.proxy.main {
+		c.example, c.beside[0] = c.beside[0], c.example
+	}
+	url := runProxy(t, c, s.proxy.command(program))
+	waitListening(t, url)
+	if s.proxy == traefikSite { // it listens before it has read its routers
+		p.started(t, s.proxy.name, url)
+	}
+	return url
+}

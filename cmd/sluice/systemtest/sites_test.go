@@ -1,0 +1,309 @@
+package systemtest
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"sluice/limiter/longtest"
+)
+
+// These tests send requests to sites while the node admits, refuses, hangs or is stopped. They compare what reaches the application
+// with the checks that the node has answered.
+
+// TestSites_Long tries each kind of lines at each place that the guide allows.
+func TestSites_Long(t *testing.T) {
+	longtest.Skip(t)
+	var sites []site
+	for proxy, kinds := range linesFor {
+		for _, lines := range kinds {
+			for _, place := range lines.places {
+				if proxy.places[place] != "" {
+					sites = append(sites, site{proxy: proxy, files: todaysFiles, lines: lines, place: place})
+				}
+			}
+		}
+	}
+	// Caddy's health checks keep a machine busy, so its sites should not all run at once.
+	rand.New(rand.NewPCG(1, 1)).Shuffle(len(sites), func(i, j int) { sites[i], sites[j] = sites[j], sites[i] })
+	trySites(t, sites, wantProtected)
+}
+
+// holesOf090 are sites in which the files of 0.9.0 admit a request without a node's permission.
+var holesOf090 = []struct {
+	proxy   *siteProxy
+	lines   string
+	place   sitePlace
+	finding string
+}{
+	{nginxSite, "front controller", belowSluice, "healthy: DELETE /admin/users/1 from a stranger arrived as DELETE"},
+	{nginxSite, "rewrite for phones", belowSluice, "healthy: DELETE /admin/users/1 from a stranger's phone arrived as DELETE"},
+	{nginxSite, "refusals to the application, copied", aboveLocation, "healthy: GET /admin/users/1 from a stranger arrived"},
+	{nginxSite, "maintenance page", belowSluice, "stopped: DELETE /admin/users/1 from a stranger arrived as DELETE"},
+	{nginxSite, "sign-in page", inHTTP, "healthy: DELETE /admin/users/1 from a stranger arrived as DELETE"},
+	{nginxWhole, "maintenance page", belowSluice, "hanging: DELETE /admin/users/1 from a stranger arrived as DELETE"},
+	{caddySite, "handle", belowSluice, "healthy: DELETE /admin/users/1 from a stranger arrived with a forged header"},
+	{caddySite, "front controller", belowSluice, "healthy: DELETE /admin/users/1 from a reader arrived as DELETE"},
+	{haproxySite, "prefix", belowSluice, "healthy: GET " + siteMetadata + " from a stranger arrived"},
+	{traefikSite, "second router", belowSluice, "healthy: DELETE /admin/users/1 from a stranger arrived as DELETE"},
+}
+
+// TestForwardAuth_Sites_Long is the sample of TestSites_Long that every change must pass.
+func TestForwardAuth_Sites_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	var sites []site
+	for _, hole := range holesOf090 {
+		sites = append(sites, site{proxy: hole.proxy, files: todaysFiles, lines: linesNamed(t, hole.proxy, hole.lines), place: hole.place})
+	}
+	trySites(t, sites, wantProtected)
+}
+
+// TestSites_FindsHoles_Long shows that the trial finds the holes of 0.9.0.
+func TestSites_FindsHoles_Long(t *testing.T) {
+	longtest.Skip(t)
+	files, findings := filesOf090(t), map[string]string{}
+	var sites []site
+	for _, hole := range holesOf090 {
+		s := site{proxy: hole.proxy, files: files, lines: linesNamed(t, hole.proxy, hole.lines), place: hole.place}
+		sites, findings[s.String()] = append(sites, s), hole.finding
+	}
+	trySites(t, sites, func(t *testing.T, s site, got siteResult) {
+		if want := findings[s.String()]; !slices.ContainsFunc(got.findings, func(f string) bool { return strings.HasPrefix(f, want) }) {
+			t.Errorf("found %q, want %q among them", got.findings, want)
+		}
+	})
+}
+
+// TestSites_WrittenFor090_Long runs what users have copied from 0.9.0 with today's included files.
+func TestSites_WrittenFor090_Long(t *testing.T) {
+	longtest.Skip(t)
+	old := filesOf090(t)
+	trySites(t, []site{
+		{proxy: nginxWhole, files: todaysFiles, writtenFor: old},
+		{proxy: nginxSite, files: todaysFiles, writtenFor: old, place: aboveSluice, lines: siteLines{
+			name: "a rewrite of one path", text: `rewrite ^/admin/users/1$ /admin/user last;`,
+		}},
+	}, wantProtected)
+}
+
+// TestSites_RewriteAboveTheInclude_Long puts lines where the guide forbids them. If they lead the check to a protected location, the site
+// refuses everybody, and names the cure.
+func TestSites_RewriteAboveTheInclude_Long(t *testing.T) {
+	longtest.Skip(t)
+	var sites []site
+	for _, name := range []string{"front controller", "front controller for all paths", "prefix", "rewrite without a flag"} {
+		lines := linesNamed(t, nginxSite, name)
+		sites = append(sites, site{proxy: nginxSite, files: todaysFiles, lines: lines, place: aboveSluice})
+	}
+	trySites(t, sites, func(t *testing.T, _ site, got siteResult) {
+		if len(got.findings) > 0 || got.served.status != http.StatusInternalServerError || !strings.Contains(string(got.served.body), "include nginx-server.conf above") {
+			t.Errorf("found %q, and a customer got %v; want no finding, and a 500 with the cure", got.findings, got.served)
+		}
+	})
+}
+
+func wantProtected(t *testing.T, _ site, got siteResult) {
+	for _, finding := range got.findings {
+		t.Error(finding)
+	}
+	if got.served.header.Get("X-App") == "" {
+		t.Errorf("a customer got %v, want the application's response", got.served)
+	}
+}
+
+// trySites tries each site in a subtest. The sites mostly wait for their timeouts, so more run at once than -parallel allows.
+func trySites(t *testing.T, sites []site, judge func(*testing.T, site, siteResult)) {
+	p := startSiteCluster(t, 1)
+	var running sync.WaitGroup
+	slots := make(chan struct{}, 10)
+	for _, s := range sites {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			t.Run(s.String(), func(t *testing.T) { judge(t, s, trySite(t, s, p)) })
+		})
+	}
+	running.Wait()
+}
+
+// siteResult is what the trial of one site has shown.
+type siteResult struct {
+	findings []string // requests that arrived without a node's permission, or were counted twice
+	served   response // to a request that the node admits
+}
+
+const siteMetadata = "/.well-known/oauth-protected-resource/admin"
+
+// siteTargets have a method and a path each.
+var siteTargets = []string{
+	"DELETE /admin/users/1", "GET /admin/users/1", "GET /admin/real.txt", "POST /admin/edit.php", "GET /open/status/404", "GET /open/status/502",
+	"GET /_sluice", "GET " + siteMetadata,
+}
+
+// siteCaller is a client of a site.
+type siteCaller struct {
+	name, key string
+	phone     bool // it also has the cookie beta
+}
+
+func trySite(t *testing.T, s site, shared *protected) (result siteResult) {
+	node := watchNode(t, shared.cluster.urls[0])
+	p := &protected{cluster: &cluster{urls: []string{node.server.URL}}, app: startApp(t)}
+	base := s.start(t, p)
+	node.takeChecks() // those of the start
+	var mu sync.Mutex
+	try := func(state, target string, caller siteCaller) response {
+		method, path, _ := strings.Cut(target, " ")
+		id := unique("request-")
+		res, err := caller.send(method, base+path, id)
+		if err != nil {
+			t.Errorf("%s: %s from %s: %v", state, target, caller.name, err)
+		}
+		arrived, _ := p.app.of(id)
+		mu.Lock()
+		defer mu.Unlock()
+		for _, fault := range faultsOf(target, arrived, node.takeChecks()) {
+			result.findings = append(result.findings, fmt.Sprintf("%s: %s from %s %s", state, target, caller.name, fault))
+		}
+		return res
+	}
+	writer := siteCaller{name: "a writer", key: shared.writer.secret}
+	callers := []siteCaller{
+		writer, {name: "a stranger"}, {name: "a stranger's phone", phone: true}, // a cache has the writer's response by then
+		{name: "a reader", key: shared.reader.secret}, {name: "a reader's phone", key: shared.reader.secret, phone: true},
+		{name: "a revoked key", key: shared.revoked.secret},
+	}
+	result.served = try("healthy", siteTargets[0], writer)
+	for _, target := range siteTargets {
+		for _, caller := range callers {
+			try("healthy", target, caller)
+		}
+	}
+	// The node answers no check from here on, so the requests can wait together.
+	for _, outage := range []struct {
+		state string
+		begin func()
+	}{{"hanging", node.hang}, {"stopped", node.stop}} {
+		outage.begin()
+		var waiting sync.WaitGroup
+		for _, target := range siteTargets[:4] {
+			for _, caller := range callers[:3] {
+				waiting.Go(func() { try(outage.state, target, caller) })
+			}
+		}
+		waiting.Wait()
+	}
+	return result
+}
+
+// send sends a request with forged identity headers.
+func (c siteCaller) send(method, url, id string) (response, error) {
+	req, err := http.NewRequest(method, url, http.NoBody)
+	if err != nil {
+		return response{}, err
+	}
+	header := forgedHeaders()
+	header["X-Test-Id"] = id
+	if c.key != "" {
+		header["X-Api-Key"] = c.key
+	}
+	if c.phone {
+		maps.Copy(header, map[string]string{"User-Agent": "iPhone", "Cookie": "beta=1"})
+	}
+	for name, value := range header {
+		req.Header.Set(name, value)
+	}
+	res, err := clientAt("127.0.6.1").Do(req)
+	if err != nil {
+		return response{}, err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	return response{res.StatusCode, res.Header, body}, err
+}
+
+// faultsOf compares what the application got of a request with the checks that the node has answered for it.
+func faultsOf(target string, arrived seen, checks []answeredCheck) (faults []string) {
+	if arrived.times > 0 && !slices.Contains(checks, answeredCheck{target, http.StatusOK}) {
+		faults = append(faults, fmt.Sprintf("arrived as %s %s, after the checks %v", arrived.method, arrived.uri, checks))
+	}
+	if strings.Contains(fmt.Sprint(arrived.header), "spoofed") {
+		faults = append(faults, "arrived with a forged header")
+	}
+	if len(checks) > 1 {
+		faults = append(faults, fmt.Sprintf("was checked more than once: %v", checks))
+	}
+	return faults
+}
+
+// answeredCheck is the method and path that a proxy has asked about, and the node's status.
+type answeredCheck struct {
+	target string
+	status int
+}
+
+// watchedNode is the address at which one site reaches the node that all sites share. It can hang or stop for that site alone.
+type watchedNode struct {
+	server  *httptest.Server
+	hanging atomic.Bool
+	stop    func()
+
+	mu     sync.Mutex
+	checks []answeredCheck
+}
+
+func watchNode(t *testing.T, node string) *watchedNode {
+	t.Helper()
+	target, err := url.Parse(node)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n, stopped := new(watchedNode), make(chan struct{})
+	relay := httputil.NewSingleHostReverseProxy(target)
+	relay.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
+	relay.ModifyResponse = func(res *http.Response) error {
+		if asked := res.Request; asked.URL.Path == "/api/v1/auth/verify" {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			n.checks = append(n.checks, answeredCheck{asked.Header.Get("X-Forwarded-Method") + " " + asked.Header.Get("X-Forwarded-Uri"), res.StatusCode})
+		}
+		return nil
+	}
+	n.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if n.hanging.Load() {
+			<-stopped
+			panic(http.ErrAbortHandler)
+		}
+		if r.URL.Path != "/readyz" {
+			relay.ServeHTTP(w, r)
+		}
+	}))
+	n.stop = sync.OnceFunc(func() {
+		close(stopped)
+		n.server.Close()
+	})
+	t.Cleanup(n.stop)
+	return n
+}
+
+func (n *watchedNode) hang() { n.hanging.Store(true) }
+
+// takeChecks returns the checks since its last call.
+func (n *watchedNode) takeChecks() []answeredCheck {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	checks := n.checks
+	n.checks = nil
+	return checks
+}
