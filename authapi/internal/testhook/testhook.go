@@ -22,6 +22,7 @@ import (
 type Parts struct {
 	Clock       func() time.Time
 	Routes      func() []edge.Route // all routes that Sluice itself answers
+	Edge        *edge.Edge
 	Gubernator  fasthttp.RequestHandler
 	Acceptor    *conn.Acceptor
 	Credentials *credential.Store
