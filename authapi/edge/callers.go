@@ -140,9 +140,6 @@ func (c *Call) likelyCredential() []byte {
 		}
 	}
 	query := c.described.queryOr(&c.HTTP.Request)
-	if c.described.Given && c.to.need.Route == nil {
-		query = nil
-	}
 	for len(query) > 0 {
 		var pair []byte
 		pair, query, _ = bytes.Cut(query, []byte("&"))

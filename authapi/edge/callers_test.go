@@ -268,6 +268,28 @@ func TestCallers_WhoNoLongerPassAreAnOutage(t *testing.T) {
 	}
 }
 
+func TestCallers_AreFoundInADescribedQueryWithoutARoute(t *testing.T) {
+	t.Parallel()
+	s := startShop(t, "query:key")
+	apitest.TrustLoopback(&s.cfg)
+	s.restart(s.cfg.Routes)
+	checks := func(status int) {
+		for range 6 {
+			for _, key := range s.keys {
+				if got := s.Described("GET", "/orders?key="+key).Status; got != status && got != http.StatusTooManyRequests {
+					t.Fatalf("a check got %d, want %d", got, status)
+				}
+			}
+			s.Clock.Advance(15 * time.Second)
+		}
+	}
+	checks(http.StatusOK)
+	s.want(callers.Admitted)
+	s.change(func(r *authapi.Route, _ *authapi.RouteRule) { r.PathPrefix = "/elsewhere" })
+	checks(http.StatusForbidden)
+	s.want(callers.NoRoute)
+}
+
 func TestCallers_StrayRequestsAreNoOutage(t *testing.T) {
 	t.Parallel()
 	s := startShop(t, "x-api-key")
