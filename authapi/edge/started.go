@@ -53,7 +53,8 @@ func (e *Edge) AwaitStart() error {
 
 // holdUntilStart calls AwaitStart unless the request is a health probe. Then it reads the time and the settings again.
 func (e *Edge) holdUntilStart(c *Call) error {
-	if e.hasStarted() && !e.unavailable() || e.isProbe(c) {
+	serving := e.hasStarted() && !e.unavailable()
+	if serving || e.isProbe(c) {
 		return nil
 	}
 	err := e.AwaitStart()
@@ -63,13 +64,10 @@ func (e *Edge) holdUntilStart(c *Call) error {
 	return err
 }
 
+// isProbe reports whether a request that has not been classified yet is a health probe.
 func (e *Edge) isProbe(c *Call) bool {
-	path := c.HTTP.Request.URI().PathOriginal()
-	if string(path) != "/" {
-		return e.ping(path) != nil
-	}
-	to := e.match(c.arrival(), c.forwardedHost())
-	return c.HTTP.IsOptions() && to.gatewayRoute() == nil
+	to := e.classify(c.arrival())
+	return to.isProbe()
 }
 
 // retryOffer returns the value of X-Forwarded-Retry, if a trusted proxy has sent it.
