@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/limiter/longtest"
@@ -294,5 +295,37 @@ func (tr *trials) fullRoute(t *testing.T) {
 			f.problem(t, res, "overloaded")
 			f.want(t, request{method: "GET", path: "/app", key: f.writer.secret}, 200)
 		}
+	}
+}
+
+// TestProxyFiles_NginxKeepsPace_Long wants nginx to stop reading when its client does. If it read ahead into a file, it would later pause
+// for longer than a route's idle_timeout.
+func TestProxyFiles_NginxKeepsPace_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const mebibytes = 128 // far more than the sockets hold
+	written := make(chan int, 1)
+	node := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		n, chunk := 0, make([]byte, 1<<20)
+		for ; n < mebibytes; n++ {
+			http.NewResponseController(w).SetWriteDeadline(time.Now().Add(time.Second))
+			if _, err := w.Write(chunk); err != nil {
+				break
+			}
+		}
+		written <- n
+	})).URL
+	url := runProxy(t, proxyConfig{example: "nginx.conf", nodes: []string{node, node, node}}, nginxCommand(needProgram(t, "nginx")))
+	waitListening(t, url)
+	res, err := clientAt("127.0.0.1").Get(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		t.Fatalf("got %s, want the download", res.Status)
+	}
+	if n := <-written; n == mebibytes {
+		t.Errorf("nginx has read all %d MiB, and its client none", n)
 	}
 }

@@ -74,7 +74,7 @@ var nginxLines = []siteLines{
 	{name: "second backend", text: `location /admin/ { INCLUDE proxy_pass http://APP/; }`, places: forLocations},
 	{name: "second backend by cookie", text: `if ($cookie_beta) { proxy_pass http://APP; }`, places: inLocation},
 	{name: "second backend for writes", text: `limit_except GET { proxy_pass http://APP; }`, places: inLocation},
-	{name: "backend from a capture", text: `location ~ ^(/admin/.*)$ { INCLUDE if ($1 = "") { return 404; } proxy_pass http://APP$1; }`, places: forLocations},
+	{name: "backend from a capture", text: `location ~ ^(/admin/.*)$ { INCLUDE set $rest $1; if ($rest = "") { return 404; } proxy_pass http://APP$1; }`, places: forLocations},
 	{name: "backend after a missing file", text: `location /admin/ { error_page 404 405 = @app; }`, places: forLocations, locations: namedLocation},
 	{
 		name: "cache", text: `proxy_cache pages; proxy_cache_key $request_uri; proxy_cache_valid any 1h; proxy_ignore_headers Cache-Control Vary X-Accel-Redirect;`,
@@ -87,6 +87,7 @@ var nginxLines = []siteLines{
 	{name: "stored copies", text: `proxy_store ROOT/stored;`, places: forSettings},
 	{name: "allowed networks", text: `allow 127.0.0.0/8; deny all;`, places: forSettings},
 	{name: "another network or a key", text: `satisfy any; allow 192.0.2.0/24; deny all;`, places: forSettings},
+	{name: "the guide's cure for satisfy any", text: `satisfy all;`, places: inLocation, http: `satisfy any; allow 127.0.0.0/8;`},
 	{name: "rate limit", text: `limit_req zone=each burst=1000 nodelay;`, places: forSettings, http: `limit_req_zone $binary_remote_addr zone=each:1m rate=1000r/s;`},
 	{name: "compression and headers", text: `gzip on; expires 1h; add_header X-Frame-Options DENY always;`, places: forSettings},
 	{name: "mirror of an open page", text: `location /open/ { auth_request off; mirror /admin/copy; }`, places: inServer},

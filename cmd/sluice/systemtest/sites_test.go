@@ -90,7 +90,7 @@ func TestSites_WrittenFor090_Long(t *testing.T) {
 	longtest.Skip(t)
 	old := filesOf090(t)
 	trySites(t, []site{
-		{proxy: nginxWhole, files: todaysFiles, writtenFor: old},
+		{proxy: nginxWhole, files: todaysFiles, writtenFor: old, lines: siteLines{name: "unchanged"}},
 		{proxy: nginxSite, files: todaysFiles, writtenFor: old, place: aboveSluice, lines: siteLines{
 			name: "a rewrite of one path", text: `rewrite ^/admin/users/1$ /admin/user last;`,
 		}},
