@@ -22,6 +22,8 @@ func TestGateway_Allocations(t *testing.T) {
 	}
 	up := &fasthttp.Server{Handler: func(ctx *fasthttp.RequestCtx) {
 		ctx.Response.Header.Set("Cache-Control", "max-age=60")
+		ctx.Response.Header.Add("Vary", "Accept-Encoding")
+		ctx.Response.Header.Add("Vary", "Accept-Language")
 		ctx.SetBodyString("the answer")
 	}}
 	go up.Serve(ln)

@@ -2,44 +2,75 @@ package gateway
 
 import (
 	"bytes"
+	"net/http"
+	"strings"
 
-	"github.com/valyala/fasthttp"
-
+	"sluice/authapi/edge"
+	"sluice/authapi/internal/header"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 
 // Shared caches know that Authorization makes a response personal (RFC 9111, section 3.5), but not that X-API-Key or a cookie does.
 // The application cannot tell either, because it does not get the credential.
+//
+// Cache-Control: private is not enough. A cache would give an anonymous caller's response to customers, and Varnish ignores private
+// beside Surrogate-Control. So responses also vary by the headers that may hold a credential.
 
-// addPrivate adds the Cache-Control of a response to a caller with a credential. directives are the application's.
-func addPrivate(h *fasthttp.ResponseHeader, directives []byte) {
+// credentialHeaders returns the list of headers in which a route takes credentials.
+func credentialHeaders(r *route.CompiledRoute) []byte {
+	names := r.Places.AllHeaders()
+	if r.Settings.Cookies {
+		names = append(names, "Cookie")
+	}
+	return []byte(strings.Join(names, ", "))
+}
+
+// writeCaching sets Cache-Control and Vary, each in one line, because some caches read only one. directives and vary are the
+// application's. Call it after the status is set.
+func (x *exchange) writeCaching(c *edge.Call, directives, vary []byte) {
+	h := &c.HTTP.Response.Header
+	shared, restricted := sharingOf(directives)
+	personal := x.known && !shared && !restricted
 	switch {
-	case len(directives) == 0:
-		h.Add("Cache-Control", "private")
-	case decidesSharing(directives):
-		h.AddBytesV("Cache-Control", directives)
-	default:
-		var room [128]byte // some caches read only one line
+	case len(directives) > 0 && personal:
+		var room [256]byte
 		h.AddBytesV("Cache-Control", append(append(room[:0], "private, "...), directives...))
+	case len(directives) > 0:
+		h.AddBytesV("Cache-Control", directives)
+	case personal && h.StatusCode() != http.StatusNotModified: // on a 304, it would replace the directives that the client has stored
+		h.Add("Cache-Control", "private")
+	}
+	if len(vary) > 0 {
+		h.AddBytesV("Vary", vary)
+	}
+	if shared {
+		return
+	}
+	web.AddVary(h, x.route.credentialHeaders)
+	// A cache may turn a WebSocket's handshake into a plain GET. Other requests have no subprotocols, so their responses need not say so.
+	if c.Header.Has(header.SecWebSocketProtocol) {
+		web.AddVary(h, []byte(edge.SubprotocolHeader))
 	}
 }
 
-// decidesSharing reports whether the directives say if a shared cache may keep the response. A private with a list of headers
-// does not.
-func decidesSharing(directives []byte) bool {
+// sharingOf reports whether the directives let shared caches keep the response, and whether they forbid it. A private with a list of
+// headers does neither.
+func sharingOf(directives []byte) (shared, restricted bool) {
 	quoted := false
 	for len(directives) > 0 {
 		var entry []byte
 		entry, directives = web.NextEntry(directives)
-		name, _, _ := bytes.Cut(entry, []byte{'='})
-		decides := web.EqualFold(entry, "public") || web.EqualFold(entry, "private") || web.EqualFold(entry, "no-store") ||
-			web.EqualFold(name, "s-maxage")
-		if decides && !quoted {
-			return true
+		switch name, _, _ := bytes.Cut(entry, []byte{'='}); {
+		case quoted:
+		case web.EqualFold(entry, "public"), web.EqualFold(name, "s-maxage"):
+			shared = true
+		case web.EqualFold(entry, "private"), web.EqualFold(entry, "no-store"):
+			restricted = true
 		}
 		if bytes.Count(entry, []byte{'"'})%2 == 1 {
 			quoted = !quoted
 		}
 	}
-	return false
+	return shared, restricted
 }

@@ -23,16 +23,17 @@ func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 		defer h.EnableNormalizing()
 	}
 	encoded := false
-	var directives []byte
+	var rooms [2][256]byte
+	directives, vary := rooms[0][:0], rooms[1][:0]
 	for name, value := range a.header.all() {
 		switch {
 		case hopHeader(name), a.options.Has(name), x.route.hides(name, value):
 		case string(name) == "Content-Encoding":
 			encoded = true
-		case string(name) == "Cache-Control" && x.known:
-			if directives == nil {
-				directives = a.header.get("Cache-Control")
-			}
+		case string(name) == "Cache-Control":
+			directives = web.AppendEntry(directives, value)
+		case string(name) == "Vary":
+			vary = web.AppendEntry(vary, value)
 		default:
 			h.AddBytesKV(name, x.readdress(name, value))
 		}
@@ -40,9 +41,7 @@ func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 	if encoded { // fasthttp keeps only one line
 		h.SetContentEncodingBytes(a.header.get("Content-Encoding"))
 	}
-	if x.known {
-		addPrivate(h, directives)
-	}
+	x.writeCaching(c, directives, vary)
 	if a.http11 {
 		h.Add("Via", viaHTTP11)
 	} else {
@@ -127,17 +126,6 @@ var isControl = func() (table [256]bool) {
 	table[0x7f] = true
 	return table
 }()
-
-// listed reports whether a list with commas has the entry name, in any case of ASCII letters.
-func listed(list, name []byte) bool {
-	for len(list) > 0 {
-		var entry []byte
-		if entry, list = web.NextEntry(list); len(entry) == len(name) && bytes.EqualFold(entry, name) {
-			return true
-		}
-	}
-	return false
-}
 
 // hopHeader reports whether a header is of one connection only (RFC 9110, section 7.6.1) or frames the message. Trailer is
 // among them: trailers are not passed on, which a recipient of theirs may do (section 6.5.1). Connection may name more.

@@ -48,7 +48,7 @@ func asksForWebSocket(c *edge.Call, r *proxy) bool {
 	if len(upgrade) != 1 || !web.EqualFold(upgrade[0], "websocket") || len(c.Header.Values(header.SecWebSocketKey)) != 1 {
 		return false
 	}
-	return slices.ContainsFunc(c.Header.Values(header.Connection), func(line []byte) bool { return listed(line, []byte("upgrade")) })
+	return slices.ContainsFunc(c.Header.Values(header.Connection), func(line []byte) bool { return web.Listed(line, []byte("upgrade")) })
 }
 
 // noteDroppedUpgrade tells the operators once that a route passes a request on without its Upgrade header. Clients report only a
@@ -59,7 +59,7 @@ func (r *proxy) noteDroppedUpgrade(c *edge.Call) {
 		return
 	}
 	said, cure := &r.saidUpgrade, "the gateway upgrades only to WebSocket; other protocols need a proxy of your own (docs/protect/proxies.md)"
-	if listed(upgrade, []byte("websocket")) {
+	if web.Listed(upgrade, []byte("websocket")) {
 		said, cure = &r.saidWebSocket, "set websocket = true in the route"
 		if r.Settings.WebSocket {
 			said, cure = &r.saidHandshake, "the handshake is incomplete: a balancer must use HTTP/1.1, and forward Upgrade and Connection"
@@ -123,7 +123,7 @@ func (t *tunnel) attach(peer io.ReadWriteCloser) bool {
 func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answer) error {
 	peer, ok := a.body.(io.ReadWriteCloser)
 	key := string(c.Header.Get(header.SecWebSocketKey))
-	if t == nil || !ok || !web.EqualFold(a.header.get("Upgrade"), "websocket") || !listed(a.header.get("Connection"), []byte("upgrade")) ||
+	if t == nil || !ok || !web.EqualFold(a.header.get("Upgrade"), "websocket") || !web.Listed(a.header.get("Connection"), []byte("upgrade")) ||
 		string(a.header.get("Sec-Websocket-Accept")) != webSocketAccept(key) {
 		g.log.Warn("upstream failed", "route", x.route.Name, "upstream", x.up.URL, "error", "it switched protocols in a way that was not asked for")
 		return errBadGateway()

@@ -132,7 +132,7 @@ func (x *CORS) WritePreflight(h *fasthttp.ResponseHeader, origin []byte, asked [
 
 // WriteAnswer sets the headers that let a page of origin read an answer. credentials allows cookies even if the rules do not.
 func (x *CORS) WriteAnswer(h *fasthttp.ResponseHeader, origin []byte, credentials bool) {
-	h.AddBytesKV(headerVary, headerOrigin)
+	AddVary(h, headerOrigin)
 	if len(origin) == 0 || !x.Allows(origin) {
 		return
 	}

@@ -78,6 +78,26 @@ func NextEntry(list []byte) (entry, rest []byte) {
 	return TrimSpace(list), nil
 }
 
+// Listed reports whether a list with commas has the entry name, in any case of ASCII letters.
+func Listed(list, name []byte) bool {
+	for len(list) > 0 {
+		var entry []byte
+		entry, list = NextEntry(list)
+		if len(entry) == len(name) && bytes.EqualFold(entry, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// AppendEntry appends an entry to a list with commas, unless the entry is empty.
+func AppendEntry(list, entry []byte) []byte {
+	if len(list) > 0 && len(entry) > 0 {
+		list = append(list, ", "...)
+	}
+	return append(list, entry...)
+}
+
 // MaxUserAgent is how much of a User-Agent is kept, in bytes.
 const MaxUserAgent = 256
 

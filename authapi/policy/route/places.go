@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -146,6 +147,22 @@ func (p *Places) Headers() []string {
 		return nil
 	}
 	return p.headers
+}
+
+// AllHeaders returns the names of all headers that may hold the credential, each once.
+func (p *Places) AllHeaders() (names []string) {
+	if p.APIKey() {
+		names = append(names, "X-Api-Key")
+	}
+	if p.Authorization() || len(p.schemes) > 0 {
+		names = append(names, "Authorization")
+	}
+	for _, name := range p.Headers() {
+		if canonical := http.CanonicalHeaderKey(name); !slices.Contains(names, canonical) {
+			names = append(names, canonical)
+		}
+	}
+	return names
 }
 
 // Parameters returns the names from "query:NAME". The caller must not change them.
