@@ -25,8 +25,8 @@
 //
 // There are no probes, because a probe tests only its own path and every node would send its own. An upstream that fails
 // several times in a row is ejected for a while. No status counts as a failure, because a client can provoke a 500 at will. A
-// client can provoke timeouts too, so one caller's timeouts eject an upstream only for that caller. The last upstream in use is
-// never ejected.
+// client can provoke timeouts too, so one caller's timeouts eject an upstream only for that caller. If all upstreams are ejected,
+// requests still try them.
 //
 // # Transfers
 //

@@ -47,7 +47,7 @@ func (g *Gateway) Upstreams() []UpstreamCount {
 			n := &out[i]
 			p.mu.Lock()
 			n.InFlight += int64(u.health.inFlight)
-			n.Up = n.Up && u.health.inUse()
+			n.Up = n.Up && p.upLocked(u)
 			p.mu.Unlock()
 			n.Answered += u.counts[outcomeAnswered].Load()
 			n.Failed += u.counts[outcomeFailed].Load()

@@ -136,6 +136,11 @@ func TestSticky_SlowRequestsMoveOnlyTheirCaller(t *testing.T) {
 	wantAt("after one caller's slow requests, another caller", keys[1], "a")
 	wantAt("once the upstream has responded to another, the slow caller", keys[0], "a")
 
+	timeOut(keys[0], "/x?slow", 3)
+	timeOut(keys[0], "/x?slow", 3)
+	timeOut(keys[0], "/x?slow", 2)
+	wantAt("after one caller's slow requests at all upstreams, another caller", keys[1], "a")
+
 	hangs.Store(true)
 	timeOut(keys[0], "/x", 3)
 	wantAt("the only caller of an upstream that hangs", keys[0], "b")

@@ -37,8 +37,8 @@ const (
 // upstreams holds the upstreams of one route, which get its requests in turn, or by their caller if the route is sticky.
 //
 // After maxFails failures in a row, an upstream is ejected for eject. Then a single request tries it. Each failed trial doubles
-// the time, up to eight times eject. The last upstream in use is never ejected, because its own error says more than ours. If a
-// request has no other choice, it goes to an ejected upstream.
+// the time, up to eight times eject. If a request has no other choice, it goes to the ejected upstream that has gone longest
+// without a try. The end of the ejections cannot choose: an upstream that has recovered may have the later one.
 //
 // If all those failures were timeouts of one caller, they may say more about its requests than about the upstream. Then only that
 // caller skips the upstream, until another caller's request fails there too, or gets a response.
@@ -55,8 +55,9 @@ type upstreams struct {
 	retried     atomic.Uint64
 	slowUploads sync.Map // the set of *exchange whose upload was slow when it was last checked
 
-	mu   sync.Mutex // guards next, and health in all
-	next int
+	mu    sync.Mutex // guards what follows, and health in all
+	next  int
+	tries uint64 // counts failures and tries at ejected upstreams, to order them
 }
 
 // upstream is one server of a route, with its counters and health.
@@ -80,6 +81,7 @@ type health struct {
 	ejections int       // in a row, without an answer since
 	until     time.Time // end of the ejection; only an answer clears it; zero while in use
 	trying    bool      // a trial request is in flight
+	lastTry   uint64    // upstreams.tries at its last failure, or at its last request while it was ejected
 	slow      *caller   // nil unless all failures in the row were timeouts of this caller
 }
 
@@ -142,7 +144,7 @@ func (p *upstreams) pick(c *edge.Call, now time.Time, tried uint64, order []uint
 			continue
 		case h.serves(c):
 		case h.trying || now.Before(h.until):
-			if best < 0 || h.until.Before(p.all[best].health.until) {
+			if best < 0 || h.lastTry < p.all[best].health.lastTry {
 				best = i
 			}
 			continue
@@ -154,7 +156,13 @@ func (p *upstreams) pick(c *edge.Call, now time.Time, tried uint64, order []uint
 	if best < 0 || full != 0 {
 		return nil, 0, full
 	}
+	p.noteTry(&p.all[best].health)
 	return p.take(best), best, 0
+}
+
+func (p *upstreams) noteTry(h *health) {
+	p.tries++
+	h.lastTry = p.tries
 }
 
 func (p *upstreams) take(i int) *upstream {
@@ -191,12 +199,10 @@ func (p *upstreams) note(c *edge.Call, u *upstream, o outcome, stale, sent bool,
 		return false
 	case o == outcomeAbandoned, stale:
 		return false
-	case !h.serves(c) && now.Before(h.until):
-		return false // a request from before its ejection, or without a choice
 	}
-	stays := h.serves(c) && !p.othersServe(c, u)
-	if stays && !h.inUse() {
-		return false // the ejection for another caller must not grow into one for all
+	p.noteTry(h)
+	if !h.serves(c) && now.Before(h.until) {
+		return false // a request from before its ejection, or without a choice
 	}
 	who := callerOf(c)
 	switch slow := o == outcomeTimeout && sent; {
@@ -206,7 +212,7 @@ func (p *upstreams) note(c *edge.Call, u *upstream, o outcome, stale, sent bool,
 		h.slow = nil
 	}
 	h.fails++
-	if stays || h.fails < p.maxFails {
+	if h.fails < p.maxFails {
 		return false
 	}
 	h.until = now.Add(p.eject << min(h.ejections, longestEjection))
@@ -215,8 +221,12 @@ func (p *upstreams) note(c *edge.Call, u *upstream, o outcome, stale, sent bool,
 	return true
 }
 
-func (p *upstreams) othersServe(c *edge.Call, u *upstream) bool {
-	return slices.ContainsFunc(p.all, func(other *upstream) bool { return other != u && other.health.serves(c) })
+// upLocked reports whether operators see u as up. One caller's timeouts must not make a whole route look down.
+func (p *upstreams) upLocked(u *upstream) bool {
+	if u.health.inUse() {
+		return true
+	}
+	return u.health.slow != nil && !slices.ContainsFunc(p.all, func(other *upstream) bool { return other.health.inUse() })
 }
 
 // same reports whether two pools have the same upstreams and settings.

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -177,8 +178,7 @@ func TestUpstreams_DeadOneIsLeftOut(t *testing.T) {
 	}
 }
 
-// TestUpstreams_LastOneStays: one upstream, or the last of several, is asked however it fails.
-func TestUpstreams_LastOneStays(t *testing.T) {
+func TestUpstreams_AllEjectedAreStillTried(t *testing.T) {
 	t.Parallel()
 	a, b := newScript(t, bad), newScript(t, bad)
 	for _, urls := range [][]string{{a.url}, {a.url, b.url}} {
@@ -186,16 +186,63 @@ func TestUpstreams_LastOneStays(t *testing.T) {
 		for range 10 {
 			e.Want(e.Do("GET", "/x", ""), 502, "bad_gateway")
 		}
-		up := 0
-		var attempts uint64
 		for i := range urls {
-			attempts += upstream(e, i).Failed
-			if upstream(e, i).Up {
-				up++
+			if got, want := upstream(e, i), uint64(10/len(urls)); got.Up || got.Failed != want {
+				t.Errorf("upstream %d of %d: %+v, want it ejected after %d attempts", i, len(urls), got, want)
 			}
 		}
-		if up != 1 || attempts != 10 {
-			t.Errorf("%d upstreams: %d in use after %d attempts, want 1 after 10", len(urls), up, attempts)
+	}
+}
+
+// TestUpstreams_HealthyOneIsFound lets upstreams fail and recover in any order, as in rolling restarts. They accept and close, so no
+// POST can be repeated. Whatever has happened before, each failing upstream costs at most max_fails requests, and one more
+// if the request has to find an ejected upstream.
+func TestUpstreams_HealthyOneIsFound(t *testing.T) {
+	t.Parallel()
+	const maxFails = 3
+	for seed := range uint64(8) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		down := make([]atomic.Bool, 2+seed%2)
+		var urls []string
+		for i := range down {
+			urls = append(urls, named(t, "up", &down[i]))
+		}
+		e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.Sticky = maxFails, seed/2%2 == 0 }, urls...)
+		for step := range 12 {
+			healthy, failing := random.IntN(len(down)), 0
+			for i := range down {
+				down[i].Store(i != healthy && random.IntN(4) > 0)
+				if down[i].Load() {
+					failing++
+				}
+			}
+			for range 1 + random.IntN(3) { // a longer failure has a longer ejection
+				failed := 0
+				for range 15 {
+					if e.Do("POST", "/x", "").Status != 200 {
+						failed++
+					}
+				}
+				if failed > failing*(maxFails+1) {
+					t.Fatalf("seed %d, step %d: %d requests failed with %d failing upstreams: %+v", seed, step, failed, failing, e.Server.Upstreams())
+				}
+				e.Clock.Advance(time.Duration(random.IntN(15)) * time.Second)
+			}
+		}
+	}
+}
+
+func TestUpstreams_OneCallersTimeoutsLeaveTheRouteUp(t *testing.T) {
+	t.Parallel()
+	hang := func(_ int64, _ net.Conn, r *bufio.Reader, _ *http.Request) bool {
+		io.Copy(io.Discard, r) // until the gateway gives up
+		return false
+	}
+	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.Timeout = 1, 100*time.Millisecond }, newScript(t, hang).url)
+	for i, up := range []bool{true, false} {
+		e.Want(e.Send("GET", "/x", e.PutKey(nil), nil), 504, "gateway_timeout")
+		if got := upstream(e, 0); got.Up != up {
+			t.Errorf("after the timeouts of %d callers: %+v, want Up to be %v", i+1, got, up)
 		}
 	}
 }
