@@ -41,7 +41,7 @@ func (who *caller) weight(upstreamURL string) uint64 {
 	return hash.Sum64()
 }
 
-// holder says whose share of a bound a stream is: its caller's, or that of the customer who owns the caller's key. Otherwise a customer
+// holder says whose share of a bound a request is: its caller's, or that of the customer who owns the caller's key. Otherwise a customer
 // could fill a bound with eleven keys.
 type holder struct {
 	caller

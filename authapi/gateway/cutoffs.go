@@ -105,9 +105,9 @@ func (r *proxy) errSlowUploadEvicted() *cutoff {
 	return &cutoff{p.CausedBy(r.Setting("max_requests", r.Settings.MaxRequests)), outcomeAbandoned}
 }
 
-// errStreamEvicted is for a stream that makes room in the route's bound with this key.
-func (r *proxy) errStreamEvicted(key string, bound int) *cutoff {
-	p := web.NewProblem(http.StatusBadGateway, "bad_gateway", "this stream was ended to free capacity for another caller")
+// errEvicted is for a stream or a download that makes room in the route's bound with this key.
+func (r *proxy) errEvicted(key string, bound int) *cutoff {
+	p := web.NewProblem(http.StatusBadGateway, "bad_gateway", "this transfer was ended to free capacity for another caller")
 	return &cutoff{p.CausedBy(r.Setting(key, bound)), outcomeAbandoned}
 }
 

@@ -168,7 +168,7 @@ func TestDownloads_SlowReaderDoesNotPause_Long(t *testing.T) {
 	}
 }
 
-// Only lost access ends a download: neither its token's expiry, nor a changed route, nor another caller.
+// Lost access ends a single download. Its token's expiry, a changed route and another caller do not.
 func TestDownloads_EndOnlyWithAccess(t *testing.T) {
 	t.Parallel()
 	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 2 })

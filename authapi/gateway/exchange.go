@@ -20,7 +20,7 @@ import (
 	"sluice/authapi/policy/route"
 )
 
-// maxEvictions bounds the streams that end for one request. A freed place is rarely taken by another request first.
+// maxEvictions bounds the transfers that end for one request. A freed place is rarely taken by another request first.
 const maxEvictions = 3
 
 // maxSends is how often upstreams may receive one request. If the request kills its worker, each further time kills another one
@@ -54,6 +54,7 @@ type exchange struct {
 
 	once      sync.Once
 	place     atomic.Pointer[upstream] // against whose max_requests the exchange counts, or nil
+	held      *holding                 // in the holdings of place, or nil; upstreams.mu guards it
 	delivered atomic.Int64             // bytes of a response that is buffered or goes on after the handler
 
 	mu     sync.Mutex      // guards what follows
@@ -142,7 +143,7 @@ func (x *exchange) endRecord(record *edge.OpenRecord, failure error) {
 // leaveUpstream frees the exchange's place at an upstream, if it has one.
 func (x *exchange) leaveUpstream() {
 	if u := x.place.Swap(nil); u != nil {
-		x.route.pool.leave(u)
+		x.route.pool.leave(x, u)
 	}
 }
 
@@ -210,7 +211,7 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 				return last
 			case full != 0:
 				x.gateway.upstreamsBusy.Add(1)
-				x.route.noteFull(c, "max_requests", p.maxRequests)
+				x.route.noteFull(c, "max_requests", p.maxRequests, p.filler(full))
 				return errTooManyRequests
 			}
 			return errBadGateway()
@@ -259,7 +260,7 @@ func (x *exchange) choose(c *edge.Call, now time.Time, tried uint64) (u *upstrea
 		if full == 0 || evictions == maxEvictions {
 			return u, index, full
 		}
-		if !x.route.evictSlowUpload(full) && !x.gateway.streams.makeRoom(c, p, full) {
+		if !x.route.evictSlowUpload(full) && !x.route.evictResponse(c, full) {
 			return u, index, full
 		}
 	}
@@ -352,7 +353,7 @@ func (x *exchange) connect(out *outgoing, u *upstream, reuse bool) (*upstreamCon
 			return c, nil
 		}
 	}
-	x.watch()
+	x.noteWaiting(out)
 	c, err := u.conns.dial(x.context())
 	if err != nil {
 		return nil, err

@@ -33,6 +33,10 @@
 // The route's idle_timeout limits each pause of either side (upload.go, download.go). A long upload or response is aborted if its
 // caller loses access (watch.go). An aborted transfer must not look complete to its receiver. The request log has the cause (cutoffs.go).
 //
+// # Capacity
+//
+// One caller may fill max_requests or max_websockets. Its long responses then make room for other callers (holdings.go).
+//
 // # Streams
 //
 // A WebSocket needs a complete handshake from both sides. Otherwise any 101 would let a client use the upstream's connection
@@ -125,7 +129,7 @@ type proxy struct {
 // history is what a route keeps when its settings change.
 type history struct {
 	webSockets     atomic.Int64 // open now; written under streams.mu
-	socketHoldings holdings
+	socketHoldings holdings     // streams.mu guards it
 
 	refusing, evicting                        conn.Warning
 	saidWebSocket, saidHandshake, saidUpgrade atomic.Bool // see noteDroppedUpgrade

@@ -18,6 +18,7 @@ import (
 // outgoing is the part of a request that is the same for all upstreams, with the buffers that sending it needs. It is valid
 // only until the handler returns.
 type outgoing struct {
+	call    *edge.Call
 	method  []byte
 	host    []byte // empty: the upstream's own
 	path    []byte // as sent, without the upstream's own
@@ -67,6 +68,7 @@ func (out *outgoing) scheme() string {
 // The caller sets out.billed first.
 func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 	in := &c.HTTP.Request
+	out.call = c
 	out.method, out.path, out.query = in.Header.Method(), upstreamPath(r.CompiledRoute, in.URI().PathOriginal()), in.URI().QueryString()
 	if r.Settings.PreserveHost {
 		out.host = in.Header.Host()

@@ -104,6 +104,9 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		x.followAccess(c)
 	}
 	kept, err = g.copyResponse(c, x, a, fit)
+	if kept {
+		x.holdResponse(c)
+	}
 	if fit != passOn {
 		x.released(c, out, err)
 	}

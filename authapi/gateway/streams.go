@@ -21,19 +21,13 @@ const streamCheck = 100 * time.Millisecond
 type stream struct {
 	x      *exchange
 	tunnel *tunnel // nil for an event stream
-	caller caller
-	holder holder
 	// admitted is nil if a policy reads the stream's cost from the answer. Such a stream must run to its end, because a customer
 	// can revoke its own token. Once the stream is registered, only streams.check uses the Pass.
 	admitted *edge.Pass
 	// subscription marks a WebSocket, or an event stream that answers a GET and whose cost is not read. Its client can open it again.
 	subscription bool
 
-	up atomic.Pointer[upstream] // nil during a WebSocket's handshake; written under streams.mu
-}
-
-func newStream(c *edge.Call, x *exchange) *stream {
-	return &stream{x: x, caller: callerOf(c), holder: holderOf(c)}
+	up atomic.Pointer[upstream] // nil during a WebSocket's handshake
 }
 
 // end ends the stream although both sides would go on. It may block, because closing TLS writes to the peer.
@@ -46,7 +40,8 @@ func (s *stream) end(cause error) {
 
 // followEvents registers an answer that is an event stream.
 func (g *Gateway) followEvents(c *edge.Call, x *exchange) {
-	s := newStream(c, x)
+	s := &stream{x: x}
+	s.up.Store(x.up)
 	if !x.costIsRead {
 		s.subscription, s.admitted = c.HTTP.IsGet(), x.handOverPass(c)
 	}
@@ -57,11 +52,10 @@ func (g *Gateway) followEvents(c *edge.Call, x *exchange) {
 	g.streams.mu.Lock()
 	defer g.streams.mu.Unlock()
 	g.streams.addLocked(s)
-	g.streams.reachedLocked(s, x.up)
 }
 
-// streams holds the open streams of all routes. It ends those whose caller has lost access, those that make room for another caller
-// (holdings.go), and the subscriptions of a node that stops.
+// streams holds the open streams of all routes. It ends those whose caller has lost access, the WebSockets that make room
+// in max_websockets, and the subscriptions of a node that stops.
 type streams struct {
 	edge  *edge.Edge
 	state State
@@ -70,7 +64,7 @@ type streams struct {
 	stopping atomic.Bool // subscriptions end if their request is older than the stop
 	closed   atomic.Bool // all subscriptions end
 
-	mu       sync.Mutex // guards what follows, and all holdings; lock order: mu -> upstreams.mu
+	mu       sync.Mutex // guards what follows, and socketHoldings; lock order: mu -> upstreams.mu
 	all      map[*stream]struct{}
 	checking bool // check runs
 	checker  sync.WaitGroup
@@ -92,38 +86,36 @@ func (ss *streams) addLocked(s *stream) {
 }
 
 // addWebSocket registers a handshake. The error is a 503 if the route has no room for it, or if the server is shutting down.
-func (ss *streams) addWebSocket(s *stream) error {
-	r := s.x.route
+func (ss *streams) addWebSocket(t *tunnel) error {
+	r := t.x.route
+	bound := r.Settings.MaxWebSockets
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	if ss.closed.Load() {
 		return state.ErrOverloaded
 	}
-	if r.webSockets.Load() >= int64(r.Settings.MaxWebSockets) {
-		victim := r.socketHoldings.victim(s.caller, s.holder, r.Settings.MaxWebSockets)
+	if r.webSockets.Load() >= int64(bound) {
+		victim := r.socketHoldings.victim(t.held.caller, t.held.holder, bound)
 		if victim == nil {
 			return errTooManyWebSockets
 		}
-		ss.evictLocked(victim, r.errStreamEvicted("max_websockets", r.Settings.MaxWebSockets))
+		ss.removeLocked(victim.stream)
+		if victim.stream.up.Load() != nil {
+			victim.x.leaveUpstream()
+		}
+		victim.evict("max_websockets", bound)
 	}
 	r.webSockets.Add(1)
-	r.socketHoldings.add(s)
-	ss.addLocked(s)
+	r.socketHoldings.add(t.held)
+	ss.addLocked(t.stream)
 	return nil
 }
 
-// reached notes the upstream that has accepted a WebSocket.
-func (ss *streams) reached(s *stream, up *upstream) {
+// socketFiller returns who has filled a route's max_websockets.
+func (ss *streams) socketFiller(r *proxy) filler {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
-	ss.reachedLocked(s, up)
-}
-
-func (ss *streams) reachedLocked(s *stream, up *upstream) {
-	if _, open := ss.all[s]; open {
-		s.up.Store(up)
-		up.holdings.add(s)
-	}
+	return r.socketHoldings.filler(r.Settings.MaxWebSockets)
 }
 
 // remove unregisters a stream. Later calls do nothing.
@@ -140,40 +132,8 @@ func (ss *streams) removeLocked(s *stream) {
 	delete(ss.all, s)
 	if s.tunnel != nil {
 		s.x.route.webSockets.Add(-1)
-		s.x.route.socketHoldings.remove(s)
+		s.x.route.socketHoldings.remove(s.tunnel.held)
 	}
-	if up := s.up.Load(); up != nil {
-		up.holdings.remove(s)
-	}
-}
-
-// makeRoom ends a stream of another caller at one of the full upstreams, if one holds too much. It reports whether it has done so.
-func (ss *streams) makeRoom(c *edge.Call, p *upstreams, full uint64) bool {
-	who, share := callerOf(c), holderOf(c)
-	ss.mu.Lock()
-	defer ss.mu.Unlock()
-	for i, u := range p.all {
-		if full&(1<<i) == 0 {
-			continue
-		}
-		if victim := u.holdings.victim(who, share, p.maxRequests); victim != nil {
-			ss.evictLocked(victim, victim.x.route.errStreamEvicted("max_requests", p.maxRequests))
-			return true
-		}
-	}
-	return false
-}
-
-// evictLocked frees a stream's places at once. Its connections close a moment later, so that its client cannot delay the other caller.
-func (ss *streams) evictLocked(s *stream, why *cutoff) {
-	ss.removeLocked(s)
-	if s.up.Load() != nil {
-		s.x.leaveUpstream()
-	}
-	go func() {
-		s.x.route.noteEviction(s)
-		s.end(why)
-	}()
 }
 
 // check ends the streams that must not go on. It returns when none is open.

@@ -7,17 +7,20 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/explain"
 	"sluice/raftfsm/state"
 )
 
@@ -99,10 +102,13 @@ type listener struct {
 	events *bufio.Reader // nil before the answer's header
 }
 
-// ask sends a request, and returns when the upstream has it. request is the first line.
+// ask sends a request, and returns when the upstream has it. request is the first line. credential may be empty.
 func (f *feed) ask(request, credential, body string) *listener {
 	f.T.Helper()
-	_, from := dial(f.API, fmt.Sprintf("%s\r\nHost: a\r\nAuthorization: Bearer %s\r\nContent-Length: %d\r\n\r\n%s", request, credential, len(body), body))
+	if credential != "" {
+		request += "\r\nAuthorization: Bearer " + credential
+	}
+	_, from := dial(f.API, fmt.Sprintf("%s\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s", request, len(body), body))
 	return &listener{t: f.T, from: from, next: within(f.T, "request at the upstream", f.opened)}
 }
 
@@ -363,6 +369,165 @@ func TestEvents_MakeRoom(t *testing.T) {
 	}
 }
 
+// TestDownloads_MakeRoom fills a route with generated exchanges, and compares what further requests do with the section "Capacity" of
+// docs/protect/gateway.md.
+func TestDownloads_MakeRoom(t *testing.T) {
+	t.Parallel()
+	type place struct {
+		*listener
+		caller int
+		kind   string // "stream", "download", or "waiting" for its header
+	}
+	var evicted, refused atomic.Int64
+	t.Cleanup(func() {
+		if evicted.Load() < 20 || refused.Load() < 20 {
+			t.Errorf("%d downloads were ended and %d requests refused, want many of both", evicted.Load(), refused.Load())
+		}
+	})
+	for seed := range uint64(12) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			random, bound := rand.New(rand.NewPCG(seed, 0)), []int{9, 14, 21, 120}[seed%4]
+			f := newFeed(t, func(c *authapi.Config, r *authapi.Route) { r.MaxRequests, c.Limit.APIKey = bound, apitest.Rule(1e6) })
+			var keys [12]string
+			for i := range keys {
+				keys[i] = f.PutKey(nil)
+			}
+			var places []place
+			open := func(caller int, kind string) {
+				p := place{f.ask("GET /x"+map[string]string{"download": "?lines"}[kind]+" HTTP/1.1", keys[caller], ""), caller, kind}
+				if kind != "waiting" {
+					p.wantOpen("at its start")
+				}
+				places = append(places, p)
+			}
+			kinds := [][]string{{"download"}, {"download", "download", "waiting"}, {"download", "download", "download", "stream"}}[seed/4]
+			for range bound {
+				open(random.IntN(3)/2, kinds[random.IntN(len(kinds))])
+			}
+			// victims returns the index of the place that each of the largest callers would lose.
+			victims := func(asking int) (found []int) {
+				held, responses, first := map[int]int{}, map[int]int{}, map[int]int{}
+				for _, p := range places {
+					held[p.caller]++
+					if p.kind != "waiting" {
+						responses[p.caller]++
+					}
+				}
+				for i, p := range places {
+					if p.kind == "download" && responses[p.caller] >= 10 && held[p.caller] > held[asking]+1 {
+						first[p.caller] = i
+					}
+				}
+				for i, p := range slices.Backward(places) {
+					if p.kind == "stream" && held[p.caller] > held[asking] {
+						first[p.caller] = i
+					}
+				}
+				most := bound/10 + 1
+				for caller := range first {
+					most = max(most, responses[caller])
+				}
+				for caller, i := range first {
+					if responses[caller] == most {
+						found = append(found, i)
+					}
+				}
+				return found
+			}
+			for range bound {
+				asking := random.IntN(len(keys))
+				if random.IntN(2) == 0 {
+					asking = random.IntN(2)
+				}
+				found := victims(asking)
+				if len(found) > 1 {
+					continue // either may end
+				}
+				if len(found) == 0 {
+					f.wantFull("/x", keys[asking])
+					refused.Add(1)
+					continue
+				}
+				open(asking, "download")
+				victim := places[found[0]]
+				if victim.kind == "download" {
+					victim.wantEnd("after another caller's request", io.ErrUnexpectedEOF)
+					evicted.Add(1)
+				} else {
+					victim.wantEnd("after another caller's request", nil)
+				}
+				places = slices.Delete(places, found[0], found[0]+1)
+			}
+			for _, p := range places {
+				p.wantOpen("if it need not make room")
+			}
+		})
+	}
+}
+
+// The filler's requests cannot make room: they await their header, or their cost is read.
+func TestFullRoute_NamesTheCaller(t *testing.T) {
+	t.Parallel()
+	const bound = 12
+	for name, tt := range map[string]struct {
+		path, owner, want string
+		respond, reused   bool
+	}{
+		"waiting":                       {path: "/x", want: `(caller "KEY" holds 11)`},
+		"waiting on reused connections": {path: "/x", reused: true, want: `(caller "KEY" holds 11)`},
+		"paid downloads":                {path: "/paid?lines", respond: true, owner: "acme", want: `(owner "acme", mostly with key "KEY", holds 11)`},
+		"a stranger":                    {path: "/x", owner: "-", want: `(caller "127.0.0.1" holds 11)`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = bound })
+			key, record := apitest.NewKey()
+			record.Owner = tt.owner
+			f.Cluster.PutKey(record)
+			if tt.owner == "-" {
+				key, record.ID = "", "127.0.0.1"
+			}
+			fill := func() (all []*listener) {
+				for _, key := range append([]string{f.PutKey(nil)}, slices.Repeat([]string{key}, bound-1)...) {
+					l := f.ask("GET "+tt.path+" HTTP/1.1", key, "")
+					if tt.respond {
+						l.wantOpen("at its start")
+					}
+					all = append(all, l)
+				}
+				return all
+			}
+			if tt.reused {
+				for _, l := range fill() {
+					close(l.next)
+					l.wantEnd("at its own end", nil)
+				}
+			}
+			all, other := fill(), f.PutKey(nil)
+			want := fmt.Sprintf("max_requests = %d %s", bound, strings.Replace(tt.want, "KEY", record.ID, 1))
+			apitest.WaitFor(t, func() error {
+				a := f.Send("GET", tt.path, other, nil)
+				if a.Status != 503 || strings.Contains(a.Body, record.ID) {
+					t.Fatalf("got %d %s, want a 503 that names no other caller", a.Status, a.Body)
+				}
+				why, err := f.Server.Why(t.Context(), explain.Question{Subject: a.Header.Get("X-Request-Id")}, "")
+				if err != nil || len(why.Refusals) != 1 || !strings.HasSuffix(why.Refusals[0].Detail, want) {
+					return fmt.Errorf("why has %+v and %v, want %q", why.Refusals, err, want)
+				}
+				return nil
+			})
+			// On a reused connection, a request counts for its caller only once it has waited for a moment.
+			if line := "max_requests=12 caller=" + record.ID; !tt.reused && f.log.count(line) != 1 {
+				t.Errorf("the log has %q %d times, want once", line, f.log.count(line))
+			}
+			for _, l := range all {
+				l.wantOpen("after another caller's request")
+			}
+		})
+	}
+}
+
 func TestEvents_MakeRoom_OneCustomersKeys(t *testing.T) {
 	t.Parallel()
 	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 10 })
@@ -416,6 +581,10 @@ func TestWebSocket_MakesRoom(t *testing.T) {
 			}
 			if body, _ := io.ReadAll(resp.Body); !strings.Contains(string(body), bound) {
 				t.Errorf("the refusal is %s, want it to name %s", body, bound)
+			}
+			why, err := e.Server.Why(t.Context(), explain.Question{Subject: resp.Header.Get("X-Request-Id")}, "")
+			if err != nil || len(why.Refusals) != 1 || !strings.HasSuffix(why.Refusals[0].Detail, "holds 2)") {
+				t.Errorf("why has %+v and %v, want it to name the caller", why.Refusals, err)
 			}
 			other := e.MustSocket(e.PutKey(nil, "events:read"))
 			apitest.WantEnd(t, oldest, "another caller needs room")

@@ -55,7 +55,7 @@ type upstreams struct {
 	retried     atomic.Uint64
 	slowUploads sync.Map // the set of *exchange whose upload was slow when it was last checked
 
-	mu    sync.Mutex // guards what follows, and health in all
+	mu    sync.Mutex // guards what follows, and health and holdings in all
 	next  int
 	tries uint64 // counts failures and tries at ejected upstreams, to order them
 }
@@ -179,9 +179,10 @@ func (p *upstreams) inUse() bool {
 }
 
 // leave ends what pick began.
-func (p *upstreams) leave(u *upstream) {
+func (p *upstreams) leave(x *exchange, u *upstream) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	x.unholdLocked(u)
 	u.health.inFlight--
 }
 

@@ -47,7 +47,7 @@ type upstreamConn struct {
 	// Both are by the gateway's clock. Whoever has taken the connection from the pool may read them.
 	opened, idleSince time.Time
 
-	mu      sync.Mutex // guards what follows; lock order: mu -> exchange.mu
+	mu      sync.Mutex // guards what follows; lock order: mu -> exchange.mu, and mu -> upstreams.mu
 	user    *exchange  // nil while the connection is idle
 	waiting *outgoing  // the request whose answer has not begun, or nil
 	busy    int        // how many of the request and the answer are not complete
@@ -94,7 +94,7 @@ func (c *upstreamConn) tick() bool {
 		return false
 	}
 	if c.waiting != nil {
-		c.user.watch()
+		c.user.noteWaiting(c.waiting)
 	}
 	c.armLocked()
 	return true

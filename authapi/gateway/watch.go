@@ -24,6 +24,12 @@ func (x *exchange) watch() {
 	}
 }
 
+// noteWaiting is for a request whose handler waits for an upstream. It may take long, so it is watched and counts for its caller.
+func (x *exchange) noteWaiting(out *outgoing) {
+	x.watch()
+	x.hold(out.call, nil, heldRequest)
+}
+
 // unwatch ends the watch. A call of clientGone or cancel may still be running.
 func (x *exchange) unwatch() {
 	x.mu.Lock()

@@ -28,6 +28,7 @@ const tunnelBuffer = 4 << 10
 type tunnel struct {
 	stream *stream
 	x      *exchange
+	held   *holding     // its place in max_websockets
 	last   atomic.Int64 // when a byte came, in nanoseconds since begun; 0 during the handshake
 	begun  time.Time
 	once   sync.Once
@@ -74,13 +75,12 @@ func (r *proxy) noteDroppedUpgrade(c *edge.Call) {
 
 // newTunnel registers a tunnel. The error is a 503 if the route has too many or the server is shutting down.
 func (g *Gateway) newTunnel(c *edge.Call, x *exchange) (*tunnel, error) {
-	s := newStream(c, x)
-	s.tunnel = &tunnel{stream: s, x: x, begun: time.Now()}
-	s.admitted, s.subscription = c.NewPass(), true
-	err := g.streams.addWebSocket(s)
+	s := &stream{x: x, admitted: c.NewPass(), subscription: true}
+	s.tunnel = &tunnel{stream: s, x: x, held: newHolding(c, x, s, heldStream), begun: time.Now()}
+	err := g.streams.addWebSocket(s.tunnel)
 	if errors.Is(err, errTooManyWebSockets) {
 		g.webSocketsBusy.Add(1)
-		x.route.noteFull(c, "max_websockets", x.route.Settings.MaxWebSockets)
+		x.route.noteFull(c, "max_websockets", x.route.Settings.MaxWebSockets, g.streams.socketFiller(x.route))
 	}
 	if err != nil {
 		return nil, err
@@ -131,7 +131,8 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answe
 	if !t.attach(peer) {
 		return state.ErrOverloaded // the server shuts down, or the credential ended meanwhile
 	}
-	g.streams.reached(t.stream, x.up)
+	t.stream.up.Store(x.up)
+	x.hold(c, t.stream, heldStream)
 	c.SetProxied()
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(http.StatusSwitchingProtocols)
