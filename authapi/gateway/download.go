@@ -18,10 +18,9 @@ const lastWrite = time.Second
 // downloadReader is the upstream's body on its way to the client. Whenever there is something to write, the client gets its whole
 // pause again to take it.
 type downloadReader struct {
-	x     *exchange
-	src   io.ReadCloser
-	left  int64 // of max_answer_bytes; negative for no bound
-	stall *time.Timer
+	x    *exchange
+	src  io.ReadCloser
+	left int64 // of max_answer_bytes; negative for no bound
 	// ctx gets its write deadline moved. It is nil if the bytes do not go straight to the client.
 	ctx     *fasthttp.RequestCtx
 	patient bool // the route's idle_timeout applies to the client
@@ -38,8 +37,12 @@ func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *dow
 	if x.route.Settings.MaxAnswerBytes > 0 {
 		d.left = x.route.Settings.MaxAnswerBytes
 	}
-	d.stall = time.AfterFunc(x.route.Settings.IdleTimeout, func() { x.cancel(x.route.errUpstreamPaused()) })
-	d.stall.Stop()
+	if x.idle == nil {
+		x.idle = new(idleTimer)
+	}
+	if ctx != nil {
+		x.await(downloading, clientSide) // to take the header
+	}
 	return d
 }
 
@@ -82,9 +85,8 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 // readUpstream returns io.EOF only at the body's proper end. Other errors are the exchange's cause.
 func (d *downloadReader) readUpstream(p []byte) (int, error) {
 	x := d.x
-	d.stall.Reset(x.route.Settings.IdleTimeout)
+	x.await(downloading, upstreamSide)
 	n, err := d.src.Read(p)
-	d.stall.Stop()
 	if d.left >= 0 {
 		if int64(n) > d.left {
 			return 0, x.broke(x.route.errLargeResponse())
@@ -103,6 +105,7 @@ func (d *downloadReader) readUpstream(p []byte) (int, error) {
 // awaitClient sets the deadline for writing what Read returns.
 func (d *downloadReader) awaitClient() {
 	x, pause := d.x, d.pause().longest
+	x.await(downloading, clientSide)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.cause != nil {
@@ -110,8 +113,38 @@ func (d *downloadReader) awaitClient() {
 	}
 	_ = d.ctx.SetWriteDeadline(time.Now().Add(pause)) // if the connection is closed, the write fails too
 	if d.patient {
-		conn.RetryWrites(x.conn, min(pause/8, time.Second))
+		x.writePause = pause
+		x.retryWritesLocked()
 	}
+}
+
+// renewWriteDeadline gives a client that does not read its whole pause again, if the route's idle_timeout applies to it.
+func (x *exchange) renewWriteDeadline() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.writePause > 0 && x.cause == nil && !x.ended {
+		_ = x.conn.SetWriteDeadline(time.Now().Add(x.writePause)) // if the connection is closed, the write fails too
+		x.retryWritesLocked()
+	}
+}
+
+func (x *exchange) retryWritesLocked() { conn.RetryWrites(x.conn, min(x.writePause/8, time.Second)) }
+
+// readWhole returns a body that is held back. Its client has no header yet, so the route's timeout runs on, from the end of the request.
+func (d *downloadReader) readWhole() ([]byte, error) {
+	x, done := d.x, make(chan struct{})
+	defer close(done)
+	go func() {
+		if x.body != nil {
+			<-x.body.sent
+		}
+		select {
+		case <-done:
+		case <-time.After(time.Until(x.deadline())):
+			x.cancel(x.route.errNoResponse())
+		}
+	}()
+	return io.ReadAll(d)
 }
 
 // broke counts and logs a response that has ended with err, if that is the upstream's fault. It returns err.
@@ -125,8 +158,9 @@ func (x *exchange) broke(err error) error {
 
 // CloseWithError ends the exchange, and closes the upstream's connection unless its body was read to the end. writeErr says why the
 // client has not got everything. It implements fasthttp.ReadCloserWithError.
-func (d *downloadReader) CloseWithError(writeErr error) error {
-	failure := d.failure(writeErr)
+func (d *downloadReader) CloseWithError(writeErr error) error { return d.end(d.failure(writeErr)) }
+
+func (d *downloadReader) end(failure error) error {
 	d.readForCost()
 	d.x.endWith(failure)
 	if err := d.src.Close(); err != nil {

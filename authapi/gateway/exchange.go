@@ -57,6 +57,8 @@ type exchange struct {
 	held      *holding                 // in the holdings of place, or nil; upstreams.mu guards it
 	delivered atomic.Int64             // bytes of a response that is buffered or goes on after the handler
 
+	idle *idleTimer // nil until a body is streamed; only the handler sets it
+
 	mu     sync.Mutex      // guards what follows
 	cause  error           // why the exchange was cancelled; nil until then
 	peer   *upstreamConn   // the last connection that it has used
@@ -65,6 +67,8 @@ type exchange struct {
 	stop   context.CancelFunc
 	ended  bool
 	record *edge.OpenRecord // nil unless it waits for the end
+	// writePause is how long the client may take nothing of the response after the upload has moved. It is zero if that does not help.
+	writePause time.Duration
 
 	// For watch.go.
 	watching      *time.Timer // runs check; nil if the exchange is not watched
@@ -100,6 +104,9 @@ func (x *exchange) endWith(failure error) {
 		x.mu.Unlock()
 		x.cancel(errEnded)
 		x.billing.finish(false)
+		if x.idle != nil {
+			x.idle.stop()
+		}
 		if x.body != nil {
 			x.body.stop()
 		}

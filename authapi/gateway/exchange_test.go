@@ -159,6 +159,52 @@ func TestExchange_BothWaysAtOnce(t *testing.T) {
 	}
 }
 
+// TestExchange_SteadyUploadBesideAResponse: an upstream sends its header before it reads. The upload takes several times the timeouts.
+// If it then stops, the client gets the blame.
+func TestExchange_SteadyUploadBesideAResponse(t *testing.T) {
+	t.Parallel()
+	const timeout, size = time.Second, 30
+	for name, tt := range map[string]struct {
+		maxAnswerBytes int64
+		sent           int
+	}{"streamed": {0, size}, "held back": {1000, size}, "stopped": {0, size / 2}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, req *http.Request) bool {
+				io.WriteString(conn, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+				_, err := io.Copy(io.Discard, req.Body)
+				if err == nil {
+					io.WriteString(conn, "2\r\nok\r\n0\r\n\r\n")
+				}
+				return false
+			})
+			e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+				c.ReadTimeout, r.Timeout, r.IdleTimeout, r.MaxAnswerBytes = 2*timeout, timeout, timeout, tt.maxAnswerBytes
+			}, s.url)
+			conn, r := dial(e, "PUT /x HTTP/1.1\r\nHost: a\r\nX-API-Key: "+e.PutKey(nil)+"\r\nTransfer-Encoding: chunked\r\n\r\n")
+			for range tt.sent {
+				io.WriteString(conn, "1\r\na\r\n")
+				time.Sleep(timeout / 10) // the pace is what is under test
+			}
+			if tt.sent < size {
+				wantCutBy(e, "/x", `http.read_timeout = "2s"`)
+				if got := upstream(e, 0); got.Broken != 0 {
+					t.Errorf("it counts against the upstream: %+v", got)
+				}
+				return
+			}
+			io.WriteString(conn, "0\r\n\r\n")
+			resp, err := http.ReadResponse(r, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if body, err := io.ReadAll(resp.Body); string(body) != "ok" || err != nil {
+				t.Errorf("got %d %q and %v, want ok", resp.StatusCode, body, err)
+			}
+		})
+	}
+}
+
 // TestExchange_EarlyAnswer: an upstream that refuses an upload before it has read it is heard, and the connection is not used for
 // another request.
 func TestExchange_EarlyAnswer(t *testing.T) {

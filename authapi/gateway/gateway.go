@@ -30,7 +30,7 @@
 //
 // # Transfers
 //
-// The route's idle_timeout limits each pause of either side (upload.go, download.go). A long upload or response is aborted if its
+// The route's idle_timeout limits the time in which neither body moves (idle.go). A long upload or response is aborted if its
 // caller loses access (watch.go). An aborted transfer must not look complete to its receiver. The request log has the cause (cutoffs.go).
 //
 // # Capacity

@@ -32,7 +32,7 @@ func (x *exchange) askForUsage(c *edge.Call, out *outgoing) {
 	default:
 		x.chat = chatusage.NewRequest(x.body)
 		out.length += x.chat.FixGrowth()
-		x.body.stall.Stop() // the first read has started it, but no upstream is connected yet
+		x.await(uploading, neitherSide) // FixGrowth has read, but no upstream is connected yet
 	}
 	out.changing.Set("Accept-Encoding", "identity") // an event cannot be removed from a compressed stream
 }

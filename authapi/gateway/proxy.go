@@ -191,9 +191,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 	var body []byte
 	if fit == readFirst {
 		d := x.newDownload(nil, a.body)
-		late := time.AfterFunc(time.Until(x.deadline()), func() { x.cancel(x.route.errNoResponse()) })
-		body, err = io.ReadAll(d)
-		late.Stop()
+		body, err = d.readWhole()
 		if err != nil {
 			return false, g.upstreamError(c, x, err)
 		}
@@ -237,9 +235,11 @@ func untilClose(c *edge.Call, x *exchange, body io.ReadCloser) {
 		x.end()
 	}
 	takeOver(c, x, unsent, func(raw net.Conn) {
-		var err error
-		defer func() { _ = d.CloseWithError(err) }()
-		if _, err = io.Copy(raw, d); err != nil {
+		failure := errClientGone // after a panic
+		defer func() { _ = d.end(failure) }()
+		_, err := io.Copy(raw, d)
+		failure = d.failure(err) // before the reset, which breaks a running upload too
+		if err != nil {
 			conn.Reset(x.conn) // or the client would take what it has for the whole
 		}
 	})

@@ -65,7 +65,9 @@ func (x *exchange) takeShortBody(c *edge.Call, out *outgoing, stream io.Reader) 
 // everything. It ends when the exchange does, at the latest.
 func (x *exchange) upload(c *upstreamConn, header []byte, length int64) {
 	defer x.gateway.recovered("upload")
-	x.body.connected()
+	defer close(x.body.sent)
+	defer x.await(uploading, neitherSide)
+	x.await(uploading, upstreamSide) // to take the header
 	body := io.Reader(x.body)
 	if x.chat != nil {
 		body = x.chat
@@ -136,16 +138,18 @@ type uploadReader struct {
 	length int64 // that the client has announced, or less than 1
 	began  time.Time
 	pause  pauseBound
-	stall  *time.Timer // runs while the upstream has to take what was read
+	sent   chan struct{} // closed when upload returns
 
 	reading sync.Mutex // held during Read; lock order: reading -> mu, and exchange.mu -> mu
 
-	mu      sync.Mutex // guards what follows, and orders it with the read deadline and stall
+	mu      sync.Mutex // guards what follows, and orders it with the read deadline
 	read    int64
 	waited  time.Duration // for the client, without the running read
 	waiting time.Time     // when the running read began; zero between reads
+	due     time.Time     // the running read's deadline
+	rated   bool          // minUploadRate has set due, and not pause
 	err     error         // nil while the upload runs; then io.EOF, errEnded or a *cutoff
-	untimed bool          // stall runs no more: the response has begun, or the exchange has ended
+	beside  bool          // the response has begun
 }
 
 // beginUpload sets x.body. waited is how long the client has taken already.
@@ -154,9 +158,9 @@ func (x *exchange) beginUpload(c *edge.Call, src io.Reader, waited time.Duration
 	x.body = &uploadReader{
 		x: x, ctx: c.HTTP, src: src, length: int64(c.HTTP.Request.Header.ContentLength()), began: time.Now().Add(-waited), waited: waited,
 		pause: r.orIdleTimeout(pauseBound{x.gateway.cfg.HTTP.ReadTimeout, keyReadTimeout}),
-		stall: time.AfterFunc(r.Settings.IdleTimeout, func() { x.cancel(r.errUpstreamPaused()) }),
+		sent:  make(chan struct{}),
 	}
-	x.body.stall.Stop()
+	x.idle = new(idleTimer)
 	x.followAccess(c)
 	x.watch()
 }
@@ -165,53 +169,68 @@ func (x *exchange) beginUpload(c *edge.Call, src io.Reader, waited time.Duration
 func (u *uploadReader) Read(p []byte) (int, error) {
 	u.reading.Lock()
 	defer u.reading.Unlock()
-	wait, err := u.beginRead()
-	if err != nil {
+	if err := u.beginRead(); err != nil {
 		return 0, err
 	}
+	u.x.await(uploading, clientSide)
 	n, err := u.src.Read(p)
-	return u.endRead(n, err, wait)
+	u.x.await(uploading, upstreamSide)
+	return u.endRead(n, err)
 }
 
-// beginRead sets the deadline of a read, and returns how long the client has.
-func (u *uploadReader) beginRead() (time.Duration, error) {
+// beginRead sets the deadline of a read.
+func (u *uploadReader) beginRead() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.err != nil {
-		return 0, u.err
+	if u.err == nil {
+		u.waiting = time.Now()
+		u.setDeadlineLocked()
 	}
-	u.stall.Stop()
+	return u.err
+}
+
+// renewDeadline gives a running read its whole pause again.
+func (u *uploadReader) renewDeadline() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch {
+	case u.err != nil, u.waiting.IsZero():
+	case time.Now().Before(u.due):
+		u.setDeadlineLocked()
+	default: // the read may have failed already; if not, fasthttp has cleared its deadline for a hijack
+		_ = u.ctx.SetReadDeadline(u.due)
+	}
+}
+
+func (u *uploadReader) setDeadlineLocked() {
 	wait := u.pause.longest
 	// Before an upload has a place at an upstream, max_requests can neither count nor end it.
 	if !u.x.known || u.x.place.Load() == nil {
 		wait = min(wait, u.leadLocked())
 	}
-	u.waiting = time.Now()
-	_ = u.ctx.SetReadDeadline(u.waiting.Add(wait)) // if the connection is closed, the read fails too
-	return wait, nil
+	u.due, u.rated = time.Now().Add(wait), wait < u.pause.longest
+	_ = u.ctx.SetReadDeadline(u.due) // if the connection is closed, the read fails too
 }
 
-// endRead returns the result of Read, for a read that had this long.
-func (u *uploadReader) endRead(n int, err error, wait time.Duration) (int, error) {
+// endRead returns the result of Read.
+func (u *uploadReader) endRead(n int, err error) (int, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r, took := u.x.route, time.Since(u.waiting)
+	r, now := u.x.route, time.Now()
 	atEnd := err == io.EOF //nolint:errorlint // an error that wraps io.EOF means broken framing
-	u.read, u.waited, u.waiting = u.read+int64(n), u.waited+took, time.Time{}
+	u.read, u.waited, u.waiting = u.read+int64(n), u.waited+now.Sub(u.waiting), time.Time{}
 	switch {
 	case u.err != nil: // it was interrupted, so the upstream must not get what may be the last bytes
 	case u.read > r.Settings.MaxBodyBytes:
 		u.err = r.errLargeUpload()
 	case err == nil:
-		u.expectLocked(r.Settings.IdleTimeout)
 		return n, nil
 	case atEnd && u.read >= u.length: // fasthttp does not tell a client that has left from the body's end
 		u.err = err
-		u.expectLocked(r.Settings.IdleTimeout + r.Settings.Timeout)
 		return n, err
-	case took < wait: // within a chunk's framing, fasthttp's errors do not show a timeout
+	case now.Before(u.due): // within a chunk's framing, fasthttp's errors do not show a timeout
 		u.err = errBrokenUpload
-	case wait < u.pause.longest:
+	case u.rated:
 		u.err = u.x.gateway.errSlowUpload()
 	default:
 		u.err = r.errClientPaused(u.pause)
@@ -243,26 +262,11 @@ func (u *uploadReader) long() bool {
 	return u != nil && time.Since(u.began) >= longTransfer && u.result() == nil
 }
 
-// connected gives the upstream time to take the request's header.
-func (u *uploadReader) connected() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.expectLocked(u.x.route.Settings.IdleTimeout)
-}
-
-// expectLocked gives the upstream time to take what was read.
-func (u *uploadReader) expectLocked(d time.Duration) {
-	if !u.untimed {
-		u.stall.Reset(d)
-	}
-}
-
-// answered stops the stall timer. An upstream that has answered need not read the rest of the body.
+// answered notes that the response has begun.
 func (u *uploadReader) answered() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.untimed = true
-	u.stall.Stop()
+	u.beside = true
 }
 
 // interrupt makes Read fail, and reports whether it has done so. It leaves an upload alone that has ended, or that goes on beside a
@@ -270,7 +274,7 @@ func (u *uploadReader) answered() {
 func (u *uploadReader) interrupt(why *cutoff) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.untimed && u.x.costIsRead {
+	if u.beside && u.x.costIsRead {
 		return false
 	}
 	return u.failLocked(why)
@@ -289,7 +293,6 @@ func (u *uploadReader) failLocked(err error) bool {
 
 // stop ends reading, and waits for a running read. The connection cannot be used for another request unless the body had ended.
 func (u *uploadReader) stop() {
-	u.answered()
 	u.mu.Lock()
 	u.failLocked(errEnded)
 	u.mu.Unlock()

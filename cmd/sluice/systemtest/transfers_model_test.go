@@ -18,10 +18,14 @@ const (
 	transferPause       = 5500 * time.Millisecond
 	transferIdleTimeout = 10 * time.Second
 	transferTimeout     = 11 * time.Second
+	transferRest        = 13 * time.Second // beyond all timeouts
 )
 
 // beyondBuffers is more than the sockets between a sender and a receiver hold, in bytes.
 const beyondBuffers = 8 << 20
+
+// headStart is how many bytes a body has sent before it drips beside one that rests. They buy a stranger's upload enough time.
+const headStart = 40_000
 
 // transferStage is what one side of an exchange is doing.
 type transferStage string
@@ -43,6 +47,7 @@ const (
 	stops     transferEvent = "stops"    // until the cut
 	hangsUp   transferEvent = "hangs up" // its connection
 	isRevoked transferEvent = "drips, and the key is revoked"
+	rests     transferEvent = "rests" // for transferRest, while the other body drips
 )
 
 type transferIncident struct {
@@ -65,6 +70,20 @@ type transferPlan struct {
 	download             int // bytes
 	contentType, framing string
 	pieces               int // in which each side sends or reads
+
+	// duplex makes the upstream respond while it reads. It keeps the response's last byte until it has the whole request.
+	duplex bool
+}
+
+// dripsMeanwhile reports whether the sender of this stage keeps its body moving while the other body rests.
+func (p *transferPlan) dripsMeanwhile(stage transferStage) bool {
+	if p.event != rests {
+		return false
+	}
+	if p.stage == clientSends || p.stage == upstreamReads {
+		return stage == upstreamSends
+	}
+	return stage == clientSends
 }
 
 // subscribes reports whether the response is an event stream that the client can open again.
@@ -85,14 +104,17 @@ type transferEnding struct {
 func (p *transferPlan) ending() transferEnding {
 	route := map[bool]string{false: "plain", true: "paid"}[p.paid]
 	idle := fmt.Sprintf("routes.%s.idle_timeout = %q", route, transferIdleTimeout)
+	brokenOff := func(setting string) transferEnding {
+		return transferEnding{status: http.StatusOK, code: requestlog.BrokenOff, setting: setting, downloadCut: true, uploadCut: p.duplex}
+	}
 	refused := func(status int, code, setting string) transferEnding {
+		if p.duplex { // the client has its status already
+			return brokenOff(setting)
+		}
 		return transferEnding{status: status, code: code, setting: setting, uploadCut: p.stage != upstreamResponds}
 	}
-	brokenOff := func(setting string) transferEnding {
-		return transferEnding{status: http.StatusOK, code: requestlog.BrokenOff, setting: setting, downloadCut: true}
-	}
 	switch p.transferIncident {
-	case transferIncident{clientSends, stops}, transferIncident{clientSends, drips}:
+	case transferIncident{clientSends, stops}, transferIncident{clientSends, drips}, transferIncident{clientSends, rests}:
 		if p.stranger && p.at < 1<<10 { // each KiB buys a second
 			return refused(http.StatusBadRequest, "invalid_body", fmt.Sprintf("http.read_timeout = %q", transferHTTPTimeout))
 		}
@@ -120,11 +142,17 @@ func (p *transferPlan) ending() transferEnding {
 		if !p.paid {
 			return brokenOff("")
 		}
-	case transferIncident{clientReads, stops}:
+	case transferIncident{clientReads, stops}, transferIncident{clientReads, rests}:
 		if p.stranger || p.paid {
-			return brokenOff(fmt.Sprintf("http.write_timeout = %q", transferHTTPTimeout))
+			cut := brokenOff(fmt.Sprintf("http.write_timeout = %q", transferHTTPTimeout))
+			if p.paid && !p.http10 { // the exchange goes on until the cost is known, but HTTP/1.0 needs a reset at once
+				cut.uploadCut = false
+			}
+			return cut
 		}
-		return brokenOff(idle)
+		if p.event == stops {
+			return brokenOff(idle)
+		}
 	case transferIncident{clientReads, hangsUp}:
 		if p.subscribes() {
 			return transferEnding{status: http.StatusOK, downloadCut: true}
@@ -147,11 +175,13 @@ var transferIncidents = []transferIncident{
 	{}, {clientSends, pauses}, {clientSends, drips}, {clientSends, stops}, {clientSends, hangsUp}, {clientSends, isRevoked},
 	{upstreamReads, hangsUp}, {upstreamResponds, pauses}, {upstreamResponds, stops}, {upstreamResponds, hangsUp},
 	{upstreamSends, pauses}, {upstreamSends, drips}, {upstreamSends, stops}, {upstreamSends, hangsUp}, {upstreamSends, isRevoked},
+	{clientSends, rests}, {upstreamSends, rests},
 	{upstreamReads, pauses}, {upstreamReads, stops}, {clientReads, pauses}, {clientReads, stops}, {clientReads, hangsUp},
+	{upstreamReads, rests}, {clientReads, rests},
 }
 
 const (
-	cheapIncidents = 15
+	cheapIncidents = 17
 	// transferRound is the number of consecutive plans that have all incidents.
 	transferRound = 72
 )
@@ -191,6 +221,17 @@ func newTransferPlan(seed uint64, i int) transferPlan {
 		p.method, p.upload = oneOf(r, "POST", "PUT", "PATCH"), p.at+rest
 	case upstreamSends, clientReads:
 		p.method, p.download = oneOf(r, "GET", "GET", "POST", "DELETE"), p.at+rest
+	}
+	pausesUpload := p.stage == clientSends || p.stage == upstreamReads
+	mayBeDuplex := pausesUpload && slices.Contains([]transferEvent{pauses, drips, stops}, p.event)
+	if mayBeDuplex && r.IntN(3) == 0 {
+		p.duplex, p.download = true, 1+size()
+	}
+	switch {
+	case p.dripsMeanwhile(clientSends):
+		p.duplex, p.method, p.upload = true, oneOf(r, "POST", "PUT", "PATCH"), headStart+dripped+size()
+	case p.dripsMeanwhile(upstreamSends):
+		p.duplex, p.download = true, headStart+dripped+size()
 	}
 	if p.upload == 0 && p.method[0] == 'P' {
 		p.upload = size()

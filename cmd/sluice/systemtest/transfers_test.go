@@ -97,6 +97,7 @@ type transfer struct {
 
 	arrivals          atomic.Int32
 	arrived           chan struct{} // closed when the upstream has the request's header
+	drained           chan struct{} // closed when the upstream of a duplex exchange has only its last byte left
 	revoked, recorded chan struct{}
 	record            requestlog.Record // valid once recorded is closed
 	status            int               // that the client has got
@@ -136,7 +137,7 @@ func startTransferGame(t *testing.T, count int) *transferGame {
 	for i := range count {
 		x := &transfer{
 			transferPlan: newTransferPlan(*transferSeed, i), index: i, content: content[i:], key: shared,
-			arrived: make(chan struct{}), revoked: make(chan struct{}), recorded: make(chan struct{}),
+			arrived: make(chan struct{}), drained: make(chan struct{}), revoked: make(chan struct{}), recorded: make(chan struct{}),
 		}
 		x.upstream.err = errors.New("the request has not arrived")
 		if x.event == isRevoked {
@@ -217,10 +218,13 @@ func (g *transferGame) request(x *transfer) error {
 			return fmt.Errorf("got %v and %v, want 100 Continue", res, err)
 		}
 	}
+	sent := make(chan error, 1)
 	go func() {
-		if errors.Is(x.send(clientSends, conn, x.upload, x.chunked), errHangUp) {
+		err := x.send(clientSends, conn, x.upload, x.chunked, nil)
+		if errors.Is(err, errHangUp) {
 			conn.Close()
 		}
+		sent <- err
 	}()
 	res, err := http.ReadResponse(in, asked)
 	if err != nil {
@@ -230,6 +234,9 @@ func (g *transferGame) request(x *transfer) error {
 		return nil
 	}
 	x.client = x.receive(clientReads, res.Body, x.download)
+	if x.client.err == nil && x.duplex && x.http10 {
+		return <-sent // the system reports a reset only once, and may report it to the sender
+	}
 	return x.client.err
 }
 
@@ -293,12 +300,24 @@ func (g *transferGame) respond(conn net.Conn, req *http.Request) error {
 	if x.arrivals.Add(1) == 1 {
 		close(x.arrived)
 	}
-	got := x.receive(upstreamReads, req.Body, x.upload)
-	x.mu.Lock()
-	x.upstream = got
-	x.mu.Unlock()
-	if got.err != nil {
-		return got.err
+	var readErr error
+	read := make(chan struct{})
+	defer func() { <-read }()
+	go func() {
+		defer close(read)
+		got := x.receive(upstreamReads, req.Body, x.upload)
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		x.upstream, readErr = got, got.err
+	}()
+	awaitRequest := func() error {
+		<-read
+		return readErr
+	}
+	if !x.duplex {
+		if err := awaitRequest(); err != nil {
+			return err
+		}
 	}
 	if err := x.play(upstreamResponds, 0, nil); err != nil {
 		return err
@@ -307,22 +326,34 @@ func (g *transferGame) respond(conn net.Conn, req *http.Request) error {
 		"length": fmt.Sprint("Content-Length: ", x.download), "chunks": "Transfer-Encoding: chunked", "close": "Connection: close",
 	}
 	fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\n%s\r\n\r\n", x.contentType, framing[x.framing])
-	err := x.send(upstreamSends, conn, x.download, x.framing == "chunks" && x.method != http.MethodHead)
+	err := x.send(upstreamSends, conn, x.download, x.framing == "chunks" && x.method != http.MethodHead, awaitRequest)
 	if err == nil && x.framing == "close" {
 		return io.EOF
 	}
 	return err
 }
 
-func (x *transfer) send(stage transferStage, conn net.Conn, size int, chunked bool) error {
+// send plays the sender of a body. In a duplex exchange, the last byte waits for beforeEnd, which may be nil.
+func (x *transfer) send(stage transferStage, conn net.Conn, size int, chunked bool, beforeEnd func() error) error {
 	out := io.Writer(conn)
 	if chunked {
 		out = httputil.NewChunkedWriter(conn)
 	}
-	err := x.play(stage, size, func(piece []byte) error {
+	write := func(piece []byte) error {
 		_, err := out.Write(piece)
 		return err
-	})
+	}
+	kept := 0
+	if x.duplex && beforeEnd != nil {
+		kept = 1
+	}
+	err := x.play(stage, size-kept, write)
+	if err == nil && kept > 0 {
+		close(x.drained)
+		if err = beforeEnd(); err == nil {
+			err = write(x.content[size-kept : size])
+		}
+	}
 	if err == nil && chunked {
 		_, err = io.WriteString(conn, "0\r\n\r\n")
 	}
@@ -358,17 +389,26 @@ var errHangUp = errors.New("hung up")
 // play calls move for the pieces of a body. The incident happens between them, if it belongs to this stage.
 func (x *transfer) play(stage transferStage, size int, move func(piece []byte) error) error {
 	body := x.content[:size]
-	if stage != x.stage {
+	event, at := x.event, min(x.at, size)
+	switch {
+	case x.dripsMeanwhile(stage):
+		event, at = drips, headStart
+	case stage != x.stage:
 		return x.inPieces(body, move)
 	}
-	at := min(x.at, size)
 	if err := x.inPieces(body[:at], move); err != nil {
 		return err
 	}
 	rest := body[at:]
-	switch x.event {
+	switch event {
 	case pauses:
 		time.Sleep(transferPause) // it is what is under test
+	case rests:
+		if x.ending().downloadCut {
+			x.awaitRecord()
+		} else {
+			time.Sleep(transferRest) // likewise
+		}
 	case stops:
 		x.awaitRecord()
 	case hangsUp:
@@ -399,9 +439,14 @@ func (x *transfer) inPieces(body []byte, move func(piece []byte) error) error {
 func (x *transfer) drip(body []byte, move func(piece []byte) error) (rest []byte, err error) {
 	var enough <-chan time.Time
 	revoked := x.revoked
+	var drained <-chan struct{}
 	switch {
+	case x.ending().downloadCut && x.event == rests && x.paid: // the record waits for the end of this body
+		drained = x.drained
 	case x.ending() != transferEnding{status: http.StatusOK}:
 		revoked = nil
+	case x.event == rests:
+		enough = time.After(transferRest)
 	case x.event == drips:
 		enough = time.After(transferPause)
 	}
@@ -410,6 +455,8 @@ func (x *transfer) drip(body []byte, move func(piece []byte) error) (rest []byte
 		case <-revoked:
 			revoked, enough = nil, time.After(3*time.Second)
 		case <-enough:
+			return body, nil
+		case <-drained:
 			return body, nil
 		case <-x.recorded:
 			return body, nil
