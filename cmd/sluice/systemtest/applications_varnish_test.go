@@ -1,8 +1,10 @@
 package systemtest
 
 import (
+	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os/exec"
 	"strings"
 	"testing"
@@ -10,36 +12,97 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// TestApplications_Varnish_Long puts Varnish with its defaults in front of the route of init. It caches what has no Cache-Control.
-func TestApplications_Varnish_Long(t *testing.T) {
-	longtest.Skip(t)
-	t.Parallel()
+// startVarnish starts Varnish with its defaults, and returns its URL. It caches what has no Cache-Control.
+func startVarnish(t *testing.T, backend string) string {
+	t.Helper()
 	varnishd := needProgram(t, "varnishd")
-	upstream := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header()["Cache-Control"] = r.URL.Query()["say"]
-		io.WriteString(w, r.Header.Get("X-Auth-Owner"))
-	}))
-	c := startInFrontOf(t, upstream.URL, "")
-	keys := map[string]string{"acme": c.createKey(t, "first", "--owner", "acme"), "globex": c.createKey(t, "second", "--owner", "globex")}
 	front := runProxy(t, proxyConfig{example: "address", text: "127.0.0.1:8000"}, func(dir, address string) *exec.Cmd {
 		// Without a jail, because Varnish's own user may not enter the test's directory.
 		return exec.Command(varnishd, "-j", "none", "-F", "-n", dir, "-T", "none",
-			"-a", string(read(t, address)), "-b", strings.TrimPrefix(c.urls[0], "http://"))
+			"-a", string(read(t, address)), "-b", strings.TrimPrefix(backend, "http://"))
 	})
 	eventually(t, 6*readyWithin, "Varnish has compiled its rules", func() error {
 		_, err := callPublic(t.Context(), "GET", front+"/readyz", "", "")
 		return err
 	})
+	return front
+}
 
-	for _, path := range []string{"/me", "/me?say=max-age%3D60"} {
-		for _, owner := range []string{"acme", "globex", "acme"} {
-			if res := must(t, front, request{path: path, key: keys[owner]}, http.StatusOK); string(res.body) != owner {
-				t.Errorf("%s: %s got the response of %s", path, owner, res.body)
+// showOwner responds with the caller's owner, and with the headers that the query names.
+func showOwner(w http.ResponseWriter, r *http.Request) {
+	for name, values := range r.URL.Query() {
+		w.Header()[name] = values
+	}
+	io.WriteString(w, r.Header.Get("X-Auth-Owner"))
+}
+
+// startProducts starts a node with the guide's route for /products, which strangers may read. It returns the keys by their owners.
+func startProducts(t *testing.T, upstream string) (*cluster, map[string]string) {
+	t.Helper()
+	c := startInFrontOf(t, upstream, "")
+	c.applySettings(t, routeOfGuide(t, "docs/protect/routes.md", upstream)+"\n[limits.anonymous]\nlimit = 1000\n\n[limits.api_key]\nlimit = 1000\n")
+	return c, map[string]string{"acme": c.createKey(t, "first", "--owner", "acme"), "globex": c.createKey(t, "second", "--owner", "globex")}
+}
+
+// wantOwnResponses lets a stranger and two customers call twice in every order, each order with a new URL. The application sends the
+// headers in says. The route of /me refuses the stranger.
+func wantOwnResponses(t *testing.T, front string, keys map[string]string, says url.Values) {
+	t.Helper()
+	owners := []string{"", "acme", "globex"}
+	for i, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
+		for _, path := range []string{"/products", "/me"} {
+			target := fmt.Sprintf("%s/%d?%s", path, i, says.Encode())
+			for call := range 2 * len(order) {
+				owner := owners[order[call%len(order)]]
+				if owner == "" && path == "/me" {
+					must(t, front, request{path: target}, http.StatusUnauthorized)
+				} else if res := must(t, front, request{path: target, key: keys[owner]}, http.StatusOK); string(res.body) != owner {
+					t.Fatalf("%s, call %d: %q got the response of %q", target, call, owner, res.body)
+				}
 			}
 		}
-		must(t, front, request{path: path}, http.StatusUnauthorized)
 	}
+}
+
+func TestApplications_Varnish_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	c, keys := startProducts(t, serve(t, http.HandlerFunc(showOwner)).URL)
+	front := startVarnish(t, c.urls[0])
+	const esi = `content="ESI/1.0"` // beside it, Varnish ignores Cache-Control: private
+	for _, says := range []url.Values{
+		{},
+		{"Cache-Control": {"max-age=60"}, "Vary": {"Accept-Language"}},
+		{"Surrogate-Control": {esi}},
+		{"Surrogate-Control": {esi}, "Cache-Control": {"private, max-age=60"}, "Vary": {"Accept-Language", "Accept"}},
+	} {
+		wantOwnResponses(t, front, keys, says)
+	}
+
+	// Varnish removes Upgrade, so a WebSocket's handshake arrives as a plain request with a key.
+	page := "/me?" + url.Values{"Surrogate-Control": {esi}}.Encode()
+	must(t, front, request{path: page, header: map[string]string{"Sec-WebSocket-Protocol": "sluice, sluice.token." + keys["acme"]}}, http.StatusOK)
+	must(t, front, request{path: page}, http.StatusUnauthorized)
+
 	// This also shows that Varnish caches at all.
-	must(t, front, request{path: "/prices?say=public", key: keys["acme"]}, http.StatusOK)
-	must(t, front, request{path: "/prices?say=public"}, http.StatusOK)
+	must(t, front, request{path: "/prices?Cache-Control=public", key: keys["acme"]}, http.StatusOK)
+	must(t, front, request{path: "/prices?Cache-Control=public"}, http.StatusOK)
+}
+
+// TestApplications_VarnishBehind_Long tries the cures that the guide names for a cache between Sluice and the application.
+func TestApplications_VarnishBehind_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const vary = "X-Auth-Key, X-Auth-User, X-Auth-Organization, X-Auth-Issuer"
+	if !strings.Contains(string(read(t, "../../../docs/protect/gateway.md")), "`Vary: "+vary+"`") {
+		t.Fatalf("the guide does not name Vary: %s", vary)
+	}
+	c, keys := startProducts(t, startVarnish(t, serve(t, http.HandlerFunc(showOwner)).URL))
+	wantOwnResponses(t, c.urls[0], keys, url.Values{"Cache-Control": {"private"}})
+	wantOwnResponses(t, c.urls[0], keys, url.Values{"Vary": {vary}})
+
+	must(t, c.urls[0], request{path: "/me", key: keys["acme"]}, http.StatusOK)
+	if res := must(t, c.urls[0], request{path: "/me", key: keys["globex"]}, http.StatusOK); string(res.body) != "acme" {
+		t.Errorf("without a cure, globex got the response of %q, want that of acme, as the guide warns", res.body)
+	}
 }
