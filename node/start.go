@@ -410,6 +410,7 @@ func (n *Node) form(ctx context.Context) error {
 	}
 	n.membership.RefreshBook()
 	n.wg.Go(func() { n.followState(ctx) })
+	n.wg.Go(func() { n.settings.Retry(ctx) })
 	n.wg.Go(func() { n.contents.Run(ctx, k) })
 	n.wg.Go(func() { n.replica.Barriers().Run(ctx) })
 	n.wg.Go(func() { n.replica.Freshness().Run(ctx) })
@@ -546,6 +547,10 @@ func (n *Node) watchReady() {
 			if err != nil {
 				n.log.Warn("serving from the stored state until there is a leader", "applied", n.fsm.AppliedIndex())
 			}
+		}
+		if !serving && n.settings.Refuses() && n.limits.Limiter() != nil {
+			serving = true
+			close(n.started) // requests need not wait for their 503
 		}
 		if err == nil {
 			n.log.Info("ready")

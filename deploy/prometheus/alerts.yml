@@ -534,7 +534,7 @@ groups:
           action: "Check that the cluster has a leader (sluice_raft_has_leader), that this node reaches its peer port (sluice_raft_last_contact_seconds), and that this node's disk works."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
-      # A node goes by older settings than the cluster's newest: they do not go with its own configuration. Its log says why.
+      # A node refuses requests, because the newest settings conflict with its configuration or name a missing file. Its log says why.
       - alert: SluiceSettingsBehind
         expr: >
           sluice_settings_newest_version != sluice_settings_version
@@ -542,9 +542,9 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ $labels.instance }} uses old settings"
+          summary: "{{ $labels.instance }} cannot run the newest settings, and refuses all requests"
           description: "The newest version is {{ $value }}."
-          action: "Search the log for 'the newest settings do not go with this node'. Correct its configuration and restart it, or apply compatible settings, or roll them back."
+          action: "Search the log for 'the newest settings do not go with this node'. Restore the missing file, or correct its configuration and restart it, or apply compatible settings."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
 
       # A node was told to read its configuration again and took over nothing of it. It goes on with the one before; with a mistake in

@@ -603,9 +603,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: a, job: sluice, severity: ticket}
             exp_annotations:
-              summary: "a uses old settings"
+              summary: "a cannot run the newest settings, and refuses all requests"
               description: "The newest version is 4."
-              action: "Search the log for 'the newest settings do not go with this node'. Correct its configuration and restart it, or apply compatible settings, or roll them back."
+              action: "Search the log for 'the newest settings do not go with this node'. Restore the missing file, or correct its configuration and restart it, or apply compatible settings."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-check-fails"
       - eval_time: 30m
         alertname: SluiceReloadFailed

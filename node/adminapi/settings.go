@@ -29,9 +29,12 @@ type Settings struct {
 	Text string `json:"text"` // TOML, as it was applied
 	// InForce has all live settings in force on the answering node as TOML, also those from its file. Only [GetSettings] sets it.
 	InForce string `json:"in_force,omitempty"`
-	// Running is the version in force on the answering node. If it is not the newest, Problem says why.
+	// Running is the version in force on the answering node. If the node cannot run the newest, Problem says why, and the node
+	// refuses all requests.
 	Running uint64 `json:"running"`
 	Problem string `json:"problem,omitempty"`
+	// WorkingDirectory is that of the answering node. It looks there for relative paths, before the directory of its configuration.
+	WorkingDirectory string `json:"working_directory,omitempty"`
 }
 
 // SettingsVersions is the answer of [ListSettingsVersions]: what is kept, the newest first.

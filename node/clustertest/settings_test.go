@@ -244,8 +244,8 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	})
 }
 
-// Settings that do not go with what is another node's own are refused before anything changes; where that node was away, it keeps
-// what it has and says that it is not fit.
+// Settings that do not go with what is another node's own are refused before anything changes; where that node was away, it refuses
+// requests and says that it is not fit.
 func TestSettings_OtherNodesConfiguration_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -271,14 +271,14 @@ func TestSettings_OtherNodesConfiguration_Long(t *testing.T) {
 	c.Start(2)
 	nodetest.WaitFor(t, "the node that cannot take the settings to say so", func() error {
 		for _, check := range c.Members[2].Node.Health() {
-			if check.Name == "settings" && check.Err != nil && strings.Contains(check.Err.Error(), "version 1 runs, because version 2 conflicts") {
+			if check.Name == "settings" && check.Err != nil && strings.Contains(check.Err.Error(), "cannot run version 2") {
 				return nil
 			}
 		}
 		return fmt.Errorf("%+v", c.Members[2].Node.Health())
 	})
-	if got := shownLimit(t, c.Members[2]); got != "3" {
-		t.Errorf("the node goes by %s, want what it had before", got)
+	if got := nodetest.Verify(t, c.Members[2], "192.0.2.1"); got != http.StatusServiceUnavailable {
+		t.Errorf("the node responds with %d under the settings that it had before", got)
 	}
 	var s node.Settings
 	if p := nodetest.AdminCall(t, c.Members[2], "/v1/settings", nil, &s); p.Code != "" || s.Running != 1 || s.Version != 2 || !strings.Contains(s.Problem, "plans[0]") {

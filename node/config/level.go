@@ -21,7 +21,8 @@ const (
 	ownResourcesLevel     = state.Level5 // a scope of Sluice's own, without an entry in scopes.resources
 	impliedResourcesLevel = state.Level6 // a resource that only a rule names
 	negativePriceLevel    = state.Level6
-	byChoiceLevel         = state.Level8 // "host", "header:NAME" or "path:NAME" in by
+	byChoiceLevel         = state.Level8  // "host", "header:NAME" or "path:NAME" in by
+	relativePathLevel     = state.Level10 // a path that starts at the configuration's directory
 )
 
 // Level returns the cluster's level from which every member can read the document. Only the sections that the document sets count:
@@ -39,6 +40,9 @@ func (s *LiveSettings) Level() uint64 {
 	})
 	if s.extendedDurations {
 		level = max(level, extendedDurationLevel)
+	}
+	if s.besideConfig {
+		level = max(level, relativePathLevel)
 	}
 	return max(level, c.limitValuesLevel(), routes.ValuesLevel(c.Routes), issuers.ValuesLevel(c.Auth.Issuers...), s.Config.scopesLevel(s.Sections))
 }

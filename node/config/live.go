@@ -66,6 +66,9 @@ type LiveSettings struct {
 	Sections []string // that the document sets, in the order in which they are shown
 
 	extendedDurations bool // the document has a duration such as "90d" or "hour"
+	// besideConfig is true if the document has a relative path that earlier releases would not find.
+	besideConfig bool
+	pathNotes    []string
 }
 
 // WithSettings returns a copy of c in which the TOML document text replaces the sections that it sets. source names the document
@@ -78,6 +81,12 @@ func (c Config) WithSettings(source, text string) (LiveSettings, error) {
 // WithStored is WithSettings for a version that is stored in the log. It accepts what earlier releases accepted.
 func (c Config) WithStored(s state.Settings) (LiveSettings, error) {
 	return c.overlay(SettingsName(s.Version), s.Text, true, s.Templates)
+}
+
+// ReadStored is WithStored for a version that may have problems. The result is for comparisons, and must not be put into force.
+func (c Config) ReadStored(s state.Settings) LiveSettings {
+	live, _ := c.readSettings(SettingsName(s.Version), s.Text, true, s.Templates)
+	return live
 }
 
 // Templates returns the value of [state.Settings.Templates] for the document.
@@ -142,6 +151,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	next.onlyLive(set, document)
 	set.SetDocument(document)
 	next.fillEntries()
+	live.besideConfig, live.pathNotes = next.resolveLive(sections)
 	if !templates && slices.Contains(sections, "routes") {
 		for i := range next.Routes {
 			next.Routes[i].KeepLiteral()
@@ -173,7 +183,8 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 			problems = append(problems, m)
 		}
 	}
-	return LiveSettings{Config: next, Sections: sections, extendedDurations: set.ExtendedDurations()}, problems
+	live.Config, live.Sections, live.extendedDurations = next, sections, set.ExtendedDurations()
+	return live, problems
 }
 
 // forSettings returns a copy to which settings can be applied without changing c.

@@ -120,6 +120,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.consoleNotes()...)
 	notes = append(notes, c.doorNotes()...)
 	notes = append(notes, c.zeroNotes()...)
+	notes = append(notes, c.LiteralNotes()...)
 	notes = append(notes, c.unreachableNotes()...)
 	notes = append(notes, c.chosenNotes()...)
 	notes = append(notes, c.priceNotes()...)

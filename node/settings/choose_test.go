@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -11,35 +12,33 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// The newest version that goes with the node's own configuration runs, and never one older than what runs.
-func TestChooseSettings(t *testing.T) {
+func TestNext_OnlyTheNewestRuns(t *testing.T) {
 	t.Parallel()
 	base := liveBase(t, liveFile)
 	version := func(n uint64, text string) state.Settings { return state.Settings{Version: n, Text: text} }
 	good := func(limit int) string { return fmt.Sprintf("[limits.user]\nlimit = %d\n", limit) }
-	const bad = "[scopes]\nresources = [\"things\"]\n" // the file's route needs another
+	running := runningSettings{}.next(base, version(2, good(2)), nil)
 	for _, test := range []struct {
-		name    string
-		kept    []state.Settings
-		running *runningSettings
-		want    uint64 // version
-		limit   int64
-		problem bool
+		name   string
+		newest state.Settings
+		use    error
+		limit  int64 // 0: the node refuses
 	}{
-		{"none", nil, nil, 0, 70, false},
-		{"the newest", []state.Settings{version(1, good(1)), version(2, good(2))}, nil, 2, 2, false},
-		{"the newest that fits", []state.Settings{version(1, good(1)), version(2, bad)}, nil, 1, 1, true},
-		{"the newest that can be built", []state.Settings{version(1, good(1)), version(2, "[[routes]]\npath = \"/\u00a0\"\nrules = [{ methods = [\"GET\"] }]")}, nil, 1, 1, true},
-		{"none fits", []state.Settings{version(1, bad)}, nil, 0, 70, true},
-		{"what runs stays", []state.Settings{version(1, good(1)), version(2, good(2)), version(3, bad)}, &runningSettings{version: 2, text: good(2)}, 2, 0, true},
-		{"what runs is forgotten", []state.Settings{version(30, bad)}, &runningSettings{version: 2, text: good(2)}, 2, 0, true},
-		{"another history", []state.Settings{version(1, good(1))}, &runningSettings{version: 2, text: good(2)}, 1, 1, false},
-		{"another history of the same length", []state.Settings{version(2, good(1))}, &runningSettings{version: 2, text: good(2)}, 2, 1, false},
-		{"a history without any", nil, &runningSettings{version: 2, text: good(2)}, 0, 70, false},
+		{"a newer one", version(3, good(3)), nil, 3},
+		{"one that conflicts with the file's route", version(3, "[scopes]\nresources = [\"things\"]\n"), nil, 0},
+		{"one that cannot be built", version(3, "[[routes]]\npath = \"/\u00a0\"\nrules = [{ methods = [\"GET\"] }]"), nil, 0},
+		{"one that the API refuses", version(3, good(3)), errors.New("refused"), 0},
+		{"another history", version(1, good(1)), nil, 1},
+		{"another history of the same length", version(2, good(1)), nil, 1},
+		{"a history without any", state.Settings{}, nil, 70},
 	} {
-		got := chooseSettings(base, test.kept, test.running)
-		if got.version != test.want || got.live.Config.Limits.User.Limit != test.limit || (got.problem != nil) != test.problem {
-			t.Errorf("%s: version %d, limit %d, problem %v", test.name, got.version, got.live.Config.Limits.User.Limit, got.problem)
+		got := running.next(base, test.newest, func(*config.Config) error { return test.use })
+		limit := got.live.Config.Limits.User.Limit
+		if got.problem != nil {
+			limit = 0
+		}
+		if limit != test.limit || got.newest != test.newest || (got.version == test.newest.Version) != (test.limit > 0) {
+			t.Errorf("%s: version %d, limit %d, problem %v", test.name, got.version, limit, got.problem)
 		}
 	}
 }
@@ -54,7 +53,7 @@ func TestSettings_KeptTemplatesStayInForce(t *testing.T) {
 		t.Fatalf("new settings have no template: %v", err)
 	}
 	for _, templates := range []bool{false, true} {
-		next := chooseSettings(base, []state.Settings{{Version: 1, Text: text, Templates: templates}}, nil)
+		next := runningSettings{}.next(base, state.Settings{Version: 1, Text: text, Templates: templates}, nil)
 		if next.version != 1 || next.problem != nil {
 			t.Fatalf("version %d is in force: %v", next.version, next.problem)
 		}

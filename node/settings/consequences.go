@@ -37,6 +37,9 @@ func (lv *Live) Warnings() ([]string, error) {
 	last.mu.Lock()
 	defer last.mu.Unlock()
 	running, began := lv.now.Load(), time.Now()
+	if running.problem != nil { // older settings would lack what the newest have
+		return nil, nil
+	}
 	if last.settings == running && began.Before(last.until) {
 		return last.texts, nil
 	}

@@ -158,7 +158,7 @@ func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []
 		case errors.Is(errs[i], peer.ErrNoSuchCall):
 			return nil, web.NewAdminProblem(http.StatusConflict, "conflict", who+" runs a version that cannot change settings live, and would stop: upgrade it first")
 		case errs[i] != nil:
-			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings conflict with its configuration, it keeps its current settings and is not ready", who, peer.RootCause(errs[i])))
+			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings conflict with its configuration, it refuses all requests", who, peer.RootCause(errs[i])))
 		case len(replies[i].Problems) > 0:
 			detail := who + " cannot take these settings: " + strings.Join(replies[i].Problems, "; ")
 			if next, err := e.settings.settingsBase().WithSettings(req.Source, req.Text); err == nil && next.Level() > max(e.settings.fsm.Level(), 1) {

@@ -54,11 +54,11 @@ func TestHiddenSections(t *testing.T) {
 				if starts {
 					lv = &Live{log: discard(), data: data, base: files[file], hidden: data.Hidden()}
 				}
-				var kept []state.Settings
+				var newest state.Settings
 				if version := step[len(step)-1] - '0'; version > 0 {
-					kept = append(kept, state.Settings{Version: uint64(version), Text: versions[version]})
+					newest = state.Settings{Version: uint64(version), Text: versions[version]}
 				}
-				lv.putInForce(chooseSettings(lv.base, kept, nil), starts)
+				lv.putInForce(runningSettings{}.next(lv.base, newest, nil), starts)
 			}
 			if got := strings.Join(lv.HiddenSections(), " "); got != want {
 				t.Errorf("got %q, want %q", got, want)

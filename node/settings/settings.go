@@ -15,11 +15,12 @@
 //
 // # Settings that do not fit
 //
-// If the newest version conflicts with this node's configuration, the node uses the newest version that fits and is not ready. It
-// never falls back to a version older than the one in force. If the node exited instead, one bad file could cause an outage as
-// the nodes restart. If it stayed ready, it would hide that it limits and routes differently from the others.
+// Only the newest version may decide a request. If it conflicts with this node's configuration, or names a file that is missing, the
+// node is not ready and refuses all requests ([Live.Refuses]). Older settings may lack a scope or a quota, and a node without a load
+// balancer gets its traffic also while it is not ready. The node does not exit: it keeps its vote, and its admin listener takes the
+// correction. [Live.Retry] notices a file that has come back.
 //
-// The version in force is identified by number and text, because a restored backup may have other texts under the same numbers.
+// Versions are compared by number and text, because a restored backup may have other texts under the same numbers.
 //
 // # Order
 //
@@ -31,6 +32,7 @@
 package settings
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -38,12 +40,14 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"sluice/authapi"
 	"sluice/node/config"
 	"sluice/node/config/routes"
 	"sluice/node/datadir"
 	"sluice/node/limits"
+	"sluice/node/wait"
 	"sluice/raftfsm"
 	"sluice/raftfsm/state"
 )
@@ -53,7 +57,7 @@ type runningSettings struct {
 	version uint64 // 0: its own configuration alone
 	text    string
 	live    config.LiveSettings
-	// newest is the newest version in the log. problem is why it is not in force, or nil.
+	// newest is the newest version in the log. problem is why it is not in force, or nil. With a problem, the fields above decide no request.
 	newest  state.Settings
 	problem error
 }
@@ -89,12 +93,13 @@ type Live struct {
 	fileFailure atomic.Pointer[error] // see FileFailure
 }
 
-// New returns a Live that starts with the newest stored settings that fit the configuration.
+// New returns a Live that starts with the newest stored settings.
 func New(c Config) *Live {
 	lv := &Live{
 		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node, data: c.Data, hidden: c.Data.Hidden(),
 	}
-	lv.putInForce(chooseSettings(c.Node, c.FSM.Settings(), nil), true)
+	own := runningSettings{live: config.LiveSettings{Config: c.Node}}
+	lv.putInForce(own.next(c.Node, lv.Newest(), nil), true)
 	return lv
 }
 
@@ -106,44 +111,22 @@ func (lv *Live) Newest() state.Settings {
 	return state.Settings{}
 }
 
-// chooseSettings returns the newest version that fits this node's configuration and is not older than running. kept are the
-// versions in the log. running is nil at the start.
-func chooseSettings(base config.Config, kept []state.Settings, running *runningSettings) *runningSettings {
-	next := &runningSettings{live: config.LiveSettings{Config: base}}
-	if n := len(kept); n > 0 {
-		next.newest = kept[n-1]
+// next returns what follows r if newest is the newest stored version. use puts a configuration into force, and may be nil. If newest
+// cannot run, the result is r with the problem.
+func (r runningSettings) next(base config.Config, newest state.Settings, use func(*config.Config) error) *runningSettings {
+	live := config.LiveSettings{Config: base}
+	var err error
+	if newest.Version > 0 {
+		live, err = base.WithStored(newest)
 	}
-	if running != nil && !running.isOf(kept) {
-		running = nil // the state was replaced by another, a backup's
+	if err == nil && use != nil {
+		err = use(&live.Config)
 	}
-	for _, s := range slices.Backward(kept) {
-		if running != nil && s.Version <= running.version {
-			break
-		}
-		live, err := base.WithStored(s)
-		if err == nil {
-			next.version, next.text, next.live = s.Version, s.Text, live
-			return next
-		}
-		if next.problem == nil {
-			next.problem = err
-		}
+	if err != nil {
+		r.newest, r.problem = newest, err
+		return &r
 	}
-	if running != nil {
-		next.version, next.text, next.live = running.version, running.text, running.live
-		if next.problem == nil {
-			next.problem = running.problem
-		}
-	}
-	return next
-}
-
-// isOf reports whether r belongs to the history that ends with kept.
-func (r *runningSettings) isOf(kept []state.Settings) bool {
-	if r.version == 0 || len(kept) > 0 && r.version < kept[0].Version {
-		return true
-	}
-	return slices.ContainsFunc(kept, func(s state.Settings) bool { return s.Version == r.version && s.Text == r.text })
+	return &runningSettings{version: newest.Version, text: newest.Text, live: live, newest: newest}
 }
 
 // putInForce publishes and logs s. The caller holds mu unless it is New.
@@ -156,9 +139,13 @@ func (lv *Live) putInForce(s *runningSettings, atStart bool) {
 	}
 	switch {
 	case s.problem != nil:
-		log.Error("the newest settings do not go with this node's configuration", "newest", s.newest.Version, "running", s.version, "error", s.problem)
+		log.Error("the newest settings do not go with this node's configuration", "newest", s.newest.Version, "running", s.version, "error", s.problem,
+			"consequence", "this node refuses all requests")
 	case s.version > 0:
 		log.Info("settings are in force", "version", s.version)
+	}
+	for _, note := range s.live.PathNotes() {
+		log.Warn("a path in the live settings depends on the working directory", "problem", note)
 	}
 	if hidden := editedInVain(lv.hidden, &lv.base, s); len(hidden) > 0 {
 		log.Warn("live settings override sections of this node's configuration: change them with `sluice settings apply`",
@@ -168,27 +155,48 @@ func (lv *Live) putInForce(s *runningSettings, atStart bool) {
 
 // Adopt puts the newest stored settings into force in the public API. It is cheap if nothing has changed.
 func (lv *Live) Adopt() {
-	if lv.now.Load().newest == lv.Newest() {
-		return
+	if lv.now.Load().newest != lv.Newest() {
+		lv.adopt()
 	}
+}
+
+// adopt is Adopt, but it also tries a version again that has failed.
+func (lv *Live) adopt() {
 	lv.mu.Lock()
 	defer lv.mu.Unlock()
-	running := lv.now.Load()
-	next := chooseSettings(lv.base, lv.fsm.Settings(), running)
-	if next.newest == running.newest {
+	running, newest := lv.now.Load(), lv.Newest()
+	if running.newest == newest && running.problem == nil {
 		return
 	}
-	if next.version != running.version || next.text != running.text {
-		live, err := next.live.Config.APILive()
-		if err == nil {
-			err = lv.api().SetLive(live)
-		}
-		if err != nil { // the check of settings has missed something
-			next = &runningSettings{version: running.version, text: running.text, live: running.live, newest: next.newest, problem: err}
-		}
+	next := running.next(lv.base, newest, lv.setLive)
+	if next.problem != nil && running.newest == newest && next.problem.Error() == running.problem.Error() {
+		return // the log has this problem already
 	}
 	lv.putInForce(next, false)
 }
+
+func (lv *Live) setLive(c *config.Config) error {
+	live, err := c.APILive()
+	if err != nil {
+		return err
+	}
+	return lv.api().SetLive(live)
+}
+
+// retryInterval is how often a node tries settings again that it could not run.
+const retryInterval = time.Second
+
+// Retry puts the newest settings into force as soon as they can run. It returns when ctx ends.
+func (lv *Live) Retry(ctx context.Context) {
+	for wait.Pause(ctx, retryInterval) {
+		if lv.Refuses() {
+			lv.adopt()
+		}
+	}
+}
+
+// Refuses reports whether this node cannot run the newest settings that it has stored. It must then decide no request. Wait-free.
+func (lv *Live) Refuses() bool { return lv.now.Load().problem != nil }
 
 // Health returns a check that fails unless the newest settings are in force on this node.
 func (lv *Live) Health() authapi.HealthCheck {
@@ -196,7 +204,7 @@ func (lv *Live) Health() authapi.HealthCheck {
 	lv.Adopt() // or a probe in between would find the node unready
 	switch s := lv.now.Load(); {
 	case s.problem != nil:
-		c.Err = fmt.Errorf("version %d runs, because version %d conflicts with this node's configuration: %w", s.version, s.newest.Version, firstProblem(s.problem))
+		c.Err = fmt.Errorf("refusing requests, because this node cannot run version %d: %w", s.newest.Version, firstProblem(s.problem))
 	case s.version > 0:
 		c.Detail = fmt.Sprintf("version %d", s.version)
 	}
@@ -248,11 +256,10 @@ func (lv *Live) ReloadUpstreamHeaders() error {
 	if !slices.ContainsFunc(cfg.Routes, func(r routes.Entry) bool { return r.UpstreamHeaders != "" }) {
 		return nil
 	}
-	live, err := cfg.APILive()
-	if err != nil {
+	if err := lv.setLive(&cfg); err != nil {
 		return fmt.Errorf("reload upstream_headers: %w", err)
 	}
-	return lv.api().SetLive(live)
+	return nil
 }
 
 // InForce returns the configuration with the settings that are in force.

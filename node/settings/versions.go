@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -53,13 +54,31 @@ func (lv *Live) Status(s state.Settings) adminapi.Settings {
 	if running.problem != nil {
 		out.Problem = running.problem.Error()
 	}
+	out.WorkingDirectory, _ = os.Getwd() // without it, `sluice config check` uses its own
 	return out
 }
 
-// Document returns all live settings in force on this node, including those from its own configuration.
+// Document returns all live settings in force on this node, including those from its own configuration. If the node cannot run
+// the newest version, it returns that version's text, because an operator corrects the result and applies it.
 func (lv *Live) Document() string { return lv.now.Load().document() }
 
-func (r *runningSettings) document() string { return r.live.Document(r.text) }
+func (r *runningSettings) document() string {
+	if r.problem != nil {
+		return r.newest.Text
+	}
+	return r.live.Document(r.text)
+}
+
+// replaced returns the settings that a new version would replace. A correction is compared with the version that it corrects.
+func (r *runningSettings) replaced(base config.Config) *config.LiveSettings {
+	if r.problem != nil {
+		stored := base.ReadStored(r.newest)
+		if _, err := stored.Config.Compile(); err == nil && len(stored.Sections) > 0 {
+			return &stored
+		}
+	}
+	return &r.live
+}
 
 // Kept returns a stored version. Version 0 always exists and has no settings.
 func (lv *Live) Kept(version uint64) (state.Settings, error) {
@@ -91,23 +110,25 @@ func (lv *Live) Plan(source, text string) (adminapi.SettingsPlan, error) {
 	if err != nil {
 		return adminapi.SettingsPlan{}, settingsProblem(err)
 	}
-	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(running.live.Sections, s) })
+	before := running.replaced(base)
+	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(before.Sections, s) })
 	plan := adminapi.SettingsPlan{
 		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text && newest.Templates == next.Templates(),
-		Changes: running.live.Config.LiveChanges(&next.Config),
-		Notes:   append(base.LiveNotes(fresh), running.live.Config.BucketNotes(&next.Config)...),
+		Changes: before.Config.LiveChanges(&next.Config),
+		Notes:   append(base.LiveNotes(fresh), before.Config.BucketNotes(&next.Config)...),
 	}
 	plan.Notes = append(plan.Notes, base.LostFieldNotes(&next)...)
-	plan.Notes = append(plan.Notes, running.live.Config.ResourceNotes(&next.Config)...)
+	plan.Notes = append(plan.Notes, next.PathNotes()...)
+	plan.Notes = append(plan.Notes, before.Config.ResourceNotes(&next.Config)...)
 	// A note is left out only if it is about the node's own configuration and holds already.
-	own, current := base.Notes(), running.live.Config.Notes()
+	own, current := base.Notes(), before.Config.Notes()
 	plan.Notes = append(plan.Notes, slices.DeleteFunc(next.Config.Notes(), func(note string) bool {
 		return slices.Contains(own, note) && slices.Contains(current, note)
 	})...)
 	if onlyLimits(plan.Changes) {
 		return plan, nil
 	}
-	lost, err := lv.consequences(&running.live.Config, &next.Config, changeTimeout)
+	lost, err := lv.consequences(&before.Config, &next.Config, changeTimeout)
 	plan.Notes = append(plan.Notes, lost...)
 	return plan, err
 }

@@ -96,6 +96,9 @@ func (o *Origins) Clone() *Origins {
 	return &Origins{file: o.file, places: maps.Clone(o.places), given: maps.Clone(o.given), zero: maps.Clone(o.zero)}
 }
 
+// File returns the file that NewOrigins got.
+func (o *Origins) File() string { return o.file }
+
 // Add notes the places of a document's keys. source names the document.
 func (o *Origins) Add(source string, places map[string]Place) {
 	for key, p := range places {

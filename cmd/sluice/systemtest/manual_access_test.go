@@ -118,17 +118,41 @@ func TestManual_Secure_Long(t *testing.T) {
 }
 
 // TestManual_Gateway_Long follows gateway.md with the application as the model's provider, which must get the seller's key.
+// After each step of changing the provider's URL, the route must still work.
 func TestManual_Gateway_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const page = "docs/protect/gateway.md"
-	commands := commandsWithMocks(t, page, map[string]string{"https://api.openai.com": "http://127.0.0.1:9000"})
+	commands := commandsWithMocks(t, page, map[string]string{
+		"https://api.openai.com": "http://127.0.0.1:9000", "https://eu.api.openai.com": "http://127.0.0.1:9000/eu",
+	})
 	commands = slices.Insert(commands, 0, shownCommand{page, "echo 'Authorization: Bearer YOUR-KEY' >model.headers\n", ""})
 	liveRoute := commands[commandWith(t, commands, "upstream_headers")]
 	liveRoute.command = strings.ReplaceAll(liveRoute.command, "/etc/sluice/node.toml", "settings.toml")
-	startReadersNode(t).follow(t, append(commands,
-		liveRoute,
-		shownCommand{page, "sluice settings apply settings.toml --yes\n", ""},
-		shownCommand{page, `curl -s -X POST localhost:8080/v1/chat/completions -H "Authorization: Bearer $KEY"` + "\n", "… Authorization: Bearer YOUR-KEY …"},
+	apply := shownCommand{page, "sluice settings apply settings.toml --yes\n", ""}
+	chat := func(path string) shownCommand {
+		return shownCommand{
+			page, `curl -s -X POST localhost:8080/v1/chat/completions -H "Authorization: Bearer $KEY"` + "\n",
+			"…POST " + path + "/v1/chat/completions… Authorization: Bearer YOUR-KEY …",
+		}
+	}
+	const move = `sed -i '/^name = "chat"/,/^rules/s|:9000"|:9000/eu"|' `
+	second := commandWith(t, commands, `name = "next"`)
+	checkAndRestart := commands[second+1 : second+4]
+	startReadersNode(t).follow(t, slices.Concat(
+		commands[:second],
+		[]shownCommand{
+			liveRoute, apply, chat(""),
+			{page, "cp /etc/sluice/node.toml /etc/sluice/moved.toml\n", ""},
+			{page, move + "/etc/sluice/moved.toml\n", ""},
+			{page, "sluice config check --config /etc/sluice/moved.toml 2>&1 || true\n", "… refuses all requests: … upstream_headers …"},
+		},
+		commands[second:],
+		[]shownCommand{
+			chat(""), {page, move + "settings.toml\n", ""}, apply, chat("/eu"),
+			{page, "cat /etc/sluice/moved.toml >/etc/sluice/node.toml\n", ""},
+		},
+		checkAndRestart,
+		[]shownCommand{chat("/eu")},
 	))
 }

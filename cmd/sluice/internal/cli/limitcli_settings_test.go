@@ -119,7 +119,7 @@ func TestPolicy(t *testing.T) {
 		stderr   string // a part
 		changed  string // what the node was told, "" for nothing
 	}{
-		{args: "show", stdout: "# new\n", stderr: "version 4, applied 2030-01-02T03:04:05Z from 127.0.0.1, brought version 2 back\n! the node uses version 3: it does not go\n"},
+		{args: "show", stdout: "# new\n", stderr: "version 4, applied 2030-01-02T03:04:05Z from 127.0.0.1, brought version 2 back\n! the node refuses all requests, because it cannot run the newest version: it does not go\n"},
 		{args: "show --version 2", stdout: "# old\n", stderr: "version 2, applied"},
 		{args: "history", stdout: "VERSION  APPLIED               FROM       BYTES  RESTORES  SHA256\n4        2030-01-02T03:04:05Z  127.0.0.1  5      2         0123456789ab\n3        2030-01-02T03:04:05Z  -          7      -         \n"},
 		{args: "diff " + file("new"), stdout: planned},

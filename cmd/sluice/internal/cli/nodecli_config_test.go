@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,8 @@ import (
 
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
+	"sluice/node"
+	"sluice/node/nodetest"
 	"sluice/node/secret"
 )
 
@@ -26,4 +29,34 @@ func TestConfigCheck_TellsWhatAvailabilityCosts(t *testing.T) {
 	if want := `note: restore_shares_after is "0s": after a power loss`; !strings.Contains(stdout, want) {
 		t.Errorf("the check prints %q, want %q", stdout, want)
 	}
+}
+
+func TestConfigCheck_ComparesWithTheLiveSettings(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Admin(i, cfg)
+		cfg.Plans = map[string]node.RuleConfig{"gold": cfg.Limits.User}
+	}))
+	m, dir := c.Members[0], t.TempDir()
+	address, path, settings := m.Node.AdminAddr().String(), filepath.Join(dir, "node.toml"), filepath.Join(dir, "settings.toml")
+	check := func(dataDir, more string, want int, text string) {
+		t.Helper()
+		nodetest.WriteFiles(t, map[string][]byte{path: fmt.Appendf(nil,
+			"data_dir = %q\ninitial_members = [%q]\npeer.listen = %[2]q\nadmin.listen = %q\nsecrets = { cluster = %q, key = %q }\n%s",
+			dataDir, m.Config.Peer.Listen, address, secret.New(), secret.New(), more)})
+		stdout, stderr, code := clitest.Run(t, nil, "config", "check", "--config", path)
+		if code != want || !strings.Contains(stdout+stderr, text) {
+			t.Errorf("code %d, want %d, and %q in\n%s%s", code, want, text, stdout, stderr)
+		}
+	}
+	const gold, typo = "plans.gold.limit = 5\n", `"DELTE" is not a registered HTTP method`
+	nodetest.WriteFiles(t, map[string][]byte{settings: []byte(`routes = [{ path = "/a", rules = [{ methods = ["DELTE"], plans = ["gold"] }] }]`)})
+	if stdout, stderr, code := clitest.Run(t, nil, "settings", "apply", settings, "--yes", "--admin", address); code != cli.ExitDone || !strings.Contains(stdout, typo) {
+		t.Fatalf("settings apply: code %d, and no warning in %s%s", code, stdout, stderr)
+	}
+	check(m.Dir, gold, cli.ExitDone, "note: settings version 1: routes[0].rules[0].methods: "+typo)
+	check(m.Dir, "", cli.ExitUsage, "refuses all requests:\nsettings version 1:1:")
+	check(filepath.Join(dir, "another"), "", cli.ExitDone, "not compared with the live settings: its node has not run")
+	c.Stop(0)
+	check(m.Dir, "", cli.ExitDone, "not compared with the live settings: no node listens at "+address)
 }

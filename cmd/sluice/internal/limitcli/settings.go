@@ -40,7 +40,7 @@ func (c *settingsShowCommand) Run(ctx context.Context, env shell.Env) error {
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, s adminapi.Settings) error {
 		fmt.Fprintln(env.Stderr, versionText(s.SettingsVersion))
 		if s.Problem != "" {
-			fmt.Fprintf(env.Stderr, "! the node uses version %d: %s\n", s.Running, s.Problem)
+			fmt.Fprintf(env.Stderr, "! the node refuses all requests, because it cannot run the newest version: %s\n", s.Problem)
 		}
 		// w would escape the carriage returns of a file from Windows, and the output could not be applied again.
 		_, err := io.WriteString(w, strings.ReplaceAll(cmp.Or(s.InForce, s.Text), "\r\n", "\n"))

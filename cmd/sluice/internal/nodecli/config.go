@@ -1,6 +1,7 @@
 package nodecli
 
 import (
+	"context"
 	"fmt"
 
 	"sluice/cmd/sluice/internal/shell"
@@ -9,7 +10,7 @@ import (
 
 // ConfigCommand is `sluice config`.
 type ConfigCommand struct {
-	Check configCheckCommand `cmd:"" help:"Report every mistake with its line."`
+	Check configCheckCommand `cmd:"" help:"Report every mistake with its line, and conflicts with the live settings."`
 	Show  configShowCommand  `cmd:"" help:"Print a node's own configuration with defaults. Secrets are masked. Live settings may override it."`
 }
 
@@ -17,7 +18,7 @@ type configCheckCommand struct {
 	Config string `placeholder:"FILE" help:"The node's configuration (default: /etc/sluice/node.toml; in the image, then the file on its volume)."`
 }
 
-func (c *configCheckCommand) Run(env shell.Env) error {
+func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	path, err := findConfig(c.Config, env)
 	if err != nil {
 		return err
@@ -40,6 +41,11 @@ func (c *configCheckCommand) Run(env shell.Env) error {
 	if unsure != "" {
 		notes = append(notes, unsure)
 	}
+	liveNotes, err := compareWithLive(ctx, env, path, &cfg)
+	if err != nil {
+		return err
+	}
+	notes = append(notes, liveNotes...)
 	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
 	for _, note := range notes {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)

@@ -1,0 +1,52 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// StartedIn returns c for a node whose working directory is dir. By default, that is the working directory of this process.
+func (c Config) StartedIn(dir string) Config {
+	c.workDir = dir
+	return c
+}
+
+// resolveLive makes the relative paths in these sections absolute. They start at the configuration's directory, as those in the node's
+// file do. Releases up to 0.9.0 read them from the working directory, so a file that exists there stays in use, with a note.
+// besideConfig is true if such a release would not find one of the files.
+func (c *Config) resolveLive(sections []string) (besideConfig bool, notes []string) {
+	if c.origins.File() == "" {
+		return false, nil
+	}
+	c.eachPath(func(key string, path *string) {
+		if *path == "" || filepath.IsAbs(*path) || !inSections(key, sections) {
+			return
+		}
+		proper, err := filepath.Abs(filepath.Join(filepath.Dir(c.origins.File()), *path))
+		working, workingErr := filepath.Abs(filepath.Join(c.workDir, *path))
+		if err != nil || workingErr != nil {
+			return // the working directory is gone, and the check of the file says so
+		}
+		switch found, err := os.Stat(working); {
+		case err != nil:
+			*path, besideConfig = proper, true
+		case isFile(proper, found):
+			*path = proper
+		default:
+			*path = working
+			notes = append(notes, fmt.Sprintf("%s is read from the node's working directory, as %s: "+
+				"a node that starts elsewhere looks for %s, and refuses all requests without it; write the absolute path", key, working, proper))
+		}
+	})
+	return besideConfig, notes
+}
+
+// isFile reports whether path leads to the file.
+func isFile(path string, file os.FileInfo) bool {
+	other, err := os.Stat(path)
+	return err == nil && os.SameFile(other, file)
+}
+
+// PathNotes returns a warning for each path of the document that depends on the node's working directory.
+func (s *LiveSettings) PathNotes() []string { return s.pathNotes }

@@ -1,0 +1,63 @@
+package config
+
+import (
+	"encoding/pem"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"sluice/raftfsm/state"
+)
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestSettings_RelativePaths(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewTLSServer(nil)
+	server.Close()
+	authority := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+	path, elsewhere := write(t, ""), t.TempDir()
+	beside := filepath.Dir(path)
+	for _, file := range []string{beside + "/proper.crt", beside + "/both.crt", elsewhere + "/both.crt", elsewhere + "/working.crt"} {
+		writeFile(t, file, authority)
+	}
+	base, err := LoadUnchecked(path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, test := range []struct {
+		name, workDir, wantDir string
+		level10                bool
+	}{
+		{"proper.crt", elsewhere, beside, true},
+		{"proper.crt", beside, beside, false},
+		{"working.crt", elsewhere, elsewhere, false},
+		{"both.crt", elsewhere, elsewhere, false},
+		{"working.crt", t.TempDir(), "", false},
+	} {
+		text := strings.ReplaceAll(`routes = [{ path = "/a", upstream = "https://a.example", upstream_ca_file = "FILE", rules = [{ methods = ["*"] }] }]
+			auth.issuers = [{ issuer = "https://a.example", audience = "a", ca_file = "FILE" }]`, "FILE", test.name)
+		live, err := base.StartedIn(test.workDir).WithSettings("s.toml", text)
+		if test.wantDir == "" {
+			if err == nil || !strings.Contains(err.Error(), filepath.Join(beside, test.name)) {
+				t.Errorf("%+v: got %v, want an error that names the proper place", test, err)
+			}
+			continue
+		}
+		if err != nil {
+			t.Fatalf("%+v: %v", test, err)
+		}
+		want, warns := filepath.Join(test.wantDir, test.name), test.wantDir == elsewhere
+		route, issuer := live.Config.Routes[0].UpstreamCAFile, live.Config.Auth.Issuers[0].CAFile
+		if route != want || issuer != want || (len(live.PathNotes()) == 2) != warns || (live.Level() == state.Level10) != test.level10 {
+			t.Errorf("%+v: got %s and %s, level %d, notes %q", test, route, issuer, live.Level(), live.PathNotes())
+		}
+	}
+}
