@@ -93,7 +93,7 @@ func (n *Node) checks() []check {
 
 // unavailable reports whether the node refuses all requests. Wait-free.
 func (n *Node) unavailable() bool {
-	return n.catchingUp() || n.disks.RefusesRequests() || n.replica.Diverged() || n.settings.Refuses()
+	return n.catchingUp() || n.disks.RefusesRequests() || n.replica.Diverged() || n.replica.Rebuilding() || n.settings.Refuses()
 }
 
 // catchingUp reports whether a node that accepts an old state still waits for its first confirmation. Its stored state may be days

@@ -26,6 +26,7 @@ import (
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/config/routes"
+	"sluice/node/datadir"
 	"sluice/node/nodetest"
 	"sluice/node/tomlfile"
 )
@@ -320,4 +321,48 @@ func TestSettings_CorrectionIsComparedWithTheNewest(t *testing.T) {
 	if len(plan.Changes) != 1 || plan.Changes[0].Key != "routes.admin.upstream_ca_file" {
 		t.Errorf("the changes are %v", plan.Changes)
 	}
+}
+
+// After a power cut, the state is rebuilt from a snapshot, which may have older settings. Only a leader lets the log follow.
+func TestSettings_NoOlderOnesWhileTheStateIsRebuilt_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	application := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer application.Close()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Admin(i, cfg)
+		cfg.Routes = []routes.Entry{{Path: "/free", Upstream: application.URL, Rules: []routes.Rule{{Methods: []string{"*"}, Anonymous: true}}}}
+		cfg.Routes[0].Fill(routes.Key(0), tomlfile.NewOrigins(""))
+		cfg.Routes[0].Rules[0].Cost = 0
+		nodetest.FrequentSnapshots(i, cfg)
+	}))
+	m := c.Members[0]
+	for i := range 20 {
+		nodetest.MustRegister(t, m.Node, fmt.Sprint("user", i))
+	}
+	nodetest.WaitFor(t, "a snapshot", func() error {
+		if found, _ := filepath.Glob(filepath.Join(m.Dir, datadir.RaftDir, "snapshots", "*[0-9]")); len(found) == 0 {
+			return os.ErrNotExist
+		}
+		return nil
+	})
+	c.Stop(0)
+	m.Config.Raft.SnapshotThreshold, m.Config.Raft.TrailingLogs = 1000, 2000
+	c.Start(0)
+	c.WaitReady()
+	nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/free", "", nil, nil, http.StatusOK)
+	closed := fmt.Sprintf(`routes = [{ path = "/free", upstream = %q, rules = [{ methods = ["*"] }] }]`, application.URL)
+	nodetest.Exchange(t, http.MethodPut, nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &closed, ExpectedVersion: new(uint64)}, nil, http.StatusOK)
+	for i := range c.Members {
+		c.Stop(i)
+	}
+	if err := os.RemoveAll(filepath.Join(m.Dir, datadir.StateDir)); err != nil {
+		t.Fatal(err)
+	}
+	c.Start(0)
+	nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/free", "", nil, nil, http.StatusServiceUnavailable)
+	c.Start(1)
+	c.Start(2)
+	c.WaitReady()
+	nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/free", "", nil, nil, http.StatusUnauthorized)
 }

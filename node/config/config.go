@@ -114,7 +114,7 @@ type Config struct {
 
 	origins        *tomlfile.Origins // nil if the Config was not loaded
 	emptyVariables []string          // see EmptyVariableNotes
-	workDir        string            // see StartedIn
+	workDir        string            // the node's working directory, if the node is another process
 }
 
 // Default returns the configuration of an empty file. It is not complete: a node also needs its two secrets and either

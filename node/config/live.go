@@ -83,6 +83,19 @@ func (c Config) WithStored(s state.Settings) (LiveSettings, error) {
 	return c.overlay(SettingsName(s.Version), s.Text, true, s.Templates)
 }
 
+// WithReported is WithStored in another process than the node's, for a version that the node has reported.
+func (c Config) WithReported(s adminapi.Settings) (LiveSettings, error) {
+	c.workDir = s.WorkingDirectory
+	live, err := c.WithStored(state.Settings{Version: s.Version, Text: s.Text, Templates: true})
+	if err != nil {
+		// The report does not say whether the version is from before templates.
+		if literal, err := c.WithKept(s.Version, s.Text); err == nil {
+			return literal, nil
+		}
+	}
+	return live, err
+}
+
 // ReadStored is WithStored for a version that may have problems. The result is for comparisons, and must not be put into force.
 func (c Config) ReadStored(s state.Settings) LiveSettings {
 	live, _ := c.readSettings(SettingsName(s.Version), s.Text, true, s.Templates)

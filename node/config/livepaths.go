@@ -6,12 +6,6 @@ import (
 	"path/filepath"
 )
 
-// StartedIn returns c for a node whose working directory is dir. By default, that is the working directory of this process.
-func (c Config) StartedIn(dir string) Config {
-	c.workDir = dir
-	return c
-}
-
 // resolveLive makes the relative paths in these sections absolute. They start at the configuration's directory, as those in the node's
 // file do. Releases up to 0.9.0 read them from the working directory, so a file that exists there stays in use, with a note.
 // besideConfig is true if such a release would not find one of the files.

@@ -44,7 +44,8 @@ func TestSettings_RelativePaths(t *testing.T) {
 	} {
 		text := strings.ReplaceAll(`routes = [{ path = "/a", upstream = "https://a.example", upstream_ca_file = "FILE", rules = [{ methods = ["*"] }] }]
 			auth.issuers = [{ issuer = "https://a.example", audience = "a", ca_file = "FILE" }]`, "FILE", test.name)
-		live, err := base.StartedIn(test.workDir).WithSettings("s.toml", text)
+		base.workDir = test.workDir
+		live, err := base.WithSettings("s.toml", text)
 		if test.wantDir == "" {
 			if err == nil || !strings.Contains(err.Error(), filepath.Join(beside, test.name)) {
 				t.Errorf("%+v: got %v, want an error that names the proper place", test, err)

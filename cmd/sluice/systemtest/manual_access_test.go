@@ -136,7 +136,7 @@ func TestManual_Gateway_Long(t *testing.T) {
 			"…POST " + path + "/v1/chat/completions… Authorization: Bearer YOUR-KEY …",
 		}
 	}
-	const move = `sed -i '/^name = "chat"/,/^rules/s|:9000"|:9000/eu"|' `
+	const move = `sed -i '/^name = "chat"/,/^rules/s|127.0.0.1:9000"|127.0.0.1:9000/eu"|' `
 	second := commandWith(t, commands, `name = "next"`)
 	checkAndRestart := commands[second+1 : second+4]
 	startReadersNode(t).follow(t, slices.Concat(

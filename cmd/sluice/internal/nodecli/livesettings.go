@@ -16,7 +16,6 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/datadir"
-	"sluice/raftfsm/state"
 )
 
 // liveSettingsTimeout is how long `sluice config check` waits for the node.
@@ -32,14 +31,7 @@ func compareWithLive(ctx context.Context, env shell.Env, path string, cfg *confi
 	if newest.Version == 0 {
 		return nil, nil
 	}
-	base := cfg.StartedIn(newest.WorkingDirectory)
-	live, err := base.WithStored(state.Settings{Version: newest.Version, Text: newest.Text, Templates: true})
-	if err != nil {
-		// In a version from before level 6, braces in a path match only themselves.
-		if literal, literalErr := base.WithKept(newest.Version, newest.Text); literalErr == nil {
-			live, err = literal, nil
-		}
-	}
+	live, err := cfg.WithReported(newest)
 	if err != nil {
 		return nil, shell.Usagef("%s conflicts with version %d of the live settings, so a node that starts with it refuses all requests:\n%v",
 			path, newest.Version, err)
