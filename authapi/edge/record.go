@@ -99,6 +99,9 @@ func (c *Call) endRecord(status int, now time.Time) {
 	if c.record.clientGone {
 		entry.Status, entry.Code, entry.Bytes = requestlog.StatusClientClosed, requestlog.ClientClosed, 0
 	}
+	if c.edge.records.Probes.Running() {
+		c.recordForProbe()
+	}
 	if c.record.open != nil {
 		c.record.open.take(c)
 		return

@@ -30,6 +30,8 @@ type Log struct {
 	began   int64  // Unix nanoseconds
 	run     uint64 // tells this log's cursors from those of an earlier process
 	filling chan struct{}
+
+	Probes Probes // keeps some records apart
 }
 
 // New returns an empty Log of a process that starts now.

@@ -22,7 +22,7 @@ var layers = []area{
 			". internal/clitest systemtest systemtest/netfault",
 			"internal/cli sluicetest systemtest/checker",
 			"internal/clustercli",
-			"internal/nodecli internal/requestcli",
+			"internal/nodecli internal/probecli internal/requestcli",
 			"internal/accountcli internal/backupcli internal/benchcli internal/devcluster internal/keycli internal/limitcli",
 			"internal/adminclient",
 			"internal/shell",

@@ -98,6 +98,7 @@ authapi/edge/idempotency seal
 authapi/operator initCluster
 authapi/prepaid hold
 authapi/web NewID
+cmd/sluice/internal/probecli probe
 node/consensus NewRequestID
 node/datadir Open
 node/gossip NewKey

@@ -41,10 +41,12 @@ func NewInquiry(network *peer.Network, members *membership.Membership, live *set
 	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, api: api, outages: outages}
 }
 
-// Register adds the calls for refusals, requests and findings to the server for peers.
+// Register adds the calls for refusals, requests, probes and findings to the server for peers.
 func (a *Inquiry) Register(s *peer.Server) {
 	peer.Handle(s, pathRefusals, peer.Members, peer.MaxSmallBody, a.serveRefusals)
 	peer.Handle(s, pathRequests, peer.Members, maxRequestsQuestion, a.serveRequests)
+	peer.Handle(s, pathBeginProbe, peer.Members, peer.MaxSmallBody, a.serveBeginProbe)
+	peer.Handle(s, pathEndProbe, peer.Members, peer.MaxSmallBody, a.serveEndProbe)
 	peer.Handle(s, pathFindings, peer.Members, peer.MaxSmallBody, a.serveFindings)
 }
 

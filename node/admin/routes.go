@@ -37,6 +37,8 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.JSON(adminapi.FreeLimits, a.freeLimits),
 		adminhttp.Get(adminapi.ListAuditEvents, a.auditLog),
 		adminhttp.Get(adminapi.ListRequests, a.listRequests),
+		adminhttp.JSON(adminapi.BeginProbe, a.inquiry.beginProbe),
+		adminhttp.JSON(adminapi.EndProbe, a.inquiry.endProbe),
 		adminhttp.Get(adminapi.ListWebhooks, a.listWebhooks),
 		adminhttp.JSON(adminapi.TestWebhooks, a.testWebhooks),
 		adminhttp.JSON(adminapi.SkipWebhookEvent, a.skipWebhookEvent),

@@ -8,6 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/valyala/fasthttp"
+
+	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
@@ -98,4 +101,35 @@ func (ac *Acceptor) OuterProxies() (list []netip.Addr) {
 	}
 	slices.SortFunc(list, netip.Addr.Compare)
 	return list
+}
+
+// UntrustedProxy returns the address that counts as the client of a request although it is a proxy, or the zero address.
+// The result holds only if the real client has sent no forwarding header itself.
+func (ac *Acceptor) UntrustedProxy(ctx *fasthttp.RequestCtx, h *header.Request, cl *Client) netip.Addr {
+	if ac.isTrusted(cl.Addr) {
+		return netip.Addr{}
+	}
+	// With the PROXY protocol, and in a check over gRPC, the peer is not the sender of the headers.
+	accepted := acceptedOf(ctx.Conn())
+	if !cl.Trusted && accepted != nil && accepted.client.Load() == nil {
+		forwards := slices.ContainsFunc(h.Lines(), func(line header.Line) bool {
+			_, describes := sourceOf(&line)
+			return describes || line.Kind == header.XRealIP
+		})
+		if forwards {
+			return cl.Addr
+		}
+	}
+	list := header.XForwardedFor
+	if ac.cfg.HTTP.Forwarded {
+		list = header.Forwarded
+	}
+	first, _, _ := bytes.Cut(h.Get(list), []byte(","))
+	if first = web.TrimSpace(first); len(first) == 0 {
+		return netip.Addr{}
+	}
+	if origin, ok := ac.parseEntry(first); ok && ac.Untranslated(origin) != cl.Addr {
+		return cl.Addr
+	}
+	return netip.Addr{}
 }

@@ -103,9 +103,13 @@ func TestManual_NginxSite_Long(t *testing.T) {
 		needProgram(t, program)
 	}
 	c := startReadersNode(t, "SLUICE_AUTH__REGISTRATION=open") // a user's token must pass the site too
-	c.follow(t, readPage(t, "docs/protect/proxies.md").commands(t))
+	commands := readPage(t, "docs/protect/proxies.md").commands(t)
+	needSite := commandWith(t, commands, "sluice key create")
+	earlier := readPage(t, "docs/start/one-node.md").commands(t) // the page adds to that settings file
+	c.follow(t, append([]shownCommand{earlier[commandWith(t, earlier, "# settings.toml")]}, commands[:needSite]...))
 	p := &protected{cluster: c.cluster, app: startApp(t), owner: register(t, c.urls[0])}
 	url := startSite(t, p, oneNodeSite(t))
+	c.follow(t, commandsWithMocks(t, "docs/protect/proxies.md", map[string]string{"http://127.0.0.1:8000": url})[needSite:])
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",
 		"X-Auth-Owner": "spoofed", "X-Auth-Metadata": "spoofed", "X-Auth-Email": "spoofed", "X-Auth-Client": "spoofed", "X-Rewrite-Url": "spoofed",

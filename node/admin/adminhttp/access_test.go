@@ -73,6 +73,8 @@ var adminRoles = map[string]adminapi.Role{
 	"POST /v1/console/links":                       adminapi.Read,
 	"GET /v1/figures":                              adminapi.Read,
 	"GET /v1/requests":                             adminapi.Read,
+	"POST /v1/probes/begin":                        adminapi.Read,
+	"POST /v1/probes/end":                          adminapi.Read,
 	"POST /v1/why":                                 adminapi.Read,
 	"GET /v1/organizations/{organization}":         adminapi.Read,
 	"GET /v1/organizations/{organization}/members": adminapi.Read,

@@ -53,6 +53,7 @@ var previews = map[string][]harmless{
 		{"settings rollback 0", cli.ExitFailed, "Bring version 0 back"},
 	},
 	"limitcli.limitsRestoreCommand.Run": {{"limits restore --remove-dead", cli.ExitDone, "othing was changed"}},
+	"probecli.Command.readKey":          {{"probe http://site.invalid --key SECRET", cli.ExitUsage, "allow it with --yes"}},
 	recoverCommand:                      {{"cluster recover --config CONFIG", cli.ExitDone, "Nothing was changed"}},
 }
 

@@ -1,0 +1,34 @@
+package edge
+
+import (
+	"sluice/authapi/internal/header"
+	"sluice/authapi/requestlog"
+)
+
+// recordForProbe keeps a record apart if the request is one of `sluice probe`, or a check about one. The entry must be filled.
+//
+// It runs before the response is written, also if the response is a stream. So the record is there when the probe asks for it.
+func (c *Call) recordForProbe() {
+	if c.record.unreadable || c.to.kind == kindOnBehalf {
+		return
+	}
+	// The headers count in every dialect and from every peer, because the probe also looks for descriptions that are ignored.
+	own := c.HTTP.Request.Header.RequestURI()
+	targets := [...][]byte{own, c.Header.Get(header.XForwardedURI), c.Header.Get(header.XOriginalURL), c.Header.Get(header.XOriginalURI)}
+	if c.described.asked != nil {
+		targets[0] = []byte(c.described.asked.Path)
+	}
+	record := func() requestlog.ProbeRecord {
+		forwardAuth := c.described.asked != nil || isForwardAuth(own)
+		r := requestlog.NewProbeRecord(c.record.entry, forwardAuth, c.edge.acceptor.UntrustedProxy(c.HTTP, c.Header, &c.Client))
+		if forwardAuth && !c.described.Given {
+			r.Path = "" // the entry has the path of the check itself
+		}
+		return r
+	}
+	for _, target := range targets {
+		if c.edge.records.Probes.Keep(target, record) {
+			return
+		}
+	}
+}
