@@ -2,9 +2,12 @@ package systemtest
 
 import (
 	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -160,4 +163,30 @@ func TestProbe_NodesThatCannotTell_Long(t *testing.T) {
 	c.signal(syscall.SIGSTOP, 3)
 	defer c.signal(syscall.SIGCONT, 3)
 	p.wantProbe(t, "node_missing", c.urls[1]+path)
+}
+
+// TestProbe_NodeThatRefusesEverybody_Long probes a node that has restarted without a file that its settings need.
+func TestProbe_NodeThatRefusesEverybody_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	upstream := httptest.NewTLSServer(http.NotFoundHandler())
+	t.Cleanup(upstream.Close)
+	dir := t.TempDir()
+	authority, settings := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "settings.toml")
+	writeExample(t, authority, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: upstream.Certificate().Raw})))
+	writeExample(t, settings, fmt.Sprintf("[[routes]]\npath = \"/app\"\nupstream = %q\nupstream_ca_file = %q\nrules = [{ methods = [\"*\"] }]\n",
+		upstream.URL, authority))
+	c := control{startCluster(t, options{nodes: 1, dir: t.TempDir()}), t}
+	p := protect(t, c.cluster)
+	c.run(1, "settings", "apply", settings, "--yes")
+	c.end(syscall.SIGTERM, 1)
+	if err := os.Remove(authority); err != nil {
+		t.Fatal(err)
+	}
+	c.startNode(t, 1)
+	eventually(t, readyWithin, "the node is alive", func() error {
+		_, err := send(c.urls[0], request{path: "/livez"})
+		return err
+	})
+	p.wantProbe(t, "undecided", c.urls[0]+"/app")
 }
