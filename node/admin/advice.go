@@ -262,7 +262,7 @@ func (v survey) wrongClocks() []cause {
 }
 
 func (v survey) conflictingSettings() []cause {
-	return v.failing(problem.Settings, "restore the missing file, correct its configuration and restart it, or apply compatible settings (`sluice settings apply`)", nil)
+	return v.failing(problem.Settings, "correct its configuration and restart it, restore a missing file, or apply compatible settings (`sluice settings apply`)", nil)
 }
 
 func (v survey) wrongFiles() []cause {
