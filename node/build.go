@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"time"
 
@@ -140,6 +141,9 @@ func (n *Node) openAdmin() error {
 	if listens && n.opts.admin == nil {
 		if n.opts.admin, err = adminhttp.Listen(c); err != nil {
 			return err
+		}
+		if socket, ok := n.opts.admin.Addr().(*net.UnixAddr); ok && filepath.IsAbs(socket.Name) {
+			n.data.Give(socket.Name) // a killed node leaves it behind, and the next one must be able to try it
 		}
 	}
 	sources := n.metricSources()

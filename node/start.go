@@ -355,7 +355,7 @@ func (n *Node) listen() error {
 	}
 	n.accessLog = accesslog.Start(accesslog.Config{
 		Records: n.api.RequestLog(), Running: n.api.EarlierRequests, Node: cmp.Or(n.cfg.Name, n.data.NodeID),
-		Room: n.disks.OptionalRoom, Clock: n.opts.clock, Log: n.log.With("component", "access_log"),
+		Room: n.disks.OptionalRoom, Clock: n.opts.clock, Log: n.log.With("component", "access_log"), Created: n.data.Give,
 	}, n.cfg.AccessLog)
 	if err := n.listenGRPC(); err != nil { // before the admin listener, whose metrics include it
 		return err

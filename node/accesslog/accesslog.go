@@ -41,7 +41,7 @@ type Settings struct {
 	Only string `toml:"only"` // "" or OnlyFailed
 }
 
-// Config is what Start needs. All fields are required.
+// Config is what Start needs. All fields but Created are required.
 type Config struct {
 	Records *requestlog.Log
 	Node    string // the name in each line
@@ -51,6 +51,8 @@ type Config struct {
 	Room  func(path string, size int64) error
 	Clock func() time.Time
 	Log   *slog.Logger
+	// Created is called with the path of each file that the writer has created.
+	Created func(path string)
 }
 
 // Writer writes the access log of one node. It is safe for concurrent use.
@@ -176,7 +178,7 @@ func (w *Writer) write() {
 				w.drop(1, "a line was written in part")
 			}
 			out.close()
-			out = output{path: path, room: w.cfg.Room}
+			out = output{path: path, room: w.cfg.Room, created: w.cfg.Created}
 		}
 		lost, err := out.write(lines)
 		w.noteResult(err)

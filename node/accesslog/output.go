@@ -2,6 +2,8 @@ package accesslog
 
 import (
 	"bytes"
+	"errors"
+	"io/fs"
 	"os"
 )
 
@@ -10,10 +12,11 @@ const pipeAtomic = 4096
 
 // output is the file or the standard output. It writes only whole lines, even if the disk fills in the middle of one.
 type output struct {
-	path string                              // "": none
-	room func(path string, size int64) error // see Config.Room
-	file *os.File                            // nil until it has been opened
-	rest []byte                              // of a line that was written in part
+	path    string                              // "": none
+	room    func(path string, size int64) error // see Config.Room
+	created func(path string)                   // see Config.Created
+	file    *os.File                            // nil until it has been opened
+	rest    []byte                              // of a line that was written in part
 }
 
 // write opens the file if necessary, and appends lines. After an error, lost has the lines that it has not begun to write.
@@ -67,7 +70,11 @@ func (o *output) open() (err error) {
 	case o.path == Stdout:
 		o.file = os.Stdout
 	default:
+		_, before := os.Lstat(o.path)
 		o.file, err = os.OpenFile(o.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o640)
+		if err == nil && errors.Is(before, fs.ErrNotExist) && o.created != nil {
+			o.created(o.path)
+		}
 		if err == nil && endsInLine(o.file) {
 			o.rest = []byte{'\n'} // or the next line would be lost with the broken one
 		}

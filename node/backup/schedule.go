@@ -178,7 +178,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	if err := s.service.replica.UpToDate(ctx); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(s.config.Dir, 0o700); err != nil {
+	if err := s.service.data.MakeOutside(s.config.Dir); err != nil {
 		return err
 	}
 	began, written := time.Now(), s.service.clock()
@@ -188,6 +188,7 @@ func (s *backupSchedule) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.service.data.Give(file.Name())
 	out := &boundedWriter{file: file, ctx: ctx, room: s.room}
 	err = durable.Replace(path, file, func() error {
 		_, err := s.service.WriteBackup(ctx, &backupfile.Paced{File: out}, recipients)

@@ -16,7 +16,8 @@
 //   - starts.json has the times of the last starts.
 //   - hidden.json records whether a section of the configuration was edited after live settings had overridden it.
 //
-// If root opens another user's directory, that user gets all files that root writes there.
+// If root opens another user's directory, that user gets all files that root writes there. This is meant for a node that runs as root.
+// A command becomes that user first, because the user can put links to root's files into the directory.
 //
 // The node's id is random and is created with the directory. It never comes from the configuration or a certificate: a node
 // that lost its disk and returned under its old id could vote twice in one term.
@@ -98,12 +99,13 @@ type Membership struct {
 	Settled bool `json:"settled,omitempty"`
 }
 
-// Dir is an open, locked data directory. Only the methods that return paths are safe for concurrent use.
+// Dir is an open, locked data directory. Only Give, MakeOutside and the methods that return paths are safe for concurrent use.
 type Dir struct {
 	path    string
 	lock    *os.File
 	modeErr error
-	release func() error // ends keepOwner; nil if that was not called
+	owner   Owner        // who gets root's files
+	release func() error // ends that; nil if nobody gets them
 	identity
 }
 
@@ -120,7 +122,7 @@ func checkDataDir(path string) error {
 	var others []string
 	for _, e := range entries {
 		switch e.Name() {
-		case "lost+found": // of a fresh volume
+		case lostAndFound:
 		case lockFile, IdentityFile + ".new": // of a node that was stopped while it made its identity
 		default:
 			others = append(others, e.Name())
@@ -169,7 +171,7 @@ func Open(path string, now time.Time) (_ *Dir, err error) {
 		return nil, err
 	}
 	if modeErr == nil { // otherwise root is restricted here, and could not open what it gives away
-		d.release = keepOwner(path)
+		d.keepOwner()
 	}
 	var left leftMark
 	gone, err := d.read(leftFile, &left)
@@ -385,18 +387,19 @@ func NodeID(dataDirectory string, now time.Time) (string, error) {
 	if !errors.Is(err, ErrDataDirInUse) {
 		return "", err
 	}
-	running := &Dir{path: dataDirectory}
-	found, err := running.read(IdentityFile, &running.identity)
+	return StoredNodeID(dataDirectory)
+}
+
+// StoredNodeID returns the id in a data directory, without changing anything. The error is [fs.ErrNotExist] if there is no id.
+func StoredNodeID(dataDirectory string) (string, error) {
+	id, found, err := readIdentity(dataDirectory)
 	if err == nil && !found {
-		err = fmt.Errorf("read %s: %w", filepath.Join(dataDirectory, IdentityFile), fs.ErrNotExist)
+		err = fmt.Errorf("%s is not a node's data directory: %s: %w", dataDirectory, IdentityFile, fs.ErrNotExist)
 	}
 	if err != nil {
 		return "", err
 	}
-	if !secret.ValidNodeID(running.NodeID) {
-		return "", fmt.Errorf("%s: malformed node id", filepath.Join(dataDirectory, IdentityFile))
-	}
-	return running.NodeID, nil
+	return id.NodeID, nil
 }
 
 // RestoreDir is the subdirectory for the temporary files of a restore.

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -26,25 +27,32 @@ func ownerOf(info fs.FileInfo) Owner {
 // it, so there the identity file decides. known is false if the directory is missing, or is root's and has no node yet.
 func OwnerOf(path string) (owner Owner, known bool) {
 	info, err := os.Stat(path)
-	if err == nil && ownerOf(info).UID == 0 {
-		info, err = os.Lstat(filepath.Join(path, IdentityFile))
-	}
 	if err != nil {
 		return Owner{}, false
 	}
-	return ownerOf(info), true
+	owner = ownerOf(info)
+	identity, err := os.Lstat(filepath.Join(path, IdentityFile))
+	if err != nil {
+		return owner, owner.UID != 0
+	}
+	markedByRoot := owner.GID == 0 && ownerOf(identity).UID == owner.UID // see keepOwner
+	if owner.UID == 0 || markedByRoot {
+		return ownerOf(identity), true
+	}
+	return owner, true
 }
 
-// keepOwner makes sure that root leaves no file of its own in another user's data directory, where that user's node could not open
-// it. The process stays root, because it may need root's files and ports. Call release after the last write.
+// keepOwner makes sure that a node that runs as root leaves no file of its own in another user's data directory, where that user's node
+// could not open it. The process stays root, because it may need root's files and ports. Call d.release after the last write.
 //
-// A process that is killed cannot hand over its last files. So the directory itself has root's group until release. If systemd finds
-// it so, it gives the whole StateDirectory back to the service before the next start.
-func keepOwner(path string) (release func() error) {
+// A process that is killed cannot hand over its last files. So the directory itself has root's group until the release. If systemd finds
+// it so, it gives the whole StateDirectory back to the service before the next start. [FinishHandOver] does the same for commands.
+func (d *Dir) keepOwner() {
+	path := d.path
 	owner, _ := OwnerOf(path)
 	forOtherUser := os.Geteuid() == 0 && owner.UID != 0
 	if !forOtherUser || os.Chown(path, owner.UID, 0) != nil { // in a container, root may lack the right to change owners
-		return func() error { return nil }
+		return
 	}
 	stop := make(chan struct{})
 	var running sync.WaitGroup
@@ -58,7 +66,8 @@ func keepOwner(path string) (release func() error) {
 			}
 		}
 	})
-	return sync.OnceValue(func() error {
+	d.owner = owner
+	d.release = sync.OnceValue(func() error {
 		close(stop)
 		running.Wait()
 		err := owner.takeStores(path)
@@ -72,11 +81,51 @@ func keepOwner(path string) (release func() error) {
 	})
 }
 
+// FinishHandOver gives a data directory's owner the last files of a node that ran as root and was killed. It needs root. If the directory
+// does not have root's group, as such a node leaves it, root's files stay root's.
+func FinishHandOver(path string) error {
+	info, err := os.Stat(path)
+	if err != nil || ownerOf(info).GID != 0 {
+		return err
+	}
+	owner, _ := OwnerOf(path)
+	return owner.takeStores(path)
+}
+
+// Give hands a file to the directory's owner, if the node runs as root for another user. It is for a file that the node has just created
+// outside the directory, and that the owner's node will need. A group that the file has inherited from its directory stays.
+func (d *Dir) Give(path string) {
+	if d.release == nil {
+		return
+	}
+	info, err := os.Lstat(path)
+	if err == nil && ownerOf(info).UID == 0 {
+		// Some file systems have no owners. This node can use the file all the same.
+		_ = os.Lchown(path, d.owner.UID, cmp.Or(ownerOf(info).GID, d.owner.GID))
+	}
+}
+
+// MakeOutside creates a private directory and its missing parents outside the data directory, and calls Give for each.
+func (d *Dir) MakeOutside(path string) error {
+	var missing []string
+	for dir := filepath.Clean(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+			missing = append(missing, dir)
+		}
+	}
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	for _, dir := range missing {
+		d.Give(dir)
+	}
+	return nil
+}
+
 // takeStores gives o root's files in a data directory, and in the stores that are links to other directories.
 func (o Owner) takeStores(path string) error {
 	err := o.takeTree(path)
-	for _, name := range []string{RaftDir, StateDir, LimiterDir, UsageDir} {
-		store := filepath.Join(path, name)
+	for _, store := range Stores(path) {
 		if _, notLink := os.Readlink(store); notLink == nil {
 			err = errors.Join(err, o.takeTree(store))
 		}
@@ -99,7 +148,7 @@ func (o Owner) takeTree(path string) error {
 	err = fs.WalkDir(root.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
-		case name == "lost+found" && entry.IsDir():
+		case name == lostAndFound && entry.IsDir():
 			return fs.SkipDir
 		case entry.IsDir(), entry.Type().IsRegular():
 			err = o.take(root, name)

@@ -87,9 +87,16 @@ func TestOpen_PreparesForAKill(t *testing.T) {
 	path := serviceDir(t)
 	state, err := openNow(t, path).Sub(StateDir)
 	succeed(t, err, os.WriteFile(filepath.Join(state, "table"), nil, 0o600))
-	longtest.WaitFor(t, time.Minute, "the owner gets the files of a running node", func() error { return allOwnedBy(state, service) })
-	if got, _ := OwnerOf(path); got != (Owner{UID: service.UID}) {
+	longtest.WaitFor(t, time.Minute, "the owner gets the files of a running node", func() error {
+		return errors.Join(allOwnedBy(state, service), allOwnedBy(filepath.Join(path, IdentityFile), service))
+	})
+	info, err := os.Stat(path)
+	succeed(t, err)
+	if got := ownerOf(info); got != (Owner{UID: service.UID}) {
 		t.Errorf("the open directory belongs to %v, want root's group, which makes systemd repair it", got)
+	}
+	if got, _ := OwnerOf(path); got != service {
+		t.Errorf("the owner is %v, want %v", got, service)
 	}
 }
 

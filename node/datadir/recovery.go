@@ -1,10 +1,9 @@
 package datadir
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -31,64 +30,25 @@ type RecoveryPlan struct {
 	At        int64    `json:"at"`
 }
 
-// CopyAside copies the log, the snapshots and the membership files into a new subdirectory, and returns its path.
-func (d *Dir) CopyAside(now time.Time) (path string, err error) {
-	path = filepath.Join(d.path, "before-recovery-"+now.UTC().Format("20060102T150405.000Z"))
+// CopyAside copies the log, the snapshots and the membership files into a new subdirectory, and returns its name.
+func (d *Dir) CopyAside(now time.Time) (name string, err error) {
+	name = "before-recovery-" + now.UTC().Format("20060102T150405.000Z")
+	path := filepath.Join(d.path, name)
 	partial := path + partialSuffix
 	if err := os.RemoveAll(partial); err != nil {
 		return "", err
 	}
-	if err := os.MkdirAll(partial, 0o700); err != nil {
-		return "", err
-	}
-	for _, name := range []string{RaftDir, memberFile, formationFile} {
-		if err := copyTree(filepath.Join(d.path, name), filepath.Join(partial, name)); err != nil {
-			return "", errors.Join(err, os.RemoveAll(partial))
-		}
+	if err := copyFiles(context.Background(), d.path, partial, RaftDir, memberFile, formationFile); err != nil {
+		return "", errors.Join(err, os.RemoveAll(partial))
 	}
 	if err := os.Rename(partial, path); err != nil {
 		return "", err
 	}
-	return path, durable.SyncDir(d.path)
+	return name, durable.SyncDir(d.path)
 }
 
-// copyTree copies a file or a directory, durably. What is not there is left out.
-func copyTree(from, to string) error {
-	return filepath.WalkDir(from, func(path string, entry fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) && path == from {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(from, path)
-		if err != nil {
-			return err
-		}
-		target := filepath.Join(to, rel)
-		if entry.IsDir() {
-			return os.MkdirAll(target, 0o700)
-		}
-		return copyFile(path, target)
-	})
-}
-
-func copyFile(from, to string) (err error) {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer in.Close()
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, out.Close(), durable.SyncDir(filepath.Dir(to))) }()
-	if _, err := io.Copy(out, in); err != nil {
-		return err
-	}
-	return out.Sync()
-}
+// EmptyState deletes the state, but keeps its directory, which may be on another disk.
+func (d *Dir) EmptyState() error { return emptyOrRemove(filepath.Join(d.path, StateDir)) }
 
 // remove takes a file away, durably.
 func (d *Dir) remove(name string) error {

@@ -60,7 +60,9 @@ func emptyOrRemove(path string) error {
 	}
 	entries, err := os.ReadDir(path)
 	for _, e := range entries {
-		err = errors.Join(err, os.RemoveAll(filepath.Join(path, e.Name())))
+		if e.Name() != lostAndFound {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(path, e.Name())))
+		}
 	}
 	return errors.Join(err, durable.SyncDir(path))
 }

@@ -3,6 +3,7 @@ package recovery
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"time"
@@ -24,12 +25,7 @@ const (
 
 // refuseWithLeader returns an error if a node at any known address has a leader. The node's own address is among them, because
 // the data directory may be a copy.
-func (s *recoveredStores) refuseWithLeader(ctx context.Context, cfg *config.Config, r *Recovery, o Options) error {
-	network, err := s.openNetwork(cfg, o)
-	if err != nil {
-		return fmt.Errorf("cannot ask the other nodes for a leader: %w", err)
-	}
-	defer network.Close()
+func (s *recoveredStores) refuseWithLeader(ctx context.Context, network *peer.Network, cfg *config.Config, r *Recovery, o Options) error {
 	infos, err := s.fsm.Nodes()
 	if err != nil {
 		return fmt.Errorf("read nodes: %w", err)
@@ -79,13 +75,13 @@ func findLeader(ctx context.Context, network *peer.Network, addresses []string, 
 }
 
 // openNetwork returns a network that can call peers. It does not listen.
-func (s *recoveredStores) openNetwork(cfg *config.Config, o Options) (*peer.Network, error) {
+func openNetwork(cfg *config.Config, nodeID string, log *slog.Logger) (*peer.Network, error) {
 	keys, err := cfg.Secrets.ReadClusterKeys()
 	if err != nil {
 		return nil, err
 	}
 	return peer.New(peer.Config{
-		Self: secret.PeerIdentity{NodeID: s.data.NodeID, Cluster: cfg.Cluster}, Keys: keys, Settings: cfg.Peer,
-		Clocks: clustertime.NewPeers(time.Now), Resolver: net.DefaultResolver, ClusterID: func() string { return "" }, Log: o.Logger,
+		Self: secret.PeerIdentity{NodeID: nodeID, Cluster: cfg.Cluster}, Keys: keys, Settings: cfg.Peer,
+		Clocks: clustertime.NewPeers(time.Now), Resolver: net.DefaultResolver, ClusterID: func() string { return "" }, Log: log,
 	})
 }

@@ -5,8 +5,8 @@
 // Exactly one node continues: several would need identical logs, and the others can join again cheaply. Recovery is an explicit
 // command, so that the operator can see the plan first and no forgotten file can trigger it at a start.
 //
-// The plan and all refusals come from a temporary copy, so they leave the directory as it was. Each of the steps that follow can be
-// repeated after a crash:
+// The whole recovery first runs on a temporary copy. That is the preview, and its refusals and failures leave the directory as it was.
+// Each step can be repeated after a crash:
 //
 //  1. Copy the log, the snapshots and the membership files aside.
 //  2. Write the plan to recovery.json. No node starts while that file exists, and a repeated command continues the same plan.
@@ -61,6 +61,9 @@ type Options struct {
 	// Now replaces time.Now in tests.
 	Now    func() time.Time
 	Logger *slog.Logger // nil: slog.Default()
+	// Enter calls work with a path that leads to the data directory dir, and may lower the process's rights until work returns. Recover
+	// uses the directory only in work, and the configuration's other files only outside of it. If Enter is nil, the rights stay.
+	Enter func(dir string, work func(path string) error) error
 }
 
 // RecoveredMember is a member of the cluster before the recovery.
@@ -106,12 +109,14 @@ type recoveredStores struct {
 	// survey sets these.
 	clusterID string // in member.json; an interrupted recovery may have written the new one
 	plan      datadir.RecoveryPlan
-	begun     bool // an earlier recovery of this directory was interrupted
+	begun     bool // recovery.json exists
 }
 
 // Recover turns a stopped node into a cluster of one. It returns datadir.ErrDataDirInUse if the node runs. It refuses, even
 // without o.Apply, while it can reach a leader. Other errors are datadir.ErrLeft, consensus.ErrLogLost and those of the disk. If
 // it fails before it writes recovery.json, the node still belongs to the old cluster. ctx can stop it only before its first change.
+//
+// Recover follows the links in the directory. So root should use another user's directory only with that user's rights: see Options.Enter.
 func Recover(ctx context.Context, cfg config.Config, o Options) (report Recovery, err error) {
 	if o.Now == nil {
 		o.Now = time.Now
@@ -126,37 +131,92 @@ func Recover(ctx context.Context, cfg config.Config, o Options) (report Recovery
 	if o.DeadSince.After(now) {
 		return report, errors.New("the lost nodes cannot have been dead since a time in the future")
 	}
-	if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.IdentityFile)); err != nil {
-		return report, fmt.Errorf("%s is not a node's data directory: %w", cfg.DataDir, err)
+	if o.Enter == nil {
+		o.Enter = func(dir string, work func(string) error) error { return work(dir) }
 	}
-	err = datadir.Rehearse(ctx, cfg.DataDir, func(scratch string) error {
-		copied := cfg
-		copied.DataDir = scratch
-		return withStores(copied, now, o.Logger, func(s *recoveredStores) (err error) {
-			if report, err = s.survey(cfg, o, now); err != nil {
+	var id string
+	err = o.Enter(cfg.DataDir, func(path string) (err error) {
+		id, err = datadir.StoredNodeID(path)
+		return err
+	})
+	if err != nil {
+		return report, err
+	}
+	network, err := openNetwork(&cfg, id, o.Logger)
+	if err != nil {
+		return report, fmt.Errorf("cannot ask the other nodes for a leader: %w", err)
+	}
+	defer network.Close()
+	r := &attempt{cfg: cfg, options: o, now: now, network: network}
+	if err := o.Enter(cfg.DataDir, func(path string) error { return r.run(ctx, path) }); err != nil {
+		return r.report, err
+	}
+	r.report.LostShares = r.lostShares()
+	return r.report, nil
+}
+
+// attempt is one call of [Recover].
+type attempt struct {
+	cfg     config.Config
+	options Options
+	now     time.Time
+	network *peer.Network
+
+	// survey sets these.
+	report   Recovery
+	settings []state.Settings // the stored versions
+	shares   state.LimiterState
+	level    uint64
+}
+
+// run recovers a copy of the data directory at path. With Options.Apply, it then recovers the directory itself.
+func (r *attempt) run(ctx context.Context, path string) error {
+	err := datadir.Rehearse(ctx, path, func(scratch string) error {
+		return withStores(scratch, r.now, r.options.Logger, func(s *recoveredStores) error {
+			if err := r.survey(s); err != nil {
 				return err
 			}
-			return s.refuseWithLeader(ctx, &cfg, &report, o)
+			if err := s.refuseWithLeader(ctx, r.network, &r.cfg, &r.report, r.options); err != nil {
+				return err
+			}
+			trial := r.report
+			if err := s.apply(&trial, r.cfg.DataDir, r.now); err != nil {
+				return fmt.Errorf("the recovery has failed on a temporary copy, and nothing was changed: %w", err)
+			}
+			return nil
 		})
 	})
 	if err != nil && ctx.Err() != nil {
-		return report, fmt.Errorf("stopped, and nothing was changed: %w", err)
+		return fmt.Errorf("stopped, and nothing was changed: %w", err)
 	}
-	if err != nil || !o.Apply {
-		return report, err
+	if err != nil || !r.options.Apply {
+		return err
 	}
-	err = withStores(cfg, now, o.Logger, func(s *recoveredStores) (err error) {
-		if report, err = s.survey(cfg, o, now); err != nil {
+	return withStores(path, r.now, r.options.Logger, func(s *recoveredStores) error {
+		if err := r.survey(s); err != nil {
 			return err
 		}
-		return s.apply(&report, now)
+		err := s.apply(&r.report, r.cfg.DataDir, r.now)
+		switch {
+		case err == nil:
+			return nil
+		case s.begun:
+			return fmt.Errorf("%w; the recovery has begun, so repeat the command; what was there before is in %s", err, s.plan.Backup)
+		}
+		return fmt.Errorf("%w; nothing was changed", err)
 	})
-	return report, err
 }
 
-// withStores calls work with the open stores of cfg.DataDir.
-func withStores(cfg config.Config, now time.Time, log *slog.Logger, work func(*recoveredStores) error) (err error) {
-	s, err := openRecovered(cfg, now, log)
+// survey notes what the recovery of these stores would do.
+func (r *attempt) survey(s *recoveredStores) (err error) {
+	r.settings, r.shares, r.level = s.fsm.Settings(), s.fsm.Limiter(), s.fsm.Level()
+	r.report, err = s.survey(r.cfg, r.options, r.now)
+	return err
+}
+
+// withStores calls work with the open stores of the data directory at path.
+func withStores(path string, now time.Time, log *slog.Logger, work func(*recoveredStores) error) (err error) {
+	s, err := openRecovered(path, now, log)
 	if err != nil {
 		return err
 	}
@@ -195,34 +255,31 @@ func (s *recoveredStores) survey(cfg config.Config, o Options, now time.Time) (r
 	}
 	report.Lost, report.SharesFrom = plan.Lost, time.UnixMilli(max(plan.Until, s.fsm.Limiter().Horizon)).UTC()
 	report.NoSharesFrom = time.UnixMilli(s.fsm.Limiter().Horizon).UTC()
-	report.LostShares = s.lostShares(cfg, &report, now)
 	if s.begun {
 		report.Cluster, report.Becomes, report.Backup = plan.Previous, plan.ClusterID, plan.Backup
 	}
 	return report, nil
 }
 
-// apply takes the steps of the package comment.
-func (s *recoveredStores) apply(report *Recovery, now time.Time) (err error) {
-	plan := s.plan
+// apply takes the steps of the package comment. dataDir is the directory's path in the configuration.
+func (s *recoveredStores) apply(report *Recovery, dataDir string, now time.Time) (err error) {
+	plan := &s.plan
 	if !s.begun {
 		if plan.Committed, plan.Since, err = s.committed(); err != nil {
 			return err
 		}
-		if plan.Backup, err = s.data.CopyAside(now); err != nil {
-			return fmt.Errorf("copy aside, nothing was changed: %w", err)
+		name, err := s.data.CopyAside(now)
+		if err != nil {
+			return fmt.Errorf("copy aside: %w", err)
 		}
-		if err := s.data.BeginRecovery(&plan); err != nil {
+		plan.Backup = filepath.Join(dataDir, name)
+		if err := s.data.BeginRecovery(plan); err != nil {
 			return err
 		}
+		s.begun = true
 	}
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("%w; the recovery has begun, so repeat the command; what was there before is in %s", err, plan.Backup)
-		}
-	}()
 	report.Becomes, report.Backup = plan.ClusterID, plan.Backup
-	if err := s.rewrite(plan, now, report); err != nil {
+	if err := s.rewrite(*plan, now, report); err != nil {
 		return err
 	}
 	own := []datadir.Member{{ID: s.data.NodeID, Address: ownAddress(*report), Voter: true}}
@@ -239,19 +296,20 @@ func (s *recoveredStores) apply(report *Recovery, now time.Time) (err error) {
 	return nil
 }
 
-// lostShares returns the parts of the rates that are lost once the recovery has added its rosters.
-func (s *recoveredStores) lostShares(cfg config.Config, r *Recovery, now time.Time) []adminapi.RatePart {
-	if kept := s.fsm.Settings(); len(kept) > 0 {
+// lostShares returns the parts of the rates that are lost once the recovery has added its rosters. It reads the files that the live
+// settings name.
+func (r *attempt) lostShares() []adminapi.RatePart {
+	cfg, shares, report := r.cfg, r.shares, &r.report
+	if len(r.settings) > 0 {
 		// If the live settings do not fit the file, the node says so at its start.
-		if live, err := cfg.WithStored(kept[len(kept)-1]); err == nil {
+		if live, err := cfg.WithStored(r.settings[len(r.settings)-1]); err == nil {
 			cfg = live.Config
 		}
 	}
-	shares := s.fsm.Limiter()
 	shares.Rosters = append(slices.Clone(shares.Rosters),
-		state.Roster{From: r.NoSharesFrom.UnixMilli(), Nodes: r.Lost}, state.Roster{From: r.SharesFrom.UnixMilli(), Nodes: []string{r.Node}})
-	account := rates.NewAccount(shares, &cfg, s.fsm.Level(), now)
-	account.Members = []string{r.Node}
+		state.Roster{From: report.NoSharesFrom.UnixMilli(), Nodes: report.Lost}, state.Roster{From: report.SharesFrom.UnixMilli(), Nodes: []string{report.Node}})
+	account := rates.NewAccount(shares, &cfg, r.level, r.now)
+	account.Members = []string{report.Node}
 	return account.Lost()
 }
 
@@ -265,14 +323,14 @@ func ownAddress(r Recovery) string {
 }
 
 // openRecovered opens the stores of a stopped node. It removes unfinished files, and the state of an interrupted recovery.
-func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recoveredStores, err error) {
+func openRecovered(dataDir string, now time.Time, log *slog.Logger) (_ *recoveredStores, err error) {
 	s := new(recoveredStores)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
 		}
 	}()
-	if s.data, err = datadir.Open(cfg.DataDir, now); err != nil {
+	if s.data, err = datadir.Open(dataDir, now); err != nil {
 		return nil, err
 	}
 	if err := s.data.RemoveLeftovers(); err != nil {
@@ -282,7 +340,7 @@ func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recov
 		return nil, err
 	}
 	fatal := func(err error) { s.fatal = err }
-	dir := filepath.Join(cfg.DataDir, datadir.RaftDir)
+	dir := filepath.Join(dataDir, datadir.RaftDir)
 	if _, err := os.Stat(filepath.Join(dir, "log.db")); err != nil {
 		return nil, fmt.Errorf("%w: %w", consensus.ErrLogLost, err)
 	}
@@ -298,7 +356,7 @@ func openRecovered(cfg config.Config, now time.Time, log *slog.Logger) (_ *recov
 	} else if begun {
 		// The state may already have the new id while the newest snapshot does not. It is rebuilt from the snapshots and the
 		// log.
-		if err := os.RemoveAll(filepath.Join(cfg.DataDir, datadir.StateDir)); err != nil {
+		if err := s.data.EmptyState(); err != nil {
 			return nil, fmt.Errorf("remove half a state: %w", err)
 		}
 	}

@@ -259,3 +259,63 @@ func TestRecover_NothingThere(t *testing.T) {
 		t.Error("a node without a cluster")
 	}
 }
+
+func TestRecover_KeepsLinkedStores(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1)
+	m, disk := c.Members[0], t.TempDir()
+	nodetest.MustRegister(t, m.Node, "anna")
+	c.Stop(0)
+	links := []string{"raft/snapshots", "raft", "state"}
+	for _, name := range links {
+		link, target := filepath.Join(m.Dir, name), filepath.Join(disk, filepath.Base(name))
+		if err := errors.Join(os.Rename(link, target), os.Symlink(target, link)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	// A directory in the place of a temporary file interrupts the first attempt after it has begun.
+	obstacle := filepath.Join(m.Dir, "member.json.new")
+	if err := os.Mkdir(obstacle, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	_, err := node.Recover(m.Config, node.RecoverOptions{Apply: true, Logger: slog.New(slog.DiscardHandler)})
+	if err == nil || !strings.Contains(err.Error(), "the recovery has begun") {
+		t.Fatalf("got %v, want an interrupted recovery", err)
+	}
+	if err := os.Remove(obstacle); err != nil {
+		t.Fatal(err)
+	}
+	r := recovered(t, c, 0, time.Time{})
+	if info, err := os.Lstat(filepath.Join(r.Backup, "raft")); err != nil || !info.IsDir() {
+		t.Errorf("the copy of the log is %v (%v), want a directory", info, err)
+	}
+	for _, name := range links {
+		if _, err := os.Readlink(filepath.Join(m.Dir, name)); err != nil {
+			t.Errorf("%s has left its disk: %v", name, err)
+		}
+	}
+	c.Start(0)
+	c.WaitReady()
+	nodetest.Knows(t, m.Node, "anna")
+}
+
+// The state of this directory is another cluster's. Only the last step of a recovery notices that.
+func TestRecover_PreviewFailsLikeTheRecovery(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1)
+	m := c.Members[0]
+	c.Stop(0)
+	if err := os.WriteFile(filepath.Join(m.Dir, "member.json"), []byte(`{"version":1,"cluster_id":"clu_other"}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	before := nodetest.Files(t, m.Dir, nil)
+	for _, apply := range []bool{false, true} {
+		_, err := node.Recover(m.Config, node.RecoverOptions{Apply: apply, Logger: slog.New(slog.DiscardHandler)})
+		if err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+			t.Errorf("with Apply %t: got %v, want a failure on the copy", apply, err)
+		}
+	}
+	if changed := nodetest.Changed(before, nodetest.Files(t, m.Dir, nil)); len(changed) > 0 {
+		t.Errorf("the failed recovery has changed %q", changed)
+	}
+}
