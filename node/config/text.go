@@ -40,17 +40,6 @@ func (c *Config) pathProblems() []tomlfile.Problem {
 	return list
 }
 
-// Files returns the files that a node reads beside its configuration, such as secrets and certificates.
-func (c *Config) Files() (files []string) {
-	written := []string{"data_dir", "backup.dir", "access_log.path", "admin.listen"}
-	c.eachPath(func(key string, path *string) {
-		if *path != "" && !slices.Contains(written, key) {
-			files = append(files, *path)
-		}
-	})
-	return files
-}
-
 // Sets reports whether the file or a variable gives key a value, which may be the default.
 func (c *Config) Sets(key string) bool {
 	_, set := c.origins.Exactly(key)

@@ -149,7 +149,11 @@ func identityOf(file string, env shell.Env) (secret.PeerIdentity, error) {
 	if err != nil {
 		return secret.PeerIdentity{}, err
 	}
-	id, err := datadir.NodeID(dir, time.Now())
+	var id string
+	err = asOwner(file)(dir, func(path string) (err error) {
+		id, err = datadir.NodeID(path, time.Now())
+		return err
+	})
 	return secret.PeerIdentity{NodeID: id, Cluster: cluster}, err
 }
 

@@ -3,6 +3,7 @@ package nodecli
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config"
@@ -33,19 +34,17 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := cfg.CheckCosts(); err != nil {
 		return err
 	}
-	unsure, err := checkAsNodeUser(path, &cfg, unitDirs)
+	pathNotes, err := checkPaths(path, &cfg, unitDirs)
 	if err != nil {
 		return err
 	}
 	notes := append(cfg.Notes(), cfg.PowerCutNotes()...)
-	if unsure != "" {
-		notes = append(notes, unsure)
-	}
+	notes = append(notes, pathNotes...)
 	liveNotes, err := compareWithLive(ctx, env, path, &cfg)
 	if err != nil {
 		return err
 	}
-	notes = append(notes, liveNotes...)
+	notes = append(notes, slices.DeleteFunc(liveNotes, func(note string) bool { return slices.Contains(pathNotes, note) })...)
 	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
 	for _, note := range notes {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)

@@ -36,7 +36,7 @@ func compareWithLive(ctx context.Context, env shell.Env, path string, cfg *confi
 		return nil, shell.Usagef("%s conflicts with version %d of the live settings, so a node that starts with it refuses all requests:\n%v",
 			path, newest.Version, err)
 	}
-	if _, err := checkAsNodeUser(path, &live.Config, unitDirs); err != nil { // the live settings may name more files
+	if notes, err = checkPaths(path, &live.Config, unitDirs); err != nil { // the live settings may name more files
 		return nil, err
 	}
 	own := cfg.LiteralNotes()

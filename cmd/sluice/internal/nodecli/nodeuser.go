@@ -1,172 +1,137 @@
 package nodecli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
-	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/config"
 	"sluice/node/datadir"
 )
 
-// This file checks a configuration's files as the node would read them. Root can read more than the service can.
+// This file lets root use files with the rights of a node's user.
 
-// unitDirs are the directories of systemd's units. A file in an earlier one hides the file with the same name in a later one.
-var unitDirs = []string{"/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"}
-
-// hiddenBy lists the directories that a unit's settings hide from its service.
-var hiddenBy = map[string][]string{"ProtectHome": {"/home/", "/root/", "/run/user/"}, "PrivateTmp": {"/tmp/", "/var/tmp/"}}
-
-// unit holds the values of a systemd unit's settings, in the order of their lines.
-type unit map[string][]string
-
-// readUnit returns sluice.service with its drop-ins. It is empty on a machine without that service.
-func readUnit(dirs []string) unit {
-	files := map[string]string{}
-	for _, dir := range slices.Backward(dirs) {
-		for _, pattern := range []string{"sluice.service", "sluice.service.d/*.conf"} {
-			names, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
-			for _, name := range names {
-				files[name] = filepath.Join(dir, name)
-			}
-		}
-	}
-	u := unit{}
-	for _, name := range slices.Sorted(maps.Keys(files)) {
-		text, _ := os.ReadFile(files[name]) // a file that this user cannot read adds nothing
-		for line := range strings.Lines(string(text)) {
-			key, value, _ := strings.Cut(line, "=")
-			key = strings.TrimSpace(key)
-			words := strings.Fields(value)
-			if len(words) > 0 {
-				u[key] = append(u[key], words...)
-			} else {
-				delete(u, key) // an empty value resets a list
-			}
-		}
-	}
-	return u
-}
-
-// passes reports whether systemd reads the file for the service, as a credential.
-func (u unit) passes(path string) bool {
-	return slices.ContainsFunc(u["LoadCredential"], func(value string) bool { return strings.HasSuffix(value, ":"+path) })
-}
-
-// hides returns the setting that keeps the service from seeing a file, or "".
-func (u unit) hides(path string) string {
-	target, _ := filepath.EvalSymlinks(path) // "" for a missing file
-	holds := func(dir string) bool { return strings.HasPrefix(path, dir) || strings.HasPrefix(target, dir) }
-	for _, mount := range slices.Concat(u["BindPaths"], u["BindReadOnlyPaths"]) {
-		source, _, _ := strings.Cut(strings.TrimPrefix(mount, "-"), ":")
-		if path == source || target == source || holds(strings.TrimSuffix(source, "/")+"/") {
-			return ""
-		}
-	}
-	for setting, dirs := range hiddenBy {
-		values := u[setting]
-		on := len(values) > 0 && slices.Contains([]string{"yes", "true", "on", "1", "tmpfs"}, values[len(values)-1])
-		if on && slices.ContainsFunc(dirs, holds) {
-			return setting
-		}
-	}
-	return ""
-}
+// errCannotAct means that the process cannot take another user's rights.
+var errCannotAct = errors.New("cannot take the rights of the user")
 
 // nodeUser is the user that a node runs as.
 type nodeUser struct {
 	name   string
 	uid    int
-	groups []int // never empty
+	groups []int // the primary one first; never empty
 }
 
 // findNodeUser completes the owner of a data directory with its name, and with the groups that the machine and the unit give it.
 func findNodeUser(owner datadir.Owner, u unit) nodeUser {
 	found := nodeUser{name: strconv.Itoa(owner.UID), uid: owner.UID}
-	ids := []string{strconv.Itoa(owner.GID)}
+	ids := []string{strconv.Itoa(cmp.Or(owner.GID, owner.UID))} // a directory has root's group if root has created it
 	if account, err := user.LookupId(found.name); err == nil {
 		others, _ := account.GroupIds() // without them, the primary group still counts
-		found.name, ids = account.Username, append(others, account.Gid)
+		found.name, ids = account.Username, append([]string{account.Gid}, others...)
 	}
-	for _, name := range slices.Concat(u["Group"], u["SupplementaryGroups"]) {
+	for _, name := range slices.Concat(u["Group"], ids, u["SupplementaryGroups"]) {
 		if group, err := user.LookupGroup(name); err == nil {
 			name = group.Gid
 		}
-		ids = append(ids, name)
-	}
-	for _, id := range ids {
-		if gid, err := strconv.Atoi(id); err == nil {
+		if gid, err := strconv.Atoi(name); err == nil && !slices.Contains(found.groups, gid) {
 			found.groups = append(found.groups, gid)
 		}
 	}
 	return found
 }
 
-// checkAsNodeUser returns an error that names each file that the node could not read. If it cannot tell, it returns a note that says
-// why. The node's user is the owner of the data directory.
-func checkAsNodeUser(configPath string, cfg *config.Config, unitDirs []string) (note string, err error) {
-	owner, known := datadir.OwnerOf(cfg.DataDir)
-	if !known {
-		return fmt.Sprintf("the files were read as your user: %s does not show yet which user runs the node", cfg.DataDir), nil
+// act calls work with the user's rights, and then takes the previous ones back. The kernel judges links, directories and access control
+// lists as it would for the node. The change affects the whole process, so nothing else may run meanwhile.
+//
+// Only the effective ids change. So the user cannot trace or signal the process, and the audit log still names root.
+func (who nodeUser) act(work func() error) (err error) {
+	uid, gid := os.Geteuid(), os.Getegid()
+	if who.uid == uid {
+		return work()
 	}
-	configPath, err = filepath.Abs(configPath)
+	groups, err := os.Getgroups()
 	if err != nil {
-		return "", err
+		return err
 	}
-	service, files := readUnit(unitDirs), cfg.Files()
-	switch {
-	case slices.Contains(service["ExecStart"], configPath):
-		files = append(files, configPath)
-	case slices.Contains(service["StateDirectory"], strings.TrimPrefix(cfg.DataDir, "/var/lib/")):
-		// This is a draft of the service's file. It gets its path and its mode later, and so do the files that are next to it.
-		files = slices.DeleteFunc(files, func(path string) bool {
-			_, withDraft := below(filepath.Dir(configPath), path)
-			_, installed := below(serviceDir, path)
-			return withDraft && !installed
-		})
-	default: // a different node from the service's
-		service, files = nil, append(files, configPath)
-	}
-	who := findNodeUser(owner, service)
-	files = slices.DeleteFunc(files, service.passes)
-	slices.Sort(files)
-	var mistakes []string
-	judge := func() {
-		for _, path := range slices.Compact(files) {
-			setting := service.hides(path)
-			if setting != "" {
-				mistakes = append(mistakes, fmt.Sprintf("%s: the unit's %s hides this file from the node", path, setting))
-			} else if denied(path) {
-				mistakes = append(mistakes, fmt.Sprintf("%s: the node's user, %s, cannot read this file", path, who.name))
-			}
+	for _, step := range []struct{ do, undo func() error }{
+		{func() error { return syscall.Setgroups(who.groups) }, func() error { return syscall.Setgroups(groups) }},
+		{func() error { return syscall.Setegid(who.groups[0]) }, func() error { return syscall.Setegid(gid) }},
+		{func() error { return syscall.Seteuid(who.uid) }, func() error { return syscall.Seteuid(uid) }},
+	} {
+		if err := step.do(); err != nil {
+			return fmt.Errorf("%w %s: %w", errCannotAct, who.name, err)
 		}
+		defer func() { err = errors.Join(err, step.undo()) }()
 	}
-	if who.uid == os.Geteuid() {
-		judge()
-	} else if !readAs(who, judge) {
-		return fmt.Sprintf("the files were read as your user, but the node runs as %s: on Linux, repeat the check as root", who.name), nil
-	}
-	if len(mistakes) > 0 {
-		return "", shell.Usagef("%s\nGive the node a copy, for example with `install -o %s -m 600 FILE %s/`.",
-			strings.Join(mistakes, "\n"), who.name, serviceDir)
-	}
-	return "", nil
+	return work()
 }
 
-// denied reports whether this thread does not have permission to read a file. Loading the configuration finds all other mistakes.
-func denied(path string) bool {
-	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err == nil {
-		file.Close()
+// asOwner returns the function by which a command enters the data directory of a configuration. If root runs the command in another user's
+// directory, work has only that user's rights. So no link leads it to root's files, and what it creates is the user's.
+func asOwner(configPath string) func(dir string, work func(path string) error) error {
+	return func(dir string, work func(path string) error) error {
+		owner, _ := datadir.OwnerOf(dir)
+		if os.Geteuid() != 0 || owner.UID == 0 {
+			return work(dir)
+		}
+		service, _ := serviceOf(configPath, dir, unitDirs)
+		who := findNodeUser(owner, service)
+		_ = datadir.FinishHandOver(dir) // work names a file that it needs and cannot use
+		opened, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+		if err != nil {
+			return err
+		}
+		defer opened.Close()
+		path := dir
+		err = who.act(func() error {
+			path = reachable(opened)
+			return work(path)
+		})
+		switch {
+		case err == nil:
+			return nil
+		case errors.Is(err, errCannotAct):
+			return fmt.Errorf("%w: that user owns %s, so run the command as that user", err, dir)
+		case errors.Is(err, fs.ErrPermission):
+			err = fmt.Errorf("%w. In the data directory, root has only the rights of its owner, %s. If root has left files there, %s",
+				err, who.name, giveBack(who, dir))
+		}
+		return datadir.ReplacePath(err, path, dir)
 	}
-	return errors.Is(err, fs.ErrPermission)
+}
+
+// reachable returns a path by which the effective user gets to an open directory. The way to it may be root's alone: with DynamicUser,
+// systemd keeps it in /var/lib/private.
+func reachable(dir *os.File) string {
+	if _, err := os.Stat(dir.Name()); errors.Is(err, fs.ErrPermission) {
+		if alias := fmt.Sprint("/proc/self/fd/", dir.Fd()); present(alias) {
+			return alias
+		}
+	}
+	return dir.Name()
+}
+
+// giveBack returns the advice for files of another user in a data directory.
+func giveBack(who nodeUser, dir string) string {
+	return fmt.Sprintf("give them to the node's user, for example with `chown -R %s %s/`", who.name, dir)
+}
+
+// serviceOf returns the systemd unit if its node has this configuration, and otherwise nil. draft is true if the unit names another file,
+// but has the same data directory.
+func serviceOf(configPath, dataDir string, unitDirs []string) (service unit, draft bool) {
+	service = readUnit(unitDirs)
+	configPath, err := filepath.Abs(configPath)
+	if err == nil && service.starts(configPath) {
+		return service, false
+	}
+	if slices.Contains(service.managedDirs(), dataDir) {
+		return service, true
+	}
+	return nil, false
 }

@@ -30,7 +30,7 @@ func (c *RecoverCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	o := recovery.Options{Apply: c.Yes, Logger: newLogger(cfg.Log, new(slog.LevelVar), env)}
+	o := recovery.Options{Apply: c.Yes, Logger: newLogger(cfg.Log, new(slog.LevelVar), env), Enter: asOwner(c.Config)}
 	if c.DeadSince != "" {
 		if o.DeadSince, err = shell.Moment("--dead-since", c.DeadSince, time.Now()); err != nil {
 			return err
