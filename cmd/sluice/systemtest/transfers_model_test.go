@@ -145,7 +145,8 @@ func (p *transferPlan) ending() transferEnding {
 	case transferIncident{clientReads, stops}, transferIncident{clientReads, rests}:
 		if p.stranger || p.paid {
 			cut := brokenOff(fmt.Sprintf("http.write_timeout = %q", transferHTTPTimeout))
-			if p.paid && !p.http10 { // the exchange goes on until the cost is known, but HTTP/1.0 needs a reset at once
+			needsReset := p.http10 && p.framing != "length" // nothing else shows that client the cut
+			if p.paid && !needsReset {                      // the exchange goes on until the cost is known
 				cut.uploadCut = false
 			}
 			return cut

@@ -441,7 +441,7 @@ func (x *transfer) drip(body []byte, move func(piece []byte) error) (rest []byte
 	revoked := x.revoked
 	var drained <-chan struct{}
 	switch {
-	case x.ending().downloadCut && x.event == rests && x.paid: // the record waits for the end of this body
+	case x.event == rests && x.ending().downloadCut && !x.ending().uploadCut: // the record waits for the end of this body
 		drained = x.drained
 	case x.ending() != transferEnding{status: http.StatusOK}:
 		revoked = nil
