@@ -27,7 +27,7 @@ var leftBehind = map[string]stateParts{
 	"Members":         {kinds: []record.Kind{record.Member}},
 	"Identities":      {kinds: []record.Kind{record.Identity}},
 	"A password":      {kinds: []record.Kind{record.User}, userFields: []string{"PasswordHash"}},
-	"An address":      {userFields: []string{"Email"}},
+	"An address":      {userFields: []string{"Email", "EmailVerified"}},
 	"Reset codes":     {kinds: []record.Kind{record.Once}},
 	"A second factor": {userFields: []string{"FactorAt", "SealedTOTP", "RecoveryHashes"}},
 }
@@ -40,8 +40,10 @@ var grantsNothing = map[string]stateParts{
 		record.IdempotencyAge, record.RequestAge, record.OnceEnd, record.Recipient,
 	}},
 	"it only refuses": {
-		kinds:      []record.Kind{record.PastName, record.NameClaims, record.Tombstone, record.EarlierSecret, record.Denial, record.Block, record.BlockNote},
-		userFields: []string{"DisabledAt", "DeletedAt", "EmailVerified", "TOTPStep", "WrongCodes", "PasswordVersion", "KeysRevokedAt"},
+		kinds: []record.Kind{record.PastName, record.NameClaims, record.Tombstone, record.EarlierSecret, record.Denial, record.Block, record.BlockNote},
+		userFields: []string{
+			"DisabledAt", "DeletedAt", "EmailFromProvider", "MustVerify", "EmailVersion", "TOTPStep", "WrongCodes", "PasswordVersion", "KeysRevokedAt",
+		},
 	},
 	"of no use without a credential":   {kinds: []record.Kind{record.Org, record.Owner, record.Metadata, record.Quota, record.Reset}},
 	"it ends before the first session": {userFields: []string{"Unclaimed"}},

@@ -191,6 +191,8 @@ func largestOfAccounts() []largest {
 			prepare: func(b builder) { rules.PutUser(b.Batch, &invited) }},
 		{command: state.SetEmail{UserID: user.ID, OldEmail: user.Email, NewEmail: padded("new@", 512)},
 			prepare: func(b builder) { rules.PutUser(b.Batch, &user) }},
+		{command: state.VerifyEmail{UserID: user.ID, OldEmail: user.Email, NewEmail: padded("new@", 512)},
+			prepare: func(b builder) { rules.PutUser(b.Batch, &user) }},
 		{command: state.UnlinkIdentity{UserID: ada, Provider: identity.Provider}},
 		{command: state.RecordIssuers{Issuers: state.ProviderIssuers{Issuers: listOf(100, func(i int) state.Pair {
 			return state.Pair{Name: padded("", 64), Value: longestName}

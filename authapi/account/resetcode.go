@@ -3,7 +3,6 @@ package account
 import (
 	"context"
 	"crypto/rand"
-	"slices"
 	"strings"
 	"time"
 
@@ -51,9 +50,8 @@ func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.U
 	if err != nil {
 		return err
 	}
-	verified := user.EmailVerified || slices.ContainsFunc(identities, func(i state.Identity) bool { return i.Email == user.Email })
 	_, err = s.ChangePassword(ctx, PasswordChange{
-		User: user, Set: set, Cleanup: Cleanup{Identities: !verified},
+		User: user, Set: set, Cleanup: Cleanup{Identities: !user.OwnsEmail(identities)},
 		Event: func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
 			return cluster.ByUser(user.ID, c.Event(name, organizationID, subjectType, subjectID, detail...))
 		},

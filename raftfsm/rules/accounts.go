@@ -37,18 +37,24 @@ func registerTaking(b *batch.Batch, c state.RegisterUser, holder *state.User) st
 		return batch.Refuse(state.CodeConflict)
 	}
 	if holder != nil {
-		holder.Email = ""
-		b.Store(record.User.Key(holder.ID), holder)
-		b.Touch(state.OnAccount(holder.ID))
+		loseEmail(b, holder)
 	}
-	PutUser(b, &user)
-	addOrg(b, org, user.ID)
+	addUser(b, &user, org)
 	if c.Session.ID != "" {
 		PutSession(b, c.Session)
 	}
 	batch.Audit(b, c.Audit)
 	batch.RememberAnswer(b, c.Idempotency)
 	return state.Result{ExpiresAt: c.Session.ExpiresAt}
+}
+
+// addUser stores a new user with the personal organization.
+func addUser(b *batch.Batch, user *state.User, org state.Organization) {
+	PutUser(b, user)
+	addOrg(b, org, user.ID)
+	if user.EmailVerified {
+		markVerified(b, user)
+	}
 }
 
 // PutUser stores a user with the index entries for name and e-mail address. It checks nothing.
@@ -352,7 +358,7 @@ func setPassword(b *batch.Batch, c state.SetPassword) state.Result {
 	switch {
 	case user == nil:
 		return batch.Refuse(state.CodeNotFound)
-	case user.PasswordHash != c.OldHash:
+	case user.PasswordHash != c.OldHash, c.MailedTo != "" && c.MailedTo != user.Email:
 		return batch.Refuse(state.CodeConflict)
 	case len(c.NewHash) > maxName:
 		return batch.Refuse(state.CodeInvalid)
@@ -364,6 +370,9 @@ func setPassword(b *batch.Batch, c state.SetPassword) state.Result {
 		user.WrongCodes = 0
 	}
 	b.Store(record.User.Key(user.ID), user)
+	if c.MailedTo != "" && !user.EmailVerified {
+		markVerified(b, user)
+	}
 	count := endAll(b, user.ID, c.KeepSessionID, c.At, "password_changed")
 	b.Touch(state.OnAccount(user.ID))
 	batch.Audit(b, c.Audit)

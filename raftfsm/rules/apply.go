@@ -220,6 +220,8 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return claimAccount(b, c)
 	case state.SetEmail:
 		return setEmail(b, c)
+	case state.VerifyEmail:
+		return verifyEmail(b, c)
 	case state.UnlinkIdentity:
 		return unlinkIdentity(b, c)
 	case state.RecordIssuers:

@@ -125,7 +125,7 @@ func keepValidWays(b *batch.Batch, user *state.User, all []state.Identity) (iden
 		user.PasswordHash, user.RehashedFrom = "", ""
 	}
 	if !valid(wayByEmail(user.Email)) || b.Has(record.UserEmail.Key(user.Email)) {
-		user.Email, user.EmailVerified = "", false
+		user.Email, user.EmailVerified, user.EmailFromProvider = "", false, false
 	}
 	for _, i := range all {
 		if !locked && valid(wayByIdentity(b, &i)) && !b.Has(record.IdentityKey(i.Provider, i.Subject)) {

@@ -55,10 +55,9 @@ func importUser(b *batch.Batch, user *state.User, org *state.Organization) byte 
 	case b.Has(record.User.Key(user.ID)), b.Has(record.Org.Key(org.ID)):
 		return state.RowConflict
 	}
-	PutUser(b, user)
 	owned := *org
 	owned.CreatedBy = user.ID
-	addOrg(b, owned, user.ID)
+	addUser(b, user, owned)
 	return state.RowDone
 }
 

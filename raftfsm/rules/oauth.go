@@ -88,7 +88,7 @@ func registerIdentity(b *batch.Batch, c state.RegisterIdentity) state.Result {
 	var holder *state.User
 	if c.TakeEmailFrom != "" && b.Level() >= state.Level3 {
 		holder = activeUser(b, c.TakeEmailFrom)
-		if holder != nil && (holder.Email != c.User.Email || emailVerified(b, holder)) {
+		if holder != nil && (holder.Email != c.User.Email || holder.OwnsEmail(identitiesOf(b, holder.ID))) {
 			holder = nil
 		}
 	}
@@ -102,18 +102,14 @@ func registerIdentity(b *batch.Batch, c state.RegisterIdentity) state.Result {
 	return result
 }
 
-// emailVerified reports whether a provider has ever verified a user's address.
-func emailVerified(b *batch.Batch, user *state.User) bool {
-	if user.EmailVerified {
-		return true
-	}
-	prefix := record.UserIdentity.Pair(user.ID, "")
+func identitiesOf(b *batch.Batch, user string) (identities []state.Identity) {
+	prefix := record.UserIdentity.Pair(user, "")
 	for _, r := range b.Scan(prefix, prefix, record.MaxIdentities) {
-		if i := batch.Load[state.Identity](b, record.Identity.Key(string(r.Key[len(prefix):]))); i != nil && i.Email == user.Email {
-			return true
+		if i := batch.Load[state.Identity](b, record.Identity.Key(string(r.Key[len(prefix):]))); i != nil {
+			identities = append(identities, *i)
 		}
 	}
-	return false
+	return identities
 }
 
 // keepVerified notes that a provider has verified a user's address, if that is known by an identity that is about to go.
@@ -122,8 +118,8 @@ func keepVerified(b *batch.Batch, identity []byte) {
 	if i == nil || i.Email == "" || b.Level() < state.Level3 {
 		return
 	}
-	if user := batch.Load[state.User](b, record.User.Key(i.UserID)); user != nil && user.Email == i.Email && !user.EmailVerified {
-		user.EmailVerified = true
+	if user := batch.Load[state.User](b, record.User.Key(i.UserID)); user != nil && user.Email == i.Email && !user.EmailFromProvider {
+		user.EmailFromProvider = true
 		b.Store(record.User.Key(user.ID), user)
 	}
 }

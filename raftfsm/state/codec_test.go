@@ -40,7 +40,7 @@ var samples = []state.Command{
 	&state.ImportAccounts{}, &state.ReplacePassword{},
 	&state.ImportBackup{}, &state.RevokeDeletedKey{},
 	&state.UseOnce{}, &state.RegisterIdentity{}, &state.SignInByIdentity{}, &state.LinkIdentity{}, &state.UnlinkIdentity{},
-	&state.StartSession{}, &state.ClaimAccount{}, &state.SetEmail{},
+	&state.StartSession{}, &state.ClaimAccount{}, &state.SetEmail{}, &state.VerifyEmail{},
 	&state.PutSettings{},
 	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ImportSpent{}, &state.ReportLedger{},
 	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{}, &state.SetStandby{},

@@ -105,6 +105,9 @@ type SetPassword struct {
 	KeepSessionID string       `cbor:"4,keyasint"`
 	At            int64        `cbor:"5,keyasint"`
 	Audit         []AuditEvent `cbor:"6,keyasint"`
+	// MailedTo is the address that got the reset code for this change, or "". It becomes verified. If it is no longer the user's,
+	// the command is refused with CodeConflict.
+	MailedTo string `cbor:"100,keyasint,omitempty" level:"10"`
 }
 
 // CreateOrg makes an organization with its owner. Refused with CodeNotFound if the user is gone, and from level 3 on with

@@ -23,7 +23,7 @@ type UseOnce struct {
 // membership. Unless Session.ID is "", it also creates a first session. Refused with CodeIdentityTaken, CodeUsernameTaken or
 // CodeEmailTaken, checked in this order.
 //
-// If TakeEmailFrom is the id of the active user who has the address, and no provider has verified it for that user, the new
+// If TakeEmailFrom is the id of the active user who has the address, and [User.OwnsEmail] is false for that user, the new
 // user gets the address, the other user loses it, and Taken is recorded.
 type RegisterIdentity struct {
 	User         User         `cbor:"1,keyasint"`

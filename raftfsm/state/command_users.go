@@ -1,5 +1,7 @@
 package state
 
+import "slices"
+
 // OneTimePrefix begins the User.PasswordHash of a one-time password.
 const OneTimePrefix = "once:"
 
@@ -37,8 +39,8 @@ type ClaimAccount struct {
 	Audit   []AuditEvent `cbor:"5,keyasint"`
 }
 
-// SetEmail changes a user's address by compare-and-set, and frees the previous one. Refused with CodeNotFound, CodeConflict
-// (OldEmail is no longer the user's) or CodeEmailTaken.
+// SetEmail changes a user's address by compare-and-set, and frees the previous one. The new one is not verified. Refused with
+// CodeNotFound, CodeConflict (OldEmail is no longer the user's) or CodeEmailTaken.
 type SetEmail struct {
 	UserID   string `cbor:"1,keyasint"`
 	OldEmail string `cbor:"2,keyasint"`
@@ -48,5 +50,31 @@ type SetEmail struct {
 	Audit    []AuditEvent `cbor:"5,keyasint"`
 }
 
+// VerifyEmail gives a user a verified address, which may be the present one. Refused like SetEmail, and with CodeSessionEnded.
+type VerifyEmail struct {
+	UserID   string `cbor:"1,keyasint"`
+	OldEmail string `cbor:"2,keyasint"`
+	NewEmail string `cbor:"3,keyasint"`
+	// SessionID is the session that has shown a mailed code, and PasswordHash is the user's hash that the code was checked against.
+	// If the hash has changed, the command is refused with CodeConflict. Both are "" for an operator or a provider.
+	SessionID    string       `cbor:"4,keyasint"`
+	PasswordHash string       `cbor:"5,keyasint"`
+	Audit        []AuditEvent `cbor:"6,keyasint"`
+	// TakeFrom may be the id of the user who has NewEmail. If that user still has MustVerify, the user loses the address, and Taken
+	// is recorded.
+	TakeFrom string       `cbor:"7,keyasint"`
+	Taken    []AuditEvent `cbor:"8,keyasint"`
+}
+
+// OwnsEmail reports whether the address is verified, or one of the user's identities has ever had it. That is too little for
+// EmailVerified, but enough to keep the address and the identities. identities are the user's.
+func (u *User) OwnsEmail(identities []Identity) bool {
+	if u.MustVerify {
+		return false
+	}
+	return u.EmailVerified || u.EmailFromProvider || slices.ContainsFunc(identities, func(i Identity) bool { return i.Email == u.Email })
+}
+
 func (ClaimAccount) CommandType() uint16 { return TypeClaimAccount }
 func (SetEmail) CommandType() uint16     { return TypeSetEmail }
+func (VerifyEmail) CommandType() uint16  { return TypeVerifyEmail }

@@ -84,6 +84,7 @@ const (
 	TypeUnlinkIdentity   uint16 = 38
 	TypeClaimAccount     uint16 = 310
 	TypeSetEmail         uint16 = 311
+	TypeVerifyEmail      uint16 = 334
 
 	TypePutSettings      uint16 = 41
 	TypeStartSession     uint16 = 44
@@ -139,6 +140,7 @@ var commands = table(
 	define[SetPassword](1, narrows|essential),
 	define[ReplacePassword](1, 0),
 	define[SetEmail](7, narrows|essential),
+	define[VerifyEmail](10, narrows|essential),
 	define[SetSecondFactor](6, narrows|essential),
 	define[UseCode](6, 0),
 	define[SecureAccount](3, narrows|essential),

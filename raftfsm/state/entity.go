@@ -10,9 +10,8 @@ type User struct {
 	DisabledAt   int64  `cbor:"6,keyasint"`
 	DeletedAt    int64  `cbor:"7,keyasint"`
 	PersonalOrg  string `cbor:"8,keyasint"` // the organization made at registration
-	// EmailVerified is true if a provider verified Email and that identity was later unlinked. A linked identity is proof by
-	// itself.
-	EmailVerified bool `cbor:"9,keyasint,omitempty" level:"3"`
+	// EmailFromProvider is true if an identity had Email, and was later unlinked. Read it with [User.OwnsEmail].
+	EmailFromProvider bool `cbor:"9,keyasint,omitempty" level:"3"`
 
 	// FactorAt is when the second factor was turned on, and identifies it. If it is 0, the next three fields are empty.
 	FactorAt int64 `cbor:"20,keyasint,omitempty" level:"6"`
@@ -35,6 +34,13 @@ type User struct {
 	Unclaimed string `cbor:"70,keyasint,omitempty" level:"7"`
 	// FirstEmail is the [HashDigest] of the account's first address, if SetEmail has replaced that. A repeated import looks for it.
 	FirstEmail string `cbor:"71,keyasint,omitempty" level:"7"`
+
+	// EmailVerified is true if a mailed code, an operator, an import or a provider has confirmed that Email is the user's.
+	EmailVerified bool `cbor:"100,keyasint,omitempty" level:"10"`
+	// MustVerify is true if the user has registered while verified addresses were required, and has not verified one yet.
+	MustVerify bool `cbor:"101,keyasint,omitempty" level:"10"`
+	// EmailVersion rises with each change of Email, so that a code does not come back with a previous address.
+	EmailVersion int64 `cbor:"102,keyasint,omitempty" level:"10"`
 }
 
 // Identity ties an account to a subject of an OAuth provider. Unique by (Provider, Subject).

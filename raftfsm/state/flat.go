@@ -182,7 +182,7 @@ func (u *User) read(r *flatReader, field uint64) {
 	case 8:
 		u.PersonalOrg = r.string()
 	case 9:
-		u.EmailVerified = r.bool()
+		u.EmailFromProvider = r.bool()
 	case 20:
 		u.FactorAt = r.int()
 	case 21:
@@ -203,6 +203,12 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.Unclaimed = r.string()
 	case 71:
 		u.FirstEmail = r.string()
+	case 100:
+		u.EmailVerified = r.bool()
+	case 101:
+		u.MustVerify = r.bool()
+	case 102:
+		u.EmailVersion = r.int()
 	default:
 		r.failed = true
 	}

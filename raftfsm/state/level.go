@@ -108,6 +108,7 @@ const (
 
 	// Level10 is the level of 0.10.0.
 	//   - The state keeps the usernames of the lines that an import has refused or renamed.
+	//   - An address is verified or not, and a user may have to verify it first. A mailed code takes an address from such a user.
 	Level10 = 10
 )
 
