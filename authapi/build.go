@@ -17,6 +17,8 @@ import (
 	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/explain"
 	"sluice/authapi/gateway"
+	"sluice/authapi/internal/mail"
+	"sluice/authapi/internal/mailing"
 	"sluice/authapi/internal/testhook"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
@@ -48,6 +50,9 @@ func build(cfg Config) (*Server, error) {
 	}
 	s := &Server{cfg: cfg}
 	if err := s.buildEdge(); err != nil {
+		return nil, err
+	}
+	if err := s.buildMail(); err != nil {
 		return nil, err
 	}
 	s.buildHandlers()
@@ -92,6 +97,18 @@ func (s *Server) buildEdge() (err error) {
 	return err
 }
 
+// buildMail makes what the handlers send mail with.
+func (s *Server) buildMail() (err error) {
+	cfg := &s.cfg
+	if m := cfg.Mail; m.URL != "" {
+		s.sender, err = mail.New(mail.Config{URL: m.URL, Password: m.Password, RootCAs: m.RootCAs, From: m.From, Logger: cfg.Logger})
+	}
+	s.mail = mailing.New(mailing.Config{
+		Sender: s.sender, Link: cfg.Mail.Link, State: cfg.State, Limits: cfg.Limits, Incidents: s.incidents, Refusals: s.edge.Refusals(),
+	})
+	return err
+}
+
 // buildHandlers makes the components that answer requests and commands.
 func (s *Server) buildHandlers() {
 	cfg, listener := &s.cfg, s.cfg.listener()
@@ -111,7 +128,7 @@ func (s *Server) buildHandlers() {
 	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.usage.OfKeys(ids) } // s.usage needs s.organizations
 	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
-		Exports: s.exports, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		Exports: s.exports, Mail: s.mail, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
 	askQuotas := func(ctx context.Context, buckets []policy.SubjectBucket) []*policy.Exact {
 		return s.explain.Quotas(ctx, buckets) // s.explain is made last
@@ -135,7 +152,7 @@ func (s *Server) buildHandlers() {
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,
 		Sealer: cfg.Sealer, Idempotency: s.idempotency, Organizations: s.organizations, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
-		HandlerTimeout: handlerTimeout,
+		HandlerTimeout: handlerTimeout, Mail: s.mail,
 	})
 	s.providers = oauth.New(oauth.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Browsers: s.browsers, Accounts: s.accounts,

@@ -69,6 +69,9 @@ type Config struct {
 	// Console says where the console is served.
 	Console ConsoleConfig
 
+	// Mail says how mail to users is sent. Zero: none is sent.
+	Mail apiconfig.Mail
+
 	CORS   CORSConfig
 	Auth   AuthConfig
 	OAuth  OAuthConfig

@@ -23,6 +23,8 @@ import (
 	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/explain"
 	"sluice/authapi/gateway"
+	"sluice/authapi/internal/mail"
+	"sluice/authapi/internal/mailing"
 	"sluice/authapi/internal/queue"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
@@ -49,6 +51,8 @@ type Server struct {
 	browsers      *browser.Rules
 	exports       *queue.Semaphore
 	edge          *edge.Edge
+	sender        *mail.Sender // nil without [mail]
+	mail          *mailing.Service
 	idempotency   *idempotency.Store
 	gateway       *gateway.Gateway
 	limits        *ratelimit.Service
@@ -144,6 +148,9 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.edge.Stop() // fasthttp continues to serve the connections that it has not closed in time
 	}
 	s.gateway.CutRequests()
+	if s.sender != nil {
+		s.sender.Shutdown(ctx)
+	}
 	s.stop()
 	s.workers.Wait()
 	s.providers.Close()
@@ -181,6 +188,9 @@ func (s *Server) Handler() fasthttp.RequestHandler { return s.http.Handler }
 
 // RequestLog returns this node's log of recent requests.
 func (s *Server) RequestLog() *requestlog.Log { return s.edge.RequestLog() }
+
+// Mail returns what sends this node's mail, or nil if no mail server is configured.
+func (s *Server) Mail() *mail.Sender { return s.sender }
 
 // Usage returns the service that stores and reports usage over time.
 func (s *Server) Usage() *usage.Service { return s.usage }

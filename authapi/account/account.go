@@ -48,6 +48,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/idempotency"
+	"sluice/authapi/internal/mailing"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
 )
@@ -62,6 +63,7 @@ type Config struct {
 	Sealer        credential.Sealer
 	Idempotency   *idempotency.Store
 	Organizations *organization.Service
+	Mail          *mailing.Service
 	Logger        *slog.Logger
 
 	// HandlerTimeout bounds each step of a password change.

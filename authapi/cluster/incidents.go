@@ -47,6 +47,8 @@ const (
 	AccessDenied
 	// OAuthFailed is a failed sign-in or link through a provider.
 	OAuthFailed
+	// MailWithheld is a mail that a limit against spam has stopped.
+	MailWithheld
 	incidentKinds
 )
 
@@ -55,6 +57,7 @@ var incidentEvents = [incidentKinds]struct{ event, result string }{
 	SessionFailed:    {"session.failed", ResultFailure},
 	AccessDenied:     {"access.denied", ResultDenied},
 	OAuthFailed:      {"oauth.failed", ResultFailure},
+	MailWithheld:     {"mail.withheld", ResultDenied},
 }
 
 // Why a credential failed, as credential.failed says it.

@@ -40,6 +40,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/idempotency"
+	"sluice/authapi/internal/mailing"
 	"sluice/authapi/internal/queue"
 	"sluice/authapi/policy"
 	"sluice/raftfsm/state"
@@ -57,6 +58,7 @@ type Config struct {
 	Settings    policy.InForce
 	Idempotency *idempotency.Store
 	Exports     *queue.Semaphore
+	Mail        *mailing.Service
 	KeyUsage    KeyUsage
 	Clock       cluster.Clock
 	Logger      *slog.Logger

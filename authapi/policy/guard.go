@@ -37,6 +37,7 @@ func perHour(limit int64) limiter.Rule {
 
 // guardRules has the guards of passwords first. They all count by address, so an attacker cannot lock an owner out from
 // elsewhere. The guard of second factors counts all addresses together, because a code has only six digits.
+// The last two limit mail: see mail.go.
 var guardRules = [...]guard{
 	{policy: "sign_in_minute", rule: perMinute(10), byAccount: true, byAddress: true},
 	{policy: "sign_in_hour", rule: perHour(60), byAccount: true, byAddress: true},
@@ -44,11 +45,16 @@ var guardRules = [...]guard{
 	{policy: "sign_in_network_minute", rule: perMinute(50), byAccount: true, byAddress: true, bySite: true},
 	{policy: "sign_in_network_hour", rule: perHour(300), byAccount: true, byAddress: true, bySite: true},
 	{policy: "sign_in_code", rule: perHour(10), byAccount: true},
+	{policy: "sign_in_mail_recipient", rule: perHour(5), byAccount: true},
+	{policy: "sign_in_mail_address", rule: perHour(30), byAddress: true},
 }
 
+// Positions in guardRules.
 const (
-	guardCharges   = len(guardRules)
-	passwordGuards = guardCharges - 1 // how many of guardRules are for passwords
+	guardCharges       = len(guardRules)
+	passwordGuards     = guardCharges - 3 // how many are for passwords; the guard of second factors follows them
+	mailRecipientGuard = guardCharges - 2
+	mailAddressGuard   = guardCharges - 1
 )
 
 // OfSignIn reports whether a policy with this name limits sign-ins. If such a policy's counts are lost, they begin again, so that
@@ -94,8 +100,7 @@ type Attempt struct {
 func (set *Set) PasswordAttempt(limits Limits, from netip.Addr, subject string) *Attempt {
 	a := &Attempt{limits: limits}
 	for i, g := range guardRules[:passwordGuards] {
-		// Whoever has one IPv6 address has a /64, so a longer prefix would multiply the guesses.
-		of := web.AddressKey(from, min(set.IPv6Prefix(), web.DefaultIPv6Prefix), new([16]byte))
+		of := set.guardedAddress(from)
 		if g.bySite {
 			if !from.Is6() {
 				continue
@@ -109,6 +114,12 @@ func (set *Set) PasswordAttempt(limits Limits, from netip.Addr, subject string) 
 		a.add(i, of)
 	}
 	return a
+}
+
+// guardedAddress returns the subject of a guard by address. Whoever has one IPv6 address has a /64, so a longer prefix would
+// multiply the attempts.
+func (set *Set) guardedAddress(from netip.Addr) []byte {
+	return web.AddressKey(from, min(set.IPv6Prefix(), web.DefaultIPv6Prefix), new([16]byte))
 }
 
 // CodeAttempt returns a guess at a code of the second factor that subject names.
@@ -168,26 +179,29 @@ func (set *Set) Guard(ctx context.Context, a *Attempt) error {
 		}
 		time.Sleep(guardPause/2 + rand.N(guardPause)) // at random, so that the waiting attempts do not all come back together
 	}
-	for i, index := range a.guards {
-		counter := len(set.policies.names) + index // see counterNames
-		set.decisions.note(counter, &a.charges[i].Bucket, &verdicts[i], outcome)
-	}
+	set.record(a, verdicts, outcome)
 	switch outcome {
 	case limiter.Admitted:
 		return nil
 	case limiter.Undecided:
 		return state.ErrUnavailable
 	}
-	for i, v := range verdicts {
-		if v.Outcome == limiter.Refused {
-			a.Refused = append(a.Refused, SubjectBucket{Policy: guardRules[a.guards[i]].policy, Bucket: a.charges[i].Bucket})
-		}
-	}
 	why := "other attempts to sign in are still running"
 	if lockout > 0 {
 		why = "too many attempts to sign in"
 	}
 	return limitExceeded(policySignIn, cmp.Or(troubleOf(verdicts), why)+"; retry_after says when to retry", lockout)
+}
+
+// record counts the guards' verdicts for the metrics, and fills a.Refused.
+func (set *Set) record(a *Attempt, verdicts []limiter.Verdict, outcome limiter.Outcome) {
+	for i, index := range a.guards {
+		counter := len(set.policies.names) + index // see counterNames
+		set.decisions.note(counter, &a.charges[i].Bucket, &verdicts[i], outcome)
+		if outcome == limiter.Refused && verdicts[i].Outcome == limiter.Refused {
+			a.Refused = append(a.Refused, SubjectBucket{Policy: guardRules[index].policy, Bucket: a.charges[i].Bucket})
+		}
+	}
 }
 
 // lockout returns the seconds for which failed attempts keep a refused attempt out, or 0 if only running attempts are in its way.

@@ -1,0 +1,16 @@
+package authtest
+
+import (
+	"testing"
+
+	"sluice/authapi/internal/mail/mailtest"
+)
+
+// MailServer is an SMTP server inside a test. Tests outside authapi cannot import its package.
+type MailServer = mailtest.Server
+
+// StartMailServer starts an SMTP server on loopback that needs neither TLS nor a password. It stops when the test ends.
+func StartMailServer(t testing.TB) *MailServer {
+	t.Helper()
+	return mailtest.Start(t, mailtest.Options{})
+}

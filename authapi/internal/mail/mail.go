@@ -1,0 +1,274 @@
+// Package mail sends plain-text messages through one SMTP server.
+//
+// [Sender.Send] queues a message and never waits. The queue is bounded and only in memory: a message is tried for five minutes, and
+// is then lost. [Sender.Status] says what went wrong. [Sender.Test] sends at once, and returns the server's reply.
+//
+// TLS is required, except to loopback. The package knows nothing about accounts, and limits nobody.
+package mail
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	netmail "net/mail"
+	"sync"
+	"time"
+)
+
+const (
+	maxQueued      = 1000
+	maxConnections = 4 // providers refuse clients that open many
+
+	// attemptTimeout bounds a whole session. So a server that hangs is in the status within a minute.
+	attemptTimeout = 30 * time.Second
+	retryFor       = 5 * time.Minute
+	firstPause     = time.Second
+	longestPause   = 30 * time.Second
+	// stopTimeout is how long a stopping node waits for its queue.
+	stopTimeout = 3 * time.Second
+	// failureShown is how long a failure stays in the status if no other attempt follows. Otherwise a short outage would keep a
+	// quiet node's status red for days.
+	failureShown = 15 * time.Minute
+)
+
+// Config is what New needs.
+type Config struct {
+	URL      string         // see [ParseURL]
+	Password string         // of the user in URL
+	RootCAs  *x509.CertPool // nil: the system's
+	From     string         // see [ParseFrom]
+	Logger   *slog.Logger
+	// Dial opens connections. nil: a [net.Dialer] does.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+}
+
+// Message is one mail to one recipient.
+type Message struct {
+	To      string // an address without a display name
+	Subject string
+	Text    string // its lines end with "\n"
+	// Lost is called if the message is given up through no fault of its recipient, and the server cannot have accepted it. It may
+	// be nil.
+	Lost func()
+}
+
+// Status says how sending goes.
+type Status struct {
+	Server string // host and port
+	Queued int
+	// Failure says why the last attempt has failed. It is empty if that attempt succeeded, or was long ago. A server that refuses
+	// one recipient is not failing, because a stranger can ask for a mail to any address.
+	Failure string
+
+	Sent     uint64 // messages that the server has accepted
+	Rejected Losses // messages whose recipient the server has refused
+	Dropped  Losses // messages that were given up for another reason
+}
+
+// Losses counts messages that were not delivered, and describes the last one.
+type Losses struct {
+	Count uint64
+	At    time.Time
+	Why   string
+}
+
+// Sender delivers messages. It is safe for concurrent use.
+type Sender struct {
+	cfg    Config
+	server Server
+	from   *netmail.Address
+
+	connections chan struct{} // holds an element for each session of the queue
+	stopping    chan struct{} // closed by Shutdown; ends the pauses between attempts
+	ctx         context.Context
+	abort       context.CancelFunc // ends ctx, and with it the sessions
+	deliveries  sync.WaitGroup     // one goroutine for each queued message
+
+	mu       sync.Mutex // guards what follows, and the closing of stopping
+	status   Status
+	failedAt time.Time
+}
+
+// New returns a Sender. It connects to nothing until there is a message. The caller must call Shutdown.
+func New(cfg Config) (*Sender, error) {
+	server, err := ParseURL(cfg.URL)
+	if err != nil {
+		return nil, fmt.Errorf("the mail server's URL: %w", err)
+	}
+	from, err := ParseFrom(cfg.From)
+	if err != nil {
+		return nil, fmt.Errorf("the sender of mail: %w", err)
+	}
+	if cfg.Dial == nil {
+		cfg.Dial = new(net.Dialer).DialContext
+	}
+	s := &Sender{
+		cfg: cfg, server: server, from: from, status: Status{Server: server.address()},
+		connections: make(chan struct{}, maxConnections), stopping: make(chan struct{}),
+	}
+	s.ctx, s.abort = context.WithCancel(context.Background())
+	return s, nil
+}
+
+var (
+	errQueueFull = fmt.Errorf("%d messages are already waiting for the server", maxQueued)
+	errTooSlow   = errors.New("the server is too slow for the messages that are waiting")
+	errStopping  = errors.New("the node is stopping")
+)
+
+// Send queues m and returns at once.
+func (s *Sender) Send(m Message) {
+	if err := s.enqueue(m); err != nil {
+		s.giveUp(m, err, false)
+	}
+}
+
+func (s *Sender) enqueue(m Message) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.isStopping():
+		return errStopping
+	case s.status.Queued == maxQueued:
+		return errQueueFull
+	}
+	s.status.Queued++
+	s.deliveries.Go(func() {
+		s.deliver(m)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.status.Queued--
+	})
+	return nil
+}
+
+// deliver tries to send m until the server accepts it, refuses it for good, or retryFor has passed.
+func (s *Sender) deliver(m Message) {
+	content := compose(s.from, m, time.Now()) // once, so that a mailbox recognizes a duplicate by its Message-ID
+	late := time.After(retryFor)
+	err, mayHaveArrived := errTooSlow, false
+	for pause := firstPause; s.awaitConnection(late); pause = min(2*pause, longestPause) {
+		last := s.isStopping()
+		_, failed := s.attempt(s.ctx, m.To, content)
+		<-s.connections
+		if failed == nil {
+			return
+		}
+		err, mayHaveArrived = failed, mayHaveArrived || failed.mayHaveArrived
+		if last || failed.permanent || !s.sleep(pause, late) {
+			break
+		}
+	}
+	s.giveUp(m, err, mayHaveArrived)
+}
+
+// awaitConnection takes one of the connections, and reports whether it got one in time.
+func (s *Sender) awaitConnection(late <-chan time.Time) bool {
+	select {
+	case s.connections <- struct{}{}:
+		return true
+	case <-late:
+	case <-s.ctx.Done():
+	}
+	return false
+}
+
+// sleep waits between two attempts, and reports whether there is time for another. A node that stops makes it at once.
+func (s *Sender) sleep(pause time.Duration, late <-chan time.Time) bool {
+	select {
+	case <-time.After(pause):
+	case <-s.stopping:
+	case <-late:
+		return false
+	}
+	return true
+}
+
+// attempt runs one session, and notes its result in the status.
+func (s *Sender) attempt(ctx context.Context, to string, content []byte) (reply string, failed *failure) {
+	reply, failed = s.session(ctx, to, content)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case failed == nil:
+		if s.status.Failure != "" {
+			s.cfg.Logger.Info("the mail server works again", "component", "mail", "server", s.status.Server)
+		}
+		s.status.Sent++
+		s.status.Failure = ""
+	case failed.ofRecipient, ctx.Err() != nil:
+	default:
+		if s.status.Failure == "" {
+			s.cfg.Logger.Warn("the mail server fails", "component", "mail", "server", s.status.Server, "error", failed)
+		}
+		s.status.Failure, s.failedAt = failed.Error(), time.Now()
+	}
+	return reply, failed
+}
+
+func (s *Sender) giveUp(m Message, err error, mayHaveArrived bool) {
+	var failed *failure
+	rejected := errors.As(err, &failed) && failed.ofRecipient
+	if m.Lost != nil && !rejected && !mayHaveArrived {
+		m.Lost()
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	losses := &s.status.Dropped
+	if rejected {
+		losses = &s.status.Rejected
+	}
+	if time.Since(losses.At) >= time.Second { // strangers decide how many there are
+		s.cfg.Logger.Warn("a mail was not delivered", "component", "mail", "server", s.status.Server, "error", err)
+	}
+	*losses = Losses{Count: losses.Count + 1, At: time.Now(), Why: err.Error()}
+}
+
+// Test sends m at once, without a retry, and returns the reply with which the server has accepted it. The error names the step
+// that has failed, and has the server's reply if there was one. The result shows in the status.
+func (s *Sender) Test(ctx context.Context, m Message) (reply string, err error) {
+	reply, failed := s.attempt(ctx, m.To, compose(s.from, m, time.Now()))
+	if failed != nil {
+		return "", failed
+	}
+	return reply, nil
+}
+
+// Status returns the present status. A nil Sender has the zero Status.
+func (s *Sender) Status() Status {
+	if s == nil {
+		return Status{}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.failedAt) > failureShown {
+		s.status.Failure = ""
+	}
+	return s.status
+}
+
+// Shutdown gives each queued message one more attempt. It waits for three seconds, or until ctx ends, and then drops the rest.
+// It is safe to call more than once.
+func (s *Sender) Shutdown(ctx context.Context) {
+	s.mu.Lock()
+	if !s.isStopping() {
+		close(s.stopping)
+	}
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
+	defer cancel()
+	context.AfterFunc(ctx, s.abort)
+	s.deliveries.Wait()
+}
+
+func (s *Sender) isStopping() bool {
+	select {
+	case <-s.stopping:
+		return true
+	default:
+		return false
+	}
+}

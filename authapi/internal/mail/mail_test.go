@@ -1,0 +1,334 @@
+package mail_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"net"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"sluice/authapi/internal/mail"
+	"sluice/authapi/internal/mail/mailtest"
+)
+
+const vera = "vera@example.com"
+
+var hello = mail.Message{To: vera, Subject: "Hello", Text: "Hello.\n"}
+
+func newSender(t *testing.T, cfg mail.Config) *mail.Sender {
+	t.Helper()
+	cfg.From, cfg.Logger = "Acme Ünion <accounts@example.com>", slog.New(slog.DiscardHandler)
+	s, err := mail.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Shutdown(context.Background()) })
+	return s
+}
+
+// certificate returns a server's TLS configuration for 127.0.0.1 and example.com, and the authority that signed it.
+func certificate() (*tls.Config, *x509.CertPool) {
+	donor := httptest.NewUnstartedServer(nil)
+	donor.StartTLS()
+	defer donor.Close()
+	roots := x509.NewCertPool()
+	roots.AddCert(donor.Certificate())
+	return &tls.Config{Certificates: donor.TLS.Certificates}, roots
+}
+
+func TestSender_TLSAndPasswords(t *testing.T) {
+	cert, roots := certificate()
+	const user, password = "robot+mail@example.com", "pass word"
+	for name, c := range map[string]struct {
+		server   mailtest.Options
+		host     string // in place of 127.0.0.1, which is still what is dialled
+		roots    *x509.CertPool
+		password string
+		wantTLS  bool
+		wantErr  string
+	}{
+		"loopback without TLS":          {},
+		"localhost without TLS":         {host: "localhost"},
+		"loopback with a password":      {server: mailtest.Options{User: user, Password: password}, password: password},
+		"loopback, unknown authority":   {server: mailtest.Options{TLS: cert}},
+		"loopback with ca_file":         {server: mailtest.Options{TLS: cert}, roots: roots, wantTLS: true},
+		"loopback, wrong ca_file":       {server: mailtest.Options{TLS: cert}, roots: x509.NewCertPool(), wantErr: "unknown authority"},
+		"STARTTLS":                      {server: mailtest.Options{TLS: cert, User: user, Password: password}, host: "example.com", roots: roots, password: password, wantTLS: true},
+		"TLS from the start":            {server: mailtest.Options{TLS: cert, ImplicitTLS: true}, host: "example.com", roots: roots, wantTLS: true},
+		"AUTH LOGIN":                    {server: mailtest.Options{User: user, Password: password, OnlyLogin: true}, password: password},
+		"no STARTTLS":                   {server: mailtest.Options{User: user, Password: password}, host: "example.com", password: password, wantErr: "doesn't support STARTTLS"},
+		"unknown authority":             {server: mailtest.Options{TLS: cert}, host: "example.com", wantErr: "unknown authority"},
+		"unknown authority, from start": {server: mailtest.Options{TLS: cert, ImplicitTLS: true}, wantErr: "unknown authority"},
+		"another host's certificate":    {server: mailtest.Options{TLS: cert}, host: "mail.test", roots: roots, wantErr: "not mail.test"},
+		"wrong password":                {server: mailtest.Options{User: user, Password: password}, password: "other", wantErr: "sign in: the server replied 535 5.7.8"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := mailtest.Start(t, c.server)
+			cfg := mail.Config{URL: server.URL, RootCAs: c.roots, Password: c.password}
+			if c.host != "" {
+				cfg.URL = strings.Replace(cfg.URL, "127.0.0.1", c.host, 1)
+				cfg.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+					return new(net.Dialer).DialContext(ctx, network, strings.Replace(address, c.host, "127.0.0.1", 1))
+				}
+			}
+			reply, err := newSender(t, cfg).Test(t.Context(), hello)
+			got := server.Messages("")
+			if c.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), c.wantErr) || len(got) > 0 {
+					t.Fatalf("got %v and %d messages, want an error with %q", err, len(got), c.wantErr)
+				}
+				return
+			}
+			if err != nil || !strings.HasPrefix(reply, "250 2.0.0 OK") || len(got) != 1 || got[0].TLS != c.wantTLS {
+				t.Fatalf("got %q, %v and %+v; want one message, over TLS: %v", reply, err, got, c.wantTLS)
+			}
+		})
+	}
+}
+
+// Whatever a subject and a text contain, the reader sees just that, and no header is added.
+func FuzzMessage(f *testing.F) {
+	f.Add("Hello", "https://example.com/#kind=reset&code=rc_1\n")
+	f.Add("Grüße\r\nBcc: other@example.com", ".\n.\nMAIL FROM:<x@example.com>\nü")
+	f.Add(strings.Repeat("語", 60), strings.Repeat("long ", 400)+"line")
+	f.Fuzz(func(t *testing.T, subject, text string) {
+		// Headers lose the spaces at their ends, and the callers' subjects are short and have no encoded words.
+		subject = strings.ReplaceAll(strings.ToValidUTF8(subject[:min(len(subject), 200)], ""), "=?", "")
+		subject, text = "<"+strings.ReplaceAll(subject, "=", "")+">", strings.ReplaceAll(text, "\r", "")+"\n"
+		server := mailtest.Start(t, mailtest.Options{})
+		if _, err := newSender(t, mail.Config{URL: server.URL}).Test(t.Context(), mail.Message{To: vera, Subject: subject, Text: text}); err != nil {
+			t.Fatal(err)
+		}
+		got := server.Next(vera)
+		from, err := got.Header.AddressList("From")
+		if got.Subject != subject || got.Text != text || len(got.Header) != 9 || err != nil || from[0].Name != "Acme Ünion" {
+			t.Errorf("sent %q and %q, got %+v", subject, text, got)
+		}
+	})
+}
+
+func TestSender_Recipients(t *testing.T) {
+	for _, c := range []struct {
+		to        string
+		onlyASCII bool
+		sent      bool
+	}{
+		{to: "jörg@example.com", sent: true},
+		{to: "jörg@example.com", onlyASCII: true},
+		{to: "a@example.com>\r\nRCPT TO:<b@example.com"},
+		{to: "a@example.com, b@example.com"},
+		{to: ""},
+	} {
+		server := mailtest.Start(t, mailtest.Options{OnlyASCII: c.onlyASCII})
+		s := newSender(t, mail.Config{URL: server.URL})
+		_, err := s.Test(t.Context(), mail.Message{To: c.to})
+		if sent := len(server.Messages("")) > 0; sent != c.sent || sent != (err == nil) || s.Status().Failure != "" {
+			t.Errorf("%+v: sent %v, error %v, status %+v", c, sent, err, s.Status())
+		}
+	}
+}
+
+func TestParseURL(t *testing.T) {
+	for text, want := range map[string]string{
+		"smtp://mail.test":                          "",
+		"smtps://robot@mail.test:465/":              "robot",
+		"smtp://robot@example.com@mail.test:587":    "robot@example.com",
+		"smtp://robot%40example.com@[::1]:25":       "robot@example.com",
+		"SMTP://robot+a@example.com@mail.test:2525": "robot+a@example.com",
+	} {
+		if got, err := mail.ParseURL(text); err != nil || got.User != want {
+			t.Errorf("%s: got the user %q and %v, want %q", text, got.User, err, want)
+		}
+	}
+	for _, text := range []string{
+		"mail.test:587", "https://mail.test", "smtp://", "smtp://mail.test:0", "smtp://mail.test:70000", "smtp://mail.test:465",
+		"smtp://mail.test?password=hunter2", "smtp://robot:hunter2@mail.test", "smtp://robot:hunter2/#@mail.test", "smtp://a@b.test:hunter2@mail.test",
+	} {
+		if _, err := mail.ParseURL(text); err == nil || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%s: got %v, want an error without the password", text, err)
+		}
+	}
+}
+
+// pipes is a listener in memory, so that a test can run on synctest's clock.
+type pipes struct {
+	conns  chan net.Conn
+	closed chan struct{}
+	close  sync.Once
+}
+
+func (p *pipes) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 25} }
+
+func (p *pipes) Close() error {
+	p.close.Do(func() { close(p.closed) })
+	return nil
+}
+
+func (p *pipes) Accept() (net.Conn, error) {
+	select {
+	case conn := <-p.conns:
+		return conn, nil
+	case <-p.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+type loopbackConn struct {
+	net.Conn
+	remote net.Addr
+}
+
+func (c loopbackConn) RemoteAddr() net.Addr { return c.remote }
+
+// bubble is a sender and its server on a fake clock.
+type bubble struct {
+	*mail.Sender
+	server      *mailtest.Server
+	dials, lost atomic.Int64
+}
+
+func inBubble(t *testing.T, test func(*testing.T, *bubble)) {
+	synctest.Test(t, func(t *testing.T) {
+		ln := &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
+		b := &bubble{server: mailtest.Start(t, mailtest.Options{Listener: ln})}
+		b.Sender = newSender(t, mail.Config{URL: b.server.URL, Dial: func(context.Context, string, string) (net.Conn, error) {
+			b.dials.Add(1)
+			client, server := net.Pipe()
+			ln.conns <- server
+			return loopbackConn{client, ln.Addr()}, nil
+		}})
+		test(t, b)
+	})
+}
+
+func (b *bubble) send() {
+	m := hello
+	m.Lost = func() { b.lost.Add(1) }
+	b.Send(m)
+}
+
+// after lets d pass, and returns the status.
+func (b *bubble) after(d time.Duration) mail.Status {
+	time.Sleep(d)
+	synctest.Wait()
+	return b.Status()
+}
+
+func TestSender_NamesAHangWithinAMinuteAndRetries(t *testing.T) {
+	for _, step := range []mailtest.Step{mailtest.Hello, mailtest.Sender, mailtest.Recipient, mailtest.Data} {
+		inBubble(t, func(t *testing.T, b *bubble) {
+			b.server.Hang(step)
+			began := time.Now()
+			b.send()
+			if waited := time.Since(began); waited > 0 {
+				t.Errorf("%s: Send waited for %s", step, waited)
+			}
+			if got := b.after(45 * time.Second); !strings.Contains(got.Failure, "did not answer") || got.Queued != 1 {
+				t.Errorf("%s: %+v", step, got)
+			}
+			b.after(3 * time.Minute)
+			b.server.Repair()
+			if got := b.after(time.Minute); got.Failure != "" || got.Sent != 1 || got.Queued != 0 || len(b.server.Messages(vera)) != 1 {
+				t.Errorf("%s, after the repair: %+v", step, got)
+			}
+		})
+	}
+}
+
+func TestSender_Refusals(t *testing.T) {
+	for _, c := range []struct {
+		at               mailtest.Step
+		code             int
+		enhanced         [3]int
+		retried, failing bool
+	}{
+		{mailtest.Hello, 421, [3]int{4, 3, 2}, true, true},
+		{mailtest.Sender, 550, [3]int{5, 7, 1}, false, true},
+		{mailtest.Recipient, 554, [3]int{5, 7, 1}, false, true},
+		{mailtest.Recipient, 553, [3]int{5, 1, 8}, false, true},
+		{mailtest.Recipient, 451, [3]int{4, 3, 0}, true, true},
+		{mailtest.Recipient, 550, [3]int{5, 1, 1}, false, false},
+		{mailtest.Recipient, 550, [3]int{-1, -1, -1}, false, false},
+		{mailtest.Recipient, 450, [3]int{4, 1, 2}, true, false},
+		{mailtest.Data, 554, [3]int{5, 6, 0}, false, true},
+	} {
+		inBubble(t, func(t *testing.T, b *bubble) {
+			b.server.Refuse(c.at, c.code, c.enhanced, "go \x1b[31maway")
+			b.send()
+			if got := b.after(0); strings.Contains(got.Failure, "go ?[31maway") != c.failing {
+				t.Errorf("%+v: %+v", c, got)
+			}
+			got := b.after(6 * time.Minute)
+			losses := got.Rejected
+			if c.failing {
+				losses = got.Dropped
+			}
+			if got.Queued != 0 || losses.Count != 1 || !strings.Contains(losses.Why, "away") {
+				t.Errorf("%+v, in the end: %+v", c, got)
+			}
+			if dials, lost := b.dials.Load(), b.lost.Load(); dials > 20 || (dials > 1) != c.retried || (lost == 1) != c.failing {
+				t.Errorf("%+v: %d attempts, and %d calls of Lost", c, dials, lost)
+			}
+			if got := b.after(15 * time.Minute); got.Failure != "" {
+				t.Errorf("%+v, much later: %+v", c, got)
+			}
+		})
+	}
+}
+
+func TestSender_AMessageThatMayHaveArrivedIsNotLost(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		b.server.Hang(mailtest.Data)
+		b.send()
+		if got := b.after(6 * time.Minute); got.Dropped.Count != 1 || b.lost.Load() != 0 {
+			t.Errorf("%+v, and %d calls of Lost", got, b.lost.Load())
+		}
+	})
+}
+
+func TestSender_BoundsItsQueueAndConnections(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		b.server.Hang(mailtest.Hello)
+		for range 1010 {
+			b.send()
+		}
+		if got := b.after(0); got.Queued != 1000 || got.Dropped.Count != 10 || b.dials.Load() != 4 {
+			t.Errorf("%+v, with %d connections", got, b.dials.Load())
+		}
+		if got := b.after(6 * time.Minute); got.Queued != 0 || b.lost.Load() != 1010 {
+			t.Errorf("in the end: %+v, and %d calls of Lost", got, b.lost.Load())
+		}
+	})
+}
+
+func TestSender_Shutdown(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		b.server.Refuse(mailtest.Sender, 451, [3]int{4, 3, 0}, "later")
+		b.send()
+		b.after(40 * time.Second)
+		b.server.Repair()
+		b.Shutdown(t.Context())
+		if got := b.Status(); got.Sent != 1 {
+			t.Errorf("a waiting message got no last attempt: %+v", got)
+		}
+	})
+	inBubble(t, func(t *testing.T, b *bubble) {
+		b.server.Hang(mailtest.Hello)
+		for range 10 {
+			b.send()
+		}
+		began := time.Now()
+		b.Shutdown(t.Context())
+		b.send()
+		if got := b.Status(); time.Since(began) != 3*time.Second || got.Queued != 0 || got.Dropped.Count != 11 {
+			t.Errorf("after %s: %+v", time.Since(began), got)
+		}
+	})
+}

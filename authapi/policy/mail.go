@@ -1,0 +1,49 @@
+package policy
+
+import (
+	"cmp"
+	"net/netip"
+
+	"sluice/limiter"
+	"sluice/raftfsm/state"
+)
+
+// The limits against spam are guards, so they are counted, shown and reset like those of sign-ins.
+
+// MailAttempt returns a mail of some kind that a client causes. If recipient is empty, only the client's limit counts it.
+func (set *Set) MailAttempt(limits Limits, from netip.Addr, kind, recipient string) *Attempt {
+	a := &Attempt{limits: limits}
+	a.add(mailAddressGuard, set.guardedAddress(from))
+	if recipient != "" {
+		a.add(mailRecipientGuard, []byte(kind+"\x00"+recipient))
+	}
+	return a
+}
+
+// AdmitMail charges a mail to all of its limits, or returns a 429 and charges none. It does not wait for running attempts as
+// [Set.Guard] does, because a mail that is sent stays charged.
+func (set *Set) AdmitMail(a *Attempt) error {
+	verdicts := make([]limiter.Verdict, len(a.charges))
+	outcome := a.limits.Take(a.charges, verdicts)
+	set.record(a, verdicts, outcome)
+	switch outcome {
+	case limiter.Admitted:
+		return nil
+	case limiter.Undecided:
+		return state.ErrUnavailable
+	}
+	var seconds int64
+	for _, v := range verdicts {
+		if v.Outcome == limiter.Refused {
+			seconds = max(seconds, v.RetryAfter)
+		}
+	}
+	why := "too many mails were requested from this network address"
+	if verdicts[0].Outcome != limiter.Refused {
+		why = "too many mails were sent to this recipient"
+	}
+	return limitExceeded(a.Refused[0].Policy, cmp.Or(troubleOf(verdicts), why)+"; retry_after says when to retry", seconds)
+}
+
+// RefundRecipient gives a mail back to its recipient's limit. The client's limit keeps it.
+func (a *Attempt) RefundRecipient() { a.limits.Refund(a.charges[1:]) }
