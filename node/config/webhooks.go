@@ -5,6 +5,8 @@ import "sluice/node/webhook"
 func (v *validator) webhooks() {
 	webhook.Check(v.c.Webhooks, v.fail)
 	for i, e := range v.c.Webhooks {
-		v.organizations(webhook.Key(i)+".organizations", e.Organizations)
+		if !e.SelectsAll() {
+			v.organizations(webhook.Key(i)+".organizations", e.Organizations)
+		}
 	}
 }

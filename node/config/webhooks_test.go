@@ -23,6 +23,23 @@ func TestConfig_Webhooks(t *testing.T) {
 			t.Errorf("the event %s: the notes are %q", event, notes)
 		}
 	}
+	for _, c := range []struct {
+		event, organization string
+		noted               bool
+	}{
+		{"user.deleted", "", true}, {"session.*", "", true}, {"token.*", "", true}, {"member.added", "", false}, {"user.*", "*", false},
+		{"user.*", "org_a", false}, {"cluster.*", "", true}, {"block.added", "org_a", true}, {"cluster.*", "*", false},
+	} {
+		cfg.Webhooks[0].Events, cfg.Webhooks[0].Organizations = []string{c.event}, strings.Fields(c.organization)
+		if notes := strings.Join(cfg.Notes(), "\n"); strings.Contains(notes, `organizations = ["*"]`) != c.noted {
+			t.Errorf("%+v: the notes are %q", c, notes)
+		}
+	}
+	for list, valid := range map[string]bool{"['*']": true, "['*', 'acme']": false} {
+		if _, err := Load(write(t, text+"organizations = "+list+"\n"), secretVariables()); (err == nil) != valid {
+			t.Errorf("organizations = %s: got %v", list, err)
+		}
+	}
 	_, err = Load(write(t, text+"organizations = ['acme']\n"), secretVariables())
 	if err == nil || !strings.Contains(err.Error(), "webhooks[0].organizations[0]") {
 		t.Errorf("a name in place of an id: got %v", err)

@@ -22,7 +22,7 @@ type Entry struct {
 	URL           string   `toml:"url"`
 	SecretFile    string   `toml:"secret_file"`
 	Events        []string `toml:"events"`
-	Organizations []string `toml:"organizations"` // empty: the sellers
+	Organizations []string `toml:"organizations"` // ids, or only "*"; empty: the sellers
 }
 
 // Key returns the key of the entry with this index, as messages name it.
@@ -41,6 +41,9 @@ func (e *Entry) ShownURL() string {
 	shown, _, _ := strings.Cut(e.URL, "?")
 	return shown
 }
+
+// SelectsAll reports whether the entry asks for the events of all organizations.
+func (e *Entry) SelectsAll() bool { return slices.Contains(e.Organizations, state.AllOrganizations) }
 
 func (e *Entry) filter() state.Webhook {
 	return state.Webhook{Name: e.name(), Events: e.Events, Organizations: e.Organizations}
@@ -124,6 +127,9 @@ func (e *Entry) checkFilter(key string, fail func(key, format string, args ...an
 		if !eventPattern.MatchString(event) {
 			fail(fmt.Sprintf("%s.events[%d]", key, i), `want an event's name, a group as in "quota.*", or "*", not %s`, logging.Quote(event))
 		}
+	}
+	if e.SelectsAll() && len(e.Organizations) > 1 {
+		fail(key+".organizations", `"*" selects all organizations: remove either it or the other entries`)
 	}
 	if n := len(e.Organizations); n > state.MaxWebhookFilter {
 		fail(key+".organizations", "has %d entries and may have %d", n, state.MaxWebhookFilter)

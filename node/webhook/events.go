@@ -12,18 +12,55 @@ import (
 //go:embed events.txt
 var eventNames string
 
-// Notes returns a warning for each name or group that matches no event. That is not an error, because the same
-// configuration must work with the previous and the next version during an upgrade.
+// These are the names and groups of the events that a filter by organization misses.
+var (
+	// ofUsers are in the log of a user's personal organization.
+	ofUsers = []string{"user.*", "identity.*", "session.*", "oauth.*", "token.reused", "token.revoked"}
+	// ofCluster belong to no organization.
+	ofCluster = []string{
+		"accounts.*", "block.*", "cluster.*", "gossip_key.*", "limit.freed", "limit.restored", "policy.*", "secrets_key.*", "signing_key.*",
+		"token.allowed", "token.denied", "webhook.*",
+	}
+)
+
+// Notes returns a warning for each name or group that matches no event, or whose events the entry's organizations leave out. That is
+// not an error, because the same configuration must work with the previous and the next version during an upgrade.
 func Notes(entries []Entry) (notes []string) {
-	known := strings.Fields(eventNames)
 	for i, e := range entries {
 		for _, pattern := range e.Events {
-			prefix, group := strings.CutSuffix(pattern, "*")
-			matches := func(name string) bool { return name == pattern || group && strings.HasPrefix(name, prefix) }
-			if !slices.ContainsFunc(known, matches) {
-				notes = append(notes, fmt.Sprintf("%s.events: %q matches no event; docs/reference/events.md lists the names", Key(i), pattern))
+			if note := e.noteOn(pattern); note != "" {
+				notes = append(notes, fmt.Sprintf("%s.events: %q %s", Key(i), pattern, note))
 			}
 		}
 	}
 	return notes
+}
+
+func (e *Entry) noteOn(pattern string) string {
+	selected := slices.DeleteFunc(strings.Fields(eventNames), func(name string) bool { return !matches(pattern, name) })
+	switch {
+	case len(selected) == 0:
+		return "matches no event; docs/reference/events.md lists the names"
+	case e.SelectsAll():
+	case allMatch(ofCluster, selected):
+		return `belongs to no organization, so it arrives only with organizations = ["*"]`
+	case len(e.Organizations) == 0 && allMatch(slices.Concat(ofUsers, ofCluster), selected):
+		return `is about users, but only the sellers' events are sent by default; add organizations = ["*"]`
+	}
+	return ""
+}
+
+// allMatch reports whether each name matches one of the patterns.
+func allMatch(patterns, names []string) bool {
+	for _, name := range names {
+		if !slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, name) }) {
+			return false
+		}
+	}
+	return true
+}
+
+func matches(pattern, name string) bool {
+	prefix, group := strings.CutSuffix(pattern, "*")
+	return name == pattern || group && strings.HasPrefix(name, prefix)
 }

@@ -74,6 +74,8 @@ func (s *Service) List(ctx context.Context) ([]adminapi.Webhook, error) {
 		r, configured := atLeader[w.Name]
 		shown := show(w, cmp.Or(r.URL, s.reports()[w.Name].URL), queue, first)
 		switch {
+		case slices.Contains(w.Organizations, state.AllOrganizations) && s.cfg.FSM.Level() < state.Level10:
+			shown.Problem = "it gets no events until all nodes are upgraded and the cluster is at level 10"
 		case first == nil:
 		case unanswered != nil:
 			shown.Problem = "no leader answers"

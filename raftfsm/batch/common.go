@@ -63,8 +63,8 @@ func Audit(b *Batch, events []state.AuditEvent) {
 		b.Store(record.Audit.Timed(event.At, event.ID), event)
 		if event.OrganizationID != "" {
 			b.Put(record.OrgAuditKey(event.OrganizationID, event.At, event.ID), nil)
-			added = append(added, event)
 		}
+		added = append(added, event)
 	}
 	queueForWebhooks(b, added)
 }

@@ -62,7 +62,12 @@ func selectsEvent(w *state.Webhook, name string) bool {
 }
 
 func selectsOrganization(b *Batch, w *state.Webhook, id string) bool {
-	if len(w.Organizations) > 0 {
+	switch {
+	case slices.Contains(w.Organizations, state.AllOrganizations) && b.Level() >= state.Level10:
+		return true
+	case id == "":
+		return false
+	case len(w.Organizations) > 0:
 		return slices.Contains(w.Organizations, id)
 	}
 	return LoadOrZero[state.Organization](b, record.Org.Key(id)).Seller

@@ -70,6 +70,20 @@ func TestQueue_HasTheLogsOrderAndOutlivesPruning(t *testing.T) {
 	wantQueue(t, f, "some", "z x")
 }
 
+func TestQueue_TakesAllOrganizationsFromLevel10(t *testing.T) {
+	t.Parallel()
+	f := withWebhook(t)
+	f.Must(state.PutWebhook{Webhook: state.Webhook{Name: "app", Events: []string{"user.*", "cluster.*"}, Organizations: []string{state.AllOrganizations}}})
+	f.Must(state.RaiseLevel{Level: state.Level9})
+	f.Must(happened("early", "org_b", "user.registered", 1))
+	f.Must(state.RaiseLevel{Level: state.Level10})
+	f.Must(happened("user", "org_b", "user.deleted", 2))
+	f.Must(happened("cluster", "", "cluster.restored", 3))
+	f.Must(happened("other", "org_a", "api_key.created", 4))
+	wantQueue(t, f, "app", "user cluster")
+	wantQueue(t, f, "all", "other")
+}
+
 func TestQueue_TakesSellersAndCountsWhatItDrops(t *testing.T) {
 	t.Parallel()
 	store := recordtest.New()

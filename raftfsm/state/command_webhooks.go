@@ -7,11 +7,14 @@ const (
 	MaxWebhookQueue  = 250_000 // undelivered events of one organization for one webhook
 )
 
+// AllOrganizations in [Webhook.Organizations] selects every event from level 10 on, even one that belongs to no organization.
+const AllOrganizations = "*"
+
 // Webhook says which audit events are queued for a receiver. Its address and secret are not replicated.
 type Webhook struct {
 	Name          string   `cbor:"1,keyasint"`
 	Events        []string `cbor:"2,keyasint"` // names, or prefixes that end with *; empty while the webhook is being removed
-	Organizations []string `cbor:"3,keyasint"` // empty: the sellers
+	Organizations []string `cbor:"3,keyasint"` // ids, or AllOrganizations; empty: the sellers
 }
 
 // WebhookQueue is a webhook's cursor. Events are numbered from 1, and those after Done are pending.
