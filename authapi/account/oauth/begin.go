@@ -21,7 +21,7 @@ type target struct {
 	State        string `json:"state"`
 
 	takeEmail bool   // of a sign-in only; see signIn
-	challenge string // the client's own code_challenge, of a sign-in only: a link returns nothing that is worth stealing
+	challenge string // the client's own code_challenge
 
 	organization string     // of a sign-in only; see signIn
 	hints        url.Values // parameters that the provider gets
@@ -55,7 +55,7 @@ func (s *Service) checkTarget(c *edge.Call, p *provider, t *target, user *state.
 
 var signInQuery = []string{
 	"redirect_uri", "response_mode", "state", "code_challenge", "code_challenge_method", "take_email", "organization_id",
-	"prompt", "login_hint", "link_code",
+	"prompt", "login_hint", "link_code", ticketParameter,
 }
 
 // queryTarget reads the target from the query.
@@ -100,6 +100,9 @@ func (s *Service) handleBeginSignIn(c *edge.Call) error {
 	p, err := x.provider(c.Param(0))
 	if err != nil {
 		return err
+	}
+	if ticket := c.Query(ticketParameter); ticket != "" {
+		return s.openTicket(c, p, ticket)
 	}
 	t, err := queryTarget(c)
 	if err != nil {
@@ -164,10 +167,14 @@ func (s *Service) signInURL(provider string, query url.Values) string {
 	return strings.TrimRight(s.cfg.HTTP.PublicURL, "/") + authPath + "/" + provider + "?" + query.Encode()
 }
 
-// linkRequest is a target with the password for reauthentication.
+// linkRequest begins a link with a target and the password for reauthentication, or ends one with a code.
 type linkRequest struct {
 	target
-	Password string `json:"password"`
+	Password      string `json:"password"`
+	CodeChallenge string `json:"code_challenge"`
+
+	Code         string `json:"code"`
+	CodeVerifier string `json:"code_verifier"`
 }
 
 type linkResponse struct {
@@ -175,10 +182,11 @@ type linkResponse struct {
 	ExpiresAt        string `json:"expires_at"`
 }
 
-// handleBeginLink begins to link an identity to the caller. The browser that asks is the one that has to finish: the
-// cookie comes with this answer, and another site can neither make the request (it takes the token, or X-CSRF-Token) nor
-// plant the cookie. An identity opens the account for good, so a token alone is not enough.
-func (s *Service) handleBeginLink(c *edge.Call) error {
+// handleLink begins to link an identity to the caller. An identity opens the account for good, so a token alone is not enough.
+//
+// With a challenge, the link ends as in pagelink.go. Otherwise the browser that asks is the one that has to finish: the cookie comes
+// with this answer, and another site can neither make the request (it takes the token, or X-CSRF-Token) nor plant the cookie.
+func (s *Service) handleLink(c *edge.Call) error {
 	x := s.clients.Load()
 	p, err := x.provider(c.Param(0))
 	if err != nil {
@@ -192,13 +200,24 @@ func (s *Service) handleBeginLink(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	if req.Code != "" || req.CodeVerifier != "" {
+		return s.redeemLink(c, p, user, &req)
+	}
+	req.challenge = req.CodeChallenge
 	if err := s.checkTarget(c, p, &req.target, user); err != nil {
 		return err
+	}
+	begin := s.begin
+	if req.challenge != "" {
+		if err := s.checkPageLink(&req.target); err != nil {
+			return err
+		}
+		begin = s.issueTicket
 	}
 	if err := s.accounts.Reauthenticate(c, user, req.Password); err != nil {
 		return err
 	}
-	address, err := s.begin(c, p, req.target, linking{UserID: c.Principal.UserID, SessionID: c.Principal.SessionID})
+	address, err := begin(c, p, req.target, linking{UserID: c.Principal.UserID, SessionID: c.Principal.SessionID})
 	if err != nil {
 		return err
 	}
@@ -207,29 +226,40 @@ func (s *Service) handleBeginLink(c *edge.Call) error {
 
 // begin starts a sign-in, or a link if link names a user. It sets the cookie and returns the provider's authorization URL.
 func (s *Service) begin(c *edge.Call, p *provider, t target, link linking) (string, error) {
+	st, text := s.signInFor(c, p, t, link)
+	return s.leaveFor(c, p, st, text, t.hints)
+}
+
+// signInFor returns a new sign-in for a target, and its state parameter.
+func (s *Service) signInFor(c *edge.Call, p *provider, t target, link linking) (st *signIn, text string) {
+	st, text = newSignIn(c.Now)
+	st.Callback = s.providerURL(c, p) + "/callback"
+	st.Return, st.Mode, st.Client = t.RedirectURI, t.ResponseMode, t.State
+	st.Challenge, st.TakeEmail, st.Organization = t.challenge, t.takeEmail, t.organization
+	st.linking = link
+	return st, text
+}
+
+// leaveFor sets the cookie of a sign-in, and returns the provider's authorization URL.
+func (s *Service) leaveFor(c *edge.Call, p *provider, st *signIn, text string, hints url.Values) (string, error) {
 	e, err := p.endpoints()
 	if err != nil {
 		return "", err
 	}
-	st, text := newSignIn(c.Now)
-	st.Callback = s.callbackURL(c, p)
-	st.Return, st.Mode, st.Client = t.RedirectURI, t.ResponseMode, t.State
-	st.Challenge, st.TakeEmail, st.Organization = t.challenge, t.takeEmail, t.organization
-	st.linking = link
 	if err := s.keepSignIn(c, p, st, text); err != nil {
 		return "", err
 	}
-	return p.authorizationURL(e, st, text, t.hints), nil
+	return p.authorizationURL(e, st, text, hints), nil
 }
 
-// callbackURL returns the URL to which the provider sends the browser back. Without a public URL it uses the Host header. A
+// providerURL returns Sluice's URL for a provider, below which the callback is. Without a public URL it uses the Host header. A
 // forged host is harmless, because a provider accepts only registered callbacks.
-func (s *Service) callbackURL(c *edge.Call, p *provider) string {
+func (s *Service) providerURL(c *edge.Call, p *provider) string {
 	base := strings.TrimRight(s.cfg.HTTP.PublicURL, "/")
 	if base == "" {
 		base = "http://" + string(c.HTTP.Request.Header.Host())
 	}
-	return base + authPath + "/" + p.Name + "/callback"
+	return base + authPath + "/" + p.Name
 }
 
 // redirect answers 302. The caller has checked address.

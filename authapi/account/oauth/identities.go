@@ -56,15 +56,10 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 		email = normal // as the account's own address is
 	}
 	identity := s.newIdentity(c, p, who, user.ID, email)
-	if st.OneTime != "" {
-		err = s.spendLink(ctx, c, user, st.OneTime, identity)
-	} else {
-		_, err = s.cluster.Propose(ctx, state.LinkIdentity{Identity: identity, SessionID: st.SessionID, At: c.Now.UnixMilli(), Audit: linked(c, user, identity)})
+	if st.SessionID != "" && st.Challenge != "" {
+		return s.returnLinkCode(c, st, identity)
 	}
-	if cluster.RefusedWith(err, state.CodeConflict) {
-		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has an identity from this provider; unlink that identity first")
-	}
-	if err != nil {
+	if err := s.link(ctx, c, user, st.linking, identity); err != nil {
 		return err
 	}
 	if st.Return != "" {
@@ -76,6 +71,19 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 		return nil
 	}
 	return c.WriteJSON(http.StatusOK, account.NewIdentityBody(&identity))
+}
+
+// link gives the user the identity, with the proof that the link began with.
+func (s *Service) link(ctx context.Context, c *edge.Call, user *state.User, proof linking, identity state.Identity) (err error) {
+	if proof.OneTime != "" {
+		err = s.spendLink(ctx, c, user, proof.OneTime, identity)
+	} else {
+		_, err = s.cluster.Propose(ctx, state.LinkIdentity{Identity: identity, SessionID: proof.SessionID, At: c.Now.UnixMilli(), Audit: linked(c, user, identity)})
+	}
+	if cluster.RefusedWith(err, state.CodeConflict) {
+		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has an identity from this provider; unlink that identity first")
+	}
+	return err
 }
 
 // linked returns the audit event of a new identity. more holds further pairs of name and value.

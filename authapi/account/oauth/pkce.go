@@ -41,6 +41,11 @@ func (code *exchangeCode) provenBy(verifier string, strict bool) bool {
 	if code.Challenge == "" {
 		return verifier == "" || !strict
 	}
+	return proves(verifier, code.Challenge)
+}
+
+// proves reports whether challenge is the hash of verifier.
+func proves(verifier, challenge string) bool {
 	sum := sha256.Sum256([]byte(verifier))
-	return subtle.ConstantTimeCompare([]byte(base64.RawURLEncoding.EncodeToString(sum[:])), []byte(code.Challenge)) == 1
+	return subtle.ConstantTimeCompare([]byte(base64.RawURLEncoding.EncodeToString(sum[:])), []byte(challenge)) == 1
 }

@@ -40,9 +40,11 @@ const (
 	// clockAhead is how far another node's clock may be ahead of this one's.
 	clockAhead = 30 * time.Second
 
-	purposeCode  = "code"
-	purposeLink  = "link"
-	purposeState = "state " // and the provider's name
+	purposeCode       = "code"
+	purposeLink       = "link"
+	purposeLinkBegun  = "link begun " // and the provider's name
+	purposeLinkProven = "link proven"
+	purposeState      = "state " // and the provider's name
 
 	onceState = "oauth_state"
 	onceCode  = "oauth_code"
@@ -64,7 +66,7 @@ type signIn struct {
 	Return    string `json:"r"` // the client's redirect_uri; "" for an answer in JSON
 	Mode      string `json:"m"`
 	Client    string `json:"x"`           // the client's own state, which it gets back
-	Challenge string `json:"h,omitempty"` // the client's own; see exchangeCode
+	Challenge string `json:"h,omitempty"` // the client's own; see exchangeCode and pagelink.go
 	TakeEmail bool   `json:"e,omitempty"` // the new account may get an address that another one has
 	At        int64  `json:"t"`           // Unix milliseconds
 	linking
