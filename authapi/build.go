@@ -128,7 +128,7 @@ func (s *Server) buildHandlers() {
 	keyUsage := func(ids ...string) ([]state.KeyUsage, error) { return s.usage.OfKeys(ids) } // s.usage needs s.organizations
 	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
-		Exports: s.exports, Mail: s.mail, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		Exports: s.exports, Mail: s.mail, Limits: cfg.Limits, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
 	})
 	askQuotas := func(ctx context.Context, buckets []policy.SubjectBucket) []*policy.Exact {
 		return s.explain.Quotas(ctx, buckets) // s.explain is made last

@@ -16,6 +16,7 @@ const (
 	KindOperator     = "operator" // whoever may call the admin listener
 	KindSession      = "session"
 	KindOrganization = "organization"
+	KindEmail        = "email" // the address of an invitation
 	KindOwner        = "owner"
 	KindSigningKey   = "signing_key"
 	KindEndpoint     = "endpoint"

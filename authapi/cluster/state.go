@@ -38,7 +38,7 @@ type State interface {
 	MembersOf(organizationID, after string, limit int) ([]state.Membership, error)
 	// Invitation finds a user's invitation to an organization, even an expired one.
 	Invitation(organizationID, userID string) (*state.Invitation, error)
-	// InvitationsTo lists the invitations to an organization, by user id, after the id `after` ("" for the first page).
+	// InvitationsTo lists the invitations to an organization, by state.Invitation.Invitee, after the id `after` ("" for the first page).
 	InvitationsTo(organizationID, after string, limit int) ([]state.Invitation, error)
 	// InvitationsOf lists a user's invitations, by organization id, after the id `after` ("" for the first page).
 	InvitationsOf(userID, after string, limit int) ([]state.Invitation, error)

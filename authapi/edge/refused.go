@@ -61,6 +61,15 @@ func (c *Call) Guard(a *policy.Attempt, user *state.User) error {
 	return err
 }
 
+// GuardInvitation is Guard for an invitation that the user, or one of the user's keys, sends.
+func (c *Call) GuardInvitation(a *policy.Attempt, user *state.User) error {
+	err := c.Settings.AdmitMail(a)
+	if err != nil {
+		c.verdict.guarded = &guardRefusal{a.Refused, user}
+	}
+	return err
+}
+
 // RefusalNote returns a note that says who has made the call, when, and to which route.
 func (c *Call) RefusalNote() refusal.Note {
 	note := refusal.Note{ID: c.id.buffer, IDLen: c.id.length, At: c.Now.UnixMilli(), Address: c.Client.Addr, Principal: *c.Principal}

@@ -94,7 +94,7 @@ func (e *Edge) textEndpoint(host, path []byte, params *[maxParams][]byte) *endpo
 	if end == nil || !web.CanonicalPath(path[:bytes.LastIndexByte(path, '/')+1]) {
 		return nil
 	}
-	if r := end.Pick([]byte(http.MethodGet)); r == nil || !r.EndsInText {
+	if len(end.methods) == 0 || !end.methods[0].route.EndsInText {
 		return nil
 	}
 	return end

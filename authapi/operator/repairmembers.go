@@ -147,7 +147,7 @@ func (r repair) ownersOf(organizationID string) (ids []string, err error) {
 	return ids, err
 }
 
-// ListInvitations lists an organization's open invitations by their users' ids. query has limit and cursor.
+// ListInvitations lists an organization's open invitations. query has limit and cursor.
 func (rs *Repairs) ListInvitations(organizationID string, query func(name string) string) (page Page[organization.InvitationBody], err error) {
 	s := rs.s
 	if _, err := s.FindOrganization(organizationID); err != nil {
@@ -156,8 +156,8 @@ func (rs *Repairs) ListInvitations(organizationID string, query func(name string
 	read := func(after string, limit int) ([]state.Invitation, error) {
 		return s.state.InvitationsTo(organizationID, after, limit)
 	}
-	found, err := listForOperator(s, "invitations", organizationID, query, read, func(i *state.Invitation) string { return i.UserID },
-		func(i *state.Invitation) []string { return []string{i.UserID} },
+	found, err := listForOperator(s, "invitations", organizationID, query, read, func(i *state.Invitation) string { return i.Invitee() },
+		func(i *state.Invitation) []string { return []string{i.UserID, i.Email} },
 		func(i *state.Invitation) (state.Invitation, error) { return *i, nil })
 	if err != nil {
 		return page, err
@@ -167,22 +167,36 @@ func (rs *Repairs) ListInvitations(organizationID string, query func(name string
 	return page, err
 }
 
-// WithdrawInvitation ends a user's invitation.
+// WithdrawInvitation ends the invitation of an address or a user.
 func (rs *Repairs) WithdrawInvitation(ctx context.Context, by Operator, organizationID, name, note string) error {
 	r := repair{rs.s, by, note}
-	user, err := r.userFor(organizationID, name)
-	if err != nil {
-		return err
-	}
-	i, err := r.state.Invitation(organizationID, user.ID)
+	i, err := r.invitation(organizationID, name)
 	if err != nil {
 		return err
 	}
 	if i == nil {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "this organization has not invited the user: see `sluice invitation list`")
 	}
+	kind, id := organization.InvitationSubject(i)
 	return r.propose(ctx, state.EndInvitation{
-		OrganizationID: organizationID, UserID: user.ID, Actor: asOperator,
-		Audit: r.audit("invitation.withdrawn", organizationID, cluster.KindUser, user.ID, "role", i.Role),
+		OrganizationID: organizationID, UserID: i.Invitee(), Actor: asOperator,
+		Audit: r.audit("invitation.withdrawn", organizationID, kind, id, "role", i.Role),
 	})
+}
+
+// invitation returns the invitation for an address, or else that of the user whom name stands for. It returns nil if there is none.
+func (r repair) invitation(organizationID, name string) (*state.Invitation, error) {
+	if _, err := r.FindOrganization(organizationID); err != nil {
+		return nil, err
+	}
+	if email, ok := web.NormalEmail(name); ok {
+		if i, err := r.state.Invitation(organizationID, state.AddressID(email)); i != nil || err != nil {
+			return i, err
+		}
+	}
+	user, err := r.lookUpUser(name)
+	if err != nil {
+		return nil, operatorError(err)
+	}
+	return r.state.Invitation(organizationID, user.ID)
 }

@@ -1,7 +1,10 @@
 package organization
 
 import (
+	"cmp"
 	"net/http"
+	"net/url"
+	"slices"
 	"time"
 
 	"sluice/authapi/cluster"
@@ -13,41 +16,57 @@ import (
 
 const invitationLife = 7 * 24 * time.Hour
 
-// InvitationBody is an invitation as both sides see it.
+// InvitationBody is an invitation as both sides see it. For one by address, the sender sees no UserID and no Username.
 type InvitationBody struct {
-	OrganizationID   string `json:"organization_id"`
-	OrganizationName string `json:"organization_name"`
-	UserID           string `json:"user_id"`
-	Username         string `json:"username"`
-	Role             string `json:"role"`
-	CreatedAt        string `json:"created_at"`
-	ExpiresAt        string `json:"expires_at"`
+	OrganizationID   string  `json:"organization_id"`
+	OrganizationName string  `json:"organization_name"`
+	UserID           string  `json:"user_id"`
+	Username         string  `json:"username"`
+	Email            *string `json:"email"` // of an invitation by address
+	Role             string  `json:"role"`
+	CreatedAt        string  `json:"created_at"`
+	ExpiresAt        string  `json:"expires_at"`
 }
 
-// invite finishes handleAddMember if users must agree to a membership.
-func (s *Service) invite(c *edge.Call, once *idempotency.Once, m *state.Membership, answer *memberBody) error {
+// inviteUser finishes handleAddMember if users must agree to a membership.
+func (s *Service) inviteUser(c *edge.Call, once *idempotency.Once, user *state.User, organizationID, role string) error {
 	if s.state.Level() < state.Level3 {
 		return web.NewProblem(http.StatusConflict, "conflict", "users cannot be invited until every node has the new version; try again after the upgrade")
 	}
-	answer.Status = "invited"
-	record, err := once.Record(http.StatusCreated, answer)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.Invite{
-		Invitation: state.Invitation{
-			OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, CreatedAt: m.CreatedAt,
-			ExpiresAt: invitationEnd(c), By: Actor(c, opManageMembers),
-		},
-		Audit:       []state.AuditEvent{c.Event("invitation.created", m.OrganizationID, cluster.KindUser, m.UserID, "role", m.Role)},
-		Idempotency: record,
-	})
+	res, answer, err := s.invite(c, once, state.Invitation{OrganizationID: organizationID, UserID: user.ID, Role: role}, user.Username)
 	if err != nil {
 		return err
 	}
 	return once.Answer(res, http.StatusCreated, answer)
+}
+
+// invite stores the caller's invitation, and returns the response to it.
+func (s *Service) invite(c *edge.Call, once *idempotency.Once, i state.Invitation, username string) (state.Result, *memberBody, error) {
+	i.CreatedAt, i.ExpiresAt, i.By = c.Now.UnixMilli(), invitationEnd(c), Actor(c, opManageMembers)
+	answer := &memberBody{UserID: i.UserID, Username: username, Role: i.Role, CreatedAt: web.FormatTime(i.CreatedAt), Status: "invited"}
+	record, err := once.Record(http.StatusCreated, answer)
+	if err != nil {
+		return state.Result{}, nil, err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	res, err := s.cluster.Propose(ctx, state.Invite{
+		Invitation: i, Audit: []state.AuditEvent{invitationEvent(c, "invitation.created", &i)}, Idempotency: record,
+	})
+	return res, answer, err
+}
+
+// InvitationSubject returns the subject of an invitation's audit events.
+func InvitationSubject(i *state.Invitation) (kind, id string) {
+	if i.Email != "" {
+		return cluster.KindEmail, i.Email
+	}
+	return cluster.KindUser, i.UserID
+}
+
+func invitationEvent(c *edge.Call, name string, i *state.Invitation) state.AuditEvent {
+	kind, id := InvitationSubject(i)
+	return c.Event(name, i.OrganizationID, kind, id, "role", i.Role)
 }
 
 // invitationEnd returns when the caller's invitation expires. It does not outlast a key's secret, which may be in its grace period.
@@ -71,28 +90,68 @@ func (s *Service) handleListInvitations(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return s.writeInvitations(c, a.org.ID, s.state.InvitationsTo, func(i *state.Invitation) string { return i.UserID })
-}
-
-func (s *Service) handleOwnInvitations(c *edge.Call) error {
-	s.cluster.CatchUpToRead()
-	return s.writeInvitations(c, c.Principal.UserID, s.state.InvitationsOf, func(i *state.Invitation) string { return i.OrganizationID })
-}
-
-// writeInvitations answers with a page of what read lists in the order of key. Invitations that are over make the page shorter.
-func (s *Service) writeInvitations(c *edge.Call, of string, read func(of, after string, limit int) ([]state.Invitation, error), key func(*state.Invitation) string) error {
 	limit, after, err := c.PageArgs()
 	if err != nil {
 		return err
 	}
-	found, err := read(of, after, limit+1)
+	found, err := s.state.InvitationsTo(a.org.ID, after, limit+1)
 	if err != nil {
 		return err
 	}
 	next := ""
 	if len(found) > limit {
-		found, next = found[:limit], key(&found[limit-1])
+		found, next = found[:limit], found[limit-1].Invitee()
 	}
+	return s.writeInvitations(c, found, next)
+}
+
+// handleOwnInvitations lists at most one invitation from each organization: the one that accepting would use.
+func (s *Service) handleOwnInvitations(c *edge.Call) error {
+	s.cluster.CatchUpToRead()
+	limit, after, err := c.PageArgs()
+	if err != nil {
+		return err
+	}
+	invitees, err := s.inviteesOf(c)
+	if err != nil {
+		return err
+	}
+	var organizations []string
+	for _, id := range invitees {
+		found, err := s.state.InvitationsOf(id, after, limit+1)
+		if err != nil {
+			return err
+		}
+		for _, i := range found {
+			organizations = append(organizations, i.OrganizationID)
+		}
+	}
+	slices.Sort(organizations)
+	organizations = slices.Compact(organizations)
+	next := ""
+	if len(organizations) > limit {
+		organizations, next = organizations[:limit], organizations[limit-1]
+	}
+	var newest []state.Invitation
+	for _, org := range organizations {
+		open, err := s.openInvitations(c, org, invitees...)
+		if err != nil {
+			return err
+		}
+		member, err := s.state.Membership(org, c.Principal.UserID) // the sender of an invitation by address could not know
+		if err != nil {
+			return err
+		}
+		if len(open) > 0 && member == nil {
+			open[0].UserID = c.Principal.UserID
+			newest = append(newest, open[0])
+		}
+	}
+	return s.writeInvitations(c, newest, next)
+}
+
+// writeInvitations answers with a page. Invitations that are over make the page shorter.
+func (s *Service) writeInvitations(c *edge.Call, found []state.Invitation, next string) error {
 	list, err := ShowInvitations(s.state, found, c.Now)
 	if err != nil {
 		return err
@@ -108,53 +167,91 @@ func ShowInvitations(from cluster.State, found []state.Invitation, now time.Time
 		if err != nil {
 			return nil, err
 		}
-		user, err := from.User(i.UserID)
-		if err != nil {
-			return nil, err
+		user := new(state.User) // an invitation by address says nothing about accounts
+		if i.UserID != "" {
+			if user, err = from.User(i.UserID); err != nil {
+				return nil, err
+			}
 		}
 		open, err := isOpen(from, &i, now)
 		if err != nil {
 			return nil, err
 		}
 		if open && org != nil && org.DeletedAt == 0 && user != nil && user.DeletedAt == 0 {
-			list = append(list, InvitationBody{org.ID, org.Name, i.UserID, user.Username, i.Role, web.FormatTime(i.CreatedAt), web.FormatTime(i.ExpiresAt)})
+			list = append(list, InvitationBody{
+				OrganizationID: org.ID, OrganizationName: org.Name, UserID: i.UserID, Username: user.Username, Email: web.TextOrNull(i.Email),
+				Role: i.Role, CreatedAt: web.FormatTime(i.CreatedAt), ExpiresAt: web.FormatTime(i.ExpiresAt),
+			})
 		}
 	}
 	return list, nil
 }
 
-// invitation finds an open invitation, or returns a 404.
-func (s *Service) invitation(c *edge.Call, organizationID, userID string) (*state.Invitation, error) {
-	if !web.PlainID(organizationID) || !web.PlainID(userID) {
-		return nil, web.NotFound()
+// inviteesOf returns the ids under which invitations wait for the signed-in user.
+func (s *Service) inviteesOf(c *edge.Call) ([]string, error) {
+	user, err := s.state.User(c.Principal.UserID)
+	if err != nil || user == nil {
+		return nil, err
 	}
-	// Another node may just have made or replaced it.
+	return user.Invitees(), nil
+}
+
+// openInvitations returns an organization's open invitations for these invitees, the newest first.
+func (s *Service) openInvitations(c *edge.Call, organizationID string, invitees ...string) (list []state.Invitation, err error) {
+	for _, id := range invitees {
+		if !web.PlainID(organizationID) || !web.PlainID(id) {
+			continue
+		}
+		i, err := s.state.Invitation(organizationID, id)
+		if err != nil {
+			return nil, err
+		}
+		if i == nil {
+			continue
+		}
+		open, err := isOpen(s.state, i, c.Now)
+		if err != nil {
+			return nil, err
+		}
+		if open {
+			list = append(list, *i)
+		}
+	}
+	slices.SortStableFunc(list, func(a, b state.Invitation) int { return cmp.Compare(b.CreatedAt, a.CreatedAt) })
+	return list, nil
+}
+
+// ownInvitations returns the signed-in user's open invitations to the organization in the path, the newest first, or a 404.
+func (s *Service) ownInvitations(c *edge.Call) ([]state.Invitation, error) {
+	// Another node may just have made an invitation, or verified the address.
 	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return nil, err
 	}
-	i, err := s.state.Invitation(organizationID, userID)
-	open := false
-	if err == nil && i != nil {
-		open, err = isOpen(s.state, i, c.Now)
+	invitees, err := s.inviteesOf(c)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil && !open {
+	open, err := s.openInvitations(c, c.Param(0), invitees...)
+	if err == nil && len(open) == 0 {
 		return nil, web.NotFound()
 	}
-	return i, err
+	return open, err
 }
 
 func (s *Service) handleAcceptInvitation(c *edge.Call) error {
-	i, err := s.invitation(c, c.Param(0), c.Principal.UserID)
+	open, err := s.ownInvitations(c)
 	if err != nil {
 		return err
 	}
-	m := state.Membership{OrganizationID: i.OrganizationID, UserID: i.UserID, Role: i.Role, CreatedAt: c.Now.UnixMilli()}
+	i := &open[0]
+	m := state.Membership{OrganizationID: i.OrganizationID, UserID: c.Principal.UserID, Role: i.Role, CreatedAt: c.Now.UnixMilli()}
 	event := c.Event("member.added", m.OrganizationID, cluster.KindUser, m.UserID, "role", m.Role, "invited_by", i.By.UserID+i.By.KeyID)
 	ctx, cancel := c.Context()
 	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.AcceptInvitation{Membership: m, Audit: []state.AuditEvent{event}})
+	_, err = s.cluster.Propose(ctx, state.AcceptInvitation{Membership: m, ByAddress: i.Email != "", Audit: []state.AuditEvent{event}})
 	if cluster.RefusedWith(err, state.CodeForbidden) {
-		return web.NewProblem(http.StatusConflict, "conflict", "the sender of this invitation can no longer give the role; ask for a new invitation")
+		return web.NewProblem(http.StatusConflict, "conflict",
+			"the sender can no longer give the role, or the user has left the organization since; ask for a new invitation")
 	}
 	if err != nil {
 		return err
@@ -163,13 +260,22 @@ func (s *Service) handleAcceptInvitation(c *edge.Call) error {
 }
 
 func (s *Service) handleRefuseInvitation(c *edge.Call) error {
-	i, err := s.invitation(c, c.Param(0), c.Principal.UserID)
+	open, err := s.ownInvitations(c)
 	if err != nil {
 		return err
 	}
-	event := c.Event("invitation.refused", i.OrganizationID, cluster.KindUser, i.UserID, "role", i.Role)
-	event.IP, event.UserAgent = "", "" // otherwise a stranger could learn them by inviting the user
-	return s.endInvitation(c, i, event)
+	for _, i := range open {
+		// Otherwise a stranger could learn these things by inviting the user.
+		event := invitationEvent(c, "invitation.refused", &i)
+		event.IP, event.UserAgent = "", ""
+		if i.Email != "" {
+			event.ActorType, event.ActorID = cluster.KindAnonymous, ""
+		}
+		if err := s.endInvitation(c, &i, event); err != nil {
+			return err
+		}
+	}
+	return c.NoContent()
 }
 
 func (s *Service) handleWithdrawInvitation(c *edge.Call) error {
@@ -177,24 +283,39 @@ func (s *Service) handleWithdrawInvitation(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	i, err := s.invitation(c, a.org.ID, c.Param(1))
+	invitee, err := url.PathUnescape(c.Param(1))
+	if err != nil {
+		return web.NewProblem(http.StatusBadRequest, "invalid_path", "the address must be percent-encoded; write %25 for a percent sign")
+	}
+	if email, ok := web.NormalEmail(invitee); ok {
+		invitee = state.AddressID(email)
+	}
+	// Another node may just have made or replaced it.
+	if err := s.cluster.CatchUpToWrite(); err != nil {
+		return err
+	}
+	open, err := s.openInvitations(c, a.org.ID, invitee)
 	if err != nil {
 		return err
 	}
+	if len(open) == 0 {
+		return web.NotFound()
+	}
+	i := &open[0]
 	if err := mayGive(c, a, i.Role); err != nil {
 		return err
 	}
-	return s.endInvitation(c, i, c.Event("invitation.withdrawn", i.OrganizationID, cluster.KindUser, i.UserID, "role", i.Role))
+	if err := s.endInvitation(c, i, invitationEvent(c, "invitation.withdrawn", i)); err != nil {
+		return err
+	}
+	return c.NoContent()
 }
 
 func (s *Service) endInvitation(c *edge.Call, i *state.Invitation, event state.AuditEvent) error {
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err := s.cluster.Propose(ctx, state.EndInvitation{
-		OrganizationID: i.OrganizationID, UserID: i.UserID, Actor: Actor(c, opManageMembers), Audit: []state.AuditEvent{event},
+		OrganizationID: i.OrganizationID, UserID: i.Invitee(), Actor: Actor(c, opManageMembers), Audit: []state.AuditEvent{event},
 	})
-	if err != nil {
-		return err
-	}
-	return c.NoContent()
+	return err
 }

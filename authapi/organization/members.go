@@ -156,7 +156,26 @@ func (s *Service) writeMember(c *edge.Call, status int, m *state.Membership) err
 
 type addMemberRequest struct {
 	userRequest
-	Role string `json:"role"`
+	Email string `json:"email"` // in place of a user
+	Role  string `json:"role"`
+}
+
+// check returns the request's mistakes, and normalizes its address.
+func (r *addMemberRequest) check() (wrong []web.FieldError) {
+	email, valid := web.NormalEmail(r.Email)
+	switch {
+	case r.Email == "" && r.userRequest == (userRequest{}):
+		wrong = []web.FieldError{{Field: "username", Detail: "is required unless user_id or email is given"}}
+	case r.Email == "":
+		wrong = r.userRequest.check(nil)
+	case r.userRequest != (userRequest{}):
+		wrong = []web.FieldError{{Field: "email", Detail: "must not be given together with " + r.field()}}
+	case !valid:
+		wrong = []web.FieldError{{Field: "email", Detail: "must be an e-mail address"}}
+	default:
+		r.Email = email
+	}
+	return CheckRole(r.Role, wrong)
 }
 
 func (s *Service) handleAddMember(c *edge.Call) error {
@@ -171,7 +190,7 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	if err := mayGive(c, a, req.Role); err != nil {
 		return err
 	}
-	if err := web.InvalidFields(CheckRole(req.Role, req.check(nil))); err != nil {
+	if err := web.InvalidFields(req.check()); err != nil {
 		return err
 	}
 	once, err := s.idempotency.Begin(c)
@@ -179,15 +198,18 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
+	if req.Email != "" {
+		return s.inviteAddress(c, &once, a.org, req.Email, req.Role)
+	}
 	user, err := s.userOf(req.userRequest)
 	if err != nil {
 		return err
 	}
+	if s.cfg.Auth.Invitations {
+		return s.inviteUser(c, &once, user, a.org.ID, req.Role)
+	}
 	m := state.Membership{OrganizationID: a.org.ID, UserID: user.ID, Role: req.Role, CreatedAt: c.Now.UnixMilli()}
 	answer := newMemberBody(&m, user.Username)
-	if s.cfg.Auth.Invitations {
-		return s.invite(c, &once, &m, answer)
-	}
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err

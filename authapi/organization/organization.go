@@ -54,6 +54,7 @@ type KeyUsage func(ids ...string) ([]state.KeyUsage, error)
 type Config struct {
 	State       cluster.State
 	Cluster     *cluster.Client
+	Limits      policy.Limits
 	Credentials *credential.Store
 	Settings    policy.InForce
 	Idempotency *idempotency.Store
@@ -104,7 +105,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleUpdateMember, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleRemoveMember, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/invitations", Handle: s.handleListInvitations, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: edge.PageQuery},
-		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/invitations/{user_id}", Handle: s.handleWithdrawInvitation, Layer: edge.LayerManaging, Auth: edge.AuthAny},
+		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/invitations/{user_id}", Handle: s.handleWithdrawInvitation, EndsInText: true, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/auth/me/invitations", Handle: s.handleOwnInvitations, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "POST", Pattern: "/api/v1/auth/me/invitations/{id}/accept", Handle: s.handleAcceptInvitation, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "DELETE", Pattern: "/api/v1/auth/me/invitations/{id}", Handle: s.handleRefuseInvitation, Layer: edge.LayerManaging, Auth: edge.AuthJWT},

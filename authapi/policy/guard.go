@@ -37,7 +37,7 @@ func perHour(limit int64) limiter.Rule {
 
 // guardRules has the guards of passwords first. They all count by address, so an attacker cannot lock an owner out from
 // elsewhere. The guard of second factors counts all addresses together, because a code has only six digits.
-// The last two limit mail: see mail.go.
+// The last three limit mail: see mail.go.
 var guardRules = [...]guard{
 	{policy: "sign_in_minute", rule: perMinute(10), byAccount: true, byAddress: true},
 	{policy: "sign_in_hour", rule: perHour(60), byAccount: true, byAddress: true},
@@ -47,14 +47,16 @@ var guardRules = [...]guard{
 	{policy: "sign_in_code", rule: perHour(10), byAccount: true},
 	{policy: "sign_in_mail_recipient", rule: perHour(5), byAccount: true},
 	{policy: "sign_in_mail_address", rule: perHour(30), byAddress: true},
+	{policy: "sign_in_invitations", rule: limiter.Rule{Limit: invitationsPerDay, Window: 86400, Algorithm: limiter.SlidingWindow}, byAccount: true},
 }
 
 // Positions in guardRules.
 const (
 	guardCharges       = len(guardRules)
-	passwordGuards     = guardCharges - 3 // how many are for passwords; the guard of second factors follows them
-	mailRecipientGuard = guardCharges - 2
-	mailAddressGuard   = guardCharges - 1
+	passwordGuards     = guardCharges - 4 // how many are for passwords; the guard of second factors follows them
+	mailRecipientGuard = guardCharges - 3
+	mailAddressGuard   = guardCharges - 2
+	invitationGuard    = guardCharges - 1
 )
 
 // OfSignIn reports whether a policy with this name limits sign-ins. If such a policy's counts are lost, they begin again, so that

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 
 	"sluice/limiter"
@@ -17,6 +18,16 @@ func (set *Set) MailAttempt(limits Limits, from netip.Addr, kind, recipient stri
 	if recipient != "" {
 		a.add(mailRecipientGuard, []byte(kind+"\x00"+recipient))
 	}
+	return a
+}
+
+// invitationsPerDay is how many invitations by address an account may send.
+const invitationsPerDay = 50
+
+// InvitationAttempt returns an invitation by address from a user, or from a key that descends from that user. It is for [Set.AdmitMail].
+func InvitationAttempt(limits Limits, userID string) *Attempt {
+	a := &Attempt{limits: limits}
+	a.add(invitationGuard, []byte(userID))
 	return a
 }
 
@@ -39,8 +50,11 @@ func (set *Set) AdmitMail(a *Attempt) error {
 		}
 	}
 	why := "too many mails were requested from this network address"
-	if verdicts[0].Outcome != limiter.Refused {
+	switch a.Refused[0].Policy {
+	case guardRules[mailRecipientGuard].policy:
 		why = "too many mails were sent to this recipient"
+	case guardRules[invitationGuard].policy:
+		why = fmt.Sprintf("an account and its keys may send %d invitations by address a day", invitationsPerDay)
 	}
 	return limitExceeded(a.Refused[0].Policy, cmp.Or(troubleOf(verdicts), why)+"; retry_after says when to retry", seconds)
 }

@@ -36,7 +36,7 @@ const (
 	Org            Kind = 'o' // o<org> -> Organization
 	Member         Kind = 'r' // r<org> 0 <user> -> Membership
 	UserMember     Kind = 'R' // R<user> 0 <org>
-	Invitation     Kind = 'V' // V<org> 0 <user> -> Invitation. From level 3 on
+	Invitation     Kind = 'V' // V<org> 0 <user> -> Invitation. From level 3 on; <user> may be a state.AddressID from level 10 on
 	UserInvitation Kind = 'U' // U<user> 0 <org>
 	InvitationEnd  Kind = 'E' // E<time><org> 0 <user>; time is the record's ExpiresAt
 	APIKey         Kind = 'k' // k<key> -> APIKey, LastUsedAt left 0

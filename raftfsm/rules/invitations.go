@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"slices"
 	"strings"
 
 	"sluice/raftfsm/batch"
@@ -21,32 +22,39 @@ func invite(b *batch.Batch, c state.Invite) state.Result {
 		return result
 	}
 	i := c.Invitation
-	if !batch.ValidID(i.OrganizationID) || !batch.ValidID(i.UserID) || !validRole(i.Role) {
+	invitee, byAddress := i.Invitee(), i.Email != ""
+	if !batch.ValidID(i.OrganizationID) || !batch.ValidID(invitee) || !validRole(i.Role) {
 		return batch.Refuse(state.CodeInvalid)
 	}
-	org, old := liveOrg(b, i.OrganizationID), openInvitation(b, i.OrganizationID, i.UserID)
+	if byAddress {
+		if i.UserID != "" || !validName(i.Email) {
+			return batch.Refuse(state.CodeInvalid)
+		}
+		i.CreatedAt = b.At.Time // it is compared with tombstones, which have the log's time
+	}
+	org, old := liveOrg(b, i.OrganizationID), openInvitation(b, i.OrganizationID, invitee)
 	switch {
 	case org == nil:
 		return batch.Refuse(state.CodeNotFound)
 	case !mayInvite(b, i.By, &i), old != nil && !mayInvite(b, i.By, old):
 		return batch.Refuse(state.CodeForbidden)
-	case activeUser(b, i.UserID) == nil:
+	case !byAddress && activeUser(b, i.UserID) == nil:
 		return batch.Refuse(state.CodeNotFound)
-	case membership(b, org.ID, i.UserID) != nil:
+	case !byAddress && membership(b, org.ID, i.UserID) != nil:
 		return batch.Refuse(state.CodeAlreadyMember)
 	case org.Personal && i.Role == state.RoleOwner:
 		return batch.Refuse(state.CodePersonalOrganization)
 	}
 	pruneInvitations(b, invitationStep)
-	dropInvitation(b, org.ID, i.UserID)
+	dropInvitation(b, org.ID, invitee)
 	if isFull(b, org.ID) || !makeRoomToInvite(b, org.ID) {
 		return batch.Refuse(state.CodeMembershipLimit)
 	}
 	if sender := senderOf(b, &i); sender != nil {
 		i.PasswordVersion = sender.PasswordVersion
 	}
-	b.Store(record.Invitation.Pair(org.ID, i.UserID), i)
-	b.Put(record.UserInvitation.Pair(i.UserID, org.ID), nil)
+	b.Store(record.Invitation.Pair(org.ID, invitee), i)
+	b.Put(record.UserInvitation.Pair(invitee, org.ID), nil)
 	b.Put(invitationEnd(&i), nil)
 	batch.Audit(b, c.Audit)
 	batch.RememberAnswer(b, c.Idempotency)
@@ -54,14 +62,38 @@ func invite(b *batch.Batch, c state.Invite) state.Result {
 }
 
 func acceptInvitation(b *batch.Batch, c state.AcceptInvitation) state.Result {
-	i := openInvitation(b, c.Membership.OrganizationID, c.Membership.UserID)
+	org, user := c.Membership.OrganizationID, c.Membership.UserID
+	invitees := inviteesOf(b, user)
+	invitee := user
+	if c.ByAddress {
+		if len(invitees) < 2 {
+			return batch.Refuse(state.CodeNotFound)
+		}
+		invitee = invitees[1]
+	}
+	i := openInvitation(b, org, invitee)
 	switch {
 	case i == nil:
 		return batch.Refuse(state.CodeNotFound)
 	case i.Role != c.Membership.Role:
 		return batch.Refuse(state.CodeConflict)
+	// Adding or removing a member cannot end the invitation for that user's address: the organization would learn whose address it is.
+	case c.ByAddress && endingOf(b, record.Member.Pair(org, user)).At > i.CreatedAt:
+		return batch.Refuse(state.CodeForbidden)
+	}
+	for _, id := range invitees {
+		dropInvitation(b, org, id)
 	}
 	return addMember(b, state.AddMember{Membership: c.Membership, Actor: i.By, Audit: c.Audit})
+}
+
+// inviteesOf returns [state.User.Invitees], or nil for an unknown user.
+func inviteesOf(b *batch.Batch, id string) []string {
+	user := batch.Load[state.User](b, record.User.Key(id))
+	if user == nil {
+		return nil
+	}
+	return user.Invitees()
 }
 
 func endInvitation(b *batch.Batch, c state.EndInvitation) state.Result {
@@ -69,10 +101,10 @@ func endInvitation(b *batch.Batch, c state.EndInvitation) state.Result {
 	switch {
 	case i == nil:
 		return batch.Refuse(state.CodeNotFound)
-	case c.Actor.UserID != i.UserID && !mayInvite(b, c.Actor, i):
+	case !slices.Contains(inviteesOf(b, c.Actor.UserID), c.UserID) && !mayInvite(b, c.Actor, i):
 		return batch.Refuse(state.CodeForbidden)
 	}
-	dropInvitation(b, i.OrganizationID, i.UserID)
+	dropInvitation(b, i.OrganizationID, c.UserID)
 	batch.Audit(b, c.Audit)
 	return state.Result{}
 }
@@ -124,7 +156,7 @@ func endInvitationsOfKey(b *batch.Batch, key *state.APIKey) {
 func dropInvitations(b *batch.Batch, org string, match func(*state.Invitation) bool) (count int) {
 	for _, r := range invitationsTo(b, org) {
 		if i := batch.Load[state.Invitation](b, r.Key); i != nil && match(i) {
-			dropInvitation(b, org, i.UserID)
+			dropInvitation(b, org, i.Invitee())
 			count++
 		}
 	}
@@ -132,7 +164,7 @@ func dropInvitations(b *batch.Batch, org string, match func(*state.Invitation) b
 }
 
 func invitationEnd(i *state.Invitation) []byte {
-	return record.InvitationEnd.Timed(i.ExpiresAt, i.OrganizationID+"\x00"+i.UserID)
+	return record.InvitationEnd.Timed(i.ExpiresAt, i.OrganizationID+"\x00"+i.Invitee())
 }
 
 // dropInvitation removes an invitation with its index entries, if it exists.

@@ -1,6 +1,7 @@
 package accountcli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -29,7 +30,7 @@ type invitation struct {
 }
 
 func writeInvitation(w io.Writer, i *invitation) error {
-	_, err := fmt.Fprintf(w, "%s invites %s as %s until %s: %s\n", i.OrganizationID, i.Username, i.Role, i.ExpiresAt, i.OrganizationName)
+	_, err := fmt.Fprintf(w, "%s invites %s as %s until %s: %s\n", i.OrganizationID, cmp.Or(i.Username, i.Email), i.Role, i.ExpiresAt, i.OrganizationName)
 	return err
 }
 
@@ -116,9 +117,12 @@ type invitationWithdrawCommand struct {
 // Run withdraws the invitation.
 func (c *invitationWithdrawCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
-		user, err := c.find(ctx, at, publicListInvitations)
-		if err != nil {
-			return err
+		user := c.User
+		if !isAddress(user) { // an invited address may have no account
+			var err error
+			if user, err = c.find(ctx, at, publicListInvitations); err != nil {
+				return err
+			}
 		}
 		to := at.Choose(publicWithdrawInvitation.For(at.org).For(user), adminapi.WithdrawInvitation.Endpoint.For(at.org).For(user))
 		return at.remove(ctx, to, c.Note, user, ": invitation withdrawn")

@@ -17,7 +17,7 @@ import (
 // MemberCommand is `sluice member`.
 type MemberCommand struct {
 	List    memberListCommand   `cmd:"" help:"List an organization's members."`
-	Add     memberAddCommand    `cmd:"" help:"Add a user to an organization. With auth.invitations, members can only invite the user."`
+	Add     memberAddCommand    `cmd:"" help:"Add a user to an organization. With auth.invitations, or with an e-mail address, members can only invite the user."`
 	SetRole memberRoleCommand   `cmd:"" help:"Give a member another role."`
 	Remove  memberRemoveCommand `cmd:"" help:"Remove a member from an organization, or leave it."`
 }
@@ -33,6 +33,10 @@ func writeMember(w io.Writer, m *member) error {
 	if m.Status == "invited" {
 		role = "invited as " + role
 	}
+	if m.UserID == "" { // invited by address
+		_, err := fmt.Fprintln(w, role)
+		return err
+	}
 	_, err := fmt.Fprintf(w, "%s %s: %s\n", m.UserID, m.Username, role)
 	return err
 }
@@ -45,6 +49,9 @@ type memberArguments struct {
 
 // userID matches a whole id. A user name may also begin with usr_.
 var userID = regexp.MustCompile(`^usr_[0-9a-z]{26}$`)
+
+// isAddress reports whether a text can only be an e-mail address, because ids and user names have no "@".
+func isAddress(user string) bool { return strings.Contains(user, "@") }
 
 // find returns the user's id. For a member, it looks a name up in the organization's list of members or of invitations.
 func (a memberArguments) find(ctx context.Context, at call, list adminapi.Endpoint) (id string, err error) {
@@ -105,7 +112,11 @@ type memberAddCommand struct {
 func (c *memberAddCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		to := at.Choose(publicAddMember.For(at.org), adminapi.AddOrgMember.Endpoint.For(at.org))
-		return change(ctx, at, to, map[string]string{at.userField(c.User): c.User, "role": c.Role}, c.Note, writeMember)
+		field := at.userField(c.User)
+		if at.Public && isAddress(c.User) {
+			field = "email"
+		}
+		return change(ctx, at, to, map[string]string{field: c.User, "role": c.Role}, c.Note, writeMember)
 	})
 }
 

@@ -1,0 +1,114 @@
+package organization
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"sluice/authapi/edge"
+	"sluice/authapi/edge/idempotency"
+	"sluice/authapi/internal/mailing"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// An invitation by address waits for whichever user has verified that address. Sending one reads no account of the recipient, so
+// neither the response nor its time shows whether there is one. The mail has no code: the verified address is the proof.
+
+// inviteAddress finishes handleAddMember for a normalized address.
+func (s *Service) inviteAddress(c *edge.Call, once *idempotency.Once, org *state.Organization, email, role string) error {
+	if s.state.Level() < state.Level10 {
+		return web.Invalid("email", "cannot be used until every node has the new version; send username instead")
+	}
+	refund, err := s.admitSender(c)
+	if err != nil {
+		return err
+	}
+	res, answer, err := s.invite(c, once, state.Invitation{OrganizationID: org.ID, Email: email, Role: role}, "")
+	if err != nil || res.Replay != nil {
+		refund()
+	} else {
+		s.mailInvitation(c, org, email, role)
+	}
+	if err != nil {
+		return err
+	}
+	return once.Answer(res, http.StatusCreated, answer)
+}
+
+// admitSender checks the account that answers for the caller, and spends one of its invitations for the day. An operator's key has no
+// such account, and is exempt.
+func (s *Service) admitSender(c *edge.Call) (refund func(), err error) {
+	// Another node may just have verified the address.
+	if err := s.cluster.CatchUpToWrite(); err != nil {
+		return nil, err
+	}
+	sender, err := s.accountBehind(c)
+	switch {
+	case err != nil:
+		return nil, err
+	case sender == nil:
+		return func() {}, nil
+	case !sender.EmailVerified && c.Principal.KeyID != "":
+		return nil, web.NewProblem(http.StatusForbidden, "email_unverified", "the user who created this key has no verified e-mail address, so the key cannot invite by address")
+	case !sender.EmailVerified:
+		return nil, web.NewProblem(http.StatusForbidden, "email_unverified", "verify your own e-mail address before you invite by address")
+	}
+	attempt := policy.InvitationAttempt(s.cfg.Limits, sender.ID)
+	return attempt.Refund, c.GuardInvitation(attempt, sender)
+}
+
+// accountBehind returns the signed-in user, or the user from whom the caller's key descends. It returns nil for an operator's key.
+func (s *Service) accountBehind(c *edge.Call) (*state.User, error) {
+	id := c.Principal.UserID
+	if c.Principal.KeyID != "" {
+		var failed error
+		id = state.LineageOf(c.Principal.KeyID, func(id string) *state.User {
+			user, err := s.state.User(id)
+			failed = errors.Join(failed, err)
+			return user
+		}, func(id string) *state.APIKey {
+			key, err := s.state.Key(id)
+			failed = errors.Join(failed, err)
+			return key
+		}).UserID
+		if failed != nil || id == "" {
+			return nil, failed
+		}
+	}
+	user, err := s.state.User(id)
+	if err == nil && user == nil {
+		return nil, web.NoCredential()
+	}
+	return user, err
+}
+
+const invitationText = `You are invited to join the organization %s at %s, with the role %s.
+
+To accept, open this link, and sign in or sign up with this e-mail address:
+
+%s
+
+The invitation is valid until %s. The sender has chosen the organization's name.
+If you did not expect this invitation, ignore it. Nothing happens unless you accept.
+`
+
+// mailInvitation tells the recipient, if mail is in force. The invitation stands even if a limit withholds the mail. Otherwise a
+// stranger could use up a recipient's limit, and so keep everybody from inviting that person.
+func (s *Service) mailInvitation(c *edge.Call, org *state.Organization, email, role string) {
+	post := s.cfg.Mail
+	if !post.InForce() {
+		return
+	}
+	m := post.New(c, mailing.Invitation, mailing.Recipient{Address: email, OrganizationID: org.ID})
+	if err := m.Admit(); err != nil {
+		if errors.Is(err, state.ErrUnavailable) { // the audit log has the other reasons
+			s.log.Warn("an invitation was not mailed", "error", err, "organization", org.ID, "request_id", c.RequestID)
+		}
+		return
+	}
+	until := time.UnixMilli(invitationEnd(c)).UTC().Format("2 January 2006, 15:04 UTC")
+	m.Send("You are invited at "+post.Site(), fmt.Sprintf(invitationText, mailing.Quote(org.Name), post.Site(), role, post.Link(mailing.Invitation, ""), until))
+}
