@@ -127,7 +127,9 @@ func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 	// The caller has chosen which of these fields there are.
 	chosen := map[string][]string{
 		"EffectiveLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
+		"Registration":   {"csrf_token"},
 
+		"Tokens":    {"csrf_token"},
 		"RateLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
 		"UsageRow":  {"day", "hour", "organization", "owner", "key", "user", "environment", "route", "tag", "organization_id", "key_id", "user_id", "units", "unstated", "unstated_units"},
 	}

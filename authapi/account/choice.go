@@ -15,6 +15,15 @@ func NotAMember() *web.Problem {
 	return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the user is not a member of this organization; name one of the user's organizations in organization_id")
 }
 
+// membershipEnded returns the 401 for a session whose organization is no longer the user's. It names an organization with which the
+// session can go on, because the client has no valid access token with which to list them.
+func membershipEnded(user *state.User) *web.Problem {
+	p := web.NewProblem(http.StatusUnauthorized, "membership_ended",
+		"the user is no longer a member of the session's organization; refresh with another organization_id, or sign in again")
+	p.PersonalOrganizationID = user.PersonalOrg
+	return p
+}
+
 // CheckChoice refuses an organization_id that no user could choose. "" means that the request has none.
 func (s *Service) CheckChoice(organizationID string) error {
 	switch {
@@ -36,6 +45,7 @@ func (s *Service) SessionFor(c *edge.Call, user *state.User, organizationID stri
 	if err := s.CheckChoice(organizationID); err != nil {
 		return state.Session{}, nil, err
 	}
+	role := state.RoleOwner // of the personal organization
 	if organizationID != "" {
 		member, err := cluster.Found(s.cluster, func() (*state.Membership, error) { return s.state.Membership(organizationID, user.ID) })
 		if err != nil {
@@ -44,8 +54,9 @@ func (s *Service) SessionFor(c *edge.Call, user *state.User, organizationID stri
 		if member == nil {
 			return state.Session{}, nil, NotAMember()
 		}
+		role = member.Role
 	}
-	session, pair, err := s.NewSession(c, user.ID, cmp.Or(organizationID, user.PersonalOrg))
+	session, pair, err := s.newSession(c, user.ID, cmp.Or(organizationID, user.PersonalOrg), role)
 	session.OrganizationID = organizationID
 	return session, pair, err
 }
@@ -96,5 +107,13 @@ func (s *Service) renewedToken(c *edge.Call, user *state.User, sessionID, chosen
 		return "", 0, SessionEnded()
 	}
 	organizationID := cmp.Or(chosen, session.OrganizationID, user.PersonalOrg)
-	return s.credentials.Tokens().IssueUntil(user.ID, sessionID, organizationID, c.Now, s.cfg.Auth.SessionDeadline(session.CreatedAt))
+	member, err := s.state.Membership(organizationID, user.ID)
+	if err != nil {
+		return "", 0, err
+	}
+	role := "" // the refresh token is spent, so a member who was removed just now must still get its successor
+	if member != nil {
+		role = member.Role
+	}
+	return s.credentials.Tokens().IssueUntil(user.ID, sessionID, organizationID, role, c.Now, s.cfg.Auth.SessionDeadline(session.CreatedAt))
 }

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/golang-jwt/jwt/v5"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/limiter"
@@ -65,7 +67,14 @@ func TestChoice_Refresh(t *testing.T) {
 	}
 	e.Want(e.Send("DELETE", apitest.OrganizationsPath+team+"/members/"+p.ID, owner.Token, nil), 204, "")
 	e.Want(e.Send("GET", "/api/v1/auth/verify", token, nil), 401, "invalid_credential")
-	e.Want(renew(refresh, ""), 404, "not_found")
+	gone := renew(refresh, "")
+	e.Want(gone, 401, "membership_ended")
+	apitest.WantFields(t, gone.Object(t), object{"personal_organization_id": p.Org})
+	e.Want(renew(refresh, team), 404, "not_found")
+	deleted := e.Team(p)
+	_, refresh = e.SpeaksFor(renew(refresh, deleted), deleted)
+	e.Want(e.Send("DELETE", apitest.OrganizationsPath+deleted, p.Token, nil), 204, "")
+	e.Want(renew(refresh, ""), 401, "membership_ended")
 	_, refresh = e.SpeaksFor(renew(refresh, p.Org), p.Org)
 	e.SpeaksFor(renew(refresh, ""), p.Org)
 	e.Want(e.Send("GET", "/api/v1/auth/verify", token, nil), 401, "invalid_credential")
@@ -99,4 +108,49 @@ func TestChoice_ProvidersAndCookies(t *testing.T) {
 	a := b.Post("/api/v1/auth/exchange", "", object{"code": code}, "X-Session-Mode", "cookie")
 	cookieFor(a, team)
 	cookieFor(b.Post("/api/v1/auth/refresh", "", object{"organization_id": other}, "X-Session-Mode", "cookie", "X-CSRF-Token", a.Object(t)["csrf_token"].(string)), other)
+}
+
+func TestChoice_TheRoleGoesWithTheOrganization(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Identity.Role = "X-Auth-Role" })
+	owner, p := e.Register(), e.Register()
+	team := e.Team(owner)
+	e.Join(p, team, state.RoleViewer)
+	service := apitest.SecretOf(e.CreateKey(owner.Token, team, "tokens:introspect"))
+	want := func(token, claim, present string) {
+		t.Helper()
+		claims := jwt.MapClaims{}
+		if _, _, err := jwt.NewParser().ParseUnverified(token, claims); err != nil || claims["role"] != claim {
+			t.Errorf("the token's role is %v, want %s (%v)", claims["role"], claim, err)
+		}
+		if got := e.VerifyBearer(token).Header.Get("X-Auth-Role"); got != present {
+			t.Errorf("X-Auth-Role = %q, want %s", got, present)
+		}
+		apitest.WantFields(t, e.Send("GET", "/api/v1/auth/me", token, nil).Object(t)["auth"], object{"role": present})
+		if claims["org"] == team {
+			apitest.WantFields(t, e.VerifyKey(service, object{"credential": token}), object{"role": present})
+		}
+	}
+	want(p.Token, "owner", "owner")
+	want(e.Login(p)["token"].(string), "owner", "owner")
+	token, refresh := e.SpeaksFor(e.LoginFor(p, team), team)
+	want(token, "viewer", "viewer")
+	for _, role := range []string{"admin", "member", "viewer"} {
+		e.Want(e.Send("PATCH", apitest.OrganizationsPath+team+"/members/"+p.ID, owner.Token, object{"role": role}), 200, "")
+		want(token, "viewer", role) // Sluice does not go by the token's copy
+		var renewed string
+		renewed, refresh = e.SpeaksFor(e.Refresh(refresh), team)
+		want(renewed, role, role)
+	}
+
+	apitest.WantFields(t, e.VerifyKey(service, object{"credential": service}), object{"role": nil})
+	for _, a := range []apitest.Answer{e.Verify(), e.VerifyBearer(service)} {
+		if got := a.Header.Values("X-Auth-Role"); !slices.Equal(got, []string{""}) {
+			t.Errorf("X-Auth-Role without a user = %q, want it empty", got)
+		}
+	}
+	off := apitest.StartAccounts(t, nil)
+	if got := off.VerifyBearer(off.Register().Token).Header.Values("X-Auth-Role"); got != nil {
+		t.Errorf("X-Auth-Role is sent by default: %q", got)
+	}
 }

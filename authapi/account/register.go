@@ -1,11 +1,14 @@
 package account
 
 import (
+	"errors"
 	"net/http"
+	"time"
 
 	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/organization"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -41,9 +44,14 @@ type registerRequest struct {
 	Password string `json:"password"`
 }
 
-type registerResponse struct {
+// newAccount is the part of a registration's response that has no secret.
+type newAccount struct {
 	User         *userBody          `json:"user"`
 	Organization *organization.Body `json:"organization"`
+}
+
+type registerResponse struct {
+	newAccount
 	TokensBody
 }
 
@@ -67,6 +75,10 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err := s.MayUsePasswords(); err != nil {
 		return err
 	}
+	cookies, err := c.Browser().WantsCookies()
+	if err != nil {
+		return err
+	}
 	var req registerRequest
 	if err := c.Decode(&req); err != nil {
 		return err
@@ -83,9 +95,6 @@ func (s *Service) handleRegister(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
-	if once.Active && c.Console().Calls() { // a repeated answer would hold the tokens
-		return web.NewProblem(http.StatusBadRequest, "invalid_request", "a registration in the console takes no Idempotency-Key")
-	}
 	holder, err := s.state.UserByName(username)
 	if err != nil {
 		return err
@@ -113,7 +122,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	answer := registerResponse{User: newUserBody(&user), Organization: organization.NewBody(&org, state.RoleOwner), TokensBody: *pair}
+	answer := registerResponse{newAccount{newUserBody(&user), organization.NewBody(&org, state.RoleOwner)}, *pair}
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return err
@@ -131,10 +140,41 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	if c.Console().Calls() {
-		return s.writeCookies(c, http.StatusCreated, pair, session.ID)
+	if !cookies {
+		return once.Answer(res, http.StatusCreated, answer)
 	}
-	return once.Answer(res, http.StatusCreated, answer)
+	if res.Replay != nil {
+		if answer, err = s.firstRegistration(&once, res.Replay); err != nil {
+			return err
+		}
+	}
+	body, err := setCookies(c, &answer.TokensBody, answer.Session)
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusCreated, struct {
+		newAccount
+		cookieBody
+	}{answer.newAccount, body})
+}
+
+// firstRegistration returns the stored response of a registration that is repeated, with the fields that its JSON leaves out.
+func (s *Service) firstRegistration(once *idempotency.Once, stored *state.Idempotency) (first registerResponse, err error) {
+	if err := once.Replay(stored, &first); err != nil {
+		return first, err
+	}
+	keys, err := s.credentials.Secrets()
+	if err != nil {
+		return first, err
+	}
+	refresh, ok := keys.Parse(first.RefreshToken)
+	if !ok {
+		return first, errRefreshToken()
+	}
+	expires, err1 := time.Parse(time.RFC3339, first.ExpiresAt)
+	refreshExpires, err2 := time.Parse(time.RFC3339, first.RefreshExpiresAt)
+	first.Session, first.expires, first.refreshExpires = refresh.SessionID(), expires.UnixMilli(), refreshExpires.UnixMilli()
+	return first, errors.Join(err1, err2)
 }
 
 // checkTaken refuses early what the state machine would refuse in the end.
@@ -171,8 +211,13 @@ func CheckNames(name, address string) (username, email string, wrong []web.Field
 	return username, email, wrong
 }
 
-// NewSession returns a new session of a user with its tokens. They are not valid until the caller has proposed the session.
-func (s *Service) NewSession(c *edge.Call, userID, organizationID string) (state.Session, *TokensBody, error) {
+// NewSession returns a new session in a user's personal organization, with its tokens. They are not valid until the caller has proposed
+// the session.
+func (s *Service) NewSession(c *edge.Call, userID, personalOrg string) (state.Session, *TokensBody, error) {
+	return s.newSession(c, userID, personalOrg, state.RoleOwner)
+}
+
+func (s *Service) newSession(c *edge.Call, userID, organizationID, role string) (state.Session, *TokensBody, error) {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return state.Session{}, nil, err
@@ -187,7 +232,7 @@ func (s *Service) NewSession(c *edge.Call, userID, organizationID string) (state
 		return session, nil, err
 	}
 	session.RefreshHash = refresh.Hash()
-	token, expires, err := s.credentials.Tokens().IssueUntil(userID, session.ID, organizationID, c.Now, s.cfg.Auth.SessionDeadline(at))
+	token, expires, err := s.credentials.Tokens().IssueUntil(userID, session.ID, organizationID, role, c.Now, s.cfg.Auth.SessionDeadline(at))
 	if err != nil {
 		return session, nil, err
 	}

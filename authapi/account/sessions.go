@@ -73,7 +73,7 @@ func (s *Service) handleRefresh(c *edge.Call) error {
 		return errRefreshToken().Because(cluster.WhyRefreshInvalid)
 	}
 	if fromCookie {
-		if err := c.Browser().CheckCSRF(presented.SessionID()); err != nil {
+		if err := c.Browser().CheckRefresh(presented.SessionID()); err != nil {
 			return err
 		}
 	}
@@ -127,6 +127,9 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 	}
 	res, err := s.cluster.Propose(ctx, cmd)
 	if cluster.RefusedWith(err, state.CodeNotFound) {
+		if chosen == "" {
+			return nil, membershipEnded(user)
+		}
 		return nil, NotAMember()
 	}
 	if cluster.RefusedWith(err, state.CodeSessionEnded) {
@@ -379,6 +382,7 @@ type authBody struct {
 	Method         credential.Method `json:"method"`
 	Scopes         []string          `json:"scopes"`
 	OrganizationID *string           `json:"organization_id"`
+	Role           *string           `json:"role"`
 	KeyID          *string           `json:"key_id"`
 	Environment    *string           `json:"environment"`
 	ExpiresAt      *string           `json:"expires_at"`
@@ -388,7 +392,7 @@ func (s *Service) handleMe(c *edge.Call) error {
 	p := c.Principal
 	me := meResponse{Auth: authBody{
 		Method: p.Method, Scopes: p.Scopes, OrganizationID: web.TextOrNull(p.OrganizationID), KeyID: web.TextOrNull(p.KeyID), ExpiresAt: web.TimeOrNull(p.ExpiresAt),
-		Environment: web.TextOrNull(p.Environment),
+		Environment: web.TextOrNull(p.Environment), Role: web.TextOrNull(c.Credential.Role),
 	}}
 	if me.Auth.Scopes == nil {
 		me.Auth.Scopes = []string{}

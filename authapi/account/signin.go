@@ -234,15 +234,17 @@ func (s *Service) WritePair(c *edge.Call, pair *TokensBody, sessionID string, co
 	if !cookies {
 		return c.WriteJSON(http.StatusOK, pair)
 	}
-	return s.writeCookies(c, http.StatusOK, pair, sessionID)
-}
-
-func (s *Service) writeCookies(c *edge.Call, status int, pair *TokensBody, sessionID string) error {
-	csrf, err := c.Browser().SetSession(sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
+	body, err := setCookies(c, pair, sessionID)
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(status, cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf})
+	return c.WriteJSON(http.StatusOK, body)
+}
+
+// setCookies puts the tokens into cookies, and returns what the response has in their place.
+func setCookies(c *edge.Call, pair *TokensBody, sessionID string) (cookieBody, error) {
+	csrf, err := c.Browser().SetSession(sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
+	return cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf}, err
 }
 
 // reauthenticationAge is how long a sign-in can stand in for a password. It is long enough to read a confirmation, and too

@@ -67,3 +67,39 @@ func TestSessions_TheLongestIdleMakesRoom(t *testing.T) {
 		e.Want(e.Refresh(ends), 401, "session_ended")
 	}
 }
+
+func TestRevoking_WorksWhileAnotherSessionUsesUpTheLimit(t *testing.T) {
+	t.Parallel()
+	const limit = 8
+	e := apitest.StartOAuth(t, func(c *authapi.Config) { c.Limit.User = apitest.Rule(limit) })
+	p, colleague := e.Register(), e.Register()
+	team := e.Team(p)
+	e.Join(colleague, team, "admin")
+	key, stolen, third := e.CreateKey(p.Token, p.Org, "events:read"), e.Login(p)["token"].(string), e.Login(p)["token"].(string)
+	for range limit {
+		e.VerifyBearer(stolen)
+		e.Want(e.Send("DELETE", "/api/v1/auth/sessions/ses_none", stolen, nil), 404, "not_found")
+	}
+	e.Want(e.Send("DELETE", "/api/v1/auth/sessions/"+p.Session, stolen, nil), 429, "")
+	e.Want(e.Send("GET", "/api/v1/auth/me", p.Token, nil), 429, "")
+
+	e.Want(e.Send("POST", logoutPath, third, nil), 204, "")
+	e.Want(e.Send("DELETE", apitest.PathOf(key), p.Token, nil), 204, "")
+	e.Want(e.Send("DELETE", apitest.OrganizationsPath+team+"/members/"+colleague.ID, p.Token, nil), 204, "")
+	e.Want(e.Send("DELETE", "/api/v1/auth/identities/google", p.Token, nil), 404, "not_found")
+	e.Want(e.Send("POST", "/api/v1/auth/password", p.Token, object{"current_password": "mistyped", "new_password": "nine lamps by the tide"}), 401, "invalid_credentials")
+	e.Want(e.Send("POST", logoutPath+"-all", p.Token, nil), 204, "")
+	e.Want(e.VerifyBearer(stolen), 401, "invalid_credential")
+}
+
+func TestSignedOutPage_LeavesTheLimitToRegistration(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartForPages(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(2) })
+	for range 5 {
+		e.Want(e.Do("GET", "/api/v1/auth/me", ""), 401, "authentication_required")
+		e.Want(e.Do("POST", "/api/v1/auth/refresh", "", "X-Session-Mode", "cookie"), 401, "invalid_refresh_token")
+	}
+	e.Register()
+	e.Want(e.Send("GET", "/api/v1/auth/me", "a.guessed.token", nil), 401, "invalid_credential")
+	e.Want(e.Send("GET", "/api/v1/auth/me", "a.guessed.token", nil), 429, "")
+}

@@ -67,6 +67,7 @@ type accessClaims struct {
 	ID             string           `json:"jti"`
 	SessionID      string           `json:"sid,omitempty"`
 	OrganizationID string           `json:"org,omitempty"`
+	Role           string           `json:"role,omitempty"`        // for services that verify the token themselves; Sluice reads the membership
 	ClientID       string           `json:"client_id,omitempty"`   // missing in tokens of older versions
 	Scope          string           `json:"scope,omitempty"`       // of a key's token
 	Environment    string           `json:"environment,omitempty"` // of a key's token, for services that verify it themselves
@@ -131,12 +132,12 @@ func newTokens(cfg Config) *Tokens {
 // Issue returns a new access token. expiresAt is in Unix milliseconds, rounded down to a second. The error is
 // state.ErrUnavailable if the cluster has no signing key yet.
 func (t *Tokens) Issue(userID, sessionID, organizationID string, now time.Time) (token string, expiresAt int64, err error) {
-	return t.IssueUntil(userID, sessionID, organizationID, now, Never)
+	return t.IssueUntil(userID, sessionID, organizationID, "", now, Never)
 }
 
 // IssueUntil is Issue for a session that ends at deadline, in Unix milliseconds. The token expires by then, because other services
-// check only its claims.
-func (t *Tokens) IssueUntil(userID, sessionID, organizationID string, now time.Time, deadline int64) (token string, expiresAt int64, err error) {
+// check only its claims. role is the user's role in the organization.
+func (t *Tokens) IssueUntil(userID, sessionID, organizationID, role string, now time.Time, deadline int64) (token string, expiresAt int64, err error) {
 	ring, err := t.current()
 	if err != nil {
 		return "", 0, err
@@ -148,7 +149,7 @@ func (t *Tokens) IssueUntil(userID, sessionID, organizationID string, now time.T
 	issued, expires := now.Unix(), min(now.Unix()+int64(t.ttl/time.Second), deadline/1000)
 	token, err = key.token(&accessClaims{
 		Issuer: t.issuer, Subject: userID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
-		ID: web.NewID(web.IDToken, now), SessionID: sessionID, OrganizationID: organizationID, ClientID: OwnClient,
+		ID: web.NewID(web.IDToken, now), SessionID: sessionID, OrganizationID: organizationID, Role: role, ClientID: OwnClient,
 	})
 	return token, expires * 1000, err
 }

@@ -54,12 +54,19 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 	c.setHeader(h, names.Scopes, scopes)
 	c.setHeader(h, names.Owner, p.Owner)
 	c.setHeader(h, names.Metadata, c.Credential.ForwardedMetadata())
-	// Of the identity headers, a claim may fill only these four.
+	// Of the identity headers, a claim may fill only these five.
 	claims := c.edge.credentials.Issuers().Headers()
 	c.setHeader(h, names.Environment, c.claimOr(claims, names.Environment, p.Environment))
 	c.setHeader(h, names.Plan, c.claimOr(claims, names.Plan, plan))
 	c.setHeader(h, names.Username, c.claimOr(claims, names.Username, person.Username))
 	c.setHeader(h, names.Email, c.claimOr(claims, names.Email, person.Email))
+	if names.Role != nil {
+		role := ""
+		if c.Credential != nil {
+			role = c.Credential.Role
+		}
+		c.setHeader(h, names.Role, c.claimOr(claims, names.Role, role))
+	}
 	c.setHeader(h, names.Issuer, issuedBy)
 	for _, name := range claims {
 		if !slices.Contains(names.All, name.Text) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/header"
 )
 
 // gatherCaller names what a request with a valid credential spends from.
@@ -19,7 +20,11 @@ func (c *Call) gatherCaller(cred *credential.Entry, cost int64) {
 	}
 	switch d := c.decide(); layer {
 	case LayerManaging, LayerRegistration, LayerSignIn, LayerRenewal:
-		d.GatherManaging(&cred.Payer)
+		if session := cred.Principal.SessionID; session != "" && c.to.route.Revokes {
+			d.GatherRevoking(&cred.Payer, session)
+		} else {
+			d.GatherManaging(&cred.Payer)
+		}
 	case LayerService:
 		d.GatherService(&cred.Payer, cost, slices.Contains(c.edge.cfg.Auth.Introspectors, cred.Principal.OrganizationID))
 	default:
@@ -71,7 +76,22 @@ func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 			}
 		}
 	}
+	if c.findsNoSession() {
+		c.decide().GatherDocument()
+		return
+	}
 	c.gatherAddress(open, cost)
+}
+
+// findsNoSession reports whether a request without a credential only asks whether anybody is signed in.
+func (c *Call) findsNoSession() bool {
+	switch r := c.to.route; {
+	case r == nil || !r.FindsSession:
+		return false
+	case r.Layer == LayerRenewal:
+		return c.Header.Has(header.XSessionMode) && c.Browser().RefreshCookie() == ""
+	}
+	return true
 }
 
 // gatherAddress names the anonymous limit and the policies that count the request with it.

@@ -78,6 +78,11 @@ type Route struct {
 	ConsoleRead bool
 	// EndsSession also admits a genuine token of a session that is not a valid credential; see signout.go.
 	EndsSession bool
+	// Revokes marks a call of LayerManaging that takes access away; see [policy.Decision.GatherRevoking].
+	Revokes bool
+	// FindsSession marks a call with which a page finds out whether anybody is signed in. If the request has no token, it spends
+	// from the limit for documents, and leaves the anonymous limit to registration.
+	FindsSession bool
 	// BeforeEnrolment also admits a user who lacks a required second factor.
 	BeforeEnrolment bool
 	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.

@@ -60,21 +60,22 @@ func (v *verdict) appendBalances(b []byte) []byte {
 }
 
 func (v *verdict) appendIdentity(b []byte, q *check) []byte {
-	p, plan := new(credential.Principal), ""
+	p, plan, role := new(credential.Principal), "", ""
 	if q.Credential != nil {
-		p, plan = q.Credential.Principal, q.Credential.Payer.PlanName()
+		p, plan, role = q.Credential.Principal, q.Credential.Payer.PlanName(), q.Credential.Role
 	}
 	issuer, user, scopes := "", p.UserID, p.Scopes
 	if t := p.Foreign; t != nil { // organization_id always means one of this cluster's, as in introspection
 		issuer, user, scopes = t.Issuer, t.Subject, t.Scopes
 	} else if p.Method == credential.MethodJWT {
-		scopes = q.Settings.ScopesOfRole(q.Credential.Role)
+		scopes = q.Settings.ScopesOfRole(role)
 	}
 	b = appendText(append(b, `,"method":`...), string(p.Method))
 	b = appendText(append(b, `,"issuer":`...), issuer)
 	b = appendText(append(b, `,"key_id":`...), p.KeyID)
 	b = appendText(append(b, `,"user_id":`...), user)
 	b = appendText(append(b, `,"organization_id":`...), p.OrganizationID)
+	b = appendText(append(b, `,"role":`...), role)
 	b = appendText(append(b, `,"owner":`...), p.Owner)
 	b = appendText(append(b, `,"environment":`...), p.Environment)
 	b = appendText(append(b, `,"plan":`...), plan)

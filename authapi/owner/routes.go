@@ -16,7 +16,7 @@ func (s *Service) Routes() []edge.Route {
 	one := func(method string, handle edge.Handler) edge.Route {
 		return edge.Route{
 			Method: method, Pattern: all + "/{owner}", Handle: handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, EndsInText: true,
-			Creates: method == "PATCH",
+			Creates: method == "PATCH", Revokes: method == "DELETE",
 		}
 	}
 	return []edge.Route{

@@ -71,9 +71,14 @@ func managingLimit(p, ceiling *Limit, shared bool) (name string, rule limiter.Ru
 
 // GatherManaging adds what a managing call with a good credential spends from: the caller's own limit, and short policies by
 // address. A limit of 0 or of more than an hour is replaced by the same number a minute, and at least by the layer's default.
-func (d *Decision) GatherManaging(p *Payer) {
+func (d *Decision) GatherManaging(p *Payer) { d.gatherManaging(p, cmp.Or(p.self, p.user)) }
+
+// GatherRevoking is GatherManaging for a user's call that takes access away. The user's limit counts it by session, so that a stolen
+// session cannot keep the others from ending it.
+func (d *Decision) GatherRevoking(p *Payer, session string) { d.gatherManaging(p, session) }
+
+func (d *Decision) gatherManaging(p *Payer, subject string) {
 	d.payer = p
-	subject := cmp.Or(p.self, p.user)
 	limit, ceiling := d.key.of(p, d.Now)
 	if !p.shared && isRate(limit.Rule) {
 		d.addID(limit, subject, p.tenant(), 1)

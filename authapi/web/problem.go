@@ -30,6 +30,8 @@ type Problem struct {
 	Needed    int64  `json:"needed,omitempty"`
 	Remaining *int64 `json:"remaining,omitempty"`
 	InDoubt   *int64 `json:"in_doubt,omitempty"`
+	// PersonalOrganizationID is set if a refresh has to name another organization.
+	PersonalOrganizationID string `json:"personal_organization_id,omitempty"`
 
 	// OAuth is the error code of RFC 6749, section 5.2, for the endpoints whose clients look for it.
 	OAuth string `json:"error,omitempty"`

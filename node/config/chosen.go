@@ -77,7 +77,7 @@ func (c *Config) plainDimension(choice route.Choice) (plain policy.Dimension, ow
 	maps.Copy(headers, map[string]policy.Dimension{
 		edge.RealIPHeader: policy.ByAddress, h.Key: policy.ByKey, h.Owner: policy.ByOwner, h.Organization: policy.ByOrganization,
 		h.User: policy.ByUser, h.Username: policy.ByUser, h.Email: policy.ByUser,
-		h.Method: "", h.Scopes: "", h.Issuer: "", h.Metadata: "", h.Environment: "", h.Plan: "",
+		h.Method: "", h.Scopes: "", h.Issuer: "", h.Metadata: "", h.Environment: "", h.Plan: "", h.Role: "",
 	})
 	for name, plain := range headers {
 		if choice.Reads(name) {

@@ -24,6 +24,7 @@ type IdentityHeadersConfig struct {
 	Plan         string `toml:"plan"`
 	Username     string `toml:"username"` // "": not sent
 	Email        string `toml:"email"`    // "": not sent
+	Role         string `toml:"role"`     // "": not sent
 }
 
 var defaultIdentityHeaders = IdentityHeadersConfig{Preset: "x-auth"}
@@ -33,7 +34,7 @@ func (c IdentityHeadersConfig) names() authapi.IdentityHeaders {
 	h, _ := authapi.IdentityPreset(c.Preset)
 	h.Method, h.User = cmp.Or(c.Method, h.Method), cmp.Or(c.User, h.User)
 	h.Organization, h.Key, h.Scopes = cmp.Or(c.Organization, h.Organization), cmp.Or(c.Key, h.Key), cmp.Or(c.Scopes, h.Scopes)
-	h.Issuer, h.Username, h.Email = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email
+	h.Issuer, h.Username, h.Email, h.Role = cmp.Or(c.Issuer, h.Issuer), c.Username, c.Email, c.Role
 	// Files from before these four headers may use their default names for something else.
 	unlessTaken := func(name string) string {
 		for _, other := range []string{h.Method, h.User, h.Organization, h.Key, h.Scopes, h.Issuer, h.Username, h.Email, c.Owner, c.Metadata} {
@@ -59,7 +60,7 @@ func (v *validator) identityHeaders() {
 	seen := make(map[string]string)
 	for _, name := range []struct{ key, value string }{
 		{"method", h.Method}, {"user", h.User}, {"organization", h.Organization}, {"key", h.Key}, {"scopes", h.Scopes}, {"username", h.Username}, {"email", h.Email},
-		{"issuer", h.Issuer}, {"owner", h.Owner}, {"metadata", h.Metadata}, {"environment", h.Environment}, {"plan", h.Plan},
+		{"issuer", h.Issuer}, {"owner", h.Owner}, {"metadata", h.Metadata}, {"environment", h.Environment}, {"plan", h.Plan}, {"role", h.Role},
 	} {
 		if name.value == "" {
 			continue // only those without a default can be

@@ -92,7 +92,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "POST", Pattern: authPath + "/exchange", Handle: s.handleExchange, Layer: edge.LayerSignIn},
 		{Method: "GET", Pattern: authPath + "/identities", Handle: s.handleListIdentities, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "POST", Pattern: authPath + "/identities/{provider}/link", Handle: s.handleLink, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
-		{Method: "DELETE", Pattern: authPath + "/identities/{provider}", Handle: s.handleUnlink, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+		{Method: "DELETE", Pattern: authPath + "/identities/{provider}", Handle: s.handleUnlink, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 	}
 }
 

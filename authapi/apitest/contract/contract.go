@@ -129,7 +129,7 @@ func matchPattern(pattern, path string) (literal int, ok bool) {
 // the others would have to tell two answers apart.
 func otherAnswer(operation string, req *http.Request, body string, a Answer) string {
 	switch {
-	case req.Header.Get("X-Session-Mode") == "console" && strings.Contains(a.Body, `"csrf_token"`):
+	case req.Header.Get("X-Session-Mode") != "" && strings.Contains(a.Body, `"csrf_token"`):
 		return "CookieSession"
 	case a.Status != http.StatusOK:
 		return ""

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
@@ -83,7 +84,7 @@ func TestCORS_EveryAnswer(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartForPages(t, func(cfg *authapi.Config) { cfg.Limit.Anonymous = apitest.Rule(6); cfg.Auth.CookieSessions = false })
 	for _, want := range []int{401, 404, 400, 429} { // two of each
-		path := map[int]string{401: "/api/v1/auth/me", 404: "/nothing", 400: "/api/v1//x", 429: "/api/v1/health"}[want]
+		path := map[int]string{401: "/api/v1/auth/sessions", 404: "/nothing", 400: "/api/v1//x", 429: "/api/v1/health"}[want]
 		a := e.Do("GET", path, "", "Origin", apitest.PageOrigin)
 		if a.Status != want {
 			t.Errorf("%s: status %d, want %d", path, a.Status, want)
@@ -203,6 +204,38 @@ func TestCookieSession(t *testing.T) {
 	e.Want(e.Browse(j, "GET", "/api/v1/auth/me", ""), 401, "invalid_credential")
 	// An old cookie does not keep anybody from signing in again.
 	e.Want(e.Browse(j, "POST", "/api/v1/auth/login", login, "X-Session-Mode", "cookie"), 200, "")
+}
+
+func TestCookieSession_BeginsAtRegistrationAndOutlivesAReload(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartForPages(t, nil)
+	body := apitest.Encode(object{"username": "ada", "email": "ada@example.com", "password": apitest.GoodPassword})
+	var j apitest.Jar
+	var csrf string
+	for _, replayed := range []string{"", "true"} {
+		j = apitest.Jar{}
+		a := e.Browse(j, "POST", "/api/v1/auth/register", body, "X-Session-Mode", "cookie", "Idempotency-Key", "once")
+		e.Want(a, 201, "")
+		o := a.Object(t)
+		if o["token"] != nil || o["refresh_token"] != nil || o["user"] == nil || a.Header.Get("Idempotency-Replayed") != replayed {
+			t.Fatalf("registered: %v %s", a.Header, a.Body)
+		}
+		csrf = o["csrf_token"].(string)
+		e.Want(e.Browse(j, "POST", "/api/v1/organizations", `{"name":"x"}`, "X-CSRF-Token", csrf), 201, "")
+	}
+
+	e.Clock.Advance(2 * time.Hour)
+	delete(j, "__Host-sluice")
+	reload := func(headers ...string) apitest.Answer {
+		return e.Browse(j, "POST", "/api/v1/auth/refresh", "", append(headers, "X-Session-Mode", "cookie")...)
+	}
+	for _, origin := range []string{"https://blog.example.com", "http://app.example.com", "null"} {
+		e.Want(reload("Origin", origin), 403, "csrf_failed")
+	}
+	e.Want(reload("Origin", apitest.PageOrigin, "X-CSRF-Token", otherCSRF(e)), 403, "csrf_failed")
+	apitest.WantFields(t, reload("Origin", apitest.PageOrigin).Object(t), object{"csrf_token": csrf})
+	e.Want(e.Browse(j, "POST", "/api/v1/auth/logout", "", "Origin", apitest.PageOrigin), 403, "csrf_failed")
+	e.Want(e.Browse(j, "POST", "/api/v1/auth/logout", "", "Origin", apitest.PageOrigin, "X-CSRF-Token", csrf), 204, "")
 }
 
 // otherCSRF is the proof of somebody else's session.

@@ -82,6 +82,17 @@ func (r Request) CheckCSRF(sessionID string) error {
 	return r.Rules.checkCSRFToken(r.Header, sessionID)
 }
 
+// CheckRefresh is CheckCSRF for a refresh. A page on another host cannot read the CSRF cookie, so after a reload it gets its token
+// from this call. An allowed Origin is then proof enough: pages cannot forge that header, and only that origin can read the response.
+func (r Request) CheckRefresh(sessionID string) error {
+	origin := r.Header.Get(header.Origin)
+	asksForToken := !r.FromConsole && len(origin) > 0 && !r.Header.Has(header.XCSRFToken)
+	if asksForToken && r.Rules.ownOrigin(origin, r.HTTP.Request.Header.Host()) {
+		return nil
+	}
+	return r.CheckCSRF(sessionID)
+}
+
 func (b *Rules) checkCSRFToken(h *header.Request, sessionID string) error {
 	keys, err := b.credentials.Secrets()
 	if err != nil {

@@ -19,6 +19,7 @@ package idempotency
 
 import (
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -191,6 +192,16 @@ func (o *Once) Answer(res state.Result, status int, answer any) error {
 	o.call.WriteBody(res.Replay.Status, body)
 	o.call.HTTP.Response.Header.Set("Idempotency-Replayed", "true")
 	return nil
+}
+
+// Replay decodes the first request's answer into answer, and marks the response as repeated. The caller writes the response.
+func (o *Once) Replay(stored *state.Idempotency, answer any) error {
+	body, err := o.FirstAnswer(stored)
+	if err != nil {
+		return err
+	}
+	o.call.HTTP.Response.Header.Set("Idempotency-Replayed", "true")
+	return json.Unmarshal(body, answer)
 }
 
 // FirstAnswer returns the body that the first request got.

@@ -36,6 +36,9 @@ type Headers struct {
 	Owner, Metadata, Environment string
 	// Plan is the plan of the key's owner, or else of the organization. Every preset names it. "": not sent.
 	Plan string
+	// Role is the role of a token's user in the organization. No preset names it, because a proxy that does not know the header would
+	// pass on a client's copy. "": not sent.
+	Role string
 }
 
 // presets are names that applications may know already, by the name of the preset.
@@ -83,9 +86,9 @@ func NameProblem(name string) string {
 
 // Names are Headers, checked and as they are sent.
 type Names struct {
-	Method, User, Organization, Key, Scopes                     []byte
-	Username, Email, Issuer, Owner, Metadata, Environment, Plan []byte // nil: not sent
-	All                                                         []string
+	Method, User, Organization, Key, Scopes                           []byte
+	Username, Email, Issuer, Owner, Metadata, Environment, Plan, Role []byte // nil: not sent
+	All                                                               []string
 }
 
 // NewNames checks h and returns its names. The error lists all mistakes.
@@ -105,7 +108,7 @@ func NewNames(h Headers) (Names, error) {
 		{standard.Key, &n.Key, false}, {standard.Scopes, &n.Scopes, false}, {h.Username, &n.Username, true}, {h.Email, &n.Email, true},
 		{cmp.Or(h.Issuer, standard.Issuer), &n.Issuer, true}, {cmp.Or(h.Owner, standard.Owner), &n.Owner, true},
 		{cmp.Or(h.Metadata, standard.Metadata), &n.Metadata, true}, {cmp.Or(h.Environment, standard.Environment), &n.Environment, true},
-		{cmp.Or(h.Plan, standard.Plan), &n.Plan, true},
+		{cmp.Or(h.Plan, standard.Plan), &n.Plan, true}, {h.Role, &n.Role, true},
 	} {
 		if field.name == "" && field.optional {
 			continue

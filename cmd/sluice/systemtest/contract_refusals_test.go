@@ -192,11 +192,11 @@ func (w *refusalWalk) limited() []string {
 // is known is never refused for its address.
 func (w *refusalWalk) addressUsedUp() {
 	from := newAddress()
-	spend := call{op: opMe, from: from}
+	spend := call{op: "GET /api/v1/auth/sessions", from: from}
 	for _, op := range w.limited() {
 		for tries := 0; tries < 6 && len(w.refused[op][429]) < 2; tries++ {
 			switch {
-			case slices.Contains(documents, op), op == opLeaks:
+			case slices.Contains(documents, op), op == opLeaks, op == opMe:
 				w.usedUp(w.call(op), call{op: documents[0], from: from}, "documents")
 			case slices.Contains(signIns, op):
 				w.usedUp(w.call(op), call{op: opBegin, args: []string{"google"}, from: from}, "sign_in")
