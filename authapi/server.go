@@ -192,6 +192,11 @@ func (s *Server) RequestLog() *requestlog.Log { return s.edge.RequestLog() }
 // Mail returns what sends this node's mail, or nil if no mail server is configured.
 func (s *Server) Mail() *mail.Sender { return s.sender }
 
+// MailBuckets returns the limits on the mail that a user gets, or that a client's address causes.
+func (s *Server) MailBuckets(subject policy.Subject) ([]policy.SubjectBucket, error) {
+	return s.mail.Buckets(s.edge.Live(), subject)
+}
+
 // Usage returns the service that stores and reports usage over time.
 func (s *Server) Usage() *usage.Service { return s.usage }
 

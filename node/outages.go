@@ -71,6 +71,10 @@ func (n *Node) outages() (list problem.List) {
 	if trouble := n.accessLog.Trouble(); trouble != "" {
 		add(problem.LinesDropped, "%s", logging.Clip(trouble, 300))
 	}
+	if mail := n.api.Mail().Status(); mail.Failure != "" {
+		add(problem.MailFailing, "the mail server %s fails: %s. Check the server and [mail], then run `sluice mail test ADDRESS` on that node",
+			mail.Server, mail.Failure)
+	}
 	if err := n.settings.FileFailure(); err != nil {
 		add(problem.NotApplied, "settings_file is not applied: %s", logging.Clip(err.Error(), 300))
 	}

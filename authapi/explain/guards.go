@@ -28,6 +28,9 @@ func guardsIn(refusals []refusal.Refusal, kind string) (list []policy.SubjectBuc
 		b, ok := policy.GuardBucket(r.Policy, r.Bucket, kind == cluster.KindUser)
 		if ok && !slices.ContainsFunc(list, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
 			b.Source = "failed sign-ins, last from " + r.Address
+			if policy.OfMail(r.Policy) {
+				b.Source = "mails, last requested from " + r.Address
+			}
 			list = append(list, b)
 		}
 	}
@@ -46,7 +49,7 @@ func (s *Service) currentGuards(t *target) []policy.SubjectBucket {
 	}
 	replaced := func(r refusal.Refusal) bool {
 		from, err := netip.ParseAddr(r.Address)
-		if err != nil || !byGuard(r) || r.UserID == "" {
+		if err != nil || !byGuard(r) || r.UserID == "" || policy.OfMail(r.Policy) {
 			return false
 		}
 		user, err := s.State.User(r.UserID)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"sluice/limiter"
 	"sluice/raftfsm/state"
@@ -12,6 +13,7 @@ import (
 // The limits against spam are guards, so they are counted, shown and reset like those of sign-ins.
 
 // MailAttempt returns a mail of some kind that a client causes. If recipient is empty, only the client's limit counts it.
+// That limit comes first.
 func (set *Set) MailAttempt(limits Limits, from netip.Addr, kind, recipient string) *Attempt {
 	a := &Attempt{limits: limits}
 	a.add(mailAddressGuard, set.guardedAddress(from))
@@ -61,3 +63,16 @@ func (set *Set) AdmitMail(a *Attempt) error {
 
 // RefundRecipient gives a mail back to its recipient's limit. The client's limit keeps it.
 func (a *Attempt) RefundRecipient() { a.limits.Refund(a.charges[1:]) }
+
+// OfMail reports whether a policy with this name limits mail.
+func OfMail(name string) bool {
+	return slices.ContainsFunc(guardRules[mailRecipientGuard:], func(g guard) bool { return g.policy == name })
+}
+
+// Buckets returns the buckets that count the attempt.
+func (a *Attempt) Buckets() (list []SubjectBucket) {
+	for i, c := range a.charges {
+		list = append(list, SubjectBucket{Policy: guardRules[a.guards[i]].policy, Rule: c.Rule, Bucket: c.Bucket})
+	}
+	return list
+}

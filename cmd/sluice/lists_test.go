@@ -128,7 +128,7 @@ func TestEvents_AsDocumented(t *testing.T) {
 	}
 	var lines, names []string
 	for folder, pattern := range map[string]string{
-		"authapi":    `"((?:access|api_key|balance|credential|identity|limit|member|invitation|oauth|organization|owner|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`,
+		"authapi":    `"((?:access|api_key|balance|credential|identity|limit|mail|member|invitation|oauth|organization|owner|policy|secrets_key|session|signing_key|token|user)\.[a-z_]+)"`,
 		"raftfsm":    `"((?:balance|quota)\.[a-z_]+)"`,
 		"node/admin": `"((?:block|gossip_key)\.[a-z_]+)"`,
 		"node":       `(?:perator|system)Event\("([a-z_]+\.[a-z_]+)"`, // a node's settings are spelt like events

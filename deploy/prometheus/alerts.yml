@@ -403,6 +403,17 @@ groups:
           action: "sluice cluster status shows the cause. Check that the node can write to access_log.path, and that the disk has space."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#the-access-log-loses-lines"
 
+      - alert: SluiceMailFailing
+        expr: sluice_outage{code="mail_failing"} == 1 or on (job, instance) increase(sluice_mail_messages_total{outcome="dropped"}[15m]) > 0
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} cannot send mail"
+          description: "Users get no codes to verify an address or to reset a password, and no invitations. Requests are not delayed."
+          action: "sluice cluster status shows the mail server's reply. Check the server and [mail], then run sluice mail test ADDRESS on that node."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#mail-fails"
+
       # The newest backup of a node that is to write one by itself is older than two intervals. What is done since then would be
       # lost with the machines.
       - alert: SluiceBackupOld

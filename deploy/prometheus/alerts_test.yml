@@ -1150,6 +1150,14 @@ tests:
         values: '0 0 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="a",code="access_log_failing"}'
         values: '0 0 1 0 1x3'
+      - series: 'sluice_outage{job="sluice",instance="a",code="mail_failing"}'
+        values: '0 0 1 0 1x3'
+      - series: 'sluice_mail_messages_total{job="sluice",instance="a",outcome="dropped"}'
+        values: '0x3 1x3'
+      - series: 'sluice_mail_messages_total{job="sluice",instance="b",outcome="dropped"}'
+        values: '0x3 1x3'
+      - series: 'sluice_mail_messages_total{job="sluice",instance="c",outcome="rejected"}'
+        values: '0+5x7'
       - series: 'sluice_outage{job="sluice",instance="a",code="period_begun_early"}'
         values: '0 0 1 0 1x3'
       - series: 'sluice_outage{job="sluice",instance="a",code="routes_gone"}'
@@ -1170,6 +1178,7 @@ tests:
           - {labels: '{alertname="SluiceRoutesGone"}', value: 1}
           - {labels: '{alertname="SluiceBackupFailing"}', value: 1}
           - {labels: '{alertname="SluiceAccessLogFailing"}', value: 1}
+          - {labels: '{alertname="SluiceMailFailing"}', value: 2}
           - {labels: '{alertname="SluicePeriodBegunEarly"}', value: 1}
           - {labels: '{alertname="SluiceCallersUnauthorized"}', value: 1}
           - {labels: '{alertname="SluiceCallersWithoutRoute"}', value: 1}

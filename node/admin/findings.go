@@ -37,6 +37,8 @@ type findings struct {
 	Outages problem.List `cbor:"20,keyasint,omitempty"`
 	// OuterProxies has the untrusted addresses that have recently forwarded for many clients.
 	OuterProxies []string `cbor:"21,keyasint,omitempty"`
+	// Mail is nil if the member sends no mail.
+	Mail *mailFindings `cbor:"30,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -54,6 +56,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	}
 	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes(), MisdirectedCalls: api.MisdirectedCalls()}
 	found.Outages, found.OuterProxies = a.outages(), addressTexts(api.OuterProxies())
+	found.Mail = a.mailFindings()
 	for _, u := range api.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
@@ -67,10 +70,11 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 // addFindings asks the members that answer for their findings, and adds the warnings. Releases up to 0.6.0 report nothing.
 func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.Member) {
 	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return v.seen[m.ID].Err != nil })
+	answered := map[string]bool{}
 	for _, reply := range peer.AskAll(ctx, a.network.Client(), answering, pathFindings, struct{}{}, maxFindingsReply, a.serveFindings) {
 		if seen, member := v.seen[reply.Node]; member && reply.Err == nil {
 			seen.found = reply.Value
-			v.seen[reply.Node] = seen
+			v.seen[reply.Node], answered[reply.Node] = seen, true
 		}
 	}
 	// One client's requests can make a sound application answer with errors, so these leave the exit code alone.
@@ -79,6 +83,7 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	v.Warnings = append(v.Warnings, v.proxyMistakes()...)    // a stranger can cause these
 	v.Warnings = append(v.Warnings, v.misdirectedCalls()...) // the application may really have such a path
 	v.Warnings = append(v.Warnings, v.outerProxies()...)     // a client can forge the sign
+	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
 	v.addOutages()
 }
 

@@ -265,7 +265,15 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	if len(matches) > 0 {
 		return adminapi.LimitsReset{}, ambiguous(matches)
 	}
-	s.Buckets = append(s.Buckets, explain.Guards(r.Context(), a.inquiry, s)...)
+	ofMail, err := a.api.MailBuckets(s)
+	if err != nil {
+		return adminapi.LimitsReset{}, err
+	}
+	for _, b := range append(ofMail, explain.Guards(r.Context(), a.inquiry, s)...) {
+		if !slices.ContainsFunc(s.Buckets, func(have authapi.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
+			s.Buckets = append(s.Buckets, b)
+		}
+	}
 	rest, err := selectBuckets(&s, q, false)
 	if err != nil {
 		return adminapi.LimitsReset{}, err

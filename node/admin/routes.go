@@ -42,6 +42,7 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.Get(adminapi.ListWebhooks, a.listWebhooks),
 		adminhttp.JSON(adminapi.TestWebhooks, a.testWebhooks),
 		adminhttp.JSON(adminapi.SkipWebhookEvent, a.skipWebhookEvent),
+		adminhttp.JSON(adminapi.TestMail, a.testMail),
 
 		adminhttp.Get(adminapi.GetSettings, a.settingsNow),
 		adminhttp.Get(adminapi.ListSettingsVersions, a.settingsVersions),

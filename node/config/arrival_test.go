@@ -200,6 +200,8 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"grpc.token_file":         {tokenFile, ".GRPC.Token", token},
 		"grpc.response_headers":   {"false", ".GRPC.NoHeaders", true},
 		"tracing.headers_file":    {write(t, "Name: value"), ".Tracing.Headers.Name", "value"},
+		"mail.password_file":      {tokenFile, ".Mail.Password", token},
+		"mail.ca_file":            {ca, ".Mail.RootCAs", "certificates"},
 		"tracing.ca":              {ca, ".Tracing.RootCAs", "certificates"},
 
 		"routes.0.upstream_ca_file":            {ca, ".Routes.0.UpstreamCA", "certificates"},

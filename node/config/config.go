@@ -92,6 +92,7 @@ type Config struct {
 
 	Gubernator GubernatorConfig `toml:"gubernator"`
 	Console    ConsoleConfig    `toml:"console"`
+	Mail       MailConfig       `toml:"mail"`
 
 	Secrets    trust.SecretsConfig   `toml:"secrets"`
 	Log        LogConfig             `toml:"log"`
@@ -264,6 +265,10 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		return authapi.Config{}, err
 	}
 	oauth.RedirectURIs = live.RedirectURIs
+	mail, err := c.apiMail()
+	if err != nil {
+		return authapi.Config{}, err
+	}
 	api := authapi.Config{
 		PublicURL:          strings.TrimRight(c.PublicURL, "/"),
 		TrustedProxies:     proxies,
@@ -275,6 +280,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		Identity: c.IdentityHeaders.names(),
 		CORS:     c.CORS.api(),
 		Console:  c.Console.api(),
+		Mail:     mail,
 		Usage:    c.Usage.api(),
 		Auth:     c.Auth.api(),
 		OAuth:    oauth,

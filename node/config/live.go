@@ -186,6 +186,9 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	v.registration()
 	v.issuers(c.Auth.Issuers)
 	v.routes(c.Routes)
+	if !kept && slices.Contains(sections, "routes") {
+		v.mailLink()
+	}
 	if len(set.Problems()) == 0 {
 		v.build()
 		v.costs()

@@ -22,6 +22,7 @@ func (c *Config) SecretFileNotes() []string {
 		"admin.token_file": c.Admin.TokenFile, "admin.read_token_file": c.Admin.ReadTokenFile, "grpc.token_file": c.GRPC.TokenFile,
 		"http.tls_key": c.HTTP.TLSKey, "admin.tls_key": c.Admin.TLSKey, "grpc.tls_key": c.GRPC.TLSKey, "peer.tls_key": c.Peer.TLSKey,
 		"tracing.headers_file": c.Tracing.HeadersFile, "secrets.previous_cluster_file": c.Secrets.PreviousClusterFile,
+		"mail.password_file": c.Mail.PasswordFile,
 	}
 	if key, err := backupfile.ReadKeyFile(c.Backup.KeyFile); err == nil && len(key.Identities) > 0 {
 		files["backup.key_file"] = c.Backup.KeyFile

@@ -61,6 +61,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 		{"grpc.tls_cert", &c.GRPC.TLSCert}, {"grpc.tls_key", &c.GRPC.TLSKey}, {"grpc.client_ca", &c.GRPC.ClientCA}, {"grpc.token_file", &c.GRPC.TokenFile},
 		{"peer.tls_cert", &c.Peer.TLSCert}, {"peer.tls_key", &c.Peer.TLSKey}, {"peer.tls_ca", &c.Peer.TLSCA},
 		{"tracing.headers_file", &c.Tracing.HeadersFile}, {"tracing.ca", &c.Tracing.CA},
+		{"mail.password_file", &c.Mail.PasswordFile}, {"mail.ca_file", &c.Mail.CAFile},
 		{"backup.dir", &c.Backup.Dir}, {"backup.key_file", &c.Backup.KeyFile},
 	} {
 		fn(p.key, p.path)

@@ -33,6 +33,7 @@ func (c *Config) problems() []tomlfile.Problem {
 	v.accessLog()
 	v.members()
 	v.console()
+	v.mail()
 	v.listeners()
 	v.http()
 	v.peerFiles()

@@ -182,7 +182,7 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 func (src *Sources) Write(w io.Writer) {
 	s := src.scrape()
 	var out samples
-	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, webhookMetrics, traceMetrics, accessLogMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
+	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, webhookMetrics, mailMetrics, traceMetrics, accessLogMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
 		fmt.Fprintf(&out.w, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
 		out.name = m.name
 		m.read(s, &out)

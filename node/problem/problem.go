@@ -48,6 +48,7 @@ const (
 	Restarting    Code = "restarting"
 	BackupFailing Code = "backup_failing"
 	LinesDropped  Code = "access_log_failing"
+	MailFailing   Code = "mail_failing"
 	NotApplied    Code = "settings_file_failing"
 	EarlyPeriod   Code = "period_begun_early" // a clock that was ahead has begun the next period of some quotas
 )
@@ -55,6 +56,7 @@ const (
 // Outages lists the codes of outages.
 var Outages = []Code{
 	RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Refused, Restarting, BackupFailing, LinesDropped, NotApplied, EarlyPeriod,
+	MailFailing,
 }
 
 // Problem is one thing that is wrong. Keys are on the wire between versions: never reuse a number.

@@ -264,3 +264,6 @@ func (lv *Live) ReloadUpstreamHeaders() error {
 
 // InForce returns the configuration with the settings that are in force.
 func (lv *Live) InForce() config.Config { return lv.now.Load().live.Config }
+
+// MailLinkProblem returns [config.Config.MailLinkProblem] of the settings in force.
+func (lv *Live) MailLinkProblem() string { return lv.now.Load().live.Config.MailLinkProblem() }

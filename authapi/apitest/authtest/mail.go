@@ -14,3 +14,9 @@ func StartMailServer(t testing.TB) *MailServer {
 	t.Helper()
 	return mailtest.Start(t, mailtest.Options{})
 }
+
+// StartMailServerFor is [StartMailServer] for a server at which clients must sign in. Its URL has the user.
+func StartMailServerFor(t testing.TB, user, password string) *MailServer {
+	t.Helper()
+	return mailtest.Start(t, mailtest.Options{User: user, Password: password})
+}

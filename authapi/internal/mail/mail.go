@@ -23,7 +23,7 @@ const (
 	maxConnections = 4 // providers refuse clients that open many
 
 	// attemptTimeout bounds a whole session. So a server that hangs is in the status within a minute.
-	attemptTimeout = 30 * time.Second
+	attemptTimeout = 25 * time.Second
 	retryFor       = 5 * time.Minute
 	firstPause     = time.Second
 	longestPause   = 30 * time.Second
@@ -227,9 +227,14 @@ func (s *Sender) giveUp(m Message, err error, mayHaveArrived bool) {
 	*losses = Losses{Count: losses.Count + 1, At: time.Now(), Why: err.Error()}
 }
 
-// Test sends m at once, without a retry, and returns the reply with which the server has accepted it. The error names the step
-// that has failed, and has the server's reply if there was one. The result shows in the status.
-func (s *Sender) Test(ctx context.Context, m Message) (reply string, err error) {
+// Test sends a test message with [Sender.SendNow].
+func (s *Sender) Test(ctx context.Context, to string) (reply string, err error) {
+	return s.SendNow(ctx, Message{To: to, Subject: "Test mail from Sluice", Text: "An operator sent this with `sluice mail test`. Mail works.\n"})
+}
+
+// SendNow sends m without the queue and without a retry, and returns the reply with which the server has accepted it. The error
+// names the step that has failed, and has the server's reply if there was one. The result shows in the status.
+func (s *Sender) SendNow(ctx context.Context, m Message) (reply string, err error) {
 	reply, failed := s.attempt(ctx, m.To, compose(s.from, m, time.Now()))
 	if failed != nil {
 		return "", failed

@@ -78,7 +78,7 @@ func TestSender_TLSAndPasswords(t *testing.T) {
 					return new(net.Dialer).DialContext(ctx, network, strings.Replace(address, c.host, "127.0.0.1", 1))
 				}
 			}
-			reply, err := newSender(t, cfg).Test(t.Context(), hello)
+			reply, err := newSender(t, cfg).SendNow(t.Context(), hello)
 			got := server.Messages("")
 			if c.wantErr != "" {
 				if err == nil || !strings.Contains(err.Error(), c.wantErr) || len(got) > 0 {
@@ -103,7 +103,7 @@ func FuzzMessage(f *testing.F) {
 		subject = strings.ReplaceAll(strings.ToValidUTF8(subject[:min(len(subject), 200)], ""), "=?", "")
 		subject, text = "<"+strings.ReplaceAll(subject, "=", "")+">", strings.ReplaceAll(text, "\r", "")+"\n"
 		server := mailtest.Start(t, mailtest.Options{})
-		if _, err := newSender(t, mail.Config{URL: server.URL}).Test(t.Context(), mail.Message{To: vera, Subject: subject, Text: text}); err != nil {
+		if _, err := newSender(t, mail.Config{URL: server.URL}).SendNow(t.Context(), mail.Message{To: vera, Subject: subject, Text: text}); err != nil {
 			t.Fatal(err)
 		}
 		got := server.Next(vera)
@@ -128,7 +128,7 @@ func TestSender_Recipients(t *testing.T) {
 	} {
 		server := mailtest.Start(t, mailtest.Options{OnlyASCII: c.onlyASCII})
 		s := newSender(t, mail.Config{URL: server.URL})
-		_, err := s.Test(t.Context(), mail.Message{To: c.to})
+		_, err := s.SendNow(t.Context(), mail.Message{To: c.to})
 		if sent := len(server.Messages("")) > 0; sent != c.sent || sent != (err == nil) || s.Status().Failure != "" {
 			t.Errorf("%+v: sent %v, error %v, status %+v", c, sent, err, s.Status())
 		}

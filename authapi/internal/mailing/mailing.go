@@ -38,8 +38,6 @@ const (
 	Notice     Kind = "notice" // tells the previous address of a change
 )
 
-var kinds = []Kind{Verify, Reset, Invitation, Notice}
-
 // CodeLife is how long a mailed reset code must stay valid. A recipient's limit may withhold mail for almost this long after the
 // last one that it admitted. With a shorter life, a stranger could use up the limit and leave the user without a valid code.
 const CodeLife = 75 * time.Minute

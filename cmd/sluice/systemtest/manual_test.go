@@ -42,6 +42,7 @@ var claims = []claim{
 	{"docs/operate/containers.md", "sh", "deploy/check/containers", 10},
 	{"docs/identify/accounts.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
 	{"docs/protect/gateway.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
+	{"docs/operate/mail.md", "console", "cmd/sluice/systemtest/manual_mail_test.go", 0},
 	{"docs/operate/secure.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
 	{"docs/identify/issuers.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
 	{"docs/identify/issuers.md", "yaml", "deploy/check/chart", 1},

@@ -149,6 +149,12 @@ func hiddenCallNotes(list []Entry, apiHosts []string) (notes []string) {
 	return notes
 }
 
+// HidesConsole reports whether a route turns the users' console off on a host. listed says whether that host is in api_hosts.
+func HidesConsole(list []Entry, host string, listed bool) bool {
+	m, err := route.NewMatcher(API(list))
+	return err == nil && new(authapi.ConsoleConfig).Rival(m.Routes(), []byte(host), listed) != nil
+}
+
 // ConsoleNotes says where the routes turn the users' console off.
 func ConsoleNotes(list []Entry, apiHosts []string, console authapi.ConsoleConfig) []string {
 	m, err := route.NewMatcher(API(list))

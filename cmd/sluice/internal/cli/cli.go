@@ -93,6 +93,7 @@ type commandLine struct {
 	Cert    nodecli.CertCommand       `cmd:"" group:"cluster" help:"Create certificates for the traffic between nodes."`
 	Secret  clustercli.SecretCommand  `cmd:"" group:"cluster" help:"Create secrets, and rotate the key that encrypts them."`
 	Webhook clustercli.WebhookCommand `cmd:"" group:"cluster" help:"List and test webhooks."`
+	Mail    clustercli.MailCommand    `cmd:"" group:"cluster" help:"Test the mail server."`
 	Debug   clustercli.DebugCommand   `cmd:"" group:"cluster" help:"Collect logs, metrics and profiles for a bug report."`
 	Bench   benchcli.Command          `cmd:"" group:"cluster" help:"Measure throughput, latency and accuracy."`
 

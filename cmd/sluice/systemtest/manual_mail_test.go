@@ -1,0 +1,27 @@
+package systemtest
+
+import (
+	"strings"
+	"testing"
+
+	"sluice/authapi/apitest/authtest"
+	"sluice/limiter/longtest"
+)
+
+// TestManual_Mail_Long follows mail.md with a local mail server, and then with a wrong password.
+func TestManual_Mail_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const page = "docs/operate/mail.md"
+	server := authtest.StartMailServerFor(t, "robot@example.com", "SMTP-PASSWORD")
+	address := server.URL[strings.LastIndex(server.URL, "@")+1:]
+	commands := commandsWithMocks(t, page, map[string]string{"smtp.example.com:587": address})
+	startReadersNode(t).follow(t, append(commands,
+		shownCommand{page, "echo wrong >/etc/sluice/mail.password; systemctl restart sluice; until sluice cluster ready; do sleep 1; done\n", ""},
+		shownCommand{page, "sluice mail test you@example.com # exits with 1\n", "… did not accept the mail: sign in: the server replied 535 …"},
+		shownCommand{page, "sluice cluster status\n", "… the mail server " + address + " fails: sign in: …"},
+	))
+	if got := server.Messages(""); len(got) != 1 || got[0].To != "you@example.com" {
+		t.Errorf("got %+v, want one mail", got)
+	}
+}
