@@ -10,8 +10,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// EventEmailChanged is the audit event for a new address. It names no address, because events outlast a deleted account.
-const EventEmailChanged = "user.email_changed"
+// The audit events about addresses name no address, because events outlast a deleted account.
+const (
+	EventEmailChanged  = "user.email_changed"
+	EventEmailVerified = "user.email_verified"
+)
 
 // UserWithEmail finds the account that has an address, nil if there is none.
 func (s *Service) UserWithEmail(address string) (*state.User, error) {
@@ -34,6 +37,14 @@ func (s *Service) CheckLegacyEmail(normal string) error {
 		err = &state.Refusal{Code: state.CodeEmailTaken}
 	}
 	return err
+}
+
+// CheckNewEmail is CheckLegacyEmail for an account that exists, and that may itself have the address in another form.
+func (s *Service) CheckNewEmail(user *state.User, normal string) error {
+	if own, _ := web.NormalEmail(user.Email); own == normal {
+		return nil
+	}
+	return s.CheckLegacyEmail(normal)
 }
 
 // UserNamed finds an account by its user name or e-mail address, nil if there is none.

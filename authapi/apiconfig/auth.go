@@ -43,6 +43,8 @@ type Auth struct {
 	Invitations bool
 	// RequireSecondFactor lets the sessions of a user without a second factor do nothing but enrol.
 	RequireSecondFactor bool
+	// RequireVerifiedEmail locks the account of a user who registers, until the address is verified.
+	RequireVerifiedEmail bool
 	// NoPasswords means that users sign in only through providers.
 	NoPasswords bool
 }
@@ -84,6 +86,9 @@ func (a *Auth) SessionExpiry(s *state.Session) int64 {
 	}
 	return min(s.ExpiresAt, a.SessionDeadline(s.CreatedAt))
 }
+
+// MustVerify reports whether a user's account is locked until its address is verified.
+func (a *Auth) MustVerify(user *state.User) bool { return a.RequireVerifiedEmail && user.MustVerify }
 
 // DefaultCredentialCacheBytes has room for more than a million API keys and a hundred thousand tokens.
 const DefaultCredentialCacheBytes = 384 << 20

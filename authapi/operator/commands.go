@@ -30,11 +30,14 @@ type User struct {
 	ID            string       `json:"id"`
 	Username      string       `json:"username"` // "" once deleted, as Email
 	Email         string       `json:"email"`
+	EmailVerified bool         `json:"email_verified"`
 	CreatedAt     string       `json:"created_at"`
 	DisabledAt    *string      `json:"disabled_at"`
 	DeletedAt     *string      `json:"deleted_at"`
 	HasPassword   bool         `json:"has_password"`
 	Organizations []Membership `json:"organizations"` // by id
+	// MustVerifyEmail is true while the account is locked by auth.require_verified_email.
+	MustVerifyEmail bool `json:"must_verify_email,omitempty"`
 	// SecondFactor is true if sign-ins need a code.
 	SecondFactor bool `json:"second_factor,omitempty"`
 	// Identities are the accounts at providers that sign in as this user.
@@ -139,6 +142,7 @@ func (s *Service) operatorUser(user *state.User) (User, error) {
 	u := User{
 		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: web.FormatTime(user.CreatedAt), DisabledAt: web.TimeOrNull(user.DisabledAt),
 		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []Membership{}, SecondFactor: user.FactorAt != 0,
+		EmailVerified: user.EmailVerified, MustVerifyEmail: s.cfg.Auth.MustVerify(user),
 	}
 	identities, err := s.state.IdentitiesOf(user.ID)
 	if err != nil {

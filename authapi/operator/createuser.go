@@ -15,6 +15,7 @@ type CreatedUser struct {
 	UserID         string `json:"user_id"`
 	Username       string `json:"username"`
 	Email          string `json:"email"`
+	EmailVerified  bool   `json:"email_verified"`
 	OrganizationID string `json:"organization_id"`      // the personal one
 	Password       string `json:"password"`             // a one-time password, shown here only; "" if passwords are turned off
 	ExpiresAt      string `json:"expires_at,omitempty"` // of the password
@@ -23,6 +24,12 @@ type CreatedUser struct {
 // CreateUser creates an account, even if registration is closed. The first identity with its address can claim it. Unless
 // passwords are off, it also gets a one-time password, so the operator never knows the password that the user keeps.
 func (s *Service) CreateUser(ctx context.Context, by Operator, username, email string) (CreatedUser, error) {
+	return NewRepairs(s).CreateUser(ctx, by, username, email, false)
+}
+
+// CreateUser is [Service.CreateUser] for an operator who may vouch for the address.
+func (rs *Repairs) CreateUser(ctx context.Context, by Operator, username, email string, verified bool) (CreatedUser, error) {
+	s := rs.s
 	username, email, wrong := account.CheckNames(username, email)
 	if err := web.InvalidFields(wrong); err != nil {
 		return CreatedUser{}, err
@@ -32,14 +39,20 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 	}
 	now := s.clock()
 	at, org := now.UnixMilli(), web.NewID(web.IDOrganization, now)
-	user := state.User{ID: web.NewID(web.IDUser, now), Username: username, Email: email, CreatedAt: at, PersonalOrg: org}
-	made := CreatedUser{UserID: user.ID, Username: username, Email: email, OrganizationID: org}
-	if s.cfg.Auth.NoPasswords {
-		var err error
-		if ctx, err = cluster.AtLevel(ctx, asOperator, s.state.Level(), state.Level7); err != nil {
-			return CreatedUser{}, operatorError(err)
-		}
-	} else {
+	user := state.User{ID: web.NewID(web.IDUser, now), Username: username, Email: email, EmailVerified: verified, CreatedAt: at, PersonalOrg: org}
+	made := CreatedUser{UserID: user.ID, Username: username, Email: email, EmailVerified: verified, OrganizationID: org}
+	var need uint64
+	switch {
+	case verified:
+		need = state.Level10
+	case s.cfg.Auth.NoPasswords:
+		need = state.Level7
+	}
+	ctx, err := cluster.AtLevel(ctx, asOperator, s.state.Level(), need)
+	if err != nil {
+		return CreatedUser{}, operatorError(err)
+	}
+	if !s.cfg.Auth.NoPasswords {
 		secret, hash, err := s.newOneTime(ctx)
 		if err != nil {
 			return CreatedUser{}, operatorError(err)
@@ -48,12 +61,12 @@ func (s *Service) CreateUser(ctx context.Context, by Operator, username, email s
 		user.PasswordHash = password.OneTimeHash(hash, until)
 		made.Password, made.ExpiresAt = secret, web.FormatTime(until)
 	}
-	if s.cfg.Auth.NoPasswords || s.state.Level() >= state.Level7 {
+	if cluster.LevelFor(ctx, s.state.Level()) >= state.Level7 {
 		user.Unclaimed = state.UnclaimedCreated
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
-	_, err := s.cluster.Propose(ctx, state.RegisterUser{
+	_, err = s.cluster.Propose(ctx, state.RegisterUser{
 		User:         user,
 		Organization: state.Organization{ID: org, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID},
 		Audit: cluster.InOrder(

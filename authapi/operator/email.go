@@ -9,22 +9,15 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// SetEmail corrects a user's address. The previous address becomes free, and its reset codes stop working.
+// SetEmail corrects a user's address. The previous address becomes free, and its codes stop working. The new one is not verified.
 func (rs *Repairs) SetEmail(ctx context.Context, by Operator, name, address string) (User, error) {
 	r := repair{Service: rs.s, by: by}
-	email, ok := web.NormalEmail(address)
-	if !ok {
-		return User{}, web.Invalid("email", "must be an e-mail address")
-	}
-	user, err := r.lookUpUser(name)
+	user, email, err := r.userAndAddress(name, address)
 	if err != nil {
-		return User{}, operatorError(err)
+		return User{}, err
 	}
 	if user.Email == email {
 		return r.operatorUser(user)
-	}
-	if err := r.accounts.CheckLegacyEmail(email); err != nil {
-		return User{}, operatorError(err)
 	}
 	err = r.propose(ctx, state.SetEmail{
 		UserID: user.ID, OldEmail: user.Email, NewEmail: email,
@@ -33,6 +26,40 @@ func (rs *Repairs) SetEmail(ctx context.Context, by Operator, name, address stri
 	if err != nil {
 		return User{}, err
 	}
-	user.Email = email
+	user.Email, user.EmailVerified = email, false
 	return r.operatorUser(user)
+}
+
+// SetVerifiedEmail is SetEmail for an address that the operator vouches for. It may be the user's present address.
+func (rs *Repairs) SetVerifiedEmail(ctx context.Context, by Operator, name, address string) (User, error) {
+	r := repair{Service: rs.s, by: by}
+	user, email, err := r.userAndAddress(name, address)
+	if err != nil {
+		return User{}, err
+	}
+	if user.Email == email && user.EmailVerified {
+		return r.operatorUser(user)
+	}
+	cmd := state.VerifyEmail{UserID: user.ID, OldEmail: user.Email, NewEmail: email}
+	if user.Email != email {
+		cmd.Audit = r.audit(account.EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID)
+	}
+	cmd.Audit = cluster.InOrder(append(cmd.Audit, r.audit(account.EventEmailVerified, user.PersonalOrg, cluster.KindUser, user.ID, "by", "operator")...)...)
+	if err := r.propose(ctx, cmd); err != nil {
+		return User{}, err
+	}
+	user.Email, user.EmailVerified, user.MustVerify = email, true, false
+	return r.operatorUser(user)
+}
+
+// userAndAddress returns the user with this name, and the normal form of an address that the user is to get.
+func (r repair) userAndAddress(name, address string) (user *state.User, email string, err error) {
+	email, ok := web.NormalEmail(address)
+	if !ok {
+		return nil, "", web.Invalid("email", "must be an e-mail address")
+	}
+	if user, err = r.lookUpUser(name); err == nil {
+		err = r.accounts.CheckNewEmail(user, email)
+	}
+	return user, email, operatorError(err)
 }

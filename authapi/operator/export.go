@@ -35,6 +35,7 @@ type exportedUser struct {
 	ID          string  `json:"id"`
 	Username    string  `json:"username"`
 	Email       string  `json:"email"`
+	Verified    bool    `json:"email_verified"`
 	HasPassword bool    `json:"has_password"`
 	CreatedAt   string  `json:"created_at"`
 	DisabledAt  *string `json:"disabled_at"`
@@ -131,7 +132,7 @@ func WriteExport(w io.Writer, from Export) error {
 
 func exportUser(u *state.User) exportedUser {
 	return exportedUser{
-		Type: "user", ID: u.ID, Username: u.Username, Email: u.Email, HasPassword: u.PasswordHash != "",
+		Type: "user", ID: u.ID, Username: u.Username, Email: u.Email, Verified: u.EmailVerified, HasPassword: u.PasswordHash != "",
 		CreatedAt: web.FormatTime(u.CreatedAt), DisabledAt: web.TimeOrNull(u.DisabledAt), PersonalOrg: u.PersonalOrg,
 	}
 }

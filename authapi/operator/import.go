@@ -76,6 +76,7 @@ type importLine struct {
 
 	Username     string `json:"username"`
 	Email        string `json:"email"`
+	Verified     bool   `json:"email_verified"`
 	PasswordHash string `json:"password_hash"`
 	DisabledAt   string `json:"disabled_at"`
 

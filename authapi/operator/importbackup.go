@@ -70,6 +70,8 @@ func (m Importer) prepareUsers(lines []importedRow, report *ImportReport) (ready
 			return nil, err
 		case old != nil && old.DeletedAt == 0:
 			report.Exist++
+		case needsLevel10(user) && m.s.state.Level() < state.Level10:
+			report.fail(line.line, "invalid_line", "record: cannot be imported until all nodes run this version")
 		case !m.s.resealSeed(user):
 			report.fail(line.line, "invalid_line", "record: no key of this node decrypts the user's second factor; "+
 				"put the backup's key.secret into secrets.previous_key_file, and import again")
@@ -79,6 +81,11 @@ func (m Importer) prepareUsers(lines []importedRow, report *ImportReport) (ready
 		}
 	}
 	return ready, nil
+}
+
+// needsLevel10 reports whether a user has a field at which an older member would stop.
+func needsLevel10(user *state.User) bool {
+	return user.EmailVerified || user.MustVerify || user.EmailVersion != 0
 }
 
 // resealSeed reports false if the user has a seed that this node cannot decrypt.

@@ -11,7 +11,10 @@ import (
 
 // lineFields lists the fields that each type of line takes, besides type.
 var lineFields = map[string][]string{
-	"user": {"id", "username", "email", "password_hash", "disabled_at", "created_at", "metadata", "personal_organization_id", "has_password"},
+	"user": {
+		"id", "username", "email", "email_verified", "password_hash", "disabled_at", "created_at", "metadata", "personal_organization_id",
+		"has_password",
+	},
 	"api_key": append(organization.KeyFieldNames(),
 		"id", "name", "organization_id", "sha256", "key", "prefix", "scopes", "environment", "expires_at", "revoked_at",
 		"rate_limit", "created_at", "disabled_by", "created_by", "rotated_at", "rate_limit_by_operator",

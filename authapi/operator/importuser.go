@@ -29,8 +29,11 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 	if metadata != "" && organization.NeedLevel(s.state.Level()) != nil {
 		return line, "metadata: cannot be imported until all nodes run this version"
 	}
+	if l.Verified && s.state.Level() < state.Level10 {
+		return line, "email_verified: cannot be imported until all nodes run this version"
+	}
 	now := s.clock()
-	user := state.User{ID: l.ID, CreatedAt: created, PersonalOrg: l.PersonalOrg}
+	user := state.User{ID: l.ID, EmailVerified: l.Verified, CreatedAt: created, PersonalOrg: l.PersonalOrg}
 	if user.ID == "" {
 		user.ID = web.NewID(web.IDUser, now)
 	}

@@ -248,6 +248,8 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure b
 	d.note("personal_organization_id", line.has("personal_organization_id") && user.PersonalOrg != old.PersonalOrg, false)
 	d.note("created_at", line.has("created_at") && user.CreatedAt/1000 != old.CreatedAt/1000, false)
 	d.note("metadata", line.has("metadata") && line.row.Organization.Metadata != stored.Organization.Metadata, false)
+	// A stranger may have registered the account, and the line's word would make the address the stranger's.
+	d.note("email_verified", user.EmailVerified && !old.EmailVerified, false)
 	same := user.PasswordHash == "" || user.PasswordHash == old.PasswordHash || state.HashDigest(user.PasswordHash) == old.RehashedFrom
 	if d.note("password_hash", !same, sure && old.PasswordHash == "" && old.DisabledAt == 0) {
 		old.PasswordHash = user.PasswordHash

@@ -39,7 +39,7 @@ func (r repair) propose(ctx context.Context, cmd state.Command) error {
 	}
 	ctx, cancel := r.operatorContext(ctx)
 	defer cancel()
-	ctx, err := cluster.AtLevel(ctx, asOperator, r.state.Level(), state.Level7)
+	ctx, err := cluster.AtLevel(ctx, asOperator, r.state.Level(), max(state.Level7, state.LevelOf(cmd.CommandType())))
 	if err == nil {
 		_, err = r.cluster.Propose(ctx, cmd)
 	}

@@ -31,7 +31,7 @@ func userRoutes(api *authapi.Server) []adminhttp.Route {
 			return api.ListUsers(r.URL.Query().Get)
 		}),
 		adminhttp.JSON(adminapi.CreateUser, func(r *http.Request, in adminapi.UserRequest) (operator.CreatedUser, error) {
-			return api.CreateUser(r.Context(), adminhttp.Operator(r), in.Username, in.Email)
+			return api.Repairs().CreateUser(r.Context(), adminhttp.Operator(r), in.Username, in.Email, in.Verified)
 		}),
 		adminhttp.Get(adminapi.GetUser, func(r *http.Request) (operator.User, error) {
 			return api.FindUser(r.PathValue("user"))
@@ -50,6 +50,9 @@ func userRoutes(api *authapi.Server) []adminhttp.Route {
 			return api.IssueResetCode(r.Context(), adminhttp.Operator(r), r.PathValue("user"))
 		}),
 		adminhttp.JSON(adminapi.SetEmail, func(r *http.Request, in adminapi.EmailRequest) (operator.User, error) {
+			if in.Verified {
+				return api.Repairs().SetVerifiedEmail(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.Email)
+			}
 			return api.Repairs().SetEmail(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.Email)
 		}),
 		adminhttp.Get(adminapi.ListSessions, func(r *http.Request) (operator.Page[operator.Session], error) {

@@ -59,6 +59,7 @@ type NoteRequest struct {
 type UserRequest struct {
 	Username string `json:"username"`
 	Email    string `json:"email"`
+	Verified bool   `json:"email_verified,omitempty"`
 }
 
 // UserStateRequest is the body of [DisableUser] and [EnableUser].
@@ -66,7 +67,8 @@ type UserStateRequest = NoteRequest
 
 // EmailRequest is the body of [SetEmail].
 type EmailRequest struct {
-	Email string `json:"email"`
+	Email    string `json:"email"`
+	Verified bool   `json:"email_verified,omitempty"`
 }
 
 // PasswordRequest is the body of [ResetPassword]. It selects what is revoked together with the old password.

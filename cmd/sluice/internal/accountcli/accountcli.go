@@ -28,7 +28,7 @@ type UserCommand struct {
 	Disable     userDisableCommand  `cmd:"" help:"Revoke a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
 	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
 	SetPassword userPasswordCommand `cmd:"" help:"Revoke a user's sessions and password. Print a one-time password, and a one-time link for each provider."`
-	SetEmail    userEmailCommand    `cmd:"" help:"Correct a user's e-mail address."`
+	SetEmail    userEmailCommand    `cmd:"" help:"Correct a user's e-mail address, or mark it as verified."`
 	ResetCode   userResetCommand    `cmd:"" help:"Print a code with which a user can set a new password. The old password works until then."`
 }
 
@@ -43,12 +43,14 @@ func (u userArgument) check() error { return adminclient.CheckName(u.User, "a us
 type userCreateCommand struct {
 	Username string `arg:"" help:"User name."`
 	Email    string `arg:"" help:"E-mail address."`
+	Verified bool   `help:"Mark the address as verified. Use it only if you know that the address is this person's."`
 	adminclient.Flags
 }
 
 // Run creates the account.
 func (c *userCreateCommand) Run(ctx context.Context, env shell.Env) error {
-	req := adminclient.NewRequest(adminapi.CreateUser, adminapi.UserRequest{Username: c.Username, Email: c.Email}, adminclient.DefaultTimeout)
+	user := adminapi.UserRequest{Username: c.Username, Email: c.Email, Verified: c.Verified}
+	req := adminclient.NewRequest(adminapi.CreateUser, user, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, made operator.CreatedUser) error {
 		if made.Password == "" {
 			_, err := fmt.Fprintf(w, "%s (%s, organization %s) signs in through a provider, as %s\n", made.Username, made.UserID, made.OrganizationID, made.Email)
@@ -135,6 +137,12 @@ func writeUserLine(w io.Writer, u *operator.User) error {
 	}
 	if u.SecondFactor {
 		password += ", with a second factor"
+	}
+	if u.EmailVerified {
+		password += ", with a verified address"
+	}
+	if u.MustVerifyEmail {
+		password += ", locked until the address is verified"
 	}
 	_, err := fmt.Fprintf(w, "%s %s <%s>, made %s, %s%s%s\n", u.ID, shell.OrDash(u.Username), u.Email, u.CreatedAt, password,
 		since(u.DisabledAt, "disabled"), since(u.DeletedAt, "deleted"))
@@ -236,7 +244,8 @@ const revokeKeysTimeout = 11 * time.Minute
 
 type userEmailCommand struct {
 	userArgument
-	Address string `arg:"" help:"New e-mail address."`
+	Address  string `arg:"" help:"New e-mail address. With --verified, it may be the present one."`
+	Verified bool   `help:"Mark the address as verified. Use it only if you know that the account belongs to the address's owner."`
 	adminclient.Flags
 }
 
@@ -245,7 +254,7 @@ func (c *userEmailCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.check(); err != nil {
 		return err
 	}
-	req := adminclient.NewRequest(adminapi.SetEmail.For(c.User), adminapi.EmailRequest{Email: c.Address}, adminclient.DefaultTimeout)
+	req := adminclient.NewRequest(adminapi.SetEmail.For(c.User), adminapi.EmailRequest{Email: c.Address, Verified: c.Verified}, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, user operator.User) error { return writeUserLine(w, &user) })
 }
 
