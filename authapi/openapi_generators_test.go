@@ -129,7 +129,7 @@ func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 		"EffectiveLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
 		"Registration":   {"csrf_token"},
 
-		"Tokens":    {"csrf_token"},
+		"Tokens":    {"csrf_token", "standing_access"},
 		"RateLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
 		"UsageRow":  {"day", "hour", "organization", "owner", "key", "user", "environment", "route", "tag", "organization_id", "key_id", "user_id", "units", "unstated", "unstated_units"},
 	}

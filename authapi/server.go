@@ -148,6 +148,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.edge.Stop() // fasthttp continues to serve the connections that it has not closed in time
 	}
 	s.gateway.CutRequests()
+	s.accounts.Wait()
 	if s.sender != nil {
 		s.sender.Shutdown(ctx)
 	}

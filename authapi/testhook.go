@@ -8,6 +8,7 @@ func init() {
 		return testhook.Parts{
 			Clock: s.cfg.Clock, Routes: s.routeTable, Edge: s.edge, Gubernator: s.gubernator.Handler, Acceptor: s.acceptor,
 			Credentials: s.credentials, Passwords: s.passwords, Incidents: s.incidents, Shadows: s.shadows, Exports: s.exports,
+			AwaitAccounts: s.accounts.Wait,
 		}
 	}
 }

@@ -98,11 +98,17 @@ func (s *Service) step(ctx context.Context, cmd state.Command) (state.Result, er
 
 // changedAfterAll reports whether the user has the new password, although its command has failed with err.
 func (s *Service) changedAfterAll(p *PasswordChange, err error) bool {
+	user := s.userAfter(err, p.User.ID)
+	return user != nil && user.PasswordHash == p.Set.NewHash
+}
+
+// userAfter returns a user after a command that has failed with err, if it may have been applied. Otherwise it returns nil.
+func (s *Service) userAfter(err error, id string) *state.User {
 	if !errors.Is(err, state.ErrUnknown) || s.cluster.CatchUp() != nil {
-		return false
+		return nil
 	}
-	user, err := s.state.User(p.User.ID)
-	return err == nil && user != nil && user.PasswordHash == p.Set.NewHash
+	user, _ := s.state.User(id) // the caller reports the command's error
+	return user
 }
 
 // passwordCommand returns the command that sets the password.

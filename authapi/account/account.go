@@ -29,6 +29,12 @@
 // deleting the account. Otherwise a thief with a token could link an identity and unlink the owner's. Creating an API key needs
 // no such proof, because programs do it. Instead, a password change can list and revoke the keys ([StandingAccess]).
 //
+// # Addresses
+//
+// Anyone can register with any address, so an address counts only once it is verified (email.go). With
+// auth.require_verified_email, a new account can do almost nothing until then ([credential.Requirement]). So if a stranger has
+// registered it, the address's owner resets the password (forgot.go), and finds nothing that the stranger has left behind.
+//
 // # Deleting an account
 //
 // The only owner of an organization with other members cannot delete the account. Organizations without other members are
@@ -39,6 +45,7 @@ package account
 
 import (
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -86,6 +93,8 @@ type Service struct {
 	log           *slog.Logger
 
 	registrationClosed atomic.Bool
+	// background is read-locked by the work that follows a response. A WaitGroup would not allow requests while [Service.Wait] waits.
+	background sync.RWMutex
 }
 
 // New returns the Service for cfg. It starts no goroutines.
@@ -101,18 +110,22 @@ func New(cfg Config) *Service {
 
 // Routes returns the endpoints of this package. Those of RFC 7662 and RFC 7009 ignore unknown parameters (RFC 6749, section 3.2).
 func (s *Service) Routes() []edge.Route {
+	const both = credential.VerifiedEmail | credential.SecondFactor
 	return []edge.Route{
 		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister, Layer: edge.LayerRegistration},
 		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},
 		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, FindsSession: true, Layer: edge.LayerRenewal},
-		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT, ConsoleRead: true, EndsSession: true, BeforeEnrolment: true},
-		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
-		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, FindsSession: true, Layer: edge.LayerManaging, Auth: edge.AuthAny, BeforeEnrolment: true},
-		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
-		{Method: "POST", Pattern: "/api/v1/auth/me/totp", Handle: s.handleBeginEnrolment, Layer: edge.LayerManaging, Auth: edge.AuthJWT, BeforeEnrolment: true},
-		{Method: "PUT", Pattern: "/api/v1/auth/me/totp", Handle: s.handleEnrol, Layer: edge.LayerManaging, Auth: edge.AuthJWT, BeforeEnrolment: true},
+		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT, ConsoleRead: true, EndsSession: true, Waives: both},
+		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Waives: credential.VerifiedEmail},
+		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, FindsSession: true, Layer: edge.LayerManaging, Auth: edge.AuthAny, Waives: both},
+		{Method: "DELETE", Pattern: "/api/v1/auth/me", Handle: s.handleDeleteMe, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Waives: credential.VerifiedEmail},
+		{Method: "POST", Pattern: "/api/v1/auth/me/email", Handle: s.handleMailEmailCode, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Waives: credential.VerifiedEmail},
+		{Method: "PUT", Pattern: "/api/v1/auth/me/email", Handle: s.handleVerifyEmail, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Waives: credential.VerifiedEmail},
+		{Method: "POST", Pattern: "/api/v1/auth/me/totp", Handle: s.handleBeginEnrolment, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Waives: credential.SecondFactor},
+		{Method: "PUT", Pattern: "/api/v1/auth/me/totp", Handle: s.handleEnrol, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Waives: credential.SecondFactor},
 		{Method: "DELETE", Pattern: "/api/v1/auth/me/totp", Handle: s.handleRemoveFactor, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "POST", Pattern: "/api/v1/auth/password", Handle: s.handlePassword, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
+		{Method: "POST", Pattern: "/api/v1/auth/password/forgot", Handle: s.handleForgot, Layer: edge.LayerSignIn},
 		{Method: "GET", Pattern: "/api/v1/auth/sessions", Handle: s.handleListSessions, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "DELETE", Pattern: "/api/v1/auth/sessions/{id}", Handle: s.handleEndSession, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT},
 		{Method: "GET", Pattern: "/.well-known/jwks.json", Handle: s.handleJWKS, Layer: edge.LayerDocuments},

@@ -56,7 +56,7 @@ func (s *Service) SessionFor(c *edge.Call, user *state.User, organizationID stri
 		}
 		role = member.Role
 	}
-	session, pair, err := s.newSession(c, user.ID, cmp.Or(organizationID, user.PersonalOrg), role)
+	session, pair, err := s.newSession(c, user, cmp.Or(organizationID, user.PersonalOrg), role)
 	session.OrganizationID = organizationID
 	return session, pair, err
 }
@@ -96,14 +96,18 @@ func logsOf(user *state.User, chosen string) []string {
 	return []string{user.PersonalOrg, chosen}
 }
 
-// renewedToken issues the access token of a refresh that this node has applied. It reads the session again, because the node may
-// have been behind an earlier change of the organization.
-func (s *Service) renewedToken(c *edge.Call, user *state.User, sessionID, chosen string) (token string, expires int64, err error) {
+// renewedToken issues the access token of a refresh that this node has applied. It reads the session and the user again, because
+// the node may have been behind an earlier change of the organization, or the verification of the address.
+func (s *Service) renewedToken(c *edge.Call, userID, sessionID, chosen string) (token string, expires int64, err error) {
 	session, err := s.state.Session(sessionID)
 	if err != nil {
 		return "", 0, err
 	}
-	if session == nil {
+	user, err := s.state.User(userID)
+	if err != nil {
+		return "", 0, err
+	}
+	if session == nil || user == nil {
 		return "", 0, SessionEnded()
 	}
 	organizationID := cmp.Or(chosen, session.OrganizationID, user.PersonalOrg)
@@ -115,5 +119,5 @@ func (s *Service) renewedToken(c *edge.Call, user *state.User, sessionID, chosen
 	if member != nil {
 		role = member.Role
 	}
-	return s.credentials.Tokens().IssueUntil(user.ID, sessionID, organizationID, role, c.Now, s.cfg.Auth.SessionDeadline(session.CreatedAt))
+	return s.accessToken(c, user, session, organizationID, role)
 }

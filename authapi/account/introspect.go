@@ -224,7 +224,7 @@ func (s *Service) introspectUser(userID, own, org string) (*introspection, error
 	if err != nil || user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
 		return nil, err
 	}
-	if s.cfg.Auth.RequireSecondFactor && user.FactorAt == 0 {
+	if s.credentials.Lacks(user) != credential.NoRequirement {
 		return nil, nil
 	}
 	if org == anyOrganization {

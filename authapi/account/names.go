@@ -1,11 +1,13 @@
 package account
 
 import (
+	"crypto/rand"
 	"strings"
 	"unicode"
 
 	"golang.org/x/text/unicode/norm"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
@@ -99,6 +101,26 @@ func NameFor(name, email string, try int, suffix func() string) string {
 		text = strings.TrimRight(text[:min(len(text), most-ending-1)], ".-_") + "-" + suffix()
 	}
 	return text
+}
+
+// WithFreeName calls register with user names that it derives as [NameFor] does, until one is not taken.
+func WithFreeName(name, email string, register func(username string) error) (err error) {
+	for try := range MaxNameTries {
+		if err = register(NameFor(name, email, try, randomEnding)); !cluster.RefusedWith(err, state.CodeUsernameTaken) {
+			break
+		}
+	}
+	return err
+}
+
+// randomEnding makes the end of a user name that sets it apart from others.
+func randomEnding() string {
+	end := make([]byte, 6)
+	rand.Read(end)
+	for i := range end {
+		end[i] = web.Crockford[end[i]&31]
+	}
+	return string(end)
 }
 
 // asciiName reduces text to the characters allowed in a user name.

@@ -3,10 +3,12 @@ package account
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"sluice/authapi/account/password"
 	"sluice/authapi/cluster"
+	"sluice/authapi/credential"
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/idempotency"
 	"sluice/authapi/organization"
@@ -16,14 +18,19 @@ import (
 
 // userBody is a user as clients see it.
 type userBody struct {
-	ID        string `json:"id"`
-	Username  string `json:"username"`
-	Email     string `json:"email"`
-	CreatedAt string `json:"created_at"`
+	ID              string `json:"id"`
+	Username        string `json:"username"`
+	Email           string `json:"email"`
+	EmailVerified   bool   `json:"email_verified"`
+	MustVerifyEmail bool   `json:"must_verify_email"`
+	CreatedAt       string `json:"created_at"`
 }
 
-func newUserBody(u *state.User) *userBody {
-	return &userBody{ID: u.ID, Username: u.Username, Email: u.Email, CreatedAt: web.FormatTime(u.CreatedAt)}
+func (s *Service) newUserBody(u *state.User) *userBody {
+	return &userBody{
+		ID: u.ID, Username: u.Username, Email: u.Email, EmailVerified: u.EmailVerified, MustVerifyEmail: s.cfg.Auth.MustVerify(u),
+		CreatedAt: web.FormatTime(u.CreatedAt),
+	}
 }
 
 // TokensBody is an access token and a refresh token, as the API returns them. Times are RFC 3339 in UTC.
@@ -33,6 +40,8 @@ type TokensBody struct {
 	ExpiresAt        string `json:"expires_at"`
 	RefreshToken     string `json:"refresh_token"`
 	RefreshExpiresAt string `json:"refresh_expires_at"`
+	// Stays is set only by a sign-in with a reset code.
+	Stays *StandingAccess `json:"standing_access,omitempty"`
 
 	expires, refreshExpires int64  // the same, Unix milliseconds
 	Session                 string `json:"-"` // its id
@@ -83,11 +92,8 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err := c.Decode(&req); err != nil {
 		return err
 	}
-	username, email, wrong := CheckNames(req.Username, req.Email)
-	if detail := password.Problem(req.Password, username, email); detail != "" {
-		wrong = append(wrong, web.FieldError{Field: "password", Detail: detail})
-	}
-	if err := web.InvalidFields(wrong); err != nil {
+	username, email, err := req.check()
+	if err != nil {
 		return err
 	}
 	once, err := s.idempotency.Begin(c)
@@ -95,13 +101,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 		return err
 	}
 	defer once.End()
-	holder, err := s.state.UserByName(username)
-	if err != nil {
-		return err
-	}
-	// Refuse a taken name before the expensive hash. The state machine checks again. A repeated answer holds tokens, so it
-	// would skip a second factor.
-	if !once.Active || holder != nil && holder.FactorAt != 0 {
+	if !once.Active { // refuse a taken name before the expensive hash; the state machine checks again
 		if err := s.checkTaken(username, email); err != nil {
 			return err
 		}
@@ -109,44 +109,26 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	if err := s.CheckLegacyEmail(email); err != nil {
 		return err
 	}
-	hash, err := s.hash(c, req.Password)
-	if err != nil {
+	user := s.NewUser(c, email, false)
+	if user.PasswordHash, err = s.hash(c, req.Password); err != nil {
 		return err
 	}
-	at := c.Now.UnixMilli()
-	user := state.User{
-		ID: web.NewID(web.IDUser, c.Now), Username: username, Email: email, PasswordHash: hash, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.Now),
-	}
-	org := state.Organization{ID: user.PersonalOrg, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
-	session, pair, err := s.NewSession(c, user.ID, org.ID)
-	if err != nil {
+	var answer registerResponse
+	register := func(name string) (err error) {
+		user.Username = name
+		answer, err = s.register(c, &once, &user)
 		return err
 	}
-	answer := registerResponse{newAccount{newUserBody(&user), organization.NewBody(&org, state.RoleOwner)}, *pair}
-	record, err := once.Record(http.StatusCreated, answer)
-	if err != nil {
-		return err
+	if username == "" {
+		err = WithFreeName("", email, register)
+	} else {
+		err = register(username)
 	}
-	ctx, cancel := c.Context()
-	defer cancel()
-	res, err := s.cluster.Propose(ctx, state.RegisterUser{
-		User: user, Organization: org, Session: session, Idempotency: record,
-		Audit: cluster.InOrder(
-			cluster.ByUser(user.ID, c.Event("user.registered", org.ID, cluster.KindUser, user.ID)),
-			cluster.ByUser(user.ID, c.Event("organization.created", org.ID, cluster.KindOrganization, org.ID)),
-			cluster.ByUser(user.ID, c.Event("session.created", org.ID, cluster.KindSession, session.ID)),
-		),
-	})
 	if err != nil {
 		return err
 	}
 	if !cookies {
-		return once.Answer(res, http.StatusCreated, answer)
-	}
-	if res.Replay != nil {
-		if answer, err = s.firstRegistration(&once, res.Replay); err != nil {
-			return err
-		}
+		return c.WriteJSON(http.StatusCreated, answer)
 	}
 	body, err := setCookies(c, &answer.TokensBody, answer.Session)
 	if err != nil {
@@ -158,10 +140,61 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	}{answer.newAccount, body})
 }
 
+// check returns the normal forms of the request's names, or its mistakes. username is "" if the request has none.
+func (r *registerRequest) check() (username, email string, err error) {
+	username, email, wrong := CheckNames(r.Username, r.Email)
+	if r.Username == "" {
+		wrong = slices.DeleteFunc(wrong, func(e web.FieldError) bool { return e.Field == "username" })
+	}
+	if detail := password.Problem(r.Password, username, email); detail != "" {
+		wrong = append(wrong, web.FieldError{Field: "password", Detail: detail})
+	}
+	return username, email, web.InvalidFields(wrong)
+}
+
+// register proposes a user with a first session, and returns the response. If the request is repeated, that is the first response.
+func (s *Service) register(c *edge.Call, once *idempotency.Once, user *state.User) (registerResponse, error) {
+	org := state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, CreatedAt: user.CreatedAt, CreatedBy: user.ID}
+	session, pair, err := s.NewSession(c, user)
+	if err != nil {
+		return registerResponse{}, err
+	}
+	answer := registerResponse{newAccount{s.newUserBody(user), organization.NewBody(&org, state.RoleOwner)}, *pair}
+	record, err := once.Record(http.StatusCreated, answer)
+	if err != nil {
+		return answer, err
+	}
+	ctx, cancel := c.Context()
+	defer cancel()
+	res, err := s.cluster.Propose(ctx, state.RegisterUser{
+		User: *user, Organization: org, Session: session, Idempotency: record,
+		Audit: cluster.InOrder(
+			cluster.ByUser(user.ID, c.Event("user.registered", org.ID, cluster.KindUser, user.ID)),
+			cluster.ByUser(user.ID, c.Event("organization.created", org.ID, cluster.KindOrganization, org.ID)),
+			cluster.ByUser(user.ID, c.Event("session.created", org.ID, cluster.KindSession, session.ID)),
+		),
+	})
+	if err != nil {
+		return answer, err
+	}
+	if res.Replay != nil {
+		return s.firstRegistration(once, res.Replay)
+	}
+	s.MailFirstCode(c, user)
+	return answer, nil
+}
+
 // firstRegistration returns the stored response of a registration that is repeated, with the fields that its JSON leaves out.
 func (s *Service) firstRegistration(once *idempotency.Once, stored *state.Idempotency) (first registerResponse, err error) {
 	if err := once.Replay(stored, &first); err != nil {
 		return first, err
+	}
+	user, err := s.state.User(first.User.ID)
+	if err != nil {
+		return first, err
+	}
+	if user != nil && user.FactorAt != 0 { // the response holds tokens, so it would skip the second factor
+		return first, &state.Refusal{Code: state.CodeUsernameTaken}
 	}
 	keys, err := s.credentials.Secrets()
 	if err != nil {
@@ -177,7 +210,7 @@ func (s *Service) firstRegistration(once *idempotency.Once, stored *state.Idempo
 	return first, errors.Join(err1, err2)
 }
 
-// checkTaken refuses early what the state machine would refuse in the end.
+// checkTaken refuses early what the state machine would refuse in the end. No account has the user name "".
 func (s *Service) checkTaken(username, email string) error {
 	u, err := s.state.UserByName(username)
 	if err != nil {
@@ -213,18 +246,18 @@ func CheckNames(name, address string) (username, email string, wrong []web.Field
 
 // NewSession returns a new session in a user's personal organization, with its tokens. They are not valid until the caller has proposed
 // the session.
-func (s *Service) NewSession(c *edge.Call, userID, personalOrg string) (state.Session, *TokensBody, error) {
-	return s.newSession(c, userID, personalOrg, state.RoleOwner)
+func (s *Service) NewSession(c *edge.Call, user *state.User) (state.Session, *TokensBody, error) {
+	return s.newSession(c, user, user.PersonalOrg, state.RoleOwner)
 }
 
-func (s *Service) newSession(c *edge.Call, userID, organizationID, role string) (state.Session, *TokensBody, error) {
+func (s *Service) newSession(c *edge.Call, user *state.User, organizationID, role string) (state.Session, *TokensBody, error) {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return state.Session{}, nil, err
 	}
 	at := c.Now.UnixMilli()
 	session := state.Session{
-		ID: web.NewID(web.IDSession, c.Now), UserID: userID, CreatedAt: at, RefreshedAt: at, ExpiresAt: s.refreshExpiry(c, at),
+		ID: web.NewID(web.IDSession, c.Now), UserID: user.ID, CreatedAt: at, RefreshedAt: at, ExpiresAt: s.refreshExpiry(c, at),
 		UserAgent: c.UserAgent(), Address: c.ClientIP,
 	}
 	refresh, err := keys.First(session.ID)
@@ -232,13 +265,21 @@ func (s *Service) newSession(c *edge.Call, userID, organizationID, role string) 
 		return session, nil, err
 	}
 	session.RefreshHash = refresh.Hash()
-	token, expires, err := s.credentials.Tokens().IssueUntil(userID, session.ID, organizationID, role, c.Now, s.cfg.Auth.SessionDeadline(at))
+	token, expires, err := s.accessToken(c, user, &session, organizationID, role)
 	if err != nil {
 		return session, nil, err
 	}
 	pair := newTokensBody(token, expires, refresh.Text(), session.ExpiresAt)
 	pair.Session = session.ID
 	return session, pair, nil
+}
+
+// accessToken issues a token of a user's session, and returns when it expires.
+func (s *Service) accessToken(c *edge.Call, user *state.User, session *state.Session, organizationID, role string) (string, int64, error) {
+	return s.credentials.Tokens().IssueFor(credential.Holder{
+		UserID: user.ID, SessionID: session.ID, OrganizationID: organizationID, Role: role,
+		Deadline: s.cfg.Auth.SessionDeadline(session.CreatedAt), MustVerify: s.cfg.Auth.MustVerify(user),
+	}, c.Now)
 }
 
 func newTokensBody(token string, expires int64, refresh string, refreshExpires int64) *TokensBody {

@@ -3,12 +3,14 @@ package account
 import (
 	"context"
 	"crypto/rand"
+	"strconv"
 	"strings"
 	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge"
+	"sluice/authapi/organization"
 	"sluice/raftfsm/state"
 )
 
@@ -16,45 +18,91 @@ import (
 // address and the password's hash. So an account can have any number of codes, and a new password or address ends all of them.
 const (
 	resetPrefix = "rc_"
-	resetKind   = state.OnceResetCode
-	resetLife   = time.Hour
+	resetLife   = time.Hour // of an operator's code
 )
 
-// NewResetCode returns a code of at least 128 random bits. It is valid after the cluster has recorded issued with state.UseOnce.
+// EventResetCodeIssued is the audit event for a new reset code.
+const EventResetCodeIssued = "user.reset_code_issued"
+
+// oneTime is a kind of secret that a sign-in must replace with a new password, as the audit log names it. It is "" for a password.
+type oneTime string
+
+const (
+	oneTimePassword oneTime = "one_time"
+	byOperator      oneTime = state.OnceResetCode
+	byMail          oneTime = "mailed_reset_code" // only this one proves the address
+)
+
+func (o oneTime) isResetCode() bool { return o == byOperator || o == byMail }
+
+// NewResetCode returns an operator's code. It is valid after the cluster has recorded issued with state.UseOnce.
 func NewResetCode(user *state.User, now time.Time) (code string, issued state.Once) {
+	return newResetCode(user, byOperator, now.Add(resetLife))
+}
+
+// newResetCode returns a code of at least 128 random bits.
+func newResetCode(user *state.User, kind oneTime, until time.Time) (code string, issued state.Once) {
 	code = resetPrefix + strings.ToLower(rand.Text())
-	return code, state.Once{Kind: resetKind, Hash: resetHash(user, code), ExpiresAt: now.Add(resetLife).UnixMilli()}
+	return code, state.Once{Kind: state.OnceResetCode, Hash: resetHash(user, kind, code), ExpiresAt: until.UnixMilli()}
 }
 
-func resetHash(user *state.User, code string) []byte {
-	return credential.OnceHash(resetKind, []byte(strings.Join([]string{user.ID, user.Email, user.PasswordHash, code}, "\x00")))
+// resetHash returns the hash under which a code is stored.
+//
+// If the account must still verify its address, a mailed code belongs to the address, and opens whichever such account has it.
+// Otherwise a stranger could register with the address, use up its limit on mail, and end the codes by deleting the account and
+// registering again.
+func resetHash(user *state.User, kind oneTime, code string) []byte {
+	parts := []string{user.ID, user.Email, user.PasswordHash, code}
+	if kind == byMail && user.MustVerify {
+		parts = []string{"", user.Email, strconv.FormatInt(user.PasswordVersion, 10), code}
+	}
+	if user.EmailVersion != 0 {
+		parts = append(parts, strconv.FormatInt(user.EmailVersion, 10))
+	}
+	return credential.OnceHash(string(kind), []byte(strings.Join(parts, "\x00")))
 }
 
-// isResetCode reports whether secret is a valid reset code of the user, who may be nil.
-func (s *Service) isResetCode(user *state.User, secret string, now time.Time) (bool, error) {
+// resetCodeKind returns the kind of a valid reset code of the user, who may be nil. For any other secret it returns "".
+func (s *Service) resetCodeKind(user *state.User, secret string, now time.Time) (oneTime, error) {
 	code := strings.TrimSpace(secret) // people copy it from a mail
 	if !strings.HasPrefix(code, resetPrefix) {
-		return false, nil
+		return "", nil
 	}
 	if user == nil {
 		user = &state.User{} // has no codes, and takes as long as an account that exists
 	}
-	issued, err := s.state.Once(resetHash(user, code))
-	return issued != nil && now.UnixMilli() < issued.ExpiresAt, err
+	for _, kind := range []oneTime{byMail, byOperator} {
+		issued, err := s.state.Once(resetHash(user, kind, code))
+		if err != nil {
+			return "", err
+		}
+		if issued != nil && now.UnixMilli() < issued.ExpiresAt {
+			return kind, nil
+		}
+	}
+	return "", nil
 }
 
-// resetPassword sets the password of a user who has shown a reset code. If no provider has ever verified the address, it also
-// unlinks all identities: they may belong to a stranger who registered with this address.
-func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.User, set state.SetPassword) error {
+// resetPassword sets the password of a user who has shown a reset code, and returns what still opens the account. Unless the account
+// has proved its address before, it also unlinks all identities: they may belong to a stranger who registered with this address.
+// Keys stay, because customers may depend on them.
+func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.User, kind oneTime, set state.SetPassword) (*StandingAccess, error) {
 	identities, err := s.state.IdentitiesOf(user.ID)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	_, err = s.ChangePassword(ctx, PasswordChange{
-		User: user, Set: set, Cleanup: Cleanup{Identities: !user.OwnsEmail(identities)},
-		Event: func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
-			return cluster.ByUser(user.ID, c.Event(name, organizationID, subjectType, subjectID, detail...))
-		},
+	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
+		return cluster.ByUser(user.ID, c.Event(name, organizationID, subjectType, subjectID, detail...))
+	}
+	if kind == byMail {
+		set.MailedTo = user.Email
+		if !user.EmailVerified {
+			set.Audit = cluster.InOrder(append(set.Audit, event(EventEmailVerified, user.PersonalOrg, cluster.KindUser, user.ID, "by", "reset"))...)
+		}
+	}
+	stays, err := s.ChangePassword(ctx, PasswordChange{
+		User: user, Set: set, Cleanup: Cleanup{Identities: !user.OwnsEmail(identities)}, Event: event,
+		roles: organization.Permissions()[organization.OpManageKeys].Roles,
 	})
-	return err
+	return &stays, err
 }

@@ -152,7 +152,7 @@ func (s *Service) renew(c *edge.Call, keys *credential.Secrets, presented creden
 	if res.ExpiresAt != 0 {
 		expires = res.ExpiresAt
 	}
-	token, tokenExpires, err := s.renewedToken(c, user, session.ID, chosen)
+	token, tokenExpires, err := s.renewedToken(c, user.ID, session.ID, chosen)
 	if err != nil {
 		return nil, err
 	}
@@ -405,7 +405,7 @@ func (s *Service) handleMe(c *edge.Call) error {
 		if user == nil {
 			return credential.Invalid("the session has ended")
 		}
-		me.User, me.SecondFactor = newUserBody(user), newFactorBody(user)
+		me.User, me.SecondFactor = s.newUserBody(user), newFactorBody(user)
 	}
 	return c.WriteJSON(http.StatusOK, me)
 }

@@ -11,9 +11,14 @@ import (
 	"sluice/raftfsm/state"
 )
 
-type loginRequest struct {
+// accountName names the account of a sign-in or of a forgotten password.
+type accountName struct {
 	Username string `json:"username"`
 	Email    string `json:"email"` // another name for Username, which may be an address too
+}
+
+type loginRequest struct {
+	accountName
 	Password string `json:"password"`
 	// NewPassword takes the place of a one-time password.
 	NewPassword string `json:"new_password"`
@@ -29,7 +34,7 @@ func errInvalidCredentials() *web.Problem {
 }
 
 // name returns the user name or e-mail address in the request, or what is wrong with it.
-func (r *loginRequest) name() (string, []web.FieldError) {
+func (r *accountName) name() (string, []web.FieldError) {
 	switch {
 	case r.Username != "" && r.Email != "":
 		return "", []web.FieldError{{Field: "username", Detail: "must not be given together with email"}, {Field: "email", Detail: "must not be given together with username"}}
@@ -89,13 +94,13 @@ func (s *Service) handleLogin(c *edge.Call) error {
 		return err
 	}
 	guesses := signInGuesses(user)
-	if once == resetKind {
+	if once.isResetCode() {
 		guesses = resetGuesses(user)
 	}
 	if err := s.spendCode(c, user, "code", req.Code, guesses); err != nil {
 		return err
 	}
-	hash, err := s.replaceOneTime(c, user, once, req)
+	hash, stays, err := s.replaceOneTime(c, user, once, req)
 	if err != nil {
 		return err
 	}
@@ -116,21 +121,22 @@ func (s *Service) handleLogin(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
+	pair.Stays = stays
 	return s.WritePair(c, pair, session.ID, cookies)
 }
 
-// prove checks the secret of a sign-in. If the secret must be replaced, once is its kind as the audit log names it.
-func (s *Service) prove(c *edge.Call, name string, user *state.User, secret string) (once string, found password.Match, err error) {
+// prove checks the secret of a sign-in. If the secret must be replaced, once is its kind.
+func (s *Service) prove(c *edge.Call, name string, user *state.User, secret string) (once oneTime, found password.Match, err error) {
 	// The limits on guesses do not stop a valid code: its user has often just used them up. A wrong code counts as a wrong password.
-	if valid, err := s.isResetCode(user, secret, c.Now); valid || err != nil {
-		return resetKind, password.NoMatch, err
+	if kind, err := s.resetCodeKind(user, secret, c.Now); kind != "" || err != nil {
+		return kind, password.NoMatch, err
 	}
-	hash, oneTime := "", false
+	hash, isOneTime := "", false
 	if user != nil {
-		hash, oneTime = password.Of(user, c.Now)
+		hash, isOneTime = password.Of(user, c.Now)
 	}
-	if oneTime {
-		once = "one_time"
+	if isOneTime {
+		once = oneTimePassword
 	}
 	// Guesses count by the name as typed. Counting by account would reveal that a name and an address belong together.
 	found, err = s.confirm(c, guardedName(name), user, hash, secret)
@@ -148,7 +154,7 @@ func signInFailed(c *edge.Call, user *state.User) {
 }
 
 // checkNewPassword returns what is wrong with the request's new password. once is the result of [Service.prove].
-func (r *loginRequest) checkNewPassword(user *state.User, once string) error {
+func (r *loginRequest) checkNewPassword(user *state.User, once oneTime) error {
 	switch {
 	case once == "" && r.NewPassword == "":
 		return nil
@@ -167,32 +173,31 @@ func (r *loginRequest) checkNewPassword(user *state.User, once string) error {
 }
 
 // replaceOneTime replaces a correct one-time password with the request's new password and returns the new hash. For an ordinary
-// password it returns the stored hash.
-func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once string, req loginRequest) (string, error) {
+// password it returns the stored hash. stays is set after a reset.
+func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once oneTime, req loginRequest) (hash string, stays *StandingAccess, err error) {
 	if once == "" {
-		return user.PasswordHash, nil
+		return user.PasswordHash, nil, nil
 	}
-	hash, err := s.hash(c, req.NewPassword)
-	if err != nil {
-		return "", err
+	if hash, err = s.hash(c, req.NewPassword); err != nil {
+		return "", nil, err
 	}
 	set := state.SetPassword{
 		UserID: user.ID, OldHash: user.PasswordHash, NewHash: hash, At: c.Now.UnixMilli(),
-		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", once))},
+		Audit: []state.AuditEvent{cluster.ByUser(user.ID, c.Event("user.password_changed", user.PersonalOrg, cluster.KindUser, user.ID, "replaced", string(once)))},
 	}
 	ctx, cancel := c.Context()
 	defer cancel()
-	if once == resetKind {
-		err = s.resetPassword(ctx, c, user, set)
+	if once.isResetCode() {
+		stays, err = s.resetPassword(ctx, c, user, once, set)
 	} else {
 		_, err = s.cluster.Propose(ctx, set)
 	}
 	if cluster.RefusedWith(err, state.CodeNotFound) || cluster.RefusedWith(err, state.CodeConflict) {
 		// Used by another request, replaced, or the account is gone or disabled.
 		signInFailed(c, user)
-		return "", errInvalidCredentials()
+		return "", nil, errInvalidCredentials()
 	}
-	return hash, err
+	return hash, stays, err
 }
 
 // renewHash replaces an outdated hash by compare-and-set, without ending sessions, and returns the account's hash afterwards.
@@ -227,6 +232,8 @@ type cookieBody struct {
 	ExpiresAt        string `json:"expires_at"`
 	RefreshExpiresAt string `json:"refresh_expires_at"`
 	CSRFToken        string `json:"csrf_token"`
+
+	Stays *StandingAccess `json:"standing_access,omitempty"`
 }
 
 // WritePair answers a sign-in or refresh with the tokens, or with cookies if the request asked for them.
@@ -244,7 +251,7 @@ func (s *Service) WritePair(c *edge.Call, pair *TokensBody, sessionID string, co
 // setCookies puts the tokens into cookies, and returns what the response has in their place.
 func setCookies(c *edge.Call, pair *TokensBody, sessionID string) (cookieBody, error) {
 	csrf, err := c.Browser().SetSession(sessionID, pair.Token, pair.RefreshToken, pair.expires, pair.refreshExpires)
-	return cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf}, err
+	return cookieBody{ExpiresAt: pair.ExpiresAt, RefreshExpiresAt: pair.RefreshExpiresAt, CSRFToken: csrf, Stays: pair.Stays}, err
 }
 
 // reauthenticationAge is how long a sign-in can stand in for a password. It is long enough to read a confirmation, and too

@@ -6,6 +6,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/internal/testhook"
 )
 
 // MailLink is the page that the links of [StartWithMail] lead to.
@@ -26,5 +27,6 @@ func StartWithMail(t *testing.T, change func(*authapi.Config)) (*API, *authtest.
 // AwaitMail waits until no mail is queued. After that, a test can tell that a mail was not sent.
 func (a *API) AwaitMail() {
 	a.T.Helper()
+	testhook.Inspect(a.Server).AwaitAccounts()
 	Eventually(a.T, "no mail is queued", func() bool { return a.Server.Mail().Status().Queued == 0 })
 }

@@ -94,13 +94,11 @@ func (e *Entry) CheckUse(client netip.Addr) *web.Problem {
 	return e.CheckHolder()
 }
 
-// CheckHolder returns the 403 for a valid credential that no client may use now, or nil: its user lacks a required second factor, or
+// CheckHolder returns the 403 for a valid credential that no client may use now, or nil: its user lacks a [Requirement], or
 // its owner is disabled. Such a credential stays in the cache, because a suspended customer's programs keep sending it.
 func (e *Entry) CheckHolder() *web.Problem {
-	if e.MustEnrol {
-		return web.NewProblem(http.StatusForbidden, "second_factor_required",
-			"this service requires a second factor; set one up in the console, or with POST /api/v1/auth/me/totp").
-			CausedBy(web.NewSetting("auth.require_second_factor", true))
+	if e.Lacks != NoRequirement {
+		return e.Lacks.problem()
 	}
 	if !e.ownerDisabled {
 		return nil

@@ -29,8 +29,8 @@ type Entry struct {
 	madeFrom  *[32]byte // of a key's token: the SHA-256 of the key
 
 	ownerDisabled bool // see CheckHolder
-	// MustEnrol is true for the session of a user who lacks a required second factor. CheckUse refuses it.
-	MustEnrol bool
+	// Lacks is what a session's user must do first. CheckUse refuses the credential unless it is NoRequirement.
+	Lacks Requirement
 }
 
 // ErrUnknown means that this node's state does not have the credential. Another node may just have made it.
@@ -200,12 +200,15 @@ func (s *Store) lookupSession(set *policy.Set, cl *Claims, now time.Time) (*Entr
 			Method: MethodJWT, UserID: cl.UserID, SessionID: cl.SessionID, OrganizationID: org, ExpiresAt: cl.ExpiresAt, TokenID: cl.TokenID,
 		},
 	}
-	if s.cfg.Auth.RequireSecondFactor { // a change of the factor touches state.OnAccount
+	if s.cfg.Auth.RequireVerifiedEmail || s.cfg.Auth.RequireSecondFactor { // a change of either touches state.OnAccount
 		user, err := s.state.User(cl.UserID)
 		if err != nil {
 			return nil, err
 		}
-		cred.MustEnrol = user == nil || user.FactorAt == 0
+		if user == nil {
+			return nil, failedSession(cl)
+		}
+		cred.Lacks = s.Lacks(user)
 	}
 	if cred.Names, err = s.namesOf(cl.UserID); err != nil {
 		return nil, err
@@ -230,6 +233,10 @@ func (s *Store) namesOf(userID string) (*UserNames, error) {
 	}
 	names := &UserNames{Username: headerText(user.Username)}
 	if s.cfg.HTTP.Identity.Email == "" {
+		return names, nil
+	}
+	if user.EmailVerified {
+		names.Email = headerText(user.Email)
 		return names, nil
 	}
 	identities, err := s.state.IdentitiesOf(userID)

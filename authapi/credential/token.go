@@ -32,6 +32,9 @@ const (
 	defaultIssuer = "sluice"
 	// OwnClient is the client_id of every user's token: people sign in by the API of this server, and not through a client of OAuth.
 	OwnClient = "sluice"
+	// UnverifiedAudience is aud in the tokens of a locked account, so that services which verify tokens themselves refuse them. Sluice
+	// reads the account instead, so here such a token works as soon as the address is verified.
+	UnverifiedAudience = "urn:sluice:email-unverified"
 )
 
 // Claims is what a verified access token says.
@@ -132,12 +135,20 @@ func newTokens(cfg Config) *Tokens {
 // Issue returns a new access token. expiresAt is in Unix milliseconds, rounded down to a second. The error is
 // state.ErrUnavailable if the cluster has no signing key yet.
 func (t *Tokens) Issue(userID, sessionID, organizationID string, now time.Time) (token string, expiresAt int64, err error) {
-	return t.IssueUntil(userID, sessionID, organizationID, "", now, Never)
+	return t.IssueFor(Holder{UserID: userID, SessionID: sessionID, OrganizationID: organizationID, Deadline: Never}, now)
 }
 
-// IssueUntil is Issue for a session that ends at deadline, in Unix milliseconds. The token expires by then, because other services
-// check only its claims. role is the user's role in the organization.
-func (t *Tokens) IssueUntil(userID, sessionID, organizationID, role string, now time.Time, deadline int64) (token string, expiresAt int64, err error) {
+// Holder is whom an access token is for. Other services check only the token's claims, so it has what they must not miss.
+type Holder struct {
+	UserID, SessionID, OrganizationID string
+
+	Role       string // the user's role in the organization
+	Deadline   int64  // when the session ends, in Unix milliseconds; the token expires by then
+	MustVerify bool   // the account is locked until its address is verified; the token gets UnverifiedAudience
+}
+
+// IssueFor is Issue with all that a token can say.
+func (t *Tokens) IssueFor(h Holder, now time.Time) (token string, expiresAt int64, err error) {
 	ring, err := t.current()
 	if err != nil {
 		return "", 0, err
@@ -146,10 +157,14 @@ func (t *Tokens) IssueUntil(userID, sessionID, organizationID, role string, now 
 	if key == nil {
 		return "", 0, state.ErrUnavailable
 	}
-	issued, expires := now.Unix(), min(now.Unix()+int64(t.ttl/time.Second), deadline/1000)
+	issued, expires := now.Unix(), min(now.Unix()+int64(t.ttl/time.Second), h.Deadline/1000)
+	audience := t.issuer
+	if h.MustVerify {
+		audience = UnverifiedAudience
+	}
 	token, err = key.token(&accessClaims{
-		Issuer: t.issuer, Subject: userID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
-		ID: web.NewID(web.IDToken, now), SessionID: sessionID, OrganizationID: organizationID, Role: role, ClientID: OwnClient,
+		Issuer: t.issuer, Subject: h.UserID, Audience: jwt.ClaimStrings{audience}, Expires: &expires, Issued: &issued,
+		ID: web.NewID(web.IDToken, now), SessionID: h.SessionID, OrganizationID: h.OrganizationID, Role: h.Role, ClientID: OwnClient,
 	})
 	return token, expires * 1000, err
 }
@@ -239,7 +254,8 @@ func (t *Tokens) verifyWith(key *signingKey, token string, now time.Time) (Claim
 		jwt.WithTimeFunc(func() time.Time { return now }),
 	).ParseWithClaims(token, &ac, func(*jwt.Token) (any, error) { return key.verify, nil })
 	switch {
-	case !web.SameButLoopbackPort(t.issuer, ac.Issuer) || len(ac.Audience) != 1 || ac.Audience[0] != ac.Issuer:
+	case !web.SameButLoopbackPort(t.issuer, ac.Issuer) || len(ac.Audience) != 1,
+		ac.Audience[0] != ac.Issuer && ac.Audience[0] != UnverifiedAudience:
 		return Claims{}, ErrTokenInvalid
 	case errors.Is(err, jwt.ErrTokenExpired): // the library checks claims after the signature only
 		return Claims{UserID: ac.Subject, SessionID: ac.SessionID}, ErrTokenExpired

@@ -47,7 +47,7 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 	if cred != nil && cred.Principal.Foreign != nil && c.ignoresForeign() {
 		err = errForeignHere()
 	}
-	if cred != nil && !c.to.route.enrols(cred) {
+	if cred != nil && !c.to.route.waives(cred) {
 		if outside := cred.CheckUse(c.Client.Addr); outside != nil {
 			if err = outside; !c.ignores(err) {
 				c.peekAddress() // nothing is spent, and the key's limits stay hidden
@@ -123,9 +123,9 @@ func (a *authenticator) admit(c *Call, cost int64) error {
 	return nil
 }
 
-// enrols reports whether a user who lacks a required second factor makes one of the calls that are allowed without it. r may be nil.
-func (r *Route) enrols(cred *credential.Entry) bool {
-	return cred.MustEnrol && r != nil && r.BeforeEnrolment
+// waives reports whether a user who lacks a requirement makes one of the calls that are allowed without it. r may be nil.
+func (r *Route) waives(cred *credential.Entry) bool {
+	return r != nil && r.Waives&cred.Lacks != 0
 }
 
 // ignores reports whether a request goes on as anonymous after its credential has failed with err.

@@ -1,5 +1,7 @@
 package edge
 
+import "sluice/authapi/credential"
+
 // Auth is who may call a route at all.
 type Auth uint8
 
@@ -83,8 +85,8 @@ type Route struct {
 	// FindsSession marks a call with which a page finds out whether anybody is signed in. If the request has no token, it spends
 	// from the limit for documents, and leaves the anonymous limit to registration.
 	FindsSession bool
-	// BeforeEnrolment also admits a user who lacks a required second factor.
-	BeforeEnrolment bool
+	// Waives names the requirements that a user may still lack here.
+	Waives credential.Requirement
 	// Yields lets a gateway route that covers the path go first, so that a new endpoint takes no path from an application.
 	// That does not hold on Config.APIHosts, or below [route.OwnPrefixes]. List other paths in [route.YieldingPaths].
 	Yields bool

@@ -41,7 +41,7 @@ func (s *Service) IssueResetCode(ctx context.Context, by Operator, name string) 
 	defer cancel()
 	now := s.clock()
 	code, issued := account.NewResetCode(user, now)
-	event := by.event(now, "user.reset_code_issued", user.PersonalOrg, cluster.KindUser, user.ID)
+	event := by.event(now, account.EventResetCodeIssued, user.PersonalOrg, cluster.KindUser, user.ID)
 	if _, err := s.cluster.Propose(ctx, state.UseOnce{Once: issued, Audit: []state.AuditEvent{event}}); err != nil {
 		return ResetCode{}, operatorError(err)
 	}

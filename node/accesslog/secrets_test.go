@@ -66,7 +66,7 @@ var secretSources = map[string]func(x issuer) []string{
 		}
 		return codes
 	},
-	"authapi/account NewResetCode": func(x issuer) []string {
+	"authapi/account newResetCode": func(x issuer) []string {
 		code, _ := account.NewResetCode(&state.User{}, x.Clock.Now())
 		return []string{code}
 	},
@@ -87,8 +87,8 @@ var secretSources = map[string]func(x issuer) []string{
 
 // otherSources lists the other functions that use crypto/rand. They make ids, salts, nonces, and keys that only nodes hold.
 var otherSources = `
+authapi/account randomEnding
 authapi/account/oauth newSignIn
-authapi/account/oauth randomEnding
 authapi/account/password Hash
 authapi/account/password New
 authapi/cluster Propose

@@ -46,6 +46,8 @@ type AuthConfig struct {
 	// Passwords is false if users sign in only through providers.
 	Passwords           bool `toml:"passwords"`
 	RequireSecondFactor bool `toml:"require_second_factor"`
+	// RequireVerifiedEmail is true if a file or the environment leaves it out and sets [mail].
+	RequireVerifiedEmail bool `toml:"require_verified_email"`
 	// Issuers are the other issuers whose tokens are accepted.
 	Issuers []issuers.Entry `toml:"issuers" level:"1"`
 }
@@ -158,6 +160,7 @@ func (c AuthConfig) api() authapi.AuthConfig {
 		Invitations:          c.Invitations,
 		NoPasswords:          !c.Passwords,
 		RequireSecondFactor:  c.RequireSecondFactor,
+		RequireVerifiedEmail: c.RequireVerifiedEmail,
 		CookieSessions:       c.CookieSessions,
 		AuditRetention:       c.AuditRetention.D(),
 		KeyPrefix:            c.KeyPrefix,

@@ -56,13 +56,10 @@ func (s *Service) unclaimedFor(ctx context.Context, who *person) (*state.User, e
 	return nil, nil
 }
 
-// mayClaim reports whether the address is good enough for an account that an operator has created.
-func (a address) mayClaim() bool { return a.assurance == vouched || a.assurance == trusted }
-
 // unclaimedAt returns the account that the address may claim, or nil.
 func (s *Service) unclaimedAt(a address) (*state.User, error) {
 	email, ok := a.normal()
-	if !ok || !a.mayClaim() {
+	if !ok || !a.isProven() {
 		return nil, nil
 	}
 	user, err := s.state.UserByEmail(email)

@@ -2,6 +2,7 @@ package oauth
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"sluice/authapi/account"
@@ -14,9 +15,15 @@ import (
 // emailWait bounds how long the sign-in of a known identity waits for its address. The sign-in does not depend on the answer.
 const emailWait = 2 * time.Second
 
-// currentEmail returns the normal form of the person's verified address, or "". An address that is only trusted must not move the
+// reportedEmail is the address that a provider has given at a sign-in. It travels in the sign-in's code.
+type reportedEmail struct {
+	Email  string `json:"e,omitempty"` // in normal form; "" if there is none that may be used
+	Proven bool   `json:"v,omitempty"` // see address.isProven
+}
+
+// currentEmail returns the person's address, or the zero value. An address that is only trusted must not move the
 // account, so it counts only if the user has it already. Of several addresses, the user's own is preferred to the primary one.
-func (s *Service) currentEmail(ctx context.Context, c *edge.Call, p *provider, who *person, user *state.User) string {
+func (s *Service) currentEmail(ctx context.Context, c *edge.Call, p *provider, who *person, user *state.User) reportedEmail {
 	ctx, cancel := context.WithTimeout(ctx, emailWait)
 	defer cancel()
 	a, err := who.address(ctx, user.Email)
@@ -26,22 +33,41 @@ func (s *Service) currentEmail(ctx context.Context, c *edge.Call, p *provider, w
 	email, ok := a.normal()
 	moves := a.assurance == trusted && email != user.Email
 	if !ok || moves {
-		return ""
+		return reportedEmail{}
 	}
-	return email
+	return reportedEmail{email, a.isProven()}
 }
 
 // followEmail records the result of currentEmail after a complete sign-in. If that fails, the next sign-in tries again.
-func (s *Service) followEmail(ctx context.Context, c *edge.Call, user *state.User, provider, subject, email string) {
-	if email == "" || s.state.Level() < state.Level7 {
+func (s *Service) followEmail(ctx context.Context, c *edge.Call, user *state.User, provider, subject string, now reportedEmail) {
+	if now.Email == "" || s.state.Level() < state.Level7 {
 		return
 	}
 	identity, err := s.state.Identity(provider, subject)
-	if err == nil && identity != nil && identity.Email != email {
-		err = s.changeEmail(ctx, c, user, *identity, email)
+	if err == nil && identity != nil && identity.Email != now.Email {
+		err = s.changeEmail(ctx, c, user, *identity, now.Email)
 	}
 	if err != nil {
 		s.log.Warn("a user's new address was not recorded", "user", user.ID, "provider", provider, "error", err, "request_id", c.RequestID)
+	}
+	s.verifyEmail(ctx, c, user.ID, provider, now)
+}
+
+// verifyEmail marks a user's address as verified if the provider of one of the user's identities has just proved it. If that fails,
+// the next sign-in tries again.
+func (s *Service) verifyEmail(ctx context.Context, c *edge.Call, userID, provider string, now reportedEmail) {
+	if !now.Proven || s.state.Level() < state.Level10 {
+		return
+	}
+	user, err := s.state.User(userID)
+	if user != nil && !user.EmailVerified && slices.Contains(web.EmailForms(now.Email), user.Email) {
+		event := c.Event(account.EventEmailVerified, user.PersonalOrg, cluster.KindUser, user.ID, "by", "provider", "provider", provider)
+		_, err = s.cluster.Propose(ctx, state.VerifyEmail{
+			UserID: user.ID, OldEmail: user.Email, NewEmail: user.Email, Audit: []state.AuditEvent{cluster.ByUser(user.ID, event)},
+		})
+	}
+	if err != nil {
+		s.log.Warn("a user's address was not marked as verified", "user", userID, "provider", provider, "error", err, "request_id", c.RequestID)
 	}
 }
 

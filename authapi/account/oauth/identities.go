@@ -57,9 +57,9 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 	}
 	identity := s.newIdentity(c, p, who, user.ID, email)
 	if st.SessionID != "" && st.Challenge != "" {
-		return s.returnLinkCode(c, st, identity)
+		return s.returnLinkCode(c, st, identity, a.isProven())
 	}
-	if err := s.link(ctx, c, user, st.linking, identity); err != nil {
+	if err := s.link(ctx, c, user, st.linking, identity, a.isProven()); err != nil {
 		return err
 	}
 	if st.Return != "" {
@@ -73,8 +73,8 @@ func (s *Service) finishLink(ctx context.Context, c *edge.Call, p *provider, st 
 	return c.WriteJSON(http.StatusOK, account.NewIdentityBody(&identity))
 }
 
-// link gives the user the identity, with the proof that the link began with.
-func (s *Service) link(ctx context.Context, c *edge.Call, user *state.User, proof linking, identity state.Identity) (err error) {
+// link gives the user the identity, with the proof that the link began with. proven is [address.isProven] of its address.
+func (s *Service) link(ctx context.Context, c *edge.Call, user *state.User, proof linking, identity state.Identity, proven bool) (err error) {
 	if proof.OneTime != "" {
 		err = s.spendLink(ctx, c, user, proof.OneTime, identity)
 	} else {
@@ -82,6 +82,9 @@ func (s *Service) link(ctx context.Context, c *edge.Call, user *state.User, proo
 	}
 	if cluster.RefusedWith(err, state.CodeConflict) {
 		return web.NewProblem(http.StatusConflict, state.CodeConflict, "the account already has an identity from this provider; unlink that identity first")
+	}
+	if err == nil {
+		s.verifyEmail(ctx, c, user.ID, identity.Provider, reportedEmail{identity.Email, proven})
 	}
 	return err
 }

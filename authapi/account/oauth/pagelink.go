@@ -29,6 +29,7 @@ type linkTicket struct {
 // provenLink is what the code of a link stands for.
 type provenLink struct {
 	Identity  state.Identity `json:"d"`
+	Proven    bool           `json:"v,omitempty"` // see address.isProven
 	SessionID string         `json:"i"`
 	Challenge string         `json:"h"`
 	ExpiresAt int64          `json:"t"` // Unix milliseconds
@@ -83,13 +84,13 @@ func (s *Service) openTicket(c *edge.Call, p *provider, sealed string) error {
 }
 
 // returnLinkCode sends the browser back to the page, with a code for the identity.
-func (s *Service) returnLinkCode(c *edge.Call, st *signIn, identity state.Identity) error {
+func (s *Service) returnLinkCode(c *edge.Call, st *signIn, identity state.Identity, proven bool) error {
 	keys, err := s.credentials.Secrets()
 	if err != nil {
 		return err
 	}
 	code, err := keys.SealOAuth(purposeLinkProven, provenLink{
-		Identity: identity, SessionID: st.SessionID, Challenge: st.Challenge, ExpiresAt: c.Now.Add(codeLife).UnixMilli(),
+		Identity: identity, Proven: proven, SessionID: st.SessionID, Challenge: st.Challenge, ExpiresAt: c.Now.Add(codeLife).UnixMilli(),
 	})
 	if err != nil {
 		return err
@@ -136,7 +137,7 @@ func (s *Service) redeemLink(c *edge.Call, p *provider, user *state.User, req *l
 	if err != nil {
 		return err
 	}
-	if err := s.link(ctx, c, user, linking{SessionID: code.SessionID}, code.Identity); err != nil {
+	if err := s.link(ctx, c, user, linking{SessionID: code.SessionID}, code.Identity, code.Proven); err != nil {
 		return err
 	}
 	return c.NoContent()

@@ -41,6 +41,9 @@ func (a address) normal() (email string, ok bool) {
 	return web.NormalEmail(a.email)
 }
 
+// isProven reports whether the address counts as verified. That is also enough for an account that an operator has created.
+func (a address) isProven() bool { return a.assurance == vouched || a.assurance == trusted }
+
 // person is whom a provider vouches for.
 type person struct {
 	subject string

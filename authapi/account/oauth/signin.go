@@ -3,7 +3,6 @@ package oauth
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"net/http"
 	"slices"
@@ -26,7 +25,7 @@ func errEmailInUse(a address) *web.Problem {
 // errNoAccount is the same whether or not an account has one of the person's addresses.
 func errNoAccount(emails []address) *web.Problem {
 	advice := "ask an operator for an account with your verified address, or for a one-time link to the account that you have"
-	if !slices.ContainsFunc(emails, address.mayClaim) {
+	if !slices.ContainsFunc(emails, address.isProven) {
 		advice = "the provider does not vouch for your e-mail address, so ask an operator for a one-time link"
 	}
 	return web.NewProblem(http.StatusForbidden, "registration_closed", "this identity has no account, and registration is closed; "+advice).
@@ -151,8 +150,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	if !ok {
 		return nil, s.refuseAddress(c, p, who, errEmailNotVerified(), nil)
 	}
-	at := c.Now.UnixMilli()
-	user := state.User{ID: web.NewID(web.IDUser, c.Now), Email: email, CreatedAt: at, PersonalOrg: web.NewID(web.IDOrganization, c.Now)}
+	user := s.accounts.NewUser(c, email, primary.isProven())
 	cmd := state.RegisterIdentity{
 		Identity: s.newIdentity(c, p, who, user.ID, email),
 		Audit: []state.AuditEvent{
@@ -162,7 +160,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	}
 	var pair *account.TokensBody
 	if session {
-		if cmd.Session, pair, err = s.accounts.NewSession(c, user.ID, user.PersonalOrg); err != nil {
+		if cmd.Session, pair, err = s.accounts.NewSession(c, &user); err != nil {
 			return nil, err
 		}
 		cmd.Audit = append(cmd.Audit, cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, cmd.Session.ID, "provider", p.Name)))
@@ -173,20 +171,22 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 		}
 	}
 	cluster.InOrder(cmd.Audit...)
-	for try := range account.MaxNameTries {
-		user.Username = account.NameFor(who.name, email, try, randomEnding)
+	err = account.WithFreeName(who.name, email, func(username string) error {
+		if err := s.accounts.CheckLegacyEmail(email); err != nil {
+			return err
+		}
+		user.Username = username
 		cmd.User = user
-		cmd.Organization = state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, CreatedAt: at, CreatedBy: user.ID}
-		if err = s.accounts.CheckLegacyEmail(email); err != nil {
-			break
-		}
-		if _, err = s.cluster.Propose(ctx, cmd); !cluster.RefusedWith(err, state.CodeUsernameTaken) {
-			break
-		}
-	}
+		cmd.Organization = state.Organization{ID: user.PersonalOrg, Name: username, Personal: true, CreatedAt: user.CreatedAt, CreatedBy: user.ID}
+		_, err := s.cluster.Propose(ctx, cmd)
+		return err
+	})
 	if cluster.RefusedWith(err, state.CodeEmailTaken) {
 		owner, ownerErr := s.accounts.UserWithEmail(email)
 		return nil, errors.Join(s.refuseAddress(c, p, who, errEmailInUse(primary), owner), ownerErr)
+	}
+	if err == nil {
+		s.accounts.MailFirstCode(c, &user)
 	}
 	return pair, err
 }
@@ -200,16 +200,6 @@ func (s *Service) refuseAddress(c *edge.Call, p *provider, who *person, problem 
 	}
 	noteFailure(c, p.Name, problem.Code, owner, "email", emails)
 	return &toldError{problem}
-}
-
-// randomEnding makes the end of a user name that sets it apart from others.
-func randomEnding() string {
-	end := make([]byte, 6)
-	rand.Read(end)
-	for i := range end {
-		end[i] = web.Crockford[end[i]&31]
-	}
-	return string(end)
 }
 
 // finishWithCode answers with a code, which the client's server or page exchanges for the tokens.
@@ -240,9 +230,10 @@ func (s *Service) finishWithCode(ctx context.Context, c *edge.Call, p *provider,
 	if user.FactorAt != 0 {
 		life = factorCodeLife
 	}
+	email := s.currentEmail(ctx, c, p, who, user)
 	code, err := keys.SealOAuth(purposeCode, exchangeCode{
 		Provider: p.Name, Subject: who.subject, UserID: user.ID, ExpiresAt: c.Now.Add(life).UnixMilli(), Challenge: st.Challenge,
-		Organization: st.Organization, Email: s.currentEmail(ctx, c, p, who, user),
+		Organization: st.Organization, reportedEmail: email,
 	})
 	if err != nil {
 		return err
@@ -319,7 +310,7 @@ func (s *Service) handleExchange(c *edge.Call) error {
 	case err != nil:
 		return err
 	}
-	s.followEmail(ctx, c, user, code.Provider, code.Subject, code.Email)
+	s.followEmail(ctx, c, user, code.Provider, code.Subject, code.reportedEmail)
 	return s.accounts.WritePair(c, pair, pair.Session, cookies)
 }
 

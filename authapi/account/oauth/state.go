@@ -111,9 +111,9 @@ type exchangeCode struct {
 	UserID    string `json:"u"`
 	ExpiresAt int64  `json:"t"`           // Unix milliseconds
 	Challenge string `json:"h,omitempty"` // only its verifier exchanges the code; "": whoever has the code
-	Email     string `json:"e,omitempty"` // see Service.currentEmail
 	// Organization is the id of the organization that the tokens will speak for; "" for the personal one.
 	Organization string `json:"o,omitempty"`
+	reportedEmail
 }
 
 // oauthCookie returns the name of the cookie of a state.

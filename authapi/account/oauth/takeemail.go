@@ -1,19 +1,14 @@
 package oauth
 
 import (
-	"sluice/authapi/cluster"
+	"sluice/authapi/account"
 	"sluice/authapi/edge"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
-const (
-	eventEmailTaken = "user.email_taken"
-	eventEmailLost  = "user.email_lost"
-)
-
 // takeEmail makes cmd give the address to the new user even if another account has it. Anyone can register with any address,
-// and that must not keep its owner out. If a provider has verified the address for the other account, it stays there. The
+// and that must not keep its owner out. If the other account has proved the address, it stays there. The
 // caller checks that the provider vouches for the address: TrustEmail is not enough.
 func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdentity, user state.User) error {
 	if s.state.Level() < state.Level3 {
@@ -29,13 +24,10 @@ func (s *Service) takeEmail(c *edge.Call, p *provider, cmd *state.RegisterIdenti
 		return err
 	}
 	for i := range identities {
-		if email, ok := web.NormalEmail(identities[i].Email); ok && email == user.Email {
+		if email, ok := web.NormalEmail(identities[i].Email); ok && email == user.Email && !holder.MustVerify {
 			return nil
 		}
 	}
-	lost := c.Event(eventEmailLost, holder.PersonalOrg, cluster.KindUser, holder.ID, "provider", p.Name)
-	lost.ActorType, lost.ActorID, lost.IP, lost.UserAgent = cluster.KindSystem, "", "", "" // who took it is none of the other account's business
-	cmd.TakeEmailFrom = holder.ID
-	cmd.Taken = cluster.InOrder(lost, cluster.ByUser(user.ID, c.Event(eventEmailTaken, user.PersonalOrg, cluster.KindUser, user.ID, "provider", p.Name)))
+	cmd.TakeEmailFrom, cmd.Taken = holder.ID, account.EmailTaken(c, holder, &user, "provider", p.Name)
 	return nil
 }

@@ -29,7 +29,7 @@ type Headers struct {
 	Scopes       string // of the key, with spaces between them
 	// Username and Email describe a token's user. They are sent only if they have a name here, and no preset names them.
 	Username string
-	Email    string // only an address that a provider has verified: anyone can register with another person's address
+	Email    string // only an address that is verified, or that an identity has: anyone can register with another person's address
 	// Issuer carries the issuer of a foreign token, and is empty for all other callers. Every preset names it. "": not sent.
 	Issuer string
 	// Owner, Metadata and Environment describe a key. Every preset names them. "": not sent.

@@ -30,6 +30,8 @@ type Parts struct {
 	Incidents   *cluster.Incidents
 	Shadows     *policy.Shadows
 	Exports     *queue.Semaphore // of audit logs on their way to clients
+
+	AwaitAccounts func() // waits for the work that follows a response, such as mailing a reset code
 }
 
 var (

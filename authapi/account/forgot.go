@@ -1,0 +1,96 @@
+package account
+
+import (
+	"context"
+	"time"
+
+	"sluice/authapi/account/password"
+	"sluice/authapi/cluster"
+	"sluice/authapi/edge"
+	"sluice/authapi/internal/mailing"
+	"sluice/authapi/web"
+	"sluice/raftfsm/state"
+)
+
+// handleForgot mails a reset code. Whatever depends on the account happens after the response: the limits, the log and the mail. So
+// neither the response nor its time shows whether the account exists.
+func (s *Service) handleForgot(c *edge.Call) error {
+	if err := s.cfg.Mail.Ready(); err != nil {
+		return err
+	}
+	if err := s.MayUsePasswords(); err != nil {
+		return err
+	}
+	var req accountName
+	if err := c.Decode(&req); err != nil {
+		return err
+	}
+	name, missing := req.name()
+	if err := web.InvalidFields(missing); err != nil {
+		return err
+	}
+	if err := s.cluster.CatchUpToWrite(); err != nil {
+		return err
+	}
+	user, err := s.signInUser(name)
+	if err != nil {
+		return err
+	}
+	r := resetRequest{
+		user: user, at: c.Now, event: c.Event(EventResetCodeIssued, "", cluster.KindUser, ""),
+		toUser: s.cfg.Mail.New(c, mailing.Reset, mailing.ToUser(user)), toNobody: s.cfg.Mail.New(c, mailing.Reset, mailing.ToUser(nil)),
+	}
+	s.background.RLock()
+	go func() {
+		defer s.background.RUnlock()
+		if err := s.mailResetCode(r); err != nil {
+			s.log.Warn("a reset code was not mailed", "user", user.ID, "error", err, "request_id", r.event.RequestID)
+		}
+	}()
+	return accepted(c)
+}
+
+// Wait returns when the work that has followed earlier responses is done. Each piece takes at most Config.HandlerTimeout.
+func (s *Service) Wait() {
+	s.background.Lock()
+	defer s.background.Unlock()
+}
+
+// resetRequest is a request for a reset code that has been answered.
+type resetRequest struct {
+	user  *state.User // nil if no account may sign in under the name
+	at    time.Time
+	event state.AuditEvent
+	// toNobody charges the client if toUser is not sent. Otherwise what is left of the client's limit would show that.
+	toUser, toNobody *mailing.Mail
+}
+
+// mailResetCode returns no error if there is no user, or if a limit withholds the mail.
+func (s *Service) mailResetCode(r resetRequest) error {
+	allowed, err := s.mayResetByMail(r.user, r.at)
+	if !allowed || r.toUser.Admit() != nil {
+		_ = r.toNobody.Admit() // there is nothing to withhold
+		return err
+	}
+	code, issued := newResetCode(r.user, byMail, r.at.Add(mailing.CodeLife))
+	r.event.OrganizationID, r.event.SubjectID = r.user.PersonalOrg, r.user.ID
+	if _, err := s.step(context.Background(), state.UseOnce{Once: issued, Audit: []state.AuditEvent{r.event}}); err != nil {
+		r.toUser.Cancel() // the recipient's limit must count only valid codes
+		return err
+	}
+	r.toUser.Send(s.resetLetter(r.user, code))
+	return nil
+}
+
+// mayResetByMail reports whether a user, who may be nil, gets reset codes. A user who signs in only through a provider gets none,
+// because a password would be a way around that provider's checks.
+func (s *Service) mayResetByMail(user *state.User, now time.Time) (bool, error) {
+	if user == nil || user.Email == "" {
+		return false, nil
+	}
+	if hash, _ := password.Of(user, now); hash != "" {
+		return true, nil
+	}
+	identities, err := s.state.IdentitiesOf(user.ID)
+	return err == nil && len(identities) == 0, err
+}

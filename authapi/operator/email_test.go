@@ -1,0 +1,70 @@
+package operator_test
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/operator"
+	"sluice/raftfsm/state"
+)
+
+func wantVerified(e *apitest.API, name string, want bool) {
+	e.T.Helper()
+	if user, err := e.Server.FindUser(name); err != nil || user.EmailVerified != want {
+		e.T.Errorf("%s is %+v (%v), want verified = %t", name, user, err, want)
+	}
+}
+
+func TestImport_VerifiesOnlyTheAccountsThatItCreates(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	stranger := e.Register()
+	line := func(email string, verified any) apitest.Object {
+		return apitest.Object{"type": "user", "email": email, "email_verified": verified}
+	}
+	report := e.Import(line("ada@example.com", true), line("bob@example.com", false), line("cyra@example.com", nil), line(stranger.Email, true))
+	if report.Users != 3 || report.Failed != 1 || !strings.HasPrefix(report.Errors[0].Detail, "email_verified") {
+		t.Errorf("the report is %+v, want three users and a difference", report)
+	}
+	if report := e.Import(line("ada@example.com", false)); report.Exist != 1 {
+		t.Errorf("the report of an older line is %+v, want no difference", report)
+	}
+	for name, want := range map[string]bool{"ada": true, "bob": false, "cyra": false, stranger.Name: false} {
+		wantVerified(e, name, want)
+	}
+
+	var export bytes.Buffer
+	if err := authapi.WriteExport(&export, clusterExport{c: e.Cluster}); err != nil {
+		t.Fatal(err)
+	}
+	other := apitest.StartAccounts(t, nil)
+	if report, err := other.Server.Import(t.Context(), &export, 1, false); err != nil || report.Failed != 0 {
+		t.Fatalf("the import of an export: %+v, %v", report, err)
+	}
+	wantVerified(other, "ada", true)
+	wantVerified(other, "bob", false)
+}
+
+// A member of the previous version would stop at a field that it does not know.
+func TestImport_KeepsVerifiedAddressesFromOlderMembers(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	e.Cluster.SetLevel(state.Level9)
+	if report := e.Import(apitest.Object{"type": "user", "email": "ada@example.com", "email_verified": true}); report.Failed != 1 {
+		t.Errorf("the report is %+v, want a failure", report)
+	}
+	for _, user := range []state.User{{EmailVerified: true}, {MustVerify: true}, {EmailVersion: 1}} {
+		user.ID, user.Username, user.Email, user.PersonalOrg = "usr_1", "ada", "ada@example.com", "org_1"
+		var lines bytes.Buffer
+		if err := operator.WriteBackupLines(&lines, []state.BackupRow{{User: &user, Organization: &state.Organization{ID: "org_1", Personal: true}}}); err != nil {
+			t.Fatal(err)
+		}
+		report, err := e.Server.Import(t.Context(), &lines, 1, false)
+		if err != nil || report.Failed != 1 || !strings.Contains(report.Errors[0].Detail, "all nodes") {
+			t.Errorf("%+v: the report is %+v (%v), want a failure", user, report, err)
+		}
+	}
+}
