@@ -46,7 +46,7 @@ type AuthConfig struct {
 	// Passwords is false if users sign in only through providers.
 	Passwords           bool `toml:"passwords"`
 	RequireSecondFactor bool `toml:"require_second_factor"`
-	// RequireVerifiedEmail is true if a file or the environment leaves it out and sets [mail].
+	// RequireVerifiedEmail has a default that depends on [mail]. Load applies it.
 	RequireVerifiedEmail bool `toml:"require_verified_email"`
 	// Issuers are the other issuers whose tokens are accepted.
 	Issuers []issuers.Entry `toml:"issuers" level:"1"`
@@ -137,6 +137,15 @@ func (v *validator) auth() {
 	v.count("auth.argon2.parallelism", int64(a.Argon2.Parallelism), password.MinParallelism, 64)
 	v.count("auth.argon2.workers", int64(a.Argon2.Workers), 0, 1024)
 	v.count("auth.argon2.queue", int64(a.Argon2.Queue), 0, 1<<20)
+}
+
+// verificationNotes warns if users who register cannot open their accounts themselves.
+func (c Config) verificationNotes() []string {
+	if !c.Auth.RequireVerifiedEmail || c.Mail.URL != "" {
+		return nil
+	}
+	return []string{"auth.require_verified_email is true and [mail] is not set: " +
+		"whoever registers is locked until you run `sluice user set-email NAME ADDRESS --verified`"}
 }
 
 // IndexBytes returns the share of credential_cache_bytes that the state's index of API keys may take.

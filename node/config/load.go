@@ -106,6 +106,9 @@ func readConfig(path string, environ []string) (Config, []tomlfile.Problem, erro
 	problems = append(problems, cfg.pathProblems()...)
 	cfg.fillEntries()
 	cfg.ApplyOnFailure()
+	if cfg.Mail.URL != "" && !cfg.explicit("auth.require_verified_email") {
+		cfg.Auth.RequireVerifiedEmail = true
+	}
 	return cfg, problems, nil
 }
 
