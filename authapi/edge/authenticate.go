@@ -27,11 +27,11 @@ var refusesStale = web.NewSetting("auth.on_stale", "refuse")
 // authenticate finds out who calls and whose limit the request spends from, and spends. cost is what the route takes.
 // permit returns why the caller may not make the request. Such a request spends no quota, and gets that error if its limits admit it.
 //
-// A known credential is not refused because of its address, unless a configured policy counts its layer by address, or the request
+// A known credential is not refused because of its address's limit, unless a configured policy counts its layer by address, or the request
 // begins a session. A wrong credential spends from the address. A well-formed but unknown one makes the node catch up once; see
 // [Call.lookUpAgain].
 //
-// If the route needs no credential, an invalid one is ignored: clients send what they have stored with every request.
+// If the route needs no credential, one that is invalid or cannot be checked is ignored: clients send what they have stored with every request.
 func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) error {
 	var bad *web.Problem
 	c.sent, bad = a.readCredential(c)
@@ -60,7 +60,8 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 		return a.admitWithout(c, err, cost, permit)
 	}
 	c.Credential, c.Principal = cred, cred.Principal
-	// The permission is checked before the limits, so that a 403 takes no quota. It is enforced after them, or refusals would be free.
+	// The permission is checked before the limits, because they leave the quotas alone after a denial.
+	// It is enforced after them, or refusals would be free.
 	c.verdict.denial = permit()
 	return cmp.Or(a.admit(c, cost), c.verdict.denial)
 }

@@ -25,7 +25,7 @@ func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 		to := e.match(c.arrival(), nil)
 		c.release()
 		if to.gatewayRoute() != nil {
-			return e.admit(ctx)
+			return e.admitBeforeBody(ctx)
 		} else if to.end != nil {
 			if r := to.end.Pick(ctx.Method()); r != nil && r.Layer == LayerReports {
 				return http.StatusContinue
@@ -58,9 +58,9 @@ func (c *waitingCall) Close() error {
 	return nil
 }
 
-// admit checks a request to a gateway route before the client sends its body. If the request passes, status is 100 and the call
+// admitBeforeBody checks a request to a gateway route before the client sends its body. If the request passes, status is 100 and the call
 // waits for handle. Otherwise status is that of the answer.
-func (e *Edge) admit(ctx *fasthttp.RequestCtx) (status int) {
+func (e *Edge) admitBeforeBody(ctx *fasthttp.RequestCtx) (status int) {
 	e.ask(ctx)
 	if ctx.UserValue(admittedKey{}) != nil {
 		return http.StatusContinue
@@ -82,7 +82,7 @@ func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
 	}
 }
 
-// admitted returns the call that admit has stored in ctx, or nil.
+// admitted returns the call that admitBeforeBody has stored in ctx, or nil.
 func admitted(ctx *fasthttp.RequestCtx) *Call {
 	c, _ := ctx.UserValue(admittedKey{}).(*waitingCall)
 	if c != nil {

@@ -62,6 +62,8 @@ func (q *Check) gatherFailure(c *Call, service *credential.Entry) {
 
 // OnBehalf takes a request that c describes through the steps of the forward-auth check: network, limit, permission. It returns the error that
 // the request would get. After policy.ErrMoved, look the credential up again. Calls may overlap.
+//
+// The service names a route and sends no cookie. So there is only one rule to meet, and no CSRF check.
 func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	other := q.described(c)
 	defer other.release()

@@ -112,7 +112,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	}
 	var validTo int64
 	if secret != nil {
-		cred, err := e.lookUpAgain(c, p, secret)
+		cred, err := e.currentCredential(c, p, secret)
 		var bad *web.Problem
 		switch {
 		case errors.As(err, &bad), errors.Is(err, credential.ErrUnknown):
@@ -148,8 +148,8 @@ func (p *Pass) credentialHolds(now time.Time, epoch uint64) bool {
 	return epoch == p.epoch && now.UnixMilli() < p.validTo && !withdrawn
 }
 
-// lookUpAgain returns what the credential of p is now. It never waits. The errors are those of [credential.Store.Lookup].
-func (e *Edge) lookUpAgain(c *Call, p *Pass, secret []byte) (*credential.Entry, error) {
+// currentCredential returns what the credential of p is now. It never waits. The errors are those of [credential.Store.Lookup].
+func (e *Edge) currentCredential(c *Call, p *Pass, secret []byte) (*credential.Entry, error) {
 	hash := sha256.Sum256(secret)
 	if p.token.Expired(c.Now) {
 		return e.credentials.LookupBearer(c.Settings, p.token, c.Now)

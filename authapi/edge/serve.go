@@ -15,22 +15,27 @@ import (
 
 // This file runs the stages of a request, in order:
 //
-//  1. [Edge.serve] finds out the client's address, and waits until the node serves (started.go).
+//  1. [Edge.serve] finds out the client's address. It holds the request while the node starts, and refuses it while the node is
+//     unavailable (started.go).
 //  2. [Edge.classify] finds out what the request is (classify.go). It has no side effects.
 //  3. [Edge.dispatch] admits the request or refuses it, and runs its handler.
 //  4. [Call.finish] completes the response, and counts and records the request.
 //
-// A request that needs a credential is admitted by [authenticator.authenticate] (authenticate.go). That reads the credential
-// (sentcredential.go), and checks the permission (permit.go). Its callers are [Edge.serveAPI], the gateway (proxy.go) and the forward-auth
-// check (verify.go).
+// [authenticator.authenticate] decides each request whose credential counts (authenticate.go). It reads the credential
+// (sentcredential.go), checks the permission (permit.go), and spends from the caller's limits (layers.go, decide.go). It serves
+// [Edge.serveAPI], the gateway (proxy.go) and the forward-auth check (verify.go, undescribed.go). Three more files have its rules for
+// cookies and preflights (browser.go), for the console (console.go), and for other issuers' tokens (foreign.go). A sign-out needs only a
+// genuine token of its session (signout.go).
 //
 // Five more ways in do not begin at [Edge.handle]:
 //
-//   - A client that waits for 100 Continue passes the same stages before it sends its body (expect.go).
-//   - A check over gRPC begins at [Edge.CheckDescribed] (described.go), and goes on like a check over HTTP.
-//   - A service asks about its own client with [Call.OnBehalf] (onbehalf.go).
+//   - If the client of a gateway route waits for 100 Continue, the stages run before it sends its body (expect.go). Other requests
+//     get their 100 Continue unchecked, and then begin at [Edge.handle].
+//   - A check over gRPC begins at [Edge.CheckDescribed] (described.go), and goes on like a check over HTTP. The gRPC listener has
+//     authenticated the proxy.
+//   - A service asks about its own client with [Call.OnBehalf] (onbehalf.go). The service's own call has passed [Edge.serveAPI].
 //   - A WebSocket or a long transfer stays admitted as long as [Edge.StillAdmits] says so (pass.go).
-//   - A server from [Edge.NewOpenServer] checks nothing (server.go).
+//   - A server from [Edge.NewOpenServer] checks nothing (server.go). It serves only Gubernator's calls, on a listener for trusted networks.
 
 // handle serves every request that could be read.
 func (e *Edge) handle(ctx *fasthttp.RequestCtx) {
@@ -73,7 +78,7 @@ func (e *Edge) serve(c *Call) error {
 		if err := e.dispatch(c); !errors.Is(err, policy.ErrMoved) {
 			return err
 		}
-		c.again()
+		c.again() // policy.ErrMoved means that nothing was spent
 	}
 }
 
@@ -106,13 +111,14 @@ func (e *Edge) dispatch(c *Call) error {
 		c.RequestID, c.ClientIP = string(c.id.bytes()), c.Client.Addr.String()
 		return to.route.Handle(c)
 
-	// These must meet the rule of a configured route.
+	// These must meet the rule of a configured route. A check that describes no request has no rule, so it admits anonymous callers
+	// unless its query forbids that.
 	case KindGateway:
 		return e.gateway(c)
 	case KindCheck:
 		return e.verify(c)
 
-	// These must have what Route.Auth and Route.Scope require.
+	// These must have what Route.Auth and Route.Scope require, or end a session (Route.EndsSession).
 	case KindAPI, KindConsole:
 		return e.serveAPI(c)
 	}

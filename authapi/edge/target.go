@@ -69,7 +69,7 @@ func (e *Edge) target(a arrival, told []byte, params *[maxParams][]byte) (end *e
 	return end, n
 }
 
-// match returns a destination that has only the results of target.
+// match returns a destination that has only the results of target, on which [Edge.classify] builds.
 func (e *Edge) match(a arrival, told []byte) (to destination) {
 	to.end, to.need = e.target(a, told, &to.params)
 	return to

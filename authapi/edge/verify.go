@@ -32,13 +32,14 @@ func (e *Edge) verify(c *Call) error {
 		n = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow)
 	}
 	c.to.enterDescribed(n)
-	if n.Rule == route.PreflightRule { // browsers send it without a credential, and the application answers it
+	// Browsers send a preflight without a credential, and the application answers it. So not even the check's query can require one.
+	if n.Rule == route.PreflightRule {
 		if err := c.takePreflight(); err != nil {
 			return err
 		}
 		return c.to.route.Handle(c)
 	}
-	var query checkQuery
+	var query checkOptions
 	if c.to.route.verify != dialectEnvoy { // Envoy sends the client's query
 		query.args = c.HTTP.QueryArgs()
 	}
@@ -55,11 +56,11 @@ func (e *Edge) verify(c *Call) error {
 	return c.to.route.Handle(c)
 }
 
-// checkQuery is the query of a check, in which an operator can tighten the rules. The zero value tightens nothing.
-type checkQuery struct{ args *fasthttp.Args }
+// checkOptions is the query of a check, in which an operator can tighten the rules. The zero value tightens nothing.
+type checkOptions struct{ args *fasthttp.Args }
 
 // cost returns the cost that the query states, or 0.
-func (q checkQuery) cost() int64 {
+func (q checkOptions) cost() int64 {
 	if q.args == nil {
 		return 0
 	}
@@ -71,12 +72,12 @@ func (q checkQuery) cost() int64 {
 }
 
 // refusesAnonymous reports whether the query requires a credential.
-func (q checkQuery) refusesAnonymous() bool {
+func (q checkOptions) refusesAnonymous() bool {
 	return q.args != nil && (string(q.args.Peek("anonymous")) == "deny" || q.args.Has("scope"))
 }
 
 // permit returns a problem if the caller lacks a scope that the query names.
-func (q checkQuery) permit(who caller) error {
+func (q checkOptions) permit(who caller) error {
 	if q.args == nil || !q.args.Has("scope") {
 		return nil
 	}
@@ -89,7 +90,7 @@ func (q checkQuery) permit(who caller) error {
 }
 
 // permitDescribed returns why the request that a check describes may not pass.
-func (c *Call) permitDescribed(query checkQuery, refuseAnonymous bool) error {
+func (c *Call) permitDescribed(query checkOptions, refuseAnonymous bool) error {
 	n := &c.to.need
 	if n.Bad != nil {
 		return n.Bad
