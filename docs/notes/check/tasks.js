@@ -1,0 +1,308 @@
+// The everyday tasks of a product with accounts. Each builds on those before it. Ada uses cookies, and Bob tokens from another site.
+
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { createServer } from 'node:http';
+import { join } from 'node:path';
+import express from 'express';
+import { chromium } from 'playwright-core';
+import { authenticate } from './made/client/express.js';
+import { Sluice } from './made/client/index.js';
+import { listen, start, startSite, until } from './site.js';
+import { Visitor } from './visitor.js';
+
+const password = 'seven lamps by the tide';
+const newPassword = 'nine boats in the harbour';
+
+const site = await startSite();
+const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM ?? execFileSync('sh', ['-c', 'command -v chromium'], { encoding: 'utf8' }).trim(),
+  args: ['--disable-gpu', '--disable-quic', '--no-proxy-server'],
+});
+
+/** Opens a page in a new browser. @param {string} url */
+async function visit(url) {
+  const context = await browser.newContext();
+  const visitor = new Visitor(await context.newPage());
+  await visitor.open(url);
+  return visitor;
+}
+
+/** Lets a page import the files of a directory from /lib/. @param {Visitor} visitor @param {string} directory */
+const lend = (visitor, directory) =>
+  visitor.page.route('**/lib/**', (route) => {
+    const file = route.request().url().replace(/^.*?\/lib\//, '');
+    return route.fulfill({ path: join(import.meta.dirname, directory, file), contentType: 'text/javascript' });
+  });
+
+/** @param {string} url @param {string} name */
+async function signedIn(url, name, secret = password) {
+  const visitor = await visit(url);
+  await visitor.submit('Sign in', { 'Name or address': name, Password: secret });
+  return visitor;
+}
+
+/** @param {string} name @param {() => Promise<unknown>} steps */
+async function task(name, steps) {
+  await steps();
+  console.log(`ok  ${name}`);
+}
+
+const [ada, bob, verifier] = [await visit(site.cookiePage), await visit(site.tokenPage), await visit(site.tokenPage)];
+
+await lend(verifier, '../node_modules/jose/dist/webapi');
+
+/** Verifies a token with jose, as another service would. It returns the token's key and claims, or the error's code. @param {string} token */
+const verify = (token) =>
+  verifier.page.evaluate(async ({ token, sluice, library }) => {
+    /** @type {typeof import('jose')} */
+    const jose = await import(library);
+    const keys = jose.createRemoteJWKSet(new URL('/.well-known/jwks.json', sluice), {
+      [jose.customFetch]: (url) => fetch(url, { cache: 'no-store' }),
+    });
+    return jose.jwtVerify(token, keys, { issuer: sluice, audience: sluice }).then(
+      ({ protectedHeader, payload }) => ({ key: protectedHeader.kid, role: payload.role, error: '' }),
+      (error) => ({ key: '', role: '', error: String(error.code) }),
+    );
+  }, { token, sluice: site.sluice, library: '/lib/index.js' });
+
+await task('sign up, with a cookie session', async () => {
+  await ada.submit('Sign up', { 'Name (optional)': 'ada', Address: 'ada@example.com', Password: password });
+  await ada.sees('Open the link that we have mailed to you');
+  assert.deepEqual(await ada.page.evaluate(() => [document.cookie, localStorage.length]), ['', 0]);
+});
+
+await task('sign up with only an address', async () => {
+  await bob.submit('Sign up', { Address: 'bob@example.com', Password: password });
+  await bob.sees('bob <bob@example.com>');
+});
+
+await task('verify an address', async () => {
+  assert.match(await ada.open((await site.nextMail('ada@example.com')).link), /address is verified/);
+  await ada.sees('Notes of ada, as owner');
+
+  assert.equal((await verify(await bob.token())).error, 'ERR_JWT_CLAIM_VALIDATION_FAILED');
+  const phone = await visit((await site.nextMail('bob@example.com')).link);
+  await phone.sees('Sign in to verify your address');
+  assert.match(await phone.submit('Sign in', { 'Name or address': 'bob', Password: password }), /address is verified/);
+  await phone.submit('Sign out');
+  await bob.reload();
+  await bob.sees('Notes of bob, as owner');
+});
+
+// The new key begins to sign after 90 seconds, so the other tasks run meanwhile.
+const beforeRotation = await bob.token();
+await site.operate('cluster rotate-signing-key --yes');
+
+await task('get a webhook for a sign-up', async () => {
+  await site.printed(/user\.registered usr_[\s\S]*user\.registered usr_/);
+  await bob.reload();
+  assert.deepEqual(await bob.entries('notes'), ['Welcome!']);
+});
+
+await task('sign in by name or address', async () => {
+  await bob.submit('Sign out');
+  await bob.submit('Sign in', { 'Name or address': 'bob', Password: 'a typing mistake' }, /password is wrong/);
+  await bob.submit('Sign in', { 'Name or address': 'bob', Password: password });
+  await bob.submit('Sign out');
+  await bob.submit('Sign in', { 'Name or address': 'Bob@example.com', Password: password });
+  await bob.sees('Notes of bob');
+});
+
+await task('call the API on a third origin, and read its 401', async () => {
+  await bob.submit('Add', { Note: 'buy oil' });
+  assert.deepEqual(await bob.entries('notes'), ['Welcome!', 'buy oil']);
+  const { status, body } = await bob.fetch(site.api);
+  assert.deepEqual([status, JSON.parse(body).code], [401, 'authentication_required']);
+});
+
+await task('keep a cookie session after a reload', async () => {
+  await ada.reload();
+  await ada.submit('Create a team', { Name: 'Lamps' });
+  await ada.page.context().clearCookies({ name: 'sluice' }); // as after an idle hour
+  await ada.reload();
+  await ada.sees('Notes of Lamps, as owner');
+});
+
+await task("use a cookie session at one's own API (a detour: the API is on Sluice's host)", async () => {
+  await ada.submit('Add', { Note: 'trim the wicks' });
+  assert.deepEqual(await ada.entries('notes'), ['trim the wicks']);
+  assert.equal((await ada.fetch(`${site.sluice}/notes`, { method: 'DELETE', credentials: 'include' })).status, 403);
+});
+
+await task('refresh in two tabs at the same moment', async () => {
+  for (const first of [ada, bob]) {
+    const second = await first.openTab(first.page.url());
+    for (let round = 0; round < 5; round++) {
+      await Promise.all([first.reload(), second.reload()]);
+      await Promise.all([first.sees('Notes of'), second.sees('Notes of')]);
+    }
+    await second.page.close();
+  }
+});
+
+await task('invite by username, accept, and change the role', async () => {
+  await ada.submit('Invite', { 'Name or address': 'bob' });
+  await bob.reload();
+  await bob.press('invitations', 'Lamps', 'Accept');
+  assert.deepEqual(await bob.entries('notes'), ['trim the wicks']);
+  await bob.submit('Add', { Note: 'as a viewer' }, /notes:write/);
+  await ada.reload();
+  await ada.press('members', 'bob: viewer', 'Let write');
+  await bob.submit('Add', { Note: 'as a member' });
+});
+
+await task('learn the role in the backend', async () => {
+  await bob.sees('Notes of Lamps, as member');
+  await bob.submit('Delete all notes', {}, /only an owner or an admin/);
+  const token = await bob.token();
+  assert.equal((await verify(token)).role, 'member');
+  await ada.submit('Delete all notes');
+  assert.deepEqual(await ada.entries('notes'), []);
+});
+
+await task('guard a route with the Node.js and Go clients', async () => {
+  const key = await site.operate('key create service --scope tokens:introspect');
+  const app = express().use(authenticate(new Sluice({ nodes: site.nodes, key }), { route: 'notes' }), (request, response) => {
+    response.send(request.sluice?.role);
+  });
+  const [, inGo] = await start(join(import.meta.dirname, 'made/guard'), site.nodes, { SERVICE_KEY: key })(/listening at (\S+)\n/);
+  const headers = { Authorization: `Bearer ${await bob.token()}` };
+  const caller = await visit(site.tokenPage);
+  for (const url of [`http://127.0.0.1:${await listen(createServer(app))}`, inGo]) {
+    assert.equal((await caller.page.goto(url))?.status(), 401);
+    assert.deepEqual(await caller.fetch(url, { headers }), { status: 200, body: 'member' });
+  }
+});
+
+await task('go on after removal from a team', async () => {
+  await ada.press('members', 'bob: member', 'Remove');
+  await bob.reload();
+  assert.match(bob.dialogs.join(), /no longer a member/);
+  await bob.sees('Notes of bob, as owner');
+});
+
+const cyra = await visit(site.cookiePage);
+
+await task('invite by address', async () => {
+  await ada.submit('Invite', { 'Name or address': 'cyra@example.com' });
+  const { text, link } = await site.nextMail('cyra@example.com');
+  assert.match(text, /"Lamps"/);
+  await cyra.open(link);
+  await cyra.submit('Sign up', { Address: 'cyra@example.com', Password: password });
+  await cyra.open((await site.nextMail('cyra@example.com')).link);
+  await cyra.press('invitations', 'Lamps', 'Accept');
+  await cyra.sees('Notes of Lamps, as viewer');
+});
+
+await task("change one's address", async () => {
+  await cyra.submit('Change the address', { 'New address': 'cyra@lamps.example', Password: 'a typing mistake' }, /password is wrong/);
+  await cyra.submit('Change the address', { 'New address': 'cyra@lamps.example', Password: password });
+  const tab = await cyra.openTab((await site.nextMail('cyra@lamps.example')).link);
+  await tab.sees('cyra <cyra@lamps.example>');
+  assert.match((await site.nextMail('cyra@example.com')).text, /address/);
+});
+
+await task('create and revoke keys', async () => {
+  const headers = { 'X-API-Key': (await bob.submit('Create a key', { Name: 'backup' })).replace('Save this key: ', '') };
+  assert.match((await bob.fetch(site.api, { headers })).body, /buy oil/);
+  await bob.press('keys', 'backup', 'Revoke');
+  assert.equal((await bob.fetch(site.api, { headers })).status, 401);
+});
+
+await task('generate a client', async () => {
+  const caller = await visit(site.tokenPage);
+  await lend(caller, 'made');
+  const name = await caller.page.evaluate(async ({ baseUrl, password, library }) => {
+    /** @type {typeof import('./made/generated.js')} */
+    const { Api } = await import(library);
+    const { api } = new Api({ baseUrl });
+    const { data } = await api.login({ username: 'bob', password });
+    return (await api.me({ headers: { Authorization: `Bearer ${data.token}` } })).data.user?.username;
+  }, { baseUrl: site.sluice, password, library: '/lib/generated.js' });
+  assert.equal(name, 'bob');
+});
+
+await task('sign in with a provider', async () => {
+  for (const url of [site.tokenPage, site.cookiePage]) {
+    const grace = await visit(url);
+    await grace.atProvider('Continue with Company', 'grace');
+    await grace.sees('Notes of grace, as owner'); // the provider has verified her address
+  }
+});
+
+/** @param {Visitor} visitor @param {string} name */
+async function link(visitor, name) {
+  await visitor.atProvider('Link Company', name, { Password: password });
+  assert.deepEqual(await visitor.entries('identities'), [`Linked to company as ${name}@company.example`]);
+  const elsewhere = await visit(visitor.page.url());
+  await elsewhere.atProvider('Continue with Company', name);
+  await elsewhere.sees(`${name} <${name}@example.com>`);
+}
+
+await task('link a provider under the same parent domain', () => link(ada, 'ada'));
+await task('link a provider from a page on another site', () => link(bob, 'bob'));
+
+await task('reset a forgotten password', async () => {
+  await cyra.press('organizations', 'cyra', 'Open');
+  await cyra.submit('Create a key', { Name: 'calendar' });
+  const forgetful = await visit(site.cookiePage);
+  await forgetful.submit('Mail me a reset link', { 'Name or address': 'cyra@lamps.example' });
+  await forgetful.open((await site.nextMail('cyra@lamps.example')).link);
+  await forgetful.submit('Set the password', { 'Name or address': 'cyra', 'New password': newPassword });
+  await forgetful.sees('Your API keys that still work: calendar.');
+  await forgetful.sees('Notes of cyra');
+  await cyra.reload();
+  await cyra.submit('Sign in', { 'Name or address': 'cyra', Password: password }, /password is wrong/);
+  await cyra.submit('Sign in', { 'Name or address': 'cyra', Password: newPassword });
+});
+
+await task('use a second factor with a password, a provider and a reset code', async () => {
+  ada.reply = (question) => execFileSync('oathtool', ['--totp', '--base32', String(question.split(' ').pop())], { encoding: 'utf8' }).trim();
+  const codes = (await ada.submit('Add a second factor', { Password: password })).replace('Save these recovery codes: ', '').split(' ');
+  /** @type {((visitor: Visitor) => Promise<unknown>)[]} */
+  const ways = [
+    (visitor) => visitor.submit('Sign in', { 'Name or address': 'ada', Password: password }),
+    (visitor) => visitor.atProvider('Continue with Company', 'ada'),
+    async (visitor) => {
+      await visitor.submit('Mail me a reset link', { 'Name or address': 'ada' });
+      await visitor.open((await site.nextMail('ada@example.com')).link);
+      await visitor.submit('Set the password', { 'Name or address': 'ada', 'New password': newPassword });
+    },
+  ];
+  for (const [i, signIn] of ways.entries()) {
+    const visitor = await visit(site.cookiePage);
+    visitor.reply = () => codes[i];
+    await signIn(visitor);
+    assert.equal(visitor.dialogs.length, 1);
+    await visitor.sees('Notes of ada');
+  }
+});
+
+await task('verify through the JWKS, over a rotation', async () => {
+  const old = await verify(beforeRotation);
+  assert.equal(old.error, '');
+  await until('a token with the new key', async () => {
+    const { key, error } = await verify(await bob.token());
+    assert.equal(error, '');
+    return key !== old.key;
+  }, 3000);
+  assert.deepEqual(await verify(beforeRotation), old);
+});
+
+await task('list sessions, and sign out everywhere', async () => {
+  const laptop = await signedIn(site.tokenPage, 'cyra', newPassword);
+  assert.equal((await laptop.entries('sessions')).length, 3);
+  await laptop.submit('Sign out everywhere');
+  await cyra.submit('Add', { Note: 'too late' }, /session has ended/);
+  await cyra.sees('Mail me a reset link');
+});
+
+await task('delete the account, and get a webhook for that', async () => {
+  await bob.submit('Delete the account', { Password: password });
+  await site.printed(/user\.deleted usr_/);
+  await bob.submit('Sign in', { 'Name or address': 'bob', Password: password }, /password is wrong/);
+});
+
+await browser.close();
+process.exit(0); // this ends the site's programs

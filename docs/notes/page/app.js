@@ -1,0 +1,175 @@
+// The page. Each form calls the action with its name, and then the page is drawn again.
+
+import { begin, call, config, finishProvider, forget, hasCode, isSignedIn, prepareProvider, refresh } from './session.js';
+
+/** @typedef {import('./session.js').Schemas} Schemas */
+
+const linkPath = '/auth/identities/company/link';
+
+/** The id of the organization that the session is for. */
+let organization = '';
+
+/** What a link in a mail has brought: its kind, and perhaps a code. */
+let mailed = new URLSearchParams();
+
+/** Begins a session, and asks for the second factor if the user has one. @param {string} path @param {object} body @param {string} codeField */
+async function signIn(path, body, codeField) {
+  try {
+    return await begin(path, body);
+  } catch (error) {
+    if (!hasCode(error, 'code_required')) throw error;
+    return begin(path, { ...body, [codeField]: prompt('The code from your authenticator app, or a recovery code') });
+  }
+}
+
+/** An action gets the form's filled fields, and may return a message. @type {Record<string, (fields: Record<string, string>) => Promise<unknown>>} */
+const actions = {
+  signUp: (fields) => begin('/auth/register', fields),
+  signIn: (fields) => signIn('/auth/login', fields, 'code'),
+  signOut: () => call('POST', '/auth/logout').then(forget),
+  signOutEverywhere: () => call('POST', '/auth/logout-all').then(forget),
+  deleteAccount: (fields) => call('DELETE', '/auth/me', fields).then(forget),
+
+  mailCode: (fields) => call('POST', '/auth/me/email', fields).then(() => 'We have mailed you a link.'),
+  forgot: (fields) => call('POST', '/auth/password/forgot', fields).then(() => 'If the account exists, we have mailed it a link.'),
+  async reset(fields) {
+    const { standing_access: standing } = await signIn('/auth/login', { ...fields, password: mailed.get('code') }, 'code');
+    mailed = new URLSearchParams();
+    return `Your API keys that still work: ${standing?.api_keys.map(({ name }) => name).join(', ') || 'none'}.`;
+  },
+
+  async signInWithProvider() {
+    const query = new URLSearchParams({ ...(await prepareProvider('signIn')), code_challenge_method: 'S256' });
+    await leaveFor(`${config.sluice}/api/v1/auth/company?${query}`);
+  },
+  async link(fields) {
+    const begun = await call('POST', linkPath, { ...fields, ...(await prepareProvider('link')) });
+    await leaveFor(begun.authorization_url);
+  },
+  async addFactor(fields) {
+    const { secret, ticket } = await call('POST', '/auth/me/totp', fields);
+    const added = await call('PUT', '/auth/me/totp', { ticket, code: prompt(`Add this key to your app, and enter its code: ${secret}`) });
+    return `Save these recovery codes: ${added.recovery_codes.join(' ')}`;
+  },
+
+  createTeam: async (fields) => refresh((await call('POST', '/organizations', fields)).id),
+  async invite({ person }) {
+    await call('POST', `/organizations/${organization}/members`, { [person.includes('@') ? 'email' : 'username']: person, role: 'viewer' });
+    return `You have invited ${person}.`;
+  },
+  async createKey(fields) {
+    const { key } = await call('POST', '/api-keys', { ...fields, organization_id: organization, scopes: ['notes:read'] });
+    return `Save this key: ${key}`;
+  },
+
+  addNote: (fields) => call('POST', config.api, fields),
+  clearNotes: () => call('DELETE', config.api),
+};
+
+/** Never resolves, so that the page stays busy until it is gone. @param {string} url */
+const leaveFor = (url) => new Promise(() => location.assign(url));
+
+/** Redeems a mailed code for an address. The code works only in its account, so it waits until somebody has signed in. */
+async function verifyAddress() {
+  if (mailed.get('kind') !== 'verify') return undefined;
+  if (!isSignedIn()) return 'Sign in to verify your address.';
+  const code = mailed.get('code');
+  mailed = new URLSearchParams();
+  await call('PUT', '/auth/me/email', { code });
+  await refresh(); // services that verify tokens themselves refuse the earlier token
+  return 'Your address is verified.';
+}
+
+/** Takes up what a mail or a provider has put into the page's address. */
+async function arrive() {
+  const query = new URLSearchParams(location.search);
+  mailed = new URLSearchParams(location.hash.slice(1));
+  history.replaceState(null, '', location.pathname);
+  await refresh();
+  if (!query.has('state')) return;
+  const { purpose, body } = finishProvider(query);
+  await (purpose === 'link' ? call('POST', linkPath, body) : signIn('/auth/exchange', body, 'totp_code'));
+}
+
+/** @param {string} selector */
+const element = (selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
+
+/** @template T @param {string} id @param {T[]} entries @param {(entry: T) => [string, Record<string, () => Promise<unknown>>?]} describe its text and buttons */
+function list(id, entries, describe) {
+  element(id).replaceChildren(
+    ...entries.map(describe).map(([text, buttons = {}]) => {
+      const item = Object.assign(document.createElement('li'), { textContent: text });
+      for (const [textContent, action] of Object.entries(buttons)) {
+        item.append(Object.assign(document.createElement('button'), { textContent, onclick: () => run(action) }));
+      }
+      return item;
+    }),
+  );
+}
+
+/** Draws the first page of each list. */
+async function drawLists() {
+  const members = `/organizations/${organization}/members`;
+  /** @type {{role: string, notes: string[]}} */
+  const { role, notes } = await call('GET', config.api);
+  /** @type {Promise<[Schemas['OrganizationList'], Schemas['InvitationList'], Schemas['MemberList'], Schemas['SessionList'], Schemas['IdentityList']]>} */
+  const lists = Promise.all([
+    call('GET', '/organizations'),
+    call('GET', '/auth/me/invitations'),
+    call('GET', members),
+    call('GET', '/auth/sessions'),
+    call('GET', '/auth/identities'),
+  ]);
+  const [organizations, invitations, people, sessions, identities] = await lists;
+  /** @type {Schemas['APIKey'][]} */
+  const keys = ['owner', 'admin'].includes(role) ? (await call('GET', `/api-keys?organization_id=${organization}`)).data : [];
+
+  element('#organization').textContent = `Notes of ${organizations.data.find(({ id }) => id === organization)?.name}, as ${role}`;
+  list('#notes', notes, (note) => [note]);
+  list('#organizations', organizations.data, ({ id, name }) => [name, { Open: () => refresh(id) }]);
+  list('#invitations', invitations.data, ({ organization_id: id, organization_name: name }) => [
+    `${name} has invited you`,
+    { Accept: () => call('POST', `/auth/me/invitations/${id}/accept`).then(() => refresh(id)), Decline: () => call('DELETE', `/auth/me/invitations/${id}`) },
+  ]);
+  list('#members', people.data, ({ user_id: id, username, role }) => [
+    `${username}: ${role}`,
+    { 'Let write': () => call('PATCH', `${members}/${id}`, { role: 'member' }), Remove: () => call('DELETE', `${members}/${id}`) },
+  ]);
+  list('#keys', keys, ({ id, name }) => [name, { Revoke: () => call('DELETE', `/api-keys/${id}`) }]);
+  list('#sessions', sessions.data, ({ id, created_at: since }) => [`Session since ${since}`, { End: () => call('DELETE', `/auth/sessions/${id}`) }]);
+  list('#identities', identities.data, ({ provider, email }) => [`Linked to ${provider} as ${email}`]);
+}
+
+async function draw() {
+  /** @type {Schemas['Me'] | undefined} */
+  const me = isSignedIn() ? await call('GET', '/auth/me').catch((error) => (isSignedIn() ? Promise.reject(error) : undefined)) : undefined;
+  const user = me?.user;
+  organization = me?.auth.organization_id ?? '';
+  element('#signed-out').hidden = Boolean(user);
+  element('#signed-in').hidden = !user;
+  element('#unverified').hidden = !user || user.email_verified;
+  element('#verified').hidden = !user?.email_verified;
+  element('#reset').hidden = mailed.get('kind') !== 'reset';
+  element('#user').textContent = `${user?.username} <${user?.email}>`;
+  if (user?.email_verified) await drawLists();
+}
+
+/** Runs an action, and shows its result. @param {() => Promise<unknown>} action */
+async function run(action) {
+  element('main').ariaBusy = 'true';
+  const messages = [];
+  for (const step of [action, verifyAddress, draw]) messages.push(await step().catch((error) => `Failed: ${error.message}`));
+  element('[role=status]').textContent = messages.filter((message) => typeof message === 'string').join(' ');
+  element('main').ariaBusy = 'false';
+}
+
+for (const form of document.forms) {
+  form.addEventListener('submit', (event) => {
+    event.preventDefault();
+    const filled = [...new FormData(form)].filter(([, value]) => value).map(([name, value]) => [name, String(value)]);
+    form.reset();
+    run(() => actions[form.getAttribute('name') ?? ''](Object.fromEntries(filled)));
+  });
+}
+addEventListener('hashchange', () => run(arrive)); // a mail's link may open in this tab
+run(arrive);
