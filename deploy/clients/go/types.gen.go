@@ -632,6 +632,9 @@ type KeyVerdict struct {
 	// Reason Why a genuine credential has the code `invalid_credential`: `disabled`, `expired`, `revoked`, `replaced` or `session_ended`. Otherwise null.
 	Reason string `json:"reason"`
 
+	// Role The user's role in the organization: `owner`, `admin`, `member` or `viewer`. Null for a credential that is not a user's token.
+	Role string `json:"role"`
+
 	// Scopes What the credential may do. Each scope is `<resource>:<action>`, `<resource>:*` or `*`.
 	Scopes []string `json:"scopes"`
 
@@ -1068,6 +1071,9 @@ type Problem struct {
 
 	// Needed The units that the request needs from the balance.
 	Needed int64 `json:"needed,omitzero"`
+
+	// PersonalOrganizationID With the code `membership_ended`, an organization that the next refresh can name.
+	PersonalOrganizationID string `json:"personal_organization_id,omitzero"`
 
 	// Policy The policy whose balance or slots refused the request.
 	Policy string `json:"policy,omitzero"`

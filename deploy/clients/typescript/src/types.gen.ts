@@ -540,6 +540,8 @@ export interface components {
             user_id: string | null;
             /** @description The id of the organization. */
             organization_id: string | null;
+            /** @description The user's role in the organization: `owner`, `admin`, `member` or `viewer`. Null for a credential that is not a user's token. */
+            role: string | null;
             /** @description Your id of the customer who holds the key; null if there is none. */
             owner: string | null;
             /**
@@ -954,6 +956,8 @@ export interface components {
              * @description The units of the balance that a failed node may have spent.
              */
             in_doubt?: number;
+            /** @description With the code `membership_ended`, an organization that the next refresh can name. */
+            personal_organization_id?: string;
         };
         Quota: {
             /** @description The name of the policy. */
