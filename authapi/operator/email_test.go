@@ -68,3 +68,22 @@ func TestImport_KeepsVerifiedAddressesFromOlderMembers(t *testing.T) {
 		}
 	}
 }
+
+// A stranger could register with a colleague's address, wait for what an operator gives to it, and then correct the address.
+func TestOperators_GiveNothingToALockedAccount(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Auth.RequireVerifiedEmail = true })
+	p, repairs := e.Register(), e.Server.Repairs()
+	for _, verified := range []bool{false, true} {
+		if _, err := repairs.AddMember(t.Context(), apitest.Operator, operator.DefaultOrgID, p.Email, state.RoleAdmin, ""); (err == nil) != verified {
+			t.Errorf("verified = %t: adding a member gives %v", verified, err)
+		}
+		report := e.Import(apitest.Object{"type": "api_key", "name": "old", "owner": p.Email, "key": "old_7c1f0b9e4a2d48e6b35a90d1c8f27e64"})
+		if (report.Keys == 1) != verified {
+			t.Errorf("verified = %t: the report of a key's import is %+v", verified, report)
+		}
+		if _, err := repairs.SetVerifiedEmail(t.Context(), apitest.Operator, p.ID, p.Email); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -126,13 +126,18 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 // rowEmailChanged is the result for a user whose address has changed here. The line's address may be another person's by now.
 const rowEmailChanged = 0xfe
 
-// ownerOf finds the account that a key's line names by its address or id, nil if there is none.
+// ownerOf finds the account that a key's line names by its address or id, nil if there is none. An address does not name a locked
+// account, because a stranger may have registered that.
 func (s *Service) ownerOf(line *importedRow) (*state.User, error) {
 	switch {
 	case line.given == "":
 		return nil, nil
 	case !ownID(line.given, web.IDUser):
-		return s.accounts.UserWithEmail(line.given)
+		user, err := s.accounts.UserWithEmail(line.given)
+		if user != nil && s.cfg.Auth.MustVerify(user) {
+			return nil, nil
+		}
+		return user, err
 	}
 	user, err := s.state.User(line.given)
 	if user == nil || user.DeletedAt != 0 {

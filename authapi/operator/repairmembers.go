@@ -40,6 +40,8 @@ func (r repair) newcomer(organizationID, name, role string) (*state.User, error)
 		return nil, err
 	case user.DisabledAt != 0:
 		return nil, errConflict("the user is disabled; enable the user first")
+	case r.cfg.Auth.MustVerify(user): // it may be a stranger's, who would keep the role after correcting the address
+		return nil, errConflict("anyone may have registered this account, because its address is not verified; wait until the user has verified it")
 	}
 	return user, checkRole(organizationID, role)
 }

@@ -68,6 +68,8 @@ var previewPlumbing = []string{
 // refusals would first raise the level or store the default organization, if they had anything to do. They run without a terminal.
 var refusals = []harmless{
 	{"user set-email bob ada@example.com", cli.ExitFailed, "taken"},
+	{"user set-email bob ada@example.com --verified", cli.ExitFailed, "taken"},
+	{"user create ada other@example.com --verified", cli.ExitFailed, "taken"},
 	{"member add ORG ada", cli.ExitFailed, "member"},
 	{"member remove ORG ada", cli.ExitFailed, "owner"},
 	{"org delete ORG --yes", cli.ExitFailed, "personal"},
