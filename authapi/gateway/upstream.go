@@ -126,7 +126,7 @@ func (p *upstreams) rank(who caller, order []uint8) []uint8 {
 func (p *upstreams) pick(c *edge.Call, now time.Time, tried uint64, order []uint8) (u *upstream, index int, full uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	best := -1
+	best, fullServes := -1, false
 	for k := range p.all {
 		i := (p.next + k) % len(p.all)
 		if order != nil {
@@ -141,6 +141,7 @@ func (p *upstreams) pick(c *edge.Call, now time.Time, tried uint64, order []uint
 				return nil, 0, 1 << i
 			}
 			full |= 1 << i
+			fullServes = fullServes || h.serves(c)
 			continue
 		case h.serves(c):
 		case h.trying || now.Before(h.until):
@@ -153,7 +154,7 @@ func (p *upstreams) pick(c *edge.Call, now time.Time, tried uint64, order []uint
 		}
 		return p.take(i), i, 0
 	}
-	if best < 0 || full != 0 {
+	if best < 0 || fullServes { // an ejected upstream does not take the overflow of a healthy one
 		return nil, 0, full
 	}
 	p.noteTry(&p.all[best].health)

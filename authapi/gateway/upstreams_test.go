@@ -273,6 +273,37 @@ func TestUpstreams_LeftOutOnesAreTheLastResort(t *testing.T) {
 	}
 }
 
+// An ejected upstream that hangs must not keep requests from another ejected one, which has recovered.
+func TestUpstreams_AFullEjectedOneHidesNoOther(t *testing.T) {
+	t.Parallel()
+	var recovered, hung atomic.Bool
+	entered, release := make(chan struct{}), make(chan struct{})
+	firstHangs := func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
+		if recovered.Load() && !hung.Swap(true) {
+			close(entered)
+			<-release
+		}
+		return recovered.Load() && good(n, conn, r, req)
+	}
+	e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxFails, r.EjectTime, r.MaxRequests = 1, time.Hour, 1 },
+		newScript(t, firstHangs).url, newScript(t, firstHangs).url)
+	for range 2 {
+		e.Want(e.Do("POST", "/x", ""), 502, "bad_gateway")
+	}
+	recovered.Store(true)
+	done := make(chan apitest.Answer, 1)
+	go func() { done <- e.Do("GET", "/x", "") }()
+	select {
+	case <-entered:
+	case a := <-done:
+		t.Fatalf("the first request has reached no upstream: %+v", a)
+	}
+	second := e.Do("GET", "/x", "")
+	close(release)
+	e.Want(second, 200, "")
+	e.Want(<-done, 200, "")
+}
+
 func TestUpstreams_TooManyAtOnce(t *testing.T) {
 	t.Parallel()
 	release := make(chan struct{})
