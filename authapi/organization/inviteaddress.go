@@ -1,6 +1,7 @@
 package organization
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -64,18 +65,9 @@ func (s *Service) admitSender(c *edge.Call) (refund func(), err error) {
 func (s *Service) accountBehind(c *edge.Call) (*state.User, error) {
 	id := c.Principal.UserID
 	if c.Principal.KeyID != "" {
-		var failed error
-		id = state.LineageOf(c.Principal.KeyID, func(id string) *state.User {
-			user, err := s.state.User(id)
-			failed = errors.Join(failed, err)
-			return user
-		}, func(id string) *state.APIKey {
-			key, err := s.state.Key(id)
-			failed = errors.Join(failed, err)
-			return key
-		}).UserID
-		if failed != nil || id == "" {
-			return nil, failed
+		var err error
+		if id, err = s.userBehindKey(c.Principal.KeyID); err != nil || id == "" {
+			return nil, err
 		}
 	}
 	user, err := s.state.User(id)
@@ -83,6 +75,24 @@ func (s *Service) accountBehind(c *edge.Call) (*state.User, error) {
 		return nil, web.NoCredential()
 	}
 	return user, err
+}
+
+// userBehindKey returns the id of the user from whom a key descends, or "" for an operator's key.
+func (s *Service) userBehindKey(keyID string) (string, error) {
+	key, failed := s.state.Key(keyID)
+	if key == nil {
+		return "", cmp.Or[error](failed, web.NoCredential())
+	}
+	lineage := state.LineageOf(key.CreatedBy, func(id string) *state.User {
+		user, err := s.state.User(id)
+		failed = errors.Join(failed, err)
+		return user
+	}, func(id string) *state.APIKey {
+		maker, err := s.state.Key(id)
+		failed = errors.Join(failed, err)
+		return maker
+	})
+	return lineage.UserID, failed
 }
 
 const invitationText = `You are invited to join the organization %s at %s, with the role %s.

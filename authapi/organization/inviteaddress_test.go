@@ -161,7 +161,10 @@ func TestInviteAddress_AnAccountAndItsKeysSendFiftyADay(t *testing.T) {
 	owner := e.Register()
 	team := e.Team(owner)
 	key := apitest.SecretOf(e.CreateKey(owner.Token, team, "*"))
-	senders := []string{owner.Token, key, apitest.SecretOf(e.CreateKey(key, team, "organizations:manage"))}
+	senders := []string{owner.Token, key}
+	for len(senders) <= state.MaxKeyChain { // each key creates the next
+		senders = append(senders, apitest.SecretOf(e.CreateKey(senders[len(senders)-1], team, "*")))
+	}
 	for _, by := range senders {
 		e.Want(inviteAddress(e, by, team, "a@example.com"), 403, "email_unverified")
 	}
