@@ -274,6 +274,22 @@ func TestLocked_PassesNowhere(t *testing.T) {
 	}
 }
 
+// A stranger could register with a colleague's address, wait to be added under its name, and then correct the address.
+func TestLocked_JoinsNoOrganization(t *testing.T) {
+	t.Parallel()
+	for _, invitations := range []bool{false, true} {
+		e := startMailer(t, requireVerified, func(c *authapi.Config) { c.Auth.Invitations = invitations })
+		owner, locked := e.Register(), e.Register()
+		e.Want(e.confirm(owner.Token, e.verifyCode(owner)), 200, "")
+		members := apitest.OrganizationsPath + e.Team(owner) + "/members"
+		for _, body := range []object{{"username": locked.Name, "role": "admin"}, {"user_id": locked.ID, "role": "admin"}} {
+			e.Want(e.Send("POST", members, owner.Token, body), 404, "not_found")
+		}
+		e.Want(e.confirm(locked.Token, e.verifyCode(locked)), 200, "")
+		e.Want(e.Send("POST", members, owner.Token, object{"username": locked.Name, "role": "admin"}), 201, "")
+	}
+}
+
 func TestLocked_CanLeave(t *testing.T) {
 	t.Parallel()
 	e := startMailer(t, requireVerified)

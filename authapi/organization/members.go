@@ -49,7 +49,8 @@ func (r userRequest) check(wrong []web.FieldError) []web.FieldError {
 	return wrong
 }
 
-// userOf returns the user that a request names. Unknown, deleted and disabled users all get the same 404.
+// userOf returns the user that a request names. Unknown, deleted, disabled and locked users all get the same 404. A locked
+// account may be a stranger's, who would keep a role after correcting the address.
 func (s *Service) userOf(r userRequest) (*state.User, error) {
 	read := func() (*state.User, error) { return s.state.User(r.UserID) }
 	if r.Username != "" {
@@ -65,7 +66,7 @@ func (s *Service) userOf(r userRequest) (*state.User, error) {
 	if err != nil {
 		return nil, err
 	}
-	if user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 {
+	if user == nil || user.DeletedAt != 0 || user.DisabledAt != 0 || s.cfg.Auth.MustVerify(user) {
 		return nil, web.NoSuchUser()
 	}
 	return user, nil
