@@ -38,15 +38,17 @@ func TestForgot_ShowsNoAccount(t *testing.T) {
 	e.Want(e.SignIn(e.Browser(), "google", ""), 200, "")
 	e.Import(object{"type": "user", "email": "imported@example.com"})
 
-	var first apitest.Answer
+	var first [30]apitest.Answer
 	for i, name := range []string{strings.ToUpper(known.Name), disabled.Email, "federated", "imported", "nobody@example.com", "not a name"} {
-		for range 30 {
+		for n := range first {
 			a := e.Send("POST", forgotPath, "", object{"username": name}, from(i)...)
-			if first.Status == 0 {
-				first = a
+			a.Header.Del("X-Request-Id")
+			a.Header.Del("Date")
+			if i == 0 {
+				first[n] = a
 			}
-			if e.Want(a, 202, ""); a.Body != first.Body || !maps.EqualFunc(a.Header, first.Header, func(_, _ []string) bool { return true }) {
-				t.Fatalf("%s gets %+v, and an account %+v", name, a, first)
+			if e.Want(a, 202, ""); a.Body != first[n].Body || !maps.EqualFunc(a.Header, first[n].Header, slices.Equal) {
+				t.Fatalf("%s gets %+v, and an account %+v", name, a, first[n])
 			}
 		}
 		e.AwaitMail()
