@@ -359,6 +359,9 @@ func TestSettings_NoOlderOnesWhileTheStateIsRebuilt_Long(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(m.Dir, datadir.StateDir)); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.Truncate(filepath.Join(m.Dir, datadir.RaftDir, "committed"), 0); err != nil { // this node does not sync the file
+		t.Fatal(err)
+	}
 	c.Start(0)
 	nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/free", "", nil, nil, http.StatusServiceUnavailable)
 	c.Start(1)

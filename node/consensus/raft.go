@@ -89,8 +89,7 @@ type Raft struct {
 
 	commits   *commitFile
 	resumable bool // at the start, the state had all that this node had applied before
-	// appliedBefore is the last entry that this node had applied before its start, or 0 if that is not known.
-	appliedBefore uint64
+	rebuilt   bool // at the start, the state had only what a snapshot has, and the log had more
 
 	// fenced is set while this node must not lead, whatever its role in Raft.
 	fenced       *atomic.Bool
@@ -177,7 +176,6 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			commits.file.Close()
 		}
 	}()
-	before, _ := commits.read()
 	resumable := cfg.resume && cfg.member
 	if resumable {
 		if err := commits.replay(cfg.fsm, store, snaps); err != nil {
@@ -219,7 +217,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
-		commits: commits, resumable: resumable, appliedBefore: before.index,
+		commits: commits, resumable: resumable, rebuilt: !resumable && applied <= snapshot && snapshot < last,
 		fenced: cfg.fenced, cut: cfg.cut, end: cfg.end, maxTransfer: c.ElectionTimeout + raftTimeout + transferSlack,
 	}
 	var logs LogStore = store

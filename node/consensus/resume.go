@@ -40,11 +40,11 @@ func (rp *Replica) Resumed() bool {
 	return k != nil && k.resumable && (rp.resumption.serves.Load() || rp.freshness.Confirmed())
 }
 
-// Rebuilding reports whether the state lacks entries that this node had applied before its start, as after a power cut. The state may
-// then have older settings than the log. Wait-free.
+// Rebuilding reports whether the state may lack entries that this node had applied before its start, as after a power cut. The state
+// may then have older settings than the log. Until Raft runs, that is not known. Wait-free.
 func (rp *Replica) Rebuilding() bool {
 	k := rp.Running()
-	return k != nil && !rp.freshness.Confirmed() && k.fsm.AppliedIndex() < k.appliedBefore
+	return k == nil || k.rebuilt && !rp.freshness.Confirmed()
 }
 
 // WatchResumed keeps Resumed current until a leader has confirmed the state, or the node ends. If leaderExpected is false, the node
