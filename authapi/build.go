@@ -91,7 +91,8 @@ func (s *Server) buildEdge() (err error) {
 	s.edge, err = edge.New(edge.Config{
 		State: cfg.State, Cluster: s.cluster, Incidents: s.incidents, Limits: cfg.Limits, Shadows: s.shadows,
 		Credentials: s.credentials, Acceptor: s.acceptor, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger,
-		Tracer: cfg.Tracer, Started: cfg.Started, Unavailable: cfg.Unavailable, Console: cfg.Console, HandlerTimeout: handlerTimeout,
+		Tracer: cfg.Tracer, Started: cfg.Started, Unavailable: cfg.Unavailable, SettingsOutdated: cfg.SettingsOutdated,
+		Console: cfg.Console, HandlerTimeout: handlerTimeout,
 		Meter: cfg.Usage.Meter, Auth: cfg.Auth, HTTP: listener,
 	})
 	return err

@@ -40,6 +40,8 @@ type Config struct {
 	Started <-chan struct{}
 	// Unavailable reports whether the node refuses all requests except health probes. It must be wait-free. nil: never.
 	Unavailable func() bool
+	// SettingsOutdated reports whether the node has stored newer settings than it can run. It must be wait-free. nil: never.
+	SettingsOutdated func() bool
 	// ClockConfirmed reports whether Clock is known to be right. Until then nothing is removed because of its age. nil: always.
 	ClockConfirmed func() bool
 

@@ -269,7 +269,7 @@ func (n *Node) apiConfig() (authapi.Config, error) {
 	c.Nodes, c.Console.Echo = n.inquiry, n.opts.echo
 
 	c.ClockConfirmed = n.time.Confirmed
-	c.Started, c.Unavailable = n.started, n.unavailable
+	c.Started, c.Unavailable, c.SettingsOutdated = n.started, n.unavailable, n.settings.Refuses
 	return c, nil
 }
 

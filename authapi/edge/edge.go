@@ -80,6 +80,8 @@ type Config struct {
 	Unavailable func() bool     // while it is true, only health probes are served; nil: never
 	Console     ConsoleConfig
 
+	SettingsOutdated func() bool // while it is true, the passes that follow the settings end; nil: never
+
 	HandlerTimeout time.Duration // the deadline of Call.Context
 
 	Auth apiconfig.Auth

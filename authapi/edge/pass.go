@@ -81,6 +81,9 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	if e.blocked(p.from.Addr, now) {
 		return false
 	}
+	if p.routing == nil && e.cfg.SettingsOutdated != nil && e.cfg.SettingsOutdated() { // the newest settings may refuse it
+		return false
+	}
 	routes := cmp.Or(p.routing, e.routing.Load())
 	set := routes.live
 	if set.Seq() == p.live && p.credentialHolds(now, epoch) {

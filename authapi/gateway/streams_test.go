@@ -270,6 +270,19 @@ func TestEvents_RoutesChange(t *testing.T) {
 	post.wantEnd("after its key was revoked", io.ErrUnexpectedEOF)
 }
 
+func TestEvents_EndUnderOutdatedSettings(t *testing.T) {
+	t.Parallel()
+	var outdated atomic.Bool
+	f := newFeed(t, func(c *authapi.Config, _ *authapi.Route) { c.SettingsOutdated = outdated.Load })
+	key, _ := f.newKey()
+	get, post := f.open("GET", "/x", key), f.open("POST", "/x", key)
+	f.awaitChecks()
+	get.wantOpen("under the newest settings")
+	outdated.Store(true)
+	get.wantEnd("under outdated settings", nil)
+	post.wantOpen("under outdated settings")
+}
+
 func TestEvents_Shutdown(t *testing.T) {
 	t.Parallel()
 	f := newFeed(t, nil)
