@@ -2,10 +2,14 @@ package node_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"sluice/authapi/apitest/authtest"
+	"sluice/authapi/operator"
+	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
 	"sluice/node/config"
@@ -71,4 +75,111 @@ func TestMail_StatusBelowLevel10(t *testing.T) {
 	older := nodetest.WithOptions(func(int) []node.Option { return []node.Option{node.WithLevel(state.Level10 - 1)} })
 	m := nodetest.Start(t, 1, withMail(authtest.StartMailServer(t), 1), older).Members[0]
 	waitForWarning(t, m, "[mail] is not in force yet")
+}
+
+func forgot(t *testing.T, m *nodetest.Member, name string) {
+	t.Helper()
+	nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/api/v1/auth/password/forgot", "", map[string]string{"username": name}, nil, http.StatusAccepted)
+}
+
+func TestMail_LimitsHoldInAClusterAndAreLifted(t *testing.T) {
+	t.Parallel()
+	server := authtest.StartMailServer(t)
+	c := nodetest.Start(t, 3, withMail(server, 3))
+	first := c.Members[0]
+	users := []nodetest.User{}
+	for i := range 8 {
+		users = append(users, nodetest.SignUp(t, first, fmt.Sprint("user", i)))
+	}
+	get := func(m *nodetest.Member, u nodetest.User) {
+		t.Helper()
+		forgot(t, m, u.Name)
+		server.Next(u.Name + "@example.com")
+	}
+	withheld := func(u nodetest.User, policy string) {
+		t.Helper()
+		before := len(server.Messages(""))
+		forgot(t, c.Members[1], u.Name)
+		nodetest.WaitFor(t, "the audit event", func() error {
+			var page operator.AuditPage
+			nodetest.Exchange(t, "GET", nodetest.AdminURL(first)+"/audit?event=mail.withheld&subject="+u.ID, "", nil, &page, http.StatusOK)
+			if len(page.Data) != 1 || page.Data[0].Detail["reason"] != policy || page.Data[0].Detail["kind"] != "reset" {
+				return fmt.Errorf("got %+v, want one for %s", page.Data, policy)
+			}
+			return nil
+		})
+		if got := len(server.Messages("")); got != before {
+			t.Fatalf("%d more mails have arrived", got-before)
+		}
+	}
+	lift := func(subject string) {
+		t.Helper()
+		nodetest.Exchange(t, "POST", nodetest.AdminURL(first)+"/limits/reset", "", adminapi.LimitsQuery{Subject: subject}, nil, http.StatusOK)
+		for _, m := range c.Members[1:] {
+			nodetest.WaitCaughtUp(t, m.Node, first.Node)
+		}
+	}
+
+	for range 5 {
+		get(first, users[0]) // most units are at other nodes
+	}
+	withheld(users[0], "sign_in_mail_recipient")
+	lift("user0@example.com")
+	get(first, users[0])
+
+	lift("127.0.0.1")
+	for i := range 30 {
+		get(c.Members[i%3], users[1+i/5])
+	}
+	withheld(users[7], "sign_in_mail_address")
+	lift("127.0.0.1")
+	get(first, users[7])
+}
+
+func TestMail_AMailThatTheServerRefusesIsNotCounted(t *testing.T) {
+	t.Parallel()
+	server := authtest.StartMailServer(t)
+	m := nodetest.Start(t, 1, withMail(server, 1)).Members[0]
+	nodetest.SignUp(t, m, "ada")
+	server.Refuse("MAIL", 550, [3]int{5, 7, 1}, "unknown sender")
+	for i := range 6 {
+		forgot(t, m, "ada")
+		nodetest.WaitFor(t, "the loss", func() error {
+			if got := nodetest.Metric(t, m.Node, `sluice_mail_messages_total{outcome="dropped"}`); got != float64(i+1) {
+				return fmt.Errorf("%v mails are dropped, want %d", got, i+1)
+			}
+			return nil
+		})
+	}
+	server.Repair()
+	forgot(t, m, "ada")
+	server.Next("ada@example.com")
+	waitForWarning(t, m, "gave up a mail in the last hour")
+
+	server.Refuse("RCPT", 550, [3]int{5, 1, 1}, "no such user")
+	forgot(t, m, "ada")
+	waitForWarning(t, m, "550 5.1.1 no such user")
+	wantOutage(t, m, "", "")
+}
+
+func TestMail_AServerThatHangsDelaysNoRequest_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	server := authtest.StartMailServer(t)
+	m := nodetest.Start(t, 1, withMail(server, 1)).Members[0]
+	ada := nodetest.SignUp(t, m, "ada")
+	server.Hang("EHLO")
+	began := time.Now()
+	for range 5 { // more than the sender has connections
+		nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/api/v1/auth/me/email", ada.Token, struct{}{}, nil, http.StatusAccepted)
+		forgot(t, m, "ada")
+	}
+	if took := time.Since(began); took > time.Second+nodetest.Stall {
+		t.Errorf("ten requests took %s", took)
+	}
+	longtest.WaitUntil(t, time.Minute-time.Since(began), "the outage", func() bool {
+		s, err := nodetest.ClusterStatus(m)
+		return err == nil && len(s.Outages) > 0
+	})
+	wantOutage(t, m, "mail_failing", "greeting: the server did not answer in time")
 }

@@ -38,6 +38,13 @@ func InvitationAttempt(limits Limits, userID string) *Attempt {
 func (set *Set) AdmitMail(a *Attempt) error {
 	verdicts := make([]limiter.Verdict, len(a.charges))
 	outcome := a.limits.Take(a.charges, verdicts)
+	// A node holds few of the five units, and often has to borrow. A slow loan must not withhold a mail, because nobody would retry.
+	const retries = 4
+	for range retries {
+		if slices.ContainsFunc(verdicts, func(v limiter.Verdict) bool { return v.Reason == limiter.ReasonWait }) {
+			outcome = a.limits.Take(a.charges, verdicts)
+		}
+	}
 	set.record(a, verdicts, outcome)
 	switch outcome {
 	case limiter.Admitted:
