@@ -27,6 +27,7 @@ type consoleStart struct {
 	PublicURL        string   `json:"public_url"`
 	Providers        []string `json:"providers,omitempty"` // if oauth.redirect_uris lists the console
 
+	Mail                bool `json:"mail,omitempty"` // [mail] is in force
 	NoPasswords         bool `json:"no_passwords,omitempty"`
 	RequireSecondFactor bool `json:"require_second_factor,omitempty"`
 }
@@ -42,6 +43,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: s.accounts.MayRegister() == nil,
 			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
 			Providers:   s.providers.ProvidersFor("https://"+page, "http://"+page),
+			Mail:        s.mail.InForce(),
 			NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,
 		})
 	}

@@ -24,7 +24,7 @@ export async function until(what, condition) {
 
 const ended = (child) => child.exitCode !== null || child.signalCode !== null;
 
-export async function startCluster(size) {
+export async function startCluster(size, variables = {}) {
   const dir = mkdtempSync(join(tmpdir(), 'sluice-console-'));
   const readToken = randomBytes(32).toString('base64');
   const env = {
@@ -33,6 +33,7 @@ export async function startCluster(size) {
     SLUICE_ADMIN__READ_TOKEN: readToken,
     SLUICE_LIMITS__ANONYMOUS__LIMIT: '1000', // all visitors have one address
     SLUICE_AUTH__ON_STALE: 'serve', // a machine that stalls must not turn a read into a 503
+    ...variables,
   };
   const children = [];
   let said = '';
@@ -54,7 +55,7 @@ export async function startCluster(size) {
   if (ended(dev)) {
     await stop();
     // `sluice dev` checks its ports before it starts anything. If a random one is taken, the search goes on.
-    if (!process.env.PORT && said.includes('choose another --port')) return startCluster(size);
+    if (!process.env.PORT && said.includes('choose another --port')) return startCluster(size, variables);
     throw new Error(said);
   }
   const file = (n, kind) => join(dir, `node${n}.${kind}`);

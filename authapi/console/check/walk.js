@@ -5,6 +5,7 @@ import { readFileSync, readdirSync, statSync } from 'node:fs';
 import { patience, startBalancer, startCluster, until } from './cluster.js';
 import { walkSecondFactor } from './factor.js';
 import { walkFirstKey } from './firstkey.js';
+import { startInbox, walkMail } from './mail.js';
 import { supportSteps } from './support.js';
 import { makeSite } from './site.js';
 import { walkFailingUpstream } from './upstream.js';
@@ -274,7 +275,7 @@ const steps = {
     await operator.inspect('users');
     await ada.change('New organization', { Name: markup }, 'Create');
     await ada.press(markup);
-    await ada.change('Add member', { 'User name': 'bob', Role: 'viewer' }, 'Add');
+    await ada.change('Add member', { 'User name or e-mail': 'bob', Role: 'viewer' }, 'Add');
     await ada.row('Members', 'bob', 'viewer').waitFor();
     await ada.inspect('organization');
 
@@ -438,6 +439,14 @@ const steps = {
     cluster = await startCluster(1);
     site = await makeSite(cluster, { SLUICE_AUTH__REQUIRE_SECOND_FACTOR: 'true', SLUICE_AUTH__TOKEN_TTL: '5s' });
     await walkSecondFactor(() => open(`${site.users}/console/`), password);
+  },
+
+  async 'users verify, invite, reset and change their address by mail'() {
+    await Promise.all(visitors.map((visitor) => visitor.page.close()));
+    await cluster.stop();
+    const inbox = await startInbox();
+    cluster = await startCluster(1, inbox.variables);
+    await walkMail(open, cluster, inbox, password);
   },
 };
 

@@ -5,10 +5,12 @@ import { useErrorBoundary, useLayoutEffect } from './lib/hooks.js';
 import { admin, api, isOperator, lostAt, session } from './api.js';
 import { announcement, closeDialog, openDialog } from './change.js';
 import { clock, sentence } from './format.js';
+import { forgetMailedLink, mailedLink, takeMailedLink } from './mail.js';
 import { go, href, live, place, reload, stale, useData } from './state.js';
 import { button, card, component, empty, failure, field, focusTitle, heading, html, link, loaded, note, row, useAction } from './view.js';
 import { account, loadAccount, loadSession, mayInspect, mayOperate, mustEnrol, organizationID, roleIn, to } from './viewer.js';
 import { ownAccount } from './pages/account.js';
+import { confirmAddress, locked } from './pages/address.js';
 import { audit } from './pages/audit.js';
 import { key, keys } from './pages/keys.js';
 import { loadFigures, nodes, otherNodes } from './pages/nodes.js';
@@ -16,6 +18,7 @@ import { organization, organizations } from './pages/organizations.js';
 import { overview } from './pages/overview.js';
 import { owner, owners } from './pages/owners.js';
 import { requests } from './pages/requests.js';
+import { resetPassword } from './pages/reset.js';
 import { settings } from './pages/settings.js';
 import { arrive, redeemLink, signIn } from './pages/signin.js';
 import { organizationOverview } from './pages/usage.js';
@@ -70,10 +73,21 @@ async function signOut() {
   location.replace(location.pathname);
 }
 
+/**
+ * The page that a user gets before all others, or null. A locked account verifies its address before it sets up a second factor.
+ * @param {NonNullable<ReturnType<typeof account.get>>} me @param {import('./mail.js').MailedLink | null} mailed
+ */
+function firstStep({ user, factor }, mailed) {
+  if (!user.must_verify_email && mustEnrol(factor)) return ownAccount({});
+  if (mailed?.kind === 'verify') return confirmAddress({ user, code: mailed.code, key: mailed.code });
+  return user.must_verify_email ? locked({ user }) : null;
+}
+
 const frame = component(() => {
   const at = place.use();
   const me = account.use();
   const since = lostAt.use();
+  const mailed = mailedLink.use();
   const leaving = useAction();
   const org = organizationID();
   const state = useData(async () => void (await (isOperator() ? Promise.all([loadSession(), loadFigures()]) : loadAccount())));
@@ -83,8 +97,15 @@ const frame = component(() => {
     scrollTo(0, 0);
     (/** @type {HTMLElement | null} */ (document.querySelector('main [autofocus]')) ?? document.querySelector('h1'))?.focus();
   }, [at.page, at.id]);
+  const first = me && firstStep(me, mailed);
+  const invited = me && !first && mailed?.kind === 'invitation';
+  useLayoutEffect(() => {
+    if (!invited) return;
+    forgetMailedLink();
+    go(href('organizations'));
+  }, [invited]);
   if (!isOperator() && !me) return door(loaded(state, () => null));
-  if (me && mustEnrol(me.factor)) return door([ownAccount({}), failure(leaving.error), button('Sign out', () => leaving.run(signOut))]);
+  if (first) return door([first, failure(leaving.error), button('Sign out', () => leaving.run(signOut))]);
   return html`<div class="frame">
     <header class="side">
       <button class="skip" onClick=${focusTitle}>Skip to the page</button>
@@ -117,10 +138,15 @@ const start = component(() => door(loaded(useData(arrive), () => null)));
 
 const app = component(() => {
   const now = session.use();
-  return !now ? start({}) : now.signed_in ? frame({}) : door(signIn(now));
+  const mailed = mailedLink.use();
+  if (!now) return start({});
+  if (mailed?.kind === 'reset' && !isOperator()) return door(resetPassword({ resetCode: mailed.code, key: mailed.code }));
+  return now.signed_in ? frame({}) : door(signIn(now));
 });
 
 // A link that is pasted into an open console does not load the page again.
 addEventListener('hashchange', async () => (await redeemLink()) && reload());
+addEventListener('hashchange', takeMailedLink);
+takeMailedLink();
 document.body.replaceChildren();
 render(app({}), document.body);

@@ -11,7 +11,7 @@ export const mustEnrol = (factor) => session.get()?.require_second_factor && !fa
 export async function loadAccount() {
   const { user, second_factor: factor } = await api('get', '/api/v1/auth/me', {}).send();
   const organizations = [];
-  if (!mustEnrol(factor)) {
+  if (!user?.must_verify_email && !mustEnrol(factor)) {
     for await (const page of everything((cursor) => api('get', '/api/v1/organizations', { query: { limit: 200, cursor } }))) organizations.push(...page.data);
   }
   account.set(user && { user, organizations, factor });

@@ -7,6 +7,7 @@ interface Session {
   registration_open?: boolean;
   providers?: string[];
   invitations?: boolean;
+  mail?: boolean;
   no_passwords?: boolean;
   require_second_factor?: boolean;
   scope_resources?: string[];
@@ -144,6 +145,7 @@ interface OtherCalls {
   'GET /v1/users': Page<User>;
   'POST /v1/users': OneTimePassword;
   'GET /v1/users/{id}': User;
+  'POST /v1/users/{id}/email': User;
   'POST /v1/users/{id}/password': OneTimePassword;
   'POST /v1/users/{id}/{action}': unknown;
   'GET /v1/audit': Page<Schemas['AuditEvent']>;

@@ -1,11 +1,12 @@
-// A user's own password and second factor. These forms use no dialog, because a dialog would show the password in its shell command.
+// A user's own address, password and second factor. These forms use no dialog, because a dialog would show the password in its shell command.
 
 import { api, session } from '../api.js';
 import { announce } from '../change.js';
 import { useLayoutEffect, useRef, useState } from '../lib/hooks.js';
 import { card, component, copyable, facts, failure, field, focusTitle, heading, html, note, submit, time, useAction } from '../view.js';
 import { account, loadAccount, mustEnrol } from '../viewer.js';
-import { codeField } from './signin.js';
+import { ownAddress } from './address.js';
+import { codeField, passwordField } from './signin.js';
 
 const path = '/api/v1/auth/me/totp';
 
@@ -17,11 +18,6 @@ const qrCode = component((/** @type {{png: string}} */ { png }) => {
     createImageBitmap(file).then((image) => canvas.current?.getContext('2d')?.drawImage(image, 0, 0, 280, 280));
   }, [png]);
   return html`<canvas ref=${canvas} class="qr" width="280" height="280" role="img" aria-label="QR code for the authenticator app" />`;
-});
-
-const passwordField = (label = 'Password', name = 'password') => !session.get()?.no_passwords && field({
-  label, name, type: 'password', autocomplete: 'current-password',
-  hint: 'Leave it empty if you sign in only through a provider.',
 });
 
 const secondFactor = component(() => {
@@ -93,9 +89,11 @@ const ownPassword = component(() => {
 });
 
 export const ownAccount = component(() => {
-  const enrolling = mustEnrol(account.use()?.factor ?? null);
+  const me = account.use();
+  const enrolling = mustEnrol(me?.factor ?? null);
   return [
     heading('Account'),
+    me && !enrolling && card('E-mail address', ownAddress({ user: me.user })),
     card('Second factor', secondFactor({})),
     !enrolling && !session.get()?.no_passwords && card('Change your password', ownPassword({})),
   ];

@@ -6,7 +6,7 @@ import { day, shell } from '../format.js';
 import { loadOrganization, named } from '../names.js';
 import { filters } from '../secret.js';
 import { go, href, useData, useList } from '../state.js';
-import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, pages, row, small, tag, time } from '../view.js';
+import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, note, pages, row, small, tag, time } from '../view.js';
 import { account, mayInspect, mayManage, mayOperate, roleIn } from '../viewer.js';
 import { usage } from './usage.js';
 
@@ -28,6 +28,7 @@ export const organizations = component((/** @type {Place} */ { query: { search }
       ['Created', 2, (o) => time(o.created_at, day)],
     ])),
     !isOperator() && invitations({ org: '' }),
+    session.get()?.mail && !account.get()?.user.email_verified && note(['Invitations to your e-mail address appear once you ', link('verify it', href('account')), '.']),
   ];
 });
 
@@ -40,11 +41,11 @@ const invitations = component((/** @type {{org: string}} */ { org }) => {
   const control = (action, of, done, call) =>
     button(action, () => change({ title: `${action} the invitation: ${of}`, action, call: () => call, done: () => `The invitation was ${done}.` }), { of });
   return Boolean(list.data?.length || list.previous) && card('Invitations', pages('Invitations', list, null, [
-    org ? ['User', 4, (i) => i.username] : ['Organization', 4, (i) => i.organization_name],
+    org ? ['Invited', 4, (i) => i.email ?? i.username] : ['Organization', 4, (i) => i.organization_name],
     ['Role', 2, (i) => i.role],
     ['Expires', 3, (i) => time(i.expires_at)],
-    ['', 3, ({ organization_id: id, organization_name: name, user_id, username }) => row(org
-      ? control('Withdraw', username, 'withdrawn', api('delete', '/api/v1/organizations/{id}/invitations/{user_id}', { path: { id, user_id } }))
+    ['', 3, ({ organization_id: id, organization_name: name, user_id, username, email }) => row(org
+      ? control('Withdraw', email ?? username, 'withdrawn', api('delete', '/api/v1/organizations/{id}/invitations/{user_id}', { path: { id, user_id: email ?? user_id } }))
       : [
         control('Accept', name, 'accepted', api('post', '/api/v1/auth/me/invitations/{id}/accept', { path: { id } })),
         control('Decline', name, 'declined', api('delete', '/api/v1/auth/me/invitations/{id}', { path: { id } })),
@@ -90,10 +91,13 @@ const roleField = (o, value) => field({
 
 /** @param {Organization} o */
 const addMember = (o) => change({
-  title: 'Add a member', action: 'Add', effect: 'The user must have signed up.',
-  body: fields(field({ label: 'User name', name: 'username', required: true }), roleField(o, 'member')),
-  call: ({ username, role }) => api('post', '/api/v1/organizations/{id}/members', { path: { id: o.id }, body: { username, role: /** @type {Role} */ (role) } }),
-  done: (m) => `${m.username} was ${session.get()?.invitations ? 'invited' : 'added'}.`,
+  title: 'Add a member', action: 'Add',
+  effect: `A user name needs an account. An e-mail address does not: its invitation waits for seven days${session.get()?.mail ? '' : ', but no mail is sent'}.`,
+  body: fields(field({ label: 'User name or e-mail', name: 'who', required: true }), roleField(o, 'member')),
+  call: ({ who, role }) => api('post', '/api/v1/organizations/{id}/members', {
+    path: { id: o.id }, body: { [who.includes('@') ? 'email' : 'username']: who, role: /** @type {Role} */ (role) },
+  }),
+  done: (m) => (m.username ? `${m.username} was ${session.get()?.invitations ? 'invited' : 'added'}.` : 'The address was invited.'),
 });
 
 /** @param {Organization} o @param {Schemas['Member']} member */

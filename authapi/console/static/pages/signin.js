@@ -2,9 +2,10 @@
 
 import { useLayoutEffect, useState } from '../lib/hooks.js';
 import { admin, api, session } from '../api.js';
+import { mailedLink } from '../mail.js';
 import { awaitingCode, comeBack, leaveFor, nameOf } from '../provider.js';
 import { shared } from '../state.js';
-import { button, component, failure, field, heading, html, prose, submit, useAction } from '../view.js';
+import { button, component, failure, field, focusTitle, heading, html, note, prose, submit, useAction } from '../view.js';
 import { loadSession } from '../viewer.js';
 
 const linkFailure = shared(/** @type {Failure | undefined} */ (undefined));
@@ -32,10 +33,42 @@ export async function arrive() {
 export const codeField = () =>
   field({ label: 'Code', name: 'code', autocomplete: 'one-time-code', required: true, hint: 'From your authenticator app, or a recovery code.' });
 
-export const signIn = component((/** @type {Session} */ { door, registration_open, no_passwords, providers = [] }) => {
-  const [mode, setMode] = useState(/** @type {'in' | 'up' | 'new password'} */ ('in'));
+export const passwordField = (label = 'Password', name = 'password') => !session.get()?.no_passwords && field({
+  label, name, type: 'password', autocomplete: 'current-password',
+  hint: 'Leave it empty if you sign in only through a provider.',
+});
+
+/** What the sign-in says to the reader of a mail, by the link's kind. @type {Record<string, string>} */
+const reasons = {
+  verify: 'Sign in to confirm your address. If you have not created an account, ignore the mail.',
+  invitation: 'To see the invitation, sign in to the account that has the invited address.',
+};
+
+const forgotten = component((/** @type {{back: () => void}} */ { back }) => {
+  const [sent, setSent] = useState(false);
+  const { busy, error, run } = useAction();
+  useLayoutEffect(focusTitle, []);
+  /** @param {Values} values */
+  async function ask({ username }) {
+    setSent(false);
+    await api('post', '/api/v1/auth/password/forgot', { body: { username } }).send();
+    setSent(true);
+  }
+  return html`<form class="card" onSubmit=${submit((values) => run(() => ask(values)))}>
+    ${heading('Forgot your password?')}
+    ${field({ label: 'User name or e-mail', name: 'username', autocomplete: 'username', required: true })}
+    <div role="status">${sent && note('If this account exists and has a password, a link is on its way to its address. An earlier link works too, for an hour.', 'good')}</div>
+    ${failure(error)}
+    <button class="primary" aria-disabled=${busy}>Send a link</button>
+    ${button('Back', back)}
+  </form>`;
+});
+
+export const signIn = component((/** @type {Session} */ { door, registration_open, no_passwords, mail, providers = [] }) => {
+  const [mode, setMode] = useState(/** @type {'in' | 'up' | 'new password' | 'forgot'} */ ('in'));
   const { busy, error, run } = useAction();
   const ofLink = linkFailure.use();
+  const why = reasons[mailedLink.use()?.kind ?? ''];
   const up = mode === 'up';
   const [needsCode, setNeedsCode] = useState(false);
   const exchange = awaitingCode.use();
@@ -55,7 +88,7 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
       });
       awaitingCode.set(null);
     } else if (up) {
-      await api('post', '/api/v1/auth/register', { body: { username, email, password } }).send();
+      await api('post', '/api/v1/auth/register', { body: { username: username || undefined, email, password } }).send();
     } else {
       try {
         await api('post', '/api/v1/auth/login', { body: { username, password, new_password, code } }).send();
@@ -70,14 +103,19 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
     if (!session.get()?.signed_in) throw new Error('The browser did not keep the session. Allow cookies, and use the cluster’s public address.');
   }
 
+  if (mode === 'forgot') return forgotten({ back: () => setMode('in') });
   const secret = { type: 'password', required: true };
   return html`<form class="card" onSubmit=${submit((values) => run(() => send(values)))}>
     ${heading(up ? 'Create an account' : 'Sign in')}
+    ${why && !up && note(why)}
     ${door === 'operators' ? [
       html`<p>${prose('Run `sluice console` on a node, and open the link that it prints. Or use a token.')}</p>`,
       field({ label: 'Operator’s token', name: 'token', autocomplete: 'current-password', ...secret }),
     ] : asksPassword && [
-      field({ label: up ? 'User name' : 'User name or e-mail', name: 'username', autocomplete: 'username', required: true, onInput: () => setNeedsCode(false) }),
+      field({
+        label: up ? 'User name' : 'User name or e-mail', name: 'username', autocomplete: 'username', required: !up, onInput: () => setNeedsCode(false),
+        hint: up ? 'Leave it empty to get one from your address.' : undefined,
+      }),
       up && field({ label: 'E-mail', name: 'email', type: 'email', autocomplete: 'email', required: true }),
       field({ label: 'Password', name: 'password', autocomplete: up ? 'new-password' : 'current-password', ...secret }),
       mode === 'new password' && field({ label: 'New password', name: 'new_password', autocomplete: 'new-password', ...secret }),
@@ -87,6 +125,7 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
     ${(asksPassword || asksCode) && html`<button class="primary" aria-disabled=${busy}>${up ? 'Sign up' : 'Sign in'}</button>`}
     ${!exchange && providers.map((provider) => button(`Continue with ${nameOf(provider)}`, () => run(() => leaveFor(provider))))}
     ${no_passwords && providers.length === 0 && html`<p>${prose('Passwords are turned off. Ask an operator to list this page in `oauth.redirect_uris`.')}</p>`}
+    ${mail && asksPassword && !up && button('Forgot your password?', () => setMode('forgot'))}
     ${registration_open && asksPassword && button(up ? 'I have an account' : 'Create an account', () => setMode(up ? 'in' : 'up'))}
   </form>`;
 });

@@ -1,0 +1,96 @@
+// A user's own e-mail address: verifying it, changing it, and the account that is locked until then.
+
+import { api, session } from '../api.js';
+import { announce } from '../change.js';
+import { useState } from '../lib/hooks.js';
+import { forgetMailedLink } from '../mail.js';
+import { go, href } from '../state.js';
+import { button, card, component, facts, failure, field, heading, html, note, row, submit, useAction, verifiedTag } from '../view.js';
+import { account, loadAccount } from '../viewer.js';
+import { passwordField } from './signin.js';
+
+const path = '/api/v1/auth/me/email';
+
+/** Shows the address, and asks for the mails that verify or change it. */
+export const ownAddress = component((/** @type {{user: Schemas['User']}} */ { user }) => {
+  const [changing, setChanging] = useState(false);
+  const [sent, setSent] = useState('');
+  const { busy, error, run } = useAction();
+
+  /** @param {{email?: string, password?: string}} body */
+  async function ask(body) {
+    setSent('');
+    await api('post', path, { body }).send();
+    setChanging(false);
+    setSent(body.email ? `A link is on its way to ${body.email}. Open it in this browser to finish the change.` : `A link is on its way to ${user.email}.`);
+  }
+  return html`
+    <form class="stack factor" onSubmit=${submit(({ email, password }) => run(() => ask({ email, password: password || undefined })))}>
+      ${facts({ 'E-mail': user.email ? [user.email, ' ', verifiedTag(user.email_verified)] : 'none' })}
+      ${changing && [field({ label: 'New e-mail', name: 'email', type: 'email', autocomplete: 'email', required: true }), passwordField('Your password')]}
+      <div role="status">${sent && note(sent, 'good')}</div>
+      ${failure(error)}
+      ${session.get()?.mail && row(
+        changing && html`<button class="primary" aria-disabled=${busy}>Send a link to the new address</button>`,
+        !changing && user.email && !user.email_verified && button('Send a new link', () => run(() => ask({}))),
+        button(changing ? 'Cancel' : 'Change the address', () => setChanging(!changing)),
+      )}
+    </form>`;
+});
+
+const deleteAccount = component(() => {
+  const { busy, error, run } = useAction();
+  /** @param {Values} values */
+  async function remove({ password }) {
+    await api('delete', '/api/v1/auth/me', { body: { password: password || undefined } }).send();
+    location.replace(location.pathname);
+  }
+  return html`<details class="card">
+    <summary>Delete this account</summary>
+    <form class="stack" onSubmit=${submit((values) => run(() => remove(values)))}>
+      <p>This cannot be undone, and the user name stays taken.</p>
+      ${passwordField()}${failure(error)}
+      <div class="row"><button class="primary bad" aria-disabled=${busy}>Delete the account</button></div>
+    </form>
+  </details>`;
+});
+
+/** All that an account can do until its address is verified. */
+export const locked = component((/** @type {{user: Schemas['User']}} */ { user }) => {
+  const { error, run } = useAction();
+  async function check() {
+    await loadAccount();
+    if (account.get()?.user.must_verify_email) throw new Error('The address is not verified yet.');
+  }
+  return [
+    heading('Verify your e-mail address'),
+    card('', [
+      html`<p>${session.get()?.mail ? 'To use your account, open the link in the mail that you have got.' : 'To use your account, ask an operator to verify your address.'}</p>`,
+      ownAddress({ user }),
+      failure(error),
+      button('Continue', () => run(check), { look: 'primary' }),
+    ]),
+    deleteAccount({}),
+  ];
+});
+
+/** Uses the code of a mailed link, once the user says so. */
+export const confirmAddress = component((/** @type {{user: Schemas['User'], code: string}} */ { user, code }) => {
+  const { busy, error, run } = useAction();
+  async function confirm() {
+    const { email } = await api('put', path, { body: { code } }).send();
+    await loadAccount();
+    // An invitation is a likely reason to verify. Looking for one fails if the user must set up a second factor first.
+    const invited = await api('get', '/api/v1/auth/me/invitations', {}).send().then((page) => page.data.length > 0, () => false);
+    forgetMailedLink();
+    if (invited) go(href('organizations'));
+    announce(`${email} is your verified address.`);
+  }
+  return html`<form class="card" onSubmit=${submit(() => run(confirm))}>
+    ${heading('Confirm your e-mail address')}
+    <p>You are signed in as <strong>${user.username}</strong>. If the mail names another account, sign out first.</p>
+    ${failure(error)}
+    <button class="primary" aria-disabled=${busy}>Confirm the address</button>
+    ${button('Not now', forgetMailedLink)}
+  </form>`;
+});
