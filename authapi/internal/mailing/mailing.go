@@ -38,8 +38,8 @@ const (
 	Notice     Kind = "notice" // tells the previous address of a change
 )
 
-// CodeLife is how long a mailed reset code must stay valid. A recipient's limit may withhold mail for almost this long after the
-// last one that it admitted. With a shorter life, a stranger could use up the limit and leave the user without a valid code.
+// CodeLife is how long a mailed reset code must stay valid. A recipient's limit may withhold mail for an hour after the last one
+// that it admitted. If a stranger has used up the limit, a user who asks just then still needs time to use that last code.
 const CodeLife = 75 * time.Minute
 
 // Config is what New needs.

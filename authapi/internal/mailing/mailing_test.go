@@ -1,20 +1,18 @@
 package mailing_test
 
 import (
-	"math/rand/v2"
 	"net/netip"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
 	"sluice/authapi"
 	"sluice/authapi/apitest"
-	"sluice/authapi/apitest/authtest"
 	"sluice/authapi/internal/mailing"
 	"sluice/authapi/policy"
-	"sluice/limiter"
 )
 
 func TestQuote(t *testing.T) {
@@ -44,29 +42,30 @@ func FuzzQuote(f *testing.F) {
 	})
 }
 
-// Strangers ask for mails at random times. Whenever the real limiter withholds one, the last code that it let through is still valid.
+// A stranger uses up a recipient's limit as its window begins, which is the worst case for a sliding window. The real limiter must
+// admit another mail while the last code is still valid.
 func TestCodeLife_OutlastsTheLimit(t *testing.T) {
 	set, err := policy.Compile(authapi.DefaultLimits(), nil, policy.DefaultResources(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	clock := authtest.NewClock(apitest.Epoch)
-	limits := apitest.LimitsWithoutLog(t, clock.Now)
-	limits.SetState(limiter.State{HorizonMillis: apitest.Epoch.AddDate(1, 0, 0).UnixMilli(), Rosters: []limiter.Roster{{Index: 1, Nodes: []string{"a"}}}})
-	random := rand.New(rand.NewPCG(1, 0))
-	var sent time.Time
-	var longest time.Duration
-	for i := range 2000 {
-		clock.Advance(time.Duration(random.Int64N(int64(2 * time.Hour))))
-		for range 1 + random.IntN(7) {
-			client := netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)})
-			if set.AdmitMail(set.MailAttempt(limits, client, "reset", "vera@example.com")) == nil {
-				sent = clock.Now()
-			}
-			longest = max(longest, clock.Now().Sub(sent))
+	synctest.Test(t, func(t *testing.T) { // its clock begins at midnight
+		limits := apitest.LimitsWithoutLog(t, time.Now)
+		admit := func() error {
+			return set.AdmitMail(set.MailAttempt(limits, netip.MustParseAddr("192.0.2.1"), "reset", "vera@example.com"))
 		}
-	}
-	if longest <= time.Hour || longest > mailing.CodeLife-time.Minute {
-		t.Errorf("a mail was withheld up to %s after the last one; want more than an hour, and a minute less than CodeLife", longest)
-	}
+		time.Sleep(10 * time.Second)
+		for range 5 {
+			if err := admit(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		sent := time.Now()
+		for admit() != nil && time.Since(sent) < mailing.CodeLife {
+			time.Sleep(time.Minute)
+		}
+		if waited := time.Since(sent); waited < time.Hour || waited > mailing.CodeLife-10*time.Minute {
+			t.Errorf("the limit withheld mail for %s, want an hour, and ten minutes left to use the code", waited)
+		}
+	})
 }
