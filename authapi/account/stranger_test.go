@@ -230,6 +230,7 @@ func (g *game) play() string {
 		if len(p.sessions) == 0 && g.random.IntN(2) == 0 {
 			name = pick(g, []string{"reset", "register"})
 		}
+		g.AwaitMail() // mails that overtake each other would make a seed play differently
 		g.Clock.Advance(3 * time.Minute)
 		if !moves[name](g, p, pick(g, p.sessions)) {
 			continue
