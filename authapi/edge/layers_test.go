@@ -35,6 +35,7 @@ func TestRoutes_SpendWhatTheirLayerSays(t *testing.T) {
 		"/api/v1/keys/verify": service, "/oauth2/introspect": service, "/api/v1/holds/": service, "/api/v1/balances/{id}/holds": service,
 		"/.well-known/": "documents", "/openapi.json": "documents", "/api/v1/keys/leaks": "documents", "/livez": "", "/readyz": "",
 		"/api/v1/auth/register": "anonymous address address-day", "/api/v1/auth/login": signIn, "/api/v1/auth/exchange": signIn, "/api/v1/auth/{provider}": signIn,
+		"/api/v1/auth/password/forgot": signIn,
 	}
 	key, parameter := e.PutKey(nil, "events:read"), regexp.MustCompile(`\{\w+\}|\*`)
 	for _, r := range apitest.RouteRows(e.Server) {
