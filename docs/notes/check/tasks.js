@@ -78,13 +78,14 @@ await task('sign up with only an address', async () => {
 });
 
 await task('verify an address', async () => {
-  assert.match(await ada.open((await site.nextMail('ada@example.com')).link), /address is verified/);
+  await ada.open((await site.nextMail('ada@example.com')).link);
+  await ada.submit('Verify my address');
   await ada.sees('Notes of ada, as owner');
 
   assert.equal((await verify(await bob.token())).error, 'ERR_JWT_CLAIM_VALIDATION_FAILED');
   const phone = await visit((await site.nextMail('bob@example.com')).link);
-  await phone.sees('Sign in to verify your address');
-  assert.match(await phone.submit('Sign in', { 'Name or address': 'bob', Password: password }), /address is verified/);
+  await phone.submit('Sign in', { 'Name or address': 'bob', Password: password });
+  await phone.submit('Verify my address');
   await phone.submit('Sign out');
   await bob.reload();
   await bob.sees('Notes of bob, as owner');
@@ -191,6 +192,7 @@ await task('invite by address', async () => {
   await cyra.open(link);
   await cyra.submit('Sign up', { Address: 'cyra@example.com', Password: password });
   await cyra.open((await site.nextMail('cyra@example.com')).link);
+  await cyra.submit('Verify my address');
   await cyra.press('invitations', 'Lamps', 'Accept');
   await cyra.sees('Notes of Lamps, as viewer');
 });
@@ -199,6 +201,7 @@ await task("change one's address", async () => {
   await cyra.submit('Change the address', { 'New address': 'cyra@lamps.example', Password: 'a typing mistake' }, /password is wrong/);
   await cyra.submit('Change the address', { 'New address': 'cyra@lamps.example', Password: password });
   const tab = await cyra.openTab((await site.nextMail('cyra@lamps.example')).link);
+  await tab.submit('Verify my address');
   await tab.sees('cyra <cyra@lamps.example>');
   assert.match((await site.nextMail('cyra@example.com')).text, /address/);
 });

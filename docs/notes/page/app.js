@@ -9,7 +9,7 @@ const linkPath = '/auth/identities/company/link';
 /** The id of the organization that the session is for. */
 let organization = '';
 
-/** What a link in a mail has brought: its kind, and perhaps a code. */
+/** What a link in a mail has brought: its kind, and perhaps a code. It waits for a click, because mail scanners open links. */
 let mailed = new URLSearchParams();
 
 /** Begins a session, and asks for the second factor if the user has one. @param {string} path @param {object} body @param {string} codeField */
@@ -31,6 +31,12 @@ const actions = {
   deleteAccount: (fields) => call('DELETE', '/auth/me', fields).then(forget),
 
   mailCode: (fields) => call('POST', '/auth/me/email', fields).then(() => 'We have mailed you a link.'),
+  async verify() {
+    await call('PUT', '/auth/me/email', { code: mailed.get('code') });
+    mailed = new URLSearchParams();
+    await refresh(); // services that verify tokens themselves refuse the earlier token
+    return 'Your address is verified.';
+  },
   forgot: (fields) => call('POST', '/auth/password/forgot', fields).then(() => 'If the account exists, we have mailed it a link.'),
   async reset(fields) {
     const { standing_access: standing } = await signIn('/auth/login', { ...fields, password: mailed.get('code') }, 'code');
@@ -68,17 +74,6 @@ const actions = {
 
 /** Never resolves, so that the page stays busy until it is gone. @param {string} url */
 const leaveFor = (url) => new Promise(() => location.assign(url));
-
-/** Redeems a mailed code for an address. The code works only in its account, so it waits until somebody has signed in. */
-async function verifyAddress() {
-  if (mailed.get('kind') !== 'verify') return undefined;
-  if (!isSignedIn()) return 'Sign in to verify your address.';
-  const code = mailed.get('code');
-  mailed = new URLSearchParams();
-  await call('PUT', '/auth/me/email', { code });
-  await refresh(); // services that verify tokens themselves refuse the earlier token
-  return 'Your address is verified.';
-}
 
 /** Takes up what a mail or a provider has put into the page's address. */
 async function arrive() {
@@ -149,6 +144,8 @@ async function draw() {
   element('#signed-in').hidden = !user;
   element('#unverified').hidden = !user || user.email_verified;
   element('#verified').hidden = !user?.email_verified;
+  element('#verify').hidden = mailed.get('kind') !== 'verify';
+  element('#verify button').hidden = !user; // the code works only in a session of its account
   element('#reset').hidden = mailed.get('kind') !== 'reset';
   element('#user').textContent = `${user?.username} <${user?.email}>`;
   if (user?.email_verified) await drawLists();
@@ -158,7 +155,7 @@ async function draw() {
 async function run(action) {
   element('main').ariaBusy = 'true';
   const messages = [];
-  for (const step of [action, verifyAddress, draw]) messages.push(await step().catch((error) => `Failed: ${error.message}`));
+  for (const step of [action, draw]) messages.push(await step().catch((error) => `Failed: ${error.message}`));
   element('[role=status]').textContent = messages.filter((message) => typeof message === 'string').join(' ');
   element('main').ariaBusy = 'false';
 }
