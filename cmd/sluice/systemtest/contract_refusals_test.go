@@ -225,10 +225,22 @@ func (w *refusalWalk) keyUsedUp() {
 	w.do(call{op: opMe, key: w.key.secret}, 200) // another of the same organization
 }
 
+// revoking are the operations that take access away. The user's limit counts them by session.
+var revoking = []string{
+	"POST /api/v1/auth/logout", "POST /api/v1/auth/logout-all", opPassword, "DELETE /api/v1/auth/me", "DELETE /api/v1/auth/sessions/{id}",
+	"DELETE /api/v1/auth/identities/{provider}", "DELETE /api/v1/api-keys/{id}", "DELETE /api/v1/organizations/{id}",
+	"DELETE /api/v1/organizations/{id}/members/{user_id}", "DELETE /api/v1/organizations/{id}/invitations/{user_id}",
+	"DELETE /api/v1/organizations/{id}/owners/{owner}",
+}
+
 func (w *refusalWalk) userUsedUp() {
 	for _, op := range w.limited() {
+		spend := call{op: opMe, token: w.user.token}
+		if slices.Contains(revoking, op) {
+			spend.op, spend.args = "DELETE /api/v1/auth/sessions/{id}", []string{"unknown-id"}
+		}
 		if w.operations[op].takes("bearer") {
-			w.usedUp(w.call(op), call{op: opMe, token: w.user.token}, "user")
+			w.usedUp(w.call(op), spend, "user")
 		}
 	}
 	w.do(call{op: opMe, key: w.key.secret}, 200) // which has a limit of its own
