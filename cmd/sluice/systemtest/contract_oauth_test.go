@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
+	"golang.org/x/oauth2"
 
 	"sluice/authapi/apitest/authtest/idp"
 	"sluice/limiter/longtest"
@@ -182,13 +183,14 @@ func TestContract_Providers_Long(t *testing.T) {
 	w.answers()
 	w.emails()
 	w.links()
+	w.pageLinks()
 	w.races()
 
 	for op, want := range map[string][]int{
 		opBegin:    {302, 400, 404, 422, 503},
 		opCallback: {200, 302, 400, 401, 403, 404, 409, 502, 504}, // and 503 where the cluster cannot decide
 		opExchange: {200, 401, 403, 404, 422},
-		opLink:     {200, 403, 404},
+		opLink:     {200, 204, 403, 404, 409},
 		opUnlink:   {204, 403, 404, 409},
 	} {
 		for _, status := range want {
@@ -360,6 +362,25 @@ func (w *providerWalk) emails() {
 	w.do(call{op: opExchange, body: object{"code": code}, code: "forbidden"}, 403)
 	if v := landed(w.t, b.finish("google", b.begin("google", "code"), 302, ""), "?"); v.Get("code") != "" || v.Get("error") == "" {
 		w.t.Errorf("a disabled user signs in: %v", v)
+	}
+}
+
+// pageLinks links one identity with a code, and then tries the same for a second account.
+func (w *providerWalk) pageLinks() {
+	w.somebody()
+	for _, want := range []struct {
+		status int
+		code   string
+	}{{204, ""}, {409, "identity_taken"}} {
+		user, b, verifier := register(w.t, w.c.urls[0]), w.browser(), oauth2.GenerateVerifier()
+		link := call{op: opLink, args: []string{"google"}, token: user.token, body: object{
+			"password": user.password, "redirect_uri": returnPage, "response_mode": "code", "code_challenge": oauth2.S256ChallengeFromVerifier(verifier),
+		}}
+		_, ticket, _ := strings.Cut(w.do(link, 200).field(w.t, "authorization_url"), "?")
+		atProvider := b.do(call{op: opBegin, args: []string{"google"}, query: "?" + ticket}, 302).header.Get("Location")
+		back := landed(w.t, b.finish("google", w.agree("google", atProvider), 302, ""), "?")
+		link.body, link.code = object{"code": back.Get("code"), "code_verifier": verifier}, want.code
+		w.do(link, want.status)
 	}
 }
 

@@ -336,6 +336,8 @@ func TestContract_Long(t *testing.T) {
 		"POST /api/v1/auth/refresh": {409},
 		// These need other settings (TestContract_Closed_Long).
 		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
+		// These need a provider that answers (TestContract_Providers_Long).
+		opLink: {204, 409},
 		// Only during an upgrade (TestOwner_BadInput in authapi/owner, TestConflicts in authapi/prepaid).
 		opSetOwner: {409}, opDeleteOwner: {409}, opNewBalance: {409}, opSetBalance: {409}, opRevokeGrant: {409}, opClear: {409},
 		// Only if two requests change the factor at once (TestSecondFactor_RefusesOutdatedCommands in raftfsm/rules).
