@@ -8,8 +8,31 @@ import (
 
 	"github.com/pquerna/otp/totp"
 
+	"sluice/authapi/apitest/authtest"
 	"sluice/limiter/longtest"
 )
+
+const (
+	opMailCode    = "POST /api/v1/auth/me/email"
+	opVerifyEmail = "PUT /api/v1/auth/me/email"
+	opForgot      = "POST /api/v1/auth/password/forgot"
+)
+
+// addresses changes an address with a mailed code, and asks for a reset code there.
+func (w *walk) addresses(inbox *authtest.MailServer) {
+	address := unique("wanted") + "@example.com"
+	change := func(a account, status int, code string) {
+		w.t.Helper()
+		w.do(call{op: opMailCode, token: a.token, body: object{"email": address, "password": a.password}}, 202)
+		w.do(call{op: opVerifyEmail, token: a.token, body: object{"code": inbox.Next(address).Code()}, code: code}, status)
+	}
+	first := register(w.t, w.c.urls[0])
+	change(first, 200, "")
+	change(register(w.t, w.c.urls[1]), 409, "email_taken")
+	w.do(call{op: opMailCode, token: first.token, body: object{}, code: "conflict"}, 409)
+	w.do(call{op: opForgot, body: object{"email": address}}, 202)
+	w.do(call{op: opLogin, body: object{"email": address, "password": inbox.Next(address).Code(), "new_password": "nine boats in the harbour"}}, 200)
+}
 
 // choice: a viewer signs in for the team, and every node knows for whom the session speaks.
 func (w *walk) choice(who people, at *place) {

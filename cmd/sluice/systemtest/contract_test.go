@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"sluice/authapi/apitest/authtest"
 	"sluice/limiter/longtest"
 )
 
@@ -296,8 +297,10 @@ func (r organizationRow) call(p *place) call {
 func TestContract_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
+	inbox := authtest.StartMailServer(t)
 	c := startCluster(t, options{variables: []string{
 		"SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__API_KEY__LIMIT=100000", creditsPolicy,
+		"SLUICE_MAIL__URL=" + inbox.URL, "SLUICE_MAIL__FROM=accounts@example.com", "SLUICE_MAIL__LINK=" + webPage, "SLUICE_AUTH__REQUIRE_VERIFIED_EMAIL=false",
 		"SLUICE_AUTH__COOKIE_SESSIONS=true", "SLUICE_CORS__ORIGINS=[\"" + webPage + "\"]",
 		"SLUICE_PUBLIC_URL=http://sluice.example", "SLUICE_OAUTH__GITHUB__CLIENT_ID=client", "SLUICE_OAUTH__GITHUB__CLIENT_SECRET=secret",
 	}})
@@ -310,6 +313,7 @@ func TestContract_Long(t *testing.T) {
 	w.accounts(who)
 	w.choice(who, at)
 	w.secondFactor()
+	w.addresses(inbox)
 	w.keyTokens(at)
 	w.noInvitations(who, at)
 	w.organizations(who, at)
@@ -336,6 +340,8 @@ func TestContract_Long(t *testing.T) {
 		"POST /api/v1/auth/refresh": {409},
 		// These need other settings (TestContract_Closed_Long).
 		"POST /api/v1/auth/register": {403}, opAccept: {200, 409}, opRefuse: {204}, opWithdraw: {204},
+		// Only without [mail] or without passwords (the tests of authapi/account).
+		opMailCode: {404}, opVerifyEmail: {404}, opForgot: {403, 404},
 		// These need a provider that answers (TestContract_Providers_Long).
 		opLink: {204, 409},
 		// Only during an upgrade (TestOwner_BadInput in authapi/owner, TestConflicts in authapi/prepaid).
