@@ -25,8 +25,8 @@ func StartWithMail(t *testing.T, change func(*authapi.Config)) (*API, *authtest.
 }
 
 // AwaitMail waits until no mail is queued. After that, a test can tell that a mail was not sent.
-func (a *API) AwaitMail() {
-	a.T.Helper()
-	testhook.Inspect(a.Server).AwaitAccounts()
-	Eventually(a.T, "no mail is queued", func() bool { return a.Server.Mail().Status().Queued == 0 })
+func (e *API) AwaitMail() {
+	e.T.Helper()
+	testhook.Inspect(e.Server).AwaitAccounts()
+	Eventually(e.T, "no mail is queued", func() bool { return e.Server.Mail().Status().Queued == 0 })
 }
