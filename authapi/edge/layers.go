@@ -69,29 +69,22 @@ func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 				c.decide().GatherRenewal("revoke " + id) // a thief's refreshes must not use this bucket up
 				return
 			}
+			if c.to.route.FindsSession {
+				c.decide().GatherSignedOut()
+				return
+			}
 		case LayerRenewal:
 			if session := a.renewedSession(c); session != "" {
 				c.decide().GatherRenewal(session)
 				return
 			}
+			if c.Header.Has(header.XSessionMode) && c.Browser().RefreshCookie() == "" { // a signed-out page does this whenever it loads
+				c.decide().GatherDocument()
+				return
+			}
 		}
 	}
-	if c.findsNoSession() {
-		c.decide().GatherDocument()
-		return
-	}
 	c.gatherAddress(open, cost)
-}
-
-// findsNoSession reports whether a request without a credential only asks whether anybody is signed in.
-func (c *Call) findsNoSession() bool {
-	switch r := c.to.route; {
-	case r == nil || !r.FindsSession:
-		return false
-	case r.Layer == LayerRenewal:
-		return c.Header.Has(header.XSessionMode) && c.Browser().RefreshCookie() == ""
-	}
-	return true
 }
 
 // gatherAddress names the anonymous limit and the policies that count the request with it.

@@ -82,8 +82,7 @@ type Route struct {
 	EndsSession bool
 	// Revokes marks a call of LayerManaging that takes access away; see [policy.Decision.GatherRevoking].
 	Revokes bool
-	// FindsSession marks a call with which a page finds out whether anybody is signed in. If the request has no token, it spends
-	// from the limit for documents, and leaves the anonymous limit to registration.
+	// FindsSession marks a call of LayerManaging that tells a page whether anybody is signed in; see [policy.Decision.GatherSignedOut].
 	FindsSession bool
 	// Waives names the requirements that a user may still lack here.
 	Waives credential.Requirement

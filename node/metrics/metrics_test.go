@@ -78,8 +78,8 @@ func TestMetrics_AsDocumented(t *testing.T) {
 			{Name: "trial", By: []string{"address"}, RuleConfig: node.RuleConfig{Limit: 2, Window: node.Duration(time.Hour), Algorithm: "fixed_window"}, Shadow: true},
 		}
 	}))
-	n := c.Members[c.Leader()].Node    // which tells of its followers
-	get(t, n, "/api/v1/auth/sessions") // what is counted by status begins with the first request
+	n := c.Members[c.Leader()].Node // which tells of its followers
+	get(t, n, "/api/v1/auth/me")    // what is counted by status begins with the first request
 	var got nodetest.Metrics
 	nodetest.WaitFor(t, "metrics as they are in peace, of the other node too", func() error {
 		got = nodetest.ReadMetrics(t, nodetest.AdminText(t, n, "/metrics"))
@@ -89,7 +89,7 @@ func TestMetrics_AsDocumented(t *testing.T) {
 			}
 		}
 		for _, want := range []string{
-			`sluice_http_requests_total{route="/api/v1/auth/sessions",method="GET",status="401"}`,
+			`sluice_http_requests_total{route="/api/v1/auth/me",method="GET",status="401"}`,
 			`sluice_ready{}`, `sluice_roster_member{}`, `sluice_limit_incarnation{}`,
 			`sluice_raft_has_leader{}`, `sluice_gateway_upstream_up{route="orders",upstream="http://127.0.0.1:9"}`,
 		} {
@@ -106,7 +106,7 @@ func TestMetrics_AsDocumented(t *testing.T) {
 	// No label has as many values as there are clients: a request of a new address adds no sample.
 	count := len(got.Samples)
 	for range 3 {
-		get(t, n, "/api/v1/auth/sessions")
+		get(t, n, "/api/v1/auth/me")
 	}
 	after := nodetest.ReadMetrics(t, nodetest.AdminText(t, n, "/metrics"))
 	if len(after.Samples) != count {

@@ -196,7 +196,9 @@ func (w *refusalWalk) addressUsedUp() {
 	for _, op := range w.limited() {
 		for tries := 0; tries < 6 && len(w.refused[op][429]) < 2; tries++ {
 			switch {
-			case slices.Contains(documents, op), op == opLeaks, op == opMe:
+			case op == opMe: // it has a separate counter
+				w.usedUp(w.call(op), call{op: opMe, from: from}, "anonymous")
+			case slices.Contains(documents, op), op == opLeaks:
 				w.usedUp(w.call(op), call{op: documents[0], from: from}, "documents")
 			case slices.Contains(signIns, op):
 				w.usedUp(w.call(op), call{op: opBegin, args: []string{"google"}, from: from}, "sign_in")
