@@ -85,7 +85,7 @@ func (e *Edge) writeForBrowsers(c *Call) {
 // sentCookie returns the access token in the request's cookie. It returns nil if there is none or the route accepts no cookie:
 // signing in must work even if the browser sends an old one.
 func (c *Call) sentCookie() []byte {
-	if c.to.route == nil || c.to.route.Auth == AuthNone || c.to.route.Auth == AuthRule && !c.to.need.Cookies() {
+	if c.to.route == nil || c.to.route.Auth == AuthNone || (c.to.route.Auth == AuthRule && !c.to.need.Cookies()) {
 		return nil
 	}
 	return c.Browser().AccessCookie()

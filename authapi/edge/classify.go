@@ -134,7 +134,8 @@ func (e *Edge) locate(a arrival, to *destination) {
 	}
 	// Some balancers probe with OPTIONS and without a host. That is a problem only for routes of one host, which do not apply then.
 	if to.problem == nil || len(request.Header.Host()) == 0 {
-		if to.route = e.ping(path); to.route != nil {
+		to.route = e.ping(path)
+		if to.route != nil {
 			to.problem = nil
 		}
 	}
@@ -219,7 +220,7 @@ func (to *destination) needsNoCredential() bool { return to.route != nil && to.r
 
 // forApplication reports whether the request is for an application, and not for Sluice's own API.
 func (to *destination) forApplication() bool {
-	return to.kind == kindOnBehalf || to.route != nil && to.route.Auth == AuthRule
+	return to.kind == kindOnBehalf || (to.route != nil && to.route.Auth == AuthRule)
 }
 
 // consoleReads reports whether the request spends from the limit for the console's reads. No check and no configured route does,

@@ -122,7 +122,8 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 	if !q.Trusted {
 		c.terms.trust = service.Payer.Trust()
 	}
-	if c.verdict.denial = q.permit(c.caller()); c.verdict.denial == nil && q.Hold > 0 {
+	c.verdict.denial = q.permit(c.caller())
+	if c.verdict.denial == nil && q.Hold > 0 {
 		c.terms.hold = q.hold(c, service)
 	}
 	if q.DryRun {

@@ -67,8 +67,8 @@ func handleResource(c *Call) error {
 // issuer could pass.
 func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 	challenged := p.Status == http.StatusUnauthorized || p.Challenge != ""
-	if !challenged || c.to.route == nil || c.to.route.Auth != AuthRule && !c.to.route.Foreign ||
-		len(e.credentials.Issuers().URLs()) == 0 {
+	takesForeign := c.to.route != nil && (c.to.route.Auth == AuthRule || c.to.route.Foreign)
+	if !challenged || !takesForeign || len(e.credentials.Issuers().URLs()) == 0 {
 		return
 	}
 	d := forwardedRequest{Path: c.HTTP.Request.URI().PathOriginal()}

@@ -44,7 +44,7 @@ func (rp *Replica) Resumed() bool {
 // may then have older settings than the log. Until Raft runs, that is not known. Wait-free.
 func (rp *Replica) Rebuilding() bool {
 	k := rp.Running()
-	return k == nil || k.rebuilt && !rp.freshness.Confirmed()
+	return k == nil || (k.rebuilt && !rp.freshness.Confirmed())
 }
 
 // WatchResumed keeps Resumed current until a leader has confirmed the state, or the node ends. If leaderExpected is false, the node

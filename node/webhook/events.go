@@ -62,5 +62,5 @@ func allMatch(patterns, names []string) bool {
 
 func matches(pattern, name string) bool {
 	prefix, group := strings.CutSuffix(pattern, "*")
-	return name == pattern || group && strings.HasPrefix(name, prefix)
+	return name == pattern || (group && strings.HasPrefix(name, prefix))
 }

@@ -125,7 +125,8 @@ func (ac *Acceptor) UntrustedProxy(ctx *fasthttp.RequestCtx, h *header.Request, 
 		list = header.Forwarded
 	}
 	first, _, _ := bytes.Cut(h.Get(list), []byte(","))
-	if first = web.TrimSpace(first); len(first) == 0 {
+	first = web.TrimSpace(first)
+	if len(first) == 0 {
 		return netip.Addr{}
 	}
 	if origin, ok := ac.parseEntry(first); ok && ac.Untranslated(origin) != cl.Addr {

@@ -105,14 +105,17 @@ func (s *Sender) connect(ctx context.Context) (*smtp.Client, *failure) {
 	// A local server may insist on TLS, and the library starts it only on a new connection. But most local servers have a
 	// certificate that nobody trusts, and work without TLS.
 	_ = client.Quit()
-	if conn, failed = s.dial(ctx); failed != nil {
+	conn, failed = s.dial(ctx)
+	if failed != nil {
 		return nil, failed
 	}
-	if client, failed = s.greetOverTLS(ctx, conn); failed == nil {
+	client, failed = s.greetOverTLS(ctx, conn)
+	if failed == nil {
 		return client, nil
 	}
 	_ = conn.Close()
-	if conn, failed = s.dial(ctx); failed != nil {
+	conn, failed = s.dial(ctx)
+	if failed != nil {
 		return nil, failed
 	}
 	return s.greet(smtp.NewClient(conn), stepGreeting)
