@@ -114,7 +114,7 @@ func (s *Service) Routes() []edge.Route {
 	return []edge.Route{
 		{Method: "POST", Pattern: "/api/v1/auth/register", Handle: s.handleRegister, Layer: edge.LayerRegistration},
 		{Method: "POST", Pattern: "/api/v1/auth/login", Handle: s.handleLogin, Layer: edge.LayerSignIn},
-		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, Layer: edge.LayerRenewal},
+		{Method: "POST", Pattern: "/api/v1/auth/refresh", Handle: s.handleRefresh, FindsSession: true, Layer: edge.LayerRenewal},
 		{Method: "POST", Pattern: "/api/v1/auth/logout", Handle: s.handleLogout, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT, ConsoleRead: true, EndsSession: true, Waives: both},
 		{Method: "POST", Pattern: "/api/v1/auth/logout-all", Handle: s.handleLogoutAll, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Waives: credential.VerifiedEmail},
 		{Method: "GET", Pattern: "/api/v1/auth/me", Handle: s.handleMe, FindsSession: true, Layer: edge.LayerManaging, Auth: edge.AuthAny, Waives: both},

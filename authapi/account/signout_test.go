@@ -95,11 +95,13 @@ func TestRevoking_WorksWhileAnotherSessionUsesUpTheLimit(t *testing.T) {
 func TestSignedOutPage_LeavesTheLimitToRegistration(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartForPages(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(2) })
-	for _, status := range []int{401, 401, 429, 429, 429} {
-		e.Want(e.Do("GET", "/api/v1/auth/me", ""), status, "")
+	for range 5 {
+		e.Want(e.Do("GET", "/api/v1/auth/me", "", "Origin", apitest.PageOrigin), 401, "authentication_required")
+		e.Want(e.Do("GET", "/api/v1/auth/me", "", "Sec-Fetch-Site", "same-origin"), 401, "authentication_required")
 		e.Want(e.Do("POST", "/api/v1/auth/refresh", "", "X-Session-Mode", "cookie"), 401, "invalid_refresh_token")
 	}
 	e.Register()
 	e.Want(e.Send("GET", "/api/v1/auth/me", "a.guessed.token", nil), 401, "invalid_credential")
-	e.Want(e.Send("GET", "/api/v1/auth/me", "a.guessed.token", nil), 429, "")
+	e.Want(e.Send("GET", "/api/v1/auth/me", "a.guessed.token", nil, "Origin", apitest.PageOrigin), 429, "")
+	e.Want(e.Do("GET", "/api/v1/auth/me", ""), 429, "") // only a page's request counts as a document
 }

@@ -34,8 +34,8 @@ func TestChallenge_ComesWhateverTheAddressHasSpent(t *testing.T) {
 	if e.Want(a, 401, ""); a.Header.Get("WWW-Authenticate") == "" || a.Header.Get("Retry-After") != "" {
 		t.Errorf("got %v, want a challenge and no wait", a.Header)
 	}
-	e.Want(e.Do("GET", "/api/v1/auth/sessions", ""), 429, "")
-	e.Want(e.Do("GET", "/api/v1/auth/sessions", "", "Cookie", "sluice-csrf=x"), 401, "")
+	e.Want(e.Do("GET", "/api/v1/auth/me", ""), 429, "")
+	e.Want(e.Do("GET", "/api/v1/auth/me", "", "Cookie", "sluice-csrf=x"), 401, "")
 
 	e.Want(e.Revoke("", "made-up"), 429, "")
 	for _, token := range []string{refresh, service, e.Login(ann)["token"].(string)} {

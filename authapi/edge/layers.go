@@ -69,22 +69,30 @@ func (a *authenticator) gatherAnonymous(c *Call, open bool, cost int64) {
 				c.decide().GatherRenewal("revoke " + id) // a thief's refreshes must not use this bucket up
 				return
 			}
-			if c.to.route.FindsSession {
-				c.decide().GatherSignedOut()
-				return
-			}
 		case LayerRenewal:
 			if session := a.renewedSession(c); session != "" {
 				c.decide().GatherRenewal(session)
 				return
 			}
-			if c.Header.Has(header.XSessionMode) && c.Browser().RefreshCookie() == "" { // a signed-out page does this whenever it loads
-				c.decide().GatherDocument()
-				return
-			}
 		}
 	}
+	if c.fromSignedOutPage() {
+		c.decide().GatherDocument()
+		return
+	}
 	c.gatherAddress(open, cost)
+}
+
+// fromSignedOutPage reports whether a request without a credential is a web page's question whether anybody is signed in. A page
+// asks whenever it loads, which must not use up the limit that registration needs.
+func (c *Call) fromSignedOutPage() bool {
+	switch r := c.to.route; {
+	case r == nil || !r.FindsSession:
+		return false
+	case r.Layer == LayerRenewal:
+		return c.Header.Has(header.XSessionMode) && c.Browser().RefreshCookie() == ""
+	}
+	return c.Header.Has(header.Origin) || c.Header.Has(header.SecFetchSite)
 }
 
 // gatherAddress names the anonymous limit and the policies that count the request with it.

@@ -47,7 +47,7 @@ func TestRequests_ByRouteAndStatus(t *testing.T) {
 	e.Do("GET", "/api/v1/auth/verify/envoy/made/up", "", "X-API-Key", key)
 	e.Do("GET", "/made-up-by-a-client", "")
 	e.Do("DELETE", "/api/v1/health", "")
-	e.Do("GET", "/api/v1/auth/sessions", "")
+	e.Do("GET", "/api/v1/auth/me", "")
 	e.Do("GET", "/livez", "")
 	for range 10 {
 		e.Do("GET", "/api/v1/health", "")
@@ -56,7 +56,7 @@ func TestRequests_ByRouteAndStatus(t *testing.T) {
 		route, status string
 		n             uint64
 	}{
-		{"/api/v1/auth/verify", "200", 4}, {"/api/v1/auth/verify/envoy/*", "200", 1}, {"none", "404", 1}, {"none", "405", 1}, {"/api/v1/auth/sessions", "401", 1}, {"/livez", "200", 1},
+		{"/api/v1/auth/verify", "200", 4}, {"/api/v1/auth/verify/envoy/*", "200", 1}, {"none", "404", 1}, {"none", "405", 1}, {"/api/v1/auth/me", "401", 1}, {"/livez", "200", 1},
 		{"/api/v1/health", "200", 3}, {"/api/v1/health", "429", 7},
 	} {
 		if got := requests(e.Server, want.route, want.status); got != want.n {

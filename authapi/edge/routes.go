@@ -82,7 +82,7 @@ type Route struct {
 	EndsSession bool
 	// Revokes marks a call of LayerManaging that takes access away; see [policy.Decision.GatherRevoking].
 	Revokes bool
-	// FindsSession marks a call of LayerManaging that tells a page whether anybody is signed in; see [policy.Decision.GatherSignedOut].
+	// FindsSession marks a call that tells a page whether anybody is signed in; see [Call.fromSignedOutPage].
 	FindsSession bool
 	// Waives names the requirements that a user may still lack here.
 	Waives credential.Requirement

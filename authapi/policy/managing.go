@@ -108,15 +108,6 @@ func (d *Decision) GatherManagingAddress() {
 	d.gatherSet(d.live.policies.failed.managing, 1)
 }
 
-// GatherSignedOut is GatherManagingAddress for a request that only asks who is signed in. Pages ask that whenever they load. So the
-// anonymous limit counts these requests separately, and they leave it to registration.
-func (d *Decision) GatherSignedOut() {
-	p := d.live.policies.anonymous
-	d.subject = append(append(d.subject[:0], d.live.AddressKey(d.From, &d.address)...), 0) // no address has a key of this length
-	d.add(p, NewCharge(d.limits, p.Space, p.Rule, d.subject, Tenant{}, 1))
-	d.gatherSet(d.live.policies.failed.managing, 1)
-}
-
 // addManagingLimit adds the limit of managingLimit, if there is one. It is made for each request, so that no cached credential has to hold it.
 func (d *Decision) addManagingLimit(p, ceiling *Limit, shared bool, subject string, customer limiter.Tenant) {
 	name, rule := managingLimit(p, ceiling, shared)

@@ -192,12 +192,10 @@ func (w *refusalWalk) limited() []string {
 // is known is never refused for its address.
 func (w *refusalWalk) addressUsedUp() {
 	from := newAddress()
-	spend := call{op: "GET /api/v1/auth/sessions", from: from}
+	spend := call{op: opMe, from: from}
 	for _, op := range w.limited() {
 		for tries := 0; tries < 6 && len(w.refused[op][429]) < 2; tries++ {
 			switch {
-			case op == opMe: // it has a separate counter
-				w.usedUp(w.call(op), call{op: opMe, from: from}, "anonymous")
 			case slices.Contains(documents, op), op == opLeaks:
 				w.usedUp(w.call(op), call{op: documents[0], from: from}, "documents")
 			case slices.Contains(signIns, op):
