@@ -55,7 +55,7 @@ const (
 var (
 	documents = []string{"GET /.well-known/jwks.json", "GET /.well-known/oauth-authorization-server", "GET /.well-known/openid-configuration", "GET /openapi.json",
 		opResource, opResource + "/{path}"}
-	signIns = []string{opLogin, opBegin, opCallback, opExchange}
+	signIns = []string{opLogin, opBegin, opCallback, opExchange, opForgot}
 )
 
 // TestContract_Refusals_Long uses limits up at one node and finds them used up at the next one, for every operation, and then
