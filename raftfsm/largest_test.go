@@ -171,8 +171,8 @@ func largestOfAccounts() []largest {
 			return state.ImportRow{User: &user, Organization: &state.Organization{ID: user.PersonalOrg, Personal: true}}
 		})}, kib: 100},
 		{command: state.ClaimNames{Changes: listOf(512, func(i int) state.NameClaim {
-			return state.NameClaim{Username: fmt.Sprintf("%032d", i), Address: state.HashDigest("")}
-		})}, kib: 40},
+			return state.NameClaim{Username: fmt.Sprintf("%032d", i), Address: padded("", 80)} // it fills the command
+		})}, kib: 60},
 
 		{command: state.StartSession{ByPassword: &signIn, FactorAt: 1, Replaced: sellersEvents(1, 60<<10)}, kib: 500},
 		{command: signIn, kib: 500},
