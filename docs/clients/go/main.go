@@ -21,7 +21,7 @@ func main() {
 
 	anybody := client("", "")
 	username := fmt.Sprintf("go-%x", time.Now().UnixMilli())
-	registered := answer(anybody.RegisterWithResponse(ctx, nil, made.RegisterJSONRequestBody{Username: username, Email: username + "@example.com", Password: password})).JSON201
+	registered := answer(anybody.RegisterWithResponse(ctx, nil, made.RegisterJSONRequestBody{Username: &username, Email: username + "@example.com", Password: password})).JSON201
 	signedIn := answer(anybody.LoginWithResponse(ctx, nil, made.LoginJSONRequestBody{Username: &username, Password: password})).JSON200
 	refreshed := answer(anybody.RefreshWithResponse(ctx, nil, made.RefreshJSONRequestBody{RefreshToken: &signedIn.RefreshToken})).JSON200
 	user := client("Authorization", "Bearer "+refreshed.Token)
