@@ -57,7 +57,7 @@ var grantsNothing = map[string]stateParts{
 	"no user or key can change it": {
 		kinds: []record.Kind{
 			record.Meta, record.SigningKey, record.Webhook, record.Secrets, record.Limiter, record.Node, record.Pledge, record.Settings,
-			record.Level, record.GossipKeyring, record.Gone, record.Horizon, record.Issuers,
+			record.Level, record.GossipKeyring, record.Gone, record.Horizon, record.Issuers, record.Certificate,
 		},
 		userFields: []string{"ID", "Username", "PersonalOrg"},
 	},

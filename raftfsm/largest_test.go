@@ -170,6 +170,9 @@ func largestOfAccounts() []largest {
 			user := state.User{ID: idOf("usr", 7000+i), Username: fmt.Sprint(i), Email: fmt.Sprint(i), PersonalOrg: idOf("org", 7000+i)}
 			return state.ImportRow{User: &user, Organization: &state.Organization{ID: user.PersonalOrg, Personal: true}}
 		})}, kib: 100},
+		{command: state.PutCertificate{Certificate: state.Certificate{
+			Directory: padded("", 512), Name: padded("", 253), Chain: make([]byte, 60<<10),
+		}}, kib: 70},
 		{command: state.ClaimNames{Changes: listOf(512, func(i int) state.NameClaim {
 			return state.NameClaim{Username: fmt.Sprintf("%032d", i), Address: padded("", 80)} // it fills the command
 		})}, kib: 60},

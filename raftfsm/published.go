@@ -55,8 +55,8 @@ func (f *FSM) Level() uint64 { return f.level.Load() }
 func (f *FSM) GossipKeyring() state.GossipKeyring { return *f.keyring.Load() }
 
 // Subscribe registers fn. It is called after an entry or a restore may have changed the result of Limiter, Resets, Nodes,
-// Settings, Level or GossipKeyring. It runs in Raft's goroutine and must not block. cancel ends the subscription, but does not
-// wait for a running call.
+// Settings, Level or GossipKeyring, or the certificates. It runs in Raft's goroutine and must not block. cancel ends the
+// subscription, but does not wait for a running call.
 func (f *FSM) Subscribe(fn func()) (cancel func()) {
 	f.subscribersMu.Lock()
 	defer f.subscribersMu.Unlock()

@@ -70,8 +70,9 @@ func (m *Moment) KeepsSigningKeys(backup Contents) (bool, error) {
 // be imported.
 const joined = "fwWaAb?"
 
-// merged are the kinds whose records are computed from both sides: the quotas, by quota.Merge.
-const merged = string(record.Quota)
+// merged are the kinds whose records are computed from both sides: the quotas by quota.Merge, and the certificates by
+// laterCertificate.
+const merged = string(record.Quota) + string(record.Certificate)
 
 // dropped are the backup's kinds that mean nothing in another log: results of requests, by their place in it. A request
 // that is tried again did not happen in what the backup holds, and happens.
@@ -206,6 +207,22 @@ func adopted(value []byte, own *state.ClusterSecrets) ([]byte, error) {
 	return state.Marshal(secrets)
 }
 
+// laterCertificate returns the record whose certificate expires later. In a tie the cluster keeps its own, and so it does with its
+// account.
+func laterCertificate(own, backup []byte) ([]byte, error) {
+	var ours, theirs state.Certificate
+	if err := errors.Join(state.Unmarshal(own, &ours), state.Unmarshal(backup, &theirs)); err != nil {
+		return nil, fmt.Errorf("decode certificate: %w", err)
+	}
+	if theirs.NotAfter <= ours.NotAfter {
+		return own, nil
+	}
+	// The authority still counts this cluster's failed orders, so their back-off stays.
+	theirs.Version = ours.Version + 1
+	theirs.Attempts, theirs.RetryAt = ours.Attempts, ours.RetryAt
+	return state.Marshal(theirs)
+}
+
 // ended is a session that has ended at the latest by at. Its index by time stays at the expiry, by which it is pruned.
 func ended(value []byte, at int64) ([]byte, error) {
 	if at == 0 {
@@ -281,6 +298,11 @@ func (o *ownRecords) write(key, value, backup []byte, time int64) error {
 	switch {
 	case record.KindOf(key) == record.Quota:
 		return o.quotas.Add(key[1:], value, backup)
+	case record.KindOf(key) == record.Certificate && backup != nil:
+		var err error
+		if value, err = laterCertificate(value, backup); err != nil {
+			return err
+		}
 	case isResetCode(key, value):
 		return nil
 	case string(key) == string(record.AtApplied):

@@ -131,6 +131,11 @@ type NameClaims interface {
 	NameClaims(username string) (state.NameClaims, error)
 }
 
+// Certificates is an optional part of a State. It has further keys that a rotation of the secrets must re-encrypt.
+type Certificates interface {
+	Certificates() ([]state.Certificate, error)
+}
+
 // Blocks is an optional part of a State. Without it, no address is blocked.
 type Blocks interface {
 	// Blocked reports whether an address is blocked at a time in Unix milliseconds. Every request calls it.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -147,7 +148,7 @@ func (s *Service) reseal(ctx context.Context, now time.Time) error {
 	}
 	if !r.pass.begun {
 		r.pass = pass{begun: true}
-		if err := s.resealKeys(ctx, secrets); err != nil {
+		if err := errors.Join(s.resealKeys(ctx, secrets), s.resealCertificates(ctx)); err != nil {
 			r.pass = pass{}
 			return err
 		}
@@ -232,6 +233,30 @@ func (s *Service) resealKeys(ctx context.Context, secrets *state.ClusterSecrets)
 		}
 	}
 	return b.send(ctx)
+}
+
+// resealCertificates re-encrypts the keys of the listener's certificates, and of the accounts at their authorities.
+func (s *Service) resealCertificates(ctx context.Context) error {
+	stored, ok := s.state.(cluster.Certificates)
+	if !ok {
+		return nil
+	}
+	list, err := stored.Certificates()
+	if err != nil {
+		return fmt.Errorf("read certificates: %w", err)
+	}
+	b := resealBatch{s: s}
+	for page := range slices.Chunk(list, 32) { // each has less than 1 KiB, with its id
+		for _, c := range page {
+			if len(c.SealedKey) > 0 {
+				b.add(state.SealedCertificateKey, []byte(c.ID()), c.KeyPurpose(), c.SealedKey)
+			}
+		}
+		if err := b.send(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // resealNext re-encrypts one page of users or, after the last user, of answers. It reports whether more pages may follow.

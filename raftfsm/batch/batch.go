@@ -59,7 +59,7 @@ type Batch struct {
 type Effects uint8
 
 const (
-	// ChangedCluster means that the horizon, the rosters, the nodes or the secrets key changed. It also comes with each bit below.
+	// ChangedCluster means that the horizon, the rosters, the nodes, a certificate or the secrets key changed. It also comes with each bit below.
 	ChangedCluster Effects = 1 << iota
 	// ChangedResets means that the generations of buckets changed.
 	ChangedResets

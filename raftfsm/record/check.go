@@ -49,6 +49,8 @@ func Check(key, value []byte) error {
 		err = state.Unmarshal(value, new(state.Denial))
 	case SigningKey:
 		err = state.Unmarshal(value, new(state.SigningKey))
+	case Certificate:
+		err = state.Unmarshal(value, new(state.Certificate))
 	case Block:
 		err = state.Unmarshal(value, new(StoredBlock))
 	case Webhook:

@@ -58,6 +58,7 @@ const (
 	Denial         Kind = 'B' // B<hash> -> Denial. From level 3 on
 	DenialEnd      Kind = 'C' // C<time><hash>; time is the denial's ExpiresAt, if it has one
 	SigningKey     Kind = 'g' // g<sequence> -> SigningKey
+	Certificate    Kind = '@' // @<directory> 0 <name> -> Certificate; the account has no name. From level 10 on
 	Audit          Kind = 'a' // a<time><event> -> AuditEvent
 	OrgAudit       Kind = 'A' // A<org> 0 <time><event>
 	AuditTime      Kind = 'b' // b<event> -> time

@@ -227,6 +227,15 @@ func (v *View) SigningKeys() (keys []state.SigningKey, err error) {
 	return keys, err
 }
 
+// Certificates returns the public listener's certificates and the accounts at their authorities, by directory and name.
+func (v *View) Certificates() (list []state.Certificate, err error) {
+	err = v.read(func(r Reading) error {
+		list, err = All[state.Certificate](r, Certificate)
+		return err
+	})
+	return list, err
+}
+
 // ClusterSecrets returns the cluster's secrets, or nil until the first leader has made them.
 func (v *View) ClusterSecrets() (*state.ClusterSecrets, error) {
 	return one[state.ClusterSecrets](v, AtSecrets)

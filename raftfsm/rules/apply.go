@@ -236,6 +236,8 @@ func dispatch(b *batch.Batch, command state.Command) state.Result {
 		return putSettings(b, c)
 	case state.PutGossipKeyring:
 		return putGossipKeyring(b, c)
+	case state.PutCertificate:
+		return putCertificate(b, c)
 	case state.ImportAccounts:
 		return importAccounts(b, c)
 	case state.ClaimNames:

@@ -40,7 +40,10 @@ func reseal(b *batch.Batch, c state.Reseal) state.Result {
 		return batch.Refuse(state.CodeInvalid)
 	}
 	lastKind := state.SealedGossipKey
-	if b.Level() >= state.Level6 {
+	switch {
+	case b.Level() >= state.Level10:
+		lastKind = state.SealedCertificateKey
+	case b.Level() >= state.Level6:
 		lastKind = state.SealedSeed
 	}
 	signing := false
@@ -90,6 +93,8 @@ func reseal(b *batch.Batch, c state.Reseal) state.Result {
 			done = resealGossipKey(b, r)
 		case state.SealedSeed:
 			done = resealSeed(b, r)
+		case state.SealedCertificateKey:
+			done = resealCertificate(b, r)
 		}
 		if done {
 			count++

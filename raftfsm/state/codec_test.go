@@ -44,7 +44,7 @@ var samples = []state.Command{
 	&state.PutSettings{},
 	&state.RaiseLevel{}, &state.RaisePledges{}, &state.SyncQuotas{}, &state.PruneQuotas{}, &state.ImportSpent{}, &state.ReportLedger{},
 	&state.ReportLosses{}, &state.RestoreShares{}, &state.SetStandIn{}, &state.SetStandby{},
-	&state.PutGossipKeyring{},
+	&state.PutGossipKeyring{}, &state.PutCertificate{},
 	&state.ChangeBalance{}, &state.ChangeHold{}, &state.SweepBalances{},
 	&state.RotateSecretsKey{}, &state.Reseal{},
 	&state.SetKeyLimit{}, &state.ClaimNames{},

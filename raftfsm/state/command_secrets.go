@@ -22,6 +22,8 @@ const (
 	SealedAnswer     uint8 = 3 // Idempotency.SealedBody; the record's scope
 	SealedGossipKey  uint8 = 4 // GossipKey.Sealed in the keyring; the key's id
 	SealedSeed       uint8 = 5 // User.SealedSeed; the user's id; from level 6 on
+
+	SealedCertificateKey uint8 = 6 // Certificate.SealedKey; the record's ID; from level 10 on
 )
 
 // GossipKeyPurpose returns the purpose under which the gossip key with this id is sealed.

@@ -77,6 +77,8 @@ const (
 
 	TypeClaimNames uint16 = 387
 
+	TypePutCertificate uint16 = 390
+
 	TypeUseOnce          uint16 = 34
 	TypeRegisterIdentity uint16 = 35
 	TypeSignInByIdentity uint16 = 36
@@ -219,6 +221,7 @@ var commands = table(
 	define[RotateSecretsKey](2, 0),
 	define[Reseal](2, large),
 	define[PutGossipKeyring](2, essential),
+	define[PutCertificate](10, essential),
 
 	// Usage
 	define[AddUsage](4, 0),
