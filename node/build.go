@@ -71,7 +71,7 @@ func (n *Node) build() {
 		Settings: n.settings, Limits: n.limits, Ready: func() bool { return n.healthError() == nil },
 		Isolated: func() bool { _, all := n.unheard(); return all }, RestoreDelay: n.cfg.RestoreDelay(),
 	})
-	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.runningAPI, n.outages)
+	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.domains, n.runningAPI, n.outages)
 	n.cluster = &apiCluster{
 		replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go,
 		servesWithoutLeader: n.cfg.ServesWithoutLeader(),
@@ -111,6 +111,7 @@ func (n *Node) peerCalls() *peer.Server {
 	n.diagnosis.Register(s)
 	n.webhooks.Register(s)
 	n.contents.Register(s)
+	peer.Handle(s, pathChallenge, peer.Members, peer.MaxSmallBody, n.domains.Prepare)
 	return s
 }
 
@@ -238,10 +239,10 @@ func (n *Node) metricSources() *metrics.Sources {
 		Sealer: n.sealer, FSM: n.fsm, Disks: n.disks, Network: n.network, Gossip: n.gossip, Keyring: n.keyring,
 		Replica: n.replica, Membership: n.membership, Rotation: n.rotation, Limits: n.limits, Settings: n.settings,
 		Rates: n.rates, Backups: n.backups, API: n.api, Health: n.Health, Draining: n.draining.Load, GRPC: n.grpc, Tracing: n.tracing,
-		Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
+		Domains: n.domains, Certificates: n.certificates, GRPCCertificates: n.grpcCertificates, AdminCertificates: n.adminCertificates,
 		LastReload: n.reloads.now, FilesLimit: n.files.limit, FilesNeeded: n.files.needed, Meter: n.meter, Webhooks: n.webhooks,
 		Doubt: n.doubt, AccessLog: n.accessLog, Contents: n.contents, ConsoleURL: consoleURL(&n.cfg, n.opts.admin, n.PeerAddress()),
-		URL: listenerURL(n.httpAddress.String(), n.PeerAddress(), n.cfg.HTTP.TLSCert != ""), Outages: n.outages,
+		URL: listenerURL(n.httpAddress.String(), n.PeerAddress(), n.cfg.HTTP.Secure()), Outages: n.outages,
 	}
 }
 

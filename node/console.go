@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"net"
+	"slices"
 	"strings"
 
 	"sluice/authapi/console"
@@ -34,7 +35,13 @@ func listenerURL(listen, peerAddress string, secure bool) string {
 
 // publicURL returns where clients reach the API, for the examples that the console shows.
 func publicURL(cfg *Config, peerAddress string) string {
-	return cmp.Or(strings.TrimRight(cfg.PublicURL, "/"), listenerURL(cfg.HTTP.Listen, peerAddress, cfg.HTTP.TLSCert != ""))
+	for _, name := range cfg.HTTP.ACME.Domains { // the certificates are not valid for the listener's address
+		servesAPI := len(cfg.APIHosts) == 0 || slices.Contains(cfg.APIHosts, name)
+		if cfg.PublicURL == "" && servesAPI {
+			return "https://" + name
+		}
+	}
+	return cmp.Or(strings.TrimRight(cfg.PublicURL, "/"), listenerURL(cfg.HTTP.Listen, peerAddress, cfg.HTTP.Secure()))
 }
 
 // consoleURL returns where the pages of other nodes find the console of the operators' listener ln, or "". A loopback address

@@ -29,6 +29,7 @@ import (
 	"sluice/node/contents"
 	"sluice/node/datadir"
 	"sluice/node/gossip"
+	"sluice/node/internal/certificates"
 	"sluice/node/limits"
 	"sluice/node/limits/crowding"
 	"sluice/node/limits/departure"
@@ -108,6 +109,7 @@ type Node struct {
 	rates      *rates.Service
 	crowding   *crowding.Service
 	webhooks   *webhook.Service
+	domains    *certificates.Service
 	diagnosis  *diagnosis.Collector
 	cluster    *apiCluster
 	hashing    *hashworker.Process // nil: in this process
@@ -118,7 +120,7 @@ type Node struct {
 	retireDerivedKeys func(context.Context)
 
 	// certificates belongs to the public listener, grpcCertificates to the gRPC listener, and adminCertificates to the admin listener.
-	// Each is nil for plain HTTP.
+	// Each is nil without tls_cert.
 	certificates, grpcCertificates, adminCertificates *secret.Certificates
 	// grpc serves on grpcListener. Each of these fields is nil if its listener is off.
 	grpc                             *grpcapi.Server
@@ -227,6 +229,7 @@ func Open(ctx context.Context, cfg Config, opts ...Option) (_ *Node, err error) 
 		}
 	})
 	n.wg.Go(n.watchReady)
+	n.wg.Go(func() { n.domains.Run(n.ctx) })
 	n.wg.Go(func() { n.api.Usage().Run(n.ctx) })
 	return n, nil
 }
@@ -336,6 +339,9 @@ func (n *Node) listen() error {
 		return err
 	}
 	n.network.Advertise(address, n.gossip.Address())
+	if err := n.openPublicCertificates(); err != nil {
+		return err
+	}
 	n.build()
 	n.network.Serve(n.ctx, n.opts.peer, n.peerCalls(), n.wg.Go)
 
@@ -343,12 +349,7 @@ func (n *Node) listen() error {
 	if err != nil {
 		return err
 	}
-	if h := n.cfg.HTTP; h.TLSCert != "" {
-		if n.certificates, err = n.openCertificates("http", h.TLSCert, h.TLSKey, "", n.log.With("component", "tls")); err != nil {
-			return err
-		}
-		apiConfig.TLS = n.certificates.PublicTLS()
-	}
+	apiConfig.TLS = n.domains.TLS()
 	n.startHashing(&apiConfig)
 	if n.api, err = authapi.New(apiConfig); err != nil {
 		return err
@@ -376,7 +377,7 @@ func (n *Node) listen() error {
 			n.fail(err)
 		}
 	})
-	n.log.Info("listening", "http", n.httpAddress.String(), "tls", n.certificates != nil, "peer", n.network.Self().Peer, "gossip", n.gossip.Address())
+	n.log.Info("listening", "http", n.httpAddress.String(), "tls", n.cfg.HTTP.Secure(), "peer", n.network.Self().Peer, "gossip", n.gossip.Address())
 	return nil
 }
 

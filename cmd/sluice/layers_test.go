@@ -43,7 +43,7 @@ var layers = []area{
 			"contents membership settings/impact",
 			"config", // above consensus, gossip and peer, which have their own small Config
 			"consensus admin/consolesession admin/diagnosis gossip metrics/history trust webhook",
-			"issuers limits peer privilege config/routes",
+			"internal/certificates issuers limits peer privilege config/routes",
 			"adminapi",
 			"datadir config/netname tomlfile",
 			"accesslog backupfile clustertime durable internal/span leaktest logging problem secret timeouts tracing wait",

@@ -825,7 +825,19 @@ groups:
           action: "Run sluice key usage --policy NAME --by owner --since 1h, and read the unstated columns. If many customers have them, check the upstream and refund them. If one customer has most, look for abuse."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#answers-state-no-cost"
 
-      # The public listener's certificate ends within two weeks.
+      # A name in http.acme.domains has no certificate, or its renewal is late. These certificates may live for only days.
+      - alert: SluiceCertificateOverdue
+        expr: max by (job, domain) (sluice_acme_certificate_overdue) == 1
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The certificate of {{ $labels.domain }} is overdue"
+          description: "The cluster has not got its first certificate, or has not renewed it in time."
+          action: "sluice cluster status shows when it expires, the authority's error and the likely cure. Then run sluice cert renew NAME."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-is-overdue"
+
+      # The certificate in http.tls_cert is in use, and ends within two weeks.
       - alert: SluiceHTTPCertificateExpiring
         expr: >
           (sluice_http_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400

@@ -3,6 +3,17 @@ rule_files:
   - alerts.yml
 evaluation_interval: 1m
 tests:
+  - name: an overdue certificate rings once for the cluster
+    interval: 1m
+    input_series:
+      - {series: 'sluice_acme_certificate_overdue{job="sluice",instance="a",domain="late.example"}', values: '1x5'}
+      - {series: 'sluice_acme_certificate_overdue{job="sluice",instance="b",domain="late.example"}', values: '1x5'}
+      - {series: 'sluice_acme_certificate_overdue{job="sluice",instance="a",domain="sound.example"}', values: '0x5'}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: 'count by (alertname, domain) (ALERTS{alertstate="firing"})'
+        exp_samples:
+          - {labels: '{alertname="SluiceCertificateOverdue",domain="late.example"}', value: 1}
   - name: a sound cluster rings nothing
     interval: 1m
     input_series:

@@ -102,6 +102,8 @@ cmd/sluice/internal/probecli probe
 node/consensus NewRequestID
 node/datadir Open
 node/gossip NewKey
+node/internal/certificates newKey
+node/internal/certificates selfSign
 node/membership OperatorEvent
 node/peer RecoveredClusterID
 node/peer certificate

@@ -21,6 +21,7 @@ var finders = []func(survey) []cause{
 	survey.wrongClocks,
 	survey.cutLinks,
 	survey.silentUpstreams,
+	survey.overdueCertificates,
 	survey.lostShares,
 	survey.conflictingSettings,
 	survey.laggingNodes,

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/node/adminapi"
 	"sluice/node/datadir"
 	"sluice/node/logging"
 	"sluice/node/peer"
@@ -21,7 +22,7 @@ const (
 	// These bounds keep a reply below maxFindingsReply.
 	maxFailingUpstreams = 32
 	maxUpstreamText     = 300
-	maxFindingsReply    = 128 << 10
+	maxFindingsReply    = 512 << 10
 )
 
 // findings is what one member reports. Keys are on the wire between versions: never reuse a number.
@@ -39,6 +40,8 @@ type findings struct {
 	OuterProxies []string `cbor:"21,keyasint,omitempty"`
 	// Mail is nil if the member sends no mail.
 	Mail *mailFindings `cbor:"30,keyasint,omitempty"`
+	// Domains is empty without [http.acme].
+	Domains []adminapi.Domain `cbor:"90,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -56,7 +59,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	}
 	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes(), MisdirectedCalls: api.MisdirectedCalls()}
 	found.Outages, found.OuterProxies = a.outages(), addressTexts(api.OuterProxies())
-	found.Mail = a.mailFindings()
+	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
 	for _, u := range api.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
@@ -84,6 +87,7 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	v.Warnings = append(v.Warnings, v.misdirectedCalls()...) // the application may really have such a path
 	v.Warnings = append(v.Warnings, v.outerProxies()...)     // a client can forge the sign
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
+	v.addDomains(answered)
 	v.addOutages()
 }
 

@@ -10,6 +10,7 @@ import (
 	refused "sluice/authapi/refusal"
 	"sluice/limiter"
 	"sluice/node/adminapi"
+	"sluice/node/internal/certificates"
 	"sluice/node/limits/rates"
 	"sluice/node/membership"
 	"sluice/node/peer"
@@ -30,15 +31,18 @@ type Inquiry struct {
 	membership *membership.Membership
 	settings   *settings.Live
 	rates      *rates.Service
+	domains    *certificates.Service
 	api        func() *authapi.Server
 	outages    func() problem.List
 }
 
 // NewInquiry returns an Inquiry. api returns nil while the node starts, and until then outages is not called.
-func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, api func() *authapi.Server,
-	outages func() problem.List,
+func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, domains *certificates.Service,
+	api func() *authapi.Server, outages func() problem.List,
 ) *Inquiry {
-	return &Inquiry{self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, api: api, outages: outages}
+	return &Inquiry{
+		self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, domains: domains, api: api, outages: outages,
+	}
 }
 
 // Register adds the calls for refusals, requests, probes and findings to the server for peers.

@@ -43,6 +43,7 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.JSON(adminapi.TestWebhooks, a.testWebhooks),
 		adminhttp.JSON(adminapi.SkipWebhookEvent, a.skipWebhookEvent),
 		adminhttp.JSON(adminapi.TestMail, a.testMail),
+		adminhttp.JSON(adminapi.RenewCertificate, a.renewCertificate),
 
 		adminhttp.Get(adminapi.GetSettings, a.settingsNow),
 		adminhttp.Get(adminapi.ListSettingsVersions, a.settingsVersions),

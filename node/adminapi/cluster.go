@@ -60,6 +60,8 @@ type ClusterStatus struct {
 	Crowding []Crowding `json:"crowding"`
 	// Webhooks lists all webhooks. Those that fail are among Problems.
 	Webhooks []Webhook `json:"webhooks"`
+	// Domains lists the names in the nodes' http.acme.domains. It is nil from releases up to 0.9.0.
+	Domains []Domain `json:"domains"`
 	// Secrets is how secrets at rest are sealed; its problems are among Problems.
 	Secrets *SecretsStatus `json:"secrets,omitempty"`
 }

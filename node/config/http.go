@@ -22,11 +22,15 @@ type HTTPConfig struct {
 	MaxConnsPerIP int               `toml:"max_connections_per_address"`
 	MaxHeader     int               `toml:"max_header_bytes"` // of a request's first line and headers
 	ProxyProtocol bool              `toml:"proxy_protocol"`   // connections of trusted proxies begin with a PROXY header
-	TLSCert       string            `toml:"tls_cert"`         // PEM, with the chain; "" with TLSKey: plain HTTP
+	TLSCert       string            `toml:"tls_cert"`         // PEM, with the chain; "" without ACME.Domains: plain HTTP
 	TLSKey        string            `toml:"tls_key"`          // PEM
 	DrainDelay    tomlfile.Duration `toml:"drain_delay"`      // between "not ready" and refusing new connections
 	DrainTimeout  tomlfile.Duration `toml:"drain_timeout"`    // for requests in flight
+	ACME          ACMEConfig        `toml:"acme"`
 }
+
+// Secure reports whether the listener serves HTTPS.
+func (c HTTPConfig) Secure() bool { return c.TLSCert != "" || len(c.ACME.Domains) > 0 }
 
 var defaultHTTP = HTTPConfig{
 	Listen:        ":8080",
@@ -38,6 +42,7 @@ var defaultHTTP = HTTPConfig{
 	MaxHeader:     apiconfig.DefaultMaxHeader,
 	DrainDelay:    tomlfile.Duration(2 * time.Second),
 	DrainTimeout:  tomlfile.Duration(15 * time.Second),
+	ACME:          ACMEConfig{Domains: []string{}, Directory: letsEncrypt},
 }
 
 func (v *validator) http() {
@@ -52,6 +57,7 @@ func (v *validator) http() {
 	v.between("http.drain_timeout", h.DrainTimeout, 0, tomlfile.Duration(time.Hour))
 	v.count("http.max_connections", int64(h.MaxConns), 1, 1<<20)
 	v.certificate("http", h.TLSCert, h.TLSKey)
+	v.acme()
 	v.count("http.max_header_bytes", int64(h.MaxHeader), 4<<10, 1<<20)
 	v.count("http.max_connections_per_address", int64(h.MaxConnsPerIP), 1, 1<<20)
 }

@@ -57,7 +57,7 @@ func (c *Config) eachPath(fn func(key string, path *string)) {
 		{"secrets.previous_cluster_file", &c.Secrets.PreviousClusterFile},
 		{"admin.token_file", &c.Admin.TokenFile}, {"admin.read_token_file", &c.Admin.ReadTokenFile},
 		{"admin.tls_cert", &c.Admin.TLSCert}, {"admin.tls_key", &c.Admin.TLSKey}, {"admin.client_ca", &c.Admin.ClientCA},
-		{"http.tls_cert", &c.HTTP.TLSCert}, {"http.tls_key", &c.HTTP.TLSKey},
+		{"http.tls_cert", &c.HTTP.TLSCert}, {"http.tls_key", &c.HTTP.TLSKey}, {"http.acme.ca_file", &c.HTTP.ACME.CAFile},
 		{"grpc.tls_cert", &c.GRPC.TLSCert}, {"grpc.tls_key", &c.GRPC.TLSKey}, {"grpc.client_ca", &c.GRPC.ClientCA}, {"grpc.token_file", &c.GRPC.TokenFile},
 		{"peer.tls_cert", &c.Peer.TLSCert}, {"peer.tls_key", &c.Peer.TLSKey}, {"peer.tls_ca", &c.Peer.TLSCA},
 		{"tracing.headers_file", &c.Tracing.HeadersFile}, {"tracing.ca", &c.Tracing.CA},

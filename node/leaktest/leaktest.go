@@ -29,6 +29,8 @@ func Main(m *testing.M) {
 		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).handleIndirectPing.func2"),
 		// Raft never answers what it had committed and not applied when it stopped; the process is expected to end.
 		goleak.IgnoreAnyFunction("github.com/hashicorp/raft.(*deferError).Error"),
+		// Pebble has no way to end it.
+		goleak.IgnoreAnyFunction("github.com/letsencrypt/pebble/v2/va.VAImpl.processTasks"),
 		// One for the process, started by the library's init.
 		goleak.IgnoreAnyFunction("github.com/golang/glog.(*fileSink).flushDaemon"),
 	)

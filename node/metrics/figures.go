@@ -126,7 +126,7 @@ func (src *Sources) facts(disks consensus.DiskStats) history.Facts {
 		}
 	}
 	network := src.Network.Stats()
-	certificate("http", src.Certificates.Expiry(), src.Certificates.Failing())
+	certificate("http", src.Domains.FileExpiry(), src.Certificates.Failing())
 	certificate("admin", src.AdminCertificates.Expiry(), src.AdminCertificates.Failing())
 	certificate("grpc", src.GRPCCertificates.Expiry(), src.GRPCCertificates.Failing())
 	certificate("peer", network.CertificateExpiry, network.CertificateFailing)

@@ -34,6 +34,7 @@ import (
 	"sluice/node/consensus"
 	"sluice/node/contents"
 	"sluice/node/gossip"
+	"sluice/node/internal/certificates"
 	"sluice/node/limits"
 	"sluice/node/limits/rates"
 	"sluice/node/membership"
@@ -77,9 +78,10 @@ type Sources struct {
 	AccessLog         *accesslog.Writer
 	Doubt             func() limiter.Doubt
 	Outages           func() problem.List
-	Draining          func() bool          // reports whether the node is going down
-	GRPC              *grpcapi.Server      // nil if that listener is off
-	Tracing           *tracing.Tracing     // nil if nothing is traced
+	Draining          func() bool      // reports whether the node is going down
+	GRPC              *grpcapi.Server  // nil if that listener is off
+	Tracing           *tracing.Tracing // nil if nothing is traced
+	Domains           *certificates.Service
 	Certificates      *secret.Certificates // nil without TLS
 	GRPCCertificates  *secret.Certificates // nil without TLS
 	AdminCertificates *secret.Certificates // nil without TLS
@@ -182,7 +184,7 @@ func (o *samples) outcomes(policy string, admitted, refused, undecided uint64) {
 func (src *Sources) Write(w io.Writer) {
 	s := src.scrape()
 	var out samples
-	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, webhookMetrics, mailMetrics, traceMetrics, accessLogMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
+	for _, m := range slices.Concat(metrics, quotaMetrics, membershipMetrics, storageMetrics, requestMetrics, issuerMetrics, usageMetrics, webhookMetrics, mailMetrics, certificateMetrics, traceMetrics, accessLogMetrics, backupMetrics, transportMetrics, adminMetrics, reloadMetrics, secretsMetrics, diskMetrics, queueMetrics) {
 		fmt.Fprintf(&out.w, "# HELP %s %s\n# TYPE %s %s\n", m.name, m.help, m.name, m.kind)
 		out.name = m.name
 		m.read(s, &out)

@@ -133,8 +133,8 @@ var metrics = []metric{
 	{"sluice_http_connections_refused_total", kindCounter, "Connections closed because their address had too many.", one(func(s *scrape) float64 {
 		return float64(s.API.Connections().Refused)
 	})},
-	{"sluice_http_certificate_expiry_timestamp_seconds", kindGauge, "When the public listener's certificate expires, in Unix time; 0 without TLS.", one(func(s *scrape) float64 {
-		return s.Certificates.Expiry()
+	{"sluice_http_certificate_expiry_timestamp_seconds", kindGauge, "When the certificate in http.tls_cert expires, in Unix time; 0 if the node does not serve one.", one(func(s *scrape) float64 {
+		return s.Domains.FileExpiry()
 	})},
 	{"sluice_http_certificate_failing", kindGauge, "Whether the listener's certificate files failed to load, so that the previous certificate is in use.", one(func(s *scrape) float64 {
 		return flag(s.Certificates.Failing())

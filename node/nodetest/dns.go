@@ -2,11 +2,14 @@ package nodetest
 
 import (
 	"context"
+	"encoding/binary"
+	"io"
 	"net"
 	"net/netip"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
 )
@@ -92,6 +95,33 @@ func (d *DNS) serve() {
 			_, _ = d.conn.WriteTo(answer, from)
 		}
 	}
+}
+
+// listenTCP answers one query on each connection to a new port, and returns its address.
+func (d *DNS) listenTCP(t testing.TB) string {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatalf("listen for DNS: %v", err)
+	}
+	var wg sync.WaitGroup
+	t.Cleanup(func() {
+		ln.Close()
+		wg.Wait()
+	})
+	wg.Go(func() {
+		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
+			conn.SetDeadline(time.Now().Add(Stall))
+			var size uint16
+			binary.Read(conn, binary.BigEndian, &size)
+			query, _ := io.ReadAll(io.LimitReader(conn, int64(size)))
+			if answer, ok := d.answer(query); ok {
+				conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(answer))), answer...))
+			}
+			conn.Close()
+		}
+	})
+	return ln.Addr().String()
 }
 
 // answer returns the reply to a query, or false if the query is malformed.

@@ -140,15 +140,29 @@ func Watch(ctx context.Context, reload func(force bool) error) {
 	}
 }
 
-// PublicTLS returns the public listener's configuration: TLS 1.2 or later, Go's default ciphers, and HTTP/1.1.
-func (c *Certificates) PublicTLS() *tls.Config {
+// ListenerTLS returns a listener's configuration: TLS 1.2 or later, Go's default ciphers, and HTTP/1.1.
+func ListenerTLS(choose func(*tls.ClientHelloInfo) *tls.Certificate) *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12,
-		NextProtos: []string{"http/1.1"},
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-			return c.current.Load(), nil
-		},
+		MinVersion:     tls.VersionTLS12,
+		NextProtos:     []string{"http/1.1"},
+		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return choose(hello), nil },
 	}
+}
+
+// Current returns the certificate in use, or nil if c is nil.
+func (c *Certificates) Current() *tls.Certificate {
+	if c == nil {
+		return nil
+	}
+	return c.current.Load()
+}
+
+// PublicTLS returns the public listener's configuration, or nil if c is nil.
+func (c *Certificates) PublicTLS() *tls.Config {
+	if c == nil {
+		return nil
+	}
+	return ListenerTLS(func(*tls.ClientHelloInfo) *tls.Certificate { return c.Current() })
 }
 
 // GRPCTLS returns the gRPC listener's configuration: HTTP/2, with client certificates if they are configured.

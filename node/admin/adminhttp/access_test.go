@@ -94,6 +94,7 @@ var adminRoles = map[string]adminapi.Role{
 	"POST /v1/limits/explain":                           adminapi.Read,
 	"POST /v1/limits/reset":                             adminapi.Operate,
 	"POST /v1/limits/restore":                           adminapi.Operate,
+	"POST /v1/certificates/renew":                       adminapi.Operate,
 	"POST /v1/mail/test":                                adminapi.Operate,
 	"POST /v1/limits/free":                              adminapi.Operate,
 	"GET /v1/settings":                                  adminapi.Read,
