@@ -90,7 +90,7 @@ type commandLine struct {
 	Node    nodecli.Command           `cmd:"" group:"cluster" help:"Run one node in the foreground."`
 	Config  nodecli.ConfigCommand     `cmd:"" group:"cluster" help:"Check or show a configuration."`
 	Cluster clustercli.Command        `cmd:"" group:"cluster" help:"Manage a running cluster."`
-	Cert    nodecli.CertCommand       `cmd:"" group:"cluster" help:"Create certificates for the traffic between nodes."`
+	Cert    nodecli.CertCommand       `cmd:"" group:"cluster" help:"Renew a certificate for HTTPS, or create those for the traffic between nodes."`
 	Secret  clustercli.SecretCommand  `cmd:"" group:"cluster" help:"Create secrets, and rotate the key that encrypts them."`
 	Webhook clustercli.WebhookCommand `cmd:"" group:"cluster" help:"List and test webhooks."`
 	Mail    clustercli.MailCommand    `cmd:"" group:"cluster" help:"Test the mail server."`

@@ -22,7 +22,7 @@ import (
 
 // changeNothing are the commands that change no cluster's data. A group stands for all its commands.
 var changeNothing = []string{
-	"audit", "backup export", "backup key", "backup make", "backup verify", "balance entries", "balance list", "balance show", "bench", "block list", "cert",
+	"audit", "backup export", "backup key", "backup make", "backup verify", "balance entries", "balance list", "balance show", "bench", "block list", "cert id", "cert new",
 	"cluster add", "cluster contents", "cluster figures", "cluster keyring list", "cluster ready", "cluster status", "completion", "config",
 	"console", "debug", "dev", "export", "hash-worker", "help", "init", "invitation list", "key list", "key names", "key periods", "key show",
 	"key stats", "key usage", "key verify", "limits explain", "mail test", "member list", "node", "org list", "org show", "owner list", "owner show",
@@ -51,6 +51,7 @@ var changing = map[string]struct {
 	"balance revoke":             {[]string{"bal_1 grt_1"}, ""},
 	"block add":                  {[]string{"192.0.2.1"}, "--file"},
 	"block remove":               {[]string{"192.0.2.1"}, "--file"},
+	"cert renew":                 {[]string{"api.example.com"}, ""},
 	"cluster demote":             {[]string{"a"}, ""},
 	"cluster grow":               {nil, "--nodes --dir"},
 	"cluster keyring install":    {nil, "--key-file"},

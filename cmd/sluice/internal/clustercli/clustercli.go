@@ -117,6 +117,9 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 	if s.Secrets != nil {
 		writeSealing(w, s.Secrets)
 	}
+	for _, d := range s.Domains {
+		fmt.Fprintln(w, nodecli.DomainLine(d))
+	}
 	for _, cause := range causesOf(s) {
 		fmt.Fprintf(w, "! %s\n", cause)
 	}

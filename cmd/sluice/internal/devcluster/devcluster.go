@@ -38,7 +38,7 @@ type Command struct {
 var perNode = []string{"name", "data_dir", "initial_members", "initial_count", "join", "membership.voter", "http.listen", "peer.listen", "peer.advertise", "peer.tls_cert", "peer.tls_key", "gossip.listen", "gossip.advertise", "admin.listen", "grpc.listen", "gubernator.listen"}
 
 // plainOnly are settings with which nobody could ask the nodes as dev and its users do, over plain HTTP.
-var plainOnly = []string{"http.proxy_protocol", "http.tls_cert", "http.tls_key"}
+var plainOnly = []string{"http.proxy_protocol", "http.tls_cert", "http.tls_key", "http.acme.domains"}
 
 // Run starts the cluster and ends with it.
 func (c *Command) Run(ctx context.Context, env shell.Env) error {

@@ -17,8 +17,9 @@ import (
 
 // CertCommand is `sluice cert`.
 type CertCommand struct {
-	New certNewCommand `cmd:"" help:"Create a certificate authority or a node's certificate."`
-	ID  certIDCommand  `cmd:"" name:"id" help:"Print a node's id, for its certificate. If the node has never started, create the id."`
+	Renew certRenewCommand `cmd:"" help:"Order a new certificate for HTTPS now, and wait for it."`
+	New   certNewCommand   `cmd:"" help:"Create a certificate authority or a node's certificate."`
+	ID    certIDCommand    `cmd:"" name:"id" help:"Print a node's id, for its certificate. If the node has never started, create the id."`
 }
 
 type certNewCommand struct {

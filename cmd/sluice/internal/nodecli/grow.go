@@ -89,6 +89,9 @@ func (g *growth) writeFolder(files *newFiles, n *newNode) error {
 			return err
 		}
 	}
+	if err := n.writeDropIn(files); err != nil {
+		return err
+	}
 	cfg, err := loadConfig(n.configPath(), g.env)
 	if err != nil {
 		return err
@@ -203,7 +206,8 @@ func (g *growth) printSteps(w io.Writer, changed bool) {
 	}
 	if joiners[0].service {
 		fmt.Fprintln(w, "Copy each directory to its machine, keeping the files' owners, as `rsync -a` does. In that directory, start the node as root:")
-		fmt.Fprintf(w, "    cp -an . %s/\n    systemctl enable --now sluice\n", serviceDir)
+		fmt.Fprintf(w, "    cp -an . %s/\n", serviceDir)
+		joiners[0].printServiceStart(w)
 		return
 	}
 	fmt.Fprintln(w, "Start the new nodes, and leave them running:")

@@ -54,7 +54,7 @@ func planGrowth(path string, entries []string, dir string, env shell.Env) (g *gr
 		return nil, err
 	}
 
-	layout := &InitCommand{Nodes: entries, Dir: dir, Listen: g.cfg.HTTP.Listen, listenName: "http.listen"}
+	layout := &InitCommand{Nodes: entries, Dir: dir, listen: g.cfg.HTTP.Listen, listenName: "http.listen"}
 	if g.nodes, err = layout.listed(); err != nil {
 		return nil, err
 	}

@@ -21,14 +21,16 @@ import (
 // InitCommand is `sluice init`.
 type InitCommand struct {
 	Upstream       string   `placeholder:"URL" help:"The application to protect. Every request to it then needs a key or a token."`
-	Listen         string   `default:":8080" placeholder:"ADDR" help:"Where clients reach a node (default: :8080)."`
+	Domain         []string `placeholder:"NAME" help:"Serve HTTPS for these names, with certificates from Let's Encrypt. The host of --public-url is added."`
+	Listen         *string  `placeholder:"ADDR" help:"Where clients reach a node (default: :8080; with --domain :443, except in the image)."`
 	Dir            string   `placeholder:"DIR" help:"Where to write (default: /etc/sluice if it exists; otherwise, and with --nodes, the current directory or the image's volume)."`
 	Nodes          []string `placeholder:"HOST[:PORT]" help:"Write a directory for each of these nodes of a cluster. A node uses PORT (default: 7100) and the next two."`
 	PublicURL      string   `placeholder:"URL" help:"Where other machines reach Sluice's own API, as in https://auth.example.com. Do not use the application's host name."`
 	TrustedProxies []string `placeholder:"CIDR" help:"Addresses or networks of your load balancers."`
 	IfMissing      bool     `help:"If the configuration exists already, change nothing and succeed."`
 
-	listenName string // what errors call Listen, if not --listen
+	listen     string // Listen, or its default
+	listenName string // what errors call listen, if not --listen
 }
 
 // Run writes all files or none, and prints the next commands.
@@ -129,6 +131,9 @@ func (n *newNode) write(files *newFiles, clusterSecret, keySecret string) error 
 	if err := files.write(filepath.Join(n.dir, "key.secret"), []byte(keySecret+"\n"), 0o600); err != nil {
 		return err
 	}
+	if err := n.writeDropIn(files); err != nil {
+		return err
+	}
 	_, err := config.Load(n.configPath(), nil)
 	if wrong, ok := errors.AsType[*config.ConfigError](err); ok {
 		first := wrong.Mistakes[0]
@@ -141,4 +146,5 @@ func (n *newNode) write(files *newFiles, clusterSecret, keySecret string) error 
 // flagOfSetting names the flag to correct if a setting is invalid.
 var flagOfSetting = map[string]string{
 	"routes": "--upstream", "initial_members": "--nodes", "public_url": "--public-url", "trusted_proxies": "--trusted-proxies",
+	"http.acme.domains": "--domain",
 }

@@ -48,7 +48,18 @@ func (n *newNode) machine() string {
 
 // plan returns the nodes that the flags describe. A single node does not listen for peers on the network.
 func (c *InitCommand) plan(inImage bool) ([]*newNode, error) {
-	if problem := netname.Problem(c.Listen, true); problem != "" {
+	if err := c.completeDomains(); err != nil {
+		return nil, err
+	}
+	switch {
+	case c.Listen != nil:
+		c.listen = *c.Listen
+	case c.Domain != nil && !inImage: // the image's user cannot open a low port
+		c.listen = joinPort("", httpsPort)
+	default:
+		c.listen = config.Default().HTTP.Listen
+	}
+	if problem := netname.Problem(c.listen, true); problem != "" {
 		return nil, shell.Usagef("--listen: %s", problem)
 	}
 	nodes, err := c.listed()
@@ -112,7 +123,7 @@ func (c *InitCommand) arrange(nodes []*newNode, inImage bool) error {
 
 // nodeAt returns the node for an entry of --nodes, with its directory and its listeners.
 func (c *InitCommand) nodeAt(entry string) (*newNode, error) {
-	n := &newNode{InitCommand: c, dir: c.Dir, HTTP: c.Listen, Address: netname.WithPort(entry, config.Default().Peer.Listen)}
+	n := &newNode{InitCommand: c, dir: c.Dir, HTTP: c.listen, Address: netname.WithPort(entry, config.Default().Peer.Listen)}
 	if problem := netname.Problem(n.Address, false); problem != "" {
 		return nil, shell.Usagef("--nodes: %s", problem)
 	}
@@ -133,8 +144,8 @@ func (c *InitCommand) nodeAt(entry string) (*newNode, error) {
 	n.Peer, n.Gossip, n.Admin = joinPort(host, port), joinPort(host, port+1), joinPort(admin, port+2)
 	if c.Nodes != nil {
 		n.dir = filepath.Join(c.Dir, strings.NewReplacer(":", "_", "[", "", "]", "").Replace(entry))
-		if netname.Loopback(host) && netname.Wildcard(c.Listen) {
-			n.HTTP = netname.SameHost(n.Address, c.Listen)
+		if netname.Loopback(host) && netname.Wildcard(c.listen) {
+			n.HTTP = netname.SameHost(n.Address, c.listen)
 		}
 	}
 	return n, nil
@@ -205,7 +216,7 @@ func (c *InitCommand) apiHosts(nodes []*newNode) (hosts []string) {
 	}
 	add("localhost")
 	add(localhost)
-	if host, _ := splitPort(c.Listen); !netname.Wildcard(c.Listen) {
+	if host, _ := splitPort(c.listen); !netname.Wildcard(c.listen) {
 		add(host)
 	}
 	for _, n := range nodes {

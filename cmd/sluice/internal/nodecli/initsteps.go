@@ -15,6 +15,9 @@ import (
 func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 	for _, n := range nodes {
 		fmt.Fprintf(w, "Wrote %s, with cluster.secret and key.secret beside it.\n", n.configPath())
+		if path := n.dropInPath(); path != "" {
+			fmt.Fprintf(w, "%s lets the service listen on %s.\n", path, n.HTTP)
+		}
 	}
 	fmt.Fprintln(w, "Keep a copy of key.secret elsewhere: you need it to restore a backup.")
 	if len(nodes) == 1 {
@@ -26,19 +29,27 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 	if c.Upstream != "" {
 		first.printRoute(w)
 	}
+	if c.Domain != nil {
+		first.printDomains(w)
+	}
 	switch {
 	case first.container:
 		first.printContainerStart(w)
 	case !first.service:
+		if first.hasLowPort() {
+			fmt.Fprintf(w, "To listen on %s, Sluice needs root or the capability CAP_NET_BIND_SERVICE.\n", first.HTTP)
+		}
 		fmt.Fprintln(w, "Start Sluice, and leave it running:")
 		for _, n := range nodes {
 			fmt.Fprintf(w, "    sluice node --config %s\n", shellWord(n.configPath()))
 		}
 	case c.Nodes == nil:
-		fmt.Fprintln(w, "Start the node:\n    systemctl enable --now sluice")
+		fmt.Fprintln(w, "Start the node:")
+		first.printServiceStart(w)
 	default:
 		fmt.Fprintln(w, "Copy each directory to its machine. In that directory, start the node as root:")
-		fmt.Fprintf(w, "    cp -n --preserve=mode node.toml *.secret %s/\n    systemctl enable --now sluice\n", serviceDir)
+		fmt.Fprintf(w, "    cp -n --preserve=mode node.toml *.secret %s/\n", serviceDir)
+		first.printServiceStart(w)
 	}
 
 	create := "sluice key create first"
@@ -53,6 +64,9 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 		host = "localhost"
 	}
 	address := "http://" + net.JoinHostPort(host, port) + "/"
+	if c.Domain != nil {
+		address = "https://" + c.Domain[0] + "/"
+	}
 	if c.Upstream == "" {
 		address += "api/v1/auth/me"
 	}
@@ -92,7 +106,11 @@ func (n *newNode) printContainerStart(w io.Writer) {
 	if n.publishesAdmin() {
 		_, public := splitPort(n.HTTP)
 		_, admin := splitPort(n.Admin)
-		flags += fmt.Sprintf(" -p %[1]d:%[1]d -p 127.0.0.1:%[2]d:%[2]d", public, admin)
+		published := public
+		if n.Domain != nil {
+			published = httpsPort
+		}
+		flags += fmt.Sprintf(" -p %d:%d -p 127.0.0.1:%[3]d:%[3]d", published, public, admin)
 		fmt.Fprintln(w, "Start the node with the volume that you gave to this command:")
 	} else {
 		flags += " --network host"
