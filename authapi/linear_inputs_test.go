@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/valyala/fasthttp"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
@@ -125,6 +127,10 @@ func startReaders(t *testing.T, maxHeader int) []reader {
 	body("JSON of a chat", "/chat", `{<members>"stream":true,"stream_options":`+anyJSON+`}`, jsonGrowths, http.StatusOK)
 	body("options of a chat", "/chat", `<space>{<members>"stream":true}`,
 		slices.Concat(repeated("<members>", `"Stream_Options":{"#":0},`, `"stream":1,`), repeated("<space>", " ")), http.StatusOK)
+	compressed := func(body string) func() int {
+		return client.prepare(withBody(post("/chat")+"Content-Encoding: gzip\r\n", string(fasthttp.AppendGzipBytes(nil, []byte(body)))))
+	}
+	readers = append(readers, reader{"compressed chat", `{"stream":true,"a":` + anyJSON + `}`, jsonGrowths, maxBody, compressed, http.StatusOK, 0})
 	body("checks of keys", "/api/v1/keys/verify-many", `{"checks":[<items>{"credential":"a<text>"}<space>]}`,
 		slices.Concat(repeated("<items>", `{"credential":"#"},`), repeated("<text>", "a", `\n`), repeated("<space>", " ")), http.StatusOK)
 	body("checks of limits", "/api/v1/limits/check", `{"key":"a<text>","limit":1000000<digits>,"window_seconds":1<space>}`,

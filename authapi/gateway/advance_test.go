@@ -56,7 +56,7 @@ func TestAdvance_IsReplacedByTheCost(t *testing.T) {
 		"nothing":       {"GET", costing("0"), 200, 0},
 		"no cost":       {"GET", costing(""), 200, 600},
 		"error":         {"GET", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) }, 500, 5},
-		"no answer":     {"GET", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 502, 600},
+		"no answer":     {"GET", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 502, 0},
 		"missing scope": {"POST", costing("70"), 403, 0},
 	} {
 		for _, shadow := range []bool{false, true} {

@@ -31,6 +31,7 @@ type billing struct {
 	mu           sync.Mutex   // guards what follows
 	answer       price.Answer // its Body is nil unless it is being read
 	sized        bool         // the answer has a Content-Length
+	drained      int64        // bytes that were read after the client had gone
 	drain        *time.Timer  // runs once the client has gone
 	cancels      bool         // the answer ends when the client goes
 	unwatchLease func() bool  // nil unless the request has slots
@@ -84,7 +85,7 @@ func (x *exchange) clientGone() (awaited bool) {
 // unanswered ends a request whose client gets err in place of an upstream's answer.
 func (x *exchange) unanswered(c *edge.Call, err error) {
 	e := c.EndingOf(err)
-	e.GatewayStatus = x.gatewayStatus(err)
+	e.GatewayStatus, e.Dropped = x.gatewayStatus(err), x.dropped
 	switch {
 	case x.wasCut():
 		e.Kind = policy.Cut
@@ -136,6 +137,9 @@ func (x *exchange) answered(c *edge.Call, out *outgoing, heldBack bool) {
 		return
 	}
 	b.src, a.body = src, b
+	if finders != nil && b.answer.Body.DeclaresStream() {
+		a.length = -1 // only in chunks does the client get each event that it pays for: see delivered
+	}
 	b.sized = a.length >= 0
 	b.cancels = x.route.Settings.CancelOnDisconnect && isEventStream(&a.header)
 	if b.cancels && b.drain != nil { // the client has left before the stream began
@@ -157,14 +161,25 @@ func (x *exchange) released(c *edge.Call, out *outgoing, err error) {
 // Read implements io.Reader. It leaves finish to the download, which knows what the client has got.
 func (b *billing) Read(p []byte) (int, error) {
 	n, err := b.src.Read(p)
-	closed := b.src.endedByClose(err) && b.x.cancelled() == nil
+	complete := errors.Is(err, io.EOF)
+	broken := err != nil && b.x.cancelled() == nil
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.answer.Body != nil {
 		b.answer.Body.Scan(p[:n])
-		b.answer.Complete, b.answer.Closed = errors.Is(err, io.EOF), closed
+		b.answer.Complete, b.answer.Ended = complete, complete || broken
 	}
 	return n, err
+}
+
+// interrupt notes that the gateway refuses what Read has returned, even if the upstream has ended the body there. b may be nil.
+func (b *billing) interrupt() {
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.answer.Ended = false
 }
 
 // Close implements io.Closer.
@@ -182,8 +197,10 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 	a := b.answer
 	b.answer.Body = nil
 	a.Body.Close()
-	a.Complete = a.Complete || complete
-	a.Delivered, a.UnreadableRequest = b.delivered(), b.x.unreadableRequest()
+	if complete {
+		a.Complete, a.Ended = true, true
+	}
+	a.Delivered, a.Unasked = b.delivered(), b.x.unasked()
 	if a.Complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}
@@ -193,11 +210,11 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 // writeBuffer is the size of the listener's buffer for responses. TestEndings_PayOnlyForBytesThatArrive fails if the two differ.
 const writeBuffer = 4 << 10
 
-// delivered returns how many bytes the client gets of a body that breaks off. fasthttp sends a body with a Content-Length in whole
-// buffers, and drops the last one after an error. The caller holds b.mu.
+// delivered returns how many bytes the client gets of the body, or would get if it had stayed. fasthttp sends a body with a
+// Content-Length in whole buffers, and drops the last one after an error. The caller holds b.mu.
 func (b *billing) delivered() int64 {
-	n := b.x.delivered.Load()
-	if b.sized {
+	n := b.x.delivered.Load() + b.drained
+	if b.sized && !b.answer.Complete {
 		n -= n % writeBuffer
 	}
 	return n
@@ -223,9 +240,12 @@ func (b *billing) finish(complete bool) {
 
 // readForCost reads the rest of an answer that the client did not take, if its cost is still awaited.
 func (d *downloadReader) readForCost() {
-	if d.x.billing != nil && d.ended == nil && d.x.clientGone() {
+	if b := d.x.billing; b != nil && d.ended == nil && d.x.clientGone() {
 		d.ctx = nil
-		_, _ = io.Copy(io.Discard, d) // Read has logged the error
+		n, _ := io.Copy(io.Discard, d) // Read has logged the error
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.drained += n
 	}
 }
 

@@ -99,14 +99,15 @@ func TestBilling_ClientThatHangsUpPays(t *testing.T) {
 	for _, tt := range []struct {
 		version string
 		broken  bool
+		rest    string // after the usage
 		want    int64
-	}{{"1.1", false, 40}, {"1.0", false, 40}, {"1.1", true, 77}} {
+	}{{"1.1", false, "", 40}, {"1.0", false, "", 40}, {"1.1", true, "", 40}, {"1.1", true, output, 77}} {
 		gone := make(chan struct{})
 		e, spent := newBilled(t, false, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/event-stream")
 			w.(http.Flusher).Flush()
 			<-gone
-			io.WriteString(w, strings.Repeat("data: {}\n\n", 50_000)+"data: "+usageOf40+"\n\n")
+			io.WriteString(w, strings.Repeat("data: {}\n\n", 50_000)+"data: "+usageOf40+"\n\n"+tt.rest)
 			if w.(http.Flusher).Flush(); tt.broken {
 				panic(http.ErrAbortHandler)
 			}

@@ -210,15 +210,23 @@ func TestUpstreams_LogNamesTheCureForClosedConnections(t *testing.T) {
 	}
 }
 
-// With include_usage, the gateway reads a body's leading blanks before it chooses an upstream.
-func TestUploads_WithoutAPlaceKeepTheLowestRate(t *testing.T) {
+// With include_usage, the gateway reads leading blanks and compressed bodies before it connects to an upstream.
+func TestUploads_ThatAreReadAheadCountForMaxRequests(t *testing.T) {
 	t.Parallel()
-	e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
-		c.ReadTimeout, r.IdleTimeout, r.IncludeUsage = 2*time.Second, time.Hour, true
-		tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), authapi.ByOrganization)
-		tokens.Routes, tokens.Cost = []string{r.Name}, authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: 1}
-		c.Limit.Policies = []authapi.Policy{tokens}
-	}, newScript(t, stubborn).url)
-	dial(e, "POST /x/upload HTTP/1.1\r\nHost: a\r\nX-API-Key: "+e.PutKey(nil)+"\r\nContent-Length: 100000\r\n\r\n ")
-	wantCutBy(e, "/x/upload", `http.read_timeout = "2s"`)
+	for name, rest := range map[string]string{"blanks": "\r\n ", "gzip": "Content-Encoding: gzip\r\n\r\n\x1f"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := newRoute(t, func(c *authapi.Config, r *authapi.Route) {
+				c.ReadTimeout, r.IdleTimeout, r.IncludeUsage, r.MaxRequests = 2*time.Second, time.Hour, true, 1
+				tokens := apitest.PolicyBy("tokens", apitest.Window(1e6, 3600), authapi.ByOrganization)
+				tokens.Routes, tokens.Cost = []string{r.Name}, authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: 1}
+				c.Limit.Policies = []authapi.Policy{tokens}
+			}, newScript(t, stubborn).url)
+			key := e.PutKey(nil)
+			dial(e, "POST /x/upload HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+"\r\nContent-Length: 100000\r\n"+rest)
+			apitest.Eventually(t, "the upload has a place", func() bool { return upstream(e, 0).InFlight == 1 })
+			apitest.Eventually(t, "the slow upload makes room", func() bool { return e.Send("GET", "/x", key, nil).Status == 200 })
+			wantCutBy(e, "/x/upload", "routes.x.max_requests = 1")
+		})
+	}
 }

@@ -89,6 +89,7 @@ func (d *downloadReader) readUpstream(p []byte) (int, error) {
 	n, err := d.src.Read(p)
 	if d.left >= 0 {
 		if int64(n) > d.left {
+			x.billing.interrupt()
 			return 0, x.broke(x.route.errLargeResponse())
 		}
 		d.left -= int64(n)

@@ -42,6 +42,7 @@ type exchange struct {
 	sent    bool               // the upstream of the present attempt may have received the request
 	sends   uint8              // how often upstreams may have received it
 	reached bool               // the upstream of any attempt may have handled it
+	dropped bool               // the last upstream that may have received it has closed or reset the connection before the end of a header
 	reused  bool               // the present attempt's last connection came from the pool
 	stale   bool               // the last attempt has failed on a reused connection, before the response's first byte
 
@@ -228,6 +229,9 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 		}
 		x.up, c.Entry().Upstream = u, u.URL
 		x.place.Store(u)
+		if attempt == 0 && out.needsUsage {
+			x.askForUsage(c, out) // only now, so that max_requests bounds the bodies that are read ahead
+		}
 		err := x.try(out, u)
 		now := x.gateway.clock()
 		what := x.outcomeOf(err)
@@ -334,10 +338,12 @@ func (x *exchange) roundTrip(out *outgoing, u *upstream, reuse bool) result {
 			c.completed()
 		}
 	}
+	r := <-out.answered
 	if x.sent {
 		x.sends++
+		x.dropped = r.err != nil && r.connectionFailed() && x.cancelled() == nil && x.outcomeOf(r.err) == outcomeFailed
 	}
-	return <-out.answered
+	return r
 }
 
 // connect begins the request on an idle connection or on a new one.

@@ -2,48 +2,78 @@ package gateway
 
 import (
 	"bytes"
+	"context"
 	"io"
-	"slices"
+	"strings"
 
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway/chatusage"
-	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
 // This file applies a route's include_usage.
 
-// askForUsage makes a request for a stream ask for its usage. Call it after takeBody, if the request is billed.
+// askForUsage makes a request for a stream ask for its usage. It may wait for the client's body. If that fails, it cancels the exchange.
 func (x *exchange) askForUsage(c *edge.Call, out *outgoing) {
-	obscures := func(line header.Line) bool { return chatusage.Obscures(line.Name, line.Value) }
-	x.obscured = out.length != 0 && slices.ContainsFunc(c.Header.Lines(), obscures)
+	body := io.Reader(bytes.NewReader(out.body))
+	if x.body != nil {
+		body = x.body
+		defer x.readAhead(out)()
+	}
+	body, length, inflated := chatusage.Inflate(body, out.contentEncoding(), x.route.Settings.MaxBodyBytes)
+	x.chat = chatusage.NewRequest(body)
 	switch {
+	case inflated:
+		if x.body == nil {
+			// As an upload, a short body is inflated piece by piece too. The client's part of that upload is already over.
+			x.beginUpload(c, bytes.NewReader(out.body), 0)
+			_, _ = io.Copy(io.Discard, x.body) // reading from memory cannot fail
+			x.await(uploading, neitherSide)
+		}
+		out.body, out.length = out.body[:0], length
+		out.removeHeaders("Content-Encoding", "Content-Digest", "Repr-Digest", "Digest", "Content-Md5") // they describe the compressed bytes
 	case x.body == nil:
-		x.chat = chatusage.NewRequest(bytes.NewReader(out.body))
 		edited, _ := io.ReadAll(x.chat) // reading from memory cannot fail
 		if x.chat.Edited() {
 			out.body, out.length = edited, int64(len(edited))
 		}
-		if !x.chat.Added() {
-			return
-		}
-	case out.length < 0:
-		x.chat = chatusage.NewRequest(x.body)
-	default:
-		x.chat = chatusage.NewRequest(x.body)
+	case out.length >= 0:
 		out.length += x.chat.FixGrowth()
-		x.await(uploading, neitherSide) // FixGrowth has read, but no upstream is connected yet
 	}
-	out.changing.Set("Accept-Encoding", "identity") // an event cannot be removed from a compressed stream
+	for name, value := range out.headers() {
+		x.obscured = x.obscured || chatusage.Obscures(name, value)
+	}
+	if x.body != nil || x.chat.Added() {
+		out.changing.Set("Accept-Encoding", "identity") // an event cannot be removed from a compressed stream
+	}
 }
 
-// unreadableRequest reports whether the upstream may have got a request to stream that does not ask for the usage.
-func (x *exchange) unreadableRequest() bool {
-	if x.chat == nil {
-		return false
+// readAhead lets the handler read x.body before an upstream is connected, until it calls done.
+func (x *exchange) readAhead(out *outgoing) (done func()) {
+	x.noteWaiting(out)
+	unwatch := context.AfterFunc(x.context(), x.body.stop)
+	return func() {
+		unwatch()
+		x.await(uploading, neitherSide)
+		if cut := x.body.failure(); cut != nil {
+			x.cancel(cut)
+		}
 	}
-	return x.obscured || !x.chat.Understood()
 }
+
+// contentEncoding returns all values of Content-Encoding as one list.
+func (out *outgoing) contentEncoding() string {
+	var codings []string
+	for name, value := range out.headers() {
+		if string(name) == "Content-Encoding" {
+			codings = append(codings, string(value))
+		}
+	}
+	return strings.Join(codings, ",")
+}
+
+// unasked reports whether include_usage applies, and the upstream was not asked for the usage.
+func (x *exchange) unasked() bool { return x.chat != nil && (x.obscured || !x.chat.Asks()) }
 
 // hideUsage removes the event with the usage from an answer whose client has not asked for it. Billing still sees the event.
 func (x *exchange) hideUsage(a *answer) {

@@ -126,7 +126,7 @@ func TestIncludeUsage_UnreadableRequest(t *testing.T) {
 	}{
 		"readable":          {sized(plain, stream), whole, counted},
 		"readable and long": {sized(plain, `{"a":"`+long+`","stream":true}`), whole, counted},
-		"no body":           {sized("Content-Type: text/plain\r\n", ""), whole, counted},
+		"no body":           {sized("Content-Type: text/plain\r\n", ""), whole, unreadable},
 		"UTF-16":            {sized(plain, "{\x00}\x00"), whole, unreadable},
 		"long options":      {sized(plain, `{"stream_options":"`+long+`","stream":true}`), whole, unreadable},
 		"in chunks":         {plain + "Transfer-Encoding: chunked\r\n\r\n8\r\nstream=1\r\n0\r\n\r\n", whole, unreadable},
@@ -147,7 +147,7 @@ func TestIncludeUsage_UnreadableRequest(t *testing.T) {
 			if got := s.awaitRecords(1)[0].Costs; !slices.Contains(got, tt.want) {
 				t.Errorf("the record has the costs %+v, want %+v among them", got, tt.want)
 			}
-			if named := s.log.count("was not plain JSON") > 0; named != (tt.want == unreadable) {
+			if named := s.log.count("was not asked for the usage") > 0; named != (tt.want == unreadable) {
 				t.Errorf("the log names the body as the cause: %v, want %v", named, !named)
 			}
 		})

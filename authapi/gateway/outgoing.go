@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"iter"
 	"net/http"
 	"slices"
 	"strconv"
@@ -28,11 +29,12 @@ type outgoing struct {
 	options header.Options // of the client's Connection
 	lines   []byte         // all header lines, except Host, the framing and those in changing
 	// changing holds the headers that billing and tracing rewrite. It is nil if the request is neither billed nor traced.
-	changing http.Header
-	length   int64  // of the body: -1 if it comes in chunks
-	body     []byte // a short body; a long one is in the exchange
-	upgrade  bool   // it is a WebSocket handshake
-	billed   bool   // the answer's body has to pass through billing
+	changing   http.Header
+	length     int64  // of the body: -1 if it comes in chunks
+	body       []byte // a short body; a long one is in the exchange
+	upgrade    bool   // it is a WebSocket handshake
+	billed     bool   // the answer's body has to pass through billing
+	needsUsage bool   // include_usage applies
 
 	own ownHeaders
 
@@ -233,6 +235,29 @@ func (out *outgoing) encode(u *upstream) {
 		b = append(strconv.AppendInt(append(b, "Content-Length: "...), out.length, 10), "\r\n"...)
 	}
 	out.message = append(append(b, "\r\n"...), out.body...)
+}
+
+// headers returns the names and values in out.lines.
+func (out *outgoing) headers() iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		for line := range bytes.Lines(out.lines) {
+			name, value, _ := bytes.Cut(line, []byte(":"))
+			if !yield(name, bytes.Trim(value, " \t\r\n")) {
+				return
+			}
+		}
+	}
+}
+
+// removeHeaders removes the lines with these canonical names from out.lines.
+func (out *outgoing) removeHeaders(names ...string) {
+	var kept []byte
+	for name, value := range out.headers() {
+		if !slices.Contains(names, string(name)) {
+			kept = appendLine(kept, name, value)
+		}
+	}
+	out.lines = kept
 }
 
 func (out *outgoing) methodIn(methods ...string) bool {

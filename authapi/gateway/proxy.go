@@ -73,9 +73,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		finder.Prepare(out.changing)
 	}
 	r.Tagger.Prepare(out.changing)
-	if r.Settings.IncludeUsage && finders != nil {
-		x.askForUsage(c, out)
-	}
+	out.needsUsage = r.Settings.IncludeUsage && finders != nil
 	if err := x.send(c, out); err != nil {
 		return g.upstreamError(c, x, err)
 	}

@@ -47,7 +47,7 @@ func TestSpending(t *testing.T) {
 		"not reached":    {"POST", 2, nil, 502, 0, 0, ""},
 		"time-out":       {"POST", 2, slow, 504, 5, 400, ""},
 		"long time-out":  {"POST", 100_000, slow, 504, 5, 400, ""},
-		"broken":         {"POST", 2, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 502, 5, 400, ""},
+		"broken":         {"POST", 2, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, 502, 5, 0, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

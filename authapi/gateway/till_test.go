@@ -22,6 +22,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/cluster"
+	"sluice/authapi/policy/price"
 	"sluice/authapi/requestlog"
 	"sluice/authapi/usage"
 	"sluice/authapi/usage/meter"
@@ -409,6 +410,27 @@ func (s *till) sendUnreadable() {
 	s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
 	s.upstream(events(output))
 	io.Copy(io.Discard, s.response(s.begin("POST", "/llm", "Content-Encoding: br\r\n"+withBody), "POST").Body)
+}
+
+func acceptsJob(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusAccepted)
+}
+
+// crashAtFixedPrice gets no answer from a policy that reads the cost only of tagged answers.
+func (s *till) crashAtFixedPrice() {
+	s.changeRoute(func(r *authapi.Route) { r.TagField = "model" })
+	s.changePolicies(func(p *authapi.Policy) { p.Prices = []price.Row{{Tags: []string{"a"}}, {Cost: new(int64(highCost))}} })
+	answers(502, hangUp)(s)
+}
+
+func (s *till) stopDuringReadAhead() {
+	s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
+	s.begin("POST", "/llm", "Content-Encoding: gzip\r\nContent-Length: 100000\r\n\r\n\x1f")
+	apitest.Eventually(s.T, "the request has a place", func() bool {
+		return slices.ContainsFunc(s.Server.Upstreams(), func(u authapi.UpstreamCount) bool { return u.InFlight == 1 })
+	})
+	s.stop()
 }
 
 func timesOut(method string) func(*till) {

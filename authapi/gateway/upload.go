@@ -204,8 +204,7 @@ func (u *uploadReader) renewDeadline() {
 
 func (u *uploadReader) setDeadlineLocked() {
 	wait := u.pause.longest
-	// Before an upload has a place at an upstream, max_requests can neither count nor end it.
-	if !u.x.known || u.x.place.Load() == nil {
+	if !u.x.known {
 		wait = min(wait, u.leadLocked())
 	}
 	u.due, u.rated = time.Now().Add(wait), wait < u.pause.longest

@@ -10,7 +10,6 @@ import (
 	"net/http/httputil"
 	"os"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -60,6 +59,12 @@ type upstreamConn struct {
 type result struct {
 	err    error
 	silent bool // err came before the first byte
+}
+
+// connectionFailed reports whether the error is one of the connection, and not one in what the upstream has sent.
+func (r result) connectionFailed() bool {
+	_, ofNetwork := errors.AsType[*net.OpError](r.err)
+	return r.silent || ofNetwork || errors.Is(r.err, io.ErrUnexpectedEOF)
 }
 
 func newUpstreamConn(pool *connPool, tcp, conn net.Conn) *upstreamConn {
@@ -314,14 +319,6 @@ func (b *streamedBody) read(p []byte) (n int, err error) {
 		err = io.ErrUnexpectedEOF
 	}
 	return n, err
-}
-
-// endedByClose reports whether an error of Read means that the upstream has closed its connection.
-func (b *streamedBody) endedByClose(err error) bool {
-	if errors.Is(err, io.EOF) {
-		return b.chunks == nil && b.left < 0
-	}
-	return errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // Close implements io.Closer. It closes the connection, unless the body was read to its end.

@@ -39,13 +39,14 @@ type item struct {
 	policy   string // the stored name
 	name     string // as the settings have it now
 	shadow   bool
-	reported bool  // the usage row shows it
-	deferred bool  // a shadow policy has not taken its advance
-	open     bool  // no ending has decided the charge yet
-	paid     int64 // the final charge, once the item is no longer open
-	basis    basis // of paid; notYet if the item has charged nothing
-	unstated bool  // the answer should have stated a final cost, and has not
-	paidAt   int64 // in Unix milliseconds; set only for an openRow
+	reported bool        // the usage row shows it
+	deferred bool        // a shadow policy has not taken its advance
+	open     bool        // no ending has decided the charge yet
+	paid     int64       // the final charge, once the item is no longer open
+	basis    basis       // of paid; notYet if the item has charged nothing
+	cause    price.Cause // set only for the basis byDefault
+	unstated bool        // the answer should have stated a final cost, and has not
+	paidAt   int64       // in Unix milliseconds; set only for an openRow
 }
 
 // openRow is the usage of a request that the gateway passes on. It is counted once its outcome, its charges and its tag
@@ -183,6 +184,9 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 		}
 		it.open = false
 		it.paid, it.basis = units, basis
+		if basis == byDefault {
+			it.cause = e.Answer.Cause()
+		}
 		a.tellLimiter(i)
 	}
 	if a.row != nil {
@@ -252,10 +256,17 @@ func (a *Admission) AppendCosts(costs []requestlog.Cost) []requestlog.Cost {
 		it := &a.items[i]
 		free := it.paid == 0 && it.basis == fixed
 		if it.basis != notYet && !free && !it.shadow && !it.held {
-			costs = append(costs, requestlog.Cost{Policy: it.name, Units: it.paid, Basis: basisNames[it.basis]})
+			costs = append(costs, requestlog.Cost{Policy: it.name, Units: it.paid, Basis: it.basisName()})
 		}
 	}
 	return costs
+}
+
+func (it *item) basisName() string {
+	if it.cause == price.Unasked {
+		return requestlog.BasisUnreadableRequest
+	}
+	return basisNames[it.basis]
 }
 
 // report counts the open row if it is complete. Otherwise it writes the draft again, if its amounts have changed.

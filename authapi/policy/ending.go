@@ -52,6 +52,8 @@ type Ending struct {
 	Cost   int64         // stated by the settlement
 	// GatewayStatus is 502 or 504 if the client gets that gateway error and no part of an upstream's response. Otherwise it is 0.
 	GatewayStatus int
+	// Dropped means that the upstream has closed or reset its connection before the end of a header.
+	Dropped bool
 }
 
 // tariff is how one policy charges one request.
@@ -85,13 +87,12 @@ const (
 	waived                 // less than usual, because the upstream or this node has failed
 	byEvents               // a stream has no final cost, so its events were counted
 	byBytes                // a non-streaming response was interrupted, so its bytes were counted
-	unasked                // byDefault, because the gateway could not make the request ask for its usage
 )
 
 // basisNames has the names that the request log shows.
 var basisNames = [...]string{
 	fixed: requestlog.BasisFixed, asStated: requestlog.BasisStated, byDefault: requestlog.BasisDefault, waived: requestlog.BasisWaived,
-	byEvents: requestlog.BasisEvents, byBytes: requestlog.BasisBytes, unasked: requestlog.BasisUnreadableRequest,
+	byEvents: requestlog.BasisEvents, byBytes: requestlog.BasisBytes,
 }
 
 // pays returns what the policy charges in total for a request with this ending. It changes nothing.
@@ -104,9 +105,7 @@ func (t *tariff) pays(e *Ending) (int64, basis) {
 		return 0, fixed
 	case e.Kind == Undone:
 		return 0, fixed
-	case t.refunds(e):
-		return 0, waived
-	case e.Kind == Cut && e.Status == 0: // no response had begun, so the client gets a 503
+	case t.refunds(e), t.excuses(e):
 		return 0, waived
 	}
 	switch e.Kind {
@@ -143,6 +142,13 @@ func (t *tariff) refunds(e *Ending) bool {
 	return t.refund.has(e.Status) || t.refund.has(e.GatewayStatus)
 }
 
+// excuses reports whether the request is free because of a failure before the response has begun. After a failure of the upstream, a
+// fixed price and the route's cost may still apply.
+func (t *tariff) excuses(e *Ending) bool {
+	readsCost := t.prices != nil && t.prices.For(e.Tag).Finder != nil
+	return e.Status == 0 && (e.Kind == Cut || e.Dropped && readsCost)
+}
+
 // paysForAnswer is pays for a policy that reads its cost from the response.
 func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 	row := t.prices.For(e.Tag)
@@ -155,19 +161,14 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		return 0, waived
 	case row.Finder == nil: // a fixed price, or the route's cost, applies even if the response is interrupted
 		return row.CostOr(t.routeCost), fixed
-	}
-
-	defaultCost := max(row.DefaultCost(t.advance), t.routeCost)
-	switch e.Kind {
-	case Unanswered: // the upstream may have done all the work
-		return defaultCost, byDefault
-	case Answering:
+	case e.Kind == Answering:
 		if cost, ok := row.Finder.Early(e.Answer); ok {
 			return cost, asStated
 		}
 		return 0, notYet
 	}
 
+	defaultCost := max(row.DefaultCost(t.advance), t.routeCost)
 	stated, outcome := row.Finder.Judge(e.Answer)
 	switch {
 	case outcome == price.Stated:
@@ -176,8 +177,6 @@ func (t *tariff) paysForAnswer(e *Ending) (int64, basis) {
 		return row.Finder.AddEvents(e.Answer, stated, defaultCost), byEvents
 	case outcome == price.Measured:
 		return max(stated, row.Finder.ByBytes(e.Answer, defaultCost)), byBytes
-	case outcome == price.Unasked:
-		return max(stated, defaultCost), unasked
 	case e.Kind == Cut, outcome == price.ProviderFault:
 		// The customer must not pay the default cost for a response that this node or the provider interrupted.
 		return stated, waived

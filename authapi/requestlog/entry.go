@@ -26,10 +26,10 @@ const (
 	BasisFixed   = "fixed"   // the route's cost, or a fixed price
 	BasisStated  = "stated"  // the upstream's answer or a service has stated it
 	BasisEvents  = "events"  // a stream had no final cost, so it paid for each event with output
-	BasisBytes   = "bytes"   // the upstream closed its connection within a plain answer, so it paid for the bytes that the client got
+	BasisBytes   = "bytes"   // the upstream left a plain answer unfinished, so it paid for the bytes that the client got
 	BasisDefault = "default" // the answer should have stated it, and has not
 	BasisWaived  = "waived"  // the customer does not pay, or pays less, because of the seller's failure
-	// BasisUnreadableRequest is BasisDefault for a stream whose request the gateway could not make ask for the usage.
+	// BasisUnreadableRequest is BasisDefault for a finished stream whose upstream was not asked for the usage, despite include_usage.
 	BasisUnreadableRequest = "unreadable_request"
 )
 
@@ -42,8 +42,16 @@ type Cost struct {
 
 // Cause returns a sentence that explains the basis, or "" if the basis needs none.
 func (c Cost) Cause() string {
-	if c.Basis == BasisUnreadableRequest {
-		return "the request's body was not plain JSON in UTF-8, so include_usage could not ask for the usage, and the default cost applies"
+	switch c.Basis {
+	case BasisEvents:
+		return "the stream stated no final cost, so it paid the cost stated so far, and cost_per_event for each later event with output"
+	case BasisBytes:
+		return "the upstream left the response unfinished, so it paid cost_per_event for each four bytes, and at least the cost stated so far"
+	case BasisDefault:
+		return "no response stated a final cost, so the default cost applies"
+	case BasisUnreadableRequest:
+		return "the upstream was not asked for the usage, and its stream stated none, so the default cost applies. " +
+			`include_usage needs strict JSON in UTF-8 with "stream": true, which is not sent as a form`
 	}
 	return ""
 }

@@ -5,7 +5,7 @@
 //
 // A stream without usage pays nothing for its input, and servers differ in how they read repeated names, other spellings and values of
 // the wrong type. So a request counts as a stream if any server may take it for one, and it then keeps only the stream_options that
-// this package writes. If that is not certain, [Request.Understood] returns false.
+// this package writes. If that is not certain, [Request.Asks] returns false. [Inflate] prepares a compressed body.
 package chatusage
 
 import (
@@ -30,8 +30,6 @@ const (
 
 	byteOrderMark = "\xef\xbb\xbf"
 	whiteSpace    = " \t\r\n"
-	// bareBytes are those that JSON has outside of strings. Any other may begin a comment, or a string in other quotes.
-	bareBytes = whiteSpace + `{}[]:,"+-.0123456789Ee` + "true" + "false" + "null"
 )
 
 // The names that matter, as fold returns them.
@@ -61,13 +59,15 @@ type Request struct {
 	padded bool         // see FixGrowth
 	growth int          // bytes written to out, less those read from src
 
-	edited, added, understood atomic.Bool
+	edited, added, asks atomic.Bool
+
+	syntax     validator // of what is written to out
+	wantsUsage bool      // the object has ended, and its last stream_options asks for the usage
 
 	place            place
 	depth            int // within the current member
-	colons           int // of the current member itself; two show that a comma is missing
 	inString, escape bool
-	doubtful         bool // a server may find a member that Request has not found or removed
+	doubtful         bool // a server may find other stream_options than the last
 
 	member  []byte // of the outermost object: the part of the current member that is held back
 	passing bool   // the current member is too long, and its beginning has been written
@@ -93,15 +93,15 @@ func (r *Request) FixGrowth() int64 {
 	return int64(maxGrowth)
 }
 
-// Edited reports whether the body may ask for a stream, so that its stream_options have been replaced. Like Added and Understood, it
+// Edited reports whether the body may ask for a stream, so that its stream_options have been replaced. Like Added and Asks, it
 // is false until the object's end has been read, and may be called from any goroutine.
 func (r *Request) Edited() bool { return r.edited.Load() }
 
 // Added reports whether the request asks for usage that the client has not asked for.
 func (r *Request) Added() bool { return r.added.Load() }
 
-// Understood reports whether a server that reads the body as JSON in UTF-8 finds either no request to stream, or one for the usage.
-func (r *Request) Understood() bool { return r.understood.Load() }
+// Asks reports whether the body, as Read returns it, is strict JSON that asks for the usage.
+func (r *Request) Asks() bool { return r.asks.Load() }
 
 // Read implements io.Reader.
 func (r *Request) Read(p []byte) (int, error) {
@@ -122,13 +122,12 @@ func (r *Request) fill(most int) {
 		c, _ := r.src.ReadByte() // it is buffered
 		r.take(c)
 	}
-	switch {
-	case ended && r.place == beforeObject: // the body is blank
-		r.understood.Store(true)
-	case ended && r.place == inObject: // what is held back must not get lost
+	if ended && r.place == inObject { // what is held back must not get lost
 		r.endMember()
 		r.writeOptions()
 	}
+	r.syntax.write(r.out.Bytes()[before:])
+	r.asks.Store(r.wantsUsage && !r.doubtful && r.syntax.valid())
 	r.growth += r.out.Len() - before - n
 	if r.padded && ended {
 		r.out.Write(bytes.Repeat([]byte(" "), maxGrowth-r.growth))
@@ -152,9 +151,10 @@ func (r *Request) take(c byte) {
 		if r.stream {
 			r.replaceOptions()
 		}
+		r.wantsUsage = r.stream || asksForUsage(r.options)
 		r.writeOptions()
 		r.out.WriteByte(c)
-		r.endObject()
+		r.place = afterObject
 	default:
 		r.follow(c)
 		r.extendMember(c)
@@ -170,16 +170,10 @@ func (r *Request) followOutside(c byte) {
 	case r.place == beforeObject && c == '{':
 		r.place = beforeName
 	case r.place == beforeName && c == '}':
-		r.endObject()
+		r.place = afterObject
 	default:
 		r.place = elsewhere
-		r.understood.Store(false)
 	}
-}
-
-func (r *Request) endObject() {
-	r.place = afterObject
-	r.understood.Store(!r.doubtful)
 }
 
 // follow keeps track of the strings and brackets within a member.
@@ -195,10 +189,6 @@ func (r *Request) follow(c byte) {
 		r.depth++
 	case c == '}', c == ']':
 		r.depth--
-	case c == ':' && r.depth == 0:
-		r.colons++
-	case !isIn(bareBytes, c):
-		r.doubtful = true
 	}
 }
 
@@ -229,18 +219,15 @@ func (r *Request) extendMember(c byte) {
 
 func (r *Request) endMember() {
 	member, passed := r.member, r.passing
-	r.doubtful = r.doubtful || r.colons != 1
-	r.member, r.passing, r.colons = r.member[:0], false, 0
+	r.member, r.passing = r.member[:0], false
 	if passed {
 		return
 	}
-	switch name, value, ok := splitMember(member); {
-	case !ok:
-		r.doubtful = true
-	case name == foldedStream:
+	switch name, value, _ := splitMember(member); name {
+	case foldedStream:
 		off := string(value) == "false" || string(value) == "null" // some servers take 1 or "true"
 		r.stream = r.stream || !off
-	case name == foldedOptions:
+	case foldedOptions:
 		r.holdOptions(member)
 		return
 	}
@@ -299,6 +286,33 @@ func (r *Request) replaceOptions() {
 		member = []byte(onlyUsage)
 	}
 	r.options = member
+}
+
+// asksForUsage reports whether the client's own members stream_options ask for the usage, however a server reads names.
+func asksForUsage(members []byte) bool {
+	return len(members) > 0 && string(soleMember(soleMember([]byte("{"+string(members)+"}"), "stream_options"), "include_usage")) == "true"
+}
+
+// soleMember returns the value of an object's member. It returns nil if the name is missing, repeated, or also spelled in another way.
+func soleMember(object []byte, name string) (found json.RawMessage) {
+	d := json.NewDecoder(bytes.NewReader(object))
+	if open, _ := d.Token(); open != json.Delim('{') {
+		return nil
+	}
+	for d.More() {
+		token, _ := d.Token()
+		spelled, isName := token.(string)
+		var value json.RawMessage
+		switch {
+		case !isName, d.Decode(&value) != nil:
+			return nil
+		case spelled == name && found == nil:
+			found = value
+		case fold(spelled) == fold(name):
+			return nil
+		}
+	}
+	return found
 }
 
 // splitMember returns the folded name and the value of a member. ok is false if the member does not begin with a whole name.

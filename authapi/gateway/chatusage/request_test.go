@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"unicode/utf8"
 
 	"sluice/authapi/gateway/chatusage"
 )
@@ -98,20 +99,25 @@ func checkEdit(t *testing.T, body []byte) {
 	if !request.Edited() && len(edited) != len(body) {
 		t.Fatalf("%q does not ask for a stream, and became %q", body, edited)
 	}
+	strict := json.Valid(edited) && utf8.Valid(edited)
+	if request.Asks() && !strict {
+		t.Fatalf("%q is not strict JSON, and counts as asking", edited)
+	}
 	if !json.Valid(before) || membersOf(before) == nil {
 		return
 	}
 	if !json.Valid(after) {
 		t.Fatalf("%q became %q, want valid JSON", body, edited)
 	}
-	if len(body) <= len(blanks) && !request.Understood() {
-		t.Fatalf("%q is not understood", body)
+	if len(body) <= len(blanks) && strict && request.Edited() && !request.Asks() {
+		t.Fatalf("%q does not count as asking", body)
 	}
 	for name, parse := range parsers {
 		streamed, _ := parse(before)
 		streams, statesUsage := parse(after)
-		free := request.Understood() && streams && !statesUsage
-		if free || streams != streamed {
+		free := request.Asks() && !statesUsage
+		overlooked := streams && !request.Edited()
+		if free || overlooked || streams != streamed {
 			t.Fatalf("%q became %q: the parser %q finds stream %v and usage %v", body, edited, name, streams, statesUsage)
 		}
 	}
@@ -149,19 +155,20 @@ func TestRequest(t *testing.T) {
 		{`{"stream_options":5,"stream":true,` + usage, `{"stream":true,` + usage, false},
 		{`{"stream":false, "stream_options":5}`, `{"stream":false, "stream_options":5}`, false},
 		{`{"a":{"stream":true}}`, `{"a":{"stream":true}}`, false},
+		{`{` + usage, `{` + usage, false},
 		{` {} `, ` {} `, false},
 		{``, ``, false},
 	} {
 		request, got := edit(t, []byte(tt.body))
-		if string(got) != tt.want || request.Added() != tt.added || !request.Understood() {
-			t.Errorf("%s: got %s, added %v and understood %v, want %s and added %v",
-				tt.body, got, request.Added(), request.Understood(), tt.want, tt.added)
+		asks := strings.Contains(tt.want, `"include_usage":true`) && json.Valid(got)
+		if string(got) != tt.want || request.Added() != tt.added || request.Asks() != asks {
+			t.Errorf("%s: got %s, added %v and asks %v, want %s, %v and %v", tt.body, got, request.Added(), request.Asks(), tt.want, tt.added, asks)
 		}
 	}
 }
 
 // Some server may find a request to stream in each of these, and none for the usage.
-func TestRequest_NotUnderstood(t *testing.T) {
+func TestRequest_DoesNotAsk(t *testing.T) {
 	t.Parallel()
 	for body, unchanged := range map[string]bool{
 		"{\x00\"\x00s\x00\"\x00:\x001\x00}\x00": true, // UTF-16
@@ -181,8 +188,8 @@ func TestRequest_NotUnderstood(t *testing.T) {
 		`{"stream` + strings.Repeat("_", 5000) + `options":false,"stream":true}`: false,
 	} {
 		request, got := edit(t, []byte(body))
-		if request.Understood() || unchanged != (string(got) == body) {
-			t.Errorf("%.80q: got %.80q and understood %v, want it unchanged: %v", body, got, request.Understood(), unchanged)
+		if request.Asks() || unchanged != (string(got) == body) {
+			t.Errorf("%.80q: got %.80q and asks %v, want it unchanged: %v", body, got, request.Asks(), unchanged)
 		}
 	}
 }
@@ -217,6 +224,21 @@ func TestRequest_GeneratedDisguises(t *testing.T) {
 	}
 }
 
+// Each value is damaged at each place with each kind of byte, and encoding/json judges the result.
+func TestRequest_AsksOnlyInStrictJSON(t *testing.T) {
+	t.Parallel()
+	for _, value := range []string{`-10.25e+10`, `[0,0.1E2]`, `[true,false,null]`, `{"a":{},"b":[]}`, `"\u00e4\n€"`} {
+		for at := range len(value) {
+			check := func(middle string) { checkEdit(t, []byte(`{"stream":true,"a":`+value[:at]+middle+value[at+1:]+"}")) }
+			check("")
+			for _, c := range []byte("{}[]:,\"\\/+-.01eEuagtn \n\x00\x7f\x80\xc3\xed\xff") {
+				check(string([]byte{c}))
+				check(string([]byte{c, value[at]}))
+			}
+		}
+	}
+}
+
 // FuzzRequest compares the edit of a request with two parsers. It also reads each input as a response.
 func FuzzRequest(f *testing.F) {
 	for _, seed := range []string{
@@ -248,6 +270,9 @@ func TestObscures(t *testing.T) {
 		"Content-Type: application/json; charset=utf-7":                true,
 		"Content-Type: application/json; charset=utf-8; charset=utf-7": true,
 		"Content-Type: multipart/form-data; boundary=json":             true,
+		"Content-Type: text/plain;charset=UTF-8":                       false,
+		"Content-Type: text/plain; charset*=utf-8''utf-7":              true,
+		"Content_Type: text/plain, Application/X-WWW-Form-Urlencoded":  true,
 		"Content-Encoding: Identity":                                   false,
 		"Content-Encoding: identity, br":                               true,
 		"Accept-Encoding: br":                                          false,

@@ -11,15 +11,15 @@ type Answer struct {
 	Header  http.Header
 	Chunked bool // so trailers may follow
 
-	Body     *Body // closed
-	Complete bool  // the body was read to its end
-	Trailer  http.Header
-	// Closed means that the upstream has ended the body by closing its connection. The body is also Complete if it has no other framing.
-	Closed    bool
-	Delivered int64 // bytes of the body that went to the client
+	Body *Body // closed
+	// Ended means that the upstream has ended the body, properly or not. Otherwise the gateway has stopped reading, which a client can provoke.
+	Ended     bool
+	Complete  bool // the body has ended as its framing requires
+	Trailer   http.Header
+	Delivered int64 // bytes of the body that went to the client, or would have if it had stayed
 
-	// UnreadableRequest means that the gateway should have made the request ask for its usage, and could not read its body.
-	UnreadableRequest bool
+	// Unasked means that the route has include_usage, and that the upstream was not asked for the usage.
+	Unasked bool
 }
 
 // delivers reports whether the answer is a success that can have a body.
@@ -28,11 +28,54 @@ func (a *Answer) delivers() bool {
 	return a.Status < http.StatusMultipleChoices && !bodiless
 }
 
-// dropped reports whether the upstream has closed its connection within a plain answer.
+// finished reports whether the upstream has sent its whole answer. The framing counts only if the content cannot tell, because a relay
+// may end half an answer properly, and a body that ends with its connection always looks complete (RFC 9112, section 6.3).
+func (a *Answer) finished() bool {
+	switch b := a.Body; {
+	case b.unfinished(), b.scanner.progress.failed() && b.structured():
+		return false
+	case a.Complete:
+		return true
+	case b.plain():
+		return a.Ended && b.json && b.scanner.documents == 1 && a.Delivered >= b.received
+	default:
+		return a.Ended && b.scanner.progress.ended
+	}
+}
+
+// dropped reports whether the upstream has left the answer unfinished.
 func (a *Answer) dropped() bool {
-	noDocument := a.Body.json && !a.Body.begun
-	early := !a.Complete || a.Body.unfinished() || noDocument
-	return a.Closed && early && a.Body.plain()
+	missing := a.Status == http.StatusOK && a.Body.blank() // other successes, such as a 202, often have no content
+	return a.Ended && (missing || !a.finished())
+}
+
+// Cause is the reason why an answer has no final cost.
+type Cause uint8
+
+const (
+	// Interrupted means that the gateway has stopped waiting or reading.
+	Interrupted Cause = iota
+	// Dropped means that the upstream has left the answer unfinished.
+	Dropped
+	// Unasked means that a stream is finished, and that [Answer.Unasked] is true.
+	Unasked
+	// Omitted is for any other answer that is finished.
+	Omitted
+	// Causes is the number of causes.
+	Causes
+)
+
+// Cause returns why the answer has no final cost, if it has none. a is nil if no answer has come.
+func (a *Answer) Cause() Cause {
+	switch {
+	case a == nil, !a.Ended:
+		return Interrupted
+	case a.dropped():
+		return Dropped
+	case a.Unasked && a.Body.sequence():
+		return Unasked
+	}
+	return Omitted
 }
 
 // Outcome says how far the cost that was found in an answer can be relied on.
@@ -45,14 +88,12 @@ const (
 	Unserved
 	// Unpriced means that the upstream may have done more work than it has stated.
 	Unpriced
-	// ProviderFault means that a stream has ended with an error for which the provider blames itself, or that the upstream has closed
-	// its connection within a plain answer of which the client got nothing.
+	// ProviderFault means that a stream has ended with an error for which the provider blames itself, or that the upstream has dropped
+	// an answer of which the client got nothing.
 	ProviderFault
 	// Counted means that a stream has no final cost, and that [Finder.AddEvents] prices the rest of its output.
 	Counted
-	// Unasked means that a stream has ended well without a cost, after an [Answer.UnreadableRequest].
-	Unasked
-	// Measured means that the upstream has closed its connection within a plain answer. [Finder.ByBytes] prices what the client got.
+	// Measured means that the upstream has dropped a plain answer. [Finder.ByBytes] prices what the client got.
 	Measured
 )
 
@@ -63,8 +104,11 @@ func (m *Finder) Early(a *Answer) (cost int64, ok bool) {
 }
 
 // Judge returns the cost that an answer has stated by its end, or 0. A trailer replaces the header. If there are fields too, the
-// greater cost counts.
+// greater cost counts. a is nil if the gateway has given up before the header.
 func (m *Finder) Judge(a *Answer) (int64, Outcome) {
+	if a == nil {
+		return 0, Unpriced
+	}
 	cost, greatestField := m.sum(a.Body)
 	if trailer, ok := m.stated(a.Trailer); ok {
 		return max(cost, trailer), Stated
@@ -83,14 +127,14 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 	}
 	stated := inHeader || greatestField >= 0
 	failedBeforeOutput := seen.failed() && !seen.served
-	brokenOff := !a.Complete || a.Body.unfinished() || seen.failed()
 	placeholder := a.Body.stream && header == 0 && greatestField <= 0 // in a stream, 0 is not a cost
-	final := stated && !brokenOff && !placeholder
-	switch {
-	case final:
+	switch cause := a.Cause(); {
+	case stated && a.finished() && !placeholder:
 		return cost, Stated
-	case a.UnreadableRequest && a.delivers() && a.Body.sequence() && !brokenOff:
-		return cost, Unasked // if its events were counted, a client could get the input for free by the way it writes its request
+	case a.delivers() && cause == Unasked:
+		return cost, Unpriced // if its events were counted, a client could get the input for free by the way it writes its request
+	case a.delivers() && cause == Dropped && a.Body.decoded(a.Delivered) == 0:
+		return cost, ProviderFault
 	case m.CountsEvents(a): // the name of an error cannot tell who has caused it, so it plays no part
 		return cost, Counted
 	case a.delivers() && a.Body.sequence() && seen.ownFault:
@@ -101,9 +145,7 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 			return cost, Stated
 		}
 		return cost, Unserved
-	case a.dropped() && a.Delivered == 0:
-		return cost, ProviderFault
-	case a.dropped() && m.perEvent > 0:
+	case cause == Dropped && a.Body.plain() && m.perEvent > 0:
 		return cost, Measured
 	}
 	return cost, Unpriced // otherwise a client that makes the answer end before its cost would get the output for free
@@ -133,7 +175,7 @@ const bytesPerEvent = 4
 
 // ByBytes returns the price of the bytes that the client got, up to bound. Call it for the outcome Measured.
 func (m *Finder) ByBytes(a *Answer, bound int64) int64 {
-	return m.priceOf(a.Delivered/bytesPerEvent, bound)
+	return m.priceOf(a.Body.decoded(a.Delivered)/bytesPerEvent, bound)
 }
 
 // priceOf returns the price of so many events, up to bound.

@@ -11,7 +11,8 @@ const sse, plainJSON, lines = "text/event-stream", "application/json", "applicat
 
 // read returns a complete 200, which it has scanned byte by byte.
 func read(kind, body string, tagger *Tagger, finders ...*Finder) *Answer {
-	a := &Answer{Status: 200, Header: http.Header{"Content-Type": {kind}}, Trailer: http.Header{}, Complete: true}
+	a := &Answer{Status: 200, Header: http.Header{"Content-Type": {kind}}, Trailer: http.Header{}, Ended: true, Complete: true}
+	a.Delivered = int64(len(body))
 	a.Body = NewBody(a.Header, finders, tagger)
 	for i := range len(body) {
 		a.Body.Scan([]byte{body[i]})
@@ -131,7 +132,7 @@ func TestAddEvents(t *testing.T) {
 			named("response.output_text.delta", `,"delta":"a"`) + named("response.output_text.done", `,"text":"a"`) + named("response.failed", ""), 3},
 	} {
 		a := read(tt.kind, tt.body, nil, m)
-		a.Complete = false
+		a.Ended, a.Complete = false, false
 		stated, outcome := m.Judge(a)
 		if cost := m.AddEvents(a, stated, bound); cost != tt.want || outcome != Counted {
 			t.Errorf("%s: cost %d and outcome %d, want %d and %d", name, cost, outcome, tt.want, Counted)

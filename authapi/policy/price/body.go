@@ -11,15 +11,15 @@ import (
 
 // Body finds the fields of some finders in an answer's body. It is not safe for concurrent use.
 type Body struct {
-	scanner scanner
-	json    bool // by its Content-Type
-	stream  bool // its header was written before its content was known
-	lines   bool // it is JSON lines
-	unsized bool // it has no Content-Length
-	begun   bool // it has a byte
-	to      io.Writer
-	pipe    *io.PipeWriter // to the goroutine that decompresses; nil for none
-	done    chan struct{}  // closed when it has ended
+	scanner  scanner
+	json     bool  // by its Content-Type
+	stream   bool  // its header was written before its content was known
+	lines    bool  // it is JSON lines
+	received int64 // bytes, as the upstream sent them
+	to       io.Writer
+	pipe     *io.PipeWriter // to the goroutine that decompresses; nil for none
+	inflated int64          // the bytes that it has produced
+	done     chan struct{}  // closed when it has ended
 }
 
 // NewBody returns the Body for an answer with the header h. tagger may be nil. The caller must call Close.
@@ -30,9 +30,8 @@ func NewBody(h http.Header, finders []*Finder, tagger *Tagger) *Body {
 	b.json = strings.Contains(mediaType, "json")
 	b.scanner.events = strings.HasPrefix(mediaType, "text/event-stream")
 	b.lines = strings.Contains(mediaType, "ndjson") || strings.Contains(mediaType, "jsonl") || strings.Contains(mediaType, "json-seq")
-	b.unsized = h.Get("Content-Length") == ""
-	openEnded := !b.json && b.unsized
-	b.stream = b.scanner.events || b.lines || openEnded
+	openEnded := !b.json && h.Get("Content-Length") == ""
+	b.stream = b.DeclaresStream() || openEnded
 	if tagger != nil {
 		b.scanner.tagPaths = tagger.paths
 	}
@@ -65,7 +64,7 @@ func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
 		defer close(b.done)
 		defer r.Close()
 		if plain, err := open(r); err == nil {
-			_, _ = io.Copy(&b.scanner, plain) // what came before any damage counts
+			b.inflated, _ = io.Copy(&b.scanner, plain) // what came before any damage counts
 		}
 	}()
 }
@@ -74,16 +73,19 @@ func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
 // client has dictated.
 func (b *Body) structured() bool { return b.json || b.scanner.events }
 
-// sequence reports whether the answer is a stream whose messages the scanner can read: events, JSON lines, or a JSON array that
-// is sent as it grows, as Gemini's is.
+// DeclaresStream reports whether the answer is declared as events or JSON lines.
+func (b *Body) DeclaresStream() bool { return b.scanner.events || b.lines }
+
+// sequence reports whether the answer is a stream whose messages the scanner can read.
 func (b *Body) sequence() bool {
 	return b.to != io.Discard && !b.plain()
 }
 
-// plain reports whether the answer is one document, and not a stream of messages.
+// plain reports whether the answer is one document, and not a stream of messages. Gemini streams a JSON array, so an array is a
+// document only once it has ended well.
 func (b *Body) plain() bool {
-	growingArray := b.json && b.unsized && b.scanner.array
-	return !b.scanner.events && !b.lines && !growingArray
+	brokenArray := b.json && b.scanner.array && (b.unfinished() || b.scanner.progress.failed())
+	return !b.DeclaresStream() && !brokenArray
 }
 
 // greatest returns the greatest of a field's alternatives. If several have that value, it returns the one that came first.
@@ -99,17 +101,33 @@ func (b *Body) greatest(paths []string) number {
 	return most
 }
 
-// unfinished reports whether the content shows that the answer has broken off. HTTP cannot show that if the body ends
-// with its connection (RFC 9112, section 6.3), or if a relay ends it properly.
+// unfinished reports whether the content shows that the answer has broken off.
 func (b *Body) unfinished() bool {
-	leftOpen := b.scanner.progress.opened || b.scanner.value.depth > 0
-	return b.structured() && leftOpen
+	s := &b.scanner
+	midChat := b.DeclaresStream() && s.progress.midChoice
+	midString := b.json && s.value.inString
+	return b.structured() && (s.progress.opened || s.value.depth > 0 || midChat || midString)
+}
+
+// blank reports whether an answer that is declared as JSON or events has only white space and comments.
+func (b *Body) blank() bool {
+	unread := b.to == io.Discard && b.received > 0
+	return b.structured() && !b.scanner.begun && !unread
+}
+
+// decoded returns how much content the body's first n bytes hold, so that a client cannot pay less by accepting gzip. For a part of a
+// compressed body, that is an estimate.
+func (b *Body) decoded(n int64) int64 {
+	if b.pipe == nil || n == 0 {
+		return n
+	}
+	return int64(float64(b.inflated) * min(float64(n)/float64(b.received), 1))
 }
 
 // Scan takes the next bytes of the body, as the upstream sent them.
 func (b *Body) Scan(p []byte) {
 	if len(p) > 0 {
-		b.begun = true
+		b.received += int64(len(p))
 		_, _ = b.to.Write(p) // fails only after damage
 	}
 }
@@ -120,5 +138,5 @@ func (b *Body) Close() {
 		b.pipe.Close()
 		<-b.done
 	}
-	b.scanner.progress.next() // the last event may lack its empty line
+	b.scanner.close()
 }

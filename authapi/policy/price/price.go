@@ -38,7 +38,7 @@ type Source struct {
 	// A negative price is a discount for units that another field includes. The sum is at least 0.
 	PerMillion []int64
 	// PerEvent is the price of an event with output, in a stream that ends without its final cost. 0: such a stream pays Default.
-	// It is also the price of four bytes of a plain answer within which the upstream closes its connection.
+	// It is also the price of four bytes of a plain answer that the upstream leaves unfinished.
 	PerEvent int64
 }
 

@@ -12,6 +12,8 @@ type progress struct {
 	errorLast  bool  // the last message had a member "error" with some text in it
 	ownFault   bool  // the last error was the provider's own fault, and no output has followed
 	opened     bool  // an opening event has come, and after it neither a closing event nor a cost
+	ended      bool  // a message has marked the end of the output, and no output has followed
+	midChoice  bool  // one of OpenAI's choices has begun, and neither its end nor a cost has followed
 }
 
 // message is what is known of the message that is being read.
@@ -24,6 +26,8 @@ type message struct {
 	text                         bool // a string in it is not empty
 	choices, choiceText          bool // it has OpenAI's member "choices", and output in a choice
 	cost                         bool // it has one of the fields
+	realCost                     bool // one of them is above 0, so it is not a placeholder
+	last                         bool // it is OpenAI's [DONE], or has the reason for a choice's end
 	ownFault                     bool // see setErrorKind
 
 	raised []*number // the fields whose greatest value it has
@@ -91,6 +95,12 @@ func (p *progress) next() {
 		p.opened = true
 	case m.closing || m.cost:
 		p.opened = false
+	}
+	switch onlyUsage := m.realCost && !m.hasOutput() && !m.opening; {
+	case m.last, m.closing, onlyUsage:
+		p.ended, p.midChoice = true, false
+	case m.hasOutput(), m.choices && !p.ended:
+		p.ended, p.midChoice = false, m.choices && !m.realCost
 	}
 	switch {
 	case m.errorType:

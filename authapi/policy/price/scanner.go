@@ -17,6 +17,7 @@ const (
 	maxLine = 80
 
 	dataField    = "data:"
+	doneData     = "[DONE]"
 	typePath     = string(separator) + "type"
 	errorPath    = string(separator) + "error"
 	codePath     = string(separator) + "code"
@@ -27,6 +28,7 @@ const (
 	choicesPath  = string(separator) + "choices"
 	deltaPath    = choicesPath + string(separator) + "delta"
 	rolePath     = deltaPath + string(separator) + "role"
+	finishPath   = choicesPath + string(separator) + "finish_reason"
 	textPath     = choicesPath + string(separator) + "text"
 	logprobsPath = choicesPath + string(separator) + "logprobs"
 )
@@ -41,12 +43,14 @@ type number struct {
 // any pieces. encoding/json would hold each string in memory, and answers have images in theirs. The scanner does not validate,
 // and compares names as they are written.
 type scanner struct {
-	found    map[string]*number // by path
-	events   bool
-	array    bool // an outermost value is an array
-	tagPaths []string
-	tag      string // with its JSON escapes
-	progress progress
+	found     map[string]*number // by path
+	events    bool
+	array     bool // an outermost value is an array
+	begun     bool // the JSON, or the data of an event, has more than white space
+	documents int  // the outermost objects and arrays that have ended
+	tagPaths  []string
+	tag       string // with its JSON escapes
+	progress  progress
 
 	// The current line of an event stream.
 	line    []byte // its beginning
@@ -80,6 +84,14 @@ func (s *scanner) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// close ends the last message, which may lack its line ends.
+func (s *scanner) close() {
+	if bytes.HasSuffix(s.line, []byte(doneData)) {
+		s.endLine()
+	}
+	s.progress.next()
+}
+
 // event takes a byte of an event stream (HTML standard, section 9.2.6).
 func (s *scanner) event(c byte) {
 	afterCR := s.afterCR
@@ -110,7 +122,9 @@ func (s *scanner) endLine() {
 		s.progress.next()
 	case string(field) == "event":
 		s.progress.current.setType(value)
-	case s.data && string(value) != "[DONE]":
+	case s.data && string(value) == doneData:
+		s.progress.current.last = true
+	case s.data:
 		s.progress.current.data = true
 		if len(value) > 0 && string(value) != "{}" { // servers keep a connection alive with these
 			s.progress.current.content = true
@@ -136,6 +150,7 @@ func (s *scanner) json(c byte) {
 		}
 		return
 	}
+	s.begun = s.begun || c > ' '
 	if v.belongsToNumber(c) {
 		if len(v.number) <= maxNumber { // one byte more tells endNumber that the number is too long
 			v.number = append(v.number, c)
@@ -167,6 +182,9 @@ func (s *scanner) json(c byte) {
 		v.nextElement()
 	case '}', ']':
 		v.nextElement()
+		if v.depth == 1 {
+			s.documents++
+		}
 		v.depth = max(v.depth-1, 0)
 		v.name = false
 		if c == '}' && len(v.path) == 0 && !s.events { // without events, each outermost object is a message
@@ -211,7 +229,9 @@ func (s *scanner) endNumber() {
 	m := &s.progress.current
 	if field := s.found[string(v.path)]; field != nil && v.depth <= maxDepth && len(v.number) <= maxNumber {
 		m.cost = true
-		if n, ok := parseValue(string(v.number)); ok && n > field.value {
+		n, ok := parseValue(string(v.number))
+		m.realCost = m.realCost || n > 0
+		if ok && n > field.value {
 			field.value = n
 			if !slices.Contains(m.raised, field) {
 				m.raised = append(m.raised, field)
@@ -255,6 +275,8 @@ func (s *scanner) endString() {
 		m.setType(v.text)
 	case choicesPath:
 		m.choices = true
+	case finishPath:
+		m.last = m.last || len(v.text) > 0
 	}
 	if v.atErrorKind() {
 		m.setErrorKind(v.text)

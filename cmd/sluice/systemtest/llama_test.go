@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/valyala/fasthttp"
+
 	"sluice/limiter/longtest"
 	"sluice/node/nodetest"
 )
@@ -293,6 +295,9 @@ func (s *llamaTrial) disguisedStreams() {
 		"a byte-order mark":    {raw: "\ufeff" + ask(stream)},
 		"leading blanks":       {raw: long + ask(stream)},
 		"text after a NUL":     {raw: ask(stream) + "\x00a"},
+		"gzip":                 {raw: string(fasthttp.AppendGzipBytes(nil, []byte(ask(stream)))), header: map[string]string{"Content-Encoding": "gzip"}},
+		"deflate":              {raw: string(fasthttp.AppendDeflateBytes(nil, []byte(ask(stream)))), header: map[string]string{"Content-Encoding": "deflate"}},
+		"curl's Content-Type":  {raw: ask(stream), header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"}},
 		"another Content-Type": {raw: ask(stream), header: map[string]string{"Content-Type": "text/plain"}},
 	} {
 		calls[name] = s.newCall("chat", true, tokens)
@@ -335,13 +340,19 @@ func (s *llamaTrial) overflowContext() {
 	}
 }
 
+// closeWithoutAnswer refunds no 502, because such a request is free anyway.
 func (s *llamaTrial) closeWithoutAnswer() {
 	var tries atomic.Int64
-	s.sellOwnServer(serve(s.t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	upstream := serve(s.t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		tries.Add(1)
 		panic(http.ErrAbortHandler)
-	})).URL)
+	}))
+	before, after, found := strings.Cut(priceExample(s.t, oneBalance, upstream.URL), `refund = ["4xx", "5xx"]`)
+	if !found {
+		s.t.Fatal("the example has no refund to remove")
+	}
+	s.applySettings(before + after)
 	calls := append(s.newCalls(false, 100), s.newCalls(true, 100)...)
 	for _, c := range s.play("together", calls...) {
 		s.checkUnanswered(c)

@@ -20,7 +20,7 @@ func TestWhy_PromisesNoPassBesideANote(t *testing.T) {
 func TestWhy_NamesTheCauseOfADefaultCost(t *testing.T) {
 	var out strings.Builder
 	writeRecord(&out, &requestlog.Record{Costs: []requestlog.Cost{{Policy: "credits", Units: 9, Basis: requestlog.BasisUnreadableRequest}}})
-	if want := "9 (unreadable_request)\n    the request's body was not plain JSON"; !strings.Contains(out.String(), want) {
+	if want := "9 (unreadable_request)\n    the upstream was not asked for the usage"; !strings.Contains(out.String(), want) {
 		t.Errorf("got %q, want %q in it", out.String(), want)
 	}
 }
