@@ -1,6 +1,7 @@
 package authapi
 
 import (
+	"sluice/authapi/gateway"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
 )
@@ -16,6 +17,9 @@ func (s *Server) UnpricedAnswers() uint64 { return s.gateway.UnpricedAnswers() }
 
 // PricedRequests returns how often a policy has expected a cost from an answer. UnpricedAnswers counts a part of these.
 func (s *Server) PricedRequests() uint64 { return s.gateway.PricedRequests() }
+
+// DefaultCosts calls [gateway.Gateway.DefaultCosts].
+func (s *Server) DefaultCosts() []gateway.DefaultCostCount { return s.gateway.DefaultCosts() }
 
 // LostSlots returns how many requests were cancelled because this node could not keep their slots.
 func (s *Server) LostSlots() uint64 { return s.gateway.LostSlots() }

@@ -15,6 +15,9 @@ type requestID struct {
 // bytes returns the id. The slice is valid until the id changes.
 func (id *requestID) bytes() []byte { return id.buffer[:id.length] }
 
+// CopyID returns the request's id, also if RequestID is empty. It allocates.
+func (c *Call) CopyID() string { return string(c.id.bytes()) }
+
 // generate makes an id of 120 random bits, which need not be secret.
 func (id *requestID) generate() {
 	id.length = 24

@@ -26,6 +26,7 @@ const maxDrain = 10 * time.Minute
 type billing struct {
 	x         *exchange
 	admission *policy.Admission
+	requestID string        // "" unless an enforced policy reads its cost from the answer
 	src       *streamedBody // nil unless the answer's body is read through the billing
 
 	mu           sync.Mutex   // guards what follows
@@ -38,8 +39,12 @@ type billing struct {
 }
 
 // follow gives the exchange its billing.
-func (x *exchange) follow(a *policy.Admission) {
+func (x *exchange) follow(c *edge.Call) {
+	a := c.Admission()
 	b := &billing{x: x, admission: a}
+	if a.AwaitsCost() {
+		b.requestID = c.CopyID()
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	x.billing = b
@@ -235,7 +240,9 @@ func (b *billing) finish(complete bool) {
 		e.Kind = policy.Cut
 	}
 	b.x.gateway.noteUnpriced(b.admission.Finish(e))
-	b.x.gateway.billings.Delete(b)
+	if _, first := b.x.gateway.billings.LoadAndDelete(b); first && b.requestID != "" {
+		b.x.route.defaults.note(b.admission, b.requestID, b.x.gateway.clock())
+	}
 }
 
 // readForCost reads the rest of an answer that the client did not take, if its cost is still awaited.

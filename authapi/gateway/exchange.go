@@ -85,8 +85,8 @@ var exchanges = sync.Pool{New: func() any { return new(exchange) }}
 func (g *Gateway) newExchange(c *edge.Call, r *proxy) *exchange {
 	x := exchanges.Get().(*exchange)
 	*x = exchange{gateway: g, route: r, conn: c.HTTP.Conn(), traced: c.Traced(), known: c.Credential != nil}
-	if a := c.Admission(); a.Kept() {
-		x.follow(a)
+	if c.Admission().Kept() {
+		x.follow(c)
 	}
 	return x
 }

@@ -130,6 +130,7 @@ type proxy struct {
 type history struct {
 	webSockets     atomic.Int64 // open now; written under streams.mu
 	socketHoldings holdings     // streams.mu guards it
+	defaults       defaultCosts
 
 	refusing, evicting                        conn.Warning
 	saidWebSocket, saidHandshake, saidUpgrade atomic.Bool // see noteDroppedUpgrade

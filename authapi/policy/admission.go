@@ -269,6 +269,18 @@ func (it *item) basisName() string {
 	return basisNames[it.basis]
 }
 
+// PaidDefault reports whether an enforced policy has charged its default cost, and why.
+func (a *Admission) PaidDefault() (cause price.Cause, paid bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range a.items {
+		if it := &a.items[i]; it.basis == byDefault && !it.shadow {
+			return it.cause, true
+		}
+	}
+	return 0, false
+}
+
 // report counts the open row if it is complete. Otherwise it writes the draft again, if its amounts have changed.
 func (a *Admission) report(changed bool) {
 	row := a.row

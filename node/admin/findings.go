@@ -42,6 +42,8 @@ type findings struct {
 	Mail *mailFindings `cbor:"30,keyasint,omitempty"`
 	// Domains is empty without [http.acme].
 	Domains []adminapi.Domain `cbor:"90,keyasint,omitempty"`
+	// DefaultCosts has the routes that have recently read costs from responses.
+	DefaultCosts []routeDefaults `cbor:"41,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -60,6 +62,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes(), MisdirectedCalls: api.MisdirectedCalls()}
 	found.Outages, found.OuterProxies = a.outages(), addressTexts(api.OuterProxies())
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
+	found.DefaultCosts = defaultCostFindings(api.DefaultCosts())
 	for _, u := range api.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
@@ -86,6 +89,7 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	v.Warnings = append(v.Warnings, v.proxyMistakes()...)    // a stranger can cause these
 	v.Warnings = append(v.Warnings, v.misdirectedCalls()...) // the application may really have such a path
 	v.Warnings = append(v.Warnings, v.outerProxies()...)     // a client can forge the sign
+	v.Warnings = append(v.Warnings, v.defaultCosts()...)     // a customer can cause these
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
 	v.addDomains(answered)
 	v.addOutages()

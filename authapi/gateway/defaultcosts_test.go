@@ -1,0 +1,38 @@
+package gateway_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi/requestlog"
+)
+
+func TestDefaultCosts_HaveACauseAndARequest(t *testing.T) {
+	t.Parallel()
+	for cause, run := range map[string]func(*till){
+		"stated no cost":   answers(200, status(200)),
+		"not asked":        (*till).sendUnreadable,
+		"unfinished":       answers(200, events(opening+output), hangUp),
+		"max_answer_bytes": bounded(answers(502, inChunks(usageOf40))),
+	} {
+		t.Run(cause, func(t *testing.T) {
+			t.Parallel()
+			s := newTill(t)
+			answers(200, costing("30"))(s)
+			paidAsStated := s.awaitRecords(1)[0].RequestID
+			s.Clock.Advance(9 * time.Minute)
+			run(s)
+			id := slices.DeleteFunc(s.awaitRecords(2), func(r requestlog.Record) bool { return r.RequestID == paidAsStated })[0].RequestID
+			got := s.Server.DefaultCosts()
+			if len(got) != 1 || got[0].Requests != 2 || got[0].Defaults != 1 || got[0].RequestID != id || !strings.Contains(got[0].Cause, cause) {
+				t.Errorf("got %+v, want one of two requests, with the id %s", got, id)
+			}
+			s.Clock.Advance(10 * time.Minute)
+			if got := s.Server.DefaultCosts(); got != nil {
+				t.Errorf("ten minutes later, got %+v, want nothing", got)
+			}
+		})
+	}
+}

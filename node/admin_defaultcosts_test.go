@@ -1,0 +1,59 @@
+package node_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"sluice/node"
+	"sluice/node/nodetest"
+)
+
+func TestStatus_NamesManyDefaultCosts(t *testing.T) {
+	t.Parallel()
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Cost", r.URL.RawQuery)
+	}))
+	defer upstream.Close()
+	c := nodetest.Start(t, 2, nodetest.WithConfig(nodetest.Generous))
+	text := fmt.Sprintf(`routes = [{ name = "app", path = "/app", upstream = %q, rules = [{ methods = ["GET"], anonymous = true }] }]
+[limits]
+anonymous = { limit = 100000, window = "1m" }
+policies = [{ name = "work", by = ["address"], routes = ["app"], limit = 100000, window = "1m", cost_header = "X-Cost", cost_default = 9 }]`, upstream.URL)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(c.Members[0])+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	nodetest.WaitFor(t, "the route on the other node", func() error {
+		if status, _, _ := nodetest.Send(t, "GET", nodetest.PublicURL(c.Members[1])+"/app?1", "", nil); status != 200 {
+			return fmt.Errorf("got the status %d", status)
+		}
+		return nil
+	})
+
+	for _, step := range []struct {
+		member, requests int
+		cost, want       string
+	}{
+		{0, 2, "", ""},
+		{1, 2, "", ""},
+		{1, 1, "", "5 of 6 requests at the route app paid the default cost in the last ten minutes, mainly because the response stated no cost"},
+		{0, 95, "1", ""},
+	} {
+		var id string
+		for range step.requests {
+			id = nodetest.Exchange(t, "GET", nodetest.PublicURL(c.Members[step.member])+"/app?"+step.cost, "", nil, nil, 200).Get("X-Request-Id")
+		}
+		s, err := nodetest.ClusterStatus(c.Members[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := fmt.Sprint(s.Warnings)
+		right := !strings.Contains(got, "default cost")
+		if step.want != "" {
+			right = strings.Contains(got, step.want) && strings.Contains(got, "request id "+id)
+		}
+		if !right {
+			t.Errorf("after %+v with the id %s, got the warnings %s", step, id, got)
+		}
+	}
+}
