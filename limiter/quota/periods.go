@@ -83,6 +83,11 @@ func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
 	for _, holder := range h.Book.Holders {
 		a, next := r.AllowanceOf(holder.ID), r.SuccessorOf(holder.ID)
 		silent := holder.Counted <= mark
+		// A reset drops the allowances that keep a period open. Only an answer after it says which requests still run.
+		keptOpen := func(dropped Allowance) bool { return dropped.Holder == holder.ID && dropped.keepsOpen(part) }
+		if holder.Counted < r.Since && slices.ContainsFunc(r.Dropped, keptOpen) {
+			final = false
+		}
 		switch {
 		case a == nil:
 			// The node may still report on an allowance that a reset has deleted, for the record's period or the one before it.
@@ -95,12 +100,15 @@ func (h *History) Pending(part int64, mark uint64) (inDoubt int64, final bool) {
 		case silent && next != nil && next.Part == part:
 			inDoubt += next.Out
 			final = false
-		case a.Running != Units{} && a.Running.Part <= part: // a running request may still change the invoice
+		case a.keepsOpen(part):
 			final = false
 		}
 	}
 	return inDoubt, final
 }
+
+// keepsOpen reports whether a running request of the allowance's node may still change a period.
+func (a *Allowance) keepsOpen(part int64) bool { return a.Running != Units{} && a.Running.Part <= part }
 
 // Silent reports whether a silent node has an allowance for a period. Even an empty one may have unreported charges.
 func (h *History) Silent(part int64, mark uint64) bool {
