@@ -344,21 +344,29 @@ func TestAdvance_AsksOtherRequestsToRetrySoon(t *testing.T) {
 
 func TestEndings_AcrossTheEndOfAPeriod(t *testing.T) {
 	t.Parallel()
-	for cost, want := range map[int][2]int64{statedCost: {statedCost, 0}, highCost: {advance, highCost - advance}} {
+	for _, c := range []struct {
+		cost int
+		runs time.Duration
+		want [2]int64 // in March and in April
+	}{
+		{statedCost, time.Minute, [2]int64{statedCost, 0}},
+		{highCost, time.Minute, [2]int64{highCost, 0}},
+		{highCost, 25 * time.Hour, [2]int64{0, highCost}}, // March is closed
+	} {
 		s := newTill(t)
 		april := time.Date(2026, 4, 1, 0, 0, 0, 0, time.UTC)
 		s.Clock.Advance(april.Sub(s.Clock.Now()) - time.Second)
-		running := s.beginStream(fmt.Sprintf("data: {\"n\":%d}\n\n", cost))
-		s.Clock.Advance(time.Minute)
+		running := s.beginStream(fmt.Sprintf("data: {\"n\":%d}\n\n", c.cost))
+		s.Clock.Advance(c.runs)
 		if until := *s.report("").CompleteUntil; !strings.HasPrefix(until, "2026-03-31") {
 			t.Errorf("the report is complete until %s, while a request of March is running", until)
 		}
 		s.resume()
 		io.Copy(io.Discard, running)
-		if until := *s.report("").CompleteUntil; !strings.HasPrefix(until, "2026-04-01") {
+		if until := *s.report("").CompleteUntil; !strings.HasPrefix(until, "2026-04-") {
 			t.Errorf("the report is complete only until %s", until)
 		}
-		for name, want := range map[string][2]int64{"quota": {routeCost, 0}, "priced_quota": want} {
+		for name, want := range map[string][2]int64{"quota": {routeCost, 0}, "priced_quota": c.want} {
 			got := [2]int64{s.units(name + "&since=2026-03-01&until=2026-04-01"), s.units(name + "&since=2026-04-01")}
 			if inApril := s.Spent(name, tillQuota, "org_1"); got != want || inApril != want[1] {
 				t.Errorf("%s: the reports have %v and April's quota %d, want %v", name, got, inApril, want)

@@ -88,7 +88,8 @@ func (a *Admission) AwaitUpstream(m *meter.Meter, row *meter.Request, tagged boo
 	}
 	a.keep()
 	if row.Organization != "" {
-		a.row = &openRow{Request: *row, draft: m.NewDraft(clock()), clock: clock, awaitsOutcome: true, awaitsTag: tagged}
+		draft := m.NewDraft(limiter.AdmittedAt(a.charges, clock()))
+		a.row = &openRow{Request: *row, draft: draft, clock: clock, awaitsOutcome: true, awaitsTag: tagged}
 		a.report(true)
 	}
 }
@@ -179,7 +180,6 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 		}
 		if a.row != nil {
 			changed = changed || units != it.keptIfKilled()
-			// What exceeds the advance is charged now, and the period may have changed since the admission.
 			it.paidAt = a.row.clock().UnixMilli()
 		}
 		it.open = false
@@ -219,6 +219,9 @@ func (a *Admission) tellLimiter(i int) {
 		// only hold the units, and a provisional charge would keep its period from being closed.
 		Settle(a.limits, charge, it.paid)
 	}
+	if limiter.Overdue(charge) && !charge.Estimate {
+		it.paid, it.basis = it.advance, fixed // its period may be closed, and has refunded nothing
+	}
 }
 
 // keptIfKilled returns what the item would pay if the process died now. A draft has this amount, so that the usage report
@@ -238,6 +241,7 @@ func (a *Admission) fill(row *meter.Request) {
 		it := &a.items[i]
 		if it.reported {
 			charge := meter.Charge{Policy: it.policy, Units: it.keptIfKilled(), Unstated: it.unstated, Advance: it.advance, At: it.paidAt}
+			charge.Overdue = a.charges[i].Estimate && limiter.Overdue(&a.charges[i])
 			a.buffer = append(a.buffer, charge)
 		}
 	}

@@ -78,7 +78,7 @@ func TestUsage_Unstated(t *testing.T) {
 	u.Meter.Record(request("acme", fee, meter.Charge{Policy: "tokens", Units: 400, Unstated: true}), noon)
 	u.Meter.Record(request("waived", meter.Charge{Policy: "fees", Unstated: true}, meter.Charge{Policy: "tokens", Unstated: true}), noon)
 
-	// This answer breaks off on the next day. What exceeds its advance is on that day's invoice, and so is its refund.
+	// This answer breaks off on the next day. Its whole cost is on the first day's invoice, and so is its refund.
 	next := noon.Add(24 * time.Hour)
 	late := request("late", meter.Charge{Policy: "tokens", Units: 700, Unstated: true, Advance: 200, At: next.UnixMilli()})
 	draft := u.Meter.NewDraft(noon)
@@ -90,7 +90,7 @@ func TestUsage_Unstated(t *testing.T) {
 		u.WantCSV(query+"owner", "acme,2,0,0,2,1,1", "late,1,0,0,1,1,1", "waived,1,0,0,1,1,1")
 		u.WantCSV(query+"owner&policy=tokens", "acme,2,0,0,430,1,400", "late,1,0,0,700,1,700", "waived,1,0,0,0,1,0")
 		u.WantCSV(query+"owner&policy=fees", "acme,2,0,0,4,0,0", "late,1,0,0,0,0,0", "waived,1,0,0,0,1,0")
-		u.WantCSV(query+"day&policy=tokens&owner=late", "2026-01-05,1,0,0,200,1,200", "2026-01-06,0,0,0,500,0,500")
+		u.WantCSV(query+"day&policy=tokens&owner=late", "2026-01-05,1,0,0,700,1,700")
 		rows := u.Report(query + "owner&policy=tokens&owner=acme").Data
 		if len(rows) != 1 || rows[0].Unstated != 1 || rows[0].UnstatedUnits != 400 {
 			t.Errorf("the JSON has the rows %+v, want one with 1 unstated request and 400 unstated units", rows)

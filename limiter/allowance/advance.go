@@ -51,6 +51,12 @@ func (n *Node) booksOutlived() bool {
 	return n.Level != nil && n.Level() >= quota.PeriodEndLevel && n.Off.Keeps(quota.OutlivedCounts)
 }
 
+// keepsWholeCosts reports whether a cost above its advance belongs to the part that has admitted the request. In a sliding window it
+// does not, because it would leave the window early.
+func (n *Node) keepsWholeCosts(e *entry) bool {
+	return n.Level != nil && n.Level() >= quota.WholeCostLevel && e.parts().Subwindows == 1
+}
+
 // uncovered returns how many units the allowance lacks for the advances that were admitted without the log.
 func (e *entry) uncovered() int64 {
 	var isolated int64
@@ -126,17 +132,24 @@ func (n *Node) holdAdvance(t rule.Instant, sh *shard, e *entry, c *rule.Charge) 
 	n.afterSpending(t, sh, e)
 }
 
-// spendAdvance releases the advance of c, and spends units of it. They count in the window that has admitted the request.
+// spendAdvance releases the advance of c, and spends units in the window that has admitted the request. They may exceed the advance.
 func (n *Node) spendAdvance(t rule.Instant, e *entry, c *rule.Charge, units int64) {
 	a := admissionOf(rule.TicketOf(c))
 	covered := e.needsAllowance(a) && e.mine.ID != 0 && (!a.isolated || e.uncovered() == 0)
 	e.addAdvance(a, -c.Cost)
 	switch {
 	case units == 0:
+	case covered && units > c.Cost && n.isolated(t):
+		// The outage may be long, and only the journal survives a power loss.
+		n.spend(e, c.Cost)
+		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units - c.Cost, Since: e.record.Since, Outlived: true}, false)
 	case covered:
 		n.spend(e, units)
+		if units > c.Cost && e.belowHalf() {
+			e.low = true
+		}
 	case a.isolated:
-		n.inDoubt.Add(uint64(units))
+		n.inDoubt.Add(uint64(min(units, c.Cost)))
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, Since: a.since}, false)
 	case e.outlived(a) && n.booksOutlived():
 		n.addBooking(t, e, c, quota.Booking{Part: a.part, Units: units, Since: a.since, Outlived: true}, false)

@@ -95,6 +95,56 @@ func TestAdvance_StaysInItsPeriod(t *testing.T) {
 	}
 }
 
+// The node dies after its first Sync, which has a draw for April, but no room for the cost of March.
+func TestAdvance_KeepsItsPeriodOpenBehindOtherBookings(t *testing.T) {
+	x := newEstimated(t)
+	x.level = quota.WholeCostLevel
+	x.start("a", &File{ID: 100, Pages: []Page{NewPage(quota.MaxItems)}})
+	x.sync("a")
+	a := x.nodes["a"]
+	a.MaxAllowances, a.MaxQuotas = DefaultMaxAllowances, DefaultMaxQuotas
+	var running []*rule.Charge
+	for i := range quota.MaxItems/2 + 1 {
+		x.charge.Quota = rule.NewQuotaID("org", "month", x.charge.Rule, fmt.Append(nil, i))
+		running = append(running, x.take("a", 1))
+	}
+	x.goTo("04-01")
+	march := x.history().Record.Part
+	x.reportAll()
+	for _, c := range running {
+		a.Settle(x.now, c, 700)
+	}
+	x.charge.Cost = 500
+	a.Hold(x.now, &Request{Charge: x.charge, Wake: make(chan struct{}, 1)}, true)
+	x.sync("a")
+	h := x.history()
+	if _, final := h.Pending(march, h.Book.Recount); final || a.Journal.Len() != 1 {
+		t.Errorf("March is final: %t, with %d bookings on their way; want false and 1", final, a.Journal.Len())
+	}
+}
+
+func TestAdvance_ReportedAfterItsPeriodRefusesNothing(t *testing.T) {
+	x := newEstimated(t)
+	x.level = quota.WholeCostLevel
+	x.nodes["a"].Settle(x.now, x.take("a", 1), 1000)
+	x.goTo("04-01")
+	x.nodes["b"].Settle(x.now, x.take("b", 1), 1)
+	x.catchUp("a")
+	x.nodes["a"].Settle(x.now, &x.wantReason("a", 999, 0).Charge, 999)
+	x.wantInvoice("03-01 04-01 1000/1000, 04-01 05-01 1000/1000")
+}
+
+func TestPeriods_AClosedOneTakesNoRefund(t *testing.T) {
+	x := newSold(t)
+	x.level = quota.WholeCostLevel
+	x.charge.Provisional = true
+	running := x.take("a", 5)
+	x.goTo("04-03")
+	x.wantInvoice("03-01 04-01 5/1000, 04-01 05-01 0/1000")
+	x.nodes["a"].Settle(x.now, running, 0)
+	x.wantInvoice("03-01 04-01 5/1000, 04-01 05-01 0/1000")
+}
+
 func TestAdvance_MovesWithASlidingWindow(t *testing.T) {
 	x := newExplained(t, rule.SlidingWindow)
 	x.level = quota.AdvancesLevel

@@ -38,7 +38,8 @@ type entry struct {
 	advances []advance
 	advanced int64
 	// carry is what was charged while no allowance could take it. It is in the file record too, and waits for the next allowance.
-	carry int64
+	// carryAtItem was the carry when the last item was built.
+	carry, carryAtItem int64
 	// refunds wait to be added to the total refunded; see moveRefunds.
 	refunds []refund
 	// late waits to be sent as Item.Late. It arises only if the record was reset or deleted. A new process finds only the part
@@ -83,7 +84,9 @@ func (e *entry) unreported() int64 {
 func (e *entry) dirty() bool {
 	totalsChanged := e.spent != e.mine.Spent || e.refunded != e.mine.Refunded || e.advanced != e.mine.Held
 	unitsWait := e.carry > 0 || len(e.refunds) > 0 || len(e.late) > 0 || e.renewal.Rise.Units > 0
-	return totalsChanged || unitsWait || e.termsChanged()
+	// What the node has left of the previous window would pay that window's debt.
+	paysDebt := e.renewal.Successor != 0 && e.record.Ended.Units < 0 && e.record.Ended.Part == e.renewal.Rise.Part
+	return totalsChanged || unitsWait || paysDebt || e.termsChanged()
 }
 
 // follow updates the entry from a new version of the record. value is nil if there is no record. epoch is Node.epoch
@@ -255,17 +258,27 @@ func (n *Node) current(e *entry, nowMillis int64) bool {
 	return e.mine.ID != 0 && e.mine.Part >= e.record.Part && max(n.book.Load().Time, nowMillis) < e.untilMillis
 }
 
-// takesCharges reports whether a charge after the answer can go to the allowance. A part that has ended must not pay for the charge.
-// So if the part has ended by the node's clock, the allowance qualifies only if it is used up, and no item under way can refill it.
+// takesCharges reports whether a charge after the answer can go to the allowance. The log counts an allowance's whole total in its
+// part, so that part must not have ended.
 func (n *Node) takesCharges(e *entry, nowMillis int64) bool {
 	if e.closing && n.Off.Keeps(quota.CarryWhileClosing) {
 		return false // the charge would be lost with the allowance
 	}
-	if e.sent || e.spent < e.mine.Spent+e.mine.Out {
-		return n.current(e, nowMillis)
+	return n.current(e, nowMillis)
+}
+
+// spendCarry moves the carry to the allowance, as far as that takes it. For what was charged before the last item, only the log's
+// time counts. Otherwise a node whose clock is ahead could not report it.
+func (n *Node) spendCarry(t rule.Instant, e *entry) {
+	if e.carry == 0 || !n.takesCharges(e, logTimeOnly) {
+		return
 	}
-	// It covers nothing, so the whole charge will be owed. But after a reset, the log bills the total in the allowance's part.
-	return n.current(e, logTimeOnly)
+	units := e.carry
+	if !n.takesCharges(e, t.Millis) {
+		units = min(units, e.carryAtItem)
+	}
+	e.setCarry(e.carry - units) // first, so that a crash cannot charge it twice
+	n.spend(e, units)
 }
 
 // spend raises the allowance's total, even above the ceiling. The log counts the excess as owed.
@@ -289,7 +302,7 @@ func (n *Node) addLate(e *entry, part, units int64) {
 	case units == 0 || !quota.HasPeriods(e.id):
 	case n.booksLate():
 		b := quota.Booking{Part: part, Units: units, PeriodOnly: true}
-		if ok := n.extendBooking(e, b); !ok {
+		if ok := n.extendBooking(e, b, e.limit); !ok {
 			n.beginBooking(e, b, e.limit, nil)
 		}
 	default:
@@ -329,6 +342,9 @@ func (n *Node) view(e *entry, limit, nowMillis int64) quota.Tally {
 	w := e.record.Tally(e.id, book, n.Off)
 	if !book.IsLost(e.mine.Holder) { // Tally has counted all of a lost allowance as spent already
 		covered := w.Spend(&e.mine, e.spent-e.mine.Spent)
+		if e.mine.Part < w.Part && n.keepsWholeCosts(e) {
+			w.Owed = e.record.Owed // the ended window may have room for the rest, so it must cause no refusal yet
+		}
 		unused := max(e.mine.Out-covered-e.held, 0)
 		w.Allow(e.mine.Part, -unused)
 		if e.successor != nil {

@@ -99,26 +99,27 @@ func (n *Node) unbooked(e *entry, last int64, withSent bool) (units int64) {
 
 // addBooking adds b to the quota's booking for the same part, or begins a new one. admits is true if c has just been admitted.
 func (n *Node) addBooking(t rule.Instant, e *entry, c *rule.Charge, b quota.Booking, admits bool) {
-	if ok := n.extendBooking(e, b); ok {
+	if ok := n.extendBooking(e, b, c.Rule.Limit); ok {
 		return
 	}
 	// A settlement has the terms of its admission, which may be out of date.
 	var label *quota.Label
 	switch ticket := rule.TicketOf(c); {
+	case ticket.Held, ticket.Overdue: // its admission has made no booking in this part
+		label = n.undatedLabel(c)
 	case admits, ticket.Charged == 0:
 		label = n.newLabel(t, c)
-	case ticket.Held: // its admission has made no booking
-		label = n.undatedLabel(c)
 	}
 	n.beginBooking(e, b, c.Rule.Limit, label)
 }
 
 // extendBooking adds b to a booking of the same kind and part, and reports whether the quota has one.
-func (n *Node) extendBooking(e *entry, b quota.Booking) (ok bool) {
+func (n *Node) extendBooking(e *entry, b quota.Booking, limit int64) (ok bool) {
 	for _, open := range n.shardOf(e.id).bookings[e.id] {
 		// The log counts each ID once, so units that were added to a sent booking could be lost.
 		sameKind := open.PeriodOnly == b.PeriodOnly && open.Outlived == b.Outlived
-		if !open.sent && open.Part == b.Part && open.Since == b.Since && sameKind {
+		sameTerms := !b.Outlived || open.item.Limit == limit // that limit decides what is owed
+		if !open.sent && open.Part == b.Part && open.Since == b.Since && sameKind && sameTerms {
 			open.Units = min(open.Units+b.Units, quota.MaxUnits)
 			n.Journal.write(open)
 			return true
@@ -143,6 +144,7 @@ func (sh *shard) addBooking(b *booking) {
 
 // fillBookings adds the oldest bookings to s. It leaves half of s for the draws that requests wait for.
 func (n *Node) fillBookings(t rule.Instant, s *quota.Sync) {
+	n.lastBooking = quota.BookingID{}
 	oldest := n.Journal.oldest(quota.MaxItems / 2)
 	if len(oldest) == 0 || !n.mayBook() {
 		return
@@ -168,6 +170,22 @@ func (n *Node) fillBookings(t rule.Instant, s *quota.Sync) {
 		it.Dates = quota.PartsOf(it.Quota, it.Cycle).Dates(s.At)
 		s.Items = append(s.Items, it)
 		n.bytes += len(quota.Encode(&it))
+		n.lastBooking = b.ID
+	}
+}
+
+// awaitBookings makes an item keep the periods open whose late costs it overtakes. Otherwise a period could close while the node is
+// down, and change when it returns. Holder.BooksFrom does the same for the requests that have passed without the log.
+func (n *Node) awaitBookings(e *entry, it *quota.Item) {
+	for _, b := range n.shardOf(e.id).bookings[e.id] {
+		late := b.Outlived || b.PeriodOnly
+		if !late || b.ID.Compare(n.lastBooking) <= 0 {
+			continue
+		}
+		it.Close = false
+		if it.Running == (quota.Units{}) || b.Part < it.Running.Part {
+			it.Running.Part = b.Part
+		}
 	}
 }
 

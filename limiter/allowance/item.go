@@ -235,11 +235,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 		return
 	}
 	n.serve(t, e, false)
-	if e.carry > 0 && n.takesCharges(e, t.Millis) {
-		carry := e.carry
-		e.setCarry(0) // first, so that a crash cannot charge it twice
-		n.spend(e, carry)
-	}
+	n.spendCarry(t, e)
 
 	// The estimate follows higher spending at once, and falls by at most an eighth with each item.
 	oldRecent := e.recent
@@ -261,6 +257,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	e.describe(&it, s.At)
 	n.prepareRefill(e, &it)
 	n.reportTerms(e, &it)
+	n.awaitBookings(e, &it)
 	e.reportCounts(&it)
 
 	// Other nodes can draw the returned units before this node has applied the item. If it went on spending them, they
@@ -271,6 +268,7 @@ func (n *Node) build(t rule.Instant, e *entry, p priority, s *quota.Sync) {
 	e.sent = true
 	e.sentAt = t.Mono
 	e.closing = it.Close
+	e.carryAtItem = e.carry
 	e.target = size
 	e.low = false
 	for _, r := range e.waiters {

@@ -417,7 +417,7 @@ func (n *Node) afterSpending(t rule.Instant, sh *shard, e *entry) {
 // Afterwards c counts as never charged. The result is Admitted unless the node could not record the cost.
 func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome, rule.Reason) {
 	ticket := rule.TicketOf(c)
-	defer func() { *ticket = rule.Ticket{} }() // so that the advance cannot be refunded twice
+	defer func() { *ticket = rule.Ticket{Overdue: ticket.Overdue} }() // so that the advance cannot be refunded twice
 	more := cost
 	if ticket.Charged != 0 {
 		more -= c.Cost
@@ -440,6 +440,17 @@ func (n *Node) Settle(t rule.Instant, c *rule.Charge, cost int64) (rule.Outcome,
 	}
 	e.countRunning(c, -c.Cost)
 	switch {
+	case n.outlastedPeriod(t, e, c):
+		// A closed period never changes. So nothing is refunded, and what is not spent yet counts as a cost without an admission.
+		if ticket.Held {
+			n.spendAdvance(t, e, c, 0)
+			more = cost
+		}
+		more = max(more, 0)
+		*ticket = rule.Ticket{Overdue: true}
+	case ticket.Held && n.keepsWholeCosts(e):
+		n.spendAdvance(t, e, c, cost)
+		more = 0
 	case ticket.Held:
 		n.spendAdvance(t, e, c, min(cost, c.Cost))
 		more = max(more, 0) // the rest of the advance was never spent, and needs no refund

@@ -33,6 +33,7 @@ type syncer struct {
 	// If the log has put off the bookings from firstBooking on, the node repeats them at repeatAt.
 	firstBooking quota.BookingID
 	repeatAt     int64
+	lastBooking  quota.BookingID // in the last Sync; zero if that has none
 
 	offers
 

@@ -187,12 +187,21 @@ func (e *entry) countRunning(c *rule.Charge, units int64) {
 	e.running = slices.DeleteFunc(e.running, func(u quota.Units) bool { return u.Units <= 0 })
 }
 
+// expired reports whether the requests of a part have run for too long to keep its period open.
+func (e *entry) expired(t rule.Instant, part int64) bool { return e.endOf(part) < t.Millis-longestRun }
+
+// outlastedPeriod reports whether a charge has kept its period open for as long as it can. The period may be closed then.
+func (n *Node) outlastedPeriod(t rule.Instant, e *entry, c *rule.Charge) bool {
+	ticket := rule.TicketOf(c)
+	awaited := ticket.Held || isRunning(c)
+	return awaited && e.expired(t, admittedPart(ticket)) && quota.HasPeriods(e.id) && n.keepsWholeCosts(e) && n.Off.Keeps(quota.ClosedStays)
+}
+
 // expireRunning forgets the charges that have run for too long, so that their periods can close.
 func (e *entry) expireRunning(t rule.Instant) {
-	expired := func(part int64) bool { return e.parts().End(part)+longestRun < t.Millis }
-	e.running = slices.DeleteFunc(e.running, func(u quota.Units) bool { return expired(u.Part) })
+	e.running = slices.DeleteFunc(e.running, func(u quota.Units) bool { return e.expired(t, u.Part) })
 	for i, a := range e.advances {
-		e.advances[i].overdue = expired(a.part)
+		e.advances[i].overdue = e.expired(t, a.part)
 	}
 }
 

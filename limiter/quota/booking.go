@@ -30,6 +30,7 @@ type Booking struct {
 	// PeriodOnly means that an allowance held the units until their window ended or was reset. It requires AdvancesLevel.
 	PeriodOnly bool `cbor:"100,keyasint,omitempty"`
 	// Outlived takes the place of PeriodOnly if the window has ended. The units may then be owed. It requires PeriodEndLevel.
+	// From WholeCostLevel on, a node without a leader sets it too, because the window may end before the booking arrives.
 	Outlived bool `cbor:"120,keyasint,omitempty"`
 }
 
@@ -103,10 +104,11 @@ func (s *Rules) bookingItem(h *Holder, at int64, it *Item) (done bool) {
 		}
 	}
 	s.countInPeriod(id, r, part, period)
+	stillRuns := part == t.Part && s.level >= WholeCostLevel
 	switch {
 	case b.Precedes(r):
-	case b.Outlived:
-		s.bookOutlived(r, &t, b.Units)
+	case b.Outlived && !stillRuns:
+		s.bookOutlived(r, &t, b.Units, it.Limit)
 	case b.Units < 0 && part < t.Part && HasPeriods(id):
 		s.bookInEnded(r, &t, part, b.Units)
 	default:

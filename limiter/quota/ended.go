@@ -7,11 +7,18 @@ package quota
 // Book.Behind and Book.PeriodEnded.
 const PeriodEndLevel = 9
 
+// WholeCostLevel is the level from which a cost above its advance belongs to the fixed window that has admitted the request, too.
+// It brings Record.EndedLimit.
+const WholeCostLevel = 10
+
 // roll is Tally.Roll for the window t of a record. It also sets Record.Ended.
 func (s *Rules) roll(r *Record, t *Tally, part, limit int64) {
 	if part > t.Part && t.parts == 1 && s.level >= PeriodEndLevel {
 		t.Roll(part-1, limit)
 		r.Ended = Units{Part: t.Part, Units: max(limit-t.spent[0]-t.out[0], 0) - t.Owed}
+		if s.level >= WholeCostLevel {
+			r.EndedLimit = max(limit, t.spent[0]+t.out[0])
+		}
 	}
 	t.Roll(part, limit)
 }
@@ -39,14 +46,41 @@ func (t *Tally) changeDebt(units int64) {
 	t.Book(t.Part, min(owed, 0))
 }
 
+// countExcess counts units that a node has spent beyond its allowance for a part. They are in t's debt so far. It returns the part
+// whose period bills them. As with countInEnded, the caller must pass on the change of passedDebt.
+func (s *Rules) countExcess(r *Record, t *Tally, it *Item, part, units int64) (billedIn int64) {
+	if s.level < WholeCostLevel || part >= t.Part || s.off.Lacks(ExcessInItsPart) {
+		return t.Part // a debt is billed now, and not when it is paid
+	}
+	if s.knowsEnded(r, t) {
+		t.Owed = max(t.Owed-units, 0)
+		s.raiseEnded(r, units, max(it.Limit, it.AdmittedUnder))
+		s.countInEnded(r, t, r.Ended.Part, units)
+	}
+	return part
+}
+
+// raiseEnded makes room for a cost in the previous window, up to the limit that has admitted its request. Otherwise a customer who
+// moves to a smaller plan at the window's end would owe what the old plan has covered.
+func (s *Rules) raiseEnded(r *Record, cost, admittedUnder int64) {
+	room := min(cost, admittedUnder-r.EndedLimit)
+	if room > 0 && r.EndedLimit != 0 && s.off.Keeps(EndedKeepsLimit) {
+		r.EndedLimit += room
+		r.Ended.Units += room
+	}
+}
+
 // bookOutlived counts the cost of an advance whose window has ended. The advance's units went back to that window, which may have paid a
 // debt with them. So what the previous window has no room for is owed. That also holds for an advance of an earlier window.
-func (s *Rules) bookOutlived(r *Record, t *Tally, units int64) {
-	if s.knowsEnded(r, t) {
-		s.bookInEnded(r, t, r.Ended.Part, units)
-	} else {
+func (s *Rules) bookOutlived(r *Record, t *Tally, units, admittedUnder int64) {
+	if !s.knowsEnded(r, t) {
 		t.changeDebt(units)
+		return
 	}
+	passed := r.passedDebt()
+	s.raiseEnded(r, units, admittedUnder)
+	s.countInEnded(r, t, r.Ended.Part, units)
+	t.changeDebt(r.passedDebt() - passed)
 }
 
 // bookInEnded is countInEnded, with the change of the debt.

@@ -294,6 +294,10 @@ func (w writer) record(v *Record) writer {
 		w = w.field(120).units(&v.Ended)
 		fields++
 	}
+	if v.EndedLimit != 0 {
+		w = w.field(140).int(v.EndedLimit)
+		fields++
+	}
 	return w.end(start, fields)
 }
 
@@ -372,6 +376,8 @@ func (r *reader) record(v *Record) {
 		case 120:
 			v.Ended = old.Ended
 			r.units(&v.Ended)
+		case 140:
+			v.EndedLimit = r.int()
 		default:
 			r.fail()
 			return

@@ -446,7 +446,8 @@ func (s *Rules) countTotals(r *Record, t *Tally, a *Allowance, it *Item) {
 	s.countInEnded(r, t, a.Part, covered)
 	s.countInEnded(r, t, refundPart, -refunded)
 	s.countInPeriod(it.Quota, r, a.Part, Period{Served: covered})
-	s.countInPeriod(it.Quota, r, t.Part, Period{Served: spent - covered}) // a debt is billed now, and not when it is paid
+	billedIn := s.countExcess(r, t, it, a.Part, spent-covered)
+	s.countInPeriod(it.Quota, r, billedIn, Period{Served: spent - covered})
 	s.countInPeriod(it.Quota, r, refundPart, Period{Served: -refunded})
 }
 

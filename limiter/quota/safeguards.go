@@ -137,6 +137,12 @@ const (
 	BillingDayInTime
 	// ShrinkWithLimit: a node that hears of a lower limit returns what is too much for it, also of its successor.
 	ShrinkWithLimit
+	// ExcessInItsPart: what a node has spent beyond its allowance counts in the allowance's window, even if it is reported later.
+	ExcessInItsPart
+	// EndedKeepsLimit: an ended window takes a cost under the limit that has admitted the request.
+	EndedKeepsLimit
+	// ClosedStays: a request that its period no longer waits for does not change that period.
+	ClosedStays
 
 	// ReferenceOnce: a balance takes each reference once. It is the first safeguard of balances, holds and slots.
 	ReferenceOnce

@@ -26,7 +26,7 @@ func withStaleLeaders(w *world) {
 
 // runEnd plays one event at the end of a window. No counts are lost and all clocks are right, so the final figures must be exact.
 func runEnd(w *world) {
-	w.level, w.calm, w.wild, w.wildLeader, w.fooled = quota.PeriodEndLevel, true, false, false, false
+	w.level, w.calm, w.wild, w.wildLeader, w.fooled = max(w.highestLevel(), quota.PeriodEndLevel), true, false, false, false
 	for _, n := range w.nodes {
 		n.skew = 0
 	}
@@ -34,7 +34,7 @@ func runEnd(w *world) {
 	for q.grid.Subwindows > 1 {
 		q = w.addSubject("customer")
 	}
-	oneOf(w, w.spanEnd, w.spanEnd, w.lowerBeforeEnd, w.moveBillingDay)(q)
+	oneOf(w, w.spanEnd, w.spanEnd, w.lowerBeforeEnd, w.moveBillingDay, w.exceedAdvances, w.exceedAdvances, w.outlastPeriod)(q)
 }
 
 // pass runs for some ticks. The wall clocks stand still.

@@ -134,8 +134,10 @@ func (w *world) highestLevel() uint64 {
 		return quota.AdvancesLevel
 	case 7:
 		return quota.RenewalsLevel
+	case 3:
+		return quota.PeriodEndLevel
 	}
-	return quota.PeriodEndLevel
+	return quota.WholeCostLevel
 }
 
 func (w *world) addSubject(tenant string) *subject {

@@ -149,7 +149,7 @@ func (w *world) step(n *node, r *request) bool {
 func (n *node) open(id quota.ID, since int) (units int64) {
 	for _, r := range n.requests {
 		for _, c := range r.charges {
-			holds := r.state != running || r.since >= since || c.advance.runs
+			holds := r.state != running || r.since >= since || c.advance != nil && c.advance.runs
 			units += pick(holds && c.Charge.Quota == id, c.Charge.Cost, 0)
 		}
 	}
@@ -179,6 +179,11 @@ func (w *world) settle(n *node, c *charge) {
 		w.check(c.subject.invented, "charge lost: Settle has answered %v, %v", outcome, reason)
 		return
 	}
+	if held && w.overdue(n, c.subject, c.advance.heldIn) { // the cost counts like one without a request
+		c.advance.runs, c.advance.units = false, 0
+		c.advance, held, more = nil, false, c.cost
+	}
+	whole := held && w.keepsWholeCosts(c.subject)
 	if held {
 		c.advance.runs = false
 		present := max(w.log.record(n.applied, c.subject).Part, c.subject.grid.At(n.Book().Time)) // the node may have renewed
@@ -190,10 +195,16 @@ func (w *world) settle(n *node, c *charge) {
 		if more <= 0 {
 			return
 		}
-		writes++ // the first write may be that of the advance
+		// The first write may be that of the advance. The log must not forget an outlived cost, as it may another booking.
+		outlived := c.advance.outlived && !ticket.Isolated
+		writes += pick(whole && !outlived, 0, 1)
 	}
 	w.settled(n, c, ticket, more)
+	e := c.subject.events[len(c.subject.events)-1]
+	if whole {
+		e.part, e.earlier, e.period = c.advance.part, 0, pick(ticket.Isolated, c.advance.period, c.advance.heldIn)
+	}
 	if n.journal.writes > writes {
-		n.journal.note(c.subject.events[len(c.subject.events)-1])
+		n.journal.note(e)
 	}
 }

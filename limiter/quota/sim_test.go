@@ -108,7 +108,7 @@ func TestSimulator_Schedules(t *testing.T) {
 		}
 	})
 	t.Run("terms", func(t *testing.T) { playSchedules(t, runTerms, *schedules/8) })
-	t.Run("ends", func(t *testing.T) { playSchedules(t, runEnd, max(*schedules/8, 50)) })
+	t.Run("ends", func(t *testing.T) { playSchedules(t, runEnd, max(*schedules/4, 100)) })
 }
 
 // In this schedule, other requests' costs take the units of an advance, whose own cost comes after the window's end.

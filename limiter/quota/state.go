@@ -181,6 +181,8 @@ type Record struct {
 	// Ended is what the fixed window before Part has left of its limit. Its allowances count as spent until they return. The units
 	// are negative if the window has passed a debt on.
 	Ended Units `cbor:"120,keyasint,omitzero"`
+	// EndedLimit is the limit that Ended refers to. It is 0 if that window has ended below WholeCostLevel.
+	EndedLimit int64 `cbor:"140,keyasint,omitempty"`
 
 	// A reset keeps the fields below. Cycle is zero unless the quota's owner has a billing day or a time zone.
 	Cycle    calendar.Cycle `cbor:"55,keyasint,omitzero"`

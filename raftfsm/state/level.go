@@ -110,6 +110,7 @@ const (
 	//   - The state keeps the usernames of the lines that an import has refused or renamed.
 	//   - An address is verified or not, and a user may have to verify it first. A mailed code takes an address from such a user.
 	//   - The state keeps the public listener's certificates, and the accounts at their authorities.
+	//   - A quota's ended window takes the whole costs of its requests, under the limit that admitted them.
 	//   - A webhook can select all organizations.
 	//   - An invitation can be for an e-mail address.
 	//   - Linking an identity can end with a code, which the user's session redeems.

@@ -20,6 +20,7 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"AdvancesLevel", quota.AdvancesLevel, Level7},
 		{"RenewalsLevel", quota.RenewalsLevel, Level8},
 		{"PeriodEndLevel", quota.PeriodEndLevel, Level9},
+		{"WholeCostLevel", quota.WholeCostLevel, Level10},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("quota.%s is %d, want %d", tt.name, tt.got, tt.want)

@@ -39,7 +39,9 @@ type Charge struct {
 	Policy   string
 	Units    int64
 	Unstated bool // the answer stated no final cost, so Units is an estimate or was waived
-	// Advance was charged at admission, and any further units at At, in Unix milliseconds. Only a Draft reads them.
+	// Only a Draft reads the other fields. Overdue means that the request's period had stopped waiting for Units.
+	Overdue bool
+	// Advance was taken at admission. Units became known at At, in Unix milliseconds.
 	Advance, At int64
 }
 

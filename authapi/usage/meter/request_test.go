@@ -142,6 +142,15 @@ func TestDraft_CountsOnce(t *testing.T) {
 	}
 }
 
+func TestDraft_SplitsACostAsTheQuotasOfItsLevelDo(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[uint64]int64{state.Level9: 500, state.Level10: 0} {
+		if got := atLevel(t, level).lateUnits(Charge{Units: 700, Advance: 200}); got != want {
+			t.Errorf("level %d: %d units count after the admission, want %d", level, got, want)
+		}
+	}
+}
+
 func TestRecord_OneOrganizationCannotFillTheJournal(t *testing.T) {
 	t.Parallel()
 	m, flood, quiet := atLevel(t, 5), Who{"org_flood", strings.Repeat("x", 800), "key_a"}, sender(1)

@@ -101,6 +101,8 @@ type Ticket struct {
 	Booked bool
 	// Held is true if a quota holds the charge as an advance, and has spent nothing yet.
 	Held bool
+	// Overdue is all that a settlement leaves of a quota's ticket. It is true if the charge's period had stopped waiting for it.
+	Overdue bool
 	// NoRoom is true if the ledger has refused the charge because its tenant has filled its room.
 	NoRoom bool
 	// InDoubt is the part of the cost that was paid with shares that are lost or out of reach. The ledger has paid the rest.
