@@ -3,6 +3,7 @@ package systemtest
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -20,13 +21,15 @@ const (
 	lateWindow = 2 * time.Second
 	// newBillingDay is the day to which owners move from the 1st.
 	newBillingDay = 15
+	// reportCost is what the application states for a report. Its advance is one unit, like the cost of an order.
+	reportCost = 900
 )
 
 // TestPeriodEnd_Long takes three nodes through faults at the end of a month, in both modes of on_failure. Each closed period must have
-// exactly the requests that the application has served between its dates.
+// exactly the costs of the requests that have reached the application between its dates.
 //
-// No request runs while a month ends or a node is killed, so no count is ambiguous. The requests of the first month are all sent before
-// the clock is moved to its last seconds. So a slow machine can make a fault miss the month's end, but cannot change what is expected.
+// No request begins while a month ends, or runs on a killed node, so no count is ambiguous. The requests of the first month are all sent
+// long before its last second. So a slow machine can make a fault miss the month's end, but cannot change what is expected.
 func TestPeriodEnd_Long(t *testing.T) {
 	longtest.Skip(t)
 	program := buildMovableClock(t).program
@@ -35,6 +38,7 @@ func TestPeriodEnd_Long(t *testing.T) {
 		"killed leader":    (*billedCluster).killLeaderAtMonthEnd,
 		"lost majority":    (*billedCluster).loseMajorityOverMonthEnd,
 		"slow billing day": (*billedCluster).changeBillingDayOverMonthEnd,
+		"running requests": (*billedCluster).runReportsOverMonthEnd,
 	} {
 		for _, onFailure := range []string{"refuse", "serve"} {
 			t.Run(name+"/"+onFailure, func(t *testing.T) {
@@ -154,6 +158,42 @@ func (b *billedCluster) loseMajorityOverMonthEnd() {
 	b.wantEnds(ends, "newcomer", b.plainEnds()[1:])
 }
 
+// runReportsOverMonthEnd lets ten expensive requests run while the leader is killed. Five end just before the month does, so that only
+// the next leader learns their costs. The others end in the new month.
+func (b *billedCluster) runReportsOverMonthEnd() {
+	b.signUp("reader")
+	b.spend([]string{"reader"}, 1, 2, 3)
+	b.clock.move(b.control, b.org, b.backend, b.monthEnd.Add(-12*time.Second))
+	leader := b.leading()
+	var running sync.WaitGroup
+	defer running.Wait()
+	for i := range 10 {
+		running.Go(func() {
+			req, _ := http.NewRequest("GET", b.urls[otherNodes(leader)[i%2]-1]+"/reports", nil)
+			req.Header.Set("X-API-Key", b.keys["reader"])
+			res, err := (&http.Client{Timeout: time.Minute}).Do(req)
+			if err != nil {
+				b.t.Error(err)
+				return
+			}
+			defer res.Body.Close()
+			if _, err := io.Copy(io.Discard, res.Body); err != nil || res.StatusCode != http.StatusOK {
+				b.t.Errorf("a report: got %s, %v", res.Status, err)
+			}
+		})
+	}
+	b.waitUntil(b.monthEnd.Add(-300 * time.Millisecond))
+	b.end(syscall.SIGKILL, leader)
+	for range 5 {
+		b.finishReport <- struct{}{}
+	}
+	b.waitUntil(b.monthEnd.Add(lateWindow))
+	close(b.finishReport)
+	running.Wait()
+	b.start(leader)
+	b.wantEnds(b.closeAllPeriods(), "reader", b.plainEnds()[:1])
+}
+
 // otherNodes returns the two nodes of three that are not this node.
 func otherNodes(node int) []int { return []int{node%3 + 1, (node+1)%3 + 1} }
 
@@ -165,9 +205,10 @@ type billedCluster struct {
 	monthEnd     time.Time
 	backend, org string            // the seller's key and organization
 	keys         map[string]string // by owner
+	finishReport chan struct{}     // lets the application respond to one request for a report
 
 	mu     sync.Mutex
-	served map[string][]time.Time // when the application has served each owner
+	served map[string][]time.Time // when each owner's requests have reached the application, once for each unit
 }
 
 // startBilledCluster starts a cluster in the last hour of a month, in which nodes also reserve units of the next month.
@@ -176,24 +217,44 @@ func startBilledCluster(t *testing.T, program, onFailure string) *billedCluster 
 	b := &billedCluster{
 		clock: &movableClock{program: program, file: t.TempDir() + "/ahead"}, serves: onFailure == "serve",
 		monthEnd: time.Date(year, month+2, 1, 0, 0, 0, 0, time.UTC), keys: map[string]string{}, served: map[string][]time.Time{},
+		finishReport: make(chan struct{}, 10),
 	}
 	b.clock.set(t, b.monthEnd.Add(-30*time.Minute))
-	app := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		owner := r.Header.Get("X-Auth-Owner")
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		b.served[owner] = append(b.served[owner], b.clock.now())
-	}))
+	app := httptest.NewServer(http.HandlerFunc(b.serve))
 	t.Cleanup(app.Close)
 	b.control = control{b.clock.newCluster(t, "SLUICE_ON_FAILURE="+onFailure, "SLUICE_LIMITS__API_KEY__LIMIT=60000",
-		fmt.Sprintf(`SLUICE_ROUTES=[{ name = "orders", path = "/orders", upstreams = [%q], rules = [{ methods = ["*"] }] }]`, app.URL),
-		`SLUICE_LIMITS__POLICIES=[{ name = "monthly", by = ["owner"], routes = ["orders"], window = "month", limit = 10000 }]`,
+		fmt.Sprintf(`SLUICE_ROUTES=[{ name = "orders", path = "/orders", upstreams = [%q], rules = [{ methods = ["*"] }] }, `+
+			`{ name = "reports", path = "/reports", upstreams = [%[1]q], rules = [{ methods = ["*"] }] }]`, app.URL),
+		`SLUICE_LIMITS__POLICIES=[{ name = "monthly", by = ["owner"], routes = ["orders", "reports"], window = "month", limit = 10000, `+
+			`prices = [{ routes = ["reports"], cost_fields = ["cost"] }] }]`,
 	), t}
 	b.initNodes(t, 3, "")
 	key := response{body: []byte(b.operate(t, 1, "key", "create", "backend", "--output", "json",
 		"--scope", "api-keys:manage", "--scope", "organizations:read"))}
 	b.backend, b.org = key.field(t, "key"), key.field(t, "organization_id")
 	return b
+}
+
+// serve is the application.
+func (b *billedCluster) serve(w http.ResponseWriter, r *http.Request) {
+	owner := r.Header.Get("X-Auth-Owner")
+	if r.URL.Path != "/reports" {
+		b.count(owner, 1)
+		return
+	}
+	b.count(owner, reportCost)
+	select {
+	case <-b.finishReport:
+	case <-b.t.Context().Done():
+	}
+	w.Header().Set("Content-Type", "application/json")
+	fmt.Fprintf(w, `{"cost":%d}`, reportCost)
+}
+
+func (b *billedCluster) count(owner string, units int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.served[owner] = append(b.served[owner], slices.Repeat([]time.Time{b.clock.now()}, units)...)
 }
 
 // waitUntil waits until the cluster's clock shows a time.
@@ -295,7 +356,7 @@ func (b *billedCluster) spendWithoutMajority(node int, owners ...string) {
 	}
 }
 
-// servedBetween returns the application's count of an owner's requests. until is not included.
+// servedBetween returns the application's count of an owner's units. until is not included.
 func (b *billedCluster) servedBetween(owner string, from, until time.Time) (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,0 +1,149 @@
+package clustertest_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"sluice/authapi/usage"
+	"sluice/node/nodetest"
+)
+
+// chatSettings has the prices of docs/sell/charges.md, and needs an upstream.
+const chatSettings = `
+routes = [{ name = "chat", path = "/chat", upstream = %q, rules = [{ methods = ["GET"] }] }]
+
+[[limits.policies]]
+name = "tokens"
+by = ["owner"]
+routes = ["chat"]
+window = "month"
+limit = 20_000_000
+cost_fields = ["usage.completion_tokens"]
+cost_per_million = [15_000_000]
+hold = 4000
+`
+
+// Ten streams of 1,500,000 units each begin in December, and end in January.
+func TestPeriods_HaveTheWholeCostOfTheirRequests(t *testing.T) {
+	t.Parallel()
+	for name, nodes := range map[string]int{"one node": 1, "three nodes and a new leader": 3} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			december := time.Date(2040, time.December, 1, 0, 0, 0, 0, time.UTC)
+			january := december.AddDate(0, 1, 0)
+			var clock nodetest.Clock
+			clock.Set(time.Until(january.Add(-2 * time.Minute)))
+			withClock := nodetest.WithClock(func(int) func() time.Time { return clock.Now })
+			c := nodetest.Start(t, nodes, withClock, nodetest.WithConfig(nodetest.Generous))
+			leader := c.Leader()
+			serving := []*nodetest.Member{c.Members[(leader+1)%nodes], c.Members[(leader+2)%nodes]}
+			s, finish := sellStreams(t, serving)
+			var streams []io.Reader
+			for i := range 10 {
+				streams = append(streams, s.beginStream(serving[i%2]))
+			}
+
+			clock.Set(time.Until(january.Add(10 * time.Second)))
+			if nodes > 1 {
+				c.Stop(leader)
+			}
+			finish()
+			for _, stream := range streams {
+				if _, err := io.Copy(io.Discard, stream); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if nodes > 1 {
+				nodetest.WaitOtherLeader(t, c, leader)
+				c.Start(leader)
+				c.WaitReady()
+			}
+
+			var page struct{ Data []lifeInvoice }
+			nodetest.WaitFor(t, "December is closed", func() error {
+				nodetest.Exchange(t, "GET", s.url("/usage/periods?organization_id=ORG"), "", nil, &page, 200)
+				if len(page.Data) == 0 || !page.Data[0].Closed {
+					return fmt.Errorf("got %+v", page.Data)
+				}
+				return nil
+			})
+			want := []lifeInvoice{{
+				Owner: "acme", Policy: "tokens", From: utcText(december), Until: utcText(january), Limit: 20_000_000, Spent: 15_000_000, Closed: true,
+			}}
+			if !slices.Equal(page.Data, want) {
+				t.Errorf("the invoices are %+v, want %+v", page.Data, want)
+			}
+			if got := [2]uint64{s.reported(december), s.reported(january)}; got != [2]uint64{15_000_000, 0} {
+				t.Errorf("the reports of December and January have %v, want 15,000,000 and 0", got)
+			}
+			if left := s.call("acme", "/chat", 200).Get("RateLimit"); !strings.Contains(left, `"tokens";r=19996000;`) {
+				t.Errorf("January's first request leaves %s, want the limit less one advance", left)
+			}
+		})
+	}
+}
+
+// sellStreams returns a seller with the customer acme. Its upstream states the cost of a stream only after finish.
+func sellStreams(t *testing.T, members []*nodetest.Member) (s *seller, finish func()) {
+	running, finish := context.WithCancel(t.Context())
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		io.WriteString(w, "data: {}\n\n")
+		http.NewResponseController(w).Flush()
+		<-running.Done()
+		io.WriteString(w, `data: {"usage":{"completion_tokens":100000}}`+"\n\n")
+	}))
+	t.Cleanup(upstream.Close)
+	anna := nodetest.SignUp(t, members[0], "anna")
+	s = &seller{t: t, m: members[0], org: anna.Org, text: fmt.Sprintf(chatSettings, upstream.URL)}
+	s.apply()
+	s.post("/organizations/ORG/seller", map[string]any{"seller": true})
+	var made struct{ Key string }
+	nodetest.Exchange(t, "POST", nodetest.PublicURL(s.m)+"/api/v1/api-keys", anna.Token,
+		map[string]any{"name": "k", "organization_id": s.org, "owner": "acme"}, &made, 201)
+	s.keys = map[string]string{"acme": made.Key}
+	for _, m := range members {
+		nodetest.WaitFor(t, "the node has the route", func() error {
+			if status, _, body := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/chat", "", nil); status != http.StatusUnauthorized {
+				return fmt.Errorf("got %d %s", status, body)
+			}
+			return nil
+		})
+	}
+	return s, finish
+}
+
+// beginStream returns the body of a response that is still running.
+func (s *seller) beginStream(m *nodetest.Member) io.Reader {
+	s.t.Helper()
+	req, _ := http.NewRequestWithContext(nodetest.Context(s.t), "GET", nodetest.PublicURL(m)+"/chat", nil)
+	req.Header.Set("X-API-Key", s.keys["acme"])
+	req.Close = true
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { res.Body.Close() })
+	if res.StatusCode != http.StatusOK {
+		s.t.Fatalf("got %s, want 200", res.Status)
+	}
+	return res.Body
+}
+
+// reported returns the units in the usage report of a month.
+func (s *seller) reported(month time.Time) (units uint64) {
+	var report usage.Report
+	span := "&since=" + utcText(month) + "&until=" + utcText(month.AddDate(0, 1, 0))
+	nodetest.Exchange(s.t, "GET", s.url("/usage?organization_id=ORG&owner=acme&policy=tokens"+span), "", nil, &report, 200)
+	for _, row := range report.Data {
+		units += row.Units
+	}
+	return units
+}
