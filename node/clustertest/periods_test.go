@@ -51,6 +51,9 @@ func TestPeriods_HaveTheWholeCostOfTheirRequests(t *testing.T) {
 			}
 
 			clock.Set(time.Until(january.Add(10 * time.Second)))
+			for _, m := range serving {
+				s.awaitTime(m, january)
+			}
 			if nodes > 1 {
 				c.Stop(leader)
 			}
@@ -135,6 +138,18 @@ func (s *seller) beginStream(m *nodetest.Member) io.Reader {
 		s.t.Fatalf("got %s, want 200", res.Status)
 	}
 	return res.Body
+}
+
+// awaitTime waits until a node has followed a jump of its clock, to a whole minute or beyond it.
+func (s *seller) awaitTime(m *nodetest.Member, at time.Time) {
+	nodetest.WaitFor(s.t, "the node has the new time", func() error {
+		var top struct{ Since time.Time } // the previous minute
+		nodetest.Exchange(s.t, "GET", nodetest.AdminURL(m)+"/usage/top", "", nil, &top, 200)
+		if top.Since.Before(at.Add(-time.Minute)) {
+			return fmt.Errorf("its previous minute is %v", top.Since)
+		}
+		return nil
+	})
 }
 
 // reported returns the units in the usage report of a month.
