@@ -348,6 +348,7 @@ func TestChart_ProbesFitTheListeners(t *testing.T) {
 		"HTTP__TLS_CERT ADMIN__TLS_CERT":                  "admin HTTPS",
 		"ADMIN__TLS_CERT ADMIN__CLIENT_CA":                "http HTTP",
 		"ADMIN__LISTEN":                                   "http HTTP",
+		"ADMIN__LISTEN HTTP__ACME__DOMAINS":               "http HTTPS",
 		"ADMIN__LISTEN=":                                  "http HTTP",
 		"HTTP__TLS_CERT ADMIN__TLS_CERT ADMIN__CLIENT_CA": "http HTTPS",
 	} {

@@ -7,6 +7,13 @@
 {{- toJson $variables }}
 {{- end }}
 
+{{- /* sluice.scheme is http or https, as the public listener speaks. */}}
+{{- define "sluice.scheme" -}}
+{{- $env := include "sluice.variables" . | fromJson }}
+{{- $domains := $env.SLUICE_HTTP__ACME__DOMAINS | default (fromToml .Values.config | dig "http" "acme" "domains" list) }}
+{{- if or $env.SLUICE_HTTP__TLS_CERT (ne (toString $domains) "[]") }}https{{ else }}http{{ end }}
+{{- end }}
+
 {{- /*
 sluice.probe is the port and scheme of the probes. The admin listener answers them whatever the table http says. The kubelet has
 no client certificate, so the public listener answers if the admin listener demands one, listens elsewhere or is off.
@@ -15,7 +22,7 @@ If that listener speaks the PROXY protocol, trustedProxies must not include the 
 {{- define "sluice.probe" -}}
 {{- $env := include "sluice.variables" . | fromJson }}
 {{- if or $env.SLUICE_ADMIN__CLIENT_CA (hasKey $env "SLUICE_ADMIN__LISTEN") -}}
-port: http, scheme: {{ empty $env.SLUICE_HTTP__TLS_CERT | ternary "HTTP" "HTTPS" }}
+port: http, scheme: {{ include "sluice.scheme" . | upper }}
 {{- else -}}
 port: admin, scheme: {{ empty $env.SLUICE_ADMIN__TLS_CERT | ternary "HTTP" "HTTPS" }}
 {{- end }}

@@ -3,7 +3,6 @@
 {{- $pod := include "sluice.nodePod" . }}
 {{- include "sluice.checkReplicas" . }}
 {{- $listeners := include "sluice.listeners" . | fromJsonArray }}
-{{- $tls := get (include "sluice.variables" . | fromJson) "SLUICE_HTTP__TLS_CERT" }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -34,7 +33,7 @@ spec:
   {{- end }}
   selector: { app.kubernetes.io/name: sluice }
   ports:
-    - { name: http, port: {{ .Values.service.port }}, targetPort: http, appProtocol: {{ empty $tls | ternary "http" "https" }} }
+    - { name: http, port: {{ .Values.service.port }}, targetPort: http, appProtocol: {{ include "sluice.scheme" . }} }
 {{- with $listeners }}
 ---
 # Resolves to all ready nodes, so that Envoy and gRPC clients can spread their calls. These listeners trust their callers, so they are
