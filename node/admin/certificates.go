@@ -40,7 +40,7 @@ func (a *Server) renewCertificate(r *http.Request, in adminapi.CertificateRenewa
 	event.ActorID, event.IP = by.Name, by.Address
 	a.membership.Record(r.Context(), event)
 	out, err = a.inquiry.domains.Renew(r.Context(), name)
-	if errors.Is(err, certificates.ErrPending) {
+	if errors.Is(err, certificates.ErrPending) || errors.Is(err, certificates.ErrAccountKey) {
 		return out, web.NewAdminProblem(http.StatusConflict, "conflict", err.Error())
 	}
 	return out, err
@@ -93,7 +93,7 @@ func (v survey) addDomains(answered map[string]bool) {
 				d.WaitsFor = "until the leader has this name and this directory in [http.acme]"
 			}
 		}
-		if d.Error != "" && !isCause(d) {
+		if d.Error != "" && !v.isCause(d) {
 			warn("the order for %s failed: %s. Likely cure: %s", d.Name, d.Error, d.Cure)
 		}
 	}
@@ -103,20 +103,28 @@ func hasDomain(list []adminapi.Domain, d adminapi.Domain) bool {
 	return slices.ContainsFunc(list, func(other adminapi.Domain) bool { return other.Name == d.Name && other.Directory == d.Directory })
 }
 
-// isCause reports whether a certificate makes the status fail. One that waits for other nodes does not, because scripts restart the
-// next node only after a clean status.
-func isCause(d *adminapi.Domain) bool { return d.Overdue && d.WaitsFor == "" }
+// isCause reports whether a certificate makes the status fail. Scripts restart the next node only after a clean status. So while the
+// nodes' files differ, only a renewal that they hold up counts.
+func (v survey) isCause(d *adminapi.Domain) bool {
+	if d.WaitsFor != "" {
+		return d.Overdue && d.ExpiresAt != nil
+	}
+	lacks := func(n adminapi.NodeStatus) bool { return n.Alive && !hasDomain(v.seen[n.ID].found.Domains, *d) }
+	return d.Overdue && !slices.ContainsFunc(v.Nodes, lacks)
+}
 
 func (v survey) overdueCertificates() (causes []cause) {
 	for _, d := range v.Domains {
-		if !isCause(&d) {
+		if !v.isCause(&d) {
 			continue
 		}
 		text, steps := d.Name+" has no certificate", []string{"run `sluice cert renew " + d.Name + "`"}
 		if d.ExpiresAt != nil {
 			text = fmt.Sprintf("the certificate of %s is not renewed, and is valid until %s", d.Name, d.ExpiresAt.Format(time.RFC3339))
 		}
-		if d.Error != "" {
+		if d.WaitsFor != "" {
+			steps = []string{"nothing can be ordered " + d.WaitsFor}
+		} else if d.Error != "" {
 			text, steps = text+": "+d.Error, slices.Insert(steps, 0, d.Cure)
 		}
 		causes = append(causes, cause{text: text, advice: advice("%s", strings.Join(steps, "; to order at once, "))})

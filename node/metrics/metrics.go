@@ -82,7 +82,7 @@ type Sources struct {
 	GRPC              *grpcapi.Server  // nil if that listener is off
 	Tracing           *tracing.Tracing // nil if nothing is traced
 	Domains           *certificates.Service
-	Certificates      *secret.Certificates // nil without TLS
+	Certificates      *secret.Certificates // nil without tls_cert
 	GRPCCertificates  *secret.Certificates // nil without TLS
 	AdminCertificates *secret.Certificates // nil without TLS
 	LastReload        func() (taken time.Time, problem error)

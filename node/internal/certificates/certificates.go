@@ -73,9 +73,10 @@ type Service struct {
 	selfSigned *tls.Certificate
 	challenges sync.Map // the *tls.Config of each name's last challenge
 
-	current atomic.Pointer[snapshot]
-	loading sync.Mutex          // held while current is replaced; guards onDisk
-	onDisk  []state.Certificate // what cfg.Disk has
+	current    atomic.Pointer[snapshot]
+	loading    sync.Mutex          // held while current is replaced; guards what follows
+	onDisk     []state.Certificate // what cfg.Disk has
+	copyFailed bool
 
 	// Lock order: accountInUse -> registering -> loading.
 	accountInUse sync.RWMutex // shared by the orders, and exclusive while the account's key is replaced

@@ -118,6 +118,8 @@ func TestHandshake_GetsTheBestCertificate(t *testing.T) {
 	f.store("https://staging.example", first, "staging", f.now)
 	f.store(f.cfg.Directory, second, "expired", f.now.AddDate(-2, 0, 0))
 	want("staging expired staging staging staging")
+	f.useFile("old.example.com", "file")
+	want("staging expired staging staging file")
 	f.useFile("*.example.com", "file")
 	want("file file file file file")
 	f.store(f.cfg.Directory, first, "ordered", f.now.Add(-time.Hour))
@@ -194,6 +196,18 @@ func TestOrders_WaitForAllNodesAndForTheAuthority(t *testing.T) {
 	f.now = f.now.AddDate(-1, 0, 0)
 	if d := s.Status()[0]; d.NextOrderAt.After(f.now) {
 		t.Errorf("after the clock was corrected, the next order is at %v, want it now", d.NextOrderAt)
+	}
+}
+
+func TestOrders_AnUnreachableAuthorityEarnsNoLongPause(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	f.respond = func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
+	f.Must(state.PutCertificate{Certificate: state.Certificate{Directory: f.cfg.Directory, Name: first, Attempts: 24}})
+	s := f.start()
+	s.maintain(t.Context(), t.Context(), first, time.Time{})
+	if r := s.record(first); r.Attempts != 24 || r.RetryAt != f.now.Add(unreachablePause).UnixMilli() || r.Cure != cureReach {
+		t.Errorf("got %+v, want the same count and a short pause", r)
 	}
 }
 

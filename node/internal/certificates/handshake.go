@@ -1,6 +1,7 @@
 package certificates
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -40,16 +41,15 @@ func (s *Service) TLS() *tls.Config {
 
 // choose returns the certificate that a client who asks for name is most likely to trust.
 func (s *Service) choose(name string) *tls.Certificate {
-	file := s.cfg.Files.Current()
 	if !slices.Contains(s.cfg.Domains, name) {
 		// A site that switches over may have further names in its file, such as a wildcard.
-		if file != nil && file.Leaf.VerifyHostname(name) == nil {
+		if file := s.fileFor(name); file != nil {
 			return file
 		}
 		name = s.cfg.Domains[0]
 	}
 	// A previous authority's certificate comes last, because that authority may be one for tests.
-	candidates := []*tls.Certificate{s.record(name).pair, file}
+	candidates := []*tls.Certificate{s.record(name).pair, s.fileFor(name)}
 	for _, r := range s.current.Load().records {
 		if r.Name == name {
 			candidates = append(candidates, r.pair)
@@ -57,12 +57,20 @@ func (s *Service) choose(name string) *tls.Certificate {
 	}
 	candidates = slices.DeleteFunc(candidates, func(c *tls.Certificate) bool { return c == nil })
 	if len(candidates) == 0 {
-		return s.selfSigned
+		return cmp.Or(s.cfg.Files.Current(), s.selfSigned)
 	}
 	// If all have expired, this node's clock may be wrong.
 	now := s.cfg.Clock()
 	valid := slices.IndexFunc(candidates, func(c *tls.Certificate) bool { return now.Before(c.Leaf.NotAfter) })
 	return candidates[max(valid, 0)]
+}
+
+// fileFor returns the certificate of http.tls_cert if it covers name, or nil.
+func (s *Service) fileFor(name string) *tls.Certificate {
+	if file := s.cfg.Files.Current(); file != nil && file.Leaf.VerifyHostname(name) == nil {
+		return file
+	}
+	return nil
 }
 
 // FileExpiry returns when the certificate of http.tls_cert expires, in Unix seconds. It returns 0 if no handshake gets that certificate.

@@ -117,17 +117,21 @@ func (s *Service) attempt(ctx, term context.Context, r stored) error {
 	case term.Err() != nil:
 		s.cfg.Log.Info("order left to the next leader", "domain", r.Name, "error", err)
 	default:
-		s.noteFailure(term, r.Name, err, a.pauseAfter(r.Attempts))
+		s.noteFailure(term, r.Name, err, a)
 	}
 	return nil
 }
 
-func (s *Service) noteFailure(ctx context.Context, name string, cause error, pause time.Duration) {
+// noteFailure stores why the attempt through a has failed, and when the next one begins.
+func (s *Service) noteFailure(ctx context.Context, name string, cause error, a *authority) {
 	now := s.cfg.Clock()
 	failure, cure := explain(name, cause)
-	s.cfg.Log.Warn("certificate not issued", "domain", name, "error", failure, "cure", cure, "retry_in", pause)
+	s.cfg.Log.Warn("certificate not issued", "domain", name, "error", failure, "cure", cure)
 	err := s.update(ctx, name, func(c *state.Certificate) {
-		c.FailedAt, c.Failure, c.Cure, c.RetryAt = now.UnixMilli(), failure, cure, now.Add(pause).UnixMilli()
+		c.FailedAt, c.Failure, c.Cure, c.RetryAt = now.UnixMilli(), failure, cure, now.Add(a.pauseAfter(c.Attempts)).UnixMilli()
+		if !a.reached && c.Attempts > overdueAttempts {
+			c.Attempts-- // an outage of the network must not lengthen the pauses after it
+		}
 	})
 	if err != nil {
 		s.cfg.Log.Warn("the failure of an order is not stored", "domain", name, "error", err)
@@ -197,11 +201,19 @@ func (s *Service) Renew(ctx context.Context, name string) (Status, error) {
 	}
 	for wait.Pause(ctx, tick) {
 		if r := s.record(name); r.FailedAt != before.FailedAt || !slices.Equal(r.Chain, before.Chain) {
+			if r.Failure == "" && s.record(accountName).RenewAt != 0 {
+				return Status{}, ErrAccountKey
+			}
 			return s.status(r), nil
 		}
 	}
 	return Status{}, ErrPending
 }
 
-// ErrPending means that an order was requested, and has not ended in time.
-var ErrPending = errors.New("the order has not ended yet: `sluice cluster status` will show its result")
+// Errors of [Service.Renew].
+var (
+	// ErrPending means that the order has not ended in time.
+	ErrPending = errors.New("the order has not ended yet: `sluice cluster status` will show its result")
+	// ErrAccountKey means that the authority has refused the account's new key, or that the order had begun earlier.
+	ErrAccountKey = errors.New("the certificate is renewed, but the account keeps its key until a later order: the leader's log has any error")
+)

@@ -17,6 +17,8 @@ const (
 	unreachablePause = 2 * time.Minute
 	// firstGrace is how long a node may wait for a first certificate. After an upgrade, the level alone takes ten minutes.
 	firstGrace = 15 * time.Minute
+	// overdueAttempts is the attempt from which a first certificate is overdue even sooner.
+	overdueAttempts = 3
 )
 
 // backOff returns the pause after an attempt, counted from 1. Let's Encrypt allows five failed checks of a name in an hour. No hour has
@@ -73,7 +75,7 @@ func (r stored) orderAt(now int64) int64 {
 // overdue reports whether an operator should act. started is when this node began to want the certificate.
 func (r stored) overdue(started, now int64) bool {
 	if r.pair == nil {
-		return r.Attempts > 2 || now > started+firstGrace.Milliseconds()
+		return r.Attempts >= overdueAttempts || now > started+firstGrace.Milliseconds()
 	}
 	return now > r.dueAt()+(r.NotAfter-r.NotBefore)/100
 }

@@ -55,7 +55,7 @@ var cures = map[string]string{
 
 const (
 	cureCheck = "check that DNS has the right addresses for NAME, that port 443 is open there, and that no proxy or CDN ends TLS before Sluice"
-	cureTrust = "install the system's CA certificates, or name the directory's own CA in http.acme.ca_file"
+	cureTrust = "install the system's CA certificates, or name the directory's own CA in http.acme.ca_file, and restart the nodes"
 	cureReach = "check that the leader can reach http.acme.directory, and that the authority is up"
 	cureOther = "check http.acme.directory and the authority's status page"
 )

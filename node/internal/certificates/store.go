@@ -108,10 +108,14 @@ func (s *Service) keepCopy(records []state.Certificate) {
 	if slices.EqualFunc(records, s.onDisk, func(a, b state.Certificate) bool { return bytes.Equal(a.SealedKey, b.SealedKey) }) {
 		return
 	}
-	s.onDisk = records
-	if err := s.cfg.Disk.SetCertificates(records); err != nil {
+	err := s.cfg.Disk.SetCertificates(records)
+	switch {
+	case err == nil:
+		s.onDisk = records
+	case !s.copyFailed:
 		s.cfg.Log.Warn("certificates not copied: after a power cut, this node lacks them until it has a leader", "error", err)
 	}
+	s.copyFailed = err != nil
 }
 
 // errChanged means that a record has changed since it was read.
