@@ -80,6 +80,12 @@ type crossedResponse struct {
 
 const crossedEvents, crossedLines, crossedJSON = "text/event-stream", "application/x-ndjson", "application/json"
 
+const (
+	candidate  = `{"candidates":[{"content":{"parts":[{"text":"a"}]}}]}`
+	chatInput  = `data: {"choices":[{"delta":{"role":"assistant"}}],"n":10}` + "\n\n"
+	chatFinish = `data: {"choices":[{"finish_reason":"stop"}]}` + "\n\n"
+)
+
 var crossedResponses = []crossedResponse{
 	{name: "no header"},
 	{name: "half a header", body: "HTTP/1.1 200 OK\r\nContent-Ty"},
@@ -92,7 +98,14 @@ var crossedResponses = []crossedResponse{
 	{name: "a document", kind: crossedJSON, body: `{"n":30}`, finished: true, stated: statedCost},
 	{name: "a document without a cost", kind: crossedJSON, body: `{"text":"a"}`, finished: true},
 	{name: "an array without a cost", kind: crossedJSON, body: `[{"text":"a"}]`, finished: true},
-	{name: "half an array", kind: crossedJSON, body: `[{"text":"a"},`, events: 1},
+	{name: "half an array", kind: crossedJSON, body: `[{"text":"a"},`},
+	{name: "half a long array", kind: crossedJSON, body: `[{"generated_text":"` + strings.Repeat("a", 9000)},
+	{name: "too long an array", kind: crossedJSON, body: `[{"generated_text":"` + strings.Repeat("a", 90), tooLong: true},
+	{name: "a batch with an error", kind: crossedJSON, body: `[{"text":"a"},{"error":{"code":500}}]`, finished: true},
+	{name: "a batch of chats", kind: crossedJSON, body: `[{"choices":[{"message":{"content":"a"}}]}]`, finished: true},
+	{name: "an array of deltas", kind: crossedJSON, body: `[{"choices":[{"delta":{"content":"a"}}]}]`, finished: true, events: 1},
+	{name: "Gemini without usage", kind: crossedJSON, body: "[" + candidate + "," + candidate + "]", finished: true, events: 2},
+	{name: "half of Gemini", kind: crossedJSON, body: "[" + candidate + ",", events: 1},
 	{name: "half a line", kind: crossedLines, body: `{"text":"a"}` + "\n{", events: 1},
 	{name: "no event", kind: crossedEvents},
 	{name: "half a chat", kind: crossedEvents, body: chatText + chatText, events: 2},
@@ -100,19 +113,26 @@ var crossedResponses = []crossedResponse{
 	{name: "a provider error", kind: crossedEvents, body: chatText + failure("server_error"), events: 1, ownFault: true},
 	{name: "a chat", kind: crossedEvents, body: chatText + chatUsage + chatDone, finished: true, stated: statedCost},
 	{name: "a chat without usage", kind: crossedEvents, body: chatText + chatDone, finished: true, events: 1},
-	{name: "only a finish_reason", kind: crossedEvents, body: chatText + `data: {"choices":[{"finish_reason":"stop"}]}` + "\n\n", finished: true, events: 1},
+	{name: "only a finish_reason", kind: crossedEvents, body: chatText + chatFinish, finished: true, events: 1},
+	{name: "an early cost", kind: crossedEvents, body: chatInput + chatText + chatFinish, finished: true, stated: openingCost, events: 1},
+	{name: "an early and a final cost", kind: crossedEvents, body: chatInput + chatText + chatFinish + chatUsage, finished: true, stated: statedCost},
+	{name: "an early cost and DONE", kind: crossedEvents, body: chatInput + chatText + chatFinish + chatDone, finished: true, stated: openingCost},
 	{name: "half a message", kind: crossedEvents, body: opening + output, stated: openingCost, events: 1},
 	{name: "a message", kind: crossedEvents, body: opening + output + closing, finished: true, stated: statedCost},
 }
 
-// price is "What a request pays" in docs/sell/charges.md. It knows neither the framing, nor the connection, nor the request.
-func (r crossedResponse) price(perEvent int64, asked bool, got int) int64 {
+// price is "What a request pays" in docs/sell/charges.md. It knows neither the connection nor the request. Only an empty body depends on
+// its framing.
+func (r crossedResponse) price(perEvent int64, asked bool, got int, framing string) int64 {
+	declaredEmpty := r.kind != "" && r.body == "" && framing == "length"
 	switch {
 	case r.status != 0:
 		return routeCost
-	case r.tooLong:
+	case declaredEmpty && r.kind == crossedEvents && asked && perEvent > 0:
+		return 0
+	case r.tooLong, declaredEmpty:
 		return crossedDefault
-	case got == 0, r.finished && r.stated > 0, r.ownFault && perEvent == 0:
+	case got == 0, r.finished && r.stated > 0 && r.events == 0, r.ownFault && perEvent == 0:
 		return r.stated
 	case perEvent == 0, r.finished && !asked, r.finished && r.events == 0:
 		return crossedDefault
@@ -309,7 +329,7 @@ func cross(t *testing.T, oneIn int) {
 						case q.leaves: // that must not save anything
 							got = staying
 						}
-						if want := r.price(perEvent, q.asked, got); paid != want {
+						if want := r.price(perEvent, q.asked, got, framing); paid != want {
 							t.Errorf("request %q, framing %q, reused %v: paid %d for %d bytes, want %d", q.name, framing, reused, paid, got, want)
 						}
 					}

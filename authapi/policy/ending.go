@@ -12,7 +12,8 @@ import (
 // This file decides what a request pays. "What a request pays" in docs/sell/charges.md says the same to users.
 //
 // A rate protects the service, so an admitted request spends it even if it fails. A quota or a balance pays for what
-// the customer got.
+// the customer got. A rate whose cost is read from the response follows the same rule as they do if the upstream closes
+// the connection before its header: the request spends nothing.
 
 // EndKind is a way in which an admitted request can end.
 type EndKind uint8

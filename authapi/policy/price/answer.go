@@ -32,11 +32,11 @@ func (a *Answer) delivers() bool {
 // may end half an answer properly, and a body that ends with its connection always looks complete (RFC 9112, section 6.3).
 func (a *Answer) finished() bool {
 	switch b := a.Body; {
-	case b.unfinished(), b.scanner.progress.failed() && b.structured():
+	case b.unfinished(), b.scanner.progress.failed() && b.sequence():
 		return false
 	case a.Complete:
 		return true
-	case b.plain():
+	case !b.DeclaresStream():
 		return a.Ended && b.json && b.scanner.documents == 1 && a.Delivered >= b.received
 	default:
 		return a.Ended && b.scanner.progress.ended
@@ -45,7 +45,9 @@ func (a *Answer) finished() bool {
 
 // dropped reports whether the upstream has left the answer unfinished.
 func (a *Answer) dropped() bool {
-	missing := a.Status == http.StatusOK && a.Body.blank() // other successes, such as a 202, often have no content
+	// A client can ask for an empty answer (Prefer: return=minimal). Only its length tells it from a crash after the header.
+	declaredEmpty := a.Header.Get("Content-Length") != "" && a.Body.decoded(a.Body.received) == 0
+	missing := a.Status == http.StatusOK && a.Body.blank() && !declaredEmpty // other successes, such as a 202, often have no content
 	return a.Ended && (missing || !a.finished())
 }
 
@@ -128,8 +130,9 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 	stated := inHeader || greatestField >= 0
 	failedBeforeOutput := seen.failed() && !seen.served
 	placeholder := a.Body.stream && header == 0 && greatestField <= 0 // in a stream, 0 is not a cost
+	early := a.Body.DeclaresStream() && seen.usageDue                 // a finish_reason ends the output, but the final usage comes after it
 	switch cause := a.Cause(); {
-	case stated && a.finished() && !placeholder:
+	case stated && a.finished() && !seen.failed() && !placeholder && !early:
 		return cost, Stated
 	case a.delivers() && cause == Unasked:
 		return cost, Unpriced // if its events were counted, a client could get the input for free by the way it writes its request

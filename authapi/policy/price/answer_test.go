@@ -1,6 +1,8 @@
 package price
 
 import (
+	"bytes"
+	"compress/flate"
 	"math"
 	"net/http"
 	"strings"
@@ -67,7 +69,7 @@ func TestJudge(t *testing.T) {
 		"a response's own fault":    {sse, "", stream(text, `{"type":"response.failed","response":{"error":{"code":"server_error"}}}`), "", 0, ProviderFault},
 		"OpenAI's overload":         {sse, "", stream(text, `{"error":{"type":"x","code":"server_is_overloaded"}}`), "", 0, ProviderFault},
 		"Gemini's 503":              {sse, "", stream(usage, `{"error":{"code":503,"message":"a"}}`), "", 150, ProviderFault},
-		"Gemini's array":            {plainJSON, "", "[" + usage + `,{"error":{"status":"UNAVAILABLE"}}]`, "", 150, ProviderFault},
+		"Gemini's array":            {plainJSON, "", `[{"candidates":[],"n":150},{"error":{"status":"UNAVAILABLE"}}]`, "", 150, ProviderFault},
 		"vLLM's 500":                {sse, "", stream(text, `{"error":{"type":"InternalServerError","code":500}}`, "[DONE]"), "", 0, ProviderFault},
 		"llama.cpp's messages":      {sse, "", stream(start, text) + "event: error\n" + stream(`{"type":"server_error"}`), "", 101, ProviderFault},
 		"a status as text":          {lines, "", text + `{"error":"a","status":"502"}`, "", 0, ProviderFault},
@@ -156,6 +158,32 @@ func TestJudge_CountsOnlyReadableStreams(t *testing.T) {
 	NewTable(Source{Header: "X-Cost", PerEvent: 1}, nil).At("").AllFields.Prepare(asked)
 	if got := asked.Get("Accept-Encoding"); got != "identity" {
 		t.Errorf("the upstream is asked for the encoding %q, want identity", got)
+	}
+}
+
+// Some servers send deflate without zlib's header. That must cost as much as an encoding that a Body does not know.
+func TestJudge_FailedDecompression(t *testing.T) {
+	var raw bytes.Buffer
+	w, _ := flate.NewWriter(&raw, flate.BestSpeed)
+	w.Write([]byte(`{"text":"some words"}`))
+	w.Close()
+	size := int64(raw.Len())
+	for _, tt := range []struct {
+		kind     string
+		complete bool
+		perEvent int64
+		want     Outcome
+	}{{plainJSON, true, 0, Unpriced}, {plainJSON, false, 0, Unpriced}, {plainJSON, true, 1, Unpriced}, {plainJSON, false, 1, Measured}, {sse, true, 1, Unpriced}} {
+		for _, encoding := range []string{"br", "deflate", "gzip"} {
+			m, _ := Compile(Source{Header: "X-Cost", PerEvent: tt.perEvent})
+			h := http.Header{"Content-Type": {tt.kind}, "Content-Encoding": {encoding}}
+			a := &Answer{Status: 200, Header: h, Body: NewBody(h, []*Finder{m}, nil), Ended: true, Complete: tt.complete, Delivered: size}
+			a.Body.Scan(raw.Bytes())
+			a.Body.Close()
+			if _, outcome := m.Judge(a); outcome != tt.want || a.Body.decoded(size) != size {
+				t.Errorf("%s, %+v: outcome %d, and %d of %d bytes count", encoding, tt, outcome, a.Body.decoded(size), size)
+			}
+		}
 	}
 }
 

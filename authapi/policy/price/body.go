@@ -3,6 +3,7 @@ package price
 import (
 	"compress/gzip"
 	"compress/zlib"
+	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -19,6 +20,7 @@ type Body struct {
 	to       io.Writer
 	pipe     *io.PipeWriter // to the goroutine that decompresses; nil for none
 	inflated int64          // the bytes that it has produced
+	damaged  bool           // it has failed, and not just because its input ended early
 	done     chan struct{}  // closed when it has ended
 }
 
@@ -63,9 +65,11 @@ func (b *Body) decompress(open func(io.Reader) (io.Reader, error)) {
 	go func() {
 		defer close(b.done)
 		defer r.Close()
-		if plain, err := open(r); err == nil {
-			b.inflated, _ = io.Copy(&b.scanner, plain) // what came before any damage counts
+		plain, err := open(r)
+		if err == nil {
+			b.inflated, err = io.Copy(&b.scanner, plain) // what came before any damage counts
 		}
+		b.damaged = err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF)
 	}()
 }
 
@@ -81,11 +85,10 @@ func (b *Body) sequence() bool {
 	return b.to != io.Discard && !b.plain()
 }
 
-// plain reports whether the answer is one document, and not a stream of messages. Gemini streams a JSON array, so an array is a
-// document only once it has ended well.
+// plain reports whether the answer is one document, and not a stream of messages. A JSON array of chunks, such as Gemini sends, is a stream.
 func (b *Body) plain() bool {
-	brokenArray := b.json && b.scanner.array && (b.unfinished() || b.scanner.progress.failed())
-	return !b.DeclaresStream() && !brokenArray
+	streamedArray := b.json && b.scanner.array && b.scanner.chunks
+	return !b.DeclaresStream() && !streamedArray
 }
 
 // greatest returns the greatest of a field's alternatives. If several have that value, it returns the one that came first.
@@ -137,6 +140,9 @@ func (b *Body) Close() {
 	if b.pipe != nil {
 		b.pipe.Close()
 		<-b.done
+	}
+	if b.damaged && !b.scanner.begun { // the client may be able to read it, so it counts like an unknown encoding
+		b.to, b.pipe = io.Discard, nil
 	}
 	b.scanner.close()
 }

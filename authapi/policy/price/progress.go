@@ -14,6 +14,7 @@ type progress struct {
 	opened     bool  // an opening event has come, and after it neither a closing event nor a cost
 	ended      bool  // a message has marked the end of the output, and no output has followed
 	midChoice  bool  // one of OpenAI's choices has begun, and neither its end nor a cost has followed
+	usageDue   bool  // a choice has had output, and neither a cost nor [DONE] has followed
 }
 
 // message is what is known of the message that is being read.
@@ -27,7 +28,8 @@ type message struct {
 	choices, choiceText          bool // it has OpenAI's member "choices", and output in a choice
 	cost                         bool // it has one of the fields
 	realCost                     bool // one of them is above 0, so it is not a placeholder
-	last                         bool // it is OpenAI's [DONE], or has the reason for a choice's end
+	last                         bool // it has the reason for a choice's end
+	done                         bool // it is OpenAI's [DONE]
 	ownFault                     bool // see setErrorKind
 
 	raised []*number // the fields whose greatest value it has
@@ -97,11 +99,12 @@ func (p *progress) next() {
 		p.opened = false
 	}
 	switch onlyUsage := m.realCost && !m.hasOutput() && !m.opening; {
-	case m.last, m.closing, onlyUsage:
+	case m.last, m.done, m.closing, onlyUsage:
 		p.ended, p.midChoice = true, false
 	case m.hasOutput(), m.choices && !p.ended:
 		p.ended, p.midChoice = false, m.choices && !m.realCost
 	}
+	p.usageDue = (p.usageDue || m.choiceText) && !m.realCost && !m.done
 	switch {
 	case m.errorType:
 		p.errorEvent = true

@@ -24,6 +24,9 @@ const (
 	statusPath   = string(separator) + "status"
 	responsePath = string(separator) + "response"
 
+	// candidatesPath is in Gemini's chunks.
+	candidatesPath = string(separator) + "candidates"
+
 	// These are in the chunks of OpenAI's chat and completions.
 	choicesPath  = string(separator) + "choices"
 	deltaPath    = choicesPath + string(separator) + "delta"
@@ -46,6 +49,7 @@ type scanner struct {
 	found     map[string]*number // by path
 	events    bool
 	array     bool // an outermost value is an array
+	chunks    bool // a message has Gemini's candidates or OpenAI's delta; a batch of whole chats has choices too
 	begun     bool // the JSON, or the data of an event, has more than white space
 	documents int  // the outermost objects and arrays that have ended
 	tagPaths  []string
@@ -123,7 +127,7 @@ func (s *scanner) endLine() {
 	case string(field) == "event":
 		s.progress.current.setType(value)
 	case s.data && string(value) == doneData:
-		s.progress.current.last = true
+		s.progress.current.done = true
 	case s.data:
 		s.progress.current.data = true
 		if len(value) > 0 && string(value) != "{}" { // servers keep a connection alive with these
@@ -275,6 +279,8 @@ func (s *scanner) endString() {
 		m.setType(v.text)
 	case choicesPath:
 		m.choices = true
+	case candidatesPath, deltaPath:
+		s.chunks = true
 	case finishPath:
 		m.last = m.last || len(v.text) > 0
 	}
