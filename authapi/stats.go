@@ -44,6 +44,9 @@ func (s *Server) OuterProxies() []netip.Addr { return s.acceptor.OuterProxies() 
 // Callers calls [edge.Edge.Callers].
 func (s *Server) Callers() callers.Counts { return s.edge.Callers() }
 
+// CallerTable calls [edge.Edge.CallerTable].
+func (s *Server) CallerTable() *callers.Table { return s.edge.CallerTable() }
+
 // RefusedRequests calls [refusal.Memory.Entries].
 func (s *Server) RefusedRequests(id string) []AuditEntry {
 	return s.edge.Refusals().Entries(id, s.cfg.NodeID)

@@ -120,6 +120,33 @@ func TestStatus_NamesTheLossOfAllRoutes(t *testing.T) {
 	}
 }
 
+func TestStatus_KnowsTheCallersAfterACleanRestart(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Admin))
+	m := c.Members[0]
+	nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/api/v1/auth/me", nodetest.SignUp(t, m, "ada").Token, nil, nil, http.StatusOK)
+	start := func(recent int) {
+		c.Start(0)
+		c.WaitReady()
+		nodetest.WaitFor(t, "the callers in the status", func() error {
+			s, err := nodetest.ClusterStatus(m)
+			if err == nil && s.Callers.Recent != recent {
+				return fmt.Errorf("got %+v, want %d recent", s.Callers, recent)
+			}
+			return err
+		})
+	}
+	c.Stop(0)
+	start(1)
+
+	c.Stop(0)
+	nodetest.WriteFiles(t, map[string][]byte{filepath.Join(m.Dir, "callers.json"): []byte("{")})
+	start(0)
+	if !strings.Contains(c.Log(), "the callers from before this start are not known") {
+		t.Error("the log does not mention the damaged file")
+	}
+}
+
 func TestStatusAndWhy_NameAnOuterProxy(t *testing.T) {
 	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/authapi/edge/callers"
+	"sluice/node/adminapi"
 	"sluice/node/logging"
 	"sluice/node/problem"
 )
@@ -28,11 +29,17 @@ var refusals = []struct {
 	text    string
 }{
 	{callers.Unauthorized, problem.Unauthorized,
-		"had a credential refused (401). Look for ended keys with `sluice audit`, and for changed `credentials` in a route"},
+		"had a credential refused (401). Look for revoked, disabled or expired keys with `sluice audit`, and for changed `credentials` in a route"},
 	{callers.NoRoute, problem.NoRoute, "asked for a path that no route covers (404, or 403 in a check). Look for a change in `sluice settings history`"},
 	{callers.Limited, problem.Limited, "were refused by a limit (429). `sluice why KEY` names the limit"},
 	{callers.Unavailable, problem.Unavailable, "got a 503 from Sluice itself. `sluice why KEY` gives the reason"},
 	{callers.Refused, problem.Refused, "were refused, for example by a rule's scopes, plans or methods. `sluice why KEY` gives the reason"},
+}
+
+// callerStatus returns the cluster's callers for the status.
+func (n *Node) callerStatus() *adminapi.CallerCounts {
+	counts := n.callerCounts().cluster
+	return &adminapi.CallerCounts{Recent: counts.Recent, Refused: counts.Refused(), Ended: counts.Ended}
 }
 
 // noteStart records this start in the data directory.
@@ -52,11 +59,15 @@ func (n *Node) outages() (list problem.List) {
 	if had, gone := n.settings.LastRoutes(); !gone.IsZero() && now.Sub(gone) < routesGoneFor {
 		add(problem.RoutesGone, "the settings in force have no routes. If that is a mistake, run `sluice settings rollback %d`", had)
 	}
-	counts := n.api.Callers()
+	judged := n.callerCounts()
 	for _, r := range refusals {
+		counts := judged.node
+		if r.code.OfCluster() {
+			counts = judged.cluster
+		}
 		explained := r.code == problem.NoRoute && list.Has(problem.RoutesGone)
 		if counts.Outage(r.outcome) && !explained {
-			add(r.code, "%d of %d recent callers no longer pass. In the last minute, %d %s",
+			add(r.code, "%d of %d recent callers no longer pass. Of these, %d %s",
 				counts.Refused(), counts.Recent, counts.Had[r.outcome], r.text)
 		}
 	}

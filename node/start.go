@@ -131,6 +131,7 @@ type Node struct {
 	draining atomic.Bool // the node stops or leaves
 	unready  atomic.Bool // its probes fail for that reason; see drain.go
 	reloads  reloads
+	callers  atomic.Pointer[callerCounts]
 
 	answersDue atomic.Pointer[time.Time] // when a stop no longer waits for earlier requests; nil before the stop
 
@@ -354,6 +355,7 @@ func (n *Node) listen() error {
 	if n.api, err = authapi.New(apiConfig); err != nil {
 		return err
 	}
+	n.restoreCallers()
 	n.accessLog = accesslog.Start(accesslog.Config{
 		Records: n.api.RequestLog(), Running: n.api.EarlierRequests, Node: cmp.Or(n.cfg.Name, n.data.NodeID),
 		Room: n.disks.OptionalRoom, Clock: n.opts.clock, Log: n.log.With("component", "access_log"), Created: n.data.Give,
@@ -413,6 +415,7 @@ func (n *Node) form(ctx context.Context) error {
 	n.wg.Go(func() { n.followState(ctx) })
 	n.wg.Go(func() { n.settings.Retry(ctx) })
 	n.wg.Go(func() { n.contents.Run(ctx, k) })
+	n.wg.Go(func() { n.watchCallers(ctx) })
 	n.wg.Go(func() { n.replica.Barriers().Run(ctx) })
 	n.wg.Go(func() { n.replica.Freshness().Run(ctx) })
 	standing, err := n.membership.CheckStart(ctx, k, found)

@@ -106,6 +106,7 @@ func (n *Node) Close() error {
 				add("close api", err)
 			}
 			cancel()
+			n.storeCallers()
 		}
 		if n.accessLog != nil {
 			n.accessLog.Close()

@@ -135,11 +135,6 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	if keyState == state.KeyDisabled && k.DisabledBy != state.ByOwner { // Entry.CheckUse refuses a disabled owner, with a 403
 		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)
 	}
-	return s.entryOf(set, auth, hash, validTo)
-}
-
-// entryOf makes the entry of a key, whatever its state.
-func (s *Store) entryOf(set *policy.Set, auth *state.KeyAuth, hash [32]byte, validTo int64) (*Entry, error) {
 	fields, err := s.fieldsOf(&auth.Key)
 	if err != nil {
 		return nil, err

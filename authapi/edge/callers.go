@@ -2,17 +2,18 @@ package edge
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"net/http"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/callers"
 	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
-	"sluice/raftfsm/state"
 )
 
 // This file tells the table of callers who has sent a request, and how the request has ended.
@@ -24,59 +25,76 @@ func fingerprintOf(hash *[sha256.Size]byte) uint64 { return binary.LittleEndian.
 func (c *Call) countCaller(status int, now time.Time) {
 	if status >= http.StatusBadRequest && !c.response.proxied() {
 		c.countRefusal(status, now)
-	} else if c.Credential != nil && c.edge.callers.Note(c.verdict.fingerprint, callers.Admitted, now) {
-		c.edge.callers.Add(callerOf(c.Credential, c.verdict.fingerprint), callers.Admitted, now)
+	} else if c.Credential != nil {
+		describe := func() (uint32, callers.Terms) { return subjectOf(c.Credential), c.presentTerms() }
+		c.edge.callers.Admit(customerOf(c.Credential), c.verdict.fingerprint, now, describe)
 	}
 }
 
-func callerOf(cred *credential.Entry, fingerprint uint64) callers.Caller {
-	caller := callers.Caller{Credential: fingerprint}
+// customerOf returns a [callers.Caller.Customer]. The account's number is a keyed hash, so nobody can choose a name that shares
+// another account's entry.
+func customerOf(cred *credential.Entry) uint32 {
+	account, name := cred.Payer.Customer()
 	if t := cred.Principal.Foreign; t != nil && t.Seller == "" {
-		caller.Name = cmp.Or(t.Organization, t.Subject)
-	} else {
-		caller.Account, caller.Name = cred.Payer.Customer()
+		account = uint32(cred.Payer.OrganizationTenant().Customer) // all users of another issuer's organization are one customer
 	}
-	return caller
+	if name != "" {
+		account ^= uint32(xxhash.Sum64String(name))
+	}
+	return max(account, 1)
 }
 
-// countRefusal is countCaller for an error from Sluice itself. A forged credential costs at most one more hash. In the hour after a
-// start, it also costs one lookup of that hash. A genuine key is read from the state until the table has it.
+// subjectOf returns a [callers.Caller.Subject]. A key and its tokens are different subjects, because a client sends both. So are a
+// user's tokens for different organizations, because their terms differ.
+func subjectOf(cred *credential.Entry) uint32 {
+	hash := xxhash.Sum64String(whoIs(cred.Principal).Subject)
+	if !cred.IsKey() {
+		hash += xxhash.Sum64String(cred.Payer.Organization())
+	}
+	return max(uint32(hash), 1)
+}
+
+// countRefusal is countCaller for an error from Sluice itself. A forged credential costs at most one more hash.
 func (c *Call) countRefusal(status int, now time.Time) {
 	if !c.isRefusal(status) {
 		return
 	}
-	e, fingerprint, cause := c.edge, c.verdict.fingerprint, c.cause(status)
-	if fingerprint != 0 && !e.callers.Note(fingerprint, cause, now) {
+	caller := c.refusedCaller()
+	if caller.Customer == 0 {
 		return
 	}
-	afterStart := now.Sub(e.began) < callers.Lately // later, the table has seen every admission that counts
-	// If a key cannot be read, its caller is only missing from the counts.
-	var key *state.APIKey
-	if c.Credential == nil && c.verdict.failedKey == nil {
-		raw := c.likelyCredential()
-		if len(raw) == 0 {
-			return
-		}
+	table, cause := c.edge.callers, c.cause(status)
+	limit, exhausted := c.decision.Exhausted()
+	permitted := c.Credential != nil && c.verdict.denial == nil
+	switch k := c.verdict.failedKey; {
+	case k != nil && k.Why == cluster.WhyExpired && cause == callers.Unauthorized:
+		table.End(caller, cause, now, c.expiredAsAgreed)
+	case exhausted && permitted && c.verdict.limited(status) && cause != callers.NoRoute:
+		caller.Subject = subjectOf(c.Credential)
+		table.End(caller, cause, now, func(admitted callers.Terms) bool { return c.spentAsAgreed(admitted, limit) })
+	default:
+		table.Refuse(caller.Customer, cause, now)
+	}
+}
+
+// refusedCaller returns who has sent a refused request, without the subject. The customer is 0 if it is not known.
+func (c *Call) refusedCaller() callers.Caller {
+	caller := callers.Caller{Fingerprint: c.verdict.fingerprint}
+	// Until the limiter has started, all accounts have the number 0.
+	if c.Credential != nil && c.Credential.Payer.OrganizationTenant().Customer != 0 {
+		caller.Customer = customerOf(c.Credential)
+		return caller
+	}
+	caller.Customer = c.edge.callers.Customer(caller.Fingerprint)
+	if caller.Customer != 0 || c.verdict.failedKey != nil {
+		return caller
+	}
+	if raw := c.likelyCredential(); len(raw) > 0 {
 		hash := sha256.Sum256(raw)
-		fingerprint = fingerprintOf(&hash)
-		if fingerprint == c.verdict.fingerprint || !e.callers.Note(fingerprint, cause, now) {
-			return
-		}
-		if afterStart {
-			key, _ = e.state.KeyByHash(hash)
-		}
-	} else if id := cmp.Or(c.verdict.failedKeyID(), c.Principal.KeyID); id != "" && afterStart {
-		key, _ = e.state.Key(id)
+		caller.Fingerprint = fingerprintOf(&hash)
+		caller.Customer = c.edge.callers.Customer(caller.Fingerprint)
 	}
-	cred := c.Credential
-	if cred == nil && key != nil {
-		cred = e.credentials.Holder(c.Settings, key)
-	}
-	if cred != nil && cred.Payer.OrganizationTenant().Customer != 0 { // until the limiter has started, all customers have the number 0
-		caller := callerOf(cred, fingerprint)
-		caller.Admitted = e.usedBeforeStart(key)
-		e.callers.Add(caller, cause, now)
-	}
+	return caller
 }
 
 // isRefusal reports whether an error means that Sluice has not let the caller pass.
@@ -153,27 +171,8 @@ func (c *Call) likelyCredential() []byte {
 	return other
 }
 
-// usedBeforeStart returns the last use of a key, but no later time than this node's start. It returns zero if there is none, or if key
-// is nil. A request that lacks a permission is a use too. So a key that is younger than the start has to be admitted here to count.
-func (e *Edge) usedBeforeStart(key *state.APIKey) time.Time {
-	began := e.began.UnixMilli()
-	if key == nil || key.CreatedAt >= began {
-		return time.Time{}
-	}
-	var last int64
-	for _, unsent := range e.cfg.Meter.Unsent([]string{key.ID}) { // a node that was killed has not sent its last uses
-		for rows := (state.UsageReader{Rest: unsent.Rows}); rows.Next(); {
-			last = max(last, rows.Cells.Tally().LastAt)
-		}
-	}
-	if uses, err := e.state.KeyUsage(key.ID); err == nil {
-		last = max(last, uses[0].LastAt)
-	}
-	if last == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(min(last, began))
-}
+// CallerTable returns the table of this node's callers.
+func (e *Edge) CallerTable() *callers.Table { return e.callers }
 
 // Callers counts the customers who were admitted lately, and those of them whom this node refuses now.
 func (e *Edge) Callers() callers.Counts { return e.callers.Count(e.clock()) }

@@ -114,7 +114,7 @@ type shop struct {
 	reads   *keyReads
 }
 
-// keyReads counts the reads of keys and their uses that an admitted request does not need.
+// keyReads counts the reads of keys that an admitted request does not need.
 type keyReads struct {
 	*authtest.Cluster
 	n atomic.Int64
@@ -123,11 +123,6 @@ type keyReads struct {
 func (r *keyReads) Key(id string) (*state.APIKey, error) {
 	r.n.Add(1)
 	return r.Cluster.Key(id)
-}
-
-func (r *keyReads) KeyUsage(ids ...string) ([]state.KeyUsage, error) {
-	r.n.Add(1)
-	return r.Cluster.KeyUsage(ids...)
 }
 
 func startShop(t *testing.T, place string) *shop {
@@ -160,13 +155,14 @@ func (s *shop) addCustomers(name string) {
 	}
 }
 
-// restart starts another server on the same state and journal.
+// restart starts another server on the same state, with the table of callers that a clean stop leaves.
 func (s *shop) restart(routes []authapi.Route) {
 	s.reads = &keyReads{Cluster: s.Cluster}
 	next := apitest.Start(s.T, func(c *authapi.Config) {
 		*c = s.cfg
 		c.State, c.Routes = s.reads, routes
 	})
+	next.Server.CallerTable().Restore(s.Server.CallerTable().Report(s.Clock.Now()), s.Clock.Now())
 	next.Cluster, next.Clock = s.Cluster, s.Clock
 	s.API = next
 }
@@ -244,9 +240,6 @@ func TestCallers_WhoNoLongerPassAreAnOutage(t *testing.T) {
 		"changed credentials":      {everywhere, elsewhere, callers.Unauthorized},
 		"routes lost at a restart": {everywhere, func(s *shop) { s.restart(nil) }, callers.NoRoute},
 		"revoked keys and a restart": {usual, func(s *shop) {
-			if err := s.Server.Usage().Flush(s.T.Context()); err != nil { // the uses move from the journal to the state
-				s.T.Fatal(err)
-			}
 			for _, record := range s.records {
 				record.RevokedAt = 1
 				s.Cluster.PutKey(record)
@@ -303,38 +296,32 @@ func TestCallers_StrayRequestsAreNoOutage(t *testing.T) {
 	s.want(callers.Admitted)
 }
 
-func TestCallers_AfterAStartOnlyKeysInUseCount(t *testing.T) {
+func TestCallers_AfterAStartOnlyAdmittedKeysCount(t *testing.T) {
 	t.Parallel()
-	for name, tt := range map[string]struct {
-		play  func(s *shop)
-		reads int64 // for each key, however many requests it sends
-	}{
-		"keys that were never used": {func(s *shop) { s.Clock.Advance(time.Minute); s.restart(nil) }, 2},
-		"former customers":          {func(s *shop) { s.round("/orders"); s.Clock.Advance(61 * time.Minute); s.restart(nil) }, 2},
-		"new accounts that another node refuses too": {func(s *shop) {
-			other := s.API
+	for name, play := range map[string]func(s *shop){
+		"keys that were never used": func(s *shop) { s.Clock.Advance(time.Minute); s.restart(nil) },
+		"keys that never passed": func(s *shop) {
+			s.change(func(_ *authapi.Route, r *authapi.RouteRule) { r.Scopes = []string{"events:write"} })
+			s.trade(time.Minute)
 			s.restart(nil)
-			s.addCustomers("new")
-			for _, key := range s.keys {
-				other.Do("GET", "/nowhere", "", "X-API-Key", key)
-			}
-		}, 1},
-		"strangers": {func(s *shop) {
+		},
+		"former customers": func(s *shop) { s.round("/orders"); s.Clock.Advance(61 * time.Minute); s.restart(nil) },
+		"strangers": func(s *shop) {
 			s.restart(nil)
 			s.place = "header:token"
 			for i := range s.keys {
 				s.keys[i], _ = apitest.NewKey()
 			}
-		}, 0},
+		},
 	} {
 		s := startShop(t, "x-api-key")
-		tt.play(s)
+		play(s)
 		s.trade(time.Minute)
 		if got := s.Server.Callers(); got != (callers.Counts{}) {
 			t.Errorf("%s: the callers are %+v, want none", name, got)
 		}
-		if got := s.reads.n.Load(); got > 12*tt.reads {
-			t.Errorf("%s: twelve keys have cost %d reads, want at most %d", name, got, 12*tt.reads)
+		if got := s.reads.n.Load(); got > 0 {
+			t.Errorf("%s: the refusals have cost %d reads, want none", name, got)
 		}
 	}
 }

@@ -120,7 +120,6 @@ type Edge struct {
 	misdirected conn.Warning
 
 	callers *callers.Table
-	began   time.Time // the table of callers has no requests from before this time
 }
 
 // New returns the Edge for cfg. It starts no goroutines.
@@ -131,7 +130,7 @@ func New(cfg Config) (*Edge, error) {
 		browsers: cfg.Browsers, clock: cfg.Clock, log: cfg.Logger,
 		requests: newTraffic(), refused: refusal.NewMemory(), records: requestlog.New(cfg.Clock()),
 	}
-	e.callers, e.began = new(callers.Table), cfg.Clock()
+	e.callers = new(callers.Table)
 	e.blocks, _ = cfg.State.(cluster.Blocks)
 	e.auth = authenticator{
 		credentials: cfg.Credentials, cluster: cfg.Cluster, requests: e.requests, serveStale: cfg.Auth.ServeStale,

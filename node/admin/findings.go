@@ -38,6 +38,8 @@ type findings struct {
 	Outages problem.List `cbor:"20,keyasint,omitempty"`
 	// OuterProxies has the untrusted addresses that have recently forwarded for many clients.
 	OuterProxies []string `cbor:"21,keyasint,omitempty"`
+	// JudgesCluster is false in releases up to 0.9.0, whose Outages are only about the member's own callers.
+	JudgesCluster bool `cbor:"22,keyasint,omitempty"`
 	// Mail is nil if the member sends no mail.
 	Mail *mailFindings `cbor:"30,keyasint,omitempty"`
 	// Domains is empty without [http.acme].
@@ -60,6 +62,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 		return findings{}, state.ErrUnavailable
 	}
 	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes(), MisdirectedCalls: api.MisdirectedCalls()}
+	found.JudgesCluster = true
 	found.Outages, found.OuterProxies = a.outages(), addressTexts(api.OuterProxies())
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
 	found.DefaultCosts = defaultCostFindings(api.DefaultCosts())
@@ -93,6 +96,7 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
 	v.addDomains(answered)
 	v.addOutages()
+	v.Callers = a.callers()
 }
 
 func (v survey) silentUpstreams() (causes []cause) {

@@ -34,14 +34,16 @@ type Inquiry struct {
 	domains    *certificates.Service
 	api        func() *authapi.Server
 	outages    func() problem.List
+	callers    func() *adminapi.CallerCounts
 }
 
 // NewInquiry returns an Inquiry. api returns nil while the node starts, and until then outages is not called.
 func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, domains *certificates.Service,
-	api func() *authapi.Server, outages func() problem.List,
+	api func() *authapi.Server, outages func() problem.List, callers func() *adminapi.CallerCounts,
 ) *Inquiry {
 	return &Inquiry{
 		self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, domains: domains, api: api, outages: outages,
+		callers: callers,
 	}
 }
 

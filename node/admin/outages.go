@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"slices"
 
 	"sluice/node/problem"
@@ -11,8 +12,13 @@ import (
 func (v survey) addOutages() {
 	var first problem.List // of each code
 	nodes := map[problem.Code][]string{}
+	ofCluster := map[problem.Code]string{} // the warnings that name no node
 	for _, n := range v.Nodes {
-		for _, p := range v.seen[n.ID].found.Outages {
+		found := v.seen[n.ID].found
+		for _, p := range found.Outages {
+			if found.JudgesCluster && p.Code.OfCluster() {
+				ofCluster[p.Code] = p.Text
+			}
 			if nodes[p.Code] == nil {
 				first = append(first, p)
 			}
@@ -27,7 +33,7 @@ func (v survey) addOutages() {
 		if len(names) > 1 {
 			where += " (likewise on " + distinctNames(names[1:]) + ")"
 		}
-		warnings = append(warnings, where+", "+p.Text)
+		warnings = append(warnings, cmp.Or(ofCluster[p.Code], where+", "+p.Text))
 		v.Outages = append(v.Outages, string(p.Code))
 	}
 	v.Warnings = slices.Insert(v.Warnings, 0, warnings...) // unlike Concat, it keeps an empty list from becoming null

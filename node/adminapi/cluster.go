@@ -16,6 +16,13 @@ var (
 	RotateSigningKey = post[struct{}, operator.RotatedKey]("/v1/cluster/rotate-signing-key", Operate)
 )
 
+// CallerCounts counts the customers who have sent requests in the last five minutes. With many customers, it counts a sample.
+type CallerCounts struct {
+	Recent  int `json:"recent"`
+	Refused int `json:"refused"` // among Recent
+	Ended   int `json:"ended"`   // at an agreed end, and not among Recent
+}
+
 // ClusterStatus is the answer of [GetCluster]: the cluster as one node sees it.
 type ClusterStatus struct {
 	Cluster     string       `json:"cluster"`
@@ -49,6 +56,8 @@ type ClusterStatus struct {
 	Warnings []string `json:"warnings"`
 	// Outages has a code for each of the first Warnings that names a likely outage. It is nil from releases up to 0.7.0.
 	Outages []string `json:"outages"`
+	// Callers is nil from releases up to 0.9.0.
+	Callers *CallerCounts `json:"callers,omitempty"`
 	// Shortfalls lists the lost and the unreachable parts of the rates in use. Each is among Problems or, if it is brief, among
 	// Warnings.
 	Shortfalls []Shortfall `json:"shortfalls"`

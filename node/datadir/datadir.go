@@ -15,6 +15,7 @@
 //   - signouts.json lists the operators' sessions that have ended before they expired.
 //   - starts.json has the times of the last starts.
 //   - certificates.json has a copy of the replicated certificates, for a start without the state.
+//   - callers.json has hashes of the callers who were recent at the last clean stop.
 //   - hidden.json records whether a section of the configuration was edited after live settings had overridden it.
 //
 // If root opens another user's directory, that user gets all files that root writes there. This is meant for a node that runs as root.

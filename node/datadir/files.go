@@ -24,7 +24,10 @@ var (
 	// stores are the subdirectories that an operator may move to another disk, leaving a link.
 	stores = []string{RaftDir, StateDir, LimiterDir, UsageDir}
 	// facts are the files that this package writes.
-	facts = []string{IdentityFile, formationFile, memberFile, leftFile, rejoinFile, recoveryFile, divergedFile, signOutsFile, startsFile, hiddenFile, certificatesFile}
+	facts = []string{
+		IdentityFile, formationFile, memberFile, leftFile, rejoinFile, recoveryFile, divergedFile, signOutsFile, startsFile, callersFile, hiddenFile,
+		certificatesFile,
+	}
 )
 
 // Stores returns the paths of the stores in a data directory. Each may be missing, or a link to another disk.

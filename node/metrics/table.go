@@ -99,7 +99,7 @@ var metrics = []metric{
 			out.add("", fmt.Sprintf("cause=%q", cause), float64(most[cause])/100)
 		}
 	}},
-	{"sluice_outage", kindGauge, "Whether this node sees a likely outage that fails no check, by its code: routes_gone, callers_unauthorized, callers_without_route, callers_limited, callers_unserved, callers_refused, restarting, backup_failing, access_log_failing, mail_failing, settings_file_failing or period_begun_early.", func(s *scrape, out *samples) {
+	{"sluice_outage", kindGauge, "Whether this node sees a likely outage that fails no check, by its code: routes_gone, callers_unauthorized, callers_without_route, callers_limited, callers_unserved, callers_refused, restarting, backup_failing, access_log_failing, mail_failing, settings_file_failing or period_begun_early. The codes about callers cover the whole cluster, except callers_unserved.", func(s *scrape, out *samples) {
 		found := s.Outages()
 		for _, code := range problem.Outages {
 			out.add("", fmt.Sprintf("code=%q", code), flag(found.Has(code)))

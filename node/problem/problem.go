@@ -53,6 +53,11 @@ const (
 	EarlyPeriod   Code = "period_begun_early" // a clock that was ahead has begun the next period of some quotas
 )
 
+// OfCluster reports whether a node finds this outage in the requests of all members.
+func (c Code) OfCluster() bool {
+	return c == Unauthorized || c == NoRoute || c == Limited || c == Refused
+}
+
 // Outages lists the codes of outages.
 var Outages = []Code{
 	RoutesGone, Unauthorized, NoRoute, Limited, Unavailable, Refused, Restarting, BackupFailing, LinesDropped, NotApplied, EarlyPeriod,

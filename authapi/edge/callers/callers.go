@@ -1,175 +1,71 @@
-// Package callers counts how many recently admitted customers a node now refuses.
+// Package callers counts how many recently admitted customers a cluster now refuses.
 //
-// Start with [Table.Note] and [Table.Count]. A count of requests cannot tell an outage from one client's retry loop, but a count of
-// callers can. There is one rule: a caller no longer passes if it was admitted recently, and most of its requests in the last minute were
-// refused. The cause of the refusals only names the outage.
+// Start with [Table.Admit], [Table.Refuse] and [Table.Judge]. A count of requests cannot tell an outage from one client's retry loop, but
+// a count of callers can. All credentials of one customer are one caller. These are the rules:
 //
-// The table remembers credentials by their hash, so it recognizes one that is no longer valid. All credentials of one customer count as
-// one caller. A customer who was not admitted recently does not count at all.
+//   - A caller is recent if it has sent a request in the last five minutes, and some node has admitted it in the last hour. That hour
+//     does not run during an outage.
+//   - It no longer passes if most of its latest requests, on all nodes together, were refused. The cause only names the outage.
+//   - A caller at an agreed end is neither recent nor refused. [Terms] tell such an end from one that a change has brought about.
+//   - Each node judges its 503s alone.
 //
-// The table has a fixed size. An admitted credential keeps its entry while it is in use, so a customer with many keys cannot evict the
-// others. If there are more credentials than entries, the counts are those of a sample.
+// Each node has a [Table], and reads the [Report] of each other node. So every node can judge, without a leader. From the reports, a
+// table also learns who has passed elsewhere, and with which credentials. It then recognizes those even if they are no longer valid.
+//
+// A table has a fixed size, and a customer takes one entry however many keys it has. Only an admission makes an entry. If there are more
+// customers than entries, the counts are those of a sample.
 package callers
 
 import (
-	"hash/maphash"
 	"slices"
-	"sync/atomic"
 	"time"
 )
 
 // Outcome is how a request has ended.
 type Outcome uint8
 
-// The outcomes. All refusals are Sluice's own, and not an upstream's.
+// The outcomes. All refusals are Sluice's own, and not an upstream's. The numbers are in reports: never reuse one.
 const (
-	Admitted     Outcome = iota
-	Unauthorized         // the credential is not accepted
-	NoRoute              // no route covers the request
-	Limited              // a limit is used up
-	Unavailable          // the node cannot serve the request
-	Refused              // any other refusal
-	outcomes
+	Admitted     Outcome = 0
+	Unauthorized Outcome = 1 // the credential is not accepted
+	NoRoute      Outcome = 2 // no route covers the request
+	Limited      Outcome = 3 // a limit is used up
+	Unavailable  Outcome = 4 // the node cannot serve the request
+	Refused      Outcome = 5 // any other refusal
+	ended        Outcome = 6 // a refusal at an agreed end
+	outcomes             = 7
 )
 
-// Lately is how long an admission is remembered. So a customer who goes on with a revoked key counts for an hour.
+// Lately is how long an admission is remembered. So one customer who goes on with a revoked key counts for an hour.
 const Lately = time.Hour
 
 // The table measures time in periods.
 const (
-	periodSeconds = 20
-	// The last minute is the current period and the three before it, which makes 60 to 80 seconds.
-	minutePeriods = 4
-	// A caller is recent if it has sent a request within activePeriods, and was admitted within admittedPeriods.
+	periodSeconds   = 20
+	minutePeriods   = 60 / periodSeconds
 	activePeriods   = 5 * 60 / periodSeconds
 	admittedPeriods = int32(Lately / time.Second / periodSeconds)
 )
 
-const (
-	// minRefused is the fewest refused callers that make an outage.
-	minRefused = 5
-
-	buckets, ways = 2048, 4
-)
+// minRefused is the fewest refused callers that make an outage.
+const minRefused = 5
 
 func periodOf(at time.Time) uint32 { return uint32(uint64(at.Unix()) / periodSeconds) }
 
-// within reports whether two periods are at most n apart. then may be later than now, if the clock was set back.
-func within(n int32, then, now uint32) bool {
-	age := int32(now - then)
-	return -n <= age && age <= n
-}
+// within reports whether then is at most n periods before now. It may also be a minute after now, because clocks differ.
+func within(n int32, then, now uint32) bool { return int32(now-then) <= n && !ahead(then, now) }
 
-// Caller says who has sent a request.
-type Caller struct {
-	Credential uint64 // the beginning of a cryptographic hash of the credential as it was sent
-	// Account and Name together identify the customer.
-	Account uint32
-	Name    string
-	// Admitted is an earlier admission that the table has not seen, or zero.
-	Admitted time.Time
-}
-
-// entry is one credential. Its fields change one by one, so a count can be off by the requests that race with a new period or entry.
-type entry struct {
-	customer         atomic.Uint32
-	active, admitted atomic.Uint32 // the periods of the last request, and of the last admitted one
-	minute           [minutePeriods]tally
-}
-
-// tally counts the requests of one period.
-type tally struct {
-	period   atomic.Uint32
-	requests [outcomes]atomic.Uint32
-}
-
-func (e *entry) note(o Outcome, now uint32) {
-	t := &e.minute[now%minutePeriods]
-	if t.period.Load() != now && t.period.Swap(now) != now {
-		for i := range t.requests {
-			t.requests[i].Store(0)
-		}
-		e.active.Store(now)
-	}
-	if t.requests[o].Add(1) == 1 && o == Admitted {
-		e.admitted.Store(now)
-	}
-}
-
-type bucket struct {
-	credentials [ways]atomic.Uint64 // apart from the entries, so that a search reads one cache line
-	entries     [ways]entry
-}
-
-// room returns the place that a new credential may take, or -1. It prefers an entry that was not admitted lately, and then the one
-// that has been idle longest.
-func (b *bucket) room(now uint32) int {
-	place, least := -1, uint64(1<<63)
-	for i := range b.entries {
-		active := b.entries[i].active.Load()
-		worth := uint64(active)
-		if within(admittedPeriods, b.entries[i].admitted.Load(), now) {
-			if within(activePeriods, active, now) {
-				continue
-			}
-			worth |= 1 << 32
-		}
-		if worth < least {
-			place, least = i, worth
-		}
-	}
-	return place
-}
-
-// Table holds the recent callers of one node, in about 1 MiB. It is safe for concurrent use, takes no lock, and its zero value is empty.
-type Table struct {
-	buckets [buckets]bucket
-}
-
-var seed = maphash.MakeSeed()
-
-// Note counts a request with a credential that the table has. If the table lacks the credential but has room, Note returns true. The
-// caller should then find out whose credential it is, and call [Table.Add]. Neither method allocates.
-func (t *Table) Note(credential uint64, o Outcome, at time.Time) (wanted bool) {
-	b, now := &t.buckets[credential%buckets], periodOf(at)
-	for i := range b.credentials {
-		if b.credentials[i].Load() == credential {
-			b.entries[i].note(o, now)
-			return false
-		}
-	}
-	return b.room(now) >= 0
-}
-
-// Add enters a genuine credential, and counts its first request.
-func (t *Table) Add(c Caller, o Outcome, at time.Time) {
-	if !t.Note(c.Credential, o, at) { // another request was faster
-		return
-	}
-	b, now := &t.buckets[c.Credential%buckets], periodOf(at)
-	place := b.room(now)
-	if place < 0 {
-		return
-	}
-	e := &b.entries[place]
-	e.admitted.Store(0)
-	for i := range e.minute {
-		e.minute[i].period.Store(0)
-	}
-	e.customer.Store(c.Account ^ uint32(maphash.String(seed, c.Name)))
-	if !c.Admitted.IsZero() {
-		e.admitted.Store(periodOf(c.Admitted))
-	}
-	e.note(o, now)
-	b.credentials[place].Store(c.Credential)
-}
+// ahead reports whether then is so far after now that a clock was wrong.
+func ahead(then, now uint32) bool { return then > now+minutePeriods }
 
 // Counts holds numbers of callers.
 type Counts struct {
 	Recent int
-	// Had counts each recent caller who has sent a request in the last minute once. If most of these requests were refused, the caller
-	// counts for its most frequent refusal. Otherwise it counts for Admitted.
-	Had [outcomes]int
+	// Had counts each recent caller once. If most of its latest requests were refused, the caller counts for its most frequent refusal.
+	// Otherwise it counts for Admitted.
+	Had [Refused + 1]int
+	// Ended counts the callers who have asked in the last five minutes, but are at an agreed end. They are not in the other counts.
+	Ended int
 }
 
 // Refused returns the number of callers who no longer pass.
@@ -183,65 +79,158 @@ func (c Counts) Refused() (n int) {
 // Outage reports whether at least five callers, and half of the recent ones, no longer pass, and no refusal has hit more of them than
 // this one.
 func (c Counts) Outage(refusal Outcome) bool {
+	return c.mostRefused() && c.Had[refusal] == slices.Max(c.Had[Unauthorized:])
+}
+
+func (c Counts) mostRefused() bool {
 	n := c.Refused()
-	return n >= minRefused && 2*n >= c.Recent && c.Had[refusal] == slices.Max(c.Had[Unauthorized:])
+	return n >= minRefused && 2*n >= c.Recent
 }
 
-// customer is the sum of a customer's entries. A token that replaces an admitted one is new to the table, but its customer is not.
-type customer struct {
-	active, admitted bool
-	requests         [outcomes]int64 // in the last minute
+// tally counts a caller's requests in one period.
+type tally struct {
+	Period   uint32           `cbor:"1,keyasint,omitzero"`
+	Requests [outcomes]uint32 `cbor:"2,keyasint,omitzero"`
 }
 
-func (c *customer) add(e *entry, now uint32) {
-	c.active = c.active || within(activePeriods, e.active.Load(), now)
-	c.admitted = c.admitted || within(admittedPeriods, e.admitted.Load(), now)
-	for i := range e.minute {
-		if t := &e.minute[i]; within(minutePeriods-1, t.period.Load(), now) {
-			for o := range outcomes {
-				c.requests[o] += int64(t.requests[o].Load())
+// refusals returns the number of refusals that are not at an agreed end, and the most frequent one.
+func (t *tally) refusals() (n uint32, cause Outcome) {
+	cause = Unauthorized
+	for o := Unauthorized; o <= Refused; o++ {
+		n += t.Requests[o]
+		if t.Requests[o] > t.Requests[cause] {
+			cause = o
+		}
+	}
+	return n, cause
+}
+
+func (t *tally) add(other tally) {
+	for o, n := range other.Requests {
+		t.Requests[o] += n
+	}
+}
+
+// history has the latest periods in which a caller has sent requests, the newest first.
+type history [minutePeriods + 1]tally
+
+func (h *history) add(t tally, now uint32) {
+	if t.Requests == [outcomes]uint32{} || ahead(t.Period, now) {
+		return
+	}
+	for i := range h {
+		switch {
+		case t.Period == h[i].Period:
+			h[i].add(t)
+			return
+		case t.Period > h[i].Period:
+			copy(h[i+1:], h[i:])
+			h[i] = t
+			return
+		}
+	}
+}
+
+func (h *history) without503s(now uint32) (rest history) {
+	for _, t := range h {
+		t.Requests[Unavailable] = 0
+		rest.add(t, now)
+	}
+	return rest
+}
+
+// outcome judges a caller by the minute that ends with its last request. ok is false if that says nothing about the present.
+func (h *history) outcome(now uint32) (o Outcome, ok bool) {
+	last := h[0].Period
+	var minute tally
+	for _, t := range h {
+		if last-t.Period < minutePeriods {
+			minute.add(t)
+		}
+	}
+	switch refused, cause := minute.refusals(); {
+	case !within(activePeriods, last, now):
+		return 0, false
+	case refused > minute.Requests[Admitted]+minute.Requests[ended]:
+		// If a caller has left after the refusals of one moment, these must not last long enough for an alert.
+		return cause, within(minutePeriods, last, now) || h.lockedOut()
+	case minute.Requests[ended] > minute.Requests[Admitted]:
+		return ended, true
+	}
+	return Admitted, true
+}
+
+// lockedOut reports whether the caller has got nothing but refusals, from at least a minute before its last request on.
+func (h *history) lockedOut() bool {
+	for _, t := range h {
+		if refused, _ := t.refusals(); refused == 0 || t.Requests[Admitted] > 0 {
+			break
+		}
+		if h[0].Period-t.Period >= minutePeriods {
+			return true
+		}
+	}
+	return false
+}
+
+// count applies the rules to the sum of some reports. It also returns the customers who no longer pass.
+func count(reports []Report, with503s bool, now uint32) (counts Counts, refused []uint32) {
+	type sum struct {
+		passed bool
+		latest history
+	}
+	sums := map[uint32]sum{}
+	for _, report := range reports {
+		for i := range report.rows {
+			r := &report.rows[i]
+			s := sums[r.Customer]
+			s.passed = s.passed || within(admittedPeriods, r.Passed, now)
+			for _, t := range r.Latest {
+				s.latest.add(t, now)
 			}
+			sums[r.Customer] = s
 		}
 	}
-}
-
-// outcome returns what the customer counts for in [Counts.Had]. ok is false if the customer has sent nothing in the last minute.
-func (c *customer) outcome() (o Outcome, ok bool) {
-	refused, cause := int64(0), Unauthorized
-	for refusal := Unauthorized; refusal < outcomes; refusal++ {
-		refused += c.requests[refusal]
-		if c.requests[refusal] > c.requests[cause] {
-			cause = refusal
+	for customer, s := range sums {
+		if !with503s {
+			s.latest = s.latest.without503s(now)
 		}
-	}
-	if refused > c.requests[Admitted] {
-		return cause, true
-	}
-	return Admitted, c.requests[Admitted] > 0
-}
-
-// Count reads the whole table.
-func (t *Table) Count(at time.Time) (counts Counts) {
-	now := periodOf(at)
-	customers := map[uint32]customer{}
-	for b := range t.buckets {
-		for i := range ways {
-			if e := &t.buckets[b].entries[i]; within(admittedPeriods, e.active.Load(), now) {
-				id := e.customer.Load()
-				c := customers[id]
-				c.add(e, now)
-				customers[id] = c
-			}
-		}
-	}
-	for _, c := range customers {
-		if !c.active || !c.admitted {
-			continue
-		}
-		counts.Recent++
-		if o, ok := c.outcome(); ok {
+		switch o, ok := s.latest.outcome(now); {
+		case !ok:
+		case o == ended:
+			counts.Ended++
+		case s.passed:
+			counts.Recent++
 			counts.Had[o]++
+			if o != Admitted {
+				refused = append(refused, customer)
+			}
 		}
 	}
+	return counts, refused
+}
+
+// Count counts the callers by this node's requests alone.
+func (t *Table) Count(at time.Time) Counts {
+	counts, _ := count([]Report{t.Report(at)}, true, periodOf(at))
 	return counts
+}
+
+// Judge learns from the other nodes' reports, and counts the callers. cluster leaves out all 503s, and node is the result of
+// [Table.Count]. Call Judge regularly, even on a single node: it keeps an outage from ending only because it has lasted an hour.
+func (t *Table) Judge(others []Report, at time.Time) (cluster, node Counts) {
+	now := periodOf(at)
+	for _, r := range others {
+		t.learn(r, false, at)
+	}
+	own := []Report{t.Report(at)}
+	cluster, refused := count(slices.Concat(own, others), false, now)
+	if cluster.mostRefused() {
+		t.keep(refused, now)
+	}
+	node, refused = count(own, true, now)
+	if node.Outage(Unavailable) {
+		t.keep(refused, now)
+	}
+	return cluster, node
 }

@@ -114,6 +114,10 @@ func writeClusterStatus(w io.Writer, s adminapi.ClusterStatus) error {
 	writeLeaves(w, s.Leaves)
 	writeLevel(w, s)
 	writeAllowances(w, s)
+	if c := s.Callers; c != nil && c.Ended > 0 {
+		fmt.Fprintf(w, "callers: %d passing, %d refused, %d at an agreed end (an expired key, or a spent quota or balance)\n",
+			c.Recent-c.Refused, c.Refused, c.Ended)
+	}
 	if s.Secrets != nil {
 		writeSealing(w, s.Secrets)
 	}
