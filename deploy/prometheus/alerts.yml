@@ -638,7 +638,9 @@ groups:
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
       # The next five alerts count callers and not requests, so nobody can fire them without five accounts or owners. The most frequent
-      # refusal selects the alert. A refusal counts for up to 80 seconds, so "for" must be longer than that.
+      # refusal selects the alert. Every node judges the whole cluster's callers, but only its own 503s. Callers whose keys have reached
+      # their own expiry, or who have spent a quota or balance, do not count. The refusals of one moment count for up to 95 seconds, so
+      # "for" must be longer than that.
       - alert: SluiceCallersUnauthorized
         expr: max by (job) (sluice_outage{code="callers_unauthorized"}) == 1
         for: 2m
@@ -647,7 +649,7 @@ groups:
         annotations:
           summary: "The credentials of most callers are refused"
           description: "At least five customers, and half of those that were admitted recently, are now refused. The most frequent refusal is a 401."
-          action: "Look in sluice audit for keys that were revoked or disabled, and for a restore. Look in sluice settings history for a route whose credentials have changed. If the callers have tokens of another issuer, check its settings."
+          action: "Look in sluice audit for keys that were revoked, disabled or given an earlier expiry, and for a restore. Look in sluice settings history for a route whose credentials have changed. If the callers have tokens of another issuer, check its settings."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
       - alert: SluiceCallersWithoutRoute
@@ -661,17 +663,14 @@ groups:
           action: "Look in sluice settings history for a route that was removed or changed, and go back with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 
-      # For some APIs it is normal that most callers reach their limits. So this alert is silent if that was so for a tenth of the last day.
       - alert: SluiceCallersLimited
-        expr: >
-          max by (job) (sluice_outage{code="callers_limited"}) == 1
-          unless max by (job) (avg_over_time(sluice_outage{code="callers_limited"}[1d] offset 1h)) > 0.1
+        expr: max by (job) (sluice_outage{code="callers_limited"}) == 1
         for: 2m
         labels:
           severity: page
         annotations:
           summary: "Most callers are suddenly over a limit"
-          description: "At least five customers, and half of those that were admitted recently, are now refused. The most frequent refusal is a 429."
+          description: "At least five customers, and half of those that were admitted recently, are now refused. The most frequent refusal is a 429 from a rate, or from a quota that is new, lowered or shared."
           action: "sluice why with one of their keys names the limit. If it was lowered by mistake, go back with sluice settings rollback."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#most-callers-are-refused"
 

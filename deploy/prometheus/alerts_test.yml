@@ -1196,13 +1196,18 @@ tests:
           - {labels: '{alertname="SluiceCallersLimited"}', value: 1}
           - {labels: '{alertname="SluiceCallersUnserved"}', value: 1}
           - {labels: '{alertname="SluiceCallersRefused"}', value: 1}
-  - name: limits that most callers reach every day do not ring
+  - name: a lowered limit rings for as long as it lasts, also while a node restarts
     interval: 1m
     input_series:
       - series: 'sluice_outage{job="sluice",instance="a",code="callers_limited"}'
-        values: '1x9 0x54 1x5'
+        values: '1x298 stale 0 1 0'
+      - series: 'sluice_outage{job="sluice",instance="b",code="callers_limited"}'
+        values: '1x301 0'
     promql_expr_test:
-      - eval_time: 70m
+      - eval_time: 300m
+        expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
+        exp_samples: [{labels: '{alertname="SluiceCallersLimited"}', value: 1}]
+      - eval_time: 302m
         expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         exp_samples: []
   - name: a node that keeps restarting rings while it is down too
