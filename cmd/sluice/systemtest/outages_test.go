@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -19,22 +20,24 @@ import (
 	"sluice/node/adminapi"
 )
 
-// outageWatch is how long a trial waits for an alert. The slowest needs two minutes, and a refusal counts for one more.
+// outageWatch is how long a trial waits for an alert. The slowest needs two minutes, and a caller is judged by one more.
 const outageWatch = 200 * time.Second
 
 // outageTrial is a cluster from `sluice init` with customers, which a real Prometheus watches with the shipped rules.
 type outageTrial struct {
 	*cluster
-	t    *testing.T
-	p    *prometheus
-	keys []string // of the customers
+	t       *testing.T
+	p       *prometheus
+	keys    []string      // of the customers
+	senders uint64        // seeds each sender's choice of nodes
+	watch   time.Duration // how long wantFirst waits
 }
 
-// startOutageTrial starts the nodes of c. Each customer then sends a request a second, to the nodes in turn.
+// startOutageTrial starts the nodes of c. Each customer then sends a request a second, to any node.
 func startOutageTrial(t *testing.T, c *cluster, nodes, customers int) *outageTrial {
 	t.Helper()
 	c.initNodes(t, nodes, "")
-	o := &outageTrial{cluster: c, t: t}
+	o := &outageTrial{cluster: c, t: t, watch: outageWatch}
 	for range customers {
 		o.keys = append(o.keys, o.newKey())
 	}
@@ -44,7 +47,7 @@ func startOutageTrial(t *testing.T, c *cluster, nodes, customers int) *outageTri
 	}
 	o.p = startPrometheus(t, needProgram(t, "prometheus"), targets)
 	for _, key := range o.keys {
-		o.repeat(time.Second, func(int) request { return request{path: "/orders", key: key} })
+		o.order(time.Second, key)
 	}
 	return o
 }
@@ -61,16 +64,23 @@ func (o *outageTrial) newKey(flags ...string) string {
 func (o *outageTrial) repeat(pause time.Duration, next func(i int) request) {
 	var running sync.WaitGroup
 	o.t.Cleanup(running.Wait)
+	o.senders++
+	random := rand.New(rand.NewPCG(o.senders, 0))
 	running.Go(func() {
 		for i := 0; ; i++ {
 			select {
 			case <-time.After(pause):
-				send(o.urls[i%len(o.urls)], next(i))
+				send(o.urls[random.IntN(len(o.urls))], next(i))
 			case <-o.t.Context().Done():
 				return
 			}
 		}
 	})
+}
+
+// order lets the keys take turns, so that each sends one request in each interval.
+func (o *outageTrial) order(interval time.Duration, keys ...string) {
+	o.repeat(interval/time.Duration(len(keys)), func(i int) request { return request{path: "/orders", key: keys[i%len(keys)]} })
 }
 
 func (o *outageTrial) apply(settings string) {
@@ -93,7 +103,7 @@ func (o *outageTrial) fired() (names []string) {
 func (o *outageTrial) wantFirst(want string) {
 	o.t.Helper()
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(o.t.Context(), outageWatch)
+	ctx, cancel := context.WithTimeout(o.t.Context(), o.watch)
 	defer cancel()
 	for len(o.fired()) == 0 && ctx.Err() == nil {
 		<-time.After(time.Second)
@@ -102,6 +112,8 @@ func (o *outageTrial) wantFirst(want string) {
 	o.t.Logf("after %.0f s, these alerts have fired: %q", time.Since(began).Seconds(), got)
 	if !slices.Equal(got, strings.Fields(want)) {
 		o.t.Errorf("the first alerts are %q, want %q", got, want)
+		missed, _ := o.p.query(`min_over_time(up[5m]) == 0`) // only a hint
+		o.t.Logf("%d nodes have missed a scrape. If all miss one, an alert's wait begins again", missed)
 	}
 }
 
@@ -125,6 +137,37 @@ func (o *outageTrial) wantStatus(want string) {
 	})
 }
 
+// wantCallers requires these counts in every node's status.
+func (o *outageTrial) wantCallers(want adminapi.CallerCounts) {
+	o.t.Helper()
+	for node := 1; node <= len(o.urls); node++ {
+		eventually(o.t, 6*readyWithin, "the callers in the status", func() error {
+			out, _, _ := o.command(o.t, node, "cluster", "status", "--output", "json") // wantStatus checks the exit code
+			var s struct{ Callers adminapi.CallerCounts }
+			if err := json.Unmarshal([]byte(out), &s); err != nil || s.Callers != want {
+				return fmt.Errorf("node %d has %+v (%v), want %+v", node, s.Callers, err, want)
+			}
+			return nil
+		})
+	}
+}
+
+// restartAll ends all nodes before it starts any, so that no node can learn from one that kept running. edit changes their files.
+func (o *outageTrial) restartAll(edit *strings.Replacer) {
+	o.t.Helper()
+	for node := 1; node <= len(o.urls); node++ {
+		o.end(o.t, node)
+	}
+	for node := 1; node <= len(o.urls); node++ {
+		file := o.configFile(node)
+		writeExample(o.t, file, edit.Replace(string(read(o.t, file))))
+		o.startNode(o.t, node)
+	}
+	for node := 1; node <= len(o.urls); node++ {
+		o.waitReadyz(o.t, node, 6*readyWithin)
+	}
+}
+
 // restart ends a node with SIGTERM, and starts it again.
 func (o *outageTrial) restart(node int) {
 	o.t.Helper()
@@ -133,7 +176,7 @@ func (o *outageTrial) restart(node int) {
 	o.waitReadyz(o.t, node, 6*readyWithin)
 }
 
-// TestOutages_Long causes each likely outage, and three things that are not outages. The trials mostly wait, so run them all at once.
+// TestOutages_Long causes each likely outage, and some things that are not outages. The trials mostly wait, so run them all at once.
 func TestOutages_Long(t *testing.T) {
 	longtest.Skip(t)
 	clock := buildMovableClock(t)
@@ -162,12 +205,71 @@ func TestOutages_Long(t *testing.T) {
 	}
 	trial("all keys revoked", func(t *testing.T) {
 		o := startOutageTrial(t, newInitCluster(t), 3, 5)
-		<-time.After(4 * time.Second) // each node admits each customer
 		for _, key := range o.keys {
 			o.operate(t, 1, "key", "revoke", key)
 		}
 		o.wantFirst("SluiceCallersUnauthorized")
 		o.wantStatus("callers_unauthorized")
+	})
+	scoped := strings.Replace(route, "['*']", "['*'], scopes = ['orders:write']", 1) + "path = '/'\n"
+	trial("quiet customers meet a new rule", func(t *testing.T) {
+		o := startOutageTrial(t, newInitCluster(t), 3, 0)
+		for range 24 {
+			o.keys = append(o.keys, o.newKey())
+		}
+		o.order(time.Minute, o.keys...)
+		o.apply(scoped)
+		o.watch = 5 * time.Minute
+		o.wantFirst("SluiceCallersRefused")
+		o.wantStatus("callers_refused")
+		o.wantCallers(adminapi.CallerCounts{Recent: 24, Refused: 24})
+	})
+	trial("a night of spent quotas and expired trials", func(t *testing.T) {
+		o := startOutageTrial(t, newInitCluster(t), 3, 4)
+		for range 5 {
+			o.order(5*time.Second, o.newKey("--limit", "3", "--window", "month"), o.newKey("--expires", "20s"))
+		}
+		o.watch += 20 * time.Second
+		o.wantFirst("")
+		o.wantStatus("")
+		o.wantCallers(adminapi.CallerCounts{Recent: 4, Ended: 10})
+		if out := o.operate(t, 1, "cluster", "status"); !strings.Contains(out, "4 passing, 0 refused, 10 at an agreed end") {
+			t.Errorf("the status does not show the callers:\n%s", out)
+		}
+	})
+	trial("quotas are lowered", func(t *testing.T) {
+		o := startOutageTrial(t, newInitCluster(t), 3, 0)
+		const monthly = "[[limits.policies]]\nname = 'monthly'\nby = ['key']\nwindow = 'month'\nlimit = "
+		o.apply(monthly + "100000\n")
+		for range 6 {
+			o.order(time.Second, o.newKey())
+		}
+		o.apply(monthly + "10\n")
+		o.wantFirst("SluiceCallersLimited")
+		o.wantStatus("callers_limited")
+	})
+	trial("a restart with keys that never passed", func(t *testing.T) {
+		o := startOutageTrial(t, newInitCluster(t), 3, 0)
+		o.apply(scoped)
+		for range 4 {
+			o.order(time.Second, o.newKey("--scope", "orders:write"))
+		}
+		for range 5 {
+			key := strings.TrimSpace(o.operate(t, 1, "key", "create", unique("key")))
+			must(t, o.urls[0], request{path: "/orders", key: key}, http.StatusForbidden)
+			o.order(time.Second, key)
+		}
+		o.restartAll(strings.NewReplacer())
+		o.wantFirst("")
+		o.wantStatus("")
+		o.wantCallers(adminapi.CallerCounts{Recent: 4})
+	})
+	trial("a restart loses the routes", func(t *testing.T) {
+		o := startOutageTrial(t, newInitCluster(t), 3, 12)
+		o.restartAll(strings.NewReplacer(`path = "/"`, `path = "/other"`))
+		o.wantFirst("SluiceCallersWithoutRoute")
+		o.wantStatus("callers_without_route")
+		o.wantCallers(adminapi.CallerCounts{Recent: 12, Refused: 12})
 	})
 	trial("backups fail", func(t *testing.T) {
 		o := startOutageTrial(t, newInitCluster(t, "SLUICE_BACKUP__DIR="+filepath.Join(binary, "backups")), 1, 0)
@@ -203,7 +305,7 @@ func TestOutages_Long(t *testing.T) {
 	trial("a rolling restart", func(t *testing.T) {
 		o := startOutageTrial(t, newInitCluster(t), 3, 6)
 		for node := 1; node <= 3; node++ {
-			<-time.After(4 * time.Second) // each node admits each customer
+			<-time.After(4 * time.Second) // the node serves some requests
 			o.restart(node)
 			eventually(t, 6*readyWithin, "a clean status", func() error {
 				_, _, err := o.command(t, node, "cluster", "status")
