@@ -55,6 +55,10 @@ func failedKey(k *state.APIKey, detail, why string) *web.Problem {
 	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why).OfKey(k.Owner, k.Env())
 }
 
+func replacedKey(k *state.APIKey) *web.Problem {
+	return failedKey(k, "the API key has been replaced", cluster.WhyReplaced)
+}
+
 // failedSession is Invalid for a genuine token of a session that has ended.
 func failedSession(cl *Claims) *web.Problem {
 	return Invalid("the session has ended").Concerning(cl.OrganizationID, cluster.KindSession, cl.SessionID, cluster.WhySessionEnded)
@@ -123,7 +127,7 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 	case subtle.ConstantTimeCompare(hash[:], k.Hash) == 1:
 	case subtle.ConstantTimeCompare(hash[:], k.PreviousHash) == 1:
 		if k.PreviousUntil <= nowMillis {
-			return nil, failedKey(k, "the API key has been replaced", cluster.WhyReplaced)
+			return nil, replacedKey(k)
 		}
 		validTo = k.PreviousUntil
 	default:

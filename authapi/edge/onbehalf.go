@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/web"
 )
 
@@ -52,7 +53,24 @@ func (q *Check) described(service *Call) *Call {
 	c.to.kind, c.to.need, c.to.target = kindOnBehalf, q.Need, q.Need.Counted
 	c.verdict.fingerprint = fingerprintOf(&q.Hash)
 	c.terms = terms{tag: q.Tag, claimedAddr: q.Client.IsValid() && !q.Trusted}
+	if !q.Trusted && service.Credential != nil {
+		c.terms.trust = service.Credential.Payer.Trust()
+	}
 	return c
+}
+
+// record keeps the terms of the check for [Edge.Replay]. c is the described call.
+func (q *Check) record(c *Call) {
+	kept := &c.record.entry.Terms
+	kept.Pack(&requestlog.Terms{
+		Via: requestlog.ViaService, Trust: uint8(c.terms.trust), Cost: q.Stated, Hold: q.Hold, Method: q.Need.Methods.Sent, Tag: q.Tag, Scopes: q.Scopes,
+	})
+	if q.Client.IsValid() {
+		kept.AddFlags(requestlog.NamesClient)
+	}
+	if q.Trusted {
+		kept.AddFlags(requestlog.Trusted)
+	}
 }
 
 // gatherFailure names what the check spends from if its credential is invalid. A dry run spends nothing of its client's.
@@ -67,6 +85,7 @@ func (q *Check) gatherFailure(c *Call, service *credential.Entry) {
 func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	other := q.described(c)
 	defer other.release()
+	q.record(other)
 	err := q.run(other, c.Credential)
 	if !q.DryRun {
 		other.endCheck(c, err)
@@ -118,19 +137,22 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 	if outside := cred.CheckUse(c.edge.acceptor.Untranslated(q.Client)); outside != nil {
 		return outside
 	}
-	c.Credential, c.Principal, c.terms.noDraw, c.terms.stated = cred, cred.Principal, q.NoDraw, q.Stated
-	if !q.Trusted {
-		c.terms.trust = service.Payer.Trust()
-	}
-	c.verdict.denial = q.permit(c.caller())
-	if c.verdict.denial == nil && q.Hold > 0 {
-		c.terms.hold = q.hold(c, service)
-	}
+	c.Credential, c.Principal = cred, cred.Principal
+	q.applyTo(c, service)
 	if q.DryRun {
 		c.decide().GatherPayer(&cred.Payer, q.Cost)
 		return cmp.Or(c.decision.DryRun(), c.verdict.denial)
 	}
 	return cmp.Or(c.edge.auth.admit(c, q.Cost), c.verdict.denial)
+}
+
+// applyTo gives the described call its denial, and the cost or the hold that the service states.
+func (q *Check) applyTo(c *Call, service *credential.Entry) {
+	c.terms.noDraw, c.terms.stated = q.NoDraw, q.Stated
+	c.verdict.denial = q.permit(c.caller())
+	if c.verdict.denial == nil && q.Hold > 0 {
+		c.terms.hold = q.hold(c, service)
+	}
 }
 
 // permit returns why the caller may not make the request.

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/credential"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/usage/meter"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -28,6 +29,8 @@ func RouteBodyTooLarge(r *route.CompiledRoute) *web.Problem {
 // gateway serves a request to a route with upstreams: it charges the caller, checks the route's rule and calls the proxy.
 func (e *Edge) gateway(c *Call) error {
 	r := c.to.need.Route
+	sent := &c.HTTP.Request.Header
+	c.record.entry.Terms.Pack(&requestlog.Terms{Via: requestlog.ViaGateway, Method: sent.Method(), ContentLength: int64(sent.ContentLength())})
 	if c.to.need.Rule == route.PreflightRule { // browsers send it without a credential, and the application answers it
 		if err := cmp.Or(c.takePreflight(), c.permitProxied()); err != nil {
 			return err

@@ -96,6 +96,7 @@ func (c *Call) endRecord(status int, now time.Time) {
 	}
 	c.record.noteCaller(c.Principal, &c.verdict)
 	c.record.noteRefusal(c.decision, &c.verdict)
+	c.flagTerms(entry.Code)
 	if c.record.clientGone {
 		entry.Status, entry.Code, entry.Bytes = requestlog.StatusClientClosed, requestlog.ClientClosed, 0
 	}

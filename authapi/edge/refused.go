@@ -19,7 +19,9 @@ var limitUsedUp = web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceede
 func (e *Edge) remember(c *Call, p *web.Problem) {
 	status := p.Status
 	c.blameRefusal(p)
+	c.flagTerms(p.Code)
 	note := c.RefusalNote()
+	note.Terms = c.record.entry.Terms
 	note.Status, note.Code, note.Detail, note.Failed, note.Setting = status, p.Code, p.Detail, p.Concern(), c.record.entry.Setting
 	if status == http.StatusTooManyRequests || status == http.StatusPaymentRequired {
 		note.Detail = cmp.Or(note.Detail, c.decision.Trouble())

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/web"
 )
 
@@ -43,17 +44,47 @@ func (e *Edge) verify(c *Call) error {
 	if c.to.route.verify != dialectEnvoy { // Envoy sends the client's query
 		query.args = c.HTTP.QueryArgs()
 	}
-	cost := c.to.cost()
-	if asked := query.cost(); asked > cost {
-		cost = min(asked, policy.MaxCost)
-		c.terms.stated = cost // it raises fixed prices too
-	}
+	asked := query.cost()
+	cost := c.raiseCost(asked)
+	c.recordCheck(query, asked)
 	refuseAnonymous := query.refusesAnonymous() || e.mayHidePath(c, d)
 	c.to.open = c.to.open && !refuseAnonymous
 	if err := e.auth.authenticate(c, cost, func() error { return c.permitDescribed(query, refuseAnonymous) }); err != nil {
 		return err
 	}
 	return c.to.route.Handle(c)
+}
+
+// raiseCost returns the cost of a check whose query asks for this one.
+func (c *Call) raiseCost(asked int64) int64 {
+	if cost := c.to.cost(); asked <= cost {
+		return cost
+	}
+	c.terms.stated = min(asked, policy.MaxCost) // it raises fixed prices too
+	return c.terms.stated
+}
+
+// recordCheck keeps the terms of a check for [Edge.Replay].
+func (c *Call) recordCheck(query checkOptions, asked int64) {
+	kept := &c.record.entry.Terms
+	kept.Pack(&requestlog.Terms{Via: requestlog.ViaForwardAuth, Method: c.described.method, Cost: asked})
+	if c.described.Given {
+		kept.AddFlags(requestlog.Described)
+	}
+	if bad := c.to.need.Bad; bad != nil {
+		uncovered := c.described.Given && bad.Setting() != "" // see errNoRoute
+		if !uncovered {
+			kept.AddFlags(requestlog.Incomplete) // the proxy's headers are at fault
+		}
+	}
+	if query.args == nil {
+		return
+	}
+	for key, scope := range query.args.All() {
+		if string(key) == "scope" {
+			kept.AddScope(scope)
+		}
+	}
 }
 
 // checkOptions is the query of a check, in which an operator can tighten the rules. The zero value tightens nothing.

@@ -21,6 +21,7 @@ type Balance struct {
 	InDoubt   int64  `json:"in_doubt"`
 	Cost      int64  `json:"cost"`
 	Refusing  string `json:"refusing"` // the error code for a request with this Cost; "" if it passes
+	Applies   bool   `json:"applies"`  // as in Limit
 	Complete  bool   `json:"complete"`
 }
 
@@ -52,7 +53,7 @@ func (s *Service) balance(ctx context.Context, b *policy.SubjectBucket) *Balance
 	}
 	out := &Balance{
 		Policy: b.Policy, ID: read.ID, Remaining: read.Remaining, Held: read.Held, InDoubt: read.InDoubt,
-		Cost: b.NextCost(), Complete: read.Complete,
+		Cost: b.NextCost(), Applies: b.Cost > 0, Complete: read.Complete,
 	}
 	switch {
 	case out.Remaining >= out.Cost:

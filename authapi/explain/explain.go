@@ -2,10 +2,11 @@
 //
 // Start with [Service.ForOperator] and [Service.Routes]. A query is one string. subject.go and search.go find out what it names,
 // and [Nodes] collects that subject's counters and refusals from all members. For operators, request.go adds request log entries.
+// predict.go says what the next request gets.
 //
 // A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
 // what does not exist. The counters of an address or of another member are not shown, because they also count requests for other
-// organizations. A limit that all organizations share is shown only if it has refused the subject.
+// organizations. A limit that all organizations share is shown only if it has refused the subject, or would.
 package explain
 
 import (
@@ -24,7 +25,6 @@ import (
 	"sluice/authapi/prepaid"
 	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
-	"sluice/limiter/quota"
 )
 
 // Question names whose requests are meant. Exactly one of Subject, KeySHA256 and SubjectSHA256 is set.
@@ -41,6 +41,7 @@ type Answer struct {
 	At           time.Time         `json:"at"`
 	Subject      Subject           `json:"subject"`
 	RequestID    string            `json:"request_id"` // if it is set, Subject sent this request
+	Next         *Prediction       `json:"next"`       // nil if no request of the subject can be repeated
 	Limits       []Limit           `json:"limits"`
 	Balances     []Balance         `json:"balances"`
 	Refusals     []refusal.Refusal `json:"refusals"`
@@ -89,9 +90,10 @@ type Limit struct {
 	Nodes         []Share    `json:"nodes"`
 	Debt          int64      `json:"debt"`
 	Hold          int64      `json:"hold"`
-	Cost          int64      `json:"cost"`  // of the request that NextPass is about
-	Quota         *Quota     `json:"quota"` // nil for a rate
-	Rate          *Rate      `json:"rate"`  // nil for a quota
+	Cost          int64      `json:"cost"`    // of the request that NextPass is about
+	Applies       bool       `json:"applies"` // the request of Answer.Next spends it
+	Quota         *Quota     `json:"quota"`   // nil for a rate
+	Rate          *Rate      `json:"rate"`    // nil for a quota
 }
 
 // Rate is what an explanation adds for a limit that the nodes divide into shares.
@@ -186,6 +188,7 @@ type Service struct {
 	Organizations *organization.Service
 	Balances      *prepaid.Service
 	Nodes         Nodes
+	Replay        func(*requestlog.Record) *edge.Replayed // see [edge.Edge.Replay]
 	Clock         cluster.Clock
 }
 
@@ -281,7 +284,7 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	}
 	t := targets[0]
 	if by.operator() {
-		t.Buckets = slices.Concat(t.Buckets, s.currentGuards(t), s.chosenBuckets(t))
+		t.Buckets = slices.Concat(t.Buckets, s.currentGuards(t))
 	}
 	if by.key {
 		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
@@ -294,44 +297,10 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 		out.Refusals = append(out.Refusals, checks...)
 	}
 	slices.SortStableFunc(out.Refusals, func(a, b refusal.Refusal) int { return cmp.Compare(b.Millis, a.Millis) })
-	buckets := t.buckets(by, out.Refusals)
-	if t.Kind == kindOwner {
-		s.addKeysRules(buckets, out.Refusals)
-	}
-	out.Balances = s.balances(ctx, buckets)
-	buckets = slices.DeleteFunc(buckets, func(b policy.SubjectBucket) bool { return quota.Windowless(b.Quota) })
-	if len(buckets) > 0 {
-		out.Limits = s.Nodes.Limits(ctx, buckets)
-	}
-	if t.Rejected {
-		for i := range out.Limits {
-			out.Limits[i].NextPass = nil
-		}
-	}
+	s.addCounters(ctx, by, t, &out)
 	out.Refusals = out.Refusals[:min(len(out.Refusals), refusal.MaxFound)]
 	out.At, out.Subject = s.Clock().UTC(), out.Matches[0].Subject
 	return out, nil
-}
-
-// addKeysRules gives each bucket without a rule that of the key which it has refused. The nodes know a bucket's rule only as long as
-// they have its counters, but they remember a refusal for longer.
-func (s *Service) addKeysRules(buckets []policy.SubjectBucket, refusals []refusal.Refusal) {
-	for i, b := range buckets {
-		at := slices.IndexFunc(refusals, func(r refusal.Refusal) bool { return r.Bucket == b.Bucket && r.KeyID != "" && !r.IsCheck() })
-		if b.Rule.Window != 0 || at < 0 {
-			continue
-		}
-		key, err := s.Subjects.Subject(refusals[at].KeyID)
-		if err != nil { // the key may be erased, and the rest of the answer is still of use
-			continue
-		}
-		for _, own := range key.Buckets {
-			if own.Bucket == b.Bucket {
-				own.Source, own.RefusedCost = b.Source, b.RefusedCost
-				buckets[i] = own
-			}
-		}
-	}
 }
 
 // checks returns the refused checks whose key is the question's text. That text may name something else too, such as an address.
@@ -340,42 +309,4 @@ func (s *Service) checks(ctx context.Context, by asker, q Question) (found []ref
 		return nil, nil
 	}
 	return s.refusals(ctx, by, refusal.Filter{Organization: by.organization, Checked: q.Subject})
-}
-
-// buckets returns the buckets that the asker may see, first those that have refused. The subject alone does not name the bucket of
-// a check, or of a policy that counts by several things, but a refusal does. refusals must begin with the newest.
-func (t *target) buckets(by asker, refusals []refusal.Refusal) []policy.SubjectBucket {
-	var list []policy.SubjectBucket
-	add := func(b policy.SubjectBucket) {
-		if !slices.ContainsFunc(list, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
-			if i := slices.IndexFunc(refusals, func(r refusal.Refusal) bool { return r.Bucket == b.Bucket }); i >= 0 {
-				b.RefusedCost = refusals[i].Cost
-			}
-			list = append(list, b)
-		}
-	}
-	own := slices.Concat(t.Buckets, t.Windowless)
-	for _, r := range refusals {
-		switch i := slices.IndexFunc(own, func(b policy.SubjectBucket) bool { return b.Bucket == r.Bucket }); {
-		case r.IsCheck():
-			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "checked by " + cmp.Or(r.KeyID, "a proxy or service")})
-		case !t.counters || r.Policy == "":
-		case i >= 0:
-			add(own[i])
-		case byGuard(r): // it no longer applies, or the asker may not see it
-		case !by.operator() && r.OrganizationID != by.organization: // the user may have left that organization
-		case t.Kind == kindOwner:
-			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "the key " + r.KeyID})
-		case t.Kind == cluster.KindOrganization && r.ForeignOrganization != "":
-			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota, Source: "a request of " + r.UserID})
-		case t.Kind == cluster.KindKey || t.Kind == cluster.KindUser:
-			add(policy.SubjectBucket{Policy: r.Policy, Bucket: r.Bucket, Quota: r.Quota})
-		}
-	}
-	for _, b := range own {
-		if t.counters && (by.operator() || !b.Shadow && !b.Common) {
-			add(b)
-		}
-	}
-	return list
 }

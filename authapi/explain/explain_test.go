@@ -32,7 +32,7 @@ func TestBuckets_NoCountersOfOtherOrganizations(t *testing.T) {
 		{Policy: "team", Bucket: limiter.BucketID{5}, OrganizationID: "org_here"},
 		{Policy: "former", Bucket: limiter.BucketID{6}, OrganizationID: "org_left"},
 	}
-	for by, want := range map[asker]string{{user: "usr_a", organization: "org_here"}: " full team own", {}: " full team former own common shadow"} {
+	for by, want := range map[asker]string{{user: "usr_a", organization: "org_here"}: " full own", {}: " full own common shadow"} {
 		got := ""
 		for _, b := range user.buckets(by, refusals) {
 			got += " " + b.Policy

@@ -41,6 +41,7 @@ type target struct {
 	owner, prefix string // of a key
 	filter        refusal.Filter
 	counters      bool // the asker may see its counters too
+	foreign       bool // it belongs to another issuer
 
 	requestID string              // if it was found as the sender of this request
 	records   []requestlog.Record // of that request
@@ -251,7 +252,7 @@ func (s *Service) remembered(ctx context.Context, by asker, q Question) (found [
 
 // foreign returns a user or organization of another issuer. Only its refusals name its buckets, because its plan is in its tokens.
 func foreign(kind, id string) *target {
-	return &target{Subject: policy.Subject{Kind: kind, ID: id, Note: "this " + kind + " belongs to another issuer"}, counters: true}
+	return &target{Subject: policy.Subject{Kind: kind, ID: id, Note: "this " + kind + " belongs to another issuer"}, counters: true, foreign: true}
 }
 
 // notFound returns the 404. It does not depend on whether the subject exists elsewhere.

@@ -15,7 +15,7 @@ func (b *SubjectBucket) Charge() limiter.Charge {
 }
 
 // NextCost returns the cost with which explanations predict whether the next request passes.
-func (b *SubjectBucket) NextCost() int64 { return cmp.Or(b.RefusedCost, b.Hold, 1) }
+func (b *SubjectBucket) NextCost() int64 { return cmp.Or(b.Cost, b.RefusedCost, b.Hold, 1) }
 
 // Left returns what the limit headers would show of the bucket, without spending. now and reset are Unix seconds.
 func (b *SubjectBucket) Left(limits Limits, now int64) (remaining, reset int64) {

@@ -24,6 +24,11 @@ func (d *Decision) spares(i int) bool {
 	}
 }
 
+// neverRefuses reports whether the request passes the i-th limit even if that is used up.
+func (d *Decision) neverRefuses(i int) bool {
+	return d.policies[i] == d.waived || d.free() && d.spares(i)
+}
+
 // free reports whether the request's rule has a cost of 0.
 func (d *Decision) free() bool { return d.sold && d.cost == 0 }
 
@@ -63,7 +68,7 @@ func (d *Decision) peekAt(i int) (refused bool) {
 	if !d.spares(i) {
 		return v.Outcome == limiter.Refused
 	}
-	if tooLittleLeft(v) && !d.free() && !waived {
+	if tooLittleLeft(v) && !d.neverRefuses(i) {
 		return true
 	}
 	// The request needs no units of this limit, so it does not matter whether the limiter could give them now.

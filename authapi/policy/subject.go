@@ -44,6 +44,8 @@ type SubjectBucket struct {
 	Managing bool
 	// RefusedCost is what the last refused request would have spent, or 0 if that is not known.
 	RefusedCost int64
+	// Cost is what the next request would spend. Only [Decision.Buckets] sets it.
+	Cost int64
 }
 
 // bucketOf returns the bucket of a complete subject under p. For source, see [SubjectBucket.Source].

@@ -135,6 +135,9 @@ func (set *Set) Configured(name string) *Limit {
 	return nil
 }
 
+// HasPolicy reports whether a built-in or configured policy has this name.
+func (set *Set) HasPolicy(name string) bool { return slices.Contains(set.policies.names, name) }
+
 // CheckOverride returns why an owner, or else an organization, cannot have this limit under a policy. It returns "" if it can.
 func (set *Set) CheckOverride(policy string, limit int64, ofOwner bool) (problem string) {
 	p := set.Configured(policy)

@@ -25,6 +25,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/requestlog"
 	"sluice/authapi/web"
 	"sluice/limiter"
 )
@@ -57,6 +58,7 @@ type Note struct {
 	Principal       credential.Principal
 	Failed          *web.Concern // the credential that was not accepted; nil if it is not known
 	Method, Pattern string       // of an endpoint; or "route" and the name of a configured route
+	Terms           requestlog.PackedTerms
 
 	keys   [MaxKeys]Key // of a check
 	serial uint64       // tells the two copies of one note from two similar notes
@@ -268,6 +270,8 @@ type Refusal struct {
 
 	ForeignOrganization string `json:"-" cbor:"foreign_organization,omitempty"` // as in Filter
 	Setting             string `json:"-" cbor:"setting,omitempty"`              // as in Note; only for operators
+
+	Terms *requestlog.Terms `json:"-" cbor:"terms,omitempty"` // as in requestlog.Record
 }
 
 // Find returns the newest refusals that f selects, the newest first.
@@ -277,7 +281,7 @@ func (m *Memory) Find(f Filter) []Refusal {
 		r := Refusal{
 			At: web.FormatTime(n.At), RequestID: string(n.ID[:n.IDLen]), Status: n.Status, Code: n.Code, Detail: strings.ToValidUTF8(n.Detail, "?"),
 			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota, Cost: n.Cost,
-			ForeignOrganization: n.foreignOrganization(), Setting: string(n.Setting),
+			ForeignOrganization: n.foreignOrganization(), Setting: string(n.Setting), Terms: n.Terms.Unpack(),
 		}
 		r.OrganizationID, r.KeyID, r.UserID = n.sender()
 		if n.Address.IsValid() {

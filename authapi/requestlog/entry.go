@@ -71,6 +71,7 @@ type Entry struct {
 	RefusedBy                            []string
 	Costs                                []Cost
 	Setting                              web.Setting // that has refused or cut the request
+	Terms                                PackedTerms
 
 	encoded []byte
 }
@@ -131,6 +132,7 @@ const (
 	textUser
 	textOrganization
 	textOwner
+	textTerms
 	texts
 )
 
@@ -159,6 +161,7 @@ func (e *Entry) encode() []byte {
 	for _, text := range [...]string{e.Route, e.Code, e.Upstream, e.KeyID, e.UserID, e.OrganizationID, e.Owner} {
 		b = appendText(b, text)
 	}
+	b = appendText(b, e.Terms.encoded())
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(e.RefusedBy)))
 	for _, policy := range e.RefusedBy {
 		b = appendText(b, policy)

@@ -33,7 +33,13 @@ type Record struct {
 	RefusedBy      []string `json:"refused_by,omitempty"`
 	Costs          []Cost   `json:"costs,omitempty"`
 
-	Nanos int64 `json:"-" cbor:"nanos"` // Time in Unix nanoseconds
+	Nanos int64  `json:"-" cbor:"nanos"`           // Time in Unix nanoseconds
+	Terms *Terms `json:"-" cbor:"terms,omitempty"` // see PackedTerms; releases up to 0.9.0 omit them
+}
+
+// HasWholePath reports whether Path is as the client sent it.
+func (r *Record) HasWholePath() bool {
+	return r.Path != "" && !strings.Contains(r.Path, hidden) && !strings.HasSuffix(r.Path, cut)
 }
 
 func (s *stored) record() Record {
@@ -45,6 +51,7 @@ func (s *stored) record() Record {
 		Status: s.status, Code: text(textCode), DurationMS: float64(s.duration.Microseconds()) / 1000,
 		Bytes: s.bytes, Upstream: text(textUpstream), Setting: strings.ToValidUTF8(string(s.setting), ""),
 		KeyID: text(textKey), UserID: text(textUser), OrganizationID: text(textOrganization), Owner: text(textOwner),
+		Terms: decodeTerms(s.texts[textTerms]),
 	}
 	if client := s.client(); client.IsValid() {
 		r.Client = client.String()

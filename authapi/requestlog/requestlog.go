@@ -70,6 +70,8 @@ type Filter struct {
 	StatusTo     int    `cbor:"8,keyasint,omitempty"` // the highest status
 	// OrBrokenOff lets a record with the code BrokenOff pass StatusFrom. Release 0.8.0 ignores it.
 	OrBrokenOff bool `cbor:"9,keyasint,omitempty"`
+	// WithTerms selects only the records that have Terms. Releases up to 0.9.0 ignore it.
+	WithTerms bool `cbor:"10,keyasint,omitempty"`
 }
 
 func (f *Filter) selects(s *stored) bool {
@@ -78,6 +80,9 @@ func (f *Filter) selects(s *stored) bool {
 		return false
 	}
 	if f.StatusTo != 0 && s.status > f.StatusTo {
+		return false
+	}
+	if f.WithTerms && len(s.texts[textTerms]) == 0 {
 		return false
 	}
 	fits := func(want string, field int) bool { return want == "" || want == string(s.texts[field]) }

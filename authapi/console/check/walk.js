@@ -69,7 +69,7 @@ async function lastUnitsOnDeadNode(visitor, check) {
   await until('a refused check', async () => (await check(1, 1)) === false);
   await visitor.ask('cart:9');
   await visitor.see(/Refused because there is no response from node1\. Up to 1[01] of the 1,000 units/);
-  await visitor.figure('Next request passes', 'unknown');
+  await visitor.figure('Has room', 'unknown');
   await visitor.row('Allowances of check', 'node1', 'no response').waitFor();
   await visitor.see('in doubt: node1 does not answer');
   await visitor.inspect('why-quota');

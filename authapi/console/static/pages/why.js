@@ -110,7 +110,7 @@ const answer = component((/** @type {{subject: string, kind?: string}} */ questi
       otherMatches(first.current?.matches ?? [], question.subject),
       (e.balances.some((b) => b.id) || e.refusals.some((r) => r.code.includes('balance'))) && balancesOf(e.subject),
       e.limits.map((limit) => limitCard(limit, e, wait)),
-      (!e.requests || e.refusals.length > 0) && card(e.request_id ? 'The refusal' : 'Last refusals', e.refusals.length ? refusalTable(e)
+      (!e.requests || e.refusals.length > 0) && card(e.request_id ? 'The refusal' : 'Earlier refusals', e.refusals.length ? refusalTable(e)
         : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
       missingNodes(e),
     ];
@@ -174,7 +174,7 @@ function silence({ policy, limit, quota }) {
 
 /** Says why a limit has too little left, after its name. @param {Limit} l */
 function exhaustion({ debt, hold, cost, remaining, quota }) {
-  if (debt) return `has a debt of ${count(debt, 'unit')} from charges after the response`;
+  if (debt) return `has a debt of ${count(debt, 'unit')} from charges after the response, which a reset of the limit ends`;
   if (remaining && cost > remaining) return `has ${count(remaining, 'unit')} left, but a request needs ${hold ? 'an advance of ' : ''}${number(cost)}`;
   return quota?.in_doubt ? `is used up, except for ${count(quota.in_doubt, 'unit')} in doubt` : 'is used up';
 }
@@ -185,30 +185,39 @@ function shortfall({ id, policy, remaining, held, cost }) {
   return `The balance “${policy}” has ${count(remaining, 'unit')} left${held ? ` and ${number(held)} held` : ''}, but a request needs ${number(cost)}.`;
 }
 
+/** @param {NonNullable<Explanation['next']>} next */
+function prediction({ passes, detail, unchecked }) {
+  if (!passes) return `The next request is refused: ${detail}`;
+  return unchecked.length ? `The next request passes, unless “${unchecked.join('” or “')}” refuses it` : 'The next request passes now';
+}
+
 /** @param {Explanation} e @param {(at: number) => string} wait */
 function verdict(e, wait) {
   const remark = e.subject.note;
-  const [worst] = e.limits.filter((l) => !l.shadow && passesAt(l, e)).sort((a, b) => passesAt(b, e) - passesAt(a, e));
+  const { next } = e;
+  const [worst] = e.limits.filter((l) => (next ? l.applies && next.refused_by.includes(l.policy) : !l.shadow && passesAt(l, e))).sort((a, b) => passesAt(b, e) - passesAt(a, e));
   const [last] = e.refusals;
   const [record] = e.requests ?? [];
   const short = e.balances.filter((b) => b.refusing);
-  const blamed = short.find((b) => b.policy === last?.policy);
+  const blamed = short.find((b) => (next ? b.applies && next.refused_by.includes(b.policy) : b.policy === last?.policy));
+  const then = next?.passes_at ? 'The next request passes' : 'It has room again';
   /** @returns {[string, Tone?]} */
   function headline() {
     if (record && !last) return [`${outcome(record)}.`, record.status < 400 && !record.code && !record.refused_by ? 'good' : 'warn'];
     if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
     if (blamed) return [shortfall(blamed), 'warn'];
-    if (last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
+    if (next && !worst) return [`${e.request_id && last ? `Refused with ${last.status}: ${cause(last)}. ` : ''}${prediction(next)}.`, next.passes && !e.request_id ? 'good' : 'warn'];
+    if (!next && last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
     if (!worst && short.length) return [`Within its limits. ${shortfall(short[0])}`, 'warn'];
-    if (!worst && last?.policy) return [`Last refused by the limit “${last.policy}”. The next request passes now.`, 'good'];
-    if (!worst) return e.limits.length ? ['Within its limits. The next request passes now.', 'good'] : ['There are no limits to show.'];
+    if (!worst && last?.policy) return [`Last refused by the limit “${last.policy}”, which has room again.`, 'good'];
+    if (!worst) return e.limits.length ? ['Within its limits.', 'good'] : ['There are no limits to show.'];
     if (!isOperator() && (worst.rate?.detail || worst.quota?.refusing === 'nodes_silent')) return [`The limit “${worst.policy}” may have units remaining, but the service cannot use them now.`, 'warn'];
-    if (worst.rate?.detail) return [`Refused by “${worst.policy}” because ${worst.rate.detail}.${passesAt(worst, e) < Infinity ? ` The next request passes ${wait(passesAt(worst, e))}.` : ''}`, 'warn'];
+    if (worst.rate?.detail) return [`Refused by “${worst.policy}” because ${worst.rate.detail}.${passesAt(worst, e) < Infinity ? ` ${then} ${wait(passesAt(worst, e))}.` : ''}`, 'warn'];
     if (worst.quota?.refusing === 'nodes_silent') return [silence(worst), 'warn'];
     if (worst.quota?.refusing === 'quota_held') return [`Running requests hold the rest of the limit “${worst.policy}”.`, 'warn'];
     if (worst.quota?.refusing === 'no_leader') return [`The limit “${worst.policy}” has units left, but may refuse requests until the cluster has a leader.`, 'warn'];
     if (worst.quota?.refusing === 'no_room') return [`The limit “${worst.policy}” has units left, but ${worst.reason}.`, 'warn'];
-    if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” ${exhaustion(worst)}. The next request passes ${wait(passesAt(worst, e))}.`, 'warn'];
+    if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” ${exhaustion(worst)}. ${then} ${wait(passesAt(worst, e))}.`, 'warn'];
     return [worst.limit ? `The limit “${worst.policy}” refuses all requests now. The nodes cannot tell for how long.` : `The limit “${worst.policy}” is 0. Waiting does not help.`, 'bad'];
   }
   const [text, tone] = headline();
@@ -216,6 +225,7 @@ function verdict(e, wait) {
     <strong>${text}</strong>
     ${who(e.subject)}
     ${last && [` was ${e.request_id ? '' : 'last '}refused${isOperator() ? ` by ${last.node}` : ''} on `, time(last.at), '.']}
+    ${next && ` The prediction repeats ${e.request_id ? 'that' : 'its latest'} request${next.route && `: ${next.method} at the route “${next.route}”`}.`}
     ${remark && text !== sentence(remark) && ` ${sentence(remark)}`}
   </div>`;
 }
@@ -239,15 +249,15 @@ function limitCard(l, e, wait) {
       ['Used', number(l.used), l.complete ? 'units' : 'units, or more'],
       ['Remaining', number(l.remaining), rejected ? 'units, but not for this credential' : l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, or more', next ? 'warn' : undefined],
       next && next < Infinity
-        ? ['Next request passes', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
-        : ['Next request passes', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.cost, 'unit')}` : `if it costs ${count(l.cost, 'unit')}`],
+        ? ['Has room', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
+        : ['Has room', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.cost, 'unit')}` : `if it costs ${count(l.cost, 'unit')}`],
     ]),
     isOperator() ? [
       l.quota ? allowances(l, l.quota) : shares(l),
       l.rate?.missing.map((d) => note(`${d.detail}.`, 'warn')),
       small(l.reason ? `Last refusal: ${l.reason}.` : l.quota ? 'Each node reserves small allowances from what is left.' : 'A node that has used its share borrows from the others.'),
     ] : [bar(l.used, l.remaining, l.used + l.remaining), l.quota && l.quota.in_doubt > 0 && note(`${count(l.quota.in_doubt, 'unit')} in doubt after a failure of the service.`, 'warn')],
-  ], keyID ? named(keyID) : small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow && tag('not enforced'),
+  ], keyID ? named(keyID) : small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow ? tag('not enforced') : e.next && !l.applies && tag('not for this request'),
   mayOperate() && !e.refusals.some((r) => isCheck(r) && r.policy === l.policy) && button('Reset', reset, { of: l.policy }));
 }
 

@@ -323,10 +323,15 @@ func nextText(next *time.Time, now time.Time) string {
 		return "no request passes: the limit is below the cost, or no node can decide"
 	case !next.After(now):
 		return "the next request passes now"
-	case next.Sub(now) >= 24*time.Hour:
-		return "the next request passes at " + next.Format(time.DateTime)
 	}
-	return fmt.Sprintf("the next request passes at %s, in %s", next.Format("15:04:05.000"), agoText(next.Sub(now)))
+	return "the next request passes " + whenText(*next, now)
+}
+
+func whenText(next, now time.Time) string {
+	if next.Sub(now) >= 24*time.Hour {
+		return "at " + next.Format(time.DateTime)
+	}
+	return fmt.Sprintf("at %s, in %s", next.Format("15:04:05.000"), agoText(next.Sub(now)))
 }
 
 // clockText leaves the day out where windows are short.

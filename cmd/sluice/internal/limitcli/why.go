@@ -25,7 +25,7 @@ type WhyCommand struct {
 	adminclient.CallerFlags
 }
 
-// Run prints the subject's limits and its last refusals.
+// Run prints what the subject's next request gets, its limits and its last refusals.
 func (c *WhyCommand) Run(ctx context.Context, env shell.Env) error {
 	query, err := (&limitsTarget{Subject: c.Subject}).query(env, "", "")
 	if err != nil {
@@ -51,9 +51,11 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 		writeRecord(w, &a.Requests[i])
 	}
 	writeSubject(w, adminapi.LimitsSubject{Kind: a.Subject.Kind, ID: a.Subject.ID, OrganizationID: a.Subject.OrganizationID, Note: a.Subject.Note})
+	writePrediction(w, &a)
 	writeBalances(w, &a, true)
 	for _, l := range a.Limits {
 		fmt.Fprintf(w, "policy %s: %v of %d used, %d left; %s\n", policyName(l.Policy, l.Route), l.Used, l.Limit, l.Remaining, outlook(&a, &l))
+		writeDebt(w, a.Subject, &l)
 	}
 	writeBalances(w, &a, false)
 	if len(a.MissingNodes) > 0 {
@@ -70,19 +72,71 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	for _, r := range a.Refusals {
 		rows = append(rows, []string{r.At, r.RequestID, r.Address, strconv.Itoa(r.Status), r.Policy, cmp.Or(r.Detail, r.Code)})
 	}
-	fmt.Fprintln(w)
+	fmt.Fprintln(w, "\nearlier refusals:")
 	return shell.WriteRows(w, rows)
+}
+
+// writePrediction prints the only line that speaks for the whole request.
+func writePrediction(w io.Writer, a *explain.Answer) {
+	p := a.Next
+	if p == nil {
+		return
+	}
+	var parts []string
+	if p.Method != "" {
+		parts = append(parts, p.Method)
+	}
+	if p.Route != "" {
+		parts = append(parts, "route "+p.Route)
+	}
+	if p.KeyID != "" && p.KeyID != a.Subject.ID {
+		parts = append(parts, p.KeyID)
+	}
+	request := "the next request"
+	if len(parts) > 0 {
+		request += " (" + strings.Join(parts, ", ") + ")"
+	}
+	switch {
+	case p.Passes && len(p.Unchecked) > 0:
+		fmt.Fprintf(w, "%s passes, unless %s refuses it\n", request, strings.Join(p.Unchecked, " or "))
+	case p.Passes:
+		fmt.Fprintf(w, "%s passes now\n", request)
+	case p.PassesAt != nil:
+		fmt.Fprintf(w, "%s is refused by %s; it passes %s\n", request, strings.Join(p.RefusedBy, " and "), whenText(*p.PassesAt, a.At))
+	default:
+		fmt.Fprintf(w, "%s is refused with %s: %s\n", request, p.Code, p.Detail)
+	}
+}
+
+// writeDebt names a limit's debt, and the command that ends it. A debt keeps its units if the limit is lowered.
+func writeDebt(w io.Writer, s explain.Subject, l *explain.Limit) {
+	if l.Debt == 0 {
+		return
+	}
+	subject := s.Exact()
+	if key, ok := strings.CutPrefix(l.Source, "the key key_"); ok { // the subject is the key's owner
+		subject = "key_" + key
+	}
+	command := "sluice limits reset " + shell.Quote(subject) + " --policy " + l.Policy
+	if l.Route != "" {
+		command += " --route " + shell.Quote(l.Route)
+	}
+	fmt.Fprintf(w, "  it has a debt of %d, which later windows pay off; an operator ends it with `%s`\n", l.Debt, command)
 }
 
 const noLeaderText = "no leader is known: a node that has spent its part refuses requests"
 
-// outlook says what a limit will do with the next request.
+const notSpentText = "that request does not spend it"
+
+// outlook says what one limit does with the next request.
 func outlook(a *explain.Answer, l *explain.Limit) string {
 	switch {
 	case l.Shadow:
 		return "not enforced"
 	case a.Subject.Rejected:
 		return "the credential is not accepted"
+	case a.Next != nil && !l.Applies:
+		return notSpentText
 	case l.Rate != nil && l.Rate.Detail != "":
 		return "refused because " + l.Rate.Detail
 	case l.Quota != nil && l.Quota.Refusing == explain.Silent:
@@ -93,34 +147,30 @@ func outlook(a *explain.Answer, l *explain.Limit) string {
 		return noLeaderText
 	case l.Quota != nil && l.Quota.Refusing == explain.NoRoom:
 		return l.Reason
-	case passesNow(a, l) && mayBeRefused(a):
-		return "this limit has room"
-	case l.Cost > 1:
-		return fmt.Sprintf("at a cost of %d, %s", l.Cost, nextText(l.NextPass, a.At))
 	}
-	return nextText(l.NextPass, a.At)
-}
-
-func passesNow(a *explain.Answer, l *explain.Limit) bool {
-	return l.NextPass != nil && !l.NextPass.After(a.At)
-}
-
-// mayBeRefused reports whether anything in the answer can refuse the next request.
-func mayBeRefused(a *explain.Answer) bool {
-	return a.Subject.Note != "" || slices.ContainsFunc(a.Balances, func(b explain.Balance) bool { return b.Refusing != "" }) ||
-		slices.ContainsFunc(a.Limits, func(l explain.Limit) bool { return !l.Shadow && !passesNow(a, &l) })
+	room := "room"
+	if l.Cost > 1 {
+		room = fmt.Sprintf("room for a cost of %d", l.Cost)
+	}
+	switch {
+	case l.NextPass == nil:
+		return "it has no " + room + ": the limit is below the cost, or no node can decide"
+	case l.NextPass.After(a.At):
+		return "it has " + room + " " + whenText(*l.NextPass, a.At)
+	}
+	return "it has " + room
 }
 
 // writeBalances prints the balances that have refused a request, or else the others. The subject may never use those.
 func writeBalances(w io.Writer, a *explain.Answer, refused bool) {
 	for _, b := range a.Balances {
 		if slices.ContainsFunc(a.Refusals, func(r refusal.Refusal) bool { return r.Policy == b.Policy }) == refused {
-			fmt.Fprintf(w, "policy %s: %s\n", b.Policy, balanceText(b))
+			fmt.Fprintf(w, "policy %s: %s\n", b.Policy, balanceText(a, b))
 		}
 	}
 }
 
-func balanceText(b explain.Balance) string {
+func balanceText(a *explain.Answer, b explain.Balance) string {
 	if b.ID == "" {
 		return "no balance exists; requests that spend it are refused"
 	}
@@ -131,8 +181,13 @@ func balanceText(b explain.Balance) string {
 	if b.InDoubt > 0 {
 		text += fmt.Sprintf(", %d in doubt", b.InDoubt)
 	}
-	if b.Refusing == "" {
+	switch {
+	case a.Next != nil && !b.Applies:
+		return text + "; " + notSpentText
+	case b.Refusing != "":
+		return fmt.Sprintf("%s; it does not cover a cost of %d", text, b.Cost)
+	case b.Applies:
 		return fmt.Sprintf("%s; it covers a cost of %d", text, b.Cost)
 	}
-	return fmt.Sprintf("%s; at a cost of %d, the next request is refused", text, b.Cost)
+	return text // without a request, the price is not known
 }

@@ -212,7 +212,7 @@ func (g *growth) printSteps(w io.Writer, changed bool) {
 	}
 	fmt.Fprintln(w, "Start the new nodes, and leave them running:")
 	for _, n := range joiners {
-		fmt.Fprintf(w, "    sluice node --config %s\n", shellWord(n.configPath()))
+		fmt.Fprintf(w, "    sluice node --config %s\n", shell.Quote(n.configPath()))
 	}
 }
 

@@ -5,9 +5,9 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"regexp"
 	"strings"
 
+	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/config/netname"
 )
 
@@ -41,7 +41,7 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 		}
 		fmt.Fprintln(w, "Start Sluice, and leave it running:")
 		for _, n := range nodes {
-			fmt.Fprintf(w, "    sluice node --config %s\n", shellWord(n.configPath()))
+			fmt.Fprintf(w, "    sluice node --config %s\n", shell.Quote(n.configPath()))
 		}
 	case c.Nodes == nil:
 		fmt.Fprintln(w, "Start the node:")
@@ -57,7 +57,7 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 		create = "docker exec sluice " + create
 	}
 	if first.MovesAdmin() && !first.publishesAdmin() {
-		create += " --admin " + shellWord(first.Admin)
+		create += " --admin " + shell.Quote(first.Admin)
 	}
 	host, port, _ := net.SplitHostPort(first.HTTP)
 	if netname.Wildcard(first.HTTP) {
@@ -71,7 +71,7 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 		address += "api/v1/auth/me"
 	}
 	fmt.Fprintf(w, "\nThen create a key on the same machine, and try it:\n    KEY=$(%s)\n", create)
-	fmt.Fprintf(w, "    curl -i -H \"X-API-Key: $KEY\" %s\n", shellWord(address))
+	fmt.Fprintf(w, "    curl -i -H \"X-API-Key: $KEY\" %s\n", shell.Quote(address))
 	if first.publishesAdmin() {
 		fmt.Fprintln(w, "\nFor a link to the console:\n    docker exec sluice sluice console")
 	}
@@ -117,14 +117,4 @@ func (n *newNode) printContainerStart(w io.Writer) {
 		fmt.Fprintln(w, "Copy each directory to its machine, keeping the files' owner. Start the node there:")
 	}
 	fmt.Fprintf(w, "    docker run -d %s IMAGE\n", flags)
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
-
-// shellWord quotes a text if a shell would split or expand it.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

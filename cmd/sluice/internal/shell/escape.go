@@ -3,6 +3,7 @@ package shell
 import (
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -21,6 +22,16 @@ func Word(text string) string {
 		return quoted
 	}
 	return OrDash(text)
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:-]+$`)
+
+// Quote quotes a text if a shell would split or expand it.
+func Quote(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 type escapingWriter struct {
