@@ -84,6 +84,7 @@ func (s *Service) SetKeyEnabled(ctx context.Context, by Operator, name string, e
 	if err := organization.CheckEnable(key); enabled && key.RevokedAt == 0 && err != nil {
 		return Key{}, err
 	}
+	descendants := organization.ReadDescendants(s.state, key, s.clock())
 	detail := noted(note, "changed", "enabled", "enabled", strconv.FormatBool(enabled))
 	err = s.proposeForKey(ctx, note, errNoSuchKey(), state.UpdateKey{KeyID: key.ID, Actor: asOperator, Enabled: &enabled, Audit: []state.AuditEvent{
 		by.event(s.clock(), "api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...),
@@ -91,7 +92,9 @@ func (s *Service) SetKeyEnabled(ctx context.Context, by Operator, name string, e
 	if err != nil {
 		return Key{}, err
 	}
-	return s.changedKey(key.ID, "")
+	changed, err := s.changedKey(key.ID, "")
+	changed.AffectedKeys = descendants.Affected(nil)
+	return changed, err
 }
 
 // RotateKey gives a key a new secret, which the result has. The previous secret works for graceSeconds more.

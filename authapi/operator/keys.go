@@ -183,6 +183,7 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	if !revocable {
 		return Key{}, web.NewProblem(http.StatusConflict, "conflict", "the API key has been revoked already")
 	}
+	descendants := organization.ReadDescendants(s.state, key, s.clock())
 	if err := s.revokeForOperator(ctx, by, key, note, revocationKind{deleted: deleted}); err != nil {
 		return Key{}, operatorError(err)
 	}
@@ -193,6 +194,7 @@ func (s *Service) RevokeKey(ctx context.Context, by Operator, name, note string)
 	revoked, err := s.FindKey(key.ID)
 	revoked.Undoable = since != 0 && key.State(since) != state.KeyExpired
 	revoked.Descendants = key.Made // the revocation has reset the count
+	revoked.AffectedKeys = descendants.Affected(nil)
 	return revoked, err
 }
 

@@ -124,12 +124,15 @@ func (rs *Repairs) UpdateKey(ctx context.Context, by Operator, name string, req 
 	if detail == nil {
 		return r.operatorKey(key)
 	}
+	descendants := organization.ReadDescendants(r.state, key, r.clock())
 	cmd.Actor = asOperator
 	cmd.Audit = r.audit("api_key.updated", key.OrganizationID, cluster.KindKey, key.ID, detail...)
 	if err := r.propose(ctx, cmd); err != nil {
 		return Key{}, err
 	}
-	return r.changedKey(key.ID, "")
+	changed, err := r.changedKey(key.ID, "")
+	changed.AffectedKeys = descendants.Affected(nil)
+	return changed, err
 }
 
 // CountKeys sums up an organization's keys.

@@ -45,6 +45,8 @@ type KeyBody struct {
 	KeyFieldsBody
 	// Descendants is the number of keys that stop working if this one is revoked.
 	Descendants int64 `json:"descendants"`
+	// AffectedKeys is set only in the answer to a change that has stopped or restricted other keys.
+	AffectedKeys *AffectedKeys `json:"affected_keys,omitempty"`
 	// State says whether the key works: see [state.KeyAuth.Resolve]. Nodes of earlier releases do not send it.
 	State string `json:"state,omitempty"`
 	// EffectiveLimits are the limits in force, the tightest in the long run first. Nodes of earlier releases do not send them.
@@ -339,7 +341,7 @@ func (s *Service) handleGetKey(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return s.writeKey(c, key)
+	return s.writeKey(c, key, nil)
 }
 
 // UpdateKeyRequest tells an absent field (empty) from null. null removes the key's expiry or its own limit.
@@ -378,7 +380,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 		cmd.IfMatch = nil
 	}
 	if cmd.Audit == nil && cmd.IfMatch == nil { // nothing to change or to decide
-		return s.writeKey(c, key)
+		return s.writeKey(c, key, nil)
 	}
 	if (cmd.IfMatch != nil || cmd.MetadataPatch != nil) && s.state.Level() < state.Level5 {
 		return conflict("If-Match and metadata_patch work ten minutes after all nodes run this version; the cluster is being upgraded")
@@ -389,6 +391,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if err := req.NeedLevel(s.state.Level()); err != nil {
 		return err
 	}
+	descendants := ReadDescendants(s.state, key, c.Now)
 	ctx, cancel := c.Context()
 	defer cancel()
 	if _, err := s.cluster.Propose(ctx, cmd); err != nil {
@@ -400,7 +403,7 @@ func (s *Service) handleUpdateKey(c *edge.Call) error {
 	if key == nil || key.RevokedAt != 0 {
 		return web.NotFound()
 	}
-	return s.writeKey(c, key)
+	return s.writeKey(c, key, descendants.Affected(c.Principal.Sees))
 }
 
 // permitUpdate checks that the caller may change key by cmd, and that the change would have its effect. It sets the command's actor.

@@ -34,7 +34,7 @@ func (s *Service) usageOf(keys []state.APIKey) ([]state.KeyUsage, error) {
 }
 
 // writeKey answers with a key as its managers see it.
-func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
+func (s *Service) writeKey(c *edge.Call, key *state.APIKey, affected *AffectedKeys) error {
 	usage, err := s.cfg.KeyUsage(key.ID)
 	if err != nil {
 		return err
@@ -47,7 +47,9 @@ func (s *Service) writeKey(c *edge.Call, key *state.APIKey) error {
 	if err := NewKeyStates(s.state, c.Now).Apply(key); err != nil {
 		return err
 	}
-	return c.WriteJSON(http.StatusOK, NewKeyBody(c.Settings, key, a, &usage[0]))
+	body := NewKeyBody(c.Settings, key, a, &usage[0])
+	body.AffectedKeys = affected
+	return c.WriteJSON(http.StatusOK, body)
 }
 
 // keysAccount reads what decides the limits of a key.

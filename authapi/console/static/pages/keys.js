@@ -225,10 +225,19 @@ function changesOf(k, v) {
 /** The names that `--clear` has for the fields. @type {Values} */
 const clearable = { scopes: 'scope', owner: 'owner', metadata: 'metadata', allowed_networks: 'network', expires_at: 'expires', rate_limit: 'limit' };
 
+/** Warns before a change. @param {Key} k @param {string} effect */
+const descendantsNote = (k, effect) => (k.descendants ? ` Keys that descend from it, and ${effect} too: up to ${k.descendants}.` : '');
+
+/** The outcome of a change. It stays in the dialog if other keys are affected. @param {string} text @param {Key} saved @param {View} [warning] */
+function changed(text, { affected_keys: others }, warning) {
+  if (!others && !warning) return text;
+  return [html`<p>${text}</p>`, warning, others && note([sentence(others.detail), others.ids.map((id) => html`<div>${named(id)}</div>`)], 'warn')];
+}
+
 /** @param {Key} k */
 const edit = (k) => change({
   title: `Edit ${quoted(k)}`, action: 'Save', body: form(formOf(k)),
-  effect: `Its limit is ${limitOf(k)}.${isOperator() ? ' A new limit applies even if it is above the plan.' : ''}`,
+  effect: `Its limit is ${limitOf(k)}.${isOperator() ? ' A new limit applies even if it is above the plan.' : ''}${descendantsNote(k, 'follow an earlier expiry or a removed scope')}`,
   call(v) {
     const [path, body] = [{ id: k.id }, changesOf(k, v)];
     return isOperator() ? admin('POST /v1/keys/{id}', { path, body: { ...body, note: v.note } }) : api('patch', '/api/v1/api-keys/{id}', { path, body });
@@ -240,7 +249,7 @@ const edit = (k) => change({
     const cleared = Object.entries(body).filter(([, value]) => !Object.keys(value ?? {}).length).map(([name]) => flag('clear', clearable[name]));
     return command('update', k.id, flag('name', body.name), ...flagsOf(body), ...cleared, flag('note', v.note));
   },
-  done: (saved) => (isCapped(saved) ? [html`<p>The key was saved.</p>`, capWarning(saved)] : 'The key was saved.'),
+  done: (saved) => changed('The key was saved.', saved, isCapped(saved) && capWarning(saved)),
 });
 
 /** Sends the limit even if it is unchanged, which lifts its cap. @param {Key} k */
@@ -274,17 +283,17 @@ function toggle(k) {
   const [action, label] = enabled ? ['disable', 'Disable'] : ['enable', 'Enable'];
   change({
     title: `${label} ${quoted(k)}`, action: label,
-    effect: enabled ? 'Every node refuses the key, and the keys that it created, until you enable it again.' : 'The key works again on every node.',
+    effect: enabled ? `Every node refuses the key until you enable it again.${descendantsNote(k, 'stop working')}` : 'The key works again on every node.',
     call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id, action } }) : api('patch', '/api/v1/api-keys/{id}', { path: { id }, body: { enabled: !enabled } })),
     command: () => command(action, id),
-    done: () => `The key is ${action}d.`,
+    done: (saved) => changed(`The key is ${action}d.`, saved),
   });
 }
 
 /** @param {Key} k */
 const revoke = (k) => change({
   title: `Revoke ${quoted(k)}`, action: 'Revoke', danger: true,
-  effect: 'The key stops working on every node, and so do the keys that it created. Only an operator can undo this, within seven days.'
+  effect: `The key stops working on every node.${descendantsNote(k, 'stop working')} Only an operator can undo this, within seven days.`
     + (k.owner ? '' : ' Keys that it created for owners are only disabled, so they can be enabled again.'),
   call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id: k.id, action: 'revoke' } }) : api('delete', '/api/v1/api-keys/{id}', { path: { id: k.id } })),
   command: () => command('revoke', k.id),

@@ -52,7 +52,7 @@ func TestManyKeys_EndAfterAQuestion(t *testing.T) {
 	address, changes := changeListener(t)
 	for _, command := range []struct{ line, before, after string }{
 		{"key revoke --organization org_1", "all keys of the organization org_1. It has 5.", "all keys of the organization org_1 are revoked"},
-		{"key revoke key_1", "key_1 (signup), and stop working too: 3", "stop working too: 3"},
+		{"key revoke key_1", "key_1 (signup) has keys that descend from it, and stop working too: up to 3", "stop working too: up to 3"},
 		{"owner delete org_1 acme", "This revokes all keys of the owner acme", "all keys of the owner acme in org_1 are revoked"},
 		{"user set-password ada --revoke-keys", "revokes the keys that ada created", "the keys that ada created are revoked"},
 	} {

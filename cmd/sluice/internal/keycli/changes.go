@@ -1,6 +1,7 @@
 package keycli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi/operator"
+	"sluice/authapi/organization"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -110,11 +112,27 @@ func (c *keyChange) setEnabled(ctx context.Context, env shell.Env, enabled bool,
 		if key.Enabled != enabled {
 			return fmt.Errorf("%s is still %s: enable that key too", key.ID, key.state())
 		}
+		defer tellAffected(env, key.AffectedKeys)
 		return c.Print(env, &key, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s of %s: %s\n", key.ID, key.OrganizationID, key.state())
 			return err
 		})
 	})
+}
+
+// tellAffected says which other keys a change has stopped or restricted. affected is nil for none.
+func tellAffected(env shell.Env, affected *organization.AffectedKeys) {
+	if affected == nil {
+		return
+	}
+	w := shell.Escaping(env.Stderr)
+	fmt.Fprintln(w, affected.Detail)
+	for _, id := range affected.IDs {
+		fmt.Fprintln(w, "  "+id)
+	}
+	if named := int64(len(affected.IDs)); named > 0 && named < affected.Count {
+		fmt.Fprintln(w, "  and others")
+	}
 }
 
 type keyRotateCommand struct {
@@ -160,12 +178,12 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 		var out any
 		var what string
-		var descendants int64
+		var affected *organization.AffectedKeys
 		undoable := true // the public API does not say
 		if client.Public {
 			// The revocation's answer has no body. A key that cannot be read must still be revoked.
 			if key, err := client.get(ctx, id); err == nil {
-				descendants = key.Descendants
+				affected = organization.StoppedWith(&key.KeyBody)
 			}
 			what = id
 			out, err = map[string]string{"id": what}, client.change(ctx, publicRevokeKey.For(id), map[string]any{}, c.Note, nil)
@@ -173,16 +191,16 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 			var key *shownKey
 			key, err = callKey(ctx, client, adminapi.RevokeKey.For(id), adminapi.NoteRequest{Note: c.Note})
 			out, what = key, key.ID+" of "+key.OrganizationID
-			descendants = key.Descendants
+			affected = cmp.Or(key.AffectedKeys, organization.StoppedWith(&key.KeyBody)) // keys that were only disabled end too
 			id, undoable = key.ID, key.Undoable
 		}
 		if err != nil {
 			return err
 		}
 		defer tellUndo(env, undoable, id)
-		if descendants > 0 {
-			fmt.Fprintf(env.Stderr, "keys that descend from it, and stop working too: %d\n"+
-				"`sluice key restore %s --before TIME` enables those that have an owner\n", descendants, id)
+		tellAffected(env, affected)
+		if affected != nil {
+			fmt.Fprintf(env.Stderr, "`sluice key restore %s --before TIME` enables those that have an owner\n", id)
 		}
 		return c.Print(env, out, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s: revoked\n", what)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"sluice/authapi/organization"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/node/adminapi"
 )
@@ -17,7 +18,7 @@ func (c keyClient) confirmDescendants(ctx context.Context, id string) error {
 	if err != nil || key.Descendants == 0 || key.RevokedAt != nil {
 		return nil
 	}
-	return c.Confirm(ctx, fmt.Sprintf("Keys that descend from %s (%s), and stop working too: %d.\nRevoke it?", key.ID, key.Name, key.Descendants))
+	return c.Confirm(ctx, fmt.Sprintf("%s (%s) has %s.\nRevoke it?", key.ID, key.Name, organization.StoppedWith(&key.KeyBody).Detail))
 }
 
 // confirmAll asks before the revocation of all keys of an organization. It has no number if the node cannot count them.
