@@ -161,7 +161,7 @@ func (r *loginRequest) checkNewPassword(user *state.User, once oneTime) error {
 	case once == "":
 		return web.Invalid("new_password", "is only for signing in with a one-time password or a reset code")
 	case r.NewPassword == "":
-		return web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: send new_password with it")
+		return web.NewProblem(http.StatusForbidden, "password_change_required", "this is a one-time password: choose a new password, and sign in with both")
 	}
 	if detail := password.Problem(r.NewPassword, user.Username, user.Email); detail != "" {
 		return web.Invalid("new_password", detail)

@@ -30,8 +30,11 @@ func (c *Catalog) CheckScopes(scopes []string) (clean []string, wrong string) {
 			offered := strings.Join(c.offered, ", ")
 			resource, action, _ := strings.Cut(scope, ":")
 			if validAction(action) && validResource(resource) {
-				return nil, fmt.Sprintf("%q is not a scope: add %s to scopes.resources in the cluster's settings, or use one of the resources %s",
-					scope, resource, offered)
+				step := "add " + resource + " to scopes.resources"
+				if rulesAddResources(c.listed, c.issuers) { // a list would replace the resources of all rules
+					step = "first name it in the scopes of a route's rule"
+				}
+				return nil, fmt.Sprintf("%q is not a scope: %s in the cluster's settings, or use one of the resources %s", scope, step, offered)
 			}
 			return nil, fmt.Sprintf("%q is not a scope: it must be <resource>:<action> or <resource>:*, with a resource of %s; "+
 				"a key needs no scope for rules that name none", scope, offered)

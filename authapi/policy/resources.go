@@ -27,7 +27,7 @@ func FirstResources() []string { return slices.Clone(firstResources) }
 // application also has the resources that its rules name. That does not hold if otherIssuers is true, which means that the
 // settings name other issuers of tokens. A resource that is not listed then belongs to them.
 func Resources(listed []string, routes []route.Route, otherIssuers bool) []string {
-	if !otherIssuers && slices.Equal(listed, DefaultResources()) {
+	if rulesAddResources(listed, otherIssuers) {
 		listed = slices.Concat(listed, namedResources(routes))
 	}
 	var application []string
@@ -37,6 +37,11 @@ func Resources(listed []string, routes []route.Route, otherIssuers bool) []strin
 		}
 	}
 	return append(application, builtInResources...)
+}
+
+// rulesAddResources reports whether a resource exists as soon as a rule names it.
+func rulesAddResources(listed []string, otherIssuers bool) bool {
+	return !otherIssuers && slices.Equal(listed, DefaultResources())
 }
 
 // namedResources returns the resources of the scopes that the rules require.

@@ -71,3 +71,20 @@ func TestResources_ComeFromTheRules(t *testing.T) {
 		t.Error("beside an issuer, Sluice grants a scope that is not listed")
 	}
 }
+
+func TestResources_TheHintNamesARuleIfThatHelps(t *testing.T) {
+	t.Parallel()
+	scopes := []string{"orders:read"}
+	withRule := []route.Route{{PathPrefix: "/orders", Rules: []route.RouteRule{{Methods: []string{"GET"}, Scopes: scopes}}}}
+	for _, listed := range [][]string{policy.DefaultResources(), {"events"}} {
+		for _, issuers := range []bool{false, true} {
+			before, after := policy.NewCatalog(listed, nil), policy.NewCatalog(listed, withRule)
+			before.SetIssuers(issuers)
+			after.SetIssuers(issuers)
+			_, hint := before.CheckScopes(scopes)
+			if helps := after.ValidScope(scopes[0]); strings.Contains(hint, "route's rule") != helps || strings.Contains(hint, "scopes.resources") == helps {
+				t.Errorf("resources %q, issuers %t: the hint is %q, but a rule helps: %t", listed, issuers, hint, helps)
+			}
+		}
+	}
+}

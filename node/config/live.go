@@ -440,7 +440,8 @@ func (c *Config) BucketNotes(next *Config) []string {
 		switch old, ok := before[key]; {
 		case old == after[key]:
 		case after[key].algorithm == "balance":
-			notes = append(notes, shown[key]+" refuses each request that it selects until a balance under this name and dimension has a grant")
+			notes = append(notes, shown[key]+" refuses a customer's requests until that customer has credits: "+
+				"give them with `sluice balance create`, and its --refill or `sluice balance grant`")
 		case ok:
 			notes = append(notes, "The counters of "+shown[key]+" restart at zero. In the current window, a client may get both the old limit and the new one.")
 		}

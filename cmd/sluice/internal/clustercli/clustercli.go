@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,7 @@ import (
 	"sluice/cmd/sluice/internal/nodecli"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
+	"sluice/node/config/netname"
 )
 
 // Command is `sluice cluster`.
@@ -243,6 +245,10 @@ func (c *clusterAddCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	if len(advice.Join) == 0 {
 		return errors.New("no node responds, so a new node has none to join through")
+	}
+	if host, _, _ := net.SplitHostPort(advice.Join[0]); len(status.Nodes) == 1 && netname.Loopback(host) {
+		fmt.Fprintf(shell.Escaping(env.Stderr), "sluice: no other machine can reach this node at %s: "+
+			"to turn a single node into a cluster, run `sluice cluster grow`\n", advice.Join[0])
 	}
 	return c.Print(env, advice, func(w io.Writer) error {
 		then := "It votes once it has caught up."
