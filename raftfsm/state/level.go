@@ -111,6 +111,7 @@ const (
 	//   - An address is verified or not, and a user may have to verify it first. A mailed code takes an address from such a user.
 	//   - The state keeps the public listener's certificates, and the accounts at their authorities.
 	//   - A quota's ended window takes the whole costs of its requests, under the limit that admitted them.
+	//   - A route's CORS origin can have any scheme.
 	//   - A webhook can select all organizations.
 	//   - An invitation can be for an e-mail address.
 	//   - Linking an identity can end with a code, which the user's session redeems.

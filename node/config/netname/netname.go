@@ -56,13 +56,13 @@ func HTTPHosts(texts []string) []string {
 }
 
 // OriginProblem says what is wrong with a web page's origin, "" if nothing is. Browsers spell one in one way only, and it is
-// compared whole.
+// compared whole. Apps and browser extensions have schemes of their own, as in capacitor://localhost.
 func OriginProblem(origin string) string {
 	if origin == "*" || origin == "null" {
 		return fmt.Sprintf("%s would let every web page act for its visitors: name the origins", logging.Quote(origin))
 	}
 	u, err := url.Parse(origin)
-	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
+	if err != nil || u.Scheme == "" || u.Host == "" {
 		return fmt.Sprintf("want a scheme, a host and perhaps a port, as in https://app.example.com, not %s", logging.Quote(origin))
 	}
 	port := u.Port()

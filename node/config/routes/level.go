@@ -8,11 +8,12 @@ import (
 
 // The cluster's levels from which every member accepts these values.
 const (
-	namedCredentialLevel = state.Level5 // "header:NAME" and "query:NAME"
-	templateLevel        = state.Level6 // {name} in a path
-	underscoreLevel      = state.Level7 // "_" in a host
-	schemeLevel          = state.Level8 // "basic" and "scheme:NAME"
-	wildcardLevel        = state.Level8 // "*." in a host
+	namedCredentialLevel = state.Level5  // "header:NAME" and "query:NAME"
+	templateLevel        = state.Level6  // {name} in a path
+	underscoreLevel      = state.Level7  // "_" in a host
+	schemeLevel          = state.Level8  // "basic" and "scheme:NAME"
+	wildcardLevel        = state.Level8  // "*." in a host
+	anySchemeLevel       = state.Level10 // an origin such as capacitor://localhost
 )
 
 // ValuesLevel returns the cluster's level from which every member accepts the hosts, the paths and the credentials of the routes.
@@ -27,6 +28,11 @@ func ValuesLevel(list []Entry) uint64 {
 		}
 		if strings.Contains(list[i].Host, "*") {
 			level = max(level, wildcardLevel)
+		}
+		for _, origin := range list[i].CORS.Origins {
+			if scheme, _, _ := strings.Cut(origin, ":"); scheme != "http" && scheme != "https" {
+				level = max(level, anySchemeLevel)
+			}
 		}
 		for _, place := range list[i].Credentials {
 			switch kind, _, _ := strings.Cut(place, ":"); kind {
