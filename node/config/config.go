@@ -275,7 +275,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		NAT64:              nat64,
 		Forwarded:          c.ForwardedHeader == "forwarded",
 		RoutesDefaultAllow: c.RoutesDefault == "allow",
-		APIHosts:           netname.HTTPHosts(c.APIHosts),
+		APIHosts:           c.servedAPIHosts(),
 
 		Identity: c.IdentityHeaders.names(),
 		CORS:     c.CORS.api(),

@@ -2,7 +2,9 @@ package config
 
 import (
 	"fmt"
+	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"sluice/authapi"
@@ -104,4 +106,19 @@ func (v *validator) cors() {
 
 func (c CORSConfig) api() authapi.CORSConfig {
 	return authapi.CORSConfig{Origins: slices.Clone(c.Origins), MaxAge: c.MaxAge.D()}
+}
+
+// servedAPIHosts returns api_hosts, with this node's address if a peer's is listed. A new node gets a copy of another node's file,
+// and proxies call it as they call the others.
+func (c *Config) servedAPIHosts() []string {
+	hostOf := func(address string) string {
+		host, _, _ := net.SplitHostPort(address)
+		return netname.HTTPHost(strings.ToLower(host))
+	}
+	hosts, own := netname.HTTPHosts(c.APIHosts), hostOf(c.Peer.Advertise)
+	listed := func(peer string) bool { return slices.Contains(hosts, hostOf(peer)) }
+	if own != "" && !listed(c.Peer.Advertise) && slices.ContainsFunc(slices.Concat(c.InitialMembers, c.Join), listed) {
+		return append(hosts, own)
+	}
+	return hosts
 }
