@@ -42,6 +42,10 @@ func readPart(o object, part []byte) (object, bool) {
 	return readObject(o, string(text))
 }
 
+func notBase64(part string) error {
+	return refuse("the token's %s is not base64url without padding", part)
+}
+
 // isJWT reports whether a token is meant as a JWT: it has three parts, and the first is a JSON object.
 func isJWT(raw []byte) bool {
 	if bytes.Count(raw, []byte(".")) != 2 {
@@ -63,6 +67,9 @@ func (f *inForce) verifyJWT(raw []byte, own string, now time.Time, ask bool) (*T
 	claims, ok := readPart(make(object, 0, 32), raw[first+1:last])
 	name, named := claims.get("iss").text()
 	if !ok && len(f.entries) > 0 && isJWT(raw) {
+		if _, err := strictBase64.AppendDecode(nil, raw[first+1:last]); err != nil {
+			return nil, notBase64("payload")
+		}
 		return nil, refuse("the token's claims must be a JSON object with at most %d members and %d levels, and without a repeated name", maxMembers, maxDepth)
 	}
 	if !ok || !named || name == own {
@@ -128,12 +135,15 @@ func readSigned(raw []byte, algorithms []string) (s signed, err error) {
 	switch {
 	case !ok, !named && !header.get("kid").absent():
 		err = refuse("the token's header is malformed")
+		if _, wrong := strictBase64.AppendDecode(nil, raw[:bytes.IndexByte(raw, '.')]); wrong != nil {
+			err = notBase64("header")
+		}
 	case !HasAlgorithm(algorithms, s.algorithm):
 		err = refuse("the token's algorithm %.20q is not accepted; expected one of %s", s.algorithm, strings.Join(algorithms, ", "))
 	case header.get("crit") != "", header.get("b64") != "", header.get("zip") != "":
 		err = refuse("the token's header requires an extension that is not supported")
 	case err != nil:
-		err = refuse("the token's signature is not base64url without padding")
+		err = notBase64("signature")
 	}
 	return s, err
 }

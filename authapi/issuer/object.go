@@ -128,6 +128,9 @@ func (o object) find(path string) value {
 
 func (v value) absent() bool { return v == "" || v == "null" }
 
+// blank reports whether a claim that names a caller is absent or empty. Cloudflare Access gives a service an empty sub.
+func (v value) blank() bool { return v.absent() || v == `""` }
+
 // text decodes a string. It reports false for other values.
 func (v value) text() (string, bool) {
 	if len(v) < 2 || v[0] != '"' {

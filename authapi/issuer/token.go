@@ -124,7 +124,10 @@ func (t *Token) readNames(claims object) error {
 	subject, ok := user.scalar()
 	organization := t.onlyValue(claims, names.Organization)
 	switch {
-	case user.absent():
+	case user.blank() && !claims.find(names.Machine).blank():
+		return refuse("the token has no %s claim, which names the user (claims.user); its %s claim does not count, "+
+			"because its sub or username may name a person (claims.machine)", names.User, names.Machine)
+	case user.blank():
 		return refuse("the token has no %s claim, which names the user (claims.user), and does not name a machine (claims.machine)", names.User)
 	case !ok || !PlainName(subject) || user == "true" || user == "false":
 		return refuse("the token's %s claim must be a string of 1 to %d bytes without control characters or space around it", userClaim, MaxName)
@@ -146,7 +149,7 @@ func (t *Token) readNames(claims object) error {
 // isMachine reports whether the claims name a machine and no person. Otherwise all users of one client would become one user.
 func (c *Claims) isMachine(claims object) bool {
 	machine, subject := claims.find(c.Machine), claims.get("sub")
-	return !machine.absent() && claims.find(c.User).absent() && claims.get("username").absent() && (subject.absent() || subject == machine)
+	return !machine.blank() && claims.find(c.User).blank() && claims.get("username").blank() && (subject.blank() || subject == machine)
 }
 
 const ownIDLen = len("usr_") + 26
