@@ -50,6 +50,8 @@ func (s *sentCredential) byCookie() bool { return s.origin == fromCookie }
 // readCredential returns the request's credential. Generated clients send it in every place that the API names, so
 // equal copies count as one. Two different credentials or a repeated header get a 400. An unknown scheme gets a 401. Headers
 // and schemes that the route leaves to the application are ignored. After a problem, sent has what was read until then.
+//
+// An empty place holds no credential. Programs send one if their variable for the key is not set.
 func (a *authenticator) readCredential(c *Call) (sent sentCredential, bad *web.Problem) {
 	bad = a.readUsualHeaders(c, &sent)
 	if bad == nil && c.to.places != nil {
@@ -63,8 +65,6 @@ func (a *authenticator) readCredential(c *Call) (sent sentCredential, bad *web.P
 	}
 	// The cookie comes last. A browser adds it to every request, so it must not conflict with a credential that the page has chosen.
 	switch {
-	case sent.asKey && len(sent.text) == 0:
-		return sent, credential.Invalid("X-API-Key does not contain an API key").Because(cluster.WhyMalformed)
 	case sent.text == nil:
 		sent.text = c.sentCookie()
 		if sent.text != nil || a.signsOutByCookie(c) {
@@ -86,7 +86,9 @@ func (a *authenticator) readUsualHeaders(c *Call, s *sentCredential) *web.Proble
 		if len(lines) > 1 {
 			return web.DuplicateHeader("X-API-Key")
 		}
-		s.text, s.asKey = lines[0], true
+		if len(lines[0]) > 0 {
+			s.text, s.asKey = lines[0], true
+		}
 	}
 	lines := c.Header.Values(header.Authorization)
 	if len(lines) == 0 || !c.to.places.Authorization() || c.to.places.ListsScheme(lines[0]) {
@@ -95,8 +97,8 @@ func (a *authenticator) readUsualHeaders(c *Call, s *sentCredential) *web.Proble
 	if len(lines) > 1 {
 		return web.DuplicateHeader("Authorization")
 	}
-	if len(s.text) == 0 {
-		s.text, s.asKey = nil, false // programs send an empty X-API-Key if they have no key
+	if len(lines[0]) == 0 || web.EqualFold(lines[0], "bearer") {
+		return nil
 	}
 	token, ok := web.Bearer(lines[0])
 	if !ok && c.to.route != nil && c.to.route.OAuth {
@@ -139,9 +141,7 @@ func (a *authenticator) readNamedPlaces(c *Call, s *sentCredential) *web.Problem
 			return web.TwoCredentials()
 		}
 		s.addCopy(named.Value)
-	case len(s.text) > 0 || !named.Present:
 	case named.Value == nil:
-		return credential.Invalid("the header or parameter for the API key is empty").Because(cluster.WhyMalformed)
 	default:
 		s.text, s.asKey = named.Value, !named.Bearer && !looksLikeToken(named.Value)
 		if named.Basic {

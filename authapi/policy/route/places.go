@@ -186,7 +186,6 @@ func (p *Places) Leaves(key []byte) bool {
 
 // Sent is the result of [Places.Find].
 type Sent struct {
-	Present    bool   // the request has one of the places, which may be empty
 	Value      []byte // valid as long as the request
 	Bearer     bool   // the value came after that scheme
 	Basic      bool   // the request has HTTP Basic, which a browser sends by itself
@@ -196,7 +195,7 @@ type Sent struct {
 }
 
 func (s *Sent) add(value []byte) {
-	if s.Present = true; len(value) > 0 {
+	if len(value) > 0 {
 		s.differ = s.differ || s.Value != nil && subtle.ConstantTimeCompare(s.Value, value) == 0
 		s.Value = value
 	}
