@@ -279,7 +279,7 @@ func (p *provider) identify(ctx context.Context, e *endpoints, st *signIn, code 
 	ctx = oidc.ClientContext(ctx, p.client)
 	token, err := p.config(e, st.Callback).Exchange(ctx, code, oauth2.VerifierOption(st.Verifier))
 	if err != nil {
-		return nil, exchangeError(err)
+		return nil, exchangeError(err, e.AuthStyle)
 	}
 	if p.Kind == KindGitHub {
 		return p.githubPerson(ctx, e, token)
@@ -287,7 +287,7 @@ func (p *provider) identify(ctx context.Context, e *endpoints, st *signIn, code 
 	return p.oidcPerson(ctx, e, token, st.Nonce)
 }
 
-func exchangeError(err error) error {
+func exchangeError(err error, style oauth2.AuthStyle) error {
 	var refused *oauth2.RetrieveError
 	if !errors.As(err, &refused) {
 		return failedAt("token_request", err)
@@ -299,7 +299,11 @@ func exchangeError(err error) error {
 	case "unverified_user_email": // GitHub's, as the next two are
 		return &providerError{errEmailNotVerified(), "email_not_verified", nil}
 	case "incorrect_client_credentials", "invalid_client", "unauthorized_client":
-		hint = ": client_id or client_secret is wrong"
+		method := "client_secret_basic"
+		if style == oauth2.AuthStyleInParams {
+			method = "client_secret_post"
+		}
+		hint = ": the provider refused the client: check client_id and client_secret, and that the client is registered there for " + method
 	case "redirect_uri_mismatch":
 		hint = ": the callback that is registered at the provider does not match public_url"
 	}

@@ -41,14 +41,43 @@ func Problem(head []byte) string {
 	case plain[0] == '[':
 		return "it is one JSON array, and " + wanted + ": `jq -c '.[]' FILE` converts the file"
 	case plain[0] == '{':
+		if name := wrappedList(plain); name != "" {
+			return "it is one JSON object with a list in it, and " + wanted + ": `jq -c '." + name + "[]' FILE` converts the file"
+		}
 		var object json.RawMessage
-		if json.NewDecoder(bytes.NewReader(plain)).Decode(&object) == nil && bytes.IndexByte(object, '\n') >= 0 {
+		err := json.NewDecoder(bytes.NewReader(plain)).Decode(&object)
+		// A line that was cut off can take in the next one, but not a third.
+		longerThanHead := errors.Is(err, io.ErrUnexpectedEOF) && bytes.Count(plain, []byte("\n")) > 1
+		if longerThanHead || bytes.IndexByte(object, '\n') >= 0 {
 			return "an object spans several lines, and " + wanted + ": `jq -c . FILE` converts the file"
 		}
 	case bytes.ContainsAny(first, ",;\t"):
 		return "it is CSV, and " + wanted
 	}
 	return ""
+}
+
+var (
+	plainMember   = regexp.MustCompile(`^[A-Za-z_]\w{0,63}$`)
+	listOfObjects = regexp.MustCompile(`^\s*:\s*\[\s*\{`)
+)
+
+// wrappedList returns the name of the list in a text such as {"total": 9, "users": [{…, or "". The text may be cut off.
+func wrappedList(text []byte) (list string) {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	_, err := decoder.Token()
+	for err == nil && decoder.More() {
+		token, _ := decoder.Token() // Decode fails too then
+		name, _ := token.(string)
+		if name == "type" { // it is a line of an import
+			return ""
+		}
+		if list == "" && plainMember.MatchString(name) && listOfObjects.Match(text[decoder.InputOffset():]) {
+			list = name
+		}
+		err = decoder.Decode(new(json.RawMessage))
+	}
+	return list
 }
 
 const timeWanted = `want a time as in "2020-01-02T03:04:05Z"`

@@ -1,6 +1,8 @@
 package importfile
 
 import (
+	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -44,5 +46,21 @@ func TestDecodeLine_SkipsAByteOrderMark(t *testing.T) {
 	var line struct{ Type string }
 	if wrong := DecodeLine([]byte("\ufeff"+`{"type":"user"}`), &line); wrong != "" || line.Type != "user" {
 		t.Errorf("got %+v, %q; want a user", line, wrong)
+	}
+}
+
+func TestProblem_AWrappedListOfAnyLength(t *testing.T) {
+	t.Parallel()
+	for _, users := range []int{1, 10, 100, 1000} {
+		list := slices.Repeat([]map[string]string{{"type": "user", "email": "ada@example.com"}}, users)
+		for want, document := range map[string]any{
+			"jq -c '.users[]' FILE": map[string]any{"total": users, "users": list},
+			"jq -c . FILE":          map[string]any{"type": "user", "with": list},
+		} {
+			text, _ := json.MarshalIndent(document, "", "  ")
+			if got := Problem(text[:min(len(text), HeadSize)]); !strings.Contains(got, want) {
+				t.Errorf("%d users: got %q, want %q", users, got, want)
+			}
+		}
 	}
 }
