@@ -44,7 +44,7 @@ func (c *AuditCommand) Run(ctx context.Context, env shell.Env) error {
 		if value == "" {
 			continue
 		}
-		at, err := shell.Moment("--"+name, value, now)
+		at, err := shell.Moment(env, "--"+name, value, now)
 		if err != nil {
 			return err
 		}

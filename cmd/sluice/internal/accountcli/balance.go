@@ -214,7 +214,7 @@ func (c *balanceGrantCommand) Run(ctx context.Context, env shell.Env) (err error
 		c.Amount = -c.Amount
 	}
 	in.Amount, in.Reference, in.Note = jsonIf(true, c.Amount), c.Reference, c.Note
-	if in.ExpiresAt, err = shell.Expiry("--expires", c.Expires, time.Now()); err != nil {
+	if in.ExpiresAt, err = shell.Expiry(env, "--expires", c.Expires, time.Now()); err != nil {
 		return err
 	}
 	return askBalance(ctx, &c.Flags, env, c.Balance, adminapi.CreateGrant.For(c.Balance), in, func(w io.Writer, g operator.Granted) error {

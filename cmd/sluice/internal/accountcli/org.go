@@ -211,7 +211,7 @@ func (c *orgOverridesCommand) Run(ctx context.Context, env shell.Env) error {
 	if (len(c.Overrides) == 0) != c.None {
 		return shell.Usagef("give POLICY=LIMIT, or --none")
 	}
-	list, err := parseOverrides(c.Overrides, c.Until)
+	list, err := parseOverrides(env, c.Overrides, c.Until)
 	if err != nil {
 		return err
 	}
@@ -224,11 +224,11 @@ func (c *orgOverridesCommand) Run(ctx context.Context, env shell.Env) error {
 }
 
 // parseOverrides reads texts of the form POLICY=LIMIT. The list is never nil.
-func parseOverrides(texts []string, until *string) ([]owner.Override, error) {
+func parseOverrides(env shell.Env, texts []string, until *string) ([]owner.Override, error) {
 	if until != nil && len(texts) == 0 {
 		return nil, shell.Usagef("--until needs an override")
 	}
-	until, err := shell.Expiry("--until", until, time.Now())
+	until, err := shell.Expiry(env, "--until", until, time.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -168,8 +168,8 @@ type ownerSetCommand struct {
 }
 
 // fields returns what the flags change.
-func (c *ownerSetCommand) fields() (f owner.Fields, err error) {
-	overrides, err := parseOverrides(c.Override, c.Until)
+func (c *ownerSetCommand) fields(env shell.Env) (f owner.Fields, err error) {
+	overrides, err := parseOverrides(env, c.Override, c.Until)
 	if err != nil {
 		return f, err
 	}
@@ -208,7 +208,7 @@ func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.resolve(); err != nil {
 		return err
 	}
-	fields, err := c.fields()
+	fields, err := c.fields(env)
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 		}
 	}
 	if c.Expires != nil {
-		if body["expires_at"], err = shell.Expiry("--expires", c.Expires, time.Now()); err != nil {
+		if body["expires_at"], err = shell.Expiry(env, "--expires", c.Expires, time.Now()); err != nil {
 			return err
 		}
 	}
@@ -244,7 +244,7 @@ type keyRestoreCommand struct {
 
 // Run enables the keys. If it fails, it can be run again.
 func (c *keyRestoreCommand) Run(ctx context.Context, env shell.Env) error {
-	before, err := shell.Moment("--before", c.Before, time.Now().UTC())
+	before, err := shell.Moment(env, "--before", c.Before, time.Now().UTC())
 	if err != nil {
 		return err
 	}

@@ -106,7 +106,7 @@ func (c *keyListCommand) Run(ctx context.Context, env shell.Env) error {
 		c.caller = adminclient.OperatorOnly
 	}
 	if c.ChangedSince != nil {
-		since, err := shell.Moment("--changed-since", *c.ChangedSince, time.Now().UTC())
+		since, err := shell.Moment(env, "--changed-since", *c.ChangedSince, time.Now().UTC())
 		if err != nil {
 			return err
 		}

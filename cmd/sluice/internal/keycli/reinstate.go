@@ -64,7 +64,7 @@ func (c *keyReinstateCommand) reinstateAll(ctx context.Context, env shell.Env) e
 	if err := adminclient.CheckName(*c.Organization, "an organization"); err != nil {
 		return err
 	}
-	since, err := shell.Moment("--since", *c.Since, time.Now().UTC())
+	since, err := shell.Moment(env, "--since", *c.Since, time.Now().UTC())
 	if err != nil {
 		return err
 	}

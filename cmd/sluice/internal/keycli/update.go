@@ -30,8 +30,8 @@ var clearable = map[string]string{
 }
 
 // changes returns the fields that the flags set or remove.
-func (c *keyUpdateCommand) changes() (map[string]any, error) {
-	expires, err := shell.Expiry("--expires", c.Expires, time.Now())
+func (c *keyUpdateCommand) changes(env shell.Env) (map[string]any, error) {
+	expires, err := shell.Expiry(env, "--expires", c.Expires, time.Now())
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (c *keyUpdateCommand) changes() (map[string]any, error) {
 
 // Run changes the key and prints it.
 func (c *keyUpdateCommand) Run(ctx context.Context, env shell.Env) error {
-	body, err := c.changes()
+	body, err := c.changes(env)
 	if err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func (c *keyUsageCommand) Run(ctx context.Context, env shell.Env) error {
 		if _, err := time.Parse(time.DateOnly, query.Get(name)); err == nil || !query.Has(name) {
 			continue // only the node knows where the day begins
 		}
-		at, err := shell.Moment("--"+name, query.Get(name), time.Now())
+		at, err := shell.Moment(env, "--"+name, query.Get(name), time.Now())
 		if err != nil {
 			return err
 		}

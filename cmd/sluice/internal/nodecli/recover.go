@@ -32,7 +32,7 @@ func (c *RecoverCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	o := recovery.Options{Apply: c.Yes, Logger: newLogger(cfg.Log, new(slog.LevelVar), env), Enter: asOwner(c.Config)}
 	if c.DeadSince != "" {
-		if o.DeadSince, err = shell.Moment("--dead-since", c.DeadSince, time.Now()); err != nil {
+		if o.DeadSince, err = shell.Moment(env, "--dead-since", c.DeadSince, time.Now()); err != nil {
 			return err
 		}
 	}
