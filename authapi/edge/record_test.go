@@ -59,7 +59,7 @@ func TestRecord_IsAlikeOnEveryWay(t *testing.T) {
 		want.Method, want.Path, want.Route, want.KeyID, want.OrganizationID, want.Owner = "POST", "/api/v1/events/7", "events", id, "org_1", "acme"
 		ways := e.EveryWay("POST", "/api/v1/events/7?page=2", "X-API-Key", key)
 		for _, got := range next(len(ways)) {
-			got.Client, got.Host, got.Bytes, got.Upstream = "", "", 0, ""
+			got.Client, got.Host, got.Bytes, got.Upstream, got.Terms = "", "", 0, "", nil
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("a record is\n%+v, want\n%+v", got, want)
 			}

@@ -19,13 +19,15 @@ func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Ans
 	recent := s.recent(ctx, by, t)
 	open := unresolved(out.Refusals, recent)
 	next := s.replay(t, recent, open)
-	var spent []policy.SubjectBucket
-	if next != nil {
-		spent = next.Buckets
+	for _, r := range t.refusals {
+		t.Buckets = append(t.Buckets, s.keysBuckets(t, r.KeyID, policy.SubjectBucket{Bucket: r.Bucket})...)
 	}
-	t.Buckets = slices.Concat(t.Buckets, s.keysBuckets(t, next), s.bucketsOfRefusals(by, t, open))
+	t.Buckets = append(t.Buckets, s.bucketsOfRefusals(by, t, open)...)
 	visible := t.buckets(by, out.Refusals)
-	asked := withSpent(spent, visible)
+	asked := visible
+	if next != nil {
+		asked = withSpent(withSpent(next.Buckets, s.keysBuckets(t, next.of.KeyID, next.Buckets...)), visible)
+	}
 
 	var wg sync.WaitGroup
 	wg.Go(func() { out.Balances = s.balances(ctx, asked) })
@@ -43,8 +45,8 @@ func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Ans
 		if t.Rejected {
 			l.NextPass = nil
 		}
-		countsOthers := l.Applies && indexOf(visible, &windows[i]) < 0
-		if !countsOthers || by.operator() || l.refusing() != "" {
+		// A limit that is not the target's own, such as that of its address, is shown only if it is in the way.
+		if !l.Applies || indexOf(visible, &windows[i]) >= 0 || slices.Contains(out.Next.RefusedBy, l.Policy) {
 			out.Limits = append(out.Limits, l)
 		}
 	}
@@ -59,7 +61,7 @@ func indexOf(list []policy.SubjectBucket, b *policy.SubjectBucket) int {
 	return slices.IndexFunc(list, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket })
 }
 
-// withSpent returns the buckets that the next request spends, followed by the rest of visible.
+// withSpent returns the buckets that the next request spends, followed by the rest of visible. It takes their sources from visible.
 func withSpent(spent, visible []policy.SubjectBucket) []policy.SubjectBucket {
 	list := slices.Clone(spent)
 	for _, b := range visible {
@@ -72,28 +74,17 @@ func withSpent(spent, visible []policy.SubjectBucket) []policy.SubjectBucket {
 	return list
 }
 
-// keysBuckets returns those present buckets of an owner's keys that have refused a request, or that the next request spends.
-func (s *Service) keysBuckets(t *target, next *replay) (list []policy.SubjectBucket) {
-	if t.Kind != kindOwner {
+// keysBuckets returns those of the wanted buckets that count a key now, if the target is that key's owner.
+func (s *Service) keysBuckets(t *target, keyID string, wanted ...policy.SubjectBucket) (list []policy.SubjectBucket) {
+	if t.Kind != kindOwner || keyID == "" || !s.stillHas(t, keyID) {
 		return nil
 	}
-	add := func(keyID string, wanted ...policy.SubjectBucket) {
-		if keyID == "" || !s.stillHas(t, keyID) {
-			return
+	key, _ := s.Subjects.Subject(keyID) // after an error, the rest of the answer is still of use
+	for _, b := range slices.Concat(key.Buckets, key.Windowless) {
+		if indexOf(wanted, &b) >= 0 {
+			b.Source = "the key " + keyID
+			list = append(list, b)
 		}
-		key, _ := s.Subjects.Subject(keyID) // after an error, the rest of the answer is still of use
-		for _, b := range slices.Concat(key.Buckets, key.Windowless) {
-			if indexOf(wanted, &b) >= 0 {
-				b.Source = "the key " + keyID
-				list = append(list, b)
-			}
-		}
-	}
-	if next != nil {
-		add(next.of.KeyID, next.Buckets...)
-	}
-	for _, r := range t.refusals {
-		add(r.KeyID, policy.SubjectBucket{Bucket: r.Bucket})
 	}
 	return list
 }

@@ -2,7 +2,10 @@ package cli_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +14,7 @@ import (
 	"sluice/authapi/refusal"
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
+	"sluice/node/nodetest"
 )
 
 func TestWhy_BeginsWithTheBalanceThatRefused(t *testing.T) {
@@ -30,13 +34,54 @@ func TestWhy_BeginsWithTheBalanceThatRefused(t *testing.T) {
 	}
 	address := clitest.Listener(t, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(answer) })
 	want := `api_key key_1
-policy credits: a balance with 59000 left; at a cost of 60000, the next request is refused
-policy month: 49 of 50 used, 1 left; at a cost of 7, the next request passes at 2030-02-02 03:04:05
-policy api_key: 0 of 100 used, 100 left; this limit has room
+policy credits: a balance with 59000 left; it does not cover a cost of 60000
+policy month: 49 of 50 used, 1 left; it has room for a cost of 7 at 2030-02-02 03:04:05
+policy api_key: 0 of 100 used, 100 left; it has room
 policy pictures: no balance exists; requests that spend it are refused
 `
 	stdout, stderr, code := clitest.Run(t, nil, "why", "key_1", "--admin", address)
 	if code != cli.ExitDone || !strings.HasPrefix(stdout, want) {
 		t.Errorf("code %d, %s\n got:\n%s\nwant:\n%s", code, stderr, stdout, want)
+	}
+}
+
+func TestWhy_NamesADebtAndTheCommandThatEndsIt(t *testing.T) {
+	t.Parallel()
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "250000") }))
+	t.Cleanup(upstream.Close)
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
+	run := func(line string) string {
+		t.Helper()
+		stdout, stderr, code := clitest.Run(t, []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}, strings.Fields(line)...)
+		if code != cli.ExitDone {
+			t.Fatalf("%s: code %d, %s", line, code, stderr)
+		}
+		return strings.TrimSpace(stdout)
+	}
+	run("org set-seller default")
+	for i, rule := range []string{
+		`by = ["owner"], window = "1d", algorithm = "token_bucket"`, `by = ["key", "route"], window = "1h"`, `by = ["owner"], window = "month"`,
+	} {
+		file, owner := filepath.Join(t.TempDir(), "settings.toml"), fmt.Sprint("cus_", i)
+		nodetest.WriteFiles(t, map[string][]byte{file: fmt.Appendf(nil, `
+limits.policies = [{ name = "tokens", routes = ["chat"], limit = 200000, cost_header = "X-Cost", %s }]
+routes = [{ name = "chat", path = "/chat", upstream = %q, rules = [{ methods = ["GET"] }] }]`, rule, upstream.URL)})
+		run("settings apply --yes " + file)
+		key := run("key create k --owner " + owner)
+		nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/chat", key, nil, nil, 200)
+		run("owner set " + owner + " --override tokens=2000")
+		nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/chat", key, nil, nil, 429)
+
+		said := run("why " + owner)
+		_, command, _ := strings.Cut(said, "`sluice ")
+		command, _, found := strings.Cut(command, "`")
+		if !found || !strings.Contains(said, "a debt of") || !strings.Contains(said, "is refused by tokens") {
+			t.Fatalf("%s: want the debt and a command in:\n%s", rule, said)
+		}
+		run(command)
+		if said := run("why " + owner); !strings.Contains(said, "passes now") || strings.Contains(said, "a debt of") {
+			t.Errorf("%s: after %q:\n%s", rule, command, said)
+		}
+		nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/chat", key, nil, nil, 200)
 	}
 }

@@ -1,0 +1,55 @@
+package explain_test
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/explain"
+	"sluice/authapi/requestlog"
+)
+
+func wantPrediction(t *testing.T, e *apitest.API, key object, code string) {
+	t.Helper()
+	a, err := e.Server.Why(t.Context(), explain.Question{Subject: key["id"].(string)}, "")
+	if err != nil || a.Next == nil || a.Next.Code != code {
+		t.Fatalf("got %+v, %v, want the code %q", a.Next, err, code)
+	}
+}
+
+func TestPrediction_OutlastsTheRecord(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.AddRoutes(c)
+	})
+	p := e.Register()
+	key := e.CreateKey(p.Token, p.Org, "events:read")
+	e.Want(e.Described("POST", "/api/v1/events", "X-API-Key", apitest.SecretOf(key)), 403, "insufficient_scope")
+	log, other := e.Server.RequestLog(), &requestlog.Entry{Status: http.StatusNotFound}
+	for range 200_000 {
+		log.Add(other)
+	}
+	if left := log.Find(requestlog.Filter{WithTerms: true}, "", 1).Records; len(left) > 0 {
+		t.Fatalf("the log still has %+v", left)
+	}
+	wantPrediction(t, e, key, "insufficient_scope")
+	e.PatchKey(p.Token, key, object{"scopes": []string{"events:write"}})
+	wantPrediction(t, e, key, "")
+}
+
+func TestPrediction_KnowsOfAReplacedSecret(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p := e.Register()
+	key := e.CreateKey(p.Token, p.Org, "events:read")
+	rotated := e.Send("POST", apitest.PathOf(key)+"/rotate", p.Token, object{"grace_period_seconds": 1}).Object(t)
+	e.Clock.Advance(time.Minute)
+	e.Want(e.Verify("X-API-Key", apitest.SecretOf(key)), 401, "invalid_credential")
+	wantPrediction(t, e, key, "invalid_credential")
+	e.Clock.Advance(time.Second)
+	e.Want(e.Verify("X-API-Key", apitest.SecretOf(rotated)), 200, "")
+	wantPrediction(t, e, key, "")
+}
