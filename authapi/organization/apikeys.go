@@ -46,7 +46,7 @@ type KeyBody struct {
 	// Descendants is the number of keys that stop working if this one is revoked.
 	Descendants int64 `json:"descendants"`
 	// AffectedKeys is set only in the answer to a change that has stopped or restricted other keys.
-	AffectedKeys *AffectedKeys `json:"affected_keys,omitempty"`
+	AffectedKeys *AffectedKeys `json:"affected_keys"`
 	// State says whether the key works: see [state.KeyAuth.Resolve]. Nodes of earlier releases do not send it.
 	State string `json:"state,omitempty"`
 	// EffectiveLimits are the limits in force, the tightest in the long run first. Nodes of earlier releases do not send them.

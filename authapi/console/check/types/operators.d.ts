@@ -128,7 +128,7 @@ interface OtherCalls {
   'POST /v1/keys/{id}': Key;
   'POST /v1/keys/{id}/rotate': Schemas['RotatedKey'];
   'POST /v1/keys/{id}/limit': Key;
-  'POST /v1/keys/{id}/{action}': unknown;
+  'POST /v1/keys/{id}/{action}': Key;
   'GET /v1/organizations': Page<Organization>;
   'GET /v1/organizations/{id}': Organization;
   'GET /v1/organizations/{id}/members': Page<Schemas['Member']>;

@@ -3,7 +3,7 @@
 import { useState } from '../lib/hooks.js';
 import { admin, api, isOperator, publicURL, session } from '../api.js';
 import { change } from '../change.js';
-import { flag, fromLocal, minute, moment, pairs, period, rate, shell, toLocal, words } from '../format.js';
+import { flag, fromLocal, minute, moment, pairs, period, rate, sentence, shell, toLocal, words } from '../format.js';
 import { defaultOrganization, loadKey, loadOrganization, named, organizationField, ownerLink, prefixOf } from '../names.js';
 import { filters } from '../secret.js';
 import { useSorted } from '../sorted.js';

@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -9,7 +10,7 @@ import (
 	"sluice/node/nodetest"
 )
 
-func TestKeyRevoke_CountsTheKeysThatEndWithIt(t *testing.T) {
+func TestKeyChanges_NameTheOtherKeysThatTheyStop(t *testing.T) {
 	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
 	run := func(variables []string, line string) (stdout, stderr string) {
@@ -27,10 +28,25 @@ func TestKeyRevoke_CountsTheKeysThatEndWithIt(t *testing.T) {
 	}
 	for name, revoker := range map[string][]string{"first": operator, "second": newManager("manager")} {
 		backend := newManager(name)
-		run(backend, "key create acme --owner cus_1")
-		run(backend, "key create job")
-		if _, said := run(revoker, "key revoke "+name); !strings.Contains(said, "stop working too: 2\n") {
-			t.Errorf("revoking the %s backend says %q, want its two keys counted", name, said)
+		run(backend, "key create acme --owner cus_1 --scope events:read")
+		run(backend, "key create trial --owner cus_2 --expires 10m")
+		job, _ := run(backend, "key create job --scope api-keys:manage")
+		run([]string{backend[0], "SLUICE_API_KEY=" + job}, "key create grandchild")
+		for _, step := range []struct{ change, want string }{
+			{"update --metadata a=b", ""},
+			{"disable", `stop working too: 4\n(  key_\w+\n){4}$`},
+			{"disable", ""},
+			{"enable", ""},
+			{"update --scope api-keys:manage --scope events:read", ""},
+			{"update --scope api-keys:manage", `lose a scope too: 1\n`},
+			{"update --expires 1h", `expire at 2\S+Z too: 3\n`},
+			{"update --expires 2h", ""},
+			{"revoke", `stop working too: (up to )?4\n`},
+		} {
+			_, said := run(revoker, "key "+step.change+" "+name)
+			if strings.Contains(said, "descend") != (step.want != "") || !regexp.MustCompile(step.want).MatchString(said) {
+				t.Errorf("key %s %s says %q, want %q", step.change, name, said, step.want)
+			}
 		}
 	}
 }
