@@ -65,6 +65,34 @@ func TestCredential_GoodOneIsNeverRefusedForItsAddress(t *testing.T) {
 	}
 }
 
+func TestCredential_AnEmptyPlaceHoldsNone(t *testing.T) {
+	t.Parallel()
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		open := []authapi.RouteRule{{Methods: []string{"GET"}, Anonymous: true, Cost: 1}}
+		c.Routes = []authapi.Route{
+			{Name: "usual", PathPrefix: "/usual", Rules: open},
+			{Name: "named", PathPrefix: "/named", Rules: open, Credentials: []string{"x-api-key", "authorization", "header:X-Token", "query:key"}},
+		}
+	})
+	key := e.PutKey(nil)
+	for _, uri := range []string{"/usual", "/named", "/named?key="} {
+		for _, empty := range []string{"X-API-Key", "Authorization", "X-Token"} {
+			for name, sent := range map[string][2]string{
+				"Accept": {"*/*", "anonymous"}, "X-API-Key": {key, "api_key"}, "Authorization": {"Bearer " + key, "api_key"},
+			} {
+				if name == empty {
+					continue
+				}
+				if a := e.Described("GET", uri, empty, "", name, sent[0]); a.Header.Get("X-Auth-Method") != sent[1] {
+					t.Errorf("%s with %s and an empty %s: got %d %s, want to pass as %s", uri, name, empty, a.Status, a.Body, sent[1])
+				}
+			}
+		}
+	}
+	e.Want(e.Verify("X-API-Key", key, "Authorization", "Bearer"), 200, "")
+}
+
 func TestCredential_FailedSpendsFromTheAddress(t *testing.T) {
 	t.Parallel()
 	e := apitest.Start(t, nil)

@@ -97,7 +97,8 @@ func (a *authenticator) readUsualHeaders(c *Call, s *sentCredential) *web.Proble
 	if len(lines) > 1 {
 		return web.DuplicateHeader("Authorization")
 	}
-	if len(lines[0]) == 0 || web.EqualFold(lines[0], "bearer") {
+	schemeBesideKey := s.text != nil && web.EqualFold(lines[0], "bearer")
+	if len(lines[0]) == 0 || schemeBesideKey {
 		return nil
 	}
 	token, ok := web.Bearer(lines[0])

@@ -228,7 +228,7 @@ func TestCredentials_OneInEveryPlace(t *testing.T) {
 		{"a key, and as a cookie", key, key, key, 200, 200},
 		{"a token beside another cookie", token, token, "old", 200, 200},
 		{"a token beside an empty key", " ", token, "", 200, 200},
-		{"an empty key alone", " ", "", "", 401, 401},
+		{"an empty key alone, which is anonymous", " ", "", "", 401, 200},
 		{"a token as a key and a cookie", token, "", token, 200, 401},
 		{"a token as a key", token, "", "", 401, 401},
 		{"a token as a key beside another cookie", token, "", "old", 401, 401},

@@ -19,7 +19,7 @@ func FuzzPlaces(f *testing.F) {
 	f.Fuzz(func(t *testing.T, query string) {
 		kept := places.AppendQuery(nil, []byte(query))
 		want, _ := url.ParseQuery(query)
-		if sent, bad := places.Find(new(header.Request), []byte(query), false, new([]byte)); want.Has("key") && bad == nil && !sent.Present {
+		if sent, bad := places.Find(new(header.Request), []byte(query), false, new([]byte)); want.Get("key") != "" && bad == nil && sent.Value == nil {
 			t.Errorf("%q: no credential was found", query)
 		}
 		want.Del("key")
