@@ -226,7 +226,7 @@ func (in *introspector) read(claims object, hash [32]byte, now time.Time) (*Toke
 		return nil, refuse("the token is not an access token for bearers: its token_type is %.40s", kind)
 	}
 	// RFC 7662 requires neither sub nor aud. username names the person. client_id names the application, and never its user.
-	if claims.get("sub").absent() {
+	if claims.get("sub").blank() {
 		claims = claims.with("sub", claims.get("username"))
 	}
 	byClient := e.Claims.Audience == "client_id" || e.Claims.Audience == "azp"

@@ -200,6 +200,11 @@ func TestClaims_BoundsAreNamed(t *testing.T) {
 	f := open(t, "", settingsOf(i))
 	f.refused(i.Token(many), "at most 256 members")
 	f.refused(i.Token(deep), "32 levels")
+	for n, name := range []string{"header", "payload", "signature"} {
+		parts := strings.Split(i.Token(nil), ".")
+		parts[n] += "="
+		f.refused(strings.Join(parts, "."), name+" is not base64url without padding")
+	}
 }
 
 func TestKeys_RotationOutageRestart(t *testing.T) {

@@ -111,6 +111,12 @@ func TestIntrospection_WhoAndWhat(t *testing.T) {
 		{nil, m{"sub": nil, "username": "ada", "client_id": "web"}, "ada", ""},
 		{nil, m{"sub": nil, "client_id": "web"}, "", "claims.user"},
 		{machines, m{"sub": nil, "client_id": "web"}, "web", ""},
+		{machines, m{"sub": "", "client_id": "web"}, "web", ""},
+		{machines, m{"sub": "", "username": "", "client_id": "web"}, "web", ""},
+		{machines, m{"sub": "", "username": "ada", "client_id": "web"}, "ada", ""},
+		{machines, m{"sub": "", "client_id": ""}, "", "does not name a machine"},
+		{func(s *Settings) { machines(s); s.Claims.User = "email" }, m{"sub": "", "email": "", "client_id": "web"}, "web", ""},
+		{func(s *Settings) { machines(s); s.Claims.User = "email" }, m{"email": "", "client_id": "web"}, "", "may name a person"},
 		{machines, m{"sub": nil, "username": "ada", "client_id": "web"}, "ada", ""},
 		{func(s *Settings) { machines(s); s.Claims.User = "oid" }, m{"client_id": "web"}, "", "no oid claim"},
 
