@@ -303,7 +303,7 @@ func exchangeError(err error, style oauth2.AuthStyle) error {
 		if style == oauth2.AuthStyleInParams {
 			method = "client_secret_post"
 		}
-		hint = ": the provider refused the client: check client_id and client_secret, and that the client is registered there for " + method
+		hint = ": the provider refused the client: client_id or client_secret may be wrong, or the client may not be registered there for " + method
 	case "redirect_uri_mismatch":
 		hint = ": the callback that is registered at the provider does not match public_url"
 	}

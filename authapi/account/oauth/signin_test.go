@@ -114,7 +114,7 @@ func TestOAuth_GitHubErrors(t *testing.T) {
 	}{
 		{idp.Faults{TokenBody: `{"error":"unverified_user_email"}`}, 409, "email_not_verified", ""},
 		{idp.Faults{TokenBody: `{"error":"bad_verification_code"}`}, 401, "invalid_code", ""},
-		{idp.Faults{TokenBody: `{"error":"incorrect_client_credentials"}`}, 502, "provider_error", "client_id or client_secret"},
+		{idp.Faults{TokenBody: `{"error":"incorrect_client_credentials"}`}, 502, "provider_error", "client_id or client_secret may be wrong, or the client may not be registered there for client_secret_post"},
 		{idp.Faults{TokenBody: `{"error":"redirect_uri_mismatch"}`}, 502, "provider_error", "public_url"},
 		{idp.Faults{EmailsStatus: 403}, 502, "provider_error", "Email addresses: read"},
 	} {

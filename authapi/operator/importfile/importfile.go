@@ -72,7 +72,8 @@ func wrappedList(text []byte) (list string) {
 		if name == "type" { // it is a line of an import
 			return ""
 		}
-		if list == "" && plainMember.MatchString(name) && listOfObjects.Match(text[decoder.InputOffset():]) {
+		inLines := name == "overrides" // an owner's line has such a list, and its type may be cut off
+		if list == "" && !inLines && plainMember.MatchString(name) && listOfObjects.Match(text[decoder.InputOffset():]) {
 			list = name
 		}
 		err = decoder.Decode(new(json.RawMessage))
