@@ -11,6 +11,9 @@ type APIKey struct {
 	// ETag is the value for IfMatch in an update. It is empty in lists.
 	ETag string `json:"-"`
 
+	// AffectedKeys The other keys that this call has stopped or restricted. Null if there are none.
+	AffectedKeys *AffectedKeys `json:"affected_keys"`
+
 	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
 	AllowedNetworks []string `json:"allowed_networks"`
 
@@ -88,6 +91,21 @@ type APIKeyList struct {
 
 	// NextCursor Send it as `cursor` to get the next page. It is null on the last page.
 	NextCursor string `json:"next_cursor"`
+}
+
+// AffectedKeys defines model for AffectedKeys.
+type AffectedKeys struct {
+	// Complete False if there were too many keys to read. `count` is then an upper bound.
+	Complete bool `json:"complete"`
+
+	// Count How many descendants that worked before have stopped, expire sooner or have lost a scope.
+	Count int64 `json:"count"`
+
+	// Detail What has happened to these keys, for people.
+	Detail string `json:"detail"`
+
+	// Ids The ids of up to five of these keys.
+	Ids []string `json:"ids"`
 }
 
 // AuditEvent defines model for AuditEvent.
@@ -737,6 +755,9 @@ type LimitChecks struct {
 
 // NewAPIKey An API key with its secret. The secret is shown only in the response that creates the key.
 type NewAPIKey struct {
+	// AffectedKeys The other keys that this call has stopped or restricted. Null if there are none.
+	AffectedKeys *AffectedKeys `json:"affected_keys"`
+
 	// AllowedNetworks Addresses or CIDR networks from which the key works. Empty: all.
 	AllowedNetworks []string `json:"allowed_networks"`
 

@@ -44,6 +44,8 @@ export interface components {
             last_used_at: string | null;
             /** @description The client's address at the last use. */
             last_used_ip: string | null;
+            /** @description The other keys that this call has stopped or restricted. Null if there are none. */
+            affected_keys: components["schemas"]["AffectedKeys"] | null;
             /** @description How many keys stop working if this one is revoked, because they descend from it. */
             descendants: number;
             /** @description How often it was used. While a node does not respond, that node's latest uses are missing. */
@@ -80,6 +82,16 @@ export interface components {
             data: components["schemas"]["APIKey"][];
             /** @description Send it as `cursor` to get the next page. It is null on the last page. */
             next_cursor: string | null;
+        };
+        AffectedKeys: {
+            /** @description How many descendants that worked before have stopped, expire sooner or have lost a scope. */
+            count: number;
+            /** @description False if there were too many keys to read. `count` is then an upper bound. */
+            complete: boolean;
+            /** @description The ids of up to five of these keys. */
+            ids: string[];
+            /** @description What has happened to these keys, for people. */
+            detail: string;
         };
         AuditEvent: {
             /** @description The id of the event. */
@@ -673,6 +685,8 @@ export interface components {
             last_used_at: string | null;
             /** @description The client's address at the last use. */
             last_used_ip: string | null;
+            /** @description The other keys that this call has stopped or restricted. Null if there are none. */
+            affected_keys: components["schemas"]["AffectedKeys"] | null;
             /** @description How many keys stop working if this one is revoked, because they descend from it. */
             descendants: number;
             /** @description How often it was used. While a node does not respond, that node's latest uses are missing. */
@@ -1190,6 +1204,7 @@ export interface components {
 }
 export type APIKey = components['schemas']['APIKey'];
 export type APIKeyList = components['schemas']['APIKeyList'];
+export type AffectedKeys = components['schemas']['AffectedKeys'];
 export type AuditEvent = components['schemas']['AuditEvent'];
 export type Balance = components['schemas']['Balance'];
 export type BalanceEntry = components['schemas']['BalanceEntry'];
