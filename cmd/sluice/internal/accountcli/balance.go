@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 
 // BalanceCommand is `sluice balance`.
 type BalanceCommand struct {
-	Create  balanceCreateCommand  `cmd:"" help:"Create a balance, or change its refill or threshold."`
+	Create  balanceCreateCommand  `cmd:"" help:"Create a balance, change its refill or threshold, or end its refill."`
 	List    balanceListCommand    `cmd:"" help:"List balances, by id."`
 	Show    balanceShowCommand    `cmd:"" help:"Show a balance with the counts of all nodes, and its open grants."`
 	Entries balanceEntriesCommand `cmd:"" help:"List the history of a balance's grants, newest first."`
@@ -111,7 +112,7 @@ type balanceCreateCommand struct {
 	Policy string `arg:"" help:"Name of the policy that spends the balance."`
 	subjectFlags
 	LowAt     *int64  `placeholder:"AMOUNT" help:"Amount at which the event balance.low is written (default: the policy's low_at)."`
-	Refill    *int64  `placeholder:"AMOUNT" help:"Amount that is granted for each period, and expires with it."`
+	Refill    *string `placeholder:"AMOUNT" help:"Amount that is granted for each period, and expires with it. none ends the refill; this period's credits stay."`
 	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: month)."`
 	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's periods begin (default: the owner's)."`
 	TimeZone  *string `placeholder:"ZONE" help:"Time zone in which the refill's days begin, such as Europe/Berlin."`
@@ -119,20 +120,44 @@ type balanceCreateCommand struct {
 	adminclient.Flags
 }
 
+// refill returns the refill that the flags describe, or nil for none.
+func (c *balanceCreateCommand) refill() (*prepaid.Refill, error) {
+	if c.Refill == nil || *c.Refill == "none" {
+		if c.Window != "" || c.AnchorDay != nil || c.TimeZone != nil {
+			return nil, shell.Usagef("--window, --anchor-day and --time-zone need --refill with an amount")
+		}
+		return nil, nil
+	}
+	amount, err := strconv.ParseInt(*c.Refill, 0, 64)
+	if err != nil || amount < 1 {
+		return nil, shell.Usagef("--refill must be a whole number above 0, or none to end the refill")
+	}
+	return &prepaid.Refill{Amount: amount, Window: cmp.Or(c.Window, "month"), AnchorDay: c.AnchorDay, TimeZone: c.TimeZone}, nil
+}
+
 // Run creates the balance and prints it.
 func (c *balanceCreateCommand) Run(ctx context.Context, env shell.Env) error {
-	var in adminapi.NewBalanceRequest
-	if c.Refill != nil {
-		in.Refill = jsonIf(true, prepaid.Refill{Amount: *c.Refill, Window: cmp.Or(c.Window, "month"), AnchorDay: c.AnchorDay, TimeZone: c.TimeZone})
-	} else if c.Window != "" || c.AnchorDay != nil || c.TimeZone != nil {
-		return shell.Usagef("--window, --anchor-day and --time-zone need --refill")
+	refill, err := c.refill()
+	if err != nil {
+		return err
 	}
+	var in adminapi.NewBalanceRequest
+	in.Refill = jsonIf(c.Refill != nil, refill)
 	if err := c.ResolveOrganization(ctx, env, &c.Organization); err != nil {
 		return err
 	}
 	in.OrganizationID, in.Policy, in.Subject = c.Organization, c.Policy, prepaid.Subject(c.subjectFlags)
 	in.LowAt, in.Note = jsonIf(c.LowAt != nil, c.LowAt), c.Note
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.CreateBalance, in, adminclient.DefaultTimeout), writeBalance)
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.CreateBalance, in, adminclient.DefaultTimeout), c.write)
+}
+
+func (c *balanceCreateCommand) write(w io.Writer, b prepaid.Balance) error {
+	err := writeBalance(w, b)
+	// A mistyped owner gets a new balance, while the customer's refill continues.
+	if c.Refill != nil && b.Refill == nil && b.Granted == 0 {
+		fmt.Fprintln(w, "! This balance has never had credits, so no refill was ended. Check whose balance it is.")
+	}
+	return err
 }
 
 type balanceListCommand struct {

@@ -24,6 +24,27 @@ func TestBalanceEntries(t *testing.T) {
 	})
 }
 
+func TestBalanceCreate_EndsARefill(t *testing.T) {
+	t.Parallel()
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Generous(i, cfg)
+		cfg.Limits.Policies = []node.PolicyConfig{{Name: "renders", By: []string{"owner"}, RuleConfig: node.RuleConfig{Algorithm: "balance"}}}
+	})).Members[0]
+	at := []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}
+	const create = "balance create default renders --owner "
+	const ended = `300 remaining\n.*withdrawn 0\ngrt_.*300 left.*expires[^!]*$`
+	runCommandSteps(t, []commandStep{
+		{at, create + "acme --refill 300", 0, "refill of 300 a month"},
+		{at, create + "acme --refill 0", 2, "none to end the refill"},
+		{at, create + "acme --refill off", 2, "none to end the refill"},
+		{at, create + "acme --refill none --window day", 2, "with an amount"},
+		{at, create + "amce --refill none", 0, "no refill was ended"},
+		{at, create + "acme", 0, "refill of 300 a month"},
+		{at, create + "acme --refill none", 0, ended},
+		{at, create + "acme --refill none", 0, ended},
+	})
+}
+
 func TestDeletions_NameMoney(t *testing.T) {
 	t.Parallel()
 	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
