@@ -148,7 +148,7 @@ func (s *Server) buildHandlers() {
 		Idempotency: s.idempotency, Meter: cfg.Usage.Meter, Clock: cfg.Clock,
 		MaxUsageRows: cmp.Or(cfg.Usage.MaxRows, usage.DefaultMaxRows),
 	}
-	s.owners.FollowOwner = s.balances.FollowOwner
+	s.owners.Balances = s.balances
 	s.balances.Nodes, _ = cfg.Nodes.(prepaid.Nodes)
 	s.accounts = account.New(account.Config{
 		State: cfg.State, Cluster: s.cluster, Limits: cfg.Limits, Credentials: s.credentials, Passwords: s.passwords,

@@ -127,6 +127,8 @@ func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 	// The caller has chosen which of these fields there are.
 	chosen := map[string][]string{
 		"EffectiveLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
+		"OwnerPage":      {"rankings", "choices"},
+		"OwnerSummary":   {"usage"},
 		"Registration":   {"csrf_token"},
 
 		"Tokens":    {"csrf_token", "standing_access"},

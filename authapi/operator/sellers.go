@@ -94,6 +94,13 @@ func (s *Sellers) ListOwners(ctx context.Context, organizationID string, query f
 	})
 }
 
+// ExpandOwners calls [owner.Service.Expand].
+func (s *Sellers) ExpandOwners(ctx context.Context, organizationID string, page Page[owner.Summary], expand string) (owner.Page, error) {
+	return inOrganization(ctx, s, organizationID, "", func(ctx context.Context, org *state.Organization) (owner.Page, error) {
+		return s.owners.Expand(ctx, org, page.Data, page.NextCursor, expand)
+	})
+}
+
 // FindOwner calls [owner.Service.Get].
 func (s *Sellers) FindOwner(ctx context.Context, organizationID, id string) (owner.Detail, error) {
 	return inOrganization(ctx, s, organizationID, "", func(ctx context.Context, org *state.Organization) (owner.Detail, error) {

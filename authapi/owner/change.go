@@ -86,7 +86,7 @@ func (s *Service) Update(ctx context.Context, by Caller, org *state.Organization
 		cmd.Audit = by.audit("owner.updated", org.ID, id, detail...)
 		_, err = s.Cluster.Propose(ctx, cmd)
 		if err == nil && cmd.Billing != nil {
-			err = s.FollowOwner(ctx, org.ID, id)
+			err = s.Balances.FollowOwner(ctx, org.ID, id)
 		}
 		if err == nil {
 			return s.Get(ctx, org, id)

@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,6 +21,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/organization"
 	"sluice/authapi/policy"
+	"sluice/authapi/prepaid"
 	"sluice/authapi/usage"
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
@@ -35,8 +37,7 @@ type Service struct {
 	Usage         *usage.Service
 	Clock         cluster.Clock
 	Retention     time.Duration // of usage; 0: the default
-	// FollowOwner gives an owner's refills its new billing day and time zone.
-	FollowOwner func(ctx context.Context, org, owner string) error
+	Balances      *prepaid.Service
 }
 
 // Summary is an owner as lists and exports show it.
@@ -49,6 +50,7 @@ type Summary struct {
 	TimeZone  *string        `json:"time_zone"`
 	Metadata  state.Metadata `json:"metadata"`
 	Overrides []Override     `json:"overrides"`
+	Usage     *Usage         `json:"usage,omitempty"` // only from [Service.Expand]
 }
 
 // NewSummary returns an owner with the terms that are in force at a time.
@@ -84,18 +86,18 @@ func errNoSuchOwner() error {
 	return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the organization has no such owner")
 }
 
-// find returns an owner that has a record or a key.
+// find returns an owner that has a record or a key, or else nil.
 func (s *Service) find(org, id string) (*state.Owner, error) {
-	records, err := s.records()
-	if err != nil || organization.CheckOwner(id) != "" {
-		return nil, errNoSuchOwner()
+	records, ok := s.State.(cluster.OwnerRecords)
+	if !ok || organization.CheckOwner(id) != "" {
+		return nil, nil
 	}
 	o, err := records.Owner(org, id)
 	switch {
 	case err != nil:
 		return nil, err
 	case o != nil && o.Deleted():
-		return nil, errNoSuchOwner()
+		return nil, nil
 	case o != nil:
 		return o, nil
 	}
@@ -104,7 +106,7 @@ func (s *Service) find(org, id string) (*state.Owner, error) {
 		return nil, err
 	}
 	if len(keys) == 0 {
-		return nil, errNoSuchOwner()
+		return nil, nil
 	}
 	return &state.Owner{OrganizationID: org, ID: id}, nil
 }
@@ -112,8 +114,8 @@ func (s *Service) find(org, id string) (*state.Owner, error) {
 // Get returns an owner. It asks the other nodes for the quotas.
 func (s *Service) Get(ctx context.Context, org *state.Organization, id string) (Detail, error) {
 	o, err := s.find(org.ID, id)
-	if err != nil {
-		return Detail{}, err
+	if o == nil {
+		return Detail{}, cmp.Or(err, errNoSuchOwner())
 	}
 	quotas, err := s.Usage.Quotas(ctx, org, id, "", nil)
 	summary := NewSummary(s.Settings.Live().Names, o, org, s.Clock())
@@ -123,6 +125,9 @@ func (s *Service) Get(ctx context.Context, org *state.Organization, id string) (
 // ListQuery names the parameters of a list of owners.
 var ListQuery = []string{"plan", "enabled", "search", "limit", "cursor"}
 
+// PageQuery adds the parameter of [Service.Expand]. Cursors are not bound to it, so nodes of earlier releases accept them.
+var PageQuery = append(slices.Clone(ListQuery), "expand")
+
 // maxSearched bounds the owners that one call reads. Parts of names have no index, so a filter goes through the list.
 const maxSearched = 100_000
 
@@ -131,7 +136,7 @@ func (s *Service) List(org *state.Organization, query func(string) string, after
 	names := s.Settings.Live().Names
 	plan := names.StoredPlan(query("plan"))
 	enabled := query("enabled")
-	search := fold(strings.TrimSpace(query("search")))
+	search := Fold(strings.TrimSpace(query("search")))
 	if enabled != "" && enabled != "true" && enabled != "false" {
 		return nil, "", web.Invalid("enabled", "must be true or false")
 	}
@@ -146,7 +151,7 @@ func (s *Service) List(org *state.Organization, query func(string) string, after
 		if enabled != "" && enabled != strconv.FormatBool(!o.Disabled) {
 			return false
 		}
-		return search == "" || strings.Contains(fold(o.ID), search) || strings.Contains(fold(o.Name), search)
+		return search == "" || strings.Contains(Fold(o.ID), search) || strings.Contains(Fold(o.Name), search)
 	})
 	page = make([]Summary, len(found))
 	for i := range found {
@@ -155,7 +160,7 @@ func (s *Service) List(org *state.Organization, query func(string) string, after
 	return page, next, err
 }
 
-// fold returns the same text for all ways to write it in upper and lower case. Some letters, such as sigma, have two lower cases.
-func fold(text string) string {
+// Fold returns the same text for all ways to write it in upper and lower case. Some letters, such as sigma, have two lower cases.
+func Fold(text string) string {
 	return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, text)
 }

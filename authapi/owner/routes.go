@@ -10,17 +10,18 @@ import (
 	"sluice/raftfsm/state"
 )
 
+const listPath = "/api/v1/organizations/{id}/owners"
+
 // Routes returns the endpoints of this package.
 func (s *Service) Routes() []edge.Route {
-	const all = "/api/v1/organizations/{id}/owners"
 	one := func(method string, handle edge.Handler) edge.Route {
 		return edge.Route{
-			Method: method, Pattern: all + "/{owner}", Handle: handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, EndsInText: true,
+			Method: method, Pattern: listPath + "/{owner}", Handle: handle, Layer: edge.LayerManaging, Auth: edge.AuthAny, EndsInText: true,
 			Creates: method == "PATCH", Revokes: method == "DELETE",
 		}
 	}
 	return []edge.Route{
-		{Method: "GET", Pattern: all, Handle: s.handleList, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: ListQuery},
+		{Method: "GET", Pattern: listPath, Handle: s.handleList, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: PageQuery},
 		one("GET", s.handleGet), one("PATCH", s.handleUpdate), one("DELETE", s.handleDelete),
 	}
 }
@@ -54,15 +55,30 @@ func (s *Service) handleList(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	limit, after, err := c.PageArgs()
+	expand := c.Query("expand")
+	if expand != "" { // a key that manages owners needs further scopes for these
+		for _, op := range []organization.Operation{organization.OpReadUsage, organization.OpReadBalances} {
+			if _, err := s.Organizations.Allow(c, op, org.ID); err != nil {
+				return err
+			}
+		}
+	}
+	cursors := web.NewCursors(c.Level(), listPath, org.ID, ListQuery, c.Query)
+	limit, after, err := cursors.Read(c.Query)
 	if err != nil {
 		return err
 	}
-	page, next, err := s.List(org, c.Query, after, limit)
+	owners, next, err := s.List(org, c.Query, after, limit)
 	if err != nil {
 		return err
 	}
-	return c.WritePage(page, next)
+	ctx, cancel := c.Context()
+	defer cancel()
+	page, err := s.Expand(ctx, org, owners, cursors.Cursor(next), expand)
+	if err != nil {
+		return err
+	}
+	return c.WriteJSON(http.StatusOK, page)
 }
 
 func (s *Service) handleGet(c *edge.Call) error {

@@ -24,10 +24,6 @@ func (s *Service) List(org string, query func(string) string, after string, limi
 		return nil, "", err
 	}
 	filter.Policy = s.Settings.Live().StoredPolicy(filter.Policy)
-	book, err := quota.Read[quota.Book](s.records(), quota.BookKey())
-	if err != nil {
-		return nil, "", err
-	}
 	var names []quota.BalanceName
 	if org != "" && filter.Subject != "" {
 		names = s.namesOfSubject(filter, after)
@@ -39,19 +35,32 @@ func (s *Service) List(org string, query func(string) string, after string, limi
 	}
 	page = []Balance{}
 	for _, name := range names {
-		r, err := s.record(name.ID())
+		b, err := s.Known(name.ID())
 		if err != nil {
 			return nil, "", err
 		}
-		if r == nil {
+		if b == nil {
 			continue
 		}
 		if len(page) == limit {
 			return page, page[limit-1].ID, nil
 		}
-		page = append(page, showBalance(s.Settings.Live().Names, r, book, s.Clock().UnixMilli(), nil))
+		page = append(page, *b)
 	}
 	return page, next, nil
+}
+
+// Known returns a balance with the counts that the nodes have reported, or nil if there is no such balance.
+func (s *Service) Known(id quota.ID) (*Balance, error) {
+	r, err := s.record(id)
+	if r == nil {
+		return nil, err
+	}
+	book, err := quota.Read[quota.Book](s.records(), quota.BookKey())
+	if err != nil {
+		return nil, err
+	}
+	return new(showBalance(s.Settings.Live().Names, r, book, s.Clock().UnixMilli(), nil)), nil
 }
 
 // readFilter returns a name whose empty fields match everything.

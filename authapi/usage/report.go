@@ -245,8 +245,7 @@ func (s *Service) Quotas(ctx context.Context, org *state.Organization, owner, en
 		if b.Shadow || b.Common || b.Managing {
 			continue
 		}
-		remaining, reset := b.Left(limits, s.cfg.Clock().Unix())
-		quotas = append(quotas, Quota{Policy: b.Policy, Route: web.TextOrNull(b.Route), Limit: b.Rule.Limit, Remaining: remaining, ResetAt: web.FormatTime(reset * 1000)})
+		quotas = append(quotas, s.KnownQuota(&b))
 		if !b.Quota.IsZero() {
 			asked = append(asked, b)
 			at = append(at, len(quotas)-1)
@@ -259,4 +258,10 @@ func (s *Service) Quotas(ctx context.Context, org *state.Organization, owner, en
 		}
 	}
 	return quotas, err
+}
+
+// KnownQuota returns what is left of a bucket, as far as this node knows.
+func (s *Service) KnownQuota(b *policy.SubjectBucket) Quota {
+	remaining, reset := b.Left(s.cfg.Limits, s.cfg.Clock().Unix())
+	return Quota{Policy: b.Policy, Route: web.TextOrNull(b.Route), Limit: b.Rule.Limit, Remaining: remaining, ResetAt: web.FormatTime(reset * 1000)}
 }

@@ -104,6 +104,7 @@ func (c *Config) labeled() bool { return c.State.Level() >= state.UsageLabelsLev
 type Service struct {
 	cfg              Config
 	uploader         uploader
+	activities       activities
 	reports, exports *queue.Semaphore // each holds a page of groups
 }
 

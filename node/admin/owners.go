@@ -25,8 +25,13 @@ func ownerRoutes(api *authapi.Server) []adminhttp.Route {
 			}
 			return api.Sellers().SetOverrides(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), in.Overrides, in.Note)
 		}),
-		adminhttp.Get(adminapi.ListOwners, func(r *http.Request) (operator.Page[owner.Summary], error) {
-			return api.Sellers().ListOwners(r.Context(), r.PathValue("organization"), r.URL.Query().Get)
+		adminhttp.Get(adminapi.ListOwners, func(r *http.Request) (owner.Page, error) {
+			org, query := r.PathValue("organization"), r.URL.Query().Get
+			page, err := api.Sellers().ListOwners(r.Context(), org, query)
+			if err != nil {
+				return owner.Page{}, err
+			}
+			return api.Sellers().ExpandOwners(r.Context(), org, page, query("expand"))
 		}),
 		adminhttp.Get(adminapi.GetOwner, func(r *http.Request) (owner.Detail, error) {
 			return api.Sellers().FindOwner(r.Context(), r.PathValue("organization"), r.PathValue("owner"))

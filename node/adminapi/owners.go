@@ -9,7 +9,7 @@ import (
 var (
 	SetSeller    = post[SellerRequest, operator.Organization]("/v1/organizations/{organization}/seller", Operate)
 	SetOverrides = post[OverridesRequest, operator.Organization]("/v1/organizations/{organization}/overrides", Operate)
-	ListOwners   = get[operator.Page[owner.Summary]]("/v1/organizations/{organization}/owners", Read, owner.ListQuery...)
+	ListOwners   = get[owner.Page]("/v1/organizations/{organization}/owners", Read, owner.PageQuery...)
 	GetOwner     = get[owner.Detail]("/v1/organizations/{organization}/owners/{owner}", Read)
 	UpdateOwner  = post[OwnerRequest, owner.Detail]("/v1/organizations/{organization}/owners/{owner}", Operate)
 	DeleteOwner  = post[NoteRequest, struct{}]("/v1/organizations/{organization}/owners/{owner}/delete", Operate)

@@ -888,6 +888,27 @@ type Owner struct {
 	TimeZone string `json:"time_zone"`
 }
 
+// OwnerChoices defines model for OwnerChoices.
+type OwnerChoices struct {
+	// BalancePolicies The names of the policies for balances by owner.
+	BalancePolicies []string `json:"balance_policies"`
+
+	// Plans The names of all plans.
+	Plans []string `json:"plans"`
+}
+
+// OwnerCredits defines model for OwnerCredits.
+type OwnerCredits struct {
+	// Low Whether the balance is empty, or has fallen to its `low_at`.
+	Low bool `json:"low"`
+
+	// Policy The policy that spends the balance.
+	Policy string `json:"policy"`
+
+	// Remaining The credits that are left.
+	Remaining int64 `json:"remaining"`
+}
+
 // OwnerFilter defines model for OwnerFilter.
 type OwnerFilter struct {
 	// Cursor The `next_cursor` of the previous page.
@@ -895,6 +916,9 @@ type OwnerFilter struct {
 
 	// Enabled Only enabled or only disabled owners.
 	Enabled *bool `json:"enabled,omitzero"`
+
+	// Expand `usage`, `rankings` or `choices`: adds the field of that name. An API key then also needs the scopes `organizations:read` and `balances:read`.
+	Expand string `json:"expand,omitzero"`
 
 	// Limit The maximum number of entries on a page.
 	Limit int64 `json:"limit,omitzero"`
@@ -908,11 +932,35 @@ type OwnerFilter struct {
 
 // OwnerPage defines model for OwnerPage.
 type OwnerPage struct {
+	// Choices With `expand=choices`, if the organization is a seller: what it can give its owners.
+	Choices OwnerChoices `json:"choices,omitzero"`
+
 	// Data The owners of this page.
 	Data []OwnerSummary `json:"data"`
 
 	// NextCursor The `cursor` of the next page; null at the end. A filtered page may be empty and still have one.
 	NextCursor string `json:"next_cursor"`
+
+	// Rankings With `expand=rankings`: the owners who are most likely to need support. Filters do not apply to it.
+	Rankings OwnerRankings `json:"rankings,omitzero"`
+}
+
+// OwnerRankings defines model for OwnerRankings.
+type OwnerRankings struct {
+	// Active The number of owners with requests in the last 24 hours. Those beyond `usage.max_rows_per_day` are missing.
+	Active int64 `json:"active"`
+
+	// Compared How many of them the rankings cover: the 2,000 busiest, and the 100 most refused of the others.
+	Compared int64 `json:"compared"`
+
+	// LowestBalance Up to five owners with the fewest credits.
+	LowestBalance []OwnerSummary `json:"lowest_balance"`
+
+	// MostRefused Up to five owners with the most refused requests.
+	MostRefused []OwnerSummary `json:"most_refused"`
+
+	// NearestQuota Up to five owners with the smallest fraction of a quota left.
+	NearestQuota []OwnerSummary `json:"nearest_quota"`
 }
 
 // OwnerSummary defines model for OwnerSummary.
@@ -940,6 +988,9 @@ type OwnerSummary struct {
 
 	// TimeZone The IANA time zone in which the owner's days begin; null for that of each policy.
 	TimeZone string `json:"time_zone"`
+
+	// Usage With `expand=usage`, and in rankings. It lacks what other nodes have not reported yet, so do not invoice from it.
+	Usage OwnerUsage `json:"usage,omitzero"`
 }
 
 // OwnerUpdate defines model for OwnerUpdate.
@@ -970,6 +1021,21 @@ type OwnerUpdate struct {
 
 	// TimeZone The IANA time zone in which the owner's days begin; null for that of each policy.
 	TimeZone Change[string] `json:"time_zone,omitzero"`
+}
+
+// OwnerUsage defines model for OwnerUsage.
+type OwnerUsage struct {
+	// Admitted The requests that were admitted in the last 24 hours.
+	Admitted int64 `json:"admitted"`
+
+	// Balance Of the owner's balances that apply now, the one with the fewest credits.
+	Balance *OwnerCredits `json:"balance"`
+
+	// Quota Of the quotas by owner that apply now, the one with the smallest fraction left.
+	Quota *Quota `json:"quota"`
+
+	// Refused The requests that a limit refused in the last 24 hours.
+	Refused int64 `json:"refused"`
 }
 
 // Party defines model for Party.

@@ -768,6 +768,23 @@ export interface components {
             /** @description What is left of the limits that the owner's keys share. */
             quotas: components["schemas"]["Quota"][];
         };
+        OwnerChoices: {
+            /** @description The names of all plans. */
+            plans: string[];
+            /** @description The names of the policies for balances by owner. */
+            balance_policies: string[];
+        };
+        OwnerCredits: {
+            /** @description The policy that spends the balance. */
+            policy: string;
+            /**
+             * Format: int64
+             * @description The credits that are left.
+             */
+            remaining: number;
+            /** @description Whether the balance is empty, or has fallen to its `low_at`. */
+            low: boolean;
+        };
         OwnerFilter: {
             /**
              * @description The maximum number of entries on a page.
@@ -782,12 +799,36 @@ export interface components {
             enabled?: boolean;
             /** @description Only owners with this string in their id or name. The search is case-insensitive. */
             search?: string;
+            /** @description `usage`, `rankings` or `choices`: adds the field of that name. An API key then also needs the scopes `organizations:read` and `balances:read`. */
+            expand?: string;
         };
         OwnerPage: {
             /** @description The owners of this page. */
             data: components["schemas"]["OwnerSummary"][];
             /** @description The `cursor` of the next page; null at the end. A filtered page may be empty and still have one. */
             next_cursor: string | null;
+            /** @description With `expand=rankings`: the owners who are most likely to need support. Filters do not apply to it. */
+            rankings?: components["schemas"]["OwnerRankings"];
+            /** @description With `expand=choices`, if the organization is a seller: what it can give its owners. */
+            choices?: components["schemas"]["OwnerChoices"];
+        };
+        OwnerRankings: {
+            /**
+             * Format: int64
+             * @description The number of owners with requests in the last 24 hours. Those beyond `usage.max_rows_per_day` are missing.
+             */
+            active: number;
+            /**
+             * Format: int64
+             * @description How many of them the rankings cover: the 2,000 busiest, and the 100 most refused of the others.
+             */
+            compared: number;
+            /** @description Up to five owners with the smallest fraction of a quota left. */
+            nearest_quota: components["schemas"]["OwnerSummary"][];
+            /** @description Up to five owners with the fewest credits. */
+            lowest_balance: components["schemas"]["OwnerSummary"][];
+            /** @description Up to five owners with the most refused requests. */
+            most_refused: components["schemas"]["OwnerSummary"][];
         };
         OwnerSummary: {
             /** @description Your id for the customer, as its keys have it. */
@@ -808,6 +849,8 @@ export interface components {
             };
             /** @description The overrides that have not expired. */
             overrides: components["schemas"]["Override"][];
+            /** @description With `expand=usage`, and in rankings. It lacks what other nodes have not reported yet, so do not invoice from it. */
+            usage?: components["schemas"]["OwnerUsage"];
         };
         OwnerUpdate: {
             /** @description The customer's display name. */
@@ -830,6 +873,22 @@ export interface components {
             metadata_patch?: {
                 [key: string]: string | null;
             };
+        };
+        OwnerUsage: {
+            /**
+             * Format: int64
+             * @description The requests that were admitted in the last 24 hours.
+             */
+            admitted: number;
+            /**
+             * Format: int64
+             * @description The requests that a limit refused in the last 24 hours.
+             */
+            refused: number;
+            /** @description Of the quotas by owner that apply now, the one with the smallest fraction left. */
+            quota: components["schemas"]["Quota"] | null;
+            /** @description Of the owner's balances that apply now, the one with the fewest credits. */
+            balance: components["schemas"]["OwnerCredits"] | null;
         };
         Party: {
             /** @description The kind of party, such as `user`, `api_key`, `operator` or `anonymous`. */
@@ -1238,10 +1297,14 @@ export type NewAPIKey = components['schemas']['NewAPIKey'];
 export type Override = components['schemas']['Override'];
 export type OverrideRequest = components['schemas']['OverrideRequest'];
 export type Owner = components['schemas']['Owner'];
+export type OwnerChoices = components['schemas']['OwnerChoices'];
+export type OwnerCredits = components['schemas']['OwnerCredits'];
 export type OwnerFilter = components['schemas']['OwnerFilter'];
 export type OwnerPage = components['schemas']['OwnerPage'];
+export type OwnerRankings = components['schemas']['OwnerRankings'];
 export type OwnerSummary = components['schemas']['OwnerSummary'];
 export type OwnerUpdate = components['schemas']['OwnerUpdate'];
+export type OwnerUsage = components['schemas']['OwnerUsage'];
 export type Party = components['schemas']['Party'];
 export type Period = components['schemas']['Period'];
 export type PeriodFilter = components['schemas']['PeriodFilter'];
