@@ -276,6 +276,11 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 		return Answer{}, err
 	}
 	checks, silent := s.checks(ctx, by, q)
+	if len(targets)+len(checks) == 0 {
+		if targets, err = s.byBeginning(ctx, by, q); err != nil {
+			return Answer{}, err
+		}
+	}
 	if len(targets) == 0 {
 		if len(checks) == 0 {
 			return Answer{}, notFound(by, "no key, user, owner, address, request or refused check was found by this name; nodes remember only their last requests, so try the key or the address; a customer of another issuer is found only after a refusal", missing)

@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/cluster"
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
+	"sluice/authapi/owner"
 	"sluice/authapi/policy"
 	"sluice/authapi/refusal"
 	"sluice/authapi/web"
@@ -21,6 +22,8 @@ import (
 const (
 	// maxScanned bounds the records of each kind that a search reads. Names and prefixes have no index.
 	maxScanned = 10_000
+	// maxOwners bounds the owners that are read if nothing else has matched.
+	maxOwners = 100_000
 	// maxOrganizations bounds the organizations in which an owner is looked for. Owners have an index only within an organization.
 	maxOrganizations = 500
 	// maxMatches bounds the subjects of one answer. All nodes are asked about each.
@@ -51,6 +54,41 @@ func (s *Service) search(ctx context.Context, by asker, q Question) ([]*target, 
 		}
 		candidates = append(candidates, named...)
 	}
+	return s.lookUpAll(by, candidates)
+}
+
+// byBeginning returns up to maxMatches owners whose name begins with the question's text, in any case. The most recently refused
+// comes first. That is a guess, so [Service.Find] does not use it: its callers change what it finds.
+func (s *Service) byBeginning(ctx context.Context, by asker, q Question) ([]*target, error) {
+	records, ok := s.State.(cluster.OwnerRecords)
+	if !ok || q.Kind != "" || q.Subject == "" {
+		return nil, nil
+	}
+	organizations, err := s.organizationsOf(by)
+	if err != nil {
+		return nil, err
+	}
+	var candidates []candidate
+	beginning, left := owner.Fold(q.Subject), maxOwners
+	for _, org := range organizations {
+		owners, _, err := records.Owners(org.ID, "", maxMatches, left, func(o *state.Owner) bool {
+			left--
+			return strings.HasPrefix(owner.Fold(o.Name), beginning)
+		})
+		if err != nil {
+			return nil, err
+		}
+		for i := range owners {
+			candidates = append(candidates, candidate{ownerIn: org.ID, id: owners[i].ID})
+		}
+	}
+	found, err := s.lookUpAll(by, candidates)
+	s.rank(ctx, by, found)
+	return found, err
+}
+
+// lookUpAll returns the first maxMatches candidates that exist, each once.
+func (s *Service) lookUpAll(by asker, candidates []candidate) ([]*target, error) {
 	var found []*target
 	for _, c := range candidates {
 		if len(found) == maxMatches || slices.ContainsFunc(found, c.is) {

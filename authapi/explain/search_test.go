@@ -48,6 +48,37 @@ func TestWhy_FindsWhatSupportHas(t *testing.T) {
 	}
 }
 
+func TestWhy_FindsAnOwnerByTheBeginningOfItsName(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	p, viewer, stranger := e.Register(), e.Register(), e.Register()
+	e.Join(viewer, p.Org, "viewer")
+	name := func(id, text string) {
+		e.Want(e.Send("PATCH", apitest.OrganizationsPath+p.Org+"/owners/"+id, p.Token, object{"name": text}), 200, "")
+	}
+	for id, text := range map[string]string{"cus_1": "Umbrella Corp", "cus_2": "Οδυσσεύς ΑΕ"} {
+		name(id, text)
+		for letters, n := []rune(text), 1; n < len(letters); n++ {
+			q := explain.Question{Subject: strings.ToUpper(string(letters[:n]))}
+			if a, err := e.Server.Why(t.Context(), q, ""); a.Subject.ID != id {
+				t.Errorf("%q finds %+v, %v; want %s", q.Subject, a.Subject, err, id)
+			}
+			e.Want(e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, q), 200, "")
+			e.Want(e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", viewer.Token, q), 404, "not_found")
+			e.Want(e.Send("POST", apitest.OrganizationsPath+stranger.Org+"/why", stranger.Token, q), 404, "not_found")
+			if found, err := e.Server.FindSubjects(t.Context(), q.Subject); len(found) > 0 || err != nil {
+				t.Errorf("a reset of %q would change %+v, %v", q.Subject, found, err)
+			}
+		}
+	}
+	name("cus_3", "Umbrella")
+	for text, want := range map[string]int{"Umbrella": 1, "Umb": 2, "Corp": 0} {
+		if a, _ := e.Server.Why(t.Context(), explain.Question{Subject: text}, ""); len(a.Matches) != want {
+			t.Errorf("%q matches %v, want %d owners", text, a.Matches, want)
+		}
+	}
+}
+
 func TestWhy_ListsNamesakesTheRefusedOneFirst(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Limit.APIKey = apitest.Rule(0) })
