@@ -56,6 +56,8 @@ export async function walkFirstKey(browser) {
   try {
     const operator = await Visitor.open(browser, cluster.link);
     await edit(cluster, operator, await create(cluster, operator));
+    await operator.visit('Nodes');
+    await operator.see('sluice cluster grow');
     await operator.page.close();
   } finally {
     await cluster.stop();

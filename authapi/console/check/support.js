@@ -28,6 +28,20 @@ by = ["owner"]
 plans = ["pro"]
 `;
 
+/**
+ * Makes a new user an admin of the organization default, and opens the users' console.
+ * @param {import('./visitor.js').Visitor} visitor
+ * @param {Awaited<ReturnType<typeof import('./cluster.js').startCluster>>} cluster
+ */
+export async function signInAsSupport(visitor, { users: [node], shell }) {
+  const body = JSON.stringify({ username: 'sam', email: 'sam@example.com', password });
+  await fetch(`${node}/api/v1/auth/register`, { method: 'POST', headers: { 'Content-Type': 'application/json' }, body });
+  await shell('sluice member add default sam --role admin');
+  await visitor.page.goto(`${node}/console/`);
+  await visitor.fill({ 'User name or e-mail': 'sam', Password: password });
+  await visitor.send('Sign in');
+}
+
 /** Returns the steps. `walk` returns the cluster, the operator and the function that opens a page, as the earlier steps left them. */
 export function supportSteps(walk) {
   let support, key, namesakesKey;
@@ -76,7 +90,7 @@ export function supportSteps(walk) {
       assert.match(readFileSync(await file.path(), 'utf8'), new RegExp(`^hour,owner,key,.*,units,unstated,unstated_units\\s+.*${key.id}.*,20,0,0\\s`));
     },
 
-    async 'support overrides a limit, changes the plan, grants units and disables the customer'() {
+    async 'support overrides a limit, changes the plan, adds credits and suspends the customer'() {
       await support.change('Add override', { Limit: '100', Expires: '2099-01-05T09:00' });
       await support.row('Quotas', '80 of 100').waitFor();
       await support.change('Set plan', { Plan: 'pro' });
@@ -85,9 +99,9 @@ export function supportSteps(walk) {
       await support.row('Quotas', '5,980 of 6,000').waitFor();
       await until('a refusal by the balance', async () => (await call('GET', 'auth/verify', key.key)).code === 'insufficient_balance');
       await support.change('New balance', { Policy: 'credits' }, 'Create');
-      await support.change('Grant: credits', { Amount: '500', Reference: 'ticket-7' });
+      await support.change('Add credits: credits', { Amount: '500', Reference: 'ticket-7' });
       await spend(30, 200);
-      await support.change('Disable');
+      await support.change('Suspend');
       await spend(1, 403);
       await support.figure('Remaining', '470');
       await support.front.getByText('Entries', { exact: true }).press('Enter');
@@ -114,11 +128,11 @@ export function supportSteps(walk) {
       await operator.press(company);
       await operator.change('Remove: yearly');
       await operator.row('Quotas', '4,950 of 5,000').waitFor();
-      await operator.begin('Grant: credits', { Amount: '100', Reference: 'ticket 8', Expires: '2099-01-05T09:00' });
+      await operator.begin('Add credits: credits', { Amount: '100', Reference: 'ticket 8', Expires: '2099-01-05T09:00' });
       await cluster.shell(await operator.copy('The same in a shell'));
-      await operator.send('Grant'); // the same reference counts once
+      await operator.send('Add credits'); // the same reference counts once
       await operator.figure('Granted', '600');
-      await operator.begin('Enable');
+      await operator.begin('Resume');
       await cluster.shell(await operator.copy('The same in a shell'));
       await operator.press('Cancel');
       await spend(1, 200);

@@ -28,7 +28,7 @@ export async function walkFailingUpstream(cluster, operator) {
   });
 
   await operator.visit('Overview');
-  await operator.figure('Cluster', 'Degraded');
+  await operator.health('Degraded');
   await operator.see(`The upstream ${upstream} (route shop) keeps failing on node2`);
   for (const range of ['Day', '10 min']) {
     await operator.press(range);
@@ -37,7 +37,7 @@ export async function walkFailingUpstream(cluster, operator) {
   }
   await operator.inspect('overview-failing-upstream');
   await cluster.shell('sluice settings rollback 0 --yes');
-  await operator.figure('Cluster', 'Healthy');
+  await operator.health('Healthy');
 
   await operator.visit('Audit');
   await operator.row('Events', 'policy.applied', 'node: node1').waitFor();

@@ -7,8 +7,8 @@ import axe from 'axe-core';
 import { chromium } from 'playwright-core';
 import { patience } from './cluster.js';
 
-const wide = { width: 1280, height: 800 };
-const narrow = { width: 360, height: 740 };
+export const wide = { width: 1280, height: 800 };
+export const narrow = { width: 360, height: 740 };
 
 const assertNone = (what, found) => assert.deepEqual(found, [], `${what}: ${found.join('\n')}`);
 
@@ -92,6 +92,11 @@ export class Visitor {
 
   figure(name, value) {
     return this.page.locator(`dt:text-is("${name}") + dd`).getByText(value, { exact: true }).first().waitFor();
+  }
+
+  /** Waits for a text in the overview's line about the cluster. */
+  health(hasText) {
+    return this.page.locator('.health', { hasText }).waitFor();
   }
 
   copy(name) {

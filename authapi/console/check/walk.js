@@ -94,14 +94,16 @@ const steps = {
 
   async 'an operator opens the link, and finds an empty cluster'() {
     operator = await open(cluster.link);
-    await operator.figure('Cluster', 'Healthy');
-    await operator.figure('May fail', '1 voter');
+    await operator.health('Healthy');
     assert.doesNotMatch(operator.page.url(), /link=/);
     await operator.inspect('overview-empty');
     for (const [page, text] of [['Keys', 'No keys yet'], ['Organizations', 'org_00000000000000000000000000'], ['Owners', 'No owners yet'], ['Users', 'No users yet']]) {
       await operator.visit(page);
       await operator.see(text);
     }
+    await operator.visit('Nodes');
+    await operator.figure('May fail', '1 voter');
+    await operator.see('sluice cluster add');
   },
 
   'an operator makes the first key of a new node, and edits it': () => walkFirstKey(browser),
@@ -115,7 +117,7 @@ const steps = {
     await ada.inspect('sign-up');
     await ada.fill({ Password: password });
     await ada.send('Sign up');
-    await ada.see('No key is in use');
+    await ada.see('There are no keys yet');
     await ada.inspect('user-overview-empty');
     assert.equal(await ada.control('Nodes').count(), 0);
   },
@@ -171,9 +173,10 @@ const steps = {
   },
 
   async 'the operator finds it by owner, address and request id, and resets the limit'() {
+    await operator.visit('Nodes');
+    await operator.figure('Units beyond limits', '0');
     await operator.visit('Overview');
     await operator.page.locator('.legend').getByText('api_key').waitFor();
-    await operator.figure('Units beyond limits', '0');
     for (const range of ['Week', 'Hour']) {
       await operator.press(range);
       await operator.page.locator('[aria-current]', { hasText: range }).waitFor();
@@ -282,6 +285,8 @@ const steps = {
     const bob = await open(ada.page.url());
     await bob.fill({ 'User name or e-mail': 'bob', Password: once });
     await bob.send('Sign in');
+    await bob.see('Choose a new one');
+    assert.doesNotMatch(await bob.front.innerText(), /new_password/);
     await bob.fill({ 'New password': password });
     await bob.send('Sign in');
     await bob.control('Leave: bob').waitFor();
@@ -347,10 +352,10 @@ const steps = {
     await reader.send('Sign in');
     await reader.row('Nodes', 'node1', 'up').waitFor();
     assert.equal(await reader.control(/^(Remove|Demote)/).count(), 0);
+    await reader.figure('Units beyond limits', '0');
     await operator.visit('Overview');
-    await operator.figure('Nodes', '3 of 3');
-    await operator.figure('Units beyond limits', '0');
-    const plots = () => operator.page.locator('.live').evaluate((e) => [e.offsetTop, e.offsetHeight]);
+    await operator.health('3 of 3');
+    const plots = () => operator.page.locator('.live').evaluate((e) => e.offsetHeight);
     const before = await plots();
 
     const check = await quotaWithAllowance();
@@ -364,17 +369,17 @@ const steps = {
     await operator.row('Nodes', 'node3').waitFor();
     await operator.inspect('overview-lost');
     await operator.press('node2');
-    await operator.figure('Nodes', '2 of 3');
+    await operator.health('2 of 3');
     await operator.see('start it again');
 
     cluster.kill(3);
-    await operator.figure('Cluster', 'No majority');
+    await operator.health('No majority');
     await operator.see('sluice cluster recover');
-    assert.deepEqual(await plots(), before, 'the plots have moved');
+    assert.deepEqual(await plots(), before, 'the plots have changed their size');
     await operator.inspect('overview-no-majority');
     cluster.restart(1);
     cluster.restart(3);
-    await operator.figure('Cluster', 'Healthy');
+    await operator.health('Healthy');
   },
 
   async 'a node is demoted, promoted and removed by typing its name'() {

@@ -21,10 +21,16 @@ export function loadOwner(id, owner) {
   return (isOperator() ? admin('GET /v1/organizations/{id}/owners/{owner}', input) : api('get', '/api/v1/organizations/{id}/owners/{owner}', input)).send();
 }
 
-/** @param {string} id of the organization @param {{search?: string, plan?: string, enabled?: boolean, cursor?: string}} filter */
-export function loadOwners(id, filter = {}) {
-  const input = { path: { id }, query: { ...filter, limit: 200 } };
-  return (isOperator() ? admin('GET /v1/organizations/{id}/owners', input) : api('get', '/api/v1/organizations/{id}/owners', input)).send();
+/**
+ * @param {string} id of the organization
+ * @param {{search?: string, plan?: string, enabled?: boolean, cursor?: string, limit?: number, expand?: 'usage' | 'rankings' | 'choices'}} query
+ * @returns {Promise<Schemas['OwnerPage']>}
+ */
+export function loadOwners(id, query = {}) {
+  const input = { path: { id }, query: { limit: 200, ...query } };
+  const call = isOperator() ? admin('GET /v1/organizations/{id}/owners', input) : api('get', '/api/v1/organizations/{id}/owners', input);
+  // During an upgrade, a load balancer may send the call to a node that does not know expand.
+  return call.send().catch((error) => (query.expand && error.status === 422 ? loadOwners(id, { ...query, expand: undefined }) : Promise.reject(error)));
 }
 
 /** @param {string} id @returns {Promise<{username: string}>} */
@@ -48,7 +54,10 @@ function once(what, load) {
 }
 
 /** The organization's first page of owners. @param {string} org */
-export const firstOwners = (org) => once(`owners ${org}`, () => loadOwners(org));
+const firstOwners = (org) => once(`owners ${org}`, () => loadOwners(org));
+
+/** Loads the plans and policies that a seller can give its owners. Other organizations have none. @param {string} org */
+export const useChoices = (org) => useData(() => loadOwners(org, { expand: 'choices', limit: 1 }), org);
 
 /** @param {string} org @param {string} owner */
 export const ownerPage = (org, owner) => href(`owners/${encodeURIComponent(owner)}`, { org });
@@ -106,7 +115,21 @@ const lookedUp = component((/** @type {{id: string}} */ { id }) => {
 export const named = (id, name) => (name ? linked(id, name) : kindOf(id) ? lookedUp({ id }) : code(id));
 
 /** The first page of all organizations, for operators. */
-export const loadOrganizations = () => admin('GET /v1/organizations', { query: { limit: 200 } }).send();
+const loadOrganizations = () => admin('GET /v1/organizations', { query: { limit: 200 } }).send();
+
+async function likelySeller() {
+  if ((await loadOwners(defaultOrganization, { limit: 1 })).data.length) return defaultOrganization;
+  const others = (await loadOrganizations()).data.filter((o) => o.id !== defaultOrganization);
+  const likely = others.find((o) => o.seller) ?? others.find((o) => !o.personal) ?? others[0];
+  // Otherwise "New owner" would put the first customer into some user's organization.
+  return likely && (likely.seller || (await loadOwners(likely.id, { limit: 1 })).data.length) ? likely.id : defaultOrganization;
+}
+
+/** The organization in the address. An operator who has chosen none gets the one that is most likely to have customers. */
+export function useSeller() {
+  const chosen = organizationID();
+  return useData(async () => chosen || likelySeller(), chosen);
+}
 
 /** Lets an operator choose an organization by its name. If there are too many for a menu, it takes the id. */
 export const organizationField = component((/** @type {{name: string, value: string, required?: boolean}} */ props) => {

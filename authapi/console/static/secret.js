@@ -15,12 +15,15 @@ export async function sha256(text) {
   return Array.from(new Uint8Array(sum), (byte) => byte.toString(16).padStart(2, '0')).join('');
 }
 
-/** A form that puts its values into the page's address. @param {View} inputs @param {(values: Values) => Query} toQuery */
-export function filters(inputs, toQuery = (values) => values) {
+/** A form that passes its trimmed values on, unless one is a credential. @param {View} inputs @param {string} action @param {(values: Values) => unknown} act */
+export function searchForm(inputs, action, act) {
   /** @param {Values} values */
   function apply(values) {
     if (Object.values(values).some(credentialIn)) announce('That looks like a secret, so it was not sent. To find a key by its secret, use “Why?”.');
-    else go(here(toQuery(Object.fromEntries(Object.entries(values).map(([name, value]) => [name, value.trim()])))));
+    else act(Object.fromEntries(Object.entries(values).map(([name, value]) => [name, value.trim()])));
   }
-  return html`<form class="fields" role="search" onSubmit=${submit(apply)}>${inputs}<button>Filter</button></form>`;
+  return html`<form class="fields" role="search" onSubmit=${submit(apply)}>${inputs}<button>${action}</button></form>`;
 }
+
+/** A form that puts its values into the page's address. @param {View} inputs @param {(values: Values) => Query} toQuery */
+export const filters = (inputs, toQuery = (values) => values) => searchForm(inputs, 'Filter', (values) => go(here(toQuery(values))));

@@ -145,7 +145,7 @@ export const field = component((/** @type {Field} */ { label, hint, options, sug
 });
 
 /** The filter for `enabled`. @param {string} value */
-export const stateField = (value) => field({ label: 'State', name: 'enabled', value, options: { '': 'any', true: 'enabled', false: 'disabled' } });
+export const stateField = (value, off = 'disabled') => field({ label: 'State', name: 'enabled', value, options: { '': 'any', true: 'enabled', false: off } });
 
 /** @param {View[]} parts side by side */
 export const fields = (...parts) => html`<div class="fields">${parts}</div>`;

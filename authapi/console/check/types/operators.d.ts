@@ -140,6 +140,7 @@ interface OtherCalls {
   'GET /v1/balances': Page<Schemas['Balance']>;
   'POST /v1/balances': Schemas['Balance'];
   'GET /v1/balances/{id}': Schemas['Balance'];
+  'POST /v1/balances/{id}': Schemas['Balance'];
   'GET /v1/balances/{id}/entries': Page<Schemas['BalanceEntry']>;
   'POST /v1/balances/{id}/grants': Schemas['Grant'];
   'GET /v1/users': Page<User>;

@@ -1,10 +1,11 @@
-// The prepaid balances of an owner or a key, with their grants and entries.
+// The prepaid balances of an owner or a key, with their grants, refills and entries.
 
 import { admin, api, isOperator } from '../api.js';
 import { change } from '../change.js';
 import { count, flag, fromLocal, minute, number, shell } from '../format.js';
+import { useChoices } from '../names.js';
 import { live, useData, useList } from '../state.js';
-import { button, card, component, failure, field, fields, figures, html, loaded, note, pages, small, table, time } from '../view.js';
+import { button, card, component, failure, field, fields, figures, html, loaded, note, pages, row, small, table, time } from '../view.js';
 
 /** @typedef {Schemas['Balance']} Balance */
 
@@ -14,8 +15,8 @@ const loadBalances = (query) => (isOperator() ? admin('GET /v1/balances', { quer
 export const balances = component((/** @type {{org: string, owner?: string, keyID?: string, mayGrant: boolean}} */ { org, owner, keyID, mayGrant }) => {
   const { data, error } = useData(() => loadBalances({ organization_id: org, owner, key_id: keyID }), [org, owner, keyID]);
   if (!data) return error?.passing && failure(error); // a cluster that is being upgraded has no balances
-  const control = owner && mayGrant && button('New balance', () => create(org, owner));
-  if (!data.data.length) return control && card('Balances', small('None. A balance holds units that the owner has paid for in advance.'), control);
+  const control = owner && mayGrant && newBalance({ org, owner, taken: data.data.map((b) => b.policy) });
+  if (!data.data.length) return control && card('Balances', small('None. A balance holds credits that the owner has paid for in advance.'), control);
   return data.data.map(({ id, policy }, i) => balance({ key: id, id, policy, mayGrant, control: i === 0 && control }));
 });
 
@@ -29,6 +30,7 @@ const balance = component((/** @type {{id: string, policy: string, mayGrant: boo
   }, [id, state.data?.granted, state.data?.grants.length]);
   return card(`Balance “${policy}”`, loaded(state, (b) => [
     statement(b),
+    mayGrant && controls(b),
     !b.complete && note('A node does not respond, so more may have been spent.', 'warn'),
     b.grants.length > 0 && table(`Grants of ${policy}`, b.grants, [
       ['Grant', 4, (g) => g.reference || 'refill'],
@@ -43,52 +45,133 @@ const balance = component((/** @type {{id: string, policy: string, mayGrant: boo
       ['Kind', 2, (e) => e.kind.replace('_', ' '), 'number'],
       ['Time', 6, (e) => time(e.created_at)],
     ])}</div></details>`,
-  ]), control, mayGrant && button('Grant', () => grant(id, policy), { of: policy }));
+  ]), control);
 });
 
 /** @param {Balance} b */
 function statement(b) {
   /** @type {[string, number, string][]} */
-  const rare = [['Owed', b.owed, 'the next grant pays it'], ['In doubt', b.in_doubt, 'a node may have spent it'], ['Expired', b.expired, 'units'], ['Withdrawn', b.withdrawn, 'units']];
+  const rare = [['Owed', b.owed, 'the next grant pays it'], ['In doubt', b.in_doubt, 'a node may have spent it'], ['Expired', b.expired, 'credits'], ['Withdrawn', b.withdrawn, 'credits']];
   return figures([
-    ['Remaining', number(b.remaining), b.low_at ? `low at ${number(b.low_at)}` : 'units', b.remaining <= (b.low_at ?? 0) ? 'warn' : undefined],
-    ['Granted', number(b.granted), b.refill ? `refill: ${number(b.refill.amount)} a ${b.refill.window}` : 'units in all'],
-    ['Spent', number(b.spent), 'units'],
+    ['Remaining', number(b.remaining), b.low_at ? `low at ${number(b.low_at)}` : 'credits', b.remaining <= (b.low_at ?? 0) ? 'warn' : undefined],
+    ['Granted', number(b.granted), b.refill ? `refill: ${number(b.refill.amount)} a ${b.refill.window}` : 'credits in all'],
+    ['Spent', number(b.spent), 'credits'],
     ['Held', number(b.held), 'for running requests'],
     ...rare.filter(([, n]) => n).map(([name, n, detail]) => /** @type {[string, string, string]} */ ([name, number(n), detail])),
   ]);
 }
 
-/** Suggests the policies of the other owners' balances. */
-const policyField = component((/** @type {{org: string}} */ { org }) => field({
-  label: 'Policy', name: 'policy', required: true, hint: 'A policy by owner with `algorithm = "balance"`.',
-  suggestions: useData(() => loadBalances({ organization_id: org }), org).data?.data.filter((b) => b.owner).map((b) => b.policy) ?? [],
-}));
+/** @param {Balance} b */
+function controls(b) {
+  const of = b.policy;
+  return row(
+    button('Add credits', () => grant(b), { of, look: 'primary' }),
+    button('Withdraw credits', () => withdraw(b), { of }),
+    button(b.refill ? 'Change refill' : 'Add refill', () => setRefill(b), { of }),
+    b.refill && button('End refill', () => endRefill(b), { of, look: 'bad' }),
+  );
+}
 
-/** @param {string} org @param {string} owner */
-const create = (org, owner) => change({
-  title: 'New balance', action: 'Create', effect: 'The balance is empty until you grant units.', body: policyField({ org }),
-  call({ policy }) {
-    const body = { organization_id: org, owner, policy };
+/** @param {string} label @param {Partial<Field>} more */
+const amountField = (label, more = {}) => field({ label, name: 'amount', type: 'number', min: 1, max: Number.MAX_SAFE_INTEGER, required: true, ...more });
+
+const windowField = (value = 'month') => field({ label: 'Per', name: 'window', value, options: { day: 'day', week: 'week', month: 'month', year: 'year' } });
+
+/** @typedef {{amount: number, window: string, anchor_day?: number, time_zone?: string}} Refill */
+
+/** The refill of a form. It keeps the previous refill's own calendar. @param {Values} v @param {Balance['refill']} [previous] @returns {Refill} */
+const refillOf = (v, previous) => ({
+  amount: +v.amount, window: v.window,
+  anchor_day: (previous?.window === v.window && previous.anchor_day) || undefined, time_zone: previous?.time_zone ?? undefined,
+});
+
+/** @param {Refill} r */
+const refillFlags = (r) => [
+  flag('refill', String(r.amount || 'AMOUNT')), r.window !== 'month' && flag('window', r.window), flag('anchor-day', r.anchor_day?.toString()), flag('time-zone', r.time_zone),
+];
+
+/** Only operators have commands for balances. @type {(...parts: Parameters<typeof shell>) => string | false} */
+const command = (...parts) => isOperator() && shell('sluice', 'balance', ...parts);
+
+/** @param {Partial<Balance>} b @param {Parameters<typeof shell>} flags */
+const createCommand = (b, ...flags) => command('create', b.organization_id, b.policy || 'POLICY', flag('owner', b.owner), flag('key-id', b.key_id), ...flags);
+
+/** @param {string} org @param {string} owner @param {string[]} policies empty if they are unknown */
+const create = (org, owner, policies) => change({
+  title: 'New balance', action: 'Create', effect: 'A refill adds the credits that a subscription includes: now, and again in each period.',
+  body: [
+    field({
+      label: 'Policy', name: 'policy', required: true, hint: 'A policy by owner with `algorithm = "balance"`.',
+      options: policies.length ? Object.fromEntries(policies.map((name) => [name, name])) : undefined,
+    }),
+    fields(amountField('Refill', { required: false, placeholder: 'none' }), windowField()),
+  ],
+  call(v) {
+    const body = { organization_id: org, owner, policy: v.policy, refill: v.amount ? refillOf(v) : undefined };
     return isOperator() ? admin('POST /v1/balances', { body }) : api('post', '/api/v1/balances', { body });
   },
-  command: ({ policy }) => isOperator() && shell('sluice', 'balance', 'create', org, policy || 'POLICY', flag('owner', owner)),
+  command: (v) => createCommand({ organization_id: org, owner, policy: v.policy }, ...(v.amount ? refillFlags(refillOf(v)) : [])),
   done: () => 'The balance was created.',
 });
 
-/** @param {string} id @param {string} policy */
-const grant = (id, policy) => change({
-  title: `Grant units of “${policy}”`, action: 'Grant', effect: 'The units can be spent immediately.',
-  body: [
-    fields(
-      field({ label: 'Amount', name: 'amount', type: 'number', min: 1, max: Number.MAX_SAFE_INTEGER, required: true }),
-      field({ label: 'Expires', name: 'expires_at', type: 'datetime-local', hint: 'Leave it empty for never.' })),
-    field({ label: 'Reference', name: 'reference', required: true, hint: 'Such as the id of a payment or a ticket. Each reference counts only once.' }),
-  ],
+/** Offers the policies under which the owner has no balance yet. */
+const newBalance = component((/** @type {{org: string, owner: string, taken: string[]}} */ { org, owner, taken }) => {
+  const { data } = useChoices(org);
+  const free = data?.choices?.balance_policies.filter((name) => !taken.includes(name));
+  const hasAll = taken.length > 0 && free?.length === 0;
+  return data && !hasAll && button('New balance', () => create(org, owner, free ?? []));
+});
+
+/** @param {Balance} b @param {Refill | null} refill */
+function refillCall({ id }, refill) {
+  const input = { path: { id }, body: { refill } };
+  return isOperator() ? admin('POST /v1/balances/{id}', input) : api('patch', '/api/v1/balances/{id}', input);
+}
+
+/** @param {Balance} b */
+const setRefill = (b) => change({
+  title: `${b.refill ? 'Change the' : 'Add a'} refill of “${b.policy}”`, action: b.refill ? 'Change refill' : 'Add refill',
+  effect: 'If the amount is above this period’s refill, the customer gets the difference immediately. A lower amount applies from the next period. Unused refill credits expire with their period.',
+  body: fields(amountField('Refill', { value: b.refill?.amount.toString() }), windowField(b.refill?.window)),
+  call: (v) => refillCall(b, refillOf(v, b.refill)),
+  command: (v) => createCommand(b, ...refillFlags(refillOf(v, b.refill))),
+  done: (now) => `The refill was set. The balance has ${count(now.remaining, 'credit')}.`,
+});
+
+/** @param {Balance} b */
+const endRefill = (b) => change({
+  title: `End the refill of “${b.policy}”`, action: 'End refill', danger: true,
+  effect: 'Do this if the customer cancels the subscription. This period’s credits last until its end. Purchased credits, the plan and the keys stay. Sluice does not tell your payment provider.',
+  call: () => refillCall(b, null),
+  command: () => createCommand(b, '--refill=none'),
+  done: () => 'The refill has ended.',
+});
+
+const grantFields = () => fields(
+  amountField('Amount'),
+  field({ label: 'Reference', name: 'reference', required: true, hint: 'Such as the id of a payment or a ticket. Each reference counts only once.' }));
+
+/** @param {Balance} b @param {1 | -1} sign @returns {Pick<Change<Schemas['Grant']>, 'call' | 'command' | 'done'>} */
+const granting = ({ id }, sign) => ({
   call(v) {
-    const input = { path: { id }, body: { amount: +v.amount, reference: v.reference, expires_at: fromLocal(v.expires_at) } };
+    const input = { path: { id }, body: { amount: sign * +v.amount, reference: v.reference, expires_at: fromLocal(v.expires_at) } };
     return isOperator() ? admin('POST /v1/balances/{id}/grants', input) : api('post', '/api/v1/balances/{id}/grants', input);
   },
-  command: (v) => isOperator() && shell('sluice', 'balance', 'grant', id, v.amount || 'AMOUNT', flag('reference', v.reference), flag('expires', fromLocal(v.expires_at))),
-  done: (g) => `“${g.reference}” granted ${count(g.amount, 'unit')} on ${minute(g.created_at)}.`,
+  command: (v) => command('grant', id, v.amount || 'AMOUNT', sign < 0 && '--withdraw', flag('reference', v.reference), flag('expires', fromLocal(v.expires_at))),
+  done: (g) => `“${g.reference}” ${sign < 0 ? 'withdrew' : 'added'} ${count(sign * g.amount, 'credit')} on ${minute(g.created_at)}.`,
+});
+
+/** @param {Balance} b */
+const grant = (b) => change({
+  title: `Add credits to “${b.policy}”`, action: 'Add credits', effect: 'This adds a grant. Its credits can be spent immediately.',
+  body: [grantFields(), field({ label: 'Expires', name: 'expires_at', type: 'datetime-local', hint: 'Leave it empty for never.' })],
+  ...granting(b, 1),
+});
+
+/** @param {Balance} b */
+const withdraw = (b) => change({
+  title: `Withdraw credits from “${b.policy}”`, action: 'Withdraw credits', danger: true,
+  effect: 'This is for a refund or a chargeback. If the balance has too few credits, the customer owes the rest, and the next grant or refill pays it.',
+  body: grantFields(),
+  ...granting(b, -1),
 });

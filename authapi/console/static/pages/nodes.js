@@ -2,9 +2,9 @@
 
 import { admin } from '../api.js';
 import { change } from '../change.js';
-import { bytes, count, day, sentence, shell } from '../format.js';
+import { bytes, count, day, number, sentence, shell } from '../format.js';
 import { live, shared, useData } from '../state.js';
-import { button, card, component, field, heading, html, loaded, note, prose, row, small, table, tag, time } from '../view.js';
+import { button, card, component, field, figures as figureList, heading, html, loaded, note, prose, row, small, table, tag, time } from '../view.js';
 import { mayOperate } from '../viewer.js';
 
 /** Where to go on if this node is lost. */
@@ -39,26 +39,33 @@ const problemsOf = (c) => c.causes
   .map((text) => (text.startsWith('nod_') ? `${text.replace(/^(nod_\w+) \(.*?\):/, '$1:')}.` : sentence(text)))
   .map((text) => text.replace(/nod_\w+/g, (id) => c.nodes.find((node) => node.id === id)?.name ?? id));
 
-/** @param {Cluster | undefined} c @returns {[state: string, detail: string, tone?: Tone]} */
-export function health(c) {
-  if (!c) return ['–', 'asking the nodes'];
+/** @param {Cluster} c */
+const answering = (c) => `${c.nodes.filter((n) => n.alive).length} of ${c.nodes.length}`;
+
+/** @param {Cluster} c @param {NodeFigures[]} figures @returns {[state: string, detail: string, tone: Tone]} */
+export function health(c, figures = []) {
   const problems = problemsOf(c).length;
-  if (!hasMajority(c)) return ['No majority', 'see below what to do', 'bad'];
-  if (problems) return ['Degraded', `${count(problems, 'problem')}, see below`, 'warn'];
-  if (c.outages?.length) return ['Needs attention', `${count(c.outages.length, 'likely outage')}, see below`, 'warn'];
-  return ['Healthy', c.warnings?.length ? `${count(c.warnings.length, 'warning')}, see below` : 'nothing is wrong', 'good'];
+  const warnings = (c.warnings?.length ?? 0) + adviceOf(c, figures).length;
+  const nodes = c.nodes.length === 1 ? '1 node' : `${answering(c)} nodes`;
+  if (!hasMajority(c)) return ['No majority', nodes, 'bad'];
+  if (problems) return ['Degraded', `${nodes}, ${count(problems, 'problem')}`, 'warn'];
+  if (c.outages?.length) return ['Needs attention', count(c.outages.length, 'likely outage'), 'warn'];
+  return ['Healthy', warnings ? `${nodes}, ${count(warnings, 'warning')}` : nodes, 'good'];
 }
 
 /** @param {NodeFigures['certificates'][0]} certificate */
 const isDue = ({ failing, expires_at }) => failing || Date.parse(expires_at) - Date.now() < 14 * 86400e3;
 
+/** @param {Cluster} c @param {NodeFigures[]} figures */
+const adviceOf = (c, figures) => [
+  ...c.advice.map(sentence),
+  ...figures.flatMap((node) => (node.certificates ?? []).filter(isDue).map((due) => `${node.name}: renew its certificate (${due.listener}), which expires on ${day(due.expires_at)}.`)),
+];
+
 /** What is wrong, what to do, and the warnings. @param {Cluster} c @param {NodeFigures[]} figures */
 export function troubles(c, figures = []) {
   const problems = problemsOf(c);
-  const advice = [
-    ...c.advice.map(sentence),
-    ...figures.flatMap((node) => (node.certificates ?? []).filter(isDue).map((due) => `${node.name}: renew its certificate (${due.listener}), which expires on ${day(due.expires_at)}.`)),
-  ];
+  const advice = adviceOf(c, figures);
   const list = (/** @type {string[]} */ lines) => html`<ul>${lines.map((line) => html`<li>${prose(line)}</li>`)}</ul>`;
   return [
     problems.length > 0 && card('What is wrong', list(problems)),
@@ -94,15 +101,30 @@ function control({ id, name }, action) {
   }), { of: name, look: danger ? 'bad' : undefined });
 }
 
+/** @param {Cluster} c @param {Figures} [data] */
+const summary = (c, data) => card('', figureList([
+  ['Cluster', ...health(c, data?.nodes)],
+  ['Leader', c.nodes.find((n) => n.id === c.leader && n.alive)?.name ?? 'None', `term ${c.term}`],
+  ['May fail', count(c.may_fail, 'voter'), c.voters_working <= c.voters / 2 ? 'writes have stopped' : 'and writes continue'],
+  ['Units beyond limits', data && number(data.units_beyond_limits), 'since the nodes started', data?.units_beyond_limits ? 'bad' : undefined],
+]));
+
+/** Other machines cannot join a single node at a loopback address. @param {Cluster} c */
+const howToGrow = ({ nodes }) => (nodes.length === 1 && /^(127\.|\[::1\]|localhost:)/.test(nodes[0].peer_address)
+  ? 'To grow into a cluster, run `sluice cluster grow --nodes` with the addresses of all nodes, this one first. It writes a directory for each new node.'
+  : 'To add a node, run `sluice cluster add`. It prints the settings that the node needs.');
+
 export const nodes = component(() => {
   const cluster = useCluster();
-  const data = useData(loadFigures, '', live).data?.nodes;
+  const all = useData(loadFigures, '', live).data;
+  const data = all?.nodes;
   /** @param {(figures: NodeFigures) => View} show */
   const ofFigures = (show) => (/** @type {ClusterNode} */ { id }) => {
     const figures = data?.find((node) => node.id === id);
     return figures?.answered ? show(figures) : '–';
   };
   return [heading('Nodes'), loaded(cluster, (c) => [
+    summary(c, all),
     card('', [table('Nodes', c.nodes, [
       ...nodeColumns,
       ['Version', 3.5, (n) => [n.version, small(`settings ${n.settings_version ?? '–'}`)]],
@@ -114,7 +136,7 @@ export const nodes = component(() => {
         : small('none supplied'))],
       ['Newest backup', 4, ofFigures(({ backup }) => (backup ? [time(backup.newest_at), backup.failures > 0 && tag(`${backup.failures} failed`, 'warn')] : small('no schedule')))],
       mayOperate() && ['', 6, (n) => row(control(n, n.role === 'nonvoter' ? 'promote' : 'demote'), control(n, 'remove'))],
-    ]), small(prose('To add a node, run `sluice cluster add`. It prints the settings that the node needs.'))]),
+    ]), small(prose(howToGrow(c)))]),
     troubles(c, data),
     c.lost_allowances?.map((lost) => note(sentence(lost.detail))),
   ])];

@@ -63,7 +63,7 @@ export const organization = component((/** @type {Place} */ { id }) => {
   const o = state.data;
   const manages = !isOperator() && mayManage(id);
   return [
-    heading(o?.name ?? 'Organization', mayInspect(id) && ['Owners', 'Keys', 'Audit'].map((page) => link(page, href(page.toLowerCase(), { org: id }), 'button')), o && !o.deleted_at && [
+    heading(o?.name ?? 'Organization', mayInspect(id) && Object.entries({ Overview: '', Owners: 'owners', Keys: 'keys', Audit: 'audit' }).map(([name, page]) => link(name, href(page, { org: id }), 'button')), o && !o.deleted_at && [
       mayOperate() && button('Set plan', () => setPlan(o)),
       mayOperate() && !o.seller && button('Make a seller', () => makeSeller(o)),
       manages && button('Rename', () => rename(o)),
@@ -143,7 +143,7 @@ const remove = ({ id, name }) => change({
 
 /** @param {Organization} o */
 const makeSeller = ({ id, name }) => change({
-  title: `Make “${name}” a seller`, action: 'Make a seller', effect: 'Its admins can then give its owners any plan, override their limits, and grant them units.',
+  title: `Make “${name}” a seller`, action: 'Make a seller', effect: 'Its admins can then give its owners any plan, override their limits, and add credits.',
   call: () => admin('POST /v1/organizations/{id}/seller', { path: { id }, body: { seller: true } }),
   command: () => shell('sluice', 'org', 'set-seller', id),
   done: () => 'The organization is a seller now.',

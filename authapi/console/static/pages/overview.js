@@ -1,11 +1,13 @@
-// The cluster at a glance, for operators.
+// The operators' first page: the cluster's health, the customers, and the traffic.
 
 import { useMemo } from '../lib/hooks.js';
 import { lostAt } from '../api.js';
-import { count, dates, duration, moment, number, short } from '../format.js';
+import { count, dates, duration, moment, short } from '../format.js';
+import { useSeller } from '../names.js';
 import { plot } from '../plot.js';
-import { live, useData } from '../state.js';
-import { card, choice, component, failure, figures, heading, html, loaded, pick, table } from '../view.js';
+import { href, live, useData } from '../state.js';
+import { card, choice, component, failure, heading, html, link, loaded, note, pick, table } from '../view.js';
+import { customers } from './customers.js';
 import { byName, hasMajority, health, loadFigures, nodeColumns, troubles, useCluster } from './nodes.js';
 import { busiest } from './usage.js';
 
@@ -60,34 +62,41 @@ function refusals({ times, refused_by_policy, refused_counts }) {
   return all.map((line, i) => ({ ...line, color: colors[(i + 1) % colors.length] }));
 }
 
+/** One line if the cluster is healthy. Otherwise also what is wrong, and the nodes. */
+const status = component((/** @type {{c: Cluster, figures?: Figures}} */ { c, figures }) => {
+  const [state, detail, tone] = lostAt.use() ? /** @type {const} */ (['Unknown', 'no response', 'warn']) : health(c, figures?.nodes);
+  const beyond = figures?.units_beyond_limits ?? 0;
+  return [
+    html`<div class="note health ${tone}"><strong>${state}</strong>: ${link(detail, href('nodes'))}</div>`,
+    beyond > 0 && note(`The nodes have admitted ${count(beyond, 'unit')} beyond limits since they started.`, 'bad'),
+    tone !== 'good' && html`<div class="columns">
+      <div class="stack">${card('Nodes', table('Nodes', c.nodes, nodeColumns))}</div>
+      <div class="stack">${troubles(c, figures?.nodes)}</div>
+    </div>`,
+  ];
+});
+
 export const overview = component((/** @type {Place} */ { query }) => {
   const range = pick(ranges, query.range);
   const cluster = useCluster();
   const { data, error } = useData(useMemo(() => follow(range), [range]), range.label, live);
   const c = cluster.data;
-  const [state, detail, tone] = lostAt.use() ? /** @type {const} */ (['Unknown', 'no response', 'warn']) : health(c);
+  const seller = useSeller();
+  const readable = !c || hasMajority(c);
   /** @param {Values} names */
   const lines = (names) => Object.entries(names).map(([id, name], i) => ({ name, color: colors[i], values: data?.series[id] ?? [], counts: data?.counts?.[id] ?? [] }));
   const axes = { times: data?.times ?? [], tick: range.tick, when: moment, format: short, least: 1, unit: 'per second' };
-  const leader = c && (c.nodes.find((n) => n.id === c.leader && n.alive)?.name ?? 'None');
   return [
-    heading('Overview', choice('range', ranges, range)),
-    card('', figures([
-      ['Cluster', state, detail, tone],
-      ['Nodes', c && `${c.nodes.filter((n) => n.alive).length} of ${c.nodes.length}`, 'answer'],
-      ['Leader', leader, `term ${c?.term ?? '–'}`],
-      ['May fail', c && count(c.may_fail, 'voter'), c && c.voters_working <= c.voters / 2 ? 'writes have stopped' : 'and writes continue'],
-      ['Units beyond limits', data && number(data.units_beyond_limits), 'since the nodes started', data?.units_beyond_limits ? 'bad' : undefined],
-    ])),
+    heading('Overview'),
+    loaded(cluster, (c) => status({ c, figures: data })),
+    readable && loaded(seller, (org) => customers({ org })),
+    html`<div class="head"><h2>Traffic</h2>${choice('range', ranges, range)}</div>`,
     !data && failure(error),
     html`<div class="columns live">
       ${plot({ ...axes, title: 'Requests', lines: lines(outcomes), ifEmpty: 'Send a request to see it here.' })}
       ${plot({ ...axes, title: 'Time, p99', unit: 'slowest node', peaks: true, lines: lines(latencies), format: duration, least: 0.0001, ifEmpty: 'No checks in this time.' })}
       ${plot({ ...axes, title: 'Refusals by policy', lines: data ? refusals(data) : [], ifEmpty: 'No limit has refused anything.' })}
     </div>`,
-    loaded(cluster, (c) => html`<div class="columns">
-      <div class="stack">${card('Nodes', table('Nodes', c.nodes, nodeColumns))}</div>
-      <div class="stack">${troubles(c, data?.nodes)}${hasMajority(c) && busiest({ org: '' })}</div>
-    </div>`),
+    readable && busiest({ org: '' }),
   ];
 });

@@ -1,63 +1,68 @@
 // The list of an organization's owners, one owner, and the changes to it.
 
-import { admin, api, everything, isOperator, publicURL, session } from '../api.js';
+import { Failure, admin, api, everything, isOperator, publicURL } from '../api.js';
 import { change } from '../change.js';
 import { count, flag, fromLocal, minute, number, pairs, shell } from '../format.js';
-import { defaultOrganization, firstOwners, loadOrganization, loadOrganizations, loadOwner, loadOwners, named, organizationField, ownerPage } from '../names.js';
+import { loadOrganization, loadOwner, loadOwners, named, organizationField, ownerPage, useChoices, useSeller } from '../names.js';
 import { filters } from '../secret.js';
 import { useSorted } from '../sorted.js';
-import { live, useData } from '../state.js';
-import { button, card, code, component, empty, enabledTag, facts, field, fields, heading, html, link, loaded, note, row, small, stateField, table, tag, time } from '../view.js';
+import { go, live, useData } from '../state.js';
+import { button, card, code, component, empty, facts, field, fields, heading, html, link, loaded, note, row, small, stateField, table, tag, time } from '../view.js';
 import { mayManage, organizationID, to } from '../viewer.js';
 import { balances } from './balances.js';
+import { creditsCell, nameCell, noOwners, quotaCell } from './customers.js';
 import { createKey, keyList } from './keys.js';
 import { latestRequests } from './requests.js';
 import { gapNotes, quotaTable, usage } from './usage.js';
 import { explain, missingNodes, refusalTable } from './why.js';
 
-export const owners = (/** @type {Place} */ { query }) => [heading('Owners'), organizationID() ? list({ org: organizationID(), query }) : ofFirstSeller({ query })];
+export const owners = component((/** @type {Place} */ { query }) => {
+  const seller = useSeller();
+  const org = seller.data;
+  return [heading('Owners', org && mayManage() && newOwner({ org })), loaded(seller, (org) => list({ org, query }))];
+});
 
-/** An operator who has chosen no organization sees the one that is most likely to have customers. */
-const ofFirstSeller = component((/** @type {{query: Values}} */ { query }) => loaded(useData(likelySeller), (org) => list({ org, query })));
-
-async function likelySeller() {
-  if ((await loadOwners(defaultOrganization)).data.length) return defaultOrganization;
-  const others = (await loadOrganizations()).data.filter((o) => o.id !== defaultOrganization);
-  return (others.find((o) => o.seller) ?? others.find((o) => !o.personal) ?? others[0])?.id ?? defaultOrganization;
-}
-
-const noOwners = () => empty('No owners yet', 'An owner is a customer of your API. Give a key your id of the customer as its owner, and the customer appears here.');
+/** Appears once it is known which fields the dialog has. */
+const newOwner = component((/** @type {{org: string}} */ { org }) => {
+  const organization = useData(() => loadOrganization(org), org).data;
+  const { data } = useChoices(org);
+  return organization && data && button('New owner', () => create(organization, data.choices?.plans ?? []), { look: 'primary' });
+});
 
 /** Browsers hide a field's other suggestions once it has a value. @param {string[]} names */
 const suchAs = (names) => (names.length ? `Such as ${[...new Set(names)].sort().join(', ')}.` : undefined);
 
-/** Operators know all plans. Users know those that their owners have. */
-const planField = component((/** @type {{org: string, value: string, unset: string, hinted?: boolean}} */ { org, value, unset, hinted }) => {
-  const used = useData(() => firstOwners(org), org).data?.data.flatMap((o) => o.plan ?? []) ?? [];
-  const plans = session.get()?.plans;
-  const choices = plans ? { options: Object.fromEntries(['', ...plans, value].map((p) => [p, p || unset])) } : { suggestions: used, placeholder: unset, hint: hinted ? suchAs(used) : undefined };
-  return field({ label: 'Plan', name: 'plan', value, ...choices });
-});
+/** @param {string[]} plans @param {string} value @param {string} unset */
+const planField = (plans, value, unset = 'as the organization') =>
+  field({ label: 'Plan', name: 'plan', value, options: Object.fromEntries(['', ...plans, value].map((p) => [p, p || unset])) });
 
 const list = component((/** @type {{org: string, query: Values}} */ { org, query: { search, plan = '', enabled } }) => [
   filters([
     field({ label: 'Search', name: 'search', value: search, placeholder: 'part of a name or id' }),
     isOperator() && organizationField({ name: 'org', value: org, required: true }),
-    planField({ org, value: plan, unset: 'any' }),
-    stateField(enabled),
+    planField(useChoices(org).data?.choices?.plans ?? [], plan, 'any'),
+    stateField(enabled, 'suspended'),
   ]),
   useSorted({
     name: 'Owners', noun: 'owner', subject: [org, search, plan, enabled],
     load: /** @type {(cursor?: string) => Promise<Page<Schemas['OwnerSummary']>>} */ (
-      (cursor) => loadOwners(org, { search, plan, enabled: enabled ? enabled === 'true' : undefined, cursor })),
-    orders: { name: { label: 'Name', by: (o) => o.name ?? o.owner }, id: { label: 'Id', by: (o) => o.owner }, plan: { label: 'Plan', by: (o) => o.plan } },
+      (cursor) => loadOwners(org, { search, plan, enabled: enabled ? enabled === 'true' : undefined, cursor, expand: 'usage' })),
+    orders: {
+      name: { label: 'Name', by: (o) => o.name ?? o.owner }, id: { label: 'Id', by: (o) => o.owner }, plan: { label: 'Plan', by: (o) => o.plan },
+      // A word sorts after all numbers.
+      quota: { label: 'Quota', by: ({ usage: u }) => (u?.quota ? (u.quota.remaining / u.quota.limit).toFixed(6) : 'none') },
+      credits: { label: 'Credits', by: (o) => String(o.usage?.balance?.remaining ?? 'none') },
+    },
     ifEmpty: search || plan || enabled ? empty('No owner matches', 'Clear a filter. The page “Keys” also searches the keys’ metadata.') : noOwners(),
     columns: [
-      ['Owner', 6, (o) => [link(o.name ?? o.owner, ownerPage(org, o.owner)), o.name && small(o.owner)]],
+      ['Owner', 6, (o) => nameCell(org, o)],
       ['Plan', 4, (o) => [o.plan ?? 'none', o.overrides.length > 0 && small(count(o.overrides.length, 'override'))]],
-      ['State', 3, (o) => enabledTag(o.enabled)],
+      ['Quota used', 4, quotaCell],
+      ['Requests in 24 hours', 4, ({ usage: u }) => u && [number(u.admitted), u.refused > 0 && small(`and ${number(u.refused)} refused`)], 'number'],
+      ['Credits', 3, creditsCell, 'number'],
     ],
   }),
+  small('The latest requests may be missing here. An owner’s page has the exact quotas and balances.'),
 ]);
 
 export const owner = component((/** @type {Place} */ { id, query }) => {
@@ -65,24 +70,26 @@ export const owner = component((/** @type {Place} */ { id, query }) => {
   const state = useData(() => Promise.all([loadOwner(org, id), loadOrganization(org)]), [org, id], 5 * live);
   const why = useData(() => explain({ subject: id, kind: 'owner' }, org), [org, id], 5 * live);
   const [o, organization] = state.data ?? [];
+  const plans = useChoices(org).data?.choices?.plans;
   const sells = Boolean(organization?.seller) && mayManage();
   return [
     heading(o?.name ?? id, link('Why?', to('why', { org, subject: id, kind: 'owner' }), 'button'), link('Audit', to('audit', { org, subject: id }), 'button'),
       o && mayManage() && [
         button('New key', () => createKey(org, id)),
         button('Rename', () => rename(o)),
-        sells && button('Set plan', () => setPlan(o)),
-        o.enabled ? button('Disable', () => toggle(o), { look: 'bad' }) : button('Enable', () => toggle(o)),
+        sells && button('Set billing day', () => setBillingDay(o)),
+        o.enabled ? button('Suspend', () => toggle(o), { look: 'bad' }) : button('Resume', () => toggle(o)),
       ]),
     loaded(state, ([o, organization]) => [
-      !o.enabled && note(html`<strong>This owner is disabled.</strong> Every request with its keys gets a 403.`, 'warn'),
+      !o.enabled && note(html`<strong>This owner is suspended.</strong> Every request with its keys gets a 403.`, 'warn'),
       summary(o, organization),
+      sells && plans && planCard(o, plans),
+      balances({ org, owner: id, mayGrant: isOperator() ? mayManage() : sells }),
       html`<div class="columns">
         ${card('Quotas', o.quotas.length ? quotaTable(o.quotas) : small('No quota counts by owner.'))}
         ${card('Overrides', organization.seller ? overrides(o, sells) : small('Only a seller can give its owners plans, overrides and balances. An operator can make the organization one.'),
           sells && button('Add override', () => addOverride(o, why.data?.limits ?? [])))}
       </div>`,
-      balances({ org, owner: id, mayGrant: isOperator() ? mayManage() : sells }),
       usage({ org, owner: id }),
       periods({ org, owner: id }),
       keyList({ org, owner: id }),
@@ -94,13 +101,18 @@ export const owner = component((/** @type {Place} */ { id, query }) => {
 
 /** @param {Owner} o @param {Organization} organization */
 const summary = (o, organization) => card('', facts({
-  Owner: row(code(o.owner), enabledTag(o.enabled)),
+  Owner: row(code(o.owner), o.enabled ? tag('enabled', 'good') : tag('suspended', 'warn')),
   Organization: isOperator() && named(organization.id, organization.name),
   Plan: o.plan ?? (organization.plan ? `${organization.plan}, as the organization` : 'none'),
-  'Anchor day': o.anchor_day,
+  'Billing day': o.anchor_day,
   'Time zone': o.time_zone,
   Metadata: pairs(o.metadata).join(', '),
 }));
+
+/** @param {Owner} o @param {string[]} plans */
+const planCard = (o, plans) => card('Plan',
+  plans.length ? row(plans.map((plan) => (plan === o.plan ? tag(`${plan} (current)`, 'good') : button(plan, () => setPlan(o, plans, plan))))) : small('The settings define no plans.'),
+  button('Set plan', () => setPlan(o, plans, o.plan ?? '')));
 
 /** @param {Owner} o @param {boolean} mayChange */
 const overrides = (o, mayChange) => (o.overrides.length ? table('Overrides', o.overrides, [
@@ -134,15 +146,17 @@ const periods = component((/** @type {{org: string, owner: string}} */ { org, ow
   ]), small('Invoice a period when it is closed.'));
 });
 
-/** @param {Owner} o @param {Schemas['OwnerUpdate']} body */
-function update({ owner }, body) {
-  const input = { path: { id: organizationID(), owner }, body };
+/** @typedef {{owner: string, org?: string}} Target the organization is that of the page, unless it is given */
+
+/** @param {Target} o @param {Schemas['OwnerUpdate']} body */
+function update({ owner, org = organizationID() }, body) {
+  const input = { path: { id: org, owner }, body };
   return isOperator() ? admin('POST /v1/organizations/{id}/owners/{owner}', input) : api('patch', '/api/v1/organizations/{id}/owners/{owner}', input);
 }
 
-/** @param {Owner} o @param {Parameters<typeof shell>} flags */
-const command = ({ owner }, ...flags) =>
-  shell('sluice', 'owner', 'set', !isOperator() && flag('url', publicURL()), ...flags, owner.startsWith('-') && '--', organizationID(), owner);
+/** @param {Target} o @param {Parameters<typeof shell>} flags */
+const command = ({ owner, org = organizationID() }, ...flags) =>
+  shell('sluice', 'owner', 'set', !isOperator() && flag('url', publicURL()), ...flags, owner.startsWith('-') && '--', org, owner);
 
 /** @param {Owner} o */
 const quoted = (o) => `“${o.name ?? o.owner}”`;
@@ -155,10 +169,49 @@ const rename = (o) => change({
   done: () => 'The owner was renamed.',
 });
 
+/** @param {number | null} day */
+const billingDayField = (day) =>
+  field({ label: 'Billing day', name: 'anchor_day', value: String(day ?? ''), type: 'number', min: 1, max: 31, hint: 'The customer’s months begin on this day.' });
+
+/** The API would change an owner that exists. @param {string} org @param {string} owner */
+async function refuseExisting(org, owner) {
+  const found = await loadOwner(org, owner).catch((error) => (error.status === 404 ? null : Promise.reject(error)));
+  if (found) throw new Failure({ status: 409, detail: 'an owner with this id exists already' }, 'Choose another id, or open that owner from the list.');
+}
+
+/** @param {Organization} organization @param {string[]} plans */
+const create = ({ id: org, name, seller }, plans) => change({
+  title: `New owner in “${name}”`, action: 'Create', effect: 'Afterwards, give the customer a key with “New key”.',
+  body: [
+    fields(field({ label: 'Id', name: 'owner', required: true, hint: 'Your own id of the customer, such as `cus_1`.' }), field({ label: 'Name', name: 'name' })),
+    seller && fields(planField(plans, ''), billingDayField(null)),
+  ],
+  call(v) {
+    const owner = v.owner.trim();
+    const call = update({ org, owner }, { name: v.name || undefined, plan: v.plan || undefined, anchor_day: +v.anchor_day || undefined });
+    return { ...call, send: () => refuseExisting(org, owner).then(call.send) };
+  },
+  command: (v) => command({ org, owner: v.owner.trim() || 'OWNER' }, flag('name', v.name), flag('plan', v.plan), flag('anchor-day', v.anchor_day)),
+  done({ owner }) {
+    go(ownerPage(org, owner));
+    return 'The owner was created.';
+  },
+});
+
 /** @param {Owner} o */
-const setPlan = (o) => change({
-  title: `Set the plan of ${quoted(o)}`, action: 'Set plan', effect: 'The plan applies immediately. The keys stay the same, and what was spent stays spent.',
-  body: planField({ org: organizationID(), value: o.plan ?? '', unset: 'as the organization', hinted: true }),
+const setBillingDay = (o) => change({
+  title: `Set the billing day of ${quoted(o)}`, action: 'Set billing day', effect: 'Quotas and refills follow it. If the customer has sent requests, the current period continues past its original end, until the new day.',
+  body: fields(billingDayField(o.anchor_day), field({ label: 'Time zone', name: 'time_zone', value: o.time_zone ?? '', hint: 'Such as `Europe/Berlin`.' })),
+  call: (v) => update(o, { anchor_day: +v.anchor_day || null, time_zone: v.time_zone || null }),
+  command: (v) => command(o, flag('anchor-day', v.anchor_day) || '--clear=anchor-day', flag('time-zone', v.time_zone) || '--clear=time-zone'),
+  done: () => 'The billing day was set.',
+});
+
+/** @param {Owner} o @param {string[]} plans @param {string} chosen */
+const setPlan = (o, plans, chosen) => change({
+  title: `Set the plan of ${quoted(o)}`, action: 'Set plan',
+  effect: 'The plan applies immediately. The keys stay the same, and what was spent stays spent. A refill does not follow the plan: if the plan includes credits, also choose “Change refill”.',
+  body: planField(plans, chosen),
   call: ({ plan }) => update(o, { plan: plan || null }),
   command: ({ plan }) => command(o, flag('plan', plan) || '--clear=plan'),
   done: () => 'The plan was set.',
@@ -166,13 +219,13 @@ const setPlan = (o) => change({
 
 /** @param {Owner} o */
 function toggle(o) {
-  const action = o.enabled ? 'Disable' : 'Enable';
+  const action = o.enabled ? 'Suspend' : 'Resume';
   change({
     title: `${action} ${quoted(o)}`, action, danger: o.enabled,
-    effect: o.enabled ? 'This suspends the owner. Its present and later keys get a 403 until you enable it again.' : 'The owner’s enabled keys work again.',
+    effect: o.enabled ? 'The owner’s present and later keys get a 403 until you choose “Resume”.' : 'The owner’s enabled keys work again.',
     call: () => update(o, { enabled: !o.enabled }),
-    command: () => command(o, `--${action.toLowerCase()}`),
-    done: () => `The owner is ${action.toLowerCase()}d.`,
+    command: () => command(o, o.enabled ? '--disable' : '--enable'),
+    done: () => `The owner is ${o.enabled ? '' : 'no longer '}suspended.`,
   });
 }
 

@@ -54,7 +54,7 @@ export const settings = component(() => {
       change({
         title: 'Apply the settings', action: 'Apply', effect: 'They take effect on all nodes immediately.', body: [overtaken(plan.version), difference(plan)],
         call: () => admin('PUT /v1/settings', { body: { text, expected_version: plan.version } }),
-        command: () => 'sluice settings apply live.toml',
+        command: () => 'sluice settings apply settings.toml',
         done(applied) {
           draft.set(null);
           return inForce(applied);
@@ -72,7 +72,7 @@ export const settings = component(() => {
         row(
           button('Check', () => run(async () => setChecked({ text, plan: await check({ text }) }))),
           mayOperate() && button('Apply', () => run(apply), { look: 'primary' }),
-          button('Save as live.toml', () => download('live.toml', [text])),
+          button('Save as settings.toml', () => download('settings.toml', [text])),
           edited && button('Discard', () => run(async () => draft.set(null))),
         ),
         overtaken(now.version),

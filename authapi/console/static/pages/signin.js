@@ -75,6 +75,7 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
   const asksCode = !up && (needsCode || exchange !== null);
   const asksPassword = !no_passwords && !exchange;
   useLayoutEffect(() => document.getElementsByName('code')[0]?.focus(), [asksCode]);
+  useLayoutEffect(() => document.getElementsByName('new_password')[0]?.focus(), [mode]);
 
   /** @param {Values} values */
   async function send({ token, username, email, password, new_password, code }) {
@@ -95,7 +96,7 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
       } catch (error) {
         const reason = /** @type {Failure} */ (error).code;
         if (reason === 'code_required') return setNeedsCode(true);
-        if (reason === 'password_change_required') setMode('new password');
+        if (reason === 'password_change_required') return setMode('new password');
         throw error;
       }
     }
@@ -118,6 +119,7 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
       }),
       up && field({ label: 'E-mail', name: 'email', type: 'email', autocomplete: 'email', required: true }),
       field({ label: 'Password', name: 'password', autocomplete: up ? 'new-password' : 'current-password', ...secret }),
+      mode === 'new password' && html`<div role="status">${note('This password works only once. Choose a new one, and sign in again.')}</div>`,
       mode === 'new password' && field({ label: 'New password', name: 'new_password', autocomplete: 'new-password', ...secret }),
     ]}
     ${asksCode && codeField()}

@@ -6,8 +6,9 @@ import { dates, minute, number, total } from '../format.js';
 import { named } from '../names.js';
 import { plot } from '../plot.js';
 import { live, place, useData } from '../state.js';
-import { bar, button, card, choice, component, download, empty, failure, figures, heading, link, loaded, note, pick, small, table, time, useAction } from '../view.js';
+import { bar, button, card, choice, component, download, failure, figures, heading, link, loaded, note, pick, small, table, time, useAction } from '../view.js';
 import { organizationID, to } from '../viewer.js';
+import { customers } from './customers.js';
 
 /** @param {Intl.DateTimeFormatOptions} options */
 const utc = (options) => dates({ ...options, timeZone: 'UTC' });
@@ -118,7 +119,7 @@ export const busiest = component((/** @type {{org: string}} */ { org }) => {
     ['Admitted', 4, (r) => number(r.admitted), 'number'],
     ['Refused', 4, (r) => number(r.refused), 'number'],
     ['', 3, (r) => r.refused + r.failed > 0 && link('Why?', to('why', { subject: r.id })), 'number'],
-  ]) : empty('No key is in use', 'Create one on the page “Keys”, and send a request with it.'))));
+  ]) : small('No key has sent a request in this time.'))));
 });
 
 export const organizationOverview = component(() => {
@@ -127,9 +128,11 @@ export const organizationOverview = component(() => {
   const keys = (/** @type {number | undefined} */ n) => (n === undefined ? n : number(n) + (data?.complete ? '' : '+'));
   return [
     heading('Overview', link('Members', to(`organizations/${org}`), 'button')),
+    customers({ org }),
+    data?.keys === 0 && note(['There are no keys yet. Create one on the page ', link('Keys', to('keys')), '.']),
     card('', figures([
       ['Keys', keys(data?.keys), 'live and test'],
-      ['In use', keys(data?.used_last_day), 'keys, in the last day'],
+      ['Used', keys(data?.used_last_day), 'keys, in the last day'],
       ['Never used', keys(data?.never_used), 'keys'],
       ['Expired', keys(data?.expired), 'keys'],
     ])),
