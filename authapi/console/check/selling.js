@@ -190,6 +190,8 @@ try {
   const [operator, support] = visitors;
   await operator.health('Healthy');
   await seeCustomers(operator, 'operator');
+  await support.press('Count the keys');
+  await support.figure('Keys', '5');
   await seeCustomers(support, 'support');
   console.log('ok   the overview ranks the customers, and the list shows their plans, usage and credits');
   for (const visitor of visitors) {

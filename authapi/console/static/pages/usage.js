@@ -6,8 +6,8 @@ import { dates, minute, number, total } from '../format.js';
 import { named } from '../names.js';
 import { plot } from '../plot.js';
 import { live, place, useData } from '../state.js';
-import { bar, button, card, choice, component, download, failure, figures, heading, link, loaded, note, pick, small, table, time, useAction } from '../view.js';
-import { organizationID, to } from '../viewer.js';
+import { bar, button, card, choice, component, download, failure, figures, heading, html, link, loaded, note, pick, small, table, time, useAction } from '../view.js';
+import { account, organizationID, to } from '../viewer.js';
 import { customers } from './customers.js';
 
 /** @param {Intl.DateTimeFormatOptions} options */
@@ -122,13 +122,10 @@ export const busiest = component((/** @type {{org: string}} */ { org }) => {
   ]) : small('No key has sent a request in this time.'))));
 });
 
-export const organizationOverview = component(() => {
-  const org = organizationID();
+const keyFigures = component((/** @type {{org: string}} */ { org }) => {
   const { data } = useData(() => api('get', '/api/v1/organizations/{id}/api-keys/stats', { path: { id: org } }).send(), org);
   const keys = (/** @type {number | undefined} */ n) => (n === undefined ? n : number(n) + (data?.complete ? '' : '+'));
   return [
-    heading('Overview', link('Members', to(`organizations/${org}`), 'button')),
-    customers({ org }),
     data?.keys === 0 && note(['There are no keys yet. Create one on the page ', link('Keys', to('keys')), '.']),
     card('', figures([
       ['Keys', keys(data?.keys), 'live and test'],
@@ -136,6 +133,17 @@ export const organizationOverview = component(() => {
       ['Never used', keys(data?.never_used), 'keys'],
       ['Expired', keys(data?.expired), 'keys'],
     ])),
+  ];
+});
+
+export const organizationOverview = component(() => {
+  const org = organizationID();
+  // Counting reads up to 20,000 keys, which is too much for each view of a seller.
+  const [counts, setCounts] = useState(!account.get()?.organizations.find((o) => o.id === org)?.seller);
+  return [
+    heading('Overview', link('Members', to(`organizations/${org}`), 'button')),
+    customers({ org }),
+    counts ? keyFigures({ org }) : html`<div>${button('Count the keys', () => setCounts(true))}</div>`,
     usage({ org }),
     busiest({ org }),
   ];
