@@ -5,6 +5,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"sluice/cmd/sluice/internal/shell"
 )
 
 // This file lets the systemd unit open a port below 1024. Nodes with a higher port keep all of the unit's restrictions.
@@ -56,7 +58,7 @@ func (n *newNode) printServiceStart(w io.Writer) {
 		if n.Nodes != nil {
 			path = dropInName // the reader is in the node's directory
 		}
-		fmt.Fprintf(w, "    install -D -m 644 -t %s %s\n", dropInDir, shellWord(path))
+		fmt.Fprintf(w, "    install -D -m 644 -t %s %s\n", dropInDir, shell.Quote(path))
 	}
 	fmt.Fprintln(w, "    systemctl enable --now sluice")
 }
