@@ -45,6 +45,7 @@ interface Cluster {
   warnings?: string[];
   outages?: string[];
   lost_allowances?: { detail: string }[];
+  domains?: { name: string; expires_at: string | null; next_order_at: string; overdue: boolean }[] | null;
 }
 
 type Series = Record<string, (number | null)[]>;

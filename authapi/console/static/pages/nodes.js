@@ -109,6 +109,13 @@ const summary = (c, data) => card('', figureList([
   ['Units beyond limits', data && number(data.units_beyond_limits), 'since the nodes started', data?.units_beyond_limits ? 'bad' : undefined],
 ]));
 
+/** The certificates that the cluster orders. @param {Cluster} c */
+const domains = (c) => !!c.domains?.length && card('Domains', table('Domains', c.domains, [
+  ['Domain', 4, (d) => d.name],
+  ['Certificate expires', 3, (d) => (d.expires_at ? time(d.expires_at, day) : 'none yet')],
+  ['Next order', 3, (d) => [time(d.next_order_at), d.overdue && tag('overdue', 'bad')]],
+]));
+
 /** Other machines cannot join a single node at a loopback address. @param {Cluster} c */
 const howToGrow = ({ nodes }) => (nodes.length === 1 && /^(127\.|\[::1\]|localhost:)/.test(nodes[0].peer_address)
   ? 'To grow into a cluster, run `sluice cluster grow --nodes` with the addresses of all nodes, this one first. It writes a directory for each new node.'
@@ -133,10 +140,11 @@ export const nodes = component(() => {
       ]))],
       ['Certificates expire', 4.5, ofFigures(({ certificates }) => certificates.length
         ? certificates.map((c) => small([`${c.listener}: `, time(c.expires_at, day), isDue(c) && tag(c.failing ? 'cannot reload' : 'renew', 'bad')]))
-        : small('none supplied'))],
+        : small('no files'))],
       ['Newest backup', 4, ofFigures(({ backup }) => (backup ? [time(backup.newest_at), backup.failures > 0 && tag(`${backup.failures} failed`, 'warn')] : small('no schedule')))],
       mayOperate() && ['', 6, (n) => row(control(n, n.role === 'nonvoter' ? 'promote' : 'demote'), control(n, 'remove'))],
     ]), small(prose(howToGrow(c)))]),
+    domains(c),
     troubles(c, data),
     c.lost_allowances?.map((lost) => note(sentence(lost.detail))),
   ])];
