@@ -33,7 +33,7 @@ func (n *Node) openPublicCertificates() (err error) {
 		return err
 	}
 	n.domains, err = certificates.New(certificates.Config{
-		Setup: certificates.Setup{Directory: h.ACME.Directory, Domains: h.ACME.Domains}, Email: h.ACME.Email, RootCAs: roots,
+		Setup: certificates.Setup{Directory: h.ACME.Directory, Domains: h.ACME.Names()}, Email: h.ACME.Email, RootCAs: roots,
 		Files: n.certificates, Version: n.opts.version, Cluster: certificateCluster{n}, Disk: n.data, Sealer: n.sealer,
 		Clock: n.opts.clock, Log: log,
 	})

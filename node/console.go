@@ -35,7 +35,7 @@ func listenerURL(listen, peerAddress string, secure bool) string {
 
 // publicURL returns where clients reach the API, for the examples that the console shows.
 func publicURL(cfg *Config, peerAddress string) string {
-	for _, name := range cfg.HTTP.ACME.Domains { // the certificates are not valid for the listener's address
+	for _, name := range cfg.HTTP.ACME.Names() { // the certificates are not valid for the listener's address
 		servesAPI := len(cfg.APIHosts) == 0 || slices.Contains(cfg.APIHosts, name)
 		if cfg.PublicURL == "" && servesAPI {
 			return "https://" + name

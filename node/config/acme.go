@@ -17,10 +17,10 @@ import (
 
 // ACMEConfig says which certificates the cluster orders for the public listener.
 type ACMEConfig struct {
-	Domains   []string `toml:"domains"` // empty: it orders none
-	Email     string   `toml:"email"`
-	Directory string   `toml:"directory"`
-	CAFile    string   `toml:"ca_file"` // PEM; authorities of the directory's own certificate; "": the system's
+	Domains   *[]string `toml:"domains"` // a pointer, because programs compare HTTPConfig with ==
+	Email     string    `toml:"email"`
+	Directory string    `toml:"directory"`
+	CAFile    string    `toml:"ca_file"` // PEM; authorities of the directory's own certificate; "": the system's
 }
 
 const (
@@ -28,6 +28,14 @@ const (
 	maxDomains   = 100
 	maxDirectory = 512 // bytes; the replicated state has a bound too
 )
+
+// Names returns the domains. Without any, the cluster orders nothing.
+func (c ACMEConfig) Names() []string {
+	if c.Domains == nil {
+		return nil
+	}
+	return *c.Domains
+}
 
 // RootCAs reads CAFile. It returns nil for the system's authorities.
 func (c ACMEConfig) RootCAs() (*x509.CertPool, error) {
@@ -68,10 +76,11 @@ func (c ACMEConfig) DomainProblem(name string) string {
 
 func (v *validator) acme() {
 	a := v.c.HTTP.ACME
+	names := a.Names()
 	if _, err := a.RootCAs(); err != nil {
 		v.fail("http.acme.ca_file", "%v", err)
 	}
-	if len(a.Domains) == 0 {
+	if len(names) == 0 {
 		// Otherwise the node would serve plain HTTP without a word.
 		others := []string{"http.acme", "http.acme.email", "http.acme.directory", "http.acme.ca_file"}
 		if slices.ContainsFunc(others, v.c.Sets) && !v.c.Sets("http.acme.domains") {
@@ -79,15 +88,15 @@ func (v *validator) acme() {
 		}
 		return
 	}
-	if len(a.Domains) > maxDomains {
-		v.fail("http.acme.domains", "want at most %d names, not %d: use http.tls_cert or a proxy for more", maxDomains, len(a.Domains))
+	if len(names) > maxDomains {
+		v.fail("http.acme.domains", "want at most %d names, not %d: use http.tls_cert or a proxy for more", maxDomains, len(names))
 		return
 	}
-	for i, name := range a.Domains {
+	for i, name := range names {
 		key := fmt.Sprintf("http.acme.domains[%d]", i)
 		if problem := a.DomainProblem(name); problem != "" {
 			v.fail(key, "%s", problem)
-		} else if slices.Contains(a.Domains[:i], name) {
+		} else if slices.Contains(names[:i], name) {
 			v.fail(key, "%q is listed twice", name)
 		}
 	}

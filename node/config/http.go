@@ -32,7 +32,7 @@ type HTTPConfig struct {
 }
 
 // Secure reports whether the listener serves HTTPS.
-func (c HTTPConfig) Secure() bool { return c.TLSCert != "" || len(c.ACME.Domains) > 0 }
+func (c HTTPConfig) Secure() bool { return c.TLSCert != "" || len(c.ACME.Names()) > 0 }
 
 var defaultHTTP = HTTPConfig{
 	Listen:        ":8080",
@@ -44,7 +44,7 @@ var defaultHTTP = HTTPConfig{
 	MaxHeader:     apiconfig.DefaultMaxHeader,
 	DrainDelay:    tomlfile.Duration(2 * time.Second),
 	DrainTimeout:  tomlfile.Duration(15 * time.Second),
-	ACME:          ACMEConfig{Domains: []string{}, Directory: letsEncrypt},
+	ACME:          ACMEConfig{Domains: &[]string{}, Directory: letsEncrypt},
 }
 
 func (v *validator) http() {

@@ -298,6 +298,11 @@ func (s *Setter) descend(v reflect.Value, key, name string, path []string, text 
 // setText writes an environment variable's text: texts and durations as they are, numbers and truth values as in TOML,
 // lists separated by commas or as in TOML, tables and lists of tables as in TOML.
 func (s *Setter) setText(v reflect.Value, key, name, text string) {
+	if list, ok := v.Interface().(*[]string); ok && list != nil {
+		own := *list // a copy, because the default is shared with other Configs
+		v.Set(reflect.ValueOf(&own))
+		v = v.Elem()
+	}
 	if hasNoValue(v, text) && s.SkipEmpty != nil && s.SkipEmpty(name, key, v.Type()) {
 		return
 	}

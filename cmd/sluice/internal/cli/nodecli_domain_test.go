@@ -32,11 +32,34 @@ func TestInit_Domain(t *testing.T) {
 			t.Fatalf("%s: code %d, want success and %q:\n%s%s", tt.flags, code, tt.says, stdout, stderr)
 		}
 		c, err := config.Load(filepath.Join(dir, tt.folder, "node.toml"), nil)
-		if got := fmt.Sprint(c.HTTP.Listen, " ", c.HTTP.ACME.Domains); err != nil || got != tt.want {
+		if got := fmt.Sprint(c.HTTP.Listen, " ", c.HTTP.ACME.Names()); err != nil || got != tt.want {
 			t.Errorf("%s: got %s (%v), want %s", tt.flags, got, err, tt.want)
 		}
 		if _, err := os.Stat(filepath.Join(dir, tt.folder, "low-port.conf")); (err == nil) != (tt.says == installDropIn) {
 			t.Errorf("%s: want a drop-in only with the step that installs it; got %v", tt.flags, err)
+		}
+	}
+}
+
+func TestInit_DomainsFromEnvironment(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if _, stderr, code := clitest.Run(t, nil, "init", "--dir", dir, "--domain", "api.example.com"); code != cli.ExitDone {
+		t.Fatal(stderr)
+	}
+	for text, want := range map[string]string{
+		"api.example.com, b.example.com":       "[api.example.com b.example.com]",
+		`["b.example.com", "api.example.com"]`: "[b.example.com api.example.com]",
+		"":                                     "[api.example.com]",
+		",":                                    "[api.example.com]",
+		"[]":                                   "[]",
+	} {
+		c, err := config.Load(filepath.Join(dir, "node.toml"), []string{"SLUICE_HTTP__ACME__DOMAINS=" + text})
+		if got := fmt.Sprint(c.HTTP.ACME.Names()); err != nil || got != want {
+			t.Errorf("%q: got %s (%v), want %s", text, got, err, want)
+		}
+		if c.HTTP == config.Default().HTTP { // programs for 0.9.0 can compare this type
+			t.Errorf("%q: the listener equals the default one", text)
 		}
 	}
 }
