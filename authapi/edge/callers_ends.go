@@ -24,10 +24,10 @@ func (c *Call) presentTerms() callers.Terms {
 	var quotas [callers.MaxQuotas]policy.QuotaLimit
 	c.decision.ListQuotas(quotas[:], c.Settings, &c.Credential.Payer, terms.At)
 	for i, q := range quotas {
-		terms.Quotas[i] = callers.Term{ID: q.ID, Value: q.Limit}
+		terms.Quotas[i] = callers.Term{ID: q.ID, Window: q.Window, Value: q.Limit}
 	}
 	if kind, price := c.decision.ListPrice(); kind != 0 {
-		terms.Price, terms.PricedAt = callers.Term{ID: kind, Value: -price}, terms.At
+		terms.Prices[0] = callers.Price{Term: callers.Term{ID: kind, Value: -price}, At: terms.At}
 	}
 	return terms
 }

@@ -73,6 +73,9 @@ func TestCallers_AnEndIsAgreedUnlessAChangeBroughtItAbout(t *testing.T) {
 	daily := func(limit int64) step {
 		return policy(apitest.PolicyBy("daily", apitest.Daily(limit), authapi.ByOwner))
 	}
+	paid := func(limit int64) step {
+		return policy(apitest.PolicyBy("paid", apitest.Daily(limit), authapi.ByOwner))
+	}
 	shared := policy(apitest.PolicyBy("all", apitest.Daily(4), authapi.ByOrganization))
 	prepaid := policy(apitest.Balance("credits", authapi.ByOwner))
 	grant := func(amount int64) step { return func(s *subscription) { s.Grant(acmeCredits, amount) } }
@@ -110,6 +113,8 @@ func TestCallers_AnEndIsAgreedUnlessAChangeBroughtItAbout(t *testing.T) {
 		"a key's spent quota":             {[][]step{{own(4)}}, agreed},
 		"an unrelated change":             {[][]step{{daily(4)}, {lowerRate}}, agreed},
 		"a raised quota":                  {[][]step{{daily(2)}, {daily(4)}}, agreed},
+		"a higher quota in its place":     {[][]step{{daily(2)}, {paid(4)}}, agreed},
+		"a lower quota in its place":      {[][]step{{daily(100)}, {paid(4)}}, callers.Limited},
 		"a lower cost":                    {[][]step{{daily(6), cost(2)}, {cost(1)}}, agreed},
 		"a change that was undone":        {[][]step{{daily(6)}, {daily(3)}, {daily(6)}}, agreed},
 		"a spent quota that is lowered":   {[][]step{{daily(2)}, nil, nil, {daily(1)}}, agreed},
@@ -158,6 +163,30 @@ func TestCallers_AnEndIsAgreedUnlessAChangeBroughtItAbout(t *testing.T) {
 					t.Errorf("the callers are %+v, want %+v", got, want)
 				}
 			})
+		}
+	}
+}
+
+func TestCallers_AHigherPriceOfAnyRequestIsNotAgreed(t *testing.T) {
+	t.Parallel()
+	methods := []string{"GET", "POST", "PUT", "DELETE"}
+	for raised := range methods {
+		s := startSubscription(t)
+		s.live.Limit.Policies = []authapi.Policy{apitest.PolicyBy("daily", apitest.Daily(40), authapi.ByOwner)}
+		for _, cost := range []int64{1, 30, 30, 30, 30} {
+			rules := make([]authapi.RouteRule, len(methods))
+			for i := range rules {
+				rules[i].Methods = methods[i : i+1]
+			}
+			rules[raised].Cost = cost
+			s.apply([]step{func(s *subscription) { s.live.Routes[0].Rules = rules }})
+			for _, method := range methods {
+				s.Described(method, "/api/v1/events", "X-API-Key", s.secret)
+				s.Clock.Advance(30 * time.Second)
+			}
+		}
+		if got := s.Server.Callers(); got.Had[callers.Limited] != 1 {
+			t.Errorf("%s costs more: the callers are %+v, want one that is limited", methods[raised], got)
 		}
 	}
 }

@@ -15,8 +15,9 @@ import (
 
 // QuotaLimit is the limit of one of a customer's quotas.
 type QuotaLimit struct {
-	ID    uint32 // a hash of the policy and its window; never 0
-	Limit int64
+	ID     uint32 // a hash of the policy and its window; never 0
+	Window uint32 // in seconds
+	Limit  int64
 }
 
 // quotaID returns a [QuotaLimit.ID]. A key's own limit can replace the basic limit or its plan's, so these count as one policy.
@@ -51,7 +52,7 @@ func (d *Decision) ListQuotas(list []QuotaLimit, set *Set, p *Payer, now int64) 
 		for i := range list {
 			switch q := &list[i]; q.ID {
 			case 0:
-				*q = QuotaLimit{id, r.Limit}
+				*q = QuotaLimit{id, uint32(r.Length()), r.Limit}
 				return
 			case id:
 				q.Limit = min(q.Limit, r.Limit)

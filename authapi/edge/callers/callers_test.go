@@ -241,8 +241,12 @@ func TestCallers_TheLargestTableIsWithinItsBounds(t *testing.T) {
 	c := newCrowd(t, 1, each)
 	for round := range int64(4) {
 		c.wait(20 * time.Second)
-		at, term := c.now.UnixMilli(), callers.Term{ID: math.MaxUint32, Value: 1e12 - round}
-		terms := callers.Terms{At: at, Expires: at, Price: term, PricedAt: at, EndedAt: at}
+		at, term := c.now.UnixMilli(), callers.Term{ID: math.MaxUint32, Window: math.MaxUint32, Value: 1e12 - round}
+		terms := callers.Terms{At: at, Expires: at, EndedAt: at}
+		for i := range terms.Prices {
+			terms.Prices[i] = callers.Price{Term: term, At: at}
+			terms.Prices[i].ID -= uint32(i)
+		}
 		for i := range terms.Quotas {
 			terms.Quotas[i] = term
 		}
@@ -254,8 +258,8 @@ func TestCallers_TheLargestTableIsWithinItsBounds(t *testing.T) {
 	if data, _ := c.report(0).MarshalBinary(); len(data)+counters > callers.MaxReportBytes {
 		t.Errorf("the report has %d bytes, want at most %d", len(data)+counters, callers.MaxReportBytes)
 	}
-	if size := reflect.TypeFor[callers.Table]().Size(); size > 2<<20 {
-		t.Errorf("a table has %d bytes, want at most 2 MiB", size)
+	if size := reflect.TypeFor[callers.Table]().Size(); size > 3<<20 {
+		t.Errorf("a table has %d bytes, want at most 3 MiB", size)
 	}
 }
 

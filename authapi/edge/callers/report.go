@@ -8,7 +8,7 @@ import (
 )
 
 // MaxReportBytes bounds an encoded Report. A customer with one key and one quota takes about 150 bytes.
-const MaxReportBytes = 2 << 20
+const MaxReportBytes = 3 << 20
 
 // Report is a copy of a table, for other nodes and for the next start. It has no names and no secrets.
 type Report struct{ rows []row }

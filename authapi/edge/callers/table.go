@@ -116,7 +116,7 @@ func (b *bucket) find(customer uint32) *entry {
 	return nil
 }
 
-// Table holds one node's callers, in less than 2 MiB. It is safe for concurrent use, and its zero value is empty. Counting a request
+// Table holds one node's callers, in less than 3 MiB. It is safe for concurrent use, and its zero value is empty. Counting a request
 // allocates nothing. Only a credential's first request in 20 seconds, and a request at an end, takes the lock of one of 128 buckets.
 type Table struct {
 	buckets [buckets]bucket
