@@ -3,6 +3,7 @@ package accountcli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/url"
@@ -34,6 +35,21 @@ type subjectFlags struct {
 	Owner *string `xor:"subject" placeholder:"OWNER" help:"The customer, for a policy by owner."`
 	KeyID *string `xor:"subject" placeholder:"ID" help:"Id of the API key, for a policy by key."`
 	Key   *string `xor:"subject" name:"check-key" placeholder:"TEXT" help:"The key of limits/check, for a policy by check."`
+}
+
+// query selects the subject's balances in a list.
+func (f *subjectFlags) query(organization, policy *string) (url.Values, error) {
+	query := url.Values{}
+	for name, value := range map[string]*string{"organization_id": organization, "policy": policy, "owner": f.Owner, "key_id": f.KeyID, "key": f.Key} {
+		if value == nil {
+			continue
+		}
+		if *value == "" { // a script's unset variable would list everybody's
+			return nil, shell.Usagef("the %s must not be empty", name)
+		}
+		query.Set(name, *value)
+	}
+	return query, nil
 }
 
 type balanceArgument struct {
@@ -148,14 +164,23 @@ func (c *balanceCreateCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	in.OrganizationID, in.Policy, in.Subject = c.Organization, c.Policy, prepaid.Subject(c.subjectFlags)
 	in.LowAt, in.Note = jsonIf(c.LowAt != nil, c.LowAt), c.Note
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.CreateBalance, in, adminclient.DefaultTimeout), c.write)
+	// Otherwise a mistyped owner would get a new balance, while the customer's refill continues.
+	if c.Refill != nil && refill == nil {
+		if err := c.requireBalance(ctx, env); err != nil {
+			return err
+		}
+	}
+	return adminclient.PrintAnswer(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.CreateBalance, in, adminclient.DefaultTimeout), writeBalance)
 }
 
-func (c *balanceCreateCommand) write(w io.Writer, b prepaid.Balance) error {
-	err := writeBalance(w, b)
-	// A mistyped owner gets a new balance, while the customer's refill continues.
-	if c.Refill != nil && b.Refill == nil && b.Granted == 0 {
-		fmt.Fprintln(w, "! This balance has never had credits, so no refill was ended. Check whose balance it is.")
+func (c *balanceCreateCommand) requireBalance(ctx context.Context, env shell.Env) error {
+	query, err := c.query(&c.Organization, &c.Policy)
+	if err != nil {
+		return err
+	}
+	page, err := adminclient.Fetch(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.ListBalances, query, adminclient.DefaultTimeout))
+	if err == nil && len(page.Data) == 0 && page.NextCursor == nil {
+		return errors.New("there is no such balance, so no refill was ended: look it up with `sluice balance list`")
 	}
 	return err
 }
@@ -174,15 +199,9 @@ func (c *balanceListCommand) Run(ctx context.Context, env shell.Env) error {
 			return err
 		}
 	}
-	query := url.Values{}
-	for name, value := range map[string]*string{"organization_id": c.Organization, "policy": c.Policy, "owner": c.Owner, "key_id": c.KeyID, "key": c.Key} {
-		if value == nil {
-			continue
-		}
-		if *value == "" { // a script's unset variable would list everybody's
-			return shell.Usagef("the %s must not be empty", name)
-		}
-		query.Set(name, *value)
+	query, err := c.query(c.Organization, c.Policy)
+	if err != nil {
+		return err
 	}
 	return adminclient.PrintList(ctx, &c.ListFlags, env, adminapi.ListBalances, query, writeBalanceLine)
 }

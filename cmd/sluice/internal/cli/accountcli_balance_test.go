@@ -38,7 +38,7 @@ func TestBalanceCreate_EndsARefill(t *testing.T) {
 		{at, create + "acme --refill 0", 2, "none to end the refill"},
 		{at, create + "acme --refill off", 2, "none to end the refill"},
 		{at, create + "acme --refill none --window day", 2, "with an amount"},
-		{at, create + "amce --refill none", 0, "no refill was ended"},
+		{at, create + "amce --refill none", 1, "no refill was ended"},
 		{at, create + "acme", 0, "refill of 300 a month"},
 		{at, create + "acme --refill none", 0, ended},
 		{at, create + "acme --refill none", 0, ended},
