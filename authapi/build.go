@@ -167,7 +167,7 @@ func (s *Server) buildHandlers() {
 	})
 	s.explain = &explain.Service{
 		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,
-		Balances: s.balances, Nodes: cfg.Nodes, Replay: s.edge.Replay, Clock: cfg.Clock,
+		Balances: s.balances, Nodes: cfg.Nodes, Replay: s.edge.Replay, KeyUsage: keyUsage, Clock: cfg.Clock,
 	}
 	if cfg.Nodes == nil {
 		s.explain.Nodes = explain.Alone(s.edge.Refusals(), s.edge.RequestLog())

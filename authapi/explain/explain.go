@@ -25,6 +25,7 @@ import (
 	"sluice/authapi/prepaid"
 	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
+	"sluice/raftfsm/state"
 )
 
 // Question names whose requests are meant. Exactly one of Subject, KeySHA256 and SubjectSHA256 is set.
@@ -189,6 +190,7 @@ type Service struct {
 	Balances      *prepaid.Service
 	Nodes         Nodes
 	Replay        func(*requestlog.Record) *edge.Replayed // see [edge.Edge.Replay]
+	KeyUsage      func(ids ...string) ([]state.KeyUsage, error)
 	Clock         cluster.Clock
 }
 

@@ -104,6 +104,11 @@ func (s *Service) replay(t *target, recent []requestlog.Record, open []refusal.R
 	if decided == nil {
 		return nil
 	}
+	// Refusals outlast successes in a node's memory, so the caller may have corrected its mistake long ago.
+	mistake := recent[latest].Code != "" && cmp.Or(decided.Rejection, decided.Denial) != nil
+	if mistake && t.requestID == "" && s.usedAfter(&recent[latest]) {
+		return nil
+	}
 	next := &replay{Replayed: *decided, of: &recent[latest]}
 	next.Buckets = nil
 	for _, b := range decided.Buckets {
@@ -118,6 +123,15 @@ func (s *Service) replay(t *target, recent []requestlog.Record, open []refusal.R
 		next.Buckets = append(next.Buckets, b)
 	}
 	return next
+}
+
+// usedAfter reports whether the key of a request is known to have sent a later one.
+func (s *Service) usedAfter(r *requestlog.Record) bool {
+	if r.KeyID == "" {
+		return false
+	}
+	uses, err := s.KeyUsage(r.KeyID)
+	return err == nil && uses[0].LastAt > r.Nanos/int64(time.Millisecond)
 }
 
 // stillHas reports whether a key that has sent one of the target's requests has not moved to another owner since.

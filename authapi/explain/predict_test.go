@@ -40,6 +40,28 @@ func TestPrediction_OutlastsTheRecord(t *testing.T) {
 	wantPrediction(t, e, key, "")
 }
 
+func TestPrediction_DoesNotRepeatACorrectedMistake(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.AddRoutes(c)
+	})
+	p := e.Register()
+	key := e.CreateKey(p.Token, p.Org, "events:read")
+	e.Want(e.Described("POST", "/api/v1/events", "X-API-Key", apitest.SecretOf(key)), 403, "insufficient_scope")
+	e.Clock.Advance(time.Minute)
+	e.Want(e.Described("GET", "/api/v1/events", "X-API-Key", apitest.SecretOf(key)), 200, "")
+	e.KeyUsage(key["id"].(string))
+	other := &requestlog.Entry{Status: http.StatusOK}
+	for range 200_000 {
+		e.Server.RequestLog().Add(other)
+	}
+	a, err := e.Server.Why(t.Context(), explain.Question{Subject: key["id"].(string)}, "")
+	if err != nil || a.Next != nil || len(a.Refusals) != 1 {
+		t.Fatalf("got %+v, %d refusals and %v, want the refusal without a prediction", a.Next, len(a.Refusals), err)
+	}
+}
+
 func TestPrediction_KnowsOfAReplacedSecret(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, nil)
