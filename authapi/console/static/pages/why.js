@@ -182,7 +182,7 @@ function exhaustion({ debt, hold, cost, remaining, quota }) {
 /** Says why a balance refuses. @param {Explanation['balances'][0]} b */
 function shortfall({ id, policy, remaining, held, cost }) {
   if (!id) return `There is no balance “${policy}”, so requests that spend it are refused.`;
-  return `The balance “${policy}” has ${count(remaining, 'unit')} left${held ? ` and ${number(held)} held` : ''}, but a request needs ${number(cost)}.`;
+  return `The balance “${policy}” has ${count(remaining, 'credit')} left${held ? ` and ${number(held)} held` : ''}, but a request needs ${number(cost)}.`;
 }
 
 /** @param {NonNullable<Explanation['next']>} next */
