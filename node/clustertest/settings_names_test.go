@@ -190,7 +190,7 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 		{[]string{"volume", "calls"}, []string{"limits.policies.volume is removed: 1 override and 2 running periods lose their policy"}},
 		{[]string{`["owner", "route"]`, `["key", "route"]`}, []string{"restart at zero", "each has another window, algorithm or dimension: 1 running period"}},
 		{[]string{`"data"`, `"facts"`}, []string{"the route data is removed from quotas that count by route: 1 running period loses"}},
-		{[]string{"credits", "money"}, []string{"no longer spend", "refuses each request", "credits is removed: 1 balance loses its policy"}},
+		{[]string{"credits", "money"}, []string{"no longer spend", "refuses a customer's requests", "credits is removed: 1 balance loses its policy"}},
 		{[]string{`"balance"`, `"balance", environments = ["live"]`}, []string{"Test keys can use the route chat for free."}},
 		{[]string{`"balance"`, `"balance", methods = ["POST"]`}, []string{"1 owner is now served uncounted", "Callers can use the route chat for free."}},
 		{[]string{"plans.basic =", "plans.trial.limit = 50\nplans.basic ="}, []string{"Callers can use the route data for free if they have the plan trial."}},
