@@ -295,7 +295,7 @@ func (c *cluster) startProgram(t *testing.T, program string, node int) *exec.Cmd
 	}
 	defer log.Close()
 	cmd := exec.Command(program, "node", "--config", c.configFile(node))
-	cmd.Env = append(cleanEnvironment(), c.cmd.Env[len(cleanEnvironment()):]...)
+	cmd.Env = c.cmd.Env
 	cmd.Stdout, cmd.Stderr = log, log
 	if disk := c.disks[node]; disk != nil {
 		err = disk.Start(cmd)
