@@ -172,7 +172,7 @@ func largestOfAccounts() []largest {
 		})}, kib: 100},
 		{command: state.PutCertificate{Certificate: state.Certificate{
 			Directory: padded("", 512), Name: padded("", 253), Chain: make([]byte, 60<<10),
-		}}, kib: 70},
+		}}, kib: 60},
 		{command: state.ClaimNames{Changes: listOf(512, func(i int) state.NameClaim {
 			return state.NameClaim{Username: fmt.Sprintf("%032d", i), Address: padded("", 80)} // it fills the command
 		})}, kib: 60},
