@@ -826,13 +826,13 @@ groups:
 
       # A name in http.acme.domains has no certificate, or its renewal is late. These certificates may live for only days.
       - alert: SluiceCertificateOverdue
-        expr: max by (job, domain) (sluice_acme_certificate_overdue) == 1
+        expr: max by (job) (sluice_acme_certificates_overdue) > 0
         for: 1m
         labels:
           severity: ticket
         annotations:
-          summary: "The certificate of {{ $labels.domain }} is overdue"
-          description: "The cluster has not got its first certificate, or has not renewed it in time."
+          summary: "A certificate is overdue"
+          description: "The cluster has not got a domain's first certificate, or has not renewed one in time. The status names the domain."
           action: "sluice cluster status shows when it expires, the authority's error and the likely cure. Then run sluice cert renew NAME."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-is-overdue"
 

@@ -6,14 +6,14 @@ tests:
   - name: an overdue certificate rings once for the cluster
     interval: 1m
     input_series:
-      - {series: 'sluice_acme_certificate_overdue{job="sluice",instance="a",domain="late.example"}', values: '1x5'}
-      - {series: 'sluice_acme_certificate_overdue{job="sluice",instance="b",domain="late.example"}', values: '1x5'}
-      - {series: 'sluice_acme_certificate_overdue{job="sluice",instance="a",domain="sound.example"}', values: '0x5'}
+      - {series: 'sluice_acme_certificates_overdue{job="sluice",instance="a"}', values: '1x5'}
+      - {series: 'sluice_acme_certificates_overdue{job="sluice",instance="b"}', values: '1x5'}
+      - {series: 'sluice_acme_certificates_overdue{job="sound",instance="c"}', values: '0x5'}
     promql_expr_test:
       - eval_time: 3m
-        expr: 'count by (alertname, domain) (ALERTS{alertstate="firing"})'
+        expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
         exp_samples:
-          - {labels: '{alertname="SluiceCertificateOverdue",domain="late.example"}', value: 1}
+          - {labels: '{alertname="SluiceCertificateOverdue",job="sluice"}', value: 1}
   - name: a sound cluster rings nothing
     interval: 1m
     input_series:

@@ -13,10 +13,11 @@ var certificateMetrics = []metric{
 				out.add("", "domain="+strconv.Quote(d.Name), float64(expiry))
 			}
 		}},
-	{"sluice_acme_certificate_overdue", kindGauge, "Whether the first certificate or the renewal of a name in http.acme.domains is overdue.",
-		func(s *scrape, out *samples) {
+	{"sluice_acme_certificates_overdue", kindGauge, "Names in http.acme.domains whose first certificate or renewal is overdue.",
+		one(func(s *scrape) (overdue float64) {
 			for _, d := range s.Domains.Status() {
-				out.add("", "domain="+strconv.Quote(d.Name), flag(d.Overdue))
+				overdue += flag(d.Overdue)
 			}
-		}},
+			return overdue
+		})},
 }

@@ -225,13 +225,14 @@ func TestOutages_Certificates_Long(t *testing.T) {
 	}
 
 	s.authority.Stop()
-	eventually(t, 5*time.Minute, "an alert for each name", func() error {
-		if n, err := watch.p.query(`count by (domain) (ALERTS{alertname="SluiceCertificateOverdue",alertstate="firing"})`); n != 2 {
+	eventually(t, 5*time.Minute, "the alert, with both names overdue", func() error {
+		const both = `min_over_time(sluice_acme_certificates_overdue[1m]) == 2`
+		if n, err := watch.p.query(`ALERTS{alertname="SluiceCertificateOverdue",alertstate="firing"} and on (job) ` + both); n != 1 {
 			return fmt.Errorf("%d fire (%v)", n, err)
 		}
 		return nil
 	})
-	t.Logf("both alerts fire %v before the certificate expires", time.Until(served.NotAfter).Round(time.Second))
+	t.Logf("the alert covers both names %v before the certificate expires", time.Until(served.NotAfter).Round(time.Second))
 	s.waitSays("cluster status", `! the certificate of api.example.com is not renewed, .*: the authority does not respond`)
 	s.waitSays("cluster status", `! typo.example.com has no certificate`)
 	if n, err := watch.p.query(`ALERTS{alertname=~".*CertificateExpiring"}`); n != 0 || err != nil {
