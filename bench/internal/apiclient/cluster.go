@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"sluice/bench/internal/report"
@@ -48,13 +50,29 @@ func DescribeCluster(ctx context.Context, targets []string, trust Trust, timeout
 			c.Versions = append(c.Versions, version)
 		}
 	}
-	slices.Sort(c.Versions)
+	slices.SortFunc(c.Versions, compareVersions)
 	c.Seen = len(seen)
 	if c.Fsync == "" && len(seen) > 0 {
 		c.Fsync = "always"
 	}
 	c.Fsync = cmp.Or(c.Fsync, "unknown")
 	return c
+}
+
+// compareVersions orders versions by their numbers, because as text 0.10.0 comes before 0.9.0.
+func compareVersions(a, b string) int {
+	return cmp.Or(slices.Compare(versionNumbers(a), versionNumbers(b)), cmp.Compare(a, b))
+}
+
+// versionNumbers returns the numbers of a version, without its commit.
+func versionNumbers(version string) (numbers []int) {
+	version, _, _ = strings.Cut(version, "+")
+	for part := range strings.SplitSeq(version, ".") {
+		if n, err := strconv.Atoi(part); err == nil {
+			numbers = append(numbers, n)
+		}
+	}
+	return numbers
 }
 
 // whoIs reads a node's health, "" if it has none.
