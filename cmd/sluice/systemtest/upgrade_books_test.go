@@ -70,27 +70,24 @@ func (s *subscriber) call(method, path string, body any, status int) response {
 	return must(s.t, s.urls[0], request{method: method, path: "/api/v1" + path, key: s.backend, body: body}, status)
 }
 
-// render sends a paid request, and returns an error unless it is admitted. Only a 503 leaves the test passing: a node may need
-// units while the leader changes.
-func (s *subscriber) render(url string) error {
+// render sends a paid request, which must be admitted.
+func (s *subscriber) render(url string) {
+	s.t.Helper()
 	res, err := send(url, request{
 		path: "/api/v1/auth/verify", key: s.key, header: map[string]string{"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/render"},
 	})
-	if err == nil && res.status == http.StatusOK {
-		s.admitted.Add(1)
-		return nil
-	}
-	if err != nil || res.status != http.StatusServiceUnavailable {
+	if err != nil || res.status != http.StatusOK {
 		s.t.Errorf("a paid request at %s: %v, %v", url, res, err)
+		return
 	}
-	return fmt.Errorf("got %v", res)
+	s.admitted.Add(1)
 }
 
 // spendEverywhere has each node admit a request.
 func (s *subscriber) spendEverywhere() {
 	s.t.Helper()
 	for _, url := range s.urls {
-		eventually(s.t, readyWithin, "a paid request is admitted", func() error { return s.render(url) })
+		s.render(url)
 	}
 }
 
@@ -99,9 +96,7 @@ func (s *subscriber) keepSpending(ctx context.Context, url string) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for ; ctx.Err() == nil && !s.t.Failed(); <-tick.C {
-		if err := s.render(url); err != nil {
-			s.t.Logf("a paid request at %s: %v", url, err)
-		}
+		s.render(url)
 	}
 }
 

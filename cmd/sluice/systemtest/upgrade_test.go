@@ -520,7 +520,8 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 		}
 		t.Logf("%s: %d of 10 spent", when, admitted)
 	}
-	roll := func(node int, program string) {
+	// underLoad runs restart, while the other nodes must admit every request.
+	underLoad := func(node int, restart func()) {
 		t.Helper()
 		reading, stop := context.WithCancel(t.Context())
 		var readers sync.WaitGroup
@@ -534,9 +535,15 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 				})
 			}
 		}
-		c.end(t, node)
-		c.startProgram(t, program, node)
-		c.waitReadyz(t, node, readyWithin)
+		restart()
+	}
+	roll := func(node int, program string) {
+		t.Helper()
+		underLoad(node, func() {
+			c.end(t, node)
+			c.startProgram(t, program, node)
+			c.waitReadyz(t, node, readyWithin)
+		})
 	}
 	check("before")
 	roll(1, binary)
@@ -545,7 +552,8 @@ func TestUpgrade_Rolling_Long(t *testing.T) {
 	roll(1, before)
 	check("node1 is back")
 	roll(1, binary)
-	embedded := c.embed(t, 2)
+	var embedded *node.Node
+	underLoad(2, func() { embedded = c.embed(t, 2) })
 	acme.revokeGrant()
 	s.wantSameContents("two are new")
 	check("two are new")
