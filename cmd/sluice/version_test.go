@@ -23,6 +23,8 @@ func TestVersion_IsTheSameEverywhere(t *testing.T) {
 	version := strings.TrimSuffix(released, "-dev")
 	for file, form := range map[string]string{
 		"authapi/openapi/base.json":                   "\n  \"version\": %q",
+		"node/adminapi/reference/calls.json":          "\"version\": %q",
+		"CHANGELOG.md":                                "\n## %s (",
 		"deploy/clients/typescript/package.json":      "\n  \"version\": %q",
 		"deploy/clients/typescript/package-lock.json": "\n  \"version\": %q",
 		"deploy/helm/Chart.yaml":                      "\nversion: %[1]s\nappVersion: %[1]s\n",
