@@ -93,7 +93,7 @@ func TestForwardAuth_NginxCache_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const advice = "proxy_no_cache $sluice_private;"
-	if !strings.Contains(repositoryFile(t, "docs/start/one-node.md"), advice) {
+	if !strings.Contains(repositoryFile(t, "docs/operate/checklist.md"), advice) {
 		t.Fatalf("the checklist lacks %q", advice)
 	}
 	p := startProtectedNode(t)

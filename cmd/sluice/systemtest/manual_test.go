@@ -31,6 +31,7 @@ var claims = []claim{
 	{"docs/protect/envoy.md", "yaml", "deploy/check/envoydocs_test.go", 4},
 	{"docs/start/cluster.md", "sh", "deploy/check/installed", 0},
 	{"docs/start/one-node.md", "sh", "deploy/check/installed", 0},
+	{"docs/start/one-node.md", "console", "deploy/check/installed", 0},
 	{"docs/protect/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
 	{"docs/protect/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 3},
 	{"docs/protect/proxies.md", "nginx", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
