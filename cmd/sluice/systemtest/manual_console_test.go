@@ -118,8 +118,11 @@ func TestManual_Commands_Long(t *testing.T) {
 				runCommands(t, startInitCluster(t, 3), append([]shownCommand{atFirstNode}, page.commands(t)...))
 			default:
 				commands := page.commands(t)
-				if strings.HasPrefix(page.name, "docs/sell/") {
+				switch filepath.Dir(page.name) {
+				case "docs/sell":
 					commands = underRealHosts(t, commands)
+				case "docs/protect":
+					commands = append([]shownCommand{saveFirstSettings(t)}, commands...)
 				}
 				startReadersNode(t).follow(t, commands)
 			}

@@ -19,13 +19,18 @@ func giveOwnHost(t *testing.T, publicURL string) []shownCommand {
 	return commands[:commandWith(t, commands, "cluster ready")+1]
 }
 
+// saveFirstSettings returns a command that writes the file to which the guides add. Its route for / covers Sluice's paths.
+func saveFirstSettings(t *testing.T) shownCommand {
+	t.Helper()
+	return readPage(t, "docs/start/one-node.md").blocks("toml")[0].save()
+}
+
 // underRealHosts returns a page's commands as other machines send them. Sluice's own calls go to its own host name, and all other
 // requests to the application's. On localhost, a request would succeed even if it were sent to the wrong one of the two.
 func underRealHosts(t *testing.T, commands []shownCommand) []shownCommand {
 	t.Helper()
 	hosts := strings.NewReplacer("localhost:8080/api/v1", "auth.example.com:8080/api/v1", "localhost:8080", "api.example.com:8080")
-	firstSettings := readPage(t, "docs/start/one-node.md").blocks("toml")[0].save() // its route for / covers Sluice's paths
-	all := append(giveOwnHost(t, "https://auth.example.com"), connectToLoopback, firstSettings)
+	all := append(giveOwnHost(t, "https://auth.example.com"), connectToLoopback, saveFirstSettings(t))
 	for _, s := range commands {
 		all = append(all, shownCommand{s.place, hosts.Replace(s.command), s.output})
 	}
