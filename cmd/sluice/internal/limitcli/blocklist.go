@@ -20,7 +20,7 @@ const maxListBytes = 8 << 20
 // networkList is the networks that a command line names.
 type networkList struct {
 	Networks []string `arg:"" optional:"" name:"network" help:"IPv4 or IPv6 addresses, or prefixes as in 203.0.113.0/24."`
-	File     string   `placeholder:"FILE" help:"A file with a network at the start of each line, or - for standard input."`
+	File     string   `placeholder:"FILE" help:"A file with a network at the start of each line, or CSV with a column named ip or network; - for standard input."`
 }
 
 // single reports whether the command line names one network itself.
