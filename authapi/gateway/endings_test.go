@@ -233,14 +233,12 @@ func TestEndings_AreThoseOfTheManual(t *testing.T) {
 		"that price for each four bytes": 2 * eventCost,
 	}
 	for line := range strings.Lines(table) {
-		what, pays, _ := strings.Cut(strings.Trim(line, "| \n"), " | ")
+		name, pays, _ := strings.Cut(strings.Trim(line, "| \n"), " | ")
 		pays, _, _ = strings.Cut(pays, ",")
 		amount, known := amounts[pays]
-		for name := range strings.SplitSeq(what, ". ") {
-			agrees := func(e ending) bool { return e.name == name && e.want.pricedQuota == amount }
-			if !known || !slices.ContainsFunc(endings["gateway"], agrees) {
-				t.Errorf("no ending %q agrees with %s", name, line)
-			}
+		agrees := func(e ending) bool { return e.name == name && e.want.pricedQuota == amount }
+		if !known || !slices.ContainsFunc(endings["gateway"], agrees) {
+			t.Errorf("no ending %q agrees with %s", name, line)
 		}
 	}
 }
