@@ -101,7 +101,7 @@ func (w *world) spanEnd(q *subject) {
 	paid := min(q.sum(func(e *event) bool { return e.part == part }), windows*q.limit)
 	want, got := q.sum(func(*event) bool { return true })-paid, used(w.log.record(w.log.last(), q))
 	w.check(got >= want, "charge lost: the new window has %d, and not %d", got, want)
-	// docs/operate/failures.md states this bound for requests that run through a whole window.
+	// docs/reference/guarantees.md states this bound for requests that run through a whole window.
 	w.check(got <= want+pick(windows > 1, advances, 0), "an estimate is charged: the new window has %d, and not %d", got, want)
 }
 

@@ -131,7 +131,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.failureNotes()...)
 	if c.OnFailure == "serve" {
 		return append(notes, `on_failure = "serve": after a failure, rates, quotas and slots may be exceeded, and a node that is cut off `+
-			"accepts revoked credentials; docs/operate/failures.md has the bounds")
+			"accepts revoked credentials; docs/reference/guarantees.md has the bounds")
 	}
 	if c.Limits.OnIsolation != "available" {
 		return notes

@@ -45,7 +45,7 @@ func (c *Config) doorNotes() (notes []string) {
 	passes, readable, writable := c.openToStrangers()
 	if passes && len(c.Auth.Issuers) > 0 {
 		notes = append(notes, `auth.registration is "open" alongside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+
-			"close the registration, or name a scope outside scopes.resources in each rule (docs/start/one-node.md#open-to-the-public)")
+			"close the registration, or name a scope outside scopes.resources in each rule (docs/operate/checklist.md#decide-who-may-come-in)")
 	}
 	var may []string
 	if len(writable) > 0 {
@@ -56,11 +56,11 @@ func (c *Config) doorNotes() (notes []string) {
 	}
 	if len(may) > 0 {
 		notes = append(notes, fmt.Sprintf(`auth.registration is "open", and anybody who registers has every scope and may %s: `+
-			`set auth.registration = "closed", or name plans in the rules (docs/start/one-node.md#open-to-the-public)`, strings.Join(may, ", and ")))
+			`set auth.registration = "closed", or name plans in the rules (docs/operate/checklist.md#decide-who-may-come-in)`, strings.Join(may, ", and ")))
 	}
 	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
 		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers create a key with any limit: "+
-			"use exempt_organizations if outsiders can reach the cluster (docs/start/one-node.md#open-to-the-public)")
+			"use exempt_organizations if outsiders can reach the cluster (docs/operate/checklist.md#decide-who-may-come-in)")
 	}
 	return notes
 }

@@ -31,7 +31,7 @@ func TestNotes_OpenDoor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.Join(cfg.Notes(), "\n"); !strings.Contains(got, tt.want) || strings.Contains(got, "docs/start/one-node.md") != (tt.want != "") {
+		if got := strings.Join(cfg.Notes(), "\n"); !strings.Contains(got, tt.want) || strings.Contains(got, "docs/operate/checklist.md") != (tt.want != "") {
 			t.Errorf("%s %s: got %q, want %q", tt.rule, tt.more, got, tt.want)
 		}
 		if got := strings.Join(new(Config).DoorNotes(&cfg), "\n"); !strings.Contains(got, tt.want) || len(cfg.DoorNotes(&cfg)) > 0 {

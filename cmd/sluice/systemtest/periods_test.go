@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// lateWindow is how late a new window may begin, according to docs/operate/failures.md.
+	// lateWindow is how late a new window may begin, according to docs/reference/guarantees.md.
 	lateWindow = 2 * time.Second
 	// newBillingDay is the day to which owners move from the 1st.
 	newBillingDay = 15

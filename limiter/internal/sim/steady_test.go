@@ -12,7 +12,7 @@ import (
 
 // The schedules in this file check I7: every unit that a client has not used is either back, or the account lists it as lost and a
 // restore gives it back. The account knows no loans and no grants. So mostUnlisted bounds what can be missing of those, by the table in
-// docs/operate/failures.md#borrowed-units. It reads only the schedule and the log, and never a node's counters.
+// docs/reference/guarantees.md#borrowed-units. It reads only the schedule and the log, and never a node's counters.
 
 const (
 	// requestsPerWindow is how many requests the steady client needs to use its limit.

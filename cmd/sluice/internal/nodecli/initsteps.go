@@ -21,7 +21,7 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 	}
 	fmt.Fprintln(w, "Keep a copy of key.secret elsewhere: you need it to restore a backup.")
 	if len(nodes) == 1 {
-		fmt.Fprintln(w, "To add nodes later, run `sluice cluster grow` (docs/start/one-node.md).")
+		fmt.Fprintln(w, "To add nodes later, run `sluice cluster grow` (docs/start/cluster.md#grow-into-a-cluster).")
 	}
 	fmt.Fprintln(w)
 

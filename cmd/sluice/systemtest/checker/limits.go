@@ -251,7 +251,7 @@ func (h *History) checkLimits() (found []Violation) {
 
 // MostUnlisted returns the most units of a window of over a minute that a client lacks at the end of s, because nodes have lost
 // their counts or have left. The status does not list those units, and a restore does not give them back. The client was active
-// during s, and its requests cost 1. docs/operate/failures.md#borrowed-units states the bound.
+// during s, and its requests cost 1. docs/reference/guarantees.md#borrowed-units states the bound.
 func (h *History) MostUnlisted(l *Limit, s Span) (units int64) {
 	members, _ := h.count(s, nil)
 	for _, f := range h.faultsIn(s) {
