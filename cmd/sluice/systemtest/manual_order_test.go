@@ -90,8 +90,8 @@ func (e exampleSettings) mistakes() (found []string) {
 
 func TestManual_ExamplesKeepToTheirRoutes(t *testing.T) {
 	t.Parallel()
-	for _, page := range firstGuides {
-		for _, f := range readPage(t, page).blocks("toml") {
+	for _, page := range readManual(t) {
+		for _, f := range page.blocks("toml") {
 			var example exampleSettings
 			if err := toml.Unmarshal([]byte(f.text), &example); err != nil {
 				t.Fatalf("%s: %v", f.place, err)
