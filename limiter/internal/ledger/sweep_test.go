@@ -10,6 +10,7 @@ import (
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/sim"
 	"sluice/limiter/internal/table"
+	"sluice/limiter/internal/tokenbucket"
 	"sluice/limiter/internal/wire"
 )
 
@@ -100,6 +101,73 @@ func TestTidy_FreesEndedBuckets(t *testing.T) {
 		}
 		if sh.Live != 0 {
 			t.Errorf("window of %d s: %d buckets are left after %d s, want 0", window, sh.Live, seconds)
+		}
+	}
+}
+
+// A token bucket that is full again stays for its client's next request, unless its window is short. All go within a minute.
+func TestTidy_KeepsFullTokenBucketsBriefly(t *testing.T) {
+	t.Parallel()
+	const buckets, callsPerSecond = 400, 5
+	for window, kept := range map[int64]bool{10: false, 60: true} {
+		c := newTellers("a")
+		l := c.ledgers[0]
+		sh := &l.Shards[0]
+		rl := rule.Rule{Limit: 100, Burst: 100, Window: window, Algorithm: rule.TokenBucket}
+		for _, id := range inOneShard(buckets) {
+			l.Take(c.now, []rule.Charge{{Bucket: id, Rule: rl, Cost: 1}}, make([]rule.Verdict, 1), nil, &wire.Outbox{})
+		}
+		c.now.Millis += 2000
+		c.now.Mono += 2e9
+		sim.Allow(l, c.now)
+		l.Tokens.Tick(c.now, &wire.Outbox{})
+		for range 2 * callsPerSecond {
+			l.Tidy(sh, 4)
+		}
+		if kept != (sh.Live > buckets*3/4) {
+			t.Errorf("window of %d s: %d of %d buckets are left after 2 s; most should be kept: %t", window, sh.Live, buckets, kept)
+		}
+		for range 58 * callsPerSecond {
+			l.Tidy(sh, 4)
+		}
+		if sh.Live != 0 {
+			t.Errorf("window of %d s: %d buckets are left after a minute, want 0", window, sh.Live)
+		}
+	}
+}
+
+// The extra visits also find each token bucket whose counts exceed its burst, although they have skipped it before.
+func TestTidy_FindsEveryExcessOfTokens(t *testing.T) {
+	t.Parallel()
+	const buckets, burst, peers, visitsForAll = 200, 100, 4, 16
+	for _, unpacked := range []int{0, table.UnpackedPerShard} {
+		rng := rand.New(rand.NewPCG(uint64(unpacked), 2))
+		c := newTellers("a")
+		l := c.ledgers[0]
+		l.UnpackedPerShard = unpacked
+		sh := &l.Shards[0]
+		ids, used := inOneShard(buckets), make([]int64, buckets)
+		rl := rule.Rule{Limit: 1, Burst: burst, Window: 3600, Algorithm: rule.TokenBucket} // no refill to speak of
+		var want uint64
+		for node := range 1 + peers {
+			want = 0
+			for i, id := range ids {
+				units := burst/(1+peers) + rng.Int64N(5) - 2
+				if node == 0 {
+					l.Take(c.now, []rule.Charge{{Bucket: id, Rule: rl, Cost: units}}, make([]rule.Verdict, 1), nil, &wire.Outbox{})
+				} else {
+					tokenbucket.EnsurePeer(sh.Get(&id).Tokens.EnsureLoans(), uint16(node)).Counted = units
+					l.Trim(sh, c.now.Mono)
+				}
+				used[i] += units
+				want += uint64(max(used[i]-burst, 0) * rule.Unit)
+			}
+			for range visitsForAll {
+				l.Tidy(sh, 4)
+			}
+		}
+		if got := sh.Stats.Audit.Over; got != want || want == 0 {
+			t.Errorf("%d unpacked: found %d milliunits over, want %d and not 0", unpacked, got, want)
 		}
 	}
 }

@@ -41,7 +41,7 @@ const (
 	packedAlg = 0x03
 	// packedOwn is set in the first byte if the packed bucket holds its tenant. Otherwise the tenant is the main slot's, or 0.
 	packedOwn = 0x04
-	// packedCanWait is set in the first byte of a window's bucket only if Bucket.CanWait is true.
+	// packedCanWait is set in the first byte only if Bucket.CanWait is true.
 	packedCanWait = 0x08
 	// packedSlot is set in the first byte if the packed bucket omits its ID and window length. Both are then read from the
 	// bucket's first slot in the records file, its main slot.

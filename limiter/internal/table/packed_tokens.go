@@ -12,7 +12,7 @@ import (
 // are fields of the structs Tokens, TokenLoans, Lease and PeerTokens, which tokens.go explains. Unlike a window, a token bucket has no
 // slot in the records file that could supply its ID, so the ID is always stored.
 //
-//	bucket  algorithm | tokensBorrowFailed | tokensHeld | tokensSpent | tokensLent | packedOwn (1) · ID (16) ·
+//	bucket  algorithm | packedCanWait | tokensHeld | tokensSpent | tokensLoans | packedOwn (1) · ID (16) ·
 //	        with packedOwn: the tenant (4) · window length in seconds ·
 //	        all further fields only with tokensHeld:
 //	        flags | number of peers <<5 (1) · if there are 7 or more peers: their number ·
@@ -20,8 +20,7 @@ import (
 //	        if Content and Missing are 0: Spilled ·
 //	        without tokHighest: Highest · with tokensSpent but without tokSpentNow: At − SpentAt and SpentLimit ·
 //	        with tokGeneration: Generation · with tokCounted: Counted and At − CountFrom in milliseconds ·
-//	        with tokensBorrowFailed: FailedBorrows (1) and YieldTo − At ·
-//	        with tokensLent: number of leases given out, and each lease ·
+//	        with tokensLoans: FailedBorrows (1), after a failed borrow YieldTo − At, number of leases given out, and each lease ·
 //	        always: each peer
 //	lease   Amount · End − At · incarnation · sequence number · peer
 //	peer    flags | peer <<5 (1) · if the peer's number is 7 or more: that number ·
@@ -32,12 +31,11 @@ import (
 //
 // The format has no place for leases that this node has borrowed, because the node returns them in the next gossip interval.
 
-// The first byte of a packed (serialized) token bucket holds the algorithm's number and these flags.
+// The first byte of a packed (serialized) token bucket holds the algorithm's number, packedOwn, packedCanWait and these flags.
 const (
-	tokensBorrowFailed = 0x08 // The node's last attempt to borrow failed (TokenLoans.FailedBorrows is not 0).
-	tokensHeld         = 0x20 // The bucket has a token state (Bucket.Tokens is not nil).
-	tokensSpent        = 0x40 // The bucket may not be full again since it last spent or lent (Tokens.Spent is true).
-	tokensLent         = 0x80 // The node has lent tokens to peers (TokenLoans.Out is not empty).
+	tokensHeld  = 0x20 // The bucket has a token state (Bucket.Tokens is not nil).
+	tokensSpent = 0x40 // The bucket may not be full again since it last spent or lent (Tokens.Spent is true).
+	tokensLoans = 0x80 // The node has lent tokens to peers, or its last attempt to borrow failed.
 )
 
 // These constants describe the flag byte that follows the window length in a packed token bucket.
@@ -122,6 +120,7 @@ func (b *Bucket) tokensPackable(mono int64) bool {
 func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	first := len(p)
 	p = b.appendName(p)
+	p[first] |= rule.Bit(b.CanWait()) * packedCanWait
 	tk := b.Tokens
 	if tk == nil {
 		return p
@@ -129,9 +128,11 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 	p[first] |= tokensHeld
 	var reports []PeerTokens
 	var out []Lease
+	var failedBorrows uint8
 	if tk.Loans != nil {
 		reports = tk.Loans.Peers
 		out = tk.Loans.Out
+		failedBorrows = tk.Loans.FailedBorrows
 	}
 	flags := byte(min(len(reports), manyPeers)) << tokPeers
 	if tk.Burst == tk.Limit {
@@ -183,13 +184,12 @@ func (b *Bucket) appendPackedTokens(p []byte) []byte {
 		p = binary.AppendUvarint(p, uint64(tk.Counted))
 		p = binary.AppendVarint(p, tk.At/wire.TickNanos-tk.CountFrom/wire.TickNanos)
 	}
-	if tk.Loans != nil && tk.Loans.FailedBorrows > 0 {
-		p[first] |= tokensBorrowFailed
-		p = append(p, tk.Loans.FailedBorrows)
-		p = binary.AppendVarint(p, tk.Loans.YieldTo-tk.At)
-	}
-	if len(out) > 0 {
-		p[first] |= tokensLent
+	if failedBorrows > 0 || len(out) > 0 {
+		p[first] |= tokensLoans
+		p = append(p, failedBorrows)
+		if failedBorrows > 0 {
+			p = binary.AppendVarint(p, tk.Loans.YieldTo-tk.At)
+		}
 		p = binary.AppendUvarint(p, uint64(len(out)))
 		for i := range out {
 			p = appendLoan(p, &out[i], tk.At)
@@ -336,13 +336,12 @@ func (b *Bucket) unpackTokens(u *unpacker, kind byte) {
 		tk.Counted = int64(u.uvarint())
 		tk.CountFrom -= u.varint() * wire.TickNanos
 	}
-	if kind&tokensBorrowFailed != 0 {
+	if kind&tokensLoans != 0 {
 		loans := tk.EnsureLoans()
 		loans.FailedBorrows = u.byte()
-		loans.YieldTo = tk.At + u.varint()
-	}
-	if kind&tokensLent != 0 {
-		loans := tk.EnsureLoans()
+		if loans.FailedBorrows > 0 {
+			loans.YieldTo = tk.At + u.varint()
+		}
 		for range u.uvarint() {
 			loans.Out = append(loans.Out, Lease{
 				Amount: u.milliunits(), End: tk.At + u.varint(), Inc: u.uvarint(), Seq: u.uvarint(), Peer: uint16(u.uvarint()),

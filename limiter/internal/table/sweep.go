@@ -38,8 +38,11 @@ func withinPart(c *wire.Counters, parts int64) bool {
 // CanWait reports whether it is enough to examine b about once a minute. If so, the auditor can find no excess in b, and has no
 // refusal to account for. The result stays true until a request or a packet changes b.
 func (b *Bucket) CanWait() bool {
-	if b.Alg == rule.TokenBucket || b.Span.Length() < minWaitingWindow {
+	if b.Span.Length() < minWaitingWindow {
 		return false
+	}
+	if b.Alg == rule.TokenBucket {
+		return b.Tokens == nil || b.Tokens.canWait()
 	}
 	parts := limitParts(len(b.Peers))
 	left := b.Limit * rule.Unit / parts
@@ -58,8 +61,21 @@ func (b *Bucket) CanWait() bool {
 	return true
 }
 
+// canWait is CanWait for a token bucket. Such a bucket is often full again within seconds. If the sweep freed it then, all nodes
+// would create it again for the client's next request, which costs more than unpacking it.
+func (tk *Tokens) canWait() bool {
+	if tk.Loans == nil {
+		return true
+	}
+	// The rule allows a whole burst in any period, however short.
+	left := tk.Burst - tk.Counted
+	for i := 0; i < len(tk.Loans.Peers) && left >= 0; i++ {
+		left -= tk.Loans.Peers[i].Counted
+	}
+	return left >= 0 && len(tk.Loans.In)+len(tk.Loans.Out) == 0
+}
+
 // PackedCanWait reports whether [Bucket.CanWait] is known to be true for the packed bucket at this address.
 func (sh *Shard) PackedCanWait(at Entry) bool {
-	first := sh.Arena.Bytes(at)[0]
-	return rule.Algorithm(first&packedAlg) != rule.TokenBucket && first&packedCanWait != 0
+	return sh.Arena.Bytes(at)[0]&packedCanWait != 0
 }
