@@ -16,9 +16,14 @@ import (
 	"sluice/authapi/apitest/authtest/issuertest"
 )
 
-// hotBearer returns a check of a token at the server of beside. It has passed once.
+// newBearer returns a check of a token at the server of beside. It has not been sent yet.
+func newBearer(tb testing.TB, beside *apitest.Hot, token string) *apitest.Hot {
+	return apitest.NewHot(tb, beside.Handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+token+"\r\n\r\n")
+}
+
+// hotBearer is like newBearer, but the check has passed once.
 func hotBearer(tb testing.TB, beside *apitest.Hot, token string) *apitest.Hot {
-	h := apitest.NewHot(tb, beside.Handler, "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+token+"\r\n\r\n")
+	h := newBearer(tb, beside, token)
 	if h.Run() != 200 {
 		tb.Fatal(h.Ctx.Response.String())
 	}
@@ -61,7 +66,7 @@ func BenchmarkForeignToken(b *testing.B) {
 	took := map[string][]float64{}
 	for b.Loop() {
 		for n := range fresh {
-			fresh[n] = hotBearer(b, own, i.Token(nil))
+			fresh[n] = newBearer(b, own, i.Token(nil))
 		}
 		for name, run := range cases {
 			for n := range fresh {
