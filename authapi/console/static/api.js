@@ -10,7 +10,7 @@ export const lostAt = shared(0);
 
 export const isOperator = () => session.get()?.door === 'operators';
 
-export const publicURL = () => session.get()?.public_url?.replace(/\/+$/, '') || (isOperator() ? 'https://api.example.com' : location.origin);
+export const publicURL = () => session.get()?.public_url?.replace(/\/+$/, '') || (isOperator() ? 'https://auth.example.com' : location.origin);
 
 /** What went wrong, and what to do. The status is 0 if no node answered. */
 export class Failure extends Error {
