@@ -62,6 +62,12 @@ var rules = []rule{
 		findUntrustedProxy,
 	},
 	{
+		"site_down", "the site has failed before any node saw these requests, so the probe cannot tell",
+		"Read the proxy's error log. The proxy must reach a node at the address and with the protocol of http.listen, " +
+			"and your application must run. Then repeat the probe.",
+		findSiteDown,
+	},
+	{
 		"no_response", "these requests got no response, so the probe cannot tell",
 		"Check the URL, and that the site runs. If its certificate is from your own authority, add --ca-file.",
 		findNoResponse,
@@ -130,7 +136,7 @@ func judgeNodes(gaps []adminapi.ProbeGaps) (findings []finding) {
 }
 
 func findUnchecked(r *request, complete bool) string {
-	if !complete || r.Status == 0 || len(r.Records) > 0 {
+	if !complete || r.Status == 0 || len(r.Records) > 0 || upstreamFailed(r.Status) {
 		return ""
 	}
 	// For "location /api/", nginx redirects /api by itself. The operator has not named this URL, and the path below it is tried too.
@@ -138,6 +144,18 @@ func findUnchecked(r *request, complete bool) string {
 		return ""
 	}
 	return fmt.Sprintf("the site returned %d", r.Status)
+}
+
+func findSiteDown(r *request, complete bool) string {
+	if !complete || len(r.Records) > 0 || !upstreamFailed(r.Status) {
+		return ""
+	}
+	return fmt.Sprintf("the site returned %d", r.Status)
+}
+
+// upstreamFailed reports whether proxies send this status if they get no response. That may be from a node or from the application.
+func upstreamFailed(status int) bool {
+	return status == http.StatusBadGateway || status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout
 }
 
 // findIgnoredRefusal accepts a redirect after a refusal, because many sites send such clients to their login page.
@@ -212,14 +230,18 @@ func unescaped(path string) string {
 
 // notes says what the probe has not seen.
 func notes(requests []request) (list []string) {
-	var keySent, keyAdmitted bool
+	var keySent, keyDecided, keyAdmitted bool
 	for _, r := range requests {
-		keySent = keySent || r.Key == givenKey
+		if r.Key == givenKey {
+			keySent, keyDecided = true, keyDecided || slices.ContainsFunc(r.Records, decided)
+		}
 		keyAdmitted = keyAdmitted || slices.ContainsFunc(r.Records, func(record requestlog.ProbeRecord) bool { return record.Admitted && record.KeyID != "" })
 	}
 	switch {
 	case !keySent:
 		list = append(list, "Add --key to test what happens after a node has admitted a key.")
+	case !keyDecided:
+		list = append(list, "No node has checked the key, so the probe has not tested what happens after that.")
 	case !keyAdmitted:
 		list = append(list, "No node has admitted the key, so the probe has not tested what happens after that. Give a valid key that these routes accept.")
 	}

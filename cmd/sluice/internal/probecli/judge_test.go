@@ -52,6 +52,10 @@ func TestJudge(t *testing.T) {
 		"unchecked success":                     {status: 200, want: "unchecked"},
 		"unchecked 401":                         {status: 401, want: "unchecked"},
 		"unchecked 404":                         {status: 404, want: "unchecked"},
+		"unchecked 500":                         {status: 500, want: "unchecked"},
+		"the proxy reaches no node":             {status: 503, want: "site_down"},
+		"the proxy reaches no gateway":          {status: 502, want: "site_down"},
+		"the proxy times out":                   {status: 504, want: "site_down"},
 		"success after 401":                     {status: 200, records: records{refused}, want: "refusal_ignored"},
 		"success after 429":                     {status: 204, records: records{check(429, sent)}, want: "refusal_ignored"},
 		"success after 503":                     {status: 200, records: records{check(503, sent)}, want: "refusal_ignored undecided"},
@@ -95,6 +99,18 @@ func TestJudge(t *testing.T) {
 		}
 		if got := strings.Join(codes, " "); got != tt.want {
 			t.Errorf("%s: got %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+func TestNotes_BlameOnlyAKeyThatWasRefused(t *testing.T) {
+	for status, blamed := range map[int]bool{0: false, 503: false, 401: true, 403: true} {
+		r := request{Key: givenKey}
+		if status != 0 {
+			r.Records = []requestlog.ProbeRecord{{Status: status}}
+		}
+		if got := notes([]request{r})[0]; strings.Contains(got, "Give a valid key") != blamed {
+			t.Errorf("a node's status %d: got %q; the key should be blamed: %t", status, got, blamed)
 		}
 	}
 }
