@@ -84,7 +84,8 @@ func (v *validator) acme() {
 		// Otherwise the node would serve plain HTTP without a word.
 		others := []string{"http.acme", "http.acme.email", "http.acme.directory", "http.acme.ca_file"}
 		if slices.ContainsFunc(others, v.c.Sets) && !v.c.Sets("http.acme.domains") {
-			v.fail("http.acme.domains", `is missing: list the names that need a certificate, as in ["api.example.com"]`)
+			v.fail("http.acme.domains", `is missing: list the names that need a certificate, as in ["api.example.com"], `+
+				"or remove [http.acme] and all SLUICE_HTTP__ACME__ variables")
 		}
 		return
 	}
