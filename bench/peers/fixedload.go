@@ -73,7 +73,7 @@ type halfLoad struct {
 	Subject   bench.Peer `json:"subject"`
 }
 
-// measureHalfLoad adds a halfLoad to rows whose capacities are known. The servers are the rows' references, and then the subject.
+// measureHalfLoad adds a halfLoad to rows whose capacities are known.
 func (p *plan) measureHalfLoad(ctx context.Context, rows []row, servers []*server) error {
 	slowest := medianOf(rows[0].Subject.Rounds, throughputOf)
 	for i := range rows {
@@ -89,7 +89,7 @@ func (p *plan) measureHalfLoad(ctx context.Context, rows []row, servers []*serve
 		return err
 	}
 	for i := range rows {
-		rows[i].HalfLoad = &halfLoad{Rate: rate, Reference: peers[i], Subject: peers[len(rows)]}
+		rows[i].HalfLoad = &halfLoad{Rate: rate, Reference: peers[rows[i].referenceAt], Subject: peers[rows[i].subjectAt]}
 	}
 	return nil
 }

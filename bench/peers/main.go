@@ -77,6 +77,8 @@ type plan struct {
 	// Of the rows "limits by owner": how many owners there are, and their limits as local.ParseLimits reads them.
 	owners      int
 	ownerLimits string
+	// Of the rows "tokens": how many tokens are in use.
+	tokens int
 	// Of the rows "other nodes", "midnight" and "disk": the checks a second.
 	rate int
 	// Of the row "instructions": the file with the stored counts, and whether to replace them.
@@ -85,7 +87,7 @@ type plan struct {
 }
 
 func parse(args []string, stderr io.Writer) (*plan, error) {
-	p := &plan{stderr: stderr}
+	p := &plan{stderr: stderr, tokens: 20_000}
 	flags := flag.NewFlagSet("peers", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	flags.StringVar(&p.scenario, "scenario", "verify-key", "verify-key, limits-check, or create-key, which is compared with bare Raft")
@@ -270,23 +272,22 @@ func (p *plan) run(ctx context.Context, command []string) (report *bench.PeersRe
 		if err != nil {
 			return nil, fmt.Errorf("start %s: %w", peer.name, err)
 		}
+		s.name = peer.name
 		servers = append(servers, s)
 		report.Peers = append(report.Peers, bench.Peer{Name: peer.name, Describe: peer.describe, Version: s.version})
 	}
-	for round := range p.rounds {
-		for i := range servers {
-			// Whoever comes first in a round is another one each time.
-			at := (i + round) % len(servers)
-			fmt.Fprintf(p.stderr, "peers: round %d of %d: %s\n", round+1, p.rounds, report.Peers[at].Name)
-			measured, cluster, err := p.measure(ctx, servers[at])
-			if err != nil {
-				return nil, fmt.Errorf("measure %s: %w", report.Peers[at].Name, err)
-			}
-			if report.Peers[at].Name == sluiceName {
-				report.Provenance.Cluster = cluster
-			}
-			report.Peers[at].Rounds = append(report.Peers[at].Rounds, measured)
+	measured, err := p.takeTurns(ctx, p.scenario, servers, func(s *server) (bench.PeerRound, error) {
+		round, cluster, err := p.measure(ctx, s)
+		if s.name == sluiceName {
+			report.Provenance.Cluster = cluster
 		}
+		return round, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i := range measured {
+		report.Peers[i].Rounds = measured[i].Rounds
 	}
 	return report, nil
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/valyala/fasthttp"
 
-	"sluice/bench"
 	"sluice/bench/floor"
 	"sluice/bench/internal/apiclient"
 	"sluice/bench/internal/local"
@@ -81,10 +80,10 @@ func redisWithKeys(ctx context.Context, p *plan, dir string) (*server, error) {
 	return s.withLoop(ctx, p, verifyLoop(s), p.keys)
 }
 
-// clusterWithKeys starts Sluice with the plan's number of keys.
-func clusterWithKeys(nodes int) func(context.Context, *plan, string) (*server, error) {
+// clusterWithKeys starts Sluice with the plan's number of keys, and further settings as NAME=VALUE.
+func clusterWithKeys(nodes int, variables ...string) starter {
 	return func(ctx context.Context, p *plan, dir string) (*server, error) {
-		s, err := startWithKeys(ctx, p, dir, local.ClusterConfig{Nodes: nodes, Keys: p.keys}, nil)
+		s, err := startWithKeys(ctx, p, dir, local.ClusterConfig{Nodes: nodes, Keys: p.keys, Variables: variables}, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -107,35 +106,4 @@ func startWithKeys(ctx context.Context, p *plan, dir string, cfg local.ClusterCo
 
 func verifyLoop(s *server) local.Loop {
 	return local.Loop{Targets: s.targets, Request: local.Get(apiclient.VerifyPath, "X-API-Key", local.AppendKey)}
-}
-
-// withLoop makes a loop over n different requests the server's load. It first sends each request once to each target, so
-// that no round pays for a first use. After an error the server is stopped.
-func (s *server) withLoop(ctx context.Context, p *plan, loop local.Loop, n int) (*server, error) {
-	loop.Connections = p.concurrency
-	// counted notes the failures of a part of the load, also of one that is not measured.
-	counted := func(r local.Result, err error) (local.Result, error) {
-		if r.Failed > 0 {
-			s.failed += r.Failed
-			fmt.Fprintf(p.stderr, "peers: %d requests failed, for example with %s\n", r.Failed, r.Failure)
-		}
-		return r, err
-	}
-	if _, err := counted(loop.Each(ctx, 0, n)); err != nil {
-		s.stop()
-		return nil, err
-	}
-	zipf := p.distribution == bench.Zipf
-	s.load = func(ctx context.Context) (bench.PeerRound, error) {
-		if _, err := counted(loop.Random(ctx, n, zipf, p.warmup)); err != nil {
-			return bench.PeerRound{}, err
-		}
-		before, own := s.usage().CPU, ownCPU()
-		r, err := counted(loop.Random(ctx, n, zipf, p.duration))
-		return bench.PeerRound{
-			Throughput: r.Rate(), P50Micros: float64(r.P50.Microseconds()), P99Micros: float64(r.P99.Microseconds()), Admitted: r.Good,
-			ServerMicros: r.MicrosEach(s.usage().CPU - before), ClientMicros: r.MicrosEach(ownCPU() - own),
-		}, err
-	}
-	return s, nil
 }

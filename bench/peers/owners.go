@@ -13,8 +13,9 @@ import (
 
 // The limits that the owners of most rows have.
 const (
-	ownerRate  = "1000/minute"
-	ownerQuota = "100000/month"
+	ownerRate    = "1000/minute"
+	ownerQuota   = "100000/month"
+	ownerBalance = "100000/" + local.Balance
 )
 
 // freeTier is a quota so small that a node's allowance is one unit. Almost every request then causes an item in the Raft log.

@@ -85,6 +85,10 @@ func startRaft(ctx context.Context, p *plan, dir string) (*server, error) {
 		}
 		s.targets = append(s.targets, at...)
 	}
+	if err := p.measureIdle(ctx, s); err != nil {
+		s.stop()
+		return nil, err
+	}
 	s.load = func(ctx context.Context) (bench.PeerRound, error) { return raftLoad(ctx, s.targets, p) }
 	return s, nil
 }

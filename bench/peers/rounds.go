@@ -1,19 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
-	"time"
 
 	"sluice/bench"
-	"sluice/bench/internal/apiclient"
 )
 
-// measureRows fills in rows that have the same subject and load. The subject and all references take turns in the same rounds.
+// measureRows fills in rows that have the same load. All their servers take turns in the same rounds.
 func (p *plan) measureRows(ctx context.Context, rows []row, home string) error {
 	first := &rows[0]
 	q := *p
@@ -27,23 +28,14 @@ func (p *plan) measureRows(ctx context.Context, rows []row, home string) error {
 	if first.ownerLimits != "" {
 		q.ownerLimits = first.ownerLimits
 	}
-	// Server i is the reference of row i. The subject comes last.
-	last := len(rows)
-	servers := make([]*server, last+1)
-	for i := range servers {
-		name, start := "subject", first.subject
-		if i < last {
-			name, start = "reference", rows[i].reference
-		}
-		s, err := q.startFor(ctx, first, start, filepath.Join(home, fmt.Sprint(name, i)))
-		if err != nil {
-			return fmt.Errorf("start the %s: %w", name, err)
-		}
+	servers, err := q.startAll(ctx, rows, home)
+	for _, s := range servers {
 		defer s.stopAll()
-		s.name = name
-		servers[i] = s
 	}
-	subject := servers[last]
+	if err != nil {
+		return err
+	}
+	subject := servers[first.subjectAt]
 	if first.addresses > 0 {
 		// What a server keeps once it is busy is not for addresses.
 		q.flood = 1000
@@ -53,7 +45,7 @@ func (p *plan) measureRows(ctx context.Context, rows []row, home string) error {
 	}
 	q.flood = first.addresses
 	before := subject.usage().Resident
-	peers, err := q.takeTurns(ctx, first.Name, servers, func(s *server) (bench.PeerRound, error) {
+	peers, err := q.takeTurns(ctx, cmp.Or(first.group, first.Name), servers, func(s *server) (bench.PeerRound, error) {
 		round, _, err := q.measure(ctx, s)
 		return round, err
 	})
@@ -61,7 +53,7 @@ func (p *plan) measureRows(ctx context.Context, rows []row, home string) error {
 		return err
 	}
 	for i := range rows {
-		rows[i].Reference, rows[i].Subject = peers[i], peers[last]
+		rows[i].Reference, rows[i].Subject = peers[rows[i].referenceAt], peers[rows[i].subjectAt]
 	}
 	if first.addresses > 0 {
 		first.AddressBytes = float64(subject.usage().Resident-before) / max(addressesSeen(first), 1)
@@ -72,9 +64,35 @@ func (p *plan) measureRows(ctx context.Context, rows []row, home string) error {
 		}
 	}
 	for i := range rows {
-		rows[i].Failed = servers[i].failed + subject.failed
+		rows[i].Failed = servers[rows[i].referenceAt].failed + servers[rows[i].subjectAt].failed
 	}
 	return nil
+}
+
+// startAll starts each server that the rows name once, and notes its index in the rows. The caller stops the servers, also after an error.
+func (p *plan) startAll(ctx context.Context, rows []row, home string) (servers []*server, err error) {
+	find := func(name string, start starter) (int, error) {
+		if at := slices.IndexFunc(servers, func(s *server) bool { return s.name == name }); at >= 0 {
+			return at, nil
+		}
+		s, err := p.startFor(ctx, &rows[0], start, filepath.Join(home, strconv.Itoa(len(servers))))
+		if err != nil {
+			return 0, fmt.Errorf("start the server %q: %w", name, err)
+		}
+		s.name = name
+		servers = append(servers, s)
+		return len(servers) - 1, nil
+	}
+	for i := range rows {
+		r := &rows[i]
+		if r.referenceAt, err = find(cmp.Or(r.referenceName, "reference"), r.reference); err != nil {
+			return servers, err
+		}
+		if r.subjectAt, err = find(cmp.Or(r.subjectName, "subject"), r.subject); err != nil {
+			return servers, err
+		}
+	}
+	return servers, nil
 }
 
 // startFor starts a server in a new directory, and gives it the credentials that the row's load needs.
@@ -96,57 +114,6 @@ func (p *plan) startFor(ctx context.Context, r *row, start starter, dir string) 
 		}
 	}
 	return s, nil
-}
-
-// takeTurns loads each server once in each round, and returns the servers' rounds. Each round begins with another server.
-func (p *plan) takeTurns(ctx context.Context, title string, servers []*server, load func(*server) (bench.PeerRound, error)) ([]bench.Peer, error) {
-	peers := make([]bench.Peer, len(servers))
-	for i, s := range servers {
-		peers[i] = bench.Peer{Name: s.name, Version: s.version}
-	}
-	for round := range p.rounds {
-		for turn := range servers {
-			at := (round + turn) % len(servers)
-			s := servers[at]
-			if err := p.awaitQuiet(ctx, servers); err != nil {
-				return nil, err
-			}
-			began, others := time.Now(), cpuOf(servers)-s.usage().CPU
-			measured, err := load(s)
-			if err != nil {
-				return nil, fmt.Errorf("measure the %s: %w", s.name, err)
-			}
-			others = cpuOf(servers) - s.usage().CPU - others
-			fmt.Fprintf(p.stderr, "peers: %s: round %d of %d: %s: %.0f a second, while the waiting servers used %.2f cores\n",
-				title, round+1, p.rounds, s.name, measured.Throughput, others.Seconds()/time.Since(began).Seconds())
-			s.failed += measured.Failed
-			peers[at].Rounds = append(peers[at].Rounds, measured)
-		}
-	}
-	return peers, nil
-}
-
-// awaitQuiet waits until the servers together use less than a fifth of a core, but no longer than a round. Otherwise the work
-// that one server has put off would slow down the next.
-func (p *plan) awaitQuiet(ctx context.Context, servers []*server) error {
-	const period = 300 * time.Millisecond
-	for range p.duration / period {
-		before := cpuOf(servers)
-		if err := apiclient.Pause(ctx, period); err != nil {
-			return err
-		}
-		if cpuOf(servers)-before < period/5 {
-			break
-		}
-	}
-	return nil
-}
-
-func cpuOf(servers []*server) (sum time.Duration) {
-	for _, s := range servers {
-		sum += s.usage().CPU
-	}
-	return sum
 }
 
 // addressesSeen estimates how many different addresses the subject saw. They are drawn evenly, and each round has its own.

@@ -76,6 +76,8 @@ func peerNames() []string {
 type server struct {
 	name      string   // its role in a row of the table
 	failed    int64    // requests of the row so far
+	idle      float64  // the cores that it uses without requests
+	cleanUp   []func() // end its helpers in this process
 	redis     []string // addresses of the primary and its replicas; nil unless it is Redis
 	targets   []string
 	version   string
@@ -85,6 +87,8 @@ type server struct {
 	processes []*local.Process
 	behind    *server        // what it asks; nil for none
 	cluster   *local.Cluster // nil unless it is Sluice
+	// cpuClock, if not nil, replaces the CPU time of the processes in takeTurns. Tests set it.
+	cpuClock func() time.Duration
 	// load, where not nil, sends one round in place of the client of `sluice bench run`.
 	load func(ctx context.Context) (bench.PeerRound, error)
 }
@@ -93,6 +97,9 @@ type server struct {
 func (s *server) stop() {
 	for i := len(s.processes) - 1; i >= 0; i-- {
 		s.processes[i].Stop()
+	}
+	for _, end := range s.cleanUp {
+		end()
 	}
 }
 
@@ -274,15 +281,22 @@ defaults
   timeout client 30s
   timeout server 30s
   timeout connect 5s
-frontend keys
+frontend measured
   bind {address}
-  stick-table type string len 64 size 1m expire 120s store http_req_rate({window}s)
+`
+
+const haproxyKeys = `  stick-table type string len 64 size 1m expire 120s store http_req_rate({window}s)
   http-request track-sc0 req.hdr(x-api-key)
   http-request return status 429 if { sc_http_req_rate(0) gt {limit} }
   http-request return status 200 content-type application/json string "{\"allowed\":true}"
 `
 
 func startHAProxy(ctx context.Context, p *plan, dir string) (*server, error) {
+	return startHAProxyWith(ctx, p, dir, haproxyKeys)
+}
+
+// startHAProxyWith starts HAProxy with these rules in its frontend.
+func startHAProxyWith(ctx context.Context, p *plan, dir, rules string) (*server, error) {
 	program, err := local.Find(haproxyName, haproxyName)
 	if err != nil {
 		return nil, err
@@ -292,7 +306,7 @@ func startHAProxy(ctx context.Context, p *plan, dir string) (*server, error) {
 		return nil, err
 	}
 	address, file := local.Address(port), filepath.Join(dir, "haproxy.conf")
-	text := strings.NewReplacer("{address}", address, "{cores}", strconv.Itoa(runtime.NumCPU())).Replace(p.fill(haproxyConf))
+	text := strings.NewReplacer("{address}", address, "{cores}", strconv.Itoa(runtime.NumCPU())).Replace(p.fill(haproxyConf + rules))
 	if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 		return nil, fmt.Errorf("write its configuration: %w", err)
 	}

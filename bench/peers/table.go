@@ -28,6 +28,8 @@ type row struct {
 	// Least is the least ratio of answers a second, 0 if there is none; P99 the greatest of the p99.
 	Least float64 `json:"least,omitempty"`
 	P99   float64 `json:"p99,omitempty"`
+	// MostCPU is the greatest ratio of the servers' CPU time for a request, 0 if there is none.
+	MostCPU float64 `json:"most_cpu,omitempty"`
 	// Reference and Subject are what the ratio is of.
 	Reference bench.Peer `json:"reference,omitzero"`
 	Subject   bench.Peer `json:"subject,omitzero"`
@@ -45,13 +47,16 @@ type row struct {
 	// Instructions does so in the row that counts them.
 	Instructions instructions `json:"instructions,omitempty"`
 
-	group              string // rows that follow each other with the same group differ only in their reference
+	group              string // rows that follow each other with the same group are measured in the same rounds
 	atHalfLoad         bool
 	ownerLimits        string // "" for those of -owner-limits
 	scenario           string // "" if the servers bring their own load
 	limit, window      int64
 	addresses, keys    int
 	reference, subject func(ctx context.Context, p *plan, dir string) (*server, error)
+	// The rows of a group share the servers that have the same name. The defaults are "reference" and "subject".
+	referenceName, subjectName string
+	referenceAt, subjectAt     int // the indexes among the group's servers, once these run
 }
 
 // rows are all of them. A flood is spread over -addresses.
@@ -65,18 +70,21 @@ func (p *plan) rows() []row {
 	unseen := func(algorithm string) func(context.Context, *plan, string) (*server, error) {
 		return cluster(1, "SLUICE_AUTH__CREDENTIAL_CACHE=false", "SLUICE_AUTH__SIGNING_ALGORITHM="+algorithm)
 	}
+	basicLimit := func(algorithm string) starter {
+		return clusterWithKeys(3, "SLUICE_LIMITS__API_KEY__LIMIT=100", "SLUICE_LIMITS__API_KEY__ALGORITHM="+algorithm)
+	}
 	threeNodesTo := func(name string, least float64, reference starter) row {
 		const group = "limits by owner, 3 nodes"
 		return row{
 			Name: group + " to " + name, Least: least, group: group, atHalfLoad: true, limit: manyLimit, window: 60, keys: p.owners,
-			reference: reference, subject: clusterWithOwners(3, p.ownerLimits),
+			referenceName: name, reference: reference, subject: clusterWithOwners(3, p.ownerLimits),
 		}
 	}
 	freeTierTo := func(name string, least float64, reference starter) row {
 		const group = "limits by owner, 100 a day,"
 		return row{
 			Name: group + " to " + name, Least: least, group: group, ownerLimits: freeTier, limit: manyLimit, window: 60, keys: p.owners,
-			reference: reference, subject: clusterWithOwners(3, freeTier),
+			referenceName: name, reference: reference, subject: clusterWithOwners(3, freeTier),
 		}
 	}
 	rows := []row{
@@ -103,10 +111,12 @@ func (p *plan) rows() []row {
 		freeTierTo("Redis with the same promises", 1, redisWithSamePromises),
 		freeTierTo("no quota", 0, clusterWithOwners(3, local.NoLimits)),
 		{Name: "quota to no quota, 3 nodes", keys: p.owners, reference: clusterWithOwners(3, local.NoLimits), subject: clusterWithOwners(3, ownerQuota)},
+		{Name: "balance to no balance, 3 nodes", keys: p.owners, reference: clusterWithOwners(3, local.NoLimits), subject: clusterWithOwners(3, ownerBalance)},
+		{Name: "token bucket to sliding window, 3 nodes", MostCPU: 1.15, keys: p.owners, reference: basicLimit("sliding_window"), subject: basicLimit("token_bucket")},
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
-	return slices.Concat(rows, otherNodesRows(), p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
+	return slices.Concat(rows, tokenRows(), sessionRows(), otherNodesRows(), p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
 }
 
 // groups returns the rows that -only selects. The rows of a group are measured together.
@@ -347,11 +357,11 @@ func printPairs(w io.Writer, rows []row) error {
 		return nil
 	}
 	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(out, "\nrow\treference/s\tsubject/s\tratio (least-greatest)\twanted\tp99 ms\tp99 ratio\twanted\tby CPU time\tserver CPU us\treference CPU us\tratio\tfailed\t")
+	fmt.Fprintln(out, "\nrow\treference/s\tsubject/s\tratio (least-greatest)\twanted\tp99 ms\tp99 ratio\twanted\tby CPU time\tserver CPU us (later)\treference CPU us (later)\tratio\twanted\tother cores\tfailed\t")
 	for i := range rows {
 		r := &rows[i]
 		if r.LeftOut != "" {
-			fmt.Fprintf(out, "%s\tleft out: %s\t\t\t\t\t\t\t\t\t\t\t\t\n", r.Name, r.LeftOut)
+			fmt.Fprintf(out, "%s\tleft out: %s\t\t\t\t\t\t\t\t\t\t\t\t\t\t\n", r.Name, r.LeftOut)
 			continue
 		}
 		ratios := bench.Ratios(&r.Subject, &r.Reference, throughputOf)
@@ -366,8 +376,13 @@ func printPairs(w io.Writer, rows []row) error {
 		fmt.Fprintf(out, "%.1f\t", medianOf(r.Subject.Rounds, p99Of)/1000)
 		fmt.Fprintf(out, "%.2f\t%s\t", median(bench.Ratios(&r.Subject, &r.Reference, p99Of)), bound("<=", r.P99))
 		fmt.Fprintf(out, "%.2f\t", median(bench.Ratios(&r.Reference, &r.Subject, cost)))
-		fmt.Fprintf(out, "%.1f\t%.1f\t", medianOf(r.Subject.Rounds, server), medianOf(r.Reference.Rounds, server))
-		fmt.Fprintf(out, "%.2f\t%d\t\n", median(bench.Ratios(&r.Subject, &r.Reference, server)), r.Failed)
+		later := func(m *bench.PeerRound) float64 { return m.LaterMicros }
+		for _, rounds := range [][]bench.PeerRound{r.Subject.Rounds, r.Reference.Rounds} {
+			fmt.Fprintf(out, "%.1f (%.1f)\t", medianOf(rounds, server), medianOf(rounds, later))
+		}
+		others := figuresOf(slices.Concat(r.Subject.Rounds, r.Reference.Rounds), func(m *bench.PeerRound) float64 { return m.OtherCores })
+		fmt.Fprintf(out, "%.2f\t%s\t", median(bench.Ratios(&r.Subject, &r.Reference, server)), bound("<=", r.MostCPU))
+		fmt.Fprintf(out, "%.2f\t%d\t\n", slices.Max(others), r.Failed)
 	}
 	if err := out.Flush(); err != nil {
 		return fmt.Errorf("print the table: %w", err)
@@ -380,7 +395,9 @@ func printPairs(w io.Writer, rows []row) error {
 			r.HalfLoad.print(w, r.Name)
 		}
 	}
-	_, err := fmt.Fprintln(w, "\nBy CPU time: what a request costs client and reference, over what it costs client and subject.")
+	_, err := fmt.Fprintln(w, "\nBy CPU time: what a request costs client and reference, over what it costs client and subject.\n"+
+		"Later: the part of the CPU time that a server used after its turn.\n"+
+		"Other cores: the most that a waiting server used during a turn. Above 0.10, the comparison is not fair.")
 	return err
 }
 

@@ -47,6 +47,10 @@ type PeerRound struct {
 	// CPU time for each answer, of the server's processes and of this program; 0 if it is not known.
 	ServerMicros float64 `json:"server_cpu_us,omitempty"`
 	ClientMicros float64 `json:"client_cpu_us,omitempty"`
+	// LaterMicros is the part of ServerMicros that the server used after the round's load had ended.
+	LaterMicros float64 `json:"later_cpu_us,omitempty"`
+	// OtherCores is the most that one of the waiting servers used during the load.
+	OtherCores float64 `json:"other_cores,omitempty"`
 }
 
 func (r *PeersReport) find(name string) *Peer {

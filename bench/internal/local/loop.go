@@ -32,6 +32,8 @@ type Loop struct {
 	Refusals bool
 	// Answers counts the good answers while the loop runs. It may be nil.
 	Answers *atomic.Int64
+	// Keep gets the body of each good answer to request i, and must not retain it. An error ends the loop. Keep may be nil.
+	Keep func(i int, body []byte) error
 }
 
 // Get returns a [Loop.Request] for a GET of path. The request has one header, whose value is appended by credential.
@@ -94,6 +96,15 @@ func (l *Loop) Once(ctx context.Context, first, end int) (Result, error) {
 			i := first + int(taken.Add(1)) - 1
 			return i, i < end
 		}
+	})
+}
+
+// Repeat lets connection i send request i again and again, while more(i) is true. So a request can depend on the previous answer.
+func (l *Loop) Repeat(ctx context.Context, more func(i int) bool) (Result, error) {
+	var connections atomic.Int64
+	return l.run(ctx, func(int) func() (int, bool) {
+		i := int(connections.Add(1)) - 1
+		return func() (int, bool) { return i, more(i) }
 	})
 }
 
@@ -168,6 +179,11 @@ func (l *Loop) send(ctx context.Context, to *wire.Endpoint, next func() (int, bo
 			r.Good++
 			if l.Answers != nil {
 				l.Answers.Add(1)
+			}
+			if l.Keep != nil {
+				if err := l.Keep(i, answer.Body); err != nil {
+					return r, fmt.Errorf("read the response of %s: %w", to.Base, err)
+				}
 			}
 		default:
 			if r.Failed++; r.Failure == "" {
