@@ -13,6 +13,10 @@ import (
 const (
 	// quietCores is the most that a server may use during another's turn.
 	quietCores = 0.1
+	// A turn begins when all servers have used less than settledCores for settlePeriod. Reports of quotas take little more than
+	// quietCores, and come in batches. So a higher bound or a shorter period would mistake a pause for their end.
+	settledCores = 0.08
+	settlePeriod = 4 * time.Second
 	// maxSettling bounds the wait before a turn. A node reports 500 changed quotas a second, so 50,000 take 100 seconds.
 	maxSettling = 3 * time.Minute
 	// maxAttempts is how often a server gets its turn if the others keep disturbing it.
@@ -53,14 +57,14 @@ func (r reading) work() float64 {
 	return max(r.cores()-r.server.idle, 0) * time.Since(r.at).Seconds()
 }
 
-// busiest returns the most cores that one server has used since its reading, and reports whether all were quiet.
-func busiest(readings []reading) (most float64, quiet bool) {
+// busiest returns the most cores that one server has used since its reading, and reports whether all stayed below the bound.
+func busiest(readings []reading, bound float64) (most float64, quiet bool) {
 	quiet = true
 	for _, r := range readings {
 		cores := r.cores()
 		most = max(most, cores)
-		// A large cluster exceeds quietCores with its heartbeats alone, and no wait would help.
-		quiet = quiet && cores < max(quietCores, 1.5*r.server.idle)
+		// A large cluster exceeds the bound with its heartbeats alone, and no wait would help.
+		quiet = quiet && cores < max(bound, 1.5*r.server.idle)
 	}
 	return most, quiet
 }
@@ -84,10 +88,10 @@ func (p *plan) measureIdle(ctx context.Context, s *server) error {
 func (p *plan) settle(ctx context.Context, servers []*server) error {
 	for began := time.Now(); time.Since(began) < maxSettling; {
 		before := readAll(servers)
-		if err := apiclient.Pause(ctx, min(p.duration/4, time.Second)); err != nil {
+		if err := apiclient.Pause(ctx, min(p.duration/2, settlePeriod)); err != nil {
 			return err
 		}
-		if _, quiet := busiest(before); quiet {
+		if _, quiet := busiest(before, settledCores); quiet {
 			break
 		}
 	}
@@ -149,7 +153,7 @@ func (t *turns) take(ctx context.Context, at int) error {
 			return fmt.Errorf("measure the server %q: %w", s.name, err)
 		}
 		ended := s.read()
-		most, quiet := busiest(before)
+		most, quiet := busiest(before, quietCores)
 		s.failed += measured.Failed
 		fmt.Fprintf(t.stderr, "peers: %s: round %d of %d: %s: %.0f a second, while the busiest other server used %.2f cores\n",
 			t.title, len(peer.Rounds)+1, t.rounds, s.name, measured.Throughput, most)

@@ -25,7 +25,7 @@ func TestTurns_ChargeLaterWorkAndKeepItOutOfOtherTurns(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const requests, turn = 1000, 8 * time.Second
 			rng := rand.New(rand.NewPCG(seed, 1))
-			tail, delayed := time.Duration(rng.IntN(100))*time.Second, time.Duration(rng.IntN(2))*3*time.Second
+			tail, delayed := time.Duration(rng.IntN(50))*2*time.Second, time.Duration(rng.IntN(2))*3*time.Second
 			busy := []busyPeriod{{time.Now(), time.Hour, 0.05}}
 			lazy := &server{cpuClock: func() (sum time.Duration) {
 				for _, b := range busy {
@@ -39,8 +39,11 @@ func TestTurns_ChargeLaterWorkAndKeepItOutOfOtherTurns(t *testing.T) {
 			peers, err := p.takeTurns(t.Context(), "", []*server{lazy, prompt}, func(s *server) (bench.PeerRound, error) {
 				time.Sleep(turn) // on the test's own clock
 				if s == lazy {
-					busy = append(busy, busyPeriod{time.Now(), tail, 0.2}, busyPeriod{time.Now().Add(tail + turn/2), delayed, 1})
-					want, delayed = append(want, 0.2*tail.Seconds()+delayed.Seconds()), 0
+					for at := time.Second; at < tail; at += 2 * time.Second { // every other second is quiet
+						busy = append(busy, busyPeriod{time.Now().Add(at), time.Second, 0.2})
+					}
+					busy = append(busy, busyPeriod{time.Now().Add(tail + turn), delayed, 1})
+					want, delayed = append(want, 0.1*tail.Seconds()+delayed.Seconds()), 0
 				}
 				return bench.PeerRound{Admitted: requests, ServerMicros: 50}, nil
 			})
