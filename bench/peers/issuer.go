@@ -55,7 +55,7 @@ func (is *issuer) signAll(ctx context.Context, users int) error {
 		})
 	}
 	group.Wait()
-	if err := errors.Join(append(errs, ctx.Err())...); err != nil {
+	if err := errors.Join(errors.Join(errs...), ctx.Err()); err != nil {
 		return fmt.Errorf("sign tokens: %w", err)
 	}
 	is.tokens = tokens
