@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -166,8 +167,15 @@ func TestRotateSigningKey_OnAllNodes_Long(t *testing.T) {
 		c.WaitReady()
 		for _, m := range c.Members {
 			nodetest.WaitFor(t, "a decision after the jump", func() error {
-				if status, _, text := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/api/v1/health", "", nil); status != 200 {
+				status, _, text := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/api/v1/health", "", nil)
+				var health struct{ Time time.Time }
+				if status != 200 || json.Unmarshal(text, &health) != nil {
 					return fmt.Errorf("%d %s", status, text)
+				}
+				// A ping that spans the jump shows the peer at the old time, and the node follows it until its next comparison.
+				// Meanwhile it refuses new tokens, because they seem to be from the future.
+				if off := clock(0)().Sub(health.Time); off.Abs() > 10*time.Second {
+					return fmt.Errorf("the node's time is off by %v", off)
 				}
 				return nil
 			})
