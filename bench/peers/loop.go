@@ -31,8 +31,10 @@ func (s *server) withLoop(ctx context.Context, p *plan, loop local.Loop, n int) 
 
 // warmedUp sends a load for the plan's warm-up, and then measures it for the plan's duration.
 func (s *server) warmedUp(p *plan, send func(time.Duration) (local.Result, error)) (bench.PeerRound, error) {
-	if _, err := s.measured(p, func() (local.Result, error) { return send(p.warmup) }); err != nil {
-		return bench.PeerRound{}, err
+	if p.warmup > 0 {
+		if _, err := s.measured(p, func() (local.Result, error) { return send(p.warmup) }); err != nil {
+			return bench.PeerRound{}, err
+		}
 	}
 	return s.measured(p, func() (local.Result, error) { return send(p.duration) })
 }

@@ -15,6 +15,8 @@ import (
 const (
 	tokenPath  = "/events"
 	tokenScope = "events:read"
+	// noCache makes every token new. No change of the live settings makes a node forget the signatures of its own tokens.
+	noCache = "SLUICE_AUTH__CREDENTIAL_CACHE=false"
 	// upstreamBody is the response of the application behind both gateways.
 	upstreamBody = `{"id":"evt_01m8a2mscxd7wxswqskrn2ct45","status":"delivered"}`
 )
@@ -26,7 +28,7 @@ func tokenRows() (rows []row) {
 		group, from := "tokens, "+algorithm, &issuer{algorithm: algorithm}
 		starters := map[string]starter{
 			"HAProxy": from.haproxy, "known": from.sluice(knownTokens), "new": from.sluice(newTokens),
-			"own known": withOwnTokens(knownTokens), "own new": withOwnTokens(newTokens),
+			"own known": withOwnTokens(), "own new": withOwnTokens(noCache),
 		}
 		add := func(subject, reference string, least, mostCPU float64) {
 			rows = append(rows, row{
@@ -69,8 +71,8 @@ func knownTokens(ctx context.Context, p *plan, g *tokenGateway) (*server, error)
 	return g.withLoop(ctx, p, g.loop(), len(g.tokens))
 }
 
-// newTokens sends each token once in a turn. Signing other tokens for each turn would take minutes, so new settings make the node
-// forget its results instead. Unlike a node without a cache, it also pays for remembering each token.
+// newTokens sends each token of another issuer once in a turn. Signing others for each turn would take minutes, so new settings make
+// the node forget its results instead. Unlike a node without a cache, it also pays for remembering each token.
 func newTokens(ctx context.Context, p *plan, g *tokenGateway) (*server, error) {
 	if _, err := knownTokens(ctx, p, g); err != nil {
 		return nil, err
@@ -88,8 +90,8 @@ func newTokens(ctx context.Context, p *plan, g *tokenGateway) (*server, error) {
 }
 
 // startTokenGateway starts one node with a route to an application. Its tokens are still missing.
-func startTokenGateway(ctx context.Context, p *plan, dir string, issuers func(version int) string) (*tokenGateway, error) {
-	s, err := startForSessions(ctx, p, dir, 1, fmt.Sprintf("SLUICE_LIMITS__USER__LIMIT=%d", p.limit))
+func startTokenGateway(ctx context.Context, p *plan, dir string, issuers func(version int) string, variables ...string) (*tokenGateway, error) {
+	s, err := startForSessions(ctx, p, dir, 1, append(variables, fmt.Sprintf("SLUICE_LIMITS__USER__LIMIT=%d", p.limit))...)
 	if err != nil {
 		return nil, err
 	}
@@ -100,9 +102,8 @@ func startTokenGateway(ctx context.Context, p *plan, dir string, issuers func(ve
 	}
 	s.cleanUp = append(s.cleanUp, stopUpstream)
 	g := &tokenGateway{server: s, settings: func(version int) string {
-		// The limit for keys plays no part, but any change makes the node check its own tokens again.
-		return fmt.Sprintf("[limits.api_key]\nlimit = %d\n[[routes]]\npath = %q\nupstream = %q\nrules = [{ methods = [\"GET\"], scopes = [%q] }]\n%s",
-			1+version, tokenPath, "http://"+upstream, tokenScope, issuers(version))
+		return fmt.Sprintf("[[routes]]\npath = %q\nupstream = %q\nrules = [{ methods = [\"GET\"], scopes = [%q] }]\n%s",
+			tokenPath, "http://"+upstream, tokenScope, issuers(version))
 	}}
 	if err := s.cluster.ApplyLimits(ctx, g.settings(0)); err != nil {
 		s.stop()
@@ -135,9 +136,9 @@ func (is *issuer) sluice(load tokenLoad) starter {
 }
 
 // withOwnTokens starts one node that has issued the tokens itself.
-func withOwnTokens(load tokenLoad) starter {
+func withOwnTokens(variables ...string) starter {
 	return func(ctx context.Context, p *plan, dir string) (*server, error) {
-		g, err := startTokenGateway(ctx, p, dir, func(int) string { return "" })
+		g, err := startTokenGateway(ctx, p, dir, func(int) string { return "" }, variables...)
 		if err != nil {
 			return nil, err
 		}
@@ -145,7 +146,7 @@ func withOwnTokens(load tokenLoad) starter {
 			g.stop()
 			return nil, err
 		}
-		return load(ctx, p, g)
+		return knownTokens(ctx, p, g)
 	}
 }
 

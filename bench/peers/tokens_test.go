@@ -73,10 +73,10 @@ func TestTokens_AreNewOrKnownInEveryTurn(t *testing.T) {
 	is := &issuer{algorithm: "ES256"}
 	for name, tt := range map[string]struct {
 		start  starter
-		misses float64
+		misses float64 // for each request
 	}{
-		"known": {is.sluice(knownTokens), 0}, "new": {is.sluice(newTokens), tokens},
-		"own known": {withOwnTokens(knownTokens), 0}, "own new": {withOwnTokens(newTokens), tokens},
+		"known": {is.sluice(knownTokens), 0}, "new": {is.sluice(newTokens), 1},
+		"own known": {withOwnTokens(), 0}, "own new": {withOwnTokens(noCache), 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := started(t, tt.start, &plan{limit: manyLimit, concurrency: 3, tokens: tokens, duration: 300 * time.Millisecond})
@@ -90,8 +90,9 @@ func TestTokens_AreNewOrKnownInEveryTurn(t *testing.T) {
 			for turn := range 2 {
 				before := misses()
 				r, err := s.load(t.Context())
-				if got := misses() - before; err != nil || r.Admitted == 0 || s.failed > 0 || got != tt.misses {
-					t.Errorf("turn %d: got %+v, %v, %d failures and %v misses, want %v misses", turn, r, err, s.failed, got, tt.misses)
+				got, want := misses()-before, tt.misses*float64(r.Admitted)
+				if err != nil || r.Admitted == 0 || s.failed > 0 || got != want {
+					t.Errorf("turn %d: got %+v, %v, %d failures and %v misses, want %v misses", turn, r, err, s.failed, got, want)
 				}
 			}
 		})
