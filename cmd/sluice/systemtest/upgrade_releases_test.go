@@ -1,0 +1,155 @@
+package systemtest
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"sluice/cmd/sluice/sluicetest"
+)
+
+const releases = "testdata/releases"
+
+// previousCommit is the release before this one.
+func previousCommit(t *testing.T) string {
+	t.Helper()
+	return strings.TrimSpace(string(read(t, filepath.Join(releases, "previous"))))
+}
+
+// previousRelease is the name of that release's files.
+func previousRelease(t *testing.T) string {
+	t.Helper()
+	return previousCommit(t)[:7]
+}
+
+// previousBinary is the program of the release before this one, built from the repository's history. It gets the same compiler flags
+// as the program under test. With -trimpath, Go then compiles only the packages that a change since the release affects.
+// Call it before t.Parallel, so that no other test's cluster runs beside the compiler.
+func previousBinary(t *testing.T) string {
+	t.Helper()
+	dir := sourcesOf(t, previousCommit(t))
+	path := filepath.Join(dir, "sluice-before")
+	if err := sluicetest.Compile(t.Context(), dir, "-buildvcs=false", "-o", path, "./cmd/sluice"); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// sourcesOf returns a directory with the sources of the main module at a commit.
+func sourcesOf(t *testing.T, commit string) string {
+	t.Helper()
+	return filesOf(t, commit, "go.mod", "go.sum", "cmd", "node", "raftfsm", "limiter", "authapi", "bench", "cluster.example.toml")
+}
+
+// filesOf returns a directory with the named files and folders of a commit.
+func filesOf(t *testing.T, commit string, paths ...string) string {
+	t.Helper()
+	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
+	if err == nil {
+		err = exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run()
+	}
+	if err != nil {
+		if os.Getenv("CI") == "true" {
+			t.Fatalf("no history to build %s from: %v", commit, err)
+		}
+		t.Skipf("no history to build %s from: %v", commit, err)
+	}
+	archive := exec.CommandContext(t.Context(), "git", append([]string{"archive", commit, "--"}, paths...)...)
+	archive.Dir = strings.TrimSpace(string(root))
+	sources, err := archive.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	unpack(t, bytes.NewReader(sources), dir)
+	return dir
+}
+
+// readGzip returns the uncompressed content of a file.
+func readGzip(t *testing.T, path string) []byte {
+	t.Helper()
+	unzipped, err := gzip.NewReader(bytes.NewReader(read(t, path)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	content, err := io.ReadAll(unzipped)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return content
+}
+
+// unpack writes a tar archive's files and directories into dir.
+func unpack(t *testing.T, r io.Reader, dir string) {
+	t.Helper()
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	for files := tar.NewReader(r); ; {
+		h, err := files.Next()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		switch h.Typeflag {
+		case tar.TypeDir:
+			err = root.MkdirAll(filepath.Clean(h.Name), 0o700)
+		case tar.TypeReg:
+			var content []byte
+			if content, err = io.ReadAll(files); err == nil {
+				err = root.WriteFile(filepath.Clean(h.Name), content, h.FileInfo().Mode().Perm())
+			}
+		}
+		if err != nil {
+			t.Fatalf("unpack %s: %v", h.Name, err)
+		}
+	}
+}
+
+// allReleases returns the names of the releases that have an archive.
+func allReleases(t *testing.T) (names []string) {
+	t.Helper()
+	archives, err := filepath.Glob(filepath.Join(releases, "*.tar.gz"))
+	if err != nil || len(archives) == 0 {
+		t.Fatalf("no archives: %v", err)
+	}
+	for _, path := range archives {
+		names = append(names, strings.TrimSuffix(filepath.Base(path), ".tar.gz"))
+	}
+	return names
+}
+
+// releaseData describes a release's archive.
+type releaseData struct {
+	Level   uint64
+	Live    string `json:"live_key"`
+	Revoked string `json:"revoked_key"`
+	Child   string `json:"child_key"` // made by the revoked one; "": none
+
+	Others []string    `json:"other_keys"`
+	Sold   *soldData   `json:"sold"`   // nil below level 5
+	Level6 *level6Data `json:"level6"` // nil below level 6
+	Level7 *level7Data `json:"level7"` // nil below level 7
+	Level8 *level8Data `json:"level8"` // nil below level 8
+	Level9 *level9Data `json:"level9"` // nil below level 9
+}
+
+func readRelease(t *testing.T, name string) (data releaseData) {
+	t.Helper()
+	if err := json.Unmarshal(read(t, filepath.Join(releases, name+".json")), &data); err != nil {
+		t.Fatal(err)
+	}
+	return data
+}
