@@ -172,14 +172,15 @@ func showsPreviousLevel(t *testing.T, status, notice string) bool {
 }
 
 // offer sends requests until each quota has reached so many percent of its limit, or until ctx ends. It pauses between two requests.
-// Unlike spend, it goes on after a 429, because the ledger refuses if a loan is slow.
+// Unlike spend, it goes on after a 429, because the ledger refuses if a loan is slow. A 503 fails the test.
 func (s *seller) offer(ctx context.Context, c customer, percent int, pause time.Duration, nodes ...int) {
 	s.t.Helper()
 	s.each(c, func(m *meter) error {
 		tick := time.NewTicker(max(pause, time.Microsecond))
 		defer tick.Stop()
 		for begun := time.Now(); m.passed < m.limit*percent/100 && ctx.Err() == nil; <-tick.C {
-			if res, err := s.ask(m, m.usualCost(), nodes); err != nil || time.Since(begun) > countWithin {
+			res, err := s.ask(m, m.usualCost(), nodes)
+			if err != nil || res.status == http.StatusServiceUnavailable || time.Since(begun) > countWithin {
 				return fmt.Errorf("got %v, %v", res, err)
 			}
 		}
