@@ -5,10 +5,14 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"time"
 )
 
 // pipeAtomic is the most bytes that Linux writes to a pipe in one piece.
 const pipeAtomic = 4096
+
+// longestWrite is how long another process may take for one write, before its line counts as broken.
+const longestWrite = time.Second
 
 // output is the file or the standard output. It writes only whole lines, even if the disk fills in the middle of one.
 type output struct {
@@ -100,7 +104,22 @@ func endsInLine(file *os.File) bool {
 	defer reader.Close()
 	var last [1]byte
 	_, err = reader.ReadAt(last[:], info.Size()-1)
-	return err == nil && last[0] != '\n'
+	return err == nil && last[0] != '\n' && !growing(file, info)
+}
+
+// growing reports whether a write was in progress when info was taken. Nodes can share a file, and the kernel shows a long write piece by piece.
+func growing(file *os.File, info fs.FileInfo) bool {
+	end := time.Now().Add(longestWrite - max(time.Since(info.ModTime()), 0))
+	poll := time.NewTicker(10 * time.Millisecond)
+	defer poll.Stop()
+	for ; ; <-poll.C {
+		if now, err := file.Stat(); err == nil && now.Size() != info.Size() {
+			return true
+		}
+		if time.Now().After(end) {
+			return false
+		}
+	}
 }
 
 func (o *output) close() {
