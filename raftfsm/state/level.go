@@ -6,7 +6,7 @@ package state
 // A cluster has a level too, as part of its state. The leader lets no command above that level into the log, and raises the
 // level only after every member has confirmed that it knows the new one. So an older version never finds an entry at which it
 // would have to stop. A database or snapshot of a higher level than Level is refused.
-const Level uint64 = Level10
+const Level uint64 = Level11
 
 // The levels, and what each changed. Other code names a level by one of these constants. The table of commands has the level of
 // each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] is an alias that a release has exported.
@@ -116,6 +116,11 @@ const (
 	//   - An invitation can be for an e-mail address.
 	//   - Linking an identity can end with a code, which the user's session redeems.
 	Level10 = 10
+
+	// Level11 is the level of 0.11.0.
+	//   - The live settings can say which routes forward preflights, and whose tokens and which networks a route takes.
+	//   - A route can forward a verified token. An issuer's keys can be in the settings, and a policy can count by its headers.
+	Level11 = 11
 )
 
 // RaiseLevel raises the cluster's level; a lower or equal one changes nothing. Refused with CodeInvalid if it is above Level: a
