@@ -164,6 +164,7 @@ type routing struct {
 	gateways map[*route.CompiledRoute]gatewayRow
 	// credentialHeaders are the headers that routes name for credentials, in lower case.
 	credentialHeaders map[string]bool
+	vary              [][]byte // see varyLists
 }
 
 // gatewayRow is how a route with upstreams is served.
@@ -179,6 +180,7 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 	for r, proxy := range proxies {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
 	}
+	next.vary = varyLists(set.Routes())
 	next.credentialHeaders = map[string]bool{}
 	for _, r := range set.Routes() {
 		for _, name := range r.Places.Headers() {

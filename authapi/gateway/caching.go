@@ -3,11 +3,8 @@ package gateway
 import (
 	"bytes"
 	"net/http"
-	"strings"
 
 	"sluice/authapi/edge"
-	"sluice/authapi/internal/header"
-	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 
@@ -16,15 +13,6 @@ import (
 //
 // Cache-Control: private is not enough. A cache would give an anonymous caller's response to customers, and Varnish ignores private
 // beside Surrogate-Control. So responses also vary by the headers that may hold a credential.
-
-// credentialHeaders returns the list of headers in which a route takes credentials.
-func credentialHeaders(r *route.CompiledRoute) []byte {
-	names := r.Places.AllHeaders()
-	if r.Settings.Cookies {
-		names = append(names, "Cookie")
-	}
-	return []byte(strings.Join(names, ", "))
-}
 
 // writeCaching sets Cache-Control and Vary, each in one line, because some caches read only one. directives and vary are the
 // application's. Call it after the status is set.
@@ -44,13 +32,8 @@ func (x *exchange) writeCaching(c *edge.Call, directives, vary []byte) {
 	if len(vary) > 0 {
 		h.AddBytesV("Vary", vary)
 	}
-	if shared {
-		return
-	}
-	web.AddVary(h, x.route.credentialHeaders)
-	// A cache may turn a WebSocket's handshake into a plain GET. Other requests have no subprotocols, so their responses need not say so.
-	if c.Header.Has(header.SecWebSocketProtocol) {
-		web.AddVary(h, []byte(edge.SubprotocolHeader))
+	if !shared {
+		c.VaryByCredential()
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"sluice/authapi"
@@ -118,4 +119,36 @@ func TestCaching_Headers(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A cache that ignores no-store must not give one caller's refusal to the others.
+func TestCaching_RefusalsVary(t *testing.T) {
+	t.Parallel()
+	var unavailable atomic.Bool
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, func(c *authapi.Config, r *authapi.Route) {
+		apitest.TrustLoopback(c)
+		c.Unavailable = unavailable.Load
+		r.Credentials, r.MaxBodyBytes = []string{"x-api-key", "header:x-key"}, 4
+		r.Rules = append(r.Rules, authapi.RouteRule{Methods: []string{"PATCH"}, Cost: 1e6})
+	})
+	const path = "/api/v1/events"
+	check := func(status int, a apitest.Answer) {
+		t.Helper()
+		if got, want := a.Header.Get("Vary"), "X-Api-Key, X-Key"; a.Status != status || got != want {
+			t.Errorf("got %d with Vary %q, want %d with %q", a.Status, got, status, want)
+		}
+	}
+	reader, writer := e.PutKey(nil, "events:read"), e.PutKey(nil, "events:write")
+	check(400, e.Do("GET", path, "", "X-HTTP-Method-Override", "?"))
+	check(401, e.Do("POST", path, ""))
+	check(401, e.Do("GET", path, "", "X-Key", "wrong"))
+	check(401, e.Described("POST", path))
+	check(403, e.Do("POST", path, "", "X-Key", reader))
+	check(403, e.Described("POST", path, "X-Key", reader))
+	check(405, e.Do("DELETE", path, "", "X-Key", reader))
+	check(413, e.Do("POST", path, "12345", "X-Key", writer))
+	check(429, e.Do("PATCH", path, "", "X-Key", writer))
+	check(502, e.Do("GET", path, "", "X-Key", reader))
+	unavailable.Store(true)
+	check(503, e.Do("GET", path, "", "X-Key", reader))
 }

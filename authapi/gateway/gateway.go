@@ -122,8 +122,6 @@ type proxy struct {
 	gateway *Gateway
 	pool    *upstreams
 	headers fields // Settings.UpstreamHeaders
-
-	credentialHeaders []byte // for Vary
 }
 
 // history is what a route keeps when its settings change.
@@ -150,7 +148,7 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 		if r.Upstreams == nil {
 			continue
 		}
-		p := &proxy{CompiledRoute: r, gateway: g, pool: newUpstreams(r), history: new(history), credentialHeaders: credentialHeaders(r)}
+		p := &proxy{CompiledRoute: r, gateway: g, pool: newUpstreams(r), history: new(history)}
 		for name, value := range r.Settings.UpstreamHeaders {
 			p.headers.add([]byte(http.CanonicalHeaderKey(name)), []byte(value))
 		}

@@ -65,6 +65,15 @@ func (r *CompiledRoute) Scopes() (scopes []string) {
 	return slices.Compact(scopes)
 }
 
+// CredentialHeaders returns the names of the headers in which the route takes credentials.
+func (r *CompiledRoute) CredentialHeaders() []string {
+	names := r.Places.AllHeaders()
+	if r.rules[0].cookies { // all rules of a route agree
+		names = append(names, "Cookie")
+	}
+	return names
+}
+
 // Slot returns the position of the route in [Matcher.Routes], counted from 1. It returns 0 if r is nil.
 func (r *CompiledRoute) Slot() int {
 	if r == nil {
