@@ -81,6 +81,9 @@ type Config struct {
 	Routes []Route
 	// RoutesDefaultAllow lets a described request that matches no route through (routes_default = "allow").
 	RoutesDefaultAllow bool
+	// NoPreflights makes a CORS preflight meet its route's rules like any other request (cors.forward_preflights = false).
+	// Route.ForwardPreflights overrides it.
+	NoPreflights bool
 	// APIHosts are the only hosts that the API is served on, in lower case; empty for all. Health checks and forward-auth
 	// checks are served on every host.
 	APIHosts []string
@@ -124,7 +127,7 @@ func DefaultScopeResources() []string {
 func (c Config) listener() apiconfig.HTTP {
 	return apiconfig.HTTP{
 		PublicURL: c.PublicURL, APIHosts: c.APIHosts, RoutesDefaultAllow: c.RoutesDefaultAllow, DebugHeader: c.Limit.DebugHeader,
-		Identity: c.Identity, CORS: c.CORS,
+		Identity: c.Identity, CORS: c.CORS, NoPreflights: c.NoPreflights,
 		TrustedProxies: c.TrustedProxies, Forwarded: c.Forwarded, NAT64: c.NAT64, ProxyProtocol: c.ProxyProtocol,
 		ReadTimeout: c.ReadTimeout, WriteTimeout: c.WriteTimeout, IdleTimeout: c.IdleTimeout,
 		MaxConns: c.MaxConns, MaxConnsPerIP: c.MaxConnsPerIP, MaxHeader: c.MaxHeader,

@@ -38,6 +38,9 @@ func (s *Server) ProxyMistakes() []string { return s.edge.ProxyMistakes() }
 // MisdirectedCalls calls [edge.Edge.MisdirectedCalls].
 func (s *Server) MisdirectedCalls() bool { return s.edge.MisdirectedCalls() }
 
+// RefusedPreflights calls [edge.Edge.RefusedPreflights].
+func (s *Server) RefusedPreflights() []string { return s.edge.RefusedPreflights() }
+
 // OuterProxies calls [conn.Acceptor.OuterProxies].
 func (s *Server) OuterProxies() []netip.Addr { return s.acceptor.OuterProxies() }
 

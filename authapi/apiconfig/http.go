@@ -16,6 +16,7 @@ type HTTP struct {
 	PublicURL          string   // the base URL that clients see; may be empty
 	APIHosts           []string // the only hosts that the API is served on; empty: all
 	RoutesDefaultAllow bool     // a described request that matches no route passes
+	NoPreflights       bool     // routes forward no preflight without a credential, unless they say so
 	DebugHeader        bool     // responses have X-RateLimit-Debug
 	Identity           identity.Headers
 	CORS               web.CORSConfig

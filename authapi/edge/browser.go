@@ -20,7 +20,7 @@ func (c *Call) Browser() browser.Request {
 }
 
 // answersPreflight reports whether the request is a CORS preflight that Sluice answers: one for its own endpoint, or for a gateway route
-// with CORS settings. On other routes the upstream answers. The forward-auth check treats OPTIONS like any other method.
+// with CORS settings. preflight.go is about all others.
 func (e *Edge) answersPreflight(a arrival, end *endpoint, gateway *route.CompiledRoute) bool {
 	switch {
 	case !a.http.IsOptions() || !a.header.Preflight():

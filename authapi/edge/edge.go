@@ -158,13 +158,15 @@ func (e *Edge) Mount(routes []Route) {
 	}
 }
 
-// routing is one version of the settings together with the proxies of its routes. It is immutable.
+// routing is one version of the settings together with the proxies of its routes. Only its warnings change.
 type routing struct {
 	live     *policy.Set
 	gateways map[*route.CompiledRoute]gatewayRow
 	// credentialHeaders are the headers that routes name for credentials, in lower case.
 	credentialHeaders map[string]bool
 	vary              [][]byte // see varyLists
+	// refusedPreflights has a warning for each route, by its slot. New settings begin without any, so a cure shows at once.
+	refusedPreflights []conn.Warning
 }
 
 // gatewayRow is how a route with upstreams is served.
@@ -181,6 +183,7 @@ func (e *Edge) Use(set *policy.Set, proxies map[*route.CompiledRoute]Proxy) {
 		next.gateways[r] = gatewayRow{&Route{Method: "ANY", Pattern: "route " + r.Name, Auth: AuthRule, Layer: LayerAll}, proxy}
 	}
 	next.vary = varyLists(set.Routes())
+	next.refusedPreflights = make([]conn.Warning, len(set.Routes())+1)
 	next.credentialHeaders = map[string]bool{}
 	for _, r := range set.Routes() {
 		for _, name := range r.Places.Headers() {

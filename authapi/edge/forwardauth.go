@@ -153,8 +153,8 @@ func (d *forwardedRequest) one(h *header.Request, kind header.Kind) []byte {
 	return nil
 }
 
-// Need finds what the described request needs. open is the setting that lets requests without a route pass.
-func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open bool) route.Requirement {
+// Need finds what the described request needs. open and noPreflights are as in [route.Request].
+func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open, noPreflights bool) route.Requirement {
 	switch {
 	case d.twice != "":
 		return route.Requirement{Bad: route.Unclear("no_route", d.twice+" occurs more than once")}
@@ -162,6 +162,7 @@ func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open bo
 		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
 	}
 	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Joined: d.joined, Open: open, Names: d.names}
+	q.NoPreflights = noPreflights
 	n := set.Match(&q)
 	if n.Bad == nil && n.Rule == nil {
 		n.Bad = errNoRoute(n.Route)

@@ -36,6 +36,7 @@ func (e *Edge) gateway(c *Call) error {
 			return err
 		}
 	} else if err := e.auth.authenticate(c, c.to.cost(), c.permitProxied); err != nil {
+		c.noteRefusedPreflight(err)
 		return err
 	}
 	e.noteMisdirected(c, r)

@@ -132,7 +132,8 @@ func (c *Call) recordedNeed(r *requestlog.Record) (n route.Requirement, ok bool)
 	switch named := c.Settings.Route([]byte(r.Route)); {
 	case byPath && r.HasWholePath():
 		d := newForwardedRequest(string(t.Method), "", r.Host, r.Path)
-		return d.Need(c.Settings, c.Header, t.Via == requestlog.ViaForwardAuth && c.edge.cfg.HTTP.RoutesDefaultAllow), true
+		cfg := &c.edge.cfg.HTTP
+		return d.Need(c.Settings, c.Header, t.Via == requestlog.ViaForwardAuth && cfg.RoutesDefaultAllow, cfg.NoPreflights), true
 	case named != nil:
 		n = named.Requirement(t.Method)
 		if n.Rule == nil {

@@ -24,7 +24,7 @@ import (
 // [authenticator.authenticate] decides each request whose credential counts (authenticate.go). It reads the credential
 // (sentcredential.go), checks the permission (permit.go), and spends from the caller's limits (layers.go, decide.go). It serves
 // [Edge.serveAPI], the gateway (proxy.go) and the forward-auth check (verify.go, undescribed.go). Three more files have its rules for
-// cookies and preflights (browser.go), for the console (console.go), and for other issuers' tokens (foreign.go). A sign-out needs only a
+// cookies and CORS (browser.go), for the console (console.go), and for other issuers' tokens (foreign.go). A sign-out needs only a
 // genuine token of its session (signout.go).
 //
 // Five more ways in do not begin at [Edge.handle]:

@@ -45,7 +45,7 @@ func (e *Edge) target(a arrival, told []byte, params *[maxParams][]byte) (end *e
 	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = set.Match(&route.Request{
 		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: a.header, Own: e,
-		Names: route.SentNames, HasBody: length > 0 || length == -1,
+		Names: route.SentNames, HasBody: length > 0 || length == -1, NoPreflights: e.cfg.HTTP.NoPreflights,
 	})
 	if r := n.Route; r != nil && r.Upstreams != nil {
 		tooBroad := e.belowOwnPrefix(uri.Host(), plain) && route.OwnPrefix(r.Path) == ""

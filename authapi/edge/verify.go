@@ -30,7 +30,7 @@ func (e *Edge) verify(c *Call) error {
 	case e.lacksPath(c, d):
 		n.Bad = e.refusePathless(c)
 	case d.Given:
-		n = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow)
+		n = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow, e.cfg.HTTP.NoPreflights)
 	}
 	c.to.enterDescribed(n)
 	// Browsers send a preflight without a credential, and the application answers it. So not even the check's query can require one.
@@ -50,6 +50,7 @@ func (e *Edge) verify(c *Call) error {
 	refuseAnonymous := query.refusesAnonymous() || e.mayHidePath(c, d)
 	c.to.open = c.to.open && !refuseAnonymous
 	if err := e.auth.authenticate(c, cost, func() error { return c.permitDescribed(query, refuseAnonymous) }); err != nil {
+		c.noteRefusedPreflight(err)
 		return err
 	}
 	return c.to.route.Handle(c)

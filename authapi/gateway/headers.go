@@ -22,12 +22,13 @@ func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 	if !h.DisableNormalizing() { // the names are in canonical form
 		defer h.EnableNormalizing()
 	}
-	encoded := false
+	encoded, preflight := false, c.IsUncheckedPreflight()
 	var rooms [2][256]byte
 	directives, vary := rooms[0][:0], rooms[1][:0]
 	for name, value := range a.header.all() {
 		switch {
 		case hopHeader(name), a.options.Has(name), x.route.hides(name, value):
+		case preflight && !preflightHeader(name):
 		case string(name) == "Content-Encoding":
 			encoded = true
 		case string(name) == "Cache-Control":
@@ -47,6 +48,11 @@ func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
 	} else {
 		h.Add("Via", viaHTTP10)
 	}
+}
+
+// preflightHeader reports whether a header belongs in the response to a preflight. Any other may hold the application's data.
+func preflightHeader(name []byte) bool {
+	return bytes.HasPrefix(name, []byte("Access-Control-")) || string(name) == "Vary" || string(name) == "Allow"
 }
 
 // ownLocations begins the names of the locations in the shipped nginx files. A redirect to one would repeat the request.

@@ -95,7 +95,7 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	}
 	x.hideUsage(a)
 	switch {
-	case a.body == nil:
+	case a.body == nil, fit == corsOnly:
 	case isEventStream(&a.header):
 		g.followEvents(c, x)
 	case !x.costIsRead:
@@ -152,19 +152,22 @@ const cureOfStale = "if the upstream has not crashed, it has closed a connection
 // if it is too long. With a higher limit, the answer is streamed and cut off.
 const maxBuffered = 64 << 10
 
-// fit says what a route's max_answer_bytes means for an answer. Unless it is passOn, the answer is held back.
+// fit says how much of an answer the client gets, and when. Unless it is passOn, the answer is held back.
 type fit uint8
 
 const (
 	passOn    fit = iota // the client gets the answer as it comes
-	tooLong              // by its Content-Length
+	tooLong              // its Content-Length exceeds max_answer_bytes
 	readFirst            // the answer is buffered, to learn its length
+	corsOnly             // it is for a preflight, whose sender may be anybody: the client gets no body, and few headers
 )
 
 // fitOf returns the fit of an answer, by its header.
 func (r *proxy) fitOf(c *edge.Call, a *answer) fit {
 	most := r.Settings.MaxAnswerBytes
 	switch {
+	case c.IsUncheckedPreflight():
+		return corsOnly
 	case most <= 0, c.HTTP.IsHead():
 		return passOn
 	case a.length > most:
@@ -200,6 +203,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 	out.SetStatusCode(a.status)
 	copyAnswerHeader(c, x, a)
 	switch {
+	case fit == corsOnly:
 	case fit == readFirst:
 		out.SetBodyRaw(body)
 	case c.HTTP.IsHead():

@@ -34,6 +34,8 @@ type findings struct {
 	ProxyMistakes []string `cbor:"3,keyasint,omitempty"`
 	// MisdirectedCalls is true if the member has recently passed one of Sluice's own calls to an application.
 	MisdirectedCalls bool `cbor:"4,keyasint,omitempty"`
+	// RefusedPreflights has the names of the routes at which the member has recently refused a CORS preflight.
+	RefusedPreflights []string `cbor:"5,keyasint,omitempty"`
 	// Outages has problems with the codes in problem.Outages, or with those of a later release.
 	Outages problem.List `cbor:"20,keyasint,omitempty"`
 	// OuterProxies has the untrusted addresses that have recently forwarded for many clients.
@@ -63,6 +65,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	}
 	found := findings{Hidden: a.settings.HiddenSections(), ProxyMistakes: api.ProxyMistakes(), MisdirectedCalls: api.MisdirectedCalls()}
 	found.JudgesCluster = true
+	found.RefusedPreflights = preflightFindings(api.RefusedPreflights())
 	found.Outages, found.OuterProxies = a.outages(), addressTexts(api.OuterProxies())
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
 	found.DefaultCosts = defaultCostFindings(api.DefaultCosts())
@@ -89,10 +92,11 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	// One client's requests can make a sound application answer with errors, so these leave the exit code alone.
 	v.Warnings = append(v.Warnings, v.upstreamLines(false)...)
 	v.Warnings = append(v.Warnings, v.hiddenSections()...)
-	v.Warnings = append(v.Warnings, v.proxyMistakes()...)    // a stranger can cause these
-	v.Warnings = append(v.Warnings, v.misdirectedCalls()...) // the application may really have such a path
-	v.Warnings = append(v.Warnings, v.outerProxies()...)     // a client can forge the sign
-	v.Warnings = append(v.Warnings, v.defaultCosts()...)     // a customer can cause these
+	v.Warnings = append(v.Warnings, v.proxyMistakes()...)     // a stranger can cause these
+	v.Warnings = append(v.Warnings, v.refusedPreflights()...) // likewise
+	v.Warnings = append(v.Warnings, v.misdirectedCalls()...)  // the application may really have such a path
+	v.Warnings = append(v.Warnings, v.outerProxies()...)      // a client can forge the sign
+	v.Warnings = append(v.Warnings, v.defaultCosts()...)      // a customer can cause these
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
 	v.addDomains(answered)
 	v.addOutages()

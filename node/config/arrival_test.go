@@ -186,6 +186,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"forwarded_header":        {"forwarded", ".Forwarded", true},
 		"on_failure":              {"serve", ".OnFailure", true},
 		"routes_default":          {"allow", ".RoutesDefaultAllow", true},
+		"cors.forward_preflights": {"false", ".NoPreflights", true},
 		"identity_headers.preset": {"remote", ".IdentityHeaders.User", remote.User},
 		"usage.time_zone":         {"Europe/Berlin", ".Usage.Zone", "Europe/Berlin"},
 		"console.public":          {"false", ".Console.Off", true},
@@ -213,6 +214,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"oauth.providers.x.client_secret_file": {tokenFile, ".OAuth.Providers.x.ClientSecret", token},
 
 		"routes.0.basic_limit":               {"false", ".Routes.0.NoBasicLimit", true},
+		"routes.0.forward_preflights":        {"true", ".Routes.0.ForwardPreflights", true},
 		"routes.0.upstream_headers":          {write(t, "Name: value"), ".Routes.0.UpstreamHeaders.Name", "value"},
 		"limits.policies.0.cost_per_million": {"[3, 15]", ".Limits.Policies.0.Cost.PerMillion", "[3 15]"},
 

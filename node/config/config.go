@@ -275,6 +275,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		NAT64:              nat64,
 		Forwarded:          c.ForwardedHeader == "forwarded",
 		RoutesDefaultAllow: c.RoutesDefault == "allow",
+		NoPreflights:       !c.CORS.forwardsPreflights(),
 		APIHosts:           c.servedAPIHosts(),
 
 		Identity: c.IdentityHeaders.names(),

@@ -39,6 +39,8 @@ type CompiledRoute struct {
 	// AnonymousLimit is that of the Route.
 	AnonymousLimit *limiter.Rule
 	NoBasicLimit   bool // as in Route
+	// forwardPreflights is that of the Route.
+	forwardPreflights *bool
 	// caseSensitive: the application tells paths apart by their case.
 	caseSensitive bool
 	rules         []Rule
@@ -160,7 +162,7 @@ func (m *Matcher) Routes() []*CompiledRoute { return m.routes }
 func prepareRoute(r Route) (*CompiledRoute, error) {
 	c := &CompiledRoute{
 		Name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
-		hostRank: rankOfHost(r.Host), NoBasicLimit: r.NoBasicLimit,
+		hostRank: rankOfHost(r.Host), NoBasicLimit: r.NoBasicLimit, forwardPreflights: r.ForwardPreflights,
 	}
 	if problem := prefixProblem(r.PathPrefix); problem != "" {
 		return nil, fmt.Errorf("path %q: %s", r.PathPrefix, problem)

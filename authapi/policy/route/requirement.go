@@ -23,6 +23,8 @@ type Request struct {
 	Joined bool
 	// Open means that a request that no route covers may pass.
 	Open bool
+	// NoPreflights means that a preflight must meet the rules like any other request, unless its route says otherwise.
+	NoPreflights bool
 	// HasBody is true if the request is known to have a body. A browser's preflight has none.
 	HasBody bool
 	// Own knows the API's paths, which no route may get in any reading. It is nil in a check, which is about an application's
@@ -49,6 +51,10 @@ type Requirement struct {
 	Bad *web.Problem
 	// Safe is true if the method is GET, HEAD or OPTIONS, and nothing overrides it.
 	Safe bool
+	// Preflight is true if the request has the form of a browser's CORS preflight.
+	Preflight bool
+	// Waived is true if some reading of the path has [PreflightRule] in place of its route's rules.
+	Waived bool
 	// Methods are what policies select the request by.
 	Methods Methods
 	// Chosen has the values that policies count the request by.
@@ -61,10 +67,6 @@ type Requirement struct {
 func (n *Requirement) Cookies() bool {
 	return n.Rule != nil && n.Rule.cookies && (n.Rule.Other == nil || n.Rule.Other.cookies)
 }
-
-// PreflightRule is for a browser's question whether a page may send a request. It comes without a credential (Fetch standard,
-// section 4.8), and the application answers it.
-var PreflightRule = &Rule{Anonymous: true, Cost: 1}
 
 // openRule is for requests that no route covers, if those may pass.
 var openRule = &Rule{Anonymous: true, Cost: 1}
@@ -112,10 +114,11 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 	n.NoBasicLimit = p.route != nil && p.route.NoBasicLimit
 	switch string(q.Method) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:
-		n.Safe = len(methods) == 0
+		n.Safe, n.Preflight = len(methods) == 0, q.preflight(methods)
 	}
 	if n.Rule = openRule; p.route != nil {
 		n.Rule = q.ruleOf(p.route, methods)
+		n.Waived = n.Rule == PreflightRule
 	}
 	if n.Rule == nil && len(q.Method) == 0 {
 		n.Bad = Unclear("no_route", q.Names.Method+" is missing, and what the request needs depends on it")
@@ -132,6 +135,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 	for _, r := range append(p.others, p.rest...) {
 		n.NoBasicLimit = n.NoBasicLimit && r.NoBasicLimit
 		another := q.ruleOf(r, methods)
+		n.Waived = n.Waived || another == PreflightRule
 		if another == nil {
 			another = &Rule{Never: true, Cost: 1, Setting: r.MethodsSetting()}
 		}
@@ -255,7 +259,7 @@ func (q *Request) ruleOf(r *CompiledRoute, overrides []string) *Rule {
 	if len(q.Method) == 0 {
 		return r.anyRule()
 	}
-	if len(overrides) == 0 && q.preflight() && !r.names(http.MethodOptions) {
+	if q.preflight(overrides) && r.PreflightsOff(q.NoPreflights) == "" && !r.names(http.MethodOptions) {
 		return PreflightRule
 	}
 	found := r.rule(q.Method)
@@ -269,11 +273,6 @@ func (q *Request) ruleOf(r *CompiledRoute, overrides []string) *Rule {
 		}
 	}
 	return found
-}
-
-// preflight reports whether the request is a browser's question whether a page may send another one.
-func (q *Request) preflight() bool {
-	return string(q.Method) == http.MethodOptions && !q.HasBody && q.Client.Preflight()
 }
 
 // names reports whether a rule of the route names a method.

@@ -32,6 +32,8 @@ type Entry struct {
 	AnonymousLimit AnonymousLimit `toml:"anonymous_limit" level:"6"`
 	// BasicLimit is false if the route's policies take the place of the basic limit. nil means true.
 	BasicLimit *bool `toml:"basic_limit" level:"8"`
+	// ForwardPreflights overrides cors.forward_preflights, unless it is nil.
+	ForwardPreflights *bool `toml:"forward_preflights" level:"11"`
 	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
 	Credentials []string `toml:"credentials" level:"1"`
 	Cookies     bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too
@@ -182,6 +184,9 @@ func API(list []Entry) []authapi.Route {
 			Errors: r.Errors, TagHeader: r.TagHeader, TagField: r.TagField, IncludeUsage: r.IncludeUsage, CancelOnDisconnect: r.CancelOnDisconnect,
 			Exact: r.Exact, Template: r.IsTemplate(), AnonymousLimit: r.AnonymousLimit.rule(),
 			NoBasicLimit: r.BasicLimit != nil && !*r.BasicLimit,
+		}
+		if r.ForwardPreflights != nil {
+			route.ForwardPreflights = new(*r.ForwardPreflights)
 		}
 		if r.Retries == 0 {
 			route.Retries = -1

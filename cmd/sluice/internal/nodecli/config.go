@@ -38,8 +38,7 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	notes := append(cfg.Notes(), cfg.PowerCutNotes()...)
-	notes = append(notes, pathNotes...)
+	notes := slices.Concat(cfg.Notes(), cfg.PowerCutNotes(), cfg.PreflightNotes(), pathNotes)
 	liveNotes, err := compareWithLive(ctx, env, path, &cfg)
 	if err != nil {
 		return err

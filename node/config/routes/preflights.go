@@ -1,0 +1,23 @@
+package routes
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+)
+
+// preflightNotes names the routes whose rules undo their forward_preflights = true.
+func preflightNotes(list []Entry) (notes []string) {
+	namesOptions := func(r Rule) bool { return slices.Contains(r.Methods, http.MethodOptions) }
+	coversOptions := func(r Rule) bool { return namesOptions(r) || slices.Contains(r.Methods, "*") }
+	for i, r := range list {
+		if r.ForwardPreflights == nil || !*r.ForwardPreflights || !slices.ContainsFunc(r.Rules, namesOptions) {
+			continue
+		}
+		if applied := r.Rules[slices.IndexFunc(r.Rules, coversOptions)]; !applied.Anonymous {
+			notes = append(notes, fmt.Sprintf("routes[%d] (%s) has forward_preflights = true, but a rule names OPTIONS, so preflights "+
+				"still need a credential: remove OPTIONS from its rules", i, r.Path))
+		}
+	}
+	return notes
+}
