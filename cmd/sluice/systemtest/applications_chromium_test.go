@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -37,7 +38,7 @@ visit();
 func TestApplications_Chromium_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	chromium := needProgram(t, "chromium")
+	needProgram(t, "chromium")
 	var changes atomic.Int32
 	upstream := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/page" {
@@ -63,7 +64,75 @@ upstream = %q
 credentials = ["x-api-key", "query:key"]
 rules = [{ methods = ["GET"] }]
 `, upstream))
+	wantTitle(t, c.urls[0]+"/visits?key="+c.createKey(t, "first"), "v1 v1 v2")
+}
 
+// callingPage calls the URL in its query with a key, and shows the result as its title. It blocks, because Chromium ends after the load.
+const callingPage = `<!doctype html><title></title><script>
+const query = new URLSearchParams(location.search), call = new XMLHttpRequest();
+call.open("GET", query.get("url"), false);
+call.setRequestHeader("X-API-Key", query.get("key"));
+try {
+  call.send();
+  document.title = call.responseText;
+} catch {
+  document.title = "blocked";
+}
+</script>`
+
+func TestApplications_PageOnAnotherOrigin_Long(t *testing.T) {
+	longtest.Skip(t)
+	needProgram(t, "chromium")
+	t.Parallel()
+	page := serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, callingPage) })).URL
+	upstream := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/with-cors" {
+			w.Header().Set("Access-Control-Allow-Origin", page)
+			w.Header().Set("Access-Control-Allow-Headers", "X-API-Key")
+		}
+		io.WriteString(w, "orders")
+	})).URL
+	visit := func(t *testing.T, c *cluster, path, want string) {
+		t.Helper()
+		wantTitle(t, page+"/?url="+c.urls[0]+path+"&key="+c.createKey(t, "page"), want)
+	}
+
+	t.Run("the file of 0.10.0", func(t *testing.T) {
+		c := newInitCluster(t)
+		peer := c.initPeerPort(1)
+		runInit(t, "--dir", c.dir) // for the secrets
+		ports := strings.NewReplacer("127.0.0.1:8080", loopbackAt(c.port), "127.0.0.1:7100", loopbackAt(peer), "127.0.0.1:7101", loopbackAt(peer+1),
+			"http://127.0.0.1:9000", upstream)
+		released := ports.Replace(string(read(t, "testdata/init-0.10.0.toml")))
+		writeExample(t, filepath.Join(c.dir, "node.toml"), fmt.Sprintf("%s\n[admin]\nlisten = %q\n", released, loopbackAt(peer+2)))
+		c.startFolder(t, c.dir)
+		c.waitReadyz(t, 1, 3*readyWithin)
+		visit(t, c, "/with-cors", "orders")
+	})
+
+	t.Run("a new node", func(t *testing.T) {
+		c := startInFrontOf(t, upstream, "")
+		visit(t, c, "/with-cors", "blocked")
+		for place, text := range map[string]string{"status": c.operate(t, 1, "cluster", "status"), "log": c.logs()} {
+			for _, cure := range []string{"the route's cors.origins", "forward_preflights = true in the route"} {
+				if !strings.Contains(text, cure) {
+					t.Errorf("the %s lacks %q:\n%s", place, cure, text)
+				}
+			}
+		}
+		for path, cure := range map[string]string{"/plain": fmt.Sprintf("cors.origins = [%q]", page), "/with-cors": "forward_preflights = true"} {
+			c.applySettings(t, firstSettings(t, upstream)+"\n"+cure)
+			visit(t, c, path, "orders")
+			if status := c.operate(t, 1, "cluster", "status"); strings.Contains(status, "preflight") {
+				t.Errorf("after %s, the status still has its note:\n%s", cure, status)
+			}
+		}
+	})
+}
+
+// wantTitle loads a page in a new Chromium, and compares its title.
+func wantTitle(t *testing.T, url, title string) {
+	t.Helper()
 	flags := []string{
 		"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
 		"--disable-sync", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--user-data-dir=" + t.TempDir(),
@@ -73,10 +142,10 @@ rules = [{ methods = ["GET"] }]
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, chromium, append(flags, "--dump-dom", c.urls[0]+"/visits?key="+c.createKey(t, "first"))...)
+	cmd := exec.CommandContext(ctx, needProgram(t, "chromium"), append(flags, "--dump-dom", url)...)
 	cmd.WaitDelay = stopWithin
 	out, err := cmd.CombinedOutput()
-	if want := "<title>v1 v1 v2</title>"; err != nil || !strings.Contains(string(out), want) {
+	if want := "<title>" + title + "</title>"; err != nil || !strings.Contains(string(out), want) {
 		t.Errorf("Chromium ended with %v, want %s in:\n%s", err, want, out)
 	}
 }
