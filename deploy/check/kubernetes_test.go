@@ -340,6 +340,24 @@ func TestChart_SafeValuesYieldToTheOperators(t *testing.T) {
 	}
 }
 
+func TestChart_NotesWarnOfPreflights(t *testing.T) {
+	for values, want := range map[string]bool{
+		`replicas=3`:                                                     true,
+		`config="[cors]\nmax_age = '1m'"`:                                true,
+		`config="cors.forward_preflights = false"`:                       false,
+		`config="[cors]\nforward_preflights = true"`:                     false,
+		`env=[{"name":"SLUICE_CORS__FORWARD_PREFLIGHTS","value":false}]`: false,
+	} {
+		out, err := exec.Command("helm", "install", "sluice", "../helm", "--dry-run=client", "--set-json", values).CombinedOutput()
+		if err != nil {
+			t.Fatalf("with %s: %v\n%s", values, err, out)
+		}
+		if got := bytes.Contains(out, []byte("cors.forward_preflights is not set")); got != want {
+			t.Errorf("with %s, the notes warn: %v, want %v", values, got, want)
+		}
+	}
+}
+
 // The kubelet has no client certificate and does not speak the PROXY protocol.
 func TestChart_ProbesFitTheListeners(t *testing.T) {
 	for variables, want := range map[string]string{

@@ -20,7 +20,10 @@ trustedProxies: []
 
 # Additional settings for node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
 # Unless config or env says otherwise, the chart has the values of `sluice init`, such as auth.registration = "closed"
-# and restore_shares_after = "1m".
+# and restore_shares_after = "1m". The exception is cors.forward_preflights, which is true, so that an upgrade breaks no web page.
+# In a new installation, write:
+#   config: |
+#     cors.forward_preflights = false
 config: ""
 # Additional environment variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
 env: []
