@@ -56,13 +56,19 @@ func (t *Token) onlyValue(claims object, name string) string {
 	return ""
 }
 
-// readScopes splits a text at its spaces. An element of a list is never split: the group "not admin" must not grant "admin".
+// holdsRoles reports whether a claim's name says that it holds roles or groups. Some issuers send a user's only role as a text.
+func holdsRoles(name string) bool {
+	name = strings.TrimSuffix(strings.ToLower(name), "s")
+	return strings.HasSuffix(name, "role") || strings.HasSuffix(name, "group")
+}
+
+// readScopes splits a text at its spaces. A role or an element of a list is never split: the group "not admin" must not grant "admin".
 func (t *Token) readScopes(claims object) {
 	scopes, seen := make([]string, 0, 32), map[string]bool{}
 	for _, name := range t.entry.Claims.Scopes {
 		claim := claims.find(name)
 		list := t.valuesOf(name, claim)
-		if text, ok := claim.text(); ok {
+		if text, ok := claim.text(); ok && !holdsRoles(name) {
 			list = strings.Split(text, " ")
 		}
 		for _, text := range list {
