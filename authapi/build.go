@@ -44,7 +44,7 @@ func build(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	set.SetIssuers(len(cfg.Issuers) > 0)
+	set.UseIssuers(cfg.Issuers)
 	if err := checkIssuers(cfg.Issuers, cfg.Routes); err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func build(cfg Config) (*Server, error) {
 	}
 	s.edge.Mount(s.routeTable())
 	s.edge.MountConsole(s.handleConsole)
-	s.credentials.Issuers().Configure(cfg.Issuers)
+	s.credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers))
 	s.use(set)
 	s.http, s.gubernator = s.edge.NewServer(), s.limits.NewGubernatorServer()
 	return s, nil

@@ -7,12 +7,17 @@ import (
 	"strings"
 
 	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
 )
 
-// checkIssuers returns all mistakes in the settings of other issuers.
+// checkIssuers returns all mistakes in the settings of other issuers, and in what rules require of them.
 func checkIssuers(list []Issuer, routes []Route) (err error) {
+	policy.CheckRequire(routes, list, func(i, rule int, wrong error) {
+		wrong = fmt.Errorf("rules[%d].require: %w", rule, wrong)
+		err = errors.Join(err, &RouteError{Index: i, Name: cmp.Or(routes[i].Name, fmt.Sprint(i+1)), Err: wrong})
+	})
 	if len(list) == 0 {
-		return checkOwnScopes(routes)
+		return cmp.Or(err, checkOwnScopes(routes))
 	}
 	for _, m := range issuer.Check(list) {
 		err = errors.Join(err, m)

@@ -42,7 +42,7 @@ func (s *Server) SetLive(cfg LiveConfig) error {
 		s.accounts.SetRegistrationClosed(*cfg.RegistrationClosed)
 	}
 	s.providers.SetRedirects(redirects)
-	s.credentials.Issuers().Configure(cfg.Issuers)
+	s.credentials.Issuers().Configure(policy.KeepingClaims(cfg.Routes, cfg.Issuers))
 	s.use(next)
 	return nil
 }
@@ -79,7 +79,7 @@ func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, 
 	if err != nil {
 		return nil, nil, err
 	}
-	set.SetIssuers(len(cfg.Issuers) > 0)
+	set.UseIssuers(cfg.Issuers)
 	return set, redirects, nil
 }
 

@@ -245,6 +245,9 @@ func (s *Service) introspectForeign(c *edge.Call, token, org string) (*introspec
 		return nil, err
 	}
 	t := cred.Principal.Foreign
+	if !c.Settings.TokenValidAt(t, nil) { // the caller names no route
+		return nil, nil
+	}
 	return &introspection{
 		Active: true, TokenType: "Bearer", Issuer: t.Issuer, Subject: t.Subject, Audience: t.Audience, ID: t.ID, Scope: t.ScopeText, Expires: t.ExpiresAt / 1000,
 		OrganizationID: t.Seller, Owner: t.Owner, Environment: cred.Principal.Environment,

@@ -122,6 +122,9 @@ func foreignProblem(err error) error {
 	return err
 }
 
+// InvalidForeign returns the 401 for a genuine token of another issuer that is meant for other requests.
+func InvalidForeign(detail string) *web.Problem { return described(detail).Because(cluster.WhyInvalid) }
+
 // maxDescription bounds error_description, in bytes. Proxies have little room for headers.
 const maxDescription = 400
 

@@ -12,7 +12,7 @@ const (
 	usualKeyBytes = 150
 	// tokenBytes is a token's Entry and Principal with their ids.
 	tokenBytes = 768
-	// foreignBytes is the issuer.Token that an Entry keeps alive, without its scopes and headers.
+	// foreignBytes is the issuer.Token that an Entry keeps alive, without its scopes, headers and kept claims.
 	foreignBytes = 1024
 )
 
@@ -99,7 +99,7 @@ func (e *Entry) validTo() int64 { return e.ValidTo }
 func (e *Entry) bytes() int {
 	n := tokenBytes + e.key.bytes() + 2*len(e.Scopes) + 16*len(e.Principal.Scopes)
 	if e.Principal.Foreign != nil {
-		n += foreignBytes
+		n += foreignBytes + e.Principal.Foreign.KeptBytes()
 		for _, h := range e.Principal.Foreign.Headers() {
 			n += len(h.Value)
 		}

@@ -60,6 +60,13 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 		return a.admitWithout(c, err, cost, permit)
 	}
 	c.Credential, c.Principal = cred, cred.Principal
+	if cred.Principal.Foreign != nil {
+		if err := c.checkAudience(); err != nil {
+			c.verdict.denial = err
+			c.peekAddress()
+			return err
+		}
+	}
 	// The permission is checked before the limits, because they leave the quotas alone after a denial.
 	// It is enforced after them, or refusals would be free.
 	c.verdict.denial = permit()

@@ -88,7 +88,7 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	who := caller{set, p, cred}
 	for _, matched := range set.Routes() {
 		matched.EachRule(func(methods []string, rule *route.Rule) {
-			err := who.meets(rule)
+			err := cmp.Or(who.checkAudience(matched, rule), who.meets(rule))
 			r := RuleReport{Route: matched.Name, Methods: slices.Clone(methods), Allowed: err == nil}
 			if errors.As(err, &bad) {
 				r.Reason = bad.Detail

@@ -138,6 +138,11 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 		return outside
 	}
 	c.Credential, c.Principal = cred, cred.Principal
+	if err := c.caller().checkAudience(q.Need.Route, q.Need.Rule); err != nil {
+		c.verdict.denial = err
+		q.Credential, q.Failure = nil, err // the service gets no identity, as for any invalid credential
+		return err
+	}
 	q.applyTo(c, service)
 	if q.DryRun {
 		c.decide().GatherPayer(&cred.Payer, q.Cost)

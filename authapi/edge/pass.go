@@ -129,12 +129,18 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		c.Principal, c.Credential = cred.Principal, cred
 		validTo = cred.ValidTo
 	}
+	if c.caller().checkAudience(matched, rule) != nil {
+		return false
+	}
 	var foreign *web.Problem
 	if c.caller().permitRule(rule) != nil || errors.As(c.guardRoute(ctx.Request.Header.Host()), &foreign) {
 		return false
 	}
 	p.known, p.epoch, p.validTo = secret != nil, epoch, validTo
 	p.foreign = c.Principal.Foreign
+	if p.token != nil && p.foreign != nil { // after its expiry, the token must still have the claims that newer rules use
+		p.token = credential.BearerOf(c.Credential)
+	}
 	if final {
 		p.live = set.Seq()
 	}

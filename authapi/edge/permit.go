@@ -71,7 +71,7 @@ func (c caller) permitRule(r *route.Rule) error {
 	}
 	err := c.meets(r.Other)
 	if p, refused := errors.AsType[*web.Problem](err); refused {
-		p.Detail += " (the request can be read as one for another route, whose rules apply too)"
+		p.Detail += otherReading
 	}
 	return err
 }
@@ -86,6 +86,11 @@ func (c caller) meets(r *route.Rule) error {
 			return nil
 		}
 		return web.NoCredential()
+	}
+	for _, require := range r.Require {
+		if err := c.meetsRequire(require); err != nil {
+			return err
+		}
 	}
 	if payer := &c.credential.Payer; !r.AdmitsPlan(payer.Plan()) {
 		return web.NewProblem(http.StatusForbidden, "forbidden",

@@ -39,36 +39,85 @@ type resourceMetadata struct {
 	Methods  []string `json:"bearer_methods_supported"`
 }
 
-// handleResource lists the configured issuers. Sluice lists itself only if there are none, because clients take the first entry
-// and expect to sign a user in there.
+// handleResource lists the issuers whose tokens can pass at the path. Sluice lists itself only if there are none, because clients take
+// the first entry and expect to sign a user in there.
 func handleResource(c *Call) error {
 	e := c.edge
-	servers := e.credentials.Issuers().URLs()
-	if len(servers) == 0 && e.cfg.HTTP.PublicURL != "" {
-		servers = []string{e.credentials.Tokens().Issuer()}
-	}
-	if len(servers) == 0 {
-		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "there is no authorization server to name; set auth.issuers or public_url")
-	}
 	scheme, host := e.calledOrigin(c, &forwardedRequest{})
 	if host == "" {
 		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "the request does not name exactly one host, and public_url is not set")
 	}
 	path, _ := web.CutPath(c.HTTP.Request.URI().PathOriginal(), resourcePath)
-	doc := resourceMetadata{Resource: scheme + "://" + host + string(path), Servers: servers, Methods: []string{"header"}}
-	if r := c.routeOfGet(host, cmp.Or(string(path), "/")); r != nil {
+	doc := resourceMetadata{Resource: scheme + "://" + host + string(path), Methods: []string{"header"}}
+	r := c.routeOfGet(host, cmp.Or(string(path), "/"))
+	if r != nil {
 		doc.Scopes = r.Scopes()
+	}
+	rules := signInRules(r)
+	doc.nameIssuers(slices.DeleteFunc(slices.Clone(c.Settings.Audiences()), func(a policy.Audience) bool {
+		return !hasURL(a) || !slices.ContainsFunc(rules, func(rule *route.Rule) bool { return a.CanPass(r, rule) })
+	}))
+	switch {
+	case len(doc.Servers) > 0:
+	case e.cfg.HTTP.PublicURL != "" && slices.ContainsFunc(rules, (*route.Rule).AdmitsOwn):
+		doc.Servers = []string{e.credentials.Tokens().Issuer()}
+	default:
+		return web.NewProblem(http.StatusNotFound, state.CodeNotFound, "there is no authorization server to name for this path; set auth.issuers or public_url")
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderAllowOrigin, []byte("*"))
 	return c.WriteJSON(http.StatusOK, doc)
 }
 
+// signInRules returns the rules of r for which a client needs a token. If there are none, or r is nil, it returns one without conditions.
+func signInRules(r *route.CompiledRoute) (rules []*route.Rule) {
+	if r != nil {
+		r.EachRule(func(_ []string, rule *route.Rule) {
+			if !rule.Anonymous {
+				rules = append(rules, rule)
+			}
+		})
+	}
+	if rules == nil {
+		return []*route.Rule{{}}
+	}
+	return rules
+}
+
+// hasURL reports whether the name of an audience's issuer is a URL, so that clients can find it.
+func hasURL(a policy.Audience) bool {
+	return strings.HasPrefix(a.Issuer, "https://") || strings.HasPrefix(a.Issuer, "http://")
+}
+
+// nameIssuers lists the issuers of these audiences, which it reorders. A client asks the first issuer for a token whose audience is the
+// resource. So an audience that is the resource comes first, and decides about its final slash.
+func (doc *resourceMetadata) nameIssuers(audiences []policy.Audience) {
+	const same, butSlash, different = 0, 1, 2
+	distance := func(a policy.Audience) int {
+		switch {
+		case a.Name == doc.Resource:
+			return same
+		case strings.TrimSuffix(a.Name, "/") == strings.TrimSuffix(doc.Resource, "/"):
+			return butSlash
+		}
+		return different
+	}
+	slices.SortStableFunc(audiences, func(a, b policy.Audience) int { return distance(a) - distance(b) })
+	if len(audiences) > 0 && distance(audiences[0]) == butSlash {
+		doc.Resource = audiences[0].Name
+	}
+	for _, a := range audiences {
+		if !slices.Contains(doc.Servers, a.Issuer) {
+			doc.Servers = append(doc.Servers, a.Issuer)
+		}
+	}
+}
+
 // nameResourceMetadata adds resource_metadata to the challenge of a 401 or of a missing scope, if a token of a configured
-// issuer could pass.
+// issuer could pass, or has been sent.
 func (e *Edge) nameResourceMetadata(c *Call, p *web.Problem) {
 	challenged := p.Status == http.StatusUnauthorized || p.Challenge != ""
-	takesForeign := c.to.route != nil && (c.to.route.Auth == AuthRule || c.to.route.Foreign)
-	if !challenged || !takesForeign || len(e.credentials.Issuers().URLs()) == 0 {
+	takesForeign := c.to.route != nil && (c.to.route.Auth == AuthRule || c.to.route.Foreign || c.Principal.Foreign != nil)
+	if !challenged || !takesForeign || !slices.ContainsFunc(c.Settings.Audiences(), hasURL) {
 		return
 	}
 	d := forwardedRequest{Path: c.HTTP.Request.URI().PathOriginal()}
@@ -121,7 +170,7 @@ func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) 
 		slices.ContainsFunc(c.Settings.Routes(), func(r *route.CompiledRoute) bool { return r.Host() != "" && route.HostCovers(r.Host(), []byte(name)) })
 	usualScheme := ownScheme
 	if !believed {
-		usualScheme = e.audienceScheme(name)
+		usualScheme = audienceScheme(c.Settings, name)
 		believed = usualScheme != ""
 	}
 	// Some proxies drop the port, so the public URL's name alone means the public URL.
@@ -138,9 +187,9 @@ func (e *Edge) calledOrigin(c *Call, d *forwardedRequest) (scheme, host string) 
 }
 
 // audienceScheme returns the scheme of the first audience that is an HTTP URL with this host name, or "". name is in lower case.
-func (e *Edge) audienceScheme(name string) string {
-	for _, audience := range e.credentials.Issuers().Audiences() {
-		scheme, rest, _ := strings.Cut(strings.ToLower(audience), "://")
+func audienceScheme(set *policy.Set, name string) string {
+	for _, audience := range set.Audiences() {
+		scheme, rest, _ := strings.Cut(strings.ToLower(audience.Name), "://")
 		host, _, _ := strings.Cut(rest, "/")
 		isHTTP := scheme == "http" || scheme == "https"
 		if isHTTP && string(route.HostOnly([]byte(host))) == name {

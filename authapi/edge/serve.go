@@ -22,7 +22,7 @@ import (
 //  4. [Call.finish] completes the response, and counts and records the request.
 //
 // [authenticator.authenticate] decides each request whose credential counts (authenticate.go). It reads the credential
-// (sentcredential.go), checks the permission (permit.go), and spends from the caller's limits (layers.go, decide.go). It serves
+// (sentcredential.go), checks the permission (permit.go, require.go), and spends from the caller's limits (layers.go, decide.go). It serves
 // [Edge.serveAPI], the gateway (proxy.go) and the forward-auth check (verify.go, undescribed.go). Three more files have its rules for
 // cookies and CORS (browser.go), for the console (console.go), and for other issuers' tokens (foreign.go). A sign-out needs only a
 // genuine token of its session (signout.go).

@@ -230,7 +230,7 @@ func (in *introspector) read(claims object, hash [32]byte, now time.Time) (*Toke
 		claims = claims.with("sub", claims.get("username"))
 	}
 	byClient := e.Claims.Audience == "client_id" || e.Claims.Audience == "azp"
-	if client := claims.get("client_id"); claims.get("aud").absent() && e.Claims.Audience == "aud" && e.audienceIn(client) != "" {
+	if client := claims.get("client_id"); claims.get("aud").absent() && e.Claims.Audience == "aud" && e.audiencesIn(client) != nil {
 		claims, byClient = claims.with("aud", client), true
 	}
 	// An issuer may call a refresh token active too, and that has the same client_id.

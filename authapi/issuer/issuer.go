@@ -12,7 +12,7 @@
 // so go-jose only decodes keys here, and golang-jwt checks signatures. object.go reads the claims, because
 // encoding/json accepts repeated names and would add a large part of the signature's cost.
 //
-// The package knows nothing of revocations, limits or routes. Package credential adds those.
+// The package enforces no revocations, limits or routes. Packages credential and policy add those.
 package issuer
 
 import (
@@ -24,7 +24,6 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -146,6 +145,7 @@ func (r *Registry) Configure(list []Settings) {
 
 // entryLocked returns the entry for s. It reuses as much as possible of old, which may be nil.
 func (r *Registry) entryLocked(s Settings, old *entry) *entry {
+	s.kept = keptAfter(old, s.kept)
 	if old != nil && old.equal(s) {
 		return old
 	}
@@ -199,24 +199,6 @@ func (r *Registry) Has(issuer string) bool { return r.now.Load().find(issuer) !=
 // HasSeller reports whether the tokens of an issuer name owners of this organization.
 func (r *Registry) HasSeller(organizationID string) bool {
 	return slices.ContainsFunc(r.now.Load().entries, func(e *entry) bool { return e.Seller != "" && e.Seller == organizationID })
-}
-
-// URLs returns the configured issuers whose names are URLs, in the order of the settings.
-func (r *Registry) URLs() (urls []string) {
-	for _, e := range r.now.Load().entries {
-		if strings.HasPrefix(e.Issuer, "https://") || strings.HasPrefix(e.Issuer, "http://") {
-			urls = append(urls, e.Issuer)
-		}
-	}
-	return urls
-}
-
-// Audiences returns the audiences of all issuers, in the order of the settings.
-func (r *Registry) Audiences() (audiences []string) {
-	for _, e := range r.now.Load().entries {
-		audiences = append(audiences, e.Audience...)
-	}
-	return audiences
 }
 
 // Headers returns the headers that any issuer fills from claims. It allocates nothing. The caller must not change the result.

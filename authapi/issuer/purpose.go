@@ -9,20 +9,20 @@ import (
 // accessType is the typ header of an access token (RFC 9068, section 2.1).
 const accessType = "at+jwt"
 
-// readPurpose checks that the token is a bearer access token for this API, and that it has the required claims. typed means that the
-// issuer has declared it to be an access token.
-func (t *Token) readPurpose(claims object, typed bool) error {
+// readPurpose checks that the token is a bearer access token for this API, and that it has the required claims.
+func (t *Token) readPurpose(claims object) error {
 	e := t.entry
 	audience := claims.find(e.Claims.Audience)
-	switch t.Audience = e.audienceIn(audience); {
+	switch t.Audiences = e.audiencesIn(audience); {
 	case audience.absent():
 		return refuse("the token has no audience (%s); expected one of %q", e.Claims.Audience, e.Audience)
-	case t.Audience == "":
+	case t.Audiences == nil:
 		return refuse("the token's audience is %.200s; expected one of %q", audience, e.Audience)
 	case !claims.get("cnf").absent():
 		return refuse("the token is bound to a key of its client (cnf); only bearer tokens are accepted")
 	}
-	if err := e.checkKind(claims, typed); err != nil {
+	t.Audience = t.Audiences[len(t.Audiences)-1]
+	if err := e.checkKind(claims, t.typed); err != nil {
 		return err
 	}
 	if len(e.Require) == 0 {
@@ -30,10 +30,9 @@ func (t *Token) readPurpose(claims object, typed bool) error {
 	}
 	// The refusal does not show the required values, because whoever reads it is not meant to pass.
 	for _, name := range slices.Sorted(maps.Keys(e.Require)) {
-		wantsTyped := name == "typ" && slices.Contains(e.Require[name], accessType)
 		switch claim := claims.find(name); {
-		case wantsTyped && typed, e.meets(name, claim):
-		case wantsTyped:
+		case t.matches(name, t.comparedValues(name, claim), e.Require[name]):
+		case wantsTyped(name, e.Require[name]):
 			return refuse("the token is not declared to be an access token: its typ must be %s", accessType)
 		case claim.absent():
 			return refuse("the token has no %s claim, which this server requires", name)
@@ -44,11 +43,12 @@ func (t *Token) readPurpose(claims object, typed bool) error {
 	return nil
 }
 
-// audienceIn returns the configured audience that a claim names, or "".
-func (s *Settings) audienceIn(claim value) (found string) {
+// audiencesIn returns the configured audiences that a claim names, or nil.
+func (s *Settings) audiencesIn(claim value) (found []string) {
 	for item := range claim.items {
-		if name, ok := item.text(); ok && slices.Contains(s.Audience, name) {
-			found = s.Audience[slices.Index(s.Audience, name)]
+		name, _ := item.text()
+		if i := slices.Index(s.Audience, name); i >= 0 && !slices.Contains(found, name) {
+			found = append(found, s.Audience[i])
 		}
 	}
 	return found
@@ -75,20 +75,4 @@ func (s *Settings) checkKind(claims object, typed bool) error {
 		return refuse("the token is not an access token: it has the nonce claim of an ID token, and no scope")
 	}
 	return nil
-}
-
-// meets reports whether a claim has one of its required values. One is enough among the elements of a list, the names of an object
-// and the scopes in a text.
-func (s *Settings) meets(name string, claim value) bool {
-	fits := func(text string) bool {
-		return text != "" && (name != "typ" || text != accessType) && slices.ContainsFunc(s.Require[name], func(want string) bool {
-			prefix, open := strings.CutSuffix(want, "*")
-			return text == want || open && strings.HasPrefix(text, prefix)
-		})
-	}
-	if text, ok := claim.text(); ok && (name == "scope" || name == "scp") {
-		return fits(text) || slices.ContainsFunc(strings.Split(text, " "), fits)
-	}
-	list, _ := claim.values()
-	return slices.ContainsFunc(list, fits)
 }

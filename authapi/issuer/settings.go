@@ -45,6 +45,11 @@ type Settings struct {
 	Require map[string][]string
 	// Seller is the id of the organization whose owners Claims.Owner names, or "".
 	Seller string
+	// Routes has, by audience, the names of the only routes at which tokens are valid; see [All]. An audience that no entry
+	// applies to is valid everywhere. Package policy enforces it.
+	Routes map[string][]string
+
+	kept []string // see Keeping
 }
 
 // Claims names the claims to read. If no claim has exactly that name, dots lead into nested objects.
@@ -92,6 +97,7 @@ func (s Settings) withDefaults() Settings {
 func (s Settings) equal(other Settings) bool {
 	sameCA := s.CA.Equal(other.CA)
 	s.CA, other.CA = nil, nil
+	s.Routes, other.Routes = nil, nil // no token depends on them
 	return sameCA && reflect.DeepEqual(s, other)
 }
 
@@ -131,10 +137,9 @@ func Check(list []Settings) (mistakes []Mistake) {
 		}
 		s.checkKeySet(fail)
 		s.checkSeller(fail)
-		for _, name := range slices.Sorted(maps.Keys(s.Require)) {
-			if values := s.Require[name]; name == "" || len(values) == 0 || slices.Contains(values, "") {
-				fail("require", `want a claim's name with at least one value, and no empty one, not %q = %q; "*" accepts any value`, name, values)
-			}
+		s.checkRoutes(fail)
+		if err := CheckRequire(s.Require); err != nil {
+			fail("require", "%v", err)
 		}
 		for _, name := range s.Algorithms {
 			if methods[name] == nil {

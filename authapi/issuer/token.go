@@ -25,7 +25,8 @@ type Token struct {
 	Issuer, Subject string
 	Organization    string   // "": none
 	Seller, Owner   string   // an organization of this cluster, and its customer; both are "" without Settings.Seller
-	Audience        string   // the configured one that the token names
+	Audiences       []string // the configured ones that the token names
+	Audience        string   // the last of them
 	ID              string   // jti, or a digest if there is none
 	Scopes          []string // without repetitions
 	ScopeText       string   // Scopes, joined by spaces
@@ -38,6 +39,10 @@ type Token struct {
 	hash    [32]byte
 	entry   *entry
 	key     *key // nil for an opaque token
+
+	typed     bool       // the issuer has declared it to be an access token
+	kept      [][]string // the values of the claims that entry.kept names
+	keptBytes int
 }
 
 // Withdrawn reports whether the token must be checked again, because its key is gone or its issuer's settings have changed. Wait-free.
@@ -62,8 +67,8 @@ func (t *Token) Header(name string) string {
 // token checks claims that are known to come from the issuer. The result shares no memory with them, because tokens can be long.
 // typed means that the issuer has declared the token to be an access token.
 func (e *entry) token(claims object, typed bool, now time.Time) (*Token, error) {
-	t := &Token{Issuer: e.Issuer, entry: e}
-	if err := t.readPurpose(claims, typed); err != nil {
+	t := &Token{Issuer: e.Issuer, entry: e, typed: typed}
+	if err := t.readPurpose(claims); err != nil {
 		return nil, err
 	}
 	if err := t.readTimes(claims, now); err != nil {
@@ -79,6 +84,7 @@ func (e *entry) token(claims object, typed bool, now time.Time) (*Token, error) 
 		}
 	}
 	t.readScopes(claims)
+	t.keepClaims(claims)
 	for _, plan := range t.valuesOf(e.Claims.Plan, claims.find(e.Claims.Plan)) {
 		t.Plans = append(t.Plans, strings.Clone(plan))
 	}

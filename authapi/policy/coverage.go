@@ -36,9 +36,9 @@ const (
 	Uncounted
 )
 
-// Coverage returns the callers that a route admits, and how each pays. tokens are the kinds of Caller that other issuers add.
-func (set *Set) Coverage(r *route.CompiledRoute, tokens []string) map[Caller]Payment {
-	kinds := append([]string{OwnersKeys, OwnerlessKeys, TestKeys, Users}, tokens...)
+// Coverage returns the callers that a route admits, and how each pays.
+func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
+	kinds := []string{OwnersKeys, OwnerlessKeys, TestKeys, Users, ForeignTokens, OwnersTokens}
 	plans := append(set.Plans(), "")
 	coverage := map[Caller]Payment{}
 	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
@@ -71,8 +71,11 @@ func (set *Set) payment(need *route.Requirement, kind, plan string) Payment {
 	counts := func(p *Limit) bool { return p.sells() && need.Methods.Among(p.methods) }
 	ofOtherIssuer := kind == ForeignTokens || kind == OwnersTokens
 	rule := need.Rule
+	canPass := func(a Audience) bool { return a.kind == kind && a.CanPass(need.Route, rule) }
 	switch {
 	case rule == nil, !rule.AdmitsPlan(cmp.Or(plan, PlanNone)), !rule.AdmitsEnvironment(environment):
+		return 0
+	case ofOtherIssuer && !slices.ContainsFunc(set.audiences, canPass), !ofOtherIssuer && !rule.AdmitsOwn():
 		return 0
 	case rule.Anonymous:
 		return Free

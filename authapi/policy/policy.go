@@ -65,6 +65,7 @@ type Set struct {
 	matcher   *route.Matcher
 	decisions *decisions
 	shadows   *shadowSet
+	audiences []Audience
 	// plans are the plans' rules by name.
 	plans map[string]limiter.Rule
 }

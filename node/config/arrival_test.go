@@ -213,6 +213,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"oauth.github.client_secret_file":      {tokenFile, ".OAuth.GitHub.ClientSecret", token},
 		"oauth.providers.x.client_secret_file": {tokenFile, ".OAuth.Providers.x.ClientSecret", token},
 
+		"routes.0.rules.0.require":           {"{ iss = 'a' }", ".Routes.0.Rules.0.Require.0.iss", "[a]"},
 		"routes.0.basic_limit":               {"false", ".Routes.0.NoBasicLimit", true},
 		"routes.0.forward_preflights":        {"true", ".Routes.0.ForwardPreflights", true},
 		"routes.0.upstream_headers":          {write(t, "Name: value"), ".Routes.0.UpstreamHeaders.Name", "value"},

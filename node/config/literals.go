@@ -62,6 +62,12 @@ func (c *Config) eachLiteral(fn func(key string, kind literalKind, values ...str
 	for i, e := range c.Webhooks {
 		fn(webhook.Key(i)+".organizations", unlessStar(literalOrganization), e.Organizations...)
 	}
+	require := func(key string, table map[string][]string) {
+		for _, name := range slices.Sorted(maps.Keys(table)) {
+			fn(key, literalName, name)
+			fn(tomlfile.Join(key, name), prefixOf(literalText), table[name]...)
+		}
+	}
 	for i, e := range c.Auth.Issuers {
 		key, claims := issuerKey(i), e.Claims
 		fn(key+".issuer", literalName, e.Issuer)
@@ -72,10 +78,7 @@ func (c *Config) eachLiteral(fn func(key string, kind literalKind, values ...str
 		fn(key+".claims.scopes", literalName, claims.Scopes...)
 		fn(key+".claims.headers", literalName, slices.Sorted(maps.Values(claims.Headers))...)
 		fn(key+".headers", literalName, slices.Sorted(maps.Values(e.Headers))...)
-		for _, name := range slices.Sorted(maps.Keys(e.Require)) {
-			fn(key+".require", literalName, name)
-			fn(tomlfile.Join(key+".require", name), prefixOf(literalText), e.Require[name]...)
-		}
+		require(key+".require", e.Settings().Require)
 	}
 	for i, p := range c.Limits.Policies {
 		key := fmt.Sprintf("limits.policies[%d]", i)
@@ -113,6 +116,9 @@ func (c *Config) eachLiteral(fn func(key string, kind literalKind, values ...str
 		for j, rule := range r.Rules {
 			fn(fmt.Sprintf("%s.rules[%d].methods", key, j), unlessStar(literalMethod), rule.Methods...)
 			fn(fmt.Sprintf("%s.rules[%d].scopes", key, j), unlessStar(literalScope), rule.Scopes...)
+			for _, table := range rule.RequireTables() {
+				require(fmt.Sprintf("%s.rules[%d].require", key, j), table)
+			}
 		}
 	}
 }

@@ -185,6 +185,9 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	v.scopes()
 	v.registration()
 	v.issuers(c.Auth.Issuers)
+	if !kept && slices.Contains(sections, "auth.issuers") {
+		v.issuerRoutes()
+	}
 	v.routes(c.Routes)
 	if !kept && slices.Contains(sections, "routes") {
 		v.mailLink()
@@ -462,7 +465,7 @@ func (c *Config) Compile() (*policy.Set, error) {
 	if err != nil {
 		return nil, err
 	}
-	set.SetIssuers(len(c.Auth.Issuers) > 0)
+	set.UseIssuers(c.issuerSettings())
 	return set, nil
 }
 

@@ -119,6 +119,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)
 	notes = append(notes, c.consoleNotes()...)
 	notes = append(notes, c.doorNotes()...)
+	notes = append(notes, c.AccessNotes()...)
 	notes = append(notes, c.verificationNotes()...)
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.LiteralNotes()...)

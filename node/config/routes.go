@@ -56,4 +56,5 @@ func (v *validator) routes(own []routes.Entry) {
 		Fail: v.fail, Also: v.also, OneOf: v.oneOf, Between: v.between, Count: v.count, Words: v.words,
 	}
 	checker.Check()
+	v.require()
 }

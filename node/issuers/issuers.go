@@ -38,6 +38,7 @@ type Entry struct {
 	RefreshInterval tomlfile.Duration           `toml:"refresh_interval" level:"1"`
 	Headers         map[string]string           `toml:"headers" level:"1"`
 	Require         map[string]tomlfile.Scalars `toml:"require" level:"5"`
+	Routes          tomlfile.Lists              `toml:"routes" level:"11"`
 	Seller          string                      `toml:"seller" level:"6"`
 	Claims          Claims                      `toml:"claims" level:"1"`
 	Introspection   Introspection               `toml:"introspection" level:"1"`
@@ -98,7 +99,20 @@ func (e *Entry) Settings() issuer.Settings {
 		Introspection: issuer.Introspection{
 			URL: in.URL, ClientID: in.ClientID, Prefix: in.Prefix, CacheTime: in.CacheTime.D(), AssumeAccessToken: in.AssumeAccessToken,
 		},
+		Routes: e.routes(),
 	}
+}
+
+// routes translates Routes. An empty table is a mistake, so it does not become nil.
+func (e *Entry) routes() map[string][]string {
+	if e.Routes == nil {
+		return nil
+	}
+	routes := map[string][]string{}
+	for audience, names := range e.Routes {
+		routes[audience] = names
+	}
+	return routes
 }
 
 // Load is Settings with the contents of the files. field names the setting that an error is about.
@@ -142,7 +156,7 @@ func (e *Entry) Values() map[string]string {
 	l := tomlfile.NewListing("", merged)
 	l.Skip("issuer", "claims.headers")
 	l.If(e.Introspection.URL != "", "introspection.cache_time")
-	l.IfSet("introspection.assume_access_token", "jwks_allow_http")
+	l.IfSet("introspection.assume_access_token", "jwks_allow_http", "routes")
 	l.Always(l.Rest()...)
 	values := map[string]string{}
 	for _, v := range l.Values() {

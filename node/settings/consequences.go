@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"sluice/authapi/policy"
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/settings/impact"
@@ -53,9 +52,7 @@ func (lv *Live) Warnings() ([]string, error) {
 // consequences returns the notes of an [impact.Change]. before may be nil.
 func (lv *Live) consequences(before, after *config.Config, timeout time.Duration) (notes []string, err error) {
 	change := impact.Change{State: lv.fsm.View(), Limits: lv.limits, Now: lv.limits.Now(), Timeout: timeout}
-	change.TokensAfter = tokenKinds(after)
 	if before != nil {
-		change.TokensBefore = tokenKinds(before)
 		if change.Before, err = before.Compile(); err != nil {
 			return nil, err
 		}
@@ -64,20 +61,6 @@ func (lv *Live) consequences(before, after *config.Config, timeout time.Duration
 		return nil, err
 	}
 	return change.Notes()
-}
-
-// tokenKinds returns the kinds of callers that the configured issuers add.
-func tokenKinds(c *config.Config) (kinds []string) {
-	for _, e := range c.Auth.Issuers {
-		kind := policy.ForeignTokens
-		if e.Seller != "" {
-			kind = policy.OwnersTokens
-		}
-		if !slices.Contains(kinds, kind) {
-			kinds = append(kinds, kind)
-		}
-	}
-	return kinds
 }
 
 // onlyLimits reports whether nothing changes but the sizes of limits. Such a change is often urgent, and needs no count.

@@ -39,11 +39,11 @@ func (l *Listing) walk(prefix string, table reflect.Value) {
 	}
 }
 
-// Always lists these settings, even if they are zero. A map gives one value for each entry.
+// Always lists these settings, even if they are zero. A map other than [Lists] gives one value for each entry.
 func (l *Listing) Always(names ...string) {
 	for _, name := range names {
 		key, field := l.prefix+name, l.fields[name]
-		if field.Kind() != reflect.Map {
+		if field.Kind() != reflect.Map || field.Type() == listsType {
 			l.values = append(l.values, Value{key, valueText(field)})
 			continue
 		}
@@ -90,8 +90,10 @@ func Text(value any) string { return valueText(reflect.ValueOf(value)) }
 
 func valueText(v reflect.Value) string {
 	switch {
-	case v.Kind() == reflect.Pointer && v.IsNil():
+	case v.Kind() == reflect.Pointer && v.IsNil(), v.Type() == listsType && v.IsNil():
 		return ""
+	case v.Type() == listsType && v.Len() == 1 && v.MapKeys()[0].String() == anyKey:
+		return valueText(v.MapIndex(reflect.ValueOf(anyKey)))
 	case v.Kind() == reflect.Pointer:
 		return valueText(v.Elem())
 	case v.Kind() == reflect.Slice:

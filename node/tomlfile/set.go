@@ -45,6 +45,7 @@ func (s *Setter) SetDocument(document map[string]any) { s.setTable(s.root, "", d
 
 var (
 	durationType = reflect.TypeFor[Duration]()
+	listsType    = reflect.TypeFor[Lists]()
 	secretType   = reflect.TypeFor[secret.Secret]()
 )
 
@@ -87,6 +88,18 @@ func (s *Setter) set(v reflect.Value, key string, value any) {
 			return
 		}
 		value = scalarTexts(value)
+	case reflect.TypeFor[Tables]():
+		if _, isList := value.([]any); !isList {
+			value = []any{value}
+		}
+	case listsType:
+		if _, isTable := value.(map[string]any); !isTable {
+			var list Texts
+			s.set(reflect.ValueOf(&list).Elem(), key, value)
+			v.Set(reflect.ValueOf(Lists{anyKey: list}))
+			return
+		}
+		v.Set(reflect.MakeMap(listsType)) // an empty table differs from no setting
 	case secretType:
 		text, ok := value.(string)
 		if !ok {
@@ -340,13 +353,9 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 		}
 		v.SetFloat(n)
 	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.String && !strings.HasPrefix(trimmed, "["):
-		list := []string{}
-		for part := range strings.SplitSeq(text, ",") {
-			if part = strings.TrimSpace(part); part != "" {
-				list = append(list, part)
-			}
-		}
-		v.Set(reflect.ValueOf(list))
+		v.Set(reflect.ValueOf(splitAtCommas(text)))
+	case v.Type() == listsType && strings.IndexAny(trimmed, "[{") != 0:
+		v.Set(reflect.ValueOf(Lists{anyKey: splitAtCommas(text)}))
 	default:
 		var document map[string]any
 		// A line break would let the text set other keys.
@@ -360,6 +369,16 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 		}
 		s.set(v, key, document["value"])
 	}
+}
+
+func splitAtCommas(text string) []string {
+	list := []string{}
+	for part := range strings.SplitSeq(text, ",") {
+		if part = strings.TrimSpace(part); part != "" {
+			list = append(list, part)
+		}
+	}
+	return list
 }
 
 // hasNoValue reports whether a variable's text has no value for v. Of a list "${A},${B}", only the comma may be left.
@@ -416,6 +435,9 @@ func belongs(root reflect.Type, table, key string) string {
 }
 
 func example(v reflect.Value) string {
+	if v.Type() == listsType || v.Type() == reflect.TypeFor[*Tables]() {
+		return `{ name = ["a", "b"] }`
+	}
 	if v.Kind() == reflect.Slice {
 		if v.Type().Elem().Kind() == reflect.Struct {
 			return `[{ name = "a" }]`

@@ -20,6 +20,14 @@ type Texts []string
 // Scalars is Texts that also takes whole numbers and truth values, as texts.
 type Scalars []string
 
+// Tables is a list of tables with any keys. A single table may be written without brackets.
+type Tables []map[string]Scalars
+
+// Lists is a table of lists. A list alone stands for the table that has it under the key "*".
+type Lists map[string]Texts
+
+const anyKey = "*"
+
 // Duration is a time.Duration written as "1s", "15m" or "90d".
 type Duration time.Duration
 

@@ -98,8 +98,12 @@ type Rule struct {
 	plans []string
 	// environments are those that may pass, like plans.
 	environments []string
+	// Require has the require of each configured rule that this one stands for. A credential has to meet all of them.
+	Require []Require
 	// Other is a rule that the request must also meet, because of another reading of its path; nil for none.
 	Other *Rule
+	// OtherRoutes are the routes that Other comes from.
+	OtherRoutes []*CompiledRoute
 	// Setting is the rule as it was configured, for the requests that it refuses.
 	Setting web.Setting
 }
@@ -188,7 +192,7 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 	}
 	for i, rr := range rules {
 		p := Rule{Scopes: rr.Scopes, Text: strings.Join(rr.Scopes, " "), Anonymous: rr.Anonymous, Cost: max(rr.Cost, 1), cookies: r.Cookies}
-		p.Setting = c.ruleSetting(i, &rr)
+		p.Setting, p.Require = c.ruleSetting(i, &rr), c.prepareRequire(i, rr.Require)
 		if rr.Cost < 0 || rr.Cost > MaxCost {
 			return nil, fmt.Errorf("cost %d is not between 1 and %d", rr.Cost, MaxCost)
 		}

@@ -42,7 +42,7 @@ func (r *CompiledRoute) Requirement(method []byte) Requirement {
 // same reports whether two rules differ only in their methods.
 func (r *Rule) same(other *Rule) bool {
 	return r.Text == other.Text && r.Anonymous == other.Anonymous && r.Cost == other.Cost && slices.Equal(r.plans, other.plans) &&
-		slices.Equal(r.environments, other.environments)
+		slices.Equal(r.environments, other.environments) && slices.EqualFunc(r.Require, other.Require, Require.same)
 }
 
 // Overlaps reports whether the rule names one of these methods; see [Methods.Among].

@@ -132,7 +132,8 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		}
 	}
 	var other *Rule
-	for _, r := range append(p.others, p.rest...) {
+	others := append(p.others, p.rest...)
+	for _, r := range others {
 		n.NoBasicLimit = n.NoBasicLimit && r.NoBasicLimit
 		another := q.ruleOf(r, methods)
 		n.Waived = n.Waived || another == PreflightRule
@@ -145,7 +146,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 		return n
 	}
 	both := *n.Rule
-	both.Cost, both.Other = max(both.Cost, other.Cost), other
+	both.Cost, both.Other, both.OtherRoutes = max(both.Cost, other.Cost), other, others
 	n.Rule = &both
 	return n
 }
@@ -303,6 +304,7 @@ func (r *Rule) and(another *Rule) *Rule {
 	both := &Rule{Anonymous: r.Anonymous && another.Anonymous, Never: r.Never || another.Never, Cost: max(r.Cost, another.Cost)}
 	both.cookies, both.Setting = r.cookies && another.cookies, r.Setting.And(another.Setting)
 	both.plans, both.environments = common(r.plans, another.plans), common(r.environments, another.environments)
+	both.Require = slices.Concat(r.Require, another.Require)
 	both.Scopes = slices.Clone(r.Scopes)
 	for _, scope := range another.Scopes {
 		if !slices.Contains(both.Scopes, scope) {

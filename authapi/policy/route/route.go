@@ -107,6 +107,9 @@ type RouteRule struct {
 	Plans []string
 	// Environments are those of which the request needs one: "live" or "test". A request without a test key is live. Empty: both.
 	Environments []string
+	// Require has up to eight tables of claims, of which a credential must match one. Each names configured issuers in "iss", or
+	// [OwnIssuer]. "aud" names some of their audiences. Other claims are compared like an issuer's Require. nil: any credential.
+	Require []map[string][]string
 }
 
 // RouteError says why a Route is invalid.

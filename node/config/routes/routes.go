@@ -87,12 +87,14 @@ type Rule struct {
 	Environments []string `toml:"environments" level:"5"` // "live", "test"; empty: both
 	Anonymous    bool     `toml:"anonymous" level:"1"`
 	Cost         int64    `toml:"cost" level:"1"`
+	// Require is nil if the rule takes every issuer's credentials. An empty list is a mistake.
+	Require *tomlfile.Tables `toml:"require" level:"11"`
 }
 
 // AdmitsStrangers reports whether a new account is enough to pass. A rule that admits anonymous requests is open on purpose.
 // foreign reports whether only another issuer can grant a scope.
 func (r Rule) AdmitsStrangers(foreign func(scope string) bool) bool {
-	return !r.Anonymous && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone)) && !slices.ContainsFunc(r.Scopes, foreign)
+	return !r.Anonymous && r.admitsOwn() && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone)) && !slices.ContainsFunc(r.Scopes, foreign)
 }
 
 // Writes reports whether the rule covers a method that changes something.
@@ -200,7 +202,7 @@ func API(list []Entry) []authapi.Route {
 		for _, rule := range r.Rules {
 			route.Rules = append(route.Rules, authapi.RouteRule{
 				Methods: slices.Clone(rule.Methods), Scopes: slices.Clone(rule.Scopes), Anonymous: rule.Anonymous, Cost: rule.Cost, Free: rule.Cost == 0,
-				Plans: append([]string(nil), rule.Plans...), Environments: append([]string(nil), rule.Environments...),
+				Plans: append([]string(nil), rule.Plans...), Environments: append([]string(nil), rule.Environments...), Require: rule.RequireTables(),
 			})
 		}
 		routes = append(routes, route)
@@ -252,7 +254,7 @@ func Values(list []Entry) (values []tomlfile.Value) {
 		}
 		for i, rule := range r.Rules {
 			l := tomlfile.NewListing(fmt.Sprintf("routes.%s.rules[%d].", name, i), rule)
-			l.IfSet("methods", "scopes", "plans", "environments")
+			l.IfSet("methods", "scopes", "plans", "environments", "require")
 			l.Always("anonymous", "cost")
 			values = append(values, l.Values()...)
 		}

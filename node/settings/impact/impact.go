@@ -29,8 +29,6 @@ type Change struct {
 	// Before is nil if the previous settings are not known, as after a change of the files. Then every record that After does not
 	// use counts as a loss.
 	Before, After *policy.Set
-	// TokensBefore and TokensAfter are the kinds of callers that other issuers add; see [policy.Set.Coverage].
-	TokensBefore, TokensAfter []string
 
 	State   State
 	Limits  policy.Limits

@@ -27,9 +27,9 @@ type routeChange struct {
 
 func (c *Change) routes() (all []routeChange) {
 	for _, r := range c.After.Routes() {
-		change := routeChange{name: r.Name, after: c.After.Coverage(r, c.TokensAfter)}
+		change := routeChange{name: r.Name, after: c.After.Coverage(r)}
 		if old := c.previous(r); old != nil {
-			change.before = c.Before.Coverage(old, c.TokensBefore)
+			change.before = c.Before.Coverage(old)
 		}
 		all = append(all, change)
 	}

@@ -39,8 +39,8 @@ func compareWithLive(ctx context.Context, env shell.Env, path string, cfg *confi
 	if notes, err = checkPaths(path, &live.Config, unitDirs); err != nil { // the live settings may name more files
 		return nil, err
 	}
-	own := cfg.LiteralNotes()
-	for _, note := range slices.Concat(live.PathNotes(), live.Config.LiteralNotes()) {
+	own := slices.Concat(cfg.LiteralNotes(), cfg.AccessNotes())
+	for _, note := range slices.Concat(live.PathNotes(), live.Config.LiteralNotes(), live.Config.AccessNotes()) {
 		if !slices.Contains(own, note) {
 			notes = append(notes, config.SettingsName(newest.Version)+": "+note)
 		}

@@ -1,0 +1,133 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"sluice/authapi/issuer"
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+	"sluice/node/config/routes"
+	"sluice/node/logging"
+	"sluice/node/tomlfile"
+)
+
+// This file checks the settings that say whose tokens a route takes: an issuer's routes, and a rule's require.
+
+// issuerSettings translates the issuers without reading their files.
+func (c *Config) issuerSettings() (list []issuer.Settings) {
+	for i := range c.Auth.Issuers {
+		list = append(list, c.Auth.Issuers[i].Settings())
+	}
+	return list
+}
+
+// require checks the require of all rules.
+func (v *validator) require() {
+	policy.CheckRequire(routes.API(v.c.Routes), v.c.issuerSettings(), func(i, j int, err error) {
+		v.fail(fmt.Sprintf("%s.rules[%d].require", routes.Key(i), j), "%v", err)
+	})
+}
+
+// issuerRoutes refuses unknown names in the issuers' routes. A node's own file only gets a warning, because an entry with a secret goes
+// there before the live settings have its routes.
+func (v *validator) issuerRoutes() {
+	v.c.eachUnknownRoute(func(key, name, suggestion string) {
+		v.fail(key, "%s is not the name of a route%s", logging.Quote(name), cmp.Or(suggestion, ": add the route, or remove the name"))
+	})
+}
+
+func (c *Config) eachUnknownRoute(found func(key, name, suggestion string)) {
+	var known []string
+	for _, r := range c.Routes {
+		known = append(known, cmp.Or(r.Name, r.Path)) // as authapi names it
+	}
+	for i, e := range c.Auth.Issuers {
+		names := slices.Concat(slices.Collect(maps.Values(e.Routes))...)
+		slices.Sort(names)
+		for _, name := range slices.Compact(names) {
+			if name != issuer.All && !slices.Contains(known, name) {
+				found(issuerKey(i)+".routes", name, tomlfile.Suggest(name, known))
+			}
+		}
+	}
+}
+
+// AccessNotes returns warnings about routes that take more tokens, or fewer, than the settings seem to say.
+func (c *Config) AccessNotes() (notes []string) {
+	if len(c.Auth.Issuers) == 0 {
+		return nil
+	}
+	c.eachUnknownRoute(func(key, name, suggestion string) {
+		notes = append(notes, fmt.Sprintf("%s: %s matches nothing unless the live settings have a route of this name%s", key, logging.Quote(name), suggestion))
+	})
+	set, err := c.Compile()
+	if err != nil {
+		return notes // Validate reports it
+	}
+	return slices.Concat(notes, sharedRouteNotes(set), excludedIssuerNotes(set))
+}
+
+// sharedRouteNotes names the routes that take the tokens of several issuers or audiences, although no setting says so.
+func sharedRouteNotes(set *policy.Set) []string {
+	var names, issuers []string
+	for _, r := range set.Routes() {
+		r.EachRule(func(_ []string, rule *route.Rule) {
+			for _, name := range implicitIssuers(set, r, rule) {
+				names, issuers = append(names, r.Name), append(issuers, logging.Quote(name))
+			}
+		})
+	}
+	if names == nil {
+		return nil
+	}
+	list := func(texts []string) string {
+		return strings.Join(slices.Compact(slices.Sorted(slices.Values(texts))), ", ")
+	}
+	return []string{fmt.Sprintf("these routes take the tokens of several issuers or audiences alike: %s. Give their rules a require with iss and aud, "+
+		`or set routes for each audience of %s; ["*"] means all routes (docs/identify/issuers.md#several-issuers)`, list(names), list(issuers))}
+}
+
+// implicitIssuers returns the issuers with an audience that passes a rule beside other audiences, only because no setting keeps it out.
+func implicitIssuers(set *policy.Set, r *route.CompiledRoute, rule *route.Rule) (issuers []string) {
+	passing := slices.DeleteFunc(slices.Clone(set.Audiences()), func(a policy.Audience) bool { return !a.CanPass(r, rule) })
+	if rule.Anonymous || len(passing) < 2 {
+		return nil
+	}
+	tables := slices.Concat(rule.Require...)
+	unnamed := map[string]int{}
+	for _, a := range passing {
+		namesAudience := func(t route.ClaimTable) bool { return t.Audience.Values != nil && t.Covers(a.Issuer, a.Name) }
+		if a.Routes != nil || slices.ContainsFunc(tables, namesAudience) {
+			continue
+		}
+		unnamed[a.Issuer]++
+		// A require names the issuer. That says enough, unless it leaves several audiences open.
+		if rule.Require == nil || unnamed[a.Issuer] > 1 {
+			issuers = append(issuers, a.Issuer)
+		}
+	}
+	return issuers
+}
+
+// excludedIssuerNotes names the rules that require tokens which their issuer's routes keep out.
+func excludedIssuerNotes(set *policy.Set) (notes []string) {
+	for _, r := range set.Routes() {
+		var tables route.Require
+		r.EachRule(func(_ []string, rule *route.Rule) { tables = append(tables, slices.Concat(rule.Require...)...) })
+		for _, table := range tables {
+			for _, name := range table.Issuer.Values {
+				passes := func(a policy.Audience) bool { return a.Issuer == name && a.ValidAt(r) && table.Covers(name, a.Name) }
+				if name != route.OwnIssuer && !slices.ContainsFunc(set.Audiences(), passes) {
+					notes = append(notes, fmt.Sprintf("a rule of the route %s requires tokens of %s, which are not valid there: add %s to that issuer's routes",
+						r.Name, logging.Quote(name), logging.Quote(r.Name)))
+				}
+			}
+		}
+	}
+	slices.Sort(notes)
+	return slices.Compact(notes)
+}

@@ -1,0 +1,29 @@
+package routes
+
+import (
+	"slices"
+
+	"sluice/authapi/policy/route"
+)
+
+// RequireTables returns a copy of the tables of Require. It is nil only if the rule has no such setting.
+func (r Rule) RequireTables() []map[string][]string {
+	if r.Require == nil {
+		return nil
+	}
+	tables := make([]map[string][]string, len(*r.Require))
+	for i, table := range *r.Require {
+		tables[i] = map[string][]string{}
+		for name, values := range table {
+			tables[i][name] = slices.Clone(values)
+		}
+	}
+	return tables
+}
+
+// admitsOwn reports whether Require lets Sluice's own keys and users pass.
+func (r Rule) admitsOwn() bool {
+	return r.Require == nil || slices.ContainsFunc(r.RequireTables(), func(table map[string][]string) bool {
+		return slices.Contains(table[route.ClaimIssuer], route.OwnIssuer)
+	})
+}
