@@ -4,6 +4,7 @@ package edge_test
 
 import (
 	"encoding/base64"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -40,6 +41,31 @@ func TestIssuers_AllocateNothing(t *testing.T) {
 	wantNoAllocations(t, "own", own)
 	wantNoAllocations(t, "JWT", hotBearer(t, own, i.Token(nil)))
 	wantNoAllocations(t, "opaque", hotBearer(t, own, i.Opaque(nil)))
+}
+
+func TestRequire_AllocatesNothing(t *testing.T) {
+	i := issuertest.Start(t, issuertest.Okta)
+	groups := make([]string, 200)
+	for n := range groups {
+		groups[n] = fmt.Sprintf("%08d-0000-4000-8000-000000000000", n)
+	}
+	own := hotRequests(t, func(c *authapi.Config) {
+		apitest.TrustIssuer(c, i)
+		c.Issuers[0].Routes = claimTable{issuertest.Audience: {"private", "events"}}
+		c.Routes[0].Rules = requiring(
+			claimTable{"iss": {i.Name}, "groups": {"other"}},
+			claimTable{"iss": {i.Name}, "aud": {issuertest.Audience}, "sub": {"ali*"}, "groups": {"0", groups[199]}},
+			claimTable{"iss": {"sluice"}},
+		)
+	})["described"]
+	wantNoAllocations(t, "key", own)
+	for name, token := range map[string]string{"JWT": i.Token(issuertest.M{"groups": groups}), "opaque": i.Opaque(issuertest.M{"groups": groups})} {
+		h := apitest.NewHot(t, own.Handler, "GET /api/v1/auth/verify/envoy/api/v1/events HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer "+token+"\r\n\r\n")
+		wantNoAllocations(t, name, h)
+		if got := string(h.Ctx.Response.Header.Peek("X-Auth-Issuer")); got != i.Name {
+			t.Errorf("%s: got the issuer %q, want %q", name, got, i.Name)
+		}
+	}
 }
 
 // BenchmarkForeignToken times its cases in turns and reports medians, so that their ratios hold on a busy machine. own, seen and new are whole

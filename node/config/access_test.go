@@ -3,8 +3,11 @@ package config
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
+
+	"sluice/authapi/policy"
 )
 
 const (
@@ -190,6 +193,28 @@ func TestAccess_ShownSettingsMeanTheSame(t *testing.T) {
 			if !reflect.DeepEqual(again.Routes, cfg.Routes) {
 				t.Errorf("%s, %s: got %+v, want %+v", tt.variable, command, again.Routes, cfg.Routes)
 			}
+		}
+	}
+}
+
+// The preview of `settings apply` finds refused and uncounted customers by this.
+func TestAccess_Coverage(t *testing.T) {
+	t.Parallel()
+	live := mustOverlay(t, Default(), staffIssuer+"seller = 'org_1'\nclaims.owner = 'c'\n"+ciIssuer+"routes = ['deploy']"+
+		routeRequiring("app", "")+routeRequiring("own", "{ iss = 'sluice' }")+routeRequiring("deploy", "{ iss = 'https://ci.example' }"))
+	set, err := live.Config.Compile()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string][]string{
+		"app": {policy.OwnersKeys, policy.OwnersTokens}, "own": {policy.OwnersKeys}, "deploy": {policy.ForeignTokens},
+	} {
+		coverage := set.Coverage(set.Route([]byte(name)))
+		got := slices.DeleteFunc([]string{policy.OwnersKeys, policy.OwnersTokens, policy.ForeignTokens}, func(kind string) bool {
+			return coverage[policy.Caller{Kind: kind, Plan: policy.PlanNone, Method: "GET"}] == 0
+		})
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
 }
