@@ -178,7 +178,7 @@ func NewHot(tb testing.TB, handler fasthttp.RequestHandler, request string) *Hot
 	tb.Helper()
 	h := &Hot{Handler: handler}
 	h.Ctx.Init(&fasthttp.Request{}, &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}, nil)
-	if err := h.Ctx.Request.Read(bufio.NewReader(bytes.NewBufferString(request))); err != nil {
+	if err := h.Ctx.Request.Read(bufio.NewReaderSize(bytes.NewBufferString(request), len(request))); err != nil {
 		tb.Fatalf("read request: %v", err)
 	}
 	return h
