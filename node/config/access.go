@@ -12,7 +12,6 @@ import (
 	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
 	"sluice/node/logging"
-	"sluice/node/tomlfile"
 )
 
 // This file checks the settings that say whose tokens a route takes: an issuer's routes, and a rule's require.
@@ -35,12 +34,12 @@ func (v *validator) require() {
 // issuerRoutes refuses unknown names in the issuers' routes. A node's own file only gets a warning, because an entry with a secret goes
 // there before the live settings have its routes.
 func (v *validator) issuerRoutes() {
-	v.c.eachUnknownRoute(func(key, name, suggestion string) {
-		v.fail(key, "%s is not the name of a route%s", logging.Quote(name), cmp.Or(suggestion, ": add the route, or remove the name"))
+	v.c.eachUnknownRoute(func(key, name string) {
+		v.fail(key, "%s is not the name of a route: correct it, or add a [[routes]] entry with this name", logging.Quote(name))
 	})
 }
 
-func (c *Config) eachUnknownRoute(found func(key, name, suggestion string)) {
+func (c *Config) eachUnknownRoute(found func(key, name string)) {
 	var known []string
 	for _, r := range c.Routes {
 		known = append(known, cmp.Or(r.Name, r.Path)) // as authapi names it
@@ -50,7 +49,7 @@ func (c *Config) eachUnknownRoute(found func(key, name, suggestion string)) {
 		slices.Sort(names)
 		for _, name := range slices.Compact(names) {
 			if name != issuer.All && !slices.Contains(known, name) {
-				found(issuerKey(i)+".routes", name, tomlfile.Suggest(name, known))
+				found(issuerKey(i)+".routes", name)
 			}
 		}
 	}
@@ -61,8 +60,8 @@ func (c *Config) AccessNotes() (notes []string) {
 	if len(c.Auth.Issuers) == 0 {
 		return nil
 	}
-	c.eachUnknownRoute(func(key, name, suggestion string) {
-		notes = append(notes, fmt.Sprintf("%s: %s matches nothing unless the live settings have a route of this name%s", key, logging.Quote(name), suggestion))
+	c.eachUnknownRoute(func(key, name string) {
+		notes = append(notes, fmt.Sprintf("%s: %s matches nothing unless the live settings have a route of this name", key, logging.Quote(name)))
 	})
 	set, err := c.Compile()
 	if err != nil {

@@ -48,7 +48,7 @@ func TestAccess_Problems(t *testing.T) {
 		{routes("[]"), "settings:4:1: auth.issuers[0].routes: is empty"},
 		{routes("{}"), "routes: is empty"},
 		{routes("{ api = [] }"), "routes: is empty"},
-		{routes("['deplyo']"), "not the name of a route: did you mean deploy?"},
+		{routes("['deplyo']"), `"deplyo" is not the name of a route`},
 		{routes("{ web = ['deploy'] }"), `"web" is not in the issuer's audience`},
 		{routes("['*', 'deploy']"), "stands for all routes"},
 		{routes("true"), "routes: want a list"},
