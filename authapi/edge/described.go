@@ -43,7 +43,7 @@ type Answer struct {
 	Body    []byte
 
 	places *route.Places // of the request's route
-	scheme bool          // the request's Authorization has a credential for Sluice, although the route may leave it to the application
+	scheme bool          // the request's Authorization must be removed; see [Call.WithholdsAuthorization]
 }
 
 // WithheldParameters returns the query parameters that the proxy must remove from the request that a admits.

@@ -82,9 +82,12 @@ func (c *Call) permitProxied() error {
 	return nil
 }
 
-// Introduce sets the headers that tell an upstream who asks: the identity, the request id and X-Forwarded-*.
+// Introduce sets the headers that tell an upstream who asks: the identity, a forwarded token, the request id and X-Forwarded-*.
 func (e *Edge) Introduce(c *Call, h web.HeaderSetter) {
 	c.setIdentity(h)
+	if c.forwardsToken() {
+		c.setAuthorization(h)
+	}
 	h.SetCanonical(web.HeaderRequestID, c.id.bytes())
 	e.acceptor.SetForwarded(h, c.HTTP, c.Header, &c.Client, c.buf.scratch[:0])
 }

@@ -178,8 +178,12 @@ func (a *authenticator) isApplications(value, key []byte) bool {
 	return len(value) > 0 && len(key) > 0 && !bytes.Equal(value, key) && !a.credentials.MeantForSluice(value)
 }
 
-// WithholdsAuthorization reports whether a line of Authorization has a credential for Sluice, at a route that lists schemes.
+// WithholdsAuthorization reports whether a line of Authorization must not reach the application, even if the route's credentials leave
+// that header to it. That holds for a credential for Sluice, and for every line at a route that forwards tokens.
 func (c *Call) WithholdsAuthorization(line []byte) bool {
+	if c.to.need.Access.OwnsAuthorization {
+		return true
+	}
 	if c.sent.authorization == authorizationByScheme {
 		return c.to.places.ListsScheme(line)
 	}

@@ -157,5 +157,8 @@ func handleVerify(c *Call) error {
 	h.SetContentLength(0) // for HEAD too, which fasthttp would leave without
 	h.SetCanonical(web.HeaderCacheControl, web.ValueNoStore)
 	c.setIdentity(h)
+	if c.to.need.Access.OwnsAuthorization { // even without a token, so that the proxy replaces the client's value
+		c.setAuthorization(h)
+	}
 	return nil
 }

@@ -42,6 +42,9 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 	switch {
 	case answer.Status == http.StatusOK:
 		names := append(a.server.api.IdentityHeaderNames(), edge.RealIPHeader)
+		if slices.ContainsFunc(answer.Headers, isAuthorization) { // the route forwards tokens
+			names = append(names, "Authorization")
+		}
 		resp := allowed(answer, names, a.withheld(&answer, req.GetAttributes().GetRequest().GetHttp()))
 		hideCredentials(resp.GetOkResponse(), d, "sec-websocket-protocol", ", ", authapi.WithoutCredential)
 		hideCredentials(resp.GetOkResponse(), d, "cookie", "; ", a.server.api.WithoutCookies)
@@ -53,6 +56,8 @@ func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*aut
 	}
 	return denied(answer), nil
 }
+
+func isAuthorization(h authapi.HeaderPair) bool { return h.Name == "Authorization" }
 
 // descriptionOf returns the request that Envoy asks about.
 func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.Description, error) {

@@ -48,6 +48,8 @@ type CompiledRoute struct {
 	// Places says where requests have their credential.
 	Places      *Places
 	credentials web.Setting
+	// access applies to every method.
+	access Access
 	// Only gateway routes have the fields below.
 	Upstreams []Upstream    // nil: the route serves only the forward-auth check
 	Settings  Route         // with all defaults filled in; Retries is 0 for never
@@ -178,6 +180,9 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
 	c.credentials = c.credentialsSetting(r.Credentials)
+	if err := c.prepareAccess(&r); err != nil {
+		return nil, err
+	}
 	for _, n := range []int64{
 		int64(r.ConnectTimeout), int64(r.Timeout), int64(r.IdleTimeout), r.MaxBodyBytes, r.MaxAnswerBytes, int64(r.MaxRequests),
 		int64(r.MaxFails), int64(r.EjectTime), int64(r.WebSocketIdleTimeout), int64(r.MaxWebSockets),

@@ -25,7 +25,7 @@ func (m *Matcher) Named(name []byte) *CompiledRoute { return m.named[string(name
 // Requirement returns what a request to r with this method has to meet. The method may be empty if all rules need the same.
 // Requirement.Rule is nil if no rule applies.
 func (r *CompiledRoute) Requirement(method []byte) Requirement {
-	n := Requirement{Route: r, Counted: r, Methods: Methods{Sent: method}, NoBasicLimit: r.NoBasicLimit}
+	n := Requirement{Route: r, Counted: r, Methods: Methods{Sent: method}, NoBasicLimit: r.NoBasicLimit, Access: r.access}
 	if len(method) > 0 {
 		n.Rule = r.rule(method)
 		return n

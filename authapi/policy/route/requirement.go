@@ -61,6 +61,8 @@ type Requirement struct {
 	Chosen Chosen
 	// NoBasicLimit is true if the routes of all readings have [Route.NoBasicLimit].
 	NoBasicLimit bool
+	// Access combines the routes of all readings.
+	Access Access
 }
 
 // Cookies reports whether a session's cookie is a credential for the request. Every route that its path may lead to has to allow that.
@@ -111,6 +113,7 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 	}
 	n.Route, n.Counted, n.Methods = p.route, p.route, Methods{q.Method, methods}
 	n.Chosen = q.chosen(&p)
+	n.Access = p.access()
 	n.NoBasicLimit = p.route != nil && p.route.NoBasicLimit
 	switch string(q.Method) {
 	case http.MethodGet, http.MethodHead, http.MethodOptions:

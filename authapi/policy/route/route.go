@@ -34,6 +34,9 @@ type Route struct {
 	// case.
 	CaseSensitive bool
 	Rules         []RouteRule
+	// ForwardToken gives the application another issuer's verified token in Authorization. For every other caller, that header is
+	// removed. It cannot be combined with UpstreamHeaders.
+	ForwardToken bool
 	// Credentials lists the places that may hold a credential for Sluice: "x-api-key", "authorization", "basic", "scheme:NAME",
 	// "header:NAME" and "query:NAME"; empty for the first two. A header that is not listed belongs to the application and is passed
 	// on unchanged.

@@ -203,6 +203,7 @@ func (v *Checker) route(i int) {
 			v.Fail(at, "%v", err)
 		}
 	}
+	v.access(key, &r)
 	if r.Cookies && !v.CookieSessions && !v.Kept {
 		v.Fail(key+".cookies", "needs auth.cookie_sessions = true on every node")
 	}

@@ -34,6 +34,8 @@ type Entry struct {
 	BasicLimit *bool `toml:"basic_limit" level:"8"`
 	// ForwardPreflights overrides cors.forward_preflights, unless it is nil.
 	ForwardPreflights *bool `toml:"forward_preflights" level:"11"`
+	// ForwardToken gives the application another issuer's verified token.
+	ForwardToken bool `toml:"forward_token" level:"11"`
 	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
 	Credentials []string `toml:"credentials" level:"1"`
 	Cookies     bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too
@@ -193,6 +195,7 @@ func API(list []Entry) []authapi.Route {
 		if r.Retries == 0 {
 			route.Retries = -1
 		}
+		r.translateAccess(&route)
 		if len(r.CORS.Origins) > 0 {
 			route.CORS = &authapi.RouteCORS{
 				CORSConfig: authapi.CORSConfig{Origins: slices.Clone(r.CORS.Origins), MaxAge: time.Duration(r.CORS.MaxAge)},
