@@ -22,9 +22,9 @@ func errBlocked() *web.Problem {
 	return web.NewProblem(http.StatusForbidden, "address_blocked", "requests from this address are blocked")
 }
 
-// refuseBlocked answers a blocked client before its credential is read. It shows the anonymous limit, and spends nothing.
-func (c *Call) refuseBlocked() error {
+// refuseAddress refuses a client for its address, before its credential is read. It shows the anonymous limit, and spends nothing.
+func (c *Call) refuseAddress(p *web.Problem) error {
 	c.decide().GatherUnreadable()
 	c.decision.Peek()
-	return errBlocked()
+	return p
 }

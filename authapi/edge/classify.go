@@ -31,6 +31,7 @@ const (
 	KindCheck                       // a forward-auth check
 	KindAPI                         // for any other endpoint
 	KindConsole                     // the same, but from the console's own page, so that the console's cookies count
+	KindOutside                     // for a gateway route whose allowed networks lack its address
 	kindOnBehalf                    // a service describes it in a call of its own; see [Call.OnBehalf]
 )
 
@@ -42,7 +43,7 @@ type destination struct {
 	end    *endpoint         // nil unless Sluice has an endpoint at the path
 	params [maxParams][]byte // values of the pattern's {…}, in order
 
-	problem   *web.Problem // for KindInvalid, KindUnrouted and KindWrongMethod
+	problem   *web.Problem // for KindInvalid, KindOutside, KindUnrouted and KindWrongMethod
 	misframed bool         // another server could see a different end of the request
 
 	// need is what a request to a gateway route, or the one that a check describes, has to meet.
@@ -79,6 +80,10 @@ func (e *Edge) KindOf(ctx *fasthttp.RequestCtx) (kind Kind, pattern string) {
 func (e *Edge) classify(a arrival) (to destination) {
 	e.locate(a, &to)
 	gateway := to.gatewayRoute()
+	var outside *web.Problem
+	if gateway != nil && to.need.Access.Networks != nil {
+		outside = e.checkSender(to.need.Access.Networks, a, false)
+	}
 	switch {
 	// A block comes first, so that a blocked client learns nothing else. A probe passes, or a block could take a node out of its balancer.
 	case !to.isProbe() && e.blocked(a.client.Addr, a.now):
@@ -89,6 +94,9 @@ func (e *Edge) classify(a arrival) (to destination) {
 	// A request that can be read in two ways must not select a route, because the application may read it the other way.
 	case to.problem != nil:
 		to.kind = KindInvalid
+	case outside != nil:
+		to.kind, to.problem = KindOutside, outside
+		to.enterGateway(a.routing)
 	// A preflight comes before the routes, whose rules would refuse it: it has no credential.
 	case e.answersPreflight(a, to.end, gateway):
 		to.kind = KindPreflight

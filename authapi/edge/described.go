@@ -152,7 +152,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places
 func (e *Edge) verifyDescribed(c *Call) error {
 	c.to.kind, c.to.route = KindCheck, describedRoute
 	if e.blocked(c.Client.Addr, c.Now) {
-		return c.refuseBlocked()
+		return c.refuseAddress(errBlocked())
 	}
 	if !web.PlainHost([]byte(c.described.asked.Host)) {
 		return c.rejectUnread(web.NewProblem(http.StatusBadRequest, "malformed_request", "the host is not a name or an address"))

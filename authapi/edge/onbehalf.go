@@ -130,6 +130,9 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 	if q.blocked(c) {
 		return errBlocked()
 	}
+	if outside := c.CheckNetworks(q); outside != nil {
+		return outside
+	}
 	cred := q.Credential
 	if cred == nil {
 		return q.reject(c, service)

@@ -99,6 +99,9 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 	if matched == nil || rule == nil {
 		return false
 	}
+	if allowed := c.to.need.Access.Networks; allowed != nil && e.checkSender(allowed, c.arrival(), false) != nil {
+		return false
+	}
 	same, final := leads(matched, ctx.Request.URI().PathOriginal())
 	if !same {
 		return false

@@ -45,6 +45,11 @@ func (e *Edge) Replay(r *requestlog.Record) *Replayed {
 	if !ok {
 		return nil
 	}
+	if allowed := c.to.need.Access.Networks; allowed != nil {
+		if outside := checkAddress(allowed, c.recordedClient(r)); outside != nil {
+			rejection = outside
+		}
+	}
 	out := &Replayed{Rejection: rejection}
 	if c.to.target != nil {
 		out.Route = c.to.target.Name
@@ -61,12 +66,17 @@ func (e *Edge) Replay(r *requestlog.Record) *Replayed {
 	return out
 }
 
+// recordedClient returns the address of a recorded request's client, or the zero address if that is not known.
+func (c *Call) recordedClient(r *requestlog.Record) netip.Addr {
+	if r.Terms.Via == requestlog.ViaService && r.Terms.Flags&requestlog.NamesClient == 0 {
+		return netip.Addr{} // the record has the service's address
+	}
+	return c.Client.Addr
+}
+
 // replayedCredential returns what the credential of a recorded request is now, or the error that the request gets for it.
 func (e *Edge) replayedCredential(c *Call, r *requestlog.Record) (cred *credential.Entry, err error) {
-	client := c.Client.Addr
-	if r.Terms.Via == requestlog.ViaService && r.Terms.Flags&requestlog.NamesClient == 0 {
-		client = netip.Addr{} // the record has the service's address
-	}
+	client := c.recordedClient(r)
 	switch {
 	case client.IsValid() && e.blocked(client, c.Now):
 		return nil, errBlocked()

@@ -87,7 +87,9 @@ func (e *Edge) dispatch(c *Call) error {
 	switch to := &c.to; to.kind {
 	// These are always refused.
 	case KindBlocked:
-		return c.refuseBlocked()
+		return c.refuseAddress(errBlocked())
+	case KindOutside:
+		return c.refuseAddress(to.problem)
 	case KindInvalid:
 		c.response.closeAfter = c.response.closeAfter || to.misframed
 		return c.rejectUnread(to.problem)

@@ -33,6 +33,11 @@ func (e *Edge) verify(c *Call) error {
 		n = d.Need(c.Settings, c.Header, e.cfg.HTTP.RoutesDefaultAllow, e.cfg.HTTP.NoPreflights)
 	}
 	c.to.enterDescribed(n)
+	if allowed := n.Access.Networks; allowed != nil {
+		if outside := e.checkSender(allowed, c.arrival(), c.described.asked != nil); outside != nil {
+			return c.refuseAddress(outside)
+		}
+	}
 	// Browsers send a preflight without a credential, and the application answers it. So not even the check's query can require one.
 	if n.Rule == route.PreflightRule {
 		if err := c.takePreflight(); err != nil {

@@ -308,6 +308,9 @@ func (s *Service) seesAll(c *edge.Call) bool {
 
 // lookUp sets the credential of a check, or its failure. It changes nothing in c.
 func (s *Service) lookUp(c *edge.Call, q *check) {
+	if c.CheckNetworks(&q.Check) != nil {
+		return
+	}
 	store := s.Credentials
 	lookUp := func() (*credential.Entry, error) { return store.Lookup(q.Settings, q.raw, q.Hash, false, c.Now) }
 	cred, err := lookUp()
@@ -353,7 +356,7 @@ func (s *Service) hidden(c *edge.Call, q *check) bool {
 
 // decide decides a check that has been looked up. An error means that this node cannot decide, and that nothing was spent.
 func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
-	if len(q.raw) == 0 {
+	if len(q.raw) == 0 || c.CheckNetworks(&q.Check) != nil { // from outside the route's networks, no credential is read
 		q.Credential, q.Failure = nil, web.NoCredential()
 	} else if s.hidden(c, q) {
 		q.Credential, q.Failure = nil, credential.Invalid("the credential is not valid")

@@ -4,10 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strconv"
@@ -321,17 +321,12 @@ func readNetworks(raw json.RawMessage) (networks state.Networks, wrong string) {
 		return "", fmt.Sprintf("must have at most %d entries", maxNetworks)
 	}
 	for i, text := range given {
-		if addr, err := netip.ParseAddr(text); err == nil {
-			text += "/" + strconv.Itoa(addr.BitLen())
-		}
-		prefix, err := netip.ParsePrefix(text)
+		prefix, err := web.ParseAllowedNetwork(text)
 		switch {
-		case err != nil:
+		case errors.Is(err, web.ErrNoNetwork):
 			return "", fmt.Sprintf("must contain addresses or networks, like 203.0.113.0/24; entry %d is neither", i+1)
-		case prefix != prefix.Masked():
-			return "", fmt.Sprintf("has %s: write %s for the network or %s for the address", prefix, prefix.Masked(), prefix.Addr())
-		case prefix.Addr().Is4In6(): // clients' addresses are compared as IPv4
-			prefix = netip.PrefixFrom(prefix.Addr().Unmap(), prefix.Bits()-96)
+		case err != nil:
+			return "", err.Error()
 		}
 		if !slices.Contains(list, prefix.String()) {
 			list = append(list, prefix.String())

@@ -214,6 +214,7 @@ func convertedSettings(t *testing.T) map[string]arrival {
 		"oauth.providers.x.client_secret_file": {tokenFile, ".OAuth.Providers.x.ClientSecret", token},
 
 		"routes.0.rules.0.require":           {"{ iss = 'a' }", ".Routes.0.Rules.0.Require.0.iss", "[a]"},
+		"routes.0.allowed_networks":          {"10.0.0.0/8", ".Routes.0.AllowedNetworks", "[10.0.0.0/8]"},
 		"routes.0.basic_limit":               {"false", ".Routes.0.NoBasicLimit", true},
 		"routes.0.forward_preflights":        {"true", ".Routes.0.ForwardPreflights", true},
 		"routes.0.upstream_headers":          {write(t, "Name: value"), ".Routes.0.UpstreamHeaders.Name", "value"},

@@ -319,6 +319,10 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 	if hasNoValue(v, text) && s.SkipEmpty != nil && s.SkipEmpty(name, key, v.Type()) {
 		return
 	}
+	if v.Type() == reflect.TypeFor[*[]string]() { // a list that was not set so far
+		v.Set(reflect.ValueOf(new([]string)))
+		v = v.Elem()
+	}
 	s.origins.Forget(key)
 	s.origins.places[key] = Place{Source: name, Environment: true}
 	trimmed := strings.TrimSpace(text)

@@ -16,6 +16,7 @@ type Client struct {
 	peer    netip.Addr // the other end of the connection
 	Addr    netip.Addr // the client as far as trusted proxies tell
 	Trusted bool       // peer is a trusted proxy
+	named   bool       // a trusted proxy has named Addr
 	hop     []byte     // the list entry that names Addr, or nil; valid only during the request
 }
 
@@ -60,10 +61,10 @@ func (ac *Acceptor) follow(cl *Client, lines [][]byte) {
 			addr, ok := ac.parseEntry(entry)
 			if !ok {
 				ac.countMalformed()
-				cl.Addr, cl.hop = cl.peer, nil
+				cl.Addr, cl.hop, cl.named = cl.peer, nil, false
 				return
 			}
-			cl.Addr, cl.hop = ac.Untranslated(addr), entry
+			cl.Addr, cl.hop, cl.named = ac.Untranslated(addr), entry, true
 			if !ac.isTrusted(addr) {
 				switch {
 				case addr.IsLoopback():
@@ -195,5 +196,5 @@ func isPort(b []byte) bool {
 
 // Detached returns a copy that holds no bytes of the request, and so may outlive it.
 func (cl *Client) Detached() Client {
-	return Client{peer: cl.peer, Addr: cl.Addr, Trusted: cl.Trusted}
+	return Client{peer: cl.peer, Addr: cl.Addr, Trusted: cl.Trusted, named: cl.named}
 }

@@ -111,14 +111,8 @@ func (ac *Acceptor) UntrustedProxy(ctx *fasthttp.RequestCtx, h *header.Request, 
 	}
 	// With the PROXY protocol, and in a check over gRPC, the peer is not the sender of the headers.
 	accepted := acceptedOf(ctx.Conn())
-	if !cl.Trusted && accepted != nil && accepted.client.Load() == nil {
-		forwards := slices.ContainsFunc(h.Lines(), func(line header.Line) bool {
-			_, describes := sourceOf(&line)
-			return describes || line.Kind == header.XRealIP
-		})
-		if forwards {
-			return cl.Addr
-		}
+	if !cl.Trusted && accepted != nil && accepted.client.Load() == nil && hasForwardingHeader(h) {
+		return cl.Addr
 	}
 	list := header.XForwardedFor
 	if ac.cfg.HTTP.Forwarded {

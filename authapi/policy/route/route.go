@@ -10,6 +10,7 @@ package route
 import (
 	"crypto/x509"
 	"fmt"
+	"net/netip"
 	"time"
 
 	"sluice/authapi/web"
@@ -37,6 +38,8 @@ type Route struct {
 	// ForwardToken gives the application another issuer's verified token in Authorization. For every other caller, that header is
 	// removed. It cannot be combined with UpstreamHeaders.
 	ForwardToken bool
+	// AllowedNetworks are the only networks whose clients may use the route; nil for all. An empty list is an error.
+	AllowedNetworks []netip.Prefix
 	// Credentials lists the places that may hold a credential for Sluice: "x-api-key", "authorization", "basic", "scheme:NAME",
 	// "header:NAME" and "query:NAME"; empty for the first two. A header that is not listed belongs to the application and is passed
 	// on unchanged.

@@ -431,7 +431,7 @@ type KeyCheck struct {
 	// Hold Units to reserve instead of `cost`. They come from the customer's balances, and from the policies that read a cost from the response. If there are none, the quotas take the hold. Other limits charge the route's cost, and the request takes its slots. Settle the `hold_id` of the response with the true cost. The caller must not be a key with an `owner`.
 	Hold int64 `json:"hold,omitzero"`
 
-	// IP The client's address. Required for keys with `allowed_networks`.
+	// IP The client's address. Required for keys and routes with `allowed_networks`.
 	IP string `json:"ip,omitzero"`
 
 	// Method The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count.

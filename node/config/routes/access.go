@@ -1,6 +1,15 @@
 package routes
 
-import "sluice/authapi"
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"sluice/authapi"
+	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
+	"sluice/node/logging"
+)
 
 // This file has the settings that apply to all requests of a route, whichever rule covers them.
 
@@ -9,8 +18,55 @@ func (v *Checker) access(key string, r *Entry) {
 		v.Fail(key+".forward_token", "cannot be used with %s, which is for an upstream that must not get your users' tokens: remove one of the two",
 			v.Also(key+".upstream_headers"))
 	}
+	if r.AllowedNetworks != nil {
+		v.networks(key+".allowed_networks", *r.AllowedNetworks)
+	}
+}
+
+func (v *Checker) networks(key string, list []string) {
+	switch {
+	case len(list) == 0:
+		v.Fail(key, "is empty, so no request could pass: name the networks, or leave the setting out to admit every address")
+	case len(list) > route.MaxNetworks:
+		v.Fail(key, "has %d entries and may have %d", len(list), route.MaxNetworks)
+	}
+	for i, text := range list {
+		at := fmt.Sprintf("%s[%d]", key, i)
+		switch _, err := web.ParseAllowedNetwork(text); {
+		case errors.Is(err, web.ErrNoNetwork):
+			v.Fail(at, "%v, not %s", err, logging.Quote(text))
+		case err != nil:
+			v.Fail(at, "%v", err)
+		}
+	}
 }
 
 func (r *Entry) translateAccess(to *authapi.Route) {
 	to.ForwardToken = r.ForwardToken
+	if r.AllowedNetworks == nil {
+		return
+	}
+	to.AllowedNetworks = make([]netip.Prefix, len(*r.AllowedNetworks))
+	for i, text := range *r.AllowedNetworks {
+		to.AllowedNetworks[i], _ = web.ParseAllowedNetwork(text) // package authapi refuses the zero value
+	}
+}
+
+// networkNotes names each route that has no allowed_networks, and takes requests from a route that has them.
+func networkNotes(list []Entry) (notes []string) {
+	m, err := route.NewMatcher(API(list))
+	if err != nil {
+		return nil
+	}
+	for _, r := range m.Routes() {
+		servesMetadata := r.Upstreams == nil && below(r.Path, route.MetadataPath) // Sluice's own document is always public
+		if list[r.Index].AllowedNetworks != nil || servesMetadata {
+			continue
+		}
+		if above := m.RestrictedAbove(r); above != nil {
+			notes = append(notes, fmt.Sprintf("%s (%s) admits every address, although it is below the route %s, which has allowed_networks: "+
+				"routes inherit nothing, so repeat the list if it should apply", Key(r.Index), r.Name, above.Name))
+		}
+	}
+	return notes
 }

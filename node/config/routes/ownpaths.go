@@ -56,7 +56,7 @@ func Notes(list []Entry, apiHosts []string) []string {
 			}
 		}
 	}
-	return slices.Concat(notes, preflightNotes(list), hiddenRouteNotes(list), hiddenCallNotes(list, apiHosts))
+	return slices.Concat(notes, preflightNotes(list), hiddenRouteNotes(list), hiddenCallNotes(list, apiHosts), networkNotes(list))
 }
 
 // usesForwardAuth reports whether a route can serve only a proxy's checks. The gateway uses a route without an upstream for the metadata.

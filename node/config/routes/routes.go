@@ -36,6 +36,8 @@ type Entry struct {
 	ForwardPreflights *bool `toml:"forward_preflights" level:"11"`
 	// ForwardToken gives the application another issuer's verified token.
 	ForwardToken bool `toml:"forward_token" level:"11"`
+	// AllowedNetworks is nil for all addresses. It is a pointer, because an empty list is an error and must not be shown.
+	AllowedNetworks *[]string `toml:"allowed_networks" level:"11"`
 	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
 	Credentials []string `toml:"credentials" level:"1"`
 	Cookies     bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too

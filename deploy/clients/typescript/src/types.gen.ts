@@ -395,7 +395,7 @@ export interface components {
             cost?: number;
             /** @description Spend nothing. */
             dry_run?: boolean;
-            /** @description The client's address. Required for keys with `allowed_networks`. */
+            /** @description The client's address. Required for keys and routes with `allowed_networks`. */
             ip?: string;
             /** @description The name of a configured route. Its rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing. */
             route?: string;

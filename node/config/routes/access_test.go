@@ -1,0 +1,68 @@
+package routes_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"sluice/node/config/routes"
+)
+
+func TestAccess_Settings(t *testing.T) {
+	t.Parallel()
+	provider := fmt.Sprintf("upstream = 'https://model.example'\nupstream_headers = %q\n", write(t, "X-Key: hidden"))
+	cfg, err := load(write(t, minimal+modelRoute+provider))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for more, want := range map[string]string{
+		provider + "forward_token = true":                             "forward_token: cannot be used with",
+		"allowed_networks = []":                                       "allowed_networks: is empty",
+		"allowed_networks = ['office']":                               "allowed_networks[0]: want an address or a network",
+		"allowed_networks = ['::1', '10.0.0.1/8']":                    "allowed_networks[1]: has 10.0.0.1/8: write 10.0.0.0/8",
+		"allowed_networks = '10.0.0.0/8'":                             "want a list",
+		"allowed_networks = [" + strings.Repeat("'::1',", 1001) + "]": "may have 1000",
+	} {
+		if _, err := cfg.WithSettings("new.toml", modelRoute+more); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%.80q: got %v, want %q", more, err, want)
+		}
+	}
+	for _, more := range []string{"forward_token = true", "allowed_networks = ['192.0.2.1', '::ffff:10.0.0.0/104']"} {
+		live, err := cfg.WithSettings("new.toml", modelRoute+more)
+		if err != nil || live.Level() != 11 {
+			t.Errorf("%q: got level %d and %v, want level 11", more, live.Level(), err)
+		}
+	}
+}
+
+func TestNotes_RoutesInheritNoNetworks(t *testing.T) {
+	t.Parallel()
+	const head, list = "\n[[routes]]\nrules = [{ methods = ['*'] }]\n", "\nallowed_networks = ['192.0.2.0/24']"
+	for _, test := range []struct {
+		restricted, other string
+		warns             bool
+	}{
+		{"path = '/a'", "path = '/a/b'", true},
+		{"path = '/'", "path = '/a'", true},
+		{"path = '/a'", "path = '/A/b'", true},
+		{"path = '/a'", "path = '/a'\nexact = true", true},
+		{"path = '/a'", "path = '/a'\nhost = 'a.example'", true},
+		{"path = '/t/{id}/admin'", "path = '/t/acme'", true},
+		{"path = '/'\nhost = '*.example'", "path = '/a'\nhost = '*.example'", true},
+		{"path = '/a'", "path = '/a/b'" + list, false},
+		{"path = '/a'", "path = '/ab'", false},
+		{"path = '/a'", "path = '/'", false},
+		{"path = '/a'\nexact = true", "path = '/a/b'", false},
+		{"path = '/a'\nhost = 'a.example'", "path = '/a/b'", false},
+		{"path = '/a'\nhost = 'a.example'", "path = '/a/b'\nhost = 'b.example'", false},
+		{"path = '/'", "path = '/.well-known/oauth-protected-resource'", false},
+	} {
+		cfg, err := load(write(t, minimal+head+test.restricted+list+head+test.other))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if notes := fmt.Sprint(routes.Notes(cfg.Routes, nil)); strings.Contains(notes, "routes inherit nothing") != test.warns {
+			t.Errorf("got the notes %s, want %+v", notes, test)
+		}
+	}
+}
