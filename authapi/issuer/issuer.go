@@ -150,7 +150,7 @@ func (r *Registry) entryLocked(s Settings, old *entry) *entry {
 		return old
 	}
 	e := &entry{Settings: s}
-	if old != nil && old.JWKSURL == s.JWKSURL && old.JWKSTokenFile == s.JWKSTokenFile && old.RefreshInterval == s.RefreshInterval && old.CA.Equal(s.CA) {
+	if old != nil && old.sameKeySource(&s) {
 		e.keys = old.keys
 	} else {
 		ctx, stop := context.WithCancel(r.ctx)

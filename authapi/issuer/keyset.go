@@ -37,6 +37,7 @@ const (
 type keySet struct {
 	issuer    string
 	discover  bool
+	static    bool   // the keys are in the settings, and are never fetched
 	url       string // of the JWKS; owned by run
 	tokenFile string // "": the JWKS is public
 	interval  time.Duration
@@ -84,6 +85,13 @@ func newKeySet(s *Settings, cfg Config, stop context.CancelFunc) *keySet {
 	}
 	ks.keys.Store(new(Keys))
 	ks.skipped.Store(new(map[string]string))
+	if s.JWKS != "" {
+		keys, skipped, _ := readStaticKeys(s.JWKS) // Check has refused a wrong set, which has no keys
+		ks.static = true
+		ks.keys.Store(&keys)
+		ks.skipped.Store(&skipped)
+		return ks
+	}
 	ks.beginLocked()
 	if cfg.Dir != "" {
 		ks.file = filepath.Join(cfg.Dir, fmt.Sprintf("%x.json", sha256.Sum256([]byte(s.Issuer+"\n"+s.JWKSURL))))
@@ -105,6 +113,9 @@ func (ks *keySet) retire(keepFile bool) {
 // signer returns the key that made a signature. If ask is set, it may fetch the keys first.
 func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
 	k, err := ks.keys.Load().try(s)
+	if ks.static && errors.Is(err, ErrMustAsk) {
+		return nil, ks.unknownKey(s)
+	}
 	if !ask || !errors.Is(err, ErrMustAsk) {
 		return k, err
 	}
@@ -115,6 +126,13 @@ func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
 	case !answered:
 		return nil, ErrUnavailable
 	}
+	refusal := ks.unknownKey(s)
+	refusal.Unasked = !asked
+	return nil, refusal
+}
+
+// unknownKey returns the refusal of a token that names no usable key of the set.
+func (ks *keySet) unknownKey(s *signed) *Refusal {
 	refusal := refuse("the token's key %.100q is not among the signature keys of its issuer", s.keyID)
 	if s.keyID == "" {
 		refusal = refuse("the token names no key (kid), and its signature matches no key of its issuer")
@@ -122,8 +140,10 @@ func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
 	if flaw := (*ks.skipped.Load())[s.keyID]; flaw != "" {
 		refusal = refuse("the issuer lists the key %.100q, but it cannot be used: %s", s.keyID, flaw)
 	}
-	refusal.Unasked = !asked
-	return nil, refusal
+	if ks.static {
+		refusal.Detail += " (the keys are those in the setting jwks)"
+	}
+	return refusal
 }
 
 // demand joins the current fetch, or starts one if the pause is over. It reports whether it did either, and whether the latest fetch
@@ -163,6 +183,10 @@ func (ks *keySet) beginLocked() {
 // run fetches at once, then by schedule and on demand, until ctx ends.
 func (ks *keySet) run(ctx context.Context) {
 	defer ks.client.CloseIdleConnections()
+	if ks.static {
+		<-ctx.Done() // introspection uses the client until then
+		return
+	}
 	var discovered time.Time
 	for retry := retryFirst; ; {
 		rediscover := ks.discover && (time.Since(discovered) >= ks.interval || ks.fetches.failing.Load())

@@ -32,6 +32,7 @@ type Settings struct {
 	Issuer          string         // exactly as in iss
 	Audience        []string       // a token must be meant for one of these
 	JWKSURL         string         // "": by discovery
+	JWKS            string         // the public keys as JSON, in place of JWKSURL and discovery; see CheckKeySet
 	JWKSTokenFile   string         // holds a bearer token for JWKSURL, and is read for each fetch; "": none
 	JWKSAllowHTTP   bool           // JWKSURL may have the scheme http on any host
 	Algorithms      []string       // empty: all that are supported
@@ -101,6 +102,12 @@ func (s Settings) equal(other Settings) bool {
 	return sameCA && reflect.DeepEqual(s, other)
 }
 
+// sameKeySource reports whether both settings get their keys in the same way.
+func (s *Settings) sameKeySource(other *Settings) bool {
+	return s.JWKS == other.JWKS && s.JWKSURL == other.JWKSURL && s.JWKSTokenFile == other.JWKSTokenFile &&
+		s.RefreshInterval == other.RefreshInterval && s.CA.Equal(other.CA)
+}
+
 // Mistake is one wrong setting of an issuer.
 type Mistake struct {
 	Index   int    // in the list
@@ -127,8 +134,8 @@ func Check(list []Settings) (mistakes []Mistake) {
 			fail("issuer", "want up to %d bytes without control characters", MaxName)
 		case strings.Contains(s.Issuer, "/.well-known/"):
 			fail("issuer", "want the iss claim of a token, not the URL of a document")
-		case s.JWKSURL == "" && !secureURL(s.Issuer):
-			fail("issuer", "%s; for any other issuer, set jwks_url", wantURL)
+		case s.JWKSURL == "" && s.JWKS == "" && !secureURL(s.Issuer):
+			fail("issuer", "%s; for any other issuer, set jwks_url or jwks", wantURL)
 		case slices.ContainsFunc(list[:i], func(o Settings) bool { return o.Issuer == s.Issuer }):
 			fail("issuer", "%q is configured twice: use one entry with a list of audiences", s.Issuer)
 		}
@@ -170,8 +177,13 @@ func Check(list []Settings) (mistakes []Mistake) {
 
 // checkKeySet checks the settings that say where the keys are.
 func (s *Settings) checkKeySet(fail func(field, format string, args ...any)) {
+	if err := CheckKeySet(s.JWKS); err != nil {
+		fail("jwks", "%v", err)
+	}
 	rest, plain := strings.CutPrefix(s.JWKSURL, "http:")
 	switch {
+	case s.JWKS != "" && s.JWKSURL != "":
+		fail("jwks", "takes the place of jwks_url: remove one of the two")
 	case s.JWKSURL == "" && s.JWKSTokenFile != "":
 		fail("jwks_token_file", "needs jwks_url, so that the token is sent to no other address")
 	case s.JWKSURL == "" && s.JWKSAllowHTTP:

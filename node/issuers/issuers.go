@@ -33,6 +33,7 @@ type Entry struct {
 	JWKSURL         string                      `toml:"jwks_url" level:"1"`
 	JWKSTokenFile   string                      `toml:"jwks_token_file" level:"5"`
 	JWKSAllowHTTP   bool                        `toml:"jwks_allow_http" level:"6"`
+	JWKS            KeySet                      `toml:"jwks" level:"11"`
 	Algorithms      []string                    `toml:"algorithms" level:"1"`
 	CAFile          string                      `toml:"ca_file" level:"1"`
 	RefreshInterval tomlfile.Duration           `toml:"refresh_interval" level:"1"`
@@ -96,6 +97,7 @@ func (e *Entry) Settings() issuer.Settings {
 			User: e.Claims.User, Machine: e.Claims.Machine, Audience: e.Claims.Audience,
 			Organization: e.Claims.Organization, Scopes: e.Claims.Scopes, Plan: e.Claims.Plan, Owner: e.Claims.Owner,
 		},
+		JWKS: string(e.JWKS),
 		Introspection: issuer.Introspection{
 			URL: in.URL, ClientID: in.ClientID, Prefix: in.Prefix, CacheTime: in.CacheTime.D(), AssumeAccessToken: in.AssumeAccessToken,
 		},

@@ -207,7 +207,12 @@ func inQuotes(value any) string {
 }
 
 func (s *Setter) setString(v reflect.Value, key, text string) {
-	if problem := TextProblem(text); problem != "" && !s.kept {
+	if document, ok := v.Interface().(Document); ok {
+		if err := document.CheckText(text); err != nil {
+			s.Fail(key, "%v", err)
+			return
+		}
+	} else if problem := TextProblem(text); problem != "" && !s.kept {
 		s.Fail(key, "%s (it is %s)", problem, logging.Quote(text))
 		return
 	}

@@ -28,6 +28,13 @@ type Lists map[string]Texts
 
 const anyKey = "*"
 
+// Document is a string type that holds a text in another format. The text may have several lines. If it is invalid, it is neither
+// stored nor quoted, because it may be a secret.
+type Document interface {
+	// CheckText returns what is wrong with a text. The error must not quote it.
+	CheckText(text string) error
+}
+
 // Duration is a time.Duration written as "1s", "15m" or "90d".
 type Duration time.Duration
 
