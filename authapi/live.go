@@ -75,6 +75,9 @@ func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, 
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := checkClaimLimits(cfg.Limit.Policies, cfg.Issuers); err != nil {
+		return nil, nil, err
+	}
 	set, err := policy.Compile(cfg.Limit, cfg.Routes, cfg.ScopeResources, last)
 	if err != nil {
 		return nil, nil, err

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -55,30 +56,31 @@ func (v *validator) chosen(policies []policy.Policy, list []route.Route) {
 			if !d.Chosen() {
 				continue
 			}
-			if err := p.CheckChosen(d, m.Routes()); err != nil {
+			err := cmp.Or(p.CheckChosen(d, m.Routes()), route.Choice(d).CheckReserved(v.c.claimHeaders()))
+			if err != nil {
 				v.fail(fmt.Sprintf("limits.policies[%d].by[%d]", i, j), "%v", err)
 			}
 		}
 	}
 }
 
-// plainDimension reports whether Sluice sets the header that a choice names. If so, it returns the dimension that counts the same
+// claimHeaders returns the names of the headers that issuers fill from claims.
+func (c *Config) claimHeaders() (names []string) {
+	for i := range c.Auth.Issuers {
+		names = slices.AppendSeq(names, maps.Keys(c.Auth.Issuers[i].Settings().Headers))
+	}
+	return names
+}
+
+// plainDimension reports whether a choice names an identity header. If so, it returns the dimension that counts the same
 // callers, or "" if there is none.
 func (c *Config) plainDimension(choice route.Choice) (plain policy.Dimension, own bool) {
 	h := c.IdentityHeaders.names()
-	headers := map[string]policy.Dimension{}
-	for _, e := range c.Auth.Issuers {
-		for _, claims := range []map[string]string{e.Headers, e.Claims.Headers} {
-			for name := range claims {
-				headers[name] = ""
-			}
-		}
-	}
-	maps.Copy(headers, map[string]policy.Dimension{
+	headers := map[string]policy.Dimension{
 		edge.RealIPHeader: policy.ByAddress, h.Key: policy.ByKey, h.Owner: policy.ByOwner, h.Organization: policy.ByOrganization,
 		h.User: policy.ByUser, h.Username: policy.ByUser, h.Email: policy.ByUser,
 		h.Method: "", h.Scopes: "", h.Issuer: "", h.Metadata: "", h.Environment: "", h.Plan: "", h.Role: "",
-	})
+	}
 	for name, plain := range headers {
 		if choice.Reads(name) {
 			return plain, true
@@ -108,6 +110,11 @@ func (c *Config) chosenNotes() (notes []string) {
 			case own:
 				notes = append(notes, counts+": Sluice sets that header, and counts its own value, "+
 					"so all callers with the same value share one counter")
+			case slices.ContainsFunc(c.claimHeaders(), route.Choice(d).Reads):
+				if !slices.Equal(c.Limits.Policies[i].Layers, []string{"user"}) {
+					notes = append(notes, counts+": only an issuer's tokens have that claim, so API keys and anonymous callers share one counter: "+
+						`to leave them out, set layers = ["user"]`)
+				}
 			case kind == route.ChoiceHeader:
 				notes = append(notes, fmt.Sprintf("%s: under forward auth, Traefik and Envoy must forward that header, or all requests share one counter; "+
 					"add %s to Traefik's authRequestHeaders, to Envoy's allowed_headers, or to the list decisive in haproxy.lua", counts, name))

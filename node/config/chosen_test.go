@@ -86,3 +86,28 @@ func TestNotes_NameThePlainWayForAnIdentityHeader(t *testing.T) {
 		}
 	}
 }
+
+func TestPolicies_ByAClaim(t *testing.T) {
+	t.Parallel()
+	const issuer = "[[auth.issuers]]\nissuer = 'https://a.example'\naudience = 'api'\nheaders = { X-Auth-Client = 'cid', X-Team = 'team' }\n"
+	for _, test := range []struct {
+		rest  string
+		level uint64
+		notes int
+	}{
+		{"by = ['header:X-Auth-Client']\nlayers = ['user']", 11, 0},
+		{"by = ['header:x_auth_client']", 11, 1},
+		{"by = ['header:X-Team']\nlayers = ['user']", 8, 0},
+	} {
+		live, err := Default().WithSettings("s.toml", issuer+openRoute+"[[limits.policies]]\nname = 'p'\nlimit = 9\nwindow = '1m'\n"+test.rest)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := live.Level(); got != test.level {
+			t.Errorf("%s: got level %d, want %d", test.rest, got, test.level)
+		}
+		if got := live.Config.chosenNotes(); len(got) != test.notes {
+			t.Errorf("%s: got the notes %q, want %d", test.rest, got, test.notes)
+		}
+	}
+}

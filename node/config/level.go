@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
 	"sluice/node/issuers"
 	"sluice/node/tomlfile"
@@ -23,6 +24,7 @@ const (
 	negativePriceLevel    = state.Level6
 	byChoiceLevel         = state.Level8  // "host", "header:NAME" or "path:NAME" in by
 	relativePathLevel     = state.Level10 // a path that starts at the configuration's directory
+	byClaimLevel          = state.Level11 // "header:X-Auth-…" in by
 )
 
 // Level returns the cluster's level from which every member can read the document. Only the sections that the document sets count:
@@ -72,6 +74,9 @@ func (c *Config) limitValuesLevel() uint64 {
 		}
 		if p.byChoice() {
 			level = max(level, byChoiceLevel)
+		}
+		if slices.ContainsFunc(p.By, func(d string) bool { return route.Choice(d).Reserved() }) {
+			level = max(level, byClaimLevel)
 		}
 		if p.windowless() {
 			level = max(level, windowlessLevel)

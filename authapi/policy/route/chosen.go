@@ -48,12 +48,25 @@ func (c Choice) Check() error {
 		return fmt.Errorf(`want a header's name after the colon, as in "header:X-Tenant", not %.80q`, c)
 	case kind == ChoiceHeader && strings.EqualFold(name, "host"):
 		return fmt.Errorf(`want "host" instead of %q, so that all spellings of a host count together`, c)
-	case kind == ChoiceHeader && web.HasNamePrefix([]byte(name), "x-auth-"):
-		return fmt.Errorf(`want a header that clients send, not %.80q, which only Sluice sets: count by "key", "owner", "user" or "organization"`, c)
 	case kind == ChoicePath && !parameterSegment.MatchString("{"+name+"}"):
 		return fmt.Errorf(`want the name of a segment after the colon, as in "path:tenant" for the path "/t/{tenant}", not %.80q`, c)
 	}
 	return nil
+}
+
+// Reserved reports whether c names a header that begins with X-Auth-. Only Sluice sets those.
+func (c Choice) Reserved() bool {
+	kind, name := c.Cut()
+	return kind == ChoiceHeader && web.HasNamePrefix([]byte(name), "x-auth-")
+}
+
+// CheckReserved returns an error if c is Reserved, and is none of the headers that issuers fill from claims.
+func (c Choice) CheckReserved(claimHeaders []string) error {
+	if !c.Reserved() || slices.ContainsFunc(claimHeaders, c.Reads) {
+		return nil
+	}
+	return fmt.Errorf(`want a header that clients send or that is in an issuer's headers, not %.80q, which only Sluice sets: `+
+		`name a claim for it there, or count by "key", "owner", "user" or "organization"`, c)
 }
 
 // Normal returns c in the form that all spellings of a header's name have in common.
