@@ -109,6 +109,8 @@ func foreignProblem(err error) error {
 	switch refused := errors.As(err, &refusal); {
 	case refused && refusal.Expired:
 		return described(refusal.Detail).Because(cluster.WhyExpired)
+	case refused && refusal.Inactive:
+		return AsInactive(described(refusal.Detail))
 	case refused:
 		return described(refusal.Detail).Because(cluster.WhyInvalid)
 	case errors.Is(err, issuer.ErrNotForeign): // its issuer has just been removed
@@ -124,6 +126,19 @@ func foreignProblem(err error) error {
 
 // InvalidForeign returns the 401 for a genuine token of another issuer that is meant for other requests.
 func InvalidForeign(detail string) *web.Problem { return described(detail).Because(cluster.WhyInvalid) }
+
+// AsInactive makes [InactiveToken] true for p, and returns p.
+func AsInactive(p *web.Problem) *web.Problem {
+	p.Because(cluster.WhyInvalid).Concern().Inactive = true
+	return p
+}
+
+// InactiveToken reports whether err refuses an opaque token that its issuer calls inactive. Issuers say that of expired tokens too, and
+// clients renew only after a 401. So such a token spends only the allowance of [Store.ForeignToken].
+func InactiveToken(err error) bool {
+	p, refused := errors.AsType[*web.Problem](err)
+	return refused && p.Concern() != nil && p.Concern().Inactive
+}
 
 // maxDescription bounds error_description, in bytes. Proxies have little room for headers.
 const maxDescription = 400

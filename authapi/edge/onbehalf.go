@@ -107,7 +107,7 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 func (q *Check) reject(c *Call, service *credential.Entry) error {
 	bad, refused := errors.AsType[*web.Problem](q.Failure)
 	c.verdict.tokenExpired = refused && credential.ExpiredToken(bad)
-	if !refused || bad.Status != http.StatusUnauthorized || service == nil || c.verdict.tokenExpired {
+	if !refused || bad.Status != http.StatusUnauthorized || service == nil || c.verdict.tokenExpired || credential.InactiveToken(bad) {
 		return q.Failure
 	}
 	if q.notSought { // the credential may be new, so the client is told the short wait

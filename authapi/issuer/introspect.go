@@ -216,7 +216,9 @@ func (in *introspector) post(ctx context.Context, token string) (object, error) 
 
 func (in *introspector) read(claims object, hash [32]byte, now time.Time) (*Token, error) {
 	if claims.get("active") != "true" {
-		return nil, refuse("the issuer %q says that the token is not active", in.entry.Issuer)
+		refusal := refuse("the issuer %q says that the token is not active", in.entry.Issuer)
+		refusal.Inactive = true
+		return nil, refusal
 	}
 	if name, _ := claims.get("iss").text(); name != in.entry.Issuer && !claims.get("iss").absent() {
 		return nil, refuse("the token's issuer is %.200q; expected %q", name, in.entry.Issuer)

@@ -46,7 +46,9 @@ var (
 type Refusal struct {
 	Detail  string
 	Expired bool
-	Unasked bool // the issuer's keys were fetched too recently to ask again, so the token may be valid
+	// Inactive means that introspection has said no more than that. The token may have expired.
+	Inactive bool
+	Unasked  bool // the issuer's keys were fetched too recently to ask again, so the token may be valid
 }
 
 func (r *Refusal) Error() string { return r.Detail }

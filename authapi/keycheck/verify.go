@@ -354,12 +354,21 @@ func (s *Service) hidden(c *edge.Call, q *check) bool {
 	return refused && (caller.Owner != "" || bad.Concern() == nil || bad.Concern().Organization != caller.OrganizationID)
 }
 
+// withoutReason returns the failure of a hidden credential. failure is that of its look-up, or nil.
+func withoutReason(failure error) *web.Problem {
+	p := credential.Invalid("the credential is not valid")
+	if credential.InactiveToken(failure) {
+		return credential.AsInactive(p)
+	}
+	return p
+}
+
 // decide decides a check that has been looked up. An error means that this node cannot decide, and that nothing was spent.
 func (s *Service) decide(c *edge.Call, q *check) (v verdict, err error) {
 	if len(q.raw) == 0 || c.CheckNetworks(&q.Check) != nil { // from outside the route's networks, no credential is read
 		q.Credential, q.Failure = nil, web.NoCredential()
 	} else if s.hidden(c, q) {
-		q.Credential, q.Failure = nil, credential.Invalid("the credential is not valid")
+		q.Credential, q.Failure = nil, withoutReason(q.Failure)
 	}
 	if q.Credential != nil {
 		if err := q.mayStateCost(c.Principal); err != nil {

@@ -188,6 +188,7 @@ type Concern struct {
 	Why          string
 	Owner        string // of a key, for its usage
 	Environment  string // of a key
+	Inactive     bool   // the credential is an opaque token that its issuer calls inactive
 }
 
 // endReasons say why a genuine credential is invalid. Only its holder can learn them.

@@ -1,0 +1,42 @@
+package edge_test
+
+import (
+	"fmt"
+	"testing"
+
+	"sluice/authapi"
+	"sluice/authapi/apitest"
+	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/raftfsm/state"
+)
+
+func TestOpaque_InactiveTokensSpendOnlyTheirOwnLimit(t *testing.T) {
+	t.Parallel()
+	const bound = 30
+	i := issuertest.Start(t, issuertest.Okta)
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.TrustIssuer(c, i)
+		c.Auth.Introspectors = []string{"org_1"}
+		c.Issuers[0].Seller, c.Issuers[0].Claims.Owner = "org_seller", "org"
+		c.Issuers[0].Claims.Organization, c.Issuers[0].Claims.Plan = "", ""
+	})
+	e.Cluster.PutOrganization(state.Organization{ID: "org_seller", Seller: true})
+	seller := e.PutKey(func(k *state.APIKey) { k.OrganizationID = "org_seller" }, "tokens:introspect")
+	for client, service := range map[string]string{"192.0.2.1": "", "192.0.2.2": e.PutKey(nil, "tokens:introspect"), "192.0.2.3": seller} {
+		code := func(n int) any {
+			token := fmt.Sprintf("inactive-%s-%d", client, n)
+			if service == "" {
+				return e.Verify("Authorization", "Bearer "+token, "X-Forwarded-For", client).Problem(t).Code
+			}
+			return e.VerifyKey(service, apitest.Object{"credential": token, "ip": client})["code"]
+		}
+		for n := range 2 * bound { // the second refusal of each token is a remembered one
+			if got := code(n / 2); got != "invalid_credential" {
+				t.Fatalf("request %d of %s: got %v, want invalid_credential", n+1, client, got)
+			}
+		}
+		wantPart(t, "what the address has left", e.Verify("X-Forwarded-For", client).Header.Get("X-RateLimit-Remaining"), "9")
+		e.Want(e.Verify("Authorization", "Bearer one-more", "X-Forwarded-For", client), 429, "rate_limit_exceeded")
+	}
+}
