@@ -184,7 +184,7 @@ func (c *Call) refuse(err error) error {
 		c.verdict.tokenExpired = credential.ExpiredToken(bad)
 		c.peekAddress()
 	default:
-		return c.reject(bad)
+		return c.reject(c.withPlaceForTokens(bad))
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package edge
 import (
 	"net/netip"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
@@ -14,6 +15,26 @@ func (a *authenticator) askIssuer(c *Call, raw []byte, hash [32]byte) (*credenti
 		return nil, errForeignHere()
 	}
 	return a.credentials.AskIssuer(c.Settings, raw, hash, policy.Asker{Addr: c.Client.Addr}, c.Now)
+}
+
+// withPlaceForTokens says where an opaque token belongs, if p refuses an unknown key that could be such a token. Otherwise it returns p.
+// The issuer is not asked, because it must never get a mistyped key.
+func (c *Call) withPlaceForTokens(p *web.Problem) *web.Problem {
+	about, store := p.Concern(), c.edge.credentials
+	unknownKey := c.sent.asKey && about != nil && (about.Why == cluster.WhyUnknown || about.Why == cluster.WhyMalformed)
+	if !unknownKey || !store.Issuers().Introspects(c.sent.text) || store.MeantForSluice(c.sent.text) {
+		return p
+	}
+	cure := `this route cannot take it, because its credentials have no header for "Bearer" and a token`
+	switch places := c.to.places; {
+	case places.Bearer():
+		cure = `send it after "Bearer" in the header Authorization`
+	case len(places.Headers()) > 0:
+		cure = `send it after "Bearer" in the header ` + places.Headers()[0]
+	}
+	explained := *p
+	explained.Detail += "; if it is an opaque access token, " + cure
+	return &explained
 }
 
 // Asker returns whose allowance a question to an issuer concerns, if a service asks about its client's token. client is zero if the

@@ -40,3 +40,37 @@ func TestOpaque_InactiveTokensSpendOnlyTheirOwnLimit(t *testing.T) {
 		e.Want(e.Verify("Authorization", "Bearer one-more", "X-Forwarded-For", client), 429, "rate_limit_exceeded")
 	}
 }
+
+func TestOpaque_RefusalSaysWhereATokenBelongs(t *testing.T) {
+	t.Parallel()
+	const notValid = "the API key is not valid"
+	i := issuertest.Start(t, issuertest.Okta)
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.TrustIssuer(c, i)
+		c.Routes = []authapi.Route{
+			{PathPrefix: "/usual"}, {PathPrefix: "/query", Credentials: []string{"query:t"}},
+			{PathPrefix: "/both", Credentials: []string{"query:t", "scheme:Bearer"}}, {PathPrefix: "/named", Credentials: []string{"header:x-token"}},
+		}
+	})
+	token := i.Opaque(nil)
+	for _, test := range []struct{ target, header, want string }{
+		{"/usual", "X-API-Key", `after "Bearer" in the header Authorization`},
+		{"/both?t=" + token, "X-Unread", `after "Bearer" in the header Authorization`},
+		{"/named", "X-Token", `after "Bearer" in the header x-token`},
+		{"/query?t=" + token, "X-Unread", "this route cannot take it"},
+	} {
+		wantPart(t, test.target, e.Described("GET", test.target, test.header, token).Problem(t).Detail, test.want)
+	}
+	if got := i.Introspections.Load(); got != 0 {
+		t.Errorf("the issuer was asked %d times, want 0", got)
+	}
+	key, _ := apitest.NewKey()
+	for what, a := range map[string]apitest.Answer{
+		"an unknown key": e.Verify("X-API-Key", key), "without introspection": apitest.Start(t, nil).Verify("X-API-Key", token),
+	} {
+		if got := a.Problem(t).Detail; got != notValid {
+			t.Errorf("%s: got %q, want %q", what, got, notValid)
+		}
+	}
+}

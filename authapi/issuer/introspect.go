@@ -63,6 +63,9 @@ func (f *inForce) introspectorOf(raw []byte) (found *introspector) {
 	return found
 }
 
+// Introspects reports whether an issuer would be asked about a text, if that came as a bearer token.
+func (r *Registry) Introspects(raw []byte) bool { return r.now.Load().introspectorOf(raw) != nil }
+
 // visible reports whether text has only visible ASCII characters.
 func visible(text []byte) bool {
 	return !bytes.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' })
