@@ -82,9 +82,9 @@ func (s *Store) foreignEntry(set *policy.Set, t *issuer.Token, failure error, no
 	case err != nil:
 		return nil, err
 	case denial != nil && denial.Subject != "":
-		return nil, described("all tokens of this subject have been revoked").Concerning("", cluster.KindForeignUser, t.Subject, cluster.WhyRevoked)
+		return nil, described("all tokens of this subject have been revoked").Concerning("", cluster.KindForeignUser, t.Subject, cluster.WhyRevoked).OfIssuer(t.Issuer)
 	case denial != nil:
-		return nil, described("the token has been revoked").Concerning("", cluster.KindForeignToken, t.ID, cluster.WhyRevoked)
+		return nil, described("the token has been revoked").Concerning("", cluster.KindForeignToken, t.ID, cluster.WhyRevoked).OfIssuer(t.Issuer)
 	}
 	made := &struct { // in one allocation
 		credential Entry

@@ -104,12 +104,12 @@ func (e *Entry) CheckHolder() *web.Problem {
 		return nil
 	}
 	p := e.Principal
-	name, kind, id := "API key", cluster.KindKey, p.KeyID
+	name, kind, id, issuedBy := "API key", cluster.KindKey, p.KeyID, ""
 	if p.Foreign != nil {
-		name, kind, id = "token", cluster.KindForeignUser, p.Foreign.Subject
+		name, kind, id, issuedBy = "token", cluster.KindForeignUser, p.Foreign.Subject, p.Foreign.Issuer
 	}
 	return web.NewProblem(http.StatusForbidden, "owner_disabled", "the customer who owns this "+name+" is suspended; ask the provider of this API").
-		Concerning(p.OrganizationID, kind, id, cluster.WhyOwnerDisabled).OfKey(p.Owner, p.Environment)
+		Concerning(p.OrganizationID, kind, id, cluster.WhyOwnerDisabled).OfKey(p.Owner, p.Environment).OfIssuer(issuedBy)
 }
 
 // checkNetwork returns the 403 for a client outside the credential's networks, or nil. The zero address is in no network.

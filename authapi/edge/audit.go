@@ -48,6 +48,9 @@ func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...strin
 	}
 	c.edge.incidents.Note(kind, what, c.Client.Addr, c.Settings.IPv6Prefix(), actor, c.Now, func(name string) state.AuditEvent {
 		e := c.Event(name, what.Organization, what.Kind, what.ID, detail...)
+		if what.Issuer != "" {
+			e.Detail = append(e.Detail, state.Pair{Name: "issuer", Value: what.Issuer})
+		}
 		e.RequestID = string(c.id.bytes()) // the call may have been refused before its id became a string
 		return e
 	})

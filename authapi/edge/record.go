@@ -51,7 +51,7 @@ func (r *record) noteCaller(p *credential.Principal, v *verdict) {
 	entry := r.entry
 	entry.KeyID, entry.UserID, entry.OrganizationID, entry.Owner = cmp.Or(v.failedKeyID(), p.KeyID), p.UserID, p.OrganizationID, p.Owner
 	if p.Foreign != nil {
-		entry.UserID = p.Foreign.Subject
+		entry.UserID, entry.Issuer = p.Foreign.Subject, p.Foreign.Issuer
 	}
 	if k := v.failedKey; k != nil {
 		entry.OrganizationID, entry.Owner = k.Organization, k.Owner
@@ -124,6 +124,9 @@ func (c *Call) RecordSettlement(held *meter.Held, cost int64) {
 		entry.KeyID = held.Subject
 	} else {
 		entry.UserID = held.Subject
+	}
+	if c.edge.credentials.Issuers().Has(held.Organization) { // see whoIs
+		entry.Issuer = held.Organization
 	}
 	for _, stored := range held.Policies {
 		paid := requestlog.Cost{Policy: c.Settings.PolicyName(stored), Units: quota.SettledCost(cost, held.Least[stored]), Basis: requestlog.BasisStated}

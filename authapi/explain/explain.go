@@ -68,6 +68,8 @@ type Subject struct {
 	Rejected       bool   `json:"rejected"` // its credential is not accepted
 	Owner          string `json:"owner"`    // of a key
 	Prefix         string `json:"prefix"`   // of a key
+	// Issuer is set for a user or an organization of another issuer.
+	Issuer string `json:"issuer,omitempty"`
 }
 
 // Limit is one bucket, all nodes together. The OpenAPI document describes the fields.

@@ -38,7 +38,7 @@ func (s *Service) Find(ctx context.Context, text string) ([]Found, error) {
 		return refusingBuckets(checks), nil
 	}
 	first := targets[0]
-	onlyInRefusals := len(first.Buckets) == 0 && first.filter == (refusal.Filter{})
+	onlyInRefusals := len(targets) == 1 && len(first.Buckets) == 0 && first.filter == (refusal.Filter{})
 	refusedRequest := first.requestID != "" && len(first.refusals) > 0
 	senderHasRoom := refusedRequest && len(s.chosenBuckets(first)) == len(first.refusals)
 	if onlyInRefusals || senderHasRoom {
@@ -46,6 +46,11 @@ func (s *Service) Find(ctx context.Context, text string) ([]Found, error) {
 	}
 	found := make([]Found, len(targets))
 	for i, t := range targets {
+		if t.foreign {
+			for _, refusing := range refusingBuckets(t.refusals) {
+				t.Buckets = append(t.Buckets, refusing.Subject.Buckets...)
+			}
+		}
 		found[i] = Found{t.Subject, t.match()}
 	}
 	return found, nil
@@ -69,6 +74,9 @@ func refusingBuckets(refusals []refusal.Refusal) (found []Found) {
 func (s Subject) Exact() string {
 	if s.Kind == kindOwner {
 		return kindOwner + ":" + s.OrganizationID + ":" + s.ID
+	}
+	if s.Issuer != "" {
+		return s.Issuer + issuerSeparator + s.ID
 	}
 	return s.ID
 }

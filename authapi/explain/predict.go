@@ -43,7 +43,7 @@ type replay struct {
 
 // recent returns the target's latest requests for an application, the newest first.
 func (s *Service) recent(ctx context.Context, by asker, t *target) []requestlog.Record {
-	f := requestlog.Filter{WithTerms: true, Organization: by.organization}
+	f := requestlog.Filter{WithTerms: true, Organization: by.organization, Issuer: t.issuer}
 	switch {
 	case !t.counters:
 		return nil

@@ -33,10 +33,10 @@ func (s *Service) request(ctx context.Context, by asker, id string) (found []*ta
 	case len(refusals) > 0 && refusals[0].IsCheck(): // the sender's own limits have nothing to do with it
 	case len(refusals) > 0:
 		r := &refusals[0]
-		t, err = s.sender(by, r.OrganizationID, r.KeyID, r.UserID, r.Address)
+		t, err = s.sender(by, r.OrganizationID, r.KeyID, r.UserID, r.Issuer, r.Address)
 	case len(records) > 0:
 		r := &records[0]
-		t, err = s.sender(by, r.OrganizationID, r.KeyID, r.UserID, r.Client)
+		t, err = s.sender(by, r.OrganizationID, r.KeyID, r.UserID, r.Issuer, r.Client)
 	default:
 		return nil, missing, nil
 	}
@@ -48,9 +48,9 @@ func (s *Service) request(ctx context.Context, by asker, id string) (found []*ta
 }
 
 // sender returns who has sent a request, or nil if the asker may not see the sender.
-func (s *Service) sender(by asker, organization, key, user, address string) (*target, error) {
+func (s *Service) sender(by asker, organization, key, user, issuer, address string) (*target, error) {
 	if user != "" && organization == "" {
-		return foreign(cluster.KindUser, user), nil
+		return foreign(cluster.KindUser, user, issuer), nil
 	}
 	return s.byID(by, cmp.Or(key, user, address))
 }

@@ -40,8 +40,9 @@ type target struct {
 	name          string
 	owner, prefix string // of a key
 	filter        refusal.Filter
-	counters      bool // the asker may see its counters too
-	foreign       bool // it belongs to another issuer
+	counters      bool   // the asker may see its counters too
+	foreign       bool   // it belongs to another issuer
+	issuer        string // that one; "" if only older nodes remember the target
 
 	requestID string              // if it was found as the sender of this request
 	records   []requestlog.Record // of that request
@@ -60,6 +61,7 @@ func (t *target) lastRefused() int64 {
 func (t *target) match() Match {
 	return Match{LastRefusedAt: web.TimeOrNull(t.lastRefused()), Subject: Subject{
 		Kind: t.Kind, ID: t.ID, Name: t.name, Owner: t.owner, Prefix: t.prefix, OrganizationID: t.OrganizationID, Note: t.Note, Rejected: t.Rejected,
+		Issuer: t.issuer,
 	}}
 }
 
@@ -224,35 +226,14 @@ func (s *Service) remembered(ctx context.Context, by asker, q Question) (found [
 			return found, nil, err
 		}
 	}
-	var refusals []refusal.Refusal
-	var silent []string
-	finds := func(kind string, f refusal.Filter) bool {
-		if q.Kind == "" || q.Kind == kind {
-			refusals, silent = s.refusals(ctx, by, f)
-			refusals = slices.DeleteFunc(refusals, func(r refusal.Refusal) bool { // an older node ignores this part of the filter
-				return f.ForeignOrganization != "" && r.ForeignOrganization != f.ForeignOrganization
-			})
-		}
-		return len(refusals) > 0
-	}
-	var t *target
-	switch {
-	case by.organization == "" && finds(cluster.KindUser, refusal.Filter{User: q.Subject}):
-		t = foreign(cluster.KindUser, q.Subject)
-	case by.organization == "" && finds(cluster.KindOrganization, refusal.Filter{ForeignOrganization: q.Subject}):
-		t = foreign(cluster.KindOrganization, q.Subject)
-	case len(missing) > 0:
+	if by.organization != "" {
 		return nil, missing, nil
-	default:
-		return nil, silent, nil
 	}
-	t.refusals, t.missing = refusals, silent
-	return []*target{t}, nil, nil
-}
-
-// foreign returns a user or organization of another issuer. Only its refusals name its buckets, because its plan is in its tokens.
-func foreign(kind, id string) *target {
-	return &target{Subject: policy.Subject{Kind: kind, ID: id, Note: "this " + kind + " belongs to another issuer"}, counters: true, foreign: true}
+	found, silent := s.foreignTargets(ctx, by, q)
+	if len(missing) == 0 {
+		missing = silent
+	}
+	return found, missing, nil
 }
 
 // notFound returns the 404. It does not depend on whether the subject exists elsewhere.

@@ -165,6 +165,8 @@ type Filter struct {
 	Bucket limiter.BucketID `cbor:"10,keyasint,omitzero"`
 	// Mistakes also selects the requests that were wrong in themselves, such as those with a 404, 405 or 413. Only operators see them.
 	Mistakes bool `cbor:"11,keyasint,omitempty"`
+	// Issuer is that of another issuer's token. Releases up to 0.10.0 ignore it.
+	Issuer string `cbor:"12,keyasint,omitempty"`
 }
 
 // isMistake reports whether the request was refused for its own form, and not for its credential, a limit or a fault.
@@ -205,6 +207,14 @@ func (n *Note) foreignOrganization() string {
 	return ""
 }
 
+// issuer returns the issuer of the request's token if that is not this cluster, and otherwise "".
+func (n *Note) issuer() string {
+	if t := n.Principal.Foreign; t != nil {
+		return t.Issuer
+	}
+	return ""
+}
+
 // hasName reports whether the note matches Filter.NameSHA256.
 func (n *Note) hasName(hash [sha256.Size]byte) bool {
 	t := n.Principal.Foreign
@@ -237,7 +247,7 @@ func (m *Memory) newest(f Filter) []Note {
 			case f.Checked != "" && !slices.Contains(n.keys[:], checked):
 			case f.Bucket != limiter.BucketID{} && f.Bucket != n.Bucket:
 			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.owner()):
-			case !fits(f.ForeignOrganization, n.foreignOrganization()), hashed && !n.hasName(f.NameSHA256):
+			case !fits(f.ForeignOrganization, n.foreignOrganization()), !fits(f.Issuer, n.issuer()), hashed && !n.hasName(f.NameSHA256):
 			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):
 				at, _ := slices.BinarySearchFunc(list, n.At, func(have Note, at int64) int { return cmp.Compare(at, have.At) })
 				list = slices.Insert(list, at, *n)
@@ -262,6 +272,7 @@ type Refusal struct {
 	KeyID          string `json:"key_id"`
 	UserID         string `json:"user_id"`
 	OrganizationID string `json:"organization_id"`
+	Issuer         string `json:"issuer,omitempty"` // as in requestlog.Record
 
 	Millis int64            `json:"-" cbor:"millis"`         // At in Unix milliseconds
 	Bucket limiter.BucketID `json:"-" cbor:"bucket"`         // of Policy
@@ -281,7 +292,7 @@ func (m *Memory) Find(f Filter) []Refusal {
 		r := Refusal{
 			At: web.FormatTime(n.At), RequestID: string(n.ID[:n.IDLen]), Status: n.Status, Code: n.Code, Detail: strings.ToValidUTF8(n.Detail, "?"),
 			Policy: n.Policy, Route: n.route(), Millis: n.At, Bucket: n.Bucket, Quota: n.Quota, Cost: n.Cost,
-			ForeignOrganization: n.foreignOrganization(), Setting: string(n.Setting), Terms: n.Terms.Unpack(),
+			Issuer: n.issuer(), ForeignOrganization: n.foreignOrganization(), Setting: string(n.Setting), Terms: n.Terms.Unpack(),
 		}
 		r.OrganizationID, r.KeyID, r.UserID = n.sender()
 		if n.Address.IsValid() {

@@ -68,6 +68,7 @@ type Entry struct {
 
 	Route, Code, Upstream                string
 	KeyID, UserID, OrganizationID, Owner string
+	Issuer                               string // of UserID; "" for this cluster
 	RefusedBy                            []string
 	Costs                                []Cost
 	Setting                              web.Setting // that has refused or cut the request
@@ -132,6 +133,7 @@ const (
 	textUser
 	textOrganization
 	textOwner
+	textIssuer
 	textTerms
 	texts
 )
@@ -158,7 +160,7 @@ func (e *Entry) encode() []byte {
 	b = appendText(b, plainMethod(e.Method))
 	b = appendText(b, plainHost(e.Host))
 	b = appendText(b, appendPath(path[:0], e.Path))
-	for _, text := range [...]string{e.Route, e.Code, e.Upstream, e.KeyID, e.UserID, e.OrganizationID, e.Owner} {
+	for _, text := range [...]string{e.Route, e.Code, e.Upstream, e.KeyID, e.UserID, e.OrganizationID, e.Owner, e.Issuer} {
 		b = appendText(b, text)
 	}
 	b = appendText(b, e.Terms.encoded())

@@ -41,6 +41,7 @@ func (e *lineEncoder) append(b []byte, s *stored) []byte {
 	b = appendField(b, `,"upstream":`, s.texts[textUpstream])
 	b = appendField(b, `,"key_id":`, s.texts[textKey])
 	b = appendField(b, `,"user_id":`, s.texts[textUser])
+	b = appendField(b, `,"issuer":`, s.texts[textIssuer])
 	b = appendField(b, `,"organization_id":`, s.texts[textOrganization])
 	b = appendField(b, `,"owner":`, s.texts[textOwner])
 	b = appendRefusedBy(b, s.refusedBy)

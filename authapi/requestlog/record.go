@@ -28,6 +28,7 @@ type Record struct {
 	Upstream       string   `json:"upstream,omitempty"`
 	KeyID          string   `json:"key_id,omitempty"`
 	UserID         string   `json:"user_id,omitempty"`
+	Issuer         string   `json:"issuer,omitempty"` // of UserID, unless that is this cluster; releases up to 0.10.0 omit it
 	OrganizationID string   `json:"organization_id,omitempty"`
 	Owner          string   `json:"owner,omitempty"`
 	RefusedBy      []string `json:"refused_by,omitempty"`
@@ -51,7 +52,7 @@ func (s *stored) record() Record {
 		Status: s.status, Code: text(textCode), DurationMS: float64(s.duration.Microseconds()) / 1000,
 		Bytes: s.bytes, Upstream: text(textUpstream), Setting: strings.ToValidUTF8(string(s.setting), ""),
 		KeyID: text(textKey), UserID: text(textUser), OrganizationID: text(textOrganization), Owner: text(textOwner),
-		Terms: decodeTerms(s.texts[textTerms]),
+		Issuer: text(textIssuer), Terms: decodeTerms(s.texts[textTerms]),
 	}
 	if client := s.client(); client.IsValid() {
 		r.Client = client.String()

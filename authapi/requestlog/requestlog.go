@@ -72,6 +72,8 @@ type Filter struct {
 	OrBrokenOff bool `cbor:"9,keyasint,omitempty"`
 	// WithTerms selects only the records that have Terms. Releases up to 0.9.0 ignore it.
 	WithTerms bool `cbor:"10,keyasint,omitempty"`
+	// Issuer is that of another issuer's token. Releases up to 0.10.0 ignore it.
+	Issuer string `cbor:"11,keyasint,omitempty"`
 }
 
 func (f *Filter) selects(s *stored) bool {
@@ -87,7 +89,7 @@ func (f *Filter) selects(s *stored) bool {
 	}
 	fits := func(want string, field int) bool { return want == "" || want == string(s.texts[field]) }
 	return fits(f.Request, textID) && fits(f.Organization, textOrganization) && fits(f.Key, textKey) && fits(f.User, textUser) &&
-		fits(f.Owner, textOwner) && fits(f.Route, textRoute)
+		fits(f.Owner, textOwner) && fits(f.Route, textRoute) && fits(f.Issuer, textIssuer)
 }
 
 // reads reports whether f can select a record of this half.

@@ -188,6 +188,7 @@ type Concern struct {
 	Why          string
 	Owner        string // of a key, for its usage
 	Environment  string // of a key
+	Issuer       string // of another issuer's user or token
 	Inactive     bool   // the credential is an opaque token that its issuer calls inactive
 }
 
@@ -209,6 +210,12 @@ func (p *Problem) OwnedBy(owner string) *Problem { return p.OfKey(owner, p.conce
 // OfKey names the owner and the environment of the key that p concerns, and returns p. Call Concerning first.
 func (p *Problem) OfKey(owner, environment string) *Problem {
 	p.concern.Owner, p.concern.Environment = owner, environment
+	return p
+}
+
+// OfIssuer names the issuer of the user or token that p concerns, and returns p. Call Concerning first.
+func (p *Problem) OfIssuer(issuer string) *Problem {
+	p.concern.Issuer = issuer
 	return p
 }
 

@@ -89,6 +89,7 @@ interface RequestRecord {
   upstream?: string;
   key_id?: string;
   user_id?: string;
+  issuer?: string;
   organization_id?: string;
   owner?: string;
   refused_by?: string[];

@@ -58,8 +58,11 @@ const target = (r) => isolated([r.method, r.path].filter(Boolean).join(' ') || '
 /** @param {RequestRecord} r */
 const statusTag = ({ status, code }) => tag(String(status), status >= 500 ? 'bad' : status >= 400 || code ? 'warn' : 'good');
 
-/** A user without an organization belongs to another issuer. @param {RequestRecord} r */
-const caller = ({ key_id, user_id, organization_id }) => (key_id ? named(key_id) : user_id && (organization_id ? named(user_id) : isolated(user_id)));
+/** A user without an organization belongs to another issuer, which older nodes do not name. @param {Pick<RequestRecord, 'key_id' | 'user_id' | 'organization_id' | 'issuer'>} r */
+export function caller({ key_id, user_id, organization_id, issuer }) {
+  if (key_id) return named(key_id);
+  return user_id && (organization_id && !issuer ? named(user_id) : [isolated(user_id), issuer && small(issuer)]);
+}
 
 /** Says who has answered a request, and how. @param {RequestRecord} r */
 export function outcome({ status, code, refused_by, upstream }) {

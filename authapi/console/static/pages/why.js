@@ -11,7 +11,7 @@ import { bar, button, card, code, component, empty, failure, field, figures, hea
 import { account, mayOperate, organizationID, to } from '../viewer.js';
 import { balances } from './balances.js';
 import { byName } from './nodes.js';
-import { outcome, recordCard } from './requests.js';
+import { caller, outcome, recordCard } from './requests.js';
 
 /** @typedef {Explanation['limits'][0]} Limit */
 
@@ -82,11 +82,14 @@ export const why = component((/** @type {Place} */ { query }) => {
 /** When a limit lets the next request pass: 0 for now, Infinity if that is never or unknown. @param {Limit} limit @param {Explanation} e */
 const passesAt = ({ next_pass }, e) => (!next_pass ? Infinity : Date.parse(next_pass) > Date.parse(e.at) ? Date.parse(next_pass) : 0);
 
+/** The id of a subject. Two issuers can use the same one, so it includes the issuer. @param {Explanation['subject']} s */
+const exactID = (s) => (s.issuer ? `${s.issuer}#${s.id}` : s.id);
+
 /** Asks about the same subject by its id, so that the node searches only once. @param {Explanation} e @param {string} text that found it */
 function explainAgain({ subject: s, request_id, refusals }, text) {
   if (request_id) return explain({ subject: request_id, kind: 'request' });
   if (s.id !== text && refusals.some(isCheck)) return explain({ subject: text }); // checks are found only by the text
-  return explain({ subject: s.id, kind: s.kind }, s.kind === 'owner' ? s.organization_id : undefined);
+  return explain({ subject: exactID(s), kind: s.kind }, s.kind === 'owner' ? s.organization_id : undefined);
 }
 
 const answer = component((/** @type {{subject: string, kind?: string}} */ question) => {
@@ -127,6 +130,7 @@ function balancesOf({ kind, id, organization_id: org, owner: keysOwner }) {
 const who = (s) => [
   s.kind === 'api_key' ? 'Key ' : `${s.kind[0].toUpperCase()}${s.kind.slice(1)} `,
   s.kind === 'owner' ? ownerLink({ org: s.organization_id, owner: s.id }) : named(s.id, s.name),
+  s.issuer && ` of ${s.issuer}`,
   s.prefix && [' (', prefixOf(s), ')'],
   s.owner && [' of ', ownerLink({ org: s.organization_id, owner: s.owner })],
   isOperator() && (s.kind === 'owner' || s.kind === 'api_key') && [' in ', named(s.organization_id)],
@@ -137,7 +141,7 @@ const otherMatches = (matches, text) => matches.length > 1 && card(`“${text}�
   table('Other matches', matches.slice(1), [
     ['Subject', 8, (m) => html`<span>${who(m.subject)}</span>`, 'wide'],
     ['Last refused', 3, (m) => (m.last_refused_at ? time(m.last_refused_at) : small('none remembered'))],
-    ['', 1, ({ subject: s }) => row(link('Why?', to('why', { subject: s.id, kind: s.kind, ...(s.kind === 'owner' && { org: s.organization_id }) })))],
+    ['', 1, ({ subject: s }) => row(link('Why?', to('why', { subject: exactID(s), kind: s.kind, ...(s.kind === 'owner' && { org: s.organization_id }) })))],
   ]),
   matches.length >= 10 && small('There may be more. The pages “Keys” and “Owners” list all.'),
 ]);
@@ -160,9 +164,9 @@ const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”${r.deta
 const isCheck = (r) => r.status === 200;
 
 /** The request's address, and its key or user unless the page is about that one. @param {Explanation['refusals'][0]} r @param {Explanation} e */
-function sender({ key_id, user_id, address }, e) {
-  const subject = key_id || user_id;
-  return subject && subject !== e.subject.id ? [named(subject), small(address)] : address;
+function sender(r, e) {
+  const subject = r.key_id || r.user_id;
+  return subject && subject !== e.subject.id ? [caller(r), small(r.address)] : r.address;
 }
 
 /** Says that a quota's last units are on nodes that do not answer. @param {Limit} l */
@@ -234,7 +238,7 @@ function verdict(e, wait) {
 function limitCard(l, e, wait) {
   const next = passesAt(l, e);
   const { rejected, kind, id, organization_id } = e.subject;
-  const subject = kind === 'owner' ? `owner:${organization_id}:${id}` : id;
+  const subject = kind === 'owner' ? `owner:${organization_id}:${id}` : exactID(e.subject);
   const keyID = /^the key (\w+)$/.exec(l.source)?.[1]; // of an owner
   const reset = () => change({
     title: `Reset “${l.policy}”`, action: 'Reset',

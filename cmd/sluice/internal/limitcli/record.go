@@ -14,7 +14,7 @@ import (
 func writeRecord(w io.Writer, r *requestlog.Record) {
 	fmt.Fprintf(w, "request %s: %s\n", shell.Word(r.RequestID), outcome(r))
 	fmt.Fprintf(w, "  %s %s from %s", shell.Word(r.Method), shell.Word(r.Path), shell.Word(r.Client))
-	for _, field := range [][2]string{{"host", r.Host}, {"route", r.Route}, {"key", r.KeyID}, {"owner", r.Owner}, {"user", r.UserID}} {
+	for _, field := range [][2]string{{"host", r.Host}, {"route", r.Route}, {"key", r.KeyID}, {"owner", r.Owner}, {"user", r.UserID}, {"issuer", r.Issuer}} {
 		if field[1] != "" {
 			fmt.Fprintf(w, ", %s %s", field[0], shell.Word(field[1]))
 		}
