@@ -9,6 +9,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
 	"sluice/authapi/explain"
+	"sluice/authapi/requestlog"
 )
 
 func TestWhy_KeepsTwoIssuersApart(t *testing.T) {
@@ -36,6 +37,10 @@ func TestWhy_KeepsTwoIssuersApart(t *testing.T) {
 				t.Errorf("the sender and the record have the issuers %q, want %q", got, want)
 			}
 		}
+	}
+	// Without this filter, one user's 200 would hide the other's spent limit.
+	if got := e.Server.RequestLog().Find(requestlog.Filter{Issuer: staff.Name}, "", 10).Records; len(got) != 2 {
+		t.Errorf("got the records %+v, want the two of one issuer", got)
 	}
 	for _, id := range []string{"auth0#44", "team"} {
 		both := why(id)

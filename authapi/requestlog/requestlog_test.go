@@ -66,7 +66,7 @@ func FuzzLine(f *testing.F) {
 	tail, cursor := l.Tail(""), ""
 	f.Fuzz(func(t *testing.T, sent, owner string) {
 		e := complete()
-		e.Method, e.Host, e.Path, e.Owner, e.UserID = []byte(sent), []byte(sent), []byte(sent), owner, owner
+		e.Method, e.Host, e.Path, e.Owner, e.UserID, e.Issuer = []byte(sent), []byte(sent), []byte(sent), owner, owner, owner
 		l.Add(e)
 		line, _ := tail.AppendLines(nil, false)
 		line = bytes.TrimSuffix(line, []byte("\n"))
