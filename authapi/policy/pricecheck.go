@@ -115,6 +115,10 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 	}
 	notes = append(notes, unpricedNotes(table, routes)...)
 	for _, r := range routes {
+		if higher := table.At(nameOf(&r)).AboveUntagged(); higher != nil {
+			notes = append(notes, fmt.Sprintf("at the route %s, a model without a row costs less than %q, and the client chooses the model: "+
+				"make the highest prices those without tags, and list the cheaper models in rows", nameOf(&r), higher.Tags[0]))
+		}
 		row := table.At(nameOf(&r)).Untagged
 		if row.Finder == nil || len(row.Routes) > 0 {
 			continue

@@ -120,6 +120,8 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.consoleNotes()...)
 	notes = append(notes, c.doorNotes()...)
 	notes = append(notes, c.AccessNotes()...)
+	notes = append(notes, ExposureNotes(&c)...)
+	notes = append(notes, c.tokenNotes()...)
 	notes = append(notes, c.verificationNotes()...)
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.LiteralNotes()...)

@@ -58,6 +58,10 @@ func (c *Config) doorNotes() (notes []string) {
 		notes = append(notes, fmt.Sprintf(`auth.registration is "open", and anybody who registers has every scope and may %s: `+
 			`set auth.registration = "closed", or name plans in the rules (docs/operate/checklist.md#decide-who-may-come-in)`, strings.Join(may, ", and ")))
 	}
+	if !c.Auth.Invitations {
+		notes = append(notes, "whoever registers can add any user to an organization without asking that user: "+
+			`set auth.invitations = true in each node's file, or auth.registration = "closed"`)
+	}
 	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
 		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers create a key with any limit: "+
 			"use exempt_organizations if outsiders can reach the cluster (docs/operate/checklist.md#decide-who-may-come-in)")

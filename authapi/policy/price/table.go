@@ -111,6 +111,37 @@ func (l *List) LacksPerEvent() bool {
 	return lacks(l.Untagged) || slices.ContainsFunc(l.Tagged, lacks)
 }
 
+// AboveUntagged returns a tagged price that is higher than the untagged one, or nil.
+// It compares only prices that read the same fields.
+func (l *List) AboveUntagged() *Price {
+	base := l.Untagged.Finder
+	if base == nil || len(base.prices) == 0 {
+		return nil
+	}
+	for _, p := range l.Tagged {
+		f := p.Finder
+		alike := f != nil && len(f.prices) > 0 && slices.EqualFunc(f.fields, base.fields, slices.Equal)
+		if alike && costsMore(f.prices, base.prices) {
+			return p
+		}
+	}
+	return nil
+}
+
+// costsMore reports whether some price is higher than its base, and none is lower. It skips discounts, which grow with the prices.
+func costsMore(prices, base []int64) (more bool) {
+	for i, p := range prices {
+		if p < 0 || base[i] < 0 {
+			continue
+		}
+		if p < base[i] {
+			return false
+		}
+		more = more || p > base[i]
+	}
+	return more
+}
+
 // Table holds all prices of a policy. It is immutable.
 type Table struct {
 	// ReadsAnswers is true if some price has a Finder.

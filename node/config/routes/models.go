@@ -2,7 +2,9 @@ package routes
 
 import (
 	"fmt"
+	"net/url"
 	"slices"
+	"strings"
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
@@ -41,6 +43,39 @@ func (v *Checker) modelSettings(key string, r *Entry) {
 	} else if _, err := r.readUpstreamHeaders(); err != nil {
 		v.Fail(key+".upstream_headers", "%v", err)
 	}
+}
+
+// modelNotes says what a customer can get from a model's server without paying for it.
+func (r *Entry) modelNotes(key string) (notes []string) {
+	inputLast := r.IncludeUsage || strings.HasSuffix(r.Path, "/chat/completions") || strings.HasSuffix(r.Path, "/v1/responses")
+	if inputLast && r.CancelOnDisconnect {
+		notes = append(notes, fmt.Sprintf("%s (%s) has cancel_on_disconnect, and a stream in OpenAI's formats states its "+
+			"input last, so a customer who leaves early pays nothing for the input: remove cancel_on_disconnect", key, r.Path))
+	}
+	sharesAccount := r.UpstreamHeaders != "" && (hostedModel(r.Upstream) || slices.ContainsFunc(r.Upstreams, hostedModel))
+	if sharesAccount && !r.onlyRunsOrListsModels() {
+		notes = append(notes, fmt.Sprintf("%s (%s) opens more of your account at the provider than one call, so customers may read each other's stored data "+
+			"or start unbilled batches: give each path that you sell a route with exact = true, and allow only POST", key, r.Path))
+	}
+	return notes
+}
+
+// modelProviders are the domains of providers at which one key opens the stored data of the whole account.
+var modelProviders = []string{".api.openai.com", ".openai.azure.com", ".api.anthropic.com", ".generativelanguage.googleapis.com"}
+
+func hostedModel(upstream string) bool {
+	u, err := url.Parse(upstream)
+	return err == nil && slices.ContainsFunc(modelProviders, func(domain string) bool {
+		return strings.HasSuffix("."+strings.ToLower(u.Hostname()), domain)
+	})
+}
+
+func (r *Entry) onlyRunsOrListsModels() bool {
+	if strings.Contains(r.Path+"/", "/models/") && !slices.ContainsFunc(r.Rules, Rule.Writes) {
+		return true
+	}
+	other := func(method string) bool { return method != "POST" && method != "OPTIONS" }
+	return r.Exact && !slices.ContainsFunc(r.Rules, func(rule Rule) bool { return slices.ContainsFunc(rule.Methods, other) })
 }
 
 // sendsHeadersLike reports whether r has the file of own, and sends it only where own does. The Host header counts, because it

@@ -37,10 +37,7 @@ func Notes(list []Entry, apiHosts []string) []string {
 			notes = append(notes, fmt.Sprintf("routes[%d].credentials takes keys from the query, and proxies log queries: "+
 				"keep the query out of their logs, and move clients to a header", i))
 		}
-		if r.IncludeUsage && r.CancelOnDisconnect {
-			notes = append(notes, fmt.Sprintf("routes[%d] (%s) has include_usage and cancel_on_disconnect, and a chat stream states its "+
-				"input last, so a customer who leaves early pays nothing for the input: remove cancel_on_disconnect", i, r.Path))
-		}
+		notes = append(notes, r.modelNotes(Key(i))...)
 		if hidden := r.hiddenPaths(apiHosts); len(hidden) > 0 {
 			notes = append(notes, fmt.Sprintf("routes[%d].path is %s, and Sluice itself serves paths below %s: if the upstream has such paths, %s",
 				i, r.Path, strings.Join(hidden, ", "), r.ownPathCure(apiHosts)))

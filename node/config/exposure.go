@@ -1,0 +1,95 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+
+	"sluice/node/config/netname"
+	"sluice/node/issuers"
+	"sluice/node/logging"
+)
+
+// This file names the valid settings that trust more than their author is likely to mean.
+
+// ExposureNotes returns the warnings about the way in which requests reach a node with this configuration.
+func ExposureNotes(c *Config) (notes []string) {
+	u, err := url.Parse(c.PublicURL)
+	if err == nil && u.Scheme == "http" && !privateHost(u.Hostname()) {
+		notes = append(notes, "public_url begins with http://, so passwords, tokens and one-time links cross the network unencrypted: "+
+			"set up HTTPS, and begin it with https:// (docs/operate/https.md)")
+	}
+	if c.trustsTCPBalancer() && !c.HTTP.ProxyProtocol {
+		notes = append(notes, "http.acme needs a balancer that passes TCP on, and if that balancer is in trusted_proxies, clients can forge their addresses: "+
+			"set http.proxy_protocol = true, and let the balancer send that protocol (docs/operate/https.md#in-a-cluster)")
+	}
+	if c.RoutesDefault == "allow" {
+		notes = append(notes, `routes_default is "allow", so forward auth admits requests that match no route, even without a credential: `+
+			"remove the setting, and add a route for each path that should pass")
+	}
+	return notes
+}
+
+// privateDomains are the top-level names that the internet does not resolve.
+var privateDomains = []string{"localhost", "local", "internal", "svc", "test", "arpa", "lan"}
+
+// privateHost reports whether only a private network can reach a host.
+func privateHost(host string) bool {
+	if ip, err := netip.ParseAddr(host); err == nil {
+		return ip.IsPrivate() || !ip.IsGlobalUnicast()
+	}
+	labels := strings.Split(NormalDomain(host), ".")
+	return len(labels) == 1 || slices.Contains(privateDomains, labels[len(labels)-1])
+}
+
+// trustsTCPBalancer reports whether a cluster with automatic certificates trusts another machine. A single node needs no balancer,
+// so what it trusts may well be a server that relays sign-ins.
+func (c *Config) trustsTCPBalancer() bool {
+	several := len(c.InitialMembers) > 1 || c.InitialCount > 1 || len(c.Join) > 0
+	proxies, _ := netname.Prefixes(c.TrustedProxies) // validation reports a mistake
+	remote := slices.ContainsFunc(proxies, func(p netip.Prefix) bool { return !p.Addr().IsLoopback() })
+	return len(c.HTTP.ACME.Names()) > 0 && several && remote
+}
+
+// editableClaims are the objects that users write themselves at Auth0, Supabase and Clerk.
+var editableClaims = []string{"user_metadata", "unsafe_metadata"}
+
+// tokenNotes names the audiences and claims of issuers that prove nothing about a caller.
+func (c *Config) tokenNotes() (notes []string) {
+	for i, e := range c.Auth.Issuers {
+		for _, audience := range e.Audience {
+			if others := c.othersWithAudience(&e, audience); others != "" {
+				notes = append(notes, fmt.Sprintf("%s.audience: %s is also the audience of %s: give your API its own audience at the issuer",
+					issuerKey(i), logging.Quote(audience), others))
+			}
+		}
+		trusted := []string{e.Claims.User, e.Claims.Machine, e.Claims.Audience, e.Claims.Organization, e.Claims.Plan, e.Claims.Owner}
+		for _, claim := range slices.Concat(trusted, e.Claims.Scopes, slices.Sorted(maps.Keys(e.Require))) {
+			if slices.ContainsFunc(editableClaims, func(name string) bool { return strings.Contains(claim, name) }) {
+				notes = append(notes, fmt.Sprintf("%s relies on the claim %s, which users can edit: use one that only you can set, such as app_metadata",
+					issuerKey(i), logging.Quote(claim)))
+			}
+		}
+	}
+	return notes
+}
+
+// othersWithAudience names the tokens that have this audience although they are not meant for the API, or returns "".
+func (c *Config) othersWithAudience(e *issuers.Entry, audience string) string {
+	otherClaim := e.Claims.Audience != "" && e.Claims.Audience != "aud"
+	if otherClaim || len(e.Require) > 0 {
+		return ""
+	}
+	if audience == "account" && strings.Contains(e.Issuer, "/realms/") {
+		return "nearly every token of a Keycloak realm"
+	}
+	for _, p := range c.OAuth.Enabled() {
+		if p.Issuer == e.Issuer && p.ClientID == audience {
+			return "the ID tokens of " + p.Key
+		}
+	}
+	return ""
+}
