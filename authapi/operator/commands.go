@@ -322,6 +322,7 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	if err != nil {
 		return PlanChange{}, operatorError(err)
 	}
+	s.warnOfPlan(ctx, org.ID)
 	return PlanChange{OrganizationID: org.ID, Plan: web.TextOrNull(plan)}, nil
 }
 

@@ -160,13 +160,15 @@ func NewImporter(s *Service, by Operator) Importer { return Importer{s, by} }
 // Import is [Service.Import].
 func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	report := ImportReport{Errors: []ImportError{}, Names: []GeneratedName{}}
+	keys := m.s.newReview()
 	var err error
 	if dryRun {
-		err = m.tryImport(ctx, r, firstLine, &report)
+		err = m.tryImport(ctx, r, firstLine, &report, keys)
 	} else {
-		err = m.applyImport(ctx, r, firstLine, &report)
+		err = m.applyImport(ctx, r, firstLine, &report, keys)
 	}
 	report.sort()
+	warn(ctx, keys.Warnings()...)
 	return report, err
 }
 

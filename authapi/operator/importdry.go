@@ -18,6 +18,7 @@ const ImportPiece = 20_000
 type dryImport struct {
 	s      *Service
 	report *ImportReport
+	review *review
 	claims *nameClaims
 
 	owners *ownerImport
@@ -33,9 +34,9 @@ type dryImport struct {
 }
 
 // tryImport is Import with dryRun. It holds the rows of one piece at a time.
-func (m Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
+func (m Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport, keys *review) error {
 	d := dryImport{
-		s: m.s, report: report, again: m.newReimport(report, true),
+		s: m.s, report: report, review: keys, again: m.newReimport(report, true),
 		coming: map[string]string{}, personal: map[string]string{}, hashes: map[[32]byte]string{}, ids: map[string]bool{},
 	}
 	d.claims = m.s.newNameClaims(d.holder)
@@ -118,6 +119,7 @@ func (d *dryImport) count(line *importedRow, code byte) {
 		d.existing = append(d.existing, *line)
 	} else {
 		d.report.count(line, code)
+		d.review.addLine(line, code)
 	}
 }
 

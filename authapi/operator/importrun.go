@@ -32,6 +32,7 @@ type importRun struct {
 
 	mu     sync.Mutex
 	report *ImportReport
+	review *review
 	// early are keys whose owner was not there. It may be a user of a later line.
 	early []importedRow
 	// again are users whose name was taken. They are retried under a new name.
@@ -46,8 +47,8 @@ type importRun struct {
 const importTimeout = time.Minute
 
 // applyImport is Import without dryRun.
-func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport) error {
-	run := &importRun{Importer: m, slots: make(chan struct{}, importsAtOnce), report: report, claims: m.s.newNameClaims(m.s.state.UserByName)}
+func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport, keys *review) error {
+	run := &importRun{Importer: m, slots: make(chan struct{}, importsAtOnce), report: report, review: keys, claims: m.s.newNameClaims(m.s.state.UserByName)}
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
 	defer run.cancel(nil)
 	err := m.s.readImport(r, firstLine, run.take)
@@ -224,6 +225,7 @@ func (r *importRun) settle(line *importedRow, code byte) error {
 		r.existing = append(r.existing, *line)
 	default:
 		r.report.count(line, code)
+		r.review.addLine(line, code)
 	}
 	return nil
 }

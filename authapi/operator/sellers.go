@@ -115,7 +115,12 @@ func (s *Sellers) UpdateOwner(ctx context.Context, by Operator, organizationID, 
 		if err != nil {
 			return owner.Detail{}, err
 		}
-		return s.owners.Update(ctx, s.caller(by, note), org, id, fields)
+		old, unread := cluster.OwnerOf(s.owners.State, org.ID, id)
+		changed, err := s.owners.Update(ctx, s.caller(by, note), org, id, fields)
+		if err == nil && unread == nil {
+			s.service.warnOfOwner(ctx, org, id, old)
+		}
+		return changed, err
 	})
 }
 

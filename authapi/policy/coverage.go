@@ -36,12 +36,15 @@ const (
 	Uncounted
 )
 
+// usualMethods are the methods that warnings consider.
+var usualMethods = []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete}
+
 // Coverage returns the callers that a route admits, and how each pays.
 func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
 	kinds := []string{OwnersKeys, OwnerlessKeys, TestKeys, Users, ForeignTokens, OwnersTokens}
 	plans := append(set.Plans(), "")
 	coverage := map[Caller]Payment{}
-	for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete} {
+	for _, method := range usualMethods {
 		need := r.Requirement([]byte(method))
 		for _, plan := range plans {
 			for _, kind := range kinds {

@@ -67,7 +67,7 @@ func (a *Server) routes() []adminhttp.Route {
 	}, a.keyringRoutes(), a.blocks.Routes(), accountRoutes(a.api, a.log), consoleRoutes(a.console))
 	for i, route := range list {
 		if route.Role == adminapi.Operate && route.Method() != http.MethodGet {
-			list[i].Handler = a.withMajority(a.withLevelGuard(route.Handler))
+			list[i].Handler = a.withMajority(a.withLevelGuard(withWarnings(route.Handler)))
 		}
 	}
 	return list

@@ -30,6 +30,9 @@ const (
 	LevelRaisedHeader = "Sluice-Level-Raised"
 )
 
+// WarningHeader in a response names a likely mistake in a change that was made, and its cure. It can come several times.
+const WarningHeader = "Sluice-Warning"
+
 // Role is a caller's level of access to the admin listener. Each role includes the lower ones.
 type Role int
 

@@ -1,7 +1,7 @@
 // Package impact reports which customers lose something if the settings change, and whose requests would not be counted.
 //
 // Start with [Change.Notes]. Records name plans, policies and routes, and no index leads back from those names. So the records
-// are read, for a limited time (count.go). The callers of routes follow from the settings alone (routes.go).
+// are read, for a limited time (count.go, risks.go). The callers of routes follow from the settings alone (routes.go).
 package impact
 
 import (
@@ -22,6 +22,9 @@ type State interface {
 	quota.Reader
 	Organizations(after string, limit int) ([]state.Organization, error)
 	Owners(organization, after string, limit, most int, match func(*state.Owner) bool) ([]state.Owner, string, error)
+	Owner(organization, id string) (*state.Owner, error)
+	Keys(organization, after string, limit int) ([]state.APIKey, error)
+	MembersOf(organization, after string, limit int) ([]state.Membership, error)
 }
 
 // Change is a change of the settings.
@@ -33,7 +36,7 @@ type Change struct {
 	State   State
 	Limits  policy.Limits
 	Now     time.Time
-	Timeout time.Duration // for reading the records
+	Timeout time.Duration // for counting the losses; the search for risks takes up to a quarter more
 }
 
 // Notes returns a sentence for each consequence, without a full stop.
@@ -43,7 +46,7 @@ func (c *Change) Notes() ([]string, error) {
 		return nil, err
 	}
 	routes := c.routes()
-	notes := slices.Concat(c.planNotes(n), c.policyNotes(n), c.accessNotes(n, routes), c.uncountedNotes(routes))
+	notes := slices.Concat(c.planNotes(n), c.policyNotes(n), c.accessNotes(n, routes), c.uncountedNotes(routes), c.riskNotes())
 	if n.partial && c.Before != nil {
 		notes = append(notes, fmt.Sprintf("Not all customers could be read within %s, so the change may affect more of them", c.Timeout))
 	}

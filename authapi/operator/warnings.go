@@ -1,0 +1,180 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"time"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
+	"sluice/limiter/calendar"
+	"sluice/raftfsm/state"
+)
+
+// This file names the likely mistakes in changes that have succeeded. It reads only this node's state, and gives no warning if
+// that fails: the change is made, and its result may hold a secret that is shown only once.
+
+type warningsKey struct{}
+
+// WithWarnings returns a context in which commands pass their warnings to fn. They call it in their caller's goroutine.
+// Warnings are for operators alone, because they say which routes are free.
+func WithWarnings(ctx context.Context, fn func(warning string)) context.Context {
+	return context.WithValue(ctx, warningsKey{}, fn)
+}
+
+func warn(ctx context.Context, warnings ...string) {
+	fn, wanted := ctx.Value(warningsKey{}).(func(string))
+	if !wanted {
+		return
+	}
+	for _, warning := range warnings {
+		fn(warning)
+	}
+}
+
+// review collects the warnings about the keys and members of one command. It is not safe for concurrent use.
+type review struct {
+	policy.Tally
+	s   *Service
+	set *policy.Set
+
+	// An import has many keys that are alike.
+	org   *state.Organization
+	known map[policy.Risk]string
+}
+
+func (s *Service) newReview() *review {
+	return &review{s: s, set: s.settings.Live(), known: map[policy.Risk]string{}}
+}
+
+// find reports whether it could make r.org the organization with this id.
+func (r *review) find(id string) bool {
+	if r.org != nil && r.org.ID == id {
+		return true
+	}
+	org, err := organization.Read(r.s.state, id)
+	if err != nil || org == nil {
+		return false
+	}
+	r.org = org
+	return true
+}
+
+func (r *review) addRisk(caller string, risk policy.Risk) {
+	warning, known := r.known[risk]
+	if !known {
+		warning = risk.Warning(r.set.RoutesAtRisk(risk))
+		r.known[risk] = warning
+	}
+	r.Add(caller, warning)
+}
+
+func (r *review) addKey(caller string, k *state.APIKey) {
+	r.Add(caller, policy.ScopeWarning(k.Scopes, k.Owner, k.Environment))
+	r.addKeyRisk(caller, k)
+}
+
+func (r *review) addKeyRisk(caller string, k *state.APIKey) {
+	now := r.s.clock()
+	if !policy.AtRisk(k) || k.State(now.UnixMilli()) != state.KeyEnabled || !r.find(k.OrganizationID) {
+		return
+	}
+	if a, err := organization.AccountOf(r.s.state, r.org, k.Owner, now); err == nil {
+		r.addRisk(caller, r.set.KeyRisk(k, a))
+	}
+}
+
+func (r *review) addMember(m *state.Membership) {
+	if r.find(m.OrganizationID) {
+		r.addRisk(m.UserID, r.set.MemberRisk(m.Role, r.org))
+	}
+}
+
+// addLine adds the key of an import's line, if code says that it was stored.
+func (r *review) addLine(line *importedRow, code byte) {
+	if code == state.RowDone && line.row.Key != nil {
+		r.addKey(fmt.Sprint("line ", line.line), line.row.Key)
+	}
+}
+
+func (s *Service) warnOfKey(ctx context.Context, id string) {
+	key, err := s.state.Key(id)
+	if err != nil || key == nil {
+		return
+	}
+	r := s.newReview()
+	r.addKey(id, key)
+	warn(ctx, r.Warnings()...)
+}
+
+func (s *Service) warnOfMember(ctx context.Context, m *state.Membership) {
+	r := s.newReview()
+	r.addMember(m)
+	warn(ctx, r.Warnings()...)
+}
+
+// maxReviewed bounds the keys, members or balances that are read after a change of plan.
+const maxReviewed = 1000
+
+// warnOfPlan reviews an organization whose new plan may have opened routes to its keys and members.
+func (s *Service) warnOfPlan(ctx context.Context, org string) {
+	r := s.newReview()
+	keys, _ := s.state.Keys(org, "", maxReviewed)
+	for i := range keys {
+		r.addKeyRisk(keys[i].ID, &keys[i])
+	}
+	members, _ := s.state.MembersOf(org, "", maxReviewed)
+	for i := range members {
+		r.addMember(&members[i])
+	}
+	warn(ctx, r.Warnings()...)
+}
+
+// warnOfOwner names what has not followed a change of an owner. old is the owner's previous record, or nil.
+func (s *Service) warnOfOwner(ctx context.Context, org *state.Organization, id string, old *state.Owner) {
+	changed, err := cluster.OwnerOf(s.state, org.ID, id)
+	if err != nil {
+		return
+	}
+	before, after := old.Terms(org), changed.Terms(org)
+	if after.Billing != before.Billing {
+		s.warnOfLongPeriods(ctx, id, after.Billing)
+	}
+	if after.Plan == before.Plan {
+		return
+	}
+	if before.Plan != "" { // a new customer may get the refill first
+		s.warnOfRefills(ctx, org.ID, id)
+	}
+	if records, ok := s.state.(cluster.OwnerRecords); ok {
+		r := s.newReview()
+		keys, _ := records.KeysOfOwner(org.ID, id, "", maxReviewed)
+		for i := range keys {
+			r.addKeyRisk(keys[i].ID, &keys[i])
+		}
+		warn(ctx, r.Warnings()...)
+	}
+}
+
+func (s *Service) warnOfLongPeriods(ctx context.Context, owner string, billing calendar.Billing) {
+	set := s.settings.Live()
+	text := func(unix int64) string { return time.Unix(unix, 0).UTC().Format(time.RFC3339) }
+	for name, window := range set.OwnerCalendars() {
+		if c := billing.Cycle(name, window); c.Until > c.Due {
+			warn(ctx, fmt.Sprintf("%s: the running period of %s now ends at %s instead of %s, and keeps its limit: "+
+				"make up for the extra days with --override and --until", owner, set.PolicyName(name), text(c.Until), text(c.Due)))
+		}
+	}
+}
+
+func (s *Service) warnOfRefills(ctx context.Context, org, owner string) {
+	balances, _, _ := s.cfg.Owners.Balances.List(org, url.Values{"owner": {owner}}.Get, "", maxReviewed)
+	for _, b := range balances {
+		if b.Refill != nil {
+			warn(ctx, fmt.Sprintf("%s: the refill of %s does not follow the plan, and is still %d a %s: "+
+				"to change or end it, repeat `sluice balance create` with --refill AMOUNT or none", owner, b.Policy, b.Refill.Amount, b.Refill.Window))
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"sluice/authapi/policy/route"
+	"sluice/raftfsm/state"
+)
+
+// This file finds the routes that treat a key or a member differently than an operator would expect. The command that changes
+// the caller and the command that changes the settings both ask here, so their order does not matter.
+
+// Risk is what may go wrong with a key or a member, depending on the routes. Callers that the routes treat alike have equal
+// values. The zero value is no risk.
+type Risk struct {
+	kind              riskKind
+	plan, environment string
+	scopes            string // separated by spaces
+}
+
+type riskKind int
+
+const (
+	skipsQuota riskKind = iota + 1
+	spendsLiveUnits
+	viewerWrites
+)
+
+// riskWarnings are formats that take the routes.
+var riskWarnings = map[riskKind]string{
+	skipsQuota: "a key without an owner skips the quota by owner, and uses %s for free: " +
+		"give it an owner with `sluice key update KEY --owner OWNER`, or require a plan that its organization lacks in the rules",
+	spendsLiveUnits: "a test key spends the same quota or credits as its owner's live keys at %s: " +
+		`add environments = ["live"] to the rules to refuse test keys, or to the policy to exempt them`,
+	viewerWrites: "a viewer can write to %s, because a rule without scopes admits every role: " +
+		`require a scope such as "orders:write" for the methods that write`,
+}
+
+// AtRisk reports whether a key can have a [Risk] under any settings. A customer's live key cannot, so its account need not be read.
+func AtRisk(k *state.APIKey) bool {
+	if k.Owner != "" {
+		return k.Environment == state.EnvTest
+	}
+	// A backend's key must have no owner.
+	return !slices.ContainsFunc(k.Scopes, func(scope string) bool {
+		return scope == "*" || scope != state.ScopeRotateSelf && slices.Contains(builtInResources, resourceOf(scope))
+	})
+}
+
+// KeyRisk returns the risk of a key in its account.
+func (set *Set) KeyRisk(k *state.APIKey, a Account) Risk {
+	if !AtRisk(k) {
+		return Risk{}
+	}
+	r := Risk{kind: skipsQuota, plan: set.termsOf(a).plan, environment: k.Environment, scopes: strings.Join(k.Scopes, " ")}
+	if k.Owner != "" {
+		r.kind = spendsLiveUnits
+	}
+	return r
+}
+
+// MemberRisk returns the risk of a role in an organization.
+func (set *Set) MemberRisk(role string, org *state.Organization) Risk {
+	if role != state.RoleViewer {
+		return Risk{}
+	}
+	return Risk{kind: viewerWrites, plan: set.termsOf(Account{Organization: org}).plan, environment: state.EnvLive}
+}
+
+// RoutesAtRisk returns the sorted names of the routes at which a risk comes true. The risk must come from this Set.
+func (set *Set) RoutesAtRisk(risk Risk) (names []string) {
+	for _, r := range set.Routes() {
+		if slices.ContainsFunc(usualMethods, func(method string) bool { return set.comesTrue(risk, r, method) }) {
+			names = append(names, r.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool {
+	need := r.Requirement([]byte(method))
+	if risk.kind == 0 || !set.admitsRisk(risk, need.Rule) {
+		return false
+	}
+	if risk.kind == viewerWrites {
+		return method != http.MethodGet
+	}
+	if need.Rule.Cost == 0 {
+		return false
+	}
+	if risk.kind == spendsLiveUnits {
+		live := set.soldAt(&need, risk.plan, state.EnvLive, true)
+		return slices.ContainsFunc(set.soldAt(&need, risk.plan, state.EnvTest, true), func(p *Limit) bool {
+			return !slices.Contains(p.by, ByKey) && slices.ContainsFunc(live, func(q *Limit) bool { return q.Stored == p.Stored })
+		})
+	}
+	pays := func(plan string, owned bool) bool { return len(set.soldAt(&need, plan, risk.environment, owned)) > 0 }
+	onlyOwnersPay := func(plan string) bool { return pays(plan, true) && !pays(plan, false) }
+	return !pays(risk.plan, false) && slices.ContainsFunc(append(set.Plans(), ""), onlyOwnersPay)
+}
+
+// admitsRisk reports whether a rule admits the caller because of its credential. rule may be nil.
+func (set *Set) admitsRisk(risk Risk, rule *route.Rule) bool {
+	if rule == nil || rule.Anonymous {
+		return false
+	}
+	lacks := func(scope string) bool {
+		return set.ForeignScope(scope) || !state.ScopeAllows(strings.Fields(risk.scopes), scope)
+	}
+	return rule.AdmitsPlan(cmp.Or(risk.plan, PlanNone)) && rule.AdmitsEnvironment(risk.environment) && !slices.ContainsFunc(rule.Scopes, lacks)
+}
+
+// soldAt returns the quotas and balances that a key's request spends.
+func (set *Set) soldAt(need *route.Requirement, plan, environment string, owned bool) []*Limit {
+	group := set.policies.keys[plan]
+	if environment == state.EnvTest {
+		group = group.test
+	}
+	if owned {
+		group = group.owned
+	}
+	return slices.DeleteFunc(slices.Clone(group.routes[need.Route.Slot()].enforced), func(p *Limit) bool {
+		return !p.sells() || !need.Methods.Among(p.methods)
+	})
+}
+
+// Warning says what happens at these routes, and how to cure it. It returns "" for no routes.
+func (r Risk) Warning(routes []string) string {
+	const most = 3
+	at := "the routes " + strings.Join(routes[:min(len(routes), most)], ", ")
+	switch {
+	case len(routes) == 0:
+		return ""
+	case len(routes) == 1:
+		at = "the route " + routes[0]
+	case len(routes) > most:
+		at += fmt.Sprintf(" and %d more", len(routes)-most)
+	}
+	return fmt.Sprintf(riskWarnings[r.kind], at)
+}
+
+// ScopeWarning returns a warning if a key's scopes are too wide for its holder under any settings, or "".
+func ScopeWarning(scopes []string, owner, environment string) string {
+	switch {
+	case owner == "" && environment != state.EnvTest:
+	case slices.Contains(scopes, "*"):
+		return "the scope * gives a customer's key or a test key Sluice's own scopes too, such as limits:check: " +
+			"list the scopes that it needs with `sluice key update KEY --scope SCOPE`"
+	case state.ScopeAllows(scopes, "limits:check"):
+		return "with limits:check, a customer's key or a test key can use up other customers' limits in the check API: " +
+			"remove that scope with `sluice key update`"
+	}
+	return ""
+}
+
+// Tally counts the callers that have the same warning. The zero value is empty.
+type Tally struct {
+	entries []tallied
+}
+
+type tallied struct {
+	warning, first string
+	more           int
+}
+
+// maxTallied bounds the different warnings of a Tally.
+const maxTallied = 10
+
+// Add counts a caller, unless warning is "".
+func (t *Tally) Add(caller, warning string) {
+	i := slices.IndexFunc(t.entries, func(e tallied) bool { return e.warning == warning })
+	switch {
+	case i >= 0:
+		t.entries[i].more++
+	case warning != "" && len(t.entries) < maxTallied:
+		t.entries = append(t.entries, tallied{warning: warning, first: caller})
+	}
+}
+
+// Warnings returns each warning after its first caller, as in "line 3 and 2 more: …".
+func (t *Tally) Warnings() (list []string) {
+	for _, e := range t.entries {
+		who := e.first
+		if e.more > 0 {
+			who += fmt.Sprintf(" and %d more", e.more)
+		}
+		list = append(list, who+": "+e.warning)
+	}
+	return list
+}
