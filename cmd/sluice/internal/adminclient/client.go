@@ -208,6 +208,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if level := resp.Header.Get(adminapi.LevelRaisedHeader); level != "" { // even if the call has failed after that
 		c.Tell("this command has raised the cluster's level to %s, so no node can go back to the previous version", level)
 	}
+	for _, warning := range resp.Header.Values(adminapi.WarningHeader) {
+		shell.Warn(c.env, warning)
+	}
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {
 			_ = resp.Body.Close()

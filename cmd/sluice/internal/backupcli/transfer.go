@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,10 +12,13 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"sluice/authapi/operator"
 	"sluice/authapi/operator/importfile"
+	"sluice/authapi/textfile"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -116,6 +120,10 @@ func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := c.Print(env, total, func(w io.Writer) error { return writeImport(w, total, c.DryRun, p.Elapsed()) }); err != nil {
 		return err
 	}
+	if n := hashed.short.Load(); n > 0 {
+		shell.Warn(env, fmt.Sprintf("keys that are too short for 128 random bits: %d. A thief could find them from their hashes in a backup: "+
+			"replace their secrets with `sluice key rotate KEY --grace 7d`", n))
+	}
 	if total.Lines == 0 {
 		fmt.Fprintln(env.Stderr, "! the input is empty, so nothing was imported: check the command that wrote it")
 	}
@@ -129,8 +137,9 @@ func (c *ImportCommand) Run(ctx context.Context, env shell.Env) error {
 type keyHasher struct {
 	lines    *bufio.Reader
 	progress *shell.Progress
-	rest     []byte // of the current line
-	err      error  // that follows it
+	rest     []byte       // of the current line
+	err      error        // that follows it
+	short    atomic.Int64 // counts the short keys; the HTTP client reads in its own goroutine
 }
 
 // Read implements io.Reader.
@@ -142,12 +151,35 @@ func (h *keyHasher) Read(p []byte) (n int, err error) {
 			}
 			h.rest, h.err = h.lines.ReadSlice('\n')
 			h.progress.Add(int64(len(h.rest)))
+			if hasShortKey(h.rest) {
+				h.short.Add(1)
+			}
 			h.rest = operator.HashImportKey(h.rest)
 		}
 		copied := copy(p[n:], h.rest)
 		n, h.rest = n+copied, h.rest[copied:]
 	}
 	return n, nil
+}
+
+// hasShortKey reports whether a line adds a key that cannot have 128 random bits, even if all its characters are random.
+func hasShortKey(line []byte) bool {
+	var l struct {
+		Key       string `json:"key"`
+		RevokedAt string `json:"revoked_at"`
+	}
+	if !bytes.Contains(line, []byte(`"key"`)) {
+		return false
+	}
+	err := json.Unmarshal(bytes.TrimPrefix(line, []byte(textfile.Mark)), &l)
+	if err != nil || l.Key == "" || l.RevokedAt != "" {
+		return false
+	}
+	enough := 20 // of the 94 printable characters
+	if strings.Trim(l.Key, "0123456789abcdefABCDEF") == "" {
+		enough = 32
+	}
+	return len(l.Key) < enough
 }
 
 func writeImport(w io.Writer, r operator.ImportReport, dryRun bool, took time.Duration) error {

@@ -11,6 +11,7 @@ import (
 
 	"sluice/authapi/operator"
 	"sluice/authapi/organization"
+	"sluice/authapi/policy"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -59,11 +60,19 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 		if err := client.change(ctx, client.Choose(publicCreateKey, adminapi.CreateKey.Endpoint), body, c.Note, &key); err != nil {
 			return err
 		}
+		client.warnOfScopes(env, &key)
 		if key.RateLimit != nil && c.Output != "json" {
 			fmt.Fprintf(shell.Escaping(env.Stderr), "%s: %s\n", key.ID, keyLimitText(&key.keyFields))
 		}
 		return c.printSecret(env, &key)
 	})
+}
+
+// warnOfScopes gives a user the one warning that follows from the key alone. Operators get theirs from the node.
+func (c keyClient) warnOfScopes(env shell.Env, key *shownKey) {
+	if c.Public {
+		shell.Warn(env, policy.ScopeWarning(key.Scopes, shell.TextOf(key.Owner), key.Environment))
+	}
 }
 
 // printSecret prints a new secret. As text it stands alone on standard output, so that a shell can capture it.

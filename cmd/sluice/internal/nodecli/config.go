@@ -38,12 +38,12 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	notes := slices.Concat(cfg.Notes(), cfg.PowerCutNotes(), cfg.PreflightNotes(), pathNotes)
-	liveNotes, err := compareWithLive(ctx, env, path, &cfg)
+	notes, err := compareWithLive(ctx, env, path, &cfg)
 	if err != nil {
 		return err
 	}
-	notes = append(notes, slices.DeleteFunc(liveNotes, func(note string) bool { return slices.Contains(pathNotes, note) })...)
+	notes = slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(pathNotes, note) })
+	notes = slices.Concat(notes, cfg.PowerCutNotes(), cfg.PreflightNotes(), pathNotes)
 	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
 	for _, note := range notes {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)

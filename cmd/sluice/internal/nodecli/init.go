@@ -53,6 +53,11 @@ func (c *InitCommand) Run(env shell.Env) error {
 		return files.undo(err, "--dir")
 	}
 	c.printSteps(stdout, nodes)
+	if cfg, err := config.Load(nodes[0].configPath(), nil); err == nil {
+		for _, note := range config.ExposureNotes(&cfg) {
+			shell.Warn(env, note)
+		}
+	}
 	return nil
 }
 

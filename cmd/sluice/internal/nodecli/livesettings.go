@@ -22,14 +22,15 @@ import (
 const liveSettingsTimeout = 5 * time.Second
 
 // compareWithLive returns an error if a node with the configuration at path could not run the newest live settings. The notes are
-// warnings about those settings, or say why the node has not shown them.
+// about the file together with those settings, because a mistake and its cure can each be in either. If the node does not show its
+// settings, the notes are about the file alone.
 func compareWithLive(ctx context.Context, env shell.Env, path string, cfg *config.Config) (notes []string, err error) {
 	newest, err := fetchSettings(ctx, env, path, cfg)
 	if err != nil {
-		return []string{fmt.Sprintf("the file was not compared with the live settings: %v", err)}, nil
+		return append(cfg.Notes(), fmt.Sprintf("the file was not compared with the live settings: %v", err)), nil
 	}
 	if newest.Version == 0 {
-		return nil, nil
+		return cfg.Notes(), nil
 	}
 	live, err := cfg.WithReported(newest)
 	if err != nil {
@@ -39,10 +40,16 @@ func compareWithLive(ctx context.Context, env shell.Env, path string, cfg *confi
 	if notes, err = checkPaths(path, &live.Config, unitDirs); err != nil { // the live settings may name more files
 		return nil, err
 	}
-	own := slices.Concat(cfg.LiteralNotes(), cfg.AccessNotes())
-	for _, note := range slices.Concat(live.PathNotes(), live.Config.LiteralNotes(), live.Config.AccessNotes()) {
+	own := cfg.Notes()
+	for _, note := range slices.Concat(live.PathNotes(), live.Config.Notes()) {
 		if !slices.Contains(own, note) {
-			notes = append(notes, config.SettingsName(newest.Version)+": "+note)
+			note = config.SettingsName(newest.Version) + ": " + note
+		}
+		notes = append(notes, note)
+	}
+	for _, note := range cfg.SecretFileNotes() { // a secret can leak even if the live settings do not use it
+		if !slices.Contains(notes, note) {
+			notes = append(notes, note)
 		}
 	}
 	return notes, nil

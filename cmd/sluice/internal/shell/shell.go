@@ -50,3 +50,10 @@ func (e *UsageError) Error() string { return e.message }
 
 // Usagef returns a *[UsageError] with a formatted message.
 func Usagef(format string, args ...any) error { return &UsageError{fmt.Sprintf(format, args...)} }
+
+// Warn prints a warning, unless it is "". It uses standard error, so that a script can still capture the command's result.
+func Warn(env Env, warning string) {
+	if warning != "" {
+		fmt.Fprintln(Escaping(env.Stderr), "!", warning)
+	}
+}
