@@ -74,6 +74,27 @@ func (s shownCommand) agrees(code, output string) bool {
 	return regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(dense(s.output)), "…", ".*") + "$").MatchString(dense(output))
 }
 
+var (
+	newcomersPage = regexp.MustCompile(`^(README\.md|docs/start/|docs/sell/tutorial\.md)`)
+	warningLine   = regexp.MustCompile(`(?m)^(!|note:|warning:) .*`)
+	// announcedWarning matches the warnings that those pages explain. The last is for a reader who chooses another window.
+	announcedWarning = regexp.MustCompile(`These settings replace routes|until that customer has credits|limits.api_key restart`)
+)
+
+// surprises returns the unexplained warnings that a command of the first pages has caused. earlier is what the commands before it
+// have printed, because each apply repeats the warnings about another guide's routes.
+func (s shownCommand) surprises(output, earlier string) (found []string) {
+	if !newcomersPage.MatchString(s.place) {
+		return nil
+	}
+	for _, warning := range warningLine.FindAllString(output, -1) {
+		if !announcedWarning.MatchString(warning) && !strings.Contains(earlier, warning) {
+			found = append(found, warning)
+		}
+	}
+	return found
+}
+
 func TestManual_NoticesAWrongExample(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -160,6 +181,9 @@ func runCommands(t *testing.T, c *cluster, commands []shownCommand) {
 		t.Logf("$ %s%s", s.command, output)
 		if s.output = c.localize(s.output); !s.agrees(code, output) {
 			t.Fatalf("%s: the command above ended with %s, and the page shows:\n%s", s.place, code, s.output)
+		}
+		for _, warning := range s.surprises(output, strings.Join(results[:2*i], "")) {
+			t.Errorf("%s: got the warning %q, want none on a newcomer's path", s.place, warning)
 		}
 	}
 }
