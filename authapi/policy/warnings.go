@@ -106,7 +106,7 @@ func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool
 
 // admitsRisk reports whether a rule admits the caller because of its credential. rule may be nil.
 func (set *Set) admitsRisk(risk Risk, rule *route.Rule) bool {
-	if rule == nil || rule.Anonymous {
+	if rule == nil || rule.Anonymous || !rule.AdmitsOwn() {
 		return false
 	}
 	lacks := func(scope string) bool {

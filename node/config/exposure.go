@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/authapi/policy/route"
 	"sluice/node/config/netname"
 	"sluice/node/issuers"
 	"sluice/node/logging"
@@ -67,7 +68,7 @@ func (c *Config) tokenNotes() (notes []string) {
 			}
 		}
 		trusted := []string{e.Claims.User, e.Claims.Machine, e.Claims.Audience, e.Claims.Organization, e.Claims.Plan, e.Claims.Owner}
-		for _, claim := range slices.Concat(trusted, e.Claims.Scopes, slices.Sorted(maps.Keys(e.Require))) {
+		for _, claim := range slices.Concat(trusted, e.Claims.Scopes, c.requiredClaims(&e)) {
 			if slices.ContainsFunc(editableClaims, func(name string) bool { return strings.Contains(claim, name) }) {
 				notes = append(notes, fmt.Sprintf("%s relies on the claim %s, which users can edit: use one that only you can set, such as app_metadata",
 					issuerKey(i), logging.Quote(claim)))
@@ -75,6 +76,22 @@ func (c *Config) tokenNotes() (notes []string) {
 		}
 	}
 	return notes
+}
+
+// requiredClaims returns the sorted names of the claims that an issuer's entry or a rule requires of its tokens.
+func (c *Config) requiredClaims(e *issuers.Entry) []string {
+	names := slices.Collect(maps.Keys(e.Require))
+	for _, r := range c.Routes {
+		for _, rule := range r.Rules {
+			for _, table := range rule.RequireTables() {
+				if slices.Contains(table[route.ClaimIssuer], e.Issuer) {
+					names = slices.AppendSeq(names, maps.Keys(table))
+				}
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // othersWithAudience names the tokens that have this audience although they are not meant for the API, or returns "".

@@ -48,7 +48,9 @@ func TestNotes_EndWithTheirCure(t *testing.T) {
 				provider + issuer + "audience = 'web'\nclaims.audience = 'client_id'"},
 		},
 		"which users can edit": {
-			[]string{issuer + "audience = 'api'\nclaims.plan = 'user_metadata.plan'", issuer + "audience = 'api'\nrequire.'unsafe_metadata.a' = 'b'"},
+			[]string{issuer + "audience = 'api'\nclaims.plan = 'user_metadata.plan'", issuer + "audience = 'api'\nrequire.'unsafe_metadata.a' = 'b'",
+				issuer + "audience = 'api'\n[[routes]]\npath = '/a'\n" +
+					"rules = [{ methods = ['*'], require = { iss = 'https://a.example/realms/x', 'user_metadata.role' = 'admin' } }]"},
 			[]string{issuer + "audience = 'api'\nclaims.plan = 'app_metadata.plan'", issuer + "audience = 'api'\nheaders.X-Auth-Name = 'user_metadata.name'"},
 		},
 		"more of your account": {

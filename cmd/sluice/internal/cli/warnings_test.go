@@ -154,6 +154,9 @@ func TestWarnings_KeyWithoutOwner(t *testing.T) {
 	n.warns("key update web --metadata a=1")
 	n.says("a balance refuses the key", n.apply("", ownersCredit), skipsQuota, false)
 
+	const issuer = "[[auth.issuers]]\nissuer = 'http://127.0.0.1:1'\naudience = 'api'\n"
+	n.says("only an issuer's tokens pass", n.apply(", require = { iss = 'http://127.0.0.1:1' }", ownersQuota+issuer), skipsQuota, false)
+
 	n.apply(", plans = ['pro']", ownersQuota)
 	n.warns("key update web --metadata a=2")
 	n.warns("org set-plan default max")
