@@ -55,8 +55,8 @@ func (c *Config) eachUnknownRoute(found func(key, name string)) {
 	}
 }
 
-// AccessNotes returns warnings about routes that take more tokens, or fewer, than the settings seem to say.
-func (c *Config) AccessNotes() (notes []string) {
+// accessNotes returns warnings about routes that take more tokens, or fewer, than the settings seem to say.
+func (c *Config) accessNotes() (notes []string) {
 	if len(c.Auth.Issuers) == 0 {
 		return nil
 	}

@@ -98,7 +98,7 @@ func TestAccess_Notes(t *testing.T) {
 		{staffIssuer + "[[routes]]\npath = '/a'\nrules = [{ methods = ['GET'], anonymous = true }]", ""},
 		{ciIssuer + onlyB + b + routeRequiring("a", "{ iss = 'https://ci.example' }"), `add "a" to that issuer's routes`},
 	} {
-		got := strings.Join(mustOverlay(t, Default(), tt.text).Config.AccessNotes(), "\n")
+		got := strings.Join(mustOverlay(t, Default(), tt.text).Config.accessNotes(), "\n")
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s\ngot %q, want %q", tt.text, got, tt.want)
 		}

@@ -119,7 +119,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)
 	notes = append(notes, c.consoleNotes()...)
 	notes = append(notes, c.doorNotes()...)
-	notes = append(notes, c.AccessNotes()...)
+	notes = append(notes, c.accessNotes()...)
 	notes = append(notes, ExposureNotes(&c)...)
 	notes = append(notes, c.tokenNotes()...)
 	notes = append(notes, c.verificationNotes()...)
