@@ -67,3 +67,11 @@ func TestJWKS_SecretsAreRefusedAndNeverQuoted(t *testing.T) {
 		}
 	}
 }
+
+func TestJWKS_ARefusedSetIsNotCalledMissing(t *testing.T) {
+	t.Parallel()
+	_, err := Default().WithSettings("s.toml", pastedKeys(`{"kty": "oct", "k": "c2VjcmV0"}`))
+	if got := strings.Count(fmt.Sprint(err), "s.toml:"); got != 1 {
+		t.Errorf("got %d mistakes, want 1: %v", got, err)
+	}
+}

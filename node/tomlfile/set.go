@@ -210,7 +210,7 @@ func (s *Setter) setString(v reflect.Value, key, text string) {
 	if document, ok := v.Interface().(Document); ok {
 		if err := document.CheckText(text); err != nil {
 			s.Fail(key, "%v", err)
-			return
+			text = "(invalid)" // so that no other check reports the setting as missing
 		}
 	} else if problem := TextProblem(text); problem != "" && !s.kept {
 		s.Fail(key, "%s (it is %s)", problem, logging.Quote(text))
