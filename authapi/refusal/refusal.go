@@ -272,7 +272,7 @@ type Refusal struct {
 	KeyID          string `json:"key_id"`
 	UserID         string `json:"user_id"`
 	OrganizationID string `json:"organization_id"`
-	Issuer         string `json:"issuer,omitempty"` // as in requestlog.Record
+	Issuer         string `json:"issuer"` // as in requestlog.Record
 
 	Millis int64            `json:"-" cbor:"millis"`         // At in Unix milliseconds
 	Bucket limiter.BucketID `json:"-" cbor:"bucket"`         // of Policy
