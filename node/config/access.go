@@ -31,6 +31,29 @@ func (v *validator) require() {
 	})
 }
 
+// distinctNames refuses two routes with one name if access depends on it. A name defaults to the path, so a later route can get it
+// unnoticed. That route would take the same issuers' tokens, or stand in for the other one in a service's checks.
+func (v *validator) distinctNames() {
+	decisive, first := map[string]bool{}, map[string]int{}
+	for _, e := range v.c.Auth.Issuers {
+		for _, name := range slices.Concat(slices.Collect(maps.Values(e.Routes))...) {
+			decisive[name] = true
+		}
+	}
+	for i, r := range v.c.Routes {
+		name := cmp.Or(r.Name, r.Path)
+		if r.AllowedNetworks != nil || slices.ContainsFunc(r.Rules, func(rule routes.Rule) bool { return rule.Require != nil }) {
+			decisive[name] = true
+		}
+		if earlier, taken := first[name]; !taken {
+			first[name] = i
+		} else if decisive[name] {
+			v.fail(routes.Key(i)+".path", "this route is named %s, like %s, and access depends on that name: give it another name",
+				logging.Quote(name), routes.Key(earlier))
+		}
+	}
+}
+
 // issuerRoutes refuses unknown names in the issuers' routes. A node's own file only gets a warning, because an entry with a secret goes
 // there before the live settings have its routes.
 func (v *validator) issuerRoutes() {

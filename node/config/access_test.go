@@ -40,10 +40,15 @@ func TestAccess_Problems(t *testing.T) {
 	for i := range 16 {
 		sixteen += fmt.Sprintf(", c%d = 1", i)
 	}
+	const namesake = "[[routes]]\nhost = 'b.example'\npath = '/deploy'\nrules = [{ methods = ['*'] }]\n"
 	full := require(sixteen + " }")
 	for _, tt := range []struct{ text, want string }{
 		{routes("['deploy']"), ""},
 		{routes("'*'"), ""},
+		{routes("'*'") + namesake, ""},
+		{routes("['deploy']") + namesake, "give it another name"},
+		{routes("'*'") + namesake + "allowed_networks = ['10.0.0.0/8']", "give it another name"},
+		{routeRequiring("deploy", "{ iss = 'sluice' }") + namesake, "give it another name"},
 		{routes("{ api = ['*'], 'https://a.example/mcp' = 'deploy' }"), ""},
 		{routes("[]"), "settings:4:1: auth.issuers[0].routes: is empty"},
 		{routes("{}"), "routes: is empty"},

@@ -57,4 +57,5 @@ func (v *validator) routes(own []routes.Entry) {
 	}
 	checker.Check()
 	v.require()
+	v.distinctNames()
 }

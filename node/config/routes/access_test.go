@@ -57,7 +57,7 @@ func TestNotes_RoutesInheritNoNetworks(t *testing.T) {
 		{"path = '/a'\nhost = 'a.example'", "path = '/a/b'\nhost = 'b.example'", false},
 		{"path = '/'", "path = '/.well-known/oauth-protected-resource'", false},
 	} {
-		cfg, err := load(write(t, minimal+head+test.restricted+list+head+test.other))
+		cfg, err := load(write(t, minimal+head+test.restricted+list+head+"name = 'other'\n"+test.other))
 		if err != nil {
 			t.Fatal(err)
 		}
