@@ -223,3 +223,15 @@ func TestAccess_Coverage(t *testing.T) {
 		}
 	}
 }
+
+// An entry with a secret must stand in both files, and its second copy can lack a line.
+func TestAccess_LostRoutesAreNamed(t *testing.T) {
+	t.Parallel()
+	base := liveBase(t, ciIssuer+"routes = ['deploy']")
+	for text, want := range map[string]bool{ciIssuer: true, ciIssuer + "routes = ['*']": false, staffIssuer: false, routeRequiring("deploy", ""): false} {
+		notes := strings.Join(base.LostFieldNotes(mustOverlay(t, base, text)), "\n")
+		if strings.Contains(notes, `Copy routes = ["deploy"]`) != want {
+			t.Errorf("%s\ngot the notes %q, want a warning: %t", text, notes, want)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 
 	"sluice/node/adminapi"
 	"sluice/node/config/routes"
+	"sluice/node/issuers"
 	"sluice/node/tomlfile"
 )
 
@@ -45,10 +46,18 @@ func (c *Config) SectionDigest(section string) string {
 }
 
 // LostFieldNotes returns a note for each route of c that loses fields, because the live route which replaces it leaves them out.
+// Likewise, it names each issuer that loses its routes.
 func (c *Config) LostFieldNotes(live *LiveSettings) (notes []string) {
+	for _, e := range c.Auth.Issuers {
+		unbound := func(next issuers.Entry) bool { return next.Issuer == e.Issuer && next.Routes == nil }
+		if e.Routes != nil && slices.ContainsFunc(live.Config.Auth.Issuers, unbound) {
+			notes = append(notes, fmt.Sprintf("The issuer %s loses the routes that only the node's configuration sets, so its tokens are valid everywhere. "+
+				"Copy routes = %s into these settings.", e.Issuer, tomlfile.Text(e.Routes)))
+		}
+	}
 	place, set := c.origins.Exactly("routes")
 	if !set || !slices.Contains(live.Sections, "routes") {
-		return nil
+		return notes
 	}
 	own := routes.Written{Routes: c.Routes, Origins: c.origins}
 	next := routes.Written{Routes: live.Config.Routes, Origins: live.Config.origins}
