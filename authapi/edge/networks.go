@@ -34,7 +34,7 @@ func (e *Edge) checkSender(allowed *route.Networks, a arrival, relayed bool) *we
 		return checkAddress(allowed, a.client.Addr)
 	}
 	mistake := " sends a forwarding header, but is not a trusted proxy: if it is your proxy, add it to trusted_proxies; otherwise remove the header"
-	if a.client.Trusted {
+	if a.client.Unnamed() {
 		list := header.XForwardedFor
 		if e.cfg.HTTP.Forwarded {
 			list = header.Forwarded

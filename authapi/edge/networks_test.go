@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 
@@ -83,13 +84,15 @@ func TestAllowedNetworks_NoProxyPassesByItsOwnAddress(t *testing.T) {
 	const trustIt, nameIt = "add it to trusted_proxies", "send the client's address in X-Forwarded-For"
 	for _, trusted := range []bool{false, true} {
 		e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
-			r.AllowedNetworks = oneNetwork("127.0.0.0/8")
+			r.AllowedNetworks = slices.Concat(oneNetwork("127.0.0.0/8"), oneNetwork("10.0.0.0/8"), oneNetwork("198.51.100.0/24"))
 			if trusted {
 				apitest.TrustLoopback(c)
 			}
 		})
 		for _, test := range []struct{ name, value, untrusted, trusted string }{
 			{"Accept", "*/*", "", nameIt}, {"X-Forwarded-For", "127.0.0.1", trustIt, ""}, {"X-Forwarded-For", "unknown, 127.0.0.2", trustIt, nameIt},
+			{"X-Forwarded-For", "10.0.0.5", trustIt, ""}, {"X-Forwarded-For", "192.0.2.1, 10.0.0.5", trustIt, trustIt},
+			{"X-Forwarded-For", "192.168.1.2, 198.51.100.7", trustIt, ""},
 			{"X-Real-IP", "192.0.2.1", trustIt, nameIt}, {"Forwarded", "for=192.0.2.1", trustIt, nameIt}, {"X-Forwarded-Proto", "https", trustIt, nameIt},
 		} {
 			a, cure := e.Do("GET", "/api/v1/events", "", test.name, test.value), test.untrusted

@@ -17,6 +17,7 @@ type Client struct {
 	Addr    netip.Addr // the client as far as trusted proxies tell
 	Trusted bool       // peer is a trusted proxy
 	named   bool       // a trusted proxy has named Addr
+	relays  bool       // Addr is not trusted, and has named a further client
 	hop     []byte     // the list entry that names Addr, or nil; valid only during the request
 }
 
@@ -66,9 +67,10 @@ func (ac *Acceptor) follow(cl *Client, lines [][]byte) {
 			}
 			cl.Addr, cl.hop, cl.named = ac.Untranslated(addr), entry, true
 			if !ac.isTrusted(addr) {
+				cl.relays = i > 0 || start > 0
 				switch {
 				case addr.IsLoopback():
-					ac.noteLoopback(cl, i > 0 || start > 0)
+					ac.noteLoopback(cl, cl.relays)
 				case start > 0:
 					ac.noteOuter(cl.Addr, line[:end])
 				case i > 0:
@@ -196,5 +198,5 @@ func isPort(b []byte) bool {
 
 // Detached returns a copy that holds no bytes of the request, and so may outlive it.
 func (cl *Client) Detached() Client {
-	return Client{peer: cl.peer, Addr: cl.Addr, Trusted: cl.Trusted, named: cl.named}
+	return Client{peer: cl.peer, Addr: cl.Addr, Trusted: cl.Trusted, named: cl.named, relays: cl.relays}
 }

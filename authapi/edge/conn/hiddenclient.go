@@ -13,12 +13,16 @@ import (
 func (ac *Acceptor) HidesClient(h *header.Request, cl *Client, relayed bool) bool {
 	switch {
 	case cl.Trusted:
-		return !cl.named
+		// A private address that names further clients is a balancer before the trusted proxy. A public one is an office's own proxy.
+		return cl.Unnamed() || (cl.relays && cl.Addr.IsPrivate())
 	case relayed:
 		return h.Has(header.Forwarded) || ac.namesOthers(h, cl)
 	}
 	return hasForwardingHeader(h)
 }
+
+// Unnamed reports whether the peer is a trusted proxy that names no client.
+func (cl *Client) Unnamed() bool { return cl.Trusted && !cl.named }
 
 func hasForwardingHeader(h *header.Request) bool {
 	return slices.ContainsFunc(h.Lines(), func(line header.Line) bool {
