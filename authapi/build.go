@@ -45,6 +45,9 @@ func build(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	set.UseIssuers(cfg.Issuers)
+	if err := checkClaimLimits(cfg.Limit.Policies, cfg.Issuers); err != nil {
+		return nil, err
+	}
 	if err := checkIssuers(cfg.Issuers, cfg.Routes); err != nil {
 		return nil, err
 	}
