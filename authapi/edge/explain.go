@@ -92,6 +92,8 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 			r := RuleReport{Route: matched.Name, Methods: slices.Clone(methods), Allowed: err == nil}
 			if errors.As(err, &bad) {
 				r.Reason = bad.Detail
+			} else if matched.Requirement(nil).Access.Networks != nil {
+				r.Reason = "only from the route's allowed_networks"
 			}
 			report.Rules = append(report.Rules, r)
 		})

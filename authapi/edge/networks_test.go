@@ -145,3 +145,15 @@ func TestRouteAccess_WebSockets(t *testing.T) {
 		t.Errorf("inside the networks: got %v, want an echo", err)
 	}
 }
+
+func TestAllowedNetworks_TokenCheckNamesThem(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(_ *authapi.Config, r *authapi.Route) {
+		r.AllowedNetworks = oneNetwork("192.0.2.0/24")
+	})
+	report, err := e.Server.CheckCredential(e.PutKey(nil, "events:read"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantPart(t, "the rule for GET", report.Rules[0].Reason, "allowed_networks")
+}

@@ -83,7 +83,10 @@ func writeCredential(w io.Writer, r *edge.CredentialReport) error {
 	for _, rule := range r.Rules {
 		result := "yes"
 		if !rule.Allowed {
-			result = "no: " + rule.Reason
+			result = "no"
+		}
+		if rule.Reason != "" {
+			result += ": " + rule.Reason
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\n", rule.Route, strings.Join(rule.Methods, " "), result)
 	}
