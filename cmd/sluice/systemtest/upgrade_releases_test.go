@@ -144,6 +144,8 @@ type releaseData struct {
 	Level7 *level7Data `json:"level7"` // nil below level 7
 	Level8 *level8Data `json:"level8"` // nil below level 8
 	Level9 *level9Data `json:"level9"` // nil below level 9
+
+	Level10 *level10Data `json:"level10"` // nil below level 10
 }
 
 func readRelease(t *testing.T, name string) (data releaseData) {

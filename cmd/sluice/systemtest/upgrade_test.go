@@ -34,16 +34,26 @@ func TestUpgrade_DataOfReleases_Long(t *testing.T) {
 	for _, release := range allReleases(t) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
+			if data := readRelease(t, release).Level10; data != nil {
+				data.checkServices(t, release)
+			}
 			openArchive(t, release)
 		})
 	}
 }
 
-// openArchive starts a node on a release's data, raises its level, and restores its backup.
-func openArchive(t *testing.T, release string) {
+// unpackRelease returns a stopped node with a release's data.
+func unpackRelease(t *testing.T, release string) *cluster {
+	t.Helper()
 	c := &cluster{dir: t.TempDir(), cmd: new(exec.Cmd)}
 	unpack(t, bytes.NewReader(readGzip(t, filepath.Join(releases, release+".tar.gz"))), c.dir)
+	return c
+}
+
+// openArchive starts a node on a release's data, raises its level, and restores its backup.
+func openArchive(t *testing.T, release string) {
 	keys := readRelease(t, release)
+	c := unpackRelease(t, release)
 	c.startElsewhere(t)
 	c.waitReadyz(t, 1, readyWithin)
 	login := request{method: "POST", path: "/api/v1/auth/login", address: newAddress(), body: map[string]any{"username": "ada", "password": "seven lamps by the tide"}}
@@ -76,6 +86,9 @@ func openArchive(t *testing.T, release string) {
 		}
 		if keys.Level9 != nil {
 			keys.Level9.check(t, c)
+		}
+		if keys.Level10 != nil {
+			keys.Level10.check(t, c)
 		}
 	}
 	undo := func() {
@@ -110,7 +123,12 @@ func openArchive(t *testing.T, release string) {
 	if len(keys.Others) == 0 {
 		return // these archives have no backup and no export
 	}
-	c.operate(t, 1, "import", filepath.Join(c.dir, "export.ndjson"), "--dry-run")
+	export := filepath.Join(c.dir, "export.ndjson")
+	if keys.Level10 != nil {
+		keys.Level10.checkExport(t, c, export)
+	} else {
+		c.operate(t, 1, "import", export, "--dry-run")
+	}
 	c.operate(t, 1, "key", "revoke", keys.Live)
 	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusUnauthorized)
 	c.operate(t, 1, "restore", filepath.Join(c.dir, "state.backup"), "--force", "--yes-replace", c.status(t, 1).ClusterID)
@@ -270,7 +288,7 @@ window = 'month'
 }
 
 // startElsewhere starts the one node of a directory that was made with ports which others may have by now.
-func (c *cluster) startElsewhere(t *testing.T) {
+func (c *cluster) startElsewhere(t *testing.T, variables ...string) {
 	t.Helper()
 	port, err := sluicetest.Ports(4)
 	if err != nil {
@@ -289,7 +307,7 @@ func (c *cluster) startElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.urls = []string{fmt.Sprintf("http://127.0.0.1:%d", port)}
-	c.cmd.Env = cleanEnvironment()
+	c.cmd.Env = append(cleanEnvironment(), variables...)
 	c.startNode(t, 1)
 }
 
