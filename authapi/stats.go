@@ -44,6 +44,9 @@ func (s *Server) RefusedPreflights() []string { return s.edge.RefusedPreflights(
 // OuterProxies calls [conn.Acceptor.OuterProxies].
 func (s *Server) OuterProxies() []netip.Addr { return s.acceptor.OuterProxies() }
 
+// TrustedProxies calls [conn.Acceptor.TrustedProxies].
+func (s *Server) TrustedProxies() []netip.Prefix { return s.acceptor.TrustedProxies() }
+
 // Callers calls [edge.Edge.Callers].
 func (s *Server) Callers() callers.Counts { return s.edge.Callers() }
 

@@ -43,7 +43,8 @@ func TestProbe_IsRecordedOnEveryWay(t *testing.T) {
 			if got.ForwardAuth {
 				checks++
 			}
-			if got.RequestID, got.ForwardAuth = "", false; got != want {
+			got.RequestID, got.ForwardAuth, got.Client, got.TrustedProxy = "", false, "", ""
+			if got != want {
 				t.Errorf("a record is %+v, want %+v", got, want)
 			}
 		}
@@ -72,6 +73,23 @@ func TestProbe_RecordsARunningStream(t *testing.T) {
 	})
 	if len(records) != 1 || !records[0].Admitted || records[0].Status != http.StatusNotFound {
 		t.Errorf("got %+v, want one admitted request with the upstream's 404", records)
+	}
+}
+
+func TestProbe_NamesTheClientAndItsProxy(t *testing.T) {
+	t.Parallel()
+	for want, trust := range map[[2]string]func(*authapi.Config){
+		{"127.0.0.1", ""}:          func(*authapi.Config) {},
+		{"192.0.2.1", "127.0.0.1"}: apitest.TrustLoopback,
+	} {
+		e := apitest.Start(t, trust)
+		records := probed(e, func() { e.Send("GET", "/a"+probeQuery, "", nil, "X-Forwarded-For", "192.0.2.1") })
+		if len(records) != 1 {
+			t.Fatalf("got %+v, want one record", records)
+		}
+		if got := [2]string{records[0].Client, records[0].TrustedProxy}; got != want {
+			t.Errorf("the client and the proxy are %q, want %q", got, want)
+		}
 	}
 }
 

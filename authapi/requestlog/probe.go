@@ -61,6 +61,10 @@ type ProbeRecord struct {
 	Code           string `json:"code,omitempty"`
 	KeyID          string `json:"key_id,omitempty"`
 	UntrustedProxy string `json:"untrusted_proxy,omitempty"` // its address
+	// Client is the address for which the request has counted. TrustedProxy is the node's peer, if that may name the client.
+	// A node of 0.10.0 sends neither.
+	Client       string `json:"client,omitempty"`
+	TrustedProxy string `json:"trusted_proxy,omitempty"`
 }
 
 // NewProbeRecord returns the record of a request that is otherwise described by e. untrustedProxy may be the zero address.

@@ -87,6 +87,11 @@ func (a *Inquiry) beginProbe(r *http.Request, in adminapi.Probe) (adminapi.Probe
 			Credentials: append([]string{}, route.Credentials...),
 		})
 	}
+	if api := a.api(); api != nil {
+		for _, network := range api.TrustedProxies() {
+			begun.TrustedProxies = append(begun.TrustedProxies, network.String())
+		}
+	}
 	return begun, err
 }
 

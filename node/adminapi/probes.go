@@ -22,7 +22,8 @@ type ProbeGaps struct {
 
 // ProbeBegun is the response of [BeginProbe].
 type ProbeBegun struct {
-	Routes []ProbeRoute `json:"routes"`
+	Routes         []ProbeRoute `json:"routes"`
+	TrustedProxies []string     `json:"trusted_proxies,omitempty"`
 	ProbeGaps
 }
 

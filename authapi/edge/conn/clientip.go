@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/valyala/fasthttp"
 
@@ -110,6 +111,9 @@ func (ac *Acceptor) countMalformed() {
 		ac.malformed.forwardedFor.Add(1)
 	}
 }
+
+// TrustedProxies returns a copy of the networks that may name a request's client.
+func (ac *Acceptor) TrustedProxies() []netip.Prefix { return slices.Clone(ac.cfg.HTTP.TrustedProxies) }
 
 func (ac *Acceptor) isTrusted(a netip.Addr) bool {
 	for i := range ac.cfg.HTTP.TrustedProxies {
