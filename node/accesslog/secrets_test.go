@@ -98,7 +98,8 @@ authapi/edge/idempotency seal
 authapi/operator initCluster
 authapi/prepaid hold
 authapi/web NewID
-cmd/sluice/internal/probecli probe
+cmd/sluice/internal/probecli begin
+cmd/sluice/internal/probecli randomSibling
 node/consensus NewRequestID
 node/datadir Open
 node/gossip NewKey

@@ -75,7 +75,7 @@ type commandLine struct {
 	Policy   limitcli.SettingsCommand `cmd:"" group:"limits" hidden:"" help:"Another name for 'sluice settings'."`
 	Why      limitcli.WhyCommand      `cmd:"" group:"limits" help:"Explain what happened to a request, or why a caller was refused."`
 	Requests requestcli.Command       `cmd:"" group:"limits" help:"Show the latest requests of all nodes."`
-	Probe    probecli.Command         `cmd:"" group:"limits" help:"Test from outside that Sluice checks a site's requests."`
+	Probe    probecli.Command         `cmd:"" group:"limits" help:"Test from outside that Sluice checks a site's requests, and try ways around the check."`
 	Limits   limitcli.LimitsCommand   `cmd:"" group:"limits" help:"Explain or reset the counters of rate limits."`
 	Block    limitcli.BlockCommand    `cmd:"" group:"limits" help:"Block addresses and networks."`
 

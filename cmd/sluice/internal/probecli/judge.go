@@ -3,6 +3,7 @@ package probecli
 import (
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -27,7 +28,11 @@ type rule struct {
 	find func(r *request, complete bool) string
 }
 
-const askStatus = "Do what `sluice cluster status` says, and repeat the probe."
+const (
+	askStatus     = "Do what `sluice cluster status` says, and repeat the probe."
+	nameTheClient = "Each proxy must add its client's address to the header that forwarded_header names. " +
+		"In nginx, write `proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;` beside the location's other headers."
+)
 
 // rules are in the order of the report, the gravest first.
 var rules = []rule{
@@ -46,8 +51,7 @@ var rules = []rule{
 	},
 	{
 		"other_path", "a node has checked another path than the client sent, so the rules of another route may apply",
-		"Run the check before any rewrite or try_files, and give it the client's own URI in the header that its endpoint reads. " +
-			"In front of the gateway, leave rewrites to the application.",
+		"Run the check before any rewrite or try_files, and give it the client's own URI in the header that its endpoint reads.",
 		findOtherPath,
 	},
 	{
@@ -58,7 +62,7 @@ var rules = []rule{
 	},
 	{
 		"untrusted_proxy", "a proxy is not trusted, so its checks are refused, or all its clients share the limits of its address",
-		"If the proxy is yours, add its address to trusted_proxies on every node, and restart the nodes.",
+		"If the proxy is yours, add its address to trusted_proxies on every node, and restart the nodes. " + nameTheClient,
 		findUntrustedProxy,
 	},
 	{
@@ -75,14 +79,14 @@ var rules = []rule{
 }
 
 // judge compares the responses with the nodes' records. It reads nothing but its arguments.
-func judge(requests []request, gaps ...adminapi.ProbeGaps) []finding {
+func judge(requests []*request, gaps ...adminapi.ProbeGaps) []finding {
 	aboutNodes := judgeNodes(gaps)
 	var findings []finding
 	for _, rule := range rules {
 		var cases []string
-		for i := range requests {
-			if wrong := rule.find(&requests[i], len(aboutNodes) == 0); wrong != "" {
-				cases = append(cases, requests[i].name()+": "+wrong)
+		for _, r := range requests {
+			if wrong := rule.find(r, len(aboutNodes) == 0); wrong != "" {
+				cases = append(cases, r.name()+": "+wrong)
 			}
 		}
 		if cases != nil {
@@ -93,7 +97,7 @@ func judge(requests []request, gaps ...adminapi.ProbeGaps) []finding {
 }
 
 // judgeOutage returns a finding if the nodes have seen requests, but decided none. A site that refuses everybody then proves nothing.
-func judgeOutage(requests []request) []finding {
+func judgeOutage(requests []*request) []finding {
 	var nodes []string
 	for _, r := range requests {
 		for _, record := range r.Records {
@@ -160,7 +164,7 @@ func upstreamFailed(status int) bool {
 
 // findIgnoredRefusal accepts a redirect after a refusal, because many sites send such clients to their login page.
 func findIgnoredRefusal(r *request, complete bool) string {
-	if r.Status/100 != 2 || slices.ContainsFunc(r.Records, func(record requestlog.ProbeRecord) bool { return record.Admitted }) {
+	if !r.succeeded() || slices.ContainsFunc(r.Records, func(record requestlog.ProbeRecord) bool { return record.Admitted }) {
 		return ""
 	}
 	for _, record := range r.Records {
@@ -176,14 +180,13 @@ func findOtherPath(r *request, _ bool) string {
 	for _, record := range r.Records {
 		checked := unescaped(record.Path)
 		switch {
+		case !record.ForwardAuth: // the gateway gives the application exactly the path that it has checked
 		case checked == sent:
 		case checked == "":
 			// A node reads no description from a proxy that it does not trust, nor if it refuses the check beforehand.
 			if record.UntrustedProxy == "" && decided(record) && record.Code != "address_blocked" {
 				return "the check at " + record.Node + " named no path"
 			}
-		case !record.ForwardAuth && strings.HasSuffix(sent, checked):
-			// The proxy has removed a prefix. The gateway gives the application exactly the path that it has checked.
 		default:
 			return record.Node + " checked " + shell.Word(record.Path)
 		}
@@ -209,6 +212,11 @@ func findUntrustedProxy(r *request, _ bool) string {
 		if record.UntrustedProxy != "" {
 			return record.Node + " does not trust " + record.UntrustedProxy
 		}
+		// A proxy that sends no forwarding header looks like a client to the node. Other addresses than loopback may be those of a NAT.
+		client := clientOf(record)
+		if record.TrustedProxy == "" && client.IsLoopback() && client != r.from {
+			return fmt.Sprintf("%s does not trust %s, which names no client", record.Node, client)
+		}
 	}
 	return ""
 }
@@ -220,6 +228,12 @@ func decided(r requestlog.ProbeRecord) bool {
 	return r.Admitted || !slices.Contains([]int{http.StatusMisdirectedRequest, http.StatusServiceUnavailable}, r.Status)
 }
 
+// clientOf returns the zero address if the node is too old to report the client.
+func clientOf(r requestlog.ProbeRecord) netip.Addr {
+	client, _ := netip.ParseAddr(r.Client)
+	return client
+}
+
 // unescaped decodes a path, because a proxy may spell its escapes differently.
 func unescaped(path string) string {
 	if plain, err := url.PathUnescape(path); err == nil {
@@ -229,7 +243,7 @@ func unescaped(path string) string {
 }
 
 // notes says what the probe has not seen.
-func notes(requests []request) (list []string) {
+func notes(requests []*request) (list []string) {
 	var keySent, keyDecided, keyAdmitted bool
 	for _, r := range requests {
 		if r.Key == givenKey {
@@ -239,13 +253,13 @@ func notes(requests []request) (list []string) {
 	}
 	switch {
 	case !keySent:
-		list = append(list, "Add --key to test what happens after a node has admitted a key.")
+		list = append(list, "Add --key to test what happens after a node has admitted a key, and whether a preflight gets the same response.")
 	case !keyDecided:
 		list = append(list, "No node has checked the key, so the probe has not tested what happens after that.")
 	case !keyAdmitted:
 		list = append(list, "No node has admitted the key, so the probe has not tested what happens after that. Give a valid key that these routes accept.")
 	}
 	return append(list,
-		"The probe cannot see forged identity headers, outages of Sluice, caches, or ways to the application that bypass the proxy. "+
-			"Nor does it try other paths, methods, cookies or browsers.")
+		"The probe cannot see forged identity headers, outages of Sluice, or ways to the application that bypass the proxy. "+
+			"Nor does it try other paths, methods, cookies or browsers, and it finds a cache only if that has the page already.")
 }

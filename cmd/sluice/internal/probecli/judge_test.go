@@ -1,6 +1,7 @@
 package probecli
 
 import (
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -60,7 +61,7 @@ func TestJudge(t *testing.T) {
 		"success after 429":                     {status: 204, records: records{check(429, sent)}, want: "refusal_ignored"},
 		"success after 503":                     {status: 200, records: records{check(503, sent)}, want: "refusal_ignored undecided"},
 		"a front controller":                    {status: 401, records: records{check(401, "/index.php")}, want: "other_path"},
-		"a front controller and the gateway":    {status: 200, records: records{gateway(200, "/index.php"+sent)}, want: "other_path"},
+		"a front controller and the gateway":    {status: 200, records: records{gateway(200, "/index.php"+sent)}},
 		"a prefix removed before the check":     {status: 200, records: records{check(200, "/caf%C3%A9")}, want: "other_path"},
 		"a check without a path":                {status: 200, records: records{check(200, "")}, want: "other_path"},
 		"two checks":                            {status: 200, records: records{admitted, admitted}, want: "counted_twice"},
@@ -68,6 +69,8 @@ func TestJudge(t *testing.T) {
 		"a check and the gateway":               {status: 503, records: records{admitted, gateway(503, sent)}, want: "counted_twice"},
 		"a second check after a rewrite":        {status: 200, records: records{admitted, check(200, "/index.php")}, want: "other_path counted_twice"},
 		"an untrusted proxy":                    {status: 403, records: records{{ForwardAuth: true, Status: 403, UntrustedProxy: "::1"}}, want: "untrusted_proxy"},
+		"a proxy that names no client":          {status: 401, records: records{{Status: 401, Client: "127.0.0.1"}}, want: "untrusted_proxy"},
+		"a NAT":                                 {status: 401, records: records{{Status: 401, Client: "192.0.2.9"}}},
 		"no response":                           {want: "no_response"},
 		"no response after an admission":        {records: records{admitted}, want: "no_response"},
 		"a missing node":                        {status: 200, records: records{admitted}, gaps: missing, want: "node_missing"},
@@ -87,11 +90,12 @@ func TestJudge(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := request{URL: u.String(), Status: tt.status, Records: tt.records, location: tt.location, target: target{url: u, routePrefix: tt.prefix}}
+		r.from = netip.MustParseAddr("192.0.2.1")
 		if tt.status == 0 {
 			r.Error = "connection refused"
 		}
 		var codes []string
-		for _, f := range judge([]request{r}, tt.gaps...) {
+		for _, f := range judge([]*request{&r}, tt.gaps...) {
 			codes = append(codes, f.Code)
 			if len(f.Cases) != 1 || f.Cure == "" {
 				t.Errorf("%s: got %+v, want one case and a cure", name, f)
@@ -109,7 +113,7 @@ func TestNotes_BlameOnlyAKeyThatWasRefused(t *testing.T) {
 		if status != 0 {
 			r.Records = []requestlog.ProbeRecord{{Status: status}}
 		}
-		if got := notes([]request{r})[0]; strings.Contains(got, "Give a valid key") != blamed {
+		if got := notes([]*request{&r})[0]; strings.Contains(got, "Give a valid key") != blamed {
 			t.Errorf("a node's status %d: got %q; the key should be blamed: %t", status, got, blamed)
 		}
 	}
@@ -134,12 +138,13 @@ func TestPlan_TriesTheRoutesOfTheHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		requests, err := plan(urls, routes, true)
+		trials, err := plan(urls, routes, true)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var paths []string
-		for three := range slices.Chunk(requests, 3) {
+		for _, trial := range trials {
+			three := trial.requests()
 			if keys := []keyChoice{three[0].Key, three[1].Key, three[2].Key}; !slices.Equal(keys, []keyChoice{noKey, wrongKey, givenKey}) {
 				t.Errorf("%s: the keys are %v", three[0].URL, keys)
 			}

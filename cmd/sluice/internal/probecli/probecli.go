@@ -1,36 +1,32 @@
 // Package probecli implements `sluice probe`, which tests from outside that the nodes check a site's requests.
 //
-// The command announces a random value to the nodes, sends requests that carry it (requests.go), and collects the nodes' records of
-// them. The function judge then compares the responses with the records (judge.go).
+// The command announces a random value to the nodes, sends requests that carry it, and collects the nodes' records of them (rounds.go).
+// The function judge compares the responses with the records (judge.go). Extra requests then look for ways around a refusal, and are
+// judged by their bodies (extras.go).
 package probecli
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"net/url"
 	"os"
 	"slices"
-	"time"
 
 	"golang.org/x/net/http/httpguts"
 
 	"sluice/authapi/requestlog"
-	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/node/adminapi"
 )
 
 // Command is `sluice probe`.
 type Command struct {
 	URLs   []string `arg:"" name:"url" help:"A URL of the site, as clients call it. If it has no path, the routes of its host are tried too."`
-	Key    *string  `placeholder:"KEY" help:"Also send this API key; '-' reads it from standard input. Over plain HTTP to another machine, this needs --yes."`
+	Key    *string  `placeholder:"KEY" help:"Also send this API key; '-' reads it from standard input. Without it, the probe cannot judge a preflight's response. Over plain HTTP to another machine, this needs --yes."`
 	CAFile string   `name:"ca-file" placeholder:"FILE" help:"CA certificates (PEM) for verifying the site, in place of the system's."`
 	adminclient.Flags
 }
@@ -120,38 +116,4 @@ func (c *Command) readRoots() (*x509.CertPool, error) {
 		return nil, shell.Usagef("--ca-file: %s has no certificate in PEM format", c.CAFile)
 	}
 	return roots, nil
-}
-
-// probe runs one probe from its announcement to its judgement.
-func probe(ctx context.Context, admin *adminclient.Client, site *sender, urls []*url.URL) (*report, error) {
-	// A site that hangs must leave time to collect the records, before the command's timeout and before the nodes forget them.
-	allowed := min(adminclient.TimeoutOf(ctx), requestlog.ProbeLifetime) * 3 / 4
-	sending, cancel := context.WithDeadlineCause(ctx, time.Now().Add(allowed), fmt.Errorf("the probe's %v for requests have passed", allowed))
-	defer cancel()
-
-	announced := adminapi.Probe{ID: rand.Text()}
-	begun, err := adminclient.Call(ctx, admin, adminapi.BeginProbe, announced)
-	if p, ok := errors.AsType[*web.AdminProblem](err); ok && p.Status == http.StatusNotFound {
-		return nil, fmt.Errorf("the node at %s runs a release that is too old for the probe: upgrade all nodes first", admin.Name)
-	}
-	if err != nil {
-		return nil, err
-	}
-	requests, planErr := plan(urls, begun.Routes, site.key != "")
-	site.sendAll(sending, announced.ID, requests)
-	ended, err := adminclient.Call(ctx, admin, adminapi.EndProbe, announced) // also without a plan, so that the nodes stop looking
-	if planErr != nil {
-		return nil, planErr
-	}
-	if err != nil {
-		return nil, fmt.Errorf("collect the nodes' records: %w", err)
-	}
-	for _, r := range ended.Records {
-		if r.Request >= 0 && r.Request < len(requests) {
-			requests[r.Request].Records = append(requests[r.Request].Records, r)
-		}
-	}
-	// A node that has missed the announcement may have received it late, and would then take its records for complete.
-	findings := judge(requests, begun.ProbeGaps, ended.ProbeGaps)
-	return &report{Requests: requests, Findings: append([]finding{}, findings...), Notes: notes(requests)}, nil
 }

@@ -1,13 +1,16 @@
 package probecli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
 	"sluice/authapi/requestlog"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
 )
 
 // casesShown is how many cases of a finding the text names. The JSON has all.
@@ -15,15 +18,29 @@ const casesShown = 10
 
 // report is the result of a probe.
 type report struct {
-	Requests []request `json:"requests"`
-	Findings []finding `json:"findings"`
-	Notes    []string  `json:"notes"`
+	Requests      []*request `json:"requests"`
+	ExtraRequests []*request `json:"extra_requests"`
+	Findings      []finding  `json:"findings"`
+	Notes         []string   `json:"notes"`
 }
 
-// write prints the report as text. Cures begin with ">", as in `sluice cluster status`.
-func (r *report) write(w io.Writer) error {
-	rows := [][]string{{"URL", "KEY", "STATUS", "RECORDS"}}
-	for _, sent := range r.Requests {
+// newReport judges the trials. trusted is the setting trusted_proxies.
+func newReport(trials []*trial, trusted []string, gaps []adminapi.ProbeGaps) *report {
+	r := &report{ExtraRequests: []*request{}, Findings: []finding{}}
+	for _, t := range trials {
+		r.Requests = append(r.Requests, t.requests()...)
+		r.ExtraRequests = append(r.ExtraRequests, t.extras()...)
+	}
+	findings, doubts := judgeExtras(trials, trusted)
+	r.Findings = append(r.Findings, slices.Concat(findings, judge(r.Requests, gaps...))...)
+	r.Notes = append(doubts, notes(r.Requests)...)
+	return r
+}
+
+// writeTable prints one row for each request. heading is that of the column which tells the requests of a URL apart.
+func writeTable(w io.Writer, heading string, requests []*request) error {
+	rows := [][]string{{"URL", heading, "STATUS", "RECORDS"}}
+	for _, sent := range requests {
 		status := ""
 		if sent.Status != 0 {
 			status = strconv.Itoa(sent.Status)
@@ -32,10 +49,21 @@ func (r *report) write(w io.Writer) error {
 		for _, record := range sent.Records {
 			outcomes = append(outcomes, outcome(record))
 		}
-		rows = append(rows, []string{sent.URL, string(sent.Key), status, strings.Join(outcomes, "; ")})
+		rows = append(rows, []string{sent.URL, cmp.Or(string(sent.Variant), string(sent.Key)), status, strings.Join(outcomes, "; ")})
 	}
-	if err := shell.WriteRows(w, rows); err != nil {
+	return shell.WriteRows(w, rows)
+}
+
+// write prints the report as text. Cures begin with ">", as in `sluice cluster status`.
+func (r *report) write(w io.Writer) error {
+	if err := writeTable(w, "KEY", r.Requests); err != nil {
 		return err
+	}
+	if len(r.ExtraRequests) > 0 {
+		fmt.Fprintln(w)
+		if err := writeTable(w, "VARIANT", r.ExtraRequests); err != nil {
+			return err
+		}
 	}
 	var text strings.Builder
 	for _, f := range r.Findings {

@@ -1,0 +1,134 @@
+package probecli
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"sluice/authapi/requestlog"
+	"sluice/authapi/web"
+	"sluice/cmd/sluice/internal/adminclient"
+	"sluice/node/adminapi"
+)
+
+const (
+	parallel = 4
+	// A trial has up to six marked requests after the first round. A node has room for two records of each.
+	trialsPerRound = requestlog.MaxProbeRecords / (6 * 2)
+)
+
+// prober sends requests in rounds, because the records of the first round decide which extra requests follow.
+type prober struct {
+	admin *adminclient.Client
+	site  *sender
+	gaps  []adminapi.ProbeGaps // of all rounds
+	id    string               // of the current round
+
+	mu     sync.Mutex
+	marked []*request // of the current round, by the number in their marker
+}
+
+// probe runs one probe from its announcement to its judgement.
+func probe(ctx context.Context, admin *adminclient.Client, site *sender, urls []*url.URL) (*report, error) {
+	// A site that hangs must leave time to collect the records, before the command's timeout and before the nodes forget them.
+	allowed := min(adminclient.TimeoutOf(ctx), requestlog.ProbeLifetime) * 3 / 4
+	sending, cancel := context.WithDeadlineCause(ctx, time.Now().Add(allowed), fmt.Errorf("the probe's %v for requests have passed", allowed))
+	defer cancel()
+
+	p := &prober{admin: admin, site: site}
+	begun, err := p.begin(ctx)
+	if err != nil {
+		return nil, err
+	}
+	trials, planErr := plan(urls, begun.Routes, site.key != "")
+	each(trials, func(t *trial) { p.send(sending, t.keyless, t.keyed) })
+	err = p.end(ctx) // also without a plan, so that the nodes stop looking
+	if planErr != nil {
+		return nil, planErr
+	}
+	if err != nil {
+		return nil, err
+	}
+	for some := range slices.Chunk(trials, trialsPerRound) {
+		if _, err := p.begin(ctx); err != nil {
+			return nil, err
+		}
+		p.sendRest(sending, some)
+		if err := p.end(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return newReport(trials, begun.TrustedProxies, p.gaps), nil
+}
+
+// sendRest sends the requests that follow the first round. All spend the small limit of the probe's address. Those below /index.php
+// come first, because only they need a public route to admit them.
+func (p *prober) sendRest(ctx context.Context, trials []*trial) {
+	each(trials, func(t *trial) {
+		t.planExtras()
+		t.belowIndex.send(func(r *request) { p.send(ctx, r) })
+	})
+	each(trials, func(t *trial) { p.send(ctx, t.wrong) })
+	each(trials, func(t *trial) {
+		t.unmarked.send(func(r *request) { p.site.send(ctx, r, "") })
+		p.send(ctx, t.preflight, t.invented)
+	})
+}
+
+// begin announces a round to the nodes.
+func (p *prober) begin(ctx context.Context) (adminapi.ProbeBegun, error) {
+	p.id, p.marked = rand.Text(), nil
+	begun, err := adminclient.Call(ctx, p.admin, adminapi.BeginProbe, adminapi.Probe{ID: p.id})
+	if problem, ok := errors.AsType[*web.AdminProblem](err); ok && problem.Status == http.StatusNotFound {
+		return begun, fmt.Errorf("the node at %s runs a release that is too old for the probe: upgrade all nodes first", p.admin.Name)
+	}
+	// A node that has missed the announcement may have received it late, and would then take its records for complete.
+	p.gaps = append(p.gaps, begun.ProbeGaps)
+	return begun, err
+}
+
+// send sends requests with the round's marker, and skips those that are nil. Safe for concurrent use.
+func (p *prober) send(ctx context.Context, requests ...*request) {
+	for _, r := range present(requests...) {
+		p.mu.Lock()
+		marker := requestlog.ProbeQuery(p.id, len(p.marked))
+		p.marked = append(p.marked, r)
+		p.mu.Unlock()
+		p.site.send(ctx, r, marker)
+	}
+}
+
+// end ends a round, and gives each of its requests the nodes' records.
+func (p *prober) end(ctx context.Context) error {
+	ended, err := adminclient.Call(ctx, p.admin, adminapi.EndProbe, adminapi.Probe{ID: p.id})
+	if err != nil {
+		return fmt.Errorf("collect the nodes' records: %w", err)
+	}
+	p.gaps = append(p.gaps, ended.ProbeGaps)
+	for _, r := range ended.Records {
+		if r.Request >= 0 && r.Request < len(p.marked) {
+			p.marked[r.Request].Records = append(p.marked[r.Request].Records, r)
+		}
+	}
+	return nil
+}
+
+// each calls do for some trials at a time, and waits for all.
+func each(trials []*trial, do func(*trial)) {
+	var group sync.WaitGroup
+	running := make(chan struct{}, parallel)
+	for _, t := range trials {
+		running <- struct{}{}
+		group.Go(func() {
+			defer func() { <-running }()
+			do(t)
+		})
+	}
+	group.Wait()
+}
