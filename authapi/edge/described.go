@@ -29,6 +29,8 @@ type Description struct {
 	// see [Edge.ReadsHeader].
 	Headers   []web.HeaderPair
 	RequestID string // "": a new one
+	// HasBody is true if the request is known to have a body. It is then not taken for a CORS preflight.
+	HasBody bool
 
 	// Scopes, DenyAnonymous and Cost are the operator's additions to the route's rules. They can only tighten the rules.
 	Scopes        []string

@@ -53,6 +53,7 @@ type forwardedRequest struct {
 	Scheme            []byte // empty if the dialect has no place for it
 	names             *route.RequestNames
 	joined            bool // see route.Request.Joined
+	hasBody           bool // see route.Request.HasBody
 }
 
 // describedRequest is the request that a check describes. It is empty in other calls.
@@ -66,6 +67,7 @@ func (d *describedRequest) read(in dialect, check *fasthttp.Request, h *header.R
 	switch {
 	case in == dialectDescribed:
 		d.forwardedRequest = newForwardedRequest(d.asked.Method, d.asked.Scheme, d.asked.Host, d.asked.Path)
+		d.hasBody = d.asked.HasBody
 	case trusted:
 		d.forwardedRequest = readForwarded(in, check, h)
 	}
@@ -129,6 +131,7 @@ func readForwarded(in dialect, check *fasthttp.Request, h *header.Request) (d fo
 	case dialectEnvoy:
 		d.Given = true
 		d.joined = true
+		d.hasBody = announcesBody(&check.Header) // Envoy sends it only with with_request_body
 		d.method, d.Host = check.Header.Method(), check.Header.Host()
 		d.Path, _ = envoyRest(check.URI().PathOriginal())
 		if len(d.Path) == 0 {
@@ -162,7 +165,7 @@ func (d *forwardedRequest) Need(set *policy.Set, client *header.Request, open, n
 		return route.Requirement{Bad: route.Unclear("no_route", d.names.Path+" names no path")}
 	}
 	q := route.Request{Method: d.method, Host: d.Host, Path: d.Path, Query: d.Query, Client: client, Joined: d.joined, Open: open, Names: d.names}
-	q.NoPreflights = noPreflights
+	q.HasBody, q.NoPreflights = d.hasBody, noPreflights
 	n := set.Match(&q)
 	if n.Bad == nil && n.Rule == nil {
 		n.Bad = errNoRoute(n.Route)

@@ -42,10 +42,9 @@ func (e *Edge) target(a arrival, told []byte, params *[maxParams][]byte) (end *e
 			return end, n
 		}
 	}
-	length := ctx.Request.Header.ContentLength() // -1 for a body in chunks
 	n = set.Match(&route.Request{
 		Method: ctx.Method(), Host: uri.Host(), Path: path, Query: uri.QueryString(), Told: told, Client: a.header, Own: e,
-		Names: route.SentNames, HasBody: length > 0 || length == -1, NoPreflights: e.cfg.HTTP.NoPreflights,
+		Names: route.SentNames, HasBody: announcesBody(&ctx.Request.Header), NoPreflights: e.cfg.HTTP.NoPreflights,
 	})
 	if r := n.Route; r != nil && r.Upstreams != nil {
 		tooBroad := e.belowOwnPrefix(uri.Host(), plain) && route.OwnPrefix(r.Path) == ""
@@ -67,6 +66,12 @@ func (e *Edge) target(a arrival, told []byte, params *[maxParams][]byte) (end *e
 		end = e.endpoint(&e.yielding, uri.Host(), plain, params)
 	}
 	return end, n
+}
+
+// announcesBody reports whether a body follows these headers.
+func announcesBody(h *fasthttp.RequestHeader) bool {
+	length := h.ContentLength() // -1 for a body in chunks
+	return length > 0 || length == -1
 }
 
 // match returns a destination that has only the results of target, on which [Edge.classify] builds.

@@ -65,12 +65,16 @@ func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.D
 	if r == nil {
 		return nil, status.Error(codes.InvalidArgument, "attributes.request.http is missing: only HTTP requests can be checked")
 	}
-	d := &authapi.Description{Method: r.GetMethod(), Host: r.GetHost(), Path: r.GetPath(), Scheme: r.GetScheme()}
+	d := &authapi.Description{Method: r.GetMethod(), Host: r.GetHost(), Path: r.GetPath(), Scheme: r.GetScheme(), HasBody: r.GetSize() > 0}
 	if addr, err := netip.ParseAddr(from.GetSource().GetAddress().GetSocketAddress().GetAddress()); err == nil {
 		d.Source = addr.Unmap().WithZone("")
 	}
 	header := func(name, value string) {
-		switch name = strings.ToLower(name); {
+		name = strings.ToLower(name)
+		if name == "transfer-encoding" || name == "content-length" && value != "0" {
+			d.HasBody = true
+		}
+		switch {
 		case a.server.api.ReadsHeader(name):
 			d.Headers = append(d.Headers, authapi.HeaderPair{Name: name, Value: value})
 		case name == "x-request-id":

@@ -1,6 +1,7 @@
 package grpcapi_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"net"
 	"net/netip"
@@ -35,12 +36,13 @@ type asked struct {
 	method, host, path, source string
 	headers                    map[string]string
 	extensions                 map[string]string
-	raw                        bool // encode_raw_headers
+	raw                        bool  // encode_raw_headers
+	size                       int64 // of the body; 0 if unknown
 }
 
 func (a asked) request() *authv3.CheckRequest {
 	http := &authv3.AttributeContext_HttpRequest{
-		Id: "17", Method: a.method, Host: a.host, Path: a.path, Scheme: "https", Size: -1, Protocol: "HTTP/2",
+		Id: "17", Method: a.method, Host: a.host, Path: a.path, Scheme: "https", Size: cmp.Or(a.size, -1), Protocol: "HTTP/2",
 	}
 	if a.raw {
 		http.HeaderMap = &corev3.HeaderMap{}
@@ -125,6 +127,30 @@ func TestCheck_IdentityIsOursAlone(t *testing.T) {
 	for name, want := range map[string]string{"x-auth-method": "anonymous", "x-auth-user": "", "x-auth-organization": "", "x-auth-key": "", "x-auth-scopes": "", "x-auth-environment": ""} {
 		if got[name] != want {
 			t.Errorf("anonymous: %s = %q, want %q", name, got[name], want)
+		}
+	}
+}
+
+func TestCheck_PreflightWithBody(t *testing.T) {
+	t.Parallel()
+	s := newService(t, routed)
+	for _, tt := range []struct {
+		name, value string
+		size        int64
+		want        codes.Code
+	}{
+		{"accept", "*/*", 0, codes.OK},
+		{"content-length", "0", 0, codes.OK},
+		{"content-length", "2", 0, codes.Unauthenticated},
+		{"transfer-encoding", "chunked", 0, codes.Unauthenticated},
+		{"accept", "*/*", 2, codes.Unauthenticated},
+	} {
+		headers := map[string]string{"origin": "https://a.example", "access-control-request-method": "GET", tt.name: tt.value}
+		for _, raw := range []bool{false, true} {
+			resp := s.authorize(asked{method: "OPTIONS", host: "x.example", path: "/events", headers: headers, size: tt.size, raw: raw})
+			if got := codes.Code(resp.GetStatus().GetCode()); got != tt.want {
+				t.Errorf("with %s: %s and the size %d: got %v, want %v", tt.name, tt.value, tt.size, got, tt.want)
+			}
 		}
 	}
 }

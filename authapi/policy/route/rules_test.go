@@ -362,8 +362,10 @@ func TestNeed_Preflight(t *testing.T) {
 		s.want(t, r, "401 authentication_required") // as a request without a credential
 	}
 	for _, body := range []string{"Content-Length: 2\r\n\r\n{}", "Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"} {
-		if a, err := s.Raw("OPTIONS /cart HTTP/1.1\r\nHost: a\r\n" + asks + body); err != nil || a.Status != 401 {
-			t.Errorf("with %q: %d, %v; want 401", body, a.Status, err)
+		for _, target := range []string{"/cart", "/api/v1/auth/verify/envoy/cart"} {
+			if a, err := s.Raw("OPTIONS " + target + " HTTP/1.1\r\nHost: a\r\n" + asks + body); err != nil || a.Status != 401 {
+				t.Errorf("%s with %q: %d, %v; want 401", target, body, a.Status, err)
+			}
 		}
 	}
 }
