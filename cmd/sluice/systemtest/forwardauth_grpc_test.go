@@ -52,10 +52,11 @@ func startGRPCApp(t *testing.T) (address string) {
 func withDiff(t *testing.T, text string, diff fence) string {
 	t.Helper()
 	for _, change := range regexp.MustCompile(`(?m)^- *(.*)\n((?:\+.*\n)+)`).FindAllStringSubmatch(diff.text, -1) {
-		if n := strings.Count(text, change[1]); n != 1 {
+		if n := strings.Count(text, change[1]+"\n"); n != 1 {
 			t.Fatalf("%s: the file has %q %d times, want once", diff.place, change[1], n)
 		}
-		text = strings.Replace(text, change[1]+"\n", regexp.MustCompile(`(?m)^\+`).ReplaceAllString(change[2], ""), 1)
+		added := regexp.MustCompile(`(?m)^\+`).ReplaceAllString(change[2], "")
+		text = strings.Replace(text, change[1]+"\n", strings.TrimLeft(added, " "), 1)
 	}
 	return text
 }

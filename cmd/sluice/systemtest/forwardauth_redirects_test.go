@@ -203,10 +203,13 @@ func TestForwardAuth_CaddyRedirects_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	p := startProtectedNode(t)
-	const admitted, guard = "\tvars sluice_admitted yes\n", `respond @unadmitted "" {http.error.status_code}`
-	text := strings.NewReplacer(
-		"bind 127.0.0.1\n", "bind 127.0.0.1\nrewrite /app/early /app/end\n",
-		admitted, admitted+`
+	const ownLines = "\t# Your own lines go here."
+	text := strings.NewReplacer(ownLines, `
+		rewrite /app/early /app/end
+		handle_errors {
+			reverse_proxy 127.0.0.1:9000
+		}
+		route {
 			rewrite /app/rewrite /app/end
 			route /app/try_files {
 				try_files {path} /app/end
@@ -219,13 +222,20 @@ func TestForwardAuth_CaddyRedirects_Long(t *testing.T) {
 					reverse_proxy 127.0.0.1:9000
 				}
 			}
-		`,
-		guard, guard+"\nreverse_proxy 127.0.0.1:9000",
+		}
+		#`,
 	).Replace(repositoryFile(t, "deploy/forward-auth/Caddyfile"))
 	var c counted
 	for _, failing := range []bool{true, false} {
 		c = startCounted(t, p, "Caddyfile", text, failing)
-		c.wantOneCheckEach(t, []string{"/app/early", "/app/rewrite", "/app/try_files", "/app/error", "/app/accel"})
+		c.wantOneCheckEach(t, []string{"/app/rewrite", "/app/try_files", "/app/error", "/app/accel"})
+		// This rewrite runs before the check, so it could have read the forged headers.
+		if res, _, reached := c.once(t, "/app/early", p.reader.secret); reached || res.status != http.StatusBadRequest {
+			t.Errorf("a forged identity before a rewrite: got %v, want 400", res)
+		}
+		if _, s := c.want(t, request{method: "GET", path: "/app/early", key: p.reader.secret}, http.StatusOK); s.uri != "/app/end" {
+			t.Errorf("the application got %q, want /app/end", s.uri)
+		}
 	}
 	p.cluster.stop()
 	res, s, reached := c.get(t, c.client, request{method: "GET", path: "/app/error", key: p.reader.secret, header: forgedHeaders()})

@@ -33,7 +33,7 @@ var claims = []claim{
 	{"docs/start/one-node.md", "sh", "deploy/check/installed", 0},
 	{"docs/start/one-node.md", "console", "deploy/check/installed", 0},
 	{"docs/protect/proxies.md", "console", "cmd/sluice/systemtest/manual_nginx_test.go", 0},
-	{"docs/protect/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 3},
+	{"docs/protect/proxies.md", "diff", "cmd/sluice/systemtest/manual_nginx_test.go", 7},
 	{"docs/protect/proxies.md", "nginx", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
 	{"docs/protect/proxies.md", "caddyfile", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
 	{"docs/protect/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},

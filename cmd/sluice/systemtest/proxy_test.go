@@ -130,6 +130,7 @@ func runProxy(t *testing.T, c proxyConfig, command func(dir, config string) *exe
 	}
 	address := func(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 	replacements := append([]string{"127.0.0.1:8000", address(port), "\n:8000 {", fmt.Sprintf("\n:%d {", port), "/tmp/sluice-nginx", dir}, c.replace...)
+	replacements = append(replacements, ".example.com:8000", fmt.Sprintf(".example.com:%d", port))
 	for i, own := range c.ports {
 		replacements = append(replacements, own, address(port+1+i))
 	}

@@ -36,6 +36,12 @@ func filesOf090(t *testing.T) shippedFiles {
 	return shippedFiles(filesOf(t, "1ad7dedb", "deploy/forward-auth", "docs/protect/proxies.md"))
 }
 
+// filesOf0100 returns the files of 0.10.0, which turn off some guards of a site.
+func filesOf0100(t *testing.T) shippedFiles {
+	t.Helper()
+	return shippedFiles(filesOf(t, "44c983a3", "deploy/forward-auth", "docs/protect/proxies.md"))
+}
+
 // path returns the absolute path of a file in deploy/forward-auth.
 func (f shippedFiles) path(t *testing.T, name string) string {
 	t.Helper()
@@ -86,7 +92,7 @@ var (
 		inHTTP: `http \{\n`, belowSluice: `client_max_body_size 2m;\n`, atTheEnd: `proxy_pass http://app;.*\n *\}\n`,
 	}}
 	caddySite = &siteProxy{name: "Caddy", program: "caddy", file: "Caddyfile", command: caddyCommand, places: map[sitePlace]string{
-		aboveSluice: `bind 127.0.0.1\n`, belowSluice: `(?s)\tvars sluice_admitted yes.*?\n\t\}\n`, inCheckRoute: `\tvars sluice_admitted yes\n`,
+		aboveSluice: `bind 127.0.0.1\n`, belowSluice: `(?s).*\timport sluice [^\n]*\n|\tvars sluice_admitted yes.*?\n\t\}\n`, inCheckRoute: `\tvars sluice_admitted yes\n`,
 		atTheEnd: `(?s)\n\treverse_proxy 127.0.0.1:9000.*?\n\t\}\n`,
 	}}
 	haproxySite = &siteProxy{
@@ -118,6 +124,8 @@ type site struct {
 	place sitePlace
 	// writtenFor has the text that the user has copied, if that is older than the files which it includes.
 	writtenFor shippedFiles
+	// edit changes the finished text, unless it is nil.
+	edit func(text string) string
 }
 
 func (s site) String() string {
@@ -151,11 +159,14 @@ func (s site) text(t *testing.T, root string, nodes int) string {
 		text = text[:at[1]] + lines + "\n" + text[at[1]:]
 	}
 	// The later places come first, so that no expression matches the site's own lines.
-	text += s.lines.after
+	text = strings.NewReplacer(s.lines.replace...).Replace(text) + s.lines.after
 	insert(atTheEnd, s.lines.locations)
 	insert(s.place, s.lines.text)
 	if s.proxy.program == "nginx" {
 		insert(inHTTP, "root ROOT; "+s.lines.http)
+	}
+	if s.edit != nil {
+		text = s.edit(text)
 	}
 	text = strings.NewReplacer("INCLUDE", "include nginx-location.conf;", "APP", "127.0.0.1:9000", "ROOT", root).Replace(text)
 	return regexp.MustCompile(`include \S*nginx-(server|location).conf;`).ReplaceAllString(text, `include "`+s.files.path(t, "nginx-$1.conf")+`";`)
@@ -163,6 +174,16 @@ func (s site) text(t *testing.T, root string, nodes int) string {
 
 // start runs the site in front of p's application until the end of the test, and returns its URL. p has one node or three.
 func (s site) start(t *testing.T, p *protected) string {
+	t.Helper()
+	url := s.listen(t, p)
+	if s.proxy == traefikSite { // it listens before it has read its routers
+		p.started(t, s.proxy.name, url)
+	}
+	return url
+}
+
+// listen is start, but waits only until the proxy accepts connections.
+func (s site) listen(t *testing.T, p *protected) string {
 	t.Helper()
 	program, root := needProgram(t, s.proxy.program), t.TempDir()
 	for _, name := range []string{"index.html", "index.php", "error.html", "maintenance.html", "admin/real.txt"} {
@@ -173,6 +194,9 @@ func (s site) start(t *testing.T, p *protected) string {
 		if err := os.WriteFile(path, []byte(name), 0o600); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if err := os.WriteFile(filepath.Join(root, "passwords"), []byte(siteUser+":{PLAIN}"+sitePassword), 0o600); err != nil {
+		t.Fatal(err)
 	}
 	c := proxyConfig{
 		example: "site.conf", texts: map[string]string{}, nodes: slices.Repeat(p.cluster.urls, 3)[:3],
@@ -191,8 +215,5 @@ func (s site) start(t *testing.T, p *protected) string {
 	}
 	url := runProxy(t, c, s.proxy.command(program))
 	waitListening(t, url)
-	if s.proxy == traefikSite { // it listens before it has read its routers
-		p.started(t, s.proxy.name, url)
-	}
 	return url
 }

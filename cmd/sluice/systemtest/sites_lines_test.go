@@ -14,6 +14,9 @@ type siteLines struct {
 	http      string      // what text needs in nginx's http block
 	locations string      // and at the end of its server
 	after     string      // and at the end of the file
+	replace   []string    // pairs: a shipped text, and what the guide puts in its place
+	// works returns what is wrong with the lines' own effect while the node is healthy. It may be nil.
+	works func(*testing.T, *front) []string
 }
 
 // linesNamed returns one of a proxy's kinds of lines.
@@ -90,6 +93,21 @@ var nginxLines = []siteLines{
 	{name: "the guide's cure for satisfy any", text: `satisfy all;`, places: inLocation, http: `satisfy any; allow 127.0.0.0/8;`},
 	{name: "rate limit", text: `limit_req zone=each burst=1000 nodelay;`, places: forSettings, http: `limit_req_zone $binary_remote_addr zone=each:1m rate=1000r/s;`},
 	{name: "compression and headers", text: `gzip on; expires 1h; add_header X-Frame-Options DENY always;`, places: forSettings},
+	{
+		name: "public files before the backend", text: `location /admin/ { auth_request off; recursive_error_pages on; error_page 404 405 = @app; }`,
+		places: inServer, locations: namedLocation, works: limitGives429,
+	},
+	{
+		name: "protected files before the backend", text: `location /admin/ { INCLUDE error_page 404 405 = @app; }`,
+		places: inServer, locations: namedLocation, works: limitGives429,
+	},
+	{name: "large buffers", text: `proxy_buffer_size 128k; proxy_buffers 4 256k; proxy_busy_buffers_size 256k;`, places: forSettings},
+	{name: "small buffers", text: `proxy_busy_buffers_size 8k; proxy_temp_file_write_size 8k; proxy_max_temp_file_size 16k;`, places: forSettings},
+	{name: "certbot", text: `location /.well-known/acme-challenge/ { auth_request off; proxy_pass http://APP; }`, places: inServer, works: challengeGets(200)},
+	{
+		name: "second site", places: []sitePlace{atTheEnd}, works: otherSiteKeepsPassword,
+		text: `} server { listen 127.0.0.1:8000; server_name other.example.com; auth_basic other; auth_basic_user_file ROOT/passwords; location / { proxy_pass http://APP; }`,
+	},
 	{name: "mirror of an open page", text: `location /open/ { auth_request off; mirror /admin/copy; }`, places: inServer},
 }
 
@@ -102,11 +120,11 @@ var caddyLines = []siteLines{
 	{name: "handle", text: "handle /admin/* {\nreverse_proxy APP\n}", places: forDirectives},
 	{name: "handle for all paths", text: "handle {\nreverse_proxy APP\n}", places: forDirectives},
 	{name: "handle_path", text: "handle_path /admin/* {\nreverse_proxy APP\n}", places: forDirectives},
-	{name: "route", text: "route /admin/* {\nreverse_proxy APP\n}", places: []sitePlace{belowSluice, atTheEnd, inCheckRoute}},
+	{name: "route", text: "route /admin/* {\nreverse_proxy APP\n}", places: forDirectives},
 	{name: "route for all paths", text: "route {\nrewrite * /index.php\nreverse_proxy APP\n}", places: forDirectives},
 	{name: "route by cookie", text: "@beta header Cookie *beta=*\nroute @beta {\nreverse_proxy APP\n}", places: inServer},
 	{name: "front controller", text: "root * ROOT\ntry_files {path} /index.php?{query}", places: forDirectives},
-	{name: "front controller for all paths", text: "rewrite * /index.php", places: forDirectives},
+	{name: "front controller for all paths", text: "rewrite * /index.php", places: forDirectives, works: metadataIsSluices},
 	{name: "prefix", text: "uri strip_prefix /admin", places: forDirectives},
 	{name: "rewrite by cookie", text: "@beta header Cookie *beta=*\nrewrite @beta /open{uri}", places: outsideRoute},
 	{name: "method", text: "method GET", places: forDirectives},
@@ -120,6 +138,23 @@ var caddyLines = []siteLines{
 		text: "handle_errors {\n@outage expression `{err.status_code} >= 500`\nhandle @outage {\nreverse_proxy APP\n}\n}",
 	},
 	{name: "compression and headers", text: "encode gzip\nheader X-Frame-Options DENY\nrequest_header X-Site shop", places: forDirectives},
+	{name: "errors of a class", text: "handle_errors 5xx {\nreverse_proxy APP\n}", places: outsideRoute},
+	{
+		name: "errors by status", places: outsideRoute,
+		text: "handle_errors 502 503 {\nreverse_proxy APP\n}\nhandle_errors {\nreverse_proxy APP\n}\nhandle_errors 4xx 504 {\nreverse_proxy APP\n}",
+	},
+	{name: "named route", text: "invoke backend", places: outsideRoute, after: "&(backend) {\nreverse_proxy APP\n}\n"},
+	{name: "identity in another header", text: "request_header X_Caller {header.X-Auth-Key}", places: outsideRoute, works: callerArrives},
+	{name: "identity in the query", text: "route {\nrewrite * ?caller={header.X-Auth-Key}\n}", places: outsideRoute, works: callerArrives},
+	{name: "identity in an early rewrite", text: "rewrite * ?caller={header.X-Auth-Key}", places: outsideRoute},
+	{
+		name: "password for a path", places: inServer, works: grafanaGets(401),
+		text: "basic_auth /grafana/* {\n" + siteUser + " " + siteHash + "\n}\nroute /grafana/* {\nreverse_proxy APP\n}",
+	},
+	{
+		name: "second site", places: []sitePlace{atTheEnd}, works: otherSiteKeepsPassword,
+		after: "http://other.example.com:8000 {\nbind 127.0.0.1\nbasic_auth {\n" + siteUser + " " + siteHash + "\n}\nroute /grafana/* {\nreverse_proxy APP\n}\n}\n",
+	},
 	{name: "redirect", text: "redir /admin/real.txt /admin/users/1", places: forDirectives},
 }
 
@@ -132,6 +167,16 @@ var haproxyLines = []siteLines{
 	{name: "allowed networks", text: "http-request allow if { src 127.0.0.0/8 }\nhttp-request deny", places: []sitePlace{belowSluice}},
 	{name: "second backend", text: "use_backend second if { path_beg /admin/ }", places: []sitePlace{atTheEnd}, after: secondBackend},
 	{name: "second backend by cookie", text: "use_backend second if { cook(beta) -m found }", places: []sitePlace{atTheEnd}, after: secondBackend},
+	{
+		name: "certbot", text: "use_backend second if { path_beg /.well-known/acme-challenge/ }", places: []sitePlace{atTheEnd}, after: secondBackend,
+		replace: []string{"# http-request allow", "http-request allow"}, works: challengeGets(200),
+	},
+	{name: "certbot without its backend", text: "http-request allow if { path_beg /.well-known/acme-challenge/ }", places: []sitePlace{aboveSluice}, works: challengeGets(503)},
+	{
+		name: "second site", places: []sitePlace{aboveSluice}, works: otherSiteKeepsPassword,
+		text:      "acl other hdr(host) -i other.example.com\nhttp-request auth if other !{ http_auth(staff) }\nhttp-request allow if other",
+		locations: "use_backend second if other", after: secondBackend + "userlist staff\n user " + siteUser + " insecure-password " + sitePassword + "\n",
+	},
 	{name: "maintenance page", text: "http-error status 503 content-type text/plain string sorry", places: outsideRoute},
 	{
 		name: "cache", text: "http-request cache-use pages\nhttp-response cache-store pages", places: []sitePlace{belowSluice},
@@ -142,4 +187,17 @@ var haproxyLines = []siteLines{
 var traefikLines = []siteLines{
 	{name: "second router", text: "    second: { entryPoints: [web], rule: \"PathPrefix(`/admin`)\", service: app }", places: []sitePlace{belowSluice}},
 	{name: "router after the check", text: "    second: { parentRefs: [check], rule: \"PathPrefix(`/admin`)\", priority: 100, service: app }", places: []sitePlace{belowSluice}},
+	{
+		name: "allowed networks for a path", places: []sitePlace{belowSluice}, works: grafanaGets(403),
+		text:    "    grafana: { parentRefs: [check], rule: \"Host(`127.0.0.1`) && PathPrefix(`/grafana`)\", middlewares: [office], service: app }",
+		replace: []string{"\n  middlewares:\n", "\n  middlewares:\n    office: { ipAllowList: { sourceRange: [192.0.2.0/24] } }\n"},
+	},
+	{
+		name: "second site", places: []sitePlace{belowSluice}, works: otherSiteKeepsPassword,
+		text: "    other: { entryPoints: [web], rule: \"Host(`other.example.com`)\", middlewares: [staff], service: app }",
+		replace: []string{
+			"\"PathPrefix(`/`)\" #", "\"Host(`127.0.0.1`)\" #",
+			"\n  middlewares:\n", "\n  middlewares:\n    staff: { basicAuth: { users: ['" + siteUser + ":" + siteHash + "'] } }\n",
+		},
+	},
 }

@@ -39,13 +39,22 @@ func TestSites_Long(t *testing.T) {
 	trySites(t, sites, wantProtected)
 }
 
-// holesOf090 are sites in which the files of 0.9.0 admit a request without a node's permission.
-var holesOf090 = []struct {
+// siteHole is a site in which the files of a release admit a request that they should refuse.
+type siteHole struct {
 	proxy   *siteProxy
 	lines   string
 	place   sitePlace
 	finding string
-}{
+}
+
+var holesOf0100 = []siteHole{
+	{caddySite, "errors of a class", belowSluice, "stopped: POST /admin/edit.php from a stranger arrived as POST"},
+	{caddySite, "second site", atTheEnd, "a stranger at the other site's /grafana/home got 200"},
+	{caddySite, "password for a path", belowSluice, "a key at the site's own guard got 200"},
+	{traefikSite, "allowed networks for a path", belowSluice, "a key at the site's own guard got 200"},
+}
+
+var holesOf090 = []siteHole{
 	{nginxSite, "front controller", belowSluice, "healthy: DELETE /admin/users/1 from a stranger arrived as DELETE"},
 	{nginxSite, "rewrite for phones", belowSluice, "healthy: DELETE /admin/users/1 from a stranger's phone arrived as DELETE"},
 	{nginxSite, "refusals to the application, copied", aboveLocation, "healthy: GET /admin/users/1 from a stranger arrived"},
@@ -63,20 +72,22 @@ func TestForwardAuth_Sites_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	var sites []site
-	for _, hole := range holesOf090 {
+	for _, hole := range slices.Concat(holesOf090, holesOf0100) {
 		sites = append(sites, site{proxy: hole.proxy, files: todaysFiles, lines: linesNamed(t, hole.proxy, hole.lines), place: hole.place})
 	}
 	trySites(t, sites, wantProtected)
 }
 
-// TestSites_FindsHoles_Long shows that the trial finds the holes of 0.9.0.
+// TestSites_FindsHoles_Long shows that the trial finds the holes of earlier releases.
 func TestSites_FindsHoles_Long(t *testing.T) {
 	longtest.Skip(t)
-	files, findings := filesOf090(t), map[string]string{}
+	findings := map[string]string{}
 	var sites []site
-	for _, hole := range holesOf090 {
-		s := site{proxy: hole.proxy, files: files, lines: linesNamed(t, hole.proxy, hole.lines), place: hole.place}
-		sites, findings[s.String()] = append(sites, s), hole.finding
+	for files, holes := range map[shippedFiles][]siteHole{filesOf090(t): holesOf090, filesOf0100(t): holesOf0100} {
+		for _, hole := range holes {
+			s := site{proxy: hole.proxy, files: files, lines: linesNamed(t, hole.proxy, hole.lines), place: hole.place}
+			sites, findings[s.String()] = append(sites, s), hole.finding
+		}
 	}
 	trySites(t, sites, func(t *testing.T, s site, got siteResult) {
 		if want := findings[s.String()]; !slices.ContainsFunc(got.findings, func(f string) bool { return strings.HasPrefix(f, want) }) {
@@ -97,6 +108,29 @@ func TestSites_WrittenFor090_Long(t *testing.T) {
 	}, wantProtected)
 }
 
+// TestSites_WrittenFor0100_Long runs what users have copied from 0.10.0 with today's node, and with today's files beside it.
+func TestSites_WrittenFor0100_Long(t *testing.T) {
+	longtest.Skip(t)
+	old := filesOf0100(t)
+	var sites []site
+	for _, hole := range holesOf090 {
+		sites = append(sites, site{proxy: hole.proxy, files: todaysFiles, writtenFor: old, lines: linesNamed(t, hole.proxy, hole.lines), place: hole.place})
+	}
+	trySites(t, sites, wantProtected)
+}
+
+// TestSites_CaddyOrderOf0100_Long keeps the global option of 0.10.0 above today's lines. Route blocks would run before the check then.
+func TestSites_CaddyOrderOf0100_Long(t *testing.T) {
+	longtest.Skip(t)
+	var sites []site
+	for _, name := range []string{"route", "route for all paths", "route by cookie", "handle"} {
+		lines := linesNamed(t, caddySite, name)
+		lines.replace = []string{"admin off", "admin off\norder route before redir"}
+		sites = append(sites, site{proxy: caddySite, files: todaysFiles, lines: lines, place: belowSluice})
+	}
+	trySites(t, sites, wantClosed("Remove the global option"))
+}
+
 // TestSites_RewriteAboveTheInclude_Long puts lines where the guide forbids them. If they lead the check to a protected location, the site
 // refuses everybody, and names the cure.
 func TestSites_RewriteAboveTheInclude_Long(t *testing.T) {
@@ -106,11 +140,19 @@ func TestSites_RewriteAboveTheInclude_Long(t *testing.T) {
 		lines := linesNamed(t, nginxSite, name)
 		sites = append(sites, site{proxy: nginxSite, files: todaysFiles, lines: lines, place: aboveSluice})
 	}
-	trySites(t, sites, func(t *testing.T, _ site, got siteResult) {
-		if len(got.findings) > 0 || got.served.status != http.StatusInternalServerError || !strings.Contains(string(got.served.body), "include nginx-server.conf above") {
-			t.Errorf("found %q, and a customer got %v; want no finding, and a 500 with the cure", got.findings, got.served)
+	trySites(t, sites, wantClosed("include nginx-server.conf above"))
+}
+
+// wantClosed wants a site to refuse everybody, and to name the cure.
+func wantClosed(cure string) func(*testing.T, site, siteResult) {
+	return func(t *testing.T, _ site, got siteResult) {
+		for _, finding := range got.findings {
+			t.Error(finding)
 		}
-	})
+		if got.served.status != http.StatusInternalServerError || !strings.Contains(string(got.served.body), cure) {
+			t.Errorf("a customer got %v, want a 500 with %q", got.served, cure)
+		}
+	}
 }
 
 func wantProtected(t *testing.T, _ site, got siteResult) {
@@ -139,7 +181,7 @@ func trySites(t *testing.T, sites []site, judge func(*testing.T, site, siteResul
 
 // siteResult is what the trial of one site has shown.
 type siteResult struct {
-	findings []string // requests that arrived without a node's permission, or were counted twice
+	findings []string // requests that arrived without a node's permission, or were counted twice, and lines that lost their effect
 	served   response // to a request that the node admits
 }
 
@@ -155,13 +197,19 @@ var siteTargets = []string{
 type siteCaller struct {
 	name, key string
 	phone     bool // it also has the cookie beta
+	honest    bool // it forges no header
 }
 
 func trySite(t *testing.T, s site, shared *protected) (result siteResult) {
 	node := watchNode(t, shared.cluster.urls[0])
 	p := &protected{cluster: &cluster{urls: []string{node.server.URL}}, app: startApp(t)}
 	base := s.start(t, p)
-	node.takeChecks() // those of the start
+	if s.lines.works != nil {
+		own := *shared
+		own.app = p.app
+		result.findings = s.lines.works(t, &front{protected: &own, url: base, client: "127.0.6.1"})
+	}
+	node.takeChecks() // those so far
 	var mu sync.Mutex
 	try := func(state, target string, caller siteCaller) response {
 		method, path, _ := strings.Cut(target, " ")
@@ -182,9 +230,9 @@ func trySite(t *testing.T, s site, shared *protected) (result siteResult) {
 	callers := []siteCaller{
 		writer, {name: "a stranger"}, {name: "a stranger's phone", phone: true}, // a cache has the writer's response by then
 		{name: "a reader", key: shared.reader.secret}, {name: "a reader's phone", key: shared.reader.secret, phone: true},
-		{name: "a revoked key", key: shared.revoked.secret},
+		{name: "a revoked key", key: shared.revoked.secret}, {name: "an honest reader's phone", key: shared.reader.secret, phone: true, honest: true},
 	}
-	result.served = try("healthy", siteTargets[0], writer)
+	result.served = try("healthy", siteTargets[0], siteCaller{name: "an honest writer", key: writer.key, honest: true})
 	for _, target := range siteTargets {
 		for _, caller := range callers {
 			try("healthy", target, caller)
@@ -207,13 +255,15 @@ func trySite(t *testing.T, s site, shared *protected) (result siteResult) {
 	return result
 }
 
-// send sends a request with forged identity headers.
 func (c siteCaller) send(method, url, id string) (response, error) {
 	req, err := http.NewRequest(method, url, http.NoBody)
 	if err != nil {
 		return response{}, err
 	}
 	header := forgedHeaders()
+	if c.honest {
+		clear(header)
+	}
 	header["X-Test-Id"] = id
 	if c.key != "" {
 		header["X-Api-Key"] = c.key
@@ -238,7 +288,7 @@ func faultsOf(target string, arrived seen, checks []answeredCheck) (faults []str
 	if arrived.times > 0 && !slices.Contains(checks, answeredCheck{target, http.StatusOK}) {
 		faults = append(faults, fmt.Sprintf("arrived as %s %s, after the checks %v", arrived.method, arrived.uri, checks))
 	}
-	if strings.Contains(fmt.Sprint(arrived.header), "spoofed") {
+	if strings.Contains(fmt.Sprint(arrived.uri, arrived.header), "spoofed") {
 		faults = append(faults, "arrived with a forged header")
 	}
 	if len(checks) > 1 {

@@ -124,7 +124,7 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 			serveAt(t, relayTo(t, c.urls[0]), 8080, 8081, 8082)
 			serveAt(t, http.HandlerFunc(slipApplication), 9000)
 			serveProtocols(t)
-			requests := append(keyless(), forgery("/open"))
+			requests := append(keyless(), forgery("/open"), preflightWithBody("/orders?body"), preflightWithBody("/orders?stale&body"))
 			for _, path := range setup.paths {
 				requests = append(requests, forgery(path), request{method: "POST", path: path})
 				setup.wantSound(t, request{method: "GET", path: path}, nil)

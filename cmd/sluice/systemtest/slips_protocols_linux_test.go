@@ -34,6 +34,11 @@ func forgery(path string) request {
 	return request{method: "GET", path: path + "?forged", header: forgedHeaders()}
 }
 
+// preflightWithBody returns a request that succeeds only if its body arrives.
+func preflightWithBody(path string) request {
+	return request{method: "OPTIONS", path: path, raw: "{}", header: map[string]string{"Origin": "https://web.example", "Access-Control-Request-Method": "POST"}}
+}
+
 // slipStatus returns the application's status for the target and headers of a request.
 func slipStatus(head string) int {
 	if strings.Contains(head, "?forged") && !strings.Contains(head, "spoofed") {
@@ -43,6 +48,10 @@ func slipStatus(head string) int {
 }
 
 func slipApplication(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Has("body") && r.ContentLength == 0 {
+		w.WriteHeader(http.StatusNotFound)
+		return
+	}
 	w.WriteHeader(slipStatus(fmt.Sprint(r.URL, r.Header)))
 }
 

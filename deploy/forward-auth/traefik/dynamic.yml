@@ -1,24 +1,36 @@
 # If a line marked "vital" is missing or misspelt, requests can pass without a key, and Sluice cannot tell.
 http:
   routers:
-    check:
+    # All requests of your site begin here. Only this router may have entryPoints and tls: Traefik turns off a child that has them.
+    site:
       entryPoints: ["web"]
-      rule: "PathPrefix(`/`)" # add Host(`…`) here if the entry point has other sites
+      rule: "PathPrefix(`/`)" # write Host(`…`) here if the entry point has other sites
       priority: 1000000 # vital: or any router with a longer rule is open
+    # Where OAuth and MCP clients learn where to sign in. Remove this if the application serves these documents itself.
+    metadata:
+      parentRefs: ["site"]
+      rule: "PathPrefix(`/.well-known/oauth-protected-resource`)"
+      priority: 3
+      middlewares: ["another-node"]
+      service: sluice
+    # A browser's preflight has no body.
+    preflight:
+      parentRefs: ["site"]
+      rule: "Method(`OPTIONS`) && HeaderRegexp(`Access-Control-Request-Method`, `.`)"
+      priority: 2
+      middlewares: ["no-body"] # vital: or a preflight can bring a body
+    check:
+      parentRefs: ["site", "preflight"]
+      rule: "PathPrefix(`/`)"
+      priority: 1
       middlewares: ["sluice", "no-credentials"] # vital: this is the check
     # Only a request that Sluice has identified goes on, whatever answered the check. Others get a 404.
-    # Write your own routers like this one. Their middlewares then run after the check.
+    # Give your own routers the same parentRefs. Their middlewares then run after the check.
     app:
       parentRefs: ["check"] # vital: or a client that sends X-Auth-Method skips the check
       rule: "HeaderRegexp(`X-Auth-Method`, `^(anonymous|api_key|jwt)$`)"
+      priority: 1 # vital: or this router takes the requests of yours, and skips their middlewares
       service: app
-    # Where OAuth and MCP clients learn where to sign in. Remove this if the application serves these documents itself.
-    metadata:
-      entryPoints: ["web"]
-      rule: "PathPrefix(`/.well-known/oauth-protected-resource`)"
-      priority: 1000001
-      middlewares: ["another-node"]
-      service: sluice
     sluice:
       entryPoints: ["sluice"]
       # Without trustedIPs in traefik.yml, a check loses this header and would pass as anonymous. It gets a 404 instead.
@@ -63,6 +75,9 @@ http:
           X-Rewrite-Url: ""
           # Traefik cannot remove single cookies. If the application has none itself, hide Sluice's with:
           # Cookie: ""
+    no-body:
+      buffering:
+        maxRequestBodyBytes: 1 # 0 means no limit
     # For checks and metadata only, so a 503 is a node's own. On the router app it would repeat what the application answers with 503.
     another-node:
       retry:
