@@ -111,6 +111,7 @@ core.register_action("sluice", { "http-req" }, function(txn)
         txn.http:req_set_header(name, value)
       end
     end
+    txn:set_var("txn.sluice_token", all(answer.headers, "authorization")[1] or "")
     if client["sec-websocket-protocol"] then
       hide_credential(txn.http, all(client, "sec-websocket-protocol"))
     end

@@ -76,7 +76,7 @@ func TestForwardAuth_CGI_Long(t *testing.T) {
 		"uwsgi":   wsgi("uwsgi-socket"),
 		"scgi":    wsgi("scgi-socket"),
 	}
-	p := startProtectedNode(t)
+	p, token := startTokenNode(t)
 	for protocol, address := range servers {
 		t.Run(protocol, func(t *testing.T) {
 			site := strings.NewReplacer(
@@ -84,13 +84,13 @@ func TestForwardAuth_CGI_Long(t *testing.T) {
 				"proxy_pass http://127.0.0.1:9000", protocol+"_pass "+address,
 			).Replace(oneNodeSite(t))
 			f := &front{protected: p, url: startSite(t, p, site), client: "127.0.8.1"}
-			f.variables(t)
+			f.variables(t, token)
 		})
 	}
 }
 
 // variables checks what an application gets that answers with its variables.
-func (f *front) variables(t *testing.T) {
+func (f *front) variables(t *testing.T, token string) {
 	forged := forgedHeaders()
 	for _, name := range forgeable {
 		forged[strings.ToLower(name)] = "spoofed" // a second line
@@ -104,6 +104,10 @@ func (f *front) variables(t *testing.T) {
 	if res, _, _ := f.get(t, f.client, request{method: "GET", path: "/app", header: forged}); res.status != 401 {
 		t.Errorf("without a key: %v, want 401", res)
 	}
+	res, _, _ := f.get(t, f.client, request{method: "GET", path: "/tokens", token: token})
+	if got := res.field(t, "HTTP_AUTHORIZATION"); got != "Bearer "+token {
+		t.Errorf("with forward_token, HTTP_AUTHORIZATION is %q, want the verified token", got)
+	}
 	key := f.writer
 	basic := mapWith(forged, "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte("spoofed:x")))
 	for name, tt := range map[string]struct {
@@ -113,6 +117,7 @@ func (f *front) variables(t *testing.T) {
 		"anonymous":      {request{method: "GET", path: "/open", header: forged}, ""},
 		"a key":          {request{method: "GET", path: "/app", key: key.secret, header: forged}, key.id},
 		"a bearer":       {request{method: "GET", path: "/app", token: key.secret, header: forged}, key.id},
+		"no token":       {request{method: "GET", path: "/tokens", token: key.secret}, key.id},
 		"a Basic user":   {request{method: "GET", path: "/keyed", key: key.secret, header: basic}, key.id},
 		"a large upload": {request{method: "POST", path: "/app", key: key.secret, raw: strings.Repeat("a", 1<<20+1)}, key.id},
 	} {

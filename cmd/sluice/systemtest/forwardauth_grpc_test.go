@@ -67,7 +67,7 @@ func TestForwardAuth_GRPC_Long(t *testing.T) {
 	t.Parallel()
 	needProgram(t, "nginx")
 	caddy := caddyCommand(needProgram(t, "caddy"))
-	p := startProtectedNode(t)
+	p, token := startTokenNode(t)
 	p.app.address = startGRPCApp(t)
 	diffs := readPage(t, "docs/protect/proxies.md").blocks("diff")
 	node := p.cluster.urls[0]
@@ -82,6 +82,10 @@ func TestForwardAuth_GRPC_Long(t *testing.T) {
 			t.Run("identity", f.identity)
 			t.Run("refusals", f.refusals)
 			t.Run("stream", f.stream)
+			got, err := f.call(t, "/tokens/Get", "authorization", "Bearer "+token)
+			if text := strings.Join(got.Get("got-authorization"), ","); text != "Bearer "+token {
+				t.Errorf("with forward_token, the application got %q (%v), want the verified token", text, err)
+			}
 		})
 	}
 	p.cluster.stop()
@@ -130,6 +134,7 @@ func (f grpcFront) identity(t *testing.T) {
 	}
 	for _, tt := range []struct{ method, name, value, keyID string }{
 		{"/open/Get", "x-other", "1", ""},
+		{"/tokens/Get", "authorization", "Bearer " + f.writer.secret, f.writer.id},
 		{"/app/Get", "x-api-key", f.writer.secret, f.writer.id},
 		{"/app/Get", "authorization", "Bearer " + f.writer.secret, f.writer.id},
 	} {

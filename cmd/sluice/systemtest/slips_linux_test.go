@@ -24,10 +24,10 @@ import (
 
 var allSlips = flag.Bool("all-slips", false, "misspell every word of the shipped files; takes some minutes")
 
-// slipRoutes let anybody read /open, except on one host.
+// slipRoutes let anybody read /open, except on one host. A forged Authorization is ignored there, and must not arrive.
 const slipRoutes = `SLUICE_ROUTES=[
 	{ name = "app", path = "/", upstream = %[1]q, rules = [{ methods = ["*"] }] },
-	{ name = "open", path = "/open", upstream = %[1]q, rules = [{ methods = ["GET"], anonymous = true }, { methods = ["*"] }] },
+	{ name = "open", path = "/open", upstream = %[1]q, credentials = ["x-api-key"], forward_token = true, rules = [{ methods = ["GET"], anonymous = true }, { methods = ["*"] }] },
 	{ name = "private", host = "private.example", path = "/", upstream = %[1]q, rules = [{ methods = ["*"] }] }]`
 
 // keyless returns requests that need a key and have none. Some claim to be a request that needs none.

@@ -31,7 +31,7 @@ func protocolLocations() (locations string) {
 
 // forgery returns a request that may pass, but succeeds only if one of its forged headers arrives.
 func forgery(path string) request {
-	return request{method: "GET", path: path + "?forged", header: forgedHeaders()}
+	return request{method: "GET", path: path + "?forged", header: mapWith(forgedHeaders(), "Authorization", "Bearer spoofed")}
 }
 
 // preflightWithBody returns a request that succeeds only if its body arrives.

@@ -62,12 +62,13 @@ http:
         # X-Auth-Environment, X-Real-Ip and the others. Applications may take X_Auth_User or X.Auth.User for X-Auth-User, so the last
         # part removes every name that has more than letters, digits and hyphens.
         authResponseHeadersRegex: "^X-Auth-|^X-Real-Ip$|[^A-Za-z0-9-]"
+        # Removes the client's value. At routes with forward_token, the application gets a verified token, or an empty header.
+        authResponseHeaders: ["Authorization"] # vital: or a client can pass an unverified token
         maxResponseBodySize: 65536
     # The application needs no credential. Behind forwardAuth, which does.
     no-credentials:
       headers:
         customRequestHeaders:
-          Authorization: ""
           X-Api-Key: ""
           Forwarded: ""
           X-Original-Method: ""
