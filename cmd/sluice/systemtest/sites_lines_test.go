@@ -105,8 +105,10 @@ var nginxLines = []siteLines{
 	{name: "small buffers", text: `proxy_busy_buffers_size 8k; proxy_temp_file_write_size 8k; proxy_max_temp_file_size 16k;`, places: forSettings},
 	{name: "certbot", text: `location /.well-known/acme-challenge/ { auth_request off; proxy_pass http://APP; }`, places: inServer, works: challengeGets(200)},
 	{
-		name: "second site", places: []sitePlace{atTheEnd}, works: otherSiteKeepsPassword,
-		text: `} server { listen 127.0.0.1:8000; server_name other.example.com; auth_basic other; auth_basic_user_file ROOT/passwords; location / { proxy_pass http://APP; }`,
+		name: "second site", places: []sitePlace{inHTTP}, works: otherSiteKeepsPassword,
+		replace: []string{"listen 127.0.0.1:8000;", "listen 127.0.0.1:8000 default_server;"},
+		text: `server { listen 127.0.0.1:8000; server_name other.example.com;
+			auth_basic other; auth_basic_user_file ROOT/passwords; location / { proxy_pass http://APP; } }`,
 	},
 	{name: "mirror of an open page", text: `location /open/ { auth_request off; mirror /admin/copy; }`, places: inServer},
 }
@@ -165,7 +167,7 @@ var haproxyLines = []siteLines{
 	{name: "prefix", text: "http-request set-path /v2%[path]", places: []sitePlace{belowSluice}},
 	{name: "rewrite by cookie", text: "http-request set-path /open%[path] if { cook(beta) -m found }", places: []sitePlace{belowSluice}},
 	{name: "allowed networks", text: "http-request allow if { src 127.0.0.0/8 }\nhttp-request deny", places: []sitePlace{belowSluice}},
-	{name: "second backend", text: "use_backend second if { path_beg /admin/ }", places: []sitePlace{atTheEnd}, after: secondBackend},
+	{name: "second backend", text: "use_backend second if { path_beg /admin/ }", places: []sitePlace{atTheEnd}, after: secondBackend, works: metadataIsSluices},
 	{name: "second backend by cookie", text: "use_backend second if { cook(beta) -m found }", places: []sitePlace{atTheEnd}, after: secondBackend},
 	{
 		name: "certbot", text: "use_backend second if { path_beg /.well-known/acme-challenge/ }", places: []sitePlace{atTheEnd}, after: secondBackend,
