@@ -142,6 +142,9 @@ func TestProbe_Doubts_Long(t *testing.T) {
 		urls = append(urls, fmt.Sprint(url, "/api/orders/", n))
 	}
 	wantNote(p.wantProbe(t, "", urls...), incomplete+": a limit")
+	if got := p.cluster.operate(t, 1, "probe", urls[0]); strings.Contains(got, "found nothing") {
+		t.Errorf("got %s, want no all-clear while the limit is used up", got)
+	}
 	wantNoProbeWarning(t, p.cluster)
 }
 

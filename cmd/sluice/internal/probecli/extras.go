@@ -139,6 +139,9 @@ func (t *trial) probeTrusted(networks []string) bool {
 const curePreflight = "Set cors.forward_preflights = false in node.toml, restart the nodes, and remove forward_preflights from the route. " +
 	"If pages on other origins call a gateway route, list them in its cors.origins. Or let the application respond to OPTIONS itself, without data."
 
+// incomplete begins the notes about requests that could have shown a finding.
+const incomplete = "The probe is incomplete"
+
 // judgeExtras returns the findings of the extra requests, and notes about those that prove nothing. trusted is the setting trusted_proxies.
 func judgeExtras(trials []*trial, trusted []string) (findings []finding, doubts []string) {
 	urls := func(applies func(*trial) bool) (list []string) {
@@ -174,10 +177,10 @@ func judgeExtras(trials []*trial, trusted []string) (findings []finding, doubts 
 		"forged_address", "clients of these URLs can choose their own address, and so evade limits, blocks and allowed networks", nameTheClient)
 
 	note(func(t *trial) bool { return slices.ContainsFunc(append(t.compared(), t.keyless), (*request).limited) },
-		"The probe is incomplete: a limit has refused requests without a key, which can hide a finding. "+
+		incomplete+": a limit has refused requests without a key, which can hide a finding. "+
 			"Wait until the limit has recovered (two minutes by default), and probe at most two URLs with a path at a time.")
 	note(func(t *trial) bool { return slices.ContainsFunc(t.extras(), (*request).failed) },
-		"The probe is incomplete: an extra request got no usable response. Unless your site drops such requests on purpose, repeat the probe.")
+		incomplete+": an extra request got no usable response. Unless your site drops such requests on purpose, repeat the probe.")
 	note(func(t *trial) bool { return t.preflightHasBody() && !t.preflightLeaks() },
 		"A CORS preflight without a key gets a body, and the probe cannot tell whether it has your data. If it has: "+curePreflight)
 	note(func(t *trial) bool { return t.addressBelieved() && t.probeTrusted(trusted) },

@@ -76,7 +76,8 @@ func (r *report) write(w io.Writer) error {
 		}
 		fmt.Fprintf(&text, "> %s\n", f.Cure)
 	}
-	if len(r.Findings) == 0 {
+	hasGaps := slices.ContainsFunc(r.Notes, func(note string) bool { return strings.HasPrefix(note, incomplete) })
+	if len(r.Findings) == 0 && !hasGaps {
 		text.WriteString("\nThe probe has found nothing.\n")
 	}
 	_, err := fmt.Fprintf(w, "%s\n%s\n", text.String(), strings.Join(r.Notes, "\n"))

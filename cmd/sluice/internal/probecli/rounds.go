@@ -77,8 +77,9 @@ func (p *prober) sendRest(ctx context.Context, trials []*trial) {
 	each(trials, func(t *trial) { p.send(ctx, t.wrong) })
 	each(trials, func(t *trial) {
 		t.unmarked.send(func(r *request) { p.site.send(ctx, r, "") })
-		p.send(ctx, t.preflight, t.invented)
+		p.send(ctx, t.preflight)
 	})
+	each(trials, func(t *trial) { p.send(ctx, t.invented) }) // its record names the client even after a 429
 }
 
 // begin announces a round to the nodes.
