@@ -47,6 +47,7 @@ var claims = []claim{
 	{"docs/operate/mail.md", "console", "cmd/sluice/systemtest/manual_mail_test.go", 0},
 	{"docs/operate/secure.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
 	{"docs/identify/issuers.md", "console", "cmd/sluice/systemtest/manual_access_test.go", 0},
+	{"docs/identify/issuers.md", "nginx", "cmd/sluice/systemtest/platform_setup_test.go", 1},
 	{"docs/identify/issuers.md", "yaml", "deploy/check/chart", 1},
 	{"docs/operate/requests.md", "ini", "cmd/sluice/systemtest/accesslog_test.go", 1},
 	{"docs/operate/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},

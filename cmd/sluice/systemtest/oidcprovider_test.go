@@ -71,10 +71,22 @@ func (p *oidcProvider) browse(address string) *url.URL {
 // tokens signs ada in at the client "web", and returns the token endpoint's answer. resource may be "".
 func (p *oidcProvider) tokens(resource string) response {
 	p.t.Helper()
+	return p.tokensOf("ada", resource, "events:read")
+}
+
+// addUser creates a user whose access tokens have these further claims, which are the members of a JSON object.
+func (p *oidcProvider) addUser(name, claims string) {
+	p.t.Helper()
+	p.post("/test/users?"+url.Values{"name": {name}, "claims": {"{" + claims + "}"}}.Encode(), nil)
+}
+
+// tokensOf is tokens for any user and scope.
+func (p *oidcProvider) tokensOf(user, resource, scope string) response {
+	p.t.Helper()
 	verifier := oauth2.GenerateVerifier()
 	back := p.browse(p.issuer + "/auth?" + url.Values{
-		"client_id": {"web"}, "response_type": {"code"}, "redirect_uri": {oidcRedirect}, "scope": {"openid events:read"}, "resource": {resource},
-		"code_challenge": {oauth2.S256ChallengeFromVerifier(verifier)}, "code_challenge_method": {"S256"},
+		"client_id": {"web"}, "response_type": {"code"}, "redirect_uri": {oidcRedirect}, "scope": {"openid " + scope}, "resource": {resource},
+		"code_challenge": {oauth2.S256ChallengeFromVerifier(verifier)}, "code_challenge_method": {"S256"}, "login_hint": {user},
 	}.Encode())
 	return p.post("/token", url.Values{
 		"grant_type": {"authorization_code"}, "code": {back.Query().Get("code")}, "redirect_uri": {oidcRedirect}, "code_verifier": {verifier},

@@ -1,7 +1,9 @@
 // Runs oidc-provider on a port of loopback, and prints its issuer. The only argument is the public URL of the Sluice cluster.
 //
-// The user "ada" signs in and agrees at once. POST /test/keys?publish=a,b publishes the keys of these generations, and the first
-// one signs. Without a generation, only a key for encryption is left.
+// The user in login_hint, or else "ada", signs in and agrees at once. Clients can register themselves.
+// POST /test/users?name=bob&claims=JSON sets further claims of a user's access tokens.
+// POST /test/keys?publish=a,b publishes the keys of these generations, and the first one signs. Without a generation, only a key for
+// encryption is left.
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -10,6 +12,8 @@ import Provider from 'oidc-provider';
 
 const algorithms = ['RS256', 'PS256', 'ES256', 'EdDSA', 'Ed25519'];
 const secret = 'a+secret/of:the%client';
+const apiScopes = 'events:read parcels:read parcels:write mcp:use';
+const userClaims = new Map();
 
 function newKey(algorithm) {
   const [type, options] = { RS: ['rsa', { modulusLength: 2048 }], PS: ['rsa', { modulusLength: 2048 }], ES: ['ec', { namedCurve: 'P-256' }], Ed: ['ed25519'] }[algorithm.slice(0, 2)];
@@ -33,6 +37,8 @@ function newProvider(issuer, published) {
         redirect_uris: [`${process.argv[2]}/api/v1/auth/${alg.toLowerCase()}/callback`],
       })),
     ],
+    scopes: ['openid', 'offline_access', 'mcp:use'], // a client can register only with these
+    extraTokenClaims: (_ctx, token) => userClaims.get(token.accountId),
     claims: { openid: ['sub'], email: ['email', 'email_verified'], profile: ['preferred_username'] },
     findAccount: (ctx, sub) => ({
       accountId: sub,
@@ -44,15 +50,16 @@ function newProvider(issuer, published) {
       clientCredentials: { enabled: true },
       encryption: { enabled: true },
       introspection: { enabled: true, allowedPolicy: (_ctx, client) => client.clientId === 'sluice' },
+      registration: { enabled: true },
       revocation: { enabled: true },
       resourceIndicators: {
         enabled: true,
         useGrantedResource: () => true,
-        // A resource is urn:AUDIENCE:FORMAT. The format is an algorithm, or "opaque". An http URL is its own audience.
+        // A resource is urn:AUDIENCE:FORMAT. The format is an algorithm, or "opaque". A URL is its own audience.
         getResourceServerInfo(_ctx, resource) {
-          const [, audience, alg] = resource.startsWith('http:') ? ['', resource, 'ES256'] : resource.split(':');
+          const [, audience, alg] = resource.startsWith('http') ? ['', resource, 'ES256'] : resource.split(':');
           const format = alg === 'opaque' ? { accessTokenFormat: 'opaque' } : { accessTokenFormat: 'jwt', jwt: { sign: { alg, kid: `${published[0]}-${alg}` } } };
-          return { audience, scope: 'events:read', ...format };
+          return { audience, scope: apiScopes, ...format };
         },
       },
     },
@@ -63,12 +70,13 @@ function newProvider(issuer, published) {
 
 async function agree(provider, request, response) {
   const { params } = await provider.interactionDetails(request, response);
-  const grant = new provider.Grant({ accountId: 'ada', clientId: params.client_id });
-  grant.addOIDCScope('openid email profile');
+  const accountId = params.login_hint ?? 'ada';
+  const grant = new provider.Grant({ accountId, clientId: params.client_id });
+  grant.addOIDCScope('openid email profile mcp:use');
   if (params.resource) {
-    grant.addResourceScope(params.resource, 'events:read');
+    grant.addResourceScope(params.resource, apiScopes);
   }
-  await provider.interactionFinished(request, response, { login: { accountId: 'ada' }, consent: { grantId: await grant.save() } });
+  await provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } });
 }
 
 const server = createServer().listen(0, '127.0.0.1');
@@ -79,6 +87,9 @@ server.on('request', async (request, response) => {
   const url = new URL(request.url, issuer);
   if (url.pathname === '/test/keys') {
     provider = newProvider(issuer, url.searchParams.get('publish').split(',').filter(Boolean));
+    response.end('{}');
+  } else if (url.pathname === '/test/users') {
+    userClaims.set(url.searchParams.get('name'), JSON.parse(url.searchParams.get('claims')));
     response.end('{}');
   } else if (url.pathname.startsWith('/interaction/')) {
     await agree(provider, request, response);
