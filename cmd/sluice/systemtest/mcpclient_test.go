@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"sluice/limiter/longtest"
@@ -40,4 +41,23 @@ func TestMCPClient_Long(t *testing.T) {
 	)}})
 	key := register(t, c.urls[0]).newKey(t, c.urls[0], 0, "events:read")
 	runNodeTests(t, script("client.test.js"), object{"base": c.urls[0], "id": key.id, "secret": key.secret})
+}
+
+// TestMCPClient_TwoIssuers_Long follows "Where MCP clients sign in" twice: for the customers' server at /mcp, and for the staff's at /ops,
+// which also requires a group.
+func TestMCPClient_TwoIssuers_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	script := installPrograms(t, "testdata/mcp")
+	server := &app{address: strings.TrimPrefix(startListening(t, script("server.js")), "http://")}
+	onPlatforms(t, server, func(t *testing.T, p *platform) {
+		p.staff.addUser("grace", `"groups": ["sales", "engineers"]`)
+		p.staff.addUser("linus", `"groups": ["sales"]`)
+		p.customers.addUser("ada", `"groups": ["engineers"]`)
+		base := strings.Replace(p.entrances[0], "127.0.0.1", publicHost, 1)
+		customers := recipe(t, issuersGuide, "mcp:use", apiAudience, base)
+		staff := edited(t, customers, guidesCustomers, guidesStaff, `/mcp"`, `/ops"`, `"mcp"`, `"ops"`, "require = {", `require = { groups = "engineers",`)
+		p.apply(t, customers+staff+recipe(t, issuersGuide, "oauth-protected-resource"))
+		runPublicClient(t, p.cluster, script("signin.test.js"), object{"base": base, "customers": p.customers.issuer, "staff": p.staff.issuer})
+	})
 }
