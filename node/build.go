@@ -71,7 +71,7 @@ func (n *Node) build() {
 		Settings: n.settings, Limits: n.limits, Ready: func() bool { return n.healthError() == nil },
 		Isolated: func() bool { _, all := n.unheard(); return all }, RestoreDelay: n.cfg.RestoreDelay(),
 	})
-	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.domains, n.runningAPI, n.outages, n.callerStatus)
+	n.inquiry = admin.NewInquiry(n.network, n.membership, n.settings, n.rates, n.domains, n.runningAPI, n.outages, n.callerStatus, n.refusesCredentials)
 	n.cluster = &apiCluster{
 		replica: n.replica, membership: n.membership, settings: n.settings, clusterID: n.clusterID, health: n.Health, spawn: n.wg.Go,
 		servesWithoutLeader: n.cfg.ServesWithoutLeader(),

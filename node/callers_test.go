@@ -66,7 +66,7 @@ func TestPeerCalls_RefuseARemovedNode_Long(t *testing.T) {
 		if _, err := network.Client().Hello(nodetest.Context(t), m.Node.PeerAddress()); err != nil {
 			t.Errorf("hello at %s: %v", m.Config.Name, err)
 		}
-		refuses(m, "POST /v1/leave", "POST /v1/drained", "POST /v1/console", "POST /v1/refusals", "POST /v1/bequest", "POST /v1/census", "POST /v1/figures", "POST /v1/findings",
+		refuses(m, "POST /v1/leave", "POST /v1/drained", "POST /v1/console", "POST /v1/refusals", "POST /v1/refusing", "POST /v1/bequest", "POST /v1/census", "POST /v1/figures", "POST /v1/findings",
 			"POST /v1/usage", "POST /v1/settings", "POST /v1/limits", "POST /v1/census/last", "POST /v1/diagnosis", "POST /v1/links", "GET /v1/keyring", "POST /v1/callers",
 			"POST /v1/write-time", "POST /v1/challenge")
 	}

@@ -96,6 +96,11 @@ func (n *Node) unavailable() bool {
 	return n.catchingUp() || n.disks.RefusesRequests() || n.replica.Diverged() || n.replica.Rebuilding() || n.settings.Refuses()
 }
 
+// refusesCredentials reports whether every request with a credential gets a 503.
+func (n *Node) refusesCredentials() bool {
+	return n.unavailable() || (n.cfg.Auth.OnStale != "serve" && !n.replica.Freshness().Fresh())
+}
+
 // catchingUp reports whether a node that accepts an old state still waits for its first confirmation. Its stored state may be days
 // old, so it uses that state only while it reaches no leader.
 func (n *Node) catchingUp() bool {

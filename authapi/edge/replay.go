@@ -29,9 +29,9 @@ type Replayed struct {
 }
 
 // Replay takes a recorded request of a key or a user through the checks of a real one. It spends and records nothing. It returns nil
-// if the record says too little, or if its route is gone.
+// if the record says too little, if its route is gone, or if this node decides no request.
 func (e *Edge) Replay(r *requestlog.Record) *Replayed {
-	if r.Terms == nil || r.Terms.Flags&requestlog.Incomplete != 0 {
+	if e.unavailable() || r.Terms == nil || r.Terms.Flags&requestlog.Incomplete != 0 {
 		return nil
 	}
 	c := e.beginCall(new(fasthttp.RequestCtx))

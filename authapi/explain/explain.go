@@ -48,6 +48,8 @@ type Answer struct {
 	Refusals     []refusal.Refusal `json:"refusals"`
 	MissingNodes []string          `json:"missing_nodes"` // names
 	Matches      []Match           `json:"matches"`       // all that the question names; the first is Subject
+	// RefusingNodes has the names of the nodes that give every request with a credential a 503.
+	RefusingNodes []string `json:"refusing_nodes,omitempty"`
 	// Requests are the records of RequestID, the newest first. Only operators get them.
 	Requests []requestlog.Record `json:"requests,omitempty"`
 }
@@ -161,6 +163,12 @@ type Nodes interface {
 	Limits(ctx context.Context, buckets []policy.SubjectBucket) []Limit
 	// Refusals returns the newest refusals that f selects, and the names of the nodes that did not answer.
 	Refusals(ctx context.Context, f refusal.Filter) (found []refusal.Refusal, missing []string)
+}
+
+// Availability is implemented by [Nodes] whose members may be unable to decide. It is apart because programs have their own Nodes.
+type Availability interface {
+	// Refusing returns the value of Answer.RefusingNodes.
+	Refusing(ctx context.Context) []string
 }
 
 // Alone returns the Nodes of a server that is not part of a node. It has refusals and records, but cannot look into its limiter.

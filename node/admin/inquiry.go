@@ -35,15 +35,16 @@ type Inquiry struct {
 	api        func() *authapi.Server
 	outages    func() problem.List
 	callers    func() *adminapi.CallerCounts
+	refuses    func() bool
 }
 
 // NewInquiry returns an Inquiry. api returns nil while the node starts, and until then outages is not called.
 func NewInquiry(network *peer.Network, members *membership.Membership, live *settings.Live, shares *rates.Service, domains *certificates.Service,
-	api func() *authapi.Server, outages func() problem.List, callers func() *adminapi.CallerCounts,
+	api func() *authapi.Server, outages func() problem.List, callers func() *adminapi.CallerCounts, refuses func() bool,
 ) *Inquiry {
 	return &Inquiry{
 		self: network.Self().ID, network: network, membership: members, settings: live, rates: shares, domains: domains, api: api, outages: outages,
-		callers: callers,
+		callers: callers, refuses: refuses,
 	}
 }
 
@@ -54,6 +55,7 @@ func (a *Inquiry) Register(s *peer.Server) {
 	peer.Handle(s, pathBeginProbe, peer.Members, peer.MaxSmallBody, a.serveBeginProbe)
 	peer.Handle(s, pathEndProbe, peer.Members, peer.MaxSmallBody, a.serveEndProbe)
 	peer.Handle(s, pathFindings, peer.Members, peer.MaxSmallBody, a.serveFindings)
+	peer.Handle(s, pathRefusing, peer.Members, peer.MaxSmallBody, a.serveRefusing)
 }
 
 func (a *Inquiry) serveRefusals(_ context.Context, _ string, f refused.Filter) ([]refused.Refusal, error) {

@@ -51,6 +51,9 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 		writeRecord(w, &a.Requests[i])
 	}
 	writeSubject(w, adminapi.LimitsSubject{Kind: a.Subject.Kind, ID: a.Subject.ID, OrganizationID: a.Subject.OrganizationID, Note: a.Subject.Note})
+	if len(a.RefusingNodes) > 0 {
+		fmt.Fprintf(w, "! every request with a credential gets a 503 at %s: `sluice cluster status` says why\n", strings.Join(a.RefusingNodes, ", "))
+	}
 	writePrediction(w, &a)
 	writeBalances(w, &a, true)
 	for _, l := range a.Limits {
