@@ -52,10 +52,14 @@ func (n *Node) build() {
 		Log: n.log, Sealer: n.sealer, Replica: n.replica, Membership: n.membership, API: n.publicAPI, Context: n.ctx,
 		PreviousCluster: len(n.keys.Previous) > 0,
 	})
+	n.editor = settings.NewEditor(settings.EditorConfig{
+		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
+		API: n.publicAPI,
+	})
 	n.backups = backup.New(backup.Config{
 		Self: n.data.NodeID, Version: n.opts.version, Node: n.cfg, Log: n.log, Clock: n.opts.clock, Data: n.data, FSM: n.fsm,
 		Replica: n.replica, Membership: n.membership, API: n.publicAPI, Limiter: n.limits.Limiter, ClusterID: n.clusterID, Ready: n.ready,
-		Room: n.disks.OptionalRoom,
+		Room: n.disks.OptionalRoom, Settings: n.editor,
 	})
 	n.sessions = consolesession.New(consolesession.Config{
 		Key: n.keys.Console, Clock: n.opts.clock, Log: n.log.With("component", "admin"), Data: n.data, Client: n.network.Client(), Members: n.membership.Members,
@@ -149,18 +153,14 @@ func (n *Node) openAdmin() error {
 		}
 	}
 	sources := n.metricSources()
-	editor := settings.NewEditor(settings.EditorConfig{
-		Self: n.data.NodeID, Log: n.log, Network: n.network, Replica: n.replica, Membership: n.membership, Settings: n.settings,
-		API: n.publicAPI,
-	})
 	if path := n.cfg.SettingsFile; path != "" {
-		n.wg.Go(func() { editor.FollowFile(n.ctx, path) })
+		n.wg.Go(func() { n.editor.FollowFile(n.ctx, path) })
 	}
 	blocks := &admin.Blocks{View: n.fsm.View(), Cluster: cluster.New(n.cluster, log), Clock: n.opts.clock, ClockConfirmed: n.time.Confirmed}
 	server := admin.New(admin.Config{
 		Self: n.data.NodeID, Node: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
-		Settings: n.settings, Editor: editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
+		Settings: n.settings, Editor: n.editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
 		Health: n.Health, Draining: n.unready.Load, WriteMetrics: sources.Write,
 		History: n.history, Inquiry: n.inquiry, Crowding: n.crowding, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
 		Webhooks: n.webhooks, Blocks: blocks,

@@ -95,6 +95,7 @@ type Node struct {
 	overdue    overdueMembers
 	tracing    *tracing.Tracing // nil if tracing is off
 	settings   *settings.Live
+	editor     *settings.Editor
 	replica    *consensus.Replica
 	contents   *contents.Service
 	gossip     *gossip.Gossip

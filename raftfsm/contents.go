@@ -31,6 +31,8 @@ type Contents struct {
 	Level uint64
 	// SigningKeyAt is when the newest signing key was created, in Unix milliseconds.
 	SigningKeyAt int64
+	// Settings is the newest version of the live settings, or the zero value.
+	Settings state.Settings
 }
 
 // Section describes one group of records. If two states differ, their sections show where.
@@ -107,6 +109,12 @@ func (i *inspector) add(key, value []byte) error {
 			return fmt.Errorf("decode signing key: %w", err)
 		}
 		i.contents.SigningKeyAt = k.CreatedAt
+	case record.Settings: // the newest comes last
+		var s state.Settings
+		if err := state.Unmarshal(value, &s); err != nil {
+			return fmt.Errorf("decode settings: %w", err)
+		}
+		i.contents.Settings = s
 	case record.Secrets:
 		secrets := new(state.ClusterSecrets)
 		if err := state.Unmarshal(value, secrets); err != nil {

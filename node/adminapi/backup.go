@@ -3,6 +3,7 @@ package adminapi
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	"sluice/authapi/operator"
 	"sluice/node/backupfile"
@@ -26,6 +27,22 @@ type Restored struct {
 	Lost *RestoreLoss `json:"lost,omitempty"`
 	// SigningKeysKept is false if the cluster has taken the backup's signing keys, and after a dry run.
 	SigningKeysKept bool `json:"signing_keys_kept"`
+	// SettingsConflicts has a text for each member that cannot run the backup's live settings.
+	SettingsConflicts []string `json:"settings_conflicts,omitempty"`
+	// Notes has a text for each member that could not be asked about them.
+	Notes []string `json:"notes,omitempty"`
+}
+
+// Warnings returns what an operator must know before confirming the restore that r previews.
+func (r *Restored) Warnings() (warnings []string) {
+	if r.Lost != nil {
+		warnings = append(warnings, RestoreWarning)
+	}
+	if len(r.SettingsConflicts) > 0 {
+		warnings = append(warnings, "these nodes cannot run the backup's live settings, and would refuse all requests "+
+			"until you supply what is missing or correct the settings: "+strings.Join(r.SettingsConflicts, "; "))
+	}
+	return append(warnings, r.Notes...)
 }
 
 // RestoreLoss counts four kinds of changes that are newer than a backup. A restore undoes the other kinds too.

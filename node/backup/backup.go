@@ -43,7 +43,14 @@ import (
 	"sluice/node/membership"
 	"sluice/node/wait"
 	"sluice/raftfsm"
+	"sluice/raftfsm/state"
 )
+
+// Settings is what a restore needs of [sluice/node/settings.Editor].
+type Settings interface {
+	CheckBackup(ctx context.Context, newest state.Settings) (conflicts, notes []string)
+	ReplaceRestored(ctx context.Context, restored state.Settings) bool
+}
 
 // Config is what New needs. All fields are required.
 type Config struct {
@@ -56,6 +63,7 @@ type Config struct {
 	FSM        *raftfsm.FSM
 	Replica    *consensus.Replica
 	Membership *membership.Membership
+	Settings   Settings
 	API        func() *authapi.Server  // the API's server, which exists before Raft starts
 	Limiter    func() *limiter.Limiter // returns nil before the limiter has started
 	ClusterID  func() string           // returns "" before the node belongs to a cluster
@@ -75,6 +83,7 @@ type Service struct {
 	fsm        *raftfsm.FSM
 	replica    *consensus.Replica
 	membership *membership.Membership
+	settings   Settings
 	api        func() *authapi.Server
 	limiter    func() *limiter.Limiter
 	clusterID  func() string
@@ -89,7 +98,7 @@ type Service struct {
 func New(c Config) *Service {
 	sv := &Service{
 		self: c.Self, version: c.Version, cfg: c.Node, log: c.Log, clock: c.Clock, data: c.Data, fsm: c.FSM, replica: c.Replica,
-		membership: c.Membership, api: c.API, limiter: c.Limiter, clusterID: c.ClusterID, ready: c.Ready,
+		membership: c.Membership, settings: c.Settings, api: c.API, limiter: c.Limiter, clusterID: c.ClusterID, ready: c.Ready,
 	}
 	sv.backingUp = wait.NewSlots(maxBackups)
 	sv.schedule = &backupSchedule{service: sv, config: c.Node.Backup, room: c.Room, began: c.Clock()}

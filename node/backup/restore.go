@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"sluice/authapi"
@@ -28,8 +29,8 @@ import (
 
 // A backup comes into a running cluster in this order, on the leader:
 //
-//  1. All of it is on this node's disk and was checked, its secrets can be opened, and what it lacks is counted: until here
-//     nothing has changed.
+//  1. All of it is on this node's disk and was checked, its secrets can be opened, what it lacks is counted, and the members
+//     have checked its settings: until here nothing has changed.
 //  2. The horizon is raised, so that limits go on deciding while nothing can be committed.
 //  3. The leader blocks proposals, so that no more reach Raft. A barrier waits until the earlier ones are applied.
 //  4. The backup is merged with what stays the cluster's own as of that moment (raftfsm.Moment.WriteReplaced).
@@ -47,7 +48,8 @@ const (
 
 // RestoreOptions say what a restore may replace.
 type RestoreOptions struct {
-	// Replace is the id of the cluster whose accounts are to be replaced; "" if the cluster has no accounts.
+	// Replace is the id of the cluster whose accounts are to be replaced; "" if the cluster has no accounts, and can run
+	// the backup's settings.
 	Replace string
 	// RevokeSessions ends all sessions of the backup.
 	RevokeSessions bool
@@ -247,16 +249,15 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 		return nil, err
 	}
 	restored := &adminapi.Restored{Cluster: sv.clusterID(), From: header, Holds: backupfile.Summarize(contents)}
+	restored.SettingsConflicts, restored.Notes = sv.settings.CheckBackup(ctx, contents.Settings)
 	restored.Lost, err = sv.countLoss(file, contents)
 	switch {
 	case err != nil:
 		return nil, err
 	case options.DryRun:
 		return restored, nil
-	case restored.Lost != nil && options.Replace == "":
-		return nil, web.NewAdminProblem(http.StatusConflict, "conflict",
-			fmt.Sprintf("cluster %s has users or keys, and %s. Confirm with --force --yes-replace %[1]s",
-				restored.Cluster, adminapi.RestoreWarning))
+	case options.Replace == "" && (restored.Lost != nil || restored.SettingsConflicts != nil):
+		return nil, askToConfirm(restored)
 	}
 	// The guard of the level would ask only after the leadership has moved. A new cluster is at level 1, and has no way back to keep.
 	have := sv.fsm.Level()
@@ -290,7 +291,19 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	event.ActorID, event.IP = by.Name, by.Address
 	sv.membership.Record(ctx, event)
 	restored.SigningKeysKept = how.KeepSigningKeys
+	if restored.SettingsConflicts != nil && sv.settings.ReplaceRestored(ctx, contents.Settings) {
+		restored.SettingsConflicts = nil
+	}
 	return restored, nil
+}
+
+// askToConfirm returns the refusal of a restore that would lose data or stop nodes.
+func askToConfirm(preview *adminapi.Restored) error {
+	detail := strings.Join(preview.Warnings(), ". Also, ")
+	if preview.Lost != nil {
+		detail = fmt.Sprintf("cluster %s has users or keys, and %s", preview.Cluster, detail)
+	}
+	return web.NewAdminProblem(http.StatusConflict, "conflict", detail+". Confirm with --force --yes-replace "+preview.Cluster)
 }
 
 // backupProblem says what is wrong with an uploaded backup.

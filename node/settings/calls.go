@@ -23,6 +23,8 @@ type settingsRequest struct {
 	Text   string `cbor:"2,keyasint"`
 	// FromFile means that the text is the caller's settings_file. The node's own file must then have the same text.
 	FromFile bool `cbor:"3,keyasint,omitempty"`
+	// Stored is set for a version from a backup, and lacks the text. Releases up to 0.10.0 ignore it, and check the text as a new one.
+	Stored *state.Settings `cbor:"4,keyasint,omitempty"`
 }
 
 // settingsReply lists the conflicts with the node's configuration, one per line.
@@ -38,7 +40,7 @@ func (lv *Live) serveSettings(_ context.Context, _ string, req settingsRequest) 
 			return settingsReply{Problems: []string{logging.Clip(err.Error(), 500)}}, nil
 		}
 	}
-	_, err := base.WithSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
+	err := lv.check(base, req)
 	var wrong *config.ConfigError
 	if !errors.As(err, &wrong) {
 		return settingsReply{}, err
@@ -50,16 +52,26 @@ func (lv *Live) serveSettings(_ context.Context, _ string, req settingsRequest) 
 	return reply, nil
 }
 
+// check returns why this node could not run the settings, or nil.
+func (lv *Live) check(base config.Config, req settingsRequest) error {
+	if req.Stored == nil {
+		_, err := base.WithSettings(logging.Clip(req.Source, maxSettingsSource), req.Text)
+		return err
+	}
+	stored := *req.Stored
+	stored.Text = req.Text
+	if running := lv.now.Load(); running.newest == stored {
+		return running.problem // Adopt would not read its files again
+	}
+	_, err := base.WithStored(stored)
+	return err
+}
+
 // settingsBase is this node's own configuration as it is now.
 func (lv *Live) settingsBase() config.Config {
 	lv.mu.Lock()
 	defer lv.mu.Unlock()
 	return lv.base
-}
-
-// callCheck asks a peer whether settings fit its configuration. It returns peer.ErrNoSuchCall if the peer's release is too old.
-func callCheck(ctx context.Context, c *peer.Client, target string, req settingsRequest) (settingsReply, error) {
-	return peer.Call[settingsReply](ctx, c, target, pathSettings, req, maxSettingsAnswer)
 }
 
 const pathSettings = "/v1/settings"

@@ -44,7 +44,7 @@ func TestCalls_OverTheWire(t *testing.T) {
 	if reply, err := CallExplain(ctx, rpc, address, two); err != nil || reply.Buckets[1] != nil || reply.Buckets[0].Used != 1500 || !reply.Buckets[0].Cells[0].Given {
 		t.Errorf("explain: %+v, %v", reply, err)
 	}
-	if reply, err := callCheck(ctx, rpc, address, settingsRequest{Source: "s", Text: "bad"}); err != nil || len(reply.Problems) != 1 || reply.Problems[0] != "s: bad" {
+	if reply, err := peer.Call[settingsReply](ctx, rpc, address, pathSettings, settingsRequest{Source: "s", Text: "bad"}, maxSettingsAnswer); err != nil || len(reply.Problems) != 1 || reply.Problems[0] != "s: bad" {
 		t.Errorf("settings: %+v, %v", reply, err)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"sluice/authapi"
@@ -136,31 +135,18 @@ func (e *Editor) raiseLevel(ctx context.Context, level uint64, accepted bool) er
 	return err
 }
 
-// askSettings asks every other member to check settings before they are proposed. A member that does not answer only causes a
+// askSettings asks every member to check settings before they are proposed. A member that does not answer only causes a
 // note, because settings must be changeable while a node is down.
 func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
-	defer cancel()
-	members, names := e.membership.Members(), e.membership.NodeNames()
-	replies, errs := make([]settingsReply, len(members)), make([]error, len(members))
-	var wg sync.WaitGroup
-	for i, m := range members {
-		if m.ID != e.self {
-			wg.Go(func() {
-				replies[i], errs[i] = callCheck(ctx, e.network.Client(), m.ID, req)
-			})
-		}
-	}
-	wg.Wait()
-	for i, m := range members {
-		who := fmt.Sprintf("node %s (%s)", m.ID, names[m.ID])
+	for _, reply := range e.askMembers(ctx, req) {
+		who := e.describe(reply.Node)
 		switch {
-		case errors.Is(errs[i], peer.ErrNoSuchCall):
+		case errors.Is(reply.Err, peer.ErrNoSuchCall):
 			return nil, web.NewAdminProblem(http.StatusConflict, "conflict", who+" runs a version that cannot change settings live, and would stop: upgrade it first")
-		case errs[i] != nil:
-			notes = append(notes, fmt.Sprintf("%s was not asked (%v): if these settings conflict with its configuration, it refuses all requests", who, peer.RootCause(errs[i])))
-		case len(replies[i].Problems) > 0:
-			detail := who + " cannot take these settings: " + strings.Join(replies[i].Problems, "; ")
+		case reply.Err != nil:
+			notes = append(notes, notAsked(who, reply.Err))
+		case len(reply.Value.Problems) > 0:
+			detail := who + " cannot take these settings: " + strings.Join(reply.Value.Problems, "; ")
 			if next, err := e.settings.settingsBase().WithSettings(req.Source, req.Text); err == nil && next.Level() > max(e.settings.fsm.Level(), 1) {
 				detail += fmt.Sprintf("; they require level %d, so upgrade every member first", next.Level())
 			}
@@ -168,4 +154,18 @@ func (e *Editor) askSettings(ctx context.Context, req settingsRequest) (notes []
 		}
 	}
 	return notes, nil
+}
+
+// askMembers returns what each member finds wrong with settings. Whatever changes the newest settings calls it first.
+func (e *Editor) askMembers(ctx context.Context, req settingsRequest) []peer.Reply[settingsReply] {
+	return peer.AskAll(ctx, e.network.Client(), e.membership.Members(), pathSettings, req, maxSettingsAnswer, e.settings.serveSettings)
+}
+
+func (e *Editor) describe(id string) string {
+	return fmt.Sprintf("node %s (%s)", id, e.membership.NodeNames()[id])
+}
+
+// notAsked returns the note about a member that has not responded.
+func notAsked(who string, err error) string {
+	return fmt.Sprintf("%s was not asked (%v): if these settings conflict with its configuration, it refuses all requests", who, peer.RootCause(err))
 }

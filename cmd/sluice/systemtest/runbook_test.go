@@ -458,6 +458,7 @@ func (r *runbook) backups() {
 	fresh.waitReadyz(r.t, 1, 3*readyWithin)
 	fresh.do(restore, 0, "now has what this backup holds")
 	fresh.do("sluice cluster contents", 0, "content hash "+hash)
+	fresh.do(lookStatus, 0, "")
 	fresh.end(syscall.SIGTERM, 1)
 
 	r.values["CLUSTER"] = r.first(`\((clu_\w+)\)`, r.do(lookStatus, 0, ""))

@@ -52,7 +52,10 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	header := sent.header
-	return c.Print(env, restored, func(w io.Writer) error {
+	err = c.Print(env, restored, func(w io.Writer) error {
+		for _, note := range restored.Notes {
+			fmt.Fprintln(w, "! "+note)
+		}
 		if restored.Lost != nil {
 			fmt.Fprintln(w, "! every change since the backup is lost; `sluice backup export` brings keys back from a newer backup")
 		}
@@ -72,9 +75,15 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 		}
 		return writeSummary(w, restored.Holds)
 	})
+	if err != nil || len(restored.SettingsConflicts) == 0 {
+		return err
+	}
+	return fmt.Errorf("the data is restored, but these nodes cannot run its live settings, and refuse all requests:\n  %s\n"+
+		"Put missing files back. Or run `sluice settings show >settings.toml`, correct that file, and run `sluice settings apply settings.toml`",
+		strings.Join(restored.SettingsConflicts, "\n  "))
 }
 
-// ask tells a user at a terminal what a forced restore would lose, and asks whether to go on. Without --force, the node's refusal
+// ask tells a user at a terminal what a forced restore would lose or stop, and asks whether to go on. Without --force, the node's refusal
 // says the same. The dry run reads the backup, so a pipe allows no question.
 func (c *RestoreCommand) ask(ctx context.Context, env shell.Env, path string) error {
 	client, err := c.Client(env)
@@ -88,10 +97,10 @@ func (c *RestoreCommand) ask(ctx context.Context, env shell.Env, path string) er
 	switch {
 	case err != nil && strings.Contains(err.Error(), "dry_run is unknown"): // a node before 0.8.0
 		return nil
-	case err != nil || preview.Lost == nil:
+	case err != nil || len(preview.Warnings()) == 0:
 		return err
 	}
-	return client.Confirm(ctx, "! "+adminapi.RestoreWarning+"\nRestore the backup?")
+	return client.Confirm(ctx, "! "+strings.Join(preview.Warnings(), "\n! ")+"\nRestore the backup?")
 }
 
 // quotasNote says what a restore has done to quotas. own is true if the cluster has made the backup itself.
