@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"slices"
+	"time"
 
 	"sluice/authapi/web"
 	"sluice/node/admin/adminhttp"
@@ -66,8 +67,11 @@ func (a *Server) routes() []adminhttp.Route {
 		profile(adminapi.ProfileTrace, pprof.Trace),
 	}, a.keyringRoutes(), a.blocks.Routes(), accountRoutes(a.api, a.log), consoleRoutes(a.console))
 	for i, route := range list {
-		if route.Role == adminapi.Operate && route.Method() != http.MethodGet {
+		switch {
+		case route.Role == adminapi.Operate && route.Method() != http.MethodGet:
 			list[i].Handler = a.withMajority(a.withLevelGuard(withWarnings(route.Handler)))
+		case route.Role != adminapi.Open && route.Pattern != adminapi.GetCluster.Endpoint.Pattern: // the status says it itself
+			list[i].Handler = a.withStaleWarning(route.Handler)
 		}
 	}
 	return list
@@ -78,6 +82,17 @@ func (a *Server) withMajority(next adminhttp.Handler) adminhttp.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if p := a.membership.NeedMajority(r.Context()); p != nil {
 			return p
+		}
+		return next(w, r)
+	}
+}
+
+// withStaleWarning marks a response that may come from an old state. Reads are not refused, because operators need them in an outage.
+func (a *Server) withStaleWarning(next adminhttp.Handler) adminhttp.Handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if a.clusterID() != "" && !a.replica.Freshness().Fresh() {
+			since := a.replica.CompleteUntil().UTC().Format(time.RFC3339)
+			w.Header().Add(adminapi.WarningHeader, "no leader confirms this node's data, so changes after "+since+" may be missing")
 		}
 		return next(w, r)
 	}

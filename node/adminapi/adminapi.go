@@ -31,6 +31,7 @@ const (
 )
 
 // WarningHeader in a response names a likely mistake in a change that was made, and its cure. It can come several times.
+// In the response to a read, it says that the node's state may be old.
 const WarningHeader = "Sluice-Warning"
 
 // Role is a caller's level of access to the admin listener. Each role includes the lower ones.

@@ -141,7 +141,8 @@ func (sv *Service) BeginBackup() (done func(), err error) {
 	return sv.backingUp.Release, nil
 }
 
-// WriteBackup writes this node's state to w, encrypted if there are recipients. It does not check that the state is fresh.
+// WriteBackup writes this node's state to w, encrypted if there are recipients. It does not check that the state is fresh,
+// but an old state gives the backup an old time.
 func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []age.Recipient) (backupfile.Header, error) {
 	if err := sv.trusted(); err != nil {
 		return backupfile.Header{}, err
@@ -151,15 +152,17 @@ func (sv *Service) WriteBackup(ctx context.Context, w io.Writer, recipients []ag
 		usageUntil = sv.api().Usage().Collect(ctx)
 	}
 	sv.recount(ctx)
+	completeUntil := sv.replica.CompleteUntil()
 	m, err := sv.fsm.Moment()
 	if err != nil {
 		return backupfile.Header{}, err
 	}
 	defer m.Close()
-	header := sv.backupHeader(m.Header())
+	header := sv.backupHeader(m.Header(), completeUntil)
 	header.UsageCompleteUntil = usageUntil
 	if header.ClusterID == "" {
-		return header, web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable", "the cluster has not formed yet")
+		return header, web.NewAdminProblem(http.StatusServiceUnavailable, "cluster_unavailable",
+			"the cluster has not formed yet, or this node needs a leader or `sluice cluster recover` to rebuild its state")
 	}
 	return header, backupfile.Write(w, header, recipients, m.WriteSnapshot)
 }
@@ -189,10 +192,10 @@ func (sv *Service) recount(ctx context.Context) {
 	}
 }
 
-func (sv *Service) backupHeader(h raftfsm.SnapshotHeader) backupfile.Header {
+func (sv *Service) backupHeader(h raftfsm.SnapshotHeader, at time.Time) backupfile.Header {
 	return backupfile.Header{
 		Cluster: sv.cfg.Cluster, ClusterID: h.ClusterID, NodeID: sv.self, Index: h.Index, Term: h.Term,
-		CreatedAt: sv.clock().UTC().Truncate(time.Second), Version: sv.version,
+		CreatedAt: at.UTC().Truncate(time.Second), Version: sv.version,
 	}
 }
 

@@ -63,7 +63,7 @@ type Header struct {
 	NodeID     string    `json:"node_id"`    // of the node that wrote it
 	Index      uint64    `json:"index"`      // of the newest log entry in it
 	Term       uint64    `json:"term"`       // of that entry
-	CreatedAt  time.Time `json:"created_at"` // by that node's clock
+	CreatedAt  time.Time `json:"created_at"` // it has all changes up to this time
 	Version    string    `json:"version"`    // of Sluice
 	Encryption string    `json:"encryption"` // "age", or "" for none
 	// UsageCompleteUntil is the time up to which the backup has the usage of all nodes. It is zero if that is unknown.

@@ -19,6 +19,8 @@ import (
 const (
 	commitFileName = "committed"
 	commitFileSize = 8 + 8 + 4 // index, term, checksum
+	// rebuiltOffset is that of one more byte, which releases up to 0.10.0 ignore: see noteRebuilt.
+	rebuiltOffset = commitFileSize
 	// commitSyncPause limits the syncs of the file, which share a disk with those of the log.
 	commitSyncPause = 100 * time.Millisecond
 	replayBatch     = 256
@@ -46,9 +48,10 @@ func openCommitFile(dir string, log *slog.Logger) (*commitFile, error) {
 
 // write records a committed entry. It does not wait for the disk.
 func (c *commitFile) write(entry *raft.Log) {
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, commitFileSize), entry.Index)
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, rebuiltOffset+1), entry.Index)
 	b = binary.BigEndian.AppendUint64(b, entry.Term)
-	_, err := c.file.WriteAt(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)), 0)
+	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
+	_, err := c.file.WriteAt(append(b, 0), 0) // ends the mark of noteRebuilt
 	c.warn(err)
 	select {
 	case c.written <- struct{}{}:
@@ -63,6 +66,20 @@ func (c *commitFile) read() (last lastEntry, ok bool) {
 		return lastEntry{}, false
 	}
 	return lastEntry{index: binary.BigEndian.Uint64(b[:]), term: binary.BigEndian.Uint64(b[8:])}, true
+}
+
+// noteRebuilt reports whether the state is rebuilt now, or was at an earlier start and has had no entry from a leader since. The
+// recorded entry may be an old one. Without this mark, a second start would take the replayed state for one that has survived.
+// The mark needs no sync, because a power cut discards that state too.
+func (c *commitFile) noteRebuilt(now bool) bool {
+	mark := []byte{1}
+	if now {
+		_, err := c.file.WriteAt(mark, rebuiltOffset)
+		c.warn(err)
+		return true
+	}
+	_, err := c.file.ReadAt(mark, rebuiltOffset)
+	return err == nil && mark[0] != 0
 }
 
 // keepSynced syncs the file after writes, until stop is closed.

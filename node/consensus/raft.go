@@ -89,7 +89,7 @@ type Raft struct {
 
 	commits   *commitFile
 	resumable bool // at the start, the state had all that this node had applied before
-	rebuilt   bool // at the start, the state had only what a snapshot has, and the log had more
+	rebuilt   bool // at the start, the state came from the snapshot and the log, and may have lacked the latest entries
 
 	// fenced is set while this node must not lead, whatever its role in Raft.
 	fenced       *atomic.Bool
@@ -176,8 +176,13 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			commits.file.Close()
 		}
 	}()
+	found := cfg.fsm.AppliedIndex()
+	if found < snapshot {
+		cfg.log.Info("restoring the state from the newest snapshot", "applied", found, "snapshot", snapshot)
+	}
+	rebuilt := commits.noteRebuilt(found <= snapshot && snapshot < last)
 	resumable := cfg.resume && cfg.member
-	if resumable {
+	if cfg.member { // also if the node will not serve: operators read the state, and back it up
 		if err := commits.replay(cfg.fsm, store, snaps); err != nil {
 			cfg.log.Warn("the state may be incomplete: this node does not serve until it has a leader", "error", err)
 			resumable = false
@@ -209,15 +214,12 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	// The state is durable by itself. The snapshot is restored only if the state is behind it: after a crash of the machine or
 	// an unfinished restore.
 	c.NoSnapshotRestoreOnStart = applied >= snapshot
-	if !c.NoSnapshotRestoreOnStart {
-		cfg.log.Info("restoring the state from the newest snapshot", "applied", applied, "snapshot", snapshot)
-	}
 
 	k := &Raft{
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
-		commits: commits, resumable: resumable, rebuilt: !resumable && applied <= snapshot && snapshot < last,
+		commits: commits, resumable: resumable, rebuilt: rebuilt && !resumable,
 		fenced: cfg.fenced, cut: cfg.cut, end: cfg.end, maxTransfer: c.ElectionTimeout + raftTimeout + transferSlack,
 	}
 	var logs LogStore = store
@@ -276,7 +278,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	if err := cfg.fsm.RemoveAside(); err != nil {
 		cfg.log.Warn("damaged state not removed", "error", err)
 	}
-	if cfg.resume { // other nodes leave it to the kernel, and need the file only if the operator changes on_failure in an outage
+	if cfg.resume { // other nodes leave it to the kernel, because they serve nothing from a replayed state
 		k.wg.Go(func() { commits.keepSynced(k.stop) })
 	}
 	return k, nil

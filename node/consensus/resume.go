@@ -81,3 +81,14 @@ func (rp *Replica) WatchResumed(k *Raft, settings RaftSettings, leaderExpected b
 		}
 	}
 }
+
+// CompleteUntil returns a time, by the cluster's clock, up to which the state has every acknowledged change. That is the time of its
+// last entry or of its last proof of freshness, whichever is later. Call it before reading the state.
+func (rp *Replica) CompleteUntil() time.Time {
+	now := rp.time.Now()
+	age := now.Sub(time.UnixMilli(rp.fsm.Time()))
+	if proven, ok := rp.freshness.Age(time.Now()); ok && (age < 0 || proven < age) { // a restore can put the log's time ahead
+		age = proven
+	}
+	return now.Add(-max(age, 0))
+}

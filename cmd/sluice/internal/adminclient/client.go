@@ -12,6 +12,7 @@ import (
 	"net/http/httptrace"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"sluice/authapi/web"
@@ -35,7 +36,8 @@ type Client struct {
 	http     *http.Client
 	signedIn bool // Token is that of the saved sign-in
 	env      shell.Env
-	yes      bool // --yes
+	yes      bool     // --yes
+	warned   sync.Map // the warnings so far, because each page of a list repeats them
 }
 
 // NewPublic returns a client of the public API, without a credential.
@@ -209,7 +211,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		c.Tell("this command has raised the cluster's level to %s, so no node can go back to the previous version", level)
 	}
 	for _, warning := range resp.Header.Values(adminapi.WarningHeader) {
-		shell.Warn(c.env, warning)
+		if _, repeated := c.warned.LoadOrStore(warning, true); !repeated {
+			shell.Warn(c.env, warning)
+		}
 	}
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {
