@@ -48,6 +48,9 @@ type findings struct {
 	Domains []adminapi.Domain `cbor:"90,keyasint,omitempty"`
 	// DefaultCosts has the routes that have recently read costs from responses.
 	DefaultCosts []routeDefaults `cbor:"41,keyasint,omitempty"`
+	// SettingsDigest and SectionDigests are the results of settings.Live.Digests. Releases up to 0.10.0 omit them.
+	SettingsDigest string            `cbor:"50,keyasint,omitempty"`
+	SectionDigests map[string]string `cbor:"51,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -69,6 +72,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	found.Outages, found.OuterProxies = a.outages(), addressTexts(api.OuterProxies())
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
 	found.DefaultCosts = defaultCostFindings(api.DefaultCosts())
+	found.SettingsDigest, found.SectionDigests = a.settings.Digests()
 	for _, u := range api.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
@@ -98,6 +102,7 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	v.Warnings = append(v.Warnings, v.outerProxies()...)      // a client can forge the sign
 	v.Warnings = append(v.Warnings, v.defaultCosts()...)      // a customer can cause these
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
+	v.Warnings = append(v.Warnings, v.differingValues()...) // a rolling restart with new files causes these
 	v.addDomains(answered)
 	v.addOutages()
 	v.Callers = a.callers()

@@ -267,3 +267,13 @@ func (lv *Live) InForce() config.Config { return lv.now.Load().live.Config }
 
 // MailLinkProblem returns [config.Config.MailLinkProblem] of the settings in force.
 func (lv *Live) MailLinkProblem() string { return lv.now.Load().live.Config.MailLinkProblem() }
+
+// Digests returns [config.Config.LiveDigests] of the settings in force, and the digest of their version's text. sections is nil if this
+// node refuses requests.
+func (lv *Live) Digests() (text string, sections map[string]string) {
+	running := lv.now.Load()
+	if running.problem != nil {
+		return "", nil
+	}
+	return VersionOf(running.newest).SHA256, running.live.Config.LiveDigests()
+}
