@@ -47,11 +47,7 @@ func (c ACMEConfig) RootCAs() (*x509.CertPool, error) {
 
 // NormalDomain returns a name as certificates have it: in lower-case ASCII, without a final dot. An invalid name stays invalid.
 func NormalDomain(name string) string {
-	name = strings.TrimSpace(name)
-	if ascii, err := idna.Lookup.ToASCII(strings.TrimSuffix(name, ".")); err == nil {
-		return ascii
-	}
-	return name
+	return netname.NormalHost(strings.TrimSpace(name))
 }
 
 // DomainProblem says why the authority would issue no certificate for a name, or returns "".

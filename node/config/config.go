@@ -193,7 +193,8 @@ func (v *validator) general() {
 	v.oneOf("routes_default", v.c.RoutesDefault, "deny", "allow")
 	for i, host := range v.c.APIHosts {
 		if netname.HTTPHost(host) == "" {
-			v.fail(fmt.Sprintf("api_hosts[%d]", i), "want a host name in lower case without a port, or an IP address, not %s", logging.Quote(host))
+			v.fail(fmt.Sprintf("api_hosts[%d]", i), "want a host name in lower case without a port, or an IP address, not %s%s",
+				logging.Quote(host), netname.Spelling(host))
 		}
 	}
 	v.oneOf("forwarded_header", v.c.ForwardedHeader, "x-forwarded-for", "forwarded")

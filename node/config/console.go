@@ -27,7 +27,7 @@ func (v *validator) console() {
 		return
 	}
 	if !netname.IsHost(host) {
-		v.fail("console.host", "want a host name in lower case without a port, not %s", logging.Quote(host))
+		v.fail("console.host", "want a host name in lower case without a port, not %s%s", logging.Quote(host), netname.Spelling(host))
 	}
 	for i, r := range v.c.Routes {
 		if r.Host == host {

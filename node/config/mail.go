@@ -88,7 +88,7 @@ func (c *Config) MailLinkProblem() string {
 
 func (c *Config) whyNoConsole() string {
 	address, _ := url.Parse(c.consoleURL())
-	host := netname.HTTPHost(strings.ToLower(address.Hostname()))
+	host := netname.HTTPHost(netname.NormalHost(address.Hostname()))
 	listed := slices.Contains(netname.HTTPHosts(c.APIHosts), host)
 	switch {
 	case !c.Console.Public:

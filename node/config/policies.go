@@ -118,6 +118,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, c.operatorNotes()...)
 	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)
 	notes = append(notes, c.consoleNotes()...)
+	notes = append(notes, c.uncoveredHostNotes()...)
 	notes = append(notes, c.doorNotes()...)
 	notes = append(notes, c.accessNotes()...)
 	notes = append(notes, ExposureNotes(&c)...)

@@ -188,7 +188,7 @@ func (v *Checker) route(i int) {
 	case strings.Contains(domain, "*"), domain == "":
 		v.Fail(key+".host", `want * only as the whole first label, as in "*.example.com", not %s; for every host, leave the setting out`, logging.Quote(r.Host))
 	default:
-		v.Fail(key+".host", "want a host name in lower case without a port, not %s", logging.Quote(r.Host))
+		v.Fail(key+".host", "want a host name in lower case without a port, not %s%s", logging.Quote(r.Host), netname.Spelling(r.Host))
 	}
 	for j, other := range v.Routes[:i] {
 		if other.Name == r.Name && r.Name != "" && v.Origins != nil && v.Origins.Named(key+".name") {

@@ -48,7 +48,7 @@ func (c *InitCommand) completeDomains() error {
 			return err
 		}
 	}
-	if u, err := url.Parse(c.Upstream); err == nil && u.Scheme == "https" && slices.Contains(names, strings.TrimSuffix(u.Host, ":443")) {
+	if u, err := url.Parse(c.Upstream); err == nil && u.Scheme == "https" && slices.Contains(names, config.NormalDomain(strings.TrimSuffix(u.Host, ":443"))) {
 		return shell.Usagef("--upstream: %s will lead to Sluice itself: give the application's own address", u.Host)
 	}
 	c.Domain = names

@@ -48,6 +48,9 @@ func (n *newNode) machine() string {
 
 // plan returns the nodes that the flags describe. A single node does not listen for peers on the network.
 func (c *InitCommand) plan(inImage bool) ([]*newNode, error) {
+	if err := c.normalizeURLs(); err != nil {
+		return nil, err
+	}
 	if err := c.completeDomains(); err != nil {
 		return nil, err
 	}
@@ -124,6 +127,9 @@ func (c *InitCommand) arrange(nodes []*newNode, inImage bool) error {
 // nodeAt returns the node for an entry of --nodes, with its directory and its listeners.
 func (c *InitCommand) nodeAt(entry string) (*newNode, error) {
 	n := &newNode{InitCommand: c, dir: c.Dir, HTTP: c.listen, Address: netname.WithPort(entry, config.Default().Peer.Listen)}
+	if host, port, err := net.SplitHostPort(n.Address); err == nil {
+		n.Address = net.JoinHostPort(netname.NormalHost(host), port)
+	}
 	if problem := netname.Problem(n.Address, false); problem != "" {
 		return nil, shell.Usagef("--nodes: %s", problem)
 	}
@@ -225,9 +231,9 @@ func (c *InitCommand) apiHosts(nodes []*newNode) (hosts []string) {
 	return hosts
 }
 
-// withHost appends a host to a list for api_hosts, unless it is there already or cannot be listed.
+// withHost appends a valid host to a list for api_hosts, unless it is empty or there already.
 func withHost(hosts []string, host string) []string {
-	host = netname.HTTPHost(strings.ToLower(host))
+	host = listedHost(host)
 	if host == "" || slices.Contains(hosts, host) {
 		return hosts
 	}
