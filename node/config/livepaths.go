@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"sluice/raftfsm/state"
 )
 
 // resolveLive makes the relative paths in these sections absolute. They start at the configuration's directory, as those in the node's
@@ -44,3 +46,16 @@ func isFile(path string, file os.FileInfo) bool {
 
 // PathNotes returns a warning for each path of the document that depends on the node's working directory.
 func (s *LiveSettings) PathNotes() []string { return s.pathNotes }
+
+// LiveFiles returns the files that a stored text of the live settings names, whether they exist or not. They are those that a node with
+// the configuration c and this working directory reads.
+func (c Config) LiveFiles(text, workDir string) (files []string) {
+	c.workDir = workDir
+	live := c.ReadStored(state.Settings{Text: text})
+	for _, path := range live.Config.Paths() {
+		if inSections(path.Key, live.Sections) {
+			files = append(files, path.Name)
+		}
+	}
+	return files
+}

@@ -1,6 +1,8 @@
 package nodecli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -28,7 +30,7 @@ type GrowCommand struct {
 const copySuffix = ".before-growing"
 
 // Run changes the node's file last, so a run that fails or is killed leaves the node as it was. A second run adds what is missing.
-func (c *GrowCommand) Run(env shell.Env) error {
+func (c *GrowCommand) Run(ctx context.Context, env shell.Env) error {
 	dir, err := flagOr(c.Dir, "--dir", "nodes")
 	if err != nil {
 		return err
@@ -40,7 +42,7 @@ func (c *GrowCommand) Run(env shell.Env) error {
 	if path, err = findConfig(path, env); err != nil {
 		return err
 	}
-	g, err := planGrowth(path, c.Nodes, dir, env)
+	g, err := planGrowth(ctx, path, c.Nodes, dir, env)
 	if err != nil {
 		return err
 	}
@@ -96,11 +98,11 @@ func (g *growth) writeFolder(files *newFiles, n *newNode) error {
 	if err != nil {
 		return err
 	}
-	for _, file := range cfg.Files() {
+	for _, file := range slices.Concat(cfg.Files(), cfg.LiveFiles(g.live.Text, n.dir)) {
 		_, inFolder := below(n.dir, file)
 		_, inServiceDir := below(serviceDir, file)
 		arrives := inServiceDir && g.home == serviceDir
-		if n.service && !inFolder && !arrives {
+		if (n.service && !inFolder && !arrives) || !present(file) {
 			g.elsewhere[file] = true
 		}
 	}
@@ -109,7 +111,7 @@ func (g *growth) writeFolder(files *newFiles, n *newNode) error {
 
 // filesBeside returns the files below the configuration's directory that a node reads, relative to that directory.
 func (g *growth) filesBeside() (names []string) {
-	for _, file := range g.cfg.Files() {
+	for _, file := range slices.Concat(g.cfg.Files(), g.cfg.LiveFiles(g.live.Text, g.live.WorkingDirectory)) {
 		if name, ok := below(g.home, file); ok {
 			names = append(names, name)
 		}
@@ -188,6 +190,10 @@ func (g *growth) printSteps(w io.Writer, changed bool) {
 	}
 	for _, file := range slices.Sorted(maps.Keys(g.elsewhere)) {
 		fmt.Fprintf(w, "Each new machine also needs %s, which is not in its directory.\n", file)
+	}
+	if g.liveErr != nil && !errors.Is(g.liveErr, errNeverRun) {
+		fmt.Fprintf(w, "The live settings were not read: %v. If they name files, repeat this command while the node runs. "+
+			"A node without those files refuses all requests.\n", g.liveErr)
 	}
 	if off := g.singleUses(); len(off) > 0 && !joiners[0].service {
 		fmt.Fprintf(w, "Nodes share a machine, so the new ones do without %s.\n", strings.Join(off, ", "))

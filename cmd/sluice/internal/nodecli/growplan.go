@@ -1,6 +1,7 @@
 package nodecli
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"net"
@@ -11,6 +12,7 @@ import (
 
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/accesslog"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/config/netname"
 	"sluice/node/tomlfile"
@@ -26,21 +28,26 @@ type growth struct {
 	cfg    config.Config // what the file says, without this command's environment
 	nodes  []*newNode    // the first is the node that exists
 
+	live    adminapi.Settings // the newest
+	liveErr error             // why the node has not shown them
+
 	elsewhere map[string]bool // files that new machines need, and that their folders do not bring
 }
 
 // setting is a key with its value in TOML.
 type setting struct{ key, value string }
 
-// planGrowth reads the first node's file, and places the nodes as `sluice init --nodes` does.
-func planGrowth(path string, entries []string, dir string, env shell.Env) (g *growth, err error) {
+// planGrowth reads the first node's file and live settings, and places the nodes as `sluice init --nodes` does.
+func planGrowth(ctx context.Context, path string, entries []string, dir string, env shell.Env) (g *growth, err error) {
 	if len(entries) < 2 {
 		return nil, shell.Usagef("--nodes: list this node and then the new ones, as in 10.0.0.1,10.0.0.2,10.0.0.3")
 	}
-	if _, err := loadConfig(path, env); err != nil {
+	running, err := loadConfig(path, env)
+	if err != nil {
 		return nil, err
 	}
 	g = &growth{env: env, path: path, elsewhere: map[string]bool{}}
+	g.live, g.liveErr = fetchSettings(ctx, env, path, &running)
 	if g.cfg, err = config.LoadUnchecked(path, nil); err != nil {
 		return nil, err
 	}

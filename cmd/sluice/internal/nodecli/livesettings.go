@@ -18,8 +18,10 @@ import (
 	"sluice/node/datadir"
 )
 
-// liveSettingsTimeout is how long `sluice config check` waits for the node.
+// liveSettingsTimeout is how long a command waits for the node.
 const liveSettingsTimeout = 5 * time.Second
+
+var errNeverRun = errors.New("its node has not run on this machine yet")
 
 // compareWithLive returns an error if a node with the configuration at path could not run the newest live settings. The notes are
 // about the file together with those settings, because a mistake and its cure can each be in either. If the node does not show its
@@ -59,7 +61,7 @@ func compareWithLive(ctx context.Context, env shell.Env, path string, cfg *confi
 func fetchSettings(ctx context.Context, env shell.Env, path string, cfg *config.Config) (newest adminapi.Settings, err error) {
 	// The file may be meant for another machine. Whatever listens at its address here is then a different node, and must not get its token.
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.RaftDir)); errors.Is(err, fs.ErrNotExist) {
-		return newest, errors.New("its node has not run on this machine yet")
+		return newest, errNeverRun
 	}
 	flags := adminclient.Flags{Config: path}
 	newest, err = adminclient.Fetch(ctx, &flags, env, adminclient.NewRequest(adminapi.GetSettings, nil, liveSettingsTimeout))
