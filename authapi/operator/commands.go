@@ -44,6 +44,8 @@ type User struct {
 	Identities []account.IdentityBody `json:"identities,omitempty"`
 	// Remaining is set by a deletion. It has the ids of the organizations that count for the account, but belong to other users.
 	Remaining []string `json:"remaining_organizations,omitempty"`
+	// AffectedKeys is set if disabling the user has stopped keys.
+	AffectedKeys *account.StoppedKeys `json:"affected_keys,omitempty"`
 }
 
 // Membership is one organization of a user.
@@ -183,8 +185,9 @@ func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string,
 	}
 	now := s.clock()
 	event := "user.enabled"
+	var stopped *account.StoppedKeys
 	if disabled {
-		event = "user.disabled"
+		event, stopped = "user.disabled", s.accounts.KeysStoppedWith(user.ID, now)
 	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
@@ -198,7 +201,9 @@ func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string,
 	if user, err = s.state.User(user.ID); err != nil {
 		return User{}, err
 	}
-	return s.operatorUser(user)
+	changed, err := s.operatorUser(user)
+	changed.AffectedKeys = stopped
+	return changed, err
 }
 
 // newOneTime returns a one-time password and its hash. It has its own deadline, so that a slow hash takes no time from the

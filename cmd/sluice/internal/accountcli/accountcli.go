@@ -178,7 +178,12 @@ func (u userArgument) setState(ctx context.Context, f *adminclient.Flags, env sh
 		return err
 	}
 	req := adminclient.NewRequest(call.For(u.User), adminapi.UserStateRequest{Note: note}, adminclient.DefaultTimeout)
-	return adminclient.PrintAnswer(ctx, f, env, req, func(w io.Writer, user operator.User) error {
+	user, err := adminclient.Fetch(ctx, f, env, req)
+	if err != nil {
+		return err
+	}
+	defer tellStopped(env, user.AffectedKeys)
+	return f.Print(env, user, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "%s %s: %s\n", user.ID, user.Username, state)
 		return err
 	})

@@ -140,10 +140,11 @@ type orgDeleteCommand struct {
 	changeFlags
 }
 
-// Run names the organization's money, and deletes it.
+// Run names the organization's money and keys, and deletes it.
 func (c *orgDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		findMoney(ctx, at.Client, func(ctx context.Context, m *money) error { return m.addOrganization(ctx, at.org) }).warn(env)
+		tellStopped(env, workingKeys(ctx, at))
 		if !c.Yes {
 			return shell.Usagef("deleting %s stops all its keys, and only a backup can undo that: add --yes", at.org)
 		}

@@ -121,27 +121,12 @@ func (c *keyChange) setEnabled(ctx context.Context, env shell.Env, enabled bool,
 		if key.Enabled != enabled {
 			return fmt.Errorf("%s is still %s: enable that key too", key.ID, key.state())
 		}
-		defer tellAffected(env, key.AffectedKeys)
+		defer adminclient.TellAffected(env, key.AffectedKeys)
 		return c.Print(env, &key, func(w io.Writer) error {
 			_, err := fmt.Fprintf(w, "%s of %s: %s\n", key.ID, key.OrganizationID, key.state())
 			return err
 		})
 	})
-}
-
-// tellAffected says which other keys a change has stopped or restricted. affected is nil for none.
-func tellAffected(env shell.Env, affected *organization.AffectedKeys) {
-	if affected == nil {
-		return
-	}
-	w := shell.Escaping(env.Stderr)
-	fmt.Fprintln(w, affected.Detail)
-	for _, id := range affected.IDs {
-		fmt.Fprintln(w, "  "+id)
-	}
-	if named := int64(len(affected.IDs)); named > 0 && named < affected.Count {
-		fmt.Fprintln(w, "  and others")
-	}
 }
 
 type keyRotateCommand struct {
@@ -207,7 +192,7 @@ func (c *keyRevokeCommand) Run(ctx context.Context, env shell.Env) error {
 			return err
 		}
 		defer tellUndo(env, undoable, id)
-		tellAffected(env, affected)
+		adminclient.TellAffected(env, affected)
 		if affected != nil {
 			fmt.Fprintf(env.Stderr, "`sluice key restore %s --before TIME` enables those that have an owner\n", id)
 		}

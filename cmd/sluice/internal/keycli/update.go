@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
 )
@@ -83,7 +84,7 @@ func (c *keyUpdateCommand) Run(ctx context.Context, env shell.Env) error {
 			return err
 		}
 		client.warnOfScopes(env, key)
-		defer tellAffected(env, key.AffectedKeys)
+		defer adminclient.TellAffected(env, key.AffectedKeys)
 		return c.Print(env, key, key.write)
 	})
 }
