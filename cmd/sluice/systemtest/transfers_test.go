@@ -13,8 +13,10 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
+	"runtime/pprof"
 	"strconv"
 	"strings"
 	"sync"
@@ -47,10 +49,16 @@ func playTransfers(t *testing.T, count int) {
 	g := startTransferGame(t, count)
 	places := make(chan struct{}, atOnce)
 	var clients sync.WaitGroup
+	var dump sync.Once
+	defer dump.Do(func() {}) // waits for a dump that has begun
+	admin := g.node.adminURL(t, 1)
 	for _, x := range g.transfers {
 		places <- struct{}{}
 		clients.Go(func() {
 			defer func() { <-places }()
+			// At the timeout itself the connections close, and the node's goroutines end.
+			overdue := time.AfterFunc(transferPatience-5*time.Second, func() { dump.Do(func() { g.dump(t, admin, x) }) })
+			defer overdue.Stop()
 			x.client.err = g.request(x)
 			x.awaitRecord()
 		})
@@ -79,6 +87,26 @@ func playTransfers(t *testing.T, count int) {
 	}
 }
 
+// dump logs what the node, the test and their sockets wait for.
+func (g *transferGame) dump(t *testing.T, admin string, x *transfer) {
+	t.Logf("exchange %d is about to time out: %+v", x.index, x.transferPlan)
+	_, port, _ := net.SplitHostPort(strings.TrimPrefix(g.node.urls[0], "http://"))
+	filter := fmt.Sprintf("sport = %s or dport = %[1]s or sport = %d or dport = %[2]d", port, g.upstreamPort)
+	sockets, err := exec.CommandContext(t.Context(), "ss", "-tinmo", filter).CombinedOutput()
+	t.Logf("the sockets (error: %v):\n%s", err, sockets)
+	var own strings.Builder
+	pprof.Lookup("goroutine").WriteTo(&own, 1)
+	t.Logf("the test's goroutines:\n%s", &own)
+	res, err := plainClient.Get(admin + "/debug/pprof/goroutine?debug=2")
+	if err != nil {
+		t.Logf("the node's goroutines: %v", err)
+		return
+	}
+	defer res.Body.Close()
+	stacks, _ := io.ReadAll(res.Body)
+	t.Logf("the node's goroutines:\n%s", stacks)
+}
+
 // transferGame is a node with its upstream, and the exchanges between them and their clients.
 type transferGame struct {
 	node      *cluster
@@ -86,6 +114,8 @@ type transferGame struct {
 	transfers []*transfer
 	serving   sync.RWMutex                      // the upstream holds it for reading during each request
 	lastCut   atomic.Pointer[requestlog.Record] // the latest response that a setting has cut off
+
+	upstreamPort int
 }
 
 // transfer is one exchange while it is played.
@@ -130,6 +160,7 @@ func startTransferGame(t *testing.T, count int) *transferGame {
 		"SLUICE_LIMITS__ANONYMOUS__LIMIT=100000000", "SLUICE_ACCESS_LOG__PATH=" + log,
 		"SLUICE_HTTP__READ_TIMEOUT=" + transferHTTPTimeout.String(), "SLUICE_HTTP__WRITE_TIMEOUT=" + transferHTTPTimeout.String(),
 	}, wide...)})}
+	g.upstreamPort = ln.Addr().(*net.TCPAddr).Port
 	g.account = register(t, g.node.urls[0])
 	shared := g.account.newKey(t, g.node.urls[0], 0, "events:read")
 	content := make([]byte, 2*beyondBuffers)
