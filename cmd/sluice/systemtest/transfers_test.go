@@ -97,7 +97,9 @@ func (g *transferGame) dump(t *testing.T, admin string, x *transfer) {
 	var own strings.Builder
 	pprof.Lookup("goroutine").WriteTo(&own, 1)
 	t.Logf("the test's goroutines:\n%s", &own)
-	res, err := plainClient.Get(admin + "/debug/pprof/goroutine?debug=2")
+	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, admin+"/debug/pprof/goroutine?debug=2", nil)
+	req.Header.Set("Sluice-Operator", "1")
+	res, err := plainClient.Do(req)
 	if err != nil {
 		t.Logf("the node's goroutines: %v", err)
 		return
@@ -129,9 +131,10 @@ type transfer struct {
 	arrived           chan struct{} // closed when the upstream has the request's header
 	drained           chan struct{} // closed when the upstream of a duplex exchange has only its last byte left
 	revoked, recorded chan struct{}
-	record            requestlog.Record // valid once recorded is closed
-	status            int               // that the client has got
-	mu                sync.Mutex        // guards upstream, because a request may arrive twice
+	unrevoked         atomic.Pointer[error] // why the revocation has failed
+	record            requestlog.Record     // valid once recorded is closed
+	status            int                   // that the client has got
+	mu                sync.Mutex            // guards upstream, because a request may arrive twice
 	client, upstream  reception
 }
 
@@ -306,9 +309,11 @@ func (g *transferGame) revoke(x *transfer) {
 		return
 	}
 	res, err := send(g.node.urls[0], request{method: "DELETE", path: "/api/v1/api-keys/" + x.key.id, token: g.account.token})
-	if err == nil && res.status < 300 {
-		close(x.revoked)
+	if err != nil || res.status != http.StatusNoContent {
+		x.unrevoked.Store(new(fmt.Errorf("the revocation got %d %s (%v), want 204", res.status, res.body, err)))
+		return
 	}
+	close(x.revoked)
 }
 
 // serve plays the upstream on one connection.
@@ -481,7 +486,7 @@ func (x *transfer) drip(body []byte, move func(piece []byte) error) (rest []byte
 	case x.event == drips:
 		enough = time.After(transferPause)
 	}
-	for tick := time.Tick(100 * time.Millisecond); len(body) > 1; {
+	for tick := time.Tick(100 * time.Millisecond); len(body) > 1 && x.unrevoked.Load() == nil; {
 		select {
 		case <-revoked:
 			revoked, enough = nil, time.After(3*time.Second)
@@ -503,6 +508,9 @@ func (x *transfer) drip(body []byte, move func(piece []byte) error) (rest []byte
 
 // check compares the exchange with the model.
 func (x *transfer) check() error {
+	if err := x.unrevoked.Load(); err != nil {
+		return *err
+	}
 	select {
 	case <-x.recorded:
 	default:
