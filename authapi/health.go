@@ -7,10 +7,12 @@ import (
 	"time"
 
 	"sluice/authapi/edge"
+	"sluice/authapi/edge/conn"
+	"sluice/authapi/tick"
 )
 
 // SetDraining makes /readyz answer 503 from now on, so that load balancers stop sending requests here. Requests are
-// answered as before.
+// still served, but connections end once they are five seconds old.
 func (s *Server) SetDraining() { s.draining.Store(true) }
 
 // checks returns the node's health checks together with the server's. ready is true if no check has failed.
@@ -34,22 +36,54 @@ func handleLivez(c *edge.Call) error {
 	return nil
 }
 
-// handleReadyz answers load balancers. If the leader fails, all other nodes are without one at the same moment, and still decide.
-// A balancer that acts on one failed check would have no node left, so it asks with ?noleader. It adds &fresh to find the nodes
-// that it should prefer to those that serve from an old state.
 func (s *Server) handleReadyz(c *edge.Call) error {
-	list, _ := s.checks()
-	noleader, fresh := c.HTTP.QueryArgs().Has("noleader"), c.HTTP.QueryArgs().Has("fresh")
-	ready := !slices.ContainsFunc(list, func(check HealthCheck) bool { return check.Fails(noleader, fresh) })
 	if !s.cfg.Cluster.Fresh() {
-		ready = ready && !fresh
 		c.HTTP.Response.Header.Set("X-Envoy-Degraded", "1") // Envoy then prefers the other nodes
 	}
-	status, text := http.StatusOK, ""
-	if !ready {
-		status = http.StatusServiceUnavailable
+	c.WriteText(s.Readyz(c.HTTP.QueryArgs().Has))
+	return nil
+}
+
+// passes reports whether /readyz returns 200 with these checks and query parameters.
+func (s *Server) passes(list []HealthCheck, noleader, fresh bool) bool {
+	fails := slices.ContainsFunc(list, func(check HealthCheck) bool { return check.Fails(noleader, fresh) })
+	return !fails && (!fresh || s.cfg.Cluster.Fresh())
+}
+
+// reviewEvery is half the interval of the shipped load balancers' health checks.
+const reviewEvery = 250 * time.Millisecond
+
+// reviewConnections lets the clients go whenever the node fails /readyz?noleader&fresh. It returns when done is closed.
+func (s *Server) reviewConnections(done <-chan struct{}) {
+	for {
+		s.edge.ReviewConnections(s.standing())
+		select {
+		case <-done:
+			return
+		case <-tick.Next(reviewEvery):
+		}
 	}
-	if c.HTTP.QueryArgs().Has("verbose") {
+}
+
+func (s *Server) standing() conn.Standing {
+	list := s.cfg.Cluster.Health()
+	switch {
+	case !s.passes(list, true, false):
+		return conn.Failing
+	case !s.passes(list, true, true), s.draining.Load():
+		return conn.Avoided
+	}
+	return conn.Preferred
+}
+
+// Readyz returns the response of /readyz. has reports whether the query has a parameter. Safe for concurrent use.
+//
+// If the leader fails, all other nodes are without one at the same moment, and still decide. A balancer that acts on one failed
+// check would have no node left, so it asks with ?noleader. It adds &fresh to find the nodes that it should prefer to those that
+// serve from an old state. With ?verbose, the text lists the checks.
+func (s *Server) Readyz(has func(parameter string) bool) (status int, text string) {
+	list, _ := s.checks()
+	if has("verbose") {
 		for _, check := range list {
 			switch {
 			case check.Err != nil:
@@ -65,13 +99,10 @@ func (s *Server) handleReadyz(c *edge.Call) error {
 			text += "\n"
 		}
 	}
-	if ready {
-		text += "ready\n"
-	} else {
-		text += "not ready\n"
+	if !s.passes(list, has("noleader"), has("fresh")) {
+		return http.StatusServiceUnavailable, text + "not ready\n"
 	}
-	c.WriteText(status, text)
-	return nil
+	return http.StatusOK, text + "ready\n"
 }
 
 type healthCheck struct {

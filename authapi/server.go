@@ -108,12 +108,17 @@ func New(cfg Config) (*Server, error) {
 }
 
 // Serve handles requests from ln until Shutdown, and then returns nil. If Shutdown was called before, Serve returns nil
-// immediately.
+// immediately. While /readyz?noleader&fresh fails, it ends connections between their requests, so that clients reach another node.
 func (s *Server) Serve(ln net.Listener) error {
 	ln = s.acceptor.Listen(ln)
 	if s.cfg.TLS != nil {
 		ln = tls.NewListener(ln, s.acceptor.WatchTLS(s.cfg.TLS)) // the handshake runs in the connection's first read, within the read timeout
 	}
+	var reviewer sync.WaitGroup
+	defer reviewer.Wait()
+	done := make(chan struct{})
+	defer close(done)
+	reviewer.Go(func() { s.reviewConnections(done) })
 	if err := s.http.Serve(ln); err != nil {
 		return fmt.Errorf("serve http: %w", err)
 	}

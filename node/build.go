@@ -161,8 +161,8 @@ func (n *Node) openAdmin() error {
 		Self: n.data.NodeID, Node: n.cfg, Log: n.log, Clock: n.opts.clock, FSM: n.fsm, Network: n.network, Gossip: n.gossip,
 		Keyring: n.keyring, Replica: n.replica, Membership: n.membership, Departure: n.departure, Rotation: n.rotation,
 		Settings: n.settings, Editor: n.editor, Backups: n.backups, Access: access, API: n.api, ClusterID: n.clusterID,
-		Health: n.Health, Draining: n.unready.Load, WriteMetrics: sources.Write,
-		History: n.history, Inquiry: n.inquiry, Crowding: n.crowding, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
+		WriteMetrics: sources.Write,
+		History:      n.history, Inquiry: n.inquiry, Crowding: n.crowding, Diagnosis: n.diagnosis, PublicURL: publicURL(&n.cfg, n.PeerAddress()),
 		Webhooks: n.webhooks, Blocks: blocks,
 	})
 	sources.Admin = server

@@ -167,6 +167,7 @@ func (c *Call) finish() {
 		c.VaryByCredential()
 	}
 	c.edge.writeForBrowsers(c)
+	c.response.closeAfter = c.response.closeAfter || c.edge.releases(c)
 	c.response.endConnection(c.HTTP, c.body.state == bodyBroken, c.to.maxBody())
 	now := c.edge.clock()
 	c.edge.count(c, now)

@@ -1,8 +1,10 @@
 package edge
 
 import (
+	"net/http"
 	"time"
 
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/internal/header"
 	"sluice/raftfsm/state"
 )
@@ -25,6 +27,15 @@ func (e *Edge) hasStarted() bool {
 
 // Stop refuses all further requests except health probes, and ends each connection as soon as it is idle.
 func (e *Edge) Stop() { e.conns.Stop() }
+
+// ReviewConnections lets the clients go unless the node is preferred. See [conn.Tracker.Review].
+func (e *Edge) ReviewConnections(standing conn.Standing) { e.conns.Review(standing, time.Now()) }
+
+// releases reports whether the client should reconnect after this response. A WebSocket's handshake must keep its Connection header.
+func (e *Edge) releases(c *Call) bool {
+	refused := c.HTTP.Response.StatusCode() == http.StatusServiceUnavailable && !c.response.proxied()
+	return e.conns.Releases(c.HTTP.Conn(), refused) && !c.HTTP.Hijacked()
+}
 
 // MarkRequests makes the requests that are running now the earlier ones.
 func (e *Edge) MarkRequests() { e.conns.Mark() }

@@ -16,7 +16,6 @@ package admin
 import (
 	"context"
 	"crypto/tls"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -94,8 +93,6 @@ type Config struct {
 	PublicURL    string // where clients reach the API
 	API          *authapi.Server
 	ClusterID    func() string // returns "" before the node belongs to a cluster
-	Health       func() []authapi.HealthCheck
-	Draining     func() bool // reports whether the node is going down
 	WriteMetrics func(io.Writer)
 }
 
@@ -127,8 +124,6 @@ type Server struct {
 	console      consoleConfig
 	api          *authapi.Server
 	clusterID    func() string
-	health       func() []authapi.HealthCheck
-	draining     func() bool
 	writeMetrics func(io.Writer)
 
 	http      *http.Server
@@ -143,7 +138,7 @@ func New(c Config) *Server {
 		self: c.Self, cfg: c.Node, log: c.Log, clock: c.Clock, fsm: c.FSM, network: c.Network, gossip: c.Gossip,
 		keyring: c.Keyring, replica: c.Replica, membership: c.Membership, departure: c.Departure, rotation: c.Rotation,
 		settings: c.Settings, editor: c.Editor, backups: c.Backups, access: c.Access, api: c.API, clusterID: c.ClusterID,
-		health: c.Health, draining: c.Draining, writeMetrics: c.WriteMetrics, inquiry: c.Inquiry,
+		writeMetrics: c.WriteMetrics, inquiry: c.Inquiry,
 		diagnosis: c.Diagnosis, crowding: c.Crowding, webhooks: c.Webhooks, blocks: c.Blocks,
 	}
 	a.console = consoleConfig{
@@ -165,45 +160,14 @@ func New(c Config) *Server {
 }
 
 func (a *Server) readyz(w http.ResponseWriter, r *http.Request) error {
-	text, ready := readiness(a, r.URL.Query().Has("noleader"))
+	query := r.URL.Query()
+	query.Set("verbose", "") // an operator asks
+	status, text := a.api.Readyz(query.Has)
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")
-	if !ready {
-		w.WriteHeader(http.StatusServiceUnavailable)
-	}
+	w.WriteHeader(status)
 	io.WriteString(w, text)
 	return nil
-}
-
-// readiness lists every check, always: an operator asked.
-func readiness(a *Server, noleader bool) (text string, ready bool) {
-	checks := a.health()
-	if check, ok := a.api.ProxyCheck(); ok {
-		checks = append(checks, check)
-	}
-	ready = !a.draining()
-	for _, c := range checks {
-		mark, rest := "+", "ok"
-		switch {
-		case c.Err != nil:
-			mark, rest = "-", c.Err.Error()
-			ready = ready && !c.Fails(noleader, false)
-		case c.Degraded != "":
-			mark, rest = "!", c.Degraded
-		}
-		text += fmt.Sprintf("[%s] %s: %s", mark, c.Name, rest)
-		if c.Detail != "" {
-			text += " (" + c.Detail + ")"
-		}
-		text += "\n"
-	}
-	if a.draining() {
-		text += "[-] draining: going down\n"
-	}
-	if ready {
-		return text + "ready\n", true
-	}
-	return text + "not ready\n", false
 }
 
 // MaxConns bounds the connections to the admin listener: operators, and whoever scrapes.

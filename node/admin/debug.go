@@ -46,7 +46,7 @@ func Views(a *Server) diagnosis.Sources {
 			return encoder.Encode(status)
 		},
 		"readiness.txt": func(_ context.Context, w io.Writer) error {
-			text, _ := readiness(a, false)
+			_, text := a.api.Readyz(func(parameter string) bool { return parameter == "verbose" })
 			_, err := io.WriteString(w, text)
 			return err
 		},

@@ -30,6 +30,10 @@ type ending struct {
 	// earlier is true if the last request began before Tracker.Mark.
 	earlier atomic.Bool
 	forget  atomic.Pointer[func()] // removes the connection from its Tracker
+
+	opened   time.Time
+	dueSince time.Time   // since when Tracker.Review wants to end the connection; zero if it does not
+	released atomic.Bool // it ends instead of waiting for another request
 }
 
 // endingOf returns nil for a connection of another listener.

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"sync"
@@ -191,11 +192,16 @@ func (c *conn) read(p []byte) (int, error) {
 		c.unasked.Store(bodyLeft)
 		return 0, fasthttp.ErrBodyTooLarge
 	}
-	n, err := c.Conn.Read(p)
-	for err != nil && n == 0 && c.reading.extended(err, c.Conn.SetReadDeadline) {
-		n, err = c.Conn.Read(p)
+	for {
+		if c.ending.released.Load() && !c.ending.active.Load() {
+			c.ending.linger.Store(minLinger) // an unread request would cause a reset, which destroys the end of the last response
+			return 0, io.EOF
+		}
+		n, err := c.Conn.Read(p)
+		if err == nil || n > 0 || !c.reading.extended(err, c.Conn.SetReadDeadline) {
+			return n, err
+		}
 	}
-	return n, err
 }
 
 // peerReader is a connection without its PROXY header's reader.

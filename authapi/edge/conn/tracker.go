@@ -4,6 +4,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/valyala/fasthttp"
 )
@@ -13,6 +14,10 @@ import (
 type Tracker struct {
 	open    sync.Map // *ending by net.Conn
 	stopped atomic.Bool
+	release atomic.Pointer[release] // nil while the node is Preferred
+
+	reviewing sync.Mutex // guards servedAt, and ending.dueSince
+	servedAt  time.Time  // the last Review at which the node was not Failing
 }
 
 // NoteState must be the ConnState of each server. [Linger] and [Unused] need it too.
@@ -23,6 +28,7 @@ func (t *Tracker) NoteState(raw net.Conn, state fasthttp.ConnState) {
 	}
 	switch state {
 	case fasthttp.StateNew:
+		e.opened = time.Now()
 		t.open.Store(raw, e)
 		forget := func() { t.open.Delete(raw) }
 		e.forget.Store(&forget)
