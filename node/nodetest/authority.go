@@ -58,14 +58,26 @@ func NewAuthority(t *testing.T, port int, lifetime time.Duration) *Authority {
 	return a
 }
 
+// accountCache is how long Let's Encrypt's servers keep an account's previous key. Pebble has no such cache.
+const accountCache = 5 * time.Second
+
 func (a *Authority) watch(pebble http.Handler) http.Handler {
 	var accounts sync.Map
+	var keyChanged atomic.Int64 // in Unix milliseconds
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// Only the look-up of an account carries its key. All other signatures are checked against the cache.
+		usesCache := r.Method == http.MethodPost && r.URL.Path != "/sign-me-up"
 		switch {
+		case usesCache && time.Since(time.UnixMilli(keyChanged.Load())) < accountCache:
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusBadRequest)
+			io.WriteString(w, `{"type": "urn:ietf:params:acme:error:malformed", "detail": "JWS verification error", "status": 400}`)
+			return
 		case r.URL.Path == "/order-plz":
 			a.Orders.Add(1)
 		case r.URL.Path == "/rollover-account-key":
 			a.KeyChanges.Add(1)
+			keyChanged.Store(time.Now().UnixMilli())
 		case r.URL.Path == "/sign-me-up": // also looks an account up
 			defer func() {
 				account := w.Header().Get("Location")

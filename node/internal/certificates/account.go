@@ -7,9 +7,11 @@ import (
 	"encoding/pem"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
 
@@ -18,10 +20,18 @@ import (
 // accountName is the name of the account's record.
 const accountName = ""
 
+// keyChangePause is how long the account signs nothing after a change of its key. Let's Encrypt's servers cache the previous key for
+// five seconds. The pause ends at the record's RetryAt, so it also holds for the next leader.
+const keyChangePause = 10 * time.Second
+
 // account returns the cluster's account, and registers one if the authority knows none. That accepts the terms of service.
 func (a *authority) account(ctx context.Context) (acme.Account, error) {
 	a.s.registering.Lock()
 	defer a.s.registering.Unlock()
+	pause := time.UnixMilli(a.s.record(accountName).RetryAt).Sub(a.s.cfg.Clock())
+	if pause > 0 && !wait.Pause(ctx, min(pause, keyChangePause)) {
+		return acme.Account{}, ctx.Err()
+	}
 	var contact []string
 	if a.s.cfg.Email != "" {
 		contact = []string{"mailto:" + a.s.cfg.Email}
@@ -44,7 +54,7 @@ func (a *authority) account(ctx context.Context) (acme.Account, error) {
 	if err != nil {
 		return acme.Account{}, err
 	}
-	if err := a.s.storeAccountKey(ctx, keyPEM); err != nil {
+	if err := a.s.storeAccountKey(ctx, keyPEM, 0); err != nil {
 		return acme.Account{}, err
 	}
 	return a.client.NewAccount(ctx, acme.Account{PrivateKey: key, Contact: contact, TermsOfServiceAgreed: true})
@@ -80,16 +90,16 @@ func (a *authority) replaceAccountKey(ctx context.Context) error {
 	if _, err := a.client.AccountKeyRollover(ctx, account, key); err != nil {
 		return err
 	}
-	return a.s.storeAccountKey(ctx, keyPEM)
+	return a.s.storeAccountKey(ctx, keyPEM, a.s.cfg.Clock().Add(keyChangePause).UnixMilli())
 }
 
-func (s *Service) storeAccountKey(ctx context.Context, keyPEM []byte) error {
+func (s *Service) storeAccountKey(ctx context.Context, keyPEM []byte, usableAt int64) error {
 	r := s.record(accountName)
 	sealed, err := s.cfg.Sealer.Seal(r.KeyPurpose(), keyPEM)
 	if err != nil {
 		return err
 	}
-	return s.update(ctx, accountName, func(c *state.Certificate) { c.SealedKey, c.RenewAt = sealed, 0 })
+	return s.update(ctx, accountName, func(c *state.Certificate) { c.SealedKey, c.RenewAt, c.RetryAt = sealed, 0, usableAt })
 }
 
 // accountKey returns the key in the account's record, or nil if it has no usable one.

@@ -89,12 +89,12 @@ func widenWindow(body []byte) []byte {
 	return widened
 }
 
-// pauseAfter returns the pause after this attempt has failed.
+// pauseAfter returns the back-off after this attempt has failed.
 func (a *authority) pauseAfter(attempt int64) time.Duration {
 	if !a.reached {
 		return min(backOff(attempt), unreachablePause)
 	}
-	return min(max(backOff(attempt), a.retryAfter), maxPause)
+	return backOff(attempt)
 }
 
 // Present implements acmez.Solver. The library asks the authority for its check afterwards.

@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -211,6 +212,69 @@ func TestOrders_AnUnreachableAuthorityEarnsNoLongPause(t *testing.T) {
 	}
 }
 
+func TestOrders_AnOperatorsFailurePostponesNothing(t *testing.T) {
+	t.Parallel()
+	f, random := newFixture(t), rand.New(rand.NewPCG(1, 0))
+	s := f.start()
+	impatient, cancel := context.WithCancel(t.Context())
+	cancel() // Renew only asks for the order
+	for range 15 {
+		s.maintain(t.Context(), t.Context(), first, time.Time{})
+		scheduled := time.UnixMilli(s.record(first).RetryAt)
+		for range random.IntN(3) {
+			f.now = f.now.Add(time.Duration(random.Int64N(int64(scheduled.Sub(f.now) / 2))))
+			s.Renew(impatient, first)
+			s.maintain(t.Context(), t.Context(), first, time.Time{})
+			r := s.record(first)
+			if r.FailedAt != f.now.UnixMilli() {
+				t.Fatalf("the last failure is at %d, want one at %d", r.FailedAt, f.now.UnixMilli())
+			}
+			if got := time.UnixMilli(r.RetryAt); !got.Equal(scheduled) {
+				t.Fatalf("after attempt %d, the next is at %v, want %v", r.Attempts, got, scheduled)
+			}
+		}
+		f.now = scheduled
+	}
+}
+
+func TestOrders_APausedNameKeepsItsLink(t *testing.T) {
+	t.Parallel()
+	link := "https://portal.example.com/sfe/v1/unpause?jwt=" + strings.Repeat("x", 900)
+	var log strings.Builder
+	f := newFixture(t)
+	f.cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+	f.respond = func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusTooManyRequests)
+		fmt.Fprintf(w, `{"type": %q, "detail": "Please visit: %s"}`, acme.ProblemTypeRateLimited, link)
+	}
+	s := f.start()
+	s.maintain(t.Context(), t.Context(), first, time.Time{})
+	if !strings.Contains(log.String(), link) {
+		t.Errorf("the log has %q, want the whole link", log.String())
+	}
+	if got := s.Status()[0].Cure; !strings.Contains(got, "open the link") {
+		t.Errorf("the cure is %q, want it to name the link", got)
+	}
+}
+
+func TestServed_CountsAFileThatTakesOver(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t)
+	if got := f.start().Served(); len(got) > 0 {
+		t.Errorf("got %v before the first order, want nothing", got)
+	}
+	f.store(f.cfg.Directory, first, "ordered", f.now.AddDate(-1, 0, 1))
+	f.store(f.cfg.Directory, second, "ordered", f.now.AddDate(-1, 0, -1))
+	f.useFile(first, "file")
+	served := f.start().Served()
+	for name, want := range map[string]string{first: "file", second: "ordered", "http.tls_cert": "file"} {
+		if got := served[name].DNSNames[1]; got != want {
+			t.Errorf("%s: got the certificate %q, want %q", name, got, want)
+		}
+	}
+}
+
 func TestRenewal_IsChosenOnceAndInTime(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 0))
@@ -222,7 +286,7 @@ func TestRenewal_IsChosenOnceAndInTime(t *testing.T) {
 			info.SuggestedWindow.Start, info.SuggestedWindow.End = time.UnixMilli(from), time.UnixMilli(from+length)
 			return info
 		}
-		r := stored{state.Certificate{NotBefore: issued, NotAfter: issued + lifetime}, new(tls.Certificate)}
+		r := stored{Certificate: state.Certificate{NotBefore: issued, NotAfter: issued + lifetime}, pair: new(tls.Certificate)}
 		if got := renewalTime(&r.Certificate, new(acme.RenewalInfo)); got != issued+lifetime*2/3 {
 			t.Fatalf("%+v: without a suggestion, got %d, want two thirds", r, got)
 		}

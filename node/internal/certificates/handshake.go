@@ -86,6 +86,25 @@ func (s *Service) FileExpiry() float64 {
 	return 0
 }
 
+// Served returns the certificates at whose expiry handshakes begin to fail, by their domain or as "http.tls_cert".
+func (s *Service) Served() map[string]*x509.Certificate {
+	served := map[string]*x509.Certificate{}
+	if s.FileExpiry() > 0 {
+		served["http.tls_cert"] = s.cfg.Files.Current().Leaf
+	}
+	for _, name := range s.cfg.Domains {
+		chosen, file := s.choose(name), s.fileFor(name)
+		if chosen == s.selfSigned || chosen == s.cfg.Files.Current() {
+			continue
+		}
+		if file != nil && file.Leaf.NotAfter.After(chosen.Leaf.NotAfter) {
+			chosen = file // it takes over in time
+		}
+		served[name] = chosen.Leaf
+	}
+	return served
+}
+
 // Challenge is what proves to the authority that the cluster has a name. It is not a secret. Keys are on the wire between versions.
 type Challenge struct {
 	Name             string `cbor:"1,keyasint,omitempty"`

@@ -12,6 +12,7 @@ import (
 
 	"github.com/mholt/acmez/v3/acme"
 
+	"sluice/node/logging"
 	"sluice/node/wait"
 	"sluice/raftfsm/state"
 )
@@ -29,6 +30,8 @@ const (
 	orderTimeout = 3 * time.Minute
 	// suggestionEvery is the longest time between two requests for a certificate's renewal information.
 	suggestionEvery = 6 * time.Hour
+	// A failure may be a whole error page. The log has room for any real error with its links, and the status for its beginning.
+	maxLogged, maxStored = 16 << 10, 400
 )
 
 // whileLeader runs work whenever this node may order. term ends when it no longer may, and ctx with the node.
@@ -97,7 +100,8 @@ func (s *Service) attempt(ctx, term context.Context, r stored) error {
 	}
 	// The attempt counts before it begins, because this node may not live to store its result.
 	r.Attempts++
-	r.RetryAt = s.cfg.Clock().Add(backOff(r.Attempts)).UnixMilli()
+	began := s.cfg.Clock()
+	r.RetryAt = r.retryAt(began, began.Add(backOff(r.Attempts)))
 	if err := s.put(term, state.PutCertificate{Certificate: r.Certificate}); err != nil {
 		return err
 	}
@@ -117,18 +121,20 @@ func (s *Service) attempt(ctx, term context.Context, r stored) error {
 	case term.Err() != nil:
 		s.cfg.Log.Info("order left to the next leader", "domain", r.Name, "error", err)
 	default:
-		s.noteFailure(term, r.Name, err, a)
+		s.noteFailure(term, r, began, err, a)
 	}
 	return nil
 }
 
 // noteFailure stores why the attempt through a has failed, and when the next one begins.
-func (s *Service) noteFailure(ctx context.Context, name string, cause error, a *authority) {
-	now := s.cfg.Clock()
+func (s *Service) noteFailure(ctx context.Context, r stored, began time.Time, cause error, a *authority) {
+	name, now := r.Name, s.cfg.Clock()
+	allowedAt := now.Add(min(a.retryAfter, maxPause)).UnixMilli()
 	failure, cure := explain(name, cause)
-	s.cfg.Log.Warn("certificate not issued", "domain", name, "error", failure, "cure", cure)
+	s.cfg.Log.Warn("certificate not issued", "domain", name, "error", logging.Clip(failure, maxLogged), "cure", cure)
 	err := s.update(ctx, name, func(c *state.Certificate) {
-		c.FailedAt, c.Failure, c.Cure, c.RetryAt = now.UnixMilli(), failure, cure, now.Add(a.pauseAfter(c.Attempts)).UnixMilli()
+		c.FailedAt, c.Failure, c.Cure = now.UnixMilli(), logging.Clip(failure, maxStored), cure
+		c.RetryAt = max(r.retryAt(began, now.Add(a.pauseAfter(c.Attempts))), allowedAt)
 		if !a.reached && c.Attempts > overdueAttempts {
 			c.Attempts-- // an outage of the network must not lengthen the pauses after it
 		}

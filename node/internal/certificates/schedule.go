@@ -72,6 +72,15 @@ func (r stored) orderAt(now int64) int64 {
 	return max(r.dueAt(), r.RetryAt)
 }
 
+// retryAt returns when to repeat an attempt that began at began, if the back-off ends at usual. An operator's order comes before the
+// scheduled one, and does not postpone it.
+func (r stored) retryAt(began, usual time.Time) int64 {
+	if began.UnixMilli() < r.scheduled {
+		return min(r.scheduled, usual.UnixMilli())
+	}
+	return usual.UnixMilli()
+}
+
 // overdue reports whether an operator should act. started is when this node began to want the certificate.
 func (r stored) overdue(started, now int64) bool {
 	if r.pair == nil {

@@ -11,7 +11,6 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"sluice/node/adminapi"
-	"sluice/node/logging"
 )
 
 // This file tells the operator how things stand.
@@ -57,6 +56,7 @@ const (
 	cureCheck = "check that DNS has the right addresses for NAME, that port 443 is open there, and that no proxy or CDN ends TLS before Sluice"
 	cureTrust = "install the system's CA certificates, or name the directory's own CA in http.acme.ca_file, and restart the nodes"
 	cureReach = "check that the leader can reach http.acme.directory, and that the authority is up"
+	curePause = "the authority has paused NAME: search the leader's log for 'certificate not issued', and open the link there"
 	cureOther = "check http.acme.directory and the authority's status page"
 )
 
@@ -69,12 +69,15 @@ func explain(name string, err error) (failure, cure string) {
 		}
 		failure = strings.TrimPrefix(refusal.Type, acme.ProblemTypeNamespace) + ": " + refusal.Detail
 		cure = cmp.Or(cures[refusal.Type], cure)
+		if strings.Contains(refusal.Detail, "/unpause") { // Let's Encrypt reports it as a rate limit, but no wait ends it
+			cure = curePause
+		}
 	} else if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		failure, cure = "the directory is not trusted: "+untrusted.Err.Error(), cureTrust
 	} else if request, ok := errors.AsType[*url.Error](err); ok {
 		failure, cure = "the authority does not respond: "+request.Err.Error(), cureReach
 	}
-	// The text may be a whole error page. A record takes only valid UTF-8.
-	failure = strings.ToValidUTF8(logging.Clip(strings.Join(strings.Fields(failure), " "), 400), "?")
+	// A record takes only valid UTF-8.
+	failure = strings.ToValidUTF8(strings.Join(strings.Fields(failure), " "), "?")
 	return failure, strings.ReplaceAll(cure, "NAME", name)
 }

@@ -27,6 +27,8 @@ type snapshot struct {
 type stored struct {
 	state.Certificate
 	pair *tls.Certificate // nil if the record has no certificate, or if this node cannot decrypt its key
+	// scheduled is RetryAt, or its previous value if an operator's renewal has cleared it. It is only in memory.
+	scheduled int64
 }
 
 // record returns the record of a name at this node's authority. It is empty if none is stored.
@@ -73,7 +75,11 @@ func (s *Service) load() {
 	slices.SortStableFunc(records, func(a, b state.Certificate) int { return cmp.Compare(b.NotAfter, a.NotAfter) })
 	next := new(snapshot)
 	for _, c := range records {
-		next.records = append(next.records, stored{c, s.open(&c)})
+		r := stored{Certificate: c, pair: s.open(&c), scheduled: c.RetryAt}
+		if c.RetryAt == 0 && c.Attempts > 0 {
+			r.scheduled = s.record(c.Name).scheduled
+		}
+		next.records = append(next.records, r)
 	}
 	s.current.Store(next)
 	if confirmed {
