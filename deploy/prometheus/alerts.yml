@@ -836,6 +836,20 @@ groups:
           action: "sluice cluster status shows when it expires, the authority's error and the likely cure. Then run sluice cert renew NAME."
           runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-is-overdue"
 
+      # A certificate that clients get is in the last tenth of its life, and has less than three days left. Renewals come much earlier.
+      - alert: SluiceCertificateAboutToExpire
+        expr: >
+          min by (job, certificate) (sluice_served_certificate_expiry_timestamp_seconds - time()
+          < clamp_max(sluice_served_certificate_lifetime_seconds / 10, 3 * 86400))
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "The certificate of {{ $labels.certificate }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}"
+          description: "Clients cannot connect to a node whose certificate has expired."
+          action: "For a domain, follow sluice cluster status, then run sluice cert renew NAME. For a setting, replace its files on every node."
+          runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
+
       # The certificate in http.tls_cert is in use, and ends within two weeks.
       - alert: SluiceHTTPCertificateExpiring
         expr: >

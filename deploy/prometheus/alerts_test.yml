@@ -14,6 +14,48 @@ tests:
         expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
         exp_samples:
           - {labels: '{alertname="SluiceCertificateOverdue",job="sluice"}', value: 1}
+  - name: a served certificate pages at its end, and not while renewals work
+    interval: 1m
+    input_series:
+      - {series: 'sluice_served_certificate_expiry_timestamp_seconds{job="sluice",instance="a",certificate="six-days"}', values: '52440x20'}
+      - {series: 'sluice_served_certificate_lifetime_seconds{job="sluice",instance="a",certificate="six-days"}', values: '518400x20'}
+      - {series: 'sluice_served_certificate_expiry_timestamp_seconds{job="sluice",instance="b",certificate="six-days"}', values: '52440x20'}
+      - {series: 'sluice_served_certificate_lifetime_seconds{job="sluice",instance="b",certificate="six-days"}', values: '518400x20'}
+      - {series: 'sluice_served_certificate_expiry_timestamp_seconds{job="sluice",instance="a",certificate="ninety-days"}', values: '259800x20'}
+      - {series: 'sluice_served_certificate_lifetime_seconds{job="sluice",instance="a",certificate="ninety-days"}', values: '7776000x20'}
+      - {series: 'sluice_served_certificate_expiry_timestamp_seconds{job="sluice",instance="a",certificate="http.tls_cert"}', values: '600x20'}
+      - {series: 'sluice_served_certificate_lifetime_seconds{job="sluice",instance="a",certificate="http.tls_cert"}', values: '31536000x20'}
+      - {series: 'sluice_served_certificate_expiry_timestamp_seconds{job="sluice",instance="a",certificate="renewed-at-three-quarters"}', values: '130200x10 519000x9'}
+      - {series: 'sluice_served_certificate_lifetime_seconds{job="sluice",instance="a",certificate="renewed-at-three-quarters"}', values: '518400x20'}
+      - {series: 'sluice_served_certificate_expiry_timestamp_seconds{job="sluice",instance="a",certificate="renewed-hourly"}', values: '1500x10 4200x9'}
+      - {series: 'sluice_served_certificate_lifetime_seconds{job="sluice",instance="a",certificate="renewed-hourly"}', values: '3600x20'}
+    promql_expr_test:
+      - eval_time: 10m
+        expr: 'count by (certificate) (ALERTS{alertname="SluiceCertificateAboutToExpire"})'
+        exp_samples:
+          - {labels: '{certificate="http.tls_cert"}', value: 1}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: SluiceCertificateAboutToExpire
+        exp_alerts:
+          - exp_labels: {severity: page, job: sluice, certificate: six-days}
+            exp_annotations:
+              summary: "The certificate of six-days expires in 14h 14m 0s"
+              description: "Clients cannot connect to a node whose certificate has expired."
+              action: "For a domain, follow sluice cluster status, then run sluice cert renew NAME. For a setting, replace its files on every node."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
+          - exp_labels: {severity: page, job: sluice, certificate: ninety-days}
+            exp_annotations:
+              summary: "The certificate of ninety-days expires in 2d 23h 50m 0s"
+              description: "Clients cannot connect to a node whose certificate has expired."
+              action: "For a domain, follow sluice cluster status, then run sluice cert renew NAME. For a setting, replace its files on every node."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
+          - exp_labels: {severity: page, job: sluice, certificate: http.tls_cert}
+            exp_annotations:
+              summary: "The certificate of http.tls_cert has expired"
+              description: "Clients cannot connect to a node whose certificate has expired."
+              action: "For a domain, follow sluice cluster status, then run sluice cert renew NAME. For a setting, replace its files on every node."
+              runbook_url: "https://docs.example.com/sluice/operate/runbook.md#a-certificate-runs-out"
   - name: a sound cluster rings nothing
     interval: 1m
     input_series:

@@ -120,7 +120,11 @@ func (v survey) overdueCertificates() (causes []cause) {
 		}
 		text, steps := d.Name+" has no certificate", []string{"run `sluice cert renew " + d.Name + "`"}
 		if d.ExpiresAt != nil {
-			text = fmt.Sprintf("the certificate of %s is not renewed, and is valid until %s", d.Name, d.ExpiresAt.Format(time.RFC3339))
+			validity := "is valid until"
+			if time.Now().After(*d.ExpiresAt) {
+				validity = "expired at"
+			}
+			text = fmt.Sprintf("the certificate of %s is not renewed, and %s %s", d.Name, validity, d.ExpiresAt.Format(time.RFC3339))
 		}
 		if d.WaitsFor != "" {
 			steps = []string{"nothing can be ordered " + d.WaitsFor}

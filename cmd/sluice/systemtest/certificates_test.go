@@ -172,6 +172,43 @@ func TestCertificates_NoNeedlessOrder_Long(t *testing.T) {
 	s.wantOrders(2)
 }
 
+// TestCertificates_RenewAtFirstTry_Long changes the account's key at an authority that caches the previous one.
+func TestCertificates_RenewAtFirstTry_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHTTPSSite(t, 3, ninetyDays, siteName)
+	s.startAll()
+	first := s.waitCertificate(nil)
+	orders, began := s.authority.Orders.Load(), time.Now()
+	s.operate(t, 2, "cert", "renew", siteName)
+	t.Logf("the command took %v", time.Since(began))
+	s.waitCertificate(first)
+	s.wantOrders(orders + 1)
+	if got := s.authority.KeyChanges.Load(); got != 1 {
+		t.Errorf("the account's key has changed %d times, want 1", got)
+	}
+}
+
+// TestCertificates_Expired_Long lets a certificate expire while the authority is down.
+func TestCertificates_Expired_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	s := newHTTPSSite(t, 1, 30*time.Second, siteName)
+	s.startAll()
+	s.waitCertificate(nil)
+	s.authority.Stop()
+	p := startPrometheus(t, needProgram(t, "prometheus"), []string{metricsAddress(t, s.cluster, 1)})
+	eventually(t, 3*time.Minute, "the page", func() error {
+		const page = `ALERTS{alertname="SluiceCertificateAboutToExpire",alertstate="firing",severity="page",certificate="api.example.com"}`
+		if n, err := p.query(page); n != 1 {
+			return fmt.Errorf("%d fire (%v)", n, err)
+		}
+		return nil
+	})
+	s.waitSays("cluster status", `certificate of api.example.com: expired at `)
+	s.waitSays("cluster status", `! the certificate of api.example.com is not renewed, and expired at `)
+}
+
 func TestCertificates_SwitchFromFiles_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()

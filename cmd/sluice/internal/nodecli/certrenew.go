@@ -39,7 +39,11 @@ func (c *certRenewCommand) Run(ctx context.Context, env shell.Env) error {
 // DomainLine describes a name's certificate for people.
 func DomainLine(d adminapi.Domain) string {
 	has, next := "none yet", "next order at "+d.NextOrderAt.Format(time.RFC3339)
-	if d.ExpiresAt != nil {
+	switch {
+	case d.ExpiresAt == nil:
+	case time.Now().After(*d.ExpiresAt):
+		has = "expired at " + d.ExpiresAt.Format(time.RFC3339)
+	default:
 		has = "valid until " + d.ExpiresAt.Format(time.RFC3339)
 	}
 	if d.WaitsFor != "" {
