@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -38,5 +39,33 @@ func TestRunbook_HasEveryAlert(t *testing.T) {
 	}
 	if n := strings.Count(read("../../deploy/grafana/sluice.json"), `"url": "`+home+`"`); n != 1 {
 		t.Errorf("the dashboard has %d links to the runbook", n)
+	}
+}
+
+// Each HAProxy in the manual and in deploy prefers fresh nodes, and falls back to the others.
+func TestBalancers_HaveBothChecks(t *testing.T) {
+	checks, found := regexp.MustCompile(`httpchk GET (/readyz\S*)|use_backend (sluice_stale)`), 0
+	for _, pattern := range []string{"*.md", "docs/*/*.md", "deploy/*.cfg", "deploy/*/*.cfg"} {
+		files, _ := filepath.Glob("../../" + pattern)
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var got []string
+			for _, m := range checks.FindAllStringSubmatch(string(text), -1) {
+				got = append(got, m[1]+m[2])
+			}
+			if got == nil {
+				continue
+			}
+			found++
+			if want := []string{"sluice_stale", "/readyz?noleader&fresh", "/readyz?noleader"}; !slices.Equal(slices.Compact(got), want) {
+				t.Errorf("%s has %q, want %q", file, got, want)
+			}
+		}
+	}
+	if found < 4 {
+		t.Errorf("found %d balancers, want at least 4", found)
 	}
 }

@@ -29,7 +29,7 @@ const (
 	balancerHost = "127.0.0.9"
 )
 
-// httpsSite is a cluster from `sluice init --domain` with its own authority. Several nodes are behind the guide's HAProxy.
+// httpsSite is a cluster from `sluice init --domain` with its own authority. Several nodes are behind deploy/haproxy-tcp.cfg.
 type httpsSite struct {
 	control
 	authority *nodetest.Authority
@@ -80,10 +80,9 @@ func (s *httpsSite) startBalancer() (port int) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, text, _ := strings.Cut(repositoryFile(s.t, "docs/operate/https.md"), "```haproxy\n")
-	text, _, _ = strings.Cut(text, "```")
+	text := repositoryFile(s.t, "deploy/haproxy-tcp.cfg")
 	file := filepath.Join(s.dir, "haproxy.cfg")
-	writeExample(s.t, file, strings.NewReplacer("bind :443", "bind "+loopbackAt(port)+"\n    source "+balancerHost,
+	writeExample(s.t, file, strings.NewReplacer("bind :443", "bind "+loopbackAt(port), "mode tcp", "mode tcp\n    source "+balancerHost,
 		"10.0.0.1:443", loopbackAt(s.port), "10.0.0.2:443", loopbackAt(s.port+1), "10.0.0.3:443", loopbackAt(s.port+2)).Replace(text))
 	cmd := exec.CommandContext(s.t.Context(), needProgram(s.t, "haproxy"), "-db", "-n", "200", "-f", file)
 	var log lockedBuffer

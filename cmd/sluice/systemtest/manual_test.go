@@ -38,7 +38,6 @@ var claims = []claim{
 	{"docs/protect/proxies.md", "caddyfile", "cmd/sluice/systemtest/manual_nginx_test.go", 1},
 	{"docs/protect/proxies.md", "yaml", "cmd/sluice/systemtest/forwardauth_hosts_test.go", 1},
 	{"docs/operate/https.md", "sh", "deploy/check/systemd", 1},
-	{"docs/operate/https.md", "haproxy", "cmd/sluice/systemtest/certificates_setup_test.go", 1},
 	{"docs/operate/install.md", "sh", "deploy/check/containers", 7},
 	{"docs/operate/install.md", "yaml", "deploy/check/containers", 1},
 	{"docs/operate/containers.md", "sh", "deploy/check/containers", 10},

@@ -13,6 +13,7 @@ import (
 func TestShippedTimeout(t *testing.T) {
 	t.Parallel()
 	for file, setting := range map[string]string{
+		"deploy/haproxy-tcp.cfg":        "timeout server ",
 		"deploy/haproxy.cfg":            "timeout server ",
 		"deploy/nginx.conf":             "proxy_read_timeout ",
 		"deploy/systemd/sluice.service": "TimeoutStopSec=",
