@@ -28,6 +28,7 @@ type History struct {
 	Members []Member
 	Faults  []Fault
 	Probes  []Probe
+	Kept    []KeptRequest // in the order of their responses
 	// LeaderStalls are the times from which a leader's writes took longer than storage.append_timeout. Each is a SlowDisk too.
 	LeaderStalls []time.Time
 
@@ -54,6 +55,7 @@ func (h *History) Clone() *History {
 	c.Members = slices.Clone(h.Members)
 	c.Faults = slices.Clone(h.Faults)
 	c.Probes = slices.Clone(h.Probes)
+	c.Kept = slices.Clone(h.Kept)
 	c.LeaderStalls = slices.Clone(h.LeaderStalls)
 	c.Limits = slices.Clone(h.Limits)
 	c.Requests = slices.Clone(h.Requests)
@@ -109,6 +111,7 @@ const (
 	StatementWrong  Kind = "statement wrong"
 	SlotsExceeded   Kind = "slots exceeded"
 	Unanswered      Kind = "requests not answered"
+	Stuck           Kind = "client stuck on a bad node"
 )
 
 // Violation is one broken promise.
@@ -128,11 +131,11 @@ func clock(t time.Time) string { return t.UTC().Format("15:04:05.000") }
 // Check returns the violations in the history. It skips the listings, reports and statements from before since, which an earlier call has judged.
 func (h *History) Check(since time.Time) []Violation {
 	return slices.Concat(h.checkLimits(), h.checkKeys(), h.checkWrites(since), h.checkUsage(since),
-		h.checkPayments(), h.checkStatements(since), h.checkSlots(), h.checkAnswers())
+		h.checkPayments(), h.checkStatements(since), h.checkSlots(), h.checkAnswers(), h.checkKept())
 }
 
 // Unproven returns the promises that the history has not put to the test.
 func (h *History) Unproven() []string {
 	return slices.Concat(h.unprovenLimits(), h.unprovenKeys(), h.unprovenWrites(), h.unprovenUsage(),
-		h.unprovenBalances(), h.unprovenSlots(), h.unprovenAnswers())
+		h.unprovenBalances(), h.unprovenSlots(), h.unprovenAnswers(), h.unprovenKept())
 }

@@ -184,6 +184,7 @@ func TestUnproven(t *testing.T) {
 		Slots: 1, Streams: []Stream{{First: at(1), Last: at(2)}},
 	}
 	full.Members, full.Faults = three, []Fault{fault(Down, "a", 100, 200)}
+	full.Kept = []KeptRequest{{Status: 200}, {Status: 503}}
 	full.Probes = slices.Concat(probes(enoughProbes, time.Second, 200, 150), probes(enoughProbes, 0, 200, 150))
 	if missing := full.Unproven(); len(missing) > 0 {
 		t.Errorf("got %q, want nothing", missing)
@@ -208,6 +209,7 @@ func TestUnproven(t *testing.T) {
 		{"during a fault", func(h *History) { h.Grace = time.Minute }},
 		{"0 under quotas", func(h *History) { h.Probes = h.Probes[:enoughProbes] }},
 		{"without a majority", func(h *History) { h.Serve = true }},
+		{"no kept connection", func(h *History) { h.Kept[1].Connection++ }},
 		{"no usage", func(h *History) { h.Reports = nil }},
 	} {
 		h := full.Clone()

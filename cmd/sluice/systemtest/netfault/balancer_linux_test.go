@@ -25,13 +25,18 @@ var balancer = target{name: checker.Balancer, machine: -1}
 // leader, and HAProxy up to a second and a half to notice that.
 const grace = writesWithin
 
-// balancerConfig returns deploy/haproxy.cfg with the campaign's machines as its servers.
-func balancerConfig(t *testing.T) string {
-	shipped, err := os.ReadFile("../../../../deploy/haproxy.cfg")
+// shipped returns a file of the directory deploy.
+func shipped(t *testing.T, name string) string {
+	text, err := os.ReadFile(filepath.Join("../../../../deploy", name))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return regexp.MustCompile(`(?m)^ *server .*\n`).ReplaceAllStringFunc(string(shipped), func(line string) (lines string) {
+	return string(text)
+}
+
+// balancerConfig returns deploy/haproxy.cfg with the campaign's machines as its servers.
+func balancerConfig(t *testing.T) string {
+	return regexp.MustCompile(`(?m)^ *server .*\n`).ReplaceAllStringFunc(shipped(t, "haproxy.cfg"), func(line string) (lines string) {
 		const first = "127.0.0.1:8080"
 		for machine := 1; machine <= machines && strings.Contains(line, first); machine++ {
 			lines += strings.NewReplacer("node1", fmt.Sprint("node", machine), first, nodeAddress(machine)+":8080").Replace(line)
@@ -41,18 +46,19 @@ func balancerConfig(t *testing.T) string {
 }
 
 // startBalancer runs HAProxy until the end of the test. Only its health checks tell it which machines have a node.
-func startBalancer(t *testing.T, dir string) {
+// Its files are base.cfg and base.log.
+func startBalancer(t *testing.T, base, text string) {
 	if _, err := exec.LookPath("haproxy"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip(err)
 	}
-	config := filepath.Join(dir, "haproxy.cfg")
-	write(t, config, []byte(balancerConfig(t)))
-	log, err := os.Create(filepath.Join(dir, "haproxy.log"))
+	config := base + ".cfg"
+	write(t, config, []byte(text))
+	log, err := os.Create(base + ".log")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	cmd := exec.Command("haproxy", "-db", "-f", config)
+	cmd := exec.Command("haproxy", "-db", "-n", "4096", "-f", config)
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -89,6 +89,7 @@ func runCampaign(t *testing.T, program string) []checker.Violation {
 		c.logf("%q, seed %d, %v, %d faults: %v", *onFailure, *campaignSeed, time.Since(begun).Round(time.Second), c.made, c.faults)
 		c.logf("%s", c.load.summary())
 		c.logf("%s", probeSummary(c.load.snapshot()))
+		c.logf("%s", keptSummary(c.load.snapshot()))
 	}()
 	if *campaignDuration >= 10*time.Minute { // it takes two of them
 		c.restartAfterOutage()
@@ -162,7 +163,9 @@ func startCampaign(t *testing.T, program string) *campaign {
 	c.logf("seed %d; the nodes' files are in %s", *campaignSeed, dir)
 	t.Cleanup(c.keepEvidence) // after the disks are unmounted
 	c.makeSecrets(t)
-	startBalancer(t, dir)
+	startBalancer(t, filepath.Join(dir, "haproxy"), balancerConfig(t))
+	// These nodes serve plain HTTP, for the other balancer.
+	startBalancer(t, filepath.Join(dir, "haproxy-tcp"), tcpBalancerConfig(t, machines, "no-send-proxy-v2 no-check-ssl"))
 	for machine := 1; machine <= machines; machine++ {
 		c.mountDisk(t, machine)
 		c.disks[machine] = new(sluicetest.Disk)

@@ -183,6 +183,7 @@ func (l *load) start(seeds *rand.Rand) {
 		run(l.changeKeys)
 	}
 	l.startProbes(run)
+	l.startKeepers(run)
 	l.all.Go(l.watchStalls)
 	run(l.useKeys)
 	run(l.write)

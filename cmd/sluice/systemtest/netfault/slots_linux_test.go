@@ -36,6 +36,9 @@ limit = %d
 `, l.upstream, slots)
 }
 
+// sourceHeader is where the upstream says which address the request came from.
+const sourceHeader = "X-Source"
+
 // startUpstream returns the URL of a server that streams the time at /stream, and answers other paths at once.
 func startUpstream(t *testing.T) string {
 	listener, err := net.Listen("tcp", hubAddress+":0")
@@ -43,6 +46,8 @@ func startUpstream(t *testing.T) string {
 		t.Fatal(err)
 	}
 	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		source, _, _ := net.SplitHostPort(r.RemoteAddr)
+		w.Header().Set(sourceHeader, source)
 		if r.URL.Path != "/stream" {
 			return
 		}

@@ -53,6 +53,10 @@ func send(node int, r request) (response, error) {
 }
 
 func sendWithin(ctx context.Context, node int, r request) (response, error) {
+	return sendBy(ctx, client, nodeURL(node), r)
+}
+
+func sendBy(ctx context.Context, client *http.Client, base string, r request) (response, error) {
 	var body io.Reader
 	if r.body != nil {
 		data, err := json.Marshal(r.body)
@@ -64,7 +68,7 @@ func sendWithin(ctx context.Context, node int, r request) (response, error) {
 	if r.method == "" {
 		r.method = http.MethodGet
 	}
-	req, err := http.NewRequestWithContext(ctx, r.method, nodeURL(node)+r.path, body)
+	req, err := http.NewRequestWithContext(ctx, r.method, base+r.path, body)
 	if err != nil {
 		return response{}, fmt.Errorf("make request: %w", err)
 	}
