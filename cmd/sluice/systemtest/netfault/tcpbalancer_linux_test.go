@@ -47,7 +47,7 @@ func (s *tcpSite) wantClientsLeave(harm func(node int)) {
 	late := last.at.Sub(down)
 	s.t.Logf("%d of %d requests failed; the last that failed or reached the node came %v after the mark", failed, total, late)
 	if late > within {
-		s.t.Errorf("got %+v (%v), want only successes at other nodes from %v after the mark", last, last.err, within)
+		s.t.Errorf("got %d at node%d (%v), want only successes at other nodes from %v after the mark", last.status, last.node, last.err, within)
 	}
 }
 
@@ -58,8 +58,7 @@ func TestTCPBalancer_RevokedKey_Long(t *testing.T) {
 	bad := others(leader)[0]
 	finish, began := s.startCustomers(), time.Now()
 	s.cutOff(bad)
-	s.must(leader, http.StatusNoContent, request{method: http.MethodDelete, path: "/api/v1/api-keys/" + s.key.id})
-	s.awaitDown(bad)
+	s.operate(leader, "key", "revoke", "customer")
 	var late time.Duration
 	for _, c := range finish(began.Add(within + 2*time.Second)) {
 		for _, v := range c.visits {
@@ -116,6 +115,9 @@ func (s *tcpSite) wantOthersUndisturbed(node int, end func()) {
 			}
 		}
 		failed, total = failed+len(failures), total+len(c.visits)
+		if len(failures) > 0 {
+			s.t.Logf("a customer of node%d first failed with: %v", c.home, failures[0])
+		}
 		allowed := 0
 		if c.home == node {
 			allowed = 1
@@ -123,7 +125,7 @@ func (s *tcpSite) wantOthersUndisturbed(node int, end func()) {
 			s.t.Errorf("a customer of node%d ends on connection %d, want it to keep %d", c.home, last, first)
 		}
 		if len(failures) > allowed {
-			s.t.Errorf("a customer of node%d got %d failures, want at most %d; the first: %v", c.home, len(failures), allowed, failures[0])
+			s.t.Errorf("a customer of node%d got %d failures, want at most %d", c.home, len(failures), allowed)
 		}
 	}
 	wantStreams()

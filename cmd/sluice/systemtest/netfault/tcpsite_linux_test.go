@@ -2,6 +2,7 @@ package netfault
 
 import (
 	"bufio"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -30,8 +31,7 @@ type tcpSite struct {
 	*cluster
 	t      *testing.T
 	secure *tls.Config
-	token  string
-	key    apiKey
+	key    string
 }
 
 func startTCPSite(t *testing.T, onFailure string) *tcpSite {
@@ -50,21 +50,27 @@ func startTCPSite(t *testing.T, onFailure string) *tcpSite {
 	for node := 1; node <= nodes; node++ {
 		s.mountDisk(t, node)
 		config := secured.Replace(shortened.ReplaceAllString(nodeConfig(node, ""), ""))
-		write(t, s.path(node, "toml"), []byte(config+storageTable+route))
+		config = strings.Replace(config, nodeAddress(node)+":7102", "0.0.0.0:7102", 1) // commands need loopback
+		write(t, s.path(node, "toml"), []byte(config+storageTable+"[limits.api_key]\nlimit = 1000000\n"+route))
 		s.start(t, node)
 	}
 	s.awaitNodes()
 	startBalancer(t, filepath.Join(s.dir, "haproxy"), tcpBalancerConfig(t, nodes, "source "+tcpBalancerSource))
-	user := s.must(1, http.StatusCreated, request{method: http.MethodPost, path: "/api/v1/auth/register", body: map[string]any{
-		"username": "seller", "email": "seller@example.com", "password": "a fine long password",
-	}})
-	s.token = user.field(t, "token")
-	key := s.must(1, http.StatusCreated, request{method: http.MethodPost, path: "/api/v1/api-keys", body: map[string]any{
-		"name": "customer", "organization_id": user.field(t, "organization", "id"),
-		"rate_limit": map[string]any{"limit": 100_000, "window_seconds": 10},
-	}})
-	s.key = apiKey{key.field(t, "id"), key.field(t, "key")}
+	s.key = s.operate(1, "key", "create", "customer")
 	return s
+}
+
+// operate runs a command on a node's machine, and returns its output.
+func (s *tcpSite) operate(node int, args ...string) string {
+	s.t.Helper()
+	var stderr strings.Builder
+	cmd := onMachine(node, slices.Concat([]string{s.program}, args, []string{"--admin", "127.0.0.1:7102"})...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		s.t.Fatalf("%q at node%d: %v: %s", args, node, err, &stderr)
+	}
+	return strings.TrimSpace(string(out))
 }
 
 // writeCertificate borrows the certificate of package httptest.
@@ -88,12 +94,12 @@ func (s *tcpSite) awaitNodes() {
 	}
 }
 
-// must sends a request of the key's creator straight to a node.
+// must sends a request straight to a node.
 func (s *tcpSite) must(node, status int, r request) response {
 	s.t.Helper()
 	k := newKeeper(s.secure)
 	defer k.CloseIdleConnections()
-	r.token = s.token
+	r.key = s.key
 	res, err := sendBy(s.t.Context(), &k.Client, "https://"+nodeAddress(node)+":8080", r)
 	if err := expect(status)(res, err); err != nil {
 		s.t.Fatalf("%s at node%d: %v", r.path, node, err)
@@ -120,13 +126,18 @@ func (s *tcpSite) awaitDown(node int) time.Time {
 		last := func(state string) int {
 			return strings.LastIndex(string(log), fmt.Sprintf("sluice/node%d is %s", node, state))
 		}
-		if last("DOWN") > last("UP") {
+		if last("DOWN") > last("UP") && failsCheck(node) { // on a busy machine, a healthy node's check can time out
 			return up
 		}
 		up = now
 	}
 	s.t.Fatalf("the balancer has not marked node%d down", node)
 	return up
+}
+
+func failsCheck(node int) bool {
+	res, _ := sendBy(context.Background(), client, "http://"+nodeAddress(node)+":7102", request{path: "/readyz?noleader&fresh"})
+	return res.status == http.StatusServiceUnavailable
 }
 
 // connect returns a client whose connection the balancer has passed to this node.
@@ -153,7 +164,7 @@ type visit struct {
 
 func (s *tcpSite) visit(k *keeper, method string) visit {
 	at := time.Now()
-	res, err := sendBy(s.t.Context(), &k.Client, "https://"+tcpBalancerAddress, request{method: method, path: "/orders", key: s.key.secret})
+	res, err := sendBy(s.t.Context(), &k.Client, "https://"+tcpBalancerAddress, request{method: method, path: "/orders", key: s.key})
 	from := res.header.Get(sourceHeader)
 	node, _ := strconv.Atoi(from[strings.LastIndexByte(from, '.')+1:])
 	return visit{at, k.connection.Load(), node, res.status, expect(http.StatusOK)(res, err)}
@@ -216,7 +227,7 @@ func (s *tcpSite) startStreams(on ...int) (wantRunning func()) {
 		k := s.connect(node)
 		k.Timeout = 2 * patience
 		r, _ := http.NewRequestWithContext(s.t.Context(), http.MethodGet, "https://"+tcpBalancerAddress+"/stream", nil)
-		r.Header.Set("X-API-Key", s.key.secret)
+		r.Header.Set("X-API-Key", s.key)
 		res, err := k.Do(r)
 		if err != nil {
 			s.t.Fatal(err)
