@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -35,7 +36,10 @@ func rawStatuses(address, raw string) (string, error) {
 		if err != nil {
 			break
 		}
-		if _, err := io.Copy(io.Discard, res.Body); err != nil {
+		_, err = io.Copy(io.Discard, res.Body)
+		// Caddy's 400 has no length, and ends with a reset if Caddy has not read the whole request.
+		endsWithReset := res.StatusCode == http.StatusBadRequest && res.ContentLength < 0 && errors.Is(err, syscall.ECONNRESET)
+		if err != nil && !endsWithReset {
 			return "", fmt.Errorf("body of a %d: %w", res.StatusCode, err)
 		}
 		list = append(list, fmt.Sprint(res.StatusCode))
