@@ -31,7 +31,7 @@ local limits = {
   ["x-balance-remaining"] = "txn.sluice_balance",
 }
 local denial = {
-  "content-type", "cache-control", "www-authenticate", "retry-after", "x-should-retry",
+  "content-type", "cache-control", "vary", "www-authenticate", "retry-after", "x-should-retry",
   "access-control-allow-origin", "access-control-allow-credentials", "access-control-expose-headers",
 }
 local denials = { [400] = true, [401] = true, [403] = true, [429] = true, [503] = true }

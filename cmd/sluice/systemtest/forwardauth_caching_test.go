@@ -88,6 +88,33 @@ func TestForwardAuth_Caching_Long(t *testing.T) {
 	}
 }
 
+// TestForwardAuth_RefusalsVary_Long wants the route's Vary in each refusal, because some caches ignore no-store.
+func TestForwardAuth_RefusalsVary_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	p := startSiteCluster(t, 1)
+	for _, proxy := range []*siteProxy{nginxSite, nginxWhole, caddySite, haproxySite, traefikSite} {
+		t.Run(proxy.name, func(t *testing.T) {
+			s := site{proxy: proxy, files: todaysFiles}
+			if proxy == nginxSite {
+				s.place, s.lines.text = belowSluice, `set $sluice_vary "";`
+			}
+			f := &front{protected: p, url: s.start(t, p), client: "127.0.7.3"}
+			spent := f.limitedKey(t, 1)
+			f.want(t, request{method: "GET", path: "/admin", key: spent.secret}, http.StatusOK)
+			for status, key := range map[int]string{401: "", 403: p.reader.secret, 429: spent.secret} {
+				res, _ := f.want(t, request{method: "GET", path: "/admin", key: key, header: map[string]string{"Origin": listedPage}}, status)
+				got := directives(res.header.Values("Vary"))
+				for _, want := range []string{"Authorization", "X-API-Key"} {
+					if !slices.ContainsFunc(got, func(name string) bool { return strings.EqualFold(name, want) }) {
+						t.Errorf("a %d has Vary %q, want %s in it", status, got, want)
+					}
+				}
+			}
+		})
+	}
+}
+
 // TestForwardAuth_NginxCache_Long turns on nginx's own cache for a whole server, with the line that the checklist gives.
 func TestForwardAuth_NginxCache_Long(t *testing.T) {
 	longtest.Skip(t)
