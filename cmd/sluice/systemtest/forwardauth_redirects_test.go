@@ -203,12 +203,13 @@ func TestForwardAuth_CaddyRedirects_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	p := startProtectedNode(t)
-	const ownLines = "\t# Your own lines go here."
-	text := strings.NewReplacer(ownLines, `
-		rewrite /app/early /app/end
+	const ownErrors, ownLines = "# Your handle_errors blocks go here.", "# Your own lines go here."
+	text := strings.NewReplacer(ownErrors, `
+		rewrite /app/outside /app/end
 		handle_errors {
 			reverse_proxy 127.0.0.1:9000
-		}
+		}`, ownLines, `
+		rewrite /app/early /app/end
 		route {
 			rewrite /app/rewrite /app/end
 			route /app/try_files {
@@ -228,12 +229,12 @@ func TestForwardAuth_CaddyRedirects_Long(t *testing.T) {
 	var c counted
 	for _, failing := range []bool{true, false} {
 		c = startCounted(t, p, "Caddyfile", text, failing)
-		c.wantOneCheckEach(t, []string{"/app/rewrite", "/app/try_files", "/app/error", "/app/accel"})
+		c.wantOneCheckEach(t, []string{"/app/early", "/app/rewrite", "/app/try_files", "/app/error", "/app/accel"})
 		// This rewrite runs before the check, so it could have read the forged headers.
-		if res, _, reached := c.once(t, "/app/early", p.reader.secret); reached || res.status != http.StatusBadRequest {
+		if res, _, reached := c.once(t, "/app/outside", p.reader.secret); reached || res.status != http.StatusBadRequest {
 			t.Errorf("a forged identity before a rewrite: got %v, want 400", res)
 		}
-		if _, s := c.want(t, request{method: "GET", path: "/app/early", key: p.reader.secret}, http.StatusOK); s.uri != "/app/end" {
+		if _, s := c.want(t, request{method: "GET", path: "/app/outside", key: p.reader.secret}, http.StatusOK); s.uri != "/app/end" {
 			t.Errorf("the application got %q, want /app/end", s.uri)
 		}
 	}

@@ -71,6 +71,7 @@ const (
 	aboveLocation sitePlace = "above the location's include"
 	belowLocation sitePlace = "below the location's include"
 	inCheckRoute  sitePlace = "in Sluice's route"
+	inOwnBlock    sitePlace = "in the block for own lines"
 )
 
 // siteProxy is a shipped way to protect a site.
@@ -93,7 +94,7 @@ var (
 	}}
 	caddySite = &siteProxy{name: "Caddy", program: "caddy", file: "Caddyfile", command: caddyCommand, places: map[sitePlace]string{
 		aboveSluice: `bind 127.0.0.1\n`, belowSluice: `(?s).*\timport sluice [^\n]*\n|\tvars sluice_admitted yes.*?\n\t\}\n`, inCheckRoute: `\tvars sluice_admitted yes\n`,
-		atTheEnd: `(?s)\n\treverse_proxy 127.0.0.1:9000.*?\n\t\}\n`,
+		atTheEnd: `(?s)\n\treverse_proxy 127.0.0.1:9000.*?\n\t\}\n`, inOwnBlock: `# Your own lines go here.*\n`,
 	}}
 	haproxySite = &siteProxy{
 		name: "HAProxy", program: "haproxy", file: "haproxy.cfg", beside: []string{"haproxy.lua"}, command: commandInDirectory("-db", "-f"),

@@ -75,15 +75,50 @@ func callerArrives(t *testing.T, f *front) []string {
 }
 
 // metadataIsSluices wants the node's own response to a request for a route's metadata.
-func metadataIsSluices(t *testing.T, f *front) []string {
-	r := request{method: "GET", path: siteMetadata}
-	want, err := send(f.cluster.urls[0], r)
-	if err != nil {
-		t.Fatal(err)
+func metadataIsSluices(t *testing.T, f *front) (faults []string) {
+	for _, query := range []string{"", "?a={b}"} {
+		r := request{method: "GET", path: siteMetadata + query}
+		want, err := send(f.cluster.urls[0], r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res, _, _ := f.get(t, f.client, r)
+		if res.status != want.status || res.header.Get("RateLimit-Policy") != want.header.Get("RateLimit-Policy") {
+			faults = append(faults, fmt.Sprintf("%s is %v with %v, want %v with %v", r.path, res, res.header, want, want.header))
+		}
 	}
-	res, _, _ := f.get(t, f.client, r)
-	if res.status != want.status || res.header.Get("RateLimit-Policy") != want.header.Get("RateLimit-Policy") {
-		return []string{fmt.Sprintf("the metadata is %v with %v, want %v with %v", res, res.header, want, want.header)}
+	return faults
+}
+
+func forgeryGets(status int) func(*testing.T, *front) []string {
+	return func(t *testing.T, f *front) []string {
+		r := request{method: "GET", path: "/grafana/home", key: f.writer.secret, header: forgedHeaders()}
+		return statusFaults(t, f, "a key with a forged identity", r, status)
+	}
+}
+
+func redirectGives(toStranger int) func(*testing.T, *front) []string {
+	return func(t *testing.T, f *front) []string {
+		return slices.Concat(
+			statusFaults(t, f, "a key at the redirect", request{method: "GET", path: "/admin/real.txt", key: f.writer.secret}, http.StatusFound),
+			statusFaults(t, f, "a stranger at the redirect", request{method: "GET", path: "/admin/real.txt"}, toStranger))
+	}
+}
+
+// onlyAdmittedAreIntercepted wants /orders in place of the application's errors, but not in place of Sluice's.
+func onlyAdmittedAreIntercepted(t *testing.T, f *front) []string {
+	hop := request{method: "GET", path: "/open", header: map[string]string{"Connection": "X-Auth-Method"}}
+	return slices.Concat(
+		statusFaults(t, f, "the application's error", request{method: "GET", path: "/open/status/404"}, http.StatusOK),
+		statusFaults(t, f, "an identity header in Connection", hop, http.StatusBadRequest),
+		metadataIsSluices(t, f))
+}
+
+// ownAuthSeesCaller wants ownAuthService to get the key's id, and not its secret.
+func ownAuthSeesCaller(t *testing.T, f *front) []string {
+	_, s, _ := f.get(t, f.client, request{method: "GET", path: "/orders", key: f.writer.secret, header: forgedHeaders()})
+	if got := s.header.Get("X-Auth-Seen"); got != f.writer.id {
+		return []string{fmt.Sprintf("the site's own forward_auth got %q, want %s", got, f.writer.id)}
 	}
 	return nil
 }

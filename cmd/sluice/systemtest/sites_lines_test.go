@@ -10,7 +10,7 @@ import (
 type siteLines struct {
 	name      string
 	text      string
-	places    []sitePlace // where the guide allows text
+	places    []sitePlace // where text must be safe
 	http      string      // what text needs in nginx's http block
 	locations string      // and at the end of its server
 	after     string      // and at the end of the file
@@ -114,8 +114,16 @@ var nginxLines = []siteLines{
 }
 
 var (
-	forDirectives = []sitePlace{aboveSluice, belowSluice, atTheEnd, inCheckRoute}
+	forDirectives = []sitePlace{aboveSluice, belowSluice, atTheEnd, inCheckRoute, inOwnBlock}
+	inOrOutside   = []sitePlace{aboveSluice, belowSluice, atTheEnd, inOwnBlock}
+	onlyInBlock   = []sitePlace{inOwnBlock}
 	outsideRoute  = []sitePlace{aboveSluice, belowSluice, atTheEnd}
+)
+
+// ownForwardAuth asks a service that names another user, and reports the credential and identity that it got.
+const (
+	ownForwardAuth = "forward_auth 127.0.0.1:8001 {\nuri /\ncopy_headers X-Auth-Seen\n}"
+	ownAuthService = "http://127.0.0.1:8001 {\nbind 127.0.0.1\nheader X-Auth-User spoofed\nheader X-Auth-Seen {header.X-API-Key}{header.X-Auth-Key}\n}\n"
 )
 
 var caddyLines = []siteLines{
@@ -128,11 +136,11 @@ var caddyLines = []siteLines{
 	{name: "front controller", text: "root * ROOT\ntry_files {path} /index.php?{query}", places: forDirectives},
 	{name: "front controller for all paths", text: "rewrite * /index.php", places: forDirectives, works: metadataIsSluices},
 	{name: "prefix", text: "uri strip_prefix /admin", places: forDirectives},
-	{name: "rewrite by cookie", text: "@beta header Cookie *beta=*\nrewrite @beta /open{uri}", places: outsideRoute},
+	{name: "rewrite by cookie", text: "@beta header Cookie *beta=*\nrewrite @beta /open{uri}", places: inOrOutside},
 	{name: "method", text: "method GET", places: forDirectives},
-	{name: "single-page app", text: "@page not path /admin/*\nhandle @page {\nroot * ROOT\ntry_files {path} /index.html\nfile_server\n}", places: outsideRoute},
+	{name: "single-page app", text: "@page not path /admin/*\nhandle @page {\nroot * ROOT\ntry_files {path} /index.html\nfile_server\n}", places: inOrOutside},
 	{name: "second backend", text: "reverse_proxy /admin/* APP", places: forDirectives},
-	{name: "second backend by cookie", text: "@beta header Cookie *beta=*\nreverse_proxy @beta APP", places: outsideRoute},
+	{name: "second backend by cookie", text: "@beta header Cookie *beta=*\nreverse_proxy @beta APP", places: inOrOutside},
 	{name: "maintenance page", text: "handle_errors {\nrespond sorry 200\n}", places: inServer},
 	{name: "errors to the application", text: "handle_errors {\nrewrite * /index.php\nreverse_proxy APP\n}", places: inServer},
 	{
@@ -145,19 +153,39 @@ var caddyLines = []siteLines{
 		name: "errors by status", places: outsideRoute,
 		text: "handle_errors 502 503 {\nreverse_proxy APP\n}\nhandle_errors {\nreverse_proxy APP\n}\nhandle_errors 4xx 504 {\nreverse_proxy APP\n}",
 	},
-	{name: "named route", text: "invoke backend", places: outsideRoute, after: "&(backend) {\nreverse_proxy APP\n}\n"},
-	{name: "identity in another header", text: "request_header X_Caller {header.X-Auth-Key}", places: outsideRoute, works: callerArrives},
-	{name: "identity in the query", text: "route {\nrewrite * ?caller={header.X-Auth-Key}\n}", places: outsideRoute, works: callerArrives},
-	{name: "identity in an early rewrite", text: "rewrite * ?caller={header.X-Auth-Key}", places: outsideRoute},
+	{name: "named route", text: "invoke backend", places: inOrOutside, after: "&(backend) {\nreverse_proxy APP\n}\n"},
+	{name: "identity in another header", text: "request_header X_Caller {header.X-Auth-Key}", places: inOrOutside, works: callerArrives},
+	{name: "identity in the query", text: "route {\nrewrite * ?caller={header.X-Auth-Key}\n}", places: inOrOutside, works: callerArrives},
+	{name: "identity in a rewrite", text: "rewrite * ?caller={header.X-Auth-Key}", places: onlyInBlock, works: callerArrives},
+	{name: "identity in an early rewrite", text: "rewrite * ?caller={header.X-Auth-Key}", places: outsideRoute, works: forgeryGets(400)},
 	{
-		name: "password for a path", places: inServer, works: grafanaGets(401),
+		name: "password by identity", places: onlyInBlock, works: forgeryGets(401),
+		text: "@guest {\npath /grafana/*\nnot header X-Auth-Organization spoofed\n}\nbasic_auth @guest {\n" + siteUser + " " + siteHash + "\n}",
+	},
+	{
+		name: "rewrite by identity", places: onlyInBlock, works: forgeryGets(402),
+		text: "@guest not header X-Auth-Organization spoofed\nrewrite @guest /open/status/402",
+	},
+	{
+		name: "intercept", places: inOrOutside, works: onlyAdmittedAreIntercepted,
+		text: "intercept {\n@failed status 4xx 5xx\nhandle_response @failed {\nheader -Content-Length\nrewrite * /orders\nreverse_proxy APP\n}\n}",
+	},
+	{name: "own forward_auth", text: ownForwardAuth, after: ownAuthService, places: onlyInBlock, works: ownAuthSeesCaller},
+	{name: "guard by respond", text: "respond /grafana/* 403", places: inOrOutside, works: grafanaGets(403)},
+	{name: "guard by route", text: "route {\nrespond /grafana/* 403\n}", places: inOrOutside, works: grafanaGets(403)},
+	{name: "guard by handle", text: "handle {\nrespond /grafana/* 403\n}", places: inOrOutside, works: grafanaGets(403)},
+	{name: "guard by backend", text: "reverse_proxy /grafana/* APP {\nrewrite /open/status/403\n}", places: inOrOutside, works: grafanaGets(403)},
+	{name: "files for a path", text: "root * ROOT\nfile_server /grafana/*", places: onlyInBlock, works: grafanaGets(404)},
+	{
+		name: "password for a path", places: inOrOutside, works: grafanaGets(401),
 		text: "basic_auth /grafana/* {\n" + siteUser + " " + siteHash + "\n}\nroute /grafana/* {\nreverse_proxy APP\n}",
 	},
 	{
 		name: "second site", places: []sitePlace{atTheEnd}, works: otherSiteKeepsPassword,
 		after: "http://other.example.com:8000 {\nbind 127.0.0.1\nbasic_auth {\n" + siteUser + " " + siteHash + "\n}\nroute /grafana/* {\nreverse_proxy APP\n}\n}\n",
 	},
-	{name: "redirect", text: "redir /admin/real.txt /admin/users/1", places: forDirectives},
+	{name: "redirect", text: "redir /admin/real.txt /admin/users/1", places: []sitePlace{inCheckRoute, inOwnBlock}, works: redirectGives(401)},
+	{name: "early redirect", text: "redir /admin/real.txt /admin/users/1", places: outsideRoute, works: redirectGives(302)},
 }
 
 const secondBackend = "\nbackend second\n server second APP\n"

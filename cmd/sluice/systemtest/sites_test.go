@@ -131,6 +131,14 @@ func TestSites_CaddyOrderOf0100_Long(t *testing.T) {
 	trySites(t, sites, wantClosed("Remove the global option"))
 }
 
+// TestSites_CaddyForwardAuthOutside_Long puts a site's forward_auth where its response would replace Sluice's identity.
+func TestSites_CaddyForwardAuthOutside_Long(t *testing.T) {
+	longtest.Skip(t)
+	trySites(t, []site{
+		{proxy: caddySite, files: todaysFiles, place: belowSluice, lines: siteLines{name: "own forward_auth", text: ownForwardAuth, after: ownAuthService}},
+	}, wantClosed("Move your forward_auth"))
+}
+
 // TestSites_RewriteAboveTheInclude_Long puts lines where the guide forbids them. If they lead the check to a protected location, the site
 // refuses everybody, and names the cure.
 func TestSites_RewriteAboveTheInclude_Long(t *testing.T) {

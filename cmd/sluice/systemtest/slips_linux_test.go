@@ -98,7 +98,8 @@ func TestSlips_ProxyFiles_Long(t *testing.T) {
 	site["nginx.conf"] = strings.ReplaceAll(aroundSite(nginxDirectory, "include site.conf;"), "\n", " ") // one line, which stays as it is
 
 	caddy := shipped("forward-auth/Caddyfile")
-	caddy["Caddyfile"] = strings.Replace(caddy["Caddyfile"], "\t# Your own lines go here.", "import handle.conf #", 1)
+	// Outside the block for a site's own lines, fewer guards precede this handle.
+	caddy["Caddyfile"] = strings.Replace(caddy["Caddyfile"], "\t# Your handle_errors blocks go here.", "import handle.conf", 1)
 	caddy["handle.conf"] = "handle /orders {\nreverse_proxy 127.0.0.1:9000\n}\n"
 
 	nginx := []string{"nginx", "-p", ".", "-c", "nginx.conf", "-e", "stderr", "-g", "daemon off; master_process off;"}
