@@ -195,7 +195,7 @@ func (sv *Service) recount(ctx context.Context) {
 func (sv *Service) backupHeader(h raftfsm.SnapshotHeader, at time.Time) backupfile.Header {
 	return backupfile.Header{
 		Cluster: sv.cfg.Cluster, ClusterID: h.ClusterID, NodeID: sv.self, Index: h.Index, Term: h.Term,
-		CreatedAt: at.UTC().Truncate(time.Second), Version: sv.version,
+		CreatedAt: at.UTC().Truncate(time.Second), WrittenAt: sv.clock().UTC().Truncate(time.Second), Version: sv.version,
 	}
 }
 

@@ -270,7 +270,8 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 			return nil, err
 		}
 	}
-	how := raftfsm.Replacement{TakenAt: header.CreatedAt.UnixMilli()}
+	// Nodes without a leader go on spending their allowances, so the time of the contents would make an old recount look valid.
+	how := raftfsm.Replacement{TakenAt: max(header.WrittenAt.UnixMilli(), header.CreatedAt.UnixMilli())}
 	if !header.UsageCompleteUntil.IsZero() {
 		how.UsageUntil = header.UsageCompleteUntil.UnixMilli()
 	}

@@ -68,6 +68,8 @@ type Header struct {
 	Encryption string    `json:"encryption"` // "age", or "" for none
 	// UsageCompleteUntil is the time up to which the backup has the usage of all nodes. It is zero if that is unknown.
 	UsageCompleteUntil time.Time `json:"usage_complete_until,omitzero"`
+	// WrittenAt is when the node wrote the backup. Releases up to 0.10.0 leave it zero, and have that time in CreatedAt.
+	WrittenAt time.Time `json:"written_at,omitzero"`
 }
 
 // Encrypted reports whether a key is needed to read the body.

@@ -75,6 +75,9 @@ func TestBackup_AfterAPowerCut_Long(t *testing.T) {
 			if err := json.Unmarshal([]byte(o.must("backup --stale --output json "+filepath.Join(t.TempDir(), "b"))), &header); err != nil {
 				t.Fatal(err)
 			}
+			if earliest := stoppedAt.Add(-2 * time.Second); header.WrittenAt.Before(earliest) {
+				t.Errorf("got a backup that was written at %s, want %s at the earliest", header.WrittenAt, earliest)
+			}
 			if header.CreatedAt.After(test.latest) {
 				t.Errorf("got a backup of %s, want %s at the latest", header.CreatedAt, test.latest)
 			}
