@@ -70,8 +70,10 @@ func (s *Server) standing() conn.Standing {
 	switch {
 	case !s.passes(list, true, false):
 		return conn.Failing
-	case !s.passes(list, true, true), s.draining.Load():
+	case !s.passes(list, true, true):
 		return conn.Avoided
+	case s.draining.Load():
+		return conn.Stopping
 	}
 	return conn.Preferred
 }

@@ -14,7 +14,8 @@ type Standing int
 // The standings, from best to worst.
 const (
 	Preferred Standing = iota // load balancers should use the node
-	Avoided                   // it serves, but it is stale or stopping
+	Stopping                  // it serves correctly, but will soon stop
+	Avoided                   // it serves, but it is stale
 	Failing                   // it refuses some or all requests
 )
 
@@ -56,11 +57,14 @@ func (t *Tracker) Review(standing Standing, now time.Time) {
 	}
 	for raw, value := range t.open.Range {
 		e := value.(*ending)
+		handshaking := !e.used.Load() && now.Sub(e.opened) < minAge
+		// A client often sends its next request as soon as a response ends. Only a stale node must not serve that one.
+		awaitsNext := standing == Stopping && e.active.Load()
 		switch {
 		case r == nil || !e.opened.Before(r.openedBefore):
 			e.dueSince = time.Time{}
 			e.released.Store(false)
-		case e.dueSince.IsZero():
+		case e.dueSince.IsZero(), handshaking, awaitsNext:
 			e.dueSince = now
 		case now.Sub(e.dueSince) >= closeDelay:
 			e.released.Store(true)

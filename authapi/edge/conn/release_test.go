@@ -41,6 +41,7 @@ func TestReview_ChoosesConnections(t *testing.T) {
 		raw := new(plainConn)
 		tracker.NoteState(raw, fasthttp.StateNew)
 		raw.ending.opened = at(c.opened)
+		raw.ending.used.Store(true)
 		tracker.Review(Preferred, began)
 		for now := 0.25; now <= c.now; now += 0.25 {
 			tracker.Review(c.standing, at(now))
@@ -56,6 +57,33 @@ func TestReview_ChoosesConnections(t *testing.T) {
 		want("before the recovery", c.announced, c.closed)
 		tracker.Review(Preferred, at(c.now))
 		want("after the recovery", false, false)
+	}
+}
+
+func TestReview_SparesHandshakesAndNextRequests(t *testing.T) {
+	for name, c := range map[string]struct {
+		standing Standing
+		state    fasthttp.ConnState
+		seconds  int
+		closed   bool
+	}{
+		"a slow handshake":              {Failing, fasthttp.StateNew, 4, false},
+		"a connection that is not used": {Failing, fasthttp.StateNew, 9, true},
+		"a stream on a stopping node":   {Stopping, fasthttp.StateActive, 9, false},
+		"a stream on a stale node":      {Avoided, fasthttp.StateActive, 9, true},
+		"idle on a stopping node":       {Stopping, fasthttp.StateIdle, 9, true},
+	} {
+		var tracker Tracker
+		raw := new(plainConn)
+		tracker.NoteState(raw, fasthttp.StateNew)
+		tracker.NoteState(raw, c.state)
+		tracker.Review(Preferred, raw.ending.opened)
+		for second := 1; second <= c.seconds; second++ {
+			tracker.Review(c.standing, raw.ending.opened.Add(time.Duration(second)*time.Second))
+		}
+		if got := raw.ending.released.Load(); got != c.closed {
+			t.Errorf("%s: it ends if idle: got %v, want %v", name, got, c.closed)
+		}
 	}
 }
 
@@ -84,7 +112,7 @@ func TestReview_CutsNoRequest(t *testing.T) {
 		random, now := rand.New(rand.NewPCG(1, 0)), time.Now()
 		for tick := time.Tick(time.Millisecond); t.Context().Err() == nil; <-tick {
 			now = now.Add(time.Minute)
-			tracker.Review(Standing(random.IntN(3)), now)
+			tracker.Review(Standing(random.IntN(int(Failing)+1)), now)
 		}
 	}()
 	deadline := time.Now().Add(time.Minute)

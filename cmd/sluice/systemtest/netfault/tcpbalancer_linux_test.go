@@ -104,6 +104,7 @@ func TestTCPBalancer_KilledLeader_Long(t *testing.T) {
 // wantOthersUndisturbed ends a node. Each of its customers may lose the one request that is under way. The others keep their connections.
 func (s *tcpSite) wantOthersUndisturbed(node int, end func()) {
 	wantStreams, finish := s.startStreams(others(node)...), s.startCustomers()
+	<-time.After(5 * time.Second)            // a node that serves ends only connections of this age
 	until := time.Now().Add(7 * time.Second) // beyond auth.max_staleness
 	end()
 	var failed, total int
