@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -50,6 +51,8 @@ func TestKeyless_Long(t *testing.T) {
 		calls.Add(1)
 		io.WriteString(w, "orders")
 	}))
+	// Traefik itself refuses a preflight's body, with a 413.
+	refusals := []int{http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusRequestEntityTooLarge}
 	try := func(t *testing.T, url, key string) {
 		t.Helper()
 		must(t, url, request{host: publicHost, path: "/orders", key: key}, http.StatusOK)
@@ -60,8 +63,8 @@ func TestKeyless_Long(t *testing.T) {
 			if got := calls.Load(); got != 0 {
 				t.Fatalf("the application has had %d calls, want 0, after %q", got, raw)
 			}
-			if status != http.StatusBadRequest && status != http.StatusUnauthorized && status != http.StatusForbidden {
-				t.Fatalf("got %d, want 400, 401 or 403, for %q", status, raw)
+			if !slices.Contains(refusals, status) {
+				t.Fatalf("got %d, want one of %v, for %q", status, refusals, raw)
 			}
 		}
 	}
