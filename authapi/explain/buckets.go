@@ -32,7 +32,7 @@ func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Ans
 	var wg sync.WaitGroup
 	wg.Go(func() { out.Balances = s.balances(ctx, asked) })
 	if nodes, ok := s.Nodes.(Availability); ok {
-		wg.Go(func() { out.RefusingNodes = nodes.Refusing(ctx) })
+		wg.Go(func() { out.RefusingNodes = append(out.RefusingNodes, nodes.Refusing(ctx)...) })
 	}
 	var limits []Limit
 	windows := slices.DeleteFunc(slices.Clone(asked), func(b policy.SubjectBucket) bool { return quota.Windowless(b.Quota) })

@@ -49,7 +49,7 @@ type Answer struct {
 	MissingNodes []string          `json:"missing_nodes"` // names
 	Matches      []Match           `json:"matches"`       // all that the question names; the first is Subject
 	// RefusingNodes has the names of the nodes that give every request with a credential a 503.
-	RefusingNodes []string `json:"refusing_nodes,omitempty"`
+	RefusingNodes []string `json:"refusing_nodes"`
 	// Requests are the records of RequestID, the newest first. Only operators get them.
 	Requests []requestlog.Record `json:"requests,omitempty"`
 }
@@ -306,7 +306,7 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	if by.key {
 		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
 	}
-	out := Answer{RequestID: t.requestID, Limits: []Limit{}, Refusals: t.refusals, Requests: t.records, MissingNodes: t.missing}
+	out := Answer{RequestID: t.requestID, Limits: []Limit{}, Refusals: t.refusals, Requests: t.records, MissingNodes: t.missing, RefusingNodes: []string{}}
 	for _, each := range targets {
 		out.Matches = append(out.Matches, each.match())
 	}

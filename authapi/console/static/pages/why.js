@@ -115,7 +115,7 @@ const answer = component((/** @type {{subject: string, kind?: string}} */ questi
       e.limits.map((limit) => limitCard(limit, e, wait)),
       (!e.requests || e.refusals.length > 0) && card(e.request_id ? 'The refusal' : 'Earlier refusals', e.refusals.length ? refusalTable(e)
         : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
-      e.refusing_nodes && note(`Every request with a credential gets a 503 at ${isOperator() ? e.refusing_nodes.join(', ') : 'a part of the service'}.`, 'warn'),
+      e.refusing_nodes?.length > 0 && note(`Every request with a credential gets a 503 at ${isOperator() ? e.refusing_nodes.join(', ') : 'a part of the service'}.`, 'warn'),
       missingNodes(e),
     ];
   });
