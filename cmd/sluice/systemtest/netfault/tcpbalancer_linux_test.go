@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"sluice/limiter/longtest"
 )
 
 func (s *tcpSite) cutOff(node int) {
@@ -14,11 +16,13 @@ func (s *tcpSite) cutOff(node int) {
 }
 
 func TestTCPBalancer_CutOff_Long(t *testing.T) {
+	longtest.Skip(t)
 	s := startTCPSite(t, "refuse")
 	s.wantClientsLeave(s.cutOff)
 }
 
 func TestTCPBalancer_FullDisk_Long(t *testing.T) {
+	longtest.Skip(t)
 	s := startTCPSite(t, "refuse")
 	s.wantClientsLeave(func(node int) { t.Cleanup(fillDisk(t, s.disk(node))) })
 }
@@ -52,6 +56,7 @@ func (s *tcpSite) wantClientsLeave(harm func(node int)) {
 }
 
 func TestTCPBalancer_RevokedKey_Long(t *testing.T) {
+	longtest.Skip(t)
 	const within = 15 * time.Second
 	s := startTCPSite(t, "serve")
 	leader := s.leader()
@@ -85,6 +90,7 @@ func TestTCPBalancer_RevokedKey_Long(t *testing.T) {
 }
 
 func TestTCPBalancer_RollingRestart_Long(t *testing.T) {
+	longtest.Skip(t)
 	s := startTCPSite(t, "refuse")
 	for node := 1; node <= nodes; node++ {
 		s.wantOthersUndisturbed(node, func() {
@@ -96,6 +102,7 @@ func TestTCPBalancer_RollingRestart_Long(t *testing.T) {
 }
 
 func TestTCPBalancer_KilledLeader_Long(t *testing.T) {
+	longtest.Skip(t)
 	s := startTCPSite(t, "refuse")
 	leader := s.leader()
 	s.wantOthersUndisturbed(leader, func() { s.kill(t, leader) })

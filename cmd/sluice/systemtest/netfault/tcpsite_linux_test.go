@@ -19,8 +19,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"sluice/limiter/longtest"
 )
 
 // tcpBalancerSource is the balancer's own address, so that the nodes expect no PROXY header from the test.
@@ -35,7 +33,6 @@ type tcpSite struct {
 }
 
 func startTCPSite(t *testing.T, onFailure string) *tcpSite {
-	longtest.Skip(t)
 	needCluster(t)
 	s := &tcpSite{cluster: prepareCluster(t, sluice, "strict", false), t: t}
 	t.Cleanup(func() { mend(t) })
