@@ -36,8 +36,8 @@ type Client struct {
 	http     *http.Client
 	signedIn bool // Token is that of the saved sign-in
 	env      shell.Env
-	yes      bool     // --yes
-	warned   sync.Map // the warnings so far, because each page of a list repeats them
+	yes      bool      // --yes
+	warned   *sync.Map // the warnings so far, because each page of a list repeats them
 }
 
 // NewPublic returns a client of the public API, without a credential.
