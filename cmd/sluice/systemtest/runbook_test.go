@@ -85,9 +85,9 @@ type runbook struct {
 	env     []string // further variables of the commands
 }
 
-func startRunbook(t *testing.T) *runbook {
+func startRunbook(t *testing.T, variables ...string) *runbook {
 	t.Helper()
-	return runbookAt(t, startInitCluster(t, 3, sharesStayLost))
+	return runbookAt(t, startInitCluster(t, 3, append(variables, sharesStayLost)...))
 }
 
 func runbookAt(t *testing.T, c *cluster) *runbook {
@@ -279,7 +279,11 @@ func TestRunbook_Long(t *testing.T) {
 		needProgram(t, program)
 	}
 	t.Parallel()
-	r := startRunbook(t)
+	// Only a node that serves a certificate has the metrics of all alerts.
+	certificates := t.TempDir()
+	selfSigned(t, certificates)
+	r := startRunbook(t, "SLUICE_GRPC__LISTEN=127.0.0.1:0",
+		"SLUICE_GRPC__TLS_CERT="+filepath.Join(certificates, "tls.crt"), "SLUICE_GRPC__TLS_KEY="+filepath.Join(certificates, "tls.key"))
 	for _, part := range []struct {
 		name string
 		run  func()
