@@ -2,12 +2,8 @@ package policy
 
 import (
 	"errors"
-	"math/bits"
 	"net/netip"
 	"slices"
-	"strconv"
-
-	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -403,56 +399,6 @@ func (d *Decision) Peek() (refused bool) {
 	return refused
 }
 
-// tightest returns the position of the policy that the X-RateLimit headers show; see Tighter.
-func (d *Decision) tightest() int {
-	permanent := d.permanentRefusal()
-	if permanent >= 0 {
-		return permanent
-	}
-	best := 0
-	for i := 1; i < d.windows; i++ {
-		hidden := i == d.guardAt && d.verdicts[i].Outcome != limiter.Refused // see guardUnpaid
-		if !hidden && d.tighter(i, best) {
-			best = i
-		}
-	}
-	return best
-}
-
-// tighter calls Tighter for the i-th and the j-th policy.
-func (d *Decision) tighter(i, j int) bool {
-	return Tighter(d.policies[i], &d.verdicts[i], d.policies[j], &d.verdicts[j])
-}
-
-// Tighter reports whether the headers should show pa rather than pb. A refusal wins, and of two refusals the one with
-// the longer wait. Otherwise the smaller remaining fraction of the limit wins. The longer window breaks a tie.
-func Tighter(pa *Limit, a *limiter.Verdict, pb *Limit, b *limiter.Verdict) bool {
-	longer := pa.Rule.Length() > pb.Rule.Length()
-	refusedA, refusedB := a.Outcome == limiter.Refused, b.Outcome == limiter.Refused
-	bothEmpty := a.Remaining <= 0 && b.Remaining <= 0
-	bothBlock := refusedA || bothEmpty // after the first case, refusedA means that both refuse
-	switch {
-	case refusedA != refusedB:
-		return refusedA
-	case refusedA && a.RetryAfter != b.RetryAfter:
-		return a.RetryAfter > b.RetryAfter
-	case bothBlock && a.ResetAt != b.ResetAt:
-		return a.ResetAt > b.ResetAt // the next request has to wait for both
-	case refusedA:
-		return longer
-	}
-	// Compare the remaining fractions by cross-multiplying in 128 bits. A limit of 0 counts as used up.
-	highA, lowA := bits.Mul64(uint64(max(a.Remaining, 0)), uint64(max(pb.capacity(), 1)))
-	highB, lowB := bits.Mul64(uint64(max(b.Remaining, 0)), uint64(max(pa.capacity(), 1)))
-	switch {
-	case highA != highB:
-		return highA < highB
-	case lowA != lowB:
-		return lowA < lowB
-	}
-	return longer
-}
-
 // RetryAfter returns the longest wait among the policies that refuse, in seconds, at least 1. An earlier retry would be
 // refused. It returns 0 if no wait helps.
 func (d *Decision) RetryAfter() int64 {
@@ -476,84 +422,3 @@ func (d *Decision) RetryAfter() int64 {
 // ErrRefused means that a limit has refused the request. It is not a Problem, so that package edge can write the 429 without allocating:
 // under attack this is the most frequent response.
 var ErrRefused = errors.New("refused by a limit")
-
-// WriteHeaders sets the limit headers: the four X-RateLimit headers of the tightest policy, and the two fields of
-// draft-ietf-httpapi-ratelimit-headers, which list all that are enforced. Slots are only in RateLimit-Policy, and balances have
-// their own header. now is in Unix seconds. debugHeader is [LimitConfig.DebugHeader].
-func (d *Decision) WriteHeaders(h *fasthttp.ResponseHeader, now int64, debugHeader bool) {
-	if d.n == 0 {
-		return
-	}
-	tightest := d.tightest()
-	p := d.policies[tightest]
-	remaining, reset, _ := d.shown(tightest, now)
-	b := d.text[:0]
-	h.SetCanonical(web.HeaderLimit, p.limit)
-	b = strconv.AppendInt(b[:0], remaining, 10)
-	h.SetCanonical(web.HeaderRemaining, b)
-	b = strconv.AppendInt(b[:0], reset, 10)
-	h.SetCanonical(web.HeaderReset, b)
-	h.SetCanonical(web.HeaderWindow, p.appendWindow(b[:0], d.charges[tightest].Terms.Billing, now))
-
-	b = d.policies[0].AppendItem(b[:0], now)
-	for i := 1; i < d.n && !d.policies[i].IsBalance(); i++ { // balances come last
-		b = d.policies[i].appendItem(append(b, ", "...), d.charges[i].Terms.Billing, now)
-	}
-	h.SetCanonical(web.HeaderPolicy, b)
-
-	b = b[:0]
-	for i := range d.windows {
-		if i > 0 {
-			b = append(b, ", "...)
-		}
-		remaining, _, wait := d.shown(i, now)
-		b = d.policies[i].AppendState(b, remaining, wait)
-	}
-	h.SetCanonical(web.HeaderRateLimit, b)
-
-	left := d.leastBalance()
-	if left >= 0 {
-		h.SetCanonical(web.HeaderBalance, strconv.AppendInt(b[:0], left, 10))
-	}
-	d.text = b[:0] // the buffer may have grown
-
-	hasVerdict := d.verdicts[0].Outcome != 0
-	if !debugHeader || !hasVerdict {
-		return
-	}
-	if d.verdicts[0].Waited {
-		h.SetCanonical(web.HeaderDebug, web.ValueWaited)
-	} else {
-		h.SetCanonical(web.HeaderDebug, web.ValueNotWaited)
-	}
-}
-
-// AppendState appends the policy's item of RateLimit. Versions 8 to 11 of the draft call the available units r and the seconds
-// for which they apply t; version 12 calls them a and w, and its clients ignore an item without a. Both ignore parameters that
-// they do not know.
-func (p *Limit) AppendState(b []byte, available, window int64) []byte {
-	b = strconv.AppendInt(append(b, p.head...), available, 10)
-	b = strconv.AppendInt(append(b, ";t="...), window, 10)
-	b = strconv.AppendInt(append(b, ";a="...), available, 10)
-	return strconv.AppendInt(append(b, ";w="...), window, 10)
-}
-
-// shown calls Shown for the i-th policy.
-func (d *Decision) shown(i int, now int64) (remaining, reset, wait int64) {
-	return d.policies[i].Shown(&d.verdicts[i], now)
-}
-
-// Shown returns a verdict's values for the headers: the units left, the reset in Unix seconds, and the seconds to wait. The
-// reset of a refusal is when the request would pass. Otherwise it is when the whole limit is available again.
-func (p *Limit) Shown(v *limiter.Verdict, now int64) (remaining, reset, wait int64) {
-	remaining = min(max(v.Remaining, 0), p.capacity())
-	reset = Reset(p.Rule, v, now)
-	wait = max(reset-now, 0)
-	if p.Rule.Algorithm == limiter.SlidingWindow && wait == p.Rule.Window+1 {
-		wait-- // reset is rounded up and now is rounded down, which would give a wait longer than the window
-	}
-	if v.Outcome == limiter.Refused {
-		wait = max(v.RetryAfter, 1) // it must not be longer than Retry-After
-	}
-	return remaining, reset, wait
-}

@@ -48,7 +48,7 @@ func TestPolicies_SpendFromAllOrNone(t *testing.T) {
 	}
 	e.Clock.Advance(time.Second)
 	e.WantLeft(e.Verify("X-API-Key", key), 200, "api_key=7 second=1 day=2")
-	// The tightest is what is left of a limit in proportion, so the day at 1 of 5 comes before the second at 1 of 2.
+	// The day and the second each admit one more request, and the longer window breaks the tie.
 	e.Clock.Advance(time.Second)
 	if a := e.Verify("X-API-Key", key); apitest.Left(t, a) != "api_key=6 second=1 day=1" || a.Header.Get("X-RateLimit-Window") != "86400" || a.Header.Get("X-RateLimit-Remaining") != "1" {
 		t.Fatalf("headers %v, want the day's", a.Header)

@@ -40,7 +40,7 @@ func (d *Decision) isSold(i int) bool {
 }
 
 // guardUnpaid adds the limit for managing calls to a denied or free request, if all of the payer's own limits are quotas. Otherwise
-// nothing would bound such requests. The X-RateLimit headers show that limit only if it refuses.
+// nothing would bound such requests. The X-RateLimit headers of a denied request show that limit only if it refuses.
 func (d *Decision) guardUnpaid(p *Payer) {
 	if !d.Denied && !d.free() {
 		return

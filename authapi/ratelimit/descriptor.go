@@ -191,6 +191,10 @@ func (d *DescriptorStatus) charge(cost int64) limiter.Charge {
 	return c
 }
 
+func (d *DescriptorStatus) candidate() policy.Candidate {
+	return policy.Candidate{Limit: d.policy, Verdict: &d.Verdict, Cost: max(d.cost, 1)}
+}
+
 // checkDescriptors returns what is wrong with a request.
 func checkDescriptors(domain string, list []Descriptor) error {
 	fail := func(field, detail string) error { return fmt.Errorf("%w: %s %s", ErrDescriptor, field, detail) }
@@ -243,12 +247,12 @@ func (s *Service) DescriptorHeaders(statuses []DescriptorStatus) []web.HeaderPai
 		case at < 0:
 			at = len(shown)
 			shown = append(shown, st)
-		case policy.Tighter(st.policy, &st.Verdict, shown[at].policy, &shown[at].Verdict):
+		case st.candidate().Tighter(shown[at].candidate()):
 			shown[at] = st
 		default:
 			continue
 		}
-		if tightest < 0 || policy.Tighter(st.policy, &st.Verdict, shown[tightest].policy, &shown[tightest].Verdict) {
+		if tightest < 0 || st.candidate().Tighter(shown[tightest].candidate()) {
 			tightest = at
 		}
 	}
