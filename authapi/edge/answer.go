@@ -2,6 +2,7 @@ package edge
 
 import (
 	"net/http"
+	"strconv"
 
 	"github.com/valyala/fasthttp"
 
@@ -22,7 +23,8 @@ const (
 // response is what the end of a call must know about its response.
 type response struct {
 	source     source
-	closeAfter bool // the connection ends with it
+	closeAfter bool  // the connection ends with it
+	retryAt    int64 // see [Call.SetRetryAt]; 0 if it was not called
 }
 
 // proxied reports whether the response is an upstream's.
@@ -42,6 +44,22 @@ func (r *response) endConnection(ctx *fasthttp.RequestCtx, brokenBody bool, maxB
 	// After a timeout the node does not wait for the client again.
 	if mayLeaveBody && ctx.Response.StatusCode() != http.StatusRequestTimeout {
 		conn.Linger(ctx.Conn(), int64(n), maxBody)
+	}
+}
+
+// SetRetryAt marks the response as an upstream's refusal that the client may retry from this time on, in Unix seconds.
+func (c *Call) SetRetryAt(at int64) { c.response.retryAt = at }
+
+// writeLimitHeaders sets the limit headers. After a 413, 429 or 503 without Retry-After, some clients sleep until X-RateLimit-Reset. It must
+// then not be the end of a quota's month. Sluice's own 429 and 503 have Retry-After.
+func (c *Call) writeLimitHeaders() {
+	h := &c.HTTP.Response.Header
+	c.decision.WriteHeaders(h, c.Now.Unix(), c.edge.cfg.HTTP.DebugHeader)
+	mayRetry := c.response.retryAt != 0 || h.StatusCode() == http.StatusRequestEntityTooLarge
+	if mayRetry && c.decision.Len() > 0 {
+		var digits [20]byte
+		next := max(c.decision.NextAdmission(c.edge.clock().Unix()), c.response.retryAt)
+		h.SetCanonical(web.HeaderReset, strconv.AppendInt(digits[:0], next, 10))
 	}
 }
 

@@ -162,7 +162,7 @@ func (c *Call) finish() {
 	}
 	c.HTTP.Response.Header.SetCanonical(web.HeaderRequestID, c.id.bytes())
 	c.end(c.HTTP.Response.StatusCode()) // before the limit headers, which show what is left after a refund
-	c.decision.WriteHeaders(&c.HTTP.Response.Header, c.Now.Unix(), c.edge.cfg.HTTP.DebugHeader)
+	c.writeLimitHeaders()
 	if c.respondsForApplication() {
 		c.VaryByCredential()
 	}

@@ -58,10 +58,12 @@ func preflightHeader(name []byte) bool {
 // ownLocations begins the names of the locations in the shipped nginx files. A redirect to one would repeat the request.
 const ownLocations = "@sluice_"
 
+// isProvider reports whether the route has upstream_headers. Its upstream is then usually a provider at which the operator has an account.
+func (r *proxy) isProvider() bool { return len(r.headers.spans) > 0 }
+
 // hides reports whether a header of an upstream's answer must not reach the client.
 func (r *proxy) hides(name, value []byte) bool {
-	// With upstream_headers, the upstream is usually a provider at which the operator has an account.
-	provider := len(r.headers.spans) > 0
+	provider := r.isProvider()
 	switch string(name) {
 	case web.HeaderAccelRedirect:
 		return bytes.HasPrefix(value, []byte(ownLocations))

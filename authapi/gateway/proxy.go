@@ -202,6 +202,9 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 	c.SetProxied()
 	out.SetStatusCode(a.status)
 	copyAnswerHeader(c, x, a)
+	if invitesRetry(a.status) && fit != corsOnly {
+		c.SetRetryAt(x.route.retryAt(&a.header, g.clock()))
+	}
 	switch {
 	case fit == corsOnly:
 	case fit == readFirst:
