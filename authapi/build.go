@@ -121,7 +121,7 @@ func (s *Server) buildHandlers() {
 	})
 	s.gateway = gateway.New(gateway.Config{
 		Edge: s.edge, Browsers: s.browsers, Clock: cfg.Clock, Logger: cfg.Logger, State: cfg.State, Tracer: cfg.Tracer,
-		HTTP: listener,
+		HTTP: listener, Memory: password.AvailableMemory(),
 	})
 	s.idempotency = idempotency.New(cfg.State, cfg.Sealer, s.credentials)
 	s.limits = ratelimit.New(ratelimit.Config{

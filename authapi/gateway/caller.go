@@ -54,3 +54,16 @@ func holderOf(c *edge.Call) holder {
 	}
 	return holder{caller: callerOf(c)}
 }
+
+// customerOf returns the caller's owner, otherwise its organization, otherwise its address. Unlike with holderOf, further keys of an
+// organization gain nothing.
+func customerOf(c *edge.Call) holder {
+	who := holder{organization: c.Principal.OrganizationID, owner: c.Principal.Owner}
+	if token := c.Principal.Foreign; who.organization == "" && token != nil && token.Organization != "" {
+		who.issuer, who.organization = token.Issuer, token.Organization
+	}
+	if who.organization == "" {
+		c.Settings.AddressKey(c.Client.Addr, &who.address)
+	}
+	return who
+}

@@ -45,6 +45,14 @@ var (
 	}
 )
 
+// errTooManyUploads is for a customer whose compressed bodies need more than its share of the memory.
+var errTooManyUploads = func() *cutoff {
+	p := web.NewProblem(http.StatusTooManyRequests, "too_many_uploads",
+		"the caller's unfinished compressed requests take too much memory; send fewer at a time, or send them uncompressed")
+	p.RetryAfter = 1
+	return &cutoff{p, outcomeAbandoned}
+}()
+
 // errBadGateway is for an upstream that cannot be reached or does not respond.
 func errBadGateway() *web.Problem {
 	return web.NewProblem(http.StatusBadGateway, "bad_gateway", "the upstream could not be reached or aborted the exchange")

@@ -17,6 +17,7 @@ import (
 
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway/chatusage"
+	"sluice/authapi/gateway/internal/readahead"
 	"sluice/authapi/policy/route"
 )
 
@@ -33,18 +34,19 @@ type exchange struct {
 	gateway *Gateway
 	route   *proxy
 	conn    net.Conn
-	body    *uploadReader      // nil if there is no body or a short one
-	billing *billing           // nil unless the request's Admission is kept
-	chat    *chatusage.Request // nil unless the gateway asks for the usage; it reads the body
-	scheme  string             // that upstreams are told the client uses
-	prefix  string             // what strip_prefix has removed, if the route's path is a template
-	up      *upstream          // of the present attempt; nil between attempts
-	sent    bool               // the upstream of the present attempt may have received the request
-	sends   uint8              // how often upstreams may have received it
-	reached bool               // the upstream of any attempt may have handled it
-	dropped bool               // the last upstream that may have received it has closed or reset the connection before the end of a header
-	reused  bool               // the present attempt's last connection came from the pool
-	stale   bool               // the last attempt has failed on a reused connection, before the response's first byte
+	body    *uploadReader             // nil if there is no body or a short one
+	billing *billing                  // nil unless the request's Admission is kept
+	chat    *chatusage.Request        // nil unless the gateway asks for the usage; it reads the body
+	ahead   *readahead.Buffer[holder] // nil unless chat reads a compressed upload
+	scheme  string                    // that upstreams are told the client uses
+	prefix  string                    // what strip_prefix has removed, if the route's path is a template
+	up      *upstream                 // of the present attempt; nil between attempts
+	sent    bool                      // the upstream of the present attempt may have received the request
+	sends   uint8                     // how often upstreams may have received it
+	reached bool                      // the upstream of any attempt may have handled it
+	dropped bool                      // the last upstream that may have received it has closed or reset the connection before the end of a header
+	reused  bool                      // the present attempt's last connection came from the pool
+	stale   bool                      // the last attempt has failed on a reused connection, before the response's first byte
 
 	known      bool    // the caller has a credential
 	costIsRead bool    // an enforced policy reads its cost from the response, which must then run to its end
@@ -110,6 +112,9 @@ func (x *exchange) endWith(failure error) {
 		}
 		if x.body != nil {
 			x.body.stop()
+		}
+		if x.ahead != nil {
+			x.ahead.Release()
 		}
 		if wasSlow {
 			x.route.pool.slowUploads.Delete(x)

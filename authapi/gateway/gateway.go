@@ -62,6 +62,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/edge/browser"
 	"sluice/authapi/edge/conn"
+	"sluice/authapi/gateway/internal/readahead"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 )
@@ -76,7 +77,8 @@ type Config struct {
 	State  State
 	Tracer trace.Tracer // nil: requests are not traced
 
-	HTTP apiconfig.HTTP
+	HTTP   apiconfig.HTTP
+	Memory int64 // bytes that the process may use
 }
 
 // Gateway holds the connections to upstreams and the open streams of all routes. It is safe for concurrent use.
@@ -87,8 +89,9 @@ type Gateway struct {
 	clock    cluster.Clock
 	log      *slog.Logger
 
-	proxies atomic.Pointer[[]*proxy] // of the routes in force, in their order
-	streams streams
+	proxies   atomic.Pointer[[]*proxy] // of the routes in force, in their order
+	streams   streams
+	readAhead *readahead.Budget[holder]
 	// Requests that were refused because all upstreams were busy, or because the route had too many WebSockets.
 	upstreamsBusy, webSocketsBusy atomic.Uint64
 
@@ -102,8 +105,9 @@ type Gateway struct {
 func New(cfg Config) *Gateway {
 	g := &Gateway{
 		cfg: cfg, edge: cfg.Edge, browsers: cfg.Browsers, clock: cfg.Clock,
-		log:     cfg.Logger,
-		streams: streams{edge: cfg.Edge, state: cfg.State, clock: cfg.Clock},
+		log:       cfg.Logger,
+		streams:   streams{edge: cfg.Edge, state: cfg.State, clock: cfg.Clock},
+		readAhead: readahead.NewBudget[holder](cfg.Memory),
 	}
 	g.proxies.Store(new([]*proxy))
 	return g

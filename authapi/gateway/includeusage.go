@@ -15,12 +15,21 @@ import (
 
 // askForUsage makes a request for a stream ask for its usage. It may wait for the client's body. If that fails, it cancels the exchange.
 func (x *exchange) askForUsage(c *edge.Call, out *outgoing) {
-	body := io.Reader(bytes.NewReader(out.body))
+	body, ahead := io.Reader(bytes.NewReader(out.body)), io.ReadWriter(new(bytes.Buffer))
 	if x.body != nil {
 		body = x.body
 		defer x.readAhead(out)()
 	}
-	body, length, inflated := chatusage.Inflate(body, out.contentEncoding(), x.route.Settings.MaxBodyBytes)
+	coding := out.contentEncoding()
+	if x.body != nil && coding != "" { // a short body is complete already
+		x.ahead = x.gateway.readAhead.NewBuffer(customerOf(c), func() bool { return x.cutUpload(errTooManyUploads) })
+		ahead = x.ahead
+	}
+	body, length, inflated := chatusage.Inflate(body, coding, x.route.Settings.MaxBodyBytes, ahead)
+	if x.ahead != nil && x.ahead.Refused() {
+		x.cancel(errTooManyUploads) // if the body passed unread, its stream would pay the default cost
+		return
+	}
 	x.chat = chatusage.NewRequest(body)
 	switch {
 	case inflated:

@@ -65,7 +65,7 @@ var layers = []area{
 			"account",
 			"keycheck organization ratelimit",
 			"gateway edge/idempotency internal/mailing",
-			"gateway/chatusage",
+			"gateway/chatusage gateway/internal/readahead",
 			"edge",
 			"edge/browser refusal",
 			"edge/callers edge/conn credential usage/period",

@@ -2,7 +2,6 @@ package chatusage
 
 import (
 	"bufio"
-	"bytes"
 	"compress/flate"
 	"compress/gzip"
 	"compress/zlib"
@@ -43,19 +42,22 @@ func openDeflate(r *bufio.Reader) (io.Reader, error) {
 // Request will return. Any other body keeps its bytes, also one that is damaged, or that inflates to more than limit or 1 MiB.
 // After an error, body must repeat that error.
 //
-// Inflate reads ahead, and keeps only the compressed bytes. So it inflates them twice, and a bomb takes no more memory than its own size.
-func Inflate(body io.Reader, coding string, limit int64) (result io.Reader, length int64, inflated bool) {
+// Inflate reads ahead, and keeps only the compressed bytes, in ahead. So it inflates them twice, and a bomb takes no more memory than its
+// own size. If a write to ahead fails, the result lacks bytes and must not be sent.
+func Inflate(body io.Reader, coding string, limit int64, ahead io.ReadWriter) (result io.Reader, length int64, inflated bool) {
 	open := inflaters[strings.ToLower(coding)]
 	if open == nil {
 		return body, 0, false
 	}
-	ahead := new(bytes.Buffer)
 	compressed := &io.LimitedReader{R: io.TeeReader(body, ahead), N: maxCompressed}
 	length, ok := editedLength(bufio.NewReader(compressed), open, min(limit, maxInflated))
 	if !ok || compressed.N == 0 {
 		return io.MultiReader(ahead, body), 0, false
 	}
-	plain, _ := open(bufio.NewReader(ahead))   // it has accepted the same bytes before
+	plain, err := open(bufio.NewReader(ahead))
+	if err != nil { // it has accepted the same bytes before, so ahead has failed
+		return ahead, 0, false
+	}
 	return io.MultiReader(plain), length, true // a MultiReader releases plain at its end, long before the response ends
 }
 

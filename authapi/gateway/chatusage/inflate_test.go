@@ -35,7 +35,7 @@ func chatOf(size int) string {
 func inflate(t *testing.T, body, coding string, limit int64) (result string, ahead int) {
 	t.Helper()
 	src := strings.NewReader(body)
-	r, length, inflated := chatusage.Inflate(src, coding, limit)
+	r, length, inflated := chatusage.Inflate(src, coding, limit, new(bytes.Buffer))
 	ahead = len(body) - src.Len()
 	got, err := io.ReadAll(r)
 	switch {
@@ -99,7 +99,7 @@ func TestInflate_KeepsNoInflatedBytes(t *testing.T) {
 	body := gzipped(chatOf(mebibyte))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	r, _, _ := chatusage.Inflate(strings.NewReader(body), "gzip", mebibyte)
+	r, _, _ := chatusage.Inflate(strings.NewReader(body), "gzip", mebibyte, new(bytes.Buffer))
 	n, _ := io.Copy(io.Discard, chatusage.NewRequest(r))
 	runtime.ReadMemStats(&after)
 	if got := after.TotalAlloc - before.TotalAlloc; n < mebibyte || got > mebibyte/2 {
