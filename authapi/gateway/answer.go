@@ -30,6 +30,7 @@ type answer struct {
 	length  int64
 	hasBody bool
 	chunked bool
+	begun   bool // a part of a body without chunks has arrived with the header
 	last    bool // the connection cannot be used for another request
 
 	body    io.ReadCloser // nil if the whole body is in arrived; after a 101, the connection

@@ -177,6 +177,8 @@ func (b *billing) Read(p []byte) (int, error) {
 	return n, err
 }
 
+func (b *billing) await() int { return b.src.await() }
+
 // interrupt notes that the gateway refuses what Read has returned, even if the upstream has ended the body there. b may be nil.
 func (b *billing) interrupt() {
 	if b == nil {

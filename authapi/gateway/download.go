@@ -24,7 +24,7 @@ type downloadReader struct {
 	// ctx gets its write deadline moved. It is nil if the bytes do not go straight to the client.
 	ctx     *fasthttp.RequestCtx
 	patient bool // the route's idle_timeout applies to the client
-	begun   bool // Read has been called
+	begun   bool // begin has been called
 
 	err   error // that Read returns from now on
 	ended error // why nothing more comes from the upstream: io.EOF at the body's proper end
@@ -55,15 +55,20 @@ func (d *downloadReader) pause() pauseBound {
 	return b
 }
 
+// begin notes that the body is being written to the client. Later calls do nothing.
+func (d *downloadReader) begin() {
+	if d.ctx != nil && !d.begun {
+		d.begun = true
+		d.x.beginDownload()
+	}
+}
+
 // Read implements io.Reader.
 func (d *downloadReader) Read(p []byte) (int, error) {
 	if d.err != nil {
 		return 0, d.err
 	}
-	if d.ctx != nil && !d.begun {
-		d.begun = true
-		d.x.beginDownload()
-	}
+	d.begin()
 	n, err := d.readUpstream(p)
 	d.ended, d.err = err, err
 	if d.ctx == nil {
@@ -113,7 +118,7 @@ func (d *downloadReader) awaitClient() {
 		pause = lastWrite
 	}
 	_ = d.ctx.SetWriteDeadline(time.Now().Add(pause)) // if the connection is closed, the write fails too
-	if d.patient {
+	if d.patient && x.cause == nil {
 		x.writePause = pause
 		x.retryWritesLocked()
 	}
@@ -129,7 +134,7 @@ func (x *exchange) renewWriteDeadline() {
 	}
 }
 
-func (x *exchange) retryWritesLocked() { conn.RetryWrites(x.conn, min(x.writePause/8, time.Second)) }
+func (x *exchange) retryWritesLocked() { conn.RetryWrites(x.conn, x.writePause) }
 
 // readWhole returns a body that is held back. Its client has no header yet, so the route's timeout runs on, from the end of the request.
 func (d *downloadReader) readWhole() ([]byte, error) {

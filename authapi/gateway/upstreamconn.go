@@ -258,7 +258,7 @@ func (c *upstreamConn) takeBody(out *outgoing) (more bool) {
 	case a.chunked:
 		a.body = &streamedBody{c: c, last: a.last, left: -1, chunks: httputil.NewChunkedReader(c.in)}
 	default:
-		a.body = &streamedBody{c: c, last: a.last, left: a.length}
+		a.body, a.begun = &streamedBody{c: c, last: a.last, left: a.length}, c.in.Buffered() > 0
 	}
 	return false
 }
@@ -280,6 +280,22 @@ type streamedBody struct {
 	left    int64         // bytes still to read; -1 if that is unknown
 	chunks  io.Reader     // nil unless the body is chunked
 	trailer fields        // complete after the end
+	err     error         // of the connection, if await has found one
+}
+
+// await implements awaiter. It leaves errors to Read.
+func (b *streamedBody) await() int {
+	if b.chunks != nil {
+		// An empty read takes the framing before the next bytes. The reader repeats its errors.
+		if _, err := b.chunks.Read(nil); err != nil {
+			return 0
+		}
+	}
+	// A connection reports a reset only once, and then looks properly closed.
+	if _, err := b.c.in.Peek(1); !errors.Is(err, io.EOF) {
+		b.err = err
+	}
+	return b.c.in.Buffered()
 }
 
 // Read implements io.Reader. At the end of the body, the connection becomes free for another request.
@@ -300,6 +316,8 @@ func (b *streamedBody) Read(p []byte) (int, error) {
 // read returns io.EOF only at the proper end of the body.
 func (b *streamedBody) read(p []byte) (n int, err error) {
 	switch {
+	case b.err != nil:
+		return 0, b.err
 	case b.chunks != nil:
 		if n, err = b.chunks.Read(p); errors.Is(err, io.EOF) {
 			b.c.left = maxAnswerHeader

@@ -16,14 +16,14 @@ type deadline struct {
 	mu sync.Mutex
 	// want is what was asked for, set what the connection has: never later than want. Zero is none.
 	want, set time.Time
-	every     time.Duration // see RetryWrites; 0 for never
+	pause     time.Duration // see RetryWrites; 0 for never
 }
 
 // change notes a new deadline, and calls apply only if it is earlier than the real one.
 func (d *deadline) change(to time.Time, apply func(time.Time) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.want, d.every = to, 0
+	d.want, d.pause = to, 0
 	if !later(d.set, to) {
 		return nil
 	}
@@ -49,7 +49,7 @@ func (d *deadline) extended(err error, apply func(time.Time) error) bool {
 		return false
 	}
 	to := d.want
-	if d.every > 0 {
+	if d.pause > 0 {
 		to = d.nextTryLocked(to)
 	}
 	if apply(to) != nil {
@@ -61,15 +61,25 @@ func (d *deadline) extended(err error, apply func(time.Time) error) bool {
 
 // nextTryLocked returns the time of the next retry, or latest if that is earlier.
 func (d *deadline) nextTryLocked(latest time.Time) time.Time {
-	if next := time.Now().Add(d.every); later(latest, next) {
+	if next := time.Now().Add(min(d.pause/8, time.Second)); later(latest, next) {
 		return next
 	}
 	return latest
 }
 
-// RetryWrites makes a blocked write try again at this interval, until the connection's write deadline changes. Linux wakes a writer
-// only once a third of its buffer is free, which can be more than a megabyte. Without retries, a slow reader would seem to pause.
-func RetryWrites(raw net.Conn, every time.Duration) {
+// progressed notes that a retry which began at this time has written some bytes.
+func (d *deadline) progressed(at time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if to := at.Add(d.pause); d.pause > 0 && later(to, d.want) {
+		d.want = to
+	}
+}
+
+// RetryWrites makes a blocked write try again several times within pause, until the connection's write deadline changes. A retry that
+// makes progress gets the whole pause again. Linux wakes a writer only once a third of its buffer is free, which can be more than a
+// megabyte. Without retries, a slow reader would seem to pause.
+func RetryWrites(raw net.Conn, pause time.Duration) {
 	own := acceptedOf(raw)
 	if own == nil {
 		return
@@ -77,7 +87,7 @@ func RetryWrites(raw net.Conn, every time.Duration) {
 	d := &own.writing
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.every = every
+	d.pause = pause
 	if to := d.nextTryLocked(d.set); later(d.set, to) && own.Conn.SetWriteDeadline(to) == nil {
 		d.set = to
 	}

@@ -103,11 +103,12 @@ type conn struct {
 	greeted    bool // the first bytes have been looked at
 	failed     error
 	ending     ending
-	// refused makes writes fail, so that the peer gets no answer to Read's error.
+	// refused makes writes fail, so that the peer gets no answer to Read's error, and nothing after a gap.
 	refused atomic.Bool
 	// client is the address that the PROXY header names; nil for the peer's.
 	client atomic.Pointer[net.TCPAddr]
 
+	cork             cork
 	reading, writing deadline
 	unasked          atomic.Int32 // see UnaskedBody
 }
@@ -172,16 +173,20 @@ func (c *conn) readPayload(p []byte) (int, error) {
 	return c.read(p)
 }
 
-// Write implements net.Conn.
-func (c *conn) Write(p []byte) (int, error) {
+// write sends p to the peer.
+func (c *conn) write(p []byte) (int, error) {
 	if c.refused.Load() {
 		return 0, net.ErrClosed
 	}
 	n, err := c.Conn.Write(p)
 	for err != nil && c.writing.extended(err, c.Conn.SetWriteDeadline) {
+		tried := time.Now()
 		var more int
 		more, err = c.Conn.Write(p[n:])
 		n += more
+		if more > 0 {
+			c.writing.progressed(tried)
+		}
 	}
 	return n, err
 }
