@@ -121,7 +121,7 @@ func (c *modelCaller) matches(table claimTable) bool {
 		for _, want := range wanted {
 			for _, have := range c.claims[name] {
 				prefix, open := strings.CutSuffix(want, "*")
-				found = found || have == want || open && strings.HasPrefix(have, prefix)
+				found = found || have == want || (open && strings.HasPrefix(have, prefix))
 			}
 		}
 		if !found {

@@ -71,7 +71,7 @@ func (a *authorization) descriptionOf(from *authv3.AttributeContext) (*authapi.D
 	}
 	header := func(name, value string) {
 		name = strings.ToLower(name)
-		if name == "transfer-encoding" || name == "content-length" && value != "0" {
+		if name == "transfer-encoding" || (name == "content-length" && value != "0") {
 			d.HasBody = true
 		}
 		switch {

@@ -79,7 +79,7 @@ func (t *Token) comparedValues(name string, claim value) []string {
 		list = append(list, strings.Split(text, " ")...)
 	}
 	// Only the header can declare an access token.
-	list = slices.DeleteFunc(list, func(text string) bool { return text == "" || name == "typ" && text == accessType })
+	list = slices.DeleteFunc(list, func(text string) bool { return text == "" || (name == "typ" && text == accessType) })
 	slices.Sort(list)
 	return list
 }

@@ -51,7 +51,7 @@ func (set *Set) Audiences() []Audience { return set.audiences }
 
 // ValidAt reports whether the issuer's routes include r, which is nil for a request without a route.
 func (a *Audience) ValidAt(r *route.CompiledRoute) bool {
-	return a.everywhere || r != nil && slices.Contains(a.Routes, r.Name)
+	return a.everywhere || (r != nil && slices.Contains(a.Routes, r.Name))
 }
 
 // CanPass reports whether a token with the right claims and scopes passes a rule of r.

@@ -47,7 +47,7 @@ func AtRisk(k *state.APIKey) bool {
 	}
 	// A backend's key must have no owner.
 	return !slices.ContainsFunc(k.Scopes, func(scope string) bool {
-		return scope == "*" || scope != state.ScopeRotateSelf && slices.Contains(builtInResources, resourceOf(scope))
+		return scope == "*" || (scope != state.ScopeRotateSelf && slices.Contains(builtInResources, resourceOf(scope)))
 	})
 }
 

@@ -383,7 +383,8 @@ func (s *Setter) setText(v reflect.Value, key, name, text string) {
 func splitAtCommas(text string) []string {
 	list := []string{}
 	for part := range strings.SplitSeq(text, ",") {
-		if part = strings.TrimSpace(part); part != "" {
+		part = strings.TrimSpace(part)
+		if part != "" {
 			list = append(list, part)
 		}
 	}

@@ -80,7 +80,7 @@ func (t *Tracker) Releases(raw net.Conn, refused bool) bool {
 		return false
 	}
 	e := endingOf(raw)
-	return r.failing && refused || e != nil && e.opened.Before(r.openedBefore)
+	return (r.failing && refused) || (e != nil && e.opened.Before(r.openedBefore))
 }
 
 // wakeIfIdle interrupts the wait for a request. Only the reader ends the connection, because only it knows that none has begun.

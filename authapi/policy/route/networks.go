@@ -69,7 +69,7 @@ func (m *Matcher) RestrictedAbove(r *CompiledRoute) *CompiledRoute {
 
 // sharesPath reports whether both routes cover some path. r says whether the case matters.
 func (r *CompiledRoute) sharesPath(other *CompiledRoute) bool {
-	if r.exact && other.depth > r.depth || other.exact && r.depth > other.depth {
+	if (r.exact && other.depth > r.depth) || (other.exact && r.depth > other.depth) {
 		return false
 	}
 	const anySegment = `\` // no route's path has it

@@ -27,7 +27,7 @@ func (b body) equals(other body) bool {
 	if len(b.text) > len(other.text) {
 		b, other = other, b
 	}
-	return b.text == other.text || b.cut && b.text != "" && strings.HasPrefix(other.text, b.text)
+	return b.text == other.text || (b.cut && b.text != "" && strings.HasPrefix(other.text, b.text))
 }
 
 // fits reports whether b has all words on which two other bodies agree. The rest may be a nonce, or the request's path.
