@@ -22,7 +22,7 @@ var (
 	modelWanted    = []string{"sre", "sre*", "not sre", "ops", "o*", "s*e", "*"}
 )
 
-// modelPaths has the routes that a path could mean, first that of the path as it is sent. "" is no route.
+// modelPaths has the routes that a path could mean, first that of the path as it is sent. "" means no route.
 var modelPaths = []struct {
 	path   string
 	routes []string

@@ -15,7 +15,7 @@ import (
 // the caller and the command that changes the settings both ask here, so their order does not matter.
 
 // Risk is what may go wrong with a key or a member, depending on the routes. Callers that the routes treat alike have equal
-// values. The zero value is no risk.
+// values. The zero value means no risk.
 type Risk struct {
 	kind              riskKind
 	plan, environment string

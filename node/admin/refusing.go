@@ -10,7 +10,7 @@ import (
 
 const pathRefusing = "/v1/refusing"
 
-// refusingReply says whether a member refuses every credential. Keys are on the wire between versions: never reuse a number.
+// refusingReply reports whether a member refuses every credential. Keys are on the wire between versions: never reuse a number.
 type refusingReply struct {
 	Refuses bool `cbor:"1,keyasint,omitempty"`
 }

@@ -88,7 +88,7 @@ func (c HTTPConfig) applyTo(api *authapi.Config) {
 type CORSConfig struct {
 	Origins []string          `toml:"origins"` // "https://app.example.com", compared whole
 	MaxAge  tomlfile.Duration `toml:"max_age"`
-	// ForwardPreflights says whether preflights reach the routes' applications without a credential. nil means true.
+	// ForwardPreflights controls whether preflights reach the routes' applications without a credential. nil means true.
 	ForwardPreflights *bool `toml:"forward_preflights"`
 }
 

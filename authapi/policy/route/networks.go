@@ -67,7 +67,7 @@ func (m *Matcher) RestrictedAbove(r *CompiledRoute) *CompiledRoute {
 	return nil
 }
 
-// sharesPath reports whether both routes cover some path. r says whether the case matters.
+// sharesPath reports whether both routes cover some path. r decides whether the case matters.
 func (r *CompiledRoute) sharesPath(other *CompiledRoute) bool {
 	if (r.exact && other.depth > r.depth) || (other.exact && r.depth > other.depth) {
 		return false

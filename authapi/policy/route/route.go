@@ -28,7 +28,7 @@ type Route struct {
 	AnonymousLimit *limiter.Rule
 	// NoBasicLimit frees a request with a credential of its layer's or plan's limit, if it spends a rate of its account instead.
 	NoBasicLimit bool
-	// ForwardPreflights says whether CORS preflights reach the application without a credential. nil: the server's configuration
+	// ForwardPreflights controls whether CORS preflights reach the application without a credential. nil: the server's configuration
 	// decides. A rule that names OPTIONS applies to them in any case.
 	ForwardPreflights *bool
 	// CaseSensitive means that the application tells paths apart by case. Otherwise the route's rules apply to its path in any
