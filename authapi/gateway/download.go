@@ -118,9 +118,11 @@ func (d *downloadReader) awaitClient() {
 		pause = lastWrite
 	}
 	_ = d.ctx.SetWriteDeadline(time.Now().Add(pause)) // if the connection is closed, the write fails too
-	if d.patient && x.cause == nil {
+	if x.cause == nil {
+		conn.PaceWrites(x.conn, pause, d.patient)
+	}
+	if d.patient {
 		x.writePause = pause
-		x.retryWritesLocked()
 	}
 }
 
@@ -130,11 +132,9 @@ func (x *exchange) renewWriteDeadline() {
 	defer x.mu.Unlock()
 	if x.writePause > 0 && x.cause == nil && !x.ended {
 		_ = x.conn.SetWriteDeadline(time.Now().Add(x.writePause)) // if the connection is closed, the write fails too
-		x.retryWritesLocked()
+		conn.PaceWrites(x.conn, x.writePause, true)
 	}
 }
-
-func (x *exchange) retryWritesLocked() { conn.RetryWrites(x.conn, x.writePause) }
 
 // readWhole returns a body that is held back. Its client has no header yet, so the route's timeout runs on, from the end of the request.
 func (d *downloadReader) readWhole() ([]byte, error) {

@@ -16,14 +16,15 @@ type deadline struct {
 	mu sync.Mutex
 	// want is what was asked for, set what the connection has: never later than want. Zero is none.
 	want, set time.Time
-	pause     time.Duration // see RetryWrites; 0 for never
+	pause     time.Duration // see PaceWrites; 0 if it does not apply
+	retries   bool
 }
 
 // change notes a new deadline, and calls apply only if it is earlier than the real one.
 func (d *deadline) change(to time.Time, apply func(time.Time) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.want, d.pause = to, 0
+	d.want, d.pause, d.retries = to, 0, false
 	if !later(d.set, to) {
 		return nil
 	}
@@ -49,7 +50,7 @@ func (d *deadline) extended(err error, apply func(time.Time) error) bool {
 		return false
 	}
 	to := d.want
-	if d.pause > 0 {
+	if d.retries {
 		to = d.nextTryLocked(to)
 	}
 	if apply(to) != nil {
@@ -67,19 +68,23 @@ func (d *deadline) nextTryLocked(latest time.Time) time.Time {
 	return latest
 }
 
-// progressed notes that a retry which began at this time has written some bytes.
-func (d *deadline) progressed(at time.Time) {
+// writeStep is how many bytes a slow client must take within each pause, however large a write is.
+const writeStep = 4 << 10
+
+// progressed notes that the client has taken one step.
+func (d *deadline) progressed() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if to := at.Add(d.pause); d.pause > 0 && later(to, d.want) {
-		d.want = to
+	if d.pause > 0 {
+		d.want = time.Now().Add(d.pause)
 	}
 }
 
-// RetryWrites makes a blocked write try again several times within pause, until the connection's write deadline changes. A retry that
-// makes progress gets the whole pause again. Linux wakes a writer only once a third of its buffer is free, which can be more than a
-// megabyte. Without retries, a slow reader would seem to pause.
-func RetryWrites(raw net.Conn, pause time.Duration) {
+// PaceWrites makes a blocked write go on in small steps, each of which may take pause. It lasts until the connection's write deadline changes.
+//
+// With retries, a step is tried several times. Linux wakes a writer only once a third of its buffer is free, which can be more than a
+// megabyte. Without retries, a slow reader can therefore seem to pause.
+func PaceWrites(raw net.Conn, pause time.Duration, retries bool) {
 	own := acceptedOf(raw)
 	if own == nil {
 		return
@@ -87,7 +92,7 @@ func RetryWrites(raw net.Conn, pause time.Duration) {
 	d := &own.writing
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.pause = pause
+	d.pause, d.retries = pause, retries
 	if to := d.nextTryLocked(d.set); later(d.set, to) && own.Conn.SetWriteDeadline(to) == nil {
 		d.set = to
 	}

@@ -179,13 +179,12 @@ func (c *conn) write(p []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	n, err := c.Conn.Write(p)
-	for err != nil && c.writing.extended(err, c.Conn.SetWriteDeadline) {
-		tried := time.Now()
+	for n < len(p) && (err == nil || c.writing.extended(err, c.Conn.SetWriteDeadline)) {
 		var more int
-		more, err = c.Conn.Write(p[n:])
+		more, err = c.Conn.Write(p[n:min(n-n%writeStep+writeStep, len(p))])
 		n += more
-		if more > 0 {
-			c.writing.progressed(tried)
+		if err == nil {
+			c.writing.progressed()
 		}
 	}
 	return n, err
