@@ -105,3 +105,24 @@ func TestReset_WaitsForAnEmptyLimit(t *testing.T) {
 		})
 	}
 }
+
+func TestReset_DoesNotWaitForTheOwnAdvance(t *testing.T) {
+	t.Parallel()
+	s := newTill(t)
+	s.changePolicies(func(p *authapi.Policy) {
+		if p.Name == "priced_rate" {
+			p.Hold = tillRate.Limit * 2 / 3
+		}
+	})
+	for range 2 {
+		s.upstream(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			fmt.Fprint(w, `{"error":"busy"}`)
+		})
+		a := s.Do("POST", "/llm", "{}", "X-API-Key", s.key)
+		if got := secondsToReset(s.API, a); a.Status != 503 || got != 1 {
+			t.Errorf("got %d with a reset in %d s, want 503 and 1", a.Status, got)
+		}
+	}
+}

@@ -133,6 +133,13 @@ func (a *Admission) AwaitsCost() bool {
 	return slices.ContainsFunc(a.items, func(it item) bool { return it.open && it.prices != nil && !it.shadow })
 }
 
+// holdsAdvance reports whether the i-th policy still awaits a cost from the response.
+func (a *Admission) holdsAdvance(i int) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return i < len(a.items) && a.items[i].open && a.items[i].prices != nil
+}
+
 // Finish makes the charges final, and frees the slots. It returns how many policies have found no final cost in the answer.
 func (a *Admission) Finish(e Ending) (unpriced uint64) {
 	a.mu.Lock()

@@ -79,8 +79,11 @@ func (d *Decision) NextAdmission(now int64) int64 {
 		if d.neverRefuses(i) {
 			continue
 		}
-		// The request's own verdict only says when the whole limit returns.
-		v := d.limits.Peek(d.charges[i])
+		charge := d.charges[i]
+		if d.Admission().holdsAdvance(i) { // it returns in a moment, less what an error pays
+			charge.Cost = min(max(d.cost, 1), charge.Cost)
+		}
+		v := d.limits.Peek(charge) // the request's own verdict only says when the whole limit returns
 		if v.Outcome == limiter.Refused {
 			next = max(next, Reset(d.policies[i].Rule, &v, now))
 		}
