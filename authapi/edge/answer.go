@@ -47,11 +47,11 @@ func (r *response) endConnection(ctx *fasthttp.RequestCtx, brokenBody bool, maxB
 	}
 }
 
-// SetRetryAt marks the response as an upstream's refusal that the client may retry from this time on, in Unix seconds.
+// SetRetryAt marks the response as a refusal that no rate or quota has caused. The client may retry from this time on, in Unix seconds.
 func (c *Call) SetRetryAt(at int64) { c.response.retryAt = at }
 
 // writeLimitHeaders sets the limit headers. After a 413, 429 or 503 without Retry-After, some clients sleep until X-RateLimit-Reset. It must
-// then not be the end of a quota's month. Sluice's own 429 and 503 have Retry-After.
+// then not be the end of a quota's month.
 func (c *Call) writeLimitHeaders() {
 	h := &c.HTTP.Response.Header
 	c.decision.WriteHeaders(h, c.Now.Unix(), c.edge.cfg.HTTP.DebugHeader)

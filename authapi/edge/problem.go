@@ -40,6 +40,10 @@ func (c *Call) fail(err error) {
 	if c.verdict.unfunded && c.to.isCheck() { // nginx turns a 402 into a 500
 		p.Status, p.Title = http.StatusForbidden, http.StatusText(http.StatusForbidden)
 	}
+	// Only at routes, because the limit headers must not show the guards of sign-ins.
+	if p.Status == http.StatusTooManyRequests && c.to.target != nil {
+		c.SetRetryAt(c.edge.clock().Unix() + p.RetryAfter)
+	}
 	traceProblem(c.traced, p)
 	if c.speaksOAuth() {
 		c.sent.client.AddToProblem(p)

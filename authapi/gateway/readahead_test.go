@@ -80,6 +80,9 @@ func TestIncludeUsage_BoundsUnfinishedBodies(t *testing.T) {
 				if got := a.Header.Get("Retry-After"); got != "1" {
 					t.Errorf("got Retry-After %q, want 1", got)
 				}
+				if got, latest := a.Header.Get("X-RateLimit-Reset"), fmt.Sprint(time.Now().Unix()+1); got > latest {
+					t.Errorf("got X-RateLimit-Reset %s, want %s at the latest", got, latest)
+				}
 			}
 			wantServed("another")
 			for _, conn := range unfinished {
