@@ -31,43 +31,28 @@ func startCountedNode(ctx context.Context, program, dir, upstream string) (*coun
 	if err != nil {
 		return nil, err
 	}
-	port, err := local.FreePort(4)
+	files, err := initNode(ctx, program, dir, upstream, "--trusted-proxies", "127.0.0.1")
 	if err != nil {
 		return nil, err
 	}
-	n := &countedNode{address: local.Address(port), output: filepath.Join(dir, "callgrind.out")}
-	_, err = outputOf(ctx, program, "init", "--dir", dir, "--upstream", "http://"+upstream,
-		"--listen", n.address, "--trusted-proxies", "127.0.0.1")
-	if err != nil {
-		return nil, err
-	}
-	file, admin := filepath.Join(dir, "node.toml"), local.Address(port+3)
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	ports := strings.NewReplacer(":7100", fmt.Sprint(":", port+1), ":7101", fmt.Sprint(":", port+2))
-	if err := os.WriteFile(file, []byte(ports.Replace(string(text))), 0o600); err != nil {
-		return nil, err
-	}
-	variables := []string{
-		"SLUICE_ADMIN__LISTEN=" + admin, "SLUICE_LIMITS__API_KEY__LIMIT=1000000000",
+	n := &countedNode{address: files.address, output: filepath.Join(dir, "callgrind.out")}
+	variables := append(files.variables(),
 		// valgrind runs one thread at a time, and does not cope with the signals by which Go preempts goroutines.
 		"GOMAXPROCS=1", "GODEBUG=asyncpreemptoff=1",
 		// One collection would outweigh a hundred requests, and may or may not fall into a count. Allocations still count.
 		"GOGC=off",
 		// On a busy machine, the node stands still for seconds. It must not refuse requests then.
 		"SLUICE_AUTH__MAX_STALENESS=1h", "SLUICE_STORAGE__APPEND_TIMEOUT=1m", "SLUICE_LIMITS__LEASE=1m",
-	}
+	)
 	n.Process, err = local.Start(valgrind, variables, "--tool=callgrind", "--fair-sched=yes", "--instr-atstart=no",
 		"--separate-recs=1", "--compress-strings=no",
-		"--callgrind-out-file="+n.output, "--vgdb-prefix="+n.output, program, "node", "--config", file)
+		"--callgrind-out-file="+n.output, "--vgdb-prefix="+n.output, program, "node", "--config", files.config)
 	if err != nil {
 		return nil, err
 	}
 	err = n.Await(ctx, n.ready)
 	if err == nil {
-		n.key, err = outputOf(ctx, program, "key", "create", "k", "--owner", "acme", "--timeout", "2m", "--admin", admin)
+		n.key, err = outputOf(ctx, program, "key", "create", "k", "--owner", "acme", "--timeout", "2m", "--admin", files.admin)
 	}
 	if err == nil {
 		err = n.control(ctx, "instrumentation", "on")

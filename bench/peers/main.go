@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -64,10 +65,10 @@ type plan struct {
 	output, html                     string
 	stderr                           io.Writer
 
-	// Of the table of all promises: which rows ("" for all), what a flood is spread over, the addresses of the load at hand (0: one), and
+	// Of the table of all promises: which rows, what a flood is spread over, the addresses of the load at hand (0: one), and
 	// the command line.
 	whole     bool
-	only      string
+	only      *regexp.Regexp
 	addresses int
 	flood     int
 	command   []string
@@ -77,6 +78,8 @@ type plan struct {
 	// Of the rows "limits by owner": how many owners there are, and their limits as local.ParseLimits reads them.
 	owners      int
 	ownerLimits string
+	// Of the rows "HTTPS": another binary of Sluice to compare with, or "".
+	earlier string
 	// Of the rows "tokens": how many tokens are in use.
 	tokens int
 	// Of the rows "other nodes", "midnight" and "disk": the checks a second.
@@ -107,7 +110,8 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.StringVar(&p.output, "output", "", "file to write the report into as JSON as well")
 	flags.StringVar(&p.html, "html", "", "file to write the report into as a page as well")
 	flags.BoolVar(&p.whole, "table", false, "measure every row of the table of promises and print its ratios")
-	flags.StringVar(&p.only, "only", "", "rows of -table whose names contain this")
+	only := flags.String("only", "", "rows of -table whose names match this regular expression")
+	flags.StringVar(&p.earlier, "earlier", "", "an earlier sluice binary, which takes turns in the rows \"HTTPS\" of -table")
 	flags.IntVar(&p.addresses, "addresses", 1_000_000, "addresses of the flood of -table")
 	flags.IntVar(&p.manyKeys, "many-keys", 300_000, "keys in use in the rows \"many keys\" of -table")
 	flags.IntVar(&p.owners, "owners", 50_000, "owners in the rows of -table that have owners; each has one key")
@@ -133,10 +137,16 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			return wrong("-table: cannot be used with -%s", name)
 		}
 	}
-	if !p.whole && (set["only"] || set["addresses"] || set["many-keys"] || set["owners"] || set["owner-limits"] || set["rate"] || set["gubernator-program"]) {
-		return wrong("-only, -addresses, -many-keys, -owners, -owner-limits, -rate and -gubernator-program are for -table")
+	forTable := []string{"only", "earlier", "addresses", "many-keys", "owners", "owner-limits", "rate", "gubernator-program"}
+	if !p.whole && slices.ContainsFunc(forTable, func(name string) bool { return set[name] }) {
+		return wrong("-%s are for -table", strings.Join(forTable, ", -"))
 	}
-	countsInstructions := p.whole && strings.Contains(instructionsRow, p.only)
+	var err error
+	p.only, err = regexp.Compile(*only)
+	if err != nil {
+		return wrong("-only: %v", err)
+	}
+	countsInstructions := p.whole && p.only.MatchString(instructionsRow)
 	if p.baseline != "" && !countsInstructions {
 		return wrong("-baseline is for the row %q of -table", instructionsRow)
 	}

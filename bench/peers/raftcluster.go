@@ -2,19 +2,14 @@ package main
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/json"
-	"encoding/pem"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
 	"log/slog"
-	"math/big"
 	"net"
 	"net/http"
 	"net/url"
@@ -22,7 +17,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -42,7 +36,6 @@ const (
 	// raftEntry is about what the creation of a key takes in the log.
 	raftEntry = 300
 	raftName  = "raft"
-	raftHost  = "raft.peers" // that all processes' certificate is for
 	// loadPath has the leader propose entries; ?concurrency=&millis=.
 	loadPath = "/load"
 )
@@ -284,7 +277,7 @@ func listenTLS(address, path string) (*tlsStream, error) {
 	roots := x509.NewCertPool()
 	roots.AddCert(certificate.Leaf)
 	config := &tls.Config{
-		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{certificate}, ServerName: raftHost,
+		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{certificate}, ServerName: certifiedHost,
 		RootCAs: roots, ClientCAs: roots, ClientAuth: tls.RequireAndVerifyClientCert,
 	}
 	listener, err := tls.Listen("tcp", address, config)
@@ -292,36 +285,4 @@ func listenTLS(address, path string) (*tlsStream, error) {
 		return nil, fmt.Errorf("listen: %w", err)
 	}
 	return &tlsStream{listener, config}, nil
-}
-
-// writeCertificate makes the certificate that the processes share, and its key, for a day.
-func writeCertificate(path string) error {
-	public, private, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		return fmt.Errorf("make a key: %w", err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: raftHost}, DNSNames: []string{raftHost},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true,
-		KeyUsage:    x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	if err != nil {
-		return fmt.Errorf("make a certificate: %w", err)
-	}
-	key, err := x509.MarshalPKCS8PrivateKey(private)
-	if err != nil {
-		return fmt.Errorf("make a key: %w", err)
-	}
-	var text strings.Builder
-	for _, block := range []pem.Block{{Type: "CERTIFICATE", Bytes: der}, {Type: "PRIVATE KEY", Bytes: key}} {
-		if err := pem.Encode(&text, &block); err != nil {
-			return fmt.Errorf("write the certificate: %w", err)
-		}
-	}
-	if err := os.WriteFile(path, []byte(text.String()), 0o600); err != nil {
-		return fmt.Errorf("write the certificate: %w", err)
-	}
-	return nil
 }

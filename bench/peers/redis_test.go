@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"testing"
 	"time"
 
@@ -61,7 +62,7 @@ func TestRedisWithSamePromises_KeepsThem(t *testing.T) {
 func TestRows_ShareRoundsAndHalveTheSlowest(t *testing.T) {
 	needRedis(t)
 	p := &plan{
-		sluice: built, only: "limits by owner, 3 nodes", owners: 10, ownerLimits: "1000000000/minute",
+		sluice: built, only: regexp.MustCompile("limits by owner, 3 nodes"), owners: 10, ownerLimits: "1000000000/minute",
 		rounds: 1, concurrency: 3, duration: time.Second, stderr: io.Discard,
 	}
 	groups := p.groups()

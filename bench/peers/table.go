@@ -116,14 +116,14 @@ func (p *plan) rows() []row {
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
-	return slices.Concat(rows, tokenRows(), sessionRows(), otherNodesRows(), p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
+	return slices.Concat(rows, p.httpsRows(), tokenRows(), sessionRows(), otherNodesRows(), p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
 }
 
 // groups returns the rows that -only selects. The rows of a group are measured together.
 func (p *plan) groups() (groups [][]row) {
 	previous := ""
 	for _, r := range p.rows() {
-		if !strings.Contains(r.Name, p.only) {
+		if !p.only.MatchString(r.Name) {
 			continue
 		}
 		if r.group == "" || r.group != previous {
@@ -161,7 +161,7 @@ func (p *plan) table(ctx context.Context, stdout io.Writer, output *bench.Report
 		}
 	}
 	if len(done) == 0 && err == nil {
-		return &usageError{"-only: no row has " + strconv.Quote(p.only) + " in its name"}
+		return &usageError{"-only: no row has " + strconv.Quote(p.only.String()) + " in its name"}
 	}
 	provenance := bench.NewProvenance(p.command, "", commitOf(ctx))
 	return errors.Join(err, p.printRows(stdout, provenance, done), p.applyBaseline(done), output.Write(func(w io.Writer) error {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -22,12 +23,15 @@ import (
 type Loop struct {
 	Targets []string // base URLs
 	Trust   apiclient.Trust
+	TLS     *tls.Config // replaces Trust, unless it is nil
 	// Connections are divided among the targets. Each target gets at least one.
 	Connections int
 	// Request appends request i.
 	Request func(dst []byte, i int) []byte
 	// Want is a text that the body of a good answer contains. Its status is 2xx.
 	Want string
+	// Size, if above 0, replaces Want: a good response is a 200 with a body of exactly this many bytes.
+	Size int
 	// Refusals makes the refusal by a limit or a balance a good answer too.
 	Refusals bool
 	// Answers counts the good answers while the loop runs. It may be nil.
@@ -124,6 +128,7 @@ func (l *Loop) run(ctx context.Context, sequence func(target int) func() (int, b
 		if endpoints[i], err = wire.NewEndpoint(target, l.Trust); err != nil {
 			return Result{}, err
 		}
+		endpoints[i].TLS = cmp.Or(l.TLS, endpoints[i].TLS)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -159,6 +164,7 @@ func (l *Loop) run(ctx context.Context, sequence func(target int) func() (int, b
 func (l *Loop) send(ctx context.Context, to *wire.Endpoint, next func() (int, bool), latencies *hdrhistogram.Histogram) (r Result, err error) {
 	conn := wire.NewConn(to, requestTimeout)
 	defer conn.Close()
+	conn.DropBodies = l.Size > 0
 	var request []byte
 	want := []byte(l.Want)
 	for i, more := next(); more && ctx.Err() == nil; i, more = next() {
@@ -175,7 +181,7 @@ func (l *Loop) send(ctx context.Context, to *wire.Endpoint, next func() (int, bo
 		case l.Refusals && isRefusal(answer.Status, answer.Body):
 			r.Refused++
 			fallthrough
-		case answer.Status/100 == 2 && bytes.Contains(answer.Body, want):
+		case l.isGood(&answer, want):
 			r.Good++
 			if l.Answers != nil {
 				l.Answers.Add(1)
@@ -187,11 +193,18 @@ func (l *Loop) send(ctx context.Context, to *wire.Endpoint, next func() (int, bo
 			}
 		default:
 			if r.Failed++; r.Failure == "" {
-				r.Failure = fmt.Sprintf("status %d: %.200s", answer.Status, bytes.TrimSpace(answer.Body))
+				r.Failure = fmt.Sprintf("status %d: %.200s (%d bytes)", answer.Status, bytes.TrimSpace(answer.Body), answer.Size)
 			}
 		}
 	}
 	return r, nil
+}
+
+func (l *Loop) isGood(response *wire.Answer, want []byte) bool {
+	if l.Size > 0 {
+		return response.Status == http.StatusOK && response.Size == l.Size
+	}
+	return response.Status/100 == 2 && bytes.Contains(response.Body, want)
 }
 
 // isRefusal reports whether a limit or a balance has refused a forward-auth check.

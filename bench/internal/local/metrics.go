@@ -46,7 +46,7 @@ func (c *Cluster) Leader(ctx context.Context) (leader int, err error) {
 
 // metric returns a metric without labels of node i.
 func (c *Cluster) metric(ctx context.Context, i int, name string) (float64, error) {
-	text, err := readMetrics(ctx, c.Admin(i))
+	text, err := ReadAdmin(ctx, c.Admin(i), "/metrics")
 	if err != nil {
 		return 0, fmt.Errorf("read the metrics of node %d: %w", i+1, err)
 	}
@@ -61,8 +61,9 @@ func (c *Cluster) metric(ctx context.Context, i int, name string) (float64, erro
 	return value, nil
 }
 
-func readMetrics(ctx context.Context, address string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
+// ReadAdmin returns what the admin listener at address serves at path. Any status but 200 is an error.
+func ReadAdmin(ctx context.Context, address, path string) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -73,5 +74,8 @@ func readMetrics(ctx context.Context, address string) ([]byte, error) {
 		return nil, err
 	}
 	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s returns %s", path, answer.Status)
+	}
 	return io.ReadAll(answer.Body)
 }

@@ -25,10 +25,10 @@ import (
 
 // Endpoint is where connections go.
 type Endpoint struct {
-	Base    string // as the report names it
-	address string // host and port to connect to
-	Host    string // for the Host header
-	tls     *tls.Config
+	Base    string      // as the report names it
+	address string      // host and port to connect to
+	Host    string      // for the Host header
+	TLS     *tls.Config // nil for plain HTTP
 }
 
 // NewEndpoint returns the endpoint of a base URL.
@@ -40,8 +40,8 @@ func NewEndpoint(base string, trust apiclient.Trust) (*Endpoint, error) {
 	e := &Endpoint{Base: base, address: u.Host, Host: u.Host}
 	port := "80"
 	if u.Scheme == "https" {
-		port, e.tls = "443", apiclient.TLSConfig(trust, u.Hostname())
-		e.tls.NextProtos = []string{"http/1.1"}
+		port, e.TLS = "443", apiclient.TLSConfig(trust, u.Hostname())
+		e.TLS.NextProtos = []string{"http/1.1"}
 	}
 	if u.Port() == "" {
 		e.address = net.JoinHostPort(u.Hostname(), port)
@@ -73,6 +73,7 @@ type Answer struct {
 	Status        int
 	Limit, Window int64 // of X-RateLimit-*; 0 if there are none
 	Body          []byte
+	Size          int // of the body, even if it was dropped
 }
 
 // maxAnswer bounds a body.
@@ -82,6 +83,9 @@ const maxAnswer = 1 << 20
 // what is needed is looked at: what the program spends here is missing in the server next to it.
 type Conn struct {
 	Endpoint *Endpoint
+	// DropBodies leaves the body of a 200 out of its Answer. Large copies would push a server's data out of the CPU's cache.
+	DropBodies bool
+
 	timeout  time.Duration
 	conn     net.Conn
 	reader   *bufio.Reader
@@ -123,8 +127,8 @@ func (c *Conn) Open(now time.Time) error {
 		}
 		return &Error{KindConnect, err}
 	}
-	if c.Endpoint.tls != nil {
-		secure := tls.Client(conn, c.Endpoint.tls)
+	if c.Endpoint.TLS != nil {
+		secure := tls.Client(conn, c.Endpoint.TLS)
 		if err := secure.HandshakeContext(ctx); err != nil {
 			conn.Close()
 			return &Error{KindConnect, err}
@@ -225,11 +229,11 @@ func (c *Conn) read() (a Answer, keep bool, err error) {
 	switch {
 	case a.Status == 204 || a.Status == 304:
 	case chunked:
-		err = c.readChunks()
+		err = c.readChunks(&a)
 	case length > maxAnswer:
 		err = malformed("a body of %d bytes", length)
 	case length >= 0:
-		err = c.readBody(int(length))
+		err = c.readBody(&a, int(length))
 	default:
 		keep = false
 		_, err = io.Copy(io.Discard, io.LimitReader(c.reader, maxAnswer))
@@ -238,17 +242,22 @@ func (c *Conn) read() (a Answer, keep bool, err error) {
 	return a, keep, err
 }
 
-func (c *Conn) readBody(n int) error {
-	start := len(c.body)
-	if start+n > maxAnswer {
+func (c *Conn) readBody(a *Answer, n int) error {
+	a.Size += n
+	if a.Size > maxAnswer {
 		return malformed("a body of more than %d bytes", maxAnswer)
 	}
+	if c.DropBodies && a.Status == 200 {
+		_, err := c.reader.Discard(n)
+		return err
+	}
+	start := len(c.body)
 	c.body = append(c.body, make([]byte, n)...)
 	_, err := io.ReadFull(c.reader, c.body[start:])
 	return err
 }
 
-func (c *Conn) readChunks() error {
+func (c *Conn) readChunks(a *Answer) error {
 	for {
 		line, err := c.reader.ReadSlice('\n')
 		if err != nil {
@@ -262,7 +271,7 @@ func (c *Conn) readChunks() error {
 		if size == 0 {
 			break
 		}
-		if err := c.readBody(int(size)); err != nil {
+		if err := c.readBody(a, int(size)); err != nil {
 			return err
 		}
 		if _, err := c.reader.Discard(2); err != nil {
