@@ -78,8 +78,10 @@ type plan struct {
 	// Of the rows "limits by owner": how many owners there are, and their limits as local.ParseLimits reads them.
 	owners      int
 	ownerLimits string
-	// Of the rows "HTTPS": another binary of Sluice to compare with, or "".
+	// Of the rows "HTTPS" and "memory": another binary of Sluice to compare with, or "".
 	earlier string
+	// Of the rows "memory": the idle connections.
+	connections int
 	// Of the rows "tokens": how many tokens are in use.
 	tokens int
 	// Of the rows "other nodes", "midnight" and "disk": the checks a second.
@@ -111,7 +113,8 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.StringVar(&p.html, "html", "", "file to write the report into as a page as well")
 	flags.BoolVar(&p.whole, "table", false, "measure every row of the table of promises and print its ratios")
 	only := flags.String("only", "", "rows of -table whose names match this regular expression")
-	flags.StringVar(&p.earlier, "earlier", "", "an earlier sluice binary, which takes turns in the rows \"HTTPS\" of -table")
+	flags.StringVar(&p.earlier, "earlier", "", "an earlier sluice binary, which takes turns in the rows \"HTTPS\" and \"memory\" of -table")
+	flags.IntVar(&p.connections, "connections", maxConnections, "idle connections in the rows \"memory\" of -table; there are a tenth as many streams")
 	flags.IntVar(&p.addresses, "addresses", 1_000_000, "addresses of the flood of -table")
 	flags.IntVar(&p.manyKeys, "many-keys", 300_000, "keys in use in the rows \"many keys\" of -table")
 	flags.IntVar(&p.owners, "owners", 50_000, "owners in the rows of -table that have owners; each has one key")
@@ -137,7 +140,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			return wrong("-table: cannot be used with -%s", name)
 		}
 	}
-	forTable := []string{"only", "earlier", "addresses", "many-keys", "owners", "owner-limits", "rate", "gubernator-program"}
+	forTable := []string{"only", "earlier", "connections", "addresses", "many-keys", "owners", "owner-limits", "rate", "gubernator-program"}
 	if !p.whole && slices.ContainsFunc(forTable, func(name string) bool { return set[name] }) {
 		return wrong("-%s are for -table", strings.Join(forTable, ", -"))
 	}
@@ -152,6 +155,9 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	}
 	if p.store && p.baseline == "" {
 		return wrong("-store needs -baseline")
+	}
+	if p.connections < 10 || p.connections > maxConnections {
+		return wrong("-connections: want 10 to %d, not %d", maxConnections, p.connections)
 	}
 	if p.manyKeys < 1 || p.manyKeys > bench.MaxKeys {
 		return wrong("-many-keys: want 1 to %d, not %d", bench.MaxKeys, p.manyKeys)

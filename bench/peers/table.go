@@ -44,6 +44,8 @@ type row struct {
 	// Midnight and Disk do so in the rows that watch one server under a fixed load.
 	Midnight *midnight `json:"midnight,omitempty"`
 	Disk     *disk     `json:"disk,omitempty"`
+	// Memory does so in the rows that keep connections open.
+	Memory *memory `json:"memory,omitempty"`
 	// Instructions does so in the row that counts them.
 	Instructions instructions `json:"instructions,omitempty"`
 
@@ -116,7 +118,8 @@ func (p *plan) rows() []row {
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
-	return slices.Concat(rows, p.httpsRows(), tokenRows(), sessionRows(), otherNodesRows(), p.midnightRows(), diskRows(), []row{{Name: instructionsRow, Instructions: instructions{}}})
+	return slices.Concat(rows, p.httpsRows(), p.memoryRows(), tokenRows(), sessionRows(), otherNodesRows(), p.midnightRows(), diskRows(),
+		[]row{{Name: instructionsRow, Instructions: instructions{}}})
 }
 
 // groups returns the rows that -only selects. The rows of a group are measured together.
@@ -185,6 +188,8 @@ func (p *plan) measureGroup(ctx context.Context, rows []row, home string) error 
 		err = p.measureMidnights(ctx, first, home)
 	case first.Disk != nil:
 		err = p.measureDisk(ctx, first, home)
+	case first.Memory != nil:
+		err = p.measureMemory(ctx, first, home)
 	case first.Instructions != nil:
 		err = p.countInstructions(ctx, first, home)
 	default:
@@ -328,7 +333,7 @@ func p99Of(r *bench.PeerRound) float64        { return r.P99Micros }
 // printRows prints the ratios of all rows.
 func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) error {
 	fmt.Fprintf(w, "%s\n%s, %s, %d cores, commit %s\n", strings.Join(provenance.Command, " "), provenance.Go, provenance.CPU, provenance.CPUs, provenance.Commit)
-	var pairs, clusters, midnights, disks []row
+	var pairs, clusters, midnights, disks, memories []row
 	var counts row
 	for _, r := range rows {
 		switch {
@@ -338,6 +343,8 @@ func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) e
 			midnights = append(midnights, r)
 		case r.Disk != nil:
 			disks = append(disks, r)
+		case r.Memory != nil:
+			memories = append(memories, r)
 		case r.Instructions != nil:
 			counts = r
 		default:
@@ -348,7 +355,7 @@ func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) e
 		fmt.Fprintf(w, "Medians of %d rounds of %v.\n", p.rounds, p.duration)
 	}
 	return errors.Join(printPairs(w, pairs), printOtherNodes(w, clusters), printMidnights(w, midnights), printDisks(w, disks),
-		printInstructions(w, &counts))
+		printMemory(w, memories), printInstructions(w, &counts))
 }
 
 // printPairs prints a table of rows that have a reference and a subject.

@@ -1,0 +1,195 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"regexp"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"text/tabwriter"
+	"time"
+
+	"sluice/bench/internal/local"
+)
+
+// maxConnections keeps the streams, which are a tenth as many, within a route's default max_requests.
+const maxConnections = 10_000
+
+// memory measures a node whose HTTPS connections have each carried a large response, and are now silent.
+type memory struct {
+	Connections int           `json:"connections"`
+	Subject     []memoryRound `json:"subject"`
+	Earlier     []memoryRound `json:"earlier,omitempty"`
+
+	transfer transfer
+}
+
+// memoryRound has the bytes of one node without and with the connections.
+type memoryRound struct {
+	Before footprint `json:"before"`
+	After  footprint `json:"after"`
+}
+
+type footprint struct {
+	Resident int64 `json:"resident"` // without mapped files
+	Live     int64 `json:"live"`     // the heap and stacks, without garbage
+}
+
+func (p *plan) memoryRows() []row {
+	stream := chunked(eventsType, 16, 16*kib)
+	stream.writes = stream.writes[:len(stream.writes)-1] // it never ends
+	return []row{
+		{Name: "memory, idle connections", Memory: &memory{Connections: p.connections, transfer: download(256 * kib)}},
+		{Name: "memory, quiet streams", Memory: &memory{Connections: p.connections / 10, transfer: stream}},
+	}
+}
+
+// measureMemory fills in a row that has Memory. Each round has a new node, because a process keeps memory that it has freed.
+func (p *plan) measureMemory(ctx context.Context, r *row, home string) error {
+	m := r.Memory
+	for round := range p.rounds {
+		fmt.Fprintf(p.stderr, "peers: %s: round %d of %d\n", r.Name, round+1, p.rounds)
+		measured, err := m.measure(ctx, p, p.sluice, home)
+		if err != nil {
+			return err
+		}
+		m.Subject = append(m.Subject, measured)
+		if p.earlier == "" {
+			continue
+		}
+		measured, err = m.measure(ctx, p, p.earlier, home)
+		if err != nil {
+			return fmt.Errorf("-earlier: %w", err)
+		}
+		m.Earlier = append(m.Earlier, measured)
+	}
+	return nil
+}
+
+func (m *memory) measure(ctx context.Context, p *plan, program, dir string) (round memoryRound, err error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return round, fmt.Errorf("make a directory: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	node := sluiceProxy(program, "SLUICE_HTTP__MAX_CONNECTIONS_PER_ADDRESS=16384", "SLUICE_HTTP__IDLE_TIMEOUT=10m")
+	s, err := startSite(ctx, p, dir, m.transfer, node)
+	if err != nil {
+		return round, err
+	}
+	defer s.stop()
+	round.Before, err = s.footprint(ctx)
+	if err != nil {
+		return round, err
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	var opening, watching sync.WaitGroup
+	defer watching.Wait()
+	defer fail(nil)
+	var opened atomic.Int64
+	for range p.concurrency {
+		opening.Go(func() {
+			for opened.Add(1) <= int64(m.Connections) {
+				conn, err := s.openSilent(ctx, m.transfer)
+				if err != nil {
+					fail(err)
+					return
+				}
+				watching.Go(func() { // a connection that the node has closed would cost it nothing
+					n, _ := io.Copy(io.Discard, conn)
+					fail(fmt.Errorf("the node has closed a connection, after %d further bytes", n))
+				})
+			}
+		})
+	}
+	opening.Wait()
+	round.After, err = s.footprint(ctx)
+	if ctx.Err() != nil {
+		return round, context.Cause(ctx)
+	}
+	return round, err
+}
+
+// openSilent makes the transfer on a new connection, which stays open until ctx ends.
+func (s *site) openSilent(ctx context.Context, t transfer) (net.Conn, error) {
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: time.Minute}, Config: s.client}
+	conn, err := dialer.DialContext(ctx, "tcp", s.address)
+	if err != nil {
+		return nil, err
+	}
+	context.AfterFunc(ctx, func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(time.Minute))
+	if _, err := conn.Write(t.request(s.key)); err != nil {
+		return nil, err
+	}
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil) //nolint:bodyclose // closing it would wait for the end of a stream
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("got the status %d, want 200", response.StatusCode)
+	}
+	n, err := io.CopyN(io.Discard, response.Body, int64(t.download))
+	if err != nil {
+		return nil, fmt.Errorf("got %d bytes, want %d: %w", n, t.download, err)
+	}
+	return conn, conn.SetDeadline(time.Time{})
+}
+
+var liveBytes = regexp.MustCompile(`(?m)^# (?:HeapAlloc|Stack) = (\d+)`)
+
+func (s *site) footprint(ctx context.Context) (f footprint, err error) {
+	f.Resident = s.usage().Private
+	var profile []byte
+	for range 2 { // a sync.Pool keeps unused buffers through one collection
+		profile, err = local.ReadAdmin(ctx, s.admin, "/debug/pprof/heap?gc=1&debug=1")
+		if err != nil {
+			return f, err
+		}
+	}
+	matches := liveBytes.FindAllSubmatch(profile, -1)
+	if len(matches) != 2 {
+		return f, fmt.Errorf("the heap profile has %d totals, want 2", len(matches))
+	}
+	for _, match := range matches {
+		n, _ := strconv.ParseInt(string(match[1]), 10, 64) // these are digits
+		f.Live += n
+	}
+	return f, nil
+}
+
+func printMemory(w io.Writer, rows []row) error {
+	if len(rows) == 0 {
+		return nil
+	}
+	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(out, "\nrow\tconnections\tnode MiB\tresident KiB each\tearlier\tratio\tlive KiB each\tearlier\tratio\t")
+	for _, r := range rows {
+		m := r.Memory
+		whole := medianOf(m.Subject, func(r *memoryRound) float64 { return float64(r.After.Resident) })
+		fmt.Fprintf(out, "%s\t%d\t%.0f\t", r.Name, m.Connections, whole/(kib*kib))
+		m.printGrowth(out, func(f footprint) int64 { return f.Resident })
+		m.printGrowth(out, func(f footprint) int64 { return f.Live })
+		fmt.Fprintln(out)
+	}
+	return out.Flush()
+}
+
+// printGrowth prints what one connection adds to a figure, with both binaries, and their ratio.
+func (m *memory) printGrowth(w io.Writer, figure func(footprint) int64) {
+	each := func(r *memoryRound) float64 {
+		return float64(figure(r.After)-figure(r.Before)) / kib / float64(m.Connections)
+	}
+	subject, earlier := medianOf(m.Subject, each), medianOf(m.Earlier, each)
+	if len(m.Earlier) == 0 {
+		fmt.Fprintf(w, "%.1f\t-\t-\t", subject)
+		return
+	}
+	fmt.Fprintf(w, "%.1f\t%.1f\t%.2f\t", subject, earlier, subject/earlier)
+}
