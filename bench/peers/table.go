@@ -89,7 +89,16 @@ func (p *plan) rows() []row {
 			referenceName: name, reference: reference, subject: clusterWithOwners(3, freeTier),
 		}
 	}
+	ratesTo := func(name string, reference starter) row {
+		const group = "rates by owner, 3 nodes"
+		return row{
+			Name: group + " to " + name, group: group, ownerLimits: ownerRate, limit: manyLimit, window: 60, keys: p.owners,
+			referenceName: name, reference: reference, subject: clusterWithOwners(3, ownerRate),
+		}
+	}
 	rows := []row{
+		ratesTo("Redis", redisWithOwners),
+		ratesTo("Redis with the same promises", redisWithSamePromises),
 		{Name: "verify, JWT", Least: 0.75, P99: 1.3, scenario: "verify-jwt", reference: startFloor, subject: one},
 		{Name: "verify, key", Least: 0.75, P99: 1.3, scenario: "verify-key", reference: startFloor, subject: one},
 		{Name: "verify, anonymous, 1000 addresses", scenario: "verify-anonymous", reference: startFloor, subject: one},
