@@ -86,6 +86,9 @@ type plan struct {
 	tokens int
 	// Of the rows "other nodes", "midnight" and "disk": the checks a second.
 	rate int
+	// Of the rows "latency": the checks a second, and each client's limit.
+	latencyRate int
+	clientLimit local.Limit
 	// Of the row "instructions": the file with the stored counts, and whether to replace them.
 	baseline string
 	store    bool
@@ -119,7 +122,8 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	flags.IntVar(&p.manyKeys, "many-keys", 300_000, "keys in use in the rows \"many keys\" of -table")
 	flags.IntVar(&p.owners, "owners", 50_000, "owners in the rows of -table that have owners; each has one key")
 	flags.StringVar(&p.ownerLimits, "owner-limits", ownerRate+"+"+ownerQuota, "limits of each owner in the rows \"limits by owner\", which the load must not reach")
-	flags.IntVar(&p.rate, "rate", 5000, "checks a second in the rows \"other nodes\", \"midnight\" and \"disk\" of -table")
+	flags.IntVar(&p.rate, "rate", 5000, "checks a second in the rows \"other nodes\", \"midnight\" and \"disk\" of -table; 540 in the rows \"latency\", unless given")
+	clientLimit := flags.String("client-limit", "100/second", "limit of each client in the rows \"latency\" of -table")
 	flags.StringVar(&p.gubernatorProgram, "gubernator-program", "", "the gubernator binary, which -table starts three times (default: its rows are left out)")
 	flags.StringVar(&p.baseline, "baseline", "", "file with counts that the row \"instructions\" of -table may exceed by 5 % at most")
 	flags.BoolVar(&p.store, "store", false, "write the counts into the file of -baseline, and do not compare them")
@@ -140,7 +144,7 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 			return wrong("-table: cannot be used with -%s", name)
 		}
 	}
-	forTable := []string{"only", "earlier", "connections", "addresses", "many-keys", "owners", "owner-limits", "rate", "gubernator-program"}
+	forTable := []string{"only", "earlier", "connections", "addresses", "many-keys", "owners", "owner-limits", "rate", "client-limit", "gubernator-program"}
 	if !p.whole && slices.ContainsFunc(forTable, func(name string) bool { return set[name] }) {
 		return wrong("-%s are for -table", strings.Join(forTable, ", -"))
 	}
@@ -170,6 +174,15 @@ func parse(args []string, stderr io.Writer) (*plan, error) {
 	}
 	if _, err := local.ParseLimits(p.ownerLimits); err != nil {
 		return wrong("-owner-limits: %v", err)
+	}
+	limits, err := local.ParseLimits(*clientLimit)
+	isRate := err == nil && len(limits) == 1 && slices.Contains([]string{"second", "minute"}, limits[0].Per)
+	if !isRate {
+		return wrong("-client-limit: want N/second or N/minute, not %q", *clientLimit)
+	}
+	p.clientLimit, p.latencyRate = limits[0], lowRate
+	if set["rate"] {
+		p.latencyRate = p.rate
 	}
 	if p.addresses < 1 || p.addresses > bench.MaxAddresses {
 		return wrong("-addresses: want 1 to %d, not %d", bench.MaxAddresses, p.addresses)
@@ -219,6 +232,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 		switch args[0] {
 		case redisFrontCommand:
 			return redisFront(ctx, args[1:], stdout)
+		case latencyCommand:
+			return latencyRow(ctx, os.Stdin, stdout, stderr)
 		case raftNodeCommand:
 			return raftNode(ctx, args[1:], stdout)
 		}

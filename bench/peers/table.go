@@ -39,6 +39,7 @@ type row struct {
 	// Failed counts the failed requests of the reference and the subject.
 	Failed   int64     `json:"failed"`
 	HalfLoad *halfLoad `json:"half_load,omitempty"`
+	Latency  *latency  `json:"latency,omitempty"`
 	// OtherNodes takes the place of the reference and the subject in a row that compares the nodes of one cluster.
 	OtherNodes *otherNodes `json:"other_nodes,omitempty"`
 	// Midnight and Disk do so in the rows that watch one server under a fixed load.
@@ -127,7 +128,7 @@ func (p *plan) rows() []row {
 		{Name: "GetRateLimits to Gubernator", Least: 7, reference: threeGubernators, subject: asGubernator},
 		{Name: "GetRateLimits with a key to Gubernator", reference: threeGubernators, subject: asGubernatorWithKey},
 	}
-	return slices.Concat(rows, p.httpsRows(), p.memoryRows(), tokenRows(), sessionRows(), otherNodesRows(), p.midnightRows(), diskRows(),
+	return slices.Concat(rows, latencyRows(), p.httpsRows(), p.memoryRows(), tokenRows(), sessionRows(), otherNodesRows(), p.midnightRows(), diskRows(),
 		[]row{{Name: instructionsRow, Instructions: instructions{}}})
 }
 
@@ -197,6 +198,8 @@ func (p *plan) measureGroup(ctx context.Context, rows []row, home string) error 
 		err = p.measureMidnights(ctx, first, home)
 	case first.Disk != nil:
 		err = p.measureDisk(ctx, first, home)
+	case first.Latency != nil:
+		err = p.measureLatency(ctx, first, home)
 	case first.Memory != nil:
 		err = p.measureMemory(ctx, first, home)
 	case first.Instructions != nil:
@@ -342,7 +345,7 @@ func p99Of(r *bench.PeerRound) float64        { return r.P99Micros }
 // printRows prints the ratios of all rows.
 func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) error {
 	fmt.Fprintf(w, "%s\n%s, %s, %d cores, commit %s\n", strings.Join(provenance.Command, " "), provenance.Go, provenance.CPU, provenance.CPUs, provenance.Commit)
-	var pairs, clusters, midnights, disks, memories []row
+	var pairs, latencies, clusters, midnights, disks, memories []row
 	var counts row
 	for _, r := range rows {
 		switch {
@@ -352,6 +355,8 @@ func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) e
 			midnights = append(midnights, r)
 		case r.Disk != nil:
 			disks = append(disks, r)
+		case r.Latency != nil:
+			latencies = append(latencies, r)
 		case r.Memory != nil:
 			memories = append(memories, r)
 		case r.Instructions != nil:
@@ -360,10 +365,10 @@ func (p *plan) printRows(w io.Writer, provenance bench.Provenance, rows []row) e
 			pairs = append(pairs, r)
 		}
 	}
-	if len(pairs)+len(clusters)+len(midnights)+len(disks) > 0 {
+	if len(pairs)+len(latencies)+len(clusters)+len(midnights)+len(disks) > 0 {
 		fmt.Fprintf(w, "Medians of %d rounds of %v.\n", p.rounds, p.duration)
 	}
-	return errors.Join(printPairs(w, pairs), printOtherNodes(w, clusters), printMidnights(w, midnights), printDisks(w, disks),
+	return errors.Join(printPairs(w, pairs), printLatencies(w, latencies), printOtherNodes(w, clusters), printMidnights(w, midnights), printDisks(w, disks),
 		printMemory(w, memories), printInstructions(w, &counts))
 }
 

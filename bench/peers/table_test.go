@@ -47,6 +47,7 @@ func TestTable_Mistakes(t *testing.T) {
 	for want, args := range map[string][]string{
 		"cannot be used with -nodes": {"-table", "-nodes", "3"}, "are for -table": {"-only", "x"}, "-addresses: want": {"-table", "-addresses", "0"},
 		"-rate: want": {"-table", "-rate", "0"}, "-baseline is for": {"-table", "-only", "disk", "-baseline", "x"},
+		"-client-limit: want": {"-table", "-client-limit", "5/balance"}, "-connections: want": {"-table", "-connections", "9"},
 		"-store needs": {"-table", "-store"}, "-only: error parsing": {"-table", "-only", "("},
 	} {
 		err := run(t.Context(), args, &bytes.Buffer{}, &bytes.Buffer{})

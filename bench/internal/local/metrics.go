@@ -10,8 +10,12 @@ import (
 	"strconv"
 )
 
-// adminOffset is how far the port for operators lies above that for clients in `sluice dev`.
-const adminOffset = 30
+// How far a node's other ports lie above that for clients in `sluice dev`.
+const (
+	peerOffset   = 10
+	gossipOffset = 20
+	adminOffset  = 30
+)
 
 // operatorHeader must be in each request to an admin listener that has no token.
 const operatorHeader = "Sluice-Operator"
@@ -19,7 +23,15 @@ const operatorHeader = "Sluice-Operator"
 // Admin returns the address of the admin listener of node i, counted from 0.
 func (c *Cluster) Admin(i int) string { return Address(c.port + adminOffset + i) }
 
-// Counter returns the sum of a metric without labels over all nodes.
+// PeerAddresses returns all addresses at which the nodes reach each other.
+func (c *Cluster) PeerAddresses() (addresses []string) {
+	for i := range c.cfg.Nodes {
+		addresses = append(addresses, Address(c.port+peerOffset+i), Address(c.port+gossipOffset+i))
+	}
+	return addresses
+}
+
+// Counter returns the sum of a metric over all nodes. name includes the labels, if it has any.
 func (c *Cluster) Counter(ctx context.Context, name string) (sum float64, err error) {
 	for i := range c.cfg.Nodes {
 		value, err := c.metric(ctx, i, name)
@@ -44,7 +56,7 @@ func (c *Cluster) Leader(ctx context.Context) (leader int, err error) {
 	return leader, err
 }
 
-// metric returns a metric without labels of node i.
+// metric returns a metric of node i.
 func (c *Cluster) metric(ctx context.Context, i int, name string) (float64, error) {
 	text, err := ReadAdmin(ctx, c.Admin(i), "/metrics")
 	if err != nil {
