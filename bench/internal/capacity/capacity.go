@@ -86,8 +86,8 @@ type Sizing struct {
 // NeedNodes is how many nodes a rate needs, by the lower end of the interval; 0: no number is enough, or it is not known.
 type NeedNodes struct {
 	Rate  float64 `json:"rate"`
-	Nodes int     `json:"nodes"`
-	Spare int     `json:"nodes_one_may_fail"`
+	Nodes int     `json:"nodes"`              // that must be running
+	Spare int     `json:"nodes_one_may_fail"` // the recommended size, which includes a spare
 	Guess bool    `json:"guess,omitempty"`
 	// Unclear says that no number is enough by the lower end of the interval, but some may be by its upper end.
 	Unclear bool `json:"unclear,omitempty"`
@@ -270,6 +270,9 @@ func (c *Capacity) grow() {
 	}
 	largest := max(size, slices.Max(c.Growth.Nodes))
 	add := func(n int) {
+		if n == 2 { // two nodes survive no failure, and fail twice as often as one
+			return
+		}
 		if !slices.ContainsFunc(c.Sizes, func(s Sizing) bool { return s.Nodes == n }) {
 			c.Sizes = append(c.Sizes, Sizing{n, at(n), n > guessFrom*largest})
 		}
@@ -308,7 +311,7 @@ func (c *Capacity) Err() error {
 	return nil
 }
 
-// answer returns the result in one sentence.
+// answer returns the headline.
 func (c *Capacity) answer() string {
 	if c.Unknown != "" {
 		return "The capacity is not known: " + c.Unknown + "."
@@ -322,9 +325,12 @@ func (c *Capacity) answer() string {
 		return text + "."
 	case n.Nodes == 0:
 		return fmt.Sprintf("%s; no number of nodes is known to reach %s a second.", text, report.Rate(n.Rate))
-	default:
-		return fmt.Sprintf("%s; a cautious estimate for %s a second is %s.", text, report.Rate(n.Rate), report.Plural(n.Nodes, "node"))
 	}
+	text += fmt.Sprintf("; a cautious estimate for %s a second is %d nodes, including a spare.", report.Rate(c.Need.Rate), c.Need.Spare)
+	if c.Limit == LimitUnknown {
+		text += " It assumes that the nodes were the bottleneck, which the run has not shown."
+	}
+	return text
 }
 
 // lines are the details, as a name and a text each.
@@ -362,7 +368,7 @@ func (c *Capacity) lines() (lines [][2]string) {
 		name := report.Rate(n.Rate) + "/s"
 		switch {
 		case n.Nodes > 0:
-			put(name, "estimated %s; %d, so that one may fail%s", report.Plural(n.Nodes, "node"), n.Spare, guessed(n.Guess))
+			put(name, "estimated %d nodes, so that one may fail%s", n.Spare, guessed(n.Guess))
 		case n.Unclear:
 			put(name, "not known: the interval is too wide to tell how many nodes that needs; more and longer searches narrow it (--rounds, --duration)")
 		case c.Growth != nil:

@@ -1,6 +1,7 @@
 package capacity
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -42,10 +43,10 @@ func TestOf(t *testing.T) {
 	}{
 		{name: "three nodes", need: 33_000, want: []string{"3 nodes, limits-check, p99 at most 10 ms, 3 rounds, 95 % intervals", "in all", "30,000/s (", "a node", "10,000/s (",
 			"the nodes: 85 % of their 3 cores were busy, 85 µs for each request", "not the bottleneck: 40 of 64 connections", "assumed: each further node makes a request", "4 nodes", "33,000/s",
-			"3 nodes handled up to 30,000 checks a second, 99 % within 10 ms; a cautious estimate for 33,000 a second is 5 nodes.\n"}, not: []string{"measured"}},
+			"3 nodes handled up to 30,000 checks a second, 99 % within 10 ms; a cautious estimate for 33,000 a second is 6 nodes, including a spare.\n"}, not: []string{"measured"}},
 		{name: "one node", need: 1000, change: func(r *load.Report) {
 			r.Targets, r.Provenance.Cluster = r.Targets[:1], report.Cluster{Nodes: 1, Seen: 1}
-		}, want: []string{"1 node, ", "2 nodes", "3 nodes", "1 node; 3, so that one may fail"}},
+		}, want: []string{"1 node, ", "estimated 3 nodes, so that one may fail"}, not: []string{"2 nodes"}},
 		{name: "a load balancer", change: func(r *load.Report) { r.Targets, r.Provenance.Cluster = r.Targets[:1], report.Cluster{Seen: 3} },
 			want: []string{"3 nodes, ", "3 nodes responded: if the cluster has more"}},
 		{name: "a load balancer before something else", need: 10, change: func(r *load.Report) { r.Targets, r.Provenance.Cluster = r.Targets[:1], report.Cluster{} },
@@ -59,11 +60,11 @@ func TestOf(t *testing.T) {
 				r.Steps[i].Usage = []load.NodeUsage{{Name: "a", Busy: 0.95, Cores: 1}, {Name: "b", Busy: 0.95, Cores: 4}, {Name: "c", Busy: 0.95, Cores: 4}}
 			}
 		}, want: []string{"limit", "a: 95 % of its cores were busy, and of all 9 32 %", "the smallest node sets the limit"}},
-		{name: "neither side busy", change: func(r *load.Report) {
+		{name: "neither side busy", need: 1000, change: func(r *load.Report) {
 			for i := range r.Steps {
 				r.Steps[i].Usage = []load.NodeUsage{{Name: "a", Busy: 0.2, Cores: 1}, {Name: "b", Busy: 0.2, Cores: 1}, {Name: "c", Busy: 0.2, Cores: 1}}
 			}
-		}, want: []string{"not known: 20 % of the nodes' 3 cores were busy"}},
+		}, want: []string{"not known: 20 % of the nodes' 3 cores were busy", "the run has not shown"}},
 		{name: "no admin listener", change: func(r *load.Report) {
 			for i := range r.Steps {
 				r.Steps[i].Usage = nil
@@ -119,6 +120,21 @@ func TestOf_ChoosesByTheLowerEnd(t *testing.T) {
 	c.grow()
 	if c.Need.Nodes != 5 || c.Need.Spare != 6 { // four would be enough if the interval were not there
 		t.Errorf("need %+v, sizes %+v", c.Need, c.Sizes)
+	}
+}
+
+func TestCapacity_HeadlineSurvivesALostNode(t *testing.T) {
+	t.Parallel()
+	for size := 1; size <= 7; size++ {
+		for need := 500.0; need < 50_000; need *= 1.3 {
+			rate := 10_000 * float64(size)
+			c := &Capacity{Rate: Estimate{rate, rate, rate}, Nodes: size, Size: size, Growth: &Growth{Nodes: []int{1, 3, 5}}, Need: &NeedNodes{Rate: need}}
+			c.grow()
+			got, want := c.answer(), fmt.Sprintf(" is %d nodes", max(int(need/10_000)+2, 3))
+			if !strings.Contains(got, want) {
+				t.Errorf("got %q, want %q in it", got, want)
+			}
+		}
 	}
 }
 
