@@ -1,9 +1,11 @@
 package apiclient
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"strings"
@@ -15,18 +17,25 @@ import (
 type Trust struct {
 	Roots    *x509.CertPool // the trusted authorities; nil: the system's
 	Insecure bool           // accept any certificate
+	// ServerName is the name that the targets' certificates must have; "": each target's host.
+	ServerName string
 }
 
 // TLSConfig returns the configuration for connections to server. If server is "", the dialer fills in the name.
 func TLSConfig(t Trust, server string) *tls.Config {
-	return &tls.Config{ServerName: server, MinVersion: tls.VersionTLS12, RootCAs: t.Roots, InsecureSkipVerify: t.Insecure}
+	return &tls.Config{ServerName: cmp.Or(t.ServerName, server), MinVersion: tls.VersionTLS12, RootCAs: t.Roots, InsecureSkipVerify: t.Insecure}
 }
 
 // ErrSecurePort is for plain HTTP to a port that wants TLS.
 var ErrSecurePort = errors.New("this port speaks TLS: use https://")
 
-// Explain returns err, or ErrSecurePort if plain requests to base ended without an answer because the port speaks TLS.
+// Explain returns err, or ErrSecurePort if plain requests to base ended without an answer because the port speaks TLS. If the
+// certificate is for other names, it adds the cure.
 func Explain(err error, base string) error {
+	mismatch, found := errors.AsType[x509.HostnameError](err)
+	if found && len(mismatch.Certificate.DNSNames) > 0 {
+		return fmt.Errorf("%w: pass a name from the certificate (%s) in --target", err, strings.Join(mismatch.Certificate.DNSNames, ", "))
+	}
 	address, plain := strings.CutPrefix(base, "http://")
 	if !plain || !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, syscall.ECONNRESET) {
 		return err

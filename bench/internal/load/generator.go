@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/bench/internal/apiclient"
 	"sluice/bench/internal/option"
 	"sluice/bench/internal/report"
 	"sluice/bench/internal/stats"
@@ -157,7 +158,7 @@ func (g *generator) reach() error {
 	var errs []error
 	for i, e := range g.endpoints {
 		if err := g.workers[0].links[i].Open(time.Now()); err != nil {
-			errs = append(errs, fmt.Errorf("target %s cannot be reached: %w", e.Base, errors.Unwrap(err)))
+			errs = append(errs, fmt.Errorf("target %s cannot be reached: %w", e.Base, apiclient.Explain(errors.Unwrap(err), e.Base)))
 		}
 		g.workers[0].links[i].Used = time.Now()
 	}

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"sluice/bench"
 	"sluice/cmd/sluice/internal/adminclient"
@@ -73,21 +74,41 @@ func (f *benchClusterFlags) cluster(ctx context.Context, env shell.Env) (c bench
 		if c.targets, err = targetsOf(nodes, onThisMachine(f.Admin[0])); err != nil {
 			return c, fmt.Errorf("%w: specify the nodes to measure with --target", err)
 		}
+		c.trust.ServerName, err = certifiedDomain(ctx, c.operators[0])
+		if err != nil {
+			return c, fmt.Errorf("find the nodes' domains: %w", err)
+		}
 	}
 	c.apiHost = apiHost(nodes, c.targets)
 	return c, nil
 }
 
-func listNodes(ctx context.Context, o bench.Operator) ([]history.Node, error) {
+// readAdmin decodes the response to a GET request.
+func readAdmin[Response any](ctx context.Context, o bench.Operator, path string) (response Response, err error) {
 	ctx, cancel := context.WithTimeout(ctx, adminclient.DefaultTimeout)
 	defer cancel()
-	text, err := o.Get(ctx, adminapi.GetFigures.Endpoint.Path()+"?series=cpu_cores")
-	if err != nil {
-		return nil, err
+	text, err := o.Get(ctx, path)
+	if err == nil {
+		err = json.Unmarshal(text, &response)
 	}
-	var figures struct{ Nodes []history.Node }
-	err = json.Unmarshal(text, &figures)
+	return response, err
+}
+
+func listNodes(ctx context.Context, o bench.Operator) ([]history.Node, error) {
+	figures, err := readAdmin[struct{ Nodes []history.Node }](ctx, o, adminapi.GetFigures.Endpoint.Path()+"?series=cpu_cores")
 	return figures.Nodes, err
+}
+
+// certifiedDomain returns a name for which every node has an automatic certificate, or "". The bench still connects to each
+// node's address, because the name may lead to a load balancer.
+func certifiedDomain(ctx context.Context, o bench.Operator) (string, error) {
+	status, err := readAdmin[struct{ Domains []adminapi.Domain }](ctx, o, adminapi.GetCluster.Endpoint.Path())
+	for _, d := range status.Domains {
+		if d.ExpiresAt != nil && d.ExpiresAt.After(time.Now()) {
+			return d.Name, nil
+		}
+	}
+	return "", err
 }
 
 // targetsOf returns the URLs of all nodes. local is true if the admin listener is on this machine.
