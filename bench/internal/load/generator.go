@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -74,7 +75,9 @@ func (g *generator) connections(n int) {
 	for i := len(g.workers); i < n; i++ {
 		w := &worker{lane: g.lanes[i%len(g.lanes)], random: rand.New(rand.NewPCG(g.load.Seed, uint64(i)))}
 		for _, e := range g.endpoints {
-			w.links = append(w.links, wire.NewConn(e, g.load.Timeout))
+			link := wire.NewConn(e, g.load.Timeout)
+			link.Policies = map[string]bool{}
+			w.links = append(w.links, link)
 		}
 		g.workers = append(g.workers, w)
 		if g.material != nil {
@@ -119,6 +122,18 @@ func (g *generator) equipOne(w *worker) {
 		w.operations = append(w.operations, o)
 	}
 	w.choose = weighted(g.weights, w.random)
+}
+
+// policies returns the limits that any response has named, and reports whether any has shown a balance.
+func (g *generator) policies() (names []string, prepaid bool) {
+	all := map[string]bool{}
+	for _, w := range g.workers {
+		for _, l := range w.links {
+			maps.Copy(all, l.Policies)
+			prepaid = prepaid || l.Prepaid
+		}
+	}
+	return slices.Sorted(maps.Keys(all)), prepaid
 }
 
 func (g *generator) close() {

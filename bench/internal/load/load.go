@@ -292,6 +292,7 @@ func (l Load) Run(ctx context.Context) (out *Report, err error) {
 		err = o.measureSteps(ctx, g, beside, out)
 	}
 	out.besideReport(o)
+	out.Policies, out.Prepaid = g.policies()
 	if err != nil {
 		out.Incomplete = o.cutOff(out, err)
 		return out, err

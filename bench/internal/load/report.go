@@ -36,6 +36,9 @@ type Report struct {
 	WarmupMillis int64             `json:"warmup_ms"`
 	Steps        []Step            `json:"steps"`
 	Max          *MaxRateOf        `json:"find_max,omitempty"`
+	// Policies are the limits that the responses named. These include neither shadow policies nor balances.
+	Policies []string `json:"policies,omitempty"`
+	Prepaid  bool     `json:"prepaid,omitempty"` // a response showed a balance
 	// Beside compares every second step, which had another load beside it, with the one before.
 	Beside *BesideReport `json:"beside,omitempty"`
 	// GoalMicros is the p99 that the report's first sentence judges the steps by; 0: none. The caller sets it.

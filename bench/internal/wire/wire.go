@@ -1,5 +1,5 @@
 // Package wire is a minimal HTTP/1.1 client for generating load. [Conn.Exchange] writes a prepared request and parses only the
-// status, two rate-limit headers and the body of the response.
+// status, some rate-limit headers and the body of the response.
 //
 // A general client would take more CPU time from a server on the same machine. A request is never sent twice.
 package wire
@@ -85,6 +85,9 @@ type Conn struct {
 	Endpoint *Endpoint
 	// DropBodies leaves the body of a 200 out of its Answer. Large copies would push a server's data out of the CPU's cache.
 	DropBodies bool
+	// Policies collects the names in the responses' RateLimit-Policy, unless it is nil.
+	Policies map[string]bool
+	Prepaid  bool // a response has shown a balance
 
 	timeout  time.Duration
 	conn     net.Conn
@@ -213,6 +216,8 @@ func (c *Conn) read() (a Answer, keep bool, err error) {
 			} else if v, ok := value(line, "connection"); ok {
 				keep = !bytes.EqualFold(v, []byte("close"))
 			}
+		case 'r':
+			c.notePolicies(line)
 		case 't':
 			if v, ok := value(line, "transfer-encoding"); ok {
 				chunked = bytes.EqualFold(v, []byte("chunked"))
@@ -222,6 +227,8 @@ func (c *Conn) read() (a Answer, keep bool, err error) {
 				a.Limit = decimal(v)
 			} else if v, ok := value(line, "x-ratelimit-window"); ok {
 				a.Window = decimal(v)
+			} else if _, ok := value(line, "x-balance-remaining"); ok {
+				c.Prepaid = true
 			}
 		}
 	}
@@ -240,6 +247,24 @@ func (c *Conn) read() (a Answer, keep bool, err error) {
 	}
 	a.Body = c.body
 	return a, keep, err
+}
+
+// maxPolicies bounds what a target can make a connection remember.
+const maxPolicies = 1024
+
+// notePolicies reads a line such as `RateLimit-Policy: "api_key";q=100;w=60, "daily";q=5;w=86400`. Only a new name allocates.
+func (c *Conn) notePolicies(line []byte) {
+	if c.Policies == nil || len(c.Policies) >= maxPolicies {
+		return
+	}
+	items, _ := value(line, "ratelimit-policy")
+	for item := range bytes.SplitSeq(items, []byte(",")) {
+		_, rest, _ := bytes.Cut(item, []byte(`"`))
+		name, _, quoted := bytes.Cut(rest, []byte(`"`))
+		if quoted && !c.Policies[string(name)] {
+			c.Policies[string(name)] = true
+		}
+	}
 }
 
 func (c *Conn) readBody(a *Answer, n int) error {

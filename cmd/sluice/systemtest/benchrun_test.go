@@ -56,8 +56,8 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 			len(p.Command) < 3 || p.Started.IsZero() {
 			t.Errorf("%s: provenance %+v", name, p)
 		}
-		if len(report.Notes) > 0 {
-			t.Errorf("%s: notes: %v", name, report.Notes)
+		if len(report.Notes) != 1 || !strings.Contains(report.Notes[0], "policies: pass --admin") {
+			t.Errorf("%s: got the notes %q, want only one about policies", name, report.Notes)
 		}
 		for _, s := range report.Steps {
 			if s.Admitted == 0 || s.Failed > 0 || len(s.Nodes) != 2 || s.Requests > 1 && len(s.Percentiles) < 2 || len(s.Series) == 0 || s.Latency.P50Micros <= 0 ||

@@ -169,6 +169,9 @@ func (f *benchLoadFlags) measure(ctx context.Context, env shell.Env, load bench.
 	if errors.As(err, &options) {
 		return nil, shell.Usagef("%s", err.Error())
 	}
+	if len(report.Steps) > 0 && report.Provenance.Cluster.Seen > 0 { // other servers have no policies
+		report.Notes = append(report.Notes, c.policyNotes(context.WithoutCancel(ctx), report)...)
+	}
 	if err == nil {
 		err = report.Err()
 	}
