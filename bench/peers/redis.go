@@ -14,8 +14,8 @@ import (
 	"sluice/bench/internal/local"
 )
 
-// frontVariable lets a test binary know that it is to be the front.
-const frontVariable = "SLUICE_PEERS_FRONT"
+// frontVariable makes a test binary act as this program. Nodes inherit it, and would refuse a name that begins with SLUICE_.
+const frontVariable = "PEERS_CHILD"
 
 // redisSetup describes Redis on a number of machines. Each has a front. The first has the primary, and each other one a replica.
 type redisSetup struct {
