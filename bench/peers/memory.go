@@ -169,24 +169,21 @@ func printMemory(w io.Writer, rows []row) error {
 		return nil
 	}
 	out := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(out, "\nrow\tconnections\tnode MiB\tresident KiB each\tearlier\tratio\tlive KiB each\tearlier\tratio\t")
+	fmt.Fprintln(out, "\nrow\tconnections\tresident MiB\tearlier\tratio\tlive KiB each\tearlier\tratio\t")
 	for _, r := range rows {
 		m := r.Memory
-		whole := medianOf(m.Subject, func(r *memoryRound) float64 { return float64(r.After.Resident) })
-		fmt.Fprintf(out, "%s\t%d\t%.0f\t", r.Name, m.Connections, whole/(kib*kib))
-		m.printGrowth(out, func(f footprint) int64 { return f.Resident })
-		m.printGrowth(out, func(f footprint) int64 { return f.Live })
+		fmt.Fprintf(out, "%s\t%d\t", r.Name, m.Connections)
+		// The garbage of a node's start would distort the growth of its resident memory.
+		m.printFigure(out, func(r *memoryRound) float64 { return float64(r.After.Resident) / (kib * kib) })
+		m.printFigure(out, func(r *memoryRound) float64 { return float64(r.After.Live-r.Before.Live) / kib / float64(m.Connections) })
 		fmt.Fprintln(out)
 	}
 	return out.Flush()
 }
 
-// printGrowth prints what one connection adds to a figure, with both binaries, and their ratio.
-func (m *memory) printGrowth(w io.Writer, figure func(footprint) int64) {
-	each := func(r *memoryRound) float64 {
-		return float64(figure(r.After)-figure(r.Before)) / kib / float64(m.Connections)
-	}
-	subject, earlier := medianOf(m.Subject, each), medianOf(m.Earlier, each)
+// printFigure prints a figure's medians with both binaries, and their ratio.
+func (m *memory) printFigure(w io.Writer, figure func(*memoryRound) float64) {
+	subject, earlier := medianOf(m.Subject, figure), medianOf(m.Earlier, figure)
 	if len(m.Earlier) == 0 {
 		fmt.Fprintf(w, "%.1f\t-\t-\t", subject)
 		return
