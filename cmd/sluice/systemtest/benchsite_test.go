@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -45,22 +46,17 @@ func TestBench_NamesSkippedPolicies_Long(t *testing.T) {
 	c := control{startInitCluster(t, 1), t}
 	application := httptest.NewServer(http.HandlerFunc(streamIfAsked))
 	defer application.Close()
-	settings := fmt.Sprintf("routes = [{ name = 'app', path = '/', upstream = %q, rules = [{ methods = ['GET'] }] }]\n", application.URL)
-	var names []string
-	add := func(kind, by, where, lines string) {
-		name := kind + "-" + by + "-" + where
-		if where == "route" {
-			lines += "\nroutes = ['app']"
-		}
-		settings += fmt.Sprintf("[[limits.policies]]\nname = %q\nby = [%q]\n%s\n", name, by, lines)
-		names = append(names, name)
-	}
-	add("rate", "key", "anywhere", "limit = 100000\nwindow = '1m'")
-	add("rate", "key", "route", "limit = 100000\nwindow = '1m'")
-	add("rate", "owner", "anywhere", "limit = 100000\nwindow = '1m'")
-	add("quota", "owner", "anywhere", "limit = 100000\nwindow = 'day'")
-	add("slots", "owner", "route", "algorithm = 'slots'\nlimit = 100")
-	add("balance", "owner", "route", "algorithm = 'balance'")
+	settings := fmt.Sprintf(`routes = [
+  { name = "app", path = "/", upstream = %q, rules = [{ methods = ["GET"] }] },
+  { name = "paid", path = "/paid", upstream = %[1]q, rules = [{ methods = ["GET"] }] },
+]
+limits.policies = [
+  { name = "everywhere", by = ["key"], limit = 100000, window = "1m" },
+  { name = "routed", by = ["key"], routes = ["app"], limit = 100000, window = "1m" },
+  { name = "daily", by = ["owner"], limit = 100000, window = "day" },
+  { name = "streams", by = ["owner"], routes = ["app"], algorithm = "slots", limit = 100 },
+  { name = "credits", by = ["owner"], routes = ["paid"], algorithm = "balance" },
+]`, application.URL)
 	file := filepath.Join(t.TempDir(), "settings.toml")
 	writeExample(t, file, settings)
 	c.run(1, "settings", "apply", file, "--yes")
@@ -69,18 +65,21 @@ func TestBench_NamesSkippedPolicies_Long(t *testing.T) {
 		t.Fatal(err, stderr)
 	}
 	key := " --key " + strings.TrimSpace(secret)
-	c.run(1, "balance", "create", "default", "balance-owner-route", "--owner", "acme", "--refill", "1000")
+	c.run(1, "balance", "create", "default", "credits", "--owner", "acme", "--refill", "1000")
 
-	const route = " --scenario gateway --path /orders"
-	for _, flags := range []string{"", key, route, key + route} {
+	const gateway = " --scenario gateway --path "
+	names := regexp.MustCompile("everywhere|routed|daily|streams|credits")
+	for flags, want := range map[string]string{
+		"":                        "routed daily streams credits",
+		key:                       "routed streams credits",
+		gateway + "/orders":       "daily streams credits",
+		key + gateway + "/orders": "credits",
+		key + gateway + "/paid":   "routed streams",
+	} {
 		report := benchJSON[bench.LoadReport](t, "run --rate 10 --duration 1s --warmup 0s --admin "+c.adminURL(t, 1)+flags)
-		for _, name := range names {
-			lacksOwner := strings.Contains(name, "owner") && !strings.Contains(flags, key)
-			lacksRoute := strings.Contains(name, "route") && !strings.Contains(flags, route)
-			got, want := strings.Contains(strings.Join(report.Notes, "\n"), name), lacksOwner || lacksRoute
-			if got != want {
-				t.Errorf("with %q, the notes name %s: got %t, want %t: %q", flags, name, got, want, report.Notes)
-			}
+		got := strings.Join(names.FindAllString(strings.Join(report.Notes, "\n"), -1), " ")
+		if got != want {
+			t.Errorf("with %q: got the skipped policies %q, want %q", flags, got, want)
 		}
 	}
 }
