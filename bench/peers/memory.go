@@ -78,7 +78,9 @@ func (m *memory) measure(ctx context.Context, p *plan, program, dir string) (rou
 		return round, fmt.Errorf("make a directory: %w", err)
 	}
 	defer os.RemoveAll(dir)
-	node := sluiceProxy(program, "SLUICE_HTTP__MAX_CONNECTIONS_PER_ADDRESS=16384", "SLUICE_HTTP__IDLE_TIMEOUT=10m")
+	// If ulimit -n is too low for max_connections, a node takes only half as many connections as it has files.
+	most := strconv.Itoa(maxConnections + 2000)
+	node := sluiceProxy(program, "SLUICE_HTTP__MAX_CONNECTIONS="+most, "SLUICE_HTTP__MAX_CONNECTIONS_PER_ADDRESS="+most, "SLUICE_HTTP__IDLE_TIMEOUT=10m")
 	s, err := startSite(ctx, p, dir, m.transfer, node)
 	if err != nil {
 		return round, err
@@ -175,7 +177,9 @@ func printMemory(w io.Writer, rows []row) error {
 		fmt.Fprintf(out, "%s\t%d\t", r.Name, m.Connections)
 		// The garbage of a node's start would distort the growth of its resident memory.
 		m.printFigure(out, func(r *memoryRound) float64 { return float64(r.After.Resident) / (kib * kib) })
-		m.printFigure(out, func(r *memoryRound) float64 { return float64(r.After.Live-r.Before.Live) / kib / float64(m.Connections) })
+		m.printFigure(out, func(r *memoryRound) float64 {
+			return float64(r.After.Live-r.Before.Live) / kib / float64(m.Connections)
+		})
 		fmt.Fprintln(out)
 	}
 	return out.Flush()
