@@ -52,10 +52,12 @@ type target struct {
 
 // lastRefused returns the time of the newest refusal in Unix milliseconds, or 0.
 func (t *target) lastRefused() int64 {
-	if len(t.refusals) == 0 {
-		return 0
+	for _, r := range t.refusals {
+		if !r.IsCut() {
+			return r.Millis
+		}
 	}
-	return t.refusals[0].Millis
+	return 0
 }
 
 func (t *target) match() Match {

@@ -37,6 +37,9 @@ func wantCutBy(e *apitest.API, path, setting string) {
 	if err != nil || len(why.Refusals) != 1 || !strings.HasSuffix(why.Refusals[0].Detail, setting) {
 		e.T.Errorf("why has %+v and %v, want %q", why.Refusals, err, setting)
 	}
+	if why.Subject.Kind == "request" {
+		e.T.Errorf("why has the subject %+v, want the request's sender", why.Subject)
+	}
 }
 
 // stubborn is an upstream that reads the request's body, and responds as the path says. It keeps every connection open.

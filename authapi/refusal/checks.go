@@ -10,6 +10,8 @@ import (
 // One caller can invent any number of keys, so checks do not share the slots of requests.
 const checkSlots = 1024
 
+const checkCode = "rate_limit_exceeded"
+
 // MaxKeys is how many keys a check can be found by. A descriptor has one for each entry.
 const MaxKeys = 4
 
@@ -24,9 +26,9 @@ func (m *Memory) KeyOfBytes(text []byte) Key { return Key(maphash.Bytes(m.seed, 
 
 // AddCheck remembers that n.Policy has refused a check. It sets the status and the code: the call itself has succeeded.
 func (m *Memory) AddCheck(n *Note, keys [MaxKeys]Key) {
-	n.Status, n.Code, n.keys, n.serial = http.StatusOK, "rate_limit_exceeded", keys, rand.Uint64()
+	n.Status, n.Code, n.keys, n.serial = http.StatusOK, checkCode, keys, rand.Uint64()
 	put(&m.rings[requestRings+bucketSlot(&n.Bucket)%checkSlots], clientNotes, n)
 }
 
 // IsCheck reports whether a check was refused, and not the request that carried it.
-func (r *Refusal) IsCheck() bool { return r.Status == http.StatusOK }
+func (r *Refusal) IsCheck() bool { return r.Code == checkCode && r.Status == http.StatusOK }

@@ -175,7 +175,7 @@ func (n *Note) isMistake() bool {
 	case http.StatusUnauthorized, http.StatusPaymentRequired, http.StatusForbidden, http.StatusTooManyRequests:
 		return false
 	}
-	return n.Status/100 == 4
+	return n.Status/100 == 4 && n.Code != requestlog.BrokenOff
 }
 
 // sender returns whose credential the request had, even if it was not accepted.
@@ -284,6 +284,9 @@ type Refusal struct {
 
 	Terms *requestlog.Terms `json:"-" cbor:"terms,omitempty"` // as in requestlog.Record
 }
+
+// IsCut reports whether the request was admitted, and its response was cut off. Status is then the upstream's.
+func (r *Refusal) IsCut() bool { return r.Code == requestlog.BrokenOff }
 
 // Find returns the newest refusals that f selects, the newest first.
 func (m *Memory) Find(f Filter) []Refusal {

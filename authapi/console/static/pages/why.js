@@ -113,7 +113,7 @@ const answer = component((/** @type {{subject: string, kind?: string}} */ questi
       otherMatches(first.current?.matches ?? [], question.subject),
       (e.balances.some((b) => b.id) || e.refusals.some((r) => r.code.includes('balance'))) && balancesOf(e.subject),
       e.limits.map((limit) => limitCard(limit, e, wait)),
-      (!e.requests || e.refusals.length > 0) && card(e.request_id ? 'The refusal' : 'Earlier refusals', e.refusals.length ? refusalTable(e)
+      (!e.requests || e.refusals.length > 0) && card(e.request_id ? `The ${e.refusals.some(isCut) ? 'interruption' : 'refusal'}` : 'Earlier refusals', e.refusals.length ? refusalTable(e)
         : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
       e.refusing_nodes?.length > 0 && note(`Every request with a credential gets a 503 at ${isOperator() ? e.refusing_nodes.join(', ') : 'a part of the service'}.`, 'warn'),
       missingNodes(e),
@@ -151,7 +151,7 @@ const otherMatches = (matches, text) => matches.length > 1 && card(`“${text}�
 export const refusalTable = (e, most) => table('Refusals', e.refusals.slice(0, most), [
   ['Time', 4, (r) => [time(r.at), isOperator() && small(r.node)]],
   ['From', 5, (r) => sender(r, e), 'wide'],
-  ['Response', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 || r.status === 402 ? 'warn' : 'bad'), ' ', cause(r), r.route && html`<span class="soft"> at ${r.route.replace(/^ANY /, '')}</span>`], 'wide'],
+  ['Response', 8, (r) => [tag(isCheck(r) ? 'check' : String(r.status), isCheck(r) || r.status === 429 || r.status === 402 ? 'warn' : 'bad'), ' ', isCut(r) ? fate(r) : cause(r), r.route && html`<span class="soft"> at ${r.route.replace(/^ANY /, '')}</span>`], 'wide'],
   ['Request', 5, (r) => r.request_id && link(code(r.request_id), to('why', { subject: r.request_id, kind: 'request' })), 'wide'],
 ]);
 
@@ -162,7 +162,13 @@ export const missingNodes = (e) => e.missing_nodes.length > 0 && note(`No respon
 const cause = (r) => (r.policy ? `stopped by the limit “${r.policy}”${r.detail ? `: ${r.detail}` : ''}` : r.detail || r.code);
 
 /** Whether a service or a proxy has asked about a key of its own. @param {Explanation['refusals'][0]} r */
-const isCheck = (r) => r.status === 200;
+const isCheck = (r) => r.code === 'rate_limit_exceeded' && r.status === 200;
+
+/** Whether the request was admitted, and its response was cut off. The status is then the upstream's. @param {Explanation['refusals'][0]} r */
+const isCut = (r) => r.code === 'answer_broken_off';
+
+/** Says what has become of a request. @param {Explanation['refusals'][0]} r */
+const fate = (r) => `${isCut(r) ? 'admitted, and cut off' : `refused ${isCheck(r) ? 'in a check' : `with ${r.status}`}`}: ${cause(r)}`;
 
 /** The request's address, and its key or user unless the page is about that one. @param {Explanation['refusals'][0]} r @param {Explanation} e */
 function sender(r, e) {
@@ -201,18 +207,20 @@ function verdict(e, wait) {
   const remark = e.subject.note;
   const { next } = e;
   const [worst] = e.limits.filter((l) => (next ? l.applies && next.refused_by.includes(l.policy) : !l.shadow && passesAt(l, e))).sort((a, b) => passesAt(b, e) - passesAt(a, e));
-  const [last] = e.refusals;
+  const last = e.refusals.find((r) => !isCut(r));
+  const cut = e.request_id && e.refusals.find(isCut);
   const [record] = e.requests ?? [];
   const short = e.balances.filter((b) => b.refusing);
   const blamed = short.find((b) => (next ? b.applies && next.refused_by.includes(b.policy) : b.policy === last?.policy));
   const then = next?.passes_at ? 'The next request passes' : 'It has room again';
   /** @returns {[string, Tone?]} */
   function headline() {
+    if (cut) return [sentence(fate(cut)), 'warn'];
     if (record && !last) return [`${outcome(record)}.`, record.status < 400 && !record.code && !record.refused_by ? 'good' : 'warn'];
     if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
     if (blamed) return [shortfall(blamed), 'warn'];
-    if (next && !worst) return [`${e.request_id && last ? `Refused with ${last.status}: ${cause(last)}. ` : ''}${prediction(next)}.`, next.passes && !e.request_id ? 'good' : 'warn'];
-    if (!next && last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [`${e.request_id ? 'Refused' : 'Last refused'} ${isCheck(last) ? 'in a check' : `with ${last.status}`}: ${cause(last)}.`, 'warn'];
+    if (next && !worst) return [`${e.request_id && last ? `${sentence(fate(last))} ` : ''}${prediction(next)}.`, next.passes && !e.request_id ? 'good' : 'warn'];
+    if (!next && last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [sentence(`${e.request_id ? '' : 'last '}${fate(last)}`), 'warn'];
     if (!worst && short.length) return [`Within its limits. ${shortfall(short[0])}`, 'warn'];
     if (!worst && last?.policy) return [`Last refused by the limit “${last.policy}”, which has room again.`, 'good'];
     if (!worst) return e.limits.length ? ['Within its limits.', 'good'] : ['There are no limits to show.'];

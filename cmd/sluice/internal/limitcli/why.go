@@ -73,7 +73,11 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	}
 	rows := [][]string{{"REFUSED AT", "REQUEST", "FROM", "STATUS", "POLICY", "REASON"}}
 	for _, r := range a.Refusals {
-		rows = append(rows, []string{r.At, r.RequestID, r.Address, strconv.Itoa(r.Status), r.Policy, cmp.Or(r.Detail, r.Code)})
+		reason := cmp.Or(r.Detail, r.Code)
+		if r.IsCut() {
+			reason = "admitted, and cut off: " + reason
+		}
+		rows = append(rows, []string{r.At, r.RequestID, r.Address, strconv.Itoa(r.Status), r.Policy, reason})
 	}
 	fmt.Fprintln(w, "\nearlier refusals:")
 	return shell.WriteRows(w, rows)
