@@ -19,7 +19,8 @@ import (
 
 // Replayed is the decision about a repeated request, up to the limits' counters. One node knows only a part of those.
 type Replayed struct {
-	Route string // "" for none
+	Route  string     // "" for none
+	Client netip.Addr // zero if the decision knows no address
 	// Rejection is the error that the request gets whatever its limits have left, or nil.
 	Rejection error
 	// Buckets are those of [policy.Decision.Buckets].
@@ -50,7 +51,7 @@ func (e *Edge) Replay(r *requestlog.Record) *Replayed {
 			rejection = outside
 		}
 	}
-	out := &Replayed{Rejection: rejection}
+	out := &Replayed{Client: c.recordedClient(r), Rejection: rejection}
 	if c.to.target != nil {
 		out.Route = c.to.target.Name
 	}

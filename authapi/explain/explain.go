@@ -7,6 +7,7 @@
 // A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
 // what does not exist. The counters of an address or of another member are not shown, because they also count requests for other
 // organizations. A limit that all organizations share is shown only if it has refused the subject, or would.
+// A block belongs to no organization: users learn that it has refused a request or covers an address, and nothing else.
 package explain
 
 import (
@@ -67,7 +68,7 @@ type Subject struct {
 	Name           string `json:"name"`
 	OrganizationID string `json:"organization_id"`
 	Note           string `json:"note"`
-	Rejected       bool   `json:"rejected"` // its credential is not accepted
+	Rejected       bool   `json:"rejected"` // its credential is not accepted, or its address is blocked
 	Owner          string `json:"owner"`    // of a key
 	Prefix         string `json:"prefix"`   // of a key
 	// Issuer is set for a user or an organization of another issuer.

@@ -32,6 +32,7 @@ type Prediction struct {
 	RefusedBy []string   `json:"refused_by"`
 	PassesAt  *time.Time `json:"passes_at"`
 	Unchecked []string   `json:"unchecked"`
+	Address   string     `json:"address"`
 }
 
 // replay is a prediction that still lacks the limits' counters.
@@ -148,6 +149,9 @@ func (s *Service) predict(next *replay, limits []Limit, balances []Balance) *Pre
 	p := &Prediction{
 		Method: string(next.of.Terms.Method), Route: next.Route, KeyID: next.of.KeyID,
 		RefusedBy: []string{}, Unchecked: append([]string{}, next.unchecked...),
+	}
+	if next.Client.IsValid() {
+		p.Address = next.Client.String()
 	}
 	var shortfall error // of the first slots or balance that refuse
 	var waits []*time.Time

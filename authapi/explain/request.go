@@ -6,6 +6,7 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
+	"sluice/authapi/refusal"
 	"sluice/authapi/requestlog"
 )
 
@@ -37,14 +38,38 @@ func (s *Service) request(ctx context.Context, by asker, id string) (found []*ta
 	case len(records) > 0:
 		r := &records[0]
 		t, err = s.sender(by, r.OrganizationID, r.KeyID, r.UserID, r.Issuer, r.Client)
-	default:
+	case by.onlyOwn, by.organization == "":
 		return nil, missing, nil
+	default:
+		refusals = s.refusedForAddress(ctx, id)
+		if len(refusals) == 0 {
+			return nil, missing, nil
+		}
 	}
 	if t == nil {
 		t = &target{Subject: policy.Subject{Kind: kindRequest, ID: id}}
 	}
 	t.requestID, t.records, t.refusals, t.missing = id, records, refusals, silent
 	return []*target{t}, nil, err
+}
+
+// addressRefusals has a text for each refusal that comes before the credential is read.
+var addressRefusals = map[string]string{
+	"address_blocked":     "an operator has blocked the client's address",
+	"network_not_allowed": "the route is not allowed from the client's address",
+}
+
+// refusedForAddress returns the refusal of a request that belongs to no organization, because its address was refused. The client
+// may be the customer of any organization. So the result has neither its address nor its route.
+func (s *Service) refusedForAddress(ctx context.Context, id string) []refusal.Refusal {
+	found, _ := s.Nodes.Refusals(ctx, refusal.Filter{Request: id})
+	for _, r := range found {
+		anonymous := r.OrganizationID == "" && r.UserID == ""
+		if detail, ok := addressRefusals[r.Code]; ok && anonymous {
+			return []refusal.Refusal{{At: r.At, Millis: r.Millis, Node: r.Node, RequestID: id, Status: r.Status, Code: r.Code, Detail: detail}}
+		}
+	}
+	return nil
 }
 
 // sender returns who has sent a request, or nil if the asker may not see the sender.

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/apitest"
 	"sluice/authapi/explain"
 	"sluice/authapi/refusal"
+	"sluice/raftfsm/state"
 )
 
 func TestWhy_ShowsOnlyWhatIsYours(t *testing.T) {
@@ -153,4 +154,43 @@ func TestWhy_ForABackendsKey(t *testing.T) {
 	for _, subject := range []string{p.Name, stranger.Name, stranger.Org, e.CreateKey(stranger.Token, stranger.Org, "*")["id"].(string)} {
 		e.Want(ask(backend, subject), 404, "not_found")
 	}
+}
+
+func TestWhy_NamesABlockAndNothingOfItsClients(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, apitest.TrustLoopback)
+	p, viewer := e.Register(), e.Register()
+	e.Join(viewer, p.Org, "viewer")
+	key := e.CreateKey(viewer.Token, viewer.Org, "*")
+	ask := func(who apitest.Person, subject string) apitest.Answer {
+		return e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", who.Token, object{"subject": subject})
+	}
+	check := func(subject, want string, hidden ...string) {
+		t.Helper()
+		got := ask(p, subject).Body
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %s, want %q in it", subject, got, want)
+		}
+		for _, text := range append(hidden, "scraper", viewer.Org, key["id"].(string), "/verify") {
+			if strings.Contains(got, text) {
+				t.Errorf("%s: got %s, want no %q in it", subject, got, text)
+			}
+		}
+	}
+	for from, network := range map[string]string{"192.0.2.7": "192.0.2.0/24", "2001:db8::7": "2001:db8::7/128"} {
+		check(from, `"rejected":false`)
+		if _, err := e.Cluster.Propose(t.Context(), [16]byte{}, state.SetBlock{Block: state.Block{Network: network, Note: "scraper"}}); err != nil {
+			t.Fatal(err)
+		}
+		id := e.Verify("X-API-Key", apitest.SecretOf(key), apitest.ForwardedFor, from).Header.Get("X-Request-Id")
+		check(from, "has blocked "+from, network, id)
+		check(id, "address_blocked", network, from)
+		e.Want(ask(viewer, id), 404, "not_found")
+		for _, subject := range []string{from, id} {
+			if a, err := e.Server.Why(t.Context(), explain.Question{Subject: subject}, ""); !a.Subject.Rejected {
+				t.Errorf("an operator asks about %s: got %+v and %v, want a blocked address", subject, a.Subject, err)
+			}
+		}
+	}
+	e.Want(ask(p, e.Verify("X-API-Key", "wrong").Header.Get("X-Request-Id")), 404, "not_found")
 }

@@ -230,7 +230,12 @@ func (s *Service) addressSubject(text string) (policy.Subject, error) {
 	if addr.Is6() {
 		out.ID = web.ClientNetwork(addr, set.IPv6Prefix()).String()
 	}
-	return set.ExplainAddress(s.limits, out, addr)
+	out, err = set.ExplainAddress(s.limits, out, addr)
+	// Users can read this note, so it has neither the block's network nor the operator's reason.
+	if blocks, ok := s.state.(cluster.Blocks); ok && blocks.Blocked(addr, s.clock().UnixMilli()) {
+		out.Note, out.Rejected = "an operator has blocked "+addr.String()+", so every request from it gets a 403", true
+	}
+	return out, err
 }
 
 // ResetLimits sets the subject's counters back to zero on every node, with one command and audit event per 64 buckets. It

@@ -88,6 +88,7 @@ const exactID = (s) => (s.issuer ? `${s.issuer}#${s.id}` : s.id);
 /** Asks about the same subject by its id, so that the node searches only once. @param {Explanation} e @param {string} text that found it */
 function explainAgain({ subject: s, request_id, refusals }, text) {
   if (request_id) return explain({ subject: request_id, kind: 'request' });
+  if (s.kind === 'address') return explain({ subject: text }); // the id is an IPv6 client's network, and a block can be narrower
   if (s.id !== text && refusals.some(isCheck)) return explain({ subject: text }); // checks are found only by the text
   return explain({ subject: exactID(s), kind: s.kind }, s.kind === 'owner' ? s.organization_id : undefined);
 }
@@ -248,6 +249,7 @@ function limitCard(l, e, wait) {
   const next = passesAt(l, e);
   const { rejected, kind, id, organization_id } = e.subject;
   const subject = kind === 'owner' ? `owner:${organization_id}:${id}` : exactID(e.subject);
+  const barred = kind === 'address' ? 'address' : 'credential';
   const keyID = /^the key (\w+)$/.exec(l.source)?.[1]; // of an owner
   const reset = () => change({
     title: `Reset “${l.policy}”`, action: 'Reset',
@@ -260,10 +262,10 @@ function limitCard(l, e, wait) {
     figures([
       ['Limit', number(l.limit), `per ${period(l)}`],
       ['Used', number(l.used), l.complete ? 'units' : 'units, or more'],
-      ['Remaining', number(l.remaining), rejected ? 'units, but not for this credential' : l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, or more', next ? 'warn' : undefined],
+      ['Remaining', number(l.remaining), rejected ? `units, but not for this ${barred}` : l.burst ? `of a burst of ${number(l.burst)}` : l.complete ? 'units' : 'units, or more', next ? 'warn' : undefined],
       next && next < Infinity
         ? ['Has room', wait(next), (next - Date.now() < 3600e3 ? clock : moment)(next)]
-        : ['Has room', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? 'with this credential' : l.hold ? `with an advance of ${count(l.cost, 'unit')}` : `if it costs ${count(l.cost, 'unit')}`],
+        : ['Has room', !next ? 'now' : l.limit && !rejected ? 'unknown' : 'never', rejected ? `with this ${barred}` : l.hold ? `with an advance of ${count(l.cost, 'unit')}` : `if it costs ${count(l.cost, 'unit')}`],
     ]),
     isOperator() ? [
       l.quota ? allowances(l, l.quota) : shares(l),

@@ -99,6 +99,9 @@ func writePrediction(w io.Writer, a *explain.Answer) {
 	if p.KeyID != "" && p.KeyID != a.Subject.ID {
 		parts = append(parts, p.KeyID)
 	}
+	if p.Address != "" {
+		parts = append(parts, "from "+p.Address)
+	}
 	request := "the next request"
 	if len(parts) > 0 {
 		request += " (" + strings.Join(parts, ", ") + ")"
@@ -140,6 +143,8 @@ func outlook(a *explain.Answer, l *explain.Limit) string {
 	switch {
 	case l.Shadow:
 		return "not enforced"
+	case a.Subject.Rejected && a.Subject.Kind == "address":
+		return "the address is blocked"
 	case a.Subject.Rejected:
 		return "the credential is not accepted"
 	case a.Next != nil && !l.Applies:
