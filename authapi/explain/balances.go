@@ -23,6 +23,7 @@ type Balance struct {
 	Refusing  string `json:"refusing"` // the error code for a request with this Cost; "" if it passes
 	Applies   bool   `json:"applies"`  // as in Limit
 	Complete  bool   `json:"complete"`
+	Owed      int64  `json:"owed"`
 }
 
 // balances asks all members about the balances among the buckets. It leaves out those about which no node can tell.
@@ -52,7 +53,7 @@ func (s *Service) balance(ctx context.Context, b *policy.SubjectBucket) *Balance
 		return nil
 	}
 	out := &Balance{
-		Policy: b.Policy, ID: read.ID, Remaining: read.Remaining, Held: read.Held, InDoubt: read.InDoubt,
+		Policy: b.Policy, ID: read.ID, Remaining: read.Remaining, Held: read.Held, InDoubt: read.InDoubt, Owed: read.Owed,
 		Cost: b.NextCost(), Applies: b.Cost > 0, Complete: read.Complete,
 	}
 	switch {

@@ -192,8 +192,9 @@ function exhaustion({ debt, hold, cost, remaining, quota }) {
 }
 
 /** Says why a balance refuses. @param {Explanation['balances'][0]} b */
-function shortfall({ id, policy, remaining, held, cost }) {
+function shortfall({ id, policy, remaining, held, owed, cost }) {
   if (!id) return `There is no balance “${policy}”, so requests that spend it are refused.`;
+  if (owed) return `The balance “${policy}” owes ${count(owed, 'credit')}, which new credits pay first. A request needs ${number(cost)} more.`;
   return `The balance “${policy}” has ${count(remaining, 'credit')} left${held ? ` and ${number(held)} held` : ''}, but a request needs ${number(cost)}.`;
 }
 

@@ -187,6 +187,9 @@ func balanceText(a *explain.Answer, b explain.Balance) string {
 		return "no balance exists; requests that spend it are refused"
 	}
 	text := fmt.Sprintf("a balance with %d left", b.Remaining)
+	if b.Owed > 0 {
+		text += fmt.Sprintf(", %d owed", b.Owed)
+	}
 	if b.Held > 0 {
 		text += fmt.Sprintf(", %d held", b.Held)
 	}
