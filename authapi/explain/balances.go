@@ -3,10 +3,11 @@ package explain
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
-	"sync"
 
 	"sluice/authapi/policy"
+	"sluice/authapi/prepaid"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -26,33 +27,24 @@ type Balance struct {
 	Owed      int64  `json:"owed"`
 }
 
-// balances asks all members about the balances among the buckets. It leaves out those about which no node can tell.
-func (s *Service) balances(ctx context.Context, buckets []policy.SubjectBucket) []Balance {
-	found := make([]*Balance, len(buckets))
-	var wg sync.WaitGroup
-	for i, b := range buckets {
-		if quota.IsBalance(b.Quota) {
-			wg.Go(func() { found[i] = s.balance(ctx, &b) })
-		}
-	}
-	wg.Wait()
-	list := []Balance{}
-	for _, b := range found {
-		if b != nil {
-			list = append(list, *b)
-		}
-	}
-	return list
-}
-
-func (s *Service) balance(ctx context.Context, b *policy.SubjectBucket) *Balance {
-	read, err := s.Balances.GetByID(ctx, b.Quota)
+// askBalance asks all members about a balance. It returns nil if no node can tell, and an empty balance if none exists.
+func (s *Service) askBalance(ctx context.Context, id quota.ID) *prepaid.Balance {
+	read, err := s.Balances.GetByID(ctx, id)
 	if p, ok := errors.AsType[*web.Problem](err); ok && p.Status == http.StatusNotFound {
 		read.Complete = true
 	} else if err != nil {
 		return nil
 	}
-	out := &Balance{
+	return &read
+}
+
+// balanceOf returns a bucket's balance, and reports whether any node has told of it.
+func (s *Service) balanceOf(b *policy.SubjectBucket, have *counters) (Balance, bool) {
+	read := have.windowless[b.Quota].balance
+	if read == nil {
+		return Balance{}, false
+	}
+	out := Balance{
 		Policy: b.Policy, ID: read.ID, Remaining: read.Remaining, Held: read.Held, InDoubt: read.InDoubt, Owed: read.Owed,
 		Cost: b.NextCost(), Applies: b.Cost > 0, Complete: read.Complete,
 	}
@@ -64,5 +56,21 @@ func (s *Service) balance(ctx context.Context, b *policy.SubjectBucket) *Balance
 	default:
 		out.Refusing = limiter.ReasonHeld.String()
 	}
-	return out
+	return out, true
+}
+
+// problem returns the error that a request with b.Cost gets, or nil.
+func (b *Balance) problem() error {
+	v := limiter.Verdict{Outcome: limiter.Refused, Reason: limiter.ReasonBalance, InDoubt: b.InDoubt}
+	switch b.Refusing {
+	case "":
+		return nil
+	case limiter.ReasonHeld.String():
+		v.Reason = limiter.ReasonHeld
+	}
+	p, _ := web.ProblemOf(policy.ShortfallProblem(b.Policy, b.Cost, &v))
+	if b.Owed > 0 {
+		p.Detail += fmt.Sprintf(", and the balance owes %d", b.Owed)
+	}
+	return p
 }

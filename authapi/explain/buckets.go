@@ -14,43 +14,69 @@ import (
 
 // This file chooses the buckets of an answer: those that count the subject now. A refusal by any other bucket is only history.
 
-// addCounters adds the limits, the balances and the prediction to an answer that has its refusals.
+// maxShown bounds the limits, balances and slots that are read only to be listed. A policy by route has a bucket for each route.
+const maxShown = 2 * MaxBuckets
+
+// addCounters adds the limits, balances, slots and predictions to an answer that has its refusals.
 func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Answer) {
+	listed := len(t.refusals)
 	recent := s.recent(ctx, by, t)
-	open := unresolved(out.Refusals, recent)
-	next := s.replay(t, recent, open)
+	refusals := slices.Concat(out.Refusals, t.refusals[listed:])
+	open := unresolved(refusals, recent)
+	replays := s.replays(t, recent, open)
 	for _, r := range t.refusals {
 		t.Buckets = append(t.Buckets, s.keysBuckets(t, r.KeyID, policy.SubjectBucket{Bucket: r.Bucket})...)
 	}
 	t.Buckets = append(t.Buckets, s.bucketsOfRefusals(by, t, open)...)
-	visible := t.buckets(by, out.Refusals)
-	asked := visible
-	if next != nil {
-		asked = withSpent(withSpent(next.Buckets, s.keysBuckets(t, next.of.KeyID, next.Buckets...)), visible)
+	visible := t.buckets(by, refusals)
+	shown := visible[:min(len(visible), maxShown)]
+	var spent []policy.SubjectBucket
+	for _, next := range replays {
+		spent = append(spent, next.Buckets...)
 	}
 
 	var wg sync.WaitGroup
-	wg.Go(func() { out.Balances = s.balances(ctx, asked) })
 	if nodes, ok := s.Nodes.(Availability); ok {
 		wg.Go(func() { out.RefusingNodes = append(out.RefusingNodes, nodes.Refusing(ctx)...) })
 	}
-	var limits []Limit
-	windows := slices.DeleteFunc(slices.Clone(asked), func(b policy.SubjectBucket) bool { return quota.Windowless(b.Quota) })
-	if len(windows) > 0 {
-		limits = s.Nodes.Limits(ctx, windows)
-	}
+	have := s.askCounters(ctx, slices.Concat(spent, shown))
 	wg.Wait()
-	if next != nil {
-		out.Next = s.predict(next, limits, out.Balances)
-	}
-	for i, l := range limits {
-		l.Applies = windows[i].Cost > 0 // these come first and have their rules, so Limits has left none of them out
-		if t.Rejected {
-			l.NextPass = nil
+
+	if list := s.forecasts(replays, have); len(list) > 0 {
+		out.Next = list[0].Prediction
+		for _, other := range list[1:] {
+			out.OtherPredictions = append(out.OtherPredictions, *other.Prediction)
 		}
+		next := list[0].replay
+		shown = withSpent(withSpent(next.Buckets, s.keysBuckets(t, next.of.KeyID, next.Buckets...)), shown)
 		// A limit that is not the target's own, such as that of its address, is shown only if it is in the way.
-		if !l.Applies || indexOf(visible, &windows[i]) >= 0 || slices.Contains(out.Next.RefusedBy, l.Policy) {
-			out.Limits = append(out.Limits, l)
+		shown = slices.DeleteFunc(shown, func(b policy.SubjectBucket) bool {
+			own := quota.IsBalance(b.Quota) || indexOf(visible, &b) >= 0
+			return !own && !slices.Contains(out.Next.RefusedBy, b.Policy)
+		})
+	}
+	s.listCounters(t, shown, have, out)
+}
+
+// listCounters adds the buckets of which a node has told to an answer, first those that have refused.
+func (s *Service) listCounters(t *target, buckets []policy.SubjectBucket, have *counters, out *Answer) {
+	for _, b := range buckets {
+		switch {
+		case quota.IsSlots(b.Quota):
+			if slots, ok := have.slotsOf(&b); ok {
+				out.Slots = append(out.Slots, slots)
+			}
+		case quota.IsBalance(b.Quota):
+			if balance, ok := s.balanceOf(&b, have); ok {
+				out.Balances = append(out.Balances, balance)
+			}
+		case len(out.Limits) < MaxBuckets:
+			if limit, ok := have.limitOf(&b); ok {
+				if t.Rejected {
+					limit.NextPass = nil
+				}
+				out.Limits = append(out.Limits, limit)
+			}
 		}
 	}
 	rank := func(name string) uint { // a policy without a refusal comes last

@@ -2,7 +2,7 @@
 //
 // Start with [Service.ForOperator] and [Service.Routes]. A query is one string. subject.go and search.go find out what it names,
 // and [Nodes] collects that subject's counters and refusals from all members. For operators, request.go adds request log entries.
-// predict.go says what the next request gets.
+// replay.go chooses the requests to repeat, and predict.go says what they get.
 //
 // A user sees only what belongs to the organization in the path, or to that user. Whatever belongs to others gets the same 404 as
 // what does not exist. The counters of an address or of another member are not shown, because they also count requests for other
@@ -53,6 +53,9 @@ type Answer struct {
 	RefusingNodes []string `json:"refusing_nodes"`
 	// Requests are the records of RequestID, the newest first. Only operators get them.
 	Requests []requestlog.Record `json:"requests,omitempty"`
+	Slots    []Slots             `json:"slots"`
+	// OtherPredictions are about the latest request unless Next is, and about earlier ones that something else may refuse.
+	OtherPredictions []Prediction `json:"other_predictions"`
 }
 
 // Match is one of the subjects that a text names.
@@ -307,7 +310,10 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	if by.key {
 		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal.Refusal) bool { return r.UserID != "" })
 	}
-	out := Answer{RequestID: t.requestID, Limits: []Limit{}, Refusals: t.refusals, Requests: t.records, MissingNodes: t.missing, RefusingNodes: []string{}}
+	out := Answer{
+		RequestID: t.requestID, Refusals: slices.Clone(t.refusals), Requests: t.records, MissingNodes: t.missing,
+		Limits: []Limit{}, Balances: []Balance{}, Slots: []Slots{}, OtherPredictions: []Prediction{}, RefusingNodes: []string{},
+	}
 	for _, each := range targets {
 		out.Matches = append(out.Matches, each.match())
 	}

@@ -75,3 +75,19 @@ func TestPrediction_KnowsOfAReplacedSecret(t *testing.T) {
 	e.Want(e.Verify("X-API-Key", apitest.SecretOf(rotated)), 200, "")
 	wantPrediction(t, e, key, "")
 }
+
+func TestPrediction_ADenialStandsForADayOfOtherRequests(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.AddRoutes(c)
+	})
+	p := e.Register()
+	key := e.CreateKey(p.Token, p.Org, "events:read")
+	e.Want(e.Described("POST", "/api/v1/events", "X-API-Key", apitest.SecretOf(key)), 403, "insufficient_scope")
+	for _, code := range []string{"insufficient_scope", ""} {
+		e.Clock.Advance(13 * time.Hour)
+		e.Want(e.Described("GET", "/api/v1/events", "X-API-Key", apitest.SecretOf(key)), 200, "")
+		wantPrediction(t, e, key, code)
+	}
+}

@@ -85,7 +85,7 @@ func (s *Service) Get(ctx context.Context, name quota.BalanceName) (Balance, err
 
 // GetByID is Get for a balance of which only the ID is known.
 func (s *Service) GetByID(ctx context.Context, id quota.ID) (Balance, error) {
-	views, all := s.views(ctx, id)
+	views, all := s.Views(ctx, id)
 	if len(views) == 0 {
 		return Balance{}, state.ErrUnavailable
 	}
@@ -98,7 +98,8 @@ func (s *Service) GetByID(ctx context.Context, id quota.ID) (Balance, error) {
 	return b, nil
 }
 
-func (s *Service) views(ctx context.Context, id quota.ID) (views []quota.View, all bool) {
+// Views is [Nodes.Views] for a balance or slots. It also works on a server that is alone.
+func (s *Service) Views(ctx context.Context, id quota.ID) (views []quota.View, all bool) {
 	if s.Nodes != nil {
 		return s.Nodes.Views(ctx, id)
 	}

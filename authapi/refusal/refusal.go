@@ -167,6 +167,8 @@ type Filter struct {
 	Mistakes bool `cbor:"11,keyasint,omitempty"`
 	// Issuer is that of another issuer's token. Releases up to 0.10.0 ignore it.
 	Issuer string `cbor:"12,keyasint,omitempty"`
+	// Distinct selects only the newest refusal of each cause, so that a flood hides no other cause. Releases up to 0.10.0 ignore it.
+	Distinct bool `cbor:"13,keyasint,omitempty"`
 }
 
 // isMistake reports whether the request was refused for its own form, and not for its credential, a limit or a fault.
@@ -248,7 +250,13 @@ func (m *Memory) newest(f Filter) []Note {
 			case f.Bucket != limiter.BucketID{} && f.Bucket != n.Bucket:
 			case !fits(f.Organization, organization), !fits(f.Key, key), !fits(f.User, user), !fits(f.Owner, n.owner()):
 			case !fits(f.ForeignOrganization, n.foreignOrganization()), !fits(f.Issuer, n.issuer()), hashed && !n.hasName(f.NameSHA256):
-			case !slices.ContainsFunc(list, func(have Note) bool { return have.serial == n.serial }):
+			default:
+				if i := f.indexOfSame(list, n); i >= 0 {
+					if list[i].At > n.At || list[i].serial == n.serial {
+						return
+					}
+					list = slices.Delete(list, i, i+1)
+				}
 				at, _ := slices.BinarySearchFunc(list, n.At, func(have Note, at int64) int { return cmp.Compare(at, have.At) })
 				list = slices.Insert(list, at, *n)
 				list = list[:min(len(list), MaxFound)]

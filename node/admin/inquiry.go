@@ -83,6 +83,9 @@ func (a *Inquiry) Refusals(ctx context.Context, f refused.Filter) (found []refus
 	}
 	slices.Sort(missing)
 	slices.SortStableFunc(found, func(x, y refused.Refusal) int { return cmp.Compare(y.Millis, x.Millis) })
+	if f.Distinct {
+		found = refused.Distinct(found)
+	}
 	return found[:min(len(found), refused.MaxFound)], missing
 }
 

@@ -5,15 +5,19 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"sluice/authapi/explain"
+	"sluice/authapi/requestlog"
+	"sluice/limiter"
 	"sluice/limiter/longtest"
 	"sluice/node"
 	"sluice/node/adminapi"
@@ -24,14 +28,16 @@ var histories = flag.Uint64("histories", 1, "how many seeds TestWhy_Histories_Lo
 
 func TestWhy_Histories(t *testing.T) {
 	t.Parallel()
-	playHistory(t, 0, 80)
+	playHistory(t, 1, 0, 120)
 }
 
 func TestWhy_Histories_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for seed := range *histories {
-		t.Run(fmt.Sprint("seed=", seed+1), func(t *testing.T) { playHistory(t, seed+1, 300) })
+		for _, nodes := range []int{1, 3} {
+			t.Run(fmt.Sprintf("nodes=%d/seed=%d", nodes, seed+1), func(t *testing.T) { playHistory(t, nodes, seed+1, 300) })
+		}
 	}
 }
 
@@ -44,6 +50,14 @@ type history struct {
 	balances map[string]string // ids, by owner
 	callers  []*historyCaller
 	steps    []string
+
+	cluster   *nodetest.Cluster
+	ahead     atomic.Int64                  // of the nodes' clocks, in nanoseconds
+	streamEnd atomic.Pointer[chan struct{}] // closing it ends the stream that began last
+	blocked   bool                          // historyNetwork
+	sent      map[string]historyCaller      // by request id
+	latest    map[string]string             // request ids, by caller and by owner
+	limited   map[string]historyCaller      // the last request that a limit has refused, by caller and by owner
 }
 
 // historyCaller is a key or a user, with the request that it repeats.
@@ -51,50 +65,129 @@ type historyCaller struct {
 	id, secret, owner  string
 	via, method, route string
 	cost               int
-	scope              string
+	scope, address     string
 }
 
 // heldCost is the cost for which a service takes a hold, and never settles it.
 const heldCost = 11
 
+const historyNetwork = "203.0.113.0/24"
+
 var historyOwners = []string{"ann", "bob", "cyd"}
 
 func drawn[T any](h *history, values ...T) T { return values[h.random.IntN(len(values))] }
 
-// playHistory asks for a prediction after each change, and then sends the request.
-func playHistory(t *testing.T, seed uint64, steps int) {
-	h := newHistory(t, seed)
+// playHistory asks any node for a prediction after each change, and then sends the request to any node.
+func playHistory(t *testing.T, nodes int, seed uint64, steps int) {
+	h := newHistory(t, nodes, seed)
 	seen := map[string]int{}
 	for range steps {
 		c := drawn(h, h.callers...)
 		subject := c.id
-		if c.via == "" || h.random.IntN(3) == 0 {
-			c.via, c.method, c.route = drawn(h, "gateway", "gateway", "proxy", "service"), drawn(h, "GET", "POST"), drawn(h, "data", "chat")
-			c.cost, c.scope = drawn(h, 0, 0, 9, heldCost, 60), drawn(h, "", "", "events:write")
+		if c.via == "" || h.random.IntN(2) == 0 {
+			c.via, c.method, c.route = drawn(h, "gateway", "gateway", "proxy", "service"), drawn(h, "GET", "GET", "POST"), drawn(h, "data", "chat")
+			c.cost, c.scope, c.address = drawn(h, 0, 0, 9, heldCost, 60), drawn(h, "", "", "events:write"), drawn(h, "192.0.2.1", "203.0.113.1")
 			if c.owner == "" && c.via == "service" {
 				c.via = "proxy"
 			}
-			h.send(c)
+			if h.blocked { // a blocked request has no caller, so it could not be repeated
+				c.address = "192.0.2.1"
+			}
+			h.send(*c)
 			subject = cmp.Or(c.owner, c.id) // this is its owner's latest request too
 		}
 		h.change(c)
 		if subject != c.owner {
 			subject = c.id
 		}
-		var a explain.Answer
-		nodetest.Exchange(t, "POST", h.url("/why"), "", explain.Question{Subject: subject}, &a, 200)
-		code, refusedBy := h.send(c)
-		p := a.Next
-		if p == nil || p.Passes != (code == "") || p.Code != code || !containsAll(p.RefusedBy, refusedBy) || len(p.Unchecked) > 0 {
-			t.Fatalf("seed %d: why %s predicts %+v, but the request gets %q by %q\nlimits %+v\nbalances %+v\nthe last steps:\n%s",
-				seed, subject, p, code, refusedBy, a.Limits, a.Balances, strings.Join(h.steps[max(len(h.steps)-20, 0):], "\n"))
+		var running []func()
+		if c.via == "gateway" {
+			for range drawn(h, 0, 1, 2) {
+				running = append(running, h.stream(*c))
+			}
 		}
-		seen[code]++
+		for _, outcome := range h.judge(subject) {
+			seen[outcome]++
+		}
+		for _, end := range running {
+			end()
+		}
 	}
 	t.Logf("outcomes: %v", seen)
-	for _, code := range []string{"", "rate_limit_exceeded", "insufficient_balance", "insufficient_scope", "invalid_credential"} {
-		if seen[code] == 0 {
-			t.Errorf("seed %d: no request got %q, so the history proves too little: %v", seed, code, seen)
+	for _, outcome := range []string{
+		"", "rate_limit_exceeded", "insufficient_balance", "insufficient_scope", "invalid_credential", "address_blocked", slotsTaken,
+		"a debt", "another route", "an ended refusal",
+	} {
+		if seen[outcome] == 0 {
+			t.Errorf("no step had the outcome %q, so the history proves too little", outcome)
+		}
+	}
+}
+
+var slotsTaken = limiter.ReasonInFlight.String()
+
+// judge tests a subject's prediction with a real request, and returns what kinds of outcome it has seen.
+func (h *history) judge(subject string) (outcomes []string) {
+	a := h.why(drawn(h, h.cluster.Members...), subject)
+	want := func(what string, got, want any) {
+		h.t.Helper()
+		if got != want {
+			text, _ := json.Marshal(a)
+			h.t.Fatalf("%s: got %v, want %v\nwhy %s: %s\nthe last steps:\n%s", what, got, want, subject, text, strings.Join(h.steps[max(len(h.steps)-20, 0):], "\n"))
+		}
+	}
+	want("has a prediction", a.Next != nil, true)
+	all := append([]explain.Prediction{*a.Next}, a.OtherPredictions...)
+	latest := slices.IndexFunc(all, func(p explain.Prediction) bool { return !p.Earlier && p.RequestID == h.latest[subject] })
+	want("repeats the latest request", latest >= 0, true)
+	if all[latest].Passes && all[latest].Route != a.Next.Route {
+		outcomes = append(outcomes, "another route")
+	}
+	for _, b := range a.Balances {
+		var statement struct{ Owed int64 }
+		if b.ID != "" {
+			nodetest.Exchange(h.t, "GET", h.url("/balances/"+b.ID), "", nil, &statement, 200)
+		}
+		want("the debt", b.Owed, statement.Owed)
+		if b.Owed > 0 && a.Next.Code == "insufficient_balance" {
+			want("names the debt", strings.HasSuffix(a.Next.Detail, fmt.Sprint("owes ", b.Owed)), true)
+			outcomes = append(outcomes, "a debt")
+		}
+	}
+	if refused, ok := h.limited[subject]; ok && a.Next.Passes {
+		delete(h.limited, subject)
+		want("the limits whose refusal still stands", strings.Join(h.send(refused).RefusedBy, " "), "")
+		return append(outcomes, "an ended refusal")
+	}
+	p := drawn(h, all...)
+	want("a refusal comes first", p.Passes || !a.Next.Passes, true)
+	want("the address", p.Address, h.sent[p.RequestID].address)
+	want("unchecked policies", len(p.Unchecked), 0)
+	r := h.send(h.sent[p.RequestID])
+	want("the code for "+p.RequestID, p.Code, r.Code)
+	want("passes", p.Passes, r.Code == "")
+	want(fmt.Sprint("names ", r.RefusedBy), containsAll(p.RefusedBy, r.RefusedBy), true)
+	want("the address is blocked", h.why(h.m, p.Address).Subject.Rejected, r.Code == "address_blocked")
+	return append(outcomes, r.Code)
+}
+
+// why asks as an operator, or as the seller's support.
+func (h *history) why(m *nodetest.Member, subject string) (a explain.Answer) {
+	h.catchUp()
+	url, token := nodetest.AdminURL(m)+"/why", ""
+	if h.random.IntN(2) == 0 && subject != "anna" { // a key sees no members
+		url, token = nodetest.PublicURL(m)+"/api/v1/organizations/"+h.org+"/why", h.service
+	}
+	nodetest.Exchange(h.t, "POST", url, token, explain.Question{Subject: subject}, &a, 200)
+	return a
+}
+
+// catchUp waits until all nodes have applied the latest change.
+func (h *history) catchUp() {
+	leader := h.cluster.Members[h.cluster.Leader()]
+	for _, m := range h.cluster.Members {
+		if m.Node != nil {
+			nodetest.WaitCaughtUp(h.t, m.Node, leader.Node)
 		}
 	}
 }
@@ -104,19 +197,38 @@ func containsAll(have, want []string) bool {
 	return !slices.ContainsFunc(want, func(name string) bool { return !slices.Contains(have, name) })
 }
 
-func newHistory(t *testing.T, seed uint64) *history {
+func newHistory(t *testing.T, nodes int, seed uint64) *history {
 	type object = map[string]any
-	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "45") }))
+	h := &history{
+		random: rand.New(rand.NewPCG(seed, 0)), balances: map[string]string{},
+		sent: map[string]historyCaller{}, latest: map[string]string{}, limited: map[string]historyCaller{},
+	}
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Cost", "45")
+		if r.URL.Query().Has("stream") {
+			end := *h.streamEnd.Load()
+			w.Header().Set("Content-Type", "text/event-stream")
+			io.WriteString(w, "data: 1\n\n")
+			w.(http.Flusher).Flush()
+			select {
+			case <-end:
+			case <-r.Context().Done():
+			}
+		}
+	}))
 	t.Cleanup(upstream.Close)
 	// The clock starts at a full hour, so that no window ends between a prediction and its request.
-	ahead := time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))
-	clock := func(int) func() time.Time { return func() time.Time { return time.Now().Add(ahead) } }
-	m := nodetest.Start(t, 1, nodetest.WithClock(clock), nodetest.WithConfig(func(i int, cfg *node.Config) {
+	h.ahead.Store(int64(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour))))
+	clock := func(int) func() time.Time {
+		return func() time.Time { return time.Now().Add(time.Duration(h.ahead.Load())) }
+	}
+	h.cluster = nodetest.Start(t, nodes, nodetest.WithClock(clock), nodetest.WithConfig(func(i int, cfg *node.Config) {
 		nodetest.Generous(i, cfg)
 		cfg.TrustedProxies = []string{"127.0.0.0/8"}
-	})).Members[0]
+	}))
+	m := h.cluster.Members[0]
 	anna := nodetest.SignUp(t, m, "anna")
-	h := &history{seller: &seller{t: t, m: m, org: anna.Org}, random: rand.New(rand.NewPCG(seed, 0)), upstream: upstream.URL, balances: map[string]string{}}
+	h.seller, h.upstream = &seller{t: t, m: m, org: anna.Org}, upstream.URL
 	h.changeSettings()
 	h.post("/organizations/ORG/seller", object{"seller": true})
 	h.service = h.post("/keys", object{"name": "service", "organization_id": h.org, "scopes": []string{"*"}})["key"].(string)
@@ -136,7 +248,9 @@ func (h *history) changeSettings() {
 	const hourly = `window = "1h", algorithm = "fixed_window"`
 	policies := []string{
 		fmt.Sprintf(`{ name = "volume", by = ["owner"], routes = ["data"], window = "month", limit = %d, plan_limits = { business = 900 } }`, drawn(h, 20, 200)),
-		fmt.Sprintf(`{ name = "credits", by = ["owner"], routes = ["chat"], algorithm = "balance", prices = [{ cost = %d }] }`, drawn(h, 1, 30, 100)),
+		fmt.Sprintf(`{ name = "credits", by = ["owner"], routes = ["chat"], algorithm = "balance", %s }`,
+			drawn(h, "prices = [{ cost = 1 }]", "prices = [{ cost = 100 }]", `cost_header = "X-Cost", hold = 2`)),
+		fmt.Sprintf(`{ name = "parallel", by = ["owner"], routes = ["data", "chat"], algorithm = "slots", limit = %d }`, drawn(h, 1, 2, 20)),
 	}
 	for _, optional := range []string{
 		`{ name = "trial", by = ["owner"], plans = ["free"], window = "month", limit = 15 }`,
@@ -167,16 +281,23 @@ func (h *history) change(c *historyCaller) {
 		h.post(path, body)
 	}
 	owner, key := "/organizations/ORG/owners/"+c.owner, "/keys/"+c.id
-	switch kind := h.random.IntN(8); {
+	switch kind := h.random.IntN(10); {
+	case h.blocked && kind < 4:
+		post("/blocks/remove", object{"network": historyNetwork})
+		h.blocked = false
+	case kind == 9:
+		post("/blocks", object{"network": historyNetwork})
+		h.blocked = true
 	case kind == 0 || c.owner == "":
 		h.changeSettings()
 	case kind == 1:
 		post(owner, object{"plan": drawn(h, "free", "business")})
 	case kind == 2:
 		post(owner, object{"overrides": drawn(h, []object{}, []object{{"policy": drawn(h, "volume", "api_key"), "limit": drawn(h, 0, 10, 3000)}})})
-	case kind == 3:
-		post("/balances/"+h.balances[c.owner]+"/grants", object{"amount": drawn(h, 5, 50, 120), "reference": fmt.Sprint(len(h.steps))})
+	case kind == 3, kind == 8:
+		post("/balances/"+h.balances[c.owner]+"/grants", object{"amount": drawn(h, -40, 5, 50, 120), "reference": fmt.Sprint(len(h.steps))})
 	case kind == 4:
+		delete(h.limited, c.owner)
 		c.owner = drawn(h, historyOwners...)
 		post(key, object{"owner": c.owner})
 	case kind == 5:
@@ -189,8 +310,35 @@ func (h *history) change(c *historyCaller) {
 }
 
 // send sends the caller's request, and returns how the node has recorded it.
-func (h *history) send(c *historyCaller) (code string, refusedBy []string) {
-	method, path, secret, body := c.method, "/"+c.route+"/1", c.secret, []byte{}
+func (h *history) send(c historyCaller) requestlog.Record {
+	return h.finish(c, h.begin(drawn(h, h.cluster.Members...), c, ""))
+}
+
+// stream sends the caller's request to the gateway. If it is admitted, it runs until end is called.
+func (h *history) stream(c historyCaller) (end func()) {
+	return h.streamAt(drawn(h, h.cluster.Members...), c)
+}
+
+func (h *history) streamAt(m *nodetest.Member, c historyCaller) (end func()) {
+	ended := make(chan struct{})
+	h.streamEnd.Store(&ended)
+	response := h.begin(m, c, "?stream")
+	if response.StatusCode != http.StatusOK {
+		h.finish(c, response)
+		return func() {}
+	}
+	h.steps = append(h.steps, "a stream of "+c.id+" begins")
+	return func() {
+		close(ended)
+		h.finish(c, response)
+	}
+}
+
+// begin sends the caller's request, and waits for the response's headers.
+func (h *history) begin(m *nodetest.Member, c historyCaller, query string) *http.Response {
+	h.catchUp()
+	h.ahead.Add(int64(2 * time.Millisecond)) // refusals within one millisecond have no order
+	method, path, secret, body := c.method, "/"+c.route+"/1"+query, c.secret, []byte{}
 	switch c.via {
 	case "proxy":
 		method, path = "GET", fmt.Sprint("/api/v1/auth/verify?cost=", c.cost)
@@ -198,7 +346,7 @@ func (h *history) send(c *historyCaller) (code string, refusedBy []string) {
 			path += "&scope=" + c.scope
 		}
 	case "service":
-		check := map[string]any{"credential": c.secret, "route": c.route, "method": c.method, "scope": c.scope}
+		check := map[string]any{"credential": c.secret, "route": c.route, "method": c.method, "scope": c.scope, "ip": c.address}
 		if c.cost == heldCost {
 			check["hold"], check["ttl_seconds"] = c.cost, 3000
 		} else if c.cost > 0 {
@@ -207,8 +355,11 @@ func (h *history) send(c *historyCaller) (code string, refusedBy []string) {
 		body, _ = json.Marshal(check)
 		method, path, secret = "POST", "/api/v1/keys/verify", h.service
 	}
-	request, _ := http.NewRequestWithContext(h.t.Context(), method, nodetest.PublicURL(h.m)+path, strings.NewReader(string(body)))
+	request, _ := http.NewRequestWithContext(h.t.Context(), method, nodetest.PublicURL(m)+path, strings.NewReader(string(body)))
 	request.Header = http.Header{"Authorization": {"Bearer " + secret}, "Content-Type": {"application/json"}}
+	if c.via != "service" {
+		request.Header.Set("X-Forwarded-For", c.address)
+	}
 	if c.via == "proxy" {
 		request.Header.Set("X-Forwarded-Method", c.method)
 		request.Header.Set("X-Forwarded-Uri", "/"+c.route+"/1")
@@ -217,6 +368,12 @@ func (h *history) send(c *historyCaller) (code string, refusedBy []string) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
+	return response
+}
+
+// finish reads a response to its end, and returns the request's record.
+func (h *history) finish(c historyCaller, response *http.Response) requestlog.Record {
+	io.Copy(io.Discard, response.Body)
 	response.Body.Close()
 	var latest adminapi.Requests
 	nodetest.WaitFor(h.t, "the request's record", func() error {
@@ -228,7 +385,17 @@ func (h *history) send(c *historyCaller) (code string, refusedBy []string) {
 	})
 	r := latest.Data[0]
 	h.steps = append(h.steps, fmt.Sprintf("%s of %s, by %s: %s %s, cost %d, scope %q: %d %s", c.id, c.owner, c.via, c.method, c.route, c.cost, c.scope, r.Status, r.Code))
-	return r.Code, r.RefusedBy
+	h.sent[r.RequestID] = c
+	if r.Code == "address_blocked" {
+		return r // the node has not read the credential
+	}
+	for _, subject := range []string{c.id, r.Owner} {
+		h.latest[subject] = r.RequestID
+		if len(r.RefusedBy) > 0 {
+			h.limited[subject] = c
+		}
+	}
+	return r
 }
 
 func TestWhy_ALimitThatNoLongerAppliesIsHistory(t *testing.T) {
@@ -263,4 +430,56 @@ func TestWhy_PredictsFromAnotherNodesRequest(t *testing.T) {
 		}
 	}
 	nodetest.Exchange(t, "GET", check, key["key"].(string), nil, nil, 429)
+}
+
+// offer replaces the random settings with one policy, and returns a caller of the route chat.
+func (h *history) offer(policy string) historyCaller {
+	h.text = "plans.free.limit = 5000\nlimits.policies = [" + policy + "]\n"
+	for _, name := range []string{"data", "chat"} {
+		h.text += fmt.Sprintf("[[routes]]\nname = %q\npath = '/%[1]s'\nupstream = %q\nrules = [{ methods = ['GET'] }, { methods = ['POST'], scopes = ['events:write'] }]\n", name, h.upstream)
+	}
+	h.apply()
+	c := *h.callers[1]
+	c.via, c.method, c.route, c.address = "gateway", "GET", "chat", "192.0.2.1"
+	return c
+}
+
+func TestWhy_CountsTheSlotsOfAllNodes(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 3, 0)
+	c, members := h.offer(`{ name = "parallel", by = ["owner"], routes = ["chat"], algorithm = "slots", limit = 2 }`), h.cluster.Members
+	running := []func(){h.streamAt(members[0], c), h.streamAt(members[1], c)}
+	h.send(c)
+	want := []explain.Slots{{Policy: "parallel", Limit: 2, Taken: 2, Refusing: slotsTaken, Applies: true, Complete: true}}
+	for i, m := range members {
+		if a := h.why(m, c.owner); a.Next.Code != slotsTaken || !slices.Equal(a.Slots, want) {
+			t.Errorf("node %d: got %+v and %+v, want a refusal and %+v", i, a.Next, a.Slots, want)
+		}
+	}
+	for _, end := range running {
+		end()
+	}
+	h.cluster.Stop(2)
+	if p := h.why(h.m, c.owner).Next; !slices.Equal(p.Unchecked, []string{"parallel"}) {
+		t.Errorf("without a node: got %+v, want parallel to be unchecked", p)
+	}
+}
+
+func TestWhy_AFloodHidesNoStandingRefusal(t *testing.T) {
+	t.Parallel()
+	h := newHistory(t, 1, 0)
+	c := h.offer(`{ name = "volume", by = ["owner"], routes = ["chat"], window = "month", limit = 1 }`)
+	h.send(c)
+	refused := h.send(c)
+	c.method, c.route = "POST", "data"
+	h.post("/keys/"+c.id, map[string]any{"scopes": []string{}})
+	for range 2 * explain.MaxRecords {
+		h.send(c)
+	}
+	h.post("/keys/"+c.id, map[string]any{"scopes": []string{"events:write"}})
+	for _, subject := range []string{c.id, c.owner} {
+		if p := h.why(h.m, subject).Next; p.Passes || p.RequestID != refused.RequestID {
+			t.Errorf("%s: got %+v, want the refusal of %s", subject, p, refused.RequestID)
+		}
+	}
 }

@@ -14,6 +14,7 @@ import { byName } from './nodes.js';
 import { caller, outcome, recordCard } from './requests.js';
 
 /** @typedef {Explanation['limits'][0]} Limit */
+/** @typedef {NonNullable<Explanation['next']>} Prediction */
 
 /** @param {{subject?: string, key_sha256?: string, subject_sha256?: string, kind?: string}} body @returns {Promise<Explanation>} */
 export const explain = (body, org = organizationID()) => (isOperator()
@@ -113,6 +114,7 @@ const answer = component((/** @type {{subject: string, kind?: string}} */ questi
       e.requests?.map(recordCard),
       otherMatches(first.current?.matches ?? [], question.subject),
       (e.balances.some((b) => b.id) || e.refusals.some((r) => r.code.includes('balance'))) && balancesOf(e.subject),
+      e.slots?.length > 0 && slotsCard(e),
       e.limits.map((limit) => limitCard(limit, e, wait)),
       (!e.requests || e.refusals.length > 0) && card(e.request_id ? `The ${e.refusals.some(isCut) ? 'interruption' : 'refusal'}` : 'Earlier refusals', e.refusals.length ? refusalTable(e)
         : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
@@ -198,10 +200,38 @@ function shortfall({ id, policy, remaining, held, owed, cost }) {
   return `The balance “${policy}” has ${count(remaining, 'credit')} left${held ? ` and ${number(held)} held` : ''}, but a request needs ${number(cost)}.`;
 }
 
-/** @param {NonNullable<Explanation['next']>} next */
+/** Says why slots refuse. @param {Explanation['slots'][0]} s */
+function noSlot({ policy, limit, taken, in_doubt }) {
+  if (!limit) return `The limit “${policy}” is 0. Waiting does not help.`;
+  return `The limit “${policy}” refuses requests, with ${number(taken)} of ${count(limit, 'slot')} taken${in_doubt ? ` and ${number(in_doubt)} in doubt after a failure` : ''}.`;
+}
+
+/** Says what a request gets, after its name. @param {Prediction} p */
 function prediction({ passes, detail, unchecked }) {
-  if (!passes) return `The next request is refused: ${detail}`;
-  return unchecked.length ? `The next request passes, unless “${unchecked.join('” or “')}” refuses it` : 'The next request passes now';
+  if (!passes) return `is refused: ${detail}`;
+  return unchecked.length ? `may be refused by “${unchecked.join('” or “')}”, which could not be checked` : 'passes now';
+}
+
+/** Says in parentheses which request a prediction repeats. @param {Prediction} p @param {Explanation} e */
+function repeated({ method, route, address, key_id }, e) {
+  const parts = [route && `${method} at the route “${route}”`.trim(), key_id && key_id !== e.subject.id && ['key ', named(key_id)], address && `from ${address}`].filter(Boolean);
+  return parts.length > 0 && [' (', parts.map((part, i) => [i > 0 && ', ', part]), ')'];
+}
+
+/** The policies that the subject has used up, at any route. @param {Explanation} e */
+const usedUp = (e) => [...new Set([
+  ...e.limits.filter((l) => l.limit && !l.shadow && !l.remaining),
+  ...e.balances.filter((b) => b.id && b.refusing),
+  ...(e.slots ?? []).filter((s) => s.limit && s.refusing),
+].map((l) => l.policy))];
+
+/** The headline for a prediction that no listed limit refuses. @param {Prediction} next @param {Explanation} e @returns {[string, Tone]} */
+function outlook(next, e) {
+  const closed = next.passes ? usedUp(e) : [];
+  const earlier = e.request_id && e.refusals.length ? `${sentence(fate(e.refusals[0]))} ` : '';
+  const rest = closed.length ? ` Requests that need “${closed.join('” or “')}” are refused.` : '';
+  const doubts = closed.length + next.unchecked.length + e.missing_nodes.length + (e.refusing_nodes?.length ?? 0);
+  return [`${earlier}The next request ${prediction(next)}.${rest}`, next.passes && !doubts && !e.request_id ? 'good' : 'warn'];
 }
 
 /** @param {Explanation} e @param {(at: number) => string} wait */
@@ -214,14 +244,16 @@ function verdict(e, wait) {
   const [record] = e.requests ?? [];
   const short = e.balances.filter((b) => b.refusing);
   const blamed = short.find((b) => (next ? b.applies && next.refused_by.includes(b.policy) : b.policy === last?.policy));
+  const full = e.slots?.find((s) => s.refusing && (next ? s.applies && next.refused_by.includes(s.policy) : s.limit && !e.request_id));
   const then = next?.passes_at ? 'The next request passes' : 'It has room again';
   /** @returns {[string, Tone?]} */
   function headline() {
     if (cut) return [sentence(fate(cut)), 'warn'];
     if (record && !last) return [`${outcome(record)}.`, record.status < 400 && !record.code && !record.refused_by ? 'good' : 'warn'];
-    if (remark && (e.subject.rejected || !worst)) return [sentence(remark), 'warn'];
+    if (remark && (e.subject.rejected || !(worst || blamed || full))) return [sentence(remark), 'warn'];
     if (blamed) return [shortfall(blamed), 'warn'];
-    if (next && !worst) return [`${e.request_id && last ? `${sentence(fate(last))} ` : ''}${prediction(next)}.`, next.passes && !e.request_id ? 'good' : 'warn'];
+    if (full && !worst) return [noSlot(full), 'warn'];
+    if (next && !worst) return outlook(next, e);
     if (!next && last && !e.limits.some((l) => l.policy === last.policy) && (e.request_id || !worst)) return [sentence(`${e.request_id ? '' : 'last '}${fate(last)}`), 'warn'];
     if (!worst && short.length) return [`Within its limits. ${shortfall(short[0])}`, 'warn'];
     if (!worst && last?.policy) return [`Last refused by the limit “${last.policy}”, which has room again.`, 'good'];
@@ -239,9 +271,10 @@ function verdict(e, wait) {
   return html`<div class="note verdict ${tone ?? ''}">
     <strong>${text}</strong>
     ${who(e.subject)}
-    ${last && [` was ${e.request_id ? '' : 'last '}refused${isOperator() ? ` by ${last.node}` : ''} on `, time(last.at), '.']}
-    ${next && ` The prediction repeats ${e.request_id ? 'that' : 'its latest'} request${next.route && `: ${next.method} at the route “${next.route}”`}.`}
+    ${last && [` was ${e.request_id ? '' : 'last '}refused${isOperator() ? ` by ${last.node}` : ''} on `, time(last.at)]}.
+    ${next && !cut && [` The prediction repeats ${e.request_id ? 'that' : next.earlier ? 'an earlier' : 'its latest'} request`, repeated(next, e), '.']}
     ${remark && text !== sentence(remark) && ` ${sentence(remark)}`}
+    ${e.other_predictions?.map((p) => html`<div>${p.earlier ? 'Another' : 'Its latest'} request${repeated(p, e)} ${prediction(p)}.</div>`)}
   </div>`;
 }
 
@@ -276,6 +309,13 @@ function limitCard(l, e, wait) {
   ], keyID ? named(keyID) : small(l.source), tag(l.algorithm.replace('_', ' ')), l.shared && tag('shared'), l.shadow ? tag('not enforced') : e.next && !l.applies && tag('not for this request'),
   mayOperate() && !e.refusals.some((r) => isCheck(r) && r.policy === l.policy) && button('Reset', reset, { of: l.policy }));
 }
+
+/** @param {Explanation} e */
+const slotsCard = (e) => card('Concurrent requests', table('Slots', e.slots, [
+  ['Limit', 5, (s) => [s.policy, small(s.route)]],
+  ['Slots taken', 4, (s) => [`${number(s.taken)} of ${number(s.limit)}`, s.in_doubt > 0 && small(`${number(s.in_doubt)} in doubt`)]],
+  ['Has room', 3, (s) => (s.refusing ? tag('no', 'warn') : tag(s.complete ? 'now' : 'unknown'))],
+]));
 
 /** What the nodes hold of a quota, and what is in doubt. @param {Limit} l @param {NonNullable<Limit['quota']>} quota */
 const allowances = (l, quota) => [

@@ -54,11 +54,19 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	if len(a.RefusingNodes) > 0 {
 		fmt.Fprintf(w, "! every request with a credential gets a 503 at %s: `sluice cluster status` says why\n", strings.Join(a.RefusingNodes, ", "))
 	}
-	writePrediction(w, &a)
+	if a.Next != nil {
+		writePrediction(w, &a, "the next request", a.Next)
+	}
+	for _, p := range a.OtherPredictions {
+		writePrediction(w, &a, "another request", &p)
+	}
 	writeBalances(w, &a, true)
 	for _, l := range a.Limits {
 		fmt.Fprintf(w, "policy %s: %v of %d used, %d left; %s\n", policyName(l.Policy, l.Route), l.Used, l.Limit, l.Remaining, outlook(&a, &l))
 		writeDebt(w, a.Subject, &l)
+	}
+	for _, s := range a.Slots {
+		fmt.Fprintf(w, "policy %s: %s\n", policyName(s.Policy, s.Route), slotsText(&a, s))
 	}
 	writeBalances(w, &a, false)
 	if len(a.MissingNodes) > 0 {
@@ -83,12 +91,8 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	return shell.WriteRows(w, rows)
 }
 
-// writePrediction prints the only line that speaks for the whole request.
-func writePrediction(w io.Writer, a *explain.Answer) {
-	p := a.Next
-	if p == nil {
-		return
-	}
+// writePrediction prints a line that speaks for a whole request. The line begins with request.
+func writePrediction(w io.Writer, a *explain.Answer, request string, p *explain.Prediction) {
 	var parts []string
 	if p.Method != "" {
 		parts = append(parts, p.Method)
@@ -102,17 +106,18 @@ func writePrediction(w io.Writer, a *explain.Answer) {
 	if p.Address != "" {
 		parts = append(parts, "from "+p.Address)
 	}
-	request := "the next request"
 	if len(parts) > 0 {
 		request += " (" + strings.Join(parts, ", ") + ")"
 	}
 	switch {
 	case p.Passes && len(p.Unchecked) > 0:
-		fmt.Fprintf(w, "%s passes, unless %s refuses it\n", request, strings.Join(p.Unchecked, " or "))
+		fmt.Fprintf(w, "%s may be refused by %s, which could not be checked; nothing else refuses it\n", request, strings.Join(p.Unchecked, " or "))
 	case p.Passes:
 		fmt.Fprintf(w, "%s passes now\n", request)
 	case p.PassesAt != nil:
 		fmt.Fprintf(w, "%s is refused by %s; it passes %s\n", request, strings.Join(p.RefusedBy, " and "), whenText(*p.PassesAt, a.At))
+	case len(p.RefusedBy) > 0:
+		fmt.Fprintf(w, "%s is refused by %s with %s: %s\n", request, strings.Join(p.RefusedBy, " and "), p.Code, p.Detail)
 	default:
 		fmt.Fprintf(w, "%s is refused with %s: %s\n", request, p.Code, p.Detail)
 	}
@@ -136,7 +141,7 @@ func writeDebt(w io.Writer, s explain.Subject, l *explain.Limit) {
 
 const noLeaderText = "no leader is known: a node that has spent its part refuses requests"
 
-const notSpentText = "that request does not spend it"
+const notSpentText = "the next request does not spend it"
 
 // outlook says what one limit does with the next request.
 func outlook(a *explain.Answer, l *explain.Limit) string {
@@ -205,4 +210,18 @@ func balanceText(a *explain.Answer, b explain.Balance) string {
 		return fmt.Sprintf("%s; it covers a cost of %d", text, b.Cost)
 	}
 	return text // without a request, the price is not known
+}
+
+func slotsText(a *explain.Answer, s explain.Slots) string {
+	text := fmt.Sprintf("%d of %d slots taken", s.Taken, s.Limit)
+	if s.InDoubt > 0 {
+		text += fmt.Sprintf(", %d on nodes that do not respond", s.InDoubt)
+	}
+	switch {
+	case s.Refusing != "":
+		return text + "; it refuses requests that need a slot"
+	case a.Next != nil && !s.Applies:
+		return text + "; the next request needs no slot"
+	}
+	return text
 }
