@@ -75,7 +75,8 @@ type Subject struct {
 	Owner          string `json:"owner"`    // of a key
 	Prefix         string `json:"prefix"`   // of a key
 	// Issuer is set for a user or an organization of another issuer.
-	Issuer string `json:"issuer"`
+	Issuer           string `json:"issuer"`
+	OrganizationName string `json:"organization_name"`
 }
 
 // Limit is one bucket, all nodes together. The OpenAPI document describes the fields.

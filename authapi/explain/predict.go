@@ -28,6 +28,7 @@ type Prediction struct {
 	Address   string     `json:"address"`
 	RequestID string     `json:"request_id"`
 	Earlier   bool       `json:"earlier"`
+	KeyName   string     `json:"key_name"`
 }
 
 // forecast is a repeated request with its outcome.
@@ -77,6 +78,9 @@ func (s *Service) predict(next *replay, have *counters) *Prediction {
 	p := &Prediction{
 		Method: string(next.of.Terms.Method), Route: next.Route, KeyID: next.of.KeyID, RequestID: next.of.RequestID, Earlier: next.earlier,
 		RefusedBy: []string{}, Unchecked: append([]string{}, next.unchecked...),
+	}
+	if key, _ := s.State.Key(p.KeyID); key != nil { // after an error, the id is enough
+		p.KeyName = key.Name
 	}
 	if next.Client.IsValid() {
 		p.Address = next.Client.String()

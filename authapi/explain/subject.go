@@ -37,12 +37,13 @@ var kinds = []string{cluster.KindKey, cluster.KindUser, cluster.KindOrganization
 // target is a subject that the asker may see.
 type target struct {
 	policy.Subject
-	name          string
-	owner, prefix string // of a key
-	filter        refusal.Filter
-	counters      bool   // the asker may see its counters too
-	foreign       bool   // it belongs to another issuer
-	issuer        string // that one; "" if only older nodes remember the target
+	name             string
+	organizationName string
+	owner, prefix    string // of a key
+	filter           refusal.Filter
+	counters         bool   // the asker may see its counters too
+	foreign          bool   // it belongs to another issuer
+	issuer           string // that one; "" if only older nodes remember the target
 
 	requestID string              // if it was found as the sender of this request
 	records   []requestlog.Record // of that request
@@ -63,7 +64,7 @@ func (t *target) lastRefused() int64 {
 func (t *target) match() Match {
 	return Match{LastRefusedAt: web.TimeOrNull(t.lastRefused()), Subject: Subject{
 		Kind: t.Kind, ID: t.ID, Name: t.name, Owner: t.owner, Prefix: t.prefix, OrganizationID: t.OrganizationID, Note: t.Note, Rejected: t.Rejected,
-		Issuer: t.issuer,
+		Issuer: t.issuer, OrganizationName: t.organizationName,
 	}}
 }
 
@@ -195,8 +196,15 @@ func (s *Service) visible(by asker, subject policy.Subject, err error) (*target,
 	return t, s.describe(t)
 }
 
-// describe gives a key, owner, user or organization its name.
+// describe gives a key, owner, user or organization its name, and that of its organization.
 func (s *Service) describe(t *target) error {
+	if t.OrganizationID != "" {
+		org, err := organization.Read(s.State, t.OrganizationID)
+		if err != nil {
+			return err
+		}
+		t.organizationName = cmp.Or(org, new(state.Organization)).Name
+	}
 	switch t.Kind {
 	case cluster.KindKey:
 		key, err := s.State.Key(t.ID)
@@ -213,9 +221,7 @@ func (s *Service) describe(t *target) error {
 		t.name = cmp.Or(user, new(state.User)).Username
 		return err
 	case cluster.KindOrganization:
-		org, err := organization.Read(s.State, t.ID)
-		t.name = cmp.Or(org, new(state.Organization)).Name
-		return err
+		t.name = t.organizationName
 	}
 	return nil
 }

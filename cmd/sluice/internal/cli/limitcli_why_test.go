@@ -78,6 +78,11 @@ routes = [{ name = "chat", path = "/chat", upstream = %q, rules = [{ methods = [
 		if !found || !strings.Contains(said, "a debt of") || !strings.Contains(said, "is refused by tokens") {
 			t.Fatalf("%s: want the debt and a command in:\n%s", rule, said)
 		}
+		for _, name := range []string{` "default"`, ` "k"`} {
+			if !strings.Contains(said, name) {
+				t.Errorf("got:\n%s\nwant the name%s beside its id", said, name)
+			}
+		}
 		run(command)
 		if said := run("why " + owner); !strings.Contains(said, "passes now") || strings.Contains(said, "a debt of") {
 			t.Errorf("%s: after %q:\n%s", rule, command, said)

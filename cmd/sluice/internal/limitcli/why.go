@@ -50,7 +50,7 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	for i := range a.Requests {
 		writeRecord(w, &a.Requests[i])
 	}
-	writeSubject(w, adminapi.LimitsSubject{Kind: a.Subject.Kind, ID: a.Subject.ID, OrganizationID: a.Subject.OrganizationID, Note: a.Subject.Note})
+	writeSubject(w, withNames(a.Subject))
 	if len(a.RefusingNodes) > 0 {
 		fmt.Fprintf(w, "! every request with a credential gets a 503 at %s: `sluice cluster status` says why\n", strings.Join(a.RefusingNodes, ", "))
 	}
@@ -91,6 +91,23 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	return shell.WriteRows(w, rows)
 }
 
+// withNames returns a subject for writeSubject, with a name beside each id.
+func withNames(s explain.Subject) adminapi.LimitsSubject {
+	out := adminapi.LimitsSubject{Kind: s.Kind, ID: withName(s.ID, s.Name), Note: s.Note}
+	if s.OrganizationID != s.ID {
+		out.OrganizationID = withName(s.OrganizationID, s.OrganizationName)
+	}
+	return out
+}
+
+// withName quotes the name, because a customer may have chosen it.
+func withName(id, name string) string {
+	if name == "" {
+		return id
+	}
+	return id + " " + strconv.Quote(name)
+}
+
 // writePrediction prints a line that speaks for a whole request. The line begins with request.
 func writePrediction(w io.Writer, a *explain.Answer, request string, p *explain.Prediction) {
 	var parts []string
@@ -101,7 +118,7 @@ func writePrediction(w io.Writer, a *explain.Answer, request string, p *explain.
 		parts = append(parts, "route "+p.Route)
 	}
 	if p.KeyID != "" && p.KeyID != a.Subject.ID {
-		parts = append(parts, p.KeyID)
+		parts = append(parts, withName(p.KeyID, p.KeyName))
 	}
 	if p.Address != "" {
 		parts = append(parts, "from "+p.Address)
