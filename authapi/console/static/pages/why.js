@@ -171,7 +171,7 @@ const isCheck = (r) => r.code === 'rate_limit_exceeded' && r.status === 200;
 const isCut = (r) => r.code === 'answer_broken_off';
 
 /** Says what has become of a request. @param {Explanation['refusals'][0]} r */
-const fate = (r) => `${isCut(r) ? 'admitted, and cut off' : `refused ${isCheck(r) ? 'in a check' : `with ${r.status}`}`}: ${cause(r)}`;
+const fate = (r) => `${isCut(r) ? 'admitted and then cut off' : `refused ${isCheck(r) ? 'in a check' : `with ${r.status}`}`}: ${cause(r)}`;
 
 /** The request's address, and its key or user unless the page is about that one. @param {Explanation['refusals'][0]} r @param {Explanation} e */
 function sender(r, e) {

@@ -111,6 +111,14 @@ func writeSubject(w io.Writer, s adminapi.LimitsSubject) {
 	}
 }
 
+// rejectionText says why a rejected subject of this kind gets no request through.
+func rejectionText(kind string) string {
+	if kind == "address" {
+		return "the address is blocked"
+	}
+	return "the credential is not accepted"
+}
+
 func policyName(policy, route string) string {
 	if policy == "" {
 		policy = "(unknown policy)"
@@ -140,7 +148,7 @@ func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
 	}
 	for i := range e.Policies {
 		fmt.Fprintln(w)
-		if err := writePolicy(w, &e.Policies[i], e.At, e.Subject.Rejected); err != nil {
+		if err := writePolicy(w, &e.Policies[i], e.At, &e.Subject); err != nil {
 			return err
 		}
 	}
@@ -156,7 +164,7 @@ func writeExplained(w io.Writer, e *adminapi.LimitsExplained) error {
 	return nil
 }
 
-func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, rejected bool) error {
+func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, of *adminapi.LimitsSubject) error {
 	fmt.Fprintf(w, "policy %s: %s", policyName(p.Policy, p.Route), ruleText(p.Limit, p.WindowSeconds, p.Calendar, p.Algorithm, p.Burst))
 	if p.Source != "" {
 		fmt.Fprintf(w, " (%s)", p.Source)
@@ -190,8 +198,8 @@ func writePolicy(w io.Writer, p *adminapi.PolicyExplained, now time.Time, reject
 		}
 		fmt.Fprintln(w)
 		switch {
-		case rejected:
-			fmt.Fprintln(w, "no request passes: the credential is not accepted")
+		case of.Rejected:
+			fmt.Fprintln(w, "no request passes:", rejectionText(of.Kind))
 		case p.Limit == 0:
 			fmt.Fprintln(w, "the limit is 0: nothing ever passes")
 		case p.Rate != nil && p.Rate.Detail != "":

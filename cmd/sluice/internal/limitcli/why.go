@@ -83,7 +83,7 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	for _, r := range a.Refusals {
 		reason := cmp.Or(r.Detail, r.Code)
 		if r.IsCut() {
-			reason = "admitted, and cut off: " + reason
+			reason = "admitted and then cut off: " + reason
 		}
 		rows = append(rows, []string{r.At, r.RequestID, r.Address, strconv.Itoa(r.Status), r.Policy, reason})
 	}
@@ -165,10 +165,8 @@ func outlook(a *explain.Answer, l *explain.Limit) string {
 	switch {
 	case l.Shadow:
 		return "not enforced"
-	case a.Subject.Rejected && a.Subject.Kind == "address":
-		return "the address is blocked"
 	case a.Subject.Rejected:
-		return "the credential is not accepted"
+		return rejectionText(a.Subject.Kind)
 	case a.Next != nil && !l.Applies:
 		return notSpentText
 	case l.Rate != nil && l.Rate.Detail != "":
