@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { startCluster, until } from './cluster.js';
 import { signInAsSupport } from './support.js';
 import { Visitor, launch, narrow, wide } from './visitor.js';
+import { walkWhy } from './why.js';
 
 const settings = `
 plans = { hobby = { limit = 6000 }, studio = { limit = 6000 }, business = { limit = 60000 } }
@@ -207,8 +208,10 @@ try {
     await cluster.shell(await operator.copy('The same in a shell'));
     await operator.page.reload();
   });
-  assert.deepEqual(visitors.flatMap((visitor) => visitor.faults), []);
   console.log('ok   each step of the tutorial works by its button, and by the command that its dialog shows');
+  await walkWhy(cluster, visitors, settings);
+  assert.deepEqual(visitors.flatMap((visitor) => visitor.faults), []);
+  console.log('ok   “Why?” names taken slots at another route, a cut, a debt and a block');
 } catch (error) {
   process.exitCode = 1;
   console.error('FAIL', error);
