@@ -42,7 +42,7 @@ func (s *Service) addCounters(ctx context.Context, by asker, t *target, out *Ans
 	have := s.askCounters(ctx, slices.Concat(spent, shown))
 	wg.Wait()
 
-	if list := s.forecasts(replays, have); len(list) > 0 {
+	if list := s.forecasts(by, replays, have); len(list) > 0 {
 		out.Next = list[0].Prediction
 		for _, other := range list[1:] {
 			out.OtherPredictions = append(out.OtherPredictions, *other.Prediction)

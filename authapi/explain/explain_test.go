@@ -12,8 +12,8 @@ import (
 
 func TestBuckets_BalancesAreShownButNotReset(t *testing.T) {
 	checks := []refusal.Refusal{
-		{Status: 200, Policy: "credits", Bucket: limiter.BucketID{1}, Quota: quota.BalanceName{Policy: "credits", By: quota.ByCheck}.ID()},
-		{Status: 200, Policy: "rate", Bucket: limiter.BucketID{2}},
+		{Status: 200, Code: "rate_limit_exceeded", Policy: "credits", Bucket: limiter.BucketID{1}, Quota: quota.BalanceName{Policy: "credits", By: quota.ByCheck}.ID()},
+		{Status: 200, Code: "rate_limit_exceeded", Policy: "rate", Bucket: limiter.BucketID{2}},
 	}
 	if shown, found := new(target).buckets(asker{}, checks), refusingBuckets(checks); len(shown) != 2 || len(found) != 1 {
 		t.Errorf("got %+v and %+v, want both, and then only the rate", shown, found)

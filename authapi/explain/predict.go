@@ -38,9 +38,12 @@ type forecast struct {
 }
 
 // forecasts returns what the latest request gets, and the earlier ones that something else may refuse. Refusals come first.
-func (s *Service) forecasts(replays []*replay, have *counters) (list []forecast) {
+func (s *Service) forecasts(by asker, replays []*replay, have *counters) (list []forecast) {
 	for _, next := range replays {
 		p := s.predict(next, have)
+		if by.operator() { // only operators see the records of requests
+			p.RequestID = next.of.RequestID
+		}
 		if p.Earlier && p.rank() == rankPasses {
 			continue
 		}
@@ -76,7 +79,7 @@ func (p *Prediction) sameOutcome(other *Prediction) bool {
 // predict completes a replay with the counters.
 func (s *Service) predict(next *replay, have *counters) *Prediction {
 	p := &Prediction{
-		Method: string(next.of.Terms.Method), Route: next.Route, KeyID: next.of.KeyID, RequestID: next.of.RequestID, Earlier: next.earlier,
+		Method: string(next.of.Terms.Method), Route: next.Route, KeyID: next.of.KeyID, Earlier: next.earlier,
 		RefusedBy: []string{}, Unchecked: append([]string{}, next.unchecked...),
 	}
 	if key, _ := s.State.Key(p.KeyID); key != nil { // after an error, the id is enough

@@ -101,8 +101,9 @@ func playHistory(t *testing.T, nodes int, seed uint64, steps int) {
 			subject = c.id
 		}
 		var running []func()
-		if c.via == "gateway" {
-			for range drawn(h, 0, 1, 2) {
+		if c.via == "gateway" && h.random.IntN(2) == 0 {
+			h.send(*c) // a running request has no record yet, so the latest record must be like it
+			for range drawn(h, 1, 2) {
 				running = append(running, h.stream(*c))
 			}
 		}
@@ -171,14 +172,22 @@ func (h *history) judge(subject string) (outcomes []string) {
 	return append(outcomes, r.Code)
 }
 
-// why asks as an operator, or as the seller's support.
+// why asks as an operator, and checks that the seller's support is told the same.
 func (h *history) why(m *nodetest.Member, subject string) (a explain.Answer) {
 	h.catchUp()
-	url, token := nodetest.AdminURL(m)+"/why", ""
-	if h.random.IntN(2) == 0 && subject != "anna" { // a key sees no members
-		url, token = nodetest.PublicURL(m)+"/api/v1/organizations/"+h.org+"/why", h.service
+	nodetest.Exchange(h.t, "POST", nodetest.AdminURL(m)+"/why", "", explain.Question{Subject: subject}, &a, 200)
+	if subject == "anna" { // a key sees no members
+		return a
 	}
-	nodetest.Exchange(h.t, "POST", url, token, explain.Question{Subject: subject}, &a, 200)
+	var support explain.Answer
+	nodetest.Exchange(h.t, "POST", nodetest.PublicURL(m)+"/api/v1/organizations/"+h.org+"/why", h.service, explain.Question{Subject: subject}, &support, 200)
+	headline := func(a explain.Answer) string {
+		p := cmp.Or(a.Next, new(explain.Prediction))
+		return fmt.Sprint(a.Subject.Rejected, p.Route, p.Code, p.RefusedBy, p.Unchecked)
+	}
+	if got, want := headline(support), headline(a); got != want {
+		h.t.Fatalf("why %s: support got %s, want %s as for an operator", subject, got, want)
+	}
 	return a
 }
 
