@@ -36,7 +36,7 @@ func TestWhy_Histories_Long(t *testing.T) {
 	t.Parallel()
 	for seed := range *histories {
 		for _, nodes := range []int{1, 3} {
-			t.Run(fmt.Sprintf("nodes=%d/seed=%d", nodes, seed+1), func(t *testing.T) { playHistory(t, nodes, seed+1, 300) })
+			t.Run(fmt.Sprintf("nodes=%d/seed=%d", nodes, seed+1), func(t *testing.T) { playHistory(t, nodes, seed+1, 300, slotsTaken, "a debt") })
 		}
 	}
 }
@@ -54,6 +54,7 @@ type history struct {
 	cluster   *nodetest.Cluster
 	ahead     atomic.Int64                  // of the nodes' clocks, in nanoseconds
 	streamEnd atomic.Pointer[chan struct{}] // closing it ends the stream that began last
+	retryAt   time.Time                     // when the last Retry-After of one second ends
 	blocked   bool                          // historyNetwork
 	sent      map[string]historyCaller      // by request id
 	latest    map[string]string             // request ids, by caller and by owner
@@ -77,9 +78,11 @@ var historyOwners = []string{"ann", "bob", "cyd"}
 
 func drawn[T any](h *history, values ...T) T { return values[h.random.IntN(len(values))] }
 
-// playHistory asks any node for a prediction after each change, and then sends the request to any node.
-func playHistory(t *testing.T, nodes int, seed uint64, steps int) {
+// playHistory asks any node for a prediction after each change, and then sends the request to any node. rare has the outcomes
+// that must occur besides the common ones.
+func playHistory(t *testing.T, nodes int, seed uint64, steps int, rare ...string) {
 	h := newHistory(t, nodes, seed)
+	h.post("/balances/"+h.balances["cyd"]+"/grants", map[string]any{"amount": -30, "reference": "chargeback"}) // few histories would reach a debt
 	seen := map[string]int{}
 	for range steps {
 		c := drawn(h, h.callers...)
@@ -115,10 +118,10 @@ func playHistory(t *testing.T, nodes int, seed uint64, steps int) {
 		}
 	}
 	t.Logf("outcomes: %v", seen)
-	for _, outcome := range []string{
-		"", "rate_limit_exceeded", "insufficient_balance", "insufficient_scope", "invalid_credential", "address_blocked", slotsTaken,
-		"a debt", "another route", "an ended refusal",
-	} {
+	common := []string{
+		"", "rate_limit_exceeded", "insufficient_balance", "insufficient_scope", "invalid_credential", "address_blocked", "another route", "an ended refusal",
+	}
+	for _, outcome := range slices.Concat(common, rare) {
 		if seen[outcome] == 0 {
 			t.Errorf("no step had the outcome %q, so the history proves too little", outcome)
 		}
@@ -129,6 +132,13 @@ var slotsTaken = limiter.ReasonInFlight.String()
 
 // judge tests a subject's prediction with a real request, and returns what kinds of outcome it has seen.
 func (h *history) judge(subject string) (outcomes []string) {
+	// A node that has recalled units in vain refuses for a second without asking the others again. Clients are told to wait that long.
+	nodetest.WaitFor(h.t, "the end of a Retry-After", func() error {
+		if left := time.Until(h.retryAt); left > 0 && len(h.cluster.Members) > 1 {
+			return fmt.Errorf("%v are left", left)
+		}
+		return nil
+	})
 	a := h.why(drawn(h, h.cluster.Members...), subject)
 	want := func(what string, got, want any) {
 		h.t.Helper()
@@ -382,8 +392,13 @@ func (h *history) begin(m *nodetest.Member, c historyCaller, query string) *http
 
 // finish reads a response to its end, and returns the request's record.
 func (h *history) finish(c historyCaller, response *http.Response) requestlog.Record {
-	io.Copy(io.Discard, response.Body)
-	response.Body.Close()
+	defer response.Body.Close()
+	if response.Header.Get("Retry-After") == "1" {
+		h.retryAt = time.Now().Add(time.Second)
+	}
+	if _, err := io.Copy(io.Discard, response.Body); err != nil {
+		h.t.Fatal(err)
+	}
 	var latest adminapi.Requests
 	nodetest.WaitFor(h.t, "the request's record", func() error {
 		nodetest.Exchange(h.t, "GET", h.url("/requests?limit=1"), "", nil, &latest, 200)
