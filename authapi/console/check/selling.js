@@ -28,7 +28,7 @@ low_at = 250
 const refused = ['Umbrella Corp', 'Vandelay Industries', 'Soylent', 'Globex'];
 
 const browser = await launch();
-const cluster = await startCluster(3);
+const cluster = await startCluster(3, { SLUICE_CONSOLE__HOST: '127.0.0.1' });
 /** @type {Visitor[]} */
 const visitors = [];
 /** The id and key of each customer, by name. @type {Map<string, {id: string, key: string}>} */

@@ -18,12 +18,15 @@ limit = 1
 
 [[routes]]
 name = "chat"
+host = "localhost"
 path = "/chat"
+idle_timeout = "10m"
 upstream = "${upstream}"
 rules = [{ methods = ["GET"] }]
 
 [[routes]]
 name = "status"
+host = "localhost"
 path = "/status"
 upstream = "${upstream}"
 rules = [{ methods = ["GET"], cost = 0 }]
@@ -45,10 +48,11 @@ export async function walkWhy(cluster, visitors, offer) {
   const { key } = JSON.parse(await cluster.shell('sluice key create Chat --owner cus_why --output json'));
   const balance = JSON.parse(await cluster.shell('sluice balance create default renders --owner cus_why --refill 50 --output json'));
 
+  const gateway = cluster.users[1].replace('127.0.0.1', 'localhost'); // the users' console does not share a host with routes
   async function send(path, status, from = '192.0.2.1') {
     let response;
     await until(`a ${status} at ${path}`, async () => {
-      response = await fetch(cluster.users[1] + path, { headers: { 'X-API-Key': key, 'X-Forwarded-For': from } });
+      response = await fetch(gateway + path, { headers: { 'X-API-Key': key, 'X-Forwarded-For': from } });
       return response.status === status;
     });
     return response;
