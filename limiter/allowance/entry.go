@@ -34,6 +34,7 @@ type entry struct {
 	spent, refunded int64 // totals, which only rise; the file record has them too
 	held            int64 // by requests that other limits may still refuse, and by running requests for a balance or slots
 	heldIsolated    int64 // the part of a quota's held that has passed without the allowance
+	heldEarlier     int64 // the part of a balance's held that was admitted before the allowance's era
 	// advances are those of a quota's running requests. advanced is the sum of those that the allowance must cover.
 	advances []advance
 	advanced int64
@@ -135,6 +136,7 @@ func (n *Node) follow(t rule.Instant, e *entry, value []byte, epoch uint64) erro
 	n.followAllowance(e, r.AllowanceOf(holder))
 	e.countAdvances() // the allowance may have moved to the present part
 	n.followSuccessor(e)
+	e.followEra()
 
 	// A new entry has seen no Short yet. One from before its allowance does not concern it.
 	predatesAllowance := firstRead && r.Short <= e.mine.ID

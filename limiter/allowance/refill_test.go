@@ -163,3 +163,45 @@ func TestRefill_ARunningRequestOfMarchBlocksNothingOfApril(t *testing.T) {
 		t.Errorf("500 of April's 1,000 units get %+v, want them admitted", r.Verdict)
 	}
 }
+
+func TestRefill_MarchPaysForItsRunningRequest(t *testing.T) {
+	for level, inApril := range map[uint64]int64{quota.ErasLevel: 0, quota.ErasLevel - 1: 300} {
+		x := newRefilled(t, level)
+		stream := x.take("a", 50)
+		x.passMidnight()
+		x.pay("a", 2)
+		x.nodes["a"].Settle(x.now, stream, 300)
+		x.kill("a")
+		x.reportAll()
+		x.wantStatement(307, 695+inApril, 0, 998-inApril)
+	}
+}
+
+func TestRefill_AprilPaysWhatMarchLacks(t *testing.T) {
+	x := newRefilled(t, quota.ErasLevel)
+	stream := x.take("a", 50)
+	x.passMidnight()
+	x.pay("a", 2)
+	x.nodes["a"].Settle(x.now, stream, 995+100)
+	x.reportAll()
+	x.wantStatement(1102, 0, 0, 898)
+}
+
+// The purchased credits have admitted the first request. But they are free from May on, because April's refill covers its hold.
+func TestRefill_ARequestOverTwoEndsLeavesNoDebt(t *testing.T) {
+	x := newRefilled(t, quota.ErasLevel)
+	x.changeBalance(&quota.BalanceChange{Grant: &quota.NewGrant{Reference: "paid", Amount: 500}})
+	x.catchUp("a")
+	x.pay("a", 990)
+	first := x.take("a", 400)
+	x.passMidnight()
+	x.pay("a", 2)
+	x.goTo("05-02")
+	x.changeBalance(&quota.BalanceChange{Dates: monthly.Dates(x.now.Millis)})
+	x.catchUp("c")
+	second := x.take("c", 1400)
+	x.nodes["a"].Settle(x.now, first, 400)
+	x.nodes["c"].Settle(x.now, second, 1400)
+	x.reportAll()
+	x.wantStatement(2797, 5+598, 0, 100)
+}

@@ -37,8 +37,13 @@ func (e *entry) takesRefunds(part int64) bool {
 
 // addRefund adds a refund to the allowance's total. takesRefunds must be true.
 func (e *entry) addRefund(u quota.Units) {
-	e.refunded = min(e.refunded+u.Units, quota.MaxUnits)
 	e.fileRecord.set(wordRefundPart, u.Part) // first, so that a crash cannot leave the refund with the previous part
+	e.setRefunded(e.refunded + u.Units)
+}
+
+// setRefunded sets the total refunded, in the file too.
+func (e *entry) setRefunded(total int64) {
+	e.refunded = min(total, quota.MaxUnits)
 	e.fileRecord.set(wordRefunded, e.refunded)
 }
 

@@ -115,7 +115,8 @@ func (n *Node) decide(t rule.Instant, e *entry, r *Request, drawn bool) (decided
 	if e.refunded > e.mine.Refunded && e.fileRecord.get(wordRefundPart) < firstPart {
 		remaining -= e.refunded - e.mine.Refunded // that refund goes to an earlier window, and frees nothing in this one
 	}
-	e.hold(r, e.mine.Part, min(remaining, limit), resetMillis)
+	part := e.mine.Part + int64(e.mine.Era) // a balance has eras in place of parts, so one of the two is 0
+	e.hold(r, part, min(remaining, limit), resetMillis)
 	return true
 }
 
@@ -184,7 +185,7 @@ func (e *entry) hold(r *Request, part, remaining, endMillis int64) {
 	*rule.TicketOf(&r.Charge) = rule.Ticket{Charged: part + 1, Since: e.record.Since}
 }
 
-// admittedPart returns the part in which hold has admitted a charge. Ticket.Charged is one more, because 0 means that
+// admittedPart returns the part or era in which hold has admitted a charge. Ticket.Charged is one more, because 0 means that
 // the charge was not admitted.
 func admittedPart(ticket *rule.Ticket) int64 { return ticket.Charged - 1 }
 
@@ -361,7 +362,7 @@ func (n *Node) finish(t rule.Instant, r *Request, cost int64) (committed bool) {
 		n.refuse(t, r, rule.Undecided, rule.ReasonDraw, 0)
 		cost = 0 // the slots have ended, so the request is released
 	}
-	e.held -= r.Charge.Cost
+	e.release(&r.Charge)
 	if ticket.Isolated && !quota.Windowless(e.id) {
 		e.heldIsolated -= r.Charge.Cost
 	}

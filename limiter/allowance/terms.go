@@ -222,6 +222,9 @@ func (e *entry) unsettled() (total quota.Units) {
 			add(quota.Units{Part: a.part}) // it is not spent, and only keeps its period open
 		}
 	}
+	if e.heldEarlier > 0 {
+		add(quota.Units{Part: e.mine.Running.Part, Units: e.heldEarlier}) // they keep the grants of their era
+	}
 	for _, r := range e.refunds {
 		add(r.units())
 	}

@@ -157,14 +157,18 @@ func (n *Node) keepHold(t rule.Instant, sh *shard, e *entry, r *Request) (ok boo
 func (n *Node) settleWindowless(t rule.Instant, sh *shard, e *entry, c *rule.Charge, cost int64) {
 	ticket := rule.TicketOf(c)
 	wasHeld := ticket.Charged != 0
+	var earlier bool
 	if wasHeld {
-		e.held = max(e.held-c.Cost, 0)
+		earlier = e.release(c)
 	}
 	switch {
 	case e.record.Balance == nil: // slots cost nothing, and a missing balance takes no cost
 	case wasHeld && ticket.Since != e.record.Since: // a new balance must not pay for a request of a deleted one
 	case n.takesCharges(e, t.Millis):
 		n.spend(e, cost)
+		if earlier {
+			e.setRefunded(e.refunded + cost) // after spend, so that a crash cannot give the earlier era the cost of another request
+		}
 	default:
 		e.setCarry(e.carry + cost)
 	}

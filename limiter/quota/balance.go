@@ -144,6 +144,9 @@ func (s *Rules) finishGrants(id ID, r *Record) {
 		if a.Out > 0 {
 			oldest = min(oldest, a.Era)
 		}
+		if a.SpansEras() {
+			oldest = min(oldest, a.previousEra())
+		}
 	}
 	for _, g := range r.Balance.Account.Finish(oldest) {
 		switch {
@@ -206,8 +209,7 @@ func (r *Record) BalanceStatement(book *Book, now int64, views []View) (s balanc
 			}
 		case views[i].Allowance == a.ID: // the totals of another allowance would be charged twice
 			r.renewBalance(&a, views[i].Renewal)
-			unreported := max(views[i].Spent+views[i].Carry-a.Spent, 0)
-			account.Spend(unreported, a.Era)
+			r.countView(&a, &views[i])
 			held = append(held, balance.Claim{Units: views[i].Held, Era: a.Era})
 		}
 	}

@@ -37,6 +37,7 @@ func (m *Merge) windowless(id ID, r, from *Record) {
 	for i := range r.Allowances {
 		r.Allowances[i].Era = account.Era // the eras of the replaced account mean nothing in this one
 		r.Allowances[i].NextEra = 0
+		r.Allowances[i].Running = Units{}
 	}
 	r.Balance = from.Balance
 	r.Limit = account.Left()

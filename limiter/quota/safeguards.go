@@ -174,6 +174,8 @@ const (
 	CancelAtLeaseEnd
 	// RemovalKeepsSlots: a removed node keeps its slots until it lapses.
 	RemovalKeepsSlots
+	// RunningKeepsEra: a request is charged in the era that has admitted it, even if its allowance has moved to the next one.
+	RunningKeepsEra
 
 	// endOfSafeguards must follow the last safeguard. The simulator switches off each one before it.
 	endOfSafeguards

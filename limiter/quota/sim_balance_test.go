@@ -58,6 +58,7 @@ type call struct {
 	process       *process
 	wake          chan struct{}
 	arrivedAt     int // the last entry of the log
+	admittedAt    int // the last entry that the node had applied when the balance admitted the call
 	runFor, since int // ticks
 
 	id         quota.HoldID

@@ -131,6 +131,7 @@ func (s *shop) checkVerdict(n *node, c *call, p *charge, waited bool) {
 		s.slotRefusedAt = s.mono
 	}
 	if p.Charge.Quota == credits && p.Verdict.Outcome == rule.Admitted {
+		c.admittedAt = n.applied
 		b := s.record(n.applied, credits).Balance
 		a := b.Account.Clone()
 		if at := s.log.book(n.applied).Time; b.RefillDue(at) && s.level >= quota.RenewalsLevel { // the node may have renewed

@@ -136,8 +136,10 @@ func (w *world) highestLevel() uint64 {
 		return quota.RenewalsLevel
 	case 3:
 		return quota.PeriodEndLevel
+	case 9:
+		return quota.WholeCostLevel
 	}
-	return quota.WholeCostLevel
+	return quota.ErasLevel
 }
 
 func (w *world) addSubject(tenant string) *subject {

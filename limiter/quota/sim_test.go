@@ -108,6 +108,7 @@ func TestSimulator_Schedules(t *testing.T) {
 		}
 	})
 	t.Run("terms", func(t *testing.T) { playSchedules(t, runTerms, *schedules/8) })
+	t.Run("eras", func(t *testing.T) { playSchedules(t, runEras, max(*schedules/8, 40)) })
 	t.Run("ends", func(t *testing.T) { playSchedules(t, runEnd, max(*schedules/4, 100)) })
 }
 
@@ -146,6 +147,7 @@ func TestSimulator_NeedsEverySafeguard_Long(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	for off := quota.Safeguards(1); off < quota.EndOfSafeguards; off++ {
 		shop := pick(off >= quota.ReferenceOnce, runShop, pick(off >= quota.EndedWindowPays, runEnd, nil))
+		shop = pick(off == quota.RunningKeepsEra, runEras, shop)
 		seed, broken := search(20_000, shop, off)
 		if t.Logf("-without %d -seed %d: %s", off, seed, broken); broken == "" {
 			t.Errorf("no schedule needs the safeguard with the number %d", off)

@@ -202,13 +202,14 @@ type Allowance struct {
 	ID     uint64 `cbor:"1,keyasint"`
 	Holder uint64 `cbor:"2,keyasint"`
 	Part   int64  `cbor:"3,keyasint"`
-	// Spent and Refunded are the totals that the node has reported. They only rise.
+	// Spent and Refunded are the totals that the node has reported. They only rise. For a balance, Refunded is the part of Spent
+	// that an earlier era has admitted.
 	Spent    int64 `cbor:"4,keyasint,omitempty"`
 	Refunded int64 `cbor:"5,keyasint,omitempty"`
 	// Out is what the node may spend beyond Spent.
 	Out int64 `cbor:"6,keyasint,omitempty"`
 	// Running has the reported units that the node may still refund, and the oldest part that has any of them. That part may also be
-	// the one of an advance that the node only holds.
+	// the one of an advance that the node only holds. For a balance, it has the previous era, and what requests of that era may hold.
 	Running Units `cbor:"55,keyasint,omitzero"`
 	// Era is the last era of a balance in which the open grants covered the allowance.
 	Era uint64 `cbor:"75,keyasint,omitempty"`

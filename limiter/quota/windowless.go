@@ -184,10 +184,7 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 	outBefore := a.Out
 	if a.ID == it.Allowance { // the total of another allowance would be charged twice
 		r.renewBalance(a, it.Renewal)
-		rise := max(it.Spent-a.Spent, 0)
-		s.spend(r, rise, a.Era)
-		a.Spent += rise
-		a.Out = max(a.Out-rise, 0)
+		s.countBalanceTotals(r, a, it)
 	}
 	a.NextEra = 0 // no node renews while its item is under way
 	a.Out = min(a.Out, it.Keep)
@@ -200,6 +197,7 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 	if free < 0 && it.Keep != 0 && s.off.Keeps(RenewOnlyIfCovered) {
 		a.Era = oldEra
 	}
+	s.rememberEra(a, oldEra, it.Keep)
 	need := it.Need + it.Keep - a.Out // after a high cost or a lapse, running requests hold more than the allowance has
 	a.Out += max(min(need+it.Spare, free), 0)
 	if need > free {
@@ -208,7 +206,8 @@ func (s *Rules) windowlessItem(holder uint64, it *Item) {
 	if r.Balance != nil {
 		s.book.countAllowance(holder, outBefore, a.Out)
 		// A large hold of a running request must stay with the grant that has admitted it, or it would block the next refill.
-		a.Renewable = it.Ahead > 0 && a.Out <= it.Ahead
+		// A renewal divides the total at one point, so it cannot tell a third era apart.
+		a.Renewable = it.Ahead > 0 && a.Out <= it.Ahead && !a.SpansEras()
 		if r.Balance.Refill.hasPeriod(it.NextRefill, r.Balance.RefilledUntil) {
 			r.Balance.Next = *it.NextRefill
 		}

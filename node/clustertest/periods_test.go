@@ -44,7 +44,7 @@ func TestPeriods_HaveTheWholeCostOfTheirRequests(t *testing.T) {
 			c := nodetest.Start(t, nodes, withClock, nodetest.WithConfig(nodetest.Generous))
 			leader := c.Leader()
 			serving := []*nodetest.Member{c.Members[(leader+1)%nodes], c.Members[(leader+2)%nodes]}
-			s, finish := sellStreams(t, serving)
+			s, finish := sellStreams(t, serving, chatSettings)
 			var streams []io.Reader
 			for i := range 10 {
 				streams = append(streams, s.beginStream(serving[i%2]))
@@ -93,8 +93,61 @@ func TestPeriods_HaveTheWholeCostOfTheirRequests(t *testing.T) {
 	}
 }
 
+// On each of two nodes, two streams of 1,500,000 credits begin in December and one in January. All end in January.
+func TestRefills_PayForTheStreamsThatTheyHaveAdmitted(t *testing.T) {
+	t.Parallel()
+	january := time.Date(2041, time.January, 1, 0, 0, 0, 0, time.UTC)
+	var clock nodetest.Clock
+	clock.Set(time.Until(january.Add(-2 * time.Minute)))
+	withClock := nodetest.WithClock(func(int) func() time.Time { return clock.Now })
+	serving := nodetest.Start(t, 3, withClock, nodetest.WithConfig(nodetest.Generous)).Members[:2]
+	s, finish := sellStreams(t, serving, strings.Replace(chatSettings, "window = \"month\"\nlimit = 20_000_000", `algorithm = "balance"`, 1))
+	balances := nodetest.PublicURL(s.m) + "/api/v1/balances"
+	var made struct{ ID string }
+	nodetest.Exchange(t, "POST", balances, s.keys["backend"],
+		map[string]any{"policy": "tokens", "owner": "acme", "refill": map[string]any{"amount": 20_000_000, "window": "month"}}, &made, 201)
+	var streams []io.Reader
+	for _, m := range serving {
+		streams = append(streams, s.beginStream(m), s.beginStream(m))
+	}
+	awaitEntry := func(kind string, amount int64, count int) {
+		nodetest.WaitFor(t, "the balance's history", func() error {
+			type entry struct {
+				Kind   string
+				Amount int64
+			}
+			var page struct{ Data []entry }
+			nodetest.Exchange(t, "GET", balances+"/"+made.ID+"/entries", s.keys["backend"], nil, &page, 200)
+			others := slices.DeleteFunc(slices.Clone(page.Data), func(e entry) bool { return e == entry{kind, amount} })
+			if len(page.Data)-len(others) != count {
+				return fmt.Errorf("got %+v, want %d times %s with %d", page.Data, count, kind, amount)
+			}
+			return nil
+		})
+	}
+
+	clock.Set(time.Until(january.Add(10 * time.Second)))
+	awaitEntry("refilled", 20_000_000, 2)
+	for _, m := range serving {
+		s.awaitTime(m, january)
+		streams = append(streams, s.beginStream(m))
+	}
+	finish()
+	if _, err := io.Copy(io.Discard, io.MultiReader(streams...)); err != nil {
+		t.Fatal(err)
+	}
+
+	type figures struct{ Spent, Expired, Remaining, Held, Owed int64 }
+	var got figures
+	nodetest.Exchange(t, "GET", balances+"/"+made.ID, s.keys["backend"], nil, &got, 200)
+	if want := (figures{Spent: 9_000_000, Expired: 14_000_000, Remaining: 17_000_000}); got != want {
+		t.Fatalf("got %+v, want %+v", got, want)
+	}
+	awaitEntry("expired", 14_000_000, 1)
+}
+
 // sellStreams returns a seller with the customer acme. Its upstream states the cost of a stream only after finish.
-func sellStreams(t *testing.T, members []*nodetest.Member) (s *seller, finish func()) {
+func sellStreams(t *testing.T, members []*nodetest.Member, settings string) (s *seller, finish func()) {
 	running, finish := context.WithCancel(t.Context())
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -105,13 +158,16 @@ func sellStreams(t *testing.T, members []*nodetest.Member) (s *seller, finish fu
 	}))
 	t.Cleanup(upstream.Close)
 	anna := nodetest.SignUp(t, members[0], "anna")
-	s = &seller{t: t, m: members[0], org: anna.Org, text: fmt.Sprintf(chatSettings, upstream.URL)}
+	s = &seller{t: t, m: members[0], org: anna.Org, text: fmt.Sprintf(settings, upstream.URL)}
 	s.apply()
 	s.post("/organizations/ORG/seller", map[string]any{"seller": true})
 	var made struct{ Key string }
 	nodetest.Exchange(t, "POST", nodetest.PublicURL(s.m)+"/api/v1/api-keys", anna.Token,
 		map[string]any{"name": "k", "organization_id": s.org, "owner": "acme"}, &made, 201)
 	s.keys = map[string]string{"acme": made.Key}
+	nodetest.Exchange(t, "POST", nodetest.PublicURL(s.m)+"/api/v1/api-keys", anna.Token,
+		map[string]any{"name": "backend", "organization_id": s.org, "scopes": []string{"*"}}, &made, 201)
+	s.keys["backend"] = made.Key
 	for _, m := range members {
 		nodetest.WaitFor(t, "the node has the route", func() error {
 			if status, _, body := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/chat", "", nil); status != http.StatusUnauthorized {

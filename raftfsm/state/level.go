@@ -120,6 +120,7 @@ const (
 	// Level11 is the level of 0.11.0.
 	//   - The live settings can say which routes forward preflights, and whose tokens and which networks a route takes.
 	//   - A route can forward a verified token. An issuer's keys can be in the settings, and a policy can count by its headers.
+	//   - A balance's allowance remembers its previous era, whose grants pay for the requests that they have admitted.
 	Level11 = 11
 )
 

@@ -21,6 +21,7 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"RenewalsLevel", quota.RenewalsLevel, Level8},
 		{"PeriodEndLevel", quota.PeriodEndLevel, Level9},
 		{"WholeCostLevel", quota.WholeCostLevel, Level10},
+		{"ErasLevel", quota.ErasLevel, Level11},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("quota.%s is %d, want %d", tt.name, tt.got, tt.want)
