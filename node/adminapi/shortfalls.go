@@ -22,12 +22,17 @@ type RatePart struct {
 	WindowSeconds int64     `json:"window_seconds"`
 	Percent       int       `json:"percent"`
 	Until         time.Time `json:"until,omitzero"` // when the last of these windows has ended; zero if that is not known yet
+	// RestoredWithinSeconds is restore_shares_after if the part is lost, and the cluster will restore it before these windows end.
+	RestoredWithinSeconds int64 `json:"restored_within_seconds,omitempty"`
 }
 
 // LossText says that the part is lost, without a full stop.
 func (p *RatePart) LossText() string {
 	until := "the open windows end"
-	if !p.Until.IsZero() {
+	switch {
+	case p.RestoredWithinSeconds > 0:
+		until = fmt.Sprintf("the cluster restores it, within about %d s (restore_shares_after)", p.RestoredWithinSeconds)
+	case !p.Until.IsZero():
 		until = p.Until.Format(time.RFC3339)
 	}
 	return fmt.Sprintf("%d %% of %s is lost until %s", p.Percent, strings.Join(p.Limits, ", "), until)

@@ -117,6 +117,16 @@ func second(ms int64) time.Time { return time.Unix((ms+999)/1000, 0).UTC() }
 
 // Shortfalls lists what is lost or out of reach. Rates that lack the same shares are listed together.
 func (a *Account) Shortfalls() []adminapi.Shortfall {
+	list := a.missing()
+	a.announceRestore(list)
+	for i := range list {
+		list[i].Detail = a.describe(&list[i])
+	}
+	return list
+}
+
+// missing is Shortfalls without the details and the automatic restore.
+func (a *Account) missing() []adminapi.Shortfall {
 	list := []adminapi.Shortfall{}
 	for _, r := range a.rates {
 		all := a.Of(r.rule)
@@ -144,9 +154,6 @@ func (a *Account) Shortfalls() []adminapi.Shortfall {
 			}
 			list = merge(list, f)
 		}
-	}
-	for i := range list {
-		list[i].Detail = a.describe(&list[i])
 	}
 	return list
 }

@@ -90,7 +90,7 @@ func (a *Account) restoreAt() time.Time {
 		return time.Time{}
 	}
 	var times []int64
-	for _, f := range a.Shortfalls() {
+	for _, f := range a.missing() {
 		if f.Cause != adminapi.CauseLost {
 			continue
 		}
@@ -113,6 +113,24 @@ func (a *Account) restoreAt() time.Time {
 		}
 	}
 	return time.UnixMilli(since).Add(a.delay())
+}
+
+// announceRestore marks the lost parts that the cluster will restore before their windows end.
+func (a *Account) announceRestore(list []adminapi.Shortfall) {
+	if a.delay() == 0 || len(list) == 0 {
+		return
+	}
+	due := a.restoreAt()
+	if due.IsZero() { // the log lacks the loss yet
+		due = a.now.Add(a.delay())
+	}
+	for i := range list {
+		f := &list[i]
+		endsLater := f.Until.IsZero() || f.Until.After(due)
+		if f.Cause == adminapi.CauseLost && endsLater {
+			f.RestoredWithinSeconds = int64((a.delay() + time.Second - 1) / time.Second)
+		}
+	}
 }
 
 func (a *Account) fromTheFuture(ms int64) bool { return ms > a.now.Add(maxAhead).UnixMilli() }

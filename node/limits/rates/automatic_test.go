@@ -75,6 +75,28 @@ func TestAccount_RestoreAt(t *testing.T) {
 	}
 }
 
+func TestAccount_ALossLastsUntilItsRestoreOrItsEnd(t *testing.T) {
+	t.Parallel()
+	now := time.Date(2030, 1, 20, 12, 30, 0, 0, time.UTC)
+	ms := now.UnixMilli()
+	for delay, want := range map[time.Duration]string{
+		0:           "is lost until 2030-01-20T13:00:00Z",
+		time.Minute: "is lost until the cluster restores it, within about 60 s (restore_shares_after)",
+		time.Hour:   "is lost until 2030-01-20T13:00:00Z",
+	} {
+		for _, index := range []uint64{0, 5} { // the log lacks the loss, or has it
+			loss := state.Loss{Node: "a", Recorded: ms, Marks: []state.LossMark{{Millis: ms, Index: index}}}
+			cfg, nodes := config.Default(), []string{"a", "b", "c"}
+			a := NewAccount(state.LimiterState{Losses: []state.Loss{loss}, Rosters: []state.Roster{{Index: 1, Nodes: nodes}}}, &cfg, state.Level8, now)
+			a.Members, a.delays, a.rates = nodes, []time.Duration{delay}, nil
+			a.use(limiter.Rule{Limit: 90, Window: 3600, Algorithm: limiter.FixedWindow})
+			if got := a.Lost()[0].LossText(); !strings.HasSuffix(got, want) {
+				t.Errorf("delay %v, index %d: got %q, want %q", delay, index, got, want)
+			}
+		}
+	}
+}
+
 func TestAccount_ExceededAddsUpAndEnds(t *testing.T) {
 	t.Parallel()
 	noon := time.Date(2030, 1, 20, 12, 0, 0, 0, time.UTC)

@@ -125,6 +125,7 @@ func (s *Service) account(reports ...report) *Account {
 		a.State.Rosters = nil
 	}
 	a.addAdopted()
+	a.delays = nil // the reports include this node's
 	for _, r := range reports {
 		a.delays = append(a.delays, r.RestoreDelay)
 		for _, rule := range r.Rules {
@@ -168,7 +169,7 @@ func NewAccount(shares state.LimiterState, cfg *config.Config, level uint64, now
 	a := &Account{
 		State: settings.LimiterState(shares, nil), Silent: func(_ string, unheard bool) bool { return unheard },
 		Restorable: level >= state.LevelOf(state.TypeRestoreShares), shares: shares, now: now, names: func() map[string]string { return nil },
-		Serves: cfg.OnFailure == "serve", keepsExcess: level >= state.Level8,
+		Serves: cfg.OnFailure == "serve", keepsExcess: level >= state.Level8, delays: []time.Duration{cfg.RestoreDelay()},
 	}
 	for i := range a.State.Losses {
 		if loss := &a.State.Losses[i]; a.restored(&limiter.Loss{Node: loss.Node, Marks: loss.Marks}) {

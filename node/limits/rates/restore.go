@@ -215,6 +215,7 @@ func (a *Account) preview(removed ...string) adminapi.LimitsRestored {
 		case f.Algorithm == AlgorithmName(limiter.TokenBucket):
 			out.RefillsTokenBuckets = true
 		default:
+			f.RestoredWithinSeconds = 0 // the excess lasts until the windows end
 			out.Excess = append(out.Excess, f.RatePart)
 		}
 		out.MaxPercent = max(out.MaxPercent, f.Percent)

@@ -41,7 +41,7 @@ func (s *Service) Watch(ctx context.Context) {
 		var text string
 		if logged = details; most > 0 {
 			// Clients can read this text, so it names no limit.
-			text = fmt.Sprintf("up to %d %% of some rates is lost until their windows end", most)
+			text = fmt.Sprintf("up to %d %% of some rates is lost until it is restored or their windows end", most)
 		}
 		s.degraded.Store(&text)
 		s.stranded.Store(s.lacksShare() && slices.ContainsFunc(s.reports(ctx, s.c.Membership.Members()), func(r report) bool { return r.Serves }))

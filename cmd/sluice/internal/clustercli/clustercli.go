@@ -293,7 +293,7 @@ func (c *clusterRemoveCommand) Run(ctx context.Context, env shell.Env) error {
 			text += "! " + lost.LossText() + "\n"
 		}
 		if len(removed.LostShares) > 0 {
-			text += "> `sluice limits restore` gives that back, and says by how much limits can then be exceeded\n"
+			text += "> `sluice limits restore` gives that back now, and says by how much limits can then be exceeded\n"
 		}
 		quotas := removed.LostAllowances
 		if removed.Prepaid != nil {
