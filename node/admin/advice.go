@@ -178,11 +178,11 @@ func (v survey) adviseDown(down []*adminapi.NodeStatus) []string {
 		return advice("start the nodes that do not answer; if they are permanently lost, %s%s", removeAndRestore, quotas)
 	}
 	if n := down[0]; len(down) == 1 {
-		return advice("%s: start it again; if it or its data is permanently lost, first run `sluice cluster remove %s`, then let a new node join%s%s", title(n), n.ID, v.returned(n), v.restored(n))
+		return advice("%s: start it again; if it or its data is permanently lost, run `sluice cluster remove %s`, if possible after a new node has joined%s%s", title(n), n.ID, v.returned(n), v.restored(n))
 	}
-	text := "start the nodes that do not answer; if one or its data is permanently lost, first run `sluice cluster remove NODE`, then let a new node join if you need one" + quotas
+	text := "start the nodes that do not answer; if one or its data is permanently lost, run `sluice cluster remove NODE`, if possible after a new node has joined" + quotas
 	if slices.ContainsFunc(down, func(n *adminapi.NodeStatus) bool { return v.restored(n) != "" }) {
-		text += ". Their shares of rates return with them; after their removal they are lost, until you run `sluice limits restore`"
+		text += ". Their shares of rates return with them; after their removal they are lost, until restore_shares_after has passed or you run `sluice limits restore`"
 	}
 	return []string{text}
 }
@@ -387,7 +387,7 @@ func (v survey) restored(n *adminapi.NodeStatus) string {
 	if !v.restorable() || len(v.unreachableShares(n.ID)) == 0 {
 		return ""
 	}
-	return ". Its shares of rates return with it; after its removal they are lost, until you run `sluice limits restore`"
+	return ". Its shares of rates return with it; after its removal they are lost, until restore_shares_after has passed or you run `sluice limits restore`"
 }
 
 // returned says what a dead node's return or removal gives back of long limits, or returns "".

@@ -76,7 +76,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 		{"four", 4, func(survey) {}, 1, []string{"no more failures than 3 would"}},
 		{"five", 5, func(survey) {}, 2, nil},
 		{"one of three is down", 3, func(v survey) { v.silence("c", dead, false) }, 0,
-			[]string{"c: start it again; if it or its data is permanently lost, first run `sluice cluster remove c`, then let a new node join"}},
+			[]string{"c: start it again; if it or its data is permanently lost, run `sluice cluster remove c`, if possible after a new node has joined"}},
 		{"down with a share of the month", 3, func(v survey) {
 			v.silence("c", dead, false)
 			v.node("c").InRoster = false
@@ -94,7 +94,7 @@ func TestClusterStatus_Advice(t *testing.T) {
 			v.observe("c", func(o *observed) { o.awaited = true })
 		}, 0, []string{"its old share of each quota is in doubt"}},
 		{"two of five are down", 5, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); v.node("c").Allowances = 1 }, 0,
-			[]string{"`sluice cluster remove NODE`, then let a new node join if you need one. What they hold of quotas is in doubt"}},
+			[]string{"`sluice cluster remove NODE`, if possible after a new node has joined. What they hold of quotas is in doubt"}},
 		{"two of three are down", 3, func(v survey) { v.silence("b", dead, false); v.silence("c", dead, false); leaderless(v, "a") }, 0,
 			[]string{"until 2 of 3 do; if they are permanently lost, `sluice cluster recover`"}},
 		{"the asked node is cut off but for gossip", 3, func(v survey) { v.silence("b", dead, true); v.silence("c", dead, true); leaderless(v, "a") }, 0,

@@ -491,7 +491,26 @@ func (r *runbook) move(from, to string) {
 	}
 }
 
-// nodes has one die and come back, and another take its place.
+// If the new node joins before the dead one is removed, the next failure costs only a third of a rate.
+func TestRunbook_ReplacementKeepsSharesEven_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	r := runbookAt(t, startInitCluster(t, 3, "SLUICE_LIMITS__API_KEY__WINDOW=1h", "SLUICE_MEMBERSHIP__DEAD_SERVER_CLEANUP=0s"))
+	r.until(lookStatus, 0, "3 of 3 voters answer")
+	r.end(syscall.SIGKILL, 3)
+	r.until(lookStatus, 1, "after a new node has joined")
+	r.values["NODE"] = r.first(`(nod_\w+) +node3`, r.do(lookStatus, 1, ""))
+	r.do("sluice cluster add", 0, `join = \[`)
+	r.on(3).do(moveDataAside, 0, "^$")
+	r.start(3)
+	r.do("sluice cluster remove NODE", 0, `limits.api_key is lost until the cluster restores it, within about 60 s`)
+	r.until(lookStatus, 0, "(?s)3 of 3 voters answer.*lost shares were last restored")
+	if status := r.do(lookStatus, 0, ""); strings.Contains(status, " holds ") {
+		t.Errorf("got a warning about uneven shares, want none:\n%s", status)
+	}
+}
+
+// nodes lets one die and come back. It then dies again, and is removed before another machine is ready.
 func (r *runbook) nodes() {
 	r.end(syscall.SIGKILL, 3)
 	r.until(lookStatus, 1, `(?s)2 of 3 voters answer, 0 more may fail.*! nod_\w+ \(node3\): does not answer.*> node3`)

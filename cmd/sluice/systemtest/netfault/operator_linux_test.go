@@ -145,7 +145,7 @@ var remedies = []struct {
 	advice *regexp.Regexp
 	do     func(c *campaign, s status, match []string)
 }{
-	{regexp.MustCompile("start it again; if it or its data is permanently lost, first run `sluice cluster remove (\\S+)`, then let a new node join"), (*campaign).startOrReplace},
+	{regexp.MustCompile("start it again; if it or its data is permanently lost, run `sluice cluster remove (\\S+)`, if possible after a new node has joined"), (*campaign).startOrReplace},
 	{regexp.MustCompile("^start the nodes that do not answer"), (*campaign).startOrReplaceAll},
 	{regexp.MustCompile("^start voters that do not answer"), func(c *campaign, _ status, _ []string) { c.startStopped() }},
 	{regexp.MustCompile("let a third node join|add or promote one more"), func(c *campaign, _ status, _ []string) { c.joinIfEven() }},
