@@ -42,7 +42,9 @@ func runEras(w *world) {
 	}
 	s.rest()
 	s.checkPayer(nil)
-	s.check(!s.balance().Account.HasEnded(), "stranded: the balance keeps an ended grant: %+v", s.record(s.log.last(), credits).Allowances)
+	for _, a := range s.record(s.log.last(), credits).Allowances {
+		s.check(!a.SpansEras(), "stranded: no call runs, but an allowance keeps its previous era: %+v", a)
+	}
 }
 
 // openGrants creates the balance shortly before the end of its first grant.
