@@ -116,9 +116,13 @@ func (ms *Membership) addressOf(m datadir.Member) string {
 }
 
 // addressTaken reports whether a node has joined at m's address. It does not count if members have only swapped addresses.
+// The new node must be in the roster. Otherwise a survivor would inherit m's shares, and hold twice as much as the others.
 func (ms *Membership) addressTaken(servers []datadir.Member, m datadir.Member) bool {
-	address := ms.addressOf(m)
-	return m.Address == m.ID && slices.ContainsFunc(servers, func(o datadir.Member) bool { return o.ID != m.ID && o.Address == address })
+	address, roster := ms.addressOf(m), ms.newestRoster().Nodes
+	replaces := func(o datadir.Member) bool {
+		return o.ID != m.ID && o.Address == address && slices.Contains(roster, o.ID)
+	}
+	return m.Address == m.ID && slices.ContainsFunc(servers, replaces)
 }
 
 // freeAddress lets a new node have an address, unless a member runs there. A silent member is not removed at once, because it may

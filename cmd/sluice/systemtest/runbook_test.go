@@ -495,19 +495,41 @@ func (r *runbook) move(from, to string) {
 func TestRunbook_ReplacementKeepsSharesEven_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	r := runbookAt(t, startInitCluster(t, 3, "SLUICE_LIMITS__API_KEY__WINDOW=1h", "SLUICE_MEMBERSHIP__DEAD_SERVER_CLEANUP=0s"))
-	r.until(lookStatus, 0, "3 of 3 voters answer")
-	r.end(syscall.SIGKILL, 3)
-	r.until(lookStatus, 1, "after a new node has joined")
-	r.values["NODE"] = r.first(`(nod_\w+) +node3`, r.do(lookStatus, 1, ""))
-	r.do("sluice cluster add", 0, `join = \[`)
-	r.on(3).do(moveDataAside, 0, "^$")
-	r.start(3)
-	r.do("sluice cluster remove NODE", 0, `limits.api_key is lost until the cluster restores it, within about 60 s`)
-	r.until(lookStatus, 0, "(?s)3 of 3 voters answer.*lost shares were last restored")
-	if status := r.do(lookStatus, 0, ""); strings.Contains(status, " holds ") {
-		t.Errorf("got a warning about uneven shares, want none:\n%s", status)
+	for remover, cleanup := range map[string]string{"operator": "0s", "leader": "72h"} {
+		t.Run(remover, func(t *testing.T) {
+			t.Parallel()
+			r := runbookAt(t, startInitCluster(t, 3,
+				"SLUICE_LIMITS__API_KEY__WINDOW=1h", "SLUICE_RESTORE_SHARES_AFTER=10m", "SLUICE_MEMBERSHIP__DEAD_SERVER_CLEANUP="+cleanup))
+			r.until(lookStatus, 0, "3 of 3 voters answer")
+			r.end(syscall.SIGKILL, 3)
+			r.until(lookStatus, 1, "after a new node has joined")
+			r.values["NODE"] = r.first(`(nod_\w+) +node3`, r.do(lookStatus, 1, ""))
+			if remover == "leader" {
+				r.awaitMinuteLimits() // the node has then been dead for so long that its removal is due
+			}
+			r.do("sluice cluster add", 0, `join = \[`)
+			r.on(3).do(moveDataAside, 0, "^$")
+			r.start(3)
+			if remover == "operator" {
+				r.do("sluice cluster remove NODE", 0, `limits.api_key is lost until the cluster restores it, within about 600 s`)
+			}
+			r.restoreShares()
+			if status := r.do(lookStatus, 0, "3 of 3 voters answer"); strings.Contains(status, " holds ") {
+				t.Errorf("got a warning about uneven shares, want none:\n%s", status)
+			}
+		})
 	}
+}
+
+// awaitMinuteLimits waits until the others have taken over a dead node's shares of all limits but limits.api_key.
+func (r *runbook) awaitMinuteLimits() {
+	eventually(r.t, 15*time.Second+2*time.Minute, "the limits per minute are whole", func() error {
+		const want = "% of limits.api_key is unreachable"
+		if status, _ := r.try(lookStatus); !strings.Contains(status, want) {
+			return fmt.Errorf("got %s, want %q", status, want)
+		}
+		return nil
+	})
 }
 
 // nodes lets one die and come back. It then dies again, and is removed before another machine is ready.
