@@ -100,7 +100,8 @@ func TestRefills_PayForTheStreamsThatTheyHaveAdmitted(t *testing.T) {
 	var clock nodetest.Clock
 	clock.Set(time.Until(january.Add(-2 * time.Minute)))
 	withClock := nodetest.WithClock(func(int) func() time.Time { return clock.Now })
-	serving := nodetest.Start(t, 3, withClock, nodetest.WithConfig(nodetest.Generous)).Members[:2]
+	members := nodetest.Start(t, 3, withClock, nodetest.WithConfig(nodetest.Generous)).Members
+	serving := members[:2]
 	s, finish := sellStreams(t, serving, strings.Replace(chatSettings, "window = \"month\"\nlimit = 20_000_000", `algorithm = "balance"`, 1))
 	balances := nodetest.PublicURL(s.m) + "/api/v1/balances"
 	var made struct{ ID string }
@@ -127,9 +128,17 @@ func TestRefills_PayForTheStreamsThatTheyHaveAdmitted(t *testing.T) {
 	}
 
 	clock.Set(time.Until(january.Add(10 * time.Second)))
+	for _, m := range members {
+		s.awaitTime(m, january)
+		nodetest.WaitFor(t, "the limiter decides again after the jump", func() error {
+			if status, _, body := nodetest.Send(t, "GET", nodetest.PublicURL(m)+"/api/v1/auth/me", s.keys["backend"], nil); status != http.StatusOK {
+				return fmt.Errorf("got %d %s", status, body)
+			}
+			return nil
+		})
+	}
 	awaitEntry("refilled", 20_000_000, 2)
 	for _, m := range serving {
-		s.awaitTime(m, january)
 		streams = append(streams, s.beginStream(m))
 	}
 	finish()
