@@ -15,7 +15,7 @@ func registerUser(b *batch.Batch, c state.RegisterUser) state.Result {
 	return registerTaking(b, c, nil)
 }
 
-// registerTaking is registerUser for a user who gets the address of holder. holder is nil if the address is free.
+// registerTaking is registerUser for a user who gets the address of holder. If holder is nil, the address must be available.
 func registerTaking(b *batch.Batch, c state.RegisterUser, holder *state.User) state.Result {
 	if result, ok := batch.Replayed(b, c.Idempotency); ok {
 		return result
@@ -30,7 +30,7 @@ func registerTaking(b *batch.Batch, c state.RegisterUser, holder *state.User) st
 	switch {
 	case b.Has(record.UserName.Key(user.Username)), b.Has(record.PastNameKey(user.Username)):
 		return batch.Refuse(state.CodeUsernameTaken)
-	case holder == nil && b.Has(record.UserEmail.Key(user.Email)):
+	case holder == nil && !emailAvailable(b, user.Email, c.Take):
 		return batch.Refuse(state.CodeEmailTaken)
 	case b.Has(record.User.Key(user.ID)), b.Has(record.Org.Key(org.ID)),
 		c.Session.ID != "" && b.Has(record.Session.Key(c.Session.ID)):
@@ -39,6 +39,7 @@ func registerTaking(b *batch.Batch, c state.RegisterUser, holder *state.User) st
 	if holder != nil {
 		loseEmail(b, holder)
 	}
+	takeEmail(b, user.Email, c.Take)
 	addUser(b, &user, org)
 	if c.Session.ID != "" {
 		PutSession(b, c.Session)
@@ -61,7 +62,9 @@ func addUser(b *batch.Batch, user *state.User, org state.Organization) {
 func PutUser(b *batch.Batch, user *state.User) {
 	b.Store(record.User.Key(user.ID), user)
 	b.Put(record.UserName.Key(user.Username), []byte(user.ID))
-	b.Put(record.UserEmail.Key(user.Email), []byte(user.ID))
+	if user.Email != "" {
+		b.Put(record.UserEmail.Key(user.Email), []byte(user.ID))
+	}
 }
 
 // addOrg stores an organization with its owner.

@@ -88,12 +88,9 @@ func importBackupUser(b *batch.Batch, row *state.BackupRow) byte {
 	if old != nil {
 		user.DisabledAt, user.KeysRevokedAt = old.DisabledAt, max(old.KeysRevokedAt, user.KeysRevokedAt)
 	}
-	identities, restricted := keepValidWays(b, &user, row.Identities)
-	b.Store(at, user)
-	b.Put(record.UserName.Key(user.Username), []byte(user.ID))
-	if user.Email != "" {
-		b.Put(record.UserEmail.Key(user.Email), []byte(user.ID))
-	}
+	identities, restricted := keepValidWays(b, &user, row.Identities, row.Take)
+	takeEmail(b, user.Email, row.Take)
+	PutUser(b, &user)
 	for _, i := range identities {
 		PutIdentity(b, i)
 	}
@@ -110,7 +107,7 @@ func importBackupUser(b *batch.Batch, row *state.BackupRow) byte {
 
 // keepValidWays takes from a backup's user each way into the account that had ended before the deletion, or that another user has
 // now. It returns the remaining identities. restricted is false if it has taken nothing but used recovery codes.
-func keepValidWays(b *batch.Batch, user *state.User, all []state.Identity) (identities []state.Identity, restricted bool) {
+func keepValidWays(b *batch.Batch, user *state.User, all []state.Identity, take *state.EmailTransfer) (identities []state.Identity, restricted bool) {
 	ending, before := endingOf(b, record.User.Key(user.ID)), *user
 	valid := func(way string) bool { return ending.At == 0 || slices.Contains(ending.Digests, state.HashDigest(way)) }
 	unclaimed := user.UnclaimedAs(len(all) > 0) != "" && valid(wayByClaim)
@@ -124,7 +121,7 @@ func keepValidWays(b *batch.Batch, user *state.User, all []state.Identity) (iden
 	if locked || !samePassword {
 		user.PasswordHash, user.RehashedFrom = "", ""
 	}
-	if !valid(wayByEmail(user.Email)) || b.Has(record.UserEmail.Key(user.Email)) {
+	if !valid(wayByEmail(user.Email)) || !emailAvailable(b, user.Email, take) {
 		user.Email, user.EmailVerified, user.EmailFromProvider = "", false, false
 	}
 	for _, i := range all {

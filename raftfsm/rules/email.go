@@ -14,9 +14,11 @@ func setEmail(b *batch.Batch, c state.SetEmail) state.Result {
 		return batch.Refuse(state.CodeInvalid)
 	case user == nil || user.DeletedAt != 0:
 		return batch.Refuse(state.CodeNotFound)
-	case user.Email != c.OldEmail:
+	case c.SessionID != "" && !hasSession(b, user, c.SessionID):
+		return batch.Refuse(state.CodeSessionEnded)
+	case user.Email != c.OldEmail, c.SessionID != "" && !user.MustVerify:
 		return batch.Refuse(state.CodeConflict)
-	case moves && b.Has(record.UserEmail.Key(c.NewEmail)):
+	case moves && !emailAvailable(b, c.NewEmail, c.Take):
 		return batch.Refuse(state.CodeEmailTaken)
 	}
 	if c.Identity != nil {
@@ -28,8 +30,13 @@ func setEmail(b *batch.Batch, c state.SetEmail) state.Result {
 		identity.Email = c.Identity.Email
 		b.Store(key, identity)
 	}
-	if moves {
+	switch {
+	case moves:
+		takeEmail(b, c.NewEmail, c.Take)
 		moveEmail(b, user, c.NewEmail)
+	case c.Unverify:
+		user.EmailVerified = false
+		b.Store(record.User.Key(user.ID), user)
 	}
 	b.Touch(state.OnAccount(user.ID))
 	batch.Audit(b, c.Audit)
@@ -45,26 +52,59 @@ func verifyEmail(b *batch.Batch, c state.VerifyEmail) state.Result {
 		return batch.Refuse(state.CodeNotFound)
 	case user.Email != c.OldEmail, c.SessionID != "" && user.PasswordHash != c.PasswordHash:
 		return batch.Refuse(state.CodeConflict)
-	}
-	if c.SessionID != "" {
-		if s := batch.Load[state.Session](b, record.Session.Key(c.SessionID)); s == nil || s.UserID != user.ID || s.EndedAt != 0 {
-			return batch.Refuse(state.CodeSessionEnded)
+	case c.SessionID != "" && !hasSession(b, user, c.SessionID):
+		return batch.Refuse(state.CodeSessionEnded)
+	case c.NewEmail != user.Email:
+		take := &state.EmailTransfer{From: c.TakeFrom, Audit: c.Taken}
+		if !emailAvailable(b, c.NewEmail, take) {
+			return batch.Refuse(state.CodeEmailTaken)
 		}
-	}
-	if c.NewEmail != user.Email {
-		if id := b.Get(record.UserEmail.Key(c.NewEmail)); id != nil {
-			holder := activeUser(b, string(id))
-			if holder == nil || holder.ID != c.TakeFrom || !holder.MustVerify {
-				return batch.Refuse(state.CodeEmailTaken)
-			}
-			loseEmail(b, holder)
-			batch.Audit(b, c.Taken)
-		}
+		takeEmail(b, c.NewEmail, take)
 		moveEmail(b, user, c.NewEmail)
+	case c.SessionID != "" && user.EmailVerified && b.Level() >= state.Level11:
+		return batch.Refuse(state.CodeConflict)
 	}
 	markVerified(b, user)
 	batch.Audit(b, c.Audit)
 	return state.Result{}
+}
+
+// hasSession reports whether a session is the user's, and has not been ended.
+func hasSession(b *batch.Batch, user *state.User, id string) bool {
+	s := batch.Load[state.Session](b, record.Session.Key(id))
+	return s != nil && s.UserID == user.ID && s.EndedAt == 0
+}
+
+// emailHolder returns the user who has an address, or nil.
+func emailHolder(b *batch.Batch, address string) *state.User {
+	id := b.Get(record.UserEmail.Key(address))
+	if id == nil {
+		return nil
+	}
+	return batch.Load[state.User](b, record.User.Key(string(id)))
+}
+
+// emailAvailable reports whether an address is free, or takeEmail may free it. take may be nil.
+func emailAvailable(b *batch.Batch, address string, take *state.EmailTransfer) bool {
+	holder := emailHolder(b, address)
+	return holder == nil || (take.Takes(holder) && mayLoseEmail(b, holder))
+}
+
+// mayLoseEmail reports false for a disabled account, whose address stays banned. A locked account is the exception, because the
+// address may be another person's.
+func mayLoseEmail(b *batch.Batch, holder *state.User) bool {
+	return holder.DisabledAt == 0 || (holder.MustVerify && b.Level() >= state.Level11)
+}
+
+// takeEmail takes an available address from the user who has it, if there is one. The caller gives it to another user.
+func takeEmail(b *batch.Batch, address string, take *state.EmailTransfer) {
+	if take == nil {
+		return
+	}
+	if holder := emailHolder(b, address); holder != nil {
+		loseEmail(b, holder)
+		batch.Audit(b, take.Audit)
+	}
 }
 
 // markVerified stores a user whose address has become verified. Every rule that verifies an address calls it.
@@ -76,7 +116,10 @@ func markVerified(b *batch.Batch, user *state.User) {
 
 // moveEmail stores a user with a new address, and frees the previous one.
 func moveEmail(b *batch.Batch, user *state.User, address string) {
-	if user.FirstEmail == "" {
+	switch {
+	case user.MustVerify && b.Level() >= state.Level11:
+		user.FirstEmail = "" // otherwise an import would take a stranger for the previous address's owner
+	case user.FirstEmail == "":
 		user.FirstEmail = state.HashDigest(user.Email)
 	}
 	b.Delete(record.UserEmail.Key(user.Email))

@@ -77,3 +77,21 @@ func TestVerifyEmail_TakesOnlyFromAUserWhoMustVerify(t *testing.T) {
 	byProvider.User.Email, byProvider.TakeEmailFrom = squatter.OldEmail, "usr_ada"
 	f.Refused(state.CodeEmailTaken, byProvider)
 }
+
+// A node replays the log of the previous release, and must reach the same state.
+func TestVerifyEmail_RulesOfLevel11(t *testing.T) {
+	t.Parallel()
+	f := fsmtest.Fresh(t)
+	f.Must(state.RaiseLevel{Level: state.Level10})
+	twice, change, disabled := registerToVerify(f, "ada"), registerToVerify(f, "bob"), registerToVerify(f, "eve")
+	f.Must(state.SetUserDisabled{UserID: disabled.UserID, Disabled: true})
+	change.NewEmail, change.TakeFrom = disabled.OldEmail, disabled.UserID
+	f.Must(twice)
+	f.Must(twice)
+	f.Refused(state.CodeEmailTaken, change)
+
+	f.Must(state.RaiseLevel{Level: state.Level11})
+	f.Refused(state.CodeConflict, twice)
+	f.Must(change)
+	wantEmail(t, f, disabled.UserID, "", false, true)
+}

@@ -23,7 +23,7 @@ func importAccounts(b *batch.Batch, c state.ImportAccounts) state.Result {
 		row := &c.Rows[i]
 		switch {
 		case row.User != nil && row.Key == nil && row.Organization != nil:
-			rows[i] = importUser(b, row.User, row.Organization)
+			rows[i] = importUser(b, row)
 		case row.Key != nil && row.User == nil && row.Organization == nil:
 			rows[i] = importKey(b, row)
 		default:
@@ -36,13 +36,15 @@ func importAccounts(b *batch.Batch, c state.ImportAccounts) state.Result {
 	return state.Result{Count: count, Rows: string(rows)}
 }
 
-func importUser(b *batch.Batch, user *state.User, org *state.Organization) byte {
-	if !batch.ValidID(user.ID) || !validName(user.Username) || !validName(user.Email) || len(user.PasswordHash) > maxName || user.DeletedAt != 0 ||
+func importUser(b *batch.Batch, row *state.ImportRow) byte {
+	user, org := row.User, row.Organization
+	validEmail := validName(user.Email) || (user.Email == "" && !user.EmailVerified && b.Level() >= state.Level11)
+	if !batch.ValidID(user.ID) || !validName(user.Username) || !validEmail || len(user.PasswordHash) > maxName || user.DeletedAt != 0 ||
 		!batch.ValidID(org.ID) || user.PersonalOrg != org.ID || !org.Personal || len(org.Name) > maxName || org.DeletedAt != 0 {
 		return state.RowInvalid
 	}
 	if id := b.Get(record.UserName.Key(user.Username)); id != nil {
-		if old := batch.Load[state.User](b, record.User.Key(string(id))); old != nil && old.Email == user.Email {
+		if row.Matches(batch.Load[state.User](b, record.User.Key(string(id)))) {
 			return state.RowExists
 		}
 		return state.RowUsernameTaken
@@ -50,13 +52,14 @@ func importUser(b *batch.Batch, user *state.User, org *state.Organization) byte 
 	switch {
 	case b.Has(record.PastNameKey(user.Username)):
 		return state.RowUsernameTaken
-	case b.Has(record.UserEmail.Key(user.Email)):
+	case !emailAvailable(b, user.Email, row.Take):
 		return state.RowEmailTaken
 	case b.Has(record.User.Key(user.ID)), b.Has(record.Org.Key(org.ID)):
 		return state.RowConflict
 	}
 	owned := *org
 	owned.CreatedBy = user.ID
+	takeEmail(b, user.Email, row.Take)
 	addUser(b, user, owned)
 	return state.RowDone
 }
@@ -78,6 +81,9 @@ func importKey(b *batch.Batch, row *state.ImportRow) byte {
 		user := batch.Load[state.User](b, record.User.Key(string(id)))
 		if user == nil || user.DeletedAt != 0 {
 			return state.RowNoOwner
+		}
+		if row.Skips(user) {
+			return state.RowLockedOwner
 		}
 		// Which lives as long as the account does: no need to look at it.
 		key.OrganizationID, key.CreatedBy = user.PersonalOrg, user.ID

@@ -86,9 +86,9 @@ func registerIdentity(b *batch.Batch, c state.RegisterIdentity) state.Result {
 		return batch.Refuse(state.CodeIdentityTaken)
 	}
 	var holder *state.User
-	if c.TakeEmailFrom != "" && b.Level() >= state.Level3 {
-		holder = activeUser(b, c.TakeEmailFrom)
-		if holder != nil && (holder.Email != c.User.Email || holder.OwnsEmail(identitiesOf(b, holder.ID))) {
+	if c.TakeEmailFrom != "" && validName(c.User.Email) && b.Level() >= state.Level3 {
+		holder = emailHolder(b, c.User.Email)
+		if holder != nil && (holder.ID != c.TakeEmailFrom || !mayLoseEmail(b, holder) || holder.OwnsEmail(identitiesOf(b, holder.ID))) {
 			holder = nil
 		}
 	}

@@ -31,6 +31,8 @@ type RegisterUser struct {
 	Session      Session      `cbor:"3,keyasint"`
 	Audit        []AuditEvent `cbor:"4,keyasint"`
 	Idempotency  *Idempotency `cbor:"5,keyasint"`
+
+	Take *EmailTransfer `cbor:"110,keyasint,omitempty" level:"11"`
 }
 
 // StartSession wraps a CreateSession or a SignInByIdentity. If that command ends the oldest sessions, the events in Replaced

@@ -31,6 +31,8 @@ type BackupRow struct {
 	Cause Cause `cbor:"8,keyasint,omitempty"`
 	// Run is the Key's Revocation.Run.
 	Run int64 `cbor:"9,keyasint,omitempty" level:"9"`
+	// Take is for the User's address. A backup does not contain it.
+	Take *EmailTransfer `cbor:"110,keyasint,omitempty" level:"11"`
 }
 
 // What became of a BackupRow, beside the results of an ImportRow. Never change or reuse one.

@@ -13,7 +13,7 @@ type ImportAccounts struct {
 
 // ImportRow is a user or a key.
 type ImportRow struct {
-	// User comes with Organization, the personal one, whose owner it is.
+	// User comes with Organization, the personal one, whose owner it is. From level 11 on, its Email may be "".
 	User         *User         `cbor:"1,keyasint,omitempty"`
 	Organization *Organization `cbor:"2,keyasint,omitempty"`
 	// Key belongs to Key.OrganizationID, or if that is "" to the personal organization of the user named Owner. Key.CreatedBy
@@ -23,6 +23,22 @@ type ImportRow struct {
 	Owner string  `cbor:"4,keyasint,omitempty"`
 	// Uncapped makes the key's own limit count like one of SetKeyLimit.
 	Uncapped bool `cbor:"60,keyasint,omitempty" level:"6"`
+	// Take is for the User's address.
+	Take *EmailTransfer `cbor:"110,keyasint,omitempty" level:"11"`
+	// SkipLocked is true if a name or an address must not resolve to a user with MustVerify.
+	SkipLocked bool `cbor:"111,keyasint,omitempty" level:"11"`
+}
+
+// Skips reports whether the row can name a user only by the id, because a stranger may have registered the account.
+func (r ImportRow) Skips(user *User) bool { return r.SkipLocked && user.MustVerify }
+
+// Matches reports whether the row's User is the same person as a stored user, who may be nil.
+func (r ImportRow) Matches(user *User) bool {
+	if user == nil || user.DeletedAt != 0 || user.Email != r.User.Email {
+		return false
+	}
+	needsID := user.Email == "" || r.Skips(user)
+	return !needsID || user.ID == r.User.ID
 }
 
 // What became of a row. They are in Result.Rows and so between nodes: never change or reuse one.
@@ -35,6 +51,8 @@ const (
 	RowKeyTaken      byte = 6 // a key with this hash belongs to another organization, or was revoked or replaced
 	RowConflict      byte = 7 // the id exists
 	RowInvalid       byte = 8 // a field has an impossible value
+
+	RowLockedOwner byte = 14 // see ImportRow.SkipLocked; the numbers between are those of a BackupRow
 )
 
 // ReplacePassword replaces a hash with another hash of the same password, by compare-and-set. It serves to rehash imported

@@ -24,7 +24,7 @@ type UseOnce struct {
 // CodeEmailTaken, checked in this order.
 //
 // If TakeEmailFrom is the id of the active user who has the address, and [User.OwnsEmail] is false for that user, the new
-// user gets the address, the other user loses it, and Taken is recorded.
+// user gets the address, the other user loses it, and Taken is recorded. From level 11 on, a user with MustVerify need not be active.
 type RegisterIdentity struct {
 	User         User         `cbor:"1,keyasint"`
 	Organization Organization `cbor:"2,keyasint"`

@@ -39,6 +39,19 @@ type ClaimAccount struct {
 	Audit   []AuditEvent `cbor:"5,keyasint"`
 }
 
+// EmailTransfer lets a command take an address from a locked account. The proposer names the account, because only the nodes know
+// whether User.MustVerify locks it. If that user still has the address and MustVerify, and the command succeeds, the user loses the
+// address and Audit is recorded.
+type EmailTransfer struct {
+	From  string       `cbor:"1,keyasint"` // a user's id
+	Audit []AuditEvent `cbor:"2,keyasint"`
+}
+
+// Takes reports whether t, which may be nil, takes the address from the user who has it.
+func (t *EmailTransfer) Takes(holder *User) bool {
+	return t != nil && t.From == holder.ID && holder.MustVerify
+}
+
 // SetEmail changes a user's address by compare-and-set, and frees the previous one. The new one is not verified. Refused with
 // CodeNotFound, CodeConflict (OldEmail is no longer the user's) or CodeEmailTaken.
 type SetEmail struct {
@@ -48,9 +61,17 @@ type SetEmail struct {
 	// Identity may name one of the user's identities, with the address that its provider reports now.
 	Identity *Identity    `cbor:"4,keyasint"`
 	Audit    []AuditEvent `cbor:"5,keyasint"`
+
+	Take *EmailTransfer `cbor:"110,keyasint,omitempty" level:"11"`
+	// SessionID is set if a locked account corrects its own address. The command is then also refused with CodeSessionEnded, and
+	// with CodeConflict if the user no longer has MustVerify.
+	SessionID string `cbor:"111,keyasint,omitempty" level:"11"`
+	// Unverify clears EmailVerified even if the address stays.
+	Unverify bool `cbor:"112,keyasint,omitempty" level:"11"`
 }
 
 // VerifyEmail gives a user a verified address, which may be the present one. Refused like SetEmail, and with CodeSessionEnded.
+// From level 11 on, a session's command is refused with CodeConflict if it would change nothing.
 type VerifyEmail struct {
 	UserID   string `cbor:"1,keyasint"`
 	OldEmail string `cbor:"2,keyasint"`

@@ -33,6 +33,7 @@ type User struct {
 	// Read it with [User.UnclaimedAs].
 	Unclaimed string `cbor:"70,keyasint,omitempty" level:"7"`
 	// FirstEmail is the [HashDigest] of the account's first address, if SetEmail has replaced that. A repeated import looks for it.
+	// From level 11 on, the addresses of a user with MustVerify do not count.
 	FirstEmail string `cbor:"71,keyasint,omitempty" level:"7"`
 
 	// EmailVerified is true if a mailed code, an operator, an import or a provider has confirmed that Email is the user's.

@@ -121,6 +121,9 @@ const (
 	//   - The live settings can say which routes forward preflights, and whose tokens and which networks a route takes.
 	//   - A route can forward a verified token. An issuer's keys can be in the settings, and a policy can count by its headers.
 	//   - A balance's allowance remembers its previous era, whose grants pay for the requests that they have admitted.
+	//   - A locked account corrects its address without a code. Even if it is disabled, it loses the address to an operator, an import,
+	//     a provider or a mailed code. A mailed code does not verify an address twice.
+	//   - An import names a locked account only by its id. It can add a user without an address, and mark an address as unverified.
 	Level11 = 11
 )
 
