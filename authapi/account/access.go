@@ -18,7 +18,11 @@ import (
 type StandingAccess struct {
 	Identities []StandingIdentity `json:"identities"` // that sign in to the account, by provider
 	APIKeys    []StandingKey      `json:"api_keys"`   // that the user or such a key made or last rotated, by organization and age
-	// More is true if there may be more keys. The search stops once it has found 200 keys or, unless keys were revoked, read 5,000.
+	// Members are the other members of the organizations that the user owns. Only a reset of an unverified account lists them.
+	// APIKeys then also has every working key of those organizations.
+	Members []StandingMember `json:"members,omitempty"`
+	// More is true if there may be more keys or members. The search stops once it has found 200 keys or, unless keys were revoked,
+	// read 5,000. A reset of an unverified account lists about 5,000 of each.
 	More bool `json:"more"`
 	// Unfinished is true if keys were to be revoked, and some of them may still work.
 	Unfinished bool `json:"-"`
@@ -36,6 +40,15 @@ type StandingKey struct {
 	CreatedAt      string `json:"created_at"`
 }
 
+// StandingMember is a member of an organization.
+type StandingMember struct {
+	OrganizationID string `json:"organization_id"`
+	UserID         string `json:"user_id"`
+	Username       string `json:"username"`
+	Role           string `json:"role"`
+	CreatedAt      string `json:"created_at"`
+}
+
 // Cleanup selects what is removed together with a password change.
 type Cleanup struct {
 	Identities bool // all identities at providers
@@ -45,8 +58,11 @@ type Cleanup struct {
 	SecondFactor bool
 }
 
-// maxStandingKeys bounds the keys of a StandingAccess.
-const maxStandingKeys = 200
+// These bound the size of a StandingAccess.
+const (
+	maxStandingKeys    = 200
+	maxStandingMembers = 5000 // more than one organization can have
+)
 
 // PasswordChange is a new password for a user.
 type PasswordChange struct {
@@ -56,8 +72,9 @@ type PasswordChange struct {
 	// roles are those that let the user revoke an organization's keys. Keys of other organizations are listed without names. For an
 	// operator, who may revoke every key, roles is nil.
 	roles []string
-	// Event returns an audit event with the caller as its actor.
-	Event func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent
+	// newPerson is true if the account may have been another person's until now. That person may have let anyone into its organizations.
+	newPerson bool
+	Event     EventFunc
 }
 
 // ChangePassword makes the change and returns what still opens the account afterwards. It returns the errors of
@@ -80,7 +97,7 @@ func (s *Service) ChangePassword(ctx context.Context, p PasswordChange) (Standin
 	if p.Cleanup.APIKeys && !unfinished && ctx.Err() == nil {
 		maxRead = math.MaxInt // a key that the user rotated may come after any number of others
 	}
-	stays, err := s.standingAccess(p.User.ID, p.roles, maxRead)
+	stays, err := s.standingAccess(&p, maxRead)
 	if err != nil {
 		s.log.Error("the keys and identities were not listed after a password change", "error", err, "user", p.User.ID)
 		stays.More = true
@@ -137,8 +154,9 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 }
 
 // standingAccess returns a user's identities and the keys that descend from the user or that the user rotated. It reads about
-// maxRead keys at most. roles is as in PasswordChange.
-func (s *Service) standingAccess(userID string, roles []string, maxRead int) (StandingAccess, error) {
+// maxRead keys at most. For a new person, it adds the members and the working keys of the user's own organizations.
+func (s *Service) standingAccess(p *PasswordChange, maxRead int) (StandingAccess, error) {
+	userID, roles := p.User.ID, p.roles
 	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}}
 	identities, err := s.state.IdentitiesOf(userID)
 	if err != nil {
@@ -151,7 +169,23 @@ func (s *Service) standingAccess(userID string, roles []string, maxRead int) (St
 	if err != nil {
 		return a, err
 	}
+	maxKeys, owned := maxStandingKeys, []string(nil)
+	if p.newPerson {
+		owned, _, err = s.organizationsOf(userID, []string{state.RoleOwner})
+		if err != nil {
+			return a, err
+		}
+		a.Members, a.More, err = s.otherMembers(userID, owned)
+		if err != nil {
+			return a, err
+		}
+		maxKeys = maxRead
+		managed = slices.DeleteFunc(managed, func(id string) bool { return slices.Contains(owned, id) })
+	}
 	match := func(k *state.APIKey, maker string) bool {
+		if slices.Contains(owned, k.OrganizationID) && k.State(p.Set.At) == state.KeyEnabled {
+			return true
+		}
 		// A former member learns nothing about keys whose secrets others have replaced.
 		replaced := k.RotatedAt != 0 || k.RotatedBy != ""
 		if replaced && slices.Contains(others, k.OrganizationID) {
@@ -160,8 +194,9 @@ func (s *Service) standingAccess(userID string, roles []string, maxRead int) (St
 		return maker == userID || k.RotatedBy == userID
 	}
 	looked := 0
-	err = s.searchKeys(slices.Concat(managed, others), match, func(keys []state.APIKey, read int) (bool, error) {
-		if a.More = looked >= maxRead || len(a.APIKeys) >= maxStandingKeys; a.More {
+	err = s.searchKeys(slices.Concat(owned, managed, others), match, func(keys []state.APIKey, read int) (bool, error) {
+		if looked >= maxRead || len(a.APIKeys) >= maxKeys {
+			a.More = true
 			return false, nil
 		}
 		looked += read
@@ -181,6 +216,29 @@ func (s *Service) standingAccess(userID string, roles []string, maxRead int) (St
 		return true, nil
 	})
 	return a, err
+}
+
+// otherMembers returns the members of organizations, except one user. more is true if it has left out an organization.
+func (s *Service) otherMembers(userID string, organizations []string) (list []StandingMember, more bool, err error) {
+	for _, id := range organizations {
+		if len(list) >= maxStandingMembers {
+			return list, true, nil
+		}
+		members, err := s.state.MembersOf(id, "", maxStandingMembers)
+		if err != nil {
+			return list, true, err
+		}
+		for _, m := range members {
+			user, err := s.state.User(m.UserID)
+			if err != nil {
+				return list, true, err
+			}
+			if user != nil && user.ID != userID {
+				list = append(list, StandingMember{id, user.ID, user.Username, m.Role, web.FormatTime(m.CreatedAt)})
+			}
+		}
+	}
+	return list, false, nil
 }
 
 // IdentityBody is a user's identity at a provider, as the API shows it.

@@ -34,6 +34,7 @@
 // Anyone can register with any address, so an address counts only once it is verified (email.go). With
 // auth.require_verified_email, a new account can do almost nothing until then ([credential.Requirement]). So if a stranger has
 // registered it, the address's owner resets the password (forgot.go), and finds nothing that the stranger has left behind.
+// Such an account does not hold its address either (locked.go).
 //
 // # Deleting an account
 //

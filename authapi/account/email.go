@@ -2,9 +2,6 @@ package account
 
 import (
 	"net/http"
-	"strconv"
-	"strings"
-	"time"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/edge"
@@ -12,28 +9,6 @@ import (
 	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
-
-// A mailed code verifies a user's present address, or gives the user a new one. It is sealed for the account as it is, so nothing is
-// stored, and a new password or address ends it.
-//
-// A code is not enough by itself. Anyone can register with any address, or ask for any new one, and the address's owner would then
-// verify a stranger's account with one click. So it needs a session of the account. A new address needs the very session that has
-// shown the password.
-const (
-	emailCodeLife = 24 * time.Hour
-	emailCodeEnd  = "0" // mail programs leave a final "-" or "_" out of a link
-)
-
-// emailCode is what a code contains.
-type emailCode struct {
-	NewEmail  string `json:"e,omitempty"`
-	ExpiresAt int64  `json:"t"` // Unix milliseconds
-}
-
-// emailPurpose returns what a user's code is sealed for. sessionID is "" for the present address.
-func emailPurpose(user *state.User, sessionID string) string {
-	return strings.Join([]string{"email", user.ID, user.Email, strconv.FormatInt(user.EmailVersion, 10), user.PasswordHash, sessionID}, "\x00")
-}
 
 // NewUser returns a user who registers, without a user name or a password. vouched is true if a provider vouches for the address.
 func (s *Service) NewUser(c *edge.Call, email string, vouched bool) state.User {
@@ -64,11 +39,7 @@ func (s *Service) mailEmailCode(c *edge.Call, user *state.User, newEmail string)
 	if newEmail != "" {
 		to.Address, sessionID, letter = newEmail, c.Principal.SessionID, s.changeLetter
 	}
-	secrets, err := s.credentials.Secrets()
-	if err != nil {
-		return err
-	}
-	code, err := secrets.SealOAuth(emailPurpose(user, sessionID), emailCode{newEmail, c.Now.Add(emailCodeLife).UnixMilli()})
+	code, err := s.newEmailCode(c, user, sessionID, newEmail)
 	if err != nil {
 		return err
 	}
@@ -76,34 +47,8 @@ func (s *Service) mailEmailCode(c *edge.Call, user *state.User, newEmail string)
 	if err := m.Admit(); err != nil {
 		return err
 	}
-	m.Send(letter(user, code+emailCodeEnd))
+	m.Send(letter(user, code))
 	return nil
-}
-
-// provenEmail returns the address that a code proves for the caller.
-func (s *Service) provenEmail(c *edge.Call, user *state.User, text string) (string, error) {
-	secrets, err := s.credentials.Secrets()
-	if err != nil {
-		return "", err
-	}
-	var code emailCode
-	sealed, whole := strings.CutSuffix(strings.TrimSpace(text), emailCodeEnd)
-	opens := func(sessionID string) bool {
-		_, ok := secrets.OpenOAuth(emailPurpose(user, sessionID), sealed, &code)
-		return whole && ok && c.Now.UnixMilli() < code.ExpiresAt
-	}
-	switch {
-	case opens(c.Principal.SessionID):
-		return code.NewEmail, nil
-	case !user.EmailVerified && opens(""):
-		return user.Email, nil
-	}
-	return "", errEmailCode()
-}
-
-// errEmailCode is not a 401, because clients sign the user out after one.
-func errEmailCode() error {
-	return web.Invalid("code", "is wrong, used or expired, or was asked for in another account or session; ask for a new one")
 }
 
 type emailRequest struct {
@@ -112,6 +57,7 @@ type emailRequest struct {
 }
 
 // handleMailEmailCode answers the same whether or not another account has the new address. Only its owner learns that, with the code.
+// A locked account can tell from its own address afterwards, but a registration shows as much.
 func (s *Service) handleMailEmailCode(c *edge.Call) error {
 	if err := s.cfg.Mail.Ready(); err != nil {
 		return err
@@ -133,7 +79,12 @@ func (s *Service) handleMailEmailCode(c *edge.Call) error {
 			return err
 		}
 	}
-	if err := s.mailEmailCode(c, user, newEmail); err != nil {
+	if newEmail != "" && s.HasProvisionalEmail(user) {
+		err = s.correctEmail(c, user, newEmail)
+	} else {
+		err = s.mailEmailCode(c, user, newEmail)
+	}
+	if err != nil {
 		return err
 	}
 	return accepted(c)
@@ -178,24 +129,42 @@ func (s *Service) handleVerifyEmail(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	email, err := s.provenEmail(c, user, req.Code)
+	email, valid, err := s.readEmailCode(c, user, req.Code)
 	if err != nil {
 		return err
 	}
+	err = errEmailCode()
+	if valid && !hasVerified(user, email) {
+		err = s.verifyEmail(c, user, email)
+	}
+	if err != nil && !s.verifiedBefore(user.ID, email) {
+		return err
+	}
+	user.Email, user.EmailVerified, user.MustVerify = email, true, false
+	return c.WriteJSON(http.StatusOK, s.newUserBody(user))
+}
+
+func hasVerified(user *state.User, email string) bool {
+	return user.EmailVerified && user.Email == email
+}
+
+// verifiedBefore reports whether a code has nothing left to do, as at a second click on its link. It reads the user again, because
+// the two clicks may be concurrent.
+func (s *Service) verifiedBefore(userID, email string) bool {
+	user, _ := s.state.User(userID) // the caller reports the code's error
+	return user != nil && hasVerified(user, email) && s.state.Level() >= state.Level11
+}
+
+// verifyEmail gives the caller an address that a code has proved.
+func (s *Service) verifyEmail(c *edge.Call, user *state.User, email string) error {
 	cmd := state.VerifyEmail{
 		UserID: user.ID, OldEmail: user.Email, NewEmail: email, SessionID: c.Principal.SessionID, PasswordHash: user.PasswordHash,
 		Audit: []state.AuditEvent{c.Event(EventEmailVerified, user.PersonalOrg, cluster.KindUser, user.ID, "by", "mail")},
 	}
 	if email == user.Email {
-		err = s.proposeEmail(c, cmd)
-	} else {
-		err = s.changeEmail(c, user, cmd)
+		return s.proposeEmail(c, cmd)
 	}
-	if err != nil {
-		return err
-	}
-	user.Email, user.EmailVerified, user.MustVerify = email, true, false
-	return c.WriteJSON(http.StatusOK, s.newUserBody(user))
+	return s.changeEmail(c, user, cmd)
 }
 
 // changeEmail proposes a new address, and tells the previous one. If a limit withholds that notice, the change has to wait. Otherwise
@@ -210,13 +179,13 @@ func (s *Service) changeEmail(c *edge.Call, user *state.User, cmd state.VerifyEm
 		return err
 	}
 	if holder != nil && s.cfg.Auth.MustVerify(holder) {
-		cmd.TakeFrom, cmd.Taken = holder.ID, EmailTaken(c, holder, user)
+		cmd.TakeFrom, cmd.Taken = holder.ID, EmailTaken(holder, user, c.Event)
 	}
 	notice := s.cfg.Mail.New(c, mailing.Notice, mailing.ToUser(user))
 	if err := notice.Admit(); err != nil {
 		return err
 	}
-	if err := s.proposeEmail(c, cmd); err != nil && !s.hasEmailAfterAll(cmd, err) {
+	if err := s.proposeEmail(c, cmd); err != nil && !s.hasEmailAfterAll(user.ID, cmd.NewEmail, err) {
 		notice.Cancel()
 		return err
 	}
@@ -235,14 +204,7 @@ func (s *Service) proposeEmail(c *edge.Call, cmd state.VerifyEmail) error {
 }
 
 // hasEmailAfterAll reports whether the user has the new address, although its command has failed with err.
-func (s *Service) hasEmailAfterAll(cmd state.VerifyEmail, err error) bool {
-	user := s.userAfter(err, cmd.UserID)
-	return user != nil && user.Email == cmd.NewEmail
-}
-
-// EmailTaken returns the audit events for a user who has proved the address that holder has. detail is pairs of name and value.
-func EmailTaken(c *edge.Call, holder, user *state.User, detail ...string) []state.AuditEvent {
-	lost := c.Event("user.email_lost", holder.PersonalOrg, cluster.KindUser, holder.ID, detail...)
-	lost.ActorType, lost.ActorID, lost.IP, lost.UserAgent = cluster.KindSystem, "", "", "" // who took it is none of the other account's business
-	return cluster.InOrder(lost, cluster.ByUser(user.ID, c.Event("user.email_taken", user.PersonalOrg, cluster.KindUser, user.ID, detail...)))
+func (s *Service) hasEmailAfterAll(userID, email string, err error) bool {
+	user := s.userAfter(err, userID)
+	return user != nil && user.Email == email
 }

@@ -102,7 +102,7 @@ func TestEmail_ACodeNeedsASessionOfItsAccount(t *testing.T) {
 	e.Want(a, 200, "")
 	apitest.WantFields(t, a.Object(t), object{"id": p.ID, "email": p.Email, "email_verified": true})
 	wantAddress(e.API, p.Token, p.Email, true, false)
-	e.Want(e.confirm(p.Token, second), 422, "invalid_input")
+	e.Want(e.confirm(p.Token, second), 200, "")
 	e.Want(e.Send("POST", emailPath, p.Token, nil), 409, "conflict")
 	if events := e.Events(p.Token, "?event=user.email_verified"); len(events) != 1 {
 		t.Errorf("the events are %v, want one", events)
@@ -137,7 +137,6 @@ func TestEmail_Change(t *testing.T) {
 	if notice := e.inbox.Next(p.Email); notice.Link() != "" || strings.Contains(notice.Text, "new@") || !strings.Contains(notice.Text, `"`+p.Name+`"`) {
 		t.Errorf("the notice is %q, want the user name, and neither a link nor the new address", notice.Text)
 	}
-	e.Want(e.confirm(p.Token, code), 422, "invalid_input")
 	e.Want(useCode(e.API, p.Email, apitest.GoodPassword, ""), 401, "invalid_credentials")
 	e.Want(useCode(e.API, "new@example.com", apitest.GoodPassword, ""), 200, "")
 }
@@ -357,4 +356,34 @@ func TestRegister_DerivesAUserName(t *testing.T) {
 		t.Errorf("a taken name gives %s\nand its repetition %s", first.Body, again.Body)
 	}
 	e.wantMails(sameName, 1)
+}
+
+func TestEmail_ASecondClickChangesNothing(t *testing.T) {
+	t.Parallel()
+	e := startMailer(t)
+	p, other := e.Register(), e.Register()
+	wantDone := func(code, address string) {
+		t.Helper()
+		e.Clock.Advance(25 * time.Hour)
+		p.Token = e.Login(p)["token"].(string)
+		e.Want(e.confirm(e.Login(other)["token"].(string), code), 422, "invalid_input")
+		e.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
+			if cmd.CommandType() == state.TypeVerifyEmail {
+				t.Errorf("got the command %+v, want none", cmd)
+			}
+			return false, nil
+		})
+		defer e.Cluster.SetOnPropose(nil)
+		a := e.confirm(p.Token, code)
+		e.Want(a, 200, "")
+		apitest.WantFields(t, a.Object(t), object{"id": p.ID, "email": address, "email_verified": true})
+		e.Want(e.confirm(p.Token, code[1:]), 422, "invalid_input")
+	}
+	first := e.verifyCode(p)
+	e.Want(useCode(e.API, p.Email, e.forgot(p.Email), apitest.GoodPassword), 200, "")
+	wantDone(first, p.Email)
+	change := e.changeCode(p, "new@example.com")
+	e.Want(e.confirm(p.Token, change), 200, "")
+	wantDone(change, "new@example.com")
+	e.Want(e.confirm(p.Token, first), 422, "invalid_input")
 }

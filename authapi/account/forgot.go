@@ -1,7 +1,6 @@
 package account
 
 import (
-	"context"
 	"time"
 
 	"sluice/authapi/account/password"
@@ -67,14 +66,14 @@ type resetRequest struct {
 
 // mailResetCode returns no error if there is no user, or if a limit withholds the mail.
 func (s *Service) mailResetCode(r resetRequest) error {
-	allowed, err := s.mayResetByMail(r.user, r.at)
+	allowed, err := s.mayResetByMail(r.user, r.at, r.toUser)
 	if !allowed || r.toUser.Admit() != nil {
 		_ = r.toNobody.Admit() // there is nothing to withhold
 		return err
 	}
 	code, issued := newResetCode(r.user, byMail, r.at.Add(mailing.CodeLife))
 	r.event.OrganizationID, r.event.SubjectID = r.user.PersonalOrg, r.user.ID
-	if _, err := s.step(context.Background(), state.UseOnce{Once: issued, Audit: []state.AuditEvent{r.event}}); err != nil {
+	if err := s.storeMailedCode(r.user, code, state.UseOnce{Once: issued, Audit: []state.AuditEvent{r.event}}); err != nil {
 		r.toUser.Cancel() // the recipient's limit must count only valid codes
 		return err
 	}
@@ -83,14 +82,42 @@ func (s *Service) mailResetCode(r resetRequest) error {
 }
 
 // mayResetByMail reports whether a user, who may be nil, gets reset codes. A user who signs in only through a provider gets none,
-// because a password would be a way around that provider's checks.
-func (s *Service) mayResetByMail(user *state.User, now time.Time) (bool, error) {
+// because a password would be a way around that provider's checks. A locked account does, because its identity may be a stranger's.
+func (s *Service) mayResetByMail(user *state.User, now time.Time, m *mailing.Mail) (bool, error) {
 	if user == nil || user.Email == "" {
 		return false, nil
 	}
-	if hash, _ := password.Of(user, now); hash != "" {
+	unverifiedAdmin, err := s.isUnverifiedSellerAdmin(user)
+	if err != nil {
+		return false, err
+	}
+	if unverifiedAdmin {
+		m.Withhold("unverified_seller_admin")
+		return false, nil
+	}
+	hash, _ := password.Of(user, now)
+	if hash != "" || s.HasProvisionalEmail(user) {
 		return true, nil
 	}
 	identities, err := s.state.IdentitiesOf(user.ID)
 	return err == nil && len(identities) == 0, err
+}
+
+// isUnverifiedSellerAdmin reports whether a user is an owner or admin of a seller, and has not verified the address. The address may
+// be mistyped, and a reset would then give the seller's customers to whoever reads that mailbox.
+func (s *Service) isUnverifiedSellerAdmin(user *state.User) (bool, error) {
+	if user.EmailVerified || s.state.Level() < state.Level11 {
+		return false, nil
+	}
+	managed, _, err := s.organizationsOf(user.ID, []string{state.RoleOwner, state.RoleAdmin})
+	for _, id := range managed {
+		org, err := s.state.Organization(id)
+		if err != nil {
+			return false, err
+		}
+		if org != nil && org.Seller {
+			return true, nil
+		}
+	}
+	return false, err
 }

@@ -103,11 +103,11 @@ func (s *Service) handleRegister(c *edge.Call) error {
 	defer once.End()
 	if !once.Active { // refuse a taken name before the expensive hash; the state machine checks again
 		if err := s.checkTaken(username, email); err != nil {
-			return err
+			return s.pointToReset(err)
 		}
 	}
 	if err := s.CheckLegacyEmail(email); err != nil {
-		return err
+		return s.pointToReset(err)
 	}
 	user := s.NewUser(c, email, false)
 	if user.PasswordHash, err = s.hash(c, req.Password); err != nil {
@@ -125,7 +125,7 @@ func (s *Service) handleRegister(c *edge.Call) error {
 		err = register(username)
 	}
 	if err != nil {
-		return err
+		return s.pointToReset(err)
 	}
 	if !cookies {
 		return c.WriteJSON(http.StatusCreated, answer)

@@ -1,6 +1,7 @@
 package account
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"strconv"
@@ -46,11 +47,27 @@ func newResetCode(user *state.User, kind oneTime, until time.Time) (code string,
 	return code, state.Once{Kind: state.OnceResetCode, Hash: resetHash(user, kind, code), ExpiresAt: until.UnixMilli()}
 }
 
-// resetHash returns the hash under which a code is stored.
-//
-// If the account must still verify its address, a mailed code belongs to the address, and opens whichever such account has it.
-// Otherwise a stranger could register with the address, use up its limit on mail, and end the codes by deleting the account and
-// registering again.
+// addressHash returns the second hash of a mailed code, with which it opens whichever locked account has the address. Otherwise a
+// stranger could register with the address, use up its limit on mail, and end the codes by replacing the account, or by correcting
+// the address back and forth.
+func addressHash(email, code string) []byte {
+	return resetHash(&state.User{Email: email, MustVerify: true}, byMail, code)
+}
+
+// storeMailedCode makes a code valid. issued has its hash for the user.
+func (s *Service) storeMailedCode(user *state.User, code string, issued state.UseOnce) error {
+	forAddress := issued.Once
+	forAddress.Hash = addressHash(user.Email, code)
+	if s.ProvisionalEmails() && !bytes.Equal(forAddress.Hash, issued.Once.Hash) {
+		if _, err := s.step(context.Background(), state.UseOnce{Once: forAddress}); err != nil {
+			return err
+		}
+	}
+	_, err := s.step(context.Background(), issued)
+	return err
+}
+
+// resetHash returns the hash under which a code is stored for a user. Its form must not change, because codes outlast an upgrade.
 func resetHash(user *state.User, kind oneTime, code string) []byte {
 	parts := []string{user.ID, user.Email, user.PasswordHash, code}
 	if kind == byMail && user.MustVerify {
@@ -71,13 +88,21 @@ func (s *Service) resetCodeKind(user *state.User, secret string, now time.Time) 
 	if user == nil {
 		user = &state.User{} // has no codes, and takes as long as an account that exists
 	}
-	for _, kind := range []oneTime{byMail, byOperator} {
-		issued, err := s.state.Once(resetHash(user, kind, code))
+	for _, try := range []struct {
+		hash    []byte
+		kind    oneTime
+		applies bool
+	}{
+		{addressHash(user.Email, code), byMail, s.HasProvisionalEmail(user)},
+		{resetHash(user, byMail, code), byMail, true},
+		{resetHash(user, byOperator, code), byOperator, true},
+	} {
+		issued, err := s.state.Once(try.hash)
 		if err != nil {
 			return "", err
 		}
-		if issued != nil && now.UnixMilli() < issued.ExpiresAt {
-			return kind, nil
+		if try.applies && issued != nil && now.UnixMilli() < issued.ExpiresAt {
+			return try.kind, nil
 		}
 	}
 	return "", nil
@@ -85,15 +110,13 @@ func (s *Service) resetCodeKind(user *state.User, secret string, now time.Time) 
 
 // resetPassword sets the password of a user who has shown a reset code, and returns what still opens the account. Unless the account
 // has proved its address before, it also unlinks all identities: they may belong to a stranger who registered with this address.
-// Keys stay, because customers may depend on them.
+// Keys and members stay, because customers may depend on them.
 func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.User, kind oneTime, set state.SetPassword) (*StandingAccess, error) {
 	identities, err := s.state.IdentitiesOf(user.ID)
 	if err != nil {
 		return nil, err
 	}
-	event := func(name, organizationID, subjectType, subjectID string, detail ...string) state.AuditEvent {
-		return cluster.ByUser(user.ID, c.Event(name, organizationID, subjectType, subjectID, detail...))
-	}
+	event := EventsBy(c, user)
 	if kind == byMail {
 		set.MailedTo = user.Email
 		if !user.EmailVerified {
@@ -102,7 +125,8 @@ func (s *Service) resetPassword(ctx context.Context, c *edge.Call, user *state.U
 	}
 	stays, err := s.ChangePassword(ctx, PasswordChange{
 		User: user, Set: set, Cleanup: Cleanup{Identities: !user.OwnsEmail(identities)}, Event: event,
-		roles: organization.Permissions()[organization.OpManageKeys].Roles,
+		roles:     organization.Permissions()[organization.OpManageKeys].Roles,
+		newPerson: !user.EmailVerified && s.state.Level() >= state.Level11,
 	})
 	return &stays, err
 }

@@ -45,7 +45,7 @@ func (s *Service) followEmail(ctx context.Context, c *edge.Call, user *state.Use
 	}
 	identity, err := s.state.Identity(provider, subject)
 	if err == nil && identity != nil && identity.Email != now.Email {
-		err = s.changeEmail(ctx, c, user, *identity, now.Email)
+		err = s.changeEmail(ctx, c, user, *identity, now)
 	}
 	if err != nil {
 		s.log.Warn("a user's new address was not recorded", "user", user.ID, "provider", provider, "error", err, "request_id", c.RequestID)
@@ -73,18 +73,22 @@ func (s *Service) verifyEmail(ctx context.Context, c *edge.Call, userID, provide
 
 // changeEmail gives an identity a new address. The account follows only if it had the identity's previous address. So a second
 // identity cannot redirect reset codes, and a sign-in does not undo an operator's correction.
-func (s *Service) changeEmail(ctx context.Context, c *edge.Call, user *state.User, identity state.Identity, email string) error {
+func (s *Service) changeEmail(ctx context.Context, c *edge.Call, user *state.User, identity state.Identity, now reportedEmail) error {
+	email := now.Email
 	previous, known := web.NormalEmail(identity.Email)
 	own, _ := web.NormalEmail(user.Email)
 	identity.Email = email
 	cmd := state.SetEmail{UserID: user.ID, OldEmail: user.Email, NewEmail: user.Email, Identity: &identity}
 	if known && previous == own && email != own {
 		holder, err := s.accounts.UserWithEmail(email)
+		if err == nil && now.Proven { // currentEmail has dropped a new address that is only trusted
+			cmd.Take, err = s.accounts.TransferEmail(user, email, account.EventsBy(c, user, "provider", identity.Provider))
+		}
 		if err != nil {
 			return err
 		}
 		event := cluster.ByUser(user.ID, c.Event(account.EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID, "provider", identity.Provider))
-		if holder == nil || holder.ID == user.ID {
+		if holder == nil || holder.ID == user.ID || cmd.Take != nil {
 			cmd.NewEmail = email
 		} else {
 			event.Result = cluster.ResultFailure

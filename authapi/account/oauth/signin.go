@@ -14,10 +14,12 @@ import (
 	"sluice/raftfsm/state"
 )
 
-func errEmailInUse(a address) *web.Problem {
+func (s *Service) errEmailInUse(a address) *web.Problem {
 	detail := "an account has this e-mail address already: sign in to it another way, and link this identity to it, or ask an operator for a one-time link"
 	if a.assurance == vouched {
 		detail += "; if the account is not yours, take_email=true claims the address"
+	} else {
+		detail += "; if you cannot sign in, " + s.accounts.ResetAdvice()
 	}
 	return web.NewProblem(http.StatusConflict, "email_in_use", detail)
 }
@@ -134,7 +136,7 @@ func identityRefused(c *edge.Call, provider string, user *state.User) error {
 }
 
 // registerPerson creates an account with the e-mail address that the provider has verified. If another account has that
-// address, only its owner can link the two.
+// address and is not locked, only its owner can link the two.
 func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider, st *signIn, who *person, session bool) (*account.TokensBody, error) {
 	if s.accounts.MayRegister() != nil {
 		return nil, s.refuseAddress(c, p, who, errNoAccount(who.emails), nil)
@@ -165,8 +167,8 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 		}
 		cmd.Audit = append(cmd.Audit, cluster.ByUser(user.ID, c.Event("session.created", user.PersonalOrg, cluster.KindSession, cmd.Session.ID, "provider", p.Name)))
 	}
-	if st.TakeEmail && primary.assurance == vouched {
-		if err := s.takeEmail(c, p, &cmd, user); err != nil {
+	if primary.assurance == vouched {
+		if err := s.takeEmail(c, p, &cmd, user, st.TakeEmail); err != nil {
 			return nil, err
 		}
 	}
@@ -183,7 +185,7 @@ func (s *Service) registerPerson(ctx context.Context, c *edge.Call, p *provider,
 	})
 	if cluster.RefusedWith(err, state.CodeEmailTaken) {
 		owner, ownerErr := s.accounts.UserWithEmail(email)
-		return nil, errors.Join(s.refuseAddress(c, p, who, errEmailInUse(primary), owner), ownerErr)
+		return nil, errors.Join(s.refuseAddress(c, p, who, s.errEmailInUse(primary), owner), ownerErr)
 	}
 	if err == nil {
 		s.accounts.MailFirstCode(c, &user)

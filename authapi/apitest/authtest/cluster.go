@@ -22,6 +22,7 @@ type Cluster struct {
 	// Stale makes Fresh false.
 	Stale       atomic.Bool
 	unavailable atomic.Pointer[error]
+	before      sync.Map // the steps of BeforeNext, by the type of command
 	// Clock, when set before the first request, is the time of the log.
 	Clock *Clock
 	// OnCatchUp, when set before the first request, runs inside every CatchUp: it may put what "arrives" by it.
@@ -111,6 +112,10 @@ func (c *Cluster) Propose(ctx context.Context, requestID [16]byte, cmd state.Com
 	}
 	if err := ctx.Err(); err != nil {
 		return state.Result{}, fmt.Errorf("propose: %w", err)
+	}
+	step, due := c.before.LoadAndDelete(cmd.CommandType())
+	if due {
+		step.(func())()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -209,3 +214,6 @@ func (c *Cluster) SetOnPropose(hook OnPropose) {
 	defer c.mu.Unlock()
 	c.onPropose = hook
 }
+
+// BeforeNext runs step once, just before the next command of a type. The step may change the state, as another node would.
+func (c *Cluster) BeforeNext(commandType uint16, step func()) { c.before.Store(commandType, step) }

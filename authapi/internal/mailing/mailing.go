@@ -187,10 +187,16 @@ func (m *Mail) recordWithheld() {
 		m.note.Policy, m.note.Bucket = b.Policy, b.Bucket
 		cfg.Refusals.Add(&m.note)
 	}
+	m.Withhold(m.note.Policy)
+}
+
+// Withhold tells the audit log why the mail is not sent. It spends nothing.
+func (m *Mail) Withhold(reason string) {
+	cfg := &m.service.cfg
 	if m.to.Address == "" {
 		return
 	}
-	what := web.Concern{Organization: m.to.OrganizationID, ID: m.event.SubjectID + " " + string(m.kind), Why: m.note.Policy}
+	what := web.Concern{Organization: m.to.OrganizationID, ID: m.event.SubjectID + " " + string(m.kind), Why: reason}
 	at := time.UnixMilli(m.event.At)
 	cfg.Incidents.Note(cluster.MailWithheld, what, m.client, m.settings.IPv6Prefix(), m.event.ActorID, at, func(name string) state.AuditEvent {
 		m.event.Event = name
