@@ -64,10 +64,18 @@ func (rs *Repairs) CreateUser(ctx context.Context, by Operator, username, email 
 	if cluster.LevelFor(ctx, s.state.Level()) >= state.Level7 {
 		user.Unclaimed = state.UnclaimedCreated
 	}
+	if err := s.catchUpOnLocked(); err != nil {
+		return CreatedUser{}, operatorError(err)
+	}
+	take, err := s.transferEmail(by, &user, email)
+	if err != nil {
+		return CreatedUser{}, operatorError(err)
+	}
 	ctx, cancel := s.operatorContext(ctx)
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.RegisterUser{
 		User:         user,
+		Take:         take,
 		Organization: state.Organization{ID: org, Name: username, Personal: true, CreatedAt: at, CreatedBy: user.ID},
 		Audit: cluster.InOrder(
 			by.event(now, "user.registered", org, cluster.KindUser, user.ID),

@@ -19,8 +19,12 @@ func (rs *Repairs) SetEmail(ctx context.Context, by Operator, name, address stri
 	if user.Email == email {
 		return r.operatorUser(user)
 	}
+	take, err := r.transferEmail(by, user, email)
+	if err != nil {
+		return User{}, operatorError(err)
+	}
 	err = r.propose(ctx, state.SetEmail{
-		UserID: user.ID, OldEmail: user.Email, NewEmail: email,
+		UserID: user.ID, OldEmail: user.Email, NewEmail: email, Take: take,
 		Audit: r.audit(account.EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID),
 	})
 	if err != nil {
@@ -40,7 +44,14 @@ func (rs *Repairs) SetVerifiedEmail(ctx context.Context, by Operator, name, addr
 	if user.Email == email && user.EmailVerified {
 		return r.operatorUser(user)
 	}
+	take, err := r.transferEmail(by, user, email)
+	if err != nil {
+		return User{}, operatorError(err)
+	}
 	cmd := state.VerifyEmail{UserID: user.ID, OldEmail: user.Email, NewEmail: email}
+	if take != nil {
+		cmd.TakeFrom, cmd.Taken = take.From, take.Audit
+	}
 	if user.Email != email {
 		cmd.Audit = r.audit(account.EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID)
 	}
@@ -62,4 +73,19 @@ func (r repair) userAndAddress(name, address string) (user *state.User, email st
 		err = r.accounts.CheckNewEmail(user, email)
 	}
 	return user, email, operatorError(err)
+}
+
+// transferEmail is [account.Service.TransferEmail] for an operator. detail is for its events.
+func (s *Service) transferEmail(by Operator, user *state.User, email string, detail ...string) (*state.EmailTransfer, error) {
+	return s.accounts.TransferEmail(user, email, func(name, org, subjectType, subjectID string, more ...string) state.AuditEvent {
+		return by.event(s.clock(), name, org, subjectType, subjectID, append(more, detail...)...)
+	})
+}
+
+// catchUpOnLocked lets transferEmail find an account that has just registered at another node.
+func (s *Service) catchUpOnLocked() error {
+	if !s.accounts.ProvisionalEmails() {
+		return nil
+	}
+	return s.cluster.CatchUpToWrite()
 }

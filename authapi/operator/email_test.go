@@ -29,8 +29,8 @@ func TestImport_VerifiesOnlyTheAccountsThatItCreates(t *testing.T) {
 	if report.Users != 3 || report.Failed != 1 || !strings.HasPrefix(report.Errors[0].Detail, "email_verified") {
 		t.Errorf("the report is %+v, want three users and a difference", report)
 	}
-	if report := e.Import(line("ada@example.com", false)); report.Exist != 1 {
-		t.Errorf("the report of an older line is %+v, want no difference", report)
+	if report := e.Import(line("ada@example.com", nil)); report.Exist != 1 {
+		t.Errorf("the report of a line without a value is %+v, want no difference", report)
 	}
 	for name, want := range map[string]bool{"ada": true, "bob": false, "cyra": false, stranger.Name: false} {
 		wantVerified(e, name, want)

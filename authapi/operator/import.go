@@ -76,7 +76,7 @@ type importLine struct {
 
 	Username     string `json:"username"`
 	Email        string `json:"email"`
-	Verified     bool   `json:"email_verified"`
+	Verified     *bool  `json:"email_verified"`
 	PasswordHash string `json:"password_hash"`
 	DisabledAt   string `json:"disabled_at"`
 
@@ -120,7 +120,7 @@ type importedRow struct {
 	line int
 	row  state.ImportRow
 	size int
-	// fields are the names of the line's fields. An empty id, personal_organization_id, created_at or scopes is left out.
+	// fields are the names of the line's fields. An empty id, personal_organization_id, created_at, scopes or email_verified is left out.
 	fields []string
 	// selling is set in place of row for an owner, or for an organization that is a seller or has overrides.
 	selling *importLine
@@ -201,7 +201,7 @@ func (r *ImportReport) fail(line int, code, detail string) {
 }
 
 // readImport calls each for every line, in order, with its row or what is wrong with it.
-func (s *Service) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
+func (m Importer) readImport(r io.Reader, firstLine int, each func(line importedRow, wrong string) error) error {
 	lines := bufio.NewReaderSize(r, maxBackupLine)
 	if firstLine == 1 {
 		head, _ := lines.Peek(importfile.HeadSize) // a read error shows again at the first line
@@ -224,12 +224,15 @@ func (s *Service) readImport(r io.Reader, firstLine int, each func(line imported
 		if text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte(textfile.Mark))); len(text) > 0 || long {
 			line, detail := importedRow{line: number}, lineTooLong
 			if !long {
-				line, detail = s.importRow(text)
+				line, detail = m.s.importRow(text)
 				line.line = number
 			}
 			if detail != "" {
 				line.claim = claimOfInvalid(text)
 			} else if !line.leftOut && line.backup == nil {
+				if err := m.avoidLocked(&line.row); err != nil {
+					return err
+				}
 				encoded, wrong := state.Marshal(line.row)
 				if wrong != nil {
 					return fmt.Errorf("encode import: %w", wrong)
@@ -288,13 +291,13 @@ func (s *Service) importRow(text []byte) (row importedRow, detail string) {
 		return row, "id: must be a Sluice id of this kind; omit it to get a new one"
 	}
 	if l.Type == "user" {
-		row, detail = s.importUserRow(&l, created)
+		row, detail = s.importUserRow(&l, fields, created)
 	} else {
 		row, detail = s.importKeyRow(&l, created)
 	}
 	row.fields = slices.DeleteFunc(fields, func(name string) bool {
-		return name == "id" && l.ID == "" || name == "personal_organization_id" && l.PersonalOrg == "" ||
-			name == "created_at" && l.CreatedAt == "" || name == "scopes" && l.Scopes == nil
+		return (name == "id" && l.ID == "") || (name == "personal_organization_id" && l.PersonalOrg == "") ||
+			(name == "created_at" && l.CreatedAt == "") || (name == "scopes" && l.Scopes == nil) || (name == "email_verified" && l.Verified == nil)
 	})
 	return row, detail
 }
@@ -431,6 +434,7 @@ var rowErrors = map[byte]ImportError{
 	state.RowConflict:      {Code: "conflict", Detail: "the id is taken"},
 	rowEmailChanged:        {Code: "differs", Detail: "email: this user has another address now; put that address in the line"},
 	rowContestedOwner:      {Code: "conflict", Detail: "owner: an import has refused or renamed a user with this name, and another account has it; give the owner's e-mail address or id"},
+	state.RowLockedOwner:   {Code: "conflict", Detail: "owner: a locked account has this name, and anyone may have registered it; give the owner's e-mail address or id"},
 	state.RowInvalid:       {Code: "invalid_line", Detail: "the record cannot be stored"},
 }
 

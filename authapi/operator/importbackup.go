@@ -77,10 +77,25 @@ func (m Importer) prepareUsers(lines []importedRow, report *ImportReport) (ready
 				"put the backup's key.secret into secrets.previous_key_file, and import again")
 		default:
 			m.s.passwords.Learn(user.PasswordHash)
+			if err := m.takeBackEmail(&line); err != nil {
+				return nil, err
+			}
 			ready = append(ready, line)
 		}
 	}
 	return ready, nil
+}
+
+// takeBackEmail lets a backup's user take the address from a locked account.
+func (m Importer) takeBackEmail(line *importedRow) (err error) {
+	row := line.backup
+	row.Take, err = m.s.transferEmail(m.by, row.User, row.User.Email, "reason", "import")
+	if row.Take == nil {
+		return err
+	}
+	encoded, err := state.Marshal(row)
+	line.size = len(encoded)
+	return err
 }
 
 // needsLevel10 reports whether a user has a field at which an older member would stop.

@@ -27,7 +27,7 @@ type dryImport struct {
 	users, selling, keys, existing []importedRow // of the current piece
 
 	// What would be added.
-	coming   map[string]string   // names and addresses of users, each with the other
+	coming   map[string]string   // the name and the personKey of users, each with the other
 	personal map[string]string   // the personal organization of each of those names, and of the ids that lines give
 	hashes   map[[32]byte]string // the organization of each key
 	ids      map[string]bool     // only those that the lines give: a generated id cannot be taken
@@ -43,7 +43,7 @@ func (m Importer) tryImport(ctx context.Context, r io.Reader, firstLine int, rep
 	d.owners = newOwnerImport(m, report)
 	d.owners.dryRun, d.owners.coming = true, d.ids
 	piece := 0
-	err := m.s.readImport(r, firstLine, func(line importedRow, wrong string) error {
+	err := m.readImport(r, firstLine, func(line importedRow, wrong string) error {
 		if next := (line.line - firstLine) / ImportPiece; next != piece {
 			piece = next
 			if err := d.flush(ctx); err != nil {
@@ -125,15 +125,15 @@ func (d *dryImport) count(line *importedRow, code byte) {
 
 // addUser returns what the state machine would say, and notes a user who would be added.
 func (d *dryImport) addUser(line *importedRow) (byte, error) {
-	user, s := line.row.User, d.s
+	user, person, s := line.row.User, personKey(line.row.User), d.s
 	if email := d.coming[user.Username]; email != "" {
-		return map[bool]byte{true: state.RowExists, false: state.RowUsernameTaken}[email == user.Email], nil
+		return map[bool]byte{true: state.RowExists, false: state.RowUsernameTaken}[email == person], nil
 	}
 	old, err := s.state.UserByName(user.Username)
 	switch {
 	case err != nil:
 		return 0, err
-	case old != nil && old.Email == user.Email:
+	case line.row.Matches(old):
 		return state.RowExists, nil
 	case old != nil:
 		return state.RowUsernameTaken, nil
@@ -141,7 +141,9 @@ func (d *dryImport) addUser(line *importedRow) (byte, error) {
 	if was, err := s.state.WasUsername(user.Username); err != nil || was {
 		return state.RowUsernameTaken, err
 	}
-	if old, err = s.state.UserByEmail(user.Email); err != nil || old != nil || d.coming[user.Email] != "" {
+	old, err = s.state.UserByEmail(user.Email)
+	held := old != nil && !line.row.Take.Takes(old)
+	if err != nil || held || d.coming[user.Email] != "" {
 		return state.RowEmailTaken, err
 	}
 	if line.givesID {
@@ -154,7 +156,7 @@ func (d *dryImport) addUser(line *importedRow) (byte, error) {
 		d.ids[user.ID], d.ids[user.PersonalOrg] = true, true
 		d.personal[user.ID] = user.PersonalOrg
 	}
-	d.coming[user.Username], d.coming[user.Email], d.personal[user.Username] = user.Email, user.Username, user.PersonalOrg
+	d.coming[user.Username], d.coming[person], d.personal[user.Username] = person, user.Username, user.PersonalOrg
 	return state.RowDone, d.again.plan(line.row)
 }
 
@@ -168,6 +170,9 @@ func (d *dryImport) addKey(line *importedRow) (byte, error) {
 		}
 		var holder *state.User
 		if holder, err = d.holder(line.row.Owner); holder != nil {
+			if line.row.Skips(holder) {
+				return state.RowLockedOwner, nil
+			}
 			org = holder.PersonalOrg
 		}
 	}

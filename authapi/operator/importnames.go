@@ -82,7 +82,7 @@ func (n *nameClaims) noteResult(line *importedRow, code byte) {
 	if user == nil || line.made || code == state.RowExists {
 		return
 	}
-	n.noted = append(n.noted, state.NameClaim{Username: user.Username, Address: state.HashDigest(user.Email), Settled: code == state.RowDone})
+	n.noted = append(n.noted, state.NameClaim{Username: user.Username, Address: state.HashDigest(personKey(user)), Settled: code == state.RowDone})
 }
 
 // noteBackup takes the users of a backup who have not returned.
@@ -136,7 +136,7 @@ func (n *nameClaims) apply(change state.NameClaim) error {
 		if err != nil {
 			return err
 		}
-		if holder != nil && !(state.NameClaims{}).After(change).Contest(holder) {
+		if holder != nil && !n.s.accounts.HasProvisionalEmail(holder) && !(state.NameClaims{}).After(change).Contest(holder) {
 			return nil // the line is about the account that has the name
 		}
 	}
@@ -188,6 +188,8 @@ func (n *nameClaims) refusal(username string) (byte, error) {
 	switch holder, err := n.holder(username); {
 	case err != nil || holder == nil: // if it were proposed, a namesake could register first
 		return state.RowNoOwner, err
+	case n.s.accounts.HasProvisionalEmail(holder): // in a dry run, it still has the claim's address
+		return state.RowLockedOwner, nil
 	case claims.Contest(holder):
 		return rowContestedOwner, nil
 	}

@@ -48,10 +48,13 @@ const importTimeout = time.Minute
 
 // applyImport is Import without dryRun.
 func (m Importer) applyImport(ctx context.Context, r io.Reader, firstLine int, report *ImportReport, keys *review) error {
+	if err := m.s.catchUpOnLocked(); err != nil {
+		return err
+	}
 	run := &importRun{Importer: m, slots: make(chan struct{}, importsAtOnce), report: report, review: keys, claims: m.s.newNameClaims(m.s.state.UserByName)}
 	run.ctx, run.cancel = context.WithCancelCause(ctx)
 	defer run.cancel(nil)
-	err := m.s.readImport(r, firstLine, run.take)
+	err := m.readImport(r, firstLine, run.take)
 	if err == nil {
 		run.send()
 	}
@@ -250,7 +253,7 @@ func (r *importRun) owned(batch []importedRow) ([]importedRow, error) {
 		r.mu.Lock()
 		switch {
 		case owner != nil:
-			line.row.Owner = owner.Username
+			line.row.Owner, line.row.SkipLocked = owner.Username, false // if it is locked, the line has its id
 			rows = append(rows, *line)
 		case !namesOwner(*line):
 			r.early = append(r.early, *line)

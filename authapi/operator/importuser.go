@@ -1,7 +1,9 @@
 package operator
 
 import (
+	"cmp"
 	"crypto/sha256"
+	"slices"
 
 	"sluice/authapi/account"
 	"sluice/authapi/operator/importfile"
@@ -21,7 +23,7 @@ type GeneratedName struct {
 }
 
 // importUserRow makes a row of a user's line; detail says what is wrong with it.
-func (s *Service) importUserRow(l *importLine, created int64) (line importedRow, detail string) {
+func (s *Service) importUserRow(l *importLine, fields []string, created int64) (line importedRow, detail string) {
 	metadata, detail := organization.ReadMetadata(l.Metadata)
 	if detail != "" {
 		return line, "metadata: " + detail
@@ -29,11 +31,12 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 	if metadata != "" && organization.NeedLevel(s.state.Level()) != nil {
 		return line, "metadata: cannot be imported until all nodes run this version"
 	}
-	if l.Verified && s.state.Level() < state.Level10 {
+	verified := valueOf(l.Verified)
+	if verified && s.state.Level() < state.Level10 {
 		return line, "email_verified: cannot be imported until all nodes run this version"
 	}
 	now := s.clock()
-	user := state.User{ID: l.ID, EmailVerified: l.Verified, CreatedAt: created, PersonalOrg: l.PersonalOrg}
+	user := state.User{ID: l.ID, EmailVerified: verified, CreatedAt: created, PersonalOrg: l.PersonalOrg}
 	if user.ID == "" {
 		user.ID = web.NewID(web.IDUser, now)
 	}
@@ -43,12 +46,17 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 		return line, "personal_organization_id: must be a Sluice id; omit it to get a new one"
 	}
 	var ok bool
-	address := l.Email
-	if address == "" {
-		address = l.Username
-	}
-	if user.Email, ok = web.NormalEmail(address); !ok {
+	user.Email, ok = web.NormalEmail(cmp.Or(l.Email, l.Username))
+	// An export has such a line for an account that has lost its address.
+	lostEmail := l.ID != "" && l.Email == "" && slices.Contains(fields, "email") && !verified
+	switch {
+	case ok:
+	case !lostEmail:
 		return line, "email: must be an e-mail address"
+	case s.state.Level() < state.Level11:
+		return line, "email: a user without an address cannot be imported until all nodes run this version"
+	default:
+		user.Email = ""
 	}
 	if !web.IsASCII(user.Email) { // an account of an earlier version may have it in another form
 		if old, err := s.accounts.UserWithEmail(user.Email); err == nil && old != nil {
@@ -56,7 +64,7 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 		}
 	}
 	if user.Username, ok = web.NormalUsername(l.Username); !ok {
-		user.Username, line.made = line.nameOf(user.Email), true
+		user.Username, line.made = line.nameOf(personKey(&user)), true
 	}
 	if l.PasswordHash != "" {
 		var wrong string
@@ -77,6 +85,36 @@ func (s *Service) importUserRow(l *importLine, created int64) (line importedRow,
 	line.row.User, line.givesID = &user, l.ID != "" || l.PersonalOrg != ""
 	line.row.Organization = &state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, Metadata: metadata, CreatedAt: created}
 	return line, ""
+}
+
+// personKey returns what identifies the person of a user's line: the address, or the id if there is none. It is never a username.
+func personKey(user *state.User) string {
+	if user.Email == "" {
+		return "@" + user.ID
+	}
+	return user.Email
+}
+
+// avoidLocked keeps a row from resolving to a locked account, and lets a new user take such an account's address.
+func (m Importer) avoidLocked(row *state.ImportRow) (err error) {
+	row.SkipLocked = m.s.accounts.ProvisionalEmails()
+	if row.User != nil {
+		row.Take, err = m.s.transferEmail(m.by, row.User, row.User.Email, "reason", "import")
+	}
+	return err
+}
+
+// storedUser returns the account of the person in a user's row, or nil.
+func (s *Service) storedUser(row state.ImportRow) (user *state.User, err error) {
+	if row.User.Email == "" {
+		user, err = s.state.User(row.User.ID)
+	} else {
+		user, err = s.state.UserByEmail(row.User.Email)
+	}
+	if !row.Matches(user) {
+		return nil, err
+	}
+	return user, nil
 }
 
 // nameOf returns the user name for the line's next try. Its suffix is derived from the address.
@@ -102,11 +140,13 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 	if err != nil {
 		return code, false, err
 	}
-	if holder != nil && holder.FirstEmail == state.HashDigest(user.Email) {
+	hadEmail := holder != nil && holder.FirstEmail == state.HashDigest(user.Email) && user.Email != "" && !line.row.Skips(holder)
+	hasID := holder != nil && holder.ID == user.ID && holder.Email != user.Email
+	if hadEmail || hasID {
 		return rowEmailChanged, false, nil
 	}
-	known, err := s.state.UserByEmail(user.Email)
-	if err != nil || known != nil || coming[user.Email] != "" {
+	known, err := s.storedUser(line.row)
+	if err != nil || known != nil || coming[personKey(user)] != "" {
 		return state.RowExists, false, err
 	}
 	// The name of a deleted account stays taken. It may have been this person's, and an import must not bring the account back.
@@ -118,7 +158,7 @@ func (s *Service) settleUser(line *importedRow, code byte, coming map[string]str
 		line.tries++
 	}
 	line.made = true
-	user.Username = line.nameOf(user.Email)
+	user.Username = line.nameOf(personKey(user))
 	line.row.Organization.Name = user.Username
 	return code, true, nil
 }

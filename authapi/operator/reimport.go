@@ -63,7 +63,7 @@ func identity(row state.ImportRow) string {
 	if row.Key != nil {
 		return "k" + string(row.Key.Hash)
 	}
-	return "u" + row.User.Email
+	return "u" + personKey(row.User)
 }
 
 // plan notes the record that later lines will meet.
@@ -78,7 +78,7 @@ func (r *reimport) find(line state.ImportRow) (old state.ImportRow, err error) {
 	if encoded := r.planned[identity(line)]; encoded != nil {
 		err = state.Unmarshal(encoded, &old)
 	} else if line.Key == nil {
-		if old.User, err = from.UserByEmail(line.User.Email); old.User != nil {
+		if old.User, err = r.s.storedUser(line); old.User != nil {
 			old.Organization, err = from.Organization(old.User.PersonalOrg)
 		}
 	} else if old.Key, err = from.KeyByHash([32]byte(line.Key.Hash)); old.Key != nil {
@@ -250,6 +250,14 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure b
 	d.note("metadata", line.has("metadata") && line.row.Organization.Metadata != stored.Organization.Metadata, false)
 	// A stranger may have registered the account, and the line's word would make the address the stranger's.
 	d.note("email_verified", user.EmailVerified && !old.EmailVerified, false)
+	unverify := line.has("email_verified") && !user.EmailVerified && old.EmailVerified
+	if d.note("email_verified", unverify && r.s.state.Level() >= state.Level11, sure) {
+		old.EmailVerified = false
+		cmds = append(cmds, state.SetEmail{
+			UserID: old.ID, OldEmail: old.Email, NewEmail: old.Email, Unverify: true,
+			Audit: r.events("user.email_unverified", old.PersonalOrg, cluster.KindUser, old.ID),
+		})
+	}
 	same := user.PasswordHash == "" || user.PasswordHash == old.PasswordHash || state.HashDigest(user.PasswordHash) == old.RehashedFrom
 	if d.note("password_hash", !same, sure && old.PasswordHash == "" && old.DisabledAt == 0) {
 		old.PasswordHash = user.PasswordHash

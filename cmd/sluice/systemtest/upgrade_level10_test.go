@@ -111,14 +111,3 @@ func (d *level10Data) checkServices(t *testing.T, release string) {
 		t.Errorf("got %s, want a locked account", got)
 	}
 }
-
-// checkExport tries to import the archive's export. An import takes no user without an address, so it refuses the line of squatter.
-func (d *level10Data) checkExport(t *testing.T, c *cluster, export string) {
-	t.Helper()
-	stdout, stderr, _ := c.command(t, 1, "import", export, "--dry-run")
-	for _, want := range []string{"email: must be an e-mail address", ", 1 not taken"} {
-		if !strings.Contains(stdout+stderr, want) {
-			t.Errorf("the import has printed %q, want %q", stdout+stderr, want)
-		}
-	}
-}

@@ -123,12 +123,7 @@ func openArchive(t *testing.T, release string) {
 	if len(keys.Others) == 0 {
 		return // these archives have no backup and no export
 	}
-	export := filepath.Join(c.dir, "export.ndjson")
-	if keys.Level10 != nil {
-		keys.Level10.checkExport(t, c, export)
-	} else {
-		c.operate(t, 1, "import", export, "--dry-run")
-	}
+	c.operate(t, 1, "import", filepath.Join(c.dir, "export.ndjson"), "--dry-run")
 	c.operate(t, 1, "key", "revoke", keys.Live)
 	must(t, c.urls[0], request{path: "/api/v1/auth/verify", key: keys.Live, address: newAddress()}, http.StatusUnauthorized)
 	c.operate(t, 1, "restore", filepath.Join(c.dir, "state.backup"), "--force", "--yes-replace", c.status(t, 1).ClusterID)
