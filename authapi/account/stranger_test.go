@@ -1,10 +1,12 @@
 package account_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +34,7 @@ type player struct {
 type session struct{ token, userID, personalOrg string }
 
 // game lets the owner of two addresses and a stranger who knows them take random steps. The owner opens every link that she gets.
-// A colleague invites her by address.
+// A colleague invites her by address, and an operator creates and imports accounts for both.
 type game struct {
 	mailer
 	random          *rand.Rand
@@ -107,11 +109,13 @@ func (g *game) login(p *player, body object) bool {
 	return g.enter(p, a, ok)
 }
 
+var plusTag = regexp.MustCompile(`\+.*@`)
+
 // codes returns the codes of a kind in a player's mail, the newest last.
 func (g *game) codes(p *player, kind string) (codes []string) {
 	g.AwaitMail()
 	for _, m := range g.inbox.Messages("") {
-		if slices.Contains(p.mailboxes, m.To) && strings.Contains(m.Link(), "#kind="+kind) {
+		if slices.Contains(p.mailboxes, plusTag.ReplaceAllString(m.To, "@")) && strings.Contains(m.Link(), "#kind="+kind) {
 			codes = append(codes, m.Code())
 		}
 	}
@@ -119,9 +123,62 @@ func (g *game) codes(p *player, kind string) (codes []string) {
 }
 
 func (g *game) signInWithProvider(p *player, query string) bool {
-	g.IDP.Set(idp.User{Subject: p.name, Email: p.mailboxes[0]})
-	a := g.SignIn(g.Browser(), "google", query)
+	a := g.signInAs(p.name, p.mailboxes[0], true, query)
 	return g.enter(p, a, a.Status == 200)
+}
+
+// holder returns the account that has an address, or the zero value.
+func (g *game) holder(address string) authapi.OperatorUser {
+	user, _ := g.Server.FindUser(address)
+	return user
+}
+
+// change asks for a new address, and reports whether the account has got it at once.
+func (g *game) change(p *player, s session, address string) bool {
+	free := g.holder(address).ID == ""
+	return g.succeeds("POST", emailPath, s.token, object{"email": address, "password": p.password}) && free && g.holder(address).ID == s.userID
+}
+
+func (g *game) tagged(address string) string {
+	return strings.Replace(address, "@", fmt.Sprintf("+%d@", g.step), 1)
+}
+
+// correct gives the player's newest account one of the targets, with a tag if it is taken.
+func (g *game) correct(p *player) bool {
+	s, address := p.sessions[len(p.sessions)-1], pick(g, p.targets)
+	return g.change(p, s, address) || g.change(p, s, g.tagged(address))
+}
+
+// give runs an operator's step that gives an address to its owner. No locked account may have the address afterwards.
+func (g *game) give(address string, step func()) bool {
+	before := g.holder(address)
+	step()
+	after := g.holder(address)
+	if after.MustVerifyEmail {
+		g.T.Errorf("step %d: the locked account %s has %s, want a new account", g.step, after.Username, address)
+	}
+	if before.MustVerifyEmail {
+		g.done[lostAddress]++
+	}
+	return after.ID != before.ID
+}
+
+const lostAddress = "a locked account has lost its address"
+
+// canReset reports whether the owner has a valid code after asking for one. She does not use it, so the account stays locked.
+func (g *game) canReset(address string) bool {
+	g.call("POST", forgotPath, "", object{"email": address})
+	g.AwaitMail()
+	for _, m := range slices.Backward(g.inbox.Messages(address)) {
+		if !strings.Contains(m.Link(), "#kind=reset") {
+			continue
+		}
+		a, _ := g.call("POST", "/api/v1/auth/login", "", object{"email": address, "password": m.Code()})
+		if a.Problem(g.T).Code == "password_change_required" {
+			return true
+		}
+	}
+	return false
 }
 
 // moves are what either player can do. s is one of the player's sessions, or the zero value.
@@ -139,6 +196,44 @@ var moves = map[string]func(g *game, p *player, s session) bool{
 	"ask for a code": func(g *game, _ *player, s session) bool { return g.succeeds("POST", emailPath, s.token, object{}) },
 	"ask for a change": func(g *game, p *player, s session) bool {
 		return g.succeeds("POST", emailPath, s.token, object{"email": pick(g, p.targets), "password": p.password})
+	},
+	"register and correct": func(g *game, p *player, _ session) bool {
+		a, ok := g.call("POST", "/api/v1/auth/register", "", object{"email": fmt.Sprintf("typo%d@example.net", g.step), "password": p.password})
+		return g.enter(p, a, ok) && g.correct(p)
+	},
+	"use up the mail of a tag, and correct back": func(g *game, p *player, s session) bool {
+		address := pick(g, p.targets)
+		tagged := g.tagged(address)
+		if !g.change(p, s, tagged) {
+			return false
+		}
+		for range 6 {
+			g.call("POST", forgotPath, "", object{"email": tagged})
+		}
+		g.AwaitMail()
+		g.change(p, s, address)
+		return true
+	},
+	"sign up with a private identity, and correct": func(g *game, p *player, _ session) bool {
+		a := g.signInAs(fmt.Sprint(p.name, g.step), fmt.Sprintf("private%d@example.net", g.step), false, "")
+		return g.enter(p, a, a.Status == 200) && g.correct(p)
+	},
+	"be created": func(g *game, p *player, _ session) bool {
+		address := pick(g, p.mailboxes)
+		return g.give(address, func() { g.Server.CreateUser(g.T.Context(), apitest.Operator, fmt.Sprint("made", g.step), address) })
+	},
+	"be imported": func(g *game, p *player, _ session) bool {
+		address := pick(g, p.mailboxes)
+		name := cmp.Or(g.holder(address).Username, fmt.Sprint("imported", g.step)) // the stranger has guessed it
+		key := func(owner string) object {
+			return object{"type": "api_key", "name": "imported for the " + p.name, "owner": owner, "key": fmt.Sprintf("old_%032d%s", g.step, owner)}
+		}
+		return g.give(address, func() {
+			report := g.Import(object{"type": "user", "username": name, "email": address}, key(name), key(address))
+			if report.Failed > 0 && report.Errors[0].Code == "username_taken" { // an import never reuses a deleted account's name
+				g.Import(object{"type": "user", "username": fmt.Sprint("renamed", g.step), "email": address}, key(name), key(address))
+			}
+		})
 	},
 	"use the codes": func(g *game, p *player, _ session) (ok bool) {
 		for _, code := range g.codes(p, "verify") {
@@ -172,7 +267,9 @@ var moves = map[string]func(g *game, p *player, s session) bool{
 		return ok
 	},
 	"add another own account": func(g *game, p *player, s session) bool {
-		return g.succeeds("POST", apitest.OrganizationsPath+s.personalOrg+"/members", s.token, object{"username": pick(g, p.names), "role": "admin"})
+		return slices.ContainsFunc(p.names, func(name string) bool {
+			return g.succeeds("POST", apitest.OrganizationsPath+s.personalOrg+"/members", s.token, object{"username": name, "role": "admin"})
+		})
 	},
 	"invite an address": func(g *game, p *player, s session) bool {
 		return g.succeeds("POST", apitest.OrganizationsPath+s.personalOrg+"/members", s.token, object{"email": pick(g, p.targets), "role": "admin"})
@@ -205,12 +302,16 @@ func (g *game) reached() string {
 	credentials := slices.Clone(g.stranger.keys)
 	for _, s := range g.stranger.sessions {
 		credentials = append(credentials, s.token)
+		keys, _ := g.Cluster.Keys(s.personalOrg, "", 100) // a locked account would see them once it has verified any address
+		if strings.Contains(apitest.Encode(keys), "imported for the owner") {
+			return "the stranger's organization has the owner's key"
+		}
 	}
 	for _, credential := range credentials {
 		for _, path := range []string{mePath, "/api/v1/organizations", mePath + "/invitations"} {
 			a, ok := g.call("GET", path, credential, nil)
 			owned := slices.ContainsFunc(g.owned, func(id string) bool { return strings.Contains(a.Body, id) })
-			verified := strings.Contains(a.Body, `"email":"vera@`) && strings.Contains(a.Body, `"email_verified":true`)
+			verified := strings.Contains(a.Body, `"email":"vera`) && strings.Contains(a.Body, `"email_verified":true`)
 			if ok && (owned || verified) {
 				return "GET " + path + " shows the stranger " + a.Body
 			}
@@ -240,6 +341,11 @@ func (g *game) play() string {
 		if found := g.reached(); found != "" {
 			return found
 		}
+		for _, address := range g.owner.mailboxes {
+			if g.holder(address).MustVerifyEmail && !g.canReset(address) {
+				return "the owner cannot reset the locked account that has " + address
+			}
+		}
 	}
 	// In the end, the stranger tries every way in, and the owner must have one to each of her addresses.
 	for _, address := range g.owner.mailboxes {
@@ -266,8 +372,13 @@ func TestStranger_NeverReachesTheOwner(t *testing.T) {
 			if found := g.play(); found != "" {
 				t.Errorf("%s\nafter these moves:\n%s", found, strings.Join(g.history, "\n"))
 			}
-			maps.Copy(done, g.done)
+			for move, n := range g.done {
+				done[move] += n
+			}
 		})
+	}
+	if done[lostAddress] == 0 {
+		t.Error("no locked account has lost its address, so the games prove too little")
 	}
 	for name := range moves {
 		if done["owner: "+name] == 0 || done["stranger: "+name] == 0 {
