@@ -311,6 +311,13 @@ func largestOfKeys() []largest {
 		{command: state.RotateKey{
 			KeyID: last, Actor: byOperator, OldHash: fsmtest.Hash(last), NewHash: fsmtest.Hash("rotated"), Idempotency: largestAnswer(8 << 10),
 		}, kib: 700},
+		{command: state.RotateKey{KeyID: last, Actor: byOperator, OldHash: fsmtest.Hash(last), NewHash: fsmtest.Hash("rotated")}, kib: 1300,
+			prepare: func(b builder) {
+				for n := range 1000 {
+					i := state.Invitation{OrganizationID: seller, Email: padded(idOf("adr", n), 512), By: state.Actor{KeyID: last}}
+					b.Store(record.Invitation.Pair(seller, i.Invitee()), i)
+				}
+			}},
 		{command: state.RevokeKey{KeyID: last, Actor: byOperator}, kib: 700},
 		{command: state.RevokeKeyAlone{KeyID: last, Actor: byOperator}, kib: 700},
 		{command: state.RevokeKeyAndSuspend{KeyID: last, Actor: byOperator}, kib: 700},

@@ -203,7 +203,7 @@ func emptyDeletedOrg(b *batch.Batch, org *state.Organization) (done bool) {
 }
 
 func importBackupMember(b *batch.Batch, m state.Membership) byte {
-	if !batch.ValidID(m.OrganizationID) || !batch.ValidID(m.UserID) || !validRole(m.Role) {
+	if !batch.ValidID(m.OrganizationID) || !batch.ValidID(m.UserID) || !validRole(m.Role) || len(m.InvitedEmail) > maxName {
 		return state.RowInvalid
 	}
 	at := record.Member.Pair(m.OrganizationID, m.UserID)

@@ -84,6 +84,9 @@ func acceptInvitation(b *batch.Batch, c state.AcceptInvitation) state.Result {
 	for _, id := range invitees {
 		dropInvitation(b, org, id)
 	}
+	if b.Level() >= state.Level11 {
+		c.Membership.InvitedEmail = i.Email
+	}
 	return addMember(b, state.AddMember{Membership: c.Membership, Actor: i.By, Audit: c.Audit})
 }
 
@@ -141,26 +144,42 @@ func makeRoomToInvite(b *batch.Batch, org string) bool {
 	if len(invitationsTo(b, org)) < maxInvitations {
 		return true
 	}
-	ended := func(i *state.Invitation) bool { return !i.Open(senderOf(b, i), b.At.Time) }
-	return b.Level() >= state.Level7 && dropInvitations(b, org, ended) > 0
+	if b.Level() < state.Level7 {
+		return false
+	}
+	ended := findInvitations(b, org, func(i *state.Invitation) bool { return !i.Open(senderOf(b, i), b.At.Time) })
+	for _, i := range ended {
+		dropInvitation(b, org, i.Invitee())
+	}
+	return len(ended) > 0
 }
 
-// endInvitationsOfKey removes the invitations that a key has sent. Its secret is replaced, and may have been a thief's.
+// endInvitationsOfKey ends the invitations that a key has sent. Its secret is replaced, and may have been a thief's.
 func endInvitationsOfKey(b *batch.Batch, key *state.APIKey) {
-	if b.Level() >= state.Level7 {
-		dropInvitations(b, key.OrganizationID, func(i *state.Invitation) bool { return i.By.KeyID == key.ID })
+	if b.Level() < state.Level7 {
+		return
+	}
+	ofKey := func(i *state.Invitation) bool { return i.By.KeyID == key.ID && !i.KeyRotated }
+	for _, i := range findInvitations(b, key.OrganizationID, ofKey) {
+		if b.Level() < state.Level11 {
+			dropInvitation(b, i.OrganizationID, i.Invitee())
+			continue
+		}
+		// Without its scopes the record shrinks, so a thief's invitations cannot make the rotation fail for lack of room.
+		i.KeyRotated, i.By.Scopes = true, nil
+		b.Store(record.Invitation.Pair(i.OrganizationID, i.Invitee()), i)
 	}
 }
 
-// dropInvitations removes an organization's invitations that match, and returns their number.
-func dropInvitations(b *batch.Batch, org string, match func(*state.Invitation) bool) (count int) {
+// findInvitations returns an organization's invitations that match.
+func findInvitations(b *batch.Batch, org string, match func(*state.Invitation) bool) (found []*state.Invitation) {
 	for _, r := range invitationsTo(b, org) {
-		if i := batch.Load[state.Invitation](b, r.Key); i != nil && match(i) {
-			dropInvitation(b, org, i.Invitee())
-			count++
+		i := batch.Load[state.Invitation](b, r.Key)
+		if i != nil && match(i) {
+			found = append(found, i)
 		}
 	}
-	return count
+	return found
 }
 
 func invitationEnd(i *state.Invitation) []byte {

@@ -66,3 +66,42 @@ func TestInvitations_EndWithTheSendersSecretFromLevel7(t *testing.T) {
 		}
 	}
 }
+
+func TestInvitations_LeaveTheirAddressAndReasonFromLevel11(t *testing.T) {
+	t.Parallel()
+	type kept struct {
+		address string
+		ended   bool
+	}
+	for level, want := range map[uint64]kept{state.Level10: {}, state.Level11: {"jo@example.com", true}} {
+		f := fsmtest.Fresh(t)
+		f.Must(state.RaiseLevel{Level: level})
+		f.Register("ada")
+		f.Register("bob")
+		f.CreateKey("key_1", "ada", "*")
+		for _, address := range []string{"jo@example.com", "late@example.com"} {
+			f.Must(state.Invite{Invitation: state.Invitation{
+				OrganizationID: "org_ada", Email: address, Role: state.RoleViewer, ExpiresAt: f.Now + 600_000, By: fsmtest.KeyActor("key_1"),
+			}})
+		}
+		bob := fsmtest.Get[*state.User](t)(f.View.User("usr_bob"))
+		f.Must(state.VerifyEmail{UserID: bob.ID, OldEmail: bob.Email, NewEmail: "jo@example.com"})
+		f.Must(state.AcceptInvitation{Membership: state.Membership{OrganizationID: "org_ada", UserID: bob.ID, Role: state.RoleViewer}, ByAddress: true})
+		key := fsmtest.Get[*state.APIKey](t)(f.View.Key("key_1"))
+		f.Must(state.RotateKey{KeyID: key.ID, OldHash: key.Hash, NewHash: fsmtest.Hash("new"), Actor: fsmtest.Owner("ada")})
+
+		restored := fsmtest.Fresh(t)
+		if err := restored.FSM.Restore(fsmtest.Reader(fsmtest.TakeSnapshot(t, f.FSM))); err != nil {
+			t.Fatal(err)
+		}
+		member := fsmtest.Get[*state.Membership](t)(restored.View.Membership("org_ada", bob.ID))
+		late := fsmtest.Get[*state.Invitation](t)(restored.View.Invitation("org_ada", state.AddressID("late@example.com")))
+		got := kept{member.InvitedEmail, late != nil}
+		if got != want {
+			t.Errorf("level %d keeps %+v, want %+v", level, got, want)
+		}
+		if late != nil && late.Open(nil, f.Now) {
+			t.Errorf("at level %d, the rotated key's invitation is open, want it ended", level)
+		}
+	}
+}

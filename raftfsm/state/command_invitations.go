@@ -20,6 +20,8 @@ type Invitation struct {
 	PasswordVersion int64 `cbor:"90,keyasint,omitempty" level:"7"`
 	// Email takes the place of UserID in an invitation by address. It is for whichever user has verified that address.
 	Email string `cbor:"100,keyasint,omitempty" level:"10"`
+	// KeyRotated is true once the secret of the key that made the offer has been replaced. The rules decide it.
+	KeyRotated bool `cbor:"110,keyasint,omitempty" level:"11"`
 }
 
 // Invitee returns the id under which the invitation is stored: the user's, or the [AddressID].
@@ -47,10 +49,10 @@ func (u *User) Invitees() []string {
 // Open reports whether the invitation can be answered at a time in Unix milliseconds. sender is the user who made the offer, or nil.
 //
 // A thief may have sent the invitation, so it ends with the sender's password. One log entry could not remove a user's invitations
-// from all organizations. Those of a key are in one organization, so the rules remove them when they replace its secret.
+// from all organizations. Those of a key are in one organization, so the rules end them when they replace its secret.
 func (i *Invitation) Open(sender *User, at int64) bool {
 	passwordReplaced := sender != nil && sender.PasswordVersion != i.PasswordVersion
-	return at < i.ExpiresAt && !passwordReplaced
+	return at < i.ExpiresAt && !passwordReplaced && !i.KeyRotated
 }
 
 // Invite stores an invitation, or replaces the one that the user has. Refused like AddMember; CodeMembershipLimit means that the

@@ -119,6 +119,8 @@ type Membership struct {
 	UserID         string `cbor:"2,keyasint"`
 	Role           string `cbor:"3,keyasint"`
 	CreatedAt      int64  `cbor:"4,keyasint"`
+	// InvitedEmail is the address of the invitation that the user has accepted, or "". It stays if the user's address changes.
+	InvitedEmail string `cbor:"110,keyasint,omitempty" level:"11"`
 }
 
 // APIKey is a key's record. The secret is never stored: Hash is the SHA-256 of the whole key string, and keys are

@@ -226,6 +226,8 @@ func (m *Membership) read(r *flatReader, field uint64) {
 		m.Role = r.string()
 	case 4:
 		m.CreatedAt = r.int()
+	case 110:
+		m.InvitedEmail = r.string()
 	default:
 		r.failed = true
 	}

@@ -124,6 +124,7 @@ const (
 	//   - A locked account corrects its address without a code. Even if it is disabled, it loses the address to an operator, an import,
 	//     a provider or a mailed code. A mailed code does not verify an address twice.
 	//   - An import names a locked account only by its id. It can add a user without an address, and mark an address as unverified.
+	//   - A member keeps the invited address. An invitation that ends with a key's secret is kept until it expires.
 	Level11 = 11
 )
 
