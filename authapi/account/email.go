@@ -47,7 +47,7 @@ func (s *Service) mailEmailCode(c *edge.Call, user *state.User, newEmail string)
 	if err := m.Admit(); err != nil {
 		return err
 	}
-	m.Send(letter(user, code))
+	m.Send(letter(code))
 	return nil
 }
 
@@ -189,7 +189,7 @@ func (s *Service) changeEmail(c *edge.Call, user *state.User, cmd state.VerifyEm
 		notice.Cancel()
 		return err
 	}
-	notice.Send(s.noticeLetter(user))
+	notice.Send(s.noticeLetter())
 	return nil
 }
 

@@ -77,7 +77,7 @@ func (s *Service) mailResetCode(r resetRequest) error {
 		r.toUser.Cancel() // the recipient's limit must count only valid codes
 		return err
 	}
-	r.toUser.Send(s.resetLetter(r.user, code))
+	r.toUser.Send(s.resetLetter(code))
 	return nil
 }
 

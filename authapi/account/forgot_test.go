@@ -19,7 +19,12 @@ import (
 func (e mailer) forgot(address string) string {
 	e.T.Helper()
 	e.Want(e.Send("POST", forgotPath, "", object{"email": address}), 202, "")
-	return e.inbox.Next(address).Code()
+	for {
+		m := e.inbox.Next(address)
+		if m.Subject != passwordSubject {
+			return m.Code()
+		}
+	}
 }
 
 // from returns the header of a client with this number.

@@ -80,7 +80,7 @@ func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) err
 		Audit: []state.AuditEvent{c.Event(EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID)},
 	})
 	if err == nil || s.hasEmailAfterAll(user.ID, email, err) {
-		m.Send(s.verifyLetter(&corrected, code))
+		m.Send(s.verifyLetter(code))
 		return nil
 	}
 	m.Cancel()

@@ -347,6 +347,7 @@ func (s *Service) setPassword(c *edge.Call, user *state.User, req passwordReques
 	if err != nil {
 		return err
 	}
+	s.reportNewPassword(c, user, "")
 	if req.UnlinkIdentities == nil && req.RevokeAPIKeys == nil {
 		return c.NoContent()
 	}

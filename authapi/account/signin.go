@@ -197,6 +197,9 @@ func (s *Service) replaceOneTime(c *edge.Call, user *state.User, once oneTime, r
 		signInFailed(c, user)
 		return "", nil, errInvalidCredentials()
 	}
+	if err == nil {
+		s.reportNewPassword(c, user, once)
+	}
 	return hash, stays, err
 }
 

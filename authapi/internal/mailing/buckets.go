@@ -25,7 +25,7 @@ func (s *Service) Buckets(set *policy.Set, subject policy.Subject) (list []polic
 	if err != nil || user == nil {
 		return nil, err
 	}
-	for _, kind := range []Kind{Verify, Reset, Invitation, Notice} {
+	for _, kind := range []Kind{Verify, Reset, Invitation, Notice, Password} {
 		ofRecipient := set.MailAttempt(s.cfg.Limits, netip.IPv4Unspecified(), string(kind), user.Email).Buckets()[1:]
 		list = append(list, ofRecipient...)
 	}

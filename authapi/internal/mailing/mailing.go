@@ -36,6 +36,8 @@ const (
 	Reset      Kind = "reset"
 	Invitation Kind = "invitation"
 	Notice     Kind = "notice" // tells the previous address of a change
+	// Password reports a new password. With the limit of Notice, five of these would delay a change of address.
+	Password Kind = "password"
 )
 
 // CodeLife is how long a mailed reset code must stay valid. A recipient's limit may withhold mail for an hour after the last one
