@@ -2,7 +2,7 @@
 
 import { shared } from './state.js';
 
-/** @typedef {{kind: string, code: string}} MailedLink */
+/** @typedef {{kind: string, code: string, used?: boolean}} MailedLink */
 
 const stored = 'sluice-mailed-link';
 
@@ -16,6 +16,13 @@ export function takeMailedLink() {
   history.replaceState(null, '', location.pathname);
   sessionStorage.setItem(stored, JSON.stringify({ kind, code }));
   mailedLink.set({ kind, code });
+}
+
+/** Keeps the page with the link's result open, but a reload no longer asks to use the link. */
+export function finishMailedLink() {
+  const link = mailedLink.get();
+  sessionStorage.removeItem(stored);
+  mailedLink.set(link && { ...link, used: true });
 }
 
 export function forgetMailedLink() {

@@ -5,13 +5,14 @@ import { useErrorBoundary, useLayoutEffect } from './lib/hooks.js';
 import { admin, api, isOperator, lostAt, session } from './api.js';
 import { announcement, closeDialog, openDialog } from './change.js';
 import { clock, sentence } from './format.js';
-import { forgetMailedLink, mailedLink, takeMailedLink } from './mail.js';
+import { mailedLink, takeMailedLink } from './mail.js';
 import { go, href, live, place, reload, stale, useData } from './state.js';
 import { button, card, component, empty, failure, field, focusTitle, heading, html, link, loaded, note, row, useAction } from './view.js';
 import { account, loadAccount, loadSession, mayInspect, mayOperate, mustEnrol, organizationID, roleIn, to } from './viewer.js';
 import { ownAccount } from './pages/account.js';
-import { confirmAddress, locked } from './pages/address.js';
+import { addressVerified, confirmAddress, locked } from './pages/address.js';
 import { audit } from './pages/audit.js';
+import { invited } from './pages/invited.js';
 import { key, keys } from './pages/keys.js';
 import { loadFigures, nodes, otherNodes } from './pages/nodes.js';
 import { organization, organizations } from './pages/organizations.js';
@@ -78,9 +79,11 @@ async function signOut() {
  * @param {NonNullable<ReturnType<typeof account.get>>} me @param {import('./mail.js').MailedLink | null} mailed
  */
 function firstStep({ user, factor }, mailed) {
+  if (mailed?.kind === 'verify' && mailed.used) return addressVerified({ user });
   if (!user.must_verify_email && mustEnrol(factor)) return ownAccount({});
   if (mailed?.kind === 'verify') return confirmAddress({ user, code: mailed.code, key: mailed.code });
-  return user.must_verify_email ? locked({ user }) : null;
+  if (user.must_verify_email) return locked({ user });
+  return mailed?.kind === 'invitation' ? invited({ user, key: mailed }) : null;
 }
 
 const frame = component(() => {
@@ -98,12 +101,6 @@ const frame = component(() => {
     (/** @type {HTMLElement | null} */ (document.querySelector('main [autofocus]')) ?? document.querySelector('h1'))?.focus();
   }, [at.page, at.id]);
   const first = me && firstStep(me, mailed);
-  const invited = me && !first && mailed?.kind === 'invitation';
-  useLayoutEffect(() => {
-    if (!invited) return;
-    forgetMailedLink();
-    go(href('organizations'));
-  }, [invited]);
   if (!isOperator() && !me) return door(loaded(state, () => null));
   if (first) return door([first, failure(leaving.error), button('Sign out', () => leaving.run(signOut))]);
   return html`<div class="frame">

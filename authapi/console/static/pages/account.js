@@ -77,7 +77,7 @@ const ownPassword = component(() => {
     await api('post', '/api/v1/auth/password', { body: { current_password: current_password || undefined, new_password } }).send();
     setChanges(changes + 1);
     focusTitle();
-    announce('Your password is changed, and your other sessions have ended.');
+    announce('Your password is changed. Your other sessions and the invitations that you had sent have ended.');
   }
   return html`
     <form class="stack factor" key=${changes} onSubmit=${submit((values) => run(() => save(values)))}>

@@ -1,13 +1,13 @@
 // A user's own e-mail address: verifying it, changing it, and the account that is locked until then.
 
 import { api, session } from '../api.js';
-import { announce } from '../change.js';
 import { useState } from '../lib/hooks.js';
-import { forgetMailedLink } from '../mail.js';
-import { go, href } from '../state.js';
-import { button, card, component, facts, failure, field, heading, html, note, row, submit, useAction, verifiedTag } from '../view.js';
+import { finishMailedLink, forgetMailedLink, mailedLink } from '../mail.js';
+import { useData } from '../state.js';
+import { button, card, component, facts, failure, field, heading, html, loaded, note, row, submit, useAction, verifiedTag } from '../view.js';
 import { account, loadAccount } from '../viewer.js';
-import { passwordField } from './signin.js';
+import { linkResult } from './result.js';
+import { mailWithheld, passwordField } from './signin.js';
 
 const path = '/api/v1/auth/me/email';
 
@@ -21,8 +21,12 @@ export const ownAddress = component((/** @type {{user: Schemas['User']}} */ { us
   async function ask(body) {
     setSent('');
     await api('post', path, { body }).send();
+    mailWithheld.set(false);
+    await loadAccount(); // a locked account's correction usually takes effect at once
     setChanging(false);
-    setSent(body.email ? `A link is on its way to ${body.email}. Open it in this browser to finish the change.` : `A link is on its way to ${user.email}.`);
+    const present = account.get()?.user.email;
+    const waits = body.email && present === user.email && body.email.toLowerCase() !== present;
+    setSent(waits ? `A link is on its way to ${body.email}. Open it in this browser to finish the change.` : `A link is on its way to ${present}.`);
   }
   return html`
     <form class="stack factor" onSubmit=${submit(({ email, password }) => run(() => ask({ email, password: password || undefined })))}>
@@ -58,6 +62,7 @@ const deleteAccount = component(() => {
 /** All that an account can do until its address is verified. */
 export const locked = component((/** @type {{user: Schemas['User']}} */ { user }) => {
   const { error, run } = useAction();
+  const withheld = mailWithheld.use();
   async function check() {
     await loadAccount();
     if (account.get()?.user.must_verify_email) throw new Error('The address is not verified yet.');
@@ -65,7 +70,9 @@ export const locked = component((/** @type {{user: Schemas['User']}} */ { user }
   return [
     heading('Verify your e-mail address'),
     card('', [
-      html`<p>${session.get()?.mail ? 'To use your account, open the link in the mail that you have got.' : 'To use your account, ask an operator to verify your address.'}</p>`,
+      withheld
+        ? note('Your account is created, but no mail was sent. To use the account, ask for a new link.', 'warn')
+        : html`<p>${session.get()?.mail ? 'To use your account, open the link in the mail that you have got.' : 'To use your account, ask an operator to verify your address.'}</p>`,
       ownAddress({ user }),
       failure(error),
       button('Continue', () => run(check), { look: 'primary' }),
@@ -74,21 +81,42 @@ export const locked = component((/** @type {{user: Schemas['User']}} */ { user }
   ];
 });
 
+export const addressVerified = component((/** @type {{user: Schemas['User']}} */ { user }) => {
+  // An invitation is a likely reason to verify. Looking for one fails if the user must set up a second factor first.
+  const state = useData(() => api('get', '/api/v1/auth/me/invitations', {}).send().then((page) => page.data.length > 0, () => false));
+  return loaded(state, (invited) => linkResult({
+    title: 'Your address is verified',
+    body: note(`${user.email} is your verified address.`, 'good'),
+    next: invited && button('See your invitation', () => mailedLink.set({ kind: 'invitation', code: '' }), { look: 'primary' }),
+  }));
+});
+
+/** @param {Schemas['User']} user */
+const addressUnchanged = (user) => linkResult({
+  title: 'This link has changed nothing',
+  body: [
+    user.email && note(user.email_verified ? `${user.email} is already your verified address.` : `${user.email} is not verified yet.`),
+    html`<p>The link is used or expired, or belongs to another account. A link for a change of address works only in the browser that asked for it.</p>`,
+  ],
+  next: !user.email_verified && [ownAddress({ user }), button('Not now', forgetMailedLink)],
+});
+
 /** Uses the code of a mailed link, once the user says so. */
 export const confirmAddress = component((/** @type {{user: Schemas['User'], code: string}} */ { user, code }) => {
+  const [refused, setRefused] = useState(false);
   const { busy, error, run } = useAction();
   async function confirm() {
-    const { email } = await api('put', path, { body: { code } }).send();
+    const verified = await api('put', path, { body: { code } }).send().catch((/** @type {Failure} */ error) => {
+      if (!error.fields.some((f) => f.field === 'code')) throw error;
+    });
     await loadAccount();
-    // An invitation is a likely reason to verify. Looking for one fails if the user must set up a second factor first.
-    const invited = await api('get', '/api/v1/auth/me/invitations', {}).send().then((page) => page.data.length > 0, () => false);
-    forgetMailedLink();
-    if (invited) go(href('organizations'));
-    announce(`${email} is your verified address.`);
+    if (verified) finishMailedLink();
+    else setRefused(true);
   }
+  if (refused) return addressUnchanged(user);
   return html`<form class="card" onSubmit=${submit(() => run(confirm))}>
     ${heading('Confirm your e-mail address')}
-    <p>You are signed in as <strong>${user.username}</strong>. If the mail names another account, sign out first.</p>
+    <p>You are signed in as <strong>${user.email || user.username}</strong>. If the mail is for another account, sign out first.</p>
     ${failure(error)}
     <button class="primary" aria-disabled=${busy}>Confirm the address</button>
     ${button('Not now', forgetMailedLink)}

@@ -8,6 +8,7 @@ import { filters } from '../secret.js';
 import { go, href, useData, useList } from '../state.js';
 import { button, card, code, component, empty, facts, field, fields, heading, link, loaded, note, pages, row, small, tag, time } from '../view.js';
 import { account, mayInspect, mayManage, mayOperate, roleIn } from '../viewer.js';
+import { senderOf } from './invited.js';
 import { usage } from './usage.js';
 
 export const organizations = component((/** @type {Place} */ { query: { search } }) => {
@@ -32,24 +33,38 @@ export const organizations = component((/** @type {Place} */ { query: { search }
   ];
 });
 
-/** The open invitations of an organization, or else those to the user. */
+/** @type {Record<string, string>} */
+const endings = { password_changed: 'The sender’s password changed.', key_rotated: 'The sending key was rotated.', sender_deleted: 'The sender’s account was deleted.' };
+
+/** The invitations of an organization, or else the open ones to the user. */
 const invitations = component((/** @type {{org: string}} */ { org }) => {
   const list = useList((cursor) => (org
-    ? api('get', '/api/v1/organizations/{id}/invitations', { path: { id: org }, query: { cursor } })
+    ? api('get', '/api/v1/organizations/{id}/invitations', { path: { id: org }, query: { cursor, include_ended: true } })
     : api('get', '/api/v1/auth/me/invitations', { query: { cursor } })).send(), org);
   /** @param {string} action @param {string} of @param {string} done @param {Call<unknown>} call */
   const control = (action, of, done, call) =>
     button(action, () => change({ title: `${action} the invitation: ${of}`, action, call: () => call, done: () => `The invitation was ${done}.` }), { of });
+  /** @param {Schemas['Invitation']} invitation */
+  function controls({ organization_id: id, organization_name: name, user_id, username, email, role, ended_reason }) {
+    const who = email ?? username;
+    if (ended_reason) {
+      return button('Invite again', () => change({
+        title: `Invite ${who} again`, action: 'Invite again', effect: `The role is ${role}. After a break-in, first check that you know this person.`,
+        call: () => invite(id, who, role), done: afterInviting,
+      }), { of: who });
+    }
+    if (org) return control('Withdraw', who, 'withdrawn', api('delete', '/api/v1/organizations/{id}/invitations/{user_id}', { path: { id, user_id: email ?? user_id } }));
+    return [
+      control('Accept', name, 'accepted', api('post', '/api/v1/auth/me/invitations/{id}/accept', { path: { id } })),
+      control('Decline', name, 'declined', api('delete', '/api/v1/auth/me/invitations/{id}', { path: { id } })),
+    ];
+  }
   return Boolean(list.data?.length || list.previous) && card('Invitations', pages('Invitations', list, null, [
     org ? ['Invited', 4, (i) => i.email ?? i.username] : ['Organization', 4, (i) => i.organization_name],
+    ['From', 4, senderOf],
     ['Role', 2, (i) => i.role],
-    ['Expires', 3, (i) => time(i.expires_at)],
-    ['', 3, ({ organization_id: id, organization_name: name, user_id, username, email }) => row(org
-      ? control('Withdraw', email ?? username, 'withdrawn', api('delete', '/api/v1/organizations/{id}/invitations/{user_id}', { path: { id, user_id: email ?? user_id } }))
-      : [
-        control('Accept', name, 'accepted', api('post', '/api/v1/auth/me/invitations/{id}/accept', { path: { id } })),
-        control('Decline', name, 'declined', api('delete', '/api/v1/auth/me/invitations/{id}', { path: { id } })),
-      ]), 'wide'],
+    ['Expires', 3, (i) => (i.ended_reason ? [tag('ended', 'warn'), small(endings[i.ended_reason] ?? i.ended_reason)] : time(i.expires_at))],
+    ['', 3, (i) => row(controls(i)), 'wide'],
   ]));
 });
 
@@ -73,7 +88,7 @@ export const organization = component((/** @type {Place} */ { id }) => {
       card('', facts({ Id: code(id), Plan: o.plan ?? 'none', Seller: o.seller ? 'yes' : 'no', 'Your role': o.role, Created: time(o.created_at), Deleted: o.deleted_at && time(o.deleted_at) })),
       isOperator() && usage({ org: id }),
       card('Members', pages('Members', members, empty('No members', 'The audit log shows when they left.'), [
-        ['User', 4, (m) => named(m.user_id, m.username)],
+        ['User', 4, (m) => [named(m.user_id, m.username), small(m.invited_email && `invited as ${m.invited_email}`)]],
         ['Role', 2, (m) => m.role],
         ['Since', 3, (m) => time(m.created_at, day)],
         !isOperator() && ['', 3, (m) => memberControls(o, m), 'wide'],
@@ -94,11 +109,19 @@ const addMember = (o) => change({
   title: 'Add a member', action: 'Add',
   effect: `A user name needs an account. An e-mail address does not: its invitation waits for seven days${session.get()?.mail ? '' : ', but no mail is sent'}.`,
   body: fields(field({ label: 'User name or e-mail', name: 'who', required: true }), roleField(o, 'member')),
-  call: ({ who, role }) => api('post', '/api/v1/organizations/{id}/members', {
-    path: { id: o.id }, body: { [who.includes('@') ? 'email' : 'username']: who, role: /** @type {Role} */ (role) },
-  }),
-  done: (m) => (m.username ? `${m.username} was ${session.get()?.invitations ? 'invited' : 'added'}.` : 'The address was invited.'),
+  call: ({ who, role }) => invite(o.id, who, /** @type {Role} */ (role)),
+  done: afterInviting,
 });
+
+/** @param {string} id @param {string} who a user name or an address @param {Role} role */
+const invite = (id, who, role) =>
+  api('post', '/api/v1/organizations/{id}/members', { path: { id }, body: { [who.includes('@') ? 'email' : 'username']: who, role } });
+
+/** A warning keeps the dialog open, so that the sender cannot miss it. @param {Schemas['Member']} member */
+function afterInviting({ username, mail_sent }) {
+  if (mail_sent === false) return note('The address was invited, but no mail was sent. Tell the person to sign in with that address, or invite it again later.', 'warn');
+  return username ? `${username} was ${session.get()?.invitations ? 'invited' : 'added'}.` : 'The address was invited.';
+}
 
 /** @param {Organization} o @param {Schemas['Member']} member */
 function memberControls(o, { user_id, username, role }) {

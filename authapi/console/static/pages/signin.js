@@ -1,7 +1,7 @@
 // Users sign in with a password or a provider, and operators with a token or a link.
 
 import { useLayoutEffect, useState } from '../lib/hooks.js';
-import { admin, api, session } from '../api.js';
+import { Failure, admin, api, session } from '../api.js';
 import { mailedLink } from '../mail.js';
 import { awaitingCode, comeBack, leaveFor, nameOf } from '../provider.js';
 import { shared } from '../state.js';
@@ -9,6 +9,9 @@ import { button, component, failure, field, focusTitle, heading, html, note, pro
 import { loadSession } from '../viewer.js';
 
 const linkFailure = shared(/** @type {Failure | undefined} */ (undefined));
+
+/** Whether the user has just signed up, and a limit has withheld the mail. */
+export const mailWithheld = shared(false);
 
 /** Takes a link's code out of the address, and reports whether it has opened a session. */
 export async function redeemLink() {
@@ -40,11 +43,11 @@ export const passwordField = (label = 'Password', name = 'password') => !session
 
 /** What the sign-in says to the reader of a mail, by the link's kind. @type {Record<string, string>} */
 const reasons = {
-  verify: 'Sign in to confirm your address. If you have not created an account, ignore the mail.',
+  verify: 'Sign in to confirm your address. If you are changing your address, open the link in the browser in which you asked. If you have not created an account, ignore the mail.',
   invitation: 'To see the invitation, sign in to the account that has the invited address.',
 };
 
-const forgotten = component((/** @type {{back: () => void}} */ { back }) => {
+export const forgotten = component((/** @type {{back: () => void}} */ { back }) => {
   const [sent, setSent] = useState(false);
   const { busy, error, run } = useAction();
   useLayoutEffect(focusTitle, []);
@@ -57,7 +60,7 @@ const forgotten = component((/** @type {{back: () => void}} */ { back }) => {
   return html`<form class="card" onSubmit=${submit((values) => run(() => ask(values)))}>
     ${heading('Forgot your password?')}
     ${field({ label: 'User name or e-mail', name: 'username', autocomplete: 'username', required: true })}
-    <div role="status">${sent && note('If this account exists and has a password, a link is on its way to its address. An earlier link works too, for an hour.', 'good')}</div>
+    <div role="status">${sent && note('If this account exists and can be reset by mail, a link is on its way to its address. An earlier link works too, for an hour.', 'good')}</div>
     ${failure(error)}
     <button class="primary" aria-disabled=${busy}>Send a link</button>
     ${button('Back', back)}
@@ -89,7 +92,11 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
       });
       awaitingCode.set(null);
     } else if (up) {
-      await api('post', '/api/v1/auth/register', { body: { username: username || undefined, email, password } }).send();
+      const registered = await api('post', '/api/v1/auth/register', { body: { username: username || undefined, email, password } }).send().catch((error) => {
+        if (error.code !== 'email_taken' || !mail) throw error;
+        throw new Failure({ code: error.code, detail: 'an account has this address' }, 'If the address is yours, sign in, or choose “Forgot your password?”.');
+      });
+      mailWithheld.set(registered.mail_sent === false);
     } else {
       try {
         await api('post', '/api/v1/auth/login', { body: { username, password, new_password, code } }).send();
@@ -127,7 +134,7 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
     ${(asksPassword || asksCode) && html`<button class="primary" aria-disabled=${busy}>${up ? 'Sign up' : 'Sign in'}</button>`}
     ${!exchange && providers.map((provider) => button(`Continue with ${nameOf(provider)}`, () => run(() => leaveFor(provider))))}
     ${no_passwords && providers.length === 0 && html`<p>${prose('Passwords are turned off. Ask an operator to list this page in `oauth.redirect_uris`.')}</p>`}
-    ${mail && asksPassword && !up && button('Forgot your password?', () => setMode('forgot'))}
+    ${mail && asksPassword && (!up || error?.code === 'email_taken') && button('Forgot your password?', () => setMode('forgot'))}
     ${registration_open && asksPassword && button(up ? 'I have an account' : 'Create an account', () => setMode(up ? 'in' : 'up'))}
   </form>`;
 });
