@@ -78,17 +78,30 @@ await task('sign up with only an address', async () => {
 });
 
 await task('verify an address', async () => {
-  await ada.open((await site.nextMail('ada@example.com')).link);
-  await ada.submit('Verify my address');
+  const { link } = await site.nextMail('ada@example.com');
+  for (const visitor of [ada, ada, await signedIn(site.cookiePage, 'ada')]) {
+    await visitor.open(link);
+    assert.equal(await visitor.submit('Verify my address'), 'Your address ada@example.com is verified.');
+  }
   await ada.sees('Notes of ada, as owner');
 
   assert.equal((await verify(await bob.token())).error, 'ERR_JWT_CLAIM_VALIDATION_FAILED');
   const phone = await visit((await site.nextMail('bob@example.com')).link);
   await phone.submit('Sign in', { 'Name or address': 'bob', Password: password });
-  await phone.submit('Verify my address');
+  assert.equal(await phone.submit('Verify my address'), 'Your address bob@example.com is verified.');
+  await phone.open(link);
+  assert.match(await phone.submit('Verify my address'), /has changed nothing.*bob@example.com is already verified/);
   await phone.submit('Sign out');
   await bob.reload();
   await bob.sees('Notes of bob, as owner');
+});
+
+await task('correct a mistyped address, and verify it in another browser', async () => {
+  const dan = await visit(site.cookiePage);
+  await dan.submit('Sign up', { Address: 'dan@exmaple.com', Password: password });
+  await dan.submit('Change the address', { 'New address': 'dan@example.com', Password: password });
+  const phone = await signedIn((await site.nextMail('dan@example.com')).link, 'dan@example.com');
+  assert.equal(await phone.submit('Verify my address'), 'Your address dan@example.com is verified.');
 });
 
 // The new key begins to sign after 90 seconds, so the other tasks run meanwhile.
@@ -188,20 +201,35 @@ const cyra = await visit(site.cookiePage);
 await task('invite by address', async () => {
   await ada.submit('Invite', { 'Name or address': 'cyra@example.com' });
   const { text, link } = await site.nextMail('cyra@example.com');
-  assert.match(text, /"Lamps"/);
+  assert.match(text, /"Lamps".*<ada@example.com>/s);
   await cyra.open(link);
+  await cyra.sees('To see the invitation, sign in or sign up');
   await cyra.submit('Sign up', { Address: 'cyra@example.com', Password: password });
   await cyra.open((await site.nextMail('cyra@example.com')).link);
   await cyra.submit('Verify my address');
-  await cyra.press('invitations', 'Lamps', 'Accept');
+  assert.equal(await cyra.press('invitations', 'ada@example.com has invited you to Lamps', 'Accept'), 'You have joined Lamps.');
   await cyra.sees('Notes of Lamps, as viewer');
+  await cyra.open(link);
+  for (const visitor of [cyra, await signedIn(link, 'cyra@example.com')]) {
+    await visitor.sees('No invitation is open for your address. You are a member of: Lamps, cyra.');
+  }
+  await ada.reload();
+  await ada.sees('cyra@example.com: viewer');
 });
 
 await task("change one's address", async () => {
   await cyra.submit('Change the address', { 'New address': 'cyra@lamps.example', Password: 'a typing mistake' }, /password is wrong/);
   await cyra.submit('Change the address', { 'New address': 'cyra@lamps.example', Password: password });
-  const tab = await cyra.openTab((await site.nextMail('cyra@lamps.example')).link);
-  await tab.submit('Verify my address');
+  const { link } = await site.nextMail('cyra@lamps.example');
+  const phone = await signedIn(link, 'cyra@example.com');
+  assert.match(await phone.submit('Verify my address'), /has changed nothing/);
+  await phone.sees('use the browser in which you asked');
+  const tab = await cyra.openTab(link);
+  assert.equal(await tab.submit('Verify my address'), 'Your address cyra@lamps.example is verified.');
+  for (const visitor of [tab, phone]) {
+    await visitor.open(link);
+    assert.match(await visitor.submit('Verify my address'), /cyra@lamps.example is (already )?verified/);
+  }
   await tab.sees('cyra <cyra@lamps.example>');
   assert.match((await site.nextMail('cyra@example.com')).text, /address/);
 });
@@ -249,12 +277,20 @@ await task('link a provider from a page on another site', () => link(bob, 'bob')
 await task('reset a forgotten password', async () => {
   await cyra.press('organizations', 'cyra', 'Open');
   await cyra.submit('Create a key', { Name: 'calendar' });
-  const forgetful = await visit(site.cookiePage);
-  await forgetful.submit('Mail me a reset link', { 'Name or address': 'cyra@lamps.example' });
-  await forgetful.open((await site.nextMail('cyra@lamps.example')).link);
+  await cyra.submit('Invite', { 'Name or address': 'late@example.com' });
+  const asker = await visit(site.cookiePage);
+  await asker.submit('Mail me a reset link', { 'Name or address': 'cyra@lamps.example' });
+  const { link } = await site.nextMail('cyra@lamps.example');
+  const forgetful = await visit(link);
   await forgetful.submit('Set the password', { 'Name or address': 'cyra', 'New password': newPassword });
-  await forgetful.sees('Your API keys that still work: calendar.');
+  await forgetful.sees('Your password is changed. Your API keys that still work: calendar.');
   await forgetful.sees('Notes of cyra');
+  assert.deepEqual(await forgetful.entries('sent'), ['late@example.com: invitation ended (password_changed)']);
+  assert.match((await site.nextMail('cyra@lamps.example')).text, /has a new password/);
+  for (const visitor of [forgetful, asker]) {
+    await visitor.open(link);
+    assert.match(await visitor.submit('Set the password', { 'Name or address': 'cyra', 'New password': password }), /has changed nothing/);
+  }
   await cyra.reload();
   await cyra.submit('Sign in', { 'Name or address': 'cyra', Password: password }, /password is wrong/);
   await cyra.submit('Sign in', { 'Name or address': 'cyra', Password: newPassword });

@@ -22,9 +22,32 @@ async function signIn(path, body, codeField) {
   }
 }
 
+const unchanged = 'This link has changed nothing. It is used or expired, or belongs to another account.';
+
+/** Returns a handler that throws every error again, unless it has this code. @param {string} code */
+const unless = (code) => (/** @type {unknown} */ error) => (hasCode(error, code) ? undefined : Promise.reject(error));
+
+/** @param {Schemas['Invitation']} invitation */
+async function accept({ organization_id: id, organization_name: name }) {
+  await call('POST', `/auth/me/invitations/${id}/accept`);
+  mailed = new URLSearchParams();
+  await refresh(id);
+  return `You have joined ${name}.`;
+}
+
+/** @param {Schemas['Invitation']} invitation */
+async function decline({ organization_id: id, organization_name: name }) {
+  await call('DELETE', `/auth/me/invitations/${id}`);
+  mailed = new URLSearchParams();
+  return `You have declined to join ${name}.`;
+}
+
 /** An action gets the form's filled fields, and may return a message. @type {Record<string, (fields: Record<string, string>) => Promise<unknown>>} */
 const actions = {
-  signUp: (fields) => begin('/auth/register', fields),
+  async signUp(fields) {
+    const registered = await begin('/auth/register', fields);
+    return registered.mail_sent === false ? 'Your account is created, but no mail was sent. Ask for it again later.' : 'Open the link that we have mailed to you.';
+  },
   signIn: (fields) => signIn('/auth/login', fields, 'code'),
   signOut: () => call('POST', '/auth/logout').then(forget),
   signOutEverywhere: () => call('POST', '/auth/logout-all').then(forget),
@@ -32,16 +55,27 @@ const actions = {
 
   mailCode: (fields) => call('POST', '/auth/me/email', fields).then(() => 'We have mailed you a link.'),
   async verify() {
-    await call('PUT', '/auth/me/email', { code: mailed.get('code') });
+    const user = await call('PUT', '/auth/me/email', { code: mailed.get('code') }).catch(unless('invalid_input'));
+    if (!user) {
+      const { email, email_verified: verified } = (await call('GET', '/auth/me')).user;
+      return `${unchanged} Your address ${email} is ${verified ? 'already' : 'not'} verified.`;
+    }
     mailed = new URLSearchParams();
     await refresh(); // services that verify tokens themselves refuse the earlier token
-    return 'Your address is verified.';
+    return `Your address ${user.email} is verified.`;
   },
   forgot: (fields) => call('POST', '/auth/password/forgot', fields).then(() => 'If the account exists, we have mailed it a link.'),
   async reset(fields) {
-    const { standing_access: standing } = await signIn('/auth/login', { ...fields, password: mailed.get('code') }, 'code');
+    const session = await signIn('/auth/login', { ...fields, password: mailed.get('code') }, 'code').catch(unless('invalid_credentials'));
+    if (!session) return `${unchanged} If you have used it already, sign in with the password that you chose then.`;
     mailed = new URLSearchParams();
-    return `Your API keys that still work: ${standing?.api_keys.map(({ name }) => name).join(', ') || 'none'}.`;
+    const { api_keys: keys = [], members = [], more = false } = session.standing_access ?? {};
+    return [
+      'Your password is changed.',
+      keys.length && `Your API keys that still work: ${keys.map(({ name }) => name).join(', ')}.`,
+      members.length && `Other members of your teams: ${members.map(({ username }) => username).join(', ')}. Remove those whom you do not know.`,
+      more && 'There may be more keys or members.',
+    ].filter(Boolean).join(' ');
   },
 
   async signInWithProvider() {
@@ -60,8 +94,8 @@ const actions = {
 
   createTeam: async (fields) => refresh((await call('POST', '/organizations', fields)).id),
   async invite({ person }) {
-    await call('POST', `/organizations/${organization}/members`, { [person.includes('@') ? 'email' : 'username']: person, role: 'viewer' });
-    return `You have invited ${person}.`;
+    const invited = await call('POST', `/organizations/${organization}/members`, { [person.includes('@') ? 'email' : 'username']: person, role: 'viewer' });
+    return `You have invited ${person}${invited.mail_sent === false ? ', but no mail was sent' : ''}.`;
   },
   async createKey(fields) {
     const { key } = await call('POST', '/api-keys', { ...fields, organization_id: organization, scopes: ['notes:read'] });
@@ -116,18 +150,26 @@ async function drawLists() {
     call('GET', '/auth/identities'),
   ]);
   const [organizations, invitations, people, sessions, identities] = await lists;
+  const manages = ['owner', 'admin'].includes(role);
+  /** @type {Schemas['Invitation'][]} */
+  const sent = manages ? (await call('GET', `/organizations/${organization}/invitations?include_ended=true`)).data : [];
   /** @type {Schemas['APIKey'][]} */
-  const keys = ['owner', 'admin'].includes(role) ? (await call('GET', `/api-keys?organization_id=${organization}`)).data : [];
+  const keys = manages ? (await call('GET', `/api-keys?organization_id=${organization}`)).data : [];
 
   element('#organization').textContent = `Notes of ${organizations.data.find(({ id }) => id === organization)?.name}, as ${role}`;
   list('#notes', notes, (note) => [note]);
   list('#organizations', organizations.data, ({ id, name }) => [name, { Open: () => refresh(id) }]);
-  list('#invitations', invitations.data, ({ organization_id: id, organization_name: name }) => [
-    `${name} has invited you`,
-    { Accept: () => call('POST', `/auth/me/invitations/${id}/accept`).then(() => refresh(id)), Decline: () => call('DELETE', `/auth/me/invitations/${id}`) },
+  element('#invited').textContent = invitations.data.length
+    ? 'Check who has sent the invitation before you accept it.'
+    : `No invitation is open for your address. You are a member of: ${organizations.data.map(({ name }) => name).join(', ')}. ` +
+      'If the team is missing, sign in with the invited address, or ask for a new invitation.';
+  list('#invitations', invitations.data, (invitation) => [
+    `${invitation.sender_email ?? 'An unknown sender'} has invited you to ${invitation.organization_name}`,
+    { Accept: () => accept(invitation), Decline: () => decline(invitation) },
   ]);
-  list('#members', people.data, ({ user_id: id, username, role }) => [
-    `${username}: ${role}`,
+  list('#sent', sent, ({ email, username, ended_reason: reason }) => [`${email ?? username}: ${reason ? `invitation ended (${reason})` : 'invited'}`]);
+  list('#members', people.data, ({ user_id: id, username, invited_email: email, role }) => [
+    `${email ?? username}: ${role}`,
     { 'Let write': () => call('PATCH', `${members}/${id}`, { role: 'member' }), Remove: () => call('DELETE', `${members}/${id}`) },
   ]);
   list('#keys', keys, ({ id, name }) => [name, { Revoke: () => call('DELETE', `/api-keys/${id}`) }]);
@@ -147,6 +189,8 @@ async function draw() {
   element('#verify').hidden = mailed.get('kind') !== 'verify';
   element('#verify button').hidden = !user; // the code works only in a session of its account
   element('#reset').hidden = mailed.get('kind') !== 'reset';
+  element('#invited').hidden = mailed.get('kind') !== 'invitation';
+  element('#invited').textContent = 'To see the invitation, sign in or sign up with the invited address, and verify it.';
   element('#user').textContent = `${user?.username} <${user?.email}>`;
   if (user?.email_verified) await drawLists();
 }

@@ -42,7 +42,7 @@ async function send(method, url, body, sent) {
 
 /** Makes a call that returns a session: register, login, exchange or refresh. @param {string} path @param {object} body */
 export async function begin(path, body) {
-  /** @type {Schemas['Tokens']} */
+  /** @type {Schemas['Tokens'] & {mail_sent?: boolean}} */
   const session = await send('POST', path, body);
   proof = session.csrf_token ?? session.token;
   if (!config.cookies) localStorage.setItem('refresh_token', session.refresh_token);
