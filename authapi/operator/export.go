@@ -67,6 +67,7 @@ type exportedMember struct {
 	OrganizationID string `json:"organization_id"`
 	UserID         string `json:"user_id"`
 	Role           string `json:"role"`
+	InvitedEmail   string `json:"invited_email,omitempty"`
 	CreatedAt      string `json:"created_at"`
 }
 
@@ -145,7 +146,10 @@ func exportOrganization(o *state.Organization) exportedOrganization {
 }
 
 func exportMember(m *state.Membership) exportedMember {
-	return exportedMember{Type: "member", OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, CreatedAt: web.FormatTime(m.CreatedAt)}
+	return exportedMember{
+		Type: "member", OrganizationID: m.OrganizationID, UserID: m.UserID, Role: m.Role, InvitedEmail: m.InvitedEmail,
+		CreatedAt: web.FormatTime(m.CreatedAt),
+	}
 }
 
 func exportOwner(o *state.Owner, org *state.Organization) exportedOwner {

@@ -109,6 +109,7 @@ type importLine struct {
 	Plan        json.RawMessage `json:"plan"`
 	UserID      json.RawMessage `json:"user_id"`
 	Role        json.RawMessage `json:"role"`
+	Invited     json.RawMessage `json:"invited_email"`
 
 	RateLimitByOperator bool `json:"rate_limit_by_operator"`
 

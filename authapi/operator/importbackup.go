@@ -38,6 +38,9 @@ func (m Importer) importBackup(ctx context.Context, lines []importedRow, report 
 			if m.s.state.Level() < state.Level9 { // older members do not know the field
 				row.Run = 0
 			}
+			if row.Member != nil && m.s.state.Level() < state.Level11 { // likewise
+				row.Member.InvitedEmail = ""
+			}
 			cmd.Rows = append(cmd.Rows, row)
 		}
 		atLevel, err := cluster.AtLevel(ctx, asOperator, m.s.state.Level(), state.Level8)

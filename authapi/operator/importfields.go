@@ -21,7 +21,7 @@ var lineFields = map[string][]string{
 	),
 	"owner":        {"organization_id", "owner", "name", "plan", "enabled", "anchor_day", "time_zone", "metadata", "overrides", "spent"},
 	"organization": {"id", "organization_id", "name", "personal", "plan", "created_at", "metadata", "seller", "overrides"},
-	"member":       {"organization_id", "user_id", "role", "created_at"},
+	"member":       {"organization_id", "user_id", "role", "invited_email", "created_at"},
 }
 
 // fieldCures says what to do about a field that is often put on the wrong type of line.

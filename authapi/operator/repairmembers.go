@@ -151,10 +151,14 @@ func (r repair) ownersOf(organizationID string) (ids []string, err error) {
 	return ids, err
 }
 
-// ListInvitations lists an organization's open invitations. query has limit and cursor.
+// ListInvitations lists an organization's invitations. query has limit, cursor and include_ended.
 func (rs *Repairs) ListInvitations(organizationID string, query func(name string) string) (page Page[organization.InvitationBody], err error) {
 	s := rs.s
 	if _, err := s.FindOrganization(organizationID); err != nil {
+		return page, err
+	}
+	withEnded, err := organization.IncludesEnded(query)
+	if err != nil {
 		return page, err
 	}
 	read := func(after string, limit int) ([]state.Invitation, error) {
@@ -167,7 +171,7 @@ func (rs *Repairs) ListInvitations(organizationID string, query func(name string
 		return page, err
 	}
 	page.NextCursor = found.NextCursor
-	page.Data, err = organization.ShowInvitations(s.state, found.Data, s.clock())
+	page.Data, err = organization.ShowInvitations(s.state, found.Data, s.clock(), withEnded)
 	return page, err
 }
 

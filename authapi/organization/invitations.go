@@ -26,6 +26,8 @@ type InvitationBody struct {
 	Role             string  `json:"role"`
 	CreatedAt        string  `json:"created_at"`
 	ExpiresAt        string  `json:"expires_at"`
+	SenderEmail      *string `json:"sender_email"`
+	EndedReason      *string `json:"ended_reason"` // nil while the invitation can be accepted
 }
 
 // inviteUser finishes handleAddMember if users must agree to a membership.
@@ -84,6 +86,40 @@ func isOpen(from cluster.State, i *state.Invitation, now time.Time) (bool, error
 	return i.Open(sender, now.UnixMilli()), err
 }
 
+// senderEmail returns the verified address of the user who has sent an invitation, or "". sender is nil for a key: whoever holds a
+// key must not be able to invite in the name of its creator.
+func senderEmail(sender *state.User) string {
+	if sender == nil || !sender.EmailVerified {
+		return ""
+	}
+	return sender.Email
+}
+
+// endedReason returns why an invitation that has not expired has ended, or "" if it is open.
+func endedReason(i *state.Invitation, sender *state.User, now time.Time) string {
+	switch {
+	case sender != nil && sender.DeletedAt != 0: // it comes first, because the deletion has erased the password's version
+		return "sender_deleted"
+	case i.Open(sender, now.UnixMilli()):
+		return ""
+	case i.KeyRotated:
+		return "key_rotated"
+	}
+	return "password_changed"
+}
+
+// IncludesEnded reads the parameter include_ended. A client must ask for ended invitations, because older clients take every listed
+// invitation for an open one.
+func IncludesEnded(query func(name string) string) (bool, error) {
+	switch query("include_ended") {
+	case "", "false":
+		return false, nil
+	case "true":
+		return true, nil
+	}
+	return false, web.Invalid("include_ended", "must be true or false")
+}
+
 func (s *Service) handleListInvitations(c *edge.Call) error {
 	s.cluster.CatchUpToRead()
 	a, err := s.Allow(c, opReadMembers, c.Param(0))
@@ -91,6 +127,10 @@ func (s *Service) handleListInvitations(c *edge.Call) error {
 		return err
 	}
 	limit, after, err := c.PageArgs()
+	if err != nil {
+		return err
+	}
+	withEnded, err := IncludesEnded(c.Query)
 	if err != nil {
 		return err
 	}
@@ -102,7 +142,7 @@ func (s *Service) handleListInvitations(c *edge.Call) error {
 	if len(found) > limit {
 		found, next = found[:limit], found[limit-1].Invitee()
 	}
-	return s.writeInvitations(c, found, next)
+	return s.writeInvitations(c, found, next, withEnded)
 }
 
 // handleOwnInvitations lists at most one invitation from each organization: the one that accepting would use.
@@ -147,20 +187,20 @@ func (s *Service) handleOwnInvitations(c *edge.Call) error {
 			newest = append(newest, open[0])
 		}
 	}
-	return s.writeInvitations(c, newest, next)
+	return s.writeInvitations(c, newest, next, false)
 }
 
 // writeInvitations answers with a page. Invitations that are over make the page shorter.
-func (s *Service) writeInvitations(c *edge.Call, found []state.Invitation, next string) error {
-	list, err := ShowInvitations(s.state, found, c.Now)
+func (s *Service) writeInvitations(c *edge.Call, found []state.Invitation, next string, withEnded bool) error {
+	list, err := ShowInvitations(s.state, found, c.Now, withEnded)
 	if err != nil {
 		return err
 	}
 	return c.WritePage(list, next)
 }
 
-// ShowInvitations returns those of the invitations that are not over.
-func ShowInvitations(from cluster.State, found []state.Invitation, now time.Time) ([]InvitationBody, error) {
+// ShowInvitations returns those of the invitations that are open. withEnded adds those that have ended, until they expire.
+func ShowInvitations(from cluster.State, found []state.Invitation, now time.Time, withEnded bool) ([]InvitationBody, error) {
 	list := []InvitationBody{}
 	for _, i := range found {
 		org, err := from.Organization(i.OrganizationID)
@@ -173,14 +213,20 @@ func ShowInvitations(from cluster.State, found []state.Invitation, now time.Time
 				return nil, err
 			}
 		}
-		open, err := isOpen(from, &i, now)
+		deleted := org == nil || org.DeletedAt != 0 || user == nil || user.DeletedAt != 0
+		if deleted || i.ExpiresAt <= now.UnixMilli() {
+			continue
+		}
+		sender, err := from.User(i.By.UserID)
 		if err != nil {
 			return nil, err
 		}
-		if open && org != nil && org.DeletedAt == 0 && user != nil && user.DeletedAt == 0 {
+		reason := endedReason(&i, sender, now)
+		if reason == "" || withEnded {
 			list = append(list, InvitationBody{
 				OrganizationID: org.ID, OrganizationName: org.Name, UserID: i.UserID, Username: user.Username, Email: web.TextOrNull(i.Email),
 				Role: i.Role, CreatedAt: web.FormatTime(i.CreatedAt), ExpiresAt: web.FormatTime(i.ExpiresAt),
+				SenderEmail: web.TextOrNull(senderEmail(sender)), EndedReason: web.TextOrNull(reason),
 			})
 		}
 	}
@@ -233,7 +279,8 @@ func (s *Service) ownInvitations(c *edge.Call) ([]state.Invitation, error) {
 	}
 	open, err := s.openInvitations(c, c.Param(0), invitees...)
 	if err == nil && len(open) == 0 {
-		return nil, web.NotFound()
+		return nil, web.NewProblem(http.StatusNotFound, state.CodeNotFound,
+			"you have no open invitation to this organization; it may have expired, been withdrawn, or ended with its sender's password or key; ask for a new one")
 	}
 	return open, err
 }

@@ -95,15 +95,42 @@ func (s *Service) userBehindKey(keyID string) (string, error) {
 	return lineage.UserID, failed
 }
 
-const invitationText = `You are invited to join the organization %s at %s, with the role %s.
+const invitationText = `You are invited to join %s at %s, with the role %s.
+%s
 
-To accept, open this link, and sign in or sign up with this e-mail address:
+To accept, sign in or sign up with the address that received this mail.
+Begin at this link:
 
 %s
 
-The invitation is valid until %s. The sender has chosen the organization's name.
-If you did not expect this invitation, ignore it. Nothing happens unless you accept.
+The invitation expires on %s.
+It ends earlier if it is withdrawn, or if the sender's password or key changes.
+
+Anyone can give an organization any name. If you did not expect this
+invitation, ignore it. Nothing happens unless you accept.
 `
+
+// invitationLetter returns the mail for the caller's invitation.
+func (s *Service) invitationLetter(c *edge.Call, org *state.Organization, role string) (subject, text string) {
+	from := "The invitation was sent automatically, so it names no sender."
+	sender, _ := s.state.User(c.Principal.UserID) // a mail without its sender is better than no mail
+	address := senderEmail(sender)
+	if address != "" {
+		from = "The sender's verified address is <" + address + ">."
+	}
+	post, until := s.cfg.Mail, time.UnixMilli(invitationEnd(c)).UTC().Format("2 January 2006, 15:04 UTC")
+	return "You are invited at " + post.Site(),
+		fmt.Sprintf(invitationText, s.nameInMail(org), post.Site(), role, from, post.Link(mailing.Invitation, ""), until)
+}
+
+// nameInMail describes an organization. A personal one has its owner's username until it is renamed, and mails name no username.
+func (s *Service) nameInMail(org *state.Organization) string {
+	namesake, _ := s.state.UserByName(org.Name) // after a failure, the name does no harm
+	if namesake != nil && namesake.PersonalOrg == org.ID {
+		return "a personal organization"
+	}
+	return "the organization " + mailing.Quote(org.Name)
+}
 
 // mailInvitation tells the recipient, if mail is in force. The invitation stands even if a limit withholds the mail. Otherwise a
 // stranger could use up a recipient's limit, and so keep everybody from inviting that person.
@@ -119,6 +146,5 @@ func (s *Service) mailInvitation(c *edge.Call, org *state.Organization, email, r
 		}
 		return
 	}
-	until := time.UnixMilli(invitationEnd(c)).UTC().Format("2 January 2006, 15:04 UTC")
-	m.Send("You are invited at "+post.Site(), fmt.Sprintf(invitationText, mailing.Quote(org.Name), post.Site(), role, post.Link(mailing.Invitation, ""), until))
+	m.Send(s.invitationLetter(c, org, role))
 }

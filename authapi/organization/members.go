@@ -12,13 +12,15 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// memberBody is a member as other members see it, without the e-mail address.
+// memberBody is a member as other members see it, without the user's present e-mail address.
 type memberBody struct {
 	UserID    string `json:"user_id"`
 	Username  string `json:"username"`
 	Role      string `json:"role"`
 	CreatedAt string `json:"created_at"`
 	Status    string `json:"status"` // "active", or "invited" until the user accepts
+
+	InvitedEmail *string `json:"invited_email"` // nil unless the caller manages members
 }
 
 func newMemberBody(m *state.Membership, username string) *memberBody {
@@ -100,14 +102,30 @@ func (s *Service) handleListMembers(c *edge.Call) error {
 		next = members[limit-1].UserID
 	}
 	list := make([]*memberBody, 0, len(members))
+	manages := s.managesMembers(c, a.org.ID)
 	for i := range members {
-		name, err := s.username(members[i].UserID)
+		body, err := s.showMember(&members[i], manages)
 		if err != nil {
 			return err
 		}
-		list = append(list, newMemberBody(&members[i], name))
+		list = append(list, body)
 	}
 	return c.WritePage(list, next)
+}
+
+// managesMembers reports whether the caller is an owner, an admin, or a key that may invite.
+func (s *Service) managesMembers(c *edge.Call, organizationID string) bool {
+	_, err := s.Allow(c, opManageMembers, organizationID)
+	return err == nil
+}
+
+func (s *Service) showMember(m *state.Membership, withAddress bool) (*memberBody, error) {
+	name, err := s.username(m.UserID)
+	body := newMemberBody(m, name)
+	if withAddress {
+		body.InvitedEmail = web.TextOrNull(m.InvitedEmail)
+	}
+	return body, err
 }
 
 // username returns "" for a user that is gone.
@@ -148,11 +166,11 @@ func (s *Service) memberOf(a Access, userID string) (*state.Membership, error) {
 }
 
 func (s *Service) writeMember(c *edge.Call, status int, m *state.Membership) error {
-	name, err := s.username(m.UserID)
+	body, err := s.showMember(m, s.managesMembers(c, m.OrganizationID))
 	if err != nil {
 		return err
 	}
-	return c.WriteJSON(status, newMemberBody(m, name))
+	return c.WriteJSON(status, body)
 }
 
 type addMemberRequest struct {

@@ -104,7 +104,7 @@ func (s *Service) Routes() []edge.Route {
 		{Method: "GET", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleGetMember, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "PATCH", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleUpdateMember, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/members/{user_id}", Handle: s.handleRemoveMember, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthAny},
-		{Method: "GET", Pattern: "/api/v1/organizations/{id}/invitations", Handle: s.handleListInvitations, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: edge.PageQuery},
+		{Method: "GET", Pattern: "/api/v1/organizations/{id}/invitations", Handle: s.handleListInvitations, Layer: edge.LayerManaging, Auth: edge.AuthAny, Query: []string{"limit", "cursor", "include_ended"}},
 		{Method: "DELETE", Pattern: "/api/v1/organizations/{id}/invitations/{user_id}", Handle: s.handleWithdrawInvitation, EndsInText: true, Revokes: true, Layer: edge.LayerManaging, Auth: edge.AuthAny},
 		{Method: "GET", Pattern: "/api/v1/auth/me/invitations", Handle: s.handleOwnInvitations, Layer: edge.LayerManaging, Auth: edge.AuthJWT, Query: edge.PageQuery},
 		{Method: "POST", Pattern: "/api/v1/auth/me/invitations/{id}/accept", Handle: s.handleAcceptInvitation, Layer: edge.LayerManaging, Auth: edge.AuthJWT},

@@ -67,7 +67,7 @@ func TestMembers(t *testing.T) {
 	path := apitest.OrganizationsPath + org + "/members"
 	a := e.Send("POST", path, owner.Token, object{"username": strings.ToUpper(p.Name), "role": "admin"}, "Idempotency-Key", "one")
 	e.Want(a, 201, "")
-	if m := a.Object(t); m["user_id"] != p.ID || m["username"] != p.Name || m["role"] != "admin" || m["created_at"] == nil || m["status"] != "active" || len(m) != 5 {
+	if m := a.Object(t); m["user_id"] != p.ID || m["username"] != p.Name || m["role"] != "admin" || m["created_at"] == nil || m["status"] != "active" || len(m) != 6 {
 		t.Errorf("added: %s", a.Body)
 	}
 	again := e.Send("POST", path, owner.Token, object{"username": strings.ToUpper(p.Name), "role": "admin"}, "Idempotency-Key", "one")

@@ -32,11 +32,11 @@ type Cursors struct {
 }
 
 // NewCursors returns the cursors of one list. They are bound to the list's name, to its owner of, and to the values of the query
-// parameters in names. level is the cluster's feature level.
+// parameters in names that decide where a page ends. level is the cluster's feature level.
 func NewCursors(level uint64, list, of string, names []string, query func(name string) string) Cursors {
 	parts := []string{list, of}
 	for _, name := range names {
-		if !slices.Contains([]string{"organization_id", "limit", "cursor", "format"}, name) {
+		if !slices.Contains([]string{"organization_id", "limit", "cursor", "format", "include_ended"}, name) {
 			parts = append(parts, query(name))
 		}
 	}

@@ -17,7 +17,7 @@ var (
 	UpdateOrgMember = post[RoleRequest, operator.Member]("/v1/organizations/{organization}/members/{user}", Operate)
 	RemoveOrgMember = post[NoteRequest, struct{}]("/v1/organizations/{organization}/members/{user}/remove", Operate)
 
-	ListInvitations    = get[operator.Page[organization.InvitationBody]]("/v1/organizations/{organization}/invitations", Read, "limit", "cursor")
+	ListInvitations    = get[operator.Page[organization.InvitationBody]]("/v1/organizations/{organization}/invitations", Read, "limit", "cursor", "include_ended")
 	WithdrawInvitation = post[NoteRequest, struct{}]("/v1/organizations/{organization}/invitations/{user}/withdraw", Operate)
 
 	UpdateKey = post[UpdateKeyRequest, operator.Key]("/v1/keys/{key}", Operate)

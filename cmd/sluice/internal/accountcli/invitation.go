@@ -27,10 +27,19 @@ type invitation struct {
 	OrganizationID   string `json:"organization_id"`
 	OrganizationName string `json:"organization_name"`
 	ExpiresAt        string `json:"expires_at"`
+	SenderEmail      string `json:"sender_email"`
+	EndedReason      string `json:"ended_reason"`
 }
 
 func writeInvitation(w io.Writer, i *invitation) error {
-	_, err := fmt.Fprintf(w, "%s invites %s as %s until %s: %s\n", i.OrganizationID, cmp.Or(i.Username, i.Email), i.Role, i.ExpiresAt, i.OrganizationName)
+	verb, detail := "invites", "until "+i.ExpiresAt
+	if i.EndedReason != "" {
+		verb, detail = "had invited", "(ended, "+i.EndedReason+")"
+	}
+	if i.SenderEmail != "" {
+		detail += " from " + i.SenderEmail
+	}
+	_, err := fmt.Fprintf(w, "%s %s %s as %s %s: %s\n", i.OrganizationID, verb, cmp.Or(i.Username, i.Email), i.Role, detail, i.OrganizationName)
 	return err
 }
 
@@ -73,8 +82,17 @@ func (c *invitationListCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	return c.in(ctx, env, adminclient.UserFirst, c.Organization, func(ctx context.Context, at call) error {
 		list := at.Choose(publicListInvitations.For(at.org), adminapi.ListInvitations.Endpoint.For(at.org))
-		return showList(ctx, at, list, url.Values{}, c.Limit, writeInvitation)
+		query := url.Values{}
+		if at.flags.Output != "json" && listsEnded(ctx, at, list) { // a script would take an ended invitation for an open one
+			query.Set("include_ended", "true")
+		}
+		return showList(ctx, at, list, query, c.Limit, writeInvitation)
 	})
+}
+
+// listsEnded reports whether the node takes include_ended, which older versions refuse. The listing itself reports other failures.
+func listsEnded(ctx context.Context, at call, list adminclient.Target) bool {
+	return at.Do(ctx, list, url.Values{"include_ended": {"true"}, "limit": {"1"}}, nil, nil) == nil
 }
 
 type invitationAcceptCommand struct {

@@ -25,13 +25,17 @@ type MemberCommand struct {
 // member is a member from either listener.
 type member struct {
 	operator.Member
-	Status string `json:"status"`
+	Status       string `json:"status"`
+	InvitedEmail string `json:"invited_email"`
 }
 
 func writeMember(w io.Writer, m *member) error {
 	role := m.Role
 	if m.Status == "invited" {
 		role = "invited as " + role
+	}
+	if m.InvitedEmail != "" {
+		role += " (invited address: " + m.InvitedEmail + ")"
 	}
 	if m.UserID == "" { // invited by address
 		_, err := fmt.Fprintln(w, role)

@@ -92,3 +92,21 @@ func TestCommands_OperatorRepairs(t *testing.T) {
 		return nil
 	})
 }
+
+func TestCommands_ListEndedInvitationsOnlyInText(t *testing.T) {
+	t.Parallel()
+	m := nodetest.Start(t, 1, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Generous(i, cfg)
+		cfg.Auth.Invitations = true
+	})).Members[0]
+	nodetest.SignUp(t, m, "ada")
+	nodetest.SignUp(t, m, "eve")
+	eve, operator := []string{"HOME=" + t.TempDir()}, []string{"SLUICE_ADMIN=http://" + m.Node.AdminAddr().String()}
+	runCommandSteps(t, []commandStep{
+		{eve, "login " + nodetest.PublicURL(m) + " --username eve", 0, "signed in"},
+		{eve, "member add eve ada", 0, "invited"},
+		{operator, "user set-password eve", 0, ""},
+		{operator, "invitation list eve", 0, "had invited ada .*ended, password_changed"},
+		{operator, "invitation list eve --output json", 0, "^$"},
+	})
+}
