@@ -20,7 +20,7 @@ type StandingAccess struct {
 	APIKeys    []StandingKey      `json:"api_keys"`   // that the user or such a key made or last rotated, by organization and age
 	// Members are the other members of the organizations that the user owns. Only a reset of an unverified account lists them.
 	// APIKeys then also has every working key of those organizations.
-	Members []StandingMember `json:"members,omitempty"`
+	Members []StandingMember `json:"members"`
 	// More is true if there may be more keys or members. The search stops once it has found 200 keys or, unless keys were revoked,
 	// read 5,000. A reset of an unverified account lists about 5,000 of each.
 	More bool `json:"more"`
@@ -157,7 +157,7 @@ func (s *Service) passwordCommand(p *PasswordChange) (state.Command, error) {
 // maxRead keys at most. For a new person, it adds the members and the working keys of the user's own organizations.
 func (s *Service) standingAccess(p *PasswordChange, maxRead int) (StandingAccess, error) {
 	userID, roles := p.User.ID, p.roles
-	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}}
+	a := StandingAccess{Identities: []StandingIdentity{}, APIKeys: []StandingKey{}, Members: []StandingMember{}}
 	identities, err := s.state.IdentitiesOf(userID)
 	if err != nil {
 		return a, err
@@ -220,6 +220,7 @@ func (s *Service) standingAccess(p *PasswordChange, maxRead int) (StandingAccess
 
 // otherMembers returns the members of organizations, except one user. more is true if it has left out an organization.
 func (s *Service) otherMembers(userID string, organizations []string) (list []StandingMember, more bool, err error) {
+	list = []StandingMember{}
 	for _, id := range organizations {
 		if len(list) >= maxStandingMembers {
 			return list, true, nil

@@ -30,8 +30,7 @@ func TestFirstProof_ListsWhatOthersHave(t *testing.T) {
 	listed := func(code string) (got []string) {
 		stays := useCode(e.API, p.Email, code, nextPassword).Object(t)["standing_access"].(object)
 		apitest.WantFields(t, stays, object{"more": false})
-		members, _ := stays["members"].([]any)
-		for _, m := range members {
+		for _, m := range stays["members"].([]any) {
 			got = append(got, fmt.Sprint(m.(object)["organization_id"], " ", m.(object)["username"]))
 		}
 		for _, k := range stays["api_keys"].([]any) {
