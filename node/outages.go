@@ -84,7 +84,7 @@ func (n *Node) outages() (list problem.List) {
 	}
 	if mail := n.api.Mail().Status(); mail.Failure != "" {
 		add(problem.MailFailing, "the mail server %s fails: %s. Check the server and [mail], then run `sluice mail test ADDRESS` on that node",
-			mail.Server, mail.Failure)
+			mail.Server, logging.Clip(mail.Failure, 400))
 	}
 	if err := n.settings.FileFailure(); err != nil {
 		add(problem.NotApplied, "settings_file is not applied: %s", logging.Clip(err.Error(), 300))

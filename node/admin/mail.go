@@ -37,6 +37,8 @@ type mailFindings struct {
 	// These say why the last mail was lost, if that was recently.
 	Rejected string `cbor:"2,keyasint,omitempty"`
 	Dropped  string `cbor:"3,keyasint,omitempty"`
+	// Delay says why a mail has been waiting for long.
+	Delay string `cbor:"4,keyasint,omitempty"`
 }
 
 // mailFindings returns nil if this node sends no mail.
@@ -49,9 +51,13 @@ func (a *Inquiry) mailFindings() *mailFindings {
 	if time.Since(status.Rejected.At) < lostMailShown {
 		found.Rejected = status.Rejected.Why
 	}
-	if time.Since(status.Dropped.At) < lostMailShown && status.Failure == "" {
+	if status.Failure != "" { // the outage says it
+		return found
+	}
+	if time.Since(status.Dropped.At) < lostMailShown {
 		found.Dropped = status.Dropped.Why
 	}
+	found.Delay = status.Delay
 	return found
 }
 
@@ -71,6 +77,7 @@ func (v survey) mailWarnings(answered map[string]bool) (warnings []string) {
 		// The first node speaks for all, because they have one server.
 		for _, w := range []struct{ format, why string }{
 			{"on %s, %s", found.LinkProblem},
+			{"a mail is delayed on %s, which tries it for five minutes: %s", found.Delay},
 			{"%s gave up a mail in the last hour, and its recipient has to ask again: %s", found.Dropped},
 			{"the mail server refused a recipient of %s in the last hour. If it refuses everybody, `sluice mail test ADDRESS` fails too: %s", found.Rejected},
 		} {

@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"net"
 	netmail "net/mail"
+	"slices"
 	"sync"
 	"time"
 )
@@ -32,6 +33,10 @@ const (
 	// failureShown is how long a failure stays in the status if no other attempt follows. Otherwise a short outage would keep a
 	// quiet node's status red for days.
 	failureShown = 15 * time.Minute
+	// longWait is how long a message waits before the status shows it.
+	longWait = 30 * time.Second
+	// failingAfter is how many different recipients a server must refuse in a row to count as failing. Fewer may be typing errors.
+	failingAfter = 3
 )
 
 // Config is what New needs.
@@ -50,8 +55,7 @@ type Message struct {
 	To      string // an address without a display name
 	Subject string
 	Text    string // its lines end with "\n"
-	// Lost is called if the message is given up through no fault of its recipient, and the server cannot have accepted it. It may
-	// be nil.
+	// Lost is called if the message is given up. It may be nil.
 	Lost func()
 }
 
@@ -62,6 +66,8 @@ type Status struct {
 	// Failure says why the last attempt has failed. It is empty if that attempt succeeded, or was long ago. A server that refuses
 	// one recipient is not failing, because a stranger can ask for a mail to any address.
 	Failure string
+	// Delay says why the oldest message is still queued, if it has waited long. Otherwise it is empty.
+	Delay string
 
 	Sent     uint64 // messages that the server has accepted
 	Rejected Losses // messages whose recipient the server has refused
@@ -90,6 +96,15 @@ type Sender struct {
 	mu       sync.Mutex // guards what follows, and the closing of stopping
 	status   Status
 	failedAt time.Time
+	queue    []*queued // the oldest first
+	refused  []string  // the first recipients that the server has refused since it last accepted a message
+}
+
+// queued is a message that is being delivered.
+type queued struct {
+	Message
+	since time.Time
+	err   error // why it is not delivered yet; its goroutine writes it under Sender.mu
 }
 
 // New returns a Sender. It connects to nothing until there is a message. The caller must call Shutdown.
@@ -119,12 +134,17 @@ var (
 	errStopping  = errors.New("the node is stopping")
 )
 
-// Send queues m and returns at once.
-func (s *Sender) Send(m Message) {
-	if err := s.enqueue(m); err != nil {
-		s.giveUp(m, err, false)
+// Send queues m and returns at once. If the queue does not take m, Send gives it up and returns false.
+func (s *Sender) Send(m Message) bool {
+	err := s.enqueue(m)
+	if err != nil {
+		s.giveUp(m, err)
 	}
+	return err == nil
 }
+
+// HasRoom reports whether the queue would take a message now.
+func (s *Sender) HasRoom() bool { return !s.isStopping() && s.Status().Queued < maxQueued }
 
 func (s *Sender) enqueue(m Message) error {
 	s.mu.Lock()
@@ -132,37 +152,39 @@ func (s *Sender) enqueue(m Message) error {
 	switch {
 	case s.isStopping():
 		return errStopping
-	case s.status.Queued == maxQueued:
+	case len(s.queue) == maxQueued:
 		return errQueueFull
 	}
-	s.status.Queued++
+	q := &queued{Message: m, since: time.Now(), err: errTooSlow}
+	s.queue = append(s.queue, q)
 	s.deliveries.Go(func() {
-		s.deliver(m)
+		s.deliver(q)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.status.Queued--
+		s.queue = slices.DeleteFunc(s.queue, func(other *queued) bool { return other == q })
 	})
 	return nil
 }
 
-// deliver tries to send m until the server accepts it, refuses it for good, or retryFor has passed.
-func (s *Sender) deliver(m Message) {
-	content := compose(s.from, m, time.Now()) // once, so that a mailbox recognizes a duplicate by its Message-ID
+// deliver tries to send q until the server accepts it, refuses it for good, or retryFor has passed.
+func (s *Sender) deliver(q *queued) {
+	content := compose(s.from, q.Message, q.since) // once, so that a mailbox recognizes a duplicate by its Message-ID
 	late := time.After(retryFor)
-	err, mayHaveArrived := errTooSlow, false
 	for pause := firstPause; s.awaitConnection(late); pause = min(2*pause, longestPause) {
 		last := s.isStopping()
-		_, failed := s.attempt(s.ctx, m.To, content)
+		_, failed := s.attempt(s.ctx, q.To, content)
 		<-s.connections
 		if failed == nil {
 			return
 		}
-		err, mayHaveArrived = failed, mayHaveArrived || failed.mayHaveArrived
+		s.mu.Lock()
+		q.err = failed
+		s.mu.Unlock()
 		if last || failed.permanent || !s.sleep(pause, late) {
 			break
 		}
 	}
-	s.giveUp(m, err, mayHaveArrived)
+	s.giveUp(q.Message, q.err)
 }
 
 // awaitConnection takes one of the connections, and reports whether it got one in time.
@@ -198,21 +220,37 @@ func (s *Sender) attempt(ctx context.Context, to string, content []byte) (reply 
 			s.cfg.Logger.Info("the mail server works again", "component", "mail", "server", s.status.Server)
 		}
 		s.status.Sent++
-		s.status.Failure = ""
-	case failed.ofRecipient, ctx.Err() != nil:
-	default:
-		if s.status.Failure == "" {
-			s.cfg.Logger.Warn("the mail server fails", "component", "mail", "server", s.status.Server, "error", failed)
-		}
-		s.status.Failure, s.failedAt = failed.Error(), time.Now()
+		s.status.Failure, s.refused = "", nil
+	case ctx.Err() != nil:
+	case !failed.ofRecipient:
+		s.noteFailureLocked(failed.Error())
+	case failed.replied:
+		s.noteRefusalLocked(to, failed)
 	}
 	return reply, failed
 }
 
-func (s *Sender) giveUp(m Message, err error, mayHaveArrived bool) {
+// noteRefusalLocked counts the server as failing once it has refused several recipients in a row.
+func (s *Sender) noteRefusalLocked(to string, failed *failure) {
+	if len(s.refused) < failingAfter && !slices.Contains(s.refused, to) {
+		s.refused = append(s.refused, to)
+	}
+	if len(s.refused) == failingAfter {
+		s.noteFailureLocked("it has refused several recipients in a row: " + failed.Error())
+	}
+}
+
+func (s *Sender) noteFailureLocked(why string) {
+	if s.status.Failure == "" {
+		s.cfg.Logger.Warn("the mail server fails", "component", "mail", "server", s.status.Server, "error", why)
+	}
+	s.status.Failure, s.failedAt = why, time.Now()
+}
+
+func (s *Sender) giveUp(m Message, err error) {
 	var failed *failure
 	rejected := errors.As(err, &failed) && failed.ofRecipient
-	if m.Lost != nil && !rejected && !mayHaveArrived {
+	if m.Lost != nil {
 		m.Lost()
 	}
 	s.mu.Lock()
@@ -252,7 +290,12 @@ func (s *Sender) Status() Status {
 	if time.Since(s.failedAt) > failureShown {
 		s.status.Failure = ""
 	}
-	return s.status
+	status := s.status
+	status.Queued = len(s.queue)
+	if len(s.queue) > 0 && time.Since(s.queue[0].since) >= longWait {
+		status.Delay = s.queue[0].err.Error()
+	}
+	return status
 }
 
 // Shutdown gives each queued message one more attempt. It waits for three seconds, or until ctx ends, and then drops the rest.

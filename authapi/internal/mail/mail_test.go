@@ -1,12 +1,18 @@
 package mail_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
+	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http/httptest"
+	"net/textproto"
+	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,7 +30,7 @@ var hello = mail.Message{To: vera, Subject: "Hello", Text: "Hello.\n"}
 
 func newSender(t *testing.T, cfg mail.Config) *mail.Sender {
 	t.Helper()
-	cfg.From, cfg.Logger = "Acme Ünion <accounts@example.com>", slog.New(slog.DiscardHandler)
+	cfg.From, cfg.Logger = cmp.Or(cfg.From, "Acme Ünion <accounts@example.com>"), slog.New(slog.DiscardHandler)
 	s, err := mail.New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -67,6 +73,8 @@ func TestSender_TLSAndPasswords(t *testing.T) {
 		"unknown authority":             {server: mailtest.Options{TLS: cert}, host: "example.com", wantErr: "unknown authority"},
 		"unknown authority, from start": {server: mailtest.Options{TLS: cert, ImplicitTLS: true}, wantErr: "unknown authority"},
 		"another host's certificate":    {server: mailtest.Options{TLS: cert}, host: "mail.test", roots: roots, wantErr: "not mail.test"},
+		"a no-break space":              {server: mailtest.Options{User: user, Password: password}, password: "pass\u00a0word", wantErr: "U+00A0"},
+		"loopback's other address":      {server: mailtest.Options{User: user, Password: password}, host: "127.0.0.2", password: password},
 		"wrong password":                {server: mailtest.Options{User: user, Password: password}, password: "other", wantErr: "sign in: the server replied 535 5.7.8"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -125,6 +133,8 @@ func TestSender_Recipients(t *testing.T) {
 		{to: "a@example.com>\r\nRCPT TO:<b@example.com"},
 		{to: "a@example.com, b@example.com"},
 		{to: ""},
+		{to: "max%other.test@example.com"},
+		{to: "other.test!max@example.com"},
 	} {
 		server := mailtest.Start(t, mailtest.Options{OnlyASCII: c.onlyASCII})
 		s := newSender(t, mail.Config{URL: server.URL})
@@ -138,6 +148,10 @@ func TestSender_Recipients(t *testing.T) {
 func TestParseURL(t *testing.T) {
 	for text, want := range map[string]string{
 		"smtp://mail.test":                          "",
+		`smtp://CORP\robot@mail.test`:               `CORP\robot`,
+		"smtp://resource|app|tenant@mail.test":      "resource|app|tenant",
+		"smtp://jörg/a#b c@mail.test":               "jörg/a#b c",
+		"smtp://robot%example.com@mail.test":        "robot%example.com",
 		"smtps://robot@mail.test:465/":              "robot",
 		"smtp://robot@example.com@mail.test:587":    "robot@example.com",
 		"smtp://robot%40example.com@[::1]:25":       "robot@example.com",
@@ -150,10 +164,90 @@ func TestParseURL(t *testing.T) {
 	for _, text := range []string{
 		"mail.test:587", "https://mail.test", "smtp://", "smtp://mail.test:0", "smtp://mail.test:70000", "smtp://mail.test:465",
 		"smtp://mail.test?password=hunter2", "smtp://robot:hunter2@mail.test", "smtp://robot:hunter2/#@mail.test", "smtp://a@b.test:hunter2@mail.test",
+		"smtp://robot@mail.test?password=a@hunter2", "smtp://robot:a@hunter2@mail.test", "robot@smtp://mail.test", "smtp://robot\u00a0@mail.test",
 	} {
 		if _, err := mail.ParseURL(text); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: got %v, want an error without the password", text, err)
 		}
+	}
+}
+
+// A user that net/url takes keeps that meaning, and a password is always refused.
+func TestParseURL_GeneratedUsers(t *testing.T) {
+	pieces := []string{"a", "B", "@", "%40", "%3A", "%25", "%", ":", "+", "\\", "|", "ö", "/", "#", " ", "=", "[", "."}
+	random := rand.New(rand.NewPCG(1, 0))
+	for range 5000 {
+		user := ""
+		for range random.IntN(6) {
+			user += pieces[random.IntN(len(pieces))]
+		}
+		text := "smtp://" + user + "@mail.test:587"
+		got, err := mail.ParseURL(text)
+		if want := strings.Contains(user, ":"); (err != nil) != want {
+			t.Fatalf("%s: got %v, want an error: %v", text, err, want)
+		}
+		if err != nil {
+			continue
+		}
+		if !strings.Contains(user, "%") && got.User != user {
+			t.Fatalf("%s: got the user %q, want it as it is", text, got.User)
+		}
+		u, err := url.Parse(text)
+		valid := err == nil && u.Host == "mail.test:587"
+		if valid && got.User != u.User.Username() {
+			t.Fatalf("%s: got the user %q, want %q", text, got.User, u.User.Username())
+		}
+	}
+}
+
+// The server refuses a greeting without a real name.
+func TestSender_GreetsWithARealName(t *testing.T) {
+	cert, roots := certificate()
+	for _, from := range []string{"a@example.com", "a@localhost", "a@LocalHost.localdomain", "a@intranet"} {
+		for _, options := range []mailtest.Options{{}, {TLS: cert}, {TLS: cert, ImplicitTLS: true}} {
+			cfg := mail.Config{URL: mailtest.Start(t, options).URL, From: from}
+			if options.TLS != nil {
+				cfg.RootCAs = roots
+			}
+			if _, err := newSender(t, cfg).SendNow(t.Context(), hello); err != nil {
+				t.Errorf("from %s to %s: got %v, want no error", from, cfg.URL, err)
+			}
+		}
+	}
+}
+
+// sendAfterEHLO returns the error of a mail to a server that runs reply after EHLO, and then closes the connection.
+func sendAfterEHLO(t *testing.T, reply func(io.Writer)) error {
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		client, server := net.Pipe()
+		serving.Go(func() {
+			defer server.Close()
+			fmt.Fprint(server, "220 ready\r\n")
+			textproto.NewConn(server).ReadLine()
+			serving.Go(func() { io.Copy(io.Discard, server) })
+			reply(server)
+		})
+		return client, nil
+	}
+	_, err := newSender(t, mail.Config{URL: "smtp://mail.test", Dial: dial}).SendNow(t.Context(), hello)
+	return err
+}
+
+func TestSender_ShowsTheWholeRefusalOfItsGreeting(t *testing.T) {
+	words := strings.Repeat("later ", 100)
+	err := sendAfterEHLO(t, func(w io.Writer) { fmt.Fprintf(w, "421-%s\r\n421 https://mail.test/help\r\n", words) })
+	if want := "greeting: the server replied 421 " + words + "https://mail.test/help"; fmt.Sprint(err) != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+}
+
+func TestSender_BoundsAReply(t *testing.T) {
+	var taken int
+	err := sendAfterEHLO(t, func(w io.Writer) { taken, _ = io.WriteString(w, strings.Repeat("250-more\r\n", 1<<20)) })
+	if err == nil || taken > 1<<20 {
+		t.Errorf("got %v after %d bytes, want an error within 1 MiB", err, taken)
 	}
 }
 
@@ -208,10 +302,10 @@ func inBubble(t *testing.T, test func(*testing.T, *bubble)) {
 	})
 }
 
-func (b *bubble) send() {
+func (b *bubble) send() bool {
 	m := hello
 	m.Lost = func() { b.lost.Add(1) }
-	b.Send(m)
+	return b.Send(m)
 }
 
 // after lets d pass, and returns the status.
@@ -251,13 +345,13 @@ func TestSender_Refusals(t *testing.T) {
 	}{
 		{mailtest.Hello, 421, [3]int{4, 3, 2}, true, true},
 		{mailtest.Sender, 550, [3]int{5, 7, 1}, false, true},
-		{mailtest.Recipient, 554, [3]int{5, 7, 1}, false, true},
-		{mailtest.Recipient, 553, [3]int{5, 1, 8}, false, true},
-		{mailtest.Recipient, 451, [3]int{4, 3, 0}, true, true},
+		{mailtest.Recipient, 554, [3]int{5, 7, 1}, false, false},
+		{mailtest.Recipient, 504, [3]int{5, 5, 2}, false, false},
+		{mailtest.Recipient, 451, [3]int{4, 3, 0}, true, false},
 		{mailtest.Recipient, 550, [3]int{5, 1, 1}, false, false},
 		{mailtest.Recipient, 550, [3]int{-1, -1, -1}, false, false},
 		{mailtest.Recipient, 450, [3]int{4, 1, 2}, true, false},
-		{mailtest.Data, 554, [3]int{5, 6, 0}, false, true},
+		{mailtest.Data, 554, [3]int{5, 6, 0}, false, false},
 	} {
 		inBubble(t, func(t *testing.T, b *bubble) {
 			b.server.Refuse(c.at, c.code, c.enhanced, "go \x1b[31maway")
@@ -273,7 +367,7 @@ func TestSender_Refusals(t *testing.T) {
 			if got.Queued != 0 || losses.Count != 1 || !strings.Contains(losses.Why, "away") {
 				t.Errorf("%+v, in the end: %+v", c, got)
 			}
-			if dials, lost := b.dials.Load(), b.lost.Load(); dials > 20 || (dials > 1) != c.retried || (lost == 1) != c.failing {
+			if dials, lost := b.dials.Load(), b.lost.Load(); dials > 20 || (dials > 1) != c.retried || lost != 1 {
 				t.Errorf("%+v: %d attempts, and %d calls of Lost", c, dials, lost)
 			}
 			if got := b.after(15 * time.Minute); got.Failure != "" {
@@ -283,11 +377,54 @@ func TestSender_Refusals(t *testing.T) {
 	}
 }
 
-func TestSender_AMessageThatMayHaveArrivedIsNotLost(t *testing.T) {
+func TestSender_FailsAfterSeveralRecipientsInARow(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		random := rand.New(rand.NewPCG(1, 0))
+		refused := map[string]bool{}
+		for step := range 300 {
+			to := fmt.Sprintf("user%d@example.com", random.IntN(4))
+			switch random.IntN(6) {
+			case 0:
+				b.server.Repair()
+				clear(refused)
+			case 1:
+				to = "never%" + to // the server does not see it
+			default:
+				at := []mailtest.Step{mailtest.Recipient, mailtest.Data}[random.IntN(2)]
+				code := []int{450, 451, 501, 504, 550, 554}[random.IntN(6)]
+				b.server.Refuse(at, code, [3]int{code / 100, random.IntN(8), random.IntN(9)}, "no")
+				refused[to] = true
+			}
+			b.SendNow(t.Context(), mail.Message{To: to})
+			if got, want := b.Status().Failure, len(refused) >= 3; (got != "") != want {
+				t.Fatalf("step %d, after %v: got the failure %q, want one: %v", step, refused, got, want)
+			}
+		}
+	})
+}
+
+func TestSender_ShowsADeferredMessage(t *testing.T) {
+	inBubble(t, func(t *testing.T, b *bubble) {
+		b.server.Refuse(mailtest.Recipient, 450, [3]int{4, 2, 0}, "greylisted")
+		b.send()
+		if got := b.after(10 * time.Second).Delay; got != "" {
+			t.Errorf("at first: got %q, want no delay", got)
+		}
+		if got := b.after(35 * time.Second).Delay; !strings.Contains(got, "450 4.2.0 greylisted") {
+			t.Errorf("got %q, want the server's reply", got)
+		}
+		b.server.Repair()
+		if got := b.after(time.Minute).Delay; got != "" {
+			t.Errorf("after the repair: got %q, want no delay", got)
+		}
+	})
+}
+
+func TestSender_AMessageWithoutALastReplyIsLost(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		b.server.Hang(mailtest.Data)
 		b.send()
-		if got := b.after(6 * time.Minute); got.Dropped.Count != 1 || b.lost.Load() != 0 {
+		if got := b.after(6 * time.Minute); got.Dropped.Count != 1 || b.lost.Load() != 1 {
 			t.Errorf("%+v, and %d calls of Lost", got, b.lost.Load())
 		}
 	})
@@ -296,8 +433,10 @@ func TestSender_AMessageThatMayHaveArrivedIsNotLost(t *testing.T) {
 func TestSender_BoundsItsQueueAndConnections(t *testing.T) {
 	inBubble(t, func(t *testing.T, b *bubble) {
 		b.server.Hang(mailtest.Hello)
-		for range 1010 {
-			b.send()
+		for i := range 1010 {
+			if room, queued := b.HasRoom(), b.send(); room != queued || queued != (i < 1000) {
+				t.Fatalf("message %d: got room %v and queued %v, want both for the first 1000", i, room, queued)
+			}
 		}
 		if got := b.after(0); got.Queued != 1000 || got.Dropped.Count != 10 || b.dials.Load() != 4 {
 			t.Errorf("%+v, with %d connections", got, b.dials.Load())

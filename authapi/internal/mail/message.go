@@ -30,6 +30,18 @@ func isBareAddress(text string) bool {
 	return err == nil && parsed.Address == text
 }
 
+// RecipientProblem returns why no mail is sent to an address, or "".
+func RecipientProblem(address string) string {
+	switch {
+	case !isBareAddress(address):
+		return "is not valid"
+	case strings.ContainsAny(address, "%!"):
+		// Postfix delivers max%other.test@shop.test to max@other.test, who could then verify an address at shop.test.
+		return "must not contain % or !, because mail servers forward such mail to another address"
+	}
+	return ""
+}
+
 func domainOf(address string) string { return address[strings.LastIndexByte(address, '@')+1:] }
 
 // compose returns m in the format of RFC 5322.

@@ -1,17 +1,25 @@
 package mail
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"net/netip"
+	"net/smtp"
+	"net/textproto"
 	"strings"
 
-	"github.com/emersion/go-sasl"
-	"github.com/emersion/go-smtp"
-
 	"sluice/authapi/web"
+)
+
+const (
+	maxReceived = 256 << 10 // bytes on one connection, with the certificates; net/smtp would buffer an endless reply
+	maxReply    = 2000      // bytes of a reply that are shown; providers end their long replies with the link that helps
 )
 
 // The steps of a session, as a failure names them.
@@ -27,52 +35,41 @@ const (
 
 // failure is why a session did not deliver its message.
 type failure struct {
-	step, why      string
-	permanent      bool // another attempt would fail too
-	ofRecipient    bool // the server may accept other recipients
-	mayHaveArrived bool // the server has not said whether it took the message
+	step, why   string
+	replied     bool // the server has refused the step
+	permanent   bool // another attempt would fail too
+	ofRecipient bool // the server may accept other recipients
 }
 
 func (f *failure) Error() string { return f.step + ": " + f.why }
 
-// failureOf classifies the error of a step.
+// failureOf classifies the error of a step. From RCPT on, a reply's code does not tell whose fault it is: Exim refuses the client with
+// the 550 of an unknown mailbox, and Amazon SES refuses a mistyped domain only after the message. See [Sender.noteRefusalLocked].
 func failureOf(step string, err error) *failure {
-	var reply *smtp.SMTPError
-	if !errors.As(err, &reply) {
-		return &failure{step: step, why: oneLine(err.Error()), mayHaveArrived: step == stepMessage}
-	}
-	code := fmt.Sprint(reply.Code)
-	if e := reply.EnhancedCode; e[0] > 0 {
-		code += fmt.Sprintf(" %d.%d.%d", e[0], e[1], e[2])
+	reply, replied := errors.AsType[*textproto.Error](err)
+	if !replied {
+		return &failure{step: step, why: oneLine(err.Error())}
 	}
 	return &failure{
-		step: step, why: "the server replied " + oneLine(code+" "+reply.Message),
-		permanent: reply.Code >= 500, ofRecipient: step == stepRecipient && blamesRecipient(reply),
+		step: step, why: oneLine(fmt.Sprintf("the server replied %d %s", reply.Code, reply.Msg)),
+		replied: true, permanent: reply.Code >= 500, ofRecipient: step == stepRecipient || step == stepMessage,
 	}
-}
-
-// blamesRecipient reports whether a reply to RCPT is about that address. Many servers wait for RCPT to refuse the client or the
-// sender, as with "554 5.7.1 Relay access denied".
-func blamesRecipient(reply *smtp.SMTPError) bool {
-	const addressing, mailbox, badSender, badSenderDomain = 1, 2, 7, 8 // RFC 3463
-	switch subject, detail := reply.EnhancedCode[1], reply.EnhancedCode[2]; subject {
-	case addressing:
-		return detail != badSender && detail != badSenderDomain
-	case mailbox:
-		return true
-	case 0: // only the basic code says something
-		return reply.Code == 450 || reply.Code == 501 || (550 <= reply.Code && reply.Code <= 553)
-	}
-	return false
 }
 
 // oneLine makes a server's text safe for a terminal and for the status.
-func oneLine(text string) string { return web.Printable(strings.Join(strings.Fields(text), " ")) }
+func oneLine(text string) string {
+	return strings.Map(func(r rune) rune {
+		if r < ' ' || r > '~' {
+			return '?'
+		}
+		return r
+	}, strings.Join(strings.Fields(text[:min(len(text), maxReply)]), " "))
+}
 
 // session connects, sends content to one recipient, and returns the server's last reply.
 func (s *Sender) session(ctx context.Context, to string, content []byte) (reply string, failed *failure) {
-	if !isBareAddress(to) {
-		return "", &failure{step: stepRecipient, why: "the address is not valid", permanent: true, ofRecipient: true}
+	if problem := RecipientProblem(to); problem != "" {
+		return "", &failure{step: stepRecipient, why: "the address " + problem, permanent: true, ofRecipient: true}
 	}
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel() // closes the connections: see dial
@@ -92,33 +89,40 @@ func (s *Sender) connect(ctx context.Context) (*smtp.Client, *failure) {
 	if failed != nil {
 		return nil, failed
 	}
-	if s.server.implicitTLS || s.cfg.RootCAs != nil || !s.server.isLoopback(conn) {
-		return s.greetOverTLS(ctx, conn)
+	config := &tls.Config{ServerName: s.server.host, RootCAs: s.cfg.RootCAs, MinVersion: tls.VersionTLS12}
+	if s.server.implicitTLS {
+		secure := tls.Client(conn, config)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			return nil, failureOf(stepTLS, err)
+		}
+		return s.greet(secure)
 	}
-	client, failed := s.greet(smtp.NewClient(conn), stepGreeting)
+	client, failed := s.greet(conn)
 	if failed != nil {
 		return nil, failed
 	}
-	if offered, _ := client.Extension("STARTTLS"); !offered {
+	required := s.cfg.RootCAs != nil || !s.server.isLoopback(conn)
+	offered, _ := client.Extension("STARTTLS")
+	switch {
+	case !offered && required:
+		return nil, &failure{step: stepTLS, why: "the server doesn't support STARTTLS"}
+	case !offered:
 		return client, nil
 	}
-	// A local server may insist on TLS, and the library starts it only on a new connection. But most local servers have a
-	// certificate that nobody trusts, and work without TLS.
-	_ = client.Quit()
-	conn, failed = s.dial(ctx)
-	if failed != nil {
-		return nil, failed
-	}
-	client, failed = s.greetOverTLS(ctx, conn)
-	if failed == nil {
+	err := client.StartTLS(config)
+	switch {
+	case err == nil:
 		return client, nil
+	case required:
+		return nil, failureOf(stepTLS, err)
 	}
+	// Most local servers have a certificate that nobody trusts, and work without TLS.
 	_ = conn.Close()
 	conn, failed = s.dial(ctx)
 	if failed != nil {
 		return nil, failed
 	}
-	return s.greet(smtp.NewClient(conn), stepGreeting)
+	return s.greet(conn)
 }
 
 // dial opens a connection that is closed when ctx ends. The library takes no context, so that is what ends a step that hangs.
@@ -131,68 +135,96 @@ func (s *Sender) dial(ctx context.Context) (net.Conn, *failure) {
 	return conn, nil
 }
 
-func (s *Sender) greetOverTLS(ctx context.Context, conn net.Conn) (*smtp.Client, *failure) {
-	config := &tls.Config{ServerName: s.server.host, RootCAs: s.cfg.RootCAs, MinVersion: tls.VersionTLS12}
-	if s.server.implicitTLS {
-		secure := tls.Client(conn, config)
-		if err := secure.HandshakeContext(ctx); err != nil {
-			return nil, failureOf(stepTLS, err)
-		}
-		return s.greet(smtp.NewClient(secure), stepGreeting)
-	}
-	client, err := smtp.NewClientStartTLS(conn, config)
+// readThrough is a connection whose input passes through a reader.
+type readThrough struct {
+	net.Conn
+	reader io.Reader
+}
+
+func (c readThrough) Read(p []byte) (int, error) { return c.reader.Read(p) }
+
+// greet reads the server's greeting, and sends EHLO.
+func (s *Sender) greet(conn net.Conn) (*smtp.Client, *failure) {
+	var received bytes.Buffer
+	client, err := smtp.NewClient(readThrough{conn, io.TeeReader(io.LimitReader(conn, maxReceived), &received)}, s.server.host)
 	if err != nil {
-		return nil, failureOf(stepGreeting+" and STARTTLS", err)
+		return nil, failureOf(stepGreeting, err)
 	}
-	return s.greet(client, stepTLS) // the handshake runs with the first command
+	received.Reset()
+	err = client.Hello(s.ownName(conn))
+	if err == nil {
+		return client, nil
+	}
+	// After a refused EHLO, net/smtp tries HELO and returns only that error. It is "EOF" if the server has closed the connection.
+	_, _, first := textproto.NewReader(bufio.NewReader(&received)).ReadResponse(250)
+	if errors.As(first, new(*textproto.Error)) {
+		err = first
+	}
+	return nil, failureOf(stepGreeting, err)
 }
 
-// greet says EHLO with the sender's domain, because servers distrust the library's default, "localhost".
-func (s *Sender) greet(client *smtp.Client, step string) (*smtp.Client, *failure) {
-	if err := client.Hello(domainOf(s.from.Address)); err != nil {
-		return nil, failureOf(step, err)
+// ownName returns the name for EHLO: the sender's domain. Servers refuse a name such as "localhost", so the connection's own address
+// replaces it (RFC 5321, section 4.1.4).
+func (s *Sender) ownName(conn net.Conn) string {
+	domain := domainOf(s.from.Address)
+	label, _, qualified := strings.Cut(domain, ".")
+	local, _ := netip.ParseAddrPort(conn.LocalAddr().String())
+	switch {
+	case qualified && !strings.EqualFold(label, "localhost"):
+		return domain
+	case local.Addr().Is6():
+		return "[IPv6:" + local.Addr().WithZone("").String() + "]"
 	}
-	return client, nil
-}
-
-func (s *Sender) signIn(client *smtp.Client) error {
-	switch user := s.server.User; {
-	case user == "":
-		return nil
-	case client.SupportsAuth(sasl.Plain):
-		return client.Auth(sasl.NewPlainClient("", user, s.cfg.Password))
-	case client.SupportsAuth(sasl.Login):
-		return client.Auth(sasl.NewLoginClient(user, s.cfg.Password))
-	}
-	return errors.New("the server offers neither AUTH PLAIN nor AUTH LOGIN; if it needs no password, remove the user from mail.url")
+	return "[" + local.Addr().String() + "]"
 }
 
 // submit sends one message over a connection that is ready.
 func (s *Sender) submit(client *smtp.Client, to string, content []byte) (reply string, failed *failure) {
-	if err := s.signIn(client); err != nil {
-		return "", failureOf(stepSignIn, err)
+	if failed := s.signIn(client); failed != nil {
+		return "", failed
 	}
-	needsUTF8 := !web.IsASCII(to)
-	if offered, _ := client.Extension("SMTPUTF8"); needsUTF8 && !offered {
-		return "", &failure{step: stepRecipient, why: "the server takes only addresses in ASCII", permanent: true, ofRecipient: true}
+	// Client.Mail would ask for SMTPUTF8 whenever it is offered. A relay may then bounce the mail if the next server lacks it.
+	sender := "MAIL FROM:<" + s.from.Address + ">"
+	if !web.IsASCII(to) {
+		if offered, _ := client.Extension("SMTPUTF8"); !offered {
+			return "", &failure{step: stepRecipient, why: "the server takes only addresses in ASCII", permanent: true, ofRecipient: true}
+		}
+		sender += " SMTPUTF8"
 	}
-	if err := client.Mail(s.from.Address, &smtp.MailOptions{UTF8: needsUTF8}); err != nil {
+	if err := command(client.Text, sender, 250); err != nil {
 		return "", failureOf(stepSender, err)
 	}
-	if err := client.Rcpt(to, nil); err != nil {
+	if err := client.Rcpt(to); err != nil {
 		return "", failureOf(stepRecipient, err)
 	}
-	data, err := client.Data()
-	if err == nil {
-		_, err = data.Write(content)
-	}
-	if err != nil {
-		return "", failureOf(stepMessage, err)
-	}
-	response, err := data.CloseWithResponse()
+	reply, err := sendData(client.Text, content)
 	if err != nil {
 		return "", failureOf(stepMessage, err)
 	}
 	_ = client.Quit() // the message is accepted, whatever happens now
-	return oneLine("250 " + response.StatusText), nil
+	return oneLine("250 " + reply), nil
+}
+
+func command(conn *textproto.Conn, line string, wantCode int) error {
+	if err := conn.PrintfLine("%s", line); err != nil {
+		return err
+	}
+	_, _, err := conn.ReadResponse(wantCode)
+	return err
+}
+
+// sendData is like Client.Data, but returns the server's reply, which has the provider's id of the message.
+func sendData(conn *textproto.Conn, content []byte) (reply string, err error) {
+	if err := command(conn, "DATA", 354); err != nil {
+		return "", err
+	}
+	w := conn.DotWriter()
+	if _, err := w.Write(content); err != nil {
+		return "", err
+	}
+	if err := w.Close(); err != nil {
+		return "", err
+	}
+	_, reply, err = conn.ReadResponse(250)
+	return reply, err
 }

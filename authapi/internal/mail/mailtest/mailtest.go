@@ -26,7 +26,7 @@ import (
 // timeout bounds the wait for a message.
 const timeout = 30 * time.Second
 
-// Options say what a server asks of its clients. The zero value asks for nothing.
+// Options say what a server asks of its clients. The zero value asks only for a real name in each greeting.
 type Options struct {
 	TLS         *tls.Config // offered by STARTTLS; the server then takes a password only over TLS
 	ImplicitTLS bool        // TLS begins with the connection
@@ -98,6 +98,9 @@ func Start(t testing.TB, options Options) *Server {
 	}
 	s := &Server{t: t, options: options, arrived: make(chan struct{}), taken: map[string]int{}, repaired: make(chan struct{})}
 	server := smtp.NewServer(smtp.BackendFunc(func(c *smtp.Conn) (smtp.Session, error) {
+		if name := strings.ToLower(c.Hostname()); strings.HasPrefix(name, "localhost") || !strings.ContainsAny(name, ".[") {
+			return nil, &smtp.SMTPError{Code: 504, Message: "need a fully qualified name"} // as a strict Postfix replies
+		}
 		return &session{server: s, conn: c}, s.pass(Hello)
 	}))
 	server.TLSConfig, server.AllowInsecureAuth, server.EnableSMTPUTF8 = options.TLS, options.TLS == nil, !options.OnlyASCII
@@ -233,16 +236,19 @@ func (s *session) Auth(mechanism string) (sasl.Server, error) {
 	return sasl.NewPlainServer(check), nil
 }
 
-// loginServer is the server's side of AUTH LOGIN, for clients that send the user name with the command.
+// loginServer is the server's side of AUTH LOGIN. Its prompts have unusual words, as those of some real servers do.
 type loginServer struct {
 	check sasl.PlainAuthenticator
 	user  string
 }
 
 func (l *loginServer) Next(response []byte) (challenge []byte, done bool, err error) {
+	if response == nil {
+		return []byte("User Name\x00"), false, nil
+	}
 	if l.user == "" {
 		l.user = string(response)
-		return []byte("Password:"), false, nil
+		return []byte("password"), false, nil
 	}
 	return nil, true, l.check("", l.user, string(response))
 }
