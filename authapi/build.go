@@ -109,6 +109,7 @@ func (s *Server) buildMail() (err error) {
 	}
 	s.mail = mailing.New(mailing.Config{
 		Sender: s.sender, Link: cfg.Mail.Link, State: cfg.State, Limits: cfg.Limits, Incidents: s.incidents, Refusals: s.edge.Refusals(),
+		ClientLimit: cfg.Mail.ClientLimit, Logger: cfg.Logger,
 	})
 	return err
 }
@@ -171,6 +172,7 @@ func (s *Server) buildHandlers() {
 	s.explain = &explain.Service{
 		State: cfg.State, Settings: s.edge, Limits: cfg.Limits, Subjects: s.operations, Accounts: s.accounts, Organizations: s.organizations,
 		Balances: s.balances, Nodes: cfg.Nodes, Replay: s.edge.Replay, KeyUsage: keyUsage, Clock: cfg.Clock,
+		MailLimit: cfg.Mail.ClientLimit,
 	}
 	if cfg.Nodes == nil {
 		s.explain.Nodes = explain.Alone(s.edge.Refusals(), s.edge.RequestLog())

@@ -203,6 +203,11 @@ func (s *Server) MailBuckets(subject policy.Subject) ([]policy.SubjectBucket, er
 	return s.mail.Buckets(s.edge.Live(), subject)
 }
 
+// GuardBuckets calls [explain.Service.Guards].
+func (s *Server) GuardBuckets(ctx context.Context, subject policy.Subject) []policy.SubjectBucket {
+	return s.explain.Guards(ctx, subject)
+}
+
 // Usage returns the service that stores and reports usage over time.
 func (s *Server) Usage() *usage.Service { return s.usage }
 

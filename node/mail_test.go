@@ -23,7 +23,7 @@ func withMail(server *authtest.MailServer, n int) nodetest.Option {
 		nodetest.Admin(i, cfg)
 		nodetest.Generous(i, cfg)
 		if i < n {
-			cfg.Mail = config.MailConfig{URL: server.URL, From: "accounts@example.com", Link: "https://app.example.com/"}
+			cfg.Mail = config.MailConfig{URL: server.URL, From: "accounts@example.com", Link: "https://app.example.com/", ClientLimit: 33}
 		}
 	})
 }
@@ -128,10 +128,10 @@ func TestMail_LimitsHoldInAClusterAndAreLifted(t *testing.T) {
 	get(first, users[0])
 
 	lift("127.0.0.1")
-	for i := range 30 {
+	for i := range 33 {
 		get(c.Members[i%3], users[1+i/5])
 	}
-	withheld(users[7], "sign_in_mail_address")
+	nodetest.Exchange(t, "POST", nodetest.PublicURL(first)+"/api/v1/auth/password/forgot", "", map[string]string{"username": "user7"}, nil, http.StatusTooManyRequests)
 	lift("127.0.0.1")
 	get(first, users[7])
 }
@@ -159,6 +159,21 @@ func TestMail_AMailThatTheServerRefusesIsNotCounted(t *testing.T) {
 	server.Refuse("RCPT", 550, [3]int{5, 1, 1}, "no such user")
 	forgot(t, m, "ada")
 	waitForWarning(t, m, "550 5.1.1 no such user")
+	wantOutage(t, m, "", "")
+}
+
+func TestMail_StatusShowsADeferredMail_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	server := authtest.StartMailServer(t)
+	m := nodetest.Start(t, 1, withMail(server, 1)).Members[0]
+	nodetest.SignUp(t, m, "ada")
+	server.Refuse("RCPT", 450, [3]int{4, 2, 0}, "greylisted")
+	forgot(t, m, "ada")
+	longtest.WaitUntil(t, time.Minute, "the warning", func() bool {
+		s, err := nodetest.ClusterStatus(m)
+		return err == nil && strings.Contains(strings.Join(s.Warnings, "\n"), "450 4.2.0 greylisted")
+	})
 	wantOutage(t, m, "", "")
 }
 

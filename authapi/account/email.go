@@ -25,12 +25,27 @@ func (s *Service) NewUser(c *edge.Call, email string, vouched bool) state.User {
 // MailFirstCode mails a code to a user who has just registered and must verify the address. A failure does not undo the
 // registration, because the user can ask again.
 func (s *Service) MailFirstCode(c *edge.Call, user *state.User) {
-	if !user.MustVerify || !s.cfg.Mail.InForce() {
+	first, err := s.reserveFirstCode(c, user)
+	if err != nil {
+		s.log.Info("a new user got no mail to verify the address", "user", user.ID, "error", err, "request_id", c.RequestID)
 		return
 	}
-	if err := s.mailEmailCode(c, user, ""); err != nil {
-		s.log.Info("a new user got no mail to verify the address", "user", user.ID, "error", err, "request_id", c.RequestID)
+	first.Send()
+}
+
+// reserveFirstCode returns the mail for a user who registers, or nil if none is due. An address that can never get it is a 422.
+func (s *Service) reserveFirstCode(c *edge.Call, user *state.User) (*mailing.Reserved, error) {
+	if !user.MustVerify || !s.cfg.Mail.InForce() {
+		return nil, nil
 	}
+	if err := mailing.CheckAddress(user.Email); err != nil {
+		return nil, err
+	}
+	code, err := s.newEmailCode(c, user, "", "")
+	if err != nil {
+		return nil, err
+	}
+	return s.cfg.Mail.New(c, mailing.Verify, mailing.ToUser(user)).Reserve(s.verifyLetter(code)), nil
 }
 
 // mailEmailCode mails a code to a user's new address, or to the present one if newEmail is "".

@@ -11,8 +11,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// handleForgot mails a reset code. Whatever depends on the account happens after the response: the limits, the log and the mail. So
-// neither the response nor its time shows whether the account exists.
+// handleForgot mails a reset code. Whatever depends on the account happens after the response: the recipient's limit, the log
+// and the mail. So neither the response nor its time shows whether the account exists.
 func (s *Service) handleForgot(c *edge.Call) error {
 	if err := s.cfg.Mail.Ready(); err != nil {
 		return err
@@ -31,13 +31,16 @@ func (s *Service) handleForgot(c *edge.Call) error {
 	if err := s.cluster.CatchUpToWrite(); err != nil {
 		return err
 	}
+	if err := s.cfg.Mail.AdmitClient(c); err != nil {
+		return err
+	}
 	user, err := s.signInUser(name)
 	if err != nil {
 		return err
 	}
 	r := resetRequest{
 		user: user, at: c.Now, event: c.Event(EventResetCodeIssued, "", cluster.KindUser, ""),
-		toUser: s.cfg.Mail.New(c, mailing.Reset, mailing.ToUser(user)), toNobody: s.cfg.Mail.New(c, mailing.Reset, mailing.ToUser(nil)),
+		toUser: s.cfg.Mail.NewExempt(c, mailing.Reset, mailing.ToUser(user)),
 	}
 	s.background.RLock()
 	go func() {
@@ -57,18 +60,16 @@ func (s *Service) Wait() {
 
 // resetRequest is a request for a reset code that has been answered.
 type resetRequest struct {
-	user  *state.User // nil if no account may sign in under the name
-	at    time.Time
-	event state.AuditEvent
-	// toNobody charges the client if toUser is not sent. Otherwise what is left of the client's limit would show that.
-	toUser, toNobody *mailing.Mail
+	user   *state.User // nil if no account may sign in under the name
+	at     time.Time
+	event  state.AuditEvent
+	toUser *mailing.Mail
 }
 
 // mailResetCode returns no error if there is no user, or if a limit withholds the mail.
 func (s *Service) mailResetCode(r resetRequest) error {
 	allowed, err := s.mayResetByMail(r.user, r.at, r.toUser)
 	if !allowed || r.toUser.Admit() != nil {
-		_ = r.toNobody.Admit() // there is nothing to withhold
 		return err
 	}
 	code, issued := newResetCode(r.user, byMail, r.at.Add(mailing.CodeLife))

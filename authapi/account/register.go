@@ -57,6 +57,7 @@ type registerRequest struct {
 type newAccount struct {
 	User         *userBody          `json:"user"`
 	Organization *organization.Body `json:"organization"`
+	MailSent     *bool              `json:"mail_sent,omitempty"` // nil if no mail was due
 }
 
 type registerResponse struct {
@@ -159,7 +160,12 @@ func (s *Service) register(c *edge.Call, once *idempotency.Once, user *state.Use
 	if err != nil {
 		return registerResponse{}, err
 	}
-	answer := registerResponse{newAccount{s.newUserBody(user), organization.NewBody(&org, state.RoleOwner)}, *pair}
+	mail, err := s.reserveFirstCode(c, user)
+	if err != nil {
+		return registerResponse{}, err
+	}
+	defer mail.Release()
+	answer := registerResponse{newAccount{s.newUserBody(user), organization.NewBody(&org, state.RoleOwner), mail.Expected()}, *pair}
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return answer, err
@@ -180,7 +186,7 @@ func (s *Service) register(c *edge.Call, once *idempotency.Once, user *state.Use
 	if res.Replay != nil {
 		return s.firstRegistration(once, res.Replay)
 	}
-	s.MailFirstCode(c, user)
+	answer.MailSent = mail.Send()
 	return answer, nil
 }
 

@@ -207,6 +207,7 @@ type Service struct {
 	Replay        func(*requestlog.Record) *edge.Replayed // see [edge.Edge.Replay]
 	KeyUsage      func(ids ...string) ([]state.KeyUsage, error)
 	Clock         cluster.Clock
+	MailLimit     int64 // mail.client_limit
 }
 
 // Routes returns the endpoint for users and backends. It is a POST to keep a key's hash out of URLs.

@@ -12,20 +12,20 @@ import (
 
 // Guards returns the buckets of the guards against guessing that have lately refused a user or an address. Most guards count by
 // name and address together, so only refusals can name their buckets.
-func Guards(ctx context.Context, nodes Nodes, subject policy.Subject) []policy.SubjectBucket {
+func (s *Service) Guards(ctx context.Context, subject policy.Subject) []policy.SubjectBucket {
 	var refusals []refusal.Refusal
 	switch subject.Kind {
 	case cluster.KindUser:
-		refusals, _ = nodes.Refusals(ctx, refusal.Filter{User: subject.ID})
+		refusals, _ = s.Nodes.Refusals(ctx, refusal.Filter{User: subject.ID})
 	case kindAddress:
-		refusals, _ = nodes.Refusals(ctx, refusal.Filter{Address: subject.ID})
+		refusals, _ = s.Nodes.Refusals(ctx, refusal.Filter{Address: subject.ID})
 	}
-	return guardsIn(refusals, subject.Kind)
+	return s.guardsIn(refusals, subject.Kind)
 }
 
-func guardsIn(refusals []refusal.Refusal, kind string) (list []policy.SubjectBucket) {
+func (s *Service) guardsIn(refusals []refusal.Refusal, kind string) (list []policy.SubjectBucket) {
 	for _, r := range refusals {
-		b, ok := policy.GuardBucket(r.Policy, r.Bucket, kind == cluster.KindUser)
+		b, ok := policy.GuardBucket(r.Policy, r.Bucket, kind == cluster.KindUser, s.MailLimit)
 		if ok && !slices.ContainsFunc(list, func(have policy.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
 			b.Source = "failed sign-ins, last from " + r.Address
 			if policy.OfMail(r.Policy) {
@@ -38,7 +38,7 @@ func guardsIn(refusals []refusal.Refusal, kind string) (list []policy.SubjectBuc
 }
 
 func byGuard(r refusal.Refusal) bool {
-	_, ok := policy.GuardBucket(r.Policy, r.Bucket, false)
+	_, ok := policy.GuardBucket(r.Policy, r.Bucket, false, 0)
 	return ok
 }
 
@@ -55,5 +55,5 @@ func (s *Service) currentGuards(t *target) []policy.SubjectBucket {
 		user, err := s.State.User(r.UserID)
 		return err == nil && user != nil && !s.Accounts.GuardedBy(s.Settings.Live(), r.Bucket, user, from)
 	}
-	return guardsIn(slices.DeleteFunc(slices.Clone(t.refusals), replaced), t.Kind)
+	return s.guardsIn(slices.DeleteFunc(slices.Clone(t.refusals), replaced), t.Kind)
 }

@@ -35,7 +35,7 @@ func (s *Service) inviteUser(c *edge.Call, once *idempotency.Once, user *state.U
 	if s.state.Level() < state.Level3 {
 		return web.NewProblem(http.StatusConflict, "conflict", "users cannot be invited until every node has the new version; try again after the upgrade")
 	}
-	res, answer, err := s.invite(c, once, state.Invitation{OrganizationID: organizationID, UserID: user.ID, Role: role}, user.Username)
+	res, answer, err := s.invite(c, once, state.Invitation{OrganizationID: organizationID, UserID: user.ID, Role: role}, user.Username, nil)
 	if err != nil {
 		return err
 	}
@@ -43,9 +43,9 @@ func (s *Service) inviteUser(c *edge.Call, once *idempotency.Once, user *state.U
 }
 
 // invite stores the caller's invitation, and returns the response to it.
-func (s *Service) invite(c *edge.Call, once *idempotency.Once, i state.Invitation, username string) (state.Result, *memberBody, error) {
+func (s *Service) invite(c *edge.Call, once *idempotency.Once, i state.Invitation, username string, mailSent *bool) (state.Result, *memberBody, error) {
 	i.CreatedAt, i.ExpiresAt, i.By = c.Now.UnixMilli(), invitationEnd(c), Actor(c, opManageMembers)
-	answer := &memberBody{UserID: i.UserID, Username: username, Role: i.Role, CreatedAt: web.FormatTime(i.CreatedAt), Status: "invited"}
+	answer := &memberBody{UserID: i.UserID, Username: username, Role: i.Role, CreatedAt: web.FormatTime(i.CreatedAt), Status: "invited", MailSent: mailSent}
 	record, err := once.Record(http.StatusCreated, answer)
 	if err != nil {
 		return state.Result{}, nil, err

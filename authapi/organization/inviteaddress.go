@@ -23,15 +23,17 @@ func (s *Service) inviteAddress(c *edge.Call, once *idempotency.Once, org *state
 	if s.state.Level() < state.Level10 {
 		return web.Invalid("email", "cannot be used until every node has the new version; send username instead")
 	}
-	refund, err := s.admitSender(c)
+	sender, refund, err := s.admitSender(c)
 	if err != nil {
 		return err
 	}
-	res, answer, err := s.invite(c, once, state.Invitation{OrganizationID: org.ID, Email: email, Role: role}, "")
+	mail := s.reserveInvitation(c, sender, org, email, role)
+	defer mail.Release()
+	res, answer, err := s.invite(c, once, state.Invitation{OrganizationID: org.ID, Email: email, Role: role}, "", mail.Expected())
 	if err != nil || res.Replay != nil {
 		refund()
 	} else {
-		s.mailInvitation(c, org, email, role)
+		answer.MailSent = mail.Send()
 	}
 	if err != nil {
 		return err
@@ -41,24 +43,24 @@ func (s *Service) inviteAddress(c *edge.Call, once *idempotency.Once, org *state
 
 // admitSender checks the account that answers for the caller, and spends one of its invitations for the day. An operator's key has no
 // such account, and is exempt.
-func (s *Service) admitSender(c *edge.Call) (refund func(), err error) {
+func (s *Service) admitSender(c *edge.Call) (sender *state.User, refund func(), err error) {
 	// Another node may just have verified the address.
 	if err := s.cluster.CatchUpToWrite(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	sender, err := s.accountBehind(c)
+	sender, err = s.accountBehind(c)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, nil, err
 	case sender == nil:
-		return func() {}, nil
+		return nil, func() {}, nil
 	case !sender.EmailVerified && c.Principal.KeyID != "":
-		return nil, web.NewProblem(http.StatusForbidden, "email_unverified", "the user who created this key has no verified e-mail address, so the key cannot invite by address")
+		return nil, nil, web.NewProblem(http.StatusForbidden, "email_unverified", "the user who created this key has no verified e-mail address, so the key cannot invite by address")
 	case !sender.EmailVerified:
-		return nil, web.NewProblem(http.StatusForbidden, "email_unverified", "verify your own e-mail address before you invite by address")
+		return nil, nil, web.NewProblem(http.StatusForbidden, "email_unverified", "verify your own e-mail address before you invite by address")
 	}
 	attempt := policy.InvitationAttempt(s.cfg.Limits, sender.ID)
-	return attempt.Refund, c.GuardInvitation(attempt, sender)
+	return sender, attempt.Refund, c.GuardInvitation(attempt, sender)
 }
 
 // accountBehind returns the signed-in user, or the user from whom the caller's key descends. It returns nil for an operator's key.
@@ -132,19 +134,18 @@ func (s *Service) nameInMail(org *state.Organization) string {
 	return "the organization " + mailing.Quote(org.Name)
 }
 
-// mailInvitation tells the recipient, if mail is in force. The invitation stands even if a limit withholds the mail. Otherwise a
-// stranger could use up a recipient's limit, and so keep everybody from inviting that person.
-func (s *Service) mailInvitation(c *edge.Call, org *state.Organization, email, role string) {
+// reserveInvitation returns the mail to the recipient, or nil if mail is not in force. sender is nil for an operator's key.
+// The invitation stands even if a limit withholds the mail. Otherwise a stranger could use up a recipient's limit, and so keep
+// everybody from inviting that person.
+func (s *Service) reserveInvitation(c *edge.Call, sender *state.User, org *state.Organization, email, role string) *mailing.Reserved {
 	post := s.cfg.Mail
 	if !post.InForce() {
-		return
+		return nil
 	}
-	m := post.New(c, mailing.Invitation, mailing.Recipient{Address: email, OrganizationID: org.ID})
-	if err := m.Admit(); err != nil {
-		if errors.Is(err, state.ErrUnavailable) { // the audit log has the other reasons
-			s.log.Warn("an invitation was not mailed", "error", err, "organization", org.ID, "request_id", c.RequestID)
-		}
-		return
+	begin := post.New
+	if sender == nil {
+		begin = post.NewExempt
 	}
-	m.Send(s.invitationLetter(c, org, role))
+	m := begin(c, mailing.Invitation, mailing.Recipient{Address: email, OrganizationID: org.ID})
+	return m.Reserve(s.invitationLetter(c, org, role))
 }

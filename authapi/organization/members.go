@@ -21,6 +21,8 @@ type memberBody struct {
 	Status    string `json:"status"` // "active", or "invited" until the user accepts
 
 	InvitedEmail *string `json:"invited_email"` // nil unless the caller manages members
+	// MailSent is set only in the response to an invitation for which a mail was due.
+	MailSent *bool `json:"mail_sent,omitempty"`
 }
 
 func newMemberBody(m *state.Membership, username string) *memberBody {

@@ -26,6 +26,16 @@ type guard struct {
 	byAccount, byAddress bool
 	// bySite makes a guard by address count all of an IPv6 site together. Such a guard does not count IPv4 addresses.
 	bySite bool
+	// byMailLimit makes mail.client_limit replace the rule's limit.
+	byMailLimit bool
+}
+
+// ruleWith returns the guard's rule on a node with this mail.client_limit, which is 0 if it is not set.
+func (g guard) ruleWith(mailLimit int64) limiter.Rule {
+	if g.byMailLimit && mailLimit > 0 {
+		return perHour(mailLimit)
+	}
+	return g.rule
 }
 
 // sitePrefix is the length of the largest IPv6 network that one customer of a provider usually gets (RFC 6177).
@@ -37,7 +47,7 @@ func perHour(limit int64) limiter.Rule {
 
 // guardRules has the guards of passwords first. They all count by address, so an attacker cannot lock an owner out from
 // elsewhere. The guard of second factors counts all addresses together, because a code has only six digits.
-// The last three limit mail: see mail.go.
+// The last four limit mail: see mail.go.
 var guardRules = [...]guard{
 	{policy: "sign_in_minute", rule: perMinute(10), byAccount: true, byAddress: true},
 	{policy: "sign_in_hour", rule: perHour(60), byAccount: true, byAddress: true},
@@ -46,17 +56,19 @@ var guardRules = [...]guard{
 	{policy: "sign_in_network_hour", rule: perHour(300), byAccount: true, byAddress: true, bySite: true},
 	{policy: "sign_in_code", rule: perHour(10), byAccount: true},
 	{policy: "sign_in_mail_recipient", rule: perHour(5), byAccount: true},
-	{policy: "sign_in_mail_address", rule: perHour(30), byAddress: true},
+	{policy: "sign_in_mail_address", rule: perHour(30), byAddress: true, byMailLimit: true},
+	{policy: "sign_in_mail_invitations", rule: perHour(30), byAddress: true, byMailLimit: true},
 	{policy: "sign_in_invitations", rule: limiter.Rule{Limit: invitationsPerDay, Window: 86400, Algorithm: limiter.SlidingWindow}, byAccount: true},
 }
 
 // Positions in guardRules.
 const (
-	guardCharges       = len(guardRules)
-	passwordGuards     = guardCharges - 4 // how many are for passwords; the guard of second factors follows them
-	mailRecipientGuard = guardCharges - 3
-	mailAddressGuard   = guardCharges - 2
-	invitationGuard    = guardCharges - 1
+	guardCharges         = len(guardRules)
+	passwordGuards       = guardCharges - 5 // how many are for passwords; the guard of second factors follows them
+	mailRecipientGuard   = guardCharges - 4
+	mailAddressGuard     = guardCharges - 3
+	mailInvitationsGuard = guardCharges - 2
+	invitationGuard      = guardCharges - 1
 )
 
 // OfSignIn reports whether a policy with this name limits sign-ins. If such a policy's counts are lost, they begin again, so that
@@ -73,14 +85,15 @@ func counterNames(policies []string) []string {
 }
 
 // GuardBucket describes a guard's bucket as a part of a user's or an address's limits. ok is false if the policy is not a guard.
-func GuardBucket(policy string, bucket limiter.BucketID, ofUser bool) (_ SubjectBucket, ok bool) {
+// mailLimit is mail.client_limit.
+func GuardBucket(policy string, bucket limiter.BucketID, ofUser bool, mailLimit int64) (_ SubjectBucket, ok bool) {
 	for _, g := range guardRules {
 		if g.policy == policy {
 			bySubject := g.byAddress
 			if ofUser {
 				bySubject = g.byAccount
 			}
-			return SubjectBucket{Policy: policy, Rule: g.rule, Bucket: bucket, Shared: !bySubject}, true
+			return SubjectBucket{Policy: policy, Rule: g.ruleWith(mailLimit), Bucket: bucket, Shared: !bySubject}, true
 		}
 	}
 	return SubjectBucket{}, false
@@ -133,10 +146,14 @@ func CodeAttempt(limits Limits, subject string) *Attempt {
 
 // add makes the guard with this index count the attempt.
 func (a *Attempt) add(index int, subject []byte) {
+	a.addWithRule(index, guardRules[index].rule, subject)
+}
+
+func (a *Attempt) addWithRule(index int, rule limiter.Rule, subject []byte) {
 	g := guardRules[index]
 	a.guards = append(a.guards, index)
-	a.charges = append(a.charges, NewCharge(a.limits, g.policy, g.rule, subject, Tenant{}, 1))
-	a.failures = append(a.failures, NewCharge(a.limits, g.policy+".failed", g.rule, subject, Tenant{}, 1))
+	a.charges = append(a.charges, NewCharge(a.limits, g.policy, rule, subject, Tenant{}, 1))
+	a.failures = append(a.failures, NewCharge(a.limits, g.policy+".failed", rule, subject, Tenant{}, 1))
 }
 
 // Spends reports whether the attempt counts in this bucket.

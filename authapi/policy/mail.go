@@ -12,11 +12,24 @@ import (
 
 // The limits against spam are guards, so they are counted, shown and reset like those of sign-ins.
 
-// MailAttempt returns a mail of some kind that a client causes. If recipient is empty, only the client's limit counts it.
-// That limit comes first.
-func (set *Set) MailAttempt(limits Limits, from netip.Addr, kind, recipient string) *Attempt {
+// MailClient is the client that causes a mail.
+type MailClient struct {
+	Address netip.Addr
+	Limit   int64 // mail.client_limit; 0: 30
+	// Invites selects the address's second counter. So inviting a team leaves room for the mails that its members need to join.
+	Invites bool
+}
+
+// MailAttempt returns a mail of some kind. The client's limit counts it unless from is nil, and the recipient's unless that is empty.
+func (set *Set) MailAttempt(limits Limits, from *MailClient, kind, recipient string) *Attempt {
 	a := &Attempt{limits: limits}
-	a.add(mailAddressGuard, set.guardedAddress(from))
+	if from != nil {
+		index := mailAddressGuard
+		if from.Invites {
+			index = mailInvitationsGuard
+		}
+		a.addWithRule(index, guardRules[index].ruleWith(from.Limit), set.guardedAddress(from.Address))
+	}
 	if recipient != "" {
 		a.add(mailRecipientGuard, []byte(kind+"\x00"+recipient))
 	}
@@ -68,8 +81,13 @@ func (set *Set) AdmitMail(a *Attempt) error {
 	return limitExceeded(a.Refused[0].Policy, cmp.Or(troubleOf(verdicts), why)+"; retry_after says when to retry", seconds)
 }
 
-// RefundRecipient gives a mail back to its recipient's limit. The client's limit keeps it.
-func (a *Attempt) RefundRecipient() { a.limits.Refund(a.charges[1:]) }
+// RefundRecipient gives a mail back to its recipient's limit. The client's limit keeps it, because a refund there would show that
+// the recipient has an account.
+func (a *Attempt) RefundRecipient() {
+	if i := slices.Index(a.guards, mailRecipientGuard); i >= 0 {
+		a.limits.Refund(a.charges[i : i+1])
+	}
+}
 
 // OfMail reports whether a policy with this name limits mail.
 func OfMail(name string) bool {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"sluice/authapi"
-	"sluice/authapi/explain"
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/limiter/quota"
@@ -269,7 +268,7 @@ func (a *Server) resetLimits(r *http.Request, q adminapi.LimitsQuery) (adminapi.
 	if err != nil {
 		return adminapi.LimitsReset{}, err
 	}
-	for _, b := range append(ofMail, explain.Guards(r.Context(), a.inquiry, s)...) {
+	for _, b := range append(ofMail, a.api.GuardBuckets(r.Context(), s)...) {
 		if !slices.ContainsFunc(s.Buckets, func(have authapi.SubjectBucket) bool { return have.Bucket == b.Bucket }) {
 			s.Buckets = append(s.Buckets, b)
 		}

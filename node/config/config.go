@@ -140,6 +140,7 @@ func Default() Config {
 		Admin:           trust.DefaultAdmin(),
 		GRPC:            trust.DefaultGRPC(),
 		Console:         defaultConsole,
+		Mail:            defaultMail,
 		Log:             defaultLog,
 		Raft:            consensus.DefaultRaftSettings(),
 		Tracing:         defaultTracing,

@@ -25,11 +25,41 @@ type MailConfig struct {
 	CAFile       string `toml:"ca_file"` // PEM; authorities of the server's certificate; "": the system's
 	From         string `toml:"from"`
 	Link         string `toml:"link"` // the page that links lead to; "": the console
+	// ClientLimit is how many mails one client address may cause in an hour. A Go program may leave it at 0, which means 30.
+	ClientLimit int64 `toml:"client_limit"`
+}
+
+var defaultMail = MailConfig{ClientLimit: 100}
+
+// shownURL returns URL without its user. Postmark's user is a token that can also read the sent mail.
+func (c MailConfig) shownURL() string {
+	return apiconfig.Mail{URL: c.URL}.MaskedURL(secret.Secret(c.URL).String())
+}
+
+// notes returns the warnings about credentials that may work nevertheless.
+func (c MailConfig) notes() (notes []string) {
+	password, _ := c.readPassword() // the validator reports both errors
+	api := apiconfig.Mail{URL: c.URL, Password: password}
+	user, _ := api.User()
+	if user == "" {
+		return nil
+	}
+	if c.URL == c.shownURL() {
+		notes = append(notes, "mail.url has the mask that `sluice config show` prints in place of the user: write the user there")
+	}
+	if user == password {
+		notes = append(notes, "the user in mail.url is also the password, so whoever reads the configuration has it: "+
+			"at Postmark, create an SMTP token, and use its access key as the user and its secret key as the password")
+	}
+	if problem := api.PasswordProblem(); problem != "" {
+		notes = append(notes, "the password in mail.password_file "+problem)
+	}
+	return notes
 }
 
 // apiMail translates [mail]. It reads the files.
 func (c *Config) apiMail() (m apiconfig.Mail, err error) {
-	m = apiconfig.Mail{URL: c.Mail.URL, From: c.Mail.From, Link: c.Mail.Link}
+	m = apiconfig.Mail{URL: c.Mail.URL, From: c.Mail.From, Link: c.Mail.Link, ClientLimit: c.Mail.ClientLimit}
 	if m.Link == "" {
 		m.Link = c.consoleURL()
 	}
@@ -107,8 +137,11 @@ func (c *Config) whyNoConsole() string {
 
 func (v *validator) mail() {
 	m := v.c.Mail
+	if m.ClientLimit != 0 || v.c.Sets("mail.client_limit") {
+		v.count("mail.client_limit", m.ClientLimit, 1, 1e9)
+	}
 	if m.URL == "" {
-		if m != (MailConfig{}) && !v.c.Sets("mail.url") { // an empty variable turns mail off
+		if m != (MailConfig{ClientLimit: m.ClientLimit}) && !v.c.Sets("mail.url") { // an empty variable turns mail off
 			v.fail("mail.url", `is missing: name the mail server, as in "smtp://user@host:587"`)
 		}
 		return

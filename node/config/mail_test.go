@@ -49,6 +49,7 @@ func TestMail_Problems(t *testing.T) {
 		{mailPublicURL + strings.Replace(mailServer, "//", "//robot:hunter2@", 1), "mail.url: must not contain the password"},
 		{mailPublicURL + mailServer + passwordFile("hunter2"), "mail.url: has no user"},
 		{mailPublicURL + mailServer + "mail.ca_file = \"nowhere\"\n", "mail.ca_file: "},
+		{mailPublicURL + mailServer + "mail.client_limit = 0\n", "mail.client_limit: want 1 to"},
 		{withUser, "mail.password_file: is missing"},
 		{withUser + passwordFile("robot\nhunter2\n"), "mail.password_file: want one line"},
 		{withUser + passwordFile("\n"), "mail.password_file: want one line"},
@@ -60,6 +61,38 @@ func TestMail_Problems(t *testing.T) {
 	}
 	if _, err := Load(write(t, minimal+mailServer), append(secretVariables(), "SLUICE_MAIL__URL=")); err != nil {
 		t.Errorf("an empty variable did not turn mail off: %v", err)
+	}
+}
+
+func TestMail_Credentials(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ user, password, note string }{
+		{"hunter2", "hunter2", "SMTP token"},
+		{"hunter2%40a", "hunter2@a", "SMTP token"},
+		{"a@hunter2/#|", "pass word", ""},
+		{"hunter2", "pass\u00a0word", "U+00A0"},
+		{"hunter2", "password\u200b", "U+200B"},
+		{"(set)", "password", "has the mask"},
+	} {
+		text := strings.Replace(mailServer, "//", "//"+c.user+"@", 1) + fmt.Sprintf("mail.password_file = %q\n", write(t, c.password))
+		cfg, err := Load(write(t, minimal+mailPublicURL+text), secretVariables())
+		if err != nil {
+			t.Fatal(err)
+		}
+		notes := strings.Join(cfg.Notes(), "\n")
+		if !strings.Contains(notes, c.note) {
+			t.Errorf("%+v: got the notes %q, want %q", c, notes, c.note)
+		}
+		if got := cfg.Mail.notes(); c.note == "" && got != nil {
+			t.Errorf("%+v: got the notes %q, want none", c, got)
+		}
+		var shown strings.Builder
+		if err := cfg.Show(&shown); err != nil {
+			t.Fatal(err)
+		}
+		if got := shown.String() + notes; strings.Contains(got, "hunter2") || !strings.Contains(got, "smtp://(set)@127.0.0.1:25") {
+			t.Errorf("%+v: got %s, want the URL without its user", c, got)
+		}
 	}
 }
 

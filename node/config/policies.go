@@ -124,6 +124,7 @@ func (c Config) Notes() []string {
 	notes = append(notes, ExposureNotes(&c)...)
 	notes = append(notes, c.tokenNotes()...)
 	notes = append(notes, c.verificationNotes()...)
+	notes = append(notes, c.Mail.notes()...)
 	notes = append(notes, c.zeroNotes()...)
 	notes = append(notes, c.LiteralNotes()...)
 	notes = append(notes, c.unreachableNotes()...)

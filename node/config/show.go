@@ -25,6 +25,7 @@ func (c Config) Show(w io.Writer) error {
 		p.ClientSecret = secret.Secret(p.ClientSecret.String())
 		p.Put()
 	}
+	c.Mail.URL = c.Mail.shownURL()
 	c.Webhooks = slices.Clone(c.Webhooks)
 	for i, e := range c.Webhooks {
 		if shown := e.ShownURL(); shown != e.URL {

@@ -8,6 +8,32 @@ import (
 	"sluice/authapi/policy"
 )
 
+func (s *Service) clientAt(address netip.Addr, kind Kind) *policy.MailClient {
+	return &policy.MailClient{Address: address, Limit: s.cfg.ClientLimit, Invites: kind == Invitation}
+}
+
+// attempt returns the limits that count a mail. from may be nil, and to may be empty.
+//
+// If the caller chooses the address, all tags of a mailbox share one limit. A reset or a notice counts for its exact address.
+// Otherwise a stranger could register vera+x@example.com, and use up the mails of Vera's own account.
+func (s *Service) attempt(set *policy.Set, from *policy.MailClient, kind Kind, to string) *policy.Attempt {
+	if kind.toChosenAddress() {
+		to = withoutTag(to)
+	}
+	return set.MailAttempt(s.cfg.Limits, from, string(kind), to)
+}
+
+// withoutTag returns mia@example.com for mia+news@example.com. A "+" at the start, as in a phone number, begins no tag.
+func withoutTag(address string) string {
+	local, domain, _ := strings.Cut(address, "@")
+	start := len(local) - len(strings.TrimPrefix(local, "+"))
+	name, _, tagged := strings.Cut(local[start:], "+")
+	if !tagged {
+		return address
+	}
+	return local[:start] + name + "@" + domain
+}
+
 // Buckets returns the limits on the mail that a user gets, or that a client's address causes. It returns none for other subjects,
 // or if no mail is sent. Refusals name such buckets too, but a node forgets them, and an invitation's refusal names only its sender.
 func (s *Service) Buckets(set *policy.Set, subject policy.Subject) (list []policy.SubjectBucket, err error) {
@@ -16,7 +42,10 @@ func (s *Service) Buckets(set *policy.Set, subject policy.Subject) (list []polic
 	}
 	network, _, _ := strings.Cut(subject.ID, "/")
 	if client, err := netip.ParseAddr(network); err == nil && subject.Kind == "address" {
-		return set.MailAttempt(s.cfg.Limits, client, "", "").Buckets(), nil
+		for _, kind := range []Kind{Verify, Invitation} { // one for each of the client's counters
+			list = append(list, s.attempt(set, s.clientAt(client, kind), kind, "").Buckets()...)
+		}
+		return list, nil
 	}
 	if subject.Kind != cluster.KindUser {
 		return nil, nil
@@ -26,8 +55,7 @@ func (s *Service) Buckets(set *policy.Set, subject policy.Subject) (list []polic
 		return nil, err
 	}
 	for _, kind := range []Kind{Verify, Reset, Invitation, Notice, Password} {
-		ofRecipient := set.MailAttempt(s.cfg.Limits, netip.IPv4Unspecified(), string(kind), user.Email).Buckets()[1:]
-		list = append(list, ofRecipient...)
+		list = append(list, s.attempt(set, nil, kind, user.Email).Buckets()...)
 	}
 	return list, nil
 }

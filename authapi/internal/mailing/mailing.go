@@ -7,10 +7,12 @@
 //	if err := store(code); err != nil { m.Cancel(); … }
 //	m.Send("Reset your password", "… "+s.cfg.Mail.Link(mailing.Reset, code))
 //
-// Only New needs the call, so the other steps may follow after the response. Package mail delivers the message.
+// Only New needs the call, so the other steps may follow after the response. If the call must succeed without its mail, use
+// [Mail.Reserve]. Package mail delivers the message.
 package mailing
 
 import (
+	"log/slog"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -40,6 +42,9 @@ const (
 	Password Kind = "password"
 )
 
+// toChosenAddress reports whether a caller can send this kind to any address, and not only to that of an account.
+func (k Kind) toChosenAddress() bool { return k == Verify || k == Invitation }
+
 // CodeLife is how long a mailed reset code must stay valid. A recipient's limit may withhold mail for an hour after the last one
 // that it admitted. If a stranger has used up the limit, a user who asks just then still needs time to use that last code.
 const CodeLife = 75 * time.Minute
@@ -48,11 +53,14 @@ const CodeLife = 75 * time.Minute
 type Config struct {
 	Sender *mail.Sender // nil without [mail]
 	Link   string       // the page that links lead to, without a fragment
+	// ClientLimit is the Limit of each [policy.MailClient].
+	ClientLimit int64
 
 	State     cluster.State
 	Limits    policy.Limits
 	Incidents *cluster.Incidents
 	Refusals  *refusal.Memory
+	Logger    *slog.Logger
 }
 
 // Service mails people on behalf of requests. It is safe for concurrent use.
@@ -125,7 +133,7 @@ func Quote(name string) string {
 // Recipient is whom a mail goes to.
 type Recipient struct {
 	// Address is normalized by [web.NormalEmail]. If it is empty, [Mail.Admit] spends only the client's limit and [Mail.Send] does
-	// nothing. So that limit does not show whether an account exists.
+	// nothing.
 	Address string
 	// UserID names the account that the mail is about. It is empty for an invitation.
 	UserID string
@@ -157,11 +165,24 @@ type Mail struct {
 
 // New begins a mail that the call causes. It spends nothing. Mail must be in force.
 func (s *Service) New(c *edge.Call, kind Kind, to Recipient) *Mail {
+	return s.newMail(c, s.clientAt(c.Client.Addr, kind), kind, to)
+}
+
+// NewExempt is like New, but only the recipient's limit counts the mail.
+func (s *Service) NewExempt(c *edge.Call, kind Kind, to Recipient) *Mail {
+	return s.newMail(c, nil, kind, to)
+}
+
+// AdmitClient spends the client's limit for a reset before the account is known, so that the limit does not show whether there is
+// one. The errors are those of [Mail.Admit]. Begin the mail with [Service.NewExempt].
+func (s *Service) AdmitClient(c *edge.Call) error { return s.New(c, Reset, Recipient{}).Admit() }
+
+func (s *Service) newMail(c *edge.Call, from *policy.MailClient, kind Kind, to Recipient) *Mail {
 	m := &Mail{
 		service: s, kind: kind, to: to, settings: c.Settings, client: c.Client.Addr,
-		attempt: c.Settings.MailAttempt(s.cfg.Limits, c.Client.Addr, string(kind), to.Address),
+		attempt: s.attempt(c.Settings, from, kind, to.Address),
 		note:    c.RefusalNote(),
-		event:   c.Event("", to.OrganizationID, cluster.KindOrganization, to.OrganizationID, "kind", string(kind)),
+		event:   c.Event("", to.OrganizationID, cluster.KindEmail, to.Address, "kind", string(kind)),
 	}
 	if to.UserID != "" {
 		m.note.Principal.UserID, m.note.Principal.OrganizationID = to.UserID, to.OrganizationID
@@ -172,16 +193,34 @@ func (s *Service) New(c *edge.Call, kind Kind, to Recipient) *Mail {
 
 // Admit spends the limits of the recipient and of the client's address, or neither. If it returns nil, the caller must call Send
 // or Cancel. Otherwise the mail is withheld, and the caller must leave the codes as they are: the error is a 429, which is in the
-// audit log and which `sluice limits reset` lifts, or [state.ErrUnavailable].
+// audit log and which `sluice limits reset` lifts, [state.ErrUnavailable], or that of [CheckAddress].
 func (m *Mail) Admit() error {
-	err := m.settings.AdmitMail(m.attempt)
-	if len(m.attempt.Refused) > 0 {
-		m.recordWithheld()
-	}
+	err := m.charge()
+	m.recordWithheld()
 	return err
 }
 
+// CheckAddress returns a 422 for the field email if no mail is sent to this address.
+func CheckAddress(address string) error {
+	if problem := mail.RecipientProblem(address); problem != "" {
+		return web.Invalid("email", problem)
+	}
+	return nil
+}
+
+func (m *Mail) charge() error {
+	// The sender refuses the other kinds later, so that a user can still leave such an address.
+	if err := CheckAddress(m.to.Address); err != nil && m.kind.toChosenAddress() {
+		return err
+	}
+	return m.settings.AdmitMail(m.attempt)
+}
+
+// recordWithheld records the limits that have refused the mail, if any.
 func (m *Mail) recordWithheld() {
+	if len(m.attempt.Refused) == 0 {
+		return
+	}
 	cfg := &m.service.cfg
 	// An operator's reset finds the buckets through these notes, also if the response was no 429.
 	m.note.Status, m.note.Code, m.note.Detail = http.StatusTooManyRequests, "rate_limit_exceeded", "a mail was withheld"
@@ -209,11 +248,11 @@ func (m *Mail) Withhold(reason string) {
 // Cancel gives back what Admit has spent, because the mail will not be sent.
 func (m *Mail) Cancel() { m.attempt.Refund() }
 
-// Send queues the mail and returns at once. text is plain text whose lines end with "\n". A failure is in the node's status.
-// A mail that the server never got does not count for its recipient, who can therefore ask again after an outage.
-func (m *Mail) Send(subject, text string) {
+// Send returns at once, and reports whether it has queued the mail. text is plain text whose lines end with "\n". A failure is in the
+// node's status. A mail that is given up does not count for its recipient, who can therefore ask again after an outage.
+func (m *Mail) Send(subject, text string) bool {
 	if m.to.Address == "" {
-		return
+		return false
 	}
-	m.service.cfg.Sender.Send(mail.Message{To: m.to.Address, Subject: subject, Text: text, Lost: m.attempt.RefundRecipient})
+	return m.service.cfg.Sender.Send(mail.Message{To: m.to.Address, Subject: subject, Text: text, Lost: m.attempt.RefundRecipient})
 }

@@ -1,7 +1,6 @@
 package mailing_test
 
 import (
-	"net/netip"
 	"regexp"
 	"strings"
 	"testing"
@@ -52,7 +51,7 @@ func TestCodeLife_OutlastsTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // its clock begins at midnight
 		limits := apitest.LimitsWithoutLog(t, time.Now)
 		admit := func() error {
-			return set.AdmitMail(set.MailAttempt(limits, netip.MustParseAddr("192.0.2.1"), "reset", "vera@example.com"))
+			return set.AdmitMail(set.MailAttempt(limits, nil, "reset", "vera@example.com"))
 		}
 		time.Sleep(10 * time.Second)
 		for range 5 {

@@ -27,6 +27,7 @@ type member struct {
 	operator.Member
 	Status       string `json:"status"`
 	InvitedEmail string `json:"invited_email"`
+	MailSent     *bool  `json:"mail_sent,omitempty"`
 }
 
 func writeMember(w io.Writer, m *member) error {
@@ -36,6 +37,13 @@ func writeMember(w io.Writer, m *member) error {
 	}
 	if m.InvitedEmail != "" {
 		role += " (invited address: " + m.InvitedEmail + ")"
+	}
+	switch {
+	case m.MailSent == nil:
+	case *m.MailSent:
+		role += "; the mail is on its way"
+	default:
+		role += ", but no mail was sent: tell the person yourself, or invite again later"
 	}
 	if m.UserID == "" { // invited by address
 		_, err := fmt.Fprintln(w, role)
