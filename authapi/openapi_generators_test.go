@@ -129,7 +129,8 @@ func TestOpenAPI_AnswersAreWhole(t *testing.T) {
 		"EffectiveLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
 		"OwnerPage":      {"rankings", "choices"},
 		"OwnerSummary":   {"usage"},
-		"Registration":   {"csrf_token"},
+		"Registration":   {"csrf_token", "mail_sent"},
+		"Member":         {"mail_sent"}, // only if the request causes a mail
 
 		"Tokens":    {"csrf_token", "standing_access"},
 		"RateLimit": {"window_seconds", "window", "time_zone", "anchor_day"},
