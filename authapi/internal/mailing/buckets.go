@@ -16,11 +16,15 @@ func (s *Service) clientAt(address netip.Addr, kind Kind) *policy.MailClient {
 //
 // If the caller chooses the address, all tags of a mailbox share one limit. A reset or a notice counts for its exact address.
 // Otherwise a stranger could register vera+x@example.com, and use up the mails of Vera's own account.
-func (s *Service) attempt(set *policy.Set, from *policy.MailClient, kind Kind, to string) *policy.Attempt {
-	if kind.toChosenAddress() {
-		to = withoutTag(to)
+func (s *Service) attempt(set *policy.Set, from *policy.MailClient, kind Kind, to Recipient) *policy.Attempt {
+	counter, address := string(kind), to.Address
+	switch {
+	case kind.toChosenAddress():
+		address = withoutTag(address)
+	case kind == Reset && to.locked: // these codes do not open the account that takes the address, so they must not use up its mails
+		counter = "reset while locked"
 	}
-	return set.MailAttempt(s.cfg.Limits, from, string(kind), to)
+	return set.MailAttempt(s.cfg.Limits, from, counter, address)
 }
 
 // withoutTag returns mia@example.com for mia+news@example.com. A "+" at the start, as in a phone number, begins no tag.
@@ -43,7 +47,7 @@ func (s *Service) Buckets(set *policy.Set, subject policy.Subject) (list []polic
 	network, _, _ := strings.Cut(subject.ID, "/")
 	if client, err := netip.ParseAddr(network); err == nil && subject.Kind == "address" {
 		for _, kind := range []Kind{Verify, Invitation} { // one for each of the client's counters
-			list = append(list, s.attempt(set, s.clientAt(client, kind), kind, "").Buckets()...)
+			list = append(list, s.attempt(set, s.clientAt(client, kind), kind, Recipient{}).Buckets()...)
 		}
 		return list, nil
 	}
@@ -55,7 +59,7 @@ func (s *Service) Buckets(set *policy.Set, subject policy.Subject) (list []polic
 		return nil, err
 	}
 	for _, kind := range []Kind{Verify, Reset, Invitation, Notice, Password} {
-		list = append(list, s.attempt(set, nil, kind, user.Email).Buckets()...)
+		list = append(list, s.attempt(set, nil, kind, ToUser(user)).Buckets()...)
 	}
 	return list, nil
 }

@@ -270,3 +270,17 @@ func TestAddressesThatServersForward(t *testing.T) {
 		s.wantMails(address, 0)
 	}
 }
+
+func TestLimits_ALockedAccountWithholdsNoResetOfItsSuccessor(t *testing.T) {
+	t.Parallel()
+	const address = "vera@example.com"
+	s := startSite(t, 100)
+	s.register(201, address)
+	s.inbox.Next(address)
+	for range 5 {
+		s.forgot(202, address)
+		s.inbox.Next(address)
+	}
+	s.Import(object{"type": "user", "email": address})
+	s.reset(address)
+}

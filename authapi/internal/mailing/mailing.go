@@ -139,6 +139,8 @@ type Recipient struct {
 	UserID string
 	// OrganizationID names the audit log that records a withheld mail.
 	OrganizationID string
+
+	locked bool // the account must still verify its address
 }
 
 // ToUser returns the present address of a user, who may be nil.
@@ -146,7 +148,7 @@ func ToUser(user *state.User) Recipient {
 	if user == nil {
 		return Recipient{}
 	}
-	return Recipient{Address: user.Email, UserID: user.ID, OrganizationID: user.PersonalOrg}
+	return Recipient{Address: user.Email, UserID: user.ID, OrganizationID: user.PersonalOrg, locked: user.MustVerify}
 }
 
 // Mail is one message on its way through the limits. It refers to none of the request's memory. One goroutine uses it at a time.
@@ -180,7 +182,7 @@ func (s *Service) AdmitClient(c *edge.Call) error { return s.New(c, Reset, Recip
 func (s *Service) newMail(c *edge.Call, from *policy.MailClient, kind Kind, to Recipient) *Mail {
 	m := &Mail{
 		service: s, kind: kind, to: to, settings: c.Settings, client: c.Client.Addr,
-		attempt: s.attempt(c.Settings, from, kind, to.Address),
+		attempt: s.attempt(c.Settings, from, kind, to),
 		note:    c.RefusalNote(),
 		event:   c.Event("", to.OrganizationID, cluster.KindEmail, to.Address, "kind", string(kind)),
 	}
