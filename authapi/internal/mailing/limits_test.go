@@ -284,3 +284,13 @@ func TestLimits_ALockedAccountWithholdsNoResetOfItsSuccessor(t *testing.T) {
 	s.Import(object{"type": "user", "email": address})
 	s.reset(address)
 }
+
+func TestLimits_AClientCannotHideANewPassword(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1)
+	s.forgot(429, "nobody@example.com")
+	body := object{"current_password": apitest.GoodPassword, "new_password": "nine boats under the moon"}
+	s.Want(s.Send("POST", "/api/v1/auth/password", s.owner, body, "X-Forwarded-For", fmt.Sprint("192.0.2.", s.client)), 204, "")
+	s.AwaitMail()
+	s.wantMails("owner@example.com", 2)
+}
