@@ -94,15 +94,16 @@ func (s *Service) handleMailEmailCode(c *edge.Call) error {
 			return err
 		}
 	}
+	sent := true
 	if newEmail != "" && s.HasProvisionalEmail(user) {
-		err = s.correctEmail(c, user, newEmail)
+		sent, err = s.correctEmail(c, user, newEmail)
 	} else {
 		err = s.mailEmailCode(c, user, newEmail)
 	}
 	if err != nil {
 		return err
 	}
-	return accepted(c)
+	return c.WriteJSON(http.StatusAccepted, map[string]bool{"mail_sent": sent})
 }
 
 // newEmail returns the normal form of the address that the user asks for, or "" if that is the present one.
@@ -123,9 +124,6 @@ func (r *emailRequest) newEmail(user *state.User) (string, error) {
 	}
 	return "", nil
 }
-
-// accepted answers a request for a mail. The body is JSON, because clients parse every response but a 204.
-func accepted(c *edge.Call) error { return c.WriteJSON(http.StatusAccepted, struct{}{}) }
 
 func (s *Service) handleVerifyEmail(c *edge.Call) error {
 	if err := s.cfg.Mail.Ready(); err != nil {

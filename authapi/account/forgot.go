@@ -1,6 +1,7 @@
 package account
 
 import (
+	"net/http"
 	"time"
 
 	"sluice/authapi/account/password"
@@ -49,7 +50,7 @@ func (s *Service) handleForgot(c *edge.Call) error {
 			s.log.Warn("a reset code was not mailed", "user", user.ID, "error", err, "request_id", r.event.RequestID)
 		}
 	}()
-	return accepted(c)
+	return c.WriteJSON(http.StatusAccepted, struct{}{}) // clients parse every response but a 204
 }
 
 // Wait returns when the work that has followed earlier responses is done. Each piece takes at most Config.HandlerTimeout.

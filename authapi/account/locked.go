@@ -54,25 +54,25 @@ func EmailTaken(holder, user *state.User, event EventFunc) []state.AuditEvent {
 }
 
 // correctEmail gives a locked account a new address at once, and mails a code to it. If another account has the address, the change
-// waits for its code like any other. If a limit withholds the mail, nothing changes.
-func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) error {
+// waits for its code like any other. A limit withholds only the mail, because a stranger can use it up. A reset then still works.
+func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) (mailSent bool, err error) {
+	if err := mailing.CheckAddress(email); err != nil {
+		return false, err
+	}
 	holder, err := s.UserWithEmail(email)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if holder != nil {
-		return s.mailEmailCode(c, user, email)
+		return true, s.mailEmailCode(c, user, email)
 	}
 	corrected := *user
 	corrected.Email, corrected.EmailVersion = email, user.EmailVersion+1
 	code, err := s.newEmailCode(c, &corrected, "", "")
 	if err != nil {
-		return err
+		return false, err
 	}
-	m := s.cfg.Mail.New(c, mailing.Verify, mailing.ToUser(&corrected))
-	if err := m.Admit(); err != nil {
-		return err
-	}
+	mail := s.cfg.Mail.New(c, mailing.Verify, mailing.ToUser(&corrected)).Reserve(s.verifyLetter(code))
 	ctx, cancel := c.Context()
 	defer cancel()
 	_, err = s.cluster.Propose(ctx, state.SetEmail{
@@ -80,14 +80,13 @@ func (s *Service) correctEmail(c *edge.Call, user *state.User, email string) err
 		Audit: []state.AuditEvent{c.Event(EventEmailChanged, user.PersonalOrg, cluster.KindUser, user.ID)},
 	})
 	if err == nil || s.hasEmailAfterAll(user.ID, email, err) {
-		m.Send(s.verifyLetter(code))
-		return nil
+		return *mail.Send(), nil
 	}
-	m.Cancel()
+	mail.Release()
 	if cluster.RefusedWith(err, state.CodeEmailTaken) { // another account has just got it
-		return s.mailEmailCode(c, user, email)
+		return true, s.mailEmailCode(c, user, email)
 	}
-	return err
+	return false, err
 }
 
 // ResetAdvice tells the owner of an address how to get into the account that has it. It does not depend on that account.

@@ -294,3 +294,14 @@ func TestLimits_AClientCannotHideANewPassword(t *testing.T) {
 	s.AwaitMail()
 	s.wantMails("owner@example.com", 2)
 }
+
+func TestLimits_TagsBlockNoCorrection(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 100)
+	for i := range 5 {
+		s.register(201, fmt.Sprintf("vera+%d@example.com", i))
+	}
+	token := s.register(201, "vera@exmaple.com")["token"].(string)
+	s.wantSent(s.call(202, "POST", emailPath, token, object{"email": "vera@example.com", "password": apitest.GoodPassword}), false)
+	s.reset("vera@example.com")
+}

@@ -53,7 +53,8 @@ const actions = {
   signOutEverywhere: () => call('POST', '/auth/logout-all').then(forget),
   deleteAccount: (fields) => call('DELETE', '/auth/me', fields).then(forget),
 
-  mailCode: (fields) => call('POST', '/auth/me/email', fields).then(() => 'We have mailed you a link.'),
+  mailCode: (fields) => call('POST', '/auth/me/email', fields)
+    .then((asked) => (asked.mail_sent === false ? 'Your address is changed, but no mail was sent. Ask for it again later.' : 'We have mailed you a link.')),
   async verify() {
     const user = await call('PUT', '/auth/me/email', { code: mailed.get('code') }).catch(unless('invalid_input'));
     if (!user) {

@@ -20,10 +20,11 @@ export const ownAddress = component((/** @type {{user: Schemas['User']}} */ { us
   /** @param {{email?: string, password?: string}} body */
   async function ask(body) {
     setSent('');
-    await api('post', path, { body }).send();
-    mailWithheld.set(false);
+    const withheld = (await api('post', path, { body }).send()).mail_sent === false;
+    mailWithheld.set(withheld);
     await loadAccount(); // a locked account's correction usually takes effect at once
     setChanging(false);
+    if (withheld) return;
     const present = account.get()?.user.email;
     const waits = body.email && present === user.email && body.email.toLowerCase() !== present;
     setSent(waits ? `A link is on its way to ${body.email}. Open it in this browser to finish the change.` : `A link is on its way to ${present}.`);
