@@ -222,6 +222,13 @@ func ShowInvitations(from cluster.State, found []state.Invitation, now time.Time
 			return nil, err
 		}
 		reason := endedReason(&i, sender, now)
+		membership, err := from.Membership(org.ID, i.By.UserID)
+		if err != nil {
+			return nil, err
+		}
+		if membership == nil { // the organization must not learn a former member's later address
+			sender = nil
+		}
 		if reason == "" || withEnded {
 			list = append(list, InvitationBody{
 				OrganizationID: org.ID, OrganizationName: org.Name, UserID: i.UserID, Username: user.Username, Email: web.TextOrNull(i.Email),

@@ -166,3 +166,15 @@ func TestMembers_ImportTheInvitedAddressFromLevel11(t *testing.T) {
 		}
 	}
 }
+
+func TestInvitations_HideTheAddressOfAFormerMember(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	owner, admin := verifiedUser(e), verifiedUser(e)
+	team := e.Team(owner)
+	path := apitest.OrganizationsPath + team
+	e.Want(e.Send("POST", path+"/members", owner.Token, object{"username": admin.Name, "role": "admin"}), 201, "")
+	e.Want(inviteAddress(e, admin.Token, team, "jo@example.com"), 201, "")
+	e.Want(e.Send("DELETE", path+"/members/"+admin.ID, owner.Token, nil), 204, "")
+	wantColumn(e, path+"/invitations", owner.Token, "email", "sender_email", object{"jo@example.com": nil})
+}
