@@ -1,6 +1,7 @@
 package config
 
 import (
+	"crypto/subtle"
 	"errors"
 	"fmt"
 	"net"
@@ -47,7 +48,7 @@ func (c MailConfig) notes() (notes []string) {
 	if c.URL == c.shownURL() {
 		notes = append(notes, "mail.url has the mask that `sluice config show` prints in place of the user: write the user there")
 	}
-	if user == password {
+	if subtle.ConstantTimeCompare([]byte(user), []byte(password)) == 1 {
 		notes = append(notes, "the user in mail.url is also the password, so whoever reads the configuration has it: "+
 			"at Postmark, create an SMTP token, and use its access key as the user and its secret key as the password")
 	}
