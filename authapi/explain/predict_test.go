@@ -91,3 +91,23 @@ func TestPrediction_ADenialStandsForADayOfOtherRequests(t *testing.T) {
 		wantPrediction(t, e, key, code)
 	}
 }
+
+func TestPrediction_ACorrectionOutlastsOtherRequests(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		apitest.TrustLoopback(c)
+		apitest.AddRoutes(c)
+	})
+	p := e.Register()
+	key := e.KeyWith(p.Token, p.Org, object{"scopes": []string{"events:read"}, "allowed_networks": []string{"192.0.2.0/24"}})
+	send := func(path, from string, status int) {
+		e.Clock.Advance(time.Second)
+		e.Want(e.Described("GET", path, "X-API-Key", apitest.SecretOf(key), "X-Forwarded-For", from), status, "")
+	}
+	send("/api/v1/events", "203.0.113.1", 403)
+	send("/api/v1/events", "192.0.2.1", 200)
+	for range explain.MaxRecords {
+		send("/api/v1/events/private/a", "192.0.2.1", 200)
+	}
+	wantPrediction(t, e, key, "")
+}

@@ -60,6 +60,9 @@ func (s *Service) recent(ctx context.Context, by asker, t *target) []requestlog.
 		t.refusals = slices.Concat(t.refusals, older)
 	}
 	wg.Wait()
+	if len(list) == MaxRecords && t.requestID == "" {
+		list = append(list, s.sinceDenials(ctx, f, t.refusals)...)
+	}
 	// A busy node forgets a record within seconds, but it keeps each client's last refusals.
 	for _, r := range t.refusals {
 		if f.Organization == "" || f.Organization == r.OrganizationID {
@@ -71,6 +74,30 @@ func (s *Service) recent(ctx context.Context, by asker, t *target) []requestlog.
 	}
 	slices.SortStableFunc(list, func(a, b requestlog.Record) int { return cmp.Compare(b.Nanos, a.Nanos) })
 	return slices.DeleteFunc(list, func(r requestlog.Record) bool { return r.Terms == nil || r.KeyID+r.UserID == "" })
+}
+
+// sinceDenials returns the latest requests at each route that has denied one. They may show that the caller has corrected its mistake.
+func (s *Service) sinceDenials(ctx context.Context, f requestlog.Filter, refusals []refusal.Refusal) []requestlog.Record {
+	nodes, ok := s.Nodes.(Recorder)
+	if !ok {
+		return nil
+	}
+	var wg sync.WaitGroup
+	found, asked := make([][]requestlog.Record, len(refusals)), map[string]bool{"": true}
+	for i, r := range refusals {
+		atRoute := f
+		atRoute.Route = routeOf(&r)
+		if isDenial(r.Status) && !asked[atRoute.Route] {
+			asked[atRoute.Route] = true
+			wg.Go(func() { found[i], _ = nodes.Records(ctx, atRoute) })
+		}
+	}
+	wg.Wait()
+	return slices.Concat(found...)
+}
+
+func isDenial(status int) bool {
+	return status == http.StatusUnauthorized || status == http.StatusForbidden
 }
 
 // routeOf returns the name of a refusal's configured route, or "".
@@ -132,7 +159,7 @@ func (s *Service) replays(t *target, recent []requestlog.Record, open []refusal.
 // corrected reports whether the caller seems to have stopped sending a request that is wrong whatever its limits have left.
 func (s *Service) corrected(mistake *replay, recent []requestlog.Record) bool {
 	r, latest := mistake.of, &recent[0]
-	wasDenied := r.Code != "" && (r.Status == http.StatusUnauthorized || r.Status == http.StatusForbidden)
+	wasDenied := r.Code != "" && isDenial(r.Status)
 	switch {
 	case latest.Code != "" && s.usedAfter(latest): // refusals outlast successes in a node's memory
 		return true
