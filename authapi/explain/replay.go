@@ -21,6 +21,9 @@ import (
 // mistakeStands is for how long a caller can send only other requests before its 401 or 403 counts as corrected.
 const mistakeStands = 24 * time.Hour
 
+// uploadsCode refuses for a bound of one node's memory, which no member reports.
+const uploadsCode = "too_many_uploads"
+
 // replay is a prediction that still lacks the limits' counters.
 type replay struct {
 	edge.Replayed
@@ -179,6 +182,9 @@ func (s *Service) replay(request *requestlog.Record, open []refusal.Refusal) *re
 	}
 	next := &replay{Replayed: *decided, of: request}
 	next.Buckets = nil
+	if slices.ContainsFunc(open, func(r refusal.Refusal) bool { return r.Code == uploadsCode && routeOf(&r) == decided.Route }) {
+		next.unchecked = append(next.unchecked, uploadsCode)
+	}
 	for _, b := range decided.Buckets {
 		if s.Settings.Live().CountsByChoice(b.Policy) { // the value may be a secret, so only a refusal has kept its bucket
 			i := slices.IndexFunc(open, func(r refusal.Refusal) bool { return r.Policy == b.Policy && routeOf(&r) == decided.Route })

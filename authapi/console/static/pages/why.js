@@ -220,7 +220,7 @@ function repeated({ method, route, address, key_id }, e) {
 
 /** The policies that the subject has used up, at any route. @param {Explanation} e */
 const usedUp = (e) => [...new Set([
-  ...e.limits.filter((l) => l.limit && !l.shadow && !l.remaining),
+  ...e.limits.filter((l) => l.limit && !l.shadow && l.remaining < Math.max(l.cost, 1)),
   ...e.balances.filter((b) => b.id && b.refusing),
   ...(e.slots ?? []).filter((s) => s.limit && s.refusing),
 ].map((l) => l.policy))];

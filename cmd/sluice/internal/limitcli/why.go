@@ -55,6 +55,9 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 		fmt.Fprintf(w, "! every request with a credential gets a 503 at %s: `sluice cluster status` says why\n", strings.Join(a.RefusingNodes, ", "))
 	}
 	if a.Next != nil {
+		if closed := usedUp(&a); a.Next.Passes && len(closed) > 0 { // no node remembers a request that needs them
+			fmt.Fprintf(w, "requests that need %s are refused\n", strings.Join(closed, " or "))
+		}
 		writePrediction(w, &a, "the next request", a.Next)
 	}
 	for _, p := range a.OtherPredictions {
@@ -89,6 +92,27 @@ func writeWhy(w io.Writer, a explain.Answer) error {
 	}
 	fmt.Fprintln(w, "\nearlier refusals:")
 	return shell.WriteRows(w, rows)
+}
+
+// usedUp returns the policies of which the subject has too little left, at any route.
+func usedUp(a *explain.Answer) (policies []string) {
+	for _, l := range a.Limits {
+		if l.Limit > 0 && !l.Shadow && l.Remaining < max(l.Cost, 1) {
+			policies = append(policies, l.Policy)
+		}
+	}
+	for _, b := range a.Balances {
+		if b.ID != "" && b.Refusing != "" {
+			policies = append(policies, b.Policy)
+		}
+	}
+	for _, s := range a.Slots {
+		if s.Limit > 0 && s.Refusing != "" {
+			policies = append(policies, s.Policy)
+		}
+	}
+	slices.Sort(policies)
+	return slices.Compact(policies)
 }
 
 // withNames returns a subject for writeSubject, with a name beside each id.

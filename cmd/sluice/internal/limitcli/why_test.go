@@ -24,3 +24,13 @@ func TestWhy_NamesTheCauseOfADefaultCost(t *testing.T) {
 		t.Errorf("got %q, want %q in it", out.String(), want)
 	}
 }
+
+func TestWhy_LeadsWithWhatIsUsedUp(t *testing.T) {
+	a := explain.Answer{Next: &explain.Prediction{Passes: true}}
+	a.Limits = []explain.Limit{{Policy: "api_key", Limit: 100, Remaining: 1, Cost: 1}, {Policy: "geocode", Limit: 100, Remaining: 5, Cost: 10}}
+	var out strings.Builder
+	writeWhy(&out, a)
+	if want := "requests that need geocode are refused\nthe next request passes now"; !strings.Contains(out.String(), want) {
+		t.Errorf("got %q, want %q in it", out.String(), want)
+	}
+}
