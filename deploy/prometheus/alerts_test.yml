@@ -990,7 +990,7 @@ tests:
           - exp_labels: {job: sluice, severity: page}
             exp_annotations:
               summary: "Shares of rates are lost"
-              description: "Up to 100% of a rate is lost until its window ends. Clients are refused although they are within their limit."
+              description: "Up to 100% of a rate is lost until it is restored or its window ends. Clients are refused although they are within their limit."
               action: "sluice cluster status shows the limits and when their shares return. sluice limits restore returns the shares now, and shows by how much limits can then be exceeded."
               runbook_url: "https://docs.example.com/sluice/operate/runbook.md#shares-of-rates-are-lost"
       - {eval_time: 25m, alertname: SluiceSharesLost, exp_alerts: []}
