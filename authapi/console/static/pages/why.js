@@ -213,8 +213,8 @@ function prediction({ passes, detail, unchecked }) {
 }
 
 /** Says in parentheses which request a prediction repeats. @param {Prediction} p @param {Explanation} e */
-function repeated({ method, route, address, key_id }, e) {
-  const parts = [route && `${method} at the route “${route}”`.trim(), key_id && key_id !== e.subject.id && ['key ', named(key_id)], address && `from ${address}`].filter(Boolean);
+function repeated({ method, route, address, key_id, key_name }, e) {
+  const parts = [route && `${method} at the route “${route}”`.trim(), key_id && key_id !== e.subject.id && ['key ', named(key_id, key_name)], address && `from ${address}`].filter(Boolean);
   return parts.length > 0 && [' (', parts.map((part, i) => [i > 0 && ', ', part]), ')'];
 }
 
