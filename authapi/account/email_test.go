@@ -135,7 +135,7 @@ func TestEmail_Change(t *testing.T) {
 	e.Want(e.confirm(e.Refresh(p.Refresh).Object(t)["token"].(string), code), 200, "")
 	wantAddress(e.API, p.Token, "new@example.com", true, false)
 	if notice := e.inbox.Next(p.Email); notice.Link() != "" || strings.Contains(notice.Text, "new@") || strings.Contains(notice.Text, p.Name) {
-		t.Errorf("the notice is %q, want the user name, and neither a link nor the new address", notice.Text)
+		t.Errorf("the notice is %q, want no user name, link or new address", notice.Text)
 	}
 	e.Want(useCode(e.API, p.Email, apitest.GoodPassword, ""), 401, "invalid_credentials")
 	e.Want(useCode(e.API, "new@example.com", apitest.GoodPassword, ""), 200, "")
