@@ -1,12 +1,11 @@
 // A user's own e-mail address: verifying it, changing it, and the account that is locked until then.
 
 import { api, session } from '../api.js';
-import { useState } from '../lib/hooks.js';
+import { useLayoutEffect, useState } from '../lib/hooks.js';
 import { finishMailedLink, forgetMailedLink, mailedLink } from '../mail.js';
 import { useData } from '../state.js';
-import { button, card, component, facts, failure, field, heading, html, loaded, note, row, submit, useAction, verifiedTag } from '../view.js';
+import { button, card, component, facts, failure, field, focusTitle, heading, html, loaded, note, row, submit, useAction, verifiedTag } from '../view.js';
 import { account, loadAccount } from '../viewer.js';
-import { linkResult } from './result.js';
 import { mailWithheld, passwordField } from './signin.js';
 
 const path = '/api/v1/auth/me/email';
@@ -80,6 +79,16 @@ export const locked = component((/** @type {{user: Schemas['User']}} */ { user }
     ]),
     deleteAccount({}),
   ];
+});
+
+/** The page on which a mailed link ends. Most readers come from an application whose address the console does not know. `next` replaces the ways out. */
+export const linkResult = component((/** @type {{title: string, body: View, next?: View}} */ { title, body, next }) => {
+  useLayoutEffect(focusTitle, [title]);
+  return card('', [
+    heading(title),
+    body,
+    next || [html`<p>You can close this tab, and go back to your application.</p>`, button('Open the console', forgetMailedLink)],
+  ]);
 });
 
 export const addressVerified = component((/** @type {{user: Schemas['User']}} */ { user }) => {

@@ -6,8 +6,7 @@ import { forgetMailedLink } from '../mail.js';
 import { reload, useList } from '../state.js';
 import { button, card, component, facts, failure, heading, html, loaded, note, row, table, time, useAction } from '../view.js';
 import { account } from '../viewer.js';
-import { ownAddress } from './address.js';
-import { linkResult } from './result.js';
+import { linkResult, ownAddress } from './address.js';
 
 /** @param {Schemas['Invitation']} invitation */
 export const senderOf = (invitation) => invitation.sender_email ?? 'no verified address';

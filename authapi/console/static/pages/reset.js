@@ -5,7 +5,7 @@ import { useLayoutEffect, useState } from '../lib/hooks.js';
 import { finishMailedLink, forgetMailedLink } from '../mail.js';
 import { button, code, component, failure, field, focusTitle, heading, html, note, submit, table, useAction } from '../view.js';
 import { loadSession } from '../viewer.js';
-import { linkResult } from './result.js';
+import { linkResult } from './address.js';
 import { codeField, forgotten } from './signin.js';
 
 /** @param {Partial<Schemas['StandingAccess']>} stays */
