@@ -328,8 +328,6 @@ type (
 	StandingIdentity = account.StandingIdentity
 	// StandingKey is [account.StandingKey].
 	StandingKey = account.StandingKey
-	// StandingMember is [account.StandingMember].
-	StandingMember = account.StandingMember
 	// Cleanup is [account.Cleanup].
 	Cleanup = account.Cleanup
 )
