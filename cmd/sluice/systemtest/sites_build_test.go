@@ -21,7 +21,9 @@ const siteRoutes = `SLUICE_ROUTES=[
 // startSiteCluster starts nodes with siteRoutes, and an application.
 func startSiteCluster(t *testing.T, nodes int) *protected {
 	t.Helper()
-	return protect(t, startCluster(t, options{nodes: nodes, variables: append(slices.Clone(protectedRoutes), siteRoutes, "SLUICE_LIMITS__POLICIES=[]")}))
+	// All sites fetch their metadata from one address.
+	variables := append(slices.Clone(protectedRoutes), siteRoutes, "SLUICE_LIMITS__POLICIES=[]", "SLUICE_LIMITS__DOCUMENTS__LIMIT=10000000")
+	return protect(t, startCluster(t, options{nodes: nodes, variables: variables}))
 }
 
 // shippedFiles is a directory with a release's deploy/forward-auth and docs/protect/proxies.md.
