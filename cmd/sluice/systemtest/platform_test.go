@@ -278,10 +278,14 @@ func (p *platform) limitTasks(t *testing.T) []platformTask {
 		}, nil},
 		{"shadow limit", policy("trial", "by = ['user']\nshadow = true"),
 			slices.Repeat([]platformVisit{{call: "GET /t/a", token: bob, want: visitPasses}}, 2), func(t *testing.T) {
-				metrics := slices.Concat(scrape(t, p.cluster, 1), scrape(t, p.cluster, 2), scrape(t, p.cluster, 3))
-				if got := sumOfMetric(metrics, `sluice_limit_shadow_decisions_total\{policy="trial",outcome="refused"\}`); got != 3 {
-					t.Errorf("the policy would have refused %d requests, want 3", got)
-				}
+				// A shadow policy counts after the response if it needs another node.
+				eventually(t, 10*time.Second, "the counts of the shadow policy", func() error {
+					metrics := slices.Concat(scrape(t, p.cluster, 1), scrape(t, p.cluster, 2), scrape(t, p.cluster, 3))
+					if got := sumOfMetric(metrics, `sluice_limit_shadow_decisions_total\{policy="trial",outcome="refused"\}`); got != 3 {
+						return fmt.Errorf("the policy would have refused %d requests, want 3", got)
+					}
+					return nil
+				})
 			}},
 	}
 }
