@@ -22,9 +22,9 @@ func TestFirstProof_ListsWhatOthersHave(t *testing.T) {
 		e.Join(second, org, state.RoleAdmin)
 		want = append(want, org+" "+second.Name)
 		for range 210 { // more than a password change lists
-			want = append(want, e.CreateKey(second.Token, org)["id"].(string))
+			want = append(want, e.CreateKey(second.Token, org, "events:read")["id"].(string))
 		}
-		e.Want(e.Send("DELETE", apitest.PathOf(e.CreateKey(second.Token, org)), second.Token, nil), 204, "")
+		e.Want(e.Send("DELETE", apitest.PathOf(e.CreateKey(second.Token, org, "events:read")), second.Token, nil), 204, "")
 	}
 	slices.Sort(want)
 	listed := func(code string) (got []string) {
