@@ -104,7 +104,8 @@ func (s *Service) predict(next *replay, have *counters) *Prediction {
 		default:
 			limit, _ := have.limitOf(&b)
 			checked = limit.refusing() != NoLeader
-			if checked && limit.refusing() != "" {
+			spared := next.Denial != nil && limit.refusing() == Held // a denied request needs no units, so it waits for none
+			if checked && limit.refusing() != "" && !spared {
 				p.RefusedBy, waits = append(p.RefusedBy, b.Policy), append(waits, limit.NextPass)
 			}
 		}
