@@ -45,7 +45,7 @@ func TestRunbook_HasEveryAlert(t *testing.T) {
 // Each HAProxy in the manual and in deploy prefers fresh nodes, and falls back to the others.
 func TestBalancers_HaveBothChecks(t *testing.T) {
 	checks, found := regexp.MustCompile(`httpchk GET (/readyz\S*)|use_backend (sluice_stale)`), 0
-	for _, pattern := range []string{"*.md", "docs/*/*.md", "deploy/*.cfg", "deploy/*/*.cfg"} {
+	for _, pattern := range []string{"*.md", "docs/*/*.md", "docs/examples/*/*.md", "deploy/*.cfg", "deploy/*/*.cfg"} {
 		files, _ := filepath.Glob("../../" + pattern)
 		for _, file := range files {
 			text, err := os.ReadFile(file)

@@ -51,7 +51,7 @@ var claims = []claim{
 	{"docs/operate/requests.md", "ini", "cmd/sluice/systemtest/accesslog_test.go", 1},
 	{"docs/operate/runbook.md", "sh", "cmd/sluice/systemtest/runbook_test.go", 0},
 	{"docs/sell/prices.md", "text", "cmd/sluice/systemtest/resale_test.go", 1},
-	{"docs/shop/README.md", "console", "cmd/sluice/systemtest/shop_test.go", 0},
+	{"docs/examples/shop/README.md", "console", "cmd/sluice/systemtest/shop_test.go", 0},
 }
 
 // manualPage is a Markdown file, named by its path in the repository.
@@ -100,12 +100,14 @@ func readPage(t *testing.T, name string) manualPage {
 // readManual returns all pages except those of the two APIs, whose examples are generated from the OpenAPI documents.
 func readManual(t *testing.T) (pages []manualPage) {
 	t.Helper()
-	names, err := fs.Glob(os.DirFS(repository), "docs/*/*.md")
-	if err != nil || len(names) == 0 {
-		t.Fatalf("found no pages: %v", err)
-	}
-	for _, name := range append(names, "README.md", "docs/README.md") {
-		pages = append(pages, readPage(t, name))
+	for _, pattern := range []string{"docs/*/*.md", "docs/examples/*/*.md", "README.md", "docs/README.md"} {
+		names, err := fs.Glob(os.DirFS(repository), pattern)
+		if err != nil || len(names) == 0 {
+			t.Fatalf("found no pages at %s: %v", pattern, err)
+		}
+		for _, name := range names {
+			pages = append(pages, readPage(t, name))
+		}
 	}
 	return pages
 }

@@ -108,10 +108,10 @@ func (s *weatherShop) checkCredits(customer, balance string, want map[string]int
 	})
 }
 
-// sellAcrossRestart restarts each node while OpenAI's client buys from docs/shop.
+// sellAcrossRestart restarts each node while OpenAI's client buys from docs/examples/shop.
 func (s *weatherShop) sellAcrossRestart() {
 	script := installPrograms(s.t, "testdata/models")
-	goBuild(s.t, "docs/shop", "-o", filepath.Join(s.dir, "shop"))
+	goBuild(s.t, "docs/examples/shop", "-o", filepath.Join(s.dir, "shop"))
 	writeExample(s.t, filepath.Join(s.dir, "shop.key"), s.key)
 	writeExample(s.t, filepath.Join(s.dir, "webhook.secret"), exampleWebhookSecret)
 	port, err := sluicetest.Ports(1)

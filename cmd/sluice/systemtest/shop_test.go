@@ -17,7 +17,7 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// TestShop_BehindNginx_Long follows docs/shop/README.md, and then takes more customers through a month.
+// TestShop_BehindNginx_Long follows docs/examples/shop/README.md, and then takes more customers through a month.
 func TestShop_BehindNginx_Long(t *testing.T) {
 	longtest.Skip(t)
 	clock := buildMovableClock(t)
@@ -44,7 +44,7 @@ func TestShop_BehindNginx_Long(t *testing.T) {
 	s.checkBooks()
 }
 
-// weatherShop is docs/shop behind nginx and three nodes from `sluice init`.
+// weatherShop is docs/examples/shop behind nginx and three nodes from `sluice init`.
 type weatherShop struct {
 	control
 	clock        *movableClock
@@ -75,10 +75,10 @@ func openWeatherShop(t *testing.T, clock *movableClock) *weatherShop {
 	}
 	address := loopbackAt(port)
 	c := clock.newCluster(t, `SLUICE_TRUSTED_PROXIES=["127.0.0.1/32"]`)
-	goBuild(t, "docs/shop", "-o", filepath.Join(c.dir, "shop"))
+	goBuild(t, "docs/examples/shop", "-o", filepath.Join(c.dir, "shop"))
 	secret := filepath.Join(t.TempDir(), "webhook.secret")
 	writeExample(t, secret, exampleWebhookSecret)
-	page := readPage(t, "docs/shop/README.md")
+	page := readPage(t, "docs/examples/shop/README.md")
 	local := strings.NewReplacer("127.0.0.1:9000", address, "/etc/sluice/webhook.secret", secret, "/tmp/shop", c.dir)
 	webhook := page.blocks("toml")[1]
 	c.initNodes(t, 3, local.Replace(webhook.text))

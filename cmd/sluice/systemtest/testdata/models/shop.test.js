@@ -1,4 +1,4 @@
-// Buys from docs/shop with OpenAI's client at every node, until a file appears.
+// Buys from docs/examples/shop with OpenAI's client at every node, until a file appears.
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { test } from 'node:test';

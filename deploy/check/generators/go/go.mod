@@ -1,4 +1,4 @@
-module sluice/docs/clients/go
+module sluice/deploy/check/generators/go
 
 go 1.26.8
 

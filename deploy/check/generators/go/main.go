@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"sluice/docs/clients/go/made"
+	"sluice/deploy/check/generators/go/made"
 )
 
 const password = "seven lamps by the tide"

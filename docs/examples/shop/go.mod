@@ -1,0 +1,7 @@
+module sluice/docs/examples/shop
+
+go 1.26.0
+
+require sluice/deploy/clients/go v0.0.0
+
+replace sluice/deploy/clients/go => ../../../deploy/clients/go

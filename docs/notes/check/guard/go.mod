@@ -1,7 +1,0 @@
-module sluice/docs/notes/check/guard
-
-go 1.26.0
-
-require sluice/deploy/clients/go v0.0.0
-
-replace sluice/deploy/clients/go => ../../../../deploy/clients/go
