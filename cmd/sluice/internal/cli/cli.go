@@ -61,21 +61,21 @@ func Main(build shell.Build) int {
 }
 
 type commandLine struct {
-	Dev     devcluster.Command        `cmd:"" group:"start" help:"Run a cluster on this machine, one process per node."`
-	Init    nodecli.InitCommand       `cmd:"" group:"start" help:"Write the configuration and secrets of a node or a cluster."`
-	Login   keycli.LoginCommand       `cmd:"" group:"start" help:"Sign in as a user, and save the sign-in."`
-	Logout  keycli.LogoutCommand      `cmd:"" group:"start" help:"Sign out, and remove the saved sign-in."`
-	Console clustercli.ConsoleCommand `cmd:"" group:"start" help:"Print a sign-in link for the admin console."`
+	Dev      devcluster.Command        `cmd:"" group:"start" help:"Run a cluster on this machine, one process per node."`
+	Init     nodecli.InitCommand       `cmd:"" group:"start" help:"Write the configuration and secrets of a node or a cluster."`
+	Key      keycli.Command            `cmd:"" group:"start" help:"Manage API keys, as a user or as an operator."`
+	Why      limitcli.WhyCommand       `cmd:"" group:"start" help:"Explain what happened to a request, or why a caller was refused."`
+	Console  clustercli.ConsoleCommand `cmd:"" group:"start" help:"Print a sign-in link for the admin console."`
+	Settings limitcli.SettingsCommand  `cmd:"" group:"start" help:"Change limits, plans, policies and routes of a running cluster."`
+	Probe    probecli.Command          `cmd:"" group:"start" help:"Test from outside that Sluice checks a site's requests, and try ways around the check."`
+	Cluster  clustercli.Command        `cmd:"" group:"start" help:"Manage a running cluster."`
+	Backup   backupcli.Command         `cmd:"" group:"start" help:"Back up the cluster, check a backup, or extract a part of one."`
 
-	Key     keycli.Command            `cmd:"" group:"customers" help:"Manage API keys, as a user or as an operator."`
 	Owner   accountcli.OwnerCommand   `cmd:"" group:"customers" help:"Manage customers: plans, billing days and overrides."`
 	Balance accountcli.BalanceCommand `cmd:"" group:"customers" help:"Manage prepaid balances and their grants."`
 
-	Settings limitcli.SettingsCommand `cmd:"" group:"limits" help:"Change limits, plans, policies and routes of a running cluster."`
 	Policy   limitcli.SettingsCommand `cmd:"" group:"limits" hidden:"" help:"Another name for 'sluice settings'."`
-	Why      limitcli.WhyCommand      `cmd:"" group:"limits" help:"Explain what happened to a request, or why a caller was refused."`
 	Requests requestcli.Command       `cmd:"" group:"limits" help:"Show the latest requests of all nodes."`
-	Probe    probecli.Command         `cmd:"" group:"limits" help:"Test from outside that Sluice checks a site's requests, and try ways around the check."`
 	Limits   limitcli.LimitsCommand   `cmd:"" group:"limits" help:"Explain or reset the counters of rate limits."`
 	Block    limitcli.BlockCommand    `cmd:"" group:"limits" help:"Block addresses and networks."`
 
@@ -86,10 +86,11 @@ type commandLine struct {
 	Session    accountcli.SessionCommand    `cmd:"" group:"accounts" help:"List and revoke sessions."`
 	Token      accountcli.TokenCommand      `cmd:"" group:"accounts" help:"Check and revoke access tokens."`
 	Audit      accountcli.AuditCommand      `cmd:"" group:"accounts" help:"Print the audit log."`
+	Login      keycli.LoginCommand          `cmd:"" group:"accounts" help:"Sign in as a user, and save the sign-in."`
+	Logout     keycli.LogoutCommand         `cmd:"" group:"accounts" help:"Sign out, and remove the saved sign-in."`
 
 	Node    nodecli.Command           `cmd:"" group:"cluster" help:"Run one node in the foreground."`
 	Config  nodecli.ConfigCommand     `cmd:"" group:"cluster" help:"Check or show a configuration."`
-	Cluster clustercli.Command        `cmd:"" group:"cluster" help:"Manage a running cluster."`
 	Cert    nodecli.CertCommand       `cmd:"" group:"cluster" help:"Renew a certificate for HTTPS, or create those for the traffic between nodes."`
 	Secret  clustercli.SecretCommand  `cmd:"" group:"cluster" help:"Create secrets, and rotate the key that encrypts them."`
 	Webhook clustercli.WebhookCommand `cmd:"" group:"cluster" help:"List and test webhooks."`
@@ -97,7 +98,6 @@ type commandLine struct {
 	Debug   clustercli.DebugCommand   `cmd:"" group:"cluster" help:"Collect logs, metrics and profiles for a bug report."`
 	Bench   benchcli.Command          `cmd:"" group:"cluster" help:"Measure throughput, latency and accuracy."`
 
-	Backup  backupcli.Command        `cmd:"" group:"data" help:"Back up the cluster, check a backup, or extract a part of one."`
 	Restore backupcli.RestoreCommand `cmd:"" group:"data" help:"Restore a backup into a cluster."`
 	Export  backupcli.ExportCommand  `cmd:"" group:"data" help:"Export accounts and keys as JSON lines, without secrets."`
 	Import  backupcli.ImportCommand  `cmd:"" group:"data" help:"Import users and keys, with their hashes, from JSON lines."`
@@ -118,7 +118,7 @@ type helpShown struct{ code int }
 func NewParser(options ...kong.Option) (*kong.Kong, error) {
 	return kong.New(&commandLine{}, append([]kong.Option{
 		kong.Name("sluice"),
-		kong.Description("Sluice authenticates and rate-limits API requests on a cluster of nodes."),
+		kong.Description(description),
 		headings,
 		kong.TypeMapper(reflect.TypeFor[time.Duration](), kong.MapperFunc(decodeDuration)),
 		kong.NamedMapper("seconds", kong.MapperFunc(decodeSeconds)),

@@ -12,14 +12,23 @@ import (
 	"sluice/node/tomlfile"
 )
 
+// description opens the program's help. Kong keeps the indented lines as they are.
+const description = `Sluice authenticates and rate-limits API requests on a cluster of nodes.
+
+To try it, start "sluice dev". Then run this in another terminal:
+
+	KEY=$(sluice key create first --scope triggers:read --admin localhost:8110)
+	curl -i -H "X-API-Key: $KEY" localhost:8080/api/v1/triggers
+	sluice why first --admin localhost:8110`
+
 // headings are the titles of the groups of commands and flags.
 var headings = kong.Groups{
 	"start":      "Getting started:",
-	"customers":  "Keys and customers:",
+	"customers":  "Customers:",
 	"limits":     "Limits:",
 	"accounts":   "Accounts:",
 	"cluster":    "Running a cluster:",
-	"data":       "Backups and migration:",
+	"data":       "Restoring and migrating:",
 	"program":    "About this program:",
 	"connection": "Connection flags:",
 }
