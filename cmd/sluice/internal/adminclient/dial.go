@@ -98,16 +98,13 @@ func (f *Flags) tls(server, pin string) (*tls.Config, error) {
 	}
 	switch {
 	case f.AdminCA != "":
-		authorities, err := LoadCertificates(f.AdminCA)
+		roots, err := secret.LoadPool(f.AdminCA)
 		if err != nil {
 			return nil, shell.Usagef("--admin-ca: %v", err)
 		}
-		config.RootCAs = x509.NewCertPool()
-		for _, c := range authorities {
-			config.RootCAs.AddCert(c)
-		}
+		config.RootCAs = roots
 	case pin != "":
-		chain, err := LoadCertificates(pin)
+		chain, err := loadCertificates(pin)
 		if err != nil {
 			return nil, shell.Usagef("admin.tls_cert: %v", err)
 		}
@@ -150,8 +147,8 @@ func certificateProblem(err error) string {
 	return ""
 }
 
-// LoadCertificates reads a PEM file that has at least one certificate. Errors name the file.
-func LoadCertificates(path string) ([]*x509.Certificate, error) {
+// loadCertificates reads a PEM file that has at least one certificate. Errors name the file.
+func loadCertificates(path string) ([]*x509.Certificate, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err

@@ -2,7 +2,6 @@ package benchcli
 
 import (
 	"context"
-	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -18,6 +17,7 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/config/netname"
 	"sluice/node/metrics/history"
+	"sluice/node/secret"
 )
 
 // benchDefaultTargets are the nodes of `sluice dev`.
@@ -176,13 +176,9 @@ func (f *benchClusterFlags) trust() (t bench.Trust, err error) {
 	if f.Insecure {
 		return t, shell.Usagef("--ca and --insecure exclude each other")
 	}
-	authorities, err := adminclient.LoadCertificates(f.CA)
+	t.Roots, err = secret.LoadPool(f.CA)
 	if err != nil {
 		return t, shell.Usagef("--ca: %v", err)
-	}
-	t.Roots = x509.NewCertPool()
-	for _, c := range authorities {
-		t.Roots.AddCert(c)
 	}
 	return t, nil
 }

@@ -194,3 +194,30 @@ func TestProbe_RefusesBeforeItSends(t *testing.T) {
 		}
 	}
 }
+
+func TestProbe_CAFile(t *testing.T) {
+	t.Parallel()
+	p := startProbing(t, 1)
+	secure := httptest.NewTLSServer(passTo(t, p.Members[0]))
+	t.Cleanup(secure.Close)
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw})
+	truncated := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw[:100]})
+	for _, tt := range []struct {
+		name       string
+		prefix     []byte // precedes the site's certificate
+		wantCode   int
+		wantOutput string
+	}{
+		{"byte-order mark", []byte("\ufeff"), cli.ExitDone, "has found nothing"},
+		{"damaged bundle", truncated, cli.ExitUsage, "ca.pem: line 1: the certificate that begins here is damaged"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			path := filepath.Join(t.TempDir(), "ca.pem")
+			nodetest.WriteFiles(t, map[string][]byte{path: slices.Concat(tt.prefix, certificate)})
+			stdout, stderr, code := clitest.Run(t, nil, "probe", secure.URL+"/a", "--admin", p.admin(), "--key", p.key, "--ca-file", path)
+			if code != tt.wantCode || !strings.Contains(stdout+stderr, tt.wantOutput) {
+				t.Errorf("got %d and %q, want %d and %q", code, stdout+stderr, tt.wantCode, tt.wantOutput)
+			}
+		})
+	}
+}

@@ -13,7 +13,6 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"os"
 	"slices"
 
 	"golang.org/x/net/http/httpguts"
@@ -21,6 +20,7 @@ import (
 	"sluice/authapi/requestlog"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/secret"
 )
 
 // Command is `sluice probe`.
@@ -107,13 +107,9 @@ func (c *Command) readRoots() (*x509.CertPool, error) {
 	if c.CAFile == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(c.CAFile)
+	roots, err := secret.LoadPool(c.CAFile)
 	if err != nil {
 		return nil, shell.Usagef("--ca-file: %v", err)
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(text) {
-		return nil, shell.Usagef("--ca-file: %s has no certificate in PEM format", c.CAFile)
 	}
 	return roots, nil
 }
