@@ -16,7 +16,7 @@ import (
 var layers = []area{
 	{
 		folder:   "cmd/sluice",
-		uses:     "authapi/... bench bench/balances bench/floor bench/scale node/...",
+		uses:     "authapi/... bench bench/balances bench/floor bench/scale limiter/durable node/...",
 		testsUse: "docs/docstest limiter/longtest raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
@@ -30,7 +30,7 @@ var layers = []area{
 	},
 	{
 		folder:   "node",
-		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
+		uses:     "authapi/... limiter limiter/allowance limiter/calendar limiter/durable limiter/quota raftfsm raftfsm/logstore raftfsm/shares raftfsm/state",
 		testsUse: "docs/docstest limiter/longtest raftfsm/fsmtest",
 		rows: []string{
 			"clustertest nodetest tracing/tracingtest",
@@ -46,7 +46,7 @@ var layers = []area{
 			"internal/certificates issuers limits peer privilege config/routes",
 			"adminapi",
 			"datadir config/netname tomlfile",
-			"accesslog backupfile clustertime durable internal/span leaktest logging problem secret timeouts tracing wait",
+			"accesslog backupfile clustertime internal/span leaktest logging problem secret timeouts tracing wait",
 		},
 	},
 	{
@@ -85,7 +85,7 @@ var layers = []area{
 			"internal/table",
 			"internal/arena internal/clock internal/mapped internal/room internal/roster internal/wire",
 			"internal/rule",
-			"balance calendar checksum longtest",
+			"balance calendar checksum durable longtest",
 		},
 	},
 	{
@@ -145,10 +145,10 @@ const importable = `
 	bench bench/balances bench/floor bench/scale
 	cmd/sluice/sluicetest cmd/sluice/systemtest cmd/sluice/systemtest/checker cmd/sluice/systemtest/netfault
 	docs/docstest
-	limiter limiter/allowance limiter/balance limiter/calendar limiter/checksum limiter/longtest limiter/quota
+	limiter limiter/allowance limiter/balance limiter/calendar limiter/checksum limiter/durable limiter/longtest limiter/quota
 	node node/accesslog node/admin node/admin/adminhttp node/admin/consolesession node/admin/diagnosis node/adminapi node/backup
 	node/backupfile node/clustertest node/clustertime node/config node/config/netname node/config/routes node/consensus node/contents
-	node/datadir node/durable node/gossip node/issuers node/leaktest node/limits node/limits/crowding node/limits/departure
+	node/datadir node/gossip node/issuers node/leaktest node/limits node/limits/crowding node/limits/departure
 	node/limits/quotas node/limits/rates node/logging node/membership node/membership/recovery node/metrics node/metrics/history
 	node/nodetest node/peer node/privilege node/problem node/secret node/secret/rotation node/settings node/settings/impact
 	node/timeouts node/tomlfile node/tracing node/tracing/tracingtest node/trust node/wait node/webhook

@@ -12,9 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/limiter/durable"
 	"sluice/node/backupfile"
 	"sluice/node/config"
-	"sluice/node/durable"
 )
 
 const (

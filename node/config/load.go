@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"sluice/authapi"
+	"sluice/limiter/durable"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
-	"sluice/node/durable"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"

@@ -41,7 +41,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
-	"sluice/node/durable"
+	"sluice/limiter/durable"
 	"sluice/node/secret"
 )
 

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"sluice/node/durable"
+	"sluice/limiter/durable"
 )
 
 // recoveryFile exists while a recovery is under way.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"sluice/node/durable"
+	"sluice/limiter/durable"
 )
 
 const rejoinFile = "rejoin.json"

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/limiter/durable"
 	"sluice/node/adminapi"
-	"sluice/node/durable"
 )
 
 // The calls of the public API that concern the caller. Its OpenAPI document describes them.

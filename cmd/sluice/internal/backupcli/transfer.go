@@ -21,8 +21,8 @@ import (
 	"sluice/authapi/textfile"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/limiter/durable"
 	"sluice/node/adminapi"
-	"sluice/node/durable"
 )
 
 // transferTimeout is how long an import or export may take unless --timeout says otherwise.

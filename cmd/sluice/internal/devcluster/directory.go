@@ -14,8 +14,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/limiter/durable"
 	"sluice/node/config"
-	"sluice/node/durable"
 	"sluice/node/secret"
 )
 

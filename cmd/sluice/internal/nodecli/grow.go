@@ -13,10 +13,10 @@ import (
 	"strings"
 
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/limiter/durable"
 	"sluice/node/config"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
-	"sluice/node/durable"
 )
 
 // GrowCommand is `sluice cluster grow`.

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"sluice/node/durable"
+	"sluice/limiter/durable"
 )
 
 func TestReplace_AFailureLeavesOnlyTheOldFile(t *testing.T) {
