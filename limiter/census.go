@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"sluice/limiter/internal/clock"
+	"sluice/limiter/durable"
 	"sluice/limiter/internal/tokenbucket"
 )
 
@@ -64,7 +64,7 @@ func (l *Limiter) StoreCensus(leaver string, b []byte) error {
 		return ErrBequest
 	}
 	l.ledger.Tokens.Evidence.InheritSummary(l.instant(), summary)
-	return clock.ReplaceFile(l.cfg.Dir, tokenbucket.SummaryName, tokenbucket.EncodeSummary(summary))
+	return durable.WriteFile(filepath.Join(l.cfg.Dir, tokenbucket.SummaryName), ".new", tokenbucket.EncodeSummary(summary))
 }
 
 // loadSummary reads the file that StoreCensus wrote, if it exists. The file says when departed nodes last spent from their token

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/limiter/durable"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/table"
@@ -16,7 +17,7 @@ import (
 // bootID returns the ID of the machine's current boot. If the operating system provides no ID, bootID returns a new one, so that
 // every start counts as a reboot.
 func bootID() string {
-	id, err := clock.ReadBootID()
+	id, err := durable.BootID()
 	if err != nil || id == "" {
 		return fmt.Sprintf("unknown at %d", time.Now().UnixNano())
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"sluice/limiter/calendar"
+	"sluice/limiter/durable"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/ledger"
 	"sluice/limiter/internal/roster"
@@ -91,22 +92,20 @@ func (l *Limiter) StoreBequest(leaver string, list [32]byte, r io.Reader) error 
 	if err != nil {
 		return fmt.Errorf("store list: %w", err)
 	}
-	handoff, sum, err := roster.ReadHandoff(io.TeeReader(r, f), entriesPerBucket*l.cfg.MaxBuckets)
-	if err == nil && (sum != list || handoff.Lists[0].Leaver != leaver) {
-		err = fmt.Errorf("%w: another list than was named, or of another node", ErrBequest)
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err == nil {
-		err = clock.SyncDir(l.cfg.Dir)
-	}
+	var handoff *roster.Handoff
+	err = durable.Replace(path, f, func() error {
+		received, sum, err := roster.ReadHandoff(io.TeeReader(r, f), entriesPerBucket*l.cfg.MaxBuckets)
+		if err != nil {
+			return err
+		}
+		if sum != list || received.Lists[0].Leaver != leaver {
+			return fmt.Errorf("%w: another list than was named, or of another node", ErrBequest)
+		}
+		handoff = received
+		return nil
+	})
 	if err != nil {
-		return errors.Join(fmt.Errorf("store list: %w", err), clock.RemoveFile(path+".new"))
+		return fmt.Errorf("store list: %w", err)
 	}
 	l.ledger.AddHandoff(list, handoff)
 	return nil

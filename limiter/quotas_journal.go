@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"sluice/limiter/allowance"
-	"sluice/limiter/internal/clock"
+	"sluice/limiter/durable"
 )
 
 const (
@@ -39,7 +39,7 @@ func (q *QuotaLog) openJournal() (*allowance.Journal, error) {
 		q.limiter.log.Error("some counts of quotas from a time without a leader are damaged, and are not billed: check the disk",
 			"file", f.Name())
 	}
-	return journal, errors.Join(err, clock.SyncDir(c.Dir))
+	return journal, errors.Join(err, durable.Sync(c.Dir))
 }
 
 // flushLoop is the goroutine that writes the bookings to the disk. It runs until Close.

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"sluice/limiter/calendar"
+	"sluice/limiter/durable"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/mapped"
 	"sluice/limiter/internal/rule"
@@ -346,7 +347,7 @@ func TestSeal_OutlivesReboots(t *testing.T) {
 			want(Admitted, 6)
 			if boot = end; end == "power loss" {
 				unseal(t, l)
-			} else if err := clock.ReplaceFile(dir, clock.CleanShutdownName, stale); err != nil {
+			} else if err := durable.WriteFile(filepath.Join(dir, clock.CleanShutdownName), ".new", stale); err != nil {
 				t.Fatal(err)
 			}
 			l = c.open(t, 0, config)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/limiter/durable"
 	"sluice/limiter/internal/clock"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/standin"
@@ -89,7 +90,7 @@ func (s *StandIns) open(l *Limiter) error {
 		}
 		path := filepath.Join(l.cfg.Dir, f.Name())
 		data, err := os.ReadFile(path)
-		if err := errors.Join(err, clock.RemoveFile(path), clock.SyncDir(l.cfg.Dir)); err != nil {
+		if err := errors.Join(err, clock.RemoveFile(path), durable.Sync(l.cfg.Dir)); err != nil {
 			return fmt.Errorf("read held shares: %w", err)
 		}
 		if f.Name() == heldName(l.cfg.NodeID) {
@@ -117,7 +118,7 @@ func (s *StandIns) store(a *clock.Absence) error {
 	if err != nil {
 		return err
 	}
-	return clock.ReplaceFile(s.l.cfg.Dir, absenceName, b)
+	return durable.WriteFile(filepath.Join(s.l.cfg.Dir, absenceName), ".new", b)
 }
 
 // storeEnd writes the ledger's absence, which is no longer pending. If that fails, the next process treats the shares as lost.
@@ -198,7 +199,7 @@ func (s *StandIns) goAway(untilMillis int64) error {
 
 // Keep writes the shares of a node to disk, for this node's next process. They must be in no other place.
 func (s *StandIns) Keep(node string, shares []byte) error {
-	return clock.ReplaceFile(s.l.cfg.Dir, heldName(node), shares)
+	return durable.WriteFile(filepath.Join(s.l.cfg.Dir, heldName(node)), ".new", shares)
 }
 
 // Hold makes this node the stand-in for the shares that Give or Release has returned on another node. After an error, this node has

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"sluice/limiter/internal/clock"
+	"sluice/limiter/durable"
 	"sluice/limiter/internal/roster"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
@@ -128,7 +128,7 @@ func (q *QuotaLog) followUpgrade() (*quota.Upgrade, error) {
 // ledgerReports waits until the ledger charges no more quotas, and returns its counts and debts.
 func (q *QuotaLog) ledgerReports(u *quota.Upgrade) ([]quota.Report, error) {
 	if q.limiter.cfg.Dir != "" {
-		if err := clock.ReplaceFile(q.limiter.cfg.Dir, reportedName, nil); err != nil {
+		if err := durable.WriteFile(filepath.Join(q.limiter.cfg.Dir, reportedName), ".new", nil); err != nil {
 			return nil, fmt.Errorf("write %s: %w", reportedName, err)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+
+	"sluice/limiter/durable"
 )
 
 // asideDir holds damaged databases, inside Config.Dir.
@@ -33,10 +35,10 @@ func SetAside(dir string) error {
 		}
 	}
 	// CURRENT goes last, because Open deletes every database that CURRENT does not name.
-	if err := errors.Join(syncPath(aside), syncPath(dir)); err != nil {
+	if err := errors.Join(durable.Sync(aside), durable.Sync(dir)); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(filepath.Join(dir, currentFile)), syncPath(dir))
+	return errors.Join(os.RemoveAll(filepath.Join(dir, currentFile)), durable.Sync(dir))
 }
 
 // RemoveAside deletes what [SetAside] has kept. Call it once a snapshot and the log are known to hold the whole state.

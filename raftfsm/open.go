@@ -13,6 +13,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/limiter/durable"
 	"sluice/limiter/quota"
 	"sluice/raftfsm/batch"
 	"sluice/raftfsm/record"
@@ -136,7 +137,7 @@ func (f *FSM) open() error {
 		if err := os.Remove(filepath.Join(dir, currentFile)); err != nil {
 			return err
 		}
-		if err := syncPath(dir); err != nil {
+		if err := durable.Sync(dir); err != nil {
 			return err
 		}
 		name = ""
@@ -151,7 +152,7 @@ func (f *FSM) open() error {
 			return err
 		}
 	}
-	if err := writeFile(filepath.Join(dir, runningFile), boot); err != nil {
+	if err := durable.WriteFile(filepath.Join(dir, runningFile), ".tmp", []byte(boot)); err != nil {
 		return err
 	}
 	path := filepath.Join(dir, name)
@@ -188,7 +189,7 @@ func (f *FSM) begin(db *badger.DB, path, name string) error {
 	if err := syncDatabase(db, path); err != nil {
 		return err
 	}
-	return writeFile(filepath.Join(f.config.Dir, currentFile), name)
+	return durable.WriteFile(filepath.Join(f.config.Dir, currentFile), ".tmp", []byte(name))
 }
 
 // adopt reads what is kept in memory beside the database and makes it the one in use. It returns without a change if the
@@ -344,7 +345,7 @@ func (f *FSM) Close() error {
 		// Only a database that is closed and on disk may be trusted after a reboot.
 		if err == nil {
 			if err = os.Remove(filepath.Join(f.config.Dir, runningFile)); err == nil {
-				err = syncPath(f.config.Dir)
+				err = durable.Sync(f.config.Dir)
 			}
 		}
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 
+	"sluice/limiter/durable"
 	"sluice/raftfsm/record"
 )
 
@@ -67,7 +68,7 @@ func (f *FSM) restore(source io.Reader) error {
 	if err := syncFiles(path); err != nil {
 		return err
 	}
-	if err := syncPath(f.config.Dir); err != nil {
+	if err := durable.Sync(f.config.Dir); err != nil {
 		return err
 	}
 	if err := f.config.step(stepSynced); err != nil {
@@ -79,7 +80,7 @@ func (f *FSM) restore(source io.Reader) error {
 		return err
 	}
 	f.reserveMemtables(path)
-	if err := writeFile(filepath.Join(f.config.Dir, currentFile), name); err != nil {
+	if err := durable.WriteFile(filepath.Join(f.config.Dir, currentFile), ".tmp", []byte(name)); err != nil {
 		return errors.Join(err, db.Close())
 	}
 	if err := f.config.step(stepSwitched); err != nil {

@@ -14,6 +14,8 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
+
+	"sluice/limiter/durable"
 )
 
 // Names inside Config.Dir. The database lives in a subdirectory, named by CURRENT; a restore makes another one and then
@@ -159,39 +161,14 @@ func syncFiles(dir string) error {
 		if !entry.Type().IsRegular() {
 			continue
 		}
-		if err := syncPath(filepath.Join(dir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := durable.Sync(filepath.Join(dir, entry.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("sync %s: %w", entry.Name(), err)
 		}
 	}
-	if err := syncPath(dir); err != nil {
+	if err := durable.Sync(dir); err != nil {
 		return fmt.Errorf("sync %s: %w", filepath.Base(dir), err)
 	}
 	return nil
-}
-
-func syncPath(path string) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(file.Sync(), file.Close())
-}
-
-// writeFile replaces a file by another content, complete or not at all, and durably.
-func writeFile(path, content string) error {
-	temporary := path + ".tmp"
-	file, err := os.OpenFile(temporary, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.WriteString(content)
-	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(temporary, path); err != nil {
-		return err
-	}
-	return syncPath(filepath.Dir(path))
 }
 
 // readCurrent returns the name of the database directory in use, or "" before the first start.
@@ -271,7 +248,7 @@ func nextDB(dir string) (string, error) {
 
 // BootID tells one run of the operating system from another; "" if that is not known.
 func BootID() string {
-	id, err := readBootID()
+	id, err := durable.BootID()
 	if err != nil {
 		return ""
 	}

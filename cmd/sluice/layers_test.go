@@ -51,7 +51,7 @@ var layers = []area{
 	},
 	{
 		folder:   "authapi",
-		uses:     "limiter limiter/balance limiter/calendar limiter/checksum limiter/quota raftfsm/state",
+		uses:     "limiter limiter/balance limiter/calendar limiter/checksum limiter/durable limiter/quota raftfsm/state",
 		testsUse: "limiter/longtest raftfsm/batch raftfsm/record raftfsm/recordtest raftfsm/rules", // test doubles apply the real rules
 		rows: []string{
 			"apitest",
@@ -90,7 +90,7 @@ var layers = []area{
 	},
 	{
 		folder:   "raftfsm",
-		uses:     "limiter/calendar limiter/quota",
+		uses:     "limiter/calendar limiter/durable limiter/quota",
 		testsUse: "limiter limiter/allowance limiter/longtest", // they make the IDs of quotas, and the log of real nodes
 		rows: []string{
 			"fsmtest",

@@ -1,4 +1,9 @@
 // Package durable replaces files so that a crash leaves either the old content or the new.
+//
+// Start with [WriteFile], or with [Replace] to stream the content. If they return nil, the new content survives a power cut. After
+// an error, the file may have either content. A crash can leave the temporary file behind.
+//
+// Writes that were not synced survive the end of a process, but may be lost in a reboot. [BootID] tells the two cases apart.
 package durable
 
 import (
@@ -21,7 +26,7 @@ func Replace(path string, temporary *os.File, write func() error) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(temporary.Name()))
 	}
-	return SyncDir(filepath.Dir(path))
+	return Sync(filepath.Dir(path))
 }
 
 // WriteFile replaces path by a file that only its owner can read. The temporary file is named path+suffix.
@@ -36,11 +41,11 @@ func WriteFile(path, suffix string, data []byte) error {
 	})
 }
 
-// SyncDir makes the new and removed names in a directory durable.
-func SyncDir(path string) error {
-	dir, err := os.Open(path)
+// Sync flushes the file or directory at path to disk. For a directory, that makes its new and removed names durable.
+func Sync(path string) error {
+	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return errors.Join(file.Sync(), file.Close())
 }

@@ -108,7 +108,7 @@ func copyFiles(ctx context.Context, from, to string, names ...string) error {
 	})
 	for _, dir := range dirs {
 		if err == nil {
-			err = durable.SyncDir(dir)
+			err = durable.Sync(dir)
 		}
 	}
 	return err

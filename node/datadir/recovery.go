@@ -44,7 +44,7 @@ func (d *Dir) CopyAside(now time.Time) (name string, err error) {
 	if err := os.Rename(partial, path); err != nil {
 		return "", err
 	}
-	return name, durable.SyncDir(d.path)
+	return name, durable.Sync(d.path)
 }
 
 // EmptyState deletes the state, but keeps its directory, which may be on another disk.
@@ -55,7 +55,7 @@ func (d *Dir) remove(name string) error {
 	if err := os.Remove(filepath.Join(d.path, name)); err != nil {
 		return fmt.Errorf("remove %s: %w", name, err)
 	}
-	return durable.SyncDir(d.path)
+	return durable.Sync(d.path)
 }
 
 // UnfinishedRecovery returns [ErrRecovering] if a recovery was interrupted.

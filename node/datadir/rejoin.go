@@ -50,7 +50,7 @@ func (d *Dir) removeNode() error {
 			return fmt.Errorf("delete the data of the node that has left: %w", err)
 		}
 	}
-	return durable.SyncDir(d.path)
+	return durable.Sync(d.path)
 }
 
 // emptyOrRemove removes a file, or a directory's contents. The directory itself may be a mount point or a link to another disk.
@@ -64,5 +64,5 @@ func emptyOrRemove(path string) error {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(path, e.Name())))
 		}
 	}
-	return errors.Join(err, durable.SyncDir(path))
+	return errors.Join(err, durable.Sync(path))
 }

@@ -26,6 +26,8 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"sluice/limiter/durable"
 )
 
 var (
@@ -185,7 +187,7 @@ func (s *Store) install() error {
 	if err := os.Rename(s.temporary(), s.config.Path); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(s.config.Path))
+	return durable.Sync(filepath.Dir(s.config.Path))
 }
 
 func (s *Store) temporary() string { return s.config.Path + ".new" }
@@ -265,14 +267,6 @@ func (s *Store) copyTo(path string, db *bbolt.DB) (err error) {
 		return err
 	}
 	return errors.Join(bbolt.Compact(target, db, compactTx), target.Sync(), target.Close())
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 // verify reads everything once.

@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"sluice/limiter/durable"
 )
 
 // The journal is a file of pages. A page in use begins with its batch (three numbers of 8 bytes) and their checksum. Entries
@@ -85,20 +87,12 @@ func openJournal(dir string) (_ *journal, err error) {
 		err = j.mapSegment()
 	}
 	if err == nil {
-		err = errors.Join(syncDir(dir), syncDir(filepath.Dir(dir)))
+		err = errors.Join(durable.Sync(dir), durable.Sync(filepath.Dir(dir)))
 	}
 	if err != nil {
 		return nil, errors.Join(err, j.close())
 	}
 	return j, nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 var errFull = errors.New("the journal is full")

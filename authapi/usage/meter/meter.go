@@ -33,6 +33,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/limiter/durable"
 	"sluice/raftfsm/state"
 )
 
@@ -116,7 +117,7 @@ func Open(dir, boot string, now time.Time) (*Meter, error) {
 		for _, b := range m.closed {
 			m.dropDamaged(b, now, powerLoss)
 		}
-		err = errors.Join(m.Sync(now), syncDir(dir))
+		err = errors.Join(m.Sync(now), durable.Sync(dir))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open the status of usage: %w", errors.Join(err, m.status.close(false), j.close()))

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+
+	"sluice/limiter/durable"
 )
 
 // CleanShutdownName is the name of the file that stores the [CleanShutdown] note.
@@ -54,5 +56,5 @@ func (s CleanShutdown) Write(dir string) error {
 	if err != nil {
 		return err
 	}
-	return ReplaceFile(dir, CleanShutdownName, b)
+	return durable.WriteFile(filepath.Join(dir, CleanShutdownName), ".new", b)
 }

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"sluice/limiter/internal/clock"
+	"sluice/limiter/durable"
 	"sluice/limiter/internal/rule"
 	"sluice/limiter/internal/wire"
 )
@@ -98,7 +98,7 @@ func (ds *Debts) Open(dir string, maxBuckets int, log *slog.Logger) error {
 		return fmt.Errorf("read debts: %w", err)
 	}
 	ds.Load(data)
-	return clock.SyncDir(dir)
+	return durable.Sync(dir)
 }
 
 // Load adds the debts in data, the contents of a debt file, to ds. It skips damaged slots. It takes no locks, so it must be

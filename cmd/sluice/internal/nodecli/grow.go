@@ -56,7 +56,7 @@ func (c *GrowCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return files.undo(err, "--config")
 	}
-	if err := durable.SyncDir(filepath.Dir(g.target)); err != nil {
+	if err := durable.Sync(filepath.Dir(g.target)); err != nil {
 		return err
 	}
 	g.printSteps(shell.Escaping(env.Stdout), changed)
