@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"sluice/authapi/textfile"
+	"sluice/limiter/durable"
 )
 
 const (
@@ -375,13 +376,5 @@ func (ks *keySet) save(document []byte) error {
 	if err := os.Mkdir(filepath.Dir(ks.file), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	f, err := os.OpenFile(ks.file+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(document)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), ks.file)
+	return durable.WriteFile(ks.file, ".new", document)
 }
