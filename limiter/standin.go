@@ -118,7 +118,15 @@ func (s *StandIns) store(a *clock.Absence) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(filepath.Join(s.l.cfg.Dir, absenceName), ".new", b)
+	return s.writeFile(absenceName, b)
+}
+
+// writeFile replaces a file in Config.Dir. It returns ErrConfig if Config.Dir is empty.
+func (s *StandIns) writeFile(name string, data []byte) error {
+	if s.l.cfg.Dir == "" {
+		return fmt.Errorf("%w: a node that keeps no files cannot store shares", ErrConfig)
+	}
+	return durable.WriteFile(filepath.Join(s.l.cfg.Dir, name), ".new", data)
 }
 
 // storeEnd writes the ledger's absence, which is no longer pending. If that fails, the next process treats the shares as lost.
@@ -199,7 +207,7 @@ func (s *StandIns) goAway(untilMillis int64) error {
 
 // Keep writes the shares of a node to disk, for this node's next process. They must be in no other place.
 func (s *StandIns) Keep(node string, shares []byte) error {
-	return durable.WriteFile(filepath.Join(s.l.cfg.Dir, heldName(node)), ".new", shares)
+	return s.writeFile(heldName(node), shares)
 }
 
 // Hold makes this node the stand-in for the shares that Give or Release has returned on another node. After an error, this node has
