@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/testhook"
@@ -84,9 +86,19 @@ func TestAccounts_ReferenceFlow(t *testing.T) {
 	e.Want(a, 201, "")
 	key := a.Object(t)
 	secret := key["key"].(string)
-	if !strings.HasPrefix(secret, "sk_live_") || !strings.HasPrefix(secret, key["prefix"].(string)) || key["environment"] != "live" ||
-		key["expires_at"] != nil || key["last_used_at"] != nil || key["organization_id"] != orgID {
-		t.Errorf("created %s", a.Body)
+	gotKey := object{
+		"environment": key["environment"], "expires_at": key["expires_at"],
+		"last_used_at": key["last_used_at"], "organization_id": key["organization_id"],
+	}
+	wantKey := object{"environment": "live", "expires_at": nil, "last_used_at": nil, "organization_id": orgID}
+	if diff := cmp.Diff(wantKey, gotKey); diff != "" {
+		t.Errorf("created key (-want +got):\n%s", diff)
+	}
+	if !strings.HasPrefix(secret, "sk_live_") {
+		t.Errorf("created key: key is %v, want the prefix sk_live_", secret)
+	}
+	if !strings.HasPrefix(secret, key["prefix"].(string)) {
+		t.Errorf("created key: key is %v, want the prefix %v", secret, key["prefix"])
 	}
 	byKey := e.Do("GET", "/api/v1/auth/me", "", "X-API-Key", secret)
 	e.Want(byKey, 200, "")

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/credential"
@@ -51,9 +53,16 @@ func TestIntrospect_Active(t *testing.T) {
 		t.Errorf("of the owner's: %s", apitest.Encode(owner))
 	}
 	got = e.Introspect(caller, viewer.Refresh).Object(t)
-	if got["active"] != true || got["token_type"] != "refresh_token" || got["sub"] != viewer.ID || got["sid"] != viewer.Session || got["scope"] != nil ||
-		got["exp"] != float64(apitest.Epoch.Add(authapi.DefaultRefreshTTL).Unix()) {
-		t.Errorf("of a refresh token: %s", apitest.Encode(got))
+	gotClaims := object{
+		"active": got["active"], "token_type": got["token_type"], "sub": got["sub"],
+		"sid": got["sid"], "scope": got["scope"], "exp": got["exp"],
+	}
+	wantClaims := object{
+		"active": true, "token_type": "refresh_token", "sub": viewer.ID,
+		"sid": viewer.Session, "scope": nil, "exp": float64(apitest.Epoch.Add(authapi.DefaultRefreshTTL).Unix()),
+	}
+	if diff := cmp.Diff(wantClaims, gotClaims); diff != "" {
+		t.Errorf("refresh token (-want +got):\n%s", diff)
 	}
 }
 

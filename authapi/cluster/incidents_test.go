@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/credential"
@@ -93,9 +95,16 @@ func TestCredentialFailed_IsAudited(t *testing.T) {
 			}
 			return false
 		})
-		if got.OrganizationID != c.org || got.SubjectID != c.subject || got.IP != source || got.UserAgent != "probe" || got.Result != "failure" ||
-			got.ActorType != "anonymous" || detail(got, "reason") != c.why || detail(got, "attempts") != "1" {
-			t.Errorf("%s: %+v", c.why, got)
+		gotEvent := object{
+			"OrganizationID": got.OrganizationID, "SubjectID": got.SubjectID, "IP": got.IP, "UserAgent": got.UserAgent,
+			"Result": got.Result, "ActorType": got.ActorType, "reason": detail(got, "reason"), "attempts": detail(got, "attempts"),
+		}
+		wantEvent := object{
+			"OrganizationID": c.org, "SubjectID": c.subject, "IP": source, "UserAgent": "probe",
+			"Result": "failure", "ActorType": "anonymous", "reason": c.why, "attempts": "1",
+		}
+		if diff := cmp.Diff(wantEvent, gotEvent); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", c.why, diff)
 		}
 	}
 	// The owner sees those of the organization, and nobody else's.

@@ -59,9 +59,21 @@ func TestVerify_OwnClaimsWithEveryAlgorithm(t *testing.T) {
 	t.Parallel()
 	b := newTokenBench(t)
 	cl, err := b.tokens.Verify([]byte(issue(t, b)), start)
-	if err != nil || cl.UserID != testUser || cl.SessionID != testSession || cl.OrganizationID != "org_1" || cl.TokenID == "" ||
-		cl.IssuedAt != start.Unix()*1000 || cl.ExpiresAt <= cl.IssuedAt {
-		t.Errorf("issued: %+v, %v", cl, err)
+	switch {
+	case err != nil:
+		t.Errorf("issued token: error is %v, want nil", err)
+	case cl.UserID != testUser:
+		t.Errorf("issued token: user is %q, want %q", cl.UserID, testUser)
+	case cl.SessionID != testSession:
+		t.Errorf("issued token: session is %q, want %q", cl.SessionID, testSession)
+	case cl.OrganizationID != "org_1":
+		t.Errorf("issued token: organization is %q, want %q", cl.OrganizationID, "org_1")
+	case cl.TokenID == "":
+		t.Errorf("issued token: token id is %q, want an id", cl.TokenID)
+	case cl.IssuedAt != start.Unix()*1000:
+		t.Errorf("issued token: time of issue is %v, want %v", cl.IssuedAt, start.Unix()*1000)
+	case cl.ExpiresAt <= cl.IssuedAt:
+		t.Errorf("issued token: expiry is %v, want a time after %v", cl.ExpiresAt, cl.IssuedAt)
 	}
 	for alg, k := range b.keys() {
 		for name, payload := range map[string]string{

@@ -81,10 +81,21 @@ func FuzzAnswer(f *testing.F) {
 			t.Fatalf("net/http refuses %q: %v", text, err)
 		}
 		// The gateway may close a connection that net/http would keep, but not the reverse.
-		if a.status != want.StatusCode || a.http11 != want.ProtoAtLeast(1, 1) || a.length != want.ContentLength ||
-			a.hasBody != (want.Body != http.NoBody) || a.chunked != (want.TransferEncoding != nil) ||
-			want.Close && !a.last || ours.Buffered() != theirs.Buffered() {
-			t.Fatalf("%q: got %+v, want %+v", text, a, want)
+		switch {
+		case a.status != want.StatusCode:
+			t.Fatalf("%q: status is %v, want %v", text, a.status, want.StatusCode)
+		case a.http11 != want.ProtoAtLeast(1, 1):
+			t.Fatalf("%q: http11 is %v, want %v", text, a.http11, want.ProtoAtLeast(1, 1))
+		case a.length != want.ContentLength:
+			t.Fatalf("%q: length is %v, want %v", text, a.length, want.ContentLength)
+		case a.hasBody != (want.Body != http.NoBody):
+			t.Fatalf("%q: hasBody is %v, want %v", text, a.hasBody, want.Body != http.NoBody)
+		case a.chunked != (want.TransferEncoding != nil):
+			t.Fatalf("%q: chunked is %v, want %v", text, a.chunked, want.TransferEncoding != nil)
+		case want.Close && !a.last:
+			t.Fatalf("%q: the gateway keeps the connection, want it closed", text)
+		case ours.Buffered() != theirs.Buffered():
+			t.Fatalf("%q: number of unread bytes is %v, want %v", text, ours.Buffered(), theirs.Buffered())
 		}
 		words := func(values []string) string { return strings.Join(strings.Fields(strings.Join(values, " , ")), " ") }
 		for name, values := range a.header.clone() {

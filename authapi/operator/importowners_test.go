@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/operator"
@@ -43,8 +45,17 @@ func TestImport_OwnersAndKeys(t *testing.T) {
 		line("owner", "bad", object{"key": "k"}),
 		line("api_key", "bad", object{"key": "k", "sha256": sum[:]}),
 	}
-	if r := e.Import(lines...); r.Owners != 2 || r.Keys != 2 || r.Organizations != 1 || r.Spent != 1 || r.Exist != 1 || r.Failed != 5 || r.Errors[0].Code != "not_a_seller" {
-		t.Fatalf("%+v", r)
+	r := e.Import(lines...)
+	gotCounts := map[string]int{
+		"Owners": r.Owners, "Keys": r.Keys, "Organizations": r.Organizations,
+		"Spent": r.Spent, "Exist": r.Exist, "Failed": r.Failed,
+	}
+	wantCounts := map[string]int{"Owners": 2, "Keys": 2, "Organizations": 1, "Spent": 1, "Exist": 1, "Failed": 5}
+	if diff := cmp.Diff(wantCounts, gotCounts); diff != "" {
+		t.Fatalf("import (-want +got):\n%s\n%+v", diff, r)
+	}
+	if r.Errors[0].Code != "not_a_seller" {
+		t.Fatalf("code of the first error is %q, want %q\n%+v", r.Errors[0].Code, "not_a_seller", r)
 	}
 	if r := e.Import(lines[1:8]...); r.Exist != 7 {
 		t.Errorf("again: %+v", r)

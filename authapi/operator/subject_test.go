@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/cluster"
@@ -199,9 +201,16 @@ func TestResetLimits_CommandsAndAudit(t *testing.T) {
 			t.Fatalf("command %d: %+v", i, c)
 		}
 		ev := c.Audit[0]
-		if ev.Event != "limit.reset" || ev.ActorType != "operator" || ev.SubjectType != "api_key" || ev.SubjectID != "key_1" ||
-			ev.OrganizationID != "org_1" || ev.Result != "success" || fmt.Sprint(ev.Detail) != "[{policies api_key, day} {node node-a}]" {
-			t.Errorf("event %+v", ev)
+		gotEvent := object{
+			"Event": ev.Event, "ActorType": ev.ActorType, "SubjectType": ev.SubjectType, "SubjectID": ev.SubjectID,
+			"OrganizationID": ev.OrganizationID, "Result": ev.Result, "Detail": fmt.Sprint(ev.Detail),
+		}
+		wantEvent := object{
+			"Event": "limit.reset", "ActorType": "operator", "SubjectType": "api_key", "SubjectID": "key_1",
+			"OrganizationID": "org_1", "Result": "success", "Detail": "[{policies api_key, day} {node node-a}]",
+		}
+		if diff := cmp.Diff(wantEvent, gotEvent); diff != "" {
+			t.Errorf("event of command %d (-want +got):\n%s", i, diff)
 		}
 		for j, b := range c.Buckets {
 			if b.Bucket[0] != byte(64*i+j+1) || b.Window != 60 || b.Algorithm != uint8(limiter.FixedWindow) {

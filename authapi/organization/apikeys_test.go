@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/authapi/apitest"
 	"sluice/raftfsm/state"
 )
@@ -79,9 +81,19 @@ func TestCreateKey_Full(t *testing.T) {
 	})
 	e.Want(a, 201, "")
 	k := a.Object(t)
-	if k["name"] != "Büro" || apitest.Encode(k["scopes"]) != `["events:*","triggers:read"]` || k["environment"] != "test" || k["expires_at"] != "2026-03-04T06:06:07Z" ||
-		apitest.Encode(k["rate_limit"]) != `{"limit":5,"window_seconds":10}` || !strings.HasPrefix(k["key"].(string), "sk_test_") || k["created_by"] != p.ID {
-		t.Errorf("created %s", a.Body)
+	gotKey := object{
+		"name": k["name"], "scopes": apitest.Encode(k["scopes"]), "environment": k["environment"],
+		"expires_at": k["expires_at"], "rate_limit": apitest.Encode(k["rate_limit"]), "created_by": k["created_by"],
+	}
+	wantKey := object{
+		"name": "Büro", "scopes": `["events:*","triggers:read"]`, "environment": "test",
+		"expires_at": "2026-03-04T06:06:07Z", "rate_limit": `{"limit":5,"window_seconds":10}`, "created_by": p.ID,
+	}
+	if diff := cmp.Diff(wantKey, gotKey); diff != "" {
+		t.Errorf("created key (-want +got):\n%s", diff)
+	}
+	if !strings.HasPrefix(k["key"].(string), "sk_test_") {
+		t.Errorf("created key: key is %v, want the prefix sk_test_", k["key"])
 	}
 	me := e.Send("GET", "/api/v1/auth/me", k["key"].(string), nil)
 	e.Want(me, 200, "")

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/internal/testhook"
@@ -249,9 +251,19 @@ func TestAuditLog_Filters(t *testing.T) {
 		e.Want(e.Send("GET", "/api/v1/audit-logs"+bad, p.Token, nil), 422, "invalid_input")
 	}
 	ev := e.Events(p.Token, "?event=api_key.revoked")[0]
-	if ev["actor"].(object)["type"] != "api_key" || ev["actor"].(object)["id"] != key["id"] || ev["subject"].(object)["id"] != made["id"] ||
-		ev["ip"] != "127.0.0.1" || ev["result"] != "success" || ev["request_id"] == nil || ev["at"] != "2026-03-04T05:09:07Z" || ev["organization_id"] != p.Org {
-		t.Errorf("event = %v", ev)
+	gotEvent := object{
+		"actor.type": ev["actor"].(object)["type"], "actor.id": ev["actor"].(object)["id"], "subject.id": ev["subject"].(object)["id"], "ip": ev["ip"],
+		"result": ev["result"], "at": ev["at"], "organization_id": ev["organization_id"],
+	}
+	wantEvent := object{
+		"actor.type": "api_key", "actor.id": key["id"], "subject.id": made["id"], "ip": "127.0.0.1",
+		"result": "success", "at": "2026-03-04T05:09:07Z", "organization_id": p.Org,
+	}
+	if diff := cmp.Diff(wantEvent, gotEvent); diff != "" {
+		t.Errorf("event (-want +got):\n%s", diff)
+	}
+	if ev["request_id"] == nil {
+		t.Error("event: got no request_id, want one")
 	}
 	// Pages.
 	var got []string

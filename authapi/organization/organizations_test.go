@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"sluice/authapi/apitest"
 	"sluice/raftfsm/state"
 )
@@ -67,8 +69,17 @@ func TestMembers(t *testing.T) {
 	path := apitest.OrganizationsPath + org + "/members"
 	a := e.Send("POST", path, owner.Token, object{"username": strings.ToUpper(p.Name), "role": "admin"}, "Idempotency-Key", "one")
 	e.Want(a, 201, "")
-	if m := a.Object(t); m["user_id"] != p.ID || m["username"] != p.Name || m["role"] != "admin" || m["created_at"] == nil || m["status"] != "active" || len(m) != 6 {
-		t.Errorf("added: %s", a.Body)
+	added := a.Object(t)
+	gotMember := object{"user_id": added["user_id"], "username": added["username"], "role": added["role"], "status": added["status"]}
+	wantMember := object{"user_id": p.ID, "username": p.Name, "role": "admin", "status": "active"}
+	if diff := cmp.Diff(wantMember, gotMember); diff != "" {
+		t.Errorf("added member (-want +got):\n%s", diff)
+	}
+	if added["created_at"] == nil {
+		t.Error("added member: got no created_at, want a time")
+	}
+	if len(added) != 6 {
+		t.Errorf("added member: got %v, want 6 fields", added)
 	}
 	again := e.Send("POST", path, owner.Token, object{"username": strings.ToUpper(p.Name), "role": "admin"}, "Idempotency-Key", "one")
 	if again.Status != 201 || again.Body != a.Body || again.Header.Get("Idempotency-Replayed") != "true" {

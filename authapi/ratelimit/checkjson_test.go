@@ -176,22 +176,32 @@ func TestJSON_WholeNumbers(t *testing.T) {
 		{"60.5", 0, false}, {"6e-1", 0, false}, {"9223372036854775808", 0, false}, {"9223372036854775808.0", 0, false}, {"1e19", 0, false},
 		{"1e99999999999999999999", 0, false}, {"1e-99999999999999999999", 0, false}, {"1e2147483648", 0, false},
 	} {
-		var v struct {
-			Before string `json:"before"`
-			N      int64  `json:"limit"`
-			After  []int  `json:"after"`
-		}
-		err := web.DecodeJSON([]byte(`{"before":"1.0","limit":`+tt.text+`,"after":[1.0,2,3e0]}`), &v)
-		if (err == nil) != tt.ok || tt.ok && (v.N != tt.want || v.Before != "1.0" || len(v.After) != 3 || v.After[0] != 1 || v.After[2] != 3) {
-			t.Errorf("%s: %+v, %v", tt.text, v, err)
-		}
-		if p, _ := err.(*web.Problem); err != nil && (len(p.Errors) != 1 || p.Errors[0].Field != "limit") {
-			t.Errorf("%s: %v names another field: %v", tt.text, err, p.Errors)
-		}
-		checks, _, err := readChecks([]byte(`{"limit":` + tt.text + `}`))
-		if (err == nil) != tt.ok || tt.ok && *checks.Limit != tt.want {
-			t.Errorf("%s in a check: %v", tt.text, err)
-		}
+		t.Run(tt.text, func(t *testing.T) {
+			var v struct {
+				Before string `json:"before"`
+				N      int64  `json:"limit"`
+				After  []int  `json:"after"`
+			}
+			err := web.DecodeJSON([]byte(`{"before":"1.0","limit":`+tt.text+`,"after":[1.0,2,3e0]}`), &v)
+			switch {
+			case (err == nil) != tt.ok:
+				t.Errorf("got error %v, want success to be %v", err, tt.ok)
+			case !tt.ok: // a refused text has no values to compare
+			case v.N != tt.want:
+				t.Errorf("limit is %d, want %d", v.N, tt.want)
+			case v.Before != "1.0":
+				t.Errorf("before is %q, want 1.0", v.Before)
+			case len(v.After) != 3 || v.After[0] != 1 || v.After[2] != 3:
+				t.Errorf("after is %v, want three numbers from 1 to 3", v.After)
+			}
+			if p, _ := err.(*web.Problem); err != nil && (len(p.Errors) != 1 || p.Errors[0].Field != "limit") {
+				t.Errorf("%v names another field: %v", err, p.Errors)
+			}
+			checks, _, err := readChecks([]byte(`{"limit":` + tt.text + `}`))
+			if (err == nil) != tt.ok || tt.ok && *checks.Limit != tt.want {
+				t.Errorf("in a check: %v", err)
+			}
+		})
 	}
 }
 

@@ -76,8 +76,21 @@ func TestGetRateLimits_CountsDown(t *testing.T) {
 		`{"requests":[{"name":"logins","unique_key":"ada","hits":1,"limit":3,"duration":60000,"algorithm":0,"behavior":19,"created_at":5,"metadata":{"a":"b"}}]}`,
 	} {
 		r := getRateLimits(e, key, body).Responses
-		if len(r) != 1 || r[0].Status != "UNDER_LIMIT" || r[0].Limit != "3" || r[0].Remaining != fmt.Sprint(2-i) || r[0].ResetTime != reset || r[0].Error != "" || r[0].Metadata == nil {
-			t.Fatalf("call %d: %+v", i, r)
+		switch {
+		case len(r) != 1:
+			t.Fatalf("call %d: number of responses is %v, want 1", i, len(r))
+		case r[0].Status != "UNDER_LIMIT":
+			t.Fatalf("call %d: status is %q, want %q", i, r[0].Status, "UNDER_LIMIT")
+		case r[0].Limit != "3":
+			t.Fatalf("call %d: limit is %q, want %q", i, r[0].Limit, "3")
+		case r[0].Remaining != fmt.Sprint(2-i):
+			t.Fatalf("call %d: remaining is %q, want %q", i, r[0].Remaining, fmt.Sprint(2-i))
+		case r[0].ResetTime != reset:
+			t.Fatalf("call %d: reset time is %q, want %q", i, r[0].ResetTime, reset)
+		case r[0].Error != "":
+			t.Fatalf("call %d: error is %q, want it empty", i, r[0].Error)
+		case r[0].Metadata == nil:
+			t.Fatalf("call %d: metadata is nil, want an object", i)
 		}
 	}
 	r := getRateLimits(e, key, `{"requests":[

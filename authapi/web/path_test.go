@@ -16,8 +16,17 @@ func FuzzCanonicalPath(f *testing.F) {
 		if !CanonicalPath(b) {
 			return
 		}
-		if s := string(b); s[0] != '/' || strings.Contains(s, "//") || strings.Contains(s, "/../") || strings.HasSuffix(s, "/..") || strings.Contains(strings.ToLower(s), "%2f") || strings.Contains(s, "#") {
-			t.Fatalf("%q is taken for canonical", b)
+		switch s := string(b); {
+		case s[0] != '/':
+			t.Fatalf("%q is accepted, want it refused: it has no leading slash", b)
+		case strings.Contains(s, "//"):
+			t.Fatalf("%q is accepted, want it refused: it has an empty segment", b)
+		case strings.Contains(s, "/../") || strings.HasSuffix(s, "/.."):
+			t.Fatalf("%q is accepted, want it refused: it has a .. segment", b)
+		case strings.Contains(strings.ToLower(s), "%2f"):
+			t.Fatalf("%q is accepted, want it refused: it has an escaped slash", b)
+		case strings.Contains(s, "#"):
+			t.Fatalf("%q is accepted, want it refused: it has a fragment", b)
 		}
 		plain, err := url.PathUnescape(string(b))
 		if err != nil || !utf8.ValidString(plain) || path.Clean(plain) != strings.TrimSuffix(plain, "/") && plain != "/" {
