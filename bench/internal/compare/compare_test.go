@@ -189,9 +189,25 @@ func TestFiguresIn_Reports(t *testing.T) {
 		return compare.FiguresIn(data)
 	}
 	got, seconds, err := read(logins)
-	if err != nil || seconds || len(got) != 6 || got[0].Name != "login at 10/s, answers/s" || !got[0].Higher || !slices.Equal(got[0].Values, []float64{10, 11, 12}) ||
-		got[5].Name != "login at 20/s, p99" || got[5].Higher || !slices.Equal(got[5].Values, []float64{2, 2, 2}) {
-		t.Errorf("got %+v, %v, %v", got, seconds, err)
+	switch {
+	case err != nil:
+		t.Errorf("error is %v, want nil", err)
+	case seconds:
+		t.Error("seconds is true, want false")
+	case len(got) != 6:
+		t.Errorf("number of figures is %v, want 6", len(got))
+	case got[0].Name != "login at 10/s, answers/s":
+		t.Errorf("first name is %q, want %q", got[0].Name, "login at 10/s, answers/s")
+	case !got[0].Higher:
+		t.Error("Higher of the first figure is false, want true")
+	case !slices.Equal(got[0].Values, []float64{10, 11, 12}):
+		t.Errorf("first series is %v, want [10 11 12]", got[0].Values)
+	case got[5].Name != "login at 20/s, p99":
+		t.Errorf("last name is %q, want %q", got[5].Name, "login at 20/s, p99")
+	case got[5].Higher:
+		t.Error("Higher of the last figure is true, want false")
+	case !slices.Equal(got[5].Values, []float64{2, 2, 2}):
+		t.Errorf("last series is %v, want [2 2 2]", got[5].Values)
 	}
 	logins.Steps = logins.Steps[:1]
 	got, seconds, err = read(logins)

@@ -46,8 +46,19 @@ func TestLoop_EachSendsEveryRequestToEveryTarget(t *testing.T) {
 		loop.Targets = append(loop.Targets, server.URL)
 	}
 	r, err := loop.Each(t.Context(), 10, 30)
-	if err != nil || r.Good != 54 || r.Failed != 6 || r.Failure == "" || r.P99 < r.P50 || r.P50 <= 0 {
-		t.Errorf("got %+v and %v, want 54 good answers and 6 failures", r, err)
+	switch {
+	case err != nil:
+		t.Errorf("error is %v, want nil\n%+v", err, r)
+	case r.Good != 54:
+		t.Errorf("Good is %v, want 54\n%+v", r.Good, r)
+	case r.Failed != 6:
+		t.Errorf("Failed is %v, want 6\n%+v", r.Failed, r)
+	case r.Failure == "":
+		t.Errorf("Failure is empty, want a description\n%+v", r)
+	case r.P99 < r.P50:
+		t.Errorf("P99 is %v, want at least P50, %v\n%+v", r.P99, r.P50, r)
+	case r.P50 <= 0:
+		t.Errorf("P50 is %v, want more than 0\n%+v", r.P50, r)
 	}
 	mu.Lock()
 	defer mu.Unlock()

@@ -26,15 +26,28 @@ func TestConn_ReadsAnswers(t *testing.T) {
 		{"no content", "HTTP/1.1 204 No Content\r\nX-RateLimit-Limit: 7\r\nX-RateLimit-Window: 60\r\n\r\n", "", 204, true},
 		{"old", "HTTP/1.0 200 OK\r\nX-RateLimit-Limit: 7\r\nX-RateLimit-Window: 60\r\nContent-Length: 1\r\n\r\na", "a", 200, false},
 	} {
-		l := NewConn(&Endpoint{}, time.Second)
-		l.reader = bufio.NewReader(strings.NewReader(test.raw))
-		a, keep, err := l.read()
-		if err != nil || a.Status != test.status || string(a.Body) != test.body || keep != test.keep || a.Limit != 7 || a.Window != 60 {
-			t.Errorf("%s: got %+v with body %q, keep %v, %v", test.name, a, a.Body, keep, err)
-		}
-		if n := l.reader.Buffered(); n != 0 {
-			t.Errorf("%s: %d bytes left over", test.name, n)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			l := NewConn(&Endpoint{}, time.Second)
+			l.reader = bufio.NewReader(strings.NewReader(test.raw))
+			a, keep, err := l.read()
+			switch {
+			case err != nil:
+				t.Errorf("error is %v, want nil", err)
+			case a.Status != test.status:
+				t.Errorf("status is %v, want %v", a.Status, test.status)
+			case string(a.Body) != test.body:
+				t.Errorf("body is %q, want %q", string(a.Body), test.body)
+			case keep != test.keep:
+				t.Errorf("keep is %v, want %v", keep, test.keep)
+			case a.Limit != 7:
+				t.Errorf("limit is %v, want 7", a.Limit)
+			case a.Window != 60:
+				t.Errorf("window is %v, want 60", a.Window)
+			}
+			if n := l.reader.Buffered(); n != 0 {
+				t.Errorf("%d bytes left over", n)
+			}
+		})
 	}
 }
 
