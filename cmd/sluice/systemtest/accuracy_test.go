@@ -32,8 +32,19 @@ func TestBenchAccuracy_TokenBucket_Long(t *testing.T) {
 	c := startCluster(t, options{variables: []string{"SLUICE_LIMITS__DEBUG_HEADER=true", "SLUICE_LIMITS__API_KEY__ALGORITHM=token_bucket"}})
 	report := benchAccuracy(t, c, "--algorithm", "token_bucket", "--window", "4", "--patterns", "hopping,sustained", "--duration", "3s")
 	for _, r := range report.Results {
-		if r.Admitted < 10 || r.Failed > 0 || r.Burst != 10 || r.WastedPercent == nil || *r.WastedPercent > 20 || r.WaitedPercent == nil {
-			t.Errorf("%s: little of the limit, a failure, or not said whether a decision waited: %+v", r.Pattern, r)
+		switch {
+		case r.Admitted < 10:
+			t.Errorf("%s: Admitted is %v, want at least 10\n%+v", r.Pattern, r.Admitted, r)
+		case r.Failed > 0:
+			t.Errorf("%s: Failed is %v, want 0\n%+v", r.Pattern, r.Failed, r)
+		case r.Burst != 10:
+			t.Errorf("%s: Burst is %v, want 10\n%+v", r.Pattern, r.Burst, r)
+		case r.WastedPercent == nil:
+			t.Errorf("%s: WastedPercent is nil, want a value\n%+v", r.Pattern, r)
+		case *r.WastedPercent > 20:
+			t.Errorf("%s: WastedPercent is %v, want at most 20\n%+v", r.Pattern, *r.WastedPercent, r)
+		case r.WaitedPercent == nil:
+			t.Errorf("%s: WaitedPercent is nil, want a value\n%+v", r.Pattern, r)
 		}
 	}
 }

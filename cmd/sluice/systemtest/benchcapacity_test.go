@@ -53,8 +53,21 @@ func TestBenchCapacity_AgreesWithWrk_Long(t *testing.T) {
 	found, stderr, err := capacity(t, "--target", c.urls[0], "--admin", strings.TrimPrefix(c.adminURL(t, 1), "http://"), "--scenario", "verify-anonymous",
 		"--p99", "500ms", "--trials", "2", "--need", "1")
 	after := rate()
-	if err != nil || found.Nodes != 1 || found.Size != 1 || found.Need == nil || found.Need.Nodes != 1 || found.Need.Spare != 3 || found.Growth == nil {
-		t.Errorf("%v: %d of %d nodes, need %+v\n%s", err, found.Nodes, found.Size, found.Need, stderr)
+	switch {
+	case err != nil:
+		t.Errorf("error is %v, want nil\n%s", err, stderr)
+	case found.Nodes != 1:
+		t.Errorf("Nodes is %v, want 1\n%s", found.Nodes, stderr)
+	case found.Size != 1:
+		t.Errorf("Size is %v, want 1\n%s", found.Size, stderr)
+	case found.Need == nil:
+		t.Errorf("Need is nil, want a value\n%s", stderr)
+	case found.Need.Nodes != 1:
+		t.Errorf("Need.Nodes is %v, want 1\n%s", found.Need.Nodes, stderr)
+	case found.Need.Spare != 3:
+		t.Errorf("Need.Spare is %v, want 3\n%s", found.Need.Spare, stderr)
+	case found.Growth == nil:
+		t.Errorf("Growth is nil, want a value\n%s", stderr)
 	}
 	if found.Rate.High < min(before, after)/3 || found.Rate.Low > 3*max(before, after) {
 		t.Errorf("%+v, and wrk reached %.0f/s before and %.0f/s after it", found.Rate, before, after)

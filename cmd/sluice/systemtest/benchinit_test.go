@@ -72,9 +72,19 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 	}
 
 	run := benchJSON[bench.LoadReport](t, "run --rate 150"+brief)
-	if s := run.Steps[0]; !slices.Equal(slices.Sorted(slices.Values(run.Targets)), slices.Sorted(slices.Values(c.urls))) ||
-		run.Provenance.Cluster.Seen != 3 || s.Limit != bench.MaxLimit || s.Refused > 0 || len(s.Usage) != 3 || s.NodeMicros <= 0 {
-		t.Errorf("want one key above the default limit, at all three nodes: %+v", run)
+	switch s := run.Steps[0]; {
+	case !slices.Equal(slices.Sorted(slices.Values(run.Targets)), slices.Sorted(slices.Values(c.urls))):
+		t.Errorf("Targets is %v, want %v in any order\n%+v", run.Targets, c.urls, run)
+	case run.Provenance.Cluster.Seen != 3:
+		t.Errorf("Cluster.Seen is %v, want 3\n%+v", run.Provenance.Cluster.Seen, run)
+	case s.Limit != bench.MaxLimit:
+		t.Errorf("Limit is %v, want %v\n%+v", s.Limit, bench.MaxLimit, run)
+	case s.Refused > 0:
+		t.Errorf("Refused is %v, want 0\n%+v", s.Refused, run)
+	case len(s.Usage) != 3:
+		t.Errorf("number of nodes in Usage is %v, want 3\n%+v", len(s.Usage), run)
+	case s.NodeMicros <= 0:
+		t.Errorf("NodeMicros is %v, want more than 0\n%+v", s.NodeMicros, run)
 	}
 	if usual := benchJSON[bench.LoadReport](t, "run --rate 50 --duration 1s --warmup 0s"+admin); usual.Keys != 16 {
 		t.Errorf("a run without --keys has created %d keys, want 16", usual.Keys)
@@ -98,9 +108,18 @@ func TestBench_NeedsOnlyTheAdminListener_Long(t *testing.T) {
 	// On a busy machine the bench may blame itself for the bound, and exit with 1.
 	out, err := benchCommand(t, "capacity --json --scenario gateway --path /orders --rounds 1 --p99 500ms"+brief).Output()
 	var found bench.Capacity
-	if json.Unmarshal(out, &found) != nil || (err != nil) != (found.Limit == bench.LimitProgram) ||
-		found.Unknown != "" || found.Nodes != 3 || found.Rate.Rate <= 0 || found.Rate.Rate > 150 {
-		t.Errorf("want about the application's capacity: %v: %+v", err, found)
+	decodeErr := json.Unmarshal(out, &found)
+	switch {
+	case decodeErr != nil:
+		t.Errorf("capacity: got %q and error %v, want JSON: %v", out, err, decodeErr)
+	case (err != nil) != (found.Limit == bench.LimitProgram):
+		t.Errorf("capacity: got error %v with Limit %v, want an error exactly if Limit is %v\n%+v", err, found.Limit, bench.LimitProgram, found)
+	case found.Unknown != "":
+		t.Errorf("capacity: Unknown is %q, want it empty\n%+v", found.Unknown, found)
+	case found.Nodes != 3:
+		t.Errorf("capacity: Nodes is %v, want 3\n%+v", found.Nodes, found)
+	case found.Rate.Rate <= 0 || found.Rate.Rate > 150:
+		t.Errorf("capacity: Rate is %v, want about the application's: more than 0 and at most 150\n%+v", found.Rate.Rate, found)
 	}
 
 	apply(`limits.policies = [{ name = "tight", by = ["key"], limit = 5, window = "1m" }]`)

@@ -52,17 +52,49 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 			t.Errorf("%s: the page has no plot: %v", name, err)
 		}
 		p := report.Provenance
-		if report.Kind != bench.KindLoad || p.Cluster.Seen != 2 || p.Cluster.Nodes != 0 || p.Cluster.Fsync != "always" || len(p.Cluster.Versions) != 1 || p.Go == "" || p.CPUs < 1 ||
-			len(p.Command) < 3 || p.Started.IsZero() {
-			t.Errorf("%s: provenance %+v", name, p)
+		switch {
+		case report.Kind != bench.KindLoad:
+			t.Errorf("%s: Kind is %v, want %v", name, report.Kind, bench.KindLoad)
+		case p.Cluster.Seen != 2:
+			t.Errorf("%s: Cluster.Seen is %v, want 2", name, p.Cluster.Seen)
+		case p.Cluster.Nodes != 0:
+			t.Errorf("%s: Cluster.Nodes is %v, want 0", name, p.Cluster.Nodes)
+		case p.Cluster.Fsync != "always":
+			t.Errorf("%s: Cluster.Fsync is %q, want %q", name, p.Cluster.Fsync, "always")
+		case len(p.Cluster.Versions) != 1:
+			t.Errorf("%s: Cluster.Versions is %v, want one version", name, p.Cluster.Versions)
+		case p.Go == "":
+			t.Errorf("%s: Go is empty, want a version", name)
+		case p.CPUs < 1:
+			t.Errorf("%s: CPUs is %v, want at least 1", name, p.CPUs)
+		case len(p.Command) < 3:
+			t.Errorf("%s: Command is %v, want at least 3 words", name, p.Command)
+		case p.Started.IsZero():
+			t.Errorf("%s: Started is zero, want a time", name)
 		}
 		if len(report.Notes) != 1 || !strings.Contains(report.Notes[0], "policies: pass --admin") {
 			t.Errorf("%s: got the notes %q, want only one about policies", name, report.Notes)
 		}
 		for _, s := range report.Steps {
-			if s.Admitted == 0 || s.Failed > 0 || len(s.Nodes) != 2 || s.Requests > 1 && len(s.Percentiles) < 2 || len(s.Series) == 0 || s.Latency.P50Micros <= 0 ||
-				s.Latency.MaxMicros < s.Latency.P99Micros || s.Throughput <= 0 || s.Requests != s.Nodes[0].Requests+s.Nodes[1].Requests {
-				t.Errorf("%s: a failure, or a field that is not filled: %s", name, stdout)
+			switch {
+			case s.Admitted == 0:
+				t.Errorf("%s: Admitted is 0, want more\n%s", name, stdout)
+			case s.Failed > 0:
+				t.Errorf("%s: Failed is %v, want 0\n%s", name, s.Failed, stdout)
+			case len(s.Nodes) != 2:
+				t.Errorf("%s: number of nodes is %v, want 2\n%s", name, len(s.Nodes), stdout)
+			case s.Requests > 1 && len(s.Percentiles) < 2:
+				t.Errorf("%s: number of percentiles is %v, want at least 2\n%s", name, len(s.Percentiles), stdout)
+			case len(s.Series) == 0:
+				t.Errorf("%s: Series is empty, want entries\n%s", name, stdout)
+			case s.Latency.P50Micros <= 0:
+				t.Errorf("%s: P50Micros is %v, want more than 0\n%s", name, s.Latency.P50Micros, stdout)
+			case s.Latency.MaxMicros < s.Latency.P99Micros:
+				t.Errorf("%s: MaxMicros is %v, want at least P99Micros, %v\n%s", name, s.Latency.MaxMicros, s.Latency.P99Micros, stdout)
+			case s.Throughput <= 0:
+				t.Errorf("%s: Throughput is %v, want more than 0\n%s", name, s.Throughput, stdout)
+			case s.Requests != s.Nodes[0].Requests+s.Nodes[1].Requests:
+				t.Errorf("%s: Requests is %v, want %v\n%s", name, s.Requests, s.Nodes[0].Requests+s.Nodes[1].Requests, stdout)
 			}
 		}
 		return report
@@ -81,8 +113,19 @@ func TestBenchRun_EveryScenario_Long(t *testing.T) {
 	}
 	// Before it measures, the bench sends up to 17 requests, most with random keys. The keys' limits must outlast those.
 	refused := run("verify-key", "--limit", "6", "--window", "60", "--rate", "100")
-	if s := refused.Steps[0]; s.Refused == 0 || s.Admitted > 30 || s.AdmissibleRate == nil || *s.AdmissibleRate != 0.5 || s.Limit != 6 || s.Window != 60 {
-		t.Errorf("five keys with six a minute: %d admitted, %d refused, told %d in %d s", s.Admitted, s.Refused, s.Limit, s.Window)
+	switch s := refused.Steps[0]; {
+	case s.Refused == 0:
+		t.Error("five keys with six a minute: Refused is 0, want more")
+	case s.Admitted > 30:
+		t.Errorf("five keys with six a minute: Admitted is %v, want at most 30", s.Admitted)
+	case s.AdmissibleRate == nil:
+		t.Error("five keys with six a minute: AdmissibleRate is nil, want a value")
+	case *s.AdmissibleRate != 0.5:
+		t.Errorf("five keys with six a minute: AdmissibleRate is %v, want 0.5", *s.AdmissibleRate)
+	case s.Limit != 6:
+		t.Errorf("five keys with six a minute: Limit is %v, want 6", s.Limit)
+	case s.Window != 60:
+		t.Errorf("five keys with six a minute: Window is %v, want 60", s.Window)
 	}
 	// No answer comes within a microsecond, whatever the rate.
 	found := run("verify-key", "--find-max", "--p99", "1us", "--rate", "4")

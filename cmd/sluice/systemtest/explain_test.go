@@ -97,8 +97,19 @@ func TestLimits_ExplainAndReset_Long(t *testing.T) {
 			t.Errorf("%s remembers no refusal", n.Node)
 		}
 	}
-	if used != limit*1000 || share != limit*1000 || p.Used != used || p.Remaining != 0 || p.Generation != 0 || p.Source != "the key's own limit" {
-		t.Errorf("explained: %+v", p)
+	switch {
+	case used != limit*1000:
+		t.Errorf("the nodes' total use is %v, want %v\n%+v", used, limit, p)
+	case share != limit*1000:
+		t.Errorf("the nodes' total share is %v, want %v\n%+v", share, limit, p)
+	case p.Used != used:
+		t.Errorf("Used is %v, want %v\n%+v", p.Used, used, p)
+	case p.Remaining != 0:
+		t.Errorf("Remaining is %v, want 0\n%+v", p.Remaining, p)
+	case p.Generation != 0:
+		t.Errorf("Generation is %v, want 0\n%+v", p.Generation, p)
+	case p.Source != "the key's own limit":
+		t.Errorf("Source is %q, want %q\n%+v", p.Source, "the key's own limit", p)
 	}
 	if p.LastRefusal == nil || p.LastRefusal.Reason != "used_up" && p.LastRefusal.Reason != "waited_in_vain" {
 		t.Errorf("last refusal: %+v", p.LastRefusal)

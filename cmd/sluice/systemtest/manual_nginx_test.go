@@ -121,8 +121,15 @@ func TestManual_NginxSite_Long(t *testing.T) {
 		if n >= 10 {
 			want = http.StatusTooManyRequests
 		}
-		if res.status != want || reached != (want == 200) || want == 429 && res.header.Get("Retry-After") == "" || reached && s.header.Get("X-Auth-Method") != "anonymous" {
-			t.Errorf("anonymous request %d: %v, %v", n+1, res, s.header)
+		switch {
+		case res.status != want:
+			t.Errorf("anonymous request %d: response is %v, want status %d", n+1, res, want)
+		case reached != (want == 200):
+			t.Errorf("anonymous request %d: reached is %v, want %v", n+1, reached, want == 200)
+		case want == 429 && res.header.Get("Retry-After") == "":
+			t.Errorf("anonymous request %d: got no Retry-After, want one", n+1)
+		case reached && s.header.Get("X-Auth-Method") != "anonymous":
+			t.Errorf("anonymous request %d: X-Auth-Method is %q, want anonymous", n+1, s.header.Get("X-Auth-Method"))
 		}
 		for _, name := range identityHeaders {
 			if s.header.Get(name) == "spoofed" {

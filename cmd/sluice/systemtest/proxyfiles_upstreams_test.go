@@ -131,9 +131,18 @@ func meetFault(method, url string, key apiKey, fault authtest.UpstreamFault) err
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	fromNode := res.Header.Get("X-Request-Id") != ""
-	if !fromNode || res.StatusCode != fault.Status || (err != nil) != fault.Broken ||
-		!strings.Contains(string(body), fault.Code) || fault.Body != "" && string(body) != fault.Body {
-		return fmt.Errorf("got %d %.100q, %v, from %s", res.StatusCode, body, err, res.Header.Get("X-Served-By"))
+	got := fmt.Sprintf("got %d %.100q, %v, from %s", res.StatusCode, body, err, res.Header.Get("X-Served-By"))
+	switch {
+	case !fromNode:
+		return fmt.Errorf("got no X-Request-Id, want a node's: %s", got)
+	case res.StatusCode != fault.Status:
+		return fmt.Errorf("status is %v, want %v: %s", res.StatusCode, fault.Status, got)
+	case (err != nil) != fault.Broken:
+		return fmt.Errorf("got read error %v, want broken to be %v: %s", err, fault.Broken, got)
+	case !strings.Contains(string(body), fault.Code):
+		return fmt.Errorf("want the code %q in the body: %s", fault.Code, got)
+	case fault.Body != "" && string(body) != fault.Body:
+		return fmt.Errorf("want the body %.100q: %s", fault.Body, got)
 	}
 	return nil
 }

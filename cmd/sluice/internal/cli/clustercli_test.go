@@ -97,10 +97,27 @@ func TestClusterAdd_IsAConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg, err := config.LoadUnchecked(path, nil)
-	if err != nil || code != cli.ExitDone || cfg.Membership.Voter || cfg.Cluster != "c" || len(cfg.Join) != 1 ||
-		!strings.Contains(stdout, "instead of cluster and initial_members") ||
-		cfg.Peer.TLSCert == "" || cfg.Peer.TLSKey == "" || cfg.Peer.TLSCA == "" || !strings.Contains(stdout, "sluice cert new node") {
-		t.Errorf("code %d, %s, %v\n%s", code, stderr, err, stdout)
+	switch {
+	case err != nil:
+		t.Errorf("error is %v, want nil\n%s%s", err, stderr, stdout)
+	case code != cli.ExitDone:
+		t.Errorf("exit code is %v, want %v\n%s%s", code, cli.ExitDone, stderr, stdout)
+	case cfg.Membership.Voter:
+		t.Errorf("voter is true, want false\n%s%s", stderr, stdout)
+	case cfg.Cluster != "c":
+		t.Errorf("cluster is %q, want %q\n%s%s", cfg.Cluster, "c", stderr, stdout)
+	case len(cfg.Join) != 1:
+		t.Errorf("join is %v, want one address\n%s%s", cfg.Join, stderr, stdout)
+	case !strings.Contains(stdout, "instead of cluster and initial_members"):
+		t.Errorf("got no advice about cluster and initial_members, want it\n%s%s", stderr, stdout)
+	case cfg.Peer.TLSCert == "":
+		t.Errorf("tls_cert is empty, want a path\n%s%s", stderr, stdout)
+	case cfg.Peer.TLSKey == "":
+		t.Errorf("tls_key is empty, want a path\n%s%s", stderr, stdout)
+	case cfg.Peer.TLSCA == "":
+		t.Errorf("tls_ca is empty, want a path\n%s%s", stderr, stdout)
+	case !strings.Contains(stdout, "sluice cert new node"):
+		t.Errorf("got no advice to run sluice cert new node, want it\n%s%s", stderr, stdout)
 	}
 }
 

@@ -338,8 +338,13 @@ func TestSchedule_DealsEveryKindFromTheSeed(t *testing.T) {
 		for dealt := 0; dealt < len(deck()); {
 			group, whole := s.next(), 0
 			for i, f := range group {
-				if f.name == shrinking && !seen[growth] || f.last && i < len(group)-1 || f.first && i > 0 {
-					t.Errorf("seed %d: %s is out of order", seed, f.name)
+				switch {
+				case f.name == shrinking && !seen[growth]:
+					t.Errorf("seed %d: %s comes before %s, want it afterwards", seed, f.name, growth)
+				case f.last && i < len(group)-1:
+					t.Errorf("seed %d: %s is fault %d of %d, want it last", seed, f.name, i+1, len(group))
+				case f.first && i > 0:
+					t.Errorf("seed %d: %s is fault %d of %d, want it first", seed, f.name, i+1, len(group))
 				}
 				if f.whole {
 					whole++
