@@ -206,11 +206,27 @@ func TestKubernetes(t *testing.T) {
 		t.Errorf("data and configuration are elsewhere: %v", mounts)
 	}
 
-	if s := pod.SecurityContext; s == nil || s.RunAsNonRoot == nil || !*s.RunAsNonRoot || s.RunAsUser == nil || *s.RunAsUser == 0 || s.FSGroup == nil || s.SeccompProfile == nil {
-		t.Error("the pod may run as root")
+	switch s := pod.SecurityContext; {
+	case s == nil:
+		t.Error("pod: securityContext is nil, want a value")
+	case s.RunAsNonRoot == nil || !*s.RunAsNonRoot:
+		t.Error("pod: runAsNonRoot is unset or false, want true")
+	case s.RunAsUser == nil || *s.RunAsUser == 0:
+		t.Error("pod: runAsUser is unset or 0, want a user other than root")
+	case s.FSGroup == nil:
+		t.Error("pod: fsGroup is nil, want a value")
+	case s.SeccompProfile == nil:
+		t.Error("pod: seccompProfile is nil, want a value")
 	}
-	if s := c.SecurityContext; s == nil || s.AllowPrivilegeEscalation == nil || *s.AllowPrivilegeEscalation || s.ReadOnlyRootFilesystem == nil || !*s.ReadOnlyRootFilesystem || len(s.Capabilities.Drop) != 1 || s.Capabilities.Drop[0] != "ALL" {
-		t.Error("the container has more rights than it needs")
+	switch s := c.SecurityContext; {
+	case s == nil:
+		t.Error("container: securityContext is nil, want a value")
+	case s.AllowPrivilegeEscalation == nil || *s.AllowPrivilegeEscalation:
+		t.Error("container: allowPrivilegeEscalation is unset or true, want false")
+	case s.ReadOnlyRootFilesystem == nil || !*s.ReadOnlyRootFilesystem:
+		t.Error("container: readOnlyRootFilesystem is unset or false, want true")
+	case len(s.Capabilities.Drop) != 1 || s.Capabilities.Drop[0] != "ALL":
+		t.Errorf("container: capabilities.drop is %v, want [ALL]", s.Capabilities.Drop)
 	}
 	if pod.EnableServiceLinks == nil || *pod.EnableServiceLinks {
 		t.Error("Kubernetes would add variables that begin with SLUICE_ and are no settings")
