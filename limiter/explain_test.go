@@ -37,8 +37,17 @@ func TestExplain_AddsUp(t *testing.T) {
 			c := openCluster(t, 3, nil)
 			rule := Rule{Limit: 10, Window: 3600, Algorithm: alg}
 			e := explain(t, c.node(0), rule, "s")
-			if e.Known || e.Base < 3000 || e.Base > 4000 || e.Room != e.Base || e.NextMillis != sim.TestStart || e.RosterIndex != 1 {
-				t.Errorf("before any request: %+v", e)
+			switch {
+			case e.Known:
+				t.Errorf("%v before any request: Known is true, want false", alg)
+			case e.Base < 3000 || e.Base > 4000:
+				t.Errorf("%v before any request: Base is %v, want 3000 to 4000", alg, e.Base)
+			case e.Room != e.Base:
+				t.Errorf("%v before any request: Room is %v, want %v", alg, e.Room, e.Base)
+			case e.NextMillis != sim.TestStart:
+				t.Errorf("%v before any request: NextMillis is %v, want %v", alg, e.NextMillis, int64(sim.TestStart))
+			case e.RosterIndex != 1:
+				t.Errorf("%v before any request: RosterIndex is %v, want 1", alg, e.RosterIndex)
 			}
 			for i := range 10 {
 				waitFor(t, fmt.Sprint("request ", i), func() error {

@@ -67,8 +67,17 @@ func TestCycle_NoSecondQuota(t *testing.T) {
 				used, previousUntil = n, usedUntil
 			}
 			from, until := c.Begin(n), c.Begin(n+1)
-			if c.At(now) != n || now < from || now >= until || c.At(until) != n+1 || from < previousUntil || until-from < days*daySeconds-zonesApart {
-				t.Fatalf("%s at %d: period %d of %+v is from %d until %d, and the last one ended at %d", policy, now, n, c, from, until, previousUntil)
+			switch {
+			case c.At(now) != n:
+				t.Fatalf("%s at %d in %+v: period is %v, want %v", policy, now, c, c.At(now), n)
+			case now < from || now >= until:
+				t.Fatalf("%s at %d in %+v: period is from %d until %d, want it to include now", policy, now, c, from, until)
+			case c.At(until) != n+1:
+				t.Fatalf("%s at %d in %+v: next period is %v, want %v", policy, now, c, c.At(until), n+1)
+			case from < previousUntil:
+				t.Fatalf("%s at %d in %+v: start is %v, want at least the previous end, %d", policy, now, c, from, previousUntil)
+			case until-from < days*daySeconds-zonesApart:
+				t.Fatalf("%s at %d in %+v: length is %v, want at least %d", policy, now, c, until-from, days*daySeconds-zonesApart)
 			}
 			if n == used {
 				usedUntil = until

@@ -196,8 +196,17 @@ func FuzzParseIDs(f *testing.F) {
 		id2, ok := quota.ParseBalanceID(quota.FormatBalanceID(id))
 		grant2, ok2 := quota.ParseGrantID(quota.FormatGrantID(grant))
 		hold2, ok3 := quota.ParseHoldID(quota.FormatHoldID(hold))
-		if !ok || !ok2 || !ok3 || id != id2 || grant != grant2 || hold != hold2 || !quota.IsBalance(id) {
-			t.Errorf("%q does not survive a round trip", text)
+		if !ok || id != id2 {
+			t.Errorf("%q: balance id after a round trip: got %v, %v, want %v, true", text, id2, ok, id)
+		}
+		if !ok2 || grant != grant2 {
+			t.Errorf("%q: grant id after a round trip: got %v, %v, want %v, true", text, grant2, ok2, grant)
+		}
+		if !ok3 || hold != hold2 {
+			t.Errorf("%q: hold id after a round trip: got %v, %v, want %v, true", text, hold2, ok3, hold)
+		}
+		if !quota.IsBalance(id) {
+			t.Errorf("%q: IsBalance(%v) is false, want true", text, id)
 		}
 	})
 }

@@ -210,9 +210,21 @@ func TestPacked_RoundTrip(t *testing.T) {
 		}
 		got := &table.Bucket{}
 		r.Unpack(append(p, 0xee), got) // blocks are longer than what is in them
-		if got.ID != b.ID || got.Span != b.Span || got.Alg != b.Alg || got.Limit != b.Limit || len(got.Subwindows) != len(b.Subwindows) || len(got.Peers) != len(b.Peers) ||
-			!slices.Equal(got.Slots, b.Slots) {
-			t.Fatalf("step %d: got %+v, want %+v", step, got, b)
+		switch {
+		case got.ID != b.ID:
+			t.Fatalf("step %d: ID is %v, want %v", step, got.ID, b.ID)
+		case got.Span != b.Span:
+			t.Fatalf("step %d: Span is %v, want %v", step, got.Span, b.Span)
+		case got.Alg != b.Alg:
+			t.Fatalf("step %d: Alg is %v, want %v", step, got.Alg, b.Alg)
+		case got.Limit != b.Limit:
+			t.Fatalf("step %d: Limit is %v, want %v", step, got.Limit, b.Limit)
+		case len(got.Subwindows) != len(b.Subwindows):
+			t.Fatalf("step %d: number of subwindows is %v, want %v", step, len(got.Subwindows), len(b.Subwindows))
+		case len(got.Peers) != len(b.Peers):
+			t.Fatalf("step %d: number of peers is %v, want %v", step, len(got.Peers), len(b.Peers))
+		case !slices.Equal(got.Slots, b.Slots):
+			t.Fatalf("step %d: Slots is %v, want %v", step, got.Slots, b.Slots)
 		}
 		for i := range b.Subwindows {
 			if got, want := got.Subwindows[i], b.Subwindows[i]; !reflect.DeepEqual(got, want) {
@@ -332,9 +344,19 @@ func TestPacked_RoundTripTokens(t *testing.T) {
 			continue
 		}
 		gotTrade, wantTrade := got.Tokens.EnsureLoans(), b.Tokens.EnsureLoans()
-		if !slices.Equal(gotTrade.Out, wantTrade.Out) || !slices.Equal(gotTrade.Peers, wantTrade.Peers) || len(gotTrade.In) > 0 || gotTrade.InBorrowers ||
-			gotTrade.FailedBorrows != wantTrade.FailedBorrows || gotTrade.YieldTo != wantTrade.YieldTo {
-			t.Fatalf("step %d: got %+v, want %+v", step, gotTrade, wantTrade)
+		switch {
+		case !slices.Equal(gotTrade.Out, wantTrade.Out):
+			t.Fatalf("step %d: Out is %v, want %v", step, gotTrade.Out, wantTrade.Out)
+		case !slices.Equal(gotTrade.Peers, wantTrade.Peers):
+			t.Fatalf("step %d: Peers is %v, want %v", step, gotTrade.Peers, wantTrade.Peers)
+		case len(gotTrade.In) > 0:
+			t.Fatalf("step %d: In is %v, want it empty", step, gotTrade.In)
+		case gotTrade.InBorrowers:
+			t.Fatalf("step %d: InBorrowers is true, want false", step)
+		case gotTrade.FailedBorrows != wantTrade.FailedBorrows:
+			t.Fatalf("step %d: FailedBorrows is %v, want %v", step, gotTrade.FailedBorrows, wantTrade.FailedBorrows)
+		case gotTrade.YieldTo != wantTrade.YieldTo:
+			t.Fatalf("step %d: YieldTo is %v, want %v", step, gotTrade.YieldTo, wantTrade.YieldTo)
 		}
 		g, w := *got.Tokens, *b.Tokens
 		if g.Loans, w.Loans = nil, nil; g != w {

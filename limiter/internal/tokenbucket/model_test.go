@@ -239,8 +239,19 @@ func checkTokenVerdict(t *testing.T, m *tokenModel, rl rule.Rule, at rule.Instan
 	if want == rule.Refused {
 		full = (at.Millis + max(clampRefill(m.after(min(total, rl.Burst)), 1e6), 1) + 999) / 1000
 	}
-	if v.Outcome != want || v.Remaining != remaining || v.Limit != rl.Limit || v.ResetAt != full || v.RetryAfter != retry || v.Waited {
-		t.Fatalf("at %+v: %+v of %+v, want outcome %d, %d remaining, full at %d, retry after %d", at, v, rl, want, remaining, full, retry)
+	switch {
+	case v.Outcome != want:
+		t.Fatalf("%+v at %+v: Outcome is %v, want %v", rl, at, v.Outcome, want)
+	case v.Remaining != remaining:
+		t.Fatalf("%+v at %+v: Remaining is %v, want %v", rl, at, v.Remaining, remaining)
+	case v.Limit != rl.Limit:
+		t.Fatalf("%+v at %+v: Limit is %v, want %v", rl, at, v.Limit, rl.Limit)
+	case v.ResetAt != full:
+		t.Fatalf("%+v at %+v: ResetAt is %v, want %v", rl, at, v.ResetAt, full)
+	case v.RetryAfter != retry:
+		t.Fatalf("%+v at %+v: RetryAfter is %v, want %v", rl, at, v.RetryAfter, retry)
+	case v.Waited:
+		t.Fatalf("%+v at %+v: Waited is true, want false", rl, at)
 	}
 }
 
