@@ -23,16 +23,40 @@ func TestClusterStatus_TellsWhatIsWrong(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			if s.AnsweredBy != m.Node.ID() || s.Leader != c.Members[leader].Node.ID() || len(s.Nodes) != 3 || len(s.Problems) > 0 || len(s.Roster.Nodes) != 3 || s.Horizon == nil {
-				return fmt.Errorf("member %d says %+v", i, s)
+			switch {
+			case s.AnsweredBy != m.Node.ID():
+				return fmt.Errorf("member %d: AnsweredBy is %q, want %q", i, s.AnsweredBy, m.Node.ID())
+			case s.Leader != c.Members[leader].Node.ID():
+				return fmt.Errorf("member %d: Leader is %q, want %q", i, s.Leader, c.Members[leader].Node.ID())
+			case len(s.Nodes) != 3:
+				return fmt.Errorf("member %d: number of nodes is %v, want 3", i, len(s.Nodes))
+			case len(s.Problems) > 0:
+				return fmt.Errorf("member %d: Problems is %v, want none", i, s.Problems)
+			case len(s.Roster.Nodes) != 3:
+				return fmt.Errorf("member %d: roster is %v, want 3 nodes", i, s.Roster.Nodes)
+			case s.Horizon == nil:
+				return fmt.Errorf("member %d: Horizon is nil, want a value", i)
 			}
 			for _, n := range s.Nodes {
 				want := "voter"
 				if n.ID == s.Leader {
 					want = "leader"
 				}
-				if !n.Alive || n.Role != want || !n.InRoster || n.Lag == nil || n.Version != "test" || n.Name == "" || len(n.Problems) > 0 {
-					return fmt.Errorf("member %d says of %s: %+v", i, n.ID, n)
+				switch {
+				case !n.Alive:
+					return fmt.Errorf("member %d says of %s: Alive is false, want true", i, n.ID)
+				case n.Role != want:
+					return fmt.Errorf("member %d says of %s: Role is %q, want %q", i, n.ID, n.Role, want)
+				case !n.InRoster:
+					return fmt.Errorf("member %d says of %s: InRoster is false, want true", i, n.ID)
+				case n.Lag == nil:
+					return fmt.Errorf("member %d says of %s: Lag is nil, want a value", i, n.ID)
+				case n.Version != "test":
+					return fmt.Errorf("member %d says of %s: Version is %q, want %q", i, n.ID, n.Version, "test")
+				case n.Name == "":
+					return fmt.Errorf("member %d says of %s: Name is empty, want a name", i, n.ID)
+				case len(n.Problems) > 0:
+					return fmt.Errorf("member %d says of %s: Problems is %v, want none", i, n.ID, n.Problems)
 				}
 			}
 		}

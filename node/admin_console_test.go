@@ -140,8 +140,21 @@ func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
 		if a.Subject.ID != address || len(a.Refusals) != 1 || a.Refusals[0].Node != refusing.Config.Name || len(a.Limits) == 0 {
 			return fmt.Errorf("got %+v", a)
 		}
-		if l := a.Limits[0]; l.Policy != "anonymous" || l.Used == 0 || l.Remaining != 0 || len(l.Nodes) != 3 || l.Nodes[2].Used != l.Used || l.NextPass == nil || !l.NextPass.After(a.At) {
-			return fmt.Errorf("got %+v", l)
+		switch l := a.Limits[0]; {
+		case l.Policy != "anonymous":
+			return fmt.Errorf("first limit: Policy is %q, want %q\n%+v", l.Policy, "anonymous", l)
+		case l.Used == 0:
+			return fmt.Errorf("first limit: Used is 0, want more\n%+v", l)
+		case l.Remaining != 0:
+			return fmt.Errorf("first limit: Remaining is %v, want 0\n%+v", l.Remaining, l)
+		case len(l.Nodes) != 3:
+			return fmt.Errorf("first limit: number of nodes is %v, want 3\n%+v", len(l.Nodes), l)
+		case l.Nodes[2].Used != l.Used:
+			return fmt.Errorf("first limit: the refusing node's use is %v, want %v\n%+v", l.Nodes[2].Used, l.Used, l)
+		case l.NextPass == nil:
+			return fmt.Errorf("first limit: NextPass is nil, want a value\n%+v", l)
+		case !l.NextPass.After(a.At):
+			return fmt.Errorf("first limit: NextPass is %v, want a time after %v\n%+v", l.NextPass, a.At, l)
 		}
 		return nil
 	})
@@ -149,9 +162,19 @@ func TestConsole_AnyNodeAnswersForAll_Long(t *testing.T) {
 		var r history.Report
 		nodetest.AdminCall(t, asked, "/v1/figures", nil, &r)
 		some := func(v history.Values) bool { return slices.ContainsFunc(v, func(x float64) bool { return x > 0 }) }
-		if !some(r.RefusedByPolicy["anonymous"]) || !some(r.Series["requests_limited"]) || !some(r.Series["check_p99_seconds"]) ||
-			!slices.Contains(r.Series["nodes_ready"], 3) || len(r.Nodes[2].Disks) == 0 || r.Nodes[1].ConsoleURL != "http://"+c.Members[1].Node.AdminAddr().String()+"/console/" {
-			return fmt.Errorf("got %+v", r)
+		switch {
+		case !some(r.RefusedByPolicy["anonymous"]):
+			return fmt.Errorf("series of anonymous refusals is %v, want a value above 0", r.RefusedByPolicy["anonymous"])
+		case !some(r.Series["requests_limited"]):
+			return fmt.Errorf("requests_limited is %v, want a value above 0", r.Series["requests_limited"])
+		case !some(r.Series["check_p99_seconds"]):
+			return fmt.Errorf("check_p99_seconds is %v, want a value above 0", r.Series["check_p99_seconds"])
+		case !slices.Contains(r.Series["nodes_ready"], 3):
+			return fmt.Errorf("nodes_ready is %v, want a value of 3", r.Series["nodes_ready"])
+		case len(r.Nodes[2].Disks) == 0:
+			return fmt.Errorf("node 2 has no disks, want at least one: %+v", r.Nodes[2])
+		case r.Nodes[1].ConsoleURL != "http://"+c.Members[1].Node.AdminAddr().String()+"/console/":
+			return fmt.Errorf("console URL of node 1 is %q, want %q", r.Nodes[1].ConsoleURL, "http://"+c.Members[1].Node.AdminAddr().String()+"/console/")
 		}
 		return nil
 	})

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
 	"golang.org/x/crypto/bcrypt"
 
 	"sluice/authapi"
@@ -98,8 +99,16 @@ func TestAdminImport_PeopleMoveHere_Long(t *testing.T) {
 		t.Errorf("dry run: %+v", dry)
 	}
 	got := sendLines(t, c.Members[1], "?first_line=1", "\ufeff"+lines, 200)
-	if got.Lines != 12 || got.Users != 3 || got.Keys != 1 || got.Exist != 0 || got.Failed != 7 || got.LeftOut != 1 || len(got.Names) != 1 || !slices.Equal(linesOf(got), wantLines) {
-		t.Errorf("import: %+v", got)
+	gotCounts := map[string]int{
+		"Lines": got.Lines, "Users": got.Users, "Keys": got.Keys, "Exist": got.Exist,
+		"Failed": got.Failed, "LeftOut": got.LeftOut, "Names": len(got.Names),
+	}
+	wantCounts := map[string]int{"Lines": 12, "Users": 3, "Keys": 1, "Exist": 0, "Failed": 7, "LeftOut": 1, "Names": 1}
+	if diff := cmp.Diff(wantCounts, gotCounts); diff != "" {
+		t.Errorf("import (-want +got):\n%s\n%+v", diff, got)
+	}
+	if !slices.Equal(linesOf(got), wantLines) {
+		t.Errorf("import: got errors on lines %v, want %v\n%+v", linesOf(got), wantLines, got)
 	}
 	again := sendLines(t, c.Members[2], "?first_line=101", lines, 200)
 	if again.Users != 0 || again.Keys != 0 || again.Exist != 4 || again.Failed != 7 || linesOf(again)[0] != 105 {

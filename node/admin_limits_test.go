@@ -36,9 +36,27 @@ func TestLimits_ExplainAndReset(t *testing.T) {
 		t.Fatalf("%+v", out)
 	}
 	e := out.Policies[0]
-	if e.Policy != "anonymous" || !e.Complete || e.Used != 6000 || e.Remaining != 0 || e.Limit != 6 || e.WindowSeconds != 3600 ||
-		e.Algorithm != "fixed_window" || len(e.Nodes) != 3 || e.NextPass == nil || !e.NextPass.Equal(e.WindowEnd) || e.LastRefusal == nil {
-		t.Errorf("%+v", e)
+	switch {
+	case e.Policy != "anonymous":
+		t.Errorf("Policy is %q, want %q", e.Policy, "anonymous")
+	case !e.Complete:
+		t.Error("Complete is false, want true")
+	case e.Used != 6000:
+		t.Errorf("Used is %v, want %v", e.Used, node.Units(6000))
+	case e.Remaining != 0:
+		t.Errorf("Remaining is %v, want 0", e.Remaining)
+	case e.Limit != 6:
+		t.Errorf("Limit is %v, want 6", e.Limit)
+	case e.WindowSeconds != 3600:
+		t.Errorf("WindowSeconds is %v, want 3600", e.WindowSeconds)
+	case e.Algorithm != "fixed_window":
+		t.Errorf("Algorithm is %q, want %q", e.Algorithm, "fixed_window")
+	case len(e.Nodes) != 3:
+		t.Errorf("number of nodes is %v, want 3", len(e.Nodes))
+	case e.NextPass == nil || !e.NextPass.Equal(e.WindowEnd):
+		t.Errorf("NextPass is %v, want the end of the window, %v", e.NextPass, e.WindowEnd)
+	case e.LastRefusal == nil:
+		t.Error("LastRefusal is nil, want a value")
 	}
 	// The request that was refused last is found at any node.
 	var events authapi.AuditPage

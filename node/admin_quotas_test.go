@@ -111,8 +111,19 @@ func TestQuota_SilentAndLostNode_Long(t *testing.T) {
 	c.spend(asked, 989, 200)
 	c.spend(asked, 1, 429)
 	p, why := c.want(asked, 992, 0, 8)
-	if p.Complete || p.NextPass != nil || p.Quota.Refusing != explain.Silent || p.LastRefusal == nil || p.LastRefusal.Reason != explain.Silent || p.LastRefusal.RequestID == "" {
-		t.Errorf("with a node down: %+v, %+v, %+v", p, p.Quota, p.LastRefusal)
+	switch {
+	case p.Complete:
+		t.Errorf("with a node down: Complete is true, want false\n%+v", p.Quota)
+	case p.NextPass != nil:
+		t.Errorf("with a node down: NextPass is %v, want nil\n%+v", p.NextPass, p.Quota)
+	case p.Quota.Refusing != explain.Silent:
+		t.Errorf("with a node down: Quota.Refusing is %q, want %q\n%+v", p.Quota.Refusing, explain.Silent, p.Quota)
+	case p.LastRefusal == nil:
+		t.Errorf("with a node down: LastRefusal is nil, want a value\n%+v", p.Quota)
+	case p.LastRefusal.Reason != explain.Silent:
+		t.Errorf("with a node down: LastRefusal.Reason is %q, want %q\n%+v", p.LastRefusal.Reason, explain.Silent, p.Quota)
+	case p.LastRefusal.RequestID == "":
+		t.Errorf("with a node down: LastRefusal.RequestID is empty, want an id\n%+v", p.Quota)
 	}
 	if d := why.Quota.Doubts; why.NextPass != nil || len(d) != 1 || d[0].Node != name || d[0].Cause != explain.Silent || !strings.Contains(d[0].Detail, name+" does not answer") {
 		t.Errorf("why, with a node down: %+v, %+v", why, why.Quota)

@@ -50,8 +50,19 @@ func TestAdminBackup_FromAnyNode_Long(t *testing.T) {
 			var summary backupfile.Summary
 			nodetest.Exchange(t, "GET", nodetest.AdminURL(m)+"/contents", "", nil, &summary, 200)
 			h, contents, err := backupfile.Inspect(bytes.NewReader(nodetest.TakeBackup(t, m, "")), configured.Identities)
-			if err != nil || h.Encrypted() != (i == 2) || h.NodeID != m.Node.ID() || h.Version != "test" || h.Cluster != "test" || h.CreatedAt.IsZero() {
-				t.Fatalf("node %d: %+v, %v", i, h, err)
+			switch {
+			case err != nil:
+				t.Fatalf("node %d: error is %v, want nil", i, err)
+			case h.Encrypted() != (i == 2):
+				t.Fatalf("node %d: Encrypted is %v, want %v", i, h.Encrypted(), i == 2)
+			case h.NodeID != m.Node.ID():
+				t.Fatalf("node %d: NodeID is %q, want %q", i, h.NodeID, m.Node.ID())
+			case h.Version != "test":
+				t.Fatalf("node %d: Version is %q, want %q", i, h.Version, "test")
+			case h.Cluster != "test":
+				t.Fatalf("node %d: Cluster is %q, want %q", i, h.Cluster, "test")
+			case h.CreatedAt.IsZero():
+				t.Fatalf("node %d: CreatedAt is zero, want a time", i)
 			}
 			if i == 0 {
 				first = summary.ContentHash

@@ -129,8 +129,17 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 		if p.Status != test.status || !strings.Contains(p.Detail, test.want) {
 			t.Errorf("%q at %d: got %+v, want %d, %s", test.text, test.expected, p, test.status, test.want)
 		}
-		if test.status == http.StatusUnprocessableEntity && (len(p.Errors) != 2 || p.Errors[1].Field != "http" || p.Errors[1].Line != 3 || p.Errors[1].Column != 2 || p.Errors[1].Source != "settings") {
-			t.Errorf("errors %+v", p.Errors)
+		if test.status == http.StatusUnprocessableEntity {
+			switch {
+			case len(p.Errors) != 2:
+				t.Errorf("got the errors %+v, want 2", p.Errors)
+			case p.Errors[1].Field != "http":
+				t.Errorf("second error: Field is %q, want http", p.Errors[1].Field)
+			case p.Errors[1].Line != 3 || p.Errors[1].Column != 2:
+				t.Errorf("second error: position is %d:%d, want 3:2", p.Errors[1].Line, p.Errors[1].Column)
+			case p.Errors[1].Source != "settings":
+				t.Errorf("second error: Source is %q, want settings", p.Errors[1].Source)
+			}
 		}
 	}
 	for path, body := range map[string]any{
@@ -172,8 +181,21 @@ func TestSettings_ApplyAndRollBack(t *testing.T) {
 	if p := nodetest.AdminCall(t, c.Members[2], "/v1/settings/versions", nil, &versions); p.Code != "" {
 		t.Fatal(p.Error())
 	}
-	if v := versions.Data; len(v) != 3 || v[0].Version != 3 || v[0].Restores == nil || *v[0].Restores != 1 || v[0].SHA256 != v[2].SHA256 || v[1].Restores != nil || v[1].AppliedAt == nil {
-		t.Errorf("versions %+v", v)
+	switch v := versions.Data; {
+	case len(v) != 3:
+		t.Errorf("number of versions is %v, want 3", len(v))
+	case v[0].Version != 3:
+		t.Errorf("newest version is %v, want 3", v[0].Version)
+	case v[0].Restores == nil:
+		t.Error("version 3: Restores is nil, want 1")
+	case *v[0].Restores != 1:
+		t.Errorf("version 3: Restores is %v, want 1", *v[0].Restores)
+	case v[0].SHA256 != v[2].SHA256:
+		t.Errorf("version 3: SHA256 is %v, want %v", v[0].SHA256, v[2].SHA256)
+	case v[1].Restores != nil:
+		t.Errorf("version 2: Restores is %v, want nil", *v[1].Restores)
+	case v[1].AppliedAt == nil:
+		t.Error("version 2: AppliedAt is nil, want a value")
 	}
 	var old node.Settings
 	if p := nodetest.AdminCall(t, c.Members[2], "/v1/settings/versions/2", nil, &old); p.Code != "" || old.Text != second || old.Running != 3 {

@@ -128,9 +128,19 @@ func TestWithSettings_Problems(t *testing.T) {
 	}
 	// What the file has and the settings leave to it can be what does not go: that is told with the file's place.
 	_, err := base.WithSettings("s.toml", "[plans.silver]\nlimit = 1\n[scopes]\nresources = [\"things\"]")
-	if err == nil || strings.Count(err.Error(), "\n") != 1 || strings.Contains(err.Error(), "s.toml") ||
-		!strings.Contains(err.Error(), base.origins.Problem("", "").Source) || !strings.Contains(err.Error(), "limits.policies[0].plans[0]") || !strings.Contains(err.Error(), "routes[0].rules[0].scopes[0]") {
-		t.Errorf("got %v", err)
+	switch {
+	case err == nil:
+		t.Error("got no error, want two problems")
+	case strings.Count(err.Error(), "\n") != 1:
+		t.Errorf("error is %q, want two lines", err)
+	case strings.Contains(err.Error(), "s.toml"):
+		t.Errorf("error is %q, want no mention of s.toml", err)
+	case !strings.Contains(err.Error(), base.origins.Problem("", "").Source):
+		t.Errorf("error is %q, want it to name %s", err, base.origins.Problem("", "").Source)
+	case !strings.Contains(err.Error(), "limits.policies[0].plans[0]"):
+		t.Errorf("error is %q, want it to name limits.policies[0].plans[0]", err)
+	case !strings.Contains(err.Error(), "routes[0].rules[0].scopes[0]"):
+		t.Errorf("error is %q, want it to name routes[0].rules[0].scopes[0]", err)
 	}
 	// Several problems are all told, in their order.
 	_, err = base.WithSettings("s.toml", "http = 1\n[limits.user]\nlimit = -1\nwindow = \"1ms\"")

@@ -96,9 +96,20 @@ func TestParseKeyPair_Causes(t *testing.T) {
 		{"no key", cert, cert, "it holds no private key"},
 		{"a damaged key", cert, strings.ReplaceAll(cert, "CERTIFICATE", "PRIVATE KEY"), "line 1: the key that begins here is damaged"},
 	} {
-		pair, err := secret.ParseKeyPair([]byte(test.certificate), []byte(test.key))
-		if test.want == "" && (err != nil || len(pair.Certificate) != 2 || pair.Leaf == nil) || test.want != "" && (err == nil || !strings.Contains(err.Error(), test.want)) {
-			t.Errorf("%s: %d certificates, %v; want %q", test.name, len(pair.Certificate), err, test.want)
-		}
+		t.Run(test.name, func(t *testing.T) {
+			pair, err := secret.ParseKeyPair([]byte(test.certificate), []byte(test.key))
+			switch {
+			case test.want != "":
+				if err == nil || !strings.Contains(err.Error(), test.want) {
+					t.Errorf("got error %v, want one with %q", err, test.want)
+				}
+			case err != nil:
+				t.Errorf("got error %v, want none", err)
+			case len(pair.Certificate) != 2:
+				t.Errorf("got %d certificates, want 2", len(pair.Certificate))
+			case pair.Leaf == nil:
+				t.Error("Leaf is nil, want a certificate")
+			}
+		})
 	}
 }

@@ -63,8 +63,21 @@ func TestRecover_FromOneOfThree_Long(t *testing.T) {
 	}
 	// First it is only said what would be done, and nothing is.
 	said, err := node.Recover(survivor.Config, node.RecoverOptions{Logger: slog.New(slog.DiscardHandler)})
-	if err != nil || said.Done || said.Node != id || said.Cluster != before || len(said.Members) != 3 || len(said.Lost) != 2 || slices.Contains(said.Lost, id) || said.Backup != "" {
-		t.Fatalf("what would be done: %+v, %v", said, err)
+	switch {
+	case err != nil:
+		t.Fatalf("dry run: error is %v, want nil", err)
+	case said.Done:
+		t.Fatal("dry run: Done is true, want false")
+	case said.Node != id:
+		t.Fatalf("dry run: Node is %v, want %v", said.Node, id)
+	case said.Cluster != before:
+		t.Fatalf("dry run: Cluster is %v, want %v", said.Cluster, before)
+	case len(said.Members) != 3:
+		t.Fatalf("dry run: Members is %v, want 3 nodes", said.Members)
+	case len(said.Lost) != 2 || slices.Contains(said.Lost, id):
+		t.Fatalf("dry run: Lost is %v, want 2 nodes other than %v", said.Lost, id)
+	case said.Backup != "":
+		t.Fatalf("dry run: Backup is %q, want it empty", said.Backup)
 	}
 	if until := time.Until(said.SharesFrom); until > time.Minute || said.SharesFrom.Before(said.NoSharesFrom) {
 		t.Errorf("shares from in %s on", until)
