@@ -44,7 +44,7 @@ type gossipTransport struct {
 	streams chan net.Conn
 	places  chan struct{} // one element for each stream that is open
 	replays replayFilter
-	members gossipPlaces
+	members memberAddrs
 	label   atomic.Pointer[[]byte] // what packets and streams of the cluster begin with; nil before it is known
 	ctx     context.Context        // ends at the shutdown
 	stop    context.CancelFunc

@@ -13,50 +13,50 @@ import (
 	"sluice/node/peer"
 )
 
-// gossipPlaces holds the addresses at which this node reaches the members. memberlist uses the address that a member
+// memberAddrs holds the addresses at which this node reaches the members. memberlist uses the address that a member
 // advertises, which may be right only on that member's machine. /etc/hosts often maps a machine's own name to loopback, or to a
 // container's private address. Safe for concurrent use.
-type gossipPlaces struct {
+type memberAddrs struct {
 	mu sync.RWMutex
-	by map[string]gossipPlace // by node id
+	by map[string]memberAddr // by node id
 }
 
 // forget drops a member's address. The member may return elsewhere and still advertise the same address.
-func (p *gossipPlaces) forget(id string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.by, id)
+func (a *memberAddrs) forget(id string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	delete(a.by, id)
 }
 
-// gossipPlace is a member's advertised and actual host:port.
-type gossipPlace struct {
-	said string // by itself
-	at   string // where it is reached
+// memberAddr is a member's advertised and actual host:port.
+type memberAddr struct {
+	advertised string // by the member itself
+	reachable  string // from this node
 }
 
 // of returns where to send to a member. A newly advertised address is used as it is until locate has checked it.
-func (p *gossipPlaces) of(to memberlist.Address) string {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	if place, ok := p.by[to.Name]; ok && place.said == to.Addr {
-		return place.at
+func (a *memberAddrs) of(to memberlist.Address) string {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	if addr, ok := a.by[to.Name]; ok && addr.advertised == to.Addr {
+		return addr.reachable
 	}
 	return to.Addr
 }
 
-func (p *gossipPlaces) known(id, said string) bool {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	return p.by[id].said == said
+func (a *memberAddrs) known(id, advertised string) bool {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.by[id].advertised == advertised
 }
 
-func (p *gossipPlaces) set(id string, place gossipPlace) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.by == nil {
-		p.by = make(map[string]gossipPlace)
+func (a *memberAddrs) set(id string, addr memberAddr) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.by == nil {
+		a.by = make(map[string]memberAddr)
 	}
-	p.by[id] = place
+	a.by[id] = addr
 }
 
 // locate finds out where a member that gossip sees is reached. It is cheap if that is known already.
@@ -67,8 +67,8 @@ func (g *Gossip) locate(m peer.Addr) {
 	if seen == nil || m.Gossip == "" || g.transport.members.known(m.ID, seen.Address()) {
 		return
 	}
-	said := seen.Address()
-	from, err := netip.ParseAddrPort(said)
+	advertised := seen.Address()
+	from, err := netip.ParseAddrPort(advertised)
 	if err != nil {
 		return
 	}
@@ -76,41 +76,41 @@ func (g *Gossip) locate(m peer.Addr) {
 	defer cancel()
 	ip, err := g.reached(ctx, m, from.Addr().Unmap())
 	if err != nil {
-		g.log.Debug("address of a member not confirmed", "peer", m.ID, "address", said, "error", err)
+		g.log.Debug("address of a member not confirmed", "peer", m.ID, "address", advertised, "error", err)
 		return // the next look tries again
 	}
-	at := netip.AddrPortFrom(ip, from.Port()).String()
-	g.transport.members.set(m.ID, gossipPlace{said: said, at: at})
-	if at != said {
-		g.log.Info("member is reached elsewhere than it says", "peer", m.ID, "said", said, "address", at)
+	reachable := netip.AddrPortFrom(ip, from.Port()).String()
+	g.transport.members.set(m.ID, memberAddr{advertised: advertised, reachable: reachable})
+	if reachable != advertised {
+		g.log.Info("member is reached elsewhere than it says", "peer", m.ID, "said", advertised, "address", reachable)
 	}
 }
 
-// reached returns the address at which to reach a member that advertises said. A configured IP address is trusted. If the
+// reached returns the address at which to reach a member, given its advertised address. A configured IP address is trusted. If the
 // member uses one name for gossip and peers, the address of the peer connection counts. Otherwise the name is resolved here.
-func (g *Gossip) reached(ctx context.Context, m peer.Addr, said netip.Addr) (netip.Addr, error) {
+func (g *Gossip) reached(ctx context.Context, m peer.Addr, advertised netip.Addr) (netip.Addr, error) {
 	host, _, err := net.SplitHostPort(m.Gossip)
 	if err != nil || net.ParseIP(host) != nil {
-		return said, err
+		return advertised, err
 	}
 	if peer, _, err := net.SplitHostPort(m.Peer); err == nil && peer == host && g.connected != nil {
 		ip, err := g.connected(ctx, m.ID)
-		if err != nil || ip.Is4() == said.Is4() { // the member listens where it says, by IPv4 or by IPv6
+		if err != nil || ip.Is4() == advertised.Is4() { // the member listens where it says, by IPv4 or by IPv6
 			return ip, err
 		}
 	}
 	list, err := g.discovery.Expand(ctx, m.Gossip)
 	if err != nil {
-		return said, err
+		return advertised, err
 	}
 	var ips []netip.Addr
 	for _, e := range list {
-		if a, err := netip.ParseAddrPort(e.Address); err == nil && a.Addr().Is4() == said.Is4() {
+		if a, err := netip.ParseAddrPort(e.Address); err == nil && a.Addr().Is4() == advertised.Is4() {
 			ips = append(ips, a.Addr())
 		}
 	}
-	if len(ips) == 0 || slices.Contains(ips, said) {
-		return said, nil
+	if len(ips) == 0 || slices.Contains(ips, advertised) {
+		return advertised, nil
 	}
 	return ips[0], nil
 }
