@@ -400,7 +400,7 @@ func (n *Node) form(ctx context.Context) error {
 	}
 	k, err := n.replica.Start(consensus.StartConfig{
 		ClusterID: found.ClusterID, Dir: dir, Raft: n.cfg.Raft, Bootstrap: found.Bootstrap, Member: found.Member,
-		May: n.membership.MayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs, Peers: n.knownPeers,
+		BeforePropose: n.membership.MayCommit, Fatal: n.opts.fatal, Wrap: n.opts.logs, Peers: n.knownPeers,
 		Resume: n.cfg.ServesWithoutLeader(), SeenAt: seenAt,
 	})
 	if err != nil {

@@ -145,10 +145,10 @@ type StartConfig struct {
 
 	// Peers returns the ids or addresses of the nodes to ask if this node's snapshots are damaged.
 	Peers func() []string
-	// May is asked before a command enters the log. Its error refuses the command.
-	May   func(ctx context.Context, k *Raft, envelope []byte) error
-	Fatal func(error)             // ends the process after a failed write; nil for the log store's default
-	Wrap  func(LogStore) LogStore // puts something between Raft and its log; may be nil
+	// BeforePropose is called before a command enters the log. Its error refuses the command.
+	BeforePropose func(ctx context.Context, k *Raft, envelope []byte) error
+	Fatal         func(error)             // ends the process after a failed write; nil for the log store's default
+	Wrap          func(LogStore) LogStore // puts something between Raft and its log; may be nil
 }
 
 // Freshness returns the tracker of the local state's age.
@@ -160,7 +160,7 @@ func (rp *Replica) Barriers() *Barriers { return rp.barriers }
 // Start opens the log and starts Raft. Call it once, when the network serves. The caller closes the result.
 func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 	k, err := openConsensus(consensusConfig{
-		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, may: c.May, fatal: c.Fatal, wrap: c.Wrap,
+		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, beforePropose: c.BeforePropose, fatal: c.Fatal, wrap: c.Wrap,
 		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, fenced: &rp.fenced, room: rp.maySendSnapshot,
 		stream: rp.network.RaftStream(c.ClusterID, &rp.fenced),
 		cut:    func(id string) { rp.network.CutRaft(c.ClusterID, id) },

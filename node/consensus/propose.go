@@ -237,8 +237,8 @@ func (k *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error)
 	if !k.Leads() {
 		return state.Result{}, peer.ErrNotLeader
 	}
-	if k.may != nil {
-		if err := k.may(ctx, k, envelope); err != nil {
+	if k.beforePropose != nil {
+		if err := k.beforePropose(ctx, k, envelope); err != nil {
 			return state.Result{}, err
 		}
 	}
@@ -246,7 +246,7 @@ func (k *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error)
 }
 
 // Commit proposes an encoded command as the leader and waits until this node has applied it. It skips the check of
-// StartConfig.May. peer.ErrNotLeader and state.ErrUnavailable mean that nothing happened. Any other error leaves the outcome
+// StartConfig.BeforePropose. peer.ErrNotLeader and state.ErrUnavailable mean that nothing happened. Any other error leaves the outcome
 // unknown.
 func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
 	ctx, ended := span.Within(ctx, "replicate")
@@ -288,7 +288,7 @@ func Classify(err error) error {
 }
 
 // ProposeHere proposes a command only if this node is the leader, and never forwards it. The errors are those of [Raft.Commit] and
-// StartConfig.May.
+// StartConfig.BeforePropose.
 func (k *Raft) ProposeHere(ctx context.Context, now time.Time, cmd state.Command) (state.Result, error) {
 	envelope, err := state.Encode(state.Envelope{RequestID: NewRequestID(), ProposedAt: now.UnixMilli(), Command: cmd})
 	if err != nil {

@@ -41,27 +41,27 @@ const (
 
 // consensusConfig is what openConsensus needs.
 type consensusConfig struct {
-	self      string
-	dir       string
-	raft      RaftSettings
-	stream    raft.StreamLayer
-	fsm       *raftfsm.FSM
-	log       *slog.Logger
-	fatal     func(error)
-	bootstrap *datadir.Formation // agreed configuration, used if the log is empty
-	member    bool               // this node has been a member before: an empty log is a lost one
-	resume    bool
-	seenAt    uint64                                                    // see StartConfig
-	may       func(ctx context.Context, k *Raft, envelope []byte) error // asked before a command comes into the log; nil: all may
-	disks     *Disks
-	wrap      func(LogStore) LogStore // nil except in tests
-	cut       func(peer string)       // ends the connections that Raft has dialled to a node, "" for all
-	end       func(error)             // ends the node
-	hangUp    func()                  // ends the connections that Raft has accepted
-	room      func(id string, size int64) error
-	time      *clustertime.Clock
-	fenced    *atomic.Bool                                         // nothing is dialled for Raft while it is set
-	fetch     func(into raft.SnapshotStore, minIndex uint64) error // gets a snapshot from a peer
+	self          string
+	dir           string
+	raft          RaftSettings
+	stream        raft.StreamLayer
+	fsm           *raftfsm.FSM
+	log           *slog.Logger
+	fatal         func(error)
+	bootstrap     *datadir.Formation // agreed configuration, used if the log is empty
+	member        bool               // this node has been a member before: an empty log is a lost one
+	resume        bool
+	seenAt        uint64                                                    // see StartConfig
+	beforePropose func(ctx context.Context, k *Raft, envelope []byte) error // see StartConfig.BeforePropose; may be nil
+	disks         *Disks
+	wrap          func(LogStore) LogStore // nil except in tests
+	cut           func(peer string)       // ends the connections that Raft has dialled to a node, "" for all
+	end           func(error)             // ends the node
+	hangUp        func()                  // ends the connections that Raft has accepted
+	room          func(id string, size int64) error
+	time          *clustertime.Clock
+	fenced        *atomic.Bool                                         // nothing is dialled for Raft while it is set
+	fetch         func(into raft.SnapshotStore, minIndex uint64) error // gets a snapshot from a peer
 }
 
 // Raft wraps this node's running Raft, and tracks the leader and the silent followers. It is safe for concurrent use.
@@ -78,7 +78,7 @@ type Raft struct {
 	snapshots     *Snapshots
 	sinceSnapshot atomic.Int64 // bytes of entries: see countingFSM
 
-	may func(ctx context.Context, k *Raft, envelope []byte) error
+	beforePropose func(ctx context.Context, k *Raft, envelope []byte) error
 
 	heartbeats heartbeats
 	pipelines  sync.Map // the open *raftPipeline of each raft.ServerID
@@ -216,7 +216,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	c.NoSnapshotRestoreOnStart = applied >= snapshot
 
 	k := &Raft{
-		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, may: cfg.may, times: newRaftTimes(), time: cfg.time,
+		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, beforePropose: cfg.beforePropose, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
 		commits: commits, resumable: resumable, rebuilt: rebuilt && !resumable,
