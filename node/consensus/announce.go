@@ -6,11 +6,11 @@ import (
 
 // announceCommit sends the commit index to a follower that waits for an entry. Raft would send it only with the next entry, or
 // after commitTimeout. It still does so if the follower has no pipeline, or if this call fails.
-func (k *Raft) announceCommit(follower string) {
-	if p, ok := k.pipelines.Load(raft.ServerID(follower)); ok {
+func (r *Raft) announceCommit(follower string) {
+	if p, ok := r.pipelines.Load(raft.ServerID(follower)); ok {
 		// The term is read last. If it is still the pipeline's, the index cannot come from a later leader's log.
-		index := k.CommitIndex()
-		p.(*raftPipeline).announce(index, k.Term())
+		index := r.CommitIndex()
+		p.(*raftPipeline).announce(index, r.Term())
 	}
 }
 

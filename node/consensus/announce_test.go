@@ -59,23 +59,23 @@ func TestAnnounceCommit_FollowerNeedsNoTimeout(t *testing.T) {
 		{ID: "leader", Address: transports["leader"].LocalAddr()}, {ID: "follower", Address: transports["follower"].LocalAddr()},
 	}}
 	start := func(id raft.ServerID, electionTimeout time.Duration) *Raft {
-		c, k := raft.DefaultConfig(), new(Raft)
+		c, r := raft.DefaultConfig(), new(Raft)
 		c.LocalID, c.LogOutput, c.CommitTimeout = id, io.Discard, time.Hour
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = electionTimeout, electionTimeout, electionTimeout
 		trans := raftTransport{
-			NetworkTransport: transports[id], timeout: time.Minute, pacer: new(idlePacer), heartbeats: &k.heartbeats,
-			pipelines: &k.pipelines, answered: k.noteAnswer, awaitAnswer: k.awaitAnswer,
+			NetworkTransport: transports[id], timeout: time.Minute, pacer: new(idlePacer), heartbeats: &r.heartbeats,
+			pipelines: &r.pipelines, answered: r.noteAnswer, awaitAnswer: r.awaitAnswer,
 		}
 		logs, snapshots := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 		err := raft.BootstrapCluster(c, logs, logs, snapshots, trans, members)
 		if err == nil {
-			k.raft, err = raft.NewRaft(c, new(raft.MockFSM), logs, logs, snapshots, trans)
+			r.raft, err = raft.NewRaft(c, new(raft.MockFSM), logs, logs, snapshots, trans)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { k.raft.Shutdown().Error() })
-		return k
+		t.Cleanup(func() { r.raft.Shutdown().Error() })
+		return r
 	}
 	follower, leader := start("follower", time.Hour), start("leader", time.Second)
 	waitUntil(t, "the leader has a pipeline", func() bool {

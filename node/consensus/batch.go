@@ -50,11 +50,11 @@ func (g *batchGate) release(busy func() bool) {
 }
 
 // commitsSlowly reports whether this node leads on a slow disk and has entries that are not committed yet.
-func (k *Raft) commitsSlowly() bool {
-	p := k.appends.pace(time.Now())
-	if p.last < k.appends.slowWrite || p.slowFor < 2*timeouts.SlowWrite || !k.Leads() {
+func (r *Raft) commitsSlowly() bool {
+	p := r.appends.pace(time.Now())
+	if p.last < r.appends.slowWrite || p.slowFor < 2*timeouts.SlowWrite || !r.Leads() {
 		return false
 	}
-	writing, _ := k.appends.longest(time.Now())
-	return writing > 0 || k.CommitIndex() < k.LastIndex()
+	writing, _ := r.appends.longest(time.Now())
+	return writing > 0 || r.CommitIndex() < r.LastIndex()
 }

@@ -124,11 +124,11 @@ func New(c Config) *Replica {
 	rp.proposer.level = c.FSM.Level
 	rp.freshness = newFreshness(rp.confirm, c.FSM.WaitApplied, c.MaxStaleness)
 	rp.barriers = newBarriers(func(ctx context.Context, cmd state.Command) (state.Result, error) {
-		k := rp.Running()
-		if k == nil {
+		r := rp.Running()
+		if r == nil {
 			return state.Result{}, peer.ErrNotLeader
 		}
-		return k.ProposeHere(ctx, c.Time.Now(), cmd)
+		return r.ProposeHere(ctx, c.Time.Now(), cmd)
 	})
 	return rp
 }
@@ -146,7 +146,7 @@ type StartConfig struct {
 	// Peers returns the ids or addresses of the nodes to ask if this node's snapshots are damaged.
 	Peers func() []string
 	// BeforePropose is called before a command enters the log. Its error refuses the command.
-	BeforePropose func(ctx context.Context, k *Raft, envelope []byte) error
+	BeforePropose func(ctx context.Context, r *Raft, envelope []byte) error
 	Fatal         func(error)             // ends the process after a failed write; nil for the log store's default
 	Wrap          func(LogStore) LogStore // puts something between Raft and its log; may be nil
 }
@@ -159,7 +159,7 @@ func (rp *Replica) Barriers() *Barriers { return rp.barriers }
 
 // Start opens the log and starts Raft. Call it once, when the network serves. The caller closes the result.
 func (rp *Replica) Start(c StartConfig) (*Raft, error) {
-	k, err := openConsensus(consensusConfig{
+	r, err := openConsensus(consensusConfig{
 		self: rp.self, dir: c.Dir, raft: c.Raft, bootstrap: c.Bootstrap, member: c.Member, beforePropose: c.BeforePropose, fatal: c.Fatal, wrap: c.Wrap,
 		fsm: rp.fsm, log: rp.log, time: rp.time, disks: rp.disks, end: rp.fail, fenced: &rp.fenced, room: rp.maySendSnapshot,
 		stream: rp.network.RaftStream(c.ClusterID, &rp.fenced),
@@ -173,8 +173,8 @@ func (rp *Replica) Start(c StartConfig) (*Raft, error) {
 	if err != nil {
 		return nil, err
 	}
-	rp.current.Store(k)
-	return k, nil
+	rp.current.Store(r)
+	return r, nil
 }
 
 // Running returns Raft, or nil before it was started.
@@ -188,18 +188,18 @@ func (rp *Replica) Propose(ctx context.Context, requestID [16]byte, cmd state.Co
 
 // confirm asks the leader, wherever it is, for an index that proves freshness.
 func (rp *Replica) confirm(ctx context.Context, maxDelay time.Duration) (uint64, error) {
-	k := rp.Running()
-	if k == nil {
+	r := rp.Running()
+	if r == nil {
 		return 0, peer.ErrNotLeader
 	}
-	if k.Leads() {
+	if r.Leads() {
 		return rp.serveBarrier(ctx, rp.self, maxDelay)
 	}
-	leader := k.Leader()
+	leader := r.Leader()
 	if leader == "" || leader == rp.self {
 		return 0, peer.ErrNotLeader
 	}
-	ctx, release := k.under(ctx, leader)
+	ctx, release := r.under(ctx, leader)
 	defer release()
 	return rp.network.Client().Barrier(ctx, leader, maxDelay)
 }
@@ -238,27 +238,27 @@ func (rp *Replica) OnFreshState(ctx context.Context, check func() error) error {
 }
 
 func (rp *Replica) serveForward(ctx context.Context, caller string, envelope []byte) (state.Result, error) {
-	k := rp.Running()
-	if k == nil || !k.Leads() {
+	r := rp.Running()
+	if r == nil || !r.Leads() {
 		return state.Result{}, peer.ErrNotLeader
 	}
 	result, err := rp.proposer.serve(ctx, envelope)
 	if err == nil {
-		go k.announceCommit(caller) // the answer must not wait behind appends to the caller's disk
+		go r.announceCommit(caller) // the answer must not wait behind appends to the caller's disk
 	}
 	return result, err
 }
 
 // serveBarrier returns an index that proves freshness. It commits a barrier unless heartbeats give the proof within maxDelay.
 func (rp *Replica) serveBarrier(ctx context.Context, _ string, maxDelay time.Duration) (uint64, error) {
-	k := rp.Running()
-	if k == nil || !k.Leads() {
+	r := rp.Running()
+	if r == nil || !r.Leads() {
 		return 0, peer.ErrNotLeader
 	}
 	if maxDelay > 0 {
 		ctx, cancel := context.WithTimeout(ctx, min(maxDelay, maxProbeDelay))
 		defer cancel()
-		if index, ok := k.readIndex(ctx); ok {
+		if index, ok := r.readIndex(ctx); ok {
 			return index, nil
 		}
 	}
@@ -267,8 +267,8 @@ func (rp *Replica) serveBarrier(ctx context.Context, _ string, maxDelay time.Dur
 
 // LeaderID returns the id of the leader that this node knows, or "".
 func (rp *Replica) LeaderID() string {
-	if k := rp.Running(); k != nil {
-		return k.Leader()
+	if r := rp.Running(); r != nil {
+		return r.Leader()
 	}
 	return ""
 }

@@ -328,22 +328,22 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 			return
 		}
 		s.noteStalls(time.Now())
-		k := rp.Running()
-		if k == nil {
+		r := rp.Running()
+		if r == nil {
 			continue
 		}
 		reason, current := s.unreadyReason(), s.speed.Load()
-		if current.ejected() && k.Leads() && time.Since(current.ejectedSince) < transferTimeout {
+		if current.ejected() && r.Leads() && time.Since(current.ejectedSince) < transferTimeout {
 			reason = s.fenceReason() // a transfer comes first, because it is quicker than an election
 		}
-		if k.setFenced(reason != "") {
+		if r.setFenced(reason != "") {
 			if reason != "" {
 				rp.log.Error("this node is fenced: it does not lead, and nothing goes to its followers", "reason", reason)
 			} else {
 				rp.log.Info("this node may lead again")
 			}
 		}
-		if s.low() == "" && !current.ejected() || !k.Leads() {
+		if s.low() == "" && !current.ejected() || !r.Leads() {
 			s.alone.Store(false)
 			continue
 		}
@@ -351,31 +351,31 @@ func (rp *Replica) WatchLeadership(ctx context.Context) {
 			next = now.Add(transferInterval)
 			rp.spawn(func() {
 				defer transferring.Store(false)
-				rp.transferLeadership(ctx, k)
+				rp.transferLeadership(ctx, r)
 			})
 		}
 	}
 }
 
 // transferLeadership transfers leadership to a voter that has space and is not behind.
-func (rp *Replica) transferLeadership(ctx context.Context, k *Raft) {
+func (rp *Replica) transferLeadership(ctx context.Context, r *Raft) {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	err := rp.transfer(ctx)
 	switch {
 	case errors.Is(err, ErrNoSuccessor) && rp.disks.low() != "":
-		if !rp.disks.alone.Swap(true) || k.once.Allow("nobody to hand over to", time.Minute) {
+		if !rp.disks.alone.Swap(true) || r.once.Allow("nobody to hand over to", time.Minute) {
 			rp.log.Warn("little space on the disk, and no other node that could lead has more: new accounts, keys and sessions are refused", "reason", err.Error())
 		}
 	case err != nil:
 		rp.disks.alone.Store(false)
-		if k.once.Allow("hand over", 10*time.Second) {
+		if r.once.Allow("hand over", 10*time.Second) {
 			rp.log.Warn("leadership not handed over", "error", err)
 		}
 	default:
 		rp.disks.alone.Store(false)
 		rp.disks.transfers.Add(1)
-		rp.log.Warn("leadership handed over, because of the disk", "to", k.Leader(), "reason", cmp.Or(rp.disks.unreadyReason(), rp.disks.low()))
+		rp.log.Warn("leadership handed over, because of the disk", "to", r.Leader(), "reason", cmp.Or(rp.disks.unreadyReason(), rp.disks.low()))
 	}
 }
 

@@ -97,17 +97,17 @@ func (r *remoteSnapshot) Read(p []byte) (n int, err error) {
 
 // serveSnapshot describes an intact snapshot with at least minIndex. If this node has no such snapshot, it writes one.
 func (rp *Replica) serveSnapshot(ctx context.Context, _ string, minIndex uint64) (*raft.SnapshotMeta, error) {
-	k := rp.Running()
-	if k == nil {
+	r := rp.Running()
+	if r == nil {
 		return nil, state.ErrUnavailable
 	}
 	if rp.Diverged() {
 		return nil, &peer.RefusedError{Reason: ErrDiverged.Error()}
 	}
-	meta, err := k.snapshots.newest(minIndex)
+	meta, err := r.snapshots.newest(minIndex)
 	if err != nil {
-		if err = k.await(ctx, k.raft.Snapshot()); err == nil {
-			meta, err = k.snapshots.newest(minIndex)
+		if err = r.await(ctx, r.raft.Snapshot()); err == nil {
+			meta, err = r.snapshots.newest(minIndex)
 		}
 	}
 	if err != nil {
@@ -134,11 +134,11 @@ func (s *Snapshots) newest(minIndex uint64) (*raft.SnapshotMeta, error) {
 
 // serveSnapshotChunk returns a part of a snapshot's content, or no bytes after its end.
 func (rp *Replica) serveSnapshotChunk(_ context.Context, _ string, req chunkRequest) ([]byte, error) {
-	k := rp.Running()
-	if _, ok := parseSnapshotName(req.ID); !ok || k == nil || req.Offset < 0 {
+	r := rp.Running()
+	if _, ok := parseSnapshotName(req.ID); !ok || r == nil || req.Offset < 0 {
 		return nil, &peer.RefusedError{Reason: "no such snapshot"}
 	}
-	file, err := os.Open(filepath.Join(k.snapshots.dir, req.ID, contentFile))
+	file, err := os.Open(filepath.Join(r.snapshots.dir, req.ID, contentFile))
 	if err != nil {
 		return nil, &peer.RefusedError{Reason: err.Error()}
 	}

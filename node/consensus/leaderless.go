@@ -48,15 +48,15 @@ func (rp *Replica) UntilLeaderless(ctx context.Context, cause error) (context.Co
 }
 
 // WatchLeaderless keeps Leaderless current until the node ends. leaderNamed is false if no member knew a leader at the start.
-func (rp *Replica) WatchLeaderless(k *Raft, settings RaftSettings, leaderNamed bool) {
+func (rp *Replica) WatchLeaderless(r *Raft, settings RaftSettings, leaderNamed bool) {
 	patience := settings.ElectionTime()
 	if !leaderNamed {
 		patience = 0
 	}
 	var overdue <-chan time.Time // nil while there is a leader
 	for {
-		changed := k.LeaderChanged()
-		if k.Leader() != "" {
+		changed := r.LeaderChanged()
+		if r.Leader() != "" {
 			overdue, patience = nil, settings.ElectionTime()
 			rp.leaderless.since.Store(0)
 		} else if overdue == nil {

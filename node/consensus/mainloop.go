@@ -82,16 +82,16 @@ func (t *mainLoopTransport) deliver(call raft.RPC) {
 
 // serveHeartbeat answers a heartbeat without waiting for the main loop.
 func (t *mainLoopTransport) serveHeartbeat(call raft.RPC) {
-	k := t.node.Load()
+	r := t.node.Load()
 	heartbeat, ok := call.Command.(*raft.AppendEntriesRequest)
-	if !ok || k == nil || k.Role() == raft.Shutdown {
+	if !ok || r == nil || r.Role() == raft.Shutdown {
 		t.deliver(call)
 		return
 	}
-	term := k.Term()
+	term := r.Term()
 	accepted := heartbeat.Term >= term
 	copied := raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)}
-	if heartbeat.Term > term && k.noteLaterLeader(termLeader{term: heartbeat.Term, id: string(heartbeat.ID)}) {
+	if heartbeat.Term > term && r.noteLaterLeader(termLeader{term: heartbeat.Term, id: string(heartbeat.ID)}) {
 		go t.deliver(copied) // the main loop must reach this term, or the node would name this leader for ever
 	} else if accepted {
 		select {
@@ -99,7 +99,7 @@ func (t *mainLoopTransport) serveHeartbeat(call raft.RPC) {
 		default: // a copy or another call waits already
 		}
 	}
-	call.Respond(&raft.AppendEntriesResponse{Term: max(term, heartbeat.Term), LastLog: k.LastIndex(), Success: accepted}, nil)
+	call.Respond(&raft.AppendEntriesResponse{Term: max(term, heartbeat.Term), LastLog: r.LastIndex(), Success: accepted}, nil)
 }
 
 // termLeader names the leader of a term.
@@ -110,14 +110,14 @@ type termLeader struct {
 
 // noteLaterLeader records the sender of a heartbeat whose term the main loop has not reached. It reports whether that is the
 // first heartbeat of the term.
-func (k *Raft) noteLaterLeader(sender termLeader) (first bool) {
+func (r *Raft) noteLaterLeader(sender termLeader) (first bool) {
 	for {
-		known := k.heard.Load()
+		known := r.heard.Load()
 		if known != nil && known.term >= sender.term {
 			return false
 		}
-		if k.heard.CompareAndSwap(known, &sender) {
-			k.noteLeader()
+		if r.heard.CompareAndSwap(known, &sender) {
+			r.noteLeader()
 			return true
 		}
 	}
@@ -125,8 +125,8 @@ func (k *Raft) noteLaterLeader(sender termLeader) (first bool) {
 
 // laterLeader returns the leader of a term that the main loop has not reached, or "". Without it, a node that waits for its disk
 // would keep naming a deposed leader, which may be the node itself.
-func (k *Raft) laterLeader() string {
-	if heard := k.heard.Load(); heard != nil && heard.term > k.Term() {
+func (r *Raft) laterLeader() string {
+	if heard := r.heard.Load(); heard != nil && heard.term > r.Term() {
 		return heard.id
 	}
 	return ""

@@ -10,35 +10,35 @@ import (
 )
 
 // AddVoter gives a node a vote, as the leader, and returns the index of that entry. The error is Raft's or the context's.
-func (k *Raft) AddVoter(ctx context.Context, id, address string) (uint64, error) {
-	return k.awaitIndex(ctx, k.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(address), 0, enqueueTimeout))
+func (r *Raft) AddVoter(ctx context.Context, id, address string) (uint64, error) {
+	return r.awaitIndex(ctx, r.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(address), 0, enqueueTimeout))
 }
 
 // AddNonvoter is AddVoter for a node that only follows the log.
-func (k *Raft) AddNonvoter(ctx context.Context, id, address string) (uint64, error) {
-	return k.awaitIndex(ctx, k.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, enqueueTimeout))
+func (r *Raft) AddNonvoter(ctx context.Context, id, address string) (uint64, error) {
+	return r.awaitIndex(ctx, r.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(address), 0, enqueueTimeout))
 }
 
 // DemoteVoter takes a member's vote away, as the leader. The error is Raft's or the context's.
-func (k *Raft) DemoteVoter(ctx context.Context, id string) error {
-	return k.await(ctx, k.raft.DemoteVoter(raft.ServerID(id), 0, enqueueTimeout))
+func (r *Raft) DemoteVoter(ctx context.Context, id string) error {
+	return r.await(ctx, r.raft.DemoteVoter(raft.ServerID(id), 0, enqueueTimeout))
 }
 
 // RemoveServer removes a member, as the leader. The error is Raft's or the context's.
-func (k *Raft) RemoveServer(ctx context.Context, id string) error {
-	return k.await(ctx, k.raft.RemoveServer(raft.ServerID(id), 0, enqueueTimeout))
+func (r *Raft) RemoveServer(ctx context.Context, id string) error {
+	return r.await(ctx, r.raft.RemoveServer(raft.ServerID(id), 0, enqueueTimeout))
 }
 
-func (k *Raft) awaitIndex(ctx context.Context, future raft.IndexFuture) (uint64, error) {
-	if err := k.await(ctx, future); err != nil {
+func (r *Raft) awaitIndex(ctx context.Context, future raft.IndexFuture) (uint64, error) {
+	if err := r.await(ctx, future); err != nil {
 		return 0, err
 	}
 	return future.Index(), nil
 }
 
 // Servers returns this node's newest Raft configuration, committed or not.
-func (k *Raft) Servers() (servers []datadir.Member, err error) {
-	future := k.raft.GetConfiguration()
+func (r *Raft) Servers() (servers []datadir.Member, err error) {
+	future := r.raft.GetConfiguration()
 	if err := future.Error(); err != nil {
 		return nil, fmt.Errorf("read raft configuration: %w", err)
 	}

@@ -131,11 +131,11 @@ func (p *proposer) try(ctx context.Context, requestID [16]byte, cmd state.Comman
 		return state.Result{}, err
 	}
 	// Read-your-writes: the client's next request may come to this node.
-	k := p.consensus()
-	if k == nil {
+	r := p.consensus()
+	if r == nil {
 		return state.Result{}, fmt.Errorf("%w: stopping", state.ErrUnknown)
 	}
-	if err := k.fsm.WaitApplied(ctx, result.Index); err != nil {
+	if err := r.fsm.WaitApplied(ctx, result.Index); err != nil {
 		return state.Result{}, fmt.Errorf("%w: applied by the cluster but not here yet: %w", state.ErrUnknown, err)
 	}
 	return result, nil
@@ -147,15 +147,15 @@ func (p *proposer) untilDone(ctx context.Context, cmd state.Command, envelope []
 	unknown := false
 	pause := retryFirst
 	for began := time.Now(); ; {
-		k := p.consensus()
-		if k == nil && time.Since(began) < startTimeout && wait.Pause(ctx, retryFirst) {
+		r := p.consensus()
+		if r == nil && time.Since(began) < startTimeout && wait.Pause(ctx, retryFirst) {
 			continue // Raft does not run yet
 		}
-		if k == nil || k.raft.State() == raft.Shutdown {
+		if r == nil || r.raft.State() == raft.Shutdown {
 			return state.Result{}, p.ended(unknown, errors.New("raft does not run"))
 		}
-		changed := k.leadership.Wait()
-		result, err := p.attempt(ctx, k, cmd, envelope)
+		changed := r.leadership.Wait()
+		result, err := p.attempt(ctx, r, cmd, envelope)
 		if err == nil {
 			return result, nil
 		}
@@ -192,20 +192,20 @@ func (p *proposer) ended(unknown bool, cause error) error {
 }
 
 // attempt tries once, here or at the leader.
-func (p *proposer) attempt(ctx context.Context, k *Raft, cmd state.Command, envelope []byte) (state.Result, error) {
+func (p *proposer) attempt(ctx context.Context, r *Raft, cmd state.Command, envelope []byte) (state.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, peer.AttemptTimeout)
 	defer cancel()
-	if k.Leads() {
+	if r.Leads() {
 		if err := p.admit(cmd); err != nil {
 			return state.Result{}, err
 		}
-		return k.apply(ctx, envelope)
+		return r.apply(ctx, envelope)
 	}
-	leader := k.Leader()
+	leader := r.Leader()
 	if leader == "" || leader == p.self {
 		return state.Result{}, peer.ErrNotLeader
 	}
-	return p.forwarder.Forward(ctx, leader, envelope, k.under)
+	return p.forwarder.Forward(ctx, leader, envelope, r.under)
 }
 
 // serve applies a command that a peer forwarded. The bytes are decoded first, because an invalid command would stop every
@@ -215,51 +215,51 @@ func (p *proposer) serve(ctx context.Context, envelope []byte) (state.Result, er
 	if err != nil {
 		return state.Result{}, &peer.RefusedError{Reason: err.Error()}
 	}
-	k := p.consensus()
-	if k == nil {
+	r := p.consensus()
+	if r == nil {
 		return state.Result{}, state.ErrUnavailable
 	}
 	if !p.foreign.Take() {
 		return state.Result{}, state.ErrUnavailable
 	}
 	defer p.foreign.Release()
-	if k.Leads() {
+	if r.Leads() {
 		if err := p.admit(decoded.Command); err != nil {
 			return state.Result{}, err
 		}
 	}
-	return k.apply(ctx, envelope)
+	return r.apply(ctx, envelope)
 }
 
 // apply proposes an entry as the leader and waits until this node has applied it.
 // Errors: peer.ErrNotLeader and state.ErrUnavailable mean that nothing happened; anything else leaves the outcome unknown.
-func (k *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error) {
-	if !k.Leads() {
+func (r *Raft) apply(ctx context.Context, envelope []byte) (state.Result, error) {
+	if !r.Leads() {
 		return state.Result{}, peer.ErrNotLeader
 	}
-	if k.beforePropose != nil {
-		if err := k.beforePropose(ctx, k, envelope); err != nil {
+	if r.beforePropose != nil {
+		if err := r.beforePropose(ctx, r, envelope); err != nil {
 			return state.Result{}, err
 		}
 	}
-	return k.Commit(ctx, envelope)
+	return r.Commit(ctx, envelope)
 }
 
 // Commit proposes an encoded command as the leader and waits until this node has applied it. It skips the check of
 // StartConfig.BeforePropose. peer.ErrNotLeader and state.ErrUnavailable mean that nothing happened. Any other error leaves the outcome
 // unknown.
-func (k *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
+func (r *Raft) Commit(ctx context.Context, envelope []byte) (_ state.Result, err error) {
 	ctx, ended := span.Within(ctx, "replicate")
 	defer func() { ended(err) }()
-	if err := k.gate.wait(ctx, k.commitsSlowly); err != nil {
+	if err := r.gate.wait(ctx, r.commitsSlowly); err != nil {
 		return state.Result{}, err
 	}
-	future, err := k.enqueue(envelope)
+	future, err := r.enqueue(envelope)
 	if err != nil {
 		return state.Result{}, err
 	}
-	err = k.await(ctx, future)
-	k.noteTransfer(err, k.raft.CurrentTerm())
+	err = r.await(ctx, future)
+	r.noteTransfer(err, r.raft.CurrentTerm())
 	if err != nil {
 		return state.Result{}, Classify(err)
 	}
@@ -289,20 +289,20 @@ func Classify(err error) error {
 
 // ProposeHere proposes a command only if this node is the leader, and never forwards it. The errors are those of [Raft.Commit] and
 // StartConfig.BeforePropose.
-func (k *Raft) ProposeHere(ctx context.Context, now time.Time, cmd state.Command) (state.Result, error) {
+func (r *Raft) ProposeHere(ctx context.Context, now time.Time, cmd state.Command) (state.Result, error) {
 	envelope, err := state.Encode(state.Envelope{RequestID: NewRequestID(), ProposedAt: now.UnixMilli(), Command: cmd})
 	if err != nil {
 		return state.Result{}, err
 	}
-	return k.apply(ctx, envelope)
+	return r.apply(ctx, envelope)
 }
 
 // enqueue hands a proposal to Raft, unless nothing may be proposed now.
-func (k *Raft) enqueue(envelope []byte) (raft.ApplyFuture, error) {
-	k.proposing.RLock()
-	defer k.proposing.RUnlock()
-	if k.restoring {
+func (r *Raft) enqueue(envelope []byte) (raft.ApplyFuture, error) {
+	r.proposing.RLock()
+	defer r.proposing.RUnlock()
+	if r.restoring {
 		return nil, fmt.Errorf("%w: a backup is being restored", state.ErrUnavailable)
 	}
-	return k.raft.Apply(k.stamped(envelope), enqueueTimeout), nil
+	return r.raft.Apply(r.stamped(envelope), enqueueTimeout), nil
 }

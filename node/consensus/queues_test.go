@@ -65,8 +65,8 @@ func TestQueues_Flood(t *testing.T) {
 	}
 	count = p.own.Count("proposals")
 	check("proposals", int(count.Length), int(count.Max), count.Rejected, maxProposals)
-	k := new(Raft)
-	p.consensus = func() *Raft { return k }
+	r := new(Raft)
+	p.consensus = func() *Raft { return r }
 	for range flood - maxProposals {
 		if _, err := p.serve(t.Context(), envelope); !errors.Is(err, state.ErrUnavailable) {
 			t.Fatalf("a forwarded proposal beyond the bound: %v", err)

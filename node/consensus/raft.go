@@ -52,7 +52,7 @@ type consensusConfig struct {
 	member        bool               // this node has been a member before: an empty log is a lost one
 	resume        bool
 	seenAt        uint64                                                    // see StartConfig
-	beforePropose func(ctx context.Context, k *Raft, envelope []byte) error // see StartConfig.BeforePropose; may be nil
+	beforePropose func(ctx context.Context, r *Raft, envelope []byte) error // see StartConfig.BeforePropose; may be nil
 	disks         *Disks
 	wrap          func(LogStore) LogStore // nil except in tests
 	cut           func(peer string)       // ends the connections that Raft has dialled to a node, "" for all
@@ -78,7 +78,7 @@ type Raft struct {
 	snapshots     *Snapshots
 	sinceSnapshot atomic.Int64 // bytes of entries: see countingFSM
 
-	beforePropose func(ctx context.Context, k *Raft, envelope []byte) error
+	beforePropose func(ctx context.Context, r *Raft, envelope []byte) error
 
 	heartbeats heartbeats
 	pipelines  sync.Map // the open *raftPipeline of each raft.ServerID
@@ -215,7 +215,7 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	// an unfinished restore.
 	c.NoSnapshotRestoreOnStart = applied >= snapshot
 
-	k := &Raft{
+	r := &Raft{
 		self: cfg.self, fsm: cfg.fsm, store: store, log: cfg.log, beforePropose: cfg.beforePropose, times: newRaftTimes(), time: cfg.time,
 		notify: make(chan bool, 1), observed: make(chan raft.Observation, 256), stop: make(chan struct{}),
 		contactLost: make(map[string]time.Time), pacer: new(idlePacer), appends: &cfg.disks.appends, snapshots: files,
@@ -226,12 +226,12 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 	if cfg.wrap != nil {
 		logs = cfg.wrap(logs)
 	}
-	watched := watchedLog{LogStore: logs, disks: cfg.disks, pacer: k.pacer, end: cfg.end, numbers: new(storedNumbers)}
-	k.stable = watched
-	c.NotifyCh = k.notify
+	watched := watchedLog{LogStore: logs, disks: cfg.disks, pacer: r.pacer, end: cfg.end, numbers: new(storedNumbers)}
+	r.stable = watched
+	c.NotifyCh = r.notify
 	outgoing := raftTransport{
-		timeout: c.HeartbeatTimeout, pacer: k.pacer, room: cfg.room, answered: k.noteAnswer, awaitAnswer: k.awaitAnswer,
-		heartbeats: &k.heartbeats, pipelines: &k.pipelines,
+		timeout: c.HeartbeatTimeout, pacer: r.pacer, room: cfg.room, answered: r.noteAnswer, awaitAnswer: r.awaitAnswer,
+		heartbeats: &r.heartbeats, pipelines: &r.pipelines,
 	}
 	outgoing.NetworkTransport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: idAddresses{},
@@ -257,84 +257,84 @@ func openConsensus(cfg consensusConfig) (_ *Raft, err error) {
 			return nil, fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
-	counted := countingFSM{recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, k.times}, commits}, &k.sinceSnapshot}
+	counted := countingFSM{recordingFSM{measuredFSM{watchedState{FSM: cfg.fsm, disks: cfg.disks}, r.times}, commits}, &r.sinceSnapshot}
 	fsm := orderedFSM{counted, newSnapshotOrder()}
-	if k.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, k.times}, &orderedVotes{StableStore: watched}, snaps, trans); err != nil {
+	if r.raft, err = raft.NewRaft(c, fsm, measuredLog{watched, r.times}, &orderedVotes{StableStore: watched}, snaps, trans); err != nil {
 		return nil, fmt.Errorf("start raft: %w", err)
 	}
-	trans.node.Store(k)
+	trans.node.Store(r)
 	cfg.disks.installed.Store(nil) // what Raft restores at its start leaves nothing behind
-	k.observer = raft.NewObserver(k.observed, false, func(o *raft.Observation) bool {
+	r.observer = raft.NewObserver(r.observed, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.RaftState:
 			return true
 		}
 		return false
 	})
-	k.raft.RegisterObserver(k.observer)
-	k.wg.Go(k.watch)
-	k.wg.Go(k.replaceLostSnapshots)
-	k.wg.Go(func() { k.keepLogShort(c.SnapshotInterval, c.TrailingLogs) })
+	r.raft.RegisterObserver(r.observer)
+	r.wg.Go(r.watch)
+	r.wg.Go(r.replaceLostSnapshots)
+	r.wg.Go(func() { r.keepLogShort(c.SnapshotInterval, c.TrailingLogs) })
 	if err := cfg.fsm.RemoveAside(); err != nil {
 		cfg.log.Warn("damaged state not removed", "error", err)
 	}
 	if cfg.resume { // other nodes leave it to the kernel, because they serve nothing from a replayed state
-		k.wg.Go(func() { commits.keepSynced(k.stop) })
+		r.wg.Go(func() { commits.keepSynced(r.stop) })
 	}
-	return k, nil
+	return r, nil
 }
 
 // watch drains Raft's notifications, so that Raft never blocks on them. It records the leader and the silent followers.
-func (k *Raft) watch() {
+func (r *Raft) watch() {
 	for {
 		select {
-		case <-k.notify:
-			k.noteLeader()
-		case o := <-k.observed:
+		case <-r.notify:
+			r.noteLeader()
+		case o := <-r.observed:
 			switch data := o.Data.(type) {
 			case raft.FailedHeartbeatObservation:
-				k.contactMu.Lock()
-				if _, known := k.contactLost[string(data.PeerID)]; !known {
-					since := k.lastHeard(string(data.PeerID), data.LastContact)
-					k.contactLost[string(data.PeerID)] = since
+				r.contactMu.Lock()
+				if _, known := r.contactLost[string(data.PeerID)]; !known {
+					since := r.lastHeard(string(data.PeerID), data.LastContact)
+					r.contactLost[string(data.PeerID)] = since
 				}
-				k.contactMu.Unlock()
+				r.contactMu.Unlock()
 			case raft.ResumedHeartbeatObservation:
-				k.noteAnswer(data.PeerID)
+				r.noteAnswer(data.PeerID)
 			default:
-				k.noteLeader()
+				r.noteLeader()
 			}
-		case <-k.stop:
+		case <-r.stop:
 			return
 		}
-		k.pacer.noteRole(k.raft.State() == raft.Leader)
+		r.pacer.noteRole(r.raft.State() == raft.Leader)
 	}
 }
 
 // noteAnswer ends a peer's silence. Every answered heartbeat does so, because Raft's reports do not come in pairs: a sender of
 // an earlier term can report failures for some seconds, and then end. The next term's sender has no failure to take back.
-func (k *Raft) noteAnswer(peer raft.ServerID) {
-	k.contactMu.Lock()
-	defer k.contactMu.Unlock()
-	if _, silent := k.contactLost[string(peer)]; silent {
-		delete(k.contactLost, string(peer))
-		k.silenceEnded.Signal()
+func (r *Raft) noteAnswer(peer raft.ServerID) {
+	r.contactMu.Lock()
+	defer r.contactMu.Unlock()
+	if _, silent := r.contactLost[string(peer)]; silent {
+		delete(r.contactLost, string(peer))
+		r.silenceEnded.Signal()
 	}
 }
 
 // SilenceEnded returns a channel that is closed when a silent peer answers again. Take it before calling SilentSince.
-func (k *Raft) SilenceEnded() <-chan struct{} { return k.silenceEnded.Wait() }
+func (r *Raft) SilenceEnded() <-chan struct{} { return r.silenceEnded.Wait() }
 
 // answerPoll is how often awaitAnswer checks. Raft signals neither its shutdown nor a follower's removal to the transport.
 const answerPoll = 50 * time.Millisecond
 
 // awaitAnswer blocks while a peer is a silent member and this node leads in the given term.
-func (k *Raft) awaitAnswer(peer string, term uint64) {
+func (r *Raft) awaitAnswer(peer string, term uint64) {
 	for {
-		if _, silent := k.SilentSince(peer); !silent || k.Role() != raft.Leader || k.Term() != term {
+		if _, silent := r.SilentSince(peer); !silent || r.Role() != raft.Leader || r.Term() != term {
 			return
 		}
-		servers, err := k.Servers()
+		servers, err := r.Servers()
 		if err != nil || !slices.ContainsFunc(servers, func(m datadir.Member) bool { return m.ID == peer }) {
 			return
 		}
@@ -348,89 +348,89 @@ const neverAnswered = 100 * time.Millisecond
 
 // lastHeard returns when a silent peer was last heard. Before it led, this node heard only the previous leader. For that peer,
 // the last heartbeat counts. The caller holds contactMu.
-func (k *Raft) lastHeard(peer string, contact time.Time) time.Time {
-	if contact.After(k.becameLeader.Add(neverAnswered)) {
+func (r *Raft) lastHeard(peer string, contact time.Time) time.Time {
+	if contact.After(r.becameLeader.Add(neverAnswered)) {
 		return contact
 	}
-	if peer == k.predecessor && !k.predecessorHeard.IsZero() && k.predecessorHeard.Before(k.becameLeader) {
-		return k.predecessorHeard
+	if peer == r.predecessor && !r.predecessorHeard.IsZero() && r.predecessorHeard.Before(r.becameLeader) {
+		return r.predecessorHeard
 	}
-	if contact.Before(k.becameLeader) {
-		return k.becameLeader
+	if contact.Before(r.becameLeader) {
+		return r.becameLeader
 	}
 	return contact
 }
 
 // noteLeader reads the leader again and signals the change.
-func (k *Raft) noteLeader() {
-	leader := k.Leader()
-	if old := k.lastLeader.Load(); old == nil || *old != leader {
-		k.lastLeader.Store(&leader)
+func (r *Raft) noteLeader() {
+	leader := r.Leader()
+	if old := r.lastLeader.Load(); old == nil || *old != leader {
+		r.lastLeader.Store(&leader)
 		if leader != "" {
-			k.leaderMoves.Add(1)
-			k.log.Info("leader", "leader", leader)
+			r.leaderMoves.Add(1)
+			r.log.Info("leader", "leader", leader)
 		} else {
-			k.log.Info("no leader")
+			r.log.Info("no leader")
 		}
 	}
-	if k.Role() != raft.Leader {
-		k.contactMu.Lock()
+	if r.Role() != raft.Leader {
+		r.contactMu.Lock()
 		if leader != "" {
-			k.followed = leader
+			r.followed = leader
 		}
-		clear(k.contactLost)
-		k.becameLeader = time.Time{}
-		k.contactMu.Unlock()
+		clear(r.contactLost)
+		r.becameLeader = time.Time{}
+		r.contactMu.Unlock()
 	} else {
-		k.contactMu.Lock()
-		if k.becameLeader.IsZero() {
-			k.becameLeader, k.predecessor, k.predecessorHeard = time.Now(), k.followed, k.raft.LastContact()
+		r.contactMu.Lock()
+		if r.becameLeader.IsZero() {
+			r.becameLeader, r.predecessor, r.predecessorHeard = time.Now(), r.followed, r.raft.LastContact()
 		}
-		k.contactMu.Unlock()
+		r.contactMu.Unlock()
 	}
-	k.leadership.Signal()
+	r.leadership.Signal()
 }
 
 // Leader returns the id of the leader that this node knows, or "".
-func (k *Raft) Leader() string {
-	if later := k.laterLeader(); later != "" {
+func (r *Raft) Leader() string {
+	if later := r.laterLeader(); later != "" {
 		return later
 	}
-	_, id := k.raft.LeaderWithID()
-	if string(id) == k.self && k.fenced.Load() {
+	_, id := r.raft.LeaderWithID()
+	if string(id) == r.self && r.fenced.Load() {
 		return "" // the others elect one, or have, and Raft may not have heard of it
 	}
 	return string(id)
 }
 
 // Leads reports whether this node considers itself the leader. Only a committed entry proves that it is.
-func (k *Raft) Leads() bool { return !k.fenced.Load() && k.Role() == raft.Leader }
+func (r *Raft) Leads() bool { return !r.fenced.Load() && r.Role() == raft.Leader }
 
 // setFenced fences this node or lifts the fence, and reports whether that is a change.
 //
 // Raft keeps a leader whose disk stalls: the main loop waits, but other goroutines send the heartbeats. A transfer of the
 // leadership would wait for the main loop too. So the node blocks Raft's outgoing connections, and the followers elect a new
 // leader. Incoming connections stay open for that leader's heartbeats.
-func (k *Raft) setFenced(on bool) (changed bool) {
-	if k.fenced.Swap(on) == on {
+func (r *Raft) setFenced(on bool) (changed bool) {
+	if r.fenced.Swap(on) == on {
 		return false
 	}
 	if on {
-		k.cut("")
+		r.cut("")
 	}
-	k.noteLeader()
+	r.noteLeader()
 	return true
 }
 
 // under returns a context that ends when leader no longer leads. A paused or cut-off leader does not answer, and waiting for it
 // would use up the time for a retry at its successor.
-func (k *Raft) under(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
+func (r *Raft) under(ctx context.Context, leader string) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		defer cancel()
 		for {
-			changed := k.leadership.Wait()
-			if k.Leader() != leader {
+			changed := r.leadership.Wait()
+			if r.Leader() != leader {
 				return
 			}
 			select {
@@ -444,46 +444,46 @@ func (k *Raft) under(ctx context.Context, leader string) (context.Context, conte
 }
 
 // SilentSince returns, on the leader, when a silent peer was last heard. ok is false if the peer answers.
-func (k *Raft) SilentSince(id string) (since time.Time, ok bool) {
-	k.contactMu.Lock()
-	defer k.contactMu.Unlock()
-	since, ok = k.contactLost[id]
+func (r *Raft) SilentSince(id string) (since time.Time, ok bool) {
+	r.contactMu.Lock()
+	defer r.contactMu.Unlock()
+	since, ok = r.contactLost[id]
 	return since, ok
 }
 
 // shutdown stops Raft and waits up to raftStop for its goroutines. After a lost leadership, one of them may block forever on a
 // pipeline. That goroutine holds nothing that is closed afterwards.
-func (k *Raft) shutdown() error {
+func (r *Raft) shutdown() error {
 	done := make(chan error, 1)
-	go func() { done <- k.raft.Shutdown().Error() }()
+	go func() { done <- r.raft.Shutdown().Error() }()
 	timer := time.NewTimer(raftStop)
 	defer timer.Stop()
 	select {
 	case err := <-done:
 		return err
 	case <-timer.C:
-		k.log.Warn("raft has not stopped in time; going on without it", "waited", raftStop.String())
+		r.log.Warn("raft has not stopped in time; going on without it", "waited", raftStop.String())
 		return nil
 	}
 }
 
 // Close stops Raft and closes the log. The FSM and the stream layer are the caller's.
-func (k *Raft) Close() error {
-	k.closeOnce.Do(func() {
-		err := k.shutdown()
-		k.raft.DeregisterObserver(k.observer)
-		close(k.stop)
-		k.wg.Wait()
-		k.leadership.Signal()
-		k.trial.Lock()
-		k.closeErr = errors.Join(err, k.store.Close(), k.commits.file.Close())
+func (r *Raft) Close() error {
+	r.closeOnce.Do(func() {
+		err := r.shutdown()
+		r.raft.DeregisterObserver(r.observer)
+		close(r.stop)
+		r.wg.Wait()
+		r.leadership.Signal()
+		r.trial.Lock()
+		r.closeErr = errors.Join(err, r.store.Close(), r.commits.file.Close())
 	})
-	return k.closeErr
+	return r.closeErr
 }
 
 // await waits until the future resolves, ctx ends or Raft stops. A goroutine keeps waiting for the future. Raft resolves all
 // futures except those that were committed but not applied when it stopped.
-func (k *Raft) await(ctx context.Context, future raft.Future) error {
+func (r *Raft) await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- future.Error() }()
 	select {
@@ -491,7 +491,7 @@ func (k *Raft) await(ctx context.Context, future raft.Future) error {
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-k.stop:
+	case <-r.stop:
 		return raft.ErrRaftShutdown
 	}
 }
@@ -520,33 +520,33 @@ func (idAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 }
 
 // stamped returns a command with the cluster's time in place of the proposer's. Every command passes here on its way into the log.
-func (k *Raft) stamped(envelope []byte) []byte {
-	return state.Stamp(envelope, k.time.Stamp(func() bool {
-		servers := k.raft.GetConfiguration()
-		_, self := k.raft.LeaderWithID()
+func (r *Raft) stamped(envelope []byte) []byte {
+	return state.Stamp(envelope, r.time.Stamp(func() bool {
+		servers := r.raft.GetConfiguration()
+		_, self := r.raft.LeaderWithID()
 		otherVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter && s.ID != self }
 		return servers.Error() == nil && !slices.ContainsFunc(servers.Configuration().Servers, otherVoter)
-	}, k.fsm.Time()))
+	}, r.fsm.Time()))
 }
 
 // LastIndex returns the index of the last entry in this node's log.
-func (k *Raft) LastIndex() uint64 { return k.raft.LastIndex() }
+func (r *Raft) LastIndex() uint64 { return r.raft.LastIndex() }
 
 // CommitIndex returns the index of the last entry that is known to be committed.
-func (k *Raft) CommitIndex() uint64 { return k.raft.CommitIndex() }
+func (r *Raft) CommitIndex() uint64 { return r.raft.CommitIndex() }
 
 // Term returns the current term.
-func (k *Raft) Term() uint64 { return k.raft.CurrentTerm() }
+func (r *Raft) Term() uint64 { return r.raft.CurrentTerm() }
 
 // Role returns this node's state in Raft. A fenced leader is still reported as the leader, until it hears its
 // successor.
-func (k *Raft) Role() raft.RaftState {
-	role := k.raft.State()
-	if role != raft.Shutdown && k.laterLeader() != "" {
+func (r *Raft) Role() raft.RaftState {
+	role := r.raft.State()
+	if role != raft.Shutdown && r.laterLeader() != "" {
 		return raft.Follower
 	}
 	return role
 }
 
 // LeaderChanged returns a channel that is closed when the leader or this node's role changes. Take it before reading either.
-func (k *Raft) LeaderChanged() <-chan struct{} { return k.leadership.Wait() }
+func (r *Raft) LeaderChanged() <-chan struct{} { return r.leadership.Wait() }

@@ -55,21 +55,21 @@ func (h *heartbeats) confirm(servers []datadir.Member, leader string, term, afte
 
 // readIndex returns the index of a command that is not older than any entry committed before the call. It writes nothing: see
 // section 6.4 of Ongaro's dissertation. ok is false if this node cannot prove that before ctx ends.
-func (k *Raft) readIndex(ctx context.Context) (index uint64, ok bool) {
-	term, index, after := k.Term(), k.CommitIndex(), k.heartbeats.sent.Load()
+func (r *Raft) readIndex(ctx context.Context) (index uint64, ok bool) {
+	term, index, after := r.Term(), r.CommitIndex(), r.heartbeats.sent.Load()
 	// A new leader knows what its predecessors committed only after a commit in its own term. The entry must be a command,
 	// because the state machine never sees the indexes of Raft's empty entries.
 	var entry raft.Log
-	if err := k.store.GetLog(index, &entry); err != nil || entry.Term != term || entry.Type != raft.LogCommand {
+	if err := r.store.GetLog(index, &entry); err != nil || entry.Term != term || entry.Type != raft.LogCommand {
 		return 0, false
 	}
 	for {
-		changed := k.heartbeats.changed.Wait()
-		servers, err := k.Servers()
-		if err != nil || !k.Leads() || k.Term() != term {
+		changed := r.heartbeats.changed.Wait()
+		servers, err := r.Servers()
+		if err != nil || !r.Leads() || r.Term() != term {
 			return 0, false
 		}
-		if k.heartbeats.confirm(servers, k.self, term, after) {
+		if r.heartbeats.confirm(servers, r.self, term, after) {
 			return index, true
 		}
 		select {

@@ -16,13 +16,13 @@ import (
 
 // ReplaceState makes a snapshot the state of all nodes, as the leader. It stops all proposals, waits until the earlier ones are
 // applied, and then calls prepare for the snapshot. drop gets that file once Raft is done with it, which may be after the return.
-func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error), drop func(*os.File)) error {
-	term := k.raft.CurrentTerm()
-	if !k.setRestoring(true) {
+func (r *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error), drop func(*os.File)) error {
+	term := r.raft.CurrentTerm()
+	if !r.setRestoring(true) {
 		return &peer.RefusedError{Reason: "another backup is being restored"}
 	}
-	defer k.setRestoring(false)
-	if err := k.await(ctx, k.raft.Barrier(enqueueTimeout)); err != nil {
+	defer r.setRestoring(false)
+	if err := r.await(ctx, r.raft.Barrier(enqueueTimeout)); err != nil {
 		return Classify(err) // in either case nothing of the backup is in the log
 	}
 	merged, err := prepare()
@@ -37,14 +37,14 @@ func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error
 		drop(merged)
 		return fmt.Errorf("%w: %w", state.ErrUnavailable, err)
 	}
-	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: k.fsm.AppliedIndex(), Term: term, Size: info.Size()}
-	guarded := &guardedReader{r: merged, k: k, term: term}
+	meta := &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: r.fsm.AppliedIndex(), Term: term, Size: info.Size()}
+	guarded := &guardedReader{source: merged, node: r, term: term}
 	// Raft changes nothing before its first read. After that read proposals can be allowed again, because they queue
 	// behind the restore.
 	defer guarded.givenUp.Store(true)
 	done := make(chan error, 1)
 	go func() {
-		err := k.raft.Restore(meta, guarded, 0)
+		err := r.raft.Restore(meta, guarded, 0)
 		drop(merged)
 		done <- err
 	}()
@@ -52,7 +52,7 @@ func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error
 	case err = <-done:
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %w", state.ErrUnknown, context.Cause(ctx))
-	case <-k.stop:
+	case <-r.stop:
 		return fmt.Errorf("%w: stopping", state.ErrUnknown)
 	}
 	switch {
@@ -65,31 +65,31 @@ func (k *Raft) ReplaceState(ctx context.Context, prepare func() (*os.File, error
 }
 
 // setRestoring blocks or allows proposals, and reports whether that is a change.
-func (k *Raft) setRestoring(on bool) bool {
-	k.proposing.Lock()
-	defer k.proposing.Unlock()
-	if k.restoring == on {
+func (r *Raft) setRestoring(on bool) bool {
+	r.proposing.Lock()
+	defer r.proposing.Unlock()
+	if r.restoring == on {
 		return false
 	}
-	k.restoring = on
+	r.restoring = on
 	return true
 }
 
 // guardedReader fails if the term has changed since proposals were blocked, or if the restore was abandoned before the first read.
 // Raft reads from its leader loop, so no new leader or proposal can come between the check and the end of the reading.
 type guardedReader struct {
-	r                io.Reader
-	k                *Raft
+	source           io.Reader
+	node             *Raft
 	term             uint64
 	begun            bool // of Raft's goroutine alone
 	givenUp, refused atomic.Bool
 }
 
 func (g *guardedReader) Read(p []byte) (int, error) {
-	if g.k.raft.CurrentTerm() != g.term || !g.begun && g.givenUp.Load() {
+	if g.node.raft.CurrentTerm() != g.term || !g.begun && g.givenUp.Load() {
 		g.refused.Store(true)
 		return 0, peer.ErrNotLeader
 	}
 	g.begun = true
-	return g.r.Read(p)
+	return g.source.Read(p)
 }

@@ -36,15 +36,15 @@ func (r *resumption) note(reached bool) (changed bool) {
 // Resumed reports whether the node may serve without a leader. It needs StartConfig.Resume, and all that the node had applied
 // before its start. Until a leader has confirmed the state, it is true only while the node reaches no leader. Wait-free.
 func (rp *Replica) Resumed() bool {
-	k := rp.Running()
-	return k != nil && k.resumable && (rp.resumption.serves.Load() || rp.freshness.Confirmed())
+	r := rp.Running()
+	return r != nil && r.resumable && (rp.resumption.serves.Load() || rp.freshness.Confirmed())
 }
 
 // Rebuilding reports whether the state may lack entries that this node had applied before its start, as after a power cut. The state
 // may then have older settings than the log. Until Raft runs, that is not known. Wait-free.
 func (rp *Replica) Rebuilding() bool {
-	k := rp.Running()
-	return k == nil || (k.rebuilt && !rp.freshness.Confirmed())
+	r := rp.Running()
+	return r == nil || (r.rebuilt && !rp.freshness.Confirmed())
 }
 
 // WatchResumed keeps Resumed current until a leader has confirmed the state, or the node ends. If leaderExpected is false, the node
@@ -52,8 +52,8 @@ func (rp *Replica) Rebuilding() bool {
 //
 // Raft alone cannot tell an outage from a leader that still calls this node's previous address. If the node resumed in that case, it
 // would accept revoked keys, and a rolling restart would stop the next voter too early.
-func (rp *Replica) WatchResumed(k *Raft, settings RaftSettings, leaderExpected bool, reachesLeader func(context.Context) bool) {
-	if !k.resumable {
+func (rp *Replica) WatchResumed(r *Raft, settings RaftSettings, leaderExpected bool, reachesLeader func(context.Context) bool) {
+	if !r.resumable {
 		return
 	}
 	rp.resumption.serves.Store(!leaderExpected)
@@ -69,7 +69,7 @@ func (rp *Replica) WatchResumed(k *Raft, settings RaftSettings, leaderExpected b
 		if rp.freshness.Confirmed() {
 			return
 		}
-		if k.Leader() != "" {
+		if r.Leader() != "" {
 			rp.resumption.contrary = 0 // a node that serves already goes on while it catches up
 			continue
 		}

@@ -223,11 +223,11 @@ type writeTimeRequest struct {
 // compare asks the other voters whether their writes take at most fast, apart from a negligible time in slow writes. Releases
 // before level 6 do not answer.
 func (rp *Replica) compare(ctx context.Context, fast, negligible time.Duration) (c comparison) {
-	k := rp.Running()
-	if k == nil {
+	r := rp.Running()
+	if r == nil {
 		return c
 	}
-	servers, err := k.Servers()
+	servers, err := r.Servers()
 	if err != nil {
 		return c
 	}
@@ -260,8 +260,8 @@ func (rp *Replica) compare(ctx context.Context, fast, negligible time.Duration) 
 // because a stalled leader sends no entries. So an idle node makes a trial write. Nor does one fast write show that a disk
 // is steady, so the answer is at least the typical slow write, unless those are negligible.
 func (rp *Replica) serveWriteTime(ctx context.Context, _ string, req writeTimeRequest) (time.Duration, error) {
-	s, k := rp.disks, rp.Running()
-	if k == nil || s.unwritable() != "" {
+	s, r := rp.disks, rp.Running()
+	if r == nil || s.unwritable() != "" {
 		return 0, state.ErrUnavailable
 	}
 	ended := s.appends.ended.Wait()
@@ -274,7 +274,7 @@ func (rp *Replica) serveWriteTime(ctx context.Context, _ string, req writeTimeRe
 		return known, nil // a slow disk gets no extra work
 	}
 	if running, _ := s.appends.longest(time.Now()); running == 0 {
-		go k.trialWrite()
+		go r.trialWrite()
 	}
 	select {
 	case <-ended:
@@ -287,9 +287,9 @@ func (rp *Replica) serveWriteTime(ctx context.Context, _ string, req writeTimeRe
 }
 
 // trialWrite makes a timed write to the log's file, unless one is running or the file is closed.
-func (k *Raft) trialWrite() {
-	if k.trial.TryLock() {
-		defer k.trial.Unlock()
-		_ = k.stable.Set(keyTrialWrite, []byte{0}) // watchedLog reports a failure
+func (r *Raft) trialWrite() {
+	if r.trial.TryLock() {
+		defer r.trial.Unlock()
+		_ = r.stable.Set(keyTrialWrite, []byte{0}) // watchedLog reports a failure
 	}
 }

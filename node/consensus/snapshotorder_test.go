@@ -104,9 +104,9 @@ func TestSnapshotOrder_TheInstalledSnapshotIsRecordedLast(t *testing.T) {
 	})
 }
 
-func newestSnapshot(t *testing.T, k *Raft) *raft.SnapshotMeta {
+func newestSnapshot(t *testing.T, r *Raft) *raft.SnapshotMeta {
 	t.Helper()
-	meta, err := k.snapshots.newest(0)
+	meta, err := r.snapshots.newest(0)
 	if err != nil {
 		t.Fatal(err)
 	}

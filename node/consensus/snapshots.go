@@ -73,35 +73,35 @@ const rewritePause = 5 * time.Second
 
 // replaceLostSnapshots writes a snapshot whenever the newest one cannot be read, until Raft stops. Raft alone would try to send the
 // unreadable one until the next snapshot is due, which can take hours.
-func (k *Raft) replaceLostSnapshots() {
+func (r *Raft) replaceLostSnapshots() {
 	for {
 		select {
-		case <-k.snapshots.lost:
-		case <-k.stop:
+		case <-r.snapshots.lost:
+		case <-r.stop:
 			return
 		}
-		k.snapshots.mu.Lock()
-		highest := k.snapshots.highest
-		k.snapshots.mu.Unlock()
-		_, cause := k.snapshots.newest(highest)
+		r.snapshots.mu.Lock()
+		highest := r.snapshots.highest
+		r.snapshots.mu.Unlock()
+		_, cause := r.snapshots.newest(highest)
 		if cause == nil || highest == 0 {
 			continue // the signal was about a snapshot that is no longer needed
 		}
-		k.log.Warn("the newest snapshot cannot be read: writing a new one", "error", cause)
-		if err := k.await(context.Background(), k.raft.Snapshot()); err != nil {
-			k.log.Warn("snapshot not written", "error", err)
+		r.log.Warn("the newest snapshot cannot be read: writing a new one", "error", cause)
+		if err := r.await(context.Background(), r.raft.Snapshot()); err != nil {
+			r.log.Warn("snapshot not written", "error", err)
 		}
 		select {
 		case <-time.After(rewritePause):
-		case <-k.stop:
+		case <-r.stop:
 			return
 		}
 	}
 }
 
 // Compacted returns the index of the last entry that this node has only in a snapshot. It returns 0 if the log is complete or empty.
-func (k *Raft) Compacted() uint64 {
-	first, err := k.store.FirstIndex()
+func (r *Raft) Compacted() uint64 {
+	first, err := r.store.FirstIndex()
 	if err != nil || first == 0 {
 		return 0
 	}

@@ -42,8 +42,8 @@ type RaftDurations struct {
 
 // Durations returns Raft's durations. They are empty before Raft runs.
 func (rp *Replica) Durations() RaftDurations {
-	if k := rp.Running(); k != nil {
-		return k.times.read()
+	if r := rp.Running(); r != nil {
+		return r.times.read()
 	}
 	return newRaftTimes().read()
 }
@@ -53,17 +53,17 @@ func (t *raftTimes) read() RaftDurations {
 }
 
 // LeaderChanges returns how many changes of the leader this node has seen.
-func (k *Raft) LeaderChanges() int64 { return k.leaderMoves.Load() }
+func (r *Raft) LeaderChanges() int64 { return r.leaderMoves.Load() }
 
 // LastContact returns when the leader was last heard, or the zero time.
-func (k *Raft) LastContact() time.Time { return k.raft.LastContact() }
+func (r *Raft) LastContact() time.Time { return r.raft.LastContact() }
 
 // LogSize returns the bytes of the log's file, and how many of them are free.
-func (k *Raft) LogSize() (size, free int64) { return k.store.Size() }
+func (r *Raft) LogSize() (size, free int64) { return r.store.Size() }
 
 // SnapshotIndex returns the index of the last entry in the newest snapshot, or 0.
-func (k *Raft) SnapshotIndex() uint64 {
-	index, err := strconv.ParseUint(k.raft.Stats()["last_snapshot_index"], 10, 64)
+func (r *Raft) SnapshotIndex() uint64 {
+	index, err := strconv.ParseUint(r.raft.Stats()["last_snapshot_index"], 10, 64)
 	if err != nil {
 		return 0
 	}

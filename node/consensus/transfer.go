@@ -66,29 +66,29 @@ func (h *transfers) note(err error, term uint64, now time.Time) time.Duration {
 
 // TransferTo transfers leadership to a voter that has just answered. After a failure it cuts the connections to that voter,
 // because Raft accepts no entry while it still waits for the answer.
-func (k *Raft) TransferTo(ctx context.Context, id, address string) error {
-	done := k.pacer.keepAwake()
+func (r *Raft) TransferTo(ctx context.Context, id, address string) error {
+	done := r.pacer.keepAwake()
 	defer done()
-	err := k.await(ctx, k.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(address)))
+	err := r.await(ctx, r.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(address)))
 	if err == nil {
 		return nil
 	}
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) && !errors.Is(err, raft.ErrEnqueueTimeout) {
-		k.transfers.fail(id, k.raft.LastIndex())
-		k.cut(id)
+		r.transfers.fail(id, r.raft.LastIndex())
+		r.cut(id)
 	}
 	return fmt.Errorf("hand over: %w", err)
 }
 
 // noteTransfer ends the node if a transfer has blocked entries for longer than it can take. Only a restart unblocks Raft.
-func (k *Raft) noteTransfer(err error, term uint64) {
-	if refusing := k.transfers.note(err, term, time.Now()); refusing > k.maxTransfer {
-		k.end(fmt.Errorf("%w: for %s", errTransferStuck, refusing.Round(time.Second)))
+func (r *Raft) noteTransfer(err error, term uint64) {
+	if refusing := r.transfers.note(err, term, time.Now()); refusing > r.maxTransfer {
+		r.end(fmt.Errorf("%w: for %s", errTransferStuck, refusing.Round(time.Second)))
 	}
 }
 
 // MayTransferTo reports whether a node that has applied the given index can be offered the leadership. After a failed attempt it
 // has to apply a later entry first.
-func (k *Raft) MayTransferTo(id string, applied uint64) bool {
-	return k.transfers.mayRetry(id, applied)
+func (r *Raft) MayTransferTo(id string, applied uint64) bool {
+	return r.transfers.mayRetry(id, applied)
 }

@@ -82,15 +82,15 @@ func openTransport(t *testing.T) *raft.NetworkTransport {
 // A silence that was reported in an earlier term ends with the first answer, although Raft reports nothing then.
 func TestRaftTransport_AnAnswerEndsASilence(t *testing.T) {
 	t.Parallel()
-	k := &Raft{contactLost: map[string]time.Time{"f": time.Now()}}
+	r := &Raft{contactLost: map[string]time.Time{"f": time.Now()}}
 	follower := openTransport(t)
-	leader := raftTransport{NetworkTransport: openTransport(t), timeout: 10 * time.Second, pacer: new(idlePacer), answered: k.noteAnswer, heartbeats: &k.heartbeats}
+	leader := raftTransport{NetworkTransport: openTransport(t), timeout: 10 * time.Second, pacer: new(idlePacer), answered: r.noteAnswer, heartbeats: &r.heartbeats}
 	for _, failure := range []error{errors.New("shutting down"), nil} {
 		follower.SetHeartbeatHandler(func(rpc raft.RPC) { rpc.Respond(new(raft.AppendEntriesResponse), failure) })
-		ended := k.SilenceEnded()
+		ended := r.SilenceEnded()
 		beat := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{Addr: []byte("leader")}, Term: 2}
 		err := leader.AppendEntries("f", follower.LocalAddr(), beat, new(raft.AppendEntriesResponse))
-		if _, silent := k.SilentSince("f"); silent != (failure != nil) {
+		if _, silent := r.SilentSince("f"); silent != (failure != nil) {
 			t.Errorf("after a heartbeat with the error %v: silent is %t", err, silent)
 		}
 		signalled := false

@@ -45,16 +45,16 @@ func (f countingFSM) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 // keepLogShort calls trimLog about once in each interval, until Raft stops. The pauses vary, so that the nodes write at different times.
-func (k *Raft) keepLogShort(interval time.Duration, trailing uint64) {
+func (r *Raft) keepLogShort(interval time.Duration, trailing uint64) {
 	bound := max(leastLogBytes, int64(min(trailing, 1<<40))*trailingEntryBytes)
 	for {
 		select {
 		case <-time.After(interval/2 + rand.N(interval)):
-		case <-k.stop:
+		case <-r.stop:
 			return
 		}
-		if err := k.trimLog(bound); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
-			k.log.Warn("raft log not trimmed", "error", err)
+		if err := r.trimLog(bound); err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
+			r.log.Warn("raft log not trimmed", "error", err)
 		}
 	}
 }
@@ -62,11 +62,11 @@ func (k *Raft) keepLogShort(interval time.Duration, trailing uint64) {
 // trimLog takes a snapshot if the entries since the previous one have more bytes than bound, and than that snapshot. So snapshots at
 // most double what is written. It then drops the entries before the previous snapshot. The rest of the log serves followers that lag,
 // and replaces the new snapshot if that turns out to be unreadable.
-func (k *Raft) trimLog(bound int64) error {
-	if k.sinceSnapshot.Load() <= bound {
+func (r *Raft) trimLog(bound int64) error {
+	if r.sinceSnapshot.Load() <= bound {
 		return nil
 	}
-	list, err := k.snapshots.List()
+	list, err := r.snapshots.List()
 	if err != nil {
 		return fmt.Errorf("list snapshots: %w", err)
 	}
@@ -74,15 +74,15 @@ func (k *Raft) trimLog(bound int64) error {
 	if len(list) > 0 {
 		previous = *list[0]
 	}
-	if k.sinceSnapshot.Load() <= previous.Size {
+	if r.sinceSnapshot.Load() <= previous.Size {
 		return nil
 	}
-	if err := k.await(context.Background(), k.raft.Snapshot()); err != nil {
+	if err := r.await(context.Background(), r.raft.Snapshot()); err != nil {
 		return fmt.Errorf("take a snapshot: %w", err)
 	}
-	first := min(previous.Index, k.SnapshotIndex())
+	first := min(previous.Index, r.SnapshotIndex())
 	if first == 0 {
 		return nil
 	}
-	return k.store.DeleteRange(0, first-1)
+	return r.store.DeleteRange(0, first-1)
 }
