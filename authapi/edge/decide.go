@@ -14,12 +14,12 @@ type terms struct {
 	hold        *policy.Hold // nil unless the service asks for one
 	trust       policy.Trust // says which limits take stated and hold
 	claimedAddr bool         // see policy.Request.Claimed
-	noDraw      bool         // see policy.Request.NoDraw
+	noWait      bool         // see policy.Request.NoWait
 }
 
 // addTo puts the terms into r.
 func (t *terms) addTo(r *policy.Request) {
-	r.Tag, r.Stated, r.Hold, r.Trust, r.Claimed, r.NoDraw = t.tag, t.stated, t.hold, t.trust, t.claimedAddr, t.noDraw
+	r.Tag, r.Stated, r.Hold, r.Trust, r.Claimed, r.NoWait = t.tag, t.stated, t.hold, t.trust, t.claimedAddr, t.noWait
 }
 
 // decide begins the request's decision about limits, and drops an earlier one.

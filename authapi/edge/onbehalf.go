@@ -29,7 +29,7 @@ type Check struct {
 	Tag        string            // for usage reports
 	DryRun     bool
 	Trusted    bool // the service speaks for all organizations
-	NoDraw     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
+	NoWait     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
 
 	// Hold is how many units are set aside in place of Stated, or 0. OnBehalf sets HoldID if it admits the request.
 	Hold    int64
@@ -156,7 +156,7 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 
 // applyTo gives the described call its denial, and the cost or the hold that the service states.
 func (q *Check) applyTo(c *Call, service *credential.Entry) {
-	c.terms.noDraw, c.terms.stated = q.NoDraw, q.Stated
+	c.terms.noWait, c.terms.stated = q.NoWait, q.Stated
 	c.verdict.denial = q.permit(c.caller())
 	if c.verdict.denial == nil && q.Hold > 0 {
 		c.terms.hold = q.hold(c, service)

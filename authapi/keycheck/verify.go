@@ -280,10 +280,10 @@ func (s *Service) decideAll(c *edge.Call, checks []check) {
 		func(i, j int) { checks[i].verdict, checks[j].verdict = checks[j].verdict, checks[i].verdict })
 }
 
-// setVerdict decides one check of a batch. If noDraw is true and a quota would make the check wait, it only reports that.
-func (s *Service) setVerdict(c *edge.Call, q *check, noDraw bool) (wouldWait bool) {
+// setVerdict decides one check of a batch. If noWait is true and a quota would make the check wait, it only reports that.
+func (s *Service) setVerdict(c *edge.Call, q *check, noWait bool) (wouldWait bool) {
 	var err error
-	q.NoDraw = noDraw
+	q.NoWait = noWait
 	if q.verdict, err = s.decide(c, q); errors.Is(err, policy.ErrWouldWait) {
 		return true
 	}

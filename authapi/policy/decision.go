@@ -23,8 +23,8 @@ type Request struct {
 	// Claimed means that the payer's organization has supplied the address, which is not verified. A policy by address then has a separate
 	// bucket for it. Otherwise any caller could use up the limit of any address.
 	Claimed bool
-	// NoDraw makes Take return ErrWouldWait if the request has a quota and would have to wait.
-	NoDraw bool
+	// NoWait makes Take return ErrWouldWait if the request has a quota and would have to wait.
+	NoWait bool
 	// Proxied means that the gateway will see the response. Only then does a policy take its advance.
 	Proxied bool
 	// Denied means that the request is missing a permission, so that it spends no quota and no limit that others share.
@@ -367,7 +367,7 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	}
 }
 
-// ErrWouldWait means that a Decision with NoDraw has spent and counted nothing, because it would have had to wait.
+// ErrWouldWait means that a Decision with NoWait has spent and counted nothing, because it would have had to wait.
 var ErrWouldWait = errors.New("the decision has to wait")
 
 // take spends from the enforced policies, and fills in their verdicts.
@@ -380,7 +380,7 @@ func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
 	}
 	charges, verdicts := d.charges[:d.n], d.verdicts[:d.n]
 	isQuota := func(c limiter.Charge) bool { return !c.Quota.IsZero() }
-	if d.NoDraw && slices.ContainsFunc(charges, isQuota) {
+	if d.NoWait && slices.ContainsFunc(charges, isQuota) {
 		outcome, wouldWait := d.limits.TryTake(charges, verdicts)
 		if wouldWait {
 			return 0, ErrWouldWait

@@ -79,7 +79,7 @@ func (d *Decision) takeHold(settings InForce) (limiter.Outcome, error) {
 	if l == nil {
 		return limiter.Undecided, nil
 	}
-	if d.NoDraw {
+	if d.NoWait {
 		return 0, ErrWouldWait // a hold always waits for a commit
 	}
 	// TakeHold spends the rates, and puts every other charge into the hold. So the quotas that charge the route's cost
