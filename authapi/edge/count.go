@@ -57,7 +57,7 @@ func (c *Call) describeUsage(row *meter.Request) {
 	if c.to.kind == KindConsole && c.sent.byCookie() { // an open console would be among the busiest
 		return
 	}
-	row.Who, row.TimeZone, row.Tag = whoIs(c.Principal), c.timeZone(), c.terms.tag
+	row.Who, row.TimeZone, row.Tag = whoIs(c.Principal), c.timeZone(), c.statedCost.tag
 	if k := c.verdict.failedKey; k != nil {
 		row.Who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
 	} else if c.Credential != nil && c.Principal.Foreign == nil {

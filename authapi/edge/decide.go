@@ -7,19 +7,19 @@ import (
 
 // This file asks the limits. layers.go says which of them a request spends from.
 
-// terms are what a service or a check's query says about the cost of a request. The zero value says nothing.
-type terms struct {
+// statedCost is what a service or a check's query says about the cost of a request. The zero value says nothing.
+type statedCost struct {
 	tag         string       // of the request in usage
-	stated      int64        // the cost, or 0
+	units       int64        // the cost, or 0
 	hold        *policy.Hold // nil unless the service asks for one
-	trust       policy.Trust // says which limits take stated and hold
+	trust       policy.Trust // says which limits take units and hold
 	claimedAddr bool         // see policy.Request.Claimed
 	noWait      bool         // see policy.Request.NoWait
 }
 
-// addTo puts the terms into r.
-func (t *terms) addTo(r *policy.Request) {
-	r.Tag, r.Stated, r.Hold, r.Trust, r.Claimed, r.NoWait = t.tag, t.stated, t.hold, t.trust, t.claimedAddr, t.noWait
+// addTo puts the stated cost into r.
+func (s *statedCost) addTo(r *policy.Request) {
+	r.Tag, r.Stated, r.Hold, r.Trust, r.Claimed, r.NoWait = s.tag, s.units, s.hold, s.trust, s.claimedAddr, s.noWait
 }
 
 // decide begins the request's decision about limits, and drops an earlier one.
@@ -31,7 +31,7 @@ func (c *Call) decide() *policy.Decision {
 		From: c.Client.Addr, Now: c.Now.UnixMilli(),
 		Proxied: c.to.kind == KindGateway, Serves: c.to.forApplication(), Denied: c.verdict.denial != nil,
 	}
-	c.terms.addTo(&r)
+	c.statedCost.addTo(&r)
 	if !r.Serves {
 		r.Methods.Sent = c.HTTP.Method()
 	}

@@ -26,7 +26,7 @@ func (q *Check) hold(c *Call, service *credential.Entry) *policy.Hold {
 		if len(held.Least) > 0 && c.Level() < state.Level6 {
 			return false, web.Invalid("hold", "cannot be used with a fixed price until all nodes are upgraded and the cluster's level is 6")
 		}
-		held.Who, held.Environment, held.Tag = whoIs(c.Principal), c.Principal.Environment, c.terms.tag
+		held.Who, held.Environment, held.Tag = whoIs(c.Principal), c.Principal.Environment, c.statedCost.tag
 		held.TimeZone = c.timeZone()
 		if c.to.target != nil {
 			held.Route = c.to.target.Name

@@ -52,9 +52,9 @@ func (q *Check) described(service *Call) *Call {
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.to.kind, c.to.need, c.to.target = kindOnBehalf, q.Need, q.Need.Counted
 	c.verdict.fingerprint = fingerprintOf(&q.Hash)
-	c.terms = terms{tag: q.Tag, claimedAddr: q.Client.IsValid() && !q.Trusted}
+	c.statedCost = statedCost{tag: q.Tag, claimedAddr: q.Client.IsValid() && !q.Trusted}
 	if !q.Trusted && service.Credential != nil {
-		c.terms.trust = service.Credential.Payer.Trust()
+		c.statedCost.trust = service.Credential.Payer.Trust()
 	}
 	return c
 }
@@ -63,7 +63,7 @@ func (q *Check) described(service *Call) *Call {
 func (q *Check) record(c *Call) {
 	kept := &c.record.entry.Terms
 	kept.Pack(&requestlog.Terms{
-		Via: requestlog.ViaService, Trust: uint8(c.terms.trust), Cost: q.Stated, Hold: q.Hold, Method: q.Need.Methods.Sent, Tag: q.Tag, Scopes: q.Scopes,
+		Via: requestlog.ViaService, Trust: uint8(c.statedCost.trust), Cost: q.Stated, Hold: q.Hold, Method: q.Need.Methods.Sent, Tag: q.Tag, Scopes: q.Scopes,
 	})
 	if q.Client.IsValid() {
 		kept.AddFlags(requestlog.NamesClient)
@@ -156,10 +156,10 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 
 // applyTo gives the described call its denial, and the cost or the hold that the service states.
 func (q *Check) applyTo(c *Call, service *credential.Entry) {
-	c.terms.noWait, c.terms.stated = q.NoWait, q.Stated
+	c.statedCost.noWait, c.statedCost.units = q.NoWait, q.Stated
 	c.verdict.denial = q.permit(c.caller())
 	if c.verdict.denial == nil && q.Hold > 0 {
-		c.terms.hold = q.hold(c, service)
+		c.statedCost.hold = q.hold(c, service)
 	}
 }
 

@@ -20,7 +20,7 @@ func (o *ownHeaders) Has(name string) bool {
 // Append implements [route.OwnHeaders].
 func (o *ownHeaders) Append(b []byte, name string) []byte {
 	c := (*Call)(o)
-	if c.terms.claimedAddr && web.SameName(headerRealIP, name) { // see policy.Request.Claimed
+	if c.statedCost.claimedAddr && web.SameName(headerRealIP, name) { // see policy.Request.Claimed
 		b = append(append(b, c.Principal.OrganizationID...), 0)
 	}
 	c.buf.picker = headerPicker{name: name, to: b}

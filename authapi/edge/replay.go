@@ -95,7 +95,7 @@ func (e *Edge) replayedCredential(c *Call, r *requestlog.Record) (cred *credenti
 	return cred, nil
 }
 
-// enterRecorded gives the call the destination, the terms and the denial of a recorded request. It returns the request's cost.
+// enterRecorded gives the call the destination, the stated cost and the denial of a recorded request. It returns the request's cost.
 func (c *Call) enterRecorded(r *requestlog.Record) (cost int64, ok bool) {
 	t := r.Terms
 	need, ok := c.recordedNeed(r)
@@ -127,7 +127,7 @@ func (c *Call) enterRecorded(r *requestlog.Record) (cost int64, ok bool) {
 	case requestlog.ViaService:
 		q := Check{Need: need, Scopes: t.Scopes, Stated: t.Cost, Hold: t.Hold, DryRun: true}
 		claimed := t.Flags&(requestlog.NamesClient|requestlog.Trusted) == requestlog.NamesClient
-		c.to.kind, c.terms = kindOnBehalf, terms{tag: t.Tag, trust: policy.Trust(t.Trust), claimedAddr: claimed}
+		c.to.kind, c.statedCost = kindOnBehalf, statedCost{tag: t.Tag, trust: policy.Trust(t.Trust), claimedAddr: claimed}
 		q.applyTo(c, nil)
 	default: // of a later release
 		return 0, false

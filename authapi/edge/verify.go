@@ -66,8 +66,8 @@ func (c *Call) raiseCost(asked int64) int64 {
 	if cost := c.to.cost(); asked <= cost {
 		return cost
 	}
-	c.terms.stated = min(asked, policy.MaxCost) // it raises fixed prices too
-	return c.terms.stated
+	c.statedCost.units = min(asked, policy.MaxCost) // it raises fixed prices too
+	return c.statedCost.units
 }
 
 // recordCheck keeps the terms of a check for [Edge.Replay].
