@@ -145,7 +145,7 @@ func (c *Call) ignores(err error) bool {
 	if c.to.route == nil {
 		return c.speaksOAuth() // the 405 or 404 is what helps, however the client authenticates
 	}
-	return c.to.route.Auth == AuthNone && !c.sent.client.Meant()
+	return c.to.route.Auth == AuthNone && !c.sent.client.looksLikeKey()
 }
 
 // findCredential returns the request's credential, nil if there is none. The error is a *web.Problem if the credential is

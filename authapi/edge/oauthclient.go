@@ -18,14 +18,14 @@ import (
 
 // oauthClient is how a request authenticated as a client. The zero value means that it did not try.
 type oauthClient struct {
-	tried bool
-	meant bool
-	id    string
+	tried      bool
+	hasKeyForm bool
+	id         string
 }
 
-// Meant reports whether the id or the secret has the form of a key or of its id. Then it was sent for this server, and not for a
+// looksLikeKey reports whether the id or the secret has the form of a key or of its id. Then it was sent for this server, and not for a
 // proxy before it.
-func (o *oauthClient) Meant() bool { return o.meant }
+func (o *oauthClient) looksLikeKey() bool { return o.hasKeyForm }
 
 // Basic finds a client's secret in the value of an Authorization header.
 func (o *oauthClient) Basic(keys *credential.Store, value []byte) (secret []byte, ok bool) {
@@ -52,7 +52,7 @@ func (o *oauthClient) Secret(keys *credential.Store, id, secret string) []byte {
 		}
 		id, secret = "", id
 	}
-	*o = oauthClient{tried: true, meant: isKeyID(id) || keys.MeantAsKey([]byte(secret)), id: id}
+	*o = oauthClient{tried: true, hasKeyForm: isKeyID(id) || keys.MeantAsKey([]byte(secret)), id: id}
 	return []byte(secret)
 }
 

@@ -42,7 +42,7 @@ type sentCredential struct {
 }
 
 // keyOnly reports whether the credential came where only a key belongs: in X-API-Key, or as the secret of a key's id.
-func (s *sentCredential) keyOnly() bool { return s.asKey || s.client.Meant() }
+func (s *sentCredential) keyOnly() bool { return s.asKey || s.client.looksLikeKey() }
 
 // byCookie reports whether the credential came in a cookie.
 func (s *sentCredential) byCookie() bool { return s.origin == fromCookie }
