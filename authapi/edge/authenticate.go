@@ -51,7 +51,7 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 		if outside := cred.CheckUse(c.Client.Addr); outside != nil {
 			if err = outside; !c.ignores(err) {
 				c.peekAddress() // nothing is spent, and the key's limits stay hidden
-				c.verdict.noteFailedKey(outside)
+				c.checkResults.noteFailedKey(outside)
 				return err
 			}
 		}
@@ -62,15 +62,15 @@ func (a *authenticator) authenticate(c *Call, cost int64, permit func() error) e
 	c.Credential, c.Principal = cred, cred.Principal
 	if cred.Principal.Foreign != nil {
 		if err := c.checkAudience(); err != nil {
-			c.verdict.denial = err
+			c.checkResults.denial = err
 			c.peekAddress()
 			return err
 		}
 	}
 	// The permission is checked before the limits, because they leave the quotas alone after a denial.
 	// It is enforced after them, or refusals would be free.
-	c.verdict.denial = permit()
-	return cmp.Or(a.admit(c, cost), c.verdict.denial)
+	c.checkResults.denial = permit()
+	return cmp.Or(a.admit(c, cost), c.checkResults.denial)
 }
 
 // admitWithout is authenticate for a request without a valid credential. failure says why its credential has failed, and is nil if it has none.
@@ -78,7 +78,7 @@ func (a *authenticator) admitWithout(c *Call, failure error, cost int64, permit 
 	if failure != nil && !c.ignores(failure) {
 		return c.refuse(failure)
 	}
-	c.verdict.denial = permit()
+	c.checkResults.denial = permit()
 	return a.admitAnonymous(c, cost)
 }
 
@@ -90,13 +90,13 @@ func (a *authenticator) admitAnonymous(c *Call, cost int64) error {
 	a.gatherAnonymous(c, c.to.target == nil || c.to.open, cost)
 	if c.to.places.Basic() && c.needsChallenge() {
 		c.decision.Peek()
-		return c.verdict.denial
+		return c.checkResults.denial
 	}
 	switch err := c.take(); {
 	case !errors.Is(err, policy.ErrRefused):
-		return cmp.Or(err, c.verdict.denial)
+		return cmp.Or(err, c.checkResults.denial)
 	case c.needsChallenge():
-		return c.verdict.denial
+		return c.checkResults.denial
 	case c.to.places.Basic():
 		p := web.NoCredential()
 		p.Detail = "the limit for requests without a credential is used up; send a credential, or wait"
@@ -109,7 +109,7 @@ func (a *authenticator) admitAnonymous(c *Call, cost int64) error {
 // needsChallenge reports whether a request without a credential gets its 401 even if its address has used up its limit. An
 // application's clients sign in only after a 401. A page whose session cookie has expired refreshes only after one.
 func (c *Call) needsChallenge() bool {
-	p, denied := errors.AsType[*web.Problem](c.verdict.denial)
+	p, denied := errors.AsType[*web.Problem](c.checkResults.denial)
 	if !denied || p.Status != http.StatusUnauthorized {
 		return false
 	}
@@ -127,7 +127,7 @@ func (a *authenticator) admit(c *Call, cost int64) error {
 	if err := c.take(); err != nil {
 		return err
 	}
-	c.verdict.usedKey = cred.Principal.Method == credential.MethodAPIKey
+	c.checkResults.usedKey = cred.Principal.Method == credential.MethodAPIKey
 	return nil
 }
 
@@ -156,7 +156,7 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 		return nil, nil
 	}
 	hash := sha256.Sum256(raw)
-	c.verdict.fingerprint = fingerprintOf(&hash)
+	c.checkResults.fingerprint = fingerprintOf(&hash)
 	cred := a.credentials.Remembered(&c.buf.key, &hash, c.Settings, c.Now)
 	if cred != nil && c.sent.keyOnly() && !cred.IsKey() {
 		cred = nil
@@ -181,7 +181,7 @@ func (c *Call) refuse(err error) error {
 	case !refused:
 	case bad.Status == http.StatusTooManyRequests, // its issuer was not asked, so the token may be valid
 		credential.ExpiredToken(bad), credential.InactiveToken(bad):
-		c.verdict.tokenExpired = credential.ExpiredToken(bad)
+		c.checkResults.tokenExpired = credential.ExpiredToken(bad)
 		c.peekAddress()
 	default:
 		return c.reject(c.withPlaceForTokens(bad))
@@ -200,7 +200,7 @@ func (c *Call) rejectUnread(p *web.Problem) error {
 
 // reject charges the address for a bad request or credential. It returns p, or the 429 or 503 of the address's limit.
 func (c *Call) reject(p *web.Problem) error {
-	c.verdict.noteFailedKey(p)
+	c.checkResults.noteFailedKey(p)
 	c.gatherAddress(false, 1)
 	if err := c.take(); err != nil && (!errors.Is(err, policy.ErrRefused) || !pausedKey(p)) {
 		return err

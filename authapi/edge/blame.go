@@ -22,7 +22,7 @@ func (c *Call) blameRefusal(p *web.Problem) {
 		return // the headers are those of the service, and not of its customer
 	}
 	// Sluice cannot tell whether a place that it does not read has a key. So it always says where it has looked.
-	foundNone := p.Status == http.StatusUnauthorized && c.verdict.fingerprint == 0
+	foundNone := p.Status == http.StatusUnauthorized && c.checkResults.fingerprint == 0
 	if r := c.to.need.Route; r != nil && c.to.target != nil && foundNone {
 		c.Blame(r.CredentialsSetting())
 		if !c.to.need.Cookies() && c.Browser().AccessCookie() != nil {

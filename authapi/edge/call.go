@@ -50,10 +50,10 @@ type attempt struct {
 	Principal  *credential.Principal
 	Credential *credential.Entry // nil for anonymous
 
-	to         destination
-	sent       sentCredential
-	statedCost statedCost
-	verdict    verdict
+	to           destination
+	sent         sentCredential
+	statedCost   statedCost
+	checkResults checkResults
 }
 
 // buffers is the memory that a call reuses, so that a request allocates nothing.

@@ -27,7 +27,7 @@ func (c *Call) countCaller(status int, now time.Time) {
 		c.countRefusal(status, now)
 	} else if c.Credential != nil {
 		describe := func() (uint32, callers.Terms) { return subjectOf(c.Credential), c.presentTerms() }
-		c.edge.callers.Admit(customerOf(c.Credential), c.verdict.fingerprint, now, describe)
+		c.edge.callers.Admit(customerOf(c.Credential), c.checkResults.fingerprint, now, describe)
 	}
 }
 
@@ -65,11 +65,11 @@ func (c *Call) countRefusal(status int, now time.Time) {
 	}
 	table, cause := c.edge.callers, c.cause(status)
 	limit, exhausted := c.decision.Exhausted()
-	permitted := c.Credential != nil && c.verdict.denial == nil
-	switch k := c.verdict.failedKey; {
+	permitted := c.Credential != nil && c.checkResults.denial == nil
+	switch k := c.checkResults.failedKey; {
 	case k != nil && k.Why == cluster.WhyExpired && cause == callers.Unauthorized:
 		table.End(caller, cause, now, c.expiredAsAgreed)
-	case exhausted && permitted && c.verdict.limited(status) && cause != callers.NoRoute:
+	case exhausted && permitted && c.checkResults.limited(status) && cause != callers.NoRoute:
 		caller.Subject = subjectOf(c.Credential)
 		table.End(caller, cause, now, func(admitted callers.Terms) bool { return c.spentAsAgreed(admitted, limit) })
 	default:
@@ -79,14 +79,14 @@ func (c *Call) countRefusal(status int, now time.Time) {
 
 // refusedCaller returns who has sent a refused request, without the subject. The customer is 0 if it is not known.
 func (c *Call) refusedCaller() callers.Caller {
-	caller := callers.Caller{Fingerprint: c.verdict.fingerprint}
+	caller := callers.Caller{Fingerprint: c.checkResults.fingerprint}
 	// Until the limiter has started, all accounts have the number 0.
 	if c.Credential != nil && c.Credential.Payer.OrganizationTenant().Customer != 0 {
 		caller.Customer = customerOf(c.Credential)
 		return caller
 	}
 	caller.Customer = c.edge.callers.Customer(caller.Fingerprint)
-	if caller.Customer != 0 || c.verdict.failedKey != nil {
+	if caller.Customer != 0 || c.checkResults.failedKey != nil {
 		return caller
 	}
 	if raw := c.likelyCredential(); len(raw) > 0 {
@@ -101,10 +101,10 @@ func (c *Call) refusedCaller() callers.Caller {
 func (c *Call) isRefusal(status int) bool {
 	switch {
 	case status == http.StatusServiceUnavailable:
-		return c.verdict.fingerprint != 0 // a node that reads no credentials is unready, and the status says that
+		return c.checkResults.fingerprint != 0 // a node that reads no credentials is unready, and the status says that
 	case status >= http.StatusInternalServerError: // an upstream or a handler has failed after the admission
 		return false
-	case status == http.StatusMisdirectedRequest, c.verdict.tokenExpired: // healthy clients try another node, or renew their tokens
+	case status == http.StatusMisdirectedRequest, c.checkResults.tokenExpired: // healthy clients try another node, or renew their tokens
 		return false
 	case c.record.clientGone, c.body.state == bodyAwaited, c.record.unreadable:
 		return false
@@ -119,10 +119,10 @@ func (c *Call) cause(status int) callers.Outcome {
 	switch {
 	case status == http.StatusServiceUnavailable:
 		return callers.Unavailable
-	case c.to.kind == KindUnrouted, c.verdict.deniedRoute():
+	case c.to.kind == KindUnrouted, c.checkResults.deniedRoute():
 		return callers.NoRoute
 	case c.Credential != nil:
-		if limited && c.verdict.denial == nil {
+		if limited && c.checkResults.denial == nil {
 			return callers.Limited
 		}
 	case limited, status == http.StatusUnauthorized:

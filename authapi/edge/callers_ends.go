@@ -38,7 +38,7 @@ func (c *Call) expiredAsAgreed(admitted callers.Terms) bool {
 		return false
 	}
 	// A parent's expiry may have changed before the table knew the key. A key inherits terms only from a parent of the same customer.
-	key, err := c.edge.state.Key(c.verdict.failedKeyID())
+	key, err := c.edge.state.Key(c.checkResults.failedKeyID())
 	if err != nil || key == nil {
 		return false
 	}

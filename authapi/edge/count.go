@@ -43,7 +43,7 @@ func (c *Call) end(status int) {
 	switch {
 	case c.response.proxied(): // the status is the upstream's, which may have taken long
 		now = c.edge.clock()
-	case c.verdict.limited(status):
+	case c.checkResults.limited(status):
 		row.Outcome = state.UsageRefused
 	case status >= http.StatusBadRequest:
 		row.Outcome = state.UsageFailed
@@ -58,12 +58,12 @@ func (c *Call) describeUsage(row *meter.Request) {
 		return
 	}
 	row.Who, row.TimeZone, row.Tag = whoIs(c.Principal), c.timeZone(), c.statedCost.tag
-	if k := c.verdict.failedKey; k != nil {
+	if k := c.checkResults.failedKey; k != nil {
 		row.Who = meter.Who{Organization: k.Organization, Owner: k.Owner, Subject: k.ID}
 	} else if c.Credential != nil && c.Principal.Foreign == nil {
 		row.Tenant = uint32(c.Credential.Payer.OrganizationTenant().Customer)
 	}
-	if c.verdict.usedKey && row.Subject == c.Principal.KeyID {
+	if c.checkResults.usedKey && row.Subject == c.Principal.KeyID {
 		row.Use = meter.Use{At: c.Now, From: c.Client.Addr}
 	}
 	if c.to.target != nil {
@@ -99,7 +99,7 @@ func (c *Call) endCheck(service *Call, err error) {
 		status, c.record.entry.Code = http.StatusTooManyRequests, limitUsedUp.Code
 	default:
 		p, _ := web.ProblemOf(err)
-		c.verdict.noteFailedKey(p)
+		c.checkResults.noteFailedKey(p)
 		status, c.record.entry.Code = p.Status, p.Code
 	}
 	c.end(status)

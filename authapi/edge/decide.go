@@ -29,7 +29,7 @@ func (c *Call) decide() *policy.Decision {
 	r := policy.Request{
 		Route: c.to.target, Sent: need.Route, Methods: need.Methods, Chosen: &need.Chosen, NoBasicLimit: need.NoBasicLimit,
 		From: c.Client.Addr, Now: c.Now.UnixMilli(),
-		Proxied: c.to.kind == KindGateway, Serves: c.to.forApplication(), Denied: c.verdict.denial != nil,
+		Proxied: c.to.kind == KindGateway, Serves: c.to.forApplication(), Denied: c.checkResults.denial != nil,
 	}
 	c.statedCost.addTo(&r)
 	if !r.Serves {

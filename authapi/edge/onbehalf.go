@@ -51,7 +51,7 @@ func (q *Check) described(service *Call) *Call {
 	c.Settings, c.to.route, c.id = q.Settings, service.to.route, service.id
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.to.kind, c.to.need, c.to.target = kindOnBehalf, q.Need, q.Need.Counted
-	c.verdict.fingerprint = fingerprintOf(&q.Hash)
+	c.checkResults.fingerprint = fingerprintOf(&q.Hash)
 	c.statedCost = statedCost{tag: q.Tag, claimedAddr: q.Client.IsValid() && !q.Trusted}
 	if !q.Trusted && service.Credential != nil {
 		c.statedCost.trust = service.Credential.Payer.Trust()
@@ -106,8 +106,8 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 // reject charges a failed check to the limits for failures. It returns the failure, or policy.ErrRefused if they are used up.
 func (q *Check) reject(c *Call, service *credential.Entry) error {
 	bad, refused := errors.AsType[*web.Problem](q.Failure)
-	c.verdict.tokenExpired = refused && credential.ExpiredToken(bad)
-	if !refused || bad.Status != http.StatusUnauthorized || service == nil || c.verdict.tokenExpired || credential.InactiveToken(bad) {
+	c.checkResults.tokenExpired = refused && credential.ExpiredToken(bad)
+	if !refused || bad.Status != http.StatusUnauthorized || service == nil || c.checkResults.tokenExpired || credential.InactiveToken(bad) {
 		return q.Failure
 	}
 	if q.notSought { // the credential may be new, so the client is told the short wait
@@ -115,7 +115,7 @@ func (q *Check) reject(c *Call, service *credential.Entry) error {
 		c.decision.Peek()
 		return policy.ErrRefused
 	}
-	c.verdict.noteFailedKey(bad)
+	c.checkResults.noteFailedKey(bad)
 	q.gatherFailure(c, service)
 	// If the limiter cannot decide, the credential is still invalid. A 503 would let it through a service that fails open.
 	if err := c.take(); errors.Is(err, policy.ErrRefused) && !pausedKey(bad) || errors.Is(err, policy.ErrMoved) {
@@ -142,23 +142,23 @@ func (q *Check) run(c *Call, service *credential.Entry) error {
 	}
 	c.Credential, c.Principal = cred, cred.Principal
 	if err := c.caller().checkAudience(q.Need.Route, q.Need.Rule); err != nil {
-		c.verdict.denial = err
+		c.checkResults.denial = err
 		q.Credential, q.Failure = nil, err // the service gets no identity, as for any invalid credential
 		return err
 	}
 	q.applyTo(c, service)
 	if q.DryRun {
 		c.decide().GatherPayer(&cred.Payer, q.Cost)
-		return cmp.Or(c.decision.DryRun(), c.verdict.denial)
+		return cmp.Or(c.decision.DryRun(), c.checkResults.denial)
 	}
-	return cmp.Or(c.edge.auth.admit(c, q.Cost), c.verdict.denial)
+	return cmp.Or(c.edge.auth.admit(c, q.Cost), c.checkResults.denial)
 }
 
 // applyTo gives the described call its denial, and the cost or the hold that the service states.
 func (q *Check) applyTo(c *Call, service *credential.Entry) {
 	c.statedCost.noWait, c.statedCost.units = q.NoWait, q.Stated
-	c.verdict.denial = q.permit(c.caller())
-	if c.verdict.denial == nil && q.Hold > 0 {
+	c.checkResults.denial = q.permit(c.caller())
+	if c.checkResults.denial == nil && q.Hold > 0 {
 		c.statedCost.hold = q.hold(c, service)
 	}
 }

@@ -36,8 +36,8 @@ func (c *Call) fail(err error) {
 	c.Admission().Finish(c.endingOf(p))
 	c.noteRefusal(p)
 	c.edge.remember(c, p)
-	c.verdict.unfunded = p.Status == http.StatusPaymentRequired
-	if c.verdict.unfunded && c.to.isCheck() { // nginx turns a 402 into a 500
+	c.checkResults.unfunded = p.Status == http.StatusPaymentRequired
+	if c.checkResults.unfunded && c.to.isCheck() { // nginx turns a 402 into a 500
 		p.Status, p.Title = http.StatusForbidden, http.StatusText(http.StatusForbidden)
 	}
 	// Only at routes, because the limit headers must not show the guards of sign-ins.
@@ -117,7 +117,7 @@ func (w problemWriter) writeErrorCode(code string) {
 // WriteProblem answers with p and sets its request id. Unlike an error that a handler returns, it is neither audited nor refunded.
 func (c *Call) WriteProblem(p *web.Problem) {
 	p.RequestID, c.record.entry.Code = string(c.id.bytes()), p.Code
-	c.problemWriter().write(p, c.verdict.unfunded)
+	c.problemWriter().write(p, c.checkResults.unfunded)
 }
 
 // write responds with p. unfunded means that a balance has refused the request.

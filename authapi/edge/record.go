@@ -44,23 +44,23 @@ func (r *record) wanted(ctx *fasthttp.RequestCtx, status int) bool {
 }
 
 // noteCaller notes whose credential the request had, even if the key was not accepted.
-func (r *record) noteCaller(p *credential.Principal, v *verdict) {
+func (r *record) noteCaller(p *credential.Principal, results *checkResults) {
 	if r.settles {
 		return
 	}
 	entry := r.entry
-	entry.KeyID, entry.UserID, entry.OrganizationID, entry.Owner = cmp.Or(v.failedKeyID(), p.KeyID), p.UserID, p.OrganizationID, p.Owner
+	entry.KeyID, entry.UserID, entry.OrganizationID, entry.Owner = cmp.Or(results.failedKeyID(), p.KeyID), p.UserID, p.OrganizationID, p.Owner
 	if p.Foreign != nil {
 		entry.UserID, entry.Issuer = p.Foreign.Subject, p.Foreign.Issuer
 	}
-	if k := v.failedKey; k != nil {
+	if k := results.failedKey; k != nil {
 		entry.OrganizationID, entry.Owner = k.Organization, k.Owner
 	}
 }
 
 // noteRefusal notes the limits and guards that have refused the request.
-func (r *record) noteRefusal(d *policy.Decision, v *verdict) {
-	if !v.limited(r.entry.Status) {
+func (r *record) noteRefusal(d *policy.Decision, results *checkResults) {
+	if !results.limited(r.entry.Status) {
 		return // after another error, the decision only says what the headers show
 	}
 	for i := range d.Len() {
@@ -68,8 +68,8 @@ func (r *record) noteRefusal(d *policy.Decision, v *verdict) {
 			r.entry.Refuse(name)
 		}
 	}
-	if v.guarded != nil {
-		for _, b := range v.guarded.buckets {
+	if results.guarded != nil {
+		for _, b := range results.guarded.buckets {
 			r.entry.Refuse(b.Policy)
 		}
 	}
@@ -94,8 +94,8 @@ func (c *Call) endRecord(status int, now time.Time) {
 	if c.to.target != nil {
 		entry.Route = c.to.target.Name
 	}
-	c.record.noteCaller(c.Principal, &c.verdict)
-	c.record.noteRefusal(c.decision, &c.verdict)
+	c.record.noteCaller(c.Principal, &c.checkResults)
+	c.record.noteRefusal(c.decision, &c.checkResults)
 	c.flagTerms(entry.Code)
 	if c.record.clientGone {
 		entry.Status, entry.Code, entry.Bytes = requestlog.StatusClientClosed, requestlog.ClientClosed, 0

@@ -32,7 +32,7 @@ func (e *Edge) remember(c *Call, p *web.Problem) {
 			}
 		}
 	}
-	if g := c.verdict.guarded; g != nil {
+	if g := c.checkResults.guarded; g != nil {
 		if g.user != nil && c.Principal.Method == credential.MethodAnonymous { // another caller must not learn who has the name
 			note.Principal.UserID, note.Principal.OrganizationID = g.user.ID, g.user.PersonalOrg
 		}
@@ -58,7 +58,7 @@ func (c *Call) Guard(a *policy.Attempt, user *state.User) error {
 	defer cancel()
 	err := c.Settings.Guard(ctx, a)
 	if err != nil {
-		c.verdict.guarded = &guardRefusal{a.Refused, user}
+		c.checkResults.guarded = &guardRefusal{a.Refused, user}
 	}
 	return err
 }
@@ -67,7 +67,7 @@ func (c *Call) Guard(a *policy.Attempt, user *state.User) error {
 func (c *Call) GuardInvitation(a *policy.Attempt, user *state.User) error {
 	err := c.Settings.AdmitMail(a)
 	if err != nil {
-		c.verdict.guarded = &guardRefusal{a.Refused, user}
+		c.checkResults.guarded = &guardRefusal{a.Refused, user}
 	}
 	return err
 }

@@ -59,7 +59,7 @@ func (e *Edge) Replay(r *requestlog.Record) *Replayed {
 		return out
 	}
 	c.gatherCaller(cred, cost)
-	out.Buckets, out.Denial = c.decision.Buckets(), c.verdict.denial
+	out.Buckets, out.Denial = c.decision.Buckets(), c.checkResults.denial
 	stale := !e.auth.serveStale && !e.cluster.Fresh()
 	if stale || errors.Is(c.decision.DryRun(), state.ErrUnavailable) {
 		out.Rejection = state.ErrUnavailable
@@ -115,7 +115,7 @@ func (c *Call) enterRecorded(r *requestlog.Record) (cost int64, ok bool) {
 		}
 		c.to.kind = KindGateway
 		c.to.enterGateway(c.routing)
-		c.verdict.denial = c.permitProxied()
+		c.checkResults.denial = c.permitProxied()
 	case requestlog.ViaForwardAuth:
 		query := checkOptions{new(fasthttp.Args)}
 		for scope := range strings.FieldsSeq(t.Scopes) {
@@ -123,7 +123,7 @@ func (c *Call) enterRecorded(r *requestlog.Record) (cost int64, ok bool) {
 		}
 		c.to.kind, c.to.route = KindCheck, describedRoute
 		cost = c.raiseCost(t.Cost)
-		c.verdict.denial = c.permitDescribed(query, false)
+		c.checkResults.denial = c.permitDescribed(query, false)
 	case requestlog.ViaService:
 		q := Check{Need: need, Scopes: t.Scopes, Stated: t.Cost, Hold: t.Hold, DryRun: true}
 		claimed := t.Flags&(requestlog.NamesClient|requestlog.Trusted) == requestlog.NamesClient
@@ -158,8 +158,8 @@ func (c *Call) recordedNeed(r *requestlog.Record) (n route.Requirement, ok bool)
 
 // flagTerms notes what a replay must know about a request that has ended with this error code.
 func (c *Call) flagTerms(code string) {
-	p, failed := c.Principal, c.verdict.failedKey
-	deniedToken := p.KeyID != "" && p.TokenID != "" && c.verdict.denial != nil // it may have fewer scopes than its key
+	p, failed := c.Principal, c.checkResults.failedKey
+	deniedToken := p.KeyID != "" && p.TokenID != "" && c.checkResults.denial != nil // it may have fewer scopes than its key
 	switch {
 	case p.Foreign != nil, deniedToken, code == "csrf_failed", code == "malformed_request":
 		c.record.entry.Terms.AddFlags(requestlog.Incomplete)

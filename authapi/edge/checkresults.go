@@ -8,8 +8,8 @@ import (
 	"sluice/authapi/web"
 )
 
-// verdict is what the checks of a request have found. The record, the usage and the table of callers read it at the request's end.
-type verdict struct {
+// checkResults holds what the checks of a request have found. The record, the usage and the table of callers read it at the request's end.
+type checkResults struct {
 	// fingerprint identifies the credential that was sent, even an invalid one. It is 0 if none was read.
 	fingerprint uint64
 	// denial is why the caller may not make the request, or nil.
@@ -25,27 +25,27 @@ type verdict struct {
 }
 
 // noteFailedKey makes the request count for the key that p turns away, if p names one.
-func (v *verdict) noteFailedKey(p *web.Problem) {
+func (r *checkResults) noteFailedKey(p *web.Problem) {
 	if k := p.Concern(); k != nil && (k.Kind == cluster.KindKey || k.Why == cluster.WhyOwnerDisabled) {
-		v.failedKey = k
+		r.failedKey = k
 	}
 }
 
 // failedKeyID returns the id of the key that was not accepted, or "".
-func (v *verdict) failedKeyID() string {
-	if k := v.failedKey; k != nil && k.Kind == cluster.KindKey {
+func (r *checkResults) failedKeyID() string {
+	if k := r.failedKey; k != nil && k.Kind == cluster.KindKey {
 		return k.ID
 	}
 	return ""
 }
 
 // limited reports whether a limit or a balance has refused a request that gets this status.
-func (v *verdict) limited(status int) bool {
-	return status == http.StatusTooManyRequests || status == http.StatusPaymentRequired || v.unfunded
+func (r *checkResults) limited(status int) bool {
+	return status == http.StatusTooManyRequests || status == http.StatusPaymentRequired || r.unfunded
 }
 
 // deniedRoute reports whether no route covers the request that a check describes.
-func (v *verdict) deniedRoute() bool {
-	p, denied := errors.AsType[*web.Problem](v.denial)
+func (r *checkResults) deniedRoute() bool {
+	p, denied := errors.AsType[*web.Problem](r.denial)
 	return denied && p.Code == "no_route"
 }
