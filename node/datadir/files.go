@@ -25,7 +25,7 @@ var (
 	stores = []string{RaftDir, StateDir, LimiterDir, UsageDir}
 	// facts are the files that this package writes.
 	facts = []string{
-		IdentityFile, formationFile, memberFile, leftFile, rejoinFile, recoveryFile, divergedFile, signOutsFile, startsFile, callersFile, hiddenFile,
+		IdentityFile, formationFile, memberFile, leftFile, rejoinFile, recoveryFile, divergedFile, signOutsFile, startsFile, callersFile, overriddenConfigFile,
 		certificatesFile,
 	}
 )

@@ -80,10 +80,10 @@ type Live struct {
 	limits *limits.Limits
 	api    func() *authapi.Server
 
-	mu     sync.Mutex     // guards base, hidden and writes to now
-	base   config.Config  // this node's own configuration; redirect targets are reloaded
-	hidden datadir.Hidden // as stored in data
-	now    atomic.Pointer[runningSettings]
+	mu         sync.Mutex               // guards base, overridden and writes to now
+	base       config.Config            // this node's own configuration; redirect targets are reloaded
+	overridden datadir.OverriddenConfig // as stored in data
+	now        atomic.Pointer[runningSettings]
 
 	tellMu sync.Mutex // serializes TellLimiter; locked before mu
 
@@ -96,7 +96,7 @@ type Live struct {
 // New returns a Live that starts with the newest stored settings.
 func New(c Config) *Live {
 	lv := &Live{
-		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node, data: c.Data, hidden: c.Data.Hidden(),
+		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node, data: c.Data, overridden: c.Data.OverriddenConfig(),
 	}
 	own := runningSettings{live: config.LiveSettings{Config: c.Node}}
 	lv.putInForce(own.next(c.Node, lv.Newest(), nil), true)
@@ -132,7 +132,7 @@ func (r runningSettings) next(base config.Config, newest state.Settings, use fun
 // putInForce publishes and logs s. The caller holds mu unless it is New.
 func (lv *Live) putInForce(s *runningSettings, atStart bool) {
 	lv.now.Store(s)
-	lv.noteHidden(s, atStart)
+	lv.noteOverridden(s, atStart)
 	log := lv.log.With("component", "settings")
 	if err := s.live.Config.CheckPlans(); err != nil {
 		log.Warn("a plan has no limit and refuses all its requests", "error", err)
@@ -147,9 +147,9 @@ func (lv *Live) putInForce(s *runningSettings, atStart bool) {
 	for _, note := range s.live.PathNotes() {
 		log.Warn("a path in the live settings depends on the working directory", "problem", note)
 	}
-	if hidden := editedInVain(lv.hidden, &lv.base, s); len(hidden) > 0 {
+	if overridden := editedInVain(lv.overridden, &lv.base, s); len(overridden) > 0 {
 		log.Warn("live settings override sections of this node's configuration: change them with `sluice settings apply`",
-			"sections", strings.Join(hidden, ", "))
+			"sections", strings.Join(overridden, ", "))
 	}
 }
 

@@ -52,7 +52,7 @@ func TestHiddenSections(t *testing.T) {
 			for step := range strings.FieldsSeq(steps) {
 				file, _, starts := strings.Cut(step, ":")
 				if starts {
-					lv = &Live{log: discard(), data: data, base: files[file], hidden: data.Hidden()}
+					lv = &Live{log: discard(), data: data, base: files[file], overridden: data.OverriddenConfig()}
 				}
 				var newest state.Settings
 				if version := step[len(step)-1] - '0'; version > 0 {
