@@ -11,9 +11,9 @@ import (
 func TestLongestRunningTimeout(t *testing.T) {
 	t.Parallel()
 	for idle, want := range map[time.Duration]time.Duration{time.Minute: 2 * time.Minute, 5 * time.Minute: 5 * time.Minute, time.Hour: 10 * time.Minute} {
-		s := newTill(t)
+		s := newBillingFixture(t)
 		live := s.live
-		live.Routes = tillRoutes(t, live.Routes[0].Upstream)
+		live.Routes = billingRoutes(t, live.Routes[0].Upstream)
 		live.Routes[0].Timeout, live.Routes[0].IdleTimeout = 2*time.Minute, idle
 		if err := s.Server.SetLive(live); err != nil {
 			t.Fatal(err)

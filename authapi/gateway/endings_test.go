@@ -43,7 +43,7 @@ var onlyRates = bill{rate: routeCost, pricedRate: routeCost}
 // ending is a row of endings.
 type ending struct {
 	name    string // as in the manual, if its table has the ending
-	run     func(*till)
+	run     func(*billingFixture)
 	outcome string // in the usage row
 	want    bill
 }
@@ -59,7 +59,7 @@ func failure(kind string) string { return fmt.Sprintf("data: {\"error\":{\"type\
 
 // endings has each way in which a request can end, by its way in.
 var endings = map[string][]ending{
-	"gateway": append(refusals((*till).send),
+	"gateway": append(refusals((*billingFixture).send),
 		ending{"The response states its final cost", answers(200, events(opening+output+closing)), "admitted", served(statedCost)},
 		ending{"a cost above the advance", answers(200, costing("700")), "admitted", served(highCost)},
 		ending{"a cost of 0", answers(200, costing("0")), "admitted", served(0)},
@@ -73,33 +73,33 @@ var endings = map[string][]ending{
 		ending{"the provider then hangs up", answers(200, events(opening+output+failure("api_error")), hangUp), "admitted", served(openingCost)},
 		ending{"the provider fails before it states a cost", answers(200, events(output+failure("server_error"))), "admitted", served(0)},
 		ending{"a stream ends with another error", answers(200, events(opening+output+failure("invalid_request_error"))), "admitted", served(defaultCost)},
-		ending{"the default cost is below the advance", (*till).sendWithHighAdvance, "admitted", served(defaultCost)},
+		ending{"the default cost is below the advance", (*billingFixture).sendWithHighAdvance, "admitted", served(defaultCost)},
 		ending{"The upstream times out", timesOut("POST"), "failed", served(defaultCost)},
 		ending{"a HEAD times out", timesOut("HEAD"), "failed", served(routeCost)},
 		ending{"The upstream closes the connection before its header", answers(502, hangUp), "failed", served(0)},
 		ending{"its header is too long", answers(502, closes("A: "+strings.Repeat("b", 20_000), "")), "failed", served(defaultCost)},
-		ending{"a fixed price outlasts a closed connection", (*till).crashAtFixedPrice, "failed", served(highCost)},
+		ending{"a fixed price outlasts a closed connection", (*billingFixture).crashAtFixedPrice, "failed", served(highCost)},
 		ending{"it closes a reused connection", reloads("POST", 502), "failed", bill{rate: routeCost}},
 		ending{"a PUT is then sent again", reloads("PUT", 200), "admitted", served(statedCost)},
-		ending{"No upstream can be reached", func(s *till) { s.wantStatus(s.send("POST", "/down"), 502) }, "failed", onlyRates},
-		ending{"the client leaves before its body", (*till).leaveBeforeBody, "failed", onlyRates},
-		ending{"the client leaves during the answer", (*till).leaveDuringAnswer, "admitted", served(statedCost)},
-		ending{"the node stops before the answer", beforeAnswer((*till).stop), "failed", bill{}},
-		ending{"A stopping node cuts the response off", duringAnswer((*till).stop), "admitted", served(openingCost)},
-		ending{"the slots' lease ends before the answer", beforeAnswer((*till).isolate), "failed", bill{}},
-		ending{"the slots' lease ends during the answer", duringAnswer((*till).isolate), "admitted", served(openingCost)},
+		ending{"No upstream can be reached", func(s *billingFixture) { s.wantStatus(s.send("POST", "/down"), 502) }, "failed", onlyRates},
+		ending{"the client leaves before its body", (*billingFixture).leaveBeforeBody, "failed", onlyRates},
+		ending{"the client leaves during the answer", (*billingFixture).leaveDuringAnswer, "admitted", served(statedCost)},
+		ending{"the node stops before the answer", beforeAnswer((*billingFixture).stop), "failed", bill{}},
+		ending{"A stopping node cuts the response off", duringAnswer((*billingFixture).stop), "admitted", served(openingCost)},
+		ending{"the slots' lease ends before the answer", beforeAnswer((*billingFixture).isolate), "failed", bill{}},
+		ending{"the slots' lease ends during the answer", duringAnswer((*billingFixture).isolate), "admitted", served(openingCost)},
 		ending{"With `cost_per_event`, a stream ends without its final cost", perEvent(answers(200, events(opening+output), hangUp)), "admitted", served(countedCost)},
 		ending{
 			"the upstream of a finished stream was not asked for the usage",
-			perEvent((*till).sendUnreadable), "admitted", served(defaultCost),
+			perEvent((*billingFixture).sendUnreadable), "admitted", served(defaultCost),
 		},
 		ending{"a counted stream has its final cost", perEvent(answers(200, events(opening+output+closing))), "admitted", served(statedCost)},
 		ending{"a counted stream ends with a fault", perEvent(answers(200, events(opening+output+failure("api_error")))), "admitted", served(countedCost)},
 		ending{"a counted stream ends with an error", perEvent(answers(200, events(opening+output+failure("other")))), "admitted", served(countedCost)},
 		ending{"a counted stream states no cost", perEvent(answers(200, events(output+output))), "admitted", served(2 * eventCost)},
 		ending{"a counted stream is long", perEvent(answers(200, events(opening+strings.Repeat(output, 99)))), "admitted", served(openingCost + defaultCost)},
-		ending{"a counted stream is cut off", perEvent((*till).cutAfterOutput), "admitted", served(countedCost)},
-		ending{"a counted stream loses its client", perEvent((*till).leaveDuringAnswer), "admitted", served(statedCost)},
+		ending{"a counted stream is cut off", perEvent((*billingFixture).cutAfterOutput), "admitted", served(countedCost)},
+		ending{"a counted stream loses its client", perEvent((*billingFixture).leaveDuringAnswer), "admitted", served(statedCost)},
 		ending{
 			"The upstream leaves the body unfinished, and the client got none of it",
 			answers(200, closes("X-Cost: 10\r\nContent-Length: 9", "")), "admitted", served(openingCost),
@@ -127,34 +127,34 @@ var endings = map[string][]ending{
 		},
 		ending{"a relay ends a missing document", perEvent(answers(200, inChunks(""))), "admitted", served(0)},
 		ending{"an empty 202 states no cost", perEvent(answers(202, acceptsJob)), "admitted", served(defaultCost)},
-		ending{"the node stops while it reads a compressed body", (*till).stopDuringReadAhead, "failed", bill{}},
-		ending{"a document times out", perEvent((*till).awaitPausedDocument), "admitted", served(defaultCost)},
+		ending{"the node stops while it reads a compressed body", (*billingFixture).stopDuringReadAhead, "failed", bill{}},
+		ending{"a document times out", perEvent((*billingFixture).awaitPausedDocument), "admitted", served(defaultCost)},
 		ending{"a document is too long", perEvent(bounded(answers(502, inChunks(usageOf40)))), "failed", served(defaultCost)},
-		ending{"the client stops a stream", cancelling((*till).stopStream), "admitted", served(countedCost)},
-		ending{"the client stops before the stream", cancelling((*till).stopBeforeStream), "admitted", served(0)},
+		ending{"the client stops a stream", cancelling((*billingFixture).stopStream), "admitted", served(countedCost)},
+		ending{"the client stops before the stream", cancelling((*billingFixture).stopBeforeStream), "admitted", served(0)},
 		ending{"the client stops a document", cancelling(leavesBefore(inChunks(strings.Repeat(" ", 1<<18) + `{"n":30}`))), "admitted", served(statedCost)},
 		ending{"a closed connection is refunded", refunding("5xx", answers(502, hangUp)), "failed", bill{}},
 		ending{"a timeout is refunded", refunding("504", timesOut("POST")), "failed", bill{}},
-		ending{"an unreachable upstream is refunded", refunding("5xx", func(s *till) { s.wantStatus(s.send("POST", "/down"), 502) }), "failed", bill{}},
+		ending{"an unreachable upstream is refunded", refunding("5xx", func(s *billingFixture) { s.wantStatus(s.send("POST", "/down"), 502) }), "failed", bill{}},
 		ending{"a long answer is refunded", refunding("5xx", bounded(answers(502, answerAs("application/json", usageOf40)))), "failed", bill{}},
 		ending{"a long answer in chunks is refunded", refunding("5xx", bounded(answers(502, inChunks(usageOf40)))), "failed", bill{}},
 		ending{"a buffered answer that breaks off is refunded", refunding("5xx", bounded(answers(502, inChunks("{"), hangUp))), "failed", bill{}},
 		ending{"a buffered answer fits", refunding("5xx", bounded(answers(200, inChunks(`{"n":30}`)))), "admitted", served(statedCost)},
 		ending{"a long answer is not refunded", bounded(answers(502, inChunks(usageOf40))), "failed", served(defaultCost)},
 		ending{"a stream that has begun is not refunded", refunding("5xx", answers(200, events(opening+output), hangUp)), "admitted", served(defaultCost)},
-		ending{"the node is killed before the answer", beforeAnswer((*till).kill), "admitted", bill{5, 5, 0, advance, 0, 0, 1}},
-		ending{"the node is killed during the answer", duringAnswer((*till).kill), "admitted", bill{5, 5, 5, advance, 0, 0, 1}},
+		ending{"the node is killed before the answer", beforeAnswer((*billingFixture).kill), "admitted", bill{5, 5, 0, advance, 0, 0, 1}},
+		ending{"the node is killed during the answer", duringAnswer((*billingFixture).kill), "admitted", bill{5, 5, 5, advance, 0, 0, 1}},
 	),
-	"forward auth": checks(served(routeCost), func(s *till, method, path string) int {
+	"forward auth": checks(served(routeCost), func(s *billingFixture, method, path string) int {
 		return s.Described(method, path, "X-API-Key", s.key).Status
 	}),
-	"nginx": checks(served(routeCost), func(s *till, method, path string) int {
+	"nginx": checks(served(routeCost), func(s *billingFixture, method, path string) int {
 		return s.Send("GET", "/api/v1/auth/verify/nginx", s.key, nil, "X-Original-Method", method, "X-Original-URL", "https://a"+path).Status
 	}),
-	"Envoy over HTTP": checks(served(routeCost), func(s *till, method, path string) int {
+	"Envoy over HTTP": checks(served(routeCost), func(s *billingFixture, method, path string) int {
 		return s.Send(method, "/api/v1/auth/verify/envoy"+path, s.key, nil).Status
 	}),
-	"Envoy over gRPC": checks(served(routeCost), func(s *till, method, path string) int {
+	"Envoy over gRPC": checks(served(routeCost), func(s *billingFixture, method, path string) int {
 		headers := []authapi.HeaderPair{{Name: "x-api-key", Value: s.key}}
 		return s.Server.CheckDescribed(&authapi.Description{Method: method, Host: "a", Path: path, Headers: headers}).Status
 	}),
@@ -164,22 +164,22 @@ var endings = map[string][]ending{
 		ending{"settled below the hold", settles(statedCost), "admitted", stated(statedCost)},
 		ending{"settled above the hold", settles(highCost), "admitted", stated(highCost)},
 		ending{"released", settles(0), "admitted", stated(0)},
-		ending{"the settling node never hears of the commit", (*till).settleUnheard, "admitted", stated(statedCost)},
-		ending{"settled at level 5", (*till).settleAtLevel5, "admitted", stated(statedCost)},
-		ending{"expired", (*till).expire, "admitted", stated(0)},
-		ending{"the log does not take the hold", (*till).failToHold, "failed", bill{}},
-		ending{"the node never hears that the log has the hold", (*till).holdUnheard, "failed", bill{}},
-		ending{"the hold reaches the log after the call has failed", (*till).holdLate, "failed", bill{}},
+		ending{"the settling node never hears of the commit", (*billingFixture).settleUnheard, "admitted", stated(statedCost)},
+		ending{"settled at level 5", (*billingFixture).settleAtLevel5, "admitted", stated(statedCost)},
+		ending{"expired", (*billingFixture).expire, "admitted", stated(0)},
+		ending{"the log does not take the hold", (*billingFixture).failToHold, "failed", bill{}},
+		ending{"the node never hears that the log has the hold", (*billingFixture).holdUnheard, "failed", bill{}},
+		ending{"the hold reaches the log after the call has failed", (*billingFixture).holdLate, "failed", bill{}},
 	),
 }
 
 // wayIn sends the customer's request. It returns 200 if the request passes.
-type wayIn func(s *till, method, path string) (status int)
+type wayIn func(s *billingFixture, method, path string) (status int)
 
 // refusals returns the endings that all ways in have.
 func refusals(ask wayIn) []ending {
-	refused := func(method string) func(*till) {
-		return func(s *till) {
+	refused := func(method string) func(*billingFixture) {
+		return func(s *billingFixture) {
 			if ask(s, method, "/llm") == 200 {
 				s.T.Error("the request has passed")
 			}
@@ -194,7 +194,7 @@ func refusals(ask wayIn) []ending {
 
 // checks returns the endings of a way in at which Sluice sees no answer.
 func checks(want bill, ask wayIn) []ending {
-	return append(refusals(ask), ending{"passes", func(s *till) { s.wantStatus(ask(s, "POST", "/llm"), 200) }, "admitted", want})
+	return append(refusals(ask), ending{"passes", func(s *billingFixture) { s.wantStatus(ask(s, "POST", "/llm"), 200) }, "admitted", want})
 }
 
 func TestEndings(t *testing.T) {
@@ -203,7 +203,7 @@ func TestEndings(t *testing.T) {
 		for _, e := range list {
 			t.Run(way+"/"+e.name, func(t *testing.T) {
 				t.Parallel()
-				s := newTill(t, func(c *limiter.Config) {
+				s := newBillingFixture(t, func(c *limiter.Config) {
 					if strings.Contains(e.name, "lease") {
 						c.SlotLease = 2 * time.Second
 					}
@@ -246,7 +246,7 @@ func TestEndings_AreThoseOfTheManual(t *testing.T) {
 func TestEndings_AreNotSilent(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		run    func(*till)
+		run    func(*billingFixture)
 		basis  string
 		units  int64
 		warned bool
@@ -262,7 +262,7 @@ func TestEndings_AreNotSilent(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newTill(t)
+			s := newBillingFixture(t)
 			tt.run(s)
 			record := s.awaitRecords(1)[0]
 			if want := (requestlog.Cost{Policy: "priced_balance", Units: tt.units, Basis: tt.basis}); !slices.Contains(record.Costs, want) {
@@ -286,7 +286,7 @@ func TestEndings_PayOnlyForBytesThatArrive(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(framing, "/", size), func(t *testing.T) {
 				t.Parallel()
-				s := newTill(t)
+				s := newBillingFixture(t)
 				s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent, p.Cost.Default = 1, 50_000 })
 				s.upstream(steps...)
 				got, _ := io.Copy(io.Discard, s.response(s.begin("POST", "/llm", withBody), "POST").Body)
@@ -302,7 +302,7 @@ func TestEndings_PayOnlyForBytesThatArrive(t *testing.T) {
 func TestEndings_WarningsAreBounded(t *testing.T) {
 	t.Parallel()
 	const requests, warningsOfEach, most = 8, 3, 20
-	s := newTill(t)
+	s := newBillingFixture(t)
 	for i := range requests {
 		answers(200, status(200))(s)
 		s.awaitRecords(i + 1)
@@ -320,11 +320,11 @@ func TestEndings_WarningsAreBounded(t *testing.T) {
 
 func TestAdvance_AsksOtherRequestsToRetrySoon(t *testing.T) {
 	t.Parallel()
-	s := newTill(t)
+	s := newBillingFixture(t)
 	s.wantStatus(verifies("hold", 1)(s, "POST", "/llm"), 200)
-	s.wantStatus(s.settle(tillQuota.Limit-advance-statedCost), 200)
-	s.Grant(balanceOf("balance"), tillQuota.Limit)
-	s.Grant(balanceOf("priced_balance"), tillQuota.Limit)
+	s.wantStatus(s.settle(billingQuota.Limit-advance-statedCost), 200)
+	s.Grant(balanceOf("balance"), billingQuota.Limit)
+	s.Grant(balanceOf("priced_balance"), billingQuota.Limit)
 	running := s.beginStream(closing)
 
 	a := s.Send("POST", "/llm", s.key, apitest.Object{})
@@ -351,7 +351,7 @@ func TestEndings_AcrossTheEndOfAPeriod(t *testing.T) {
 		{highCost, time.Minute, [2]int64{highCost, 0}},
 		{highCost, 25 * time.Hour, [2]int64{0, highCost}}, // March is closed
 	} {
-		s := newTill(t)
+		s := newBillingFixture(t)
 		april := time.Date(2026, 4, 1, 0, 0, 0, 0, time.UTC)
 		s.Clock.Advance(april.Sub(s.Clock.Now()) - time.Second)
 		running := s.beginStream(fmt.Sprintf("data: {\"n\":%d}\n\n", c.cost))
@@ -366,7 +366,7 @@ func TestEndings_AcrossTheEndOfAPeriod(t *testing.T) {
 		}
 		for name, want := range map[string][2]int64{"quota": {routeCost, 0}, "priced_quota": c.want} {
 			got := [2]int64{s.units(name + "&since=2026-03-01&until=2026-04-01"), s.units(name + "&since=2026-04-01")}
-			if inApril := s.Spent(name, tillQuota, "org_1"); got != want || inApril != want[1] {
+			if inApril := s.Spent(name, billingQuota, "org_1"); got != want || inApril != want[1] {
 				t.Errorf("%s: the reports have %v and April's quota %d, want %v", name, got, inApril, want)
 			}
 		}

@@ -139,7 +139,7 @@ func TestIncludeUsage_UnreadableRequest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newTill(t)
+			s := newBillingFixture(t)
 			s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent = eventCost })
 			s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
 			s.upstream(tt.upstream)

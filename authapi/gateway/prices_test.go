@@ -28,9 +28,9 @@ var (
 )
 
 // setPrices gives rows to the policies whose names have this prefix.
-func (s *till) setPrices(prefix string, rows []price.Row) {
+func (s *billingFixture) setPrices(prefix string, rows []price.Row) {
 	live := s.live
-	live.Routes, live.Limit.Policies = tillRoutes(s.T, live.Routes[0].Upstream), tillPolicies("500")
+	live.Routes, live.Limit.Policies = billingRoutes(s.T, live.Routes[0].Upstream), billingPolicies("500")
 	live.Routes[0].TagField, live.Routes[0].TagHeader = "model", "X-Model"
 	for i := range live.Limit.Policies {
 		if p := &live.Limit.Policies[i]; strings.HasPrefix(p.Name, prefix) {
@@ -42,11 +42,11 @@ func (s *till) setPrices(prefix string, rows []price.Row) {
 	}
 }
 
-func says(body string) func(*till) { return answers(200, answerAs("application/json", body)) }
+func says(body string) func(*billingFixture) { return answers(200, answerAs("application/json", body)) }
 
 const smallOpening = "data: {\"type\":\"message_start\",\"model\":\"small\",\"n\":10}\n\n"
 
-func (s *till) stopAfterTag() {
+func (s *billingFixture) stopAfterTag() {
 	s.upstream(events(smallOpening), s.pause)
 	body := s.response(s.begin("POST", "/llm", withBody), "POST").Body
 	if _, err := io.ReadFull(body, make([]byte, len(smallOpening))); err != nil {
@@ -55,28 +55,28 @@ func (s *till) stopAfterTag() {
 	s.stop()
 }
 
-func (s *till) leaveBeforeTag() {
+func (s *billingFixture) leaveBeforeTag() {
 	s.beginStream(strings.Repeat(output, 5000) + smallOpening + closing).Close()
 	s.resume()
 }
 
-func (s *till) changePricesDuringAnswer() {
+func (s *billingFixture) changePricesDuringAnswer() {
 	running := s.beginStream(smallOpening + closing)
 	s.setPrices("priced", fixedRows)
 	s.resume()
 	io.Copy(io.Discard, running)
 }
 
-func asks(check apitest.Object) func(*till) {
-	return func(s *till) {
+func asks(check apitest.Object) func(*billingFixture) {
+	return func(s *billingFixture) {
 		check["credential"], check["route"], check["method"] = s.key, "llm", "POST"
 		s.hold, _ = s.VerifyKey(s.service, check)["hold_id"].(string)
 	}
 }
 
 // settlesAfterChange holds less than the fixed price, and settles when that price is gone.
-func settlesAfterChange(cost int64) func(*till) {
-	return func(s *till) {
+func settlesAfterChange(cost int64) func(*billingFixture) {
+	return func(s *billingFixture) {
 		asks(apitest.Object{"hold": 1})(s)
 		if held := s.Statement(balanceOf("priced_balance")).Held; held != fixedPrice {
 			s.T.Errorf("%d units are held, want the price", held)
@@ -86,8 +86,8 @@ func settlesAfterChange(cost int64) func(*till) {
 	}
 }
 
-func forwardAuth(query string) func(*till) {
-	return func(s *till) {
+func forwardAuth(query string) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.Want(s.Send("GET", "/api/v1/auth/verify"+query, s.key, nil, "X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/llm"), 200, "")
 	}
 }
@@ -98,7 +98,7 @@ func TestPrices(t *testing.T) {
 	belowPrice := bill{routeCost, routeCost, statedCost, fixedPrice, fixedPrice, fixedPrice, 0}
 	for name, tt := range map[string]struct {
 		rows []price.Row
-		run  func(*till)
+		run  func(*billingFixture)
 		want bill
 	}{
 		"a whole tag":                     {modelRows, says(`{"model":"tiny","n":30}`), served(60)},
@@ -113,16 +113,16 @@ func TestPrices(t *testing.T) {
 		"the default of a tag":            {modelRows, says(`{"model":"small"}`), served(90)},
 		"a hold is not the default":       {modelRows, says(`{}`), served(defaultCost)},
 		"an error":                        {modelRows, answers(400, status(400)), served(routeCost)},
-		"a stop after the tag":            {modelRows, (*till).stopAfterTag, served(2 * openingCost)},
-		"a stop before the tag":           {pictureRows, duringAnswer((*till).stop), served(0)},
-		"a kill":                          {modelRows, duringAnswer((*till).kill), bill{5, 5, 5, 500, 0, 0, 1}},
-		"a change during the answer":      {modelRows, (*till).changePricesDuringAnswer, served(2 * statedCost)},
+		"a stop after the tag":            {modelRows, (*billingFixture).stopAfterTag, served(2 * openingCost)},
+		"a stop before the tag":           {pictureRows, duringAnswer((*billingFixture).stop), served(0)},
+		"a kill":                          {modelRows, duringAnswer((*billingFixture).kill), bill{5, 5, 5, 500, 0, 0, 1}},
+		"a change during the answer":      {modelRows, (*billingFixture).changePricesDuringAnswer, served(2 * statedCost)},
 		"a fixed price":                   {fixedRows, says(`{"n":30}`), served(fixedPrice)},
-		"a fixed price is its advance":    {fixedRows, beforeAnswer((*till).kill), bill{5, 5, 0, fixedPrice, fixedPrice, 0, 1}},
+		"a fixed price is its advance":    {fixedRows, beforeAnswer((*billingFixture).kill), bill{5, 5, 0, fixedPrice, fixedPrice, 0, 1}},
 		"a fixed price is refunded":       {fixedRows, answers(500, status(500)), bill{}},
 		"a fixed price by a header":       {pictureRows, answers(200, tagHeader), served(fixedPrice)},
 		"a fixed price without a tag":     {pictureRows, says(`{}`), served(highCost)},
-		"the client leaves before a tag":  {pictureRows, (*till).leaveBeforeTag, served(fixedPrice)},
+		"the client leaves before a tag":  {pictureRows, (*billingFixture).leaveBeforeTag, served(fixedPrice)},
 		"free":                            {freeRows, says(`{"n":30}`), served(0)},
 		"forward auth":                    {fixedRows, forwardAuth(""), served(fixedPrice)},
 		"forward auth raises the price":   {fixedRows, forwardAuth("?cost=99"), bill{99, 99, 99, 99, 99, 99, 0}},
@@ -137,7 +137,7 @@ func TestPrices(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newTill(t)
+			s := newBillingFixture(t)
 			s.setPrices("priced", tt.rows)
 			tt.run(s)
 			apitest.WaitFor(t, func() error { return s.check("admitted", tt.want) })
@@ -147,7 +147,7 @@ func TestPrices(t *testing.T) {
 
 func TestPrices_ALimitOfRequestsTakesNoStatedCost(t *testing.T) {
 	t.Parallel()
-	s := newTill(t)
+	s := newBillingFixture(t)
 	s.setPrices("quota", fixedRows)
 	asks(apitest.Object{"cost": highCost})(s)
 	asks(apitest.Object{"hold": advance})(s)
@@ -159,7 +159,7 @@ func TestPrices_ALimitOfRequestsTakesNoStatedCost(t *testing.T) {
 
 func TestPrices_ADeniedRequestPaysNoPrice(t *testing.T) {
 	t.Parallel()
-	s := newTill(t)
+	s := newBillingFixture(t)
 	s.setPrices("priced", fixedRows)
 	s.wantStatus(s.send("DELETE", "/llm"), 403)
 	apitest.WaitFor(t, func() error { return s.check("failed", onlyRates) })
@@ -167,7 +167,7 @@ func TestPrices_ADeniedRequestPaysNoPrice(t *testing.T) {
 
 func TestPrices_AHoldKeepsAPriceFromLevel6(t *testing.T) {
 	t.Parallel()
-	s := newTill(t)
+	s := newBillingFixture(t)
 	s.setPrices("priced", fixedRows)
 	s.Cluster.SetLevel(5)
 	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 403)

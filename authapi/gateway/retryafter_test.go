@@ -108,10 +108,10 @@ func TestReset_WaitsForAnEmptyLimit(t *testing.T) {
 
 func TestReset_DoesNotWaitForTheOwnAdvance(t *testing.T) {
 	t.Parallel()
-	s := newTill(t)
+	s := newBillingFixture(t)
 	s.changePolicies(func(p *authapi.Policy) {
 		if p.Name == "priced_rate" {
-			p.Hold = tillRate.Limit * 2 / 3
+			p.Hold = billingRate.Limit * 2 / 3
 		}
 	})
 	for range 2 {

@@ -11,19 +11,19 @@ import (
 // The alert SluiceCostsUnstated divides one of these counters by the other.
 func TestUnpricedAnswers_AreAShareOfPricedRequests(t *testing.T) {
 	t.Parallel()
-	const policies = 3 // of a till, that read the cost from the answer
+	const policies = 3 // of a billingFixture, that read the cost from the answer
 	for name, c := range map[string]struct {
-		run      func(*till)
+		run      func(*billingFixture)
 		unpriced uint64
 	}{
 		"a stated cost":     {answers(200, costing("30")), 0},
 		"a refunded status": {answers(500, status(500)), 0},
 		"no cost":           {answers(200, status(200)), policies},
-		"a waived cost":     {duringAnswer((*till).stop), policies},
+		"a waived cost":     {duringAnswer((*billingFixture).stop), policies},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := newTill(t)
+			s := newBillingFixture(t)
 			c.run(s)
 			apitest.WaitFor(t, func() error {
 				if len(s.report("").Data) == 0 {

@@ -9,15 +9,15 @@ import (
 	"sluice/limiter/quota"
 )
 
-// till is a log with one balance, and one node that has this file.
-type till struct {
+// balanceFixture is a log with one balance, and one node that has this file.
+type balanceFixture struct {
 	*history
 	t    *testing.T
 	file uint64
 }
 
-func newTill(t *testing.T, file uint64, units int64) till {
-	x := till{newHistory(), t, file}
+func newBalanceFixture(t *testing.T, file uint64, units int64) balanceFixture {
+	x := balanceFixture{newHistory(), t, file}
 	if x.sync(); units > 0 {
 		x.change(quota.Done, quota.BalanceChange{Create: true})
 		x.grant(quota.Done, "first", units, 0)
@@ -25,7 +25,7 @@ func newTill(t *testing.T, file uint64, units int64) till {
 	return x
 }
 
-func (x till) apply(command func(*quota.Rules)) {
+func (x balanceFixture) apply(command func(*quota.Rules)) {
 	x.changed = append(x.changed, nil)
 	rules := quota.Open(x, 0)
 	rules.Advance(epoch, epoch)
@@ -33,14 +33,14 @@ func (x till) apply(command func(*quota.Rules)) {
 	succeed(rules.Close())
 }
 
-func (x till) sync(items ...quota.Item) {
+func (x balanceFixture) sync(items ...quota.Item) {
 	x.apply(func(r *quota.Rules) {
 		succeed(r.Sync("a", &quota.Sync{Number: uint64(x.last()), File: x.file, Items: items}))
 	})
 }
 
 // change applies a command, after a round trip through its encoding.
-func (x till) change(want quota.Outcome, c quota.BalanceChange) {
+func (x balanceFixture) change(want quota.Outcome, c quota.BalanceChange) {
 	x.t.Helper()
 	var got quota.Outcome
 	c.Name = creditsName
@@ -51,23 +51,23 @@ func (x till) change(want quota.Outcome, c quota.BalanceChange) {
 	}
 }
 
-func (x till) grant(want quota.Outcome, reference string, amount, expiresAt int64) {
+func (x balanceFixture) grant(want quota.Outcome, reference string, amount, expiresAt int64) {
 	x.t.Helper()
 	x.change(want, quota.BalanceChange{Grant: &quota.NewGrant{Reference: reference, Amount: amount, ExpiresAt: expiresAt}})
 }
 
-func (x till) credits() *quota.Record {
+func (x balanceFixture) credits() *quota.Record {
 	return decoded[quota.Record](x.history, x.last(), quota.RecordKey(credits))
 }
 
 // spend lets the node spend units, and keep an allowance of 5.
-func (x till) spend(units int64) {
+func (x balanceFixture) spend(units int64) {
 	x.sync(quota.Item{Quota: credits, Need: units + 5})
 	x.sync(quota.Item{Quota: credits, Allowance: x.credits().Allowances[0].ID, Spent: units, Keep: 5})
 }
 
-func (x till) restore(from *history, index int) till {
-	merged, keys := till{newHistory(), x.t, x.file}, slices.Concat(x.keys(x.last()), from.keys(index))
+func (x balanceFixture) restore(from *history, index int) balanceFixture {
+	merged, keys := balanceFixture{newHistory(), x.t, x.file}, slices.Concat(x.keys(x.last()), from.keys(index))
 	m := quota.Merge{Put: func(key, value []byte) error {
 		merged.Put(key, value)
 		return quota.Check(key, value)
@@ -82,7 +82,7 @@ func (x till) restore(from *history, index int) till {
 	return merged
 }
 
-func (x till) want(spent, held, inDoubt, remaining int64) {
+func (x balanceFixture) want(spent, held, inDoubt, remaining int64) {
 	x.t.Helper()
 	s, _ := x.credits().BalanceStatement(x.book(x.last()), 0, nil)
 	if s.Spent != spent || s.Held != held || s.InDoubt != inDoubt || s.Remaining != remaining {
@@ -91,7 +91,7 @@ func (x till) want(spent, held, inDoubt, remaining int64) {
 }
 
 func TestChangeBalance_Outcomes(t *testing.T) {
-	x := newTill(t, 1, 10)
+	x := newBalanceFixture(t, 1, 10)
 	x.change(quota.Repeated, quota.BalanceChange{Create: true})
 	x.grant(quota.Repeated, "first", 10, 0)
 	x.grant(quota.ReferenceReused, "first", 11, 0)
@@ -121,7 +121,7 @@ func TestChangeBalance_Outcomes(t *testing.T) {
 }
 
 func TestSync_OfLargeBalancesWritesABoundedAmount(t *testing.T) {
-	x := newTill(t, 1, 10)
+	x := newBalanceFixture(t, 1, 10)
 	var items []quota.Item
 	large := quota.Record{Since: 1, Balance: new(quota.Balance)}
 	for i := range balance.MaxGrants {
@@ -142,7 +142,7 @@ func TestSync_OfLargeBalancesWritesABoundedAmount(t *testing.T) {
 }
 
 func TestMerge_Balances(t *testing.T) {
-	from := newTill(t, 1, 100)
+	from := newBalanceFixture(t, 1, 100)
 	early, hold := from.last(), quota.HoldChange{ID: quota.NewHoldID("seller", [16]byte{}), Organization: "seller"}
 	from.spend(20)
 	from.apply(func(r *quota.Rules) {
@@ -152,7 +152,7 @@ func TestMerge_Balances(t *testing.T) {
 	})
 	from.restore(from.history, early).want(20, 7, 0, 73)
 
-	fresh := newTill(t, 2, 0).restore(from.history, from.last())
+	fresh := newBalanceFixture(t, 2, 0).restore(from.history, from.last())
 	fresh.want(20, 7, 5, 68)
 	if !slices.Equal(fresh.keys(0), from.keys(from.last())) {
 		t.Errorf("restored the keys %q", fresh.keys(0))
@@ -162,7 +162,7 @@ func TestMerge_Balances(t *testing.T) {
 	fresh.apply(func(r *quota.Rules) { r.ChangeHold(&hold, 80) })
 	fresh.restore(from.history, from.last()).want(23, 0, 5, 72)
 
-	used := newTill(t, 3, 100)
+	used := newBalanceFixture(t, 3, 100)
 	used.grant(quota.Done, "later", 1000, 0)
 	used.spend(30)
 	used = used.restore(from.history, from.last())
@@ -171,8 +171,8 @@ func TestMerge_Balances(t *testing.T) {
 }
 
 func TestMerge_SecondRestoreKeepsLaterGrants(t *testing.T) {
-	from := newTill(t, 1, 100)
-	x := newTill(t, 2, 0).restore(from.history, from.last())
+	from := newBalanceFixture(t, 1, 100)
+	x := newBalanceFixture(t, 2, 0).restore(from.history, from.last())
 	x.grant(quota.Done, "later", 1000, 0)
 	from.spend(20)
 	x = x.restore(from.history, from.last())

@@ -19,7 +19,7 @@ const (
 )
 
 // addresses changes an address with a mailed code, and asks for a reset code there.
-func (w *walk) addresses(inbox *authtest.MailServer) {
+func (w *contractClient) addresses(inbox *authtest.MailServer) {
 	address := unique("wanted") + "@example.com"
 	change := func(a account, status int, code string) {
 		w.t.Helper()
@@ -35,7 +35,7 @@ func (w *walk) addresses(inbox *authtest.MailServer) {
 }
 
 // choice: a viewer signs in for the team, and every node knows for whom the session speaks.
-func (w *walk) choice(who people, at *place) {
+func (w *contractClient) choice(who people, at *place) {
 	const refresh = "POST /api/v1/auth/refresh"
 	viewer := who.byRole["viewer"]
 	login := object{"username": viewer.username, "password": viewer.password, "organization_id": who.stranger.organization}
@@ -52,7 +52,7 @@ func (w *walk) choice(who people, at *place) {
 const opRemoveFactor = "DELETE /api/v1/auth/me/totp"
 
 // secondFactor: each step of turning a second factor on and off works at another node.
-func (w *walk) secondFactor() {
+func (w *contractClient) secondFactor() {
 	u := enrolled{account: register(w.t, w.c.urls[0])}
 	begin := call{op: "POST /api/v1/auth/me/totp", token: u.token, body: object{"password": u.password}}
 	begun := w.do(begin, 200)
@@ -72,7 +72,7 @@ func (w *walk) secondFactor() {
 }
 
 // keyTokens: a token that one node made from a key works at all of them.
-func (w *walk) keyTokens(at *place) {
+func (w *contractClient) keyTokens(at *place) {
 	k := call{op: "POST /oauth2/token", key: at.keys["*"], raw: "grant_type=client_credentials&scope=events:read",
 		header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"}}
 	token := w.do(k, 200).field(w.t, "access_token")
@@ -88,7 +88,7 @@ func TestContract_Closed_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: []string{"SLUICE_AUTH__REGISTRATION=closed", "SLUICE_AUTH__INVITATIONS=true"}})
-	w := &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
+	w := &contractClient{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
 	const password = "seven lamps by the tide"
 	for range c.urls {
 		w.do(call{op: "POST /api/v1/auth/register", body: object{"username": "eve", "email": "eve@example.com", "password": password}, code: "registration_closed"}, 403)
@@ -116,7 +116,7 @@ const (
 )
 
 // noInvitations: a user cannot join an organization uninvited.
-func (w *walk) noInvitations(who people, at *place) {
+func (w *contractClient) noInvitations(who people, at *place) {
 	w.has(w.do(call{op: "GET /api/v1/auth/me/invitations", token: who.stranger.token}, 200), "data", "next_cursor")
 	for _, op := range []string{opAccept, opRefuse} {
 		w.do(call{op: op, args: []string{at.id}, token: who.stranger.token, code: "not_found"}, 404)
@@ -124,7 +124,7 @@ func (w *walk) noInvitations(who people, at *place) {
 }
 
 // invitations: every way in which an invitation ends. owner and guest are tokens.
-func (w *walk) invitations(owner, guest string) {
+func (w *contractClient) invitations(owner, guest string) {
 	org := w.do(call{op: opMe, token: owner}, 200).field(w.t, "auth", "organization_id")
 	user := w.do(call{op: opMe, token: guest}, 200).field(w.t, "user", "id")
 	args := []string{org, user}

@@ -16,14 +16,14 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// attackWalk sends what an attacker would, each from an address and with a request id of its own, and finds each in the audit log.
-type attackWalk struct {
-	*walk
+// attackClient sends what an attacker would, each from an address and with a request id of its own, and finds each in the audit log.
+type attackClient struct {
+	*contractClient
 	events map[string]string // by request id: the event, and its reason
 }
 
 // attack is do for a request that has to be in the audit log as event, and where reason is not "" for that reason.
-func (w *attackWalk) attack(k call, status int, event, reason string) response {
+func (w *attackClient) attack(k call, status int, event, reason string) response {
 	w.t.Helper()
 	id := unique("attack-")
 	w.events[id] = event + " " + reason
@@ -39,7 +39,7 @@ func TestContract_Attacks_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, options{variables: append([]string{"SLUICE_AUTH__SIGNING_ALGORITHM=EdDSA"}, wide...)})
-	w := &attackWalk{walk: &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, events: map[string]string{}}
+	w := &attackClient{contractClient: &contractClient{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, events: map[string]string{}}
 	who := w.people()
 	at := w.place(who)
 
@@ -77,7 +77,7 @@ func TestContract_Attacks_Long(t *testing.T) {
 }
 
 // tokens: what somebody makes of a good token who has no secret of the cluster's, only its public key.
-func (w *attackWalk) tokens(who people) {
+func (w *attackClient) tokens(who people) {
 	token := who.stranger.token
 	parts := strings.Split(token, ".")
 	encode, decode := base64.RawURLEncoding.EncodeToString, base64.RawURLEncoding.DecodeString
@@ -152,7 +152,7 @@ func (w *attackWalk) tokens(who people) {
 }
 
 // apiKeys: guessed ones, and those that were good once.
-func (w *attackWalk) apiKeys(who people) {
+func (w *attackClient) apiKeys(who people) {
 	guess := []byte(knownToNobody)
 	guess[20]++
 	w.attack(call{op: opMe, key: string(guess), code: "invalid_credential"}, 401, "credential.failed", "mistyped")
@@ -168,7 +168,7 @@ func (w *attackWalk) apiKeys(who people) {
 }
 
 // foreign: every operation that takes an id, by somebody who has nothing to do with it.
-func (w *attackWalk) foreign(who people, at *place) {
+func (w *attackClient) foreign(who people, at *place) {
 	for i, row := range organizationRows {
 		k := row.call(at)
 		k.code = "not_found"
@@ -182,7 +182,7 @@ func (w *attackWalk) foreign(who people, at *place) {
 }
 
 // escalation: every operation by the least of the members who may not.
-func (w *attackWalk) escalation(who people, at *place) {
+func (w *attackClient) escalation(who people, at *place) {
 	for _, row := range organizationRows {
 		for _, role := range []string{"viewer", "member", "admin"} {
 			if !strings.Contains(row.roles, role[:1]) {

@@ -8,7 +8,7 @@ import (
 )
 
 // blocked calls every operation at every node from a blocked address. Only the probes are served.
-func (w *walk) blocked(operations map[string]operation, at *place) {
+func (w *contractClient) blocked(operations map[string]operation, at *place) {
 	const address = "203.0.113.7"
 	w.c.operate(w.t, 2, "block", "add", address)
 	for _, base := range w.c.urls {

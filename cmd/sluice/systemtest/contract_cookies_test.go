@@ -24,7 +24,7 @@ func (s cookieSession) with(k call, headers ...string) call {
 }
 
 // kept is what a browser has after an answer that set a session's cookies.
-func (w *walk) kept(res response) cookieSession {
+func (w *contractClient) kept(res response) cookieSession {
 	w.t.Helper()
 	var pairs []string
 	for _, c := range (&http.Response{Header: res.header}).Cookies() {
@@ -40,7 +40,7 @@ func (w *walk) kept(res response) cookieSession {
 }
 
 // cookies: sessions in cookies, at another node with each request, and what another site makes the browser send.
-func (w *walk) cookies(operations map[string]operation, at *place) {
+func (w *contractClient) cookies(operations map[string]operation, at *place) {
 	const refresh, csrf = "POST /api/v1/auth/refresh", "X-CSRF-Token"
 	a := register(w.t, w.c.urls[0])
 	signIn := func() cookieSession {

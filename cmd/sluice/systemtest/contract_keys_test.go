@@ -8,7 +8,7 @@ import (
 const opLeaks = "POST /api/v1/keys/leaks"
 
 // keyFields walks the calls of a backend that sells access.
-func (w *walk) keyFields(who people, at *place) {
+func (w *contractClient) keyFields(who people, at *place) {
 	create := call{op: "POST /api/v1/organizations", key: at.keys["organizations:manage"], body: object{"name": "Acme", "owner_id": who.stranger.userID}}
 	w.do(create, 404)
 	create.body = object{"name": "Acme", "owner_id": who.byRole["owner"].userID}
@@ -29,7 +29,7 @@ func (w *walk) keyFields(who people, at *place) {
 }
 
 // restoreKeys walks the way back after a backend's key has leaked.
-func (w *walk) restoreKeys(who people, at *place) {
+func (w *contractClient) restoreKeys(who people, at *place) {
 	const op = "POST /api/v1/api-keys/restore"
 	owner := who.byRole["owner"].token
 	backend := w.do(call{op: "POST /api/v1/api-keys", token: owner, body: object{"name": "backend", "organization_id": at.id, "scopes": []string{"*"}}}, 201)

@@ -30,9 +30,9 @@ const (
 	opMe       = "GET /api/v1/auth/me"
 )
 
-// providerWalk walks the rows about providers, with fake ones behind three nodes.
-type providerWalk struct {
-	*walk
+// providerClient tests the rows about providers, with fake ones behind three nodes.
+type providerClient struct {
+	*contractClient
 	google, github, silent *idp.Server
 	people                 int
 	reasons                map[string]bool // of failures that have to be in the audit log
@@ -40,11 +40,11 @@ type providerWalk struct {
 
 // browser keeps cookies as one does.
 type browser struct {
-	w       *providerWalk
+	w       *providerClient
 	cookies map[string]string
 }
 
-func (w *providerWalk) browser() *browser { return &browser{w, map[string]string{}} }
+func (w *providerClient) browser() *browser { return &browser{w, map[string]string{}} }
 
 func (b *browser) do(k call, status int) response {
 	b.w.t.Helper()
@@ -67,7 +67,7 @@ func (b *browser) do(k call, status int) response {
 }
 
 // somebody sits down at the providers' browsers: a new person unless one is given.
-func (w *providerWalk) somebody() idp.User {
+func (w *providerClient) somebody() idp.User {
 	w.people++
 	u := idp.User{Subject: fmt.Sprint(1000 + w.people), Name: unique("person")}
 	u.Email = u.Name + "@example.org"
@@ -76,7 +76,7 @@ func (w *providerWalk) somebody() idp.User {
 	return u
 }
 
-func (w *providerWalk) server(provider string) *idp.Server {
+func (w *providerClient) server(provider string) *idp.Server {
 	if provider == "github" {
 		return w.github
 	}
@@ -84,7 +84,7 @@ func (w *providerWalk) server(provider string) *idp.Server {
 }
 
 // agree is where the provider sends the browser: the query of the callback.
-func (w *providerWalk) agree(provider, authorization string) string {
+func (w *providerClient) agree(provider, authorization string) string {
 	w.t.Helper()
 	u, err := url.Parse(w.server(provider).Authorize(w.t, authorization))
 	if err != nil || u.Host != "sluice.example" || u.Path != "/api/v1/auth/"+provider+"/callback" {
@@ -156,7 +156,7 @@ func landed(t *testing.T, res response, separator string) url.Values {
 func TestContract_Providers_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
-	w := &providerWalk{walk: &walk{t: t, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, reasons: map[string]bool{}}
+	w := &providerClient{contractClient: &contractClient{t: t, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, reasons: map[string]bool{}}
 	w.google = idp.Start(t, time.Now)
 	w.github = idp.Start(t, time.Now, idp.GitHub())
 	w.silent = idp.Start(t, time.Now, idp.Silent())
@@ -211,7 +211,7 @@ func TestContract_Providers_Long(t *testing.T) {
 }
 
 // signIns: each way back, each provider, and that what was spent at one node is spent at all.
-func (w *providerWalk) signIns() {
+func (w *providerClient) signIns() {
 	for range w.c.urls {
 		for _, provider := range []string{"google", "github"} {
 			who := w.somebody()
@@ -260,7 +260,7 @@ func (w *providerWalk) signIns() {
 }
 
 // states: what a callback must not be believed without.
-func (w *providerWalk) states() {
+func (w *providerClient) states() {
 	w.somebody()
 	asked := w.google.Requests("/token")
 	victim, attacker := w.browser(), w.browser()
@@ -284,7 +284,7 @@ func (w *providerWalk) states() {
 }
 
 // answers: what a provider may say, and what somebody says in its name.
-func (w *providerWalk) answers() {
+func (w *providerClient) answers() {
 	who := w.somebody()
 	b := w.browser()
 	fails := func(f idp.Faults, status int, code, reason string) {
@@ -342,7 +342,7 @@ func (w *providerWalk) answers() {
 }
 
 // emails: an address alone opens nothing.
-func (w *providerWalk) emails() {
+func (w *providerClient) emails() {
 	owner := register(w.t, w.c.urls[0])
 	thief := w.somebody()
 	thief.Email = strings.ToUpper(owner.username) + "@example.com"
@@ -366,7 +366,7 @@ func (w *providerWalk) emails() {
 }
 
 // pageLinks links one identity with a code, and then tries the same for a second account.
-func (w *providerWalk) pageLinks() {
+func (w *providerClient) pageLinks() {
 	w.somebody()
 	for _, want := range []struct {
 		status int
@@ -385,7 +385,7 @@ func (w *providerWalk) pageLinks() {
 }
 
 // links: identities come and go, and an account keeps a way in.
-func (w *providerWalk) links() {
+func (w *providerClient) links() {
 	mine := w.somebody()
 	user := register(w.t, w.c.urls[1])
 	b := w.browser()
@@ -435,7 +435,7 @@ func (w *providerWalk) links() {
 }
 
 // races: of one sign-in's callbacks at all nodes at once one wins, and of one code's exchanges.
-func (w *providerWalk) races() {
+func (w *providerClient) races() {
 	won := func(r request, good int) response {
 		w.t.Helper()
 		var (
@@ -481,7 +481,7 @@ func (w *providerWalk) races() {
 }
 
 // audited finds every reason of a refusal in the audit log.
-func (w *providerWalk) audited() {
+func (w *providerClient) audited() {
 	w.t.Helper()
 	eventually(w.t, readyWithin, "every refusal is audited", func() error {
 		log := w.c.operate(w.t, 2, "audit", "--event", "oauth.failed", "--limit", "1000", "--output", "json")
@@ -503,7 +503,7 @@ func (w *providerWalk) audited() {
 }
 
 // noSecrets looks for what the providers gave, and got, in the nodes' logs and the audit log.
-func (w *providerWalk) noSecrets() {
+func (w *providerClient) noSecrets() {
 	w.t.Helper()
 	text := w.c.logs() + w.c.operate(w.t, 1, "audit", "--limit", "2000", "--output", "json")
 	for _, server := range []*idp.Server{w.google, w.github} {

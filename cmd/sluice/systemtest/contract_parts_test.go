@@ -12,7 +12,7 @@ import (
 
 // The parts of TestContract_Long, each about some rows of the API.
 
-func (w *walk) accounts(who people) {
+func (w *contractClient) accounts(who people) {
 	const register, login, me = "POST /api/v1/auth/register", "POST /api/v1/auth/login", "GET /api/v1/auth/me"
 	const refresh, password = "POST /api/v1/auth/refresh", "POST /api/v1/auth/password"
 	pair := []string{"token", "token_type", "expires_at", "refresh_token", "refresh_expires_at"}
@@ -110,7 +110,7 @@ func (w *walk) accounts(who people) {
 	w.do(call{op: login, body: object{"username": who.free.username, "password": once}, code: "password_change_required"}, 403)
 }
 
-func (w *walk) organizations(who people, at *place) {
+func (w *contractClient) organizations(who people, at *place) {
 	const all, one, members = "POST /api/v1/organizations", "/api/v1/organizations/{id}", "/api/v1/organizations/{id}/members"
 	const member = members + "/{user_id}"
 	owner, admin := who.byRole["owner"], who.byRole["admin"]
@@ -164,7 +164,7 @@ func (w *walk) organizations(who people, at *place) {
 	w.once(call{op: transfer, args: []string{p.id}, token: owner.token, body: object{"user_id": admin.userID}}, 200, object{"username": admin.username})
 }
 
-func (w *walk) keys(who people, at *place) {
+func (w *contractClient) keys(who people, at *place) {
 	const all, one = "/api/v1/api-keys", "/api/v1/api-keys/{id}"
 	owner := who.byRole["owner"]
 	body := object{"name": "walked", "organization_id": at.id, "scopes": []string{"triggers:read"}, "environment": "test",
@@ -234,7 +234,7 @@ func (w *walk) keys(who people, at *place) {
 
 // atOnce sends one request with an Idempotency-Key several times at the same moment: whatever is answered, it happened once. It does
 // so until a node has answered that the first is in flight.
-func (w *walk) atOnce(owner account) {
+func (w *contractClient) atOnce(owner account) {
 	w.t.Helper()
 	for turn := range w.c.urls {
 		here, next := w.c.urls[turn], w.c.urls[(turn+1)%len(w.c.urls)]
@@ -264,7 +264,7 @@ func (w *walk) atOnce(owner account) {
 }
 
 // race rotates a key at all nodes at the same moment. Each of these either happens or is a 409.
-func (w *walk) race(id string, owner account) {
+func (w *contractClient) race(id string, owner account) {
 	const op = "POST /api/v1/api-keys/{id}/rotate"
 	for range 50 {
 		r := request{method: "POST", path: "/api/v1/api-keys/" + id + "/rotate", token: owner.token, address: newAddress()}
@@ -289,7 +289,7 @@ func (w *walk) race(id string, owner account) {
 }
 
 // changedAtOnce gives an account three new passwords at the same moment, at a node each: one of them holds, and no other.
-func (w *walk) changedAtOnce() {
+func (w *contractClient) changedAtOnce() {
 	w.t.Helper()
 	a := register(w.t, w.c.urls[0])
 	current := a.password
@@ -322,7 +322,7 @@ func (w *walk) changedAtOnce() {
 
 // checks asks about keys of the callers' own, each time at another node: a token bucket of five has five units, wherever they
 // are asked for.
-func (w *walk) checks(who people, at *place) {
+func (w *contractClient) checks(who people, at *place) {
 	const check = "POST /api/v1/limits/check"
 	res := w.do(call{op: "POST /api/v1/api-keys", token: who.byRole["owner"].token,
 		body: object{"name": "c", "organization_id": at.id, "scopes": []string{"limits:check"}}}, 201)
@@ -363,7 +363,7 @@ func (w *walk) checks(who people, at *place) {
 	w.do(call{op: gubernator, token: who.byRole["owner"].token, body: hit(1, 5), code: "forbidden"}, 403)
 }
 
-func (w *walk) tokens(who people, at *place) {
+func (w *contractClient) tokens(who people, at *place) {
 	const introspect, revoke = "POST /oauth2/introspect", "POST /oauth2/revoke"
 	form := map[string]string{"Content-Type": "application/x-www-form-urlencoded"}
 	of := func(token string) string { return url.Values{"token": {token}}.Encode() }
@@ -396,7 +396,7 @@ func (w *walk) tokens(who people, at *place) {
 	w.do(call{op: revoke, raw: of("nothing"), header: map[string]string{"Content-Type": form["Content-Type"], "Authorization": "Basic " + client}}, 401)
 }
 
-func (w *walk) providers(who people) {
+func (w *contractClient) providers(who people) {
 	const begin, callback, exchange = "GET /api/v1/auth/{provider}", "GET /api/v1/auth/{provider}/callback", "POST /api/v1/auth/exchange"
 	token := who.stranger.token
 	res := w.do(call{op: begin, args: []string{"github"}}, 302)
@@ -426,7 +426,7 @@ func (w *walk) providers(who people) {
 	w.do(call{op: unlink, args: []string{"github"}, token: token, code: "not_found"}, 404)
 }
 
-func (w *walk) documents() {
+func (w *contractClient) documents() {
 	for _, op := range documents {
 		if strings.HasPrefix(op, opResource) { // which is never cached
 			for range w.c.urls {

@@ -18,9 +18,9 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// refusalWalk walks what the operations answer when a limit is used up, and when the node cannot decide.
-type refusalWalk struct {
-	*providerWalk
+// refusalClient tests what the operations answer when a limit is used up, and when the node cannot decide.
+type refusalClient struct {
+	*providerClient
 	operations map[string]operation
 	user       account
 	key        apiKey
@@ -28,7 +28,7 @@ type refusalWalk struct {
 }
 
 // refuses is do, and notes where it was refused.
-func (w *refusalWalk) refuses(k call, status int) response {
+func (w *refusalClient) refuses(k call, status int) response {
 	w.t.Helper()
 	node := w.n % len(w.c.urls)
 	if w.only > 0 {
@@ -80,7 +80,7 @@ func TestContract_Refusals_Long(t *testing.T) {
 			{ name = "dead", path = "/dead", upstream = "http://%s", rules = [{ methods = ["*"], anonymous = true }] },
 			{ name = "hanging", path = "/hanging", upstream = "http://%s", timeout = "300ms", rules = [{ methods = ["*"], anonymous = true }] }]`, dead, hanging),
 	}})
-	w := &refusalWalk{providerWalk: &providerWalk{walk: &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, google: provider, github: provider},
+	w := &refusalClient{providerClient: &providerClient{contractClient: &contractClient{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}, google: provider, github: provider},
 		refused: map[string]map[int]map[int]bool{}}
 	w.operations = w.document()
 	w.user = register(t, c.urls[0])
@@ -141,7 +141,7 @@ func upstreams(t *testing.T) (dead, hanging string) {
 	return fmt.Sprintf("127.0.0.1:%d", bound.(*syscall.SockaddrInet4).Port), silent.Addr().String()
 }
 
-func (w *refusalWalk) gateway() {
+func (w *refusalClient) gateway() {
 	for range w.c.urls {
 		w.do(call{op: "GET /dead", code: "bad_gateway"}, 502)
 		w.do(call{op: "GET /hanging", code: "gateway_timeout"}, 504)
@@ -150,12 +150,12 @@ func (w *refusalWalk) gateway() {
 }
 
 // call is a request of an operation that is refused before its body is looked at.
-func (w *refusalWalk) call(op string) call {
+func (w *refusalClient) call(op string) call {
 	return w.operations[op].call(op, w.user.organization, w.user.userID, w.key.id)
 }
 
 // usedUp makes a call whose limit is used up, at another node than where it is.
-func (w *refusalWalk) usedUp(k, spend call, policy string) {
+func (w *refusalClient) usedUp(k, spend call, policy string) {
 	w.t.Helper()
 	method, path := spend.path(w.t)
 	// Until every node says that nothing passes for more than a second.
@@ -184,13 +184,13 @@ func (w *refusalWalk) usedUp(k, spend call, policy string) {
 }
 
 // limited are the operations that have a limit.
-func (w *refusalWalk) limited() []string {
+func (w *refusalClient) limited() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.operations)), func(op string) bool { return w.operations[op].Responses["429"] == nil })
 }
 
 // addressUsedUp: an address that is used up gets nothing more without a credential, or with one that nobody knows; one that
 // is known is never refused for its address.
-func (w *refusalWalk) addressUsedUp() {
+func (w *refusalClient) addressUsedUp() {
 	from := newAddress()
 	spend := call{op: opMe, from: from}
 	for _, op := range w.limited() {
@@ -215,7 +215,7 @@ func (w *refusalWalk) addressUsedUp() {
 	w.do(call{op: opMe, key: w.key.secret, from: from}, 200)
 }
 
-func (w *refusalWalk) keyUsedUp() {
+func (w *refusalClient) keyUsedUp() {
 	key := w.user.newKey(w.t, w.c.urls[2], 3, "*").secret
 	for _, op := range w.limited() {
 		if w.operations[op].takes("apiKey") {
@@ -233,7 +233,7 @@ var revoking = []string{
 	"DELETE /api/v1/organizations/{id}/owners/{owner}",
 }
 
-func (w *refusalWalk) userUsedUp() {
+func (w *refusalClient) userUsedUp() {
 	for _, op := range w.limited() {
 		spend := call{op: opMe, token: w.user.token}
 		if slices.Contains(revoking, op) {
@@ -247,7 +247,7 @@ func (w *refusalWalk) userUsedUp() {
 }
 
 // signInGuard: who guesses a password is slowed down wherever the guesses are made, and nobody else is.
-func (w *refusalWalk) signInGuard() {
+func (w *refusalClient) signInGuard() {
 	a := register(w.t, w.c.urls[0])
 	from := newAddress()
 	change := func(password string, status int, code string) response {
@@ -276,7 +276,7 @@ func (c *cluster) signal(t *testing.T, node int, s syscall.Signal) {
 
 // cutOff pauses all nodes but one: reads go on while its state is young enough, nothing is written, and then it vouches for
 // nobody any more. What was refused has not happened, and happens once when the others are back.
-func (w *refusalWalk) cutOff(survivor int) {
+func (w *refusalClient) cutOff(survivor int) {
 	w.t.Helper()
 	w.only = survivor
 	defer func() { w.only = 0 }()

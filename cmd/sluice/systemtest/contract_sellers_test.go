@@ -23,25 +23,25 @@ const (
 	opSettle        = "POST /api/v1/holds/{id}/settle"
 	opRenew         = "POST /api/v1/holds/{id}/renew"
 
-	// creditsPolicy selects only a route that the walk never asks for, so that callers without a balance are not refused.
+	// creditsPolicy selects only a route that the contractClient never asks for, so that callers without a balance are not refused.
 	creditsPolicy = `SLUICE_LIMITS__POLICIES=[{ name = "credits", algorithm = "balance", by = ["owner"], routes = ["triggers"] }]`
 )
 
-// sellerWalk walks the calls of an organization that sells to the customer "acme".
-type sellerWalk struct {
-	*walk
+// sellerClient tests the calls of an organization that sells to the customer "acme".
+type sellerClient struct {
+	*contractClient
 	who      people
 	at       *place
 	customer string // the secret of the customer's key
 }
 
 // seller makes the place a seller, and leaves it with a balance.
-func (w *walk) seller(who people, at *place) {
+func (w *contractClient) seller(who people, at *place) {
 	w.c.operate(w.t, 1, "org", "set-seller", at.id)
 	key := w.do(call{op: "POST /api/v1/api-keys", key: at.keys["*"], body: object{
 		"name": "acme", "organization_id": at.id, "owner": "acme", "scopes": []string{"events:read"},
 	}}, 201)
-	s := sellerWalk{w, who, at, key.field(w.t, "key")}
+	s := sellerClient{w, who, at, key.field(w.t, "key")}
 	s.ifMatch("/api/v1/api-keys/{id}", key.field(w.t, "id"))
 	s.ownUsage()
 	s.balances()
@@ -50,7 +50,7 @@ func (w *walk) seller(who people, at *place) {
 }
 
 // manage makes a call as the seller's backend, after a stranger, a member and the customer have been refused.
-func (w sellerWalk) manage(k call, status int) response {
+func (w sellerClient) manage(k call, status int) response {
 	w.t.Helper()
 	refused := k
 	refused.token, refused.code = w.who.stranger.token, "not_found"
@@ -64,7 +64,7 @@ func (w sellerWalk) manage(k call, status int) response {
 }
 
 // ifMatch changes a resource with the ETag of another node. It returns the header, which all nodes then refuse.
-func (w sellerWalk) ifMatch(path string, args ...string) (stale map[string]string) {
+func (w sellerClient) ifMatch(path string, args ...string) (stale map[string]string) {
 	stale = map[string]string{"If-Match": w.manage(call{op: "GET " + path, args: args}, 200).header.Get("ETag")}
 	k := call{op: "PATCH " + path, args: args, key: w.at.keys["*"], header: stale, body: object{"name": "First"}}
 	w.do(k, 200)
@@ -75,7 +75,7 @@ func (w sellerWalk) ifMatch(path string, args ...string) (stale map[string]strin
 	return stale
 }
 
-func (w sellerWalk) ownUsage() {
+func (w sellerClient) ownUsage() {
 	const op = "GET /api/v1/auth/usage"
 	for range w.c.urls {
 		w.has(w.do(call{op: op, key: w.customer}, 200), "data", "quotas", "gaps")
@@ -83,7 +83,7 @@ func (w sellerWalk) ownUsage() {
 	w.do(call{op: op, key: w.customer, query: "?owner=bolt", code: "not_found"}, 404)
 }
 
-func (w sellerWalk) owners() {
+func (w sellerClient) owners() {
 	args := []string{w.at.id, "acme"}
 	w.manage(call{op: opSetOwner, args: args, body: object{"anchor_day": 15}}, 200)
 	w.lists(w.manage(call{op: opOwners, args: args}, 200), "acme")
@@ -93,7 +93,7 @@ func (w sellerWalk) owners() {
 }
 
 // balances creates, fills, spends, empties and deletes balances.
-func (w sellerWalk) balances() {
+func (w sellerClient) balances() {
 	create := call{op: opNewBalance, body: object{"organization_id": w.at.id, "policy": "credits", "owner": "acme"}}
 	id := w.manage(create, 201).field(w.t, "id")
 	args := []string{id}
@@ -118,12 +118,12 @@ func (w sellerWalk) balances() {
 	w.manage(call{op: opDeleteBalance, args: []string{w.newBalance("unused")}}, 204)
 }
 
-func (w sellerWalk) newBalance(owner string) (id string) {
+func (w sellerClient) newBalance(owner string) (id string) {
 	return w.do(call{op: opNewBalance, key: w.at.keys["*"], body: object{"policy": "credits", "owner": owner}}, 201).field(w.t, "id")
 }
 
 // holds opens, renews and settles a hold, each at another node. The balance has 1,000 units.
-func (w sellerWalk) holds(balance string) {
+func (w sellerClient) holds(balance string) {
 	args := []string{balance}
 	w.manage(call{op: opHold, args: args, body: object{"amount": 5000}, code: "insufficient_balance"}, 402)
 	hold := []string{w.manage(call{op: opHold, args: args, body: object{"amount": 300}}, 201).field(w.t, "id")}
@@ -140,7 +140,7 @@ func (w sellerWalk) holds(balance string) {
 	}
 }
 
-func (w sellerWalk) grantLimit() {
+func (w sellerClient) grantLimit() {
 	w.at.balance = w.newBalance("bolt")
 	k := call{op: opGrant, args: []string{w.at.balance}, key: w.at.keys["*"]}
 	for i := range 64 { // grants with the same expiry have no bound
@@ -152,7 +152,7 @@ func (w sellerWalk) grantLimit() {
 }
 
 // lists checks that a page names an id.
-func (w *walk) lists(page response, id string) {
+func (w *contractClient) lists(page response, id string) {
 	w.t.Helper()
 	if !strings.Contains(string(page.body), `"`+id+`"`) {
 		w.t.Errorf("no %s in %v", id, page)

@@ -13,9 +13,9 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// walk calls the operations of the OpenAPI document, each request at another node and from another address, and notes
+// contractClient calls the operations of the OpenAPI document, each request at another node and from another address, and notes
 // what was answered where.
-type walk struct {
+type contractClient struct {
 	t     *testing.T
 	c     *cluster
 	n     int
@@ -53,7 +53,7 @@ func (k call) path(t *testing.T) (method, path string) {
 }
 
 // do makes a call at the next node, which has to be answered so.
-func (w *walk) do(k call, status int) response {
+func (w *contractClient) do(k call, status int) response {
 	w.t.Helper()
 	method, path := k.path(w.t)
 	node := w.n % len(w.c.urls)
@@ -82,7 +82,7 @@ func (w *walk) do(k call, status int) response {
 }
 
 // checkAnswer finds what every answer has.
-func (w *walk) checkAnswer(k call, res response) {
+func (w *contractClient) checkAnswer(k call, res response) {
 	w.t.Helper()
 	if !strings.HasSuffix(k.op, "z") { // /livez and /readyz are not limited
 		if err := checkLimitHeaders(res); err != nil {
@@ -126,7 +126,7 @@ func (w *walk) checkAnswer(k call, res response) {
 }
 
 // document is what the cluster serves of its operations.
-func (w *walk) document() (operations map[string]operation) {
+func (w *contractClient) document() (operations map[string]operation) {
 	w.t.Helper()
 	var doc struct {
 		Paths map[string]map[string]operation
@@ -186,7 +186,7 @@ func (o operation) needsCredential() bool {
 // place is an organization with a member of each role, one more to do things to, and keys.
 type place struct {
 	id, key string
-	balance string // set by walk.seller
+	balance string // set by contractClient.seller
 	extra   account
 	keys    map[string]string // secrets by scope
 }
@@ -201,7 +201,7 @@ type people struct {
 
 var roles = []string{"owner", "admin", "member", "viewer"}
 
-func (w *walk) people() people {
+func (w *contractClient) people() people {
 	w.t.Helper()
 	who := people{byRole: map[string]account{}, stranger: register(w.t, w.c.urls[0]), free: register(w.t, w.c.urls[1])}
 	for i, role := range roles {
@@ -212,7 +212,7 @@ func (w *walk) people() people {
 	return who
 }
 
-func (w *walk) place(who people) *place {
+func (w *contractClient) place(who people) *place {
 	w.t.Helper()
 	owner := who.byRole["owner"].token
 	p := &place{extra: who.free, keys: map[string]string{}}
@@ -304,7 +304,7 @@ func TestContract_Long(t *testing.T) {
 		"SLUICE_AUTH__COOKIE_SESSIONS=true", "SLUICE_CORS__ORIGINS=[\"" + webPage + "\"]",
 		"SLUICE_PUBLIC_URL=http://sluice.example", "SLUICE_OAUTH__GITHUB__CLIENT_ID=client", "SLUICE_OAUTH__GITHUB__CLIENT_SECRET=secret",
 	}})
-	w := &walk{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
+	w := &contractClient{t: t, c: c, seen: map[string]map[int]bool{}, nodes: map[string]map[int]bool{}}
 	operations := w.document()
 	who := w.people()
 	at := w.place(who)
@@ -380,7 +380,7 @@ func TestContract_Long(t *testing.T) {
 }
 
 // roles tries every row for every role, for keys, for strangers and for nobody.
-func (w *walk) roles(who people, shared *place) {
+func (w *contractClient) roles(who people, shared *place) {
 	for _, row := range organizationRows {
 		try := func(status int, caller func(p *place) (token, key string)) {
 			w.t.Helper()
@@ -414,7 +414,7 @@ func (w *walk) roles(who people, shared *place) {
 }
 
 // once repeats a call with an Idempotency-Key at other nodes: the same answer, and a 422 for another body.
-func (w *walk) once(k call, status int, other any) response {
+func (w *contractClient) once(k call, status int, other any) response {
 	w.t.Helper()
 	k.header, k.from = map[string]string{"Idempotency-Key": unique("once")}, newAddress() // which is who nobody is
 	first, second := w.do(k, status), w.do(k, status)
@@ -427,7 +427,7 @@ func (w *walk) once(k call, status int, other any) response {
 }
 
 // has finds the members of an answer.
-func (w *walk) has(res response, names ...string) {
+func (w *contractClient) has(res response, names ...string) {
 	w.t.Helper()
 	var v object
 	if err := json.Unmarshal(res.body, &v); err != nil {
@@ -441,7 +441,7 @@ func (w *walk) has(res response, names ...string) {
 }
 
 // everywhere tries every operation with what is wrong whatever the operation is.
-func (w *walk) everywhere(operations map[string]operation, who people, at *place) {
+func (w *contractClient) everywhere(operations map[string]operation, who people, at *place) {
 	const wrongKey = "sk_live_0000000000000000000000000000000000000000"
 	owner := who.byRole["owner"].token
 	for _, op := range slices.Sorted(maps.Keys(operations)) {

@@ -18,8 +18,8 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// filling is a ledger on a mapped file, with buckets in use.
-type filling struct {
+// ledgerFixture is a ledger on a mapped file, with buckets in use.
+type ledgerFixture struct {
 	l      *ledger.Ledger
 	rule   rule.Rule
 	now    rule.Instant
@@ -28,7 +28,7 @@ type filling struct {
 	tenant rule.Tenant
 }
 
-func newFilling(tb testing.TB, buckets, peers int) *filling {
+func newLedgerFixture(tb testing.TB, buckets, peers int) *ledgerFixture {
 	tb.Helper()
 	records, _, _, err := table.LoadRecords(tb.TempDir(), buckets, "boot", 0)
 	if err != nil {
@@ -42,7 +42,7 @@ func newFilling(tb testing.TB, buckets, peers int) *filling {
 			tb.Error(err)
 		}
 	})
-	f := &filling{
+	f := &ledgerFixture{
 		// One policy may fill a quarter; here it fills all.
 		l:    ledger.New(table.Config{Self: "a", Inc: 3, SkewMillis: 1000, MaxBuckets: 5 * buckets, Records: records}),
 		rule: rule.Rule{Limit: 100, Window: 60, Algorithm: rule.SlidingWindow},
@@ -58,14 +58,14 @@ func newFilling(tb testing.TB, buckets, peers int) *filling {
 	return f
 }
 
-func (f *filling) id(i int) rule.BucketID {
+func (f *ledgerFixture) id(i int) rule.BucketID {
 	var subject [8]byte
 	binary.LittleEndian.PutUint64(subject[:], uint64(i))
 	return rule.NewBucketID(&[16]byte{1}, "p", f.rule, subject[:])
 }
 
 // spend takes some units of each bucket.
-func (f *filling) spend(tb testing.TB, buckets int) {
+func (f *ledgerFixture) spend(tb testing.TB, buckets int) {
 	tb.Helper()
 	var out wire.Outbox
 	var verdicts [1]rule.Verdict
@@ -82,7 +82,7 @@ func (f *filling) spend(tb testing.TB, buckets int) {
 }
 
 // hear takes in what the peers spent of each bucket.
-func (f *filling) hear(buckets int) {
+func (f *ledgerFixture) hear(buckets int) {
 	if f.rule.Algorithm == rule.TokenBucket {
 		f.hearTokens(buckets)
 		return
@@ -113,7 +113,7 @@ func (f *filling) hear(buckets int) {
 }
 
 // hearTokens is hear for token buckets.
-func (f *filling) hearTokens(buckets int) {
+func (f *ledgerFixture) hearTokens(buckets int) {
 	var out wire.Outbox
 	var packet []byte
 	var reports []*wire.PeerTokens
@@ -136,7 +136,7 @@ func (f *filling) hearTokens(buckets int) {
 }
 
 // rest sends all updates and packs all buckets.
-func (f *filling) rest() {
+func (f *ledgerFixture) rest() {
 	f.l.Updates(f.now, 1<<40, wire.TypeUpdates, func([]byte) {})
 	f.l.TokenUpdates(f.now, 1<<40, 0, func([]byte) {})
 	f.now.Mono += int64(1e9)
@@ -147,7 +147,7 @@ func (f *filling) rest() {
 	}
 }
 
-func (f *filling) live() (live, full int) {
+func (f *ledgerFixture) live() (live, full int) {
 	for i := range f.l.Shards {
 		sh := &f.l.Shards[i]
 		live += sh.Live
@@ -165,7 +165,7 @@ func heapBytes() uint64 {
 }
 
 // sweep does what a node does in about a minute.
-func (f *filling) sweep() {
+func (f *ledgerFixture) sweep() {
 	for i := range f.l.Shards {
 		f.l.SweepShard(&f.l.Shards[i], f.l.Shards[i].Live)
 	}
@@ -173,7 +173,7 @@ func (f *filling) sweep() {
 
 // footprint is what a live bucket takes, once everything is packed and swept: on the heap, which was at before, with all that
 // finds it, and of the mapped file.
-func (f *filling) footprint(tb testing.TB, before uint64, buckets int) (heap, inFile float64) {
+func (f *ledgerFixture) footprint(tb testing.TB, before uint64, buckets int) (heap, inFile float64) {
 	tb.Helper()
 	f.rest()
 	f.sweep()
@@ -190,8 +190,8 @@ func (f *filling) footprint(tb testing.TB, before uint64, buckets int) (heap, in
 	return heap, inFile
 }
 
-// inTokens makes the filling one of token buckets, on a node that has run for a day.
-func (f *filling) inTokens(tb testing.TB) {
+// inTokens makes the fixture use token buckets, on a node that has run for a day.
+func (f *ledgerFixture) inTokens(tb testing.TB) {
 	tb.Helper()
 	f.now.Mono = 86_400e9
 	f.rule = rule.Rule{Limit: 100, Window: 60, Algorithm: rule.TokenBucket, Burst: 100}
@@ -209,7 +209,7 @@ func TestMemory_PerTokenBucket_Long(t *testing.T) { // not parallel: it measures
 	}
 	const buckets = 1_000_000
 	before := heapBytes()
-	f := newFilling(t, buckets, 2)
+	f := newLedgerFixture(t, buckets, 2)
 	f.tenant = 7
 	f.inTokens(t)
 	check := func(what string) {
@@ -236,7 +236,7 @@ func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the 
 	}
 	const buckets = 1_000_000
 	before := heapBytes()
-	f := newFilling(t, buckets, 2)
+	f := newLedgerFixture(t, buckets, 2)
 	f.tenant = 7
 	check := func(what string) {
 		t.Helper()
@@ -256,7 +256,7 @@ func TestMemory_PerBucket_Long(t *testing.T) { // not parallel: it measures the 
 func TestMemory_PerBusyBucket(t *testing.T) {
 	t.Parallel()
 	const buckets = 500
-	f := newFilling(t, buckets, 2)
+	f := newLedgerFixture(t, buckets, 2)
 	f.rule.Limit = 900
 	for range rule.SlidingSubwindows {
 		f.spend(t, buckets)
@@ -285,7 +285,7 @@ func BenchmarkMemory(b *testing.B) {
 		b.Run(fmt.Sprintf("buckets=1e6/tokens/peers=%d", peers), func(b *testing.B) {
 			for b.Loop() {
 				before := heapBytes()
-				f := newFilling(b, buckets, peers)
+				f := newLedgerFixture(b, buckets, peers)
 				f.inTokens(b)
 				for range 2 {
 					f.now.Mono += 1_234_567_891
@@ -304,7 +304,7 @@ func BenchmarkMemory(b *testing.B) {
 			b.Run(fmt.Sprintf("buckets=1e6/windows=%d/peers=%d", windows, peers), func(b *testing.B) {
 				for b.Loop() {
 					before := heapBytes()
-					f := newFilling(b, buckets, peers)
+					f := newLedgerFixture(b, buckets, peers)
 					for range windows {
 						f.now.Millis += 60_000
 						sim.Allow(f.l, f.now)
@@ -329,7 +329,7 @@ func TestMemory_Flood_Long(t *testing.T) { // not parallel: it measures the heap
 	}
 	const most = 100_000
 	before := heapBytes()
-	f := newFilling(t, most/5, 2)
+	f := newLedgerFixture(t, most/5, 2)
 	var out wire.Outbox
 	var verdicts [1]rule.Verdict
 	take := func(id rule.BucketID, rl rule.Rule) rule.Outcome {
@@ -432,7 +432,7 @@ func TestLedger_PackingAllocatesNothing(t *testing.T) {
 // What a request costs whose bucket is packed: it is unpacked, and another packed.
 func BenchmarkTake_Packed(b *testing.B) {
 	const buckets = 200_000
-	f := newFilling(b, buckets, 2)
+	f := newLedgerFixture(b, buckets, 2)
 	f.tenant = 7
 	f.spend(b, buckets)
 	f.hear(buckets)

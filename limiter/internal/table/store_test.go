@@ -397,7 +397,7 @@ func TestPacked_TokensInUse(t *testing.T) {
 func TestSweep_MovesPackedBucketsTogether(t *testing.T) {
 	t.Parallel()
 	const buckets = 20_000
-	f := newFilling(t, buckets*rule.ShardCount, 0)
+	f := newLedgerFixture(t, buckets*rule.ShardCount, 0)
 	sh := &f.l.Shards[0]
 	name := func(i int) *rule.BucketID {
 		id := f.id(i)

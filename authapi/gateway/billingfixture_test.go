@@ -31,8 +31,8 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// till is a node with a policy for each field of a bill, and with one customer.
-type till struct {
+// billingFixture is a node with a policy for each field of a bill, and with one customer.
+type billingFixture struct {
 	*apitest.API
 	key, service string                  // service verifies, settles and reads usage
 	hold         string                  // the id of the last hold
@@ -46,17 +46,17 @@ type till struct {
 }
 
 var (
-	tillRate  = apitest.Window(1e6, 3600)
-	tillQuota = apitest.Monthly(1e5)
-	tillSlots = apitest.Slots("slots", 3, authapi.ByOrganization)
+	billingRate  = apitest.Window(1e6, 3600)
+	billingQuota = apitest.Monthly(1e5)
+	billingSlots = apitest.Slots("slots", 3, authapi.ByOrganization)
 )
 
 func balanceOf(policy string) quota.BalanceName {
 	return quota.BalanceName{Organization: "org_1", Policy: policy, By: quota.ByOrganization}
 }
 
-func newTill(t *testing.T, change ...func(*limiter.Config)) *till {
-	s := &till{journal: t.TempDir(), script: make(chan []http.HandlerFunc, 3), resumed: make(chan struct{})}
+func newBillingFixture(t *testing.T, change ...func(*limiter.Config)) *billingFixture {
+	s := &billingFixture{journal: t.TempDir(), script: make(chan []http.HandlerFunc, 3), resumed: make(chan struct{})}
 	s.resume = sync.OnceFunc(func() { close(s.resumed) })
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
@@ -74,7 +74,7 @@ func newTill(t *testing.T, change ...func(*limiter.Config)) *till {
 		apitest.TrustLoopback(c)
 		apitest.UseLog(t, c, change...)
 		c.Usage.Meter, c.Limit.APIKey = openMeter(t, s.journal), apitest.Rule(1e9)
-		c.Routes, c.Limit.Policies = tillRoutes(t, up.URL), tillPolicies("500")
+		c.Routes, c.Limit.Policies = billingRoutes(t, up.URL), billingPolicies("500")
 		c.Logger = slog.New(slog.NewTextHandler(&s.log, nil))
 		s.live = c.Live()
 	})
@@ -85,11 +85,11 @@ func newTill(t *testing.T, change ...func(*limiter.Config)) *till {
 	return s
 }
 
-func tillRoutes(t *testing.T, upstream string) []authapi.Route {
+func billingRoutes(t *testing.T, upstream string) []authapi.Route {
 	rules := []authapi.RouteRule{
 		{Methods: []string{"POST", "PUT", "HEAD"}, Cost: routeCost},
 		{Methods: []string{"DELETE"}, Cost: routeCost, Scopes: []string{"events:write"}},
-		{Methods: []string{"PATCH"}, Cost: tillQuota.Limit + 1},
+		{Methods: []string{"PATCH"}, Cost: billingQuota.Limit + 1},
 		{Methods: []string{"REPORT"}, Cost: 2e4},
 		{Methods: []string{"GET"}, Free: true},
 	}
@@ -100,10 +100,10 @@ func tillRoutes(t *testing.T, upstream string) []authapi.Route {
 	}
 }
 
-func tillPolicies(refund string) []authapi.Policy {
-	list := []authapi.Policy{tillSlots}
+func billingPolicies(refund string) []authapi.Policy {
+	list := []authapi.Policy{billingSlots}
 	for _, p := range []authapi.Policy{
-		apitest.PolicyBy("rate", tillRate, authapi.ByOrganization), apitest.PolicyBy("quota", tillQuota, authapi.ByOrganization),
+		apitest.PolicyBy("rate", billingRate, authapi.ByOrganization), apitest.PolicyBy("quota", billingQuota, authapi.ByOrganization),
 		apitest.Balance("balance", authapi.ByOrganization),
 	} {
 		p.Routes, p.Refund = []string{"llm", "slow", "down"}, []string{refund}
@@ -126,18 +126,18 @@ func openMeter(t *testing.T, dir string) *meter.Meter {
 }
 
 // counted returns what the limiter has.
-func (s *till) counted() bill {
+func (s *billingFixture) counted() bill {
 	spent := func(name string, r limiter.Rule) int64 { return s.Spent(name, r, "org_1") }
-	pricedQuota := spent("priced_quota", tillQuota) - s.Advances("priced_quota", tillQuota, "org_1")
+	pricedQuota := spent("priced_quota", billingQuota) - s.Advances("priced_quota", billingQuota, "org_1")
 	return bill{
-		spent("rate", tillRate), spent("quota", tillQuota), s.Statement(balanceOf("balance")).Spent,
-		spent("priced_rate", tillRate), pricedQuota, s.Statement(balanceOf("priced_balance")).Spent,
-		spent("slots", tillSlots.Rule),
+		spent("rate", billingRate), spent("quota", billingQuota), s.Statement(balanceOf("balance")).Spent,
+		spent("priced_rate", billingRate), pricedQuota, s.Statement(balanceOf("priced_balance")).Spent,
+		spent("slots", billingSlots.Rule),
 	}
 }
 
 // report returns the customer's usage. It sends no request, so it works after stop.
-func (s *till) report(filter string) *usage.Report {
+func (s *billingFixture) report(filter string) *usage.Report {
 	query, err := url.ParseQuery("by=owner&owner=acme" + filter)
 	if err != nil {
 		s.T.Fatal(err)
@@ -149,7 +149,7 @@ func (s *till) report(filter string) *usage.Report {
 	return r
 }
 
-func (s *till) units(policy string) (units int64) {
+func (s *billingFixture) units(policy string) (units int64) {
 	for _, row := range s.report("&policy=" + policy).Data {
 		units += int64(row.Units)
 	}
@@ -157,12 +157,12 @@ func (s *till) units(policy string) (units int64) {
 }
 
 // check compares the limiter's counts and the usage of the customer's only request with want.
-func (s *till) check(outcome string, want bill) error {
+func (s *billingFixture) check(outcome string, want bill) error {
 	if got := s.counted(); got != want {
 		return fmt.Errorf("the limiter has %+v, want %+v", got, want)
 	}
 	held := s.Statement(balanceOf("balance")).Held + s.Statement(balanceOf("priced_balance")).Held
-	held += s.Advances("priced_quota", tillQuota, "org_1")
+	held += s.Advances("priced_quota", billingQuota, "org_1")
 	if held != 0 && want.slots == 0 {
 		return fmt.Errorf("%d units are still held", held)
 	}
@@ -188,7 +188,7 @@ func (s *till) check(outcome string, want bill) error {
 }
 
 // checkRecords compares the records of the customer's only request with want. The settlement of a hold has a second record.
-func (s *till) checkRecords(want bill) error {
+func (s *billingFixture) checkRecords(want bill) error {
 	units, requests := map[string]int64{}, 0
 	records := s.Server.RequestLog().Find(requestlog.Filter{Owner: "acme"}, "", 10).Records
 	for _, r := range records {
@@ -207,7 +207,7 @@ func (s *till) checkRecords(want bill) error {
 }
 
 // checkUnstated compares the unstated requests and units of each usage report with the costs in the request's records.
-func (s *till) checkUnstated(records []requestlog.Record) error {
+func (s *billingFixture) checkUnstated(records []requestlog.Record) error {
 	want := map[string][2]int64{}
 	for _, r := range records {
 		for _, c := range r.Costs {
@@ -237,7 +237,7 @@ func (s *till) checkUnstated(records []requestlog.Record) error {
 }
 
 // awaitRecords returns the customer's records, once there are so many.
-func (s *till) awaitRecords(want int) (records []requestlog.Record) {
+func (s *billingFixture) awaitRecords(want int) (records []requestlog.Record) {
 	apitest.Eventually(s.T, "the records of the requests", func() bool {
 		records = s.Server.RequestLog().Find(requestlog.Filter{Owner: "acme"}, "", 10).Records
 		return len(records) == want
@@ -245,7 +245,7 @@ func (s *till) awaitRecords(want int) (records []requestlog.Record) {
 	return records
 }
 
-func (s *till) wantStatus(got, want int) {
+func (s *billingFixture) wantStatus(got, want int) {
 	s.T.Helper()
 	if got != want {
 		s.T.Fatalf("got the status %d, want %d", got, want)
@@ -253,7 +253,7 @@ func (s *till) wantStatus(got, want int) {
 }
 
 // begin sends a request to the gateway, and does not wait for the answer.
-func (s *till) begin(method, path, rest string) net.Conn {
+func (s *billingFixture) begin(method, path, rest string) net.Conn {
 	conn, err := s.Open()
 	if err != nil {
 		s.T.Fatal(err)
@@ -266,7 +266,7 @@ func (s *till) begin(method, path, rest string) net.Conn {
 
 const withBody = "Content-Length: 2\r\n\r\n{}"
 
-func (s *till) response(conn net.Conn, method string) *http.Response {
+func (s *billingFixture) response(conn net.Conn, method string) *http.Response {
 	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
 	if err != nil {
 		s.T.Fatal(err)
@@ -275,14 +275,14 @@ func (s *till) response(conn net.Conn, method string) *http.Response {
 }
 
 // send is the way in through the gateway.
-func (s *till) send(method, path string) int {
+func (s *billingFixture) send(method, path string) int {
 	resp := s.response(s.begin(method, path, withBody), method)
 	io.Copy(io.Discard, resp.Body) // some answers break off
 	return resp.StatusCode
 }
 
 // beginStream returns a stream after its opening event. The rest follows after resume.
-func (s *till) beginStream(rest string) io.ReadCloser {
+func (s *billingFixture) beginStream(rest string) io.ReadCloser {
 	s.upstream(events(opening), s.pause, events(rest))
 	conn := s.begin("POST", "/llm", withBody)
 	body := s.response(conn, "POST").Body
@@ -296,9 +296,9 @@ func (s *till) beginStream(rest string) io.ReadCloser {
 }
 
 // upstream sets what the upstream does with a further request.
-func (s *till) upstream(steps ...http.HandlerFunc) { s.script <- steps }
+func (s *billingFixture) upstream(steps ...http.HandlerFunc) { s.script <- steps }
 
-func (s *till) pause(http.ResponseWriter, *http.Request) { <-s.resumed }
+func (s *billingFixture) pause(http.ResponseWriter, *http.Request) { <-s.resumed }
 
 func hangUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
@@ -330,20 +330,20 @@ func closes(header, body string) http.HandlerFunc {
 	}
 }
 
-func (s *till) awaitPausedDocument() {
+func (s *billingFixture) awaitPausedDocument() {
 	s.changeRoute(func(r *authapi.Route) { r.IdleTimeout = 300 * time.Millisecond })
 	answers(200, inChunks(""), s.pause)(s)
 }
 
-func answers(status int, steps ...http.HandlerFunc) func(*till) {
-	return func(s *till) {
+func answers(status int, steps ...http.HandlerFunc) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.upstream(steps...)
 		s.wantStatus(s.send("POST", "/llm"), status)
 	}
 }
 
 // changePolicies changes the policies that read a cost from the answer.
-func (s *till) changePolicies(change func(*authapi.Policy)) {
+func (s *billingFixture) changePolicies(change func(*authapi.Policy)) {
 	s.live.Limit.Policies = slices.Clone(s.live.Limit.Policies)
 	for i, p := range s.live.Limit.Policies {
 		if p.Hold > 0 {
@@ -354,59 +354,59 @@ func (s *till) changePolicies(change func(*authapi.Policy)) {
 }
 
 // changeRoute changes the route "llm".
-func (s *till) changeRoute(change func(*authapi.Route)) {
+func (s *billingFixture) changeRoute(change func(*authapi.Route)) {
 	s.live.Routes = slices.Clone(s.live.Routes)
 	change(&s.live.Routes[0])
 	s.applyLive()
 }
 
-func (s *till) applyLive() {
+func (s *billingFixture) applyLive() {
 	if err := s.Server.SetLive(s.live); err != nil {
 		s.T.Fatal(err)
 	}
 }
 
 // perEvent is run with cost_per_event.
-func perEvent(run func(*till)) func(*till) {
-	return func(s *till) {
+func perEvent(run func(*billingFixture)) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.changePolicies(func(p *authapi.Policy) { p.Cost.PerEvent = eventCost })
 		run(s)
 	}
 }
 
 // cancelling is run with cancel_on_disconnect.
-func cancelling(run func(*till)) func(*till) {
-	return perEvent(func(s *till) {
+func cancelling(run func(*billingFixture)) func(*billingFixture) {
+	return perEvent(func(s *billingFixture) {
 		s.changeRoute(func(r *authapi.Route) { r.CancelOnDisconnect = true })
 		run(s)
 	})
 }
 
 // refunding is run with these statuses in the refund list of each policy.
-func refunding(status string, run func(*till)) func(*till) {
-	return func(s *till) {
-		s.live.Limit.Policies = tillPolicies(status)
+func refunding(status string, run func(*billingFixture)) func(*billingFixture) {
+	return func(s *billingFixture) {
+		s.live.Limit.Policies = billingPolicies(status)
 		s.applyLive()
 		run(s)
 	}
 }
 
 // bounded is run with a max_answer_bytes of 20.
-func bounded(run func(*till)) func(*till) {
-	return func(s *till) {
+func bounded(run func(*billingFixture)) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.changeRoute(func(r *authapi.Route) { r.MaxAnswerBytes = 20 })
 		run(s)
 	}
 }
 
 // sendWithHighAdvance gets an answer without a cost, after an advance above the default cost.
-func (s *till) sendWithHighAdvance() {
+func (s *billingFixture) sendWithHighAdvance() {
 	s.changePolicies(func(p *authapi.Policy) { p.Hold = highCost })
 	answers(200, status(200))(s)
 }
 
 // sendUnreadable gets a whole stream without a cost, for a body that include_usage cannot read.
-func (s *till) sendUnreadable() {
+func (s *billingFixture) sendUnreadable() {
 	s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
 	s.upstream(events(output))
 	io.Copy(io.Discard, s.response(s.begin("POST", "/llm", "Content-Encoding: br\r\n"+withBody), "POST").Body)
@@ -418,13 +418,13 @@ func acceptsJob(w http.ResponseWriter, _ *http.Request) {
 }
 
 // crashAtFixedPrice gets no answer from a policy that reads the cost only of tagged answers.
-func (s *till) crashAtFixedPrice() {
+func (s *billingFixture) crashAtFixedPrice() {
 	s.changeRoute(func(r *authapi.Route) { r.TagField = "model" })
 	s.changePolicies(func(p *authapi.Policy) { p.Prices = []price.Row{{Tags: []string{"a"}}, {Cost: new(int64(highCost))}} })
 	answers(502, hangUp)(s)
 }
 
-func (s *till) stopDuringReadAhead() {
+func (s *billingFixture) stopDuringReadAhead() {
 	s.changeRoute(func(r *authapi.Route) { r.IncludeUsage = true })
 	s.begin("POST", "/llm", "Content-Encoding: gzip\r\nContent-Length: 100000\r\n\r\n\x1f")
 	apitest.Eventually(s.T, "the request has a place", func() bool {
@@ -433,16 +433,16 @@ func (s *till) stopDuringReadAhead() {
 	s.stop()
 }
 
-func timesOut(method string) func(*till) {
-	return func(s *till) {
+func timesOut(method string) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.upstream(s.pause)
 		s.wantStatus(s.send(method, "/slow"), 504)
 	}
 }
 
 // reloads makes the upstream close a connection just when the gateway uses it again.
-func reloads(method string, want int) func(*till) {
-	return func(s *till) {
+func reloads(method string, want int) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.upstream(status(204))
 		s.upstream(hangUp)
 		s.upstream(costing("30"))
@@ -451,35 +451,35 @@ func reloads(method string, want int) func(*till) {
 	}
 }
 
-func (s *till) leaveBeforeBody() {
+func (s *billingFixture) leaveBeforeBody() {
 	conn := s.begin("POST", "/llm", "Content-Length: 2\r\nExpect: 100-continue\r\n\r\n")
 	s.wantStatus(s.response(conn, "POST").StatusCode, 100)
 	conn.Close()
 }
 
-func (s *till) leaveDuringAnswer() {
+func (s *billingFixture) leaveDuringAnswer() {
 	s.beginStream(strings.Repeat(output, 5000) + closing).Close()
 	s.resume()
 }
 
 // stopStream leaves a stream after one event with output. The upstream would never end it.
-func (s *till) stopStream() {
+func (s *billingFixture) stopStream() {
 	s.beginOutput().Close()
 	s.wantClose()
 }
 
-func (s *till) stopBeforeStream() {
+func (s *billingFixture) stopBeforeStream() {
 	leavesBefore(events(""), s.awaitClose)(s)
 	s.wantClose()
 }
 
-func (s *till) cutAfterOutput() {
+func (s *billingFixture) cutAfterOutput() {
 	s.beginOutput()
 	s.stop()
 }
 
 // beginOutput returns the connection of an endless stream, after one event with output.
-func (s *till) beginOutput() net.Conn {
+func (s *billingFixture) beginOutput() net.Conn {
 	s.upstream(events(opening+output), s.awaitClose)
 	conn := s.begin("POST", "/llm", withBody)
 	if _, err := io.ReadFull(s.response(conn, "POST").Body, make([]byte, len(opening+output))); err != nil {
@@ -488,13 +488,13 @@ func (s *till) beginOutput() net.Conn {
 	return conn
 }
 
-func (s *till) wantClose() {
+func (s *billingFixture) wantClose() {
 	apitest.Eventually(s.T, "the gateway closes the upstream's connection", s.closed.Load)
 }
 
 // leavesBefore makes the client leave while the upstream thinks. The upstream then takes these steps.
-func leavesBefore(steps ...http.HandlerFunc) func(*till) {
-	return func(s *till) {
+func leavesBefore(steps ...http.HandlerFunc) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.upstream(append([]http.HandlerFunc{s.pause}, steps...)...)
 		conn := s.begin("POST", "/llm", withBody)
 		apitest.Eventually(s.T, "the upstream gets the request", func() bool { return len(s.script) == 0 })
@@ -504,7 +504,7 @@ func leavesBefore(steps ...http.HandlerFunc) func(*till) {
 }
 
 // awaitClose waits until the gateway closes the connection, or the test ends.
-func (s *till) awaitClose(_ http.ResponseWriter, r *http.Request) {
+func (s *billingFixture) awaitClose(_ http.ResponseWriter, r *http.Request) {
 	select {
 	case <-r.Context().Done():
 		s.closed.Store(true)
@@ -512,8 +512,8 @@ func (s *till) awaitClose(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func beforeAnswer(event func(*till)) func(*till) {
-	return func(s *till) {
+func beforeAnswer(event func(*billingFixture)) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.upstream(s.pause)
 		s.begin("POST", "/llm", withBody)
 		apitest.Eventually(s.T, "the upstream gets the request", func() bool { return len(s.script) == 0 })
@@ -521,15 +521,15 @@ func beforeAnswer(event func(*till)) func(*till) {
 	}
 }
 
-func duringAnswer(event func(*till)) func(*till) {
-	return func(s *till) {
+func duringAnswer(event func(*billingFixture)) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.beginStream(closing)
 		event(s)
 	}
 }
 
 // stop stops the node without time to drain.
-func (s *till) stop() {
+func (s *billingFixture) stop() {
 	over, cancel := context.WithCancel(s.T.Context())
 	cancel()
 	s.Server.Shutdown(over)
@@ -538,7 +538,7 @@ func (s *till) stop() {
 	}
 }
 
-func (s *till) isolate() {
+func (s *billingFixture) isolate() {
 	s.Cluster.SetUnavailable(state.ErrUnavailable)
 	defer s.Cluster.SetUnavailable(nil)
 	apitest.Eventually(s.T, "the end of the lease", func() bool { return s.Server.LostSlots() == 1 })
@@ -546,7 +546,7 @@ func (s *till) isolate() {
 
 // kill sends the usage that the next process would find if this one were killed now. The limiter's files would keep
 // what is spent now.
-func (s *till) kill() {
+func (s *billingFixture) kill() {
 	dir := s.T.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(s.journal)); err != nil {
 		s.T.Fatal(err)
@@ -556,13 +556,13 @@ func (s *till) kill() {
 	}
 }
 
-func (s *till) propose(cmd state.Command) (state.Result, error) {
+func (s *billingFixture) propose(cmd state.Command) (state.Result, error) {
 	return s.Cluster.Propose(s.T.Context(), [16]byte([]byte(rand.Text())), cmd)
 }
 
 // verifies returns the way in through keys/verify. field is "cost", "hold" or "".
 func verifies(field string, units int64) wayIn {
-	return func(s *till, method, path string) int {
+	return func(s *billingFixture, method, path string) int {
 		check := apitest.Object{"credential": s.key, "route": path[1:], "method": method}
 		if field != "" {
 			check[field] = units
@@ -579,19 +579,19 @@ func verifies(field string, units int64) wayIn {
 	}
 }
 
-func (s *till) openHold() {
+func (s *billingFixture) openHold() {
 	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 200)
 	if got, want := s.counted(), (bill{routeCost, routeCost, 0, advance, advance, 0, 1}); got != want {
 		s.T.Errorf("an open hold has %+v, want %+v", got, want)
 	}
 }
 
-func (s *till) settle(cost int64) int {
+func (s *billingFixture) settle(cost int64) int {
 	return s.Send("POST", "/api/v1/holds/"+s.hold+"/settle", s.service, apitest.Object{"cost": cost}).Status
 }
 
-func settles(cost int64) func(*till) {
-	return func(s *till) {
+func settles(cost int64) func(*billingFixture) {
+	return func(s *billingFixture) {
 		s.openHold()
 		for range 2 { // a repetition changes nothing
 			s.wantStatus(s.settle(cost), 200)
@@ -602,13 +602,13 @@ func settles(cost int64) func(*till) {
 	}
 }
 
-func (s *till) settleAtLevel5() {
+func (s *billingFixture) settleAtLevel5() {
 	s.Cluster.SetLevel(5)
 	settles(statedCost)(s)
 }
 
 // failHolds makes the proposals about holds fail.
-func (s *till) failHolds(applied bool) {
+func (s *billingFixture) failHolds(applied bool) {
 	s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
 		if cmd.CommandType() == state.TypeChangeHold {
 			return applied, state.ErrUnavailable
@@ -617,20 +617,20 @@ func (s *till) failHolds(applied bool) {
 	})
 }
 
-func (s *till) settleUnheard() {
+func (s *billingFixture) settleUnheard() {
 	s.openHold()
 	s.failHolds(true)
 	s.wantStatus(s.settle(statedCost), 503)
 }
 
-func (s *till) failToHold() {
+func (s *billingFixture) failToHold() {
 	s.failHolds(false)
 	s.wantStatus(verifies("hold", advance)(s, "POST", "/llm"), 403)
 }
 
 // loseLeaderDuringHold makes a call with a hold fail without a known outcome. It returns the call's proposal, once the node has
 // released the hold.
-func (s *till) loseLeaderDuringHold(applied bool) state.Command {
+func (s *billingFixture) loseLeaderDuringHold(applied bool) state.Command {
 	proposals := make(chan state.ChangeHold, 1)
 	s.Cluster.SetOnPropose(func(cmd state.Command) (bool, error) {
 		open, isHold := cmd.(state.ChangeHold)
@@ -657,15 +657,15 @@ func (s *till) loseLeaderDuringHold(applied bool) state.Command {
 	return open
 }
 
-func (s *till) holdUnheard() { s.loseLeaderDuringHold(true) }
+func (s *billingFixture) holdUnheard() { s.loseLeaderDuringHold(true) }
 
-func (s *till) holdLate() {
+func (s *billingFixture) holdLate() {
 	if _, err := s.propose(s.loseLeaderDuringHold(false)); err != nil {
 		s.T.Fatal(err)
 	}
 }
 
-func (s *till) expire() {
+func (s *billingFixture) expire() {
 	s.openHold()
 	s.Clock.Advance(6 * time.Minute)
 	id, _ := quota.ParseHoldID(s.hold)
