@@ -252,7 +252,7 @@ func TestCheck_AddsNoAllocationOnAKeptConnection(t *testing.T) {
 	}
 }
 
-// allocationsAt repeats a request on one connection, and returns the process's allocations for each. Every answer must contain want.
+// allocationsAt repeats a request on one connection, and returns the process's allocations for each. Every response must contain want.
 func allocationsAt(t *testing.T, addr, request, want string) float64 {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -263,13 +263,13 @@ func allocationsAt(t *testing.T, addr, request, want string) float64 {
 	if err := conn.SetDeadline(time.Now().Add(apitest.Timeout)); err != nil {
 		t.Fatal(err)
 	}
-	sent, wanted, answer := []byte(request), []byte(want), make([]byte, 4096)
+	sent, wanted, response := []byte(request), []byte(want), make([]byte, 4096)
 	return testing.AllocsPerRun(1000, func() {
 		if _, err := conn.Write(sent); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := conn.Read(answer); err != nil || !bytes.Contains(answer[:n], wanted) {
-			t.Fatalf("%s; %v", answer[:n], err)
+		if n, err := conn.Read(response); err != nil || !bytes.Contains(response[:n], wanted) {
+			t.Fatalf("%s; %v", response[:n], err)
 		}
 	})
 }

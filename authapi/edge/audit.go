@@ -56,7 +56,7 @@ func (c *Call) Note(kind cluster.IncidentKind, what web.Concern, detail ...strin
 	})
 }
 
-// noteRefusal audits an answer that refused the caller.
+// noteRefusal audits a response that refused the caller.
 func (c *Call) noteRefusal(p *web.Problem) {
 	switch {
 	case p.Concern() != nil && (p.Status == http.StatusUnauthorized || p.Concern().Why == cluster.WhyNetwork || p.Concern().Why == cluster.WhyOwnerDisabled):

@@ -175,7 +175,7 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	return cred, nil
 }
 
-// refuse is the answer for a request whose credential findCredential did not accept.
+// refuse is the response for a request whose credential findCredential did not accept.
 func (c *Call) refuse(err error) error {
 	switch bad, refused := errors.AsType[*web.Problem](err); {
 	case !refused:

@@ -19,9 +19,9 @@ func (c *Call) Browser() browser.Request {
 	}
 }
 
-// answersPreflight reports whether the request is a CORS preflight that Sluice answers: one for its own endpoint, or for a gateway route
+// respondsToPreflight reports whether the request is a CORS preflight that Sluice handles: one for its own endpoint, or for a gateway route
 // with CORS settings. preflight.go is about all others.
-func (e *Edge) answersPreflight(a arrival, end *endpoint, gateway *route.CompiledRoute) bool {
+func (e *Edge) respondsToPreflight(a arrival, end *endpoint, gateway *route.CompiledRoute) bool {
 	switch {
 	case !a.http.IsOptions() || !a.header.Preflight():
 		return false
@@ -51,8 +51,8 @@ func (c *Call) takePreflight() error {
 	return c.take()
 }
 
-// answerPreflight answers without a credential, because browsers send none. An origin that is not listed may read only public documents.
-func (e *Edge) answerPreflight(c *Call) error {
+// respondToPreflight responds without a credential, because browsers send none. An origin that is not listed may read only public documents.
+func (e *Edge) respondToPreflight(c *Call) error {
 	if err := c.takePreflight(); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (e *Edge) answerPreflight(c *Call) error {
 	return nil
 }
 
-// writeForBrowsers sets the security and CORS headers. An upstream's answer gets only the CORS headers of its route.
+// writeForBrowsers sets the security and CORS headers. An upstream's response gets only the CORS headers of its route.
 func (e *Edge) writeForBrowsers(c *Call) {
 	own := !c.response.proxied()
 	if own {

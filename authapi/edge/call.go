@@ -66,7 +66,7 @@ type buffers struct {
 	stripe  uint8        // selects the counters that the call writes to
 }
 
-// Handler answers a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's
+// Handler responds to a call. An error becomes problem+json through [web.ProblemOf]. Return a *web.Problem for the client's
 // mistakes, and any other error for failures of the node.
 type Handler func(c *Call) error
 
@@ -139,10 +139,10 @@ func (c *Call) Param(i int) string { return string(c.to.params[i]) }
 // use makes the call follow these settings.
 func (c *Call) use(r *routing) { c.routing, c.Settings = r, r.live }
 
-// CloseAfter ends the connection after this answer.
+// CloseAfter ends the connection after this response.
 func (c *Call) CloseAfter() { c.response.closeAfter = true }
 
-// SetProxied marks the answer as an upstream's, so that it gets none of the API's headers for browsers.
+// SetProxied marks the response as an upstream's, so that it gets none of the API's headers for browsers.
 func (c *Call) SetProxied() { c.response.source = sourceUpstream }
 
 // Traced returns a context with the request's span, or nil if the request is not traced. The context may outlive the call.

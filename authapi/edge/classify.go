@@ -24,7 +24,7 @@ const (
 	KindUnrouted                    // neither an endpoint nor a gateway route has its path
 	KindWrongMethod                 // its endpoint does not have its method
 	KindProbe                       // a balancer's health probe
-	KindPreflight                   // a CORS preflight that Sluice answers itself
+	KindPreflight                   // a CORS preflight that Sluice handles itself
 	KindDocument                    // for a route of LayerDocuments
 	KindReport                      // for a route of LayerReports
 	KindGateway                     // for a configured route with upstreams
@@ -98,7 +98,7 @@ func (e *Edge) classify(a arrival) (to destination) {
 		to.kind, to.problem = KindOutside, outside
 		to.enterGateway(a.routing)
 	// A preflight comes before the routes, whose rules would refuse it: it has no credential.
-	case e.answersPreflight(a, to.end, gateway):
+	case e.respondsToPreflight(a, to.end, gateway):
 		to.kind = KindPreflight
 		if gateway != nil {
 			to.target, to.pages = to.need.Counted, gateway.CORS

@@ -81,7 +81,7 @@ func (w *wire) upload(head string, mebibytes int, chunked bool) (sent int, err e
 	return sent, err
 }
 
-func TestRefusedUpload_GetsItsAnswer(t *testing.T) {
+func TestRefusedUpload_GetsItsResponse(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) { t.Error("the upstream was called") }, func(c *authapi.Config, r *authapi.Route) {
 		r.MaxBodyBytes = 100 << 20

@@ -57,10 +57,10 @@ func TestHTTP2_TheLogNamesTheGuideOnce(t *testing.T) {
 					conn = tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: tt.offered})
 				}
 				io.WriteString(conn, tt.sent)
-				answer, _ := io.ReadAll(conn)
+				response, _ := io.ReadAll(conn)
 				conn.Close()
-				if served := strings.HasPrefix(string(answer), "HTTP/1.1 200"); served != (tt.lines == 0) {
-					t.Errorf("the answer is %q, want a 200 only for HTTP/1.1", answer)
+				if served := strings.HasPrefix(string(response), "HTTP/1.1 200"); served != (tt.lines == 0) {
+					t.Errorf("the answer is %q, want a 200 only for HTTP/1.1", response)
 				}
 			}
 			if got := strings.Join(log.all(), "\n"); strings.Count(got, "docs/protect/proxies.md") != tt.lines {

@@ -144,7 +144,7 @@ func TestProxyProtocol(t *testing.T) {
 		c.ProxyProtocol = true
 		c.Limit.Anonymous = apitest.Rule(1)
 	})
-	// ask gives the status, 0 where the connection was closed without an answer.
+	// ask gives the status, 0 where the connection was closed without a response.
 	ask := func(header, headers string) int {
 		t.Helper()
 		a, err := e.Raw(header + "GET /api/v1/auth/verify HTTP/1.1\r\nHost: a\r\n" + headers + "\r\n")
@@ -300,7 +300,7 @@ func TestProxyProtocol_OverTLS(t *testing.T) {
 	}
 }
 
-// FuzzProxyHeader sends any bytes as a trusted proxy: the server answers or closes, and what it counts goes back to nothing.
+// FuzzProxyHeader sends any bytes as a trusted proxy: the server responds or closes, and what it counts goes back to nothing.
 func FuzzProxyHeader(f *testing.F) {
 	for _, s := range []string{
 		"PROXY TCP4 203.0.113.1 127.0.0.1 4711 8080\r\n", "PROXY TCP6 ::1 ::1 1 1\r\n", "PROXY UNKNOWN x\r\n", "PROXY\r\n", "\r\n\r\n\x00\r\nQUIT\n",
@@ -331,8 +331,8 @@ func FuzzProxyHeader(f *testing.F) {
 		conn.SetDeadline(time.Now().Add(apitest.Timeout))
 		conn.Write(append(b, "GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"...))
 		conn.(*net.TCPConn).CloseWrite()
-		if answer, err := io.ReadAll(conn); err == nil && len(answer) > 0 && !strings.HasPrefix(string(answer), "HTTP/1.1 ") {
-			t.Fatalf("%q: answered %q", b, answer)
+		if response, err := io.ReadAll(conn); err == nil && len(response) > 0 && !strings.HasPrefix(string(response), "HTTP/1.1 ") {
+			t.Fatalf("%q: answered %q", b, response)
 		}
 	})
 }

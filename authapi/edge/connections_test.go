@@ -14,7 +14,7 @@ import (
 	"sluice/authapi/apitest"
 )
 
-// TestPipelining sends requests back to back, bodies included: each is answered once and none is taken from a body.
+// TestPipelining sends requests back to back, bodies included: each gets one response, and none is taken from a body.
 func TestPipelining(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(1000) })
@@ -89,7 +89,7 @@ func TestBody_TooLarge(t *testing.T) {
 	}
 }
 
-// A client that sends all it has before it reads gets the answer, and no reset.
+// A client that sends all it has before it reads gets the response, and no reset.
 func TestRefused_InTheMiddle(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) { c.Limit.Anonymous = apitest.Rule(1000) })

@@ -101,7 +101,7 @@ func (c Console) CSRF() string {
 	return c.Call.Browser().ConsoleCSRFCookie()
 }
 
-// WriteFile answers with a file of the console, which brings its own security headers.
+// WriteFile responds with a file of the console, which brings its own security headers.
 func (c Console) WriteFile(a console.Answer) {
 	c.response.source = sourceConsole
 	c.HTTP.SetStatusCode(a.Status)

@@ -12,7 +12,7 @@ import (
 // than one, so that the log names all customers of a small outage.
 const costWarningsPerMinute = 20
 
-// costWarnings counts the warnings about requests whose answer has stated no final cost.
+// costWarnings counts the warnings about requests whose response has stated no final cost.
 type costWarnings struct {
 	mu      sync.Mutex // guards what follows
 	since   time.Time  // when the current minute began
@@ -36,7 +36,7 @@ func (w *costWarnings) allow(now time.Time) (omitted int, ok bool) {
 	return omitted, true
 }
 
-// warnOfCosts logs the costs of an ended request that stand in for one which its answer should have stated.
+// warnOfCosts logs the costs of an ended request that stand in for one which its response should have stated.
 func (e *Edge) warnOfCosts(entry *requestlog.Entry) {
 	upstreamRefused := entry.Status >= http.StatusBadRequest && entry.Code == ""
 	for _, cost := range entry.Costs {

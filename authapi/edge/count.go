@@ -15,7 +15,7 @@ import (
 // Admission returns the owner of what the request has taken from its limits.
 func (c *Call) Admission() *policy.Admission { return c.decision.Admission() }
 
-// EndingOf returns the ending of a request that Sluice answers with err, if no upstream has handled it.
+// EndingOf returns the ending of a request to which Sluice responds with err, if no upstream has handled it.
 func (c *Call) EndingOf(err error) policy.Ending {
 	p, _ := web.ProblemOf(err)
 	return c.endingOf(p)
@@ -36,7 +36,7 @@ func (c *Call) endingOf(p *web.Problem) policy.Ending {
 // Refund gives back what the request has spent from its limits.
 func (c *Call) Refund() { c.Admission().Finish(policy.Ending{Kind: policy.Undone}) }
 
-// end ends the decision of a call that is answered with this status, and adds the call to the usage of its key or user.
+// end ends the decision of a call whose response has this status, and adds the call to the usage of its key or user.
 func (c *Call) end(status int) {
 	row, now := meter.Request{Outcome: state.UsageAdmitted}, c.Now
 	c.describeUsage(&row)
@@ -88,7 +88,7 @@ func whoIs(p *credential.Principal) meter.Who {
 	return meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
 }
 
-// endCheck counts and records a check of a service. The check has no answer of its own, and has ended with err.
+// endCheck counts and records a check of a service. The check has no response of its own, and has ended with err.
 func (c *Call) endCheck(service *Call, err error) {
 	status := http.StatusOK
 	switch {

@@ -80,7 +80,7 @@ func TestRemember_AChangeThatOvertakesALookUpHoldsForTheNextRequest(t *testing.T
 		name          string
 		credentials   []string
 		change        func(c company)
-		header, value string // of a 200; without them, the answer is a 401
+		header, value string // of a 200; without them, the response is a 401
 	}{
 		{name: "key revoked", credentials: keys, change: func(c company) { w.apply(state.RevokeKey{KeyID: c.key.id, Actor: operator}) }},
 		{name: "key rotated", credentials: keys, change: func(c company) {

@@ -8,7 +8,7 @@ import (
 	"sluice/limiter"
 )
 
-// waiting answers every decision as one that waited.
+// waiting reports every decision as one that waited.
 type waiting struct{ authapi.Limits }
 
 func (w waiting) Take(charges []limiter.Charge, verdicts []limiter.Verdict) limiter.Outcome {

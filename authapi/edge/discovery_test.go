@@ -197,7 +197,7 @@ func TestResourceMetadata_IsNamedIfAScopeIsMissing(t *testing.T) {
 }
 
 // An MCP client in a browser sends a header with its version, so the browser asks for permission first.
-func TestDiscovery_AnswersPreflightsOfEveryPage(t *testing.T) {
+func TestDiscovery_RespondsToPreflightsOfEveryPage(t *testing.T) {
 	t.Parallel()
 	for _, origins := range [][]string{nil, {apitest.PageOrigin}} {
 		e := apitest.StartAccounts(t, func(c *authapi.Config) { c.CORS.Origins = origins })

@@ -35,7 +35,7 @@ func (e *Edge) expect(ctx *fasthttp.RequestCtx) int {
 	if ctx.Request.Header.ContentLength() <= web.MaxBody {
 		return http.StatusContinue
 	}
-	e.handle(ctx) // answers without reading the body
+	e.handle(ctx) // responds without reading the body
 	return ctx.Response.StatusCode()
 }
 
@@ -59,7 +59,7 @@ func (c *waitingCall) Close() error {
 }
 
 // admitBeforeBody checks a request to a gateway route before the client sends its body. If the request passes, status is 100 and the call
-// waits for handle. Otherwise status is that of the answer.
+// waits for handle. Otherwise status is that of the response.
 func (e *Edge) admitBeforeBody(ctx *fasthttp.RequestCtx) (status int) {
 	e.ask(ctx)
 	if ctx.UserValue(admittedKey{}) != nil {
@@ -68,7 +68,7 @@ func (e *Edge) admitBeforeBody(ctx *fasthttp.RequestCtx) (status int) {
 	return ctx.Response.StatusCode() // read after finish, which may have turned a panic into a 500
 }
 
-// ask stores the call in ctx if the request passes. Otherwise it writes the answer.
+// ask stores the call in ctx if the request passes. Otherwise it writes the response.
 func (e *Edge) ask(ctx *fasthttp.RequestCtx) {
 	c := e.beginCall(ctx)
 	defer c.finish()

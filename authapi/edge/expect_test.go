@@ -33,7 +33,7 @@ func dialWire(e *apitest.API) *wire {
 	return &wire{e.T, conn, bufio.NewReader(conn)}
 }
 
-// send writes what it is given and reads one answer. Of a request that may send its body it is the 100.
+// send writes what it is given and reads one response. Of a request that may send its body it is the 100.
 func (w *wire) send(request string) apitest.Answer {
 	w.t.Helper()
 	if _, err := io.WriteString(w.conn, request); err != nil {

@@ -12,7 +12,7 @@ import (
 	"sluice/authapi/apitest"
 )
 
-// FuzzRequest sends any bytes over a connection: the server answers with well-formed responses that carry a request id,
+// FuzzRequest sends any bytes over a connection: the server sends well-formed responses that carry a request id,
 // or closes. (What a panic would do to the process is the point of it.)
 func FuzzRequest(f *testing.F) {
 	for _, s := range []string{
@@ -59,7 +59,7 @@ func FuzzRequest(f *testing.F) {
 		}
 		resp, err := http.ReadResponse(r, &http.Request{Method: method})
 		if err != nil {
-			return // closed without an answer
+			return // closed without a response
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode >= 200 && resp.Header.Get("X-Request-Id") == "" {

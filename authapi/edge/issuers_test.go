@@ -153,7 +153,7 @@ func TestIssuers_WhatIsIntrospected(t *testing.T) {
 	}
 }
 
-// Some issuers answer a malformed token with an error, and not with active: false.
+// Some issuers respond to a malformed token with an error, and not with active: false.
 func TestIssuers_DeclinedQuestionsSpendTheAllowance(t *testing.T) {
 	t.Parallel()
 	for status, want := range map[int]int64{400: 30, 401: 30, 429: 50, 503: 50} {

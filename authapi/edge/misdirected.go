@@ -7,7 +7,7 @@ import (
 	"sluice/authapi/policy/route"
 )
 
-// This file tells the operators if an application gets one of Sluice's own calls. The caller sees only the application's answer,
+// This file tells the operators if an application gets one of Sluice's own calls. The caller sees only the application's response,
 // which does not name the cause.
 
 // telltalePatterns begin the patterns of the calls for keys, checks, usage and balances. Calls for accounts and documents are

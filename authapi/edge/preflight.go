@@ -11,7 +11,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// This file is about the CORS preflights that Sluice does not answer itself. Anybody can send one, and a handler that ignores the
+// This file is about the CORS preflights that Sluice does not handle itself. Anybody can send one, and a handler that ignores the
 // method treats it like a GET.
 
 // PreflightCures says how a route can serve web pages on other origins.

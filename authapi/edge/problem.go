@@ -17,7 +17,7 @@ import (
 
 // This file responds with an error, in the form that the client expects. Start with [Call.fail].
 
-// fail answers with err's problem, whatever the handler wrote before.
+// fail responds with err's problem, whatever the handler wrote before.
 func (c *Call) fail(err error) {
 	c.response.source = sourceAPI
 	if errors.Is(err, policy.ErrRefused) {
@@ -73,7 +73,7 @@ func offerBasic(p *web.Problem, places *route.Places) {
 }
 
 // askForRetry makes nginx send the request to another node. nginx cannot tell this node's 503 from an upstream's by the status. The
-// answer has no problem, because nginx would copy its Content-Type and Cache-Control into the next one.
+// response has no problem, because nginx would copy its Content-Type and Cache-Control into the next one.
 func askForRetry(response *fasthttp.Response, status int) {
 	response.SetStatusCode(status)
 	response.Header.Set(web.HeaderAccelRedirect, web.RetryLocation)
@@ -114,7 +114,7 @@ func (w problemWriter) writeErrorCode(code string) {
 	}
 }
 
-// WriteProblem answers with p and sets its request id. Unlike an error that a handler returns, it is neither audited nor refunded.
+// WriteProblem responds with p and sets its request id. Unlike an error that a handler returns, it is neither audited nor refunded.
 func (c *Call) WriteProblem(p *web.Problem) {
 	p.RequestID, c.record.entry.Code = string(c.id.bytes()), p.Code
 	c.problemWriter().write(p, c.checkResults.unfunded)
@@ -163,7 +163,7 @@ func adviseRetry(h *fasthttp.ResponseHeader, wait int64) {
 	}
 }
 
-// writeRefused answers policy.ErrRefused as write would.
+// writeRefused responds to policy.ErrRefused as write would.
 func (w problemWriter) writeRefused(d *policy.Decision) {
 	h := &w.response.Header
 	w.begin(http.StatusTooManyRequests)

@@ -16,7 +16,7 @@ import (
 
 // Proxy passes the requests of one configured route on.
 type Proxy interface {
-	// Serve answers a request that has paid its cost and meets the route's rule. Its error is answered like that of a handler.
+	// Serve responds to a request that has paid its cost and meets the route's rule. Its error is treated like that of a handler.
 	Serve(c *Call) error
 }
 
@@ -31,7 +31,7 @@ func (e *Edge) gateway(c *Call) error {
 	r := c.to.need.Route
 	sent := &c.HTTP.Request.Header
 	c.record.entry.Terms.Pack(&requestlog.Terms{Via: requestlog.ViaGateway, Method: sent.Method(), ContentLength: int64(sent.ContentLength())})
-	if c.to.need.Rule == route.PreflightRule { // browsers send it without a credential, and the application answers it
+	if c.to.need.Rule == route.PreflightRule { // browsers send it without a credential, and the application responds to it
 		if err := cmp.Or(c.takePreflight(), c.permitProxied()); err != nil {
 			return err
 		}

@@ -55,7 +55,7 @@ type page struct {
 	NextCursor *string `json:"next_cursor"`
 }
 
-// WritePage answers with one page. data must be a non-nil slice. next is the page's last id, or "" if the list ends here.
+// WritePage responds with one page. data must be a non-nil slice. next is the page's last id, or "" if the list ends here.
 // PageArgs returns it in the request for the next page.
 func (c *Call) WritePage(data any, next string) error {
 	return c.WriteJSON(http.StatusOK, page{Data: data, NextCursor: c.cursors().Cursor(next)})

@@ -81,7 +81,7 @@ func (e *Edge) RequestLog() *requestlog.Log { return e.records }
 // Entry returns the request's record, for a handler that knows of an upstream, a refusal or a cost that the call does not see.
 func (c *Call) Entry() *requestlog.Entry { return c.record.entry }
 
-// endRecord ends the record of a call that is answered with this status. Call it after end, when the charges are final.
+// endRecord ends the record of a call whose response has this status. Call it after end, when the charges are final.
 func (c *Call) endRecord(status int, now time.Time) {
 	if c.to.isProbe() || !c.record.wanted(c.HTTP, status) {
 		return
@@ -137,10 +137,10 @@ func (c *Call) RecordSettlement(held *meter.Held, cost int64) {
 	}
 }
 
-// NoteClientGone says that the client has left, so that it will not read the answer.
+// NoteClientGone says that the client has left, so that it will not read the response.
 func (c *Call) NoteClientGone() { c.record.clientGone = true }
 
-// OpenRecord is the record of a request whose answer goes on after its handler. The record is added when both have ended.
+// OpenRecord is the record of a request whose response goes on after its handler. The record is added when both have ended.
 type OpenRecord struct {
 	edge    *Edge
 	running atomic.Int32 // how many of the two have not ended
@@ -160,7 +160,7 @@ type Transfer struct {
 	ClientLeft bool         // before the end
 }
 
-// KeepRecordOpen makes the record wait for the end of the answer. The caller must call End once.
+// KeepRecordOpen makes the record wait for the end of the response. The caller must call End once.
 func (c *Call) KeepRecordOpen() *OpenRecord {
 	c.record.open = &OpenRecord{edge: c.edge}
 	c.record.open.running.Store(2)
@@ -178,7 +178,7 @@ func (r *OpenRecord) take(c *Call) {
 	r.addIfLast()
 }
 
-// End says that the answer has ended, and that its charges are final. It may be called from any goroutine.
+// End says that the response has ended, and that its charges are final. It may be called from any goroutine.
 func (r *OpenRecord) End(t Transfer) {
 	r.transfer = t
 	r.addIfLast()

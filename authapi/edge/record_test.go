@@ -67,7 +67,7 @@ func TestRecord_IsAlikeOnEveryWay(t *testing.T) {
 	}
 }
 
-func TestRecord_OfOtherAnswers(t *testing.T) {
+func TestRecord_OfOtherResponses(t *testing.T) {
 	t.Parallel()
 	long := strings.Repeat("a", 300_000)
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {

@@ -12,7 +12,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// limitUsedUp stands for policy.ErrRefused, whose answer is written without a Problem.
+// limitUsedUp stands for policy.ErrRefused, whose response is written without a Problem.
 var limitUsedUp = web.NewProblem(http.StatusTooManyRequests, "rate_limit_exceeded", "")
 
 // remember records a request that gets an error from Sluice itself, so that people can find out why.

@@ -8,7 +8,7 @@ import (
 	"sluice/authapi/apitest"
 )
 
-// TestRefusedRequests_ById finds each kind of refusal by the id of its answer.
+// TestRefusedRequests_ById finds each kind of refusal by the id of its response.
 func TestRefusedRequests_ById(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartAccounts(t, func(cfg *authapi.Config) {

@@ -41,7 +41,7 @@ func (e *Edge) CredentialCache() CacheCount {
 	return n
 }
 
-// count counts a call that has its answer. A check that came over another protocol is counted there.
+// count counts a call that has its response. A check that came over another protocol is counted there.
 func (e *Edge) count(c *Call, now time.Time) {
 	stats := e.requests.Unrouted
 	if c.to.route != nil {

@@ -5,7 +5,7 @@ package edge
 // Fill a [routeTree] with [routeTree.Add], then call [routeTree.Find] and [endpoint.Pick]. A tree that no longer changes is safe for concurrent use.
 //
 // A pattern is a path whose segments are literals or "{name}". A last segment "*" takes the rest of the path, which may be
-// empty. Literals win over names, and the search never goes back. The method "ANY" stands for all, and a route for GET answers
+// empty. Literals win over names, and the search never goes back. The method "ANY" stands for all, and a route for GET serves
 // HEAD too.
 //
 // Paths are compared as they are given. Operators' routes, which must match every spelling that an application understands,
@@ -23,7 +23,7 @@ type routeTree struct {
 	end     *endpoint
 }
 
-// endpoint is what one pattern answers, by method.
+// endpoint is what one pattern serves, by method.
 type endpoint struct {
 	Any     *Route // the route for all methods, if there is one
 	methods []methodRoute

@@ -100,7 +100,7 @@ func (e *Edge) dispatch(c *Call) error {
 	case KindProbe:
 		return to.route.Handle(c)
 	case KindPreflight:
-		return e.answerPreflight(c)
+		return e.respondToPreflight(c)
 	case KindDocument:
 		if err := c.takeDocument(); err != nil {
 			return err
@@ -171,8 +171,8 @@ func (c *Call) finish() {
 	c.response.endConnection(c.HTTP, c.body.state == bodyBroken, c.to.maxBody())
 	now := c.edge.clock()
 	c.edge.count(c, now)
-	if answer := &c.HTTP.Response; !answer.IsBodyStream() && !c.HTTP.IsHead() && c.described.asked == nil {
-		c.record.entry.Bytes = int64(len(answer.Body()))
+	if response := &c.HTTP.Response; !response.IsBodyStream() && !c.HTTP.IsHead() && c.described.asked == nil {
+		c.record.entry.Bytes = int64(len(response.Body()))
 	}
 	c.endRecord(c.HTTP.Response.StatusCode(), now)
 	c.endSpan()

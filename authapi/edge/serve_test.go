@@ -39,7 +39,7 @@ func TestLog_QuotesNoMalformedRequest(t *testing.T) {
 	}
 }
 
-func TestKeepAlive_AnswersAfterAPauseAboveTheWriteTimeout(t *testing.T) {
+func TestKeepAlive_RespondsAfterAPauseAboveTheWriteTimeout(t *testing.T) {
 	t.Parallel()
 	const timeout = 300 * time.Millisecond
 	e := apitest.Start(t, func(c *authapi.Config) { c.WriteTimeout = timeout })
@@ -60,18 +60,18 @@ func TestKeepAlive_AnswersAfterAPauseAboveTheWriteTimeout(t *testing.T) {
 			in := bufio.NewReader(conn)
 			ask := func(request string, want int) {
 				io.WriteString(conn, request)
-				answer, err := http.ReadResponse(in, nil)
+				response, err := http.ReadResponse(in, nil)
 				if err != nil {
 					t.Errorf("%q: %v, want the status %d", request, err, want)
 					return
 				}
-				if answer.StatusCode != want {
-					t.Errorf("%q: the status is %d, want %d", request, answer.StatusCode, want)
+				if response.StatusCode != want {
+					t.Errorf("%q: the status is %d, want %d", request, response.StatusCode, want)
 				}
-				io.Copy(io.Discard, answer.Body)
+				io.Copy(io.Discard, response.Body)
 			}
 			ask("GET /livez HTTP/1.1\r\nHost: a\r\n\r\n", 200)
-			time.Sleep(timeout) // until the deadline of that answer has passed
+			time.Sleep(timeout) // until the deadline of that response has passed
 			ask(request, want)
 		})
 	}

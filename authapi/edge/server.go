@@ -58,13 +58,13 @@ func (e *Edge) NewOpenServer(handle Handler, maxBytes int, tooLarge string) *fas
 
 // ifUsed returns an ErrorHandler that closes a connection without a response if no request has begun on it. A client that connected
 // in advance would read a 408 as the response to its first request. It retries after a closed connection, but not after a response.
-func (e *Edge) ifUsed(answer func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx, error) {
+func (e *Edge) ifUsed(respond func(*fasthttp.RequestCtx, error)) func(*fasthttp.RequestCtx, error) {
 	return func(ctx *fasthttp.RequestCtx, err error) {
 		if conn.Unused(ctx.Conn()) {
 			_ = ctx.Conn().Close() // fasthttp writes a response in any case
 			return
 		}
-		answer(ctx, err)
+		respond(ctx, err)
 		e.renewWriteDeadline(ctx)
 	}
 }

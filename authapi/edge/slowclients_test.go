@@ -76,8 +76,8 @@ func TestSlowClients_DelayNobody_Long(t *testing.T) {
 	apitest.Eventually(t, "all slow connections gone", func() bool { return e.Server.Connections().Open <= 1 })
 }
 
-// One that takes no answers is cut off too, and its place is free again.
-func TestSlowClients_ThatTakeNoAnswer(t *testing.T) {
+// One that takes no responses is cut off too, and its place is free again.
+func TestSlowClients_ThatTakeNoResponse(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, func(c *authapi.Config) {
 		c.WriteTimeout = 200 * time.Millisecond
@@ -90,7 +90,7 @@ func TestSlowClients_ThatTakeNoAnswer(t *testing.T) {
 	defer conn.Close()
 	conn.(*net.TCPConn).SetReadBuffer(4 << 10)
 	conn.SetDeadline(time.Now().Add(apitest.Timeout))
-	// More answers than the system's buffers hold. The write ends with an error once the server has closed.
+	// More responses than the system's buffers hold. The write ends with an error once the server has closed.
 	request := strings.Repeat("GET /openapi.json HTTP/1.1\r\nHost: a\r\n\r\n", 1000)
 	for range 100 {
 		if _, err := io.WriteString(conn, request); err != nil {

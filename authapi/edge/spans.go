@@ -97,7 +97,7 @@ func traceDecision(span trace.Span, d *policy.Decision) {
 	}
 }
 
-// traceProblem says in the span what the answer's problem is. traced is nil if the request is not traced.
+// traceProblem says in the span what the response's problem is. traced is nil if the request is not traced.
 func traceProblem(traced context.Context, p *web.Problem) {
 	if traced != nil {
 		trace.SpanFromContext(traced).SetAttributes(attribute.String("error.type", p.Code))

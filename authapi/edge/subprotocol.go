@@ -18,10 +18,10 @@ import (
 const SubprotocolHeader = "Sec-Websocket-Protocol"
 
 // A page cannot set a header when it opens a WebSocket, but it can offer subprotocols. One that begins with protocolCredential
-// holds a credential. Browsers require the answer to select an offered subprotocol, and it must not echo the credential.
+// holds a credential. Browsers require the response to select an offered subprotocol, and it must not echo the credential.
 const (
 	protocolCredential = "sluice.token."
-	// OwnSubprotocol is the subprotocol that a page offers next to its credential, for the answer to select.
+	// OwnSubprotocol is the subprotocol that a page offers next to its credential, for the response to select.
 	OwnSubprotocol = "sluice"
 )
 
@@ -66,7 +66,7 @@ func WithoutCredential(protocols string) string {
 	return withoutProtocols(protocols, func(entry string) bool { return strings.HasPrefix(entry, protocolCredential) })
 }
 
-// UpstreamSubprotocols is WithoutCredential for an upstream whose answer the gateway completes: Own is not offered either.
+// UpstreamSubprotocols is WithoutCredential for an upstream whose response the gateway completes: Own is not offered either.
 func UpstreamSubprotocols(protocols string) string {
 	return withoutProtocols(protocols, func(entry string) bool {
 		return strings.HasPrefix(entry, protocolCredential) || entry == OwnSubprotocol

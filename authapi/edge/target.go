@@ -134,7 +134,7 @@ func everywhere(e *endpoint) bool {
 	return r != nil && (r.Layer == LayerNone || r.AnyHost)
 }
 
-// ping returns the health check that answers OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
+// ping returns the health check that responds to OPTIONS for a path, which is how some balancers ask: HAProxy's "option httpchk" sends
 // OPTIONS / if nothing else is said, and means the whole server. It returns nil for other paths.
 func (e *Edge) ping(path []byte) *Route {
 	if string(path) == "/" {
@@ -169,7 +169,7 @@ func (e *Edge) claimant(end *endpoint, path []byte, params *[maxParams][]byte) *
 	return end
 }
 
-// hiddenCall returns the answer to a call that is meant for Sluice, and that a gateway route covers.
+// hiddenCall returns the response to a call that is meant for Sluice, and that a gateway route covers.
 func hiddenCall() *web.Problem {
 	return web.NewProblem(http.StatusNotFound, state.CodeNotFound,
 		"on this host, a gateway route gives this path to an application: call Sluice under a host name that is in the setting api_hosts")

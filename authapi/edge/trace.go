@@ -16,7 +16,7 @@ func (e *Edge) beginSpan(c *Call) {
 	}
 }
 
-// endSpan names the span, by the route and not by what the client wrote, and ends it with the answer's header: a body that follows
+// endSpan names the span, by the route and not by what the client wrote, and ends it with the response's header: a body that follows
 // belongs to the upstream.
 func (c *Call) endSpan() {
 	if c.traced == nil {

@@ -14,7 +14,7 @@ import (
 
 // This file counts a node's requests by route and status, and how long they take.
 //
-// Start with [Traffic]. Each route gets its counters once, from [Traffic.Route], and each answer calls [Traffic.Add].
+// Start with [Traffic]. Each route gets its counters once, from [Traffic.Route], and each response calls [Traffic.Add].
 // That takes no lock and allocates nothing.
 //
 // The figures become metrics, so their number is bounded: names come from the route tables and never from a client, unknown
@@ -32,7 +32,7 @@ type RequestCount struct {
 	Count  uint64
 }
 
-// RequestDurations is how long requests of a group of routes took, from the end of their header to the beginning of the answer.
+// RequestDurations is how long requests of a group of routes took, from the end of their header to the beginning of the response.
 type RequestDurations struct {
 	Group   string
 	Reading histogram.Reading
@@ -171,7 +171,7 @@ func (r *Traffic) KeepGateways(names map[string]bool) {
 	maps.DeleteFunc(r.routes, func(name routeName, s *routeCounts) bool { return s.group == groupGateway && !names[name.route] })
 }
 
-// Add counts an answer. Any number will do as the stripe.
+// Add counts a response. Any number will do as the stripe.
 func (r *Traffic) Add(route *routeCounts, stripe uint8, status int, took time.Duration) {
 	stripe %= histogram.Stripes
 	route.counts[stripe][statusSlot(status)].Add(1)

@@ -38,7 +38,7 @@ func (e *Edge) verify(c *Call) error {
 			return c.refuseAddress(outside)
 		}
 	}
-	// Browsers send a preflight without a credential, and the application answers it. So not even the check's query can require one.
+	// Browsers send a preflight without a credential, and the application responds to it. So not even the check's query can require one.
 	if n.Rule == route.PreflightRule {
 		if err := c.takePreflight(); err != nil {
 			return err
@@ -154,7 +154,7 @@ func problemScope(scope []byte) *web.Problem {
 	return web.MissingScope("*")
 }
 
-// handleVerify answers a successful check with 200 and no body. Envoy accepts only 200, and nginx drops the connection after a
+// handleVerify responds to a successful check with 200 and no body. Envoy accepts only 200, and nginx drops the connection after a
 // check with a body.
 func handleVerify(c *Call) error {
 	h := &c.HTTP.Response.Header

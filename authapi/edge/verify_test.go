@@ -192,7 +192,7 @@ func TestVerify_RoutesDefaultAllow(t *testing.T) {
 	}
 }
 
-// TestVerify_NeverReadsTheBody sends the head of a request with a large body only: the answer must come all the same.
+// TestVerify_NeverReadsTheBody sends the head of a request with a large body only: the response must come all the same.
 func TestVerify_NeverReadsTheBody(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartRealTime(t, nil)

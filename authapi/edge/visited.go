@@ -33,7 +33,7 @@ const htmlHead = `<!doctype html>
 <h1>%[1]s</h1>
 `
 
-// WriteHTML answers with a page for a person. The title and the paragraphs are plain text.
+// WriteHTML responds with a page for a person. The title and the paragraphs are plain text.
 func (c *Call) WriteHTML(status int, title string, paragraphs ...string) {
 	writeHTML(&c.HTTP.Response, status, title, paragraphs...)
 }

@@ -136,7 +136,7 @@ func (s *Service) handleCreateKey(c *edge.Call) error {
 	if err := s.noteRepetition(c, &once, res, key.OrganizationID, Actor(c, OpManageKeys)); err != nil {
 		return err
 	}
-	return once.Answer(res, http.StatusCreated, answer)
+	return once.Respond(res, http.StatusCreated, answer)
 }
 
 // newKeyBody returns a key that is about to be created as it will be shown. The answer is needed beforehand, because the command stores it.

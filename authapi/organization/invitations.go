@@ -39,7 +39,7 @@ func (s *Service) inviteUser(c *edge.Call, once *idempotency.Once, user *state.U
 	if err != nil {
 		return err
 	}
-	return once.Answer(res, http.StatusCreated, answer)
+	return once.Respond(res, http.StatusCreated, answer)
 }
 
 // invite stores the caller's invitation, and returns the response to it.

@@ -38,7 +38,7 @@ func (s *Service) inviteAddress(c *edge.Call, once *idempotency.Once, org *state
 	if err != nil {
 		return err
 	}
-	return once.Answer(res, http.StatusCreated, answer)
+	return once.Respond(res, http.StatusCreated, answer)
 }
 
 // admitSender checks the account that answers for the caller, and spends one of its invitations for the day. An operator's key has no

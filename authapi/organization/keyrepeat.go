@@ -15,7 +15,7 @@ func (s *Service) noteRepetition(c *edge.Call, once *idempotency.Once, res state
 	if res.Replay == nil {
 		return nil
 	}
-	body, err := once.FirstAnswer(res.Replay)
+	body, err := once.FirstResponse(res.Replay)
 	if err != nil {
 		return err
 	}

@@ -143,5 +143,5 @@ func (s *Service) handleRotateKey(c *edge.Call) error {
 	if err := s.noteRepetition(c, &once, res, key.OrganizationID, cmd.Actor); err != nil {
 		return err
 	}
-	return once.Answer(res, http.StatusOK, answer)
+	return once.Respond(res, http.StatusOK, answer)
 }

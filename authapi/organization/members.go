@@ -244,7 +244,7 @@ func (s *Service) handleAddMember(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.Answer(res, http.StatusCreated, answer)
+	return once.Respond(res, http.StatusCreated, answer)
 }
 
 type updateMemberRequest struct {

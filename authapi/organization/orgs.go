@@ -113,7 +113,7 @@ func (s *Service) handleCreateOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.Answer(res, http.StatusCreated, answer)
+	return once.Respond(res, http.StatusCreated, answer)
 }
 
 func (s *Service) handleListOrganizations(c *edge.Call) error {
@@ -287,5 +287,5 @@ func (s *Service) handleTransferOrganization(c *edge.Call) error {
 	if err != nil {
 		return err
 	}
-	return once.Answer(res, http.StatusOK, answer)
+	return once.Respond(res, http.StatusOK, answer)
 }

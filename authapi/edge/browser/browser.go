@@ -73,7 +73,7 @@ func (b *Rules) Hides(own *web.CORS, origin, host []byte) bool {
 	return x == nil || !x.Allows(origin)
 }
 
-// WriteCORS lets an allowed origin read the answer. That includes errors, so that the page can show the reason. own is as for
+// WriteCORS lets an allowed origin read the response. That includes errors, so that the page can show the reason. own is as for
 // [Rules.CORS].
 func (b *Rules) WriteCORS(h *fasthttp.ResponseHeader, own *web.CORS, origin []byte) {
 	if x := b.CORS(own); x != nil {
@@ -81,7 +81,7 @@ func (b *Rules) WriteCORS(h *fasthttp.ResponseHeader, own *web.CORS, origin []by
 	}
 }
 
-// Headers that keep a browser from doing more with an answer than reading it. The API serves nothing that should be
+// Headers that keep a browser from doing more with a response than reading it. The API serves nothing that should be
 // shown, framed, sniffed or run.
 var (
 	headerNosniff   = []byte("X-Content-Type-Options")
@@ -96,7 +96,7 @@ var (
 	valueHSTS       = []byte("max-age=31536000")
 )
 
-// WriteSecurity sets the security headers of one of Sluice's own answers. A page of the console brings most of them itself.
+// WriteSecurity sets the security headers of one of Sluice's own responses. A page of the console brings most of them itself.
 func (b *Rules) WriteSecurity(h *fasthttp.ResponseHeader, page bool) {
 	if !page {
 		h.SetCanonical(headerNosniff, valueNosniff)

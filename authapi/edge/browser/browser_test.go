@@ -36,13 +36,13 @@ func TestCORS_Preflight(t *testing.T) {
 			}
 		}
 	}
-	// The forward-auth check answers OPTIONS like any other method, and what is no preflight is a 405.
+	// The forward-auth check responds to OPTIONS like any other method, and what is no preflight is a 405.
 	e.Want(e.Do("OPTIONS", "/api/v1/auth/verify", "", "Origin", apitest.PageOrigin, "Access-Control-Request-Method", "GET"), 200, "")
 	e.Want(e.Do("OPTIONS", "/api/v1/api-keys", "", "Origin", apitest.PageOrigin), 405, "method_not_allowed")
 	e.Want(e.Do("OPTIONS", "/api/v1/nothing", "", "Origin", apitest.PageOrigin, "Access-Control-Request-Method", "GET"), 404, "not_found")
 }
 
-// Libraries for tracing add headers to all requests of a page. The browser sends none unless the preflight's answer names each.
+// Libraries for tracing add headers to all requests of a page. The browser sends none unless the preflight's response names each.
 func TestCORS_NamesWhatIsAsked(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
@@ -79,8 +79,8 @@ func TestCORS_NamesWhatIsAsked(t *testing.T) {
 	}
 }
 
-// TestCORS_EveryAnswer shows that a page can read errors and limits too.
-func TestCORS_EveryAnswer(t *testing.T) {
+// TestCORS_EveryResponse shows that a page can read errors and limits too.
+func TestCORS_EveryResponse(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartForPages(t, func(cfg *authapi.Config) { cfg.Limit.Anonymous = apitest.Rule(6); cfg.Auth.CookieSessions = false })
 	for _, want := range []int{401, 404, 400, 429} { // two of each

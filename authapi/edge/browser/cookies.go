@@ -11,7 +11,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// Cookie sessions keep tokens out of the reach of a page's scripts. A sign-in or refresh with "X-Session-Mode: cookie" answers
+// Cookie sessions keep tokens out of the reach of a page's scripts. A sign-in or refresh with "X-Session-Mode: cookie" responds
 // with cookies instead of tokens. The API's own routes accept the cookie as a credential. Configured routes accept it only if
 // they ask for it (routecookies.go).
 //
@@ -69,7 +69,7 @@ func errCSRF() *web.Problem {
 }
 
 // CheckCSRF returns a 403 unless the request proves that an allowed page made it for this session. Reads need no proof, because
-// another site cannot see their answers.
+// another site cannot see their responses.
 func (r Request) CheckCSRF(sessionID string) error {
 	h := &r.HTTP.Request.Header
 	switch string(h.Method()) {

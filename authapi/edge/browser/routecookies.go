@@ -16,7 +16,7 @@ import (
 // that of the client's request, also in a check.
 //
 // Unlike CheckCSRF it checks the Origin of safe methods too. A WebSocket handshake is a GET, and a proxy may hide from the check that it is
-// a handshake. And an upstream's CORS headers may let any page read the answer.
+// a handshake. And an upstream's CORS headers may let any page read the response.
 func (r Request) GuardRoute(need *route.Requirement, sessionID string, host []byte) error {
 	if sessionID == "" {
 		return credential.Invalid("the cookie does not contain a session; send other credentials in a header")

@@ -55,7 +55,7 @@ func TestRouteCORS(t *testing.T) {
 	if len(asked) > 0 {
 		t.Errorf("the upstream was asked %v", asked)
 	}
-	// Answers and errors can be read by the route's pages, and by no others.
+	// Responses and errors can be read by the route's pages, and by no others.
 	for _, method := range []string{"GET", "POST"} {
 		for _, origin := range []string{"https://app.example", "https://api.example", ""} {
 			var headers []string

@@ -13,7 +13,7 @@ const (
 	// lingerExtra is how many bytes a refused client may send beyond the longest body that would have been accepted.
 	lingerExtra = 64 << 20
 	// minLinger is how many bytes are discarded if the declared body is too long to wait for. A client that reads while it sends
-	// finds its answer meanwhile.
+	// finds its response meanwhile.
 	minLinger = 2 << 20
 	// A refused client must send each lingerPiece bytes within lingerPause, and everything within lingerTime.
 	lingerPiece = 32 << 10
@@ -25,7 +25,7 @@ const (
 type ending struct {
 	recorded atomic.Bool  // see NoteRecorded
 	used     atomic.Bool  // the first byte of a request has come
-	active   atomic.Bool  // a request is being read or answered
+	active   atomic.Bool  // a request is being read or served
 	linger   atomic.Int64 // how many bytes Close discards at most
 	// earlier is true if the last request began before Tracker.Mark.
 	earlier atomic.Bool

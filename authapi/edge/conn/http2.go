@@ -24,7 +24,7 @@ func (ac *Acceptor) WatchTLS(config *tls.Config) *tls.Config {
 	return watched
 }
 
-// noteHTTP2 logs the first client that speaks only HTTP/2. Such a client cannot read an answer that explains the failure.
+// noteHTTP2 logs the first client that speaks only HTTP/2. Such a client cannot read a response that explains the failure.
 func (ac *Acceptor) noteHTTP2(from net.Addr) {
 	ac.http2.Do(func() {
 		ac.log.Warn("a client speaks HTTP/2, but this listener serves only HTTP/1.1; send gRPC and HTTP/2 through nginx or Caddy: docs/protect/proxies.md",

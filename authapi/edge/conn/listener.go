@@ -21,7 +21,7 @@ import (
 )
 
 // admission bounds the connections of an Acceptor. At the total bound it stops accepting. Beyond the bound for one address it closes
-// new connections, except those of trusted proxies. fasthttp's own bounds are not used, because their answers lack our headers.
+// new connections, except those of trusted proxies. fasthttp's own bounds are not used, because their responses lack our headers.
 type admission struct {
 	acceptor *Acceptor
 	perIP    int
@@ -103,7 +103,7 @@ type conn struct {
 	greeted    bool // the first bytes have been looked at
 	failed     error
 	ending     ending
-	// refused makes writes fail, so that the peer gets no answer to Read's error, and nothing after a gap.
+	// refused makes writes fail, so that the peer gets no response to Read's error, and nothing after a gap.
 	refused atomic.Bool
 	// client is the address that the PROXY header names; nil for the peer's.
 	client atomic.Pointer[net.TCPAddr]

@@ -45,7 +45,7 @@ func (t *Tracker) NoteState(raw net.Conn, state fasthttp.ConnState) {
 		t.endIfIdle(raw, e)
 	case fasthttp.StateClosed:
 		t.open.Delete(raw)
-	case fasthttp.StateHijacked: // its answer goes on until the connection is closed
+	case fasthttp.StateHijacked: // its response goes on until the connection is closed
 	}
 }
 
@@ -78,7 +78,7 @@ func (t *Tracker) Stop() {
 // Stopped reports whether Stop was called.
 func (t *Tracker) Stopped() bool { return t.stopped.Load() }
 
-// endIfIdle does nothing before Stop. It closes only the reading side, because fasthttp may still have to send the answers to
+// endIfIdle does nothing before Stop. It closes only the reading side, because fasthttp may still have to send the responses to
 // pipelined requests.
 func (t *Tracker) endIfIdle(raw net.Conn, e *ending) {
 	if !t.Stopped() || e.active.Load() {

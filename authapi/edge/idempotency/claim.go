@@ -17,7 +17,7 @@ import (
 const (
 	// endTimeout bounds the wait for the end of a claim. It outlasts an election.
 	endTimeout = 5 * time.Second
-	// abandonedAfter is the age from which a claim will not get an answer any more.
+	// abandonedAfter is the age from which a claim will not get a response any more.
 	abandonedAfter = time.Minute
 )
 
@@ -25,9 +25,9 @@ var errAbandoned = web.NewProblem(http.StatusConflict, "conflict",
 	"the first request with this Idempotency-Key was interrupted, and may have had its effect; to repeat it anyway, use another key")
 
 // Do calls handle at most once for the request's Idempotency-Key, for an effect that is not a command. body is the request's. handle
-// must either write an answer in JSON, or return an error and have no effect.
+// must either write a response in JSON, or return an error and have no effect.
 //
-// The key is claimed in the log before the effect, and the answer is stored after it. If the node fails between the two, repetitions get
+// The key is claimed in the log before the effect, and the response is stored after it. If the node fails between the two, repetitions get
 // a 409. While some node may not know claims, the key is ignored. So is a new key of an account that has used up its
 // budget for claims: a refusal would stop its traffic, and lose costs that have already arisen.
 func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func() error) error {
@@ -61,18 +61,18 @@ func (s *Store) Do(c *edge.Call, log *cluster.Client, body []byte, handle func()
 		endClaim(log, claim)
 		return err
 	}
-	// The effect has happened, so the client gets its answer even if that cannot be stored.
-	if answer, err := once.Record(c.HTTP.Response.StatusCode(), json.RawMessage(c.HTTP.Response.Body())); err == nil {
-		endClaim(log, answer)
+	// The effect has happened, so the client gets its response even if that cannot be stored.
+	if response, err := once.Record(c.HTTP.Response.StatusCode(), json.RawMessage(c.HTTP.Response.Body())); err == nil {
+		endClaim(log, response)
 	}
 	return nil
 }
 
-// repeat answers a request whose key was claimed before.
+// repeat responds to a request whose key was claimed before.
 func (o *Once) repeat(res state.Result) error {
 	switch {
 	case res.Replay.Status != 0:
-		return o.Answer(res, 0, nil)
+		return o.Respond(res, 0, nil)
 	case o.call.Now.Sub(time.UnixMilli(res.Replay.CreatedAt)) < abandonedAfter:
 		return errIdempotencyInFlight
 	}
@@ -80,11 +80,11 @@ func (o *Once) repeat(res state.Result) error {
 }
 
 // endClaim proposes state.EndClaim. If that fails, the claim stays, which still prevents a second effect.
-func endClaim(log *cluster.Client, answer *state.Idempotency) {
+func endClaim(log *cluster.Client, response *state.Idempotency) {
 	ctx, cancel := context.WithTimeout(context.Background(), endTimeout)
 	defer cancel()
 	for {
-		if _, err := log.Propose(ctx, state.EndClaim{Answer: *answer}); !errors.Is(err, state.ErrUnavailable) {
+		if _, err := log.Propose(ctx, state.EndClaim{Answer: *response}); !errors.Is(err, state.ErrUnavailable) {
 			return
 		}
 		select {

@@ -1,7 +1,7 @@
 // Package idempotency lets a client repeat a request without repeating its effect, by the header Idempotency-Key.
 //
 // A handler calls [Store.Begin] and defers [Once.End]. It puts the result of [Once.Record] into its command, and
-// replies with [Once.Answer]. If the effect is not a command, the handler calls [Store.Do] instead.
+// replies with [Once.Respond]. If the effect is not a command, the handler calls [Store.Do] instead.
 //
 // The response is stored by the same command as the change, so every node can replay it, and there is never a change
 // without its response. A key counts only for the caller that sent it.
@@ -36,7 +36,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Store knows which requests with an Idempotency-Key are in flight on this node, and encrypts their answers. It is safe for
+// Store knows which requests with an Idempotency-Key are in flight on this node, and encrypts their responses. It is safe for
 // concurrent use.
 type Store struct {
 	state       cluster.State
@@ -87,8 +87,8 @@ type Once struct {
 	call        *edge.Call
 	scope       [32]byte
 	fingerprint []byte
-	// answerKey seals the answer. It is made from the Idempotency-Key, which only the client has.
-	answerKey []byte
+	// responseKey seals the response. It is made from the Idempotency-Key, which only the client has.
+	responseKey []byte
 	// Active is true if the request carried a key.
 	Active bool
 }
@@ -120,7 +120,7 @@ func (s *Store) begin(c *edge.Call, readBody func() ([]byte, error)) (Once, erro
 	}
 	copy(o.scope[:], keys.Fingerprint([]byte("scope\x00"), []byte(caller(c)), []byte{0}, []byte(key)))
 	o.fingerprint = keys.Fingerprint([]byte("request\x00"), c.HTTP.Method(), []byte{0}, c.HTTP.Request.URI().PathOriginal(), []byte{0}, body)
-	o.answerKey = keys.Fingerprint([]byte("answer\x00"), o.scope[:], []byte(key))
+	o.responseKey = keys.Fingerprint([]byte("answer\x00"), o.scope[:], []byte(key))
 	if !s.inFlight.begin(o.scope) {
 		return o, errIdempotencyInFlight
 	}
@@ -150,17 +150,17 @@ func (o *Once) End() {
 	}
 }
 
-// Record returns the stored answer that goes into the command, or nil if the request has no key. An answer may hold an API key
+// Record returns the stored response that goes into the command, or nil if the request has no key. A response may hold an API key
 // or tokens, so it is sealed twice. Even a backup together with the key for secrets at rest does not open it.
-func (o *Once) Record(status int, answer any) (*state.Idempotency, error) {
+func (o *Once) Record(status int, response any) (*state.Idempotency, error) {
 	if !o.Active {
 		return nil, nil
 	}
-	body, err := web.EncodeJSON(answer)
+	body, err := web.EncodeJSON(response)
 	if err != nil {
 		return nil, err
 	}
-	if o.store.state.Level() >= state.Level3 { // an older node cannot open a sealed answer
+	if o.store.state.Level() >= state.Level3 { // an older node cannot open a sealed response
 		if body, err = o.seal(body); err != nil {
 			return nil, err
 		}
@@ -180,12 +180,12 @@ func (o *Once) Record(status int, answer any) (*state.Idempotency, error) {
 
 func (o *Once) purpose() string { return credential.AnswerPurpose(o.scope[:]) }
 
-// Answer writes answer. If res says that the request was a repetition, it writes the first request's answer instead.
-func (o *Once) Answer(res state.Result, status int, answer any) error {
+// Respond writes response. If res says that the request was a repetition, it writes the first request's response instead.
+func (o *Once) Respond(res state.Result, status int, response any) error {
 	if res.Replay == nil {
-		return o.call.WriteJSON(status, answer)
+		return o.call.WriteJSON(status, response)
 	}
-	body, err := o.FirstAnswer(res.Replay)
+	body, err := o.FirstResponse(res.Replay)
 	if err != nil {
 		return err
 	}
@@ -194,20 +194,20 @@ func (o *Once) Answer(res state.Result, status int, answer any) error {
 	return nil
 }
 
-// Replay decodes the first request's answer into answer, and marks the response as repeated. The caller writes the response.
-func (o *Once) Replay(stored *state.Idempotency, answer any) error {
-	body, err := o.FirstAnswer(stored)
+// Replay decodes the first request's response into response, and marks the new one as repeated. The caller writes it.
+func (o *Once) Replay(stored *state.Idempotency, response any) error {
+	body, err := o.FirstResponse(stored)
 	if err != nil {
 		return err
 	}
 	o.call.HTTP.Response.Header.Set("Idempotency-Replayed", "true")
-	return json.Unmarshal(body, answer)
+	return json.Unmarshal(body, response)
 }
 
-// FirstAnswer returns the body that the first request got.
-func (o *Once) FirstAnswer(stored *state.Idempotency) ([]byte, error) {
+// FirstResponse returns the body that the first request got.
+func (o *Once) FirstResponse(stored *state.Idempotency) ([]byte, error) {
 	body, err := o.store.sealer.Open(o.purpose(), stored.SealedBody)
-	if err == nil && len(body) > 0 && body[0] == answerSealed {
+	if err == nil && len(body) > 0 && body[0] == responseSealed {
 		body, err = o.open(body)
 	}
 	if err != nil {
@@ -216,24 +216,24 @@ func (o *Once) FirstAnswer(stored *state.Idempotency) ([]byte, error) {
 	return body, nil
 }
 
-// answerSealed is the first byte of an answer that is sealed under its Idempotency-Key. Others are JSON.
-const answerSealed = 1
+// responseSealed is the first byte of a response that is sealed under its Idempotency-Key. Others are JSON.
+const responseSealed = 1
 
-// seal seals an answer under the request's Idempotency-Key: answerSealed, nonce (24), ciphertext.
+// seal seals a response under the request's Idempotency-Key: responseSealed, nonce (24), ciphertext.
 func (o *Once) seal(body []byte) ([]byte, error) {
-	aead, err := chacha20poly1305.NewX(o.answerKey)
+	aead, err := chacha20poly1305.NewX(o.responseKey)
 	if err != nil {
 		return nil, fmt.Errorf("seal response: %w", err)
 	}
 	sealed := make([]byte, 1+aead.NonceSize(), 1+aead.NonceSize()+len(body)+aead.Overhead())
-	sealed[0] = answerSealed
+	sealed[0] = responseSealed
 	rand.Read(sealed[1:])
 	return aead.Seal(sealed, sealed[1:], body, nil), nil
 }
 
 // open undoes seal.
 func (o *Once) open(sealed []byte) ([]byte, error) {
-	aead, err := chacha20poly1305.NewX(o.answerKey)
+	aead, err := chacha20poly1305.NewX(o.responseKey)
 	if err != nil {
 		return nil, err
 	}

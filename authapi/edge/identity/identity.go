@@ -18,7 +18,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// Headers names the headers that tell applications who the caller is. They are set on answers of the forward-auth check
+// Headers names the headers that tell applications who the caller is. They are set on responses of the forward-auth check
 // and on requests that the gateway passes on. The names must differ and begin with X- or Remote-. The zero value means the
 // preset "x-auth".
 type Headers struct {

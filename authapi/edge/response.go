@@ -63,7 +63,7 @@ func (c *Call) writeLimitHeaders() {
 	}
 }
 
-// WriteJSON answers with v as JSON.
+// WriteJSON responds with v as JSON.
 func (c *Call) WriteJSON(status int, v any) error {
 	b, err := web.EncodeJSON(v)
 	if err != nil {
@@ -73,7 +73,7 @@ func (c *Call) WriteJSON(status int, v any) error {
 	return nil
 }
 
-// WriteBody answers with a body that is JSON already; it is copied.
+// WriteBody responds with a body that is JSON already; it is copied.
 func (c *Call) WriteBody(status int, body []byte) {
 	c.HTTP.SetStatusCode(status)
 	c.HTTP.Response.Header.SetContentTypeBytes(web.TypeJSON)
@@ -81,13 +81,13 @@ func (c *Call) WriteBody(status int, body []byte) {
 	c.HTTP.Response.SetBody(body)
 }
 
-// NoContent answers 204.
+// NoContent responds with 204.
 func (c *Call) NoContent() error {
 	c.HTTP.SetStatusCode(http.StatusNoContent)
 	return nil
 }
 
-// WriteText answers in plain text, never to be cached.
+// WriteText responds in plain text, never to be cached.
 func (c *Call) WriteText(status int, text string) {
 	c.HTTP.SetStatusCode(status)
 	c.HTTP.Response.Header.SetContentType("text/plain; charset=utf-8")
@@ -95,7 +95,7 @@ func (c *Call) WriteText(status int, text string) {
 	c.HTTP.Response.SetBodyString(text)
 }
 
-// WriteTagged answers with a public JSON document that any web page may read, or with 304 if the client has etag. maxAge is the
+// WriteTagged responds with a public JSON document that any web page may read, or with 304 if the client has etag. maxAge is the
 // value of Cache-Control. body is not copied.
 func (c *Call) WriteTagged(body []byte, etag, maxAge string) {
 	h := &c.HTTP.Response.Header
