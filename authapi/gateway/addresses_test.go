@@ -11,11 +11,11 @@ import (
 	"sluice/authapi/apitest"
 )
 
-// TestGateway_Redirects: no answer leads clients to the address of an upstream.
+// TestGateway_Redirects: no response leads clients to the address of an upstream.
 func TestGateway_Redirects(t *testing.T) {
 	t.Parallel()
 	type row struct {
-		header, from, to string // with UP for the upstream that answers and ELSE for the route's other one
+		header, from, to string // with UP for the upstream that responds and ELSE for the route's other one
 	}
 	same := func(header, value string) row { return row{header, value, value} }
 	for _, tt := range []struct {
@@ -44,10 +44,10 @@ func TestGateway_Redirects(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			var answers http.Header
+			var responses http.Header
 			status := 302
 			up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-				for name, lines := range answers {
+				for name, lines := range responses {
 					w.Header()[name] = lines
 				}
 				w.WriteHeader(status)
@@ -58,7 +58,7 @@ func TestGateway_Redirects(t *testing.T) {
 			place := strings.NewReplacer("UP", strings.TrimPrefix(up.URL, "http://"), "ELSE", other)
 			for i, r := range tt.rows {
 				status = []int{302, 201, 200, 404, 308}[i%5]
-				answers = http.Header{r.header: {place.Replace(r.from)}}
+				responses = http.Header{r.header: {place.Replace(r.from)}}
 				if a := e.Do("GET", "/app", ""); a.Status != status || a.Header.Get(r.header) != place.Replace(r.to) {
 					t.Errorf("%d with %s: %s came through as %q, want %q", status, r.header, r.from, a.Header.Get(r.header), place.Replace(r.to))
 				}

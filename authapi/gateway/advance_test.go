@@ -110,7 +110,7 @@ func TestAdvance_ReturnsIfTheClientLeavesAfterContinue(t *testing.T) {
 	apitest.Eventually(t, "the return of the advance", func() bool { return spent() == 0 })
 }
 
-func TestAdvance_ReturnsOnceIfTheServerStopsBeforeTheAnswer(t *testing.T) {
+func TestAdvance_ReturnsOnceIfTheServerStopsBeforeTheResponse(t *testing.T) {
 	t.Parallel()
 	for name, late := range map[string]http.HandlerFunc{
 		"answer":    costing("70"),

@@ -40,14 +40,14 @@ func TestGateway_Allocations(t *testing.T) {
 	// After each request with a body, fasthttp allocates a reader to discard what may be left of it.
 	for request, want := range map[string]float64{"GET" + header + "\r\n": 0, "POST" + header + "Content-Length: 4\r\n\r\nbody": 1} {
 		conn, _ := dial(e, "")
-		sent, answer := []byte(request), make([]byte, 4096)
+		sent, response := []byte(request), make([]byte, 4096)
 		got := testing.AllocsPerRun(200, func() {
 			if _, err := conn.Write(sent); err != nil {
 				t.Fatal(err)
 			}
-			// One read gets everything, because the gateway writes a short answer at once.
-			if n, err := conn.Read(answer); err != nil || !bytes.HasSuffix(answer[:n], []byte("the answer")) {
-				t.Fatalf("%q, %v", answer[:n], err)
+			// One read gets everything, because the gateway writes a short response at once.
+			if n, err := conn.Read(response); err != nil || !bytes.HasSuffix(response[:n], []byte("the answer")) {
+				t.Fatalf("%q, %v", response[:n], err)
 			}
 		})
 		if got > want {

@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	// credits pays what the answers state, and calls pays the route's cost.
+	// credits pays what the responses state, and calls pays the route's cost.
 	credits = quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByOrganization}
 	calls   = quota.BalanceName{Organization: "org_1", Policy: "calls", By: quota.ByOrganization}
 )
@@ -73,7 +73,7 @@ func streamUntil(done chan struct{}) http.HandlerFunc {
 	}
 }
 
-func neverAnswer(_ http.ResponseWriter, r *http.Request) {
+func neverRespond(_ http.ResponseWriter, r *http.Request) {
 	io.Copy(io.Discard, r.Body)
 	<-r.Context().Done()
 }
@@ -96,7 +96,7 @@ func TestBalance_EachEndSettlesOnce(t *testing.T) {
 	close(done)
 	long := func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "200008")
-		answerAs("application/json", strings.Repeat(" ", 200_000)+`{"n":30}`)(w, r)
+		respondAs("application/json", strings.Repeat(" ", 200_000)+`{"n":30}`)(w, r)
 	}
 	for name, tt := range map[string]struct {
 		upstream       http.HandlerFunc
@@ -105,12 +105,12 @@ func TestBalance_EachEndSettlesOnce(t *testing.T) {
 	}{
 		"stream":         {streamUntil(done), 200, 30, 5},
 		"long":           {long, 200, 30, 5},
-		"above the hold": {answerAs("application/json", `{"n":300}`), 200, 300, 5},
+		"above the hold": {respondAs("application/json", `{"n":300}`), 200, 300, 5},
 		"no cost":        {status(200), 200, 100, 5},
 		"client's error": {status(400), 400, 5, 5},
 		"refunded":       {status(500), 500, 0, 0},
 		"not reached":    {nil, 502, 0, 0},
-		"time-out":       {neverAnswer, 504, 100, 5},
+		"time-out":       {neverRespond, 504, 100, 5},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -212,7 +212,7 @@ func TestBalance_ParallelRequestsNeverOverspend(t *testing.T) {
 	var served atomic.Int64
 	e, key := startPrepaid(t, 50, func(w http.ResponseWriter, r *http.Request) {
 		served.Add(1)
-		answerAs("application/json", `{"n":100}`)(w, r)
+		respondAs("application/json", `{"n":100}`)(w, r)
 	}, nil)
 	var clients sync.WaitGroup
 	for range 30 {
@@ -230,7 +230,7 @@ func TestSlots_EndOfLeaseCancelsTheRequest(t *testing.T) {
 	var api atomic.Pointer[apitest.API]
 	e, key := startPrepaid(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		api.Load().Cluster.SetUnavailable(state.ErrUnavailable)
-		neverAnswer(w, r)
+		neverRespond(w, r)
 	}, func(_ *authapi.Route, l *limiter.Config) { l.SlotLease = 2 * time.Second })
 	api.Store(e)
 	e.Want(e.Do("POST", "/api/v1/events", "{}", "X-API-Key", key), 503, "cluster_unavailable")

@@ -17,24 +17,24 @@ import (
 
 // The gateway only tells a request's policy.Admission what has happened. policy/ending.go decides what that costs.
 
-// maxDrain bounds how long an answer is read for its cost after the client has gone.
+// maxDrain bounds how long a response is read for its cost after the client has gone.
 const maxDrain = 10 * time.Minute
 
-// billing follows an exchange whose Admission is kept, for as long as the upstream may work. It reads the answer for its
+// billing follows an exchange whose Admission is kept, for as long as the upstream may work. It reads the response for its
 // cost and its tag. A stream states its cost at its end. So the exchange goes on when the client hangs up; otherwise a
 // client that leaves before the last event would never pay. With cancel_on_disconnect, the events are counted instead.
 type billing struct {
 	x         *exchange
 	admission *policy.Admission
-	requestID string        // "" unless an enforced policy reads its cost from the answer
-	src       *streamedBody // nil unless the answer's body is read through the billing
+	requestID string        // "" unless an enforced policy reads its cost from the response
+	src       *streamedBody // nil unless the response's body is read through the billing
 
 	mu           sync.Mutex   // guards what follows
-	answer       price.Answer // its Body is nil unless it is being read
-	sized        bool         // the answer has a Content-Length
+	response     price.Answer // its Body is nil unless it is being read
+	sized        bool         // the response has a Content-Length
 	drained      int64        // bytes that were read after the client had gone
 	drain        *time.Timer  // runs once the client has gone
-	cancels      bool         // the answer ends when the client goes
+	cancels      bool         // the response ends when the client goes
 	unwatchLease func() bool  // nil unless the request has slots
 }
 
@@ -70,7 +70,7 @@ func (x *exchange) wasCut() bool {
 	return errors.Is(cause, limiter.ErrLeaseEnded) || errors.Is(cause, errStopped)
 }
 
-// clientGone ends the exchange: after maxDrain if the rest of the answer is needed for a cost, otherwise at once. It reports whether
+// clientGone ends the exchange: after maxDrain if the rest of the response is needed for a cost, otherwise at once. It reports whether
 // the rest is needed.
 func (x *exchange) clientGone() (awaited bool) {
 	if b := x.billing; b != nil {
@@ -87,8 +87,8 @@ func (x *exchange) clientGone() (awaited bool) {
 	return awaited
 }
 
-// unanswered ends a request whose client gets err in place of an upstream's answer.
-func (x *exchange) unanswered(c *edge.Call, err error) {
+// noResponse ends a request whose client gets err in place of an upstream's response.
+func (x *exchange) noResponse(c *edge.Call, err error) {
 	e := c.EndingOf(err)
 	e.GatewayStatus, e.Dropped = x.gatewayStatus(err), x.dropped
 	switch {
@@ -116,16 +116,16 @@ func (x *exchange) gatewayStatus(err error) int {
 	return 0
 }
 
-// answered charges what the answer's header decides. If a cost or the tag is still to come, it puts the billing between
-// the answer and its body. If the answer is held back, the charges wait for released.
-func (x *exchange) answered(c *edge.Call, out *outgoing, heldBack bool) {
-	a, b, tagger := &out.answer, x.billing, x.route.Tagger
+// responded charges what the response's header decides. If a cost or the tag is still to come, it puts the billing between
+// the response and its body. If the response is held back, the charges wait for released.
+func (x *exchange) responded(c *edge.Call, out *outgoing, heldBack bool) {
+	a, b, tagger := &out.response, x.billing, x.route.Tagger
 	e := policy.Ending{Kind: policy.Answering, Status: a.status}
 	if out.billed {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.answer = price.Answer{Status: a.status, Head: c.HTTP.IsHead(), Header: a.header.clone(), Chunked: a.chunked}
-		e.Answer = &b.answer
+		b.response = price.Answer{Status: a.status, Head: c.HTTP.IsHead(), Header: a.header.clone(), Chunked: a.chunked}
+		e.Answer = &b.response
 	}
 	if !heldBack {
 		c.Admission().Charge(e)
@@ -134,15 +134,15 @@ func (x *exchange) answered(c *edge.Call, out *outgoing, heldBack bool) {
 		return
 	}
 	finders := b.admission.Finders()
-	b.answer.Body = price.NewBody(b.answer.Header, finders, tagger)
+	b.response.Body = price.NewBody(b.response.Header, finders, tagger)
 	src, streamed := a.body.(*streamedBody)
-	awaitsBody := heldBack || finders != nil || tagger.Awaits(&b.answer)
+	awaitsBody := heldBack || finders != nil || tagger.Awaits(&b.response)
 	if !streamed || !awaitsBody {
 		x.gateway.noteUnpriced(b.admission.Charge(b.stopReading(true)))
 		return
 	}
 	b.src, a.body = src, b
-	if finders != nil && b.answer.Body.DeclaresStream() {
+	if finders != nil && b.response.Body.DeclaresStream() {
 		a.length = -1 // only in chunks does the client get each event that it pays for: see delivered
 	}
 	b.sized = a.length >= 0
@@ -152,13 +152,13 @@ func (x *exchange) answered(c *edge.Call, out *outgoing, heldBack bool) {
 	}
 }
 
-// released makes the charges that answered has left out. err is nil, or the error that the client gets in place of the answer.
+// released makes the charges that responded has left out. err is nil, or the error that the client gets in place of the response.
 func (x *exchange) released(c *edge.Call, out *outgoing, err error) {
-	e := policy.Ending{Kind: policy.Answering, Status: out.answer.status, GatewayStatus: x.gatewayStatus(err)}
+	e := policy.Ending{Kind: policy.Answering, Status: out.response.status, GatewayStatus: x.gatewayStatus(err)}
 	if out.billed {
 		x.billing.mu.Lock()
 		defer x.billing.mu.Unlock()
-		e.Answer = &x.billing.answer
+		e.Answer = &x.billing.response
 	}
 	c.Admission().Charge(e)
 }
@@ -170,9 +170,9 @@ func (b *billing) Read(p []byte) (int, error) {
 	broken := err != nil && b.x.cancelled() == nil
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.answer.Body != nil {
-		b.answer.Body.Scan(p[:n])
-		b.answer.Complete, b.answer.Ended = complete, complete || broken
+	if b.response.Body != nil {
+		b.response.Body.Scan(p[:n])
+		b.response.Complete, b.response.Ended = complete, complete || broken
 	}
 	return n, err
 }
@@ -186,23 +186,23 @@ func (b *billing) interrupt() {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.answer.Ended = false
+	b.response.Ended = false
 }
 
 // Close implements io.Closer.
 func (b *billing) Close() error { return b.src.Close() }
 
-// stopReading returns the ending of the answer as far as it has been read. If no answer is being read, the charges that
+// stopReading returns the ending of the response as far as it has been read. If no response is being read, the charges that
 // are still open have had none. The caller holds b.mu.
 func (b *billing) stopReading(complete bool) policy.Ending {
 	if b.drain != nil {
 		b.drain.Reset(0)
 	}
-	if b.answer.Body == nil {
+	if b.response.Body == nil {
 		return policy.Ending{Kind: policy.Unanswered}
 	}
-	a := b.answer
-	b.answer.Body = nil
+	a := b.response
+	b.response.Body = nil
 	a.Body.Close()
 	if complete {
 		a.Complete, a.Ended = true, true
@@ -221,13 +221,13 @@ const writeBuffer = 4 << 10
 // Content-Length in whole buffers, and drops the last one after an error. The caller holds b.mu.
 func (b *billing) delivered() int64 {
 	n := b.x.delivered.Load() + b.drained
-	if b.sized && !b.answer.Complete {
+	if b.sized && !b.response.Complete {
 		n -= n % writeBuffer
 	}
 	return n
 }
 
-// finish ends the Admission. complete means that the answer was read to its end. b may be nil. Later calls do nothing.
+// finish ends the Admission. complete means that the response was read to its end. b may be nil. Later calls do nothing.
 func (b *billing) finish(complete bool) {
 	if b == nil {
 		return
@@ -247,7 +247,7 @@ func (b *billing) finish(complete bool) {
 	}
 }
 
-// readForCost reads the rest of an answer that the client did not take, if its cost is still awaited.
+// readForCost reads the rest of a response that the client did not take, if its cost is still awaited.
 func (d *downloadReader) readForCost() {
 	if b := d.x.billing; b != nil && d.ended == nil && d.x.clientGone() {
 		d.ctx = nil
@@ -272,10 +272,10 @@ func (g *Gateway) noteUnpriced(policies uint64) {
 	}
 }
 
-// UnpricedAnswers returns how often a successful answer did not state the cost that a policy expects, or broke off.
+// UnpricedAnswers returns how often a successful response did not state the cost that a policy expects, or broke off.
 func (g *Gateway) UnpricedAnswers() uint64 { return g.unpriced.Load() }
 
-// PricedRequests returns how often a policy has expected a cost from an answer. UnpricedAnswers counts a part of these.
+// PricedRequests returns how often a policy has expected a cost from a response. UnpricedAnswers counts a part of these.
 func (g *Gateway) PricedRequests() uint64 { return g.priced.Load() }
 
 // LostSlots returns how many requests were cancelled because this node could not keep their slots.

@@ -39,7 +39,7 @@ func newBilled(t *testing.T, shadow bool, upstream http.HandlerFunc) (e *apitest
 
 const usageOf40 = `{"usage":{"tokens":40}}`
 
-func answerAs(contentType, body string) http.HandlerFunc {
+func respondAs(contentType, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", contentType)
 		io.WriteString(w, body)
@@ -57,10 +57,10 @@ func TestBilling_FindsTheCost(t *testing.T) {
 			io.WriteString(w, usageOf40)
 		}},
 		"less":    {2, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "2") }},
-		"field":   {40, answerAs("application/json", usageOf40)},
-		"lines":   {40, answerAs("application/x-ndjson", "{}\n"+usageOf40)},
-		"echo":    {77, answerAs("text/plain; name=json", `You said {"usage":{"tokens":0}}`)},
-		"as text": {90, answerAs("text/plain", `{"usage":{"tokens":90}}`)},
+		"field":   {40, respondAs("application/json", usageOf40)},
+		"lines":   {40, respondAs("application/x-ndjson", "{}\n"+usageOf40)},
+		"echo":    {77, respondAs("text/plain; name=json", `You said {"usage":{"tokens":0}}`)},
+		"as text": {90, respondAs("text/plain", `{"usage":{"tokens":90}}`)},
 		"no cost": {77, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("X-Cost", "NaN") }},
 		"failure": {5, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", 500) }},
 		"trailer": {50, func(w http.ResponseWriter, _ *http.Request) {
@@ -136,7 +136,7 @@ func TestBilling_ClientThatLeavesBeforeTheHeaderPays(t *testing.T) {
 		e, spent := newBilled(t, false, func(w http.ResponseWriter, r *http.Request) {
 			close(asked)
 			<-gone
-			answerAs("application/json", strings.Repeat(" ", 50_000)+usageOf40)(w, r)
+			respondAs("application/json", strings.Repeat(" ", 50_000)+usageOf40)(w, r)
 		})
 		conn, err := net.Dial("tcp", e.Addr)
 		if err != nil {

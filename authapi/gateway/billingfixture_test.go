@@ -252,7 +252,7 @@ func (s *billingFixture) wantStatus(got, want int) {
 	}
 }
 
-// begin sends a request to the gateway, and does not wait for the answer.
+// begin sends a request to the gateway, and does not wait for the response.
 func (s *billingFixture) begin(method, path, rest string) net.Conn {
 	conn, err := s.Open()
 	if err != nil {
@@ -277,7 +277,7 @@ func (s *billingFixture) response(conn net.Conn, method string) *http.Response {
 // send is the way in through the gateway.
 func (s *billingFixture) send(method, path string) int {
 	resp := s.response(s.begin(method, path, withBody), method)
-	io.Copy(io.Discard, resp.Body) // some answers break off
+	io.Copy(io.Discard, resp.Body) // some responses break off
 	return resp.StatusCode
 }
 
@@ -308,15 +308,15 @@ func status(code int) http.HandlerFunc {
 
 func events(text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		answerAs("text/event-stream", text)(w, r)
+		respondAs("text/event-stream", text)(w, r)
 		w.(http.Flusher).Flush()
 	}
 }
 
-// inChunks answers with JSON of unknown length.
+// inChunks responds with JSON of unknown length.
 func inChunks(text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		answerAs("application/json", text)(w, r)
+		respondAs("application/json", text)(w, r)
 		w.(http.Flusher).Flush()
 	}
 }
@@ -332,17 +332,17 @@ func closes(header, body string) http.HandlerFunc {
 
 func (s *billingFixture) awaitPausedDocument() {
 	s.changeRoute(func(r *authapi.Route) { r.IdleTimeout = 300 * time.Millisecond })
-	answers(200, inChunks(""), s.pause)(s)
+	responds(200, inChunks(""), s.pause)(s)
 }
 
-func answers(status int, steps ...http.HandlerFunc) func(*billingFixture) {
+func responds(status int, steps ...http.HandlerFunc) func(*billingFixture) {
 	return func(s *billingFixture) {
 		s.upstream(steps...)
 		s.wantStatus(s.send("POST", "/llm"), status)
 	}
 }
 
-// changePolicies changes the policies that read a cost from the answer.
+// changePolicies changes the policies that read a cost from the response.
 func (s *billingFixture) changePolicies(change func(*authapi.Policy)) {
 	s.live.Limit.Policies = slices.Clone(s.live.Limit.Policies)
 	for i, p := range s.live.Limit.Policies {
@@ -399,10 +399,10 @@ func bounded(run func(*billingFixture)) func(*billingFixture) {
 	}
 }
 
-// sendWithHighAdvance gets an answer without a cost, after an advance above the default cost.
+// sendWithHighAdvance gets a response without a cost, after an advance above the default cost.
 func (s *billingFixture) sendWithHighAdvance() {
 	s.changePolicies(func(p *authapi.Policy) { p.Hold = highCost })
-	answers(200, status(200))(s)
+	responds(200, status(200))(s)
 }
 
 // sendUnreadable gets a whole stream without a cost, for a body that include_usage cannot read.
@@ -417,11 +417,11 @@ func acceptsJob(w http.ResponseWriter, _ *http.Request) {
 	w.WriteHeader(http.StatusAccepted)
 }
 
-// crashAtFixedPrice gets no answer from a policy that reads the cost only of tagged answers.
+// crashAtFixedPrice gets no response from a policy that reads the cost only of tagged responses.
 func (s *billingFixture) crashAtFixedPrice() {
 	s.changeRoute(func(r *authapi.Route) { r.TagField = "model" })
 	s.changePolicies(func(p *authapi.Policy) { p.Prices = []price.Row{{Tags: []string{"a"}}, {Cost: new(int64(highCost))}} })
-	answers(502, hangUp)(s)
+	responds(502, hangUp)(s)
 }
 
 func (s *billingFixture) stopDuringReadAhead() {
@@ -457,7 +457,7 @@ func (s *billingFixture) leaveBeforeBody() {
 	conn.Close()
 }
 
-func (s *billingFixture) leaveDuringAnswer() {
+func (s *billingFixture) leaveDuringResponse() {
 	s.beginStream(strings.Repeat(output, 5000) + closing).Close()
 	s.resume()
 }
@@ -512,7 +512,7 @@ func (s *billingFixture) awaitClose(_ http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func beforeAnswer(event func(*billingFixture)) func(*billingFixture) {
+func beforeResponse(event func(*billingFixture)) func(*billingFixture) {
 	return func(s *billingFixture) {
 		s.upstream(s.pause)
 		s.begin("POST", "/llm", withBody)
@@ -521,7 +521,7 @@ func beforeAnswer(event func(*billingFixture)) func(*billingFixture) {
 	}
 }
 
-func duringAnswer(event func(*billingFixture)) func(*billingFixture) {
+func duringResponse(event func(*billingFixture)) func(*billingFixture) {
 	return func(s *billingFixture) {
 		s.beginStream(closing)
 		event(s)

@@ -23,7 +23,7 @@ import (
 )
 
 // TestConnections_IdleOnesAreWatched has an upstream that spoils an idle connection. The gateway closes that connection, so
-// even a request that cannot be retried gets its own answer.
+// even a request that cannot be retried gets its own response.
 func TestConnections_IdleOnesAreWatched(t *testing.T) {
 	t.Parallel()
 	for name, spoil := range map[string]func(net.Conn){
@@ -31,7 +31,7 @@ func TestConnections_IdleOnesAreWatched(t *testing.T) {
 		"a second answer": func(conn net.Conn) { io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\npoison!") },
 	} {
 		for framing, first := range map[string]string{
-			"length": answerOK, "chunks": "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+			"length": responseOK, "chunks": "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
 		} {
 			t.Run(name+", "+framing, func(t *testing.T) {
 				t.Parallel()
@@ -119,7 +119,7 @@ func TestConnections_ReusedOneWaits(t *testing.T) {
 	}
 }
 
-// TestConnections_AreReused sends bodies around the size of the buffers, and gets answers in each framing, on one connection.
+// TestConnections_AreReused sends bodies around the size of the buffers, and gets responses in each framing, on one connection.
 func TestConnections_AreReused(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, req *http.Request) bool {
@@ -190,7 +190,7 @@ func TestConnections_IdleTLSEndsWithAnAlert_Long(t *testing.T) {
 		defer conn.Close()
 		r := bufio.NewReader(conn)
 		if _, err = http.ReadRequest(r); err == nil {
-			io.WriteString(conn, answerOK)
+			io.WriteString(conn, responseOK)
 			_, err = r.ReadByte()
 		}
 		notified <- err == io.EOF && !raw.ended
@@ -204,7 +204,7 @@ func TestConnections_IdleTLSEndsWithAnAlert_Long(t *testing.T) {
 	}
 }
 
-// TestConnections_EndedHandshakeIsNotAFailure ends a WebSocket whose upstream has not answered yet. That must not count towards
+// TestConnections_EndedHandshakeIsNotAFailure ends a WebSocket whose upstream has not responded yet. That must not count towards
 // the upstream's ejection.
 func TestConnections_EndedHandshakeIsNotAFailure(t *testing.T) {
 	t.Parallel()

@@ -106,8 +106,8 @@ func TestCredentials_TheApplicationsOwn(t *testing.T) {
 	}
 }
 
-// TestCredentials_OfTheRouteThatAnswers: a path that may also be another route's has to meet both rules, with the credential of the one that it goes to.
-func TestCredentials_OfTheRouteThatAnswers(t *testing.T) {
+// TestCredentials_OfTheRouteThatResponds: a path that may also be another route's has to meet both rules, with the credential of the one that it goes to.
+func TestCredentials_OfTheRouteThatResponds(t *testing.T) {
 	t.Parallel()
 	seen := make(chan string, 1)
 	e := apitest.StartGateway(t, func(_ http.ResponseWriter, r *http.Request) { seen <- r.Header.Get("Authorization") }, func(c *authapi.Config, r *authapi.Route) {
@@ -345,12 +345,12 @@ func TestSchemes(t *testing.T) {
 		if tt.apiKey != "" {
 			headers = append(headers, "X-API-Key", tt.apiKey)
 		}
-		answers := e.EveryWay("GET", tt.path, headers...)
-		e.WantEveryWay(name, answers, tt.status, "")
+		responses := e.EveryWay("GET", tt.path, headers...)
+		e.WantEveryWay(name, responses, tt.status, "")
 		if tt.status != 200 {
 			continue
 		}
-		if got := answers["gateway"].Body; strings.Contains(got, "Authorization:") != tt.passed || strings.Contains(got, key) {
+		if got := responses["gateway"].Body; strings.Contains(got, "Authorization:") != tt.passed || strings.Contains(got, key) {
 			t.Errorf("%s: the upstream got %s, want no key, and Authorization: %v", name, got, tt.passed)
 		}
 		described := authapi.Description{Method: "GET", Host: "a.example", Path: tt.path}
@@ -385,8 +385,8 @@ func TestBasic_Origin(t *testing.T) {
 		"https://a.example": 200, "http://A.example": 200, "https://listed.example": 200,
 		"https://other.example": 403, "https://a.example:8443": 403, "https://b.a.example": 403, "null": 403,
 	} {
-		answers := e.EveryWay("POST", "/git", "Authorization", basic("ann", key), "Origin", origin)
-		e.WantEveryWay(origin, answers, status, map[int]string{403: "csrf_failed"}[status])
+		responses := e.EveryWay("POST", "/git", "Authorization", basic("ann", key), "Origin", origin)
+		e.WantEveryWay(origin, responses, status, map[int]string{403: "csrf_failed"}[status])
 		e.WantEveryWay(origin+" with Token", e.EveryWay("POST", "/git", "Authorization", "Token "+key, "Origin", origin), 200, "")
 	}
 	e.Want(e.Do("GET", "/git", "", "Authorization", basic("ann", key), "Origin", "https://a.example", "Host", "a.example:443"), 200, "")

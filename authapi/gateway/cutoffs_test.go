@@ -57,7 +57,7 @@ func stubborn(_ int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool {
 		io.WriteString(conn, "HTTP/1.1 200 OK\r\n\r\n")
 		io.Copy(conn, repeat("0123456789abcdef"))
 	default:
-		io.WriteString(conn, answerOK)
+		io.WriteString(conn, responseOK)
 		return true
 	}
 	io.Copy(io.Discard, r)

@@ -12,15 +12,15 @@ import (
 func TestDefaultCosts_HaveACauseAndARequest(t *testing.T) {
 	t.Parallel()
 	for cause, run := range map[string]func(*billingFixture){
-		"stated no cost":   answers(200, status(200)),
+		"stated no cost":   responds(200, status(200)),
 		"not asked":        (*billingFixture).sendUnreadable,
-		"unfinished":       answers(200, events(opening+output), hangUp),
-		"max_answer_bytes": bounded(answers(502, inChunks(usageOf40))),
+		"unfinished":       responds(200, events(opening+output), hangUp),
+		"max_answer_bytes": bounded(responds(502, inChunks(usageOf40))),
 	} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
 			s := newBillingFixture(t)
-			answers(200, costing("30"))(s)
+			responds(200, costing("30"))(s)
 			paidAsStated := s.awaitRecords(1)[0].RequestID
 			s.Clock.Advance(9 * time.Minute)
 			run(s)

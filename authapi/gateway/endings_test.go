@@ -29,7 +29,7 @@ const (
 	countedCost = openingCost + eventCost // of a stream with one event of output
 )
 
-// bill is what a request has spent. The priced policies read a cost from the answer.
+// bill is what a request has spent. The priced policies read a cost from the response.
 type bill struct{ rate, quota, balance, pricedRate, pricedQuota, pricedBalance, slots int64 }
 
 // served returns the bill of a request that an upstream has handled.
@@ -60,90 +60,90 @@ func failure(kind string) string { return fmt.Sprintf("data: {\"error\":{\"type\
 // endings has each way in which a request can end, by its way in.
 var endings = map[string][]ending{
 	"gateway": append(refusals((*billingFixture).send),
-		ending{"The response states its final cost", answers(200, events(opening+output+closing)), "admitted", served(statedCost)},
-		ending{"a cost above the advance", answers(200, costing("700")), "admitted", served(highCost)},
-		ending{"a cost of 0", answers(200, costing("0")), "admitted", served(0)},
-		ending{"The policy's `refund` lists the upstream's status, or the gateway's own 502 or 504", answers(500, status(500)), "admitted", bill{}},
-		ending{"The upstream returns another error status, and states no cost", answers(400, status(400)), "admitted", served(routeCost)},
-		ending{"A finished response states no cost", answers(200, status(200)), "admitted", served(defaultCost)},
-		ending{"The response is unfinished for any other reason", answers(200, events(opening+output), hangUp), "admitted", served(defaultCost)},
-		ending{"it breaks off behind a relay", answers(200, events(opening+output)), "admitted", served(defaultCost)},
-		ending{"a stream fails before any output", answers(200, events("event: error\ndata: {}\n\n")), "admitted", served(routeCost)},
-		ending{"A stream ends with a provider error", answers(200, events(opening+output+failure("overloaded_error"))), "admitted", served(openingCost)},
-		ending{"the provider then hangs up", answers(200, events(opening+output+failure("api_error")), hangUp), "admitted", served(openingCost)},
-		ending{"the provider fails before it states a cost", answers(200, events(output+failure("server_error"))), "admitted", served(0)},
-		ending{"a stream ends with another error", answers(200, events(opening+output+failure("invalid_request_error"))), "admitted", served(defaultCost)},
+		ending{"The response states its final cost", responds(200, events(opening+output+closing)), "admitted", served(statedCost)},
+		ending{"a cost above the advance", responds(200, costing("700")), "admitted", served(highCost)},
+		ending{"a cost of 0", responds(200, costing("0")), "admitted", served(0)},
+		ending{"The policy's `refund` lists the upstream's status, or the gateway's own 502 or 504", responds(500, status(500)), "admitted", bill{}},
+		ending{"The upstream returns another error status, and states no cost", responds(400, status(400)), "admitted", served(routeCost)},
+		ending{"A finished response states no cost", responds(200, status(200)), "admitted", served(defaultCost)},
+		ending{"The response is unfinished for any other reason", responds(200, events(opening+output), hangUp), "admitted", served(defaultCost)},
+		ending{"it breaks off behind a relay", responds(200, events(opening+output)), "admitted", served(defaultCost)},
+		ending{"a stream fails before any output", responds(200, events("event: error\ndata: {}\n\n")), "admitted", served(routeCost)},
+		ending{"A stream ends with a provider error", responds(200, events(opening+output+failure("overloaded_error"))), "admitted", served(openingCost)},
+		ending{"the provider then hangs up", responds(200, events(opening+output+failure("api_error")), hangUp), "admitted", served(openingCost)},
+		ending{"the provider fails before it states a cost", responds(200, events(output+failure("server_error"))), "admitted", served(0)},
+		ending{"a stream ends with another error", responds(200, events(opening+output+failure("invalid_request_error"))), "admitted", served(defaultCost)},
 		ending{"the default cost is below the advance", (*billingFixture).sendWithHighAdvance, "admitted", served(defaultCost)},
 		ending{"The upstream times out", timesOut("POST"), "failed", served(defaultCost)},
 		ending{"a HEAD times out", timesOut("HEAD"), "failed", served(routeCost)},
-		ending{"The upstream closes the connection before its header", answers(502, hangUp), "failed", served(0)},
-		ending{"its header is too long", answers(502, closes("A: "+strings.Repeat("b", 20_000), "")), "failed", served(defaultCost)},
+		ending{"The upstream closes the connection before its header", responds(502, hangUp), "failed", served(0)},
+		ending{"its header is too long", responds(502, closes("A: "+strings.Repeat("b", 20_000), "")), "failed", served(defaultCost)},
 		ending{"a fixed price outlasts a closed connection", (*billingFixture).crashAtFixedPrice, "failed", served(highCost)},
 		ending{"it closes a reused connection", reloads("POST", 502), "failed", bill{rate: routeCost}},
 		ending{"a PUT is then sent again", reloads("PUT", 200), "admitted", served(statedCost)},
 		ending{"No upstream can be reached", func(s *billingFixture) { s.wantStatus(s.send("POST", "/down"), 502) }, "failed", onlyRates},
 		ending{"the client leaves before its body", (*billingFixture).leaveBeforeBody, "failed", onlyRates},
-		ending{"the client leaves during the answer", (*billingFixture).leaveDuringAnswer, "admitted", served(statedCost)},
-		ending{"the node stops before the answer", beforeAnswer((*billingFixture).stop), "failed", bill{}},
-		ending{"A stopping node cuts the response off", duringAnswer((*billingFixture).stop), "admitted", served(openingCost)},
-		ending{"the slots' lease ends before the answer", beforeAnswer((*billingFixture).isolate), "failed", bill{}},
-		ending{"the slots' lease ends during the answer", duringAnswer((*billingFixture).isolate), "admitted", served(openingCost)},
-		ending{"With `cost_per_event`, a stream ends without its final cost", perEvent(answers(200, events(opening+output), hangUp)), "admitted", served(countedCost)},
+		ending{"the client leaves during the answer", (*billingFixture).leaveDuringResponse, "admitted", served(statedCost)},
+		ending{"the node stops before the answer", beforeResponse((*billingFixture).stop), "failed", bill{}},
+		ending{"A stopping node cuts the response off", duringResponse((*billingFixture).stop), "admitted", served(openingCost)},
+		ending{"the slots' lease ends before the answer", beforeResponse((*billingFixture).isolate), "failed", bill{}},
+		ending{"the slots' lease ends during the answer", duringResponse((*billingFixture).isolate), "admitted", served(openingCost)},
+		ending{"With `cost_per_event`, a stream ends without its final cost", perEvent(responds(200, events(opening+output), hangUp)), "admitted", served(countedCost)},
 		ending{
 			"the upstream of a finished stream was not asked for the usage",
 			perEvent((*billingFixture).sendUnreadable), "admitted", served(defaultCost),
 		},
-		ending{"a counted stream has its final cost", perEvent(answers(200, events(opening+output+closing))), "admitted", served(statedCost)},
-		ending{"a counted stream ends with a fault", perEvent(answers(200, events(opening+output+failure("api_error")))), "admitted", served(countedCost)},
-		ending{"a counted stream ends with an error", perEvent(answers(200, events(opening+output+failure("other")))), "admitted", served(countedCost)},
-		ending{"a counted stream states no cost", perEvent(answers(200, events(output+output))), "admitted", served(2 * eventCost)},
-		ending{"a counted stream is long", perEvent(answers(200, events(opening+strings.Repeat(output, 99)))), "admitted", served(openingCost + defaultCost)},
+		ending{"a counted stream has its final cost", perEvent(responds(200, events(opening+output+closing))), "admitted", served(statedCost)},
+		ending{"a counted stream ends with a fault", perEvent(responds(200, events(opening+output+failure("api_error")))), "admitted", served(countedCost)},
+		ending{"a counted stream ends with an error", perEvent(responds(200, events(opening+output+failure("other")))), "admitted", served(countedCost)},
+		ending{"a counted stream states no cost", perEvent(responds(200, events(output+output))), "admitted", served(2 * eventCost)},
+		ending{"a counted stream is long", perEvent(responds(200, events(opening+strings.Repeat(output, 99)))), "admitted", served(openingCost + defaultCost)},
 		ending{"a counted stream is cut off", perEvent((*billingFixture).cutAfterOutput), "admitted", served(countedCost)},
-		ending{"a counted stream loses its client", perEvent((*billingFixture).leaveDuringAnswer), "admitted", served(statedCost)},
+		ending{"a counted stream loses its client", perEvent((*billingFixture).leaveDuringResponse), "admitted", served(statedCost)},
 		ending{
 			"The upstream leaves the body unfinished, and the client got none of it",
-			answers(200, closes("X-Cost: 10\r\nContent-Length: 9", "")), "admitted", served(openingCost),
+			responds(200, closes("X-Cost: 10\r\nContent-Length: 9", "")), "admitted", served(openingCost),
 		},
-		ending{"it closes before the first chunk", answers(200, inChunks(""), hangUp), "admitted", served(0)},
-		ending{"it closes before a document without a length", answers(200, closes("Connection: close", "")), "admitted", served(0)},
+		ending{"it closes before the first chunk", responds(200, inChunks(""), hangUp), "admitted", served(0)},
+		ending{"it closes before a document without a length", responds(200, closes("Connection: close", "")), "admitted", served(0)},
 		ending{
 			"it closes within a buffered document",
-			perEvent(bounded(answers(502, inChunks(`{"n":10,"a":`), hangUp))), "failed", served(openingCost),
+			perEvent(bounded(responds(502, inChunks(`{"n":10,"a":`), hangUp))), "failed", served(openingCost),
 		},
 		ending{
 			"With `cost_per_event`, the upstream leaves a plain response unfinished",
-			perEvent(answers(200, inChunks(`{"a":"bcd`), hangUp)), "admitted", served(2 * eventCost),
+			perEvent(responds(200, inChunks(`{"a":"bcd`), hangUp)), "admitted", served(2 * eventCost),
 		},
 		ending{
 			"the part was buffered",
-			perEvent(bounded(answers(200, closes("Connection: close", `{"a":"bcd`)))), "admitted", served(2 * eventCost),
+			perEvent(bounded(responds(200, closes("Connection: close", `{"a":"bcd`)))), "admitted", served(2 * eventCost),
 		},
-		ending{"the part states more", perEvent(answers(200, inChunks(`{"n":700,`), hangUp)), "admitted", served(highCost)},
-		ending{"the part is long", perEvent(answers(200, inChunks(`{"a":"`+strings.Repeat("b", 999)), hangUp)), "admitted", served(defaultCost)},
-		ending{"the part has no price", answers(200, inChunks(`{"a":`), hangUp), "admitted", served(defaultCost)},
+		ending{"the part states more", perEvent(responds(200, inChunks(`{"n":700,`), hangUp)), "admitted", served(highCost)},
+		ending{"the part is long", perEvent(responds(200, inChunks(`{"a":"`+strings.Repeat("b", 999)), hangUp)), "admitted", served(defaultCost)},
+		ending{"the part has no price", responds(200, inChunks(`{"a":`), hangUp), "admitted", served(defaultCost)},
 		ending{
 			"a whole document without a length states no cost",
-			perEvent(answers(200, closes("Connection: close", `{}`))), "admitted", served(defaultCost),
+			perEvent(responds(200, closes("Connection: close", `{}`))), "admitted", served(defaultCost),
 		},
-		ending{"a relay ends a missing document", perEvent(answers(200, inChunks(""))), "admitted", served(0)},
-		ending{"an empty 202 states no cost", perEvent(answers(202, acceptsJob)), "admitted", served(defaultCost)},
+		ending{"a relay ends a missing document", perEvent(responds(200, inChunks(""))), "admitted", served(0)},
+		ending{"an empty 202 states no cost", perEvent(responds(202, acceptsJob)), "admitted", served(defaultCost)},
 		ending{"the node stops while it reads a compressed body", (*billingFixture).stopDuringReadAhead, "failed", bill{}},
 		ending{"a document times out", perEvent((*billingFixture).awaitPausedDocument), "admitted", served(defaultCost)},
-		ending{"a document is too long", perEvent(bounded(answers(502, inChunks(usageOf40)))), "failed", served(defaultCost)},
+		ending{"a document is too long", perEvent(bounded(responds(502, inChunks(usageOf40)))), "failed", served(defaultCost)},
 		ending{"the client stops a stream", cancelling((*billingFixture).stopStream), "admitted", served(countedCost)},
 		ending{"the client stops before the stream", cancelling((*billingFixture).stopBeforeStream), "admitted", served(0)},
 		ending{"the client stops a document", cancelling(leavesBefore(inChunks(strings.Repeat(" ", 1<<18) + `{"n":30}`))), "admitted", served(statedCost)},
-		ending{"a closed connection is refunded", refunding("5xx", answers(502, hangUp)), "failed", bill{}},
+		ending{"a closed connection is refunded", refunding("5xx", responds(502, hangUp)), "failed", bill{}},
 		ending{"a timeout is refunded", refunding("504", timesOut("POST")), "failed", bill{}},
 		ending{"an unreachable upstream is refunded", refunding("5xx", func(s *billingFixture) { s.wantStatus(s.send("POST", "/down"), 502) }), "failed", bill{}},
-		ending{"a long answer is refunded", refunding("5xx", bounded(answers(502, answerAs("application/json", usageOf40)))), "failed", bill{}},
-		ending{"a long answer in chunks is refunded", refunding("5xx", bounded(answers(502, inChunks(usageOf40)))), "failed", bill{}},
-		ending{"a buffered answer that breaks off is refunded", refunding("5xx", bounded(answers(502, inChunks("{"), hangUp))), "failed", bill{}},
-		ending{"a buffered answer fits", refunding("5xx", bounded(answers(200, inChunks(`{"n":30}`)))), "admitted", served(statedCost)},
-		ending{"a long answer is not refunded", bounded(answers(502, inChunks(usageOf40))), "failed", served(defaultCost)},
-		ending{"a stream that has begun is not refunded", refunding("5xx", answers(200, events(opening+output), hangUp)), "admitted", served(defaultCost)},
-		ending{"the node is killed before the answer", beforeAnswer((*billingFixture).kill), "admitted", bill{5, 5, 0, advance, 0, 0, 1}},
-		ending{"the node is killed during the answer", duringAnswer((*billingFixture).kill), "admitted", bill{5, 5, 5, advance, 0, 0, 1}},
+		ending{"a long answer is refunded", refunding("5xx", bounded(responds(502, respondAs("application/json", usageOf40)))), "failed", bill{}},
+		ending{"a long answer in chunks is refunded", refunding("5xx", bounded(responds(502, inChunks(usageOf40)))), "failed", bill{}},
+		ending{"a buffered answer that breaks off is refunded", refunding("5xx", bounded(responds(502, inChunks("{"), hangUp))), "failed", bill{}},
+		ending{"a buffered answer fits", refunding("5xx", bounded(responds(200, inChunks(`{"n":30}`)))), "admitted", served(statedCost)},
+		ending{"a long answer is not refunded", bounded(responds(502, inChunks(usageOf40))), "failed", served(defaultCost)},
+		ending{"a stream that has begun is not refunded", refunding("5xx", responds(200, events(opening+output), hangUp)), "admitted", served(defaultCost)},
+		ending{"the node is killed before the answer", beforeResponse((*billingFixture).kill), "admitted", bill{5, 5, 0, advance, 0, 0, 1}},
+		ending{"the node is killed during the answer", duringResponse((*billingFixture).kill), "admitted", bill{5, 5, 5, advance, 0, 0, 1}},
 	),
 	"forward auth": checks(served(routeCost), func(s *billingFixture, method, path string) int {
 		return s.Described(method, path, "X-API-Key", s.key).Status
@@ -192,7 +192,7 @@ func refusals(ask wayIn) []ending {
 	}
 }
 
-// checks returns the endings of a way in at which Sluice sees no answer.
+// checks returns the endings of a way in at which Sluice sees no response.
 func checks(want bill, ask wayIn) []ending {
 	return append(refusals(ask), ending{"passes", func(s *billingFixture) { s.wantStatus(ask(s, "POST", "/llm"), 200) }, "admitted", want})
 }
@@ -251,14 +251,14 @@ func TestEndings_AreNotSilent(t *testing.T) {
 		units  int64
 		warned bool
 	}{
-		"a stated cost":        {answers(200, costing("30")), "stated", statedCost, false},
-		"an error":             {answers(400, status(400)), "fixed", routeCost, false},
-		"a refunded error":     {answers(500, status(500)), "waived", 0, false},
-		"a refunded 502":       {refunding("5xx", answers(502, hangUp)), "waived", 0, true},
-		"the provider's fault": {answers(200, events(opening+output+failure("api_error"))), "waived", openingCost, true},
-		"a broken stream":      {answers(200, events(opening+output)), "default", defaultCost, true},
-		"a broken document":    {perEvent(answers(200, inChunks(`{"a":`), hangUp)), "bytes", eventCost, true},
-		"a counted stream":     {perEvent(answers(200, events(opening+output))), "events", countedCost, true},
+		"a stated cost":        {responds(200, costing("30")), "stated", statedCost, false},
+		"an error":             {responds(400, status(400)), "fixed", routeCost, false},
+		"a refunded error":     {responds(500, status(500)), "waived", 0, false},
+		"a refunded 502":       {refunding("5xx", responds(502, hangUp)), "waived", 0, true},
+		"the provider's fault": {responds(200, events(opening+output+failure("api_error"))), "waived", openingCost, true},
+		"a broken stream":      {responds(200, events(opening+output)), "default", defaultCost, true},
+		"a broken document":    {perEvent(responds(200, inChunks(`{"a":`), hangUp)), "bytes", eventCost, true},
+		"a counted stream":     {perEvent(responds(200, events(opening+output))), "events", countedCost, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -304,14 +304,14 @@ func TestEndings_WarningsAreBounded(t *testing.T) {
 	const requests, warningsOfEach, most = 8, 3, 20
 	s := newBillingFixture(t)
 	for i := range requests {
-		answers(200, status(200))(s)
+		responds(200, status(200))(s)
 		s.awaitRecords(i + 1)
 	}
 	if got := s.log.count("without a final cost"); got != most {
 		t.Errorf("the log has %d warnings, want %d", got, most)
 	}
 	s.Clock.Advance(time.Minute)
-	answers(200, status(200))(s)
+	responds(200, status(200))(s)
 	s.awaitRecords(requests + 1)
 	if want := fmt.Sprintf("omitted_warnings=%d", requests*warningsOfEach-most); s.log.count(want) != 1 {
 		t.Errorf("a minute later %d warnings have %s, want one", s.log.count(want), want)
@@ -337,7 +337,7 @@ func TestAdvance_AsksOtherRequestsToRetrySoon(t *testing.T) {
 	}
 	s.resume()
 	io.Copy(io.Discard, running)
-	answers(200, costing("1"))(s)
+	responds(200, costing("1"))(s)
 }
 
 func TestEndings_AcrossTheEndOfAPeriod(t *testing.T) {

@@ -28,7 +28,7 @@ const maxEvictions = 3
 // (RFC 9110, section 9.2.2).
 const maxSends = 2
 
-// exchange is one request's way to an upstream and back. It may go on after the handler, as long as the answer's body or a tunnel
+// exchange is one request's way to an upstream and back. It may go on after the handler, as long as the response's body or a tunnel
 // does, so it holds nothing that dies with the call.
 type exchange struct {
 	gateway *Gateway
@@ -51,7 +51,7 @@ type exchange struct {
 	known      bool    // the caller has a credential
 	costIsRead bool    // an enforced policy reads its cost from the response, which must then run to its end
 	obscured   bool    // chat is set, and a header may give the body another meaning than chat has found
-	events     *stream // nil unless the answer is an event stream
+	events     *stream // nil unless the response is an event stream
 
 	traced context.Context // as edge.Call.Traced
 
@@ -192,7 +192,7 @@ func (x *exchange) cancelled() error {
 func (x *exchange) wasQuick(out *outgoing) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	short := x.body == nil && out.answer.body == nil && !out.upgrade
+	short := x.body == nil && out.response.body == nil && !out.upgrade
 	return short && x.billing == nil && x.watching == nil && x.ctx == nil && x.cause == nil
 }
 
@@ -209,7 +209,7 @@ func (x *exchange) context() context.Context {
 	return x.ctx
 }
 
-// send sends the request, with retries, and leaves the answer in out. It returns the last attempt's error. If no attempt was
+// send sends the request, with retries, and leaves the response in out. It returns the last attempt's error. If no attempt was
 // made, the error is a *web.Problem.
 func (x *exchange) send(c *edge.Call, out *outgoing) error {
 	p := x.route.pool
@@ -241,14 +241,14 @@ func (x *exchange) send(c *edge.Call, out *outgoing) error {
 		now := x.gateway.clock()
 		what := x.outcomeOf(err)
 		if what != outcomeAbandoned && !x.stale {
-			u.streak.note(out.answer.status, err, now)
+			u.streak.note(out.response.status, err, now)
 		}
 		if p.note(c, u, what, x.stale, x.sent, now) {
 			x.gateway.log.Warn("upstream ejected", "route", x.route.Name, "upstream", u.URL, "error", err)
 		}
 		if err == nil {
 			if x.body != nil {
-				x.body.answered()
+				x.body.responded()
 			}
 			u.took.Observe(0, now.Sub(began))
 			return nil
@@ -300,7 +300,7 @@ func (x *exchange) try(out *outgoing, u *upstream) error {
 			r.err = cause // it says more than that a connection was closed
 		}
 	}
-	endSpan(out.answer.status, r.err)
+	endSpan(out.response.status, r.err)
 	return r.err
 }
 
@@ -317,7 +317,7 @@ func (x *exchange) idempotent(out *outgoing) bool {
 	return x.body == nil && out.methodIn(http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodDelete)
 }
 
-// roundTrip sends out.message and the body on one connection, and waits for the answer's header. reuse allows an idle
+// roundTrip sends out.message and the body on one connection, and waits for the response's header. reuse allows an idle
 // connection.
 func (x *exchange) roundTrip(out *outgoing, u *upstream, reuse bool) result {
 	x.sent = false
@@ -336,14 +336,14 @@ func (x *exchange) roundTrip(out *outgoing, u *upstream, reuse bool) result {
 		x.sent = true
 		go x.upload(c, bytes.Clone(out.message), out.length)
 	default:
-		// If the write fails, the read fails too, or it finds an answer that the upstream sent before it closed.
+		// If the write fails, the read fails too, or it finds a response that the upstream sent before it closed.
 		n, err := c.conn.Write(out.message)
 		x.sent = n > 0 || err == nil
 		if err == nil {
 			c.completed()
 		}
 	}
-	r := <-out.answered
+	r := <-out.responded
 	if x.sent {
 		x.sends++
 		x.dropped = r.err != nil && r.connectionFailed() && x.cancelled() == nil && x.outcomeOf(r.err) == outcomeFailed
@@ -366,7 +366,7 @@ func (x *exchange) connect(out *outgoing, u *upstream, reuse bool) (*upstreamCon
 		mayBeClosing := now.Sub(c.idleSince).Abs() >= safeIdle && !x.idempotent(out)
 		if mayBeClosing || now.Sub(c.opened).Abs() >= maxConnAge {
 			c.close()
-		} else if c.begin(x, out, x.answerDue()) {
+		} else if c.begin(x, out, x.responseDue()) {
 			x.reused = true
 			return c, nil
 		}
@@ -377,13 +377,13 @@ func (x *exchange) connect(out *outgoing, u *upstream, reuse bool) (*upstreamCon
 		return nil, err
 	}
 	c.opened = now
-	c.begin(x, out, x.answerDue())
-	go c.readAnswers()
+	c.begin(x, out, x.responseDue())
+	go c.readResponses()
 	return c, nil
 }
 
-// answerDue returns the deadline for the answer to a request that is sent now. With a long body it is zero: upload sets it.
-func (x *exchange) answerDue() time.Time {
+// responseDue returns the deadline for the response to a request that is sent now. With a long body it is zero: upload sets it.
+func (x *exchange) responseDue() time.Time {
 	if x.body != nil {
 		return time.Time{}
 	}
@@ -404,7 +404,7 @@ func (x *exchange) deadline() time.Time {
 // outcomeOf classifies an attempt that ended with err.
 func (x *exchange) outcomeOf(err error) outcome {
 	if err == nil {
-		return outcomeAnswered
+		return outcomeResponded
 	}
 	var netErr net.Error
 	switch cut, isCutoff := errors.AsType[*cutoff](err); {

@@ -48,13 +48,13 @@ func dial(e *apitest.API, request string) (net.Conn, *bufio.Reader) {
 }
 
 // TestExchange_ClientLeaves: an upstream is let go of when the client closes, while it is waited for and while it says nothing in
-// the middle of its answer, over HTTP and with more of the client's bytes unread.
+// the middle of its response, over HTTP and with more of the client's bytes unread.
 func TestExchange_ClientLeaves(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
 		t.Skip("elsewhere it shows at the next write")
 	}
-	for name, tt := range map[string]struct{ answer, request string }{
+	for name, tt := range map[string]struct{ response, request string }{
 		"before the header":  {"", ""},
 		"pipelined":          {"", "GET /x/2 HTTP/1.1\r\nHost: a\r\n\r\n"},
 		"between two events": {"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n3\r\na\n\n\r\n", ""},
@@ -63,7 +63,7 @@ func TestExchange_ClientLeaves(t *testing.T) {
 			t.Parallel()
 			entered, gone := make(chan bool, 2), make(chan bool, 2)
 			s := newScript(t, func(_ int64, conn net.Conn, r *bufio.Reader, _ *http.Request) bool {
-				io.WriteString(conn, tt.answer)
+				io.WriteString(conn, tt.response)
 				entered <- true
 				_, err := r.ReadByte()
 				gone <- err != nil
@@ -72,7 +72,7 @@ func TestExchange_ClientLeaves(t *testing.T) {
 			e := newRoute(t, nil, s.url)
 			conn, r := dial(e, "GET /x HTTP/1.1\r\nHost: a\r\n\r\n"+tt.request)
 			within(t, "request", entered)
-			if tt.answer != "" {
+			if tt.response != "" {
 				if line, err := r.ReadString('\n'); err != nil || !strings.Contains(line, "200") {
 					t.Fatalf("%q, %v", line, err)
 				}
@@ -100,7 +100,7 @@ func TestExchange_EventStream(t *testing.T) {
 			io.WriteString(w, "data: "+event+"\n\n")
 			w.(http.Flusher).Flush()
 		}
-	}, func(_ *authapi.Config, r *authapi.Route) { r.MaxAnswerBytes = 1000 }) // which holds other answers back
+	}, func(_ *authapi.Config, r *authapi.Route) { r.MaxAnswerBytes = 1000 }) // which holds other responses back
 	resp, err := e.Client.Get("http://" + e.Addr + "/api/v1/events") // returns with the header
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +120,7 @@ func TestExchange_EventStream(t *testing.T) {
 	}
 }
 
-// TestExchange_BothWaysAtOnce: an upstream may answer while it still reads, piece by piece.
+// TestExchange_BothWaysAtOnce: an upstream may respond while it still reads, piece by piece.
 func TestExchange_BothWaysAtOnce(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, req *http.Request) bool {
@@ -205,13 +205,13 @@ func TestExchange_SteadyUploadBesideAResponse(t *testing.T) {
 	}
 }
 
-// TestExchange_EarlyAnswer: an upstream that refuses an upload before it has read it is heard, and the connection is not used for
+// TestExchange_EarlyResponse: an upstream that refuses an upload before it has read it is heard, and the connection is not used for
 // another request.
-func TestExchange_EarlyAnswer(t *testing.T) {
+func TestExchange_EarlyResponse(t *testing.T) {
 	t.Parallel()
 	s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, _ *http.Request) bool {
 		io.WriteString(conn, "HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno")
-		// One that closed with a body unread would reset the connection, and take its answer back with that.
+		// One that closed with a body unread would reset the connection, and take its response back with that.
 		conn.(*net.TCPConn).CloseWrite() // the test may be over by now
 		io.Copy(io.Discard, conn)
 		return false
@@ -281,7 +281,7 @@ func TestExchange_NobodyReads(t *testing.T) {
 	}
 }
 
-// TestExchange_LongSilence: an answer that was silent for longer than a client may take to read it still has its end.
+// TestExchange_LongSilence: a response that was silent for longer than a client may take to read it still has its end.
 func TestExchange_LongSilence(t *testing.T) {
 	t.Parallel()
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
@@ -294,7 +294,7 @@ func TestExchange_LongSilence(t *testing.T) {
 	}
 }
 
-func TestExchange_AnswerLimit(t *testing.T) {
+func TestExchange_ResponseLimit(t *testing.T) {
 	t.Parallel()
 	chunked := func(n int) string {
 		return "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + strings.Repeat("10\r\n0123456789abcdef\r\n", n/16) + "0\r\n\r\n"
@@ -303,11 +303,11 @@ func TestExchange_AnswerLimit(t *testing.T) {
 		return "HTTP/1.1 200 OK\r\nContent-Length: " + strconv.Itoa(n) + "\r\n\r\n" + strings.Repeat("x", n)
 	}
 	for name, tt := range map[string]struct {
-		answer string
-		limit  int64
-		status int
-		length int
-		cut    bool
+		response string
+		limit    int64
+		status   int
+		length   int
+		cut      bool
 	}{
 		"as long as may be":            {sized(1600), 1600, 200, 1600, false},
 		"longer":                       {sized(1601), 1600, 502, 0, false},
@@ -321,7 +321,7 @@ func TestExchange_AnswerLimit(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, _ *http.Request) bool {
-				io.WriteString(conn, tt.answer)
+				io.WriteString(conn, tt.response)
 				return false
 			})
 			e := newRoute(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxAnswerBytes = tt.limit }, s.url)

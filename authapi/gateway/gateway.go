@@ -178,8 +178,8 @@ func (g *Gateway) Configure(set *policy.Set) (proxies map[*route.CompiledRoute]e
 // would kill the node first.
 const maxIdleDrain = 10 * time.Minute
 
-// answerTime returns how long a shutdown waits for the route's responses.
-func (r *proxy) answerTime() time.Duration {
+// responseTime returns how long a shutdown waits for the route's responses.
+func (r *proxy) responseTime() time.Duration {
 	return max(r.pool.timeout, min(r.Settings.IdleTimeout, maxIdleDrain))
 }
 
@@ -187,11 +187,11 @@ func (r *proxy) answerTime() time.Duration {
 func (g *Gateway) LongestRunningTimeout() (longest time.Duration) {
 	for _, p := range *g.proxies.Load() {
 		if p.pool.inUse() {
-			longest = max(longest, p.answerTime())
+			longest = max(longest, p.responseTime())
 		}
 	}
 	for b := range g.billings.Range { // their routes may have been replaced meanwhile
-		longest = max(longest, b.(*billing).x.route.answerTime())
+		longest = max(longest, b.(*billing).x.route.responseTime())
 	}
 	return longest
 }

@@ -193,7 +193,7 @@ func TestGateway_StreamsBothWays(t *testing.T) {
 	}
 }
 
-// TestGateway_FirstBytesBeforeTheLast shows that an answer is passed on as it comes.
+// TestGateway_FirstBytesBeforeTheLast shows that a response is passed on as it comes.
 func TestGateway_FirstBytesBeforeTheLast(t *testing.T) {
 	t.Parallel()
 	goOn := make(chan struct{})
@@ -300,7 +300,7 @@ func deadAddress(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-// TestGateway_Retry has an upstream that closes each kept-alive connection instead of answering its second request.
+// TestGateway_Retry has an upstream that closes each kept-alive connection instead of responding to its second request.
 func TestGateway_Retry(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -342,7 +342,7 @@ func TestGateway_Retry(t *testing.T) {
 			t.Fatalf("GET %d: %d %q", i, a.Status, a.Body)
 		}
 	}
-	// The pool now holds a connection that has answered once: a POST on it fails, and must not be sent again.
+	// The pool now holds a connection that has responded once: a POST on it fails, and must not be sent again.
 	before := requests.Load()
 	a := e.Do("POST", "/x", "body")
 	if a.Status != 502 || requests.Load() != before+1 {

@@ -15,9 +15,9 @@ func isEventStream(h *fields) bool {
 	return len(kind) >= len(eventStream) && web.EqualFold(kind[:len(eventStream)], eventStream)
 }
 
-// copyAnswerHeader copies the answer's headers, except hop-by-hop headers and those that this node sets. It rewrites upstream
+// copyResponseHeader copies the response's headers, except hop-by-hop headers and those that this node sets. It rewrites upstream
 // URLs for the client.
-func copyAnswerHeader(c *edge.Call, x *exchange, a *answer) {
+func copyResponseHeader(c *edge.Call, x *exchange, a *response) {
 	h := &c.HTTP.Response.Header
 	if !h.DisableNormalizing() { // the names are in canonical form
 		defer h.EnableNormalizing()
@@ -61,7 +61,7 @@ const ownLocations = "@sluice_"
 // isProvider reports whether the route has upstream_headers. Its upstream is then usually a provider at which the operator has an account.
 func (r *proxy) isProvider() bool { return len(r.headers.spans) > 0 }
 
-// hides reports whether a header of an upstream's answer must not reach the client.
+// hides reports whether a header of an upstream's response must not reach the client.
 func (r *proxy) hides(name, value []byte) bool {
 	provider := r.isProvider()
 	switch string(name) {

@@ -28,7 +28,7 @@ func TestHeaders_CookiesPassUnchanged(t *testing.T) {
 	}
 }
 
-func TestHeaders_OfAnAnswer(t *testing.T) {
+func TestHeaders_OfAResponse(t *testing.T) {
 	t.Parallel()
 	// Each row has the value that a client gets from an application, and from a provider.
 	rows := []struct{ name, sent, application, provider string }{
@@ -44,11 +44,11 @@ func TestHeaders_OfAnAnswer(t *testing.T) {
 		{"x-ms-RATELIMIT-remaining", ": 1", "1", ""},
 		{"x-rate-limit-remaining", ": 1", "1", ""},
 	}
-	answer := "HTTP/1.1 200 OK\r\n"
+	response := "HTTP/1.1 200 OK\r\n"
 	for _, row := range rows {
-		answer += row.name + row.sent + "\r\n"
+		response += row.name + row.sent + "\r\n"
 	}
-	up := apitest.RawUpstream(t, answer+"Content-Length: 0\r\n\r\n")
+	up := apitest.RawUpstream(t, response+"Content-Length: 0\r\n\r\n")
 	application := newRoute(t, nil, up).Do("GET", "/x", "").Header
 	provider := newRoute(t, func(_ *authapi.Config, r *authapi.Route) {
 		r.UpstreamHeaders = map[string]string{"Authorization": "Bearer ours"}

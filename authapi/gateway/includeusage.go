@@ -84,8 +84,8 @@ func (out *outgoing) contentEncoding() string {
 // unasked reports whether include_usage applies, and the upstream was not asked for the usage.
 func (x *exchange) unasked() bool { return x.chat != nil && (x.obscured || !x.chat.Asks()) }
 
-// hideUsage removes the event with the usage from an answer whose client has not asked for it. Billing still sees the event.
-func (x *exchange) hideUsage(a *answer) {
+// hideUsage removes the event with the usage from a response whose client has not asked for it. Billing still sees the event.
+func (x *exchange) hideUsage(a *response) {
 	if x.chat == nil || !x.chat.Added() || a.body == nil || !isEventStream(&a.header) {
 		return
 	}

@@ -35,9 +35,9 @@ func chatModel(w http.ResponseWriter, r *http.Request) {
 		w.Write(body)
 	case question.Options["include_usage"]:
 		w.Header().Set("X-Accepted", r.Header.Get("Accept-Encoding"))
-		answerAs("text/event-stream", chatText+chatUsage+chatDone)(w, r)
+		respondAs("text/event-stream", chatText+chatUsage+chatDone)(w, r)
 	default:
-		answerAs("text/event-stream", chatText+chatDone)(w, r)
+		respondAs("text/event-stream", chatText+chatDone)(w, r)
 	}
 }
 

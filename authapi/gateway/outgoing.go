@@ -33,26 +33,26 @@ type outgoing struct {
 	length     int64  // of the body: -1 if it comes in chunks
 	body       []byte // a short body; a long one is in the exchange
 	upgrade    bool   // it is a WebSocket handshake
-	billed     bool   // the answer's body has to pass through billing
+	billed     bool   // the response's body has to pass through billing
 	needsUsage bool   // include_usage applies
 
 	own ownHeaders
 
 	message []byte // what the current attempt writes
 
-	// The connection's goroutine sends one value to answered for each request that begins on it. It uses outgoing until then.
-	answered chan result
-	answer   answer
+	// The connection's goroutine sends one value to responded for each request that begins on it. It uses outgoing until then.
+	responded chan result
+	response  response
 }
 
-var outgoings = sync.Pool{New: func() any { return &outgoing{answered: make(chan result, 1)} }}
+var outgoings = sync.Pool{New: func() any { return &outgoing{responded: make(chan result, 1)} }}
 
 // release keeps the buffers for another request.
 func (out *outgoing) release() {
 	*out = outgoing{
 		kept: out.kept[:0], lines: out.lines[:0], body: out.body[:0], message: out.message[:0],
-		cookie: out.cookie[:0], answered: out.answered,
-		options: out.options, answer: out.answer.emptied(),
+		cookie: out.cookie[:0], responded: out.responded,
+		options: out.options, response: out.response.emptied(),
 	}
 	outgoings.Put(out)
 }

@@ -14,7 +14,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// echoHeader answers with the request's target and headers.
+// echoHeader responds with the request's target and headers.
 func echoHeader(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintln(w, r.RequestURI)
 	r.Header.Write(w)
@@ -47,12 +47,12 @@ func TestNamedCredentials(t *testing.T) {
 		"empty":          {"?apikey=", nil, 401, ""},
 		"not listed":     {"", []string{"X-API-Key", key}, 401, ""},
 	} {
-		answers := e.EveryWay("GET", path+tt.query, tt.headers...)
-		e.WantEveryWay(name, answers, tt.status, "")
-		if strings.Contains(fmt.Sprint(answers), "key0123456789") {
-			t.Errorf("%s: the upstream or an answer has the key: %v", name, answers)
+		responses := e.EveryWay("GET", path+tt.query, tt.headers...)
+		e.WantEveryWay(name, responses, tt.status, "")
+		if strings.Contains(fmt.Sprint(responses), "key0123456789") {
+			t.Errorf("%s: the upstream or an answer has the key: %v", name, responses)
 		}
-		if target, _, _ := strings.Cut(answers["gateway"].Body, "\n"); tt.status == 200 && target != "/base"+path+tt.kept {
+		if target, _, _ := strings.Cut(responses["gateway"].Body, "\n"); tt.status == 200 && target != "/base"+path+tt.kept {
 			t.Errorf("%s: the upstream got %s, want the query %q", name, target, tt.kept)
 		}
 	}

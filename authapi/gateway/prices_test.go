@@ -42,7 +42,9 @@ func (s *billingFixture) setPrices(prefix string, rows []price.Row) {
 	}
 }
 
-func says(body string) func(*billingFixture) { return answers(200, answerAs("application/json", body)) }
+func says(body string) func(*billingFixture) {
+	return responds(200, respondAs("application/json", body))
+}
 
 const smallOpening = "data: {\"type\":\"message_start\",\"model\":\"small\",\"n\":10}\n\n"
 
@@ -60,7 +62,7 @@ func (s *billingFixture) leaveBeforeTag() {
 	s.resume()
 }
 
-func (s *billingFixture) changePricesDuringAnswer() {
+func (s *billingFixture) changePricesDuringResponse() {
 	running := s.beginStream(smallOpening + closing)
 	s.setPrices("priced", fixedRows)
 	s.resume()
@@ -112,15 +114,15 @@ func TestPrices(t *testing.T) {
 		"a discount above the cost":       {modelRows, says(`{"model":"cached","n":30,"c":99}`), served(0)},
 		"the default of a tag":            {modelRows, says(`{"model":"small"}`), served(90)},
 		"a hold is not the default":       {modelRows, says(`{}`), served(defaultCost)},
-		"an error":                        {modelRows, answers(400, status(400)), served(routeCost)},
+		"an error":                        {modelRows, responds(400, status(400)), served(routeCost)},
 		"a stop after the tag":            {modelRows, (*billingFixture).stopAfterTag, served(2 * openingCost)},
-		"a stop before the tag":           {pictureRows, duringAnswer((*billingFixture).stop), served(0)},
-		"a kill":                          {modelRows, duringAnswer((*billingFixture).kill), bill{5, 5, 5, 500, 0, 0, 1}},
-		"a change during the answer":      {modelRows, (*billingFixture).changePricesDuringAnswer, served(2 * statedCost)},
+		"a stop before the tag":           {pictureRows, duringResponse((*billingFixture).stop), served(0)},
+		"a kill":                          {modelRows, duringResponse((*billingFixture).kill), bill{5, 5, 5, 500, 0, 0, 1}},
+		"a change during the answer":      {modelRows, (*billingFixture).changePricesDuringResponse, served(2 * statedCost)},
 		"a fixed price":                   {fixedRows, says(`{"n":30}`), served(fixedPrice)},
-		"a fixed price is its advance":    {fixedRows, beforeAnswer((*billingFixture).kill), bill{5, 5, 0, fixedPrice, fixedPrice, 0, 1}},
-		"a fixed price is refunded":       {fixedRows, answers(500, status(500)), bill{}},
-		"a fixed price by a header":       {pictureRows, answers(200, tagHeader), served(fixedPrice)},
+		"a fixed price is its advance":    {fixedRows, beforeResponse((*billingFixture).kill), bill{5, 5, 0, fixedPrice, fixedPrice, 0, 1}},
+		"a fixed price is refunded":       {fixedRows, responds(500, status(500)), bill{}},
+		"a fixed price by a header":       {pictureRows, responds(200, tagHeader), served(fixedPrice)},
 		"a fixed price without a tag":     {pictureRows, says(`{}`), served(highCost)},
 		"the client leaves before a tag":  {pictureRows, (*billingFixture).leaveBeforeTag, served(fixedPrice)},
 		"free":                            {freeRows, says(`{"n":30}`), served(0)},

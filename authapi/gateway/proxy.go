@@ -14,7 +14,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// proxy passes the request to an upstream and its answer back. Bodies are streamed both ways.
+// proxy passes the request to an upstream and its response back. Bodies are streamed both ways.
 func (g *Gateway) proxy(c *edge.Call, r *proxy) error {
 	out := outgoings.Get().(*outgoing)
 	// Not deferred: after a panic, a connection may still use out.
@@ -36,15 +36,15 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 		path := c.HTTP.URI().PathOriginal()
 		x.prefix = string(path[:len(path)-len(r.Below(path))])
 	}
-	kept, answered := false, false
+	kept, responded := false, false
 	defer func() {
-		if !answered {
-			x.unanswered(c, err)
+		if !responded {
+			x.noResponse(c, err)
 		}
 		switch {
 		case kept:
 			x.keepRecordOpen(c)
-		case answered && x.wasQuick(out):
+		case responded && x.wasQuick(out):
 			x.end()
 			*x = exchange{}
 			exchanges.Put(x)
@@ -77,16 +77,16 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	if err := x.send(c, out); err != nil {
 		return g.upstreamError(c, x, err)
 	}
-	a := &out.answer
+	a := &out.response
 	if a.status == http.StatusSwitchingProtocols {
 		if err := g.switchProtocols(c, x, t, a); err != nil {
 			return err
 		}
 		kept = true
 	}
-	answered = true
+	responded = true
 	fit := r.fitOf(c, a)
-	x.answered(c, out, fit != passOn)
+	x.responded(c, out, fit != passOn)
 	if kept {
 		return nil
 	}
@@ -148,22 +148,22 @@ func (g *Gateway) upstreamError(c *edge.Call, x *exchange, err error) error {
 const cureOfStale = "if the upstream has not crashed, it has closed a connection that it seemed to keep: make it keep idle connections " +
 	"for two seconds, or send the header Connection: close"
 
-// maxBuffered is the highest max_answer_bytes for which an answer of unknown length is buffered, so that the client gets an error
-// if it is too long. With a higher limit, the answer is streamed and cut off.
+// maxBuffered is the highest max_answer_bytes for which a response of unknown length is buffered, so that the client gets an error
+// if it is too long. With a higher limit, the response is streamed and cut off.
 const maxBuffered = 64 << 10
 
-// fit says how much of an answer the client gets, and when. Unless it is passOn, the answer is held back.
+// fit says how much of a response the client gets, and when. Unless it is passOn, the response is held back.
 type fit uint8
 
 const (
-	passOn    fit = iota // the client gets the answer as it comes
+	passOn    fit = iota // the client gets the response as it comes
 	tooLong              // its Content-Length exceeds max_answer_bytes
-	readFirst            // the answer is buffered, to learn its length
+	readFirst            // the response is buffered, to learn its length
 	corsOnly             // it is for a preflight, whose sender may be anybody: the client gets no body, and few headers
 )
 
-// fitOf returns the fit of an answer, by its header.
-func (r *proxy) fitOf(c *edge.Call, a *answer) fit {
+// fitOf returns the fit of a response, by its header.
+func (r *proxy) fitOf(c *edge.Call, a *response) fit {
 	most := r.Settings.MaxAnswerBytes
 	switch {
 	case c.IsUncheckedPreflight():
@@ -178,16 +178,16 @@ func (r *proxy) fitOf(c *edge.Call, a *answer) fit {
 	return passOn
 }
 
-// copyResponse passes the upstream's answer to the client. kept reports whether the exchange stays open for the body. If not,
-// the end of the exchange closes a connection whose answer is unread.
-func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (kept bool, err error) {
+// copyResponse passes the upstream's response to the client. kept reports whether the exchange stays open for the body. If not,
+// the end of the exchange closes a connection whose response is unread.
+func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *response, fit fit) (kept bool, err error) {
 	out := &c.HTTP.Response
 	length := a.length
 	if fit == tooLong {
 		return false, g.upstreamError(c, x, x.broke(x.route.errLargeResponse()))
 	}
 	if x.body.unfinished() {
-		c.CloseAfter() // the rest is not of interest, or goes on beside the answer
+		c.CloseAfter() // the rest is not of interest, or goes on beside the response
 	}
 	var body []byte
 	if fit == readFirst {
@@ -201,7 +201,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 	}
 	c.SetProxied()
 	out.SetStatusCode(a.status)
-	copyAnswerHeader(c, x, a)
+	copyResponseHeader(c, x, a)
 	if invitesRetry(a.status) && fit != corsOnly {
 		c.SetRetryAt(x.route.retryAt(&a.header, g.clock()))
 	}
@@ -210,7 +210,7 @@ func (g *Gateway) copyResponse(c *edge.Call, x *exchange, a *answer, fit fit) (k
 	case fit == readFirst:
 		out.SetBodyRaw(body)
 	case c.HTTP.IsHead():
-		// A HEAD's answer says how long GET's body would be.
+		// A HEAD's response says how long GET's body would be.
 		out.SkipBody = true
 		out.Header.SetContentLength(int(max(length, -1)))
 	case a.body == nil:
@@ -253,7 +253,7 @@ func untilClose(c *edge.Call, x *exchange, body io.ReadCloser) {
 	})
 }
 
-// takeOver hijacks the connection, writes the answer's header and calls use. The connection closes when use returns. If use is
+// takeOver hijacks the connection, writes the response's header and calls use. The connection closes when use returns. If use is
 // never reached, over is called.
 func takeOver(c *edge.Call, x *exchange, over func(), use func(conn net.Conn)) {
 	ctx := c.HTTP // which outlives the call, as it belongs to the connection until use returns

@@ -9,7 +9,7 @@ import (
 // clients have to request. A URL that is only a path stays unchanged, because applications that know their public path write it
 // correctly.
 
-// clientAddress returns an address of an answer's header as the client has to write it: a path if it leads to an upstream of
+// clientAddress returns an address of a response's header as the client has to write it: a path if it leads to an upstream of
 // the route. Other addresses are returned as they are.
 func (x *exchange) clientAddress(address string) string {
 	scheme, host, path, ok := cutAddress(address)
@@ -106,7 +106,7 @@ func (x *exchange) clientRefresh(text string) string {
 	return text[:at] + x.clientAddress(text[at:end]) + text[end:]
 }
 
-// readdress returns the value of an answer's header with its URL rewritten for the client.
+// readdress returns the value of a response's header with its URL rewritten for the client.
 func (x *exchange) readdress(name, value []byte) []byte {
 	switch string(name) {
 	case "Location", "Content-Location":

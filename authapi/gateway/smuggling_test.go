@@ -20,7 +20,7 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// statuses sends bytes and lists the statuses of all answers until the connection ends, "-" for none.
+// statuses sends bytes and lists the statuses of all responses until the connection ends, "-" for none.
 func statuses(t *testing.T, addr, raw string) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -75,7 +75,7 @@ func TestSmuggling_Alone_Long(t *testing.T) {
 	}
 }
 
-// TestSmuggling_ThroughTheGateway sends the corpus to a route: the upstream gets a request for each that was answered by it, whole and
+// TestSmuggling_ThroughTheGateway sends the corpus to a route: the upstream gets a request for each that it responded to, whole and
 // with its own headers, and nothing of those that were refused.
 func TestSmuggling_ThroughTheGateway(t *testing.T) {
 	t.Parallel()

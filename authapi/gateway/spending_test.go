@@ -38,7 +38,7 @@ func TestSpending(t *testing.T) {
 		tag              string
 	}{
 		"header of 0":    {"POST", 2, events(start + text), 200, 5, 30, "small"},
-		"error first":    {"POST", 2, answerAs("text/event-stream", failure), 200, 5, 5, ""},
+		"error first":    {"POST", 2, respondAs("text/event-stream", failure), 200, 5, 5, ""},
 		"error late":     {"POST", 2, events(start + text + failure), 200, 5, 400, "small"},
 		"HEAD":           {"HEAD", 0, status(200), 200, 5, 5, ""},
 		"no content":     {"DELETE", 0, status(204), 204, 5, 5, ""},
@@ -99,8 +99,8 @@ func TestSpending(t *testing.T) {
 	}
 }
 
-// An answer that the gateway buffers, to learn its length, is refunded like any other.
-func TestSpending_RefundsABufferedAnswer(t *testing.T) {
+// A response that the gateway buffers, to learn its length, is refunded like any other.
+func TestSpending_RefundsABufferedResponse(t *testing.T) {
 	t.Parallel()
 	up := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusInternalServerError)

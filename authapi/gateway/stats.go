@@ -12,13 +12,13 @@ type UpstreamCount struct {
 	Route, URL string
 	Up         bool  // not ejected
 	InFlight   int64 // requests now, WebSockets among them
-	// Attempts by outcome. Answered: an answer with any status. Failed: no connection or no valid HTTP answer. TimedOut: no
-	// answer in time. Abandoned: the client left, its body broke off, or this node ended the request for another reason.
+	// Attempts by outcome. Answered: a response with any status. Failed: no connection or no valid HTTP response. TimedOut: no
+	// response in time. Abandoned: the client left, its body broke off, or this node ended the request for another reason.
 	Answered, Failed, TimedOut, Abandoned uint64
-	Broken                                uint64 // answers that were cut off, stalled or were too long
+	Broken                                uint64 // responses that were cut off, stalled or were too long
 	Ejections                             uint64
 	// Failure describes the last attempt if the upstream keeps failing, and is otherwise "". Silent means that the upstream does
-	// not even answer with an error.
+	// not even respond with an error.
 	Failure string
 	Silent  bool
 }
@@ -49,7 +49,7 @@ func (g *Gateway) Upstreams() []UpstreamCount {
 			n.InFlight += int64(u.health.inFlight)
 			n.Up = n.Up && p.upLocked(u)
 			p.mu.Unlock()
-			n.Answered += u.counts[outcomeAnswered].Load()
+			n.Answered += u.counts[outcomeResponded].Load()
 			n.Failed += u.counts[outcomeFailed].Load()
 			n.TimedOut += u.counts[outcomeTimeout].Load()
 			n.Abandoned += u.counts[outcomeAbandoned].Load()
@@ -78,7 +78,7 @@ func (g *Gateway) GatewayRoutes() []RouteCount {
 	return out
 }
 
-// UpstreamDurations is a histogram of the time until an upstream's answers began.
+// UpstreamDurations is a histogram of the time until an upstream's responses began.
 type UpstreamDurations struct {
 	Route, URL string
 	Reading    histogram.Reading

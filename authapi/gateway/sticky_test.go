@@ -15,7 +15,7 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// named starts an upstream that answers with its name, unless down is set.
+// named starts an upstream that responds with its name, unless down is set.
 func named(t *testing.T, name string, down *atomic.Bool) string {
 	return newScript(t, func(_ int64, conn net.Conn, _ *bufio.Reader, _ *http.Request) bool {
 		if down.Load() {

@@ -18,19 +18,19 @@ const (
 	failingFor = 2 * time.Minute
 )
 
-// streak counts an upstream's failed attempts since its last good answer. It is only for operators, so unlike health it includes
-// answers with a server error. It is safe for concurrent use.
+// streak counts an upstream's failed attempts since its last good response. It is only for operators, so unlike health it includes
+// responses with a server error. It is safe for concurrent use.
 type streak struct {
-	length atomic.Uint64 // a good answer takes no lock
+	length atomic.Uint64 // a good response takes no lock
 
-	mu         sync.Mutex // guards what follows
-	unanswered uint64     // how many of the last attempts got no answer
-	last       time.Time
-	status     int   // of the last attempt, if err is nil
-	err        error // of the last attempt
+	mu              sync.Mutex // guards what follows
+	withoutResponse uint64     // how many of the last attempts got no response
+	last            time.Time
+	status          int   // of the last attempt, if err is nil
+	err             error // of the last attempt
 }
 
-// note records an attempt that ended with err, or else with an answer of this status.
+// note records an attempt that ended with err, or else with a response of this status.
 func (s *streak) note(status int, err error, now time.Time) {
 	if err == nil && status < http.StatusInternalServerError {
 		if s.length.Load() > 0 {
@@ -42,10 +42,10 @@ func (s *streak) note(status int, err error, now time.Time) {
 	defer s.mu.Unlock()
 	first := s.length.Add(1) == 1
 	if first || err == nil {
-		s.unanswered = 0
+		s.withoutResponse = 0
 	}
 	if err != nil {
-		s.unanswered++
+		s.withoutResponse++
 	}
 	s.last, s.status, s.err = now, status, err
 }
@@ -57,7 +57,7 @@ func (s *streak) report(n *UpstreamCount, now time.Time) {
 	if s.length.Load() < failingAfter || now.Sub(s.last) > failingFor {
 		return
 	}
-	n.Silent = s.unanswered >= failingAfter
+	n.Silent = s.withoutResponse >= failingAfter
 	n.Failure = "it returns " + strconv.Itoa(s.status)
 	if s.err != nil {
 		n.Failure = web.Printable(s.err.Error())

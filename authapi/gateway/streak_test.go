@@ -7,7 +7,7 @@ import (
 )
 
 func TestStreak(t *testing.T) {
-	const none = 0 // no answer
+	const none = 0 // no response
 	for _, test := range []struct {
 		statuses []int
 		age      time.Duration

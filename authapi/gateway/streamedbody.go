@@ -6,10 +6,10 @@ import (
 	"io"
 )
 
-// streamedBody is the body of an answer, read from the connection.
+// streamedBody is the body of a response, read from the connection.
 type streamedBody struct {
 	c       *upstreamConn // nil after the end
-	last    bool          // as answer.last
+	last    bool          // as response.last
 	left    int64         // bytes still to read; -1 if that is unknown
 	chunks  io.Reader     // nil unless the body is chunked
 	trailer fields        // complete after the end
@@ -38,8 +38,8 @@ func (b *streamedBody) Read(p []byte) (int, error) {
 	}
 	n, err := b.read(p)
 	if errors.Is(err, io.EOF) {
-		if b.c.answerEnded(b.last) {
-			go b.c.readAnswers()
+		if b.c.responseEnded(b.last) {
+			go b.c.readResponses()
 		}
 		b.c = nil
 	}
@@ -53,7 +53,7 @@ func (b *streamedBody) read(p []byte) (n int, err error) {
 		return 0, b.err
 	case b.chunks != nil:
 		if n, err = b.readChunks(p); errors.Is(err, io.EOF) {
-			b.c.left = maxAnswerHeader
+			b.c.left = maxResponseHeader
 			if err := b.trailer.read(b.c.in); err != nil {
 				return n, err
 			}

@@ -21,10 +21,10 @@ const streamCheck = 100 * time.Millisecond
 type stream struct {
 	x      *exchange
 	tunnel *tunnel // nil for an event stream
-	// admitted is nil if a policy reads the stream's cost from the answer. Such a stream must run to its end, because a customer
+	// admitted is nil if a policy reads the stream's cost from the response. Such a stream must run to its end, because a customer
 	// can revoke its own token. Once the stream is registered, only streams.check uses the Pass.
 	admitted *edge.Pass
-	// subscription marks a WebSocket, or an event stream that answers a GET and whose cost is not read. Its client can open it again.
+	// subscription marks a WebSocket, or an event stream that responds to a GET and whose cost is not read. Its client can open it again.
 	subscription bool
 
 	up atomic.Pointer[upstream] // nil during a WebSocket's handshake
@@ -38,7 +38,7 @@ func (s *stream) end(cause error) {
 	}
 }
 
-// followEvents registers an answer that is an event stream.
+// followEvents registers a response that is an event stream.
 func (g *Gateway) followEvents(c *edge.Call, x *exchange) {
 	s := &stream{x: x}
 	s.up.Store(x.up)

@@ -24,11 +24,11 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// feed is a gateway whose upstream answers with event streams. A policy reads the cost of the answers at /paid, but not at /x.
+// feed is a gateway whose upstream responds with event streams. A policy reads the cost of the responses at /paid, but not at /x.
 type feed struct {
 	*apitest.API
 	live   authapi.LiveConfig
-	opened chan chan string // for each answer, what takes its further events; closing it ends the answer
+	opened chan chan string // for each response, what takes its further events; closing it ends the response
 	log    logText
 }
 
@@ -99,7 +99,7 @@ type listener struct {
 	t      *testing.T
 	next   chan string
 	from   *bufio.Reader
-	events *bufio.Reader // nil before the answer's header
+	events *bufio.Reader // nil before the response's header
 }
 
 // ask sends a request, and returns when the upstream has it. request is the first line. credential may be empty.
@@ -254,7 +254,7 @@ func TestEvents_OutlastTheirToken(t *testing.T) {
 	ofBob.wantEnd("after its issuer was removed", nil)
 }
 
-// A subscription follows its route to another upstream. An answer to a POST cannot be asked for again, so it goes on.
+// A subscription follows its route to another upstream. A response to a POST cannot be asked for again, so it goes on.
 func TestEvents_RoutesChange(t *testing.T) {
 	t.Parallel()
 	f := newFeed(t, nil)
@@ -298,17 +298,17 @@ func TestEvents_Shutdown(t *testing.T) {
 	subscription.wantEnd("at the shutdown", nil)
 	late.next <- "the header comes during the shutdown"
 	late.wantEnd("with a late header", nil)
-	for _, answer := range []*listener{post, paid, old} {
-		answer.wantOpen("during the shutdown")
-		if answer == old { // fasthttp does not wait for it, and has seen the last of the others by now
+	for _, response := range []*listener{post, paid, old} {
+		response.wantOpen("during the shutdown")
+		if response == old { // fasthttp does not wait for it, and has seen the last of the others by now
 			select {
 			case err := <-ended:
 				t.Fatalf("Shutdown has returned %v during an answer to HTTP/1.0", err)
 			case <-time.After(300 * time.Millisecond):
 			}
 		}
-		close(answer.next)
-		answer.wantEnd("at its own end", nil)
+		close(response.next)
+		response.wantEnd("at its own end", nil)
 	}
 	if err := within(t, "end of the shutdown", ended); err != nil {
 		t.Errorf("Shutdown returned %v, want nil", err)
@@ -319,7 +319,7 @@ func TestEvents_KeepServing(t *testing.T) {
 	t.Parallel()
 	f := newFeed(t, nil)
 	key, _ := f.newKey()
-	subscription, late, answer := f.open("GET", "/x", key), f.ask("GET /x HTTP/1.1", key, ""), f.open("POST", "/paid", key)
+	subscription, late, response := f.open("GET", "/x", key), f.ask("GET /x HTTP/1.1", key, ""), f.open("POST", "/paid", key)
 	f.Server.BeginStop()
 	f.Server.SetDraining()
 	f.Server.KeepServing()
@@ -334,7 +334,7 @@ func TestEvents_KeepServing(t *testing.T) {
 	if got := f.Server.EarlierRequests(); got != 1 {
 		t.Errorf("%d earlier requests are running, want 1", got)
 	}
-	close(answer.next)
+	close(response.next)
 	apitest.Eventually(t, "no earlier request", func() bool { return f.Server.EarlierRequests() == 0 })
 }
 
@@ -569,7 +569,7 @@ func TestEvents_MakeRoom_NotOfTheOwnersOtherKeys(t *testing.T) {
 	modest.wantOpen("after the greedy key has made room")
 }
 
-func TestEvents_MakeRoom_NotOfPaidAnswers(t *testing.T) {
+func TestEvents_MakeRoom_NotOfPaidResponses(t *testing.T) {
 	t.Parallel()
 	f := newFeed(t, func(_ *authapi.Config, r *authapi.Route) { r.MaxRequests = 1 })
 	paid := f.open("GET", "/paid", f.PutKey(nil))

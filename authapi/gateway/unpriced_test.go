@@ -11,15 +11,15 @@ import (
 // The alert SluiceCostsUnstated divides one of these counters by the other.
 func TestUnpricedAnswers_AreAShareOfPricedRequests(t *testing.T) {
 	t.Parallel()
-	const policies = 3 // of a billingFixture, that read the cost from the answer
+	const policies = 3 // of a billingFixture, that read the cost from the response
 	for name, c := range map[string]struct {
 		run      func(*billingFixture)
 		unpriced uint64
 	}{
-		"a stated cost":     {answers(200, costing("30")), 0},
-		"a refunded status": {answers(500, status(500)), 0},
-		"no cost":           {answers(200, status(200)), policies},
-		"a waived cost":     {duringAnswer((*billingFixture).stop), policies},
+		"a stated cost":     {responds(200, costing("30")), 0},
+		"a refunded status": {responds(500, status(500)), 0},
+		"no cost":           {responds(200, status(200)), policies},
+		"a waived cost":     {duringResponse((*billingFixture).stop), policies},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -61,7 +61,7 @@ func (x *exchange) takeShortBody(c *edge.Call, out *outgoing, stream io.Reader) 
 	return nil
 }
 
-// upload writes a request's header and x.body. It runs beside the handler, because the upstream may answer before it has read
+// upload writes a request's header and x.body. It runs beside the handler, because the upstream may respond before it has read
 // everything. It ends when the exchange does, at the latest.
 func (x *exchange) upload(c *upstreamConn, header []byte, length int64) {
 	defer x.gateway.recovered("upload")
@@ -84,8 +84,8 @@ func (x *exchange) upload(c *upstreamConn, header []byte, length int64) {
 		c.abort(x) // so that the upstream does not take a part of the body for the whole
 		return
 	}
-	// After a failed write, an answer that the upstream sent before it closed may still be read.
-	c.expectAnswer(x.deadline())
+	// After a failed write, a response that the upstream sent before it closed may still be read.
+	c.expectResponse(x.deadline())
 	if writeErr == nil {
 		c.completed()
 	}
@@ -261,8 +261,8 @@ func (u *uploadReader) long() bool {
 	return u != nil && time.Since(u.began) >= longTransfer && u.result() == nil
 }
 
-// answered notes that the response has begun.
-func (u *uploadReader) answered() {
+// responded notes that the response has begun.
+func (u *uploadReader) responded() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.beside = true

@@ -20,15 +20,15 @@ const longestEjection = 3
 type outcome int
 
 const (
-	// outcomeAnswered: there was an answer, whatever its status.
-	outcomeAnswered outcome = 0
+	// outcomeResponded: there was a response, whatever its status.
+	outcomeResponded outcome = 0
 	// outcomeFailed: it could not be reached, broke off or did not speak HTTP.
 	outcomeFailed outcome = 1
-	// outcomeTimeout: it did not answer in time.
+	// outcomeTimeout: it did not respond in time.
 	outcomeTimeout outcome = 2
 	// outcomeAbandoned: the client went away or broke off, or this node has ended the request for a reason other than the upstream.
 	outcomeAbandoned outcome = 3
-	// outcomeBroken: it had answered, and the body broke off, stood still or was too long.
+	// outcomeBroken: it had responded, and the body broke off, stood still or was too long.
 	outcomeBroken outcome = 4
 
 	outcomes = 5
@@ -78,8 +78,8 @@ type upstream struct {
 type health struct {
 	inFlight  int
 	fails     int       // in a row
-	ejections int       // in a row, without an answer since
-	until     time.Time // end of the ejection; only an answer clears it; zero while in use
+	ejections int       // in a row, without a response since
+	until     time.Time // end of the ejection; only a response clears it; zero while in use
 	trying    bool      // a trial request is in flight
 	lastTry   uint64    // upstreams.tries at its last failure, or at its last request while it was ejected
 	slow      *caller   // nil unless all failures in the row were timeouts of this caller
@@ -196,7 +196,7 @@ func (p *upstreams) note(c *edge.Call, u *upstream, o outcome, stale, sent bool,
 	h := &u.health
 	h.trying = false
 	switch {
-	case o == outcomeAnswered:
+	case o == outcomeResponded:
 		h.fails, h.ejections, h.until = 0, 0, time.Time{}
 		return false
 	case o == outcomeAbandoned, stale:

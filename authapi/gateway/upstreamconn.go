@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// maxAnswerHeader bounds the header of an upstream's answer, together with the 1xx answers before it, in bytes. It is
+	// maxResponseHeader bounds the header of an upstream's response, together with the 1xx responses before it, in bytes. It is
 	// also the size of a connection's read buffer.
-	maxAnswerHeader = 16 << 10
+	maxResponseHeader = 16 << 10
 	// upstreamIdle is how long an idle connection is kept.
 	upstreamIdle = 4 * time.Second
 	// safeIdle is shorter than the idle time of common servers (2 s in Gunicorn). After it, a request may meet the server's close on
@@ -24,15 +24,15 @@ const (
 	safeIdle = time.Second
 	// maxConnAge is the age at which a connection gets no more requests. The next one looks up the upstream's name again.
 	maxConnAge = time.Minute
-	// connTick is how often a connection that waits for an answer or a request wakes up.
+	// connTick is how often a connection that waits for a response or a request wakes up.
 	connTick = hangupEvery / 2
 )
 
-var errAnswerHeader = errors.New("the response's header is longer than 16 KiB")
+var errResponseHeader = errors.New("the response's header is longer than 16 KiB")
 
 // upstreamConn is one HTTP/1.1 connection to an upstream.
 //
-// The request's handler writes. The connection's goroutine, readAnswers, reads, even while the connection is idle. So a
+// The request's handler writes. The connection's goroutine, readResponses, reads, even while the connection is idle. So a
 // connection that the upstream closes leaves the pool at once, and so does one on which it sends bytes without a request.
 //
 // A quick request sets no timer. It only notes its deadline, and the connection looks at that on each tick.
@@ -48,14 +48,14 @@ type upstreamConn struct {
 
 	mu      sync.Mutex // guards what follows; lock order: mu -> exchange.mu, and mu -> upstreams.mu
 	user    *exchange  // nil while the connection is idle
-	waiting *outgoing  // the request whose answer has not begun, or nil
-	busy    int        // how many of the request and the answer are not complete
+	waiting *outgoing  // the request whose response has not begun, or nil
+	busy    int        // how many of the request and the response are not complete
 	due     time.Time  // when reads fail; zero for never
 	armed   time.Time  // the read deadline of conn: the next tick, or due if that is earlier; zero while a body is read
 	closed  bool
 }
 
-// result tells the handler whether its answer has come.
+// result tells the handler whether its response has come.
 type result struct {
 	err    error
 	silent bool // err came before the first byte
@@ -69,14 +69,14 @@ func (r result) connectionFailed() bool {
 
 func newUpstreamConn(pool *connPool, tcp, conn net.Conn) *upstreamConn {
 	c := &upstreamConn{pool: pool, tcp: tcp, conn: conn}
-	c.in = bufio.NewReaderSize(c, maxAnswerHeader)
+	c.in = bufio.NewReaderSize(c, maxResponseHeader)
 	return c
 }
 
 // Read implements io.Reader for c.in.
 func (c *upstreamConn) Read(p []byte) (int, error) {
 	if c.left <= 0 {
-		return 0, errAnswerHeader
+		return 0, errResponseHeader
 	}
 	for {
 		n, err := c.conn.Read(p[:min(int64(len(p)), c.left)])
@@ -112,8 +112,8 @@ func (c *upstreamConn) armLocked() {
 	c.conn.SetReadDeadline(c.armed)
 }
 
-// begin reserves the connection for a request. It returns false if the connection is closed. Otherwise out.answered gets exactly
-// one value: an error if the answer's header is not complete at due. A zero due sets no deadline.
+// begin reserves the connection for a request. It returns false if the connection is closed. Otherwise out.responded gets exactly
+// one value: an error if the response's header is not complete at due. A zero due sets no deadline.
 func (c *upstreamConn) begin(x *exchange, out *outgoing, due time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -131,8 +131,8 @@ func (c *upstreamConn) setDeadlineLocked(due time.Time) {
 	}
 }
 
-// expectAnswer sets the deadline for the answer's header, unless the header has come already.
-func (c *upstreamConn) expectAnswer(due time.Time) {
+// expectResponse sets the deadline for the response's header, unless the header has come already.
+func (c *upstreamConn) expectResponse(due time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.waiting != nil {
@@ -140,7 +140,7 @@ func (c *upstreamConn) expectAnswer(due time.Time) {
 	}
 }
 
-// completed notes that the request was written, or that the answer was read. After both, the connection returns to the pool.
+// completed notes that the request was written, or that the response was read. After both, the connection returns to the pool.
 func (c *upstreamConn) completed() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,11 +183,11 @@ func (c *upstreamConn) closeLocked() {
 	go c.conn.Close() // TLS sends close_notify, for 5 s at most; some servers log an error without it
 }
 
-// readAnswers reads answers and passes each to the handler that waits for it. It returns when the connection is closed, or when
-// the handler has to read a body itself. The end of that body starts readAnswers again.
-func (c *upstreamConn) readAnswers() {
+// readResponses reads responses and passes each to the handler that waits for it. It returns when the connection is closed, or when
+// the handler has to read a body itself. The end of that body starts readResponses again.
+func (c *upstreamConn) readResponses() {
 	for {
-		c.left = maxAnswerHeader
+		c.left = maxResponseHeader
 		_, err := c.in.Peek(1)
 		out := c.request()
 		if out == nil {
@@ -199,18 +199,18 @@ func (c *upstreamConn) readAnswers() {
 		}
 		if err != nil {
 			c.close()
-			out.answered <- result{err, silent}
+			out.responded <- result{err, silent}
 			return
 		}
 		more := c.takeBody(out)
-		out.answered <- result{}
+		out.responded <- result{}
 		if !more {
 			return
 		}
 	}
 }
 
-// request returns the request that waits for an answer. If none waits, it closes the connection and returns nil.
+// request returns the request that waits for a response. If none waits, it closes the connection and returns nil.
 func (c *upstreamConn) request() *outgoing {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -220,9 +220,9 @@ func (c *upstreamConn) request() *outgoing {
 	return c.waiting
 }
 
-// readHeader reads the header of the final answer. It drops 1xx answers other than 101.
+// readHeader reads the header of the final response. It drops 1xx responses other than 101.
 func (c *upstreamConn) readHeader(out *outgoing) error {
-	for a := &out.answer; ; {
+	for a := &out.response; ; {
 		err := a.readHeader(c.in, string(out.method) == http.MethodHead)
 		if err != nil || a.status >= http.StatusOK || a.status == http.StatusSwitchingProtocols {
 			return err
@@ -230,10 +230,10 @@ func (c *upstreamConn) readHeader(out *outgoing) error {
 	}
 }
 
-// takeBody copies a body that has arrived with its header. For any other body, it gives the answer a reader. It reports whether
-// readAnswers goes on.
+// takeBody copies a body that has arrived with its header. For any other body, it gives the response a reader. It reports whether
+// readResponses goes on.
 func (c *upstreamConn) takeBody(out *outgoing) (more bool) {
-	a := &out.answer
+	a := &out.response
 	switched := a.status == http.StatusSwitchingProtocols
 	whole := !switched && (!a.hasBody || 0 < a.length && a.length <= int64(c.in.Buffered()) && !out.billed)
 	c.mu.Lock()
@@ -252,7 +252,7 @@ func (c *upstreamConn) takeBody(out *outgoing) (more bool) {
 			a.arrived = append(a.arrived, body...)
 			_, _ = c.in.Discard(len(body))
 		}
-		return c.answerEnded(a.last)
+		return c.responseEnded(a.last)
 	case switched:
 		a.body = switchedConn{c}
 	case a.chunked:
@@ -263,8 +263,8 @@ func (c *upstreamConn) takeBody(out *outgoing) (more bool) {
 	return false
 }
 
-// answerEnded reports whether another answer may follow. If not, it closes the connection.
-func (c *upstreamConn) answerEnded(last bool) bool {
+// responseEnded reports whether another response may follow. If not, it closes the connection.
+func (c *upstreamConn) responseEnded(last bool) bool {
 	if last || c.in.Buffered() > 0 {
 		c.close()
 		return false

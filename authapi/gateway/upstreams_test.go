@@ -20,7 +20,7 @@ import (
 	"sluice/authapi/apitest/authtest"
 )
 
-// script is an upstream over raw TCP: answer has each request and the connection to do with as it likes, and says whether to
+// script is an upstream over raw TCP: respond has each request and the connection to do with as it likes, and says whether to
 // read another one from it.
 type script struct {
 	url      string
@@ -31,7 +31,7 @@ type script struct {
 	open     map[net.Conn]bool
 }
 
-func newScript(t *testing.T, answer func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool) *script {
+func newScript(t *testing.T, respond func(n int64, conn net.Conn, r *bufio.Reader, req *http.Request) bool) *script {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -54,7 +54,7 @@ func newScript(t *testing.T, answer func(n int64, conn net.Conn, r *bufio.Reader
 				r := bufio.NewReader(conn)
 				for {
 					req, err := http.ReadRequest(r)
-					if err != nil || !answer(s.requests.Add(1), conn, r, req) {
+					if err != nil || !respond(s.requests.Add(1), conn, r, req) {
 						return
 					}
 				}
@@ -74,12 +74,12 @@ func (s *script) close() {
 	}
 }
 
-const answerOK = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+const responseOK = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-// good answers every request.
+// good responds to every request.
 func good(_ int64, conn net.Conn, _ *bufio.Reader, req *http.Request) bool {
 	io.Copy(io.Discard, req.Body)
-	_, err := io.WriteString(conn, answerOK)
+	_, err := io.WriteString(conn, responseOK)
 	return err == nil
 }
 
@@ -359,7 +359,7 @@ func TestUpstreams_NothingHappensTwice(t *testing.T) {
 	}
 }
 
-// TestUpstreams_KeptConnections has an upstream that closes each kept connection on its second request, unanswered.
+// TestUpstreams_KeptConnections has an upstream that closes each kept connection on its second request, without a response.
 func TestUpstreams_KeptConnections(t *testing.T) {
 	t.Parallel()
 	var perConn sync.Map
@@ -429,7 +429,7 @@ func TestUpstreams_RepeatOnceAtMost(t *testing.T) {
 	}
 }
 
-// TestUpstreams_TimeIsNotWaitedTwice: a GET that was not answered in time is not sent to the next.
+// TestUpstreams_TimeIsNotWaitedTwice: a GET that got no response in time is not sent to the next.
 func TestUpstreams_TimeIsNotWaitedTwice(t *testing.T) {
 	t.Parallel()
 	hang := func(_ int64, conn net.Conn, r *bufio.Reader, _ *http.Request) bool {

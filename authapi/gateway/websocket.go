@@ -119,8 +119,8 @@ func (t *tunnel) attach(peer io.ReadWriteCloser) bool {
 	return !t.over
 }
 
-// switchProtocols makes a tunnel of an upstream's 101, and the answer to the client's handshake.
-func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answer) error {
+// switchProtocols makes a tunnel of an upstream's 101, and the response to the client's handshake.
+func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *response) error {
 	peer, ok := a.body.(io.ReadWriteCloser)
 	key := string(c.Header.Get(header.SecWebSocketKey))
 	if t == nil || !ok || !web.EqualFold(a.header.get("Upgrade"), "websocket") || !web.Listed(a.header.get("Connection"), []byte("upgrade")) ||
@@ -136,7 +136,7 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answe
 	c.SetProxied()
 	h := &c.HTTP.Response.Header
 	c.HTTP.SetStatusCode(http.StatusSwitchingProtocols)
-	copyAnswerHeader(c, x, a)
+	copyResponseHeader(c, x, a)
 	h.Set("Connection", "Upgrade")
 	h.Set("Upgrade", "websocket")
 	if chosen := edge.WithoutCredential(string(h.Peek(edge.SubprotocolHeader))); chosen != "" {
@@ -148,7 +148,7 @@ func (g *Gateway) switchProtocols(c *edge.Call, x *exchange, t *tunnel, a *answe
 	return nil
 }
 
-// webSocketAccept returns what a server that understood the handshake answers to its key (RFC 6455, section 4.2.2).
+// webSocketAccept returns the response to a handshake's key from a server that understood it (RFC 6455, section 4.2.2).
 func webSocketAccept(key string) string {
 	sum := sha1.Sum([]byte(key + "258EAFA5-E914-47DA-95CA-C5AB0DC85B11")) // RFC 6455 requires SHA-1; it protects nothing here
 	return base64.StdEncoding.EncodeToString(sum[:])

@@ -187,22 +187,22 @@ func TestWebSocket_OddHandshakes(t *testing.T) {
 	t.Parallel()
 	const switched = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n\r\n"
 	for _, tt := range []struct {
-		name, request, answer string
-		off                   bool
-		status                int
-		upgrade               string // that the upstream sees
+		name, request, response string
+		off                     bool
+		status                  int
+		upgrade                 string // that the upstream sees
 	}{
 		{"proper", handshake + "\r\n", switched, false, 101, "websocket"},
 		{"not taken", handshake + "\r\n", "HTTP/1.1 426 Upgrade Required\r\nContent-Length: 2\r\n\r\nno", false, 426, "websocket"},
-		{"off", handshake + "\r\n", answerOK, true, 200, ""},
+		{"off", handshake + "\r\n", responseOK, true, 200, ""},
 		{"off, and switched", handshake + "\r\n", switched, true, 502, ""},
-		{"to HTTP/2", strings.Replace(handshake, "websocket", "h2c", 1) + "\r\n", answerOK, false, 200, ""},
-		{"to both", strings.Replace(handshake, "websocket", "websocket, h2c", 1) + "\r\n", answerOK, false, 200, ""},
-		{"without Connection", strings.Replace(handshake, "Upgrade", "close", 1) + "\r\n", answerOK, false, 200, ""},
-		{"POST", strings.Replace(handshake, "GET", "POST", 1) + "Content-Length: 0\r\n\r\n", answerOK, false, 200, ""},
-		{"with a body", handshake + "Content-Length: 4\r\n\r\nbody", answerOK, false, 200, ""},
-		{"two keys", handshake + "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n", answerOK, false, 200, ""},
-		{"HTTP/1.0", strings.Replace(handshake, "HTTP/1.1", "HTTP/1.0", 1) + "\r\n", answerOK, false, 200, ""},
+		{"to HTTP/2", strings.Replace(handshake, "websocket", "h2c", 1) + "\r\n", responseOK, false, 200, ""},
+		{"to both", strings.Replace(handshake, "websocket", "websocket, h2c", 1) + "\r\n", responseOK, false, 200, ""},
+		{"without Connection", strings.Replace(handshake, "Upgrade", "close", 1) + "\r\n", responseOK, false, 200, ""},
+		{"POST", strings.Replace(handshake, "GET", "POST", 1) + "Content-Length: 0\r\n\r\n", responseOK, false, 200, ""},
+		{"with a body", handshake + "Content-Length: 4\r\n\r\nbody", responseOK, false, 200, ""},
+		{"two keys", handshake + "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n", responseOK, false, 200, ""},
+		{"HTTP/1.0", strings.Replace(handshake, "HTTP/1.1", "HTTP/1.0", 1) + "\r\n", responseOK, false, 200, ""},
 		{"another accept", handshake + "\r\n", strings.Replace(switched, "s3p", "S3P", 1), false, 502, "websocket"},
 		{"no accept", handshake + "\r\n", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\n", false, 502, "websocket"},
 		{"another protocol", handshake + "\r\n", strings.Replace(switched, "Upgrade: websocket", "Upgrade: h2c", 1), false, 502, "websocket"},
@@ -222,7 +222,7 @@ func TestWebSocket_OddHandshakes(t *testing.T) {
 					return
 				}
 				defer conn.Close()
-				io.WriteString(conn, tt.answer)
+				io.WriteString(conn, tt.response)
 				io.Copy(conn, buf) // says back what it hears, until the end
 			}))
 			up.Listener.Close()

@@ -12,7 +12,7 @@ import (
 	"sluice/authapi/web"
 )
 
-// The errors do not quote the answer, because they are logged.
+// The errors do not quote the response, because they are logged.
 var (
 	errStatusLine = errors.New("the response does not begin with an HTTP status line")
 	errHeaderLine = errors.New("a header of the response is not well-formed")
@@ -20,8 +20,8 @@ var (
 	errCoding     = errors.New("the response has a Transfer-Encoding other than chunked")
 )
 
-// answer is an upstream's answer. Its buffers are reused after the handler returns. Only body lives longer.
-type answer struct {
+// response is an upstream's response. Its buffers are reused after the handler returns. Only body lives longer.
+type response struct {
 	status  int
 	http11  bool // its version is HTTP/1.1 or later
 	header  fields
@@ -37,14 +37,14 @@ type answer struct {
 	arrived []byte
 }
 
-// emptied returns an empty answer that uses the buffers of a.
-func (a *answer) emptied() answer {
-	return answer{header: a.header.emptied(), options: a.options, arrived: a.arrived[:0], length: -1}
+// emptied returns an empty response that uses the buffers of a.
+func (a *response) emptied() response {
+	return response{header: a.header.emptied(), options: a.options, arrived: a.arrived[:0], length: -1}
 }
 
 // readHeader reads the status line and the headers, and works out how the body is framed (RFC 9112). It allocates nothing.
-// FuzzAnswer compares it with net/http. head means that the request was a HEAD.
-func (a *answer) readHeader(r *bufio.Reader, head bool) error {
+// FuzzResponse compares it with net/http. head means that the request was a HEAD.
+func (a *response) readHeader(r *bufio.Reader, head bool) error {
 	*a = a.emptied()
 	line, err := readLine(r)
 	if err != nil {
@@ -67,7 +67,7 @@ func (a *answer) readHeader(r *bufio.Reader, head bool) error {
 var optionKeepAlive, optionClose = []byte("Keep-Alive"), []byte("Close")
 
 // frame sets the fields that say where the body ends.
-func (a *answer) frame(head bool) error {
+func (a *response) frame(head bool) error {
 	var length []byte
 	for name, value := range a.header.all() {
 		switch string(name) {

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// answerHeaders says for each header of an answer whether the gateway accepts it.
-var answerHeaders = map[string]bool{
+// responseHeaders says for each header of a response whether the gateway accepts it.
+var responseHeaders = map[string]bool{
 	"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nSet-Cookie: a=1\r\nSET-COOKIE:b=2 \r\nX-Empty:\r\n\r\nok": true,
 	"HTTP/1.1 200\nContent-Length: 2\n\nok":                                                 true,
 	"HTTP/1.1  999 Why not\r\nX-A: b\r\n\t c\r\nX-B: \xe4\r\n\r\n":                          true,
@@ -47,26 +47,26 @@ var answerHeaders = map[string]bool{
 	"HTTP/1.1 200 OK\r\nX-A: \x7f\r\n\r\n":                                                false,
 }
 
-func TestAnswer_ReadHeader(t *testing.T) {
+func TestResponse_ReadHeader(t *testing.T) {
 	t.Parallel()
-	for text, valid := range answerHeaders {
-		var a answer
+	for text, valid := range responseHeaders {
+		var a response
 		if err := a.readHeader(bufio.NewReader(strings.NewReader(text)), false); (err == nil) != valid {
 			t.Errorf("%q: error %v, want valid %v", text, err, valid)
 		}
 	}
 }
 
-// FuzzAnswer checks that net/http reads each header that the gateway accepts in the same way.
-func FuzzAnswer(f *testing.F) {
-	for text := range answerHeaders {
+// FuzzResponse checks that net/http reads each header that the gateway accepts in the same way.
+func FuzzResponse(f *testing.F) {
+	for text := range responseHeaders {
 		f.Add(text, false)
 		f.Add(text, true)
 	}
 	spacedName := regexp.MustCompile(`(\n[^\s:]+)[ \t]+:`) // net/http does not remove these spaces
 	f.Fuzz(func(t *testing.T, text string, head bool) {
 		ours := bufio.NewReaderSize(strings.NewReader(text), len(text))
-		var a answer
+		var a response
 		if a.readHeader(ours, head) != nil || a.header.get("Trailer") != nil { // the gateway drops Trailer unread
 			return
 		}
