@@ -11,29 +11,8 @@
 //
 // The package knows neither Raft nor gossip, and opens no listeners: it serves those that it is given.
 //
-// # Packages
-//
-// This package only puts the API together (build.go). The packages below it do the work, and their package comments explain the
-// design. Each of them imports only packages that come later in this list.
-//
-//   - [operator]: admin commands for accounts, and the leader's maintenance
-//   - [oauth]: signing in through Google, GitHub or an OpenID Connect provider
-//   - [account]: users, sessions and passwords, and token introspection and revocation
-//   - [organization]: organizations with their members, API keys and audit log
-//   - [ratelimit]: the check API, Envoy's descriptors and Gubernator's API
-//   - [gateway]: proxying requests and WebSockets to upstreams
-//   - [idempotency]: repeating a request without repeating its effect
-//   - [edge]: who the caller is, what a request costs, and whether it may continue
-//   - [credential]: how tokens and keys are created, verified and cached
-//   - [issuer]: checking the tokens of other issuers
-//   - [cluster]: the replicated state as handlers use it
-//   - [policy]: the routes and limits in force
-//   - [conn]: connections, and who is at the other end
-//   - [sluice/authapi/apiconfig]: the settings that do not change live, in sections that the packages take whole
-//   - [identity]: the names of the headers that tell applications who the caller is
-//   - [password]: hashing passwords and refusing weak ones
-//   - [queue]: sharing limited capacity fairly among customers
-//   - [web]: problems, strict JSON, forms, ids, times and paths
+// It only puts the API together (build.go). The packages below it do the work, and their package comments explain the design.
+// CONTRIBUTING.md lists them, and docs/reference/compatibility.md says which packages a program can rely on.
 //
 // # Contents
 //

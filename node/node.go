@@ -25,38 +25,8 @@
 //   - The cluster: [Node.ID], [Node.LeaderID], [Node.Cluster], [Node.State], [Node.AppliedIndex], [Node.Rosters], [Node.Resets],
 //     [Node.SettingsVersion].
 //
-// # Packages
-//
-// Everything else is in the packages below this one. Each imports only those that follow it in this list. The rest of this file
-// gives programs the names that they need from there.
-//
-//   - [sluice/node/metrics]: the metrics for Prometheus.
-//   - [sluice/node/admin]: the admin listener, and the handlers of its endpoints.
-//   - [sluice/node/admin/adminhttp]: who may call that listener, and how requests and responses are encoded.
-//   - [backup]: taking, scheduling and restoring backups.
-//   - [settings]: putting the settings of the replicated log into force.
-//   - [rotation]: replacing the key that encrypts stored secrets.
-//   - [recovery]: a new cluster from one node, after the majority was lost.
-//   - [departure]: leaving permanently, and handing the shares to an heir.
-//   - [membership]: forming, joining, voting, removal, and the leader's work.
-//   - [config]: the configuration and its checks.
-//   - [consensus]: Raft, writes, freshness, and disks that fill up or stall.
-//   - [sluice/node/gossip]: memberlist with its keys, and the limiter's packets.
-//   - [sluice/node/limits]: the public API's access to the limiter.
-//   - [peer]: how nodes find, trust and call each other.
-//   - [sluice/node/clustertime]: the cluster's time, even if this node's clock is wrong.
-//   - [issuers]: the settings of other issuers of tokens.
-//   - [privilege]: operators' tokens.
-//   - [adminapi]: the declaration of each admin endpoint.
-//   - [sluice/node/config/netname]: addresses, networks and URLs as operators write them.
-//   - [tomlfile]: reading TOML and the environment, with the place of each problem.
-//   - [datadir]: the node's id, cluster and membership, as stored in its data directory.
-//   - [secret]: secrets, the encryption of stored secrets, and certificates from files.
-//   - [sluice/node/logging]: the log lines of libraries, without floods.
-//   - [sluice/node/problem]: the codes of what is wrong with a node.
-//   - [sluice/node/wait]: waiting for a free slot or for a signal.
-//   - [sluice/node/backupfile]: the format of a backup file.
-//   - [sluice/node/tracing]: sending traces.
+// All other names refer to the packages below this one. CONTRIBUTING.md lists them, and docs/reference/compatibility.md says which
+// packages a program can rely on.
 package node
 
 import (
