@@ -72,7 +72,7 @@ type campaign struct {
 	recovered *member
 }
 
-// TestCampaign_Long makes overlapping faults under a mixed load, and finds no broken promise. CONTRIBUTING.md describes it.
+// TestCampaign_Long makes overlapping faults under a mixed load, and finds no broken promise. README.md describes it.
 func TestCampaign_Long(t *testing.T) {
 	longtest.Skip(t)
 	for _, v := range runCampaign(t, sluice) {
