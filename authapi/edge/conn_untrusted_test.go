@@ -81,6 +81,13 @@ func TestStrangers_AreToldOf(t *testing.T) {
 				}
 				return
 			}
+			effect := "are ignored"
+			if tt.source == "proxy_protocol" {
+				effect = "its connections fail"
+			}
+			if got := log.all()[0]; !strings.Contains(got, effect) {
+				t.Errorf("got the log line %s, want %q in it", got, effect)
+			}
 			// A flood makes one line, and another one a minute later.
 			if got := log.all(); len(got) != 1 || !strings.Contains(got[0], `"address":"127.0.0.1"`) || !strings.Contains(got[0], `"setting":"`+tt.setting+`"`) {
 				t.Errorf("log %q, want one line with the address and the setting", got)

@@ -119,6 +119,12 @@ func (ac *Acceptor) stranger(source int, from netip.Addr, name []byte, setting s
 	if !ac.strangers.Note(now) {
 		return
 	}
+	if source == sourceProxyProtocol {
+		ac.log.Warn("a balancer sends the PROXY protocol, which this node does not expect from it, so its connections fail",
+			"address", from.String(), "header", string(name), "setting", setting,
+			"cure", "if the balancer is yours, list it in trusted_proxies, set http.proxy_protocol = true, and restart the node")
+		return
+	}
 	ac.log.Warn("headers that describe a client are ignored, because their sender is not a trusted proxy",
 		"address", from.String(), "header", string(name), "setting", setting)
 }
