@@ -365,7 +365,12 @@ func (n *Node) listen() error {
 		return err
 	}
 	if n.opts.http == nil {
-		if n.opts.http, err = net.Listen("tcp", n.cfg.HTTP.Listen); err != nil {
+		n.opts.http, err = net.Listen("tcp", n.cfg.HTTP.Listen)
+		if errors.Is(err, os.ErrPermission) {
+			return fmt.Errorf("listen for clients: %w: a port below 1024 in http.listen needs CAP_NET_BIND_SERVICE; "+
+				"under systemd, install low-port.conf (docs/operate/install.md#port-443-or-80)", err)
+		}
+		if err != nil {
 			return fmt.Errorf("listen for clients: %w", err)
 		}
 	}
