@@ -94,7 +94,7 @@ func (v survey) addDomains(answered map[string]bool) {
 			}
 		}
 		if d.Error != "" && !v.isCause(d) {
-			warn("the order for %s failed: %s. Likely cure: %s", d.Name, d.Error, d.Cure)
+			warn("the order for %s failed: %s. Likely cure: %s; to order at once, run `sluice cert renew %[1]s`", d.Name, d.Error, d.Cure)
 		}
 	}
 }
