@@ -41,6 +41,12 @@ type httpsSite struct {
 // newHTTPSSite starts no node yet. Only siteName is in the authority's DNS.
 func newHTTPSSite(t *testing.T, nodes int, lifetime time.Duration, domains string) *httpsSite {
 	t.Helper()
+	return newHTTPSSiteWith(t, binary, nodes, lifetime, domains)
+}
+
+// newHTTPSSiteWith is newHTTPSSite with the `sluice init` of another program.
+func newHTTPSSiteWith(t *testing.T, program string, nodes int, lifetime time.Duration, domains string) *httpsSite {
+	t.Helper()
 	s := &httpsSite{control: control{newInitCluster(t, "SLUICE_LIMITS__API_KEY__LIMIT=1000000"), t}, roots: x509.NewCertPool()}
 	port := s.port
 	if nodes > 1 {
@@ -57,7 +63,8 @@ func newHTTPSSite(t *testing.T, nodes int, lifetime time.Duration, domains strin
 	}
 	application := httptest.NewServer(http.HandlerFunc(streamIfAsked))
 	t.Cleanup(application.Close)
-	runInit(t, "--dir", s.dir, "--listen", loopbackAt(s.port), "--upstream", application.URL, "--nodes", strings.Join(peers, ","), "--domain", domains)
+	runInitWith(t, program, "--dir", s.dir, "--listen", loopbackAt(s.port), "--upstream", application.URL,
+		"--nodes", strings.Join(peers, ","), "--domain", domains)
 	return s
 }
 
@@ -191,11 +198,16 @@ func (s *httpsSite) wantOrders(want int64) {
 	}
 }
 
+// newClient returns a client that verifies the certificate of siteName on a new connection for each request.
+func (s *httpsSite) newClient() *http.Client {
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{ServerName: siteName, RootCAs: s.roots}}}
+}
+
 // keepCalling requests each path with a new key, again and again on new connections. Any failure fails the test.
 func (s *httpsSite) keepCalling(paths ...string) (stop func()) {
 	s.t.Helper()
 	key := strings.TrimSpace(s.operate(s.t, 1, "key", "create", unique("key")))
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{ServerName: siteName, RootCAs: s.roots}}}
+	client := s.newClient()
 	ctx, cancel := context.WithCancel(s.t.Context())
 	call := func(path string, progress *int) error {
 		req, _ := http.NewRequestWithContext(ctx, "GET", "https://"+s.front+path, nil)

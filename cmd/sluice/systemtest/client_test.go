@@ -54,6 +54,7 @@ type request struct {
 	key     string // an API key
 	address string // the client's, as a load balancer tells it
 	header  map[string]string
+	client  *http.Client // nil: plainClient
 }
 
 type response struct {
@@ -122,7 +123,7 @@ func send(base string, r request) (response, error) {
 		req.Header.Set(name, value)
 	}
 	req.Host = cmp.Or(r.host, req.Host)
-	res, err := plainClient.Do(req)
+	res, err := cmp.Or(r.client, plainClient).Do(req)
 	if err != nil {
 		return response{}, fmt.Errorf("send: %w", err)
 	}
@@ -154,13 +155,15 @@ type account struct {
 	token, refresh              string
 }
 
+func (a account) email() string { return a.username + "@example.com" }
+
 // register makes a user at base, from an address of its own.
 func register(t *testing.T, base string) account {
 	t.Helper()
 	a := account{username: unique("user"), password: unique("a fine long password "), address: newAddress()}
 	res := must(t, base, request{
 		method: "POST", path: "/api/v1/auth/register", address: a.address,
-		body: map[string]any{"username": a.username, "email": a.username + "@example.com", "password": a.password},
+		body: map[string]any{"username": a.username, "email": a.email(), "password": a.password},
 	}, http.StatusCreated)
 	a.userID, a.organization = res.field(t, "user", "id"), res.field(t, "organization", "id")
 	a.token, a.refresh = res.field(t, "token"), res.field(t, "refresh_token")

@@ -110,7 +110,13 @@ func loopbackAt(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
 func runInit(t *testing.T, args ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), binary, append([]string{"init"}, args...)...)
+	runInitWith(t, binary, args...)
+}
+
+// runInitWith is runInit with another program than the one under test.
+func runInitWith(t *testing.T, program string, args ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), program, append([]string{"init"}, args...)...)
 	cmd.Env = cleanEnvironment()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("sluice init: %v\n%s", err, out)

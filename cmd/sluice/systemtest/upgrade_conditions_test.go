@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -114,12 +113,8 @@ func (c control) initWithRelease(program string, nodes int) {
 	for node := 1; node <= nodes; node++ {
 		peers = append(peers, loopbackAt(c.initPeerPort(node)))
 	}
-	cmd := exec.CommandContext(c.t.Context(), program, "init", "--dir", c.dir, "--listen", loopbackAt(c.port),
+	runInitWith(c.t, program, "--dir", c.dir, "--listen", loopbackAt(c.port),
 		"--upstream", startApplication(c.t), "--nodes", strings.Join(peers, ","))
-	cmd.Env = cleanEnvironment()
-	if out, err := cmd.CombinedOutput(); err != nil {
-		c.t.Fatalf("sluice init: %v\n%s", err, out)
-	}
 	c.program = program
 	for _, peer := range peers {
 		c.startFolder(c.t, filepath.Join(c.dir, strings.ReplaceAll(peer, ":", "_")))

@@ -245,7 +245,15 @@ func (d *level7Data) check(t *testing.T, c *cluster) {
 func (c *cluster) embed(t *testing.T, number int) *node.Node {
 	t.Helper()
 	c.end(t, number)
-	cfg, err := node.LoadConfig(filepath.Join(c.dir, fmt.Sprintf("node%d.toml", number)), c.cmd.Env)
+	n := c.openNode(t, number)
+	c.waitReadyz(t, number, readyWithin)
+	return n
+}
+
+// openNode starts a stopped node inside the test's process, and does not wait until it is ready.
+func (c *cluster) openNode(t *testing.T, number int) *node.Node {
+	t.Helper()
+	cfg, err := node.LoadConfig(c.configFile(number), c.cmd.Env)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -254,7 +262,6 @@ func (c *cluster) embed(t *testing.T, number int) *node.Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Close() })
-	c.waitReadyz(t, number, readyWithin)
 	return n
 }
 
