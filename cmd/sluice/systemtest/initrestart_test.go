@@ -12,15 +12,14 @@ import (
 
 	"sluice/cmd/sluice/sluicetest"
 	"sluice/limiter/longtest"
-	"sluice/node/timeouts"
+	"sluice/node/adminapi"
+	"sluice/node/nodetest"
 )
 
 // The rate of TestInit_RestartsAfterAnOutage_Long.
 const (
 	outageLimit  = 300
 	outageWindow = 2 * time.Minute
-	// rosterTakesHold is how long a node must be away or back until a roster that says so governs a sixteenth of the window.
-	rosterTakesHold = 3*time.Second + timeouts.Lease + outageWindow/16
 )
 
 // pacedClient sends the requests of one key, and notes when they pass.
@@ -80,7 +79,7 @@ func TestInit_RestartsAfterAnOutage_Long(t *testing.T) {
 	for name, outage := range map[string]func(f *initFleet) int{
 		"killed": func(f *initFleet) int {
 			f.retire(3, syscall.SIGKILL)
-			time.Sleep(rosterTakesHold)
+			f.waitRoster(2)
 			f.startNode(f.t, 3)
 			f.enter(3)
 			return 0
@@ -90,14 +89,14 @@ func TestInit_RestartsAfterAnOutage_Long(t *testing.T) {
 			if err := sluicetest.Pause(f.byHand[3].cmd.Process.Pid); err != nil {
 				f.t.Fatal(err)
 			}
-			time.Sleep(rosterTakesHold)
+			f.waitRoster(2)
 			f.signalNodes(f.t, syscall.SIGCONT, 3)
 			f.enter(3)
 			return 0
 		},
 		"replaced": func(f *initFleet) int {
 			f.retire(3, syscall.SIGKILL)
-			time.Sleep(rosterTakesHold)
+			f.waitRoster(2)
 			f.operate(f.t, 1, "cluster", "remove", "node3")
 			f.add()
 			var restored struct {
@@ -117,6 +116,23 @@ func TestInit_RestartsAfterAnOutage_Long(t *testing.T) {
 	}
 }
 
+// waitRoster waits until a roster of so many nodes has governed a sixteenth of outageWindow.
+func (f *initFleet) waitRoster(nodes int) {
+	f.t.Helper()
+	var status struct{ Roster adminapi.RosterStatus }
+	nodetest.WaitFor(f.t, fmt.Sprintf("a new roster of %d nodes", nodes), func() error {
+		stdout, stderr, _ := f.command(f.t, 1, "cluster", "status", "--output", "json") // it exits with an error while a node is away
+		if err := json.Unmarshal([]byte(stdout), &status); err != nil {
+			return fmt.Errorf("%w: %s%s", err, stdout, stderr)
+		}
+		if len(status.Roster.Nodes) != nodes || status.Roster.From == nil {
+			return fmt.Errorf("the roster is %+v", status.Roster)
+		}
+		return nil
+	})
+	time.Sleep(time.Until(status.Roster.From.Add(outageWindow / 16))) // the clients must spend under this roster
+}
+
 func restartAfter(t *testing.T, outage func(f *initFleet) (percent int)) {
 	c := startInitCluster(t, 3, "SLUICE_LIMITS__DEAD_AFTER=2s", sharesStayLost,
 		fmt.Sprint("SLUICE_LIMITS__API_KEY__LIMIT=", outageLimit), fmt.Sprint("SLUICE_LIMITS__API_KEY__WINDOW=", outageWindow))
@@ -130,7 +146,7 @@ func restartAfter(t *testing.T, outage func(f *initFleet) (percent int)) {
 	load.Go(func() { greedy.run(ctx, 2*outageLimit) })
 
 	percent := outage(f)
-	time.Sleep(rosterTakesHold)
+	f.waitRoster(3)
 	for _, node := range slices.Clone(f.serving) {
 		f.retire(node, syscall.SIGTERM)
 		f.startNode(t, node)
