@@ -27,7 +27,7 @@ func TestRestart_FiresNoAlert_Long(t *testing.T) {
 			s := startSeller(t, c.nodes, "SLUICE_LEAVE_ON_STOP=true")
 			key := s.newKey(1, "", ampleQuota)
 			s.waitCleanStatus()
-			wantNoAlert := s.watchAlerts(program)
+			waitScrapes, wantNoAlert := s.watchAlerts(program)
 			var down atomic.Int64
 			end := s.sendLightLoad(key, &down)
 			defer end()
@@ -40,15 +40,16 @@ func TestRestart_FiresNoAlert_Long(t *testing.T) {
 				down.Store(0)
 				s.waitCleanStatus()
 			}
-			<-time.After(3 * time.Second) // Prometheus must see the last node again
+			waitScrapes()
 			end()
 			wantNoAlert()
 		})
 	}
 }
 
-// watchAlerts starts a Prometheus that scrapes all nodes. The returned function fails the test if anything since then causes an alert.
-func (c control) watchAlerts(program string) (wantNoAlert func()) {
+// watchAlerts starts a Prometheus that scrapes all nodes. waitScrapes waits until it has scraped each node again.
+// wantNoAlert fails the test if anything since the start causes an alert.
+func (c control) watchAlerts(program string) (waitScrapes, wantNoAlert func()) {
 	t := c.t
 	t.Helper()
 	var targets []string
@@ -57,7 +58,18 @@ func (c control) watchAlerts(program string) (wantNoAlert func()) {
 	}
 	p := startPrometheus(t, program, targets)
 	begun := time.Now()
-	return func() {
+	waitScrapes = func() {
+		t.Helper()
+		// Scrapes are a second apart. This finds the second one from now, because a rate needs two samples.
+		scraped := fmt.Sprintf(`up == 1 and timestamp(up) >= %d / 1000`, time.Now().Add(time.Second).UnixMilli())
+		eventually(t, 3*readyWithin, "Prometheus has scraped every node again", func() error {
+			if n, err := p.query(scraped); n != len(targets) {
+				return fmt.Errorf("got %d nodes, want %d (%v)", n, len(targets), err)
+			}
+			return nil
+		})
+	}
+	return waitScrapes, func() {
 		t.Helper()
 		p.wantNoAlert(t, begun)
 		// The alert tolerates a few such packets, but a longer restart would send more.

@@ -66,7 +66,7 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 	s := startSeller(t, 3, "SLUICE_LIMITS__ANONYMOUS__WINDOW="+longWindow(), "SLUICE_LIMITS__ANONYMOUS__LIMIT=100")
 	key := s.newKey(1, "", ampleQuota)
 	s.waitCleanStatus()
-	wantNoAlert := s.watchAlerts(program)
+	waitScrapes, wantNoAlert := s.watchAlerts(program)
 	var down atomic.Int64
 	endLightLoad := s.sendLightLoad(key, &down)
 	defer endLightLoad()
@@ -117,7 +117,7 @@ func TestRestart_RollingRefusesNobody_Long(t *testing.T) {
 		s.waitCleanStatus()
 		t.Logf("node%d: stopped in %v, clean status %v after its start", node, stopped, time.Since(starting))
 	}
-	<-time.After(3 * time.Second) // Prometheus must see the last node again
+	waitScrapes()
 	end()
 	endLightLoad()
 	sent := 0
