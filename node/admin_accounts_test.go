@@ -147,6 +147,12 @@ func TestRotateSigningKey_OnAllNodes_Long(t *testing.T) {
 	}
 	c := nodetest.Start(t, 3, nodetest.WithConfig(nodetest.Generous), nodetest.WithClock(clock))
 	p := nodetest.SignUp(t, c.Members[0], "anna")
+	// A 401 does not say whether the node lacks the key or has another time.
+	defer func() {
+		if t.Failed() {
+			logKeysAndTimes(t, c, clock(0))
+		}
+	}()
 	var made authapi.RotatedKey
 	for _, i := range c.Followers() { // the second one replaces a key that does not sign yet
 		nodetest.Exchange(t, "POST", nodetest.AdminURL(c.Members[i])+"/cluster/rotate-signing-key", "", struct{}{}, &made, 200)
@@ -189,9 +195,11 @@ func TestRotateSigningKey_OnAllNodes_Long(t *testing.T) {
 		nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/api/v1/auth/login", "", map[string]string{"username": "anna", "password": "a fine long password"}, &in, 200)
 		now, _, _ := strings.Cut(in.Token, ".")
 		if before, _, _ := strings.Cut(p.Token, "."); now == before || header != "" && now != header {
-			t.Errorf("signed with another key than the new one")
+			t.Errorf("%s signs with the header %q, want that of the new key %s; the old key has %q, and the previous node %q",
+				nodetest.PublicURL(m), now, made.ID, before, header)
 		}
 		header = now
+		t.Logf("%s has issued %s", nodetest.PublicURL(m), in.Token)
 		for _, other := range c.Members {
 			nodetest.Exchange(t, "GET", nodetest.PublicURL(other)+"/api/v1/auth/me", in.Token, nil, nil, 200)
 			nodetest.Exchange(t, "GET", nodetest.PublicURL(other)+"/api/v1/auth/me", p.Token, nil, nil, 200)
@@ -201,5 +209,20 @@ func TestRotateSigningKey_OnAllNodes_Long(t *testing.T) {
 	settle()
 	for _, m := range c.Members {
 		nodetest.Exchange(t, "GET", nodetest.PublicURL(m)+"/api/v1/auth/me", p.Token, nil, nil, 401)
+	}
+}
+
+// logKeysAndTimes logs each node's signing keys and its health, which has the node's time.
+func logKeysAndTimes(t *testing.T, c *nodetest.Cluster, now func() time.Time) {
+	t.Helper()
+	for _, m := range c.Members {
+		keys, err := m.Node.State().SigningKeys()
+		var ids []string
+		for _, key := range keys {
+			ids = append(ids, key.ID)
+		}
+		url := nodetest.PublicURL(m)
+		status, _, health := nodetest.Send(t, "GET", url+"/api/v1/health", "", nil)
+		t.Logf("at %v, %s has the signing keys %q (error: %v) and the health %d %s", now().UTC(), url, ids, err, status, health)
 	}
 }
