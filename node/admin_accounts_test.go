@@ -199,7 +199,7 @@ func TestRotateSigningKey_OnAllNodes_Long(t *testing.T) {
 				nodetest.PublicURL(m), now, made.ID, before, header)
 		}
 		header = now
-		t.Logf("%s has issued %s", nodetest.PublicURL(m), in.Token)
+		t.Logf("%s has signed %s", nodetest.PublicURL(m), in.Token[:strings.LastIndexByte(in.Token, '.')])
 		for _, other := range c.Members {
 			nodetest.Exchange(t, "GET", nodetest.PublicURL(other)+"/api/v1/auth/me", in.Token, nil, nil, 200)
 			nodetest.Exchange(t, "GET", nodetest.PublicURL(other)+"/api/v1/auth/me", p.Token, nil, nil, 200)
