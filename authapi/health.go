@@ -170,7 +170,8 @@ func (s *Server) ProxyCheck() (check HealthCheck, ok bool) {
 	check.Name = "trusted_proxies"
 	switch {
 	case s.acceptor.SawUntrusted():
-		check.Degraded = "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored; the log names it"
+		check.Degraded = "an address that is not in trusted_proxies sends headers like X-Forwarded-For, which are ignored, " +
+			"or a balancer sends the PROXY protocol unexpectedly; the log names it"
 	case s.acceptor.SawWrongHeader():
 		check.Degraded = "a trusted proxy does not send the header that forwarded_header names, so its clients share one address; the log names it"
 	case s.acceptor.SawLoopback():
