@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"sluice/node/nodetest"
 )
 
 // route chooses where the next request goes and checks afterwards where it went.
@@ -49,7 +51,7 @@ func referenceFlow(t *testing.T, route route) {
 	dead := func(key string) {
 		t.Helper()
 		refused := 0
-		eventually(t, holdsWithin, "the old key is dead", func() error {
+		eventually(t, holdsWithin+nodetest.Stall, "the old key is dead", func() error {
 			res, err := send(route.base(), request{path: "/api/v1/triggers", key: key, address: newAddress()})
 			if err != nil {
 				return err
