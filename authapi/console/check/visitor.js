@@ -68,6 +68,8 @@ export class Visitor {
     page.on('pageerror', (error) => visitor.faults.push(error.stack));
     // A request to another origin, or an inline script, shows here as a violation of the content security policy.
     page.on('console', (line) => line.type() === 'error' && !line.text().startsWith('Failed to load resource') && visitor.faults.push(line.text()));
+    // The page stays blank without one of its scripts.
+    page.on('response', (response) => response.status() === 429 && response.url().endsWith('.js') && visitor.faults.push(`429 for ${response.url()}`));
     page.on('request', (request) => visitor.sent.push(`${request.url()} ${request.postData() ?? ''}`));
     await page.goto(url);
     return visitor;

@@ -450,7 +450,8 @@ const steps = {
     await Promise.all(visitors.map((visitor) => visitor.page.close()));
     await cluster.stop();
     const inbox = await startInbox();
-    cluster = await startCluster(1, inbox.variables);
+    // All visitors have one address. On a fast machine, they load the console more often in a minute than one address may.
+    cluster = await startCluster(1, { ...inbox.variables, SLUICE_LIMITS__DOCUMENTS__LIMIT: '6000' });
     await walkMail(open, cluster, inbox, password);
   },
 };
