@@ -6,7 +6,7 @@ package state
 // A cluster has a level too, as part of its state. The leader lets no command above that level into the log, and raises the
 // level only after every member has confirmed that it knows the new one. So an older version never finds an entry at which it
 // would have to stop. A database or snapshot of a higher level than Level is refused.
-const Level uint64 = Level11
+const Level uint64 = Level12
 
 // The levels, and what each changed. Other code names a level by one of these constants. The table of commands has the level of
 // each command, and the tag "level" has that of a field. A constant such as [OwnerLevel] is an alias that a release has exported.
@@ -126,6 +126,9 @@ const (
 	//   - An import names a locked account only by its id. It can add a user without an address, and mark an address as unverified.
 	//   - A member keeps the invited address. An invitation that ends with a key's secret is kept until it expires.
 	Level11 = 11
+
+	// Level12 is the level of 0.12.0.
+	Level12 = 12
 )
 
 // RaiseLevel raises the cluster's level; a lower or equal one changes nothing. Refused with CodeInvalid if it is above Level: a
