@@ -46,7 +46,7 @@ var layers = []area{
 			"internal/certificates issuers limits peer privilege config/routes",
 			"adminapi",
 			"datadir config/netname tomlfile",
-			"accesslog backupfile clustertime internal/span leaktest logging problem secret timeouts tracing wait",
+			"accesslog backupfile clustertime internal/finding internal/span leaktest logging problem secret timeouts tracing wait",
 		},
 	},
 	{

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/logging"
 )
 
@@ -78,23 +79,24 @@ func (c *Config) eachUnknownRoute(found func(key, name string)) {
 	}
 }
 
-// accessNotes returns warnings about routes that take more tokens, or fewer, than the settings seem to say.
-func (c *Config) accessNotes() (notes []string) {
+// accessFindings names the routes that take more tokens, or fewer, than the settings seem to say.
+func (c *Config) accessFindings() (found []Finding) {
 	if len(c.Auth.Issuers) == 0 {
 		return nil
 	}
 	c.eachUnknownRoute(func(key, name string) {
-		notes = append(notes, fmt.Sprintf("%s: %s matches nothing unless the live settings have a route of this name", key, logging.Quote(name)))
+		cause := fmt.Sprintf("%s: %s matches nothing unless the live settings have a route of this name", key, logging.Quote(name))
+		found = append(found, finding.New(key, cause, ""))
 	})
 	set, err := c.Compile()
 	if err != nil {
-		return notes // Validate reports it
+		return found // Validate reports it
 	}
-	return slices.Concat(notes, sharedRouteNotes(set), excludedIssuerNotes(set))
+	return slices.Concat(found, sharedRouteFindings(set), excludedIssuerFindings(set))
 }
 
-// sharedRouteNotes names the routes that take the tokens of several issuers or audiences, although no setting says so.
-func sharedRouteNotes(set *policy.Set) []string {
+// sharedRouteFindings names the routes that take the tokens of several issuers or audiences, although no setting says so.
+func sharedRouteFindings(set *policy.Set) []Finding {
 	var names, issuers []string
 	for _, r := range set.Routes() {
 		r.EachRule(func(_ []string, rule *route.Rule) {
@@ -109,8 +111,9 @@ func sharedRouteNotes(set *policy.Set) []string {
 	list := func(texts []string) string {
 		return strings.Join(slices.Compact(slices.Sorted(slices.Values(texts))), ", ")
 	}
-	return []string{fmt.Sprintf("these routes take the tokens of several issuers or audiences alike: %s. Give their rules a require with iss and aud, "+
-		`or set routes for each audience of %s; ["*"] means all routes (docs/identify/issuers.md#several-issuers)`, list(names), list(issuers))}
+	return []Finding{finding.New("auth.issuers", fmt.Sprintf("these routes take the tokens of several issuers or audiences alike: %s.", list(names)),
+		fmt.Sprintf("Give their rules a require with iss and aud, or set routes for each audience of %s; "+
+			`["*"] means all routes (docs/identify/issuers.md#several-issuers)`, list(issuers)))}
 }
 
 // implicitIssuers returns the issuers with an audience that passes a rule beside other audiences, only because no setting keeps it out.
@@ -135,8 +138,8 @@ func implicitIssuers(set *policy.Set, r *route.CompiledRoute, rule *route.Rule) 
 	return issuers
 }
 
-// excludedIssuerNotes names the rules that require tokens which their issuer's routes keep out.
-func excludedIssuerNotes(set *policy.Set) (notes []string) {
+// excludedIssuerFindings names the rules that require tokens which their issuer's routes keep out.
+func excludedIssuerFindings(set *policy.Set) (found []Finding) {
 	for _, r := range set.Routes() {
 		var tables route.Require
 		r.EachRule(func(_ []string, rule *route.Rule) { tables = append(tables, slices.Concat(rule.Require...)...) })
@@ -144,12 +147,13 @@ func excludedIssuerNotes(set *policy.Set) (notes []string) {
 			for _, name := range table.Issuer.Values {
 				passes := func(a policy.Audience) bool { return a.Issuer == name && a.ValidAt(r) && table.Covers(name, a.Name) }
 				if name != route.OwnIssuer && !slices.ContainsFunc(set.Audiences(), passes) {
-					notes = append(notes, fmt.Sprintf("a rule of the route %s requires tokens of %s, which are not valid there: add %s to that issuer's routes",
-						r.Name, logging.Quote(name), logging.Quote(r.Name)))
+					found = append(found, finding.New(routes.Key(r.Index)+".rules",
+						fmt.Sprintf("a rule of the route %s requires tokens of %s, which are not valid there", r.Name, logging.Quote(name)),
+						fmt.Sprintf("add %s to that issuer's routes", logging.Quote(r.Name))))
 				}
 			}
 		}
 	}
-	slices.Sort(notes)
-	return slices.Compact(notes)
+	slices.SortFunc(found, func(a, b Finding) int { return strings.Compare(a.Cause, b.Cause) })
+	return slices.Compact(found)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"sluice/authapi/policy"
+	"sluice/node/internal/finding"
 )
 
 const (
@@ -103,7 +104,7 @@ func TestAccess_Notes(t *testing.T) {
 		{staffIssuer + "[[routes]]\npath = '/a'\nrules = [{ methods = ['GET'], anonymous = true }]", ""},
 		{ciIssuer + onlyB + b + routeRequiring("a", "{ iss = 'https://ci.example' }"), `add "a" to that issuer's routes`},
 	} {
-		got := strings.Join(mustOverlay(t, Default(), tt.text).Config.accessNotes(), "\n")
+		got := strings.Join(finding.Texts(mustOverlay(t, Default(), tt.text).Config.accessFindings()), "\n")
 		if (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s\ngot %q, want %q", tt.text, got, tt.want)
 		}

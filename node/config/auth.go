@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/account/password"
 	"sluice/authapi/apiconfig"
 	"sluice/authapi/credential"
+	"sluice/node/internal/finding"
 	"sluice/node/issuers"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"
@@ -139,13 +140,23 @@ func (v *validator) auth() {
 	v.count("auth.argon2.queue", int64(a.Argon2.Queue), 0, 1<<20)
 }
 
-// verificationNotes warns if users who register cannot open their accounts themselves.
-func (c Config) verificationNotes() []string {
+// verificationFindings warns if users who register cannot open their accounts themselves.
+func (c *Config) verificationFindings() []Finding {
 	if !c.Auth.RequireVerifiedEmail || c.Mail.URL != "" {
 		return nil
 	}
-	return []string{"auth.require_verified_email is true and [mail] is not set: " +
-		"whoever registers is locked until you run `sluice user set-email NAME ADDRESS --verified`"}
+	return []Finding{finding.New("auth.require_verified_email", "auth.require_verified_email is true and [mail] is not set",
+		"whoever registers is locked until you run `sluice user set-email NAME ADDRESS --verified`")}
+}
+
+// stalenessFindings warns if an election takes longer than a node may go without a leader.
+func (c *Config) stalenessFindings() []Finding {
+	failover := c.Raft.HeartbeatTimeout + c.Raft.ElectionTimeout
+	if c.Auth.MaxStaleness > failover || c.Auth.OnStale != "refuse" {
+		return nil
+	}
+	return []Finding{finding.New("auth.max_staleness", fmt.Sprintf("auth.max_staleness is %s and a failover may take longer than %s: "+
+		"nodes will refuse credentials for a moment whenever the leader is lost", c.Auth.MaxStaleness, failover), "")}
 }
 
 // IndexBytes returns the share of credential_cache_bytes that the state's index of API keys may take.

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"
 )
@@ -89,8 +90,8 @@ func (c *Config) plainDimension(choice route.Choice) (plain policy.Dimension, ow
 	return "", false
 }
 
-// chosenNotes says where all requests may lack a policy's value, and so share one counter, and where the value is not the caller's.
-func (c *Config) chosenNotes() (notes []string) {
+// chosenFindings says where all requests may lack a policy's value, and so share one counter, and where the value is not the caller's.
+func (c *Config) chosenFindings() (found []Finding) {
 	limits, err := c.apiLimits()
 	if err != nil {
 		return nil
@@ -101,30 +102,31 @@ func (c *Config) chosenNotes() (notes []string) {
 	}
 	for i, p := range limits.Policies {
 		for _, d := range p.By {
-			counts := fmt.Sprintf("limits.policies[%d] (%s) counts by %s", i, p.Name, d)
+			add := func(cause, cure string) {
+				counts := fmt.Sprintf("limits.policies[%d] (%s) counts by %s", i, p.Name, d)
+				found = append(found, finding.New(fmt.Sprintf("limits.policies[%d].by", i), counts+cause, cure))
+			}
 			kind, name := route.Choice(d).Cut()
 			switch plain, own := c.plainDimension(route.Choice(d)); {
 			case plain != "":
-				notes = append(notes, fmt.Sprintf("%s: Sluice sets that header, and counts its own value: "+
-					"it is simpler to count by %q", counts, plain))
+				add(": Sluice sets that header, and counts its own value", fmt.Sprintf("it is simpler to count by %q", plain))
 			case own:
-				notes = append(notes, counts+": Sluice sets that header, and counts its own value, "+
-					"so all callers with the same value share one counter")
+				add(": Sluice sets that header, and counts its own value, so all callers with the same value share one counter", "")
 			case slices.ContainsFunc(c.claimHeaders(), route.Choice(d).Reads):
 				if !slices.Equal(c.Limits.Policies[i].Layers, []string{"user"}) {
-					notes = append(notes, counts+": only an issuer's tokens have that claim, so API keys and anonymous callers share one counter: "+
+					add(": only an issuer's tokens have that claim, so API keys and anonymous callers share one counter",
 						`to leave them out, set layers = ["user"]`)
 				}
 			case kind == route.ChoiceHeader:
-				notes = append(notes, fmt.Sprintf("%s: under forward auth, Traefik and Envoy must forward that header, or all requests share one counter; "+
-					"add %s to Traefik's authRequestHeaders, to Envoy's allowed_headers, or to the list decisive in haproxy.lua", counts, name))
+				add(": under forward auth, Traefik and Envoy must forward that header, or all requests share one counter;",
+					"add "+name+" to Traefik's authRequestHeaders, to Envoy's allowed_headers, or to the list decisive in haproxy.lua")
 			}
 			_, lacking := p.RoutesBySegment(d, m.Routes())
 			if len(lacking) > 0 {
-				notes = append(notes, fmt.Sprintf("%s, and all requests to routes without {%s} share one counter (%s): "+
-					"to leave them out, list the other routes in the policy's routes", counts, name, strings.Join(lacking[:min(len(lacking), 10)], ", ")))
+				add(fmt.Sprintf(", and all requests to routes without {%s} share one counter (%s)", name, strings.Join(lacking[:min(len(lacking), 10)], ", ")),
+					"to leave them out, list the other routes in the policy's routes")
 			}
 		}
 	}
-	return notes
+	return found
 }

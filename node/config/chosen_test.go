@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"sluice/node/internal/finding"
 )
 
 func TestSettings_LimitsThatARouteChooses(t *testing.T) {
@@ -61,7 +63,7 @@ func TestSettings_LimitsThatARouteChooses(t *testing.T) {
 		if live.Level() != 8 {
 			t.Errorf("%s\nneeds level %d, want 8", test.text, live.Level())
 		}
-		notes := strings.Join(append(live.Config.chosenNotes(), live.Config.unreachableNotes()...), "\n")
+		notes := strings.Join(append(finding.Texts(live.Config.chosenFindings()), finding.Texts(live.Config.unreachableFindings())...), "\n")
 		if !strings.Contains(notes, test.note) || (notes == "") != (test.note == "") {
 			t.Errorf("%s\ngot the notes %q, want %q", test.text, notes, test.note)
 		}
@@ -81,7 +83,7 @@ func TestNotes_NameThePlainWayForAnIdentityHeader(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if notes := live.Config.chosenNotes(); len(notes) != 1 || !strings.Contains(notes[0], want) {
+		if notes := finding.Texts(live.Config.chosenFindings()); len(notes) != 1 || !strings.Contains(notes[0], want) {
 			t.Errorf("%s has the notes %q, want one with %q", name, notes, want)
 		}
 	}
@@ -106,7 +108,7 @@ func TestPolicies_ByAClaim(t *testing.T) {
 		if got := live.Level(); got != test.level {
 			t.Errorf("%s: got level %d, want %d", test.rest, got, test.level)
 		}
-		if got := live.Config.chosenNotes(); len(got) != test.notes {
+		if got := finding.Texts(live.Config.chosenFindings()); len(got) != test.notes {
 			t.Errorf("%s: got the notes %q, want %d", test.rest, got, test.notes)
 		}
 	}

@@ -5,7 +5,7 @@
 //
 // Validation reports all problems together, each with its line or its environment variable. No message quotes a secret. Validation
 // also reads the files that the configuration names and builds the API's limits and routes, so that `sluice config check` finds
-// these problems before a restart does. [Config.Notes] lists what is valid but risky.
+// these problems before a restart does. [Check] finds what is valid but risky (checks.go).
 //
 // # Sections
 //
@@ -40,6 +40,7 @@ import (
 	"sluice/node/config/routes"
 	"sluice/node/consensus"
 	"sluice/node/gossip"
+	"sluice/node/internal/finding"
 	"sluice/node/logging"
 	"sluice/node/peer"
 	"sluice/node/secret"
@@ -114,7 +115,7 @@ type Config struct {
 	IdentityHeaders IdentityHeadersConfig `toml:"identity_headers"`
 
 	origins        *tomlfile.Origins // nil if the Config was not loaded
-	emptyVariables []string          // see EmptyVariableNotes
+	emptyVariables []Finding         // see emptyVariableFindings
 	workDir        string            // the node's working directory, if the node is another process
 }
 
@@ -201,14 +202,29 @@ func (v *validator) general() {
 	v.oneOf("forwarded_header", v.c.ForwardedHeader, "x-forwarded-for", "forwarded")
 }
 
-// publicURLNotes warns of a path in public_url. That is not an error, because a cluster may run behind a proxy that removes the path.
-func (c *Config) publicURLNotes() []string {
+// publicURLFindings warns if sign-ins lack public_url, or if it has a path. That is not an error, because a cluster may run behind a
+// proxy that removes the path.
+func (c *Config) publicURLFindings() []Finding {
+	if on := c.OAuth.Enabled(); len(on) > 0 && c.PublicURL == "" {
+		return []Finding{finding.New("public_url",
+			on[0].Key+" is configured and public_url is not: callback URLs will use http and the host name that each client used", "")}
+	}
 	u, err := url.Parse(c.PublicURL)
 	if err != nil || strings.Trim(u.Path, "/") == "" {
 		return nil
 	}
-	return []string{fmt.Sprintf("public_url has the path %s, but Sluice serves its endpoints at the root, so callbacks and discovery may fail: "+
-		"remove the path, unless a proxy strips it from each request", logging.Quote(u.Path))}
+	return []Finding{finding.New("public_url",
+		fmt.Sprintf("public_url has the path %s, but Sluice serves its endpoints at the root, so callbacks and discovery may fail", logging.Quote(u.Path)),
+		"remove the path, unless a proxy strips it from each request")}
+}
+
+// leaveFindings warns if a restart would invalidate the certificate for peers.
+func (c *Config) leaveFindings() []Finding {
+	if !c.LeaveOnStop || c.Peer.TLSCert == "" {
+		return nil
+	}
+	return []Finding{finding.New("leave_on_stop", "leave_on_stop gives this node a new id at a restart, and peer.tls_cert names the present one",
+		"remove leave_on_stop, unless you issue a certificate before each start")}
 }
 
 // maxInitialMembers is as many voters as consensus carries well.

@@ -36,10 +36,10 @@ func (v *validator) console() {
 	}
 }
 
-// consoleNotes says where the routes turn the console off.
-func (c *Config) consoleNotes() []string {
+// consoleFindings says where the routes turn the console off.
+func (c *Config) consoleFindings() []Finding {
 	if c.Cluster == "dev" {
 		return nil // the upstream of `sluice dev` serves no pages, which its configuration does not say
 	}
-	return routes.ConsoleNotes(c.Routes, c.APIHosts, c.Console.api())
+	return routes.ConsoleFindings(c.Routes, c.APIHosts, c.Console.api())
 }

@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 )
 
 // CheckCosts returns a *ConfigError if a route costs more than one of its limits can ever admit. It is not part of Validate,
@@ -59,20 +60,30 @@ func (v *validator) costs() {
 	}
 }
 
-// zeroNotes names each 0 that may be meant as "no bound": those that stand for a default, and the limits that refuse everything.
-func (c *Config) zeroNotes() (notes []string) {
+// zeroFindings names each 0 that may be meant as "no bound": those that stand for a default, and the limits that refuse everything.
+func (c *Config) zeroFindings() (found []Finding) {
 	for _, v := range c.origins.ReplacedZeros(*c) {
-		notes = append(notes, fmt.Sprintf("%s is 0, which means its default: %s", v.Key, v.Text))
+		found = append(found, finding.New(v.Key, fmt.Sprintf("%s is 0, which means its default: %s", v.Key, v.Text), ""))
 	}
 	for _, p := range c.policies() {
 		if p.rule.Limit != 0 || p.shadow {
 			continue
 		}
-		note := p.title + " has a limit of 0 and refuses all that it counts"
+		cause := p.title + " has a limit of 0 and refuses all that it counts"
 		if p.key == "limits.anonymous" && !c.Limits.countsRegistrations() {
-			note += ", also registrations; sign-ins still use limits.sign_in"
+			cause += ", also registrations; sign-ins still use limits.sign_in"
 		}
-		notes = append(notes, note)
+		found = append(found, finding.New(p.key+".limit", cause, ""))
 	}
-	return notes
+	return found
+}
+
+// planLimitFindings names the plans without a limit. Only a start and stored settings accept such a plan.
+func (c *Config) planLimitFindings() (found []Finding) {
+	v := validator{c: c}
+	v.planLimits()
+	for _, m := range v.problems {
+		found = append(found, finding.New(m.Key, m.String(), ""))
+	}
+	return found
 }

@@ -1,11 +1,11 @@
 package config
 
 import (
-	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 
+	"sluice/node/internal/finding"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -13,8 +13,8 @@ import (
 // This file decides what an empty environment variable does. Compose and shells pass one if a ${NAME} is not set, so it must not
 // turn off a protection that the file asks for.
 
-// EmptyVariableNotes names each empty variable, and says whether it took effect.
-func (c *Config) EmptyVariableNotes() []string { return slices.Clone(c.emptyVariables) }
+// emptyVariableFindings names each empty variable, and says whether it took effect.
+func (c *Config) emptyVariableFindings() []Finding { return slices.Clone(c.emptyVariables) }
 
 // skipEmpty reports whether an empty variable leaves the setting key alone, and notes the decision. file has what the file sets.
 func (c *Config) skipEmpty(file *tomlfile.Origins, variable, key string, typ reflect.Type) bool {
@@ -23,14 +23,14 @@ func (c *Config) skipEmpty(file *tomlfile.Origins, variable, key string, typ ref
 	inFile := !file.Omitted(value) || !file.Omitted(value+"_file")
 	skip := inFile && c.protects(key, typ)
 
-	effect := "so " + key + " is empty too"
+	effect, cure := "so "+key+" is empty too", ""
 	switch {
 	case skip && typ.Kind() == reflect.Slice:
-		effect = "and is ignored: " + key + " stays as the file has it. To empty the list, set the variable to []"
+		effect, cure = "and is ignored: "+key+" stays as the file has it.", "To empty the list, set the variable to []"
 	case skip:
 		effect = "and is ignored: it cannot remove what the file gives for " + key
 	}
-	c.emptyVariables = append(c.emptyVariables, fmt.Sprintf("%s is empty, %s", variable, effect))
+	c.emptyVariables = append(c.emptyVariables, finding.New(key, variable+" is empty, "+effect, cure))
 	return skip
 }
 

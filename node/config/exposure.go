@@ -10,28 +10,32 @@ import (
 
 	"sluice/authapi/policy/route"
 	"sluice/node/config/netname"
+	"sluice/node/internal/finding"
 	"sluice/node/issuers"
 	"sluice/node/logging"
 )
 
 // This file names the valid settings that trust more than their author is likely to mean.
 
-// ExposureNotes returns the warnings about the way in which requests reach a node with this configuration.
-func ExposureNotes(c *Config) (notes []string) {
+// ExposureFindings returns the warnings about the way in which requests reach a node with this configuration.
+func ExposureFindings(c *Config) (found []Finding) {
 	u, err := url.Parse(c.PublicURL)
 	if err == nil && u.Scheme == "http" && !privateHost(u.Hostname()) {
-		notes = append(notes, "public_url begins with http://, so passwords, tokens and one-time links cross the network unencrypted: "+
-			"set up HTTPS, and begin it with https:// (docs/operate/https.md)")
+		found = append(found, finding.New("public_url",
+			"public_url begins with http://, so passwords, tokens and one-time links cross the network unencrypted",
+			"set up HTTPS, and begin it with https:// (docs/operate/https.md)"))
 	}
 	if c.trustsTCPBalancer() && !c.HTTP.ProxyProtocol {
-		notes = append(notes, "http.acme needs a balancer that passes TCP on, and if that balancer is in trusted_proxies, clients can forge their addresses: "+
-			"set http.proxy_protocol = true, and let the balancer send that protocol (docs/operate/https.md#in-a-cluster)")
+		found = append(found, finding.New("http.proxy_protocol",
+			"http.acme needs a balancer that passes TCP on, and if that balancer is in trusted_proxies, clients can forge their addresses",
+			"set http.proxy_protocol = true, and let the balancer send that protocol (docs/operate/https.md#in-a-cluster)"))
 	}
 	if c.RoutesDefault == "allow" {
-		notes = append(notes, `routes_default is "allow", so forward auth admits requests that match no route, even without a credential: `+
-			"remove the setting, and add a route for each path that should pass")
+		found = append(found, finding.New("routes_default",
+			`routes_default is "allow", so forward auth admits requests that match no route, even without a credential`,
+			"remove the setting, and add a route for each path that should pass"))
 	}
-	return notes
+	return found
 }
 
 // privateDomains are the top-level names that the internet does not resolve.
@@ -58,24 +62,26 @@ func (c *Config) trustsTCPBalancer() bool {
 // editableClaims are the objects that users write themselves at Auth0, Supabase and Clerk.
 var editableClaims = []string{"user_metadata", "unsafe_metadata"}
 
-// tokenNotes names the audiences and claims of issuers that prove nothing about a caller.
-func (c *Config) tokenNotes() (notes []string) {
+// tokenFindings names the audiences and claims of issuers that prove nothing about a caller.
+func (c *Config) tokenFindings() (found []Finding) {
 	for i, e := range c.Auth.Issuers {
 		for _, audience := range e.Audience {
 			if others := c.othersWithAudience(&e, audience); others != "" {
-				notes = append(notes, fmt.Sprintf("%s.audience: %s is also the audience of %s: give your API its own audience at the issuer",
-					issuerKey(i), logging.Quote(audience), others))
+				key := issuerKey(i) + ".audience"
+				found = append(found, finding.New(key, fmt.Sprintf("%s: %s is also the audience of %s", key, logging.Quote(audience), others),
+					"give your API its own audience at the issuer"))
 			}
 		}
 		trusted := []string{e.Claims.User, e.Claims.Machine, e.Claims.Audience, e.Claims.Organization, e.Claims.Plan, e.Claims.Owner}
 		for _, claim := range slices.Concat(trusted, e.Claims.Scopes, c.requiredClaims(&e)) {
 			if slices.ContainsFunc(editableClaims, func(name string) bool { return strings.Contains(claim, name) }) {
-				notes = append(notes, fmt.Sprintf("%s relies on the claim %s, which users can edit: use one that only you can set, such as app_metadata",
-					issuerKey(i), logging.Quote(claim)))
+				found = append(found, finding.New(issuerKey(i),
+					fmt.Sprintf("%s relies on the claim %s, which users can edit", issuerKey(i), logging.Quote(claim)),
+					"use one that only you can set, such as app_metadata"))
 			}
 		}
 	}
-	return notes
+	return found
 }
 
 // requiredClaims returns the sorted names of the claims that an issuer's entry or a rule requires of its tokens.

@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/limiter"
+	"sluice/node/internal/finding"
 	"sluice/node/tomlfile"
 )
 
@@ -71,15 +72,63 @@ func (v *validator) onFailure() {
 	}
 }
 
-// failureNotes warns if only one of the two settings is set that a node needs to serve without a leader.
-func (c *Config) failureNotes() []string {
-	const note = `%s = %q alone does not keep the API up without a majority: set on_failure = "serve" for that`
+// failureFindings warns if only one of the two settings is set that a node needs to serve without a leader.
+func (c *Config) failureFindings() []Finding {
 	for _, s := range c.impliedSettings() {
 		if *s.value == s.serve && !c.ServesWithoutLeader() {
-			return []string{fmt.Sprintf(note, s.key, s.serve)}
+			cause := fmt.Sprintf("%s = %q alone does not keep the API up without a majority", s.key, s.serve)
+			return []Finding{finding.New(s.key, cause, `set on_failure = "serve" for that`)}
 		}
 	}
 	return nil
+}
+
+// excessFindings says which limits may be exceeded after a failure.
+func (c *Config) excessFindings() (found []Finding) {
+	if c.OnFailure == "serve" {
+		return []Finding{finding.New("on_failure", `on_failure = "serve": after a failure, rates, quotas and slots may be exceeded, and a node that is cut off `+
+			"accepts revoked credentials; docs/reference/guarantees.md has the bounds", "")}
+	}
+	if c.Limits.OnIsolation != "available" {
+		return nil
+	}
+	add := func(cause string) {
+		found = append(found, finding.New("limits.on_isolation", `limits.on_isolation = "available": `+cause, ""))
+	}
+	for _, p := range c.Limits.Policies {
+		if p.Algorithm == "slots" {
+			add("the slots of " + p.Name + " may be exceeded by those of a node that is cut off")
+		}
+	}
+	for _, p := range c.policies() {
+		if p.shadow {
+			continue
+		}
+		cause := p.title + " may be exceeded " + excess(p.rule.Limit, int64(len(c.InitialMembers)))
+		if p.rule.Algorithm == "token_bucket" {
+			cause += fmt.Sprintf(", and once by the same part of the burst, %d", p.rule.Burst)
+		}
+		add(cause)
+	}
+	return found
+}
+
+// excess describes by how much isolated nodes can exceed a limit. Each can spend its share under the last roster that it knows.
+// At most a minority can be cut off while the others take over its shares. A node that is cut off later has a larger share.
+func excess(limit, nodes int64) string {
+	if nodes == 0 {
+		return fmt.Sprintf("for each node that is cut off by up to its share, %d divided by the number of nodes", limit)
+	}
+	share := func(n int64) int64 { return (limit + n - 1) / n }
+	text := fmt.Sprintf("by up to %d a window for each node that is cut off (%d nodes share %d", share(nodes), nodes, limit)
+	if minority := (nodes - 1) / 2; minority > 1 {
+		worst := int64(0)
+		for i := range minority {
+			worst += share(nodes - i)
+		}
+		text += fmt.Sprintf("; by up to %d with %d cut off one after the other", worst, minority)
+	}
+	return text + ")"
 }
 
 // RestoreDelay returns how long this node wants shares to stay lost, or 0 for as long as their windows last. A node that serves
@@ -91,9 +140,9 @@ func (c *Config) RestoreDelay() time.Duration {
 	return c.RestoreSharesAfter.D()
 }
 
-// PowerCutNotes says what a power cut costs if lost shares do not return by themselves. It is not among the Notes, because
-// `settings apply` would repeat it whenever it names another rate than the node's own file.
-func (c *Config) PowerCutNotes() []string {
+// powerCutFindings says what a power cut costs if lost shares do not return by themselves. It looks only at the node's own
+// file. Otherwise `settings apply` would repeat it whenever the longest rate is another one.
+func (c *Config) powerCutFindings() []Finding {
 	if c.OnFailure == "serve" || c.RestoreSharesAfter > 0 {
 		return nil
 	}
@@ -106,7 +155,8 @@ func (c *Config) PowerCutNotes() []string {
 		}
 	}
 	window := tomlfile.Duration(time.Duration(rates[longest].Length()) * time.Second)
-	return []string{fmt.Sprintf(`restore_shares_after is "0s": after a power loss, clients cannot use that node's share of each rate until its window ends. `+
-		`If all nodes lose power, %s refuses all requests for about %s. `+
-		`With restore_shares_after = "1m" at the top of each node's file, the shares are restored automatically, and rates can be exceeded once`, longest, window)}
+	return []Finding{finding.New("restore_shares_after",
+		fmt.Sprintf(`restore_shares_after is "0s": after a power loss, clients cannot use that node's share of each rate until its window ends. `+
+			`If all nodes lose power, %s refuses all requests for about %s.`, longest, window),
+		`With restore_shares_after = "1m" at the top of each node's file, the shares are restored automatically, and rates can be exceeded once`)}
 }

@@ -11,6 +11,8 @@ import (
 
 	"sluice/node/adminapi"
 	"sluice/node/config/routes"
+	"sluice/node/datadir"
+	"sluice/node/internal/finding"
 	"sluice/node/issuers"
 	"sluice/node/tomlfile"
 )
@@ -45,27 +47,61 @@ func (c *Config) SectionDigest(section string) string {
 	return hex.EncodeToString(digest.Sum(nil))
 }
 
-// LostFieldNotes returns a note for each route of c that loses fields, because the live route which replaces it leaves them out.
+// lostFieldFindings names each route of the node's file that loses fields, because the live route which replaces it leaves them out.
 // Likewise, it names each issuer that loses its routes.
-func (c *Config) LostFieldNotes(live *LiveSettings) (notes []string) {
+func (in *Inputs) lostFieldFindings() (found []Finding) {
+	c, live := in.Own, in.Live
 	for _, e := range c.Auth.Issuers {
 		unbound := func(next issuers.Entry) bool { return next.Issuer == e.Issuer && next.Routes == nil }
 		if e.Routes != nil && slices.ContainsFunc(live.Config.Auth.Issuers, unbound) {
-			notes = append(notes, fmt.Sprintf("The issuer %s loses the routes that only the node's configuration sets, so its tokens are valid everywhere. "+
-				"Copy routes = %s into these settings.", e.Issuer, tomlfile.Text(e.Routes)))
+			found = append(found, finding.New("auth.issuers",
+				fmt.Sprintf("The issuer %s loses the routes that only the node's configuration sets, so its tokens are valid everywhere.", e.Issuer),
+				fmt.Sprintf("Copy routes = %s into these settings.", tomlfile.Text(e.Routes))))
 		}
 	}
 	place, set := c.origins.Exactly("routes")
 	if !set || !slices.Contains(live.Sections, "routes") {
-		return notes
+		return found
 	}
 	own := routes.Written{Routes: c.Routes, Origins: c.origins}
 	next := routes.Written{Routes: live.Config.Routes, Origins: live.Config.origins}
 	for i, r := range c.Routes {
 		if lost := own.LostFields(i, next); len(lost) > 0 {
-			notes = append(notes, fmt.Sprintf("The route %s loses what only %s sets: %s. Copy what you need into these settings.",
-				cmp.Or(r.Name, r.Path), place.Source, strings.Join(lost, ", ")))
+			found = append(found, finding.New("routes",
+				fmt.Sprintf("The route %s loses what only %s sets: %s.", cmp.Or(r.Name, r.Path), place.Source, strings.Join(lost, ", ")),
+				"Copy what you need into these settings."))
 		}
 	}
-	return notes
+	return found
+}
+
+// replacedFindings names each section of the node's file that a change begins to override.
+func (in *Inputs) replacedFindings() (found []Finding) {
+	for _, key := range in.Live.Sections {
+		// Not the nearest table around it: [limits] alone sets nothing of it.
+		if p, ok := in.Own.origins.Exactly(key); ok && !slices.Contains(in.Before.Sections, key) {
+			found = append(found, finding.New(key, fmt.Sprintf("These settings replace %s in %s.", key, p), ""))
+		}
+	}
+	return found
+}
+
+// EditedInVain returns the sections of the node's file that the live settings replace with other values, and did so before the section
+// was edited. It includes those of which the node does not know whether they were edited.
+func EditedInVain(own *Config, live *LiveSettings, record *datadir.OverriddenConfig) []string {
+	return slices.DeleteFunc(own.HiddenBy(live), func(section string) bool { return record.Digests[section] == own.SectionDigest(section) })
+}
+
+// editedInVainFindings names the result of [EditedInVain].
+func (in *Inputs) editedInVainFindings() (found []Finding) {
+	if in.Overridden == nil {
+		return nil
+	}
+	for _, section := range EditedInVain(in.Own, in.Live, in.Overridden) {
+		place, _ := in.Own.origins.Exactly(section)
+		found = append(found, finding.New(section,
+			fmt.Sprintf("%s in %s has no effect, because the live settings override that section with other values", section, place),
+			"run `sluice settings show > settings.toml`, edit that file, and run `sluice settings apply settings.toml`"))
+	}
+	return found
 }

@@ -11,6 +11,7 @@ import (
 	"sluice/authapi/apiconfig"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/tomlfile"
 )
 
@@ -70,11 +71,11 @@ func (c *Config) DrainFollowsRoutes() bool {
 	return c.origins.Omitted("http.drain_timeout") && c.HTTP.DrainTimeout == defaultHTTP.DrainTimeout
 }
 
-func (c *Config) timeoutNotes() []string {
+func (c *Config) timeoutFindings() []Finding {
 	if c.DrainFollowsRoutes() {
-		return routes.TimeoutNotes(c.Routes, nil)
+		return routes.TimeoutFindings(c.Routes, nil)
 	}
-	return routes.TimeoutNotes(c.Routes, &c.HTTP.DrainTimeout)
+	return routes.TimeoutFindings(c.Routes, &c.HTTP.DrainTimeout)
 }
 
 // applyTo sets the fields of the API's configuration that this section determines.
@@ -114,15 +115,16 @@ func (c CORSConfig) forwardsPreflights() bool {
 	return c.ForwardPreflights == nil || *c.ForwardPreflights
 }
 
-// PreflightNotes says what it means if cors.forward_preflights is absent. It is not among the Notes, because live settings cannot cure it.
-func (c *Config) PreflightNotes() []string {
-	if !c.origins.Omitted("cors.forward_preflights") {
+// preflightFindings says what it means if cors.forward_preflights is true only by default.
+func (c *Config) preflightFindings() []Finding {
+	if !c.origins.Omitted("cors.forward_preflights") || !c.CORS.forwardsPreflights() {
 		return nil
 	}
-	return []string{"cors.forward_preflights is not set, so CORS preflights reach your application without a credential. Anybody can send one, " +
-		"and a handler that ignores the method then runs. With forward auth, the sender also gets its response. " +
-		"Write forward_preflights = false in [cors], or true if your application handles OPTIONS at every path. " +
-		"If web pages on other origins call it, first read docs/protect/routes.md#web-pages-on-other-origins"}
+	return []Finding{finding.New("cors.forward_preflights",
+		"cors.forward_preflights is not set, so CORS preflights reach your application without a credential. Anybody can send one, "+
+			"and a handler that ignores the method then runs. With forward auth, the sender also gets its response.",
+		"Write forward_preflights = false in [cors], or true if your application handles OPTIONS at every path. "+
+			"If web pages on other origins call it, first read docs/protect/routes.md#web-pages-on-other-origins")}
 }
 
 // servedAPIHosts returns api_hosts, with this node's address if a peer's is listed. A new node gets a copy of another node's file,

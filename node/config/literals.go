@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/textfile"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"
 	"sluice/node/webhook"
@@ -26,22 +27,23 @@ import (
 // counts nothing, or the next rule applies. It is only a warning, because released files must still load. A setting whose own check
 // refuses all such values, such as the name of a plan, is not listed here.
 
-// A literalKind returns why a value will not match and what to do, or "".
+// A literalKind returns why a value will not match, or "". A cure follows after a colon.
 type literalKind func(value string) string
 
-// LiteralNotes returns a warning for each value that can never match.
-func (c *Config) LiteralNotes() (notes []string) {
+// literalFindings names each value that can never match.
+func (c *Config) literalFindings() (found []Finding) {
 	c.eachLiteral(func(key string, kind literalKind, values ...string) {
 		for _, value := range values {
 			if value == "" {
 				continue
 			}
 			if why := kind(value); why != "" {
-				notes = append(notes, fmt.Sprintf("%s: %s %s", key, logging.Quote(value), why))
+				cause, cure, _ := strings.Cut(why, ": ")
+				found = append(found, finding.New(key, fmt.Sprintf("%s: %s %s", key, logging.Quote(value), cause), cure))
 			}
 		}
 	})
-	return notes
+	return found
 }
 
 // eachLiteral calls fn with every setting that is compared literally.

@@ -67,8 +67,8 @@ type LiveSettings struct {
 
 	extendedDurations bool // the document has a duration such as "90d" or "hour"
 	// besideConfig is true if the document has a relative path that earlier releases would not find.
-	besideConfig bool
-	pathNotes    []string
+	besideConfig  bool
+	relativePaths []Finding // see pathFindings
 }
 
 // WithSettings returns a copy of c in which the TOML document text replaces the sections that it sets. source names the document
@@ -164,7 +164,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	next.onlyLive(set, document)
 	set.SetDocument(document)
 	next.fillEntries()
-	live.besideConfig, live.pathNotes = next.resolveLive(sections)
+	live.besideConfig, live.relativePaths = next.resolveLive(sections)
 	if !templates && slices.Contains(sections, "routes") {
 		for i := range next.Routes {
 			next.Routes[i].KeepLiteral()
@@ -368,91 +368,6 @@ func (c *Config) LiveChanges(next *Config) []adminapi.SettingChange {
 		}
 	}
 	return changes
-}
-
-// LiveNotes returns a note for each of these sections that c sets too, because the live settings override it.
-func (c *Config) LiveNotes(sections []string) []string {
-	notes := []string{}
-	for _, key := range sections {
-		// Not the nearest table around it: [limits] alone sets nothing of it.
-		if p, ok := c.origins.Exactly(key); ok {
-			notes = append(notes, fmt.Sprintf("These settings replace %s in %s.", key, p))
-		}
-	}
-	return notes
-}
-
-// ResourceNotes returns what the change from c to next means for resources that next does not list.
-func (c *Config) ResourceNotes(next *Config) []string {
-	notes := c.ownResourceNotes(next)
-	scopes := next.catalog()
-	foreign := slices.DeleteFunc(c.impliedResources(), func(resource string) bool { return !scopes.ForeignScope(resource + ":*") })
-	if len(foreign) > 0 {
-		notes = append(notes, fmt.Sprintf("Only another issuer can now grant the scopes of %s. To let Sluice's keys and users pass as before, "+
-			"list these resources in scopes.resources.", strings.Join(foreign, ", ")))
-	}
-	return notes
-}
-
-// ownResourceNotes returns a note if next no longer lists some of Sluice's own resources, because the change looks as if it removed them.
-func (c *Config) ownResourceNotes(next *Config) []string {
-	unlisted := slices.DeleteFunc(policy.FirstResources(), func(r string) bool {
-		return !slices.Contains(c.Scopes.Resources, r) || slices.Contains(next.Scopes.Resources, r)
-	})
-	if len(unlisted) == 0 {
-		return nil
-	}
-	note := fmt.Sprintf("Sluice's own resources (%s) still exist without an entry in scopes.resources.", strings.Join(unlisted, ", "))
-	if len(next.Auth.Issuers) > 0 && len(next.Scopes.Resources) > 0 { // an empty list stands for Sluice's own resources
-		note += " If a route's rule requires one of their scopes, only another issuer can now grant it."
-	}
-	return []string{note}
-}
-
-// BucketNotes returns a note for each policy whose counters restart at zero after the change from c to next. A bucket's identity
-// depends on the policy's original name, window, algorithm and dimensions. So does a balance's.
-func (c *Config) BucketNotes(next *Config) []string {
-	type identity struct{ window, algorithm, by string }
-	shown := map[string]string{} // the keys with the newest names, by the keys with the original names
-	buckets := func(c *Config) map[string]identity {
-		out := map[string]identity{}
-		for _, p := range c.policies() {
-			key := p.key
-			if strings.HasPrefix(key, "plans.") && p.rule.OriginalName != "" {
-				key = "plans." + p.rule.OriginalName
-			}
-			out[key], shown[key] = identity{p.rule.windowName(), p.rule.Algorithm, ""}, p.key
-		}
-		for i, p := range c.Limits.Policies {
-			delete(out, fmt.Sprintf("limits.policies[%d]", i))
-			by := p.normalBy()
-			slices.Sort(by)
-			key := "limits.policies." + cmp.Or(p.OriginalName, p.Name)
-			out[key], shown[key] = identity{p.windowName(), p.Algorithm, strings.Join(by, " ")}, "limits.policies."+p.Name
-		}
-		return out
-	}
-	before, after := buckets(c), buckets(next)
-	var notes []string
-	for _, key := range slices.Sorted(maps.Keys(before)) {
-		if before[key].algorithm == "balance" && before[key] != after[key] {
-			notes = append(notes, "Requests no longer spend the balances of "+shown[key]+". They keep their units, which a policy with another name or dimension does not get.")
-		}
-	}
-	for _, key := range slices.Sorted(maps.Keys(after)) {
-		switch old, ok := before[key]; {
-		case old == after[key]:
-		case after[key].algorithm == "balance":
-			notes = append(notes, shown[key]+" refuses a customer's requests until that customer has credits: "+
-				"give them with `sluice balance create`, and its --refill or `sluice balance grant`")
-		case ok:
-			notes = append(notes, "The counters of "+shown[key]+" restart at zero. In the current window, a client may get both the old limit and the new one.")
-		}
-	}
-	if c.Limits.IPv6Prefix != next.Limits.IPv6Prefix {
-		notes = append(notes, "The counters of IPv6 addresses may restart at zero. In the current window, such a client may get its limits twice.")
-	}
-	return notes
 }
 
 // Compile returns the routes and limits of a valid configuration, so that they can be examined. It reads no files.

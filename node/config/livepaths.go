@@ -5,13 +5,14 @@ import (
 	"os"
 	"path/filepath"
 
+	"sluice/node/internal/finding"
 	"sluice/raftfsm/state"
 )
 
 // resolveLive makes the relative paths in these sections absolute. They start at the configuration's directory, as those in the node's
 // file do. Releases up to 0.9.0 read them from the working directory, so a file that exists there stays in use, with a note.
 // besideConfig is true if such a release would not find one of the files.
-func (c *Config) resolveLive(sections []string) (besideConfig bool, notes []string) {
+func (c *Config) resolveLive(sections []string) (besideConfig bool, found []Finding) {
 	if c.origins.File() == "" {
 		return false, nil
 	}
@@ -24,18 +25,18 @@ func (c *Config) resolveLive(sections []string) (besideConfig bool, notes []stri
 		if err != nil || workingErr != nil {
 			return // the working directory is gone, and the check of the file says so
 		}
-		switch found, err := os.Stat(working); {
+		switch file, err := os.Stat(working); {
 		case err != nil:
 			*path, besideConfig = proper, true
-		case isFile(proper, found):
+		case isFile(proper, file):
 			*path = proper
 		default:
 			*path = working
-			notes = append(notes, fmt.Sprintf("%s is read from the node's working directory, as %s: "+
-				"a node that starts elsewhere looks for %s, and refuses all requests without it; write the absolute path", key, working, proper))
+			found = append(found, finding.New(key, fmt.Sprintf("%s is read from the node's working directory, as %s: "+
+				"a node that starts elsewhere looks for %s, and refuses all requests without it;", key, working, proper), "write the absolute path"))
 		}
 	})
-	return besideConfig, notes
+	return besideConfig, found
 }
 
 // isFile reports whether path leads to the file.
@@ -44,8 +45,8 @@ func isFile(path string, file os.FileInfo) bool {
 	return err == nil && os.SameFile(other, file)
 }
 
-// PathNotes returns a warning for each path of the document that depends on the node's working directory.
-func (s *LiveSettings) PathNotes() []string { return s.pathNotes }
+// pathFindings names each path of the live settings that depends on the node's working directory.
+func (in *Inputs) pathFindings() []Finding { return in.Live.relativePaths }
 
 // LiveFiles returns the files that a stored text of the live settings names, whether they exist or not. They are those that a node with
 // the configuration c and this working directory reads.

@@ -16,6 +16,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/node/config/netname"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/secret"
 )
 
@@ -37,8 +38,8 @@ func (c MailConfig) shownURL() string {
 	return apiconfig.Mail{URL: c.URL}.MaskedURL(secret.Secret(c.URL).String())
 }
 
-// notes returns the warnings about credentials that may work nevertheless.
-func (c MailConfig) notes() (notes []string) {
+// findings returns the warnings about credentials that may work nevertheless.
+func (c MailConfig) findings() (found []Finding) {
 	password, _ := c.readPassword() // the validator reports both errors
 	api := apiconfig.Mail{URL: c.URL, Password: password}
 	user, _ := api.User()
@@ -46,16 +47,16 @@ func (c MailConfig) notes() (notes []string) {
 		return nil
 	}
 	if c.URL == c.shownURL() {
-		notes = append(notes, "mail.url has the mask that `sluice config show` prints in place of the user: write the user there")
+		found = append(found, finding.New("mail.url", "mail.url has the mask that `sluice config show` prints in place of the user", "write the user there"))
 	}
 	if subtle.ConstantTimeCompare([]byte(user), []byte(password)) == 1 {
-		notes = append(notes, "the user in mail.url is also the password, so whoever reads the configuration has it: "+
-			"at Postmark, create an SMTP token, and use its access key as the user and its secret key as the password")
+		found = append(found, finding.New("mail.url", "the user in mail.url is also the password, so whoever reads the configuration has it",
+			"at Postmark, create an SMTP token, and use its access key as the user and its secret key as the password"))
 	}
 	if problem := api.PasswordProblem(); problem != "" {
-		notes = append(notes, "the password in mail.password_file "+problem)
+		found = append(found, finding.New("mail.password_file", "the password in mail.password_file "+problem, ""))
 	}
-	return notes
+	return found
 }
 
 // apiMail translates [mail]. It reads the files.

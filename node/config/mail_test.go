@@ -83,7 +83,7 @@ func TestMail_Credentials(t *testing.T) {
 		if !strings.Contains(notes, c.note) {
 			t.Errorf("%+v: got the notes %q, want %q", c, notes, c.note)
 		}
-		if got := cfg.Mail.notes(); c.note == "" && got != nil {
+		if got := cfg.Mail.findings(); c.note == "" && got != nil {
 			t.Errorf("%+v: got the notes %q, want none", c, got)
 		}
 		var shown strings.Builder

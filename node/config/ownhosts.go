@@ -9,11 +9,12 @@ import (
 	"strings"
 
 	"sluice/node/config/netname"
+	"sluice/node/internal/finding"
 	"sluice/node/secret"
 )
 
-// uncoveredHostNotes names each of Sluice's own hosts that gets no certificate, if the cluster orders its certificates.
-func (c *Config) uncoveredHostNotes() (notes []string) {
+// uncoveredHostFindings names each of Sluice's own hosts that gets no certificate, if the cluster orders its certificates.
+func (c *Config) uncoveredHostFindings() (found []Finding) {
 	domains := c.HTTP.ACME.Names()
 	if len(domains) == 0 {
 		return nil
@@ -23,11 +24,12 @@ func (c *Config) uncoveredHostNotes() (notes []string) {
 	for _, host := range slices.Sorted(maps.Keys(hosts)) {
 		inFile := noFile == nil && file.Leaf.VerifyHostname(host) == nil
 		if !inFile && !slices.Contains(domains, host) {
-			notes = append(notes, fmt.Sprintf("no certificate covers %s (%s), so clients and links that use this host get a certificate error: "+
-				"add it to http.acme.domains, or use a name from that list", host, hosts[host]))
+			found = append(found, finding.New("http.acme.domains",
+				fmt.Sprintf("no certificate covers %s (%s), so clients and links that use this host get a certificate error", host, hosts[host]),
+				"add it to http.acme.domains, or use a name from that list"))
 		}
 	}
-	return notes
+	return found
 }
 
 // ownHosts returns the hosts at which users reach Sluice itself, each with a setting that names it.

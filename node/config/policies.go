@@ -13,7 +13,6 @@ import (
 	"sluice/node/config/routes"
 	"sluice/node/logging"
 	"sluice/node/tomlfile"
-	"sluice/node/webhook"
 )
 
 // PolicyConfig is one [[limits.policies]] entry: a limit on top of the layers' own.
@@ -95,85 +94,6 @@ func (c *Config) policies() []namedPolicy {
 		list = append(list, namedPolicy{key, fmt.Sprintf("%s (%s)", key, p.Name), p.RuleConfig, p.Shadow, account})
 	}
 	return list
-}
-
-// Notes returns warnings about a valid configuration, one sentence each.
-func (c Config) Notes() []string {
-	notes := c.EmptyVariableNotes()
-	if failover := c.Raft.HeartbeatTimeout + c.Raft.ElectionTimeout; c.Auth.MaxStaleness <= failover && c.Auth.OnStale == "refuse" {
-		notes = append(notes, fmt.Sprintf("auth.max_staleness is %s and a failover may take longer than %s: nodes will refuse credentials for a moment whenever the leader is lost",
-			c.Auth.MaxStaleness, failover))
-	}
-	if on := c.OAuth.Enabled(); len(on) > 0 && c.PublicURL == "" {
-		notes = append(notes, fmt.Sprintf("%s is configured and public_url is not: callback URLs will use http and the host name that each client used",
-			on[0].Key))
-	}
-	if c.LeaveOnStop && c.Peer.TLSCert != "" {
-		notes = append(notes, "leave_on_stop gives this node a new id at a restart, and peer.tls_cert names the present one: "+
-			"remove leave_on_stop, unless you issue a certificate before each start")
-	}
-	notes = append(notes, c.publicURLNotes()...)
-	notes = append(notes, c.OAuth.Notes()...)
-	notes = append(notes, c.openNotes()...)
-	notes = append(notes, c.operatorNotes()...)
-	notes = append(notes, routes.Notes(c.Routes, c.APIHosts)...)
-	notes = append(notes, c.consoleNotes()...)
-	notes = append(notes, c.uncoveredHostNotes()...)
-	notes = append(notes, c.doorNotes()...)
-	notes = append(notes, c.accessNotes()...)
-	notes = append(notes, ExposureNotes(&c)...)
-	notes = append(notes, c.tokenNotes()...)
-	notes = append(notes, c.verificationNotes()...)
-	notes = append(notes, c.Mail.notes()...)
-	notes = append(notes, c.zeroNotes()...)
-	notes = append(notes, c.LiteralNotes()...)
-	notes = append(notes, c.unreachableNotes()...)
-	notes = append(notes, c.chosenNotes()...)
-	notes = append(notes, c.priceNotes()...)
-	notes = append(notes, c.timeoutNotes()...)
-	notes = append(notes, c.SecretFileNotes()...)
-	notes = append(notes, webhook.Notes(c.Webhooks)...)
-	notes = append(notes, c.failureNotes()...)
-	if c.OnFailure == "serve" {
-		return append(notes, `on_failure = "serve": after a failure, rates, quotas and slots may be exceeded, and a node that is cut off `+
-			"accepts revoked credentials; docs/reference/guarantees.md has the bounds")
-	}
-	if c.Limits.OnIsolation != "available" {
-		return notes
-	}
-	for _, p := range c.Limits.Policies {
-		if p.Algorithm == "slots" {
-			notes = append(notes, `limits.on_isolation = "available": the slots of `+p.Name+" may be exceeded by those of a node that is cut off")
-		}
-	}
-	for _, p := range c.policies() {
-		if !p.shadow {
-			note := `limits.on_isolation = "available": ` + p.title + " may be exceeded " + excess(p.rule.Limit, int64(len(c.InitialMembers)))
-			if p.rule.Algorithm == "token_bucket" {
-				note += fmt.Sprintf(", and once by the same part of the burst, %d", p.rule.Burst)
-			}
-			notes = append(notes, note)
-		}
-	}
-	return notes
-}
-
-// excess describes by how much isolated nodes can exceed a limit. Each can spend its share under the last roster that it knows.
-// At most a minority can be cut off while the others take over its shares. A node that is cut off later has a larger share.
-func excess(limit, nodes int64) string {
-	if nodes == 0 {
-		return fmt.Sprintf("for each node that is cut off by up to its share, %d divided by the number of nodes", limit)
-	}
-	share := func(n int64) int64 { return (limit + n - 1) / n }
-	text := fmt.Sprintf("by up to %d a window for each node that is cut off (%d nodes share %d", share(nodes), nodes, limit)
-	if minority := (nodes - 1) / 2; minority > 1 {
-		worst := int64(0)
-		for i := range minority {
-			worst += share(nodes - i)
-		}
-		text += fmt.Sprintf("; by up to %d with %d cut off one after the other", worst, minority)
-	}
-	return text + ")"
 }
 
 var policyName = regexp.MustCompile(`^[a-z0-9_-]{1,63}$`)

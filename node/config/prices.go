@@ -2,9 +2,11 @@ package config
 
 import (
 	"fmt"
+	"strings"
 
 	"sluice/authapi/policy/price"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/tomlfile"
 )
 
@@ -53,17 +55,19 @@ func priceValues(p PolicyConfig) (list []tomlfile.Value) {
 	return list
 }
 
-// priceNotes names the settings that do not charge what they seem to.
-func (c *Config) priceNotes() (notes []string) {
+// priceFindings names the settings that do not charge what they seem to.
+func (c *Config) priceFindings() (found []Finding) {
 	limits, err := c.apiLimits()
 	if err != nil {
 		return nil
 	}
 	list := routes.API(c.Routes)
 	for i, p := range limits.Policies {
+		key := fmt.Sprintf("limits.policies[%d]", i)
 		for _, note := range p.PriceNotes(list) {
-			notes = append(notes, fmt.Sprintf("limits.policies[%d] (%s): %s", i, p.Name, note))
+			cause, cure, _ := strings.Cut(note, ": ")
+			found = append(found, finding.New(key, fmt.Sprintf("%s (%s): %s", key, p.Name, cause), cure))
 		}
 	}
-	return notes
+	return found
 }

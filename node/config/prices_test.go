@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"sluice/node/internal/finding"
 )
 
 const (
@@ -108,7 +110,7 @@ func TestPrices_Notes(t *testing.T) {
 	} {
 		live := withPrices(t, tt[0])
 		live.Config.Limits.Policies[0].CostPerEvent = 1
-		if got := fmt.Sprint(live.Config.priceNotes()); !strings.Contains(got, tt[1]) {
+		if got := fmt.Sprint(finding.Texts(live.Config.priceFindings())); !strings.Contains(got, tt[1]) {
 			t.Errorf("%s: got %s, want %s", tt[0], got, tt[1])
 		}
 	}
@@ -164,7 +166,7 @@ timeout = "10m"
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := fmt.Sprint(c.priceNotes(), c.timeoutNotes()); !strings.Contains(got, tt.want) {
+		if got := fmt.Sprint(finding.Texts(c.priceFindings()), finding.Texts(c.timeoutFindings())); !strings.Contains(got, tt.want) {
 			t.Errorf("%q in place of %q: got %s, want %s", tt.new, tt.old, got, tt.want)
 		}
 	}

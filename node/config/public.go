@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/logging"
 )
 
@@ -31,21 +32,22 @@ func (v *validator) registration() {
 	v.oneOf("auth.registration", v.c.Auth.Registration, "open", "closed")
 }
 
-// doorNotes returns what strangers can do by registering, or with a token of a shared issuer.
-func (c *Config) doorNotes() (notes []string) {
-	for _, e := range c.Auth.Issuers {
+// doorFindings returns what strangers can do by registering, or with a token of a shared issuer.
+func (c *Config) doorFindings() (found []Finding) {
+	for i, e := range c.Auth.Issuers {
 		if e.AdmitsStrangers() {
-			notes = append(notes, fmt.Sprintf("the issuer %s gives tokens with your audience to others too: "+
-				"name a claim that only your callers have in the entry's require (docs/identify/issuers.md)", logging.Quote(e.Issuer)))
+			found = append(found, finding.New(issuerKey(i), fmt.Sprintf("the issuer %s gives tokens with your audience to others too", logging.Quote(e.Issuer)),
+				"name a claim that only your callers have in the entry's require (docs/identify/issuers.md)"))
 		}
 	}
 	if c.Auth.Registration != "open" {
-		return notes
+		return found
 	}
 	passes, readable, writable := c.openToStrangers()
 	if passes && len(c.Auth.Issuers) > 0 {
-		notes = append(notes, `auth.registration is "open" alongside auth.issuers, so anybody who registers passes rules without an account at an issuer: `+
-			"close the registration, or name a scope outside scopes.resources in each rule (docs/operate/checklist.md#decide-who-may-come-in)")
+		found = append(found, finding.New("auth.registration",
+			`auth.registration is "open" alongside auth.issuers, so anybody who registers passes rules without an account at an issuer`,
+			"close the registration, or name a scope outside scopes.resources in each rule (docs/operate/checklist.md#decide-who-may-come-in)"))
 	}
 	var may []string
 	if len(writable) > 0 {
@@ -55,18 +57,20 @@ func (c *Config) doorNotes() (notes []string) {
 		may = append(may, "read "+strings.Join(readable, ", "))
 	}
 	if len(may) > 0 {
-		notes = append(notes, fmt.Sprintf(`auth.registration is "open", and anybody who registers has every scope and may %s: `+
-			`set auth.registration = "closed", or name plans in the rules (docs/operate/checklist.md#decide-who-may-come-in)`, strings.Join(may, ", and ")))
+		found = append(found, finding.New("auth.registration",
+			`auth.registration is "open", and anybody who registers has every scope and may `+strings.Join(may, ", and "),
+			`set auth.registration = "closed", or name plans in the rules (docs/operate/checklist.md#decide-who-may-come-in)`))
 	}
 	if !c.Auth.Invitations {
-		notes = append(notes, "whoever registers can add any user to an organization without asking that user: "+
-			`set auth.invitations = true in each node's file, or auth.registration = "closed"`)
+		found = append(found, finding.New("auth.invitations", "whoever registers can add any user to an organization without asking that user",
+			`set auth.invitations = true in each node's file, or auth.registration = "closed"`))
 	}
 	if len(c.Limits.KeyCeiling.ExemptEnvironments) > 0 {
-		notes = append(notes, "limits.key_ceiling.exempt_environments lets anybody who registers create a key with any limit: "+
-			"use exempt_organizations if outsiders can reach the cluster (docs/operate/checklist.md#decide-who-may-come-in)")
+		found = append(found, finding.New("limits.key_ceiling.exempt_environments",
+			"limits.key_ceiling.exempt_environments lets anybody who registers create a key with any limit",
+			"use exempt_organizations if outsiders can reach the cluster (docs/operate/checklist.md#decide-who-may-come-in)"))
 	}
-	return notes
+	return found
 }
 
 // openToStrangers reports whether a new account is enough for some request. It names the routes at which the account may only read,
@@ -84,10 +88,4 @@ func (c *Config) openToStrangers() (passes bool, readable, writable []string) {
 		}
 	}
 	return len(c.Routes) == 0 || c.RoutesDefault == "allow" || len(readable)+len(writable) > 0, readable, writable
-}
-
-// DoorNotes returns what strangers can do after the change from c to next, if that is new.
-func (c *Config) DoorNotes(next *Config) []string {
-	known := c.doorNotes()
-	return slices.DeleteFunc(next.doorNotes(), func(note string) bool { return slices.Contains(known, note) })
 }

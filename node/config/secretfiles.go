@@ -11,12 +11,13 @@ import (
 
 	"sluice/node/backupfile"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/secret"
 	"sluice/node/webhook"
 )
 
-// SecretFileNotes names the files with secrets that every user of the machine can read.
-func (c *Config) SecretFileNotes() []string {
+// secretFileFindings names the files with secrets that every user of the machine can read.
+func (c *Config) secretFileFindings() (found []Finding) {
 	files := map[string]string{
 		"secrets.cluster_file": c.Secrets.ClusterFile, "secrets.key_file": c.Secrets.KeyFile, "secrets.previous_key_file": c.Secrets.PreviousKeyFile,
 		"admin.token_file": c.Admin.TokenFile, "admin.read_token_file": c.Admin.ReadTokenFile, "grpc.token_file": c.GRPC.TokenFile,
@@ -53,15 +54,14 @@ func (c *Config) SecretFileNotes() []string {
 			files[key] = p.Source
 		}
 	}
-	var notes []string
 	said := map[string]bool{}
 	for _, key := range slices.Sorted(maps.Keys(files)) {
 		if path := files[key]; path != "" && !said[path] && openToAll(path) {
 			said[path] = true
-			notes = append(notes, fmt.Sprintf("%s: every user of this machine can read %s: `chmod o= %s`", key, path, path))
+			found = append(found, finding.New(key, key+": every user of this machine can read "+path, "`chmod o= "+path+"`"))
 		}
 	}
-	return notes
+	return found
 }
 
 // openToAll reports whether every user of the machine can read a file. Secrets that an orchestrator mounts are exempt, because a

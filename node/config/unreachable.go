@@ -5,11 +5,12 @@ import (
 
 	"sluice/authapi/policy"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 )
 
-// unreachableNotes names the policies that allow more than a basic limit. Their authors often expect them to raise it.
+// unreachableFindings names the policies that allow more than a basic limit. Their authors often expect them to raise it.
 // It also names the routes at which basic_limit = false changes nothing.
-func (c *Config) unreachableNotes() (notes []string) {
+func (c *Config) unreachableFindings() (found []Finding) {
 	limits, err := c.apiLimits()
 	if err != nil {
 		return nil
@@ -23,17 +24,19 @@ func (c *Config) unreachableNotes() (notes []string) {
 		if u.Replaces {
 			cure += ", or set basic_limit = false in the routes that the policy is for"
 		}
-		notes = append(notes, fmt.Sprintf("limits.policies[%d] (%s) allows %d, which is never reached because %s (%d) refuses first: "+
-			"a policy only adds a limit, so %s", u.Policy, c.Limits.Policies[u.Policy].Name, u.Limit, basic, u.Basic.Limit, cure))
+		key := fmt.Sprintf("limits.policies[%d]", u.Policy)
+		cause := fmt.Sprintf("%s (%s) allows %d, which is never reached because %s (%d) refuses first",
+			key, c.Limits.Policies[u.Policy].Name, u.Limit, basic, u.Basic.Limit)
+		found = append(found, finding.New(key+".limit", cause, "a policy only adds a limit, so "+cure))
 	}
 	for i := range list {
 		if policy.KeepsBasicLimit(&list[i], limits.Policies) {
-			notes = append(notes, fmt.Sprintf("%s (%s) has basic_limit = false, but the basic limit still applies because no policy takes its place: "+
-				`add a rate such as by = ["key"], window = "1m", without shadow, refund or a cost from the response (docs/protect/routes.md#a-higher-limit-for-one-route)`,
-				routes.Key(i), list[i].Name))
+			found = append(found, finding.New(routes.Key(i)+".basic_limit",
+				fmt.Sprintf("%s (%s) has basic_limit = false, but the basic limit still applies because no policy takes its place", routes.Key(i), list[i].Name),
+				`add a rate such as by = ["key"], window = "1m", without shadow, refund or a cost from the response (docs/protect/routes.md#a-higher-limit-for-one-route)`))
 		}
 	}
-	return notes
+	return found
 }
 
 // basicLimitKey returns the setting that holds a layer's limit. plan may be "", and the route's index may be -1.

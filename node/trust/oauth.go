@@ -13,6 +13,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/textfile"
 	"sluice/node/config/netname"
+	"sluice/node/internal/finding"
 	"sluice/node/logging"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
@@ -139,8 +140,11 @@ func (c *OAuthConfig) Load() (authapi.OAuthConfig, error) {
 	return out, nil
 }
 
-// Notes names the providers that are known not to work.
-func (c *OAuthConfig) Notes() (notes []string) {
+// Notes returns the messages of [ProviderFindings].
+func (c *OAuthConfig) Notes() (notes []string) { return finding.Texts(ProviderFindings(c)) }
+
+// ProviderFindings names the providers that are known not to work.
+func ProviderFindings(c *OAuthConfig) (found []finding.Finding) {
 	for _, p := range c.Enabled() {
 		issuer, err := url.Parse(p.Issuer)
 		if err != nil {
@@ -155,9 +159,9 @@ func (c *OAuthConfig) Notes() (notes []string) {
 		default:
 			continue
 		}
-		notes = append(notes, p.Key+".issuer: sign-ins there fail: "+why)
+		found = append(found, finding.New(p.Key+".issuer", p.Key+".issuer: sign-ins there fail: "+why, ""))
 	}
-	return notes
+	return found
 }
 
 func (v *Checker) oauth() {

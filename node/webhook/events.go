@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"sluice/node/internal/finding"
 )
 
 // eventNames has the name of each audit event on a line. `go generate ./docs/docstest` writes the file.
@@ -23,31 +25,33 @@ var (
 	}
 )
 
-// Notes returns a warning for each name or group that matches no event, or whose events the entry's organizations leave out. That is
+// Findings returns a warning for each name or group that matches no event, or whose events the entry's organizations leave out. That is
 // not an error, because the same configuration must work with the previous and the next version during an upgrade.
-func Notes(entries []Entry) (notes []string) {
+func Findings(entries []Entry) (found []finding.Finding) {
 	for i, e := range entries {
 		for _, pattern := range e.Events {
-			if note := e.noteOn(pattern); note != "" {
-				notes = append(notes, fmt.Sprintf("%s.events: %q %s", Key(i), pattern, note))
+			if cause, cure := e.flaw(pattern); cause != "" {
+				key := Key(i) + ".events"
+				found = append(found, finding.New(key, fmt.Sprintf("%s: %q %s", key, pattern, cause), cure))
 			}
 		}
 	}
-	return notes
+	return found
 }
 
-func (e *Entry) noteOn(pattern string) string {
+// flaw returns why the entry gets no event of this name or group, and the cure. Otherwise it returns empty strings.
+func (e *Entry) flaw(pattern string) (cause, cure string) {
 	selected := slices.DeleteFunc(strings.Fields(eventNames), func(name string) bool { return !matches(pattern, name) })
 	switch {
 	case len(selected) == 0:
-		return "matches no event; docs/reference/events.md lists the names"
+		return "matches no event;", "docs/reference/events.md lists the names"
 	case e.SelectsAll():
 	case allMatch(ofCluster, selected):
-		return `belongs to no organization, so it arrives only with organizations = ["*"]`
+		return `belongs to no organization, so it arrives only with organizations = ["*"]`, ""
 	case len(e.Organizations) == 0 && allMatch(slices.Concat(ofUsers, ofCluster), selected):
-		return `is about users, but only the sellers' events are sent by default; add organizations = ["*"]`
+		return "is about users, but only the sellers' events are sent by default;", `add organizations = ["*"]`
 	}
-	return ""
+	return "", ""
 }
 
 // allMatch reports whether each name matches one of the patterns.

@@ -8,6 +8,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
+	"sluice/node/internal/finding"
 	"sluice/node/logging"
 )
 
@@ -52,8 +53,8 @@ func (r *Entry) translateAccess(to *authapi.Route) {
 	}
 }
 
-// networkNotes names each route that has no allowed_networks, and takes requests from a route that has them.
-func networkNotes(list []Entry) (notes []string) {
+// networkFindings names each route that has no allowed_networks, and takes requests from a route that has them.
+func networkFindings(list []Entry) (found []finding.Finding) {
 	m, err := route.NewMatcher(API(list))
 	if err != nil {
 		return nil
@@ -64,9 +65,10 @@ func networkNotes(list []Entry) (notes []string) {
 			continue
 		}
 		if above := m.RestrictedAbove(r); above != nil {
-			notes = append(notes, fmt.Sprintf("%s (%s) admits every address, although it is below the route %s, which has allowed_networks: "+
-				"routes inherit nothing, so repeat the list if it should apply", Key(r.Index), r.Name, above.Name))
+			found = append(found, finding.New(Key(r.Index),
+				fmt.Sprintf("%s (%s) admits every address, although it is below the route %s, which has allowed_networks", Key(r.Index), r.Name, above.Name),
+				"routes inherit nothing, so repeat the list if it should apply"))
 		}
 	}
-	return notes
+	return found
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 )
 
 func TestAccess_Settings(t *testing.T) {
@@ -61,7 +62,7 @@ func TestNotes_RoutesInheritNoNetworks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if notes := fmt.Sprint(routes.Notes(cfg.Routes, nil)); strings.Contains(notes, "routes inherit nothing") != test.warns {
+		if notes := fmt.Sprint(finding.Texts(routes.Findings(cfg.Routes, nil))); strings.Contains(notes, "routes inherit nothing") != test.warns {
 			t.Errorf("got the notes %s, want %+v", notes, test)
 		}
 	}

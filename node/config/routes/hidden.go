@@ -6,13 +6,14 @@ import (
 	"strings"
 
 	"sluice/authapi/policy/route"
+	"sluice/node/internal/finding"
 	"sluice/node/tomlfile"
 )
 
 // This file names what operators write in vain: routes that other routes hide, and fields that the live settings hide.
 
-// hiddenRouteNotes returns a note for each route that loses its requests to a broader route with a more exact host.
-func hiddenRouteNotes(list []Entry) (notes []string) {
+// hiddenRouteFindings names each route that loses its requests to a broader route with a more exact host.
+func hiddenRouteFindings(list []Entry) (found []finding.Finding) {
 	const mostHiders = 5
 	m, err := route.NewMatcher(API(list))
 	if err != nil {
@@ -34,10 +35,10 @@ func hiddenRouteNotes(list []Entry) (notes []string) {
 		if r.Host() != "" {
 			winner, cure = "an exact host", "add a copy of it with that host"
 		}
-		notes = append(notes, fmt.Sprintf("%s (%s) is hidden %s, because %s wins. Its rules do not protect %s there: if they should, %s",
-			Key(r.Index), r.Name, strings.Join(names, " and "), winner, r.Path, cure))
+		found = append(found, finding.New(Key(r.Index), fmt.Sprintf("%s (%s) is hidden %s, because %s wins. Its rules do not protect %s there",
+			Key(r.Index), r.Name, strings.Join(names, " and "), winner, r.Path), "if they should, "+cure))
 	}
-	return notes
+	return found
 }
 
 // Written is a list of routes, with the record of which fields their author has set.

@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 )
 
 func TestNotes_HiddenRoutes(t *testing.T) {
@@ -38,7 +39,7 @@ func TestNotes_HiddenRoutes(t *testing.T) {
 		"metadata that is served":   {[]routes.Entry{at("a/"), metadata}, ""},
 		"metadata of an upstream":   {[]routes.Entry{open, metadata}, "(metadata) is hidden by the route a/ on a"},
 	} {
-		notes := strings.Join(routes.Notes(test.list, []string{"localhost"}), "\n")
+		notes := strings.Join(finding.Texts(routes.Findings(test.list, []string{"localhost"})), "\n")
 		if got := subject.ReplaceAllString(notes, "$1"); got != test.want {
 			t.Errorf("%s: got the notes %q, want only %q", name, notes, test.want)
 		}
@@ -61,7 +62,7 @@ func TestNotes_WildcardHosts(t *testing.T) {
 		{[]routes.Entry{at("*.a", "/console")}, "at /console on api.a, because Sluice handles them first: give Sluice its own host name, and remove api.a from"},
 		{[]routes.Entry{at("*.b", "/console")}, ""},
 	} {
-		notes := strings.Join(routes.Notes(test.list, []string{"localhost", "api.a"}), "\n")
+		notes := strings.Join(finding.Texts(routes.Findings(test.list, []string{"localhost", "api.a"})), "\n")
 		if !strings.Contains(notes, test.want) || (notes == "") != (test.want == "") {
 			t.Errorf("got the notes %q, want %q", notes, test.want)
 		}

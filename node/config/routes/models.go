@@ -8,6 +8,7 @@ import (
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
+	"sluice/node/internal/finding"
 	"sluice/node/secret"
 )
 
@@ -45,19 +46,20 @@ func (v *Checker) modelSettings(key string, r *Entry) {
 	}
 }
 
-// modelNotes says what a customer can get from a model's server without paying for it.
-func (r *Entry) modelNotes(key string) (notes []string) {
+// modelFindings says what a customer can get from a model's server without paying for it.
+func (r *Entry) modelFindings(key string) (found []finding.Finding) {
 	inputLast := r.IncludeUsage || strings.HasSuffix(r.Path, "/chat/completions") || strings.HasSuffix(r.Path, "/v1/responses")
 	if inputLast && r.CancelOnDisconnect {
-		notes = append(notes, fmt.Sprintf("%s (%s) has cancel_on_disconnect, and a stream in OpenAI's formats states its "+
-			"input last, so a customer who leaves early pays nothing for the input: remove cancel_on_disconnect", key, r.Path))
+		found = append(found, finding.New(key+".cancel_on_disconnect", fmt.Sprintf("%s (%s) has cancel_on_disconnect, and a stream in OpenAI's formats states its "+
+			"input last, so a customer who leaves early pays nothing for the input", key, r.Path), "remove cancel_on_disconnect"))
 	}
 	sharesAccount := r.UpstreamHeaders != "" && (hostedModel(r.Upstream) || slices.ContainsFunc(r.Upstreams, hostedModel))
 	if sharesAccount && !r.onlyRunsOrListsModels() {
-		notes = append(notes, fmt.Sprintf("%s (%s) opens more of your account at the provider than one call, so customers may read each other's stored data "+
-			"or start unbilled batches: give each path that you sell a route with exact = true, and allow only POST", key, r.Path))
+		found = append(found, finding.New(key,
+			fmt.Sprintf("%s (%s) opens more of your account at the provider than one call, so customers may read each other's stored data "+
+				"or start unbilled batches", key, r.Path), "give each path that you sell a route with exact = true, and allow only POST"))
 	}
-	return notes
+	return found
 }
 
 // modelProviders are the domains of providers at which one key opens the stored data of the whole account.

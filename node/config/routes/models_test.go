@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 )
 
 const modelRoute = "[[routes]]\npath = '/v1'\nrules = [{ methods = ['POST'] }]\n"
@@ -22,7 +23,7 @@ func TestModelSettings_Live(t *testing.T) {
 	if err := cfg.Show(&shown); err != nil || strings.Contains(shown.String(), "hidden") {
 		t.Errorf("the configuration shows the secret, or fails: %v", err)
 	}
-	if notes := routes.Notes(cfg.Routes, nil); !strings.Contains(fmt.Sprint(notes), "proxies log queries") {
+	if notes := finding.Texts(routes.Findings(cfg.Routes, nil)); !strings.Contains(fmt.Sprint(notes), "proxies log queries") {
 		t.Errorf("no warning in %q", notes)
 	}
 	for more, want := range map[string]string{
@@ -62,7 +63,7 @@ func TestNotes_CancellingAChatLosesItsInput(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if notes := routes.Notes(cfg.Routes, nil); strings.Contains(fmt.Sprint(notes), "pays nothing for the input") != want {
+		if notes := finding.Texts(routes.Findings(cfg.Routes, nil)); strings.Contains(fmt.Sprint(notes), "pays nothing for the input") != want {
 			t.Errorf("%q has the notes %q, want a warning: %v", more, notes, want)
 		}
 	}

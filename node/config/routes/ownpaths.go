@@ -7,6 +7,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/authapi/policy/route"
+	"sluice/node/internal/finding"
 )
 
 // below reports whether p is prefix or in it, by whole segments.
@@ -24,36 +25,40 @@ func ownHost(apiHosts []string, host, path string) bool {
 		slices.ContainsFunc(everywherePaths, func(own string) bool { return below(path, own) })
 }
 
-// Notes says what in valid routes may surprise.
-func Notes(list []Entry, apiHosts []string) []string {
-	var notes []string
+// Findings says what in valid routes may surprise.
+func Findings(list []Entry, apiHosts []string) (found []finding.Finding) {
 	byHost := slices.IndexFunc(list, func(r Entry) bool { return r.Host != "" })
 	if byHost >= 0 && usesForwardAuth(list) {
-		notes = append(notes, fmt.Sprintf("routes[%d].host: rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, as nginx does "+
-			"with $host and not with $http_host: docs/protect/proxies.md", byHost))
+		key := Key(byHost) + ".host"
+		found = append(found, finding.New(key, key+": rules differ by host, so a proxy that asks Sluice has to name the host that it uses itself, "+
+			"as nginx does with $host and not with $http_host", "docs/protect/proxies.md"))
 	}
 	for i, r := range list {
+		key := Key(i)
 		if slices.ContainsFunc(r.Credentials, func(place string) bool { return strings.HasPrefix(place, "query:") }) {
-			notes = append(notes, fmt.Sprintf("routes[%d].credentials takes keys from the query, and proxies log queries: "+
-				"keep the query out of their logs, and move clients to a header", i))
+			found = append(found, finding.New(key+".credentials", key+".credentials takes keys from the query, and proxies log queries",
+				"keep the query out of their logs, and move clients to a header"))
 		}
-		notes = append(notes, r.modelNotes(Key(i))...)
+		found = append(found, r.modelFindings(key)...)
 		if hidden := r.hiddenPaths(apiHosts); len(hidden) > 0 {
-			notes = append(notes, fmt.Sprintf("routes[%d].path is %s, and Sluice itself serves paths below %s: if the upstream has such paths, %s",
-				i, r.Path, strings.Join(hidden, ", "), r.ownPathCure(apiHosts)))
+			found = append(found, finding.New(key+".path",
+				fmt.Sprintf("%s.path is %s, and Sluice itself serves paths below %s", key, r.Path, strings.Join(hidden, ", ")),
+				"if the upstream has such paths, "+r.ownPathCure(apiHosts)))
 		}
 		if hosts := r.blockedHosts(apiHosts); hosts != "" {
-			notes = append(notes, fmt.Sprintf("routes[%d] (%s) never gets requests for Sluice's own endpoints at %s on %s, because Sluice handles them first: %s",
-				i, r.Name, r.Path, hosts, r.ownPathCure(apiHosts)))
+			found = append(found, finding.New(key+".path",
+				fmt.Sprintf("%s (%s) never gets requests for Sluice's own endpoints at %s on %s, because Sluice handles them first", key, r.Name, r.Path, hosts),
+				r.ownPathCure(apiHosts)))
 		}
 		for j, other := range list[:i] {
 			if other.Host == r.Host && other.Path != r.Path && strings.EqualFold(other.Path, r.Path) && !other.CaseSensitive && !r.CaseSensitive {
-				notes = append(notes, fmt.Sprintf("routes[%d].path and routes[%d].path differ only in case, so requests have to meet the rules of both: "+
-					"if the application tells them apart, set case_sensitive in both", j, i))
+				found = append(found, finding.New(key+".path",
+					fmt.Sprintf("%s.path and %s.path differ only in case, so requests have to meet the rules of both", Key(j), key),
+					"if the application tells them apart, set case_sensitive in both"))
 			}
 		}
 	}
-	return slices.Concat(notes, preflightNotes(list), hiddenRouteNotes(list), hiddenCallNotes(list, apiHosts), networkNotes(list))
+	return slices.Concat(found, preflightFindings(list), hiddenRouteFindings(list), hiddenCallFindings(list, apiHosts), networkFindings(list))
 }
 
 // usesForwardAuth reports whether a route can serve only a proxy's checks. The gateway uses a route without an upstream for the metadata.
@@ -125,8 +130,8 @@ func (r *Entry) hiddenPaths(apiHosts []string) []string {
 	return hidden
 }
 
-// hiddenCallNotes names Sluice's calls that go to an upstream instead.
-func hiddenCallNotes(list []Entry, apiHosts []string) (notes []string) {
+// hiddenCallFindings names Sluice's calls that go to an upstream instead.
+func hiddenCallFindings(list []Entry, apiHosts []string) (found []finding.Finding) {
 	m, err := route.NewMatcher(API(list))
 	if err != nil || len(apiHosts) > 0 {
 		return nil
@@ -134,16 +139,17 @@ func hiddenCallNotes(list []Entry, apiHosts []string) (notes []string) {
 	for i, r := range list {
 		var hidden []string
 		for _, path := range route.YieldingPaths {
-			if found := m.Covering(r.Host, path); found != nil && found.Index == i && r.gateway() {
+			if winner := m.Covering(r.Host, path); winner != nil && winner.Index == i && r.gateway() {
 				hidden = append(hidden, path)
 			}
 		}
 		if len(hidden) > 0 {
-			notes = append(notes, fmt.Sprintf("routes[%d] (%s%s) hides Sluice's endpoints at %s: the upstream gets their requests, "+
-				"unless you name the hosts of Sluice's API in api_hosts", i, r.Host, r.Path, strings.Join(hidden, ", ")))
+			found = append(found, finding.New(Key(i)+".path",
+				fmt.Sprintf("routes[%d] (%s%s) hides Sluice's endpoints at %s", i, r.Host, r.Path, strings.Join(hidden, ", ")),
+				"the upstream gets their requests, unless you name the hosts of Sluice's API in api_hosts"))
 		}
 	}
-	return notes
+	return found
 }
 
 // HidesConsole reports whether a route turns the users' console off on a host. listed says whether that host is in api_hosts.
@@ -152,21 +158,21 @@ func HidesConsole(list []Entry, host string, listed bool) bool {
 	return err == nil && new(authapi.ConsoleConfig).Rival(m.Routes(), []byte(host), listed) != nil
 }
 
-// ConsoleNotes says where the routes turn the users' console off.
-func ConsoleNotes(list []Entry, apiHosts []string, console authapi.ConsoleConfig) []string {
+// ConsoleFindings says where the routes turn the users' console off.
+func ConsoleFindings(list []Entry, apiHosts []string, console authapi.ConsoleConfig) []finding.Finding {
 	m, err := route.NewMatcher(API(list))
 	if err != nil || console.Off || console.Host != "" {
 		return nil
 	}
-	const why = "because the application's scripts could act as a signed-in user: " +
-		"give the console its own host name in console.host, or set console.public = false"
+	const why = "because the application's scripts could act as a signed-in user"
+	const cure = "give the console its own host name in console.host, or set console.public = false"
 	if len(apiHosts) == 0 && console.Rival(m.Routes(), nil, false) != nil {
-		return []string{"gateway routes turn the users' console (/console) off, " + why}
+		return []finding.Finding{finding.New("console.host", "gateway routes turn the users' console (/console) off, "+why, cure)}
 	}
 	for _, host := range apiHosts {
 		if r := console.Rival(m.Routes(), []byte(host), true); r != nil {
-			return []string{fmt.Sprintf("routes[%d] lets browsers open pages on %s, and turns the users' console (/console) off there, %s",
-				r.Index, host, why)}
+			cause := fmt.Sprintf("routes[%d] lets browsers open pages on %s, and turns the users' console (/console) off there, %s", r.Index, host, why)
+			return []finding.Finding{finding.New(Key(r.Index), cause, cure)}
 		}
 	}
 	return nil

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+
+	"sluice/node/internal/finding"
 )
 
-// preflightNotes names the routes whose rules undo their forward_preflights = true.
-func preflightNotes(list []Entry) (notes []string) {
+// preflightFindings names the routes whose rules undo their forward_preflights = true.
+func preflightFindings(list []Entry) (found []finding.Finding) {
 	namesOptions := func(r Rule) bool { return slices.Contains(r.Methods, http.MethodOptions) }
 	coversOptions := func(r Rule) bool { return namesOptions(r) || slices.Contains(r.Methods, "*") }
 	for i, r := range list {
@@ -15,9 +17,10 @@ func preflightNotes(list []Entry) (notes []string) {
 			continue
 		}
 		if applied := r.Rules[slices.IndexFunc(r.Rules, coversOptions)]; !applied.Anonymous {
-			notes = append(notes, fmt.Sprintf("routes[%d] (%s) has forward_preflights = true, but a rule names OPTIONS, so preflights "+
-				"still need a credential: remove OPTIONS from its rules", i, r.Path))
+			found = append(found, finding.New(Key(i)+".forward_preflights",
+				fmt.Sprintf("routes[%d] (%s) has forward_preflights = true, but a rule names OPTIONS, so preflights still need a credential", i, r.Path),
+				"remove OPTIONS from its rules"))
 		}
 	}
-	return notes
+	return found
 }

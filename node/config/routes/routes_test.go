@@ -16,6 +16,7 @@ import (
 	"sluice/authapi"
 	"sluice/node/config"
 	"sluice/node/config/routes"
+	"sluice/node/internal/finding"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -261,7 +262,7 @@ func TestRoutes_Notes(t *testing.T) {
 			t.Errorf("%s: %v", test.name, err)
 			continue
 		}
-		notes := routes.Notes(cfg.Routes, cfg.APIHosts)
+		notes := finding.Texts(routes.Findings(cfg.Routes, cfg.APIHosts))
 		if len(notes) != len(test.want) {
 			t.Errorf("%s: %q, want %d", test.name, notes, len(test.want))
 			continue

@@ -54,8 +54,8 @@ func (c *InitCommand) Run(env shell.Env) error {
 	}
 	c.printSteps(stdout, nodes)
 	if cfg, err := config.Load(nodes[0].configPath(), nil); err == nil {
-		for _, note := range config.ExposureNotes(&cfg) {
-			shell.Warn(env, note)
+		for _, note := range config.ExposureFindings(&cfg) {
+			shell.Warn(env, note.String())
 		}
 	}
 	return nil

@@ -1,0 +1,129 @@
+package config
+
+import (
+	"slices"
+
+	"sluice/node/config/routes"
+	"sluice/node/datadir"
+	"sluice/node/internal/finding"
+	"sluice/node/trust"
+	"sluice/node/webhook"
+)
+
+// This file has the one list of checks. The start, a reload, `config check`, `settings diff` and `apply`, settings_file and the console
+// all run it. A new check is a function, a line in the list, and a sample in cmd/sluice/internal/cli/checks_test.go.
+
+// Finding is something in valid settings that their author is unlikely to mean.
+type Finding = finding.Finding
+
+// Inputs is what a caller of [Check] knows. A check is left out if its inputs are missing.
+type Inputs struct {
+	// Live is the node's configuration with the live settings on top. It has no Sections if there are none. It is required.
+	Live *LiveSettings
+	Own  *Config // the node's configuration alone
+	// Before is what Live would replace. It is nil unless the caller changes the live settings, and it requires Own.
+	Before *LiveSettings
+	// Overridden is the record in the node's data directory. It requires Own.
+	Overridden *datadir.OverriddenConfig
+}
+
+type check struct {
+	title string // the message in the log
+	run   func(*Inputs) []Finding
+}
+
+var checks = []check{
+	{"a section of the node's configuration is replaced", ofChange((*Inputs).replacedFindings)},
+	{"counters change", compared((*Config).bucketFindings)},
+	{"live settings lack fields of the node's configuration", ofChange((*Inputs).lostFieldFindings)},
+	{"a path in the live settings depends on the working directory", (*Inputs).pathFindings},
+	{"resources change", compared((*Config).resourceFindings)},
+	{"live settings override sections of this node's configuration", (*Inputs).editedInVainFindings},
+	{"an environment variable is empty", inForce((*Config).emptyVariableFindings)},
+	{"an election outlasts auth.max_staleness", inForce((*Config).stalenessFindings)},
+	{"a restart invalidates the certificate for peers", inForce((*Config).leaveFindings)},
+	{"public_url does not fit", inForce((*Config).publicURLFindings)},
+	{"a sign-in provider does not work", inForce(func(c *Config) []Finding { return trust.ProviderFindings(&c.OAuth) })},
+	{"a listener trusts every caller", inForce((*Config).listenerFindings)},
+	{"every user of this machine is an operator", inForce((*Config).operatorFindings)},
+	{"a route may surprise", inForce(func(c *Config) []Finding { return routes.Findings(c.Routes, c.APIHosts) })},
+	{"routes turn the console off", inForce((*Config).consoleFindings)},
+	{"a host has no certificate", inForce((*Config).uncoveredHostFindings)},
+	{"strangers can get in", inForce((*Config).doorFindings)},
+	{"a route takes other tokens than it seems to", inForce((*Config).accessFindings)},
+	{"requests reach the node unprotected", inForce(ExposureFindings)},
+	{"a claim proves nothing", inForce((*Config).tokenFindings)},
+	{"users cannot verify their addresses", inForce((*Config).verificationFindings)},
+	{"the credentials for mail look wrong", inForce(func(c *Config) []Finding { return c.Mail.findings() })},
+	{"a 0 does not mean unlimited", inForce((*Config).zeroFindings)},
+	{"a plan has no limit and refuses all its requests", inForce((*Config).planLimitFindings)},
+	{"a value never matches", inForce((*Config).literalFindings)},
+	{"a limit has no effect", inForce((*Config).unreachableFindings)},
+	{"callers may share a counter", inForce((*Config).chosenFindings)},
+	{"a price is not what it seems", inForce((*Config).priceFindings)},
+	{"a timeout cuts slow responses", inForce((*Config).timeoutFindings)},
+	// A secret can leak even if the live settings do not use it.
+	{"a secret is open to others", both(inForce((*Config).secretFileFindings), ofFile((*Config).secretFileFindings))},
+	{"a webhook misses events", inForce(func(c *Config) []Finding { return webhook.Findings(c.Webhooks) })},
+	{"the node does not serve without a leader", inForce((*Config).failureFindings)},
+	{"limits may be exceeded after a failure", inForce((*Config).excessFindings)},
+	{"lost shares do not return", ofFile((*Config).powerCutFindings)},
+	{"preflights reach the application", ofFile((*Config).preflightFindings)},
+}
+
+// Check runs all checks whose inputs it has. It reads the files that the settings name.
+func Check(in Inputs) (found []Finding) {
+	for _, c := range checks {
+		for _, f := range c.run(&in) {
+			f.Check = c.title
+			found = append(found, f)
+		}
+	}
+	return found
+}
+
+// CheckTitles returns the values that [Finding.Check] can have.
+func CheckTitles() (titles []string) {
+	for _, c := range checks {
+		titles = append(titles, c.title)
+	}
+	return titles
+}
+
+// inForce adapts a check of the values that decide requests, wherever they were written.
+func inForce(run func(*Config) []Finding) func(*Inputs) []Finding {
+	return func(in *Inputs) []Finding { return run(&in.Live.Config) }
+}
+
+// ofFile adapts a check of the node's own configuration, which live settings cannot cure.
+func ofFile(run func(*Config) []Finding) func(*Inputs) []Finding {
+	return func(in *Inputs) []Finding {
+		if in.Own == nil {
+			return nil
+		}
+		return run(in.Own)
+	}
+}
+
+// ofChange adapts a check that runs only if the live settings change.
+func ofChange(run func(*Inputs) []Finding) func(*Inputs) []Finding {
+	return func(in *Inputs) []Finding {
+		if in.Before == nil {
+			return nil
+		}
+		return run(in)
+	}
+}
+
+// compared adapts a check of the values before and after a change.
+func compared(run func(before, after *Config) []Finding) func(*Inputs) []Finding {
+	return ofChange(func(in *Inputs) []Finding { return run(&in.Before.Config, &in.Live.Config) })
+}
+
+// both joins two checks, and leaves out what the second repeats.
+func both(first, second func(*Inputs) []Finding) func(*Inputs) []Finding {
+	return func(in *Inputs) []Finding {
+		found := first(in)
+		return append(found, slices.DeleteFunc(second(in), func(f Finding) bool { return slices.Contains(found, f) })...)
+	}
+}
