@@ -41,7 +41,7 @@ oauth.providers.x = { client_id = "a", client_secret = "b" }
 
 // readInPlace lists the settings and sections that are not copied: the code that uses them reads them from Config.
 var readInPlace = []string{
-	"name", "cluster", "data_dir", "initial_members", "initial_count", "join", "leave_on_stop", "restrict_local_operators",
+	"edition", "name", "cluster", "data_dir", "initial_members", "initial_count", "join", "leave_on_stop", "restrict_local_operators",
 	"peer", "gossip", "raft", "storage", "admin", "gubernator", "secrets", "log", "access_log", "backup", "membership", "webhooks",
 	"restore_shares_after", "settings_file",
 	"http.listen", "http.tls_cert", "http.tls_key", "http.acme", "http.drain_delay", "http.drain_timeout",

@@ -69,6 +69,7 @@ var checks = []check{
 	{"limits may be exceeded after a failure", inForce((*Config).excessFindings)},
 	{"lost shares do not return", ofFile((*Config).powerCutFindings)},
 	{"preflights reach the application", ofFile((*Config).preflightFindings)},
+	{"the node has no edition", ofFile((*Config).editionFindings)},
 }
 
 // Check runs all checks whose inputs it has. It reads the files that the settings name.

@@ -52,6 +52,8 @@ import (
 // Config is one node's configuration file (TOML), the environment's overrides applied. Every field has a line in
 // reference.toml.
 type Config struct {
+	// Edition is 0 or [Edition2027]. Load gives the settings that are left out the edition's defaults.
+	Edition        int      `toml:"edition"`
 	Name           string   `toml:"name"`
 	Cluster        string   `toml:"cluster"`
 	DataDir        string   `toml:"data_dir"`

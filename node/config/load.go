@@ -104,6 +104,7 @@ func readConfig(path string, environ []string) (Config, []tomlfile.Problem, erro
 	}
 	problems = append(problems, cfg.override(environ)...)
 	problems = append(problems, cfg.pathProblems()...)
+	cfg.applyEdition(func(string) bool { return true })
 	cfg.fillEntries()
 	cfg.ApplyOnFailure()
 	if cfg.Mail.URL != "" && !cfg.explicit("auth.require_verified_email") {
