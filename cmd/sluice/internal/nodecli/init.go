@@ -20,6 +20,7 @@ import (
 
 // InitCommand is `sluice init`.
 type InitCommand struct {
+	Edition        *int     `placeholder:"YEAR" help:"Write 2027 for a new installation. What you leave out of the settings then stays as it is, or is closed."`
 	Upstream       string   `placeholder:"URL" help:"The application to protect. Every request to it then needs a key or a token."`
 	Domain         []string `placeholder:"NAME" help:"Serve HTTPS for these names, with certificates from Let's Encrypt. The host of --public-url is added."`
 	Listen         *string  `placeholder:"ADDR" help:"Where clients reach a node (default: :8080; with --domain :443, except in the image)."`
@@ -57,6 +58,10 @@ func (c *InitCommand) Run(env shell.Env) error {
 		for _, note := range config.ExposureFindings(&cfg) {
 			shell.Warn(env, note.String())
 		}
+	}
+	if c.Edition == nil {
+		shell.Warn(env, "this installation has no edition, so what you leave out may be open or free: "+
+			"write edition = 2027 at the top of "+configName+", as `sluice init --edition 2027` does")
 	}
 	return nil
 }

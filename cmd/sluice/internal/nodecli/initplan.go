@@ -48,6 +48,9 @@ func (n *newNode) machine() string {
 
 // plan returns the nodes that the flags describe. A single node does not listen for peers on the network.
 func (c *InitCommand) plan(inImage bool) ([]*newNode, error) {
+	if c.Edition != nil && *c.Edition != config.Edition2027 {
+		return nil, shell.Usagef("--edition: want %d, which is the only edition that this release knows, not %d", config.Edition2027, *c.Edition)
+	}
 	if err := c.normalizeURLs(); err != nil {
 		return nil, err
 	}

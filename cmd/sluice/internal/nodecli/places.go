@@ -39,7 +39,7 @@ func findConfig(named string, env shell.Env) (string, error) {
 	case present(installed):
 		return installed, nil
 	case !env.InImage():
-		return "", shell.Usagef("there is no %s: name the node's file with --config, or write one with `sluice init`", installed)
+		return "", shell.Usagef("there is no %s: name the node's file with --config, or write one with `sluice init --edition 2027`", installed)
 	case present(onVolume):
 		return onVolume, nil
 	}
