@@ -5,6 +5,7 @@ import (
 
 	"sluice/authapi"
 	"sluice/limiter"
+	"sluice/node/config"
 	"sluice/node/datadir"
 	"sluice/node/membership"
 	"sluice/raftfsm"
@@ -17,8 +18,8 @@ var (
 	ErrOtherKey = authapi.ErrSecretsKey
 )
 
-// NeedsOperator reports whether a restart would fail with the same error until an operator changes the data directory or the
-// secrets. Other errors may be temporary, such as a port in use or a cluster that refuses the node for now.
+// NeedsOperator reports whether a restart would fail with the same error until an operator changes the data directory, the
+// secrets or the configuration. Other errors may be temporary, such as a port in use or a cluster that refuses the node for now.
 func NeedsOperator(err error) bool {
 	for _, final := range []error{
 		ErrNotDataDir, ErrLogLost, ErrFormationChanged, ErrOtherKey, ErrRemoved, ErrLeft, ErrTwin, ErrSuperseded, ErrRecovering, ErrWeakSecret,
@@ -28,7 +29,7 @@ func NeedsOperator(err error) bool {
 			return true
 		}
 	}
-	return false
+	return errors.As(err, new(*config.RefusedError))
 }
 
 // ErrSuperseded means that the cluster was recovered without this node, and that this node finds no leader of its own.

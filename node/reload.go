@@ -78,8 +78,11 @@ func (n *Node) Reload(load func() (Config, error)) error {
 
 // takeOver applies a loaded configuration. Steps that can fail come first. If the last of them fails, the keys are restored.
 func (n *Node) takeOver(next Config) error {
+	err := n.settings.CheckReload(next)
+	if err != nil {
+		return err
+	}
 	var tokens []privilege.Token
-	var err error
 	if n.admin != nil {
 		if tokens, err = next.Admin.ReadTokens(); err != nil {
 			return fmt.Errorf("reload tokens: %w", err)

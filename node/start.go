@@ -263,12 +263,6 @@ func (n *Node) openStores() error {
 	if err := n.data.ModeError(); err != nil {
 		n.log.Warn("the data directory keeps its mode", "component", "storage", "error", err)
 	}
-	for _, note := range n.cfg.EmptyVariableNotes() {
-		n.log.Warn("an environment variable is empty", "component", "config", "problem", note)
-	}
-	for _, note := range n.cfg.SecretFileNotes() {
-		n.log.Warn("a secret is open to others", "component", "secrets", "problem", note)
-	}
 	n.network, err = peer.New(peer.Config{
 		Self: PeerIdentity{NodeID: n.data.NodeID, Cluster: n.cfg.Cluster}, Keys: n.keys, Settings: n.cfg.Peer, Clocks: n.clocks,
 		Resolver: n.opts.resolver, ClusterID: n.clusterID, OtherCluster: n.otherCluster, Log: n.log.With("component", "peer"),
@@ -315,10 +309,10 @@ func (n *Node) openStores() error {
 		return err
 	}
 	n.limits.SetFSM(n.fsm)
-	n.settings = settings.New(settings.Config{
+	n.settings, err = settings.New(settings.Config{
 		Node: n.cfg, Data: n.data, Log: n.log, FSM: n.fsm, Limits: n.limits, API: n.publicAPI,
 	})
-	return nil
+	return err
 }
 
 // listen opens all listeners and serves on them.
@@ -394,6 +388,11 @@ func (n *Node) form(ctx context.Context) error {
 	found, err := n.membership.Find(ctx)
 	if err != nil {
 		return n.data.ExplainDamage(err)
+	}
+	if found.Bootstrap != nil {
+		if err := n.settings.CheckFounding(); err != nil {
+			return err
+		}
 	}
 	dir, err := n.data.Sub(datadir.RaftDir)
 	if err != nil {

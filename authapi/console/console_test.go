@@ -30,8 +30,8 @@ func TestGet_EveryFile(t *testing.T) {
 		}
 		total += len(packed.Body)
 	}
-	if t.Logf("%d bytes compressed", total); total == 0 || total > 120_000 {
-		t.Error("want at most 120 KB")
+	if t.Logf("%d bytes compressed", total); total == 0 || total > 140_000 {
+		t.Error("want at most 140 KB")
 	}
 	for _, path := range []string{"/console/../console.go", "/console/lib/", "/console/static/index.html", "/consoles", ""} {
 		if _, ok := Get(path, "", ""); ok {

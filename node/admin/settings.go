@@ -60,13 +60,13 @@ func (a *Server) checkSettings(r *http.Request, in adminapi.SettingsCheck) (admi
 		if err != nil {
 			return adminapi.SettingsPlan{}, err
 		}
-		return a.settings.Plan(config.SettingsName(s.Version), s.Text)
+		return a.settings.Plan(rollbackTo(s))
 	}
 	source, text, err := a.document(in.Source, *in.Text)
 	if err != nil {
 		return adminapi.SettingsPlan{}, err
 	}
-	return a.settings.Plan(source, text)
+	return a.settings.Plan(settings.Change{Source: source, Text: text})
 }
 
 func (a *Server) putSettings(r *http.Request, in adminapi.SettingsPut) (adminapi.SettingsApplied, error) {
@@ -77,7 +77,7 @@ func (a *Server) putSettings(r *http.Request, in adminapi.SettingsPut) (adminapi
 	if err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
-	return a.editor.Propose(r.Context(), adminhttp.Operator(r), source, text, *in.ExpectedVersion, nil)
+	return a.editor.Propose(r.Context(), adminhttp.Operator(r), settings.Change{Source: source, Text: text, Prune: in.Prune}, *in.ExpectedVersion)
 }
 
 func (a *Server) rollBackSettings(r *http.Request, in adminapi.SettingsRollback) (adminapi.SettingsApplied, error) {
@@ -89,7 +89,11 @@ func (a *Server) rollBackSettings(r *http.Request, in adminapi.SettingsRollback)
 	if err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
-	return a.editor.Propose(r.Context(), adminhttp.Operator(r), config.SettingsName(s.Version), s.Text, *in.ExpectedVersion, &s.Version)
+	return a.editor.Propose(r.Context(), adminhttp.Operator(r), rollbackTo(s), *in.ExpectedVersion)
+}
+
+func rollbackTo(s state.Settings) settings.Change {
+	return settings.Change{Source: config.SettingsName(s.Version), Text: s.Text, Restores: &s.Version}
 }
 
 // document returns the name and the text of a document that an operator has sent. It removes a byte-order mark, because nodes

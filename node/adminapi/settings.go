@@ -54,6 +54,8 @@ type SettingsPut struct {
 	Text            *string `json:"text"`
 	Source          string  `json:"source,omitempty"`
 	ExpectedVersion *uint64 `json:"expected_version"` // the newest that the caller knows of; 0 for none
+	// Prune agrees to SettingsPlan.Removed. A node with the edition requires it. Nodes up to 0.11.0 do not know it.
+	Prune bool `json:"prune,omitempty"`
 }
 
 // SettingsRollback is the body of [RollBackSettings].
@@ -68,6 +70,10 @@ type SettingsPlan struct {
 	Same    bool            `json:"same"`    // the document is the newest version's, or Settings.InForce
 	Changes []SettingChange `json:"changes"` // on the answering node; others may have other configurations
 	Notes   []string        `json:"notes"`
+	// Removed has the live sections that the document leaves out, and then the routes, policies, plans and issuers that go: "routes.admin".
+	Removed []string `json:"removed,omitempty"`
+	// NeedsPrune means that applying the document requires SettingsPut.Prune.
+	NeedsPrune bool `json:"needs_prune,omitempty"`
 }
 
 // SettingsApplied is the answer of [PutSettings] and POST /v1/settings/rollback. Version is the newest version. Applied is

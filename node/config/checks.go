@@ -23,6 +23,8 @@ type Inputs struct {
 	Own  *Config // the node's configuration alone
 	// Before is what Live would replace. It is nil unless the caller changes the live settings, and it requires Own.
 	Before *LiveSettings
+	// Copy is the version that the document of a change comes from, if that is known and is not the newest. It requires Before.
+	Copy *Copy
 	// Overridden is the record in the node's data directory. It requires Own.
 	Overridden *datadir.OverriddenConfig
 }
@@ -70,6 +72,8 @@ var checks = []check{
 	{"lost shares do not return", ofFile((*Config).powerCutFindings)},
 	{"preflights reach the application", ofFile((*Config).preflightFindings)},
 	{"the node has no edition", ofFile((*Config).editionFindings)},
+	{"an outdated copy undoes a later change", ofChange((*Inputs).undoneFindings)},
+	{"a section falls back to the node's configuration", ofChange((*Inputs).fallbackFindings)},
 }
 
 // Check runs all checks whose inputs it has. It reads the files that the settings name.

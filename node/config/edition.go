@@ -1,6 +1,10 @@
 package config
 
-import "sluice/node/internal/finding"
+import (
+	"sluice/node/adminapi"
+	"sluice/node/internal/finding"
+	"sluice/node/tomlfile"
+)
 
 // Edition2027 is the edition under which what is left out stays as it is, or is closed. A later release never refuses more under it.
 const Edition2027 = 2027
@@ -31,6 +35,21 @@ func (c *Config) applyEdition(loaded func(setting string) bool) {
 			d.apply(c)
 		}
 	}
+}
+
+// EditionChanges returns the values that differ between a configuration without the edition, and the same one with it.
+func EditionChanges(without, with *Config) []adminapi.SettingChange {
+	changes := without.LiveChanges(with)
+	for _, d := range editionDefaults {
+		if inSections(d.setting, liveKeys()) {
+			continue
+		}
+		from, to := tomlfile.Leaves(*without, d.setting)[d.setting], tomlfile.Leaves(*with, d.setting)[d.setting]
+		if from != to {
+			changes = append(changes, adminapi.SettingChange{Key: d.setting, From: &from, To: &to})
+		}
+	}
+	return changes
 }
 
 func (v *validator) edition() {

@@ -38,9 +38,14 @@ func (c *Config) SectionDigest(section string) string {
 			keyed = append(keyed, routes.Key(i))
 		}
 	}
+	return c.writtenDigest(section, keyed)
+}
+
+// writtenDigest returns a digest of what is written in a section, without the keys in except.
+func (c *Config) writtenDigest(section string, except []string) string {
 	digest, values := sha256.New(), tomlfile.Leaves(*c, section)
 	for _, key := range slices.Sorted(maps.Keys(values)) {
-		if !c.origins.Omitted(key) && !inSections(key, keyed) {
+		if !c.origins.Omitted(key) && !inSections(key, except) {
 			fmt.Fprintf(digest, "%s = %s\n", key, values[key])
 		}
 	}

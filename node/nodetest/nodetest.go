@@ -244,6 +244,14 @@ func (c *Cluster) listen() (ln net.Listener) {
 	return ln
 }
 
+// FreeAddress returns an address that no member has had, and that is free for TCP and UDP.
+func (c *Cluster) FreeAddress() string {
+	c.t.Helper()
+	free := c.listen()
+	free.Close()
+	return free.Addr().String()
+}
+
 // Absent closes the listeners that are held for a member that has not started, so that whoever dials it is refused at
 // once, as by a machine without the process.
 func (c *Cluster) Absent(i int) {
@@ -285,9 +293,7 @@ func (c *Cluster) Open(i int) (*node.Node, error) {
 		}
 	}
 	if m.Config.Gossip.Listen == net.JoinHostPort(c.host, "0") {
-		free := c.listen()
-		free.Close()
-		m.Config.Gossip.Listen = free.Addr().String()
+		m.Config.Gossip.Listen = c.FreeAddress()
 	}
 	logger := slog.New(slog.NewTextHandler(c.logs, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	opts := []node.Option{

@@ -60,32 +60,34 @@ func (e *Editor) CatchUp(ctx context.Context) {
 	e.settings.Adopt()
 }
 
-// Propose makes text the cluster's settings, if expected is still the newest version. It returns once they are in force on this
-// node. For a rollback, restores is the version that comes back. Otherwise it is nil.
-func (e *Editor) Propose(ctx context.Context, by authapi.Operator, source, text string, expected uint64, restores *uint64) (adminapi.SettingsApplied, error) {
-	next := state.Settings{Version: expected + 1, Text: text}
-	if restores != nil {
-		next.Rollback, next.Restores = true, *restores
-	}
-	return e.propose(ctx, by, source, next)
+// Propose makes a document the cluster's settings, if expected is still the newest version. It returns once they are in force on this node.
+func (e *Editor) Propose(ctx context.Context, by authapi.Operator, c Change, expected uint64) (adminapi.SettingsApplied, error) {
+	return e.propose(ctx, by, c, expected, "")
 }
 
-// propose checks and stores the version s. Without a FileDigest, s keeps that of the version before it.
-func (e *Editor) propose(ctx context.Context, by authapi.Operator, source string, s state.Settings) (adminapi.SettingsApplied, error) {
-	text, expected := s.Text, s.Version-1
+// propose checks and stores a version. Without a fileDigest, the version keeps that of the one before it.
+func (e *Editor) propose(ctx context.Context, by authapi.Operator, c Change, expected uint64, fileDigest string) (adminapi.SettingsApplied, error) {
+	source, text := c.Source, c.Text
+	s := state.Settings{Version: expected + 1, Text: text, FileDigest: fileDigest}
+	if c.Restores != nil {
+		s.Rollback, s.Restores = true, *c.Restores
+	}
 	ctx, cancel := context.WithTimeout(ctx, consensus.ProposeTimeout)
 	defer cancel()
 	if err := e.replica.Freshness().CatchUp(ctx); err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
 	e.settings.Adopt()
-	plan, err := e.settings.Plan(source, text)
+	plan, removal, err := e.settings.plan(c)
 	if err != nil {
 		return adminapi.SettingsApplied{}, err
 	}
 	out := adminapi.SettingsApplied{SettingsPlan: plan}
 	if plan.Version != expected {
 		return out, errSettingsMoved(plan.Version, expected)
+	}
+	if plan.NeedsPrune && !c.Prune {
+		return out, errNeedsPrune(source, removal)
 	}
 	// A file's text is stored even if it is in force already, so that the cluster remembers the file.
 	fromFile := s.FileDigest != ""

@@ -82,7 +82,7 @@ func (f *fileFollower) look(ctx context.Context) error {
 	case digest == f.refused && time.Now().Before(f.retryAt):
 		return f.refusal
 	}
-	if err := f.apply(ctx, state.Settings{Version: newest.Version + 1, Text: string(text), FileDigest: digest}); err != nil {
+	if err := f.apply(ctx, string(text), newest.Version, digest); err != nil {
 		f.refused, f.refusal, f.retryAt = digest, err, time.Now().Add(fileRetry)
 		return err
 	}
@@ -105,12 +105,13 @@ func sameFile(path, text string) error {
 }
 
 // apply stores the version, and logs the notes that an operator would have seen in the preview.
-func (f *fileFollower) apply(ctx context.Context, next state.Settings) error {
+func (f *fileFollower) apply(ctx context.Context, text string, expected uint64, digest string) error {
 	const source = "settings_file"
-	if err := f.settings.RefuseEmpty(source, next.Text); err != nil {
+	if err := f.settings.RefuseEmpty(source, text); err != nil {
 		return err
 	}
-	applied, err := f.propose(ctx, authapi.Operator{Name: source}, source, next)
+	// The file is the whole truth, and cannot be asked.
+	applied, err := f.propose(ctx, authapi.Operator{Name: source}, Change{Source: source, Text: text, Prune: true}, expected, digest)
 	if err != nil {
 		return err
 	}

@@ -13,11 +13,7 @@ import (
 func (lv *Live) HiddenSections() []string {
 	lv.mu.Lock()
 	defer lv.mu.Unlock()
-	return editedInVain(lv.overridden, &lv.base, lv.now.Load())
-}
-
-func editedInVain(record datadir.OverriddenConfig, base *config.Config, s *runningSettings) []string {
-	return slices.DeleteFunc(base.HiddenBy(&s.live), func(section string) bool { return record.Digests[section] == base.SectionDigest(section) })
+	return config.EditedInVain(&lv.base, &lv.now.Load().live, &lv.overridden)
 }
 
 // noteOverridden brings the record up to date with s. The caller holds mu unless it is New.

@@ -37,7 +37,6 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -87,20 +86,21 @@ type Live struct {
 
 	tellMu sync.Mutex // serializes TellLimiter; locked before mu
 
+	review     review
 	warnings   lastWarnings
 	lastRoutes lastRoutes
 
 	fileFailure atomic.Pointer[error] // see FileFailure
 }
 
-// New returns a Live that starts with the newest stored settings.
-func New(c Config) *Live {
+// New returns a Live that starts with the newest stored settings. It fails if the edition refuses an edit of the node's configuration.
+func New(c Config) (*Live, error) {
 	lv := &Live{
 		log: c.Log, fsm: c.FSM, limits: c.Limits, api: c.API, base: c.Node, data: c.Data, overridden: c.Data.OverriddenConfig(),
 	}
 	own := runningSettings{live: config.LiveSettings{Config: c.Node}}
 	lv.putInForce(own.next(c.Node, lv.Newest(), nil), true)
-	return lv
+	return lv, lv.checkStart()
 }
 
 // Newest returns the newest stored version, or the zero value. It may differ from the version in force: see Version.
@@ -134,22 +134,12 @@ func (lv *Live) putInForce(s *runningSettings, atStart bool) {
 	lv.now.Store(s)
 	lv.noteOverridden(s, atStart)
 	log := lv.log.With("component", "settings")
-	if err := s.live.Config.CheckPlans(); err != nil {
-		log.Warn("a plan has no limit and refuses all its requests", "error", err)
-	}
 	switch {
 	case s.problem != nil:
 		log.Error("the newest settings do not go with this node's configuration", "newest", s.newest.Version, "running", s.version, "error", s.problem,
 			"consequence", "this node refuses all requests")
 	case s.version > 0:
 		log.Info("settings are in force", "version", s.version)
-	}
-	for _, note := range s.live.PathNotes() {
-		log.Warn("a path in the live settings depends on the working directory", "problem", note)
-	}
-	if overridden := editedInVain(lv.overridden, &lv.base, s); len(overridden) > 0 {
-		log.Warn("live settings override sections of this node's configuration: change them with `sluice settings apply`",
-			"sections", strings.Join(overridden, ", "))
 	}
 }
 
@@ -186,12 +176,13 @@ func (lv *Live) setLive(c *config.Config) error {
 // retryInterval is how often a node tries settings again that it could not run.
 const retryInterval = time.Second
 
-// Retry puts the newest settings into force as soon as they can run. It returns when ctx ends.
+// Retry puts the newest settings into force as soon as they can run, and runs the checks on each new version. It returns when ctx ends.
 func (lv *Live) Retry(ctx context.Context) {
 	for wait.Pause(ctx, retryInterval) {
 		if lv.Refuses() {
 			lv.adopt()
 		}
+		lv.findings()
 	}
 }
 

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
 	"sluice/authapi/web"
 	"sluice/node/adminapi"
 	"sluice/node/config"
+	"sluice/node/tomlfile"
 	"sluice/raftfsm/state"
 )
 
@@ -66,7 +66,7 @@ func (r *runningSettings) document() string {
 	if r.problem != nil {
 		return r.newest.Text
 	}
-	return r.live.Document(r.text)
+	return markCopy(r.live.Document(copyComments.ReplaceAllString(r.text, "")), r.version)
 }
 
 // replaced returns the settings that a new version would replace. A correction is compared with the version that it corrects.
@@ -98,41 +98,6 @@ func (lv *Live) Kept(version uint64) (state.Settings, error) {
 	return state.Settings{}, web.NewAdminProblem(http.StatusNotFound, "not_found", fmt.Sprintf("there is no version %d: %s", version, detail))
 }
 
-// Plan checks a document and says what applying it would change.
-func (lv *Live) Plan(source, text string) (adminapi.SettingsPlan, error) {
-	running, newest := lv.now.Load(), lv.Newest()
-	if running.version == newest.Version && text != newest.Text && strings.TrimSpace(text) == strings.TrimSpace(running.document()) {
-		// A new version would change something: it would override the files of all nodes with this one's.
-		return adminapi.SettingsPlan{Version: newest.Version, Same: true, Changes: []adminapi.SettingChange{}, Notes: []string{}}, nil
-	}
-	base := lv.settingsBase()
-	next, err := base.WithSettings(source, text)
-	if err != nil {
-		return adminapi.SettingsPlan{}, settingsProblem(err)
-	}
-	before := running.replaced(base)
-	fresh := slices.DeleteFunc(slices.Clone(next.Sections), func(s string) bool { return slices.Contains(before.Sections, s) })
-	plan := adminapi.SettingsPlan{
-		Version: newest.Version, Same: newest.Version > 0 && newest.Text == text && newest.Templates == next.Templates(),
-		Changes: before.Config.LiveChanges(&next.Config),
-		Notes:   append(base.LiveNotes(fresh), before.Config.BucketNotes(&next.Config)...),
-	}
-	plan.Notes = append(plan.Notes, base.LostFieldNotes(&next)...)
-	plan.Notes = append(plan.Notes, next.PathNotes()...)
-	plan.Notes = append(plan.Notes, before.Config.ResourceNotes(&next.Config)...)
-	// A note is left out only if it is about the node's own configuration and holds already.
-	own, current := base.Notes(), before.Config.Notes()
-	plan.Notes = append(plan.Notes, slices.DeleteFunc(next.Config.Notes(), func(note string) bool {
-		return slices.Contains(own, note) && slices.Contains(current, note)
-	})...)
-	if onlyLimits(plan.Changes) {
-		return plan, nil
-	}
-	lost, err := lv.consequences(&before.Config, &next.Config, changeTimeout)
-	plan.Notes = append(plan.Notes, lost...)
-	return plan, err
-}
-
 // RefuseEmpty returns an error if a valid document sets nothing. Such a file is usually left by a command that failed, and
 // applying it would remove all live settings.
 func (lv *Live) RefuseEmpty(source, text string) error {
@@ -145,15 +110,19 @@ func (lv *Live) RefuseEmpty(source, text string) error {
 
 // settingsProblem tells every problem with its place.
 func settingsProblem(err error) error {
-	var wrong *config.ConfigError
-	if !errors.As(err, &wrong) {
+	var mistakes []tomlfile.Problem
+	if wrong, ok := errors.AsType[*config.ConfigError](err); ok {
+		mistakes = wrong.Mistakes
+	} else if refused, ok := errors.AsType[*config.RefusedError](err); ok {
+		mistakes = refused.Mistakes
+	} else {
 		return err
 	}
-	p := web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", wrong.Mistakes[0].String())
-	if n := len(wrong.Mistakes); n > 1 {
+	p := web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", mistakes[0].String())
+	if n := len(mistakes); n > 1 {
 		p.Detail += fmt.Sprintf(", and %d more", n-1)
 	}
-	for _, m := range wrong.Mistakes {
+	for _, m := range mistakes {
 		p.Errors = append(p.Errors, web.AdminFieldError{Field: m.Key, Detail: m.Message, Source: m.Source, Line: m.Line, Column: m.Column})
 	}
 	return p

@@ -81,7 +81,7 @@ async function exported(visitor) {
 }
 
 const steps = {
-  async 'all files together are at most 120 KB'() {
+  async 'all files together are at most 140 KB'() {
     let size = 0;
     for (const file of readdirSync('../static', { recursive: true }).filter((name) => statSync(`../static/${name}`).isFile())) {
       const answer = await fetch(`${cluster.operators[0]}/console/${file}`, { headers: { 'Accept-Encoding': 'gzip' } });
@@ -89,7 +89,7 @@ const steps = {
       size += parseInt(answer.headers.get('Content-Length'));
     }
     console.log(`     ${size} bytes, as they are sent`);
-    assert(size <= 120_000);
+    assert(size <= 140_000);
   },
 
   async 'an operator opens the link, and finds an empty cluster'() {

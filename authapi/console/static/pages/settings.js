@@ -52,9 +52,9 @@ export const settings = component(() => {
     async function apply() {
       const plan = await check({ text });
       change({
-        title: 'Apply the settings', action: 'Apply', effect: 'They take effect on all nodes immediately.', body: [overtaken(plan.version), difference(plan)],
-        call: () => admin('PUT /v1/settings', { body: { text, expected_version: plan.version } }),
-        command: () => 'sluice settings apply settings.toml',
+        title: 'Apply the settings', action: plan.removed ? 'Remove and apply' : 'Apply', effect: 'They take effect on all nodes immediately.', body: [overtaken(plan.version), difference(plan)],
+        call: () => admin('PUT /v1/settings', { body: { text, expected_version: plan.version, prune: plan.needs_prune } }),
+        command: () => `sluice settings apply settings.toml${plan.needs_prune ? ' --prune' : ''}`,
         done(applied) {
           draft.set(null);
           return inForce(applied);

@@ -258,7 +258,8 @@ func TestWarnings_ConfigCheckJudgesTheSettingsInForce(t *testing.T) {
 func TestWarnings_Init(t *testing.T) {
 	t.Parallel()
 	n := warnedNode{t: t}
-	const cluster = "init --nodes 10.0.0.1,10.0.0.2,10.0.0.3 --trusted-proxies 10.0.0.10 --dir "
+	const cluster = "init --edition 2027 --nodes 10.0.0.1,10.0.0.2,10.0.0.3 --trusted-proxies 10.0.0.10 --dir "
 	n.warns(cluster + t.TempDir() + " --public-url https://auth.example.com")
 	n.warns(cluster+t.TempDir()+" --public-url http://auth.example.com", "unencrypted")
+	n.warns("init --dir "+t.TempDir(), "sluice init --edition 2027")
 }

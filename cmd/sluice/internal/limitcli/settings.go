@@ -20,7 +20,7 @@ import (
 type SettingsCommand struct {
 	Show     settingsShowCommand     `cmd:"" help:"Print the live settings in force, ready to edit and apply."`
 	Diff     settingsDiffCommand     `cmd:"" help:"Check a file and say what applying it would change."`
-	Apply    settingsApplyCommand    `cmd:"" help:"Apply a file of settings to the running cluster: limits, plans, policies, routes, scopes, redirect targets."`
+	Apply    settingsApplyCommand    `cmd:"" help:"Replace all live settings with a file: limits, plans, policies, routes, scopes, issuers, redirect targets."`
 	History  settingsHistoryCommand  `cmd:"" help:"List the versions that are kept."`
 	Rollback settingsRollbackCommand `cmd:"" help:"Restore the settings of an earlier version, as a new version."`
 }
@@ -65,7 +65,7 @@ func versionText(v adminapi.SettingsVersion) string {
 
 // settingsFile is a document of settings.
 type settingsFile struct {
-	File string `arg:"" help:"TOML file with the sections to set, as in a node's configuration; '-' is standard input."`
+	File string `arg:"" help:"TOML file that replaces all live settings. Begin with the output of 'sluice settings show'. '-' is standard input."`
 }
 
 // maxSettingsFile bounds what is read. It is more than any settings may have, which the node refuses.
@@ -97,6 +97,9 @@ func (c *settingsDiffCommand) Run(ctx context.Context, env shell.Env) error {
 	req := adminclient.NewRequest(adminapi.CheckSettings, adminapi.SettingsCheck{Text: &text, Source: source}, adminclient.DefaultTimeout)
 	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, plan adminapi.SettingsPlan) error {
 		writePlan(w, &plan)
+		if plan.NeedsPrune {
+			shell.Warn(env, "applying this needs --prune, or a yes at the terminal")
+		}
 		return nil
 	})
 }
@@ -123,13 +126,14 @@ func writePlan(w io.Writer, p *adminapi.SettingsPlan) {
 func needAnswer(env shell.Env, flags *adminclient.Flags, stdinTaken bool) error {
 	canAsk := env.Terminal && !stdinTaken
 	if !flags.Yes && !canAsk {
-		return shell.Usagef("--yes is needed because standard input is not available as a terminal")
+		return shell.Usagef("--yes is needed because standard input is not available as a terminal; `sluice settings diff` shows what a file would change")
 	}
 	return nil
 }
 
 type settingsApplyCommand struct {
 	settingsFile
+	Prune bool `help:"Remove the live sections, routes, policies, plans and issuers that the file leaves out. With the edition, --yes alone refuses that."`
 	adminclient.Flags
 }
 
@@ -143,8 +147,10 @@ func (c *settingsApplyCommand) Run(ctx context.Context, env shell.Env) error {
 		return err
 	}
 	return change(ctx, env, &c.Flags, adminapi.SettingsCheck{Text: &text, Source: source}, "Apply this",
-		func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error) {
-			return adminclient.Call(ctx, client, adminapi.PutSettings, adminapi.SettingsPut{Text: &text, Source: source, ExpectedVersion: &newest})
+		func(ctx context.Context, client *adminclient.Client, plan *adminapi.SettingsPlan) (adminapi.SettingsApplied, error) {
+			put := adminapi.SettingsPut{Text: &text, Source: source, ExpectedVersion: &plan.Version}
+			put.Prune = plan.NeedsPrune && (c.Prune || client.Asks()) // only if it is needed, because older nodes refuse the field
+			return adminclient.Call(ctx, client, adminapi.PutSettings, put)
 		})
 }
 
@@ -160,14 +166,14 @@ func (c *settingsRollbackCommand) Run(ctx context.Context, env shell.Env) error 
 	}
 	question := fmt.Sprintf("Bring version %d back", c.Version)
 	return change(ctx, env, &c.Flags, adminapi.SettingsCheck{Version: &c.Version}, question,
-		func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error) {
-			return adminclient.Call(ctx, client, adminapi.RollBackSettings, adminapi.SettingsRollback{Version: &c.Version, ExpectedVersion: &newest})
+		func(ctx context.Context, client *adminclient.Client, plan *adminapi.SettingsPlan) (adminapi.SettingsApplied, error) {
+			return adminclient.Call(ctx, client, adminapi.RollBackSettings, adminapi.SettingsRollback{Version: &c.Version, ExpectedVersion: &plan.Version})
 		})
 }
 
 // change checks, shows, asks and does. The time that the operator takes for the answer does not count.
 func change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check adminapi.SettingsCheck, question string,
-	do func(ctx context.Context, client *adminclient.Client, newest uint64) (adminapi.SettingsApplied, error)) error {
+	do func(ctx context.Context, client *adminclient.Client, plan *adminapi.SettingsPlan) (adminapi.SettingsApplied, error)) error {
 	client, ctx, cancel, err := flags.Begin(ctx, env, adminclient.DefaultTimeout)
 	if err != nil {
 		return err
@@ -183,11 +189,14 @@ func change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check 
 	}
 	writePlan(shown, &plan)
 	out := adminapi.SettingsApplied{SettingsPlan: plan}
+	if plan.NeedsPrune {
+		question = "Remove what the last line names, and apply this"
+	}
 	if !plan.Same {
 		if err := client.Confirm(ctx, fmt.Sprintf("%s as version %d?", question, plan.Version+1)); err != nil {
 			return err
 		}
-		if out, err = do(ctx, client, plan.Version); err != nil {
+		if out, err = do(ctx, client, &plan); err != nil {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // ConfigCommand is `sluice config`.
 type ConfigCommand struct {
-	Check configCheckCommand `cmd:"" help:"Report every mistake with its line, and conflicts with the live settings."`
+	Check configCheckCommand `cmd:"" help:"Report every mistake with its line, and conflicts with the live settings. With SLUICE_EDITION=2027, preview that edition."`
 	Show  configShowCommand  `cmd:"" help:"Print a node's own configuration with defaults. Secrets are masked. Live settings may override it."`
 }
 
@@ -38,15 +38,20 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	notes, err := compareWithLive(ctx, env, path, &cfg)
+	r, err := reviewConfig(ctx, env, path, &cfg)
 	if err != nil {
 		return err
 	}
-	notes = slices.DeleteFunc(notes, func(note string) bool { return slices.Contains(pathNotes, note) })
-	notes = slices.Concat(notes, cfg.PowerCutNotes(), cfg.PreflightNotes(), pathNotes)
+	if err := r.refusal(); err != nil {
+		return fmt.Errorf("a node does not start with %s:\n%w", path, err)
+	}
+	notes := slices.DeleteFunc(r.notes(), func(note string) bool { return slices.Contains(pathNotes, note) })
 	fmt.Fprintf(env.Stdout, "%s: ok\n", path)
-	for _, note := range notes {
+	for _, note := range append(notes, pathNotes...) {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)
+	}
+	if r.switchesEdition(env) {
+		return r.previewEdition(env.Stdout, env, path)
 	}
 	return nil
 }

@@ -23,38 +23,66 @@ const liveSettingsTimeout = 5 * time.Second
 
 var errNeverRun = errors.New("its node has not run on this machine yet")
 
-// compareWithLive returns an error if a node with the configuration at path could not run the newest live settings. The notes are
-// about the file together with those settings, because a mistake and its cure can each be in either. If the node does not show its
-// settings, the notes are about the file alone.
-func compareWithLive(ctx context.Context, env shell.Env, path string, cfg *config.Config) (notes []string, err error) {
-	newest, err := fetchSettings(ctx, env, path, cfg)
-	if err != nil {
-		return append(cfg.Notes(), fmt.Sprintf("the file was not compared with the live settings: %v", err)), nil
+// review is the result of the checks on a node's file together with the live settings, because a mistake and its cure can each be in
+// either. If the node does not show its settings, it is about the file alone.
+type review struct {
+	own      *config.Config
+	history  datadir.History
+	settings adminapi.Settings // the newest version; the zero value if there is none, or it is not known
+	live     config.LiveSettings
+	found    []config.Finding
+	remarks  []string // about paths, and about settings that are not known
+}
+
+// reviewConfig returns an error if a node with the configuration at path could not run the newest live settings.
+func reviewConfig(ctx context.Context, env shell.Env, path string, cfg *config.Config) (*review, error) {
+	r := &review{own: cfg, history: datadir.ReadHistory(cfg.DataDir), live: config.LiveSettings{Config: *cfg}}
+	switch newest, err := fetchSettings(ctx, env, path, cfg); {
+	case err != nil:
+		r.remarks = []string{fmt.Sprintf("the file was not compared with the live settings: %v", err)}
+	case newest.Version > 0:
+		r.settings = newest
+		if r.live, err = cfg.WithReported(newest); err != nil {
+			return nil, shell.Usagef("%s conflicts with version %d of the live settings, so a node that starts with it refuses all requests:\n%v",
+				path, newest.Version, err)
+		}
+		if r.remarks, err = checkPaths(path, &r.live.Config, unitDirs); err != nil { // the live settings may name more files
+			return nil, err
+		}
 	}
-	if newest.Version == 0 {
-		return cfg.Notes(), nil
+	r.found = config.Check(r.inputs())
+	return r, nil
+}
+
+func (r *review) inputs() config.Inputs {
+	return config.Inputs{Live: &r.live, Own: r.own, Overridden: r.history.Overridden}
+}
+
+// refusal returns the error with which the edition would refuse the node's start, or nil.
+func (r *review) refusal() error {
+	if r.history.New && config.MayFound(r.own) {
+		return config.RefuseFounding(r.own, r.found)
 	}
-	live, err := cfg.WithReported(newest)
-	if err != nil {
-		return nil, shell.Usagef("%s conflicts with version %d of the live settings, so a node that starts with it refuses all requests:\n%v",
-			path, newest.Version, err)
+	return config.RefuseEdit(r.inputs(), r.settings.Version, r.found, &r.history.LastRun)
+}
+
+// notes returns the messages. Those that the file alone would not cause begin with the version of the live settings.
+func (r *review) notes() (notes []string) {
+	own := r.found
+	if r.settings.Version > 0 {
+		own = config.Check(config.Inputs{Live: &config.LiveSettings{Config: *r.own}, Own: r.own})
 	}
-	if notes, err = checkPaths(path, &live.Config, unitDirs); err != nil { // the live settings may name more files
-		return nil, err
-	}
-	own := cfg.Notes()
-	for _, note := range slices.Concat(live.PathNotes(), live.Config.Notes()) {
-		if !slices.Contains(own, note) {
-			note = config.SettingsName(newest.Version) + ": " + note
+	for _, f := range r.found {
+		note := f.String()
+		if f.Refused && r.own.Edition != 0 {
+			note = config.Tolerated(f)
+		}
+		if !slices.Contains(own, f) {
+			note = config.SettingsName(r.settings.Version) + ": " + note
 		}
 		notes = append(notes, note)
 	}
-	for _, note := range cfg.SecretFileNotes() { // a secret can leak even if the live settings do not use it
-		if !slices.Contains(notes, note) {
-			notes = append(notes, note)
-		}
-	}
-	return notes, nil
+	return append(notes, r.remarks...)
 }
 
 // fetchSettings asks the node of this configuration for the newest settings.

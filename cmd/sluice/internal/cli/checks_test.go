@@ -1,0 +1,246 @@
+package cli_test
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
+
+	"sluice/cmd/sluice/internal/cli"
+	"sluice/cmd/sluice/internal/clitest"
+	"sluice/node/adminapi"
+	"sluice/node/config"
+	"sluice/node/nodetest"
+	"sluice/node/secret"
+)
+
+// checkSample is settings in which one check finds something.
+type checkSample struct {
+	says      string // a part of the message
+	file      string // node.toml
+	variables []string
+	// live is the document that causes the finding. If it is "", the node's own configuration does, and no apply repeats the finding.
+	live string
+	// before has the versions that are applied first. If it is not nil, the check compares versions, so only a change has its inputs.
+	before []string
+	edited string // node.toml after the apply; "" leaves it
+}
+
+const (
+	sampleRoute    = "[[routes]]\nname = 'app'\npath = '/app'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['*'] }]\n"
+	sampleTLSRoute = "[[routes]]\npath = '/app'\nupstream = 'https://127.0.0.1:1'\nrules = [{ methods = ['*'] }]\n"
+	sampleIssuer   = "[[auth.issuers]]\nissuer = 'https://127.0.0.1:1'\naudience = 'api'\n"
+	samplePolicy   = "[[limits.policies]]\nname = 'p'\nlimit = 5\nwindow = '1m'\n"
+	sampleACME     = "http.acme = { domains = ['api.example.com'], directory = 'https://127.0.0.1:1/' }\n"
+)
+
+// checkSamples has a sample for the title of each check in node/config/checks.go.
+var checkSamples = map[string]checkSample{
+	"a section of the node's configuration is replaced": {
+		says: "These settings replace limits.user in", file: "limits.user.limit = 5", before: []string{}, live: "limits.user.limit = 6",
+	},
+	"counters change": {says: "limits.user restart at zero", before: []string{}, live: "limits.user.window = '1h'"},
+	"live settings lack fields of the node's configuration": {
+		says: "The route app loses what only", file: sampleRoute + "websocket = true", before: []string{}, live: sampleRoute,
+	},
+	"a path in the live settings depends on the working directory": {
+		says: "is read from the node's working directory", live: sampleTLSRoute + "upstream_ca_file = 'testdata/upstream-ca.crt'",
+	},
+	"resources change": {says: "still exist without an entry", before: []string{}, live: "scopes.resources = ['notes']"},
+	"live settings override sections of this node's configuration": {
+		says: "has no effect, because the live settings override", live: "limits.user.limit = 6", edited: "limits.user.limit = 7",
+	},
+	"an environment variable is empty":        {says: "SLUICE_PUBLIC_URL is empty", variables: []string{"SLUICE_PUBLIC_URL="}},
+	"an election outlasts auth.max_staleness": {says: "a failover may take longer", variables: []string{"SLUICE_AUTH__MAX_STALENESS=2s"}},
+	"a restart invalidates the certificate for peers": {
+		says: "remove leave_on_stop", file: "leave_on_stop = true\npeer = { tls_cert = 'peer.crt', tls_key = 'peer.key', tls_ca = 'peer-ca.crt' }",
+	},
+	"public_url does not fit": {says: "public_url has the path", file: "public_url = 'https://a.example/auth'"},
+	"a sign-in provider does not work": {
+		says: "sign-ins there fail",
+		// With all endpoints, the node does not ask the issuer for them.
+		file: "[oauth.providers.apple]\nissuer = 'https://appleid.apple.com'\nclient_id = 'a'\nclient_secret = 'b'\nauth_url = 'https://127.0.0.1:1'\n" +
+			"token_url = 'https://127.0.0.1:1'\nuserinfo_url = 'https://127.0.0.1:1'\njwks_url = 'https://127.0.0.1:1'",
+	},
+	"a listener trusts every caller":            {says: "whoever reaches it is trusted", file: "grpc.listen = ':0'"},
+	"every user of this machine is an operator": {says: "can take over any account"},
+	"a route may surprise":                      {says: "proxies log queries", live: sampleRoute + "credentials = ['query:key']"},
+	"routes turn the console off":               {says: "(/console) off", live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1)},
+	"a host has no certificate":                 {says: "no certificate covers auth.example.com", file: sampleACME + "public_url = 'https://auth.example.com'"},
+	"strangers can get in": {
+		says: "can add any user to an organization", file: "auth.registration = 'closed'", live: "auth.registration = 'open'",
+	},
+	"a route takes other tokens than it seems to": {
+		says: "several issuers or audiences alike", live: sampleRoute + strings.Replace(sampleIssuer, "'api'", "['api', 'mcp']", 1),
+	},
+	"requests reach the node unprotected": {says: "match no route", file: "routes_default = 'allow'"},
+	"a claim proves nothing":              {says: "which users can edit", live: sampleIssuer + "claims.plan = 'user_metadata.plan'"},
+	"users cannot verify their addresses": {says: "whoever registers is locked", file: "auth.require_verified_email = true"},
+	"the credentials for mail look wrong": {
+		says: "is also the password",
+		file: "public_url = 'https://a.example'\nmail = { url = 'smtp://secret@127.0.0.1:1', password_file = 'token', from = 'a@a.example' }",
+	},
+	"a 0 does not mean unlimited":                      {says: "has a limit of 0", live: "limits.user.limit = 0"},
+	"a plan has no limit and refuses all its requests": {says: "plans.gold.limit: is missing", file: "plans.gold.window = '1m'"},
+	"a value never matches":                            {says: "is not a registered HTTP method", live: strings.Replace(sampleRoute, "'*'", "'DELTE'", 1)},
+	"a limit has no effect":                            {says: "which is never reached", live: strings.Replace(samplePolicy, "5", "500", 1) + "by = ['key']"},
+	"callers may share a counter":                      {says: "must forward that header", live: sampleRoute + samplePolicy + "by = ['header:X-Tenant']"},
+	"a price is not what it seems": {
+		says: "cost_default is not set", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\ncost_fields = ['usage.total_tokens']",
+	},
+	"a timeout cuts slow responses": {says: "but the shipped files allow for", live: sampleRoute + "timeout = '1h'"},
+	"a secret is open to others":    {says: "every user of this machine can read", file: "admin.token_file = 'public'"},
+	"a webhook misses events": {
+		says: "matches no event", file: "webhooks = [{ url = 'http://127.0.0.1:1', secret_file = 'webhook', events = ['nothing.happened'] }]",
+	},
+	"the node does not serve without a leader": {says: "alone does not keep the API up", file: "auth.on_stale = 'serve'"},
+	"limits may be exceeded after a failure": {
+		says: "limits.policies[0] (p) may be exceeded", file: "limits.on_isolation = 'available'", live: samplePolicy + "by = ['key']",
+	},
+	"lost shares do not return":        {says: "after a power loss"},
+	"preflights reach the application": {says: "cors.forward_preflights is not set"},
+	"the node has no edition":          {says: "edition is not set"},
+	"an outdated copy undoes a later change": {
+		says:   "It undoes the later change of limits.user.limit",
+		before: []string{"limits.user.limit = 50", "limits.user.limit = 60"}, live: "# Copied from version 1.\nlimits.user.limit = 50",
+	},
+	"a section falls back to the node's configuration": {
+		says: "The issuer https://127.0.0.1:1 is still trusted, at all routes", file: sampleIssuer,
+		before: []string{sampleRoute + sampleIssuer + "routes = ['app']"}, live: sampleRoute,
+	},
+}
+
+func TestChecks_EachHasASample(t *testing.T) {
+	t.Parallel()
+	if diff := gocmp.Diff(slices.Sorted(slices.Values(config.CheckTitles())), slices.Sorted(maps.Keys(checkSamples))); diff != "" {
+		t.Errorf("(-checks +samples):\n%s", diff)
+	}
+}
+
+func TestChecks_EveryCallerReportsEach(t *testing.T) {
+	t.Parallel()
+	for title, sample := range checkSamples {
+		t.Run(title, func(t *testing.T) {
+			t.Parallel()
+			n := newFileNode(t, "settings_file = 'delivered.toml'\n"+sample.file, sample.variables...)
+			n.writeSampleFiles()
+			if sample.live != "" {
+				n.start()
+				n.reportsChange(&sample)
+			}
+			if sample.before != nil {
+				return
+			}
+			n.write("node.toml", "settings_file = 'delivered.toml'\n"+cmp.Or(sample.edited, sample.file))
+			output, _ := n.check()
+			wantText(t, "config check", output, sample.says)
+
+			// The log's line has the title, and then the message.
+			wantLine := func(caller, log string) {
+				t.Helper()
+				has := func(line string) bool {
+					return strings.Contains(line, strconv.Quote(title)) && strings.Contains(line, sample.says)
+				}
+				if !slices.ContainsFunc(strings.Split(log, "\n"), has) {
+					t.Errorf("%s logs no line with %q:\n%s", caller, sample.says, log)
+				}
+			}
+			wantLine("the start", n.logged(func() {
+				if err := n.open(); err != nil {
+					t.Fatal(err)
+				}
+			}))
+			wantLine("a reload", n.logged(func() {
+				if err := n.member.Node.Reload(n.load); err != nil {
+					t.Error(err)
+				}
+			}))
+		})
+	}
+}
+
+// writeSampleFiles writes the files that samples name.
+func (n *fileNode) writeSampleFiles() {
+	n.t.Helper()
+	n.write("delivered.toml", "")
+	n.write("token", "secret")
+	n.write("webhook", "whsec_"+strings.Repeat("AbCd", 11))
+	if err := os.Chmod(n.write("public", secret.New()), 0o644); err != nil {
+		n.t.Fatal(err)
+	}
+	for _, dir := range []string{n.dir, filepath.Dir(n.dir)} { // others must be able to reach that file
+		if err := os.Chmod(dir, 0o755); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	for _, args := range [][]string{{"ca", "--cluster", "sluice"}, {"node", "--ca", n.dir, "--config", n.path}} {
+		if stdout, stderr, code := clitest.Run(n.t, n.variables, slices.Concat([]string{"cert", "new"}, args, []string{"--out", n.dir})...); code != cli.ExitDone {
+			n.t.Fatalf("cert new: code %d\n%s%s", code, stdout, stderr)
+		}
+	}
+}
+
+// reportsChange makes the sample's change with each caller that changes the live settings.
+func (n *fileNode) reportsChange(sample *checkSample) {
+	t := n.t
+	t.Helper()
+	for _, text := range sample.before {
+		n.apply(text)
+	}
+	// The rest is about an edit that comes after the change.
+	want := func(caller, output string) {
+		t.Helper()
+		if sample.edited == "" {
+			wantText(t, caller, output, sample.says)
+		}
+	}
+	want("settings diff", n.must("settings", "diff", n.write("settings.toml", sample.live)))
+	var plan adminapi.SettingsPlan
+	if err := nodetest.AdminPost(n.member, "/v1/settings/check", adminapi.SettingsCheck{Text: &sample.live}, &plan); err != nil {
+		t.Fatal(err)
+	}
+	want("the console's call", strings.Join(plan.Notes, "\n"))
+	want("settings apply", n.apply(sample.live))
+
+	n.must("settings", "rollback", strconv.Itoa(len(sample.before)), "--yes")
+	n.write("delivered.toml", sample.live)
+	nodetest.WaitFor(t, "settings_file", func() error {
+		_, rest, applied := strings.Cut(n.cluster.Log(), "settings_file applied")
+		if !applied {
+			return fmt.Errorf("the log is %s", n.cluster.Log())
+		}
+		line, _, _ := strings.Cut(rest, "\n")
+		want("settings_file", line)
+		return nil
+	})
+}
+
+func TestConfigCheck_PreviewsTheEdition(t *testing.T) {
+	t.Parallel()
+	n := newFileNode(t, "auth.max_session_age = '24h'\n"+sampleRoute).start()
+	output, code := n.check("SLUICE_EDITION=2027")
+	wantText(t, "the preview", output, "edition 2027 changes these values", `~ auth.registration = "open" → "closed"`,
+		"~ restrict_local_operators = false → true", "~ cors.forward_preflights = true → false")
+	if code != cli.ExitDone || strings.Contains(output, "max_session_age") || strings.Contains(output, "edition is not set") {
+		t.Errorf("code %d, and the preview names what stays:\n%s", code, output)
+	}
+
+	n.apply("auth.registration = 'open'")
+	if output, _ := n.check("SLUICE_EDITION=2027"); strings.Contains(output, "~ auth.registration") {
+		t.Errorf("the preview changes a live value:\n%s", output)
+	}
+
+	n.write("node.toml", "edition = 2027\n"+sampleRoute)
+	output, _ = n.check()
+	wantText(t, "the check before the restart", output, "~ auth.max_session_age")
+	if output, _ := n.start().check(); strings.Contains(output, "edition") {
+		t.Errorf("after the switch, the check still speaks of it:\n%s", output)
+	}
+}

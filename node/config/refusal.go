@@ -1,0 +1,105 @@
+package config
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"sluice/node/datadir"
+	"sluice/node/tomlfile"
+)
+
+// This file decides when a finding is an error. Only a new finding is, so that the edition never stops what already runs.
+
+// RefusedError lists the findings that the edition refuses, with their places.
+type RefusedError struct {
+	Mistakes []tomlfile.Problem
+}
+
+// Error returns one line for each finding.
+func (e *RefusedError) Error() string { return (&ConfigError{Mistakes: e.Mistakes}).Error() }
+
+// refuse returns a *RefusedError if c has the edition, and the edition refuses one of the findings that isNew selects.
+func (c *Config) refuse(found []Finding, isNew func(Finding) bool) error {
+	var refused RefusedError
+	for _, f := range found {
+		if c.Edition != 0 && f.Refused && isNew(f) {
+			m := c.origins.Problem(f.Setting, "edition %d refuses this: %s", c.Edition, f)
+			refused.Mistakes = append(refused.Mistakes, m)
+		}
+	}
+	if refused.Mistakes == nil {
+		return nil
+	}
+	return &refused
+}
+
+// refusable identifies the findings that the edition would refuse. The result is sorted.
+func refusable(found []Finding) []string {
+	var ids []string
+	for _, f := range found {
+		if f.Refused {
+			ids = append(ids, f.Subject)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// RefuseChange returns a *RefusedError for the findings of next that the settings in force lack.
+func RefuseChange(next *LiveSettings, found, inForce []Finding) error {
+	known := refusable(inForce)
+	return next.Config.refuse(found, func(f Finding) bool { return !slices.Contains(known, f.Subject) })
+}
+
+// RefuseFounding returns a *RefusedError for the findings of a node that founds a cluster.
+func RefuseFounding(own *Config, found []Finding) error {
+	return own.refuse(found, func(Finding) bool { return true })
+}
+
+// MayFound reports whether a new node with this configuration is, or may be, one of the initial members.
+func MayFound(c *Config) bool {
+	return slices.ContainsFunc(c.InitialMembers, func(member string) bool {
+		_, notLiteral := netip.ParseAddrPort(member)
+		return member == c.Peer.Advertise || notLiteral != nil
+	})
+}
+
+// RefuseEdit returns a *RefusedError for the findings that an edit of the node's own configuration has brought since its last run.
+// version is that of in.Live, or 0 if the live settings are not known.
+func RefuseEdit(in Inputs, version uint64, found []Finding, last *datadir.LastRun) error {
+	var edited []string
+	for section, digest := range in.ownSections() {
+		if before, known := last.Sections[section]; known && before != digest {
+			edited = append(edited, section)
+		}
+	}
+	return in.Live.Config.refuse(found, func(f Finding) bool {
+		if len(edited) == 0 || slices.Contains(last.Findings, f.Subject) {
+			return false
+		}
+		// With other live settings than at the last run, a finding in another section may come from those.
+		return version == last.Settings || inSections(f.Setting, edited)
+	})
+}
+
+// RecordRun returns what [RefuseEdit] needs at the next start.
+func RecordRun(in Inputs, version uint64, found []Finding) datadir.LastRun {
+	return datadir.LastRun{Edition: in.Own.Edition, Settings: version, Sections: in.ownSections(), Findings: refusable(found)}
+}
+
+// ownSections returns a digest of each live section that is in force as the node's own configuration has it.
+func (in *Inputs) ownSections() map[string]string {
+	digests := map[string]string{}
+	for _, section := range liveKeys() {
+		if !slices.Contains(in.Live.Sections, section) {
+			digests[section] = in.Own.writtenDigest(section, nil)
+		}
+	}
+	return digests
+}
+
+// Tolerated returns the message about a finding that the edition accepts only because it is not new.
+func Tolerated(f Finding) string {
+	return fmt.Sprintf("edition %d would refuse this if it were new: %s", Edition2027, f)
+}
