@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// readersNode is what the reader of the guides has: one node from `sluice init --upstream http://127.0.0.1:9000`.
+// readersNode is what the reader of the guides has: one node from `sluice init --edition 2027 --upstream http://127.0.0.1:9000`.
 type readersNode struct {
 	*cluster
 	application string // the address that stands for 127.0.0.1:9000
@@ -31,7 +31,7 @@ func startReadersNode(t *testing.T, variables ...string) readersNode {
 	t.Cleanup(application.Close)
 
 	c := newInitCluster(t)
-	c.initNode(t, []string{"--upstream", application.URL}, append([]string{"SLUICE_HTTP__DRAIN_DELAY=0s"}, variables...)...)
+	c.initNode(t, []string{"--edition", "2027", "--upstream", application.URL}, append([]string{"SLUICE_HTTP__DRAIN_DELAY=0s"}, variables...)...)
 	return readersNode{c, application.Listener.Addr().String()}
 }
 
