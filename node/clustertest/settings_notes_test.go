@@ -23,14 +23,15 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, test := range []struct{ text, refusal, note string }{
+	for _, test := range []struct{ text, refusal, note, removes string }{
 		{text: "[plans.pro]\nwindow = \"1m\"\n", refusal: "plans.pro.limit: is missing"},
 		{text: "", refusal: "sluice settings rollback 0"},
 		{text: "\ufeff# nothing\n\n", refusal: "sluice settings rollback 0"},
-		{text: "[plans.pro]\nlimit = 0\n", note: "plans.pro has a limit of 0"},
+		{text: "[plans.pro]\nlimit = 0\n", note: "plans.pro has a limit of 0", removes: "the plan unused"},
 		{text: "[plans.pro]\nlimit = 0 # still\n", note: "plans.pro has a limit of 0"},
-		{text: "[limits.user]\nlimit = 5\n", note: "plans.pro is removed: 2 organizations lose their plan"},
-		{text: "auth.registration = 'closed'\n[[routes]]\nhost = \"a.example\"\npath = \"/\"\nrules = [{ methods = [\"GET\"] }]\n", note: "rules differ by host"},
+		{text: "[limits.user]\nlimit = 5\n", note: "plans.pro is removed: 2 organizations lose their plan", removes: "the live section plans; the plan pro"},
+		{text: "auth.registration = 'closed'\n[[routes]]\nhost = \"a.example\"\npath = \"/\"\nrules = [{ methods = [\"GET\"] }]\n", note: "rules differ by host",
+			removes: "the live section limits.user"},
 	} {
 		var checked, applied node.SettingsApplied
 		for _, p := range []node.AdminProblem{
@@ -45,11 +46,12 @@ func TestSettings_RefusalsAndNotes(t *testing.T) {
 			continue
 		}
 		version = applied.Version
-		for _, notes := range [][]string{checked.Notes, applied.Notes} {
-			if len(notes) != 1 || !strings.Contains(notes[0], test.note) {
-				t.Errorf("%q: got the notes %q, want one with %q", test.text, notes, test.note)
-			}
+		want := []string{test.note}
+		if test.removes != "" {
+			want = append(want, "This removes "+test.removes+".")
 		}
+		wantNotes(t, checked.Notes, want...)
+		wantNotes(t, applied.Notes, want...)
 	}
 	if p := nodetest.AdminCall(t, m, "/v1/settings/rollback", node.SettingsRollback{Version: new(uint64), ExpectedVersion: &version}, new(any)); p.Code != "" {
 		t.Errorf("rollback to version 0: %s", p.Error())
@@ -75,7 +77,5 @@ func TestSettings_CountOwnersWhoLoseAPlan(t *testing.T) {
 	}
 	var plan node.SettingsApplied
 	settingsCall(t, m, http.MethodPost, "/v1/settings/check", node.SettingsCheck{Text: new("[plans.free]\nlimit = 1\n")}, &plan)
-	if want := "plans.pro is removed: 2 owners lose their plan"; len(plan.Notes) != 1 || !strings.Contains(plan.Notes[0], want) {
-		t.Errorf("got the notes %q, want one with %q", plan.Notes, want)
-	}
+	wantNotes(t, plan.Notes, "plans.pro is removed: 2 owners lose their plan", "This removes the plan pro.")
 }
