@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"slices"
 
 	"sluice/node/config/routes"
@@ -87,6 +88,36 @@ func Check(in Inputs) (found []Finding) {
 	return found
 }
 
+// Without returns the findings that known lacks.
+func Without(found, known []Finding) []Finding {
+	set := make(map[Finding]bool, len(known))
+	for _, f := range known {
+		set[f] = true
+	}
+	return slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return set[f] })
+}
+
+// Abridged returns at most 20 findings of each check, and then one that counts the others. A large table of routes can have a finding
+// for each pair of them. found must be in the order of [Check].
+func Abridged(found []Finding) (shown []Finding) {
+	const most = 20
+	for len(found) > 0 {
+		title := found[0].Check
+		n := slices.IndexFunc(found, func(f Finding) bool { return f.Check != title })
+		if n < 0 {
+			n = len(found)
+		}
+		shown = append(shown, found[:min(n, most)]...)
+		if n > most {
+			more := Finding{Setting: found[most].Setting, Cause: fmt.Sprintf("%s in %d more cases", title, n-most), Check: title}
+			more.Refused = found[most].Refused
+			shown = append(shown, more)
+		}
+		found = found[n:]
+	}
+	return shown
+}
+
 // CheckTitles returns the values that [Finding.Check] can have.
 func CheckTitles() (titles []string) {
 	for _, c := range checks {
@@ -129,6 +160,6 @@ func compared(run func(before, after *Config) []Finding) func(*Inputs) []Finding
 func both(first, second func(*Inputs) []Finding) func(*Inputs) []Finding {
 	return func(in *Inputs) []Finding {
 		found := first(in)
-		return append(found, slices.DeleteFunc(second(in), func(f Finding) bool { return slices.Contains(found, f) })...)
+		return append(found, Without(second(in), found)...)
 	}
 }

@@ -21,17 +21,21 @@ func (e *RefusedError) Error() string { return (&ConfigError{Mistakes: e.Mistake
 
 // refuse returns a *RefusedError if c has the edition, and the edition refuses one of the findings that isNew selects.
 func (c *Config) refuse(found []Finding, isNew func(Finding) bool) error {
-	var refused RefusedError
-	for _, f := range found {
-		if c.Edition != 0 && f.Refused && isNew(f) {
-			m := c.origins.Problem(f.Setting, "edition %d refuses this: %s", c.Edition, f)
-			refused.Mistakes = append(refused.Mistakes, m)
-		}
-	}
-	if refused.Mistakes == nil {
+	refused := slices.DeleteFunc(slices.Clone(found), func(f Finding) bool { return !f.Refused || !isNew(f) })
+	if c.Edition == 0 || len(refused) == 0 {
 		return nil
 	}
-	return &refused
+	err := new(RefusedError)
+	for _, f := range Abridged(refused) {
+		err.Mistakes = append(err.Mistakes, c.origins.Problem(f.Setting, "edition %d refuses this: %s", c.Edition, f))
+	}
+	return err
+}
+
+// isAmong reports whether a result of refusable has the finding.
+func isAmong(ids []string, f Finding) bool {
+	_, found := slices.BinarySearch(ids, f.Subject)
+	return found
 }
 
 // refusable identifies the findings that the edition would refuse. The result is sorted.
@@ -49,7 +53,7 @@ func refusable(found []Finding) []string {
 // RefuseChange returns a *RefusedError for the findings of next that the settings in force lack.
 func RefuseChange(next *LiveSettings, found, inForce []Finding) error {
 	known := refusable(inForce)
-	return next.Config.refuse(found, func(f Finding) bool { return !slices.Contains(known, f.Subject) })
+	return next.Config.refuse(found, func(f Finding) bool { return !isAmong(known, f) })
 }
 
 // RefuseFounding returns a *RefusedError for the findings of a node that founds a cluster.
@@ -75,7 +79,7 @@ func RefuseEdit(in Inputs, version uint64, found []Finding, last *datadir.LastRu
 		}
 	}
 	return in.Live.Config.refuse(found, func(f Finding) bool {
-		if len(edited) == 0 || slices.Contains(last.Findings, f.Subject) {
+		if len(edited) == 0 || isAmong(last.Findings, f) {
 			return false
 		}
 		// With other live settings than at the last run, a finding in another section may come from those.

@@ -3,7 +3,6 @@ package settings
 import (
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 
 	"sluice/authapi/web"
@@ -58,10 +57,9 @@ func (lv *Live) plan(c Change) (plan adminapi.SettingsPlan, removal config.Remov
 	}
 	// A finding is left out only if it is about the node's own configuration and holds already.
 	own := config.Check(config.Inputs{Live: &config.LiveSettings{Config: base}, Own: &base})
-	for _, f := range found {
-		if !slices.Contains(own, f) || !slices.Contains(current, f) {
-			plan.Notes = append(plan.Notes, f.String())
-		}
+	holding := config.Without(own, config.Without(own, current))
+	for _, f := range config.Abridged(config.Without(found, holding)) {
+		plan.Notes = append(plan.Notes, f.String())
 	}
 	if !onlyLimits(plan.Changes) {
 		lost, err := lv.consequences(&before.Config, &next.Config, changeTimeout)

@@ -1,8 +1,6 @@
 package settings
 
 import (
-	"fmt"
-	"slices"
 	"sync"
 
 	"sluice/node/config"
@@ -48,8 +46,7 @@ func (lv *Live) findings() []config.Finding {
 
 // accept logs the new findings, and records all of them for the next start. The caller holds review.mu unless it is New.
 func (lv *Live) accept(in config.Inputs, running *runningSettings, found []config.Finding) {
-	known := lv.review.found
-	lv.logFindings(slices.DeleteFunc(slices.Clone(found), func(f config.Finding) bool { return slices.Contains(known, f) }))
+	lv.logFindings(config.Without(found, lv.review.found))
 	lv.review.of, lv.review.found = running, found
 	if running.problem != nil { // nothing runs
 		return
@@ -60,7 +57,7 @@ func (lv *Live) accept(in config.Inputs, running *runningSettings, found []confi
 }
 
 func (lv *Live) logFindings(found []config.Finding) {
-	for _, f := range found {
+	for _, f := range config.Abridged(found) {
 		lv.log.Warn(f.Check, "component", "settings", "setting", f.Setting, "problem", f.String())
 	}
 }
@@ -96,14 +93,10 @@ func (lv *Live) Tolerated() (notes []string) {
 	if lv.settingsBase().Edition == 0 {
 		return nil
 	}
-	for _, f := range lv.findings() {
+	for _, f := range config.Abridged(lv.findings()) {
 		if f.Refused {
 			notes = append(notes, config.Tolerated(f))
 		}
-	}
-	const most = 10
-	if len(notes) > most {
-		return append(notes[:most], fmt.Sprintf("`sluice config check` names %d more such findings", len(notes)-most))
 	}
 	return notes
 }

@@ -68,16 +68,16 @@ func (r *review) refusal() error {
 
 // notes returns the messages. Those that the file alone would not cause begin with the version of the live settings.
 func (r *review) notes() (notes []string) {
-	own := r.found
+	var own []config.Finding
 	if r.settings.Version > 0 {
 		own = config.Check(config.Inputs{Live: &config.LiveSettings{Config: *r.own}, Own: r.own})
 	}
-	for _, f := range r.found {
+	for _, f := range config.Abridged(r.found) {
 		note := f.String()
 		if f.Refused && r.own.Edition != 0 {
 			note = config.Tolerated(f)
 		}
-		if !slices.Contains(own, f) {
+		if r.settings.Version > 0 && !slices.Contains(own, f) {
 			note = config.SettingsName(r.settings.Version) + ": " + note
 		}
 		notes = append(notes, note)
