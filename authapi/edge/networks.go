@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"sluice/authapi/internal/header"
+	"sluice/authapi/edge/conn"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
@@ -28,20 +28,36 @@ func checkAddress(allowed *route.Networks, client netip.Addr) *web.Problem {
 }
 
 // checkSender is checkAddress for a request that may have passed a proxy. A proxy is often inside the networks, so its own address
-// would admit all its clients. For relayed, see [conn.Acceptor.HidesClient].
+// would admit all its clients. For relayed, see [conn.Acceptor.HidingProxy].
 func (e *Edge) checkSender(allowed *route.Networks, a arrival, relayed bool) *web.Problem {
-	if !e.acceptor.HidesClient(a.header, a.client, relayed) {
+	var mistake string
+	switch e.acceptor.HidingProxy(a.header, a.client, relayed) {
+	case conn.NoProxy:
 		return checkAddress(allowed, a.client.Addr)
+	case conn.SilentProxy:
+		mistake = "is in trusted_proxies, but names no client: make it send the client's address in " + e.acceptor.ListHeader().String() +
+			", and make each proxy after it keep that header"
+	case conn.UntrustedProxy:
+		mistake = "sends a forwarding header, but is not a trusted proxy: if it is a proxy in front of Sluice, add it to trusted_proxies; " +
+			"if it is the outgoing proxy of an office, make it stop sending the header"
+	case conn.OfficeProxy:
+		mistake = "looks like the outgoing proxy of an office: make it stop sending " + e.acceptor.ListHeader().String() +
+			" and similar headers; do not trust it unless it is a proxy in front of Sluice"
 	}
-	mistake := " sends a forwarding header, but is not a trusted proxy: if it is your proxy, add it to trusted_proxies; otherwise remove the header"
-	if a.client.Unnamed() {
-		list := header.XForwardedFor
-		if e.cfg.HTTP.Forwarded {
-			list = header.Forwarded
-		}
-		mistake = " is in trusted_proxies, but names no client: make it send the client's address in " + list.String()
+	return e.errProxy(allowed, a.client.Addr, mistake)
+}
+
+// checkStated is checkAddress for an address that comes without the client's request. A loopback address is on the machine of
+// the service that states it, so trusted_proxies says nothing about it.
+func (e *Edge) checkStated(allowed *route.Networks, client netip.Addr) *web.Problem {
+	if e.acceptor.ListsProxy(client) && !client.IsLoopback() {
+		return e.errProxy(allowed, client, "is in trusted_proxies, so it is not a client: use the address of that proxy's client")
 	}
-	return errNetwork("the route has allowed_networks, and "+a.client.Addr.String()+mistake, allowed).
+	return checkAddress(allowed, client)
+}
+
+func (e *Edge) errProxy(allowed *route.Networks, proxy netip.Addr, mistake string) *web.Problem {
+	return errNetwork("the route has allowed_networks, and "+proxy.String()+" "+mistake, allowed).
 		CausedBy(web.NewSetting("trusted_proxies", e.cfg.HTTP.TrustedProxies))
 }
 
@@ -51,5 +67,5 @@ func (c *Call) CheckNetworks(q *Check) *web.Problem {
 	if q.Need.Access.Networks == nil {
 		return nil
 	}
-	return checkAddress(q.Need.Access.Networks, c.edge.acceptor.Untranslated(q.Client))
+	return c.edge.checkStated(q.Need.Access.Networks, c.edge.acceptor.Untranslated(q.Client))
 }

@@ -109,6 +109,36 @@ func TestAllowedNetworks_NoProxyPassesByItsOwnAddress(t *testing.T) {
 	}
 }
 
+func TestAllowedNetworks_BalancersStaffAndOffices(t *testing.T) {
+	t.Parallel()
+	const path = "/api/v1/events"
+	e := apitest.StartGateway(t, func(http.ResponseWriter, *http.Request) {}, func(c *authapi.Config, r *authapi.Route) {
+		c.TrustedProxies = slices.Concat(oneNetwork("127.0.0.0/8"), oneNetwork("10.0.0.0/8"), oneNetwork("10.0.0.6/32"))
+		c.Auth.Introspectors = []string{"org_1"}
+		r.AllowedNetworks = slices.Concat(oneNetwork("10.0.0.0/8"), oneNetwork("100.64.0.0/10"), oneNetwork("198.51.100.0/24"))
+	})
+	everyWay := func(list string) map[string]apitest.Answer {
+		answers := e.EveryWay("GET", path, "X-Forwarded-For", list)
+		grpc := e.Server.CheckDescribed(&authapi.Description{
+			Method: "GET", Host: "a.example", Path: path, Source: netip.MustParseAddr("10.0.0.6"),
+			Headers: []authapi.HeaderPair{{Name: "x-forwarded-for", Value: list}},
+		})
+		answers["gRPC"] = apitest.Answer{Status: grpc.Status, Body: string(grpc.Body)}
+		return answers
+	}
+	for _, list := range []string{"10.1.2.3", "10.1.2.3, 10.0.0.6", "192.168.1.20, 198.51.100.7"} {
+		e.WantEveryWay("GET", everyWay(list), 200, "")
+	}
+	for _, list := range []string{"10.0.0.6", "203.0.113.9, 100.64.0.6", "203.0.113.9, 198.51.100.7"} {
+		e.WantEveryWay("GET", everyWay(list), 403, "network_not_allowed")
+	}
+	key, service := e.PutKey(nil, "events:read"), e.PutKey(nil, "tokens:introspect")
+	for ip, valid := range map[string]bool{"10.1.2.3": true, "10.0.0.6": false} {
+		verdict := e.VerifyKey(service, apitest.Object{"credential": key, "route": "events", "method": "GET", "ip": ip})
+		apitest.WantFields(t, verdict, apitest.Object{"valid": valid})
+	}
+}
+
 func TestRouteAccess_WebSockets(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)

@@ -47,7 +47,7 @@ func (e *Edge) Replay(r *requestlog.Record) *Replayed {
 		return nil
 	}
 	if allowed := c.to.need.Access.Networks; allowed != nil {
-		if outside := checkAddress(allowed, c.recordedClient(r)); outside != nil {
+		if outside := e.checkStated(allowed, c.recordedClient(r)); outside != nil {
 			rejection = outside
 		}
 	}

@@ -83,6 +83,14 @@ func (ac *Acceptor) follow(cl *Client, lines [][]byte) {
 	}
 }
 
+// ListHeader returns the header in which trusted proxies name their clients.
+func (ac *Acceptor) ListHeader() header.Kind {
+	if ac.cfg.HTTP.Forwarded {
+		return header.Forwarded
+	}
+	return header.XForwardedFor
+}
+
 // lastEntry returns where the last entry of a list begins.
 func (ac *Acceptor) lastEntry(list []byte) int {
 	if ac.cfg.HTTP.Forwarded {

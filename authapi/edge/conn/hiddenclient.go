@@ -2,27 +2,91 @@ package conn
 
 import (
 	"bytes"
+	"net/netip"
 	"slices"
 
 	"sluice/authapi/internal/header"
 	"sluice/authapi/web"
 )
 
-// HidesClient reports whether cl.Addr is that of a proxy and not of its client. Either a trusted peer names no client, or an untrusted
-// one sends a forwarding header. relayed means that the peer is Envoy's, and that h has Envoy's additions. It allocates nothing.
-func (ac *Acceptor) HidesClient(h *header.Request, cl *Client, relayed bool) bool {
+// Proxy is a kind of proxy whose own address has been taken for that of its client.
+type Proxy int
+
+const (
+	NoProxy        Proxy = iota // as far as the request shows, the address is a client's
+	SilentProxy                 // it is trusted, and names no client
+	UntrustedProxy              // it is not trusted, and forwards for others
+	OfficeProxy                 // an untrusted peer with a public address, which names only clients with internal addresses
+)
+
+// HidingProxy returns the kind of proxy that cl.Addr belongs to. relayed means that the peer is Envoy's, and that h has Envoy's additions.
+// It allocates nothing.
+func (ac *Acceptor) HidingProxy(h *header.Request, cl *Client, relayed bool) Proxy {
 	switch {
-	case cl.Trusted:
-		// A private address that names further clients is a balancer before the trusted proxy. A public one is an office's own proxy.
-		return cl.Unnamed() || (cl.relays && cl.Addr.IsPrivate())
-	case relayed:
+	case cl.Trusted && (!cl.named || ac.ListsProxy(cl.Addr)):
+		return SilentProxy
+	case cl.Trusted && !cl.relays:
+		return NoProxy
+	case !cl.Trusted && !ac.peerForwards(h, cl, relayed):
+		return NoProxy
+	}
+	some, public := ac.furtherClients(h, cl)
+	ofOffice := some && !public && !isInternal(cl.Addr)
+	switch {
+	case cl.Trusted && (ofOffice || !some): // an office's proxy is the client of the trusted one
+		return NoProxy
+	case ofOffice:
+		return OfficeProxy
+	}
+	return UntrustedProxy
+}
+
+// ListsProxy reports whether TrustedProxies has addr as a single address. An address inside a wider network may be a client's.
+func (ac *Acceptor) ListsProxy(addr netip.Addr) bool {
+	return slices.Contains(ac.cfg.HTTP.TrustedProxies, netip.PrefixFrom(addr, addr.BitLen()))
+}
+
+// sharedAddresses are used inside carriers, clouds and VPNs (RFC 6598).
+var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
+
+// isInternal reports whether addr cannot be reached from the internet.
+func isInternal(addr netip.Addr) bool {
+	return addr.IsPrivate() || !addr.IsGlobalUnicast() || sharedAddresses.Contains(addr)
+}
+
+// furtherClients reports whether cl.Addr has named other clients than itself, and whether one of them has a public address.
+func (ac *Acceptor) furtherClients(h *header.Request, cl *Client) (some, public bool) {
+	beyond := !cl.Trusted // the entries of trusted proxies come first
+	for _, line := range slices.Backward(h.Values(ac.ListHeader())) {
+		for end := len(line); end >= 0; {
+			start := ac.lastEntry(line[:end])
+			entry := web.TrimSpace(line[start:end])
+			end = start - 1
+			if len(entry) == 0 {
+				continue
+			}
+			addr, ok := ac.parseEntry(entry)
+			addr = ac.Untranslated(addr)
+			switch {
+			case addr == cl.Addr:
+				beyond = true
+			case beyond && ok && !isInternal(addr):
+				return true, true
+			case beyond:
+				some = true
+			}
+		}
+	}
+	return some, false
+}
+
+// peerForwards reports whether an untrusted peer has sent a forwarding header.
+func (ac *Acceptor) peerForwards(h *header.Request, cl *Client, relayed bool) bool {
+	if relayed {
 		return h.Has(header.Forwarded) || ac.namesOthers(h, cl)
 	}
 	return hasForwardingHeader(h)
 }
-
-// Unnamed reports whether the peer is a trusted proxy that names no client.
-func (cl *Client) Unnamed() bool { return cl.Trusted && !cl.named }
 
 func hasForwardingHeader(h *header.Request) bool {
 	return slices.ContainsFunc(h.Lines(), func(line header.Line) bool {

@@ -77,7 +77,7 @@ func (ac *Acceptor) noteOuter(proxy netip.Addr, before []byte) {
 	}
 	client, ok := ac.parseEntry(entry)
 	// The proxy of an office names private addresses. It is not the operator's, and must not be trusted.
-	ofOffice := client.IsPrivate() && !proxy.IsPrivate()
+	ofOffice := isInternal(client) && !isInternal(proxy)
 	if !ok || ofOffice {
 		return
 	}
@@ -114,11 +114,7 @@ func (ac *Acceptor) UntrustedProxy(ctx *fasthttp.RequestCtx, h *header.Request, 
 	if !cl.Trusted && accepted != nil && accepted.client.Load() == nil && hasForwardingHeader(h) {
 		return cl.Addr
 	}
-	list := header.XForwardedFor
-	if ac.cfg.HTTP.Forwarded {
-		list = header.Forwarded
-	}
-	first, _, _ := bytes.Cut(h.Get(list), []byte(","))
+	first, _, _ := bytes.Cut(h.Get(ac.ListHeader()), []byte(","))
 	first = web.TrimSpace(first)
 	if len(first) == 0 {
 		return netip.Addr{}
