@@ -1,9 +1,11 @@
 package issuer
 
 import (
+	"bytes"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/rsa"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,7 +19,7 @@ import (
 const (
 	minRSABits = 2048 // RFC 7518, section 3.3
 	maxRSABits = 8192
-	maxTries   = 4 // signature checks for one token, if several keys fit
+	maxTries   = 4 // signature checks for one token, if several fetched keys fit
 )
 
 // By default the library refuses a key above 4,096 bits. An issuer with such a key would look as if it had withdrawn the key.
@@ -29,6 +31,7 @@ type key struct {
 	material   string // the public parameters, for comparing keys
 	algorithms []string
 	public     any
+	resized    bool        // a coordinate had too many or too few leading zeros
 	gone       atomic.Bool // the issuer no longer publishes it
 }
 
@@ -53,13 +56,9 @@ func ReadKeys(document []byte) (Keys, error) {
 
 // readKeys is ReadKeys, and also returns why each other key was skipped, by the key's id.
 func readKeys(document []byte) (keys Keys, skipped map[string]string, err error) {
-	var set struct{ Keys json.RawMessage }
-	if err := json.Unmarshal(document, &set); err != nil {
-		return nil, nil, fmt.Errorf("decode key set: %w", err)
-	}
-	var list []json.RawMessage // null is a list without keys: issuers in Go write that
-	if json.Unmarshal(set.Keys, &list) != nil {
-		return nil, nil, errors.New(`the key set has no list named "keys"`)
+	list, err := keyList(document)
+	if err != nil {
+		return nil, nil, err
 	}
 	skipped = map[string]string{}
 	for _, raw := range list {
@@ -72,6 +71,19 @@ func readKeys(document []byte) (keys Keys, skipped map[string]string, err error)
 	return keys, skipped, nil
 }
 
+// keyList returns the undecoded keys of a JWKS.
+func keyList(document []byte) ([]json.RawMessage, error) {
+	var set struct{ Keys json.RawMessage }
+	if err := json.Unmarshal(document, &set); err != nil {
+		return nil, fmt.Errorf("decode key set: %w", err)
+	}
+	var list []json.RawMessage // null is a list without keys: issuers in Go write that
+	if json.Unmarshal(set.Keys, &list) != nil {
+		return nil, errors.New(`the key set has no list named "keys"`)
+	}
+	return list, nil
+}
+
 // Verify checks only the signature of a JWT. It returns the algorithm and the undecoded claims. The error is ErrMustAsk if the token
 // names no key of the set, and otherwise a *Refusal.
 func (keys Keys) Verify(token string) (algorithm string, claims []byte, err error) {
@@ -79,7 +91,7 @@ func (keys Keys) Verify(token string) (algorithm string, claims []byte, err erro
 	if err != nil {
 		return "", nil, err
 	}
-	if _, err := keys.try(&s); err != nil {
+	if _, err := keys.try(&s, maxTries); err != nil {
 		return "", nil, err
 	}
 	if claims, err = strictBase64.DecodeString(strings.Split(token, ".")[1]); err != nil {
@@ -88,15 +100,15 @@ func (keys Keys) Verify(token string) (algorithm string, claims []byte, err erro
 	return s.algorithm, claims, nil
 }
 
-// try returns the key that made a signature.
-func (keys Keys) try(s *signed) (*key, error) {
+// try returns the key that made a signature. It checks the signature with at most limit keys.
+func (keys Keys) try(s *signed, limit int) (*key, error) {
 	named, tries := false, 0
 	for _, k := range keys {
 		if s.keyID != "" && k.id != "" && k.id != s.keyID {
 			continue
 		}
 		named = named || s.keyID != "" && k.id != ""
-		if tries < maxTries && HasAlgorithm(k.algorithms, s.algorithm) {
+		if tries < limit && HasAlgorithm(k.algorithms, s.algorithm) {
 			if tries++; k.verifies(s) {
 				return k, nil
 			}
@@ -114,33 +126,67 @@ func (keys Keys) try(s *signed) (*key, error) {
 // toBase64URL accepts the standard alphabet and padding, which some issuers use although RFC 7518 does not allow them.
 var toBase64URL = strings.NewReplacer("+", "-", "/", "_", "=", "")
 
+// coordinateBytes is the size of a coordinate on each supported curve.
+var coordinateBytes = map[string]int{"P-256": 32, "P-384": 48, "P-521": 66}
+
+// jwk has the members of a key that are read.
+type jwk struct {
+	Kid, Use, Alg, Kty, Crv, N, E, X, Y, D string
+	Operations                             []string `json:"key_ops"`
+	Keys                                   json.RawMessage
+}
+
+// encrypts reports whether the key is meant for encryption, and not for signatures.
+func (in *jwk) encrypts() bool {
+	switch {
+	case in.Use != "":
+		return in.Use == "enc"
+	case len(in.Operations) > 0:
+		return !slices.ContainsFunc(in.Operations, func(operation string) bool {
+			return !slices.Contains([]string{"encrypt", "decrypt", "wrapKey", "unwrapKey", "deriveKey", "deriveBits"}, operation)
+		})
+	}
+	return in.Alg == "RSA1_5" || strings.HasPrefix(in.Alg, "RSA-OAEP") || strings.HasPrefix(in.Alg, "ECDH-") || in.Crv == "X25519" || in.Crv == "X448"
+}
+
 // readKey decodes one key of a set. If flaw is not empty, it says why the key must not verify tokens.
 func readKey(raw []byte) (k *key, flaw string) {
-	var in struct {
-		Kid, Use, Alg, Kty, Crv, N, E, X, Y, D string
-		Operations                             []string `json:"key_ops"`
-	}
+	var in jwk
 	err := json.Unmarshal(raw, &in)
 	k = &key{id: in.Kid}
 	switch {
+	case !bytes.HasPrefix(raw, []byte("{")):
+		return k, "it is not a JSON object"
 	case err != nil:
 		return k, "one of its members has the wrong type"
 	case in.D != "":
 		return k, "its private part is published"
 	case in.Use != "" && in.Use != "sig", len(in.Operations) > 0 && !slices.Contains(in.Operations, "verify"):
 		return k, "its use or key_ops does not allow signatures"
+	case in.Kty == "" && in.Keys != nil:
+		return k, `it still has its own {"keys": […]} around it`
 	}
 	// The library gets only the public parameters. It would refuse a key for a flaw in its certificate, which is not used.
-	parameters := map[string]string{}
-	for name, text := range map[string]string{"kty": in.Kty, "crv": in.Crv, "n": in.N, "e": in.E, "x": in.X, "y": in.Y} {
-		if text != "" {
-			parameters[name] = toBase64URL.Replace(text)
+	parameters := map[string]string{"kty": in.Kty, "crv": in.Crv}
+	for _, p := range [...]struct{ name, text string }{{"n", in.N}, {"e", in.E}, {"x", in.X}, {"y", in.Y}} {
+		if p.text == "" {
+			continue
 		}
+		number, err := base64.RawURLEncoding.DecodeString(toBase64URL.Replace(p.text))
+		if err != nil {
+			return k, "its " + p.name + " is not base64url, as if a character was added or lost"
+		}
+		// Some issuers write a coordinate like any other number, although RFC 7518 fixes its size.
+		if size := coordinateBytes[in.Crv]; in.Kty == "EC" && size > 0 && len(number) != size {
+			number = bytes.TrimLeft(number, "\x00")
+			number, k.resized = append(make([]byte, max(size-len(number), 0)), number...), true
+		}
+		parameters[p.name] = base64.RawURLEncoding.EncodeToString(number)
 	}
 	material, err := json.Marshal(parameters)
 	var decoded jose.JSONWebKey
 	if err != nil || decoded.UnmarshalJSON(material) != nil {
-		return k, "its type or size is not supported, or its parameters are malformed"
+		return k, unsupportedKey
 	}
 	k.material, k.public = string(material), decoded.Key
 	switch public := decoded.Key.(type) {
@@ -159,3 +205,5 @@ func readKey(raw []byte) (k *key, flaw string) {
 	}
 	return k, ""
 }
+
+const unsupportedKey = "its type or size is not supported, or its parameters are malformed"

@@ -14,6 +14,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -87,10 +88,10 @@ func newKeySet(s *Settings, cfg Config, stop context.CancelFunc) *keySet {
 	ks.keys.Store(new(Keys))
 	ks.skipped.Store(new(map[string]string))
 	if s.JWKS != "" {
-		keys, skipped, _ := readStaticKeys(s.JWKS) // Check has refused a wrong set, which has no keys
+		set, _ := readStaticKeys(s.JWKS) // Check has refused a wrong set, which has no keys
 		ks.static = true
-		ks.keys.Store(&keys)
-		ks.skipped.Store(&skipped)
+		ks.keys.Store(&set.keys)
+		ks.skipped.Store(&set.skipped)
 		return ks
 	}
 	ks.beginLocked()
@@ -113,15 +114,15 @@ func (ks *keySet) retire(keepFile bool) {
 
 // signer returns the key that made a signature. If ask is set, it may fetch the keys first.
 func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
-	k, err := ks.keys.Load().try(s)
-	if ks.static && errors.Is(err, ErrMustAsk) {
-		return nil, ks.unknownKey(s)
+	if ks.static {
+		return ks.staticSigner(s)
 	}
+	k, err := ks.keys.Load().try(s, maxTries)
 	if !ask || !errors.Is(err, ErrMustAsk) {
 		return k, err
 	}
 	asked, answered := ks.demand(now)
-	switch k, err = ks.keys.Load().try(s); {
+	switch k, err = ks.keys.Load().try(s, maxTries); {
 	case !errors.Is(err, ErrMustAsk):
 		return k, err
 	case !answered:
@@ -132,17 +133,29 @@ func (ks *keySet) signer(s *signed, now time.Time, ask bool) (*key, error) {
 	return nil, refusal
 }
 
+// staticSigner is signer for the keys in the settings. It tries all that fit, because the operator has chosen their number, and
+// keys in PEM fit every kid.
+func (ks *keySet) staticSigner(s *signed) (*key, error) {
+	keys := *ks.keys.Load()
+	k, err := keys.try(s, len(keys))
+	if !errors.Is(err, ErrMustAsk) {
+		return k, err
+	}
+	refusal := ks.unknownKey(s)
+	refusal.Detail += " (the keys are those in the setting jwks)"
+	return nil, refusal
+}
+
 // unknownKey returns the refusal of a token that names no usable key of the set.
 func (ks *keySet) unknownKey(s *signed) *Refusal {
 	refusal := refuse("the token's key %.100q is not among the signature keys of its issuer", s.keyID)
 	if s.keyID == "" {
 		refusal = refuse("the token names no key (kid), and its signature matches no key of its issuer")
+	} else if slices.ContainsFunc(*ks.keys.Load(), func(k *key) bool { return k.id == "" }) {
+		refusal.Detail += ", and no key without a kid matches its signature"
 	}
 	if flaw := (*ks.skipped.Load())[s.keyID]; flaw != "" {
 		refusal = refuse("the issuer lists the key %.100q, but it cannot be used: %s", s.keyID, flaw)
-	}
-	if ks.static {
-		refusal.Detail += " (the keys are those in the setting jwks)"
 	}
 	return refusal
 }

@@ -32,7 +32,7 @@ type Settings struct {
 	Issuer          string         // exactly as in iss
 	Audience        []string       // a token must be meant for one of these
 	JWKSURL         string         // "": by discovery
-	JWKS            string         // the public keys as JSON, in place of JWKSURL and discovery; see CheckKeySet
+	JWKS            string         // the public keys as JSON or PEM, in place of JWKSURL and discovery; see CheckKeySet
 	JWKSTokenFile   string         // holds a bearer token for JWKSURL, and is read for each fetch; "": none
 	JWKSAllowHTTP   bool           // JWKSURL may have the scheme http on any host
 	Algorithms      []string       // empty: all that are supported
