@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
@@ -75,7 +76,7 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	}
 	if t := p.Foreign; t != nil {
 		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, cmp.Or(t.Seller, t.Organization), t.ID
-		report.Headers, report.LeftOut = map[string]string{}, slices.Compact(slices.Sorted(slices.Values(t.LeftOut)))
+		report.Headers, report.LeftOut = map[string]string{}, slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.LeftOut, issuer.Omissions(t)))))
 		for _, h := range t.Headers() {
 			report.Headers[h.Name] = h.Value
 		}
@@ -92,6 +93,9 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 			r := RuleReport{Route: matched.Name, Methods: slices.Clone(methods), Allowed: err == nil}
 			if errors.As(err, &bad) {
 				r.Reason = bad.Detail
+				if p.Foreign != nil && bad.Status == http.StatusForbidden {
+					r.Reason += foundValues(p.Foreign, rule)
+				}
 			} else if matched.Requirement(nil).Access.Networks != nil {
 				r.Reason = "only from the route's allowed_networks"
 			}

@@ -79,13 +79,30 @@ func (c caller) meetsRequire(require route.Require) error {
 		return web.NewProblem(http.StatusForbidden, "forbidden",
 			"this request needs a token of another issuer (iss); an API key or a token of this server cannot make it").CausedBy(require.Setting())
 	}
-	for i := range require {
-		if table := &require[i]; table.Covers(t.Issuer, t.Audiences...) && missingClaim(t, table) == nil {
-			return nil
+	if matchesTable(t, require) {
+		return nil
+	}
+	names, cause := missingClaims(t, require)
+	detail := "the token's " + strings.Join(names, " or ") + " claim is missing, or has no value that allows this request"
+	for _, name := range names {
+		if issuer.Omits(t, name) {
+			detail += "; " + name + " is missing because " + issuer.OmittedBecause
 		}
 	}
-	var names []string
-	var cause web.Setting
+	return web.NewProblem(http.StatusForbidden, "forbidden", detail).CausedBy(cause)
+}
+
+func matchesTable(t *issuer.Token, require route.Require) bool {
+	for i := range require {
+		if table := &require[i]; table.Covers(t.Issuer, t.Audiences...) && missingClaim(t, table) == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// missingClaims returns the sorted names of the claims that keep a token from the tables for its issuer. It must match no table.
+func missingClaims(t *issuer.Token, require route.Require) (names []string, cause web.Setting) {
 	for i := range require {
 		if table := &require[i]; table.Covers(t.Issuer, t.Audiences...) {
 			claim := missingClaim(t, table)
@@ -93,8 +110,29 @@ func (c caller) meetsRequire(require route.Require) error {
 		}
 	}
 	slices.Sort(names)
-	return web.NewProblem(http.StatusForbidden, "forbidden",
-		"the token's "+strings.Join(slices.Compact(names), " or ")+" claim is missing, or has no value that allows this request").CausedBy(cause)
+	return slices.Compact(names), cause
+}
+
+// foundValues returns what a token has in the claims for which a rule refuses it, as an addition to the refusal. It is only for
+// `sluice token check`, because the details of refusals are recorded.
+func foundValues(t *issuer.Token, rule *route.Rule) (text string) {
+	const shown = 20
+	for _, require := range rule.Require {
+		if matchesTable(t, require) {
+			continue
+		}
+		names, _ := missingClaims(t, require)
+		for _, name := range names {
+			values := issuer.KeptValues(t, name)
+			if len(values) > 0 {
+				text += fmt.Sprintf("; its %s claim has %.200q", name, values[:min(len(values), shown)])
+			}
+			if len(values) > shown {
+				text += fmt.Sprintf(" and %d more", len(values)-shown)
+			}
+		}
+	}
+	return text
 }
 
 // missingClaim returns the first of a table's other claims that the token does not match, or nil.

@@ -52,6 +52,31 @@ func TestRequire_TokenForOtherRoutesSpendsNothing(t *testing.T) {
 	wantRefusedElsewhere()
 }
 
+func TestRequire_SaysWhatTheTokenHas(t *testing.T) {
+	t.Parallel()
+	i := issuertest.Start(t, issuertest.Entra)
+	s := startAccess(t, func(c *authapi.Config) { apitest.TrustIssuer(c, i) })
+	s.apply(rulesByRoute{"ops": requiring(claimTable{"iss": {i.Name}, "groups": {"sre"}})})
+	for _, tt := range []struct {
+		claims         issuertest.M
+		detail, reason string
+	}{
+		{issuertest.M{"groups": []string{"/sre"}}, "groups claim", `its groups claim has ["/sre"]`},
+		{issuertest.M{"groups": nil, "_claim_names": issuertest.M{"groups": "src1"}}, "group overage", "_claim_names"},
+		{issuertest.M{"groups": nil, "hasgroups": true}, "group overage", "hasgroups"},
+	} {
+		token := i.Token(tt.claims)
+		a := s.Do("GET", "/ops", "", "Authorization", "Bearer "+token)
+		s.Want(a, 403, "forbidden")
+		wantPart(t, "the refusal", a.Problem(t).Detail, tt.detail)
+		report, err := s.Server.CheckCredential(token)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantPart(t, "token check", report.Rules[0].Reason, tt.reason)
+	}
+}
+
 func TestRequire_OnlyOperatorsSeeTheValues(t *testing.T) {
 	t.Parallel()
 	i := issuertest.Start(t, issuertest.Okta)

@@ -34,6 +34,8 @@ func (t *Token) readPurpose(claims object) error {
 		case t.matches(name, t.comparedValues(name, claim), e.Require[name]):
 		case wantsTyped(name, e.Require[name]):
 			return refuse("the token is not declared to be an access token: its typ must be %s", accessType)
+		case Omits(t, name):
+			return refuse("the token has no %s claim, which this server requires: %s", name, OmittedBecause)
 		case claim.absent():
 			return refuse("the token has no %s claim, which this server requires", name)
 		default:

@@ -72,6 +72,14 @@ func (t *Token) Matches(name string, wanted []string) bool {
 	return i >= 0 && t.matches(name, t.kept[i], wanted)
 }
 
+// KeptValues returns the values with which [Token.Matches] compares. The caller must not change them.
+func KeptValues(t *Token, name string) []string {
+	if i := slices.Index(t.entry.kept, name); i >= 0 {
+		return t.kept[i]
+	}
+	return nil
+}
+
 // comparedValues returns the values of a claim that a require can match, sorted.
 func (t *Token) comparedValues(name string, claim value) []string {
 	list := t.valuesOf(name, claim)

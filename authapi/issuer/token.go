@@ -43,6 +43,7 @@ type Token struct {
 	typed     bool       // the issuer has declared it to be an access token
 	kept      [][]string // the values of the claims that entry.kept names
 	keptBytes int
+	omitted   []string // see Omits
 }
 
 // Withdrawn reports whether the token must be checked again, because its key is gone or its issuer's settings have changed. Wait-free.
@@ -68,6 +69,7 @@ func (t *Token) Header(name string) string {
 // typed means that the issuer has declared the token to be an access token.
 func (e *entry) token(claims object, typed bool, now time.Time) (*Token, error) {
 	t := &Token{Issuer: e.Issuer, entry: e, typed: typed}
+	t.readOmitted(claims)
 	if err := t.readPurpose(claims); err != nil {
 		return nil, err
 	}
