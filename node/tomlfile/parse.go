@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
@@ -113,11 +114,11 @@ func tomlProblem(text []byte, at int, said string) string {
 		return `want an equals sign between a key and its value, as in name = "node1"`
 	}
 	if isValue && at > begin+len(key) && len(value) > 0 && !tomlNumber.Match(value) && (isWord(value[0]) || strings.IndexByte("/.~$:*", value[0]) >= 0) {
-		switch word, _, _ := strings.Cut(strings.ToLower(string(value)), " "); word {
-		case "true", "false", "yes", "no", "on", "off":
-			return "write true or false, in lower case and without quotes"
-		}
-		return `text needs quotes, as in name = "node1"`
+		word, _, _ := strings.Cut(string(value), " ")
+		return unquotedProblem(word, `name = "node1"`)
+	}
+	if word := unquotedWord(text, at); word != "" {
+		return unquotedProblem(word, `["a", "b"] or { name = "a" }`)
 	}
 	for _, p := range tomlProblems {
 		if strings.Contains(said, p.said) {
@@ -128,6 +129,38 @@ func tomlProblem(text []byte, at int, said string) string {
 		return "there is something after the value; a comment begins with #"
 	}
 	return "this is not valid TOML from here on"
+}
+
+// unquotedProblem explains a value that has no quotes, and is not a number.
+func unquotedProblem(word, example string) string {
+	switch strings.ToLower(word) {
+	case "true", "false", "yes", "no", "on", "off":
+		return "write true or false, in lower case and without quotes"
+	}
+	return "text needs quotes, as in " + example
+}
+
+// unquotedWord returns the value at an offset, if the parser accepts it with quotes around it. Otherwise it returns "".
+// That finds a value inside a list or an inline table, also if those have several lines.
+func unquotedWord(text []byte, at int) string {
+	const separators = " \t\r\n[]{},=#\"'"
+	begin, end := bytes.LastIndexAny(text[:at], separators)+1, len(text)
+	if i := bytes.IndexAny(text[at:], separators); i >= 0 {
+		end = at + i
+	}
+	word := text[begin:end]
+	isKey := bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t"), []byte("="))
+	if len(word) == 0 || isKey || tomlNumber.Match(word) {
+		return ""
+	}
+	quoted := slices.Concat(text[:begin], []byte("'"), word, []byte("'"), text[end:])
+	if wrong, ok := errors.AsType[*toml.DecodeError](toml.Unmarshal(quoted, new(map[string]any))); ok {
+		line, column := wrong.Position()
+		if next := LineStart(quoted, line) + column - 1; next >= begin && next <= end+len("''") {
+			return ""
+		}
+	}
+	return string(word)
 }
 
 func isWord(c byte) bool {

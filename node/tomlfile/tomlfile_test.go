@@ -1,6 +1,7 @@
 package tomlfile_test
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -156,6 +157,29 @@ func TestOrigins_NameWhatSetAKeyLast(t *testing.T) {
 	}
 	if origins.Omitted("plans.gold.limit") || !origins.Omitted("plans.gold.window") {
 		t.Error("a variable that sets a table must replace all of the file's keys in it")
+	}
+}
+
+func TestParse_TextWithoutQuotesInsideAValue(t *testing.T) {
+	t.Parallel()
+	for _, form := range []string{
+		"list = [%s]", `list = ["a", %s, "b"]`, "list = [%[1]s, %[1]s]", "list = [\n  'a', # first\n  %s,\n]", "table = { name = %s }",
+		"rules = [\n  { methods = [%s], cost = 1 },\n]",
+	} {
+		for _, word := range []string{"198.51.100.0/24", "198.51.100.7", "2001:db8::/32", "::1", "fe80::/10", "GET", "*", "/path", "15m", "trial", "notes:read"} {
+			text := fmt.Sprintf(form, word)
+			if _, _, problem := tomlfile.Parse("f", []byte(text)); problem == nil || !strings.Contains(problem.Message, "text needs quotes") {
+				t.Errorf("%s: got %v, want advice to add quotes", text, problem)
+			}
+		}
+	}
+	for text, want := range map[string]string{
+		"list = [1 2]": "a comma", "list = [1.5 2.5]": "a comma", "list = [true false]": "a comma", "list = [1.5\nname = 'a'": "a bracket",
+		"table = { open = True }": "in lower case", "na/me = 1": "want a key",
+	} {
+		if _, _, problem := tomlfile.Parse("f", []byte(text)); problem == nil || !strings.Contains(problem.Message, want) {
+			t.Errorf("%s: got %v, want %q", text, problem, want)
+		}
 	}
 }
 
