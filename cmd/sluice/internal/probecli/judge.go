@@ -242,7 +242,21 @@ func unescaped(path string) string {
 	return path
 }
 
-// notes says what the probe has not seen.
+// seenAddresses returns the addresses for which the requests have counted. Only the operator can tell whether one is a balancer's,
+// because a NAT changes the address too.
+func seenAddresses(requests []*request) (list []string) {
+	for _, r := range requests {
+		for _, record := range r.Records {
+			if client := clientOf(record); client.IsValid() {
+				list = append(list, client.String())
+			}
+		}
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
+
+// notes says what the probe has not seen, or cannot judge.
 func notes(requests []*request) (list []string) {
 	var keySent, keyDecided, keyAdmitted bool
 	for _, r := range requests {
@@ -258,6 +272,10 @@ func notes(requests []*request) (list []string) {
 		list = append(list, "No node has checked the key, so the probe has not tested what happens after that.")
 	case !keyAdmitted:
 		list = append(list, "No node has admitted the key, so the probe has not tested what happens after that. Give a valid key that these routes accept.")
+	}
+	if seen := seenAddresses(requests); seen != nil {
+		list = append(list, "The nodes have taken "+strings.Join(seen, " and ")+" for the probe's address. "+
+			"If that is the address of a balancer or proxy, all its clients share it, also for allowed_networks.")
 	}
 	return append(list,
 		"The probe cannot see forged identity headers, outages of Sluice, or ways to the application that bypass the proxy. "+

@@ -119,6 +119,14 @@ func TestNotes_BlameOnlyAKeyThatWasRefused(t *testing.T) {
 	}
 }
 
+func TestNotes_NameTheAddressThatTheNodesSaw(t *testing.T) {
+	r := request{Records: []requestlog.ProbeRecord{{Client: "10.0.0.6"}, {Client: "10.0.0.5"}, {Client: "10.0.0.6"}, {}}}
+	const want = "The nodes have taken 10.0.0.5 and 10.0.0.6 for the probe's address."
+	if got := strings.Join(notes([]*request{&r}), "\n"); !strings.Contains(got, want) {
+		t.Errorf("got %q, want %q in it", got, want)
+	}
+}
+
 func TestPlan_TriesTheRoutesOfTheHost(t *testing.T) {
 	routes := []adminapi.ProbeRoute{
 		{Path: "/api"},
