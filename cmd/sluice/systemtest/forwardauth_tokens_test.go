@@ -79,3 +79,39 @@ func keepingAuthorization(t *testing.T, text string) string {
 	text = regexp.MustCompile(`include \S*nginx-location.conf;`).ReplaceAllLiteralString(text, location)
 	return regexp.MustCompile(`(?im)^.*(header |_param HTTP_|@all -|sluice_copy |authResponseHeaders: \[")authorization.*$`).ReplaceAllString(text, "")
 }
+
+// TestProxyFiles_ManyGroups_Long sends the largest token of Entra ID. The application gets the token, and its groups as scopes.
+func TestProxyFiles_ManyGroups_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	issuer, application := issuertest.Start(t, issuertest.Entra), startApp(t)
+	variables := append(slices.Clone(protectedRoutes), fmt.Sprintf(`SLUICE_ROUTES=[
+	  { name = "open", path = "/open", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
+	  { name = "tight", path = "/tight", upstreams = [%[1]q], forward_token = true, rules = [{ methods = ["*"] }] },
+	]`, "http://"+application.address),
+		fmt.Sprintf(`SLUICE_AUTH__ISSUERS=[{ issuer = %q, audience = %q, claims = { scopes = "groups" } }]`, issuer.Name, issuertest.Audience))
+	p := &protected{app: application, cluster: startCluster(t, options{variables: variables})}
+	groups := make([]string, 200)
+	for i := range groups {
+		groups[i] = fmt.Sprintf("%08d-0000-4000-8000-000000000000", i)
+	}
+	token := issuer.Token(issuertest.M{"groups": groups, "padding": strings.Repeat("a", 600)})
+	wantPassed := func(t *testing.T, url string) {
+		p.started(t, "the proxy", url)
+		f := &front{protected: p, url: url, client: "127.0.6.3"}
+		_, s := f.want(t, request{method: "GET", path: "/tight", token: token}, http.StatusOK)
+		if got := len(strings.Fields(s.header.Get("X-Auth-Scopes"))); got != len(groups) || s.header.Get("Authorization") != "Bearer "+token {
+			t.Errorf("the application got %d scopes and %.20q, want %d and the token", got, s.header.Get("Authorization"), len(groups))
+		}
+	}
+	for _, kind := range proxyFiles() {
+		t.Run(kind.name, func(t *testing.T) { wantPassed(t, kind.start(t, p, false)) })
+	}
+	// nginx refuses a directive twice in one block, so the included files must leave this one to the site.
+	for _, place := range []sitePlace{inHTTP, belowSluice} {
+		t.Run("an older site with its own buffers "+string(place), func(t *testing.T) {
+			own := siteLines{text: "large_client_header_buffers 4 32k; client_header_buffer_size 4k;"}
+			wantPassed(t, site{proxy: nginxSite, files: todaysFiles, writtenFor: filesOf0100(t), lines: own, place: place}.start(t, p))
+		})
+	}
+}
