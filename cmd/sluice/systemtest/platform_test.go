@@ -182,8 +182,10 @@ func (p *platform) accessTasks(t *testing.T) []platformTask {
 	first, ops, deploy := recipe(t, issuersGuide, "parcels:read"), recipe(t, issuersGuide, "Site Admins"), recipe(t, issuersGuide, guidesCI)
 	customer, sre := p.customers.userToken(`"groups": ["sre"]`), p.staff.userToken(`"groups": ["sales", "sre"]`)
 	workflow := func(owner, repository, branch string) string {
-		subject := fmt.Sprintf("repo:%s/%s:ref:refs/heads/%s", owner, repository, branch)
-		p.staff.addUser(subject, fmt.Sprintf(`"repository_owner": %q, "ref": "refs/heads/%s"`, owner, branch))
+		ids := map[string]string{"acme": "65001", "globex": "65002", "acme/shop": "74001", "acme/deploy": "74002", "acme/blog": "74003", "globex/shop": "74004"}
+		ownerID, id := ids[owner], ids[owner+"/"+repository]
+		subject := fmt.Sprintf("repo:%s@%s/%s@%s:ref:refs/heads/%s", owner, ownerID, repository, id, branch)
+		p.staff.addUser(subject, fmt.Sprintf(`"repository_owner_id": %q, "repository_id": %q, "ref": "refs/heads/%s"`, ownerID, id, branch))
 		return p.staff.tokensOf(subject, apiAudience, "parcels:read").field(t, "access_token")
 	}
 	agent := func(audience string) string {
