@@ -2,6 +2,7 @@ package edge_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/authapi/apitest/authtest/issuertest"
+	"sluice/authapi/edge"
 	"sluice/authapi/refusal"
 )
 
@@ -73,7 +75,8 @@ func TestRequire_SaysWhatTheTokenHas(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wantPart(t, "token check", report.Rules[0].Reason, tt.reason)
+		ops := slices.IndexFunc(report.Rules, func(r edge.RuleReport) bool { return r.Route == "ops" })
+		wantPart(t, "token check", report.Rules[ops].Reason, tt.reason)
 	}
 }
 

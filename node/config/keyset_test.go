@@ -28,7 +28,8 @@ func TestJWKS_AsPeoplePasteIt(t *testing.T) {
 	for text, want := range map[string]string{
 		pastedKeys(""):                                           "jwks: want the public keys as JSON",
 		pastedKeys("https://a.example/keys"):                     "put a URL into jwks_url",
-		pastedKeys("-----BEGIN PUBLIC KEY-----"):                 "not PEM",
+		pastedKeys("-----BEGIN PUBLIC KEY-----"):                 "END line is missing",
+		pastedKeys("[\n\u00a0" + publicJWK + "]"):                "line 2: U+00A0 is a no-break space",
 		pastedKeys(`{"keys": []}`):                               "has no keys",
 		pastedKeys(`{"jwks_uri": "x"}`):                          "has no keys",
 		pastedKeys("[\n" + publicJWK + ",]"):                     "not valid JSON in its line 2",

@@ -32,14 +32,8 @@ func (v *validator) registration() {
 	v.oneOf("auth.registration", v.c.Auth.Registration, "open", "closed")
 }
 
-// doorFindings returns what strangers can do by registering, or with a token of a shared issuer.
+// doorFindings returns what strangers can do by registering.
 func (c *Config) doorFindings() (found []Finding) {
-	for i, e := range c.Auth.Issuers {
-		if e.AdmitsStrangers() {
-			found = append(found, finding.New(issuerKey(i), fmt.Sprintf("the issuer %s gives tokens with your audience to others too", logging.Quote(e.Issuer)),
-				"name a claim that only your callers have in the entry's require (docs/identify/issuers.md)"))
-		}
-	}
 	if c.Auth.Registration != "open" {
 		return found
 	}

@@ -211,19 +211,11 @@ func (e *Entry) Level(written func(key string) bool) uint64 {
 
 // ValuesLevel returns the cluster's level from which every member accepts the values of the entries.
 func ValuesLevel(entries ...Entry) uint64 {
+	if slices.ContainsFunc(entries, func(e Entry) bool { return issuer.NeedsConversion(string(e.JWKS)) }) {
+		return state.Level12
+	}
 	if slices.ContainsFunc(entries, func(e Entry) bool { return slices.Contains(e.Algorithms, "Ed25519") }) {
 		return state.Level5
 	}
 	return state.Level1
-}
-
-// sharedIssuers are the beginnings of well-known issuers at which callers choose their audience, or get it without being admitted.
-var sharedIssuers = []string{
-	"https://token.actions.githubusercontent.com", "https://gitlab.com", "https://accounts.google.com",
-	"https://login.microsoftonline.com/", "https://sts.windows.net/", "https://kubernetes.default.svc",
-}
-
-// AdmitsStrangers reports whether the issuer is known to serve others too, and the entry requires no claim.
-func (e *Entry) AdmitsStrangers() bool {
-	return len(e.Require) == 0 && slices.ContainsFunc(sharedIssuers, func(known string) bool { return strings.HasPrefix(e.Issuer, known) })
 }

@@ -110,15 +110,19 @@ func tomlProblem(text []byte, at int, said string) string {
 	}
 	key, value, isValue := bytes.Cut(text[begin:end], []byte("="))
 	value = bytes.TrimSpace(value)
-	if !isValue && bytes.Contains(key, []byte(":")) {
+	var unquoted string
+	if !strings.Contains(said, "after key") && !strings.Contains(said, "start of key") {
+		unquoted = unquotedWord(text, at)
+	}
+	if unquoted == "" && !isValue && bytes.Contains(key, []byte(":")) {
 		return `want an equals sign between a key and its value, as in name = "node1"`
 	}
 	if isValue && at > begin+len(key) && len(value) > 0 && !tomlNumber.Match(value) && (isWord(value[0]) || strings.IndexByte("/.~$:*", value[0]) >= 0) {
 		word, _, _ := strings.Cut(string(value), " ")
 		return unquotedProblem(word, `name = "node1"`)
 	}
-	if word := unquotedWord(text, at); word != "" {
-		return unquotedProblem(word, `["a", "b"] or { name = "a" }`)
+	if unquoted != "" {
+		return unquotedProblem(unquoted, `["a", "b"] or { name = "a" }`)
 	}
 	for _, p := range tomlProblems {
 		if strings.Contains(said, p.said) {
@@ -149,8 +153,7 @@ func unquotedWord(text []byte, at int) string {
 		end = at + i
 	}
 	word := text[begin:end]
-	isKey := bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t"), []byte("="))
-	if len(word) == 0 || isKey || tomlNumber.Match(word) {
+	if len(word) == 0 || tomlNumber.Match(word) {
 		return ""
 	}
 	quoted := slices.Concat(text[:begin], []byte("'"), word, []byte("'"), text[end:])

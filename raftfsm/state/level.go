@@ -128,6 +128,7 @@ const (
 	Level11 = 11
 
 	// Level12 is the level of 0.12.0.
+	//   - An issuer's jwks can be in PEM, or have only keys with coordinates of another size.
 	Level12 = 12
 )
 

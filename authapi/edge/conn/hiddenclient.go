@@ -57,7 +57,9 @@ func isInternal(addr netip.Addr) bool {
 // furtherClients reports whether cl.Addr has named other clients than itself, and whether one of them has a public address.
 func (ac *Acceptor) furtherClients(h *header.Request, cl *Client) (some, public bool) {
 	beyond := !cl.Trusted // the entries of trusted proxies come first
-	for _, line := range slices.Backward(h.Values(ac.ListHeader())) {
+	lines := h.Values(ac.ListHeader())
+	for i := len(lines) - 1; i >= 0; i-- {
+		line := lines[i]
 		for end := len(line); end >= 0; {
 			start := ac.lastEntry(line[:end])
 			entry := web.TrimSpace(line[start:end])

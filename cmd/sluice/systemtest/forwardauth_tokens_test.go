@@ -87,8 +87,8 @@ func TestProxyFiles_ManyGroups_Long(t *testing.T) {
 	issuer, application := issuertest.Start(t, issuertest.Entra), startApp(t)
 	variables := append(slices.Clone(protectedRoutes), fmt.Sprintf(`SLUICE_ROUTES=[
 	  { name = "open", path = "/open", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
-	  { name = "tight", path = "/tight", upstreams = [%[1]q], forward_token = true, rules = [{ methods = ["*"] }] },
-	]`, "http://"+application.address),
+	  { name = "tokens", path = "/tokens", upstreams = [%[1]q], forward_token = true, rules = [{ methods = ["*"] }] },
+	]`, "http://"+application.address), "SLUICE_LIMITS__POLICIES=[]",
 		fmt.Sprintf(`SLUICE_AUTH__ISSUERS=[{ issuer = %q, audience = %q, claims = { scopes = "groups" } }]`, issuer.Name, issuertest.Audience))
 	p := &protected{app: application, cluster: startCluster(t, options{variables: variables})}
 	groups := make([]string, 200)
@@ -99,7 +99,7 @@ func TestProxyFiles_ManyGroups_Long(t *testing.T) {
 	wantPassed := func(t *testing.T, url string) {
 		p.started(t, "the proxy", url)
 		f := &front{protected: p, url: url, client: "127.0.6.3"}
-		_, s := f.want(t, request{method: "GET", path: "/tight", token: token}, http.StatusOK)
+		_, s := f.want(t, request{method: "GET", path: "/tokens", token: token}, http.StatusOK)
 		if got := len(strings.Fields(s.header.Get("X-Auth-Scopes"))); got != len(groups) || s.header.Get("Authorization") != "Bearer "+token {
 			t.Errorf("the application got %d scopes and %.20q, want %d and the token", got, s.header.Get("Authorization"), len(groups))
 		}
