@@ -329,3 +329,25 @@ func TestProxyFiles_NginxKeepsPace_Long(t *testing.T) {
 		t.Errorf("nginx has read all %d MiB, and its client none", n)
 	}
 }
+
+// TestProxyFiles_BalancerIsNoClient_Long puts a balancer before each file, without the change that the guide asks for. Caddy and Traefik
+// then name the balancer as the client, and the route's networks contain it.
+func TestProxyFiles_BalancerIsNoClient_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	application := startApp(t)
+	variables := append(slices.Clone(protectedRoutes), "SLUICE_LIMITS__POLICIES=[]", fmt.Sprintf(`SLUICE_ROUTES=[
+	  { name = "open", path = "/open", upstreams = [%[1]q], rules = [{ methods = ["*"], anonymous = true }] },
+	  { name = "office", path = "/office", upstreams = [%[1]q], allowed_networks = ["127.0.0.0/24"], rules = [{ methods = ["*"], anonymous = true }] },
+	]`, "http://"+application.address))
+	p := &protected{app: application, cluster: startCluster(t, options{variables: variables})}
+	office := request{method: "GET", path: "/office"}
+	for _, kind := range proxyFiles() {
+		t.Run(kind.name, func(t *testing.T) {
+			url := p.started(t, kind.name, kind.start(t, p, false))
+			staff, stranger := &front{protected: p, url: url, client: "127.0.0.7"}, &front{protected: p, url: startEdge(t, url), client: "127.0.8.7"}
+			staff.want(t, office, http.StatusOK)
+			stranger.want(t, office, http.StatusForbidden)
+		})
+	}
+}
