@@ -2,6 +2,7 @@ package authapi_test
 
 import (
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -84,6 +85,7 @@ func startReaders(t *testing.T, maxHeader int) []reader {
 			{Name: "app", PathPrefix: "/app", Upstream: up.url, Rules: rules, Cookies: true},
 			{Name: "pages", PathPrefix: "/pages", Upstream: up.url, Rules: rules, CORS: cors, Credentials: places, StripPrefix: true},
 			{Name: "chat", PathPrefix: "/chat", Upstream: up.url, Rules: rules, IncludeUsage: true, TagField: "model"},
+			{Name: "office", PathPrefix: "/office", Upstream: up.url, Rules: rules, AllowedNetworks: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}},
 			{Name: "tenant", Host: "*.example.com", PathPrefix: "/tenants/{id}", Template: true, Rules: rules},
 		}
 		for i := range c.Routes {
@@ -112,6 +114,7 @@ func startReaders(t *testing.T, maxHeader int) []reader {
 	request("preflight for the node", "OPTIONS "+pages+host+preflight+end, http.StatusNoContent, sample)
 	request("gateway", "POST "+pages+host+key+end, http.StatusOK, sample)
 	request("gateway without a key", "GET "+target+host+end, http.StatusUnauthorized, sample)
+	request("gateway behind a balancer", "GET /office"+host+"<lines>X-Forwarded-For: 10.0.0.6\r\n\r\n", http.StatusForbidden, sample)
 	request("check", "GET /api/v1/auth/verify?<query>"+host+key+described+end, http.StatusOK, sample)
 	request("own call", "GET /api/v1/api-keys<path>?<query>"+host+end, http.StatusUnauthorized, sample)
 
