@@ -37,6 +37,7 @@ const (
 	sampleRoute    = "[[routes]]\nname = 'app'\npath = '/app'\nupstream = 'http://127.0.0.1:1'\nrules = [{ methods = ['*'] }]\n"
 	sampleTLSRoute = "[[routes]]\npath = '/app'\nupstream = 'https://127.0.0.1:1'\nrules = [{ methods = ['*'] }]\n"
 	sampleIssuer   = "[[auth.issuers]]\nissuer = 'https://127.0.0.1:1'\naudience = 'api'\n"
+	sampleKey      = `{"kty": "OKP", "crv": "Ed25519", "x": "KbfGFdjW3A-q51TnxOscTkFfumNVAtcmbtosHwwtgWs"}`
 	samplePolicy   = "[[limits.policies]]\nname = 'p'\nlimit = 5\nwindow = '1m'\n"
 	sampleACME     = "http.acme = { domains = ['api.example.com'], directory = 'https://127.0.0.1:1/' }\n"
 )
@@ -79,6 +80,14 @@ var checkSamples = map[string]checkSample{
 	},
 	"a route takes other tokens than it seems to": {
 		says: "several issuers or audiences alike", live: sampleRoute + strings.Replace(sampleIssuer, "'api'", "['api', 'mcp']", 1),
+	},
+	"an issuer serves strangers too": {
+		// With pasted keys, the node does not ask the issuer for them.
+		says: "to others too", live: "[[auth.issuers]]\nissuer = 'https://gitlab.com'\naudience = 'api'\nrequire.ref = 'main'\njwks = '" + sampleKey + "'",
+	},
+	"a pasted key cannot be used": {says: "key 2 of the issuer", live: sampleIssuer + "jwks = '[" + sampleKey + ", {}]'"},
+	"allowed networks contain a proxy": {
+		says: "overlaps 10.0.0.0/8 in trusted_proxies", file: "trusted_proxies = ['10.0.0.0/8']", live: sampleRoute + "allowed_networks = ['10.1.0.0/16']",
 	},
 	"requests reach the node unprotected": {says: "match no route", file: "routes_default = 'allow'"},
 	"a claim proves nothing":              {says: "which users can edit", live: sampleIssuer + "claims.plan = 'user_metadata.plan'"},
