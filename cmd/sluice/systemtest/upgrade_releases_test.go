@@ -146,6 +146,7 @@ type releaseData struct {
 	Level9 *level9Data `json:"level9"` // nil below level 9
 
 	Level10 *level10Data `json:"level10"` // nil below level 10
+	Level11 *level11Data `json:"level11"` // nil below level 11
 }
 
 func readRelease(t *testing.T, name string) (data releaseData) {

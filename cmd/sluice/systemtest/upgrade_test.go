@@ -90,6 +90,9 @@ func openArchive(t *testing.T, release string) {
 		if keys.Level10 != nil {
 			keys.Level10.check(t, c)
 		}
+		if keys.Level11 != nil {
+			keys.Level11.check(t, c)
+		}
 	}
 	undo := func() {
 		t.Helper()
