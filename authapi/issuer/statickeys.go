@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"sluice/authapi/textfile"
+	"sluice/authapi/web"
 )
 
 // This file reads a key set that is written into the settings. People paste the wrong half of a key pair, so no error quotes the text.
@@ -86,9 +87,9 @@ func isJSON(text string) bool { return strings.IndexAny(strings.TrimLeft(text, a
 
 func (set *staticKeys) readJSON(text string) error {
 	var top struct{ Kty string }
-	syntax, broken := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(text), &top))
+	_, broken := errors.AsType[*json.SyntaxError](json.Unmarshal([]byte(text), &top))
 	if broken {
-		at := min(max(int(syntax.Offset)-1, 0), len(text))
+		at, _ := web.SyntaxMistake([]byte(text))
 		line := 1 + strings.Count(text[:at], "\n")
 		if r, _ := utf8.DecodeRuneInString(text[at:]); textfile.Lookalike(r) != "" {
 			return fmt.Errorf("is not valid JSON in its line %d: %U is %s", line, r, textfile.Lookalike(r))

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"net/http"
@@ -15,6 +16,8 @@ const (
 	MaxBody = 64 << 10
 	// maxDepth bounds how deep JSON may be nested.
 	maxDepth = 16
+	// maxLenientDepth is that bound in encoding/json.
+	maxLenientDepth = 10000
 )
 
 // InvalidJSON returns the 400 for a body that is not the expected JSON.
@@ -57,57 +60,14 @@ func DecodeJSON(b []byte, v any) error {
 		return err
 	}
 	err := json.Unmarshal(b, v)
-	var wrong *json.UnmarshalTypeError
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case errors.As(err, &wrong) && wrong.Field != "":
-		return InvalidJSONField(wrong.Field, WrongType(b, wrong))
-	default:
-		return InvalidJSON("the body does not have the expected shape")
 	}
-}
-
-// WrongType says what the field must be that encoding/json has refused in text.
-func WrongType(text []byte, wrong *json.UnmarshalTypeError) string {
-	detail := "must be " + jsonTypeName(wrong.Type)
-	if wrong.Value != "string" || wrong.Offset < 1 || wrong.Offset > int64(len(text)) {
-		return detail
+	field, detail := WrongType(b, v)
+	if field != "" {
+		return InvalidJSONField(field, detail)
 	}
-	value := text[max(bytes.LastIndexByte(text[:wrong.Offset-1], '"'), 0):] // the offset is the end of the value
-	return detail + QuotesHint(value, wrong.Type.Kind())
-}
-
-// QuotesHint returns advice to append to an error, if text begins with a number or a boolean in quotes and the field wants a
-// value of that kind. Otherwise it returns "".
-func QuotesHint(text []byte, want reflect.Kind) string {
-	rest, quoted := bytes.CutPrefix(text, []byte(`"`))
-	inner, _, closed := bytes.Cut(rest, []byte(`"`))
-	_, notWhole := strconv.ParseInt(string(inner), 10, 64)
-	boolean := string(inner) == "true" || string(inner) == "false"
-	if quoted && closed && (want == reflect.Bool && boolean || want >= reflect.Int && want <= reflect.Uint64 && notWhole == nil) {
-		return ": remove the quotes"
-	}
-	return ""
-}
-
-// jsonTypeName describes the JSON values that a Go type accepts, for error messages.
-func jsonTypeName(t reflect.Type) string {
-	switch t.Kind() {
-	case reflect.String:
-		return "a string"
-	case reflect.Bool:
-		return "true or false"
-	case reflect.Slice, reflect.Array:
-		return "an array"
-	case reflect.Struct, reflect.Map:
-		return "an object"
-	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64,
-		reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return "a whole number in range"
-	default:
-		return "of another type"
-	}
+	return InvalidJSON("the body does not have the expected shape")
 }
 
 // fieldPath has the names that lead to a value. Only an error joins them, or a long name would be copied for each member below it.
@@ -147,7 +107,7 @@ func checkNames(d *json.Decoder, t reflect.Type, at fieldPath) error {
 			var next reflect.Type
 			switch {
 			case t != nil && t.Kind() == reflect.Struct:
-				if next = fieldType(t, name); next == nil {
+				if _, next = structField(t, name, sameText); next == nil {
 					return InvalidJSONField(field.String(), "is not known")
 				}
 			case t != nil && t.Kind() == reflect.Map:
@@ -184,24 +144,29 @@ func withIndex(err error, array string, i int) error {
 	return err
 }
 
-// fieldType is the type of the field with that JSON name, nil if there is none. Embedded structs are looked into.
-func fieldType(t reflect.Type, name string) reflect.Type {
+func sameText(a, b string) bool { return a == b }
+
+// structField returns the JSON name and the type of the field that a member's name stands for. The type is nil if there is no such
+// field. Embedded structs are looked into.
+func structField(t reflect.Type, member string, same func(a, b string) bool) (name string, typ reflect.Type) {
 	for i := range t.NumField() {
 		f := t.Field(i)
 		tag, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		name = cmp.Or(tag, f.Name)
 		switch {
 		case f.Anonymous && tag == "" && f.Type.Kind() == reflect.Struct:
-			if found := fieldType(f.Type, name); found != nil {
-				return found
+			name, typ = structField(f.Type, member, same)
+			if typ != nil {
+				return name, typ
 			}
-		case !f.IsExported() || tag == "-":
-		case tag == name && f.Tag.Get("web") == "amount":
-			return reflect.TypeFor[amount]()
-		case tag == name || tag == "" && f.Name == name:
-			return f.Type
+		case !f.IsExported() || tag == "-" || !same(name, member):
+		case f.Tag.Get("web") == "amount":
+			return name, reflect.TypeFor[amount]()
+		default:
+			return name, f.Type
 		}
 	}
-	return nil
+	return "", nil
 }
 
 // EncodeJSON returns v as the body of an answer. It does not escape HTML, so that URLs can be copied from a terminal. The

@@ -22,6 +22,9 @@ type jsonText struct {
 	b     []byte
 	at    int // of the next byte
 	depth int
+	// lenient accepts what encoding/json accepts: deep nesting, and half of a surrogate pair.
+	lenient  bool
+	inString bool // the reader has stopped inside a string
 	// odd are the numbers with a fraction or an exponent, each as the index of its begin and of its end.
 	odd [][2]int
 }
@@ -55,6 +58,18 @@ func ReadJSON(b []byte) (odd [][2]int, bad *Problem) {
 		return nil, invalidJSONAt(b, t.at, "the body ends here, expected "+expected)
 	}
 	return nil, invalidJSONAt(b, t.at, "expected "+expected)
+}
+
+// SyntaxMistake returns the offset of the first mistake in a text that encoding/json has refused, and whether it is inside a string.
+// A wrong word or escape begins there. If the text only ends early, at may be its length.
+//
+// The offset in a [json.SyntaxError] is of no use, because it depends on the version of Go.
+func SyntaxMistake(b []byte) (at int, inString bool) {
+	t := jsonText{b: b, lenient: true}
+	if t.space(); t.value() == "" {
+		t.space()
+	}
+	return t.at, t.inString
 }
 
 // invalidJSONAt names the place of b[at] as editors do: lines and characters count from 1.
@@ -109,7 +124,7 @@ func (t *jsonText) value() (expected string) {
 
 // list reads an array or an object up to end.
 func (t *jsonText) list(end byte, element func() string) (expected string) {
-	if t.depth == maxDepth {
+	if (t.depth == maxDepth && !t.lenient) || t.depth == maxLenientDepth {
 		return "no more than " + strconv.Itoa(maxDepth) + " nested levels"
 	}
 	t.depth++
@@ -148,11 +163,11 @@ func (t *jsonText) member() (expected string) {
 }
 
 func (t *jsonText) text() (expected string) {
-	t.at++
+	t.at, t.inString = t.at+1, true
 	for t.at < len(t.b) {
 		switch c := t.b[t.at]; {
 		case c == '"':
-			t.at++
+			t.at, t.inString = t.at+1, false
 			return ""
 		case c < ' ':
 			return `an escape such as \n instead of a control character`
@@ -180,7 +195,7 @@ func (t *jsonText) escape() (expected string) {
 	switch {
 	case !ok:
 		return `four hexadecimal digits after \u`
-	case !utf16.IsSurrogate(char):
+	case !utf16.IsSurrogate(char), t.lenient:
 		t.at += 6
 		return ""
 	}

@@ -33,6 +33,7 @@ func TestJWKS_AsPeoplePasteIt(t *testing.T) {
 		pastedKeys(`{"keys": []}`):                               "has no keys",
 		pastedKeys(`{"jwks_uri": "x"}`):                          "has no keys",
 		pastedKeys("[\n" + publicJWK + ",]"):                     "not valid JSON in its line 2",
+		pastedKeys("{\"kty\": \"OKP\n}"):                         "not valid JSON in its line 1",
 		pastedKeys(with(`"use": "enc"`)):                         "does not allow signatures",
 		pastedKeys(publicJWK) + "jwks_url = 'https://a.example'": "remove one of the two",
 	} {

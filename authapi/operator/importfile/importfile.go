@@ -119,19 +119,17 @@ func DecodeLine(text []byte, v any) string {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	err = decoder.Decode(v)
-	var syntax *json.SyntaxError
-	var kind *json.UnmarshalTypeError
 	switch {
-	case errors.As(err, &syntax), errors.Is(err, io.ErrUnexpectedEOF):
-		at := len(text)
-		if syntax != nil {
-			at = min(max(int(syntax.Offset)-1, 0), len(text))
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return "the object does not end on this line"
+	case errors.As(err, new(*json.SyntaxError)):
+		return syntaxProblem(text)
+	case errors.As(err, new(*json.UnmarshalTypeError)):
+		field, detail := web.WrongType(text, v)
+		if strings.HasSuffix(field, "_at") {
+			detail = timeWanted
 		}
-		return syntaxProblem(text, at)
-	case errors.As(err, &kind) && strings.HasSuffix(kind.Field, "_at"):
-		return kind.Field + ": " + timeWanted
-	case errors.As(err, &kind):
-		return kind.Field + ": " + web.WrongType(text, kind)
+		return field + ": " + detail
 	case err != nil:
 		return strings.TrimPrefix(err.Error(), "json: ")
 	}
@@ -146,11 +144,9 @@ func DecodeLine(text []byte, v any) string {
 	return "there is something after the object"
 }
 
-// syntaxProblem returns why the text of an object is not valid JSON at an offset.
-func syntaxProblem(text []byte, at int) string {
-	if at == len(text) {
-		return "the object does not end on this line"
-	}
+// syntaxProblem returns why the text of an object is not valid JSON.
+func syntaxProblem(text []byte) string {
+	at, inString := web.SyntaxMistake(text)
 	r, _ := utf8.DecodeRune(text[at:])
 	if name := textfile.Lookalike(r); name != "" {
 		return fmt.Sprintf("U+%04X is %s", r, name)
@@ -163,7 +159,7 @@ func syntaxProblem(text []byte, at int) string {
 		return "there is a comma after the last field: remove it"
 	case r < ' ':
 		return fmt.Sprintf("there is a control character (U+%04X) in a string", r)
-	case bytes.HasSuffix(before, []byte(`\`)):
+	case inString:
 		return `a backslash in a string needs another one before it`
 	case bytes.HasSuffix(before, []byte(":")):
 		return "want a string in double quotes, a number, true, false or null after a colon"
