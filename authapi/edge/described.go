@@ -55,10 +55,14 @@ func (a *Answer) WithheldParameters() []string { return slices.Clone(a.places.Pa
 // says what only this node may say. The headers that the proxy itself maintains stay. Safe for concurrent use.
 func (e *Edge) Withheld(a *Answer, name string) bool {
 	key := []byte(name)
-	if a.scheme && web.EqualFold(key, "authorization") {
+	if (a.scheme && web.EqualFold(key, "authorization")) || a.places.Names(key) {
 		return true
 	}
-	return a.places.Names(key) || e.Claims(key) && (identity.Respelled(name) || !identity.SetByProxies(key) && !a.places.Leaves(key))
+	reserved := e.Claims(key) && (identity.Respelled(name) || (!identity.SetByProxies(key) && !a.places.Leaves(key)))
+	if reserved {
+		e.NoteRemovedFromRequest(key)
+	}
+	return reserved
 }
 
 // describedHeaders are those that the check reads, in lower case, besides those that override the method.

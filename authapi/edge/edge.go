@@ -115,6 +115,7 @@ type Edge struct {
 
 	proxyMistakes [len(proxyCures)]conn.Warning
 	costWarnings  costWarnings
+	removed       removedHeaders
 
 	telltales   routeTree // see isTelltale
 	misdirected conn.Warning

@@ -11,10 +11,10 @@ import (
 )
 
 // Claims reports whether a request header, in any spelling, holds a credential or may be set only by this node or a proxy.
-func (e *Edge) Claims(key []byte) bool {
-	if identity.Reserved(key) {
-		return true
-	}
+func (e *Edge) Claims(key []byte) bool { return identity.Reserved(key) || e.isIdentity(key) }
+
+// isIdentity reports whether a header, in any spelling, is one in which this node describes the caller.
+func (e *Edge) isIdentity(key []byte) bool {
 	for _, name := range e.credentials.Issuers().Headers() {
 		if web.SameName(key, name.Text) {
 			return true

@@ -36,7 +36,7 @@ func TestGateway_Allocations(t *testing.T) {
 	header := " /x?a=1 HTTP/1.1\r\nHost: a\r\nAccept: */*\r\nConnection: keep-alive\r\n" +
 		"cookie: theme=dark; language=en; consent=2026-01-01\r\n" +
 		"user-agent: a client whose name is longer than a small buffer\r\n" +
-		"x-forwarded-for: 192.0.2.1\r\nX-API-Key: " + e.PutKey(nil, "*") + "\r\n"
+		"x-auth-token: removed\r\nx-forwarded-for: 192.0.2.1\r\nX-API-Key: " + e.PutKey(nil, "*") + "\r\n"
 	// After each request with a body, fasthttp allocates a reader to discard what may be left of it.
 	for request, want := range map[string]float64{"GET" + header + "\r\n": 0, "POST" + header + "Content-Length: 4\r\n\r\nbody": 1} {
 		conn, _ := dial(e, "")

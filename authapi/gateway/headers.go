@@ -72,6 +72,10 @@ func (r *proxy) hides(name, value []byte) bool {
 	case "Strict-Transport-Security":
 		return provider && !r.Settings.PreserveHost
 	}
+	if web.HasNamePrefix(name, "x-auth-") {
+		r.gateway.edge.NoteRemovedFromResponse(name)
+		return true
+	}
 	return limitHeader(name) || provider && accountHeader(name) || r.CORS != nil && web.HasNamePrefix(name, "access-control-")
 }
 
@@ -152,5 +156,5 @@ func limitHeader(key []byte) bool {
 	case "X-Request-Id", "Ratelimit", "Date":
 		return true
 	}
-	return web.HasNamePrefix(key, "ratelimit-") || web.HasNamePrefix(key, "x-ratelimit-") || web.HasNamePrefix(key, "x-auth-")
+	return web.HasNamePrefix(key, "ratelimit-") || web.HasNamePrefix(key, "x-ratelimit-")
 }

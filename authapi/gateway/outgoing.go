@@ -188,7 +188,14 @@ func (r *proxy) withholds(c *edge.Call, line *header.Line) bool {
 			return true
 		}
 	}
-	return r.Places.Names(key) || r.gateway.edge.Claims(key) && !r.Places.Leaves(key)
+	if r.Places.Names(key) {
+		return true
+	}
+	reserved := r.gateway.edge.Claims(key) && !r.Places.Leaves(key)
+	if reserved {
+		r.gateway.edge.NoteRemovedFromRequest(key)
+	}
+	return reserved
 }
 
 func errMalformed(detail string) *web.Problem {

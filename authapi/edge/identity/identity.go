@@ -158,6 +158,18 @@ func Reserved(key []byte) bool {
 	return false
 }
 
+// Replaced reports whether a request header is, in any spelling, a reserved one that Sluice reads or sets itself. So nobody misses it.
+func Replaced(key []byte) bool {
+	for _, name := range [...]string{
+		"authorization", "x-api-key", "x-request-id", "forwarded", "x-real-ip", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto",
+	} {
+		if web.SameName(key, name) {
+			return true
+		}
+	}
+	return false
+}
+
 // SetByProxies reports whether a reserved header is one that a proxy writes for its application. A proxy passes on other headers
 // that begin with X-Forwarded-, such as X-Forwarded-Uri and X-Forwarded-User, as the client sent them.
 func SetByProxies(key []byte) bool {
