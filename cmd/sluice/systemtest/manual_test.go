@@ -76,10 +76,15 @@ func repositoryFile(t *testing.T, name string) string {
 
 func readPage(t *testing.T, name string) manualPage {
 	t.Helper()
+	return parsePage(t, name, repositoryFile(t, name))
+}
+
+func parsePage(t *testing.T, name, text string) manualPage {
+	t.Helper()
 	page := manualPage{name: name}
 	var open *fence
 	var indent string
-	for i, line := range strings.Split(repositoryFile(t, name), "\n") {
+	for i, line := range strings.Split(text, "\n") {
 		before, language, found := strings.Cut(line, "```")
 		border := found && strings.TrimSpace(before) == ""
 		switch {

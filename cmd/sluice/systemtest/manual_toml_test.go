@@ -20,6 +20,8 @@ peer.listen = "127.0.0.1:7100"
 secrets = { cluster_file = "cluster.secret", key_file = "key.secret" }
 `
 
+const firstSettingsPage = "docs/start/one-node.md"
+
 // exampleBackupKey is the public half of a key from `sluice backup key`.
 const exampleBackupKey = "age10v2s82mjxgpgdg5878t942avlq8ydqy6k4ypa2uw2zupg2aamunqf7jkvv"
 
@@ -28,7 +30,7 @@ func TestManual_Settings_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for _, page := range readManual(t) {
-		for _, f := range page.settingsFiles(t) {
+		for _, f := range page.settingsFiles(t, readPage(t, firstSettingsPage)) {
 			if out, err := checkExample(t, f.text); err != nil {
 				t.Errorf("%s: %v\n%s", f.place, err, out)
 			}
@@ -40,11 +42,11 @@ func TestManual_Settings_Long(t *testing.T) {
 }
 
 // settingsFiles returns the page's blocks of toml. A block that names a file becomes that file, with what the page has written there before.
-// Every reader starts with the settings.toml of one-node.md.
-func (p manualPage) settingsFiles(t *testing.T) []fence {
+// Every reader starts with the settings.toml of the page first.
+func (p manualPage) settingsFiles(t *testing.T, first manualPage) []fence {
 	t.Helper()
 	blocks := p.blocks("toml")
-	files := map[string]string{"settings.toml": readPage(t, "docs/start/one-node.md").blocks("toml")[0].text}
+	files := map[string]string{"settings.toml": first.blocks("toml")[0].text}
 	for i, f := range blocks {
 		heading := fileHeading.FindStringSubmatch(f.text)
 		if heading == nil {
@@ -94,22 +96,32 @@ func TestManual_FinishedLines_Long(t *testing.T) {
 
 func checkExample(t *testing.T, example string) ([]byte, error) {
 	t.Helper()
+	name, err := completeExample(t, example)
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command(binary, "config", "check", "--config", name)
+	cmd.Env = cleanEnvironment()
+	return cmd.CombinedOutput()
+}
+
+// completeExample returns the path of a configuration that has the example's settings, and what every node needs.
+func completeExample(t *testing.T, example string) (string, error) {
+	t.Helper()
 	settings, dir := map[string]any{}, t.TempDir()
 	for _, text := range []string{smallestNode, strings.ReplaceAll(example, "/var/log/sluice", dir)} {
 		if err := toml.Unmarshal([]byte(text), &settings); err != nil {
-			return nil, err
+			return "", err
 		}
 	}
 	supplySecrets(t, dir, settings)
 	text, err := toml.Marshal(settings)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	name := filepath.Join(dir, "node.toml")
 	writeExample(t, name, string(text))
-	cmd := exec.Command(binary, "config", "check", "--config", name)
-	cmd.Env = cleanEnvironment()
-	return cmd.CombinedOutput()
+	return name, nil
 }
 
 // supplySecrets writes a secret into dir for each setting that names a file, and points the setting there.
