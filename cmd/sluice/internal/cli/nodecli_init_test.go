@@ -154,3 +154,34 @@ func TestInit_KeepsTheKeyOfItsEnvironment(t *testing.T) {
 		t.Errorf("key.secret has %q (%v), want %q", got, err, saved)
 	}
 }
+
+func TestInit_CommentedPublicRouteWorks(t *testing.T) {
+	t.Parallel()
+	for _, flags := range [][]string{{"--upstream", "http://127.0.0.1:9000"}, {"--upstream", "https://shop.example", "--edition", "2027"}} {
+		dir := t.TempDir()
+		if _, stderr, code := clitest.Run(t, nil, append([]string{"init", "--dir", dir}, flags...)...); code != cli.ExitDone {
+			t.Fatalf("%q: got code %d, want success: %s", flags, code, stderr)
+		}
+		file := filepath.Join(dir, "node.toml")
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, before, _ := clitest.Run(t, nil, "config", "check", "--config", file)
+		written, example, _ := strings.Cut(string(text), "\n# [[routes]]")
+		if err := os.WriteFile(file, []byte(written+"\n[[routes]]"+strings.ReplaceAll(example, "\n# ", "\n")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c, err := config.Load(file, nil)
+		if err != nil || len(c.Routes) != 2 {
+			t.Fatalf("%q: got %d routes and %v, want 2", flags, len(c.Routes), err)
+		}
+		app, public := c.Routes[0], c.Routes[1]
+		if !public.Exact || !public.Rules[0].Anonymous || public.AnonymousLimit.Limit != 600 || public.Upstream != app.Upstream || public.PreserveHost != app.PreserveHost {
+			t.Errorf("%q: got %+v, want an exact public route to the same application", flags, public)
+		}
+		if _, after, code := clitest.Run(t, nil, "config", "check", "--config", file); code != cli.ExitDone || after != before {
+			t.Errorf("%q: got code %d and %q, want success and %q", flags, code, after, before)
+		}
+	}
+}
