@@ -254,7 +254,7 @@ func (c *Config) onlyLive(s *tomlfile.Setter, document map[string]any) {
 			if slices.Contains(known, name) {
 				s.Fail(name, "does not change live: it is in each node's configuration")
 			} else {
-				s.Fail(name, "unknown key%s", tomlfile.Suggest(name, liveKeys()))
+				s.Fail(name, "%s", tomlfile.UnknownKey(name, liveKeys()))
 			}
 			delete(document, name)
 		default:
@@ -270,7 +270,7 @@ func (c *Config) onlyLive(s *tomlfile.Setter, document map[string]any) {
 				case slices.Contains(tomlfile.FieldNames(field.Type()), part):
 					s.Fail(tomlfile.Join(name, part), "does not change live: it is in each node's configuration")
 				default:
-					s.Fail(tomlfile.Join(name, part), "unknown key%s", tomlfile.Suggest(part, parts))
+					s.Fail(tomlfile.Join(name, part), "%s", tomlfile.UnknownKey(part, parts))
 				}
 				delete(table, part)
 			}

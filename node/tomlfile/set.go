@@ -59,7 +59,8 @@ func (s *Setter) setTable(v reflect.Value, key string, table map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		field, ok := FieldNamed(v, name)
 		if !ok {
-			s.Fail(Join(key, name), "unknown key%s", cmp.Or(advice(v, name), belongs(s.root.Type(), key, name), Suggest(name, FieldNames(v.Type()))))
+			known := FieldNames(v.Type())
+			s.Fail(Join(key, name), "%s", unknownKey(cmp.Or(advice(v, name), belongs(s.root.Type(), key, name), Suggest(name, known)), known))
 			continue
 		}
 		s.origins.given[Join(key, name)] = true
@@ -262,7 +263,7 @@ func (s *Setter) SetVariable(name string, path []string, text string) {
 	if ClientVariable(name, text) || s.descend(s.root, "", name, path, text) {
 		return
 	}
-	m := Problem{Source: name, Message: "unknown variable" + Suggest(name, VariableNames(s.root.Type()))}
+	m := Problem{Source: name, Message: "unknown variable" + Suggest(name, VariableNames(s.root.Type())) + knownParts(s.root.Type(), path)}
 	if ServiceLink.MatchString(name) {
 		m.Message = "Kubernetes sets this variable for a Service whose name begins with sluice: put `enableServiceLinks: false` into the pod's specification"
 	}
@@ -404,6 +405,35 @@ func setIndex(v reflect.Value, name string, element reflect.Value) {
 		v.Set(reflect.MakeMap(v.Type()))
 	}
 	v.SetMapIndex(reflect.ValueOf(name), element)
+}
+
+// UnknownKey returns the message for a key that is not among the known ones of its table.
+func UnknownKey(name string, known []string) string { return unknownKey(Suggest(name, known), known) }
+
+func unknownKey(hint string, known []string) string {
+	return "unknown key" + hint + " (known keys: " + strings.Join(slices.Sorted(slices.Values(known)), ", ") + ")"
+}
+
+// knownParts lists the names that a variable can have in place of the first unknown part of its path. It returns "" if no table lacks
+// a part. A list's index may be wrong then.
+func knownParts(t reflect.Type, path []string) string {
+	prefix := EnvironmentPrefix
+	for _, part := range path {
+		switch t.Kind() {
+		case reflect.Struct:
+			field, ok := FieldNamed(reflect.New(t).Elem(), part)
+			if !ok {
+				return " (known after " + prefix + ": " + strings.ToUpper(strings.Join(slices.Sorted(slices.Values(FieldNames(t))), ", ")) + ")"
+			}
+			t = field.Type()
+		case reflect.Map, reflect.Slice:
+			t = t.Elem()
+		default:
+			return ""
+		}
+		prefix += strings.ToUpper(part) + "__"
+	}
+	return ""
 }
 
 // Adviser is a table that knows keys that people expect in it, and where those settings are.

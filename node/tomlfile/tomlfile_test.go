@@ -112,15 +112,15 @@ limit = 2.0
 `, `SLUICE_NAME="a"`, "SLUICE_SERVER__PROT=1")
 	want := []string{
 		`f:4:15: hosts[1]: there is a space (U+0020) at its end: take it out (it is "y ")`,
-		`f:3:1: nme: unknown key: did you mean name?`,
+		`f:3:1: nme: unknown key: did you mean name? (known keys: claims, hosts, name, open, part, plans, rules, server, texts, token)`,
 		`f:1:1: open: want true or false, not "true": take the quotes out`,
 		`f:12:1: rules[1].limit: want a whole number: write it without a point, as 2`,
-		`f:8:1: server.name: unknown key: it belongs above the first table`,
+		`f:8:1: server.name: unknown key: it belongs above the first table (known keys: port, timeout)`,
 		`f:6:1: server.port: want a number of at least 0, not -1`,
 		`f:7:1: server.timeout: want a duration with its unit, as in "500ms", "1s", "15m", "12h" or "90d", not "month"`,
 		`f:2:1: token: want a text in quotes`, // without the value, which may be the secret
 		`SLUICE_NAME: name: the quotes are a part of the value: take them out (a shell removes them, Docker's --env-file does not)`,
-		`SLUICE_SERVER__PROT: unknown variable: did you mean SLUICE_SERVER__PORT?`,
+		`SLUICE_SERVER__PROT: unknown variable: did you mean SLUICE_SERVER__PORT? (known after SLUICE_SERVER__: PORT, TIMEOUT)`,
 	}
 	if !slices.Equal(problems, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(problems, "\n"), strings.Join(want, "\n"))

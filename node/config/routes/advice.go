@@ -1,16 +1,18 @@
 package routes
 
 // Advice implements tomlfile.Adviser.
-func (*Entry) Advice(key string) string { return limitAdvice(key) }
+func (*Entry) Advice(key string) string { return advice(key) }
 
 // Advice implements tomlfile.Adviser.
-func (Rule) Advice(key string) string { return limitAdvice(key) }
+func (Rule) Advice(key string) string { return advice(key) }
 
-func limitAdvice(key string) string {
+func advice(key string) string {
 	switch key {
 	case "limit", "limits", "rate", "rate_limit", "window", "window_seconds", "burst", "algorithm", "policy", "policies":
 		return `to limit a route, add a [[limits.policies]] entry with name, by = ["key"], routes = ["the route's name"], ` +
 			"limit and window (docs/protect/limits.md)"
+	case "public", "open", "auth", "authentication", "no_auth", "require_auth", "anonymous", "allow_anonymous":
+		return `to admit requests without a credential, write rules = [{ methods = ["GET"], anonymous = true }] in the route, and give it an anonymous_limit`
 	}
 	return ""
 }
