@@ -156,7 +156,7 @@ func (a *authenticator) readNamedPlaces(c *Call, s *sentCredential) *web.Problem
 func (a *authenticator) readSubprotocolOrForm(c *Call, s *sentCredential) (bad *web.Problem) {
 	var text []byte
 	switch {
-	case c.to.route == nil:
+	case c.to.route == nil, c.to.places.None():
 	case c.to.route.Auth == AuthRule:
 		text, bad = subprotocolCredential(c.Header)
 	case c.to.route.OAuth:

@@ -110,3 +110,29 @@ func TestOpenAIErrors(t *testing.T) {
 		t.Errorf("the API itself answers %s", a.Body)
 	}
 }
+
+func TestNoCredentials(t *testing.T) {
+	t.Parallel()
+	const path = "/api/v1/events"
+	e := apitest.StartGateway(t, echoHeader, func(c *authapi.Config, r *authapi.Route) {
+		apitest.TrustLoopback(c)
+		c.Limit.Anonymous = apitest.Rule(1000)
+		r.NoCredentials, r.Rules = true, []authapi.RouteRule{{Methods: []string{"*"}, Anonymous: true}}
+	})
+	for _, sent := range [][]string{
+		{"Authorization", "Bearer the-sites-own"}, {"Authorization", "Basic YWRhOnNlY3JldA=="}, {"Authorization", "Digest username=ada"},
+		{"X-Api-Key", "the-sites-own"}, {"X-Api-Key", e.PutKey(nil, "*")},
+	} {
+		responses := e.EveryWay("GET", path, sent...)
+		e.WantEveryWay(sent[1], responses, 200, "")
+		got := responses["gateway"].Body
+		if !strings.Contains(got, sent[0]+": "+sent[1]+"\r") || !strings.Contains(got, "X-Auth-Method: anonymous\r") {
+			t.Errorf("the upstream got %s, want %q from an anonymous caller", got, sent)
+		}
+		a := e.Server.CheckDescribed(&authapi.Description{Method: "GET", Host: "a.example", Path: path})
+		if e.Server.Withheld(&a, sent[0]) {
+			t.Errorf("Envoy would remove %s", sent[0])
+		}
+	}
+	e.WantEveryWay("a subprotocol", e.EveryWay("GET", path, "Sec-WebSocket-Protocol", "sluice.token.wrong"), 200, "")
+}

@@ -50,6 +50,7 @@ var checks = []check{
 	{"a listener trusts every caller", inForce((*Config).listenerFindings)},
 	{"every user of this machine is an operator", inForce((*Config).operatorFindings)},
 	{"a route may surprise", inForce(func(c *Config) []Finding { return routes.Findings(c.Routes, c.APIHosts) })},
+	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes, c.origins) })},
 	{"routes turn the console off", inForce((*Config).consoleFindings)},
 	{"a host has no certificate", inForce((*Config).uncoveredHostFindings)},
 	{"strangers can get in", inForce((*Config).doorFindings)},

@@ -2,6 +2,7 @@ package config
 
 import (
 	"sluice/node/adminapi"
+	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
 	"sluice/node/tomlfile"
 )
@@ -23,6 +24,10 @@ var editionDefaults = []editionDefault{
 	{"restrict_local_operators", "`false`", "`true`", func(c *Config) { c.RestrictLocalOperators = true }},
 	{"cors.forward_preflights", "`true`", "`false`", func(c *Config) { c.CORS.ForwardPreflights = new(false) }},
 	{"auth.max_session_age", "no bound", "30 days", func(c *Config) { c.Auth.MaxSessionAge = 30 * day }},
+	{
+		"routes.credentials", "an empty list means the default places", "an empty list means no place, if all the route's rules are anonymous",
+		func(c *Config) { routes.HonorEmptyCredentials(c.Routes) },
+	},
 }
 
 // applyEdition gives the settings that are left out the edition's defaults. loaded selects those that have just been read.

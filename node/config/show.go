@@ -9,6 +9,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"sluice/node/config/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -36,6 +37,9 @@ func (c Config) Show(w io.Writer) error {
 		if c.OnFailure == "refuse" && *s.value == s.serve {
 			c.OnFailure = "" // an explicit "refuse" would conflict
 		}
+	}
+	if c.Edition != 0 { // an empty list would be read as no place
+		c.Routes = routes.WithPlaces(c.Routes)
 	}
 	encoder := toml.NewEncoder(w)
 	encoder.SetIndentTables(false)

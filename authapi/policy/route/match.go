@@ -179,6 +179,9 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 	if c.Places, err = NewPlaces(r.Credentials); err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)
 	}
+	if c.Places == nil && r.NoCredentials {
+		c.Places = nowhere
+	}
 	c.credentials = c.credentialsSetting(r.Credentials)
 	if err := c.prepareAccess(&r); err != nil {
 		return nil, err

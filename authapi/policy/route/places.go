@@ -29,6 +29,15 @@ const schemeBasic = "basic"
 
 var parameterName = regexp.MustCompile(`^[A-Za-z0-9_.~$-]{1,128}$`)
 
+// DefaultPlaces returns the places that an empty [Route.Credentials] stands for.
+func DefaultPlaces() []string { return []string{"x-api-key", "authorization"} }
+
+// nowhere is the Places of a route with NoCredentials.
+var nowhere = new(Places)
+
+// None reports whether the route reads no credential, not even among the subprotocols of a WebSocket.
+func (p *Places) None() bool { return p == nowhere }
+
 // NewPlaces checks and prepares [Route.Credentials].
 func NewPlaces(list []string) (*Places, error) {
 	if len(list) == 0 {

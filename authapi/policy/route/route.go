@@ -44,6 +44,8 @@ type Route struct {
 	// "header:NAME" and "query:NAME"; empty for the first two. A header that is not listed belongs to the application and is passed
 	// on unchanged.
 	Credentials []string
+	// NoCredentials makes an empty Credentials stand for no place at all. Only Cookies can then identify a caller.
+	NoCredentials bool
 	// Cookies accepts the cookie of a session as a credential, with protection against CSRF.
 	Cookies bool
 	// Upstream and Upstreams are the URLs that requests go to in turn. A route without any serves only the forward-auth check.

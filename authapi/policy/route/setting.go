@@ -37,8 +37,8 @@ func (r *CompiledRoute) ruleSetting(i int, rule *RouteRule) web.Setting {
 
 // credentialsSetting returns [Route.Credentials], or the places that an empty list stands for.
 func (r *CompiledRoute) credentialsSetting(places []string) web.Setting {
-	if len(places) == 0 {
-		places = []string{"x-api-key", "authorization"}
+	if r.Places == nil {
+		places = DefaultPlaces()
 	}
 	return r.Setting("credentials", places)
 }

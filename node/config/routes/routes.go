@@ -39,10 +39,11 @@ type Entry struct {
 	// AllowedNetworks is nil for all addresses. It is a pointer, because an empty list is an error and must not be shown.
 	AllowedNetworks *[]string `toml:"allowed_networks" level:"11"`
 	// Credentials are the places in which Sluice looks for a credential; see [authapi.Route].
-	Credentials []string `toml:"credentials" level:"1"`
-	Cookies     bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too
-	Upstream    string   `toml:"upstream" level:"1"`
-	Upstreams   []string `toml:"upstreams" level:"1"` // several in place of one, in turn
+	Credentials    []string `toml:"credentials" level:"1"`
+	emptyMeansNone bool     // see HonorEmptyCredentials
+	Cookies        bool     `toml:"cookies" level:"1"` // a session's cookie is a credential too
+	Upstream       string   `toml:"upstream" level:"1"`
+	Upstreams      []string `toml:"upstreams" level:"1"` // several in place of one, in turn
 
 	Sticky         bool              `toml:"sticky" level:"8"`           // each caller stays with one of Upstreams
 	UpstreamCAFile string            `toml:"upstream_ca_file" level:"1"` // PEM; "": the system's
@@ -155,6 +156,7 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 			*list = []string{}
 		}
 	}
+	r.emptyMeansNone = r.emptyMeansNone && r.wroteEmptyCredentials(key, origins)
 	if r.Rules == nil {
 		r.Rules = []Rule{}
 	}
@@ -182,7 +184,7 @@ func API(list []Entry) []authapi.Route {
 	for _, r := range list {
 		route := authapi.Route{
 			Name: r.Name, Host: r.Host, PathPrefix: r.Path, CaseSensitive: r.CaseSensitive, Upstream: r.Upstream, Upstreams: slices.Clone(r.Upstreams), StripPrefix: r.StripPrefix,
-			Credentials: slices.Clone(r.Credentials), Cookies: r.Cookies, PreserveHost: r.PreserveHost, Sticky: r.Sticky,
+			Credentials: slices.Clone(r.Credentials), NoCredentials: r.readsNoCredential(), Cookies: r.Cookies, PreserveHost: r.PreserveHost, Sticky: r.Sticky,
 			ConnectTimeout: time.Duration(r.ConnectTimeout), Timeout: time.Duration(r.Timeout), IdleTimeout: time.Duration(r.IdleTimeout),
 			MaxBodyBytes: r.MaxBodyBytes, MaxAnswerBytes: r.MaxAnswerBytes, MaxRequests: r.MaxRequests, Retries: r.Retries,
 			MaxFails: r.MaxFails, EjectTime: time.Duration(r.EjectTime),
@@ -243,12 +245,12 @@ func Values(list []Entry) (values []tomlfile.Value) {
 		if named[name]++; named[name] > 1 {
 			name += fmt.Sprintf("#%d", named[name])
 		}
-		l := tomlfile.NewListing("routes."+name+".", r)
+		l := tomlfile.NewListing("routes."+name+".", r.withPlaces())
 		l.Skip("name")
-		l.Always("path")
+		l.Always("path", "credentials")
 		l.If(r.AnonymousLimit.IsSet(), "anonymous_limit.limit", "anonymous_limit.window")
 		l.IfSet("exact", "case_sensitive", "host", "upstream", "upstream_ca_file", "upstream_headers", "errors", "tag_header", "tag_field",
-			"include_usage", "cancel_on_disconnect", "credentials", "cookies", "preserve_host", "sticky", "upstreams")
+			"include_usage", "cancel_on_disconnect", "cookies", "preserve_host", "sticky", "upstreams")
 		l.If(r.gateway(), "strip_prefix", "timeout", "max_body_bytes", "max_answer_bytes", "connect_timeout", "idle_timeout",
 			"max_requests", "retries", "max_fails", "eject_time")
 		l.If(r.WebSocket, "websocket", "websocket_idle_timeout", "max_websockets")
