@@ -101,6 +101,16 @@ var checkSamples = map[string]checkSample{
 	"a value never matches":                            {says: "is not a registered HTTP method", live: strings.Replace(sampleRoute, "'*'", "'DELTE'", 1)},
 	"a limit has no effect":                            {says: "which is never reached", live: strings.Replace(samplePolicy, "5", "500", 1) + "by = ['key']"},
 	"callers may share a counter":                      {says: "must forward that header", live: sampleRoute + samplePolicy + "by = ['header:X-Tenant']"},
+	"an empty list of credentials reads the default places": {
+		says: "has credentials = [], but reads", live: sampleRoute + "credentials = []",
+	},
+	"a plan is not the default": {says: "so it applies to nobody", live: "plans.default.limit = 5"},
+	"shared policies count exempt networks": {
+		says: "these policies: p.", live: "limits.exempt_networks = ['192.0.2.1']\n" + sampleRoute + samplePolicy + "by = ['route']",
+	},
+	"an anonymous route has the default limit": {
+		says: "may send only 10 a minute", before: []string{}, live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1),
+	},
 	"a price is not what it seems": {
 		says: "cost_default is not set", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\ncost_fields = ['usage.total_tokens']",
 	},
