@@ -49,6 +49,27 @@ func TestDecodeLine_SkipsAByteOrderMark(t *testing.T) {
 	}
 }
 
+// The errors of encoding/json have other offsets and fields in each version of Go.
+func TestDecodeLine_FindsThePlaceItself(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		`{“type”:"user"}`:         "U+201C is a typographic quote",
+		`{"type" "user"}`:         "from column 9 on",
+		`{"type":"user",}`:        "a comma after the last field",
+		`{"type":tru`:             "does not end on this line",
+		`{"type":"C:\users"}`:     "a backslash",
+		`{"rows":[{},{"n":"1"}]}`: "rows.N: must be a whole number in range: remove the quotes",
+	} {
+		var line struct {
+			Type string
+			Rows []struct{ N int } `json:"rows"`
+		}
+		if got := DecodeLine([]byte(text), &line); !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", text, got, want)
+		}
+	}
+}
+
 func TestProblem_AWrappedListOfAnyLength(t *testing.T) {
 	t.Parallel()
 	for _, users := range []int{1, 10, 100, 1000} {
