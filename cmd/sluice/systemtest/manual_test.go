@@ -56,6 +56,7 @@ var claims = []claim{
 
 // manualPage is a Markdown file, named by its path in the repository.
 type manualPage struct {
+	root   string // of the checkout, or of a release's files
 	name   string
 	fences []fence
 }
@@ -76,15 +77,15 @@ func repositoryFile(t *testing.T, name string) string {
 
 func readPage(t *testing.T, name string) manualPage {
 	t.Helper()
-	return parsePage(t, name, repositoryFile(t, name))
+	return readPageIn(t, repository, name)
 }
 
-func parsePage(t *testing.T, name, text string) manualPage {
+func readPageIn(t *testing.T, root, name string) manualPage {
 	t.Helper()
-	page := manualPage{name: name}
+	page := manualPage{root: root, name: name}
 	var open *fence
 	var indent string
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range strings.Split(string(read(t, filepath.Join(root, name))), "\n") {
 		before, language, found := strings.Cut(line, "```")
 		border := found && strings.TrimSpace(before) == ""
 		switch {

@@ -20,8 +20,6 @@ peer.listen = "127.0.0.1:7100"
 secrets = { cluster_file = "cluster.secret", key_file = "key.secret" }
 `
 
-const firstSettingsPage = "docs/start/one-node.md"
-
 // exampleBackupKey is the public half of a key from `sluice backup key`.
 const exampleBackupKey = "age10v2s82mjxgpgdg5878t942avlq8ydqy6k4ypa2uw2zupg2aamunqf7jkvv"
 
@@ -30,7 +28,7 @@ func TestManual_Settings_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	for _, page := range readManual(t) {
-		for _, f := range page.settingsFiles(t, readPage(t, firstSettingsPage)) {
+		for _, f := range page.settingsFiles(t) {
 			if out, err := checkExample(t, f.text); err != nil {
 				t.Errorf("%s: %v\n%s", f.place, err, out)
 			}
@@ -42,11 +40,11 @@ func TestManual_Settings_Long(t *testing.T) {
 }
 
 // settingsFiles returns the page's blocks of toml. A block that names a file becomes that file, with what the page has written there before.
-// Every reader starts with the settings.toml of the page first.
-func (p manualPage) settingsFiles(t *testing.T, first manualPage) []fence {
+// Every reader starts with the settings.toml of one-node.md.
+func (p manualPage) settingsFiles(t *testing.T) []fence {
 	t.Helper()
 	blocks := p.blocks("toml")
-	files := map[string]string{"settings.toml": first.blocks("toml")[0].text}
+	files := map[string]string{"settings.toml": readPageIn(t, p.root, "docs/start/one-node.md").blocks("toml")[0].text}
 	for i, f := range blocks {
 		heading := fileHeading.FindStringSubmatch(f.text)
 		if heading == nil {
@@ -134,7 +132,7 @@ func supplySecrets(t *testing.T, dir string, settings any) {
 		}
 	case map[string]any:
 		for key, value := range settings {
-			if name, ok := value.(string); ok && strings.HasSuffix(key, "file") {
+			if name, ok := value.(string); ok && name != "" && strings.HasSuffix(key, "file") {
 				name = filepath.Join(dir, filepath.Base(name))
 				writeExample(t, name, node.NewSecret())
 				if key == "secret_file" {

@@ -31,16 +31,21 @@ func TestUpgrade_SettingsKeepTheirValues_Long(t *testing.T) {
 	before := previousBinary(t)
 	t.Parallel()
 	manual, files, tests := releasedSettings(t, filesOf(t, previousCommit(t), "."))
+	blanks := []string{ // the examples leave these to their reader
+		"SLUICE_SECRETS__CLUSTER=" + node.NewSecret(), "SLUICE_SECRETS__KEY=" + node.NewSecret(), `SLUICE_INITIAL_MEMBERS=["127.0.0.1:7100"]`,
+		"SLUICE_PEER__ADVERTISE=127.0.0.1:7100", "SLUICE_GOSSIP__ADVERTISE=127.0.0.1:7101",
+	}
 	for name, source := range map[string]struct {
-		texts []fence
+		texts     []fence
+		variables []string
 		// atLeast is how many the previous release must load. Many texts of tests are wrong on purpose, or only parts.
 		atLeast int
-	}{"manual": {manual, len(manual)}, "files": {files, len(files)}, "tests": {tests, 200}} {
+	}{"manual": {manual, nil, len(manual)}, "files": {files, blanks, len(files)}, "tests": {tests, nil, 400}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			loaded := 0
 			for _, f := range source.texts {
-				if compareSettings(t, before, f) {
+				if compareSettings(t, before, f, source.variables) {
 					loaded++
 				}
 			}
@@ -76,17 +81,17 @@ func TestUpgrade_InitWritesTheSameSettings_Long(t *testing.T) {
 
 // compareSettings compares what `sluice config show` prints in both releases. It reports whether the previous one loads the text.
 // A setting that is new must be unset.
-func compareSettings(t *testing.T, before string, f fence) (loads bool) {
+func compareSettings(t *testing.T, before string, f fence, variables []string) (loads bool) {
 	t.Helper()
 	file, err := completeExample(t, f.text)
 	if err != nil {
 		return false
 	}
-	want, err := effectiveValues(t, before, file)
+	want, err := effectiveValues(t, before, file, variables)
 	if err != nil {
 		return false
 	}
-	got, err := effectiveValues(t, binary, file)
+	got, err := effectiveValues(t, binary, file, variables)
 	if err != nil {
 		t.Errorf("%s: %v\n%s", f.place, err, f.text)
 		return true
@@ -106,10 +111,10 @@ func compareSettings(t *testing.T, before string, f fence) (loads bool) {
 }
 
 // effectiveValues returns the output of a program's `sluice config show`, by keys such as "routes[0].path".
-func effectiveValues(t *testing.T, program, file string) (map[string]any, error) {
+func effectiveValues(t *testing.T, program, file string, variables []string) (map[string]any, error) {
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), program, "config", "show", "--config", file)
-	cmd.Env, cmd.Stderr = cleanEnvironment(), &stderr
+	cmd.Env, cmd.Stderr = append(cleanEnvironment(), variables...), &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s", err, &stderr)
@@ -140,15 +145,13 @@ func effectiveValues(t *testing.T, program, file string) (map[string]any, error)
 // releasedSettings returns the different texts of settings in a copy of the repository.
 func releasedSettings(t *testing.T, dir string) (manual, files, tests []fence) {
 	t.Helper()
-	text := func(name string) string { return string(read(t, filepath.Join(dir, name))) }
-	first := parsePage(t, firstSettingsPage, text(firstSettingsPage))
 	testFiles := map[string][]string{} // by directory
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, err error) error {
 		switch {
 		case name == "README.md", strings.HasPrefix(name, "docs/") && path.Ext(name) == ".md":
-			manual = append(manual, parsePage(t, name, text(name)).settingsFiles(t, first)...)
+			manual = append(manual, readPageIn(t, dir, name).settingsFiles(t)...)
 		case path.Ext(name) == ".toml":
-			files = append(files, fence{place: name, text: text(name)})
+			files = append(files, fence{place: name, text: string(read(t, filepath.Join(dir, name)))})
 		case strings.HasSuffix(name, "_test.go"):
 			testFiles[path.Dir(name)] = append(testFiles[path.Dir(name)], filepath.Join(dir, name))
 		}
