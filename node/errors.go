@@ -23,7 +23,7 @@ var (
 func NeedsOperator(err error) bool {
 	for _, final := range []error{
 		ErrNotDataDir, ErrLogLost, ErrFormationChanged, ErrOtherKey, ErrRemoved, ErrLeft, ErrTwin, ErrSuperseded, ErrRecovering, ErrWeakSecret,
-		raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged,
+		raftfsm.ErrSchema, raftfsm.ErrDamaged, logstore.ErrCorrupt, datadir.ErrDamaged, limiter.ErrDamaged, membership.ErrEdition,
 	} {
 		if errors.Is(err, final) {
 			return true

@@ -152,7 +152,7 @@ func (ms *Membership) Find(ctx context.Context) (Found, error) {
 		ms.log.Info("the cluster exists already: joining it")
 	}
 	reply, err := ms.joiner.ask(ctx, func() joinRequest {
-		return ms.joinRequest(joinRequest{})
+		return ms.joinRequest(joinRequest{Rejoins: rejoin != nil})
 	})
 	if err != nil {
 		return Found{}, err
@@ -284,6 +284,10 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 	case known && servers[at].Voter:
 	case !req.Voter && known:
 	case !req.Voter:
+		if edition := ms.missingEdition(ctx, servers, req); edition != 0 {
+			ms.log.Warn("node not taken in, because it lacks the edition", "address", req.Address, "edition", edition)
+			return refuseEdition(edition, req)
+		}
 		if err := ms.nameFree(ctx, servers, req.Name); err != nil {
 			return joinReply{}, err
 		}
@@ -340,11 +344,11 @@ func (ms *Membership) serveJoin(ctx context.Context, caller string, req joinRequ
 // errSealing answers a joining node that lacks a key which may still be needed. The node retries.
 var errSealing = fmt.Errorf("%w: secrets at rest may still be sealed under a key that the joining node does not hold", state.ErrUnavailable)
 
-// joinRequest adds this node's address, keys, level and name to req.
+// joinRequest adds this node's address, keys, level, name and edition to req.
 func (ms *Membership) joinRequest(req joinRequest) joinRequest {
 	ring := ms.sealer.Ring()
 	req.Address, req.Key, req.Keys, req.Level = ms.network.Self().Peer, ring.Configured().Fingerprint(), ring.Fingerprints(), state.Level
-	req.Name = ms.chosenName()
+	req.Name, req.Edition = ms.chosenName(), ms.cfg.Edition
 	return req
 }
 

@@ -64,6 +64,8 @@ type Hello struct {
 	ListsOnlyItself bool `cbor:"57,keyasint,omitempty"`
 	// AwaitsAnswers is true if the node is stopping, and waits for running requests. Versions up to 0.7.0 never set it.
 	AwaitsAnswers bool `cbor:"140,keyasint,omitempty"`
+	// Edition is the edition of the node's configuration, or 0 for none.
+	Edition int `cbor:"150,keyasint,omitempty"`
 }
 
 // TakesEntries reports whether the node's disks can store new entries of the log.
