@@ -110,6 +110,8 @@ func TestClusterAdd_IsAConfiguration(t *testing.T) {
 		t.Errorf("join is %v, want one address\n%s%s", cfg.Join, stderr, stdout)
 	case !strings.Contains(stdout, "instead of cluster and initial_members"):
 		t.Errorf("got no advice about cluster and initial_members, want it\n%s%s", stderr, stdout)
+	case !strings.Contains(stdout, "Copy a node's node.toml"):
+		t.Errorf("got no advice to copy a node's file, want it\n%s%s", stderr, stdout)
 	case cfg.Peer.TLSCert == "":
 		t.Errorf("tls_cert is empty, want a path\n%s%s", stderr, stdout)
 	case cfg.Peer.TLSKey == "":

@@ -255,8 +255,9 @@ func (c *clusterAddCommand) Run(ctx context.Context, env shell.Env) error {
 		if c.NonVoter {
 			then = "It serves once it has caught up, without a vote."
 		}
-		fmt.Fprintf(w, "# In the new node's configuration, instead of cluster and initial_members, with the same two secrets as\n")
-		fmt.Fprintf(w, "# the other nodes and an empty data_dir; then start it. %s\n", then)
+		fmt.Fprintln(w, "# Copy a node's node.toml and the two secrets to the new node, so that it admits the same requests. Change its name and")
+		fmt.Fprintln(w, "# its addresses, and write these lines instead of cluster and initial_members. Then start it with an empty data_dir.")
+		fmt.Fprintf(w, "# %s\n", then)
 		quoted := make([]string, len(advice.Join))
 		for i, address := range advice.Join {
 			quoted[i] = strconv.Quote(address)
