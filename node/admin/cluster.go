@@ -115,7 +115,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			applied, lag := h.Reply.Applied, newest-min(newest, h.Reply.Applied)
 			node.AppliedIndex, node.Lag = &applied, &lag
 			level := membership.LevelOf(h.Reply.Level)
-			node.SettingsVersion, node.Level = &h.Reply.Settings, &level
+			node.SettingsVersion, node.Level, node.Edition = &h.Reply.Settings, &level, h.Reply.Edition
 			if v.needsSnapshot(&node) {
 				v.report(m.ID, codeSnapshot, "waits for a snapshot: it "+lagText(lag))
 			} else if lag > membership.MaxLag {

@@ -8,15 +8,51 @@ import (
 	"strings"
 )
 
-// differingValues warns of nodes whose own configuration gives them other routes or limits than most nodes have. It compares only nodes
-// with the same release and the same live settings. Others differ during every upgrade or change.
-func (v survey) differingValues() (warnings []string) {
-	type subject struct{ release, settings, section string }
+// differingEditions warns if the members that answer do not all have the same edition.
+func (v survey) differingEditions() []string {
+	nodes := map[int][]string{}
+	for _, n := range v.Nodes {
+		if n.Alive {
+			nodes[n.Edition] = append(nodes[n.Edition], nameOf(&n))
+		}
+	}
+	if len(nodes) < 2 {
+		return nil
+	}
+	editions := slices.Sorted(maps.Keys(nodes))
+	var groups []string
+	for _, edition := range editions {
+		name := fmt.Sprint(edition)
+		if edition == 0 {
+			name = "none"
+		}
+		groups = append(groups, name+" on "+distinctNames(nodes[edition]))
+	}
+	return []string{fmt.Sprintf("the edition is %s, so a request's result can depend on its node. "+
+		"Write edition = %d at the top of each node.toml, and restart those nodes one by one (docs/operate/edition.md)",
+		strings.Join(groups, ", and "), editions[len(editions)-1])}
+}
+
+// differingValues warns of nodes whose own configuration lets other requests pass than most nodes do.
+func (v survey) differingValues() []string {
+	live := v.differences("Compare `sluice settings show` on these nodes. Then correct their configuration, or give all the same values with `sluice settings apply`",
+		// The live settings differ during every change.
+		func(f findings) (string, map[string]string) { return f.SettingsDigest, f.SectionDigests })
+	access := v.differences("Compare `sluice config show` on these nodes. Then correct their configuration, and restart them one by one",
+		func(f findings) (string, map[string]string) { return "", f.AccessDigests })
+	return append(live, access...)
+}
+
+// differences returns a warning for each group of nodes whose digests differ from the most common ones. digestsOf returns a node's
+// digests by setting, and its group: only nodes of one group are compared. They must have the same release too, because a release may
+// add fields to a section.
+func (v survey) differences(cure string, digestsOf func(findings) (group string, digests map[string]string)) (warnings []string) {
+	type subject struct{ release, group, section string }
 	nodes := map[subject]map[string][]string{} // their names, by digest
 	for _, n := range v.Nodes {
-		found := v.seen[n.ID].found
-		for section, digest := range found.SectionDigests {
-			s := subject{n.Version, found.SettingsDigest, section}
+		group, digests := digestsOf(v.seen[n.ID].found)
+		for section, digest := range digests {
+			s := subject{n.Version, group, section}
 			if nodes[s] == nil {
 				nodes[s] = map[string][]string{}
 			}
@@ -35,9 +71,8 @@ func (v survey) differingValues() (warnings []string) {
 		}
 	}
 	for between, names := range sections {
-		warnings = append(warnings, fmt.Sprintf("the values of %s on %s differ from those on %s, so a request's result depends on its node. "+
-			"Compare `sluice settings show` on these nodes. Then correct their configuration, or give all the same values with `sluice settings apply`",
-			distinctNames(names), between.few, between.most))
+		warnings = append(warnings, fmt.Sprintf("the values of %s on %s differ from those on %s, so a request's result depends on its node. %s",
+			distinctNames(names), between.few, between.most, cure))
 	}
 	slices.Sort(warnings)
 	return warnings

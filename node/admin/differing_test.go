@@ -2,6 +2,8 @@ package admin
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"sluice/node/adminapi"
@@ -32,5 +34,51 @@ func TestDifferingValues_OnlyBetweenComparableNodes(t *testing.T) {
 		if got, want := v.differingValues(), ways&^order == rule; (len(got) > 0) != want {
 			t.Errorf("ways %05b: got %q, want a warning: %t", ways, got, want)
 		}
+	}
+}
+
+// node0 and node1 are of this release. node2 differs from them in trusted_proxies and in a live section, which it may not report.
+func TestDifferingValues_SettingsOfTheFile(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name   string
+		change func(third *observed)
+		want   []string
+	}{
+		{"same release", func(*observed) {}, []string{"auth.registration on node2", "trusted_proxies on node2"}},
+		{"other live settings", func(o *observed) { o.found.SettingsDigest = "other" }, []string{"trusted_proxies on node2"}},
+		{"previous release", func(o *observed) { o.found.SettingsDigest, o.found.AccessDigests = "other", nil }, nil},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			v := survey{ClusterStatus: new(adminapi.ClusterStatus), seen: map[string]observed{}}
+			for i := range 3 {
+				id, c := fmt.Sprint("node", i), config.Default()
+				if i == 2 {
+					c.TrustedProxies, c.Auth.Registration = []string{"10.0.0.1"}, "closed"
+				}
+				seen := observed{found: findings{SectionDigests: c.LiveDigests(), AccessDigests: config.AccessDigests(&c)}}
+				if i == 2 {
+					test.change(&seen)
+				}
+				v.seen[id], v.Nodes = seen, append(v.Nodes, adminapi.NodeStatus{ID: id})
+			}
+			if got := v.differingValues(); !slices.EqualFunc(got, test.want, strings.Contains) {
+				t.Errorf("got %q, want warnings with %q", got, test.want)
+			}
+		})
+	}
+}
+
+func TestDifferingEditions_OnlyOfMembersThatAnswer(t *testing.T) {
+	t.Parallel()
+	v := survey{ClusterStatus: &adminapi.ClusterStatus{Nodes: []adminapi.NodeStatus{
+		{ID: "a", Alive: true, Edition: config.Edition2027}, {ID: "b", Alive: true, Edition: config.Edition2027}, {ID: "c"},
+	}}}
+	if got := v.differingEditions(); got != nil {
+		t.Errorf("got %q, want no warning about a member that is down", got)
+	}
+	v.Nodes[2].Alive = true
+	if got, want := v.differingEditions(), []string{"none on c, and 2027 on a, b"}; !slices.EqualFunc(got, want, strings.Contains) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

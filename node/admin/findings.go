@@ -51,6 +51,8 @@ type findings struct {
 	// SettingsDigest and SectionDigests are the results of settings.Live.Digests. Releases up to 0.10.0 omit them.
 	SettingsDigest string            `cbor:"50,keyasint,omitempty"`
 	SectionDigests map[string]string `cbor:"51,keyasint,omitempty"`
+	// AccessDigests is the result of settings.Live.AccessDigests. Releases up to 0.11.0 omit it.
+	AccessDigests map[string]string `cbor:"52,keyasint,omitempty"`
 }
 
 // failingUpstream has the fields of an authapi.UpstreamCount that the status needs.
@@ -73,6 +75,9 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	found.Mail, found.Domains = a.mailFindings(), a.domains.Status()
 	found.DefaultCosts = defaultCostFindings(api.DefaultCosts())
 	found.SettingsDigest, found.SectionDigests = a.settings.Digests()
+	// A build between two releases has the version of the first, but may list the sections in another way.
+	found.SettingsDigest += fmt.Sprint(" at level ", state.Level)
+	found.AccessDigests = a.settings.AccessDigests()
 	for _, u := range api.Upstreams() {
 		if u.Failure != "" && len(found.Upstreams) < maxFailingUpstreams {
 			found.Upstreams = append(found.Upstreams, failingUpstream{
@@ -102,7 +107,8 @@ func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.M
 	v.Warnings = append(v.Warnings, v.outerProxies()...)      // a client can forge the sign
 	v.Warnings = append(v.Warnings, v.defaultCosts()...)      // a customer can cause these
 	v.Warnings = append(v.Warnings, v.mailWarnings(answered)...)
-	v.Warnings = append(v.Warnings, v.differingValues()...) // a rolling restart with new files causes these
+	v.Warnings = append(v.Warnings, v.differingEditions()...) // a rolling restart with new files causes these
+	v.Warnings = append(v.Warnings, v.differingValues()...)   // likewise
 	v.addDomains(answered)
 	v.addOutages()
 	v.Callers = a.callers()

@@ -113,6 +113,8 @@ type NodeStatus struct {
 	// Level is the highest level that the member's release supports, null if it did not answer.
 	Level    *uint64  `json:"level"`
 	Problems []string `json:"problems"`
+	// Edition is the edition of the member's configuration. It is 0 if the member has none, or did not answer.
+	Edition int `json:"edition,omitempty"`
 	// Allowances is the number of quotas of which the member holds units. While it does not answer, those units are in doubt.
 	Allowances int64 `json:"allowances"`
 }

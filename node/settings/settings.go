@@ -80,7 +80,7 @@ type Live struct {
 	api    func() *authapi.Server
 
 	mu         sync.Mutex               // guards base, overridden and writes to now
-	base       config.Config            // this node's own configuration; redirect targets are reloaded
+	base       config.Config            // this node's own configuration; [oauth] is reloaded
 	overridden datadir.OverriddenConfig // as stored in data
 	now        atomic.Pointer[runningSettings]
 
@@ -224,7 +224,7 @@ func (lv *Live) ReloadOAuth(next config.Config) error {
 	lv.mu.Lock()
 	defer lv.mu.Unlock()
 	base := lv.base
-	base.OAuth.RedirectURIs = next.OAuth.RedirectURIs
+	base.OAuth = next.OAuth
 	running := *lv.now.Load()
 	stored := state.Settings{Version: running.version, Text: running.text, Templates: running.live.Templates()}
 	if running.live, err = base.WithStored(stored); err != nil {
@@ -267,4 +267,9 @@ func (lv *Live) Digests() (text string, sections map[string]string) {
 		return "", nil
 	}
 	return VersionOf(running.newest).SHA256, running.live.Config.LiveDigests()
+}
+
+// AccessDigests returns [config.AccessDigests] of this node's own configuration.
+func (lv *Live) AccessDigests() map[string]string {
+	return config.AccessDigests(new(lv.settingsBase()))
 }

@@ -1,10 +1,15 @@
 package cli_test
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
+	"sluice/cmd/sluice/internal/cli"
+	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node"
+	"sluice/node/config"
 	"sluice/node/nodetest"
 )
 
@@ -29,5 +34,32 @@ func TestStatus_NamesANodeWithOtherValues(t *testing.T) {
 	operatorAt{t, c.Members[0]}.applySettings("limits.api_key.limit = 9")
 	if got := warnings(); strings.Contains(got, "differ") {
 		t.Errorf("got the warnings %q, want no difference under live settings", got)
+	}
+}
+
+func TestStatus_NamesOtherEditionsAndProxies(t *testing.T) {
+	t.Parallel()
+	c := nodetest.Start(t, 3, nodetest.WithConfig(func(i int, cfg *node.Config) {
+		nodetest.Generous(i, cfg)
+		cfg.APIHosts = []string{"127.0.0.1", fmt.Sprint("192.0.2.", i)}
+		if i == 1 {
+			cfg.Edition, cfg.TrustedProxies, cfg.PublicURL = config.Edition2027, []string{"192.0.2.9"}, "https://auth.example.com"
+		}
+	}))
+	var status string
+	nodetest.WaitFor(t, "a status with the exit code 0", func() error {
+		stdout, stderr, code := clitest.Run(t, nil, "cluster", "status", "--admin", c.Members[0].Node.AdminAddr().String())
+		if status = stdout + stderr; code != cli.ExitDone {
+			return errors.New(status)
+		}
+		return nil
+	})
+	for _, want := range []string{"edition is none on node1, node3, and 2027 on node2", "public_url", "trusted_proxies on node2 differ"} {
+		if !strings.Contains(status, want) {
+			t.Errorf("want %q in\n%s", want, status)
+		}
+	}
+	if strings.Contains(status, "api_hosts") {
+		t.Errorf("want no warning about the nodes' own addresses in\n%s", status)
 	}
 }
