@@ -146,10 +146,11 @@ func (a *Server) restore(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	restored, err := a.backups.Restore(r.Context(), adminhttp.Operator(r), options, body, func() error {
+	received := func() error {
 		// Raft may take its time from here on; the answer itself is small.
 		return errors.Join(control.SetReadDeadline(time.Time{}), control.SetWriteDeadline(time.Now().Add(adminhttp.ChangeTimeout)))
-	})
+	}
+	restored, err := a.backups.Restore(r.Context(), adminhttp.Operator(r), options, body, received, func(warning string) { warnEarly(w, r, warning) })
 	if err != nil {
 		return err
 	}

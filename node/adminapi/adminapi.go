@@ -34,6 +34,10 @@ const (
 // In the response to a read, it says that the node's state may be old.
 const WarningHeader = "Sluice-Warning"
 
+// EarlyWarningsHeader with the value 1 asks for the warnings of a restore before it changes anything. They then also come in an
+// interim response with the status 103, which some clients and proxies cannot read.
+const EarlyWarningsHeader = "Sluice-Early-Warnings"
+
 // Role is a caller's level of access to the admin listener. Each role includes the lower ones.
 type Role int
 

@@ -31,6 +31,8 @@ type Restored struct {
 	SettingsConflicts []string `json:"settings_conflicts,omitempty"`
 	// Notes has a text for each member that could not be asked about them.
 	Notes []string `json:"notes,omitempty"`
+	// DifferingSettings has the keys of the settings that had other values when the backup was made, and that it does not bring back.
+	DifferingSettings []string `json:"differing_settings,omitempty"`
 }
 
 // Warnings returns what an operator must know before confirming the restore that r previews.
@@ -42,7 +44,17 @@ func (r *Restored) Warnings() (warnings []string) {
 		warnings = append(warnings, "these nodes cannot run the backup's live settings, and would refuse all requests "+
 			"until you supply what is missing or correct the settings: "+strings.Join(r.SettingsConflicts, "; "))
 	}
+	if len(r.DifferingSettings) > 0 {
+		warnings = append(warnings, DifferingSettingsWarning(r.DifferingSettings))
+	}
 	return append(warnings, r.Notes...)
+}
+
+// DifferingSettingsWarning says what the keys in [Restored.DifferingSettings] mean.
+func DifferingSettingsWarning(keys []string) string {
+	return "these settings had other values when the backup was made: " + strings.Join(keys, ", ") + ". " +
+		"A backup does not contain node.toml, so its keys may pass where they were refused, or without their quotas. " +
+		"Unless you intend that, take the values from the old node.toml, and restart the nodes before they get requests"
 }
 
 // RestoreLoss counts four kinds of changes that are newer than a backup. A restore undoes the other kinds too.

@@ -46,8 +46,9 @@ import (
 	"sluice/raftfsm/state"
 )
 
-// Settings is what a restore needs of [sluice/node/settings.Editor].
+// Settings is what backups and restores need of [sluice/node/settings.Editor].
 type Settings interface {
+	DigestsUnder(stored state.Settings) map[string]string
 	CheckBackup(ctx context.Context, newest state.Settings) (conflicts, notes []string)
 	ReplaceRestored(ctx context.Context, restored state.Settings) bool
 }
@@ -196,6 +197,7 @@ func (sv *Service) backupHeader(h raftfsm.SnapshotHeader, at time.Time) backupfi
 	return backupfile.Header{
 		Cluster: sv.cfg.Cluster, ClusterID: h.ClusterID, NodeID: sv.self, Index: h.Index, Term: h.Term,
 		CreatedAt: at.UTC().Truncate(time.Second), WrittenAt: sv.clock().UTC().Truncate(time.Second), Version: sv.version,
+		Settings: sv.settingsUnder(sv.newestSettings()),
 	}
 }
 

@@ -29,8 +29,8 @@ import (
 
 // A backup comes into a running cluster in this order, on the leader:
 //
-//  1. All of it is on this node's disk and was checked, its secrets can be opened, what it lacks is counted, and the members
-//     have checked its settings: until here nothing has changed.
+//  1. All of it is on this node's disk and was checked, its secrets can be opened, what it lacks is counted, the members
+//     have checked its settings, and the caller is told which settings differ: until here nothing has changed.
 //  2. The horizon is raised, so that limits go on deciding while nothing can be committed.
 //  3. The leader blocks proposals, so that no more reach Raft. A barrier waits until the earlier ones are applied.
 //  4. The backup is merged with what stays the cluster's own as of that moment (raftfsm.Moment.WriteReplaced).
@@ -212,8 +212,9 @@ func (sv *Service) countLoss(file *os.File, contents raftfsm.Contents) (*adminap
 const restoreTimeout = 9 * time.Minute
 
 // Restore reads an unencrypted backup from body, checks it and brings it into the cluster. This node becomes the leader for
-// that. received is called once all of body was read.
-func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error) (*adminapi.Restored, error) {
+// that. received is called once all of body was read. If settings differ from the backup's, warn is called before anything changes.
+func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options RestoreOptions, body io.Reader, received func() error,
+	warn func(string)) (*adminapi.Restored, error) {
 	// Before the transfer, and again after it.
 	if err := sv.mayRestore(options); err != nil {
 		return nil, err
@@ -240,6 +241,9 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 		return nil, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_backup",
 			"its secrets are sealed under a key that this node does not hold: put the secrets.key of the backup's cluster into secrets.previous_key_file on every node, reload them, and restore again")
 	}
+	if err := sv.checkEdition(header); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	if err := sv.replica.UpToDate(ctx); err != nil {
@@ -250,6 +254,7 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	}
 	restored := &adminapi.Restored{Cluster: sv.clusterID(), From: header, Holds: backupfile.Summarize(contents)}
 	restored.SettingsConflicts, restored.Notes = sv.settings.CheckBackup(ctx, contents.Settings)
+	restored.DifferingSettings = differences(header, sv.settingsUnder(contents.Settings))
 	restored.Lost, err = sv.countLoss(file, contents)
 	switch {
 	case err != nil:
@@ -263,6 +268,10 @@ func (sv *Service) Restore(ctx context.Context, by authapi.Operator, options Res
 	have := sv.fsm.Level()
 	if options.KeepLevel && have > state.Level1 && have < contents.Level {
 		return nil, cluster.AskBeforeRise(have, contents.Level)
+	}
+	if len(restored.DifferingSettings) > 0 {
+		sv.log.Warn("settings differ from those of the backup's node", "component", "backup", "settings", strings.Join(restored.DifferingSettings, ", "))
+		warn(adminapi.DifferingSettingsWarning(restored.DifferingSettings))
 	}
 	if sv.replica.LeaderID() != sv.self {
 		// The leader merges the backup, and the file is on this node.

@@ -70,6 +70,23 @@ type Header struct {
 	UsageCompleteUntil time.Time `json:"usage_complete_until,omitzero"`
 	// WrittenAt is when the node wrote the backup. Releases up to 0.10.0 leave it zero, and have that time in CreatedAt.
 	WrittenAt time.Time `json:"written_at,omitzero"`
+	// Settings describes what was in force on the node. Releases up to 0.11.0 leave it nil, and ignore it.
+	Settings *Settings `json:"settings,omitempty"`
+}
+
+// Settings identifies the settings that were in force, whether they were live or in the node's own configuration.
+type Settings struct {
+	Edition int `json:"edition,omitempty"` // 0 for none
+	// Digests has a digest for each section or setting that decides who passes, by its key. None depends on a secret.
+	Digests map[string]string `json:"digests"`
+}
+
+// Edition returns the edition of the node that wrote the backup, or 0 for none.
+func (h Header) Edition() int {
+	if h.Settings == nil {
+		return 0
+	}
+	return h.Settings.Edition
 }
 
 // Encrypted reports whether a key is needed to read the body.

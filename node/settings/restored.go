@@ -2,6 +2,7 @@ package settings
 
 import (
 	"context"
+	"maps"
 	"strings"
 
 	"sluice/node/config"
@@ -24,6 +25,15 @@ func (e *Editor) CheckBackup(ctx context.Context, newest state.Settings) (confli
 		}
 	}
 	return conflicts, notes
+}
+
+// DigestsUnder returns the digests of all settings that decide who passes on this node, if stored is the newest version. That version
+// need not be able to run.
+func (e *Editor) DigestsUnder(stored state.Settings) map[string]string {
+	live := e.settings.settingsBase().ReadStored(stored)
+	digests := live.Config.LiveDigests()
+	maps.Copy(digests, e.settings.AccessDigests())
+	return digests
 }
 
 // ReplaceRestored applies settings_file at once, if that is due. It reports whether the restored version is no longer the newest.

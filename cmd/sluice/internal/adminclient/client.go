@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"net/textproto"
 	"net/url"
 	"strings"
 	"sync"
@@ -157,7 +158,13 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		address += "?" + query.Encode()
 	}
 	var sent atomic.Bool
-	trace := &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }}
+	trace := &httptrace.ClientTrace{
+		WroteHeaders: func() { sent.Store(true) },
+		Got1xxResponse: func(_ int, header textproto.MIMEHeader) error {
+			c.warn(http.Header(header))
+			return nil
+		},
+	}
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), to.Method(), address, body)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", c.Name, err)
@@ -169,6 +176,9 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	}
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
+	}
+	if !c.Public {
+		req.Header.Set(adminapi.EarlyWarningsHeader, "1")
 	}
 	if keepLevel {
 		req.Header.Set(adminapi.KeepLevelHeader, "1")
@@ -210,11 +220,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if level := resp.Header.Get(adminapi.LevelRaisedHeader); level != "" { // even if the call has failed after that
 		c.Tell("this command has raised the cluster's level to %s, so no node can go back to the previous version", level)
 	}
-	for _, warning := range resp.Header.Values(adminapi.WarningHeader) {
-		if _, repeated := c.warned.LoadOrStore(warning, true); !repeated {
-			shell.Warn(c.env, warning)
-		}
-	}
+	c.warn(resp.Header)
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {
 			_ = resp.Body.Close()
@@ -255,6 +261,15 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 		return nil, c.adviseLogin(problem)
 	}
 	return nil, problem
+}
+
+// warn prints the warnings of a response that it has not printed before.
+func (c *Client) warn(header http.Header) {
+	for _, warning := range header.Values(adminapi.WarningHeader) {
+		if _, repeated := c.warned.LoadOrStore(warning, true); !repeated {
+			shell.Warn(c.env, warning)
+		}
+	}
 }
 
 // mayChange reports whether a request can change something.

@@ -83,11 +83,11 @@ func (c *RestoreCommand) Run(ctx context.Context, env shell.Env) error {
 		strings.Join(restored.SettingsConflicts, "\n  "))
 }
 
-// ask tells a user at a terminal what a forced restore would lose or stop, and asks whether to go on. Without --force, the node's refusal
-// says the same. The dry run reads the backup, so a pipe allows no question.
+// ask tells a user at a terminal what a restore would lose or stop, and which settings differ, and asks whether to go on. The dry run
+// reads the backup, so a pipe allows no question.
 func (c *RestoreCommand) ask(ctx context.Context, env shell.Env, path string) error {
 	client, err := c.Client(env)
-	if err != nil || !c.Force || !client.Asks() || path == "-" {
+	if err != nil || !client.Asks() || path == "-" {
 		return nil // the restore itself reports the error
 	}
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
@@ -99,6 +99,8 @@ func (c *RestoreCommand) ask(ctx context.Context, env shell.Env, path string) er
 		return nil
 	case err != nil || len(preview.Warnings()) == 0:
 		return err
+	case !c.Force && (preview.Lost != nil || preview.SettingsConflicts != nil):
+		return nil // the node's refusal says the same
 	}
 	return client.Confirm(ctx, "! "+strings.Join(preview.Warnings(), "\n! ")+"\nRestore the backup?")
 }

@@ -19,7 +19,7 @@ func (c *InitCommand) printSteps(w io.Writer, nodes []*newNode) {
 			fmt.Fprintf(w, "%s lets the service listen on %s.\n", path, n.HTTP)
 		}
 	}
-	fmt.Fprintln(w, "Keep a copy of key.secret elsewhere: you need it to restore a backup.")
+	fmt.Fprintln(w, "Keep copies of key.secret and node.toml elsewhere: a backup contains neither, and a restore needs both.")
 	if len(nodes) == 1 {
 		fmt.Fprintln(w, "To add nodes later, run `sluice cluster grow` (docs/start/cluster.md#grow-into-a-cluster).")
 	}

@@ -47,6 +47,6 @@ func findConfig(named string, env shell.Env) (string, error) {
 }
 
 const noConfigInImage = `this container has no configuration. Mount yours at /etc/sluice/node.toml, or write one to the volume:
-    docker run --rm -v sluice:/var/lib/sluice IMAGE init --upstream URL
+    docker run --rm -v sluice:/var/lib/sluice IMAGE init --edition 2027 --upstream URL
 To try Sluice without one:
     docker run --rm -p 127.0.0.1:8080:8080 IMAGE dev`
