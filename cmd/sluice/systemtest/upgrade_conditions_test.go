@@ -18,19 +18,12 @@ import (
 // newestSettings returns a document for each live setting that the previous release lacks, by the name that its refusal has.
 // Replace them when testdata/releases/previous changes.
 func newestSettings(t *testing.T) map[string]string {
-	server := startApplication(t)
-	route := fmt.Sprintf("[[routes]]\nname = 'office'\npath = '/office'\nupstream = %q\n", server)
-	open := route + "rules = [{ methods = ['*'] }]\n"
-	issuer := open + fmt.Sprintf("[[auth.issuers]]\nissuer = %q\naudience = 'api'\n", server)
+	route := fmt.Sprintf("[[routes]]\nupstream = %q\nrules = [{ methods = ['*'] }]\n", startApplication(t))
+	guarded := route + "name = 'intranet'\npath = '/'\nallowed_networks = ['198.51.100.0/24']\n"
 	return map[string]string{
-		"allowed_networks":   open + "allowed_networks = ['198.51.100.0/24']\n",
-		"forward_preflights": open + "forward_preflights = false\n",
-		"forward_token":      open + "forward_token = true\n",
-		"require":            route + "rules = [{ methods = ['*'], require = { iss = 'sluice' } }]\n",
-		"routes":             issuer + "routes = ['office']\n",
-		"jwks":               issuer + `jwks = '{"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}'` + "\n",
-		"by": issuer + "headers = { X-Auth-Client = 'client_id' }\n" +
-			"[[limits.policies]]\nname = 'client'\nby = ['header:X-Auth-Client']\nlimit = 5\nwindow = '1m'\n",
+		"parent":       guarded + "[[routes]]\nname = 'office'\npath = '/office'\nparent = 'intranet'\n",
+		"bypasses":     guarded + route + "name = 'office'\npath = '/office'\nbypasses = ['intranet']\n",
+		"self_service": "[scopes]\nself_service = ['orders:read']\nresources = ['orders']\n",
 	}
 }
 
@@ -67,14 +60,14 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 
 	// A backup and settings_file bring them no further, whichever version leads.
 	newer := control{startInitCluster(t, 1, "SLUICE_SECRETS__KEY_FILE="+filepath.Join(filepath.Dir(c.configFile(1)), "key.secret")), t}
-	newer.applySettings(t, documents["allowed_networks"])
+	newer.applySettings(t, documents["parent"])
 	newer.run(1, "backup", "--out", backup)
 	newer.end(syscall.SIGTERM, 1)
 	c.wantFailure(t, 1, needsLevel, "restore", backup, "--force", "--yes-replace", c.clusterID(1))
 	c.wantFailure(t, 3, needsLevel, "restore", backup, "--force", "--yes-replace", c.clusterID(1))
 	c.makeLeader(3)
-	writeExample(t, followed, documents["allowed_networks"])
-	c.awaitFileRefusal(3, "allowed_networks")
+	writeExample(t, followed, documents["parent"])
+	c.awaitFileRefusal(3, "parent")
 	c.makeLeader(1)
 	c.awaitFileRefusal(1, needsLevel)
 	everywhere(t, &cluster{urls: c.urls[:3]}, office, http.StatusOK)
@@ -106,8 +99,9 @@ func TestUpgrade_UnknownConditions_Long(t *testing.T) {
 	c.wantNeverServes(before, 4, office, needsLevel)
 }
 
-// initWithRelease sets a cluster up with another release's `sluice init`, and starts it. A restart upgrades a node.
-func (c control) initWithRelease(program string, nodes int) {
+// initWithRelease sets a cluster up with another release's `sluice init`, and starts it. A restart upgrades a node. edits are pairs of a
+// text in the nodes' files and its replacement.
+func (c control) initWithRelease(program string, nodes int, edits ...string) {
 	c.t.Helper()
 	var peers []string
 	for node := 1; node <= nodes; node++ {
@@ -117,7 +111,10 @@ func (c control) initWithRelease(program string, nodes int) {
 		"--upstream", startApplication(c.t), "--nodes", strings.Join(peers, ","))
 	c.program = program
 	for _, peer := range peers {
-		c.startFolder(c.t, filepath.Join(c.dir, strings.ReplaceAll(peer, ":", "_")))
+		folder := filepath.Join(c.dir, strings.ReplaceAll(peer, ":", "_"))
+		file := filepath.Join(folder, "node.toml")
+		writeExample(c.t, file, strings.NewReplacer(edits...).Replace(string(read(c.t, file))))
+		c.startFolder(c.t, folder)
 	}
 	c.program = ""
 	for node := 1; node <= nodes; node++ {
