@@ -256,6 +256,9 @@ func TestChart_Manual(t *testing.T) {
 	if err != nil || !bytes.Contains(out, []byte("REGISTRY/sluice:VERSION")) || !bytes.Contains(out, []byte("SLUICE_API_HOSTS")) {
 		t.Errorf("%v\n%s", err, out)
 	}
+	if !bytes.Contains(out, []byte("edition = 2027")) {
+		t.Errorf("the manual's values set no edition:\n%s", out)
+	}
 }
 
 func TestChart_RefusesWhatIsGivenTwice(t *testing.T) {
@@ -362,6 +365,8 @@ func TestChart_NotesWarnOfPreflights(t *testing.T) {
 		`config="[cors]\nmax_age = '1m'"`:                                true,
 		`config="cors.forward_preflights = false"`:                       false,
 		`config="[cors]\nforward_preflights = true"`:                     false,
+		`config="edition = 2027"`:                                        false,
+		`env=[{"name":"SLUICE_EDITION","value":2027}]`:                   false,
 		`env=[{"name":"SLUICE_CORS__FORWARD_PREFLIGHTS","value":false}]`: false,
 	} {
 		out, err := exec.Command("helm", "install", "sluice", "../helm", "--dry-run=client", "--set-json", values).CombinedOutput()
@@ -370,6 +375,12 @@ func TestChart_NotesWarnOfPreflights(t *testing.T) {
 		}
 		if got := bytes.Contains(out, []byte("cors.forward_preflights is not set")); got != want {
 			t.Errorf("with %s, the notes warn: %v, want %v", values, got, want)
+		}
+		// The chart must not set the edition itself, because an upgrade would then change a running cluster.
+		given := strings.Contains(values, "2027")
+		manifests, notes, _ := strings.Cut(string(out), "NOTES:")
+		if strings.Contains(strings.ToLower(manifests), "edition") != given || strings.Contains(notes, "No edition is set") == given {
+			t.Errorf("with %s, want an edition: %v\n%s", values, given, out)
 		}
 	}
 }

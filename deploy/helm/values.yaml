@@ -20,10 +20,10 @@ trustedProxies: []
 
 # Additional settings for node.toml. Use env for the tables http, peer, gossip and admin, which the chart writes.
 # Unless config or env says otherwise, the chart has the values of `sluice init`, such as auth.registration = "closed"
-# and restore_shares_after = "1m". The exception is cors.forward_preflights, which is true, so that an upgrade breaks no web page.
-# In a new installation, write:
+# and restore_shares_after = "1m". The chart sets no edition and leaves cors.forward_preflights true, so that an upgrade changes nothing.
+# In a new installation, write the edition (docs/operate/edition.md):
 #   config: |
-#     cors.forward_preflights = false
+#     edition = 2027
 config: ""
 # Additional environment variables, such as { name: SLUICE_LOG__LEVEL, value: debug }.
 env: []
