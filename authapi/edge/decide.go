@@ -32,6 +32,9 @@ func (c *Call) decide() *policy.Decision {
 		Proxied: c.to.kind == KindGateway, Serves: c.to.forApplication(), Denied: c.checkResults.denial != nil,
 	}
 	c.statedCost.addTo(&r)
+	if need.Rule != nil && r.Route != nil {
+		r.Readings = need.Rule.Readings
+	}
 	if !r.Serves {
 		r.Methods.Sent = c.HTTP.Method()
 	}

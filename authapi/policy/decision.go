@@ -20,6 +20,8 @@ type Request struct {
 	Route *route.CompiledRoute // nil if no configured route covers the request
 	Sent  *route.CompiledRoute // matches the path as sent; Route may match another interpretation of it
 	From  netip.Addr
+	// Readings is that of the request's [route.Rule].
+	Readings []*route.CompiledRoute
 	// Claimed means that the payer's organization has supplied the address, which is not verified. A policy by address then has a separate
 	// bucket for it. Otherwise any caller could use up the limit of any address.
 	Claimed bool
@@ -191,6 +193,7 @@ func (d *Decision) gatherSet(set *policySet, cost int64) {
 	}
 	d.set = set
 	s := d.subjectParts()
+	s.paidAt = set.paidAt
 	for _, configured := range set.enforced {
 		p := d.applied(configured)
 		if p == nil {
@@ -272,6 +275,9 @@ func (d *Decision) GatherPayer(p *Payer, cost int64) {
 		d.GatherOwn(p, cost)
 		d.guardUnpaid(p)
 	}
+	if d.Readings != nil {
+		set = d.withPayment(p.group, set)
+	}
 	d.gatherSet(set, cost)
 }
 
@@ -319,6 +325,9 @@ func (d *Decision) gatherAddress(p *Limit, open bool, cost int64) {
 	set := group.routes[d.Route.Slot()]
 	d.denyAmbiguous(group)
 	d.addAddress(p, max(cost, 1))
+	if d.Readings != nil {
+		set = d.withPayment(group, set)
+	}
 	d.gatherSet(set, cost)
 }
 

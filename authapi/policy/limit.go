@@ -315,6 +315,7 @@ type subjectParts struct {
 	self                           string // as in Payer
 	owner, route                   string
 	at                             *route.CompiledRoute // the route itself; only chosen needs it
+	paidAt                         *route.CompiledRoute // as in policySet
 	chosen                         *route.Chosen
 	userTenant, organizationTenant limiter.Tenant   // as in Payer
 	billing                        calendar.Billing // of the owner
@@ -356,8 +357,8 @@ func (p *Limit) charge(limits Limits, s *subjectParts, cost int64) limiter.Charg
 			terms.Owner = s.owner
 			terms.Billing = s.billing
 		case ByRoute:
-			b = append(b, s.route...)
-			terms.Route = s.route
+			terms.Route = p.counterOf(s)
+			b = append(b, terms.Route...)
 		case ByCheck, ByDescriptor: // such a policy counts no requests
 		default:
 			b = s.chosen.Append(b, route.Choice(d), s.at)
@@ -386,10 +387,23 @@ func (p *Limit) charge(limits Limits, s *subjectParts, cost int64) limiter.Charg
 	return c
 }
 
+// counterOf returns the name of the route in whose bucket p counts a subject.
+func (p *Limit) counterOf(s *subjectParts) string {
+	if s.paidAt != nil && !p.hasRoute(s.route) {
+		return s.paidAt.Name
+	}
+	return s.route
+}
+
+// hasRoute reports whether p selects the route with this name.
+func (p *Limit) hasRoute(name string) bool { return emptyOrHas(p.routes, name) }
+
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.
 type policySet struct {
 	enforced, shadow []*Limit
 	byChoice         []*Limit // those of enforced that count by a value that the caller chooses
+	// paidAt is the route of another reading of one request's path, whose quotas and balances were added; nil for none.
+	paidAt *route.CompiledRoute
 }
 
 // policyGroup holds the sets of one layer and plan.

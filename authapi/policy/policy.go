@@ -125,11 +125,7 @@ func (set *Set) Routes() []*route.CompiledRoute { return set.matcher.Routes() }
 func (set *Set) Match(q *route.Request) route.Requirement {
 	n := set.matcher.Match(q)
 	twoReadings := n.Rule != nil && n.Rule.Other != nil
-	if !twoReadings {
-		return n
-	}
-	// If the path can be read as two routes, the client could get the expensive one at the other's price.
-	if set.pricedByRoute(n.Route) || set.pricedByRoute(n.Counted) {
+	if twoReadings && set.unclearPrice(&n) {
 		return route.Requirement{Bad: route.AmbiguousPath(q.Names)}
 	}
 	return n

@@ -2,7 +2,6 @@ package policy
 
 import (
 	"cmp"
-	"slices"
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
@@ -106,11 +105,4 @@ func (d *Decision) advance(p *Limit, c *limiter.Charge) int64 {
 	default:
 		return d.fixedPrice(p, c.Cost)
 	}
-}
-
-// pricedByRoute reports whether r belongs to a policy whose prices differ by route. r may be nil.
-func (set *Set) pricedByRoute(r *route.CompiledRoute) bool {
-	return r != nil && slices.ContainsFunc(set.policies.configured, func(p *Limit) bool {
-		return !p.Shadow && p.prices.DiffersByRoute() && emptyOrHas(p.routes, r.Name)
-	})
 }

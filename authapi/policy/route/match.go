@@ -106,6 +106,8 @@ type Rule struct {
 	Other *Rule
 	// OtherRoutes are the routes that Other comes from.
 	OtherRoutes []*CompiledRoute
+	// Readings are the routes of all readings of the path, if Other is set. It lacks those that only a broken character leads to.
+	Readings []*CompiledRoute
 	// Setting is the rule as it was configured, for the requests that it refuses.
 	Setting web.Setting
 }

@@ -150,6 +150,10 @@ func (m *Matcher) Match(q *Request) (n Requirement) {
 	}
 	both := *n.Rule
 	both.Cost, both.Other, both.OtherRoutes = max(both.Cost, other.Cost), other, others
+	both.Readings = p.others
+	if p.route != nil {
+		both.Readings = slices.Concat([]*CompiledRoute{p.route}, p.others)
+	}
 	n.Rule = &both
 	return n
 }
