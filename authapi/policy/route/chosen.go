@@ -251,18 +251,27 @@ func (r *CompiledRoute) appendSegment(b, path []byte, name string) []byte {
 		return b
 	}
 	if ordinaryPath(path) {
-		return r.appendSegmentAt(b, path, position)
+		return r.appendSegmentAt(b, r.withoutFrontController(path, path), position)
 	}
 	readings := readers.Get().(*reader)
 	defer readers.Put(readings)
-	readings.depth = r.depth
+	readings.depth = r.depth + 1 // as in locate
 	start := len(b)
 	readings.each(path, func() {
-		if r.covers(readings.text, readings.folded, coverAll) {
-			b = r.appendSegmentAt(b[:start], readings.text, position)
+		text := r.withoutFrontController(readings.text, readings.folded)
+		if len(text) < len(readings.text) || r.covers(text, readings.folded, coverAll) {
+			b = r.appendSegmentAt(b[:start], text, position)
 		}
 	})
 	return b
+}
+
+// withoutFrontController returns a reading without frontController if the route covers the rest, and otherwise unchanged.
+func (r *CompiledRoute) withoutFrontController(text, folded []byte) []byte {
+	if hasFrontController(folded) && !r.namesFrontController() && r.covers(afterSegment(text), afterSegment(folded), coverAll) {
+		return afterSegment(text)
+	}
+	return text
 }
 
 // appendSegmentAt appends a segment of a reading. The first has the position 0.

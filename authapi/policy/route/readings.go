@@ -11,11 +11,25 @@ import (
 )
 
 // Applications read one path in several ways: they decode escapes once or twice, take an escaped slash for a slash or not,
-// merge slashes, cut a segment at a semicolon, ignore case, or leave out a suffix as in "/admin.json". A request may pass only
-// if it may in each reading that leads to a rule. The upstream gets the path as it came.
+// merge slashes, cut a segment at a semicolon, ignore case, or leave out a suffix as in "/admin.json" or a first segment
+// "index.php". A request may pass only if it may in each reading that leads to a rule. The upstream gets the path as it came.
 
-// ordinaryPath reports whether the only other readings of a path are those in another case and without a suffix. It has no
-// escapes, no empty segment, none that ends with a dot, and only characters that a URL may have.
+// frontController is the script to which PHP frameworks send every path. They serve "/index.php/admin" as "/admin".
+const frontController = "/index.php"
+
+// hasFrontController reports whether the first segment of a reading is frontController, in any case.
+func hasFrontController(folded []byte) bool {
+	const n = len(frontController)
+	return (len(folded) == n || len(folded) > n && folded[n] == '/') && web.EqualFold(folded[:n], frontController)
+}
+
+// namesFrontController reports whether the route's own path begins with frontController. r may be nil.
+func (r *CompiledRoute) namesFrontController() bool {
+	return r != nil && hasFrontController([]byte(r.folded[0]))
+}
+
+// ordinaryPath reports whether the only other readings of a path are those in another case, without a suffix and without
+// frontController. It has no escapes, no empty segment, none that ends with a dot, and only characters that a URL may have.
 func ordinaryPath(p []byte) bool {
 	if len(p) == 0 || p[0] != '/' || p[len(p)-1] == '.' {
 		return false
@@ -300,15 +314,17 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 	if ordinaryPath(path) {
 		p.route = m.first(host, path, path, 0, nil)
 		p.byHost = p.route != nil && p.route.host != ""
-		if p.route == nil && !q.Open || m.first(host, path, path, coverAll, p.route) == p.route {
+		if p.route == nil && !q.Open {
 			return p, true
 		}
-		p.add(m, host, path, path)
+		if hasFrontController(path) || m.first(host, path, path, coverAll, p.route) != p.route {
+			p.add(m, host, path, path)
+		}
 		return p, true
 	}
 	r := readers.Get().(*reader)
 	defer readers.Put(r)
-	r.depth = m.depth
+	r.depth = m.depth + 1 // frontController may come first
 	begun, ambiguous := false, false
 	clear, vague := r.each(path, func() {
 		if !begun {
@@ -332,8 +348,15 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 	return p, clear && !ambiguous
 }
 
-// add adds the routes of a reading.
+// add adds the routes of a reading, with and without frontController.
 func (p *place) add(m *Matcher, host, text, folded []byte) {
+	p.addCovering(m, host, text, folded)
+	if hasFrontController(folded) && !p.route.namesFrontController() {
+		p.addCovering(m, host, afterSegment(text), afterSegment(folded))
+	}
+}
+
+func (p *place) addCovering(m *Matcher, host, text, folded []byte) {
 	for how := range coverAll + 1 {
 		if c := m.first(host, text, folded, how, p.route); c != p.route && !slices.Contains(p.others, c) {
 			p.others = append(p.others, c)
@@ -349,8 +372,15 @@ func (m *Matcher) unclearName(host []byte, r *reader, sent *CompiledRoute) bool 
 		return true
 	}
 	// The readings treat several kinds of bytes alike. An application may end a segment at one kind, and keep another in the value.
+	bare := r.folded
+	if hasFrontController(bare) && !sent.namesFrontController() {
+		bare = afterSegment(bare)
+	}
 	return r.mixed && slices.ContainsFunc(m.routes, func(c *CompiledRoute) bool {
+		if len(c.parts) == 1 || !c.serves(host) || (sent != nil && sent.before(c)) {
+			return false
+		}
 		head := pattern{folded: c.folded[:1]}
-		return len(c.parts) > 1 && c.serves(host) && (sent == nil || !sent.before(c)) && head.covers(nil, r.folded, coverFolded)
+		return head.covers(nil, r.folded, coverFolded) || head.covers(nil, bare, coverFolded)
 	})
 }

@@ -41,6 +41,7 @@ func naive(path string) []string {
 	each(parameters)
 	each(func(text string) string { return slashes.Clean("/" + text) })
 	each(strings.ToLower)
+	each(func(text string) string { return strings.TrimPrefix(text, "/index.php") })
 	each(func(text string) string { return strings.TrimSuffix(text, slashes.Ext(text)) })
 	return list
 }
@@ -48,7 +49,8 @@ func naive(path string) []string {
 // FuzzReadings lets nobody reach a guarded path, whatever an application makes of what was sent.
 func FuzzReadings(f *testing.F) {
 	for _, s := range []string{"/", "/x", "/keys", "/Keys.json", "//keys", "/x/%2e%2e/keys", "/x%2f..%2fkeys", "/%6beys;a/b", "/%256beys", "/x/..;/keys", "/x%5c..%5ckeys",
-		"/caf%E9", "/a;b=1/c", "/k%45YS%2F", "/%25252e%25252e/keys", "/x;%2f..%2fkeys", "/.%2e/%5ckeys", "/x/%c0%ae./keys"} {
+		"/caf%E9", "/a;b=1/c", "/k%45YS%2F", "/%25252e%25252e/keys", "/x;%2f..%2fkeys", "/.%2e/%5ckeys", "/x/%c0%ae./keys",
+		"/index.php/keys", "//Index.php;a/keys.json", "/index.php%2Fkeys", "/index.phpx/keys"} {
 		f.Add(s)
 	}
 	cfg, _, _, _ := apitest.NewConfig(func(c *authapi.Config) {

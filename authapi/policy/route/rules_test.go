@@ -226,6 +226,30 @@ func TestNeed_OtherReadings(t *testing.T) {
 	}
 }
 
+func TestNeed_FrontController(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, func(c *authapi.Config) {
+		c.Limit.Policies = []authapi.Policy{{Name: "shop", By: []authapi.Dimension{"path:shop"}, Routes: []string{"shops"}, Rule: apitest.Rule(1)}}
+	},
+		authapi.Route{PathPrefix: "/", Rules: anybody}, authapi.Route{PathPrefix: "/admin/users", Rules: guarded},
+		authapi.Route{PathPrefix: "/blog", Rules: guarded}, authapi.Route{PathPrefix: "/index.php/blog", Rules: anybody},
+		authapi.Route{Name: "shops", PathPrefix: "/shops/{shop}", Template: true, Rules: anybody})
+	customer, staff := s.PutKey(nil), s.PutKey(nil, "triggers:write")
+	for _, target := range []string{"/index.php/admin/users", "/INDEX.php/Admin/users.json", "//index.php//admin/users/1", "/index%2Ephp/admin/users",
+		"/index.php;a/admin/users", "/index.php%2Fadmin/users", "/index.php;" + strings.Repeat("x", 600) + "/admin/users"} {
+		s.want(t, request{method: "GET", target: target, key: customer}, "403 insufficient_scope")
+		s.want(t, request{method: "GET", target: target, key: staff}, "200")
+	}
+	for _, target := range []string{"/index.php", "/index.php/", "/index.php/admin", "/index.phpx/admin/users", "/x/index.php/admin/users", "/index.php/blog"} {
+		s.want(t, request{method: "GET", target: target}, "200")
+	}
+	s.API.Want(s.plain(t, "/shops/a", "a"), 200, "")
+	s.API.Want(s.plain(t, "/index.php/shops/b", "a"), 200, "")
+	for _, target := range []string{"/index.php/shops/a", "/index.php/shops/%61", "/shops/b"} {
+		s.API.Want(s.plain(t, target, "a"), 429, "rate_limit_exceeded")
+	}
+}
+
 // TestNeed_OwnSpelling has routes for paths that are other readings of each other.
 func TestNeed_OwnSpelling(t *testing.T) {
 	t.Parallel()
