@@ -44,7 +44,8 @@ type CompiledRoute struct {
 	// caseSensitive: the application tells paths apart by their case.
 	caseSensitive bool
 	rules         []Rule
-	slot          int // from 1, in the order of trying
+	head          *Rule // see combinedHead
+	slot          int   // from 1, in the order of trying
 	// Places says where requests have their credential.
 	Places      *Places
 	credentials web.Setting
@@ -235,6 +236,7 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 		}
 		c.rules = append(c.rules, p)
 	}
+	c.head = c.combinedHead()
 	if r.Upstream != "" || len(r.Upstreams) > 0 {
 		if err := c.prepareGateway(r); err != nil {
 			return nil, err
@@ -360,9 +362,12 @@ func (r *CompiledRoute) Below(path []byte) []byte {
 	return path
 }
 
-// rule finds what a method needs, nil if no rule covers it. HEAD is GET unless a rule names it.
+// rule finds what a method needs, nil if no rule covers it. HEAD is GET unless an earlier rule names it.
 func (r *CompiledRoute) rule(method []byte) *Rule {
 	head := string(method) == http.MethodHead
+	if head && r.head != nil {
+		return r.head
+	}
 	for i := range r.rules {
 		p := &r.rules[i]
 		if p.all {
@@ -375,6 +380,16 @@ func (r *CompiledRoute) rule(method []byte) *Rule {
 		}
 	}
 	return nil
+}
+
+// combinedHead returns what HEAD needs if a rule for GET comes before its own: both rules. Otherwise it returns nil.
+func (r *CompiledRoute) combinedHead() *Rule {
+	first := r.rule([]byte(http.MethodHead))
+	own := slices.IndexFunc(r.rules, func(p Rule) bool { return slices.Contains(p.methods, http.MethodHead) })
+	if own < 0 || first.all || first == &r.rules[own] {
+		return nil
+	}
+	return first.and(&r.rules[own])
 }
 
 // Allow lists the methods that the rules name, for a 405.
@@ -420,13 +435,21 @@ func (r *CompiledRoute) SamePlace(other *CompiledRoute) bool {
 	return r.Place == other.Place
 }
 
-// EachRule calls visit with every rule of the route and its methods, in order.
+// EachRule calls visit with every rule of the route and its methods, in order. If HEAD must meet two rules, it gets them as one.
 func (r *CompiledRoute) EachRule(visit func(methods []string, rule *Rule)) {
 	for i := range r.rules {
-		if rule := &r.rules[i]; rule.all {
+		rule := &r.rules[i]
+		head := slices.Index(rule.methods, http.MethodHead)
+		if head >= 0 && r.head != nil {
+			visit([]string{http.MethodHead}, r.head)
+		}
+		switch {
+		case rule.all:
 			visit([]string{"*"}, rule)
-		} else {
+		case head < 0 || r.head == nil:
 			visit(rule.methods, rule)
+		case len(rule.methods) > 1:
+			visit(slices.Delete(slices.Clone(rule.methods), head, head+1), rule)
 		}
 	}
 }

@@ -164,6 +164,34 @@ func TestNeed_Methods(t *testing.T) {
 	public.want(t, request{method: "GET", target: "/forms?_method=delete"}, "200")
 }
 
+func TestNeed_HeadMeetsBothRules(t *testing.T) {
+	t.Parallel()
+	get := authapi.RouteRule{Methods: []string{"GET"}, Scopes: []string{"triggers:read"}}
+	head := authapi.RouteRule{Methods: []string{"HEAD"}, Scopes: []string{"events:read"}}
+	s := newShop(t, nil, authapi.Route{Name: "after", PathPrefix: "/after", Rules: []authapi.RouteRule{get, head}},
+		authapi.Route{Name: "before", PathPrefix: "/before", Rules: []authapi.RouteRule{head, get}})
+	for scopes, want := range map[string]map[string]int{
+		"triggers:read":             {"after": 403, "before": 403},
+		"events:read":               {"after": 403, "before": 200},
+		"events:read triggers:read": {"after": 200, "before": 200},
+	} {
+		key := s.PutKey(nil, strings.Fields(scopes)...)
+		report, err := s.Server.CheckCredential(key)
+		if err != nil || len(report.Rules) != 4 {
+			t.Fatalf("got the report %+v and %v, want four rules", report, err)
+		}
+		for _, rule := range report.Rules {
+			if rule.Methods[0] != "HEAD" {
+				continue
+			}
+			got := s.Do("GET", "/api/v1/auth/verify", "", "X-API-Key", key, "X-Forwarded-Method", "HEAD", "X-Forwarded-Uri", "/"+rule.Route).Status
+			if got != want[rule.Route] || rule.Allowed != (got == 200) {
+				t.Errorf("%s at %s: got %d and the report %v, want %d", scopes, rule.Route, got, rule.Allowed, want[rule.Route])
+			}
+		}
+	}
+}
+
 // TestNeed_NoMethod describes a request without its method.
 func TestNeed_NoMethod(t *testing.T) {
 	t.Parallel()
