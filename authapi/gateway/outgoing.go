@@ -205,7 +205,7 @@ func errMalformed(detail string) *web.Problem {
 // upstreamPath returns the request's path for upstreams, without their base path.
 func upstreamPath(r *route.CompiledRoute, path []byte) []byte {
 	if r.Settings.StripPrefix {
-		return r.Below(path)
+		return r.Prefix().Below(path)
 	}
 	return path
 }

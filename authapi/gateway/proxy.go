@@ -32,9 +32,9 @@ func (g *Gateway) pass(c *edge.Call, r *proxy, out *outgoing) (err error) {
 	}
 	x := g.newExchange(c, r)
 	x.scheme, x.costIsRead = out.scheme(), finders != nil && c.Admission().AwaitsCost()
-	if r.Settings.StripPrefix && r.Settings.Template {
+	if r.Settings.StripPrefix && r.Prefix().Settings.Template {
 		path := c.HTTP.URI().PathOriginal()
-		x.prefix = string(path[:len(path)-len(r.Below(path))])
+		x.prefix = string(path[:len(path)-len(upstreamPath(r.CompiledRoute, path))])
 	}
 	kept, responded := false, false
 	defer func() {

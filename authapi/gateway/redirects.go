@@ -18,7 +18,7 @@ func (x *exchange) clientAddress(address string) string {
 	}
 	front := ""
 	if x.route.Settings.StripPrefix {
-		front = cmp.Or(x.prefix, x.route.Path)
+		front = cmp.Or(x.prefix, x.route.Prefix().Path)
 	}
 	for _, u := range x.route.pool.all {
 		if !x.meant(u, scheme, host) {

@@ -20,11 +20,16 @@ type addressLimits struct {
 func newAddressLimits(anonymous *Limit, routes []*route.CompiledRoute) []addressLimits {
 	list := slices.Repeat([]addressLimits{{anonymous, newFailedAddress(anonymous)}}, len(routes)+1)
 	for _, r := range routes {
-		if r.AnonymousLimit != nil {
-			own := newLimit(policyAnonymous, anonymous.index, *r.AnonymousLimit)
-			own.Space += "/" + r.Place // names need not be unique
-			list[r.Slot()] = addressLimits{own, newFailedAddress(own)}
+		if r.AnonymousLimit == nil {
+			continue
 		}
+		counter := r
+		for counter.Inherited.AnonymousLimit {
+			counter = counter.Parent
+		}
+		own := newLimit(policyAnonymous, anonymous.index, *r.AnonymousLimit)
+		own.Space += "/" + counter.Place // names need not be unique
+		list[r.Slot()] = addressLimits{own, newFailedAddress(own)}
 	}
 	return list
 }

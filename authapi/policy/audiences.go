@@ -49,9 +49,13 @@ func (set *Set) UseIssuers(list []issuer.Settings) {
 // Audiences returns the audiences of all issuers, in the order of the settings. The caller must not change them.
 func (set *Set) Audiences() []Audience { return set.audiences }
 
-// ValidAt reports whether the issuer's routes include r, which is nil for a request without a route.
+// ValidAt reports whether the issuer's routes include r, which is nil for a request without a route. They include a child that
+// has inherited the rules of one of them.
 func (a *Audience) ValidAt(r *route.CompiledRoute) bool {
-	return a.everywhere || (r != nil && slices.Contains(a.Routes, r.Name))
+	if a.everywhere || r == nil {
+		return a.everywhere
+	}
+	return slices.Contains(a.Routes, r.Name) || (r.Inherited.Rules && a.ValidAt(r.Parent))
 }
 
 // CanPass reports whether a token with the right claims and scopes passes a rule of r.

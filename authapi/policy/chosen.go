@@ -73,7 +73,7 @@ func (p *Policy) RoutesBySegment(d Dimension, routes []*route.CompiledRoute) (ha
 	kind, name := route.Choice(d).Cut()
 	for _, r := range routes {
 		switch {
-		case kind != route.ChoicePath, !emptyOrHas(p.Routes, r.Name):
+		case kind != route.ChoicePath, !p.hasRoute(r.Name):
 		case r.HasSegment(name):
 			having = append(having, r.Name)
 		default:
@@ -165,13 +165,13 @@ func (set *Set) valueBuckets(limits Limits, p *Limit, what route.Choice, value s
 	kind, name := what.Cut()
 	for _, r := range set.Routes() {
 		neverHasValue := kind == route.ChoicePath && value != "" && !r.HasSegment(name)
-		if neverHasValue || !emptyOrHas(p.routes, r.Name) {
+		if neverHasValue || !p.hasRoute(r.Name) {
 			continue
 		}
 		c := p.charge(limits, &subjectParts{route: r.Name, at: r, chosen: r.Choosing(what, value)}, 1)
 		b := SubjectBucket{Policy: p.Name, Rule: c.Rule, Bucket: c.Bucket, Hold: p.advance, Shadow: p.Shadow, Common: true}
 		if slices.Contains(p.by, ByRoute) {
-			b.Route = r.Name
+			b.Route = p.counterAt(r.Name)
 		}
 		if !slices.ContainsFunc(list, func(have SubjectBucket) bool { return have.Bucket == b.Bucket }) {
 			list = append(list, b)

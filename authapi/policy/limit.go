@@ -73,7 +73,7 @@ type Policy struct {
 	Rule   limiter.Rule
 	By     []Dimension // at least one; together they are the bucket's subject
 	Layers []string    // "anonymous", "api_key", "user"; empty for all
-	Routes []string    // names of configured routes; empty for all requests, except for most calls that manage (managing.go)
+	Routes []string    // with their children; empty for all requests, except for most calls that manage (managing.go)
 	Plans  []string    // names of plans, or PlanNone; empty for all
 	// OriginalName is the first name of a renamed policy, or ""; see [Names].
 	OriginalName string
@@ -100,6 +100,8 @@ type Policy struct {
 	LowAt int64
 	// Charge says when Envoy sends the hits of a policy for descriptors: ChargeBefore, ChargeAfter, or "" if that is not known.
 	Charge string
+
+	parents route.Parents // see WithParents
 }
 
 // Limit is a rule under its name, with the parts of the headers that never change.
@@ -123,6 +125,7 @@ type Limit struct {
 	byChoice      bool        // the caller chooses one of by
 	layers        []string
 	routes        []string
+	parents       route.Parents
 	plans         []string
 	environments  []string
 	methods       []string
@@ -221,6 +224,7 @@ func newConfigured(from Policy, index int) *Limit {
 	p.Stored = cmp.Or(from.OriginalName, from.Name)
 	p.layers = from.Layers
 	p.routes = from.Routes
+	p.parents = from.parents
 	p.plans = from.Plans
 	p.environments = from.Environments
 	p.methods = from.Methods
@@ -234,7 +238,7 @@ func newConfigured(from Policy, index int) *Limit {
 	if !p.Shadow { // nobody is notified of a quota that is not enforced
 		p.quota.NotifyAt = slices.Sorted(slices.Values(from.NotifyAt))
 	}
-	p.prices = price.NewTable(from.Cost, from.Prices) // newPolicies reports mistakes
+	p.prices = from.priceTable() // newPolicies reports mistakes
 	// The dimensions are part of the identity, so a policy whose dimensions change gets fresh buckets.
 	p.Space = "policy/" + p.Stored
 	for _, d := range dimensions {
@@ -268,7 +272,7 @@ func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRou
 		return false
 	}
 	if len(p.routes) > 0 {
-		if route == nil || !slices.Contains(p.routes, route.Name) {
+		if route == nil || !p.hasRoute(route.Name) {
 			return false
 		}
 	}
@@ -390,13 +394,10 @@ func (p *Limit) charge(limits Limits, s *subjectParts, cost int64) limiter.Charg
 // counterOf returns the name of the route in whose bucket p counts a subject.
 func (p *Limit) counterOf(s *subjectParts) string {
 	if s.paidAt != nil && !p.hasRoute(s.route) {
-		return s.paidAt.Name
+		return p.counterAt(s.paidAt.Name)
 	}
-	return s.route
+	return p.counterAt(s.route)
 }
-
-// hasRoute reports whether p selects the route with this name.
-func (p *Limit) hasRoute(name string) bool { return emptyOrHas(p.routes, name) }
 
 // policySet is what counts the requests of one layer, plan and route beside the layer's own policy.
 type policySet struct {
@@ -595,6 +596,7 @@ func CheckPolicies(limits LimitConfig, routes []route.Route) error {
 	if err != nil {
 		return err
 	}
+	limits.Policies = WithParents(limits.Policies, routes)
 	_, err = newPolicies(limits, m)
 	return err
 }

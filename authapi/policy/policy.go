@@ -85,6 +85,7 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 			return nil, &route.RouteError{Index: r.Index, Name: r.Name, Err: fmt.Errorf("anonymous limit: %w", err)}
 		}
 	}
+	limits.Policies = WithParents(limits.Policies, routes)
 	p, err := newPolicies(limits, m)
 	if err != nil {
 		return nil, err

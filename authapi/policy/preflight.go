@@ -21,11 +21,16 @@ func (p *policies) newPreflightLimits(routes []*route.CompiledRoute) []*Limit {
 	list := slices.Repeat([]*Limit{general}, len(routes)+1)
 	for _, r := range routes {
 		rule := p.preflightRule(r)
-		if moreGenerous(rule, general.Rule) {
-			own := newLimit(policyPreflights, index, rule)
-			own.Space += "/" + r.Place
-			list[r.Slot()] = own
+		if !moreGenerous(rule, general.Rule) {
+			continue
 		}
+		counter := r
+		for counter.Parent != nil && p.preflightRule(counter.Parent) == rule {
+			counter = counter.Parent
+		}
+		own := newLimit(policyPreflights, index, rule)
+		own.Space += "/" + counter.Place
+		list[r.Slot()] = own
 	}
 	return list
 }
@@ -79,7 +84,7 @@ func (p *Limit) limitsEachCallerAt(r *route.CompiledRoute) bool {
 	case r == nil:
 		return len(p.routes) == 0 && !slices.Contains(p.by, ByRoute)
 	}
-	return emptyOrHas(p.routes, r.Name)
+	return p.hasRoute(r.Name)
 }
 
 // GatherPreflight adds the address's limit for preflights, and no other policy.

@@ -77,7 +77,7 @@ func (p *Policy) awaitsAnswers() bool {
 
 // checkUpstreams returns an error if the policy reads a cost from the answers of a route that cannot state it.
 func (p *Policy) checkUpstreams(routes []route.Route) error {
-	table := price.NewTable(p.Cost, p.Prices)
+	table := p.priceTable()
 	for i := range routes {
 		r, name := &routes[i], nameOf(&routes[i])
 		switch {
@@ -92,9 +92,6 @@ func (p *Policy) checkUpstreams(routes []route.Route) error {
 	return nil
 }
 
-// hasRoute reports whether the policy selects the route with this name.
-func (p *Policy) hasRoute(name string) bool { return emptyOrHas(p.Routes, name) }
-
 // nameOf returns the name by which policies refer to a route.
 func nameOf(r *route.Route) string { return cmp.Or(r.Name, r.PathPrefix) }
 
@@ -102,7 +99,7 @@ func hasUpstream(r *route.Route) bool { return r.Upstream != "" || len(r.Upstrea
 
 // PriceNotes returns warnings about valid settings that do not charge what they seem to.
 func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
-	table := price.NewTable(p.Cost, p.Prices)
+	table := p.priceTable()
 	if table == nil {
 		return nil
 	}
@@ -170,7 +167,7 @@ func (p *Policy) rowNote(i int, routes []route.Route) string {
 	mayHaveTag := func(r route.Route) bool {
 		// At a route without an upstream, a service can state the tag.
 		getsTags := r.TagField != "" || r.TagHeader != "" || !hasUpstream(&r)
-		return getsTags && row.HasRoute(nameOf(&r))
+		return getsTags && p.parents.Selects(row.Routes, nameOf(&r))
 	}
 	first := slices.IndexFunc(p.Prices[:i], func(earlier price.Row) bool { return p.hides(&earlier, row) })
 	switch {
@@ -197,6 +194,9 @@ func (p *Policy) hides(earlier, row *price.Row) bool {
 		return len(names) > 0
 	}
 	coversRoutes := len(earlier.Routes) == 0 || covered(row.Routes, earlier.HasRoute) || covered(p.Routes, earlier.HasRoute)
+	if slices.ContainsFunc(row.Routes, func(name string) bool { return p.parents[name] != "" }) { // the rows that name a child come first
+		coversRoutes = len(earlier.Routes) > 0 && covered(row.Routes, earlier.HasRoute)
+	}
 	coversTags := len(earlier.Tags) == 0 || covered(row.Tags, earlier.HasTag)
 	return coversRoutes && coversTags
 }

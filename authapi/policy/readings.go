@@ -13,7 +13,11 @@ import (
 func (set *Set) unclearPrice(n *route.Requirement) bool {
 	return slices.ContainsFunc(set.policies.configured, func(p *Limit) bool {
 		selected := func(r *route.CompiledRoute) bool { return p.hasRoute(r.Name) }
-		return !p.Shadow && p.prices.DiffersByRoute() && slices.ContainsFunc(n.Rule.Readings, selected)
+		if p.Shadow || !p.prices.DiffersByRoute() || !slices.ContainsFunc(n.Rule.Readings, selected) {
+			return false
+		}
+		differs := func(r *route.CompiledRoute) bool { return !p.pricesAlike(r, n.Route) }
+		return n.Route == nil || slices.ContainsFunc(n.Rule.OtherRoutes, differs)
 	})
 }
 

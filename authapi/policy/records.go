@@ -28,12 +28,12 @@ func (set *Set) CountsQuota(limits Limits, id quota.ID, label *quota.Label) bool
 	return p.charge(limits, &subject, 1).Quota == id
 }
 
-// LacksRoute reports whether a policy exists, but selects no route with this name. It is false for an empty name.
+// LacksRoute reports whether a policy exists, but has no counter for a route with this name. It is false for an empty name.
 func (set *Set) LacksRoute(policy, route string) bool {
 	p := set.Configured(policy)
 	if p == nil || route == "" {
 		return false
 	}
-	selected := set.Route([]byte(route)) != nil && emptyOrHas(p.routes, route)
+	selected := set.Route([]byte(route)) != nil && p.hasRoute(route) && p.counterAt(route) == route
 	return !selected
 }

@@ -176,6 +176,7 @@ type Unpayable struct {
 
 // UnpayableCosts returns each such pair of rule and limit. A limit of 0 is meant to refuse everything, and is left out.
 func UnpayableCosts(limits LimitConfig, routes []route.Route) (list []Unpayable) {
+	limits.Policies = WithParents(limits.Policies, routes)
 	plans := append([]string{""}, slices.Sorted(maps.Keys(limits.Plans))...)
 	for i, entry := range routes {
 		at := &route.CompiledRoute{Name: cmp.Or(entry.Name, entry.PathPrefix)}

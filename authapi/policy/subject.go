@@ -69,7 +69,7 @@ func (set *Set) policiesOf(groups []*policyGroup) (found []policyAtRoute) {
 			for _, p := range slices.Concat(policies.enforced, policies.shadow) {
 				at := policyAtRoute{p: p}
 				if slices.Contains(p.by, ByRoute) { // slot 0 is for requests without a route, and has no such policy
-					at.route = set.matcher.Routes()[slot-1].Name
+					at.route = p.counterAt(set.matcher.Routes()[slot-1].Name)
 				}
 				if !seen[at] {
 					seen[at] = true
@@ -230,7 +230,7 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 		out.Buckets = append(out.Buckets, bucketOf(limits, p, "", subject, Tenant{}))
 	}
 	for _, r := range set.Routes() {
-		if r.AnonymousLimit != nil {
+		if r.AnonymousLimit != nil && !r.Inherited.AnonymousLimit {
 			b := bucketOf(limits, set.policies.addresses[r.Slot()].anonymous, "the route's anonymous_limit", subject, Tenant{})
 			b.Route = r.Name
 			out.Buckets = append(out.Buckets, b)
@@ -242,7 +242,8 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 	general := set.policies.preflights[0]
 	out.Buckets = append(out.Buckets, bucketOf(limits, general, "", subject, Tenant{}))
 	for _, r := range set.Routes() {
-		if p := set.policies.preflights[r.Slot()]; p != general {
+		p := set.policies.preflights[r.Slot()]
+		if p != general && p.Space != set.policies.preflights[r.Parent.Slot()].Space {
 			b := bucketOf(limits, p, "the route's highest rate for one caller", subject, Tenant{})
 			b.Route = r.Name
 			out.Buckets = append(out.Buckets, b)

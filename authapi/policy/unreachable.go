@@ -24,6 +24,7 @@ type Unreachable struct {
 
 // UnreachablePolicies returns the policies by address, key or user that allow more than the basic limit does.
 func UnreachablePolicies(limits LimitConfig, routes []route.Route) (list []Unreachable) {
+	limits.Policies = WithParents(limits.Policies, routes)
 	for i, from := range limits.Policies {
 		p := newConfigured(from, i)
 		switch {
@@ -43,7 +44,7 @@ func UnreachablePolicies(limits LimitConfig, routes []route.Route) (list []Unrea
 // escapesBasicAt reports whether p counts keys or users at a route that is free of the basic limit.
 func (p *Limit) escapesBasicAt(r *route.Route, policies []Policy) bool {
 	byCaller := slices.Contains(p.by, ByKey) || slices.Contains(p.by, ByUser)
-	return byCaller && emptyOrHas(p.routes, nameOf(r)) && len(replacementsAt(r, policies)) > 0
+	return byCaller && p.hasRoute(nameOf(r)) && len(replacementsAt(r, policies)) > 0
 }
 
 // hiddenBy reports whether basic admits less than p, both at once and within p's window. A limit of 0 is meant to refuse everything.

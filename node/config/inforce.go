@@ -39,7 +39,7 @@ func (s *LiveSettings) Document(applied string) string {
 // writer chooses the settings to write, and returns their sections. It begins with those that were set. Some defaults depend on other
 // settings, as a plan's window does. So it reads the result back, and adds the settings that differ until none does.
 func (s *LiveSettings) writer() (w tomlfile.Writer, sections []string) {
-	w = tomlfile.Writer{Root: s.Config, Keys: map[string]bool{}}
+	w = tomlfile.Writer{Root: s.Config, Keys: map[string]bool{}, Origins: s.Config.origins}
 	for _, key := range shownLimits {
 		w.Keys[key+".limit"], w.Keys[key+".window"] = true, true
 	}

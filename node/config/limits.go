@@ -13,6 +13,7 @@ import (
 	"sluice/authapi/web"
 	"sluice/limiter"
 	"sluice/node/config/netname"
+	"sluice/node/config/routes"
 	"sluice/node/logging"
 	"sluice/node/timeouts"
 	"sluice/node/tomlfile"
@@ -283,6 +284,7 @@ func (c *Config) apiLimits() (authapi.LimitConfig, error) {
 		}
 		limit.Descriptors = append(limit.Descriptors, rule)
 	}
+	limit.Policies = policy.WithParents(limit.Policies, routes.API(c.Routes))
 	return limit, nil
 }
 

@@ -185,6 +185,7 @@ func (c *Config) fillEntries() {
 	for i, e := range c.Webhooks {
 		c.Webhooks[i].Organizations = append([]string{}, e.Organizations...)
 	}
+	routes.Inherit(c.Routes, c.origins)
 	for i := range c.Routes {
 		c.Routes[i].Fill(routes.Key(i), c.origins)
 	}

@@ -41,9 +41,16 @@ func (c Config) Show(w io.Writer) error {
 	if c.Edition != 0 { // an empty list would be read as no place
 		c.Routes = routes.WithPlaces(c.Routes)
 	}
+	var document any = c
+	if slices.ContainsFunc(c.Routes, func(r routes.Entry) bool { return r.Parent != "" }) {
+		document = struct {
+			Routes []any `toml:"routes"` // the encoder takes the first field of a name
+			Config
+		}{routes.WithoutInherited(c.Routes), c}
+	}
 	encoder := toml.NewEncoder(w)
 	encoder.SetIndentTables(false)
-	if err := encoder.Encode(c); err != nil {
+	if err := encoder.Encode(document); err != nil {
 		return fmt.Errorf("encode configuration: %w", err)
 	}
 	return nil

@@ -81,11 +81,13 @@ type Origins struct {
 	places map[string]Place
 	given  map[string]bool // the keys inside tables, which have no place if one variable sets the whole table
 	zero   map[string]bool // the keys of numbers and durations that were set to 0
+	// inherited has the keys that have taken their value from another key, with that key.
+	inherited map[string]string
 }
 
 // NewOrigins returns empty origins. Problems of keys that nothing sets are attributed to file.
 func NewOrigins(file string) *Origins {
-	return &Origins{file: file, places: make(map[string]Place), given: make(map[string]bool), zero: make(map[string]bool)}
+	return &Origins{file: file, places: map[string]Place{}, given: map[string]bool{}, zero: map[string]bool{}, inherited: map[string]string{}}
 }
 
 // Clone returns a copy that can be changed. The copy of nil is empty.
@@ -93,7 +95,7 @@ func (o *Origins) Clone() *Origins {
 	if o == nil {
 		return NewOrigins("")
 	}
-	return &Origins{file: o.file, places: maps.Clone(o.places), given: maps.Clone(o.given), zero: maps.Clone(o.zero)}
+	return &Origins{file: o.file, places: maps.Clone(o.places), given: maps.Clone(o.given), zero: maps.Clone(o.zero), inherited: maps.Clone(o.inherited)}
 }
 
 // File returns the file that NewOrigins got.
@@ -107,8 +109,30 @@ func (o *Origins) Add(source string, places map[string]Place) {
 	}
 }
 
+// Inherit notes that key has taken its whole value from the key from. It then counts as set, at the place of from.
+func (o *Origins) Inherit(key, from string) { o.inherited[key] = o.source(from) }
+
+// Inherited reports whether key, or a table or list around it, has taken its value from another key.
+func (o *Origins) Inherited(key string) bool { return o != nil && o.source(key) != key }
+
+// source returns the key under which the value of key was written.
+func (o *Origins) source(key string) string {
+	if len(o.inherited) == 0 {
+		return key
+	}
+	for outer := key; outer != ""; outer = enclosing(outer) {
+		if from, ok := o.inherited[outer]; ok {
+			return from + key[len(outer):]
+		}
+	}
+	return key
+}
+
+// enclosing returns the key of the table or list around key, or "".
+func enclosing(key string) string { return key[:max(strings.LastIndexAny(key, ".["), 0)] }
+
 // Of returns the place of exactly this key, or the zero value.
-func (o *Origins) Of(key string) Place { return o.places[key] }
+func (o *Origins) Of(key string) Place { return o.places[o.source(key)] }
 
 // HasPrefix reports whether a key that begins with prefix was set.
 func (o *Origins) HasPrefix(prefix string) bool {
@@ -128,11 +152,10 @@ func (o *Origins) At(key string) (Place, bool) {
 	if o == nil {
 		return Place{}, false
 	}
-	for key != "" {
+	for key = o.source(key); key != ""; key = enclosing(key) {
 		if p, ok := o.places[key]; ok {
 			return p, true
 		}
-		key = key[:max(strings.LastIndexAny(key, ".["), 0)]
 	}
 	return Place{}, false
 }
@@ -150,19 +173,22 @@ func (o *Origins) Problem(key, format string, args ...any) Problem {
 
 // Named reports whether key itself was set.
 func (o *Origins) Named(key string) bool {
-	_, ok := o.places[key]
+	_, ok := o.places[o.source(key)]
 	return ok
 }
 
 // Omitted reports whether the loaded settings have no value for key. Unlike Named, it also looks into a variable's table. With nil
 // origins, nothing counts as omitted.
-func (o *Origins) Omitted(key string) bool { return o != nil && !o.Named(key) && !o.given[key] }
+func (o *Origins) Omitted(key string) bool {
+	return o != nil && !o.Named(key) && !o.given[o.source(key)]
+}
 
 // Exactly returns the place where key, or something inside it, was set. Unlike At, it ignores enclosing tables.
 func (o *Origins) Exactly(key string) (Place, bool) {
 	if o == nil {
 		return Place{}, false
 	}
+	key = o.source(key)
 	if p, ok := o.places[key]; ok {
 		return p, true
 	}
@@ -188,6 +214,7 @@ func (o *Origins) Forget(key string) {
 	maps.DeleteFunc(o.places, func(known string, _ Place) bool { return within(known) })
 	maps.DeleteFunc(o.given, func(known string, _ bool) bool { return within(known) })
 	maps.DeleteFunc(o.zero, func(known string, _ bool) bool { return within(known) })
+	maps.DeleteFunc(o.inherited, func(known, _ string) bool { return within(known) })
 }
 
 // ReplacedZeros returns the numbers and durations that were set to 0, and that now have another value in the struct root.

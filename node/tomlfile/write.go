@@ -13,6 +13,8 @@ import (
 type Writer struct {
 	Root any             // the struct
 	Keys map[string]bool // the settings to write, by the keys of [Leaves]
+	// Origins knows the inherited settings, which are never written. It may be nil.
+	Origins *Origins
 }
 
 // Leaves returns the value of each setting in a section of the struct root as TOML, by keys such as "routes[0].rules[1].cost".
@@ -142,6 +144,7 @@ func (w Writer) pairs(table string, v reflect.Value) (pairs []string) {
 // inline returns v as a value, or "" if there is nothing to write.
 func (w Writer) inline(key string, v reflect.Value) string {
 	switch {
+	case w.Origins.Inherited(key):
 	case isLeaf(v):
 		if w.Keys[key] {
 			return valueText(v)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -149,6 +150,7 @@ type Table struct {
 
 	byRoute map[string]*List // for the routes that rows name
 	others  *List
+	prices  []*Price // of the rows, and then the policy's own
 }
 
 // NewTable returns the Table of a policy that reads costs from s, and has these rows. It returns nil if the policy has
@@ -167,25 +169,55 @@ func NewTable(s Source, rows []Row) *Table {
 	if len(rows) == 0 && !t.ReadsAnswers {
 		return nil
 	}
-	t.others = newList(prices, "")
+	t.prices, t.others = prices, newList(pricesAt(prices, "", nil))
 	for _, row := range rows {
 		for _, name := range row.Routes {
 			if t.byRoute[name] == nil {
-				t.byRoute[name] = newList(prices, name)
+				t.byRoute[name] = newList(pricesAt(prices, name, nil))
 			}
 		}
 	}
 	return t
 }
 
-// newList returns the List of a route. The last of prices matches every request.
-func newList(prices []*Price, route string) *List {
+// WithParents returns a copy of the table in which a child has the rows that name it, and then its parent's prices. parents has the
+// name of each child's parent. t may be nil.
+func (t *Table) WithParents(parents map[string]string) *Table {
+	if !t.DiffersByRoute() {
+		return t
+	}
+	next := *t
+	next.byRoute = maps.Clone(t.byRoute)
+	for child := range parents {
+		if t.byRoute[child] != nil {
+			next.byRoute[child] = newList(pricesAt(t.prices, child, parents))
+		}
+	}
+	for child := range parents {
+		named := child
+		for t.byRoute[named] == nil && parents[named] != "" {
+			named = parents[named]
+		}
+		next.byRoute[child] = next.At(named)
+	}
+	return &next
+}
+
+// pricesAt returns those of all prices that apply at a route, in the order in which they are tried.
+func pricesAt(all []*Price, route string, parents map[string]string) []*Price {
+	parent, isChild := parents[route]
+	own := slices.DeleteFunc(slices.Clone(all), func(p *Price) bool { return !p.HasRoute(route) || (isChild && len(p.Routes) == 0) })
+	if isChild {
+		return append(own, pricesAt(all, parent, parents)...)
+	}
+	return own
+}
+
+// newList returns the List of a route's prices. The last of them matches every request.
+func newList(prices []*Price) *List {
 	l := &List{AllFields: new(Finder)}
 	seen := map[string]bool{}
 	for _, p := range prices {
-		if !p.HasRoute(route) {
-			continue
-		}
 		if p.Finder != nil {
 			l.AllFields.perEvent = max(l.AllFields.perEvent, p.Finder.perEvent) // for Prepare
 			for _, path := range slices.Concat(p.Finder.fields...) {

@@ -2,6 +2,7 @@ package route
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -131,7 +132,7 @@ func (r *CompiledRoute) Choosing(what Choice, value string) *Chosen {
 		c.header = new(header.Request)
 		c.header.Read(&sent)
 	default:
-		path := strings.Replace(r.Path, "{"+name+"}", value, 1)
+		path := strings.Replace(cmp.Or(r.withSegment(name), r).Path, "{"+name+"}", value, 1)
 		c.path = []byte(strings.NewReplacer("{", "", "}", "").Replace(path))
 	}
 	return c
@@ -240,16 +241,16 @@ func (c *Chosen) headerValue(name string) (value []byte, repeated bool) {
 	return value, lines > 1 || wasJoined
 }
 
-// HasSegment reports whether the route's path has the segment {name}.
-func (r *CompiledRoute) HasSegment(name string) bool { return slices.Contains(r.segments, name) }
+// HasSegment reports whether the route's path has the segment {name}, or an ancestor's path has.
+func (r *CompiledRoute) HasSegment(name string) bool { return r.withSegment(name) != nil }
 
 // appendSegment appends the segment of path that is {name} in the route. Of the readings that lead to the route, it takes the last,
 // which has the fewest escapes and decorations. It folds the case, unless the application tells paths apart by it.
 func (r *CompiledRoute) appendSegment(b, path []byte, name string) []byte {
-	position := slices.Index(r.segments, name)
-	if position < 0 {
+	if r = r.withSegment(name); r == nil {
 		return b
 	}
+	position := slices.Index(r.segments, name)
 	if ordinaryPath(path) {
 		return r.appendSegmentAt(b, r.withoutFrontController(path, path), position)
 	}

@@ -2,7 +2,6 @@ package route
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -36,6 +35,11 @@ type CompiledRoute struct {
 	pattern
 	Path  string // as configured, without a trailing slash
 	Place string // see [Place]
+	shape shape
+	// Parent is nil, and Inherited is zero, unless the Route has a parent.
+	Parent    *CompiledRoute
+	Inherited Inherited
+	bypasses  []string
 	// AnonymousLimit is that of the Route.
 	AnonymousLimit *limiter.Rule
 	NoBasicLimit   bool // as in Route
@@ -143,6 +147,9 @@ func NewMatcher(routes []Route) (*Matcher, error) {
 			m.named[c.Name] = c
 		}
 	}
+	if len(problems) == 0 {
+		problems = m.linkParents(routes)
+	}
 	slices.SortStableFunc(m.routes, func(a, b *CompiledRoute) int {
 		switch {
 		case a.before(b):
@@ -170,7 +177,7 @@ func (m *Matcher) Routes() []*CompiledRoute { return m.routes }
 
 func prepareRoute(r Route) (*CompiledRoute, error) {
 	c := &CompiledRoute{
-		Name: cmp.Or(r.Name, r.PathPrefix), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
+		Name: nameOf(&r), host: strings.ToLower(r.Host), caseSensitive: r.CaseSensitive,
 		hostRank: rankOfHost(r.Host), NoBasicLimit: r.NoBasicLimit, forwardPreflights: r.ForwardPreflights,
 	}
 	if problem := prefixProblem(r.PathPrefix); problem != "" {
@@ -178,6 +185,7 @@ func prepareRoute(r Route) (*CompiledRoute, error) {
 	}
 	c.Path = strings.TrimSuffix(r.PathPrefix, "/")
 	c.pattern, c.Place, c.AnonymousLimit = newPattern(&r), Place(&r), r.AnonymousLimit
+	c.shape, c.bypasses = newShape(&r), r.Bypasses
 	var err error
 	if c.Places, err = NewPlaces(r.Credentials); err != nil {
 		return nil, fmt.Errorf("credentials: %w", err)

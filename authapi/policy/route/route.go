@@ -24,6 +24,12 @@ type Route struct {
 	PathPrefix string // matches the path itself and everything below it; see RoutePathProblem
 	Exact      bool   // PathPrefix matches nothing below itself
 	Template   bool   // a segment "{name}" in PathPrefix matches any one segment
+	// Parent names a broader route, or is "". The policies and prices that name the parent cover this route too. All other fields must
+	// hold their final values: NewMatcher copies none from the parent.
+	Parent    string
+	Inherited Inherited
+	// Bypasses names the routes whose guards this route may lack. It changes no request; see [Matcher.Reaches].
+	Bypasses []string
 	// AnonymousLimit takes the place of the layer's limit for requests without a valid credential, unless it is nil.
 	AnonymousLimit *limiter.Rule
 	// NoBasicLimit frees a request with a credential of its layer's or plan's limit, if it spends a rate of its account instead.

@@ -51,7 +51,11 @@ type Checker struct {
 // Check calls Fail for each mistake. It reads the certificates that the routes name.
 func (v *Checker) Check() {
 	places := map[string]int{}
+	orphans := v.links()
 	for i := range v.Routes {
+		if orphans[i] {
+			continue // it lacks its parent's settings, so its other problems may be false
+		}
 		v.route(i)
 		r := &v.Routes[i]
 		if authapi.RoutePathProblem(r.Path) != "" {

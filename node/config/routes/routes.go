@@ -1,6 +1,6 @@
 // Package routes defines the [[routes]] entries as operators write them, checks them, and translates them for package authapi.
 //
-// Start with [Entry]. [Entry.Fill] adds the defaults, [Checker.Check] finds the mistakes, and [Load] translates the entries.
+// Start with [Entry]. [Inherit] and [Entry.Fill] add what it omits, [Checker.Check] finds the mistakes, and [Load] translates the entries.
 // [Values] lists the settings for comparing two versions, and [Notes] lists what is valid but may surprise.
 //
 // The package does not match requests against routes.
@@ -10,7 +10,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"sluice/authapi"
@@ -25,6 +24,11 @@ type Entry struct {
 	Path    string `toml:"path" level:"1"`  // prefix, by whole segments
 	Exact   bool   `toml:"exact" level:"6"` // nothing below Path
 	literal bool   // see KeepLiteral
+	// Parent names the route from which this one takes the settings that it omits; see [Inherit].
+	Parent    string   `toml:"parent" level:"12"`
+	inherited []string // the names of those settings; nil until Inherit has seen the route
+	// Bypasses names the routes whose guards this one may lack.
+	Bypasses []string `toml:"bypasses" level:"12"`
 	// CaseSensitive says that the application tells paths apart by their case.
 	CaseSensitive bool `toml:"case_sensitive" level:"1"`
 
@@ -80,6 +84,9 @@ type CORS struct {
 	Credentials bool              `toml:"credentials" level:"1"`
 	MaxAge      tomlfile.Duration `toml:"max_age" level:"1"`
 }
+
+// apiName returns the name by which other settings refer to the route.
+func (r *Entry) apiName() string { return cmp.Or(r.Name, r.Path) }
 
 // gateway reports whether requests go on to upstreams.
 func (r *Entry) gateway() bool { return r.Upstream != "" || len(r.Upstreams) > 0 }
@@ -144,14 +151,14 @@ func (r *Entry) Fill(key string, origins *tomlfile.Origins) {
 	fill(&r.WebSocketIdle, defaultWebSocketIdle)
 	fill(&r.MaxWebSockets, defaultMaxWebSockets)
 	fill(&r.CORS.MaxAge, tomlfile.Duration(authapi.DefaultCORSMaxAge))
-	fill(&r.Name, strings.Trim(r.Path, "/"))
+	r.fillName()
 	if at := key + ".anonymous_limit"; (r.AnonymousLimit.Limit != 0 || origins.Named(at+".limit")) && !origins.Named(at+".window") {
 		fill(&r.AnonymousLimit.Window, tomlfile.Duration(time.Minute))
 	}
 	if r.Retries == 0 && !origins.Named(key+".retries") {
 		r.Retries = defaultRetries
 	}
-	for _, list := range []*[]string{&r.Credentials, &r.Upstreams, &r.CORS.Origins, &r.CORS.Headers, &r.CORS.Expose} {
+	for _, list := range []*[]string{&r.Bypasses, &r.Credentials, &r.Upstreams, &r.CORS.Origins, &r.CORS.Headers, &r.CORS.Expose} {
 		if *list == nil {
 			*list = []string{}
 		}
@@ -192,6 +199,7 @@ func API(list []Entry) []authapi.Route {
 			Errors: r.Errors, TagHeader: r.TagHeader, TagField: r.TagField, IncludeUsage: r.IncludeUsage, CancelOnDisconnect: r.CancelOnDisconnect,
 			Exact: r.Exact, Template: r.IsTemplate(), AnonymousLimit: r.AnonymousLimit.rule(),
 			NoBasicLimit: r.BasicLimit != nil && !*r.BasicLimit,
+			Parent:       r.Parent, Inherited: r.meaningfulFields(), Bypasses: append([]string(nil), r.Bypasses...),
 		}
 		if r.ForwardPreflights != nil {
 			route.ForwardPreflights = new(*r.ForwardPreflights)
@@ -241,7 +249,7 @@ func Load(list []Entry) ([]authapi.Route, error) {
 func Values(list []Entry) (values []tomlfile.Value) {
 	named := map[string]int{}
 	for _, r := range list {
-		name := cmp.Or(r.Name, r.Path)
+		name := r.apiName()
 		if named[name]++; named[name] > 1 {
 			name += fmt.Sprintf("#%d", named[name])
 		}
@@ -249,13 +257,14 @@ func Values(list []Entry) (values []tomlfile.Value) {
 		l.Skip("name")
 		l.Always("path", "credentials")
 		l.If(r.AnonymousLimit.IsSet(), "anonymous_limit.limit", "anonymous_limit.window")
-		l.IfSet("exact", "case_sensitive", "host", "upstream", "upstream_ca_file", "upstream_headers", "errors", "tag_header", "tag_field",
+		l.IfSet("exact", "parent", "bypasses", "case_sensitive", "host", "upstream", "upstream_ca_file", "upstream_headers", "errors", "tag_header", "tag_field",
 			"include_usage", "cancel_on_disconnect", "cookies", "preserve_host", "sticky", "upstreams")
 		l.If(r.gateway(), "strip_prefix", "timeout", "max_body_bytes", "max_answer_bytes", "connect_timeout", "idle_timeout",
 			"max_requests", "retries", "max_fails", "eject_time")
 		l.If(r.WebSocket, "websocket", "websocket_idle_timeout", "max_websockets")
 		l.If(len(r.CORS.Origins) > 0, "cors.origins", "cors.headers", "cors.expose", "cors.credentials", "cors.max_age")
 		values = append(values, l.Values()...)
+		values = append(values, r.inheritedValues("routes."+name+".")...)
 		if r.literal { // so that applying the same text again shows as a change
 			values = append(values, tomlfile.Value{Key: "routes." + name + ".path (braces match only themselves)", Text: "true"})
 		}
