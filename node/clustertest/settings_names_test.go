@@ -186,8 +186,8 @@ func TestSettings_SayWhoLosesWhat(t *testing.T) {
 			`plans.pro is removed: 1 owner loses its plan. If it has a new name, add original_name = "pro"`,
 			"1 owner is now refused at the route chat", "1 owner is now served uncounted at the route data", "This removes the plan pro.",
 		}},
-		{[]string{`30, plans = ["pro"]`, `30, plans = ["basic"]`}, []string{"1 owner is now refused at the route chat"}},
 		{[]string{"volume", "calls"}, []string{"limits.policies.volume is removed: 1 override and 2 running periods lose their policy", "removes the policy volume"}},
+		{[]string{`30, plans = ["pro"]`, `30, plans = ["basic"]`}, []string{"1 owner is now refused at the route chat", "1 owner is now admitted at the route chat"}},
 		{[]string{`["owner", "route"]`, `["key", "route"]`}, []string{"restart at zero", "each has another window, algorithm or dimension: 1 running period"}},
 		{[]string{`"data"`, `"facts"`}, []string{"the route data is removed from quotas that count by route: 1 running period loses", "removes the route data"}},
 		{[]string{"credits", "money"}, []string{

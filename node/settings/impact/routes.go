@@ -23,6 +23,8 @@ func (v coverage) paid() bool {
 type routeChange struct {
 	name          string
 	before, after coverage
+	// served is the coverage of the route that had the requests for this route's path, or nil.
+	served coverage
 }
 
 func (c *Change) routes() (all []routeChange) {
@@ -30,6 +32,9 @@ func (c *Change) routes() (all []routeChange) {
 		change := routeChange{name: r.Name, after: c.After.Coverage(r)}
 		if old := c.previous(r); old != nil {
 			change.before = c.Before.Coverage(old)
+			change.served = change.before
+		} else if broader := c.servedBefore(r); broader != nil {
+			change.served = c.Before.Coverage(broader)
 		}
 		all = append(all, change)
 	}
@@ -50,15 +55,31 @@ func (c *Change) previous(r *route.CompiledRoute) *route.CompiledRoute {
 	return c.Before.Route([]byte(r.Name))
 }
 
-// accessNotes says how many customers a route now refuses, or no longer counts.
+// servedBefore returns the route that had the requests for the path of a new route, or nil.
+func (c *Change) servedBefore(r *route.CompiledRoute) *route.CompiledRoute {
+	if c.Before == nil {
+		return nil
+	}
+	for _, old := range c.Before.Routes() {
+		if old.Includes([]byte(r.Host()), []byte(r.Path)) {
+			return old
+		}
+	}
+	return nil
+}
+
+// accessNotes says how many customers a route now refuses, now admits, or no longer counts.
 func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
-	refused, uncounted := tallies{}, tallies{}
+	refused, admitted, uncounted := tallies{}, tallies{}, tallies{}
 	for who, count := range n.customers {
-		var refusing, free []string
+		var refusing, admitting, free []string
 		for _, r := range routes {
 			refuses, misses := c.access(who, r)
 			if refuses {
 				refusing = append(refusing, r.name)
+			}
+			if c.begunToAdmit(who, r) {
+				admitting = append(admitting, r.name)
 			}
 			if misses {
 				free = append(free, r.name)
@@ -67,6 +88,9 @@ func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
 		if len(refusing) > 0 {
 			refused.add(routesText(refusing), who.kind, count)
 		}
+		if len(admitting) > 0 {
+			admitted.add(routesText(admitting), who.kind, count)
+		}
 		if len(free) > 0 {
 			uncounted.add(routesText(free), who.kind, count)
 		}
@@ -74,18 +98,39 @@ func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
 	for _, at := range slices.Sorted(maps.Keys(refused)) {
 		notes = append(notes, n.phrase(refused[at], "is", "are")+" now refused at "+at)
 	}
+	for _, at := range slices.Sorted(maps.Keys(admitted)) {
+		notes = append(notes, n.phrase(admitted[at], "is", "are")+" now admitted at "+at)
+	}
 	for _, at := range slices.Sorted(maps.Keys(uncounted)) {
 		notes = append(notes, n.phrase(uncounted[at], "is", "are")+" now served uncounted at "+at)
 	}
 	return notes
 }
 
+// callerKinds returns the kinds of a customer's live requests.
+func (who customer) callerKinds() []string {
+	if who.kind == kindOwner {
+		return []string{policy.OwnersKeys, policy.OwnersTokens}
+	}
+	return []string{policy.OwnerlessKeys}
+}
+
+// begunToAdmit reports whether a route admits a customer, all of whose live requests for its path were refused before.
+func (c *Change) begunToAdmit(who customer, r routeChange) bool {
+	admits := func(v coverage, plan string) bool {
+		for caller := range v {
+			if caller.Plan == plan && slices.Contains(who.callerKinds(), caller.Kind) {
+				return true
+			}
+		}
+		return false
+	}
+	return r.served != nil && !admits(r.served, who.planIn(c.Before)) && admits(r.after, who.planIn(c.After))
+}
+
 // access reports whether a route begins to refuse a customer's live requests, and whether it stops counting them.
 func (c *Change) access(who customer, r routeChange) (refused, uncounted bool) {
-	kinds := []string{policy.OwnerlessKeys}
-	if who.kind == kindOwner {
-		kinds = []string{policy.OwnersKeys, policy.OwnersTokens}
-	}
+	kinds := who.callerKinds()
 	before, oldPlan, plan := r.before, "", who.planIn(c.After)
 	if c.Before != nil {
 		oldPlan = who.planIn(c.Before)
