@@ -92,7 +92,25 @@ func (c *Config) accessFindings() (found []Finding) {
 	if err != nil {
 		return found // Validate reports it
 	}
-	return slices.Concat(found, sharedRouteFindings(set), excludedIssuerFindings(set))
+	return slices.Concat(found, sharedRouteFindings(set), excludedIssuerFindings(set), c.ownKeyFindings(set))
+}
+
+// ownKeyFindings names the routes that look closed, because an issuer is bound to them and requires claims, and that take every API key.
+func (c *Config) ownKeyFindings(set *policy.Set) (found []Finding) {
+	takesEveryKey := func(rule routes.Rule) bool {
+		return !rule.Anonymous && rule.Require == nil && len(rule.Scopes)+len(rule.Plans) == 0
+	}
+	for _, e := range c.Auth.Issuers {
+		for _, r := range set.Routes() {
+			bound := func(a policy.Audience) bool { return a.Issuer == e.Issuer && slices.Contains(a.Routes, r.Name) }
+			if len(e.Require) > 0 && slices.ContainsFunc(set.Audiences(), bound) && slices.ContainsFunc(c.Routes[r.Index].Rules, takesEveryKey) {
+				found = append(found, finding.New(routes.Key(r.Index)+".rules",
+					fmt.Sprintf("the route %s takes only some tokens of %s, but also every API key and user of Sluice.", r.Name, logging.Quote(e.Issuer)),
+					fmt.Sprintf(`Write require = { iss = %q } in its rules. To keep the keys, write require = [{ iss = %[1]q }, { iss = "sluice" }].`, e.Issuer)))
+			}
+		}
+	}
+	return found
 }
 
 // sharedRouteFindings names the routes that take the tokens of several issuers or audiences, although no setting says so.

@@ -51,6 +51,7 @@ var checks = []check{
 	{"every user of this machine is an operator", inForce((*Config).operatorFindings)},
 	{"a route may surprise", inForce(func(c *Config) []Finding { return routes.Findings(c.Routes, c.APIHosts) })},
 	{"an empty list of credentials reads the default places", inForce(func(c *Config) []Finding { return routes.CredentialFindings(c.Routes, c.origins) })},
+	{"a route leads around a guard", inForce((*Config).bypassFindings)},
 	{"routes turn the console off", inForce((*Config).consoleFindings)},
 	{"a host has no certificate", inForce((*Config).uncoveredHostFindings)},
 	{"strangers can get in", inForce((*Config).doorFindings)},

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"sluice/node/config/routes"
 	"sluice/node/tomlfile"
 )
 
@@ -70,6 +71,7 @@ func liveLeaves(edition int, text string) map[string]string {
 	c := Default()
 	c.Edition, c.origins = edition, tomlfile.NewOrigins("")
 	c.decode("", []byte(text)) // a setting with a problem is missing from the result
+	routes.Inherit(c.Routes, c.origins)
 	c.applyEdition(func(string) bool { return true })
 	c.fillEntries()
 	leaves := map[string]string{}

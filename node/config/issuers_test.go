@@ -84,6 +84,9 @@ func TestIssuers_ExamplesOfThePage(t *testing.T) {
 	text := strings.ReplaceAll(string(page), "/etc/sluice/introspection.secret", write(t, "a secret of a client\n"))
 	text = strings.ReplaceAll(text, "/var/run/secrets/kubernetes.io/serviceaccount/token", write(t, "token\n"))
 	for _, block := range regexp.MustCompile("(?s)```toml\n(.*?)```").FindAllStringSubmatch(text, -1) {
+		if strings.Contains(block[1], `parent = "app"`) { // the reader's file has that route
+			block[1] += "[[routes]]\nname = 'app'\npath = '/'\nrules = [{ methods = ['*'] }]\n"
+		}
 		cfg, problems, err := readConfig(write(t, block[1]), nil)
 		if err != nil || len(problems) > 0 {
 			t.Fatal(block[1], err, problems)

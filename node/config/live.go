@@ -163,6 +163,7 @@ func (c Config) readSettings(source, text string, kept, templates bool) (live Li
 	set := tomlfile.NewSetter(&next, next.origins, kept)
 	next.onlyLive(set, document)
 	set.SetDocument(document)
+	routes.Inherit(next.Routes, next.origins)
 	next.applyEdition(func(setting string) bool { return inSections(setting, sections) })
 	next.fillEntries()
 	live.besideConfig, live.relativePaths = next.resolveLive(sections)

@@ -104,6 +104,7 @@ func readConfig(path string, environ []string) (Config, []tomlfile.Problem, erro
 	}
 	problems = append(problems, cfg.override(environ)...)
 	problems = append(problems, cfg.pathProblems()...)
+	routes.Inherit(cfg.Routes, cfg.origins)
 	cfg.applyEdition(func(string) bool { return true })
 	cfg.fillEntries()
 	cfg.ApplyOnFailure()
@@ -185,7 +186,6 @@ func (c *Config) fillEntries() {
 	for i, e := range c.Webhooks {
 		c.Webhooks[i].Organizations = append([]string{}, e.Organizations...)
 	}
-	routes.Inherit(c.Routes, c.origins)
 	for i := range c.Routes {
 		c.Routes[i].Fill(routes.Key(i), c.origins)
 	}

@@ -46,7 +46,7 @@ func (c Config) Show(w io.Writer) error {
 		document = struct {
 			Routes []any `toml:"routes"` // the encoder takes the first field of a name
 			Config
-		}{routes.WithoutInherited(c.Routes), c}
+		}{routes.Tables(c.Routes), c}
 	}
 	encoder := toml.NewEncoder(w)
 	encoder.SetIndentTables(false)

@@ -239,5 +239,16 @@ func newList(prices []*Price) *List {
 // At returns the prices at a route. The name is "" for a request without a route.
 func (t *Table) At(route string) *List { return cmp.Or(t.byRoute[route], t.others) }
 
+// NamedRoutes returns the routes that rows name. t may be nil.
+func (t *Table) NamedRoutes() (names []string) {
+	if t == nil {
+		return nil
+	}
+	for _, p := range t.prices {
+		names = append(names, p.Routes...)
+	}
+	return names
+}
+
 // DiffersByRoute reports whether a row names a route. t may be nil.
 func (t *Table) DiffersByRoute() bool { return t != nil && len(t.byRoute) > 0 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"sluice/authapi/web"
 )
@@ -51,36 +50,4 @@ func (n *Networks) and(other *Networks) *Networks {
 		return other
 	}
 	return &Networks{Setting: other.Setting, list: other.list, also: n}
-}
-
-// RestrictedAbove returns the nearest route with allowed networks from which r takes requests, or nil. It leaves out the routes that
-// lose only by their host although their path is narrower: see [Matcher.Hiders].
-func (m *Matcher) RestrictedAbove(r *CompiledRoute) *CompiledRoute {
-	for _, above := range m.routes {
-		if above.access.Networks == nil || !r.before(above) || above.narrower(&r.pattern) {
-			continue
-		}
-		if HostCovers(above.host, []byte(r.host)) && above.sharesPath(r) {
-			return above
-		}
-	}
-	return nil
-}
-
-// sharesPath reports whether both routes cover some path. r decides whether the case matters.
-func (r *CompiledRoute) sharesPath(other *CompiledRoute) bool {
-	if (r.exact && other.depth > r.depth) || (other.exact && r.depth > other.depth) {
-		return false
-	}
-	const anySegment = `\` // no route's path has it
-	split := func(of *CompiledRoute) []string {
-		parts := of.folded
-		if r.caseSensitive {
-			parts = of.parts
-		}
-		return strings.Split(strings.Join(parts, "/"+anySegment), "/")
-	}
-	own, others := split(r), split(other)
-	shared := min(len(own), len(others))
-	return slices.EqualFunc(own[:shared], others[:shared], func(a, b string) bool { return a == b || a == anySegment || b == anySegment })
 }

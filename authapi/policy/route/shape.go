@@ -93,18 +93,11 @@ func (s shape) replaceFront(n int, front []segment) shape {
 	return shape{slices.Concat(front, s.segments[n:]), s.exact}
 }
 
-// path returns the shortest path of the shape, with filler for each "{name}".
-func (s shape) path(filler string) string {
-	var b strings.Builder
+// path returns the shortest path of a shape that has no "{name}".
+func (s shape) path() string {
+	texts := make([]string, len(s.segments))
 	for i := range s.segments {
-		b.WriteByte('/')
-		if s.segments[i].isAny() {
-			b.WriteString(filler)
-		}
-		b.WriteString(s.segments[i].text)
+		texts[i] = s.segments[i].text
 	}
-	if b.Len() == 0 {
-		return "/"
-	}
-	return b.String()
+	return "/" + strings.Join(texts, "/")
 }

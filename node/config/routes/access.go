@@ -8,7 +8,6 @@ import (
 	"sluice/authapi"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
-	"sluice/node/internal/finding"
 	"sluice/node/logging"
 )
 
@@ -51,24 +50,4 @@ func (r *Entry) translateAccess(to *authapi.Route) {
 	for i, text := range *r.AllowedNetworks {
 		to.AllowedNetworks[i], _ = web.ParseAllowedNetwork(text) // package authapi refuses the zero value
 	}
-}
-
-// networkFindings names each route that has no allowed_networks, and takes requests from a route that has them.
-func networkFindings(list []Entry) (found []finding.Finding) {
-	m, err := route.NewMatcher(API(list))
-	if err != nil {
-		return nil
-	}
-	for _, r := range m.Routes() {
-		servesMetadata := r.Upstreams == nil && below(r.Path, route.MetadataPath) // Sluice's own document is always public
-		if list[r.Index].AllowedNetworks != nil || servesMetadata {
-			continue
-		}
-		if above := m.RestrictedAbove(r); above != nil {
-			found = append(found, finding.New(Key(r.Index),
-				fmt.Sprintf("%s (%s) admits every address, although it is below the route %s, which has allowed_networks", Key(r.Index), r.Name, above.Name),
-				"routes inherit nothing, so repeat the list if it should apply"))
-		}
-	}
-	return found
 }

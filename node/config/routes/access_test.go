@@ -4,9 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"sluice/node/config/routes"
-	"sluice/node/internal/finding"
 )
 
 func TestAccess_Settings(t *testing.T) {
@@ -32,38 +29,6 @@ func TestAccess_Settings(t *testing.T) {
 		live, err := cfg.WithSettings("new.toml", modelRoute+more)
 		if err != nil || live.Level() != 11 {
 			t.Errorf("%q: got level %d and %v, want level 11", more, live.Level(), err)
-		}
-	}
-}
-
-func TestNotes_RoutesInheritNoNetworks(t *testing.T) {
-	t.Parallel()
-	const head, list = "\n[[routes]]\nrules = [{ methods = ['*'] }]\n", "\nallowed_networks = ['192.0.2.0/24']"
-	for _, test := range []struct {
-		restricted, other string
-		warns             bool
-	}{
-		{"path = '/a'", "path = '/a/b'", true},
-		{"path = '/'", "path = '/a'", true},
-		{"path = '/a'", "path = '/A/b'", true},
-		{"path = '/a'", "path = '/a'\nexact = true", true},
-		{"path = '/a'", "path = '/a'\nhost = 'a.example'", true},
-		{"path = '/t/{id}/admin'", "path = '/t/acme'", true},
-		{"path = '/'\nhost = '*.example'", "path = '/a'\nhost = '*.example'", true},
-		{"path = '/a'", "path = '/a/b'" + list, false},
-		{"path = '/a'", "path = '/ab'", false},
-		{"path = '/a'", "path = '/'", false},
-		{"path = '/a'\nexact = true", "path = '/a/b'", false},
-		{"path = '/a'\nhost = 'a.example'", "path = '/a/b'", false},
-		{"path = '/a'\nhost = 'a.example'", "path = '/a/b'\nhost = 'b.example'", false},
-		{"path = '/'", "path = '/.well-known/oauth-protected-resource'", false},
-	} {
-		cfg, err := load(write(t, minimal+head+test.restricted+list+head+"name = 'other'\n"+test.other))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if notes := fmt.Sprint(finding.Texts(routes.Findings(cfg.Routes, nil))); strings.Contains(notes, "routes inherit nothing") != test.warns {
-			t.Errorf("got the notes %s, want %+v", notes, test)
 		}
 	}
 }

@@ -1,45 +1,12 @@
 package routes
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
-	"sluice/authapi/policy/route"
-	"sluice/node/internal/finding"
 	"sluice/node/tomlfile"
 )
 
-// This file names what operators write in vain: routes that other routes hide, and fields that the live settings hide.
-
-// hiddenRouteFindings names each route that loses its requests to a broader route with a more exact host.
-func hiddenRouteFindings(list []Entry) (found []finding.Finding) {
-	const mostHiders = 5
-	m, err := route.NewMatcher(API(list))
-	if err != nil {
-		return nil
-	}
-	for _, r := range m.Routes() {
-		hiders := m.Hiders(r)
-		if len(hiders) == 0 {
-			continue
-		}
-		var names []string
-		for _, hider := range hiders[:min(len(hiders), mostHiders)] {
-			names = append(names, fmt.Sprintf("by the route %s on %s", hider.Name, hider.Host()))
-		}
-		if len(hiders) > mostHiders {
-			names = append(names, fmt.Sprintf("on %d more hosts", len(hiders)-mostHiders))
-		}
-		winner, cure := "a route with a host", "give it that host too"
-		if r.Host() != "" {
-			winner, cure = "an exact host", "add a copy of it with that host"
-		}
-		found = append(found, finding.New(Key(r.Index), fmt.Sprintf("%s (%s) is hidden %s, because %s wins. Its rules do not protect %s there",
-			Key(r.Index), r.Name, strings.Join(names, " and "), winner, r.Path), "if they should, "+cure))
-	}
-	return found
-}
+// This file names what operators write in vain: fields that the live settings hide.
 
 // Written is a list of routes, with the record of which fields their author has set.
 type Written struct {

@@ -58,7 +58,7 @@ func Findings(list []Entry, apiHosts []string) (found []finding.Finding) {
 			}
 		}
 	}
-	return slices.Concat(found, preflightFindings(list), hiddenRouteFindings(list), hiddenCallFindings(list, apiHosts), networkFindings(list))
+	return slices.Concat(found, preflightFindings(list), headFindings(list), hiddenCallFindings(list, apiHosts))
 }
 
 // usesForwardAuth reports whether a route can serve only a proxy's checks. The gateway uses a route without an upstream for the metadata.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/policy/route"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
 )
@@ -25,8 +26,9 @@ type Entry struct {
 	Exact   bool   `toml:"exact" level:"6"` // nothing below Path
 	literal bool   // see KeepLiteral
 	// Parent names the route from which this one takes the settings that it omits; see [Inherit].
-	Parent    string   `toml:"parent" level:"12"`
-	inherited []string // the names of those settings; nil until Inherit has seen the route
+	Parent    string `toml:"parent" level:"12"`
+	resolved  bool   // Inherit has done that
+	inherited route.Inherited
 	// Bypasses names the routes whose guards this one may lack.
 	Bypasses []string `toml:"bypasses" level:"12"`
 	// CaseSensitive says that the application tells paths apart by their case.
@@ -199,7 +201,7 @@ func API(list []Entry) []authapi.Route {
 			Errors: r.Errors, TagHeader: r.TagHeader, TagField: r.TagField, IncludeUsage: r.IncludeUsage, CancelOnDisconnect: r.CancelOnDisconnect,
 			Exact: r.Exact, Template: r.IsTemplate(), AnonymousLimit: r.AnonymousLimit.rule(),
 			NoBasicLimit: r.BasicLimit != nil && !*r.BasicLimit,
-			Parent:       r.Parent, Inherited: r.meaningfulFields(), Bypasses: append([]string(nil), r.Bypasses...),
+			Parent:       r.Parent, Inherited: r.inherited, Bypasses: append([]string(nil), r.Bypasses...),
 		}
 		if r.ForwardPreflights != nil {
 			route.ForwardPreflights = new(*r.ForwardPreflights)
@@ -264,7 +266,9 @@ func Values(list []Entry) (values []tomlfile.Value) {
 		l.If(r.WebSocket, "websocket", "websocket_idle_timeout", "max_websockets")
 		l.If(len(r.CORS.Origins) > 0, "cors.origins", "cors.headers", "cors.expose", "cors.credentials", "cors.max_age")
 		values = append(values, l.Values()...)
-		values = append(values, r.inheritedValues("routes."+name+".")...)
+		for _, field := range r.inheritedNames() { // so that writing the same value shows as a change
+			values = append(values, tomlfile.Value{Key: "routes." + name + "." + field + " (from the parent)", Text: "true"})
+		}
 		if r.literal { // so that applying the same text again shows as a change
 			values = append(values, tomlfile.Value{Key: "routes." + name + ".path (braces match only themselves)", Text: "true"})
 		}

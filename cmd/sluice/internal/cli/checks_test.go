@@ -75,6 +75,10 @@ var checkSamples = map[string]checkSample{
 	"a route may surprise":                      {says: "proxies log queries", live: sampleRoute + "credentials = ['query:key']"},
 	"routes turn the console off":               {says: "(/console) off", live: strings.Replace(sampleRoute, "['*']", "['*'], anonymous = true", 1)},
 	"a host has no certificate":                 {says: "no certificate covers auth.example.com", file: sampleACME + "public_url = 'https://auth.example.com'"},
+	"a route leads around a guard": {
+		says: "reaches your application through app, without the scopes of",
+		live: sampleRoute + "[[routes]]\npath = '/'\nrules = [{ methods = ['*'], scopes = ['admin:write'] }]\n",
+	},
 	"strangers can get in": {
 		says: "can add any user to an organization", file: "auth.registration = 'closed'", live: "auth.registration = 'open'",
 	},

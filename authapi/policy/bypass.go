@@ -1,0 +1,276 @@
+package policy
+
+import (
+	"cmp"
+	"math/big"
+	"net/http"
+	"slices"
+	"strings"
+
+	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
+	"sluice/raftfsm/state"
+)
+
+// This file finds the ways around a guard. Package route finds the pairs of routes, and compares all their guards but the payment.
+
+// Bypass is a way around a guard: a request with this method reaches paths of a route without one kind of its guards.
+type Bypass struct {
+	*route.Reach
+	Guard  route.Guard
+	Method string
+	// Wanted is the rule of the guarded route.
+	Wanted *route.Rule
+	// Policy is a quota or a balance that the request does not spend, if the guard is the payment.
+	Policy string
+}
+
+// Bypasses returns the ways around the guards of the routes: at most one for each two routes and kind of guard.
+func (set *Set) Bypasses() (found []Bypass) {
+	s := newBypassSearch(set)
+	first := 0 // the first result for the pair at hand
+	for reach := range set.matcher.Reaches(s.payment) {
+		if first < len(found) && (found[first].Route != reach.Route || found[first].Guarded != reach.Guarded) {
+			first = len(found)
+		}
+		var kept *route.Reach
+		s.compare(&reach, func(b Bypass) {
+			if slices.ContainsFunc(found[first:], func(have Bypass) bool { return have.Guard == b.Guard }) {
+				return
+			}
+			if kept == nil {
+				kept = new(reach)
+			}
+			b.Reach = kept
+			found = append(found, b)
+		})
+	}
+	return found
+}
+
+type bypassSearch struct {
+	// callers are the kinds of callers that rules and policies can tell apart. A set of them is a big.Int with a bit for each.
+	callers []callerKind
+	methods []string // the usual ones, and one that no setting names
+	routes  []tolls  // by slot
+	// admitted caches the callers that a rule admits.
+	admitted map[*route.Rule]*big.Int
+	scratch  big.Int
+}
+
+type callerKind struct {
+	layer, environment, plan string
+	owned                    bool
+}
+
+// sellingPolicy is an enforced quota or balance.
+type sellingPolicy struct {
+	*Limit
+	priced  []string // the routes that its prices name
+	callers *big.Int // whom it counts
+}
+
+// tolls has what requests pay at one route.
+type tolls struct {
+	policies []*sellingPolicy
+	methods  []string // those that its rules or policies name, beyond the usual ones
+	byMethod map[string]*toll
+}
+
+// toll is what the requests of one method pay at one route, unless their rule is free.
+type toll struct {
+	policies []*sellingPolicy // those that charge something
+	callers  big.Int          // whom they count
+	named    []string         // the nearest among the route and its ancestors that each policy names, even if it charges nothing
+}
+
+func newBypassSearch(set *Set) *bypassSearch {
+	s := &bypassSearch{admitted: map[*route.Rule]*big.Int{}, routes: make([]tolls, len(set.Routes())+1)}
+	s.callers = []callerKind{{layer: policyAnonymous, environment: state.EnvLive}}
+	for _, plan := range append(set.Plans(), "") {
+		s.callers = append(s.callers, callerKind{policyUser, state.EnvLive, plan, false})
+		for _, environment := range []string{state.EnvLive, state.EnvTest} {
+			s.callers = append(s.callers, callerKind{policyAPIKey, environment, plan, false}, callerKind{policyAPIKey, environment, plan, true})
+		}
+	}
+	for _, p := range set.policies.configured {
+		if !p.Shadow && !p.isSlots() && p.sells() {
+			s.addPolicy(p, set.Routes())
+		}
+	}
+	s.methods = slices.Concat(usualMethods, []string{http.MethodHead, http.MethodOptions})
+	var named []string
+	for _, r := range set.Routes() {
+		at := &s.routes[r.Slot()]
+		r.EachRule(func(methods []string, _ *route.Rule) { at.methods = append(at.methods, methods...) })
+		for _, p := range at.policies {
+			at.methods = append(at.methods, p.methods...)
+		}
+		at.methods = slices.DeleteFunc(at.methods, func(method string) bool { return method == "*" || slices.Contains(s.methods, method) })
+		at.byMethod = map[string]*toll{}
+		named = append(named, at.methods...)
+	}
+	other := "PURGE"
+	for slices.Contains(named, other) {
+		other += "X"
+	}
+	s.methods = append(s.methods, other)
+	return s
+}
+
+func (s *bypassSearch) addPolicy(limit *Limit, routes []*route.CompiledRoute) {
+	p := &sellingPolicy{Limit: limit, priced: limit.prices.NamedRoutes()}
+	for _, r := range routes {
+		if !p.hasRoute(r.Name) {
+			continue
+		}
+		if p.callers == nil { // they are the same at all its routes
+			p.callers = s.callersWith(func(c callerKind) bool {
+				return p.counts(c.layer, c.environment, c.plan, r) && (c.owned || p.IsBalance() || !slices.Contains(p.by, ByOwner))
+			})
+		}
+		if p.callers.Sign() != 0 {
+			s.routes[r.Slot()].policies = append(s.routes[r.Slot()].policies, p)
+		}
+	}
+}
+
+func (s *bypassSearch) callersWith(has func(callerKind) bool) *big.Int {
+	callers := new(big.Int)
+	for i, c := range s.callers {
+		if has(c) {
+			callers.SetBit(callers, i, 1)
+		}
+	}
+	return callers
+}
+
+// payment returns the names of the quotas and balances that charge some request at a route.
+func (s *bypassSearch) payment(r *route.CompiledRoute) string {
+	var names []string
+	for _, p := range s.routes[r.Slot()].policies {
+		if p.chargesAt(r) {
+			names = append(names, p.Name)
+		}
+	}
+	return strings.Join(names, " ")
+}
+
+// compare calls found for the guards that a route lacks. It may call it several times for one kind.
+func (s *bypassSearch) compare(reach *route.Reach, found func(Bypass)) {
+	type terms struct {
+		own, wanted         *route.Rule
+		ownToll, wantedToll *toll
+	}
+	var last terms
+	for _, methods := range [][]string{s.methods, s.routes[reach.Route.Slot()].methods, s.routes[reach.Guarded.Slot()].methods} {
+		for _, method := range methods {
+			own, wanted := reach.Rules([]byte(method))
+			if own == nil {
+				continue
+			}
+			now := terms{own, wanted, s.toll(reach.Route, method), s.toll(reach.Guarded, method)}
+			if now == last {
+				continue
+			}
+			for _, kind := range route.Guards {
+				b := Bypass{Guard: kind, Method: method, Wanted: wanted}
+				if kind == route.GuardPayment {
+					b.Policy = s.unpaid(reach, own, wanted, now.ownToll, now.wantedToll)
+				}
+				lacksNetworks := kind == route.GuardNetworks && last.own == nil && reach.LacksNetworks()
+				if b.Policy != "" || lacksNetworks || reach.Lacks(kind, own, wanted) {
+					found(b)
+				}
+			}
+			last = now
+		}
+	}
+}
+
+// toll returns what the requests of a method pay at a route. Methods that pay alike at a route get the same pointer.
+func (s *bypassSearch) toll(r *route.CompiledRoute, method string) *toll {
+	at := &s.routes[r.Slot()]
+	if !slices.ContainsFunc(at.policies, func(p *sellingPolicy) bool { return len(p.methods) > 0 }) {
+		method = ""
+	}
+	if t := at.byMethod[method]; t != nil {
+		return t
+	}
+	t, methods := new(toll), route.Methods{Sent: []byte(method)}
+	for _, p := range at.policies {
+		if !methods.Among(p.methods) {
+			continue
+		}
+		if name, found := p.parents.Nearest(r.Name, slices.Concat(p.routes, p.priced)); found {
+			t.named = append(t.named, name)
+		}
+		if p.chargesAt(r) {
+			t.policies = append(t.policies, p)
+			t.callers.Or(&t.callers, p.callers)
+		}
+	}
+	at.byMethod[method] = t
+	return t
+}
+
+// chargesAt reports whether some request to a route has another price than a fixed 0.
+func (p *sellingPolicy) chargesAt(r *route.CompiledRoute) bool {
+	if p.prices == nil {
+		return true
+	}
+	prices := p.prices.At(r.Name)
+	costs := func(row *price.Price) bool { return row.CostOr(1) > 0 }
+	return costs(prices.Untagged) || slices.ContainsFunc(prices.Tagged, costs)
+}
+
+// unpaid returns the name of a policy of the guarded route that the other route lacks, or "".
+func (s *bypassSearch) unpaid(reach *route.Reach, own, wanted *route.Rule, ownToll, wantedToll *toll) string {
+	if !charges(wanted, wantedToll) || reach.OpensOnPurpose(own) {
+		return ""
+	}
+	if own.Cost == 0 && reach.Decides(func(rule *route.Rule) bool { return rule.Cost == 0 }) {
+		return ""
+	}
+	lost := func(p *sellingPolicy) bool { return own.Cost == 0 || !slices.Contains(ownToll.policies, p) }
+	if reach.Narrower {
+		// A policy that names a route further above was not chosen for this route.
+		chosen := func(name string) bool {
+			isAbove := func(r *route.CompiledRoute) bool { return r.Name == name }
+			return name == reach.Route.Name || (name != reach.Guarded.Name && !slices.ContainsFunc(reach.Above, isAbove))
+		}
+		if own.Cost > 0 && slices.ContainsFunc(ownToll.named, chosen) {
+			return ""
+		}
+	} else {
+		free := s.scratch.And(s.admits(own), s.admits(wanted))
+		if own.Cost > 0 {
+			free.AndNot(free, &ownToll.callers)
+		}
+		lost = func(p *sellingPolicy) bool { return new(big.Int).And(free, p.callers).Sign() != 0 }
+	}
+	if i := slices.IndexFunc(wantedToll.policies, lost); i >= 0 {
+		return wantedToll.policies[i].Name
+	}
+	return ""
+}
+
+// charges reports whether a rule's requests must pay. If it is anonymous, callers can leave out their credential, unless a balance
+// refuses them for that.
+func charges(rule *route.Rule, t *toll) bool {
+	const anonymous = 0 // its bit
+	return rule.Cost > 0 && len(t.policies) > 0 && (!rule.Anonymous || t.callers.Bit(anonymous) == 1)
+}
+
+// admits returns the callers that a rule admits, if they have its scopes.
+func (s *bypassSearch) admits(rule *route.Rule) *big.Int {
+	if s.admitted[rule] == nil {
+		s.admitted[rule] = s.callersWith(func(c callerKind) bool {
+			if c.layer == policyAnonymous {
+				return rule.Anonymous
+			}
+			return rule.AdmitsPlan(cmp.Or(c.plan, PlanNone)) && rule.AdmitsEnvironment(c.environment)
+		})
+	}
+	return s.admitted[rule]
+}

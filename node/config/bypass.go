@@ -1,0 +1,98 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+
+	"sluice/authapi/policy"
+	"sluice/authapi/policy/route"
+	"sluice/node/config/routes"
+)
+
+// This file describes the ways around a guard, which package policy finds.
+
+// bypassFindings names each route that leads to the paths of another without one kind of its guards.
+func (c *Config) bypassFindings() []Finding {
+	set, err := c.Compile()
+	if err != nil {
+		return nil // Validate reports it
+	}
+	bypasses := set.Bypasses()
+	if len(bypasses) == 0 {
+		return nil
+	}
+	found := make([]Finding, len(bypasses))
+	for i, b := range bypasses {
+		through, guarded := b.Route.Name, b.Guarded.Name
+		found[i] = Finding{
+			Setting: routes.Key(b.Route.Index),
+			Cause:   b.Method + " " + b.Host + b.Path + " reaches your application through " + through + ", without " + guardText(&b) + ".",
+			Cure:    bypassCure(&b) + " If " + bypassExcuse(b.Way) + ", write bypasses = [" + strconv.Quote(guarded) + "] in " + through + ".",
+			Refused: true,
+			Subject: "bypass " + strconv.Quote(through) + " " + strconv.Quote(guarded) + " " + string(b.Guard),
+		}
+	}
+	return found
+}
+
+// guardText returns a text such as "the scopes of admin".
+func guardText(b *policy.Bypass) string {
+	name := b.Guarded.Name
+	switch b.Guard {
+	case route.GuardCredential:
+		return "the credential that " + name + " requires"
+	case route.GuardScopes:
+		if len(b.Wanted.Require) > 0 && len(b.Wanted.Scopes) > 0 {
+			return "the scopes and claims that " + name + " requires"
+		}
+		if len(b.Wanted.Require) > 0 {
+			return "the claims that " + name + " requires"
+		}
+	case route.GuardNetworks:
+		return "the allowed_networks of " + name
+	case route.GuardPayment:
+		return "spending " + b.Policy + ", which pays for " + name
+	case route.GuardPlans, route.GuardEnvironments:
+	}
+	return "the " + string(b.Guard) + " of " + name
+}
+
+// bypassCure returns the sentence that says how to close the way.
+func bypassCure(b *policy.Bypass) string {
+	through, guarded := b.Route.Name, b.Guarded.Name
+	switch {
+	case b.Way == route.WayBelow && !b.OfParent:
+		return fmt.Sprintf("Write parent = %q in %s, and leave out what it should take from %[1]s.", guarded, through)
+	case b.Way == route.WayRewrite && !b.Narrower && b.Path != b.Route.Path && b.Path != "/":
+		return "Add a route for " + b.Path + " with the guards of " + guarded + "."
+	case b.Narrower, b.Way == route.WayRewrite, b.Route.Path == b.Guarded.Path:
+		return repeatCure(b)
+	case b.Way == route.WayOverlap:
+		return "Add a route for " + b.Path + " with parent = " + strconv.Quote(guarded) + "."
+	case b.Route.Host() == "":
+		return "Remove " + guarded + "'s host."
+	}
+	return "Add a copy of " + guarded + " with host = " + strconv.Quote(b.Route.Host()) + "."
+}
+
+// repeatCure says how the route itself gets the guard.
+func repeatCure(b *policy.Bypass) string {
+	switch through := b.Route.Name; {
+	case b.Guard == route.GuardPayment:
+		return "Make " + b.Policy + " charge " + through + " too."
+	case b.Guard == route.GuardNetworks:
+		return "Give " + through + " the allowed_networks of " + b.Guarded.Name + "."
+	case b.OfParent:
+		return "Remove the rules of " + through + ", or add to them what " + b.Guarded.Name + " requires."
+	default:
+		return "Add to the rules of " + through + " what " + b.Guarded.Name + " requires."
+	}
+}
+
+// bypassExcuse returns the condition under which a way is harmless.
+func bypassExcuse(way route.Way) string {
+	if way == route.WayOtherHost || way == route.WayHostWins {
+		return "your application tells hosts apart"
+	}
+	return "that is intended"
+}
