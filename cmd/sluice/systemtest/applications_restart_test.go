@@ -48,7 +48,7 @@ func TestApplications_RestartOfASingleNode_Long(t *testing.T) {
 	upstream := serve(t, http.HandlerFunc(slowApplication)).URL
 	c := startInFrontOf(t, upstream, "")
 	const roomToMeasure = "limits.api_key.limit = 10_000\n"
-	c.applySettings(t, roomToMeasure+firstSettings(t, upstream)+routeOfGuide(t, "docs/sell/charges.md", upstream))
+	c.applySettings(t, roomToMeasure+firstSettings(t, upstream)+settingsOfGuide(t, "docs/sell/charges.md", "/summarize"))
 	base, listener, other := c.publicURL(1), c.createKey(t, "listener"), c.createKey(t, "other")
 
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -103,17 +103,10 @@ func settingsOfGuide(t *testing.T, page, text string) string {
 	return ""
 }
 
-// guidesUpstream is the line by which the guides' routes name the application.
-const guidesUpstream = `upstream = "http://127.0.0.1:9000"`
-
-// routeOfGuide returns the settings of a page that have a route to the application, with these upstreams in its place.
-func routeOfGuide(t *testing.T, page string, upstreams ...string) string {
-	t.Helper()
-	return strings.ReplaceAll(settingsOfGuide(t, page, guidesUpstream), guidesUpstream, `upstreams = ["`+strings.Join(upstreams, `", "`)+`"]`)
-}
-
-// firstSettings returns the settings file with which every reader begins. Lines that follow it belong to its route "app".
+// firstSettings returns the settings file with which every reader begins, with these upstreams. Lines that follow it belong to its
+// route "app".
 func firstSettings(t *testing.T, upstreams ...string) string {
 	t.Helper()
-	return routeOfGuide(t, "docs/start/one-node.md", upstreams...)
+	const shown = `upstream = "http://127.0.0.1:9000"`
+	return strings.ReplaceAll(settingsOfGuide(t, "docs/start/one-node.md", shown), shown, `upstreams = ["`+strings.Join(upstreams, `", "`)+`"]`)
 }

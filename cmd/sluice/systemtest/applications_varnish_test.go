@@ -40,7 +40,7 @@ func showOwner(w http.ResponseWriter, r *http.Request) {
 func startProducts(t *testing.T, upstream string) (*cluster, map[string]string) {
 	t.Helper()
 	c := startInFrontOf(t, upstream, "")
-	routes := firstSettings(t, upstream) + routeOfGuide(t, "docs/protect/routes.md", upstream)
+	routes := firstSettings(t, upstream) + settingsOfGuide(t, "docs/protect/routes.md", "products:write")
 	c.applySettings(t, routes+"\n[limits.anonymous]\nlimit = 1000\n\n[limits.api_key]\nlimit = 1000\n")
 	return c, map[string]string{"acme": c.createKey(t, "first", "--owner", "acme"), "globex": c.createKey(t, "second", "--owner", "globex")}
 }

@@ -60,7 +60,7 @@ func TestManual_Issuers_Long(t *testing.T) {
 		shownCommand{page, "sluice settings apply settings.toml --yes\n", ""},
 		document,
 		shownCommand{page, `sed 's|^name = "app"|&\nhost = "api.example.com"|' settings.toml >hosted.toml` + "\n", ""},
-		shownCommand{page, "sluice settings apply hosted.toml --yes\n", "… (parcels) is hidden by the route app on api.example.com …"},
+		shownCommand{page, "sluice settings apply hosted.toml --yes\n", `…routes.parcels.host…"api.example.com"…`},
 		document,
 		shownCommand{page, "sluice settings apply settings.toml --yes\n", ""},
 	)))

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -39,15 +40,45 @@ func TestManual_Settings_Long(t *testing.T) {
 	}
 }
 
+// TestManual_NoWayAroundAGuard_Long loads each block of toml under the edition. Only the example of two sites needs bypasses.
+func TestManual_NoWayAroundAGuard_Long(t *testing.T) {
+	longtest.Skip(t)
+	t.Parallel()
+	const edition, finding = "SLUICE_EDITION=2027", "reaches your application"
+	bypasses := regexp.MustCompile(`(?m)^bypasses = \[".*\n`)
+	var needing []string
+	for _, page := range readManual(t) {
+		for _, f := range page.settingsFiles(t) {
+			if out, err := checkExample(t, f.text, edition); err != nil || strings.Contains(string(out), finding) {
+				t.Errorf("%s: %v\n%s", f.place, err, out)
+			}
+			if !bypasses.MatchString(f.text) {
+				continue
+			}
+			needing = append(needing, f.place)
+			if out, _ := checkExample(t, bypasses.ReplaceAllString(f.text, ""), edition); !strings.Contains(string(out), finding) {
+				t.Errorf("%s does not need its bypasses:\n%s", f.place, out)
+			}
+		}
+	}
+	if len(needing) != 1 {
+		t.Errorf("the examples with bypasses are %q, want one", needing)
+	}
+}
+
 // settingsFiles returns the page's blocks of toml. A block that names a file becomes that file, with what the page has written there before.
 // Every reader starts with the settings.toml of one-node.md.
 func (p manualPage) settingsFiles(t *testing.T) []fence {
 	t.Helper()
 	blocks := p.blocks("toml")
-	files := map[string]string{"settings.toml": readPageIn(t, p.root, "docs/start/one-node.md").blocks("toml")[0].text}
+	first := readPageIn(t, p.root, "docs/start/one-node.md").blocks("toml")[0].text
+	files := map[string]string{"settings.toml": first}
 	for i, f := range blocks {
 		heading := fileHeading.FindStringSubmatch(f.text)
 		if heading == nil {
+			if strings.Contains(f.text, `parent = "app"`) {
+				blocks[i].text += first
+			}
 			continue
 		}
 		text, err := saved(t, files[heading[1]], f.text)
@@ -92,14 +123,14 @@ func TestManual_FinishedLines_Long(t *testing.T) {
 	}
 }
 
-func checkExample(t *testing.T, example string) ([]byte, error) {
+func checkExample(t *testing.T, example string, variables ...string) ([]byte, error) {
 	t.Helper()
 	name, err := completeExample(t, example)
 	if err != nil {
 		return nil, err
 	}
 	cmd := exec.Command(binary, "config", "check", "--config", name)
-	cmd.Env = cleanEnvironment()
+	cmd.Env = append(cleanEnvironment(), variables...)
 	return cmd.CombinedOutput()
 }
 
