@@ -126,7 +126,7 @@ func TestManual_Gateway_Long(t *testing.T) {
 	commands := commandsWithMocks(t, page, map[string]string{
 		"https://api.openai.com": "http://127.0.0.1:9000", "https://eu.api.openai.com": "http://127.0.0.1:9000/eu",
 	})
-	commands = slices.Insert(commands, 0, shownCommand{page, "echo 'Authorization: Bearer YOUR-KEY' >model.headers\n", ""})
+	commands = slices.Insert(commands, 0, saveFirstSettings(t), shownCommand{page, "echo 'Authorization: Bearer YOUR-KEY' >model.headers\n", ""})
 	liveRoute := commands[commandWith(t, commands, "upstream_headers")]
 	liveRoute.command = strings.ReplaceAll(liveRoute.command, "/etc/sluice/node.toml", "settings.toml")
 	apply := shownCommand{page, "sluice settings apply settings.toml --yes\n", ""}
