@@ -45,6 +45,7 @@ func build(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	set.UseIssuers(cfg.Issuers)
+	set.UseSelfService(cfg.SelfServiceScopes)
 	if err := checkClaimLimits(cfg.Limit.Policies, cfg.Issuers); err != nil {
 		return nil, err
 	}

@@ -89,6 +89,9 @@ type Config struct {
 	APIHosts []string
 	// ScopeResources are the resources that scopes may name, besides Sluice's own.
 	ScopeResources []string
+	// SelfServiceScopes are the only scopes that organizations which are not sellers have at rules and checks. Each such organization
+	// then also counts as one owner. If it is nil, every organization has every scope, and chooses the owners of its keys.
+	SelfServiceScopes *[]string
 
 	// TLS is the TLS configuration of Serve; nil for plain HTTP. Its NextProtos must be empty or name only HTTP/1.1.
 	TLS *tls.Config

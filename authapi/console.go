@@ -24,6 +24,7 @@ type consoleStart struct {
 	RegistrationOpen bool     `json:"registration_open"`
 	Invitations      bool     `json:"invitations"`
 	ScopeResources   []string `json:"scope_resources"`
+	SelfService      []string `json:"self_service,omitzero"` // scopes.self_service, if the settings have it
 	PublicURL        string   `json:"public_url"`
 	Providers        []string `json:"providers,omitempty"` // if oauth.redirect_uris lists the console
 
@@ -42,6 +43,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 		return c.WriteJSON(http.StatusOK, consoleStart{
 			Door: "users", SignedIn: csrf != "", CSRFToken: csrf, RegistrationOpen: s.accounts.MayRegister() == nil,
 			Invitations: s.cfg.Auth.Invitations, ScopeResources: c.Settings.ScopeResources(), PublicURL: s.cfg.PublicURL,
+			SelfService: c.Settings.SelfServiceScopes(),
 			Providers:   s.providers.ProvidersFor("https://"+page, "http://"+page),
 			Mail:        s.mail.InForce(),
 			NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,

@@ -16,17 +16,19 @@ type LiveConfig struct {
 	Issuers        []Issuer
 	// RegistrationClosed is as in AuthConfig. If it is nil, registration stays as it is.
 	RegistrationClosed *bool
+	// SelfServiceScopes is as in Config.
+	SelfServiceScopes *[]string
 }
 
 // Live returns the part of c that may change.
 func (c Config) Live() LiveConfig {
 	return LiveConfig{
 		Limit: c.Limit, Routes: c.Routes, ScopeResources: c.ScopeResources, RedirectURIs: c.OAuth.RedirectURIs, Issuers: c.Issuers,
-		RegistrationClosed: &c.Auth.RegistrationClosed,
+		RegistrationClosed: &c.Auth.RegistrationClosed, SelfServiceScopes: c.SelfServiceScopes,
 	}
 }
 
-// SetLive replaces the limits, plans, policies, routes, scope resources and redirect URIs with those of cfg. Only the layers'
+// SetLive replaces the limits, plans, policies, routes, scopes and redirect URIs with those of cfg. Only the layers'
 // limits and an empty list of scope resources get defaults. Admitted requests finish with the previous settings; other requests
 // start again. If cfg is invalid, the error says why and nothing changes.
 //
@@ -83,6 +85,7 @@ func buildLive(cfg LiveConfig, last *policy.Set) (*policy.Set, oauth.Redirects, 
 		return nil, nil, err
 	}
 	set.UseIssuers(cfg.Issuers)
+	set.UseSelfService(cfg.SelfServiceScopes)
 	return set, redirects, nil
 }
 

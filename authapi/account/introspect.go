@@ -70,12 +70,15 @@ type introspection struct {
 	Owner           string          `json:"owner,omitempty"`
 	Metadata        json.RawMessage `json:"metadata,omitempty"`
 	AllowedNetworks []netip.Prefix  `json:"allowed_networks,omitempty"`
+
+	storedOwner string // decides whether a caller with an owner may see the token
 }
 
 // withKeyFields adds the fields of the credential's key to in, which may be nil.
 func (s *Service) withKeyFields(in *introspection, cred *credential.Entry, now time.Time) (_ *introspection, err error) {
 	if in != nil {
-		in.Owner, in.Environment, in.AllowedNetworks = cred.Principal.Owner, cred.Principal.Environment, cred.Networks()
+		in.Owner, in.storedOwner = cred.Principal.CountedOwner(), cred.Principal.Owner
+		in.Environment, in.AllowedNetworks = cred.Principal.Environment, cred.Networks()
 		in.Metadata, err = s.credentials.Metadata(cred, now)
 	}
 	return in, err
@@ -85,7 +88,7 @@ func (s *Service) withKeyFields(in *introspection, cred *credential.Entry, now t
 var inactive = []byte(`{"active":false}`)
 
 // handleIntrospect describes a key of the caller's organization, or a member's token with the role and scopes that the member
-// has there (RFC 7662). It bypasses the cache, spends nothing from the token's limit and does not count as a use.
+// has there (RFC 7662). With scopes.self_service, the token itself must be for that organization. It bypasses the cache, spends nothing from the token's limit and does not count as a use.
 func (s *Service) handleIntrospect(c *edge.Call) error {
 	token, err := sentToken(c)
 	if err != nil {
@@ -107,7 +110,7 @@ func (s *Service) handleIntrospect(c *edge.Call) error {
 	switch {
 	case errors.As(err, &bad) && bad.Status == http.StatusTooManyRequests: // its issuer was not asked, so the token may be valid
 		return bad
-	case errors.Is(err, credential.ErrUnknown), bad != nil, err == nil && (in == nil || owner != "" && in.Owner != owner),
+	case errors.Is(err, credential.ErrUnknown), bad != nil, err == nil && (in == nil || owner != "" && in.storedOwner != owner),
 		err == nil && c.Principal.IsTest() && in.Environment == credential.EnvLive:
 		if err := c.SpendWaived(); err != nil {
 			return err
@@ -161,7 +164,7 @@ func (s *Service) introspectKey(c *edge.Call, hash [32]byte, org string) (*intro
 		return nil, err
 	}
 	in := &introspection{
-		Scope: strings.Join(cred.Principal.Scopes, " "), ClientID: key.ID, TokenType: tokenKey, Subject: key.ID, ID: key.ID,
+		Scope: strings.Join(cred.CountedScopes(c.Settings), " "), ClientID: key.ID, TokenType: tokenKey, Subject: key.ID, ID: key.ID,
 		Issued: key.CreatedAt / 1000, OrganizationID: key.OrganizationID,
 	}
 	if cred.ValidTo != credential.Never {
@@ -180,13 +183,15 @@ func (s *Service) introspectAccess(c *edge.Call, token, org string) (*introspect
 		return nil, err
 	}
 	if cl.Key != nil {
-		return s.withKeyFields(s.introspectKeyToken(cred, &cl, org), cred, c.Now)
+		return s.withKeyFields(s.introspectKeyToken(c, cred, &cl, org), cred, c.Now)
 	}
-	in, err := s.introspectUser(cl.UserID, cred.Principal.OrganizationID, org)
+	in, err := s.introspectSession(c, cl.UserID, cred.Principal.OrganizationID, org)
 	if err != nil || in == nil {
 		return nil, err
 	}
-	in.Scope, in.TokenType, in.ClientID = strings.Join(c.Settings.ScopesOfRole(in.Role), " "), "Bearer", credential.OwnClient
+	scopes := c.Settings.CountedScopes(cred.Principal.SelfService, c.Settings.ScopesOfRole(in.Role))
+	in.Scope, in.Owner = strings.Join(scopes, " "), cred.Principal.CountedOwner()
+	in.TokenType, in.ClientID = "Bearer", credential.OwnClient
 	in.Issued, in.Expires, in.ID = cl.IssuedAt/1000, cred.ValidTo/1000, cl.TokenID
 	in.SessionID, in.Audience = cl.SessionID, s.credentials.Tokens().Issuer()
 	return in, nil
@@ -209,12 +214,25 @@ func (s *Service) introspectRefresh(c *edge.Call, presented credential.RefreshTo
 		}
 		return nil, credential.ErrUnknown // its predecessor may have been spent on another node an instant ago
 	}
-	in, err := s.introspectUser(session.UserID, session.OrganizationID, org)
+	in, err := s.introspectSession(c, session.UserID, session.OrganizationID, org)
 	if err != nil || in == nil {
 		return nil, err
 	}
 	in.TokenType, in.SessionID, in.ClientID = tokenRefresh, session.ID, credential.OwnClient
 	in.Issued, in.Expires = session.RefreshedAt/1000, s.cfg.Auth.SessionExpiry(session)/1000
+	return in, nil
+}
+
+// introspectSession is introspectUser for a token. With scopes.self_service, a token for another organization must not get the
+// role that its user has in org, because a rule would not give it that role either.
+func (s *Service) introspectSession(c *edge.Call, userID, own, org string) (*introspection, error) {
+	if c.Settings.SelfServiceScopes() == nil {
+		return s.introspectUser(userID, own, org)
+	}
+	in, err := s.introspectUser(userID, own, anyOrganization)
+	if in == nil || (org != anyOrganization && in.OrganizationID != org) {
+		return nil, err
+	}
 	return in, nil
 }
 
@@ -250,6 +268,6 @@ func (s *Service) introspectForeign(c *edge.Call, token, org string) (*introspec
 	}
 	return &introspection{
 		Active: true, TokenType: "Bearer", Issuer: t.Issuer, Subject: t.Subject, Audience: t.Audience, ID: t.ID, Scope: t.ScopeText, Expires: t.ExpiresAt / 1000,
-		OrganizationID: t.Seller, Owner: t.Owner, Environment: cred.Principal.Environment,
+		OrganizationID: t.Seller, Owner: t.Owner, storedOwner: t.Owner, Environment: cred.Principal.Environment,
 	}, nil
 }

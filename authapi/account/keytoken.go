@@ -3,6 +3,7 @@ package account
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 
 	"sluice/authapi/credential"
@@ -40,11 +41,12 @@ func (s *Service) handleToken(c *edge.Call) error {
 	case s.state.Level() < state.Level3:
 		return web.NewProblem(http.StatusBadRequest, "unsupported_grant_type", "tokens for API keys do not work until every node has the new version; use the key itself")
 	}
-	scope, err := grantedScope(c, form["scope"])
+	scopes, err := grantedScopes(c, form["scope"])
 	if err != nil {
 		return err
 	}
-	token, seconds, err := s.credentials.IssueForKey(c.Credential, scope, c.Now)
+	counted := c.Settings.CountedScopes(c.Principal.SelfService, scopes)
+	token, seconds, err := s.credentials.IssueForKey(c.Credential, strings.Join(scopes, " "), strings.Join(counted, " "), c.Now)
 	if errors.Is(err, credential.ErrTooManyScopes) {
 		return invalidScope("the scopes do not fit into one token; name fewer in scope")
 	}
@@ -52,37 +54,47 @@ func (s *Service) handleToken(c *edge.Call) error {
 		return err
 	}
 	c.HTTP.Response.Header.Set("Pragma", "no-cache")
-	return c.WriteJSON(http.StatusOK, keyTokenBody{AccessToken: token, TokenType: "Bearer", ExpiresIn: seconds, Scope: scope})
+	shown := slices.Clone(counted)
+	for _, scope := range scopes { // clients treat a scope that the response lacks as refused
+		if c.Settings.OwnScope(scope) && !slices.Contains(shown, scope) {
+			shown = append(shown, scope)
+		}
+	}
+	return c.WriteJSON(http.StatusOK, keyTokenBody{AccessToken: token, TokenType: "Bearer", ExpiresIn: seconds, Scope: strings.Join(shown, " ")})
 }
 
 func invalidScope(detail string) *web.Problem {
 	return web.NewProblem(http.StatusBadRequest, "invalid_scope", detail)
 }
 
-// grantedScope returns the scopes that the client asks for, or all of its key's if it names none.
-func grantedScope(c *edge.Call, asked string) (string, error) {
+// grantedScopes returns the scopes that the client asks for, or all of its key's if it names none.
+func grantedScopes(c *edge.Call, asked string) ([]string, error) {
 	if strings.TrimSpace(asked) == "" {
-		return c.Credential.Scopes, nil
+		return c.Principal.Scopes, nil
 	}
 	scopes, wrong := c.Settings.CheckScopes(strings.Fields(asked))
 	if wrong != "" {
-		return "", invalidScope("scope: " + wrong)
+		return nil, invalidScope("scope: " + wrong)
 	}
 	for _, scope := range scopes {
 		if !state.ScopeAllows(c.Principal.Scopes, scope) {
-			return "", invalidScope("the API key lacks the scope " + scope)
+			return nil, invalidScope("the API key lacks the scope " + scope)
 		}
 	}
-	return strings.Join(scopes, " "), nil
+	if unlisted := c.Settings.Ungrantable(scopes); c.Principal.SelfService && unlisted != nil {
+		return nil, invalidScope("the API key's organization has only the scopes in scopes.self_service, which lacks " + unlisted[0])
+	}
+	return scopes, nil
 }
 
 // introspectKeyToken describes a valid token of an API key. It returns nil if the key is not the organization's.
-func (s *Service) introspectKeyToken(cred *credential.Entry, cl *credential.Claims, org string) *introspection {
+func (s *Service) introspectKeyToken(c *edge.Call, cred *credential.Entry, cl *credential.Claims, org string) *introspection {
 	if org != anyOrganization && cred.Principal.OrganizationID != org {
 		return nil
 	}
 	return &introspection{
-		Scope: cred.Scopes, ClientID: cl.Key.ID, TokenType: "Bearer", Subject: cl.Key.ID, ID: cl.TokenID, OrganizationID: cred.Principal.OrganizationID,
+		Scope:    strings.Join(cred.CountedScopes(c.Settings), " "),
+		ClientID: cl.Key.ID, TokenType: "Bearer", Subject: cl.Key.ID, ID: cl.TokenID, OrganizationID: cred.Principal.OrganizationID,
 		Issued: cl.IssuedAt / 1000, Expires: cred.ValidTo / 1000, Audience: s.credentials.Tokens().Issuer(),
 	}
 }

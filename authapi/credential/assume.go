@@ -26,7 +26,7 @@ func (s *Store) AssumeKey(set *policy.Set, id string, replaced bool, now time.Ti
 	case errors.Is(err, ErrUnknown):
 		return nil, StillUnknown(err)
 	case err == nil && replaced:
-		return nil, replacedKey(key)
+		return nil, replacedKey(key, cred.Principal.CountedOwner())
 	}
 	return cred, err
 }
@@ -52,5 +52,6 @@ func (s *Store) AssumeUser(set *policy.Set, id, organization string) (*Entry, er
 	}
 	cred := &Entry{Role: auth.Role, Lacks: s.Lacks(user), Principal: &Principal{Method: MethodJWT, UserID: id, OrganizationID: organization}}
 	cred.Payer, err = s.sessionPayer(set, claims, auth)
+	cred.Principal.SelfService = cred.Payer.IsSelfService()
 	return cred, err
 }

@@ -122,15 +122,25 @@ type Principal struct {
 	UserID         string   // JWT: the user; key: ""
 	SessionID      string   // JWT
 	KeyID          string   // key
-	Owner          string   // key: its owner within the organization; "" for none
+	Owner          string   // key: its stored owner, which bounds what it manages; "" for none. See CountedOwner.
 	Environment    string   // key: EnvLive or EnvTest
 	OrganizationID string   // key: its organization; JWT: the one chosen at sign-in, or the personal one
 	Scopes         []string // key: granted; JWT: nil (the role decides)
 	ExpiresAt      int64    // Unix milliseconds; 0: never
 	TokenID        string   // jti of a user's or a key's token
+	// SelfService means that scopes.self_service applies: the settings have that list, and the organization is not a seller.
+	SelfService bool
 	// Foreign is set for a token of another issuer. Then all ids above are empty, so that no handler can take it for an account.
 	// If the token names a seller's owner, it does have OrganizationID, Owner and Environment like a key.
 	Foreign *issuer.Token
+}
+
+// CountedOwner returns the owner that applications, policies, usage and records get, or "".
+func (p *Principal) CountedOwner() string {
+	if p.SelfService {
+		return p.OrganizationID
+	}
+	return p.Owner
 }
 
 // IsTest reports whether the credential is a test key, or a token that was issued for one.

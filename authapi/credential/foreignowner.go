@@ -37,7 +37,7 @@ func (s *Store) bindOwner(set *policy.Set, cred *Entry) error {
 		&state.APIKey{ID: id, OrganizationID: t.Seller, Owner: t.Owner, Environment: EnvLive},
 		policy.Account{Organization: org, Owner: owner},
 	)
-	key.Tenant = policy.TenantOf(s.limits, org.Tenant())
+	key.Tenant, key.Foreign = policy.TenantOf(s.limits, org.Tenant()), true
 	cred.Payer, cred.ownerDisabled = set.KeyPayer(key), owner.Disabled
 	p.OrganizationID, p.Owner, p.Environment = t.Seller, t.Owner, EnvLive
 	return nil

@@ -109,7 +109,7 @@ func (e *Entry) CheckHolder() *web.Problem {
 		name, kind, id, issuedBy = "token", cluster.KindForeignUser, p.Foreign.Subject, p.Foreign.Issuer
 	}
 	return web.NewProblem(http.StatusForbidden, "owner_disabled", "the customer who owns this "+name+" is suspended; ask the provider of this API").
-		Concerning(p.OrganizationID, kind, id, cluster.WhyOwnerDisabled).OfKey(p.Owner, p.Environment).OfIssuer(issuedBy)
+		Concerning(p.OrganizationID, kind, id, cluster.WhyOwnerDisabled).OfKey(p.CountedOwner(), p.Environment).OfIssuer(issuedBy)
 }
 
 // checkNetwork returns the 403 for a client outside the credential's networks, or nil. The zero address is in no network.
@@ -128,21 +128,23 @@ func (e *Entry) checkNetwork(client netip.Addr) *web.Problem {
 		detail = "the API key is not allowed from " + client.String()
 	}
 	return web.NewProblem(http.StatusForbidden, "network_not_allowed", detail).
-		Concerning(e.Principal.OrganizationID, cluster.KindKey, e.Principal.KeyID, cluster.WhyNetwork).OfKey(e.Principal.Owner, e.Principal.Environment)
+		Concerning(e.Principal.OrganizationID, cluster.KindKey, e.Principal.KeyID, cluster.WhyNetwork).OfKey(e.Principal.CountedOwner(), e.Principal.Environment)
 }
 
 // ForwardedMetadata returns the pairs of Config.ForwardedMetadata in the form of a URL's query. e may be nil.
+// A key of a self-service organization has none, because the customer has written them.
 func (e *Entry) ForwardedMetadata() string {
-	if e == nil || e.key.fields == nil {
+	if e == nil || e.key.fields == nil || e.Principal.SelfService {
 		return ""
 	}
 	return e.key.fields.forwarded
 }
 
-// Metadata returns the metadata of a credential's key as JSON, or nil if there is none. The caller must not change it.
+// Metadata returns the metadata of a credential's key as JSON, or nil if there is none. As in [Entry.ForwardedMetadata], a key of a
+// self-service organization has none. The caller must not change it.
 func (s *Store) Metadata(e *Entry, now time.Time) ([]byte, error) {
 	fields := e.key.fields
-	if fields == nil || !fields.hasMetadata {
+	if fields == nil || !fields.hasMetadata || e.Principal.SelfService {
 		return nil, nil
 	}
 	if fields.metadata != nil {

@@ -48,8 +48,8 @@ func (k *Secrets) keyTag(hash []byte) string {
 }
 
 // IssueForKey makes an access token from an API key, and returns for how many seconds it is valid. The caller has checked that the
-// key has the scopes. Errors: ErrTooManyScopes, state.ErrUnavailable, a *web.Problem if the key ends within this second.
-func (s *Store) IssueForKey(key *Entry, scope string, now time.Time) (token string, seconds int64, err error) {
+// key has the scopes. counted is what applications may take from them. Errors: ErrTooManyScopes, state.ErrUnavailable, a *web.Problem if the key ends within this second.
+func (s *Store) IssueForKey(key *Entry, scope, counted string, now time.Time) (token string, seconds int64, err error) {
 	secrets, err := s.Secrets()
 	if err != nil {
 		return "", 0, err
@@ -68,11 +68,15 @@ func (s *Store) IssueForKey(key *Entry, scope string, now time.Time) (token stri
 	if expires <= issued { // clients read an expires_in of 0 as "never"
 		return "", 0, Invalid("the API key has expired").Because(cluster.WhyExpired)
 	}
-	token, err = signer.asymmetric().token(&accessClaims{
+	claims := &accessClaims{
 		Issuer: t.issuer, Subject: p.KeyID, Audience: jwt.ClaimStrings{t.issuer}, Expires: &expires, Issued: &issued,
-		ID: web.NewID(web.IDToken, now), OrganizationID: p.OrganizationID, ClientID: p.KeyID, Scope: scope,
+		ID: web.NewID(web.IDToken, now), OrganizationID: p.OrganizationID, ClientID: p.KeyID, Scope: counted,
 		Environment: p.Environment, KeyTag: secrets.keyTag(key.Hash[:]),
-	})
+	}
+	if counted != scope { // the token keeps its permissions at Sluice's own API
+		claims.KeyScope = scope
+	}
+	token, err = signer.asymmetric().token(claims)
 	if len(token) > maxTokenLen {
 		return "", 0, ErrTooManyScopes
 	}

@@ -22,7 +22,7 @@ type Entry struct {
 	ValidTo   int64    // Unix milliseconds, exclusive; math.MaxInt64 for never
 	Principal *Principal
 	Role      string     // JWT: in the organization of the principal
-	Scopes    string     // joined by spaces, as X-Auth-Scopes shows them
+	Scopes    string     // joined by spaces, before scopes.self_service narrows them
 	Names     *UserNames // JWT: nil unless names are sent to applications
 	Payer     policy.Payer
 	key       packedKey // of a key or a key's token
@@ -31,6 +31,24 @@ type Entry struct {
 	ownerDisabled bool // see CheckHolder
 	// Lacks is what a session's user must do first. CheckUse refuses the credential unless it is NoRequirement.
 	Lacks Requirement
+}
+
+// CountedScopes returns the scopes that the credential has at rules and checks. For a session, they follow from its role.
+// The caller must not change them.
+func (e *Entry) CountedScopes(set *policy.Set) []string {
+	return set.CountedScopes(e.Principal.SelfService, e.StatedScopes(set))
+}
+
+// StatedScopes is CountedScopes before scopes.self_service narrows them. It allocates only for a session.
+func (e *Entry) StatedScopes(set *policy.Set) []string {
+	switch p := e.Principal; {
+	case p.Foreign != nil:
+		return p.Foreign.Scopes
+	case p.Method == MethodJWT:
+		return set.ScopesOfRole(e.Role)
+	default:
+		return p.Scopes
+	}
 }
 
 // ErrUnknown means that this node's state does not have the credential. Another node may just have made it.
@@ -50,13 +68,13 @@ func ExpiredToken(p *web.Problem) bool {
 	return about != nil && about.Why == cluster.WhyExpired && about.Kind != cluster.KindKey
 }
 
-// failedKey is Invalid for a key that is known; why is for the audit log of its organization.
-func failedKey(k *state.APIKey, detail, why string) *web.Problem {
-	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why).OfKey(k.Owner, k.Env())
+// failedKey is Invalid for a key that is known, and has this counted owner. why is for the audit log of its organization.
+func failedKey(k *state.APIKey, owner, detail, why string) *web.Problem {
+	return Invalid(detail).Concerning(k.OrganizationID, cluster.KindKey, k.ID, why).OfKey(owner, k.Env())
 }
 
-func replacedKey(k *state.APIKey) *web.Problem {
-	return failedKey(k, "the API key has been replaced", cluster.WhyReplaced)
+func replacedKey(k *state.APIKey, owner string) *web.Problem {
+	return failedKey(k, owner, "the API key has been replaced", cluster.WhyReplaced)
 }
 
 // failedSession is Invalid for a genuine token of a session that has ended.
@@ -117,17 +135,17 @@ func (s *Store) LookupKey(set *policy.Set, hash [32]byte, nowMillis int64) (*Ent
 
 // keyEntry is LookupKey for a key that has been read.
 func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, nowMillis int64) (*Entry, error) {
-	k := &auth.Key
+	k, owner := &auth.Key, set.CountedOwner(auth.Organization, auth.Key.Owner)
 	validTo, keyState := Never, auth.Resolve(nowMillis)
 	switch {
 	case keyState == state.KeyRevoked:
-		return nil, failedKey(k, "the API key has been revoked", cluster.WhyRevoked)
+		return nil, failedKey(k, owner, "the API key has been revoked", cluster.WhyRevoked)
 	case keyState == state.KeyExpired:
-		return nil, failedKey(k, "the API key has expired", cluster.WhyExpired)
+		return nil, failedKey(k, owner, "the API key has expired", cluster.WhyExpired)
 	case subtle.ConstantTimeCompare(hash[:], k.Hash) == 1:
 	case subtle.ConstantTimeCompare(hash[:], k.PreviousHash) == 1:
 		if k.PreviousUntil <= nowMillis {
-			return nil, replacedKey(k)
+			return nil, replacedKey(k, owner)
 		}
 		validTo = k.PreviousUntil
 	default:
@@ -137,7 +155,7 @@ func (s *Store) keyEntry(set *policy.Set, auth *state.KeyAuth, hash [32]byte, no
 		validTo = min(validTo, k.ExpiresAt)
 	}
 	if keyState == state.KeyDisabled && k.DisabledBy != state.ByOwner { // Entry.CheckUse refuses a disabled owner, with a 403
-		return nil, failedKey(k, "the API key is disabled", cluster.WhyDisabled)
+		return nil, failedKey(k, owner, "the API key is disabled", cluster.WhyDisabled)
 	}
 	fields, err := s.fieldsOf(&auth.Key)
 	if err != nil {
@@ -215,6 +233,7 @@ func (s *Store) lookupSession(set *policy.Set, cl *Claims, now time.Time) (*Entr
 	if cred.Payer, err = s.sessionPayer(set, cl, auth); err != nil {
 		return nil, err
 	}
+	cred.Principal.SelfService = cred.Payer.IsSelfService()
 	return cred, nil
 }
 

@@ -119,6 +119,7 @@ func (k packedKey) unpack(buf *Buffer, set *policy.Set) *Entry {
 		key.Shared, key.First, key.Narrower = true, f.limits[0], f.limits[1:]
 	}
 	e.Payer = set.KeyPayer(&key)
+	p.SelfService = e.Payer.IsSelfService()
 
 	if k.fields != nil && k.fields.scopes != nil {
 		p.Scopes = k.fields.scopes

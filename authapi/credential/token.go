@@ -2,6 +2,7 @@ package credential
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
@@ -73,6 +74,7 @@ type accessClaims struct {
 	Role           string           `json:"role,omitempty"`        // for services that verify the token themselves; Sluice reads the membership
 	ClientID       string           `json:"client_id,omitempty"`   // missing in tokens of older versions
 	Scope          string           `json:"scope,omitempty"`       // of a key's token
+	KeyScope       string           `json:"key_scope,omitempty"`   // replaces Scope for Sluice itself, if scopes.self_service has narrowed that
 	Environment    string           `json:"environment,omitempty"` // of a key's token, for services that verify it themselves
 	KeyTag         string           `json:"key_tag,omitempty"`     // of a key's token
 }
@@ -264,7 +266,7 @@ func (t *Tokens) verifyWith(key *signingKey, token string, now time.Time) (Claim
 	}
 	cl := Claims{UserID: ac.Subject, SessionID: ac.SessionID, OrganizationID: ac.OrganizationID, TokenID: ac.ID}
 	if ac.KeyTag != "" {
-		cl.UserID, cl.Key = "", &KeyClaims{ID: ac.Subject, Scope: ac.Scope, tag: ac.KeyTag}
+		cl.UserID, cl.Key = "", &KeyClaims{ID: ac.Subject, Scope: cmp.Or(ac.KeyScope, ac.Scope), tag: ac.KeyTag}
 	}
 	return cl.plausible(*ac.Issued, *ac.Expires, now)
 }

@@ -151,6 +151,30 @@ func TestVerify_AllocatesNothing(t *testing.T) {
 	}
 }
 
+func TestSelfService_AllocatesNothing(t *testing.T) {
+	listed := func(c *authapi.Config) {
+		c.SelfServiceScopes = &[]string{"events:*", "a:a", "triggers:write"}
+		c.Limit.Policies = []authapi.Policy{apitest.PolicyBy("owners", apitest.Rule(1e12), authapi.ByOwner)}
+	}
+	for name, h := range hotRequests(t, listed) {
+		wantNoAllocations(t, name, h)
+		if header := &h.Ctx.Response.Header; string(header.Peek("X-Auth-Owner")) != string(header.Peek("X-Auth-Organization")) {
+			t.Errorf("%s: the organization is not the owner: %s", name, header.Header())
+		}
+	}
+	e := apitest.Start(t, func(c *authapi.Config) {
+		listed(c)
+		c.Limit.APIKey = apitest.Rule(1e12)
+	})
+	body := `{"credential":"` + e.PutKey(nil, "*") + `","scope":"events:read"}`
+	h := apitest.NewHot(t, e.Server.Handler(), "POST /api/v1/keys/verify HTTP/1.1\r\nHost: a\r\nX-API-Key: "+e.PutKey(nil, "*")+
+		"\r\nContent-Type: application/json\r\nContent-Length: "+strconv.Itoa(len(body))+"\r\n\r\n"+body)
+	wantNoAllocations(t, "keys/verify", h)
+	if got := string(h.Ctx.Response.Body()); !strings.Contains(got, `"valid":true`) || !strings.Contains(got, `"scopes":["events:*","a:a","triggers:write"]`) {
+		t.Errorf("keys/verify: got %s, want a valid key with the listed scopes", got)
+	}
+}
+
 func wantNoAllocations(t *testing.T, name string, h *apitest.Hot) {
 	t.Helper()
 	if status := h.Run(); status != 200 {

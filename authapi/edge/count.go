@@ -85,7 +85,7 @@ func whoIs(p *credential.Principal) meter.Who {
 	if t := p.Foreign; t != nil {
 		return meter.Who{Organization: cmp.Or(t.Seller, t.Issuer), Owner: cmp.Or(t.Owner, t.Organization), Subject: t.Subject}
 	}
-	return meter.Who{Organization: p.OrganizationID, Owner: p.Owner, Subject: cmp.Or(p.KeyID, p.UserID)}
+	return meter.Who{Organization: p.OrganizationID, Owner: p.CountedOwner(), Subject: cmp.Or(p.KeyID, p.UserID)}
 }
 
 // endCheck counts and records a check of a service. The check has no response of its own, and has ended with err.

@@ -158,7 +158,7 @@ func (w *world) keyToken(secret string) string {
 	if err != nil {
 		return ""
 	}
-	token, _, err := w.store.IssueForKey(key, "events:read events:write", w.Clock.Now())
+	token, _, err := w.store.IssueForKey(key, "events:read events:write", "events:read events:write", w.Clock.Now())
 	if err != nil { // the key ends within this second
 		return ""
 	}

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"sluice/authapi/credential"
 	"sluice/authapi/issuer"
@@ -35,6 +34,7 @@ type CredentialReport struct {
 	WindowSeconds int64          `json:"window_seconds,omitempty"`
 	Rules         []RuleReport   `json:"rules,omitempty"`
 	Plan          string         `json:"plan,omitempty"`
+	SelfService   bool           `json:"self_service,omitempty"` // scopes.self_service decides Scopes and Owner
 
 	// Only a token of another issuer has these.
 	Headers map[string]string `json:"headers,omitempty"`
@@ -71,8 +71,8 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 	p, limit := cred.Principal, cred.Payer.Rule(e.clock())
 	report := CredentialReport{
 		Valid: true, Method: string(p.Method), User: p.UserID, Organization: p.OrganizationID, Role: cred.Role, KeyID: p.KeyID, TokenID: p.TokenID,
-		Scopes: strings.Fields(cred.Scopes), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Seconds(e.clock().Unix()),
-		Owner: p.Owner, Networks: slices.Clone(cred.Networks()), Plan: cred.Payer.PlanName(),
+		Scopes: slices.Clone(cred.CountedScopes(set)), ExpiresAt: web.TimeOrNull(p.ExpiresAt), Limit: limit.Limit, WindowSeconds: limit.Seconds(e.clock().Unix()),
+		Owner: p.CountedOwner(), SelfService: p.SelfService, Networks: slices.Clone(cred.Networks()), Plan: cred.Payer.PlanName(),
 	}
 	if t := p.Foreign; t != nil {
 		report.Issuer, report.User, report.Organization, report.TokenID = t.Issuer, t.Subject, cmp.Or(t.Seller, t.Organization), t.ID
@@ -83,8 +83,6 @@ func (e *Edge) CheckCredential(text string) (CredentialReport, error) {
 		if len(t.Plans) > 0 && report.Plan == "" {
 			report.LeftOut = append(report.LeftOut, fmt.Sprintf("no configured plan is among %q", t.Plans))
 		}
-	} else if cred.Role != "" {
-		report.Scopes = set.ScopesOfRole(cred.Role)
 	}
 	who := caller{set, p, cred}
 	for _, matched := range set.Routes() {

@@ -51,8 +51,12 @@ func (c *Call) setIdentity(h web.HeaderSetter) {
 	c.setHeader(h, names.User, user)
 	c.setHeader(h, names.Organization, organization)
 	c.setHeader(h, names.Key, p.KeyID)
-	c.setHeader(h, names.Scopes, scopes)
-	c.setHeader(h, names.Owner, p.Owner)
+	if p.SelfService {
+		c.setListedScopes(h, names.Scopes)
+	} else {
+		c.setHeader(h, names.Scopes, scopes)
+	}
+	c.setHeader(h, names.Owner, p.CountedOwner())
 	c.setHeader(h, names.Metadata, c.Credential.ForwardedMetadata())
 	// Of the identity headers, a claim may fill only these five.
 	claims := c.edge.credentials.Issuers().Headers()
@@ -82,6 +86,22 @@ func (c *Call) setHeader(h web.HeaderSetter, name []byte, value string) {
 		c.buf.scratch = append(c.buf.scratch[:0], value...)
 		h.SetCanonical(name, c.buf.scratch)
 	}
+}
+
+// setListedScopes is setHeader for the scopes of a credential of a self-service organization.
+func (c *Call) setListedScopes(h web.HeaderSetter, name []byte) {
+	if name == nil {
+		return
+	}
+	b := c.buf.scratch[:0]
+	c.Settings.EachListed(c.Principal.Scopes, func(scope string) {
+		if len(b) > 0 {
+			b = append(b, ' ')
+		}
+		b = append(b, scope...)
+	})
+	c.buf.scratch = b
+	h.SetCanonical(name, b)
 }
 
 // claimOr returns a foreign token's value for a header, if the header is one of claims. Otherwise it returns own.

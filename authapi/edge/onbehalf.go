@@ -174,7 +174,7 @@ func (q *Check) permit(c caller) error {
 	}
 	for scope := range strings.FieldsSeq(q.Scopes) {
 		if !c.has(scope) {
-			return web.MissingScope(scope)
+			return c.explainMissing(scope, web.MissingScope(scope))
 		}
 	}
 	return nil

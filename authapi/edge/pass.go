@@ -33,6 +33,8 @@ type Pass struct {
 
 	token   *credential.Bearer // nil unless the pass outlasts the expiry of its token
 	routing *routing           // nil unless the pass keeps the settings that have admitted it
+	// listBound means that a change of scopes.self_service may take rights from the credential, as a revocation does.
+	listBound bool
 }
 
 // NewPass returns the pass of an admitted WebSocket.
@@ -43,16 +45,18 @@ func (c *Call) NewPass() *Pass {
 }
 
 func (c *Call) newPass() *Pass {
-	p := &Pass{handshake: &c.HTTP.Request.Header, from: c.Client.Detached(), owner: c.Principal.Owner, live: c.Settings.Seq()}
+	p := &Pass{handshake: &c.HTTP.Request.Header, from: c.Client.Detached(), owner: c.Principal.CountedOwner(), live: c.Settings.Seq()}
 	if c.Credential != nil {
 		p.known, p.epoch, p.validTo = true, c.Credential.Epoch, c.Credential.ValidTo
 		p.foreign = c.Principal.Foreign
+		p.listBound = p.foreign == nil && !c.Credential.Payer.OfSeller()
 	}
 	return p
 }
 
 // NewTransferPass returns the pass of an upload or a response. Its token may expire, because a client cannot renew the token of a
-// running request. It keeps the present settings, because the request cannot simply be sent again.
+// running request. It keeps the present settings, because the request cannot simply be sent again. Only a change of
+// scopes.self_service that may concern the caller makes the new settings apply.
 //
 // Most transfers end before their pass is used. So the pass refers to the request's header, until Detach is called.
 func (c *Call) NewTransferPass() *Pass {
@@ -80,6 +84,9 @@ func (p *Pass) FollowSettings() { p.routing = nil }
 func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next *route.CompiledRoute, path []byte) (same, final bool)) bool {
 	if e.blocked(p.from.Addr, now) {
 		return false
+	}
+	if p.routing != nil && p.listBound && !p.routing.live.SameSelfService(e.Live().Catalog) {
+		p.FollowSettings()
 	}
 	if p.routing == nil && e.cfg.SettingsOutdated != nil && e.cfg.SettingsOutdated() { // the newest settings may refuse it
 		return false
@@ -126,7 +133,7 @@ func (e *Edge) StillAdmits(p *Pass, now time.Time, epoch uint64, leads func(next
 		case err != nil:
 			return true
 		}
-		if cred.CheckUse(c.Client.Addr) != nil || cred.Principal.Owner != p.owner {
+		if cred.CheckUse(c.Client.Addr) != nil || cred.Principal.CountedOwner() != p.owner {
 			return false
 		}
 		c.Principal, c.Credential = cred.Principal, cred

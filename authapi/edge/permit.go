@@ -106,19 +106,19 @@ func (c caller) meets(r *route.Rule) error {
 	}
 	for _, scope := range r.Scopes {
 		if !c.has(scope) {
-			return web.MissingScope(r.Text).CausedBy(r.Setting)
+			return c.explainMissing(scope, web.MissingScope(r.Text).CausedBy(r.Setting))
 		}
 	}
 	return nil
 }
 
 // has reports whether the credential gives a scope: a key by its scopes, a user by the role in the organization that the
-// token speaks for.
+// token speaks for. In a self-service organization, the scope must be listed too.
 func (c caller) has(scope string) bool {
 	if t := c.principal.Foreign; t != nil {
 		return c.settings.ForeignAllows(t.Scopes, scope)
 	}
-	if c.settings.ForeignScope(scope) { // anybody who registers has "*"
+	if c.settings.ForeignScope(scope) || c.unlisted(scope) { // anybody who registers has "*"
 		return false
 	}
 	switch c.principal.Method {
@@ -128,4 +128,22 @@ func (c caller) has(scope string) bool {
 		return c.credential != nil && policy.RoleAllows(c.credential.Role, scope)
 	}
 	return false
+}
+
+// unlisted reports whether scopes.self_service keeps a scope from the caller.
+func (c caller) unlisted(scope string) bool {
+	return c.principal.SelfService && !c.settings.Lists(scope)
+}
+
+// explainMissing returns p, the refusal for a missing scope. If scopes.self_service is a cause, the result says so.
+func (c caller) explainMissing(scope string, p *web.Problem) *web.Problem {
+	if !c.unlisted(scope) || c.settings.ForeignScope(scope) {
+		return p
+	}
+	p = p.CausedBy(c.settings.SelfServiceSetting())
+	p.Detail += ": its organization has only the scopes in scopes.self_service"
+	if c.principal.Method == credential.MethodJWT { // all sessions get this, so that a refusal reads no memberships
+		p.Detail += ". If you are a member of the organization that provides this API, sign in to that organization with its organization_id"
+	}
+	return p
 }

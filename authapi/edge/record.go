@@ -49,7 +49,7 @@ func (r *record) noteCaller(p *credential.Principal, results *checkResults) {
 		return
 	}
 	entry := r.entry
-	entry.KeyID, entry.UserID, entry.OrganizationID, entry.Owner = cmp.Or(results.failedKeyID(), p.KeyID), p.UserID, p.OrganizationID, p.Owner
+	entry.KeyID, entry.UserID, entry.OrganizationID, entry.Owner = cmp.Or(results.failedKeyID(), p.KeyID), p.UserID, p.OrganizationID, p.CountedOwner()
 	if p.Foreign != nil {
 		entry.UserID, entry.Issuer = p.Foreign.Subject, p.Foreign.Issuer
 	}

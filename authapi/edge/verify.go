@@ -120,7 +120,7 @@ func (q checkOptions) permit(who caller) error {
 	}
 	for key, scope := range q.args.All() {
 		if string(key) == "scope" && (len(scope) == 0 || !who.has(string(scope))) {
-			return problemScope(scope)
+			return who.explainMissing(string(scope), problemScope(scope))
 		}
 	}
 	return nil

@@ -77,6 +77,8 @@ type Subject struct {
 	// Issuer is set for a user or an organization of another issuer.
 	Issuer           string `json:"issuer"`
 	OrganizationName string `json:"organization_name"`
+	// SelfService says which scopes and which owner count, if scopes.self_service decides them.
+	SelfService string `json:"self_service"`
 }
 
 // Limit is one bucket, all nodes together. The OpenAPI document describes the fields.

@@ -213,6 +213,6 @@ func (s *Service) stillHas(t *target, keyID string) bool {
 	if t.Kind != kindOwner {
 		return true
 	}
-	key, err := s.State.Key(keyID)
-	return err == nil && key != nil && key.Owner == t.ID
+	key, err := s.Subjects.Subject(keyID)
+	return err == nil && key.CountedOwner == t.ID
 }

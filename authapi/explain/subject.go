@@ -64,7 +64,7 @@ func (t *target) lastRefused() int64 {
 func (t *target) match() Match {
 	return Match{LastRefusedAt: web.TimeOrNull(t.lastRefused()), Subject: Subject{
 		Kind: t.Kind, ID: t.ID, Name: t.name, Owner: t.owner, Prefix: t.prefix, OrganizationID: t.OrganizationID, Note: t.Note, Rejected: t.Rejected,
-		Issuer: t.issuer, OrganizationName: t.organizationName,
+		Issuer: t.issuer, OrganizationName: t.organizationName, SelfService: t.SelfService,
 	}}
 }
 
@@ -186,6 +186,7 @@ func (s *Service) visible(by asker, subject policy.Subject, err error) (*target,
 			return nil, err
 		}
 		t.filter.User, t.counters, t.OrganizationID, t.Note, t.Rejected = t.ID, false, by.organization, "", false
+		t.SelfService = "" // it is about the user's personal organization
 	case by.organization != "" && t.OrganizationID != by.organization:
 		return nil, nil
 	case t.Kind == cluster.KindKey:
@@ -209,7 +210,7 @@ func (s *Service) describe(t *target) error {
 	case cluster.KindKey:
 		key, err := s.State.Key(t.ID)
 		if key != nil {
-			t.name, t.owner, t.prefix = key.Name, key.Owner, key.Prefix
+			t.name, t.owner, t.prefix = key.Name, t.CountedOwner, key.Prefix
 		}
 		return err
 	case kindOwner:

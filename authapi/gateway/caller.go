@@ -49,8 +49,8 @@ type holder struct {
 }
 
 func holderOf(c *edge.Call) holder {
-	if p := c.Principal; p.Owner != "" {
-		return holder{organization: p.OrganizationID, owner: p.Owner}
+	if owner := c.Principal.CountedOwner(); owner != "" {
+		return holder{organization: c.Principal.OrganizationID, owner: owner}
 	}
 	return holder{caller: callerOf(c)}
 }
@@ -58,7 +58,7 @@ func holderOf(c *edge.Call) holder {
 // customerOf returns the caller's owner, otherwise its organization, otherwise its address. Unlike with holderOf, further keys of an
 // organization gain nothing.
 func customerOf(c *edge.Call) holder {
-	who := holder{organization: c.Principal.OrganizationID, owner: c.Principal.Owner}
+	who := holder{organization: c.Principal.OrganizationID, owner: c.Principal.CountedOwner()}
 	if token := c.Principal.Foreign; who.organization == "" && token != nil && token.Organization != "" {
 		who.issuer, who.organization = token.Issuer, token.Organization
 	}

@@ -61,14 +61,14 @@ func (v *verdict) appendBalances(b []byte) []byte {
 
 func (v *verdict) appendIdentity(b []byte, q *check) []byte {
 	p, plan, role := new(credential.Principal), "", ""
+	var scopes []string
 	if q.Credential != nil {
 		p, plan, role = q.Credential.Principal, q.Credential.Payer.PlanName(), q.Credential.Role
+		scopes = q.Credential.StatedScopes(q.Settings)
 	}
-	issuer, user, scopes := "", p.UserID, p.Scopes
+	issuer, user := "", p.UserID
 	if t := p.Foreign; t != nil { // organization_id always means one of this cluster's, as in introspection
-		issuer, user, scopes = t.Issuer, t.Subject, t.Scopes
-	} else if p.Method == credential.MethodJWT {
-		scopes = q.Settings.ScopesOfRole(role)
+		issuer, user = t.Issuer, t.Subject
 	}
 	b = appendText(append(b, `,"method":`...), string(p.Method))
 	b = appendText(append(b, `,"issuer":`...), issuer)
@@ -76,13 +76,18 @@ func (v *verdict) appendIdentity(b []byte, q *check) []byte {
 	b = appendText(append(b, `,"user_id":`...), user)
 	b = appendText(append(b, `,"organization_id":`...), p.OrganizationID)
 	b = appendText(append(b, `,"role":`...), role)
-	b = appendText(append(b, `,"owner":`...), p.Owner)
+	b = appendText(append(b, `,"owner":`...), p.CountedOwner())
 	b = appendText(append(b, `,"environment":`...), p.Environment)
 	b = appendText(append(b, `,"plan":`...), plan)
 	if b = append(append(b, `,"metadata":`...), v.metadata...); v.metadata == nil {
 		b = append(b, "{}"...)
 	}
-	b = appendList(append(b, `,"scopes":`...), scopes)
+	b = append(b, `,"scopes":`...)
+	if p.SelfService {
+		b = appendListed(b, q.Settings, scopes)
+	} else {
+		b = appendList(b, scopes)
+	}
 	if b = append(b, `,"expires_at":`...); p.ExpiresAt == 0 {
 		return append(b, "null"...)
 	}
@@ -98,6 +103,14 @@ func appendList(b []byte, texts []string) []byte {
 			b, separator = appendText(append(b, separator...), text), ","
 		}
 	}
+	return append(b, ']')
+}
+
+// appendListed is appendList for the scopes of a credential of a self-service organization.
+func appendListed(b []byte, set *policy.Set, scopes []string) []byte {
+	b = append(b, '[')
+	separator := ""
+	set.EachListed(scopes, func(scope string) { b, separator = appendText(append(b, separator...), scope), "," })
 	return append(b, ']')
 }
 

@@ -169,7 +169,10 @@ func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun
 		err = m.applyImport(ctx, r, firstLine, &report, keys)
 	}
 	report.sort()
-	warn(ctx, keys.Warnings()...)
+	Warn(ctx, keys.Warnings()...)
+	if keys.accounts {
+		Warn(ctx, keys.accountWarning()...)
+	}
 	return report, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"strings"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
@@ -44,6 +45,9 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	if err := checkNote(req.Note); err != nil {
 		return Key{}, err
 	}
+	if err := s.checkGrant(key.OrganizationID, key.Scopes, nil); err != nil {
+		return Key{}, err
+	}
 	ctx, err := s.withOrganization(ctx, by, key.OrganizationID)
 	if err != nil {
 		return Key{}, operatorError(err)
@@ -58,6 +62,22 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	}
 	s.warnOfKey(ctx, key.ID)
 	return s.changedKey(key.ID, secret)
+}
+
+// checkGrant refuses scopes that a key of a self-service organization would not have at any route. It binds operators too, because
+// the customer can edit that key. had are the key's present scopes.
+func (s *Service) checkGrant(organizationID string, scopes, had []string) error {
+	unlisted, err := organization.UnlistedScopes(s.state, s.cluster, s.settings.Live(), organizationID, scopes, had)
+	if err != nil || unlisted == nil {
+		return operatorError(err)
+	}
+	return web.Invalid("scopes", "must not have "+unlistedAdvice(unlisted))
+}
+
+// unlistedAdvice names scopes that a self-service organization lacks, and the cures. The safe cure comes first.
+func unlistedAdvice(unlisted []string) string {
+	return strings.Join(unlisted, " ") + ", which only a seller can grant. Create the key in the organization default, " +
+		"or make the user a member of default with `sluice member add`. Or add the scope to scopes.self_service: every account then gets it"
 }
 
 // withOrganization returns the context for a change that an empty organization can take. The first such change stores the default

@@ -121,6 +121,11 @@ func (rs *Repairs) UpdateKey(ctx context.Context, by Operator, name string, req 
 	if err := organization.CheckUpdate(key, &cmd); err != nil {
 		return Key{}, err
 	}
+	if cmd.Scopes != nil {
+		if err := r.checkGrant(key.OrganizationID, *cmd.Scopes, key.Scopes); err != nil {
+			return Key{}, err
+		}
+	}
 	if detail == nil {
 		return r.operatorKey(key)
 	}

@@ -147,11 +147,16 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 
 const noteOwnerDisabled = "the owner is disabled, so every request with its keys gets a 403"
 
-// ownerSubject returns the subject of an owner that has a record or a key.
+// ownerSubject returns the subject of an owner that has a record or a key, or that is a self-service organization.
 func (s *Service) ownerSubject(organizationID, owner string) (policy.Subject, error) {
 	filter, wrong := organization.ReadKeyFilter(s.settings.Live(), func(name string) string { return map[string]string{"owner": owner}[name] })
 	if wrong != nil || owner == "" || !web.PlainID(organizationID) {
 		return policy.Subject{}, ErrSubject
+	}
+	if owner == organizationID {
+		if org, _ := s.state.Organization(owner); org != nil && s.settings.Live().IsSelfService(org) {
+			return OwnerSubject(s, organizationID, owner)
+		}
 	}
 	record, err := cluster.OwnerOf(s.state, organizationID, owner)
 	for after, known := "", record != nil; !known && err == nil; {

@@ -24,7 +24,8 @@ func WithWarnings(ctx context.Context, fn func(warning string)) context.Context 
 	return context.WithValue(ctx, warningsKey{}, fn)
 }
 
-func warn(ctx context.Context, warnings ...string) {
+// Warn passes warnings to the function of [WithWarnings], if ctx has one.
+func Warn(ctx context.Context, warnings ...string) {
 	fn, wanted := ctx.Value(warningsKey{}).(func(string))
 	if !wanted {
 		return
@@ -43,7 +44,12 @@ type review struct {
 	// An import has many keys that are alike.
 	org   *state.Organization
 	known map[policy.Risk]string
+
+	accounts bool // a line has created an account
 }
+
+// mostRoutes is how many guarded routes a warning names.
+const mostRoutes = 10
 
 func (s *Service) newReview() *review {
 	return &review{s: s, set: s.settings.Live(), known: map[policy.Risk]string{}}
@@ -92,10 +98,41 @@ func (r *review) addMember(m *state.Membership) {
 	}
 }
 
-// addLine adds the key of an import's line, if code says that it was stored.
+// addGuards names the guarded routes that a member of a seller passes.
+func (r *review) addGuards(m *state.Membership) {
+	if !r.find(m.OrganizationID) || !r.org.Seller {
+		return
+	}
+	if routes := r.set.GuardedRoutes(m.Role, r.org); routes != nil {
+		r.Add(m.UserID, fmt.Sprintf("after signing in to this organization, the %s has the scopes of rules at %s", m.Role, policy.NameRoutes(routes, mostRoutes)))
+	}
+}
+
+// accountWarning names the guarded routes that every account passes, unless the settings say what every account may do.
+func (r *review) accountWarning() []string {
+	routes := r.set.GuardedRoutes(state.RoleOwner, new(state.Organization))
+	if r.set.SelfServiceScopes() != nil || routes == nil {
+		return nil
+	}
+	return []string{"every account has every scope in its personal organization, and so passes " + policy.NameRoutes(routes, mostRoutes) +
+		": list what every account may do in scopes.self_service, or switch to the edition 2027"}
+}
+
+// addLine adds the key or the user of an import's line, if code says that it was stored.
 func (r *review) addLine(line *importedRow, code byte) {
-	if code == state.RowDone && line.row.Key != nil {
-		r.addKey(fmt.Sprint("line ", line.line), line.row.Key)
+	if code != state.RowDone {
+		return
+	}
+	r.accounts = r.accounts || line.row.User != nil
+	k := line.row.Key
+	if k == nil {
+		return
+	}
+	caller := fmt.Sprint("line ", line.line)
+	r.addKey(caller, k)
+	// A line without an organization means a personal one. In a dry run, an organization of the same import does not exist yet.
+	if unlisted := r.set.Ungrantable(k.Scopes); unlisted != nil && (!r.find(k.OrganizationID) || !r.org.Seller) {
+		r.Add(caller, "the key passes no rule with "+unlistedAdvice(unlisted))
 	}
 }
 
@@ -106,13 +143,14 @@ func (s *Service) warnOfKey(ctx context.Context, id string) {
 	}
 	r := s.newReview()
 	r.addKey(id, key)
-	warn(ctx, r.Warnings()...)
+	Warn(ctx, r.Warnings()...)
 }
 
 func (s *Service) warnOfMember(ctx context.Context, m *state.Membership) {
 	r := s.newReview()
 	r.addMember(m)
-	warn(ctx, r.Warnings()...)
+	r.addGuards(m)
+	Warn(ctx, r.Warnings()...)
 }
 
 // maxReviewed bounds the keys, members or balances that are read after a change of plan.
@@ -121,6 +159,9 @@ const maxReviewed = 1000
 // warnOfPlan reviews an organization whose new plan may have opened routes to its keys and members.
 func (s *Service) warnOfPlan(ctx context.Context, org string) {
 	r := s.newReview()
+	if r.find(org) {
+		r.addRisk(org, r.set.PlanRisk(r.org))
+	}
 	keys, _ := s.state.Keys(org, "", maxReviewed)
 	for i := range keys {
 		r.addKeyRisk(keys[i].ID, &keys[i])
@@ -129,7 +170,7 @@ func (s *Service) warnOfPlan(ctx context.Context, org string) {
 	for i := range members {
 		r.addMember(&members[i])
 	}
-	warn(ctx, r.Warnings()...)
+	Warn(ctx, r.Warnings()...)
 }
 
 // warnOfOwner names what has not followed a change of an owner. old is the owner's previous record, or nil.
@@ -154,7 +195,7 @@ func (s *Service) warnOfOwner(ctx context.Context, org *state.Organization, id s
 		for i := range keys {
 			r.addKeyRisk(keys[i].ID, &keys[i])
 		}
-		warn(ctx, r.Warnings()...)
+		Warn(ctx, r.Warnings()...)
 	}
 }
 
@@ -163,7 +204,7 @@ func (s *Service) warnOfLongPeriods(ctx context.Context, owner string, billing c
 	text := func(unix int64) string { return time.Unix(unix, 0).UTC().Format(time.RFC3339) }
 	for name, window := range set.OwnerCalendars() {
 		if c := billing.Cycle(name, window); c.Until > c.Due {
-			warn(ctx, fmt.Sprintf("%s: the running period of %s now ends at %s instead of %s, and keeps its limit: "+
+			Warn(ctx, fmt.Sprintf("%s: the running period of %s now ends at %s instead of %s, and keeps its limit: "+
 				"make up for the extra days with --override and --until", owner, set.PolicyName(name), text(c.Until), text(c.Due)))
 		}
 	}
@@ -173,7 +214,7 @@ func (s *Service) warnOfRefills(ctx context.Context, org, owner string) {
 	balances, _, _ := s.cfg.Owners.Balances.List(org, url.Values{"owner": {owner}}.Get, "", maxReviewed)
 	for _, b := range balances {
 		if b.Refill != nil {
-			warn(ctx, fmt.Sprintf("%s: the refill of %s does not follow the plan, and is still %d a %s: "+
+			Warn(ctx, fmt.Sprintf("%s: the refill of %s does not follow the plan, and is still %d a %s: "+
 				"to change or end it, repeat `sluice balance create` with --refill AMOUNT or none", owner, b.Policy, b.Refill.Amount, b.Refill.Window))
 		}
 	}

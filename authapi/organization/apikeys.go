@@ -51,6 +51,9 @@ type KeyBody struct {
 	State string `json:"state,omitempty"`
 	// EffectiveLimits are the limits in force, the tightest in the long run first. Nodes of earlier releases do not send them.
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
+	// EffectiveScopes and EffectiveOwner are what rules and applications get. They are nil unless scopes.self_service decides them.
+	EffectiveScopes *[]string `json:"effective_scopes"`
+	EffectiveOwner  *string   `json:"effective_owner"`
 }
 
 // NewKeyBody returns a key as the API shows it, without its secret. k has been through [KeyStates.Apply].
@@ -64,6 +67,9 @@ func NewKeyBody(set *policy.Set, k *state.APIKey, a policy.Account, usage *state
 	}
 	if b.Scopes == nil {
 		b.Scopes = []string{}
+	}
+	if set.IsSelfService(a.Organization) {
+		b.EffectiveScopes, b.EffectiveOwner = new(set.CountedScopes(true, k.Scopes)), new(k.OrganizationID)
 	}
 	if k.RateLimit > 0 && k.RateWindow > 0 {
 		b.RateLimit = RateLimitOf(k.RateLimit, k.RateWindow)
@@ -188,6 +194,9 @@ func (s *Service) newKey(c *edge.Call, req CreateKeyRequest) (state.APIKey, erro
 		return key, err
 	}
 	if err := mayGrant(c, key.Scopes, key.ExpiresAt); err != nil {
+		return key, err
+	}
+	if err := s.checkGrant(c, key.OrganizationID, key.Scopes, nil); err != nil {
 		return key, err
 	}
 	if why := bounds.CheckSecret(&key); why != "" {
@@ -417,6 +426,9 @@ func (s *Service) permitUpdate(c *edge.Call, key *state.APIKey, cmd *state.Updat
 		expires = *cmd.ExpiresAt
 	}
 	if err := mayGrant(c, scopes, expires); err != nil {
+		return err
+	}
+	if err := s.checkGrant(c, key.OrganizationID, scopes, key.Scopes); err != nil {
 		return err
 	}
 	if err := s.withinBounds(c, func(b state.KeyBounds) string { return b.CheckUpdate(key, cmd) }); err != nil {

@@ -64,7 +64,7 @@ func (p *Limit) CheckBalance(of Tenant, key []byte, cost int64) limiter.Charge {
 
 // Balances returns the balances that the payer's requests spend on any route. They need not exist.
 func (p *Payer) Balances() (names []quota.BalanceName) {
-	of := subjectParts{organization: p.organization, owner: p.owner, self: p.self}
+	of := subjectParts{organization: p.organization, owner: p.countedOwner(), self: p.self}
 	for _, set := range p.group.routes {
 		for _, l := range set.enforced {
 			if !l.IsBalance() {

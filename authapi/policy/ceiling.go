@@ -28,12 +28,16 @@ func (set *Set) KeyPayer(k *Key) Payer {
 		key: k.First.KeyID, self: k.ID, shared: k.Shared, narrower: k.Narrower,
 		organization: k.Organization, organizationTenant: k.Tenant, seller: k.Seller, owner: k.Owner,
 	}
+	p.selfService = set.selfService != nil && !k.Seller && !k.Foreign
 	p.terms = set.newTerms(k.Plan, k.OrgOverrides, &k.Terms)
+	if p.selfService {
+		p.terms.billing = "" // a former seller's owners keep their billing days, and each day would be a further quota
+	}
 	p.policy, p.group = set.keyPlan(p.terms.plan)
 	if k.Environment == state.EnvTest {
 		p.group = p.group.test
 	}
-	if k.Owner != "" {
+	if k.Owner != "" || p.selfService {
 		p.group = p.group.owned
 	}
 	if own, ok := set.ownRule(k.First); ok {

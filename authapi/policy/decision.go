@@ -12,7 +12,7 @@ import (
 )
 
 // mostCharges is MaxCharges plus capacity for a key's ceiling, for a narrower limit of each further key among its ancestors, and for
-// the limit of guardUnpaid.
+// the limit of guardUnpaid. A session has no ancestors, so that capacity holds the policies by owner of a self-service organization.
 const mostCharges = MaxCharges + state.MaxKeyChain + 1
 
 // Request is what a Decision needs to know about a request, apart from who pays.
@@ -159,7 +159,7 @@ func (d *Decision) subjectParts() subjectParts {
 	s.self = p.self
 	s.user = p.user
 	s.organization = p.organization
-	s.owner = p.owner
+	s.owner = p.countedOwner()
 	s.userTenant = p.userTenant
 	s.organizationTenant = p.organizationTenant
 	s.billing = p.terms.billing

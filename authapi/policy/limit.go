@@ -42,7 +42,8 @@ const (
 	ByUser         Dimension = "user"
 	ByOrganization Dimension = "organization"
 	ByRoute        Dimension = "route"
-	// ByOwner counts by the owner of an API key, within its organization. It does not count keys without an owner.
+	// ByOwner counts by the owner of an API key, within its organization. It does not count keys without an owner. In a
+	// self-service organization, it counts all keys and sessions together.
 	ByOwner Dimension = "owner"
 	// ByCheck counts by the key of a check (POST /api/v1/limits/check) that names the policy, within the caller's organization.
 	// It cannot be combined with other dimensions, and the policy counts no requests.
@@ -295,6 +296,11 @@ func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRou
 	return true
 }
 
+// countsOwnersSessions reports whether p counts the sessions of an owner as it counts the owner's keys.
+func (p *Limit) countsOwnersSessions() bool {
+	return slices.Contains(p.by, ByOwner) && !slices.Contains(p.by, ByKey) && emptyOrHas(p.layers, policyUser)
+}
+
 // hasDimension reports whether the requests of a layer and a route (nil for none) can be counted by d.
 func hasDimension(d Dimension, layer string, r *route.CompiledRoute) bool {
 	switch d {
@@ -413,7 +419,7 @@ type policyGroup struct {
 	routes []*policySet // by route.CompiledRoute.Slot; the first is that of requests without a route
 	// managing is the part of routes[0] that counts managing calls.
 	managing *policySet
-	owned    *policyGroup // in a group for keys: the group of the keys that have an owner
+	owned    *policyGroup // in a group for keys or users: the group of the credentials that count for an owner
 	test     *policyGroup // in a plan's group for keys: the group of its test keys
 }
 
@@ -557,16 +563,25 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		}
 		return g
 	}
+	users := func(plan string) *policyGroup {
+		g := group(policyUser, state.EnvLive, plan, all)
+		// This group may exceed MaxCharges, so that scopes.self_service makes no settings invalid. It is at most two valid groups.
+		g.owned, _ = newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.CompiledRoute) bool {
+			return c.counts(policyUser, state.EnvLive, plan, r) || (c.countsOwnersSessions() && c.counts(policyAPIKey, state.EnvLive, plan, r))
+		})
+		g.owned.plan = plan
+		return g
+	}
 	p.open = group(policyAnonymous, state.EnvLive, "", all)
 	p.failed = group(policyAnonymous, state.EnvLive, "", byAddress)
 	p.keys[""] = keys("")
-	p.users[""] = group(policyUser, state.EnvLive, "", all)
+	p.users[""] = users("")
 	for _, plan := range slices.Sorted(maps.Keys(cfg.Plans)) {
 		if plan == PlanNone {
 			problems = append(problems, fmt.Errorf("plan %s: the name stands for organizations without a plan", plan))
 		}
 		p.keys[plan] = keys(plan)
-		p.users[plan] = group(policyUser, state.EnvLive, plan, all)
+		p.users[plan] = users(plan)
 	}
 	return p, errors.Join(problems...)
 }

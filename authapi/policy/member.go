@@ -14,6 +14,6 @@ func (set *Set) MemberPayer(userID string, org *state.Organization) Payer {
 		p.group = set.policies.users[name]
 	}
 	p.terms.organizationPlan = p.group.plan
-	p.terms.organizationOverrides = org.Overrides
+	set.joinOrganization(&p, org)
 	return p
 }

@@ -18,12 +18,15 @@ type Payer struct {
 	own limiter.Rule
 	// capped means that policy counts the key besides own.
 	capped bool
-	seller bool // the key's organization is a seller
+	// seller means that the organization is a seller. For a personal session, it is known only if the settings depend on it.
+	seller bool
+	// selfService means that the organization's id counts as the owner; see selfservice.go.
+	selfService bool
 	// shared means that several keys spend from the limit. self is then the key's id, and key that of the key that pays.
 	shared   bool
 	self     string
 	narrower []state.KeyLimit // see [state.APIKey.Limits]
-	// The ids that requests are counted by.
+	// The ids that requests are counted by. owner is the stored one; see [Payer.countedOwner].
 	key, user, organization, owner string
 	// The customers for whom the buckets of the user and of the organization count; see [TenantOf].
 	userTenant, organizationTenant limiter.Tenant
@@ -43,6 +46,8 @@ type Key struct {
 	Terms        state.OwnerTerms // of the owner
 	OrgOverrides state.Overrides
 	Seller       bool // the organization is a seller
+	// Foreign means that the key stands for a token of another issuer, to which scopes.self_service does not apply.
+	Foreign bool
 }
 
 // KeyOf returns what decides the limits of k, which belongs to a. It leaves out the Tenant.
@@ -74,14 +79,39 @@ func (set *Set) UserPayer(plans PlanState, userID, own string) (p Payer, err err
 	}
 	p.terms.organizationPlan = p.group.plan
 	byOrganization := func(l *Limit) bool { return l.by[0] == ByOrganization } // it is the first of the dimensions
-	if !slices.ContainsFunc(set.policies.configured, byOrganization) {
-		return p, nil // no override can apply, so the organization need not be read
+	if set.selfService == nil && !slices.ContainsFunc(set.policies.configured, byOrganization) {
+		return p, nil // neither the list nor an override can apply, so the organization need not be read
 	}
 	org, err := plans.Organization(own)
+	set.joinOrganization(&p, org)
+	return p, err
+}
+
+// joinOrganization gives the payer of a session what follows from its organization, which may be nil.
+func (set *Set) joinOrganization(p *Payer, org *state.Organization) {
 	if org != nil {
+		p.seller = org.Seller
 		p.terms.organizationOverrides = org.Overrides
 	}
-	return p, err
+	if set.IsSelfService(org) {
+		p.selfService = true
+		p.group = p.group.owned
+		p.terms.plan = p.terms.organizationPlan // as for a key, so that both get the same limit from a policy by owner
+	}
+}
+
+// IsSelfService reports whether the credential belongs to a self-service organization.
+func (p *Payer) IsSelfService() bool { return p.selfService }
+
+// OfSeller reports whether the credential is known to belong to a seller.
+func (p *Payer) OfSeller() bool { return p.seller }
+
+// countedOwner returns the owner that policies count by, or "".
+func (p *Payer) countedOwner() string {
+	if p.selfService {
+		return p.organization
+	}
+	return p.owner
 }
 
 // subject returns the id that the payer's own limit counts by.

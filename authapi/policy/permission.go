@@ -55,6 +55,12 @@ func (c *Catalog) ValidScope(scope string) bool {
 	return ok && len(scope) <= maxScopeLen && slices.Contains(c.all, resource) && validAction(action)
 }
 
+// WellFormedScope reports whether a key could be given this scope, if the settings had its resource.
+func WellFormedScope(scope string) bool {
+	resource, action, _ := strings.Cut(scope, ":")
+	return scope == "*" || (len(scope) <= maxScopeLen && validResource(resource) && validAction(action))
+}
+
 func resourceOf(scope string) string {
 	resource, _, _ := strings.Cut(scope, ":")
 	return resource

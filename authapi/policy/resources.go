@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"sluice/authapi/policy/route"
+	"sluice/authapi/web"
 )
 
 const balancesResource = "balances"
@@ -78,6 +79,9 @@ type Catalog struct {
 	all     []string // see Resources
 	offered []string
 	issuers bool // the tokens of other issuers are accepted
+
+	selfService        []string // nil if the settings have no such list; see selfservice.go
+	selfServiceSetting web.Setting
 }
 
 // NewCatalog returns the catalog of a configuration that lists these resources and has these routes.

@@ -17,9 +17,13 @@ type Subject struct {
 	OrganizationID string
 	// Environment narrows an owner or an organization to its keys of one environment; "" for all its requests.
 	Environment string
-	Note        string // why its requests may count elsewhere, "" if they do not
-	Rejected    bool   // its credential is not accepted, so no request passes, whatever its limits have left
-	Buckets     []SubjectBucket
+	// SelfService is the result of [Catalog.selfServiceNote] if the subject belongs to a self-service organization, and otherwise "".
+	SelfService string
+	// CountedOwner is set for a key; see [Catalog.CountedOwner].
+	CountedOwner string
+	Note         string // why its requests may count elsewhere, "" if they do not
+	Rejected     bool   // its credential is not accepted, so no request passes, whatever its limits have left
+	Buckets      []SubjectBucket
 	// Windowless are the subject's balances and slots. They cannot be reset, and Left does not work for them.
 	Windowless []SubjectBucket
 	// Others are the policies that also count by another dimension, so that the subject alone does not identify a bucket.
@@ -141,6 +145,8 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 	payer := set.KeyPayer(key)
 	p, ceiling := made.of(&payer, a.Now.UnixMilli())
 	group := payer.group
+	out.CountedOwner = payer.countedOwner()
+	out.SelfService = set.selfServiceNote(a.Organization, k.Scopes)
 	planSource := payer.terms.source(payer.policy, a.Now.UnixMilli())
 	sourceOf := func(keyID string) string {
 		if keyID == k.ID {
@@ -163,7 +169,7 @@ func (set *Set) ExplainKey(limits Limits, out Subject, k *state.APIKey, a Accoun
 		child := made.child(set, &payer, i)
 		out.Buckets = append(out.Buckets, bucketOf(limits, child, sourceOf(l.KeyID), []byte(l.KeyID), payer.tenant()))
 	}
-	of := subjectParts{key: payer.key, self: k.ID, organization: k.OrganizationID, owner: k.Owner, organizationTenant: key.Tenant}
+	of := subjectParts{key: payer.key, self: k.ID, organization: k.OrganizationID, owner: payer.countedOwner(), organizationTenant: key.Tenant}
 	set.addConfiguredBuckets(limits, &out, []*policyGroup{group}, a, of, ByKey, ByOrganization, ByOwner)
 	out.Buckets = appendManagingLimit(out.Buckets, limits, p, ceiling, payer.shared, k.ID, key.Tenant)
 	return out.named()
@@ -187,7 +193,8 @@ func (set *Set) ExplainOwner(limits Limits, out Subject, a Account, owner string
 	for i, g := range groups {
 		groups[i] = g.owned
 	}
-	of := subjectParts{organization: org.ID, owner: owner, organizationTenant: TenantOf(limits, org.Tenant())}
+	out.SelfService = set.selfServiceNote(org, []string{"*"})
+	of := subjectParts{organization: org.ID, owner: set.CountedOwner(org, owner), organizationTenant: TenantOf(limits, org.Tenant())}
 	set.addConfiguredBuckets(limits, &out, groups, a, of, ByOwner, ByOrganization)
 	return out.named()
 }
@@ -207,7 +214,7 @@ func (set *Set) ExplainUser(limits Limits, out Subject, plans PlanState, user *s
 	out.Buckets = []SubjectBucket{bucketOf(limits, p, source, []byte(user.ID), Tenant{ID: user.ID, Account: true})}
 	tenant := TenantOf(limits, user.ID)
 	of := subjectParts{user: user.ID, organization: user.PersonalOrg, userTenant: tenant, organizationTenant: tenant}
-	set.addConfiguredBuckets(limits, &out, []*policyGroup{group}, a, of, ByUser, ByOrganization)
+	set.addOrganizationsBuckets(limits, &out, []*policyGroup{group}, a, of, ByUser, ByOrganization)
 	out.Buckets = appendManagingLimit(out.Buckets, limits, p, nil, false, user.ID, 0)
 	return out.named()
 }
@@ -219,8 +226,20 @@ func (set *Set) ExplainOrganization(limits Limits, out Subject, a Account) (Subj
 		groups = append(groups, set.policies.users[groups[0].plan])
 	}
 	of := subjectParts{organization: org.ID, organizationTenant: TenantOf(limits, org.Tenant())}
-	set.addConfiguredBuckets(limits, &out, groups, a, of, ByOrganization)
+	set.addOrganizationsBuckets(limits, &out, groups, a, of, ByOrganization)
 	return out.named()
+}
+
+// addOrganizationsBuckets is addConfiguredBuckets for a subject that has an owner only in a self-service organization.
+func (set *Set) addOrganizationsBuckets(limits Limits, out *Subject, groups []*policyGroup, a Account, of subjectParts, have ...Dimension) {
+	if set.IsSelfService(a.Organization) {
+		of.owner, have = of.organization, append(have, ByOwner)
+		out.SelfService = set.selfServiceNote(a.Organization, []string{"*"})
+		for i, g := range groups {
+			groups[i] = g.owned
+		}
+	}
+	set.addConfiguredBuckets(limits, out, groups, a, of, have...)
 }
 
 // ExplainAddress returns out with the buckets that count the requests of an address.

@@ -48,6 +48,9 @@ func (set *Set) termsOf(a Account) terms {
 		return terms{}
 	}
 	owner := a.Owner.Terms(a.Organization)
+	if set.IsSelfService(a.Organization) {
+		owner = state.OwnerTerms{}
+	}
 	return set.newTerms(a.Organization.Plan, a.Organization.Overrides, &owner)
 }
 

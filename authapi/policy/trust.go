@@ -23,7 +23,7 @@ func (p *Payer) Trust() Trust {
 	switch {
 	case p.owner != "":
 		return TrustOwner
-	case p.seller:
+	case p.seller && p.key != "":
 		return TrustAll
 	}
 	return TrustOrganization

@@ -26,18 +26,25 @@ type riskKind int
 
 const (
 	skipsQuota riskKind = iota + 1
+	planSkipsQuota
 	spendsLiveUnits
 	viewerWrites
+	viewerHasEveryScope // viewerWrites under settings without scopes.self_service
 )
 
 // riskWarnings are formats that take the routes.
 var riskWarnings = map[riskKind]string{
 	skipsQuota: "a key without an owner skips the quota by owner, and uses %s for free: " +
 		"give it an owner with `sluice key update KEY --owner OWNER`, or require a plan that its organization lacks in the rules",
+	planSkipsQuota: "the plan's quota at %s counts only by owner, so this organization skips it with a session or a key without an owner, " +
+		"and gets a fresh one with each owner that it invents: set scopes.self_service, which makes the organization one customer",
 	spendsLiveUnits: "a test key spends the same quota or credits as its owner's live keys at %s: " +
 		`add environments = ["live"] to the rules to refuse test keys, or to the policy to exempt them`,
 	viewerWrites: "a viewer can write to %s, because a rule without scopes admits every role: " +
 		`require a scope such as "orders:write" for the methods that write`,
+	viewerHasEveryScope: "a viewer can write to %s, because a rule without scopes admits every role: " +
+		`require a scope such as "orders:write" for the methods that write, and set scopes.self_service, ` +
+		"because without it every account has every scope in its personal organization",
 }
 
 // AtRisk reports whether a key can have a [Risk] under any settings. A customer's live key cannot, so its account need not be read.
@@ -56,11 +63,25 @@ func (set *Set) KeyRisk(k *state.APIKey, a Account) Risk {
 	if !AtRisk(k) {
 		return Risk{}
 	}
-	r := Risk{kind: skipsQuota, plan: set.termsOf(a).plan, environment: k.Environment, scopes: strings.Join(k.Scopes, " ")}
-	if k.Owner != "" {
+	scopes := set.CountedScopes(set.IsSelfService(a.Organization), k.Scopes)
+	r := Risk{kind: skipsQuota, plan: set.termsOf(a).plan, environment: k.Environment, scopes: strings.Join(scopes, " ")}
+	switch {
+	case set.CountedOwner(a.Organization, k.Owner) == "":
+	case k.Environment == state.EnvTest:
 		r.kind = spendsLiveUnits
+	default:
+		return Risk{}
 	}
 	return r
+}
+
+// PlanRisk returns the risk of an organization's plan. A seller's plan has none, because it is meant for the seller's owners.
+func (set *Set) PlanRisk(org *state.Organization) Risk {
+	plan := set.termsOf(Account{Organization: org}).plan
+	if plan == "" || org.Seller || set.IsSelfService(org) {
+		return Risk{}
+	}
+	return Risk{kind: planSkipsQuota, plan: plan, environment: state.EnvLive, scopes: "*"}
 }
 
 // MemberRisk returns the risk of a role in an organization.
@@ -68,7 +89,11 @@ func (set *Set) MemberRisk(role string, org *state.Organization) Risk {
 	if role != state.RoleViewer {
 		return Risk{}
 	}
-	return Risk{kind: viewerWrites, plan: set.termsOf(Account{Organization: org}).plan, environment: state.EnvLive}
+	r := Risk{kind: viewerWrites, plan: set.termsOf(Account{Organization: org}).plan, environment: state.EnvLive}
+	if set.selfService == nil {
+		r.kind = viewerHasEveryScope
+	}
+	return r
 }
 
 // RoutesAtRisk returns the sorted names of the routes at which a risk comes true. The risk must come from this Set.
@@ -87,7 +112,7 @@ func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool
 	if risk.kind == 0 || !set.admitsRisk(risk, need.Rule) {
 		return false
 	}
-	if risk.kind == viewerWrites {
+	if risk.kind == viewerWrites || risk.kind == viewerHasEveryScope {
 		return method != http.MethodGet
 	}
 	if need.Rule.Cost == 0 {
@@ -101,18 +126,26 @@ func (set *Set) comesTrue(risk Risk, r *route.CompiledRoute, method string) bool
 	}
 	pays := func(plan string, owned bool) bool { return len(set.soldAt(&need, plan, risk.environment, owned)) > 0 }
 	onlyOwnersPay := func(plan string) bool { return pays(plan, true) && !pays(plan, false) }
+	if risk.kind == planSkipsQuota {
+		return onlyOwnersPay(risk.plan)
+	}
 	return !pays(risk.plan, false) && slices.ContainsFunc(append(set.Plans(), ""), onlyOwnersPay)
 }
 
 // admitsRisk reports whether a rule admits the caller because of its credential. rule may be nil.
 func (set *Set) admitsRisk(risk Risk, rule *route.Rule) bool {
-	if rule == nil || rule.Anonymous || !rule.AdmitsOwn() {
-		return false
-	}
 	lacks := func(scope string) bool {
 		return set.ForeignScope(scope) || !state.ScopeAllows(strings.Fields(risk.scopes), scope)
 	}
-	return rule.AdmitsPlan(cmp.Or(risk.plan, PlanNone)) && rule.AdmitsEnvironment(risk.environment) && !slices.ContainsFunc(rule.Scopes, lacks)
+	return admitsOwn(rule, risk.plan, risk.environment) && !slices.ContainsFunc(rule.Scopes, lacks)
+}
+
+// admitsOwn reports whether a rule, which may be nil, needs a credential, and admits one of Sluice's own that has the rule's scopes.
+func admitsOwn(rule *route.Rule, plan, environment string) bool {
+	if rule == nil || rule.Anonymous || !rule.AdmitsOwn() {
+		return false
+	}
+	return rule.AdmitsPlan(cmp.Or(plan, PlanNone)) && rule.AdmitsEnvironment(environment)
 }
 
 // soldAt returns the quotas and balances that a key's request spends.
@@ -131,17 +164,22 @@ func (set *Set) soldAt(need *route.Requirement, plan, environment string, owned 
 
 // Warning says what happens at these routes, and how to cure it. It returns "" for no routes.
 func (r Risk) Warning(routes []string) string {
-	const most = 3
-	at := "the routes " + strings.Join(routes[:min(len(routes), most)], ", ")
-	switch {
-	case len(routes) == 0:
+	if len(routes) == 0 {
 		return ""
-	case len(routes) == 1:
-		at = "the route " + routes[0]
-	case len(routes) > most:
-		at += fmt.Sprintf(" and %d more", len(routes)-most)
 	}
-	return fmt.Sprintf(riskWarnings[r.kind], at)
+	return fmt.Sprintf(riskWarnings[r.kind], NameRoutes(routes, 3))
+}
+
+// NameRoutes returns a text such as "the routes a, b and 2 more", with at most so many names. routes must not be empty.
+func NameRoutes(routes []string, most int) string {
+	if len(routes) == 1 {
+		return "the route " + routes[0]
+	}
+	text := "the routes " + strings.Join(routes[:min(len(routes), most)], ", ")
+	if len(routes) > most {
+		text += fmt.Sprintf(" and %d more", len(routes)-most)
+	}
+	return text
 }
 
 // ScopeWarning returns a warning if a key's scopes are too wide for its holder under any settings, or "".

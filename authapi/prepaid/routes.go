@@ -136,7 +136,11 @@ func (s *Service) handleOwn(c *edge.Call) error {
 		if err != nil {
 			return err
 		}
-		if r == nil || c.Settings.OutOfReach(name, c.Principal.IsTest(), c.Principal.Owner) != "" {
+		owner := c.Principal.Owner
+		if name.By == quota.ByOwner {
+			owner = c.Principal.CountedOwner()
+		}
+		if r == nil || c.Settings.OutOfReach(name, c.Principal.IsTest(), owner) != "" {
 			continue
 		}
 		b, err := s.Get(ctx, name)

@@ -198,7 +198,7 @@ func (n *Note) owner() string {
 	if n.Principal.Method == credential.MethodAnonymous && n.Failed != nil {
 		return n.Failed.Owner
 	}
-	return n.Principal.Owner
+	return n.Principal.CountedOwner()
 }
 
 // foreignOrganization returns the organization in the request's token if another issuer made that token, and otherwise "".

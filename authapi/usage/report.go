@@ -62,6 +62,9 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 		q.organization = org.ID
 		q.tenant = org.Tenant()
 	}
+	if key != nil {
+		key = withOwner(key, s.cfg.InForce.Live().CountedOwner(org, key.Owner))
+	}
 	if r.self != nil {
 		if err := q.confine(r.self, key); err != nil {
 			return nil, nil, err
@@ -88,6 +91,13 @@ func (s *Service) Report(ctx context.Context, r Request) (*Report, *Export, erro
 	report.NextCursor = q.cursors.Cursor(next)
 	report.Quotas, err = s.Quotas(ctx, org, q.owner, q.environment, key)
 	return report, nil, err
+}
+
+// withOwner returns a copy of a key with the owner under which its requests are counted.
+func withOwner(key *state.APIKey, owner string) *state.APIKey {
+	counted := *key
+	counted.Owner = owner
+	return &counted
 }
 
 // zonesOf returns the time zones of a request. If it is about one owner, dates and days are those of the owner.

@@ -55,6 +55,7 @@ func (s *Service) handleOwnReport(c *edge.Call) (err error) {
 		if err != nil {
 			return err
 		}
+		r.self = withOwner(r.self, c.Principal.CountedOwner())
 	}
 	return s.writeReport(c, r, s.cfg.Organizations.WatchKey(c))
 }
