@@ -11,14 +11,30 @@ import (
 	"sluice/node/adminapi"
 )
 
+// setSeller warns of what the change means for the organization's keys, periods and balances.
+func (a *Server) setSeller(r *http.Request, in adminapi.SellerRequest) (operator.Organization, error) {
+	if in.Seller == nil {
+		return operator.Organization{}, web.Invalid("seller", "is required: true or false")
+	}
+	id := r.PathValue("organization")
+	a.editor.CatchUp(r.Context())
+	old, _ := a.fsm.View().Organization(id) // SetSeller reports a wrong id
+	changed, err := a.api.Sellers().SetSeller(r.Context(), adminhttp.Operator(r), id, *in.Seller, in.Note)
+	if err != nil || old == nil || old.Seller == changed.Seller {
+		return changed, err
+	}
+	org := *old
+	org.Seller = changed.Seller
+	notes, err := a.settings.SellerNotes(&org)
+	if err != nil { // the change is made, so the call must not fail
+		notes = append(notes, "its consequences could not be computed: "+err.Error())
+	}
+	operator.Warn(r.Context(), notes...)
+	return changed, nil
+}
+
 func ownerRoutes(api *authapi.Server) []adminhttp.Route {
 	return []adminhttp.Route{
-		adminhttp.JSON(adminapi.SetSeller, func(r *http.Request, in adminapi.SellerRequest) (operator.Organization, error) {
-			if in.Seller == nil {
-				return operator.Organization{}, web.Invalid("seller", "is required: true or false")
-			}
-			return api.Sellers().SetSeller(r.Context(), adminhttp.Operator(r), r.PathValue("organization"), *in.Seller, in.Note)
-		}),
 		adminhttp.JSON(adminapi.SetOverrides, func(r *http.Request, in adminapi.OverridesRequest) (operator.Organization, error) {
 			if in.Overrides == nil {
 				return operator.Organization{}, web.Invalid("overrides", "is required; [] removes all")

@@ -50,8 +50,11 @@ func (a *Server) routes() []adminhttp.Route {
 		adminhttp.Get(adminapi.ListSettingsVersions, a.settingsVersions),
 		adminhttp.Get(adminapi.GetSettingsVersion, a.settingsVersion),
 		adminhttp.JSONUpTo(adminapi.CheckSettings, maxSettingsBody, a.checkSettings),
+		adminhttp.JSON(adminapi.PreviewSelfService, a.previewSelfService),
 		adminhttp.JSONUpTo(adminapi.PutSettings, maxSettingsBody, a.putSettings),
 		adminhttp.JSON(adminapi.RollBackSettings, a.rollBackSettings),
+
+		adminhttp.JSON(adminapi.SetSeller, a.setSeller),
 
 		adminhttp.Raw(adminapi.GetContents, a.contents),
 		adminhttp.Raw(adminapi.Backup, a.backup),

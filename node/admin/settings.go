@@ -69,6 +69,15 @@ func (a *Server) checkSettings(r *http.Request, in adminapi.SettingsCheck) (admi
 	return a.settings.Plan(settings.Change{Source: source, Text: text})
 }
 
+func (a *Server) previewSelfService(r *http.Request, in adminapi.SelfServiceQuestion) (adminapi.SelfServicePreview, error) {
+	if in.Scopes == nil {
+		return adminapi.SelfServicePreview{}, web.Invalid("scopes", "is required; [] stands for the default of the edition 2027")
+	}
+	a.editor.CatchUp(r.Context())
+	notes, err := a.settings.PreviewSelfService(in.Scopes)
+	return adminapi.SelfServicePreview{Notes: append([]string{}, notes...)}, err
+}
+
 func (a *Server) putSettings(r *http.Request, in adminapi.SettingsPut) (adminapi.SettingsApplied, error) {
 	if in.Text == nil || in.ExpectedVersion == nil {
 		return adminapi.SettingsApplied{}, web.NewAdminProblem(http.StatusUnprocessableEntity, "invalid_input", "text and expected_version are required")

@@ -45,6 +45,7 @@ type ConsoleOperator struct {
 	Cluster        string    `json:"cluster"`
 	Node           string    `json:"node"`
 	ScopeResources []string  `json:"scope_resources"`
+	SelfService    *[]string `json:"self_service,omitempty"` // scopes.self_service, if the settings have it
 	Plans          []string  `json:"plans"`
 	PublicURL      string    `json:"public_url"`
 }

@@ -8,6 +8,7 @@ var (
 	ListSettingsVersions = get[SettingsVersions]("/v1/settings/versions", Read)
 	GetSettingsVersion   = get[Settings]("/v1/settings/versions/{version}", Read)
 	CheckSettings        = post[SettingsCheck, SettingsPlan]("/v1/settings/check", Read)
+	PreviewSelfService   = post[SelfServiceQuestion, SelfServicePreview]("/v1/settings/self-service/preview", Read)
 	PutSettings          = declare[SettingsPut, SettingsApplied]("PUT /v1/settings", Operate)
 	RollBackSettings     = post[SettingsRollback, SettingsApplied]("/v1/settings/rollback", Operate)
 )
@@ -47,6 +48,16 @@ type SettingsCheck struct {
 	Text    *string `json:"text,omitempty"`
 	Source  string  `json:"source,omitempty"` // the document's name in mistakes; "settings", unless given
 	Version *uint64 `json:"version,omitempty"`
+}
+
+// SelfServiceQuestion is the body of [PreviewSelfService].
+type SelfServiceQuestion struct {
+	Scopes []string `json:"scopes"` // required
+}
+
+// SelfServicePreview says what keys and organizations would lose under another scopes.self_service.
+type SelfServicePreview struct {
+	Notes []string `json:"notes"`
 }
 
 // SettingsPut is the body of [PutSettings].

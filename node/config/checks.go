@@ -55,6 +55,7 @@ var checks = []check{
 	{"routes turn the console off", inForce((*Config).consoleFindings)},
 	{"a host has no certificate", inForce((*Config).uncoveredHostFindings)},
 	{"strangers can get in", inForce((*Config).doorFindings)},
+	{"accounts have other scopes than it seems", inForce((*Config).selfServiceFindings)},
 	{"a route takes other tokens than it seems to", inForce((*Config).accessFindings)},
 	{"an issuer serves strangers too", inForce((*Config).sharedIssuerFindings)},
 	{"a pasted key cannot be used", inForce((*Config).pastedKeyFindings)},

@@ -306,7 +306,7 @@ func (c *Config) API(in *Config) (authapi.Config, error) {
 		Auth:     c.Auth.api(),
 		OAuth:    oauth,
 
-		Limit: live.Limit, Routes: live.Routes, Issuers: live.Issuers, ScopeResources: live.ScopeResources,
+		Limit: live.Limit, Routes: live.Routes, Issuers: live.Issuers, ScopeResources: live.ScopeResources, SelfServiceScopes: live.SelfServiceScopes,
 	}
 	api.Auth.RegistrationClosed = *live.RegistrationClosed
 	c.HTTP.applyTo(&api)
@@ -333,6 +333,6 @@ func (c *Config) APILive() (authapi.LiveConfig, error) {
 	}
 	return authapi.LiveConfig{
 		Limit: limit, Routes: list, ScopeResources: resources, RedirectURIs: slices.Clone(c.OAuth.RedirectURIs),
-		Issuers: issuers, RegistrationClosed: new(c.Auth.Registration == "closed"),
+		Issuers: issuers, RegistrationClosed: new(c.Auth.Registration == "closed"), SelfServiceScopes: c.Scopes.SelfService,
 	}, nil
 }

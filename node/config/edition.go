@@ -28,6 +28,7 @@ var editionDefaults = []editionDefault{
 		"routes.credentials", "an empty list means the default places", "an empty list means no place, if all the route's rules are anonymous",
 		func(c *Config) { routes.HonorEmptyCredentials(c.Routes) },
 	},
+	{selfServiceKey, "all scopes", "none", func(c *Config) { c.Scopes.SelfService = &[]string{} }},
 }
 
 // applyEdition gives the settings that are left out the edition's defaults. loaded selects those that have just been read.

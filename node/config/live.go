@@ -40,6 +40,7 @@ var liveSections = []liveSection{
 	{"limits.descriptors", func(c, d *Config) { c.Limits.Descriptors = d.Limits.Descriptors }},
 	{"routes", func(c, d *Config) { c.Routes = d.Routes }},
 	{"scopes.resources", func(c, d *Config) { c.Scopes.Resources = d.Scopes.Resources }},
+	{selfServiceKey, func(c, d *Config) { c.Scopes.SelfService = d.Scopes.SelfService }},
 	{"oauth.redirect_uris", func(c, d *Config) { c.OAuth.RedirectURIs = d.OAuth.RedirectURIs }},
 	{"auth.registration", func(c, d *Config) { c.Auth.Registration = d.Auth.Registration }},
 	{"auth.issuers", func(c, d *Config) { c.Auth.Issuers = d.Auth.Issuers }},
@@ -319,6 +320,7 @@ func (c *Config) liveValues() (list []tomlfile.Value) {
 	}
 	list = append(list, routes.Values(c.Routes)...)
 	add("scopes.resources", tomlfile.Text(c.Scopes.Resources))
+	list = append(list, c.selfServiceValues()...)
 	add("oauth.redirect_uris", tomlfile.Text(c.OAuth.RedirectURIs))
 	add("auth.registration", tomlfile.Text(c.Auth.Registration))
 	return append(list, c.issuerValues()...)
@@ -383,6 +385,7 @@ func (c *Config) Compile() (*policy.Set, error) {
 		return nil, err
 	}
 	set.UseIssuers(c.issuerSettings())
+	set.UseSelfService(c.Scopes.SelfService)
 	return set, nil
 }
 

@@ -50,10 +50,16 @@ func (c *Config) doorFindings() (found []Finding) {
 	if len(readable) > 0 {
 		may = append(may, "read "+strings.Join(readable, ", "))
 	}
-	if len(may) > 0 {
+	switch {
+	case len(may) == 0:
+	case c.Scopes.SelfService == nil:
 		found = append(found, finding.New("auth.registration",
 			`auth.registration is "open", and anybody who registers has every scope and may `+strings.Join(may, ", and "),
-			`set auth.registration = "closed", or name plans in the rules (docs/operate/checklist.md#decide-who-may-come-in)`))
+			`set auth.registration = "closed", or name plans in the rules, or set scopes.self_service (docs/operate/checklist.md#decide-who-may-come-in)`))
+	default:
+		found = append(found, finding.New("auth.registration",
+			`auth.registration is "open", and a rule without scopes admits every account, so anybody who registers may `+strings.Join(may, ", and "),
+			`set auth.registration = "closed", or name scopes or plans in the rules (docs/operate/checklist.md#decide-who-may-come-in)`))
 	}
 	if !c.Auth.Invitations {
 		found = append(found, finding.New("auth.invitations", "whoever registers can add any user to an organization without asking that user",
@@ -68,12 +74,15 @@ func (c *Config) doorFindings() (found []Finding) {
 }
 
 // openToStrangers reports whether a new account is enough for some request. It names the routes at which the account may only read,
-// and those at which it may write.
+// and those at which it may write. It does not name what scopes.self_service grants on purpose.
 func (c *Config) openToStrangers() (passes bool, readable, writable []string) {
-	scopes := c.catalog()
-	admits := func(r routes.Rule) bool { return r.AdmitsStrangers(scopes.ForeignScope) }
+	lacks := c.accountLacks()
+	opens := func(r routes.Rule) bool { return r.AdmitsStrangers(lacks) }
+	admits := func(r routes.Rule) bool { return opens(r) && (c.Scopes.SelfService == nil || len(r.Scopes) == 0) }
+	passes = len(c.Routes) == 0 || c.RoutesDefault == "allow"
 	for i, entry := range c.Routes {
-		name := fmt.Sprintf("routes[%d] (%s%s)", i, entry.Host, entry.Path)
+		passes = passes || slices.ContainsFunc(entry.Rules, opens)
+		name := routeAt(i, &entry)
 		switch {
 		case slices.ContainsFunc(entry.Rules, func(r routes.Rule) bool { return admits(r) && r.Writes() }):
 			writable = append(writable, name)
@@ -81,5 +90,10 @@ func (c *Config) openToStrangers() (passes bool, readable, writable []string) {
 			readable = append(readable, name)
 		}
 	}
-	return len(c.Routes) == 0 || c.RoutesDefault == "allow" || len(readable)+len(writable) > 0, readable, writable
+	return passes, readable, writable
+}
+
+// routeAt names a route by its position and its place.
+func routeAt(i int, entry *routes.Entry) string {
+	return fmt.Sprintf("routes[%d] (%s%s)", i, entry.Host, entry.Path)
 }

@@ -9,6 +9,7 @@ import (
 	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/settings/impact"
+	"sluice/raftfsm/state"
 )
 
 // The timeouts bound the count of customers, so that a cluster of any size can apply settings and show its status.
@@ -51,16 +52,44 @@ func (lv *Live) Warnings() ([]string, error) {
 
 // consequences returns the notes of an [impact.Change]. before may be nil.
 func (lv *Live) consequences(before, after *config.Config, timeout time.Duration) (notes []string, err error) {
-	change := impact.Change{State: lv.fsm.View(), Limits: lv.limits, Now: lv.limits.Now(), Timeout: timeout}
+	change, err := lv.change(before, after, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return change.Notes()
+}
+
+// change returns the change from one configuration to another. before may be nil.
+func (lv *Live) change(before, after *config.Config, timeout time.Duration) (change *impact.Change, err error) {
+	change = &impact.Change{State: lv.fsm.View(), Limits: lv.limits, Now: lv.limits.Now(), Timeout: timeout}
 	if before != nil {
 		if change.Before, err = before.Compile(); err != nil {
 			return nil, err
 		}
 	}
-	if change.After, err = after.Compile(); err != nil {
+	change.After, err = after.Compile()
+	return change, err
+}
+
+// PreviewSelfService names what keys and organizations would lose if scopes.self_service were this list.
+func (lv *Live) PreviewSelfService(list []string) ([]string, error) {
+	before := &lv.now.Load().live.Config
+	after := *before
+	after.Scopes.SelfService = &list
+	change, err := lv.change(before, &after, changeTimeout)
+	if err != nil {
 		return nil, err
 	}
-	return change.Notes()
+	return change.SelfServiceNotes()
+}
+
+// SellerNotes names the consequences for an organization that has just become a seller, or has ceased to be one.
+func (lv *Live) SellerNotes(org *state.Organization) ([]string, error) {
+	change, err := lv.change(nil, &lv.now.Load().live.Config, changeTimeout)
+	if err != nil {
+		return nil, err
+	}
+	return change.SellerNotes(org)
 }
 
 // onlyLimits reports whether nothing changes but the sizes of limits. Such a change is often urgent, and needs no count.

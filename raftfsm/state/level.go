@@ -130,6 +130,7 @@ const (
 	// Level12 is the level of 0.12.0.
 	//   - An issuer's jwks can be in PEM, or have only keys with coordinates of another size.
 	//   - A route in the live settings can have parent and bypasses.
+	//   - The live settings can have scopes.self_service.
 	Level12 = 12
 )
 

@@ -100,6 +100,7 @@ var adminRoles = map[string]adminapi.Role{
 	"GET /v1/settings":                                  adminapi.Read,
 	"GET /v1/settings/versions":                         adminapi.Read,
 	"GET /v1/settings/versions/{version}":               adminapi.Read,
+	"POST /v1/settings/self-service/preview":            adminapi.Read,
 	"POST /v1/settings/check":                           adminapi.Read,
 	"PUT /v1/settings":                                  adminapi.Operate,
 	"POST /v1/settings/rollback":                        adminapi.Operate,

@@ -106,9 +106,9 @@ type Rule struct {
 }
 
 // AdmitsStrangers reports whether a new account is enough to pass. A rule that admits anonymous requests is open on purpose.
-// foreign reports whether only another issuer can grant a scope.
-func (r Rule) AdmitsStrangers(foreign func(scope string) bool) bool {
-	return !r.Anonymous && r.admitsOwn() && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone)) && !slices.ContainsFunc(r.Scopes, foreign)
+// lacks reports whether such an account lacks a scope.
+func (r Rule) AdmitsStrangers(lacks func(scope string) bool) bool {
+	return !r.Anonymous && r.admitsOwn() && (len(r.Plans) == 0 || slices.Contains(r.Plans, authapi.PlanNone)) && !slices.ContainsFunc(r.Scopes, lacks)
 }
 
 // Writes reports whether the rule covers a method that changes something.

@@ -21,6 +21,7 @@ const (
 type customer struct {
 	kind            string
 	plan, inherited string // inherited is the plan of an owner's organization
+	seller          bool   // of an organization
 }
 
 // planIn returns the stored name of the plan that applies, or policy.PlanNone.
@@ -31,6 +32,14 @@ func (who customer) planIn(set *policy.Set) string {
 		}
 	}
 	return policy.PlanNone
+}
+
+// callerIn returns the kind of caller that stands for an organization's keys.
+func (who customer) callerIn(set *policy.Set) string {
+	if set.IsSelfService(&state.Organization{Seller: who.seller}) {
+		return policy.OwnersKeys
+	}
+	return policy.OwnerlessKeys
 }
 
 // counts is what the records say about a change.
@@ -70,7 +79,7 @@ func (c *Change) countCustomers(n *counts) error {
 			if last = org.ID; org.DeletedAt != 0 {
 				continue
 			}
-			c.countCustomer(n, customer{kind: kindOrganization, plan: org.Plan}, org.Overrides)
+			c.countCustomer(n, customer{kind: kindOrganization, plan: org.Plan, seller: org.Seller}, org.Overrides)
 			if err := c.countOwners(n, &org); err != nil {
 				return err
 			}
@@ -83,7 +92,7 @@ func (c *Change) countCustomers(n *counts) error {
 // countOwners counts the owners of a seller. Those of other organizations have no plans or overrides.
 func (c *Change) countOwners(n *counts, org *state.Organization) (err error) {
 	count := func(o *state.Owner) (listed bool) {
-		c.countCustomer(n, customer{kindOwner, o.Plan, org.Plan}, o.Overrides)
+		c.countCustomer(n, customer{kind: kindOwner, plan: o.Plan, inherited: org.Plan}, o.Overrides)
 		return false
 	}
 	for last, more := "", org.Seller; more && err == nil && !n.late(); more = last != "" {
@@ -124,11 +133,7 @@ func (c *Change) countQuotas(n *counts) error {
 
 // countPeriod counts a quota that is lost while its present window is in use.
 func (c *Change) countPeriod(n *counts, id quota.ID, r *quota.Record, book *quota.Book) {
-	if !c.loses(func(set *policy.Set) bool { return set.CountsQuota(c.Limits, id, r.Label) }) {
-		return
-	}
-	window := r.Tally(id, book, 0)
-	if window.Roll(quota.PartsOf(id, r.Cycle).At(c.Now.UnixMilli()), r.Limit); window.Load() == 0 {
+	if !c.loses(func(set *policy.Set) bool { return set.CountsQuota(c.Limits, id, r.Label) }) || !c.running(id, r, book) {
 		return
 	}
 	const noun = "running period"
@@ -137,4 +142,11 @@ func (c *Change) countPeriod(n *counts, id quota.ID, r *quota.Record, book *quot
 	} else {
 		n.byPolicy.add(name, noun, 1)
 	}
+}
+
+// running reports whether something was spent in a quota's present window.
+func (c *Change) running(id quota.ID, r *quota.Record, book *quota.Book) bool {
+	window := r.Tally(id, book, 0)
+	window.Roll(quota.PartsOf(id, r.Cycle).At(c.Now.UnixMilli()), r.Limit)
+	return window.Load() != 0
 }

@@ -35,20 +35,20 @@ func (c *Change) riskNotes() []string {
 }
 
 // eachUntil visits the records of a list until a deadline or an error. visit returns the record's place in the list.
-func eachUntil[T any](deadline time.Time, list func(after string) ([]T, error), visit func(*T) string) {
+func eachUntil[T any](deadline time.Time, list func(after string) ([]T, error), visit func(*T) string) (complete bool) {
 	for last := ""; ; {
 		page, err := list(last)
 		if err != nil {
-			return
+			return false
 		}
 		for i := range page {
 			if !time.Now().Before(deadline) {
-				return
+				return false
 			}
 			last = visit(&page[i])
 		}
 		if len(page) < pageSize {
-			return
+			return true
 		}
 	}
 }

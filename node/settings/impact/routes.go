@@ -108,29 +108,29 @@ func (c *Change) accessNotes(n *counts, routes []routeChange) (notes []string) {
 }
 
 // callerKinds returns the kinds of a customer's live requests.
-func (who customer) callerKinds() []string {
+func (who customer) callerKinds(set *policy.Set) []string {
 	if who.kind == kindOwner {
 		return []string{policy.OwnersKeys, policy.OwnersTokens}
 	}
-	return []string{policy.OwnerlessKeys}
+	return []string{who.callerIn(set)}
 }
 
 // begunToAdmit reports whether a route admits a customer, all of whose live requests for its path were refused before.
 func (c *Change) begunToAdmit(who customer, r routeChange) bool {
-	admits := func(v coverage, plan string) bool {
+	admits := func(v coverage, set *policy.Set) bool {
 		for caller := range v {
-			if caller.Plan == plan && slices.Contains(who.callerKinds(), caller.Kind) {
+			if caller.Plan == who.planIn(set) && slices.Contains(who.callerKinds(set), caller.Kind) {
 				return true
 			}
 		}
 		return false
 	}
-	return r.served != nil && !admits(r.served, who.planIn(c.Before)) && admits(r.after, who.planIn(c.After))
+	return r.served != nil && !admits(r.served, c.Before) && admits(r.after, c.After)
 }
 
 // access reports whether a route begins to refuse a customer's live requests, and whether it stops counting them.
 func (c *Change) access(who customer, r routeChange) (refused, uncounted bool) {
-	kinds := who.callerKinds()
+	kinds := who.callerKinds(cmp.Or(c.Before, c.After))
 	before, oldPlan, plan := r.before, "", who.planIn(c.After)
 	if c.Before != nil {
 		oldPlan = who.planIn(c.Before)
@@ -142,6 +142,9 @@ func (c *Change) access(who customer, r routeChange) (refused, uncounted bool) {
 			continue
 		}
 		caller.Plan = plan
+		if who.kind == kindOrganization {
+			caller.Kind = who.callerIn(c.After)
+		}
 		payment, admitted := r.after[caller]
 		refused = refused || !admitted
 		uncounted = uncounted || was == policy.Counted && payment == policy.Uncounted
