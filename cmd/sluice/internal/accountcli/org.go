@@ -24,7 +24,7 @@ type OrgCommand struct {
 	Transfer     orgTransferCommand  `cmd:"" help:"Make another member an owner, and yourself an admin. An operator makes any user the only owner."`
 	Delete       orgDeleteCommand    `cmd:"" help:"Delete an organization. Its keys stop working. If an operator deletes it, its data is erased within the hour. Requires --yes."`
 	SetPlan      orgPlanCommand      `cmd:"" help:"Set or remove an organization's plan."`
-	SetSeller    orgSellerCommand    `cmd:"" help:"Let an organization give plans, overrides and billing days to the owners of its keys."`
+	SetSeller    orgSellerCommand    `cmd:"" help:"Let an organization give plans, overrides and billing days to the owners of its keys. Its members then pass routes that need scopes, and can name any owner."`
 	SetOverrides orgOverridesCommand `cmd:"" help:"Replace the limits of some policies for one organization."`
 }
 

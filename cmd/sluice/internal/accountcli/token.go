@@ -68,6 +68,9 @@ func writeCredential(w io.Writer, r *edge.CredentialReport) error {
 			fmt.Fprintf(table, "%s\t%s\n", row[0], row[1])
 		}
 	}
+	if r.SelfService {
+		fmt.Fprintln(table, "note\tscopes.self_service decides these scopes and this owner, because the organization is not a seller")
+	}
 	for _, network := range r.Networks {
 		fmt.Fprintf(table, "only from\t%s\n", network)
 	}

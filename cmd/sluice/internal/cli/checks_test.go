@@ -82,6 +82,10 @@ var checkSamples = map[string]checkSample{
 	"strangers can get in": {
 		says: "can add any user to an organization", file: "auth.registration = 'closed'", live: "auth.registration = 'open'",
 	},
+	"accounts have other scopes than it seems": {
+		says: "every account has every scope in its personal organization, and so passes routes[0] (/app)",
+		file: "auth.registration = 'closed'", live: strings.Replace(sampleRoute, "['*']", "['*'], scopes = ['admin:write']", 1),
+	},
 	"a route takes other tokens than it seems to": {
 		says: "several issuers or audiences alike", live: sampleRoute + strings.Replace(sampleIssuer, "'api'", "['api', 'mcp']", 1),
 	},

@@ -182,6 +182,10 @@ func (k *shownKey) write(w io.Writer) error {
 		{"made", k.CreatedAt + " by " + shell.OrDash(k.CreatedBy)}, {"expires", shell.TextOf(k.ExpiresAt)},
 		{"uses", strconv.FormatInt(k.UsageCount, 10)}, {"last used", shell.TextOf(k.LastUsedAt)}, {"last from", shell.TextOf(k.LastUsedIP)},
 	}
+	if k.EffectiveOwner != nil && k.EffectiveScopes != nil {
+		rows = append(rows, []string{"at routes", fmt.Sprintf("owner %s, scopes %s, by scopes.self_service",
+			*k.EffectiveOwner, shell.OrDash(strings.Join(*k.EffectiveScopes, " ")))})
+	}
 	for name, value := range k.Metadata.All() {
 		rows = append(rows, []string{"metadata", name + "=" + value})
 	}

@@ -118,6 +118,9 @@ func usedUp(a *explain.Answer) (policies []string) {
 // withNames returns a subject for writeSubject, with a name beside each id.
 func withNames(s explain.Subject) adminapi.LimitsSubject {
 	out := adminapi.LimitsSubject{Kind: s.Kind, ID: withName(s.ID, s.Name), Note: s.Note}
+	if s.SelfService != "" {
+		out.Note = strings.TrimPrefix(s.Note+"; "+s.SelfService, "; ")
+	}
 	if s.OrganizationID != s.ID {
 		out.OrganizationID = withName(s.OrganizationID, s.OrganizationName)
 	}

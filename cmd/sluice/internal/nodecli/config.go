@@ -51,7 +51,10 @@ func (c *configCheckCommand) Run(ctx context.Context, env shell.Env) error {
 		fmt.Fprintf(env.Stdout, "note: %s\n", note)
 	}
 	if r.switchesEdition(env) {
-		return r.previewEdition(env.Stdout, env, path)
+		if err := r.previewEdition(env.Stdout, env, path); err != nil {
+			return err
+		}
+		r.previewSelfService(ctx, env, path)
 	}
 	return nil
 }

@@ -1,11 +1,17 @@
 package nodecli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 
+	"sluice/authapi/web"
+	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/node/adminapi"
 	"sluice/node/config"
 	"sluice/node/tomlfile"
 )
@@ -42,4 +48,27 @@ func (r *review) previewEdition(w io.Writer, env shell.Env, path string) error {
 		fmt.Fprintln(w, change.Text())
 	}
 	return nil
+}
+
+// previewSelfService prints which keys and organizations lose scopes or get another counter. Only the running node knows them.
+func (r *review) previewSelfService(ctx context.Context, env shell.Env, path string) {
+	const subject = "keys and organizations that lose scopes or get another counter"
+	list := r.live.Config.Scopes.SelfService
+	if list == nil || r.history.New {
+		return
+	}
+	req := adminclient.NewRequest(adminapi.PreviewSelfService, adminapi.SelfServiceQuestion{Scopes: *list}, adminclient.DefaultTimeout)
+	preview, err := askNode(ctx, env, path, r.own, req)
+	refusal, refused := errors.AsType[*web.AdminProblem](err)
+	switch {
+	case refused && refusal.Status == http.StatusNotFound:
+		fmt.Fprintf(env.Stdout, "the %s were not computed, because the node runs an earlier release: upgrade it, and repeat this check\n", subject)
+	case err != nil:
+		fmt.Fprintf(env.Stdout, "the %s were not computed: %v\n", subject, err)
+	case len(preview.Notes) == 0:
+		fmt.Fprintf(env.Stdout, "there are no %s\n", subject)
+	}
+	for _, note := range preview.Notes {
+		fmt.Fprintf(env.Stdout, "! %s\n", note)
+	}
 }

@@ -86,15 +86,20 @@ func (r *review) notes() (notes []string) {
 }
 
 // fetchSettings asks the node of this configuration for the newest settings.
-func fetchSettings(ctx context.Context, env shell.Env, path string, cfg *config.Config) (newest adminapi.Settings, err error) {
+func fetchSettings(ctx context.Context, env shell.Env, path string, cfg *config.Config) (adminapi.Settings, error) {
+	return askNode(ctx, env, path, cfg, adminclient.NewRequest(adminapi.GetSettings, nil, liveSettingsTimeout))
+}
+
+// askNode sends a request to the node of this configuration.
+func askNode[Out any](ctx context.Context, env shell.Env, path string, cfg *config.Config, req adminclient.Request[Out]) (answer Out, err error) {
 	// The file may be meant for another machine. Whatever listens at its address here is then a different node, and must not get its token.
 	if _, err := os.Stat(filepath.Join(cfg.DataDir, datadir.RaftDir)); errors.Is(err, fs.ErrNotExist) {
-		return newest, errNeverRun
+		return answer, errNeverRun
 	}
 	flags := adminclient.Flags{Config: path}
-	newest, err = adminclient.Fetch(ctx, &flags, env, adminclient.NewRequest(adminapi.GetSettings, nil, liveSettingsTimeout))
+	answer, err = adminclient.Fetch(ctx, &flags, env, req)
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist) {
-		return newest, fmt.Errorf("no node listens at %s", cfg.Admin.Listen) // the client's advice names flags that this command lacks
+		return answer, fmt.Errorf("no node listens at %s", cfg.Admin.Listen) // the client's advice names flags that this command lacks
 	}
-	return newest, err
+	return answer, err
 }
