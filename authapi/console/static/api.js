@@ -92,7 +92,12 @@ function call(method, pattern, { path = {}, query = {}, body }) {
   const url = pattern.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(path[name])) + search(query);
   const cutOff = () => Promise.reject(lost(method === 'GET'));
   return {
-    send: () => inSession(method, url, body).then((answer) => (answer.status === 204 ? undefined : answer.json().catch(cutOff))),
+    async send(warn) {
+      const answer = await inSession(method, url, body);
+      const warnings = answer.headers.get('Sluice-Warning'); // browsers join several, and give each byte as one character
+      if (warnings) warn?.(new TextDecoder().decode(Uint8Array.from(warnings, (byte) => byte.charCodeAt(0))));
+      return answer.status === 204 ? undefined : answer.json().catch(cutOff);
+    },
     file: () => inSession(method, url, body).then((answer) => answer.blob().catch(cutOff)),
     curl: () => `${shell('curl', '-X', method, location.origin + url)} -H "Authorization: Bearer $TOKEN"${
       body ? ` ${shell('-H', 'Content-Type: application/json', '-d', JSON.stringify(body))}` : ''}`,

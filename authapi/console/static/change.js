@@ -2,7 +2,7 @@
 
 import { useLayoutEffect, useRef, useState } from './lib/hooks.js';
 import { reload, shared } from './state.js';
-import { button, component, copyable, failure, field, focusTitle, html, note, submit, useAction, valuesOf } from './view.js';
+import { button, component, copyable, failure, field, focusTitle, html, note, prose, submit, useAction, valuesOf } from './view.js';
 
 const open = shared(/** @type {Change<any> | null} */ (null));
 const message = shared('');
@@ -52,8 +52,11 @@ const dialog = component((/** @type {{what: Change<unknown>}} */ { what }) => {
 
   /** @param {Values} values */
   async function send(values) {
-    const outcome = await what.done(await what.call(values).send());
-    if (typeof outcome === 'string') {
+    let warnings = '';
+    const outcome = await what.done(await what.call(values).send((text) => (warnings = text)));
+    if (warnings) {
+      setResult([typeof outcome === 'string' ? html`<p>${outcome}</p>` : outcome, note(prose(`Warning: ${warnings}.`), 'warn')]);
+    } else if (typeof outcome === 'string') {
       close();
       announce(outcome);
     } else {

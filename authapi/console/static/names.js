@@ -65,9 +65,11 @@ export const ownerPage = (org, owner) => href(`owners/${encodeURIComponent(owner
 /** A link to an owner, by its name if it has one. */
 export const ownerLink = component((/** @type {{org: string, owner: string, withID?: boolean}} */ { org, owner, withID }) => {
   const name = useData(async () => {
+    if (owner === org) return null;
     const page = await firstOwners(org);
     return page?.data.find((o) => o.owner === owner) ?? (page?.next_cursor ? once(`owner ${org} ${owner}`, () => loadOwner(org, owner)) : null);
   }, [org, owner]).data?.name;
+  if (owner === org) return named(org); // under scopes.self_service, an organization is its own owner
   return [html`<a href=${ownerPage(org, owner)} title=${owner}>${name ?? owner}</a>`, withID && name && small(owner)];
 });
 

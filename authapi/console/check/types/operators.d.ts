@@ -11,6 +11,7 @@ interface Session {
   no_passwords?: boolean;
   require_second_factor?: boolean;
   scope_resources?: string[];
+  self_service?: string[];
   public_url?: string;
   name?: string;
   role?: 'read' | 'operate';

@@ -14,7 +14,8 @@ type Field = { label: string; name: string; value?: string; hint?: string; optio
 
 /** A request that has not been sent yet. */
 interface Call<T> {
-  send(): Promise<T>;
+  /** `warn` gets the warnings that a command would print. */
+  send(warn?: (warnings: string) => void): Promise<T>;
   file(): Promise<Blob>;
   curl(): string;
 }

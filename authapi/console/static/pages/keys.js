@@ -104,6 +104,10 @@ export const key = component((/** @type {Place} */ { id, query }) => {
         Organization: isOperator() && named(k.organization_id),
         Owner: k.owner && ownerLink({ org: k.organization_id, owner: k.owner, withID: true }),
         Scopes: k.scopes.join(', ') || 'none',
+        'At routes': k.effective_owner && [
+          `Scopes: ${k.effective_scopes?.join(', ') || 'none'}. Owner: `, code(k.effective_owner),
+          small('The organization is not a seller, so scopes.self_service decides both.'),
+        ],
         Limit: limitOf(k),
         'Allowed networks': k.allowed_networks.join(', ') || 'all',
         Created: time(k.created_at),
@@ -174,14 +178,17 @@ const limitFields = component((/** @type {{v: Values}} */ { v }) => {
   ];
 });
 
-/** @param {Values} v @param {View} [extra] */
-function form(v, extra) {
+/** @param {Values} v @param {string[] | undefined} listed all that the organization can grant, if that is limited @param {View} [extra] */
+function form(v, listed, extra) {
+  const offer = listed
+    ? `By \`scopes.self_service\`, this organization can grant ${listed.length ? `only ${listed.join(', ')}` : 'none of the application’s scopes'}. Resources: ${ownResources()?.join(', ')}.`
+    : `Resources: ${session.get()?.scope_resources?.join(', ')}.`;
   const input = (/** @type {Field} */ f) => field({ value: v[f.name], ...f });
   return [
     fields(input({ label: 'Name', name: 'name', required: true }), input({ label: 'Owner', name: 'owner', placeholder: 'your customer’s id, if any' })),
     input({
       label: 'Scopes', name: 'scopes', placeholder: 'none',
-      hint: `A key without scopes passes rules that require no scope, and cannot manage anything. Each is \`resource:action\`. Resources: ${session.get()?.scope_resources?.join(', ')}.`,
+      hint: `A key without scopes passes rules that require no scope, and cannot manage anything. Each is \`resource:action\`. ${offer}`,
     }),
     limitFields({ v }),
     html`<details><summary>Expiry, networks and metadata</summary><div class="stack">
@@ -200,13 +207,24 @@ const secretOnce = ({ key, previous_key_valid_until: until }) => [
   copyable({ label: 'Try it', text: shell('curl', '-i', `${publicURL()}/api/v1/auth/me`, '-H', `X-API-Key: ${key}`) }),
 ];
 
+/** The form of a new key. It offers the scopes that the chosen organization can grant. */
+const newKeyForm = component((/** @type {{org: string, owner: string}} */ { org, owner }) => {
+  const [chosen, choose] = useState(org || defaultOrganization);
+  const list = session.get()?.self_service;
+  const seller = useData(async () => list && loadOrganization(chosen), chosen).data?.seller ?? chosen === defaultOrganization;
+  const listed = seller ? undefined : list;
+  const onChange = (/** @type {{target: HTMLInputElement}} */ event) => choose(event.target.value);
+  return [
+    isOperator() && html`<div onChange=${onChange}>${organizationField({ name: 'organization_id', value: org || defaultOrganization, required: true })}</div>`,
+    form({ scopes: listed ? listed.find((scope) => scope !== '*') ?? '' : firstScope(), owner, window: '60' }, listed,
+      field({ label: 'Environment', name: 'environment', options: { live: 'live', test: 'test' } })),
+  ];
+});
+
 /** @param {string} org */
 export const createKey = (org, owner = '') => change({
   title: 'New key', action: 'Create key',
-  body: [
-    isOperator() && organizationField({ name: 'organization_id', value: org || defaultOrganization, required: true }),
-    form({ scopes: firstScope(), owner, window: '60' }, field({ label: 'Environment', name: 'environment', options: { live: 'live', test: 'test' } })),
-  ],
+  body: newKeyForm({ org, owner }),
   call(v) {
     const body = { ...bodyOf(v), organization_id: v.organization_id ?? org, environment: /** @type {Key['environment']} */ (v.environment) };
     return isOperator() ? admin('POST /v1/keys', { body: { ...body, note: v.note } }) : api('post', '/api/v1/api-keys', { body });
@@ -236,7 +254,7 @@ function changed(text, { affected_keys: others }, warning) {
 
 /** @param {Key} k */
 const edit = (k) => change({
-  title: `Edit ${quoted(k)}`, action: 'Save', body: form(formOf(k)),
+  title: `Edit ${quoted(k)}`, action: 'Save', body: form(formOf(k), k.effective_owner ? session.get()?.self_service : undefined),
   effect: `Its limit is ${limitOf(k)}.${isOperator() ? ' A new limit applies even if it is above the plan.' : ''}${descendantsNote(k, 'follow an earlier expiry or a removed scope')}`,
   call(v) {
     const [path, body] = [{ id: k.id }, changesOf(k, v)];
@@ -303,7 +321,10 @@ const revoke = (k) => change({
   },
 });
 
-/** Suggests a scope of the application. Sluice's own resources come last, and begin with "organizations". */
+/** Sluice's own resources come last, and begin with "organizations". */
+const ownResources = (all = session.get()?.scope_resources) => all?.slice(all.indexOf('organizations'));
+
+/** Suggests a scope of the application. */
 function firstScope() {
   const first = session.get()?.scope_resources?.[0];
   return first && first !== 'organizations' ? `${first}:read` : '';

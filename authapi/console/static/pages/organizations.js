@@ -166,7 +166,7 @@ const remove = ({ id, name }) => change({
 
 /** @param {Organization} o */
 const makeSeller = ({ id, name }) => change({
-  title: `Make “${name}” a seller`, action: 'Make a seller', effect: 'Its admins can then give its owners any plan, override their limits, and add credits.',
+  title: `Make “${name}” a seller`, action: 'Make a seller', effect: 'Its admins can then give its owners any plan, override their limits, and add credits. Its members pass routes that need scopes, and can name any owner.',
   call: () => admin('POST /v1/organizations/{id}/seller', { path: { id }, body: { seller: true } }),
   command: () => shell('sluice', 'org', 'set-seller', id),
   done: () => 'The organization is a seller now.',

@@ -189,7 +189,7 @@ const create = ({ id: org, name, seller }, plans) => change({
   call(v) {
     const owner = v.owner.trim();
     const call = update({ org, owner }, { name: v.name || undefined, plan: v.plan || undefined, anchor_day: +v.anchor_day || undefined });
-    return { ...call, send: () => refuseExisting(org, owner).then(call.send) };
+    return { ...call, send: (warn) => refuseExisting(org, owner).then(() => call.send(warn)) };
   },
   command: (v) => command({ org, owner: v.owner.trim() || 'OWNER' }, flag('name', v.name), flag('plan', v.plan), flag('anchor-day', v.anchor_day)),
   done({ owner }) {
@@ -238,7 +238,7 @@ const without = (o, policy) => o.overrides.filter((v) => v.policy !== policy);
  * @param {Owner} o @param {(o: Owner, values: Values) => Owner['overrides']} next @returns {Pick<Change<Owner>, 'call' | 'command'>}
  */
 const changeOverrides = (o, next) => ({
-  call: (v) => ({ ...update(o, { overrides: next(o, v) }), send: async () => update(o, { overrides: next(await loadOwner(organizationID(), o.owner), v) }).send() }),
+  call: (v) => ({ ...update(o, { overrides: next(o, v) }), send: async (warn) => update(o, { overrides: next(await loadOwner(organizationID(), o.owner), v) }).send(warn) }),
   command(v) {
     const all = next(o, v);
     if (!all.length) return command(o, '--clear=overrides');

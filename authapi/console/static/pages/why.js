@@ -274,6 +274,7 @@ function verdict(e, wait) {
     ${last && [` was ${e.request_id ? '' : 'last '}refused${isOperator() ? ` by ${last.node}` : ''} on `, time(last.at)]}.
     ${next && !cut && [` The prediction repeats ${e.request_id ? 'that' : next.earlier ? 'an earlier' : 'its latest'} request`, repeated(next, e), '.']}
     ${remark && text !== sentence(remark) && ` ${sentence(remark)}`}
+    ${e.subject.self_service && html`<div>${e.subject.self_service}.</div>`}
     ${e.other_predictions?.map((p) => html`<div>${p.earlier ? 'Another' : 'Its latest'} request${repeated(p, e)} ${prediction(p)}.</div>`)}
   </div>`;
 }
