@@ -32,6 +32,12 @@ type APIKey struct {
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these.
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
 
+	// EffectiveOwner The owner that applications and policies get, which is the organization's id. Null if `effective_scopes` is.
+	EffectiveOwner string `json:"effective_owner"`
+
+	// EffectiveScopes The scopes that count at routes and checks. Null unless `scopes.self_service` applies to the key's organization.
+	EffectiveScopes []string `json:"effective_scopes"`
+
 	// Enabled While it is false, the key, its tokens and the keys that it created get a 401.
 	Enabled bool `json:"enabled"`
 
@@ -775,6 +781,12 @@ type NewAPIKey struct {
 
 	// EffectiveLimits The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these.
 	EffectiveLimits []EffectiveLimit `json:"effective_limits"`
+
+	// EffectiveOwner The owner that applications and policies get, which is the organization's id. Null if `effective_scopes` is.
+	EffectiveOwner string `json:"effective_owner"`
+
+	// EffectiveScopes The scopes that count at routes and checks. Null unless `scopes.self_service` applies to the key's organization.
+	EffectiveScopes []string `json:"effective_scopes"`
 
 	// Enabled While it is false, the key, its tokens and the keys that it created get a 401.
 	Enabled bool `json:"enabled"`

@@ -76,6 +76,10 @@ export interface components {
             state: string;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
+            /** @description The scopes that count at routes and checks. Null unless `scopes.self_service` applies to the key's organization. */
+            effective_scopes: string[] | null;
+            /** @description The owner that applications and policies get, which is the organization's id. Null if `effective_scopes` is. */
+            effective_owner: string | null;
         };
         APIKeyList: {
             /** @description The entries of this page. */
@@ -717,6 +721,10 @@ export interface components {
             state: string;
             /** @description The limits in force, the tightest in the long run first. If the first differs from rate_limit, it caps the key. Configured policies apply in addition to these. */
             effective_limits: components["schemas"]["EffectiveLimit"][];
+            /** @description The scopes that count at routes and checks. Null unless `scopes.self_service` applies to the key's organization. */
+            effective_scopes: string[] | null;
+            /** @description The owner that applications and policies get, which is the organization's id. Null if `effective_scopes` is. */
+            effective_owner: string | null;
         };
         Override: {
             /** @description The name of a policy by owner or key, or `api_key` for the basic limit. */
