@@ -67,5 +67,10 @@ func (c *Call) CheckNetworks(q *Check) *web.Problem {
 	if q.Need.Access.Networks == nil {
 		return nil
 	}
+	if q.ClientIsProxy && q.Client.IsValid() {
+		return errNetwork("the route has allowed_networks, and "+q.Client.String()+" is a proxy: if it stands before the application, "+
+			"make the application trust it, and make it name its client; if it is the outgoing proxy of the client's network, "+
+			"make it stop sending forwarding headers", q.Need.Access.Networks)
+	}
 	return c.edge.checkStated(q.Need.Access.Networks, c.edge.acceptor.Untranslated(q.Client))
 }

@@ -31,6 +31,10 @@ type Check struct {
 	Trusted    bool // the service speaks for all organizations
 	NoWait     bool // OnBehalf returns policy.ErrWouldWait rather than wait for a quota's units
 
+	// ClientIsProxy means that the service has received the request from a proxy that it does not trust, or that names no client.
+	// Client is then the proxy's address. Only a route's allowed_networks refuse it.
+	ClientIsProxy bool
+
 	// Hold is how many units are set aside in place of Stated, or 0. OnBehalf sets HoldID if it admits the request.
 	Hold    int64
 	HoldFor time.Duration
@@ -70,6 +74,9 @@ func (q *Check) record(c *Call) {
 	}
 	if q.Trusted {
 		kept.AddFlags(requestlog.Trusted)
+	}
+	if q.ClientIsProxy && q.Need.Access.Networks != nil {
+		kept.AddFlags(requestlog.Incomplete) // a replay would admit the proxy's address
 	}
 }
 

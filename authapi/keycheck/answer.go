@@ -38,6 +38,7 @@ func (v *verdict) append(b []byte, q *check) []byte {
 	}
 	b = strconv.AppendInt(append(b, `,"rate_limit":{"limit":`...), v.standing.Limit, 10)
 	b = strconv.AppendInt(append(b, `,"remaining":`...), v.standing.Remaining, 10)
+	b = strconv.AppendInt(append(b, `,"remaining_requests":`...), v.standing.Requests, 10)
 	b = appendTime(append(b, `,"reset_at":`...), v.standing.ResetAt*1000)
 	b = strconv.AppendInt(append(b, `,"retry_after":`...), v.standing.RetryAfter, 10)
 	return append(b, "}}"...)

@@ -14,7 +14,7 @@ func FuzzScan(f *testing.F) {
 	for _, body := range []string{
 		` {"credential":"a\u00e4\n", "scope":"a b","ip":"::1","cost":2.0,"dry_run":true} `, `{"credential":"","cost":null,"dry_run":false}`, `{}`,
 		`{"cost":1,"cost":2}`, `{"cost":01}`, `{"cost":1e30}`, `{"ip":"\ud800"}`, "{\"ip\":\"\xff\"}", `{"Scope":"a"}`, `{"ip":null,}`, `{}{}`, ``,
-		`{"ip":"fe80::1%eth0"}`, `{"ip":""}`, `{"ip":"1.2.3.4:80"}`,
+		`{"ip":"fe80::1%eth0"}`, `{"ip":""}`, `{"ip":"1.2.3.4:80"}`, `{"ip_is_proxy":true}`, `{"ip_is_proxy":null}`,
 		`{"route":"\u0061","method":"G\u0045T","tag":"b"}`, `{"route":"","method":null,"tag":""}`,
 	} {
 		f.Add([]byte(body), false)

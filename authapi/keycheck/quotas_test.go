@@ -25,12 +25,12 @@ func TestKeyVerify_SaysWhatIsLeft(t *testing.T) {
 	e, quotas, service := newSold(t)
 	key := e.PutKey(nil, "events:read")
 	for _, step := range []struct {
-		cost, left float64
-		valid      bool
-	}{{30, 20, true}, {30, 20, false}, {5, 15, true}} {
+		cost, left, requests float64
+		valid                bool
+	}{{30, 20, 0, true}, {30, 20, 0, false}, {5, 15, 3, true}} {
 		got := e.VerifyKey(service, object{"credential": key, "cost": step.cost})
 		apitest.WantFields(t, got, object{"valid": step.valid})
-		apitest.WantFields(t, got["rate_limit"], object{"remaining": step.left})
+		apitest.WantFields(t, got["rate_limit"], object{"remaining": step.left, "remaining_requests": step.requests})
 	}
 	quotas.Refuse.Store(uint32(limiter.ReasonSilent))
 	got := e.VerifyKey(service, object{"credential": key})
@@ -38,7 +38,7 @@ func TestKeyVerify_SaysWhatIsLeft(t *testing.T) {
 		t.Errorf("got %v, want a refusal because of other nodes", got)
 	}
 	soon := apitest.Epoch.Add(time.Second).Format(time.RFC3339)
-	apitest.WantFields(t, got["rate_limit"], object{"remaining": 15.0, "retry_after": 1.0, "reset_at": soon})
+	apitest.WantFields(t, got["rate_limit"], object{"remaining": 15.0, "remaining_requests": 0.0, "retry_after": 1.0, "reset_at": soon})
 }
 
 func TestKeyVerifyMany_QuotasWaitTogether(t *testing.T) {

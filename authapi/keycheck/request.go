@@ -13,13 +13,14 @@ import (
 
 // sent holds the fields of a Request.
 type sent struct {
-	raw     []byte // the credential; nil if it is absent. It may point into the body, so whoever keeps it must copy it
-	scope   string
-	ip      netip.Addr // zero if it is absent or malformed
-	badIP   bool       // the ip is malformed
-	cost    int64
-	dryRun  bool
-	hasCost bool
+	raw       []byte // the credential; nil if it is absent. It may point into the body, so whoever keeps it must copy it
+	scope     string
+	ip        netip.Addr // zero if it is absent or malformed
+	badIP     bool       // the ip is malformed
+	ipIsProxy bool
+	cost      int64
+	dryRun    bool
+	hasCost   bool
 	// route and method are nil if they are absent or empty. They may point into the body.
 	route, method []byte
 	tag           string
@@ -36,7 +37,7 @@ func (q *sent) setIP(text []byte) {
 }
 
 func (r *Request) sent() sent {
-	q := sent{scope: r.Scope, dryRun: r.DryRun, tag: r.Tag, hold: r.Hold, ttl: r.TTLSeconds}
+	q := sent{scope: r.Scope, ipIsProxy: r.IPIsProxy, dryRun: r.DryRun, tag: r.Tag, hold: r.Hold, ttl: r.TTLSeconds}
 	q.route, q.method = append(q.route, r.Route...), append(q.method, r.Method...)
 	q.setIP([]byte(r.IP))
 	if r.Credential != nil {
@@ -146,14 +147,15 @@ func (x *exchange) scanField(q *sent, name []byte) (bit int, ok bool) {
 		q.hasCost = !x.Word("null")
 		return 8, !q.hasCost || x.scanNumber(&q.cost)
 	case "dry_run":
-		q.dryRun = x.Word("true")
-		return 16, q.dryRun || x.Word("false") || x.Word("null")
+		return 16, x.scanBool(&q.dryRun)
 	case "route":
 		return 32, x.Word("null") || x.scanBytes(&q.route)
 	case "method":
 		return 64, x.Word("null") || x.scanBytes(&q.method)
 	case "tag":
 		return 128, x.Word("null") || x.scanInterned(&q.tag)
+	case "ip_is_proxy":
+		return 256, x.scanBool(&q.ipIsProxy)
 	}
 	return 0, false
 }
@@ -163,6 +165,11 @@ func (x *exchange) scanInterned(to *string) bool {
 	text, ok := x.Quoted()
 	*to = unique.Make(string(text)).Value()
 	return ok
+}
+
+func (x *exchange) scanBool(to *bool) bool {
+	*to = x.Word("true")
+	return *to || x.Word("false") || x.Word("null")
 }
 
 func (x *exchange) scanBytes(to *[]byte) bool {

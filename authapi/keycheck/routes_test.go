@@ -2,6 +2,7 @@ package keycheck_test
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -59,5 +60,26 @@ func TestKeyVerify_AppliesARoute(t *testing.T) {
 				t.Errorf("%v: got %s, want a mistake in %s", check, a.Body, field)
 			}
 		}
+	}
+}
+
+func TestKeyVerify_AProxyDoesNotPassARoutesNetworks(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		rules := []authapi.RouteRule{{Methods: []string{"GET"}}}
+		c.Routes = []authapi.Route{
+			{Name: "office", PathPrefix: "/office", Rules: rules, AllowedNetworks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}},
+			{Name: "open", PathPrefix: "/open", Rules: rules},
+		}
+	})
+	service, key := e.PutKey(nil, "*"), e.PutKey(nil, "events:read")
+	for _, step := range []struct {
+		route   string
+		isProxy bool
+		want    string
+	}{{"office", false, "valid"}, {"office", true, "network_not_allowed"}, {"open", true, "valid"}} {
+		check := object{"credential": key, "route": step.route, "ip": "10.0.0.5", "ip_is_proxy": step.isProxy}
+		apitest.WantFields(t, e.VerifyKey(service, check), object{"code": step.want})
+		apitest.WantFields(t, verifyKeys(e, service, check)[0], object{"code": step.want})
 	}
 }

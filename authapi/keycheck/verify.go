@@ -37,6 +37,8 @@ type Request struct {
 	// Hold is set aside in place of Cost, until the hold is settled or TTLSeconds have passed.
 	Hold       *int64 `json:"hold,omitempty" web:"amount"`
 	TTLSeconds *int64 `json:"ttl_seconds,omitempty" web:"amount"`
+	// IPIsProxy means that IP is a proxy's address, and not that of its client.
+	IPIsProxy bool `json:"ip_is_proxy,omitempty"`
 }
 
 // Answer says who holds a credential and whether the request may pass. The identity is empty if the credential itself is invalid.
@@ -77,6 +79,8 @@ type RateLimit struct {
 	Remaining  int64  `json:"remaining"`
 	ResetAt    string `json:"reset_at"`
 	RetryAfter int64  `json:"retry_after"` // seconds
+	// RemainingRequests is how many more such requests the limit admits.
+	RemainingRequests int64 `json:"remaining_requests"`
 }
 
 // check is a Request on its way to an answer.
@@ -90,7 +94,7 @@ type check struct {
 // prepare fills q from what was sent, and returns the mistakes in that.
 func (q *check) prepare(c *edge.Call, trusted bool) (wrong []web.FieldError) {
 	add := func(field, detail string) { wrong = append(wrong, web.FieldError{Field: field, Detail: detail}) }
-	q.Check = edge.Check{Settings: c.Settings, Client: q.ip, Scopes: q.scope, Tag: q.tag, DryRun: q.dryRun, Trusted: trusted}
+	q.Check = edge.Check{Settings: c.Settings, Client: q.ip, ClientIsProxy: q.ipIsProxy, Scopes: q.scope, Tag: q.tag, DryRun: q.dryRun, Trusted: trusted}
 	q.Hash = sha256.Sum256(q.raw)
 	if q.raw == nil {
 		add("credential", "is required: an API key or an access token")
@@ -268,7 +272,8 @@ func (s *Service) decideAll(c *edge.Call, checks []check) {
 		func(i, j int) bool {
 			a, b := &checks[i], &checks[j]
 			return a.Hash == b.Hash && max(a.Cost, a.Stated) == max(b.Cost, b.Stated) && a.scope == b.scope && a.ip == b.ip && a.Settings == b.Settings &&
-				a.Need.Route == b.Need.Route && string(a.method) == string(b.method) && a.tag == b.tag && a.Hold == b.Hold && a.HoldFor == b.HoldFor
+				a.Need.Route == b.Need.Route && string(a.method) == string(b.method) && a.tag == b.tag && a.Hold == b.Hold && a.HoldFor == b.HoldFor &&
+				a.ipIsProxy == b.ipIsProxy
 		},
 		func(i, j int) bool {
 			a, b := &checks[i].verdict, &checks[j].verdict

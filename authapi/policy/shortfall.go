@@ -28,14 +28,21 @@ func Shortfall(v *limiter.Verdict) string {
 	return ""
 }
 
+// RefusalCode returns the error code of a request that has got this refusal.
+func RefusalCode(v *limiter.Verdict) string {
+	if Shortfall(v) == "" {
+		return "rate_limit_exceeded"
+	}
+	return v.Reason.String()
+}
+
 // ShortfallProblem returns the answer to a request that a policy's balance or slots did not admit. That is a *web.Problem with the status 402
 // or 429, or state.ErrUnavailable if the node could not decide. needed is what the request asked for.
 func ShortfallProblem(policy string, needed int64, v *limiter.Verdict) error {
-	code, why := v.Reason.String(), Shortfall(v)
+	code, why := RefusalCode(v), Shortfall(v)
 	hitBound := v.Reason == limiter.ReasonRoom || v.Reason == limiter.ReasonQueue
 	switch {
 	case v.Outcome == limiter.Refused && hitBound:
-		code = "rate_limit_exceeded"
 		why = "the account has too many limits in use, or too many requests that wait for them"
 	case why == "":
 		return state.ErrUnavailable

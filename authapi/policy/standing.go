@@ -8,6 +8,7 @@ import (
 // Standing holds what the X-RateLimit headers and Retry-After would say.
 type Standing struct {
 	Limit, Remaining int64
+	Requests         int64  // see [RemainingRequests]
 	ResetAt          int64  // Unix seconds
 	RetryAfter       int64  // seconds; 0 unless the request is refused and a wait helps
 	Trouble          string // see [Decision.Trouble]
@@ -33,6 +34,7 @@ func (d *Decision) Standing(now int64) (s Standing) {
 	tightest := d.tightest()
 	s.Limit = d.policies[tightest].Rule.Limit
 	s.Remaining, s.ResetAt, _ = d.shown(tightest, now)
+	s.Requests = RemainingRequests(d.candidate(tightest))
 	if d.verdicts[tightest].Outcome == limiter.Refused {
 		s.RetryAfter = d.RetryAfter()
 		s.Trouble = d.Trouble()
@@ -56,6 +58,15 @@ func (d *Decision) Standing(now int64) (s Standing) {
 		violated++
 	}
 	return s
+}
+
+// RemainingRequests returns the figure by which [Candidate.Tighter] compares limits, so that a service can compare the results of
+// several calls in the same way. It is 0 for a refusal, and MaxLimit for a limit that the request does not need.
+func RemainingRequests(c Candidate) int64 {
+	if c.Verdict.Outcome == limiter.Refused {
+		return 0
+	}
+	return min(c.further(), MaxLimit)
 }
 
 // DryRun returns the error that Take would return as far as this node knows. It spends nothing.

@@ -42,3 +42,27 @@ func TestCheck_Balance(t *testing.T) {
 		}
 	}
 }
+
+func TestCheck_StatesItsJudgement(t *testing.T) {
+	t.Parallel()
+	e := apitest.Start(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		c.Limit.Policies = []authapi.Policy{apitest.Balance("credits", authapi.ByCheck)}
+	})
+	key := e.PutKey(nil, "*")
+	e.Grant(quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByCheck, Subject: "a"}, 100)
+	const credits, rate = `{"policy":"credits","key":"a",`, `{"limit":100,"window_seconds":60,"key":"a",`
+	for _, step := range [][2]string{ // the body; then remaining_requests, code and balance
+		{rate + `"cost":30}`, "2 <nil> <nil>"},
+		{rate + `"cost":0}`, "70 <nil> <nil>"},
+		{rate + `"cost":71}`, "0 rate_limit_exceeded <nil>"},
+		{credits + `"cost":30}`, "2 <nil> true"},
+		{credits + `"cost":71}`, "0 insufficient_balance true"},
+		{`{"policy":"credits","key":"missing"}`, "0 insufficient_balance true"},
+	} {
+		answer := e.Do("POST", "/api/v1/limits/check", step[0], "X-API-Key", key, "Content-Type", "application/json").Object(t)
+		if got := fmt.Sprint(answer["remaining_requests"], " ", answer["code"], " ", answer["balance"]); got != step[1] {
+			t.Errorf("%s: got %s, want %s", step[0], got, step[1])
+		}
+	}
+}
