@@ -41,7 +41,7 @@ for (const name of used) {
 const schemas = Object.fromEntries([...used].sort().map((name) => [name, all[name]]));
 
 // In Go a zero value stands for null and for a field that is left out. For these fields, zero means something else.
-const pointers = /\.(enabled|expired)$|^LimitCheck\.cost$|^BalanceRequest\.low_at$/;
+const pointers = /\.(enabled|expired|remaining_requests)$|^LimitCheck\.cost$|^BalanceRequest\.low_at$/;
 const goTypes = { string: "string", "date-time": "time.Time", int64: "int64", object: "map[string]string" };
 const goType = (s) => s.$ref?.split("/").at(-1) ?? (s.items ? `[]${goType(s.items)}` : goTypes[s.format ?? s.type]);
 

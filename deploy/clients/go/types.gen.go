@@ -440,6 +440,9 @@ type KeyCheck struct {
 	// IP The client's address. Required for keys and routes with `allowed_networks`.
 	IP string `json:"ip,omitzero"`
 
+	// IPIsProxy Whether `ip` is the address of a proxy, and not of its client. A route with `allowed_networks` then refuses the request. Nodes before 0.12.0 reject this field.
+	IPIsProxy bool `json:"ip_is_proxy,omitzero"`
+
 	// Method The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count.
 	Method string `json:"method,omitzero"`
 
@@ -566,6 +569,9 @@ type KeyStanding struct {
 	// Remaining The units that are left.
 	Remaining int64 `json:"remaining"`
 
+	// RemainingRequests How many more such requests the limit admits, up to 1000000000000. Of several limits on one request, the one with the fewest is the tightest. Nodes before 0.12.0 leave it out.
+	RemainingRequests *int64 `json:"remaining_requests,omitzero"`
+
 	// ResetAt When the whole limit is available again. In a refusal, when the next request passes.
 	ResetAt time.Time `json:"reset_at"`
 
@@ -683,6 +689,12 @@ type LimitAnswer struct {
 	// Allowed In an atomic batch: whether it would pass on its own.
 	Allowed bool `json:"allowed"`
 
+	// Balance Present only if the policy is a balance. `remaining` is then the balance, and `limit` has no meaning.
+	Balance bool `json:"balance,omitzero"`
+
+	// Code Present only in a refusal: its error code, which is `rate_limit_exceeded`, `insufficient_balance` or `balance_held`. Nodes before 0.12.0 leave it out.
+	Code string `json:"code,omitzero"`
+
 	// Detail A human-readable explanation of why the check is refused, if the cause is not what the key has spent. Otherwise it is empty.
 	Detail string `json:"detail"`
 
@@ -691,6 +703,9 @@ type LimitAnswer struct {
 
 	// Remaining Units left in the cluster as far as the node knows.
 	Remaining int64 `json:"remaining"`
+
+	// RemainingRequests How many more checks of this cost the limit admits. Of several limits on one request, the one with the fewest is the tightest. Nodes before 0.12.0 leave it out.
+	RemainingRequests *int64 `json:"remaining_requests,omitzero"`
 
 	// ResetAt In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
 	ResetAt time.Time `json:"reset_at"`

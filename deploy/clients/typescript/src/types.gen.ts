@@ -401,6 +401,8 @@ export interface components {
             dry_run?: boolean;
             /** @description The client's address. Required for keys and routes with `allowed_networks`. */
             ip?: string;
+            /** @description Whether `ip` is the address of a proxy, and not of its client. A route with `allowed_networks` then refuses the request. Nodes before 0.12.0 reject this field. */
+            ip_is_proxy?: boolean;
             /** @description The name of a configured route. Its rules, cost, policies and fixed prices then apply. Without it, policies with `routes` count nothing. */
             route?: string;
             /** @description The HTTP method of the client's request, in capitals. It is required if the route's rules differ by method. Without it, policies with `methods` all count. */
@@ -502,6 +504,8 @@ export interface components {
             limit: number;
             /** @description The units that are left. */
             remaining: number;
+            /** @description How many more such requests the limit admits, up to 1000000000000. Of several limits on one request, the one with the fewest is the tightest. Nodes before 0.12.0 leave it out. */
+            remaining_requests?: number;
             /**
              * Format: date-time
              * @description When the whole limit is available again. In a refusal, when the next request passes.
@@ -600,6 +604,12 @@ export interface components {
             limit: number;
             /** @description Units left in the cluster as far as the node knows. */
             remaining: number;
+            /** @description How many more checks of this cost the limit admits. Of several limits on one request, the one with the fewest is the tightest. Nodes before 0.12.0 leave it out. */
+            remaining_requests?: number;
+            /** @description Present only if the policy is a balance. `remaining` is then the balance, and `limit` has no meaning. */
+            balance?: boolean;
+            /** @description Present only in a refusal: its error code, which is `rate_limit_exceeded`, `insufficient_balance` or `balance_held`. Nodes before 0.12.0 leave it out. */
+            code?: string;
             /**
              * Format: date-time
              * @description In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
