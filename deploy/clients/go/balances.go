@@ -61,9 +61,11 @@ func (c *Client) RevokeGrant(ctx context.Context, balanceID, grantID string) err
 }
 
 // CreateHold reserves units of a balance. It needs the scope balances:spend. If too few units are available, the problem is
-// insufficient_balance or balance_held. The client does not retry after a lost response.
+// insufficient_balance or balance_held. The client's own retries take no second hold.
 func (c *Client) CreateHold(ctx context.Context, balanceID string, hold HoldRequest) (Hold, error) {
-	return callBalance[Hold](ctx, c, balanceID, request{method: http.MethodPost, path: "/holds", body: hold, idempotencyKey: hold.IdempotencyKey, atMostOnce: true})
+	return callBalance[Hold](ctx, c, balanceID, request{
+		method: http.MethodPost, path: "/holds", body: hold, idempotencyKey: hold.IdempotencyKey, holds: true,
+	})
 }
 
 // SettleHold charges the true cost for a hold of [Client.CreateHold] or [Client.Verify], and releases the rest. It is safe to repeat.

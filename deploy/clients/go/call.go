@@ -3,6 +3,7 @@ package sluice
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,9 +17,12 @@ import (
 // maxAnswerBytes is above the size of a full page of keys with all their metadata.
 const maxAnswerBytes = 64 << 20
 
-// secretTimeout is the minimum timeout for a response with a new secret. The node may wait for an election, and a client that gave up
-// meanwhile would never learn the secret.
-const secretTimeout = 10 * time.Second
+// writeTimeout is the minimum timeout for a response with a new secret, and for the retry of a hold. The node may wait for an election,
+// and a client that gave up meanwhile would never learn the secret or the hold's id.
+const writeTimeout = 10 * time.Second
+
+// inFlightPause is the wait before a node is asked again for the result of an earlier attempt.
+const inFlightPause = 500 * time.Millisecond
 
 type request struct {
 	method, path   string
@@ -27,6 +31,7 @@ type request struct {
 	ifMatch        string
 	etag           *string // receives the ETag of a successful response, unless it is nil
 	atMostOnce     bool    // repeat it only after a failure that certainly had no effect
+	holds          bool    // it takes a hold, so it gets an idempotency key if it has none
 }
 
 // call sends a request and decodes its response. On an error the result is the zero value, so that it reads as a refusal.
@@ -57,11 +62,17 @@ func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 			return nil, fmt.Errorf("sluice: encode the request: %w", err)
 		}
 	}
+	timeout := c.timeout
+	if r.idempotencyKey != "" {
+		timeout = max(timeout, writeTimeout)
+	} else if r.holds {
+		r.idempotencyKey = rand.Text()
+	}
 	failures := ErrUnavailable
 	first, n := c.current.Load(), int64(len(c.nodes))
 	for i := range max(n, 2) {
 		at := (first + i) % n
-		data, err = c.attempt(ctx, c.nodes[at], r, body)
+		data, err = c.attempt(ctx, c.nodes[at], r, body, timeout)
 		var p *Problem
 		if err == nil || errors.As(err, &p) && p.final() {
 			return data, err
@@ -72,8 +83,14 @@ func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 		// The caller's deadline counts as the node's failure. Otherwise short deadlines would never cause a failover from an unresponsive node.
 		c.current.CompareAndSwap(at, (at+1)%n)
 		failures = fmt.Errorf("%w; %s: %w", failures, c.nodes[at], err)
-		if ctx.Err() != nil || (r.atMostOnce || r.ifMatch != "") && !hadNoEffect(err) {
+		if (r.atMostOnce || r.ifMatch != "") && !hadNoEffect(err) {
+			return nil, fmt.Errorf("%w; %w", failures, ErrNotRepeated)
+		}
+		if ctx.Err() != nil {
 			break
+		}
+		if r.holds {
+			timeout = max(timeout, writeTimeout)
 		}
 	}
 	return nil, failures
@@ -81,7 +98,12 @@ func (c *Client) send(ctx context.Context, r request) (data []byte, err error) {
 
 // final reports whether the call is refused. If an earlier attempt is still in flight, its result is unknown.
 func (p *Problem) final() bool {
-	return p.Status < http.StatusInternalServerError && p.Code != "idempotency_key_in_use"
+	return p.Status < http.StatusInternalServerError && !inFlight(p)
+}
+
+func inFlight(err error) bool {
+	var p *Problem
+	return errors.As(err, &p) && p.Code == "idempotency_key_in_use"
 }
 
 func hadNoEffect(err error) bool {
@@ -90,13 +112,25 @@ func hadNoEffect(err error) bool {
 	return errors.As(err, &p) && p.Status == http.StatusServiceUnavailable && p.Code != "" || errors.As(err, &op) && op.Op == "dial"
 }
 
-func (c *Client) attempt(ctx context.Context, node string, r request, body []byte) ([]byte, error) {
-	timeout := c.timeout
-	if r.idempotencyKey != "" {
-		timeout = max(timeout, secretTimeout)
-	}
+// attempt calls one node. If an earlier attempt at a hold is still in flight, it waits for that attempt's response, because only
+// the response has the hold's id.
+func (c *Client) attempt(ctx context.Context, node string, r request, body []byte, timeout time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	for {
+		data, err := c.roundTrip(ctx, node, r, body)
+		if !r.holds || !inFlight(err) {
+			return data, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(inFlightPause):
+		}
+	}
+}
+
+func (c *Client) roundTrip(ctx context.Context, node string, r request, body []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, r.method, node+"/api/v1"+r.path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -107,6 +141,9 @@ func (c *Client) attempt(ctx context.Context, node string, r request, body []byt
 	}
 	if r.idempotencyKey != "" {
 		req.Header.Set("Idempotency-Key", r.idempotencyKey)
+		if r.atMostOnce {
+			req.GetBody = nil // otherwise net/http itself repeats a request with this header if a reused connection breaks
+		}
 	}
 	if r.ifMatch != "" {
 		req.Header.Set("If-Match", r.ifMatch)

@@ -16,10 +16,13 @@ const maxCheckKeyBytes = 256
 var errKeyInBatch = errors.New("sluice: set IdempotencyKey for the whole batch, not for one of its checks")
 
 // Verify identifies the holder of an API key or access token, and spends from its limit. It needs the scope tokens:introspect.
-// With Hold, pass the verdict's HoldID to [Client.SettleHold]. Without an IdempotencyKey, a hold whose response is lost
-// lasts until it expires.
+// With Hold, pass the verdict's HoldID to [Client.SettleHold]. The client's own retries take no second hold. If you repeat the call
+// yourself, set IdempotencyKey.
 func (c *Client) Verify(ctx context.Context, check KeyCheck) (KeyVerdict, error) {
-	return call[KeyVerdict](ctx, c, request{method: http.MethodPost, path: "/keys/verify", body: check, idempotencyKey: check.IdempotencyKey})
+	return call[KeyVerdict](ctx, c, request{
+		method: http.MethodPost, path: "/keys/verify", body: check, idempotencyKey: check.IdempotencyKey,
+		holds: check.holds(), atMostOnce: c.atMostOnce && check.spendsAgain(),
+	})
 }
 
 // VerifyMany is [Client.Verify] for up to 100 credentials. The verdicts have the same order.
@@ -27,13 +30,23 @@ func (c *Client) VerifyMany(ctx context.Context, checks KeyChecks) (KeyVerdicts,
 	if slices.ContainsFunc(checks.Checks, func(k KeyCheck) bool { return k.IdempotencyKey != "" }) {
 		return KeyVerdicts{}, errKeyInBatch
 	}
-	return call[KeyVerdicts](ctx, c, request{method: http.MethodPost, path: "/keys/verify-many", body: checks, idempotencyKey: checks.IdempotencyKey})
+	return call[KeyVerdicts](ctx, c, request{
+		method: http.MethodPost, path: "/keys/verify-many", body: checks, idempotencyKey: checks.IdempotencyKey,
+		holds:      slices.ContainsFunc(checks.Checks, KeyCheck.holds),
+		atMostOnce: c.atMostOnce && slices.ContainsFunc(checks.Checks, KeyCheck.spendsAgain),
+	})
 }
+
+func (k KeyCheck) holds() bool { return k.Hold != 0 && !k.DryRun }
+
+// spendsAgain reports whether a retry can charge the check twice. A hold in the same batch does not prevent that, because a node
+// ignores the idempotency key if the hold's credential is invalid.
+func (k KeyCheck) spendsAgain() bool { return k.Hold == 0 && !k.DryRun }
 
 // Check spends from a limit on a key of your choice. It needs the scope limits:check.
 func (c *Client) Check(ctx context.Context, check LimitCheck) (LimitAnswer, error) {
 	return call[LimitAnswer](ctx, c, request{
-		method: http.MethodPost, path: "/limits/check", body: check, idempotencyKey: check.IdempotencyKey, atMostOnce: check.chargesAfter(),
+		method: http.MethodPost, path: "/limits/check", body: check, idempotencyKey: check.IdempotencyKey, atMostOnce: c.checksOnce(check),
 	})
 }
 
@@ -42,13 +55,17 @@ func (c *Client) CheckMany(ctx context.Context, checks LimitChecks) (LimitAnswer
 	if slices.ContainsFunc(checks.Checks, func(l LimitCheck) bool { return l.IdempotencyKey != "" }) {
 		return LimitAnswers{}, errKeyInBatch
 	}
-	after := slices.ContainsFunc(checks.Checks, LimitCheck.chargesAfter)
+	once := slices.ContainsFunc(checks.Checks, c.checksOnce)
 	return call[LimitAnswers](ctx, c, request{
-		method: http.MethodPost, path: "/limits/check-many", body: checks, idempotencyKey: checks.IdempotencyKey, atMostOnce: after,
+		method: http.MethodPost, path: "/limits/check-many", body: checks, idempotencyKey: checks.IdempotencyKey, atMostOnce: once,
 	})
 }
 
-func (l LimitCheck) chargesAfter() bool { return l.Charge == "after" }
+// checksOnce reports whether a check must not be repeated once it may have spent.
+func (c *Client) checksOnce(check LimitCheck) bool {
+	spends := check.Cost == nil || *check.Cost != 0
+	return check.Charge == "after" || (c.atMostOnce && spends)
+}
 
 // MarshalJSON keeps a Limit of 0, which refuses everything, unless the check names a policy. A Key that is too long or not
 // UTF-8 is replaced by its hash, because keys often come from requests.

@@ -119,9 +119,16 @@ func staySilent(_ http.ResponseWriter, r *http.Request) {
 	<-r.Context().Done()
 }
 
+// forward returns the node's response to a request.
+func forward(r *http.Request) *httptest.ResponseRecorder {
+	answer := httptest.NewRecorder()
+	httputil.NewSingleHostReverseProxy(must(url.Parse(dev.nodes[0]))).ServeHTTP(answer, r)
+	return answer
+}
+
 // loseAnswer lets the node do the work, and then hangs up.
 func loseAnswer(w http.ResponseWriter, r *http.Request) {
-	httputil.NewSingleHostReverseProxy(must(url.Parse(dev.nodes[0]))).ServeHTTP(httptest.NewRecorder(), r)
+	forward(r)
 	hangUp(w, r)
 }
 

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -20,8 +19,10 @@ const (
 	// longestRetry is the longest Retry-After, in seconds, that the clients of model APIs should sleep through.
 	longestRetry = 60
 
-	// maxCredentialBytes keeps a call below Sluice's 64 KiB even if every byte is escaped. A node may reset the connection of a
-	// larger call, and a request must not be able to make the cluster look unavailable.
+	// maxCallBytes is the largest body that Sluice reads. A node may reset the connection of a larger call, and a request must not
+	// be able to make the cluster look unavailable.
+	maxCallBytes = 64 << 10
+	// maxCredentialBytes is the length up to which a credential fits into a call even if every byte is escaped. A longer one may fit too.
 	maxCredentialBytes = 10_000
 )
 
@@ -34,10 +35,11 @@ type AuthOptions struct {
 	Scope string
 	// Cost is what a request spends from the credential's limit. The default is the route's cost, or 1.
 	Cost int64
-	// ClientIP returns the address for a key's allowed networks, and for counting invalid credentials. The default is
-	// [RemoteIP]: set it behind a proxy.
+	// ClientIP returns the address for allowed networks, and for counting invalid credentials. The default is [RemoteIP]: set it
+	// behind a proxy, and return the zero address if the proxy names no client.
 	ClientIP func(*http.Request) netip.Addr
-	// FailOpen lets ANY credential pass, without a [Caller], on [ErrUnavailable]. No other error lets a request pass.
+	// FailOpen lets ANY credential pass, without a [Caller], on [ErrUnavailable], but not on [ErrNotRepeated].
+	// No other error lets a request pass.
 	FailOpen bool
 	// OnError is told why a request got no verdict. The default logs with log/slog.
 	OnError func(*http.Request, error)
@@ -45,7 +47,8 @@ type AuthOptions struct {
 
 // LimitOptions configure [Client.Limit].
 type LimitOptions struct {
-	// FailOpen lets requests pass uncounted on [ErrUnavailable]. No other error lets a request pass.
+	// FailOpen lets requests pass uncounted on [ErrUnavailable], but not on [ErrNotRepeated].
+	// No other error lets a request pass.
 	FailOpen bool
 	// OnError is told why a request got no verdict. The default logs with log/slog.
 	OnError func(*http.Request, error)
@@ -71,23 +74,18 @@ func RemoteIP(r *http.Request) netip.Addr {
 // Authenticate returns middleware that admits requests with a valid credential in X-API-Key or Authorization: Bearer, within the
 // credential's limit. Other requests get a problem (RFC 9457): 400, 401, 402, 403, 429 or 503.
 func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
-	if o.ClientIP == nil {
-		o.ClientIP = RemoteIP
-	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			credential, ok := readCredential(w, r)
 			if !ok {
 				return
 			}
-			check := KeyCheck{Credential: credential, Scope: o.Scope, Cost: o.Cost}
-			if o.Route != "" { // older nodes refuse both fields
-				check.Route, check.Method = o.Route, r.Method
+			check := o.check(r, credential)
+			if !fitsIntoCall(check) {
+				refuse(w, "invalid_credential", "the credential is too long")
+				return
 			}
-			if ip := o.ClientIP(r); ip.IsValid() {
-				check.IP = ip.WithZone("").String()
-			}
-			verdict, err := c.Verify(r.Context(), check)
+			verdict, err := c.verifyAtAnyNode(r.Context(), check)
 			if onlyMistake(err) == "method" { // the client has chosen it
 				refuse(w, "no_route", "no rule of the route has this method")
 				return
@@ -99,9 +97,11 @@ func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 				return
 			}
 			if verdict.RateLimit != nil {
-				showLimit(w.Header(), *verdict.RateLimit, verdict.Code == codeLimited)
+				r = showLimit(w.Header(), r, *verdict.RateLimit, verdict.Code == codeLimited)
 			}
-			showBalance(w.Header(), verdict.Balances)
+			for _, balance := range verdict.Balances {
+				showBalance(w.Header(), balance.Remaining)
+			}
 			if !verdict.Valid {
 				writeRefusal(w, refusal{
 					Code: verdict.Code, Detail: verdict.Detail, Reason: verdict.Reason, Exceeded: verdict.Exceeded, Violated: verdict.ViolatedPolicies,
@@ -113,7 +113,36 @@ func (c *Client) Authenticate(o AuthOptions) func(http.Handler) http.Handler {
 	}
 }
 
-// Limit returns middleware that admits a request if its check is allowed. Other requests get 429 or 503. A request that costs
+// check returns what Sluice is asked about a request.
+func (o AuthOptions) check(r *http.Request, credential string) KeyCheck {
+	check := KeyCheck{Credential: credential, Scope: o.Scope, Cost: o.Cost}
+	ip, configured := RemoteIP(r), o.ClientIP != nil
+	if configured {
+		ip = o.ClientIP(r)
+	}
+	if ip.IsValid() {
+		check.IP = ip.WithZone("").String()
+	}
+	if o.Route != "" { // older nodes refuse these fields
+		check.Route, check.Method = o.Route, r.Method
+		check.IPIsProxy = ip.IsValid() && isProxy(r, ip, configured)
+	}
+	return check
+}
+
+// fitsIntoCall reports whether a node will read a check. How long a credential may be is for the node to decide.
+func fitsIntoCall(check KeyCheck) bool {
+	switch fromRequest := len(check.Credential) + len(check.Method); {
+	case fromRequest <= maxCredentialBytes:
+		return true
+	case fromRequest > maxCallBytes:
+		return false
+	}
+	body, err := json.Marshal(check)
+	return err == nil && len(body) <= maxCallBytes
+}
+
+// Limit returns middleware that admits a request if its check is allowed. Other requests get 402, 429 or 503. A request that costs
 // more than the limit gets a 429 without Retry-After. An invalid check is the application's mistake, and gets a 500.
 func (c *Client) Limit(check func(*http.Request) LimitCheck, o LimitOptions) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
@@ -130,9 +159,9 @@ func (c *Client) Limit(check func(*http.Request) LimitCheck, o LimitOptions) fun
 				}
 				return
 			}
-			showLimit(w.Header(), KeyStanding{Limit: a.Limit, Remaining: a.Remaining, ResetAt: a.ResetAt, RetryAfter: a.RetryAfter}, !a.Allowed)
+			r = showCheck(w.Header(), r, a)
 			if !a.Allowed {
-				refuse(w, codeLimited, "the limit has no room for this request")
+				refuse(w, cmp.Or(a.Code, codeLimited), cmp.Or(a.Detail, "the limit has no room for this request"))
 				return
 			}
 			next.ServeHTTP(w, r)
@@ -165,8 +194,6 @@ func readCredential(w http.ResponseWriter, r *http.Request) (string, bool) {
 		refuse(w, "authentication_required", "send a credential in X-API-Key or Authorization: Bearer")
 	case token != "" && token != credential:
 		refuse(w, "invalid_request", "X-API-Key and Authorization hold different credentials")
-	case len(credential) > maxCredentialBytes:
-		refuse(w, "invalid_credential", "the credential is too long")
 	default:
 		return credential, true
 	}
@@ -176,7 +203,8 @@ func readCredential(w http.ResponseWriter, r *http.Request) (string, bool) {
 // passUndecided reports whether a request without a verdict may pass, and otherwise refuses it. A refusal of the service's own
 // key never lets a request pass, because clients can use up that key's limit.
 func passUndecided(w http.ResponseWriter, r *http.Request, err error, failOpen bool, onError func(*http.Request, error)) bool {
-	pass := failOpen && errors.Is(err, ErrUnavailable) && r.Context().Err() == nil // a client may have chosen the deadline
+	outage := errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrNotRepeated)
+	pass := failOpen && outage && r.Context().Err() == nil // a client may have chosen the deadline
 	switch {
 	case errors.Is(err, context.Canceled): // the client has disconnected
 	case onError != nil:
@@ -193,27 +221,6 @@ func passUndecided(w http.ResponseWriter, r *http.Request, err error, failOpen b
 		refuse(w, "cluster_unavailable", "the request cannot be checked now")
 	}
 	return pass
-}
-
-// showLimit sets the limit headers. Of several limits on one request, they show the one that refused, or the tightest.
-func showLimit(h http.Header, s KeyStanding, refused bool) {
-	if shown, err := strconv.ParseInt(h.Get("X-RateLimit-Remaining"), 10, 64); err == nil && shown < s.Remaining && !refused {
-		return
-	}
-	h.Set("X-RateLimit-Limit", strconv.FormatInt(s.Limit, 10))
-	h.Set("X-RateLimit-Remaining", strconv.FormatInt(s.Remaining, 10))
-	h.Set("X-RateLimit-Reset", strconv.FormatInt(s.ResetAt.Unix(), 10))
-	if s.RetryAfter > 0 {
-		h.Set("Retry-After", strconv.FormatInt(s.RetryAfter, 10))
-	}
-}
-
-// showBalance sets X-Balance-Remaining to the lowest of a request's balances.
-func showBalance(h http.Header, balances []BalanceLeft) {
-	if len(balances) > 0 {
-		lowest := slices.MinFunc(balances, func(a, b BalanceLeft) int { return cmp.Compare(a.Remaining, b.Remaining) })
-		h.Set("X-Balance-Remaining", strconv.FormatInt(lowest.Remaining, 10))
-	}
 }
 
 // refusal is the problem that the middleware responds with.

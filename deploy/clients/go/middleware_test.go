@@ -2,12 +2,17 @@ package sluice
 
 import (
 	"context"
+	"crypto/ed25519"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,6 +52,8 @@ func TestAuthenticate(t *testing.T) {
 		{AuthOptions{}, nil, "401 authentication_required", "WWW-Authenticate"},
 		{AuthOptions{}, []string{"X-API-Key", "wrong\xff"}, "401 invalid_credential", "WWW-Authenticate"},
 		{AuthOptions{FailOpen: true}, []string{"X-API-Key", strings.Repeat("<", maxCredentialBytes)}, "401 invalid_credential", ""},
+		{AuthOptions{FailOpen: true}, []string{"X-API-Key", strings.Repeat("<", 16<<10)}, "401 invalid_credential", ""},
+		{AuthOptions{FailOpen: true}, []string{"X-API-Key", strings.Repeat("a", maxCallBytes-100)}, "401 invalid_credential", ""},
 		{AuthOptions{FailOpen: true}, []string{"X-API-Key", strings.Repeat("<", 500_000)}, "401 invalid_credential", ""},
 		{AuthOptions{Scope: "events:write"}, []string{"X-API-Key", key}, "403 insufficient_scope", "WWW-Authenticate"},
 		{AuthOptions{ClientIP: far}, []string{"X-API-Key", key}, "403 network_not_allowed", ""},
@@ -58,6 +65,38 @@ func TestAuthenticate(t *testing.T) {
 			t.Errorf("case %d: got %s with %v, want %s with %s", i, got, h, tc.want, tc.hasHeader)
 		}
 	}
+}
+
+func TestAuthenticate_ALongMethodDoesNotFailOpen(t *testing.T) {
+	w, r := httptest.NewRecorder(), httptest.NewRequest(strings.Repeat("A", 500_000), "/", nil)
+	r.Header.Set("X-API-Key", "wrong")
+	clientOf(serve(t, hangUp)).Authenticate(AuthOptions{Route: "events", FailOpen: true})(showCaller).ServeHTTP(w, r)
+	equal(t, "status", w.Code, http.StatusUnauthorized)
+}
+
+func TestAuthenticate_TakesATokenWithManyGroups(t *testing.T) {
+	public, private, err := ed25519.GenerateKey(nil)
+	must(0, err)
+	encode := base64.RawURLEncoding.EncodeToString
+	settings := fmt.Appendf(must(os.ReadFile("../selling.toml")), `
+[[auth.issuers]]
+issuer = "directory"
+audience = "api"
+seller = %q
+claims = { owner = "sub" }
+jwks = '{"kty":"OKP","crv":"Ed25519","x":%q}'
+`, dev.organization, encode(public))
+	file := filepath.Join(t.TempDir(), "settings.toml")
+	must(0, os.WriteFile(file, settings, 0o600))
+	dev.operate("settings", "apply", file, "--yes")
+	must(clientOf(dev.nodes...).UpdateOwner(t.Context(), "ada", OwnerUpdate{Name: Set("Ada")}))
+
+	groups := slices.Repeat([]string{"6f1c0a52-8d3e-4b7a-9c15-2e4d6f8a0b1c"}, 300)
+	claims := map[string]any{"iss": "directory", "aud": "api", "sub": "ada", "exp": time.Now().Add(time.Hour).Unix(), "groups": groups}
+	token := encode([]byte(`{"alg":"EdDSA"}`)) + "." + encode(must(json.Marshal(claims)))
+	token += "." + encode(ed25519.Sign(private, []byte(token)))
+	got, _ := get(serve(t, clientOf(dev.nodes...).Authenticate(AuthOptions{})(showCaller).ServeHTTP), "Authorization", "Bearer "+token)
+	equal(t, "answer, and more than 15 kB", list{got, len(token) > 15_000}, list{"200 by:jwt", true})
 }
 
 func TestAuthenticate_TellsTheEnvironment(t *testing.T) {

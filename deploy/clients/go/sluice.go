@@ -8,8 +8,9 @@
 // is a [*Problem]. If no node can decide, the error is [ErrUnavailable].
 //
 // A client stays with one node until that node fails, and then retries the call at the next one. If a response is lost, a
-// verification or check can therefore spend twice. A charge after the response is not retried then, and a key is never created
-// or rotated twice. Nothing is cached, so a revocation applies as soon as the node learns of it.
+// verification or check can therefore spend twice, unless [Config.AtMostOnce] is set. A charge after the response is not retried
+// then. A hold is taken once, and a key is created or rotated once. Nothing is cached, so a revocation applies as soon as the node
+// learns of it.
 //
 // The types of requests and responses are generated. A field with its zero value is left out of a request, and null in a response
 // becomes the zero value.
@@ -33,6 +34,10 @@ const DefaultTimeout = 2 * time.Second
 // The call may have taken effect.
 var ErrUnavailable = errors.New("sluice: no node can decide")
 
+// ErrNotRepeated accompanies [ErrUnavailable] if the call may have taken effect, and a retry could have had that effect again.
+// Other nodes may be working, so do not treat it as an outage.
+var ErrNotRepeated = errors.New("the call may have taken effect, so it was not repeated")
+
 // Config configures a [Client].
 type Config struct {
 	// Nodes are the URLs of public listeners, in the order in which they are tried, or the URL of a load balancer.
@@ -40,26 +45,31 @@ type Config struct {
 	// Key is the service's own API key. Each call spends one unit of its limit, except a verification that is refused.
 	Key string
 	// Timeout limits one attempt. A call makes at most one attempt per node, or two if there is only one URL.
-	// An attempt to create or rotate a key gets at least ten seconds.
+	// An attempt to create or rotate a key gets at least ten seconds, and so does the retry of a hold.
 	Timeout time.Duration
+	// AtMostOnce stops the retry of a verification or check that may already have spent. Set it if requests cost money.
+	// Such a call fails with [ErrNotRepeated], and may still be charged. The middleware then responds with 503, even with FailOpen.
+	AtMostOnce bool
 	// Transport is optional. Set it for a private certificate authority or for tracing.
 	Transport http.RoundTripper
 }
 
 // Client calls a cluster. It is safe for concurrent use, and keeps connections open: create one and share it.
 type Client struct {
-	nodes   []string
-	key     string
-	timeout time.Duration
-	http    *http.Client
-	current atomic.Int64 // index of the node that is asked first
+	nodes      []string
+	key        string
+	timeout    time.Duration
+	atMostOnce bool
+	http       *http.Client
+	current    atomic.Int64 // index of the node that is asked first
 
-	organization atomic.Pointer[string] // of the key; nil until it is needed
+	organization atomic.Pointer[string]    // of the key; nil until it is needed
+	oldNodeSeen  atomic.Pointer[time.Time] // when a node last rejected KeyCheck.IPIsProxy, or nil
 }
 
 // New returns a client, or an error if cfg is invalid. It does not connect.
 func New(cfg Config) (*Client, error) {
-	c := &Client{key: strings.TrimSpace(cfg.Key), timeout: cmp.Or(cfg.Timeout, DefaultTimeout)}
+	c := &Client{key: strings.TrimSpace(cfg.Key), timeout: cmp.Or(cfg.Timeout, DefaultTimeout), atMostOnce: cfg.AtMostOnce}
 	switch {
 	case len(cfg.Nodes) == 0:
 		return nil, errors.New("sluice: Nodes needs at least one URL")
