@@ -10,36 +10,55 @@ const maxCheckKeyBytes = 256;
  * A refused credential or check is a result, not an error: read `valid` or `allowed`. A call rejects with `SluiceError` if Sluice
  * refuses the call itself, and with `UnavailableError` if no node can decide.
  *
- * A failed call is retried at the next node. If a response is lost, a verification or check can therefore spend twice. A charge
- * after the response is not retried then, and a key is never created or rotated twice. Nothing is cached.
+ * A failed call is retried at the next node. If a response is lost, a verification or check can therefore spend twice, unless
+ * `atMostOnce` is set. A charge after the response is not retried then. A hold is taken once, and a key is created or rotated once.
+ * Nothing is cached.
  */
 export class Sluice {
   readonly #transport: Transport;
+  readonly #atMostOnce: boolean;
   #organization?: string;
 
   constructor(options: SluiceOptions) {
     this.#transport = new Transport(options);
+    const { atMostOnce = false } = options;
+    if (typeof atMostOnce !== "boolean") throw new TypeError("sluice: atMostOnce must be true or false");
+    this.#atMostOnce = atMostOnce;
   }
 
-  /** Identifies the holder of an API key or access token, and spends from its limit. Needs the scope `tokens:introspect`. */
+  /**
+   * Identifies the holder of an API key or access token, and spends from its limit. Needs the scope `tokens:introspect`.
+   * With `hold`, the client's own retries take no second hold. If you repeat the call yourself, set `idempotencyKey`.
+   */
   async verify(check: api.KeyCheck, options?: IdempotentOptions): Promise<api.KeyVerdict> {
-    return this.#transport.send("POST", "/keys/verify", { ...options, body: check });
+    return this.#transport.send("POST", "/keys/verify", { ...options, body: check, ...this.#retriesOf([check]) });
   }
 
   /** `verify` for up to 100 credentials. The verdicts have the same order. */
   async verifyMany(checks: api.KeyChecks, options?: IdempotentOptions): Promise<api.KeyVerdicts> {
-    return this.#transport.send("POST", "/keys/verify-many", { ...options, body: checks });
+    return this.#transport.send("POST", "/keys/verify-many", { ...options, body: checks, ...this.#retriesOf(checks.checks) });
+  }
+
+  /** A hold does not protect the rest of its batch, because a node ignores the idempotency key if the hold's credential is invalid. */
+  #retriesOf(checks: api.KeyCheck[] = []) {
+    const spending = checks.filter((check) => !check.dry_run);
+    return { holds: spending.some((check) => check.hold), atMostOnce: this.#atMostOnce && spending.some((check) => !check.hold) };
   }
 
   /** Spends from a limit on a key of your choice. A key that is too long is replaced by its hash. Needs the scope `limits:check`. */
   async check(check: api.LimitCheck, options?: IdempotentOptions): Promise<api.LimitAnswer> {
-    return this.#transport.send("POST", "/limits/check", { ...options, body: fitKey(check), atMostOnce: chargesAfter(check) });
+    return this.#transport.send("POST", "/limits/check", { ...options, body: fitKey(check), atMostOnce: this.#checksOnce(check) });
   }
 
   /** `check` for up to 100 limits. The results have the same order. */
   async checkMany(batch: api.LimitChecks, options?: IdempotentOptions): Promise<api.LimitAnswers> {
     const body = { ...batch, checks: batch.checks.map(fitKey) };
-    return this.#transport.send("POST", "/limits/check-many", { ...options, body, atMostOnce: batch.checks.some(chargesAfter) });
+    return this.#transport.send("POST", "/limits/check-many", { ...options, body, atMostOnce: batch.checks.some((check) => this.#checksOnce(check)) });
+  }
+
+  /** Returns whether a check must not be repeated once it may have spent. */
+  #checksOnce(check: api.LimitCheck): boolean {
+    return check.charge === "after" || (this.#atMostOnce && check.cost !== 0);
   }
 
   /** Creates an API key. Only this response contains its secret. Managing keys needs the scope `api-keys:manage`. */
@@ -143,7 +162,7 @@ export class Sluice {
 
   /** Reserves units, or rejects with the code `insufficient_balance` or `balance_held`. Needs the scope `balances:spend`. */
   async createHold(balanceId: string, hold: api.HoldRequest, options?: IdempotentOptions): Promise<api.Hold> {
-    return this.#transport.send("POST", `${balancePath(balanceId)}/holds`, { ...options, body: hold, atMostOnce: true });
+    return this.#transport.send("POST", `${balancePath(balanceId)}/holds`, { ...options, body: hold, holds: true });
   }
 
   /** Charges the true cost for a hold of `createHold` or `verify`, and releases the rest. It is safe to repeat. */
@@ -210,8 +229,6 @@ function joinPages<T extends Page & { gaps: unknown[] }>(pages: T[]): T {
 
 /** Every attempt of a call sends the same key. */
 const once = (options?: IdempotentOptions) => ({ ...options, idempotencyKey: options?.idempotencyKey ?? randomUUID() });
-
-const chargesAfter = (check: api.LimitCheck) => check.charge === "after";
 
 /** Keys often come from requests, so any string has to work. */
 function fitKey(check: api.LimitCheck): api.LimitCheck {

@@ -1,15 +1,15 @@
 // The middleware's logic, independent of any framework.
 
 import { type IncomingHttpHeaders, STATUS_CODES } from "node:http";
-import { isIP } from "node:net";
 import type { Sluice } from "./client.js";
 import { SluiceError, UnavailableError } from "./errors.js";
-import type { KeyStanding, KeyVerdict, LimitCheck } from "./types.gen.js";
+import { addressOf, isProxy, type Sender } from "./proxy.js";
+import type { KeyCheck, KeyStanding, KeyVerdict, LimitCheck } from "./types.gen.js";
 
 export interface FailureOptions {
   /**
    * Lets requests pass unchecked while no node can decide. With `authenticate`, ANY credential then passes, and `request.sluice`
-   * stays undefined. No other error lets a request pass.
+   * stays undefined. No other error lets a request pass, and neither does a call that was not repeated: see `atMostOnce`.
    */
   failOpen?: boolean;
   /** Receives the reason why a request got no verdict. The default is `console.error`. */
@@ -31,14 +31,20 @@ export interface AuthOptions extends FailureOptions {
 /** A request passes unless there is a refusal. */
 export interface Decision {
   caller?: KeyVerdict;
-  balances?: KeyVerdict["balances"];
+  balances?: { remaining: number }[];
   standing?: KeyStanding | null;
+  /** The wait in seconds, if there is no `standing` to say it. */
+  retryAfter?: number;
   refusal?: { title?: string; status: number; code: string; detail: string | null };
 }
 
-// This keeps a call below Sluice's 64 KiB even if every character is escaped. A node may reset the connection of a larger call,
-// and a request must not be able to make the cluster look unavailable.
-const maxCredentialLength = 10_000;
+// The largest body that Sluice reads. A node may reset the connection of a larger call, and a request must not be able to make the
+// cluster look unavailable. Within this size, the node decides how long a credential may be.
+const maxCallBytes = 64 * 1024;
+
+// How long `ip_is_proxy` is left out after a node has rejected it.
+const oldNodePauseMs = 60_000;
+const oldNodeSeen = new WeakMap<Sluice, number>();
 
 /** The highest limit and the highest cost that Sluice accepts. */
 export const maxUnits = 1e12;
@@ -81,7 +87,8 @@ export function withoutVerdict(error: unknown, { failOpen, onError = (e) => cons
   onError(error);
   // A retry would send the same check.
   if (error instanceof SluiceError && invalidCheck.includes(error.code)) return refuse("internal_error", "the request cannot be checked");
-  return failOpen === true && error instanceof UnavailableError ? {} : refuse("cluster_unavailable", "the request cannot be checked now");
+  const outage = error instanceof UnavailableError && !error.notRepeated;
+  return failOpen === true && outage ? {} : refuse("cluster_unavailable", "the request cannot be checked now");
 }
 
 /** Metadata, headers and environment variables contain numbers as strings. Other values stay as they are. */
@@ -89,32 +96,48 @@ export function asNumber<T>(value: T): T | number {
   return typeof value === "string" && /^\s*(\d+|Infinity)\s*$/.test(value) ? Number(value) : value;
 }
 
-/** Behind a proxy, ip is the value of a header, and may have brackets, a zone or a port. */
-function addressOf(ip: string): string | undefined {
-  const bare = /^\[(.*)\](?::\d+)?$/.exec(ip) ?? /^([^:]*):\d+$/.exec(ip);
-  const [address] = (bare?.[1] ?? ip).split("%");
-  return isIP(address) ? address : undefined;
-}
-
 export async function byCredential(
   sluice: Sluice,
-  { headers, method, ip = "" }: { headers: IncomingHttpHeaders; method: string; ip?: string },
+  request: { headers: IncomingHttpHeaders; method: string; ip?: string },
+  sender: () => Sender,
   options: AuthOptions,
 ): Promise<Decision> {
+  const { headers, method } = request;
   const token = /^Bearer (.*)/i.exec(headers.authorization ?? "")?.[1].trim();
   const credential = headers["x-api-key"]?.toString() || token;
   if (!credential) return refuse("authentication_required", "send a credential in X-API-Key or Authorization: Bearer");
   if (token && token !== credential) return refuse("invalid_request", "X-API-Key and Authorization hold different credentials");
-  if (credential.length > maxCredentialLength) return refuse("invalid_credential", "the credential is too long");
+  const ip = addressOf(request.ip);
+  const check: KeyCheck = { credential, scope: options.scope, cost: options.cost, ip };
+  if (options.route) {
+    // Older nodes refuse these fields.
+    check.route = options.route;
+    check.method = method;
+    if (ip && isProxy(ip, headers, sender())) check.ip_is_proxy = true;
+  }
+  if (Buffer.byteLength(JSON.stringify(check)) > maxCallBytes) return refuse("invalid_credential", "the credential is too long");
   try {
-    const routed = options.route ? { route: options.route, method } : {}; // older nodes refuse both fields
-    const verdict = await sluice.verify({ credential, scope: options.scope, cost: options.cost, ip: addressOf(ip), ...routed });
+    const verdict = await verifyAtAnyNode(sluice, check);
     const decision = verdict.valid ? { caller: verdict, standing: verdict.rate_limit } : refuseAs(verdict);
     return { ...decision, balances: verdict.balances };
   } catch (error) {
     // The client has chosen the method, so that is not the application's mistake.
     return onlyMistake(error) === "method" ? refuse("no_route", "no rule of the route has this method") : withoutVerdict(error, options);
   }
+}
+
+/** Also works at nodes before 0.12.0, which reject `ip_is_proxy`. Each rejected call spends from the service's own limit. */
+async function verifyAtAnyNode(sluice: Sluice, check: KeyCheck): Promise<KeyVerdict> {
+  if (!check.ip_is_proxy) return sluice.verify(check);
+  if (performance.now() - (oldNodeSeen.get(sluice) ?? -Infinity) >= oldNodePauseMs) {
+    try {
+      return await sluice.verify(check);
+    } catch (error) {
+      if (onlyMistake(error) !== "ip_is_proxy") throw error;
+      oldNodeSeen.set(sluice, performance.now());
+    }
+  }
+  return sluice.verify({ ...check, ip_is_proxy: undefined });
 }
 
 export async function byLimit(sluice: Sluice, check: LimitCheck, options: FailureOptions): Promise<Decision> {
@@ -125,8 +148,9 @@ export async function byLimit(sluice: Sluice, check: LimitCheck, options: Failur
   if (typeof cost === "number" && cost > maxUnits) return tooCostly();
   if (Number.isNaN(cost)) throw new TypeError("sluice: the cost of a check is NaN");
   try {
-    const standing = await sluice.check({ ...check, limit, cost });
-    return standing.allowed ? { standing } : refuse("rate_limit_exceeded", "the limit has no room for this request", standing);
+    const answer = await sluice.check({ ...check, limit, cost });
+    const decision = answer.allowed ? {} : refuse(answer.code ?? "rate_limit_exceeded", answer.detail || "the limit has no room for this request");
+    return answer.balance ? { ...decision, balances: [answer], retryAfter: answer.retry_after } : { ...decision, standing: answer };
   } catch (error) {
     return onlyMistake(error) === "cost" && Number.isInteger(cost) && cost > 0 ? tooCostly() : withoutVerdict(error, options);
   }
@@ -138,18 +162,42 @@ function onlyMistake(error: unknown): string | undefined {
   return wrong?.length === 1 ? wrong[0].field : undefined;
 }
 
-/** Returns the headers to add. Of several limits on one request, they show the one that refused, or the tightest. */
-export function headersOf(decision: Decision, response: { getHeader(name: string): unknown }): Record<string, string> {
-  const { standing, balances, refusal } = decision;
+interface HasHeaders {
+  getHeader(name: string): unknown;
+}
+
+/** The limit that each response's headers show. */
+const shownLimits = new WeakMap<HasHeaders, KeyStanding>();
+
+/** For a node before 0.12.0, each unit counts as a request. */
+const requestsOf = (standing: KeyStanding) => standing.remaining_requests ?? standing.remaining;
+const resetOf = (standing: KeyStanding) => Math.ceil(Date.parse(standing.reset_at) / 1000);
+
+/** Returns whether the headers already show a tighter limit. Other middleware may have set them. */
+function showsTighter(response: HasHeaders, standing: KeyStanding): boolean {
+  const units = Number(response.getHeader("X-RateLimit-Remaining") ?? Infinity);
+  const earlier = shownLimits.get(response);
+  const shown = earlier?.remaining === units ? requestsOf(earlier) : units;
+  // In a tie, the client will have to wait for both.
+  if (shown === standing.remaining_requests) return Number(response.getHeader("X-RateLimit-Reset")) > resetOf(standing);
+  return shown < requestsOf(standing);
+}
+
+/** Returns the headers to add. Of several limits on one request, they show the one that refused, or else the tightest. */
+export function headersOf(decision: Decision, response: HasHeaders): Record<string, string> {
+  const { standing, balances, refusal, retryAfter = standing?.retry_after ?? 0 } = decision;
   const headers: Record<string, string> = {};
-  const shown = Number(response.getHeader("X-RateLimit-Remaining") ?? Infinity);
-  if (standing && (standing.remaining <= shown || refusal?.status === 429)) {
+  if (standing && (refusal?.status === 429 || !showsTighter(response, standing))) {
+    shownLimits.set(response, standing);
     headers["X-RateLimit-Limit"] = String(standing.limit);
     headers["X-RateLimit-Remaining"] = String(standing.remaining);
-    headers["X-RateLimit-Reset"] = String(Math.ceil(Date.parse(standing.reset_at) / 1000));
-    if (standing.retry_after > 0) headers["Retry-After"] = String(standing.retry_after);
+    headers["X-RateLimit-Reset"] = String(resetOf(standing));
   }
-  if (balances?.length) headers["X-Balance-Remaining"] = String(Math.min(...balances.map((balance) => balance.remaining)));
+  if (retryAfter > 0) headers["Retry-After"] = String(retryAfter);
+  if (balances?.length) {
+    const shown = Number(response.getHeader("X-Balance-Remaining") ?? Infinity);
+    headers["X-Balance-Remaining"] = String(Math.min(shown, ...balances.map((balance) => balance.remaining)));
+  }
   if (!refusal) return headers;
   headers["Content-Type"] = "application/problem+json";
   if (refusal.code === "authentication_required") headers["WWW-Authenticate"] = "Bearer";
@@ -157,6 +205,6 @@ export function headersOf(decision: Decision, response: { getHeader(name: string
   else if (refusal.status === 401) headers["WWW-Authenticate"] = 'Bearer error="invalid_token"';
   else if (refusal.status === 402) headers["X-Should-Retry"] = "false";
   else if (refusal.status === 503 || ["balance_held", "too_many_in_flight"].includes(refusal.code)) headers["Retry-After"] = "1";
-  else if (refusal.status === 429 && (standing?.retry_after || Infinity) > longestRetry) headers["X-Should-Retry"] = "false";
+  else if (refusal.status === 429 && (retryAfter || Infinity) > longestRetry) headers["X-Should-Retry"] = "false";
   return headers;
 }

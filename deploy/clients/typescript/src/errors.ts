@@ -23,8 +23,13 @@ export class SluiceError extends Error {
 /** Every attempt ended with a network error, a timeout or a status of 500 or above. The call may have taken effect. */
 export class UnavailableError extends AggregateError {
   override readonly name = "UnavailableError";
+  /** True if a retry could have had the call's effect again. Other nodes may be working, so do not treat it as an outage. */
+  readonly notRepeated: boolean;
 
-  constructor(failures: Error[]) {
-    super(failures, `sluice: no node can decide; ${failures.map((failure) => failure.message).join("; ")}`);
+  constructor(failures: Error[], notRepeated = false) {
+    const reasons = failures.map((failure) => failure.message);
+    if (notRepeated) reasons.push("the call may have taken effect, so it was not repeated");
+    super(failures, `sluice: no node can decide; ${reasons.join("; ")}`);
+    this.notRepeated = notRepeated;
   }
 }

@@ -1,6 +1,7 @@
 import type { FastifyReply, FastifyRequest, HookHandlerDoneFunction } from "fastify";
 import type { Sluice } from "./client.js";
 import { type AuthOptions, byCredential, byLimit, type Decision, type FailureOptions, headersOf } from "./decide.js";
+import type { Sender } from "./proxy.js";
 import type { KeyVerdict, LimitCheck } from "./types.gen.js";
 
 declare module "fastify" {
@@ -15,14 +16,22 @@ export type Hook = (request: FastifyRequest, reply: FastifyReply, done: HookHand
 
 /**
  * Admits requests with a valid credential in `X-API-Key` or `Authorization: Bearer`, within the credential's limit. Others get a
- * problem (RFC 9457): 400, 401, 403, 429 or 503. The client's address is `request.ip`, so set `trustProxy` behind a proxy.
+ * problem (RFC 9457): 400, 401, 402, 403, 429 or 503. The client's address is `request.ip`, so set `trustProxy` behind a proxy.
  */
 export function authenticate(sluice: Sluice, options: AuthOptions = {}): Hook {
-  return hook((request) => byCredential(sluice, request, options));
+  return hook((request) => byCredential(sluice, request, () => senderOf(request), options));
+}
+
+function senderOf(request: FastifyRequest): Sender {
+  // Fastify does not say whom it trusts. So this asks whether it would believe the peer if that named a client.
+  const raw = { socket: request.socket, headers: { "x-forwarded-for": "192.0.2.1" } };
+  const namesClient = ({ ips = [] }: FastifyRequest) => ips.length > 1;
+  const trusted = namesClient(Object.create(request, { raw: { value: raw } }));
+  return { peer: request.socket.remoteAddress, trusted, namesClient: namesClient(request) };
 }
 
 /**
- * Admits a request if its check is allowed. Others get 429 or 503. A request that costs more than the limit gets a 429 without
+ * Admits a request if its check is allowed. Others get 402, 429 or 503. A request that costs more than the limit gets a 429 without
  * `Retry-After`. An invalid check is the application's mistake, and gets a 500.
  */
 export function limit(

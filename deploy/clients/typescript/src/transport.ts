@@ -1,3 +1,5 @@
+import { randomUUID } from "node:crypto";
+import { setTimeout as pause } from "node:timers/promises";
 import { SluiceError, UnavailableError } from "./errors.js";
 
 export interface SluiceOptions {
@@ -7,9 +9,14 @@ export interface SluiceOptions {
   key: string;
   /**
    * The timeout of one attempt; 2000 by default. A call makes at most one attempt per node, or two if there is only one URL.
-   * An attempt to create or rotate a key gets at least ten seconds.
+   * An attempt to create or rotate a key gets at least ten seconds, and so does the retry of a hold.
    */
   timeoutMs?: number;
+  /**
+   * Stops the retry of a verification or check that may already have spent. Set it if requests cost money. Such a call rejects with
+   * an `UnavailableError` that has `notRepeated`, and may still be charged. The middleware then responds with 503, even with `failOpen`.
+   */
+  atMostOnce?: boolean;
   /** Replaces the global fetch, for a private certificate authority or for tracing. */
   fetch?: typeof fetch;
 }
@@ -36,11 +43,16 @@ interface Call extends IdempotentOptions, UpdateOptions {
   body?: unknown;
   /** Repeat the call only after a failure that certainly had no effect. */
   atMostOnce?: boolean;
+  /** The call takes a hold, so it gets an idempotency key if it has none. */
+  holds?: boolean;
 }
 
-// The minimum timeout for a response with a new secret. The node may wait for an election, and a client that gave up meanwhile would
-// never learn the secret.
-const secretTimeoutMs = 10_000;
+// The minimum timeout for a response with a new secret, and for the retry of a hold. The node may wait for an election, and a client
+// that gave up meanwhile would never learn the secret or the hold's id.
+const writeTimeoutMs = 10_000;
+
+// The wait before a node is asked again for the result of an earlier attempt.
+const inFlightPauseMs = 500;
 
 /** Sends calls to one node until that node fails, and then to the next. */
 export class Transport {
@@ -62,29 +74,29 @@ export class Transport {
     this.#fetch = fetch;
   }
 
-  async send<Answer>(method: string, path: string, { body, idempotencyKey, ifMatch, atMostOnce, signal }: Call): Promise<Answer> {
+  async send<Answer>(method: string, path: string, { body, idempotencyKey, ifMatch, atMostOnce, holds, signal }: Call): Promise<Answer> {
     signal?.throwIfAborted();
     if ([idempotencyKey, ifMatch].some((text) => text !== undefined && (typeof text !== "string" || !/^[ -~]+$/.test(text)))) {
       throw new TypeError("sluice: idempotencyKey and ifMatch must be printable ASCII, and not empty");
     }
     const headers: Record<string, string> = { "X-API-Key": this.#key };
     if (body !== undefined) headers["Content-Type"] = "application/json";
-    if (idempotencyKey) headers["Idempotency-Key"] = idempotencyKey;
+    if (idempotencyKey || holds) headers["Idempotency-Key"] = idempotencyKey ?? randomUUID();
     if (ifMatch) headers["If-Match"] = ifMatch;
     // A redirect would take the key and the customers' credentials elsewhere.
     const request: RequestInit = { method, headers, body: JSON.stringify(body), redirect: "manual" };
-    const timeoutMs = Math.max(this.#timeoutMs, idempotencyKey ? secretTimeoutMs : 0);
 
     const failures: Error[] = [];
     const first = this.#current;
     const count = this.#nodes.length;
     for (let i = 0; i < Math.max(count, 2); i++) {
       const at = (first + i) % count;
+      const timeoutMs = Math.max(this.#timeoutMs, idempotencyKey || (holds && i > 0) ? writeTimeoutMs : 0);
       try {
-        return (await this.#attempt(`${this.#nodes[at]}/api/v1${path}`, request, timeoutMs, signal)) as Answer;
+        return (await this.#attempt(`${this.#nodes[at]}/api/v1${path}`, request, timeoutMs, { holds, signal })) as Answer;
       } catch (error) {
         // If an earlier attempt is still in flight, the call is not refused: its result is unknown.
-        if (error instanceof SluiceError && error.problem.status < 500 && error.code !== "idempotency_key_in_use") throw error;
+        if (error instanceof SluiceError && error.problem.status < 500 && !inFlight(error)) throw error;
         // The caller's timeout counts as the node's failure. Otherwise short timeouts would never cause a failover.
         const cancelled = signal?.aborted && signal.reason?.name !== "TimeoutError";
         if (!cancelled && this.#current === at) this.#current = (at + 1) % count;
@@ -92,32 +104,46 @@ export class Transport {
         const cause = (error instanceof Error && error.cause) || error; // fetch itself says only "fetch failed"
         failures.push(new Error(`${this.#nodes[at]}: ${cause instanceof AggregateError ? cause.errors : cause}`, { cause }));
         // A retry of a conditional change would mistake the first attempt's effect for another writer's.
-        if ((atMostOnce || ifMatch) && !hadNoEffect(cause)) break;
+        if ((atMostOnce || ifMatch) && !hadNoEffect(cause)) throw new UnavailableError(failures, true);
       }
     }
     throw new UnavailableError(failures);
   }
 
-  async #attempt(url: string, request: RequestInit, timeoutMs: number, signal?: AbortSignal): Promise<unknown> {
+  /** Calls one node. If an earlier attempt at a hold is still in flight, it waits for its response, because only that has the hold's id. */
+  async #attempt(url: string, request: RequestInit, timeoutMs: number, { holds, signal }: Call): Promise<unknown> {
     const attempt = new AbortController();
     const abort = () => attempt.abort(new Error(`no answer within ${timeoutMs} ms`));
     const timer = setTimeout(abort, timeoutMs);
     signal?.addEventListener("abort", abort);
     try {
-      const response = await (this.#fetch ?? fetch)(url, { ...request, signal: attempt.signal });
-      const { ok, status, statusText: title } = response;
-      if (status === 204 && request.method === "DELETE") return undefined;
-      const answer = parseJSON(await response.text());
-      const etag = response.headers.get("ETag")?.replace(/^W\//, ""); // a proxy that compresses makes it weak
-      if (ok && answer) return etag ? { ...answer, etag } : answer;
-      const foreign = { type: "about:blank", title, code: "", detail: "the answer is not from Sluice's API", request_id: "" };
-      throw new SluiceError({ ...(answer?.code && answer.request_id ? answer : foreign), status });
+      for (;;) {
+        try {
+          return await this.#roundTrip(url, { ...request, signal: attempt.signal });
+        } catch (error) {
+          if (!holds || !inFlight(error)) throw error;
+        }
+        await pause(inFlightPauseMs, undefined, { signal: attempt.signal });
+      }
     } finally {
       clearTimeout(timer);
       signal?.removeEventListener("abort", abort);
     }
   }
+
+  async #roundTrip(url: string, request: RequestInit): Promise<unknown> {
+    const response = await (this.#fetch ?? fetch)(url, request);
+    const { ok, status, statusText: title } = response;
+    if (status === 204 && request.method === "DELETE") return undefined;
+    const answer = parseJSON(await response.text());
+    const etag = response.headers.get("ETag")?.replace(/^W\//, ""); // a proxy that compresses makes it weak
+    if (ok && answer) return etag ? { ...answer, etag } : answer;
+    const foreign = { type: "about:blank", title, code: "", detail: "the answer is not from Sluice's API", request_id: "" };
+    throw new SluiceError({ ...(answer?.code && answer.request_id ? answer : foreign), status });
+  }
 }
+
+const inFlight = (error: unknown) => error instanceof SluiceError && error.code === "idempotency_key_in_use";
 
 function baseURL(node: string, index: number): string {
   const url = URL.canParse(node) ? new URL(node) : undefined;

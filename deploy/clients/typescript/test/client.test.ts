@@ -14,7 +14,7 @@ async function idsOf(filter: KeyFilter) {
 
 test("wrong options are named, and secrets are not shown", () => {
   const nodes = [[], dev.nodes[0], ["localhost:8080"], ["http://ada:secret@localhost"], [undefined]].map((nodes) => ({ nodes }));
-  for (const wrong of [...nodes, { key: undefined }, { key: "Bearer secret" }, { timeoutMs: 0 }, { timeoutMs: Infinity }] as object[]) {
+  for (const wrong of [...nodes, { key: undefined }, { key: "Bearer secret" }, { timeoutMs: 0 }, { timeoutMs: Infinity }, { atMostOnce: "yes" }] as object[]) {
     assert.throws(() => new Sluice({ ...dev, ...wrong }), new RegExp(`sluice: ${Object.keys(wrong)}(?!.*secret)`));
   }
   assert(!inspect(sluice, { depth: null, showHidden: true }).includes(dev.key));

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
 import { createServer, request, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
@@ -43,11 +44,13 @@ export async function startCluster(size: number) {
 export const dev = await startCluster(1);
 after(dev.stop);
 
-/** Makes the organization a seller, under the settings of selling.toml. */
-export function startSelling() {
-  const operate = (...args: string[]) => execFileSync(join(dev.dir, "../sluice"), [...args, "--config", join(dev.dir, "node1.toml")]);
-  operate("policy", "apply", join(import.meta.dirname, "../../selling.toml"), "--yes");
-  operate("org", "set-seller", dev.organization);
+/** Makes a cluster's organization a seller, under the settings of selling.toml and any further ones. */
+export function startSelling({ dir, organization } = dev, further = "") {
+  const operate = (...args: string[]) => execFileSync(join(dir, "../sluice"), [...args, "--config", join(dir, "node1.toml")]);
+  const settings = join(dir, "selling.toml");
+  writeFileSync(settings, readFileSync(join(import.meta.dirname, "../../selling.toml"), "utf8") + further);
+  operate("org", "set-seller", organization);
+  operate("settings", "apply", settings, "--yes");
 }
 
 export const clientOf = (nodes: string[], key = dev.key) => new Sluice({ nodes, key, timeoutMs: patience });
@@ -55,6 +58,14 @@ export const sluice = clientOf(dev.nodes);
 export const newCheck = (limit: number) => ({ key: randomUUID(), limit, window_seconds: 3600 });
 export const newKey = (fields: Partial<KeyCreation> = {}, client = sluice) =>
   client.createKey({ name: "test", organization_id: dev.organization, scopes: ["events:read"], ...fields });
+
+/** Creates an owner with 100,000 credits, and returns its key and its balance's id. */
+export async function newCustomer(client = sluice) {
+  const owner = randomUUID();
+  const { id } = await client.createBalance({ policy: "credits", owner });
+  await client.createGrant(id, { amount: 100_000, reference: "pay_1" });
+  return { id, key: (await client.createKey({ name: "test", owner, scopes: ["events:read"] })).key };
+}
 
 export async function serve(t: TestContext, listener: RequestListener): Promise<string> {
   const server = createServer({ maxHeaderSize: 1 << 20, keepAliveTimeout: patience }, listener).listen(0, "127.0.0.1");

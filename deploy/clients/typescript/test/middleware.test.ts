@@ -91,6 +91,8 @@ function testFramework<Guard>(name: string, { authenticate, limit }: Middleware<
       [{}, {}, "401 authentication_required", "WWW-Authenticate"],
       [{}, { "X-API-Key": "wrong\xff" }, "401 invalid_credential", "WWW-Authenticate"],
       [{ failOpen: true }, { "X-API-Key": "x".repeat(500_000) }, "401 invalid_credential"],
+      [{ failOpen: true }, { "X-API-Key": '"'.repeat(40_000) }, "401 invalid_credential"],
+      [{ failOpen: true }, { "X-API-Key": "x".repeat(65_400) }, "401 invalid_credential"],
       [{ scope: "events:write" }, { "X-API-Key": key }, "403 insufficient_scope", "WWW-Authenticate"],
       [{}, { "X-API-Key": key, "X-Forwarded-For": "192.0.2.1" }, "403 network_not_allowed"],
       [{}, { "X-API-Key": key, "X-Forwarded-For": "unknown" }, "403 network_not_allowed"],

@@ -10,7 +10,7 @@ import * as forFastify from "../dist/fastify.js";
 import { UnavailableError, verifyWebhook, WebhookError, type WebhookEvent } from "../dist/index.js";
 import { clientOf, dev, eventually, loseAnswer, newCheck, newKey, serve, sluice, startSelling } from "./cluster.ts";
 
-before(startSelling);
+before(() => startSelling());
 
 test("owners are changed, listed and deleted", async () => {
   const ids = ["acme/eu ?#%é", "auth0|a+b@example.com"];

@@ -1,0 +1,136 @@
+// What the middleware tells the node about a request, and what it copies from the node's response.
+
+import assert from "node:assert/strict";
+import { generateKeyPairSync, randomUUID, sign } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { before, type TestContext, test } from "node:test";
+import express from "express";
+import fastify from "fastify";
+import { headersOf } from "../dist/decide.js";
+import * as forExpress from "../dist/express.js";
+import * as forFastify from "../dist/fastify.js";
+import { type AuthOptions, type LimitCheck, Sluice } from "../dist/index.js";
+import { dev, newCheck, newKey, patience, serve, sluice, startSelling } from "./cluster.ts";
+
+const issuerKeys = generateKeyPairSync("ed25519");
+const issuer = `
+[[auth.issuers]]
+issuer = "directory"
+audience = "api"
+seller = "${dev.organization}"
+claims = { owner = "sub" }
+jwks = '${JSON.stringify(issuerKeys.publicKey.export({ format: "jwk" }))}'
+`;
+before(() => startSelling(dev, issuer));
+
+/** Returns a client whose node behaves like one of 0.11.0, which does not know some fields. */
+function oldNode(onRejection = () => {}) {
+  async function old(...[url, request]: Parameters<typeof fetch>) {
+    if (String(request?.body).includes("ip_is_proxy")) {
+      onRejection();
+      return Response.json({ code: "invalid_json", request_id: "1", errors: [{ field: "ip_is_proxy", detail: "is not known" }] }, { status: 400 });
+    }
+    const response = await fetch(url, request);
+    const text = (await response.text()).replace(/,"remaining_requests":\d+(,"balance":true)?(,"code":"\w+")?/, "");
+    return new Response(text, { status: response.status });
+  }
+  return new Sluice({ ...dev, timeoutMs: patience, fetch: old });
+}
+
+/** The options of `authenticate`, or the check of `limit`. */
+type Guard = AuthOptions | LimitCheck;
+/** Starts an application, and returns its URL. With trusted, it trusts its peer as its only proxy. */
+type Start = (t: TestContext, client: Sluice, guards: Guard[], trusted?: boolean) => Promise<string>;
+
+const frameworks: Record<string, Start> = {
+  Express(t, client, guards, trusted = false) {
+    const handlers = guards.map((guard) => ("key" in guard ? forExpress.limit(client, () => guard) : forExpress.authenticate(client, guard)));
+    const app = express().set("trust proxy", trusted && "loopback");
+    return serve(t, app.use(...handlers, (_, response) => response.send("ok")));
+  },
+  async Fastify(t, client, guards, trusted = false) {
+    const onRequest = guards.map((guard) => ("key" in guard ? forFastify.limit(client, () => guard) : forFastify.authenticate(client, guard)));
+    const app = fastify({ trustProxy: trusted && "loopback" }).get("/", { onRequest }, async () => "ok");
+    await app.ready();
+    return serve(t, app.routing);
+  },
+};
+
+/** Returns the status, the body or the problem's code, and the values of the named headers. */
+async function get(url: string, headers: Record<string, string>, ...names: string[]) {
+  const response = await fetch(url, { headers });
+  const text = response.ok ? await response.text() : JSON.parse(await response.text()).code;
+  return [response.status, text, ...names.map((name) => response.headers.get(name))];
+}
+
+const forwarding: { cases: { name: string; trusted: boolean; headers: Record<string, string>; passes: boolean }[] } = JSON.parse(
+  readFileSync(join(import.meta.dirname, "../../forwarding.json"), "utf8"),
+);
+
+for (const [framework, start] of Object.entries(frameworks)) {
+  test(`${framework}: a proxy does not pass allowed_networks for its clients`, async (t) => {
+    for (const { name, trusted, headers, passes } of forwarding.cases) {
+      const got = await get(await start(t, sluice, [{ route: "office" }], trusted), { ...headers, "X-API-Key": dev.key });
+      assert.deepEqual(got, passes ? [200, "ok"] : [403, "network_not_allowed"], name);
+    }
+  });
+
+  test(`${framework}: behind a proxy, an old node still decides`, async (t) => {
+    const rejected = t.mock.fn();
+    const url = await start(t, oldNode(rejected), [{ route: "office" }]);
+    for (let i = 0; i < 3; i++) assert.deepEqual(await get(url, { "X-API-Key": dev.key, "X-Forwarded-For": "203.0.113.9" }), [200, "ok"]);
+    assert.equal(rejected.mock.callCount(), 1);
+  });
+
+  test(`${framework}: a token with many groups passes`, async (t) => {
+    await sluice.updateOwner("ada", { name: "Ada" });
+    const groups = Array.from({ length: 300 }, () => randomUUID());
+    const claims = { iss: "directory", aud: "api", sub: "ada", exp: Math.floor(Date.now() / 1000) + 3600, groups };
+    const signed = [{ alg: "EdDSA" }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    const token = `${signed}.${sign(null, Buffer.from(signed), issuerKeys.privateKey).toString("base64url")}`;
+    assert(token.length > 15_000);
+    assert.deepEqual(await get(await start(t, sluice, [{}]), { Authorization: `Bearer ${token}` }), [200, "ok"]);
+  });
+
+  // A quota of 1,000 admits three requests that cost 300, so it is tighter than a limit of 20. An old node does not say so.
+  test(`${framework}: the headers show the limit that admits the fewest requests`, async (t) => {
+    const quota = { route: "reports" };
+    for (const [client, ...want] of [[sluice, "1000", "700"], [oldNode(), "20", "19"]] as const) {
+      for (const guards of [[quota, newCheck(20)], [newCheck(20), quota]]) {
+        const { key } = await newKey({ owner: randomUUID() });
+        const got = await get(await start(t, client, guards), { "X-API-Key": key }, "X-RateLimit-Limit", "X-RateLimit-Remaining");
+        assert.deepEqual(got, [200, "ok", ...want]);
+      }
+    }
+  });
+
+  test(`${framework}: a tie shows the later reset`, async (t) => {
+    const url = await start(t, sluice, [newCheck(1), { ...newCheck(2), cost: 2, window_seconds: 1 }]);
+    assert.deepEqual(await get(url, {}, "X-RateLimit-Limit"), [200, "ok", "1"]);
+  });
+
+  test(`${framework}: limit by a balance`, async (t) => {
+    const check = { policy: "prepaid", key: randomUUID() };
+    await sluice.createGrant((await sluice.createBalance(check)).id, { amount: 1, reference: "pay_1" });
+    const url = await start(t, sluice, [check]);
+    const names = ["X-RateLimit-Limit", "X-Balance-Remaining", "X-Should-Retry"];
+    assert.deepEqual(await get(url, {}, ...names), [200, "ok", null, "0", null]);
+    assert.deepEqual(await get(url, {}, ...names), [402, "insufficient_balance", null, "0", "false"]);
+    assert.deepEqual(await get(await start(t, oldNode(), [check]), {}), [429, "rate_limit_exceeded"]);
+  });
+}
+
+test("of any three limits, the headers show one that admits the fewest requests", () => {
+  const atEachCost = (remaining: number) => [1, 3, 300].map((cost) => ({ remaining, remaining_requests: Math.floor(remaining / cost) }));
+  const standings = [0, 1, 5, 6, 600].flatMap(atEachCost);
+  for (const stack of standings.flatMap((a) => standings.flatMap((b) => standings.map((c) => [a, b, c])))) {
+    const headers: Record<string, string> = {};
+    const response = { getHeader: (name: string) => headers[name] };
+    for (const [position, standing] of stack.entries()) {
+      Object.assign(headers, headersOf({ standing: { ...standing, limit: position, reset_at: "2027-01-01T00:00:00Z", retry_after: 0 } }, response));
+    }
+    const fewest = Math.min(...stack.map((standing) => standing.remaining_requests));
+    assert.equal(stack[Number(headers["X-RateLimit-Limit"])].remaining_requests, fewest, JSON.stringify(stack));
+  }
+});
