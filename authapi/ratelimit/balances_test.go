@@ -53,9 +53,9 @@ func TestCheck_StatesItsJudgement(t *testing.T) {
 	e.Grant(quota.BalanceName{Organization: "org_1", Policy: "credits", By: quota.ByCheck, Subject: "a"}, 100)
 	const credits, rate = `{"policy":"credits","key":"a",`, `{"limit":100,"window_seconds":60,"key":"a",`
 	for _, step := range [][2]string{ // the body; then remaining_requests, code and balance
-		{rate + `"cost":30}`, "2 <nil> <nil>"},
-		{rate + `"cost":0}`, "70 <nil> <nil>"},
-		{rate + `"cost":71}`, "0 rate_limit_exceeded <nil>"},
+		{rate + `"cost":30}`, "2 <nil> false"},
+		{rate + `"cost":0}`, "70 <nil> false"},
+		{rate + `"cost":71}`, "0 rate_limit_exceeded false"},
 		{credits + `"cost":30}`, "2 <nil> true"},
 		{credits + `"cost":71}`, "0 insufficient_balance true"},
 		{`{"policy":"credits","key":"missing"}`, "0 insufficient_balance true"},

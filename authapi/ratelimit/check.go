@@ -473,10 +473,10 @@ func (s *checkSlot) append(b []byte, now int64) []byte {
 	b = strconv.AppendInt(b, remaining, 10)
 	b = append(b, `,"remaining_requests":`...)
 	b = strconv.AppendInt(b, policy.RemainingRequests(policy.Candidate{Limit: s.policy, Verdict: v, Cost: max(s.cost, 1)}), 10)
-	if s.rule.Algorithm == limiter.Balance {
-		b = append(b, `,"balance":true`...)
-	}
-	if v.Outcome != limiter.Admitted {
+	b = strconv.AppendBool(append(b, `,"balance":`...), s.rule.Algorithm == limiter.Balance)
+	if v.Outcome == limiter.Admitted {
+		b = append(b, `,"code":null`...)
+	} else {
 		b = append(append(append(b, `,"code":"`...), policy.RefusalCode(v)...), '"')
 	}
 	b = append(b, `,"reset_at":"`...)

@@ -12,7 +12,8 @@ import (
 const CheckPath = "/api/v1/limits/check"
 
 // checkBody has the length of a check's answer.
-const checkBody = `{"allowed":true,"limit":1000000,"remaining":999999,"remaining_requests":999999,"reset_at":"2026-01-01T00:00:00Z","retry_after":0,"detail":""}` + "\n"
+const checkBody = `{"allowed":true,"limit":1000000,"remaining":999999,"remaining_requests":999999,"balance":false,"code":null,` +
+	`"reset_at":"2026-01-01T00:00:00Z","retry_after":0,"detail":""}` + "\n"
 
 // headers are those of an admitted forward-auth check, with values of the usual length.
 var headers = [][2]string{

@@ -40,6 +40,12 @@ for (const name of used) {
 }
 const schemas = Object.fromEntries([...used].sort().map((name) => [name, all[name]]));
 
+// The clients also work with nodes before 0.12.0, whose responses lack these fields.
+const recent = { KeyStanding: ["remaining_requests"], LimitAnswer: ["remaining_requests", "balance", "code"] };
+for (const [name, fields] of Object.entries(recent)) {
+  schemas[name].required = schemas[name].required.filter((field) => !fields.includes(field));
+}
+
 // In Go a zero value stands for null and for a field that is left out. For these fields, zero means something else.
 const pointers = /\.(enabled|expired|remaining_requests)$|^LimitCheck\.cost$|^BalanceRequest\.low_at$/;
 const goTypes = { string: "string", "date-time": "time.Time", int64: "int64", object: "map[string]string" };

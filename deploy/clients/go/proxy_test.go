@@ -63,7 +63,7 @@ func TestAuthenticate_TakesARewrittenRemoteAddr(t *testing.T) {
 
 // oldNode makes the node behave like one of 0.11.0, which does not know some fields. It counts the calls that it rejects.
 func oldNode(rejected *atomic.Int64) http.HandlerFunc {
-	newFields := regexp.MustCompile(`,"remaining_requests":\d+(,"balance":true)?(,"code":"\w+")?`)
+	newFields := regexp.MustCompile(`,"remaining_requests":\d+(,"balance":\w+,"code":[^,]+)?`)
 	return func(w http.ResponseWriter, r *http.Request) {
 		body := must(io.ReadAll(r.Body))
 		if bytes.Contains(body, []byte("ip_is_proxy")) {

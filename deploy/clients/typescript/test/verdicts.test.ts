@@ -32,7 +32,7 @@ function oldNode(onRejection = () => {}) {
       return Response.json({ code: "invalid_json", request_id: "1", errors: [{ field: "ip_is_proxy", detail: "is not known" }] }, { status: 400 });
     }
     const response = await fetch(url, request);
-    const text = (await response.text()).replace(/,"remaining_requests":\d+(,"balance":true)?(,"code":"\w+")?/, "");
+    const text = (await response.text()).replace(/,"remaining_requests":\d+(,"balance":\w+,"code":[^,]+)?/, "");
     return new Response(text, { status: response.status });
   }
   return new Sluice({ ...dev, timeoutMs: patience, fetch: old });
