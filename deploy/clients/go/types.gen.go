@@ -569,7 +569,7 @@ type KeyStanding struct {
 	// Remaining The units that are left.
 	Remaining int64 `json:"remaining"`
 
-	// RemainingRequests How many more such requests the limit admits, up to 1000000000000. Of several limits on one request, the one with the fewest is the tightest. Nodes before 0.12.0 leave it out.
+	// RemainingRequests How many more such requests the limit admits, up to 1000000000000. Of several limits on one request, the one with the fewest is the tightest.
 	RemainingRequests *int64 `json:"remaining_requests,omitzero"`
 
 	// ResetAt When the whole limit is available again. In a refusal, when the next request passes.
@@ -689,10 +689,10 @@ type LimitAnswer struct {
 	// Allowed In an atomic batch: whether it would pass on its own.
 	Allowed bool `json:"allowed"`
 
-	// Balance Present only if the policy is a balance. `remaining` is then the balance, and `limit` has no meaning.
+	// Balance Whether the policy is a balance. `remaining` is then the balance, and `limit` has no meaning.
 	Balance bool `json:"balance,omitzero"`
 
-	// Code Present only in a refusal: its error code, which is `rate_limit_exceeded`, `insufficient_balance` or `balance_held`. Nodes before 0.12.0 leave it out.
+	// Code The error code of a refusal: `rate_limit_exceeded`, `insufficient_balance` or `balance_held`. It is null if the check is allowed.
 	Code string `json:"code,omitzero"`
 
 	// Detail A human-readable explanation of why the check is refused, if the cause is not what the key has spent. Otherwise it is empty.
@@ -704,7 +704,7 @@ type LimitAnswer struct {
 	// Remaining Units left in the cluster as far as the node knows.
 	Remaining int64 `json:"remaining"`
 
-	// RemainingRequests How many more checks of this cost the limit admits. Of several limits on one request, the one with the fewest is the tightest. Nodes before 0.12.0 leave it out.
+	// RemainingRequests How many more checks of this cost the limit admits. Of several limits on one request, the one with the fewest is the tightest.
 	RemainingRequests *int64 `json:"remaining_requests,omitzero"`
 
 	// ResetAt In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.

@@ -504,7 +504,7 @@ export interface components {
             limit: number;
             /** @description The units that are left. */
             remaining: number;
-            /** @description How many more such requests the limit admits, up to 1000000000000. Of several limits on one request, the one with the fewest is the tightest. Nodes before 0.12.0 leave it out. */
+            /** @description How many more such requests the limit admits, up to 1000000000000. Of several limits on one request, the one with the fewest is the tightest. */
             remaining_requests?: number;
             /**
              * Format: date-time
@@ -604,12 +604,12 @@ export interface components {
             limit: number;
             /** @description Units left in the cluster as far as the node knows. */
             remaining: number;
-            /** @description How many more checks of this cost the limit admits. Of several limits on one request, the one with the fewest is the tightest. Nodes before 0.12.0 leave it out. */
+            /** @description How many more checks of this cost the limit admits. Of several limits on one request, the one with the fewest is the tightest. */
             remaining_requests?: number;
-            /** @description Present only if the policy is a balance. `remaining` is then the balance, and `limit` has no meaning. */
+            /** @description Whether the policy is a balance. `remaining` is then the balance, and `limit` has no meaning. */
             balance?: boolean;
-            /** @description Present only in a refusal: its error code, which is `rate_limit_exceeded`, `insufficient_balance` or `balance_held`. Nodes before 0.12.0 leave it out. */
-            code?: string;
+            /** @description The error code of a refusal: `rate_limit_exceeded`, `insufficient_balance` or `balance_held`. It is null if the check is allowed. */
+            code?: string | null;
             /**
              * Format: date-time
              * @description In a refusal, when the request passes; otherwise when the whole limit is available again. For a balance, it is always the current time.
