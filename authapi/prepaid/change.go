@@ -118,7 +118,15 @@ func (s *Service) Grant(ctx context.Context, by Caller, b *quota.Balance, in *Ne
 	if stored == nil {
 		return g, false, cmp.Or[error](err, web.NotFound())
 	}
-	return showGrant(stored), outcome == quota.Done, nil
+	g = showGrant(stored)
+	if g.Amount < 0 {
+		entry, err := quota.Read[quota.Entry](s.records(), quota.GrantKey(b.Name.ID(), id))
+		if err != nil {
+			return g, false, err
+		}
+		g.TakenFrom = showTakenFrom(entry)
+	}
+	return g, outcome == quota.Done, nil
 }
 
 // Revoke ends what is left of a grant.

@@ -35,6 +35,8 @@ type Balance struct {
 	Remaining int64   `json:"remaining"`
 	Complete  bool    `json:"complete"` // false if the latest counts of a node may be missing
 	Grants    []Grant `json:"grants"`   // the open ones
+	// RefillBeginsAt is set while the refill waits for the end of a previous one with another window.
+	RefillBeginsAt *string `json:"refill_begins_at"`
 }
 
 // Refill is an amount that is granted for each calendar period.
@@ -53,6 +55,15 @@ type Grant struct {
 	Remaining int64   `json:"remaining"`
 	CreatedAt string  `json:"created_at"`
 	ExpiresAt *string `json:"expires_at"`
+	// TakenFrom is set only for a negative grant.
+	TakenFrom *[]GrantPart `json:"taken_from"`
+}
+
+// GrantPart is what a negative grant has taken from another grant.
+type GrantPart struct {
+	GrantID   string `json:"grant_id"`
+	Reference string `json:"reference"`
+	Amount    int64  `json:"amount"`
 }
 
 // Entry is a line of a balance's history.
@@ -62,6 +73,9 @@ type Entry struct {
 	GrantID   *string `json:"grant_id"`
 	Reference *string `json:"reference"`
 	CreatedAt string  `json:"created_at"`
+	// Used is set in the entry that ends a grant. It has the units that costs, debts and negative grants have taken.
+	Used      *int64       `json:"used"`
+	TakenFrom *[]GrantPart `json:"taken_from"`
 }
 
 func showBalance(names policy.Names, r *quota.Record, book *quota.Book, now int64, views []quota.View) Balance {
@@ -84,10 +98,19 @@ func showBalance(names policy.Names, r *quota.Record, book *quota.Book, now int6
 	if r.Balance.LowAt != quota.NeverLow {
 		b.LowAt = &r.Balance.LowAt
 	}
+	if refillWaits(r.Balance, max(now, book.Time)) {
+		b.RefillBeginsAt = new(web.FormatTime(r.Balance.RefilledUntil))
+	}
 	for i := range s.Grants {
 		b.Grants[i] = showGrant(&s.Grants[i])
 	}
 	return b
+}
+
+// refillWaits reports whether the running period belongs to a previous refill with another window.
+func refillWaits(b *quota.Balance, now int64) bool {
+	running := b.Last.Refill.Period()
+	return b.Refill.Amount > 0 && now < b.RefilledUntil && running != "" && running != b.Refill.Period()
 }
 
 func showRefill(f quota.Refill) *Refill {
@@ -114,10 +137,25 @@ func showGrant(g *balance.Grant) Grant {
 }
 
 func showEntry(e quota.Entry) Entry {
-	shown := Entry{Kind: e.Kind, Amount: e.Amount, CreatedAt: web.FormatTime(e.At)}
+	shown := Entry{Kind: e.Kind, Amount: e.Amount, CreatedAt: web.FormatTime(e.At), TakenFrom: showTakenFrom(&e)}
+	ends := e.Kind == quota.EntryUsedUp || e.Kind == quota.EntryExpired || e.Kind == quota.EntryWithdrawn
+	if ends && e.Grant.Amount > 0 {
+		shown.Used = new(e.Grant.Amount - e.Grant.Left)
+	}
 	if e.Kind != quota.EntryInDoubt {
 		shown.GrantID = new(quota.FormatGrantID(e.Grant.ID))
 		shown.Reference = &e.Grant.Reference
 	}
 	return shown
+}
+
+func showTakenFrom(e *quota.Entry) *[]GrantPart {
+	if e.TakenFrom == nil {
+		return nil
+	}
+	var parts []GrantPart
+	for _, g := range *e.TakenFrom {
+		parts = append(parts, GrantPart{GrantID: quota.FormatGrantID(g.ID), Reference: g.Reference, Amount: g.Amount})
+	}
+	return &parts
 }

@@ -2,12 +2,14 @@ package prepaid_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"sluice/authapi/apitest"
 	"sluice/authapi/policy"
 	"sluice/limiter/balance"
+	"sluice/raftfsm/state"
 )
 
 // openOn27December returns a shop whose backend also manages owners, and a key of the owner acme.
@@ -156,4 +158,98 @@ func TestBalance_BelowLevel6KeepsTheOldRules(t *testing.T) {
 	s.Cluster.SetLevel(6)
 	s.subscribe(object{"amount": 700, "window": "month"}, 200)
 	s.wantRefill(b, "700 until 2031-01-27T00")
+}
+
+func TestRefill_AnotherWindowSaysWhenItBegins(t *testing.T) {
+	t.Parallel()
+	ends := map[string]string{"day": "2030-12-28", "week": "2030-12-30", "month": "2031-01-01", "year": "2031-01-01"}
+	for from, end := range ends {
+		for to := range ends {
+			t.Run(from+" to "+to, func(t *testing.T) {
+				t.Parallel()
+				s, _ := openOn27December(t)
+				b := s.subscribe(object{"amount": 300, "window": from}, 201)
+				next := object{"refill": object{"amount": 1200, "window": to}}
+				want := func(got object, begins string, remaining float64) {
+					t.Helper()
+					at, _ := got["refill_begins_at"].(string)
+					if date, _, _ := strings.Cut(at, "T"); date != begins || got["remaining"] != remaining {
+						t.Errorf("got %v, want the beginning %q and %v remaining", got, begins, remaining)
+					}
+				}
+				if from == to {
+					want(s.call("PATCH", b, next, 200), "", 1200)
+					return
+				}
+				want(s.call("PATCH", b, next, 200), end, 300)
+				want(s.call("PATCH", b, next, 200), end, 300)
+				want(s.call("PATCH", b, object{"refill": nil}, 200), "", 300)
+				want(s.call("PATCH", b, next, 200), "", 1500)
+
+				want(s.call("PATCH", b, object{"refill": object{"amount": 7, "window": from}}, 200), ends[to], 1500)
+				s.goTo("2031-01-01")
+				want(s.call("GET", b, nil, 200), "", 7)
+			})
+		}
+	}
+}
+
+func TestGrants_AWithdrawalNamesWhatItTook(t *testing.T) {
+	t.Parallel()
+	for level, want := range map[uint64]string{state.Level11: "", state.Level12: "100 of first, 30 of trial, "} {
+		s := openShop(t, policy.ByOwner)
+		s.Cluster.SetLevel(level)
+		b, _ := s.funded("owner", "acme")
+		s.call("POST", b+"/grants", object{"amount": 60, "reference": "trial", "expires_at": s.Clock.Now().AddDate(1, 0, 0)}, 201)
+		refund := object{"amount": -130, "reference": "refund"}
+		answers := []any{s.call("POST", b+"/grants", refund, 201), s.call("POST", b+"/grants", refund, 200)}
+		for _, e := range s.call("GET", b+"/entries", nil, 200)["data"].([]any) {
+			if e.(object)["reference"] == "refund" {
+				answers = append(answers, e)
+			}
+		}
+		for _, answer := range answers {
+			parts, _ := answer.(object)["taken_from"].([]any)
+			var got strings.Builder
+			for _, p := range parts {
+				fmt.Fprintf(&got, "%v of %v, ", p.(object)["amount"], p.(object)["reference"])
+			}
+			if got.String() != want || len(answers) != 3 {
+				t.Errorf("level %d: got %q in %d answers, want %q in 3", level, got.String(), len(answers), want)
+			}
+		}
+	}
+}
+
+// However a payment's grant has ended, a full refund leaves the other credits, less all that the customer has spent.
+func TestGrants_AFullRefundUndoesOnePayment(t *testing.T) {
+	t.Parallel()
+	for _, spent := range []int{0, 25, 60, 75} {
+		for _, expired := range []bool{false, true} {
+			t.Run(fmt.Sprint(spent, " spent, expired ", expired), func(t *testing.T) {
+				t.Parallel()
+				s, _ := openOn27December(t)
+				b, _ := s.funded("owner", "acme")
+				grant := idOf(s.call("POST", b+"/grants", object{"amount": 60, "reference": "paid", "expires_at": "2031-01-01T00:00:00Z"}, 201))
+				s.call("POST", s.hold(b, 5)+"/settle", object{"cost": spent}, 200)
+				if expired {
+					s.goTo("2031-01-02")
+				}
+				s.call("DELETE", b+"/grants/"+grant, nil, 204)
+				var used []float64
+				for _, e := range s.call("GET", b+"/entries", nil, 200)["data"].([]any) {
+					if units, ok := e.(object)["used"].(float64); ok && e.(object)["grant_id"] == grant {
+						used = append(used, units)
+					}
+				}
+				if len(used) != 1 {
+					t.Fatalf("the grant's entries show %v as used, want one figure", used)
+				}
+				if used[0] > 0 {
+					s.call("POST", b+"/grants", object{"amount": -used[0], "reference": "refund"}, 201)
+				}
+				s.wantFigures(b, object{"remaining": 100 - spent, "owed": 0})
+			})
+		}
+	}
 }

@@ -85,7 +85,13 @@ type Entry struct {
 	Kind   string        `cbor:"3,keyasint"`
 	Amount int64         `cbor:"4,keyasint"`
 	Grant  balance.Grant `cbor:"5,keyasint,omitzero"` // zero for EntryInDoubt
+	// TakenFrom has the grants that a negative grant has taken from, in that order. Each Amount is what was taken. It is nil if there
+	// were no such grants, and below TakenFromLevel.
+	TakenFrom *[]balance.Grant `cbor:"120,keyasint,omitempty"`
 }
+
+// TakenFromLevel is the cluster's level from which entries have TakenFrom.
+const TakenFromLevel = 12
 
 // The kinds of entries. A grant has one entry when it is added, and one when it can take no further cost.
 const (

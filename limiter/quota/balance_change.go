@@ -1,6 +1,8 @@
 package quota
 
 import (
+	"slices"
+
 	"sluice/limiter/balance"
 	"sluice/limiter/internal/rule"
 )
@@ -184,7 +186,11 @@ func (s *Rules) grant(id ID, b *Balance, c *NewGrant, room int64) Outcome {
 	case g.Amount < 0:
 		e.Kind = EntryWithdrawn
 		e.Amount = -g.Amount
+		before := a.Clone()
 		fits = a.Withdraw(-g.Amount)
+		if s.level >= TakenFromLevel {
+			e.TakenFrom = takenFrom(before.Grants, a.Grants)
+		}
 	case pooled:
 		fits = a.AddToPool(&e.Grant) // only the entry remembers this grant and its pool
 	default:
@@ -195,6 +201,20 @@ func (s *Rules) grant(id ID, b *Balance, c *NewGrant, room int64) Outcome {
 	}
 	s.addEntry(id, e)
 	return Done
+}
+
+// takenFrom returns [Entry.TakenFrom] for an account's grants before and after a withdrawal.
+func takenFrom(before, after []balance.Grant) *[]balance.Grant {
+	var taken []balance.Grant
+	for i, g := range slices.Backward(before) {
+		if units := g.Left - after[i].Left; units > 0 {
+			taken = append(taken, balance.Grant{ID: g.ID, Reference: g.Reference, Amount: units})
+		}
+	}
+	if taken == nil {
+		return nil
+	}
+	return &taken
 }
 
 // repeats reports whether c asks again for the grant first, which has the same reference.

@@ -131,6 +131,7 @@ const (
 	//   - An issuer's jwks can be in PEM, or have only keys with coordinates of another size.
 	//   - A route in the live settings can have parent and bypasses.
 	//   - The live settings can have scopes.self_service.
+	//   - The entry of a negative grant names the grants that it has taken from.
 	Level12 = 12
 )
 

@@ -22,6 +22,7 @@ func TestLevels_OfTheLimiterAgree(t *testing.T) {
 		{"PeriodEndLevel", quota.PeriodEndLevel, Level9},
 		{"WholeCostLevel", quota.WholeCostLevel, Level10},
 		{"ErasLevel", quota.ErasLevel, Level11},
+		{"TakenFromLevel", quota.TakenFromLevel, Level12},
 	} {
 		if tt.got != tt.want {
 			t.Errorf("quota.%s is %d, want %d", tt.name, tt.got, tt.want)

@@ -26,7 +26,7 @@ type BalanceCommand struct {
 	Show    balanceShowCommand    `cmd:"" help:"Show a balance with the counts of all nodes, and its open grants."`
 	Entries balanceEntriesCommand `cmd:"" help:"List the history of a balance's grants, newest first."`
 	Grant   balanceGrantCommand   `cmd:"" help:"Add an amount to a balance, once for each reference."`
-	Revoke  balanceRevokeCommand  `cmd:"" help:"Withdraw what is left of a grant."`
+	Revoke  balanceRevokeCommand  `cmd:"" help:"Withdraw what is left of a grant, as for the full refund of a payment."`
 	Clear   balanceClearCommand   `cmd:"" help:"Withdraw all grants of a balance."`
 }
 
@@ -100,6 +100,10 @@ func writeBalance(w io.Writer, b prepaid.Balance) error {
 	if f := b.Refill; f != nil {
 		fmt.Fprintf(w, "refill of %d a %s\n", f.Amount, f.Window)
 	}
+	if b.RefillBeginsAt != nil {
+		fmt.Fprintf(w, "! This refill begins at %s, when the period of the previous one ends. "+
+			"To begin it now, end it with --refill none, and then set it again.\n", *b.RefillBeginsAt)
+	}
 	if b.LowAt != nil {
 		fmt.Fprintf(w, "low at %d\n", *b.LowAt)
 	}
@@ -114,13 +118,25 @@ func writeBalance(w io.Writer, b prepaid.Balance) error {
 
 func grantLine(g prepaid.Grant) string {
 	if g.Amount < 0 {
-		return fmt.Sprintf("%s: %d withdrawn, reference %q", g.ID, -g.Amount, g.Reference)
+		return fmt.Sprintf("%s: %d withdrawn, reference %q", g.ID, -g.Amount, g.Reference) + takenFromLines(g.TakenFrom)
 	}
 	line := fmt.Sprintf("%s: %d of %d left, reference %q", g.ID, g.Remaining, g.Amount, g.Reference)
 	if g.ExpiresAt != nil {
 		line += ", expires " + *g.ExpiresAt
 	}
 	return line
+}
+
+// takenFromLines returns a further line for each grant that a withdrawal has taken from. parts may be nil.
+func takenFromLines(parts *[]prepaid.GrantPart) string {
+	if parts == nil {
+		return ""
+	}
+	var lines strings.Builder
+	for _, p := range *parts {
+		fmt.Fprintf(&lines, "\n  %d taken from %s, reference %q", p.Amount, p.GrantID, p.Reference)
+	}
+	return lines.String()
 }
 
 type balanceCreateCommand struct {
@@ -237,14 +253,17 @@ func writeBalanceEntry(w io.Writer, e *prepaid.Entry) error {
 	if e.Reference != nil {
 		line += fmt.Sprintf(", reference %q", *e.Reference)
 	}
-	_, err := fmt.Fprintln(w, line)
+	if e.Used != nil {
+		line += fmt.Sprintf(", %d used", *e.Used)
+	}
+	_, err := fmt.Fprintln(w, line+takenFromLines(e.TakenFrom))
 	return err
 }
 
 type balanceGrantCommand struct {
 	balanceArgument
 	Amount    int64   `arg:"" help:"Units to add."`
-	Withdraw  bool    `help:"Deduct the units instead, as for a refund or a chargeback."`
+	Withdraw  bool    `help:"Deduct the units instead, as for a partial refund. They come from the grants that would be spent last. To undo a whole payment, use 'sluice balance revoke'."`
 	Reference string  `required:"" placeholder:"TEXT" help:"Name of the grant, such as the id of a payment. Repeating a reference adds nothing."`
 	Expires   *string `placeholder:"TIME" help:"When the unused units expire: RFC 3339, a date, or a duration such as 90d (default: never)."`
 	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`

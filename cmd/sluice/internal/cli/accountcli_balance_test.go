@@ -20,6 +20,10 @@ func TestBalanceEntries(t *testing.T) {
 			Answer: `{"data":[{"kind":"expired","amount":5,"created_at":"today"},
 				{"kind":"grant","amount":50,"grant_id":"grt_1","reference":"ticket-7","created_at":"yesterday"}]}`,
 			Stdout: "today expired 5\nyesterday grant 50, grt_1, reference \"ticket-7\"\n"},
+		{Args: []string{"balance", "entries", "bal_1", "--limit", "2"}, Call: "GET /v1/balances/bal_1/entries?limit=2 ",
+			Answer: `{"data":[{"kind":"expired","amount":5,"used":45,"created_at":"today"},
+				{"kind":"withdrawn","amount":9,"taken_from":[{"grant_id":"grt_1","reference":"pay_1","amount":9}],"created_at":"yesterday"}]}`,
+			Stdout: "today expired 5, 45 used\nyesterday withdrawn 9\n  9 taken from grt_1, reference \"pay_1\"\n"},
 		{Args: []string{"balance", "entries", "credits"}, Code: cli.ExitUsage, Stderr: "begins with bal_"},
 	})
 }
@@ -42,6 +46,10 @@ func TestBalanceCreate_EndsARefill(t *testing.T) {
 		{at, create + "acme", 0, "refill of 300 a month"},
 		{at, create + "acme --refill none", 0, ended},
 		{at, create + "acme --refill none", 0, ended},
+		{at, create + "globex --refill 300", 0, "300 remaining[^!]*$"},
+		{at, create + "globex --refill 9000 --window year", 0, `! This refill begins at \d{4}-.*end it with --refill none, and then set it again`},
+		{at, create + "globex --refill none", 0, ended},
+		{at, create + "globex --refill 9000 --window year", 0, "9300 remaining[^!]*$"},
 	})
 }
 
