@@ -184,6 +184,29 @@ async function tutorial(visitor, id, take) {
   await visitor.page.reload();
   await take('Change refill: renders', { Refill: '7' });
   assert.deepEqual((await balanceOf(id)).refill, { amount: 7, window: 'week', anchor_day: 3, time_zone: 'Asia/Tokyo' });
+
+  await take('Change refill: renders', { Per: 'year' });
+  await visitor.see('To begin it now, end the refill and add it again');
+}
+
+/**
+ * Refunds a payment that expires and is partly spent. The credits of another payment must stay.
+ * @param {Visitor} visitor @param {string} id
+ */
+async function refund(visitor, id) {
+  await sluice(`owner set ${id} --name 'Refunded ${id}' --plan studio`);
+  const balance = (await sluice(`balance create default renders --owner ${id}`)).id;
+  await sluice(`balance grant ${balance} 1000 --reference pay_1`);
+  await sluice(`balance grant ${balance} 600 --reference pay_2 --expires 30d`);
+  await spend((await sluice(`key create Production --owner ${id}`)).key, 40, 200);
+  await visitor.visit('Owners');
+  await visitor.press(`Refunded ${id}`);
+  await visitor.change('Withdraw credits: renders', { Amount: '100', Reference: 'refund_1' });
+  await visitor.see('It took 100 from “pay_1”');
+  await visitor.change('Refund: pay_2', { 'Withdrawn before': '100' });
+  await visitor.figure('Remaining', '960');
+  assert.deepEqual((await balanceOf(id)).grants.map((/** @type {Schemas['Grant']} */ g) => g.expires_at), [null, null]);
+  await visitor.inspect('selling-refund');
 }
 
 try {
@@ -209,6 +232,9 @@ try {
     await operator.page.reload();
   });
   console.log('ok   each step of the tutorial works by its button, and by the command that its dialog shows');
+  await refund(operator, 'cus_3');
+  await refund(support, 'cus_4');
+  console.log('ok   a refund undoes one payment');
   await walkWhy(cluster, visitors, settings);
   assert.deepEqual(visitors.flatMap((visitor) => visitor.faults), []);
   console.log('ok   “Why?” names taken slots at another route, a cut, a debt and a block');

@@ -146,6 +146,7 @@ interface OtherCalls {
   'POST /v1/balances/{id}': Schemas['Balance'];
   'GET /v1/balances/{id}/entries': Page<Schemas['BalanceEntry']>;
   'POST /v1/balances/{id}/grants': Schemas['Grant'];
+  'POST /v1/balances/{id}/grants/{grant_id}/revoke': Schemas['Balance'];
   'GET /v1/users': Page<User>;
   'POST /v1/users': OneTimePassword;
   'GET /v1/users/{id}': User;

@@ -1,6 +1,6 @@
 // The prepaid balances of an owner or a key, with their grants, refills and entries.
 
-import { admin, api, isOperator } from '../api.js';
+import { admin, api, everything, isOperator } from '../api.js';
 import { change } from '../change.js';
 import { count, flag, fromLocal, minute, number, shell } from '../format.js';
 import { useChoices } from '../names.js';
@@ -11,6 +11,12 @@ import { button, card, component, failure, field, fields, figures, html, loaded,
 
 /** @param {{organization_id: string, owner?: string, key_id?: string}} query */
 const loadBalances = (query) => (isOperator() ? admin('GET /v1/balances', { query }) : api('get', '/api/v1/balances', { query })).send();
+
+/** @param {string} id @param {string | undefined} cursor @param {number} limit */
+function entriesCall(id, cursor, limit) {
+  const input = { path: { id }, query: { cursor, limit } };
+  return isOperator() ? admin('GET /v1/balances/{id}/entries', input) : api('get', '/api/v1/balances/{id}/entries', input);
+}
 
 export const balances = component((/** @type {{org: string, owner?: string, keyID?: string, mayGrant: boolean}} */ { org, owner, keyID, mayGrant }) => {
   const { data, error } = useData(() => loadBalances({ organization_id: org, owner, key_id: keyID }), [org, owner, keyID]);
@@ -24,29 +30,36 @@ export const balances = component((/** @type {{org: string, owner?: string, keyI
 const balance = component((/** @type {{id: string, policy: string, mayGrant: boolean, control: View}} */ { id, policy, mayGrant, control }) => {
   const path = { id };
   const state = useData(() => (isOperator() ? admin('GET /v1/balances/{id}', { path }) : api('get', '/api/v1/balances/{id}', { path })).send(), id, 5 * live);
-  const entries = useList((cursor) => {
-    const input = { path, query: { cursor, limit: 20 } };
-    return (isOperator() ? admin('GET /v1/balances/{id}/entries', input) : api('get', '/api/v1/balances/{id}/entries', input)).send();
-  }, [id, state.data?.granted, state.data?.grants.length]);
+  const entries = useList((cursor) => entriesCall(id, cursor, 20).send(), [id, state.data?.granted, state.data?.withdrawn, state.data?.grants.length]);
   return card(`Balance “${policy}”`, loaded(state, (b) => [
     statement(b),
     mayGrant && controls(b),
     !b.complete && note('A node does not respond, so more may have been spent.', 'warn'),
+    b.refill_begins_at && note(lateRefill(b.refill_begins_at), 'warn'),
     b.grants.length > 0 && table(`Grants of ${policy}`, b.grants, [
       ['Grant', 4, (g) => g.reference || 'refill'],
       ['Amount', 2, (g) => number(g.amount), 'number'],
       ['Remaining', 2, (g) => number(g.remaining), 'number'],
       ['Created', 3, (g) => time(g.created_at, minute)],
       ['Expires', 3, (g) => time(g.expires_at, minute)],
+      // A pool has the credits of many payments. Each of them has an entry.
+      mayGrant && ['', 2, (g) => g.reference !== 'pooled grants' && refundButton(b, g.id, g.reference)],
     ]),
     html`<details><summary>Entries</summary><div class="stack">${pages(`Entries of ${policy}`, entries, small('Nothing was granted yet.'), [
-      ['Grant', 4, (e) => e.reference, 'wide'],
+      ['Grant', 4, (e) => [e.reference, e.taken_from && small(` ${takenFrom(e.taken_from)}`), e.used ? small(` (${number(e.used)} used)`) : null], 'wide'],
       ['Amount', 2, (e) => number(e.amount), 'number'],
       ['Kind', 2, (e) => e.kind.replace('_', ' '), 'number'],
       ['Time', 6, (e) => time(e.created_at)],
+      mayGrant && ['', 2, (e) => e.kind === 'granted' && e.grant_id && refundButton(b, e.grant_id, e.reference ?? '')],
     ])}</div></details>`,
   ]), control);
 });
+
+/** @param {string} at */
+const lateRefill = (at) => `The refill begins on ${minute(at)}, when the period of the previous one ends. To begin it now, end the refill and add it again.`;
+
+/** @param {Schemas['GrantPart'][]} parts */
+const takenFrom = (parts) => `took ${parts.map((p) => `${number(p.amount)} from “${p.reference}”`).join(', ')}`;
 
 /** @param {Balance} b */
 function statement(b) {
@@ -131,7 +144,7 @@ function refillCall({ id }, refill) {
 /** @param {Balance} b */
 const setRefill = (b) => change({
   title: `${b.refill ? 'Change the' : 'Add a'} refill of “${b.policy}”`, action: b.refill ? 'Change refill' : 'Add refill',
-  effect: 'If the amount is above this period’s refill, the customer gets the difference immediately. A lower amount applies from the next period. Unused refill credits expire with their period.',
+  effect: 'If the amount is above this period’s refill, the customer gets the difference immediately. A lower amount applies from the next period. A refill with another period begins when the running period ends. Unused refill credits expire with their period.',
   body: fields(amountField('Refill', { value: b.refill?.amount.toString() }), windowField(b.refill?.window)),
   call: (v) => refillCall(b, refillOf(v, b.refill)),
   command: (v) => createCommand(b, ...refillFlags(refillOf(v, b.refill))),
@@ -151,14 +164,23 @@ const grantFields = () => fields(
   amountField('Amount'),
   field({ label: 'Reference', name: 'reference', required: true, hint: 'Such as the id of a payment or a ticket. Each reference counts only once.' }));
 
+/** @param {string} id @param {{amount: number, reference: string, expires_at?: string}} body */
+function grantCall(id, body) {
+  const input = { path: { id }, body };
+  return isOperator() ? admin('POST /v1/balances/{id}/grants', input) : api('post', '/api/v1/balances/{id}/grants', input);
+}
+
+/** @param {Schemas['Grant']} g */
+function granted(g) {
+  const text = `“${g.reference}” ${g.amount < 0 ? 'withdrew' : 'added'} ${count(Math.abs(g.amount), 'credit')} on ${minute(g.created_at)}.`;
+  return g.taken_from ? `${text} It ${takenFrom(g.taken_from)}.` : text;
+}
+
 /** @param {Balance} b @param {1 | -1} sign @returns {Pick<Change<Schemas['Grant']>, 'call' | 'command' | 'done'>} */
 const granting = ({ id }, sign) => ({
-  call(v) {
-    const input = { path: { id }, body: { amount: sign * +v.amount, reference: v.reference, expires_at: fromLocal(v.expires_at) } };
-    return isOperator() ? admin('POST /v1/balances/{id}/grants', input) : api('post', '/api/v1/balances/{id}/grants', input);
-  },
+  call: (v) => grantCall(id, { amount: sign * +v.amount, reference: v.reference, expires_at: fromLocal(v.expires_at) }),
   command: (v) => command('grant', id, v.amount || 'AMOUNT', sign < 0 && '--withdraw', flag('reference', v.reference), flag('expires', fromLocal(v.expires_at))),
-  done: (g) => `“${g.reference}” ${sign < 0 ? 'withdrew' : 'added'} ${count(sign * g.amount, 'credit')} on ${minute(g.created_at)}.`,
+  done: granted,
 });
 
 /** @param {Balance} b */
@@ -171,7 +193,52 @@ const grant = (b) => change({
 /** @param {Balance} b */
 const withdraw = (b) => change({
   title: `Withdraw credits from “${b.policy}”`, action: 'Withdraw credits', danger: true,
-  effect: 'This is for a refund or a chargeback. If the balance has too few credits, the customer owes the rest, and the next grant or refill pays it.',
+  effect: 'This is for a partial refund. It takes from the grants that would be spent last. To undo a whole payment, use “Refund” beside its grant. If the balance has too few credits, the customer owes the rest, and the next grant or refill pays it.',
   body: grantFields(),
   ...granting(b, -1),
 });
+
+/** Returns how much of a grant was used, or undefined if the grant has no last entry yet. @param {string} id @param {string} grantID */
+async function usedOf(id, grantID) {
+  for await (const page of everything((cursor) => entriesCall(id, cursor, 100))) {
+    const newest = page.data.find((e) => e.grant_id === grantID);
+    if (newest) return newest.used ?? undefined;
+  }
+}
+
+/** Waits some seconds, in which the nodes report the last costs of a revoked grant. @type {typeof usedOf} */
+async function awaitUsed(id, grantID) {
+  for (let tries = 10; ; tries--) {
+    const used = await usedOf(id, grantID);
+    if (used !== undefined || tries === 0) return used;
+    await new Promise((resolve) => setTimeout(resolve, 500));
+  }
+}
+
+/** @param {Balance} b @param {string} grantID @param {string} reference */
+const refundButton = (b, grantID, reference) => button('Refund', () => refund(b, grantID, reference), { of: reference });
+
+/** Both steps can be repeated. @param {Balance} b @param {string} grantID @param {string} reference */
+function refund({ id }, grantID, reference) {
+  const path = { id, grant_id: grantID };
+  let earlier = 0;
+  change({
+    title: `Refund “${reference}”`, action: 'Refund', danger: true,
+    effect: 'This undoes the whole payment in two steps. It revokes the grant, as the command below does. Then it withdraws the part that the customer has used, which the customer may then owe. Sluice does not tell your payment provider.',
+    body: amountField('Withdrawn before', { min: 0, required: false, placeholder: '0', hint: 'Credits that you have withdrawn for partial refunds of this payment.' }),
+    /** @returns {Call<unknown>} */
+    call(v) {
+      earlier = +v.amount;
+      return isOperator() ? admin('POST /v1/balances/{id}/grants/{grant_id}/revoke', { path }) : api('delete', '/api/v1/balances/{id}/grants/{grant_id}', { path });
+    },
+    command: () => command('revoke', id, grantID),
+    async done() {
+      const used = await awaitUsed(id, grantID);
+      if (used === undefined) {
+        return note('The grant is revoked, but its used part is not withdrawn, because running requests may still spend it. When “Entries” shows how much was used, withdraw that. A pooled grant that is used up gets no such entry, so withdraw its whole amount.', 'warn');
+      }
+      if (used === earlier) return 'The grant is revoked.';
+      return `The grant is revoked. ${granted(await grantCall(id, { amount: earlier - used, reference: `refund of ${grantID}` }).send())}`;
+    },
+  });
+}

@@ -258,10 +258,10 @@ function verdict(e, wait) {
     if (!worst && short.length) return [`Within its limits. ${shortfall(short[0])}`, 'warn'];
     if (!worst && last?.policy) return [`Last refused by the limit “${last.policy}”, which has room again.`, 'good'];
     if (!worst) return e.limits.length ? ['Within its limits.', 'good'] : ['There are no limits to show.'];
+    if ((worst.quota ?? worst.rate)?.refusing === 'quota_held') return [`Running requests hold the rest of the limit “${worst.policy}”.`, 'warn'];
     if (!isOperator() && (worst.rate?.detail || worst.quota?.refusing === 'nodes_silent')) return [`The limit “${worst.policy}” may have units remaining, but the service cannot use them now.`, 'warn'];
     if (worst.rate?.detail) return [`Refused by “${worst.policy}” because ${worst.rate.detail}.${passesAt(worst, e) < Infinity ? ` ${then} ${wait(passesAt(worst, e))}.` : ''}`, 'warn'];
     if (worst.quota?.refusing === 'nodes_silent') return [silence(worst), 'warn'];
-    if (worst.quota?.refusing === 'quota_held') return [`Running requests hold the rest of the limit “${worst.policy}”.`, 'warn'];
     if (worst.quota?.refusing === 'no_leader') return [`The limit “${worst.policy}” has units left, but may refuse requests until the cluster has a leader.`, 'warn'];
     if (worst.quota?.refusing === 'no_room') return [`The limit “${worst.policy}” has units left, but ${worst.reason}.`, 'warn'];
     if (passesAt(worst, e) < Infinity) return [`The limit “${worst.policy}” ${exhaustion(worst)}. ${then} ${wait(passesAt(worst, e))}.`, 'warn'];
