@@ -156,21 +156,42 @@ func (s *Service) warnOfMember(ctx context.Context, m *state.Membership) {
 // maxReviewed bounds the keys, members or balances that are read after a change of plan.
 const maxReviewed = 1000
 
-// warnOfPlan reviews an organization whose new plan may have opened routes to its keys and members.
-func (s *Service) warnOfPlan(ctx context.Context, org string) {
+// warnOfPlan reviews an organization whose new plan may have opened routes to its keys and members. old is its previous record.
+func (s *Service) warnOfPlan(ctx context.Context, old *state.Organization) {
 	r := s.newReview()
-	if r.find(org) {
-		r.addRisk(org, r.set.PlanRisk(r.org))
+	if !r.find(old.ID) {
+		return
 	}
-	keys, _ := s.state.Keys(org, "", maxReviewed)
+	r.addRisk(old.ID, r.set.PlanRisk(r.org))
+	// Callers with a plan of their own keep it, so all others of one kind get the same warning.
+	uncounted := func(kind string) string {
+		return policy.UncountedWarning(r.set, kind, policy.Account{Organization: old}, policy.Account{Organization: r.org})
+	}
+	ofOwners, ofOwnerless, ofUsers := uncounted(policy.OwnersKeys), uncounted(policy.OwnerlessKeys), uncounted(policy.Users)
+	keys, _ := s.state.Keys(old.ID, "", maxReviewed)
 	for i := range keys {
-		r.addKeyRisk(keys[i].ID, &keys[i])
+		k := &keys[i]
+		r.addKeyRisk(k.ID, k)
+		switch {
+		case k.Environment == state.EnvTest, k.State(s.clock().UnixMilli()) != state.KeyEnabled:
+		case k.Owner == "":
+			r.Add(k.ID, ofOwnerless)
+		case ofOwners != "" && r.hasNoPlan(k.Owner):
+			r.Add(k.ID, ofOwners)
+		}
 	}
-	members, _ := s.state.MembersOf(org, "", maxReviewed)
+	members, _ := s.state.MembersOf(old.ID, "", maxReviewed)
 	for i := range members {
 		r.addMember(&members[i])
+		r.Add(members[i].UserID, ofUsers)
 	}
 	Warn(ctx, r.Warnings()...)
+}
+
+// hasNoPlan reports whether an owner in r.org is known to have no plan of its own.
+func (r *review) hasNoPlan(owner string) bool {
+	record, err := cluster.OwnerOf(r.s.state, r.org.ID, owner)
+	return err == nil && !r.set.HasPlan(record.Terms(r.org).Plan)
 }
 
 // warnOfOwner names what has not followed a change of an owner. old is the owner's previous record, or nil.
@@ -185,6 +206,10 @@ func (s *Service) warnOfOwner(ctx context.Context, org *state.Organization, id s
 	}
 	if after.Plan == before.Plan {
 		return
+	}
+	was, now := policy.Account{Organization: org, Owner: old}, policy.Account{Organization: org, Owner: changed}
+	if warning := policy.UncountedWarning(s.settings.Live(), policy.OwnersKeys, was, now); warning != "" {
+		Warn(ctx, id+": "+warning)
 	}
 	if before.Plan != "" { // a new customer may get the refill first
 		s.warnOfRefills(ctx, org.ID, id)

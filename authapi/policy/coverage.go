@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -56,6 +57,35 @@ func (set *Set) Coverage(r *route.CompiledRoute) map[Caller]Payment {
 		}
 	}
 	return coverage
+}
+
+// UncountedWarning returns a warning if a change of plan lets a kind of caller pass routes without the quota or balance that has
+// counted it there. Otherwise it returns "".
+func UncountedWarning(set *Set, kind string, before, after Account) string {
+	was, now := set.termsOf(before).plan, set.termsOf(after).plan
+	if was == now {
+		return ""
+	}
+	var names []string
+	for _, r := range set.Routes() {
+		loses := func(method string) bool {
+			need := r.Requirement([]byte(method))
+			return set.payment(&need, kind, was) == Counted && set.payment(&need, kind, now) == Uncounted
+		}
+		if slices.ContainsFunc(usualMethods, loses) {
+			names = append(names, r.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	cause := "without a plan"
+	if now != "" {
+		cause = "with the plan " + now
+	}
+	return fmt.Sprintf("requests are now served uncounted at %s, because no quota or balance counts them %s: "+
+		"if they should pay, add one for them, or keep them out with plans in the rules", NameRoutes(names, 3), cause)
 }
 
 // payment returns how a kind of caller with a plan ("" for none) pays for a request, or 0 if it is not admitted.

@@ -237,6 +237,28 @@ func TestWarnings_Owner(t *testing.T) {
 	n.warns("owner set acme --plan pro", spendsLive)
 }
 
+func TestWarnings_APlanThatNoQuotaCounts(t *testing.T) {
+	t.Parallel()
+	const uncounted = "now served uncounted at the route app"
+	n := startWarnedNode(t)
+	n.apply("", ownersQuota+"plans = ['pro']\n")
+	n.warns("key create web --owner acme")
+	n.warns("owner set acme --plan pro")
+	n.warns("owner set acme --clear plan", "acme: requests are "+uncounted+", because no quota or balance counts them without a plan")
+	n.warns("owner set acme --plan pro")
+	n.warns("owner set acme --plan max", "counts them with the plan max")
+
+	n.warns("org set-plan default pro")
+	n.warns("org set-plan default --none") // the owner's plan still applies
+	n.warns("org set-plan default pro")
+	n.warns("owner set acme --clear plan")
+	n.warns("org set-plan default --none", uncounted)
+
+	n.apply(", plans = ['pro']", ownersQuota+"plans = ['pro']\n")
+	n.warns("owner set acme --plan pro")
+	n.warns("owner set acme --clear plan")
+}
+
 func TestWarnings_ConfigCheckJudgesTheSettingsInForce(t *testing.T) {
 	t.Parallel()
 	n := startWarnedNode(t)
