@@ -4,6 +4,7 @@ import (
 	"sluice/authapi/gateway"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/limiter"
 )
 
 // Spender is implemented by Limits that keep the debts of charges after the answer.
@@ -20,6 +21,11 @@ func (s *Server) PricedRequests() uint64 { return s.gateway.PricedRequests() }
 
 // DefaultCosts calls [gateway.Gateway.DefaultCosts].
 func (s *Server) DefaultCosts() []gateway.DefaultCostCount { return s.gateway.DefaultCosts() }
+
+// RunningAdvances calls [policy.RunningAdvances].
+func (s *Server) RunningAdvances(bucket limiter.BucketID, now int64) int64 {
+	return policy.RunningAdvances(s.edge.Live(), bucket, now)
+}
 
 // LostSlots returns how many requests were cancelled because this node could not keep their slots.
 func (s *Server) LostSlots() uint64 { return s.gateway.LostSlots() }

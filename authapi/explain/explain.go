@@ -135,7 +135,7 @@ type Quota struct {
 // Silent is the value of Quota.Refusing and of Doubt.Cause if nodes hold units and do not answer.
 const Silent = "nodes_silent"
 
-// Held is the value of Quota.Refusing if running requests have set the last units aside.
+// Held is the value of Refusing if running requests have set the last units aside.
 const Held = "quota_held"
 
 // NoRoom is the value of Refusing if the limit has just been refused because too many quotas or rates are in use.

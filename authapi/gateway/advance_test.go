@@ -171,3 +171,96 @@ func TestAdvance_ShadowQuotaGetsRoomDuringTheRequest(t *testing.T) {
 		t.Errorf("%d peeks, want one for both the policy's counter and its charge", n)
 	}
 }
+
+// startCharging starts a gateway whose policy reads its cost from the field n or from X-Cost. The key's basic limit is 100 a minute.
+func startCharging(t *testing.T, p authapi.Policy, upstream http.HandlerFunc) (send func() apitest.Answer, e *apitest.API) {
+	up := httptest.NewServer(upstream)
+	t.Cleanup(up.Close)
+	e = apitest.Start(t, func(c *authapi.Config) {
+		apitest.UseLog(t, c)
+		c.Routes = []authapi.Route{{Name: "llm", PathPrefix: "/llm", Upstream: up.URL, Timeout: apitest.ServerTimeout}}
+		p.Name, p.By, p.Routes = "tokens", []authapi.Dimension{authapi.ByOrganization}, []string{"llm"}
+		c.Limit.Policies = []authapi.Policy{p}
+	})
+	key := e.PutKey(nil, "events:read")
+	return func() apitest.Answer { return e.Send("GET", "/llm", key, nil) }, e
+}
+
+func TestAdvance_OfARateDelaysOthersOnlyWhileItRuns(t *testing.T) {
+	t.Parallel()
+	for algorithm, rule := range apitest.EveryAlgorithm(8000, 600) {
+		t.Run(algorithm, func(t *testing.T) {
+			t.Parallel()
+			running, costs := make(chan struct{}, 1), make(chan string)
+			send, e := startCharging(t, authapi.Policy{Rule: rule, Cost: authapi.CostSource{Header: "X-Cost"}, Hold: 4000},
+				func(w http.ResponseWriter, _ *http.Request) {
+					running <- struct{}{}
+					w.Header().Set("X-Cost", <-costs)
+				})
+			defer close(costs)
+			ended := make(chan apitest.Answer, 2)
+			begin := func() {
+				go func() { ended <- send() }()
+				select {
+				case <-running:
+				case a := <-ended:
+					t.Fatalf("got %d %s, want a running request", a.Status, a.Body)
+				}
+			}
+			end := func(cost string) {
+				costs <- cost
+				e.Want(<-ended, 200, "")
+			}
+			wantShortWait := func(when string, want bool) {
+				a := send()
+				e.Want(a, 429, "rate_limit_exceeded")
+				if wait := a.Header.Get("Retry-After"); (wait == "1") != want || (a.Header.Get("X-Should-Retry") == "false") == want {
+					t.Errorf("%s: got %v and %s, want a wait of a second: %v", when, a.Header, a.Body, want)
+				}
+			}
+			begin()
+			begin()
+			wantShortWait("two advances", true)
+			end("10")
+			wantShortWait("one advance", true)
+			end("10")
+			begin()
+			end("7000")
+			wantShortWait("only true costs", false)
+		})
+	}
+}
+
+func TestHeaders_ShowAQuotaThatIsAboutToEnd(t *testing.T) {
+	t.Parallel()
+	inField := respondAs("application/json", `{"n":6000}`)
+	fields := func(cost int64) authapi.CostSource { return authapi.CostSource{Fields: []string{"n"}, Default: cost} }
+	for name, tt := range map[string]struct {
+		policy   authapi.Policy
+		upstream http.HandlerFunc
+		want     string // the limits that four responses show
+	}{
+		"a default cost":       {authapi.Policy{Cost: fields(6000)}, inField, "[20000 20000 20000 20000]"},
+		"a high default cost":  {authapi.Policy{Cost: fields(1e6)}, inField, "[20000 20000 20000 20000]"},
+		"no estimate":          {authapi.Policy{Cost: fields(0)}, inField, "[100 20000 20000 20000]"},
+		"a high stated cost":   {authapi.Policy{Cost: authapi.CostSource{Header: "X-Cost", Default: 5}}, costing("6000"), "[20000 20000 20000 20000]"},
+		"a low stated cost":    {authapi.Policy{Cost: authapi.CostSource{Header: "X-Cost", Default: 6000}}, costing("5"), "[100 100 100 100]"},
+		"a small default cost": {authapi.Policy{Cost: fields(5)}, respondAs("application/json", `{"n":5}`), "[100 100 100 100]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			tt.policy.Rule = apitest.Monthly(20000)
+			send, e := startCharging(t, tt.policy, tt.upstream)
+			var got []string
+			for range 4 {
+				a := send()
+				e.Want(a, 200, "")
+				got = append(got, a.Header.Get("X-RateLimit-Limit"))
+				apitest.Eventually(t, "the true cost", func() bool { return e.Advances("tokens", tt.policy.Rule, "org_1") == 0 })
+			}
+			if fmt.Sprint(got) != tt.want {
+				t.Errorf("the responses show the limits %v, want %s", got, tt.want)
+			}
+		})
+	}
+}

@@ -22,6 +22,8 @@ type Admission struct {
 	limits Limits
 	lease  context.Context // nil unless the request has slots on this node
 	kept   bool            // it outlives its Decision
+	// advances is set if an item has a running advance.
+	advances *runningAdvances
 
 	mu      sync.Mutex       // guards what follows, if the Admission is kept
 	items   []item           // in the order of the Decision's policies
@@ -47,6 +49,10 @@ type item struct {
 	cause    price.Cause // set only for the basis byDefault
 	unstated bool        // the answer should have stated a final cost, and has not
 	paidAt   int64       // in Unix milliseconds; set only for an openRow
+
+	running runningAdvance // zero unless a rate has taken an advance
+	// finishedStream means that the response was a stream, and that the upstream has finished it.
+	finishedStream bool
 }
 
 // openRow is the usage of a request that the gateway passes on. It is counted once its outcome, its charges and its tag
@@ -140,6 +146,16 @@ func (a *Admission) holdsAdvance(i int) bool {
 	return i < len(a.items) && a.items[i].open && a.items[i].prices != nil
 }
 
+// statedCost returns what the response has stated for the i-th policy. ok is false if it has stated nothing so far.
+func (a *Admission) statedCost(i int) (cost int64, ok bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if i >= len(a.items) {
+		return 0, false
+	}
+	return a.items[i].paid, a.items[i].basis == asStated
+}
+
 // Finish makes the charges final, and frees the slots. It returns how many policies have found no final cost in the answer.
 func (a *Admission) Finish(e Ending) (unpriced uint64) {
 	a.mu.Lock()
@@ -194,7 +210,11 @@ func (a *Admission) settle(e *Ending, freeSlots bool) (unpriced uint64) {
 		if basis == byDefault {
 			it.cause = e.Answer.Cause()
 		}
+		it.finishedStream = it.prices != nil && price.FinishedStream(e.Answer)
 		a.tellLimiter(i)
+		if it.running.units > 0 {
+			a.advances.remove(&a.charges[i].Bucket, it.running)
+		}
 	}
 	if a.row != nil {
 		tagIsFinal := e.Kind != Passed && e.Kind != Answering // until then, the answer's body may still bring it
@@ -292,6 +312,20 @@ func (a *Admission) PaidDefault() (cause price.Cause, paid bool) {
 	return 0, false
 }
 
+// FinishedStream reports whether an enforced policy has looked for a cost in a stream that the upstream has finished. unstated means
+// that it has found no final cost there.
+func FinishedStream(a *Admission) (finished, unstated bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range a.items {
+		if it := &a.items[i]; it.finishedStream && !it.shadow {
+			finished = true
+			unstated = unstated || it.unstated
+		}
+	}
+	return finished, unstated
+}
+
 // report counts the open row if it is complete. Otherwise it writes the draft again, if its amounts have changed.
 func (a *Admission) report(changed bool) {
 	row := a.row
@@ -369,6 +403,9 @@ func (d *Decision) addItem() *item {
 	it.held = d.holds(p, charge)
 	if it.held {
 		it.least = d.fixedPrice(p, 0)
+	}
+	if it.prices != nil || it.held {
+		d.noteAdvance(i, it)
 	}
 	configuredOrQuota := p.by != nil || !charge.Quota.IsZero()
 	// The settlement reports a held charge, so this row would put it on the invoice twice.

@@ -120,6 +120,7 @@ func (d *Decision) refusal() error {
 		}
 		switch {
 		case i < d.windows:
+			d.awaitAdvances(i, d.charges[i].Cost, v)
 			err = ErrRefused
 		case err == nil:
 			err = ShortfallProblem(p.Name, d.charges[i].Cost, v)

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 
@@ -62,13 +63,34 @@ func (d *Decision) tightest() int {
 	return best
 }
 
-// candidate returns the i-th policy. If the response states the cost, the advance counts, because the next request needs that much.
+// candidate returns the i-th policy.
 func (d *Decision) candidate(i int) Candidate {
 	c := Candidate{Limit: d.policies[i], Verdict: &d.verdicts[i]}
-	if !d.neverRefuses(i) {
-		c.Cost = d.charges[i].Cost
+	if d.neverRefuses(i) {
+		return c
+	}
+	c.Cost = d.charges[i].Cost
+	if d.charges[i].Estimate {
+		// The next request needs only its advance to pass, whatever it pays in the end.
+		c.Cost = max(c.Cost, min(d.expectedCost(i), c.Verdict.Remaining))
 	}
 	return c
+}
+
+// expectedCost returns what requests like this one pay under the i-th policy, which reads the cost from the response.
+func (d *Decision) expectedCost(i int) int64 {
+	if cost, ok := d.Admission().statedCost(i); ok {
+		return cost
+	}
+	p := d.policies[i]
+	prices := d.pricesOf(p)
+	if prices == nil || prices.Untagged.Finder == nil {
+		return 0
+	}
+	row := prices.Untagged
+	// If the settings give no estimate, one earlier request may have spent all that is missing.
+	spent := p.capacity() - d.verdicts[i].Remaining
+	return row.DefaultCost(cmp.Or(row.Hold, p.advance, spent))
 }
 
 // NextAdmission returns when the rates and quotas admit another request like this one, at the earliest in the next second. Both times
@@ -84,6 +106,7 @@ func (d *Decision) NextAdmission(now int64) int64 {
 			charge.Cost = min(max(d.cost, 1), charge.Cost)
 		}
 		v := d.limits.Peek(charge) // the request's own verdict only says when the whole limit returns
+		d.awaitAdvances(i, charge.Cost, &v)
 		if v.Outcome == limiter.Refused {
 			next = max(next, Reset(d.policies[i].Rule, &v, now))
 		}

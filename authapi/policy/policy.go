@@ -65,6 +65,7 @@ type Set struct {
 	matcher   *route.Matcher
 	decisions *decisions
 	shadows   *shadowSet
+	advances  *runningAdvances // all Sets of a server share them
 	audiences []Audience
 	// plans are the plans' rules by name.
 	plans map[string]limiter.Rule
@@ -97,7 +98,9 @@ func Compile(limits LimitConfig, routes []route.Route, scopes []string, last *Se
 	}
 	var counted *decisions
 	var shadowed *shadowSet
+	set.advances = new(runningAdvances)
 	if last != nil {
+		set.advances = last.advances
 		counted = last.decisions
 		shadowed = last.shadows
 		set.seq = last.seq + 1

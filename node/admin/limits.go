@@ -166,6 +166,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, acco
 	var parts []limiter.Explanation
 	var ids []string // of the nodes in parts
 	var views []quota.View
+	var advances int64
 	isQuota := slices.ContainsFunc(answers, func(a explainAnswer) bool { return a.err == nil && a.reply.Quota(i) != nil })
 	for _, a := range answers {
 		node := adminapi.NodeExplained{Node: a.node, Name: names[a.node]}
@@ -183,6 +184,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, acco
 				node.Answered, node.LastRefusal = true, explainRefusal(a.node, e.Refusal, quotaRefusalTexts)
 			} else {
 				explainNode(&node, e)
+				advances += a.reply.Advance(i)
 				p.Generation = max(p.Generation, e.Generation)
 			}
 			if node.LastRefusal != nil && i < len(a.reply.LastRefused) {
@@ -206,6 +208,7 @@ func explainBucket(b authapi.SubjectBucket, i int, answers []explainAnswer, acco
 		noteNoRoom(&p, *unixMillis(views[0].At))
 	} else {
 		explainRate(&p, b.NextCost(), ids, parts, account, names)
+		noteAdvances(&p, b.NextCost(), advances)
 		noteNoBucket(&p, *unixMillis(parts[0].AtMillis))
 	}
 	return p

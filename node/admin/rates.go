@@ -140,6 +140,13 @@ func explainRate(p *adminapi.PolicyExplained, cost int64, ids []string, parts []
 	}
 }
 
+// noteAdvances corrects the explanation of a rate that would admit the request if running requests had taken no advances.
+func noteAdvances(p *adminapi.PolicyExplained, cost, advances int64) {
+	if p.Rate.Refusing == limiter.ReasonUsedUp.String() && advances > 0 && p.Remaining+advances >= cost {
+		p.Rate.Refusing, p.Rate.Detail, p.NextPass = explain.Held, "running requests hold the last units", nil
+	}
+}
+
 // addDoubt counts a node's part of the missing shares as if it belonged to the node's share.
 func addDoubt(e *limiter.Explanation) {
 	free := limiter.Milli(1000 * e.FreeInDoubt)

@@ -53,6 +53,16 @@ type ExplainReply struct {
 	// Quotas holds the node's view of each bucket that the log keeps as a quota, and otherwise nil. Of such a bucket's element of
 	// Buckets, only the rule, the window and the last refusal mean anything. Older releases omit the list.
 	Quotas []*quota.View `cbor:"73,keyasint,omitempty"`
+	// Advances holds what the node's running requests have taken from each rate. Older releases omit the list.
+	Advances []int64 `cbor:"120,keyasint,omitempty"`
+}
+
+// Advance returns what the node's running requests have taken from the i-th bucket, if that is a rate.
+func (r *ExplainReply) Advance(i int) int64 {
+	if i < len(r.Advances) {
+		return r.Advances[i]
+	}
+	return 0
 }
 
 // Quota returns the node's view of the i-th bucket if that is a quota, and otherwise nil.
@@ -78,6 +88,7 @@ func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 	}
 	n := len(req.Buckets)
 	reply := ExplainReply{Buckets: make([]*limiter.Explanation, n), LastRefused: make([]string, n), Quotas: make([]*quota.View, n)}
+	reply.Advances = make([]int64, n)
 	for i, b := range req.Buckets {
 		if len(b.Bucket) != len(limiter.BucketID{}) {
 			return ExplainReply{}, &peer.RefusedError{Reason: "malformed bucket"}
@@ -99,6 +110,7 @@ func (lv *Live) Explain(req ExplainRequest) (ExplainReply, error) {
 		e.Cells = e.Cells[:min(len(e.Cells), maxExplainedPeers)]
 		e.Peers = e.Peers[:min(len(e.Peers), maxExplainedPeers)]
 		reply.Buckets[i], reply.LastRefused[i] = &e, lv.api().LastRefused(e.Bucket)
+		reply.Advances[i] = lv.api().RunningAdvances(e.Bucket, e.AtMillis/1000)
 	}
 	return reply, nil
 }

@@ -20,6 +20,13 @@ type Answer struct {
 
 	// Unasked means that the route has include_usage, and that the upstream was not asked for the usage.
 	Unasked bool
+	// MustState means that a finished stream whose fields state no cost pays the default cost, and not its events.
+	MustState bool
+}
+
+// FinishedStream reports whether the answer is a successful stream that the upstream has finished. a may be nil.
+func FinishedStream(a *Answer) bool {
+	return a != nil && a.Body != nil && a.Ended && a.delivers() && a.Body.sequence() && !a.dropped()
 }
 
 // delivers reports whether the answer is a success that can have a body.
@@ -136,6 +143,8 @@ func (m *Finder) Judge(a *Answer) (int64, Outcome) {
 		return cost, Stated
 	case a.delivers() && cause == Unasked:
 		return cost, Unpriced // if its events were counted, a client could get the input for free by the way it writes its request
+	case a.MustState && m.HasFields() && cost == 0 && FinishedStream(a):
+		return 0, Unpriced // its events would leave out the input
 	case a.delivers() && cause == Dropped && a.Body.decoded(a.Delivered) == 0:
 		return cost, ProviderFault
 	case m.CountsEvents(a): // the name of an error cannot tell who has caused it, so it plays no part
