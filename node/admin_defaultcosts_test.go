@@ -57,3 +57,34 @@ policies = [{ name = "work", by = ["address"], routes = ["app"], limit = 100000,
 		}
 	}
 }
+
+func TestStatus_NamesStreamsWithoutACost(t *testing.T) {
+	t.Parallel()
+	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/event-stream")
+		fmt.Fprint(w, "data: {\"choices\":[{\"delta\":{\"content\":\"a\"}}]}\n\ndata: [DONE]\n\n")
+	}))
+	defer upstream.Close()
+	m := nodetest.Start(t, 1, nodetest.WithConfig(nodetest.Generous)).Members[0]
+	text := fmt.Sprintf(`routes = [{ name = "chat", path = "/chat", exact = true, upstream = %q, rules = [{ methods = ["POST"], anonymous = true }] }]
+[limits]
+anonymous = { limit = 100000, window = "1m" }
+policies = [{ name = "work", by = ["address"], routes = ["chat"], limit = 100000, window = "1m", cost_fields = ["n"], cost_per_event = 2 }]`, upstream.URL)
+	nodetest.Exchange(t, "PUT", nodetest.AdminURL(m)+"/settings", "", node.SettingsPut{Text: &text, ExpectedVersion: new(uint64)}, nil, 200)
+	for streams := 1; streams <= 5; streams++ {
+		nodetest.Exchange(t, "POST", nodetest.PublicURL(m)+"/chat", "", nil, nil, 200)
+		nodetest.WaitFor(t, "a warning from the fifth stream on", func() error {
+			s, err := nodetest.ClusterStatus(m)
+			if err != nil {
+				return err
+			}
+			got := fmt.Sprint(s.Warnings)
+			named := strings.Contains(got, fmt.Sprintf("%d of %[1]d finished streams at the route chat stated no cost", streams)) &&
+				strings.Contains(got, "set include_usage = true in the route")
+			if named != (streams == 5) {
+				return fmt.Errorf("after %d streams, got the warnings %s", streams, got)
+			}
+			return nil
+		})
+	}
+}

@@ -207,7 +207,7 @@ func (b *billing) stopReading(complete bool) policy.Ending {
 	if complete {
 		a.Complete, a.Ended = true, true
 	}
-	a.Delivered, a.Unasked = b.delivered(), b.x.unasked()
+	a.Delivered, a.Unasked, a.MustState = b.delivered(), b.x.unasked(), b.x.mustState()
 	if a.Complete && b.src != nil {
 		a.Trailer = b.src.trailer.clone()
 	}
@@ -243,7 +243,7 @@ func (b *billing) finish(complete bool) {
 	}
 	b.x.gateway.noteUnpriced(b.admission.Finish(e))
 	if _, first := b.x.gateway.billings.LoadAndDelete(b); first && b.requestID != "" {
-		b.x.route.defaults.note(b.admission, b.requestID, b.x.gateway.clock())
+		b.x.route.defaults.note(b, b.x.gateway.clock())
 	}
 }
 

@@ -4,14 +4,26 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"slices"
 	"strings"
 
 	"sluice/authapi/edge"
 	"sluice/authapi/gateway/chatusage"
+	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
 
 // This file applies a route's include_usage.
+
+// needsUsage reports whether include_usage applies to a request. finders are those of the policies that await its cost.
+func (r *proxy) needsUsage(c *edge.Call, finders []*price.Finder) bool {
+	if r.Settings.IncludeUsage {
+		return finders != nil
+	}
+	return r.Settings.IncludeUsageByPath && slices.ContainsFunc(finders, (*price.Finder).HasFields) &&
+		route.EndsInCompletions(c.HTTP.URI().PathOriginal())
+}
 
 // askForUsage makes a request for a stream ask for its usage. It may wait for the client's body. If that fails, it cancels the exchange.
 func (x *exchange) askForUsage(c *edge.Call, out *outgoing) {
@@ -83,6 +95,23 @@ func (out *outgoing) contentEncoding() string {
 
 // unasked reports whether include_usage applies, and the upstream was not asked for the usage.
 func (x *exchange) unasked() bool { return x.chat != nil && (x.obscured || !x.chat.Asks()) }
+
+// mustState reports whether the route has left it to the request's path to ask for the usage, and the path is of another kind.
+func (x *exchange) mustState() bool { return x.route.Settings.IncludeUsageByPath && x.chat == nil }
+
+// unstatedStreamCure says what to do if the exchange's stream was finished, and has stated no cost.
+func (x *exchange) unstatedStreamCure() string {
+	const compare = "Compare cost_fields or cost_header with a real stream"
+	switch {
+	case x.unasked():
+		return strictJSONCure
+	case x.chat != nil:
+		return compare + ". The upstream was asked for the usage, so it may not support stream_options"
+	case x.route.Settings.Exact:
+		return compare + ". For OpenAI's chat format, set include_usage = true in the route"
+	}
+	return compare + ". For OpenAI's chat format, give that path a route with exact = true and include_usage = true"
+}
 
 // hideUsage removes the event with the usage from a response whose client has not asked for it. Billing still sees the event.
 func (x *exchange) hideUsage(a *response) {

@@ -85,6 +85,51 @@ func TestIncludeUsage(t *testing.T) {
 	}
 }
 
+func TestIncludeUsage_ByPath(t *testing.T) {
+	t.Parallel()
+	fields := authapi.CostSource{Fields: []string{"usage.total_tokens"}, Default: defaultCost, PerEvent: eventCost}
+	header := authapi.CostSource{Header: "X-Cost", Default: defaultCost, PerEvent: eventCost}
+	for name, tt := range map[string]struct {
+		byPath   bool
+		source   authapi.CostSource
+		path     string
+		upstream http.HandlerFunc
+		paid     int64
+		cure     string // in the status; "" if the stream is not counted there
+	}{
+		"a chat":                   {true, fields, "/chat/completions", chatModel, statedCost, ""},
+		"another spelling":         {true, fields, "/chat/%43ompletions/", chatModel, statedCost, ""},
+		"another path":             {true, fields, "/chat", chatModel, defaultCost, "exact = true and include_usage = true"},
+		"a broken stream":          {true, fields, "/chat", events(chatText), eventCost, ""},
+		"a cost in a header":       {true, header, "/completions", chatModel, eventCost, "Compare cost_fields or cost_header"},
+		"an upstream that ignores": {true, fields, "/completions", events(chatText + chatDone), eventCost, "may not support stream_options"},
+		"without the default":      {false, fields, "/chat/completions", chatModel, eventCost, "exact = true and include_usage = true"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			rule := apitest.Window(1e6, 3600)
+			e := apitest.StartGateway(t, tt.upstream, func(c *authapi.Config, r *authapi.Route) {
+				r.IncludeUsageByPath = tt.byPath
+				tokens := apitest.PolicyBy("tokens", rule, authapi.ByOrganization)
+				tokens.Routes, tokens.Cost = []string{r.Name}, tt.source
+				c.Limit.Policies = []authapi.Policy{tokens}
+			})
+			a := e.Send("POST", "/api/v1/events"+tt.path, e.PutKey(nil, "events:write"), apitest.Object{"stream": true})
+			if a.Status != http.StatusOK || strings.Contains(string(a.Body), "total_tokens") {
+				t.Errorf("got %d %s, want a stream without its usage", a.Status, a.Body)
+			}
+			apitest.Eventually(t, "the end of the request", func() bool { return e.Server.DefaultCosts() != nil })
+			if paid := e.Spent("tokens", rule, "org_1"); paid != tt.paid {
+				t.Errorf("paid %d, want %d", paid, tt.paid)
+			}
+			got := e.Server.DefaultCosts()[0]
+			if (got.UnstatedStreams == 1) != (tt.cure != "") || !strings.Contains(got.StreamCure, tt.cure) {
+				t.Errorf("the status has %+v, want the cure %q", got, tt.cure)
+			}
+		})
+	}
+}
+
 func TestIncludeUsage_HidesOnlyTheUsage(t *testing.T) {
 	t.Parallel()
 	for _, kept := range []string{

@@ -10,7 +10,7 @@ import (
 	"sluice/node/logging"
 )
 
-// This file tells a seller that many of a route's requests pay the default cost.
+// This file tells a seller that many of a route's requests pay the default cost, or that its streams state no cost.
 
 const (
 	// A route gets a warning from this count and this share on, like the alert SluiceCostsUnstated.
@@ -26,21 +26,35 @@ type routeDefaults struct {
 	Defaults  uint64 `cbor:"3,keyasint,omitempty"`
 	Cause     string `cbor:"4,keyasint,omitempty"`
 	RequestID string `cbor:"5,keyasint,omitempty"`
+
+	Streams         uint64 `cbor:"6,keyasint,omitempty"`
+	UnstatedStreams uint64 `cbor:"7,keyasint,omitempty"`
+	StreamCure      string `cbor:"8,keyasint,omitempty"`
+	StreamRequestID string `cbor:"9,keyasint,omitempty"`
 }
 
 func byDefaults(a, b routeDefaults) int { return cmp.Compare(a.Defaults, b.Defaults) }
 
-// defaultCostFindings returns the routes with the most default costs.
+func byUnstatedStreams(a, b routeDefaults) int {
+	return cmp.Compare(a.UnstatedStreams, b.UnstatedStreams)
+}
+
+// many reports whether a part of a route's requests deserves a warning.
+func many(part, all uint64) bool { return part >= manyDefaults && 100*part >= manyDefaultsPercent*all }
+
+// defaultCostFindings returns the routes with the most responses without a cost.
 func defaultCostFindings(counts []gateway.DefaultCostCount) (routes []routeDefaults) {
 	for _, n := range counts {
 		n.Route = logging.Clip(n.Route, maxUpstreamText)
 		routes = append(routes, routeDefaults(n))
 	}
-	slices.SortFunc(routes, byDefaults)
+	slices.SortFunc(routes, func(a, b routeDefaults) int {
+		return cmp.Compare(max(a.Defaults, a.UnstatedStreams), max(b.Defaults, b.UnstatedStreams))
+	})
 	return routes[max(len(routes)-maxDefaultCostRoutes, 0):]
 }
 
-// defaultCosts returns a warning for each such route. It adds up the nodes, and takes the cause from the one with the most.
+// defaultCosts returns the warnings about such routes. It adds up the nodes, and takes the cause from the one with the most.
 func (v survey) defaultCosts() (warnings []string) {
 	byRoute := map[string][]routeDefaults{}
 	for _, n := range v.Nodes {
@@ -49,17 +63,24 @@ func (v survey) defaultCosts() (warnings []string) {
 		}
 	}
 	for _, route := range slices.Sorted(maps.Keys(byRoute)) {
-		var requests, defaults uint64
+		var requests, defaults, streams, unstated uint64
 		for _, r := range byRoute[route] {
 			requests += r.Requests
 			defaults += r.Defaults
+			streams += r.Streams
+			unstated += r.UnstatedStreams
 		}
-		if defaults < manyDefaults || 100*defaults < manyDefaultsPercent*requests {
-			continue
+		const example = "`sluice why` shows an example, with the request id %s"
+		if many(defaults, requests) {
+			worst := slices.MaxFunc(byRoute[route], byDefaults)
+			warnings = append(warnings, fmt.Sprintf("%d of %d requests at the route %s paid the default cost in the last ten minutes, "+
+				"mainly because %s. "+example, defaults, requests, route, worst.Cause, worst.RequestID))
 		}
-		worst := slices.MaxFunc(byRoute[route], byDefaults)
-		warnings = append(warnings, fmt.Sprintf("%d of %d requests at the route %s paid the default cost in the last ten minutes, mainly because %s. "+
-			"`sluice why` shows an example, with the request id %s", defaults, requests, route, worst.Cause, worst.RequestID))
+		if many(unstated, streams) {
+			worst := slices.MaxFunc(byRoute[route], byUnstatedStreams)
+			warnings = append(warnings, fmt.Sprintf("%d of %d finished streams at the route %s stated no cost in the last ten minutes, "+
+				"so they did not pay for their tokens as priced. %s. "+example, unstated, streams, route, worst.StreamCure, worst.StreamRequestID))
+		}
 	}
 	return warnings
 }

@@ -94,6 +94,9 @@ type Route struct {
 	TagHeader, TagField string
 	// IncludeUsage makes the gateway ask for the usage of streams in OpenAI's chat format, if a policy reads their cost.
 	IncludeUsage bool
+	// IncludeUsageByPath is IncludeUsage for the requests whose path ends in "/completions", if a policy reads their cost from fields.
+	// Any other finished stream that states no cost pays the default cost.
+	IncludeUsageByPath bool
 	// CancelOnDisconnect closes the upstream's connection when the client leaves an event stream, even if a policy awaits its cost.
 	CancelOnDisconnect bool
 }
