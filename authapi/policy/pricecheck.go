@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
-	"strings"
 
 	"sluice/authapi/policy/price"
 	"sluice/authapi/policy/route"
@@ -110,7 +110,11 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 			notes = append(notes, fmt.Sprintf("prices[%d] %s", i, note))
 		}
 	}
-	notes = append(notes, unpricedNotes(table, routes)...)
+	if p.ownPriceIsHidden(table, routes) {
+		notes = append(notes, "cost_per_million never applies, because rows of prices replace it for all requests: "+
+			"give those rows tags or routes, or remove it")
+	}
+	notes = append(notes, p.unpricedNotes(table, routes)...)
 	for _, r := range routes {
 		if higher := table.At(nameOf(&r)).AboveUntagged(); higher != nil {
 			notes = append(notes, fmt.Sprintf("at the route %s, a model without a row costs less than %q, and the client chooses the model: "+
@@ -131,8 +135,18 @@ func (p *Policy) PriceNotes(routes []route.Route) (notes []string) {
 	return notes
 }
 
+// ownPriceIsHidden reports whether the policy has prices for its fields that no request pays. routes are the policy's.
+func (p *Policy) ownPriceIsHidden(table *price.Table, routes []route.Route) bool {
+	inherits := func(row *price.Price) bool { return row.Cost == nil && len(row.PerMillion) == 0 }
+	pays := func(r route.Route) bool {
+		prices := table.At(nameOf(&r))
+		return inherits(prices.Untagged) || slices.ContainsFunc(prices.Tagged, inherits)
+	}
+	return len(p.Cost.PerMillion) > 0 && len(routes) > 0 && !slices.ContainsFunc(routes, pays)
+}
+
 // unpricedNotes returns warnings about answers that state no cost. routes are the policy's.
-func unpricedNotes(table *price.Table, routes []route.Route) (notes []string) {
+func (p *Policy) unpricedNotes(table *price.Table, routes []route.Route) (notes []string) {
 	lacksDefault := func(row *price.Price) bool { return row.Finder != nil && row.DefaultCost(0) == 0 }
 	paysAdvance, lacksPerEvent := false, false
 	for _, r := range routes {
@@ -143,10 +157,8 @@ func unpricedNotes(table *price.Table, routes []route.Route) (notes []string) {
 		if hasUpstream(&r) && prices.LacksPerEvent() {
 			lacksPerEvent = true
 		}
-		isChat := strings.HasSuffix(r.PathPrefix, "/chat/completions")
-		if isChat && prices.AllFields.HasFields() && !r.IncludeUsage {
-			notes = append(notes, fmt.Sprintf("streams at the route %s state no cost unless the client asks for their usage: "+
-				"set include_usage = true in the route", nameOf(&r)))
+		if note := p.usageNote(&r, prices); note != "" {
+			notes = append(notes, note)
 		}
 	}
 	if paysAdvance {
@@ -161,18 +173,59 @@ func unpricedNotes(table *price.Table, routes []route.Route) (notes []string) {
 	return notes
 }
 
+// usageNote returns a warning if the route may serve OpenAI's chat streams without asking for their usage, or "".
+func (p *Policy) usageNote(r *route.Route, prices *price.List) string {
+	if r.IncludeUsage || r.IncludeUsageByPath || !prices.AllFields.HasFields() || p.paidRule(r, http.MethodPost) < 0 {
+		return ""
+	}
+	isChat := route.EndsInCompletions([]byte(r.PathPrefix))
+	var cure string
+	switch {
+	case isChat && r.Exact:
+		cure = "set include_usage = true in the route"
+	case isChat:
+		cure = "set exact = true and include_usage = true in the route"
+	case !r.Exact && price.ReadsUsage(prices.AllFields): // include_usage would edit the bodies of all paths below the route
+		cure = "replace the route with one for each path that you sell, with exact = true, and set include_usage = true in those for chat. " +
+			"With edition = 2027, Sluice asks by itself at paths that end in /completions, unless the route sets include_usage"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("chat streams at the route %s state no cost unless the client asks for their usage: %s", nameOf(r), cure)
+}
+
+// rulesOf returns a route's rules. A route without rules admits every method.
+func rulesOf(r *route.Route) []route.RouteRule {
+	if len(r.Rules) == 0 {
+		return []route.RouteRule{{Methods: []string{"*"}}}
+	}
+	return r.Rules
+}
+
+// paidRule returns the index in rulesOf of the rule for a method. It returns -1 if the policy charges nothing for such requests.
+func (p *Policy) paidRule(r *route.Route, method string) int {
+	rules, sent := rulesOf(r), route.Methods{Sent: []byte(method)}
+	i := slices.IndexFunc(rules, func(rule route.RouteRule) bool { return sent.Among(rule.Methods) })
+	if i < 0 || rules[i].Free || !sent.Among(p.Methods) {
+		return -1
+	}
+	return i
+}
+
+// getsTags reports whether the route's requests can have a tag. At a route without an upstream, a service can state it.
+func getsTags(r *route.Route) bool { return r.TagField != "" || r.TagHeader != "" || !hasUpstream(r) }
+
 // rowNote returns a warning about the i-th price, or "". routes are the policy's.
 func (p *Policy) rowNote(i int, routes []route.Route) string {
 	row := &p.Prices[i]
-	mayHaveTag := func(r route.Route) bool {
-		// At a route without an upstream, a service can state the tag.
-		getsTags := r.TagField != "" || r.TagHeader != "" || !hasUpstream(&r)
-		return getsTags && p.parents.Selects(row.Routes, nameOf(&r))
-	}
+	mayHaveTag := func(r route.Route) bool { return getsTags(&r) && p.parents.Selects(row.Routes, nameOf(&r)) }
 	first := slices.IndexFunc(p.Prices[:i], func(earlier price.Row) bool { return p.hides(&earlier, row) })
+	setsNothing := row.Cost == nil && len(row.Fields)+len(row.PerMillion) == 0 && cmp.Or(row.Default, row.PerEvent, row.Hold) == 0
 	switch {
 	case first >= 0:
 		return fmt.Sprintf("never applies, because prices[%d] matches first: put it before that row", first)
+	case len(row.Tags) == 0 && setsNothing:
+		return "has no price, so its requests pay the policy's price, or else the route's cost: add cost or cost_per_million"
 	case len(row.Tags) == 0: // the other warnings are about tags
 	case len(routes) > 0 && !slices.ContainsFunc(routes, mayHaveTag):
 		return "has tags, but the gateway reads no tag at its routes: set tag_field or tag_header there"

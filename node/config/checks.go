@@ -73,6 +73,7 @@ var checks = []check{
 	{"an anonymous route has the default limit", compared((*Config).newAnonymousFindings)},
 	{"callers may share a counter", inForce((*Config).chosenFindings)},
 	{"a price is not what it seems", inForce((*Config).priceFindings)},
+	{"a request pays a price that nobody wrote", inForce((*Config).unwrittenPriceFindings)},
 	{"a timeout cuts slow responses", inForce((*Config).timeoutFindings)},
 	// A secret can leak even if the live settings do not use it.
 	{"a secret is open to others", both(inForce((*Config).secretFileFindings), ofFile((*Config).secretFileFindings))},

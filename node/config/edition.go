@@ -29,6 +29,11 @@ var editionDefaults = []editionDefault{
 		func(c *Config) { routes.HonorEmptyCredentials(c.Routes) },
 	},
 	{selfServiceKey, "all scopes", "none", func(c *Config) { c.Scopes.SelfService = &[]string{} }},
+	{
+		"routes.include_usage", "`false`",
+		"[`true` for paths that end in `/completions`](../sell/charges.md#ask-for-the-usage). Any other finished stream that states no cost pays the default cost",
+		(*Config).includeUsageByPath,
+	},
 }
 
 // applyEdition gives the settings that are left out the edition's defaults. loaded selects those that have just been read.

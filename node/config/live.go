@@ -319,6 +319,7 @@ func (c *Config) liveValues() (list []tomlfile.Value) {
 		list = append(list, l.Values()...)
 	}
 	list = append(list, routes.Values(c.Routes)...)
+	list = append(list, c.usageValues()...)
 	add("scopes.resources", tomlfile.Text(c.Scopes.Resources))
 	list = append(list, c.selfServiceValues()...)
 	add("oauth.redirect_uris", tomlfile.Text(c.OAuth.RedirectURIs))

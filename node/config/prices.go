@@ -1,10 +1,14 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
+	"sluice/authapi/policy"
 	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
 	"sluice/node/internal/finding"
 	"sluice/node/tomlfile"
@@ -70,4 +74,87 @@ func (c *Config) priceFindings() (found []Finding) {
 		}
 	}
 	return found
+}
+
+// unwrittenPriceFindings names the requests that would pay a price that nobody has written for them.
+func (c *Config) unwrittenPriceFindings() (found []Finding) {
+	limits, err := c.apiLimits()
+	if err != nil {
+		return nil
+	}
+	list := routes.API(c.Routes)
+	for i := range limits.Policies {
+		for _, u := range policy.UnwrittenPrices(&limits.Policies[i], list) {
+			if !c.hasWrittenCosts(u) {
+				found = append(found, c.unwrittenPriceFinding(i, u))
+			}
+		}
+	}
+	return found
+}
+
+// hasWrittenCosts reports whether u is about rules whose cost of 1 is written, and not the default.
+func (c *Config) hasWrittenCosts(u policy.Unwritten) bool {
+	omitted := func(rule int) bool {
+		return c.origins.Omitted(fmt.Sprintf("%s.rules[%d].cost", routes.Key(u.Route), rule))
+	}
+	return len(u.Rules) > 0 && !slices.ContainsFunc(u.Rules, omitted)
+}
+
+// unwrittenPriceFinding words an unwritten price of the i-th policy.
+func (c *Config) unwrittenPriceFinding(i int, u policy.Unwritten) Finding {
+	p, key := &c.Limits.Policies[i], fmt.Sprintf("limits.policies[%d]", i)
+	where, subject := fmt.Sprintf("%s (%s): ", key, p.Name), cmp.Or(p.OriginalName, p.Name)
+	if u.Route >= 0 {
+		name := cmp.Or(c.Routes[u.Route].Name, c.Routes[u.Route].Path)
+		where += "at the route " + name + ", "
+		subject += " at " + name
+	}
+	if u.Kind == policy.GetPaysDefault {
+		return Finding{
+			Setting: key, Refused: true, Subject: "GET under " + subject,
+			Cause: fmt.Sprintf("%sa GET whose response lacks the cost_fields, such as a list of models, pays the cost_default of %d.", where, u.Default),
+			Cure: `Admit only POST in the route's rules. Give each free path its own route, with exact = true and ` +
+				`rules = [{ methods = ["GET"], cost = 0 }]. If you set methods in the policy instead, all other methods become free`,
+		}
+	}
+	f := Finding{Setting: key + ".prices", Refused: !u.OnlyUntagged, Subject: "other tags under " + subject}
+	who := "a tag without a row in prices, such as a new model,"
+	if u.OnlyUntagged {
+		who = "a request without a tag"
+	}
+	if u.Kind == policy.OtherTagsCountFields {
+		f.Cause = where + who + " pays one unit for each unit of the cost_fields."
+		f.Cure = "Set cost_per_million in the policy to your highest prices, and keep the rows for the cheaper tags"
+	} else {
+		f.Cause = where + who + " pays one unit, because no price is written for it."
+		f.Cure = "End prices with a row that has no tags and your highest price, such as { cost = 100 }"
+	}
+	return f
+}
+
+// includeUsageByPath gives the edition's default to the routes that leave out include_usage.
+func (c *Config) includeUsageByPath() {
+	for i := range c.Routes {
+		if c.origins.Omitted(routes.Key(i) + ".include_usage") {
+			routes.IncludeUsageByPath(&c.Routes[i])
+		}
+	}
+}
+
+// usageValues lists the edition's default of include_usage at the routes at which it has an effect.
+func (c *Config) usageValues() (list []tomlfile.Value) {
+	all := routes.API(c.Routes)
+	parents := route.ParentsOf(all)
+	for _, r := range all {
+		name := cmp.Or(r.Name, r.PathPrefix)
+		readsFields := func(p PolicyConfig) bool {
+			inRow := slices.ContainsFunc(p.Prices, func(row PriceConfig) bool { return len(row.CostFields) > 0 })
+			return parents.Selects(p.Routes, name) && (len(p.CostFields) > 0 || inRow)
+		}
+		if r.IncludeUsageByPath && slices.ContainsFunc(c.Limits.Policies, readsFields) {
+			list = append(list, tomlfile.Value{Key: "routes." + name + ".include_usage", Text: "true for paths that end in /completions"})
+		}
+	}
+	return list
 }

@@ -6,6 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
+	"sluice/node/config/routes"
+
 	"sluice/node/internal/finding"
 )
 
@@ -101,7 +105,8 @@ func TestPrices_Notes(t *testing.T) {
 	t.Parallel()
 	const draw = "{ routes = ['draw'], cost = 50 },"
 	for _, tt := range [][2]string{
-		{draw + "{ tags = ['ab'] }, { tags = ['ab*'] }, { tags = ['a*'] }, {}", "[]"},
+		{draw + "{ tags = ['ab'] }, { tags = ['ab*'] }, { tags = ['a*'] }, { hold = 5 }", "[]"},
+		{draw + "{ routes = ['llm'] }", "prices[1] has no price"},
 		{"", "the route draw has a cost of 50, but pays 900"},
 		{draw + "{ tags = ['a*'] }, { tags = ['ab*', 'a'] }", "prices[2] never applies, because prices[1]"},
 		{draw + draw, "prices[1] never applies"},
@@ -156,7 +161,9 @@ timeout = "10m"
 		{"cost_per_event = 2", "", "a customer may be able to provoke"},
 		{"cost_per_event = 2", "prices = [{ cost_per_event = 2 }]", "[] []"},
 		{"cost_per_event = 2", "prices = [{ tags = ['a'] }, { cost = 9 }]", "set cost_per_event"},
-		{"include_usage = true", "", "set include_usage = true"},
+		{"include_usage = true", "", "set exact = true and include_usage = true"},
+		{"cost_default = 9", "cost_default = 9\ncost_per_million = [2]\nprices = [{ cost_per_million = [1] }]", "cost_per_million never applies"},
+		{"cost_default = 9", "cost_per_million = [2]\nprices = [{ cost_default = 9 }]", "[] []"},
 		{"10m", "11m", "raise HAProxy's timeout server"},
 		{"", "http.drain_timeout = '15s'", "but http.drain_timeout is 15s"},
 		{`timeout = "10m"`, "idle_timeout = '10m'\n[http]\ndrain_timeout = '1m'", "but http.drain_timeout is 1m"},
@@ -181,5 +188,133 @@ func TestDrain_KeepsTheBoundThatAProgramSets(t *testing.T) {
 	c.HTTP.DrainTimeout /= 3
 	if c.DrainFollowsRoutes() {
 		t.Errorf("the drain follows the routes, want the bound of %s", c.HTTP.DrainTimeout)
+	}
+}
+
+// wideChat sells all of an API at one route.
+const wideChat = `
+[[limits.policies]]
+name = "credits"
+algorithm = "balance"
+by = ["owner"]
+routes = ["v1"]
+cost_fields = ["usage.prompt_tokens", "usage.completion_tokens"]
+cost_default = 20000
+cost_per_event = 15
+prices = [{ tags = ["gpt-4o"], cost_per_million = [10, 40] }]
+[[routes]]
+name = "v1"
+path = "/v1"
+upstream = "http://127.0.0.1:1"
+tag_field = "model"
+rules = [{ methods = ["*"] }]
+`
+
+func TestPrices_ThatNobodyWrote(t *testing.T) {
+	t.Parallel()
+	const (
+		tags, get = "refused: other tags under credits at v1", "refused: GET under credits at v1"
+		rows      = `prices = [{ tags = ["gpt-4o"], cost_per_million = [10, 40] }]`
+		rules     = `{ methods = ["*"] }`
+		source    = "cost_fields = [\"usage.prompt_tokens\", \"usage.completion_tokens\"]\ncost_default = 20000\ncost_per_event = 15\n" + rows
+		fixed     = `prices = [{ tags = ["a"], cost = 50 }]`
+	)
+	for name, tt := range map[string]struct{ edits, want []string }{
+		"both":                     {nil, []string{tags, get}},
+		"renamed":                  {[]string{`name = "credits"`, "name = 'money'\noriginal_name = 'credits'"}, []string{tags, get}},
+		"the policy has a price":   {[]string{rows, rows + "\ncost_per_million = [20, 80]"}, []string{get}},
+		"a last row has a price":   {[]string{"40] }", "40] }, { cost_per_million = [20, 80] }"}, []string{get}},
+		"a last row has none":      {[]string{"40] }", "40] }, { hold = 5 }"}, []string{tags, get}},
+		"a last fixed price":       {[]string{"40] }", "40] }, { cost = 9 }"}, nil},
+		"a price for every tag":    {[]string{"gpt-4o", "*"}, []string{"warned: other tags under credits at v1", get}},
+		"a tag with an estimate":   {[]string{"cost_per_million = [10, 40]", "cost_default = 5"}, []string{get}},
+		"a tag with a fixed price": {[]string{"cost_per_million = [10, 40]", "cost = 5"}, []string{tags, get}},
+		"no tag_field":             {[]string{`tag_field = "model"`, ""}, []string{tags, get}},
+		"only fixed prices":        {[]string{source, fixed}, []string{tags}},
+		"a rule's cost":            {[]string{source, fixed, rules, `{ methods = ["*"], cost = 9 }`}, nil},
+		"a written cost of 1":      {[]string{source, fixed, rules, `{ methods = ["*"], cost = 1 }`}, nil},
+		"a header":                 {[]string{source, "cost_header = 'X-Cost'\ncost_default = 9\n" + fixed}, nil},
+		"only POST":                {[]string{rules, `{ methods = ["POST"] }`}, []string{tags}},
+		"only GET":                 {[]string{rules, `{ methods = ["GET"] }`}, []string{tags}},
+		"two rules":                {[]string{rules, `{ methods = ["GET"] }, { methods = ["POST"] }`}, []string{tags, get}},
+		"a free GET":               {[]string{rules, `{ methods = ["GET"], cost = 0 }, ` + rules}, []string{tags}},
+		"a free route":             {[]string{rules, `{ methods = ["*"], cost = 0 }`}, nil},
+		"an exact route":           {[]string{`path = "/v1"`, "path = '/v1'\nexact = true"}, []string{tags}},
+		"the policy has methods":   {[]string{rows, rows + "\nmethods = ['GET', 'POST']"}, []string{tags}},
+		"a child": {
+			[]string{"[[routes]]", "[[routes]]\nname = 'chat'\npath = '/v1/chat'\nexact = true\nparent = 'v1'\n[[routes]]"},
+			[]string{"refused: other tags under credits at chat", tags, get},
+		},
+		"a child with its parent's price": {
+			[]string{"[[routes]]", "[[routes]]\npath = '/v1/chat'\nparent = 'v1'\n[[routes]]", "40] }", "40] }, { routes = ['v1'], cost = 9 }"}, nil,
+		},
+		"no default cost": {[]string{"cost_default = 20000", ""}, []string{tags}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			live := mustOverlay(t, Default(), strings.NewReplacer(tt.edits...).Replace(wideChat))
+			var got []string
+			for _, f := range live.Config.unwrittenPriceFindings() {
+				got = append(got, map[bool]string{true: "refused: ", false: "warned: "}[f.Refused]+f.Subject)
+			}
+			if diff := cmp.Diff(tt.want, got); diff != "" {
+				t.Errorf("(-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+func TestPrices_IncludeUsage(t *testing.T) {
+	t.Parallel()
+	const edition, chat = "edition = 2027\n", "path = '/v1/chat/completions'\n"
+	for name, tt := range map[string]struct {
+		top, route string
+		byPath     bool
+		advice     string
+	}{
+		"a wide route":          {"", "path = '/v1'", false, "replace the route with one for each path"},
+		"the root":              {"", "path = '/'", false, "replace the route with one for each path"},
+		"a chat route":          {"", chat, false, "set exact = true and include_usage = true"},
+		"an exact chat route":   {"", chat + "exact = true", false, "set include_usage = true in the route"},
+		"another exact route":   {"", "path = '/v1/messages'\nexact = true", false, ""},
+		"written":               {"", "path = '/v1'\ninclude_usage = true", false, ""},
+		"the edition":           {edition, "path = '/v1'", true, ""},
+		"the edition and true":  {edition, "path = '/v1'\ninclude_usage = true", false, ""},
+		"inherited false":       {edition, "path = '/v1'\ninclude_usage = false", false, "unless the route sets include_usage"},
+		"the edition and false": {edition, chat + "exact = true\ninclude_usage = false", false, "set include_usage = true in the route"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			load := func(text string) Config {
+				c, err := LoadUnchecked(write(t, text), nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return c
+			}
+			text := strings.Replace(wideChat, `path = "/v1"`, tt.route, 1)
+			if strings.Contains(tt.route, "'/v1'") {
+				text += "[[routes]]\npath = '/v1/child'\nparent = 'v1'\n"
+			}
+			file := load(tt.top + text)
+			var shown strings.Builder
+			if err := file.Show(&shown); err != nil {
+				t.Fatal(err)
+			}
+			for source, c := range map[string]Config{
+				"the file": file, "live settings": mustOverlay(t, load(tt.top), text).Config, "config show": load(shown.String()),
+			} {
+				for _, r := range routes.API(c.Routes) {
+					if listed := len(c.usageValues()) == len(c.Routes); r.IncludeUsageByPath != tt.byPath || listed != tt.byPath {
+						t.Errorf("%s: %s asks by path: %v, listed as %v; want %v", source, r.Name, r.IncludeUsageByPath, c.usageValues(), tt.byPath)
+					}
+				}
+				if !reflect.DeepEqual(c.Routes[0].BasicLimit, file.Routes[0].BasicLimit) {
+					t.Errorf("%s: basic_limit is no longer left out", source)
+				}
+				got := fmt.Sprint(c.priceFindings())
+				if strings.Contains(got, "include_usage") != (tt.advice != "") || !strings.Contains(got, tt.advice) {
+					t.Errorf("%s: got %s, want the advice %q", source, got, tt.advice)
+				}
+			}
+		})
 	}
 }

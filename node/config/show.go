@@ -9,6 +9,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"sluice/authapi/policy/route"
 	"sluice/node/config/routes"
 	"sluice/node/secret"
 	"sluice/node/tomlfile"
@@ -42,7 +43,7 @@ func (c Config) Show(w io.Writer) error {
 		c.Routes = routes.WithPlaces(c.Routes)
 	}
 	var document any = c
-	if slices.ContainsFunc(c.Routes, func(r routes.Entry) bool { return r.Parent != "" }) {
+	if slices.ContainsFunc(routes.API(c.Routes), func(r route.Route) bool { return r.Parent != "" || r.IncludeUsageByPath }) {
 		document = struct {
 			Routes []any `toml:"routes"` // the encoder takes the first field of a name
 			Config

@@ -97,6 +97,15 @@ func compileField(field string) ([]string, error) {
 // HasFields reports whether m reads the answer's body.
 func (m *Finder) HasFields() bool { return len(m.fields) > 0 }
 
+// ReadsUsage reports whether m reads a member of the object "usage", in which OpenAI's formats state their tokens.
+func ReadsUsage(m *Finder) bool {
+	inUsage := func(path string) bool { return strings.HasPrefix(path, string(separator)+"usage"+string(separator)) }
+	return slices.ContainsFunc(slices.Concat(m.fields...), inUsage)
+}
+
+// CountsFields reports whether m charges one unit for each unit of its fields, because it has no prices for them.
+func CountsFields(m *Finder) bool { return m.HasFields() && len(m.prices) == 0 }
+
 // Prepare changes a request's headers, so that the client cannot ask for an answer whose fields or events are unreadable or cut off.
 func (m *Finder) Prepare(h http.Header) {
 	if m.HasFields() || m.perEvent > 0 {

@@ -20,6 +20,11 @@ func (r *Entry) modelSettings() []setting {
 	return []setting{{"upstream_headers", r.UpstreamHeaders}, {"errors", r.Errors}, {"tag_header", r.TagHeader}, {"tag_field", r.TagField}}
 }
 
+// IncludeUsageByPath sets [authapi.Route.IncludeUsageByPath] for a route that leaves out include_usage. No written value means that.
+func IncludeUsageByPath(r *Entry) { r.usageByPath = true }
+
+func (r *Entry) asksByPath() bool { return r.usageByPath && r.gateway() && !r.IncludeUsage }
+
 func (v *Checker) modelSettings(key string, r *Entry) {
 	if !r.gateway() {
 		for _, s := range r.modelSettings() {

@@ -87,12 +87,13 @@ func (r *Entry) inheritedNames() (names []string) {
 	return names
 }
 
-// Tables returns the routes for a TOML encoder, in a form that means the same if it is read again.
+// Tables returns the routes for a TOML encoder. They lack what would mean something else if it were written: some inherited settings,
+// and the edition's default of include_usage.
 func Tables(list []Entry) []any {
 	tables := make([]any, len(list))
 	for i, r := range list {
 		tables[i] = r
-		if r.Parent == "" {
+		if r.Parent == "" && !r.asksByPath() {
 			continue
 		}
 		table := map[string]any{}
@@ -101,6 +102,9 @@ func Tables(list []Entry) []any {
 			if v.Kind() != reflect.Pointer || !v.IsNil() { // the encoder would write nil as a zero value
 				table[name] = v.Interface()
 			}
+		}
+		if r.asksByPath() {
+			delete(table, "include_usage")
 		}
 		for _, name := range r.inheritedNames() {
 			delete(table, name)

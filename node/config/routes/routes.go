@@ -74,6 +74,7 @@ type Entry struct {
 	TagHeader       string `toml:"tag_header" level:"5"`
 	TagField        string `toml:"tag_field" level:"5"`
 	IncludeUsage    bool   `toml:"include_usage" level:"7"`
+	usageByPath     bool   // see IncludeUsageByPath
 
 	CancelOnDisconnect bool `toml:"cancel_on_disconnect" level:"8"`
 }
@@ -202,6 +203,8 @@ func API(list []Entry) []authapi.Route {
 			Exact: r.Exact, Template: r.IsTemplate(), AnonymousLimit: r.AnonymousLimit.rule(),
 			NoBasicLimit: r.BasicLimit != nil && !*r.BasicLimit,
 			Parent:       r.Parent, Inherited: r.inherited, Bypasses: append([]string(nil), r.Bypasses...),
+
+			IncludeUsageByPath: r.asksByPath(),
 		}
 		if r.ForwardPreflights != nil {
 			route.ForwardPreflights = new(*r.ForwardPreflights)

@@ -122,6 +122,9 @@ var checkSamples = map[string]checkSample{
 	"a price is not what it seems": {
 		says: "cost_default is not set", live: sampleRoute + samplePolicy + "by = ['key']\nroutes = ['app']\ncost_fields = ['usage.total_tokens']",
 	},
+	"a request pays a price that nobody wrote": {
+		says: "a tag without a row in prices", live: sampleRoute + samplePolicy + "by = ['key']\nprices = [{ tags = ['large'], cost = 2 }]",
+	},
 	"a timeout cuts slow responses": {says: "but the shipped files allow for", live: sampleRoute + "timeout = '1h'"},
 	"a secret is open to others":    {says: "every user of this machine can read", file: "admin.token_file = 'public'"},
 	"a webhook misses events": {

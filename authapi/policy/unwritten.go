@@ -1,0 +1,104 @@
+package policy
+
+import (
+	"net/http"
+	"slices"
+
+	"sluice/authapi/policy/price"
+	"sluice/authapi/policy/route"
+)
+
+// This file finds the requests that would pay a price that nobody has written for them.
+
+// UnwrittenKind says which requests pay an unwritten price.
+type UnwrittenKind int
+
+const (
+	// OtherTagsCountFields means that some tags have prices, and that the others pay one unit for each unit of the fields.
+	OtherTagsCountFields UnwrittenKind = iota + 1
+	// OtherTagsPayRule means that some tags have prices, and that the others pay a rule's cost of 1. That is also the default.
+	OtherTagsPayRule
+	// GetPaysDefault means that a route sells POST requests by their fields, and that a GET of any path below it pays the default cost.
+	GetPaysDefault
+)
+
+// Unwritten is a price that a policy charges at a route, although the settings do not name it for those requests.
+type Unwritten struct {
+	Kind  UnwrittenKind
+	Route int // an index; -1 if there are no routes
+	// Rules has the indexes of the rules that cost 1, for OtherTagsPayRule. It is empty if the route has no rules.
+	Rules []int
+	// OnlyUntagged means that the tag "*" has a price, so that only the requests without a tag are concerned.
+	OnlyUntagged bool
+	Default      int64 // for GetPaysDefault
+}
+
+// UnwrittenPrices returns the unwritten prices of a valid policy.
+func UnwrittenPrices(p *Policy, routes []route.Route) (list []Unwritten) {
+	table := p.priceTable()
+	if table == nil {
+		return nil
+	}
+	if len(routes) == 0 { // a service can still state a tag
+		if u, ok := p.otherTags(new(route.Route), table.At("")); ok {
+			u.Route = -1
+			list = append(list, u)
+		}
+	}
+	// Rows with tags are meant for the routes that get tags. If there are no such routes, tag_field is missing.
+	someGetTags := slices.ContainsFunc(routes, func(r route.Route) bool { return p.hasRoute(nameOf(&r)) && getsTags(&r) })
+	for i := range routes {
+		r := &routes[i]
+		if !p.hasRoute(nameOf(r)) {
+			continue
+		}
+		prices := table.At(nameOf(r))
+		meantForTags := getsTags(r) || !someGetTags
+		if u, ok := p.otherTags(r, prices); ok && meantForTags {
+			u.Route = i
+			list = append(list, u)
+		}
+		if cost := p.defaultOfGet(r, prices); cost > 0 {
+			list = append(list, Unwritten{Kind: GetPaysDefault, Route: i, Default: cost})
+		}
+	}
+	return list
+}
+
+// otherTags reports whether some tags have a price at the route, and the others have none.
+func (p *Policy) otherTags(r *route.Route, prices *price.List) (u Unwritten, ok bool) {
+	charged := func(rule route.RouteRule) bool {
+		return !rule.Free && (slices.Contains(rule.Methods, "*") || rule.Overlaps(p.Methods))
+	}
+	base := prices.Untagged
+	if base.Cost != nil || !slices.ContainsFunc(rulesOf(r), charged) {
+		return u, false
+	}
+	u.OnlyUntagged = slices.ContainsFunc(prices.Tagged, func(row *price.Price) bool { return slices.Contains(row.Tags, "*") })
+	if base.Finder != nil {
+		u.Kind = OtherTagsCountFields
+		// A row that changes only an estimate, such as cost_default, leaves all tags with the same price.
+		hasPrice := func(row *price.Price) bool { return row.Cost != nil || len(row.PerMillion) > 0 }
+		return u, price.CountsFields(base.Finder) && slices.ContainsFunc(prices.Tagged, hasPrice)
+	}
+	u.Kind = OtherTagsPayRule
+	for i, rule := range r.Rules {
+		if charged(rule) && rule.Cost <= 1 {
+			u.Rules = append(u.Rules, i)
+		}
+	}
+	costsOne := len(u.Rules) > 0 || len(r.Rules) == 0
+	return u, costsOne && len(prices.Tagged) > 0
+}
+
+// defaultOfGet returns the default cost that a GET would pay at a wide route that is meant for POST requests, or 0.
+func (p *Policy) defaultOfGet(r *route.Route, prices *price.List) int64 {
+	row := prices.Untagged // a response without the fields seldom has a tag
+	switch {
+	case len(p.Methods) > 0, r.Exact, row.Finder == nil || !row.Finder.HasFields():
+		return 0
+	case p.paidRule(r, http.MethodGet) < 0, p.paidRule(r, http.MethodPost) < 0:
+		return 0
+	}
+	return row.DefaultCost(0)
+}
