@@ -27,7 +27,7 @@ func TestServer_AnswersLikeAnAdmittedCheck(t *testing.T) {
 		}
 	})
 	client := &fasthttp.HostClient{Addr: "floor", Dial: func(string) (net.Conn, error) { return listener.Dial() }}
-	for path, length := range map[string]int{"/api/v1/auth/verify": 0, "/": 0, floor.CheckPath: 114} {
+	for path, length := range map[string]int{"/api/v1/auth/verify": 0, "/": 0, floor.CheckPath: 170} {
 		var req fasthttp.Request
 		var resp fasthttp.Response
 		req.SetRequestURI("http://floor" + path)
