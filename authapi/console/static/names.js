@@ -69,7 +69,7 @@ export const ownerLink = component((/** @type {{org: string, owner: string, with
     const page = await firstOwners(org);
     return page?.data.find((o) => o.owner === owner) ?? (page?.next_cursor ? once(`owner ${org} ${owner}`, () => loadOwner(org, owner)) : null);
   }, [org, owner]).data?.name;
-  if (owner === org) return named(org); // under scopes.self_service, an organization is its own owner
+  if (owner === org) return linked(org, 'its organization'); // under scopes.self_service, an organization is its own owner
   return [html`<a href=${ownerPage(org, owner)} title=${owner}>${name ?? owner}</a>`, withID && name && small(owner)];
 });
 
