@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"iter"
 	"math/big"
 	"net/http"
 	"slices"
@@ -16,7 +17,7 @@ import (
 
 // Bypass is a way around a guard: a request with this method reaches paths of a route without one kind of its guards.
 type Bypass struct {
-	*route.Reach
+	route.Reach
 	Guard  route.Guard
 	Method string
 	// Wanted is the rule of the guarded route.
@@ -26,26 +27,24 @@ type Bypass struct {
 }
 
 // Bypasses returns the ways around the guards of the routes: at most one for each two routes and kind of guard.
-func (set *Set) Bypasses() (found []Bypass) {
-	s := newBypassSearch(set)
-	first := 0 // the first result for the pair at hand
-	for reach := range set.matcher.Reaches(s.payment) {
-		if first < len(found) && (found[first].Route != reach.Route || found[first].Guarded != reach.Guarded) {
-			first = len(found)
+func (set *Set) Bypasses() iter.Seq[Bypass] {
+	return func(yield func(Bypass) bool) {
+		s := newBypassSearch(set)
+		var pair [2]*route.CompiledRoute
+		var found []Bypass // for that pair
+		for reach := range set.matcher.Reaches(s.payment) {
+			if next := [2]*route.CompiledRoute{reach.Route, reach.Guarded}; next != pair {
+				pair, found = next, found[:0]
+			}
+			known := len(found)
+			found = s.appendBypasses(found, &reach)
+			for _, b := range found[known:] {
+				if !yield(b) {
+					return
+				}
+			}
 		}
-		var kept *route.Reach
-		s.compare(&reach, func(b Bypass) {
-			if slices.ContainsFunc(found[first:], func(have Bypass) bool { return have.Guard == b.Guard }) {
-				return
-			}
-			if kept == nil {
-				kept = new(reach)
-			}
-			b.Reach = kept
-			found = append(found, b)
-		})
 	}
-	return found
 }
 
 type bypassSearch struct {
@@ -74,6 +73,7 @@ type sellingPolicy struct {
 type tolls struct {
 	policies []*sellingPolicy
 	methods  []string // those that its rules or policies name, beyond the usual ones
+	differs  bool     // its rules or policies name any method
 	byMethod map[string]*toll
 }
 
@@ -106,6 +106,7 @@ func newBypassSearch(set *Set) *bypassSearch {
 		for _, p := range at.policies {
 			at.methods = append(at.methods, p.methods...)
 		}
+		at.differs = slices.ContainsFunc(at.methods, func(method string) bool { return method != "*" })
 		at.methods = slices.DeleteFunc(at.methods, func(method string) bool { return method == "*" || slices.Contains(s.methods, method) })
 		at.byMethod = map[string]*toll{}
 		named = append(named, at.methods...)
@@ -156,14 +157,15 @@ func (s *bypassSearch) payment(r *route.CompiledRoute) string {
 	return strings.Join(names, " ")
 }
 
-// compare calls found for the guards that a route lacks. It may call it several times for one kind.
-func (s *bypassSearch) compare(reach *route.Reach, found func(Bypass)) {
+// appendBypasses appends a Bypass for each kind of guard that a route lacks, unless found has one of that kind.
+func (s *bypassSearch) appendBypasses(found []Bypass, reach *route.Reach) []Bypass {
 	type terms struct {
 		own, wanted         *route.Rule
 		ownToll, wantedToll *toll
 	}
 	var last terms
-	for _, methods := range [][]string{s.methods, s.routes[reach.Route.Slot()].methods, s.routes[reach.Guarded.Slot()].methods} {
+	at, guarded := &s.routes[reach.Route.Slot()], &s.routes[reach.Guarded.Slot()]
+	for _, methods := range [][]string{s.methods, at.methods, guarded.methods} {
 		for _, method := range methods {
 			own, wanted := reach.Rules([]byte(method))
 			if own == nil {
@@ -174,18 +176,23 @@ func (s *bypassSearch) compare(reach *route.Reach, found func(Bypass)) {
 				continue
 			}
 			for _, kind := range route.Guards {
-				b := Bypass{Guard: kind, Method: method, Wanted: wanted}
+				var policy string
 				if kind == route.GuardPayment {
-					b.Policy = s.unpaid(reach, own, wanted, now.ownToll, now.wantedToll)
+					policy = s.unpaid(reach, own, wanted, now.ownToll, now.wantedToll)
 				}
 				lacksNetworks := kind == route.GuardNetworks && last.own == nil && reach.LacksNetworks()
-				if b.Policy != "" || lacksNetworks || reach.Lacks(kind, own, wanted) {
-					found(b)
+				lacks := policy != "" || lacksNetworks || reach.Lacks(kind, own, wanted)
+				if lacks && !slices.ContainsFunc(found, func(b Bypass) bool { return b.Guard == kind }) {
+					found = append(found, Bypass{*reach, kind, method, wanted, policy})
 				}
+			}
+			if !at.differs && !guarded.differs {
+				return found
 			}
 			last = now
 		}
 	}
+	return found
 }
 
 // toll returns what the requests of a method pay at a route. Methods that pay alike at a route get the same pointer.

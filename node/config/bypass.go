@@ -12,25 +12,20 @@ import (
 // This file describes the ways around a guard, which package policy finds.
 
 // bypassFindings names each route that leads to the paths of another without one kind of its guards.
-func (c *Config) bypassFindings() []Finding {
+func (c *Config) bypassFindings() (found []Finding) {
 	set, err := c.Compile()
 	if err != nil {
 		return nil // Validate reports it
 	}
-	bypasses := set.Bypasses()
-	if len(bypasses) == 0 {
-		return nil
-	}
-	found := make([]Finding, len(bypasses))
-	for i, b := range bypasses {
+	for b := range set.Bypasses() {
 		through, guarded := b.Route.Name, b.Guarded.Name
-		found[i] = Finding{
+		found = append(found, Finding{
 			Setting: routes.Key(b.Route.Index),
 			Cause:   b.Method + " " + b.Host + b.Path + " reaches your application through " + through + ", without " + guardText(&b) + ".",
 			Cure:    bypassCure(&b) + " If " + bypassExcuse(b.Way) + ", write bypasses = [" + strconv.Quote(guarded) + "] in " + through + ".",
 			Refused: true,
 			Subject: "bypass " + strconv.Quote(through) + " " + strconv.Quote(guarded) + " " + string(b.Guard),
-		}
+		})
 	}
 	return found
 }

@@ -60,7 +60,8 @@ func (m *Matcher) Reaches(payment func(*CompiledRoute) string) iter.Seq[Reach] {
 type search struct {
 	routes []*searched // in the order of trying
 	byHost bool
-	filler segment // a segment that no route has
+	filler segment   // a segment that no route has
+	buffer []segment // of sample
 }
 
 // searched is a route with what the search knows about it.
@@ -73,8 +74,10 @@ type searched struct {
 	// rivals win over the route at some of its paths, on sampleHost. above cover all of its paths there.
 	rivals, above []*searched
 	aboveRoutes   []*CompiledRoute // the same as above
-	wins          bool             // some request reaches the route
-	bare          bool             // it is a child that changes no guard of the route from which it takes requests
+	// replacements are the rivals that have only some of its paths, and send them to the same place.
+	replacements []*searched
+	wins         bool // some request reaches the route
+	bare         bool // it is a child that changes no guard of the route from which it takes requests
 }
 
 // mount is a route's upstreams that have the same base path.
@@ -87,7 +90,7 @@ type mount struct {
 
 func newSearch(m *Matcher, payment func(*CompiledRoute) string) *search {
 	s := &search{byHost: m.byHost}
-	usedSegments, usedHosts := map[string]bool{}, map[string]bool{}
+	usedSegments, usedHosts := map[unique.Handle[string]]bool{}, map[string]bool{}
 	for _, c := range m.routes {
 		r := newSearched(c)
 		r.guards = unique.Make(c.guardsText() + payment(c))
@@ -101,7 +104,7 @@ func newSearch(m *Matcher, payment func(*CompiledRoute) string) *search {
 			usedSegments[segment.folded] = true
 		}
 	}
-	s.filler = newSegment(unused("x", func(text string) bool { return usedSegments["/"+text] }))
+	s.filler = newSegment(unused("x", func(text string) bool { return usedSegments[newSegment(text).folded] }))
 	otherDomain := unused("example", func(domain string) bool { return usedHosts["other."+domain] || usedHosts[wildcard+domain] })
 	for _, r := range s.routes {
 		r.sampleHost = []byte(r.host)
@@ -113,6 +116,11 @@ func newSearch(m *Matcher, payment func(*CompiledRoute) string) *search {
 	}
 	for _, r := range slices.Backward(s.routes) { // parents come first
 		s.relate(r)
+	}
+	for _, r := range s.routes {
+		r.replacements = slices.DeleteFunc(slices.Clone(r.rivals), func(rival *searched) bool {
+			return !rival.stands() || !rival.shape.within(r.shape, folds(r, rival)) || !rival.sendsLike(r)
+		})
 	}
 	return s
 }
@@ -210,9 +218,10 @@ func (r *searched) sendsLike(other *searched) bool {
 }
 
 // sample returns the shortest of the paths that no route takes away. taker returns the route that takes a path, or nil. A segment that
-// no route has stands for all others, so only the length has to vary.
+// no route has stands for all others, so only the length has to vary. The result is valid until the next call.
 func (s *search) sample(paths shape, taker func(path shape) *searched) (path shape, ok bool) {
-	path = shape{s.filled(paths.segments), true}
+	s.buffer = s.fill(append(s.buffer[:0], paths.segments...))
+	path = shape{s.buffer, true}
 	for {
 		switch r := taker(path); {
 		case r == nil:
@@ -224,9 +233,8 @@ func (s *search) sample(paths shape, taker func(path shape) *searched) (path sha
 	}
 }
 
-// filled returns a copy of the segments with the filler for each "{name}".
-func (s *search) filled(segments []segment) []segment {
-	segments = slices.Clone(segments)
+// fill replaces each "{name}" among the segments with the filler, and returns them.
+func (s *search) fill(segments []segment) []segment {
 	for i := range segments {
 		if segments[i].isAny() {
 			segments[i] = s.filler
@@ -315,26 +323,27 @@ func (s *search) request(r *searched, m *mount, path shape) shape {
 	if m == nil {
 		return path
 	}
-	return path.replaceFront(len(m.front), s.filled(r.shape.segments[:r.strip]))
+	request := path.replaceFront(len(m.front), r.shape.segments[:r.strip])
+	s.fill(request.segments)
+	return request
 }
 
 // taker returns the route because of which a path of the view does not show that r reaches g, or nil.
 func (s *search) taker(r, g *searched, v *view, path shape) *searched {
 	request := s.request(r, v.ownMount, path)
+	if !r.before(g.CompiledRoute) && g.serves(r.sampleHost) && request.within(g.shape, folds(r, g)) {
+		return g // it wins, or the paths differ only in case, and the rules of both apply
+	}
 	if rival := r.covering(r.rivals, request); rival != nil {
 		return rival
-	}
-	if !r.before(g.CompiledRoute) && g.serves(r.sampleHost) && request.within(g.shape, folds(r, g)) {
-		return g // the paths differ only in case, so the rules of both apply
 	}
 	if v.otherApplication {
 		return nil
 	}
 	// A narrower route can replace g at this path. Then r is compared with that one.
 	request = s.request(g, v.guardedMount, path)
-	for _, other := range g.rivals {
-		fold := folds(g, other)
-		if other != r && other.stands() && request.within(other.shape, fold) && other.shape.within(g.shape, fold) && other.sendsLike(g) {
+	for _, other := range g.replacements {
+		if other != r && request.within(other.shape, folds(g, other)) {
 			return other
 		}
 	}

@@ -1,8 +1,10 @@
 package route
 
 import (
+	"cmp"
 	"slices"
 	"strings"
+	"unique"
 )
 
 // shape is a set of paths, in a form in which two sets can be compared. [pattern] is the form for matching one path quickly.
@@ -13,13 +15,13 @@ type shape struct {
 
 // segment is one segment of a shape. The zero value stands for "{name}".
 type segment struct {
-	text          string // as in a URL
-	plain, folded string // decoded, and the same in one case
+	text          string                // as in a URL
+	plain, folded unique.Handle[string] // decoded, and the same in one case
 }
 
 func newSegment(text string) segment {
 	plain := decodedPath("/" + text)
-	return segment{text, plain, string(appendFolded(nil, []byte(plain)))}
+	return segment{text, unique.Make(plain), unique.Make(string(appendFolded(nil, []byte(plain))))}
 }
 
 func newShape(r *Route) shape {
@@ -95,9 +97,9 @@ func (s shape) replaceFront(n int, front []segment) shape {
 
 // path returns the shortest path of a shape that has no "{name}".
 func (s shape) path() string {
-	texts := make([]string, len(s.segments))
+	path := make([]byte, 0, 64)
 	for i := range s.segments {
-		texts[i] = s.segments[i].text
+		path = append(append(path, '/'), s.segments[i].text...)
 	}
-	return "/" + strings.Join(texts, "/")
+	return cmp.Or(string(path), "/")
 }

@@ -256,7 +256,10 @@ func BenchmarkBypass(b *testing.B) {
 			}
 			findings := 0
 			for b.Loop() {
-				findings = len(set.Bypasses())
+				findings = 0
+				for range set.Bypasses() {
+					findings++
+				}
 			}
 			b.ReportMetric(float64(len(set.Routes())), "routes")
 			b.ReportMetric(float64(findings), "findings")
