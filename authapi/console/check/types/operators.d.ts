@@ -110,7 +110,7 @@ type User = Schemas['User'] & { disabled_at: string | null; deleted_at: string |
 type OneTimePassword = { username: string; password: string; expires_at?: string; links?: string[] };
 type SettingsVersion = { version: number; applied_at: string | null; bytes: number; restores: number | null; address: string };
 type Settings = SettingsVersion & { text: string; in_force?: string; problem?: string };
-type SettingsPlan = { version: number; same: boolean; changes: { key: string; from: string | null; to: string | null }[]; notes: string[] };
+type SettingsPlan = { version: number; same: boolean; changes: { key: string; from: string | null; to: string | null }[]; notes: string[]; removed?: string[]; needs_prune?: boolean };
 
 interface OtherCalls {
   'GET /console/session': Session;
