@@ -203,6 +203,9 @@ type Balance struct {
 	// Refill What is granted for each period; null for nothing.
 	Refill *Refill `json:"refill"`
 
+	// RefillBeginsAt When the refill begins, if it waits for the end of a previous one with another `window`; otherwise null. To begin it now, end the refill and set it again.
+	RefillBeginsAt time.Time `json:"refill_begins_at"`
+
 	// Remaining What can be spent now.
 	Remaining int64 `json:"remaining"`
 
@@ -229,6 +232,12 @@ type BalanceEntry struct {
 
 	// Reference The grant's reference.
 	Reference string `json:"reference"`
+
+	// TakenFrom The grants that a negative grant took its units from. null if there were none, or if the cluster's level was below 12.
+	TakenFrom []GrantPart `json:"taken_from"`
+
+	// Used In a grant's last entry, the units that costs, debts and negative grants took from it; otherwise null.
+	Used int64 `json:"used"`
 }
 
 // BalanceEntryPage defines model for BalanceEntryPage.
@@ -305,7 +314,7 @@ type BalanceRequest struct {
 	// Policy The name of the policy that spends the balance.
 	Policy string `json:"policy"`
 
-	// Refill What is granted for each period, beginning with the current one.
+	// Refill What is granted for each period, beginning with the current one. If the balance has a refill with another `window`, see `refill_begins_at` in the response.
 	Refill RefillRequest `json:"refill,omitzero"`
 }
 
@@ -314,7 +323,7 @@ type BalanceUpdate struct {
 	// LowAt The event `balance.low` is written when the balance falls to this amount; null for never.
 	LowAt Change[int64] `json:"low_at,omitzero"`
 
-	// Refill A higher amount applies immediately, and a lower one from the next period. null ends the refills.
+	// Refill With the same `window`, a higher amount applies immediately, and a lower one from the next period. A refill with another `window` begins when the running period ends. To begin it now, send null and then the new refill. null ends the refills.
 	Refill Change[RefillRequest] `json:"refill,omitzero"`
 }
 
@@ -364,6 +373,21 @@ type Grant struct {
 
 	// Remaining What is left of them, held units included.
 	Remaining int64 `json:"remaining"`
+
+	// TakenFrom The grants that a negative grant took its units from. null if there were none, or if the cluster's level was below 12.
+	TakenFrom []GrantPart `json:"taken_from"`
+}
+
+// GrantPart defines model for GrantPart.
+type GrantPart struct {
+	// Amount The units that were taken from it.
+	Amount int64 `json:"amount"`
+
+	// GrantID The grant that has lost units.
+	GrantID string `json:"grant_id"`
+
+	// Reference The reference of that grant.
+	Reference string `json:"reference"`
 }
 
 // GrantRequest defines model for GrantRequest.

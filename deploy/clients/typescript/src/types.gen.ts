@@ -147,6 +147,11 @@ export interface components {
             /** @description What is granted for each period; null for nothing. */
             refill: components["schemas"]["Refill"] | null;
             /**
+             * Format: date-time
+             * @description When the refill begins, if it waits for the end of a previous one with another `window`; otherwise null. To begin it now, end the refill and set it again.
+             */
+            refill_begins_at: string | null;
+            /**
              * Format: int64
              * @description The event `balance.low` is written when the balance falls to this amount; null for never.
              */
@@ -209,6 +214,13 @@ export interface components {
              * @description The amount of the whole grant. For `expired` and `withdrawn`, it is what was left of the grant, or what a negative grant removed. For `in_doubt`, it is what a lost node had.
              */
             amount: number;
+            /**
+             * Format: int64
+             * @description In a grant's last entry, the units that costs, debts and negative grants took from it; otherwise null.
+             */
+            used: number | null;
+            /** @description The grants that a negative grant took its units from. null if there were none, or if the cluster's level was below 12. */
+            taken_from: components["schemas"]["GrantPart"][] | null;
             /** @description The grant; null for `in_doubt`. */
             grant_id: string | null;
             /** @description The grant's reference. */
@@ -273,7 +285,7 @@ export interface components {
             key_id?: string;
             /** @description The `key` of `limits/check`, if the policy is by `check`. */
             key?: string;
-            /** @description What is granted for each period, beginning with the current one. */
+            /** @description What is granted for each period, beginning with the current one. If the balance has a refill with another `window`, see `refill_begins_at` in the response. */
             refill?: components["schemas"]["RefillRequest"];
             /**
              * Format: int64
@@ -282,7 +294,7 @@ export interface components {
             low_at?: number | null;
         };
         BalanceUpdate: {
-            /** @description A higher amount applies immediately, and a lower one from the next period. null ends the refills. */
+            /** @description With the same `window`, a higher amount applies immediately, and a lower one from the next period. A refill with another `window` begins when the running period ends. To begin it now, send null and then the new refill. null ends the refills. */
             refill?: components["schemas"]["RefillRequest"] | null;
             /**
              * Format: int64
@@ -334,6 +346,19 @@ export interface components {
              * @description When the remaining units expire; null for never.
              */
             expires_at: string | null;
+            /** @description The grants that a negative grant took its units from. null if there were none, or if the cluster's level was below 12. */
+            taken_from: components["schemas"]["GrantPart"][] | null;
+        };
+        GrantPart: {
+            /** @description The grant that has lost units. */
+            grant_id: string;
+            /** @description The reference of that grant. */
+            reference: string;
+            /**
+             * Format: int64
+             * @description The units that were taken from it.
+             */
+            amount: number;
         };
         GrantRequest: {
             /**
@@ -1293,6 +1318,7 @@ export type BalanceRequest = components['schemas']['BalanceRequest'];
 export type BalanceUpdate = components['schemas']['BalanceUpdate'];
 export type EffectiveLimit = components['schemas']['EffectiveLimit'];
 export type Grant = components['schemas']['Grant'];
+export type GrantPart = components['schemas']['GrantPart'];
 export type GrantRequest = components['schemas']['GrantRequest'];
 export type Hold = components['schemas']['Hold'];
 export type HoldRenewal = components['schemas']['HoldRenewal'];
