@@ -124,6 +124,13 @@ func (s *Service) holderOf(token string, now time.Time) (*credential.Principal, 
 		return nil, err
 	}
 	raw := []byte(token)
+	id, err := s.credentials.Identify(raw, sha256.Sum256(raw), now)
+	if err != nil {
+		return nil, err
+	}
+	if id.Kind == credential.KindRefresh { // a token of any generation names its session
+		return &credential.Principal{SessionID: id.Refresh.SessionID()}, nil
+	}
 	cred, err := s.credentials.Examine(s.settings.Live(), raw, policy.Asker{}, now)
 	var bad *web.Problem
 	switch {

@@ -97,7 +97,7 @@ func writeCredential(w io.Writer, r *edge.CredentialReport) error {
 }
 
 type tokenRevokeCommand struct {
-	Token   string        `arg:"" optional:"" omitted:"tokens by --subject or --id" help:"An access token; '-' reads it from standard input. For a token of this cluster, its session is revoked."`
+	Token   string        `arg:"" optional:"" omitted:"tokens by --subject or --id" help:"An access token or a refresh token; '-' reads it from standard input. For a token of this cluster, its session is revoked."`
 	Issuer  string        `placeholder:"URL" help:"The issuer of --subject or --id, exactly as in auth.issuers."`
 	Subject string        `placeholder:"USER" help:"Refuse all tokens of this user, including future ones."`
 	ID      string        `placeholder:"JTI" omitted:"all tokens of --subject" help:"Refuse the token with this id."`
