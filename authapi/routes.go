@@ -8,8 +8,8 @@ import (
 
 // routeTable is every route that Sluice itself answers.
 func (s *Server) routeTable() []edge.Route {
-	return slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.limits.Routes(), s.keyChecks().Routes(), s.accounts.Routes(), s.explain.Routes(), s.organizations.Routes(),
-		s.usage.Routes(), s.owners.Routes(), s.balances.Routes(), s.providers.Routes())
+	return slices.Concat(s.edgeRoutes(), edge.ResourceRoutes(), s.limits.Routes(), s.keyChecks().Routes(), s.accounts.Routes(), s.explain.Routes(),
+		s.withWarnings(s.organizations.Routes()), s.usage.Routes(), s.withWarnings(s.owners.Routes()), s.withWarnings(s.balances.Routes()), s.providers.Routes())
 }
 
 // edgeRoutes returns the routes of the health checks, the OpenAPI document and the forward-auth check.

@@ -365,7 +365,7 @@ func TestSelfService_Warnings(t *testing.T) {
 		c.Limit.Policies = []authapi.Policy{monthly}
 	})
 	var warnings []string
-	ctx, by := operator.WithWarnings(t.Context(), func(w string) { warnings = append(warnings, w) }), authapi.Operator{}
+	ctx, by := operator.WithWarnings(t.Context(), s.Server.Repairs(), func(w string) { warnings = append(warnings, w) }), authapi.Operator{}
 	warned := func(_ any, err error) string {
 		t.Helper()
 		if err != nil {

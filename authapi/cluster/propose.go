@@ -27,6 +27,7 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	if p := preparationOf(ctx); p.level > 0 || len(p.commands) > 0 {
 		return c.proposePrepared(ctx, p, cmd)
 	}
+	applied := watch(ctx, cmd)
 	var id [16]byte
 	rand.Read(id[:])
 	res, err := c.cluster.Propose(ctx, id, cmd)
@@ -47,6 +48,9 @@ func (c *Client) Propose(ctx context.Context, cmd state.Command) (state.Result, 
 	}
 	if err != nil {
 		return res, err
+	}
+	if applied != nil && res.Refused == "" && res.Replay == nil {
+		applied()
 	}
 	return res, refusalOf(res)
 }

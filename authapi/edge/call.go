@@ -36,6 +36,8 @@ type Call struct {
 	decision *policy.Decision // reused with the call; if it is empty, there are no limit headers
 	// traced holds the request's span and none of its bytes; nil if the request is not traced.
 	traced context.Context
+	// watcher is that of [Call.Watch], or nil.
+	watcher cluster.Watcher
 
 	described describedRequest
 	body      requestBody
@@ -77,8 +79,14 @@ func (c *Call) Context() (context.Context, context.CancelFunc) {
 	if parent == nil {
 		parent = context.Background()
 	}
+	if c.watcher != nil {
+		parent = cluster.WithWatcher(parent, c.watcher)
+	}
 	return context.WithTimeout(cluster.WithLevelGuard(parent, cluster.KeepLevel), c.edge.cfg.HandlerTimeout)
 }
+
+// Watch makes w watch the commands that are proposed with a later [Call.Context].
+func (c *Call) Watch(w cluster.Watcher) { c.watcher = w }
 
 var callPool = sync.Pool{New: func() any {
 	return &Call{

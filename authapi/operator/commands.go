@@ -327,7 +327,6 @@ func (s *Service) SetPlan(ctx context.Context, by Operator, organizationID, plan
 	if err != nil {
 		return PlanChange{}, operatorError(err)
 	}
-	s.warnOfPlan(ctx, org)
 	return PlanChange{OrganizationID: org.ID, Plan: web.TextOrNull(plan)}, nil
 }
 

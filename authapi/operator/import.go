@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
 	"sluice/authapi/operator/importfile"
 	"sluice/authapi/organization"
@@ -161,6 +162,7 @@ func NewImporter(s *Service, by Operator) Importer { return Importer{s, by} }
 // Import is [Service.Import].
 func (m Importer) Import(ctx context.Context, r io.Reader, firstLine int, dryRun bool) (ImportReport, error) {
 	report := ImportReport{Errors: []ImportError{}, Names: []GeneratedName{}}
+	ctx = cluster.WithWatcher(ctx, nil) // the review sums up the lines
 	keys := m.s.newReview()
 	var err error
 	if dryRun {

@@ -60,7 +60,6 @@ func (s *Service) CreateKey(ctx context.Context, by Operator, req KeyRequest) (K
 	if err != nil {
 		return Key{}, err
 	}
-	s.warnOfKey(ctx, key.ID)
 	return s.changedKey(key.ID, secret)
 }
 
@@ -112,9 +111,6 @@ func (s *Service) SetKeyEnabled(ctx context.Context, by Operator, name string, e
 	}})
 	if err != nil {
 		return Key{}, err
-	}
-	if enabled {
-		s.warnOfKey(ctx, key.ID)
 	}
 	changed, err := s.changedKey(key.ID, "")
 	changed.AffectedKeys = descendants.Affected(nil)

@@ -75,7 +75,6 @@ func (rs *Repairs) AddMember(ctx context.Context, by Operator, organizationID, n
 	if err != nil {
 		return Member{}, err
 	}
-	r.warnOfMember(ctx, &m)
 	return showMember(r.state, &m)
 }
 
@@ -97,7 +96,6 @@ func (rs *Repairs) SetRole(ctx context.Context, by Operator, organizationID, nam
 		return Member{}, err
 	}
 	m.Role = role
-	r.warnOfMember(ctx, m)
 	return showMember(r.state, m)
 }
 

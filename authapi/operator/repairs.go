@@ -135,7 +135,6 @@ func (rs *Repairs) UpdateKey(ctx context.Context, by Operator, name string, req 
 	if err := r.propose(ctx, cmd); err != nil {
 		return Key{}, err
 	}
-	r.warnOfKey(ctx, key.ID)
 	changed, err := r.changedKey(key.ID, "")
 	changed.AffectedKeys = descendants.Affected(nil)
 	return changed, err

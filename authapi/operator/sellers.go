@@ -115,12 +115,7 @@ func (s *Sellers) UpdateOwner(ctx context.Context, by Operator, organizationID, 
 		if err != nil {
 			return owner.Detail{}, err
 		}
-		old, unread := cluster.OwnerOf(s.owners.State, org.ID, id)
-		changed, err := s.owners.Update(ctx, s.caller(by, note), org, id, fields)
-		if err == nil && unread == nil {
-			s.service.warnOfOwner(ctx, org, id, old)
-		}
-		return changed, err
+		return s.owners.Update(ctx, s.caller(by, note), org, id, fields)
 	})
 }
 

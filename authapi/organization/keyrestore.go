@@ -113,6 +113,7 @@ func (f *KeyFilter) OnlyRestorable(maker *state.APIKey, beforeLeak string, now t
 
 // ProposeUpdates proposes commands side by side. It skips keys that were revoked meanwhile. After an error, some commands may be done.
 func ProposeUpdates(ctx context.Context, to *cluster.Client, cmds []state.UpdateKey) error {
+	ctx = cluster.WithWatcher(ctx, nil) // a warning for each of thousands of keys would help nobody
 	for len(cmds) > 0 {
 		failures := make([]error, min(restoresAtOnce, len(cmds)))
 		var wg sync.WaitGroup

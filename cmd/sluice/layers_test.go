@@ -62,7 +62,7 @@ var layers = []area{
 			"owner",
 			"prepaid",
 			"usage",
-			"account",
+			"account internal/consequence",
 			"keycheck organization ratelimit",
 			"gateway edge/idempotency internal/mailing",
 			"gateway/chatusage gateway/internal/readahead",

@@ -72,7 +72,7 @@ func (a *Server) routes() []adminhttp.Route {
 	for i, route := range list {
 		switch {
 		case route.Role == adminapi.Operate && route.Method() != http.MethodGet:
-			list[i].Handler = a.withMajority(a.withLevelGuard(withWarnings(route.Handler)))
+			list[i].Handler = a.withMajority(a.withLevelGuard(a.withWarnings(route.Handler)))
 		case route.Role == adminapi.Open, route.Pattern == adminapi.Unknown.Endpoint.Pattern: // these show no data
 		case route.Pattern != adminapi.GetCluster.Endpoint.Pattern: // the status says it itself
 			list[i].Handler = a.withStaleWarning(route.Handler)

@@ -15,6 +15,8 @@ import (
 	"io"
 	"net/url"
 	"strings"
+
+	"sluice/authapi/web"
 )
 
 // OperatorHeader with the value 1 marks a call that comes over loopback without a token. The commands send it. An application
@@ -32,7 +34,7 @@ const (
 
 // WarningHeader in a response names a likely mistake in a change that was made, and its cure. It can come several times.
 // In the response to a read, it says that the node's state may be old.
-const WarningHeader = "Sluice-Warning"
+const WarningHeader = web.HeaderWarning
 
 // EarlyWarningsHeader with the value 1 asks for the warnings of a restore before it changes anything. They then also come in an
 // interim response with the status 103, which some clients and proxies cannot read.

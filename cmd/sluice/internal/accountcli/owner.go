@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -218,8 +219,24 @@ func (c *ownerSetCommand) Run(ctx context.Context, env shell.Env) error {
 			return err
 		}
 		to := at.Choose(publicUpdateOwner.For(at.org).For(*c.Owner), adminapi.UpdateOwner.Endpoint.For(at.org).For(*c.Owner))
-		return show(ctx, at, to, in, writeOwner)
+		if err := show(ctx, at, to, in, writeOwner); err != nil {
+			return err
+		}
+		at.warnIfNoKeys(ctx, *c.Owner)
+		return nil
 	})
+}
+
+// warnIfNoKeys warns a signed-in user of a change that has reached no key, because a node warns only operators and sellers.
+func (at call) warnIfNoKeys(ctx context.Context, id string) {
+	if !at.Public || at.Key != "" || at.HasWarned() {
+		return
+	}
+	var page operator.Page[struct{}]
+	err := at.Do(ctx, publicListKeys, url.Values{"organization_id": {at.org}, "owner": {id}, "limit": {"1"}}, nil, &page)
+	if err == nil && len(page.Data) == 0 && page.NextCursor == nil {
+		at.Warn(fmt.Sprintf("%s: this owner has no keys in the organization %s, so no key is affected", id, at.org))
+	}
 }
 
 type ownerDeleteCommand struct {

@@ -41,6 +41,21 @@ type Client struct {
 	warned   *sync.Map // the warnings so far, because each page of a list repeats them
 }
 
+// Warn prints a warning, unless this client has printed it before.
+func (c *Client) Warn(warning string) {
+	if _, repeated := c.warned.LoadOrStore(warning, true); !repeated {
+		shell.Warn(c.env, warning)
+	}
+}
+
+// HasWarned reports whether this client has printed a warning.
+func (c *Client) HasWarned() bool {
+	for range c.warned.Range {
+		return true
+	}
+	return false
+}
+
 // NewPublic returns a client of the public API, without a credential.
 func NewPublic(env shell.Env, address string) (*Client, error) {
 	u, err := url.Parse(address)
@@ -52,7 +67,7 @@ func NewPublic(env shell.Env, address string) (*Client, error) {
 	}
 	base := strings.TrimRight(u.String(), "/")
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &Client{http: &http.Client{CheckRedirect: stay}, Base: base, Name: base, Public: true, env: env}, nil
+	return &Client{http: &http.Client{CheckRedirect: stay}, Base: base, Name: base, Public: true, env: env, warned: new(sync.Map)}, nil
 }
 
 // Target is where a request goes. [adminapi.Endpoint] implements it.
@@ -161,7 +176,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	trace := &httptrace.ClientTrace{
 		WroteHeaders: func() { sent.Store(true) },
 		Got1xxResponse: func(_ int, header textproto.MIMEHeader) error {
-			c.warn(http.Header(header))
+			c.warnOf(http.Header(header))
 			return nil
 		},
 	}
@@ -173,6 +188,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if c.Public {
 		req.Header.Set("Accept", "application/json") // its lists would otherwise come as NDJSON
 		req.Header.Set(web.HeaderOwnCall, "1")
+		req.Header.Set("User-Agent", "sluice") // with Go's default, a node takes the command for that of 0.11.0, and sends no warnings
 	}
 	if kind != "" {
 		req.Header.Set("Content-Type", kind)
@@ -220,7 +236,7 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	if level := resp.Header.Get(adminapi.LevelRaisedHeader); level != "" { // even if the call has failed after that
 		c.Tell("this command has raised the cluster's level to %s, so no node can go back to the previous version", level)
 	}
-	c.warn(resp.Header)
+	c.warnOf(resp.Header)
 	if resp.StatusCode/100 == 2 {
 		if c.Public && !fromSluice(resp.Header) {
 			_ = resp.Body.Close()
@@ -263,12 +279,10 @@ func (c *Client) send(ctx context.Context, to Target, query url.Values, kind str
 	return nil, problem
 }
 
-// warn prints the warnings of a response that it has not printed before.
-func (c *Client) warn(header http.Header) {
+// warnOf prints the warnings of a response.
+func (c *Client) warnOf(header http.Header) {
 	for _, warning := range header.Values(adminapi.WarningHeader) {
-		if _, repeated := c.warned.LoadOrStore(warning, true); !repeated {
-			shell.Warn(c.env, warning)
-		}
+		c.Warn(warning)
 	}
 }
 

@@ -145,7 +145,7 @@ func TestWarnings_KeyWithoutOwner(t *testing.T) {
 	if admitted, _ := n.request(key); !admitted {
 		t.Errorf("standard output has %q, want only the key", key)
 	}
-	n.warns("key update web --owner acme")
+	n.warns("key update web --owner acme", "the owner acme is new")
 	n.warns("key update web --clear owner", skipsQuota)
 	n.warns("key disable web")
 	n.warns("key enable web", skipsQuota)

@@ -60,7 +60,7 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 		if err := client.change(ctx, client.Choose(publicCreateKey, adminapi.CreateKey.Endpoint), body, c.Note, &key); err != nil {
 			return err
 		}
-		client.warnOfScopes(env, &key)
+		client.warnOfScopes(&key)
 		if key.RateLimit != nil && c.Output != "json" {
 			fmt.Fprintf(shell.Escaping(env.Stderr), "%s: %s\n", key.ID, keyLimitText(&key.keyFields))
 		}
@@ -68,10 +68,10 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	})
 }
 
-// warnOfScopes gives a user the one warning that follows from the key alone. Operators get theirs from the node.
-func (c keyClient) warnOfScopes(env shell.Env, key *shownKey) {
-	if c.Public {
-		shell.Warn(env, policy.ScopeWarning(key.Scopes, shell.TextOf(key.Owner), key.Environment))
+// warnOfScopes gives the one warning that follows from the key alone, because a node warns only operators and sellers.
+func (c keyClient) warnOfScopes(key *shownKey) {
+	if warning := policy.ScopeWarning(key.Scopes, shell.TextOf(key.Owner), key.Environment); warning != "" {
+		c.Warn(key.ID + ": " + warning)
 	}
 }
 

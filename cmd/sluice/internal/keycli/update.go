@@ -83,7 +83,7 @@ func (c *keyUpdateCommand) Run(ctx context.Context, env shell.Env) error {
 		if err := client.change(ctx, to, body, c.Note, key); err != nil {
 			return err
 		}
-		client.warnOfScopes(env, key)
+		client.warnOfScopes(key)
 		defer adminclient.TellAffected(env, key.AffectedKeys)
 		return c.Print(env, key, key.write)
 	})

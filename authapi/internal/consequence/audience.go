@@ -1,0 +1,67 @@
+package consequence
+
+import (
+	"slices"
+
+	"sluice/authapi/credential"
+	"sluice/authapi/organization"
+	"sluice/authapi/policy"
+	"sluice/raftfsm/state"
+)
+
+// This file decides who gets warnings. Some of them show which routes are free, so customers and strangers get none.
+
+const scopeManageKeys = "api-keys:manage"
+
+// organization returns an organization if the caller gets the warnings about it, and otherwise nil.
+func (c *comparison) organization(id string) *state.Organization {
+	org, err := organization.Read(c.from, id)
+	if err != nil || org == nil || !c.isWarnedOf(org) {
+		return nil
+	}
+	return org
+}
+
+func (c *comparison) isWarnedOf(org *state.Organization) bool {
+	p := c.caller
+	switch {
+	case p == nil:
+		return true
+	case p.Method == credential.MethodAPIKey: // the seller's backend
+		manages := p.Owner == "" && !p.IsTest() && state.ScopeAllows(p.Scopes, scopeManageKeys)
+		return manages && org.Seller && p.OrganizationID == org.ID
+	case p.UserID == "":
+		return false
+	}
+	if m, err := c.from.Membership(org.ID, p.UserID); err != nil || !administers(m) {
+		return false
+	}
+	// A seller's admin who forgets to name the seller changes the personal organization, and needs a warning most.
+	return org.Seller || c.administersSeller(p.UserID)
+}
+
+func (c *comparison) administersSeller(userID string) bool {
+	memberships, _ := c.from.MembershipsOf(userID)
+	return slices.ContainsFunc(memberships, func(m state.Membership) bool {
+		if !administers(&m) {
+			return false
+		}
+		org, _ := c.from.Organization(m.OrganizationID)
+		return org != nil && org.Seller && org.DeletedAt == 0
+	})
+}
+
+// administers reports whether m, which may be nil, is that of an owner or an admin.
+func administers(m *state.Membership) bool {
+	return m != nil && slices.Contains(policy.RolesAdmin, m.Role)
+}
+
+// warnOfRoutes sends the warnings that name routes. A key gets none, because a backend may pass a response on to its customer.
+func (c *comparison) warnOfRoutes(r *Risks) {
+	if c.caller != nil && c.caller.Method == credential.MethodAPIKey {
+		return
+	}
+	for _, warning := range r.Warnings() {
+		c.send(warning)
+	}
+}

@@ -1,0 +1,194 @@
+package consequence
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"sluice/authapi/cluster"
+	"sluice/authapi/policy"
+	"sluice/authapi/web"
+	"sluice/limiter/calendar"
+	"sluice/raftfsm/state"
+)
+
+// This file compares the plans, overrides and billing days of owners and organizations.
+
+// ownerState is what there is of an owner.
+type ownerState struct {
+	record *state.Owner // nil if it has none, or is deleted
+	keys   int          // 0, 1, or 2 for more
+}
+
+func (c *comparison) readOwner(org, id string) (o ownerState, ok bool) {
+	records, ok := c.from.(cluster.OwnerRecords)
+	if !ok {
+		return o, false
+	}
+	record, err := records.Owner(org, id)
+	if err != nil {
+		return o, false
+	}
+	if record != nil && !record.Deleted() {
+		o.record = record
+	}
+	keys, err := records.KeysOfOwner(org, id, "", 2)
+	o.keys = len(keys)
+	return o, err == nil
+}
+
+// nameOf returns what commands take for an organization. It is never a name that a user has chosen.
+func nameOf(org *state.Organization) string {
+	if org.ID == state.DefaultOrgID {
+		return state.DefaultOrgName
+	}
+	return org.ID
+}
+
+func (c *comparison) ofOwner(orgID, id string) func() {
+	org := c.organization(orgID)
+	if org == nil {
+		return nil
+	}
+	before, ok := c.readOwner(orgID, id)
+	if !ok {
+		return nil
+	}
+	return func() {
+		after, ok := c.readOwner(orgID, id)
+		if !ok {
+			return
+		}
+		if before.keys == 0 {
+			c.warnOfNoKeys(org, id, before.record == nil && after.record != nil)
+		}
+		if after.record != nil {
+			c.compareOwners(org, id, before.record, after.record)
+		}
+	}
+}
+
+func (c *comparison) warnOfNoKeys(org *state.Organization, id string, created bool) {
+	where := "the organization " + nameOf(org)
+	if org.Personal {
+		where = "the personal organization " + org.ID
+	}
+	what := "this owner has no keys in " + where
+	if created {
+		what = "this owner is new in " + where + ", and has no keys"
+	}
+	c.warn(id, "%s, so no key is affected: if you meant a customer who has keys, check the id and the organization with `sluice owner list`", what)
+}
+
+func (c *comparison) compareOwners(org *state.Organization, id string, old, changed *state.Owner) {
+	before, after := old.Terms(org), changed.Terms(org)
+	c.compareOverrides(id, before.Overrides, after.Overrides, after.Plan != before.Plan)
+	if after.Billing != before.Billing {
+		c.warnOfLongPeriods(id, after.Billing)
+	}
+	if after.Plan == before.Plan {
+		return
+	}
+	if before.Plan != "" { // a new customer may get the refill first
+		c.warnOfRefills(org.ID, id)
+	}
+	r := c.risks()
+	was, is := policy.Account{Organization: org, Owner: old}, policy.Account{Organization: org, Owner: changed}
+	r.Add(id, policy.UncountedWarning(c.set, policy.OwnersKeys, was, is))
+	if index, ok := c.from.(cluster.OwnerIndex); ok {
+		keys, _ := index.KeysOfOwner(org.ID, id, "", maxReviewed)
+		for i := range keys {
+			r.AddKey(keys[i].ID, &keys[i])
+		}
+	}
+	c.warnOfRoutes(r)
+}
+
+func (c *comparison) warnOfLongPeriods(owner string, billing calendar.Billing) {
+	for name, window := range c.set.OwnerCalendars() {
+		if cycle := billing.Cycle(name, window); cycle.Until > cycle.Due {
+			c.warn(owner, "the running period of %s now ends at %s instead of %s, and keeps its limit: make up for the extra days with --override and --until",
+				c.set.PolicyName(name), web.FormatTime(cycle.Until*1000), web.FormatTime(cycle.Due*1000))
+		}
+	}
+}
+
+// compareOverrides names the overrides that have ended or lost their end, and those that hide a new plan.
+func (c *comparison) compareOverrides(id string, before, after state.Overrides, newPlan bool) {
+	inForce := func(list state.Overrides) []state.Override {
+		return slices.DeleteFunc(list.All(), func(o state.Override) bool { return o.ExpiresAt != 0 && o.ExpiresAt <= c.now.UnixMilli() })
+	}
+	var ended, lasting, kept []string
+	current := inForce(after)
+	for _, o := range inForce(before) {
+		text := fmt.Sprintf("%s=%d", c.set.PolicyName(o.Policy), o.Limit)
+		if o.ExpiresAt != 0 {
+			text += " until " + web.FormatTime(o.ExpiresAt)
+		}
+		switch i := slices.IndexFunc(current, func(n state.Override) bool { return n.Policy == o.Policy }); {
+		case i < 0:
+			ended = append(ended, text)
+		case o.ExpiresAt != 0 && current[i].ExpiresAt == 0:
+			lasting = append(lasting, text)
+		case newPlan && current[i] == o:
+			kept = append(kept, text)
+		}
+	}
+	if ended != nil {
+		c.warn(id, "these overrides have ended: %s", strings.Join(ended, ", "))
+	}
+	if lasting != nil {
+		c.warn(id, "these temporary overrides are replaced by permanent ones: %s", strings.Join(lasting, ", "))
+	}
+	if kept != nil {
+		c.warn(id, "these overrides do not follow the plan, and still replace its limits: %s", strings.Join(kept, ", "))
+	}
+}
+
+func (c *comparison) ofOrganization(id string) func() {
+	before := c.organization(id)
+	if before == nil {
+		return nil
+	}
+	return func() {
+		after := c.organization(id)
+		if after == nil {
+			return
+		}
+		c.compareOverrides(nameOf(after), before.Overrides, after.Overrides, after.Plan != before.Plan)
+		if after.Seller != before.Seller {
+			c.warnOfOwnersTerms(after)
+		}
+		if after.Plan != before.Plan {
+			r := c.risks()
+			r.addPlan(before, after)
+			c.warnOfRoutes(r)
+		}
+	}
+}
+
+// warnOfOwnersTerms names the owners whose plans and overrides apply only while their organization is a seller.
+func (c *comparison) warnOfOwnersTerms(org *state.Organization) {
+	records, ok := c.from.(cluster.OwnerRecords)
+	if !ok {
+		return
+	}
+	hasTerms := func(o *state.Owner) bool { return cmp.Or(o.Plan, string(o.Overrides)) != "" }
+	owners, next, _ := records.Owners(org.ID, "", maxReviewed, maxReviewed, hasTerms)
+	if len(owners) == 0 {
+		return
+	}
+	ids := make([]string, len(owners))
+	for i := range owners {
+		ids[i] = owners[i].ID
+	}
+	what, who := "no longer apply", named(ids)
+	if org.Seller {
+		what = "apply again"
+	}
+	if next != "" {
+		who = "at least " + who
+	}
+	c.warn(nameOf(org), "the plans and overrides of these owners %s: %s", what, who)
+}
