@@ -17,7 +17,7 @@ var layers = []area{
 	{
 		folder:   "cmd/sluice",
 		uses:     "authapi/... bench bench/balances bench/floor bench/scale limiter/durable node/...",
-		testsUse: "docs/docstest limiter/longtest raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
+		testsUse: "docs/docstest limiter/calendar limiter/longtest limiter/quota raftfsm raftfsm/fsmtest raftfsm/logstore raftfsm/state",
 		rows: []string{
 			". internal/clitest systemtest systemtest/netfault",
 			"internal/cli sluicetest systemtest/checker",
