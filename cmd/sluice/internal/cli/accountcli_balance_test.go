@@ -38,6 +38,7 @@ func TestBalanceCreate_EndsARefill(t *testing.T) {
 	const create = "balance create default renders --owner "
 	const ended = `300 remaining\n.*withdrawn 0\ngrt_.*300 left.*expires[^!]*$`
 	runCommandSteps(t, []commandStep{
+		{at, "key create web --owner globex", 0, "sk_"},
 		{at, create + "acme --refill 300", 0, "refill of 300 a month"},
 		{at, create + "acme --refill 0", 2, "none to end the refill"},
 		{at, create + "acme --refill off", 2, "none to end the refill"},

@@ -36,11 +36,11 @@ func TestKeyChanges_NameTheOtherKeysThatTheyStop(t *testing.T) {
 			{"update --metadata a=b", ""},
 			{"disable", `stop working too: 4\n(  key_\w+\n){4}$`},
 			{"disable", ""},
-			{"enable", ""},
+			{"enable", `work again: 4 `},
 			{"update --scope api-keys:manage --scope events:read", ""},
 			{"update --scope api-keys:manage", `lose a scope too: 1\n`},
 			{"update --expires 1h", `expire at 2\S+Z too: 3\n`},
-			{"update --expires 2h", ""},
+			{"update --expires 2h", `expire later too: 3 `},
 			{"revoke", `stop working too: (up to )?4\n`},
 		} {
 			_, said := run(revoker, "key "+step.change+" "+name)
