@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -234,6 +235,45 @@ func TestOrders_AnOperatorsFailurePostponesNothing(t *testing.T) {
 			}
 		}
 		f.now = scheduled
+	}
+}
+
+func TestRenew_CommandsAtOnceShareTheAccountsNewKey(t *testing.T) {
+	t.Parallel()
+	for _, keyChanges := range []bool{true, false} {
+		f := newFixture(t)
+		s := f.start()
+		results := make(chan error, 2)
+		renew := func() {
+			version := s.record(first).Version
+			go func() {
+				_, err := s.Renew(t.Context(), first)
+				results <- err
+			}()
+			for deadline := time.Now().Add(time.Minute); s.record(first).Version == version; time.Sleep(time.Millisecond) {
+				if time.Now().After(deadline) {
+					t.Fatal("Renew has not asked for an order")
+				}
+			}
+		}
+		renew()
+		want := ErrAccountKey
+		if keyChanges {
+			want = nil
+			if err := s.storeAccountKey(t.Context(), []byte("key"), f.now.Add(keyChangePause).UnixMilli()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		renew()
+		chain, _ := f.sign(f.now, first)
+		if err := s.update(t.Context(), first, func(c *state.Certificate) { c.Chain = chain }); err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			if err := <-results; !errors.Is(err, want) {
+				t.Errorf("the account's key changes: %t; got %v, want %v", keyChanges, err, want)
+			}
+		}
 	}
 }
 

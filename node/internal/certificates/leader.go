@@ -194,11 +194,19 @@ func (s *Service) prune(ctx context.Context) {
 func (s *Service) Renew(ctx context.Context, name string) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout+storeTimeout)
 	defer cancel()
-	if err := s.update(ctx, accountName, func(c *state.Certificate) { c.RenewAt = s.cfg.Clock().UnixMilli() }); err != nil {
+	// A key whose keyChangePause had not ended at the call has signed nothing before it. So renewals at the same time share one new key.
+	began := s.cfg.Clock().UnixMilli()
+	hasNewKey := func(account state.Certificate) bool { return account.RetryAt > began }
+	err := s.update(ctx, accountName, func(c *state.Certificate) {
+		if !hasNewKey(*c) {
+			c.RenewAt = began
+		}
+	})
+	if err != nil {
 		return Status{}, err
 	}
 	var before state.Certificate
-	err := s.update(ctx, name, func(c *state.Certificate) {
+	err = s.update(ctx, name, func(c *state.Certificate) {
 		before = *c
 		c.RenewAt, c.RetryAt = min(c.RenewAt, s.cfg.Clock().UnixMilli()), 0
 	})
@@ -207,7 +215,8 @@ func (s *Service) Renew(ctx context.Context, name string) (Status, error) {
 	}
 	for wait.Pause(ctx, tick) {
 		if r := s.record(name); r.FailedAt != before.FailedAt || !slices.Equal(r.Chain, before.Chain) {
-			if r.Failure == "" && s.record(accountName).RenewAt != 0 {
+			account := s.record(accountName).Certificate
+			if r.Failure == "" && account.RenewAt != 0 && !hasNewKey(account) {
 				return Status{}, ErrAccountKey
 			}
 			return s.status(r), nil
