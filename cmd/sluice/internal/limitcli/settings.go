@@ -3,14 +3,17 @@ package limitcli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
+	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -137,7 +140,7 @@ type settingsApplyCommand struct {
 	adminclient.Flags
 }
 
-// Run shows what will change, asks, and applies what was shown. If the settings have changed meanwhile, nothing happens.
+// Run shows what will change, asks, and applies what was shown. If other settings were applied meanwhile, nothing happens.
 func (c *settingsApplyCommand) Run(ctx context.Context, env shell.Env) error {
 	if err := needAnswer(env, &c.Flags, c.File == "-"); err != nil {
 		return err
@@ -196,7 +199,15 @@ func change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check 
 		if err := client.Confirm(ctx, fmt.Sprintf("%s as version %d?", question, plan.Version+1)); err != nil {
 			return err
 		}
-		if out, err = do(ctx, client, &plan); err != nil {
+		out, err = do(ctx, client, &plan)
+		if refusal, ok := errors.AsType[*web.AdminProblem](err); ok && refusal.Status == http.StatusConflict {
+			// An equal command may have come first, as when a playbook runs on all nodes.
+			if now, checkErr := adminclient.Call(ctx, client, adminapi.CheckSettings, check); checkErr == nil && now.Same {
+				fmt.Fprintln(env.Stderr, "sluice: another command has applied the same settings in the meantime")
+				out, err = adminapi.SettingsApplied{SettingsPlan: now}, nil
+			}
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -206,7 +217,7 @@ func change(ctx context.Context, env shell.Env, flags *adminclient.Flags, check 
 				fmt.Fprintf(w, "! %s\n", note)
 			}
 		}
-		if out.Applied {
+		if out.Applied || out.Version > plan.Version {
 			fmt.Fprintf(w, "version %d is in force\n", out.Version)
 		}
 		return nil
