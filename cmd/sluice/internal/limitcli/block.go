@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi/operator"
+	"sluice/authapi/web"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -32,13 +33,16 @@ func texts(networks []netip.Prefix) []string {
 
 type blockAddCommand struct {
 	networkList
-	For  *time.Duration `placeholder:"DURATION" help:"How long the block lasts, as in 1h. Default: until it is removed."`
+	For  *time.Duration `placeholder:"DURATION" help:"How long the block lasts, as in 1h. Default: until it is removed. A longer block of the same network stays."`
 	Note string         `placeholder:"TEXT" help:"Reason, for the list and the audit log."`
 	adminclient.Flags
 }
 
 // Run blocks the networks.
 func (c *blockAddCommand) Run(ctx context.Context, env shell.Env) error {
+	if err := c.refuseTypos(); err != nil {
+		return err
+	}
 	networks, err := c.read(env)
 	if err != nil {
 		return err
@@ -52,11 +56,46 @@ func (c *blockAddCommand) Run(ctx context.Context, env shell.Env) error {
 	if !c.single() {
 		return c.addMany(ctx, env, networks, body.Seconds)
 	}
-	req := adminclient.NewRequest(adminapi.AddBlock, body, adminclient.DefaultTimeout)
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, req, func(w io.Writer, b adminapi.Block) error {
+	b, err := c.addOne(ctx, env, body)
+	if err != nil {
+		return err
+	}
+	return c.Print(env, b, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "%s is blocked until %s\n", b.Network, cmp.Or(shell.TextOf(b.ExpiresAt), "the block is removed"))
 		return err
 	})
+}
+
+// addOne blocks one network, unless it has a longer block. It returns the block in force.
+func (c *blockAddCommand) addOne(ctx context.Context, env shell.Env, in adminapi.BlockRequest) (b adminapi.Block, err error) {
+	client, ctx, cancel, err := c.Begin(ctx, env, adminclient.DefaultTimeout)
+	if err != nil {
+		return b, err
+	}
+	defer cancel()
+	if in.Seconds == 0 { // no block is longer
+		return adminclient.Call(ctx, client, adminapi.AddBlock, in)
+	}
+	// Only the call for lists keeps a longer block.
+	added, err := adminclient.Call(ctx, client, adminapi.AddBlocks, adminapi.BlocksRequest{Networks: []string{in.Network}, Seconds: in.Seconds, Note: in.Note})
+	if err != nil {
+		return b, err
+	}
+	if added.Kept == 0 {
+		end, _ := web.ParseTime(shell.TextOf(added.ExpiresAt))
+		return adminapi.Block{Network: in.Network, CreatedAt: web.FormatTime(end - in.Seconds*1000), ExpiresAt: added.ExpiresAt, Note: web.Printable(in.Note)}, nil
+	}
+	fmt.Fprintf(env.Stderr, "sluice: %s already has a block that lasts at least as long, and keeps it with its note; "+
+		"to shorten it, first run `sluice block remove %[1]s`\n", in.Network)
+	page, err := adminclient.Call(ctx, client, adminapi.ListBlocks, nil)
+	if err != nil {
+		return b, err
+	}
+	i := slices.IndexFunc(page.Data, func(b adminapi.Block) bool { return b.Network == in.Network })
+	if i < 0 {
+		return b, fmt.Errorf("the block of %s has ended in the meantime: repeat the command", in.Network)
+	}
+	return page.Data[i], nil
 }
 
 func (c *blockAddCommand) addMany(ctx context.Context, env shell.Env, networks []netip.Prefix, seconds int64) error {

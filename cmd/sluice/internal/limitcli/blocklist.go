@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -34,12 +35,13 @@ func (l *networkList) read(env shell.Env) (list []netip.Prefix, err error) {
 		}
 	}
 	for _, text := range l.Networks {
-		network, err := adminapi.ParseNetwork(text)
+		network, err := parseAsWritten(text)
 		if err != nil {
 			return nil, shell.Usagef("the network %v", err)
 		}
 		list = append(list, network)
 	}
+	dropHostBits(env.Stderr, list)
 	if len(list) == 0 {
 		return nil, shell.Usagef("name a network, or a file of them with --file")
 	}
@@ -47,6 +49,53 @@ func (l *networkList) read(env shell.Env) (list []netip.Prefix, err error) {
 		return nil, shell.Usagef("the networks %v", err)
 	}
 	return list, nil
+}
+
+// parseAsWritten is [adminapi.ParseNetwork], but keeps the host bits of a prefix such as 192.0.2.7/24.
+func parseAsWritten(text string) (netip.Prefix, error) {
+	network, err := adminapi.ParseNetwork(text)
+	if err != nil {
+		return network, err
+	}
+	if written, err := netip.ParsePrefix(text); err == nil {
+		address := written.Addr()
+		if network.Addr().Is4() {
+			address = address.Unmap()
+		}
+		network = netip.PrefixFrom(address, network.Bits())
+	}
+	return network, nil
+}
+
+// refuseTypos refuses an argument such as 192.0.2.7/2, which is far more likely a mistyped /32 than a quarter of all addresses.
+// A file is not checked, because one line must not stop a daily list.
+func (l *networkList) refuseTypos() error {
+	const widest = 8
+	for _, text := range l.Networks {
+		if n, err := parseAsWritten(text); err == nil && n != n.Masked() && n.Bits() < widest {
+			return shell.Usagef("%s would block all of %s: give that network if you mean it, or %s for one address", text, n.Masked(), n.Addr())
+		}
+	}
+	return nil
+}
+
+// dropHostBits masks the networks in list, and tells notices of the widest one that had host bits.
+func dropHostBits(notices io.Writer, list []netip.Prefix) {
+	var changed []netip.Prefix
+	for i, network := range list {
+		list[i] = network.Masked()
+		if list[i] != network {
+			changed = append(changed, network)
+		}
+	}
+	if changed == nil {
+		return
+	}
+	widest := slices.MinFunc(changed, func(a, b netip.Prefix) int { return a.Bits() - b.Bits() })
+	fmt.Fprintf(notices, "sluice: %s has host bits, and is read as %s\n", widest, widest.Masked())
+	if len(changed) > 1 {
+		fmt.Fprintf(notices, "sluice: further networks that are read without their host bits: %d\n", len(changed)-1)
+	}
 }
 
 func readNetworks(env shell.Env, path string) ([]netip.Prefix, error) {
@@ -106,9 +155,9 @@ func wordsOf(text string) []string {
 
 func separates(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(",;\"'\ufeff", r) }
 
-// parseEntry returns the network in the first word. It fails if another word may belong to that network.
+// parseEntry returns the network in the first word, with its host bits. It fails if another word may belong to that network.
 func parseEntry(words []string) (netip.Prefix, error) {
-	network, err := adminapi.ParseNetwork(words[0])
+	network, err := parseAsWritten(words[0])
 	if err != nil {
 		return network, fmt.Errorf("the network %w; a comment begins with #", err)
 	}
