@@ -92,15 +92,15 @@ const windowField = (value = 'month') => field({ label: 'Per', name: 'window', v
 
 /** @typedef {{amount: number, window: string, anchor_day?: number, time_zone?: string}} Refill */
 
-/** The refill of a form. It keeps the previous refill's own calendar. @param {Values} v @param {Balance['refill']} [previous] @returns {Refill} */
+/** The refill of a form. An unchanged window keeps its day and zone. @param {Values} v @param {Balance['refill']} [previous] @returns {Refill} */
 const refillOf = (v, previous) => ({
   amount: +v.amount, window: v.window,
-  anchor_day: (previous?.window === v.window && previous.anchor_day) || undefined, time_zone: previous?.time_zone ?? undefined,
+  anchor_day: (previous?.window === v.window && previous.anchor_day) || undefined, time_zone: (previous?.window === v.window && previous.time_zone) || undefined,
 });
 
 /** @param {Refill} r */
 const refillFlags = (r) => [
-  flag('refill', String(r.amount || 'AMOUNT')), r.window !== 'month' && flag('window', r.window), flag('anchor-day', r.anchor_day?.toString()), flag('time-zone', r.time_zone),
+  flag('refill', String(r.amount || 'AMOUNT')), flag('window', r.window), flag('anchor-day', r.anchor_day?.toString()), flag('time-zone', r.time_zone),
 ];
 
 /** Only operators have commands for balances. @type {(...parts: Parameters<typeof shell>) => string | false} */

@@ -163,6 +163,10 @@ const flagsOf = ({ scopes = [], owner, rate_limit: limit, expires_at, allowed_ne
   flag('expires', expires_at), ...allowed_networks.map((network) => flag('network', network)), ...pairs(metadata).map((pair) => flag('metadata', pair)),
 ];
 
+/** A command keeps the day and the zone that it leaves out, so emptied fields need flags. @param {Key} k @param {Schemas['RateLimit'] | null} [limit] */
+const resetFlags = ({ rate_limit: own }, limit) => (limit && own && limit.window === own.window
+  ? [flag('time-zone', own.time_zone && !limit.time_zone ? 'UTC' : ''), flag('anchor-day', own.anchor_day && !limit.anchor_day ? '1' : '')] : []);
+
 const limitFields = component((/** @type {{v: Values}} */ { v }) => {
   const [chosen, choose] = useState(v.window);
   return [
@@ -265,7 +269,7 @@ const edit = (k) => change({
     const kept = Object.keys(body.metadata ?? {});
     if (kept.length && Object.keys(k.metadata).some((name) => !kept.includes(name))) return false; // no flag removes a single pair
     const cleared = Object.entries(body).filter(([, value]) => !Object.keys(value ?? {}).length).map(([name]) => flag('clear', clearable[name]));
-    return command('update', k.id, flag('name', body.name), ...flagsOf(body), ...cleared, flag('note', v.note));
+    return command('update', k.id, flag('name', body.name), ...flagsOf(body), ...resetFlags(k, body.rate_limit), ...cleared, flag('note', v.note));
   },
   done: (saved) => changed('The key was saved.', saved, isCapped(saved) && capWarning(saved)),
 });
@@ -276,14 +280,17 @@ const setLimit = (k) => change({
   effect: `Its limit is ${limitOf(k)}. The limit that you set applies even if it is above the plan. Leave it empty to remove the key’s own limit.`,
   body: limitFields({ v: formOf(k) }),
   call: (v) => admin('POST /v1/keys/{id}/limit', { path: { id: k.id }, body: v.limit ? { rate_limit: limitBody(v) } : { none: true } }),
-  command: (v) => command('set-limit', k.id, ...flagsOf({ rate_limit: limitBody(v) }), !v.limit && '--none'),
+  command: (v) => command('set-limit', k.id, ...flagsOf({ rate_limit: limitBody(v) }), ...resetFlags(k, limitBody(v)), !v.limit && '--none'),
   done: (saved) => `The limit is now ${limitOf(saved)}.`,
 });
 
 /** @param {Key} k */
 const rotate = (k) => change({
   title: `Rotate ${quoted(k)}`, action: 'Rotate', effect: 'The key gets a new secret. Its id, scopes and limit stay.',
-  body: field({ label: 'The previous secret expires', name: 'grace', value: '1', options: { 0: 'immediately', 1: 'in an hour', 24: 'in a day', 168: 'in a week' } }),
+  body: [
+    k.previous_key_valid_until && note(`The key was already rotated, and its first secret would work until ${moment(k.previous_key_valid_until)}. This rotation ends that secret immediately.`, 'warn'),
+    field({ label: 'The previous secret expires', name: 'grace', value: '1', options: { 0: 'immediately', 1: 'in an hour', 24: 'in a day', 168: 'in a week' } }),
+  ],
   call({ grace }) {
     const input = { path: { id: k.id }, body: { grace_period_seconds: +grace * 3600 } };
     return isOperator() ? admin('POST /v1/keys/{id}/rotate', input) : api('post', '/api/v1/api-keys/{id}/rotate', input);
