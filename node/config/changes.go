@@ -75,7 +75,7 @@ func (c *Config) bucketFindings(next *Config) (found []Finding) {
 		case old == after[key]:
 		case after[key].algorithm == "balance":
 			found = append(found, finding.New(shown[key], shown[key]+" refuses a customer's requests until that customer has credits",
-				"give them with `sluice balance create`, and its --refill or `sluice balance grant`"))
+				"give them with `sluice balance create`, and its --refill and --window, or with `sluice balance grant`"))
 		case ok:
 			found = append(found, finding.New(shown[key],
 				"The counters of "+shown[key]+" restart at zero. In the current window, a client may get both the old limit and the new one.", ""))

@@ -145,9 +145,9 @@ type balanceCreateCommand struct {
 	subjectFlags
 	LowAt     *int64  `placeholder:"AMOUNT" help:"Amount at which the event balance.low is written (default: the policy's low_at)."`
 	Refill    *string `placeholder:"AMOUNT" help:"Amount that is granted for each period, and expires with it. none ends the refill; this period's credits stay."`
-	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: month)."`
-	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's periods begin (default: the owner's)."`
-	TimeZone  *string `placeholder:"ZONE" help:"Time zone in which the refill's days begin, such as Europe/Berlin."`
+	Window    string  `placeholder:"PERIOD" help:"Period of the refill: day, week, month or year (default: month, even if the refill has another period)."`
+	AnchorDay *int64  `placeholder:"DAY" help:"Day on which the refill's periods begin (default: the owner's). An unchanged window keeps its day."`
+	TimeZone  string  `placeholder:"ZONE" help:"Time zone in which the refill's days begin, such as Europe/Berlin. An unchanged window keeps its zone."`
 	Note      string  `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags
 }
@@ -155,7 +155,7 @@ type balanceCreateCommand struct {
 // refill returns the refill that the flags describe, or nil for none.
 func (c *balanceCreateCommand) refill() (*prepaid.Refill, error) {
 	if c.Refill == nil || *c.Refill == "none" {
-		if c.Window != "" || c.AnchorDay != nil || c.TimeZone != nil {
+		if c.Window != "" || c.AnchorDay != nil || c.TimeZone != "" {
 			return nil, shell.Usagef("--window, --anchor-day and --time-zone need --refill with an amount")
 		}
 		return nil, nil
@@ -164,7 +164,7 @@ func (c *balanceCreateCommand) refill() (*prepaid.Refill, error) {
 	if err != nil || amount < 1 {
 		return nil, shell.Usagef("--refill must be a whole number above 0, or none to end the refill")
 	}
-	return &prepaid.Refill{Amount: amount, Window: cmp.Or(c.Window, "month"), AnchorDay: c.AnchorDay, TimeZone: c.TimeZone}, nil
+	return &prepaid.Refill{Amount: amount, Window: cmp.Or(c.Window, "month"), AnchorDay: c.AnchorDay, TimeZone: web.TextOrNull(c.TimeZone)}, nil
 }
 
 // Run creates the balance and prints it.
@@ -173,32 +173,64 @@ func (c *balanceCreateCommand) Run(ctx context.Context, env shell.Env) error {
 	if err != nil {
 		return err
 	}
-	var in adminapi.NewBalanceRequest
-	in.Refill = jsonIf(c.Refill != nil, refill)
 	if err := c.ResolveOrganization(ctx, env, &c.Organization); err != nil {
 		return err
 	}
-	in.OrganizationID, in.Policy, in.Subject = c.Organization, c.Policy, prepaid.Subject(c.subjectFlags)
-	in.LowAt, in.Note = jsonIf(c.LowAt != nil, c.LowAt), c.Note
-	// Otherwise a mistyped owner would get a new balance, while the customer's refill continues.
-	if c.Refill != nil && refill == nil {
-		if err := c.requireBalance(ctx, env); err != nil {
-			return err
-		}
-	}
-	return adminclient.PrintAnswer(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.CreateBalance, in, adminclient.DefaultTimeout), writeBalance)
-}
-
-func (c *balanceCreateCommand) requireBalance(ctx context.Context, env shell.Env) error {
-	query, err := c.query(&c.Organization, &c.Policy)
+	client, ctx, cancel, err := c.Begin(ctx, env, adminclient.DefaultTimeout)
 	if err != nil {
 		return err
 	}
-	page, err := adminclient.Fetch(ctx, &c.Flags, env, adminclient.NewRequest(adminapi.ListBalances, query, adminclient.DefaultTimeout))
-	if err == nil && len(page.Data) == 0 && page.NextCursor == nil {
-		return errors.New("there is no such balance, so no refill was ended: look it up with `sluice balance list`")
+	defer cancel()
+	if c.Refill != nil {
+		if err := c.mergeRefill(ctx, client, refill); err != nil {
+			return err
+		}
 	}
-	return err
+	var in adminapi.NewBalanceRequest
+	in.OrganizationID, in.Policy, in.Subject = c.Organization, c.Policy, prepaid.Subject(c.subjectFlags)
+	in.Refill, in.LowAt, in.Note = jsonIf(c.Refill != nil, refill), jsonIf(c.LowAt != nil, c.LowAt), c.Note
+	balance, err := adminclient.Call(ctx, client, adminapi.CreateBalance, in)
+	if err != nil {
+		return err
+	}
+	return c.Print(env, balance, func(w io.Writer) error { return writeBalance(w, balance) })
+}
+
+// mergeRefill gives refill the day and the zone of the present one, if the window stays. A nil refill ends the present one.
+func (c *balanceCreateCommand) mergeRefill(ctx context.Context, client *adminclient.Client, refill *prepaid.Refill) error {
+	balance, err := c.find(ctx, client)
+	switch {
+	case err != nil:
+		return err
+	case balance == nil && refill == nil: // otherwise a mistyped owner would get a new balance, while the customer's refill continues
+		return errors.New("there is no such balance, so no refill was ended: look it up with `sluice balance list`")
+	case balance == nil || balance.Refill == nil || refill == nil:
+		return nil
+	}
+	switch present := balance.Refill; {
+	case present.Window == refill.Window:
+		refill.AnchorDay, refill.TimeZone = cmp.Or(refill.AnchorDay, present.AnchorDay), cmp.Or(refill.TimeZone, present.TimeZone)
+	case c.Window == "": // scripts rely on the default window, so it replaces the refill's
+		return client.Announce(ctx, fmt.Sprintf("without --window, the refill of %s changes from %d a %s to %d a %s; to keep the window, use --window %[3]s",
+			balance.ID, present.Amount, present.Window, refill.Amount, refill.Window), "Change the window?")
+	}
+	return nil
+}
+
+// find returns the balance that the command line names, or nil if there is none.
+func (c *balanceCreateCommand) find(ctx context.Context, client *adminclient.Client) (found *prepaid.Balance, err error) {
+	query, err := c.query(&c.Organization, &c.Policy)
+	if err != nil {
+		return nil, err
+	}
+	_, err = adminclient.EachListed(ctx, client, adminapi.ListBalances.Endpoint, query, 1, func(b *prepaid.Balance) error {
+		// Without a subject, the list has the balances of all subjects.
+		if c.subjectFlags != (subjectFlags{}) || cmp.Or(b.Owner, b.KeyID, b.Key) == nil {
+			found = b
+		}
+		return nil
+	})
+	return found, err
 }
 
 type balanceListCommand struct {

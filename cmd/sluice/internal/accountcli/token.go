@@ -101,7 +101,7 @@ type tokenRevokeCommand struct {
 	Issuer  string        `placeholder:"URL" help:"The issuer of --subject or --id, exactly as in auth.issuers."`
 	Subject string        `placeholder:"USER" help:"Refuse all tokens of this user, including future ones."`
 	ID      string        `placeholder:"JTI" omitted:"all tokens of --subject" help:"Refuse the token with this id."`
-	For     time.Duration `placeholder:"DURATION" help:"How long --subject or --id is refused, as in 24h. Default: until it is undone."`
+	For     time.Duration `placeholder:"DURATION" zero:"" help:"How long --subject or --id is refused, as in 24h. Default: until it is undone."`
 	Undo    bool          `help:"Accept --subject or --id again."`
 	Note    string        `placeholder:"TEXT" help:"Reason, for the audit log."`
 	adminclient.Flags

@@ -63,6 +63,13 @@ func (c *Client) Tell(format string, args ...any) {
 	}
 }
 
+// Announce says on standard error what a change is about to do, although its command line does not show it. If the command
+// [Client.Asks], the question follows.
+func (c *Client) Announce(ctx context.Context, consequence, question string) error {
+	c.Tell("%s", consequence)
+	return c.Confirm(ctx, "sluice: "+consequence+"\n"+question)
+}
+
 // sendAndAsk is [Client.Send] for an operator who is asked before the cluster's level rises. Only the node knows whether a call
 // needs that. So the first attempt tells it to keep the level, and the second follows the operator's yes.
 func (c *Client) sendAndAsk(ctx context.Context, to Target, query url.Values, kind string, body io.Reader) (io.ReadCloser, error) {

@@ -195,6 +195,7 @@ func Run(ctx context.Context, args []string, env shell.Env) (code int) {
 	if err := refuseEmpty(command); err != nil {
 		return report(shell.Escaping(env.Stderr), err)
 	}
+	tellIgnored(env.Stderr, command)
 	return report(shell.Escaping(env.Stderr), command.Run())
 }
 

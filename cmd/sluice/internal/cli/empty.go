@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"fmt"
+	"io"
 	"reflect"
 	"strings"
 
@@ -39,4 +41,23 @@ func refuseEmpty(command *kong.Context) error {
 		}
 	}
 	return nil
+}
+
+// tellIgnored names the flags that are given, but that the command cannot tell from flags that were left out. These are empty texts
+// and lists, and the 0 of a flag with the tag "zero". Scripts may rely on them, so they are not refused.
+func tellIgnored(stderr io.Writer, command *kong.Context) {
+	told := map[string]bool{"note": true} // an empty note means what it says
+	for _, step := range command.Path {
+		flag := step.Flag
+		if flag == nil || flag.HasDefault || flag.Required || told[flag.Name] {
+			continue
+		}
+		told[flag.Name] = true
+		switch kind := flag.Target.Kind(); {
+		case flag.Tag.Has("zero") && flag.Target.IsZero():
+			fmt.Fprintf(stderr, "sluice: --%s is 0, so it is read as left out, and its default applies\n", flag.Name)
+		case (kind == reflect.String || kind == reflect.Slice || kind == reflect.Map) && flag.Target.Len() == 0:
+			fmt.Fprintf(stderr, "sluice: --%s is empty, so it is read as left out, and its default applies\n", flag.Name)
+		}
+	}
 }

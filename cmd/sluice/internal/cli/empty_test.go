@@ -66,12 +66,12 @@ var changing = map[string]struct {
 	"invitation accept":          {[]string{"org_1 --url URL"}, ""},
 	"invitation decline":         {[]string{"org_1 --url URL"}, ""},
 	"invitation withdraw":        {[]string{"org_1 ada"}, ""},
-	"key create":                 {[]string{"a"}, "--organization --scope --owner --metadata --network --window --time-zone"},
+	"key create":                 {[]string{"a"}, "--scope --owner --metadata --network --window --time-zone"},
 	"key disable":                {[]string{"key_1"}, ""},
 	"key enable":                 {[]string{"key_1"}, ""},
 	"key reinstate":              {[]string{"key_1", "--organization org_1 --since 1h"}, ""},
 	"key restore":                {[]string{"key_1 --before 1h"}, ""},
-	"key revoke":                 {[]string{"key_1", "--organization org_1"}, "--organization"},
+	"key revoke":                 {[]string{"key_1", "--organization org_1"}, ""},
 	"key rotate":                 {[]string{"key_1"}, ""},
 	"key set-limit":              {[]string{"key_1 --limit 5"}, "--time-zone"},
 	"key update":                 {[]string{"key_1 --name a"}, "--name --scope --owner --metadata --network --time-zone --clear"},
@@ -249,8 +249,13 @@ func (r *changeCounter) wantRefusals(name string, words []string, texts map[stri
 func TestEmptyValues_OthersWorkAsReleased(t *testing.T) {
 	t.Parallel()
 	clitest.CheckExchanges(t, []clitest.Exchange{
-		{Args: []string{"key", "revoke", "key_1", "--organization", "", "--note", ""}, Call: `POST /v1/keys/key_1/revoke {}`, Answer: `{}`},
+		{Args: []string{"key", "revoke", "key_1", "--note", ""}, Call: `POST /v1/keys/key_1/revoke {}`, Answer: `{}`},
 		{Args: []string{"limits", "explain", "key_1", "--policy", ""}, Call: `POST /v1/limits/explain {"subject":"key_1"}`, Answer: `{}`},
+		{Args: []string{"key", "update", "key_1", "--name", "a", "--scope", "", "--clear", ""}, Call: `POST /v1/keys/key_1 {"name":"a"}`, Answer: `{}`,
+			Stderr: "--scope is empty, so it is read as left out, and its default applies\nsluice: --clear is empty"},
+		{Args: []string{"key", "enable", "key_1", "--config", ""}, Call: `POST /v1/keys/key_1/enable {}`, Answer: `{}`, Stderr: "--config is empty"},
+		{Args: []string{"token", "revoke", "--issuer", "i", "--id", "j", "--for", "0s"}, Call: `POST /v1/tokens/revoke {"issuer":"i","token_id":"j"}`, Answer: `{}`,
+			Stderr: "--for is 0, so it is read as left out"},
 		{Args: []string{"org", "set-plan", "org_1", "", "--none"}, Call: `POST /v1/organizations/org_1/plan {"plan":""}`, Answer: `{}`},
 	})
 }

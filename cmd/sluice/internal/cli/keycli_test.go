@@ -78,7 +78,7 @@ func TestKeyCommands_CallThePublicAPI(t *testing.T) {
 		{"show ci", []string{"GET /api/v1/api-keys?limit=200&name=ci", "GET /api/v1/api-keys/key_1"}},
 		{"create ci --scope events:read", []string{me, "POST /api/v1/api-keys"}},
 		{"enable key_1", []string{"PATCH /api/v1/api-keys/key_1"}},
-		{"rotate key_1", []string{"POST /api/v1/api-keys/key_1/rotate"}},
+		{"rotate key_1", []string{"GET /api/v1/api-keys/key_1", "POST /api/v1/api-keys/key_1/rotate"}},
 		{"revoke key_1", []string{"GET /api/v1/api-keys/key_1", "DELETE /api/v1/api-keys/key_1"}},
 		{"restore key_1 --before 1h", []string{"POST /api/v1/api-keys/restore?limit=200"}},
 		{"verify sk_other", []string{"POST /api/v1/keys/verify"}},

@@ -20,7 +20,7 @@ import (
 type keyCreateCommand struct {
 	Name         string            `arg:"" help:"Name of the key."`
 	Scope        []string          `placeholder:"SCOPE" help:"What the key may do; repeat for several. A key without scopes passes only rules that require none, and manages nothing."`
-	Organization string            `placeholder:"ID|NAME" help:"The key's organization (default: that of your credential; for operators the organization 'default')."`
+	Organization string            `placeholder:"ID|NAME" omitted:"the default organization" help:"The key's organization (default: that of your credential; for operators the organization 'default')."`
 	Owner        *string           `placeholder:"TEXT" help:"Your id of the customer who gets the key."`
 	Metadata     map[string]string `mapsep:"none" placeholder:"NAME=VALUE" help:"A metadata entry; repeat for several."`
 	Network      []string          `sep:"none" placeholder:"CIDR" help:"Allow only this address or network; repeat for several."`
@@ -39,10 +39,12 @@ func (c *keyCreateCommand) Run(ctx context.Context, env shell.Env) (err error) {
 	if len(c.Scope) > 0 {
 		body["scopes"] = c.Scope
 	}
-	if c.given() {
-		if body["rate_limit"], err = c.rateLimit(); err != nil {
-			return err
-		}
+	limit, err := c.parse()
+	if err != nil {
+		return err
+	}
+	if err := putLimit(env, body, limit, nil); err != nil {
+		return err
 	}
 	if c.Expires != nil {
 		if body["expires_at"], err = shell.Expiry(env, "--expires", c.Expires, time.Now()); err != nil {
@@ -131,7 +133,7 @@ func (c *keyChange) setEnabled(ctx context.Context, env shell.Env, enabled bool,
 
 type keyRotateCommand struct {
 	keyChange
-	Grace time.Duration `placeholder:"DURATION" help:"How long the previous secret still works, up to 7d (default: not at all)."`
+	Grace time.Duration `placeholder:"DURATION" help:"How long the previous secret still works, up to 7d (default: not at all). A rotation ends the grace period of an earlier one."`
 }
 
 // Run rotates the key.
@@ -140,6 +142,9 @@ func (c *keyRotateCommand) Run(ctx context.Context, env shell.Env) error {
 		return shell.Usagef("--grace: want whole seconds, not %s", c.Grace)
 	}
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
+		if err := client.announceEndOfGrace(ctx, id); err != nil {
+			return err
+		}
 		var key shownKey
 		body := map[string]any{"grace_period_seconds": int64(c.Grace / time.Second)}
 		to := client.Choose(publicRotateKey.For(id), adminapi.RotateKey.Endpoint.For(id))
@@ -152,7 +157,7 @@ func (c *keyRotateCommand) Run(ctx context.Context, env shell.Env) error {
 
 type keyRevokeCommand struct {
 	Key          string `arg:"" optional:"" keys:"" omitted:"all keys of --organization" help:"The key, as for 'key show'."`
-	Organization string `placeholder:"ID|NAME" help:"Revoke all keys of this organization instead (operators)."`
+	Organization string `placeholder:"ID|NAME" omitted:"one key" help:"Revoke all keys of this organization instead (operators)."`
 	Note         string `placeholder:"TEXT" help:"Reason, for the audit log (operators)."`
 	keyFlags
 }

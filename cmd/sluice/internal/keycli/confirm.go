@@ -21,6 +21,16 @@ func (c keyClient) confirmDescendants(ctx context.Context, id string) error {
 	return c.Confirm(ctx, fmt.Sprintf("%s (%s) has %s.\nRevoke it?", key.ID, key.Name, organization.StoppedWith(&key.KeyBody).Detail))
 }
 
+// announceEndOfGrace says that a rotation ends the grace period of an earlier one. A key that cannot be read must still be rotated.
+func (c keyClient) announceEndOfGrace(ctx context.Context, id string) error {
+	key, err := c.get(ctx, id)
+	if err != nil || key.PreviousUntil == nil {
+		return nil
+	}
+	return c.Announce(ctx, fmt.Sprintf("%s (%s) was already rotated, and its first secret would work until %s: "+
+		"this rotation ends that secret immediately", key.ID, key.Name, *key.PreviousUntil), "Rotate the key again?")
+}
+
 // confirmAll asks before the revocation of all keys of an organization. It has no number if the node cannot count them.
 func (c keyClient) confirmAll(ctx context.Context, org string) error {
 	if !c.Asks() {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"sluice/authapi/organization"
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
 	"sluice/node/adminapi"
@@ -30,13 +31,9 @@ var clearable = map[string]string{
 	"scope": "scopes", "owner": "owner", "metadata": "metadata", "network": "allowed_networks", "expires": "expires_at", "limit": "rate_limit",
 }
 
-// changes returns the fields that the flags set or remove.
-func (c *keyUpdateCommand) changes(env shell.Env) (map[string]any, error) {
+// changes returns the fields that the flags set or remove. limit has the parts of a limit that they give.
+func (c *keyUpdateCommand) changes(env shell.Env, limit organization.RateLimitBody) (map[string]any, error) {
 	expires, err := shell.Expiry(env, "--expires", c.Expires, time.Now())
-	if err != nil {
-		return nil, err
-	}
-	limit, err := c.rateLimit()
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +49,7 @@ func (c *keyUpdateCommand) changes(env shell.Env) (map[string]any, error) {
 	set("metadata_patch", len(c.Metadata) > 0, c.Metadata)
 	set("allowed_networks", len(c.Network) > 0, c.Network)
 	set("expires_at", expires != nil, expires)
-	set("rate_limit", c.given(), limit)
+	set("rate_limit", limit != organization.RateLimitBody{}, limit)
 	for _, name := range c.Clear {
 		switch field := clearable[name]; {
 		case field == "":
@@ -73,11 +70,25 @@ func (c *keyUpdateCommand) changes(env shell.Env) (map[string]any, error) {
 
 // Run changes the key and prints it.
 func (c *keyUpdateCommand) Run(ctx context.Context, env shell.Env) error {
-	body, err := c.changes(env)
+	limit, err := c.parse()
+	if err != nil {
+		return err
+	}
+	body, err := c.changes(env, limit)
 	if err != nil {
 		return err
 	}
 	return c.withKey(ctx, env, func(ctx context.Context, client keyClient, id string) error {
+		if body["rate_limit"] != nil { // the API replaces the whole limit
+			present, err := client.get(ctx, id)
+			if err != nil {
+				return err
+			}
+			delete(body, "rate_limit")
+			if err := putLimit(env, body, limit, present.RateLimit); err != nil {
+				return err
+			}
+		}
 		key := new(shownKey)
 		to := client.Choose(publicUpdateKey.For(id), adminapi.UpdateKey.Endpoint.For(id))
 		if err := client.change(ctx, to, body, c.Note, key); err != nil {
