@@ -151,7 +151,8 @@ func (a *Server) changeKeyring(ctx context.Context, event state.AuditEvent, id s
 	case err != nil:
 		return out, err
 	case result.Refused == state.CodeConflict:
-		return out, keyringConflict("another request changed the keyring in the meantime: list it again")
+		// Another request came first, and may have done the same. The retries share one deadline.
+		return a.changeKeyring(proposing, event, id, decide)
 	case result.Refused != "":
 		return out, &state.Refusal{Code: result.Refused}
 	}

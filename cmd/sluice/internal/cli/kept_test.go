@@ -15,6 +15,7 @@ import (
 	"sluice/cmd/sluice/internal/cli"
 	"sluice/cmd/sluice/internal/clitest"
 	"sluice/node/adminapi"
+	"sluice/node/secret"
 )
 
 // This file tests what a change keeps, and what it asks before it drops something.
@@ -182,6 +183,24 @@ func TestSettingsApply_SucceedsIfAnEqualCommandCameFirst(t *testing.T) {
 		if code != test.code || !strings.Contains(text, map[int]string{cli.ExitDone: "the same settings", cli.ExitFailed: "review them"}[code]) {
 			t.Errorf("%v: got the code %d: %s", test, code, text)
 		}
+	}
+}
+
+func TestKeyringInstall_EqualCommandsAtOnceSucceed(t *testing.T) {
+	t.Parallel()
+	n := startWarnedNode(t)
+	file := n.file(secret.New())
+	var wg sync.WaitGroup
+	for range 4 {
+		wg.Go(func() {
+			if _, stderr, code := clitest.Run(t, n.variables, "cluster", "keyring", "install", "--key-file", file); code != cli.ExitDone {
+				t.Errorf("got the code %d: %s", code, stderr)
+			}
+		})
+	}
+	wg.Wait()
+	if got := answerOf[adminapi.KeyringStatus](n, "cluster keyring list").Version; got != 1 {
+		t.Errorf("the keyring has the version %d, want 1", got)
 	}
 }
 
