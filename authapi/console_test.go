@@ -153,3 +153,24 @@ func TestConsole_ReadsHaveTheirOwnLimit(t *testing.T) {
 	}
 	e.Want(consoleOf(e, apitest.Jar{}, p, "sluice.example")("GET", "/api/v1/auth/me", ""), 429, "rate_limit_exceeded")
 }
+
+func TestConsole_FilesHaveTheirOwnLimit(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Limit.Documents, c.Limit.Anonymous = apitest.Rule(1), apitest.Rule(1) })
+	paths := []string{"/console/", "/console/session", "/console/icon.svg", "/console/icon.svg?v=other"}
+	for i := range 6000 {
+		e.Want(e.Do("GET", paths[i%len(paths)], ""), 200, "")
+	}
+	for _, path := range paths {
+		e.Want(e.Do("GET", path, ""), 429, "rate_limit_exceeded")
+	}
+	e.Want(e.Do("GET", "/.well-known/jwks.json", ""), 200, "")
+	e.Want(e.Do("GET", "/api/v1/health", ""), 200, "")
+}
+
+func TestConsole_FilesFollowAHigherLimitForDocuments(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, func(c *authapi.Config) { c.Limit.Documents = apitest.Rule(9000) })
+	e.WantLeft(e.Do("GET", "/console/", ""), 200, "console.files=8999")
+	e.WantLeft(e.Do("GET", "/openapi.json", ""), 200, "documents=8999")
+}

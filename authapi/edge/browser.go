@@ -2,9 +2,7 @@ package edge
 
 import (
 	"net/http"
-	"strings"
 
-	"sluice/authapi/console"
 	"sluice/authapi/edge/browser"
 	"sluice/authapi/internal/header"
 	"sluice/authapi/policy/route"
@@ -39,7 +37,7 @@ func publicDocument(end *endpoint) bool {
 		return false
 	}
 	r := end.Pick([]byte(http.MethodGet))
-	return r != nil && r.Layer == LayerDocuments && !strings.HasPrefix(r.Pattern, console.Path)
+	return r != nil && r.Layer == LayerDocuments && !servesConsole(r)
 }
 
 // takePreflight spends from the address's limit for preflights, and from nothing that the request itself will need.

@@ -51,9 +51,13 @@ func (c *Call) decide() *policy.Decision {
 // take spends what the decision has gathered.
 func (c *Call) take() error { return c.decision.Take(c.edge, c.edge.shadows) }
 
-// takeDocument spends from the address's limit for documents, and from no other policy.
+// takeDocument spends from the address's limit for documents or for the console's files, and from no other policy.
 func (c *Call) takeDocument() error {
-	c.decide().GatherDocument()
+	if servesConsole(c.to.route) {
+		c.decide().GatherConsoleFile()
+	} else {
+		c.decide().GatherDocument()
+	}
 	return c.take()
 }
 

@@ -429,6 +429,7 @@ type policies struct {
 	addresses                                           []addressLimits // by route.CompiledRoute.Slot
 	exemptNetworks                                      []netip.Prefix
 	unknown                                             *Limit // see policyUnknown
+	consoleFiles                                        *Limit // see policyConsoleFiles
 	registration                                        *Limit // anonymous, unless LimitConfig.Registration is set
 	ipv6Prefix                                          int
 	freeRoutes                                          bool     // a route has NoBasicLimit
@@ -459,7 +460,7 @@ type policies struct {
 // builtInNames are the names of the policies that are always there, by index.
 var builtInNames = []string{
 	policyAnonymous, policyAPIKey, policyUser, policyDocuments, policyCheck, policyDescriptor, NameGubernator, policySignIn, policyConsole,
-	policyUnknown, policyPreflights, policyRegistration,
+	policyUnknown, policyPreflights, policyRegistration, policyConsoleFiles,
 }
 
 // newPolicies compiles the limits. The error joins all problems that it has found.
@@ -489,6 +490,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		users:      map[string]*policyGroup{},
 	}
 	p.addresses = newAddressLimits(p.anonymous, m.Routes())
+	p.consoleFiles = newConsoleFilesLimit(cfg.Documents)
 	p.exemptNetworks = cfg.ExemptNetworks
 	p.ipv6Prefix = cmp.Or(cfg.IPv6Prefix, web.DefaultIPv6Prefix)
 	p.registration = p.anonymous

@@ -258,6 +258,7 @@ func (set *Set) ExplainAddress(limits Limits, out Subject, addr netip.Addr) (Sub
 	if p := set.policies.registration; p != set.policies.anonymous {
 		out.Buckets = append(out.Buckets, bucketOf(limits, p, "", subject, Tenant{}))
 	}
+	out.Buckets = append(out.Buckets, bucketOf(limits, set.policies.consoleFiles, "", subject, Tenant{}))
 	general := set.policies.preflights[0]
 	out.Buckets = append(out.Buckets, bucketOf(limits, general, "", subject, Tenant{}))
 	for _, r := range set.Routes() {
