@@ -223,6 +223,7 @@ type asker struct {
 	key          bool   // a key of the organization asks
 	organization string // "" for all; only an operator may leave it out
 	onlyOwn      bool   // the user may see no requests of others
+	support      bool   // the user is an admin of a seller, and so may learn the outcome of any of its requests
 }
 
 func (a asker) operator() bool { return a.user == "" && !a.key }
@@ -261,6 +262,7 @@ func (s *Service) handle(c *edge.Call) error {
 	defer cancel()
 	by := asker{user: c.Principal.UserID, key: c.Principal.KeyID != "", organization: c.Param(0)}
 	by.onlyOwn = !by.key && !access.Administers()
+	by.support = access.Administers() && access.Organization().Seller
 	answer, err := s.answer(ctx, by, q)
 	if err != nil {
 		return err
@@ -303,7 +305,7 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	}
 	if len(targets) == 0 {
 		if len(checks) == 0 {
-			return Answer{}, notFound(by, "no key, user, owner, address, request or refused check was found by this name; nodes remember only their last requests, so try the key or the address; a customer of another issuer is found only after a refusal", missing)
+			return Answer{}, notFound(by, nothingFound(by), missing)
 		}
 		targets = []*target{{Subject: policy.Subject{Kind: kindCheck, ID: q.Subject}, missing: silent}}
 	}
@@ -329,6 +331,15 @@ func (s *Service) answer(ctx context.Context, by asker, q Question) (Answer, err
 	out.Refusals = out.Refusals[:min(len(out.Refusals), refusal.MaxFound)]
 	out.At, out.Subject = s.Clock().UTC(), out.Matches[0].Subject
 	return out, nil
+}
+
+// nothingFound returns the detail of the 404 for a text that names nothing.
+func nothingFound(by asker) string {
+	const detail = "no key, user, owner, address, request or refused check was found by this name; nodes remember only their last requests, so try the key or the address; a customer of another issuer is found only after a refusal"
+	if by.operator() || by.support {
+		return detail
+	}
+	return detail + "; for a request that was not refused, ask an operator"
 }
 
 // checks returns the refused checks whose key is the question's text. That text may name something else too, such as an address.

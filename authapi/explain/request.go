@@ -3,6 +3,8 @@ package explain
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"strings"
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/policy"
@@ -26,7 +28,7 @@ func (s *Service) request(ctx context.Context, by asker, id string) (found []*ta
 	refusals, silent := s.refusals(ctx, by, f)
 	missing = silent
 	var records []requestlog.Record
-	if nodes, ok := s.Nodes.(Recorder); ok && by.operator() {
+	if nodes, ok := s.Nodes.(Recorder); ok && (by.operator() || (by.support && len(refusals) == 0)) {
 		records, missing = nodes.Records(ctx, requestlog.Filter{Request: id, Organization: by.organization})
 	}
 	var t *target
@@ -49,8 +51,28 @@ func (s *Service) request(ctx context.Context, by asker, id string) (found []*ta
 	if t == nil {
 		t = &target{Subject: policy.Subject{Kind: kindRequest, ID: id}}
 	}
-	t.requestID, t.records, t.refusals, t.missing = id, records, refusals, silent
+	t.requestID, t.refusals, t.missing = id, refusals, silent
+	if by.operator() {
+		t.records = records
+	} else if len(records) > 0 {
+		t.Note = strings.TrimSuffix(outcome(&records[0])+"; "+t.Note, "; ")
+	}
 	return []*target{t}, nil, err
+}
+
+// outcome says who has answered a request, and how. It is for a seller's admins, who must not see a record's node, upstream and setting.
+func outcome(r *requestlog.Record) string {
+	switch {
+	case len(r.RefusedBy) > 0:
+		return "the request was refused by " + strings.Join(r.RefusedBy, " and ")
+	case r.Code != "" && r.Upstream != "":
+		return fmt.Sprintf("the request was admitted, and ended with %d (%s)", r.Status, r.Code)
+	case r.Code != "":
+		return fmt.Sprintf("the request ended with %d (%s)", r.Status, r.Code)
+	case r.Upstream != "":
+		return fmt.Sprintf("the request was admitted, and the upstream returned %d", r.Status)
+	}
+	return fmt.Sprintf("the request got a %d from Sluice", r.Status)
 }
 
 // addressRefusals has a text for each refusal that comes before the credential is read.

@@ -10,7 +10,7 @@ import (
 	"sluice/authapi/explain"
 )
 
-func TestWhy_ExplainsEveryRequestToOperatorsOnly(t *testing.T) {
+func TestWhy_ShowsRecordsToOperatorsOnly(t *testing.T) {
 	t.Parallel()
 	upstream := apitest.RawUpstream(t, "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 	e := apitest.StartAccounts(t, func(c *authapi.Config) {
@@ -59,6 +59,48 @@ func TestWhy_ExplainsEveryRequestToOperatorsOnly(t *testing.T) {
 	refused := e.Send("GET", apitest.KeysPath+keyID, secret, nil).Header.Get("X-Request-Id")
 	if a := askAsCustomer(refused); a.Status != http.StatusOK || strings.Contains(a.Body, `"requests"`) {
 		t.Errorf("a customer asks about a 403: got %d %s, want the refusal without a record", a.Status, a.Body)
+	}
+}
+
+func TestWhy_TellsASellersAdminTheOutcomeOfARequest(t *testing.T) {
+	t.Parallel()
+	upstream := apitest.RawUpstream(t, "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+	e := apitest.StartAccounts(t, func(c *authapi.Config) {
+		c.Routes = []authapi.Route{{
+			Name: "events", PathPrefix: "/events", Upstream: upstream, Rules: []authapi.RouteRule{{Methods: []string{"GET"}, Cost: 1}},
+		}}
+	})
+	seller, rival, customer := e.Register(), e.Register(), e.Register()
+	for _, p := range []apitest.Person{seller, rival} {
+		if _, err := e.Server.Sellers().SetSeller(t.Context(), authapi.Operator{}, p.Org, true, ""); err != nil {
+			t.Fatal(err)
+		}
+	}
+	send := func(p apitest.Person, method, path string) string {
+		return e.Do(method, path, "", "X-API-Key", e.CreateKey(p.Token, p.Org, "events:read")["key"].(string)).Header.Get("X-Request-Id")
+	}
+	ask := func(p apitest.Person, id string) apitest.Answer {
+		return e.Send("POST", apitest.OrganizationsPath+p.Org+"/why", p.Token, object{"subject": id})
+	}
+	for _, c := range []struct{ method, path, want string }{
+		{"GET", "/events", "the request was admitted, and the upstream returned 500"},
+		{"POST", "/events", "the request ended with 405 (method_not_allowed)"},
+		{"GET", "/api/v1/auth/me", "the request got a 200 from Sluice"},
+	} {
+		id := send(seller, c.method, c.path)
+		a := ask(seller, id)
+		if a.Status != http.StatusOK || !strings.Contains(a.Body, c.want) {
+			t.Errorf("%+v: got %d %s", c, a.Status, a.Body)
+		}
+		if strings.Contains(a.Body, `"requests"`) || strings.Contains(a.Body, strings.TrimPrefix(upstream, "http://")) {
+			t.Errorf("%+v: got %s, want neither the record nor the upstream", c, a.Body)
+		}
+		if a := ask(rival, id); a.Status != http.StatusNotFound {
+			t.Errorf("%+v: another seller got %d %s, want a 404", c, a.Status, a.Body)
+		}
+	}
+	if a := ask(customer, send(customer, "GET", "/events")); a.Status != http.StatusNotFound || !strings.Contains(a.Body, "ask an operator") {
+		t.Errorf("a customer got %d %s, want a 404 that refers to an operator", a.Status, a.Body)
 	}
 }
 

@@ -74,7 +74,7 @@ export const why = component((/** @type {Place} */ { query }) => {
       <button class="primary" aria-disabled=${busy}>Explain</button>
     </form>`,
     failure(error)
-      || (doubtful && html`<div role="alert">${note(row('No key, owner or refused request matches. It was not sent, because it could be a secret.', button('Look it up as a name or id', () => show(doubtful))))}</div>`)
+      || (doubtful && html`<div role="alert">${note(row('No key, owner or remembered request matches. It was not sent, because it could be a secret.', button('Look it up as a name or id', () => show(doubtful))))}</div>`)
       || (subject ? answer({ key: `${organizationID()} ${kind} ${subject}`, subject, kind })
         : card('', empty('Paste what you have', 'A name, an id, a key’s prefix, the `X-Request-Id` of a response, or the key of a refused check. A whole API key is hashed in this page and never sent.'))),
   ];
@@ -116,7 +116,7 @@ const answer = component((/** @type {{subject: string, kind?: string}} */ questi
       (e.balances.some((b) => b.id) || e.refusals.some((r) => r.code.includes('balance'))) && balancesOf(e.subject),
       e.slots?.length > 0 && slotsCard(e),
       e.limits.map((limit) => limitCard(limit, e, wait)),
-      (!e.requests || e.refusals.length > 0) && card(e.request_id ? `The ${e.refusals.some(isCut) ? 'interruption' : 'refusal'}` : 'Earlier refusals', e.refusals.length ? refusalTable(e)
+      (!e.request_id || e.refusals.length > 0) && card(e.request_id ? `The ${e.refusals.some(isCut) ? 'interruption' : 'refusal'}` : 'Earlier refusals', e.refusals.length ? refusalTable(e)
         : empty('No node remembers a refusal', 'Each node keeps a client’s last refusals until it restarts. Repeat the request to see it here.')),
       e.refusing_nodes?.length > 0 && note(`Every request with a credential gets a 503 at ${isOperator() ? e.refusing_nodes.join(', ') : 'a part of the service'}.`, 'warn'),
       missingNodes(e),
@@ -250,7 +250,7 @@ function verdict(e, wait) {
   function headline() {
     if (cut) return [sentence(fate(cut)), 'warn'];
     if (record && !last) return [`${outcome(record)}.`, record.status < 400 && !record.code && !record.refused_by ? 'good' : 'warn'];
-    if (remark && (e.subject.rejected || !(worst || blamed || full))) return [sentence(remark), 'warn'];
+    if (remark && (e.subject.rejected || (e.request_id && !last) || !(worst || blamed || full))) return [sentence(remark), 'warn'];
     if (blamed) return [shortfall(blamed), 'warn'];
     if (full && !worst) return [noSlot(full), 'warn'];
     if (next && !worst) return outlook(next, e);
