@@ -49,7 +49,7 @@ func (s *Server) handleConsole(c *edge.Call) error {
 			NoPasswords: s.cfg.Auth.NoPasswords, RequireSecondFactor: s.cfg.Auth.RequireSecondFactor,
 		})
 	}
-	file, ok := console.Get(path, string(c.Header.Get(header.AcceptEncoding)), string(c.Header.Get(header.IfNoneMatch)))
+	file, ok := console.Get(path, string(c.HTTP.QueryArgs().Peek(console.VersionParameter)), string(c.Header.Get(header.AcceptEncoding)), string(c.Header.Get(header.IfNoneMatch)))
 	if !ok {
 		return web.NotFound()
 	}

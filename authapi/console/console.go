@@ -3,23 +3,15 @@
 // Start with [Get]. It returns a response as a value, so that the public listener (fasthttp) and the admin listener
 // (net/http) serve the same bytes with the same headers. The files are embedded as they are written: there is no build step.
 //
-// A file is compressed when it is first requested. Browsers revalidate every file by its ETag, because file names do not change
-// between releases.
+// The page names every other file with the hash of its content, as in main.js?v=HASH. So browsers keep those files, and revalidate
+// only the page. The hash is in the query because a load balancer may send the request to a node of another release. That node
+// responds with its own file, and does not let the browser keep it.
 package console
 
 import (
-	"bytes"
-	"cmp"
-	"compress/gzip"
-	"crypto/sha256"
-	"embed"
-	"encoding/base64"
-	"io/fs"
 	"net/http"
-	"path"
 	"strconv"
 	"strings"
-	"sync"
 )
 
 // Path is where both listeners serve the console. SessionPath tells the page which listener it came from, and who is signed in.
@@ -27,6 +19,9 @@ const (
 	Path        = "/console/"
 	SessionPath = Path + "session"
 )
+
+// VersionParameter is the query parameter that has the hash of a file's content.
+const VersionParameter = "v"
 
 // The console sends ModeHeader with the value Mode in every call.
 const (
@@ -52,50 +47,6 @@ func Foreign(site, origin, host string) bool {
 	return origin != "" && (from == "" || !strings.EqualFold(from, host))
 }
 
-//go:embed static
-var static embed.FS
-
-// contentTypes replaces package mime, whose answers depend on the machine.
-var contentTypes = map[string]string{
-	".html": "text/html; charset=utf-8",
-	".css":  "text/css; charset=utf-8",
-	".js":   "text/javascript; charset=utf-8",
-	".json": "application/json",
-	".svg":  "image/svg+xml",
-}
-
-type file struct {
-	contentType, tag string
-	plain, gzipped   []byte
-}
-
-// files holds a loader for each file, by its path in URLs.
-var files = sync.OnceValue(func() map[string]func() file {
-	all := map[string]func() file{}
-	_ = fs.WalkDir(static, "static", func(name string, entry fs.DirEntry, err error) error { // embedded files can always be read
-		if err == nil && !entry.IsDir() {
-			all[Path+strings.TrimPrefix(name, "static/")] = sync.OnceValue(func() file { return load(name) })
-		}
-		return err
-	})
-	all[Path] = all[Path+"index.html"]
-	return all
-})
-
-// load reads an embedded file and compresses it in memory. Neither can fail.
-func load(name string) file {
-	plain, _ := static.ReadFile(name)
-	var packed bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&packed, gzip.BestCompression)
-	_, _ = w.Write(plain)
-	_ = w.Close()
-	sum := sha256.Sum256(plain)
-	return file{
-		contentType: cmp.Or(contentTypes[path.Ext(name)], "text/plain; charset=utf-8"),
-		tag:         `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`, plain: plain, gzipped: packed.Bytes(),
-	}
-}
-
 // Answer is a response. The caller must not change Body.
 type Answer struct {
 	Status int
@@ -103,10 +54,10 @@ type Answer struct {
 	Body   []byte
 }
 
-// Get answers a GET with this path, Accept-Encoding and If-None-Match. ok is false if there is no such file.
-func Get(urlPath, acceptEncoding, ifNoneMatch string) (a Answer, ok bool) {
+// Get answers a GET with this path, [VersionParameter], Accept-Encoding and If-None-Match. ok is false if there is no such file.
+func Get(urlPath, version, acceptEncoding, ifNoneMatch string) (a Answer, ok bool) {
 	a.Header = map[string]string{
-		"Content-Security-Policy":      "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'",
+		"Content-Security-Policy":      served().policy,
 		"Cross-Origin-Resource-Policy": "same-origin",
 		"X-Content-Type-Options":       "nosniff",
 		"X-Frame-Options":              "DENY",
@@ -117,19 +68,22 @@ func Get(urlPath, acceptEncoding, ifNoneMatch string) (a Answer, ok bool) {
 		a.Status, a.Header["Location"] = http.StatusFound, Path
 		return a, true
 	}
-	loader := files()[urlPath]
-	if loader == nil {
+	f := served().files[urlPath]
+	if f == nil {
 		return Answer{}, false
 	}
-	f := loader()
-	a.Header["ETag"], a.Header["Vary"] = "W/"+f.tag, "Accept-Encoding" // weak, because both encodings share it
-	if ifNoneMatch == "*" || strings.Contains(ifNoneMatch, f.tag) {
+	if version == f.hash {
+		a.Header["Cache-Control"] = "private, max-age=31536000, immutable" // private, because a shared cache may ignore the query
+	}
+	tag := `"` + f.hash + `"`
+	a.Header["ETag"], a.Header["Vary"] = "W/"+tag, "Accept-Encoding" // weak, because both encodings share it
+	if ifNoneMatch == "*" || strings.Contains(ifNoneMatch, tag) {
 		a.Status = http.StatusNotModified
 		return a, true
 	}
 	a.Status, a.Header["Content-Type"], a.Body = http.StatusOK, f.contentType, f.plain
 	if acceptsGzip(acceptEncoding) {
-		a.Header["Content-Encoding"], a.Body = "gzip", f.gzipped
+		a.Header["Content-Encoding"], a.Body = "gzip", f.gzipped()
 	}
 	return a, true
 }

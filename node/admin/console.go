@@ -53,7 +53,7 @@ func consoleRoutes(cfg consoleConfig) []adminhttp.Route {
 }
 
 func consoleFile(w http.ResponseWriter, r *http.Request) error {
-	f, ok := console.Get(r.URL.Path, r.Header.Get("Accept-Encoding"), r.Header.Get("If-None-Match"))
+	f, ok := console.Get(r.URL.Path, r.URL.Query().Get(console.VersionParameter), r.Header.Get("Accept-Encoding"), r.Header.Get("If-None-Match"))
 	if !ok {
 		return web.NewAdminProblem(http.StatusNotFound, "not_found", "the console has no such file")
 	}

@@ -69,7 +69,7 @@ export class Visitor {
     // A request to another origin, or an inline script, shows here as a violation of the content security policy.
     page.on('console', (line) => line.type() === 'error' && !line.text().startsWith('Failed to load resource') && visitor.faults.push(line.text()));
     // The page stays blank without one of its scripts.
-    page.on('response', (response) => response.status() === 429 && response.url().endsWith('.js') && visitor.faults.push(`429 for ${response.url()}`));
+    page.on('response', (response) => response.status() === 429 && new URL(response.url()).pathname.endsWith('.js') && visitor.faults.push(`429 for ${response.url()}`));
     page.on('request', (request) => visitor.sent.push(`${request.url()} ${request.postData() ?? ''}`));
     await page.goto(url);
     return visitor;

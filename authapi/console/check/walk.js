@@ -83,9 +83,11 @@ async function exported(visitor) {
 const steps = {
   async 'all files together are at most 140 KB'() {
     let size = 0;
-    for (const file of readdirSync('../static', { recursive: true }).filter((name) => statSync(`../static/${name}`).isFile())) {
+    const read = (name) => readFileSync(`../static/${name}`, 'utf8');
+    for (const file of readdirSync('../static', { recursive: true }).filter((name) => statSync(`../static/${name}`).isFile() && name !== 'recovery.js')) {
       const answer = await fetch(`${cluster.operators[0]}/console/${file}`, { headers: { 'Accept-Encoding': 'gzip' } });
-      assert.equal(await answer.text(), readFileSync(`../static/${file}`, 'utf8'), `the program has another ${file}`);
+      if (file === 'index.html') assert((await answer.text()).includes(read('recovery.js')), 'the page has another recovery.js');
+      else assert.equal(await answer.text(), read(file), `the program has another ${file}`);
       size += parseInt(answer.headers.get('Content-Length'));
     }
     console.log(`     ${size} bytes, as they are sent`);
@@ -450,8 +452,7 @@ const steps = {
     await Promise.all(visitors.map((visitor) => visitor.page.close()));
     await cluster.stop();
     const inbox = await startInbox();
-    // All visitors have one address. On a fast machine, they load the console more often in a minute than one address may.
-    cluster = await startCluster(1, { ...inbox.variables, SLUICE_LIMITS__DOCUMENTS__LIMIT: '6000' });
+    cluster = await startCluster(1, inbox.variables);
     await walkMail(open, cluster, inbox, password);
   },
 };

@@ -44,7 +44,10 @@ const menu = () => [
 /** @param {Place} at */
 const entryOf = (at) => menu().find((entry) => !at.page || entry.path === at.page);
 
-const brand = () => html`<div class="brand"><img src="icon.svg" alt="" width="24" height="24" />Sluice</div>`;
+/** The page's address of the icon has its hash, so the browser has cached it. */
+const icon = document.querySelector('link[rel=icon]')?.getAttribute('href');
+
+const brand = () => html`<div class="brand"><img src=${icon} alt="" width="24" height="24" />Sluice</div>`;
 
 const content = component((/** @type {Place} */ at) => {
   const [crash] = useErrorBoundary((error) => console.error(error));
