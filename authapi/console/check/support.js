@@ -7,7 +7,7 @@ import { get } from 'node:http';
 import { join } from 'node:path';
 import { until } from './cluster.js';
 
-const password = 'nine kites over the dunes';
+export const password = 'nine kites over the dunes';
 const customer = 'cus_NffrFeUfNV2Hib/eu #1%'; // as long as a secret, and it needs escapes in an address
 const company = '<marquee>Acme</marquee>';
 const settings = `
@@ -81,7 +81,7 @@ export function supportSteps(walk) {
       }
       await support.inspect('owners');
       await support.press(company);
-      await support.row('Quotas', 'yearly', '0 of 20').waitFor();
+      await support.row('Quotas', 'yearly', '20 of 20').waitFor();
       await support.row('Periods', 'yearly', '2020open').waitFor();
       await support.row('Refusals', key.prefix, 'yearly').waitFor();
       await support.press('Units');
@@ -92,11 +92,11 @@ export function supportSteps(walk) {
 
     async 'support overrides a limit, changes the plan, adds credits and suspends the customer'() {
       await support.change('Add override', { Limit: '100', Expires: '2099-01-05T09:00' });
-      await support.row('Quotas', '80 of 100').waitFor();
+      await support.row('Quotas', '20 of 100').waitFor();
       await support.change('Set plan', { Plan: 'pro' });
-      await support.row('Quotas', '4,980 of 5,000').waitFor(); // the plan has outgrown the override
+      await support.row('Quotas', '20 of 5,000').waitFor(); // the plan has outgrown the override
       await support.change('Add override', { Limit: '6000' });
-      await support.row('Quotas', '5,980 of 6,000').waitFor();
+      await support.row('Quotas', '20 of 6,000').waitFor();
       await until('a refusal by the balance', async () => (await call('GET', 'auth/verify', key.key)).code === 'insufficient_balance');
       await support.change('New balance', { Policy: 'credits' }, 'Create');
       await support.change('Add credits: credits', { Amount: '500', Reference: 'ticket-7' });
@@ -127,10 +127,12 @@ export function supportSteps(walk) {
       }
       await operator.press(company);
       await operator.change('Remove: yearly');
-      await operator.row('Quotas', '4,950 of 5,000').waitFor();
+      await operator.row('Quotas', '50 of 5,000').waitFor();
       await operator.begin('Add credits: credits', { Amount: '100', Reference: 'ticket 8', Expires: '2099-01-05T09:00' });
       await cluster.shell(await operator.copy('The same in a shell'));
       await operator.send('Add credits'); // the same reference counts once
+      await operator.see('already added');
+      await operator.press('Done');
       await operator.figure('Granted', '600');
       await operator.begin('Resume');
       await cluster.shell(await operator.copy('The same in a shell'));

@@ -1,7 +1,7 @@
 // The calls to the node that served the page, and to no other.
 
 import { duration, shell } from './format.js';
-import { search, shared } from './state.js';
+import { reload, search, shared } from './state.js';
 
 export const session = shared(/** @type {Session | null} */ (null));
 
@@ -85,6 +85,29 @@ async function inSession(method, url, body) {
   }
 }
 
+/**
+ * Tabs share their cookies. If another tab has begun a new session, this tab's CSRF token is out of date, and the node has changed
+ * nothing. The call is repeated in the new session, unless that is another user's.
+ * @type {typeof exchange}
+ */
+async function inCurrentSession(method, url, body) {
+  const before = session.get();
+  try {
+    return await inSession(method, url, body);
+  } catch (error) {
+    if (!(error instanceof Failure) || error.code !== 'csrf_failed') throw error;
+    /** @type {Session} */
+    const now = await (await exchange('GET', '/console/session')).json();
+    if (now.csrf_token === before?.csrf_token) throw error;
+    session.set({ ...now, user_id: before?.user_id });
+    /** @type {Schemas['Me'] | false} */
+    const me = now.signed_in && await (await inSession('GET', '/api/v1/auth/me')).json();
+    if (me && me.user?.id === before?.user_id) return inSession(method, url, body);
+    reload();
+    throw new Failure({ status: 409, detail: `another tab has signed ${me ? `in as ${me.user?.username}` : 'out'}` }, 'Nothing was changed. Check who is signed in, and try again.');
+  }
+}
+
 /** @typedef {{path?: Values, query?: Query, body?: unknown}} AnyInput */
 
 /** @param {string} method @param {string} pattern @param {AnyInput} input @returns {Call<any>} */
@@ -92,13 +115,13 @@ function call(method, pattern, { path = {}, query = {}, body }) {
   const url = pattern.replace(/{(\w+)}/g, (_, name) => encodeURIComponent(path[name])) + search(query);
   const cutOff = () => Promise.reject(lost(method === 'GET'));
   return {
-    async send(warn) {
-      const answer = await inSession(method, url, body);
-      const warnings = answer.headers.get('Sluice-Warning'); // browsers join several, and give each byte as one character
-      if (warnings) warn?.(new TextDecoder().decode(Uint8Array.from(warnings, (byte) => byte.charCodeAt(0))));
+    async send(hear) {
+      const answer = await inCurrentSession(method, url, body);
+      const warnings = answer.headers.get('Sluice-Warning') ?? ''; // browsers join several, and give each byte as one character
+      hear?.(new TextDecoder().decode(Uint8Array.from(warnings, (byte) => byte.charCodeAt(0))), answer.status);
       return answer.status === 204 ? undefined : answer.json().catch(cutOff);
     },
-    file: () => inSession(method, url, body).then((answer) => answer.blob().catch(cutOff)),
+    file: () => inCurrentSession(method, url, body).then((answer) => answer.blob().catch(cutOff)),
     curl: () => `${shell('curl', '-X', method, location.origin + url)} -H "Authorization: Bearer $TOKEN"${
       body ? ` ${shell('-H', 'Content-Type: application/json', '-d', JSON.stringify(body))}` : ''}`,
   };

@@ -11,7 +11,12 @@ let timer = 0;
 /** @template T @param {Change<T>} what */
 export const change = (what) => open.set(what);
 
-export const closeDialog = () => open.set(null);
+/** Whether the open dialog's change is made. Its outcome must then outlast a move to another page. */
+let made = false;
+
+export function closeDialog() {
+  if (!made) open.set(null);
+}
 
 /** @param {string} text */
 export function announce(text) {
@@ -33,12 +38,13 @@ const dialog = component((/** @type {{what: Change<unknown>}} */ { what }) => {
   const read = () => setValues(valuesOf(element.current?.querySelector('form') ?? null));
   function close() {
     element.current?.close();
-    closeDialog();
+    open.set(null);
     if (document.activeElement === document.body) focusTitle();
   }
   useLayoutEffect(() => {
     element.current?.showModal();
     read();
+    return () => (made = false);
   }, []);
   useLayoutEffect(() => {
     if (result) element.current?.querySelector('button')?.focus();
@@ -52,8 +58,11 @@ const dialog = component((/** @type {{what: Change<unknown>}} */ { what }) => {
 
   /** @param {Values} values */
   async function send(values) {
-    let warnings = '';
-    const outcome = await what.done(await what.call(values).send((text) => (warnings = text)));
+    let heard = { warnings: '', status: 0 };
+    const answer = await what.call(values).send((warnings, status) => (heard = { warnings, status }));
+    made = open.get() === what;
+    const outcome = await what.done(answer, heard.status);
+    const { warnings } = heard;
     if (warnings) {
       setResult([typeof outcome === 'string' ? html`<p>${outcome}</p>` : outcome, note(prose(`Warning: ${warnings}.`), 'warn')]);
     } else if (typeof outcome === 'string') {
@@ -67,7 +76,7 @@ const dialog = component((/** @type {{what: Change<unknown>}} */ { what }) => {
   // Escape must not throw away a secret that is shown only once.
   const cancel = (/** @type {Event} */ event) => (busy || result) && event.preventDefault();
   const confirmed = !what.confirm || values?.confirm === what.confirm;
-  return html`<dialog ref=${element} aria-labelledby="change" onCancel=${cancel} onClose=${() => open.get() === what && closeDialog()}>
+  return html`<dialog ref=${element} aria-labelledby="change" onCancel=${cancel} onClose=${() => open.get() === what && open.set(null)}>
     <form class="stack" onInput=${read} onSubmit=${submit((values) => run(() => send(values)))}>
       <h2 id="change">${what.title}</h2>
       ${result ? html`<div class="stack" key="result">${result}<div class="row end">${button('Done', close, { look: 'primary' })}</div></div>` : html`

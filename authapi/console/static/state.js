@@ -113,6 +113,7 @@ export function useData(load, subject = '', every = 0) {
 
 /**
  * Loads a list. A search may answer with empty pages before its end, so this follows the cursors until it has enough rows.
+ * A page has up to 200 rows.
  * @template T
  * @param {(cursor?: string) => Promise<Page<T>>} load
  * @param {unknown} subject
@@ -124,7 +125,7 @@ export function useList(load, subject = '', enough = 20) {
   const cursors = trail.key === key ? trail.cursors : [];
   const { data, error } = useData(async () => {
     const page = await load(cursors.at(-1));
-    for (let calls = 1; page.next_cursor && page.data.length < enough && calls < 20; calls++) {
+    for (let calls = 1; page.next_cursor && page.data.length < enough && calls < Math.max(20, enough / 200); calls++) {
       const next = await load(page.next_cursor);
       page.data.push(...next.data);
       page.next_cursor = next.next_cursor;

@@ -50,7 +50,7 @@ export const enabledTag = (enabled) => (enabled ? tag('enabled', 'good') : tag('
 /** @param {boolean} verified */
 export const verifiedTag = (verified) => (verified ? tag('verified', 'good') : tag('unverified'));
 
-/** A bar of used and remaining units. Its full width stands for `whole`. @param {number} used @param {number} remaining @param {number} whole */
+/** A bar that fills with used units. The remaining units are its empty track. Its full width stands for `whole`. @param {number} used @param {number} remaining @param {number} whole */
 export const bar = (used, remaining, whole) => html`<div class="bar" role="img" aria-label="${number(used)} used, ${number(remaining)} remaining">
   ${Object.entries({ used, left: remaining }).map(([name, units]) => units > 0 && html`<i class=${name} style=${{ width: `${(100 * units) / whole}%` }} />`)}
 </div>`;

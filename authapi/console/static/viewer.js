@@ -14,6 +14,8 @@ export async function loadAccount() {
   if (!user?.must_verify_email && !mustEnrol(factor)) {
     for await (const page of everything((cursor) => api('get', '/api/v1/organizations', { query: { limit: 200, cursor } }))) organizations.push(...page.data);
   }
+  const now = session.get();
+  if (now && now.user_id !== user?.id) session.set({ ...now, user_id: user?.id });
   account.set(user && { user, organizations, factor });
 }
 

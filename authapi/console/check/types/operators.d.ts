@@ -4,6 +4,8 @@ interface Session {
   door: 'users' | 'operators';
   signed_in: boolean;
   csrf_token?: string;
+  /** The user whom the page shows. The page adds it. */
+  user_id?: string;
   registration_open?: boolean;
   providers?: string[];
   invitations?: boolean;
@@ -145,7 +147,7 @@ interface OtherCalls {
   'GET /v1/balances/{id}': Schemas['Balance'];
   'POST /v1/balances/{id}': Schemas['Balance'];
   'GET /v1/balances/{id}/entries': Page<Schemas['BalanceEntry']>;
-  'POST /v1/balances/{id}/grants': Schemas['Grant'];
+  'POST /v1/balances/{id}/grants': Schemas['Grant'] & { repeated: boolean };
   'POST /v1/balances/{id}/grants/{grant_id}/revoke': Schemas['Balance'];
   'GET /v1/users': Page<User>;
   'POST /v1/users': OneTimePassword;

@@ -14,8 +14,8 @@ type Field = { label: string; name: string; value?: string; hint?: string; optio
 
 /** A request that has not been sent yet. */
 interface Call<T> {
-  /** `warn` gets the warnings that a command would print. */
-  send(warn?: (warnings: string) => void): Promise<T>;
+  /** `hear` gets the warnings that a command would print, or "", and the response's status. */
+  send(hear?: (warnings: string, status: number) => void): Promise<T>;
   file(): Promise<Blob>;
   curl(): string;
 }
@@ -33,7 +33,7 @@ interface Change<T> {
   /** Without a command, the dialog shows the call as curl would make it. */
   command?(values: Values): string | false;
   /** A text closes the dialog and is announced. Anything else is shown in the dialog. */
-  done(answer: T): View | Promise<View>;
+  done(answer: T, status: number): View | Promise<View>;
 }
 
 /** If the values are rates, `counts` has the events of each step. */

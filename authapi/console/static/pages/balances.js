@@ -176,11 +176,19 @@ function granted(g) {
   return g.taken_from ? `${text} It ${takenFrom(g.taken_from)}.` : text;
 }
 
+/**
+ * Returns a note if the node knew the reference. The operators' API says that in a field, and the public API by a 200 in place of a 201.
+ * @param {Schemas['Grant'] & {repeated?: boolean}} g @param {number} status
+ */
+const repetition = (g, status) => (g.repeated ?? status === 200) && note(
+  `Nothing was changed: “${g.reference}” already ${g.amount < 0 ? 'withdrew' : 'added'} ${count(Math.abs(g.amount), 'credit')} on ${minute(g.created_at)}. To do that again, use another reference.`,
+  'warn');
+
 /** @param {Balance} b @param {1 | -1} sign @returns {Pick<Change<Schemas['Grant']>, 'call' | 'command' | 'done'>} */
 const granting = ({ id }, sign) => ({
   call: (v) => grantCall(id, { amount: sign * +v.amount, reference: v.reference, expires_at: fromLocal(v.expires_at) }),
   command: (v) => command('grant', id, v.amount || 'AMOUNT', sign < 0 && '--withdraw', flag('reference', v.reference), flag('expires', fromLocal(v.expires_at))),
-  done: granted,
+  done: (g, status) => repetition(g, status) || granted(g),
 });
 
 /** @param {Balance} b */

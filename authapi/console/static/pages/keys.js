@@ -63,7 +63,7 @@ const loadKeys = (filter) => (cursor) => {
 
 /** The keys of an owner, of an organization, or of all. */
 export const keyList = component((/** @type {{org: string, owner?: string, search?: string, enabled?: string}} */ { org, owner, search, enabled }) => useSorted({
-  name: 'Keys', noun: 'key', subject: [org, owner, search, enabled],
+  name: 'Keys', noun: 'key', nodeOrder: org ? 'the oldest first' : 'by organization and age', subject: [org, owner, search, enabled],
   load: loadKeys({ organization_id: org, owner, search: search?.replace(/…$/, ''), enabled: enabled ? enabled === 'true' : undefined }),
   orders: {
     created: { label: 'Newest', by: (k) => k.created_at, descending: true },
@@ -250,7 +250,7 @@ const clearable = { scopes: 'scope', owner: 'owner', metadata: 'metadata', allow
 /** Warns before a change. @param {Key} k @param {string} effect */
 const descendantsNote = (k, effect) => (k.descendants ? ` Keys that descend from it, and ${effect} too: up to ${k.descendants}.` : '');
 
-/** The outcome of a change. It stays in the dialog if other keys are affected. @param {string} text @param {Key} saved @param {View} [warning] */
+/** The outcome of a change. It stays in the dialog if other keys are affected. @param {string} text @param {Partial<Key>} saved @param {View} [warning] */
 function changed(text, { affected_keys: others }, warning) {
   if (!others && !warning) return text;
   return [html`<p>${text}</p>`, warning, others && note([sentence(others.detail), others.ids.map((id) => html`<div>${named(id)}</div>`)], 'warn')];
@@ -322,9 +322,9 @@ const revoke = (k) => change({
     + (k.owner ? '' : ' Keys that it created for owners are only disabled, so they can be enabled again.'),
   call: () => (isOperator() ? admin('POST /v1/keys/{id}/{action}', { path: { id: k.id, action: 'revoke' } }) : api('delete', '/api/v1/api-keys/{id}', { path: { id: k.id } })),
   command: () => command('revoke', k.id),
-  done() {
+  done(revoked) {
     go(to('keys'));
-    return 'The key was revoked.';
+    return changed('The key was revoked.', revoked ?? {});
   },
 });
 

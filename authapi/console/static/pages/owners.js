@@ -44,7 +44,7 @@ const list = component((/** @type {{org: string, query: Values}} */ { org, query
     stateField(enabled, 'suspended'),
   ]),
   useSorted({
-    name: 'Owners', noun: 'owner', subject: [org, search, plan, enabled],
+    name: 'Owners', noun: 'owner', nodeOrder: 'by id', subject: [org, search, plan, enabled],
     load: /** @type {(cursor?: string) => Promise<Page<Schemas['OwnerSummary']>>} */ (
       (cursor) => loadOwners(org, { search, plan, enabled: enabled ? enabled === 'true' : undefined, cursor, expand: 'usage' })),
     orders: {
@@ -189,7 +189,7 @@ const create = ({ id: org, name, seller }, plans) => change({
   call(v) {
     const owner = v.owner.trim();
     const call = update({ org, owner }, { name: v.name || undefined, plan: v.plan || undefined, anchor_day: +v.anchor_day || undefined });
-    return { ...call, send: (warn) => refuseExisting(org, owner).then(() => call.send(warn)) };
+    return { ...call, send: (hear) => refuseExisting(org, owner).then(() => call.send(hear)) };
   },
   command: (v) => command({ org, owner: v.owner.trim() || 'OWNER' }, flag('name', v.name), flag('plan', v.plan), flag('anchor-day', v.anchor_day)),
   done({ owner }) {
@@ -238,7 +238,7 @@ const without = (o, policy) => o.overrides.filter((v) => v.policy !== policy);
  * @param {Owner} o @param {(o: Owner, values: Values) => Owner['overrides']} next @returns {Pick<Change<Owner>, 'call' | 'command'>}
  */
 const changeOverrides = (o, next) => ({
-  call: (v) => ({ ...update(o, { overrides: next(o, v) }), send: async (warn) => update(o, { overrides: next(await loadOwner(organizationID(), o.owner), v) }).send(warn) }),
+  call: (v) => ({ ...update(o, { overrides: next(o, v) }), send: async (hear) => update(o, { overrides: next(await loadOwner(organizationID(), o.owner), v) }).send(hear) }),
   command(v) {
     const all = next(o, v);
     if (!all.length) return command(o, '--clear=overrides');

@@ -100,8 +100,8 @@ export const gapNotes = (gaps) => gaps.map((g) => note(`Counts from ${minute(g.f
 /** @param {Usage['quotas']} quotas */
 export const quotaTable = (quotas) => table('Quotas', quotas, [
   ['Policy', 3, (q) => [q.policy, q.route && ` at ${q.route}`]],
-  ['Remaining', 5, (q) => [
-    `${number(q.remaining)} of ${number(q.limit)}`, bar(q.limit - q.remaining, q.remaining, q.limit), q.in_doubt > 0 && small(`${number(q.in_doubt)} more are in doubt`),
+  ['Used', 5, (q) => [
+    `${number(q.limit - q.remaining)} of ${number(q.limit)}`, bar(q.limit - q.remaining, q.remaining, q.limit), q.in_doubt > 0 && small(`including ${number(q.in_doubt)} in doubt`),
   ]],
   ['Resets', 4, (q) => time(q.reset_at, minute)],
 ]);
