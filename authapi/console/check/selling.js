@@ -120,6 +120,8 @@ async function helpCustomer(visitor, name) {
     await click('business');
     await visitor.see('A refill does not follow the plan');
     await click('Set plan');
+    const outcome = await visitor.acknowledge();
+    if (visitor === visitors[0]) assert.match(outcome, /Warning: .*does not follow the plan/);
     await visitor.see('business (current)');
   });
   await spend(key, 1, 200);
@@ -225,7 +227,10 @@ try {
     }
   }
   console.log('ok   operators and support explain a refusal, raise a plan, add credits and cancel, each in three clicks');
-  await tutorial(support, 'cus_1', (...step) => support.change(...step));
+  await tutorial(support, 'cus_1', async (...step) => {
+    await support.change(...step);
+    await support.acknowledge();
+  });
   await tutorial(operator, 'cus_2', async (button, values) => {
     await operator.begin(button, values);
     await cluster.shell(await operator.copy('The same in a shell'));

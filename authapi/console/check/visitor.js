@@ -149,6 +149,14 @@ export class Visitor {
     assert.deepEqual(await this.page.locator('dialog [role=alert]').allInnerTexts(), []);
   }
 
+  /** Waits for a dialog's outcome. If the dialog stays open to show it, this closes the dialog and returns its text. */
+  async acknowledge() {
+    await this.page.locator('dialog[open] figure[aria-label="The same in a shell"]').waitFor({ state: 'detached' });
+    const [text = ''] = await this.page.locator('dialog[open]').allInnerTexts();
+    if (text) await this.press('Done');
+    return text;
+  }
+
   async ask(text) {
     await this.visit('Why?');
     await this.see('Paste what you have');
