@@ -43,6 +43,7 @@ var grantsNothing = map[string]stateParts{
 		kinds: []record.Kind{record.PastName, record.NameClaims, record.Tombstone, record.EarlierSecret, record.Denial, record.Block, record.BlockNote},
 		userFields: []string{
 			"DisabledAt", "DeletedAt", "EmailFromProvider", "MustVerify", "EmailVersion", "TOTPStep", "WrongCodes", "PasswordVersion", "KeysRevokedAt",
+			"KeepSellerKeys", // it makes DisabledAt refuse less, and only an operator can set it
 		},
 	},
 	"of no use without a credential":   {kinds: []record.Kind{record.Org, record.Owner, record.Metadata, record.Quota, record.Reset}},

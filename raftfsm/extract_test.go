@@ -298,6 +298,10 @@ func TestImportBackup_UserGetsOnlyTheWaysInThatTheDeletionEnded(t *testing.T) {
 		}, change: func(user *state.User) state.Command {
 			return state.SetSecondFactor{UserID: user.ID, OldFactorAt: 5, SealedSeed: []byte("new"), At: 6}
 		}},
+		{name: "has left", want: func(user *state.User) { user.DisabledAt, user.KeepSellerKeys = 7, true }, change: func(user *state.User) state.Command {
+			u.Must(state.RaiseLevel{Level: state.Level12}) // so this case must be the last
+			return state.SetUserDisabled{UserID: user.ID, Disabled: true, At: 7, KeepSellerKeys: true}
+		}},
 	} {
 		name := fmt.Sprint("user", i)
 		id := "usr_" + name

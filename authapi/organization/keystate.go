@@ -34,7 +34,7 @@ func (s *KeyStates) Apply(k *state.APIKey) (err error) {
 	if err != nil {
 		return err
 	}
-	auth := state.KeyAuth{Key: *k, Organization: org, Disabled: makers.Disabled || makers.TooLong, TooLong: makers.TooLong}
+	auth := state.KeyAuth{Key: *k, Organization: org, Disabled: makers.UserStops(org) || makers.TooLong, TooLong: makers.TooLong}
 	if auth.Owner, err = cluster.OwnerOf(s.from, k.OrganizationID, k.Owner); err != nil {
 		return err
 	}

@@ -33,7 +33,8 @@ func (v *View) KeyAuth(hash [32]byte) (auth *state.KeyAuth, err error) {
 			return err
 		}
 		makers.Bind(key)
-		found.auth.Disabled, found.auth.TooLong, found.auth.Makers = makers.Disabled || makers.TooLong, makers.TooLong, makers.Makers
+		found.auth.Disabled = makers.UserStops(found.auth.Organization) || makers.TooLong
+		found.auth.TooLong, found.auth.Makers = makers.TooLong, makers.Makers
 		if key.Owner != "" && found.org.Owners > 0 { // the first record raises the epoch, so the cached count is good enough
 			if found.auth.Owner, err = find[state.Owner](r, Owner.Pair(key.OrganizationID, key.Owner)); err != nil {
 				return err

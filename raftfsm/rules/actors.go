@@ -56,7 +56,7 @@ func mayAct(b *batch.Batch, actor state.Actor, org string) (grants *[]string, ok
 		}
 		// A chain of makers that is too long disables nothing here: such keys are invalid in any case (View.KeyAuth), and
 		// entries older than that bound must apply as they did.
-		auth := state.KeyAuth{Key: *key, Organization: live, Owner: storedOwner(b, org, key.Owner), Disabled: makers.Disabled}
+		auth := state.KeyAuth{Key: *key, Organization: live, Owner: storedOwner(b, org, key.Owner), Disabled: makers.UserStops(live)}
 		if auth.Resolve(b.At.Time) != state.KeyEnabled {
 			return nil, false
 		}

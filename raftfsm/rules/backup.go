@@ -86,7 +86,8 @@ func importBackupUser(b *batch.Batch, row *state.BackupRow) byte {
 		return rowUnfinished
 	}
 	if old != nil {
-		user.DisabledAt, user.KeysRevokedAt = old.DisabledAt, max(old.KeysRevokedAt, user.KeysRevokedAt)
+		user.DisabledAt, user.KeepSellerKeys = old.DisabledAt, old.KeepSellerKeys
+		user.KeysRevokedAt = max(old.KeysRevokedAt, user.KeysRevokedAt)
 	}
 	identities, restricted := keepValidWays(b, &user, row.Identities, row.Take)
 	takeEmail(b, user.Email, row.Take)

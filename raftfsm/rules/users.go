@@ -43,7 +43,7 @@ func deleteUser(b *batch.Batch, c state.DeleteUser) state.Result {
 	// The id stays taken, and whatever refers to it finds that the account is gone; what was the person's does not stay.
 	b.Store(record.User.Key(user.ID), state.User{
 		ID: user.ID, CreatedAt: user.CreatedAt, DeletedAt: at, PersonalOrg: user.PersonalOrg, KeysRevokedAt: user.KeysRevokedAt,
-		DisabledAt: user.DisabledAt,
+		DisabledAt: user.DisabledAt, KeepSellerKeys: user.KeepSellerKeys,
 	})
 	b.Touch(state.OnRecord(user.ID))
 	batch.Audit(b, c.Audit)
@@ -98,14 +98,18 @@ func leaveAll(b *batch.Batch, user *state.User, at int64, byOperator bool) (coun
 
 func setUserDisabled(b *batch.Batch, c state.SetUserDisabled) state.Result {
 	user := batch.Load[state.User](b, record.User.Key(c.UserID))
+	keep := c.Disabled && c.KeepSellerKeys
 	switch {
 	case user == nil, user.DeletedAt != 0 && user.DisabledAt == 0:
 		return batch.Refuse(state.CodeNotFound)
-	case c.Disabled == (user.DisabledAt != 0):
+	case c.Disabled == (user.DisabledAt != 0) && keep == user.KeepSellerKeys:
 		return state.Result{}
 	}
-	user.DisabledAt = 0
-	if c.Disabled {
+	user.KeepSellerKeys = keep
+	switch {
+	case !c.Disabled:
+		user.DisabledAt = 0
+	case user.DisabledAt == 0:
 		user.DisabledAt = max(c.At, 1)
 		// Enabled again, the user signs in again: what was issued before is not to come back.
 		endAll(b, user.ID, "", user.DisabledAt, c.Reason)

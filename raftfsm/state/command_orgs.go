@@ -99,6 +99,8 @@ type SetUserDisabled struct {
 	At       int64        `cbor:"3,keyasint"`
 	Reason   string       `cbor:"4,keyasint"` // of the sessions' end
 	Audit    []AuditEvent `cbor:"5,keyasint"`
+	// KeepSellerKeys replaces [User.KeepSellerKeys], even if the user is already disabled. It counts only with Disabled.
+	KeepSellerKeys bool `cbor:"120,keyasint,omitempty" level:"12"`
 }
 
 func (UpdateOrg) CommandType() uint16       { return TypeUpdateOrg }

@@ -42,6 +42,9 @@ type User struct {
 	MustVerify bool `cbor:"101,keyasint,omitempty" level:"10"`
 	// EmailVersion rises with each change of Email, so that a code does not come back with a previous address.
 	EmailVersion int64 `cbor:"102,keyasint,omitempty" level:"10"`
+
+	// KeepSellerKeys is true if the user is disabled, but the user's keys in sellers keep working. A deletion keeps it.
+	KeepSellerKeys bool `cbor:"120,keyasint,omitempty" level:"12"`
 }
 
 // Identity ties an account to a subject of an OAuth provider. Unique by (Provider, Subject).
@@ -198,7 +201,7 @@ type APIKey struct {
 type KeyAuth struct {
 	Key          APIKey        // restricted by its makers (Lineage.Bind); LastUsedAt and Metadata are not filled in
 	Organization *Organization // nil if there is no record of it; Name and Metadata are not filled in
-	// Disabled is true while the user from whom the key descends is disabled, or if the chain of makers is longer than
+	// Disabled is true while [Lineage.UserStops] the key, or if the chain of makers is longer than
 	// MaxKeyChain. A deleted account disables nothing, because the key belongs to the organization.
 	Disabled bool
 	// TooLong is true if the length of the chain is the reason for Disabled.

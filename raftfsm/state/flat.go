@@ -209,6 +209,8 @@ func (u *User) read(r *flatReader, field uint64) {
 		u.MustVerify = r.bool()
 	case 102:
 		u.EmailVersion = r.int()
+	case 120:
+		u.KeepSellerKeys = r.bool()
 	default:
 		r.failed = true
 	}

@@ -132,6 +132,7 @@ const (
 	//   - A route in the live settings can have parent and bypasses.
 	//   - The live settings can have scopes.self_service.
 	//   - The entry of a negative grant names the grants that it has taken from.
+	//   - A disabled user's keys in sellers can keep working.
 	Level12 = 12
 )
 

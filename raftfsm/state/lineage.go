@@ -21,7 +21,7 @@ const (
 // Restrictions are applied on each read and are not written to the descendants' records: a key may have made a million others,
 // and one log entry could not change them all.
 type Lineage struct {
-	Disabled  bool  // the user at the beginning is disabled
+	Disabled  bool  // the user at the beginning is disabled; see UserStops
 	TooLong   bool  // more than MaxKeyChain keys made each other: the last one is invalid
 	RevokedAt int64 // one of the makers was revoked together with what it made; 0: none
 	ExpiresAt int64 // the keys end at this time at the latest; 0: no such bound
@@ -34,10 +34,11 @@ type Lineage struct {
 	// UserID is the id of the user at the beginning; "" for none.
 	UserID string
 
-	keysRevokedAt int64        // that of the user
-	interruptedAt int64        // the latest of the makers
-	suspensions   []suspension // the nearest last
-	terms         *terms       // nil unless the direct maker has an owner
+	keepSellerKeys bool         // that of the user
+	keysRevokedAt  int64        // that of the user
+	interruptedAt  int64        // the latest of the makers
+	suspensions    []suspension // the nearest last
+	terms          *terms       // nil unless the direct maker has an owner
 }
 
 // LineageOf follows the chain of makers, starting at the id of a user or a key. The functions user and key look up an id, and
@@ -51,7 +52,7 @@ func LineageOf(maker string, user func(id string) *User, key func(id string) *AP
 			l.Makers = append(l.Makers, OnRecord(maker))
 		}
 		if u := findMaker(maker, user); u != nil {
-			l.Disabled = u.DisabledAt != 0
+			l.Disabled, l.keepSellerKeys = u.DisabledAt != 0, u.KeepSellerKeys
 			l.UserID, l.keysRevokedAt = strings.Clone(u.ID), u.KeysRevokedAt
 		} else if maker != "" {
 			k = key(maker)
@@ -67,6 +68,12 @@ func LineageOf(maker string, user func(id string) *User, key func(id string) *AP
 		l = l.through(k)
 	}
 	return l
+}
+
+// UserStops reports whether the user at the beginning is disabled in a way that stops keys in an organization. org may be nil.
+func (l *Lineage) UserStops(org *Organization) bool {
+	kept := l.keepSellerKeys && org != nil && org.Seller
+	return l.Disabled && !kept
 }
 
 func findMaker(id string, user func(id string) *User) *User {
