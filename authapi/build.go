@@ -135,6 +135,7 @@ func (s *Server) buildHandlers() {
 	s.organizations = organization.New(organization.Config{
 		State: cfg.State, Cluster: s.cluster, Credentials: s.credentials, Settings: s.edge, Idempotency: s.idempotency,
 		Exports: s.exports, Mail: s.mail, Limits: cfg.Limits, KeyUsage: keyUsage, Clock: cfg.Clock, Logger: cfg.Logger, Auth: cfg.Auth, HTTP: listener,
+		MayRegister: func() error { return s.accounts.MayRegister() }, // s.accounts is made later
 	})
 	askQuotas := func(ctx context.Context, buckets []policy.SubjectBucket) []*policy.Exact {
 		return s.explain.Quotas(ctx, buckets) // s.explain is made last

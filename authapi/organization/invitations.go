@@ -96,16 +96,47 @@ func senderEmail(sender *state.User) string {
 }
 
 // endedReason returns why an invitation that has not expired has ended, or "" if it is open.
-func endedReason(i *state.Invitation, sender *state.User, now time.Time) string {
+// sender and member are those of the user who has sent it, or nil.
+func endedReason(from cluster.State, i *state.Invitation, sender *state.User, member *state.Membership, now time.Time) (string, error) {
 	switch {
 	case sender != nil && sender.DeletedAt != 0: // it comes first, because the deletion has erased the password's version
-		return "sender_deleted"
-	case i.Open(sender, now.UnixMilli()):
-		return ""
+		return "sender_deleted", nil
 	case i.KeyRotated:
-		return "key_rotated"
+		return "key_rotated", nil
+	case !i.Open(sender, now.UnixMilli()):
+		return "password_changed", nil
+	case i.By.Operator, userMayStillInvite(i, sender, member):
+		return "", nil
 	}
-	return "password_changed"
+	if may, err := keyMayStillInvite(from, i, now); may || err != nil {
+		return "", err
+	}
+	return "sender_not_allowed", nil
+}
+
+// userMayStillInvite and keyMayStillInvite ask what the state machine asks about the sender when an invitation is accepted.
+func userMayStillInvite(i *state.Invitation, sender *state.User, member *state.Membership) bool {
+	if sender == nil || sender.DisabledAt != 0 || member == nil {
+		return false
+	}
+	return slices.Contains(i.By.Roles, member.Role) && (i.Role != state.RoleOwner || member.Role == state.RoleOwner)
+}
+
+func keyMayStillInvite(from cluster.State, i *state.Invitation, now time.Time) (bool, error) {
+	if i.By.KeyID == "" {
+		return false, nil
+	}
+	key, err := from.Key(i.By.KeyID)
+	if err != nil || key == nil {
+		return false, err
+	}
+	if err := NewKeyStates(from, now).Apply(key); err != nil {
+		return false, err
+	}
+	if key.State(now.UnixMilli()) != state.KeyEnabled || !state.ScopeCovers(key.Scopes, i.By.Scopes) {
+		return false, nil
+	}
+	return i.Role != state.RoleAdmin || (state.ScopeAllows(key.Scopes, "*") && key.Bounds().Networks == ""), nil
 }
 
 // IncludesEnded reads the parameter include_ended. A client must ask for ended invitations, because older clients take every listed
@@ -221,8 +252,11 @@ func ShowInvitations(from cluster.State, found []state.Invitation, now time.Time
 		if err != nil {
 			return nil, err
 		}
-		reason := endedReason(&i, sender, now)
 		membership, err := from.Membership(org.ID, i.By.UserID)
+		if err != nil {
+			return nil, err
+		}
+		reason, err := endedReason(from, &i, sender, membership, now)
 		if err != nil {
 			return nil, err
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"sluice/authapi"
 	"sluice/authapi/apitest"
 	"sluice/raftfsm/state"
 )
@@ -177,4 +178,65 @@ func TestInvitations_HideTheAddressOfAFormerMember(t *testing.T) {
 	e.Want(inviteAddress(e, admin.Token, team, "jo@example.com"), 201, "")
 	e.Want(e.Send("DELETE", path+"/members/"+admin.ID, owner.Token, nil), 204, "")
 	wantColumn(e, path+"/invitations", owner.Token, "email", "sender_email", object{"jo@example.com": nil})
+}
+
+func TestInvitations_AreListedOnlyIfTheyCanBeAccepted(t *testing.T) {
+	t.Parallel()
+	e := apitest.StartAccounts(t, nil)
+	for _, byKey := range []bool{false, true} {
+		for _, change := range []string{"none", "removed", "demoted", "disabled", "key disabled", "key narrowed"} {
+			owner, admin, guest := e.Register(), verifiedUser(e), verifiedUser(e)
+			org := e.Team(owner)
+			e.Join(admin, org, state.RoleAdmin)
+			key, credential := e.CreateKey(admin.Token, org, "*"), admin.Token
+			if byKey {
+				credential = apitest.SecretOf(key)
+			}
+			e.Want(inviteAddress(e, credential, org, guest.Email), 201, "")
+			path, ends := apitest.OrganizationsPath+org, false
+			switch change {
+			case "removed":
+				e.Want(e.Send("DELETE", path+"/members/"+admin.ID, owner.Token, nil), 204, "")
+				ends = !byKey
+			case "demoted":
+				e.Want(e.Send("PATCH", path+"/members/"+admin.ID, owner.Token, object{"role": "member"}), 200, "")
+				ends = !byKey
+			case "disabled":
+				if _, err := e.Server.SetUserDisabled(t.Context(), apitest.Operator, admin.ID, true, ""); err != nil {
+					t.Fatal(err)
+				}
+				ends = true
+			case "key disabled":
+				e.PatchKey(owner.Token, key, object{"enabled": false})
+				ends = byKey
+			case "key narrowed":
+				e.PatchKey(owner.Token, key, object{"scopes": []string{"events:read"}})
+				ends = byKey
+			}
+			reason, listed, status := any(nil), 1, 200
+			if ends {
+				reason, listed, status = "sender_not_allowed", 0, 409
+			}
+			wantColumn(e, path+"/invitations?include_ended=true", owner.Token, "email", "ended_reason", object{guest.Email: reason})
+			wantListed(e, ownInvitations, guest.Token, listed)
+			if got := accept(e, guest, org).Status; got != status {
+				t.Errorf("%s, by a key %v: accepting got %d, want %d", change, byKey, got, status)
+			}
+		}
+	}
+}
+
+func TestInviteAddress_TheMailOffersSignUpOnlyIfRegistrationIsOpen(t *testing.T) {
+	t.Parallel()
+	e, inbox := startInviting(t)
+	owner := verifiedUser(e)
+	for closed, want := range map[bool]string{false: "sign in or sign up", true: "ask the site's operators"} {
+		if err := e.Server.SetLive(authapi.LiveConfig{RegistrationClosed: &closed}); err != nil {
+			t.Fatal(err)
+		}
+		e.Want(inviteAddress(e, owner.Token, owner.Org, "jo@example.com"), 201, "")
+		if text := inbox.Next("jo@example.com").Text; !strings.Contains(text, want) {
+			t.Errorf("closed %v: want %q in\n%s", closed, want, text)
+		}
+	}
 }

@@ -100,13 +100,14 @@ func (s *Service) userBehindKey(keyID string) (string, error) {
 const invitationText = `You are invited to join %s at %s, with the role %s.
 %s
 
-To accept, sign in or sign up with the address that received this mail.
+%s
 Begin at this link:
 
 %s
 
 The invitation expires on %s.
-It ends earlier if it is withdrawn, or if the sender's password or key changes.
+It ends earlier if it is withdrawn, if the sender's password or key changes,
+or if the sender may no longer invite.
 
 Anyone can give an organization any name. If you did not expect this
 invitation, ignore it. Nothing happens unless you accept.
@@ -120,9 +121,14 @@ func (s *Service) invitationLetter(c *edge.Call, org *state.Organization, role s
 	if address != "" {
 		from = "The sender's verified address is <" + address + ">."
 	}
+	how := "To accept, sign in or sign up with the address that received this mail."
+	if s.cfg.MayRegister() != nil {
+		how = "To accept, sign in with the address that received this mail. You cannot\n" +
+			"sign up here. If you have no account, first ask the site's operators for one."
+	}
 	post, until := s.cfg.Mail, time.UnixMilli(invitationEnd(c)).UTC().Format("2 January 2006, 15:04 UTC")
 	return "You are invited at " + post.Site(),
-		fmt.Sprintf(invitationText, s.nameInMail(org), post.Site(), role, from, post.Link(mailing.Invitation, ""), until)
+		fmt.Sprintf(invitationText, s.nameInMail(org), post.Site(), role, from, how, post.Link(mailing.Invitation, ""), until)
 }
 
 // nameInMail describes an organization. A personal one has its owner's username until it is renamed, and mails name no username.

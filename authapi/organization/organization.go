@@ -61,6 +61,7 @@ type Config struct {
 	Exports     *queue.Semaphore
 	Mail        *mailing.Service
 	KeyUsage    KeyUsage
+	MayRegister func() error // returns an error while registration is closed
 	Clock       cluster.Clock
 	Logger      *slog.Logger
 
