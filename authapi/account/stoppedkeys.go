@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"sluice/authapi/organization"
+	"sluice/authapi/web"
 	"sluice/raftfsm/state"
 )
 
@@ -38,29 +39,102 @@ func (s *StoppedKeys) Described(what string) *StoppedKeys {
 	return s
 }
 
-// KeysStoppedWith returns the keys that stop if a user is disabled, or nil. It reads about MaxKeysScanned keys at most. It never
-// fails, because nothing may keep an account from being disabled.
-func (s *Service) KeysStoppedWith(userID string, now time.Time) *StoppedKeys {
-	const what = "keys that descend from this user, and stop working too"
+// The next three functions read about MaxKeysScanned keys at most. They never fail, because nothing may keep an account from being
+// disabled.
+
+// KeysStoppedWith returns the keys that stop if a user is disabled, or nil.
+func (s *Service) KeysStoppedWith(userID string, keepSellerKeys bool, now time.Time) *StoppedKeys {
 	stopped := &StoppedKeys{IDs: []string{}}
+	stops := func(org *state.Organization) bool { return !keepSellerKeys || !org.Seller }
+	stopped.Complete = s.eachKeyOf(userID, now, stops, func(k *state.APIKey, descends bool) {
+		if descends && k.State(now.UnixMilli()) == state.KeyEnabled {
+			stopped.Add(k.ID)
+		}
+	})
+	return stopped.Described("keys that descend from this user, and stop working too")
+}
+
+// SellerKeysOf returns the keys about which [state.User.KeepSellerKeys] decides, or nil.
+func (s *Service) SellerKeysOf(userID string, now time.Time) *StoppedKeys {
+	found := &StoppedKeys{IDs: []string{}}
+	sells := func(org *state.Organization) bool { return org.Seller }
+	found.Complete = s.eachKeyOf(userID, now, sells, func(k *state.APIKey, descends bool) {
+		keyState := k.State(now.UnixMilli())
+		stoppedByUser := keyState == state.KeyDisabled && k.DisabledBy == state.ByUser
+		if descends && (keyState == state.KeyEnabled || stoppedByUser) {
+			found.Add(k.ID)
+		}
+	})
+	return found.Described("keys in sellers that descend from this user, including customers' keys")
+}
+
+// SeenKeys are the working keys whose secrets a user has seen.
+type SeenKeys struct {
+	APIKeys []StandingKey `json:"api_keys"`
+	More    bool          `json:"more"` // there may be more
+	Detail  string        `json:"detail"`
+}
+
+// KeysSeenBy returns the working keys whose secrets a user got by creating or rotating them, or nil. Unless the user has only left,
+// it adds the keys that were created with a secret from such a rotation, because a thief may have created them.
+func (s *Service) KeysSeenBy(user *state.User, now time.Time) *SeenKeys {
+	seen := &SeenKeys{APIKeys: []StandingKey{}, Detail: "these keys still work, and the user may know their secrets: rotate them"}
+	everywhere := func(*state.Organization) bool { return true }
+	complete := s.eachKeyOf(user.ID, now, everywhere, func(k *state.APIKey, _ bool) {
+		replaced := k.RotatedAt != 0 && k.PreviousUntil <= now.UnixMilli()
+		created := k.CreatedBy == user.ID && !replaced
+		rotated := k.RotatedBy == user.ID && (k.RotatedAt != 0 || !user.KeepSellerKeys)
+		switch {
+		case !created && !rotated, k.State(now.UnixMilli()) != state.KeyEnabled:
+		case len(seen.APIKeys) == maxStandingKeys:
+			seen.More = true
+		default:
+			seen.APIKeys = append(seen.APIKeys, StandingKey{k.ID, k.Name, k.Prefix, k.OrganizationID, web.FormatTime(k.CreatedAt)})
+		}
+	})
+	seen.More = seen.More || !complete
+	switch {
+	case len(seen.APIKeys) > 0:
+	case complete:
+		return nil
+	default:
+		seen.Detail = "there are too many keys to find those whose secrets the user has seen: look for them in the audit log, and rotate them"
+	}
+	return seen
+}
+
+// eachKeyOf visits the keys that descend from a user, or that the user has last rotated, in the selected organizations. Each key has been
+// through [organization.KeyStates.Apply]. It reports whether it has read all keys.
+func (s *Service) eachKeyOf(userID string, now time.Time, selected func(*state.Organization) bool, visit func(k *state.APIKey, descends bool)) bool {
 	current, former, err := s.organizationsOf(userID, nil)
 	if err != nil {
-		return stopped.Described(what)
+		return false
+	}
+	var organizations []string
+	for _, id := range slices.Concat(current, former) {
+		org, err := s.state.Organization(id)
+		if err != nil {
+			return false
+		}
+		if org != nil && selected(org) {
+			organizations = append(organizations, id)
+		}
 	}
 	states, scanned := organization.NewKeyStates(s.state, now), 0
-	descends := func(_ *state.APIKey, maker string) bool { return maker == userID }
-	err = s.searchKeys(slices.Concat(current, former), descends, func(keys []state.APIKey, read int) (bool, error) {
+	concerned := func(k *state.APIKey, maker string) bool { return maker == userID || k.RotatedBy == userID }
+	err = s.searchKeys(organizations, concerned, func(keys []state.APIKey, read int) (bool, error) {
 		for _, k := range keys {
+			makers, err := states.Makers(&k)
+			if err != nil {
+				return false, err
+			}
 			if err := states.Apply(&k); err != nil {
 				return false, err
 			}
-			if k.State(now.UnixMilli()) == state.KeyEnabled {
-				stopped.Add(k.ID)
-			}
+			visit(&k, makers.UserID == userID)
 		}
 		scanned += read
 		return scanned < organization.MaxKeysScanned, nil
 	})
-	stopped.Complete = err == nil && scanned < organization.MaxKeysScanned
-	return stopped.Described(what)
+	return err == nil && scanned < organization.MaxKeysScanned
 }

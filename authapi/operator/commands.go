@@ -46,6 +46,12 @@ type User struct {
 	Remaining []string `json:"remaining_organizations,omitempty"`
 	// AffectedKeys is set if disabling the user has stopped keys.
 	AffectedKeys *account.StoppedKeys `json:"affected_keys,omitempty"`
+	// KeepSellerKeys is true if the user is disabled, but the user's keys in sellers keep working.
+	KeepSellerKeys bool `json:"keep_seller_keys,omitempty"`
+	// SellerKeys are the keys about which KeepSellerKeys decides. Only [Repairs.FindUserWithKeys] sets it.
+	SellerKeys *account.StoppedKeys `json:"seller_keys,omitempty"`
+	// SeenKeys is set if the user has been disabled, and has seen secrets that still work.
+	SeenKeys *account.SeenKeys `json:"seen_keys,omitempty"`
 }
 
 // Membership is one organization of a user.
@@ -144,7 +150,7 @@ func (s *Service) operatorUser(user *state.User) (User, error) {
 	u := User{
 		ID: user.ID, Username: user.Username, Email: user.Email, CreatedAt: web.FormatTime(user.CreatedAt), DisabledAt: web.TimeOrNull(user.DisabledAt),
 		DeletedAt: web.TimeOrNull(user.DeletedAt), HasPassword: password != "", Organizations: []Membership{}, SecondFactor: user.FactorAt != 0,
-		EmailVerified: user.EmailVerified, MustVerifyEmail: s.cfg.Auth.MustVerify(user),
+		EmailVerified: user.EmailVerified, MustVerifyEmail: s.cfg.Auth.MustVerify(user), KeepSellerKeys: user.KeepSellerKeys,
 	}
 	identities, err := s.state.IdentitiesOf(user.ID)
 	if err != nil {
@@ -172,39 +178,6 @@ func (s *Service) operatorUser(user *state.User) (User, error) {
 
 // maxNote bounds an operator's note, in bytes.
 const maxNote = 500
-
-// SetUserDisabled disables or enables a user. Disabling ends the user's sessions and suspends the user's keys. note goes into
-// the audit log and may be "".
-func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string, disabled bool, note string) (User, error) {
-	if err := checkNote(note); err != nil {
-		return User{}, err
-	}
-	user, err := s.lookUpUser(name)
-	if err != nil {
-		return User{}, operatorError(err)
-	}
-	now := s.clock()
-	event := "user.enabled"
-	var stopped *account.StoppedKeys
-	if disabled {
-		event, stopped = "user.disabled", s.accounts.KeysStoppedWith(user.ID, now)
-	}
-	ctx, cancel := s.operatorContext(ctx)
-	defer cancel()
-	_, err = s.cluster.Propose(ctx, state.SetUserDisabled{
-		UserID: user.ID, Disabled: disabled, At: now.UnixMilli(), Reason: account.EndDisabled,
-		Audit: []state.AuditEvent{by.event(now, event, user.PersonalOrg, cluster.KindUser, user.ID, noted(note)...)},
-	})
-	if err != nil {
-		return User{}, operatorError(err)
-	}
-	if user, err = s.state.User(user.ID); err != nil {
-		return User{}, err
-	}
-	changed, err := s.operatorUser(user)
-	changed.AffectedKeys = stopped
-	return changed, err
-}
 
 // newOneTime returns a one-time password and its hash. It has its own deadline, so that a slow hash takes no time from the
 // change that follows.

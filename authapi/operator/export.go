@@ -40,6 +40,8 @@ type exportedUser struct {
 	CreatedAt   string  `json:"created_at"`
 	DisabledAt  *string `json:"disabled_at"`
 	PersonalOrg string  `json:"personal_organization_id"`
+	// KeepSellerKeys is left out if it is false, because an import of 0.11.0 refuses the field.
+	KeepSellerKeys bool `json:"keep_seller_keys,omitempty"`
 	// Metadata is that of the personal organization, which an import makes from this line.
 	Metadata state.Metadata `json:"metadata,omitempty"`
 }
@@ -135,6 +137,7 @@ func exportUser(u *state.User) exportedUser {
 	return exportedUser{
 		Type: "user", ID: u.ID, Username: u.Username, Email: u.Email, Verified: u.EmailVerified, HasPassword: u.PasswordHash != "",
 		CreatedAt: web.FormatTime(u.CreatedAt), DisabledAt: web.TimeOrNull(u.DisabledAt), PersonalOrg: u.PersonalOrg,
+		KeepSellerKeys: u.KeepSellerKeys,
 	}
 }
 

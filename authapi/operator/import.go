@@ -75,11 +75,12 @@ type importLine struct {
 	Type string `json:"type"`
 	ID   string `json:"id"`
 
-	Username     string `json:"username"`
-	Email        string `json:"email"`
-	Verified     *bool  `json:"email_verified"`
-	PasswordHash string `json:"password_hash"`
-	DisabledAt   string `json:"disabled_at"`
+	Username       string `json:"username"`
+	Email          string `json:"email"`
+	Verified       *bool  `json:"email_verified"`
+	PasswordHash   string `json:"password_hash"`
+	DisabledAt     string `json:"disabled_at"`
+	KeepSellerKeys *bool  `json:"keep_seller_keys"`
 
 	Name           string                      `json:"name"`
 	Owner          string                      `json:"owner"`

@@ -13,7 +13,7 @@ import (
 var lineFields = map[string][]string{
 	"user": {
 		"id", "username", "email", "email_verified", "password_hash", "disabled_at", "created_at", "metadata", "personal_organization_id",
-		"has_password",
+		"has_password", "keep_seller_keys",
 	},
 	"api_key": append(organization.KeyFieldNames(),
 		"id", "name", "organization_id", "sha256", "key", "prefix", "scopes", "environment", "expires_at", "revoked_at",

@@ -82,6 +82,14 @@ func (s *Service) importUserRow(l *importLine, fields []string, created int64) (
 			return line, "disabled_at: " + detail
 		}
 	}
+	user.KeepSellerKeys = valueOf(l.KeepSellerKeys)
+	switch {
+	case !user.KeepSellerKeys:
+	case user.DisabledAt == 0:
+		return line, "keep_seller_keys: needs disabled_at"
+	case s.state.Level() < state.Level12:
+		return line, "keep_seller_keys: cannot be imported until all nodes run this version"
+	}
 	line.row.User, line.givesID = &user, l.ID != "" || l.PersonalOrg != ""
 	line.row.Organization = &state.Organization{ID: user.PersonalOrg, Name: user.Username, Personal: true, Metadata: metadata, CreatedAt: created}
 	return line, ""

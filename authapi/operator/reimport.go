@@ -266,10 +266,12 @@ func (r *reimport) compareUser(line *importedRow, stored state.ImportRow, sure b
 			Audit: r.events("user.password_changed", old.PersonalOrg, cluster.KindUser, old.ID),
 		})
 	}
+	// An old export must neither stop customers' keys nor bring a thief's keys back.
+	d.note("keep_seller_keys", line.has("keep_seller_keys") && old.DisabledAt != 0 && user.KeepSellerKeys != old.KeepSellerKeys, false)
 	if disable := user.DisabledAt != 0; d.note("disabled_at", line.has("disabled_at") && disable != (old.DisabledAt != 0), disable) {
-		old.DisabledAt = user.DisabledAt
+		old.DisabledAt, old.KeepSellerKeys = user.DisabledAt, user.KeepSellerKeys
 		cmds = append(cmds, state.SetUserDisabled{
-			UserID: old.ID, Disabled: true, At: r.s.clock().UnixMilli(), Reason: account.EndDisabled,
+			UserID: old.ID, Disabled: true, At: r.s.clock().UnixMilli(), Reason: account.EndDisabled, KeepSellerKeys: user.KeepSellerKeys,
 			Audit: r.events("user.disabled", old.PersonalOrg, cluster.KindUser, old.ID),
 		})
 	}

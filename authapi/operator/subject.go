@@ -127,7 +127,12 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 		return policy.Subject{}, err
 	}
 	out := policy.Subject{Kind: cluster.KindKey, ID: k.ID, OrganizationID: k.OrganizationID}
-	if err := organization.NewKeyStates(s.state, a.Now).Apply(k); err != nil {
+	states := organization.NewKeyStates(s.state, a.Now)
+	makers, err := states.Makers(k)
+	if err != nil {
+		return policy.Subject{}, err
+	}
+	if err := states.Apply(k); err != nil {
 		return policy.Subject{}, err
 	}
 	switch k.State(a.Now.UnixMilli()) {
@@ -136,9 +141,13 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 	case state.KeyExpired:
 		out.Note = "the key has expired, so every request with it gets a 401"
 	case state.KeyDisabled:
-		out.Note = "the key is disabled, so every request with it gets a 401"
-		if k.DisabledBy == state.ByOwner {
+		switch k.DisabledBy {
+		case state.ByOwner:
 			out.Note = noteOwnerDisabled
+		case state.ByUser:
+			out.Note = noteUserDisabled(makers.UserID, org)
+		default:
+			out.Note = "the key is disabled, so every request with it gets a 401"
 		}
 	}
 	out.Rejected = out.Note != ""
@@ -146,6 +155,14 @@ func (s *Service) keySubject(k *state.APIKey) (policy.Subject, error) {
 }
 
 const noteOwnerDisabled = "the owner is disabled, so every request with its keys gets a 403"
+
+func noteUserDisabled(userID string, org *state.Organization) string {
+	note := "the key descends from the disabled user " + userID + ", so every request with it gets a 401"
+	if org.Seller {
+		return note + "; if that person has only left, an operator can run `sluice user disable " + userID + " --keep-seller-keys`"
+	}
+	return note + " until an operator enables that user"
+}
 
 // ownerSubject returns the subject of an owner that has a record or a key, or that is a self-service organization.
 func (s *Service) ownerSubject(organizationID, owner string) (policy.Subject, error) {

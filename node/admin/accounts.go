@@ -34,10 +34,16 @@ func userRoutes(api *authapi.Server) []adminhttp.Route {
 			return api.Repairs().CreateUser(r.Context(), adminhttp.Operator(r), in.Username, in.Email, in.Verified)
 		}),
 		adminhttp.Get(adminapi.GetUser, func(r *http.Request) (operator.User, error) {
-			return api.FindUser(r.PathValue("user"))
+			switch r.URL.Query().Get("expand") {
+			case "":
+				return api.FindUser(r.PathValue("user"))
+			case adminapi.ExpandSellerKeys:
+				return api.Repairs().FindUserWithKeys(r.PathValue("user"))
+			}
+			return operator.User{}, web.Invalid("expand", "must be "+adminapi.ExpandSellerKeys)
 		}),
-		adminhttp.JSON(adminapi.DisableUser, func(r *http.Request, in adminapi.UserStateRequest) (operator.User, error) {
-			return api.SetUserDisabled(r.Context(), adminhttp.Operator(r), r.PathValue("user"), true, in.Note)
+		adminhttp.JSON(adminapi.DisableUser, func(r *http.Request, in adminapi.DisableRequest) (operator.User, error) {
+			return api.Repairs().DisableUser(r.Context(), adminhttp.Operator(r), r.PathValue("user"), in.KeepSellerKeys, in.Note)
 		}),
 		adminhttp.JSON(adminapi.EnableUser, func(r *http.Request, in adminapi.UserStateRequest) (operator.User, error) {
 			return api.SetUserDisabled(r.Context(), adminhttp.Operator(r), r.PathValue("user"), false, in.Note)

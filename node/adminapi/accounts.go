@@ -13,8 +13,8 @@ var pageQuery = []string{"search", "limit", "cursor"}
 var (
 	ListUsers      = get[operator.Page[operator.User]]("/v1/users", Read, pageQuery...)
 	CreateUser     = post[UserRequest, operator.CreatedUser]("/v1/users", Operate)
-	GetUser        = get[operator.User]("/v1/users/{user}", Read)
-	DisableUser    = post[UserStateRequest, operator.User]("/v1/users/{user}/disable", Operate)
+	GetUser        = get[operator.User]("/v1/users/{user}", Read, "expand")
+	DisableUser    = post[DisableRequest, operator.User]("/v1/users/{user}/disable", Operate)
 	EnableUser     = post[UserStateRequest, operator.User]("/v1/users/{user}/enable", Operate)
 	ResetPassword  = post[PasswordRequest, operator.OneTimePassword]("/v1/users/{user}/password", Operate)
 	IssueResetCode = post[struct{}, operator.ResetCode]("/v1/users/{user}/reset-code", Operate)
@@ -62,8 +62,17 @@ type UserRequest struct {
 	Verified bool   `json:"email_verified,omitempty"`
 }
 
-// UserStateRequest is the body of [DisableUser] and [EnableUser].
+// UserStateRequest is the body of [EnableUser]. [DisableUser] takes it too.
 type UserStateRequest = NoteRequest
+
+// DisableRequest is the body of [DisableUser].
+type DisableRequest struct {
+	Note           string `json:"note,omitempty"`
+	KeepSellerKeys *bool  `json:"keep_seller_keys,omitempty"`
+}
+
+// ExpandSellerKeys is the value of the parameter expand with which [GetUser] counts the user's keys in sellers.
+const ExpandSellerKeys = "seller_keys"
 
 // EmailRequest is the body of [SetEmail].
 type EmailRequest struct {

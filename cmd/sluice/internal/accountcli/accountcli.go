@@ -25,7 +25,7 @@ type UserCommand struct {
 	List        userListCommand     `cmd:"" help:"List users, the oldest first."`
 	Show        userShowCommand     `cmd:"" help:"Show a user, their organizations, and the credits and debts of those they own."`
 	Delete      userDeleteCommand   `cmd:"" help:"Delete a user with the organizations that the user owns alone. Their data is erased within the hour. Requires --yes."`
-	Disable     userDisableCommand  `cmd:"" help:"Revoke a user's sessions. Refuse the user and the keys they created until the user is enabled again."`
+	Disable     userDisableCommand  `cmd:"" help:"Revoke a user's sessions. Refuse the user and the keys they created until the user is enabled again. For a colleague who leaves, add --keep-seller-keys."`
 	Enable      userEnableCommand   `cmd:"" help:"Enable a disabled user. Their keys work again; their old sessions do not."`
 	SetPassword userPasswordCommand `cmd:"" help:"Revoke a user's sessions and password. Print a one-time password, and a one-time link for each provider."`
 	SetEmail    userEmailCommand    `cmd:"" help:"Correct a user's e-mail address, or mark it as verified."`
@@ -144,49 +144,13 @@ func writeUserLine(w io.Writer, u *operator.User) error {
 	if u.MustVerifyEmail {
 		password += ", locked until the address is verified"
 	}
+	disabled := since(u.DisabledAt, "disabled")
+	if u.KeepSellerKeys {
+		disabled += ", " + sellerKeysKept
+	}
 	_, err := fmt.Fprintf(w, "%s %s <%s>, made %s, %s%s%s\n", u.ID, shell.OrDash(u.Username), u.Email, u.CreatedAt, password,
-		since(u.DisabledAt, "disabled"), since(u.DeletedAt, "deleted"))
+		disabled, since(u.DeletedAt, "deleted"))
 	return err
-}
-
-type userDisableCommand struct {
-	userArgument
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
-	adminclient.Flags
-}
-
-// Run disables the user.
-func (c *userDisableCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.setState(ctx, &c.Flags, env, adminapi.DisableUser, c.Note, "disabled")
-}
-
-type userEnableCommand struct {
-	userArgument
-	Note string `placeholder:"TEXT" help:"Reason, for the audit log."`
-	adminclient.Flags
-}
-
-// Run enables the user.
-func (c *userEnableCommand) Run(ctx context.Context, env shell.Env) error {
-	return c.setState(ctx, &c.Flags, env, adminapi.EnableUser, c.Note, "enabled")
-}
-
-// setState sends the call that disables or enables the user, and prints the new state.
-func (u userArgument) setState(ctx context.Context, f *adminclient.Flags, env shell.Env,
-	call adminapi.Call[adminapi.UserStateRequest, operator.User], note, state string) error {
-	if err := u.check(); err != nil {
-		return err
-	}
-	req := adminclient.NewRequest(call.For(u.User), adminapi.UserStateRequest{Note: note}, adminclient.DefaultTimeout)
-	user, err := adminclient.Fetch(ctx, f, env, req)
-	if err != nil {
-		return err
-	}
-	defer tellStopped(env, user.AffectedKeys)
-	return f.Print(env, user, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, "%s %s: %s\n", user.ID, user.Username, state)
-		return err
-	})
 }
 
 type userPasswordCommand struct {
@@ -289,14 +253,18 @@ func writeStanding(w io.Writer, a account.StandingAccess) error {
 	}
 	if len(a.APIKeys) > 0 {
 		fmt.Fprintln(w, "these API keys still work; --revoke-keys revokes those that the user created, and you must rotate the others:")
-		for _, k := range a.APIKeys {
-			fmt.Fprintf(w, "  %s %s in %s, made %s: %s\n", k.ID, k.Prefix, k.OrganizationID, k.CreatedAt, k.Name)
-		}
 	}
-	if a.More {
+	writeKeys(w, a.APIKeys, a.More)
+	return nil
+}
+
+func writeKeys(w io.Writer, keys []account.StandingKey, more bool) {
+	for _, k := range keys {
+		fmt.Fprintf(w, "  %s %s in %s, made %s: %s\n", k.ID, k.Prefix, k.OrganizationID, k.CreatedAt, k.Name)
+	}
+	if more {
 		fmt.Fprintln(w, "there may be more keys")
 	}
-	return nil
 }
 
 // searchQuery returns the query for the flag --search.

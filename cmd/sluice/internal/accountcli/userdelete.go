@@ -48,7 +48,10 @@ func (c *userDeleteCommand) Run(ctx context.Context, env shell.Env) error {
 	}
 	return c.Print(env, user, func(w io.Writer) error {
 		keys := "keep working"
-		if user.DisabledAt != nil {
+		switch {
+		case user.KeepSellerKeys:
+			keys = "keep working in sellers, and stay disabled elsewhere"
+		case user.DisabledAt != nil:
 			keys = "stay disabled, unless you run `sluice user enable " + user.ID + "`"
 		}
 		_, err := fmt.Fprintf(w, "%s: deleted\nif the user created keys in other organizations, they %s\n", user.ID, keys)

@@ -8,6 +8,8 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
+	"strings"
 	"time"
 
 	"sluice/authapi/web"
@@ -42,6 +44,30 @@ func (c *Client) Confirm(ctx context.Context, question string) error {
 	if !c.Asks() {
 		return nil
 	}
+	return untimed(ctx, func() error {
+		yes, err := shell.Ask(ctx, c.env, question)
+		if err == nil && !yes {
+			return errNotConfirmed
+		}
+		return err
+	})
+}
+
+// Pick asks a question that has no default, and returns an error unless the answer is one of the words. Call it only if the command
+// [Client.Asks].
+func (c *Client) Pick(ctx context.Context, question string, words ...string) (answer string, err error) {
+	err = untimed(ctx, func() error {
+		answer, err = shell.Prompt(ctx, c.env, question+" ["+strings.Join(words, "/")+"]")
+		if err == nil && !slices.Contains(words, answer) {
+			return fmt.Errorf("%w: answer %s", errNotConfirmed, strings.Join(words, " or "))
+		}
+		return err
+	})
+	return answer, err
+}
+
+// untimed stops --timeout while the user answers, and starts it again afterwards.
+func untimed(ctx context.Context, ask func() error) error {
 	if timer, ok := ctx.Value(commandTimerKey{}).(commandTimer); ok {
 		if !timer.Stop() { // the time was up before the question
 			<-ctx.Done()
@@ -49,11 +75,7 @@ func (c *Client) Confirm(ctx context.Context, question string) error {
 		}
 		defer timer.Reset(timer.timeout)
 	}
-	yes, err := shell.Ask(ctx, c.env, question)
-	if err == nil && !yes {
-		return errNotConfirmed
-	}
-	return err
+	return ask()
 }
 
 // Tell says on standard error what a large change has done, unless the user was asked before it.

@@ -121,7 +121,7 @@ func (c *keyChange) setEnabled(ctx context.Context, env shell.Env, enabled bool,
 			return err
 		}
 		if key.Enabled != enabled {
-			return fmt.Errorf("%s is still %s: enable that key too", key.ID, key.state())
+			return fmt.Errorf("%s is still %s: %s", key.ID, key.state(), key.cure())
 		}
 		defer adminclient.TellAffected(env, key.AffectedKeys)
 		return c.Print(env, &key, func(w io.Writer) error {

@@ -17,6 +17,7 @@ import (
 
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
+	"sluice/raftfsm/state"
 )
 
 // Command is `sluice key`.
@@ -224,4 +225,15 @@ func (c *keyNamesCommand) Run(ctx context.Context, env shell.Env) error {
 		})
 		return err
 	})
+}
+
+// cure says how to enable a key that something else stops.
+func (k *shownKey) cure() string {
+	switch shell.TextOf(k.DisabledBy) {
+	case state.ByUser:
+		return "it descends from a disabled user; `sluice why " + k.ID + "` names the user, and what an operator can do"
+	case state.ByOwner:
+		return "enable its owner with `sluice owner set --enable`"
+	}
+	return "enable that key too"
 }

@@ -12,7 +12,13 @@ import (
 // Ask reports whether the user answers a question with yes. It asks on standard error, so that standard output has the result alone.
 // If ctx ends first, as at Ctrl-C, the answer is no.
 func Ask(ctx context.Context, env Env, question string) (bool, error) {
-	fmt.Fprintf(Escaping(env.Stderr), "%s [y/N] ", question)
+	word, err := Prompt(ctx, env, question+" [y/N]")
+	return word == "y" || word == "yes", err
+}
+
+// Prompt prints a question on standard error, and returns the answer in lower case. It returns "" if ctx ends first.
+func Prompt(ctx context.Context, env Env, question string) (string, error) {
+	fmt.Fprintf(Escaping(env.Stderr), "%s ", question)
 	type reply struct {
 		line string
 		err  error
@@ -25,12 +31,11 @@ func Ask(ctx context.Context, env Env, question string) (bool, error) {
 	select {
 	case <-ctx.Done():
 		fmt.Fprintln(env.Stderr)
-		return false, nil
+		return "", nil
 	case r := <-replies:
 		if r.err != nil && !errors.Is(r.err, io.EOF) {
-			return false, fmt.Errorf("read the answer: %w", r.err)
+			return "", fmt.Errorf("read the answer: %w", r.err)
 		}
-		word := strings.ToLower(strings.TrimSpace(r.line))
-		return word == "y" || word == "yes", nil
+		return strings.ToLower(strings.TrimSpace(r.line)), nil
 	}
 }

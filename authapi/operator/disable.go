@@ -1,0 +1,76 @@
+package operator
+
+import (
+	"context"
+	"strconv"
+
+	"sluice/authapi/account"
+	"sluice/authapi/cluster"
+	"sluice/raftfsm/state"
+)
+
+// This file disables and enables users. A stolen account must take all its keys with it, but a colleague who leaves must not stop the
+// customers' keys. [state.User.KeepSellerKeys] tells the two apart.
+
+// SetUserDisabled disables or enables a user. Disabling ends the user's sessions and suspends the user's keys. note goes into
+// the audit log and may be "". It returns a 409 for disabling a user whose keys in sellers are kept: see [Repairs.DisableUser].
+func (s *Service) SetUserDisabled(ctx context.Context, by Operator, name string, disabled bool, note string) (User, error) {
+	return repair{s, by, note}.setUserDisabled(ctx, name, disabled, nil)
+}
+
+// DisableUser disables a user. If keepSellerKeys is true, the user's keys in sellers keep working, with their descendants. nil means
+// false, except that it never changes the choice for a user who is already disabled.
+func (rs *Repairs) DisableUser(ctx context.Context, by Operator, name string, keepSellerKeys *bool, note string) (User, error) {
+	return repair{rs.s, by, note}.setUserDisabled(ctx, name, true, keepSellerKeys)
+}
+
+// FindUserWithKeys is [Service.FindUser] with [User.SellerKeys].
+func (rs *Repairs) FindUserWithKeys(name string) (User, error) {
+	user, err := rs.s.FindUser(name)
+	if err == nil {
+		user.SellerKeys = rs.s.accounts.SellerKeysOf(user.ID, rs.s.clock())
+	}
+	return user, err
+}
+
+func (r repair) setUserDisabled(ctx context.Context, name string, disabled bool, keepSellerKeys *bool) (User, error) {
+	if err := checkNote(r.note); err != nil {
+		return User{}, err
+	}
+	user, err := r.lookUpUser(name)
+	if err != nil {
+		return User{}, operatorError(err)
+	}
+	if disabled && user.KeepSellerKeys && keepSellerKeys == nil {
+		return User{}, errConflict("the user is already disabled, and the user's keys in sellers keep working; " +
+			"to stop them, send keep_seller_keys: false, or repeat `sluice user disable` with --yes")
+	}
+	cmd := state.SetUserDisabled{UserID: user.ID, Disabled: disabled, At: r.now(), Reason: account.EndDisabled, KeepSellerKeys: valueOf(keepSellerKeys)}
+	event, detail := "user.enabled", []string(nil)
+	var stopped *account.StoppedKeys
+	if disabled {
+		event, stopped = "user.disabled", r.accounts.KeysStoppedWith(user.ID, cmd.KeepSellerKeys, r.clock())
+	}
+	if keepSellerKeys != nil {
+		detail = []string{"keep_seller_keys", strconv.FormatBool(*keepSellerKeys)}
+	}
+	cmd.Audit = r.audit(event, user.PersonalOrg, cluster.KindUser, user.ID, detail...)
+	ctx, cancel := r.operatorContext(ctx)
+	defer cancel()
+	if cmd.KeepSellerKeys {
+		if ctx, err = cluster.AtLevel(ctx, asOperator, r.state.Level(), state.Level12); err != nil {
+			return User{}, operatorError(err)
+		}
+	}
+	if _, err := r.cluster.Propose(ctx, cmd); err != nil {
+		return User{}, operatorError(err)
+	}
+	if user, err = r.state.User(user.ID); err != nil {
+		return User{}, err
+	}
+	changed, err := r.operatorUser(user)
+	if disabled {
+		changed.AffectedKeys, changed.SeenKeys = stopped, r.accounts.KeysSeenBy(user, r.clock())
+	}
+	return changed, err
+}
