@@ -108,8 +108,18 @@ interface Requests {
   older_nodes: string[];
 }
 
-type User = Schemas['User'] & { disabled_at: string | null; deleted_at: string | null; organizations: { id: string; name: string; role: Role }[] };
-type OneTimePassword = { username: string; password: string; expires_at?: string; links?: string[] };
+type StoppedKeys = { count: number; complete: boolean; detail: string };
+type WorkingKeys = Pick<Schemas['StandingAccess'], 'api_keys' | 'more'>;
+type User = Schemas['User'] & {
+  disabled_at: string | null;
+  deleted_at: string | null;
+  organizations: { id: string; name: string; role: Role }[];
+  keep_seller_keys?: boolean;
+  seller_keys?: StoppedKeys;
+  affected_keys?: StoppedKeys;
+  seen_keys?: WorkingKeys & { detail: string };
+};
+type OneTimePassword = { username: string; password: string; expires_at?: string; links?: string[]; stays?: Schemas['StandingAccess'] };
 type SettingsVersion = { version: number; applied_at: string | null; bytes: number; restores: number | null; address: string };
 type Settings = SettingsVersion & { text: string; in_force?: string; problem?: string };
 type SettingsPlan = { version: number; same: boolean; changes: { key: string; from: string | null; to: string | null }[]; notes: string[]; removed?: string[]; needs_prune?: boolean };
@@ -137,6 +147,7 @@ interface OtherCalls {
   'GET /v1/organizations': Page<Organization>;
   'GET /v1/organizations/{id}': Organization;
   'GET /v1/organizations/{id}/members': Page<Schemas['Member']>;
+  'POST /v1/organizations/{id}/members/{user_id}/remove': unknown;
   'POST /v1/organizations/{id}/plan': unknown;
   'POST /v1/organizations/{id}/seller': unknown;
   'GET /v1/organizations/{id}/owners': Schemas['OwnerPage'];
@@ -154,7 +165,8 @@ interface OtherCalls {
   'GET /v1/users/{id}': User;
   'POST /v1/users/{id}/email': User;
   'POST /v1/users/{id}/password': OneTimePassword;
-  'POST /v1/users/{id}/{action}': unknown;
+  'POST /v1/users/{id}/disable': User;
+  'POST /v1/users/{id}/enable': User;
   'GET /v1/audit': Page<Schemas['AuditEvent']>;
   'GET /v1/settings': Settings;
   'PUT /v1/settings': SettingsPlan;

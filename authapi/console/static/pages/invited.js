@@ -28,7 +28,7 @@ function nothingWaits(user) {
         html`<p>If you have accepted it already, its organization is in this list.</p>`,
         table('Your organizations', joined, [['You are a member of', 2, (o) => o.name], ['Role', 1, (o) => o.role]]),
       ],
-      html`<p>An invitation ends if it expires, if it is declined or withdrawn, or if its sender’s password or key changes. The sender can invite you again.</p>`,
+      html`<p>An invitation ends if it expires, if it is declined or withdrawn, or if its sender’s password, key or rights change. The sender can invite you again.</p>`,
       html`<p>You are signed in as <strong>${user.email}</strong>. If the mail went to another address, sign out first.</p>`,
     ],
   });

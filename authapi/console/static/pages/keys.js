@@ -116,7 +116,7 @@ export const key = component((/** @type {Place} */ { id, query }) => {
         'Last address': k.last_used_ip,
         Rotated: k.rotated_at && time(k.rotated_at),
         'Previous secret expires': k.previous_key_valid_until && time(k.previous_key_valid_until),
-        'Disabled by': k.disabled_by && named(k.disabled_by),
+        'Disabled by': k.disabled_by === 'user' ? disabledUser({ k }) : k.disabled_by && named(k.disabled_by),
         Metadata: pairs(k.metadata).join(', '),
       })),
       balances({ org: k.organization_id, keyID: id, mayGrant: mayManage(k.organization_id) && (isOperator() || Boolean(seller)) }),
@@ -297,6 +297,17 @@ const rotate = (k) => change({
   },
   command: ({ grace }) => command('rotate', k.id, flag('grace', `${grace}h`)),
   done: secretOnce,
+});
+
+/** Returns the id of the user at the beginning of a key's makers. @param {Key} k @returns {Promise<string>} */
+const userBehind = async ({ created_by }) => (created_by.startsWith('key_') ? userBehind(await loadKey(created_by)) : created_by);
+
+const disabledUser = component((/** @type {{k: Key}} */ { k }) => {
+  const id = useData(() => userBehind(k), k.id).data;
+  return [
+    id ? named(id) : 'a user',
+    small('The key descends from this disabled user. Its own switch is still on. An operator can bring it back on the user’s page.'),
+  ];
 });
 
 /** A disabled owner or user stops a key, but leaves its own switch on. @param {Key} k */

@@ -2,7 +2,7 @@
 
 import { admin, api, isOperator, session } from '../api.js';
 import { change } from '../change.js';
-import { day, shell } from '../format.js';
+import { day, flag, shell } from '../format.js';
 import { loadOrganization, named } from '../names.js';
 import { filters } from '../secret.js';
 import { go, href, useData, useList } from '../state.js';
@@ -34,7 +34,10 @@ export const organizations = component((/** @type {Place} */ { query: { search }
 });
 
 /** @type {Record<string, string>} */
-const endings = { password_changed: 'The sender’s password changed.', key_rotated: 'The sending key was rotated.', sender_deleted: 'The sender’s account was deleted.' };
+const endings = {
+  password_changed: 'The sender’s password changed.', key_rotated: 'The sending key was rotated.', sender_deleted: 'The sender’s account was deleted.',
+  sender_not_allowed: 'The sender can no longer give this role.',
+};
 
 /** The invitations of an organization, or else the open ones to the user. */
 const invitations = component((/** @type {{org: string}} */ { org }) => {
@@ -47,13 +50,16 @@ const invitations = component((/** @type {{org: string}} */ { org }) => {
   /** @param {Schemas['Invitation']} invitation */
   function controls({ organization_id: id, organization_name: name, user_id, username, email, role, ended_reason }) {
     const who = email ?? username;
-    if (ended_reason) {
-      return button('Invite again', () => change({
-        title: `Invite ${who} again`, action: 'Invite again', effect: `The role is ${role}. After a break-in, first check that you know this person.`,
-        call: () => invite(id, who, role), done: afterInviting,
-      }), { of: who });
+    if (org) {
+      const mayOpen = !ended_reason || ended_reason === 'sender_not_allowed'; // the sender may get the right back
+      return [
+        ended_reason && button('Invite again', () => change({
+          title: `Invite ${who} again`, action: 'Invite again', effect: `The role is ${role}. After a break-in, first check that you know this person.`,
+          call: () => invite(id, who, role), done: afterInviting,
+        }), { of: who }),
+        mayOpen && control('Withdraw', who, 'withdrawn', api('delete', '/api/v1/organizations/{id}/invitations/{user_id}', { path: { id, user_id: email ?? user_id } })),
+      ];
     }
-    if (org) return control('Withdraw', who, 'withdrawn', api('delete', '/api/v1/organizations/{id}/invitations/{user_id}', { path: { id, user_id: email ?? user_id } }));
     return [
       control('Accept', name, 'accepted', api('post', '/api/v1/auth/me/invitations/{id}/accept', { path: { id } })),
       control('Decline', name, 'declined', api('delete', '/api/v1/auth/me/invitations/{id}', { path: { id } })),
@@ -61,7 +67,7 @@ const invitations = component((/** @type {{org: string}} */ { org }) => {
   }
   return Boolean(list.data?.length || list.previous) && card('Invitations', pages('Invitations', list, null, [
     org ? ['Invited', 4, (i) => i.email ?? i.username] : ['Organization', 4, (i) => i.organization_name],
-    ['From', 4, senderOf],
+    ['From', 4, (i) => (i.ended_reason && !i.sender_email ? 'unknown' : senderOf(i))],
     ['Role', 2, (i) => i.role],
     ['Expires', 3, (i) => (i.ended_reason ? [tag('ended', 'warn'), small(endings[i.ended_reason] ?? i.ended_reason)] : time(i.expires_at))],
     ['', 3, (i) => row(controls(i)), 'wide'],
@@ -92,6 +98,7 @@ export const organization = component((/** @type {Place} */ { id }) => {
         ['Role', 2, (m) => m.role],
         ['Since', 3, (m) => time(m.created_at, day)],
         !isOperator() && ['', 3, (m) => memberControls(o, m), 'wide'],
+        mayOperate() && !o.deleted_at && ['', 3, (m) => !(o.personal && m.role === 'owner') && button('Remove', () => removeMember(o, m), { of: m.username, look: 'bad' }), 'wide'],
       ]), manages && button('Add member', () => addMember(o))),
       manages && invitations({ org: id }),
     ]),
@@ -107,7 +114,8 @@ const roleField = (o, value) => field({
 /** @param {Organization} o */
 const addMember = (o) => change({
   title: 'Add a member', action: 'Add',
-  effect: `A user name needs an account. An e-mail address does not: its invitation waits for seven days${session.get()?.mail ? '' : ', but no mail is sent'}.`,
+  effect: `A user name needs an account. An invitation to an e-mail address waits for seven days${session.get()?.mail ? '' : ', but no mail is sent'}. `
+    + (session.get()?.registration_open ? 'The person can sign up meanwhile.' : 'Registration is closed, so an operator must create an account for a person who has none.'),
   body: fields(field({ label: 'User name or e-mail', name: 'who', required: true }), roleField(o, 'member')),
   call: ({ who, role }) => invite(o.id, who, /** @type {Role} */ (role)),
   done: afterInviting,
@@ -146,6 +154,15 @@ function memberControls(o, { user_id, username, role }) {
     }), { of: username, look: 'bad' }),
   );
 }
+
+/** An operator's removal. @param {Organization} o @param {Schemas['Member']} member */
+const removeMember = ({ id }, { user_id, username }) => change({
+  title: `Remove ${username}`, action: 'Remove', danger: true, effect: `The keys that ${username} created stay valid.`,
+  body: field({ label: 'Reason, for the audit log', name: 'note' }),
+  call: (body) => admin('POST /v1/organizations/{id}/members/{user_id}/remove', { path: { id, user_id }, body }),
+  command: (v) => shell('sluice', 'member', 'remove', id, user_id, flag('note', v.note)),
+  done: () => `${username} is no longer a member.`,
+});
 
 /** @param {Organization} o */
 const rename = ({ id, name }) => change({

@@ -71,7 +71,8 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
   const [mode, setMode] = useState(/** @type {'in' | 'up' | 'new password' | 'forgot'} */ ('in'));
   const { busy, error, run } = useAction();
   const ofLink = linkFailure.use();
-  const why = reasons[mailedLink.use()?.kind ?? ''];
+  const linkKind = mailedLink.use()?.kind ?? '';
+  const why = reasons[linkKind];
   const up = mode === 'up';
   const [needsCode, setNeedsCode] = useState(false);
   const exchange = awaitingCode.use();
@@ -116,6 +117,7 @@ export const signIn = component((/** @type {Session} */ { door, registration_ope
   return html`<form class="card" onSubmit=${submit((values) => run(() => send(values)))}>
     ${heading(up ? 'Create an account' : 'Sign in')}
     ${why && !up && note(why)}
+    ${linkKind === 'invitation' && !registration_open && note('You cannot sign up here. If you have no account, first ask the site’s operators for one.', 'warn')}
     ${door === 'operators' ? [
       html`<p>${prose('Run `sluice console` on a node, and open the link that it prints. Or use a token.')}</p>`,
       field({ label: 'Operator’s token', name: 'token', autocomplete: 'current-password', ...secret }),
