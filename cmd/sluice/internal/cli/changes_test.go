@@ -179,6 +179,7 @@ var changeCases = map[string][]changeCase{
 	"user": {
 		{line: "user create newNUMBER newNUMBER@example.com --verified", named: "+usr +org +org"},
 		{line: "user disable BOB", named: "BOB.DisabledAt BOB.Sessions", says: []string{"stop working too: 3"}},
+		{line: "user disable BOB --keep-seller-keys", named: "BOB.DisabledAt BOB.KeepSellerKeys=true BOB.Sessions", says: []string{"rotate them\n  BACKEND"}},
 		{first: "user disable BOB", line: "user enable BOB", named: "BOB.DisabledAt=0"},
 		{line: "user set-email BOB otherNUMBER@example.com", named: "BOB.Email=otherNUMBER@example.com"},
 		{line: "user set-email BOB bobNUMBER@example.com --verified", named: "BOB.EmailVerified=true"},
