@@ -177,7 +177,7 @@ func TestInvitations_HideTheAddressOfAFormerMember(t *testing.T) {
 	e.Want(e.Send("POST", path+"/members", owner.Token, object{"username": admin.Name, "role": "admin"}), 201, "")
 	e.Want(inviteAddress(e, admin.Token, team, "jo@example.com"), 201, "")
 	e.Want(e.Send("DELETE", path+"/members/"+admin.ID, owner.Token, nil), 204, "")
-	wantColumn(e, path+"/invitations", owner.Token, "email", "sender_email", object{"jo@example.com": nil})
+	wantColumn(e, path+"/invitations?include_ended=true", owner.Token, "email", "sender_email", object{"jo@example.com": nil})
 }
 
 func TestInvitations_AreListedOnlyIfTheyCanBeAccepted(t *testing.T) {
