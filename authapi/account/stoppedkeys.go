@@ -51,6 +51,9 @@ func (s *Service) KeysStoppedWith(userID string, keepSellerKeys bool, now time.T
 			stopped.Add(k.ID)
 		}
 	})
+	if keepSellerKeys {
+		return stopped.Described("keys outside sellers that descend from this user, and stop working too")
+	}
 	return stopped.Described("keys that descend from this user, and stop working too")
 }
 

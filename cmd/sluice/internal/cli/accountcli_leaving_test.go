@@ -24,7 +24,7 @@ func colleagueWithKeys(o operatorAt) (backend, customer, personal madeKey) {
 	}
 	backend = create(ada.Token, map[string]any{"name": "backend", "organization_id": state.DefaultOrgID, "scopes": []string{"api-keys:manage"}})
 	customer = create(backend.Key, map[string]any{"name": "customer", "organization_id": state.DefaultOrgID, "owner": "acme"})
-	return backend, customer, create(ada.Token, map[string]any{"name": "personal", "scopes": []string{"events:read"}})
+	return backend, customer, create(ada.Token, map[string]any{"name": "personal", "organization_id": ada.Org, "scopes": []string{"events:read"}})
 }
 
 func TestUserDisable_TellsLeavingFromABreakIn(t *testing.T) {
