@@ -126,10 +126,10 @@ func TestAllowedNetworks_BalancersStaffAndOffices(t *testing.T) {
 		answers["gRPC"] = apitest.Answer{Status: grpc.Status, Body: string(grpc.Body)}
 		return answers
 	}
-	for _, list := range []string{"10.1.2.3", "10.1.2.3, 10.0.0.6", "192.168.1.20, 198.51.100.7"} {
+	for _, list := range []string{"10.1.2.3", "10.1.2.3, 10.0.0.6", "192.168.1.20, 198.51.100.7", "203.0.113.9, 198.51.100.7"} {
 		e.WantEveryWay("GET", everyWay(list), 200, "")
 	}
-	for _, list := range []string{"10.0.0.6", "203.0.113.9, 100.64.0.6", "203.0.113.9, 198.51.100.7"} {
+	for _, list := range []string{"10.0.0.6", "203.0.113.9, 100.64.0.6"} {
 		e.WantEveryWay("GET", everyWay(list), 403, "network_not_allowed")
 	}
 	key, service := e.PutKey(nil, "events:read"), e.PutKey(nil, "tokens:introspect")

@@ -25,17 +25,16 @@ func (ac *Acceptor) HidingProxy(h *header.Request, cl *Client, relayed bool) Pro
 	switch {
 	case cl.Trusted && (!cl.named || ac.ListsProxy(cl.Addr)):
 		return SilentProxy
-	case cl.Trusted && !cl.relays:
+	case cl.Trusted && (!cl.relays || !isInternal(cl.Addr)): // an office's proxy is the client of the trusted one
 		return NoProxy
 	case !cl.Trusted && !ac.peerForwards(h, cl, relayed):
 		return NoProxy
 	}
 	some, public := ac.furtherClients(h, cl)
-	ofOffice := some && !public && !isInternal(cl.Addr)
 	switch {
-	case cl.Trusted && (ofOffice || !some): // an office's proxy is the client of the trusted one
+	case cl.Trusted && !some:
 		return NoProxy
-	case ofOffice:
+	case some && !public && !isInternal(cl.Addr):
 		return OfficeProxy
 	}
 	return UntrustedProxy

@@ -57,8 +57,8 @@ func TestHidingProxy(t *testing.T) {
 		"an untrusted balancer":                  {trusted: one, peer: "10.0.0.5", lines: "10.1.2.3|10.0.0.6", want: UntrustedProxy},
 		"an untrusted balancer in a cloud":       {trusted: one, peer: "10.0.0.5", lines: "203.0.113.9, 100.64.0.6", want: UntrustedProxy},
 		"an untrusted tunnel on the machine":     {trusted: one, peer: "10.0.0.5", lines: "10.1.2.3, 127.0.0.1", want: UntrustedProxy},
-		"an untrusted public balancer":           {trusted: one, peer: "10.0.0.5", lines: "192.168.1.20, 203.0.113.9, 198.51.100.7", want: UntrustedProxy},
-		"an untrusted balancer, in Forwarded":    {trusted: one, peer: "10.0.0.5", lines: `for=203.0.113.9, for="[2001:db8::6]"`, forwarded: true, want: UntrustedProxy},
+		"an office with public clients":          {trusted: one, peer: "10.0.0.5", lines: "2001:db8::20, 198.51.100.7"},
+		"an untrusted balancer, in Forwarded":    {trusted: one, peer: "10.0.0.5", lines: `for=203.0.113.9, for="[fd00::6]"`, forwarded: true, want: UntrustedProxy},
 		"an office's proxy":                      {trusted: one, peer: "198.51.100.7", lines: "192.168.1.20", want: OfficeProxy},
 		"a public peer that has a public client": {trusted: one, peer: "198.51.100.7", lines: "203.0.113.9", want: UntrustedProxy},
 	} {
@@ -90,9 +90,10 @@ func TestHidingProxy_RandomChains(t *testing.T) {
 			if fromTrusted && random.IntN(3) == 0 {
 				list, dropped = nil, true // as Caddy and Traefik do
 			}
-			// An untrusted proxy with a public address, which names only a private one, would look exactly like an office.
-			list, from, fromTrusted = append(list, from), addresses[i], dropped || random.IntN(3) > 0
-			if addr := netip.MustParseAddr(from); fromTrusted {
+			// An untrusted proxy with a public address would look exactly like an office.
+			addr := netip.MustParseAddr(addresses[i])
+			list, from, fromTrusted = append(list, from), addresses[i], dropped || !isInternal(addr) || random.IntN(3) > 0
+			if fromTrusted {
 				trusted += " " + netip.PrefixFrom(addr, addr.BitLen()).String()
 			}
 		}

@@ -45,10 +45,8 @@ func isProxy(r *http.Request, ip netip.Addr, configured bool) bool {
 		return hasForwardingHeader(r.Header)
 	}
 	at := slices.Index(entries, ip)
-	// A public address that names only internal ones is an office's own proxy.
-	return at >= 0 && slices.ContainsFunc(entries[at:], func(behind netip.Addr) bool {
-		return behind != ip && (!isPublic(ip) || isPublic(behind))
-	})
+	// A public address that names further clients is an office's own proxy.
+	return at >= 0 && !isPublic(ip) && slices.ContainsFunc(entries[at:], func(behind netip.Addr) bool { return behind != ip })
 }
 
 // forwardedFor returns the entries of X-Forwarded-For, the last one first. An entry that is not an address is the zero address.
@@ -78,7 +76,7 @@ func hasForwardingHeader(h http.Header) bool {
 }
 
 func isPublic(ip netip.Addr) bool {
-	return ip.IsValid() && !ip.IsPrivate() && !ip.IsLoopback() && !ip.IsLinkLocalUnicast() && !sharedAddressSpace.Contains(ip)
+	return !ip.IsPrivate() && !ip.IsLoopback() && !ip.IsLinkLocalUnicast() && !sharedAddressSpace.Contains(ip)
 }
 
 func plain(ip netip.Addr) netip.Addr { return ip.Unmap().WithZone("") }

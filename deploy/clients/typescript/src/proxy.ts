@@ -26,8 +26,6 @@ function familyOf(address: string) {
   return isIPv6(address) ? "ipv6" : "ipv4";
 }
 
-const isPublic = (address?: string) => address !== undefined && !internal.check(address, familyOf(address));
-
 /** Behind a proxy, ip is the value of a header, and may have brackets, a zone or a port. */
 export function addressOf(ip = ""): string | undefined {
   const bare = /^\[(.*)\](?::\d+)?$/.exec(ip) ?? /^([^:]*):\d+$/.exec(ip);
@@ -43,6 +41,6 @@ export function isProxy(ip: string, headers: IncomingHttpHeaders, { peer, truste
   const texts = String(headers["x-forwarded-for"] ?? "").split(",");
   const entries = texts.map((text) => text.trim()).filter(Boolean).map((text) => addressOf(text));
   const behind = entries.slice(0, entries.lastIndexOf(ip) + 1).filter((entry) => entry !== ip);
-  // A public address that names only internal ones is an office's own proxy.
-  return behind.length > 0 && (!isPublic(ip) || behind.some(isPublic));
+  // A public address that names further clients is an office's own proxy.
+  return behind.length > 0 && internal.check(ip, familyOf(ip));
 }
