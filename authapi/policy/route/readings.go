@@ -350,15 +350,21 @@ func (m *Matcher) locate(q *Request, host []byte) (p place, ok bool) {
 
 // add adds the routes of a reading, with and without frontController.
 func (p *place) add(m *Matcher, host, text, folded []byte) {
-	p.addCovering(m, host, text, folded)
-	if hasFrontController(folded) && !p.route.namesFrontController() {
-		p.addCovering(m, host, afterSegment(text), afterSegment(folded))
+	p.addCovering(m, host, text, folded, p.route)
+	if !hasFrontController(folded) || p.route.namesFrontController() {
+		return
 	}
+	text, folded = afterSegment(text), afterSegment(folded)
+	until := p.route
+	if until != nil && !until.covers(text, folded, 0) { // a "{name}" has matched the script, so less specific routes count too
+		until = nil
+	}
+	p.addCovering(m, host, text, folded, until)
 }
 
-func (p *place) addCovering(m *Matcher, host, text, folded []byte) {
+func (p *place) addCovering(m *Matcher, host, text, folded []byte, until *CompiledRoute) {
 	for how := range coverAll + 1 {
-		if c := m.first(host, text, folded, how, p.route); c != p.route && !slices.Contains(p.others, c) {
+		if c := m.first(host, text, folded, how, until); c != nil && c != p.route && !slices.Contains(p.others, c) {
 			p.others = append(p.others, c)
 			p.byHost = p.byHost || c.host != ""
 		}

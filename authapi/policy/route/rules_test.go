@@ -278,6 +278,16 @@ func TestNeed_FrontController(t *testing.T) {
 	}
 }
 
+func TestNeed_FrontControllerIsNoValueOfAName(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, nil, authapi.Route{PathPrefix: "/", Rules: guarded}, authapi.Route{PathPrefix: "/{tenant}/docs", Template: true, Rules: anybody})
+	s.want(t, request{method: "GET", target: "/acme/docs/x"}, "200")
+	s.want(t, request{method: "GET", target: "/index.php/acme/docs/x", key: s.PutKey(nil, "triggers:write")}, "200")
+	for _, target := range []string{"/index.php/docs/x", "/Index.php/docs", "/index.php/docs/%78"} {
+		s.want(t, request{method: "GET", target: target, key: s.PutKey(nil)}, "403 insufficient_scope")
+	}
+}
+
 // TestNeed_OwnSpelling has routes for paths that are other readings of each other.
 func TestNeed_OwnSpelling(t *testing.T) {
 	t.Parallel()
