@@ -89,6 +89,9 @@ func newBypassSearch(set *Set) *bypassSearch {
 	s.callers = []callerKind{{layer: policyAnonymous, environment: state.EnvLive}}
 	for _, plan := range append(set.Plans(), "") {
 		s.callers = append(s.callers, callerKind{policyUser, state.EnvLive, plan, false})
+		if set.selfService != nil { // the sessions of such an organization have an owner
+			s.callers = append(s.callers, callerKind{policyUser, state.EnvLive, plan, true})
+		}
 		for _, environment := range []string{state.EnvLive, state.EnvTest} {
 			s.callers = append(s.callers, callerKind{policyAPIKey, environment, plan, false}, callerKind{policyAPIKey, environment, plan, true})
 		}
@@ -127,6 +130,9 @@ func (s *bypassSearch) addPolicy(limit *Limit, routes []*route.CompiledRoute) {
 		}
 		if p.callers == nil { // they are the same at all its routes
 			p.callers = s.callersWith(func(c callerKind) bool {
+				if c.layer == policyUser && c.owned {
+					return p.countsOwnedSession(c.plan, r)
+				}
 				return p.counts(c.layer, c.environment, c.plan, r) && (c.owned || p.IsBalance() || !slices.Contains(p.by, ByOwner))
 			})
 		}

@@ -296,9 +296,10 @@ func (p *Limit) counts(layer, environment, plan string, route *route.CompiledRou
 	return true
 }
 
-// countsOwnersSessions reports whether p counts the sessions of an owner as it counts the owner's keys.
-func (p *Limit) countsOwnersSessions() bool {
-	return slices.Contains(p.by, ByOwner) && !slices.Contains(p.by, ByKey) && emptyOrHas(p.layers, policyUser)
+// countsOwnedSession reports whether p counts a session that has an owner. A policy by owner counts it as it counts the owner's keys.
+func (p *Limit) countsOwnedSession(plan string, r *route.CompiledRoute) bool {
+	likeKeys := slices.Contains(p.by, ByOwner) && !slices.Contains(p.by, ByKey) && emptyOrHas(p.layers, policyUser)
+	return p.counts(policyUser, state.EnvLive, plan, r) || (likeKeys && p.counts(policyAPIKey, state.EnvLive, plan, r))
 }
 
 // hasDimension reports whether the requests of a layer and a route (nil for none) can be counted by d.
@@ -569,7 +570,7 @@ func newPolicies(cfg LimitConfig, m *route.Matcher) (policies, error) {
 		g := group(policyUser, state.EnvLive, plan, all)
 		// This group may exceed MaxCharges, so that scopes.self_service makes no settings invalid. It is at most two valid groups.
 		g.owned, _ = newPolicyGroup(p.configured, m.Routes(), func(c *Limit, r *route.CompiledRoute) bool {
-			return c.counts(policyUser, state.EnvLive, plan, r) || (c.countsOwnersSessions() && c.counts(policyAPIKey, state.EnvLive, plan, r))
+			return c.countsOwnedSession(plan, r)
 		})
 		g.owned.plan = plan
 		return g

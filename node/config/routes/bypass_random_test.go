@@ -200,7 +200,7 @@ func modelText(table []*tableRoute) string {
 	for _, r := range table {
 		entries, named[r.quota] = append(entries, r.text), append(named[r.quota], strconv.Quote(r.name))
 	}
-	text := "limits.anonymous.limit = 1000000\nlimits.api_key.limit = 1000000\n" + twoPlans + routeList(entries...)
+	text := "limits.anonymous.limit = 1000000\nlimits.api_key.limit = 1000000\nscopes.self_service = ['s:a', 's:b']\n" + twoPlans + routeList(entries...)
 	if named["q1"] != nil {
 		text += monthly("q1", "routes = ["+strings.Join(named["q1"], ", ")+"]")
 	}

@@ -143,6 +143,10 @@ func TestBypass_Findings(t *testing.T) {
 			twoPlans + routeList(app+plain, admin+plain+onA) + paidAdmin + monthly("r", "routes = ['app']\nplans = ['p1']"),
 			"app admin payment: GET other.example/admin",
 		},
+		"it does not count the sessions of an owner": {
+			routeList(app+plain, admin+plain+onA) + strings.Replace(paidAdmin, "'key'", "'owner'", 1) + monthly("r", "routes = ['app']"),
+			"app admin payment: GET other.example/admin",
+		},
 		"no upstreams":             {routeList(`name = "app", path = "/"`+plain, `name = "admin", path = "/admin"`+staff+onA), "app admin scopes: GET other.example/admin"},
 		"no upstreams, two hosts":  {routeList(`name = "app", path = "/"`+plain+onB, `name = "admin", path = "/admin"`+staff+onA), ""},
 		"Sluice's own metadata":    {routeList(app+plain+office, `path = "/.well-known/oauth-protected-resource"`+public), ""},
