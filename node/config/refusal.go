@@ -89,6 +89,9 @@ func RefuseEdit(in Inputs, version uint64, found []Finding, last *datadir.LastRu
 
 // RecordRun returns what [RefuseEdit] needs at the next start.
 func RecordRun(in Inputs, version uint64, found []Finding) datadir.LastRun {
+	if len(in.Live.Sections) > 0 { // these may cure a finding of the file, and a node that rejoins starts without them
+		found = slices.Concat(found, Check(Inputs{Live: &LiveSettings{Config: *in.Own}, Own: in.Own}))
+	}
 	return datadir.LastRun{Edition: in.Own.Edition, Settings: version, Sections: in.ownSections(), Findings: refusable(found)}
 }
 

@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -78,6 +79,30 @@ func TestRefuseChange_OnlyNewFindings(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+// A node that has left its cluster starts without the live settings.
+func TestRefuseEdit_AFindingThatLiveSettingsCureIsNotNew(t *testing.T) {
+	t.Parallel()
+	const routes = "routes = [{ name = 'chat', path = '/v1', upstream = 'http://app', rules = [{ methods = [%q] }] }]\n"
+	const quota = "limits.policies = [{ name = 'q', routes = ['chat'], by = ['key'], window = 'month', limit = %d, cost_fields = ['usage.total_tokens'], cost_default = 200 }]\n"
+	own := unchecked(t, fmt.Sprintf("edition = 2027\n"+routes+quota, "*", 1000))
+	live, err := own.WithStored(state.Settings{Version: 1, Text: fmt.Sprintf(routes, "POST")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	in := Inputs{Own: own, Live: &live}
+	record := RecordRun(in, 1, Check(in))
+
+	own = unchecked(t, fmt.Sprintf("edition = 2027\n"+routes+quota, "*", 2000))
+	in = Inputs{Own: own, Live: &LiveSettings{Config: *own}}
+	found := Check(in)
+	if len(refusable(found)) == 0 {
+		t.Fatal("the file alone has no finding")
+	}
+	if err := RefuseEdit(in, 0, found, &record); err != nil {
+		t.Errorf("got %v, want no error", err)
 	}
 }
 

@@ -15,12 +15,20 @@ type LastRun struct {
 }
 
 // LastRun returns what SetLastRun has stored. A missing or damaged file gives the zero value, with which nothing counts as new.
+// So does a node that has never been a member: it has served nothing, and may now have a copy of a member's file.
 func (d *Dir) LastRun() LastRun {
 	var r LastRun
-	if _, err := d.read(lastRunFile, &r); err != nil {
+	if _, err := d.read(lastRunFile, &r); err != nil || d.isNew() {
 		return LastRun{}
 	}
 	return r
+}
+
+// isNew reports whether the node is known to have never been a member.
+func (d *Dir) isNew() bool {
+	member, memberErr := d.Membership()
+	rejoin, rejoinErr := d.Rejoin()
+	return member == nil && memberErr == nil && rejoin == nil && rejoinErr == nil
 }
 
 // SetLastRun stores r. It outlasts a rejoin, because the node keeps its configuration.
@@ -41,13 +49,8 @@ type History struct {
 // ReadHistory reads a data directory, which may be missing or in use. It changes nothing.
 func ReadHistory(path string) History {
 	d := &Dir{path: path}
-	member, err := d.Membership()
-	if err != nil {
+	if _, err := d.Membership(); err != nil {
 		return History{}
 	}
-	rejoin, err := d.Rejoin()
-	if err != nil {
-		return History{}
-	}
-	return History{New: member == nil && rejoin == nil, LastRun: d.LastRun(), Overridden: new(d.OverriddenConfig())}
+	return History{New: d.isNew(), LastRun: d.LastRun(), Overridden: new(d.OverriddenConfig())}
 }

@@ -43,6 +43,20 @@ func TestEdition_RefusesToFoundAClusterWithAFinding(t *testing.T) {
 	n.start()
 }
 
+// A node that was refused for lacking the edition gets a member's file, which may have an old finding.
+func TestEdition_ANodeThatHasNotJoinedHasNoEdits(t *testing.T) {
+	t.Parallel()
+	n := newFileNode(t, editionLine+siteRoutes+openExport)
+	if err := n.open(); err != nil {
+		t.Fatal(err)
+	}
+	_ = nodetest.WaitEnded(t, n.member.Node)
+	n.write("node.toml", editionLine+siteRoutes+strings.ReplaceAll(openExport, "export", "other"))
+	if err := n.open(); err != nil {
+		t.Errorf("got %v, want the node to look for its cluster", err)
+	}
+}
+
 func TestEdition_RefusesAnEditButNoRestart(t *testing.T) {
 	t.Parallel()
 	n := newFileNode(t, editionLine+siteRoutes).start()
