@@ -90,3 +90,10 @@ func (s *Shared) NamesAccount(claim string, values []string) bool {
 	pattern := s.claims[claim]
 	return pattern != nil && !slices.ContainsFunc(values, func(value string) bool { return !pattern.MatchString(value) })
 }
+
+// AdmitsStrangers reports whether the issuer is known to serve others too, and the entry requires no claim.
+//
+// Deprecated: strangers may have a required claim too. The findings of config.Check take that into account.
+func (e *Entry) AdmitsStrangers() bool {
+	return len(e.Require) == 0 && SharedIssuer(e.Issuer) != nil
+}
