@@ -84,11 +84,9 @@ func (s *Service) KeysSeenBy(user *state.User, now time.Time) *SeenKeys {
 	seen := &SeenKeys{APIKeys: []StandingKey{}, Detail: "these keys still work, and the user may know their secrets: rotate them"}
 	everywhere := func(*state.Organization) bool { return true }
 	complete := s.eachKeyOf(user.ID, now, everywhere, func(k *state.APIKey, _ bool) {
-		replaced := k.RotatedAt != 0 && k.PreviousUntil <= now.UnixMilli()
-		created := k.CreatedBy == user.ID && !replaced
-		rotated := k.RotatedBy == user.ID && (k.RotatedAt != 0 || !user.KeepSellerKeys)
+		ofThief := k.RotatedBy == user.ID && !user.KeepSellerKeys
 		switch {
-		case !created && !rotated, k.State(now.UnixMilli()) != state.KeyEnabled:
+		case !ofThief && !organization.MayKnowSecret(k, user.ID, now), k.State(now.UnixMilli()) != state.KeyEnabled:
 		case len(seen.APIKeys) == maxStandingKeys:
 			seen.More = true
 		default:

@@ -65,3 +65,10 @@ func (s *KeyStates) Makers(k *state.APIKey) (makers state.Lineage, failed error)
 	}
 	return makers, failed
 }
+
+// MayKnowSecret reports whether a user has got a working secret of a key, by creating or rotating it. A rotation through one of the
+// user's keys counts too, because the record does not tell the two apart.
+func MayKnowSecret(k *state.APIKey, userID string, now time.Time) bool {
+	replaced := k.RotatedAt != 0 && k.PreviousUntil <= now.UnixMilli()
+	return (k.CreatedBy == userID && !replaced) || (k.RotatedBy == userID && k.RotatedAt != 0)
+}

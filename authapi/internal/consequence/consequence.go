@@ -69,9 +69,9 @@ func (c *comparison) begin(cmd state.Command) (compare func()) {
 		if cmd.Enabled != nil && !*cmd.Enabled && cmd.Scopes == nil && cmd.Owner == nil && cmd.Networks == nil && cmd.ExpiresAt == nil {
 			return nil // nothing may delay stopping a leaked key, and affected_keys names what stops with it
 		}
-		return c.ofKey(cmd.KeyID)
+		return c.ofKey(cmd.KeyID, true)
 	case state.SetKeyLimit:
-		return c.ofKey(cmd.KeyID)
+		return c.ofKey(cmd.KeyID, false) // a limit causes none of the mistakes that a review finds
 	case state.RotateKey:
 		return c.ofSecret(cmd.KeyID)
 	case state.UpdateOwner:

@@ -21,7 +21,8 @@ func (c *comparison) ofNewKey(k *state.APIKey) func() {
 	}
 }
 
-func (c *comparison) ofKey(id string) func() {
+// ofKey compares a change of a key. With review, it also calls reviewKey.
+func (c *comparison) ofKey(id string, review bool) func() {
 	before, _ := c.from.Key(id)
 	if before == nil {
 		return nil
@@ -42,8 +43,13 @@ func (c *comparison) ofKey(id string) func() {
 		if after.RateLimit != 0 {
 			c.compareCalendars(id, "limit", before.RateWindow, after.RateWindow)
 		}
+		if before.Inherits&state.SharesLimit != 0 && after.Inherits&state.SharesLimit == 0 {
+			c.warn(id, "the key no longer shares the limit of %s, so the two limits add up", after.CreatedBy)
+		}
 		c.compareDescendants(descendants, before, after)
-		c.reviewKey(before, after)
+		if review {
+			c.reviewKey(before, after)
+		}
 	}
 }
 

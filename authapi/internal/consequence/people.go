@@ -48,7 +48,7 @@ func (c *comparison) warnOfKeysOf(org, userID string) {
 	states := organization.NewKeyStates(c.from, c.now)
 	complete := c.searchKeys(org, "", func(k *state.APIKey) bool {
 		makers, err := states.Makers(k)
-		seen := k.CreatedBy == userID || k.RotatedBy == userID
+		seen := organization.MayKnowSecret(k, userID, c.now)
 		switch {
 		case err != nil, !seen && makers.UserID != userID, !c.works(states, k):
 		case !seen:
@@ -73,6 +73,26 @@ func (c *comparison) warnOfKeysOf(org, userID string) {
 	if !complete {
 		c.warn(userID, "further keys of the user may still work, because the organization has too many keys to read them all: "+
 			"look for the user's id in created_by of `sluice key list --output json`, and in `sluice audit --event api_key.rotated`")
+	}
+}
+
+// warnOfKeptKeys names the keys that work only while their organization is a seller, because they descend from users who have left.
+func (c *comparison) warnOfKeptKeys(before, after *state.Organization) {
+	var kept []string
+	states := organization.NewKeyStates(c.from, c.now)
+	c.searchKeys(after.ID, "", func(k *state.APIKey) bool {
+		makers, err := states.Makers(k)
+		if err == nil && makers.UserStops(before) != makers.UserStops(after) && k.State(c.now.UnixMilli()) == state.KeyEnabled {
+			kept = append(kept, k.ID)
+		}
+		return true
+	})
+	switch {
+	case kept == nil:
+	case after.Seller:
+		c.warn(nameOf(after), "keys that descend from users who have left work again: %s; rotate those whose secrets these users have seen", named(kept))
+	default:
+		c.warn(nameOf(after), "keys that descend from users who have left stop working: %s", named(kept))
 	}
 }
 

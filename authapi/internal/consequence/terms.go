@@ -159,6 +159,7 @@ func (c *comparison) ofOrganization(id string) func() {
 		c.compareOverrides(nameOf(after), before.Overrides, after.Overrides, after.Plan != before.Plan)
 		if after.Seller != before.Seller {
 			c.warnOfOwnersTerms(after)
+			c.warnOfKeptKeys(before, after)
 		}
 		if after.Plan != before.Plan {
 			r := c.risks()

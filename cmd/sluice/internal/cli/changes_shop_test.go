@@ -149,7 +149,7 @@ func openShop(t *testing.T, n *warnedNode, number int) *shop {
 	if err != nil || len(sessions) != 1 {
 		t.Fatalf("got the sessions %v, %v, want one", sessions, err)
 	}
-	identity := state.Identity{Provider: "google", Subject: s.bob.Name, UserID: s.bob.ID}
+	identity := state.Identity{Provider: "google", Subject: s.bob.Name, UserID: s.bob.ID, Issuer: "https://accounts.google.com"}
 	s.propose(state.LinkIdentity{Identity: identity, SessionID: sessions[0].ID, At: now.UnixMilli()})
 	s.propose(state.SetSecondFactor{UserID: s.bob.ID, SessionID: sessions[0].ID, SealedSeed: []byte("seed"), At: now.UnixMilli()})
 	return s

@@ -40,12 +40,6 @@ const (
 
 var endsWithPassword = told{"BOB.Sessions": "all sessions have ended", "ORG/invited/CY.Open": "the invitations that the user has sent have ended: 1 in ORG"}
 
-func with(base, more told) told {
-	both := maps.Clone(base)
-	maps.Copy(both, more)
-	return both
-}
-
 // changeCases has the cases for each group of commands. The test adds --note and --yes to each line whose command has them.
 var changeCases = map[string][]changeCase{
 	"key": {
@@ -95,12 +89,14 @@ var changeCases = map[string][]changeCase{
 		{line: "key update PLAIN --clear metadata", named: "PLAIN.Metadata:a= PLAIN.Metadata:b="},
 		{line: "key update BACKEND --clear network", named: "BACKEND.Networks=", says: []string{"keep the previous networks: 2 (PARENT, CHILD)"}},
 		{line: "key update BACKEND --clear expires", named: "BACKEND.ExpiresAt=0", says: []string{"keep the expiry EXPIRY: 2 (PARENT, CHILD)"}},
+		{line: "key update PLAIN --clear limit --window 1m", named: "PLAIN.RateLimit=0 PLAIN.Window PLAIN.Day PLAIN.Zone"},
 		{line: "key update PLAIN --clear limit", named: "PLAIN.RateLimit=0 PLAIN.Window PLAIN.Day PLAIN.Zone"},
 
 		{line: "key set-limit PLAIN --limit 30", named: "PLAIN.RateLimit=30", others: told{"PLAIN.Window": "30 in 60s", "PLAIN.Day": lostCalendar, "PLAIN.Zone": lostCalendar}},
 		{line: "key set-limit PLAIN --limit 30 --window month", named: "PLAIN.RateLimit=30"},
 		{line: "key set-limit PLAIN --limit 500 --window month --anchor-day MOVED", named: "PLAIN.Day=MOVED"},
 		{line: "key set-limit PLAIN --limit 500 --window month --time-zone Europe/Berlin", named: "PLAIN.Zone=Europe/Berlin"},
+		{line: "key set-limit CHILD --limit 5 --window month", named: "CHILD.RateLimit=5 CHILD.RateCapped", says: []string{"no longer shares the limit of PARENT"}},
 		{line: "key set-limit PLAIN --none", named: "PLAIN.RateLimit=0 PLAIN.Window PLAIN.Day PLAIN.Zone"},
 
 		{line: "key disable PARENT", named: "PARENT.DisabledBy", others: told{"CHILD.DisabledBy": "stop working too: 1\n  CHILD"}},
@@ -157,6 +153,10 @@ var changeCases = map[string][]changeCase{
 		{line: "org set-plan ORG --none", named: "ORG.Plan=", says: []string{"still replace its limits: month=700"}},
 		{line: "org set-seller ORG --off", named: "ORG.Seller=false", says: []string{"the plans and overrides of these owners no longer apply: acme"}},
 		{first: "org set-seller ORG --off", line: "org set-seller ORG", named: "ORG.Seller=true", says: []string{"apply again: acme"}},
+		{
+			first: "user disable BOB --keep-seller-keys", line: "org set-seller ORG --off", named: "ORG.Seller=false",
+			says: []string{"no longer apply: acme", "users who have left stop working: BACKEND, PARENT, CHILD"},
+		},
 		{line: "org set-overrides ORG month=300", named: "ORG.Limit:month=300", others: told{
 			"ORG.Until:month": "replaced by permanent ones: month=700", "ORG.Limit:day": "have ended: day=70", "ORG.Until:day": "day=70 until LATER",
 		}},
@@ -174,6 +174,7 @@ var changeCases = map[string][]changeCase{
 			first: "key update BACKEND --scope *", line: "member remove ORG BOB", named: "-ORG/BOB",
 			says: []string{bobsKeys, theirKeys, bobsInvitees, "with the scope * of BACKEND, the user can become an admin again"},
 		},
+		{first: "key rotate BACKEND", line: "member remove ORG BOB", named: "-ORG/BOB", says: []string{"keys that descend from the user's keys still work: BACKEND, PARENT, CHILD"}},
 		{line: "invitation withdraw ORG CY", named: "-ORG/invited/CY"},
 	},
 	"user": {
