@@ -17,7 +17,6 @@ import (
 
 	"sluice/cmd/sluice/internal/adminclient"
 	"sluice/cmd/sluice/internal/shell"
-	"sluice/raftfsm/state"
 )
 
 // Command is `sluice key`.
@@ -230,9 +229,9 @@ func (c *keyNamesCommand) Run(ctx context.Context, env shell.Env) error {
 // cure says how to enable a key that something else stops.
 func (k *shownKey) cure() string {
 	switch shell.TextOf(k.DisabledBy) {
-	case state.ByUser:
+	case "user":
 		return "it descends from a disabled user; `sluice why " + k.ID + "` names the user, and what an operator can do"
-	case state.ByOwner:
+	case "owner":
 		return "enable its owner with `sluice owner set --enable`"
 	}
 	return "enable that key too"

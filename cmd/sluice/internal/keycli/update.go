@@ -49,6 +49,9 @@ func (c *keyUpdateCommand) changes(env shell.Env, limit organization.RateLimitBo
 	set("metadata_patch", len(c.Metadata) > 0, c.Metadata)
 	set("allowed_networks", len(c.Network) > 0, c.Network)
 	set("expires_at", expires != nil, expires)
+	if limit == (organization.RateLimitBody{WindowSeconds: defaultWindow}) && slices.Contains(c.Clear, "limit") { // scripts may always pass the default
+		limit = organization.RateLimitBody{}
+	}
 	set("rate_limit", limit != organization.RateLimitBody{}, limit)
 	for _, name := range c.Clear {
 		switch field := clearable[name]; {
