@@ -182,6 +182,7 @@ func (t *adminTarget) transport() *http.Transport {
 	return &http.Transport{
 		Proxy:           nil,
 		TLSClientConfig: t.tls,
+		IdleConnTimeout: time.Second, // the listener takes few connections, so a command that waits must not hold one
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, t.network, t.address)
 		},
