@@ -34,10 +34,13 @@ type harmless struct {
 
 // previews has the cases of each function that previews a change, or asks before it. They run on a terminal, whose user says no.
 var previews = map[string][]harmless{
-	"accountcli.orgDeleteCommand.Run":    {{"org delete ORG", cli.ExitUsage, "add --yes"}},
-	"accountcli.ownerDeleteCommand.Run":  {{"owner delete ORG acme", cli.ExitFailed, "Delete the owner?"}},
-	"accountcli.userDeleteCommand.Run":   {{"user delete bob", cli.ExitUsage, "add --yes"}},
-	"accountcli.userPasswordCommand.Run": {{"user set-password ada --revoke-keys", cli.ExitFailed, "Continue?"}},
+	"accountcli.orgDeleteCommand.Run":             {{"org delete ORG", cli.ExitUsage, "add --yes"}},
+	"accountcli.ownerDeleteCommand.Run":           {{"owner delete ORG acme", cli.ExitFailed, "Delete the owner?"}},
+	"accountcli.userDeleteCommand.Run":            {{"user delete bob", cli.ExitUsage, "add --yes"}},
+	"accountcli.userDisableCommand.Run":           {{"user disable ada", cli.ExitFailed, "Why do you disable ada?"}},
+	"accountcli.userDisableCommand.confirmChange": {{"user disable cyd --keep-seller-keys", cli.ExitFailed, "Continue?"}},
+	"accountcli.userPasswordCommand.Run":          {{"user set-password ada --revoke-keys", cli.ExitFailed, "Continue?"}},
+	"adminclient.Client.Announce":                 {{"key rotate ROTATED", cli.ExitFailed, "Rotate the key again?"}},
 	"adminclient.Client.sendAndAsk": {
 		{"org rename ORG Shop", cli.ExitFailed, "Raise the level?"},
 		{"member add default bob", cli.ExitFailed, "Raise the level?"},
@@ -177,17 +180,19 @@ func newWitness(t *testing.T) *witness {
 	m := w.cluster.Members[0]
 	ada := nodetest.SignUp(t, m, "ada")
 	nodetest.SignUp(t, m, "bob")
+	nodetest.SignUp(t, m, "cyd")
 	var key struct{ ID, Key string }
 	keys, body := nodetest.PublicURL(m)+"/api/v1/api-keys", map[string]any{"name": "k", "organization_id": ada.Org, "scopes": []string{"*"}}
 	nodetest.Exchange(t, "POST", keys, ada.Token, body, &key, http.StatusCreated)
 	body["owner"] = "acme"
-	nodetest.Exchange(t, "POST", keys, key.Key, body, new(struct{}), http.StatusCreated)
+	var rotated struct{ ID string }
+	nodetest.Exchange(t, "POST", keys, key.Key, body, &rotated, http.StatusCreated)
 	status, err := nodetest.ClusterStatus(m)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.words = map[string]string{
-		"ORG": ada.Org, "KEY": key.ID, "SECRET": key.Key, "CLUSTER": status.ClusterID, "LONG": strings.Repeat("n", 2000),
+		"ORG": ada.Org, "KEY": key.ID, "ROTATED": rotated.ID, "SECRET": key.Key, "CLUSTER": status.ClusterID, "LONG": strings.Repeat("n", 2000),
 	}
 	write := func(word, text string) {
 		w.words[word] = filepath.Join(w.dir, strings.ToLower(word))
@@ -195,6 +200,8 @@ func newWitness(t *testing.T) *witness {
 			t.Fatal(err)
 		}
 	}
+	w.must("user disable cyd")
+	w.must("key rotate ROTATED --grace 1h")
 	const keyLine = `{"type":"api_key","name":"k","organization_id":"` + state.DefaultOrgID + `","key":%q}` + "\n"
 	write("LINES", `{"type":"user","username":"eve","email":"eve@example.com"}`+"\n"+fmt.Sprintf(keyLine, strings.Repeat("legacy", 8)))
 	write("TAKEN", fmt.Sprintf(keyLine, key.Key))
