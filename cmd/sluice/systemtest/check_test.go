@@ -78,7 +78,7 @@ func TestManual_PythonExamples_Long(t *testing.T) {
 	}
 	page := readPage(t, "docs/protect/from-code.md")
 	verify := page.blocks("python")[0]
-	commands := page.commands(t)
+	commands := append([]shownCommand{saveFirstSettings(t)}, page.commands(t)...)
 	expect := func(program fence, variable, output string) {
 		commands = append(commands, shownCommand{program.place, variable + " python3 <<'END'\n" + program.text + "END\n", output})
 	}

@@ -137,6 +137,8 @@ func TestManual_Commands_Long(t *testing.T) {
 			case "docs/operate/nodes.md":
 				atFirstNode := shownCommand{command: "export SLUICE_ADMIN__LISTEN=127.0.0.1:7102; until sluice cluster status; do sleep 1; done\n"}
 				runCommands(t, startInitCluster(t, 3, "SLUICE_EDITION=2027"), append([]shownCommand{atFirstNode}, page.commands(t)...))
+			case "docs/operate/bench.md":
+				startReadersNode(t).follow(t, append([]shownCommand{saveFirstSettings(t)}, page.commands(t)...))
 			default:
 				commands := page.commands(t)
 				switch filepath.Dir(page.name) {
