@@ -193,7 +193,7 @@ func TestSelfService_OpenStreamsEnd(t *testing.T) {
 			defer cancel()
 			header := func(credential string) http.Header { return http.Header{"Authorization": {"Bearer " + credential}} }
 			dial := func(credential string) *websocket.Conn {
-				conn, _, err := websocket.Dial(ctx, "ws://"+s.Addr+path, &websocket.DialOptions{HTTPHeader: header(credential)}) //nolint:bodyclose // Dial closes it
+				conn, _, err := websocket.Dial(ctx, "ws://"+s.Addr+path, &websocket.DialOptions{HTTPHeader: header(credential)})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -237,7 +237,7 @@ func TestCheck_AllocatesNothing(t *testing.T) {
 		h := apitest.NewHot(t, srv.Handler(), "POST /api/v1/limits/check HTTP/1.1\r\nHost: a\r\nX-API-Key: "+key+
 			"\r\nContent-Type: application/json\r\nContent-Length: "+strconv.Itoa(len(body))+"\r\n\r\n"+body)
 		wantNoAllocations(t, name, h)
-		if got, passes := h.Ctx.Response.Body(), body != refused; bytes.Contains(got, []byte(`"allowed":true`)) != passes || bytes.Contains(got, []byte("false")) == passes {
+		if got, passes := h.Ctx.Response.Body(), body != refused; bytes.Contains(got, []byte(`"allowed":true`)) != passes || bytes.Contains(got, []byte(`"allowed":false`)) == passes {
 			t.Errorf("%s: %s", name, h.Ctx.Response.Body())
 		}
 		if err := srv.Shutdown(t.Context()); err != nil {

@@ -115,7 +115,7 @@ func TestIncludeUsage_ByPath(t *testing.T) {
 				c.Limit.Policies = []authapi.Policy{tokens}
 			})
 			a := e.Send("POST", "/api/v1/events"+tt.path, e.PutKey(nil, "events:write"), apitest.Object{"stream": true})
-			if a.Status != http.StatusOK || strings.Contains(string(a.Body), "total_tokens") {
+			if a.Status != http.StatusOK || strings.Contains(a.Body, "total_tokens") {
 				t.Errorf("got %d %s, want a stream without its usage", a.Status, a.Body)
 			}
 			apitest.Eventually(t, "the end of the request", func() bool { return e.Server.DefaultCosts() != nil })
