@@ -174,7 +174,7 @@ var changeCases = map[string][]changeCase{
 			first: "key update BACKEND --scope *", line: "member remove ORG BOB", named: "-ORG/BOB",
 			says: []string{bobsKeys, theirKeys, bobsInvitees, "with the scope * of BACKEND, the user can become an admin again"},
 		},
-		{first: "key rotate BACKEND", line: "member remove ORG BOB", named: "-ORG/BOB", says: []string{"keys that descend from the user's keys still work: BACKEND, PARENT, CHILD"}},
+		{first: "key rotate BACKEND", line: "member remove ORG BOB", named: "-ORG/BOB", says: []string{"user's keys still work: BACKEND, PARENT, CHILD", bobsInvitees}},
 		{line: "invitation withdraw ORG CY", named: "-ORG/invited/CY"},
 	},
 	"user": {

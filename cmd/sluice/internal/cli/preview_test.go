@@ -37,7 +37,7 @@ var previews = map[string][]harmless{
 	"accountcli.orgDeleteCommand.Run":             {{"org delete ORG", cli.ExitUsage, "add --yes"}},
 	"accountcli.ownerDeleteCommand.Run":           {{"owner delete ORG acme", cli.ExitFailed, "Delete the owner?"}},
 	"accountcli.userDeleteCommand.Run":            {{"user delete bob", cli.ExitUsage, "add --yes"}},
-	"accountcli.userDisableCommand.Run":           {{"user disable ada", cli.ExitFailed, "Why do you disable ada?"}},
+	"accountcli.userDisableCommand.Run":           {{"user disable dee", cli.ExitFailed, "Why do you disable dee?"}},
 	"accountcli.userDisableCommand.confirmChange": {{"user disable cyd --keep-seller-keys", cli.ExitFailed, "Continue?"}},
 	"accountcli.userPasswordCommand.Run":          {{"user set-password ada --revoke-keys", cli.ExitFailed, "Continue?"}},
 	"adminclient.Client.Announce":                 {{"key rotate ROTATED", cli.ExitFailed, "Rotate the key again?"}},
@@ -187,6 +187,8 @@ func newWitness(t *testing.T) *witness {
 	body["owner"] = "acme"
 	var rotated struct{ ID string }
 	nodetest.Exchange(t, "POST", keys, key.Key, body, &rotated, http.StatusCreated)
+	dee := nodetest.SignUp(t, m, "dee")
+	nodetest.Exchange(t, "POST", keys, dee.Token, map[string]any{"name": "k", "organization_id": dee.Org}, new(struct{}), http.StatusCreated)
 	status, err := nodetest.ClusterStatus(m)
 	if err != nil {
 		t.Fatal(err)
@@ -200,6 +202,7 @@ func newWitness(t *testing.T) *witness {
 			t.Fatal(err)
 		}
 	}
+	w.must("org set-seller " + dee.Org)
 	w.must("user disable cyd")
 	w.must("key rotate ROTATED --grace 1h")
 	const keyLine = `{"type":"api_key","name":"k","organization_id":"` + state.DefaultOrgID + `","key":%q}` + "\n"
