@@ -40,7 +40,7 @@ async function edit(cluster, operator, [id, twin]) {
   await operator.inspect('key-edit');
   const command = await operator.copy('The same in a shell');
   await operator.send('Save');
-  await operator.see('The key was saved.');
+  assert.match(await operator.acknowledge(), /The key was saved\..*has lost its anchor day 15 and its time zone Europe\/Berlin/s);
   await operator.front.getByText('6,000 per minute', { exact: true }).waitFor();
   await operator.inspect('key-edited');
   assert.match(await cluster.shell('sluice audit --event api_key.updated'), /the trial is over/);
