@@ -437,8 +437,9 @@ func TestGateway_VerifyOnlyRoute(t *testing.T) {
 // TestGateway_ClientGoesAway shows that an abandoned upload is not taken for a whole one by the upstream.
 func TestGateway_ClientGoesAway(t *testing.T) {
 	t.Parallel()
-	result := make(chan error, 1)
+	arrived, result := make(chan struct{}, 1), make(chan error, 1)
 	e := apitest.StartGateway(t, func(w http.ResponseWriter, r *http.Request) {
+		arrived <- struct{}{}
 		_, err := io.Copy(io.Discard, r.Body)
 		result <- err
 	}, func(_ *authapi.Config, r *authapi.Route) {
@@ -450,6 +451,11 @@ func TestGateway_ClientGoesAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		io.WriteString(conn, "POST /api/v1/events HTTP/1.1\r\nHost: a\r\n"+framing+"\r\n\r\n2000\r\n"+strings.Repeat("x", 20000))
+		select {
+		case <-arrived: // if the client went earlier, the gateway might never call the upstream
+		case <-time.After(apitest.Timeout):
+			t.Fatalf("%s: the upstream has got no request", framing)
+		}
 		conn.Close()
 		select {
 		case err := <-result:
