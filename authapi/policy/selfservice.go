@@ -13,7 +13,7 @@ import (
 //
 // If the settings have the list, an organization that is not a seller is a self-service organization. Its keys and sessions have
 // only the listed scopes at rules and checks. It is also one customer: its id counts as the owner of all its keys and sessions.
-// Sluice's own API still goes by the stored scopes and the stored owner.
+// Sluice's own API still uses the stored scopes and the stored owner.
 
 // UseSelfService gives the catalog the scopes of self-service organizations. If list is nil, there are no such organizations.
 // Call it only before the Catalog is in use.

@@ -107,7 +107,8 @@ func checkNames(d *json.Decoder, t reflect.Type, at fieldPath) error {
 			var next reflect.Type
 			switch {
 			case t != nil && t.Kind() == reflect.Struct:
-				if _, next = structField(t, name, sameText); next == nil {
+				_, next = structField(t, name, sameText)
+				if next == nil {
 					return InvalidJSONField(field.String(), "is not known")
 				}
 			case t != nil && t.Kind() == reflect.Map:

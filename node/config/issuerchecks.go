@@ -44,7 +44,8 @@ func (c *Config) sharedIssuerFindings() (found []Finding) {
 			continue
 		}
 		if set == nil {
-			if set, _ = c.Compile(); set == nil {
+			set, _ = c.Compile()
+			if set == nil {
 				return nil // Validate reports it
 			}
 		}

@@ -74,7 +74,8 @@ func (c *comparison) compareDescendants(d *descendants, before, after *state.API
 	states := organization.NewKeyStates(c.from, c.now)
 	var current []descendant
 	for _, k := range d.keys {
-		if k.after, _ = c.from.Key(k.before.ID); k.after != nil {
+		k.after, _ = c.from.Key(k.before.ID)
+		if k.after != nil {
 			k.works = c.works(states, k.after)
 			current = append(current, k)
 		}

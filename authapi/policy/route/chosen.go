@@ -247,7 +247,8 @@ func (r *CompiledRoute) HasSegment(name string) bool { return r.withSegment(name
 // appendSegment appends the segment of path that is {name} in the route. Of the readings that lead to the route, it takes the last,
 // which has the fewest escapes and decorations. It folds the case, unless the application tells paths apart by it.
 func (r *CompiledRoute) appendSegment(b, path []byte, name string) []byte {
-	if r = r.withSegment(name); r == nil {
+	r = r.withSegment(name)
+	if r == nil {
 		return b
 	}
 	position := slices.Index(r.segments, name)

@@ -48,7 +48,8 @@ func (r *CompiledRoute) guardsText() string {
 // Rules returns the rules of both routes for a method. own is nil if Route refuses the method. If Guarded refuses it, wanted is its
 // first rule.
 func (r *Reach) Rules(method []byte) (own, wanted *Rule) {
-	if wanted = r.Guarded.rule(method); wanted == nil {
+	wanted = r.Guarded.rule(method)
+	if wanted == nil {
 		wanted = &r.Guarded.rules[0]
 	}
 	return r.Route.rule(method), wanted
