@@ -316,7 +316,7 @@ func (p *platform) unsupportedTasks(t *testing.T) []platformTask {
 			"algorithms":  {"audience =", "algorithms = ['HS256']\naudience ="},
 			"credentials": {"rules =", "credentials = ['cookie:access_token']\nrules ="},
 		} {
-			writeExample(t, file, p.localize(t, recipe(t, issuersGuide, "Site Admins", edit...)))
+			writeExample(t, file, firstSettings(t, "http://"+p.app.address)+"\n"+p.localize(t, recipe(t, issuersGuide, "Site Admins", edit...)))
 			p.cluster.wantFailure(t, 1, field, "settings", "apply", file, "--yes")
 		}
 	}}}

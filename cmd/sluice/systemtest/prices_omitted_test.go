@@ -35,6 +35,9 @@ var silentOmissions = []struct{ field, examples, reason string }{
 	{"policies.prices.cost_per_event", "two-models openai-anthropic gemini", "a row takes what it leaves out from the policy"},
 	{"policies.prices.cost_default", "openai-anthropic gemini", "a row takes what it leaves out from the policy"},
 	{"policies.prices.routes", "openai-anthropic", "the row's model then has its written price at all routes"},
+	{"policies.routes", "render convert translate transcribe", "all routes then pay the written price"},
+	{"routes.parent", "convert", "the route then has no upstream, so the gateway responds with 404, and serves nothing"},
+	{"routes.rules", "convert", "the route then has its parent's rules, so test keys pay too"},
 	{"routes.tag_field", "openai-anthropic gemini", "all models at that route then pay the written price for other tags"},
 	{"routes.exact", "two-models gemini", "the paths below the route are then sold too, at its written prices"},
 	{"routes.rules.environments", "convert", "test keys then pay too. The command that creates such a key warns"},
@@ -110,6 +113,9 @@ func priceExamples(t *testing.T) (examples []pricedExample) {
 				name: regexp.MustCompile(`(?:# Example: |name = ")([\w-]+)`).FindStringSubmatch(f.text)[1],
 				text: regexp.MustCompile(`/etc/sluice/\w+\.headers`).ReplaceAllLiteralString(f.text, headers),
 			}
+			if strings.Contains(e.text, `parent = "app"`) {
+				e.text += firstSettings(t, "http://127.0.0.1:9000")
+			}
 			file := filepath.Join(t.TempDir(), "node.toml")
 			writeExample(t, file, "edition = 2027\n"+e.text)
 			var err error
@@ -150,6 +156,9 @@ func (e pricedExample) variants(t *testing.T) (list []omission) {
 		entries, _ := value.([]any)
 		for i, entry := range entries {
 			table, _ := entry.(object)
+			if table["name"] == "app" { // the parent is not a part of the example
+				continue
+			}
 			for _, name := range slices.Sorted(maps.Keys(table)) {
 				field, kept := fmt.Sprintf("%s[%d].%s", key, i, name), table[name]
 				delete(table, name)

@@ -124,7 +124,8 @@ redirect_uris = ["https://app.example.com/in"]
 	}
 
 	shown := c.operate(t, 3, "settings", "show")
-	if !strings.HasPrefix(shown, strings.TrimSpace(first)) || !strings.Contains(shown, "[limits.documents]") {
+	comment, text, _ := strings.Cut(shown, "\n")
+	if !strings.HasPrefix(comment, "# Copied from version 1.") || !strings.HasPrefix(text, strings.TrimSpace(first)) || !strings.Contains(shown, "[limits.documents]") {
 		t.Errorf("node 3 shows as in force\n%s", shown)
 	}
 	if out := c.operate(t, 3, "settings", "apply", "--yes", file("shown.toml", shown)); out != "version 1 is the same\n" {

@@ -21,7 +21,7 @@ func newestSettings(t *testing.T) map[string]string {
 	route := fmt.Sprintf("[[routes]]\nupstream = %q\nrules = [{ methods = ['*'] }]\n", startApplication(t))
 	guarded := route + "name = 'intranet'\npath = '/'\nallowed_networks = ['198.51.100.0/24']\n"
 	return map[string]string{
-		"parent":       guarded + "[[routes]]\nname = 'office'\npath = '/office'\nparent = 'intranet'\n",
+		"parent":       guarded + route + "name = 'office'\npath = '/office'\nparent = 'intranet'\n",
 		"bypasses":     guarded + route + "name = 'office'\npath = '/office'\nbypasses = ['intranet']\n",
 		"self_service": "[scopes]\nself_service = ['orders:read']\nresources = ['orders']\n",
 	}
