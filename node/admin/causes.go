@@ -13,6 +13,7 @@ import (
 var finders = []func(survey) []cause{
 	survey.notFormed,
 	survey.otherClusters,
+	survey.separateNodes,
 	survey.noMajority,
 	survey.noLeader,
 	survey.differingContents,

@@ -177,7 +177,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 	if voters > 0 && !v.majorityRuns() {
 		v.leaderNamedAt = a.membership.LeaderNamedAt(ctx)
 	}
-	v.others = a.membership.OtherClusters()
+	v.others, v.separate = a.membership.OtherClusters(), a.membership.SeparateNodes()
 	s.Warnings = append(s.Warnings, a.full.warnings(a.fsm.View())...)
 	v.countSpare()
 	v.diagnose()

@@ -40,6 +40,23 @@ func (v survey) otherClusters() (causes []cause) {
 	return causes
 }
 
+// separateNodes returns a cause for each node that a sole member lists, and that serves as another cluster.
+func (v survey) separateNodes() (causes []cause) {
+	for _, n := range v.separate {
+		what := "a node of another cluster"
+		if n.Twin {
+			what = "a copy of this node"
+		}
+		causes = append(causes, cause{
+			text: fmt.Sprintf("%s runs at %s, which this node lists in initial_members or join; each admits the whole limit, "+
+				"and neither gets the other's writes", what, n.Address),
+			advice: advice("if the two are meant to be one cluster, stop the one whose data you do not need, move its data directory aside, "+
+				"and let it join; otherwise take %s out of this node's list", n.Address),
+		})
+	}
+	return causes
+}
+
 // inOtherCluster reports whether a member refuses this node's calls because it has been recovered.
 func (v survey) inOtherCluster(n *adminapi.NodeStatus) bool {
 	var refused *peer.RefusedError

@@ -27,7 +27,8 @@ type survey struct {
 	// problems has the problems of each node, and those of wholeCluster. diagnose copies their texts into the status.
 	problems map[string]problem.List
 
-	others [][]membership.OtherNode // by cluster
+	others   [][]membership.OtherNode // by cluster
+	separate []membership.Separate
 	// leaderNamedAt is an address at which a node has a leader, or "". It is looked for only if the majority is missing.
 	leaderNamedAt string
 }

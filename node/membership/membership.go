@@ -125,6 +125,7 @@ type Membership struct {
 	joiner     *joiner
 	probation  probation
 	others     others
+	separate   atomic.Pointer[[]Separate]
 	cleaned    atomic.Int64 // dead members that this node removed as the leader
 	levelDue   atomic.Int64 // see LevelRises
 	demoted    atomic.Bool  // this node joins again after leave_on_stop, and an operator had taken its vote away
@@ -164,6 +165,7 @@ func (ms *Membership) Start(ctx context.Context, k *consensus.Raft, leaving func
 	ms.spawn(func() { ms.rediscover(ctx) })
 	ms.spawn(func() { ms.watchLeader(ctx, k, leaving) })
 	ms.spawn(func() { ms.watchOthers(ctx) })
+	ms.spawn(func() { ms.watchListed(ctx) })
 }
 
 // DeadRemoved returns how many dead members this node has removed as the leader.
@@ -183,6 +185,12 @@ func (ms *Membership) Members() []datadir.Member {
 		return f.Members
 	}
 	return nil
+}
+
+// Sole reports whether this node is its cluster's only member.
+func (ms *Membership) Sole() bool {
+	members := ms.Members()
+	return len(members) == 1 && members[0].ID == ms.self
 }
 
 // GossipMembers returns the members that gossip should see, with their addresses.
