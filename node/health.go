@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"sluice/authapi"
+	"sluice/authapi/tick"
 	"sluice/limiter"
 	"sluice/node/clustertime"
 	"sluice/node/config"
@@ -75,7 +77,7 @@ func (n *Node) checks() []check {
 	shared := n.fsm.Limiter()
 	return []check{
 		plain(n.checkCluster()),
-		checkStorage(n.disks),
+		checkStorage(n.disks, n.noneWrites.Load()),
 		plain(n.contents.Health()),
 		plain(checkLeader(n.replica, &n.cfg)),
 		checkFresh(n.replica, &n.cfg.Auth),
@@ -125,12 +127,30 @@ func (n *Node) checkCluster() authapi.HealthCheck {
 	return c
 }
 
-func checkStorage(disks *consensus.Disks) check {
+// checkStorage checks the disks. noneWrites is what watchFullDisks has found.
+func checkStorage(disks *consensus.Disks, noneWrites bool) check {
 	found, fails := disks.Health()
 	if fails {
-		return failed("storage", found.Code, found.Text)
+		c := failed("storage", found.Code, found.Text)
+		c.Tolerated = noneWrites && disks.Full()
+		return c
 	}
 	return check{HealthCheck: authapi.HealthCheck{Name: "storage", Degraded: found.Text}, code: found.Code}
+}
+
+// watchFullDisks keeps n.noneWrites current until ctx ends. It is for a node that serves without a leader.
+//
+// Equal logs fill equal disks at the same time. If no member can write, none has a newer state, and load balancers must use the
+// nodes anyway. If any member can, this node may be missing revocations, so it stays unready.
+func (n *Node) watchFullDisks(ctx context.Context) {
+	for {
+		n.noneWrites.Store(n.disks.Full() && !n.membership.ReachesWriter(ctx))
+		select {
+		case <-tick.Next(balancerNotice):
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func checkLeader(replica *consensus.Replica, cfg *Config) authapi.HealthCheck {

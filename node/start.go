@@ -128,11 +128,12 @@ type Node struct {
 	grpcListener, gubernatorListener net.Listener
 	httpAddress                      net.Addr
 
-	formedID atomic.Pointer[string]
-	draining atomic.Bool // the node stops or leaves
-	unready  atomic.Bool // its probes fail for that reason; see drain.go
-	reloads  reloads
-	callers  atomic.Pointer[callerCounts]
+	formedID   atomic.Pointer[string]
+	draining   atomic.Bool // the node stops or leaves
+	noneWrites atomic.Bool // this node's disk is full, and it reaches no member that can write
+	unready    atomic.Bool // its probes fail for that reason; see drain.go
+	reloads    reloads
+	callers    atomic.Pointer[callerCounts]
 
 	answersDue atomic.Pointer[time.Time] // when a stop no longer waits for earlier requests; nil before the stop
 
@@ -421,6 +422,9 @@ func (n *Node) form(ctx context.Context) error {
 	n.wg.Go(func() { n.settings.Retry(ctx) })
 	n.wg.Go(func() { n.contents.Run(ctx, k) })
 	n.wg.Go(func() { n.watchCallers(ctx) })
+	if n.cfg.ServesWithoutLeader() {
+		n.wg.Go(func() { n.watchFullDisks(ctx) })
+	}
 	n.wg.Go(func() { n.replica.Barriers().Run(ctx) })
 	n.wg.Go(func() { n.replica.Freshness().Run(ctx) })
 	standing, err := n.membership.CheckStart(ctx, k, found)

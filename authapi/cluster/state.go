@@ -171,7 +171,8 @@ type HealthCheck struct {
 	Degraded string
 	// Electing means that Err is only a missing leader or vote, and that it does not keep the node from deciding.
 	Electing bool
-	// Tolerated means that Err is only a missing leader or an unconfirmed state, and that the node is configured to serve anyway.
+	// Tolerated means that the node is configured to serve in spite of Err. That is a missing leader, an unconfirmed state, or a full
+	// disk while no member can write.
 	Tolerated bool
 }
 

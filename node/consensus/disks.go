@@ -236,6 +236,12 @@ func (s *Disks) unwritable() string {
 	return ""
 }
 
+// Full reports whether this node stores no entries only because it lacks space.
+func (s *Disks) Full() bool {
+	_, level := s.worst()
+	return level == peer.SpaceCritical && s.failed.Load() == nil
+}
+
 // fenceReason returns why this node must be fenced at once, or "".
 func (s *Disks) fenceReason() string {
 	if reason := s.unwritable(); reason != "" {

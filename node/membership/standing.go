@@ -141,6 +141,17 @@ func (ms *Membership) ReachesLeader(ctx context.Context) bool {
 	return slices.ContainsFunc(ms.probe(ctx, peer.Probe{Enough: led}), func(a peer.Answer) bool { return led(a.Hello) })
 }
 
+// ReachesWriter asks the other members, and reports whether one of them has disks that take entries.
+func (ms *Membership) ReachesWriter(ctx context.Context) bool {
+	var ids []string
+	for _, m := range ms.Members() {
+		if m.ID != ms.self {
+			ids = append(ids, m.ID)
+		}
+	}
+	return slices.ContainsFunc(askAll(ctx, ms.network.Client(), ids), func(h peer.Hello) bool { return h.TakesEntries() })
+}
+
 func (ms *Membership) removed() error {
 	return fmt.Errorf("%w: to use this machine again, move %s aside, and let it join as a new node", ErrRemoved, ms.data.Path())
 }
