@@ -85,6 +85,7 @@ func TestConn_PassedDeadlineEndsARead(t *testing.T) {
 	inner := &scriptedConn{reads: []error{os.ErrDeadlineExceeded, os.ErrDeadlineExceeded, os.ErrDeadlineExceeded, io.EOF}}
 	c := &conn{Conn: inner}
 	// As a handler does that wakes one which reads.
+	c.ending.active.Store(true)
 	if err := errors.Join(c.SetReadDeadline(time.Now().Add(time.Minute)), c.SetReadDeadline(time.Unix(1, 0))); err != nil {
 		t.Fatal(err)
 	}

@@ -202,7 +202,13 @@ func (c *conn) read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 		n, err := c.Conn.Read(p)
-		if err == nil || n > 0 || !c.reading.extended(err, c.Conn.SetReadDeadline) {
+		if err == nil || n > 0 {
+			return n, err
+		}
+		if !c.ending.active.Load() {
+			c.reading.excusePause()
+		}
+		if !c.reading.extended(err, c.Conn.SetReadDeadline) {
 			return n, err
 		}
 	}
