@@ -12,7 +12,7 @@ import (
 )
 
 // SetDraining makes /readyz answer 503 from now on, so that load balancers stop sending requests here. Requests are
-// still served, but connections end once they are five seconds old.
+// still served, but each response ends its connection.
 func (s *Server) SetDraining() { s.draining.Store(true) }
 
 // checks returns the node's health checks together with the server's. ready is true if no check has failed.
@@ -53,10 +53,11 @@ func (s *Server) passes(list []HealthCheck, noleader, fresh bool) bool {
 // reviewEvery is half the interval of the shipped load balancers' health checks.
 const reviewEvery = 250 * time.Millisecond
 
-// reviewConnections lets the clients go whenever the node fails /readyz?noleader&fresh. It returns when done is closed.
-func (s *Server) reviewConnections(done <-chan struct{}) {
+// review follows the node's health until done is closed. It lets the clients go whenever the node fails /readyz?noleader&fresh.
+func (s *Server) review(done <-chan struct{}) {
 	for {
-		s.edge.ReviewConnections(s.standing())
+		list := s.cfg.Cluster.Health()
+		s.edge.ReviewConnections(s.standing(list))
 		select {
 		case <-done:
 			return
@@ -65,17 +66,29 @@ func (s *Server) reviewConnections(done <-chan struct{}) {
 	}
 }
 
-func (s *Server) standing() conn.Standing {
-	list := s.cfg.Cluster.Health()
+// soleMember is an optional part of a Cluster. Without it, the cluster is taken to have other members.
+type soleMember interface {
+	// Sole reports whether this node is its cluster's only member.
+	Sole() bool
+}
+
+func (s *Server) standing(list []HealthCheck) (standing conn.Standing) {
 	switch {
 	case !s.passes(list, true, false):
-		return conn.Failing
+		standing = conn.Failing
 	case !s.passes(list, true, true):
-		return conn.Avoided
-	case s.draining.Load():
-		return conn.Stopping
+		standing = conn.Avoided
 	}
-	return conn.Preferred
+	if s.cfg.Auth.ServeStale && !s.cfg.Cluster.Fresh() { // it accepts credentials, whatever else fails
+		standing |= conn.Avoided
+	}
+	if s.draining.Load() {
+		standing |= conn.Stopping
+	}
+	if c, ok := s.cfg.Cluster.(soleMember); ok && standing != conn.Preferred && c.Sole() {
+		standing |= conn.Sole
+	}
+	return standing
 }
 
 // Readyz returns the response of /readyz. has reports whether the query has a parameter. Safe for concurrent use.

@@ -118,7 +118,7 @@ func (s *Server) Serve(ln net.Listener) error {
 	defer reviewer.Wait()
 	done := make(chan struct{})
 	defer close(done)
-	reviewer.Go(func() { s.reviewConnections(done) })
+	reviewer.Go(func() { s.review(done) })
 	if err := s.http.Serve(ln); err != nil {
 		return fmt.Errorf("serve http: %w", err)
 	}

@@ -84,6 +84,9 @@ func (a *apiCluster) Leader() bool {
 	return k != nil && k.Leads()
 }
 
+// Sole reports whether this node is its cluster's only member.
+func (a *apiCluster) Sole() bool { return a.membership.Sole() }
+
 // Health implements authapi.Cluster.
 func (a *apiCluster) Health() []authapi.HealthCheck { return a.health() }
 

@@ -60,7 +60,7 @@ func TestFailingNode_LetsClientsGo(t *testing.T) {
 	if got, err := io.ReadAll(stream.Body); err != nil || string(got) != "first last" {
 		t.Errorf("the stream has %q and %v, want all of it", got, err)
 	}
-	streaming.closes()
+	streaming.useUp()
 	if !dialWire(e).begin("/readyz").Close {
 		t.Error("a 503 keeps a new connection, want it closed")
 	}

@@ -33,6 +33,7 @@ type ending struct {
 
 	opened   time.Time
 	dueSince time.Time   // since when Tracker.Review wants to end the connection; zero if it does not
+	promised atomic.Bool // it has had a request since the node ceased to be Preferred
 	released atomic.Bool // it ends instead of waiting for another request
 }
 

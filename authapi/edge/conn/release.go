@@ -8,16 +8,22 @@ import (
 // This file ends the connections of a node that load balancers should avoid. Behind a TCP balancer, a client reaches another node
 // only with a new connection.
 
-// Standing is what the health checks say about a node.
+// Standing is what the health checks say about a node. The values can be combined.
 type Standing int
 
-// The standings, from best to worst.
+// Preferred means that load balancers should use the node.
+const Preferred Standing = 0
+
+// The reasons to avoid a node.
 const (
-	Preferred Standing = iota // load balancers should use the node
-	Stopping                  // it serves correctly, but will soon stop
-	Avoided                   // it serves, but it is stale
-	Failing                   // it refuses some or all requests
+	Stopping Standing = 1 << iota // it will soon stop
+	Avoided                       // it serves, but it is stale
+	Failing                       // it refuses some or all requests
+	// Sole is not a reason by itself. It means that the cluster has no other member to which a client could go.
+	Sole
 )
+
+func (s Standing) is(reason Standing) bool { return s&reason != 0 }
 
 const (
 	// minAge spares clients a handshake for each request if they have no better node.
@@ -36,41 +42,57 @@ type release struct {
 }
 
 // Review ends connections unless the node is Preferred, and cuts no response. Call it several times a second.
+//
+// A response without "Connection: close" promises the client that it can send another request. During the trouble, only a stale node
+// breaks that promise, because it could accept a revoked key in that request.
 func (t *Tracker) Review(standing Standing, now time.Time) {
 	t.reviewing.Lock()
 	defer t.reviewing.Unlock()
-	if standing != Failing {
+	if !standing.is(Failing) {
 		t.servedAt = now
 	}
-	var r *release
-	if standing != Preferred {
-		r = &release{openedBefore: now.Add(-minAge), failing: standing == Failing}
-		// Clients that came before the balancer knew of the failure do not wait for minAge.
-		noticed := t.servedAt.Add(balancerDelay)
-		if r.failing && noticed.After(r.openedBefore) {
-			r.openedBefore = noticed
-		}
-	}
+	r := t.releaseFor(standing, now)
 	previous := t.release.Swap(r)
 	if r == nil && previous == nil {
 		return
 	}
 	for raw, value := range t.open.Range {
 		e := value.(*ending)
+		if r == nil {
+			e.promised.Store(false)
+		} else if e.active.Load() {
+			e.promised.Store(true)
+		}
+		staysIfIdle := standing.is(Sole) || (e.promised.Load() && !standing.is(Avoided))
 		handshaking := !e.used.Load() && now.Sub(e.opened) < minAge
-		// A client often sends its next request as soon as a response ends. Only a stale node must not serve that one.
-		awaitsNext := standing == Stopping && e.active.Load()
 		switch {
-		case r == nil || !e.opened.Before(r.openedBefore):
+		case r == nil, staysIfIdle, !e.opened.Before(r.openedBefore):
 			e.dueSince = time.Time{}
 			e.released.Store(false)
-		case e.dueSince.IsZero(), handshaking, awaitsNext:
+		case e.dueSince.IsZero(), handshaking:
 			e.dueSince = now
 		case now.Sub(e.dueSince) >= closeDelay:
 			e.released.Store(true)
 			wakeIfIdle(raw.(net.Conn))
 		}
 	}
+}
+
+// releaseFor returns which connections end, or nil if none does. The caller holds t.reviewing.
+func (t *Tracker) releaseFor(standing Standing, now time.Time) *release {
+	if !standing.is(Stopping | Avoided | Failing) {
+		return nil
+	}
+	r := &release{openedBefore: now.Add(-minAge), failing: standing.is(Failing)}
+	// Clients that came before the balancer knew of the failure do not wait for minAge.
+	noticed := t.servedAt.Add(balancerDelay)
+	if r.failing && noticed.After(r.openedBefore) {
+		r.openedBefore = noticed
+	}
+	if standing.is(Stopping) { // the node may be gone before a connection is minAge old
+		r.openedBefore = now.Add(time.Hour)
+	}
+	return r
 }
 
 // Releases reports whether the response that begins now must be the connection's last. refused means that it is the node's own 503.
@@ -80,6 +102,9 @@ func (t *Tracker) Releases(raw net.Conn, refused bool) bool {
 		return false
 	}
 	e := endingOf(raw)
+	if e != nil {
+		e.promised.Store(true)
+	}
 	return (r.failing && refused) || (e != nil && e.opened.Before(r.openedBefore))
 }
 

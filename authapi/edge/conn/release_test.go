@@ -36,6 +36,8 @@ func TestReview_ChoosesConnections(t *testing.T) {
 		"no better node, served":    {Failing, 10, 14, false, false, false},
 		"no better node, refused":   {Failing, 10, 10, true, true, false},
 		"no better node, grown old": {Failing, 10, 17, false, true, true},
+		"young on a stopping node":  {Stopping, 0, 0.25, false, true, false},
+		"old on a single node":      {Failing | Sole, -60, 9, false, true, false},
 	} {
 		var tracker Tracker
 		raw := new(plainConn)
@@ -71,6 +73,8 @@ func TestReview_SparesHandshakesAndNextRequests(t *testing.T) {
 		"a connection that is not used": {Failing, fasthttp.StateNew, 9, true},
 		"a stream on a stopping node":   {Stopping, fasthttp.StateActive, 9, false},
 		"a stream on a stale node":      {Avoided, fasthttp.StateActive, 9, true},
+		"a stream on a refusing node":   {Failing, fasthttp.StateActive, 9, false},
+		"a stream on a full stale node": {Failing | Avoided, fasthttp.StateActive, 9, true},
 		"idle on a stopping node":       {Stopping, fasthttp.StateIdle, 9, true},
 	} {
 		var tracker Tracker
@@ -83,6 +87,46 @@ func TestReview_SparesHandshakesAndNextRequests(t *testing.T) {
 		}
 		if got := raw.ending.released.Load(); got != c.closed {
 			t.Errorf("%s: it ends if idle: got %v, want %v", name, got, c.closed)
+		}
+	}
+}
+
+// A client calls at some interval throughout the trouble, and reconnects if a response says so. Only a stale node that has peers
+// closes a connection between two of its requests.
+func TestReview_KeepsThePromiseOfAResponse(t *testing.T) {
+	random := rand.New(rand.NewPCG(2, 0))
+	for range 2000 {
+		standing, every := Standing(random.IntN(int(Sole)*2)), 1+random.IntN(40)
+		var tracker Tracker
+		var raw *plainConn
+		now, surprised := time.Now(), false
+		for review := range 200 {
+			now = now.Add(250 * time.Millisecond)
+			tracker.Review(standing, now)
+			if review%every != 0 {
+				continue
+			}
+			if raw != nil && raw.ending.released.Load() {
+				surprised, raw = true, nil
+			}
+			if raw == nil {
+				raw = new(plainConn)
+				tracker.NoteState(raw, fasthttp.StateNew)
+				raw.ending.opened = now
+				raw.ending.used.Store(true)
+			}
+			if tracker.Releases(raw, false) {
+				tracker.NoteState(raw, fasthttp.StateClosed)
+				raw = nil
+			}
+		}
+		mayBreak := standing.is(Avoided) && !standing.is(Sole|Stopping)
+		mustBreak := mayBreak && time.Duration(every)*250*time.Millisecond > minAge+2*closeDelay
+		if surprised && !mayBreak {
+			t.Errorf("standing %04b, a request every %d reviews: the connection ends without notice", standing, every)
+		}
+		if !surprised && mustBreak {
+			t.Errorf("standing %04b, a request every %d reviews: the client stays on a stale node", standing, every)
 		}
 	}
 }
@@ -112,7 +156,7 @@ func TestReview_CutsNoRequest(t *testing.T) {
 		random, now := rand.New(rand.NewPCG(1, 0)), time.Now()
 		for tick := time.Tick(time.Millisecond); t.Context().Err() == nil; <-tick {
 			now = now.Add(time.Minute)
-			tracker.Review(Standing(random.IntN(int(Failing)+1)), now)
+			tracker.Review(Standing(random.IntN(int(Sole))), now)
 		}
 	}()
 	deadline := time.Now().Add(time.Minute)
