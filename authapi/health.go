@@ -57,6 +57,7 @@ const reviewEvery = 250 * time.Millisecond
 func (s *Server) review(done <-chan struct{}) {
 	for {
 		list := s.cfg.Cluster.Health()
+		s.edge.ReviewReadiness(s.passes(list, false, false))
 		s.edge.ReviewConnections(s.standing(list))
 		select {
 		case <-done:

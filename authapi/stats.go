@@ -11,7 +11,7 @@ import (
 func (s *Server) Queues() []QueueCount {
 	requests, webSockets := s.gateway.Queues()
 	reports, exports := s.usage.Queues()
-	return []QueueCount{s.passwords.Queue(), s.cluster.Queue(), s.exports.Count(), s.shadows.Queue(), requests, webSockets, reports, exports}
+	return []QueueCount{s.passwords.Queue(), s.cluster.Queue(), s.edge.Queue(), s.exports.Count(), s.shadows.Queue(), requests, webSockets, reports, exports}
 }
 
 // Passwords returns the figures of password hashing: sign-ins, registrations and changes of passwords alike.

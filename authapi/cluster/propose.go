@@ -139,6 +139,9 @@ func (c *Client) countWaiting(client string, change int) int {
 	return n
 }
 
+// CatchUpUntil is CatchUp for a caller that bounds the wait, and the number of waiting requests, by itself.
+func (c *Client) CatchUpUntil(ctx context.Context) error { return c.cluster.CatchUp(ctx) }
+
 // CatchUpToWrite is CatchUp for a request that will then make a change. It waits through an election, as the change would.
 func (c *Client) CatchUpToWrite() error { return c.catchUp(catchUpToWriteTimeout) }
 

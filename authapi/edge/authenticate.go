@@ -8,10 +8,10 @@ import (
 
 	"sluice/authapi/cluster"
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/issuer"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
-	"sluice/raftfsm/state"
 )
 
 // authenticator finds out who sends a request, and makes that caller pay for it.
@@ -157,20 +157,22 @@ func (a *authenticator) findCredential(c *Call) (*credential.Entry, error) {
 	}
 	hash := sha256.Sum256(raw)
 	c.checkResults.fingerprint = fingerprintOf(&hash)
+	// Freshness is read first. Otherwise a node that catches up just then would accept what it has looked up before the revocation.
+	stale := !a.serveStale && !a.cluster.Fresh()
 	cred := a.credentials.Remembered(&c.buf.key, &hash, c.Settings, c.Now)
 	if cred != nil && c.sent.keyOnly() && !cred.IsKey() {
 		cred = nil
 	}
 	if cred == nil {
 		a.requests.Miss(c.buf.stripe)
-		return a.resolve(c, raw, hash)
+		return a.resolve(c, raw, hash, stale)
 	}
 	a.requests.Hit(c.buf.stripe)
-	if !a.serveStale && !a.cluster.Fresh() {
+	if stale {
 		c.gatherCaller(cred, 1)
 		c.decision.Peek()
 		c.Blame(refusesStale)
-		return nil, state.ErrUnavailable
+		return nil, waiting.ErrLeader
 	}
 	return cred, nil
 }
@@ -215,9 +217,8 @@ func pausedKey(p *web.Problem) bool {
 	return k != nil && k.Kind == cluster.KindKey && (k.Why == cluster.WhyDisabled || k.Why == cluster.WhyExpired)
 }
 
-// resolve looks a credential up in the state, and then at its issuer.
-func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential.Entry, error) {
-	stale := !a.serveStale && !a.cluster.Fresh()
+// resolve looks a credential up in the state, and then at its issuer. If the state is stale, it can only refuse.
+func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte, stale bool) (*credential.Entry, error) {
 	lookUp := func() (*credential.Entry, error) {
 		return a.credentials.Lookup(c.Settings, raw, hash, c.sent.keyOnly(), c.Now)
 	}
@@ -240,7 +241,7 @@ func (a *authenticator) resolve(c *Call, raw []byte, hash [32]byte) (*credential
 	case stale:
 		c.peekAddress()
 		c.Blame(refusesStale)
-		return nil, state.ErrUnavailable
+		return nil, waiting.ErrLeader
 	case errors.Is(err, credential.ErrUnknown):
 		return nil, credential.StillUnknown(err)
 	case err != nil:

@@ -12,6 +12,7 @@ import (
 	"sluice/authapi/credential"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/internal/header"
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
 	"sluice/authapi/requestlog"
 )
@@ -23,7 +24,7 @@ type Call struct {
 	HTTP      *fasthttp.RequestCtx
 	Header    *header.Request // the request's headers; HTTP.Request.Header is only for the method, the target, Host and the length
 	Settings  *policy.Set     // from the beginning of the request to its end
-	Now       time.Time       // read once per request
+	Now       time.Time       // read when the request comes, and again after a wait
 	RequestID string          // "" in checks, documents, gateway routes and Lean routes
 	ClientIP  string          // canonical text of the client's address; "" if RequestID is ""
 	Client    conn.Client
@@ -38,6 +39,9 @@ type Call struct {
 	traced context.Context
 	// watcher is that of [Call.Watch], or nil.
 	watcher cluster.Watcher
+	// wait is nil unless an attempt has failed for something that may come back. delay is the time from the request's arrival to Now.
+	wait  *waiting.Request
+	delay time.Duration
 
 	described describedRequest
 	body      requestBody
@@ -46,7 +50,7 @@ type Call struct {
 	buf       buffers
 }
 
-// attempt is what a call finds out under one version of the settings. If the settings change before the request is admitted,
+// attempt is what a call finds out under one version of the settings and of the state. If the request is judged again,
 // [Call.again] discards all of it. So a field belongs here if a second attempt must not see its value.
 type attempt struct {
 	Principal  *credential.Principal
@@ -56,6 +60,8 @@ type attempt struct {
 	sent         sentCredential
 	statedCost   statedCost
 	checkResults checkResults
+	// handled means that a handler has begun. It may have read the body, so the request cannot wait and begin again.
+	handled bool
 }
 
 // buffers is the memory that a call reuses, so that a request allocates nothing.
@@ -118,6 +124,7 @@ func (e *Edge) acquireCall() *Call {
 // again resets c to its state before dispatch, with the settings now in force. Nothing is written before a request is admitted.
 func (c *Call) again() {
 	c.decision.Reset()
+	c.record.entry.Setting = ""
 	c.use(c.edge.routing.Load())
 	c.attempt = attempt{Principal: credential.Anonymous}
 }

@@ -4,8 +4,10 @@ import (
 	"errors"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
 	"sluice/limiter"
+	"sluice/raftfsm/state"
 )
 
 // lookUpAgain catches up with the leader and repeats a look-up that has ended with credential.ErrUnknown. Another node may just have
@@ -18,7 +20,7 @@ func (c *Call) lookUpAgain(exhausted bool, service *policy.Payer, lookUp func() 
 			return nil, policy.ErrRefused
 		}
 	}
-	if err := c.edge.cluster.CatchUpFor(c.Settings.AddressKey(c.Client.Addr, new([16]byte))); err != nil {
+	if err := c.catchUp(); err != nil {
 		return nil, err
 	}
 	cred, err := lookUp()
@@ -26,6 +28,18 @@ func (c *Call) lookUpAgain(exhausted bool, service *policy.Payer, lookUp func() 
 		_ = c.take() // the credential is refused in any case
 	}
 	return cred, err
+}
+
+// catchUp waits until this node has all changes that were acknowledged before the request came.
+func (c *Call) catchUp() error {
+	if c.wait.CaughtUp() {
+		return nil
+	}
+	err := c.edge.cluster.CatchUpFor(c.Settings.AddressKey(c.Client.Addr, new([16]byte)))
+	if errors.Is(err, state.ErrUnavailable) {
+		return waiting.ErrLeader
+	}
+	return err
 }
 
 // LookUpAgain is for a check whose credential is unknown. It catches up with the leader and returns the result of lookUp. If the

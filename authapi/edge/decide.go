@@ -32,6 +32,9 @@ func (c *Call) decide() *policy.Decision {
 		Proxied: c.to.kind == KindGateway, Serves: c.to.forApplication(), Denied: c.checkResults.denial != nil,
 	}
 	c.statedCost.addTo(&r)
+	if c.wait != nil {
+		r.MaxWait = c.wait.Left()
+	}
 	if need.Rule != nil && r.Route != nil {
 		r.Readings = need.Rule.Readings
 	}

@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"errors"
 	"net"
 	"net/http"
 	"net/netip"
@@ -12,7 +11,6 @@ import (
 
 	"sluice/authapi/edge/identity"
 	"sluice/authapi/internal/header"
-	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 )
@@ -31,6 +29,8 @@ type Description struct {
 	RequestID string // "": a new one
 	// HasBody is true if the request is known to have a body. It is then not taken for a CORS preflight.
 	HasBody bool
+	// Done is closed if the proxy gives up. A check that has waited until then spends nothing. It may be nil.
+	Done <-chan struct{}
 
 	// Scopes, DenyAnonymous and Cost are the operator's additions to the route's rules. They can only tighten the rules.
 	Scopes        []string
@@ -143,11 +143,7 @@ func (e *Edge) handleDescribed(ctx *fasthttp.RequestCtx, d *Description) (places
 	c.Client = e.acceptor.Client(ctx, c.Header)
 	c.described.asked = d
 	if err == nil {
-		err = e.verifyDescribed(c)
-	}
-	for errors.Is(err, policy.ErrMoved) {
-		c.again()
-		err = e.verifyDescribed(c)
+		err = c.judge((*Edge).verifyDescribed)
 	}
 	if err != nil {
 		c.fail(err)

@@ -23,8 +23,8 @@
 // token with the refresh too, and would take a 401 for the end of the session. A valid credential does not spend from the
 // anonymous limit, so one broken script cannot lock out an office behind a NAT.
 //
-// If this node cannot decide, it returns 503 and refunds the cost. If the settings change before a request is admitted, the
-// request is refunded and starts again.
+// If this node cannot decide, it returns 503 and refunds the cost. Before that, the request waits for an election, or for the node to
+// recover from a pause, and starts again. If the settings change before a request is admitted, it is refunded and starts again too.
 //
 // # The forward-auth check
 //
@@ -54,6 +54,7 @@ import (
 	"sluice/authapi/edge/callers"
 	"sluice/authapi/edge/conn"
 	"sluice/authapi/edge/identity"
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/refusal"
@@ -103,6 +104,7 @@ type Edge struct {
 	clock       cluster.Clock
 	log         *slog.Logger
 	conns       conn.Tracker
+	room        *waiting.Room
 
 	auth     authenticator
 	routing  atomic.Pointer[routing]
@@ -132,6 +134,7 @@ func New(cfg Config) (*Edge, error) {
 		requests: newTraffic(), refused: refusal.NewMemory(), records: requestlog.New(cfg.Clock()),
 	}
 	e.callers = new(callers.Table)
+	e.room = waiting.NewRoom(cfg.Cluster.CatchUpUntil)
 	e.blocks, _ = cfg.State.(cluster.Blocks)
 	e.auth = authenticator{
 		credentials: cfg.Credentials, cluster: cfg.Cluster, requests: e.requests, serveStale: cfg.Auth.ServeStale,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"sluice/authapi/credential"
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/requestlog"
@@ -40,7 +41,8 @@ type Check struct {
 	HoldFor time.Duration
 	HoldID  string
 
-	notSought bool // the limit for unknown credentials has kept LookUpAgain from catching up
+	notSought bool             // the limit for unknown credentials has kept LookUpAgain from catching up
+	wait      *waiting.Request // nil unless an attempt has failed for something that may come back
 }
 
 // Detached returns a call without a request. It serves only for dry runs of OnBehalf.
@@ -52,7 +54,7 @@ func (e *Edge) Detached() *Call {
 func (q *Check) described(service *Call) *Call {
 	c := service.edge.acquireCall()
 	c.HTTP, c.Header = service.HTTP, service.Header
-	c.Settings, c.to.route, c.id = q.Settings, service.to.route, service.id
+	c.Settings, c.to.route, c.id, c.wait = q.Settings, service.to.route, service.id, q.wait
 	c.Client.Addr = cmp.Or(c.edge.acceptor.Untranslated(q.Client), service.Client.Addr)
 	c.to.kind, c.to.need, c.to.target = kindOnBehalf, q.Need, q.Need.Counted
 	c.checkResults.fingerprint = fingerprintOf(&q.Hash)
@@ -94,6 +96,9 @@ func (c *Call) OnBehalf(q *Check) (policy.Standing, error) {
 	defer other.release()
 	q.record(other)
 	err := q.run(other, c.Credential)
+	if waiting.Helps(err) && !q.DryRun {
+		err = c.awaitFor(q, err)
+	}
 	if !q.DryRun {
 		other.endCheck(c, err)
 	}

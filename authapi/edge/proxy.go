@@ -39,6 +39,9 @@ func (e *Edge) gateway(c *Call) error {
 		c.noteRefusedPreflight(err)
 		return err
 	}
+	if err := c.checkClient(); err != nil {
+		return err
+	}
 	e.noteMisdirected(c, r)
 	row := meter.Request{Outcome: state.UsageAdmitted}
 	c.describeUsage(&row)

@@ -87,7 +87,7 @@ func (c *Call) endRecord(status int, now time.Time) {
 		return
 	}
 	entry := c.record.entry
-	entry.Began, entry.ID, entry.Client, entry.Status = c.Now, c.id.bytes(), c.Client.Addr, status
+	entry.Began, entry.ID, entry.Client, entry.Status = c.began(), c.id.bytes(), c.Client.Addr, status
 	if !c.record.unreadable {
 		entry.Method, entry.Host, entry.Path = c.described.lineOr(&c.HTTP.Request)
 	}

@@ -48,7 +48,7 @@ func (e *Edge) count(c *Call, now time.Time) {
 		stats = c.to.route.stats
 	}
 	if stats != nil {
-		e.requests.Add(stats, c.buf.stripe, c.HTTP.Response.StatusCode(), now.Sub(c.Now))
+		e.requests.Add(stats, c.buf.stripe, c.HTTP.Response.StatusCode(), now.Sub(c.Now)+c.delay)
 	}
 }
 

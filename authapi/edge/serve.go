@@ -9,7 +9,6 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"sluice/authapi/internal/header"
-	"sluice/authapi/policy"
 	"sluice/authapi/web"
 )
 
@@ -18,7 +17,8 @@ import (
 //  1. [Edge.serve] finds out the client's address. It holds the request while the node starts, and refuses it while the node is
 //     unavailable (started.go).
 //  2. [Edge.classify] finds out what the request is (classify.go). It has no side effects.
-//  3. [Edge.dispatch] admits the request or refuses it, and runs its handler.
+//  3. [Edge.dispatch] admits the request or refuses it, and runs its handler. If the node cannot decide yet, or the settings change
+//     meanwhile, the request begins at the second stage again (wait.go).
 //  4. [Call.finish] completes the response, and counts and records the request.
 //
 // [authenticator.authenticate] decides each request whose credential counts (authenticate.go). It reads the credential
@@ -53,7 +53,7 @@ func (e *Edge) handle(ctx *fasthttp.RequestCtx) {
 	}
 }
 
-// serve runs one request. If the settings change before the request is admitted, it starts again.
+// serve runs one request.
 func (e *Edge) serve(c *Call) error {
 	c.id.generate() // first, so that even a panic has one
 	// The address comes before all else. Blocks and limits apply to it, and only a trusted proxy's headers may be believed.
@@ -73,17 +73,12 @@ func (e *Edge) serve(c *Call) error {
 		askForRetry(&c.HTTP.Response, http.StatusMisdirectedRequest)
 		return nil
 	}
-	for {
-		c.to = e.classify(c.arrival())
-		if err := e.dispatch(c); !errors.Is(err, policy.ErrMoved) {
-			return err
-		}
-		c.again() // policy.ErrMoved means that nothing was spent
-	}
+	return c.judge((*Edge).dispatch)
 }
 
 // dispatch admits or refuses a request by its kind, and runs its handler.
 func (e *Edge) dispatch(c *Call) error {
+	c.to = e.classify(c.arrival())
 	switch to := &c.to; to.kind {
 	// These are always refused.
 	case KindBlocked:
@@ -111,6 +106,7 @@ func (e *Edge) dispatch(c *Call) error {
 		return to.route.Handle(c)
 	case KindReport: // its handler spends from the limit; see [Call.OpenReport]
 		c.RequestID, c.ClientIP = string(c.id.bytes()), c.Client.Addr.String()
+		c.handled = true
 		return to.route.Handle(c)
 
 	// These must meet the rule of a configured route. A check that describes no request has no rule, so it admits anonymous callers
@@ -145,6 +141,7 @@ func (e *Edge) serveAPI(c *Call) error {
 	if !r.Lean {
 		c.RequestID, c.ClientIP = string(c.id.bytes()), c.Client.Addr.String()
 	}
+	c.handled = true
 	return r.Handle(c)
 }
 

@@ -13,20 +13,13 @@ import (
 const startTimeout = 2 * time.Second
 
 // hasStarted reports whether the node has begun to serve. It does not block.
-func (e *Edge) hasStarted() bool {
-	if e.cfg.Started == nil {
-		return true
-	}
-	select {
-	case <-e.cfg.Started:
-		return true
-	default:
-		return false
-	}
-}
+func (e *Edge) hasStarted() bool { return e.cfg.Started == nil || isClosed(e.cfg.Started) }
 
 // Stop refuses all further requests except health probes, and ends each connection as soon as it is idle.
-func (e *Edge) Stop() { e.conns.Stop() }
+func (e *Edge) Stop() {
+	e.room.Close()
+	e.conns.Stop()
+}
 
 // ReviewConnections lets the clients go unless the node is preferred. See [conn.Tracker.Review].
 func (e *Edge) ReviewConnections(standing conn.Standing) { e.conns.Review(standing, time.Now()) }
@@ -70,7 +63,7 @@ func (e *Edge) holdUntilStart(c *Call) error {
 	}
 	err := e.AwaitStart()
 	c.response.closeAfter = c.response.closeAfter || e.conns.Stopped()
-	c.Now = e.clock()
+	c.readClockAgain()
 	c.use(e.routing.Load())
 	return err
 }

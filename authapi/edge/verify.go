@@ -58,6 +58,9 @@ func (e *Edge) verify(c *Call) error {
 		c.noteRefusedPreflight(err)
 		return err
 	}
+	if err := c.checkClient(); err != nil {
+		return err
+	}
 	return c.to.route.Handle(c)
 }
 

@@ -54,8 +54,7 @@ func (x *exchange) check() {
 		x.mu.Unlock()
 		return
 	}
-	tcp := conn.TCPOf(x.conn)
-	justGone := !x.gone && tcp != nil && hungUp(tcp)
+	justGone := !x.gone && conn.HungUp(x.conn)
 	x.gone = x.gone || justGone
 	if x.body.slow() {
 		x.wasSlow = true

@@ -33,11 +33,12 @@ const (
 )
 
 // Check implements the service.
-func (a *authorization) Check(_ context.Context, req *authv3.CheckRequest) (*authv3.CheckResponse, error) {
+func (a *authorization) Check(ctx context.Context, req *authv3.CheckRequest) (*authv3.CheckResponse, error) {
 	d, err := a.descriptionOf(req.GetAttributes())
 	if err != nil {
 		return nil, err
 	}
+	d.Done = ctx.Done()
 	answer := a.server.api.CheckDescribed(d)
 	switch {
 	case answer.Status == http.StatusOK:

@@ -2,9 +2,12 @@ package policy
 
 import (
 	"errors"
+	"math"
 	"net/netip"
 	"slices"
+	"time"
 
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy/route"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -27,6 +30,8 @@ type Request struct {
 	Claimed bool
 	// NoWait makes Take return ErrWouldWait if the request has a quota and would have to wait.
 	NoWait bool
+	// MaxWait shortens the wait for the units of a quota, unless it is 0.
+	MaxWait time.Duration
 	// Proxied means that the gateway will see the response. Only then does a policy take its advance.
 	Proxied bool
 	// Denied means that the request is missing a permission, so that it spends no quota and no limit that others share.
@@ -372,7 +377,7 @@ func (d *Decision) Take(settings InForce, shadowed *Shadows) error {
 	case limiter.Refused:
 		return d.refusal()
 	default:
-		return state.ErrUnavailable
+		return waiting.Undecided(d.verdicts[:d.n])
 	}
 }
 
@@ -388,6 +393,11 @@ func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
 		return d.takeRates(), nil
 	}
 	charges, verdicts := d.charges[:d.n], d.verdicts[:d.n]
+	if d.MaxWait > 0 {
+		for i := range charges {
+			charges[i].MaxWaitMillis = uint16(min(d.MaxWait.Milliseconds()+1, math.MaxUint16))
+		}
+	}
 	isQuota := func(c limiter.Charge) bool { return !c.Quota.IsZero() }
 	if d.NoWait && slices.ContainsFunc(charges, isQuota) {
 		outcome, wouldWait := d.limits.TryTake(charges, verdicts)
@@ -397,6 +407,16 @@ func (d *Decision) take(settings InForce) (limiter.Outcome, error) {
 		return outcome, nil
 	}
 	return d.limits.Take(charges, verdicts), nil
+}
+
+// Waited reports whether Take has waited for another node, or for the log.
+func (d *Decision) Waited() bool {
+	for i := range d.n {
+		if d.verdicts[i].Waited {
+			return true
+		}
+	}
+	return false
 }
 
 // Peek fills in the verdicts for the limit headers without spending. It reports whether a policy would refuse.

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
-	"sluice/raftfsm/state"
 )
 
 // Descriptor is what Envoy's rate-limit service is asked about.
@@ -65,13 +65,25 @@ func (s *Service) LimitDescriptors(domain string, list []Descriptor) (statuses [
 	if err := s.edge.AwaitStart(); err != nil {
 		return nil, false, err
 	}
+	err = s.edge.Retry(nil, func() (err error) {
+		statuses, over, err = s.decideDescriptors(domain, list)
+		return err
+	})
+	return statuses, over, err
+}
+
+// decideDescriptors is one attempt of LimitDescriptors.
+func (s *Service) decideDescriptors(domain string, list []Descriptor) (statuses []DescriptorStatus, over bool, err error) {
 	for {
-		set := s.edge.Live()
-		statuses, outcome, moved := s.limitDescriptors(set, domain, list)
+		statuses, outcome, moved := s.limitDescriptors(s.edge.Live(), domain, list)
 		switch {
 		case moved:
 		case outcome == limiter.Undecided:
-			return nil, false, state.ErrUnavailable
+			verdicts := make([]limiter.Verdict, len(statuses))
+			for i := range statuses {
+				verdicts[i] = statuses[i].Verdict
+			}
+			return nil, false, waiting.Undecided(verdicts)
 		default:
 			s.rememberDescriptors(domain, list, statuses)
 			return statuses, outcome == limiter.Refused, nil

@@ -20,6 +20,7 @@ import (
 	"sluice/authapi/edge"
 	"sluice/authapi/gubernatorpb"
 	"sluice/authapi/internal/queue"
+	"sluice/authapi/internal/waiting"
 	"sluice/authapi/policy"
 	"sluice/authapi/web"
 	"sluice/limiter"
@@ -213,7 +214,7 @@ func (s *Service) getRateLimits(ctx context.Context, c *edge.Call, of policy.Ten
 		}
 	}
 	// A reset cannot be undone, so the step that can fail the call comes first.
-	if err := s.takeRateLimits(b); err != nil {
+	if err := s.edge.Retry(ctx.Done(), func() error { return s.takeRateLimits(b) }); err != nil {
 		return nil, err
 	}
 	s.rememberRateLimits(c, list)
@@ -238,7 +239,7 @@ func appendGubernator(b []byte, organization, name, key string) []byte {
 // takeRateLimits decides all but resets. On an error nothing stays spent.
 func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 	list, charges, verdicts := b.list, b.charges, b.verdicts
-	var waiting []int
+	var pending []int
 	for i := range list {
 		l := &list[i]
 		if l.resp == nil || has(l.req, gubernatorpb.Behavior_RESET_REMAINING) {
@@ -251,13 +252,13 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 		}
 		outcome, wait := s.limits.TryTake(charges[i:i+1], verdicts[i:i+1])
 		if wait {
-			waiting = append(waiting, i)
+			pending = append(pending, i)
 		} else {
 			verdicts[i].Outcome = outcome
 		}
 	}
-	if len(waiting) > 0 {
-		s.takeWaiting(charges, verdicts, waiting)
+	if len(pending) > 0 {
+		s.takeWaiting(charges, verdicts, pending)
 	}
 	set := s.edge.Live()
 	undecided := false
@@ -276,7 +277,7 @@ func (s *Service) takeRateLimits(b *rateLimitBatch) error {
 				s.limits.Refund(charges[i : i+1])
 			}
 		}
-		return state.ErrUnavailable
+		return waiting.Undecided(verdicts)
 	}
 	var drains []int
 	for i := range list {

@@ -71,7 +71,7 @@ var layers = []area{
 			"edge/callers edge/conn credential usage/period",
 			"apiconfig policy",
 			"cluster edge/identity operator/importfile issuer account/password policy/route requestlog",
-			"internal/header internal/mail internal/mail/mailtest",
+			"internal/header internal/mail internal/mail/mailtest internal/waiting",
 			"console console/renew gubernatorpb account/hashworker histogram usage/meter policy/price internal/queue duration openapi textfile tick web",
 		},
 	},

@@ -288,6 +288,9 @@ func (n *Node) Poll(t rule.Instant, r *Request) (waits bool, next int64) {
 	// A request waits for MaxWait. It stops earlier if a Sync has been under way for that long, but not before DrawWait.
 	syncOverdueAt := n.sentAt.Load() + int64(MaxWait)
 	deadline := min(r.arrived+int64(MaxWait), max(r.arrived+int64(n.DrawWait), syncOverdueAt))
+	if millis := r.Charge.MaxWaitMillis; millis > 0 {
+		deadline = min(deadline, r.arrived+int64(millis)*int64(time.Millisecond))
+	}
 	if t.Mono >= deadline || sh.closed || n.leaderless() {
 		n.stopWaiting(t, sh, e, r)
 		n.decideAfterWait(t, sh, e, r)

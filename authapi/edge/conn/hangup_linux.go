@@ -1,4 +1,4 @@
-package gateway
+package conn
 
 import (
 	"net"
@@ -6,9 +6,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hungUp reports whether either end has closed the connection. It polls instead of reading, so the unread bytes of a pipelined
+// HungUp reports whether either end has closed the connection. It polls instead of reading, so the unread bytes of a pipelined
 // request do not hide the close. Package net has no way to ask for that.
-func hungUp(tcp *net.TCPConn) bool {
+func HungUp(c net.Conn) bool {
+	tcp := TCPOf(c)
+	if tcp == nil {
+		return false
+	}
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return true

@@ -1,8 +1,8 @@
 //go:build !linux
 
-package gateway
+package conn
 
 import "net"
 
-// hungUp cannot tell on this system. A client that went away is noticed by the first write to it.
-func hungUp(*net.TCPConn) bool { return false }
+// HungUp cannot tell on this system. A client that went away is noticed by the first write to it.
+func HungUp(net.Conn) bool { return false }

@@ -22,19 +22,22 @@ type control struct {
 func (c control) signal(sig syscall.Signal, nodes ...int) {
 	c.t.Helper()
 	for _, node := range nodes {
-		var pid int
-		c.mu.Lock()
-		p, byHand := c.byHand[node]
-		c.mu.Unlock()
-		if byHand {
-			pid = p.cmd.Process.Pid
-		} else {
-			pid = c.pid(c.t, node)
-		}
-		if err := syscall.Kill(pid, sig); err != nil {
+		if err := syscall.Kill(c.processOf(node), sig); err != nil {
 			c.t.Fatalf("signal %v to node%d: %v", sig, node, err)
 		}
 	}
+}
+
+// processOf returns the id of a node's latest process.
+func (c control) processOf(node int) int {
+	c.t.Helper()
+	c.mu.Lock()
+	p, byHand := c.byHand[node]
+	c.mu.Unlock()
+	if byHand {
+		return p.cmd.Process.Pid
+	}
+	return c.pid(c.t, node)
 }
 
 // ended waits until nodes have ended.

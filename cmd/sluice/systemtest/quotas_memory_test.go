@@ -22,9 +22,15 @@ var (
 // quotaMetric returns a node's value of the metric sluice_quota_NAME.
 func (s *seller) quotaMetric(node int, name string) float64 {
 	s.t.Helper()
-	match := regexp.MustCompile(`(?m)^sluice_quota_` + name + ` (.*)$`).FindSubmatch(scrape(s.t, s.cluster, node))
+	return s.metric(node, "sluice_quota_"+name)
+}
+
+// metric returns a node's value of a metric. name includes the labels.
+func (s *seller) metric(node int, name string) float64 {
+	s.t.Helper()
+	match := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(name) + ` (.*)$`).FindSubmatch(scrape(s.t, s.cluster, node))
 	if match == nil {
-		s.t.Fatalf("node%d has no metric sluice_quota_%s", node, name)
+		s.t.Fatalf("node%d has no metric %s", node, name)
 	}
 	value, err := strconv.ParseFloat(string(match[1]), 64)
 	if err != nil {

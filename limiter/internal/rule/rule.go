@@ -52,6 +52,8 @@ type Charge struct {
 	ResumeIfLost bool
 	// Terms are optional, and matter only for a quota.
 	Terms Terms
+	// MaxWaitMillis shortens the wait for a quota's units, unless it is 0.
+	MaxWaitMillis uint16
 
 	ofDebt bool // see OfDebt
 	ticket Ticket

@@ -1,0 +1,255 @@
+package systemtest
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"sluice/cmd/sluice/sluicetest"
+	"sluice/limiter/longtest"
+)
+
+var pauseRounds = flag.Int("pause-rounds", 1, "how often TestPauses_Long repeats each trial")
+
+const (
+	// dailyQuota is so small that each request has to reserve its unit in the log.
+	dailyQuota = 50
+	// hourlyRate is the limit of a client that sends more.
+	hourlyRate = 30
+	// leaderReturns is how soon a leader must be back, so that no request fails.
+	leaderReturns = 4 * time.Second
+)
+
+// TestPauses_Long pauses and kills nodes behind clients of the gateway. The nodes refuse in doubt, and have Raft's default timeouts.
+func TestPauses_Long(t *testing.T) {
+	longtest.Skip(t)
+	for name, trial := range map[string]struct {
+		nodes int
+		run   func(*pausing)
+	}{
+		"the leader pauses for 1 s":      {3, func(p *pausing) { p.loseLeader(time.Second) }},
+		"the leader pauses for 3 s":      {3, func(p *pausing) { p.loseLeader(3 * time.Second) }},
+		"the leader is killed":           {3, func(p *pausing) { p.loseLeader(0) }},
+		"a single node pauses for 3.3 s": {1, func(p *pausing) { p.pauseAlone(3300 * time.Millisecond) }},
+		"a single node pauses for 10 s":  {1, func(p *pausing) { p.pauseAlone(10 * time.Second) }},
+		"a follower misses a revocation": {3, (*pausing).revokeDuringPause},
+		"two of three nodes are down":    {3, (*pausing).loseMajority},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			routes := fmt.Sprintf(`SLUICE_ROUTES=[{ name = "app", path = "/app", upstreams = [%q], rules = [{ methods = ["*"] }] }]`, startApplication(t))
+			variables := []string{routes, "SLUICE_LIMITS__USER__LIMIT=100000", "SLUICE_LIMITS__ANONYMOUS__LIMIT=100000"}
+			c := startCluster(t, options{nodes: trial.nodes, variables: variables})
+			p := &pausing{&seller{control: control{c, t}}}
+			for range *pauseRounds {
+				trial.run(p)
+				for node := 1; node <= trial.nodes; node++ {
+					c.waitReadyz(t, node, 3*readyWithin)
+				}
+			}
+		})
+	}
+}
+
+type pausing struct{ *seller }
+
+// sent is one request of a steady client.
+type sent struct {
+	at     time.Time
+	took   time.Duration
+	status int // 0 without a response
+}
+
+// steadily sends a request at each interval, to the nodes in turn, whether or not the previous one has ended. stop waits for all responses.
+func (p *pausing) steadily(key apiKey, every time.Duration, nodes ...int) (stop func() []sent) {
+	ctx, cancel := context.WithCancel(p.t.Context())
+	var mu sync.Mutex
+	var all []sent
+	var running sync.WaitGroup
+	running.Go(func() {
+		for i, tick := 0, time.Tick(every); ctx.Err() == nil; i++ {
+			running.Go(func() {
+				began := time.Now()
+				res, err := send(p.urls[nodes[i%len(nodes)]-1], request{method: "POST", path: "/app", raw: "a body", key: key.secret})
+				if err != nil {
+					p.t.Log(err)
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				all = append(all, sent{began, time.Since(began), res.status})
+			})
+			<-tick
+		}
+	})
+	return func() []sent {
+		cancel()
+		running.Wait()
+		return all
+	}
+}
+
+func statuses(all []sent) (counts map[int]int, longest time.Duration) {
+	counts = map[int]int{}
+	for _, s := range all {
+		counts[s.status]++
+		longest = max(longest, s.took)
+	}
+	return counts, longest.Round(time.Millisecond)
+}
+
+// limitedClients are a client with a small quota, one with a rate that it exceeds, and one with ample room.
+type limitedClients struct {
+	p     *pausing
+	stops map[string]func() []sent
+}
+
+func (p *pausing) startClients(nodes ...int) limitedClients {
+	quota := p.newKey(nodes[0], "", soldQuota{limit: dailyQuota, window: "day"}.rateLimit())
+	rate := p.newKey(nodes[0], "", object{"limit": hourlyRate, "window_seconds": 3600})
+	ample := p.newKey(nodes[0], "", object{"limit": 1_000_000, "window_seconds": 60})
+	return limitedClients{p, map[string]func() []sent{
+		"quota": p.steadily(quota, time.Second/6, nodes...), "rate": p.steadily(rate, time.Second/10, nodes...),
+		"ample": p.steadily(ample, time.Second/30, nodes...),
+	}}
+}
+
+// finish requires that no limit was exceeded. If served is true, it also requires that only a used-up limit has refused a request.
+func (c limitedClients) finish(event string, served bool) {
+	t := c.p.t
+	for _, name := range slices.Sorted(maps.Keys(c.stops)) {
+		all := c.stops[name]()
+		counts, longest := statuses(all)
+		limit := map[string]int{"quota": dailyQuota, "rate": hourlyRate, "ample": len(all)}[name]
+		passed, refused := counts[http.StatusOK], counts[http.StatusTooManyRequests]
+		failed := passed+refused < len(all)
+		early := name != "rate" && passed < min(limit, len(all)) // the share of a silent node is missing from a rate
+		report := t.Logf
+		if passed > limit || (served && (failed || early)) {
+			report = t.Errorf
+		}
+		report("%s: %s: %v, the longest took %v", event, name, counts, longest)
+	}
+}
+
+// atAnyMoment waits for a random time, because a node's timers are aligned to even seconds.
+func atAnyMoment() { <-time.After(500*time.Millisecond + rand.N(2*time.Second)) }
+
+// pause stops a node for a time, and returns when it runs again. during may be nil.
+func (p *pausing) pause(node int, lasts time.Duration, during func()) {
+	pid := p.processOf(node)
+	if err := sluicetest.Pause(pid); err != nil {
+		p.t.Error(err)
+	}
+	defer syscall.Kill(pid, syscall.SIGCONT)
+	over := time.After(lasts)
+	if during != nil {
+		during()
+	}
+	<-over
+}
+
+func (p *pausing) othersThan(node int) []int {
+	return slices.DeleteFunc([]int{1, 2, 3}, func(n int) bool { return n == node })
+}
+
+// loseLeader pauses the leader, or kills it if lasts is 0.
+func (p *pausing) loseLeader(lasts time.Duration) {
+	leader := p.leading()
+	others := p.othersThan(leader)
+	clients := p.startClients(others...)
+	atAnyMoment()
+	began := time.Now()
+	if lasts == 0 {
+		p.end(syscall.SIGKILL, leader)
+		defer p.start(leader)
+	} else {
+		p.pause(leader, lasts, nil)
+	}
+	// A leader that wakes may step down a moment later. So the outage ends with the last time at which a node was unready.
+	var outage time.Duration
+	for tick := time.Tick(50 * time.Millisecond); time.Since(began) < max(outage, lasts)+2*time.Second; <-tick {
+		for _, node := range others {
+			if res, _ := send(p.urls[node-1], request{path: "/readyz"}); res.status != http.StatusOK {
+				outage = time.Since(began)
+			}
+		}
+		if outage > readyWithin {
+			break
+		}
+	}
+	clients.finish(fmt.Sprintf("last seen unready after %v", outage.Round(10*time.Millisecond)), outage <= leaderReturns)
+	if outage > readyWithin {
+		p.t.Errorf("no leader after %v", outage)
+	}
+}
+
+func (p *pausing) pauseAlone(lasts time.Duration) {
+	clients := p.startClients(1)
+	atAnyMoment()
+	p.pause(1, lasts, nil)
+	<-time.After(time.Second)
+	clients.finish("alone", true)
+}
+
+func (p *pausing) revokeDuringPause() {
+	leader := p.leading()
+	follower := p.othersThan(leader)[0]
+	key := p.newKey(follower, "", object{"limit": 1_000_000, "window_seconds": 60})
+	stop := p.steadily(key, time.Second/30, follower)
+	atAnyMoment()
+	var revoked time.Time
+	p.pause(follower, 10*time.Second, func() {
+		<-time.After(rand.N(8 * time.Second))
+		path := "/api/v1/api-keys/" + key.id
+		must(p.t, p.urls[leader-1], request{method: "DELETE", path: path, token: p.account.token}, http.StatusNoContent)
+		revoked = time.Now()
+	})
+	<-time.After(time.Second)
+	all := stop()
+	before, _ := statuses(all)
+	after, _ := statuses(slices.DeleteFunc(all, func(s sent) bool { return s.at.Before(revoked) }))
+	report := p.t.Logf
+	if before[http.StatusOK] == 0 || after[http.StatusUnauthorized] == 0 || len(after) > 1 {
+		report = p.t.Errorf
+	}
+	report("all requests: %v; those after the revocation: %v", before, after)
+}
+
+func (p *pausing) loseMajority() {
+	survivor := 1 + rand.N(3)
+	clients := p.startClients(survivor)
+	atAnyMoment()
+	p.end(syscall.SIGKILL, p.othersThan(survivor)...)
+	defer p.start(p.othersThan(survivor)...)
+	<-time.After(10 * time.Second)
+	stops := clients.stops
+	early := stops["ample"]()
+	delete(stops, "ample")
+	if _, longest := statuses(early); longest > 5*time.Second+noWait {
+		p.t.Errorf("a request has waited for %v", longest)
+	}
+
+	// The first half of the flood lets the node's memory settle.
+	const flood = 5 * time.Second
+	stop := p.steadily(apiKey{secret: knownToNobody}, time.Second/200, survivor)
+	<-time.After(flood)
+	goroutines, memory := p.metric(survivor, "go_goroutines"), p.metric(survivor, "process_resident_memory_bytes")
+	<-time.After(flood)
+	moreGoroutines, moreMemory := p.metric(survivor, "go_goroutines")-goroutines, p.metric(survivor, "process_resident_memory_bytes")-memory
+	waiting := p.metric(survivor, `sluice_queue_length{queue="waiting_requests"}`)
+	counts, longest := statuses(stop())
+	report := p.t.Logf
+	if len(counts) != 1 || counts[http.StatusServiceUnavailable] == 0 || longest > noWait || waiting > 0 || moreGoroutines > 50 || moreMemory > memory/10 {
+		report = p.t.Errorf
+	}
+	report("after 10 s: %v, the longest took %v; %v wait; %+.0f goroutines, %+.0f of %.0f bytes", counts, longest, waiting, moreGoroutines, moreMemory, memory)
+	clients.finish("without a majority", false)
+}
