@@ -55,7 +55,7 @@ type Message struct {
 	To      string // an address without a display name
 	Subject string
 	Text    string // its lines end with "\n"
-	// Lost is called if the message is given up. It may be nil.
+	// Lost is called if the message is given up, and the server cannot have accepted it. It may be nil.
 	Lost func()
 }
 
@@ -166,7 +166,8 @@ func (s *Sender) enqueue(m Message) error {
 	return nil
 }
 
-// deliver tries to send q until the server accepts it, refuses it for good, or retryFor has passed.
+// deliver tries to send q until the server accepts it, refuses it for good, or retryFor has passed. A message that may have arrived
+// is not sent again, because a slow server would deliver every copy.
 func (s *Sender) deliver(q *queued) {
 	content := compose(s.from, q.Message, q.since) // once, so that a mailbox recognizes a duplicate by its Message-ID
 	late := time.After(retryFor)
@@ -180,7 +181,7 @@ func (s *Sender) deliver(q *queued) {
 		s.mu.Lock()
 		q.err = failed
 		s.mu.Unlock()
-		if last || failed.permanent || !s.sleep(pause, late) {
+		if last || failed.permanent || failed.mayHaveArrived || !s.sleep(pause, late) {
 			break
 		}
 	}
@@ -249,8 +250,9 @@ func (s *Sender) noteFailureLocked(why string) {
 
 func (s *Sender) giveUp(m Message, err error) {
 	var failed *failure
-	rejected := errors.As(err, &failed) && failed.ofRecipient
-	if m.Lost != nil {
+	attempted := errors.As(err, &failed)
+	rejected, mayHaveArrived := attempted && failed.ofRecipient, attempted && failed.mayHaveArrived
+	if m.Lost != nil && !mayHaveArrived {
 		m.Lost()
 	}
 	s.mu.Lock()

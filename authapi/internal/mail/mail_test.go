@@ -316,7 +316,7 @@ func (b *bubble) after(d time.Duration) mail.Status {
 }
 
 func TestSender_NamesAHangWithinAMinuteAndRetries(t *testing.T) {
-	for _, step := range []mailtest.Step{mailtest.Hello, mailtest.Sender, mailtest.Recipient, mailtest.Data} {
+	for _, step := range []mailtest.Step{mailtest.Hello, mailtest.Sender, mailtest.Recipient} {
 		inBubble(t, func(t *testing.T, b *bubble) {
 			b.server.Hang(step)
 			began := time.Now()
@@ -420,14 +420,78 @@ func TestSender_ShowsADeferredMessage(t *testing.T) {
 	})
 }
 
-func TestSender_AMessageWithoutALastReplyIsLost(t *testing.T) {
-	inBubble(t, func(t *testing.T, b *bubble) {
-		b.server.Hang(mailtest.Data)
-		b.send()
-		if got := b.after(6 * time.Minute); got.Dropped.Count != 1 || b.lost.Load() != 1 {
-			t.Errorf("%+v, and %d calls of Lost", got, b.lost.Load())
+func TestSender_AMessageThatMayHaveArrivedIsNotLost(t *testing.T) {
+	for name, wait := range map[string]func(*bubble){
+		"the server hangs": func(b *bubble) {
+			if got := b.after(45 * time.Second); !strings.Contains(got.Failure, "did not answer") {
+				t.Errorf("got %+v, want a failure within a minute", got)
+			}
+		},
+		"the node stops": func(b *bubble) { b.Shutdown(context.Background()) },
+	} {
+		inBubble(t, func(t *testing.T, b *bubble) {
+			b.server.Hang(mailtest.Data)
+			b.send()
+			wait(b)
+			got := b.after(6 * time.Minute)
+			if got.Dropped.Count != 1 || !strings.Contains(got.Dropped.Why, "may have arrived") {
+				t.Errorf("%s: got %+v, want one dropped message that may have arrived", name, got)
+			}
+			if dials, lost := b.dials.Load(), b.lost.Load(); dials != 1 || lost != 0 {
+				t.Errorf("%s: got %d attempts and %d calls of Lost, want 1 and 0", name, dials, lost)
+			}
+		})
+	}
+}
+
+// replyToData serves one session. It closes the connection after the last of replies, which begin with the one to DATA.
+func replyToData(conn net.Conn, replies ...string) {
+	defer conn.Close()
+	text := textproto.NewConn(conn)
+	for _, reply := range append([]string{"220 ready\r\n", "250 hello\r\n", "250 sender\r\n", "250 recipient\r\n"}, replies[:len(replies)-1]...) {
+		io.WriteString(conn, reply)
+		if strings.HasPrefix(reply, "354") {
+			text.ReadDotBytes()
+		} else {
+			text.ReadLine()
 		}
-	})
+	}
+	io.WriteString(conn, replies[len(replies)-1])
+}
+
+func TestSender_AfterTheFinalDotOnlyARefusalIsRetriedOrLost(t *testing.T) {
+	type outcome struct{ sent, retried, lost bool }
+	const goOn = "354 go on\r\n"
+	for _, c := range []struct {
+		replies []string
+		want    outcome
+	}{
+		{[]string{""}, outcome{retried: true, lost: true}},
+		{[]string{goOn}, outcome{retried: true, lost: true}},
+		{[]string{goOn, "451 later\r\n"}, outcome{retried: true, lost: true}},
+		{[]string{goOn, "554 never\r\n"}, outcome{lost: true}},
+		{[]string{goOn, "250 queued\r\n"}, outcome{sent: true}},
+		{[]string{goOn, "251 forwarded\r\n"}, outcome{sent: true}},
+		{[]string{goOn, ""}, outcome{}},
+		{[]string{goOn, "250-queued\r\n"}, outcome{}},
+		{[]string{goOn, "thank you\r\n"}, outcome{}},
+		{[]string{goOn, goOn}, outcome{}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := new(bubble)
+			b.Sender = newSender(t, mail.Config{URL: "smtp://127.0.0.1", Dial: func(context.Context, string, string) (net.Conn, error) {
+				b.dials.Add(1)
+				client, server := net.Pipe()
+				go replyToData(server, c.replies...)
+				return loopbackConn{client, new(pipes).Addr()}, nil
+			}})
+			b.send()
+			status := b.after(6 * time.Minute)
+			if got := (outcome{status.Sent == 1, b.dials.Load() > 1, b.lost.Load() > 0}); got != c.want {
+				t.Errorf("%q: got %+v, want %+v; the status is %+v", c.replies, got, c.want, status)
+			}
+		})
+	}
 }
 
 func TestSender_BoundsItsQueueAndConnections(t *testing.T) {

@@ -39,9 +39,16 @@ type failure struct {
 	replied     bool // the server has refused the step
 	permanent   bool // another attempt would fail too
 	ofRecipient bool // the server may accept other recipients
+
+	mayHaveArrived bool // the final dot was sent, and the server has neither accepted nor refused the message
 }
 
-func (f *failure) Error() string { return f.step + ": " + f.why }
+func (f *failure) Error() string {
+	if f.mayHaveArrived {
+		return f.step + ": " + f.why + ", but the mail may have arrived"
+	}
+	return f.step + ": " + f.why
+}
 
 // failureOf classifies the error of a step. From RCPT on, a reply's code does not tell whose fault it is: Exim refuses the client with
 // the 550 of an unknown mailbox, and Amazon SES refuses a mistyped domain only after the message. See [Sender.noteRefusalLocked].
@@ -197,12 +204,18 @@ func (s *Sender) submit(client *smtp.Client, to string, content []byte) (reply s
 	if err := client.Rcpt(to); err != nil {
 		return "", failureOf(stepRecipient, err)
 	}
-	reply, err := sendData(client.Text, content)
-	if err != nil {
+	if err := sendData(client.Text, content); err != nil {
 		return "", failureOf(stepMessage, err)
 	}
+	code, reply, err := client.Text.ReadResponse(2) // any 2xx
+	if refusal, ok := errors.AsType[*textproto.Error](err); ok && refusal.Code >= 400 {
+		return "", failureOf(stepMessage, err)
+	}
+	if err != nil {
+		return "", &failure{step: stepMessage, why: oneLine(err.Error()), mayHaveArrived: true}
+	}
 	_ = client.Quit() // the message is accepted, whatever happens now
-	return oneLine("250 " + reply), nil
+	return oneLine(fmt.Sprintf("%d %s", code, reply)), nil
 }
 
 func command(conn *textproto.Conn, line string, wantCode int) error {
@@ -213,18 +226,15 @@ func command(conn *textproto.Conn, line string, wantCode int) error {
 	return err
 }
 
-// sendData is like Client.Data, but returns the server's reply, which has the provider's id of the message.
-func sendData(conn *textproto.Conn, content []byte) (reply string, err error) {
+// sendData sends content and the final dot. Unlike Client.Data, it leaves the reply to the caller, because that has the provider's id of
+// the message.
+func sendData(conn *textproto.Conn, content []byte) error {
 	if err := command(conn, "DATA", 354); err != nil {
-		return "", err
+		return err
 	}
 	w := conn.DotWriter()
 	if _, err := w.Write(content); err != nil {
-		return "", err
+		return err
 	}
-	if err := w.Close(); err != nil {
-		return "", err
-	}
-	_, reply, err = conn.ReadResponse(250)
-	return reply, err
+	return w.Close()
 }
