@@ -2,6 +2,7 @@ package check_test
 
 import (
 	"os"
+	"regexp"
 	"testing"
 	"time"
 
@@ -14,9 +15,10 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// TestEnvoy reads the example as Envoy does: unknown fields, wrong types and what its validation rules refuse are errors, inside of
+// readEnvoy reads the example as Envoy does: unknown fields, wrong types and what its validation rules refuse are errors, inside of
 // typed configurations too.
-func TestEnvoy(t *testing.T) {
+func readEnvoy(t *testing.T) (*bootstrap.Bootstrap, *manager.HttpConnectionManager) {
+	t.Helper()
 	text, err := os.ReadFile("../forward-auth/envoy.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -29,22 +31,45 @@ func TestEnvoy(t *testing.T) {
 	if err := protojson.Unmarshal(asJSON, &b); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.ValidateAll(); err != nil {
-		t.Error(err)
-	}
+	valid(t, &b)
 	var m manager.HttpConnectionManager
 	if err := b.GetStaticResources().GetListeners()[0].GetFilterChains()[0].GetFilters()[0].GetTypedConfig().UnmarshalTo(&m); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.ValidateAll(); err != nil {
-		t.Error(err)
+	return &b, &m
+}
+
+func TestEnvoy_PassesWebSocketsAndLongResponses(t *testing.T) {
+	_, m := readEnvoy(t)
+	routes := m.GetRouteConfig().GetVirtualHosts()[0].GetRoutes()
+	app := routes[len(routes)-1].GetRoute()
+	if got := app.GetUpgradeConfigs(); len(got) != 1 || got[0].GetUpgradeType() != "websocket" || got[0].GetEnabled() != nil {
+		t.Errorf("got the upgrades %v, want only websocket", got)
+	}
+	if got := m.GetUpgradeConfigs(); got != nil { // they would apply to the route without a check, and could name other filters
+		t.Errorf("got the upgrades %v for all routes, want none", got)
+	}
+	if got := app.GetTimeout(); got == nil || got.AsDuration() != 0 { // left out, it is 15 s
+		t.Errorf("got the timeout %v for a whole response, want 0s", got)
+	}
+	haproxy, err := os.ReadFile("../forward-auth/haproxy.cfg")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := regexp.MustCompile(`timeout server (\w+)`).FindSubmatch(haproxy)[1]
+	if got := app.GetIdleTimeout().AsDuration().String(); got != string(want) {
+		t.Errorf("got the idle_timeout %s, want HAProxy's %s", got, want)
+	}
+}
+
+func TestEnvoy(t *testing.T) {
+	b, m := readEnvoy(t)
+	if !m.GetUseRemoteAddress().GetValue() {
+		t.Error("use_remote_address is off, so a client can choose its address")
 	}
 	var auth extauthz.ExtAuthz
 	if err := m.GetHttpFilters()[0].GetTypedConfig().UnmarshalTo(&auth); err != nil {
 		t.Fatal(err)
-	}
-	if err := auth.ValidateAll(); err != nil {
-		t.Error(err)
 	}
 	clusters := make(map[string]bool)
 	for _, c := range b.GetStaticResources().GetClusters() {
@@ -70,6 +95,7 @@ func TestEnvoy(t *testing.T) {
 	var try time.Duration
 	for _, h := range service.GetAuthorizationRequest().GetHeadersToAdd() {
 		if h.GetKey() == "x-envoy-upstream-rq-per-try-timeout-ms" {
+			var err error
 			if try, err = time.ParseDuration(h.GetValue() + "ms"); err != nil {
 				t.Error(err)
 			}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"os"
 	"regexp"
+	"slices"
 	"testing"
 
 	clusterv3 "github.com/envoyproxy/go-control-plane/envoy/config/cluster/v3"
@@ -37,12 +38,16 @@ func TestDocument_IsWhatEnvoyTakes(t *testing.T) {
 		}
 		return v
 	}
+	var cluster clusterv3.Cluster
+	var manager managerv3.HttpConnectionManager
+	withFilters := read(1).(map[string]any)
+	withFilters["stat_prefix"], withFilters["route_config"] = "clients", map[string]any{} // required, and the reader's own
 	for i, m := range []struct {
 		value any
 		into  proto.Message
 	}{
-		{read(0).(map[string]any)["clusters"].([]any)[0], &clusterv3.Cluster{}},
-		{read(1).(map[string]any)["http_filters"].([]any)[0], &managerv3.HttpFilter{}},
+		{read(0).(map[string]any)["clusters"].([]any)[0], &cluster},
+		{withFilters, &manager},
 		{read(2).([]any)[0], &managerv3.HttpFilter{}},
 		{map[string]any{"match": map[string]any{"prefix": "/"}, "direct_response": map[string]any{"status": 200}, "typed_per_filter_config": read(3).(map[string]any)["typed_per_filter_config"]}, &routev3.Route{}},
 	} {
@@ -55,6 +60,30 @@ func TestDocument_IsWhatEnvoyTakes(t *testing.T) {
 			continue
 		}
 		valid(t, m.into)
+	}
+	if !manager.GetUseRemoteAddress().GetValue() {
+		t.Error("use_remote_address is off, so a client can choose its counter")
+	}
+	wantHealthCheckOfFile(t, &cluster)
+}
+
+// wantHealthCheckOfFile compares a cluster with that of envoy.yaml. Only a health check over HTTP can find a node degraded.
+func wantHealthCheckOfFile(t *testing.T, got *clusterv3.Cluster) {
+	t.Helper()
+	file, _ := readEnvoy(t)
+	clusters := file.GetStaticResources().GetClusters()
+	want := clusters[slices.IndexFunc(clusters, func(c *clusterv3.Cluster) bool { return c.GetName() == "sluice" })]
+	if checks := got.GetHealthChecks(); len(checks) != 1 || !proto.Equal(checks[0], want.GetHealthChecks()[0]) {
+		t.Errorf("got the health checks %v, want %v", checks, want.GetHealthChecks())
+	}
+	if got, want := got.GetLoadAssignment().GetPolicy(), want.GetLoadAssignment().GetPolicy(); !proto.Equal(got, want) {
+		t.Errorf("got the policy %v, want %v", got, want)
+	}
+	httpPort := want.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()[0].GetEndpoint().GetAddress().GetSocketAddress().GetPortValue()
+	for _, node := range got.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints() {
+		if port := node.GetEndpoint().GetHealthCheckConfig().GetPortValue(); port != httpPort {
+			t.Errorf("the health check goes to port %d, want %d", port, httpPort)
+		}
 	}
 }
 

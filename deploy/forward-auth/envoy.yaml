@@ -55,7 +55,12 @@ static_resources:
                               "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
                               disabled: true
                         - match: { prefix: / }
-                          route: { cluster: app, timeout: 35s }
+                          route:
+                            cluster: app
+                            timeout: 0s # it would limit the whole response, and so cut streams and downloads; 15 s if left out
+                            # Ends a request in which nothing moves: a hung application, a stalled client or a quiet WebSocket.
+                            idle_timeout: 35s
+                            upgrade_configs: [{ upgrade_type: websocket }] # the handshake is checked like any request
                 # Put your own filters after the check. One before it could answer a request, or change the path that is checked.
                 http_filters:
                   - name: envoy.filters.http.ext_authz # vital: this is the check
