@@ -16,6 +16,8 @@
 // reads the response. A short request takes one write, and so does a short response. Neither starts a goroutine or a timer. A long
 // body is sent by another goroutine, so an upstream that refuses an upload does not look broken.
 //
+// All callers share these connections. So a connection that NTLM or Negotiate may have signed in is closed after that response.
+//
 // net/http's Transport needs more handoffs between goroutines and about 100 allocations for each request. fasthttp's client
 // cannot read a response while it sends the body, and does not notice that an idle connection was closed. The gateway also
 // reads a response's header itself: net/http's parser allocates for each line, and fasthttp's refuses responses that net/http

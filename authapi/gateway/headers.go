@@ -55,6 +55,20 @@ func preflightHeader(name []byte) bool {
 	return bytes.HasPrefix(name, []byte("Access-Control-")) || string(name) == "Vary" || string(name) == "Allow"
 }
 
+// signsInConnection reports whether a list of credentials or challenges has a scheme that authenticates a connection, and not a request
+// (RFC 4559, section 6). It looks only at how each entry begins, and ignores quotes, because a false match costs only a connection.
+func signsInConnection(list []byte) bool {
+	for more := true; more; {
+		var entry []byte
+		entry, list, more = bytes.Cut(list, []byte{','})
+		entry = web.TrimSpace(entry)
+		if web.HasNamePrefix(entry, "ntlm") || web.HasNamePrefix(entry, "negotiate") || web.HasNamePrefix(entry, "kerberos") {
+			return true
+		}
+	}
+	return false
+}
+
 // ownLocations begins the names of the locations in the shipped nginx files. A redirect to one would repeat the request.
 const ownLocations = "@sluice_"
 

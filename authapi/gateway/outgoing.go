@@ -35,6 +35,7 @@ type outgoing struct {
 	upgrade    bool   // it is a WebSocket handshake
 	billed     bool   // the response's body has to pass through billing
 	needsUsage bool   // include_usage applies
+	signsIn    bool   // see signsInConnection
 
 	own ownHeaders
 
@@ -100,6 +101,8 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 			return errMalformed("a header has a control character")
 		}
 		switch string(key) {
+		case "Authorization":
+			out.signsIn = out.signsIn || signsInConnection(value)
 		case edge.SubprotocolHeader:
 			if value = []byte(edge.UpstreamSubprotocols(string(value))); len(value) == 0 {
 				continue
@@ -124,6 +127,9 @@ func (g *Gateway) prepare(out *outgoing, c *edge.Call, r *proxy) error {
 		// Providers refuse some empty headers. An empty value only blanks one of this node's, and withholds drops the client's.
 		if len(value) > 0 && !hopHeader(name) {
 			out.own.add(name, value)
+		}
+		if string(name) == "Authorization" {
+			out.signsIn = signsInConnection(value)
 		}
 	}
 	if out.own.invalid != "" {

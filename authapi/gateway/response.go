@@ -32,6 +32,7 @@ type response struct {
 	chunked bool
 	begun   bool // a part of a body without chunks has arrived with the header
 	last    bool // the connection cannot be used for another request
+	signsIn bool // see signsInConnection
 
 	body    io.ReadCloser // nil if the whole body is in arrived; after a 101, the connection
 	arrived []byte
@@ -82,6 +83,8 @@ func (a *response) frame(head bool) error {
 				return errCoding
 			}
 			a.chunked = a.http11
+		case "Www-Authenticate", "Proxy-Authenticate":
+			a.signsIn = a.signsIn || signsInConnection(value)
 		}
 	}
 	a.options.Read(a.header.get("Connection"))

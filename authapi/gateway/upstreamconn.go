@@ -221,10 +221,14 @@ func (c *upstreamConn) request() *outgoing {
 }
 
 // readHeader reads the header of the final response. It drops 1xx responses other than 101.
+//
+// If either side has named a scheme that signs in the connection, this response is its last. The next caller would act as that user.
 func (c *upstreamConn) readHeader(out *outgoing) error {
-	for a := &out.response; ; {
+	for a, signedIn := &out.response, out.signsIn; ; {
 		err := a.readHeader(c.in, string(out.method) == http.MethodHead)
+		signedIn = signedIn || a.signsIn
 		if err != nil || a.status >= http.StatusOK || a.status == http.StatusSwitchingProtocols {
+			a.last = a.last || signedIn
 			return err
 		}
 	}
