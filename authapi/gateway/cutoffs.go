@@ -107,6 +107,12 @@ func (g *Gateway) errSlowUpload() *cutoff {
 	return &cutoff{p.CausedBy(web.NewSetting(keyReadTimeout, g.cfg.HTTP.ReadTimeout)), outcomeAbandoned}
 }
 
+func (g *Gateway) errSlowDownload() *cutoff {
+	p := errInvalidBody("the client paused, or read at less than 32 KiB a second, " +
+		"which is the lowest speed without a credential or while the response's cost is awaited")
+	return &cutoff{p.CausedBy(web.NewSetting(keyWriteTimeout, g.cfg.HTTP.WriteTimeout)), outcomeAbandoned}
+}
+
 // errSlowUploadEvicted is no 503, which would give the slow client its units back.
 func (r *proxy) errSlowUploadEvicted() *cutoff {
 	p := errInvalidBody("the body arrived at less than 1 KiB a second, and another request needed its upstream connection")

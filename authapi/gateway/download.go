@@ -15,15 +15,16 @@ import (
 // lastWrite is how long the client of a cancelled exchange has to take what is still being written.
 const lastWrite = time.Second
 
-// downloadReader is the upstream's body on its way to the client. Whenever there is something to write, the client gets its whole
-// pause again to take it.
+// downloadReader is the upstream's body on its way to the client. Whenever there is something to write, a patient one gives the client
+// its whole pause again to take it. Any other gives the client its lead.
 type downloadReader struct {
 	x    *exchange
 	src  io.ReadCloser
 	left int64 // of max_answer_bytes; negative for no bound
 	// ctx gets its write deadline moved. It is nil if the bytes do not go straight to the client.
 	ctx     *fasthttp.RequestCtx
-	patient bool // the route's idle_timeout applies to the client
+	patient bool // the route's idle_timeout applies to the client, in place of minDownloadRate
+	lead    lead // zero if the download is patient
 	begun   bool // begin has been called
 
 	err   error // that Read returns from now on
@@ -31,9 +32,12 @@ type downloadReader struct {
 }
 
 func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *downloadReader {
-	// A client that stops reading could stall the upstream until it gives up, and the cost at the response's end would be lost.
 	awaitsCost := x.billing != nil && x.billing.admission.AwaitsCost()
 	d := &downloadReader{x: x, src: src, left: -1, ctx: ctx, patient: x.known && !awaitsCost}
+	if !d.patient {
+		first := d.pause()
+		d.lead = lead{left: first.longest, most: min(leadTimeouts*first.longest, x.route.orIdleTimeout(first).longest), since: time.Now()}
+	}
 	if x.route.Settings.MaxAnswerBytes > 0 {
 		d.left = x.route.Settings.MaxAnswerBytes
 	}
@@ -46,7 +50,7 @@ func (x *exchange) newDownload(ctx *fasthttp.RequestCtx, src io.ReadCloser) *dow
 	return d
 }
 
-// pause returns how long the client may take nothing.
+// pause returns how long the client may take nothing, unless it has gained a lead.
 func (d *downloadReader) pause() pauseBound {
 	b := pauseBound{d.x.gateway.cfg.HTTP.WriteTimeout, keyWriteTimeout}
 	if d.patient {
@@ -83,14 +87,14 @@ func (d *downloadReader) Read(p []byte) (int, error) {
 	if err != nil && d.x.subscribes() && d.x.outcomeOf(err) == outcomeAbandoned && !d.x.wasCut() {
 		d.err = io.EOF
 	}
-	d.awaitClient()
+	d.awaitClient(n)
 	return n, d.err
 }
 
 // readUpstream returns io.EOF only at the body's proper end. Other errors are the exchange's cause.
 func (d *downloadReader) readUpstream(p []byte) (int, error) {
 	x := d.x
-	x.await(downloading, upstreamSide)
+	d.awaitUpstream()
 	n, err := d.src.Read(p)
 	if d.left >= 0 {
 		if int64(n) > d.left {
@@ -108,16 +112,27 @@ func (d *downloadReader) readUpstream(p []byte) (int, error) {
 	return n, x.broke(fmt.Errorf("%w: %s", errBrokenResponse, err.Error()))
 }
 
-// awaitClient sets the deadline for writing what Read returns.
-func (d *downloadReader) awaitClient() {
-	x, pause := d.x, d.pause().longest
+// awaitUpstream notes that the client has taken all that Read has returned.
+func (d *downloadReader) awaitUpstream() {
+	if !d.patient {
+		d.lead.endWrite(time.Now())
+	}
+	d.x.await(downloading, upstreamSide)
+}
+
+// awaitClient sets the deadline for writing the n bytes that Read returns.
+func (d *downloadReader) awaitClient(n int) {
+	x, pause, now := d.x, d.pause().longest, time.Now()
+	if !d.patient {
+		pause = d.lead.beginWrite(n, now)
+	}
 	x.await(downloading, clientSide)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.cause != nil {
 		pause = lastWrite
 	}
-	_ = d.ctx.SetWriteDeadline(time.Now().Add(pause)) // if the connection is closed, the write fails too
+	_ = d.ctx.SetWriteDeadline(now.Add(pause)) // if the connection is closed, the write fails too
 	if x.cause == nil {
 		conn.PaceWrites(x.conn, pause, d.patient)
 	}
@@ -185,8 +200,10 @@ func (d *downloadReader) failure(writeErr error) error {
 		return d.ended
 	case cause != nil:
 		return cause
-	case errors.Is(writeErr, os.ErrDeadlineExceeded):
+	case !errors.Is(writeErr, os.ErrDeadlineExceeded):
+		return errClientGone
+	case d.patient:
 		return d.x.route.errClientPaused(d.pause())
 	}
-	return errClientGone
+	return d.x.gateway.errSlowDownload()
 }

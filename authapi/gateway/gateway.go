@@ -34,6 +34,7 @@
 //
 // The route's idle_timeout limits the time in which neither body moves (idle.go). A long upload or response is aborted if its
 // caller loses access (watch.go). An aborted transfer must not look complete to its receiver. The request log has the cause (cutoffs.go).
+// A response has a lowest speed if its caller has no credential, or if its cost is awaited (speed.go).
 //
 // # Capacity
 //

@@ -42,7 +42,7 @@ func (r *relay) WriteTo(w io.Writer) (written int64, err error) {
 		size := pieceSize
 		// Only a body that flows, and has a known end, may wait with a buffer. That saves a copy and half of the reads.
 		if flows := r.sized && n >= writeBuffer; !flows {
-			r.x.await(downloading, upstreamSide)
+			r.awaitUpstream()
 			size = min(max(r.src.(awaiter).await(), 1), pieceSize)
 		}
 		if r.left >= 0 { // the client gets nothing of a piece that exceeds max_answer_bytes

@@ -24,25 +24,25 @@ func TestUncork_SendsOneWrite(t *testing.T) {
 	})
 }
 
-// The pause counts between a client's reads, however large the write is.
+// If steps renew the deadline, the pause counts between a client's reads, however large the write is.
 func TestUncork_WaitsWhileTheClientReads(t *testing.T) {
-	for _, retries := range []bool{false, true} {
+	const pause, reads, every = 10 * time.Second, 5, 7500 * time.Millisecond
+	for renews, want := range map[bool]time.Duration{false: pause, true: reads*every + pause} {
 		synctest.Test(t, func(t *testing.T) {
-			const pause, reads, every = 10 * time.Second, 5, 7500 * time.Millisecond
 			server, client := net.Pipe()
 			c, began := &conn{Conn: server}, time.Now()
 			for i := range time.Duration(reads) {
 				time.AfterFunc((i+1)*every, func() { client.Read(make([]byte, 4<<10)) })
 			}
 			c.SetWriteDeadline(began.Add(pause))
-			PaceWrites(c, pause, retries)
+			PaceWrites(c, pause, renews)
 			Cork(c)
 			c.Write(make([]byte, 32<<10))
 			if err := Uncork(c); !errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("got %v, want a timeout", err)
 			}
-			if got := time.Since(began) - reads*every; got != pause {
-				t.Errorf("retries %v: the write ended %v after the last read, want %v", retries, got, pause)
+			if got := time.Since(began); got != want {
+				t.Errorf("renews %v: the write ended after %v, want %v", renews, got, want)
 			}
 			if _, err := c.Write([]byte("more")); !errors.Is(err, net.ErrClosed) {
 				t.Errorf("the next write got %v, want %v", err, net.ErrClosed)

@@ -17,14 +17,14 @@ type deadline struct {
 	// want is what was asked for, set what the connection has: never later than want. Zero is none.
 	want, set time.Time
 	pause     time.Duration // see PaceWrites; 0 if it does not apply
-	retries   bool
+	renews    bool          // each step gives the client its pause again
 }
 
 // change notes a new deadline, and calls apply only if it is earlier than the real one.
 func (d *deadline) change(to time.Time, apply func(time.Time) error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.want, d.pause, d.retries = to, 0, false
+	d.want, d.pause, d.renews = to, 0, false
 	if !later(d.set, to) {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (d *deadline) extended(err error, apply func(time.Time) error) bool {
 		return false
 	}
 	to := d.want
-	if d.retries {
+	if d.pause > 0 {
 		to = d.nextTryLocked(to)
 	}
 	if apply(to) != nil {
@@ -75,16 +75,17 @@ const writeStep = 4 << 10
 func (d *deadline) progressed() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.pause > 0 {
+	if d.renews {
 		d.want = time.Now().Add(d.pause)
 	}
 }
 
-// PaceWrites makes a blocked write go on in small steps, each of which may take pause. It lasts until the connection's write deadline changes.
+// PaceWrites makes a blocked write go on in small steps, and tries each several times within pause. With renews, each step moves the
+// write deadline to pause from then. It lasts until the connection's write deadline changes.
 //
-// With retries, a step is tried several times. Linux wakes a writer only once a third of its buffer is free, which can be more than a
-// megabyte. Without retries, a slow reader can therefore seem to pause.
-func PaceWrites(raw net.Conn, pause time.Duration, retries bool) {
+// Linux wakes a writer only once a third of its buffer is free, which can be more than a megabyte. Without the retries, a slow reader
+// would seem to pause.
+func PaceWrites(raw net.Conn, pause time.Duration, renews bool) {
 	own := acceptedOf(raw)
 	if own == nil {
 		return
@@ -92,7 +93,7 @@ func PaceWrites(raw net.Conn, pause time.Duration, retries bool) {
 	d := &own.writing
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.pause, d.retries = pause, retries
+	d.pause, d.renews = pause, renews
 	if to := d.nextTryLocked(d.set); later(d.set, to) && own.Conn.SetWriteDeadline(to) == nil {
 		d.set = to
 	}
