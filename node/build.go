@@ -215,7 +215,7 @@ func (n *Node) hello(caller string) peer.Hello {
 		Storage: n.disks.ReportedLevel(), Process: n.process, Caller: known, Room: n.disks.LargestSnapshot(), Diverged: n.replica.Diverged(),
 		ListsOnlyItself: n.membership.ListsOnlyItself(), AwaitsAnswers: n.awaitsAnswers(), Edition: n.cfg.Edition,
 	}
-	reply.SetProblems(n.problems())
+	reply.Problems = n.problems()
 	reply.CallerApplied = n.gossip.AppliedBy(caller)
 	if k := n.replica.Running(); k != nil {
 		if servers, err := k.Servers(); err == nil {

@@ -306,7 +306,7 @@ func (n *Node) unheard() (silent []limiter.PeerStats, all bool) {
 	for _, p := range lim.Peers() {
 		// A node that was removed stays in rosters that govern windows still open.
 		member := slices.ContainsFunc(members, func(m datadir.Member) bool { return m.ID == p.Node })
-		// An initial member is in the roster before its limiter runs. So is a node that joins a leader of 0.5.0. Gossip sees it already.
+		// An initial member is in the roster before its limiter runs. Gossip sees it already.
 		// A link that has been cut from the start looks the same, because other members vouch for the peer.
 		joins := p.Incarnation == 0 && n.gossip.IsAlive(p.Node) && p.Unheard <= joinerUnheard
 		if member && !joins && p.Unheard > peerUnheard {
@@ -318,8 +318,7 @@ func (n *Node) unheard() (silent []limiter.PeerStats, all bool) {
 	return silent, len(silent) > 0 && !heard
 }
 
-// problems returns what keeps the node from being ready, and what is degraded. Releases up to 0.7.0 decide by the texts: see
-// [problem.FromText].
+// problems returns what keeps the node from being ready, and what is degraded.
 func (n *Node) problems() (list problem.List) {
 	for _, c := range n.checks() {
 		// A loss belongs to the whole cluster, so the status lists it once, and not for each node.

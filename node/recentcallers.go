@@ -32,7 +32,7 @@ func (n *Node) serveCallers(_ context.Context, asker string, _ struct{}) (caller
 	return api.CallerTable().Report(n.opts.clock()), nil
 }
 
-// watchCallers judges the callers until ctx ends. Members of releases up to 0.9.0 send no report, and judge their own callers.
+// watchCallers judges the callers until ctx ends.
 func (n *Node) watchCallers(ctx context.Context) {
 	for {
 		var reports []callers.Report

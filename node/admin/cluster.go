@@ -121,7 +121,7 @@ func (a *Server) clusterStatus(ctx context.Context) (adminapi.ClusterStatus, err
 			} else if lag > membership.MaxLag {
 				v.report(m.ID, codeBehind, lagText(lag))
 			}
-			own := h.Reply.Problems()
+			own := h.Reply.Problems
 			v.problems[m.ID] = append(v.problems[m.ID], own[:min(len(own), peer.MaxHelloProblems)]...)
 			for j, other := range members {
 				if reached, tried := reports[i].Links.Reached[other.ID]; tried && !reached && hellos[j].Err == nil {

@@ -40,7 +40,7 @@ type findings struct {
 	Outages problem.List `cbor:"20,keyasint,omitempty"`
 	// OuterProxies has the untrusted addresses that have recently forwarded for many clients.
 	OuterProxies []string `cbor:"21,keyasint,omitempty"`
-	// JudgesCluster is false in releases up to 0.9.0, whose Outages are only about the member's own callers.
+	// JudgesCluster is always true. Only 0.11.0 reads it.
 	JudgesCluster bool `cbor:"22,keyasint,omitempty"`
 	// Mail is nil if the member sends no mail.
 	Mail *mailFindings `cbor:"30,keyasint,omitempty"`
@@ -48,7 +48,7 @@ type findings struct {
 	Domains []adminapi.Domain `cbor:"90,keyasint,omitempty"`
 	// DefaultCosts has the routes that have recently read costs from responses.
 	DefaultCosts []routeDefaults `cbor:"41,keyasint,omitempty"`
-	// SettingsDigest and SectionDigests are the results of settings.Live.Digests. Releases up to 0.10.0 omit them.
+	// SettingsDigest and SectionDigests are the results of settings.Live.Digests.
 	SettingsDigest string            `cbor:"50,keyasint,omitempty"`
 	SectionDigests map[string]string `cbor:"51,keyasint,omitempty"`
 	// AccessDigests is the result of settings.Live.AccessDigests. Releases up to 0.11.0 omit it.
@@ -88,7 +88,7 @@ func (a *Inquiry) serveFindings(context.Context, string, struct{}) (findings, er
 	return found, nil
 }
 
-// addFindings asks the members that answer for their findings, and adds the warnings. Releases up to 0.6.0 report nothing.
+// addFindings asks the members that answer for their findings, and adds the warnings.
 func (a *Inquiry) addFindings(ctx context.Context, v survey, members []datadir.Member) {
 	answering := slices.DeleteFunc(slices.Clone(members), func(m datadir.Member) bool { return v.seen[m.ID].Err != nil })
 	answered := map[string]bool{}

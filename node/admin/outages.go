@@ -14,9 +14,8 @@ func (v survey) addOutages() {
 	nodes := map[problem.Code][]string{}
 	ofCluster := map[problem.Code]string{} // the warnings that name no node
 	for _, n := range v.Nodes {
-		found := v.seen[n.ID].found
-		for _, p := range found.Outages {
-			if found.JudgesCluster && p.Code.OfCluster() {
+		for _, p := range v.seen[n.ID].found.Outages {
+			if p.Code.OfCluster() {
 				ofCluster[p.Code] = p.Text
 			}
 			if nodes[p.Code] == nil {

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"sluice/node/peer"
 	"sluice/node/problem"
 )
 
@@ -51,22 +50,7 @@ func unheard(ids ...string) problem.Problem {
 // say adds problems that a node reports about itself.
 func (v survey) say(id string, problems ...problem.Problem) {
 	v.problems[id] = append(v.problems[id], problems...)
-	v.observe(id, func(o *observed) { o.Reply.SetProblems(append(o.Reply.Coded, problems...)) })
-}
-
-// dropCodes makes the survey look as if all nodes ran release 0.7.0, and had sent only texts.
-func (v survey) dropCodes() {
-	for id, list := range v.problems {
-		for i, p := range list {
-			if !slices.Contains(v.seen[id].Reply.Texts, p.Text) {
-				continue // the status has found it
-			}
-			list[i] = (&peer.Hello{Texts: []string{p.Text}}).Problems()[0]
-			for j, other := range list[i].Nodes {
-				list[i].Nodes[j] = strings.TrimPrefix(other, idPrefix)
-			}
-		}
-	}
+	v.observe(id, func(o *observed) { o.Reply.Problems = append(o.Reply.Problems, problems...) })
 }
 
 // scramble makes every problem's text unreadable. The result restores the texts in a line.
@@ -81,28 +65,23 @@ func (v survey) scramble() *strings.Replacer {
 	return strings.NewReplacer(pairs...)
 }
 
-// diagnosed returns the status of a cluster in trouble. It checks that the codes alone and the texts of 0.7.0 alone give the same.
+// diagnosed returns the status of a cluster in trouble. It checks that the codes alone give the same.
 func diagnosed(t *testing.T, name string, voters int, trouble func(survey)) survey {
 	t.Helper()
-	want, older, scrambled := soundSurvey(voters), soundSurvey(voters), soundSurvey(voters)
+	want, scrambled := soundSurvey(voters), soundSurvey(voters)
 	trouble(want)
-	trouble(older)
 	trouble(scrambled)
-	older.dropCodes()
 	restore := scrambled.scramble()
 	lines := func(v survey) string {
 		v.countSpare()
 		v.diagnose()
 		return restore.Replace(strings.Join(slices.Concat(v.Causes, v.Advice), "\n"))
 	}
-	wantLines := lines(want)
-	for how, got := range map[string]survey{"without codes": older, "with other texts": scrambled} {
-		if gotLines := lines(got); gotLines != wantLines {
-			t.Errorf("%s, %s: the causes and the advice are\n%s\nwant\n%s", name, how, gotLines, wantLines)
-		}
-		if got.MayFail != want.MayFail {
-			t.Errorf("%s, %s: %d voters may fail, want %d", name, how, got.MayFail, want.MayFail)
-		}
+	if got, wantLines := lines(scrambled), lines(want); got != wantLines {
+		t.Errorf("%s, with other texts: the causes and the advice are\n%s\nwant\n%s", name, got, wantLines)
+	}
+	if scrambled.MayFail != want.MayFail {
+		t.Errorf("%s, with other texts: %d voters may fail, want %d", name, scrambled.MayFail, want.MayFail)
 	}
 	return want
 }

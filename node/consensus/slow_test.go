@@ -179,9 +179,6 @@ func TestDisks_HealthTellsASlowDiskFromAFailedOne(t *testing.T) {
 		if got.Code != test.code || fails != test.fails {
 			t.Errorf("%s: the code is %q and fails is %t, want %q and %t", test.name, got.Code, fails, test.code, test.fails)
 		}
-		if older := problem.FromText("storage: " + got.Text); older.Code != test.code {
-			t.Errorf("%s: an older node reads %q as %q, want %q", test.name, got.Text, older.Code, test.code)
-		}
 	}
 }
 

@@ -20,7 +20,7 @@ func TestCanElect(t *testing.T) {
 		"a non-voter":           {peer.Hello{NodeID: "standby", Formed: "ours"}, false},
 		"another cluster":       {peer.Hello{NodeID: "b", Formed: "theirs"}, false},
 		"a full disk":           {peer.Hello{NodeID: "b", Formed: "ours", Storage: peer.SpaceCritical}, false},
-		"a node that starts up": {peer.Hello{NodeID: "b", Formed: "ours", Coded: problem.List{{Code: problem.Unconfirmed}}}, false},
+		"a node that starts up": {peer.Hello{NodeID: "b", Formed: "ours", Problems: problem.List{{Code: problem.Unconfirmed}}}, false},
 	} {
 		answers := []peer.Answer{{Hello: peer.Hello{NodeID: "a", Formed: "ours"}}, {Hello: c.second}}
 		if got := canElect("ours", members, answers); got != c.want {

@@ -35,8 +35,8 @@ type OtherNode struct {
 // sighting is what this node remembers of an OtherNode.
 type sighting struct {
 	OtherNode
-	first, last time.Time
-	led         time.Time // when the node last named a leader; zero if never
+	last time.Time
+	led  time.Time // when the node last named a leader; zero if never
 }
 
 // others holds the recent sightings. It is safe for concurrent use.
@@ -56,7 +56,7 @@ func (o *others) note(n OtherNode) {
 		return cmp.Or(cmp.Compare(s.ClusterID, n.ClusterID), cmp.Compare(s.ID, n.ID))
 	})
 	if !known {
-		o.list = slices.Insert(o.list, i, sighting{OtherNode: n, first: now})
+		o.list = slices.Insert(o.list, i, sighting{OtherNode: n})
 		select {
 		case o.added <- struct{}{}:
 		default:
@@ -160,7 +160,7 @@ func (ms *Membership) noteOthers(ctx context.Context, answers []peer.Answer) {
 		}
 		ms.NoteOther(OtherNode{ClusterID: a.Formed, ID: a.NodeID, Address: a.Address, HasLeader: a.LeaderID != ""})
 		wg.Go(func() {
-			_ = ms.network.Client().Incognito().Post(ctx, a.Address, pathIntroduce, self) // 0.6.0 lacks the call
+			_ = ms.network.Client().Incognito().Post(ctx, a.Address, pathIntroduce, self) // the next search repeats it
 		})
 	}
 }
@@ -204,27 +204,4 @@ func (ms *Membership) lookForOthers(ctx context.Context) {
 		}
 	}
 	ms.noteOthers(ctx, ms.network.Probe(ctx, peer.Probe{Entries: further, Skip: append(asked, ms.network.Self().Peer), Timeout: probeTimeout}))
-	ms.supersedeFailed(ctx, answers)
-}
-
-// supersedeFailed applies the rule of checkSuperseded to the nodes of older clusters. Versions up to 0.6.0 cannot apply it themselves.
-func (ms *Membership) supersedeFailed(ctx context.Context, answers []peer.Answer) {
-	sightings := ms.others.recent()
-	for _, s := range sightings {
-		led := slices.ContainsFunc(sightings, func(o sighting) bool { return o.ClusterID == s.ClusterID && time.Since(o.led) < supersededAfter })
-		answered := slices.ContainsFunc(answers, func(a peer.Answer) bool { return a.Formed == s.ClusterID && a.NodeID == s.ID })
-		if led || !answered || !peer.Supersedes(ms.clusterID(), s.ClusterID) {
-			continue
-		}
-		// A node that has just started may be about to find a leader that this node cannot reach.
-		patience := othersExpiry
-		if slices.ContainsFunc(answers, func(a peer.Answer) bool { return a.Formed == s.ClusterID && a.Confirmed() }) {
-			patience = supersededAfter
-		}
-		if time.Since(s.first) >= patience {
-			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-			ms.network.Client().Supersede(ctx, s.Address)
-			cancel()
-		}
-	}
 }

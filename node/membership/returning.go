@@ -10,8 +10,7 @@ import (
 )
 
 const (
-	// votePatience is how long a node that has caught up waits for its vote. A leader of 0.6.0 gives it only after
-	// membership.stabilization_time, which may be an hour.
+	// votePatience is how long a node that has caught up waits for its vote.
 	votePatience = 30 * time.Second
 	// votePoll is how often a node looks for its vote while it waits.
 	votePoll = 50 * time.Millisecond

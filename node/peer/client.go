@@ -42,9 +42,6 @@ func (c *Client) Do(ctx context.Context, target, method, path string, body []byt
 
 // callFrom is like Do, and also returns the node id in the peer's certificate, or "" if that was not read.
 func (c *Client) callFrom(ctx context.Context, target, method, path string, body []byte, limit int64, header ...string) (answer []byte, from string, err error) {
-	if err := c.checkAddress(ctx, target); err != nil {
-		return nil, "", fmt.Errorf("%w: %w", ErrNotSent, err)
-	}
 	req, err := http.NewRequestWithContext(ctx, method, "https://"+target+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, "", fmt.Errorf("%w: %w", ErrNotSent, err)

@@ -32,10 +32,8 @@ type Hello struct {
 	Servers []datadir.Member `cbor:"10,keyasint"`
 	Applied uint64           `cbor:"11,keyasint"`
 	Now     int64            `cbor:"12,keyasint"` // its clock, Unix nanoseconds
-	// Coded lists why the node is not ready or is degraded. Releases up to 0.7.0 send and read only Texts, so use [Hello.Problems]
-	// and [Hello.SetProblems].
-	Coded problem.List `cbor:"130,keyasint,omitempty"`
-	Texts []string     `cbor:"13,keyasint"`
+	// Problems lists why the node is not ready or is degraded. Key 13 had only their texts.
+	Problems problem.List `cbor:"130,keyasint,omitempty"`
 	// Doubt says since when the node serves in doubt, as text for people. It is "" if the node is not in doubt.
 	Doubt string `cbor:"83,keyasint,omitempty"`
 	// Settings is the version of the settings in force on the node.
@@ -46,7 +44,7 @@ type Hello struct {
 	Sealing *Sealing `cbor:"47,keyasint,omitempty"`
 	// Storage is the state of the node's disks, which decides whether it can lead.
 	Storage SpaceLevel `cbor:"20,keyasint,omitempty"`
-	// Process is a random id of the process. It is nil from older versions.
+	// Process is a random id of the process.
 	Process []byte `cbor:"61,keyasint,omitempty"`
 	// CallerApplied is the highest index that the answering node has seen the caller apply, or 0.
 	CallerApplied uint64 `cbor:"120,keyasint,omitempty"`
@@ -54,15 +52,15 @@ type Hello struct {
 	Compacted uint64 `cbor:"90,keyasint,omitempty"`
 	// LevelRises is when the leader will raise the cluster's level, in Unix milliseconds. It is 0 if no rise is due.
 	LevelRises int64 `cbor:"91,keyasint,omitempty"`
-	// Room is the size in bytes of the largest snapshot that the node has space for. It is 0 from older versions.
+	// Room is the size in bytes of the largest snapshot that the node has space for.
 	Room int64 `cbor:"64,keyasint,omitempty"`
 	// Diverged is true if a majority of the voters has other contents. The node must not lead.
 	Diverged bool `cbor:"110,keyasint,omitempty"`
 	// Caller is the caller's peer address as the answering node knows it, or "".
 	Caller string `cbor:"62,keyasint,omitempty"`
-	// ListsOnlyItself is true if the node would form a cluster alone with an empty data directory. Versions up to 0.6.0 never set it.
+	// ListsOnlyItself is true if the node would form a cluster alone with an empty data directory.
 	ListsOnlyItself bool `cbor:"57,keyasint,omitempty"`
-	// AwaitsAnswers is true if the node is stopping, and waits for running requests. Versions up to 0.7.0 never set it.
+	// AwaitsAnswers is true if the node is stopping, and waits for running requests.
 	AwaitsAnswers bool `cbor:"140,keyasint,omitempty"`
 	// Edition is the edition of the node's configuration, or 0 for none.
 	Edition int `cbor:"150,keyasint,omitempty"`
@@ -71,29 +69,14 @@ type Hello struct {
 // TakesEntries reports whether the node's disks can store new entries of the log.
 func (h *Hello) TakesEntries() bool { return h.Storage < SpaceCritical }
 
-// Problems returns why the node is not ready or is degraded, whatever its release.
-func (h *Hello) Problems() problem.List {
-	if len(h.Coded) > 0 {
-		return h.Coded
-	}
-	var list problem.List
-	for _, text := range h.Texts {
-		list = append(list, problem.FromText(text))
-	}
-	return list
-}
-
-// SetProblems sets the node's problems for readers of every release.
-func (h *Hello) SetProblems(list problem.List) { h.Coded, h.Texts = list, list.Texts() }
-
 // Stopping reports whether the node is shutting down.
-func (h *Hello) Stopping() bool { return h.Problems().Has(problem.Stopping) }
+func (h *Hello) Stopping() bool { return h.Problems.Has(problem.Stopping) }
 
 // Starting reports whether the node's limiter does not run yet.
-func (h *Hello) Starting() bool { return h.Problems().Has(problem.Starting) }
+func (h *Hello) Starting() bool { return h.Problems.Has(problem.Starting) }
 
 // Confirmed reports whether the node has had a leader since its start.
-func (h *Hello) Confirmed() bool { return !h.Problems().Has(problem.Unconfirmed) }
+func (h *Hello) Confirmed() bool { return !h.Problems.Has(problem.Unconfirmed) }
 
 // Sealing is the part of a hello about secrets at rest.
 type Sealing struct {

@@ -2,13 +2,9 @@ package peer
 
 import (
 	"context"
-	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
-
-	"sluice/node/secret"
 )
 
 // Probe describes a search for nodes by their addresses.
@@ -67,30 +63,4 @@ func (w *Network) Probe(ctx context.Context, p Probe) []Answer {
 	}
 	wg.Wait()
 	return answers
-}
-
-// Up to 0.6.0, a node ends as soon as it hears the id of a cluster that supersedes its own, even if its own cluster is healthy.
-// So a recovered cluster keeps its id from the nodes of older clusters, except in [Client.Supersede].
-
-// checkAddress returns an error if this node's cluster is a recovered one, and another cluster's node answers at the target.
-// A target that is a node id needs no check, because only members' ids have addresses.
-func (c *Client) checkAddress(ctx context.Context, target string) error {
-	ours := c.clusterID()
-	if !Recovered(ours) || secret.ValidNodeID(target) {
-		return nil
-	}
-	reply, err := c.Incognito().Hello(ctx, target)
-	if err != nil {
-		return err
-	}
-	if reply.Formed != "" && reply.Formed != ours {
-		return fmt.Errorf("%w: %s", ErrOtherCluster, reply.Formed)
-	}
-	return nil
-}
-
-// Supersede tells this cluster's id to a node of an older cluster. A node of 0.6.0 or earlier then ends. Later versions decide for
-// themselves.
-func (c *Client) Supersede(ctx context.Context, address string) {
-	_, _ = c.Incognito().Do(ctx, address, http.MethodGet, pathHello, nil, MaxHelloBytes, headerClusterID, c.clusterID()) // always refused
 }

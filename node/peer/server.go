@@ -137,9 +137,7 @@ func (s *Server) guard(next http.Handler) http.Handler {
 			caller.Peer, caller.Gossip = peer, gossip
 		}
 		if theirs, ours := r.Header.Get(headerClusterID), s.clusterID(); theirs != "" && ours != "" && theirs != ours {
-			if !Supersedes(ours, theirs) { // a caller of 0.6.0 would end; see Client.checkAddress
-				w.Header().Set(headerClusterID, ours)
-			}
+			w.Header().Set(headerClusterID, ours)
 			s.fail(w, &RefusedError{Reason: ErrOtherCluster.Error() + ": " + ours})
 			s.otherCluster(caller, theirs)
 			return

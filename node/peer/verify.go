@@ -159,7 +159,6 @@ const proofLabel = "EXPORTER-sluice-cluster-secret"
 // from the cluster secret. If both certificates are derived, they already prove the secret, and nothing is sent.
 //
 // If the current secrets differ, both ends notice it, and exchange a MAC for each secret that they hold. One match is enough.
-// Releases up to 0.7.0 hang up instead.
 func (p *peerTLS) Prove(conn *tls.Conn, accepted bool) error {
 	cs := conn.ConnectionState()
 	usage, ours, theirs := x509.ExtKeyUsageServerAuth, "client", "server"

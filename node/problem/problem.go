@@ -1,6 +1,6 @@
 // Package problem names what can be wrong with a node, so that no decision depends on a text for people.
 //
-// A [Problem] has a [Code] for programs and a text for people. [FromText] finds the code for a node that sends only the text.
+// A [Problem] has a [Code] for programs and a text for people.
 package problem
 
 import (

@@ -23,7 +23,7 @@ type settingsRequest struct {
 	Text   string `cbor:"2,keyasint"`
 	// FromFile means that the text is the caller's settings_file. The node's own file must then have the same text.
 	FromFile bool `cbor:"3,keyasint,omitempty"`
-	// Stored is set for a version from a backup, and lacks the text. Releases up to 0.10.0 ignore it, and check the text as a new one.
+	// Stored is set for a version from a backup, and lacks the text.
 	Stored *state.Settings `cbor:"4,keyasint,omitempty"`
 }
 

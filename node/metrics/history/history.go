@@ -164,7 +164,7 @@ type request struct {
 type reply struct {
 	Facts   Facts    `cbor:"1,keyasint"`
 	Columns []column `cbor:"2,keyasint"`
-	// Seconds says how much of each step was measured, in the form of column.Values. Releases up to 0.6.0 leave it out.
+	// Seconds says how much of each step was measured, in the form of column.Values.
 	Seconds []byte `cbor:"3,keyasint,omitempty"`
 }
 
