@@ -120,8 +120,8 @@ func TestForwardAuth_NginxCache_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
 	const advice = "proxy_no_cache $sluice_private;"
-	if !strings.Contains(repositoryFile(t, "docs/operate/checklist.md"), advice) {
-		t.Fatalf("the checklist lacks %q", advice)
+	if !strings.Contains(repositoryFile(t, "docs/protect/nginx.md"), advice) {
+		t.Fatalf("the guide lacks %q", advice)
 	}
 	p := startProtectedNode(t)
 	p.app.address = startCacheable(t)

@@ -61,7 +61,7 @@ func withDiff(t *testing.T, text string, diff fence) string {
 	return text
 }
 
-// TestForwardAuth_GRPC_Long follows "gRPC" in docs/protect/proxies.md.
+// TestForwardAuth_GRPC_Long follows "gRPC" in docs/protect/proxies.md, with the lines for nginx and for Caddy.
 func TestForwardAuth_GRPC_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -69,12 +69,12 @@ func TestForwardAuth_GRPC_Long(t *testing.T) {
 	caddy := caddyCommand(needProgram(t, "caddy"))
 	p, token := startTokenNode(t)
 	p.app.address = startGRPCApp(t)
-	diffs := readPage(t, "docs/protect/proxies.md").blocks("diff")
+	forNginx, forCaddy := readPage(t, "docs/protect/nginx.md").blocks("diff")[1], readPage(t, "docs/protect/other-proxies.md").blocks("diff")[1]
 	node := p.cluster.urls[0]
 	caddyfile := p.authConfig("Caddyfile")
-	caddyfile.text, caddyfile.nodes = withDiff(t, repositoryFile(t, "deploy/forward-auth/Caddyfile"), diffs[2]), []string{node, node, node}
+	caddyfile.text, caddyfile.nodes = withDiff(t, repositoryFile(t, "deploy/forward-auth/Caddyfile"), forCaddy), []string{node, node, node}
 	fronts := map[string]grpcFront{
-		"nginx": dialGRPC(t, p, startSite(t, p, withDiff(t, oneNodeSite(t), diffs[1]))),
+		"nginx": dialGRPC(t, p, startSite(t, p, withDiff(t, oneNodeSite(t), forNginx))),
 		"Caddy": dialGRPC(t, p, runProxy(t, caddyfile, caddy)),
 	}
 	for name, f := range fronts {

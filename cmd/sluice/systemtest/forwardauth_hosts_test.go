@@ -21,7 +21,7 @@ func TestForwardAuth_TwoHosts_Long(t *testing.T) {
 	t.Parallel()
 	program := needProgram(t, "nginx")
 	line := regexp.MustCompile(`proxy_set_header X-Original-URL \$[^;]+;`).FindString(repositoryFile(t, "docs/reference/forward-auth.md"))
-	snippet := regexp.MustCompile("(?s)server-snippet: \\|\n(.*?)```").FindStringSubmatch(repositoryFile(t, "docs/protect/proxies.md"))
+	snippet := regexp.MustCompile("(?s)server-snippet: \\|\n(.*?)```").FindStringSubmatch(repositoryFile(t, "docs/protect/nginx.md"))
 	if line == "" || snippet == nil {
 		t.Fatalf("got the line %q and the snippet %q, want both from the manual", line, snippet)
 	}

@@ -14,7 +14,7 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// TestForwardAuth_HTTPS_Long follows "HTTPS" in docs/protect/proxies.md, and checks its table of preflights.
+// TestForwardAuth_HTTPS_Long follows the guides' lines for HTTPS, and checks the table of preflights in docs/protect/proxies.md.
 func TestForwardAuth_HTTPS_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -29,8 +29,8 @@ func TestForwardAuth_HTTPS_Long(t *testing.T) {
 		"api.example.com {", "https://127.0.0.1:8000 {\nbind 127.0.0.1", "api.example.com", "127.0.0.1",
 		"admin off", "admin off\nauto_https off\nskip_install_trust", // no port 80, and no authority
 	)
-	diffs := readPage(t, "docs/protect/proxies.md").blocks("diff")[3:]
-	for proxy, diff := range map[*siteProxy]fence{nginxSite: diffs[0], nginxWhole: diffs[0], caddySite: diffs[1], haproxySite: diffs[2], traefikSite: diffs[3]} {
+	nginx, others := readPage(t, "docs/protect/nginx.md").blocks("diff")[2], readPage(t, "docs/protect/other-proxies.md").blocks("diff")
+	for proxy, diff := range map[*siteProxy]fence{nginxSite: nginx, nginxWhole: nginx, caddySite: others[0], haproxySite: others[2], traefikSite: others[3]} {
 		t.Run(proxy.name, func(t *testing.T) {
 			s := site{proxy: proxy, files: todaysFiles, edit: func(text string) string { return onLoopback.Replace(withDiff(t, text, diff)) }}
 			url := strings.Replace(s.listen(t, p), "http:", "https:", 1)

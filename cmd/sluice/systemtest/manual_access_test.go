@@ -70,7 +70,7 @@ func TestManual_Issuers_Long(t *testing.T) {
 	must(t, n.urls[0], request{method: "GET", path: "/parcels"}, http.StatusUnauthorized)
 }
 
-// TestManual_Accounts_Long follows accounts.md with a local provider. curl plays Bob's browser.
+// TestManual_Accounts_Long follows accounts.md and sign-in.md with a local provider. curl plays Bob's browser.
 func TestManual_Accounts_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -82,6 +82,7 @@ func TestManual_Accounts_Long(t *testing.T) {
 		"https://auth.example.com":  public,
 		"CLIENT-ID":                 idp.ClientID,
 	})
+	commands = append(commands, readPage(t, "docs/identify/sign-in.md").commands(t)...)
 	prepare := append(giveOwnHost(t, public),
 		shownCommand{page, "echo " + idp.ClientSecret + " >company.secret\n", ""},
 	)

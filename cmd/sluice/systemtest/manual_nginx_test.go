@@ -23,7 +23,7 @@ func forThreeNodes(site string) string {
 	return regexp.MustCompile(`(.*:)8080(.*\n)`).ReplaceAllString(site, "${1}8080${2}${1}8081${2}${1}8082${2}")
 }
 
-// oneNodeSite returns the nginx site of docs/protect/proxies.md. It includes the files of the checkout in place of the installed ones.
+// oneNodeSite returns the site of docs/protect/nginx.md. It includes the files of the checkout in place of the installed ones.
 func oneNodeSite(t *testing.T) string {
 	t.Helper()
 	examples, err := filepath.Abs(filepath.Join(repository, "deploy"))
@@ -95,7 +95,7 @@ func waitListening(t *testing.T, url string) string {
 	return address
 }
 
-// TestManual_NginxSite_Long moves a site behind Sluice with what docs/protect/proxies.md says, and nothing else.
+// TestManual_NginxSite_Long moves a site behind Sluice with what proxies.md, nginx.md and probe.md say, and nothing else.
 func TestManual_NginxSite_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
@@ -104,12 +104,12 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	}
 	c := startReadersNode(t, "SLUICE_AUTH__REGISTRATION=open") // a user's token must pass the site too
 	commands := readPage(t, "docs/protect/proxies.md").commands(t)
-	needSite := commandWith(t, commands, "sluice key create")
+	
 	earlier := readPage(t, "docs/start/one-node.md").commands(t) // the page adds to that settings file
-	c.follow(t, append([]shownCommand{earlier[commandWith(t, earlier, "# settings.toml")]}, commands[:needSite]...))
+	c.follow(t, append([]shownCommand{earlier[commandWith(t, earlier, "# settings.toml")]}, commands...))
 	p := &protected{cluster: c.cluster, app: startApp(t), owner: register(t, c.urls[0])}
 	url := startSite(t, p, oneNodeSite(t))
-	c.follow(t, commandsWithMocks(t, "docs/protect/proxies.md", map[string]string{"http://127.0.0.1:8000": url})[needSite:])
+	c.follow(t, commandsWithMocks(t, "docs/protect/probe.md", map[string]string{"http://127.0.0.1:8000": url}))
 	f := &front{protected: p, url: url, client: "127.0.9.1"}
 	spoofed := map[string]string{"X-Auth-Method": "spoofed", "X-Auth-User": "spoofed", "X-Auth-Organization": "spoofed", "X-Auth-Key": "spoofed", "X-Auth-Scopes": "spoofed", "X-Auth-Issuer": "spoofed",
 		"X-Auth-Owner": "spoofed", "X-Auth-Metadata": "spoofed", "X-Auth-Email": "spoofed", "X-Auth-Client": "spoofed", "X-Rewrite-Url": "spoofed",

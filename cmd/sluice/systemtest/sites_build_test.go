@@ -26,7 +26,7 @@ func startSiteCluster(t *testing.T, nodes int) *protected {
 	return protect(t, startCluster(t, options{nodes: nodes, variables: variables}))
 }
 
-// shippedFiles is a directory with a release's deploy/forward-auth and docs/protect/proxies.md.
+// shippedFiles is a directory with a release's deploy/forward-auth and its guide to nginx.
 type shippedFiles string
 
 // todaysFiles are those of the checkout.
@@ -57,7 +57,11 @@ func (f shippedFiles) path(t *testing.T, name string) string {
 // guideSite returns the nginx site of the guide, for one node.
 func (f shippedFiles) guideSite(t *testing.T) string {
 	t.Helper()
-	_, rest, _ := strings.Cut(string(read(t, filepath.Join(string(f), "docs/protect/proxies.md"))), "```diff\n")
+	guide := "docs/protect/nginx.md"
+	if f != todaysFiles {
+		guide = "docs/protect/proxies.md" // where releases up to 0.11.0 have the site
+	}
+	_, rest, _ := strings.Cut(string(read(t, filepath.Join(string(f), guide))), "```diff\n")
 	diff, _, _ := strings.Cut(rest, "```")
 	return regexp.MustCompile(`(?m)^\+`).ReplaceAllString(diff, "")
 }
