@@ -14,7 +14,7 @@ import (
 	"sluice/limiter/longtest"
 )
 
-// TestForwardAuth_HTTPS_Long follows the guides' lines for HTTPS, and checks the table of preflights in docs/protect/proxies.md.
+// TestForwardAuth_HTTPS_Long follows the guides' lines for HTTPS, and checks the table of preflights in docs/reference/forward-auth.md.
 func TestForwardAuth_HTTPS_Long(t *testing.T) {
 	longtest.Skip(t)
 	t.Parallel()
