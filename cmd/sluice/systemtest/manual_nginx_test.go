@@ -104,7 +104,6 @@ func TestManual_NginxSite_Long(t *testing.T) {
 	}
 	c := startReadersNode(t, "SLUICE_AUTH__REGISTRATION=open") // a user's token must pass the site too
 	commands := readPage(t, "docs/protect/proxies.md").commands(t)
-	
 	earlier := readPage(t, "docs/start/one-node.md").commands(t) // the page adds to that settings file
 	c.follow(t, append([]shownCommand{earlier[commandWith(t, earlier, "# settings.toml")]}, commands...))
 	p := &protected{cluster: c.cluster, app: startApp(t), owner: register(t, c.urls[0])}
