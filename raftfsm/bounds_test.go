@@ -26,11 +26,14 @@ func recordKinds() []record.Kind {
 // TestEveryRecordHasABound makes whoever adds a kind of record say what bounds it and what frees it.
 func TestEveryRecordHasABound(t *testing.T) {
 	t.Parallel()
-	const page = "../docs/reference/bounds.md"
+	const page, manual = "record/README.md", "../docs/reference/bounds.md"
 	read := func(path string) string { return string(fsmtest.Get[[]byte](t)(os.ReadFile(path))) }
 	listed := map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^(?:\\| [^|\n]+ ){3}\\| `([^`\n]+)` \\|$").FindAllStringSubmatch(read(page), -1) {
-		for prefix := range strings.FieldsSeq(row[1]) {
+	for _, row := range regexp.MustCompile("(?m)^(\\| [^|\n]+ \\|) `([^`\n]+)` \\|$").FindAllStringSubmatch(read(page), -1) {
+		if !strings.Contains(read(manual), "\n"+row[1]) {
+			t.Errorf("%s has no row that begins with %q", manual, row[1])
+		}
+		for prefix := range strings.FieldsSeq(row[2]) {
 			listed[prefix] = true
 		}
 	}
