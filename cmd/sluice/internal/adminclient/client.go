@@ -38,11 +38,22 @@ type Client struct {
 	signedIn bool // Token is that of the saved sign-in
 	env      shell.Env
 	yes      bool      // --yes
+	quiet    bool      // see Quiet
 	warned   *sync.Map // the warnings so far, because each page of a list repeats them
+}
+
+// Quiet returns a copy of the client that prints no warnings.
+func (c *Client) Quiet() *Client {
+	quiet := *c
+	quiet.quiet = true
+	return &quiet
 }
 
 // Warn prints a warning, unless this client has printed it before.
 func (c *Client) Warn(warning string) {
+	if c.quiet {
+		return
+	}
 	if _, repeated := c.warned.LoadOrStore(warning, true); !repeated {
 		shell.Warn(c.env, warning)
 	}

@@ -152,6 +152,7 @@ func apiHost(nodes []history.Node, targets []string) string {
 
 // operator lets package bench call an admin listener.
 func operator(client *adminclient.Client) bench.Operator {
+	client = client.Quiet() // the warnings are about the bench's temporary organization, which the operator cannot act on
 	return bench.Operator{
 		Name: client.Name,
 		Get: func(ctx context.Context, path string) ([]byte, error) {
